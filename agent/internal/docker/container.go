@@ -144,11 +144,12 @@ func (d *Driver) Stop(ctx context.Context, id string, grace time.Duration) error
 	})
 }
 
-// Remove takes a container away, with what it wrote, killing it where it
-// runs. One that is not there is removed already.
+// Remove deletes a container, killing it first if it is running. The
+// container's volumes, including anonymous ones, are retained. Removing a
+// container that does not exist is not an error.
 func (d *Driver) Remove(ctx context.Context, id string) error {
 	err := d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
-		_, err := engine.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: true})
+		_, err := engine.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true})
 		return err
 	})
 	if errors.Is(err, NotFound) || err != nil && strings.Contains(err.Error(), "is already in progress") {

@@ -75,6 +75,27 @@ func TestContainer(t *testing.T) {
 	}
 }
 
+func TestRemoveRetainsVolumes(t *testing.T) {
+	d := dockertest.Engine(t)
+	image := program.Image(t, "VOLUME /data")
+	node := dockertest.Node(t)
+	id, err := d.Create(t.Context(), docker.Spec{
+		Name: "beckon-test-" + node, Image: image, Labels: map[string]string{"beckon.node": node},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	volume := dockertest.CLI(t, "inspect", "--format", "{{(index .Mounts 0).Name}}", id)
+	t.Cleanup(func() { dockertest.CLI(t, "volume", "rm", "--force", volume) })
+
+	if err := d.Remove(t.Context(), id); err != nil {
+		t.Fatal(err)
+	}
+	if got := dockertest.CLI(t, "volume", "ls", "--quiet", "--filter", "name="+volume); got != volume {
+		t.Errorf("volumes after Remove = %q, want %q", got, volume)
+	}
+}
+
 // Registries that fail in their ways: Docker takes those on this machine
 // without TLS.
 func TestPull(t *testing.T) {
