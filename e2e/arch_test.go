@@ -80,7 +80,7 @@ var foreign = map[string][]string{
 	"golang.org/x/sys":                  {"agent/internal/probe", "agent/internal/process", "agent/internal/local"},
 	"golang.org/x/net":                  {"agent/internal/link"},     // to compare with
 	"github.com/anishathalye/porcupine": {"server/internal/command"}, // in its test
-	"github.com/getkin/kin-openapi":     {"e2e/kit/contract"},
+	"github.com/getkin/kin-openapi":     {"e2e/harness/contract"},
 	"github.com/rogpeppe/go-internal":   {"e2e"},
 	"github.com/tmaxmax/go-sse":         {"e2e"}, // an independent reader of our streams
 	"pgregory.net/rapid":                {"*"},   // in tests

@@ -18,7 +18,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 )
 
 // canaries are secrets by what they are: each is a text that is nowhere else.

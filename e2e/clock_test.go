@@ -11,7 +11,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
 // A machine whose clock is wrong joins, works and renews like any other.
@@ -59,7 +59,7 @@ func TestWrongClock(t *testing.T) {
 func TestTimeThatWasRepeated(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(t *testing.T, w *world) {
-		way, repeated := hostile.New(), 0
+		way, repeated := faultnet.New(), 0
 		t.Cleanup(way.Close)
 		way.Break(api.Trust, func(out http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 			r.URL.RawQuery = "nonce=before"
@@ -150,7 +150,7 @@ func TestRefusalsThatPass(t *testing.T) {
 					status = http.StatusForbidden
 				}
 				for _, call := range api.AgentSurface {
-					way.Break(call, hostile.Page(status, "application/problem+json", text))
+					way.Break(call, faultnet.Page(status, "application/problem+json", text))
 				}
 				time.Sleep(10 * time.Minute)
 				way.Mend()

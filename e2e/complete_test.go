@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/build"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
 // What must be complete is checked by a test that names what is missing.

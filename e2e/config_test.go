@@ -19,7 +19,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
@@ -121,7 +121,7 @@ func TestHostileConfig(t *testing.T) {
 				s.set("web-1", api.Settings{MetricsS: pace})
 				c = s.send("web-1")
 			},
-			during: func(t *testing.T, bad hostile.Weather) {
+			during: func(t *testing.T, bad faultnet.Weather) {
 				if state := s.command(c.ID).State; state != api.Queued {
 					t.Errorf("%s: the command is %s", bad.Name, state)
 				}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
 // Whoever builds an agent is told by `beckon conformance` whether it is one. Ours is, and so

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 const (
@@ -71,7 +71,7 @@ func needCurlAgent(t *testing.T) {
 	t.Helper()
 	for _, tool := range []string{"bash", "curl", "openssl", "jq", "basenc"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			need.Missing(t, tool+" is missing: install bash, curl, openssl, jq and coreutils")
+			testenv.Missing(t, tool+" is missing: install bash, curl, openssl, jq and coreutils")
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/gate"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // What is set and does something else is said at once, as PROXIES.md says.
@@ -64,8 +64,8 @@ func TestProxyWithAPassword(t *testing.T) {
 			}
 		}
 		keep("secret@/#%")
-		g, log := new(gate.Gate), &logbook{}
-		g.Set(gate.Rules{User: "node:secret@/#%"})
+		g, log := new(connectproxy.Gate), &logbook{}
+		g.Set(connectproxy.Rules{User: "node:secret@/#%"})
 		cfg := w.stand(agent.Config{
 			State: filepath.Join(t.TempDir(), "agent"), Wrap: w.contract.Wrap, NoLocal: true,
 			Log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
@@ -85,7 +85,7 @@ func TestProxyWithAPassword(t *testing.T) {
 		time.Sleep(time.Minute)
 		w.rung("web-1", "through the proxy", "stream", "")
 		w.ackedWithin("web-1", "through the proxy", 10*time.Millisecond)
-		g.Set(gate.Rules{User: "node:new-secret"})
+		g.Set(connectproxy.Rules{User: "node:new-secret"})
 		g.Cut()
 		time.Sleep(time.Minute)
 		status, err := agent.ReadStatus(cfg)

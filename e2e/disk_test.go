@@ -15,9 +15,9 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server"
 )
@@ -109,7 +109,7 @@ func limitFiles(t *testing.T, process int, size string) {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "prlimit", fmt.Sprint("--pid=", process), "--fsize="+size+":").CombinedOutput()
 	if errors.Is(err, exec.ErrNotFound) {
-		need.Missing(t, "this test needs prlimit: install util-linux")
+		testenv.Missing(t, "this test needs prlimit: install util-linux")
 	}
 	if err != nil {
 		t.Fatalf("prlimit: %v: %s", err, out)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
 // finding is what a check has found, as "status: message".
@@ -31,15 +31,15 @@ func TestDoctor(t *testing.T) {
 		w.run(cfg)
 		for name, c := range map[string]struct {
 			call   api.Call
-			answer hostile.Answer
+			answer faultnet.Answer
 			want   map[string]string
 		}{
 			"nothing":     {want: map[string]string{"tls": "ok: TLS 1.3", "clock": "ok", "protocol": "ok: 1", "authentication": "ok", "stream": "ok: the first event", "long poll": "ok: an answer may take 20s", "large requests": "ok: 1000 kB"}},
-			"held back":   {api.ProbeStream, hostile.HoldLast, map[string]string{"authentication": "ok", "stream": "warning: ", "stream over HTTP/1.1": "warning: "}},
-			"cut":         {api.ProbeStream, hostile.CutAfter(12 * time.Second), map[string]string{"stream": "warning: the first event came after", "long poll": "warning: an answer that takes 20s did not come"}},
-			"a page":      {api.Trust, hostile.Page(403, "text/html", "Blocked", "Server", "squid/5.7"), map[string]string{"server": "failure: ", "stream": "not looked at"}},
-			"small only":  {api.PostDiagnosis, hostile.Page(413, "text/html", "Too large"), map[string]string{"large requests": "failure: not even 10 kB"}},
-			"not allowed": {api.ProbeStream, hostile.Page(403, "application/problem+json", `{"code": "certificate_invalid", "status": 403, "detail": "whose is it?"}`), map[string]string{"authentication": "failure: whose is it?"}},
+			"held back":   {api.ProbeStream, faultnet.HoldLast, map[string]string{"authentication": "ok", "stream": "warning: ", "stream over HTTP/1.1": "warning: "}},
+			"cut":         {api.ProbeStream, faultnet.CutAfter(12 * time.Second), map[string]string{"stream": "warning: the first event came after", "long poll": "warning: an answer that takes 20s did not come"}},
+			"a page":      {api.Trust, faultnet.Page(403, "text/html", "Blocked", "Server", "squid/5.7"), map[string]string{"server": "failure: ", "stream": "not looked at"}},
+			"small only":  {api.PostDiagnosis, faultnet.Page(413, "text/html", "Too large"), map[string]string{"large requests": "failure: not even 10 kB"}},
+			"not allowed": {api.ProbeStream, faultnet.Page(403, "application/problem+json", `{"code": "certificate_invalid", "status": 403, "detail": "whose is it?"}`), map[string]string{"authentication": "failure: whose is it?"}},
 		} {
 			if c.call != nil {
 				way.Break(c.call, c.answer)

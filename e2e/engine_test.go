@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/memnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
 // dockerEngine is a Docker engine in memory, as far as agents ask it, with the faults

@@ -14,24 +14,24 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/gate"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
-	"github.com/beckon-fleet/beckon/e2e/kit/memnet"
-	"github.com/beckon-fleet/beckon/e2e/kit/opener"
+	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 )
 
 // company is a network that lets its machines out by a gate alone.
 type company struct {
 	*world
-	gate *gate.Gate
+	gate *connectproxy.Gate
 	node agent.Config
 }
 
 // newCompany has a node join from there. Where answer is not nil, the gate opens TLS
 // and has every call answered by it.
-func newCompany(t *testing.T, rules gate.Rules, answer hostile.Answer, as func(*http.Server)) *company {
+func newCompany(t *testing.T, rules connectproxy.Rules, answer faultnet.Answer, as func(*http.Server)) *company {
 	t.Helper()
-	c := &company{world: newWorld(t), gate: &gate.Gate{}}
+	c := &company{world: newWorld(t), gate: &connectproxy.Gate{}}
 	c.docker = newDocker(t)
 	c.up()
 	c.node = agent.Config{
@@ -39,7 +39,7 @@ func newCompany(t *testing.T, rules gate.Rules, answer hostile.Answer, as func(*
 	}
 	if answer != nil {
 		inside := memnet.New()
-		o := opener.New(t, inside, c.dialAgents, as)
+		o := mitmproxy.New(t, inside, c.dialAgents, as)
 		o.Way.BreakAll(answer)
 		c.gate.Out, c.node.ProxyCA = inside.Dial, o.CA
 		c.node.Wrap = nil // what a proxy makes of an answer is not ours to promise
@@ -57,7 +57,7 @@ func newCompany(t *testing.T, rules gate.Rules, answer hostile.Answer, as func(*
 }
 
 // stand puts a gate at px:3128, past which nothing leads out.
-func (w *world) stand(cfg agent.Config, g *gate.Gate) agent.Config {
+func (w *world) stand(cfg agent.Config, g *connectproxy.Gate) agent.Config {
 	if g.Out == nil {
 		g.Out = w.dialAgents
 	}
@@ -122,21 +122,21 @@ func (c *company) offline() int {
 
 // habits is what proxies do to what passes, by the names that PROXIES.md has for it.
 var habits = map[string]struct {
-	rules  gate.Rules
-	answer hostile.Answer // to every call, where TLS is opened
+	rules  connectproxy.Rules
+	answer faultnet.Answer // to every call, where TLS is opened
 	as     func(*http.Server)
 	most   time.Duration // until the node has a command; a second unless said
 }{
-	"cuts connections after 20 s":                         {rules: gate.Rules{Life: 20 * time.Second}, most: 6 * time.Second},
-	"cuts connections after 60 s":                         {rules: gate.Rules{Life: time.Minute}, most: 6 * time.Second},
-	"cuts connections that are idle for 30 s":             {rules: gate.Rules{Idle: 30 * time.Second}},
-	"holds answers until they are whole":                  {answer: hostile.Whole},
-	"holds the last piece of an answer":                   {answer: hostile.HoldLast},
-	"packs answers though nobody asked for it":            {answer: hostile.Pack},
-	"has answers come unpacked":                           {answer: hostile.Unpack},
-	"has a page of its own for failures, with status 200": {answer: hostile.Polite},
-	"drops requests over 100 KB":                          {answer: hostile.Small(100_000)},
-	"speaks HTTP/1.1 only":                                {answer: hostile.Unpack, as: oldHTTP},
+	"cuts connections after 20 s":                         {rules: connectproxy.Rules{Life: 20 * time.Second}, most: 6 * time.Second},
+	"cuts connections after 60 s":                         {rules: connectproxy.Rules{Life: time.Minute}, most: 6 * time.Second},
+	"cuts connections that are idle for 30 s":             {rules: connectproxy.Rules{Idle: 30 * time.Second}},
+	"holds answers until they are whole":                  {answer: faultnet.Whole},
+	"holds the last piece of an answer":                   {answer: faultnet.HoldLast},
+	"packs answers though nobody asked for it":            {answer: faultnet.Pack},
+	"has answers come unpacked":                           {answer: faultnet.Unpack},
+	"has a page of its own for failures, with status 200": {answer: faultnet.Polite},
+	"drops requests over 100 KB":                          {answer: faultnet.Small(100_000)},
+	"speaks HTTP/1.1 only":                                {answer: faultnet.Unpack, as: oldHTTP},
 }
 
 func oldHTTP(s *http.Server) {
@@ -169,7 +169,7 @@ func TestProxiesThatMeddle(t *testing.T) {
 }
 
 // outages is how proxies let nothing through any more, named as above.
-var outages = map[string]gate.Rules{
+var outages = map[string]connectproxy.Rules{
 	"wants another password":            {User: "node:new"},
 	"forbids the address":               {Shut: true},
 	"does not answer":                   {Dark: -1},
@@ -180,9 +180,9 @@ var outages = map[string]gate.Rules{
 }
 
 // opened is a way on which a proxy opens TLS, whose CA nobody was told of.
-func opened(t testing.TB, to gate.Way) gate.Way {
+func opened(t testing.TB, to connectproxy.Way) connectproxy.Way {
 	inside := memnet.New()
-	opener.New(t, inside, to)
+	mitmproxy.New(t, inside, to)
 	return inside.Dial
 }
 
@@ -195,7 +195,7 @@ func TestProxiesThatFail(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				w := newCompany(t, gate.Rules{}, nil, nil)
+				w := newCompany(t, connectproxy.Rules{}, nil, nil)
 				w.rollOut("old", "old:1")
 				time.Sleep(time.Minute)
 				if rules.Opens {
@@ -219,7 +219,7 @@ func TestProxiesThatFail(t *testing.T) {
 				if n := w.gate.Asked(began, time.Minute); n > 10 && !seen[name].loose { // an answer allows more
 					t.Errorf("the proxy was asked %d times in a minute", n)
 				}
-				w.gate.Set(gate.Rules{})
+				w.gate.Set(connectproxy.Rules{})
 				time.Sleep(time.Minute)
 				for _, id := range sent {
 					if state := w.command(id).State; state != api.Succeeded {
@@ -249,7 +249,7 @@ func TestProxiesThatFail(t *testing.T) {
 func TestForgottenConnections(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newCompany(t, gate.Rules{}, nil, nil)
+		w := newCompany(t, connectproxy.Rules{}, nil, nil)
 		for range 3 {
 			time.Sleep(97 * time.Second)
 			w.gate.Darken()
@@ -265,8 +265,8 @@ func TestForgottenConnections(t *testing.T) {
 func TestProxyThatForbids(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newCompany(t, gate.Rules{}, nil, nil)
-		w.gate.Set(gate.Rules{Shut: true})
+		w := newCompany(t, connectproxy.Rules{}, nil, nil)
+		w.gate.Set(connectproxy.Rules{Shut: true})
 		token := must(w.world, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-2", AutoApprove: true, AllowMachineReuse: true})
 		cfg := w.node
 		cfg.State = filepath.Join(t.TempDir(), "second")
@@ -276,7 +276,7 @@ func TestProxyThatForbids(t *testing.T) {
 		if _, err := agent.Join(ctx, cfg, by); err == nil || errors.Is(err, api.TokenUsed) {
 			t.Errorf("a join that is forbidden ended with %v", err)
 		}
-		w.gate.Set(gate.Rules{})
+		w.gate.Set(connectproxy.Rules{})
 		if _, err := agent.Join(t.Context(), cfg, by); err != nil {
 			t.Error(err)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
 // logbook keeps what a program logs.
@@ -57,14 +57,14 @@ func (l *logbook) take() (lines []string) {
 type stormy struct {
 	*world
 	cfg     agent.Config
-	way     *hostile.Way
+	way     *faultnet.Way
 	log     *logbook
 	program *program // nil where the agent does not run
 }
 
 // longest is how long an agent that waited for better weather may go on
 // waiting after it came.
-func longest(bad hostile.Weather) time.Duration { return max(30*time.Second, bad.After+2*time.Second) }
+func longest(bad faultnet.Weather) time.Duration { return max(30*time.Second, bad.After+2*time.Second) }
 
 // through has one agent live through all weather on one call, one after the
 // other: begin is done before it, during while it lasts, and after once it is
@@ -88,8 +88,8 @@ func through(t *testing.T, call api.Call, o agent.Config, hooks func(*stormy) we
 }
 
 // forecast is all weather, and with the race detector some of it.
-func forecast() (some []hostile.Weather) {
-	for i, bad := range hostile.Forecast {
+func forecast() (some []faultnet.Weather) {
+	for i, bad := range faultnet.Forecast {
 		if !raced() || i%3 == 0 || bad.After > 0 {
 			some = append(some, bad)
 		}
@@ -101,11 +101,11 @@ type weatherHooks struct {
 	idle   bool          // no agent runs
 	late   time.Duration // what after may take longer than the agent's own pause
 	begin  func()
-	during func(t *testing.T, bad hostile.Weather)
+	during func(t *testing.T, bad faultnet.Weather)
 	after  func() error // nil once all is well again
 }
 
-func (s *stormy) one(call api.Call, bad hostile.Weather, h weatherHooks) {
+func (s *stormy) one(call api.Call, bad faultnet.Weather, h weatherHooks) {
 	s.log.take()
 	before := s.way.Asked(call, time.Time{})
 	s.way.Break(call, bad.Answer)
@@ -144,7 +144,7 @@ func (s *stormy) one(call api.Call, bad hostile.Weather, h weatherHooks) {
 }
 
 // said wants the weather in the log: in one message that names it, and in few.
-func (s *stormy) said(bad hostile.Weather) {
+func (s *stormy) said(bad faultnet.Weather) {
 	s.t.Helper()
 	lines := s.log.take()
 	named := false
@@ -164,7 +164,7 @@ func (s *stormy) said(bad hostile.Weather) {
 func TestHostileJoin(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(t *testing.T, w *world) {
-		way, log := hostile.New(), &logbook{}
+		way, log := faultnet.New(), &logbook{}
 		t.Cleanup(way.Close)
 		for _, bad := range forecast() {
 			token := must(w, api.CreateJoinToken, api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true})
@@ -197,7 +197,7 @@ func TestHostileJoin(t *testing.T) {
 }
 
 // saidOnce is said for who tells of each failure, to a person who watches.
-func (s *stormy) saidOnce(bad hostile.Weather) {
+func (s *stormy) saidOnce(bad faultnet.Weather) {
 	s.t.Helper()
 	lines := s.log.take()
 	for _, words := range bad.Says {
@@ -211,7 +211,7 @@ func (s *stormy) saidOnce(bad hostile.Weather) {
 func TestHostileHeartbeat(t *testing.T) {
 	through(t, api.Heartbeat, agent.Config{}, func(s *stormy) weatherHooks {
 		return weatherHooks{
-			during: func(t *testing.T, bad hostile.Weather) {
+			during: func(t *testing.T, bad faultnet.Weather) {
 				if n := s.node("web-1"); n.Presence != api.Offline {
 					t.Errorf("%s: the node is %s", bad.Name, n.Presence)
 				}
@@ -232,7 +232,7 @@ func TestHostileCursors(t *testing.T) {
 		return weatherHooks{
 			late:  time.Minute, // a poll that waited, and a heartbeat
 			begin: func() { time.Sleep(40 * time.Second) },
-			during: func(t *testing.T, bad hostile.Weather) {
+			during: func(t *testing.T, bad faultnet.Weather) {
 				s.rung("web-1", bad.Name, "interval", "no long poll: not an answer of the server")
 				s.ackedWithin("web-1", bad.Name, 11*time.Second)
 			},
@@ -257,7 +257,7 @@ func TestHostileStream(t *testing.T) {
 				}
 				s.program = s.run(s.cfg)
 			},
-			during: func(t *testing.T, bad hostile.Weather) {
+			during: func(t *testing.T, bad faultnet.Weather) {
 				s.rung("web-1", bad.Name, "long_poll", "no stream: not an answer of the server")
 				s.ackedWithin("web-1", bad.Name, 100*time.Millisecond)
 			},
@@ -272,7 +272,7 @@ func commandStays(t *testing.T, call api.Call, state api.State) {
 		var c api.SendCommandResponse
 		return weatherHooks{
 			begin: func() { c = s.send("web-1") },
-			during: func(t *testing.T, bad hostile.Weather) {
+			during: func(t *testing.T, bad faultnet.Weather) {
 				if now := s.command(c.ID); now.State != state || now.Result != nil {
 					t.Errorf("%s: the command is %s, result %v; want %s", bad.Name, now.State, now.Result, state)
 				}
@@ -306,12 +306,12 @@ func TestHostileReport(t *testing.T) {
 			begin: func() {
 				before = told()
 				forged := `{"commands": [{"data": "{}", "seq": 1, "signature": "AAAA", "key": "nobody", "state": "queued"}], "more": false, "cursor": 0}`
-				s.way.Break(api.Commands, hostile.Page(200, "application/json", forged))
+				s.way.Break(api.Commands, faultnet.Page(200, "application/json", forged))
 				s.send("web-1")
 				time.Sleep(time.Second)
 				s.way.Break(api.Commands, nil)
 			},
-			during: func(t *testing.T, bad hostile.Weather) {
+			during: func(t *testing.T, bad faultnet.Weather) {
 				if n := told(); n != before {
 					t.Errorf("%s: %d events were told", bad.Name, n-before)
 				}
@@ -331,7 +331,7 @@ func TestHostileLeave(t *testing.T) {
 	through(t, api.Leave, agent.Config{}, func(s *stormy) weatherHooks {
 		return weatherHooks{
 			idle: true,
-			during: func(t *testing.T, bad hostile.Weather) {
+			during: func(t *testing.T, bad faultnet.Weather) {
 				_, err := agent.Leave(t.Context(), s.cfg, false)
 				if _, ok := errors.AsType[*client.Weather](err); !ok {
 					t.Errorf("%s: left with %v", bad.Name, err)
@@ -358,7 +358,7 @@ func TestHostileRenew(t *testing.T) {
 				s.program = s.run(s.cfg)
 				until = *s.node("web-1").CertificateExpiresAt
 			},
-			during: func(t *testing.T, bad hostile.Weather) {
+			during: func(t *testing.T, bad faultnet.Weather) {
 				n := s.node("web-1")
 				if n.Presence != api.Online || !n.CertificateExpiresAt.Equal(until) {
 					t.Errorf("%s: it is %s, its certificate ends at %v, not at %v", bad.Name, n.Presence, n.CertificateExpiresAt, until)

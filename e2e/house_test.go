@@ -236,7 +236,7 @@ func inBubble(file *ast.File) (bubble bool) {
 }
 
 // A test that sleeps is slow or wrong. Under fake time sleeping is how time
-// passes, and what waits for another process has e2e/kit/wait.
+// passes, and what waits for another process has e2e/harness/wait.
 func TestNoSleepingTests(t *testing.T) {
 	for _, p := range sources(t) {
 		for _, s := range p.files {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // deathsOfBatch is where in the life of a batch its server is killed, besides where

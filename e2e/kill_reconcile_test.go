@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/server"
 )
 

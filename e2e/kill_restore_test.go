@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server"
 )
@@ -138,7 +138,7 @@ func postgres(t *testing.T) string {
 	t.Helper()
 	address := os.Getenv("BECKON_TEST_POSTGRES")
 	if address == "" {
-		need.Missing(t, "BECKON_TEST_POSTGRES is not set: scripts/test.sh sets it")
+		testenv.Missing(t, "BECKON_TEST_POSTGRES is not set: scripts/test.sh sets it")
 	}
 	needPrograms(t, "psql")
 	u, err := url.Parse(address)

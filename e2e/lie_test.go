@@ -11,39 +11,39 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
 // lies are what a proxy that opens TLS could say in the server's place, and what
 // becomes of a command meanwhile.
 var (
-	oneAck = hostile.Replayed()
+	oneAck = faultnet.Replayed()
 	lies   = []lie{
-		{"an ack", api.Ack, hostile.Page(200, "application/json", `{"state": "acked"}`), api.Delivered},
+		{"an ack", api.Ack, faultnet.Page(200, "application/json", `{"state": "acked"}`), api.Delivered},
 		{"an ack that is true", api.Ack, oneAck, ""},
 		{"the same for another command", api.Ack, oneAck, api.Acked},
-		{"a canceled command", api.Ack, hostile.Verdict(api.CommandCanceled), api.Delivered},
-		{"a result that was stored", api.PostResult, hostile.Page(200, "application/json", `{"state": "succeeded"}`), api.Acked},
-		{"a result that differs", api.PostResult, hostile.Verdict(api.ResultDiffers), api.Acked},
-		{"no commands", api.Commands, hostile.Page(200, "application/json", `{"commands": [], "more": false, "cursor": 7}`), api.Queued},
-		{"a list without its members", api.Commands, hostile.Changed(func(list []byte) []byte {
+		{"a canceled command", api.Ack, faultnet.Verdict(api.CommandCanceled), api.Delivered},
+		{"a result that was stored", api.PostResult, faultnet.Page(200, "application/json", `{"state": "succeeded"}`), api.Acked},
+		{"a result that differs", api.PostResult, faultnet.Verdict(api.ResultDiffers), api.Acked},
+		{"no commands", api.Commands, faultnet.Page(200, "application/json", `{"commands": [], "more": false, "cursor": 7}`), api.Queued},
+		{"a list without its members", api.Commands, faultnet.Changed(func(list []byte) []byte {
 			return regexp.MustCompile(`"commands":\[.*\]`).ReplaceAll(list, []byte(`"commands":[]`))
 		}), api.Delivered},
-		{"a config with a lower tier", api.GetConfig, hostile.Changed(func(config []byte) []byte {
+		{"a config with a lower tier", api.GetConfig, faultnet.Changed(func(config []byte) []byte {
 			return bytes.Replace(config, []byte(`"data":"{`), []byte(`"data":"{\"tier\":0,`), 1)
 		}), api.Queued},
-		{"a revoked node", api.Heartbeat, hostile.Verdict(api.NodeRevoked), ""},
-		{"an old agent", api.Heartbeat, hostile.Verdict(api.UpgradeRequired), ""},
-		{"a forked identity", api.Heartbeat, hostile.Verdict(api.IdentityForked), ""},
-		{"yesterday's heartbeat", api.Heartbeat, hostile.Replayed(), ""},
-		{"a revoked stream", api.Stream, hostile.Page(200, "text/event-stream", "event: revoked\ndata: {}\n\n"), ""},
+		{"a revoked node", api.Heartbeat, faultnet.Verdict(api.NodeRevoked), ""},
+		{"an old agent", api.Heartbeat, faultnet.Verdict(api.UpgradeRequired), ""},
+		{"a forked identity", api.Heartbeat, faultnet.Verdict(api.IdentityForked), ""},
+		{"yesterday's heartbeat", api.Heartbeat, faultnet.Replayed(), ""},
+		{"a revoked stream", api.Stream, faultnet.Page(200, "text/event-stream", "event: revoked\ndata: {}\n\n"), ""},
 	}
 )
 
 type lie struct {
 	name   string
 	call   api.Call
-	answer hostile.Answer
+	answer faultnet.Answer
 	state  api.State // "" where it ends all the same
 }
 
@@ -99,20 +99,20 @@ func TestProxyThatLiesToJoins(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
-		swapped := hostile.Changed(func(document []byte) []byte { // what to seal to
+		swapped := faultnet.Changed(func(document []byte) []byte { // what to seal to
 			key := regexp.MustCompile(`(sealing_keys\\":\[\\")[^\\]*`)
 			return key.ReplaceAll(document, []byte("${1}"+"CQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="))
 		})
-		replayed := hostile.Replayed()
+		replayed := faultnet.Replayed()
 		if err := o.try(api.Join, replayed); err != nil {
 			t.Fatal(err)
 		}
 		for _, l := range []lie{
 			{name: "another key to seal to", call: api.Trust, answer: swapped},
-			{name: "a refusal of the trust document", call: api.Trust, answer: hostile.Verdict(api.NodeRevoked)},
-			{name: "a used token", call: api.Join, answer: hostile.Verdict(api.TokenUsed)},
-			{name: "an old agent", call: api.Join, answer: hostile.Verdict(api.UpgradeRequired)},
-			{name: "another status", call: api.Join, answer: hostile.Changed(func(joined []byte) []byte {
+			{name: "a refusal of the trust document", call: api.Trust, answer: faultnet.Verdict(api.NodeRevoked)},
+			{name: "a used token", call: api.Join, answer: faultnet.Verdict(api.TokenUsed)},
+			{name: "an old agent", call: api.Join, answer: faultnet.Verdict(api.UpgradeRequired)},
+			{name: "another status", call: api.Join, answer: faultnet.Changed(func(joined []byte) []byte {
 				return bytes.Replace(joined, []byte(`"status":"active"`), []byte(`"status":"awaiting_approval"`), 1)
 			})},
 			{name: "the join of another machine", call: api.Join, answer: replayed},
@@ -126,7 +126,7 @@ func TestProxyThatLiesToJoins(t *testing.T) {
 
 // try joins a new node for a minute while a call is answered otherwise, and then
 // without that: the token is as good as before.
-func (o *office) try(call api.Call, answer hostile.Answer) error {
+func (o *office) try(call api.Call, answer faultnet.Answer) error {
 	o.t.Helper()
 	cfg, way := o.config(), o.proxy.Way
 	cfg.Wrap = nil

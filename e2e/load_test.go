@@ -14,7 +14,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 )
 
 const (

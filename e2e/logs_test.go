@@ -18,7 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
 // pages are what an instance has left on a node's disk: in a bubble no program
@@ -269,7 +269,7 @@ func TestHostileLogs(t *testing.T) {
 				}
 				book.write(3)
 			},
-			during: func(t *testing.T, bad hostile.Weather) { reader.expect(bad.Name, 1, 0) },
+			during: func(t *testing.T, bad faultnet.Weather) { reader.expect(bad.Name, 1, 0) },
 			after: func() error {
 				reader.mu.Lock()
 				got := len(reader.got)

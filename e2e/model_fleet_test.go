@@ -17,8 +17,8 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
-	"github.com/beckon-fleet/beckon/e2e/kit/memnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
 // fleet is a real server and its machines, each with a real agent, whose worst days
@@ -41,7 +41,7 @@ type fleet struct {
 
 // plant is what makes a fleet break a rule.
 type plant struct {
-	liar   *hostile.Way                          // between the agents and the server
+	liar   *faultnet.Way                         // between the agents and the server
 	spoils func(c *dockerContainer, what string) // after each change of an engine's
 	finds  func(left string) (found string)      // the folder that a killed process has left, and the one that the next finds
 }

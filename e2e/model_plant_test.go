@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
 // tells has the agents hear something that the server has not said.
-func tells(c api.Call, a hostile.Answer) func(*fleet) {
+func tells(c api.Call, a faultnet.Answer) func(*fleet) {
 	return func(f *fleet) {
 		if f.liar == nil {
-			f.liar = hostile.New()
+			f.liar = faultnet.New()
 			f.t.Cleanup(f.liar.Close)
 		}
 		f.liar.Break(c, a)
@@ -24,9 +24,9 @@ func tells(c api.Call, a hostile.Answer) func(*fleet) {
 }
 
 // firstHidden leaves the first command out of the first list that has more.
-func firstHidden() hostile.Answer {
+func firstHidden() faultnet.Answer {
 	hidden := false
-	return hostile.Changed(func(body []byte) []byte {
+	return faultnet.Changed(func(body []byte) []byte {
 		var list api.CommandsResponse
 		if json.Unmarshal(body, &list) != nil || len(list.Commands) < 2 || hidden {
 			return body
@@ -71,15 +71,15 @@ var planted = map[rule]struct {
 	},
 	ranAfterAll: {
 		[]step{{do: "send", pause: time.Minute}},
-		[]func(*fleet){tells(api.Ack, hostile.Page(200, "application/json", `{"state": "acked"}`)), tells(api.PostResult, hostile.HangUp)},
+		[]func(*fleet){tells(api.Ack, faultnet.Page(200, "application/json", `{"state": "acked"}`)), tells(api.PostResult, faultnet.HangUp)},
 	},
 	ranLate: {
 		[]step{{do: "send", at: "before effect"}, {do: "snapshot", pause: time.Minute}, {do: "snapshot", pause: time.Minute}},
-		[]func(*fleet){tells(api.Ack, hostile.Page(200, "application/json", `{"state": "acked"}`))},
+		[]func(*fleet){tells(api.Ack, faultnet.Page(200, "application/json", `{"state": "acked"}`))},
 	},
 	resultGone: {
 		[]step{{do: "send", pause: time.Minute}},
-		[]func(*fleet){tells(api.PostResult, hostile.Page(200, "application/json", `{"state": "succeeded"}`))},
+		[]func(*fleet){tells(api.PostResult, faultnet.Page(200, "application/json", `{"state": "succeeded"}`))},
 	},
 	outOfOrder: {
 		[]step{{do: "power"}, {do: "send", item: 1}, {do: "power", pause: 5 * time.Second}, {do: "send", pause: time.Minute}},
@@ -100,7 +100,7 @@ var planted = map[rule]struct {
 	},
 	endless: {
 		[]step{{do: "send"}},
-		[]func(*fleet){tells(api.PostResult, hostile.HangUp)},
+		[]func(*fleet){tells(api.PostResult, faultnet.HangUp)},
 	},
 }
 

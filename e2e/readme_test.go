@@ -14,10 +14,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/build"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
-	"github.com/beckon-fleet/beckon/e2e/kit/engine"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
 // What the documents tell a reader to type works as it stands there: each line

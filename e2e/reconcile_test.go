@@ -14,7 +14,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
 // reconciling is a node with an engine, on which no agent runs yet.
@@ -148,16 +148,16 @@ func TestOneRefusedEventCostsNoOther(t *testing.T) {
 			body, err := io.ReadAll(r.Body)
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			if err == nil && bytes.Contains(body, []byte("key_3")) {
-				hostile.Page(400, "application/problem+json", `{"code": "invalid", "status": 400, "detail": "not that one"}`)(answer, r, next)
+				faultnet.Page(400, "application/problem+json", `{"code": "invalid", "status": 400, "detail": "not that one"}`)(answer, r, next)
 				return
 			}
-			hostile.CutAfter(time.Minute)(answer, r, next)
+			faultnet.CutAfter(time.Minute)(answer, r, next)
 		})
 		var forged []string
 		for i := range 7 {
 			forged = append(forged, fmt.Sprintf(`{"data": "{}", "seq": %d, "signature": "AAAA", "key": "key_%[1]d", "state": "queued"}`, i))
 		}
-		way.Break(api.Commands, hostile.Page(200, "application/json", `{"commands": [`+strings.Join(forged, ",")+`], "more": false, "cursor": 0}`))
+		way.Break(api.Commands, faultnet.Page(200, "application/json", `{"commands": [`+strings.Join(forged, ",")+`], "more": false, "cursor": 0}`))
 		w.send("web-1")
 		time.Sleep(time.Second)
 		way.Break(api.Commands, nil)

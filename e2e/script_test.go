@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/engine"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
@@ -54,7 +54,7 @@ func needPrograms(t *testing.T, names ...string) {
 	t.Helper()
 	for _, name := range names {
 		if _, err := exec.LookPath(name); err != nil {
-			need.Missing(t, "this test needs "+name+": run scripts/setup.sh test")
+			testenv.Missing(t, "this test needs "+name+": run scripts/setup.sh test")
 		}
 	}
 }
@@ -258,7 +258,7 @@ func docker(ts *testscript.TestScript, neg bool, args []string) {
 func proxy(ts *testscript.TestScript, neg bool, args []string) {
 	arguments(ts, neg, args, 0, "proxy")
 	if _, err := exec.LookPath("mitmdump"); err != nil {
-		need.Missing(on(ts).t, "this test needs mitmproxy: install it")
+		testenv.Missing(on(ts).t, "this test needs mitmproxy: install it")
 	}
 	host, port, err := net.SplitHostPort(ts.Getenv("PROXY"))
 	ts.Check(err)

@@ -19,11 +19,11 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
-	"github.com/beckon-fleet/beckon/e2e/kit/engine"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/engine"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // aviary is a vault and all the secrets that anybody there is told.
@@ -216,7 +216,7 @@ func (v *aviary) deploy(version int64) map[int]string {
 func TestSecretCanaries(t *testing.T) {
 	engine.Need(t)
 	if os.Geteuid() != 0 {
-		need.Missing(t, "only root can look at the processes of all users: run the tests with sudo")
+		testenv.Missing(t, "only root can look at the processes of all users: run the tests with sudo")
 	}
 	t.Parallel()
 	v := &aviary{vault: newVault(t), canaries: canaries{}, log: &logbook{}}

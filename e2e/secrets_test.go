@@ -12,7 +12,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
@@ -168,7 +168,7 @@ func TestHostileSecrets(t *testing.T) {
 				n++
 				s.setSecret("db", fmt.Sprintf("value-%d.", n), "web-1")
 			},
-			during: func(t *testing.T, bad hostile.Weather) {
+			during: func(t *testing.T, bad faultnet.Weather) {
 				if has(n) || n > 1 && !has(n-1) {
 					t.Errorf("%s: it has not what it had", bad.Name)
 				}

@@ -14,14 +14,14 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/kit/memnet"
-	"github.com/beckon-fleet/beckon/e2e/kit/opener"
+	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 )
 
 // office is a network whose proxy opens TLS. Agents can be carried in and out.
 type office struct {
 	*world
-	proxy  *opener.Opener
+	proxy  *mitmproxy.Opener
 	inside *memnet.Net
 
 	mu    sync.Mutex
@@ -33,7 +33,7 @@ func newOffice(t *testing.T) *office {
 	w := newWorld(t)
 	w.up()
 	o := &office{world: w, inside: memnet.New()}
-	o.proxy = opener.New(t, o.inside, w.dialAgents)
+	o.proxy = mitmproxy.New(t, o.inside, w.dialAgents)
 	return o
 }
 
@@ -98,10 +98,10 @@ func TestSignedThroughAProxy(t *testing.T) {
 		p := o.run(cfg)
 		time.Sleep(time.Minute)
 		o.well("inside")
-		if n := o.node("web-1"); n.Proxy == nil || !strings.Contains(n.Proxy.Issuer, opener.Name) || len(n.Proxy.SHA256) != 64 {
+		if n := o.node("web-1"); n.Proxy == nil || !strings.Contains(n.Proxy.Issuer, mitmproxy.Name) || len(n.Proxy.SHA256) != 64 {
 			t.Errorf("the node shows the proxy as %+v", n.Proxy)
 		}
-		if s, err := agent.ReadStatus(cfg); err != nil || s.Proxy == nil || !strings.Contains(s.Proxy.Issuer, opener.Name) {
+		if s, err := agent.ReadStatus(cfg); err != nil || s.Proxy == nil || !strings.Contains(s.Proxy.Issuer, mitmproxy.Name) {
 			t.Errorf("the agent's status shows the proxy as %+v, %v", s.Proxy, err)
 		}
 		for _, out := range []bool{true, false} {
@@ -140,12 +140,12 @@ func TestProxyThatNobodyLetsIn(t *testing.T) {
 		token := must(o.world, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true})
 		by := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
 		cfg := o.config()
-		other := opener.New(t, memnet.New(), o.dialAgents)
+		other := mitmproxy.New(t, memnet.New(), o.dialAgents)
 		for _, ca := range []string{"", other.CA} {
 			cfg.ProxyCA = ca
 			_, err := agent.Join(t.Context(), cfg, by)
 			refused, ok := errors.AsType[*client.PinError](err)
-			if !ok || refused.Issuer != opener.Name || !strings.Contains(err.Error(), string(refused.Shown)) ||
+			if !ok || refused.Issuer != mitmproxy.Name || !strings.Contains(err.Error(), string(refused.Shown)) ||
 				!strings.Contains(err.Error(), "let it pass this address untouched") || !strings.Contains(err.Error(), "--proxy-ca") {
 				t.Errorf("with --proxy-ca %q: %v", ca, err)
 			}

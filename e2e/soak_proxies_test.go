@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
-	"github.com/beckon-fleet/beckon/e2e/kit/gate"
-	"github.com/beckon-fleet/beckon/e2e/kit/memnet"
-	"github.com/beckon-fleet/beckon/e2e/kit/opener"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
+	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // soaking is how long each machine stays behind its proxy; 0 but in `make soak`.
@@ -89,7 +89,7 @@ func (s *street) offline(node string) (n int) {
 }
 
 // gate stands one of our own at the gate of the campus.
-func (s *street) gate(g *gate.Gate) (url string) {
+func (s *street) gate(g *connectproxy.Gate) (url string) {
 	s.t.Helper()
 	l, err := net.Listen("tcp", s.campus.Gate+":0")
 	s.mustBe(err)
@@ -113,10 +113,10 @@ func (s *street) toServer(ctx context.Context, network, _ string) (net.Conn, err
 func (s *street) soak(t *testing.T, long time.Duration) {
 	habit, outage := inPROXIES(t, "habits", habits), inPROXIES(t, "outages", outages)
 	for name, c := range habits {
-		g, d := &gate.Gate{}, detour{url: "https://server"}
+		g, d := &connectproxy.Gate{}, detour{url: "https://server"}
 		if c.answer != nil {
 			inside := memnet.New()
-			o := opener.New(s.t, inside, s.toServer, c.as)
+			o := mitmproxy.New(s.t, inside, s.toServer, c.as)
 			o.Way.BreakAll(c.answer)
 			g.Out, d.ca, d.opens = inside.Dial, o.CA, true
 		}
@@ -128,7 +128,7 @@ func (s *street) soak(t *testing.T, long time.Duration) {
 		})
 	}
 	for name, rules := range outages {
-		g := &gate.Gate{}
+		g := &connectproxy.Gate{}
 		if rules.Opens {
 			g.Opened = opened(s.t, s.toServer)
 		}
@@ -144,7 +144,7 @@ func (s *street) soak(t *testing.T, long time.Duration) {
 			if n := g.Asked(began, time.Minute); n > 10 && !outage[name].loose {
 				t.Errorf("the proxy was asked %d times in a minute", n)
 			}
-			g.Set(gate.Rules{})
+			g.Set(connectproxy.Rules{})
 			s.obeys(t, id)
 			if n := s.offline(node) - before; n != outage[name].offline && !outage[name].loose {
 				t.Errorf("the node was taken for offline %d times", n)

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/build"
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
 )
 
 const module = "github.com/beckon-fleet/beckon"

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"golang.org/x/crypto/ssh"
 )
 
@@ -52,7 +52,7 @@ func newHost(t *testing.T) (*cluster.Cluster, *host) {
 	t.Helper()
 	const sshd = "/usr/sbin/sshd"
 	if _, err := os.Stat(sshd); err != nil || os.Geteuid() != 0 {
-		need.Missing(t, "this test needs sshd, and root to run it: install openssh-server")
+		testenv.Missing(t, "this test needs sshd, and root to run it: install openssh-server")
 	}
 	dir, err := os.MkdirTemp("/tmp", "beckon-sshd-")
 	if err != nil {

@@ -19,10 +19,10 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/server"
 	sse "github.com/tmaxmax/go-sse"
 )
@@ -88,7 +88,7 @@ func TestCurlReadsTheStream(t *testing.T) {
 	t.Parallel()
 	path, err := exec.LookPath("curl")
 	if err != nil {
-		need.Missing(t, "curl is missing; install it")
+		testenv.Missing(t, "curl is missing; install it")
 	}
 	c := fixture(t, programs.Dir(t))
 	c.Start("")

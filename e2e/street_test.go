@@ -11,18 +11,18 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/campus"
-	"github.com/beckon-fleet/beckon/e2e/kit/cluster"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/netns"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // street is a campus, a server to which nothing leads from it, and the proxies in
 // between, as Debian has them.
 type street struct {
 	t       *testing.T
-	campus  *campus.Campus
+	campus  *netns.Campus
 	cluster *cluster.Cluster
 	dir     string // of the proxies, which other users read
 	file    string // the id of an uploaded archive
@@ -32,10 +32,10 @@ type street struct {
 const nginxStream = "/usr/lib/nginx/modules/ngx_stream_module.so"
 
 func newStreet(t *testing.T) *street {
-	o := campus.New(t)
+	o := netns.New(t)
 	needPrograms(t, "openssl", "squid", "tinyproxy", "microsocks", "mitmdump", "haproxy", "nginx", "caddy", "apache2")
 	if _, err := os.Stat(nginxStream); err != nil {
-		need.Missing(t, "this test needs nginx's stream module: run scripts/setup.sh test")
+		testenv.Missing(t, "this test needs nginx's stream module: run scripts/setup.sh test")
 	}
 	c := cluster.New(t, cluster.Config{
 		Programs: programs.Dir(t), Agents: o.Outside + ":8443", Operators: ports.Free(t), Flags: []string{"--trusted-proxies", o.Outside},

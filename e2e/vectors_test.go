@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 const vectorFolder = "../schema/vectors"
@@ -19,7 +19,7 @@ const vectorFolder = "../schema/vectors"
 func TestVectorsWithPython(t *testing.T) {
 	needPrograms(t, "/usr/bin/python3")
 	if out, err := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", "import argon2, cryptography").CombinedOutput(); err != nil {
-		need.Missing(t, "run scripts/setup.sh test: "+string(out))
+		testenv.Missing(t, "run scripts/setup.sh test: "+string(out))
 	}
 	check := filepath.Join(vectorFolder, "check.py")
 	if out, err := exec.CommandContext(t.Context(), check).CombinedOutput(); err != nil {

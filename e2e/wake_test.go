@@ -12,12 +12,12 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
 // way puts a breakable way between the agent of a node and its server.
-func (w *world) way(cfg agent.Config) (agent.Config, *hostile.Way) {
-	way := hostile.New()
+func (w *world) way(cfg agent.Config) (agent.Config, *faultnet.Way) {
+	way := faultnet.New()
 	w.t.Cleanup(way.Close)
 	cfg.Wrap = func(next http.RoundTripper) http.RoundTripper { return way.Wrap(w.contract.Wrap(next)) }
 	return cfg, way
@@ -118,7 +118,7 @@ func TestForgedCursors(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		cfg, _ := w.join("web-1", agent.Config{Wake: "long_poll"})
 		cfg, way := w.way(cfg)
-		way.Break(api.GetCursors, hostile.Page(200, "application/json", `{"commands": 999999}`))
+		way.Break(api.GetCursors, faultnet.Page(200, "application/json", `{"commands": 999999}`))
 		w.run(cfg)
 		time.Sleep(time.Minute)
 		began := time.Now()
@@ -134,18 +134,18 @@ func TestForgedCursors(t *testing.T) {
 func TestBrokenStreams(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		answer hostile.Answer
+		answer faultnet.Answer
 		reason string
 	}{
-		"held back":                {hostile.Hold, "no byte of the stream came within 10s"},
-		"held back after the head": {hostile.HoldBody, "no byte of the stream came within 10s"},
-		"the last piece held back": {hostile.HoldLast, "the last event did not come within 8s"},
-		"cut before a word":        {hostile.HangUp, "EOF"},
-		"cut after the first word": {hostile.CutAfterFirst, "unexpected EOF"},
-		"cut after five seconds":   {hostile.CutAfter(5 * time.Second), "cut within 15s, 3 times in a row"},
-		"an old one from a cache":  {hostile.Page(200, "text/event-stream", "event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: again\ndata: {}\n\n"), "cut within 15s, 3 times in a row"},
-		"a page":                   {hostile.Page(200, "text/html", "<h1>Welcome</h1>"), "Welcome"},
-		"not there":                {hostile.Page(404, "application/problem+json", `{"code": "not_found", "status": 404, "detail": "nothing here"}`), "nothing here"},
+		"held back":                {faultnet.Hold, "no byte of the stream came within 10s"},
+		"held back after the head": {faultnet.HoldBody, "no byte of the stream came within 10s"},
+		"the last piece held back": {faultnet.HoldLast, "the last event did not come within 8s"},
+		"cut before a word":        {faultnet.HangUp, "EOF"},
+		"cut after the first word": {faultnet.CutAfterFirst, "unexpected EOF"},
+		"cut after five seconds":   {faultnet.CutAfter(5 * time.Second), "cut within 15s, 3 times in a row"},
+		"an old one from a cache":  {faultnet.Page(200, "text/event-stream", "event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: again\ndata: {}\n\n"), "cut within 15s, 3 times in a row"},
+		"a page":                   {faultnet.Page(200, "text/html", "<h1>Welcome</h1>"), "Welcome"},
+		"not there":                {faultnet.Page(404, "application/problem+json", `{"code": "not_found", "status": 404, "detail": "nothing here"}`), "nothing here"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -219,7 +219,7 @@ func TestRungIsRemembered(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		cfg, _ := w.join("web-1", agent.Config{})
 		cfg, way := w.way(cfg)
-		way.Break(api.Stream, hostile.Hold)
+		way.Break(api.Stream, faultnet.Hold)
 		run := w.run(cfg)
 		time.Sleep(2 * time.Minute)
 		run.stop()
@@ -242,7 +242,7 @@ func TestStreamsThatAreCutNowAndThen(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		cfg, _ := w.join("web-1", agent.Config{})
 		cfg, way := w.way(cfg)
-		way.Break(api.Stream, hostile.CutAfter(55*time.Second))
+		way.Break(api.Stream, faultnet.CutAfter(55*time.Second))
 		w.run(cfg)
 		for range 5 {
 			time.Sleep(time.Minute)
@@ -259,13 +259,13 @@ func TestStreamsThatAreCutNowAndThen(t *testing.T) {
 func TestBrokenPolls(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		answer hostile.Answer
+		answer faultnet.Answer
 		stream bool
 	}{
-		"cut after five seconds": {hostile.CutAfter(5 * time.Second), false},
-		"a page":                 {hostile.Page(200, "text/html", "<h1>Welcome</h1>"), false},
-		"never answered, and the stream is a page": {hostile.Silence, true},
-		"cut, and the stream is a page":            {hostile.CutAfter(5 * time.Second), true},
+		"cut after five seconds": {faultnet.CutAfter(5 * time.Second), false},
+		"a page":                 {faultnet.Page(200, "text/html", "<h1>Welcome</h1>"), false},
+		"never answered, and the stream is a page": {faultnet.Silence, true},
+		"cut, and the stream is a page":            {faultnet.CutAfter(5 * time.Second), true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -277,7 +277,7 @@ func TestBrokenPolls(t *testing.T) {
 				cfg, way := w.way(cfg)
 				way.Break(api.GetCursors, c.answer)
 				if c.stream {
-					way.Break(api.Stream, hostile.Page(200, "text/html", "<h1>Welcome</h1>"))
+					way.Break(api.Stream, faultnet.Page(200, "text/html", "<h1>Welcome</h1>"))
 				}
 				w.run(cfg)
 				for range 5 {
@@ -344,7 +344,7 @@ func TestDeadConnection(t *testing.T) {
 			t.Parallel()
 			inWorld(t, func(t *testing.T, w *world) {
 				cfg, _ := w.join("web-1", agent.Config{Wake: wake})
-				way := &hostile.Darkness{Way: cfg.Dial}
+				way := &faultnet.Darkness{Way: cfg.Dial}
 				cfg.Dial = way.Dial
 				w.run(cfg)
 				for range 2 {

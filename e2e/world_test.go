@@ -18,8 +18,8 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/kit/contract"
-	"github.com/beckon-fleet/beckon/e2e/kit/memnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/contract"
+	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 	"github.com/beckon-fleet/beckon/server"
 )
 

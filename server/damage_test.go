@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
@@ -202,7 +202,7 @@ func TestFilesOfAnotherUser(t *testing.T) {
 	}
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		need.Missing(t, "to give files away needs root: run the tests with sudo")
+		testenv.Missing(t, "to give files away needs root: run the tests with sudo")
 	}
 	whole := used(t)
 	if err := os.Chmod(filepath.Dir(filepath.Dir(whole)), 0o711); err != nil { // the test's own

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/contract"
+	"github.com/beckon-fleet/beckon/e2e/harness/contract"
 )
 
 // upload puts a file over the wire.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // newCA is a certificate whose pin a test can take.
@@ -142,7 +142,7 @@ func TestPinIsAsOpenSSLPrintsIt(t *testing.T) {
 	cmd.Stdin = strings.NewReader(seal.EncodeCertificate(ca))
 	out, err := cmd.Output()
 	if err != nil {
-		need.Missing(t, "install openssl: "+err.Error())
+		testenv.Missing(t, "install openssl: "+err.Error())
 	}
 	if got, err := seal.ParsePin(string(out)); err != nil || got != seal.PinOf(ca) {
 		t.Errorf("%s: %q, %v", out, got, err)

@@ -17,8 +17,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/build"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
 // What the benchmarks of a run share.

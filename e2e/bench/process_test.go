@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // process is a program that is measured.
@@ -29,7 +29,7 @@ var pidLine = regexp.MustCompile(`(?m)^pid (\d+)$`)
 func start(b *testing.B, pinned bool, name string, env []string, args ...string) process {
 	b.Helper()
 	if _, err := os.Stat("/proc/self/task"); err != nil {
-		need.Missing(b, "the benchmarks read CPU time and memory in /proc: run them on Linux")
+		testenv.Missing(b, "the benchmarks read CPU time and memory in /proc: run them on Linux")
 	}
 	// The shell tells its process id, which the program that it becomes keeps.
 	line := []string{"-c", `echo "pid $$"; exec "$@"`, "sh"}

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/build"
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
 )
 
 // largestAgent is what the agent's program may have, in MB: it is sent over

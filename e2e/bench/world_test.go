@@ -24,7 +24,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/api/seal"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // atOnce is how many nodes join or connect side by side.

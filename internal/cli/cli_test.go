@@ -21,9 +21,9 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/urfave/cli/v2"
 )
 
@@ -360,7 +360,7 @@ func TestWritingFails(t *testing.T) {
 	}
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
-		need.Missing(t, "run this on Linux: "+err.Error())
+		testenv.Missing(t, "run this on Linux: "+err.Error())
 	}
 	defer full.Close()
 	note.Reset()

@@ -20,7 +20,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
 // What the tests share.

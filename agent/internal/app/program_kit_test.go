@@ -21,7 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
 // archiveFile is an archive and the far end that it is downloaded from.

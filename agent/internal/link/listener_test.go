@@ -17,7 +17,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/kit/memnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 	"go.uber.org/goleak"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/local"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 type question struct {

@@ -17,7 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/secret"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // node is an agent as far as programs that want secrets see it.

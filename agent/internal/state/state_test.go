@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/agent/internal/state"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
@@ -205,7 +205,7 @@ func TestOtherOwner(t *testing.T) {
 	p.must(p.Keep(first))
 	p.must(p.Keep(a.identity("node_2")))
 	if os.Geteuid() != 0 {
-		need.Missing(t, "to give a file away needs root: run the tests with sudo")
+		testenv.Missing(t, "to give a file away needs root: run the tests with sudo")
 	}
 	p.must(os.Chown(p.Path(newer), 12345, 12345))
 	if id, err := p.look().Identity(); err != nil || id == nil || id.NodeID != "node_2" {
@@ -309,7 +309,7 @@ func TestKeyIsAsOpenSSLReadsIt(t *testing.T) {
 		cmd.Stdin = strings.NewReader(text)
 		out, err := cmd.CombinedOutput()
 		if errors.Is(err, exec.ErrNotFound) {
-			need.Missing(t, "install openssl")
+			testenv.Missing(t, "install openssl")
 		}
 		if err != nil {
 			t.Errorf("openssl %s: %v: %s", args, err, out)

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // SmallDisk mounts a disk of so many bytes, empty, until the test ends. The
@@ -20,7 +20,7 @@ func SmallDisk(t *testing.T, bytes int) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%d,mode=0700", bytes), "beckon-test", dir).CombinedOutput(); err != nil {
-		need.Missing(t, fmt.Sprintf("a small disk needs root and the right to mount: %v: %s", err, strings.TrimSpace(string(out))))
+		testenv.Missing(t, fmt.Sprintf("a small disk needs root and the right to mount: %v: %s", err, strings.TrimSpace(string(out))))
 	}
 	t.Cleanup(func() {
 		if out, err := exec.Command("umount", dir).CombinedOutput(); err != nil {

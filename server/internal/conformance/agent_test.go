@@ -15,7 +15,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // asAgent has this program be an agent instead of its tests, with a fault.
@@ -130,7 +130,7 @@ func curlAgent(t *testing.T, run string) string {
 	t.Helper()
 	for _, tool := range []string{"bash", "curl", "openssl", "jq", "basenc"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			need.Missing(t, tool+" is missing: install bash, curl, openssl, jq and coreutils")
+			testenv.Missing(t, tool+" is missing: install bash, curl, openssl, jq and coreutils")
 		}
 	}
 	hook := filepath.Join(t.TempDir(), "hook")

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/memnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )

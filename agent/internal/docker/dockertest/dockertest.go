@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
-	"github.com/beckon-fleet/beckon/e2e/kit/build"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // Engine is the engine of this machine. Without one the test is skipped, or
@@ -29,7 +29,7 @@ func Engine(t testing.TB) *docker.Driver {
 		_, err = exec.LookPath("docker")
 	}
 	if err != nil {
-		need.Missing(t, "this test needs Docker: install docker.io, start it, and run as a user who may use it: "+err.Error())
+		testenv.Missing(t, "this test needs Docker: install docker.io, start it, and run as a user who may use it: "+err.Error())
 	}
 	t.Cleanup(func() { _ = driver.Close() })
 	return driver

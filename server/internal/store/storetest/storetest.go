@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -55,7 +55,7 @@ func Postgres(t *testing.T) string {
 	t.Helper()
 	server := os.Getenv("BECKON_TEST_POSTGRES")
 	if server == "" {
-		need.Missing(t, "BECKON_TEST_POSTGRES is not set: start a PostgreSQL and name it there, as in postgres://user@127.0.0.1/postgres?sslmode=disable")
+		testenv.Missing(t, "BECKON_TEST_POSTGRES is not set: start a PostgreSQL and name it there, as in postgres://user@127.0.0.1/postgres?sslmode=disable")
 	}
 	address, err := url.Parse(server)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/build"
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
 )
 
 // Site is a private network whose machines are containers: each has an agent

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/build"
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // program is what images hold: its behaviour is its arguments.
@@ -27,7 +27,7 @@ const program = "./agent/internal/app/testdata/instance"
 func Need(t testing.TB) {
 	t.Helper()
 	if _, err := Docker("version", "--format", "{{.Server.Version}}"); err != nil {
-		need.Missing(t, "this test needs Docker: install docker.io, start it, and run as a user who may use it: "+err.Error())
+		testenv.Missing(t, "this test needs Docker: install docker.io, start it, and run as a user who may use it: "+err.Error())
 	}
 }
 

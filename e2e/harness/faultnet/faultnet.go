@@ -1,7 +1,7 @@
-// Package hostile stands in an agent's way to its server, as proxies, captive
+// Package faultnet stands in an agent's way to its server, as proxies, captive
 // portals and broken networks do: some calls get another answer, or the right
 // one late, held back or cut.
-package hostile
+package faultnet
 
 import (
 	"net/http"
@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/kit/memnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
 // Answer answers a request instead of the server, to which next leads.

@@ -1,6 +1,6 @@
-// Package campus is a network that lets its machines out by proxies alone. It is a
+// Package netns is a network that lets its machines out by proxies alone. It is a
 // network namespace, which goes with the process that holds it, however a test ends.
-package campus
+package netns
 
 import (
 	crand "crypto/rand"
@@ -14,9 +14,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/need"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // Campus is such a network.
@@ -32,11 +32,11 @@ type Campus struct {
 func New(t testing.TB) *Campus {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		need.Missing(t, "this test needs network namespaces: run it as root")
+		testenv.Missing(t, "this test needs network namespaces: run it as root")
 	}
 	holder, err := proc.Start(proc.Spec{Name: "campus", Logs: t.TempDir(), Path: "unshare", Args: []string{"--net", "sleep", "infinity"}, Env: proc.Environ()})
 	if err != nil {
-		need.Missing(t, "this test needs unshare and ip: install util-linux and iproute2: "+err.Error())
+		testenv.Missing(t, "this test needs unshare and ip: install util-linux and iproute2: "+err.Error())
 	}
 	t.Cleanup(holder.Kill)
 	c := &Campus{space: fmt.Sprintf("/proc/%d/ns/net", holder.ID())}
@@ -52,10 +52,10 @@ func New(t testing.TB) *Campus {
 		return err
 	})
 	if !holder.Runs() || err != nil {
-		need.Missing(t, "this test needs network namespaces, and they are not allowed here: "+holder.Err())
+		testenv.Missing(t, "this test needs network namespaces, and they are not allowed here: "+holder.Err())
 	}
 	if err := c.lay(holder.ID()); err != nil {
-		need.Missing(t, "this test needs network namespaces, and one could not be connected: "+err.Error())
+		testenv.Missing(t, "this test needs network namespaces, and one could not be connected: "+err.Error())
 	}
 	return c
 }

@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 func TestProcess(t *testing.T) {

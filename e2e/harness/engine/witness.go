@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
 // Witness sees what happens to the containers of one node, while and although

@@ -1,6 +1,6 @@
-// Package gate is the proxy at the edge of a network, by which alone its machines get
+// Package connectproxy is the proxy at the edge of a network, by which alone its machines get
 // out. It takes CONNECT, and can be told to fail in the ways that such proxies do.
-package gate
+package connectproxy
 
 import (
 	"context"

@@ -15,8 +15,8 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/kit/proc"
-	"github.com/beckon-fleet/beckon/e2e/kit/wait"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // Config says what a cluster is made of.

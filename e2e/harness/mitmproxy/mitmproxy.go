@@ -1,6 +1,6 @@
-// Package opener is a proxy that opens TLS, as companies have them: it shows a
+// Package mitmproxy is a proxy that opens TLS, as companies have them: it shows a
 // certificate of its own, writes down all that passes, and hands it on.
-package opener
+package mitmproxy
 
 import (
 	"bytes"
@@ -24,7 +24,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/e2e/kit/hostile"
+	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
 // Name is whose certificate the proxy shows.
@@ -32,8 +32,8 @@ const Name = "Example Corp inspection"
 
 // Opener is such a proxy, in the place of the server.
 type Opener struct {
-	CA  string       // the file of its CA, PEM
-	Way *hostile.Way // from there to the server, on which calls can be answered otherwise
+	CA  string        // the file of its CA, PEM
+	Way *faultnet.Way // from there to the server, on which calls can be answered otherwise
 
 	server *http.Server
 	next   http.RoundTripper
@@ -48,7 +48,7 @@ type Opener struct {
 func New(t testing.TB, l net.Listener, dial func(ctx context.Context, network, address string) (net.Conn, error), as ...func(*http.Server)) *Opener {
 	t.Helper()
 	certificate, ca := issue(t)
-	o := &Opener{CA: filepath.Join(t.TempDir(), "proxy-ca.pem"), Way: hostile.New()}
+	o := &Opener{CA: filepath.Join(t.TempDir(), "proxy-ca.pem"), Way: faultnet.New()}
 	transport := &http.Transport{
 		DialContext: dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: true, DisableCompression: true,
 	}

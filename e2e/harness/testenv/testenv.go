@@ -1,0 +1,45 @@
+// Package testenv assigns tests to tiers and handles missing prerequisites.
+//
+// A test that calls neither [Integration] nor [Full] runs in every tier,
+// including go test -short. It must be fast and must not need root, Docker or
+// any installed package. See docs/testing.md.
+package testenv
+
+import (
+	"os"
+	"testing"
+)
+
+// Integration skips the test under go test -short. Call it from tests that
+// build binaries, need Docker, PostgreSQL or another installed package, or take
+// more than about a second.
+func Integration(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("integration test: run make test")
+	}
+}
+
+// Full skips the test unless it runs under make test-full.
+func Full(t testing.TB) {
+	t.Helper()
+	if !IsFull() {
+		t.Skip("slow test: run make test-full")
+	}
+}
+
+// IsFull reports whether the full tier is enabled (BECKON_TEST_FULL=1). Tests
+// use it to choose between a sample and an exhaustive set of cases.
+func IsFull() bool {
+	return os.Getenv("BECKON_TEST_FULL") == "1" && !testing.Short()
+}
+
+// Missing skips a test whose prerequisite is unavailable. With BECKON_CI=1 it
+// fails the test instead. The remedy should name what to install.
+func Missing(t testing.TB, remedy string) {
+	t.Helper()
+	if os.Getenv("BECKON_CI") == "1" && !testing.Short() {
+		t.Fatal(remedy)
+	}
+	t.Skip(remedy)
+}
