@@ -6,7 +6,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/access"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
-	"github.com/beckon-fleet/beckon/agent/internal/local"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -26,8 +26,8 @@ func AuthorizedKeys(ctx context.Context, cfg Config, user, key string) (lines []
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	here, question := local.Of(cfg.State), access.Question{User: user, Key: key}
-	a, err := local.Ask(ctx, here, access.Keys, question)
+	here, question := localapi.Of(cfg.State), access.Question{User: user, Key: key}
+	a, err := localapi.Ask(ctx, here, access.Keys, question)
 	if err != nil {
 		a = access.Look(here, question, clock())
 	}
@@ -37,7 +37,7 @@ func AuthorizedKeys(ctx context.Context, cfg Config, user, key string) (lines []
 // accessDocument is who may log in to the node.
 func (a *Agent) accessDocument() document {
 	a.access = &access.Service{
-		Node: a.identity.NodeID, Folder: local.Of(a.cfg.State), Journal: a.journal, Trusted: a.signingKeys,
+		Node: a.identity.NodeID, Folder: localapi.Of(a.cfg.State), Journal: a.journal, Trusted: a.signingKeys,
 		Clock: a.cfg.Clock, Log: a.cfg.Log, Used: a.uses.raise,
 	}
 	return document{

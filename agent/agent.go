@@ -19,11 +19,11 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/file"
+	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
-	"github.com/beckon-fleet/beckon/agent/internal/local"
-	"github.com/beckon-fleet/beckon/agent/internal/log"
-	"github.com/beckon-fleet/beckon/agent/internal/probe"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
+	"github.com/beckon-fleet/beckon/agent/internal/logs"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/agent/internal/secret"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
@@ -42,39 +42,39 @@ type Agent struct {
 	link       *link.Link
 	dispatcher *dispatch.Dispatcher
 	apps       *app.Service
-	logs       *log.Service
+	logs       *logs.Service
 	secrets    *secret.Service
 	access     *access.Service
-	local      *local.Server // for the programs of this machine
-	meter      probe.Meter   // of the measure loop alone
-	streamAt   time.Time     // from when a stream may be tried; of the watch loop alone, as the next five
-	noStream   string        // why there is none
-	oldHTTP    string        // why the next one is over HTTP/1.1; "" for not
-	briefs     int           // streams in a row that ended at once
-	streamed   bool          // a stream has worked, and no poll since
-	pollsFail  bool          // polls that wait do not come through
-	vainAt     time.Time     // from when a fetch in vain is not free; of the commands loop alone
-	config     document      // how this agent is to work; likewise
-	logins     document      // who may log in; of its loop alone
-	sameAt     time.Time     // as vainAt, of leases; of the logs loop alone
-	sets       document      // the secret sets of this node; of its loop alone
-	toldAt     time.Time     // as vainAt, of who has read them; of that loop alone
-	renewAgain time.Time     // from when a renewal that failed may be tried again; of the heartbeat loop alone, as the next
-	vainly     int           // renewals in a row that failed
-	behind     time.Duration // of this machine's clock, as it was told last; likewise
-	heard      bool          // the server that is called now has answered once
-	tried      int           // how many others were tried since
-	offBeat    bool          // the rhythm begins anew, at any part of the pace
-	beatAt     time.Time     // when the next heartbeat is due; of the heartbeat loop alone
-	silent     atomic.Bool   // the last heartbeat had no answer
-	beatNow    signal        // a heartbeat is due at once
-	fetch      signal        // there may be commands
-	results    signal        // there are results to send
-	report     signal        // the server wants to know what runs
-	leases     signal        // other logs are wanted
-	metrics    signal        // a sample is due, and then as often as the node is told
-	reads      signal        // somebody has read secrets
-	uses       signal        // sshd has asked for a key that may log in
+	local      *localapi.Server // for the programs of this machine
+	meter      hostinfo.Meter   // of the measure loop alone
+	streamAt   time.Time        // from when a stream may be tried; of the watch loop alone, as the next five
+	noStream   string           // why there is none
+	oldHTTP    string           // why the next one is over HTTP/1.1; "" for not
+	briefs     int              // streams in a row that ended at once
+	streamed   bool             // a stream has worked, and no poll since
+	pollsFail  bool             // polls that wait do not come through
+	vainAt     time.Time        // from when a fetch in vain is not free; of the commands loop alone
+	config     document         // how this agent is to work; likewise
+	logins     document         // who may log in; of its loop alone
+	sameAt     time.Time        // as vainAt, of leases; of the logs loop alone
+	sets       document         // the secret sets of this node; of its loop alone
+	toldAt     time.Time        // as vainAt, of who has read them; of that loop alone
+	renewAgain time.Time        // from when a renewal that failed may be tried again; of the heartbeat loop alone, as the next
+	vainly     int              // renewals in a row that failed
+	behind     time.Duration    // of this machine's clock, as it was told last; likewise
+	heard      bool             // the server that is called now has answered once
+	tried      int              // how many others were tried since
+	offBeat    bool             // the rhythm begins anew, at any part of the pace
+	beatAt     time.Time        // when the next heartbeat is due; of the heartbeat loop alone
+	silent     atomic.Bool      // the last heartbeat had no answer
+	beatNow    signal           // a heartbeat is due at once
+	fetch      signal           // there may be commands
+	results    signal           // there are results to send
+	report     signal           // the server wants to know what runs
+	leases     signal           // other logs are wanted
+	metrics    signal           // a sample is due, and then as often as the node is told
+	reads      signal           // somebody has read secrets
+	uses       signal           // sshd has asked for a key that may log in
 	recovered  broadcast
 	approved   chan struct{} // closed once there may be work
 
@@ -129,7 +129,7 @@ func New(cfg Config) (*Agent, error) {
 		if id != nil && id.NodeID == revoked.NodeID { // killed before its keys were gone
 			err = errors.Join(err, folder.Revoke(id.NodeID))
 		}
-		return nil, errors.Join(err, access.Forget(local.Of(cfg.State)))
+		return nil, errors.Join(err, access.Forget(localapi.Of(cfg.State)))
 	}
 	if err != nil {
 		return nil, err
@@ -161,7 +161,7 @@ func (a *Agent) open() (err error) {
 		return err
 	}
 	a.keys = trusted.Keys
-	if a.capacity, err = probe.Capacity(a.cfg.State); err != nil {
+	if a.capacity, err = hostinfo.Capacity(a.cfg.State); err != nil {
 		return err
 	}
 	engine, err := docker.New(a.cfg.Docker)
@@ -173,7 +173,7 @@ func (a *Agent) open() (err error) {
 		return err
 	}
 	certificate := a.identity.TLS()
-	a.meter = probe.Meter{Dir: a.cfg.State}
+	a.meter = hostinfo.Meter{Dir: a.cfg.State}
 	a.beatNow, a.fetch, a.results, a.report, a.leases, a.metrics = newSignal(), newSignal(), newSignal(), newSignal(), newSignal(), newSignal()
 	a.reads, a.uses = newSignal(), newSignal()
 	a.config, a.sets, a.logins = a.configDocument(), a.secretsDocument(), a.accessDocument()
@@ -187,8 +187,8 @@ func (a *Agent) open() (err error) {
 		Awaited: func(app string) bool { return a.dispatcher.Busy(api.Stop.Lane(api.StopPayload{AppID: app})) },
 		Clock:   a.cfg.Clock, Log: a.cfg.Log,
 	})
-	a.logs = log.New(log.Config{
-		Instances: a.apps.Instances, Sources: map[api.Runtime]log.Source{api.RuntimeDocker: engine, api.RuntimeProcess: programs},
+	a.logs = logs.New(logs.Config{
+		Instances: a.apps.Instances, Sources: map[api.Runtime]logs.Source{api.RuntimeDocker: engine, api.RuntimeProcess: programs},
 		Post: a.postLog, Backoff: link.Pause, Clock: a.cfg.Clock, Server: a.link.Now, Log: a.cfg.Log,
 	})
 	a.dispatcher = dispatch.New(dispatch.Config{
@@ -196,9 +196,9 @@ func (a *Agent) open() (err error) {
 		Ack: a.ack, Done: a.results.raise, Event: a.event, Backoff: link.Pause,
 	})
 	a.secrets = &secret.Service{Node: a.identity.NodeID, Folder: a.folder, Journal: a.journal, Clock: a.link.Now, Noted: a.reads.raise}
-	a.local = local.NewServer(local.Of(a.cfg.State), a.cfg.Log)
-	local.On(a.local, secret.Take, a.secrets.Give)
-	local.On(a.local, access.Keys, a.access.Answer)
+	a.local = localapi.NewServer(localapi.Of(a.cfg.State), a.cfg.Log)
+	localapi.On(a.local, secret.Take, a.secrets.Give)
+	localapi.On(a.local, access.Keys, a.access.Answer)
 	a.setLevel(a.memo.Config.LogLevel)
 	a.handlers()
 	if missing := a.dispatcher.Missing(); len(missing) > 0 {
@@ -271,7 +271,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.dispatcher.Wait()
 	a.logs.Wait()
 	if err := context.Cause(ctx); errors.Is(err, api.NodeRevoked) {
-		return errors.Join(err, a.folder.Revoke(a.identity.NodeID), access.Forget(local.Of(a.cfg.State)))
+		return errors.Join(err, a.folder.Revoke(a.identity.NodeID), access.Forget(localapi.Of(a.cfg.State)))
 	}
 	return nil
 }

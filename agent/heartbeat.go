@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
-	"github.com/beckon-fleet/beckon/agent/internal/probe"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -113,7 +113,7 @@ func (a *Agent) next() (api.HeartbeatRequest, error) {
 	a.noticed.beats++
 	req := a.capacity
 	wake := a.noticed.wake
-	req.N, req.Self, req.Wake = a.noticed.beats, probe.Self(), &wake
+	req.N, req.Self, req.Wake = a.noticed.beats, hostinfo.Self(), &wake
 	req.Proxy = a.link.Proxy()
 	req.Applied, req.ConfigDigest = &api.Applied{Commands: highest}, a.memo.Config.Digest
 	req.Health, req.ClockSkewS = a.noticed.health, a.link.Skew()
@@ -126,7 +126,7 @@ func (a *Agent) next() (api.HeartbeatRequest, error) {
 	}
 	if a.noticed.helloDue {
 		a.noticed.helloDue = false // what asks for one from now on means the next
-		req.Hello = probe.Hello()
+		req.Hello = hostinfo.Hello()
 		req.Hello.Tier, req.Hello.Runtimes = a.identity.Tier, a.noticed.runtimes
 		req.Hello.Capabilities = []string{api.CapabilityConfigDigest}
 	}

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/access"
+	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
-	"github.com/beckon-fleet/beckon/agent/internal/local"
-	"github.com/beckon-fleet/beckon/agent/internal/probe"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
@@ -119,7 +119,7 @@ func (j *joiner) join(ctx context.Context) (*state.Identity, error) {
 		return nil, err
 	}
 	req := api.JoinRequest{
-		Token: j.Token, CSR: csr, Hostname: probe.Hostname(), MachineID: probe.MachineID(""), PriorNodeID: j.prior,
+		Token: j.Token, CSR: csr, Hostname: hostinfo.Hostname(), MachineID: hostinfo.MachineID(""), PriorNodeID: j.prior,
 		OS: runtime.GOOS, Arch: runtime.GOARCH, AgentVersion: j.cfg.Version, Tier: j.cfg.Tier, Labels: j.Labels,
 		EncryptionKey: key.EncryptionKey(),
 	}
@@ -144,7 +144,7 @@ func (j *joiner) join(ctx context.Context) (*state.Identity, error) {
 	if res.Status == api.StatusAwaiting {
 		id.ApprovalCode = key.Code
 	}
-	return id, errors.Join(j.folder.Joined(id), access.Forget(local.Of(j.cfg.State))) // that was another node's
+	return id, errors.Join(j.folder.Joined(id), access.Forget(localapi.Of(j.cfg.State))) // that was another node's
 }
 
 // ask posts the join until there is an answer of the server's.

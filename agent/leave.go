@@ -9,7 +9,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/access"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
-	"github.com/beckon-fleet/beckon/agent/internal/local"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -53,7 +53,7 @@ func Leave(ctx context.Context, cfg Config, force bool) (node string, err error)
 	if err != nil && !errors.Is(err, api.NodeRevoked) { // that one says it is out already: an earlier answer was lost
 		return "", err
 	}
-	return id.Name, errors.Join(folder.Forget(), access.Forget(local.Of(cfg.State)))
+	return id.Name, errors.Join(folder.Forget(), access.Forget(localapi.Of(cfg.State)))
 }
 
 // aside is a process beside the agent that holds the node. Whoever asks to leave

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/probe"
+	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -19,7 +19,7 @@ func (a *Agent) measure(ctx context.Context) (time.Duration, error) {
 	pace := a.memo.Config.MetricsPace(a.cfg.Pace.Metrics)
 	a.mu.Unlock()
 	sample := &api.Metrics{IntervalS: int(pace.Seconds()), Node: a.meter.Read()}
-	capacity, err := probe.Capacity(a.cfg.State) // disks grow
+	capacity, err := hostinfo.Capacity(a.cfg.State) // disks grow
 	asking, cancel := context.WithTimeout(ctx, longestSample)
 	defer cancel()
 	sample.Instances, sample.Omitted = a.apps.Usage(asking)

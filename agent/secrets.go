@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/link"
-	"github.com/beckon-fleet/beckon/agent/internal/local"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/secret"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
@@ -24,7 +24,7 @@ func RunWith(ctx context.Context, cfg Config, sets []string, as string, command 
 			return err
 		}
 	}
-	return secret.Run(ctx, local.Of(cfg.State), sets, command)
+	return secret.Run(ctx, localapi.Of(cfg.State), sets, command)
 }
 
 // secretsDocument are the secret sets of the node.

@@ -82,7 +82,7 @@ func (a *Agent) watch(ctx context.Context) (time.Duration, error) {
 // mute reports whether a server was there, as far as one can tell, and said nothing:
 // so it is where HTTP/2 is blocked.
 func mute(err error) bool {
-	_, weather := errors.AsType[*client.Weather](err)
+	_, weather := errors.AsType[*client.IntermediaryError](err)
 	_, ours := errors.AsType[*api.Error](err)
 	_, stranger := errors.AsType[*client.PinError](err)
 	_, refused := errors.AsType[*link.ProxyError](err)

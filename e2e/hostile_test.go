@@ -333,7 +333,7 @@ func TestHostileLeave(t *testing.T) {
 			idle: true,
 			during: func(t *testing.T, bad faultnet.Weather) {
 				_, err := agent.Leave(t.Context(), s.cfg, false)
-				if _, ok := errors.AsType[*client.Weather](err); !ok {
+				if _, ok := errors.AsType[*client.IntermediaryError](err); !ok {
 					t.Errorf("%s: left with %v", bad.Name, err)
 				}
 				if n := s.node("web-1"); n.Status != api.StatusActive {

@@ -21,11 +21,11 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
-	"github.com/beckon-fleet/beckon/server/internal/log"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
+	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/metric"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
-	"github.com/beckon-fleet/beckon/server/internal/once"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -48,12 +48,12 @@ type Server struct {
 	commands  *command.Service
 	apps      *app.Service
 	files     *file.Service
-	logs      *log.Service
+	logs      *logs.Service
 	secrets   *secret.Service
 	access    *access.Service
 	events    *event.Service
 	audit     *audit.Service
-	once      *once.Keeper
+	once      *idempotency.Keeper
 	started   time.Time
 	stopping  chan struct{}
 	ready     readiness
@@ -152,7 +152,7 @@ func (s *Server) wire(keys *secret.Keys) {
 	s.audit = &audit.Service{
 		Store: s.store, Signer: s.authority.Signer, Trust: s.authority.TrustDocument, File: filepath.Join(s.cfg.Data, audit.File), Log: s.cfg.Log,
 	}
-	s.once = &once.Keeper{Store: s.store}
+	s.once = &idempotency.Keeper{Store: s.store}
 	s.nodes = &node.Service{
 		Store: s.store, Hub: s.hub, Authority: s.authority, Clock: s.cfg.Clock, Log: s.cfg.Log,
 		Pace: s.cfg.Pace.Heartbeat, Protocol: s.cfg.Protocol, AgentURL: s.cfg.AgentURL, AllSigned: s.cfg.AllowSigned,
@@ -165,7 +165,7 @@ func (s *Server) wire(keys *secret.Keys) {
 	s.apps.Follow()
 	s.commands.On(api.Diagnostics, followDiagnostics)
 	s.files = &file.Service{Store: s.store, Dir: filepath.Join(s.cfg.Data, "files"), Log: s.cfg.Log, Users: app.Users, Serves: app.Serves}
-	s.logs = &log.Service{
+	s.logs = &logs.Service{
 		Store: s.store, Hub: s.hub, Nodes: s.nodes, Clock: s.cfg.Clock, Log: s.cfg.Log, Stopping: s.stopping, Places: app.Places,
 	}
 	s.access = &access.Service{Store: s.store, Hub: s.hub, Signer: s.authority.Signer, Clock: s.cfg.Clock}

@@ -78,7 +78,7 @@ const (
 func TestWhatAProxySaysIsWeather(t *testing.T) {
 	for name, c := range map[string]struct {
 		status, header, body string
-		want                 client.Weather
+		want                 client.IntermediaryError
 		words                []string
 	}{
 		"page with 200":           {status: "200 OK", header: html, body: page, words: []string{"status 200", "text/html", seen}},
@@ -114,9 +114,9 @@ func TestWhatAProxySaysIsWeather(t *testing.T) {
 		"nobody known":            {status: "502 Bad Gateway", header: html + "Server: gws\r\n", body: "squid", words: []string{"did a proxy answer?"}},
 		"proxy wants a password":  {status: "407 Proxy Authentication Required", header: html + "Proxy-Authenticate: Basic\r\n", body: page, words: []string{"status 407"}},
 		"a firewall's 403":        {status: "403 Forbidden", header: html, body: page, words: []string{"status 403"}},
-		"unavailable page":        {status: "503 Service Unavailable", header: html + "Retry-After: 120\r\n", body: page, want: client.Weather{RetryAfter: 2 * time.Minute}},
+		"unavailable page":        {status: "503 Service Unavailable", header: html + "Retry-After: 120\r\n", body: page, want: client.IntermediaryError{RetryAfter: 2 * time.Minute}},
 		"unavailable till a date": {status: "503 Service Unavailable", header: html + "Retry-After: Fri, 31 Dec 2027 23:59:59 GMT\r\n", body: page},
-		"unavailable for ever":    {status: "503 Service Unavailable", header: html + "Retry-After: 4000000000\r\n", body: page, want: client.Weather{RetryAfter: 24 * time.Hour}},
+		"unavailable for ever":    {status: "503 Service Unavailable", header: html + "Retry-After: 4000000000\r\n", body: page, want: client.IntermediaryError{RetryAfter: 24 * time.Hour}},
 		"unavailable too long":    {status: "503 Service Unavailable", header: html + "Retry-After: 99999999999999999999\r\n", body: page},
 		"unavailable below 0":     {status: "503 Service Unavailable", header: html + "Retry-After: -5\r\n", body: page},
 		"JSON without a code":     {status: "410 Gone", header: ours, body: `{"type": "about:blank", "title": "Gone", "status": 410}`, words: []string{"status 410", "problem+json"}},
@@ -139,7 +139,7 @@ func TestWhatAProxySaysIsWeather(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			res, err := ask(t, says(t, c.status, c.header, c.body))
-			w, ok := errors.AsType[*client.Weather](err)
+			w, ok := errors.AsType[*client.IntermediaryError](err)
 			if !ok || !reflect.DeepEqual(res, api.AckResponse{}) {
 				t.Fatalf("it was taken for %+v, %v", res, err)
 			}
@@ -221,8 +221,8 @@ func TestEndlessBodyEnds(t *testing.T) {
 	}
 }
 
-func weatherOf(err error) *client.Weather {
-	w, _ := errors.AsType[*client.Weather](err)
+func weatherOf(err error) *client.IntermediaryError {
+	w, _ := errors.AsType[*client.IntermediaryError](err)
 	return w
 }
 

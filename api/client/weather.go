@@ -10,9 +10,9 @@ import (
 	"unicode"
 )
 
-// Weather is an answer that did not come from our server: a proxy's page, a
+// IntermediaryError is an answer that did not come from our server: a proxy's page, a
 // load balancer's 403. It is never a verdict on the caller; ask again.
-type Weather struct {
+type IntermediaryError struct {
 	Status      int
 	ContentType string
 	Location    string        // of a redirect, which is not followed
@@ -22,7 +22,7 @@ type Weather struct {
 }
 
 // Error says in one line what came instead of an answer.
-func (w *Weather) Error() string {
+func (w *IntermediaryError) Error() string {
 	text := fmt.Sprintf("not an answer of the server: status %d, %s", w.Status, w.ContentType)
 	if w.ContentType == "" {
 		text = fmt.Sprintf("not an answer of the server: status %d, no content type", w.Status)
@@ -40,7 +40,7 @@ func (w *Weather) Error() string {
 }
 
 func weather(answer *http.Response, body []byte) error {
-	return &Weather{
+	return &IntermediaryError{
 		Status:      answer.StatusCode,
 		ContentType: printable(answer.Header.Get("Content-Type"), 100),
 		Location:    printable(answer.Header.Get("Location"), 200),

@@ -111,7 +111,7 @@ func origin(address string) string {
 
 // check says what a person should look at.
 func check(err error) string {
-	if w, ok := errors.AsType[*client.Weather](err); ok {
+	if w, ok := errors.AsType[*client.IntermediaryError](err); ok {
 		return checkWeather(w)
 	}
 	if _, ok := errors.AsType[*client.PinError](err); ok {
@@ -134,7 +134,7 @@ func check(err error) string {
 	return "check the address, and that the server is running"
 }
 
-func checkWeather(w *client.Weather) string {
+func checkWeather(w *client.IntermediaryError) string {
 	if w.Status == http.StatusBadRequest && strings.Contains(w.Beginning, "HTTP request to an HTTPS server") {
 		return "it speaks TLS; the address begins with https://, not http://"
 	}
@@ -176,7 +176,7 @@ func classify(ctx context.Context, err error) *Failure {
 // network asks for the types themselves: net.Error is an interface that a
 // missing file's error satisfies as well.
 func network(err error) bool {
-	_, weather := errors.AsType[*client.Weather](err)
+	_, weather := errors.AsType[*client.IntermediaryError](err)
 	_, pin := errors.AsType[*client.PinError](err)
 	_, address := errors.AsType[*url.Error](err)
 	_, operation := errors.AsType[*net.OpError](err)

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/probe"
+	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
 )
 
 const (
@@ -30,7 +30,7 @@ func staySlim(ctx context.Context) {
 			return
 		case <-next.C:
 		}
-		if probe.Self().RSSBytes > plump && giveBack() != nil {
+		if hostinfo.Self().RSSBytes > plump && giveBack() != nil {
 			return // this system has no way to, and will have none
 		}
 		next.Reset(slimPace)

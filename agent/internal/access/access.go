@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
-	"github.com/beckon-fleet/beckon/agent/internal/local"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 )
@@ -40,7 +40,7 @@ const usesBox = "access-uses"
 // Service knows who may log in. Fill the exported fields, and Load it.
 type Service struct {
 	Node    string
-	Folder  local.Folder
+	Folder  localapi.Folder
 	Journal *journal.Journal
 	Trusted func() seal.Keys // that sign for the server
 	Clock   func() time.Time // this machine's

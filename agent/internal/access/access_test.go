@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
-	"github.com/beckon-fleet/beckon/agent/internal/local"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 )
@@ -38,7 +38,7 @@ func node(t *testing.T) (*Service, seal.Signer) {
 	}
 	t.Cleanup(func() { j.Close() })
 	return &Service{
-		Node: "node_1", Folder: local.Of(filepath.Join(dir, "state")), Journal: j, Clock: time.Now, Used: func() {},
+		Node: "node_1", Folder: localapi.Of(filepath.Join(dir, "state")), Journal: j, Clock: time.Now, Used: func() {},
 		Trusted: func() seal.Keys { return seal.Keys{"k": private.Public().(ed25519.PublicKey)} }, Log: slog.New(slog.DiscardHandler),
 	}, signer
 }

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/local"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 )
@@ -87,7 +87,7 @@ func line(k api.AccessKey) string {
 }
 
 // read reads the copy, and verifies nothing.
-func read(from local.Folder) (*snapshot, error) {
+func read(from localapi.Folder) (*snapshot, error) {
 	text, err := from.Read(copyName)
 	if err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func read(from local.Folder) (*snapshot, error) {
 }
 
 // Look answers from the copy that an agent has left.
-func Look(from local.Folder, q Question, clock time.Time) Answer {
+func Look(from localapi.Folder, q Question, clock time.Time) Answer {
 	s, err := read(from)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Answer{Why: "this machine is no node whose agent knows who may log in"}
@@ -116,7 +116,7 @@ func Look(from local.Folder, q Question, clock time.Time) Answer {
 }
 
 // Forget is for a machine that is no node any more, or another one: nobody is let in.
-func Forget(from local.Folder) error {
+func Forget(from localapi.Folder) error {
 	if err := from.Remove(copyName); err != nil {
 		return fmt.Errorf("forget who may log in: %w", err)
 	}

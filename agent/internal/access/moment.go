@@ -3,7 +3,7 @@ package access
 import (
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/probe"
+	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
 )
 
 // moment is a time by the server's clock, and what this machine's showed then.
@@ -15,7 +15,7 @@ type moment struct {
 }
 
 func note(server, clock time.Time) moment {
-	boot, up := probe.Uptime()
+	boot, up := hostinfo.Uptime()
 	return moment{Server: server.UTC(), Clock: clock.UTC().Round(0), Boot: boot, UptimeMS: up.Milliseconds()}
 }
 
@@ -24,7 +24,7 @@ func note(server, clock time.Time) moment {
 // how long the machine has run since.
 func (m moment) now(clock time.Time) time.Time {
 	least := m.Server
-	if boot, up := probe.Uptime(); boot != "" && boot == m.Boot {
+	if boot, up := hostinfo.Uptime(); boot != "" && boot == m.Boot {
 		least = least.Add(max(0, up-time.Duration(m.UptimeMS)*time.Millisecond))
 	}
 	if now := m.Server.Add(clock.Round(0).Sub(m.Clock)); now.After(least) {

@@ -207,7 +207,7 @@ func TestRefusedAckNeverRuns(t *testing.T) {
 func TestUnansweredAckIsAskedAgain(t *testing.T) {
 	for name, failure := range map[string]error{
 		"network":     errNoAnswer,
-		"weather":     &client.Weather{Status: 403},
+		"weather":     &client.IntermediaryError{Status: 403},
 		"unavailable": api.Errorf(api.Unavailable, "later"),
 		"slow down":   api.Errorf(api.NodeUnknown, "restored?"),
 		"revoked":     api.Errorf(api.NodeRevoked, "out"),

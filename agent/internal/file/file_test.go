@@ -125,7 +125,7 @@ func TestGoesOnWhereItBrokeOff(t *testing.T) {
 // A far end that answers otherwise gives no byte to whoever has some already.
 func TestHostileAnswers(t *testing.T) {
 	t.Parallel()
-	weather := func(err error) bool { _, ok := errors.AsType[*client.Weather](err); return ok }
+	weather := func(err error) bool { _, ok := errors.AsType[*client.IntermediaryError](err); return ok }
 	says := func(word string) func(error) bool {
 		return func(err error) bool { return err != nil && strings.Contains(err.Error(), word) }
 	}

@@ -226,7 +226,7 @@ func Pause(err error, failures int) time.Duration {
 		}
 		asked = problem.RetryAfter
 	}
-	if w, ok := errors.AsType[*client.Weather](err); ok {
+	if w, ok := errors.AsType[*client.IntermediaryError](err); ok {
 		asked = w.RetryAfter
 	}
 	if asked > 0 {

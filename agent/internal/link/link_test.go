@@ -47,9 +47,9 @@ func TestPause(t *testing.T) {
 		least, most time.Duration
 	}{
 		"network":               {context.DeadlineExceeded, time.Second, 2 * time.Second},
-		"weather":               {&client.Weather{Status: 502}, time.Second, 2 * time.Second},
-		"weather that says":     {&client.Weather{Status: 503, RetryAfter: 2 * time.Minute}, 2 * time.Minute, 2*time.Minute + 2*time.Second},
-		"weather for a day":     {&client.Weather{Status: 503, RetryAfter: 24 * time.Hour}, 5 * time.Minute, 5*time.Minute + 2*time.Second},
+		"weather":               {&client.IntermediaryError{Status: 502}, time.Second, 2 * time.Second},
+		"weather that says":     {&client.IntermediaryError{Status: 503, RetryAfter: 2 * time.Minute}, 2 * time.Minute, 2*time.Minute + 2*time.Second},
+		"weather for a day":     {&client.IntermediaryError{Status: 503, RetryAfter: 24 * time.Hour}, 5 * time.Minute, 5*time.Minute + 2*time.Second},
 		"unavailable":           {unavailable(0), time.Second, 2 * time.Second},
 		"unavailable that says": {unavailable(time.Minute), time.Minute, time.Minute + 2*time.Second},
 		"to be upgraded":        {api.Errorf(api.UpgradeRequired, "no"), 5 * time.Minute, 5 * time.Minute},

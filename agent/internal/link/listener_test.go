@@ -178,7 +178,7 @@ func TestWeather(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := listen(t, c.answer)
-			w, ok := errors.AsType[*client.Weather](a.err)
+			w, ok := errors.AsType[*client.IntermediaryError](a.err)
 			if a.opened || !ok || len(a.events) != 0 || w.RetryAfter != c.after || !strings.Contains(w.Error(), c.says) || a.took > time.Minute {
 				t.Errorf("got %+v, want weather that says %q", a, c.says)
 			}

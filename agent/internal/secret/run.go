@@ -14,19 +14,19 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/beckon-fleet/beckon/agent/internal/local"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/api"
 )
 
 // Run makes this process the program that command names, with what the sets hold in
 // its environment; a later set counts before an earlier one. It returns only when it
 // has failed: then nothing was run. The values were nowhere else.
-func Run(ctx context.Context, agent local.Folder, sets, command []string) error {
+func Run(ctx context.Context, agent localapi.Folder, sets, command []string) error {
 	path, err := exec.LookPath(command[0])
 	if err != nil {
 		return fmt.Errorf("find the program: %w", err)
 	}
-	given, err := local.Ask(ctx, agent, Take, TakeRequest{Sets: sets, Command: filepath.Base(command[0])})
+	given, err := localapi.Ask(ctx, agent, Take, TakeRequest{Sets: sets, Command: filepath.Base(command[0])})
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
-	"github.com/beckon-fleet/beckon/agent/internal/local"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -82,7 +82,7 @@ func (s *Service) Give(ctx context.Context, req TakeRequest) (res api.SecretSets
 		return res, api.Errorf(api.Unavailable, "this node was not given its secret sets yet: its agent has not reached the server since it joined")
 	}
 	defer s.Noted()
-	by := local.User(ctx)
+	by := localapi.User(ctx)
 	for _, name := range req.Sets {
 		set, no := pick(there.Sets, name, by)
 		if no != nil {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
-	"github.com/beckon-fleet/beckon/agent/internal/local"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/secret"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
@@ -21,7 +21,7 @@ import (
 )
 
 // node is an agent as far as programs that want secrets see it.
-func node(t *testing.T) (*secret.Service, local.Folder) {
+func node(t *testing.T) (*secret.Service, localapi.Folder) {
 	t.Helper()
 	dir, log := filepath.Join(t.TempDir(), "state"), slog.New(slog.DiscardHandler)
 	folder, err := state.Open(dir, time.Now, log)
@@ -33,8 +33,8 @@ func node(t *testing.T) (*secret.Service, local.Folder) {
 		t.Fatal(err)
 	}
 	s := &secret.Service{Node: "node_1", Folder: folder, Journal: j, Clock: time.Now, Noted: func() {}}
-	server := local.NewServer(local.Of(dir), log)
-	local.On(server, secret.Take, s.Give)
+	server := localapi.NewServer(localapi.Of(dir), log)
+	localapi.On(server, secret.Take, s.Give)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- server.Run(ctx) }()
@@ -45,13 +45,13 @@ func node(t *testing.T) (*secret.Service, local.Folder) {
 		}
 	})
 	wait.For(t, "the agent", func() error {
-		_, err := local.Ask(t.Context(), local.Of(dir), secret.Take, secret.TakeRequest{})
-		if errors.Is(err, local.ErrSilent) {
+		_, err := localapi.Ask(t.Context(), localapi.Of(dir), secret.Take, secret.TakeRequest{})
+		if errors.Is(err, localapi.ErrSilent) {
 			return err
 		}
 		return nil
 	})
-	return s, local.Of(dir)
+	return s, localapi.Of(dir)
 }
 
 // All sets or none; and who read them is told once, with what was refused.
@@ -60,7 +60,7 @@ func TestGive(t *testing.T) {
 	s, here := node(t)
 	take := func(code api.Code, sets ...string) api.SecretSets {
 		t.Helper()
-		got, err := local.Ask(t.Context(), here, secret.Take, secret.TakeRequest{Sets: sets, Command: "psql"})
+		got, err := localapi.Ask(t.Context(), here, secret.Take, secret.TakeRequest{Sets: sets, Command: "psql"})
 		if code == "" && err != nil || code != "" && !errors.Is(err, code) || err != nil && len(got.Sets) > 0 {
 			t.Errorf("%v: %+v, %v", sets, got, err)
 		}
@@ -128,7 +128,7 @@ func TestGivesOneByOne(t *testing.T) {
 	var askers sync.WaitGroup
 	for range 16 {
 		askers.Go(func() {
-			_, err := local.Ask(t.Context(), here, secret.Take, secret.TakeRequest{Sets: []string{"a", "b"}})
+			_, err := localapi.Ask(t.Context(), here, secret.Take, secret.TakeRequest{Sets: []string{"a", "b"}})
 			if !errors.Is(err, api.NotFound) {
 				t.Error(err)
 			}

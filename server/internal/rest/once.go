@@ -12,7 +12,7 @@ import (
 	"net/http"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/once"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 )
 
 // serveOnce is serve for a request that has a name.
@@ -25,7 +25,7 @@ func (b *binding[Req, Res]) serveOnce(w http.ResponseWriter, q *http.Request, na
 	// of the body one could guess a short secret in it.
 	hash := hmac.New(sha256.New, []byte(q.Header.Get("Authorization")))
 	fmt.Fprintf(hash, "%s %s\n%s", q.Method, q.URL.RequestURI(), body)
-	named := once.Request{
+	named := idempotency.Request{
 		Scope: b.router.caller(q) + " " + b.endpoint.Method + " " + b.endpoint.Path, Key: name, Hash: hex.EncodeToString(hash.Sum(nil)),
 	}
 	ctx, first, err := b.router.keeper.Begin(q.Context(), named)
@@ -40,8 +40,8 @@ func (b *binding[Req, Res]) serveOnce(w http.ResponseWriter, q *http.Request, na
 }
 
 // first does what is asked, and keeps the answer.
-func (b *binding[Req, Res]) first(ctx context.Context, w http.ResponseWriter, q *http.Request, named once.Request, req Req) {
-	var kept *once.Answer
+func (b *binding[Req, Res]) first(ctx context.Context, w http.ResponseWriter, q *http.Request, named idempotency.Request, req Req) {
+	var kept *idempotency.Answer
 	ended := false
 	end := func() {
 		if ended {
@@ -67,7 +67,7 @@ func (b *binding[Req, Res]) first(ctx context.Context, w http.ResponseWriter, q 
 }
 
 // keepable is the answer without its secret.
-func keepable(status int, res any) (*once.Answer, error) {
+func keepable(status int, res any) (*idempotency.Answer, error) {
 	if s, ok := res.(interface{ WithoutSecret() any }); ok {
 		res = s.WithoutSecret()
 	}
@@ -75,11 +75,11 @@ func keepable(status int, res any) (*once.Answer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode answer: %w", err)
 	}
-	return &once.Answer{Status: status, Body: string(text)}, nil
+	return &idempotency.Answer{Status: status, Body: string(text)}, nil
 }
 
 // replay gives the first answer again; where it held a secret, a new one.
-func (b *binding[Req, Res]) replay(w http.ResponseWriter, q *http.Request, first once.Answer) {
+func (b *binding[Req, Res]) replay(w http.ResponseWriter, q *http.Request, first idempotency.Answer) {
 	var res Res
 	err := json.Unmarshal([]byte(first.Body), &res)
 	if err == nil && b.again != nil {

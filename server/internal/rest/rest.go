@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/once"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/go-chi/chi/v5"
 )
 
@@ -33,7 +33,7 @@ const retryAfter = 5 * time.Second
 type Router struct {
 	chi.Router
 	strict bool
-	keeper *once.Keeper // nil where keys mean nothing
+	keeper *idempotency.Keeper // nil where keys mean nothing
 	caller func(*http.Request) string
 	guard  Guard // nil where none is needed
 }
@@ -43,7 +43,7 @@ type Guard func(api.Description) func(http.Handler) http.Handler
 
 // Once has calls that carry an Idempotency-Key answered once; caller says who
 // calls.
-func (r *Router) Once(k *once.Keeper, caller func(*http.Request) string) {
+func (r *Router) Once(k *idempotency.Keeper, caller func(*http.Request) string) {
 	r.keeper, r.caller = k, caller
 }
 

@@ -137,7 +137,7 @@ func TestRefusalsHaveCodes(t *testing.T) {
 		}
 	}
 	_, err = client.Call(t.Context(), c, api.Endpoint[struct{}, struct{}]{Method: "GET", Path: "/page"}, struct{}{})
-	if w, ok := errors.AsType[*client.Weather](err); !ok || w.Status != http.StatusForbidden {
+	if w, ok := errors.AsType[*client.IntermediaryError](err); !ok || w.Status != http.StatusForbidden {
 		t.Errorf("a proxy's page is weather, got %v", err)
 	}
 	for body, want := range map[string]int{

@@ -19,7 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
-	logs "github.com/beckon-fleet/beckon/server/internal/log"
+	logs "github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"

@@ -1,7 +1,7 @@
-// Package log hands what apps write from their nodes to whoever reads it. A node
+// Package logs hands what apps write from their nodes to whoever reads it. A node
 // is asked by leases (PROTOCOL.md section 8.1): one for each app that is
 // followed there, however many follow it, and one for each look at the past.
-package log
+package logs
 
 import (
 	"context"

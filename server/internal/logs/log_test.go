@@ -1,4 +1,4 @@
-package log_test
+package logs_test
 
 import (
 	"errors"

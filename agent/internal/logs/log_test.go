@@ -1,4 +1,4 @@
-package log_test
+package logs_test
 
 import (
 	"context"
@@ -14,14 +14,14 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
-	"github.com/beckon-fleet/beckon/agent/internal/log"
+	"github.com/beckon-fleet/beckon/agent/internal/logs"
 	"github.com/beckon-fleet/beckon/api"
 )
 
 // node is what stands around the service: the runtime below, and the far end of
 // the wire above.
 type node struct {
-	*log.Service
+	*logs.Service
 	t     *testing.T
 	begin time.Time
 	wrong time.Duration // the node's clock is ahead by so much
@@ -43,13 +43,13 @@ func newNode(t *testing.T) *node {
 	n.here = []api.DeploymentReport{{
 		DeploymentID: "dep_1", State: api.DeploymentRunning, Instance: &api.RunningInstance{ID: "c1", Runtime: api.RuntimeDocker, StartedAt: &started},
 	}}
-	n.Service = log.New(log.Config{
+	n.Service = logs.New(logs.Config{
 		Instances: func(context.Context, string) ([]api.DeploymentReport, error) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			return slices.Clone(n.here), nil
 		},
-		Sources: map[api.Runtime]log.Source{api.RuntimeDocker: n},
+		Sources: map[api.Runtime]logs.Source{api.RuntimeDocker: n},
 		Post:    n.post, Backoff: func(error, int) time.Duration { return time.Second },
 		Clock: func() time.Time { return time.Now().Add(n.wrong) }, Server: time.Now, Log: slog.New(slog.DiscardHandler),
 	})

@@ -1,4 +1,4 @@
-package probe_test
+package hostinfo_test
 
 import (
 	"crypto/sha256"
@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/agent/internal/probe"
+	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -62,7 +62,7 @@ func TestMachineID(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		got := probe.MachineID(root)
+		got := hostinfo.MachineID(root)
 		if got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
@@ -73,11 +73,11 @@ func TestMachineID(t *testing.T) {
 }
 
 func TestCapacity(t *testing.T) {
-	got, err := probe.Capacity(t.TempDir())
+	got, err := hostinfo.Capacity(t.TempDir())
 	if err != nil || got.Validate() != nil || got.CPUCores != runtime.NumCPU() || got.MemBytes < 64<<20 || got.DiskBytes < 64<<20 {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	if _, err := probe.Capacity(filepath.Join(t.TempDir(), "none")); err == nil || !strings.Contains(err.Error(), "none") {
+	if _, err := hostinfo.Capacity(filepath.Join(t.TempDir(), "none")); err == nil || !strings.Contains(err.Error(), "none") {
 		t.Errorf("of a folder that is not there: %v", err)
 	}
 }
@@ -85,7 +85,7 @@ func TestCapacity(t *testing.T) {
 // What the agent says of itself fits, all of it, and what is not known is
 // absent.
 func TestHelloAndSelfFit(t *testing.T) {
-	req := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1, DiskBytes: 1, Hello: probe.Hello(), Self: probe.Self()}
+	req := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1, DiskBytes: 1, Hello: hostinfo.Hello(), Self: hostinfo.Self()}
 	text, err := json.Marshal(req)
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func TestHelloAndSelfFit(t *testing.T) {
 		t.Errorf("%s became %s: %v", text, again, err)
 	}
 	h := got.Hello
-	if h.OS != runtime.GOOS || h.Arch != runtime.GOARCH || h.Hostname != probe.Hostname() || h.Release == nil || h.Tier != nil {
+	if h.OS != runtime.GOOS || h.Arch != runtime.GOARCH || h.Hostname != hostinfo.Hostname() || h.Release == nil || h.Tier != nil {
 		t.Errorf("got %+v", h)
 	}
 	if got.Self.Goroutines < 1 {
@@ -112,11 +112,11 @@ func TestHelloAndSelfFit(t *testing.T) {
 
 func TestInstallation(t *testing.T) {
 	t.Setenv("INVOCATION_ID", "0123")
-	if kind := probe.Hello().Release.Kind; kind != "systemd" {
+	if kind := hostinfo.Hello().Release.Kind; kind != "systemd" {
 		t.Errorf("under systemd it is %s", kind)
 	}
 	t.Setenv("INVOCATION_ID", "")
-	if kind := probe.Hello().Release.Kind; kind != "container" && kind != "manual" {
+	if kind := hostinfo.Hello().Release.Kind; kind != "container" && kind != "manual" {
 		t.Errorf("without systemd it is %s", kind)
 	}
 }

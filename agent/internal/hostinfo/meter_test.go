@@ -1,4 +1,4 @@
-package probe_test
+package hostinfo_test
 
 import (
 	"encoding/json"
@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/agent/internal/probe"
+	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
 )
 
 // Field case: what cannot be measured is absent, and never 0, NaN or more than
@@ -17,7 +17,7 @@ func TestMeter(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(root, "proc"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	meter := probe.Meter{Root: root, Dir: filepath.Join(root, "none")}
+	meter := hostinfo.Meter{Root: root, Dir: filepath.Join(root, "none")}
 	long := "\ncpu0 1 2 3 4\nintr " + strings.Repeat("0 ", 5000)
 	for _, look := range []struct{ what, stat, meminfo, want string }{
 		{"nothing to read", "", "", `{}`},
@@ -43,11 +43,11 @@ func TestMeter(t *testing.T) {
 }
 
 func TestMeterOfThisMachine(t *testing.T) {
-	has, err := probe.Capacity(t.TempDir())
+	has, err := hostinfo.Capacity(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	used := (&probe.Meter{Dir: t.TempDir()}).Read()
+	used := (&hostinfo.Meter{Dir: t.TempDir()}).Read()
 	if used.CPUPct != nil || used.DiskUsed == nil || *used.DiskUsed <= 0 || *used.DiskUsed > has.DiskBytes {
 		t.Errorf("got %+v of %+v", used, has)
 	}

@@ -1,7 +1,7 @@
-// Package once has a repeated request answered like the first one: operators
+// Package idempotency has a repeated request answered like the first one: operators
 // name a request by an Idempotency-Key, and may send it again when its answer
 // was lost (PROTOCOL.md section 13).
-package once
+package idempotency
 
 import (
 	"context"

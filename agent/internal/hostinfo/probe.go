@@ -1,6 +1,6 @@
-// Package probe reads what a machine is and has. What cannot be read is
+// Package hostinfo reads what a machine is and has. What cannot be read is
 // absent, never zero.
-package probe
+package hostinfo
 
 import (
 	"crypto/sha256"

@@ -1,7 +1,7 @@
-// Package log brings what the node's apps write to whoever reads it, for as long
+// Package logs brings what the node's apps write to whoever reads it, for as long
 // as somebody does (PROTOCOL.md section 8.1). It waits for no command, and no
 // command waits for it.
-package log
+package logs
 
 import (
 	"context"

@@ -1,7 +1,7 @@
-// Package local is what an agent says to the other programs of its machine: by
+// Package localapi is what an agent says to the other programs of its machine: by
 // files that everybody may read, and by HTTP over a unix socket, where each call
 // comes with the user whom the kernel names.
-package local
+package localapi
 
 import (
 	"errors"

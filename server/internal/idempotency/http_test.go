@@ -1,4 +1,4 @@
-package once_test
+package idempotency_test
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
-	"github.com/beckon-fleet/beckon/server/internal/once"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
@@ -35,7 +35,7 @@ type surface struct {
 func newSurface(t *testing.T, f *servertest.Fleet) *surface {
 	s := &surface{t: t}
 	r := rest.NewRouter(true, recoverer)
-	r.Once(&once.Keeper{Store: f.Store}, func(*http.Request) string { return "optok_1" })
+	r.Once(&idempotency.Keeper{Store: f.Store}, func(*http.Request) string { return "optok_1" })
 	rest.Bind(r, makeThing, func(ctx context.Context, req thing) (thing, error) {
 		err := effect(ctx, f)
 		made := effects(t, f)
