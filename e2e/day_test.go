@@ -19,7 +19,7 @@ func TestADay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pace = server.Pace{Heartbeat: time.Minute, Flush: time.Minute, Sweep: time.Minute}
+		w.pace = server.Intervals{Heartbeat: time.Minute, Flush: time.Minute, Sweep: time.Minute}
 		w.up()
 		cfg, joined := w.join("web-1", agent.Config{Pace: agent.Pace{Observe: 10 * time.Minute, Metrics: 10 * time.Minute}})
 		if joined.Already || joined.Name != "web-1" {

@@ -164,7 +164,7 @@ func TestReadOnlyDisk(t *testing.T) {
 		w.down()
 		mend := durabletest.ReadOnly(t, disk)
 		_, agentErr := agent.New(cfg)
-		_, serverErr := server.New(t.Context(), server.Config{Data: w.data, Log: w.log})
+		_, serverErr := server.New(t.Context(), server.Config{DataDir: w.data, Log: w.log})
 		for folder, err := range map[string]error{cfg.State: agentErr, w.data: serverErr} {
 			if !errors.Is(err, syscall.EROFS) || !strings.Contains(err.Error(), folder+" cannot be written") {
 				t.Errorf("on a read-only disk it says %v", err)

@@ -44,7 +44,7 @@ func TestKilledReconcile(t *testing.T) {
 		})
 		return d.ID
 	}
-	cfg := server.Config{Data: s.cluster.Data, Log: slog.New(slog.DiscardHandler)}
+	cfg := server.Config{DataDir: s.cluster.Data, Log: slog.New(slog.DiscardHandler)}
 	known := deploy()
 	var backup bytes.Buffer
 	if _, err := server.Backup(t.Context(), cfg, &backup, ""); err != nil {

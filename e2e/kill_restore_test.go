@@ -40,28 +40,28 @@ func TestKilledRestore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	k := killer{t, filepath.Join(programs.Dir(t), "beckon"), filepath.Join(dir, "trap"), ""}
-	old, backup := server.Config{Data: filepath.Join(dir, "old")}, filepath.Join(dir, "backup")
+	old, backup := server.Config{DataDir: filepath.Join(dir, "old")}, filepath.Join(dir, "backup")
 	k.tokens(old)
 	for _, point := range []string{"backup copied", "backup finished"} {
-		k.run(point, "backup", backup, "--data", old.Data)
+		k.run(point, "backup", backup, "--data", old.DataDir)
 		if _, err := os.Stat(backup); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("killed at %q, it left something: %v", point, err)
 		}
 	}
-	k.run("", "backup", backup, "--data", old.Data) // of one token
+	k.run("", "backup", backup, "--data", old.DataDir) // of one token
 	if _, err := server.MintToken(t.Context(), old); err != nil {
 		t.Fatal(err)
 	}
 	if n := k.tokens(old); n != 2 {
 		t.Fatalf("there are %d tokens", n)
 	}
-	if left, err := filepath.Glob(filepath.Join(old.Data, ".tmp-*")); len(left) > 0 || err != nil {
+	if left, err := filepath.Glob(filepath.Join(old.DataDir, ".tmp-*")); len(left) > 0 || err != nil {
 		t.Errorf("killed backups left %v, %v", left, err)
 	}
 	latest := filepath.Join(dir, "latest")
-	k.run("", "backup", latest, "--data", old.Data)
-	t.Run("sqlite", func(t *testing.T) { k.restores(t, "", old.Data, backup, latest) })
-	t.Run("postgres", func(t *testing.T) { k.restores(t, postgres(t), old.Data, backup, latest) })
+	k.run("", "backup", latest, "--data", old.DataDir)
+	t.Run("sqlite", func(t *testing.T) { k.restores(t, "", old.DataDir, backup, latest) })
+	t.Run("postgres", func(t *testing.T) { k.restores(t, postgres(t), old.DataDir, backup, latest) })
 }
 
 // restores kills one at each point, and wants what is then there to be backup or
@@ -72,9 +72,9 @@ func (k killer) restores(t *testing.T, database, data, backup, latest string) {
 		if !slices.Contains(d.with, database != "") {
 			continue
 		}
-		cfg := server.Config{Data: durabletest.Copy(t, data), Database: database}
+		cfg := server.Config{DataDir: durabletest.Copy(t, data), Database: database}
 		k.database = database
-		to := []string{"--data", cfg.Data, "--replace"}
+		to := []string{"--data", cfg.DataDir, "--replace"}
 		if database != "" {
 			k.run("", append([]string{"restore", latest}, to...)...)
 		}
@@ -82,7 +82,7 @@ func (k killer) restores(t *testing.T, database, data, backup, latest string) {
 		if n, want := k.tokens(cfg), map[bool]int64{true: 1, false: 2}[d.restored]; n != want {
 			t.Errorf("killed at %q with %q, the next server has %d tokens, want %d", d.point, database, n, want)
 		}
-		if left, err := filepath.Glob(filepath.Join(cfg.Data, ".restore-*")); len(left) > 0 || err != nil {
+		if left, err := filepath.Glob(filepath.Join(cfg.DataDir, ".restore-*")); len(left) > 0 || err != nil {
 			t.Errorf("killed at %q, %v is left, %v", d.point, left, err)
 		}
 	}
@@ -122,7 +122,7 @@ func (k killer) tokens(cfg server.Config) int64 {
 	s.Close()
 	findings, checkErr := server.Check(k.t.Context(), cfg)
 	for _, f := range findings {
-		if f.Verdict != server.Whole {
+		if f.Status != server.CheckOK {
 			k.t.Errorf("%+v", f)
 		}
 	}

@@ -110,7 +110,7 @@ func newPlane(t *testing.T) *plane {
 	t.Helper()
 	agents, operators := loopback(t), loopback(t)
 	s, err := server.New(t.Context(), server.Config{
-		Data: filepath.Join(t.TempDir(), "server"), AgentURL: "https://" + agents.Addr().String(), Log: slog.New(slog.DiscardHandler),
+		DataDir: filepath.Join(t.TempDir(), "server"), AgentURL: "https://" + agents.Addr().String(), Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

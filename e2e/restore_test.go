@@ -19,7 +19,7 @@ import (
 func (w *world) restore(backup []byte) {
 	w.t.Helper()
 	w.down()
-	if _, err := server.Restore(w.t.Context(), server.Config{Data: w.data, Clock: w.now, Log: w.log}, bytes.NewReader(backup), server.RestoreOptions{Replace: true}); err != nil {
+	if _, err := server.Restore(w.t.Context(), server.Config{DataDir: w.data, Clock: w.now, Log: w.log}, bytes.NewReader(backup), server.RestoreOptions{Replace: true}); err != nil {
 		w.t.Fatal(err)
 	}
 	w.up()
@@ -28,7 +28,7 @@ func (w *world) restore(backup []byte) {
 func (w *world) backup() []byte {
 	w.t.Helper()
 	var out bytes.Buffer
-	if _, err := server.Backup(w.t.Context(), server.Config{Data: w.data, Clock: w.now, Log: w.log}, &out, ""); err != nil {
+	if _, err := server.Backup(w.t.Context(), server.Config{DataDir: w.data, Clock: w.now, Log: w.log}, &out, ""); err != nil {
 		w.t.Fatal(err)
 	}
 	return out.Bytes()
@@ -112,7 +112,7 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 		damaged := durabletest.Copy(t, w.data)
 		durabletest.Damages["half"](t, filepath.Join(damaged, "keys.json"))
 		for dir, want := range map[string]string{w.data: "kept", damaged: "lost"} {
-			res, err := server.Restore(t.Context(), server.Config{Data: dir, Clock: w.now, Log: w.log}, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
+			res, err := server.Restore(t.Context(), server.Config{DataDir: dir, Clock: w.now, Log: w.log}, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
 			if string(res.Keys) != want || err != nil {
 				t.Errorf("the newer keys are %s, want %s, %v", res.Keys, want, err)
 			}
@@ -126,9 +126,9 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 		if c := must(w, api.SendCommand, stop); c.State != api.Succeeded {
 			t.Errorf("a command is %s", c.State)
 		}
-		findings, err := server.Check(t.Context(), server.Config{Data: w.data, Clock: w.now, Log: w.log})
+		findings, err := server.Check(t.Context(), server.Config{DataDir: w.data, Clock: w.now, Log: w.log})
 		for _, f := range findings {
-			if f.Verdict != server.Whole {
+			if f.Status != server.CheckOK {
 				t.Errorf("%+v", f)
 			}
 		}

@@ -194,7 +194,7 @@ func TestStreamOfTheCaller(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
-				w.pace = server.Pace{Stream: time.Hour, Heartbeat: time.Minute, Flush: time.Minute, Sweep: time.Minute}
+				w.pace = server.Intervals{StreamMaxAge: time.Hour, Heartbeat: time.Minute, Flush: time.Minute, Sweep: time.Minute}
 				w.up()
 				cfg, _ := w.join("web-1", agent.Config{})
 				_, other := w.join("web-2", agent.Config{})

@@ -29,8 +29,8 @@ type world struct {
 	t        *testing.T
 	data     string
 	protocol api.ProtocolRange
-	pace     server.Pace  // what is left out is that of a server in service
-	slept    atomic.Int64 // how much the wall clocks are ahead of the timers, after suspends
+	pace     server.Intervals // what is left out is that of a server in service
+	slept    atomic.Int64     // how much the wall clocks are ahead of the timers, after suspends
 	log      *slog.Logger
 	contract *contract.Contract // what all traffic is held to
 	docker   *dockerEngine      // of every machine; nil for none
@@ -65,8 +65,8 @@ func inWorld(t *testing.T, test func(*testing.T, *world)) {
 func (w *world) up() {
 	w.t.Helper()
 	s, err := server.New(w.t.Context(), server.Config{
-		Data: w.data, AgentURL: "https://server", Protocol: w.protocol, Log: w.log,
-		Clock: w.now, Pace: w.pace,
+		DataDir: w.data, AgentURL: "https://server", Protocol: w.protocol, Log: w.log,
+		Clock: w.now, Intervals: w.pace,
 	})
 	if err != nil {
 		w.t.Fatal(err)

@@ -20,7 +20,7 @@ func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m 
 	if err != nil {
 		return m, err
 	}
-	from := backup.Source{Store: st, Dir: cfg.Data, Secrets: cfg.SecretKeyFile, Version: cfg.Version, Clock: cfg.Clock}
+	from := backup.Source{Store: st, Dir: cfg.DataDir, Secrets: cfg.SecretKeyFile, Version: cfg.Version, Clock: cfg.Clock}
 	m, err = from.Write(ctx, w, passphrase)
 	return m, errors.Join(err, st.Close())
 }
@@ -30,7 +30,7 @@ func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m 
 type RestoreOptions struct {
 	Passphrase string
 	Replace    bool   // put aside what is there
-	Audit      string // a file: an export of the audit as the server had it last
+	AuditFile  string // a file: an export of the audit as the server had it last
 }
 
 // Restore makes a data folder, and its database, what a backup holds. It refuses a
@@ -41,16 +41,16 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (re
 	if err != nil {
 		return res, err
 	}
-	to := backup.Target{Dir: cfg.Data, Audit: o.Audit, Clock: cfg.Clock}
+	to := backup.Target{Dir: cfg.DataDir, Audit: o.AuditFile, Clock: cfg.Clock}
 	if path, ours := strings.CutPrefix(cfg.Database, "sqlite:"); !ours {
 		to.Postgres = cfg.Database
-	} else if path != filepath.Join(cfg.Data, backup.Database) {
+	} else if path != filepath.Join(cfg.DataDir, backup.Database) {
 		return res, api.Errorf(api.Invalid, "a SQLite database is restored into the data folder, and not to %s", path)
 	}
-	if err := durable.Dir(cfg.Data); err != nil {
+	if err := durable.Dir(cfg.DataDir); err != nil {
 		return res, err
 	}
-	unlock, err := store.Lock(cfg.Data)
+	unlock, err := store.Lock(cfg.DataDir)
 	if err != nil {
 		return res, err
 	}

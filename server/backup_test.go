@@ -86,7 +86,7 @@ func TestBackupUnderLoad(t *testing.T) {
 // the files that are whole.
 func contents(t *testing.T, from []byte) map[string]bool {
 	t.Helper()
-	cfg := Config{Data: filepath.Join(t.TempDir(), "data")}
+	cfg := Config{DataDir: filepath.Join(t.TempDir(), "data")}
 	if _, err := Restore(t.Context(), cfg, bytes.NewReader(from), RestoreOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func contents(t *testing.T, from []byte) map[string]bool {
 		t.Fatal(err)
 	}
 	defer st.Close()
-	if f := checkFiles(t.Context(), cfg, st); f.Verdict != Whole {
+	if f := checkFiles(t.Context(), cfg, st); f.Status != CheckOK {
 		t.Errorf("%+v", f)
 	}
 	all := map[string]bool{}
@@ -124,7 +124,7 @@ func sound(t *testing.T, what string, cfg Config) {
 		t.Errorf("%s: the check says %v, %v", what, all, err)
 	}
 	for _, f := range all {
-		if f.Verdict != Whole {
+		if f.Status != CheckOK {
 			t.Errorf("%s: %+v", what, f)
 		}
 	}
@@ -135,13 +135,13 @@ func TestBackupMovesBetweenDatabases(t *testing.T) {
 	t.Parallel()
 	postgres := storetest.Postgres(t)
 	dir := durabletest.Copy(t, used(t))
-	cfg := Config{Data: dir}
+	cfg := Config{DataDir: dir}
 	pin := starts(t, "at first", dir)
 	for _, to := range []string{postgres, "", postgres} {
 		from := backedUp(t, cfg, "")
-		next := Config{Data: filepath.Join(t.TempDir(), "data"), Database: to, Log: slog.New(slog.DiscardHandler)}
+		next := Config{DataDir: filepath.Join(t.TempDir(), "data"), Database: to, Log: slog.New(slog.DiscardHandler)}
 		_, err := Restore(t.Context(), next, bytes.NewReader(from), RestoreOptions{})
-		if to == postgres && cfg.Data != dir { // it has been there before
+		if to == postgres && cfg.DataDir != dir { // it has been there before
 			if !errors.Is(err, api.Conflict) {
 				t.Errorf("over a database in use: %v", err)
 			}
@@ -185,8 +185,8 @@ func drop(t *testing.T, url, schema string) {
 // What is no whole backup of ours changes nothing, and says in a sentence why.
 func TestRestoreRefuses(t *testing.T) {
 	t.Parallel()
-	source := Config{Data: used(t), SecretKeyFile: filepath.Join(t.TempDir(), "elsewhere")}
-	if err := os.Rename(filepath.Join(source.Data, "secret.key"), source.SecretKeyFile); err != nil {
+	source := Config{DataDir: used(t), SecretKeyFile: filepath.Join(t.TempDir(), "elsewhere")}
+	if err := os.Rename(filepath.Join(source.DataDir, "secret.key"), source.SecretKeyFile); err != nil {
 		t.Fatal(err)
 	}
 	plain, sealed := backedUp(t, source, ""), backedUp(t, source, passphrase)
@@ -215,16 +215,16 @@ func TestRestoreRefuses(t *testing.T) {
 		"sealed, a bit":        {flipped(sealed, len(sealed)/2), passphrase, "damaged or was cut off"},
 		"plain where it isn't": {plain, passphrase, "anybody may have written it"},
 	} {
-		cfg := Config{Data: filepath.Join(t.TempDir(), "data")}
+		cfg := Config{DataDir: filepath.Join(t.TempDir(), "data")}
 		_, err := Restore(t.Context(), cfg, bytes.NewReader(c.from), RestoreOptions{Passphrase: c.passphrase})
 		if !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: want %q, got %v", name, c.want, err)
 		}
-		if left := durabletest.Files(t, cfg.Data); len(left) != 1 {
+		if left := durabletest.Files(t, cfg.DataDir); len(left) != 1 {
 			t.Errorf("%s: it left %v", name, maps.Keys(left))
 		}
 	}
-	whole := Config{Data: filepath.Join(t.TempDir(), "data")}
+	whole := Config{DataDir: filepath.Join(t.TempDir(), "data")}
 	if _, err := Restore(t.Context(), whole, bytes.NewReader(sealed), RestoreOptions{Passphrase: passphrase}); err != nil {
 		t.Errorf("with the right one: %v", err)
 	}
@@ -236,7 +236,7 @@ func TestRestoreRefuses(t *testing.T) {
 func TestRestoreCannot(t *testing.T) {
 	t.Parallel()
 	dir := used(t)
-	old := backedUp(t, Config{Data: dir}, "")
+	old := backedUp(t, Config{DataDir: dir}, "")
 	st, err := store.Look("sqlite:"+filepath.Join(dir, "beckon.db"), time.Now)
 	if err != nil {
 		t.Fatal(err)
@@ -253,11 +253,11 @@ func TestRestoreCannot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Restore(t.Context(), Config{Data: filepath.Join(t.TempDir(), "data")}, &newer, RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "run the newer version") {
+	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, &newer, RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "run the newer version") {
 		t.Errorf("of a newer version: %v", err)
 	}
 	small := durabletest.SmallDisk(t, 256<<10)
-	if _, err := Restore(t.Context(), Config{Data: small}, bytes.NewReader(old), RestoreOptions{}); !errors.Is(err, api.StorageFull) {
+	if _, err := Restore(t.Context(), Config{DataDir: small}, bytes.NewReader(old), RestoreOptions{}); !errors.Is(err, api.StorageFull) {
 		t.Errorf("without room: %v", err)
 	}
 	if left := durabletest.Files(t, small); len(left) != 1 {
@@ -295,8 +295,8 @@ func TestRestoreReplaces(t *testing.T) {
 	}
 	var later api.CreatedJoinToken
 	c.operate("POST", "/api/v1/join-tokens", `{}`).into(t, 201, &later)
-	killed := Config{Data: durabletest.Copy(t, c.cfg.Data)} // with the log of a server that was killed
-	before := durabletest.Files(t, killed.Data)
+	killed := Config{DataDir: durabletest.Copy(t, c.cfg.DataDir)} // with the log of a server that was killed
+	before := durabletest.Files(t, killed.DataDir)
 	if before["beckon.db-wal"] == "" {
 		t.Fatal("there is no log")
 	}
@@ -330,7 +330,7 @@ func TestRestoreReplaces(t *testing.T) {
 			t.Errorf("it has what came after the backup: %d, %v", n, err)
 		}
 	}
-	starts(t, "restored", killed.Data)
+	starts(t, "restored", killed.DataDir)
 }
 
 // On a new machine an export of the audit says what to do again, and whether it can be
@@ -358,7 +358,7 @@ func TestRestoreWithAnAudit(t *testing.T) {
 		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		res, err := Restore(t.Context(), Config{Data: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(backup), RestoreOptions{Audit: path})
+		res, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(backup), RestoreOptions{AuditFile: path})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -369,7 +369,7 @@ func TestRestoreWithAnAudit(t *testing.T) {
 			t.Errorf("%s: to be done again is %+v", what, res.Redo[0])
 		}
 	}
-	res, err := Restore(t.Context(), Config{Data: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(backup), RestoreOptions{})
+	res, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(backup), RestoreOptions{})
 	if err != nil || res.Doubt == "" {
 		t.Errorf("without one nothing is in doubt: %+v, %v", res.Lost, err)
 	}
@@ -379,21 +379,21 @@ func TestRestoreWithAnAudit(t *testing.T) {
 func TestCheckFinds(t *testing.T) {
 	t.Parallel()
 	whole := used(t)
-	sound(t, "undamaged", Config{Data: whole})
+	sound(t, "undamaged", Config{DataDir: whole})
 	for name, c := range map[string]struct {
 		part string
-		want Verdict
+		want CheckStatus
 	}{
-		"keys.json": {"keys", Failure}, "beckon.db": {"database", Failure}, "secret.key": {"secrets", Failure}, archiveFile: {"files", Warning},
+		"keys.json": {"keys", CheckFailure}, "beckon.db": {"database", CheckFailure}, "secret.key": {"secrets", CheckFailure}, archiveFile: {"files", CheckWarning},
 	} {
 		for _, damage := range []string{"half", "NULs"} {
 			dir := durabletest.Copy(t, whole)
 			durabletest.Damages[damage](t, filepath.Join(dir, name))
-			all, err := Check(t.Context(), Config{Data: dir})
+			all, err := Check(t.Context(), Config{DataDir: dir})
 			found := false
 			for _, f := range all {
-				found = found || f.Part == c.part && f.Verdict == c.want && f.Detail != ""
-				if f.Part != c.part && f.Verdict != Whole {
+				found = found || f.Component == c.part && f.Status == c.want && f.Detail != ""
+				if f.Component != c.part && f.Status != CheckOK {
 					t.Errorf("%s %s: %+v", name, damage, f)
 				}
 			}
@@ -402,7 +402,7 @@ func TestCheckFinds(t *testing.T) {
 			}
 		}
 	}
-	if all, err := Check(t.Context(), Config{Data: t.TempDir()}); err != nil || len(all) == 0 || all[0].Verdict != Failure {
+	if all, err := Check(t.Context(), Config{DataDir: t.TempDir()}); err != nil || len(all) == 0 || all[0].Status != CheckFailure {
 		t.Errorf("no server at all: %+v, %v", all, err)
 	}
 }

@@ -17,38 +17,38 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Verdict is how a part of a server is.
-type Verdict string
+// CheckStatus is how a part of a server is.
+type CheckStatus string
 
 // The verdicts. With a warning the server works; what failed keeps it from that, or
 // will.
 const (
-	Whole   Verdict = "ok"
-	Warning Verdict = "warning"
-	Failure Verdict = "failure"
+	CheckOK      CheckStatus = "ok"
+	CheckWarning CheckStatus = "warning"
+	CheckFailure CheckStatus = "failure"
 )
 
-// Finding is what Check says of one part of a server.
-type Finding struct {
-	Part    string  `json:"part"`
-	Verdict Verdict `json:"verdict"`
-	Detail  string  `json:"detail"` // what was found, and what to do where that is not right
+// CheckResult is what Check says of one part of a server.
+type CheckResult struct {
+	Component string      `json:"part"`
+	Status    CheckStatus `json:"verdict"`
+	Detail    string      `json:"detail"` // what was found, and what to do where that is not right
 }
 
-func failed(part string, err error) Finding { return Finding{part, Failure, err.Error()} }
+func failed(part string, err error) CheckResult { return CheckResult{part, CheckFailure, err.Error()} }
 
 // Check reads all that a server keeps, and says of each part how it is. It changes
 // nothing, and the server may be running. The error is that of a cfg which no server
 // can have.
-func Check(ctx context.Context, cfg Config) (all []Finding, err error) {
+func Check(ctx context.Context, cfg Config) (all []CheckResult, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return nil, err
 	}
-	authority, keysErr := pki.Borrow(cfg.Data, cfg.Clock)
+	authority, keysErr := pki.Borrow(cfg.DataDir, cfg.Clock)
 	if keysErr != nil {
 		all = append(all, failed("keys", keysErr))
 	} else {
-		all = append(all, Finding{"keys", Whole, fmt.Sprintf("they belong together; the CA is good until %s", authority.CAs()[0].NotAfter.Format("2006-01-02"))})
+		all = append(all, CheckResult{"keys", CheckOK, fmt.Sprintf("they belong together; the CA is good until %s", authority.CAs()[0].NotAfter.Format("2006-01-02"))})
 	}
 	st, cfg, err := join(ctx, cfg)
 	if err != nil {
@@ -58,7 +58,7 @@ func Check(ctx context.Context, cfg Config) (all []Finding, err error) {
 	if err := st.Check(ctx); err != nil {
 		return append(all, failed("database", fmt.Errorf("%w: restore a backup", err))), nil
 	}
-	all = append(all, Finding{"database", Whole, "all of it can be read, and it is of this version"})
+	all = append(all, CheckResult{"database", CheckOK, "all of it can be read, and it is of this version"})
 	all = append(all, checkSecrets(ctx, cfg, st), checkFiles(ctx, cfg, st))
 	if keysErr == nil {
 		all = append(all, checkAudit(ctx, cfg, st, authority))
@@ -67,19 +67,19 @@ func Check(ctx context.Context, cfg Config) (all []Finding, err error) {
 }
 
 // checkAudit looks for entries that somebody has touched.
-func checkAudit(ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority) Finding {
+func checkAudit(ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority) CheckResult {
 	report, err := lookThrough(ctx, cfg, st, authority)
 	switch {
 	case err != nil:
 		return failed("audit", err)
 	case len(report.Problems) > 0:
-		return Finding{"audit", Warning, fmt.Sprintf("it is not as it was written; `beckon audit verify` says all there is: %s", report.Problems[0])}
+		return CheckResult{"audit", CheckWarning, fmt.Sprintf("it is not as it was written; `beckon audit verify` says all there is: %s", report.Problems[0])}
 	}
-	return Finding{"audit", Whole, fmt.Sprintf("%d entries, each as it was written", report.Entries)}
+	return CheckResult{"audit", CheckOK, fmt.Sprintf("%d entries, each as it was written", report.Entries)}
 }
 
 func lookThrough(ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority) (report seal.AuditReport, err error) {
-	log := &audit.Service{Store: st, Signer: authority.Signer, Trust: authority.TrustDocument, File: filepath.Join(cfg.Data, audit.File), Log: cfg.Log}
+	log := &audit.Service{Store: st, Signer: authority.Signer, Trust: authority.TrustDocument, File: filepath.Join(cfg.DataDir, audit.File), Log: cfg.Log}
 	if err := log.Recall(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return report, err
 	}
@@ -92,7 +92,7 @@ func lookThrough(ctx context.Context, cfg Config, st *store.Store, authority *pk
 }
 
 // checkSecrets opens every value.
-func checkSecrets(ctx context.Context, cfg Config, st *store.Store) Finding {
+func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult {
 	values := 0
 	err := st.View(ctx, func(tx *store.Tx) (err error) {
 		_, values, err = secret.Prove(tx, cfg.SecretKeyFile)
@@ -101,17 +101,17 @@ func checkSecrets(ctx context.Context, cfg Config, st *store.Store) Finding {
 	if err != nil {
 		return failed("secrets", err)
 	}
-	return Finding{"secrets", Whole, fmt.Sprintf("%d values, which their key opens", values)}
+	return CheckResult{"secrets", CheckOK, fmt.Sprintf("%d values, which their key opens", values)}
 }
 
 // checkFiles reads the archives that operators have uploaded.
-func checkFiles(ctx context.Context, cfg Config, st *store.Store) Finding {
-	whole, damaged, err := backup.Source{Store: st, Dir: cfg.Data}.Uploaded(ctx)
+func checkFiles(ctx context.Context, cfg Config, st *store.Store) CheckResult {
+	whole, damaged, err := backup.Source{Store: st, Dir: cfg.DataDir}.Uploaded(ctx)
 	switch {
 	case err != nil:
 		return failed("files", err)
 	case len(damaged) > 0:
-		return Finding{"files", Warning, fmt.Sprintf("%d of %d are damaged: upload the same archives again, which mends them: %v", len(damaged), whole+len(damaged), damaged)}
+		return CheckResult{"files", CheckWarning, fmt.Sprintf("%d of %d are damaged: upload the same archives again, which mends them: %v", len(damaged), whole+len(damaged), damaged)}
 	}
-	return Finding{"files", Whole, fmt.Sprintf("%d uploaded, each as it was", whole)}
+	return CheckResult{"files", CheckOK, fmt.Sprintf("%d uploaded, each as it was", whole)}
 }

@@ -45,7 +45,7 @@ var unless = map[string]string{"lock a folder": "move that away"}
 func used(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "data")
-	s, err := New(t.Context(), Config{Data: dir, Log: slog.New(slog.DiscardHandler)})
+	s, err := New(t.Context(), Config{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func TestDamagedFolder(t *testing.T) {
 // starts starts the server of a folder that has been in use, and says who it is.
 func starts(t *testing.T, what, dir string) (pin string) {
 	t.Helper()
-	s, err := New(t.Context(), Config{Data: dir, Log: slog.New(slog.DiscardHandler)})
+	s, err := New(t.Context(), Config{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Errorf("%s: it does not start: %v", what, err)
 		return ""
@@ -119,7 +119,7 @@ func starts(t *testing.T, what, dir string) (pin string) {
 func refuses(t *testing.T, what, dir, path, words string) {
 	t.Helper()
 	before := durabletest.Files(t, dir)
-	s, err := New(t.Context(), Config{Data: dir, Log: slog.New(slog.DiscardHandler)})
+	s, err := New(t.Context(), Config{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
 	if err == nil {
 		s.Close()
 		t.Errorf("%s: it starts all the same", what)
@@ -147,7 +147,7 @@ func TestLostHalf(t *testing.T) {
 		t.Fatal(err)
 	}
 	refuses(t, "no database", dir, database, "is missing: restore it from a backup")
-	if _, err := MintToken(t.Context(), Config{Data: dir}); err == nil || !strings.Contains(err.Error(), "is missing") {
+	if _, err := MintToken(t.Context(), Config{DataDir: dir}); err == nil || !strings.Contains(err.Error(), "is missing") {
 		t.Errorf("a token for no database: %v", err)
 	}
 
@@ -196,7 +196,7 @@ func TestFilesOfAnotherUser(t *testing.T) {
 		if err := errors.Join(syscall.Setgroups(nil), syscall.Setgid(nobody), syscall.Setuid(nobody)); err != nil {
 			t.Fatal(err)
 		}
-		_, err := New(t.Context(), Config{Data: dir, Log: slog.New(slog.DiscardHandler)})
+		_, err := New(t.Context(), Config{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
 		fmt.Println("it says", err)
 		return
 	}

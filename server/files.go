@@ -12,7 +12,7 @@ import (
 // is read.
 func (s *Server) putFile(w http.ResponseWriter, r *http.Request) error {
 	var req api.PutFileRequest
-	if err := rest.Params(r, &req); err != nil {
+	if err := rest.DecodeParams(r, &req); err != nil {
 		return err
 	}
 	want, err := req.SHA256()
@@ -26,18 +26,18 @@ func (s *Server) putFile(w http.ResponseWriter, r *http.Request) error {
 	case r.ContentLength > s.files.Limit():
 		return api.Errorf(api.TooLarge, "the file has %d bytes, and %d is the most", r.ContentLength, s.files.Limit())
 	}
-	res, err := s.files.Put(r.Context(), rest.Body(w, r, s.files.Limit()), want)
+	res, err := s.files.Put(r.Context(), rest.UploadBody(w, r, s.files.Limit()), want)
 	if err != nil {
 		return err
 	}
-	rest.Answer(w, r, http.StatusCreated, res)
+	rest.WriteResponse(w, r, http.StatusCreated, res)
 	return nil
 }
 
 // getFile is api.GetFile and api.HeadFile.
 func (s *Server) getFile(w http.ResponseWriter, r *http.Request) error {
 	var req api.HeadFileRequest
-	if err := rest.Params(r, &req); err != nil {
+	if err := rest.DecodeParams(r, &req); err != nil {
 		return err
 	}
 	f, content, err := s.files.Open(r.Context(), auth.From(r.Context()).Node, req.ID)
@@ -45,5 +45,5 @@ func (s *Server) getFile(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer content.Close()
-	return rest.Content(w, r, api.FileETag(f.SHA256), f.SizeBytes, content)
+	return rest.ServeContent(w, r, api.FileETag(f.SHA256), f.SizeBytes, content)
 }

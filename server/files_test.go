@@ -59,7 +59,7 @@ func TestUpload(t *testing.T) {
 	}
 	c.operate("DELETE", "/api/v1/files/"+first.ID, "").into(t, 200, &again)
 	c.operate("DELETE", "/api/v1/files/"+first.ID, "").refused(t, "a second removal", api.NotFound)
-	if left, err := os.ReadDir(filepath.Join(c.cfg.Data, "files")); err != nil || len(left) != 0 {
+	if left, err := os.ReadDir(filepath.Join(c.cfg.DataDir, "files")); err != nil || len(left) != 0 {
 		t.Errorf("left: %v, %v", left, err)
 	}
 }
@@ -92,7 +92,7 @@ func TestUploadOnTheWire(t *testing.T) {
 	if got := talk("Transfer-Encoding: chunked", "3\r\nabc\r\n0\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 201 ") {
 		t.Errorf("in chunks: %s", got)
 	}
-	if left, err := os.ReadDir(filepath.Join(c.cfg.Data, "files")); err != nil || len(left) != 1 {
+	if left, err := os.ReadDir(filepath.Join(c.cfg.DataDir, "files")); err != nil || len(left) != 1 {
 		t.Errorf("kept: %v, %v", left, err)
 	}
 }

@@ -35,7 +35,7 @@ func run(t *testing.T, cfg Config) *control {
 
 func runOn(t *testing.T, cfg Config, on Listeners) *control {
 	t.Helper()
-	cfg.Data, cfg.Log = t.TempDir(), slog.New(slog.DiscardHandler)
+	cfg.DataDir, cfg.Log = t.TempDir(), slog.New(slog.DiscardHandler)
 	s, err := New(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)

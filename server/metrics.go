@@ -20,11 +20,11 @@ func (s *Server) measured(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		began, answer := time.Now(), &answer{w, http.StatusOK}
 		defer func() {
-			call := "none"
+			call := "unmatched"
 			if path := chi.RouteContext(r.Context()).RoutePattern(); path != "" {
 				call = r.Method + " " + path
 			}
-			s.process.Answered(call, answer.status, time.Since(began))
+			s.process.ObserveRequest(call, answer.status, time.Since(began))
 		}()
 		next.ServeHTTP(answer, r)
 	})
@@ -46,7 +46,7 @@ func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
 // metrics is api.GetMetrics. All that it tells of the fleet is of one moment.
 func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
-	found := &metric.Found{}
+	found := &metric.Snapshot{}
 	err := s.store.View(r.Context(), func(tx *store.Tx) error {
 		if err := s.measureNodes(tx, found); err != nil {
 			return err
@@ -59,7 +59,7 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 			found.Add(metric.Commands, float64(n), string(state))
 		}
 		for state, at := range since {
-			found.Time(metric.CommandsSince, &at, string(state))
+			found.AddTime(metric.OldestCommand, &at, string(state))
 		}
 		orphans, err := app.CountOrphans(tx)
 		found.Add(metric.Orphans, float64(orphans))
@@ -69,12 +69,12 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	s.measureSelf(found)
-	return s.process.Write(w, r, found)
+	return s.process.ServeScrape(w, r, found)
 }
 
-func (s *Server) measureSelf(found *metric.Found) {
+func (s *Server) measureSelf(found *metric.Snapshot) {
 	found.Add(metric.BuildInfo, 1, s.cfg.Version)
-	found.Time(metric.CAExpires, &s.authority.CAs()[0].NotAfter)
+	found.AddTime(metric.CAExpires, &s.authority.CAs()[0].NotAfter)
 	found.Add(metric.Streams, float64(s.hub.Streams.Count()))
 	done := s.store.Tally()
 	found.Add(metric.Updates, float64(done.Updates))
@@ -91,7 +91,7 @@ func (s *Server) measureSelf(found *metric.Found) {
 }
 
 // measureNodes tells how many nodes there are of each kind, and of each active one how it is.
-func (s *Server) measureNodes(tx *store.Tx, found *metric.Found) error {
+func (s *Server) measureNodes(tx *store.Tx, found *metric.Snapshot) error {
 	members, err := s.nodes.Members(tx)
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (s *Server) measureNodes(tx *store.Tx, found *metric.Found) error {
 		}
 		if n.Presence == api.Online && n.Wake != nil {
 			woken[n.Wake.Rung]++
-			found.Time(metric.NodeWoken, n.Wake.Since, n.Name, n.Wake.Rung)
+			found.AddTime(metric.NodeTransportSince, n.Wake.Since, n.Name, n.Wake.Rung)
 		}
 		measureNode(found, n)
 		measureApps(found, n, deployed[n.ID])
@@ -123,20 +123,20 @@ func (s *Server) measureNodes(tx *store.Tx, found *metric.Found) error {
 		}
 	}
 	for _, rung := range api.Rungs {
-		found.Add(metric.NodesWoken, float64(woken[rung]), rung)
+		found.Add(metric.NodesByTransport, float64(woken[rung]), rung)
 	}
 	return nil
 }
 
 // measureNode tells how an active node is. What is not known, or not known any more, is absent.
-func measureNode(found *metric.Found, n api.Node) {
+func measureNode(found *metric.Snapshot, n api.Node) {
 	names, words := labelsOf(n.Labels)
-	found.Add(metric.NodeInfo.With(names...), 1, append([]string{n.Name, n.ID, n.AgentVersion, n.OS, n.Arch}, words...)...)
+	found.Add(metric.NodeInfo.WithLabels(names...), 1, append([]string{n.Name, n.ID, n.AgentVersion, n.OS, n.Arch}, words...)...)
 	if n.Presence != api.PresenceUnknown {
 		found.Add(metric.NodeOnline, number(n.Presence == api.Online), n.Name)
 	}
-	found.Time(metric.NodeSeen, n.LastSeenAt, n.Name)
-	found.Time(metric.NodeCertificate, n.CertificateExpiresAt, n.Name)
+	found.AddTime(metric.NodeLastSeen, n.LastSeenAt, n.Name)
+	found.AddTime(metric.NodeCertificateExpires, n.CertificateExpiresAt, n.Name)
 	for _, c := range n.Conditions {
 		if c.Status != api.ConditionUnknown {
 			found.Add(metric.NodeCondition, number(c.Status == api.ConditionTrue), n.Name, string(c.Type))
@@ -153,8 +153,8 @@ func measureNode(found *metric.Found, n api.Node) {
 	if used.CPUPct != nil {
 		found.Add(metric.NodeCPU, *used.CPUPct/100, n.Name)
 	}
-	metric.Known(found, metric.NodeMemoryUsed, used.MemUsed, n.Name)
-	metric.Known(found, metric.NodeDiskUsed, used.DiskUsed, n.Name)
+	metric.AddOptional(found, metric.NodeMemoryUsed, used.MemUsed, n.Name)
+	metric.AddOptional(found, metric.NodeDiskUsed, used.DiskUsed, n.Name)
 }
 
 func number(is bool) float64 {
@@ -178,7 +178,7 @@ func labelsOf(labels api.Labels) (names, words []string) {
 var unfit = regexp.MustCompile(`[^a-zA-Z0-9_]`)
 
 // measureApps tells how the apps on a node stand, and what each uses.
-func measureApps(found *metric.Found, n api.Node, deployed []app.Standing) {
+func measureApps(found *metric.Snapshot, n api.Node, deployed []app.Standing) {
 	type kind struct {
 		app   string
 		state api.DeploymentState
@@ -202,8 +202,8 @@ func measureApps(found *metric.Found, n api.Node, deployed []app.Standing) {
 			continue
 		}
 		used := n.Metrics.Instances[at]
-		metric.Known(found, metric.AppCPU, used.CPUCores, name, n.Name)
-		metric.Known(found, metric.AppMemory, used.MemBytes, name, n.Name)
-		metric.Known(found, metric.AppRestarts, used.Restarts, name, n.Name)
+		metric.AddOptional(found, metric.AppCPU, used.CPUCores, name, n.Name)
+		metric.AddOptional(found, metric.AppMemory, used.MemBytes, name, n.Name)
+		metric.AddOptional(found, metric.AppRestarts, used.Restarts, name, n.Name)
 	}
 }

@@ -116,11 +116,11 @@ func TestMetrics(t *testing.T) {
 			`beckon_nodes{presence="online",status="active"}`:                                     2,
 			`beckon_nodes{presence="offline",status="active"}`:                                    0,
 			`beckon_nodes{presence="unknown",status="pending"}`:                                   1,
-			`beckon_nodes_woken{rung="stream"}`:                                                   0,
-			`beckon_nodes_woken{rung="long_poll"}`:                                                1,
-			`beckon_nodes_woken{rung="interval"}`:                                                 0,
+			`beckon_nodes_by_transport{transport="stream"}`:                                                   0,
+			`beckon_nodes_by_transport{transport="long_poll"}`:                                                1,
+			`beckon_nodes_by_transport{transport="interval"}`:                                                 0,
 			`beckon_node_online{node="web"}`:                                                      1,
-			`beckon_node_woken_since_timestamp_seconds{node="web",rung="long_poll"}`:              1797498000,
+			`beckon_node_transport_since_timestamp_seconds{node="web",transport="long_poll"}`:              1797498000,
 			`beckon_node_condition{node="web",type="ClockRight"}`:                                 0,
 			`beckon_node_condition{node="web",type="Connected"}`:                                  1,
 			`beckon_node_condition{node="web",type="IdentityForked"}`:                             0,
@@ -137,17 +137,17 @@ func TestMetrics(t *testing.T) {
 			`beckon_commands{state="acked"}`:                                                      0,
 			`beckon_events_total{kind="node_joined"}`:                                             2,
 			`beckon_events_total{kind="command_lost"}`:                                            0,
-			`beckon_http_requests_total{call="POST /agent/v1/heartbeat",status="200"}`:            2,
-			`beckon_http_request_duration_seconds{call="POST /agent/v1/heartbeat"}`:               2,
-			`beckon_http_requests_total{call="POST /api/v1/apps/{app}/deployments",status="201"}`: 2,
-			`beckon_http_requests_total{call="none",status="404"}`:                                1,
-			`beckon_http_requests_total{call="none",status="405"}`:                                1,
+			`beckon_http_requests_total{route="POST /agent/v1/heartbeat",status="200"}`:            2,
+			`beckon_http_request_duration_seconds{route="POST /agent/v1/heartbeat"}`:               2,
+			`beckon_http_requests_total{route="POST /api/v1/apps/{app}/deployments",status="201"}`: 2,
+			`beckon_http_requests_total{route="unmatched",status="404"}`:                                1,
+			`beckon_http_requests_total{route="unmatched",status="405"}`:                                1,
 		} {
 			if got, there := all.values[name]; !there || got != want {
 				t.Errorf("%s: want %v, got %v, %v", name, want, got, there)
 			}
 		}
-		if since := all.values[`beckon_commands_since_timestamp_seconds{state="queued"}`]; since < float64(c.started.Unix()) {
+		if since := all.values[`beckon_oldest_command_timestamp_seconds{state="queued"}`]; since < float64(c.started.Unix()) {
 			t.Errorf("the first command waits since %v", since)
 		}
 		for name := range all.values {

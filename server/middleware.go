@@ -48,7 +48,7 @@ func (s *Server) frame(next http.Handler) http.Handler {
 			if p == http.ErrAbortHandler {
 				panic(p)
 			}
-			rest.Fail(w, r, api.Errorf(api.Internal, "the server failed; its log says why").Because(fmt.Errorf("panic: %v\n%s", p, debug.Stack())))
+			rest.WriteError(w, r, api.Errorf(api.Internal, "the server failed; its log says why").Because(fmt.Errorf("panic: %v\n%s", p, debug.Stack())))
 		}()
 		next.ServeHTTP(w, r)
 	})
@@ -73,7 +73,7 @@ func (s *Server) identify(grace time.Duration) func(http.Handler) http.Handler {
 				caller, err = s.nodes.Check(r.Context(), caller)
 			}
 			if err != nil {
-				rest.Fail(w, r, err)
+				rest.WriteError(w, r, err)
 				return
 			}
 			caller.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // "" where it has none
@@ -86,7 +86,7 @@ func (s *Server) identify(grace time.Duration) func(http.Handler) http.Handler {
 func approved(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if caller := auth.From(r.Context()); caller.Awaiting {
-			rest.Fail(w, r, api.Errorf(api.AwaitingApproval, "node %s awaits approval; give an operator the code that its agent shows", caller.Node))
+			rest.WriteError(w, r, api.Errorf(api.AwaitingApproval, "node %s awaits approval; give an operator the code that its agent shows", caller.Node))
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -99,7 +99,7 @@ func approved(next http.Handler) http.Handler {
 func (s *Server) recognise(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if by, signed := r.Context().Value(signatureKey{}).(signature); signed && by.err != nil {
-			rest.Fail(w, r, by.err)
+			rest.WriteError(w, r, by.err)
 			return
 		}
 		if caller, err := s.who(r, api.RenewGrace); err == nil {
@@ -120,7 +120,7 @@ func (s *Server) describe(frozen bool) func(http.Handler) http.Handler {
 				err = s.speaks(caller)
 			}
 			if err != nil {
-				rest.Fail(w, r, err)
+				rest.WriteError(w, r, err)
 				return
 			}
 			next.ServeHTTP(w, r.WithContext(auth.With(r.Context(), caller)))
@@ -149,7 +149,7 @@ func described(c auth.Caller, h http.Header) (_ auth.Caller, err error) {
 func (s *Server) hold(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := s.nodes.Hold(r.Context()); err != nil {
-			rest.Fail(w, r, err)
+			rest.WriteError(w, r, err)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -187,10 +187,10 @@ func (s *Server) admitOperator(call api.Description) func(http.Handler) http.Han
 				err = operator.May(call.Scope)
 			}
 			if err != nil {
-				rest.Fail(w, r, err)
+				rest.WriteError(w, r, err)
 				return
 			}
-			r = r.WithContext(trace.With(r))
+			r = r.WithContext(trace.Extract(r))
 			if r.Method == http.MethodGet {
 				while, end := s.whileGood(r)
 				defer end()
@@ -208,7 +208,7 @@ func (s *Server) whileGood(r *http.Request) (ctx context.Context, end func()) {
 	r = r.WithContext(ctx)
 	var watch sync.WaitGroup
 	watch.Go(func() {
-		tick := time.NewTicker(s.cfg.Pace.Sweep)
+		tick := time.NewTicker(s.cfg.Intervals.Sweep)
 		defer tick.Stop()
 		for {
 			select {
@@ -246,7 +246,7 @@ func (s *Server) audited(ctx context.Context, r *http.Request, call api.Descript
 	}
 	act.Target = strings.Join(targets, " ")
 	refusing := ctx
-	ctx = rest.OnRefusal(ctx, func(e *api.Error) {
+	ctx = rest.WithErrorObserver(ctx, func(e *api.Error) {
 		if e.Code != api.ApprovalRequired { // a question back, with which many joins begin
 			s.audit.Refused(refusing, act, e)
 		}

@@ -26,7 +26,7 @@ func serveDocument(r *rest.Router, path, document string) {
 	r.MethodFunc(http.MethodGet, path, func(w http.ResponseWriter, q *http.Request) {
 		text, err := schema.Files.ReadFile(document)
 		if err != nil {
-			rest.Fail(w, q, fmt.Errorf("read document: %w", err))
+			rest.WriteError(w, q, fmt.Errorf("read document: %w", err))
 			return
 		}
 		w.Header().Set("Content-Type", "application/yaml") // RFC 9512

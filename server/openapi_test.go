@@ -11,7 +11,7 @@ import (
 
 // Anybody may read the documents, on either listener.
 func TestDocumentsAreServed(t *testing.T) {
-	s, err := New(t.Context(), Config{Data: t.TempDir()})
+	s, err := New(t.Context(), Config{DataDir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,13 +18,13 @@ import (
 // probe is api.ProbeStream: a stream like that which wakes nodes, and nobody's.
 func (s *Server) probe(w http.ResponseWriter, r *http.Request) error {
 	var req api.ProbeRequest
-	if err := errors.Join(rest.Params(r, &req), req.Validate()); err != nil {
+	if err := errors.Join(rest.DecodeParams(r, &req), req.Validate()); err != nil {
 		return err
 	}
 	if !s.pause(r, time.Duration(req.AfterS)*time.Second) {
 		return nil
 	}
-	out := stream.Begin(w, api.ProbeStream.ContentType)
+	out := stream.Start(w, api.ProbeStream.ContentType)
 	for _, event := range []string{api.StreamOpening, api.StreamOpen} {
 		if _, err := io.WriteString(out, "event: "+event+"\ndata: {}\n\n"); err != nil {
 			return nil // whoever asked has gone
@@ -34,7 +34,7 @@ func (s *Server) probe(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	for end := time.Now().Add(time.Duration(req.HoldS) * time.Second); time.Now().Before(end); {
-		if !s.pause(r, min(api.Keepalive, time.Until(end))) || out.Rest(": keepalive\n\n") != nil {
+		if !s.pause(r, min(api.Keepalive, time.Until(end))) || out.FlushWithKeepalive(": keepalive\n\n") != nil {
 			return nil
 		}
 	}

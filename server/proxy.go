@@ -82,7 +82,7 @@ func (s *Server) forAgents(name string) bool {
 // reuse a connection would else bring an operator's cookies to where agents call.
 func (s *Server) both(agents, operators http.Handler) http.Handler {
 	misdirected := s.frame(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		rest.Fail(w, r, api.Errorf(api.Misdirected, "agents come in by %s, and operators by any other name of this server; this connection is for %s",
+		rest.WriteError(w, r, api.Errorf(api.Misdirected, "agents come in by %s, and operators by any other name of this server; this connection is for %s",
 			s.cfg.AgentURL, map[bool]string{true: "agents", false: "operators"}[s.forAgents(r.TLS.ServerName)]))
 	}))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

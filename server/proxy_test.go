@@ -81,7 +81,7 @@ func TestAuditBehindProxies(t *testing.T) {
 func TestOneAddress(t *testing.T) {
 	t.Parallel()
 	l := listen(t)
-	c := runOn(t, Config{AgentURL: "https://agents.example.com", Names: []string{"agents.example.com", "beckon.example.com"}}, Listeners{Agents: l, Operators: l})
+	c := runOn(t, Config{AgentURL: "https://agents.example.com", TLSNames: []string{"agents.example.com", "beckon.example.com"}}, Listeners{Agents: l, Operators: l})
 	asked := map[string]bool{}
 	by := func(name string) *http.Client {
 		one := c.client(true, nil)

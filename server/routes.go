@@ -17,7 +17,7 @@ import (
 // agentRoutes is every call an agent makes.
 func (s *Server) agentRoutes() http.Handler {
 	r := rest.NewRouter(false, s.measured, s.frame, s.signed)
-	rest.Problems(r)
+	rest.BindProblemDocs(r)
 	documents(r, agentDocument)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Trust, s.nodes.Trust)
@@ -31,14 +31,14 @@ func (s *Server) agentRoutes() http.Handler {
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Heartbeat, s.nodes.Heartbeat)
 		rest.Bind(r, api.GetCursors, s.nodes.Cursors)
-		rest.Raw(r, api.Stream, s.stream)
+		rest.BindRaw(r, api.Stream, s.stream)
 		rest.Bind(r, api.GetConfig, s.nodes.Config)
 	}, s.identify(0), s.describe(false), s.hold)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Leave, s.nodes.Leave) // of a person, beside the process that holds the node
 	}, s.identify(0), s.membership(api.Leave.Describe()), s.describe(false))
 	r.Group(func(r *rest.Router) {
-		rest.Raw(r, api.ProbeStream, s.probe) // likewise
+		rest.BindRaw(r, api.ProbeStream, s.probe) // likewise
 		rest.Bind(r, api.PostDiagnosis, s.nodes.Diagnosed)
 	}, s.identify(0), s.describe(false))
 	r.Group(func(r *rest.Router) {
@@ -52,8 +52,8 @@ func (s *Server) agentRoutes() http.Handler {
 		rest.Bind(r, api.PostAccessLog, s.access.Log)
 		rest.Bind(r, api.LogLeases, s.logs.Leases)
 		rest.Bind(r, api.PostLog, s.logs.Post)
-		rest.Raw(r, api.GetFile, s.getFile)
-		rest.Raw(r, api.HeadFile, s.getFile)
+		rest.BindRaw(r, api.GetFile, s.getFile)
+		rest.BindRaw(r, api.HeadFile, s.getFile)
 	}, s.identify(0), s.describe(false), s.hold, approved)
 	return r
 }
@@ -71,7 +71,7 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request) error {
 // appLogs is api.GetAppLogs.
 func (s *Server) appLogs(w http.ResponseWriter, r *http.Request) error {
 	var req api.AppLogsRequest
-	if err := errors.Join(rest.Params(r, &req), req.Validate()); err != nil {
+	if err := errors.Join(rest.DecodeParams(r, &req), req.Validate()); err != nil {
 		return err
 	}
 	return s.logs.Read(w, r, req)
@@ -81,17 +81,17 @@ func (s *Server) appLogs(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) operatorRoutes() http.Handler {
 	r := rest.NewRouter(true, s.measured, s.frame)
 	r.Once(s.once, func(q *http.Request) string { return auth.OperatorOf(q.Context()).ID })
-	rest.Problems(r)
+	rest.BindProblemDocs(r)
 	documents(r, operatorDocument)
 	rest.Bind(r, api.Healthz, s.healthz)
 	rest.Bind(r, api.Readyz, s.readyz)
 	r.Guarded(s.admitOperator, func(r *rest.Router) {
 		rest.Bind(r, api.GetStatus, s.status)
-		rest.Raw(r, api.GetMetrics, s.metrics)
+		rest.BindRaw(r, api.GetMetrics, s.metrics)
 		rest.Bind(r, api.GetCA, s.nodes.CA)
 		rest.Bind(r, api.StageCA, s.nodes.StageCA)
 		rest.Bind(r, api.FinishCA, s.nodes.FinishCA)
-		rest.Bind(r, api.CreateJoinToken, s.nodes.CreateToken, rest.Again[api.CreateJoinTokenRequest](s.nodes.CreateTokenAgain))
+		rest.Bind(r, api.CreateJoinToken, s.nodes.CreateToken, rest.WithReplay[api.CreateJoinTokenRequest](s.nodes.CreateTokenAgain))
 		rest.Bind(r, api.ListJoinTokens, s.nodes.ListTokens)
 		rest.Bind(r, api.RevokeJoinToken, s.nodes.RevokeToken)
 		rest.Bind(r, api.ListNodes, s.nodes.List)
@@ -111,8 +111,8 @@ func (s *Server) operatorRoutes() http.Handler {
 		rest.Bind(r, api.StopApp, s.apps.Stop)
 		rest.Bind(r, api.DeployApp, s.apps.Deploy)
 		rest.Bind(r, api.RollbackApp, s.apps.Rollback)
-		rest.Raw(r, api.GetAppLogs, s.appLogs)
-		rest.Raw(r, api.PutFile, s.putFile)
+		rest.BindRaw(r, api.GetAppLogs, s.appLogs)
+		rest.BindRaw(r, api.PutFile, s.putFile)
 		rest.Bind(r, api.ListFiles, s.files.List)
 		rest.Bind(r, api.DeleteFile, s.files.Delete)
 		rest.Bind(r, api.SetSecret, s.secrets.Set)
@@ -140,12 +140,12 @@ func (s *Server) operatorRoutes() http.Handler {
 		rest.Bind(r, api.ResumeBatch, s.commands.ResumeBatch)
 		rest.Bind(r, api.CancelBatch, s.commands.CancelBatch)
 		rest.Bind(r, api.ListEvents, s.events.List,
-			rest.As[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", s.events.NDJSON),
-			rest.As[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", s.events.SSE))
-		rest.Bind(r, api.CreateOperatorToken, s.operators.Create, rest.Again[api.CreateOperatorTokenRequest](s.operators.CreateAgain))
+			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", s.events.NDJSON),
+			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", s.events.SSE))
+		rest.Bind(r, api.CreateOperatorToken, s.operators.Create, rest.WithReplay[api.CreateOperatorTokenRequest](s.operators.CreateAgain))
 		rest.Bind(r, api.ListOperatorTokens, s.operators.List)
 		rest.Bind(r, api.RevokeOperatorToken, s.operators.Revoke)
-		rest.Bind(r, api.ListAudit, s.audit.List, rest.As[api.ListAuditRequest, api.Page[api.AuditEntry]]("application/x-ndjson", s.audit.NDJSON))
+		rest.Bind(r, api.ListAudit, s.audit.List, rest.WithContentType[api.ListAuditRequest, api.Page[api.AuditEntry]]("application/x-ndjson", s.audit.NDJSON))
 	})
 	return r
 }

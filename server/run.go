@@ -75,7 +75,7 @@ type surface struct {
 }
 
 func (s *Server) surfaces(on Listeners) []surface {
-	agents, operators := s.cfg.Before(s.agentRoutes()), s.operatorRoutes()
+	agents, operators := s.cfg.AgentMiddleware(s.agentRoutes()), s.operatorRoutes()
 	if on.Operators == on.Agents {
 		return []surface{{s.http(s.both(agents, operators), s.tlsForBoth()), s.behind(on.Agents)}}
 	}
@@ -106,11 +106,11 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 		pace time.Duration
 		do   func(context.Context) error
 	}{
-		{"flush heartbeats", s.cfg.Pace.Flush, s.nodes.Flush},
-		{"sweep nodes", s.cfg.Pace.Sweep, s.nodes.Sweep},
-		{"expire commands", s.cfg.Pace.Sweep, s.commands.Expire},
-		{"advance batches", s.cfg.Pace.Sweep, s.commands.Advance},
-		{"sweep log leases", s.cfg.Pace.Sweep, s.logs.Sweep},
+		{"flush heartbeats", s.cfg.Intervals.Flush, s.nodes.Flush},
+		{"sweep nodes", s.cfg.Intervals.Sweep, s.nodes.Sweep},
+		{"expire commands", s.cfg.Intervals.Sweep, s.commands.Expire},
+		{"advance batches", s.cfg.Intervals.Sweep, s.commands.Advance},
+		{"sweep log leases", s.cfg.Intervals.Sweep, s.logs.Sweep},
 		{"mark the audit", time.Second, s.audit.Mark},
 		{"count refusals", time.Minute, s.audit.Flush},
 		{"store the use of operator tokens", time.Minute, s.operators.Flush},
@@ -141,7 +141,7 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 // forget deletes what was over long ago. Commands come first: a deployment shows the
 // one that made it.
 func (s *Server) forget(ctx context.Context) error {
-	h := store.History{Age: time.Duration(s.cfg.KeepDays) * 24 * time.Hour, Rows: s.cfg.KeepRows}
+	h := store.History{Age: time.Duration(s.cfg.RetentionDays) * 24 * time.Hour, Rows: s.cfg.RetentionRows}
 	return errors.Join(s.commands.Forget(ctx, h), s.apps.Forget(ctx, h), s.events.Forget(ctx, h))
 }
 

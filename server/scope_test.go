@@ -59,7 +59,7 @@ func TestScopes(t *testing.T) {
 // Who follows what happens hears no more of it once his token is revoked.
 func TestStreamsEndWithTheirToken(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{Pace: Pace{Sweep: 50 * time.Millisecond}})
+	c := run(t, Config{Intervals: Intervals{Sweep: 50 * time.Millisecond}})
 	var made api.CreatedOperatorToken
 	c.operate("POST", "/api/v1/operator-tokens", `{"name": "watcher", "scope": "read"}`).into(t, 201, &made)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -44,7 +44,7 @@ type Server struct {
 	operators *auth.Operators
 	nodes     *node.Service
 	tracer    *trace.Tracer
-	process   *metric.Process
+	process   *metric.Registry
 	commands  *command.Service
 	apps      *app.Service
 	files     *file.Service
@@ -68,10 +68,10 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := durable.Dir(cfg.Data); err != nil {
+	if err := durable.Dir(cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
-	unlock, err := store.Lock(cfg.Data)
+	unlock, err := store.Lock(cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 // tidy ends what a process that was killed had begun in the folder, a restore above
 // all.
 func tidy(ctx context.Context, cfg Config) error {
-	return errors.Join(durable.Sweep(cfg.Data), backup.Settle(cfg.Data, backup.Began(ctx, cfg.Database)))
+	return errors.Join(durable.Sweep(cfg.DataDir), backup.Settle(cfg.DataDir, backup.Began(ctx, cfg.Database)))
 }
 
 func open(ctx context.Context, cfg Config) (*Server, error) {
@@ -103,7 +103,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, errors.Join(err, st.Close())
 	}
 	s := &Server{cfg: cfg, store: st, authority: authority, hub: nudge.NewHub(), stopping: make(chan struct{}), started: cfg.Clock().UTC()}
-	s.hub.Streams.Life = cfg.Pace.Stream
+	s.hub.Streams.Life = cfg.Intervals.StreamMaxAge
 	s.wire(keys)
 	if err := errors.Join(durable.Dir(s.files.Dir), s.files.Start()); err != nil {
 		return nil, errors.Join(fmt.Errorf("folder of files: %w", err), st.Close())
@@ -122,7 +122,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 // database comes first: so keys without one mean that it was lost, and one that
 // is in use without keys that they were. Neither is ever begun anew by itself.
 func openKept(ctx context.Context, cfg Config) (st *store.Store, authority *pki.Authority, err error) {
-	if pki.Exists(cfg.Data) {
+	if pki.Exists(cfg.DataDir) {
 		if err := store.Missing(cfg.Database); err != nil {
 			return nil, nil, err
 		}
@@ -132,10 +132,10 @@ func openKept(ctx context.Context, cfg Config) (st *store.Store, authority *pki.
 	}
 	used, err := (&auth.Operators{Store: st}).Any(ctx)
 	if err == nil && used {
-		err = pki.Missing(cfg.Data)
+		err = pki.Missing(cfg.DataDir)
 	}
 	if err == nil {
-		authority, err = pki.Open(cfg.Data, cfg.Clock, cfg.Names)
+		authority, err = pki.Open(cfg.DataDir, cfg.Clock, cfg.TLSNames)
 	}
 	if err != nil {
 		return nil, nil, errors.Join(err, st.Close())
@@ -150,21 +150,21 @@ func (s *Server) wire(keys *secret.Keys) {
 	s.operators = &auth.Operators{Store: s.store}
 	s.events = &event.Service{Store: s.store, Stopping: s.stopping, Log: s.cfg.Log}
 	s.audit = &audit.Service{
-		Store: s.store, Signer: s.authority.Signer, Trust: s.authority.TrustDocument, File: filepath.Join(s.cfg.Data, audit.File), Log: s.cfg.Log,
+		Store: s.store, Signer: s.authority.Signer, Trust: s.authority.TrustDocument, File: filepath.Join(s.cfg.DataDir, audit.File), Log: s.cfg.Log,
 	}
 	s.once = &idempotency.Keeper{Store: s.store}
 	s.nodes = &node.Service{
 		Store: s.store, Hub: s.hub, Authority: s.authority, Clock: s.cfg.Clock, Log: s.cfg.Log,
-		Pace: s.cfg.Pace.Heartbeat, Protocol: s.cfg.Protocol, AgentURL: s.cfg.AgentURL, AllSigned: s.cfg.AllowSigned,
+		Pace: s.cfg.Intervals.Heartbeat, Protocol: s.cfg.Protocol, AgentURL: s.cfg.AgentURL, AllSigned: s.cfg.AllowSigned,
 	}
 	s.process = metric.New(s.cfg.Log)
-	s.tracer = trace.New(s.cfg.Traces, s.cfg.Version, s.cfg.Log)
+	s.tracer = trace.New(s.cfg.OTLPEndpoint, s.cfg.Version, s.cfg.Log)
 	s.commands = &command.Service{Store: s.store, Hub: s.hub, Signer: s.authority.Signer, Waiting: s.nodes.Waiting, Tracer: s.tracer}
 	s.secrets = &secret.Service{Store: s.store, Hub: s.hub, Keys: keys, Signer: s.authority.Signer, Clock: s.cfg.Clock, Takers: app.Takers}
 	s.apps = &app.Service{Store: s.store, Commands: s.commands, NeedSecrets: s.secrets.Need, SealSecrets: s.secrets.ForCommand}
 	s.apps.Follow()
 	s.commands.On(api.Diagnostics, followDiagnostics)
-	s.files = &file.Service{Store: s.store, Dir: filepath.Join(s.cfg.Data, "files"), Log: s.cfg.Log, Users: app.Users, Serves: app.Serves}
+	s.files = &file.Service{Store: s.store, Dir: filepath.Join(s.cfg.DataDir, "files"), Log: s.cfg.Log, Users: app.Users, Serves: app.Serves}
 	s.logs = &logs.Service{
 		Store: s.store, Hub: s.hub, Nodes: s.nodes, Clock: s.cfg.Clock, Log: s.cfg.Log, Stopping: s.stopping, Places: app.Places,
 	}
@@ -215,7 +215,7 @@ func MintToken(ctx context.Context, cfg Config) (string, error) {
 		return "", err
 	}
 	defer st.Close()
-	authority, err := pki.Borrow(cfg.Data, cfg.Clock)
+	authority, err := pki.Borrow(cfg.DataDir, cfg.Clock)
 	if err != nil {
 		return "", err
 	}
@@ -229,11 +229,11 @@ func join(ctx context.Context, cfg Config) (*store.Store, Config, error) {
 	if err != nil {
 		return nil, cfg, err
 	}
-	if cut, err := backup.CutOff(cfg.Data); cut || err != nil {
-		return nil, cfg, errors.Join(err, api.Errorf(api.Conflict, "a restore of %s was cut off: start the server, which finishes it", cfg.Data))
+	if cut, err := backup.CutOff(cfg.DataDir); cut || err != nil {
+		return nil, cfg, errors.Join(err, api.Errorf(api.Conflict, "a restore of %s was cut off: start the server, which finishes it", cfg.DataDir))
 	}
-	if !pki.Exists(cfg.Data) {
-		return nil, cfg, api.Errorf(api.NotFound, "there is no server in %s; start one with `beckon server --data %s`", cfg.Data, cfg.Data)
+	if !pki.Exists(cfg.DataDir) {
+		return nil, cfg, api.Errorf(api.NotFound, "there is no server in %s; start one with `beckon server --data %s`", cfg.DataDir, cfg.DataDir)
 	}
 	if err := store.Missing(cfg.Database); err != nil {
 		return nil, cfg, err

@@ -96,7 +96,7 @@ func (s *Server) sealed(next http.Handler) http.Handler {
 			body, err = io.ReadAll(r.Body)
 		}
 		if err != nil {
-			rest.Fail(w, r, err)
+			rest.WriteError(w, r, err)
 			return
 		}
 		var join api.JoinRequest
@@ -106,7 +106,7 @@ func (s *Server) sealed(next http.Handler) http.Handler {
 			return
 		}
 		if body, err = s.authority.OpenJoin(join.SealingKeyID, join.Sealed); err != nil {
-			rest.Fail(w, r, err)
+			rest.WriteError(w, r, err)
 			return
 		}
 		caller := auth.From(r.Context())

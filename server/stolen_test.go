@@ -27,7 +27,7 @@ func TestStolenDatabase(t *testing.T) {
 	first, second := `{"values": {"PASSWORD": "`+old+`", "PIN": "`+taken+`"}}`, `{"values": {"PASSWORD": "`+current+`"}, "unset": ["PIN"]}`
 	c.named("k1", "POST", "/api/v1/secrets/db", first).into(t, 201, &api.Secret{})
 	c.named("k2", "POST", "/api/v1/secrets/db", second).into(t, 200, &api.Secret{})
-	files, err := filepath.Glob(filepath.Join(c.cfg.Data, "beckon.db*"))
+	files, err := filepath.Glob(filepath.Join(c.cfg.DataDir, "beckon.db*"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no database: %v", err)
 	}
@@ -62,10 +62,10 @@ func TestStolenBackup(t *testing.T) {
 	id, _ := c.join("web-1")
 	plain, sealed := backedUp(t, c.cfg, ""), backedUp(t, c.cfg, passphrase)
 	dir := filepath.Join(t.TempDir(), "data")
-	if _, err := Restore(t.Context(), Config{Data: dir}, bytes.NewReader(plain), RestoreOptions{}); err != nil {
+	if _, err := Restore(t.Context(), Config{DataDir: dir}, bytes.NewReader(plain), RestoreOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	thief, err := New(t.Context(), Config{Data: dir, Log: c.cfg.Log})
+	thief, err := New(t.Context(), Config{DataDir: dir, Log: c.cfg.Log})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func TestStolenBackup(t *testing.T) {
 			t.Errorf("%s is in the encrypted one", what)
 		}
 	}
-	if _, err := Restore(t.Context(), Config{Data: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(sealed), RestoreOptions{}); !errors.Is(err, api.Invalid) {
+	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(sealed), RestoreOptions{}); !errors.Is(err, api.Invalid) {
 		t.Errorf("without its passphrase: %v", err)
 	}
 }

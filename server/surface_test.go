@@ -96,7 +96,7 @@ var bodies = map[string][]string{
 // audit exactly once, and nothing else is.
 func TestEachCallIsInTheAuditOnce(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{Pace: Pace{Sweep: time.Hour, Flush: time.Hour}})
+	c := run(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
 	c.join("joined")
 	dice := rand.New(rand.NewPCG(6, 1)) // the same calls each time; any other seed does as well
 	names := []string{"web", "db", "joined", "shop", "ci", "ops", "nobody"}
@@ -168,7 +168,7 @@ func TestEachCallIsInTheAuditOnce(t *testing.T) {
 // is in any answer.
 func TestReadTokenIsHarmless(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{Pace: Pace{Sweep: time.Hour, Flush: time.Hour}})
+	c := run(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
 	_, certificate := c.join("web")
 	var kept api.DiagnosisResponse
 	c.send(c.client(true, certificate), "POST", c.agents+"/agent/v1/diagnosis", `{"findings": []}`, nil).into(t, 200, &kept)

@@ -164,7 +164,7 @@ func restoreBackup(ctx context.Context, op *operator) error {
 		from = file
 	}
 	res, err := server.Restore(ctx, beside(op.Context), from, server.RestoreOptions{
-		Passphrase: passphrase, Replace: op.Bool("replace"), Audit: op.String("audit"),
+		Passphrase: passphrase, Replace: op.Bool("replace"), AuditFile: op.String("audit"),
 	})
 	if err != nil {
 		return err
@@ -229,9 +229,9 @@ func checkServer(ctx context.Context, op *operator) error {
 	var broken []string
 	var rows [][]string
 	for _, f := range all {
-		rows = append(rows, []string{f.Part, string(f.Verdict), f.Detail})
-		if f.Verdict == server.Failure {
-			broken = append(broken, f.Part)
+		rows = append(rows, []string{f.Component, string(f.Status), f.Detail})
+		if f.Status == server.CheckFailure {
+			broken = append(broken, f.Component)
 		}
 	}
 	if err := op.print(all, func() error { return op.table("PART | VERDICT | DETAIL", rows) }); err != nil {

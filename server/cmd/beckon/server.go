@@ -78,7 +78,7 @@ func serverTokenCommand() *urfave.Command {
 // beside is what a command knows of a server that may be running here.
 func beside(c *urfave.Context) server.Config {
 	return server.Config{
-		Data: c.String("data"), Database: c.String("database"), SecretKeyFile: c.String("secret-key-file"),
+		DataDir: c.String("data"), Database: c.String("database"), SecretKeyFile: c.String("secret-key-file"),
 		Version: version.String(), Log: slog.New(slog.DiscardHandler),
 	}
 }
@@ -110,10 +110,10 @@ func runServer(c *urfave.Context) error {
 		agentURL = defaultAgentURL(on.Agents.Addr())
 	}
 	s, err := server.New(c.Context, server.Config{
-		Data: c.String("data"), Database: c.String("database"), AgentURL: strings.TrimSuffix(agentURL, "/"),
-		Names: c.StringSlice("name"), Version: version.String(), AllowSigned: c.Bool("allow-signed"), SecretKeyFile: c.String("secret-key-file"),
-		TrustedProxies: trusted, Traces: c.String("traces"), KeepDays: c.Int("keep-days"), KeepRows: c.Int("keep-rows"), Log: log,
-		Pace: server.Pace{Stream: c.Duration("stream-life")},
+		DataDir: c.String("data"), Database: c.String("database"), AgentURL: strings.TrimSuffix(agentURL, "/"),
+		TLSNames: c.StringSlice("name"), Version: version.String(), AllowSigned: c.Bool("allow-signed"), SecretKeyFile: c.String("secret-key-file"),
+		TrustedProxies: trusted, OTLPEndpoint: c.String("traces"), RetentionDays: c.Int("keep-days"), RetentionRows: c.Int("keep-rows"), Log: log,
+		Intervals: server.Intervals{StreamMaxAge: c.Duration("stream-life")},
 	})
 	if err != nil {
 		return err

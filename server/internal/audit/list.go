@@ -67,7 +67,7 @@ func (s *Service) NDJSON(w http.ResponseWriter, r *http.Request, req api.ListAud
 	if err != nil {
 		return err
 	}
-	out := stream.Begin(w, "application/x-ndjson")
+	out := stream.Start(w, "application/x-ndjson")
 	if err := s.export(r.Context(), out, head); err != nil {
 		s.Log.Debug("export of the audit ended", "err", err) // too late to say so: what is missing is noticed
 	}

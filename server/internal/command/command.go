@@ -70,7 +70,7 @@ type Command struct {
 	EndedAt                int64
 	Result, LateResult     string
 	AskedBy                string
-	Trace, TraceAbove      trace.Link
+	Trace, TraceAbove      trace.Context
 }
 
 // isOpen is a command that has not ended. In these very words SQLite finds the index of

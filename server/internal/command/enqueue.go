@@ -91,7 +91,7 @@ func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.
 		CreatedAt: millis(tx.Now), ExpiresAt: millis(tx.Now.Add(o.Life)), StartBy: store.Millis(o.StartBy),
 	}
 	from := cmp.Or(o.from, originOf(tx.Caller()))
-	c.AskedBy, c.TraceAbove, c.Trace = from.by, from.trace, s.Tracer.Begin(from.trace)
+	c.AskedBy, c.TraceAbove, c.Trace = from.by, from.trace, s.Tracer.NewSpanContext(from.trace)
 	item, err := s.item(c)
 	if err != nil {
 		return "", err

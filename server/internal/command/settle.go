@@ -41,7 +41,7 @@ func (s *Service) move(tx *store.Tx, c Command, to api.State, ch change) error {
 	}
 	tx.After(func() { s.Hub.Nudge(c.ID) })
 	if to.Ended() {
-		tx.After(func() { s.Tracer.Done(life(c, to, ch, tx.Now)) })
+		tx.After(func() { s.Tracer.Record(life(c, to, ch, tx.Now)) })
 	}
 	err = event.Record(tx, api.Event{Kind: "command_" + string(to), NodeID: c.NodeID, AppID: c.AppID, Subject: c.ID, Message: ch.reason})
 	if err != nil {

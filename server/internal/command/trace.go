@@ -14,20 +14,20 @@ import (
 // origin is who asked for something, and where in which trace.
 type origin struct {
 	by    string
-	trace trace.Link
+	trace trace.Context
 }
 
 func originOf(ctx context.Context) origin {
 	operator := auth.OperatorOf(ctx)
-	return origin{cmp.Or(operator.Name, operator.ID), trace.Of(ctx)}
+	return origin{cmp.Or(operator.Name, operator.ID), trace.FromContext(ctx)}
 }
 
 // life is what a trace tells of a command that ended: how long it waited for its node,
 // for the agent's ack, how long it ran there, and until the result had come.
-func life(c Command, to api.State, ch change, ended time.Time) trace.Work {
-	w := trace.Work{
-		Own: c.Trace, Above: c.TraceAbove,
-		Step: trace.Step{Name: "command " + c.Kind, Begin: *store.Time(c.CreatedAt), End: ended},
+func life(c Command, to api.State, ch change, ended time.Time) trace.Span {
+	w := trace.Span{
+		Context: c.Trace, Parent: c.TraceAbove,
+		Step: trace.Step{Name: "command " + c.Kind, Start: *store.Time(c.CreatedAt), End: ended},
 		Attributes: map[string]string{
 			"beckon.command.id": c.ID, "beckon.command.state": string(to), "beckon.node.id": c.NodeID, "beckon.node.name": c.Node,
 		},
@@ -35,10 +35,10 @@ func life(c Command, to api.State, ch change, ended time.Time) trace.Work {
 	if to.Failure() {
 		w.Failure = cmp.Or(ch.reason, string(to))
 	}
-	steps := []trace.Step{{Name: "queued", Begin: w.Begin}, {Name: "delivered"}, {Name: "acked"}}
+	steps := []trace.Step{{Name: "queued", Start: w.Start}, {Name: "delivered"}, {Name: "acked"}}
 	for i, at := range []*time.Time{store.Time(c.DeliveredAt), store.Time(c.AckedAt)} {
 		if at != nil {
-			steps[i].End, steps[i+1].Begin = *at, *at
+			steps[i].End, steps[i+1].Start = *at, *at
 		}
 	}
 	if r := ch.result; r != nil {
@@ -46,11 +46,11 @@ func life(c Command, to api.State, ch change, ended time.Time) trace.Work {
 			w.Failure = r.Error
 		}
 		if r.StartedAt != nil && r.FinishedAt != nil {
-			steps = append(steps, trace.Step{Name: "run on " + c.Node, Begin: *r.StartedAt, End: *r.FinishedAt})
+			steps = append(steps, trace.Step{Name: "run on " + c.Node, Start: *r.StartedAt, End: *r.FinishedAt})
 		}
 	}
 	for _, s := range steps {
-		if s.Begin.IsZero() {
+		if s.Start.IsZero() {
 			continue
 		}
 		s.End = cmp.Or(s.End, ended)

@@ -42,11 +42,11 @@ func TestCommandInATrace(t *testing.T) {
 	r.Header.Set("Traceparent", "00-"+theirs+"-"+above+"-01")
 	r.Header.Set("Tracestate", "vendor=1")
 	payload := json.RawMessage(`{"app_id": "app_1", "app": "web"}`)
-	one, err := f.Commands.Send(trace.With(r), api.SendCommandRequest{Node: "web", Kind: "stop", Payload: payload})
+	one, err := f.Commands.Send(trace.Extract(r), api.SendCommandRequest{Node: "web", Kind: "stop", Payload: payload})
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = f.Commands.CreateBatch(trace.With(r), api.CreateBatchRequest{Labels: api.Labels{"role": "web"}, Kind: "stop", Payload: payload})
+	_, err = f.Commands.CreateBatch(trace.Extract(r), api.CreateBatchRequest{Labels: api.Labels{"role": "web"}, Kind: "stop", Payload: payload})
 	if err != nil {
 		t.Fatal(err)
 	}

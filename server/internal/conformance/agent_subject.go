@@ -137,7 +137,7 @@ func (a *subject) serve(ctx context.Context) (err error) {
 	}
 	data := filepath.Join(a.dir, "server")
 	s, err := server.New(ctx, server.Config{
-		Data: data, AgentURL: a.front.url, Clock: a.clock, Before: a.before, Log: slog.New(slog.DiscardHandler), Pace: server.Pace{Heartbeat: pace},
+		DataDir: data, AgentURL: a.front.url, Clock: a.clock, AgentMiddleware: a.before, Log: slog.New(slog.DiscardHandler), Intervals: server.Intervals{Heartbeat: pace},
 	})
 	if err != nil {
 		return errors.Join(err, agents.Close(), operators.Close())

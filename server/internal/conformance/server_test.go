@@ -20,7 +20,7 @@ const patience = 2 * time.Minute
 // target runs a server on loopback until the test ends.
 func target(t *testing.T, before func(http.Handler) http.Handler) Target {
 	t.Helper()
-	s, err := server.New(t.Context(), server.Config{Data: t.TempDir(), Log: slog.New(slog.DiscardHandler), Before: before})
+	s, err := server.New(t.Context(), server.Config{DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), AgentMiddleware: before})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -72,7 +72,7 @@ func (s *Service) follow(w http.ResponseWriter, r *http.Request, req api.ListEve
 	if err != nil {
 		return err
 	}
-	if err := s.pump(r.Context(), stream.Begin(w, f.contentType), req, page, f); err != nil {
+	if err := s.pump(r.Context(), stream.Start(w, f.contentType), req, page, f); err != nil {
 		s.Log.Debug("event stream ended", "err", err) // too late to say so: the reader takes it up again
 	}
 	return nil
@@ -97,7 +97,7 @@ func (s *Service) pump(ctx context.Context, out *stream.Writer, req api.ListEven
 		case !f.on && (all || req.Limit > 0):
 			return out.Flush()
 		case all:
-			if err := out.Rest(f.life); err != nil {
+			if err := out.FlushWithKeepalive(f.life); err != nil {
 				return err
 			}
 			if !s.rest(ctx) {

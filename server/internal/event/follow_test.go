@@ -29,8 +29,8 @@ func newReader(t *testing.T, f *servertest.Fleet) *reader {
 	f.Events.Stopping = s.stop
 	r := rest.NewRouter(true)
 	rest.Bind(r, api.ListEvents, f.Events.List,
-		rest.As[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", f.Events.NDJSON),
-		rest.As[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", f.Events.SSE))
+		rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", f.Events.NDJSON),
+		rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", f.Events.SSE))
 	web := &http.Server{Handler: r}
 	go web.Serve(s.net)
 	transport := &http.Transport{DialContext: s.net.Dial}

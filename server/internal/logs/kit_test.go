@@ -25,9 +25,9 @@ type desk struct {
 
 func newDesk(t *testing.T, f *servertest.Fleet) *desk {
 	n, r := memnet.New(), rest.NewRouter(true)
-	rest.Raw(r, api.GetAppLogs, func(w http.ResponseWriter, q *http.Request) error {
+	rest.BindRaw(r, api.GetAppLogs, func(w http.ResponseWriter, q *http.Request) error {
 		var req api.AppLogsRequest
-		if err := rest.Params(q, &req); err != nil {
+		if err := rest.DecodeParams(q, &req); err != nil {
 			return err
 		}
 		return f.Logs.Read(w, q, req)

@@ -52,7 +52,7 @@ func (s *Service) Read(w http.ResponseWriter, q *http.Request, req api.AppLogsRe
 	if len(r.parts) == 0 {
 		r.notes = append(r.notes, api.AppLogLine{Note: r.app.Name + " is deployed nowhere"})
 	}
-	if err := r.run(q.Context(), stream.Begin(w, r.form.contentType)); err != nil {
+	if err := r.run(q.Context(), stream.Start(w, r.form.contentType)); err != nil {
 		s.Log.Debug("log not read to its end", "app", r.app.Name, "err", err) // too late to say so
 	}
 	return nil
@@ -79,7 +79,7 @@ func (r *reader) run(ctx context.Context, out *stream.Writer) error {
 			if err != nil || over {
 				return errors.Join(err, out.Flush())
 			}
-			if err := out.Rest(r.form.life); err != nil {
+			if err := out.FlushWithKeepalive(r.form.life); err != nil {
 				return err
 			}
 			select {

@@ -17,8 +17,8 @@ import (
 // writeTimeout is how long one answer may take.
 const writeTimeout = 30 * time.Second
 
-// Process is what this process counts by itself.
-type Process struct {
+// Registry is what this process counts by itself.
+type Registry struct {
 	requests *prometheus.CounterVec
 	took     *prometheus.HistogramVec
 	runtime  []prometheus.Collector
@@ -26,29 +26,29 @@ type Process struct {
 }
 
 // New begins to count.
-func New(log *slog.Logger) *Process {
-	return &Process{
+func New(log *slog.Logger) *Registry {
+	return &Registry{
 		log:     log,
 		runtime: []prometheus.Collector{collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})},
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "beckon_http_requests_total", Help: "Requests that were answered, by call and status.",
-		}, []string{"call", "status"}),
+		}, []string{"route", "status"}),
 		took: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "beckon_http_request_duration_seconds", Help: "How long requests took; of streams and polls, how long they lasted.",
 			Buckets: []float64{.001, .005, .025, .1, .5, 2.5, 10, 60},
-		}, []string{"call"}),
+		}, []string{"route"}),
 	}
 }
 
-// Answered takes in a request. There are few calls: a path, which may be anything, is none.
-func (p *Process) Answered(call string, status int, took time.Duration) {
+// ObserveRequest takes in a request. There are few calls: a path, which may be anything, is none.
+func (p *Registry) ObserveRequest(call string, status int, took time.Duration) {
 	p.requests.WithLabelValues(call, strconv.Itoa(status)).Inc()
 	p.took.WithLabelValues(call).Observe(took.Seconds())
 }
 
-// Write answers a scrape with what was found, and what the process counts, in the form
+// ServeScrape answers a scrape with what was found, and what the process counts, in the form
 // that is asked for. What cannot be written is left out, and logged.
-func (p *Process) Write(w http.ResponseWriter, r *http.Request, found *Found) error {
+func (p *Registry) ServeScrape(w http.ResponseWriter, r *http.Request, found *Snapshot) error {
 	now := prometheus.NewRegistry() // a second one beside it would have all of it sorted twice
 	for _, one := range append([]prometheus.Collector{p.requests, p.took, found.all}, p.runtime...) {
 		if err := now.Register(one); err != nil {

@@ -26,16 +26,16 @@ func newFamily(name, help string, kind prometheus.ValueType, labels []string) Fa
 	return Family{name, help, kind, labels, prometheus.NewDesc(name, help, labels, nil)}
 }
 
-// With is the same family with more labels, which others of it lack.
-func (f Family) With(labels ...string) Family {
+// WithLabels is the same family with more labels, which others of it lack.
+func (f Family) WithLabels(labels ...string) Family {
 	return newFamily(f.name, f.help, f.kind, append(f.labels[:len(f.labels):len(f.labels)], labels...))
 }
 
-// Found is what one scrape has found.
-type Found struct{ all collector }
+// Snapshot is what one scrape has found.
+type Snapshot struct{ all collector }
 
 // Add adds a value, with a word for each label of its family.
-func (f *Found) Add(to Family, value float64, words ...string) {
+func (f *Snapshot) Add(to Family, value float64, words ...string) {
 	one, err := prometheus.NewConstMetric(to.desc, to.kind, value, words...)
 	if err != nil {
 		one = prometheus.NewInvalidMetric(to.desc, err)
@@ -43,15 +43,15 @@ func (f *Found) Add(to Family, value float64, words ...string) {
 	f.all = append(f.all, one)
 }
 
-// Time adds a moment, unless it is not known.
-func (f *Found) Time(to Family, at *time.Time, words ...string) {
+// AddTime adds a moment, unless it is not known.
+func (f *Snapshot) AddTime(to Family, at *time.Time, words ...string) {
 	if at != nil {
 		f.Add(to, float64(at.UnixMilli())/1000, words...)
 	}
 }
 
-// Known adds a number, unless it is not known.
-func Known[N int | int64 | float64](f *Found, to Family, value *N, words ...string) {
+// AddOptional adds a number, unless it is not known.
+func AddOptional[N int | int64 | float64](f *Snapshot, to Family, value *N, words ...string) {
 	if value != nil {
 		f.Add(to, float64(*value), words...)
 	}

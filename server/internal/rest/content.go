@@ -11,9 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Body is the body of a request that may take long, as long as it moves: each
+// UploadBody is the body of a request that may take long, as long as it moves: each
 // read has a deadline of its own. It ends with an error after most bytes.
-func Body(w http.ResponseWriter, q *http.Request, most int64) io.Reader {
+func UploadBody(w http.ResponseWriter, q *http.Request, most int64) io.Reader {
 	return moving{http.MaxBytesReader(w, q.Body, most), http.NewResponseController(w)}
 }
 
@@ -29,11 +29,11 @@ func (m moving) Read(p []byte) (int, error) {
 	return m.Reader.Read(p)
 }
 
-// Content answers GET and HEAD with size bytes of from, or the part that is
+// ServeContent answers GET and HEAD with size bytes of from, or the part that is
 // asked for (RFC 9110 section 14). Several parts at once, which no client of
 // ours asks for, and a Range that is malformed are answered with the whole. A
 // reader that takes something now and then may take as long as it likes.
-func Content(w http.ResponseWriter, q *http.Request, etag string, size int64, from io.ReadSeeker) error {
+func ServeContent(w http.ResponseWriter, q *http.Request, etag string, size int64, from io.ReadSeeker) error {
 	h := w.Header()
 	h.Set("Cache-Control", "private, no-transform")
 	h.Set("ETag", etag)

@@ -50,7 +50,7 @@ type surface struct {
 func newSurface(t *testing.T, strict bool) *surface {
 	s := &surface{}
 	r := NewRouter(strict, protocol)
-	Problems(r)
+	BindProblemDocs(r)
 	Bind(r, putBody, func(_ context.Context, req bodyRequest) (struct{}, error) {
 		s.body = req
 		s.calls++
@@ -333,7 +333,7 @@ func TestEveryProblemIsExplained(t *testing.T) {
 func TestHeadersOfRefusals(t *testing.T) {
 	code := api.Invalid
 	r := NewRouter(false, protocol)
-	r.Get("/refuse", func(w http.ResponseWriter, q *http.Request) { Fail(w, q, api.Errorf(code, "no")) })
+	r.Get("/refuse", func(w http.ResponseWriter, q *http.Request) { WriteError(w, q, api.Errorf(code, "no")) })
 	s := &surface{Server: httptest.NewServer(r)}
 	defer s.Close()
 	for _, code = range api.Codes() {

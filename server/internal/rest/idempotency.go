@@ -18,7 +18,7 @@ import (
 // serveOnce is serve for a request that has a name.
 func (b *binding[Req, Res]) serveOnce(w http.ResponseWriter, q *http.Request, name string, req Req, body []byte) {
 	if len(name) > 255 || !storable(name) {
-		Fail(w, q, api.Errorf(api.Invalid, "%s is longer than 255 bytes, or not UTF-8", api.HeaderIdempotencyKey))
+		WriteError(w, q, api.Errorf(api.Invalid, "%s is longer than 255 bytes, or not UTF-8", api.HeaderIdempotencyKey))
 		return
 	}
 	// Keyed with the token, of which the database knows a hash only: from a plain hash
@@ -31,7 +31,7 @@ func (b *binding[Req, Res]) serveOnce(w http.ResponseWriter, q *http.Request, na
 	ctx, first, err := b.router.keeper.Begin(q.Context(), named)
 	switch {
 	case err != nil:
-		Fail(w, q, err)
+		WriteError(w, q, err)
 	case first != nil:
 		b.replay(w, q, *first)
 	default:
@@ -60,10 +60,10 @@ func (b *binding[Req, Res]) first(ctx context.Context, w http.ResponseWriter, q 
 	}
 	end() // before the answer: a caller who has it may repeat at once
 	if err != nil {
-		Fail(w, q, err)
+		WriteError(w, q, err)
 		return
 	}
-	Answer(w, q, status, res)
+	WriteResponse(w, q, status, res)
 }
 
 // keepable is the answer without its secret.
@@ -86,7 +86,7 @@ func (b *binding[Req, Res]) replay(w http.ResponseWriter, q *http.Request, first
 		res, err = b.again(q.Context(), res)
 	}
 	if err != nil {
-		Fail(w, q, err)
+		WriteError(w, q, err)
 		return
 	}
 	describe(w, q, first.Status, res)

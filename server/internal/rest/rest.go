@@ -54,11 +54,11 @@ func NewRouter(strict bool, middleware ...func(http.Handler) http.Handler) *Rout
 	r := chi.NewRouter()
 	r.Use(middleware...)
 	r.NotFound(func(w http.ResponseWriter, r *http.Request) {
-		Fail(w, r, api.Errorf(api.NotFound, "there is nothing at %s", r.URL.Path))
+		WriteError(w, r, api.Errorf(api.NotFound, "there is nothing at %s", r.URL.Path))
 	})
 	r.MethodNotAllowed(func(w http.ResponseWriter, q *http.Request) {
 		w.Header().Set("Allow", allowed(r, cmp.Or(q.URL.RawPath, q.URL.Path)))
-		Fail(w, q, api.Errorf(api.MethodNotAllowed, "%s takes no %s", q.URL.Path, q.Method))
+		WriteError(w, q, api.Errorf(api.MethodNotAllowed, "%s takes no %s", q.URL.Path, q.Method))
 	})
 	return &Router{Router: r, strict: strict}
 }
@@ -106,15 +106,15 @@ func Bind[Req, Res any](r *Router, e api.Endpoint[Req, Res], do func(context.Con
 // Option is what a call does beyond asking and answering in JSON.
 type Option[Req, Res any] func(*binding[Req, Res])
 
-// As answers callers who accept contentType with do, which writes its answer
+// WithContentType answers callers who accept contentType with do, which writes its answer
 // itself, or returns an error before it has begun to.
-func As[Req, Res any](contentType string, do func(http.ResponseWriter, *http.Request, Req) error) Option[Req, Res] {
+func WithContentType[Req, Res any](contentType string, do func(http.ResponseWriter, *http.Request, Req) error) Option[Req, Res] {
 	return func(b *binding[Req, Res]) { b.as = append(b.as, form[Req]{contentType, do}) }
 }
 
-// Again answers the repeat of a call whose answer held a secret: what is kept
+// WithReplay answers the repeat of a call whose answer held a secret: what is kept
 // of the answer does not.
-func Again[Req, Res any](do func(ctx context.Context, first Res) (Res, error)) Option[Req, Res] {
+func WithReplay[Req, Res any](do func(ctx context.Context, first Res) (Res, error)) Option[Req, Res] {
 	return func(b *binding[Req, Res]) { b.again = do }
 }
 
@@ -137,13 +137,13 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, q *http.Request) {
 	var req Req
 	body, err := read(w, q, &req, readOptions{body: b.endpoint.HasBody(), strict: b.router.strict, query: b.known})
 	if err != nil {
-		Fail(w, q, err)
+		WriteError(w, q, err)
 		return
 	}
 	for _, f := range b.as {
 		if strings.Contains(q.Header.Get("Accept"), f.contentType) {
 			if err := f.do(w, q, req); err != nil {
-				Fail(w, q, err)
+				WriteError(w, q, err)
 			}
 			return
 		}
@@ -154,15 +154,15 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, q *http.Request) {
 	}
 	res, err := b.do(q.Context(), req)
 	if err != nil {
-		Fail(w, q, err)
+		WriteError(w, q, err)
 		return
 	}
-	Answer(w, q, cmp.Or(b.endpoint.Status, http.StatusOK), res)
+	WriteResponse(w, q, cmp.Or(b.endpoint.Status, http.StatusOK), res)
 }
 
-// Raw answers e with do, which writes its answer itself, or returns an error
+// BindRaw answers e with do, which writes its answer itself, or returns an error
 // before it has begun to.
-func Raw(r *Router, e api.Raw, do func(http.ResponseWriter, *http.Request) error) {
+func BindRaw(r *Router, e api.Raw, do func(http.ResponseWriter, *http.Request) error) {
 	known := e.QueryParams()
 	r.handle(e.Describe(), func(w http.ResponseWriter, q *http.Request) {
 		err := checkQuery(q, r.strict, known)
@@ -170,13 +170,13 @@ func Raw(r *Router, e api.Raw, do func(http.ResponseWriter, *http.Request) error
 			err = do(w, q)
 		}
 		if err != nil {
-			Fail(w, q, err)
+			WriteError(w, q, err)
 		}
 	})
 }
 
-// Params fills req, the Params of a Raw, from a request.
-func Params(q *http.Request, req any) error { return api.Decode(req, param(q)) }
+// DecodeParams fills req, the Params of a Raw, from a request.
+func DecodeParams(q *http.Request, req any) error { return api.Decode(req, param(q)) }
 
 func param(r *http.Request) func(in, name string) (string, error) {
 	query := r.URL.Query()
@@ -198,10 +198,10 @@ func param(r *http.Request) func(in, name string) (string, error) {
 	}
 }
 
-// Answer writes res. A document says its own ETag, which is all a long poll
+// WriteResponse writes res. A document says its own ETag, which is all a long poll
 // needs; a command says its own status (202 while it runs, 200 after) and
 // where it can be looked at.
-func Answer(w http.ResponseWriter, r *http.Request, status int, res any) {
+func WriteResponse(w http.ResponseWriter, r *http.Request, status int, res any) {
 	status = statusOf(status, res)
 	describe(w, r, status, res)
 	if t, ok := res.(interface{ ETag() string }); ok {
@@ -232,15 +232,15 @@ func describe(w http.ResponseWriter, r *http.Request, status int, res any) {
 
 type refusalKey struct{}
 
-// OnRefusal has do know why a request of the returned context is refused, before its
+// WithErrorObserver has do know why a request of the returned context is refused, before its
 // caller does.
-func OnRefusal(ctx context.Context, do func(*api.Error)) context.Context {
+func WithErrorObserver(ctx context.Context, do func(*api.Error)) context.Context {
 	return context.WithValue(ctx, refusalKey{}, do)
 }
 
-// Fail answers with err and, where the fault is ours, logs its cause. That somebody has
+// WriteError answers with err and, where the fault is ours, logs its cause. That somebody has
 // hung up is nobody's fault.
-func Fail(w http.ResponseWriter, r *http.Request, err error) {
+func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	e := *api.AsError(err)
 	if id := w.Header().Get(api.HeaderRequestID); id != "" {
 		e.Instance = "urn:uuid:" + id

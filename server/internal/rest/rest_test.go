@@ -190,11 +190,11 @@ func TestWhoHungUpIsNotLogged(t *testing.T) {
 	gone, leave := context.WithCancel(t.Context())
 	leave()
 	r := httptest.NewRequestWithContext(gone, http.MethodGet, "/", nil)
-	Fail(httptest.NewRecorder(), r, fmt.Errorf("wait: %w", context.Canceled))
+	WriteError(httptest.NewRecorder(), r, fmt.Errorf("wait: %w", context.Canceled))
 	if log.Len() > 0 {
 		t.Errorf("logged was %s", log.String())
 	}
-	Fail(httptest.NewRecorder(), r, errors.New("the disk is gone"))
+	WriteError(httptest.NewRecorder(), r, errors.New("the disk is gone"))
 	if !strings.Contains(log.String(), "the disk is gone") {
 		t.Errorf("logged was %q", log.String())
 	}

@@ -20,8 +20,8 @@ type Writer struct {
 	wrote   time.Time
 }
 
-// Begin answers with 200 and a stream of contentType.
-func Begin(w http.ResponseWriter, contentType string) *Writer {
+// Start answers with 200 and a stream of contentType.
+func Start(w http.ResponseWriter, contentType string) *Writer {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("X-Accel-Buffering", "no")
 	w.WriteHeader(http.StatusOK)
@@ -37,9 +37,9 @@ func (s *Writer) Write(p []byte) (int, error) {
 	return s.w.Write(p)
 }
 
-// Rest sends what was written; and life after long silence, so that nothing on
+// FlushWithKeepalive sends what was written; and life after long silence, so that nothing on
 // the way takes the stream for dead.
-func (s *Writer) Rest(life string) error {
+func (s *Writer) FlushWithKeepalive(life string) error {
 	if time.Since(s.wrote) >= api.Keepalive && life != "" {
 		if _, err := io.WriteString(s, life); err != nil {
 			return err

@@ -41,9 +41,9 @@ func New(endpoint, version string, log *slog.Logger) *Tracer {
 	}
 }
 
-// Begin is where something new will stand in a trace: below another place, or in a
+// NewSpanContext is where something new will stand in a trace: below another place, or in a
 // trace of its own.
-func (t *Tracer) Begin(above Link) Link {
+func (t *Tracer) NewSpanContext(above Context) Context {
 	if t == nil {
 		return above
 	}
@@ -53,27 +53,27 @@ func (t *Tracer) Begin(above Link) Link {
 // Step is a part of what was done.
 type Step struct {
 	Name       string
-	Begin, End time.Time
+	Start, End time.Time
 }
 
-// Work is what a span tells, and those below it.
-type Work struct {
-	Own, Above Link // of Begin
+// Span is what a span tells, and those below it.
+type Span struct {
+	Context, Parent Context // of Begin
 	Step
 	Steps      []Step
 	Attributes map[string]string
 	Failure    string // why it did not work; "" where it did
 }
 
-// Done sends spans of work that has ended. Where nobody takes them, they are dropped.
-func (t *Tracer) Done(w Work) {
-	trace, id, flags, ok := w.Own.parts()
+// Record sends spans of work that has ended. Where nobody takes them, they are dropped.
+func (t *Tracer) Record(w Span) {
+	trace, id, flags, ok := w.Context.parts()
 	if t == nil || !ok || flags == "00" { // whoever asked samples, and not this one
 		return
 	}
-	_, above, _, _ := w.Above.parts()
+	_, above, _, _ := w.Parent.parts()
 	whole := newSpan(trace, id, above, w.Step)
-	whole.State = w.Own.State
+	whole.State = w.Context.State
 	for key, value := range w.Attributes {
 		whole.Attributes = append(whole.Attributes, text(key, value))
 	}
@@ -212,5 +212,5 @@ func text(key, of string) attribute { return attribute{key, value{of}} }
 func newSpan(trace, id, above string, s Step) span {
 	const internal = 1
 	nanos := func(at time.Time) string { return strconv.FormatInt(at.UnixNano(), 10) }
-	return span{Trace: trace, ID: id, Above: above, Name: s.Name, Kind: internal, Begin: nanos(s.Begin), End: nanos(s.End)}
+	return span{Trace: trace, ID: id, Above: above, Name: s.Name, Kind: internal, Begin: nanos(s.Start), End: nanos(s.End)}
 }

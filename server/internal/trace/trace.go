@@ -12,15 +12,15 @@ import (
 	"strings"
 )
 
-// Link is a place in a trace, as the headers traceparent and tracestate say it. The
+// Context is a place in a trace, as the headers traceparent and tracestate say it. The
 // zero one is in none.
-type Link struct{ Parent, State string }
+type Context struct{ Parent, State string }
 
 // parent is a traceparent. Of versions to come the beginning is the same.
 var parent = regexp.MustCompile(`^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$`)
 
 // parts are trace id, span id and flags; ok is false where l is in no trace.
-func (l Link) parts() (trace, span, flags string, ok bool) {
+func (l Context) parts() (trace, span, flags string, ok bool) {
 	m := parent.FindStringSubmatch(l.Parent)
 	if m == nil || m[1] == "ff" || m[1] == "00" && m[5] != "" || strings.Trim(m[2], "0") == "" || strings.Trim(m[3], "0") == "" {
 		return "", "", "", false
@@ -30,11 +30,11 @@ func (l Link) parts() (trace, span, flags string, ok bool) {
 
 type linkKey struct{}
 
-// With is the context of a request, with the place that its headers name. What is
+// Extract is the context of a request, with the place that its headers name. What is
 // malformed names none. What versions to come have behind that is left out: it may be
 // long, and no text that can be stored. So is baggage, which may hold anything.
-func With(r *http.Request) context.Context {
-	l := Link{r.Header.Get("Traceparent"), strings.Join(r.Header.Values("Tracestate"), ",")}
+func Extract(r *http.Request) context.Context {
+	l := Context{r.Header.Get("Traceparent"), strings.Join(r.Header.Values("Tracestate"), ",")}
 	trace, span, flags, ok := l.parts()
 	if !ok {
 		return r.Context()
@@ -46,19 +46,19 @@ func With(r *http.Request) context.Context {
 	return context.WithValue(r.Context(), linkKey{}, l)
 }
 
-// Of is the place in a context.
-func Of(ctx context.Context) Link {
-	l, _ := ctx.Value(linkKey{}).(Link)
+// FromContext is the place in a context.
+func FromContext(ctx context.Context) Context {
+	l, _ := ctx.Value(linkKey{}).(Context)
 	return l
 }
 
 // below is a new place under l, or in a trace of its own.
-func (l Link) below() Link {
+func (l Context) below() Context {
 	trace, _, flags, ok := l.parts()
 	if !ok {
 		trace, flags = random(16), "01" // sampled
 	}
-	return Link{"00-" + trace + "-" + random(8) + "-" + flags, l.State}
+	return Context{"00-" + trace + "-" + random(8) + "-" + flags, l.State}
 }
 
 func random(n int) string {

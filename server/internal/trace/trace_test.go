@@ -31,11 +31,11 @@ func TestIncoming(t *testing.T) {
 		r.Header.Set("traceparent", text)
 		r.Header.Set("tracestate", "a=1")
 		r.Header.Set("baggage", "secret=1")
-		want := Link{}
+		want := Context{}
 		if ok {
-			want = Link{given, "a=1"}
+			want = Context{given, "a=1"}
 		}
-		if got := Of(With(r)); got != want {
+		if got := FromContext(Extract(r)); got != want {
 			t.Errorf("%q is read as %+v", text, got)
 		}
 	}
@@ -54,19 +54,19 @@ func TestNobodyTakesSpans(t *testing.T) {
 	end()
 	tracer := New(far.URL+"/", "1", slog.New(slog.DiscardHandler))
 	step := Step{"x", time.Unix(1, 0), time.Unix(2, 0)}
-	tracer.Done(Work{Own: Link{Parent: "00-" + traceID + "-" + spanID + "-00"}, Step: step})
-	tracer.Done(Work{Step: step})
+	tracer.Record(Span{Context: Context{Parent: "00-" + traceID + "-" + spanID + "-00"}, Step: step})
+	tracer.Record(Span{Step: step})
 	tracer.Run(over)
 	if asked != 0 {
 		t.Errorf("%d requests for spans that are not to be sent", asked)
 	}
 	for range 2 * queue {
-		tracer.Done(Work{Own: Link{Parent: given}, Step: step})
+		tracer.Record(Span{Context: Context{Parent: given}, Step: step})
 	}
 	tracer.Run(over)
 	if asked != 1 {
 		t.Errorf("%d requests to an endpoint that refuses", asked)
 	}
-	(*Tracer)(nil).Done(Work{Own: Link{Parent: given}})
+	(*Tracer)(nil).Record(Span{Context: Context{Parent: given}})
 	(*Tracer)(nil).Run(over)
 }
