@@ -1,0 +1,43 @@
+package cmdline
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// Findings prints a diagnosis, a line for each check with what to do about it. The
+// error says how many failed.
+func Findings(w io.Writer, d api.Diagnosis) error {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	for _, f := range d.Findings {
+		line := f.Message
+		if f.Advice != "" {
+			line += "; what to do: " + f.Advice
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\n", oneLine(string(f.Status)), oneLine(f.Check), oneLine(line))
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	return Healthy(d)
+}
+
+// Healthy is an error where a check has failed.
+func Healthy(d api.Diagnosis) error {
+	failed := 0
+	for _, f := range d.Findings {
+		if f.Status == api.FindingFailure {
+			failed++
+		}
+	}
+	if failed > 0 {
+		return Failedf("%d of %d checks failed", failed, len(d.Findings))
+	}
+	return nil
+}
+
+func oneLine(text string) string { return strings.Join(strings.Fields(Printable(text)), " ") }

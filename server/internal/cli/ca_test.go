@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+func TestCA(t *testing.T) {
+	f := newFar(t)
+	quiet := api.CA{SHA256: "aa11", Generation: 1, ChangedAt: *before(time.Hour), ExpiresAt: *before(-48 * time.Hour), Lacking: []api.LackingNode{}}
+	staged := quiet
+	staged.OldSHA256, staged.LackCount = "bb22", 1
+	staged.Lacking = []api.LackingNode{{NodeID: idWeb1, Node: "web-1", Presence: api.Offline, LastSeenAt: before(time.Minute), CertificateExpiresAt: before(-time.Hour)}}
+	forced := staged
+	forced.OldSHA256 = ""
+	answers(f, api.GetCA, quiet, quiet, staged)
+	answers(f, api.StageCA, staged)
+	answers(f, api.FinishCA, api.Errorf(api.NodesLackCA, "web-1 must join again if it is finished now"), forced)
+
+	for _, c := range []struct {
+		line, out, note string
+		code            int
+	}{
+		{"ca status", lines(
+			"pin of new nodes:  aa11",
+			"since:             2026-11-30 11:00:00 UTC (1h ago)",
+			"expires:           2026-12-02 12:00:00 UTC (in 2d)"), "", 0},
+		{
+			"ca rotate --finish", lines(
+				"pin of new nodes:  aa11",
+				"since:             2026-11-30 11:00:00 UTC (1h ago)",
+				"expires:           2026-12-02 12:00:00 UTC (in 2d)"),
+			"There is nothing to finish: begin with --stage. The keys stay as they are.\n", 0,
+		},
+		{
+			"ca rotate --stage", lines(
+				"pin of new nodes:    aa11",
+				"pin before:          bb22, in use until `beckon ca rotate --finish`",
+				"since:               2026-11-30 11:00:00 UTC (1h ago)",
+				"expires:             2026-12-02 12:00:00 UTC (in 2d)",
+				"nodes that lack it:  1",
+				"",
+				"NODE   PRESENCE  SEEN    CERTIFICATE ENDS",
+				"web-1  offline   1m ago  in 1h"),
+			"Back up keys.json in the server's data folder now: an older copy shuts out the nodes that follow.\n", 0,
+		},
+		{"ca rotate --finish", "", "beckon: web-1 must join again if it is finished now\n", 5},
+		{
+			"ca rotate --finish --force", lines(
+				"pin of new nodes:  aa11",
+				"since:             2026-11-30 11:00:00 UTC (1h ago)",
+				"expires:           2026-12-02 12:00:00 UTC (in 2d)",
+				"nodes shut out:    1",
+				"",
+				"NODE   PRESENCE  SEEN    CERTIFICATE ENDS",
+				"web-1  offline   1m ago  in 1h"),
+			"Back up keys.json in the server's data folder now: no node trusts an older copy.\n", 0,
+		},
+	} {
+		code, out, note := f.run(c.line)
+		expect(t, c.line, code, out, note, c.code, c.out, c.note)
+	}
+	if want := `POST /api/v1/ca/finish {"force":true}`; f.sent[len(f.sent)-1] != want {
+		t.Errorf("sent %s, want %s", f.sent[len(f.sent)-1], want)
+	}
+	for _, line := range []string{"ca rotate", "ca rotate --stage --finish", "ca rotate --stage --force"} {
+		if code, _, _ := f.run(line); code != 2 {
+			t.Errorf("%s: exit %d", line, code)
+		}
+	}
+}

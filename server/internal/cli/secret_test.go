@@ -1,0 +1,127 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+func dbSecret() api.Secret {
+	return api.Secret{
+		ID: "sec_1", Name: "db", Version: 3, AsUser: "postgres",
+		Places:    api.Places{Nodes: []string{"web-1"}, Labels: api.Labels{"zone": "a"}},
+		Values:    []api.SecretValue{{Name: "CERT", Version: 1, SizeBytes: 2048}, {Name: "PASSWORD", Version: 3, SizeBytes: 12}},
+		CreatedAt: *before(2 * time.Hour), UpdatedAt: *before(time.Minute),
+	}
+}
+
+// What the command line says of values arrives as it is in the files, but for the
+// newline that editors leave behind a password.
+func TestSecretSet(t *testing.T) {
+	f := newFar(t)
+	dir := t.TempDir()
+	file := func(name, text string) string {
+		t.Helper()
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	password, pem, binary := file("password", "hunter2\n"), file("pem", "-----A\n-----B\n"), file("binary", "\x00\xff")
+	stored := dbSecret()
+	appsOnly := stored
+	appsOnly.Places = api.Places{}
+	answers(f, api.SetSecret, api.SetSecretResponse{Secret: stored}, api.SetSecretResponse{Secret: stored}, api.SetSecretResponse{Secret: appsOnly})
+
+	for _, c := range []struct{ line, out, body string }{
+		{
+			"secret set db PASSWORD=@" + password + " CERT=@" + pem + " USER=shop=1 --node web-1 --on zone=a --as-user postgres",
+			"secret set db is stored, version 3, for node web-1 and nodes with zone=a\n",
+			`{"values":{"CERT":"-----A\n-----B\n","PASSWORD":"hunter2","USER":"shop=1"},"places":{"nodes":["web-1"],"labels":{"zone":"a"}},"as_user":"postgres"}`,
+		},
+		{"secret set db --base64 BLOB=@" + binary + " --unset USER", "secret set db is stored, version 3, for node web-1 and nodes with zone=a\n", `{"values":{"BLOB":"AP8="},"unset":["USER"]}`},
+		{"secret set db --apps-only", "secret set db is stored, version 3, for apps only\n", `{"places":{}}`},
+	} {
+		code, out, note := f.run(c.line)
+		expect(t, c.line, code, out, note, 0, c.out, "an app takes it with its next deploy, after: beckon app put APP … --secret db\n")
+		if last, want := f.sent[len(f.sent)-1], "POST /api/v1/secrets/db "+c.body; last != want {
+			t.Errorf("%s: sent %s, want %s", c.line, last, want)
+		}
+	}
+	for line, words := range map[string]string{
+		"secret set db":                              "there is nothing to change",
+		"secret set db hunter2":                      "a value is given as KEY=@FILE",
+		"secret set db A=1 A=2":                      "A is given twice",
+		"secret set db A=- B=-":                      "only one value can come from stdin",
+		"secret set db A=@" + binary:                 "say --base64 A=@" + binary,
+		"secret set db A=@" + dir + "/none":          "no such file",
+		"secret set db --base64 A=text":              "--base64 takes one of the first two",
+		"secret set db A-B=hunter2":                  "cannot name an environment variable",
+		"secret set db A=1 --node web-1 --apps-only": "--apps-only does not go with",
+		"secret set DB A=1":                          "the name of a secret set",
+	} {
+		code, out, note := f.run(line)
+		if code != 2 || out != "" || !strings.Contains(note, words) || strings.Contains(note, "hunter2") {
+			t.Errorf("%s: exit %d, %s", line, code, note)
+		}
+	}
+}
+
+func TestSecrets(t *testing.T) {
+	f := newFar(t)
+	given := deployment(idDep1, "web-1", api.DeploymentRunning, "")
+	given.Spec.Secrets, given.Secrets = []string{"mail", "db"}, map[string]int64{"mail": 1, "db": 3}
+	answers(f, api.GetDeployment, given)
+	answers(f, api.ListSecrets, api.Page[api.Secret]{Items: []api.Secret{dbSecret()}})
+	answers(f, api.GetSecret, api.SecretUse{
+		Secret: dbSecret(), GivenTo: []string{"web-1", "web-2"}, GivenCount: 9, Apps: []string{"shop"},
+		Reads: []api.NodeSecretRead{
+			{Node: "web-1", SecretRead: api.SecretRead{At: *before(time.Minute), Version: 3, User: "postgres", Command: "psql"}},
+			{Node: "web-2", SecretRead: api.SecretRead{At: *before(time.Hour), User: "www", Command: "sh", Refused: true}},
+		},
+	})
+	answers(f, api.DeleteSecret, api.Errorf(api.SecretInUse, "the secret set db is taken by shop"), dbSecret())
+	answers(f, api.RekeySecrets, api.SecretKey{ID: "k2"})
+	code, out, note := f.run("deployment show " + idDep1)
+	if code != 0 || !strings.Contains(out, " mail, db\n") || !strings.Contains(out, " db version 3, mail version 1\n") {
+		t.Errorf("deployment show: exit %d, %s%s", code, out, note)
+	}
+	code, out, note = f.run("secret list")
+	expect(t, "secret list", code, out, note, 0, lines(
+		"SECRET  VERSION  VALUES  FOR                            USER      CHANGED",
+		"db      3        2       node web-1, nodes with zone=a  postgres  1m ago"), "")
+	code, out, note = f.run("secret show db")
+	expect(t, "secret show", code, out, note, 0, lines(
+		"name:      db",
+		"id:        sec_1",
+		"version:   3",
+		"for:       node web-1 and nodes with zone=a",
+		"user:      postgres",
+		"given to:  web-1, web-2 and 7 more",
+		"apps:      shop",
+		"created:   2026-11-30 10:00:00 UTC (2h ago)",
+		"changed:   2026-11-30 11:59:00 UTC (1m ago)",
+		"",
+		"VALUE     SINCE VERSION  SIZE",
+		"CERT      1              2 KiB",
+		"PASSWORD  3              12 B",
+		"",
+		"READ    NODE   USER      PROGRAM  GOT",
+		"1m ago  web-1  postgres  psql     version 3",
+		"1h ago  web-2  www       sh       refused"), "")
+	code, out, note = f.run("secret remove db")
+	expect(t, "secret remove", code, out, note, 5, "", "beckon: the secret set db is taken by shop\n")
+	code, out, note = f.run("secret delete db --force")
+	expect(t, "secret delete --force", code, out, note, 0, "secret set db is removed; nodes that are online drop it at once\n", "")
+	if last, want := f.sent[len(f.sent)-1], "DELETE /api/v1/secrets/db?force=true"; last != want {
+		t.Errorf("sent %s, want %s", last, want)
+	}
+	code, out, note = f.run("secret rekey")
+	expect(t, "secret rekey", code, out, note, 0, "all secrets are encrypted with the new key k2\n",
+		"Back up the server's secret key file now: an older copy cannot read the database any more.\n")
+}

@@ -1,0 +1,19 @@
+package cli
+
+import (
+	"fmt"
+	"testing"
+)
+
+// An IPv4 address may be written as one of IPv6. Callers are always compared as IPv4.
+func TestTrustedProxies(t *testing.T) {
+	for text, want := range map[string]string{
+		"": "[]", "192.0.2.7,10.0.0.0/8": "[192.0.2.7/32 10.0.0.0/8]", "2001:db8::7": "[2001:db8::7/128]", "::/0": "[::/0]",
+		"::ffff:192.0.2.7": "[192.0.2.7/32]", "::ffff:10.0.0.0/104": "[10.0.0.0/8]", "10.0.0.0/33": "", "proxy.corp": "",
+	} {
+		got, err := trustedProxies(text)
+		if (err != nil) != (want == "") || err == nil && fmt.Sprint(got) != want {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+}

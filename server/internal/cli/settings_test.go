@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// What is not named stays as it was.
+func TestNodeSet(t *testing.T) {
+	f := newFar(t)
+	lowered := web1()
+	lowered.Settings = api.Settings{Tier: new(0), MetricsS: 60}
+	answers(f, api.GetNode, web1(), web1(), web1(), web1())
+	answers(f, api.PutNodeSettings, lowered, web2(), api.Errorf(api.TierTooLow, "node web-1 was installed with tier 2"))
+	all := api.Settings{LogLevel: api.LogWarn, Servers: []string{"https://old:8443"}}
+	answers(f, api.GetSettings, all, all)
+	moved := all
+	moved.Servers = []string{"https://new:8443", "https://old:8443"}
+	answers(f, api.PutSettings, moved)
+
+	for _, c := range []struct {
+		line       string
+		exit       int
+		out, note  string
+		sent, body string
+	}{
+		{"node set web-1", 0, "set for node web-1 (" + idWeb1 + "): tier 1\n", "", "GET /api/v1/nodes/web-1", ""},
+		{
+			"node set web-1 --tier 0 --metrics 1m", 0, "set for node web-1 (" + idWeb1 + "): tier 0, metrics every 1m\n", "",
+			"PUT /api/v1/nodes/" + idWeb1 + "/settings", `{"tier":0,"metrics_s":60}`,
+		},
+		{"node set web-1 --reset", 0, "set for node web-2 (" + idWeb2 + "): nothing\n", "", "PUT /api/v1/nodes/" + idWeb1 + "/settings", `{}`},
+		{"node set web-1 --tier 3", 5, "", "beckon: node web-1 was installed with tier 2\n", "PUT /api/v1/nodes/" + idWeb1 + "/settings", `{"tier":3}`},
+		{"node set --all", 0, "set for all nodes: log level warn, server https://old:8443\n", "", "GET /api/v1/settings", ""},
+		{
+			"node set --all --server https://new:8443/ --server https://old:8443", 0,
+			"set for all nodes: log level warn, server https://new:8443 or https://old:8443\n", "",
+			"PUT /api/v1/settings", `{"log_level":"warn","servers":["https://new:8443","https://old:8443"]}`,
+		},
+	} {
+		code, out, note := f.run(c.line)
+		expect(t, c.line, code, out, note, c.exit, c.out, c.note)
+		if last, want := f.sent[len(f.sent)-1], strings.TrimSpace(c.sent+" "+c.body); last != want {
+			t.Errorf("%s: sent %s, want %s", c.line, last, want)
+		}
+	}
+	for _, line := range []string{"node set", "node set --tier 1", "node set web-1 --all", "node set web-1 --metrics 1.5s"} {
+		if code, _, note := f.run(line); code != 2 {
+			t.Errorf("%s: exit %d, %s", line, code, note)
+		}
+	}
+}
