@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
-// Whoever builds an agent is told by `beckon conformance` whether it is one. Ours is, and so
+// Whoever builds an agent is told by `beckon-conformance` whether it is one. Ours is, and so
 // are the 150 lines of bash. Most of the time they wait, so that they do it side by side.
 func TestConformance(t *testing.T) {
 	t.Parallel()

@@ -1,15 +1,17 @@
 package cmdline
 
 import (
+	"encoding/json"
 	"errors"
 	"io"
 	"syscall"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/urfave/cli/v2"
 )
 
-// output keeps the first failure to write, so that none is lost, and takes a
-// reader that went away for one that has seen enough.
+// output is a writer that records its first error. A closed pipe is not an
+// error: that write and all later ones are discarded.
 type output struct {
 	to   io.Writer
 	gone bool
@@ -31,12 +33,30 @@ func (o *output) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Gone reports whether the reader of an action's output went away. Only what
-// goes on for ever needs to know.
+// PipeClosed reports whether a write to w, which must be the app's Writer or
+// ErrWriter, has hit a closed pipe. Streaming commands use it to stop.
 func Gone(w io.Writer) bool {
-	o, ours := w.(*output)
-	return ours && o.gone
+	o, ok := w.(*output)
+	return ok && o.gone
 }
 
-// Printable is api.Printable. Use it on whatever another machine said.
+// InfoWriter returns the writer for progress messages and notices. It is stderr
+// unless JSON output is selected, which reserves stderr for a JSON error.
+func InfoWriter(c *cli.Context) io.Writer {
+	if JSON(c) {
+		return io.Discard
+	}
+	return c.App.ErrWriter
+}
+
+// WriteJSON writes v as indented JSON followed by a newline.
+func WriteJSON(w io.Writer, v any) error {
+	encoder := json.NewEncoder(w)
+	encoder.SetEscapeHTML(false)
+	encoder.SetIndent("", "  ")
+	return encoder.Encode(v)
+}
+
+// Printable makes text safe to write to a terminal. Use it on all text received
+// from another machine. See [api.Printable].
 func Printable(text string) string { return api.Printable(text) }

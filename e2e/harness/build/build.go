@@ -52,7 +52,7 @@ func compile(to string) error {
 	if raced {
 		args, env = append(args, "-race"), os.Environ()
 	}
-	cmd := exec.Command("go", append(args, "./server/cmd/beckon", "./agent/cmd/beckon-agent")...)
+	cmd := exec.Command("go", append(args, "./server/cmd/beckon", "./server/cmd/beckon-conformance", "./agent/cmd/beckon-agent")...)
 	cmd.Dir, cmd.Env = root, env
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)

@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/server/internal/cli/apiclient"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -84,7 +85,7 @@ func auditCommand() *urfave.Command {
 				Description: "It looks through the server's own audit, or without any server through an export in FILE. It ends\n" +
 					"with a line to note: given as --head later, it finds what was cut off since.",
 				Flags: []urfave.Flag{
-					&urfave.StringFlag{Name: "ca-sha256", EnvVars: []string{envPin}, Usage: "the `FINGERPRINT` of the CA that must vouch for it; else the one that does is shown"},
+					&urfave.StringFlag{Name: "ca-sha256", EnvVars: []string{apiclient.PinEnv}, Usage: "the `FINGERPRINT` of the CA that must vouch for it; else the one that does is shown"},
 					&urfave.StringSliceFlag{Name: "head", Usage: "an entry that was noted before, as `SEQ:HASH`; repeatable"},
 				},
 				Action: verifyAudit,

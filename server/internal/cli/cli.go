@@ -4,6 +4,7 @@ package cli
 import (
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	"github.com/beckon-fleet/beckon/internal/version"
+	"github.com/beckon-fleet/beckon/server/internal/cli/apiclient"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -15,7 +16,7 @@ func NewApp() *urfave.App {
 		Description: "`beckon server` runs the server; `backup`, `restore` and `check` work beside it, on its\n" +
 			"machine. All other commands ask one through its API, at BECKON_URL and with the operator\n" +
 			"token in BECKON_TOKEN.",
-		Flags: append([]urfave.Flag{cmdline.OutputFlag()}, operatorFlags()...),
+		Flags: append([]urfave.Flag{cmdline.OutputFlag()}, apiclient.Flags()...),
 		Commands: []*urfave.Command{
 			serverCommand(),
 			backupCommand(),
@@ -38,7 +39,6 @@ func NewApp() *urfave.App {
 			eventCommand(),
 			operatorCommand(),
 			auditCommand(),
-			conformanceCommand(),
 		},
 	}
 }

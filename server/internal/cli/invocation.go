@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -9,8 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,25 +15,10 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/server/internal/cli/apiclient"
 	urfave "github.com/urfave/cli/v2"
 )
-
-const (
-	defaultURL = "http://127.0.0.1:8080"
-	envPin     = "BECKON_CA_SHA256"
-
-	// answerLimit is above the longest wait that a server grants.
-	answerLimit = time.Duration(api.MaxWait)*time.Second + 15*time.Second
-)
-
-func operatorFlags() []urfave.Flag {
-	return []urfave.Flag{
-		&urfave.StringFlag{Name: "url", EnvVars: []string{"BECKON_URL"}, Usage: "ask the server at `URL`", DefaultText: defaultURL},
-		&urfave.StringFlag{Name: "token", EnvVars: []string{"BECKON_TOKEN"}, Usage: "the operator `TOKEN`; other users of the machine see what is on a command line"},
-	}
-}
 
 // operator is what a verb works with: a way to the server, and where to print.
 type operator struct {
@@ -77,57 +59,15 @@ func printer(c *urfave.Context) *operator {
 }
 
 func newOperator(c *urfave.Context) (*operator, error) {
-	base, err := baseURL(cmp.Or(c.String("url"), defaultURL))
-	if err != nil {
-		return nil, err
-	}
-	token := strings.TrimSpace(c.String("token"))
-	if token == "" {
-		return nil, api.Errorf(api.OperatorTokenMissing, "there is no operator token")
-	}
-	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return nil, api.Errorf(api.OperatorTokenInvalid, "the operator token holds characters that no token has")
-	}
-	transport, err := transport(base)
+	apiClient, err := apiclient.New(c)
 	if err != nil {
 		return nil, err
 	}
 	op := printer(c)
-	op.clock.to = transport
-	op.client = client.New(base.String(), op.clock, http.Header{
-		"Authorization": {"Bearer " + token},
-		"User-Agent":    {c.App.Name + "/" + c.App.Version},
-	})
+	op.clock.to = apiClient.HTTP.Transport
+	apiClient.HTTP.Transport = op.clock
+	op.client = apiClient
 	return op, nil
-}
-
-func baseURL(text string) (*url.URL, error) {
-	u, err := url.Parse(strings.TrimRight(text, "/"))
-	if err == nil && u.User != nil {
-		return nil, cmdline.Usagef("the server's address holds a user; what proves who you are is BECKON_TOKEN")
-	}
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" {
-		return nil, cmdline.Usagef("the server's address %q is not one like %s (BECKON_URL or --url)", text, defaultURL)
-	}
-	return u, nil
-}
-
-func transport(base *url.URL) (*http.Transport, error) {
-	t := http.DefaultTransport.(*http.Transport).Clone()
-	t.ResponseHeaderTimeout = answerLimit
-	text := os.Getenv(envPin)
-	if text == "" {
-		return t, nil
-	}
-	if base.Scheme != "https" {
-		return nil, cmdline.Usagef("%s pins a server's certificate, and %s has none; use https://, or unset it", envPin, base)
-	}
-	pin, err := seal.ParsePin(text)
-	if err != nil {
-		return nil, cmdline.Usagef("%s: %s", envPin, api.AsError(err).Detail)
-	}
-	t.TLSClientConfig = client.PinnedTLS(time.Now, pin)
-	return t, nil
 }
 
 // serverClock knows the time by the server's clock, so that "3m ago" is right

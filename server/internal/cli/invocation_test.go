@@ -116,20 +116,20 @@ func TestPin(t *testing.T) {
 	if code != 6 || out != "" || !strings.Contains(note, "BECKON_CA_SHA256") {
 		t.Errorf("without a pin: exit %d, %s%s", code, out, note)
 	}
-	t.Setenv(envPin, "SHA256:"+strings.ToUpper(string(pin)))
+	t.Setenv("BECKON_CA_SHA256", "SHA256:"+strings.ToUpper(string(pin)))
 	if code, out, note = f.run("status"); code != 0 {
 		t.Errorf("pinned: exit %d, %s%s", code, out, note)
 	}
-	t.Setenv(envPin, strings.Repeat("0", 64))
+	t.Setenv("BECKON_CA_SHA256", strings.Repeat("0", 64))
 	code, out, note = f.run("status")
 	if code != 6 || out != "" || !strings.Contains(note, "this is not the pinned server") {
 		t.Errorf("wrong pin: exit %d, %s%s", code, out, note)
 	}
-	t.Setenv(envPin, "12:34")
-	if code, _, note = f.run("status"); code != 2 || !strings.Contains(note, envPin) {
+	t.Setenv("BECKON_CA_SHA256", "12:34")
+	if code, _, note = f.run("status"); code != 2 || !strings.Contains(note, "BECKON_CA_SHA256") {
 		t.Errorf("half a pin: exit %d, %s", code, note)
 	}
-	t.Setenv(envPin, string(pin))
+	t.Setenv("BECKON_CA_SHA256", string(pin))
 	if code, _, note = newFar(t).run("status"); code != 2 || !strings.Contains(note, "use https://") {
 		t.Errorf("plain HTTP: exit %d, %s", code, note)
 	}
