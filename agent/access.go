@@ -26,18 +26,18 @@ func AuthorizedKeys(ctx context.Context, cfg Config, user, key string) (lines []
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	here, question := localapi.Of(cfg.State), access.Question{User: user, Key: key}
-	a, err := localapi.Ask(ctx, here, access.Keys, question)
+	here, question := localapi.PublicDirFor(cfg.StateDir), access.Request{User: user, Key: key}
+	a, err := localapi.Call(ctx, here, access.KeysEndpoint, question)
 	if err != nil {
-		a = access.Look(here, question, clock())
+		a = access.LookupOffline(here, question, clock())
 	}
-	return a.Lines, a.Why
+	return a.Lines, a.DenyReason
 }
 
 // accessDocument is who may log in to the node.
 func (a *Agent) accessDocument() document {
 	a.access = &access.Service{
-		Node: a.identity.NodeID, Folder: localapi.Of(a.cfg.State), Journal: a.journal, Trusted: a.signingKeys,
+		Node: a.identity.NodeID, Folder: localapi.PublicDirFor(a.cfg.StateDir), Journal: a.journal, Trusted: a.signingKeys,
 		Clock: a.cfg.Clock, Log: a.cfg.Log, Used: a.uses.raise,
 	}
 	return document{
@@ -46,15 +46,15 @@ func (a *Agent) accessDocument() document {
 }
 
 func (a *Agent) takeAccess(e api.Envelope) (cursor string, err error) {
-	if cursor, err = a.access.Take(e); err == nil {
-		a.remember(func(m *state.Memo) { m.AccessSeq = e.Seq })
+	if cursor, err = a.access.Apply(e); err == nil {
+		a.remember(func(m *state.CachedState) { m.AccessSeq = e.Seq })
 	}
 	return cursor, err
 }
 
 // tellUses tells for which keys sshd has asked.
 func (a *Agent) tellUses(ctx context.Context) (time.Duration, error) {
-	return a.cfg.Pace.Refetch, a.access.Tell(func(uses []api.AccessUse) error {
+	return a.cfg.Intervals.Refetch, a.access.Tell(func(uses []api.AccessUse) error {
 		_, err := link.Call(ctx, a.link, api.PostAccessLog, api.AccessLogRequest{Uses: uses}, 0)
 		if refused(err) {
 			a.cfg.Log.Error("the server did not take who has logged in", "uses", len(uses), "err", err)

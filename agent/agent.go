@@ -37,7 +37,7 @@ var ErrNotJoined = errors.New("this machine has not joined; run the command that
 // Agent is one node's agent.
 type Agent struct {
 	cfg        Config
-	folder     *state.Folder
+	folder     *state.Dir
 	journal    *journal.Journal
 	link       *link.Link
 	dispatcher *dispatch.Dispatcher
@@ -82,7 +82,7 @@ type Agent struct {
 
 	mu       sync.Mutex
 	identity *state.Identity
-	memo     state.Memo
+	memo     state.CachedState
 	keys     seal.Keys
 	noticed  notes
 	status   Status
@@ -115,21 +115,21 @@ func New(cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	folder, err := state.Open(cfg.State, cfg.Clock, cfg.Log)
+	folder, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)
 	if err != nil {
 		return nil, err
 	}
-	revoked, err := folder.Revoked()
+	revoked, err := folder.Revocation()
 	if err != nil {
 		return nil, err
 	}
 	id, err := folder.Identity()
-	if revoked.Ends(id) {
+	if revoked.AppliesTo(id) {
 		err := error(api.Errorf(api.NodeRevoked, "this node was revoked; join again with a new token"))
 		if id != nil && id.NodeID == revoked.NodeID { // killed before its keys were gone
 			err = errors.Join(err, folder.Revoke(id.NodeID))
 		}
-		return nil, errors.Join(err, access.Forget(localapi.Of(cfg.State)))
+		return nil, errors.Join(err, access.RemoveSnapshot(localapi.PublicDirFor(cfg.StateDir)))
 	}
 	if err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ func New(cfg Config) (*Agent, error) {
 	if id == nil {
 		return nil, ErrNotJoined
 	}
-	if cfg, _, err = cfg.reach(id.Way, os.Getenv); err != nil {
+	if cfg, _, err = cfg.reach(id.Network, os.Getenv); err != nil {
 		return nil, err
 	}
 	now := cfg.Clock().UTC()
@@ -161,7 +161,7 @@ func (a *Agent) open() (err error) {
 		return err
 	}
 	a.keys = trusted.Keys
-	if a.capacity, err = hostinfo.Capacity(a.cfg.State); err != nil {
+	if a.capacity, err = hostinfo.Capacity(a.cfg.StateDir); err != nil {
 		return err
 	}
 	engine, err := docker.New(a.cfg.Docker)
@@ -173,15 +173,15 @@ func (a *Agent) open() (err error) {
 		return err
 	}
 	certificate := a.identity.TLS()
-	a.meter = hostinfo.Meter{Dir: a.cfg.State}
+	a.meter = hostinfo.Meter{Dir: a.cfg.StateDir}
 	a.beatNow, a.fetch, a.results, a.report, a.leases, a.metrics = newSignal(), newSignal(), newSignal(), newSignal(), newSignal(), newSignal()
 	a.reads, a.uses = newSignal(), newSignal()
 	a.config, a.sets, a.logins = a.configDocument(), a.secretsDocument(), a.accessDocument()
 	way := a.cfg.link(cmp.Or(a.memo.Server, a.identity.Server))
-	way.Instance, way.Keys = a.journal.Instance().String(), a.signingKeys
+	way.Session, way.Keys = a.journal.Instance().String(), a.signingKeys
 	a.link = link.New(way, &certificate, trusted.Pins()...)
-	a.link.Old(a.oldHTTP != "")
-	programs := process.New(process.Config{Dir: process.Folder(a.cfg.State), Log: a.cfg.Log})
+	a.link.ForceHTTP1(a.oldHTTP != "")
+	programs := process.New(process.Config{Dir: process.Folder(a.cfg.StateDir), Log: a.cfg.Log})
 	a.apps = app.New(app.Config{
 		Node: a.identity.NodeID, Docker: engine, Trace: a.folder.Path("containers"), Process: programs, Source: file.New(a.link),
 		Awaited: func(app string) bool { return a.dispatcher.Busy(api.Stop.Lane(api.StopPayload{AppID: app})) },
@@ -196,9 +196,9 @@ func (a *Agent) open() (err error) {
 		Ack: a.ack, Done: a.results.raise, Event: a.event, Backoff: link.Pause,
 	})
 	a.secrets = &secret.Service{Node: a.identity.NodeID, Folder: a.folder, Journal: a.journal, Clock: a.link.Now, Noted: a.reads.raise}
-	a.local = localapi.NewServer(localapi.Of(a.cfg.State), a.cfg.Log)
-	localapi.On(a.local, secret.Take, a.secrets.Give)
-	localapi.On(a.local, access.Keys, a.access.Answer)
+	a.local = localapi.NewServer(localapi.PublicDirFor(a.cfg.StateDir), a.cfg.Log)
+	localapi.Handle(a.local, secret.ReadEndpoint, a.secrets.Read)
+	localapi.Handle(a.local, access.KeysEndpoint, a.access.Lookup)
 	a.setLevel(a.memo.Config.LogLevel)
 	a.handlers()
 	if missing := a.dispatcher.Missing(); len(missing) > 0 {
@@ -212,7 +212,7 @@ func (a *Agent) recall() (err error) {
 	if a.journal, err = journal.Open(a.folder.Path("journal.db"), a.cfg.Clock); err != nil {
 		return err
 	}
-	if err := a.folder.Sweep(); err != nil { // the journal's lock says that we are alone
+	if err := a.folder.RemoveTempFiles(); err != nil { // the journal's lock says that we are alone
 		return errors.Join(err, a.journal.Close())
 	}
 	if err := a.journal.Damage(); err != nil { // the new epoch tells the server what that means
@@ -221,10 +221,10 @@ func (a *Agent) recall() (err error) {
 			Kind: "journal_damaged", Message: api.Cut(err.Error(), api.MaxMessage), At: a.cfg.Clock().UTC(),
 		})
 	}
-	if a.memo, err = a.folder.Memo(a.identity.NodeID); err != nil {
+	if a.memo, err = a.folder.LoadCachedState(a.identity.NodeID); err != nil {
 		return errors.Join(err, a.journal.Close())
 	}
-	if a.oldHTTP, a.noStream = a.memo.Wake.OldHTTP, a.memo.Wake.NoStream; a.noStream != "" && a.cfg.Wake == wakeAuto {
+	if a.oldHTTP, a.noStream = a.memo.Wake.HTTP1Reason, a.memo.Wake.PollReason; a.noStream != "" && a.cfg.Wake == wakeAuto {
 		a.streamAt = time.Now().Add(downAgain) // the way may be another one now
 	}
 	return nil
@@ -271,7 +271,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.dispatcher.Wait()
 	a.logs.Wait()
 	if err := context.Cause(ctx); errors.Is(err, api.NodeRevoked) {
-		return errors.Join(err, a.folder.Revoke(a.identity.NodeID), access.Forget(localapi.Of(a.cfg.State)))
+		return errors.Join(err, a.folder.Revoke(a.identity.NodeID), access.RemoveSnapshot(localapi.PublicDirFor(a.cfg.StateDir)))
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ func (a *Agent) learn(res api.HeartbeatResponse) {
 	if approved {
 		next.ApprovalCode = ""
 	}
-	if err := a.folder.Keep(&next); err != nil { // the next process learns it again
+	if err := a.folder.SaveIdentity(&next); err != nil { // the next process learns it again
 		a.cfg.Log.Warn("what the server says of this node was not kept", "err", err)
 	}
 	a.mu.Lock()

@@ -23,7 +23,7 @@ func (a *Agent) commands(ctx context.Context) (time.Duration, error) {
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	case <-time.After(time.Second): // forged cursors cost no more than that here either
-		return a.cfg.Pace.Refetch, nil
+		return a.cfg.Intervals.Refetch, nil
 	}
 	found := false
 	for after := int64(0); ; {
@@ -51,7 +51,7 @@ func (a *Agent) commands(ctx context.Context) (time.Duration, error) {
 	if !found {
 		onceASecond(ctx, &a.vainAt)
 	}
-	return a.cfg.Pace.Refetch, nil
+	return a.cfg.Intervals.Refetch, nil
 }
 
 // onceASecond bounds what others can have the agent do, by forged cursors or by asking
@@ -126,7 +126,7 @@ func (a *Agent) sendResults(ctx context.Context) (time.Duration, error) {
 	if len(unsent) > 0 {
 		a.askWhatIsActive()
 	}
-	return a.cfg.Pace.Refetch, nil
+	return a.cfg.Intervals.Refetch, nil
 }
 
 // askWhatIsActive has the next heartbeat say hello, to whose answer the server

@@ -18,10 +18,10 @@ import (
 // Config is what an agent is made of. The zero value of each field but State is
 // usable.
 type Config struct {
-	State   string // the folder of all that must not be lost
-	Version string
-	Tier    *int   // the ceiling of this install, 0 to 3; nil is not stated
-	Docker  string // the engine's socket, as unix:///var/run/docker.sock; "" is the usual one
+	StateDir string // the folder of all that must not be lost
+	Version  string
+	Tier     *int   // the ceiling of this install, 0 to 3; nil is not stated
+	Docker   string // the engine's socket, as unix:///var/run/docker.sock; "" is the usual one
 	// ProxyCA is a PEM file with the CAs of proxies that may open TLS between agent
 	// and server, or "system" for those that the machine trusts anyway; "" lets none.
 	// Behind such a proxy requests are signed (PROTOCOL.md section 3.4).
@@ -31,47 +31,47 @@ type Config struct {
 	// is as the environment says, and then as it was at the join.
 	Proxy, NoProxy, ProxyCredentials string
 
-	Pace Pace
+	Intervals Intervals
 	// Wake is the rung of the ladder to stay on: stream, long_poll or interval; or
 	// "auto", the best one that works. "" is as at the join.
 	Wake string
-	// NoLocal has the agent answer no other program of its machine.
-	NoLocal bool
-	Clock   func() time.Time // every stored, compared or shown time; timers are the real ones
-	Log     *slog.Logger
-	Level   *slog.LevelVar // of Log, which the server may change; nil where it may not
+	// DisableLocalAPI has the agent answer no other program of its machine.
+	DisableLocalAPI bool
+	Clock           func() time.Time // every stored, compared or shown time; timers are the real ones
+	Log             *slog.Logger
+	Level           *slog.LevelVar // of Log, which the server may change; nil where it may not
 	// Dial replaces the network, for tests: the way to the server and to Docker.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Wrap stands between the agent and the network, so that tests and tracing
+	// WrapTransport stands between the agent and the network, so that tests and tracing
 	// see every request and its answer, before a join as well.
-	Wrap func(http.RoundTripper) http.RoundTripper
+	WrapTransport func(http.RoundTripper) http.RoundTripper
 
 	proxies *x509.CertPool // of ProxyCA
-	detour  *link.Detour
+	detour  *link.ProxyConfig
 }
 
-// Pace is how often things are done, where the server does not say it.
-type Pace struct {
+// Intervals is how often things are done, where the server does not say it.
+type Intervals struct {
 	Refetch time.Duration // of every document, cursors or not
 	Observe time.Duration // of what really runs
 	Metrics time.Duration // of what the node and its instances use
 	Poll    time.Duration // how long the server is asked to hold a poll
 }
 
-var standardPace = Pace{Refetch: api.RefetchPace, Observe: 30 * time.Second, Metrics: api.MetricsPace, Poll: 25 * time.Second}
+var standardPace = Intervals{Refetch: api.RefetchPace, Observe: 30 * time.Second, Metrics: api.MetricsPace, Poll: 25 * time.Second}
 
 func (c Config) withDefaults() (Config, error) {
-	if c.State == "" {
+	if c.StateDir == "" {
 		return c, errors.New("the agent needs a state folder")
 	}
 	if !slices.Contains([]string{"", wakeAuto, rungStream, rungLongPoll, rungInterval}, c.Wake) {
 		return c, api.Errorf(api.Invalid, "--wake must be auto, stream, long_poll or interval, not %q", c.Wake)
 	}
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
-	c.Pace.Refetch = cmp.Or(c.Pace.Refetch, standardPace.Refetch)
-	c.Pace.Observe = cmp.Or(c.Pace.Observe, standardPace.Observe)
-	c.Pace.Metrics = cmp.Or(c.Pace.Metrics, standardPace.Metrics)
-	c.Pace.Poll = cmp.Or(c.Pace.Poll, standardPace.Poll)
+	c.Intervals.Refetch = cmp.Or(c.Intervals.Refetch, standardPace.Refetch)
+	c.Intervals.Observe = cmp.Or(c.Intervals.Observe, standardPace.Observe)
+	c.Intervals.Metrics = cmp.Or(c.Intervals.Metrics, standardPace.Metrics)
+	c.Intervals.Poll = cmp.Or(c.Intervals.Poll, standardPace.Poll)
 	if c.Clock == nil {
 		c.Clock = time.Now
 	}

@@ -23,9 +23,9 @@ import (
 
 // DoctorOptions say what to look at. All of them may be left out on a machine that has joined.
 type DoctorOptions struct {
-	URL  string        // of the server; "" is the node's own
-	Pin  string        // of the cluster's CA; likewise
-	Hold time.Duration // for how long streams are watched; 0 is 20 s
+	URL            string        // of the server; "" is the node's own
+	Pin            string        // of the cluster's CA; likewise
+	StreamDuration time.Duration // for how long streams are watched; 0 is 20 s
 }
 
 // usualHold is that: longer than many an impatient proxy, and a person may wait for it.
@@ -50,7 +50,7 @@ func Diagnose(ctx context.Context, cfg Config, o DoctorOptions) (found api.Diagn
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return found, err
 	}
-	d := &doctor{cfg: cfg, server: strings.TrimSuffix(o.URL, "/"), hold: o.Hold}
+	d := &doctor{cfg: cfg, server: strings.TrimSuffix(o.URL, "/"), hold: o.StreamDuration}
 	if o.Pin != "" {
 		pin, err := seal.ParsePin(o.Pin)
 		if err != nil {
@@ -65,7 +65,7 @@ func Diagnose(ctx context.Context, cfg Config, o DoctorOptions) (found api.Diagn
 	if at, err := url.Parse(d.server); err != nil || at.Scheme != "https" || at.Hostname() == "" {
 		return found, api.Errorf(api.Invalid, "the URL must begin with https://, not %q", d.server)
 	}
-	var here state.Way
+	var here state.NetworkSettings
 	if d.cfg, here, err = cfg.reach(joined, os.Getenv); err != nil {
 		d.judge("proxy", err, "", "")
 		return d.diagnosis(), nil
@@ -124,29 +124,29 @@ func (d *doctor) judge(check string, err error, well, advice string) bool {
 }
 
 // lookAtFolder learns who the node is, and by which way it joined.
-func (d *doctor) lookAtFolder() state.Way {
+func (d *doctor) lookAtFolder() state.NetworkSettings {
 	const check = "state folder"
-	_, err := os.Stat(d.cfg.State)
+	_, err := os.Stat(d.cfg.StateDir)
 	if errors.Is(err, fs.ErrNotExist) {
-		d.say(check, api.FindingWarning, "there is no "+d.cfg.State, "join, or name the folder with --state")
-		return state.Way{}
+		d.say(check, api.FindingWarning, "there is no "+d.cfg.StateDir, "join, or name the folder with --state")
+		return state.NetworkSettings{}
 	}
-	folder := state.Look(d.cfg.State, d.cfg.Clock, d.cfg.Log)
+	folder := state.OpenReadOnly(d.cfg.StateDir, d.cfg.Clock, d.cfg.Log)
 	if err == nil {
 		d.id, err = folder.Identity()
 	}
 	if err != nil {
 		d.say(check, api.FindingFailure, err.Error(), "run this as the agent's user")
-		return state.Way{}
+		return state.NetworkSettings{}
 	}
 	if d.id == nil {
-		d.say(check, api.FindingWarning, d.cfg.State+" holds no node", "join")
-		return state.Way{}
+		d.say(check, api.FindingWarning, d.cfg.StateDir+" holds no node", "join")
+		return state.NetworkSettings{}
 	}
 	if trusted, err := d.id.Trusted(); err == nil && len(d.pins) == 0 {
 		d.pins = trusted.Pins()
 	}
-	memo, err := folder.Memo(d.id.NodeID)
+	memo, err := folder.LoadCachedState(d.id.NodeID)
 	if err == nil {
 		err = replace(folder.Path("doctor"), nil)
 	}
@@ -155,7 +155,7 @@ func (d *doctor) lookAtFolder() state.Way {
 	}
 	d.server = cmp.Or(d.server, memo.Server, d.id.Server)
 	d.judge(check, err, "node "+d.id.Name+" ("+d.id.NodeID+")", "free some space on the disk, or run this as the agent's user")
-	return d.id.Way
+	return d.id.Network
 }
 
 // examine goes the way to the server, as far as it leads, and reports whether that is
@@ -163,15 +163,15 @@ func (d *doctor) lookAtFolder() state.Way {
 func (d *doctor) examine(ctx context.Context) bool {
 	d.hold = cmp.Or(d.hold, usualHold)
 	d.lookAtDocker(ctx)
-	d.say("proxy", api.FindingOK, d.cfg.detour.Way(d.server), "")
-	if d.cfg.Dial == nil && !d.lookAtNetwork(ctx, d.cfg.detour.First(d.server)) {
+	d.say("proxy", api.FindingOK, d.cfg.detour.Describe(d.server), "")
+	if d.cfg.Dial == nil && !d.lookAtNetwork(ctx, d.cfg.detour.FirstHop(d.server)) {
 		return false
 	}
 	to := d.cfg.link(d.server)
-	to.Instance = aside().String()
+	to.Session = aside().String()
 	if d.id == nil {
 		if len(d.pins) == 0 {
-			to.Proxies = nil // nothing could be sealed to a server that nobody knows
+			to.ProxyCAs = nil // nothing could be sealed to a server that nobody knows
 		}
 		d.link = link.New(to, nil, d.pins...)
 	} else {

@@ -22,24 +22,24 @@ import (
 func (d *doctor) lookAtServer(ctx context.Context) bool {
 	looking, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	seen, err := d.link.Look(looking)
+	seen, err := d.link.Probe(looking)
 	if refused, ok := errors.AsType[*link.ProxyError](err); ok {
 		return d.judge("connect", refused, "", "")
 	}
-	if d.cfg.detour.Proxied(d.server) && seen.Answer != nil {
+	if d.cfg.detour.Proxied(d.server) && seen.Response != nil {
 		d.say("connect", api.FindingOK, "the proxy lets this machine through", "")
 	}
-	if seen.Answer != nil && seen.Answer.TLS != nil && !d.lookAtTLS(*seen.Answer.TLS, seen.Time) {
+	if seen.Response != nil && seen.Response.TLS != nil && !d.lookAtTLS(*seen.Response.TLS, seen.ServerTime) {
 		return false
 	}
 	if !d.judge("server", err, "it answers", "") {
 		return false
 	}
-	if !seen.Time.IsZero() {
-		d.lookAtClock(d.cfg.Clock().Sub(seen.Asked)/2 + seen.Asked.Sub(seen.Time))
+	if !seen.ServerTime.IsZero() {
+		d.lookAtClock(d.cfg.Clock().Sub(seen.SentAt)/2 + seen.SentAt.Sub(seen.ServerTime))
 	}
-	lowest, _ := strconv.Atoi(seen.Answer.Header.Get(api.HeaderProtocolMin))
-	highest, _ := strconv.Atoi(seen.Answer.Header.Get(api.HeaderProtocolMax))
+	lowest, _ := strconv.Atoi(seen.Response.Header.Get(api.HeaderProtocolMin))
+	highest, _ := strconv.Atoi(seen.Response.Header.Get(api.HeaderProtocolMax))
 	err = nil
 	if api.Protocol < lowest || api.Protocol > highest {
 		err = fmt.Errorf("%d is spoken here, and %d to %d there", api.Protocol, lowest, highest)
@@ -51,7 +51,7 @@ func (d *doctor) lookAtServer(ctx context.Context) bool {
 		d.say("authentication", api.FindingWarning, "this machine has not joined, so the rest cannot be tried", "join")
 		return false
 	}
-	err = d.link.Try(looking, false, 0, 0, func(string, []byte) {})
+	err = d.link.ProbeStream(looking, false, 0, 0, func(string, []byte) {})
 	if problem, ours := errors.AsType[*api.Error](err); ours { // what else may be wrong is the stream's
 		return d.judge("authentication", problem, "", "")
 	}
@@ -113,7 +113,7 @@ func (d *doctor) lookAtLadder(ctx context.Context) bool {
 	all.Go(func() { d.tryStream(ctx, "stream over HTTP/1.1", true) })
 	all.Go(func() {
 		began, ended := time.Now(), false
-		err := d.link.Try(ctx, false, d.hold, 0, func(event string, _ []byte) { ended = ended || event == api.StreamAgain })
+		err := d.link.ProbeStream(ctx, false, d.hold, 0, func(event string, _ []byte) { ended = ended || event == api.StreamAgain })
 		if ended {
 			d.say("long poll", api.FindingOK, fmt.Sprintf("an answer may take %v", d.hold), "")
 			return
@@ -130,7 +130,7 @@ func (d *doctor) lookAtLadder(ctx context.Context) bool {
 func (d *doctor) tryStream(ctx context.Context, check string, old bool) {
 	began := time.Now()
 	var opening, open, ended time.Duration
-	err := d.link.Try(ctx, old, 0, d.hold, func(event string, _ []byte) {
+	err := d.link.ProbeStream(ctx, old, 0, d.hold, func(event string, _ []byte) {
 		switch event {
 		case api.StreamOpening:
 			opening = since(began)

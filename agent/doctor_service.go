@@ -14,10 +14,10 @@ import (
 
 // lookAtService says by which way an agent goes that systemd starts: it knows nothing
 // of this shell. Of one that nobody can see nothing is said.
-func (d *doctor) lookAtService(ctx context.Context, joined, here state.Way) {
+func (d *doctor) lookAtService(ctx context.Context, joined, here state.NetworkSettings) {
 	const check = "service"
-	if running, err := ReadStatus(Config{State: d.cfg.State, Log: d.cfg.Log}); err == nil && running.Agent == "running" {
-		d.say(check, api.FindingOK, "the agent runs; its way to the server: "+running.Way, "")
+	if running, err := ReadStatus(Config{StateDir: d.cfg.StateDir, Log: d.cfg.Log}); err == nil && running.Agent == "running" {
+		d.say(check, api.FindingOK, "the agent runs; its way to the server: "+running.ProxyRoute, "")
 		return
 	}
 	env, found := unit(ctx)
@@ -35,8 +35,8 @@ func (d *doctor) lookAtService(ctx context.Context, joined, here state.Way) {
 	switch {
 	case err != nil:
 		d.say(check, api.FindingFailure, "in what systemd gives the agent: "+inWords(err), advice)
-	case url(there.Proxy) != url(here.Proxy) || there.Credentials != here.Credentials || service.detour.First(d.server) != d.cfg.detour.First(d.server):
-		d.say(check, api.FindingWarning, "systemd has the agent go another way than this shell: "+service.detour.Way(d.server), advice)
+	case url(there.Proxy) != url(here.Proxy) || there.CredentialsFile != here.CredentialsFile || service.detour.FirstHop(d.server) != d.cfg.detour.FirstHop(d.server):
+		d.say(check, api.FindingWarning, "systemd has the agent go another way than this shell: "+service.detour.Describe(d.server), advice)
 	default:
 		d.say(check, api.FindingOK, "systemd has the agent go the same way as this shell", "")
 	}

@@ -23,13 +23,13 @@ func TestDoctorKnowsTheUnit(t *testing.T) {
 	t.Setenv("NO_PROXY", "")
 	for name, c := range map[string]struct {
 		all, unit string // what systemctl shows; no unit is no systemd
-		joined    state.Way
+		joined    state.NetworkSettings
 		want      string
 	}{
 		"no systemd":             {want: "not looked at"},
 		"no unit":                {unit: "LoadState=not-found\nEnvironment=", want: "not looked at"},
 		"nothing":                {unit: "LoadState=loaded", want: "warning: systemd has the agent go another way than this shell: no proxy: neither HTTPS_PROXY nor --proxy is set"},
-		"as at the join":         {unit: "LoadState=loaded", joined: state.Way{Proxy: "http://px:1"}, want: "ok: "},
+		"as at the join":         {unit: "LoadState=loaded", joined: state.NetworkSettings{Proxy: "http://px:1"}, want: "ok: "},
 		"the same":               {unit: "LoadState=loaded\nEnvironment=A=b HTTPS_PROXY=http://px:1", want: "ok: "},
 		"the same, for all":      {all: "Environment=HTTPS_PROXY=http://px:1", unit: "LoadState=loaded", want: "ok: "},
 		"another":                {unit: "LoadState=loaded\nEnvironment=HTTPS_PROXY=http://u:secret@old:1", want: "warning: systemd has the agent go another way than this shell: http://old:1 (HTTPS_PROXY)"},
@@ -48,8 +48,8 @@ func TestDoctorKnowsTheUnit(t *testing.T) {
 			}
 			d := &doctor{server: "https://cp.corp", id: new(state.Identity)}
 			var err error
-			var here state.Way
-			if d.cfg, here, err = (Config{State: filepath.Join(dir, "none"), Log: slog.New(slog.DiscardHandler)}).reach(c.joined, os.Getenv); err != nil {
+			var here state.NetworkSettings
+			if d.cfg, here, err = (Config{StateDir: filepath.Join(dir, "none"), Log: slog.New(slog.DiscardHandler)}).reach(c.joined, os.Getenv); err != nil {
 				t.Fatal(err)
 			}
 			d.lookAtService(t.Context(), c.joined, here)

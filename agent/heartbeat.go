@@ -18,7 +18,7 @@ import (
 // that was woken together does not beat together. A server that was away may
 // be a new one, which knows no hello.
 func (a *Agent) heartbeat(ctx context.Context) (pause time.Duration, err error) {
-	old := a.link.IsOld()
+	old := a.link.HTTP1Forced()
 	pause, err = a.beat(ctx)
 	a.silent.Store(err != nil)
 	switch {
@@ -72,7 +72,7 @@ func (a *Agent) beat(ctx context.Context) (pause time.Duration, err error) {
 	if err != nil {
 		return 0, err
 	}
-	a.noticeClock(a.link.Learn(res.ServerTime, sent))
+	a.noticeClock(a.link.SyncClock(res.ServerTime, sent))
 	a.settle()
 	a.found()
 	a.tell(nil)
@@ -114,10 +114,10 @@ func (a *Agent) next() (api.HeartbeatRequest, error) {
 	req := a.capacity
 	wake := a.noticed.wake
 	req.N, req.Self, req.Wake = a.noticed.beats, hostinfo.Self(), &wake
-	req.Proxy = a.link.Proxy()
+	req.Proxy = a.link.InterceptingProxy()
 	req.Applied, req.ConfigDigest = &api.Applied{Commands: highest}, a.memo.Config.Digest
 	req.Health, req.ClockSkewS = a.noticed.health, a.link.Skew()
-	if a.cfg.Clock().Round(0).Sub(a.noticed.sampledAt).Abs() < 2*a.memo.Config.MetricsPace(a.cfg.Pace.Metrics) { // not one of before a suspend
+	if a.cfg.Clock().Round(0).Sub(a.noticed.sampledAt).Abs() < 2*a.memo.Config.MetricsPace(a.cfg.Intervals.Metrics) { // not one of before a suspend
 		req.Metrics = a.noticed.sample
 	}
 	a.noticed.sample = nil // should this heartbeat be lost, the next one is as good
@@ -152,7 +152,7 @@ func (a *Agent) answered(req api.HeartbeatRequest, res api.HeartbeatResponse) (t
 	a.notice(res.Cursors)
 	if res.InstanceWanted {
 		a.cfg.Log.Error("another process says it is this one: the machine was copied while it ran")
-		a.link.Rename(a.journal.Twin().String())
+		a.link.SetSession(a.journal.Twin().String())
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

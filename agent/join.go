@@ -27,13 +27,13 @@ type JoinOptions struct {
 	Token  string
 	Pin    string // of the cluster's CA, in any accepted spelling
 	Labels api.Labels
-	Anew   bool // though the machine is a node: that one cannot come back, and is given up once the join has worked
+	Rejoin bool // though the machine is a node: that one cannot come back, and is given up once the join has worked
 }
 
-// Joined is who the node has become.
-type Joined struct {
+// JoinResult is who the node has become.
+type JoinResult struct {
 	NodeID, Name, Server string
-	Already              bool   // it was somebody before; the token was not used
+	AlreadyJoined        bool   // it was somebody before; the token was not used
 	ApprovalCode         string // what an operator has to type in before there is work; "" where that is done
 }
 
@@ -42,24 +42,24 @@ type Joined struct {
 // refuses is returned at once as an *api.Error, what another server shows as a
 // *client.PinError; while there is no answer of the server's, Join tries again
 // until ctx ends.
-func Join(ctx context.Context, cfg Config, o JoinOptions) (joined Joined, err error) {
+func Join(ctx context.Context, cfg Config, o JoinOptions) (joined JoinResult, err error) {
 	cfg, err = cfg.withDefaults()
 	if err != nil {
 		return joined, err
 	}
-	folder, err := state.Open(cfg.State, cfg.Clock, cfg.Log)
+	folder, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)
 	if err != nil {
 		return joined, err
 	}
-	revoked, err := folder.Revoked()
+	revoked, err := folder.Revocation()
 	if err != nil {
 		return joined, err
 	}
 	id, err := folder.Identity()
-	if id != nil && !revoked.Ends(id) && !o.Anew {
+	if id != nil && !revoked.AppliesTo(id) && !o.Rejoin {
 		return joinedAs(id, true), nil
 	}
-	if err != nil && !errors.Is(err, state.ErrDamaged) {
+	if err != nil && !errors.Is(err, state.ErrCorrupt) {
 		return joined, err
 	}
 	pin, err := o.check()
@@ -67,7 +67,7 @@ func Join(ctx context.Context, cfg Config, o JoinOptions) (joined Joined, err er
 		return joined, err
 	}
 	o.URL = strings.TrimSuffix(o.URL, "/")
-	cfg, way, err := cfg.reach(state.Way{}, os.Getenv)
+	cfg, way, err := cfg.reach(state.NetworkSettings{}, os.Getenv)
 	if err != nil {
 		return joined, err
 	}
@@ -85,8 +85,8 @@ func Join(ctx context.Context, cfg Config, o JoinOptions) (joined Joined, err er
 	return joinedAs(id, false), nil
 }
 
-func joinedAs(id *state.Identity, already bool) Joined {
-	return Joined{id.NodeID, id.Name, id.Server, already, string(id.ApprovalCode)}
+func joinedAs(id *state.Identity, already bool) JoinResult {
+	return JoinResult{id.NodeID, id.Name, id.Server, already, string(id.ApprovalCode)}
 }
 
 // check refuses what could never work before anything is dialled.
@@ -105,8 +105,8 @@ type joiner struct {
 	cfg    Config
 	pin    seal.Pin
 	prior  string
-	folder *state.Folder
-	way    state.Way
+	folder *state.Dir
+	way    state.NetworkSettings
 }
 
 func (j *joiner) join(ctx context.Context) (*state.Identity, error) {
@@ -125,8 +125,8 @@ func (j *joiner) join(ctx context.Context) (*state.Identity, error) {
 	}
 	res, err := j.ask(ctx, req)
 	if errors.Is(err, api.ApprovalRequired) {
-		req.Approval = key.Approval() // only now: it takes 64 MiB
-		debug.FreeOSMemory()          // which the agent would else keep for as long as it rests
+		req.Approval = key.ApprovalHash() // only now: it takes 64 MiB
+		debug.FreeOSMemory()              // which the agent would else keep for as long as it rests
 		res, err = j.ask(ctx, req)
 	}
 	if err != nil {
@@ -137,14 +137,14 @@ func (j *joiner) join(ctx context.Context) (*state.Identity, error) {
 		return nil, fmt.Errorf("the answer to the join was refused: %w", err)
 	}
 	id := &state.Identity{
-		NodeID: res.NodeID, Name: res.Name, Server: j.URL, Tier: j.cfg.Tier, Way: j.way,
+		NodeID: res.NodeID, Name: res.Name, Server: j.URL, Tier: j.cfg.Tier, Network: j.way,
 		Key: key.PEM, Certificate: res.Certificate,
 	}
-	id.Trust(trusted, doc)
+	id.SetTrust(trusted, doc)
 	if res.Status == api.StatusAwaiting {
 		id.ApprovalCode = key.Code
 	}
-	return id, errors.Join(j.folder.Joined(id), access.Forget(localapi.Of(j.cfg.State))) // that was another node's
+	return id, errors.Join(j.folder.CompleteJoin(id), access.RemoveSnapshot(localapi.PublicDirFor(j.cfg.StateDir))) // that was another node's
 }
 
 // ask posts the join until there is an answer of the server's.

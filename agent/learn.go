@@ -46,7 +46,7 @@ func (a *Agent) refresh(ctx context.Context, d *document) error {
 	a.mu.Lock()
 	moved := d.moved
 	a.mu.Unlock()
-	if moved == "" && time.Since(d.at) < a.cfg.Pace.Refetch {
+	if moved == "" && time.Since(d.at) < a.cfg.Intervals.Refetch {
 		return nil
 	}
 	cursor := moved
@@ -100,7 +100,7 @@ func (a *Agent) learning(d *document) loop {
 		if err == nil {
 			onceASecond(ctx, &last)
 		}
-		return a.cfg.Pace.Refetch, err
+		return a.cfg.Intervals.Refetch, err
 	}}
 }
 
@@ -108,7 +108,7 @@ func (a *Agent) learning(d *document) loop {
 // some of which it may forbid.
 func (a *Agent) configDocument() document {
 	return document{
-		name: "config", call: api.GetConfig, tag: seal.TagConfig, take: a.takeConfig, wake: a.fetch, seq: a.memo.Seq, cursor: a.memo.Config.Digest,
+		name: "config", call: api.GetConfig, tag: seal.TagConfig, take: a.takeConfig, wake: a.fetch, seq: a.memo.ConfigSeq, cursor: a.memo.Config.Digest,
 	}
 }
 
@@ -123,7 +123,7 @@ func (a *Agent) takeConfig(e api.Envelope) (cursor string, err error) {
 	a.mu.Lock()
 	before := a.memo.Config
 	a.mu.Unlock()
-	a.remember(func(m *state.Memo) { m.Seq, m.Config = e.Seq, c })
+	a.remember(func(m *state.CachedState) { m.ConfigSeq, m.Config = e.Seq, c })
 	if c.Digest != before.Digest {
 		a.cfg.Log.Info("the server has told this node how to work", "config", e.Data)
 		a.setLevel(c.LogLevel)
@@ -137,14 +137,14 @@ func (a *Agent) takeConfig(e api.Envelope) (cursor string, err error) {
 
 // remember changes what the node remembers, here and on the disk. One that cannot
 // be written holds until the agent ends.
-func (a *Agent) remember(change func(*state.Memo)) {
+func (a *Agent) remember(change func(*state.CachedState)) {
 	a.keeping.Lock()
 	defer a.keeping.Unlock()
 	a.mu.Lock()
 	change(&a.memo)
 	next := a.memo
 	a.mu.Unlock()
-	if err := a.folder.KeepMemo(next); err != nil {
+	if err := a.folder.SaveCachedState(next); err != nil {
 		a.cfg.Log.Warn("what the server says of this node was not kept", "err", err)
 	}
 }

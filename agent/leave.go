@@ -23,7 +23,7 @@ func Leave(ctx context.Context, cfg Config, force bool) (node string, err error)
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return "", err
 	}
-	folder, err := state.Open(cfg.State, cfg.Clock, cfg.Log)
+	folder, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)
 	if err != nil {
 		return "", err
 	}
@@ -38,22 +38,22 @@ func Leave(ctx context.Context, cfg Config, force bool) (node string, err error)
 	if err != nil {
 		return "", err
 	}
-	memo, err := folder.Memo(id.NodeID)
+	memo, err := folder.LoadCachedState(id.NodeID)
 	if err != nil {
 		return "", err
 	}
-	if cfg, _, err = cfg.reach(id.Way, os.Getenv); err != nil {
+	if cfg, _, err = cfg.reach(id.Network, os.Getenv); err != nil {
 		return "", err
 	}
 	certificate, to := id.TLS(), cfg.link(cmp.Or(memo.Server, id.Server))
-	to.Instance, to.Keys = aside().String(), func() seal.Keys { return trusted.Keys }
+	to.Session, to.Keys = aside().String(), func() seal.Keys { return trusted.Keys }
 	way := link.New(to, &certificate, trusted.Pins()...)
 	defer way.Close()
 	_, err = link.Call(ctx, way, api.Leave, api.LeaveRequest{Force: force}, 0)
 	if err != nil && !errors.Is(err, api.NodeRevoked) { // that one says it is out already: an earlier answer was lost
 		return "", err
 	}
-	return id.Name, errors.Join(folder.Forget(), access.Forget(localapi.Of(cfg.State)))
+	return id.Name, errors.Join(folder.Reset(), access.RemoveSnapshot(localapi.PublicDirFor(cfg.StateDir)))
 }
 
 // aside is a process beside the agent that holds the node. Whoever asks to leave
@@ -61,10 +61,10 @@ func Leave(ctx context.Context, cfg Config, force bool) (node string, err error)
 func aside() api.Instance { return api.Instance{Epoch: rand.Text(), Starts: 1, Random: rand.Text()} }
 
 // forgetRevoked is all there is to do where the node is out already.
-func forgetRevoked(folder *state.Folder) (node string, err error) {
-	revoked, err := folder.Revoked()
+func forgetRevoked(folder *state.Dir) (node string, err error) {
+	revoked, err := folder.Revocation()
 	if err != nil || revoked == nil {
 		return "", errors.Join(err, ErrNotJoined)
 	}
-	return revoked.Name, folder.Forget()
+	return revoked.Name, folder.Reset()
 }

@@ -6,7 +6,7 @@ import "context"
 // does all its other work: its folder may be in a place where nothing can stand
 // beside it.
 func (a *Agent) answerHere(ctx context.Context) {
-	if a.cfg.NoLocal {
+	if a.cfg.DisableLocalAPI {
 		return
 	}
 	if err := a.local.Run(ctx); err != nil {

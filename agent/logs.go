@@ -14,12 +14,12 @@ import (
 func (a *Agent) listLeases(ctx context.Context) (time.Duration, error) {
 	res, err := link.Call(ctx, a.link, api.LogLeases, api.LogLeasesRequest{}, 0)
 	if errors.Is(err, api.NotFound) {
-		return a.cfg.Pace.Refetch, nil // a server that is older than logs
+		return a.cfg.Intervals.Refetch, nil // a server that is older than logs
 	}
 	if err != nil {
 		return 0, err
 	}
-	a.logs.Keep(ctx, res.Leases)
+	a.logs.SetLeases(ctx, res.Leases)
 	a.mu.Lock()
 	same := a.noticed.listed == res.Cursor
 	a.noticed.listed = res.Cursor
@@ -28,7 +28,7 @@ func (a *Agent) listLeases(ctx context.Context) (time.Duration, error) {
 		onceASecond(ctx, &a.sameAt)
 	}
 	if len(res.Leases) == 0 {
-		return a.cfg.Pace.Refetch, nil
+		return a.cfg.Intervals.Refetch, nil
 	}
 	return api.LeaseLife / 3, nil
 }

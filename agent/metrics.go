@@ -16,10 +16,10 @@ const longestSample = 10 * time.Second
 func (a *Agent) measure(ctx context.Context) (time.Duration, error) {
 	began := time.Now()
 	a.mu.Lock()
-	pace := a.memo.Config.MetricsPace(a.cfg.Pace.Metrics)
+	pace := a.memo.Config.MetricsPace(a.cfg.Intervals.Metrics)
 	a.mu.Unlock()
 	sample := &api.Metrics{IntervalS: int(pace.Seconds()), Node: a.meter.Read()}
-	capacity, err := hostinfo.Capacity(a.cfg.State) // disks grow
+	capacity, err := hostinfo.Capacity(a.cfg.StateDir) // disks grow
 	asking, cancel := context.WithTimeout(ctx, longestSample)
 	defer cancel()
 	sample.Instances, sample.Omitted = a.apps.Usage(asking)

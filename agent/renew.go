@@ -53,7 +53,7 @@ func (a *Agent) noticeTrust(cursor int64) {
 	first := a.noticed.trust == 0
 	a.noticed.trust = cursor
 	switch {
-	case a.identity.Follows(cursor):
+	case a.identity.HasCurrentTrust(cursor):
 	case first:
 		a.noticed.trustAt = time.Now()
 	default:
@@ -90,16 +90,16 @@ func (a *Agent) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := a.folder.Keep(next); err != nil {
+	if err := a.folder.SaveIdentity(next); err != nil {
 		return err
 	}
 	a.mu.Lock()
 	a.identity, a.keys, a.noticed.unsettled, a.noticed.trustAt = next, trusted.Keys, true, time.Time{}
 	a.mu.Unlock()
 	pair := next.TLS()
-	a.link.Use(&pair, pins...)
+	a.link.SetCertificate(&pair, pins...)
 	a.recovered.send() // who was refused for the old one need not wait
-	a.cfg.Log.Info("certificate renewed", "valid_until", next.ValidUntil(), "trust", next.Generation)
+	a.cfg.Log.Info("certificate renewed", "valid_until", next.ValidUntil(), "trust", next.TrustGeneration)
 	return nil
 }
 
@@ -128,7 +128,7 @@ func (a *Agent) settle() {
 	if !due {
 		return
 	}
-	if err := a.folder.Settle(); err != nil {
+	if err := a.folder.PruneIdentities(); err != nil {
 		a.cfg.Log.Warn("old identity not removed", "err", err)
 	}
 }

@@ -59,10 +59,10 @@ func (a *Agent) observe(ctx context.Context) (time.Duration, error) {
 		a.report.raise() // the next look tells the rest
 	}
 	if len(report.Events)+len(report.Deployments)+len(report.Found) == 0 {
-		return a.cfg.Pace.Observe, nil
+		return a.cfg.Intervals.Observe, nil
 	}
 	fault.At(instancesSeen)
-	return a.cfg.Pace.Observe, a.post(ctx, report)
+	return a.cfg.Intervals.Observe, a.post(ctx, report)
 }
 
 // post sends a report; where it is refused, its halves. So what the server will never

@@ -15,23 +15,23 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// RunWith makes this process the program that command names, with secret sets of this
+// ExecWithSecrets makes this process the program that command names, with secret sets of this
 // node in its environment, and before that one of the user as, unless that is "". It
 // returns only when it has failed. The agent of the machine must run.
-func RunWith(ctx context.Context, cfg Config, sets []string, as string, command []string) error {
+func ExecWithSecrets(ctx context.Context, cfg Config, sets []string, as string, command []string) error {
 	if as != "" {
-		if err := secret.Become(as); err != nil {
+		if err := secret.SwitchUser(as); err != nil {
 			return err
 		}
 	}
-	return secret.Run(ctx, localapi.Of(cfg.State), sets, command)
+	return secret.Exec(ctx, localapi.PublicDirFor(cfg.StateDir), sets, command)
 }
 
 // secretsDocument are the secret sets of the node.
 func (a *Agent) secretsDocument() document {
 	there, err := a.folder.Secrets(a.identity.NodeID)
 	if err != nil {
-		a.cfg.Log.Warn("the secret sets of this node cannot be read and are fetched anew", "err", errors.Join(err, a.folder.DropSecrets()))
+		a.cfg.Log.Warn("the secret sets of this node cannot be read and are fetched anew", "err", errors.Join(err, a.folder.DeleteSecrets()))
 	}
 	cursor := ""
 	if there.Seq > 0 {
@@ -58,9 +58,9 @@ func (a *Agent) takeSecrets(e api.Envelope) (cursor string, err error) {
 	if json.Unmarshal(text, &opened) != nil { // the error would quote secrets
 		return "", api.Errorf(api.Invalid, "what is sealed are no secret sets")
 	}
-	err = a.folder.KeepSecrets(state.Secrets{NodeID: id.NodeID, Seq: e.Seq, Cursor: d.Cursor, Sets: opened.Sets})
+	err = a.folder.SaveSecrets(state.Secrets{NodeID: id.NodeID, Seq: e.Seq, Cursor: d.Cursor, Sets: opened.Sets})
 	if err != nil {
-		return "", errors.Join(err, a.folder.DropSecrets())
+		return "", errors.Join(err, a.folder.DeleteSecrets())
 	}
 	return strconv.FormatInt(d.Cursor, 10), nil
 }
@@ -78,7 +78,7 @@ func (a *Agent) tellReads(ctx context.Context) (time.Duration, error) {
 	if err == nil {
 		onceASecond(ctx, &a.toldAt) // any user of the machine may ask as often as he likes
 	}
-	return a.cfg.Pace.Refetch, err
+	return a.cfg.Intervals.Refetch, err
 }
 
 // given opens what came with an ack. It stays in memory, and goes with the command.

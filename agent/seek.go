@@ -9,7 +9,7 @@ import (
 // places are where the server may be, in the order in which they are tried:
 // where the node was told, where it answered last, and where the node joined. So a
 // wrong word costs time, and never the node.
-func places(memo state.Memo, joined string) []string {
+func places(memo state.CachedState, joined string) []string {
 	var all []string
 	for _, server := range append(slices.Clone(memo.Config.Servers), memo.Server, joined) {
 		if server != "" && !slices.Contains(all, server) {
@@ -33,11 +33,11 @@ func (a *Agent) seek(err error, old bool) {
 	a.mu.Unlock()
 	next := all[a.tried%len(all)]
 	if a.tried++; a.tried%(10*len(all)) == 2*len(all) && mute(err) {
-		a.link.Old(!old)
+		a.link.ForceHTTP1(!old)
 	}
 	if next != a.link.Server() {
 		a.cfg.Log.Warn("looking for the server elsewhere", "server", next)
-		a.link.Turn(next)
+		a.link.SetServer(next)
 	}
 }
 
@@ -50,6 +50,6 @@ func (a *Agent) found() {
 	a.mu.Unlock()
 	if !known {
 		a.cfg.Log.Info("the server is elsewhere now", "server", server)
-		a.remember(func(m *state.Memo) { m.Server = server })
+		a.remember(func(m *state.CachedState) { m.Server = server })
 	}
 }

@@ -22,24 +22,24 @@ const statusFile = "status.json"
 
 // Status is who a node is and how its agent gets on.
 type Status struct {
-	NodeID           string    `json:"node_id"`
-	Name             string    `json:"name"`
-	Server           string    `json:"server"`
-	CertificateUntil time.Time `json:"certificate_until,omitzero"` // zero once revoked
-	Agent            string    `json:"agent"`                      // running, stopped, revoked
+	NodeID               string    `json:"node_id"`
+	Name                 string    `json:"name"`
+	Server               string    `json:"server"`
+	CertificateExpiresAt time.Time `json:"certificate_until,omitzero"` // zero once revoked
+	Agent                string    `json:"agent"`                      // running, stopped, revoked
 	// ApprovalCode is what an operator has to type in before there is work; ""
 	// where that is done.
 	ApprovalCode string `json:"approval_code,omitempty"`
 	PID          int    `json:"pid,omitempty"`
 	// The running agent's own words, absent where none runs.
-	LastAnswerAt *time.Time `json:"last_answer_at,omitempty"` // of a heartbeat
-	Rung         string     `json:"rung,omitempty"`           // how it is woken
-	RungReason   string     `json:"rung_reason,omitempty"`    // why on no better one
-	RungSince    *time.Time `json:"rung_since,omitempty"`
-	LastFailure  string     `json:"last_failure,omitempty"` // since the last answer
-	ClockSkewS   *int64     `json:"clock_skew_s,omitempty"` // seconds that this machine's clock is ahead of the server's; below 0 it is behind
-	Way          string     `json:"way,omitempty"`          // by which proxy the server is reached, and who said so; or why by none
-	Proxy        *api.Proxy `json:"proxy,omitempty"`        // who opens TLS on the way
+	LastHeartbeatAt *time.Time `json:"last_answer_at,omitempty"` // of a heartbeat
+	Transport       string     `json:"rung,omitempty"`           // how it is woken
+	TransportReason string     `json:"rung_reason,omitempty"`    // why on no better one
+	TransportSince  *time.Time `json:"rung_since,omitempty"`
+	LastFailure     string     `json:"last_failure,omitempty"` // since the last answer
+	ClockSkewS      *int64     `json:"clock_skew_s,omitempty"` // seconds that this machine's clock is ahead of the server's; below 0 it is behind
+	ProxyRoute      string     `json:"way,omitempty"`          // by which proxy the server is reached, and who said so; or why by none
+	Proxy           *api.Proxy `json:"proxy,omitempty"`        // who opens TLS on the way
 	// What can run instances here, and if not, why.
 	Runtimes map[string]api.RuntimeHealth `json:"runtimes,omitempty"`
 }
@@ -50,19 +50,19 @@ func ReadStatus(cfg Config) (s Status, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return s, err
 	}
-	if _, err := os.Stat(cfg.State); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(cfg.StateDir); errors.Is(err, fs.ErrNotExist) {
 		return s, ErrNotJoined
 	}
-	folder := state.Look(cfg.State, cfg.Clock, cfg.Log)
+	folder := state.OpenReadOnly(cfg.StateDir, cfg.Clock, cfg.Log)
 	id, err := folder.Identity()
 	if err != nil {
 		return s, err
 	}
-	revoked, err := folder.Revoked()
+	revoked, err := folder.Revocation()
 	switch {
 	case err != nil:
 		return s, err
-	case revoked.Ends(id) && revoked.Name != "": // its keys are gone
+	case revoked.AppliesTo(id) && revoked.Name != "": // its keys are gone
 		return Status{NodeID: revoked.NodeID, Name: revoked.Name, Server: revoked.Server, Agent: "revoked"}, nil
 	case id == nil:
 		return s, ErrNotJoined
@@ -73,15 +73,15 @@ func ReadStatus(cfg Config) (s Status, err error) {
 		}
 	}
 	switch {
-	case revoked.Ends(id):
+	case revoked.AppliesTo(id):
 		s = Status{Agent: "revoked"}
 	case !alive(s.PID):
-		s = Status{Agent: "stopped", LastAnswerAt: s.LastAnswerAt, LastFailure: s.LastFailure}
+		s = Status{Agent: "stopped", LastHeartbeatAt: s.LastHeartbeatAt, LastFailure: s.LastFailure}
 	default:
 		s.Agent = "running"
 	}
-	s.NodeID, s.Name, s.CertificateUntil, s.ApprovalCode = id.NodeID, id.Name, id.ValidUntil(), string(id.ApprovalCode)
-	memo, err := folder.Memo(id.NodeID)
+	s.NodeID, s.Name, s.CertificateExpiresAt, s.ApprovalCode = id.NodeID, id.Name, id.ValidUntil(), string(id.ApprovalCode)
+	memo, err := folder.LoadCachedState(id.NodeID)
 	s.Server = cmp.Or(memo.Server, id.Server)
 	return s, err
 }
@@ -107,20 +107,20 @@ func (a *Agent) tell(failure error) {
 
 // nextStatus says whether there is something to tell, and takes it for told.
 func (a *Agent) nextStatus(failure error) (next Status, changed bool) {
-	now, proxy, way := a.link.Now().UTC(), a.link.Proxy(), a.cfg.detour.Way(a.link.Server())
+	now, proxy, way := a.link.Now().UTC(), a.link.InterceptingProxy(), a.cfg.detour.Describe(a.link.Server())
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	wake := a.noticed.wake
-	next = Status{PID: os.Getpid(), Rung: wake.Rung, RungReason: wake.Reason, RungSince: wake.Since, LastAnswerAt: &now, ClockSkewS: a.link.Skew(), Way: way, Proxy: proxy}
+	next = Status{PID: os.Getpid(), Transport: wake.Rung, TransportReason: wake.Reason, TransportSince: wake.Since, LastHeartbeatAt: &now, ClockSkewS: a.link.Skew(), ProxyRoute: way, Proxy: proxy}
 	if a.noticed.health != nil {
 		next.Runtimes = a.noticed.health.Runtimes
 	}
 	if failure != nil {
-		next.LastAnswerAt, next.LastFailure = a.status.LastAnswerAt, inWords(failure)
+		next.LastHeartbeatAt, next.LastFailure = a.status.LastHeartbeatAt, inWords(failure)
 	}
 	old := a.status
-	same := old.Rung == next.Rung && old.RungReason == next.RungReason && old.Way == next.Way && old.LastFailure == next.LastFailure && (old.Proxy == nil) == (proxy == nil) && maps.Equal(old.Runtimes, next.Runtimes)
-	if same && (next.LastAnswerAt == old.LastAnswerAt || old.LastAnswerAt != nil && now.Sub(*old.LastAnswerAt).Abs() < tellEvery) {
+	same := old.Transport == next.Transport && old.TransportReason == next.TransportReason && old.ProxyRoute == next.ProxyRoute && old.LastFailure == next.LastFailure && (old.Proxy == nil) == (proxy == nil) && maps.Equal(old.Runtimes, next.Runtimes)
+	if same && (next.LastHeartbeatAt == old.LastHeartbeatAt || old.LastHeartbeatAt != nil && now.Sub(*old.LastHeartbeatAt).Abs() < tellEvery) {
 		return next, false
 	}
 	a.status = next

@@ -56,12 +56,12 @@ func (a *Agent) watch(ctx context.Context) (time.Duration, error) {
 	switch {
 	case ctx.Err() != nil:
 		return 0, nil
-	case errors.Is(err, link.ErrChanged):
+	case errors.Is(err, link.ErrReconfigured):
 		a.oldHTTP = "" // it is tried again now and then
 		return 0, nil
 	case errors.Is(err, errAgain) && lived: // else it is not the server's: a proxy may repeat an old stream, or make one up
-		if a.cfg.detour.Proxied(a.link.Server()) || a.link.Proxy() != nil {
-			a.link.Renew() // the connection may have an end, too
+		if a.cfg.detour.Proxied(a.link.Server()) || a.link.InterceptingProxy() != nil {
+			a.link.Reconnect() // the connection may have an end, too
 		}
 		return 0, nil
 	case a.oldHTTP == "" && (a.briefs == maxBrief-1 || !worked && !a.streamed && mute(err)):
@@ -136,7 +136,7 @@ func (a *Agent) listen(ctx context.Context) (worked bool, err error) {
 	var proof *time.Timer // nil where the server gives none
 	open := func() {
 		worked, a.noStream = true, ""
-		a.link.Old(a.oldHTTP != "")
+		a.link.ForceHTTP1(a.oldHTTP != "")
 		a.climb(rungStream, a.oldHTTP)
 	}
 	_, err = a.link.Listen(ctx, a.oldHTTP != "", func(event string, data []byte) {
@@ -181,9 +181,9 @@ func (a *Agent) poll(ctx context.Context, reason string) error {
 	for ctx.Err() == nil && (a.cfg.Wake == rungLongPoll || time.Now().Before(a.streamAt)) {
 		asked := time.Now()
 		// Polls that a server ended together must not end together for ever.
-		wait := a.cfg.Pace.Poll - rand.N(a.cfg.Pace.Poll/4)
+		wait := a.cfg.Intervals.Poll - rand.N(a.cfg.Intervals.Poll/4)
 		req := api.CursorsRequest{WaitS: int(wait.Seconds()), Have: tag}
-		res, err := link.Call(ctx, a.link, api.GetCursors, req, a.cfg.Pace.Poll)
+		res, err := link.Call(ctx, a.link, api.GetCursors, req, a.cfg.Intervals.Poll)
 		pause := 50 * time.Millisecond // what a forging proxy may cost
 		switch {
 		case errors.Is(err, client.ErrNotModified):
@@ -234,12 +234,12 @@ func (a *Agent) climb(rung, reason string) {
 		*w = api.Wake{Rung: rung, Since: &now}
 	}
 	w.Reason = api.Cut(reason, 255)
-	known, next := a.memo.Wake, state.Wake{OldHTTP: a.oldHTTP}
+	known, next := a.memo.Wake, state.WakeFallback{HTTP1Reason: a.oldHTTP}
 	a.mu.Unlock()
 	if rung == rungLongPoll {
-		next = state.Wake{NoStream: a.noStream}
+		next = state.WakeFallback{PollReason: a.noStream}
 	}
 	if rung != rungInterval && known != next && a.cfg.Wake == wakeAuto {
-		a.remember(func(m *state.Memo) { m.Wake = next })
+		a.remember(func(m *state.CachedState) { m.Wake = next })
 	}
 }

@@ -18,7 +18,7 @@ const noProxy = "none"
 
 // reach settles how the server is reached. joined is how it was when the
 // machine joined; way is how it is now.
-func (c Config) reach(joined state.Way, env func(string) string) (_ Config, way state.Way, err error) {
+func (c Config) reach(joined state.NetworkSettings, env func(string) string) (_ Config, way state.NetworkSettings, err error) {
 	way = c.way(joined, env)
 	c.Wake = cmp.Or(way.Wake, wakeAuto)
 	if c.proxies, err = proxies(way.ProxyCA); err != nil {
@@ -29,18 +29,18 @@ func (c Config) reach(joined state.Way, env func(string) string) (_ Config, way 
 	case none && c.ProxyCredentials != "":
 		err = errors.New("--proxy-credentials: there is no proxy; name it with --proxy")
 	case way.Proxy == noProxy:
-		c.detour = link.NoDetour("as " + way.From + " says")
+		c.detour = link.Direct("as " + way.ProxySource + " says")
 	case way.Proxy != "":
-		c.detour, err = link.NewDetour(way.From, way.Proxy, way.Credentials)
+		c.detour, err = link.NewProxyConfig(way.ProxySource, way.Proxy, way.CredentialsFile)
 	case firstSet(env, "HTTP_PROXY", "http_proxy") != "":
-		c.detour = link.NoDetour("HTTP_PROXY is for http:// addresses only; set HTTPS_PROXY, or --proxy")
+		c.detour = link.Direct("HTTP_PROXY is for http:// addresses only; set HTTPS_PROXY, or --proxy")
 	default:
-		c.detour = link.NoDetour("neither HTTPS_PROXY nor --proxy is set")
+		c.detour = link.Direct("neither HTTPS_PROXY nor --proxy is set")
 	}
 	if err != nil {
 		return c, way, api.Errorf(api.Invalid, "%v", err)
 	}
-	for _, misfit := range c.detour.Except(way.NoProxy) {
+	for _, misfit := range c.detour.SetNoProxy(way.NoProxy) {
 		if c.NoProxy != "" {
 			return c, way, api.Errorf(api.Invalid, "--no-proxy: %v", misfit)
 		}
@@ -54,23 +54,23 @@ func (c Config) reach(joined state.Way, env func(string) string) (_ Config, way 
 
 // sayWay has the log say by which proxy server is reached, and why.
 func (c Config) sayWay(server string) {
-	c.Log.Info("the way to the server", "server", server, "proxy", c.detour.Way(server))
+	c.Log.Info("the way to the server", "server", server, "proxy", c.detour.Describe(server))
 }
 
 // way is what counts of what was said: here, then in the environment, then at the
 // join. Who names a proxy anew says anew what belongs to it.
-func (c Config) way(joined state.Way, env func(string) string) state.Way {
-	way := state.Way{
-		Proxy: c.Proxy, From: "--proxy", NoProxy: cmp.Or(c.NoProxy, env(firstSet(env, "NO_PROXY", "no_proxy"))),
-		Credentials: c.ProxyCredentials, ProxyCA: cmp.Or(c.ProxyCA, joined.ProxyCA), Wake: cmp.Or(c.Wake, joined.Wake),
+func (c Config) way(joined state.NetworkSettings, env func(string) string) state.NetworkSettings {
+	way := state.NetworkSettings{
+		Proxy: c.Proxy, ProxySource: "--proxy", NoProxy: cmp.Or(c.NoProxy, env(firstSet(env, "NO_PROXY", "no_proxy"))),
+		CredentialsFile: c.ProxyCredentials, ProxyCA: cmp.Or(c.ProxyCA, joined.ProxyCA), Wake: cmp.Or(c.Wake, joined.Wake),
 	}
 	if way.Proxy == "" {
-		way.From = firstSet(env, "HTTPS_PROXY", "https_proxy")
-		way.Proxy = env(way.From)
+		way.ProxySource = firstSet(env, "HTTPS_PROXY", "https_proxy")
+		way.Proxy = env(way.ProxySource)
 	}
 	if way.Proxy == "" && joined.Proxy != "" {
-		way.Proxy, way.From = joined.Proxy, joined.From
-		way.NoProxy, way.Credentials = cmp.Or(way.NoProxy, joined.NoProxy), cmp.Or(way.Credentials, joined.Credentials)
+		way.Proxy, way.ProxySource = joined.Proxy, joined.ProxySource
+		way.NoProxy, way.CredentialsFile = cmp.Or(way.NoProxy, joined.NoProxy), cmp.Or(way.CredentialsFile, joined.CredentialsFile)
 	}
 	return way
 }
@@ -86,8 +86,8 @@ func firstSet(env func(string) string, names ...string) string {
 }
 
 // kept is what a later process finds from any folder.
-func kept(way state.Way) state.Way {
-	for _, file := range []*string{&way.Credentials, &way.ProxyCA} {
+func kept(way state.NetworkSettings) state.NetworkSettings {
+	for _, file := range []*string{&way.CredentialsFile, &way.ProxyCA} {
 		if whole, err := filepath.Abs(*file); *file != "" && *file != systemCA && err == nil {
 			*file = whole
 		}
@@ -119,5 +119,5 @@ func proxies(from string) (*x509.CertPool, error) {
 
 // link is what all links of this program have in common.
 func (c Config) link(server string) link.Config {
-	return link.Config{Server: server, Version: c.Version, Clock: c.Clock, Dial: c.Dial, Wrap: c.Wrap, Detour: c.detour, Proxies: c.proxies}
+	return link.Config{Server: server, Version: c.Version, Clock: c.Clock, Dial: c.Dial, WrapTransport: c.WrapTransport, Proxy: c.detour, ProxyCAs: c.proxies}
 }

@@ -16,11 +16,11 @@ import (
 // What was said last counts, and says from where it is. A service knows what the shell
 // of its join knew.
 func TestWay(t *testing.T) {
-	joined := state.Way{Proxy: "http://joined:1", From: "https_proxy", NoProxy: "x.corp"}
+	joined := state.NetworkSettings{Proxy: "http://joined:1", ProxySource: "https_proxy", NoProxy: "x.corp"}
 	for name, c := range map[string]struct {
 		cfg    Config
 		env    map[string]string
-		joined state.Way
+		joined state.NetworkSettings
 		want   string // what is said of https://cp.corp; beginning with "!" an error
 		warns  string // what the log says; "" for nothing
 	}{
@@ -44,8 +44,8 @@ func TestWay(t *testing.T) {
 		"no file":               {cfg: Config{Proxy: "px:1", ProxyCredentials: filepath.Join(t.TempDir(), "x")}, want: "!read the proxy's credentials"},
 		"as at the join":        {joined: joined, want: "http://joined:1 (https_proxy)"},
 		"as at the join, but":   {env: map[string]string{"NO_PROXY": "cp.corp"}, joined: joined, want: "so not by http://joined:1"},
-		"another than at join":  {env: map[string]string{"HTTPS_PROXY": "px:1"}, joined: state.Way{Proxy: "p", NoProxy: "*", Credentials: "gone"}, want: "http://px:1 (HTTPS_PROXY)"},
-		"none, as at the join":  {joined: state.Way{Proxy: "none", From: "--proxy"}, want: "no proxy: as --proxy says"},
+		"another than at join":  {env: map[string]string{"HTTPS_PROXY": "px:1"}, joined: state.NetworkSettings{Proxy: "p", NoProxy: "*", CredentialsFile: "gone"}, want: "http://px:1 (HTTPS_PROXY)"},
+		"none, as at the join":  {joined: state.NetworkSettings{Proxy: "none", ProxySource: "--proxy"}, want: "no proxy: as --proxy says"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, variable := range []string{"HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "NO_PROXY", "no_proxy"} {
@@ -60,7 +60,7 @@ func TestWay(t *testing.T) {
 				}
 				return
 			}
-			if got := cfg.detour.Way("https://cp.corp"); !strings.Contains(got, c.want) {
+			if got := cfg.detour.Describe("https://cp.corp"); !strings.Contains(got, c.want) {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 			if said := log.String(); !strings.Contains(said, c.warns) || c.warns == "" && said != "" {

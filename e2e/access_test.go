@@ -77,7 +77,7 @@ func TestForgedAccess(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		cfg, _ := w.join("web-1", agent.Config{})
 		between := &meddler{of: api.GetAccess.Path}
-		cfg.Wrap = func(next http.RoundTripper) http.RoundTripper { return between.wrap(w.contract.Wrap(next)) }
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return between.wrap(w.contract.Wrap(next)) }
 		p := w.run(cfg)
 		w.grant("old", time.Hour)
 		time.Sleep(time.Minute)

@@ -76,7 +76,7 @@ func TestTimeThatWasRepeated(t *testing.T) {
 		})
 		token := must(w, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
 		cfg := agent.Config{
-			State: filepath.Join(t.TempDir(), "state"), Dial: w.dialAgents, Wrap: way.Wrap, Log: w.log,
+			StateDir: filepath.Join(t.TempDir(), "state"), Dial: w.dialAgents, WrapTransport: way.Wrap, Log: w.log,
 			Clock: func() time.Time { return time.Now().AddDate(2, 0, 0) },
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

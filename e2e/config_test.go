@@ -195,8 +195,8 @@ func TestForgedConfig(t *testing.T) {
 		cfg, _ := w.join("web-1", agent.Config{})
 		otherCfg, _ := w.join("web-2", agent.Config{})
 		between, elsewhere := &meddler{}, &meddler{}
-		cfg.Wrap = func(next http.RoundTripper) http.RoundTripper { return between.wrap(w.contract.Wrap(next)) }
-		otherCfg.Wrap = func(next http.RoundTripper) http.RoundTripper { return elsewhere.wrap(w.contract.Wrap(next)) }
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return between.wrap(w.contract.Wrap(next)) }
+		otherCfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return elsewhere.wrap(w.contract.Wrap(next)) }
 		w.set("web-2", api.Settings{Tier: new(0)})
 		w.set("web-1", api.Settings{Tier: new(0)})
 		w.run(otherCfg)

@@ -33,15 +33,15 @@ func TestDamagedStateFolder(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		cfg, _ := w.join("web-1", agent.Config{})
 		w.returns("undamaged", cfg)
-		for name, content := range durabletest.Files(t, cfg.State) {
+		for name, content := range durabletest.Files(t, cfg.StateDir) {
 			refusal, known := kept[name]
 			if !known {
 				t.Errorf("nobody has said what becomes of a damaged %s", name)
 			}
 			for damage, do := range durabletest.Damages {
 				what, again := name+" "+damage, cfg
-				again.State = durabletest.Copy(t, cfg.State)
-				path := filepath.Join(again.State, name)
+				again.StateDir = durabletest.Copy(t, cfg.StateDir)
+				path := filepath.Join(again.StateDir, name)
 				do(t, path)
 				if refusal != "" && damage != "open to others" && (damage != "another's" || os.Geteuid() == 0) {
 					for range 2 { // the second start finds it put aside
@@ -71,7 +71,7 @@ func TestRenewalThatWasCutOff(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(t *testing.T, w *world) {
 		cfg, _ := w.join("web-1", agent.Config{})
-		older, newer := filepath.Join(cfg.State, "identity-000001.json"), filepath.Join(cfg.State, "identity-000002.json")
+		older, newer := filepath.Join(cfg.StateDir, "identity-000001.json"), filepath.Join(cfg.StateDir, "identity-000002.json")
 		text, err := os.ReadFile(older)
 		if err == nil {
 			err = os.WriteFile(newer, text, 0o600)
@@ -80,7 +80,7 @@ func TestRenewalThatWasCutOff(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.returns("renewed and killed", cfg)
-		if left := durabletest.Files(t, cfg.State); left["identity-000001.json"] != "" || left["identity-000002.json"] != string(text) {
+		if left := durabletest.Files(t, cfg.StateDir); left["identity-000001.json"] != "" || left["identity-000002.json"] != string(text) {
 			t.Errorf("it has kept %v", slices.Sorted(maps.Keys(left)))
 		}
 	})

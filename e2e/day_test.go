@@ -21,8 +21,8 @@ func TestADay(t *testing.T) {
 		w := newWorld(t)
 		w.pace = server.Intervals{Heartbeat: time.Minute, Flush: time.Minute, Sweep: time.Minute}
 		w.up()
-		cfg, joined := w.join("web-1", agent.Config{Pace: agent.Pace{Observe: 10 * time.Minute, Metrics: 10 * time.Minute}})
-		if joined.Already || joined.Name != "web-1" {
+		cfg, joined := w.join("web-1", agent.Config{Intervals: agent.Intervals{Observe: 10 * time.Minute, Metrics: 10 * time.Minute}})
+		if joined.AlreadyJoined || joined.Name != "web-1" {
 			t.Fatalf("joined as %+v", joined)
 		}
 		w.run(cfg)
@@ -200,8 +200,8 @@ func TestRevoked(t *testing.T) {
 		if _, err := agent.New(cfg); !errors.Is(err, api.NodeRevoked) {
 			t.Errorf("the next start: %v", err)
 		}
-		_, again := w.join("web-2", agent.Config{State: cfg.State})
-		if again.Already || again.NodeID == joined.NodeID {
+		_, again := w.join("web-2", agent.Config{StateDir: cfg.StateDir})
+		if again.AlreadyJoined || again.NodeID == joined.NodeID {
 			t.Errorf("a fresh token gave %+v", again)
 		}
 		w.run(cfg)

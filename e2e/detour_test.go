@@ -67,7 +67,7 @@ func TestProxyWithAPassword(t *testing.T) {
 		g, log := new(connectproxy.Gate), &logbook{}
 		g.Set(connectproxy.Rules{User: "node:secret@/#%"})
 		cfg := w.stand(agent.Config{
-			State: filepath.Join(t.TempDir(), "agent"), Wrap: w.contract.Wrap, NoLocal: true,
+			StateDir: filepath.Join(t.TempDir(), "agent"), WrapTransport: w.contract.Wrap, DisableLocalAPI: true,
 			Log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		}, g)
 		token := must(w, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AllowMachineReuse: true, AutoApprove: true})
@@ -89,7 +89,7 @@ func TestProxyWithAPassword(t *testing.T) {
 		g.Cut()
 		time.Sleep(time.Minute)
 		status, err := agent.ReadStatus(cfg)
-		if err != nil || status.Way != "http://px:3128 (--proxy)" || !strings.Contains(status.LastFailure, "407 Proxy Authentication Required; user or password are wrong") {
+		if err != nil || status.ProxyRoute != "http://px:3128 (--proxy)" || !strings.Contains(status.LastFailure, "407 Proxy Authentication Required; user or password are wrong") {
 			t.Errorf("after another password it says %+v, %v", status, err)
 		}
 		seen, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{})

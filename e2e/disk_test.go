@@ -122,7 +122,7 @@ func TestAgentDiskFull(t *testing.T) {
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 1<<20)
 	inWorld(t, func(t *testing.T, w *world) {
-		cfg, _ := w.join("web-1", agent.Config{State: filepath.Join(disk, "state")})
+		cfg, _ := w.join("web-1", agent.Config{StateDir: filepath.Join(disk, "state")})
 		p := w.run(cfg)
 		time.Sleep(time.Minute)
 		ballast := durabletest.Fill(t, disk)
@@ -135,7 +135,7 @@ func TestAgentDiskFull(t *testing.T) {
 			t.Errorf("on a full disk the command is %s, the node %s", c.State, n.Presence)
 		}
 		p.stop()
-		if _, err := agent.New(cfg); err == nil || !strings.Contains(err.Error(), cfg.State+" cannot be written") || !errors.Is(err, syscall.ENOSPC) {
+		if _, err := agent.New(cfg); err == nil || !strings.Contains(err.Error(), cfg.StateDir+" cannot be written") || !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("started on a full disk it says %v", err)
 		}
 
@@ -159,13 +159,13 @@ func TestReadOnlyDisk(t *testing.T) {
 		w := newWorld(t)
 		w.data = filepath.Join(disk, "server")
 		w.up()
-		cfg, _ := w.join("web-1", agent.Config{State: filepath.Join(disk, "agent")})
+		cfg, _ := w.join("web-1", agent.Config{StateDir: filepath.Join(disk, "agent")})
 		w.returns("before", cfg)
 		w.down()
 		mend := durabletest.ReadOnly(t, disk)
 		_, agentErr := agent.New(cfg)
 		_, serverErr := server.New(t.Context(), server.Config{DataDir: w.data, Log: w.log})
-		for folder, err := range map[string]error{cfg.State: agentErr, w.data: serverErr} {
+		for folder, err := range map[string]error{cfg.StateDir: agentErr, w.data: serverErr} {
 			if !errors.Is(err, syscall.EROFS) || !strings.Contains(err.Error(), folder+" cannot be written") {
 				t.Errorf("on a read-only disk it says %v", err)
 			}

@@ -68,7 +68,7 @@ func TestDoctorOnTheMachine(t *testing.T) {
 		cfg, _ := w.join("web-1", agent.Config{})
 		w.run(cfg)
 		time.Sleep(time.Minute)
-		here, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{Hold: 30 * time.Second})
+		here, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{StreamDuration: 30 * time.Second})
 		if err != nil || !strings.HasPrefix(finding(here, "state folder"), "ok: node web-1") || finding(here, "report") != "ok: the server has kept this" {
 			t.Errorf("it found %+v, %v", here, err)
 		}
@@ -76,7 +76,7 @@ func TestDoctorOnTheMachine(t *testing.T) {
 			t.Errorf("the server has %+v", there)
 		}
 		w.rung("web-1", "afterwards", "stream", "")
-		none := agent.Config{State: cfg.State + "-none", Dial: cfg.Dial, Wrap: cfg.Wrap, Log: w.log}
+		none := agent.Config{StateDir: cfg.StateDir + "-none", Dial: cfg.Dial, WrapTransport: cfg.WrapTransport, Log: w.log}
 		if _, err := agent.Diagnose(t.Context(), none, agent.DoctorOptions{}); !errors.Is(err, api.Invalid) {
 			t.Errorf("without a node and a URL: %v", err)
 		}

@@ -18,12 +18,12 @@ import (
 // copied while no agent ran on it.
 func copied(t *testing.T, cfg agent.Config) agent.Config {
 	t.Helper()
-	from := cfg.State
-	cfg.State = filepath.Join(t.TempDir(), "copy")
-	if err := os.CopyFS(cfg.State, os.DirFS(from)); err != nil {
+	from := cfg.StateDir
+	cfg.StateDir = filepath.Join(t.TempDir(), "copy")
+	if err := os.CopyFS(cfg.StateDir, os.DirFS(from)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Chmod(cfg.State, 0o700); err != nil {
+	if err := os.Chmod(cfg.StateDir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	return cfg
@@ -57,7 +57,7 @@ func TestCopiedStateFolder(t *testing.T) {
 		cfg, _ := w.join("web-1", agent.Config{})
 		clone := copied(t, cfg)
 		cfg, way := w.way(cfg)
-		clone.Wrap = cfg.Wrap
+		clone.WrapTransport = cfg.WrapTransport
 		w.run(cfg)
 		time.Sleep(time.Minute)
 		second := w.run(clone)
@@ -75,10 +75,10 @@ func TestCopiedStateFolder(t *testing.T) {
 		}
 
 		second.stop()
-		if err := os.RemoveAll(clone.State); err != nil {
+		if err := os.RemoveAll(clone.StateDir); err != nil {
 			t.Fatal(err)
 		}
-		clone, _ = w.join("web-2", agent.Config{State: clone.State})
+		clone, _ = w.join("web-2", agent.Config{StateDir: clone.StateDir})
 		w.run(clone)
 		time.Sleep(api.ForkLife + time.Minute)
 		for _, name := range []string{"web-1", "web-2"} {
@@ -115,10 +115,10 @@ func TestMachineThatWasCopiedWhileItRan(t *testing.T) {
 		cfg, _ := w.join("web-1", agent.Config{})
 		clone := copied(t, cfg)
 		var first, own atomic.Value
-		cfg.Wrap = func(next http.RoundTripper) http.RoundTripper {
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
 			return speaksAs{w.contract.Wrap(next), &first, &first}
 		}
-		clone.Wrap = func(next http.RoundTripper) http.RoundTripper {
+		clone.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
 			return speaksAs{w.contract.Wrap(next), &first, &own}
 		}
 		w.run(cfg)

@@ -35,14 +35,14 @@ func newCompany(t *testing.T, rules connectproxy.Rules, answer faultnet.Answer, 
 	c.docker = newDocker(t)
 	c.up()
 	c.node = agent.Config{
-		State: filepath.Join(t.TempDir(), "agent"), Wrap: c.contract.Wrap, Log: c.log, NoLocal: true, Proxy: "http://px:3128",
+		StateDir: filepath.Join(t.TempDir(), "agent"), WrapTransport: c.contract.Wrap, Log: c.log, DisableLocalAPI: true, Proxy: "http://px:3128",
 	}
 	if answer != nil {
 		inside := memnet.New()
 		o := mitmproxy.New(t, inside, c.dialAgents, as)
 		o.Way.BreakAll(answer)
 		c.gate.Out, c.node.ProxyCA = inside.Dial, o.CA
-		c.node.Wrap = nil // what a proxy makes of an answer is not ours to promise
+		c.node.WrapTransport = nil // what a proxy makes of an answer is not ours to promise
 	}
 	c.gate.Set(rules)
 	c.node = c.stand(c.node, c.gate)
@@ -269,7 +269,7 @@ func TestProxyThatForbids(t *testing.T) {
 		w.gate.Set(connectproxy.Rules{Shut: true})
 		token := must(w.world, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-2", AutoApprove: true, AllowMachineReuse: true})
 		cfg := w.node
-		cfg.State = filepath.Join(t.TempDir(), "second")
+		cfg.StateDir = filepath.Join(t.TempDir(), "second")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		by := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}

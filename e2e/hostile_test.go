@@ -169,7 +169,7 @@ func TestHostileJoin(t *testing.T) {
 		for _, bad := range forecast() {
 			token := must(w, api.CreateJoinToken, api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true})
 			cfg := agent.Config{
-				State: filepath.Join(t.TempDir(), "state"), Dial: w.dialAgents, Wrap: way.Wrap, Log: slog.New(slog.NewTextHandler(log, nil)),
+				StateDir: filepath.Join(t.TempDir(), "state"), Dial: w.dialAgents, WrapTransport: way.Wrap, Log: slog.New(slog.NewTextHandler(log, nil)),
 			}
 			o := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
 			s := &stormy{world: w, log: log}
@@ -252,7 +252,7 @@ func TestHostileStream(t *testing.T) {
 		return weatherHooks{
 			begin: func() { // a stream that is open would stay so, and who remembers that none works tries none
 				s.program.stop()
-				if err := os.Remove(filepath.Join(s.cfg.State, "memo.json")); err != nil {
+				if err := os.Remove(filepath.Join(s.cfg.StateDir, "memo.json")); err != nil {
 					s.t.Error(err)
 				}
 				s.program = s.run(s.cfg)

@@ -148,8 +148,8 @@ func (p *plane) operator() *client.Client {
 // revoke revokes a node, whose stream ends with that.
 func (p *plane) revoke(t *testing.T, cfg agent.Config) {
 	t.Helper()
-	far := &http.Transport{TLSClientConfig: nodeTLS(t, cfg.State), IdleConnTimeout: time.Second}
-	events, hangUp := readStream(t, far, readIdentity(t, cfg.State).Server)
+	far := &http.Transport{TLSClientConfig: nodeTLS(t, cfg.StateDir), IdleConnTimeout: time.Second}
+	events, hangUp := readStream(t, far, readIdentity(t, cfg.StateDir).Server)
 	defer hangUp()
 	<-events
 	status, err := agent.ReadStatus(cfg)
@@ -172,8 +172,8 @@ func (p *plane) join(t *testing.T, wrap func(http.RoundTripper) http.RoundTrippe
 		t.Fatal(err)
 	}
 	cfg := agent.Config{
-		State: filepath.Join(t.TempDir(), "state"), Docker: "unix://" + filepath.Join(t.TempDir(), "no-engine.sock"),
-		Log: slog.New(slog.DiscardHandler), Wrap: wrap,
+		StateDir: filepath.Join(t.TempDir(), "state"), Docker: "unix://" + filepath.Join(t.TempDir(), "no-engine.sock"),
+		Log: slog.New(slog.DiscardHandler), WrapTransport: wrap,
 	}
 	if _, err := agent.Join(t.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}); err != nil {
 		t.Fatal(err)
@@ -186,8 +186,8 @@ func TestStreamsLeaveNothing(t *testing.T) {
 	p := newPlane(t)
 	cfg := p.join(t, nil)
 	cycle := func(http2 bool) {
-		far := &http.Transport{TLSClientConfig: nodeTLS(t, cfg.State), ForceAttemptHTTP2: http2, IdleConnTimeout: time.Second}
-		events, hangUp := readStream(t, far, readIdentity(t, cfg.State).Server)
+		far := &http.Transport{TLSClientConfig: nodeTLS(t, cfg.StateDir), ForceAttemptHTTP2: http2, IdleConnTimeout: time.Second}
+		events, hangUp := readStream(t, far, readIdentity(t, cfg.StateDir).Server)
 		if first := <-events; !strings.Contains(first, "commands") {
 			t.Fatalf("the stream began with %q", first)
 		}
@@ -271,7 +271,7 @@ func (o told) RoundTrip(r *http.Request) (*http.Response, error) {
 // nodeTransport speaks for a node as its agent would.
 func nodeTransport(t *testing.T, cfg agent.Config) *http.Transport {
 	t.Helper()
-	config := nodeTLS(t, cfg.State)
+	config := nodeTLS(t, cfg.StateDir)
 	return &http.Transport{DialContext: cfg.Dial, TLSClientConfig: config, ForceAttemptHTTP2: true}
 }
 

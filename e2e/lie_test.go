@@ -54,7 +54,7 @@ func TestProxyThatLies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
 		cfg, way := o.config(), o.proxy.Way
-		cfg.Wrap = nil // not all of it will be as the contract has it
+		cfg.WrapTransport = nil // not all of it will be as the contract has it
 		o.enter(cfg)
 		p := o.run(cfg)
 		time.Sleep(time.Minute)
@@ -129,7 +129,7 @@ func TestProxyThatLiesToJoins(t *testing.T) {
 func (o *office) try(call api.Call, answer faultnet.Answer) error {
 	o.t.Helper()
 	cfg, way := o.config(), o.proxy.Way
-	cfg.Wrap = nil
+	cfg.WrapTransport = nil
 	token := must(o.world, api.CreateJoinToken, api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true, AllowSigned: true})
 	by := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
 	way.Break(call, answer)

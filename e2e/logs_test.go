@@ -32,9 +32,9 @@ type pages struct {
 // instance makes one of an app that was deployed.
 func (w *world) instance(cfg agent.Config, d api.Deployment) *pages {
 	w.t.Helper()
-	apps := filepath.Join(cfg.State, "apps")
+	apps := filepath.Join(cfg.StateDir, "apps")
 	if os.Geteuid() == 0 {
-		apps = cfg.State + "-apps"
+		apps = cfg.StateDir + "-apps"
 	}
 	dir := filepath.Join(apps, d.AppID, d.ID)
 	spec, err := json.Marshal(map[string]any{"name": "beckon-shop", "command": []string{"x"}, "labels": map[string]string{
@@ -193,7 +193,7 @@ func TestFollowLogs(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		cfg, _ := w.join("web-1", agent.Config{})
 		up := &upstream{posts: map[string]int{}}
-		cfg.Wrap = func(next http.RoundTripper) http.RoundTripper {
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
 			up.next = w.contract.Wrap(next)
 			return up
 		}

@@ -85,14 +85,14 @@ func (m *machine) start() error {
 	engine := memnet.New()
 	l := &agentLife{machine: m, ended: make(chan struct{})}
 	a, err := agent.New(agent.Config{
-		State: m.state, NoLocal: true, Clock: m.now, Log: m.log, Pace: agent.Pace{Observe: time.Hour, Metrics: time.Hour},
+		StateDir: m.state, DisableLocalAPI: true, Clock: m.now, Log: m.log, Intervals: agent.Intervals{Observe: time.Hour, Metrics: time.Hour},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if network == "unix" {
 				return engine.Dial(ctx, network, address)
 			}
 			return m.dialAgents(ctx, network, address)
 		},
-		Wrap: func(next http.RoundTripper) http.RoundTripper {
+		WrapTransport: func(next http.RoundTripper) http.RoundTripper {
 			if m.liar != nil {
 				next = m.liar.Wrap(next)
 			}

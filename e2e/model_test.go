@@ -78,7 +78,7 @@ func newSeed(t *testing.T) seed {
 		w.up()
 		for i := range 3 {
 			name := fmt.Sprint("m", i)
-			cfg, joined := w.join(name, agent.Config{State: filepath.Join(s.dir, name)})
+			cfg, joined := w.join(name, agent.Config{StateDir: filepath.Join(s.dir, name)})
 			s.nodes = append(s.nodes, joined.NodeID)
 			p := w.run(cfg)
 			time.Sleep(15 * time.Second)

@@ -88,7 +88,7 @@ func TestNodeFromASnapshotSaysWhatRuns(t *testing.T) {
 		second := w.rollOut("web", "web:2")
 		time.Sleep(time.Minute)
 		p.stop()
-		if err := os.RemoveAll(cfg.State); err != nil {
+		if err := os.RemoveAll(cfg.StateDir); err != nil {
 			t.Fatal(err)
 		}
 		w.docker.set(containers)

@@ -56,7 +56,7 @@ func TestRotation(t *testing.T) {
 		}
 		w.works("there") // it has followed nothing yet
 		oldPin := there
-		oldPin.State = filepath.Join(t.TempDir(), "old-pin")
+		oldPin.StateDir = filepath.Join(t.TempDir(), "old-pin")
 		if _, err := agent.Join(t.Context(), oldPin, agent.JoinOptions{URL: before.URL, Token: before.Token, Pin: before.CASHA256}); err != nil {
 			t.Fatalf("with the pin of before: %v", err)
 		}
@@ -97,8 +97,8 @@ func TestRotation(t *testing.T) {
 			t.Errorf("who missed it says %q, %v", status.LastFailure, err)
 		}
 		again := must(w, api.CreateJoinToken, api.CreateJoinTokenRequest{Replaces: "gone", AutoApprove: true})
-		joined, err := agent.Join(t.Context(), gone, agent.JoinOptions{URL: again.URL, Token: again.Token, Pin: again.CASHA256, Anew: true})
-		if err != nil || joined.Already || joined.Name != "gone" {
+		joined, err := agent.Join(t.Context(), gone, agent.JoinOptions{URL: again.URL, Token: again.Token, Pin: again.CASHA256, Rejoin: true})
+		if err != nil || joined.AlreadyJoined || joined.Name != "gone" {
 			t.Fatalf("joined again as %+v, %v", joined, err)
 		}
 		w.run(gone)

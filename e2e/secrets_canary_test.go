@@ -69,15 +69,15 @@ func (v *aviary) keys() {
 func (v *aviary) watch() (state string) {
 	v.t.Helper()
 	token := cluster.Must(v.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "watch", AllowMachineReuse: true})
-	cfg := agent.Config{State: filepath.Join(v.t.TempDir(), "watch"), Log: slog.New(slog.NewTextHandler(v.log, nil))}
+	cfg := agent.Config{StateDir: filepath.Join(v.t.TempDir(), "watch"), Log: slog.New(slog.NewTextHandler(v.log, nil))}
 	joined, err := agent.Join(v.t.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
 	if err != nil {
 		v.t.Fatal(err)
 	}
 	v.canaries["a join token"], v.canaries["an approval code"] = token.Token, string(joined.ApprovalCode)
 	cluster.Must(v.cluster, api.ApproveNode, api.ApproveNodeRequest{Node: "watch", Code: joined.ApprovalCode})
-	far := &http.Transport{TLSClientConfig: nodeTLS(v.t, cfg.State), ForceAttemptHTTP2: true}
-	events, hangUp := readStream(v.t, far, readIdentity(v.t, cfg.State).Server)
+	far := &http.Transport{TLSClientConfig: nodeTLS(v.t, cfg.StateDir), ForceAttemptHTTP2: true}
+	events, hangUp := readStream(v.t, far, readIdentity(v.t, cfg.StateDir).Server)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -92,7 +92,7 @@ func (v *aviary) watch() (state string) {
 		<-done
 		far.CloseIdleConnections()
 	})
-	return cfg.State
+	return cfg.StateDir
 }
 
 // mistype sends secrets where they do not belong, or as they must not be.

@@ -28,7 +28,7 @@ func (w *world) setSecret(name, value string, nodes ...string) {
 func onDisk(t *testing.T, what string, cfg agent.Config, there, not []string) {
 	t.Helper()
 	var all strings.Builder
-	files, err := filepath.Glob(filepath.Join(cfg.State, "*"))
+	files, err := filepath.Glob(filepath.Join(cfg.StateDir, "*"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func TestOldSecretsAreRefused(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		cfg, _ := w.join("web-1", agent.Config{})
 		between := &meddler{of: api.GetSecrets.Path}
-		cfg.Wrap = func(next http.RoundTripper) http.RoundTripper { return between.wrap(w.contract.Wrap(next)) }
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return between.wrap(w.contract.Wrap(next)) }
 		w.setSecret("db", "withdrawn", "web-1")
 		p := w.run(cfg)
 		time.Sleep(time.Minute)
@@ -137,7 +137,7 @@ func TestOldSecretsAreRefused(t *testing.T) {
 func TestSecretsOnAFullDisk(t *testing.T) {
 	disk := durabletest.SmallDisk(t, 2<<20)
 	inWorld(t, func(t *testing.T, w *world) {
-		cfg, _ := w.join("web-1", agent.Config{State: filepath.Join(disk, "agent")})
+		cfg, _ := w.join("web-1", agent.Config{StateDir: filepath.Join(disk, "agent")})
 		w.setSecret("db", "withdrawn", "web-1")
 		w.setSecret("mail", "stays", "web-1")
 		w.run(cfg)
@@ -160,7 +160,7 @@ func TestHostileSecrets(t *testing.T) {
 	through(t, api.GetSecrets, agent.Config{}, func(s *stormy) weatherHooks {
 		n := 0
 		has := func(n int) bool {
-			text, err := os.ReadFile(filepath.Join(s.cfg.State, "secrets.json"))
+			text, err := os.ReadFile(filepath.Join(s.cfg.StateDir, "secrets.json"))
 			return err == nil && strings.Contains(string(text), fmt.Sprintf("value-%d.", n))
 		}
 		return weatherHooks{

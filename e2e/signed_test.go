@@ -66,8 +66,8 @@ func (o *office) carry(out bool) {
 // config is that of an agent in the office which trusts its proxy.
 func (o *office) config() agent.Config {
 	return agent.Config{
-		NoLocal: true, // as in joinBy
-		State:   filepath.Join(o.t.TempDir(), "agent"), Dial: o.dial, Wrap: o.contract.Wrap, Log: o.log, ProxyCA: o.proxy.CA,
+		DisableLocalAPI: true, // as in joinBy
+		StateDir:        filepath.Join(o.t.TempDir(), "agent"), Dial: o.dial, WrapTransport: o.contract.Wrap, Log: o.log, ProxyCA: o.proxy.CA,
 		Docker: "unix://" + filepath.Join(o.t.TempDir(), "no-engine.sock"),
 	}
 }

@@ -119,7 +119,7 @@ func (w *world) fleet(size int, y *tally) []agent.Config {
 		wg.Go(func() {
 			for i := first; i < size; i += 8 {
 				all[i], _ = w.join("", agent.Config{})
-				all[i].Wrap = func(next http.RoundTripper) http.RoundTripper { return counted{y, i, next} }
+				all[i].WrapTransport = func(next http.RoundTripper) http.RoundTripper { return counted{y, i, next} }
 			}
 		})
 	}

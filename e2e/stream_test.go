@@ -235,13 +235,13 @@ func TestServerEndsWithOpenStreams(t *testing.T) {
 		all.Go(func() {
 			for i := first; i < len(streams); i += 8 {
 				token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true})
-				cfg := agent.Config{State: filepath.Join(t.TempDir(), "state"), Log: slog.New(slog.DiscardHandler)}
+				cfg := agent.Config{StateDir: filepath.Join(t.TempDir(), "state"), Log: slog.New(slog.DiscardHandler)}
 				o := agent.JoinOptions{URL: "https://" + c.Agents, Token: token.Token, Pin: token.CASHA256}
 				if _, err := agent.Join(t.Context(), cfg, o); err != nil {
 					t.Error(err)
 					return
 				}
-				far := &http.Transport{TLSClientConfig: nodeTLS(t, cfg.State), ForceAttemptHTTP2: i%2 == 0}
+				far := &http.Transport{TLSClientConfig: nodeTLS(t, cfg.StateDir), ForceAttemptHTTP2: i%2 == 0}
 				t.Cleanup(far.CloseIdleConnections)
 				streams[i], _ = readStream(t, far, "https://"+c.Agents)
 				<-streams[i]

@@ -19,7 +19,7 @@ import (
 func (w *world) way(cfg agent.Config) (agent.Config, *faultnet.Way) {
 	way := faultnet.New()
 	w.t.Cleanup(way.Close)
-	cfg.Wrap = func(next http.RoundTripper) http.RoundTripper { return way.Wrap(w.contract.Wrap(next)) }
+	cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return way.Wrap(w.contract.Wrap(next)) }
 	return cfg, way
 }
 
@@ -183,7 +183,7 @@ func TestBlockedHTTP2(t *testing.T) {
 			t.Parallel()
 			inWorld(t, func(t *testing.T, w *world) {
 				cfg, _ := w.join("web-1", agent.Config{})
-				cfg.Wrap = func(next http.RoundTripper) http.RoundTripper {
+				cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
 					return blocked{w.contract.Wrap(next), next.(*http.Transport).Protocols.HTTP2(), silent}
 				}
 				for range 2 {

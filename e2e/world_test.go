@@ -156,20 +156,20 @@ type program struct {
 }
 
 // join makes a node of a state folder.
-func (w *world) join(name string, cfg agent.Config) (agent.Config, agent.Joined) {
+func (w *world) join(name string, cfg agent.Config) (agent.Config, agent.JoinResult) {
 	w.t.Helper()
 	return w.joinBy(api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true, AutoApprove: true}, cfg)
 }
 
 // joinBy is join with another kind of token.
-func (w *world) joinBy(req api.CreateJoinTokenRequest, cfg agent.Config) (agent.Config, agent.Joined) {
+func (w *world) joinBy(req api.CreateJoinTokenRequest, cfg agent.Config) (agent.Config, agent.JoinResult) {
 	w.t.Helper()
 	token := must(w, api.CreateJoinToken, req)
-	if cfg.State == "" {
-		cfg.State = filepath.Join(w.t.TempDir(), "agent")
+	if cfg.StateDir == "" {
+		cfg.StateDir = filepath.Join(w.t.TempDir(), "agent")
 	}
-	cfg.Dial, cfg.Wrap, cfg.Log = w.dialAgents, w.contract.Wrap, w.log
-	cfg.NoLocal = true // whoever waits at a real socket stops the bubble's time
+	cfg.Dial, cfg.WrapTransport, cfg.Log = w.dialAgents, w.contract.Wrap, w.log
+	cfg.DisableLocalAPI = true // whoever waits at a real socket stops the bubble's time
 	joined, err := agent.Join(w.t.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
 	if err != nil {
 		w.t.Fatalf("join %s: %v", req.Name, err)

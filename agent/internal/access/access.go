@@ -19,19 +19,19 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Keys is how a program of this machine asks its agent who may log in.
-var Keys = api.Endpoint[Question, Answer]{Method: http.MethodPost, Path: "/authorized-keys"}
+// KeysEndpoint is how a program of this machine asks its agent who may log in.
+var KeysEndpoint = api.Endpoint[Request, Response]{Method: http.MethodPost, Path: "/authorized-keys"}
 
-// Question is about a local user; and about one key, where that is known.
-type Question struct {
+// Request is about a local user; and about one key, where that is known.
+type Request struct {
 	User string `json:"user"`
 	Key  string `json:"key,omitempty"` // its fingerprint, or itself in base64: sshd's %f or %k
 }
 
-// Answer is lines for sshd, as in a file authorized_keys.
-type Answer struct {
-	Lines []string `json:"lines"`
-	Why   string   `json:"why,omitempty"` // nobody is let in at all
+// Response is lines for sshd, as in a file authorized_keys.
+type Response struct {
+	Lines      []string `json:"lines"`
+	DenyReason string   `json:"why,omitempty"` // nobody is let in at all
 }
 
 // usesBox is where uses wait in the journal.
@@ -40,7 +40,7 @@ const usesBox = "access-uses"
 // Service knows who may log in. Fill the exported fields, and Load it.
 type Service struct {
 	Node    string
-	Folder  localapi.Folder
+	Folder  localapi.PublicDir
 	Journal *journal.Journal
 	Trusted func() seal.Keys // that sign for the server
 	Clock   func() time.Time // this machine's
@@ -71,10 +71,10 @@ func (s *Service) Load() (cursor string) {
 	return there.cursor()
 }
 
-// Take has a verified document take the place of what was known. It holds at once,
+// Apply has a verified document take the place of what was known. It holds at once,
 // also where the disk takes no copy: then the old one goes, which might let in
 // somebody who is no longer to be.
-func (s *Service) Take(e api.Envelope) (cursor string, err error) {
+func (s *Service) Apply(e api.Envelope) (cursor string, err error) {
 	next := &snapshot{NodeID: s.Node, Keys: s.Trusted(), Envelope: e}
 	if err := next.verify(); err != nil {
 		return "", err
@@ -99,11 +99,11 @@ func (s *Service) Take(e api.Envelope) (cursor string, err error) {
 }
 
 // Answer is for sshd.
-func (s *Service) Answer(_ context.Context, q Question) (a Answer, err error) {
+func (s *Service) Lookup(_ context.Context, q Request) (a Response, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.known == nil {
-		return Answer{Why: "this node was not told yet who may log in"}, nil
+		return Response{DenyReason: "this node was not told yet who may log in"}, nil
 	}
 	a, first := s.known.answer(q, s.Clock())
 	if first != nil && q.Key != "" {

@@ -38,7 +38,7 @@ func node(t *testing.T) (*Service, seal.Signer) {
 	}
 	t.Cleanup(func() { j.Close() })
 	return &Service{
-		Node: "node_1", Folder: localapi.Of(filepath.Join(dir, "state")), Journal: j, Clock: time.Now, Used: func() {},
+		Node: "node_1", Folder: localapi.PublicDirFor(filepath.Join(dir, "state")), Journal: j, Clock: time.Now, Used: func() {},
 		Trusted: func() seal.Keys { return seal.Keys{"k": private.Public().(ed25519.PublicKey)} }, Log: slog.New(slog.DiscardHandler),
 	}, signer
 }
@@ -56,9 +56,9 @@ func signed(t *testing.T, by seal.Signer, keys ...api.AccessKey) api.Envelope {
 	return by.Sign(seal.TagAccess, "node_1", now.UnixMilli(), text)
 }
 
-func ask(t *testing.T, s *Service, q Question) []string {
+func ask(t *testing.T, s *Service, q Request) []string {
 	t.Helper()
-	a, err := s.Answer(t.Context(), q)
+	a, err := s.Lookup(t.Context(), q)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func ask(t *testing.T, s *Service, q Question) []string {
 func TestLines(t *testing.T) {
 	t.Parallel()
 	s, signer := node(t)
-	cursor, err := s.Take(signed(
+	cursor, err := s.Apply(signed(
 		t, signer,
 		api.AccessKey{User: "root"}, api.AccessKey{User: "a", Options: []string{"no-pty", `command=say "a, b" \"c"`}},
 		api.AccessKey{User: "a", Options: []string{"cert-authority"}}, api.AccessKey{User: "a", Options: []string{"command=x\nssh-rsa AAAA"}},
@@ -81,11 +81,11 @@ func TestLines(t *testing.T) {
 	}
 	for user, want := range map[string][]string{"root": {key}, "a": {`no-pty,command="say \"a, b\" \\"c\"" ` + key}, "b": nil, "": nil} {
 		for _, about := range []string{"", fingerprint, strings.Fields(key)[1]} {
-			if got := ask(t, s, Question{user, about}); !slices.Equal(got, want) {
+			if got := ask(t, s, Request{user, about}); !slices.Equal(got, want) {
 				t.Errorf("%q, %q: got %q, want %q", user, about, got, want)
 			}
 		}
-		if got := ask(t, s, Question{user, "SHA256:other"}); len(got) > 0 {
+		if got := ask(t, s, Request{user, "SHA256:other"}); len(got) > 0 {
 			t.Errorf("%q, another key: got %q", user, got)
 		}
 	}
@@ -96,7 +96,7 @@ func TestLines(t *testing.T) {
 func TestCopy(t *testing.T) {
 	t.Parallel()
 	s, signer := node(t)
-	if _, err := s.Take(signed(t, signer, api.AccessKey{User: "root"})); err != nil {
+	if _, err := s.Apply(signed(t, signer, api.AccessKey{User: "root"})); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(string(s.Folder), copyName)
@@ -109,7 +109,7 @@ func TestCopy(t *testing.T) {
 		next.Load()
 		return next
 	}
-	asked := Question{User: "root"}
+	asked := Request{User: "root"}
 	if got := ask(t, restarted("node_1"), asked); len(got) != 1 {
 		t.Errorf("after a restart: %q", got)
 	}
@@ -123,7 +123,7 @@ func TestCopy(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, user := range []string{"root", "toor"} {
-			if a := Look(s.Folder, Question{User: user}, time.Now()); len(a.Lines) > 0 || a.Why == "" || len(ask(t, restarted("node_1"), asked)) > 0 {
+			if a := LookupOffline(s.Folder, Request{User: user}, time.Now()); len(a.Lines) > 0 || a.DenyReason == "" || len(ask(t, restarted("node_1"), asked)) > 0 {
 				t.Errorf("%s: %+v", name, a)
 			}
 		}
@@ -135,7 +135,7 @@ func TestCopy(t *testing.T) {
 	if err := os.WriteFile(string(s.Folder), nil, 0o600); err != nil { // no folder can be made there
 		t.Fatal(err)
 	}
-	if _, err := s.Take(signed(t, signer, api.AccessKey{User: "next"})); err != nil || len(ask(t, s, Question{User: "next"})) != 1 {
+	if _, err := s.Apply(signed(t, signer, api.AccessKey{User: "next"})); err != nil || len(ask(t, s, Request{User: "next"})) != 1 {
 		t.Errorf("without a copy nobody is let in: %v", err)
 	}
 	// An old copy that cannot be replaced goes, also where one could not be written before.
@@ -144,7 +144,7 @@ func TestCopy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Take(signed(t, signer, api.AccessKey{User: "next"})); err != nil {
+	if _, err := s.Apply(signed(t, signer, api.AccessKey{User: "next"})); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
@@ -158,12 +158,12 @@ func TestUsesAreToldOnce(t *testing.T) {
 	s, signer := node(t)
 	e := signed(t, signer, api.AccessKey{User: "root", GrantID: "grant_1"}, api.AccessKey{User: "deploy", GrantID: "grant_2"})
 	for range 3 {
-		if _, err := s.Take(e); err != nil {
+		if _, err := s.Apply(e); err != nil {
 			t.Fatal(err)
 		}
-		ask(t, s, Question{"root", fingerprint})
-		ask(t, s, Question{"deploy", fingerprint})
-		ask(t, s, Question{"deploy", ""})
+		ask(t, s, Request{"root", fingerprint})
+		ask(t, s, Request{"deploy", fingerprint})
+		ask(t, s, Request{"deploy", ""})
 	}
 	var told []string
 	tell := func(uses []api.AccessUse) error {

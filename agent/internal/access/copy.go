@@ -48,10 +48,10 @@ func (s *snapshot) verify() error {
 func (s *snapshot) cursor() string { return strconv.FormatInt(s.document.Cursor, 10) }
 
 // answer says which keys may log in, and the first of them.
-func (s *snapshot) answer(q Question, clock time.Time) (a Answer, first *api.AccessKey) {
+func (s *snapshot) answer(q Request, clock time.Time) (a Response, first *api.AccessKey) {
 	now := s.Noted.now(clock)
 	if until := s.document.ValidUntil; !now.Before(until) {
-		return Answer{Why: fmt.Sprintf("what this node knows of who may log in was good until %s, and nothing newer has come from its server",
+		return Response{DenyReason: fmt.Sprintf("what this node knows of who may log in was good until %s, and nothing newer has come from its server",
 			until.Format(time.RFC3339))}, nil
 	}
 	for _, k := range s.document.Keys {
@@ -67,7 +67,7 @@ func (s *snapshot) answer(q Question, clock time.Time) (a Answer, first *api.Acc
 }
 
 // means reports whether a question is about a key.
-func (q Question) means(key string) bool {
+func (q Request) means(key string) bool {
 	_, encoded, _ := strings.Cut(key, " ")
 	sum := sha256.Sum256(api.KeyBlob(key))
 	return q.Key == "" || q.Key == encoded || q.Key == "SHA256:"+base64.RawStdEncoding.EncodeToString(sum[:])
@@ -87,7 +87,7 @@ func line(k api.AccessKey) string {
 }
 
 // read reads the copy, and verifies nothing.
-func read(from localapi.Folder) (*snapshot, error) {
+func read(from localapi.PublicDir) (*snapshot, error) {
 	text, err := from.Read(copyName)
 	if err != nil {
 		return nil, err
@@ -99,24 +99,24 @@ func read(from localapi.Folder) (*snapshot, error) {
 	return s, nil
 }
 
-// Look answers from the copy that an agent has left.
-func Look(from localapi.Folder, q Question, clock time.Time) Answer {
+// LookupOffline answers from the copy that an agent has left.
+func LookupOffline(from localapi.PublicDir, q Request, clock time.Time) Response {
 	s, err := read(from)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Answer{Why: "this machine is no node whose agent knows who may log in"}
+		return Response{DenyReason: "this machine is no node whose agent knows who may log in"}
 	}
 	if err == nil {
 		err = s.verify()
 	}
 	if err != nil {
-		return Answer{Why: err.Error()}
+		return Response{DenyReason: err.Error()}
 	}
 	a, _ := s.answer(q, clock)
 	return a
 }
 
-// Forget is for a machine that is no node any more, or another one: nobody is let in.
-func Forget(from localapi.Folder) error {
+// RemoveSnapshot is for a machine that is no node any more, or another one: nobody is let in.
+func RemoveSnapshot(from localapi.PublicDir) error {
 	if err := from.Remove(copyName); err != nil {
 		return fmt.Errorf("forget who may log in: %w", err)
 	}

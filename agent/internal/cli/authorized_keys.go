@@ -24,7 +24,7 @@ func authorizedKeysCommand() *urfave.Command {
 			if n := c.NArg(); n < 1 || n > 2 {
 				return cmdline.Usagef("authorized-keys: say of which user, and at most one key")
 			}
-			lines, why := agent.AuthorizedKeys(c.Context, agent.Config{State: c.String("state")}, c.Args().Get(0), c.Args().Get(1))
+			lines, why := agent.AuthorizedKeys(c.Context, agent.Config{StateDir: c.String("state")}, c.Args().Get(0), c.Args().Get(1))
 			for _, line := range lines {
 				fmt.Fprintln(c.App.Writer, line) // sshd may stop to read at any time
 			}

@@ -77,7 +77,7 @@ func wayFlags() []urfave.Flag {
 func config(c *urfave.Context) agent.Config {
 	level := new(slog.LevelVar)
 	return agent.Config{
-		State: c.String("state"), Docker: c.String("docker"), Wake: c.String("wake"), Version: version.String(),
+		StateDir: c.String("state"), Docker: c.String("docker"), Wake: c.String("wake"), Version: version.String(),
 		Proxy: c.String("proxy"), NoProxy: c.String("no-proxy"), ProxyCredentials: c.String("proxy-credentials"), ProxyCA: c.String("proxy-ca"),
 		Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})), Level: level,
 	}

@@ -27,7 +27,7 @@ func doctorCommand() *urfave.Command {
 			if hold := c.Duration("hold"); hold < 0 || hold > time.Minute {
 				return cmdline.Usagef("--hold must be at most 1m")
 			}
-			found, err := agent.Diagnose(c.Context, config(c), agent.DoctorOptions{URL: c.String("url"), Pin: c.String("ca-sha256"), Hold: c.Duration("hold")})
+			found, err := agent.Diagnose(c.Context, config(c), agent.DoctorOptions{URL: c.String("url"), Pin: c.String("ca-sha256"), StreamDuration: c.Duration("hold")})
 			if err != nil {
 				return err
 			}

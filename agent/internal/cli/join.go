@@ -48,13 +48,13 @@ func join(c *urfave.Context) error {
 		cfg.Tier = &tier
 	}
 	joined, err := agent.Join(c.Context, cfg, agent.JoinOptions{
-		URL: c.String("url"), Token: c.String("token"), Pin: c.String("ca-sha256"), Labels: labels, Anew: c.Bool("anew"),
+		URL: c.String("url"), Token: c.String("token"), Pin: c.String("ca-sha256"), Labels: labels, Rejoin: c.Bool("anew"),
 	})
 	if err != nil {
 		return err
 	}
 	told := "joined as"
-	if joined.Already {
+	if joined.AlreadyJoined {
 		told = "this machine has joined already, as"
 	}
 	fmt.Fprintf(c.App.ErrWriter, "%s node %s (%s) at %s\n", told, joined.Name, joined.NodeID, joined.Server)

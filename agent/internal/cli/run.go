@@ -28,7 +28,7 @@ func run(c *urfave.Context) error {
 	cfg, sets, command := config(c), c.StringSlice("set"), c.Args().Slice()
 	switch {
 	case len(sets) > 0 && len(command) > 0:
-		return agent.RunWith(c.Context, cfg, sets, c.String("as"), command)
+		return agent.ExecWithSecrets(c.Context, cfg, sets, c.String("as"), command)
 	case len(sets) > 0 || c.String("as") != "":
 		return cmdline.Usagef("run: CMD is missing, the program that gets the secrets: beckon-agent run --set NAME -- CMD")
 	case len(command) > 0:
@@ -38,7 +38,7 @@ func run(c *urfave.Context) error {
 	if err != nil {
 		return err
 	}
-	cfg.Log.Info("agent runs", "node", a.NodeID(), "version", cfg.Version, "state", cfg.State)
+	cfg.Log.Info("agent runs", "node", a.NodeID(), "version", cfg.Version, "state", cfg.StateDir)
 	err = a.Run(c.Context)
 	cfg.Log.Info("agent stopped")
 	return err

@@ -20,7 +20,7 @@ func statusCommand() *urfave.Command {
 		Usage: "show who this node is and how its agent gets on",
 		Flags: []urfave.Flag{stateFlag()},
 		Action: func(c *urfave.Context) error {
-			status, err := agent.ReadStatus(agent.Config{State: c.String("state")})
+			status, err := agent.ReadStatus(agent.Config{StateDir: c.String("state")})
 			if err != nil {
 				return err
 			}
@@ -43,17 +43,17 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 	row("node", s.Name)
 	row("id", s.NodeID)
 	row("server", s.Server)
-	if !s.CertificateUntil.IsZero() {
-		row("certificate until", s.CertificateUntil.Format(time.RFC3339))
+	if !s.CertificateExpiresAt.IsZero() {
+		row("certificate until", s.CertificateExpiresAt.Format(time.RFC3339))
 	}
 	row("agent", s.Agent)
 	if s.ApprovalCode != "" {
 		row("to approve it", agent.ApproveCommand(s.Name, s.ApprovalCode))
 	}
-	if s.LastAnswerAt != nil {
-		row("last answer", s.LastAnswerAt.Format(time.RFC3339))
+	if s.LastHeartbeatAt != nil {
+		row("last answer", s.LastHeartbeatAt.Format(time.RFC3339))
 	}
-	row("proxy", s.Way)
+	row("proxy", s.ProxyRoute)
 	row("woken by", wokenBy(s))
 	if s.Proxy != nil {
 		row("TLS opened by", fmt.Sprintf("%s (certificate %s); requests are signed", s.Proxy.Issuer, s.Proxy.SHA256))
@@ -72,12 +72,12 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 
 // wokenBy says on which rung of the ladder the agent is, since when, and why.
 func wokenBy(s agent.Status) string {
-	text := s.Rung
-	if s.RungSince != nil {
-		text += " since " + s.RungSince.Format(time.RFC3339)
+	text := s.Transport
+	if s.TransportSince != nil {
+		text += " since " + s.TransportSince.Format(time.RFC3339)
 	}
-	if s.RungReason != "" {
-		text += ": " + s.RungReason
+	if s.TransportReason != "" {
+		text += ": " + s.TransportReason
 	}
 	return text
 }

@@ -19,20 +19,20 @@ func untimely(err error) bool {
 // certificate. The answer proves itself by the pin and is not older than its
 // nonce, whatever the connection is (PROTOCOL.md section 2.3).
 func (l *Link) askTime(ctx context.Context) error {
-	seen, err := l.Look(ctx)
+	seen, err := l.Probe(ctx)
 	if err != nil {
 		return fmt.Errorf("ask for the time: %w", err)
 	}
-	if seen.Time.IsZero() {
+	if seen.ServerTime.IsZero() {
 		return errors.New("ask for the time: the answer does not prove itself")
 	}
-	l.Learn(seen.Time, seen.Asked)
+	l.SyncClock(seen.ServerTime, seen.SentAt)
 	return nil
 }
 
-// Learn takes the server's time from an authenticated answer to a request that
+// SyncClock takes the server's time from an authenticated answer to a request that
 // was sent at sent, and returns how far our clock is behind it.
-func (l *Link) Learn(server, sent time.Time) time.Duration {
+func (l *Link) SyncClock(server, sent time.Time) time.Duration {
 	now := l.cfg.Clock()
 	middle := sent.Add(now.Sub(sent) / 2)
 	l.mu.Lock()

@@ -17,8 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Detour is the proxy by which the server is reached, where there has to be one.
-type Detour struct {
+// ProxyConfig is the proxy by which the server is reached, where there has to be one.
+type ProxyConfig struct {
 	from        string   // where it was named, as HTTPS_PROXY; or why there is none
 	proxy       *url.URL // nil for none
 	credentials string   // a file with USER:PASSWORD, read for each request; "" for none
@@ -26,12 +26,12 @@ type Detour struct {
 	always      bool // even to this machine itself: somebody named it for this server alone
 }
 
-// NoDetour goes straight to the server, for a reason.
-func NoDetour(why string) *Detour { return &Detour{from: why} }
+// Direct goes straight to the server, for a reason.
+func Direct(why string) *ProxyConfig { return &ProxyConfig{from: why} }
 
-// NewDetour reads the URL of a proxy. No error has a password in it.
-func NewDetour(from, proxy, credentials string) (d *Detour, err error) {
-	d = &Detour{from: from, credentials: credentials, always: strings.HasPrefix(from, "--")}
+// NewProxyConfig reads the URL of a proxy. No error has a password in it.
+func NewProxyConfig(from, proxy, credentials string) (d *ProxyConfig, err error) {
+	d = &ProxyConfig{from: from, credentials: credentials, always: strings.HasPrefix(from, "--")}
 	if d.proxy, err = parseProxy(proxy); err != nil {
 		return nil, fmt.Errorf("%s: %w", from, err)
 	}
@@ -43,9 +43,9 @@ func NewDetour(from, proxy, credentials string) (d *Detour, err error) {
 	return d, nil
 }
 
-// Except reads a list of what is reached without the proxy. misfits are entries that
+// SetNoProxy reads a list of what is reached without the proxy. misfits are entries that
 // mean nothing, whether there is a proxy or not.
-func (d *Detour) Except(list string) (misfits []error) {
+func (d *ProxyConfig) SetNoProxy(list string) (misfits []error) {
 	for entry := range strings.SplitSeq(list, ",") {
 		if entry = strings.TrimSpace(entry); entry == "" {
 			continue
@@ -95,8 +95,8 @@ func readCredentials(path string) (*url.Userinfo, error) {
 	return url.UserPassword(user, password), nil
 }
 
-// Way is how a server is reached, in words: by which proxy, named where, or why by none.
-func (d *Detour) Way(server string) string {
+// Describe is how a server is reached, in words: by which proxy, named where, or why by none.
+func (d *ProxyConfig) Describe(server string) string {
 	if d.proxy == nil {
 		return "no proxy: " + d.from
 	}
@@ -112,13 +112,13 @@ func (d *Detour) Way(server string) string {
 }
 
 // Proxied reports whether a server is reached by a proxy.
-func (d *Detour) Proxied(server string) bool {
+func (d *ProxyConfig) Proxied(server string) bool {
 	to, err := url.Parse(server)
 	return err == nil && d.proxy != nil && d.without(to) == ""
 }
 
-// First is the host:port that is dialled for a server: the proxy's, or its own.
-func (d *Detour) First(server string) string {
+// FirstHop is the host:port that is dialled for a server: the proxy's, or its own.
+func (d *ProxyConfig) FirstHop(server string) string {
 	to, err := url.Parse(server)
 	if err != nil {
 		return server
@@ -137,7 +137,7 @@ func dialled(to *url.URL) string {
 }
 
 // without says why an address is reached without the proxy; "" where it is not.
-func (d *Detour) without(to *url.URL) string {
+func (d *ProxyConfig) without(to *url.URL) string {
 	_, port, _ := net.SplitHostPort(dialled(to))
 	host := strings.ToLower(to.Hostname())
 	address, err := netip.ParseAddr(host)
@@ -154,7 +154,7 @@ func (d *Detour) without(to *url.URL) string {
 
 // take fits http.Transport. A proxy that speaks TLS is one that does not here: our
 // configuration of TLS is the server's, so dial has done it already.
-func (d *Detour) take(r *http.Request) (*url.URL, error) {
+func (d *ProxyConfig) take(r *http.Request) (*url.URL, error) {
 	if d == nil || d.proxy == nil || d.without(r.URL) != "" {
 		return nil, nil
 	}
@@ -173,7 +173,7 @@ func (d *Detour) take(r *http.Request) (*url.URL, error) {
 }
 
 // to has a proxy that speaks TLS do so, and wants to know that it is the one that was named.
-func (d *Detour) to(next dial, proxies *x509.CertPool) dial {
+func (d *ProxyConfig) to(next dial, proxies *x509.CertPool) dial {
 	if d == nil || d.proxy == nil || d.proxy.Scheme != "https" {
 		return next
 	}
@@ -197,7 +197,7 @@ func (d *Detour) to(next dial, proxies *x509.CertPool) dial {
 
 // vouched wants the proxy's certificate to be of a CA that the machine trusts anyway,
 // or of one of proxies that it was told of.
-func (d *Detour) vouched(chain []*x509.Certificate, proxies *x509.CertPool) error {
+func (d *ProxyConfig) vouched(chain []*x509.Certificate, proxies *x509.CertPool) error {
 	o := x509.VerifyOptions{DNSName: d.proxy.Hostname(), Intermediates: x509.NewCertPool()}
 	for _, c := range chain[1:] {
 		o.Intermediates.AddCert(c)

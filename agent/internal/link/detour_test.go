@@ -30,11 +30,11 @@ func TestExceptions(t *testing.T) {
 		"10.0.0.0/8": false, "10.1.2.3": false, "10.1.2.3:443": false, "fd00::/8": false, "fd00::5": false, "[fd00::5]:8443": false, "a.b.corp, cp.corp": false, ",,": false,
 		"a;cp.corp": true, "a cp.corp": true, "http://cp.corp": true, "10.0.0.0/33": true, "10.*": true, "*corp": true, "cp.corp:https": true, ":8443": true, "10.0.0.0/8,cp corp": true,
 	} {
-		d, err := NewDetour("HTTPS_PROXY", "http://px:3128", "")
+		d, err := NewProxyConfig("HTTPS_PROXY", "http://px:3128", "")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if misfits := d.Except(entry); len(misfits) > 0 != misfit {
+		if misfits := d.SetNoProxy(entry); len(misfits) > 0 != misfit {
 			t.Errorf("%q: %v", entry, misfits)
 			continue
 		}
@@ -47,7 +47,7 @@ func TestExceptions(t *testing.T) {
 			want, err := theirs(to)
 			taken, failed := d.take(&http.Request{URL: to})
 			if got := d.Proxied(server); errors.Join(err, failed) != nil || got != (want != nil) || got != (taken != nil) {
-				t.Errorf("with NO_PROXY=%q %s is reached by %q, in fact by %v, and by %v for Go (%v, %v)", entry, server, d.Way(server), taken, want, failed, err)
+				t.Errorf("with NO_PROXY=%q %s is reached by %q, in fact by %v, and by %v for Go (%v, %v)", entry, server, d.Describe(server), taken, want, failed, err)
 			}
 		}
 	}
@@ -62,7 +62,7 @@ func TestProxyURLs(t *testing.T) {
 		"http://u:secret%zz@px:3128": "", "http://u:secret#x@px:3128": "", "http://u:secret/x@px:3128": "", "http://u:1/secret@px:3128": "", "http://u:1?secret@px:3128": "",
 		"https://pröxy:3128": "xn--", "http://px:port": "", "http://": "", "ftp://px:21": "ftp", "http://px/proxy.pac": "PAC", "pac+http://px/": "PAC", "http://px/wpad.dat?x": "PAC",
 	} {
-		d, err := NewDetour("HTTPS_PROXY", text, "")
+		d, err := NewProxyConfig("HTTPS_PROXY", text, "")
 		if err != nil {
 			if says := err.Error(); !strings.HasPrefix(says, "HTTPS_PROXY: ") || strings.Contains(says, "secret") || strings.Contains(want, "://") || !strings.Contains(says, want) {
 				t.Errorf("%s: %v", text, err)
@@ -73,7 +73,7 @@ func TestProxyURLs(t *testing.T) {
 		if err != nil || got.String() != want {
 			t.Errorf("%s: it goes by %v, %v; want %s", text, got, err, want)
 		}
-		if way := d.Way("https://server:8443"); strings.Contains(way, "secret") || !strings.Contains(way, "(HTTPS_PROXY)") {
+		if way := d.Describe("https://server:8443"); strings.Contains(way, "secret") || !strings.Contains(way, "(HTTPS_PROXY)") {
 			t.Errorf("%s is shown as %s", text, way)
 		}
 	}
@@ -85,7 +85,7 @@ func TestProxyCredentials(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		d, err := NewDetour("--proxy", "http://px:3128", file)
+		d, err := NewProxyConfig("--proxy", "http://px:3128", file)
 		if (err == nil) != (want != "") {
 			t.Errorf("%q: %v", text, err)
 		}
@@ -96,7 +96,7 @@ func TestProxyCredentials(t *testing.T) {
 			t.Errorf("%q: %v, %v", text, got, err)
 		}
 	}
-	if _, err := NewDetour("--proxy", "http://px:3128", filepath.Join(t.TempDir(), "none")); err == nil {
+	if _, err := NewProxyConfig("--proxy", "http://px:3128", filepath.Join(t.TempDir(), "none")); err == nil {
 		t.Error("a file that is not there is taken")
 	}
 }
@@ -130,7 +130,7 @@ func TestSOCKSErrors(t *testing.T) {
 		"\x05\x00\x05\x02\x00\x01": "not allowed by ruleset; have it allow CONNECT",
 		"\x05\x00\x05\x05\x00\x01": "connection refused; see that the server runs",
 	} {
-		d, err := NewDetour("--proxy", "socks5://u:p@px", "")
+		d, err := NewProxyConfig("--proxy", "socks5://u:p@px", "")
 		if err != nil {
 			t.Fatal(err)
 		}

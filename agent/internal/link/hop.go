@@ -25,7 +25,7 @@ type hop struct {
 // there, the network is another one, and the other way is tried.
 func (h *hop) RoundTrip(r *http.Request) (*http.Response, error) {
 	first, second := h.direct, h.opened
-	if h.link.Proxy() != nil {
+	if h.link.InterceptingProxy() != nil {
 		first, second = second, first
 	}
 	again := r.Clone(r.Context())
@@ -57,8 +57,8 @@ func stranger(err error) bool {
 	return pinned || foreign
 }
 
-// Proxy is who opens TLS on the way, as the last answer has it; nil for nobody.
-func (l *Link) Proxy() *api.Proxy {
+// InterceptingProxy is who opens TLS on the way, as the last answer has it; nil for nobody.
+func (l *Link) InterceptingProxy() *api.Proxy {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.proxy

@@ -30,20 +30,20 @@ const (
 
 // Config is what a link is made of.
 type Config struct {
-	Server   string // https://host:port
-	Version  string
-	Instance string // "" before there is one
-	Clock    func() time.Time
-	Dial     func(ctx context.Context, network, address string) (net.Conn, error) // nil is the network's
-	Wrap     func(http.RoundTripper) http.RoundTripper                            // sees every request and answer; nil for nobody
-	Detour   *Detour                                                              // the proxy to go by; nil for none
-	Proxies  *x509.CertPool                                                       // CAs of proxies that may open TLS on the way; nil lets none
-	Keys     func() seal.Keys                                                     // that sign answers then; not needed before a join
+	Server        string // https://host:port
+	Version       string
+	Session       string // "" before there is one
+	Clock         func() time.Time
+	Dial          func(ctx context.Context, network, address string) (net.Conn, error) // nil is the network's
+	WrapTransport func(http.RoundTripper) http.RoundTripper                            // sees every request and answer; nil for nobody
+	Proxy         *ProxyConfig                                                         // the proxy to go by; nil for none
+	ProxyCAs      *x509.CertPool                                                       // CAs of proxies that may open TLS on the way; nil lets none
+	Keys          func() seal.Keys                                                     // that sign answers then; not needed before a join
 }
 
-// ErrChanged says that a stream ended because the link has another certificate,
+// ErrReconfigured says that a stream ended because the link has another certificate,
 // or leads to another server.
-var ErrChanged = errors.New("the way to the server was changed")
+var ErrReconfigured = errors.New("the way to the server was changed")
 
 // Link is a way to the server. The zero time offset is the agent's own clock.
 type Link struct {
@@ -69,13 +69,13 @@ type Link struct {
 // nil before a join.
 func New(cfg Config, certificate *tls.Certificate, pins ...seal.Pin) *Link {
 	l := &Link{cfg: cfg}
-	l.Use(certificate, pins...)
+	l.SetCertificate(certificate, pins...)
 	return l
 }
 
-// Use has the following calls made with another certificate, on new
+// SetCertificate has the following calls made with another certificate, on new
 // connections: the old ones are the old certificate's.
-func (l *Link) Use(certificate *tls.Certificate, pins ...seal.Pin) {
+func (l *Link) SetCertificate(certificate *tls.Certificate, pins ...seal.Pin) {
 	config := client.PinnedTLS(l.Now, pins...)
 	if certificate != nil {
 		config.Certificates = []tls.Certificate{*certificate}
@@ -84,7 +84,7 @@ func (l *Link) Use(certificate *tls.Certificate, pins ...seal.Pin) {
 	if conns.dial == nil {
 		conns.dial = (&net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second}).DialContext
 	}
-	conns.dial = l.cfg.Detour.to(conns.dial, l.cfg.Proxies)
+	conns.dial = l.cfg.Proxy.to(conns.dial, l.cfg.ProxyCAs)
 	now, all := l.way(conns, config, certificate, pins, false)
 	old, older := l.way(conns, config, certificate, pins, true)
 	l.mu.Lock()
@@ -98,12 +98,12 @@ func (l *Link) Use(certificate *tls.Certificate, pins ...seal.Pin) {
 	}
 }
 
-// Renew has the following calls made on new connections.
-func (l *Link) Renew() {
+// Reconnect has the following calls made on new connections.
+func (l *Link) Reconnect() {
 	l.mu.Lock()
 	pair, pins := l.pair, l.pins
 	l.mu.Unlock()
-	l.Use(pair, pins...)
+	l.SetCertificate(pair, pins...)
 }
 
 // opened is the way through a proxy that opens TLS: before a join that is sealed,
@@ -116,8 +116,8 @@ func (l *Link) opened(way http.RoundTripper, certificate *tls.Certificate, pins 
 }
 
 func (l *Link) wrap(way http.RoundTripper) http.RoundTripper {
-	if l.cfg.Wrap != nil {
-		way = l.cfg.Wrap(way)
+	if l.cfg.WrapTransport != nil {
+		way = l.cfg.WrapTransport(way)
 	}
 	return socks{way}
 }
@@ -138,7 +138,7 @@ func (c Config) transport(conns *conns, config *tls.Config, old bool) *http.Tran
 	spoken.SetHTTP2(!old)
 	return &http.Transport{
 		Protocols:              &spoken,
-		Proxy:                  c.Detour.take,
+		Proxy:                  c.Proxy.take,
 		ProxyConnectHeader:     http.Header{"User-Agent": {"beckon-agent/" + c.Version}},
 		OnProxyConnectResponse: connected,
 		DialContext:            conns.Dial,
@@ -157,17 +157,17 @@ func (c Config) header() http.Header {
 	header.Set(api.HeaderProtocol, strconv.Itoa(api.Protocol))
 	header.Set(api.HeaderAgentVersion, c.Version)
 	header.Set("User-Agent", "beckon-agent/"+c.Version)
-	if c.Instance != "" {
-		header.Set(api.HeaderAgentInstance, c.Instance)
+	if c.Session != "" {
+		header.Set(api.HeaderAgentInstance, c.Session)
 	}
 	return header
 }
 
-// Rename has the following calls say another instance.
-func (l *Link) Rename(instance string) {
+// SetSession has the following calls say another instance.
+func (l *Link) SetSession(instance string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cfg.Instance = instance
+	l.cfg.Session = instance
 	l.client = &client.Client{Base: l.client.Base, HTTP: l.client.HTTP, Header: l.cfg.header()}
 }
 
@@ -253,14 +253,14 @@ func (l *Link) listen(ctx context.Context, old bool, path string, open time.Dura
 	defer context.AfterFunc(used, cancel)()
 	listener := Listener{
 		URL: c.Base + path, Transport: headed{c.HTTP.Transport.(protocols).over(old), c.Header},
-		Open: open, Idle: api.Keepalive*2 + api.Keepalive/2,
+		OpenTimeout: open, IdleTimeout: api.Keepalive*2 + api.Keepalive/2,
 	}
-	opened, err = listener.Once(ctx, on)
+	opened, err = listener.Listen(ctx, on)
 	if untimely(err) && l.askTime(ctx) == nil {
-		opened, err = listener.Once(ctx, on)
+		opened, err = listener.Listen(ctx, on)
 	}
 	if used.Err() != nil {
-		err = ErrChanged
+		err = ErrReconfigured
 	}
 	return opened, err
 }

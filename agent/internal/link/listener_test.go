@@ -55,8 +55,8 @@ func serve(n *memnet.Net, answer http.HandlerFunc) (stop func()) {
 
 func once(ctx context.Context, transport http.RoundTripper) (a attempt) {
 	start := time.Now()
-	l := Listener{URL: "http://server/", Transport: transport, Open: 10 * time.Second, Idle: 40 * time.Second}
-	a.opened, a.err = l.Once(ctx, func(event string, data []byte) { a.events = append(a.events, event+" "+string(data)) })
+	l := Listener{URL: "http://server/", Transport: transport, OpenTimeout: 10 * time.Second, IdleTimeout: 40 * time.Second}
+	a.opened, a.err = l.Listen(ctx, func(event string, data []byte) { a.events = append(a.events, event+" "+string(data)) })
 	a.took = time.Since(start)
 	return a
 }
@@ -299,8 +299,8 @@ func TestNothingIsLeft(t *testing.T) {
 	defer transport.CloseIdleConnections()
 	for ; next < 200; next++ {
 		ctx, cancel := context.WithCancel(t.Context())
-		l := Listener{URL: "http://" + listener.Addr().String(), Transport: transport, Open: time.Minute, Idle: time.Minute}
-		if _, err := l.Once(ctx, func(string, []byte) { cancel() }); err == nil {
+		l := Listener{URL: "http://" + listener.Addr().String(), Transport: transport, OpenTimeout: time.Minute, IdleTimeout: time.Minute}
+		if _, err := l.Listen(ctx, func(string, []byte) { cancel() }); err == nil {
 			t.Error("an attempt ended without a word")
 		}
 		cancel()

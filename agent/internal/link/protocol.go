@@ -25,20 +25,20 @@ func (p protocols) over(old bool) http.RoundTripper {
 	return p.now
 }
 
-// Old has the following calls made over HTTP/1.1 only, or no longer: some who stand on
+// ForceHTTP1 has the following calls made over HTTP/1.1 only, or no longer: some who stand on
 // the way bear no HTTP/2.
-func (l *Link) Old(old bool) { l.old.Store(old) }
+func (l *Link) ForceHTTP1(old bool) { l.old.Store(old) }
 
-// IsOld reports whether calls are made over HTTP/1.1 only.
-func (l *Link) IsOld() bool { return l.old.Load() }
+// HTTP1Forced reports whether calls are made over HTTP/1.1 only.
+func (l *Link) HTTP1Forced() bool { return l.old.Load() }
 
 // way is that of one certificate, over HTTP/1.1 only where old says so.
 func (l *Link) way(conns *conns, config *tls.Config, certificate *tls.Certificate, pins []seal.Pin, old bool) (http.RoundTripper, transports) {
 	transport := l.cfg.transport(conns, config.Clone(), old) // net/http writes into it
 	way := l.wrap(transport)
-	if l.cfg.Proxies == nil {
+	if l.cfg.ProxyCAs == nil {
 		return way, transports{transport}
 	}
-	second := l.cfg.transport(conns, &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: l.cfg.Proxies, Time: l.Now}, old)
+	second := l.cfg.transport(conns, &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: l.cfg.ProxyCAs, Time: l.Now}, old)
 	return &hop{l, met{way, l, false}, l.opened(met{l.wrap(second), l, true}, certificate, pins)}, transports{transport, second}
 }

@@ -13,8 +13,8 @@ func (l *Link) Server() string {
 	return l.cfg.Server
 }
 
-// Turn has the following calls go to another server, and ends the stream.
-func (l *Link) Turn(server string) {
+// SetServer has the following calls go to another server, and ends the stream.
+func (l *Link) SetServer(server string) {
 	l.mu.Lock()
 	unuse := l.unuse
 	l.cfg.Server = server

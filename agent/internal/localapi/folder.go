@@ -17,23 +17,23 @@ import (
 // socketName is where the agent listens. Any user may connect.
 const socketName = "agent.sock"
 
-// Folder is what every user of a machine may see of its agent, and none but the
+// PublicDir is what every user of a machine may see of its agent, and none but the
 // agent's may change. Nothing secret belongs there.
-type Folder string
+type PublicDir string
 
-// Of is the folder of the agent with that state folder: beside it, since nobody
+// PublicDirFor is the folder of the agent with that state folder: beside it, since nobody
 // else may look into that one, and on the same disk, so that it outlives a reboot.
-func Of(state string) Folder {
+func PublicDirFor(state string) PublicDir {
 	if absolute, err := filepath.Abs(state); err == nil {
 		state = absolute
 	}
-	return Folder(filepath.Clean(state) + "-public")
+	return PublicDir(filepath.Clean(state) + "-public")
 }
 
-func (f Folder) path(name string) string { return filepath.Join(string(f), name) }
+func (f PublicDir) path(name string) string { return filepath.Join(string(f), name) }
 
-// Make makes the folder, unless it is there. The agent's own umask does not count.
-func (f Folder) Make() error {
+// Create makes the folder, unless it is there. The agent's own umask does not count.
+func (f PublicDir) Create() error {
 	if err := os.Mkdir(string(f), 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("make the folder for others: %w", err)
 	}
@@ -48,15 +48,15 @@ func (f Folder) Make() error {
 }
 
 // Write puts a file there, whole or not at all.
-func (f Folder) Write(name string, text []byte) error {
-	if err := f.Make(); err != nil {
+func (f PublicDir) Write(name string, text []byte) error {
+	if err := f.Create(); err != nil {
 		return err
 	}
 	return durable.Write(f.path(name), text, 0o644)
 }
 
 // Remove takes a file away, if it is there.
-func (f Folder) Remove(name string) error {
+func (f PublicDir) Remove(name string) error {
 	if err := os.Remove(f.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -65,7 +65,7 @@ func (f Folder) Remove(name string) error {
 
 // Read is for any user. It refuses what somebody else than root or that user can
 // have written. The error is fs.ErrNotExist where there is no such file.
-func (f Folder) Read(name string) ([]byte, error) {
+func (f PublicDir) Read(name string) ([]byte, error) {
 	if err := f.check(); err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (f Folder) Read(name string) ([]byte, error) {
 }
 
 // check refuses a folder that somebody else may have made to deceive the caller.
-func (f Folder) check() error {
+func (f PublicDir) check() error {
 	info, err := os.Lstat(string(f))
 	if err != nil {
 		return err

@@ -39,17 +39,17 @@ var (
 )
 
 // serve runs a server until the test ends, or stop is called.
-func serve(t *testing.T, f localapi.Folder) (stop func()) {
+func serve(t *testing.T, f localapi.PublicDir) (stop func()) {
 	t.Helper()
 	s := localapi.NewServer(f, slog.New(slog.DiscardHandler))
-	localapi.On(s, greet, func(ctx context.Context, q question) (answer, error) {
+	localapi.Handle(s, greet, func(ctx context.Context, q question) (answer, error) {
 		switch q.Name {
 		case "nobody":
 			return answer{}, api.Errorf(api.NotFound, "there is nobody")
 		case "trouble":
 			return answer{}, errors.New("the disk has secrets")
 		}
-		return answer{"hello " + q.Name, localapi.User(ctx)}, nil
+		return answer{"hello " + q.Name, localapi.CallerUID(ctx)}, nil
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -66,35 +66,35 @@ func serve(t *testing.T, f localapi.Folder) (stop func()) {
 	return stop
 }
 
-func ask(t *testing.T, f localapi.Folder) error {
-	_, err := localapi.Ask(t.Context(), f, greet, question{"you"})
+func ask(t *testing.T, f localapi.PublicDir) error {
+	_, err := localapi.Call(t.Context(), f, greet, question{"you"})
 	return err
 }
 
 func TestAsk(t *testing.T) {
 	t.Parallel()
-	f := localapi.Of(filepath.Join(t.TempDir(), "state"))
-	if err := ask(t, f); !errors.Is(err, localapi.ErrSilent) {
+	f := localapi.PublicDirFor(filepath.Join(t.TempDir(), "state"))
+	if err := ask(t, f); !errors.Is(err, localapi.ErrAgentUnavailable) {
 		t.Errorf("before there is an agent: %v", err)
 	}
 	stop := serve(t, f)
 
-	got, err := localapi.Ask(t.Context(), f, greet, question{"you"})
+	got, err := localapi.Call(t.Context(), f, greet, question{"you"})
 	if want := (answer{"hello you", os.Getuid()}); err != nil || got != want {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
 	for name, code := range map[string]api.Code{"": api.Invalid, "nobody": api.NotFound, "trouble": api.Internal} {
-		_, err := localapi.Ask(t.Context(), f, greet, question{name})
+		_, err := localapi.Call(t.Context(), f, greet, question{name})
 		if !errors.Is(err, code) || strings.Contains(err.Error(), "secrets") {
 			t.Errorf("%q: got %v, want %s", name, err, code)
 		}
 	}
-	if _, err := localapi.Ask(t.Context(), f, newer, question{"you"}); !errors.Is(err, api.NotFound) {
+	if _, err := localapi.Call(t.Context(), f, newer, question{"you"}); !errors.Is(err, api.NotFound) {
 		t.Errorf("what a newer program asks: %v", err)
 	}
 
 	stop()
-	if err := ask(t, f); !errors.Is(err, localapi.ErrSilent) {
+	if err := ask(t, f); !errors.Is(err, localapi.ErrAgentUnavailable) {
 		t.Errorf("after the agent has ended: %v", err)
 	}
 }
@@ -102,8 +102,8 @@ func TestAsk(t *testing.T) {
 // A killed agent leaves its socket behind, on which nobody answers.
 func TestDeadSocketIsReplaced(t *testing.T) {
 	t.Parallel()
-	f := localapi.Of(filepath.Join(t.TempDir(), "state"))
-	if err := f.Make(); err != nil {
+	f := localapi.PublicDirFor(filepath.Join(t.TempDir(), "state"))
+	if err := f.Create(); err != nil {
 		t.Fatal(err)
 	}
 	dead, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(string(f), "agent.sock"), Net: "unix"})
@@ -122,7 +122,7 @@ func TestDeadSocketIsReplaced(t *testing.T) {
 // is said is bounded.
 func TestManyConnections(t *testing.T) {
 	t.Parallel()
-	f := localapi.Of(filepath.Join(t.TempDir(), "state"))
+	f := localapi.PublicDirFor(filepath.Join(t.TempDir(), "state"))
 	serve(t, f)
 	var open []net.Conn
 	wait.For(t, "a user to have too many", func() error {
@@ -142,14 +142,14 @@ func TestManyConnections(t *testing.T) {
 		c.Close()
 	}
 	wait.For(t, "the others to be gone", func() error { return ask(t, f) })
-	if _, err := localapi.Ask(t.Context(), f, greet, question{strings.Repeat("x", 1<<20)}); err == nil {
+	if _, err := localapi.Call(t.Context(), f, greet, question{strings.Repeat("x", 1<<20)}); err == nil {
 		t.Error("a request of a MiB was taken")
 	}
 }
 
 func TestFolder(t *testing.T) {
 	t.Parallel()
-	f := localapi.Of(filepath.Join(t.TempDir(), "state/"))
+	f := localapi.PublicDirFor(filepath.Join(t.TempDir(), "state/"))
 	if _, err := f.Read("keys"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("before there is anything: %v", err)
 	}

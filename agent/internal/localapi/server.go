@@ -28,7 +28,7 @@ const (
 // Server answers the programs of this machine, one request a connection. It is not
 // net/http's own, which would make the agent's program a twentieth larger.
 type Server struct {
-	folder Folder
+	folder PublicDir
 	log    *slog.Logger
 	calls  map[string]func(context.Context, []byte) (any, error) // by method and path
 
@@ -38,12 +38,12 @@ type Server struct {
 }
 
 // NewServer makes a server that answers nothing yet.
-func NewServer(folder Folder, log *slog.Logger) *Server {
+func NewServer(folder PublicDir, log *slog.Logger) *Server {
 	return &Server{folder: folder, log: log, calls: map[string]func(context.Context, []byte) (any, error){}, open: map[int]int{}}
 }
 
-// On answers e, whose request travels in its body, with do. Call it before Run.
-func On[Req, Res any](s *Server, e api.Endpoint[Req, Res], do func(context.Context, Req) (Res, error)) {
+// Handle answers e, whose request travels in its body, with do. Call it before Run.
+func Handle[Req, Res any](s *Server, e api.Endpoint[Req, Res], do func(context.Context, Req) (Res, error)) {
 	s.calls[e.Method+" "+e.Path] = func(ctx context.Context, body []byte) (any, error) {
 		var req Req
 		if err := json.Unmarshal(body, &req); err != nil {
@@ -105,7 +105,7 @@ func pause(ctx context.Context) {
 }
 
 func (s *Server) listen() (*net.UnixListener, error) {
-	if err := s.folder.Make(); err != nil {
+	if err := s.folder.Create(); err != nil {
 		return nil, err
 	}
 	path := s.folder.path(socketName)
@@ -146,8 +146,8 @@ func (s *Server) leave(user int) {
 
 type userKey struct{}
 
-// User is who makes the call, by the kernel's word.
-func User(ctx context.Context) int { return ctx.Value(userKey{}).(int) }
+// CallerUID is who makes the call, by the kernel's word.
+func CallerUID(ctx context.Context) int { return ctx.Value(userKey{}).(int) }
 
 func (s *Server) answer(ctx context.Context, c net.Conn) {
 	r, err := http.ReadRequest(bufio.NewReader(io.LimitReader(c, largest)))

@@ -60,9 +60,9 @@ type lease struct {
 	n  int64
 }
 
-// Keep serves the leases that are listed, and stops serving all others. What it
+// SetLeases serves the leases that are listed, and stops serving all others. What it
 // begins ends with ctx.
-func (s *Service) Keep(ctx context.Context, listed []api.LogLease) {
+func (s *Service) SetLeases(ctx context.Context, listed []api.LogLease) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old, now := s.held, s.cfg.Clock()

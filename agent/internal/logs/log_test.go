@@ -182,21 +182,21 @@ func TestLeases(t *testing.T) {
 	bubble(t, func(ctx context.Context, n *node) {
 		n.wrong = -time.Hour
 		for range 3 {
-			n.Keep(ctx, []api.LogLease{n.lease("log_1", true)})
+			n.SetLeases(ctx, []api.LogLease{n.lease("log_1", true)})
 			time.Sleep(50 * time.Second)
 		}
 		n.write("one")
 		n.expect("a lease that is listed", "one")
-		n.Keep(ctx, nil)
+		n.SetLeases(ctx, nil)
 		if open, ever := n.followed(); open != 0 || ever != 1 {
 			t.Errorf("a lease that is not listed: %d follows, %d ever", open, ever)
 		}
-		n.Keep(ctx, []api.LogLease{n.lease("log_2", true)})
+		n.SetLeases(ctx, []api.LogLease{n.lease("log_2", true)})
 		time.Sleep(61 * time.Second)
 		if open, _ := n.followed(); open != 0 {
 			t.Error("a lease that nobody has listed for a minute is served")
 		}
-		n.Keep(ctx, []api.LogLease{n.lease("log_2", true)})
+		n.SetLeases(ctx, []api.LogLease{n.lease("log_2", true)})
 		synctest.Wait()
 		n.write("two")
 		n.expect("and listed again", "two")
@@ -212,7 +212,7 @@ func TestLeases(t *testing.T) {
 // What the server could not take is sent again, in its order.
 func TestBadWeather(t *testing.T) {
 	bubble(t, func(ctx context.Context, n *node) {
-		n.Keep(ctx, []api.LogLease{n.lease("log_1", true)})
+		n.SetLeases(ctx, []api.LogLease{n.lease("log_1", true)})
 		synctest.Wait()
 		n.set(func() { n.refuse = errors.New("no route") })
 		for i := range 10 {
@@ -231,7 +231,7 @@ func TestPast(t *testing.T) {
 		for i := range 1200 {
 			n.lines = append(n.lines, api.LogLine{At: n.begin.Add(time.Duration(i)), Line: strings.Repeat("\x01", 1+i%api.MaxLine)})
 		}
-		n.Keep(ctx, []api.LogLease{n.lease("log_1", false)})
+		n.SetLeases(ctx, []api.LogLease{n.lease("log_1", false)})
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		posts, lines := len(n.posts), 0
@@ -243,12 +243,12 @@ func TestPast(t *testing.T) {
 		if lines != 1200 || posts > 60 || !n.posts[posts-1].End {
 			t.Errorf("%d lines in %d posts", lines, posts)
 		}
-		n.Keep(ctx, []api.LogLease{n.lease("log_1", false)})
+		n.SetLeases(ctx, []api.LogLease{n.lease("log_1", false)})
 		n.came()
 		time.Sleep(time.Second)
 		n.expect("a lease that was served", "")
 		n.set(func() { n.here = nil })
-		n.Keep(ctx, []api.LogLease{n.lease("log_2", false)})
+		n.SetLeases(ctx, []api.LogLease{n.lease("log_2", false)})
 		n.expect("an app that is not here", "note there is no instance of it on this node, end")
 	})
 }
@@ -257,7 +257,7 @@ func TestPast(t *testing.T) {
 // behind its last line; one whose log cannot be read is asked once.
 func TestInstancesComeAndGo(t *testing.T) {
 	bubble(t, func(ctx context.Context, n *node) {
-		n.Keep(ctx, []api.LogLease{n.lease("log_1", true)})
+		n.SetLeases(ctx, []api.LogLease{n.lease("log_1", true)})
 		synctest.Wait()
 		n.write("one")
 		close(n.more)
@@ -285,10 +285,10 @@ func TestInstancesComeAndGo(t *testing.T) {
 			{fmt.Errorf("read: %w", docker.Unreadable), "note read: unreadable", true},
 			{errors.New("the engine is away"), "note the engine is away", false},
 		} {
-			n.Keep(ctx, nil)
+			n.SetLeases(ctx, nil)
 			n.followed()
 			n.set(func() { n.opened, n.broken = 0, c.broken })
-			n.Keep(ctx, []api.LogLease{n.lease("log_"+c.broken.Error(), true)})
+			n.SetLeases(ctx, []api.LogLease{n.lease("log_"+c.broken.Error(), true)})
 			time.Sleep(40 * time.Second)
 			n.expect(c.note, c.note)
 			if _, ever := n.followed(); (ever == 1) != c.once {

@@ -18,15 +18,15 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Run makes this process the program that command names, with what the sets hold in
+// Exec makes this process the program that command names, with what the sets hold in
 // its environment; a later set counts before an earlier one. It returns only when it
 // has failed: then nothing was run. The values were nowhere else.
-func Run(ctx context.Context, agent localapi.Folder, sets, command []string) error {
+func Exec(ctx context.Context, agent localapi.PublicDir, sets, command []string) error {
 	path, err := exec.LookPath(command[0])
 	if err != nil {
 		return fmt.Errorf("find the program: %w", err)
 	}
-	given, err := localapi.Ask(ctx, agent, Take, TakeRequest{Sets: sets, Command: filepath.Base(command[0])})
+	given, err := localapi.Call(ctx, agent, ReadEndpoint, ReadRequest{Sets: sets, Command: filepath.Base(command[0])})
 	if err != nil {
 		return err
 	}
@@ -55,9 +55,9 @@ func environment(own []string, sets []api.SecretSet) []string {
 	return env
 }
 
-// Become makes this process, which is root's, one of another user in all that counts
+// SwitchUser makes this process, which is root's, one of another user in all that counts
 // for the programs it becomes. who is a name or a number.
-func Become(who string) error {
+func SwitchUser(who string) error {
 	to, err := user.Lookup(who)
 	if err != nil {
 		if to, err = user.LookupId(who); err != nil {

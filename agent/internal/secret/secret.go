@@ -21,12 +21,12 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Take is how a program of this machine asks its agent for secret sets: it gets all
+// ReadEndpoint is how a program of this machine asks its agent for secret sets: it gets all
 // of them or none.
-var Take = api.Endpoint[TakeRequest, api.SecretSets]{Method: http.MethodPost, Path: "/secrets"}
+var ReadEndpoint = api.Endpoint[ReadRequest, api.SecretSets]{Method: http.MethodPost, Path: "/secrets"}
 
-// TakeRequest names the sets, and the program that they are for.
-type TakeRequest struct {
+// ReadRequest names the sets, and the program that they are for.
+type ReadRequest struct {
 	Sets    []string `json:"sets"`
 	Command string   `json:"command"` // its name alone
 }
@@ -35,7 +35,7 @@ type TakeRequest struct {
 const most = 20
 
 // Validate names the first set that cannot be one.
-func (r TakeRequest) Validate() error {
+func (r ReadRequest) Validate() error {
 	if len(r.Sets) > most {
 		return api.Errorf(api.Invalid, "there are %d secret sets, and %d is the most for one program", len(r.Sets), most)
 	}
@@ -60,7 +60,7 @@ const (
 // Service answers for the sets that are in the state folder.
 type Service struct {
 	Node    string
-	Folder  *state.Folder
+	Folder  *state.Dir
 	Journal *journal.Journal
 	Clock   func() time.Time // the server's time, as well as it is known
 	Noted   func()           // there is a read to tell
@@ -68,10 +68,10 @@ type Service struct {
 	giving sync.Mutex
 }
 
-// Give gives a user what he may have: root and the agent's own user any set, another
+// Read gives a user what he may have: root and the agent's own user any set, another
 // one those that are for him. Nothing is given that could not be noted. It is one at a
 // time: any user may ask, and each time all sets are read and the journal is written.
-func (s *Service) Give(ctx context.Context, req TakeRequest) (res api.SecretSets, err error) {
+func (s *Service) Read(ctx context.Context, req ReadRequest) (res api.SecretSets, err error) {
 	s.giving.Lock()
 	defer s.giving.Unlock()
 	there, err := s.Folder.Secrets(s.Node)
@@ -82,7 +82,7 @@ func (s *Service) Give(ctx context.Context, req TakeRequest) (res api.SecretSets
 		return res, api.Errorf(api.Unavailable, "this node was not given its secret sets yet: its agent has not reached the server since it joined")
 	}
 	defer s.Noted()
-	by := localapi.User(ctx)
+	by := localapi.CallerUID(ctx)
 	for _, name := range req.Sets {
 		set, no := pick(there.Sets, name, by)
 		if no != nil {

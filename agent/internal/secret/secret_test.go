@@ -21,7 +21,7 @@ import (
 )
 
 // node is an agent as far as programs that want secrets see it.
-func node(t *testing.T) (*secret.Service, localapi.Folder) {
+func node(t *testing.T) (*secret.Service, localapi.PublicDir) {
 	t.Helper()
 	dir, log := filepath.Join(t.TempDir(), "state"), slog.New(slog.DiscardHandler)
 	folder, err := state.Open(dir, time.Now, log)
@@ -33,8 +33,8 @@ func node(t *testing.T) (*secret.Service, localapi.Folder) {
 		t.Fatal(err)
 	}
 	s := &secret.Service{Node: "node_1", Folder: folder, Journal: j, Clock: time.Now, Noted: func() {}}
-	server := localapi.NewServer(localapi.Of(dir), log)
-	localapi.On(server, secret.Take, s.Give)
+	server := localapi.NewServer(localapi.PublicDirFor(dir), log)
+	localapi.Handle(server, secret.ReadEndpoint, s.Read)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- server.Run(ctx) }()
@@ -45,13 +45,13 @@ func node(t *testing.T) (*secret.Service, localapi.Folder) {
 		}
 	})
 	wait.For(t, "the agent", func() error {
-		_, err := localapi.Ask(t.Context(), localapi.Of(dir), secret.Take, secret.TakeRequest{})
-		if errors.Is(err, localapi.ErrSilent) {
+		_, err := localapi.Call(t.Context(), localapi.PublicDirFor(dir), secret.ReadEndpoint, secret.ReadRequest{})
+		if errors.Is(err, localapi.ErrAgentUnavailable) {
 			return err
 		}
 		return nil
 	})
-	return s, localapi.Of(dir)
+	return s, localapi.PublicDirFor(dir)
 }
 
 // All sets or none; and who read them is told once, with what was refused.
@@ -60,7 +60,7 @@ func TestGive(t *testing.T) {
 	s, here := node(t)
 	take := func(code api.Code, sets ...string) api.SecretSets {
 		t.Helper()
-		got, err := localapi.Ask(t.Context(), here, secret.Take, secret.TakeRequest{Sets: sets, Command: "psql"})
+		got, err := localapi.Call(t.Context(), here, secret.ReadEndpoint, secret.ReadRequest{Sets: sets, Command: "psql"})
 		if code == "" && err != nil || code != "" && !errors.Is(err, code) || err != nil && len(got.Sets) > 0 {
 			t.Errorf("%v: %+v, %v", sets, got, err)
 		}
@@ -69,7 +69,7 @@ func TestGive(t *testing.T) {
 	take(api.Unavailable, "db")
 	keep := func(node string, sets ...api.SecretSet) {
 		t.Helper()
-		if err := s.Folder.KeepSecrets(state.Secrets{NodeID: node, Seq: 1, Sets: sets}); err != nil {
+		if err := s.Folder.SaveSecrets(state.Secrets{NodeID: node, Seq: 1, Sets: sets}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -111,7 +111,7 @@ func TestGive(t *testing.T) {
 func TestGivesOneByOne(t *testing.T) {
 	t.Parallel()
 	s, here := node(t)
-	if err := s.Folder.KeepSecrets(state.Secrets{NodeID: "node_1", Seq: 1}); err != nil {
+	if err := s.Folder.SaveSecrets(state.Secrets{NodeID: "node_1", Seq: 1}); err != nil {
 		t.Fatal(err)
 	}
 	var inside, most atomic.Int64
@@ -128,7 +128,7 @@ func TestGivesOneByOne(t *testing.T) {
 	var askers sync.WaitGroup
 	for range 16 {
 		askers.Go(func() {
-			_, err := localapi.Ask(t.Context(), here, secret.Take, secret.TakeRequest{Sets: []string{"a", "b"}})
+			_, err := localapi.Call(t.Context(), here, secret.ReadEndpoint, secret.ReadRequest{Sets: []string{"a", "b"}})
 			if !errors.Is(err, api.NotFound) {
 				t.Error(err)
 			}

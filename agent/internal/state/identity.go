@@ -21,17 +21,17 @@ import (
 // Identity is one generation of who the node is: key and certificate in one
 // file, so that they cannot come apart.
 type Identity struct {
-	NodeID              string   `json:"node_id"`
-	Name                string   `json:"name"`
-	Server              string   `json:"server"`            // https://host:port
-	Key                 string   `json:"key"`               // PEM, PKCS #8, Ed25519
-	OldKey              string   `json:"old_key,omitempty"` // of the generation before, for what was sealed to it
-	Certificate         string   `json:"certificate"`
-	CAs                 []string `json:"cas"` // the newest first
-	SigningCertificates []string `json:"signing_certificates"`
-	Generation          int64    `json:"generation"` // of trust
-	Tier                *int     `json:"tier,omitempty"`
-	Way                 Way      `json:"way,omitzero"`
+	NodeID              string          `json:"node_id"`
+	Name                string          `json:"name"`
+	Server              string          `json:"server"`            // https://host:port
+	Key                 string          `json:"key"`               // PEM, PKCS #8, Ed25519
+	PreviousKey         string          `json:"old_key,omitempty"` // of the generation before, for what was sealed to it
+	Certificate         string          `json:"certificate"`
+	CAs                 []string        `json:"cas"` // the newest first
+	SigningCertificates []string        `json:"signing_certificates"`
+	TrustGeneration     int64           `json:"generation"` // of trust
+	Tier                *int            `json:"tier,omitempty"`
+	Network             NetworkSettings `json:"way,omitzero"`
 
 	ApprovalCode seal.ApprovalCode `json:"approval_code,omitempty"` // until an operator has approved the node
 
@@ -41,13 +41,13 @@ type Identity struct {
 
 // Way is how the machine reached its server when it joined. A shell knows more
 // of that than a service does.
-type Way struct {
-	Proxy       string `json:"proxy,omitempty"` // its URL, with what it asks for
-	From        string `json:"from,omitempty"`  // where that was said
-	NoProxy     string `json:"no_proxy,omitempty"`
-	Credentials string `json:"credentials,omitempty"` // a file
-	ProxyCA     string `json:"proxy_ca,omitempty"`    // a file, or "system"
-	Wake        string `json:"wake,omitempty"`        // the rung to stay on
+type NetworkSettings struct {
+	Proxy           string `json:"proxy,omitempty"` // its URL, with what it asks for
+	ProxySource     string `json:"from,omitempty"`  // where that was said
+	NoProxy         string `json:"no_proxy,omitempty"`
+	CredentialsFile string `json:"credentials,omitempty"` // a file
+	ProxyCA         string `json:"proxy_ca,omitempty"`    // a file, or "system"
+	Wake            string `json:"wake,omitempty"`        // the rung to stay on
 }
 
 // check proves that the parts belong together.
@@ -78,7 +78,7 @@ func (id *Identity) check() (err error) {
 // unless the certificate is for that key and this node, from the pinned CA.
 func (id *Identity) WithCertificate(key Key, certificate string) (*Identity, error) {
 	next := *id
-	next.Key, next.OldKey, next.Certificate = key.PEM, id.Key, certificate
+	next.Key, next.PreviousKey, next.Certificate = key.PEM, id.Key, certificate
 	if err := next.check(); err != nil {
 		return nil, fmt.Errorf("the certificate was refused: %w", err)
 	}
@@ -92,8 +92,8 @@ func (id *Identity) TLS() tls.Certificate { return id.pair }
 // what was sealed then may be read only now. The error is api.Invalid.
 func (id *Identity) Open(info seal.Info, sealed []byte) ([]byte, error) {
 	plaintext, err := open(id.Key, info, sealed)
-	if err != nil && id.OldKey != "" {
-		plaintext, err = open(id.OldKey, info, sealed)
+	if err != nil && id.PreviousKey != "" {
+		plaintext, err = open(id.PreviousKey, info, sealed)
 	}
 	return plaintext, err
 }
@@ -149,8 +149,8 @@ func (k Key) CSR() (string, error) {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})), nil
 }
 
-// Approval is what the server may know of the code: its hash, bound to the key.
-func (k Key) Approval() []byte { return k.Code.Hash(k.private.Public().(ed25519.PublicKey)) }
+// ApprovalHash is what the server may know of the code: its hash, bound to the key.
+func (k Key) ApprovalHash() []byte { return k.Code.Hash(k.private.Public().(ed25519.PublicKey)) }
 
 // EncryptionKey is what others seal to the node with, as it travels.
 func (k Key) EncryptionKey() []byte { return seal.SealingKey(k.private).PublicKey().Bytes() }
@@ -188,7 +188,7 @@ type joining struct {
 
 // JoinKey returns the key for a join with the token: the one of an earlier try
 // with the same token, else a new one, which is on disk before it is used.
-func (f *Folder) JoinKey(token string) (Key, error) {
+func (f *Dir) JoinKey(token string) (Key, error) {
 	sum := sha256.Sum256([]byte(token))
 	hash := hex.EncodeToString(sum[:])
 	var j joining
@@ -211,12 +211,12 @@ func (f *Folder) JoinKey(token string) (Key, error) {
 	return key, f.write(joiningFile, joining{key, hash})
 }
 
-// Joined keeps a first identity, and drops what stood in its way.
-func (f *Folder) Joined(id *Identity) error {
+// CompleteJoin keeps a first identity, and drops what stood in its way.
+func (f *Dir) CompleteJoin(id *Identity) error {
 	if err := id.check(); err != nil {
 		return fmt.Errorf("the identity was refused: %w", err)
 	}
-	if err := f.Keep(id); err != nil {
+	if err := f.SaveIdentity(id); err != nil {
 		return err
 	}
 	// In this order: while the mark stands the join must be repeatable.

@@ -44,14 +44,14 @@ func TestPartsThatDoNotBelongTogether(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := open(t)
-			p.must(p.Keep(good))
+			p.must(p.SaveIdentity(good))
 			bad := *good
 			change(&bad)
-			if err := p.Joined(&bad); err == nil || !strings.Contains(err.Error(), "the identity was refused") {
+			if err := p.CompleteJoin(&bad); err == nil || !strings.Contains(err.Error(), "the identity was refused") {
 				t.Errorf("a join took it: %v", err)
 			}
 			p.holds(older)
-			p.must(p.Keep(&bad)) // what an attacker or a restore would leave
+			p.must(p.SaveIdentity(&bad)) // what an attacker or a restore would leave
 			p.reopen()
 			p.is(good)
 			p.holds(older, newer+aside)
@@ -82,8 +82,8 @@ func TestRenewedCertificateMustBeForTheNewKeyAndThisNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := open(t)
-	p.must(p.Keep(id))
-	p.must(p.Keep(next))
+	p.must(p.SaveIdentity(id))
+	p.must(p.SaveIdentity(next))
 	p.is(next)
 	got, err := p.Identity()
 	p.must(err)
@@ -113,7 +113,7 @@ func TestSealsOpenAfterARenewal(t *testing.T) {
 		text, err := seal.Seal(recipient, info, []byte("secret"))
 		p.must(err)
 		id, sealed = next, append(sealed, text)
-		p.must(p.Keep(id))
+		p.must(p.SaveIdentity(id))
 	}
 	p.reopen()
 	id, err := p.Identity()
@@ -227,10 +227,10 @@ func quote(s string) string { return `"` + strings.ReplaceAll(s, "\n", `\n`) + `
 
 func TestJoinedClearsTheWay(t *testing.T) {
 	p, a := open(t), newAuthority(t)
-	p.must(p.Keep(a.identity("node_1")))
+	p.must(p.SaveIdentity(a.identity("node_1")))
 	p.must(p.Revoke("node_1"))
 	p.reopen()
-	revoked, err := p.Revoked()
+	revoked, err := p.Revocation()
 	if err != nil || revoked == nil || revoked.NodeID != "node_1" || !revoked.At.Equal(noon) {
 		t.Fatalf("after a restart: %+v, %v", revoked, err)
 	}
@@ -240,10 +240,10 @@ func TestJoinedClearsTheWay(t *testing.T) {
 	p.must(err)
 	id := a.identity("node_2")
 	id.Key, id.Certificate = key.PEM, a.certificate("node_2", csr)
-	p.must(p.Joined(id))
+	p.must(p.CompleteJoin(id))
 	p.reopen()
 	p.is(id)
-	if revoked, err := p.Revoked(); revoked != nil || err != nil {
+	if revoked, err := p.Revocation(); revoked != nil || err != nil {
 		t.Errorf("the mark stayed: %+v, %v", revoked, err)
 	}
 	p.holds(older)
@@ -253,14 +253,14 @@ func TestJoinedClearsTheWay(t *testing.T) {
 // identity is not touched.
 func TestRevokedNodeLosesItsKeys(t *testing.T) {
 	p, a := open(t), newAuthority(t)
-	p.must(p.Keep(a.identity("node_1")))
-	p.must(p.Keep(a.identity("node_1")))
+	p.must(p.SaveIdentity(a.identity("node_1")))
+	p.must(p.SaveIdentity(a.identity("node_1")))
 	p.must(p.Revoke("node_0"))
 	p.holds(older, newer, "revoked.json")
 	p.must(p.Revoke("node_1"))
 	p.holds("revoked.json")
 	want := a.identity("node_1")
-	if mark, err := p.Revoked(); err != nil || mark.NodeID != "node_1" || mark.Name != want.Name || mark.Server != want.Server {
+	if mark, err := p.Revocation(); err != nil || mark.NodeID != "node_1" || mark.Name != want.Name || mark.Server != want.Server {
 		t.Errorf("the mark is %+v, %v", mark, err)
 	}
 }
@@ -270,8 +270,8 @@ func TestForgottenNodeIsNobody(t *testing.T) {
 	a := newAuthority(t)
 	for name, damage := range damages {
 		p := open(t)
-		p.must(p.Keep(a.identity("node_1")))
-		p.must(p.Keep(a.identity("node_1")))
+		p.must(p.SaveIdentity(a.identity("node_1")))
+		p.must(p.SaveIdentity(a.identity("node_1")))
 		p.must(p.Revoke("node_0"))
 		_, err := p.JoinKey("bkn_join_a")
 		p.must(err)
@@ -283,17 +283,17 @@ func TestForgottenNodeIsNobody(t *testing.T) {
 		for _, name := range kept {
 			p.must(os.WriteFile(p.Path(name), nil, 0o600))
 		}
-		p.must(p.Forget())
+		p.must(p.Reset())
 		p.must(os.RemoveAll(p.Path(newer + ".elsewhere")))
 		p.holds(kept...)
 		p.reopen()
 		if id, err := p.Identity(); id != nil || err != nil {
 			t.Errorf("%s: it is %+v, %v", name, id, err)
 		}
-		if mark, err := p.Revoked(); mark != nil || err != nil {
+		if mark, err := p.Revocation(); mark != nil || err != nil {
 			t.Errorf("%s: the mark stayed: %v, %v", name, mark, err)
 		}
-		p.must(p.Forget())
+		p.must(p.Reset())
 		p.must(p.Revoke("node_1")) // its agent, which runs on, learns that it is out
 		p.holds(kept...)
 	}
@@ -305,7 +305,7 @@ func TestJoinThatCannotClearTheMarkIsRepeatable(t *testing.T) {
 	key, err := p.JoinKey("bkn_join_a")
 	p.must(err)
 	p.must(os.MkdirAll(filepath.Join(p.Path("revoked.json"), "not", "empty"), 0o700))
-	if err := p.Joined(a.identity("node_2")); err == nil || !strings.Contains(err.Error(), "clear revoked.json") {
+	if err := p.CompleteJoin(a.identity("node_2")); err == nil || !strings.Contains(err.Error(), "clear revoked.json") {
 		t.Errorf("got %v", err)
 	}
 	p.reopen()
@@ -320,10 +320,10 @@ func TestDamagedMarkStillIsOne(t *testing.T) {
 	a := newAuthority(t)
 	for name, damage := range damages {
 		p := open(t)
-		p.must(p.Keep(a.identity("node_1")))
+		p.must(p.SaveIdentity(a.identity("node_1")))
 		p.must(p.Revoke("node_1"))
 		p.must(damage(p.Path("revoked.json")))
-		if revoked, err := p.Revoked(); revoked == nil || err != nil {
+		if revoked, err := p.Revocation(); revoked == nil || err != nil {
 			t.Errorf("%s: %+v, %v", name, revoked, err)
 		}
 	}
@@ -362,7 +362,7 @@ func TestRenewAtIsHalfLifeWithSpread(t *testing.T) {
 // A restart, or another look, does not move it.
 func TestRenewAtStays(t *testing.T) {
 	p, a := open(t), newAuthority(t)
-	p.must(p.Keep(a.identity("node_1")))
+	p.must(p.SaveIdentity(a.identity("node_1")))
 	first, err := p.Identity()
 	p.must(err)
 	p.reopen()

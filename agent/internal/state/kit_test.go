@@ -30,7 +30,7 @@ func clock() time.Time { return noon }
 
 // place is a state folder with all that is said about it.
 type place struct {
-	*state.Folder
+	*state.Dir
 	t   *testing.T
 	dir string
 	log *bytes.Buffer
@@ -50,12 +50,12 @@ func (p *place) reopen() {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	p.Folder = folder
+	p.Dir = folder
 }
 
 // look is what a reader beside the agent has.
-func (p *place) look() *state.Folder {
-	return state.Look(p.dir, clock, slog.New(slog.NewTextHandler(p.log, nil)))
+func (p *place) look() *state.Dir {
+	return state.OpenReadOnly(p.dir, clock, slog.New(slog.NewTextHandler(p.log, nil)))
 }
 
 func (p *place) must(err error) {
@@ -189,6 +189,6 @@ func (a authority) identity(node string) *state.Identity {
 	key, csr := a.newKey()
 	return &state.Identity{
 		NodeID: node, Name: "web-1", Server: "https://control.example:8443", Key: key.PEM, Certificate: a.certificate(node, csr),
-		CAs: []string{seal.EncodeCertificate(a.cert)}, SigningCertificates: []string{seal.EncodeCertificate(a.signing)}, Generation: 1,
+		CAs: []string{seal.EncodeCertificate(a.cert)}, SigningCertificates: []string{seal.EncodeCertificate(a.signing)}, TrustGeneration: 1,
 	}
 }

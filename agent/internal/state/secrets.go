@@ -18,7 +18,7 @@ type Secrets struct {
 
 // Secrets reads them from the disk, which alone keeps them; nothing, where the
 // machine was another node then.
-func (f *Folder) Secrets(node string) (s Secrets, err error) {
+func (f *Dir) Secrets(node string) (s Secrets, err error) {
 	err = f.load(secretsFile, &s)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
@@ -29,9 +29,9 @@ func (f *Folder) Secrets(node string) (s Secrets, err error) {
 	return s, err
 }
 
-// KeepSecrets puts s in place of what was there.
-func (f *Folder) KeepSecrets(s Secrets) error { return f.write(secretsFile, s) }
+// SaveSecrets puts s in place of what was there.
+func (f *Dir) SaveSecrets(s Secrets) error { return f.write(secretsFile, s) }
 
-// DropSecrets leaves none: neither what was withdrawn nor what is damaged is put
+// DeleteSecrets leaves none: neither what was withdrawn nor what is damaged is put
 // aside.
-func (f *Folder) DropSecrets() error { return os.RemoveAll(f.Path(secretsFile)) }
+func (f *Dir) DeleteSecrets() error { return os.RemoveAll(f.Path(secretsFile)) }

@@ -29,12 +29,12 @@ const (
 	secretsFile    = "secrets.json"
 )
 
-// ErrDamaged says that there was an identity and none of its files is good any
+// ErrCorrupt says that there was an identity and none of its files is good any
 // more. The agent must not join anew by itself: the node is still somebody.
-var ErrDamaged = errors.New("the identity of this node is damaged")
+var ErrCorrupt = errors.New("the identity of this node is damaged")
 
-// Folder is the agent's state folder.
-type Folder struct {
+// Dir is the agent's state folder.
+type Dir struct {
 	path   string
 	clock  func() time.Time
 	log    *slog.Logger
@@ -43,21 +43,21 @@ type Folder struct {
 
 // Open makes the folder, 0700, and proves that it can be written: before a
 // token is spent for what could then not be kept.
-func Open(path string, clock func() time.Time, log *slog.Logger) (*Folder, error) {
+func Open(path string, clock func() time.Time, log *slog.Logger) (*Dir, error) {
 	if err := durable.Dir(path); err != nil {
 		return nil, fmt.Errorf("state folder: %w", err)
 	}
-	return &Folder{path: path, clock: clock, log: log}, nil
+	return &Dir{path: path, clock: clock, log: log}, nil
 }
 
-// Look is Open for a reader beside a running agent: it changes nothing.
-func Look(path string, clock func() time.Time, log *slog.Logger) *Folder {
-	return &Folder{path: path, clock: clock, log: log, reader: true}
+// OpenReadOnly is Open for a reader beside a running agent: it changes nothing.
+func OpenReadOnly(path string, clock func() time.Time, log *slog.Logger) *Dir {
+	return &Dir{path: path, clock: clock, log: log, reader: true}
 }
 
-// Sweep removes what an earlier process left half-written. Call it once no
+// RemoveTempFiles removes what an earlier process left half-written. Call it once no
 // other process can be writing.
-func (f *Folder) Sweep() error {
+func (f *Dir) RemoveTempFiles() error {
 	if err := durable.Sweep(f.path); err != nil {
 		return fmt.Errorf("state folder: %w", err)
 	}
@@ -65,12 +65,12 @@ func (f *Folder) Sweep() error {
 }
 
 // Path is where name is, or would be.
-func (f *Folder) Path(name string) string { return filepath.Join(f.path, name) }
+func (f *Dir) Path(name string) string { return filepath.Join(f.path, name) }
 
 // Identity returns the newest good generation, nil where the node never
 // joined. Damaged ones are put aside; when none is left, the error is
 // ErrDamaged.
-func (f *Folder) Identity() (*Identity, error) {
+func (f *Dir) Identity() (*Identity, error) {
 	names, err := f.generations()
 	if err != nil {
 		return nil, err
@@ -92,11 +92,11 @@ func (f *Folder) Identity() (*Identity, error) {
 		return nil, err
 	}
 	return nil, fmt.Errorf("%w: %s; put a good copy back under its own name, or join again with "+
-		"`beckon-agent join` and a new token (made with --replaces and this node's name)", ErrDamaged, f.Path(damaged[len(damaged)-1]))
+		"`beckon-agent join` and a new token (made with --replaces and this node's name)", ErrCorrupt, f.Path(damaged[len(damaged)-1]))
 }
 
 // generations lists the names of identity files, oldest first.
-func (f *Folder) generations() (names []string, err error) {
+func (f *Dir) generations() (names []string, err error) {
 	names, err = f.list(func(name string) bool { return generation(name) > 0 })
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(generation(a), generation(b)) })
 	return names, err
@@ -114,7 +114,7 @@ func generation(name string) int {
 	return max(n, 0)
 }
 
-func (f *Folder) list(wanted func(name string) bool) (names []string, err error) {
+func (f *Dir) list(wanted func(name string) bool) (names []string, err error) {
 	entries, err := os.ReadDir(f.path) // sorted
 	if err != nil {
 		return nil, fmt.Errorf("read state folder: %w", err)
@@ -127,7 +127,7 @@ func (f *Folder) list(wanted func(name string) bool) (names []string, err error)
 	return names, nil
 }
 
-func (f *Folder) read(name string) (*Identity, error) {
+func (f *Dir) read(name string) (*Identity, error) {
 	id := new(Identity)
 	if err := f.load(name, id); err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ func (f *Folder) read(name string) (*Identity, error) {
 
 // load reads a file that must be ours alone. One that others may read is
 // tightened; another user's is refused, but shown to a reader.
-func (f *Folder) load(name string, into any) error {
+func (f *Dir) load(name string, into any) error {
 	path := f.Path(name)
 	info, err := os.Lstat(path)
 	if err != nil {
@@ -165,7 +165,7 @@ func (f *Folder) load(name string, into any) error {
 	return nil
 }
 
-func (f *Folder) quarantine(name string, cause error) error {
+func (f *Dir) quarantine(name string, cause error) error {
 	if f.reader {
 		f.log.Error("damaged file", "path", f.Path(name), "err", cause)
 		return nil
@@ -178,8 +178,8 @@ func (f *Folder) quarantine(name string, cause error) error {
 	return nil
 }
 
-// Keep writes a new generation. The older ones stay until Settle.
-func (f *Folder) Keep(id *Identity) error {
+// SaveIdentity writes a new generation. The older ones stay until Settle.
+func (f *Dir) SaveIdentity(id *Identity) error {
 	names, err := f.generations()
 	if err != nil {
 		return err
@@ -191,8 +191,8 @@ func (f *Folder) Keep(id *Identity) error {
 	return f.write(fmt.Sprintf("%s%06d.json", identityPrefix, next), id)
 }
 
-// Settle removes the older generations, once the newest has worked.
-func (f *Folder) Settle() error {
+// PruneIdentities removes the older generations, once the newest has worked.
+func (f *Dir) PruneIdentities() error {
 	names, err := f.generations()
 	if err != nil {
 		return err
@@ -205,7 +205,7 @@ func (f *Folder) Settle() error {
 	return nil
 }
 
-func (f *Folder) write(name string, v any) error {
+func (f *Dir) write(name string, v any) error {
 	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", name, err)
@@ -216,32 +216,32 @@ func (f *Folder) write(name string, v any) error {
 	return nil
 }
 
-// Revoked marks a node that was shut out.
-type Revoked struct {
+// Revocation marks a node that was shut out.
+type Revocation struct {
 	NodeID string    `json:"node_id"`
 	Name   string    `json:"name,omitempty"`
 	Server string    `json:"server,omitempty"`
 	At     time.Time `json:"at"`
 }
 
-// Ends reports whether the mark is of this identity. A process that was shut
+// AppliesTo reports whether the mark is of this identity. A process that was shut
 // out may leave its mark after another join of the machine: that one is good.
-func (r *Revoked) Ends(id *Identity) bool {
+func (r *Revocation) AppliesTo(id *Identity) bool {
 	return r != nil && (id == nil || r.NodeID == "" || r.NodeID == id.NodeID)
 }
 
 // Revoke keeps that the node was shut out, so that a restart does not ask
 // again; and its id, for a later join of this machine. Its keys go, and with
 // them what only they could open. A machine that has left is nobody, and stays so.
-func (f *Folder) Revoke(node string) error {
-	if err := f.DropSecrets(); err != nil {
+func (f *Dir) Revoke(node string) error {
+	if err := f.DeleteSecrets(); err != nil {
 		return fmt.Errorf("forget secrets: %w", err)
 	}
 	id, err := f.Identity()
 	if err == nil && id == nil {
 		return nil
 	}
-	mark := Revoked{NodeID: node, At: f.clock().UTC()}
+	mark := Revocation{NodeID: node, At: f.clock().UTC()}
 	ours := err == nil && id.NodeID == node // it may be somebody else by now
 	if ours {
 		mark.Name, mark.Server = id.Name, id.Server
@@ -250,14 +250,14 @@ func (f *Folder) Revoke(node string) error {
 		return err
 	}
 	if id, err := f.Identity(); err == nil && id == nil { // it has left in this moment
-		return f.Forget()
+		return f.Reset()
 	}
 	return f.dropIdentity()
 }
 
-// Revoked returns the mark, or nil. A damaged one still is one.
-func (f *Folder) Revoked() (*Revoked, error) {
-	r := new(Revoked)
+// Revocation returns the mark, or nil. A damaged one still is one.
+func (f *Dir) Revocation() (*Revocation, error) {
+	r := new(Revocation)
 	err := f.load(revokedFile, r)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -268,14 +268,14 @@ func (f *Folder) Revoked() (*Revoked, error) {
 	return r, nil
 }
 
-// Forget takes away what belonged to a node that was shut out, what was put
+// Reset takes away what belonged to a node that was shut out, what was put
 // aside included, but for the journal, whose epoch is the machine's.
-func (f *Folder) Forget() error {
+func (f *Dir) Reset() error {
 	return f.dropIdentity(revokedFile, joiningFile, memoFile, secretsFile)
 }
 
 // dropIdentity removes every generation, and more.
-func (f *Folder) dropIdentity(more ...string) error {
+func (f *Dir) dropIdentity(more ...string) error {
 	names, err := f.list(func(name string) bool {
 		original, _, _ := strings.Cut(name, ".corrupt-")
 		return generation(original) > 0

@@ -51,8 +51,8 @@ func TestDamagedGenerationFallsBackToTheOlder(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := open(t)
 			first, second := a.identity("node_1"), a.identity("node_1")
-			p.must(p.Keep(first))
-			p.must(p.Keep(second))
+			p.must(p.SaveIdentity(first))
+			p.must(p.SaveIdentity(second))
 			p.is(second)
 			p.must(damage(p.Path(newer)))
 			p.reopen()
@@ -62,7 +62,7 @@ func TestDamagedGenerationFallsBackToTheOlder(t *testing.T) {
 			}
 			p.is(first) // and again
 			third := a.identity("node_1")
-			p.must(p.Keep(third))
+			p.must(p.SaveIdentity(third))
 			p.is(third)
 		})
 	}
@@ -74,8 +74,8 @@ func TestNoGoodGenerationIsNoNewNode(t *testing.T) {
 	for name, damage := range damages {
 		t.Run(name, func(t *testing.T) {
 			p := open(t)
-			p.must(p.Keep(a.identity("node_1")))
-			p.must(p.Keep(a.identity("node_1")))
+			p.must(p.SaveIdentity(a.identity("node_1")))
+			p.must(p.SaveIdentity(a.identity("node_1")))
 			good, err := os.ReadFile(p.Path(older))
 			p.must(err)
 			p.must(damage(p.Path(older)))
@@ -83,7 +83,7 @@ func TestNoGoodGenerationIsNoNewNode(t *testing.T) {
 			for range 2 {
 				p.reopen()
 				id, err := p.Identity()
-				if id != nil || !errors.Is(err, state.ErrDamaged) {
+				if id != nil || !errors.Is(err, state.ErrCorrupt) {
 					t.Fatalf("got %+v, %v", id, err)
 				}
 				for _, want := range []string{p.Path(newer + aside), "put a good copy back under its own name", "beckon-agent join"} {
@@ -104,12 +104,12 @@ func TestNeverJoinedIsNoError(t *testing.T) {
 	p := open(t)
 	p.must(os.WriteFile(p.Path("identity-000001.json.bak"), nil, 0o600))
 	p.must(os.WriteFile(p.Path("journal.db.corrupt-1"), nil, 0o600))
-	for name, folder := range map[string]*state.Folder{"agent": p.Folder, "reader": p.look()} {
+	for name, folder := range map[string]*state.Dir{"agent": p.Dir, "reader": p.look()} {
 		if id, err := folder.Identity(); id != nil || err != nil {
 			t.Errorf("%s: %+v, %v", name, id, err)
 		}
 	}
-	if revoked, err := p.Revoked(); revoked != nil || err != nil {
+	if revoked, err := p.Revocation(); revoked != nil || err != nil {
 		t.Errorf("%+v, %v", revoked, err)
 	}
 }
@@ -118,37 +118,37 @@ func TestNeverJoinedIsNoError(t *testing.T) {
 func TestCopiesBesideAreNoGenerations(t *testing.T) {
 	p, a := open(t), newAuthority(t)
 	first, second := a.identity("node_1"), a.identity("node_1")
-	p.must(p.Keep(first))
+	p.must(p.SaveIdentity(first))
 	data, err := os.ReadFile(p.Path(older))
 	p.must(err)
 	copies := []string{"identity-000009.json.bak", "identity-000009.json~", "identity-copy.json", "identity-.json", "identity-000001 (1).json", "identity-0.json", "identity--5.json"}
 	for _, name := range copies {
 		p.must(os.WriteFile(p.Path(name), data, 0o600))
 	}
-	p.must(p.Keep(second))
+	p.must(p.SaveIdentity(second))
 	p.is(second)
-	p.must(p.Settle())
+	p.must(p.PruneIdentities())
 	p.is(second)
 	p.holds(append(copies, newer)...)
 }
 
 func TestGenerationsAreSettledOnceTheNewestHasWorked(t *testing.T) {
 	p, a := open(t), newAuthority(t)
-	p.must(p.Settle())
+	p.must(p.PruneIdentities())
 	p.holds()
 	ids := []*state.Identity{a.identity("node_1"), a.identity("node_1"), a.identity("node_1")}
 	for i, id := range ids {
-		p.must(p.Keep(id))
+		p.must(p.SaveIdentity(id))
 		p.is(id)
 		if len(p.names()) != i+1 {
 			t.Errorf("an older one went too early: %v", p.names())
 		}
 	}
-	p.must(p.Settle())
+	p.must(p.PruneIdentities())
 	p.holds("identity-000003.json")
 	p.is(ids[2])
-	p.must(p.Settle())
-	p.must(p.Keep(ids[0]))
+	p.must(p.PruneIdentities())
+	p.must(p.SaveIdentity(ids[0]))
 	p.holds("identity-000003.json", "identity-000004.json")
 	p.is(ids[0])
 	for _, name := range []string{"identity-1000000.json", "identity-999999.json"} {
@@ -162,7 +162,7 @@ func TestGenerationsAreSettledOnceTheNewestHasWorked(t *testing.T) {
 func TestFilesAreOursAlone(t *testing.T) {
 	p, a := open(t), newAuthority(t)
 	id := a.identity("node_1")
-	p.must(p.Keep(id))
+	p.must(p.SaveIdentity(id))
 	_, err := p.JoinKey("bkn_join_a")
 	p.must(err)
 	p.must(p.Revoke("node_0"))
@@ -180,7 +180,7 @@ func TestFilesAreOursAlone(t *testing.T) {
 	p.is(id)
 	_, err = p.JoinKey("bkn_join_a")
 	p.must(err)
-	_, err = p.Revoked()
+	_, err = p.Revocation()
 	p.must(err)
 	for _, name := range []string{older, "joining.json", "revoked.json"} {
 		p.mode(name, 0o600)
@@ -202,8 +202,8 @@ func (p *place) mode(name string, want os.FileMode) {
 func TestOtherOwner(t *testing.T) {
 	p, a := open(t), newAuthority(t)
 	first := a.identity("node_1")
-	p.must(p.Keep(first))
-	p.must(p.Keep(a.identity("node_2")))
+	p.must(p.SaveIdentity(first))
+	p.must(p.SaveIdentity(a.identity("node_2")))
 	if os.Geteuid() != 0 {
 		testenv.Missing(t, "to give a file away needs root: run the tests with sudo")
 	}
@@ -224,8 +224,8 @@ func TestLookChangesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := open(t)
 			first := a.identity("node_1")
-			p.must(p.Keep(first))
-			p.must(p.Keep(a.identity("node_1")))
+			p.must(p.SaveIdentity(first))
+			p.must(p.SaveIdentity(a.identity("node_1")))
 			p.must(os.WriteFile(p.Path(".tmp-1"), nil, 0o600))
 			p.must(damage(p.Path(newer)))
 			before := fmt.Sprint(p.names())
@@ -234,7 +234,7 @@ func TestLookChangesNothing(t *testing.T) {
 			}
 			p.must(damage(p.Path(older)))
 			_, err := p.look().Identity()
-			if !errors.Is(err, state.ErrDamaged) || !strings.Contains(err.Error(), p.Path(newer)) {
+			if !errors.Is(err, state.ErrCorrupt) || !strings.Contains(err.Error(), p.Path(newer)) {
 				t.Errorf("nothing is good, and it says %v", err)
 			}
 			before = strings.ReplaceAll(before, ".elsewhere", "")
@@ -243,7 +243,7 @@ func TestLookChangesNothing(t *testing.T) {
 			}
 		})
 	}
-	missing := state.Look(filepath.Join(t.TempDir(), "none"), clock, nil)
+	missing := state.OpenReadOnly(filepath.Join(t.TempDir(), "none"), clock, nil)
 	if _, err := missing.Identity(); err == nil {
 		t.Error("there is no folder, and no error")
 	}
@@ -252,13 +252,13 @@ func TestLookChangesNothing(t *testing.T) {
 func TestSweepTakesWhatDiedHalfWritten(t *testing.T) {
 	p, a := open(t), newAuthority(t)
 	id := a.identity("node_1")
-	p.must(p.Keep(id))
+	p.must(p.SaveIdentity(id))
 	for _, name := range []string{".tmp-1", ".tmp-22"} {
 		p.must(os.WriteFile(p.Path(name), []byte(`{"node_id": "node_9"`), 0o600))
 	}
 	p.reopen()
 	p.is(id)
-	p.must(p.Sweep())
+	p.must(p.RemoveTempFiles())
 	p.holds(older)
 	p.is(id)
 }
@@ -270,7 +270,7 @@ func TestUnwritableFolder(t *testing.T) {
 	p.reopen()
 	a := newAuthority(t)
 	id := a.identity("node_1")
-	p.must(p.Keep(id))
+	p.must(p.SaveIdentity(id))
 	filler, err := os.Create(p.Path("filler"))
 	p.must(err)
 	for err == nil {
@@ -281,7 +281,7 @@ func TestUnwritableFolder(t *testing.T) {
 		t.Errorf("on a full disk: %v", err)
 	}
 	for name, do := range map[string]func() error{
-		"keep":     func() error { return p.Keep(a.identity("node_1")) },
+		"keep":     func() error { return p.SaveIdentity(a.identity("node_1")) },
 		"join key": func() error { _, err := p.JoinKey("bkn_join_a"); return err },
 		"revoke":   func() error { return p.Revoke("node_1") },
 	} {
@@ -296,7 +296,7 @@ func TestUnwritableFolder(t *testing.T) {
 	if _, err := state.Open(dir, clock, nil); err == nil || !strings.Contains(err.Error(), "cannot be written") {
 		t.Errorf("on a read-only disk: %v", err)
 	}
-	if got, err := state.Look(dir, clock, nil).Identity(); err != nil || got.Certificate != id.Certificate {
+	if got, err := state.OpenReadOnly(dir, clock, nil).Identity(); err != nil || got.Certificate != id.Certificate {
 		t.Errorf("a reader needs no more: %v", err)
 	}
 }
@@ -321,17 +321,17 @@ func TestKeyIsAsOpenSSLReadsIt(t *testing.T) {
 // anew: that identity is good.
 func TestMarkEndsItsOwnIdentityOnly(t *testing.T) {
 	for _, c := range []struct {
-		mark *state.Revoked
+		mark *state.Revocation
 		id   *state.Identity
 		want bool
 	}{
 		{nil, &state.Identity{NodeID: "node_1"}, false},
-		{&state.Revoked{NodeID: "node_1"}, &state.Identity{NodeID: "node_1"}, true},
-		{&state.Revoked{NodeID: "node_1"}, &state.Identity{NodeID: "node_2"}, false},
-		{&state.Revoked{NodeID: "node_1"}, nil, true},
-		{&state.Revoked{}, &state.Identity{NodeID: "node_2"}, true}, // a damaged mark still is one
+		{&state.Revocation{NodeID: "node_1"}, &state.Identity{NodeID: "node_1"}, true},
+		{&state.Revocation{NodeID: "node_1"}, &state.Identity{NodeID: "node_2"}, false},
+		{&state.Revocation{NodeID: "node_1"}, nil, true},
+		{&state.Revocation{}, &state.Identity{NodeID: "node_2"}, true}, // a damaged mark still is one
 	} {
-		if got := c.mark.Ends(c.id); got != c.want {
+		if got := c.mark.AppliesTo(c.id); got != c.want {
 			t.Errorf("%+v of %+v: %v", c.mark, c.id, got)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // Trusted is what the node holds against all that claims to come from its server.
 func (id *Identity) Trusted() (t seal.Trusted, err error) {
-	t.Generation = id.Generation
+	t.Generation = id.TrustGeneration
 	for _, text := range id.CAs {
 		ca, err := seal.ParseCertificate(text)
 		if err != nil {
@@ -21,16 +21,16 @@ func (id *Identity) Trusted() (t seal.Trusted, err error) {
 	return t, err
 }
 
-// Follows reports whether the node trusts what that trust document says, and has a
+// HasCurrentTrust reports whether the node trusts what that trust document says, and has a
 // certificate of its newest CA.
-func (id *Identity) Follows(generation int64) bool {
+func (id *Identity) HasCurrentTrust(generation int64) bool {
 	t, err := id.Trusted()
-	return err == nil && id.Generation == generation && id.leaf.CheckSignatureFrom(t.CAs[0]) == nil
+	return err == nil && id.TrustGeneration == generation && id.leaf.CheckSignatureFrom(t.CAs[0]) == nil
 }
 
-// Trust has the node trust what a verified trust document says.
-func (id *Identity) Trust(t seal.Trusted, doc api.TrustDocument) {
-	id.Generation, id.CAs, id.SigningCertificates = t.Generation, nil, doc.SigningCertificates
+// SetTrust has the node trust what a verified trust document says.
+func (id *Identity) SetTrust(t seal.Trusted, doc api.TrustDocument) {
+	id.TrustGeneration, id.CAs, id.SigningCertificates = t.Generation, nil, doc.SigningCertificates
 	for _, ca := range t.CAs {
 		id.CAs = append(id.CAs, seal.EncodeCertificate(ca))
 	}
@@ -48,6 +48,6 @@ func (id *Identity) WithTrust(e api.Envelope) (*Identity, error) {
 		return nil, err
 	}
 	next := *id
-	next.Trust(t, doc)
+	next.SetTrust(t, doc)
 	return &next, nil
 }

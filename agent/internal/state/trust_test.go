@@ -14,7 +14,7 @@ import (
 // for it, then a certificate of the new one, then forgets the old one.
 func TestTrustIsFollowed(t *testing.T) {
 	p, old, next := open(t), newAuthority(t), newAuthority(t)
-	p.must(p.Keep(old.identity("node_1")))
+	p.must(p.SaveIdentity(old.identity("node_1")))
 	id, err := p.Identity()
 	p.must(err)
 	cross := old.sign(next.cert, old.cert, next.key.Public())
@@ -28,7 +28,7 @@ func TestTrustIsFollowed(t *testing.T) {
 	staged.CAs, staged.SigningCertificates = texts(next, old)
 
 	learnt, err := id.WithTrust(old.trust("node_1", staged))
-	if err != nil || !slices.Equal(learnt.CAs, staged.CAs) || learnt.Generation != 2 || len(id.CAs) != 1 {
+	if err != nil || !slices.Equal(learnt.CAs, staged.CAs) || learnt.TrustGeneration != 2 || len(id.CAs) != 1 {
 		t.Fatalf("it trusts %+v, %v", learnt, err)
 	}
 	key, csr := old.newKey()
@@ -44,7 +44,7 @@ func TestTrustIsFollowed(t *testing.T) {
 		"before": {id, 1, true}, "when it is staged": {id, 2, false}, "with a certificate of the old CA": {learnt, 2, false},
 		"renewed": {renewed, 2, true}, "when it is finished": {renewed, 3, false},
 	} {
-		if c.id.Follows(c.generation) != c.want {
+		if c.id.HasCurrentTrust(c.generation) != c.want {
 			t.Errorf("%s it follows: %v", name, !c.want)
 		}
 	}
@@ -55,7 +55,7 @@ func TestTrustIsFollowed(t *testing.T) {
 	if err != nil || !slices.Equal(last.CAs, finished.CAs) {
 		t.Fatalf("at the end it trusts %+v, %v", last, err)
 	}
-	p.must(p.Keep(last))
+	p.must(p.SaveIdentity(last))
 	p.reopen()
 	p.is(last)
 

@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 
 // beAgent is what `beckon-agent join` does.
 func beAgent(fault string) error {
-	cfg := agent.Config{State: os.Getenv("BECKON_AGENT_STATE"), Version: "0.0.0-test", Wrap: func(next http.RoundTripper) http.RoundTripper {
+	cfg := agent.Config{StateDir: os.Getenv("BECKON_AGENT_STATE"), Version: "0.0.0-test", WrapTransport: func(next http.RoundTripper) http.RoundTripper {
 		return faulty{next, agentFaults[fault]}
 	}}
 	o := agent.JoinOptions{URL: os.Getenv("BECKON_AGENT_URL"), Token: os.Getenv("BECKON_JOIN_TOKEN"), Pin: os.Getenv("BECKON_CA_SHA256")}
