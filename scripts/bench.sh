@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Measures the built programs beside their limits and prints a table; it takes
-# about three minutes. What is measured gets the first CPU to itself, what
-# calls it the others. Arguments go to the benchmarks.
+# Benchmarks the binaries against baselines from the same run and prints a
+# table. It takes about three minutes. The process under test is pinned to the
+# first CPU and the load generator to the rest. Arguments go to the test binary.
 #
-#   scripts/bench.sh -test.bench Wake -test.count 6   one of them, again and again: benchstat reads it
-#   BENCH_NODES=100 scripts/bench.sh                  with fewer idle nodes than 1,000
+#   scripts/bench.sh -test.bench Wake -test.count 6   repeat one, for benchstat
+#   BENCH_NODES=100 scripts/bench.sh                  idle nodes (default: 1000)
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
@@ -13,7 +13,8 @@ cd "$root"
 dir=$(mktemp -d "${TMPDIR:-/tmp}/beckon-bench.XXXXXX")
 trap 'rm -rf "$dir"' EXIT
 go test -c -o "$dir/bench.test" ./e2e/bench
-CGO_ENABLED=0 go build -o "$dir" ./server/cmd/beckon ./agent/cmd/beckon-agent # what is built once more on fewer CPUs is then quick
+# Warm the build cache while all CPUs are still available.
+CGO_ENABLED=0 go build -o "$dir" ./server/cmd/beckon ./agent/cmd/beckon-agent
 
 pin=()
 last=$(($(nproc --all) - 1))

@@ -1,19 +1,19 @@
 #!/usr/bin/env bash
-# Holds the OpenAPI documents to those of a release: what breaks its callers
-# must come with a higher protocol.
+# Compares the OpenAPI documents with those of a release. A breaking change
+# requires a higher protocol version.
 #
-#   scripts/compatible.sh OASDIFF TAG
+#	scripts/compatible.sh OASDIFF TAG
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 cd "$root"
-(($# == 2)) || die "give the path of oasdiff and the tag of a release, as make check does"
+(($# == 2)) || die "usage: scripts/compatible.sh OASDIFF TAG"
 oasdiff=$1
 release=$2
 
-# levels are where the protocol differs from what oasdiff takes for granted:
-# callers take words that they do not know, and the operator surface refuses
-# members and parameters that it does not know (PROTOCOL.md section 15).
+# levels overrides oasdiff's default severities: clients tolerate unknown enum
+# values, and the operator API rejects unknown fields and parameters. See
+# PROTOCOL.md, "Compatibility".
 levels() {
 	cat <<-END
 		response-property-enum-value-added info
@@ -22,13 +22,13 @@ levels() {
 	END
 }
 
-# protocol reads the integer from the source of package api.
+# protocol extracts api.Protocol from the Go source on stdin.
 protocol() { sed -n 's/^const Protocol = \([0-9]*\)$/\1/p'; }
 
-was=$(git show "$release:api/protocol.go" | protocol)
-now=$(protocol <api/protocol.go)
-if ((now > was)); then
-	say "the protocol rose from $was to $now since $release, so the documents may break with it"
+released=$(git show "$release:api/protocol.go" | protocol)
+current=$(protocol <api/protocol.go)
+if ((current > released)); then
+	log "protocol changed from $released to $current since $release; breaking changes are allowed"
 	exit
 fi
 broken=()
@@ -36,4 +36,4 @@ for document in schema/openapi/agent.yaml schema/openapi/operator.yaml; do
 	"$oasdiff" breaking --fail-on ERR --severity-levels <(levels) \
 		<(git show "$release:$document") "$document" || broken+=("$document")
 done
-((${#broken[@]} == 0)) || die "${broken[*]}: this breaks callers of $release; undo it, or raise api.Protocol and serve both"
+((${#broken[@]} == 0)) || die "${broken[*]}: breaking change since $release; revert it, or increment api.Protocol and serve both versions"

@@ -1,24 +1,21 @@
 #!/usr/bin/env bash
-# The product on one machine: builds it, starts a server and an agent, joins the
-# agent as node web-1, deploys a small web program, and says where all of it is.
-# The program runs as a container, or without Docker as a process of the agent's.
-# It runs until Ctrl-C and leaves nothing behind.
+# Runs Beckon on one machine: builds it, starts a server, joins an agent as node
+# web-1 and deploys a small web app. The app runs as a container, or as a process
+# if Docker is unavailable. Ctrl-C stops the demo and removes what it created.
 #
-#   DEMO_ONCE=1            ends when the app has answered: 0, or 1 when not
-#   DEMO_RUNTIME=process   does without Docker though there is one
+#   DEMO_ONCE=1            exit as soon as the app responds (status 1 on failure)
+#   DEMO_RUNTIME=process   run the app as a process even if Docker is available
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 cd "$root"
 
-dir='' server='' agent='' node_id='' image='' # what cleanup has to undo
+dir='' server='' agent='' node_id='' image='' # resources to clean up
 node=web-1
 app=hello
 runtime=${DEMO_RUNTIME:-docker}
 
-# --- undoing ---------------------------------------------------------------
-
-# stop ends a process of ours: politely, and after ten seconds for sure.
+# stop sends SIGTERM to a process, then SIGKILL after ten seconds.
 stop() {
 	[[ -n $1 ]] || return 0
 	kill "$1" 2>/dev/null || return 0
@@ -29,19 +26,19 @@ stop() {
 	done
 }
 
-# remove_app has the agent end what it runs, while both are there to do so.
+# remove_app removes the app. The server and the agent must still be running.
 remove_app() {
 	[[ -n $node_id ]] || return 0
 	timeout 30 bin/beckon app remove "$app" --timeout 20s
 }
 
-# remove_containers removes what the agent of this demo made, and nothing else.
+# remove_containers removes the containers created by the demo's agent.
 remove_containers() {
 	[[ -n $node_id && $runtime == docker ]] || return 0
 	timeout 30 docker ps -aq --filter "label=beckon.node=$node_id" | xargs -r timeout 60 docker rm -f -v
 }
 
-# remove_image removes the image, and its short name where that is still ours.
+# remove_image removes the image, and the latest tag if it still points to it.
 remove_image() {
 	[[ -n $image ]] || return 0
 	local id
@@ -50,7 +47,7 @@ remove_image() {
 	docker rmi "$image"
 }
 
-# cleanup goes on whatever fails in it, and cannot be interrupted.
+# cleanup ignores errors and signals so that it always runs to completion.
 cleanup() {
 	local code=$?
 	trap '' INT TERM HUP
@@ -65,27 +62,24 @@ cleanup() {
 	exit "$code"
 }
 
-# show_logs shows how the logs end: they go with the folder.
+# show_logs prints the tail of each log before the directory is deleted.
 show_logs() {
 	local log
 	for log in server agent cli; do
 		[[ -s $dir/$log.log ]] || continue
-		say "the last lines of $log.log:"
+		log "last lines of $log.log:"
 		tail -n 15 "$dir/$log.log" >&2
 	done
 }
 
-# interrupted ends the demo as asked, which is no failure.
+# interrupted handles Ctrl-C, which is the normal way to stop the demo.
 interrupted() {
 	printf '\n' >&2
-	say "stops, and removes what it made"
+	log "stopping and cleaning up"
 	exit 0
 }
 
-# --- doing -----------------------------------------------------------------
-
-# free_port prints the port of 127.0.0.1 it was asked for when that is free,
-# else another.
+# free_port prints the given loopback port if it is free, or else a random one.
 free_port() {
 	local port=$1
 	while (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; do
@@ -94,9 +88,9 @@ free_port() {
 	echo "$port"
 }
 
-# within runs a command until it succeeds, for at most so many seconds, and
-# ends early when the server or the agent has gone.
-within() {
+# wait_for SECONDS COMMAND... retries a command until it succeeds. It fails on
+# timeout, or as soon as the server or the agent exits.
+wait_for() {
 	local end=$((SECONDS + $1)) pid
 	shift
 	until "$@" >/dev/null 2>&1; do
@@ -108,8 +102,8 @@ within() {
 	done
 }
 
-# ask asks a listener on this machine; a proxy has no part in it.
-ask() { curl -sf --noproxy '*' --max-time 5 "$@"; }
+# http_get fetches a local URL, bypassing any proxy.
+http_get() { curl -sf --noproxy '*' --max-time 5 "$@"; }
 
 start_server() {
 	local agent_port operator_port
@@ -117,13 +111,13 @@ start_server() {
 	operator_port=$(free_port 8080)
 	export BECKON_URL=http://127.0.0.1:$operator_port
 	unset BECKON_CA_SHA256
-	say "starts the server on $BECKON_URL, for agents on https://127.0.0.1:$agent_port"
-	# Apart from this script, so that Ctrl-C reaches the script alone.
+	log "starting the server (operator API: $BECKON_URL, agent API: https://127.0.0.1:$agent_port)"
+	# setsid prevents Ctrl-C from reaching the server before cleanup has run.
 	setsid bin/beckon server --data "$dir/server" --agent-listen "127.0.0.1:$agent_port" \
 		--operator-listen "127.0.0.1:$operator_port" --agent-url "https://127.0.0.1:$agent_port" \
 		>"$dir/server.out" 2>"$dir/server.log" </dev/null &
 	server=$!
-	within 30 ask "$BECKON_URL/readyz" || die "the server did not become ready"
+	wait_for 30 http_get "$BECKON_URL/readyz" || die "the server did not become ready"
 	BECKON_TOKEN=$(sed -n 's/^operator token: *//p' "$dir/server.out")
 	[[ -n $BECKON_TOKEN ]] || die "the server printed no operator token"
 	export BECKON_TOKEN
@@ -136,48 +130,48 @@ start_server() {
 
 start_agent() {
 	local line words
-	line=$(bin/beckon token create --name "$node" --auto-approve 2>>"$dir/cli.log") || die "the server made no join token"
-	say "joins this machine as node $node"
+	line=$(bin/beckon token create --name "$node" --auto-approve 2>>"$dir/cli.log") ||
+		die "cannot create a join token"
+	log "joining this machine as node $node"
 	read -ra words <<<"$line"
 	PATH=$root/bin:$PATH setsid "${words[@]}" --state "$dir/agent" >"$dir/agent.log" 2>&1 </dev/null &
 	agent=$!
-	within 30 online || die "the node did not come online"
+	wait_for 30 online || die "the node did not come online"
 	node_id=$(bin/beckon node show "$node" -o json | jq -r .id)
 }
 
 online() { bin/beckon node show "$node" -o json | jq -e '.presence == "online"'; }
 
-# make_program makes what is to run: one static program.
-make_program() {
-	mkdir "$dir/program"
-	CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o "$dir/program/demoweb" ./scripts/demoweb
+# build_app builds the demo app as a static binary.
+build_app() {
+	mkdir "$dir/app"
+	CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o "$dir/app/demoweb" ./scripts/demoweb
 }
 
-# make_image makes an image that holds the program: it needs no builder and no
-# registry. The short name is for the examples of the README.
-make_image() {
+# build_image imports the binary as an image, which needs no builder or
+# registry. The README examples use the latest tag.
+build_image() {
 	image=beckon-demo:${dir##*.}
-	tar -C "$dir/program" -c demoweb |
+	tar -C "$dir/app" -c demoweb |
 		docker import --change 'ENTRYPOINT ["/demoweb"]' --change 'EXPOSE 8080' --change 'USER 65534:65534' - "$image" >/dev/null
 	docker tag "$image" beckon-demo:latest
 }
 
 deploy() {
-	local what=(app put "$app" --image "$image")
-	[[ $runtime == docker ]] || what=(app push "$app" "$dir/program" --command ./demoweb)
-	say "deploys the app $app, as a ${runtime/docker/container}"
-	bin/beckon "${what[@]}" --port 8080 --node "$node" --observe 2s \
-		--env "NODE=$node" --env "APP=$app" >>"$dir/cli.log" 2>&1 || die "the server did not take the app"
-	bin/beckon deploy "$app" --timeout 2m >>"$dir/cli.log" 2>&1 || die "the app does not run"
+	local create_args=(app put "$app" --image "$image")
+	[[ $runtime == docker ]] || create_args=(app push "$app" "$dir/app" --command ./demoweb)
+	log "deploying app $app as a ${runtime/docker/container}"
+	bin/beckon "${create_args[@]}" --port 8080 --node "$node" --observe 2s \
+		--env "NODE=$node" --env "APP=$app" >>"$dir/cli.log" 2>&1 || die "cannot create the app"
+	bin/beckon deploy "$app" --timeout 2m >>"$dir/cli.log" 2>&1 || die "deployment failed"
 	local publish
 	publish=$(bin/beckon deployment list --app "$app" -o json | jq -r '.items[0].instance.publish')
 	url=http://$publish
-	within 20 ask "$url" || die "the app runs, but does not answer on $url"
+	wait_for 20 http_get "$url" || die "the app is running but does not respond at $url"
 }
 
-# held prints how many milliseconds lay between the POST of the deploy and the
-# agent holding its command.
-held() {
+# ack_latency_ms prints the time from queuing the deploy command to its ack.
+ack_latency_ms() {
 	local created acked
 	read -r created acked < <(bin/beckon command list --app "$app" -o json |
 		jq -r '.items | map(select(.kind == "deploy")) | .[0] | "\(.created_at) \(.acked_at)"')
@@ -191,44 +185,44 @@ summary() {
 
 		  App       $url
 		  Try       curl $url
-		  Speed     the agent held the command $1 ms after the POST
+		  Latency   the agent acknowledged the command after $1 ms
 
 		  More      in another terminal: source $dir/env
-		            then beckon status, beckon logs $app, or the README's curl lines
+		            then beckon status, beckon logs $app, or the README's curl examples
 		  Data      $dir/server and $dir/agent
 		  Logs      $dir/server.log and $dir/agent.log
-		  Programs  $root/bin/beckon and $root/bin/beckon-agent
+		  Binaries  $root/bin/beckon and $root/bin/beckon-agent
 
 	TEXT
 }
 
 main() {
-	[[ $runtime == docker || $runtime == process ]] || die "DEMO_RUNTIME is docker or process, not \"$runtime\""
+	[[ $runtime == docker || $runtime == process ]] || die "invalid DEMO_RUNTIME \"$runtime\" (must be docker or process)"
 	"$root/scripts/setup.sh" demo
 	if [[ $runtime == docker ]] && ! timeout 10 docker version >/dev/null 2>&1; then
-		say "no Docker engine answers, so the app runs as a process of the agent's"
+		log "Docker is unavailable; running the app as a process"
 		runtime=process
 	fi
 	trap cleanup EXIT
 	trap interrupted INT TERM HUP
 	dir=$(mktemp -d "${TMPDIR:-/tmp}/beckon-demo.XXXXXX")
-	say "builds the programs"
+	log "building the binaries"
 	make -s build
-	make_program
-	[[ $runtime != docker ]] || make_image
+	build_app
+	[[ $runtime != docker ]] || build_image
 	start_server
 	start_agent
 	deploy
 	local ms
-	ms=$(held)
+	ms=$(ack_latency_ms)
 	if [[ ${DEMO_ONCE:-} == 1 ]]; then
-		say "the app answered on $url; the agent held the command $ms ms after the POST"
+		log "the app responded at $url; the agent acknowledged the command after $ms ms"
 		return
 	fi
 	summary "$ms"
-	say "runs until Ctrl-C, which removes all of it"
+	log "press Ctrl-C to stop the demo and delete its data"
 	wait -n "$server" "$agent" || true
-	die "the server or the agent has ended by itself"
+	die "the server or the agent exited unexpectedly"
 }
 
 main

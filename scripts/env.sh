@@ -1,28 +1,27 @@
 # shellcheck shell=bash
-# What every script here begins with: the toolchain, the root of the
-# repository, and how to talk to a person. It is sourced, never run.
+# Shared settings and helpers. The other scripts source this file.
 
 export GOTOOLCHAIN=go1.27.3
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 export root
-me=$(basename "$0" .sh)
+script_name=$(basename "$0" .sh)
 
-# say tells the person what is being done.
-say() { printf '%s: %s\n' "$me" "$*" >&2; }
+# log prints a message to stderr.
+log() { printf '%s: %s\n' "$script_name" "$*" >&2; }
 
-# die says what is wrong and what to do, and ends the script.
+# die prints an error and exits with status 1.
 die() {
-	say "$*"
+	log "$*"
 	exit 1
 }
 
-# have reports whether a program is on the PATH.
+# have reports whether a command is on the PATH.
 have() { command -v "$1" >/dev/null 2>&1; }
 
-# as_root runs a command as root: directly, or by sudo.
+# as_root runs a command as root, using sudo if necessary.
 as_root() {
 	if [[ $EUID -eq 0 ]]; then "$@"; else sudo "$@"; fi
 }
 
-# can_be_root reports whether as_root can work.
+# can_be_root reports whether the user is root or sudo is installed.
 can_be_root() { [[ $EUID -eq 0 ]] || have sudo; }

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs each fuzz target for FUZZ_TIME (a minute unless said), one after the
-# other, and stops at the first finding. go test keeps that one as a seed.
+# Runs each fuzz target for FUZZ_TIME (default: 1m) and stops at the first
+# failure. go test saves the failing input under testdata/fuzz; commit it.
 #
-#   scripts/fuzz.sh [NAME]    only targets whose name holds NAME
+#   scripts/fuzz.sh [NAME]    run only targets whose name contains NAME
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
@@ -10,8 +10,8 @@ cd "$root"
 
 found=0
 while IFS=: read -r file name; do
-	say "fuzz: $name"
+	log "running $name"
 	go test -run '^$' -fuzz "^$name\$" -fuzztime "${FUZZ_TIME:-1m}" "./${file%/*}"
 	found=$((found + 1))
 done < <(git grep -o "^func Fuzz[A-Za-z]*${1-}[A-Za-z]*" -- '*_test.go' | sed 's/func //')
-((found > 0)) || die "there is no fuzz target ${1-}"
+((found > 0)) || die "no fuzz target matches ${1-}"

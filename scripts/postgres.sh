@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# A PostgreSQL cluster to throw away: in a folder of its own, on 127.0.0.1 and a
-# free port, with a password of its own. It touches no other cluster.
+# Runs a command against a temporary PostgreSQL cluster, which has its own
+# directory, loopback port and password. Existing clusters are not affected.
 #
-#   scripts/postgres.sh run CMD…   runs CMD with BECKON_TEST_POSTGRES set to the
-#                                  cluster's URL, and ends as CMD does
-#   scripts/postgres.sh found      exits 0 when PostgreSQL is installed
+#   scripts/postgres.sh run CMD...   run CMD with BECKON_TEST_POSTGRES set to the
+#                                    cluster's URL, and exit with its status
+#   scripts/postgres.sh installed    exit 0 if PostgreSQL is installed
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 
-# programs prints the folder with the newest initdb there is.
-programs() {
+# find_bin_dir prints the directory of the newest installed initdb.
+find_bin_dir() {
 	local newest
 	newest=$(find /usr/lib/postgresql -mindepth 3 -maxdepth 3 -name initdb 2>/dev/null | sort -V | tail -n 1)
 	newest=${newest:-$(command -v initdb || true)}
@@ -22,14 +22,14 @@ as_owner() {
 	if [[ $EUID -eq 0 ]]; then runuser -u postgres -- "$@"; else "$@"; fi
 }
 
-# make_cluster makes a cluster in $folder/data that is fast and forgets.
-make_cluster() {
-	(umask 077 && head -c 18 /dev/urandom | base64 | tr '+/' '-_' >"$folder/password")
-	: >"$folder/log"
-	if [[ $EUID -eq 0 ]]; then chown -R postgres: "$folder"; fi
-	as_owner "$bin/initdb" -D "$folder/data" -U beckon --pwfile="$folder/password" \
-		--auth=scram-sha-256 -E UTF8 --locale=C.UTF-8 --no-sync >"$folder/log" 2>&1 || failed "make"
-	cat >>"$folder/data/postgresql.conf" <<-'CONF'
+# create_cluster initializes $dir/data with durability disabled for speed.
+create_cluster() {
+	(umask 077 && head -c 18 /dev/urandom | base64 | tr '+/' '-_' >"$dir/password")
+	: >"$dir/log"
+	if [[ $EUID -eq 0 ]]; then chown -R postgres: "$dir"; fi
+	as_owner "$bin/initdb" -D "$dir/data" -U beckon --pwfile="$dir/password" \
+		--auth=scram-sha-256 -E UTF8 --locale=C.UTF-8 --no-sync >"$dir/log" 2>&1 || failed "create"
+	cat >>"$dir/data/postgresql.conf" <<-'CONF'
 		listen_addresses = '127.0.0.1'
 		unix_socket_directories = ''
 		max_connections = 200
@@ -39,12 +39,12 @@ make_cluster() {
 	CONF
 }
 
-# start_cluster starts it on a free port. Somebody may take a port between the
-# choice and the start, so it tries some.
+# start_cluster starts the cluster on a random port, trying another if that one
+# is in use.
 start_cluster() {
 	for _ in 1 2 3 4 5; do
-		port=$((20000 + RANDOM % 10000)) # the tests have those above
-		if as_owner "$bin/pg_ctl" -D "$folder/data" -o "-p $port" -l "$folder/log" -w -t 60 start >/dev/null 2>&1; then
+		port=$((20000 + RANDOM % 10000)) # the tests use ports from 30000 up
+		if as_owner "$bin/pg_ctl" -D "$dir/data" -o "-p $port" -l "$dir/log" -w -t 60 start >/dev/null 2>&1; then
 			return
 		fi
 	done
@@ -52,37 +52,37 @@ start_cluster() {
 }
 
 failed() {
-	tail -n 20 "$folder/log" >&2
-	die "could not $1 a PostgreSQL cluster in $folder: its log is above"
+	tail -n 20 "$dir/log" >&2
+	die "cannot $1 a PostgreSQL cluster in $dir; see the log above"
 }
 
 stop_cluster() {
-	if [[ -f $folder/data/postmaster.pid ]]; then
-		as_owner "$bin/pg_ctl" -D "$folder/data" -m immediate -w stop >/dev/null 2>&1 || say "could not stop the cluster in $folder"
+	if [[ -f $dir/data/postmaster.pid ]]; then
+		as_owner "$bin/pg_ctl" -D "$dir/data" -m immediate -w stop >/dev/null 2>&1 || log "could not stop the cluster in $dir"
 	fi
-	rm -rf "$folder"
+	rm -rf "$dir"
 }
 
 run() {
-	bin=$(programs) || die "PostgreSQL is missing: run scripts/setup.sh test"
-	folder=$(mktemp -d /tmp/beckon-postgres.XXXXXX)
+	bin=$(find_bin_dir) || die "PostgreSQL is missing: run scripts/setup.sh test"
+	dir=$(mktemp -d /tmp/beckon-postgres.XXXXXX)
 	trap stop_cluster EXIT
 	trap 'exit 130' INT
 	trap 'exit 143' TERM HUP
-	cd /tmp # a folder its owner may enter
-	make_cluster
+	cd /tmp # accessible to the postgres user
+	create_cluster
 	start_cluster
-	cd "$here"
-	BECKON_TEST_POSTGRES="postgres://beckon:$(<"$folder/password")@127.0.0.1:$port/postgres?sslmode=disable" "$@"
+	cd "$caller_dir"
+	BECKON_TEST_POSTGRES="postgres://beckon:$(<"$dir/password")@127.0.0.1:$port/postgres?sslmode=disable" "$@"
 }
 
-here=$PWD
+caller_dir=$PWD
 case ${1:-} in
 run)
 	shift
-	(($#)) || die "say what to run: scripts/postgres.sh run CMD…"
+	(($#)) || die "usage: scripts/postgres.sh run CMD..."
 	run "$@"
 	;;
-found) programs >/dev/null ;;
-*) die "say run CMD… or found" ;;
+installed) find_bin_dir >/dev/null ;;
+*) die "usage: scripts/postgres.sh run CMD... | installed" ;;
 esac

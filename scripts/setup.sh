@@ -1,16 +1,15 @@
 #!/usr/bin/env bash
-# Makes this machine ready for the demo, the tests or the checks. It installs
-# only what is missing, says what it does, and is quick when all is there.
+# Installs what a make target needs, if it is missing, and logs what it installs.
 #
-#   scripts/setup.sh [demo|test|check]
+#   scripts/setup.sh demo|check|test|test-full [SUITE]|soak
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 
-# docker_answers reports whether this user can talk to a Docker engine.
-docker_answers() { have docker && timeout 10 docker version --format '{{.Server.Version}}' >/dev/null 2>&1; }
+# docker_ready reports whether the current user can reach a Docker daemon.
+docker_ready() { have docker && timeout 10 docker version --format '{{.Server.Version}}' >/dev/null 2>&1; }
 
-# wait_docker gives an engine that was just started 30 seconds to answer root.
+# wait_docker waits up to 30 seconds for the daemon to respond to root.
 wait_docker() {
 	local end=$((SECONDS + 30))
 	until as_root timeout 10 docker version >/dev/null 2>&1; do
@@ -19,8 +18,8 @@ wait_docker() {
 	done
 }
 
-# need_packages installs those of its arguments, as program=package, whose
-# program is missing. A program may be a path.
+# need_packages takes BINARY=PACKAGE pairs and installs the packages whose
+# binary is missing. BINARY is a command name or a path.
 need_packages() {
 	local pair missing=()
 	for pair in "$@"; do
@@ -30,12 +29,12 @@ need_packages() {
 	install "${missing[@]}"
 }
 
-# install installs Debian packages, or says which are missing.
+# install installs Debian packages, or exits with the list if it cannot.
 install() {
 	if ! have apt-get || ! can_be_root; then
-		die "these are missing: $*. Install them (this script does it on Debian and Ubuntu, as root or with sudo)"
+		die "missing packages: $* (automatic installation requires apt-get and root or sudo)"
 	fi
-	say "installs: $*"
+	log "installing: $*"
 	local log
 	log=$(mktemp)
 	if ! { as_root apt-get -qq update &&
@@ -47,30 +46,31 @@ install() {
 	rm -f "$log"
 }
 
-# need_go wants any Go that can fetch the right one by itself, and lets it do so.
+# need_go requires a Go version that can download the pinned toolchain.
 need_go() {
-	have go || die "Go is missing: install Go 1.21 or newer (https://go.dev/doc/install); it fetches $GOTOOLCHAIN by itself"
-	local found # asked from elsewhere: here go.mod may refuse an old one
+	have go || die "Go is not installed: install Go 1.21 or newer (https://go.dev/doc/install)"
+	local found # queried outside the module, whose go.mod an old Go cannot parse
 	found=$(cd / && GOTOOLCHAIN=local go env GOVERSION 2>/dev/null) || found=""
 	[[ $found =~ ^go1\.([0-9]+) && ${BASH_REMATCH[1]} -ge 21 ]] ||
 		die "this Go (${found:-older than 1.19}) is too old to fetch $GOTOOLCHAIN: install Go 1.21 or newer (https://go.dev/doc/install)"
 	need_packages /etc/ssl/certs/ca-certificates.crt=ca-certificates
-	go version >/dev/null || die "Go could not fetch $GOTOOLCHAIN: see the line above; GOPROXY or GOFLAGS may forbid it"
+	go version >/dev/null || die "cannot download $GOTOOLCHAIN: check GOPROXY and GOFLAGS"
 }
 
-# need_sshd installs an SSH server for the tests, which run it by themselves. The
-# file keeps Debian from starting one for everybody.
+# need_sshd installs OpenSSH. The tests start their own sshd, so the marker
+# file prevents Debian from starting the system service.
 need_sshd() {
 	[[ -e /usr/sbin/sshd ]] && return
 	if can_be_root; then as_root mkdir -p /etc/ssh && as_root touch /etc/ssh/sshd_not_to_be_run; fi
 	install openssh-server
 }
 
-# need_proxies installs those that tests stand between the programs. None of them is
-# to run by itself: policy-rc.d says so to Debian, for as long as this takes.
+# need_proxies installs the proxies under test. A temporary policy-rc.d
+# prevents Debian from starting them as services.
 need_proxies() {
+	need_packages ip=iproute2 nsenter=util-linux mitmdump=mitmproxy /usr/sbin/apache2=apache2-bin
 	local policy=/usr/sbin/policy-rc.d name missing=()
-	for name in squid tinyproxy microsocks haproxy nginx caddy; do # of the package and of the program
+	for name in squid tinyproxy microsocks haproxy nginx caddy; do # package and binary name
 		[[ -e /usr/sbin/$name || -e /usr/bin/$name ]] || missing+=("$name")
 	done
 	[[ -e /usr/lib/nginx/modules/ngx_stream_module.so ]] || missing+=(libnginx-mod-stream)
@@ -87,62 +87,84 @@ need_proxies() {
 	return "$failed"
 }
 
-# need_docker sees to an engine that answers. Without one it says so and goes
-# on: what needs it then says so itself.
+# need_docker installs and starts Docker. If that fails, it warns and
+# continues.
 need_docker() {
-	docker_answers && return
+	docker_ready && return
 	if [[ -n ${DOCKER_HOST:-} ]]; then
-		without_docker "DOCKER_HOST is $DOCKER_HOST, and no engine answers there"
+		without_docker "no daemon responds at DOCKER_HOST=$DOCKER_HOST"
 		return
 	fi
 	if ! can_be_root; then
-		without_docker "no engine answers, and starting one takes root or sudo"
+		without_docker "the daemon is not running, and starting it requires root or sudo"
 		return
 	fi
-	# A subshell, for install ends the shell when it fails.
+	# Use a subshell because install exits on failure.
 	if ! have docker && ! (install_docker); then
-		without_docker "it could not be installed"
+		without_docker "installation failed"
 		return
 	fi
 	if ! as_root timeout 10 docker version >/dev/null 2>&1 && ! start_docker; then
-		without_docker "its engine does not start here (a container without privileges cannot run one)"
+		without_docker "the daemon failed to start (it cannot run in an unprivileged container)"
 		return
 	fi
-	docker_answers || share_socket || without_docker "this user may not use the engine: add it to the group docker and log in again"
+	docker_ready || share_socket || without_docker "permission denied; add this user to the docker group and log in again"
 }
 
-# install_docker installs the engine and its command line, which newer Debians
-# keep apart. Where the kernel has AppArmor the engine needs its parser.
+# install_docker installs the daemon and the CLI, which is a separate package
+# on newer Debian releases. The daemon needs apparmor if the kernel enables it.
 install_docker() {
 	install docker.io apparmor
 	have docker || install docker-cli
 }
 
-# start_docker starts the engine as a service, or, where nothing manages
-# services, in the background.
+# start_docker starts the Docker service, falling back to a background dockerd
+# on machines without a service manager.
 start_docker() {
-	say "starts the Docker engine: service docker start"
+	log "starting Docker: service docker start"
 	as_root service docker start >/dev/null 2>&1 && wait_docker && return
 	as_root sh -c 'command -v dockerd' >/dev/null || return 1
 	local log=/var/log/beckon-dockerd.log
-	say "the service did not start; starts dockerd in the background, log in $log"
+	log "the service did not start; running dockerd in the background (log: $log)"
 	as_root sh -c "setsid dockerd >$log 2>&1 </dev/null &"
 	wait_docker
 }
 
-# share_socket lets this user use the engine's socket until the engine starts
-# again; the group docker would do so for good.
+# share_socket grants the current user access to the Docker socket. Unlike
+# membership in the docker group, this lasts only until the daemon restarts.
 share_socket() {
 	[[ -S /var/run/docker.sock ]] || return 1
-	say "lets $(id -un) use the engine's socket, until the engine starts again"
+	log "granting $(id -un) access to the Docker socket until the daemon restarts"
 	have setfacl || (install acl) || return 1
-	as_root setfacl -m "u:$(id -u):rw" /var/run/docker.sock && docker_answers
+	as_root setfacl -m "u:$(id -u):rw" /var/run/docker.sock && docker_ready
 }
 
-# without_docker says why there is no Docker and what follows.
+# without_docker logs why Docker is unavailable and what that affects.
 without_docker() {
-	say "no Docker: $*"
-	say "goes on without it: the tests that need Docker skip (with BECKON_CI=1 they fail), and the demo runs its app as a process"
+	log "Docker is unavailable: $*"
+	log "Docker tests will be skipped (or fail with BECKON_CI=1), and the demo will run its app as a process"
+}
+
+# need_test_basics installs what make test needs. The race detector needs gcc.
+need_test_basics() {
+	need_packages gcc=gcc /usr/include/stdlib.h=libc6-dev curl=curl jq=jq openssl=openssl
+	"$root/scripts/postgres.sh" installed || need_packages /usr/lib/postgresql=postgresql
+	need_docker
+}
+
+# need_suite installs the additional packages of one suite in e2e.
+need_suite() {
+	case $1 in
+	proxy) need_proxies ;;
+	security)
+		need_sshd
+		need_packages testssl=testssl.sh
+		;;
+	conformance)
+		/usr/bin/python3 -c 'import argon2, cryptography' 2>/dev/null ||
+			install python3-cryptography python3-argon2
+		;;
+	esac
 }
 
 main() {
@@ -153,19 +175,22 @@ main() {
 		[[ ${DEMO_RUNTIME:-docker} != docker ]] || need_docker
 		;;
 	test)
-		need_packages gcc=gcc /usr/include/stdlib.h=libc6-dev curl=curl jq=jq openssl=openssl ip=iproute2 nsenter=util-linux mitmdump=mitmproxy testssl=testssl.sh \
-			/usr/sbin/apache2=apache2-bin # which has no service
-		/usr/bin/python3 -c 'import argon2, cryptography' 2>/dev/null || install python3-cryptography python3-argon2
-		"$root/scripts/postgres.sh" found || need_packages /usr/lib/postgresql=postgresql
-		need_sshd
+		need_test_basics
+		;;
+	test-full)
+		need_test_basics
+		local suite
+		for suite in ${2:-$(ls "$root/e2e")}; do need_suite "$suite"; done
+		;;
+	soak)
+		need_test_basics
 		need_proxies
-		need_docker
 		;;
 	check)
 		need_packages shellcheck=shellcheck
 		;;
 	*)
-		die "there is no \"$1\" to set up: say demo, test or check"
+		die "unknown target \"$1\" (must be demo, check, test, test-full or soak)"
 		;;
 	esac
 }

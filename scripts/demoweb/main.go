@@ -1,5 +1,5 @@
-// Command demoweb is the app that the demo deploys: one page that says which
-// app runs where, as the instance was told by its environment.
+// Command demoweb is the app deployed by make demo. It serves one page that
+// shows the app and node names from its environment.
 package main
 
 import (
@@ -25,7 +25,7 @@ func main() {
 	}
 }
 
-// run serves the page on $PORT, or 8080, until ctx ends.
+// run serves the page on $PORT (default: 8080) until ctx is canceled.
 func run(ctx context.Context, getenv func(string) string) error {
 	port := getenv("PORT")
 	if port == "" {
@@ -38,7 +38,7 @@ func run(ctx context.Context, getenv func(string) string) error {
 	server := &http.Server{Handler: handler(getenv), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
-	fmt.Printf("%s listens on port %s\n", appName(getenv), port)
+	fmt.Printf("%s listening on port %s\n", appName(getenv), port)
 	select {
 	case err := <-served:
 		return fmt.Errorf("serve: %w", err)
@@ -55,43 +55,43 @@ func run(ctx context.Context, getenv func(string) string) error {
 	return nil
 }
 
-// handler answers / with the page, and with 404 what else is asked for.
+// handler serves the page at / and returns 404 for other paths.
 func handler(getenv func(string) string) http.Handler {
 	tmpl := template.Must(template.New("page").Parse(page))
 	started := time.Now().UTC()
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		if err := tmpl.Execute(w, describe(getenv, started)); err != nil {
+		if err := tmpl.Execute(w, newPageData(getenv, started)); err != nil {
 			fmt.Fprintln(os.Stderr, "demoweb: write page:", err)
 		}
 	})
 	return mux
 }
 
-// A fact is one line of the page.
-type fact struct{ Name, Value string }
+// A field is one labeled value on the page.
+type field struct{ Name, Value string }
 
-// description is what the page shows.
-type description struct {
-	App   string
-	Facts []fact // of which nothing is known are left out
+// pageData is the input of the page template.
+type pageData struct {
+	App    string
+	Fields []field // empty values are omitted
 }
 
-// appName is what the app is called, as far as it was told.
+// appName returns $APP, or "demoweb" if it is unset.
 func appName(getenv func(string) string) string { return cmp.Or(getenv("APP"), "demoweb") }
 
-func describe(getenv func(string) string, started time.Time) description {
-	d := description{App: appName(getenv)}
-	hostname, _ := os.Hostname() // a container's is its id; without one the line is left out
-	for _, f := range []fact{
+func newPageData(getenv func(string) string, started time.Time) pageData {
+	d := pageData{App: appName(getenv)}
+	hostname, _ := os.Hostname() // the container ID under Docker; omitted on error
+	for _, f := range []field{
 		{"Node", getenv("NODE")},
 		{"App", getenv("APP")},
 		{"Instance", hostname},
 		{"Started", started.Format("2006-01-02 15:04:05 UTC")},
 	} {
 		if f.Value != "" {
-			d.Facts = append(d.Facts, f)
+			d.Fields = append(d.Fields, f)
 		}
 	}
 	return d

@@ -8,26 +8,26 @@ import (
 	"testing"
 )
 
-func TestPageSaysWhatIsKnown(t *testing.T) {
+func TestPageShowsEnvironment(t *testing.T) {
 	for name, test := range map[string]struct {
 		env    map[string]string
 		want   []string
 		absent []string
 	}{
-		"all":       {map[string]string{"NODE": "web-1", "APP": "hello"}, []string{"hello runs", "<dd>web-1</dd>"}, nil},
-		"nothing":   {nil, []string{"demoweb runs", "Started"}, []string{"Node", "<dd></dd>"}},
-		"no markup": {map[string]string{"APP": "<b>x</b>"}, []string{"&lt;b&gt;x"}, []string{"<b>"}},
+		"all variables set": {map[string]string{"NODE": "web-1", "APP": "hello"}, []string{"hello is running", "<dd>web-1</dd>"}, nil},
+		"no variables set":  {nil, []string{"demoweb is running", "Started"}, []string{"Node", "<dd></dd>"}},
+		"HTML is escaped":   {map[string]string{"APP": "<b>x</b>"}, []string{"&lt;b&gt;x"}, []string{"<b>"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			body := get(t, handler(func(key string) string { return test.env[key] }), "/", http.StatusOK)
 			for _, s := range test.want {
 				if !strings.Contains(body, s) {
-					t.Errorf("the page lacks %q:\n%s", s, body)
+					t.Errorf("page does not contain %q:\n%s", s, body)
 				}
 			}
 			for _, s := range test.absent {
 				if strings.Contains(body, s) {
-					t.Errorf("the page holds %q:\n%s", s, body)
+					t.Errorf("page unexpectedly contains %q:\n%s", s, body)
 				}
 			}
 		})

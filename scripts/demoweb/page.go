@@ -1,11 +1,11 @@
 package main
 
-// page is the template of the page; it needs nothing from elsewhere.
+// page is a self-contained HTML template.
 const page = `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
-<title>{{.App}} runs</title>
+<title>{{.App}} is running</title>
 <style>
   :root { color-scheme: light dark; --ink: #16202a; --soft: #5d6b78; --line: #dde3e8; --paper: #f5f7f9; --card: #fff; --go: #1b8a5a }
   @media (prefers-color-scheme: dark) {
@@ -21,10 +21,10 @@ const page = `<!doctype html>
   dd { margin: 0; font-family: ui-monospace, monospace; font-size: .95em; overflow-wrap: anywhere }
 </style>
 <main>
-  <h1>{{.App}} runs</h1>
-  <p>Nobody connected to this machine to start it. Its agent called the server, and was told what to run.</p>
+  <h1>{{.App}} is running</h1>
+  <p>This app was deployed without an inbound connection. The agent fetched the command from the server.</p>
   <dl>
-  {{- range .Facts}}
+  {{- range .Fields}}
     <dt>{{.Name}}</dt><dd>{{.Value}}</dd>
   {{- end}}
   </dl>
