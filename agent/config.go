@@ -65,7 +65,7 @@ func (c Config) withDefaults() (Config, error) {
 		return c, errors.New("the agent needs a state folder")
 	}
 	if !slices.Contains([]string{"", wakeAuto, rungStream, rungLongPoll, rungInterval}, c.Wake) {
-		return c, api.Errorf(api.Invalid, "--wake must be auto, stream, long_poll or interval, not %q", c.Wake)
+		return c, api.Errorf(api.Invalid, "--transport must be auto, stream, long_poll or interval, not %q", c.Wake)
 	}
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
 	c.Intervals.Refetch = cmp.Or(c.Intervals.Refetch, standardPace.Refetch)

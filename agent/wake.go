@@ -39,10 +39,10 @@ const (
 func (a *Agent) watch(ctx context.Context) (time.Duration, error) {
 	switch {
 	case a.cfg.Wake == rungInterval:
-		a.climb(rungInterval, "streams and polls are switched off by --wake interval")
+		a.climb(rungInterval, "streams and polls are switched off by --transport interval")
 		return time.Hour, nil
 	case a.cfg.Wake == rungLongPoll:
-		return 0, a.poll(ctx, "the stream is switched off by --wake long_poll")
+		return 0, a.poll(ctx, "the stream is switched off by --transport long_poll")
 	case time.Now().Before(a.streamAt):
 		return 0, a.poll(ctx, a.noStream)
 	}

@@ -98,7 +98,7 @@ func newFiles(t *testing.T, s *scene) body {
 		}
 	}
 	push := exec.CommandContext(t.Context(), filepath.Join(s.cluster.Programs, "beckon"), "app", "push", "pushed", pushed,
-		"--command", "./run.sh", "--node", s.node.ID, "--observe", "1s", "--env", "NOTES="+p.notes)
+		"--command", "./run.sh", "--node", s.node.ID, "--min-ready", "1s", "--env", "NOTES="+p.notes)
 	push.Env = proc.Environ("BECKON_URL="+s.cluster.URL, "BECKON_TOKEN="+s.cluster.Token)
 	if out, err := push.CombinedOutput(); err != nil {
 		t.Fatalf("push: %v\n%s", err, out)

@@ -93,7 +93,7 @@ func TestRotation(t *testing.T) {
 		p := w.run(gone)
 		time.Sleep(time.Minute)
 		p.stop()
-		if status, err := agent.ReadStatus(gone); err != nil || !strings.Contains(status.LastFailure, "join again with a new token, and --anew") {
+		if status, err := agent.ReadStatus(gone); err != nil || !strings.Contains(status.LastFailure, "join again with a new token, and --rejoin") {
 			t.Errorf("who missed it says %q, %v", status.LastFailure, err)
 		}
 		again := must(w, api.CreateJoinToken, api.CreateJoinTokenRequest{Replaces: "gone", AutoApprove: true})

@@ -112,7 +112,7 @@ func (v *aviary) mistype() {
 	_, text := rawly(v.t, v.cluster, "bkn_op_"+secret, http.MethodGet, "/api/v1/secrets", "application/json", "")
 	v.errors = append(v.errors, text...)
 	password := v.canary("a proxy's password")
-	join := exec.CommandContext(v.t.Context(), filepath.Join(v.cluster.Programs, "beckon-agent"), "join", "--only", "--state", filepath.Join(v.t.TempDir(), "none"),
+	join := exec.CommandContext(v.t.Context(), filepath.Join(v.cluster.Programs, "beckon-agent"), "join", "--no-run", "--state", filepath.Join(v.t.TempDir(), "none"),
 		"--url", "https://beckon.invalid", "--token", "bkn_join_"+secret, "--ca-sha256", strings.Repeat("0", 64))
 	join.Env = proc.Environ("HTTPS_PROXY=http://user:" + password + "@127.0.0.1:1")
 	said := &logbook{}

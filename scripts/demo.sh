@@ -161,7 +161,7 @@ deploy() {
 	local create_args=(app put "$app" --image "$image")
 	[[ $runtime == docker ]] || create_args=(app push "$app" "$dir/app" --command ./demoweb)
 	log "deploying app $app as a ${runtime/docker/container}"
-	bin/beckon "${create_args[@]}" --port 8080 --node "$node" --observe 2s \
+	bin/beckon "${create_args[@]}" --port 8080 --node "$node" --min-ready 2s \
 		--env "NODE=$node" --env "APP=$app" >>"$dir/cli.log" 2>&1 || die "cannot create the app"
 	bin/beckon deploy "$app" --timeout 2m >>"$dir/cli.log" 2>&1 || die "deployment failed"
 	local publish

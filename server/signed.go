@@ -77,7 +77,7 @@ func (s *Server) who(r *http.Request, grace time.Duration) (auth.Caller, error) 
 	}
 	if !slices.ContainsFunc(s.authority.CAs(), func(ca *x509.Certificate) bool { return seal.PinOf(ca) == by.caller.CA }) {
 		return auth.Caller{}, api.Errorf(api.CertificateInvalid, "the certificate of the key that signed is of no CA that this cluster still has; "+
-			"join again with a new token, and --anew")
+			"join again with a new token, and --rejoin")
 	}
 	return by.caller, auth.Expired(by.caller.Until, s.cfg.Clock(), grace)
 }

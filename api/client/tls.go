@@ -65,7 +65,7 @@ func (e *PinError) Error() string {
 		return text + "; the pin that was given is of " + e.pinned + ", and has to be of the CA's certificate"
 	}
 	return text + "; either the pin is of another server, or a proxy opens TLS on the way (let it pass this address untouched, or have the agent trust it with --proxy-ca), " +
-		"or the server has another CA by now (join again with a new token, and --anew)"
+		"or the server has another CA by now (join again with a new token, and --rejoin)"
 }
 
 // Unwrap is what the verification said.

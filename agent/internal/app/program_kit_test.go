@@ -189,7 +189,7 @@ func (n *node) wrote(p api.DeployPayload, want string) {
 // mortalAgent is the variable that makes the test binary an agent which
 // deploys and then waits to be killed. Its value is the folder of processes,
 // the node, the app and the archive's file.
-const mortalAgent = "BECKON_TEST_MORTAL_AGENT"
+const mortalAgent = "BECKON_TEST_KILLABLE_AGENT"
 
 func beMortalAgent() {
 	word := strings.Split(os.Getenv(mortalAgent), ",")

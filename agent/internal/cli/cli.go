@@ -46,7 +46,7 @@ func dockerFlag() urfave.Flag {
 
 func wakeFlag() urfave.Flag {
 	return &urfave.StringFlag{
-		Name: "wake", DefaultText: "auto", EnvVars: []string{"BECKON_WAKE"},
+		Name: "transport", DefaultText: "auto", EnvVars: []string{"BECKON_TRANSPORT"},
 		Usage: "be woken by an event `WAY`: stream, long_poll, or interval, with the heartbeat; auto is the best that works",
 	}
 }
@@ -77,7 +77,7 @@ func wayFlags() []urfave.Flag {
 func config(c *urfave.Context) agent.Config {
 	level := new(slog.LevelVar)
 	return agent.Config{
-		StateDir: c.String("state"), Docker: c.String("docker"), Wake: c.String("wake"), Version: version.String(),
+		StateDir: c.String("state"), Docker: c.String("docker"), Wake: c.String("transport"), Version: version.String(),
 		Proxy: c.String("proxy"), NoProxy: c.String("no-proxy"), ProxyCredentials: c.String("proxy-credentials"), ProxyCA: c.String("proxy-ca"),
 		Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})), Level: level,
 	}

@@ -20,14 +20,14 @@ func doctorCommand() *urfave.Command {
 			stateFlag(), dockerFlag(),
 			&urfave.StringFlag{Name: "url", Usage: "the server, `https://HOST:PORT`", DefaultText: "that of the node"},
 			&urfave.StringFlag{Name: "ca-sha256", Usage: "the fingerprint of its CA, 64 `HEX` digits", DefaultText: "that of the node"},
-			&urfave.DurationFlag{Name: "hold", Usage: "watch streams for `TIME`, at most 1m: what cuts them later is not seen", DefaultText: "20s"},
+			&urfave.DurationFlag{Name: "stream-duration", Usage: "watch streams for `TIME`, at most 1m: what cuts them later is not seen", DefaultText: "20s"},
 			&urfave.BoolFlag{Name: "json", Usage: "the same as -o json"},
 		}, wayFlags()...),
 		Action: func(c *urfave.Context) error {
-			if hold := c.Duration("hold"); hold < 0 || hold > time.Minute {
-				return cmdline.Usagef("--hold must be at most 1m")
+			if hold := c.Duration("stream-duration"); hold < 0 || hold > time.Minute {
+				return cmdline.Usagef("--stream-duration must be at most 1m")
 			}
-			found, err := agent.Diagnose(c.Context, config(c), agent.DoctorOptions{URL: c.String("url"), Pin: c.String("ca-sha256"), StreamDuration: c.Duration("hold")})
+			found, err := agent.Diagnose(c.Context, config(c), agent.DoctorOptions{URL: c.String("url"), Pin: c.String("ca-sha256"), StreamDuration: c.Duration("stream-duration")})
 			if err != nil {
 				return err
 			}

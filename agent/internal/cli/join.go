@@ -18,7 +18,7 @@ func joinCommand() *urfave.Command {
 		Name:  "join",
 		Usage: "make a node of this machine, and run its agent",
 		Description: "`beckon token create` prints the whole line. On a machine that has joined, it does as run does: the\n" +
-			"token is not used. A node that was away for too long, and is told to join again, needs --anew once,\n" +
+			"token is not used. A node that was away for too long, and is told to join again, needs --rejoin once,\n" +
 			"and a token that was made with --replaces and its name.",
 		Flags: append([]urfave.Flag{
 			&urfave.StringFlag{Name: "url", Required: true, Usage: "the server, `https://HOST:PORT`"},
@@ -26,8 +26,8 @@ func joinCommand() *urfave.Command {
 			&urfave.StringFlag{Name: "ca-sha256", Required: true, Usage: "the fingerprint of the server's CA, 64 `HEX` digits"},
 			&urfave.StringSliceFlag{Name: "label", Usage: "a label of the node, `KEY=VALUE`; may repeat; counts only where an admin approves the node"},
 			&urfave.IntFlag{Name: "tier", Usage: "run commands up to `TIER` only: 0 observe, 1 operate, 2 deploy, 3 manage", DefaultText: "all"},
-			&urfave.BoolFlag{Name: "only", Usage: "end after joining"},
-			&urfave.BoolFlag{Name: "anew", Usage: "give up the node that this machine is, and join as another"},
+			&urfave.BoolFlag{Name: "no-run", Usage: "end after joining"},
+			&urfave.BoolFlag{Name: "rejoin", Usage: "give up the node that this machine is, and join as another"},
 			stateFlag(), dockerFlag(), wakeFlag(),
 		}, wayFlags()...),
 		Action: join,
@@ -48,7 +48,7 @@ func join(c *urfave.Context) error {
 		cfg.Tier = &tier
 	}
 	joined, err := agent.Join(c.Context, cfg, agent.JoinOptions{
-		URL: c.String("url"), Token: c.String("token"), Pin: c.String("ca-sha256"), Labels: labels, Rejoin: c.Bool("anew"),
+		URL: c.String("url"), Token: c.String("token"), Pin: c.String("ca-sha256"), Labels: labels, Rejoin: c.Bool("rejoin"),
 	})
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func join(c *urfave.Context) error {
 		fmt.Fprintf(c.App.ErrWriter, "\nIt gets no work until an operator approves it. On the operator's machine, run\n  %s\n\n",
 			agent.ApproveCommand(joined.Name, joined.ApprovalCode))
 	}
-	if c.Bool("only") {
+	if c.Bool("no-run") {
 		return nil
 	}
 	if onTerminal() {

@@ -186,7 +186,7 @@ func (s *Cluster) Join(name string) *Node {
 	}
 	n := &Node{ID: token.NodeID, Name: name, State: filepath.Join(states, name), cluster: s}
 	n.trap = filepath.Join(s.logs, name+".trap")
-	code, err := n.run("join", "join", "--only", "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256).Exit(wait.Long)
+	code, err := n.run("join", "join", "--no-run", "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256).Exit(wait.Long)
 	if err != nil || code != 0 {
 		s.t.Fatalf("join: exit code %d, %v\n%s", code, err, n.Process.Err())
 	}

@@ -94,7 +94,7 @@ func prove(ctx context.Context, leaf *x509.Certificate, cas []*x509.Certificate)
 	})
 	key, ours := leaf.PublicKey.(ed25519.PublicKey) // as all that the CA signs for nodes
 	if err != nil || !ours {
-		return c, api.Errorf(api.CertificateInvalid, "the client certificate is of no CA that this cluster has, or no longer has; a machine that was a node here joins again with a new token, and --anew").Because(err)
+		return c, api.Errorf(api.CertificateInvalid, "the client certificate is of no CA that this cluster has, or no longer has; a machine that was a node here joins again with a new token, and --rejoin").Because(err)
 	}
 	chain := chains[0]
 	c = Caller{Node: leaf.Subject.CommonName, Until: leaf.NotAfter, CA: seal.PinOf(chain[len(chain)-1]), Key: seal.KeyHash(key)}
@@ -110,7 +110,7 @@ func Expired(end, now time.Time, grace time.Duration) error {
 	case now.Before(end.Add(grace)):
 		return nil
 	case grace > 0:
-		return api.Errorf(api.CertificateExpired, "the certificate expired at %s, too long ago to renew it; join again with a new token, and --anew", end)
+		return api.Errorf(api.CertificateExpired, "the certificate expired at %s, too long ago to renew it; join again with a new token, and --rejoin", end)
 	}
 	return api.Errorf(api.CertificateExpired, "the certificate expired at %s; renew it", end)
 }

@@ -109,11 +109,11 @@ func grantsCommand() *urfave.Command {
 		flags: []urfave.Flag{
 			&urfave.StringFlag{Name: "user", Usage: "only as the local `USER`"},
 			&urfave.StringFlag{Name: "node", Usage: "only on `NODE`"},
-			&urfave.BoolFlag{Name: "ended", Usage: "those as well that have ended in the last 30 days"},
+			&urfave.BoolFlag{Name: "include-inactive", Usage: "those as well that have ended in the last 30 days"},
 		},
 		endpoint: api.ListGrants,
 		request: func(op *operator, at api.Cursor) api.ListGrantsRequest {
-			return api.ListGrantsRequest{Cursor: at, User: op.String("user"), Node: op.String("node"), Ended: op.Bool("ended")}
+			return api.ListGrantsRequest{Cursor: at, User: op.String("user"), Node: op.String("node"), Ended: op.Bool("include-inactive")}
 		},
 		head: "GRANT | USER | KEY | ON | STATE | ENDS | LAST USED",
 		row: func(op *operator, g api.Grant) []string {

@@ -48,7 +48,7 @@ func wishFlags() []urfave.Flag {
 		&urfave.Float64Flag{Name: "cpu", Usage: "use at most `CORES`, as 0.5"},
 		&urfave.StringFlag{Name: "memory", Usage: "use at most `SIZE`, as 256m or 2g"},
 		&urfave.StringFlag{Name: "restart", Usage: "when an instance ends, restart it `WHEN`: always, on_failure or never", DefaultText: "always"},
-		&urfave.StringFlag{Name: "observe", Usage: "it counts as running after `TIME` without a restart", DefaultText: "10s"},
+		&urfave.StringFlag{Name: "min-ready", Usage: "it counts as running after `TIME` without a restart", DefaultText: "10s"},
 		&urfave.StringFlag{Name: "node", Usage: "run on `NODE`"},
 		labelFlag("run on every active node with the label `K=V`; repeatable"),
 	}
@@ -154,8 +154,8 @@ func (op *operator) amend(wish *api.PutAppRequest) (err error) {
 	if op.IsSet("restart") {
 		wish.Restart = api.RestartPolicy(op.String("restart"))
 	}
-	if op.IsSet("observe") {
-		if wish.ObserveS, err = op.seconds("observe"); err != nil {
+	if op.IsSet("min-ready") {
+		if wish.ObserveS, err = op.seconds("min-ready"); err != nil {
 			return err
 		}
 	}

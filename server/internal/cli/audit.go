@@ -22,7 +22,7 @@ func listAudit() *urfave.Command {
 		usage: "list the newest entries, the oldest of them first",
 		flags: []urfave.Flag{
 			&urfave.StringFlag{Name: "actor", Usage: "only what `NAME` did, an operator token or a node's id"},
-			&urfave.BoolFlag{Name: "refused", Usage: "only what was refused"},
+			&urfave.BoolFlag{Name: "denied", Usage: "only what was refused"},
 			&urfave.StringFlag{Name: "since", Usage: "only of the last `TIME`, as 7d or 1h"},
 		},
 		endpoint: api.ListAudit,
@@ -42,7 +42,7 @@ func listAudit() *urfave.Command {
 			return err
 		}
 		entries.request = func(op *operator, at api.Cursor) api.ListAuditRequest {
-			req := api.ListAuditRequest{Cursor: at, Actor: op.String("actor"), Refused: op.Bool("refused"), Newest: !op.IsSet("after")}
+			req := api.ListAuditRequest{Cursor: at, Actor: op.String("actor"), Refused: op.Bool("denied"), Newest: !op.IsSet("after")}
 			if life > 0 {
 				req.Since = op.clock.now().Add(-life)
 			}
@@ -83,10 +83,10 @@ func auditCommand() *urfave.Command {
 				Usage:     "find entries that were changed, removed, inserted, moved or cut off",
 				ArgsUsage: "[FILE]",
 				Description: "It looks through the server's own audit, or without any server through an export in FILE. It ends\n" +
-					"with a line to note: given as --head later, it finds what was cut off since.",
+					"with a line to note: given as --checkpoint later, it finds what was cut off since.",
 				Flags: []urfave.Flag{
 					&urfave.StringFlag{Name: "ca-sha256", EnvVars: []string{apiclient.PinEnv}, Usage: "the `FINGERPRINT` of the CA that must vouch for it; else the one that does is shown"},
-					&urfave.StringSliceFlag{Name: "head", Usage: "an entry that was noted before, as `SEQ:HASH`; repeatable"},
+					&urfave.StringSliceFlag{Name: "checkpoint", Usage: "an entry that was noted before, as `SEQ:HASH`; repeatable"},
 				},
 				Action: verifyAudit,
 			},
@@ -133,10 +133,10 @@ func (op *operator) verify(export io.Reader) error {
 		}
 	}
 	var marks []api.AuditMark
-	for _, text := range op.StringSlice("head") {
+	for _, text := range op.StringSlice("checkpoint") {
 		mark, err := api.ParseAuditMark(text)
 		if err != nil {
-			return cmdline.Usagef("--head: %s", api.AsError(err).Detail)
+			return cmdline.Usagef("--checkpoint: %s", api.AsError(err).Detail)
 		}
 		marks = append(marks, mark)
 	}

@@ -20,7 +20,7 @@ func doctorCommand() *urfave.Command {
 		ArgsUsage: "NODE",
 		Flags: []urfave.Flag{
 			&urfave.BoolFlag{Name: "last", Usage: "ask nobody, and show what was found last"},
-			&urfave.DurationFlag{Name: "hold", Usage: "have it watch streams for `TIME`, at most 1m: what cuts them later is not seen", DefaultText: "20s"},
+			&urfave.DurationFlag{Name: "stream-duration", Usage: "have it watch streams for `TIME`, at most 1m: what cuts them later is not seen", DefaultText: "20s"},
 			&urfave.DurationFlag{Name: "timeout", Value: 2 * time.Minute, Usage: "wait for the node at most `TIME`"},
 		},
 		Action: verb(doctor),
@@ -54,9 +54,9 @@ func doctor(ctx context.Context, op *operator) error {
 
 // examine has the node look, and waits for it.
 func examine(ctx context.Context, op *operator, node string) error {
-	hold := op.Duration("hold")
+	hold := op.Duration("stream-duration")
 	if hold < 0 || hold > time.Minute {
-		return cmdline.Usagef("--hold must be at most 1m")
+		return cmdline.Usagef("--stream-duration must be at most 1m")
 	}
 	p, err := op.patience()
 	if err != nil {

@@ -52,7 +52,7 @@ func nodeCommand() *urfave.Command {
 				Description: "No certificate gets through there, so the node signs its requests. Its agent must trust the\n" +
 					"proxy, too: `beckon-agent run --proxy-ca FILE`.",
 				ArgsUsage: "NODE",
-				Flags:     []urfave.Flag{&urfave.BoolFlag{Name: "off", Usage: "take it back: the node must show its certificate"}},
+				Flags:     []urfave.Flag{&urfave.BoolFlag{Name: "disable", Usage: "take it back: the node must show its certificate"}},
 				Action:    verb(allowSigned),
 			},
 			{
@@ -104,7 +104,7 @@ func allowSigned(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.AllowSigned, api.AllowSignedRequest{Write: write(0), Node: name, Allow: !op.Bool("off")})
+	res, err := call(ctx, op, api.AllowSigned, api.AllowSignedRequest{Write: write(0), Node: name, Allow: !op.Bool("disable")})
 	if err != nil {
 		return err
 	}

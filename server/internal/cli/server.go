@@ -30,16 +30,16 @@ func serverCommand() *urfave.Command {
 			&urfave.StringFlag{Name: "agent-listen", Value: ":8443", Usage: "where agents come in, as `ADDR:PORT`"},
 			&urfave.StringFlag{Name: "operator-listen", Value: "127.0.0.1:8080", Usage: "where operators come in, as `ADDR:PORT`; where that is --agent-listen, agents come in by the name in --agent-url, and operators by any other"},
 			&urfave.StringFlag{Name: "agent-url", Usage: "the `URL` by which nodes reach the agent listener (https://<hostname>:<port> unless said)"},
-			&urfave.StringSliceFlag{Name: "name", Usage: "another DNS name or IP address for the server certificate, as `NAME`; may repeat"},
+			&urfave.StringSliceFlag{Name: "tls-san", Usage: "another DNS name or IP address for the server certificate, as `NAME`; may repeat"},
 			&urfave.StringFlag{Name: "trusted-proxies", Usage: "believe reverse proxies at these `ADDRESSES` for whom they call, as 10.0.0.0/8,192.0.2.7"},
 			&urfave.BoolFlag{Name: "allow-signed", Usage: "let any node be behind a proxy that opens TLS: it signs its requests instead of showing its certificate"},
-			&urfave.DurationFlag{Name: "stream-life", Value: 5 * time.Minute, Usage: "have nodes open their event streams anew after `TIME`, which is to be below what any proxy on the way allows"},
+			&urfave.DurationFlag{Name: "stream-max-age", Value: 5 * time.Minute, Usage: "have nodes open their event streams anew after `TIME`, which is to be below what any proxy on the way allows"},
 			&urfave.StringFlag{
-				Name: "traces", EnvVars: []string{"OTEL_EXPORTER_OTLP_ENDPOINT"}, Usage: "send traces of commands to the OTLP endpoint `URL`, as http://localhost:4318",
-				Action: cmdline.Hidden("traces", "OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT in its place"),
+				Name: "otlp-endpoint", EnvVars: []string{"OTEL_EXPORTER_OTLP_ENDPOINT"}, Usage: "send traces of commands to the OTLP endpoint `URL`, as http://localhost:4318",
+				Action: cmdline.Hidden("otlp-endpoint", "OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT in its place"),
 			},
-			&urfave.IntFlag{Name: "keep-days", Value: 90, Usage: "forget ended commands, ended deployments and events after `DAYS`, at least 8"},
-			&urfave.IntFlag{Name: "keep-rows", Value: 1_000_000, Usage: "and keep no more than the newest `ROWS` of each, at least 1000"},
+			&urfave.IntFlag{Name: "retention-days", Value: 90, Usage: "forget ended commands, ended deployments and events after `DAYS`, at least 8"},
+			&urfave.IntFlag{Name: "retention-rows", Value: 1_000_000, Usage: "and keep no more than the newest `ROWS` of each, at least 1000"},
 			&urfave.BoolFlag{Name: "insecure-dev", Usage: "plain HTTP for operators on any address: tokens can be read on the way"},
 		),
 		Action:      runServer,
@@ -87,14 +87,14 @@ func runServer(c *urfave.Context) error {
 	if text := c.String("agent-url"); text != "" && !strings.HasPrefix(text, "https://") {
 		return cmdline.Usagef("--agent-url must begin with https://, as https://beckon.example.com:8443, not %q", text)
 	}
-	if u, err := url.Parse(c.String("traces")); err != nil || c.String("traces") != "" && (u.Scheme != "http" && u.Scheme != "https" || u.Host == "") {
-		return cmdline.Usagef("--traces: %q is not the URL of an OTLP endpoint, like http://localhost:4318", c.String("traces"))
+	if u, err := url.Parse(c.String("otlp-endpoint")); err != nil || c.String("otlp-endpoint") != "" && (u.Scheme != "http" && u.Scheme != "https" || u.Host == "") {
+		return cmdline.Usagef("--otlp-endpoint: %q is not the URL of an OTLP endpoint, like http://localhost:4318", c.String("otlp-endpoint"))
 	}
-	if c.Int("keep-days") < 8 || c.Int("keep-rows") < 1000 {
-		return cmdline.Usagef("--keep-days must be at least 8, since agents send results for a week, and --keep-rows at least 1000")
+	if c.Int("retention-days") < 8 || c.Int("retention-rows") < 1000 {
+		return cmdline.Usagef("--retention-days must be at least 8, since agents send results for a week, and --retention-rows at least 1000")
 	}
-	if c.Duration("stream-life") < time.Minute {
-		return cmdline.Usagef("--stream-life must be at least 1m")
+	if c.Duration("stream-max-age") < time.Minute {
+		return cmdline.Usagef("--stream-max-age must be at least 1m")
 	}
 	trusted, err := trustedProxies(c.String("trusted-proxies"))
 	if err != nil {
@@ -111,9 +111,9 @@ func runServer(c *urfave.Context) error {
 	}
 	s, err := server.New(c.Context, server.Config{
 		DataDir: c.String("data"), Database: c.String("database"), AgentURL: strings.TrimSuffix(agentURL, "/"),
-		TLSNames: c.StringSlice("name"), Version: version.String(), AllowSigned: c.Bool("allow-signed"), SecretKeyFile: c.String("secret-key-file"),
-		TrustedProxies: trusted, OTLPEndpoint: c.String("traces"), RetentionDays: c.Int("keep-days"), RetentionRows: c.Int("keep-rows"), Log: log,
-		Intervals: server.Intervals{StreamMaxAge: c.Duration("stream-life")},
+		TLSNames: c.StringSlice("tls-san"), Version: version.String(), AllowSigned: c.Bool("allow-signed"), SecretKeyFile: c.String("secret-key-file"),
+		TrustedProxies: trusted, OTLPEndpoint: c.String("otlp-endpoint"), RetentionDays: c.Int("retention-days"), RetentionRows: c.Int("retention-rows"), Log: log,
+		Intervals: server.Intervals{StreamMaxAge: c.Duration("stream-max-age")},
 	})
 	if err != nil {
 		return err

@@ -25,8 +25,8 @@ func setNodeCommand() *urfave.Command {
 			&urfave.BoolFlag{Name: "reset", Usage: "forget first what was set before"},
 			&urfave.IntFlag{Name: "tier", Usage: "run commands up to `TIER` only: 0 observe, 1 operate, 2 deploy, 3 manage; never above that of the install"},
 			&urfave.StringFlag{Name: "log-level", Usage: "log from `LEVEL` on: debug, info, warn or error"},
-			&urfave.StringFlag{Name: "metrics", Usage: "measure every `TIME`, 10s to 1h"},
-			&urfave.StringSliceFlag{Name: "server", Usage: "call `URL` when the server does not answer where it was; repeatable, tried in order"},
+			&urfave.StringFlag{Name: "metrics-interval", Usage: "measure every `TIME`, 10s to 1h"},
+			&urfave.StringSliceFlag{Name: "fallback-url", Usage: "call `URL` when the server does not answer where it was; repeatable, tried in order"},
 		},
 		Action: verb(setNode),
 	}
@@ -90,15 +90,15 @@ func (op *operator) settings(s api.Settings) (_ api.Settings, changed bool, err 
 	if op.IsSet("log-level") {
 		s.LogLevel, changed = api.LogLevel(op.String("log-level")), true
 	}
-	if op.IsSet("metrics") {
+	if op.IsSet("metrics-interval") {
 		changed = true
-		if s.MetricsS, err = op.seconds("metrics"); err != nil {
+		if s.MetricsS, err = op.seconds("metrics-interval"); err != nil {
 			return s, false, err
 		}
 	}
-	if op.IsSet("server") {
+	if op.IsSet("fallback-url") {
 		s.Servers, changed = nil, true
-		for _, url := range op.StringSlice("server") {
+		for _, url := range op.StringSlice("fallback-url") {
 			s.Servers = append(s.Servers, strings.TrimRight(url, "/"))
 		}
 	}
