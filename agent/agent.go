@@ -100,9 +100,9 @@ type notes struct {
 	sampledAt time.Time
 	active    map[string]bool // deployments that the server believes are here
 	activeAt  time.Time       // when it said so, by its clock; zero before
-	reported  map[string]api.FoundInstance
+	reported  map[string]api.UnexpectedInstance
 	events    []api.EventReport // not reported yet
-	wake      api.Wake          // how the agent is woken
+	wake      api.WakeStatus    // how the agent is woken
 	unsettled bool              // the newest identity has not worked yet
 	beats     int64
 	trust     int64     // the trust cursor, which was noticed
@@ -142,7 +142,7 @@ func New(cfg Config) (*Agent, error) {
 	}
 	now := cfg.Clock().UTC()
 	a := &Agent{cfg: cfg, folder: folder, identity: id, offBeat: true, approved: make(chan struct{}), noticed: notes{
-		helloDue: true, unsettled: true, wake: api.Wake{Rung: rungInterval, Reason: "just started", Since: &now}, fetched: -1,
+		helloDue: true, unsettled: true, wake: api.WakeStatus{Transport: rungInterval, Reason: "just started", Since: &now}, fetched: -1,
 	}}
 	if id.ApprovalCode == "" {
 		close(a.approved)
@@ -218,7 +218,7 @@ func (a *Agent) recall() (err error) {
 	if err := a.journal.Damage(); err != nil { // the new epoch tells the server what that means
 		a.cfg.Log.Error("damaged journal put aside; what it held is not known any more", "err", err)
 		a.noticed.events = append(a.noticed.events, api.EventReport{
-			Kind: "journal_damaged", Message: api.Cut(err.Error(), api.MaxMessage), At: a.cfg.Clock().UTC(),
+			Kind: "journal_damaged", Message: api.Truncate(err.Error(), api.MaxMessage), At: a.cfg.Clock().UTC(),
 		})
 	}
 	if a.memo, err = a.folder.LoadCachedState(a.identity.NodeID); err != nil {
@@ -343,16 +343,16 @@ func rest(ctx context.Context, pause time.Duration) {
 // askedForAll reports whether one loop, that of the heartbeat, asks again for
 // all: its success is everybody's.
 func askedForAll(err error) bool {
-	return untimely(err) || errors.Is(err, api.UpgradeRequired) || errors.Is(err, api.IdentityForked)
+	return untimely(err) || errors.Is(err, api.UpgradeRequired) || errors.Is(err, api.DuplicateIdentity)
 }
 
 func (a *Agent) failed(stop context.CancelCauseFunc, name string, failures int, pause time.Duration, err error) {
 	problem, ours := errors.AsType[*api.Error](err)
 	switch {
-	case ours && problem.Next() == api.ThenStop:
+	case ours && problem.NextAction() == api.ActionStop:
 		a.cfg.Log.Error("the server shut this node out", "err", err)
 		stop(err)
-	case ours && problem.Next() == api.ThenSlow:
+	case ours && problem.NextAction() == api.ActionRetrySlowly:
 		a.cfg.Log.Error("the server refuses; slowing down", "loop", name, "next_try_in", pause.String(), "err", err)
 	case failures == 1 || failures%10 == 0:
 		a.cfg.Log.Warn("it did not work; trying again", "loop", name, "failures", failures, "next_try_in", pause.Round(time.Second).String(), "err", err)

@@ -27,7 +27,7 @@ func (a *Agent) commands(ctx context.Context) (time.Duration, error) {
 	}
 	found := false
 	for after := int64(0); ; {
-		res, err := link.Call(ctx, a.link, api.Commands, api.CommandsRequest{After: after}, 0)
+		res, err := link.Call(ctx, a.link, api.FetchCommands, api.CommandsRequest{After: after}, 0)
 		if err != nil {
 			return 0, err
 		}

@@ -58,7 +58,7 @@ type Intervals struct {
 	Poll    time.Duration // how long the server is asked to hold a poll
 }
 
-var standardPace = Intervals{Refetch: api.RefetchPace, Observe: 30 * time.Second, Metrics: api.MetricsPace, Poll: 25 * time.Second}
+var standardPace = Intervals{Refetch: api.RefetchInterval, Observe: 30 * time.Second, Metrics: api.MetricsInterval, Poll: 25 * time.Second}
 
 func (c Config) withDefaults() (Config, error) {
 	if c.StateDir == "" {

@@ -86,7 +86,7 @@ func (a *Agent) diagnose(ctx context.Context, p api.DiagnosticsPayload) (api.Dia
 	if err != nil {
 		return api.Diagnosis{}, err
 	}
-	d := &doctor{cfg: a.cfg, id: id, server: a.link.Server(), pins: trusted.Pins(), hold: time.Duration(p.HoldS) * time.Second}
+	d := &doctor{cfg: a.cfg, id: id, server: a.link.Server(), pins: trusted.Pins(), hold: time.Duration(p.StreamDurationS) * time.Second}
 	defer d.close()
 	d.examine(ctx)
 	return d.diagnosis(), nil
@@ -109,7 +109,7 @@ func (d *doctor) diagnosis() api.Diagnosis {
 func (d *doctor) say(check string, status api.FindingStatus, message, advice string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	clean := func(text string) string { return api.Cut(api.Printable(text), api.MaxMessage) }
+	clean := func(text string) string { return api.Truncate(api.Printable(text), api.MaxMessage) }
 	d.found = append(d.found, api.Finding{Check: check, Status: status, Message: clean(message), Advice: clean(advice)})
 }
 

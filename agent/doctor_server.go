@@ -113,7 +113,7 @@ func (d *doctor) lookAtLadder(ctx context.Context) bool {
 	all.Go(func() { d.tryStream(ctx, "stream over HTTP/1.1", true) })
 	all.Go(func() {
 		began, ended := time.Now(), false
-		err := d.link.ProbeStream(ctx, false, d.hold, 0, func(event string, _ []byte) { ended = ended || event == api.StreamAgain })
+		err := d.link.ProbeStream(ctx, false, d.hold, 0, func(event string, _ []byte) { ended = ended || event == api.StreamReconnect })
 		if ended {
 			d.say("long poll", api.FindingOK, fmt.Sprintf("an answer may take %v", d.hold), "")
 			return
@@ -136,7 +136,7 @@ func (d *doctor) tryStream(ctx context.Context, check string, old bool) {
 			opening = since(began)
 		case api.StreamOpen:
 			open = since(began)
-		case api.StreamAgain:
+		case api.StreamReconnect:
 			ended = since(began)
 		}
 	})

@@ -113,11 +113,11 @@ func (a *Agent) next() (api.HeartbeatRequest, error) {
 	a.noticed.beats++
 	req := a.capacity
 	wake := a.noticed.wake
-	req.N, req.Self, req.Wake = a.noticed.beats, hostinfo.Self(), &wake
+	req.Seq, req.Process, req.Wake = a.noticed.beats, hostinfo.Self(), &wake
 	req.Proxy = a.link.InterceptingProxy()
 	req.Applied, req.ConfigDigest = &api.Applied{Commands: highest}, a.memo.Config.Digest
 	req.Health, req.ClockSkewS = a.noticed.health, a.link.Skew()
-	if a.cfg.Clock().Round(0).Sub(a.noticed.sampledAt).Abs() < 2*a.memo.Config.MetricsPace(a.cfg.Intervals.Metrics) { // not one of before a suspend
+	if a.cfg.Clock().Round(0).Sub(a.noticed.sampledAt).Abs() < 2*a.memo.Config.MetricsInterval(a.cfg.Intervals.Metrics) { // not one of before a suspend
 		req.Metrics = a.noticed.sample
 	}
 	a.noticed.sample = nil // should this heartbeat be lost, the next one is as good
@@ -139,7 +139,7 @@ func (a *Agent) answered(req api.HeartbeatRequest, res api.HeartbeatResponse) (t
 	for _, warning := range res.Warnings {
 		a.cfg.Log.Warn("the server ignored a part of the heartbeat", "warning", warning)
 	}
-	wanted, err := a.journal.Want(res.ResultsWanted)
+	wanted, err := a.journal.Want(res.ResultsRequested)
 	if err != nil {
 		return 0, err
 	}
@@ -150,7 +150,7 @@ func (a *Agent) answered(req api.HeartbeatRequest, res api.HeartbeatResponse) (t
 		a.learn(res)
 	}
 	a.notice(res.Cursors)
-	if res.InstanceWanted {
+	if res.NewSessionRequested {
 		a.cfg.Log.Error("another process says it is this one: the machine was copied while it ran")
 		a.link.SetSession(a.journal.Twin().String())
 	}
@@ -159,11 +159,11 @@ func (a *Agent) answered(req api.HeartbeatRequest, res api.HeartbeatResponse) (t
 	if req.Hello != nil {
 		a.reconcile(res)
 	}
-	if res.HelloWanted && req.Hello == nil {
+	if res.HelloRequested && req.Hello == nil {
 		a.noticed.helloDue = true
 		return 0, nil
 	}
-	return max(time.Duration(res.NextS)*time.Second, time.Second), nil
+	return max(time.Duration(res.NextHeartbeatS)*time.Second, time.Second), nil
 }
 
 // reconcile has all that is here told anew: the server may be another one, or have gone
@@ -171,10 +171,10 @@ func (a *Agent) answered(req api.HeartbeatRequest, res api.HeartbeatResponse) (t
 // now. a.mu is held.
 func (a *Agent) reconcile(res api.HeartbeatResponse) {
 	before := a.noticed.reported
-	a.noticed.active, a.noticed.activeAt, a.noticed.reported = map[string]bool{}, res.ServerTime, map[string]api.FoundInstance{}
-	for _, id := range res.Active {
+	a.noticed.active, a.noticed.activeAt, a.noticed.reported = map[string]bool{}, res.ServerTime, map[string]api.UnexpectedInstance{}
+	for _, id := range res.ActiveDeployments {
 		a.noticed.active[id] = true
-		a.noticed.reported[id] = api.FoundInstance{DeploymentReport: api.DeploymentReport{DeploymentID: id, Instance: before[id].Instance}}
+		a.noticed.reported[id] = api.UnexpectedInstance{DeploymentReport: api.DeploymentReport{DeploymentID: id, Instance: before[id].Instance}}
 	}
 	a.report.raise()
 }

@@ -167,9 +167,9 @@ func (j *joiner) ask(ctx context.Context, req api.JoinRequest) (res api.JoinResp
 
 // final reports whether trying the same again would be in vain.
 func final(err error) bool {
-	if refused, ok := errors.AsType[*client.PinError](err); ok && !refused.Untimely() || errors.Is(err, http.ErrSchemeMismatch) { // the second speaks plain HTTP
+	if refused, ok := errors.AsType[*client.PinError](err); ok && !refused.OutsideValidity() || errors.Is(err, http.ErrSchemeMismatch) { // the second speaks plain HTTP
 		return true
 	}
 	problem, ok := errors.AsType[*api.Error](err)
-	return ok && problem.Next() != api.ThenRetry
+	return ok && problem.NextAction() != api.ActionRetry
 }

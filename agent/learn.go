@@ -83,7 +83,7 @@ func (a *Agent) take(d *document, e api.Envelope) (cursor string, err error) {
 		return "", err
 	}
 	if e.Seq <= d.seq {
-		return "", api.Errorf(api.SignatureBad, "%s %d is not newer than %d, which the node has: somebody sent an old one", d.name, e.Seq, d.seq)
+		return "", api.Errorf(api.SignatureInvalid, "%s %d is not newer than %d, which the node has: somebody sent an old one", d.name, e.Seq, d.seq)
 	}
 	if cursor, err = d.take(e); err == nil {
 		d.seq = e.Seq
@@ -129,7 +129,7 @@ func (a *Agent) takeConfig(e api.Envelope) (cursor string, err error) {
 		a.setLevel(c.LogLevel)
 		a.beatNow.raise() // the server learns that it is in force
 	}
-	if c.MetricsS != before.MetricsS {
+	if c.MetricsIntervalS != before.MetricsIntervalS {
 		a.metrics.raise()
 	}
 	return c.Digest, nil
@@ -163,5 +163,5 @@ func (a *Agent) setLevel(to api.LogLevel) {
 func (a *Agent) ceiling() *int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.memo.Config.Ceiling(a.identity.Tier)
+	return a.memo.Config.EffectiveTier(a.identity.Tier)
 }

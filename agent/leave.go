@@ -58,7 +58,9 @@ func Leave(ctx context.Context, cfg Config, force bool) (node string, err error)
 
 // aside is a process beside the agent that holds the node. Whoever asks to leave
 // need not hold it.
-func aside() api.Instance { return api.Instance{Epoch: rand.Text(), Starts: 1, Random: rand.Text()} }
+func aside() api.AgentSession {
+	return api.AgentSession{Epoch: rand.Text(), Starts: 1, Random: rand.Text()}
+}
 
 // forgetRevoked is all there is to do where the node is out already.
 func forgetRevoked(folder *state.Dir) (node string, err error) {

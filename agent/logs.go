@@ -12,7 +12,7 @@ import (
 // listLeases learns which logs are wanted. While some are, it asks again well
 // before the leases end.
 func (a *Agent) listLeases(ctx context.Context) (time.Duration, error) {
-	res, err := link.Call(ctx, a.link, api.LogLeases, api.LogLeasesRequest{}, 0)
+	res, err := link.Call(ctx, a.link, api.ListLogLeases, api.LogLeasesRequest{}, 0)
 	if errors.Is(err, api.NotFound) {
 		return a.cfg.Intervals.Refetch, nil // a server that is older than logs
 	}
@@ -30,7 +30,7 @@ func (a *Agent) listLeases(ctx context.Context) (time.Duration, error) {
 	if len(res.Leases) == 0 {
 		return a.cfg.Intervals.Refetch, nil
 	}
-	return api.LeaseLife / 3, nil
+	return api.LogLeaseTTL / 3, nil
 }
 
 func (a *Agent) postLog(ctx context.Context, p api.PostLogRequest) error {

@@ -16,7 +16,7 @@ const longestSample = 10 * time.Second
 func (a *Agent) measure(ctx context.Context) (time.Duration, error) {
 	began := time.Now()
 	a.mu.Lock()
-	pace := a.memo.Config.MetricsPace(a.cfg.Intervals.Metrics)
+	pace := a.memo.Config.MetricsInterval(a.cfg.Intervals.Metrics)
 	a.mu.Unlock()
 	sample := &api.Metrics{IntervalS: int(pace.Seconds()), Node: a.meter.Read()}
 	capacity, err := hostinfo.Capacity(a.cfg.StateDir) // disks grow

@@ -107,7 +107,7 @@ func (a *Agent) renew(ctx context.Context) error {
 // One that the keys in force do not vouch for, or an older one, changes nothing.
 func (a *Agent) follow(ctx context.Context) (*state.Identity, error) {
 	id := a.current()
-	document, err := link.Call(ctx, a.link, api.Trust, api.TrustRequest{}, 0)
+	document, err := link.Call(ctx, a.link, api.GetTrust, api.TrustRequest{}, 0)
 	if err != nil {
 		return nil, err
 	}

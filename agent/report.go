@@ -24,7 +24,7 @@ const (
 func (a *Agent) event(kind, message string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	e := api.EventReport{Kind: kind, Message: api.Cut(message, api.MaxMessage), At: a.cfg.Clock().UTC()}
+	e := api.EventReport{Kind: kind, Message: api.Truncate(message, api.MaxMessage), At: a.cfg.Clock().UTC()}
 	a.noticed.events = append(a.noticed.events, e)
 	if extra := len(a.noticed.events) - maxEvents; extra > 0 {
 		a.noticed.events = a.noticed.events[extra:]
@@ -58,7 +58,7 @@ func (a *Agent) observe(ctx context.Context) (time.Duration, error) {
 	if cut(&report) {
 		a.report.raise() // the next look tells the rest
 	}
-	if len(report.Events)+len(report.Deployments)+len(report.Found) == 0 {
+	if len(report.Events)+len(report.Deployments)+len(report.UnexpectedInstances) == 0 {
 		return a.cfg.Intervals.Observe, nil
 	}
 	fault.At(instancesSeen)
@@ -84,7 +84,7 @@ func (a *Agent) post(ctx context.Context, report api.Report) (err error) {
 				left = append([]api.Report{first, second}, left[1:]...)
 				continue
 			}
-			a.cfg.Log.Error("the server refuses a part of a report, which is left out", "err", answer, "events", next.Events, "deployments", next.Deployments, "found", next.Found)
+			a.cfg.Log.Error("the server refuses a part of a report, which is left out", "err", answer, "events", next.Events, "deployments", next.Deployments, "found", next.UnexpectedInstances)
 			a.askWhatIsActive() // the answer says what is ours
 		}
 		a.told(next)
@@ -99,15 +99,15 @@ func (a *Agent) post(ctx context.Context, report api.Report) (err error) {
 // halves parts a report that is about more than one thing.
 func halves(r api.Report) (first, second api.Report, ok bool) {
 	first.AsOf, second.AsOf = r.AsOf, r.AsOf
-	switch e, d, f := len(r.Events), len(r.Deployments), len(r.Found); {
+	switch e, d, f := len(r.Events), len(r.Deployments), len(r.UnexpectedInstances); {
 	case e > 0 && d+f > 0:
-		first.Events, second.Deployments, second.Found = r.Events, r.Deployments, r.Found
+		first.Events, second.Deployments, second.UnexpectedInstances = r.Events, r.Deployments, r.UnexpectedInstances
 	case d > 0 && f > 0:
-		first.Deployments, second.Found = r.Deployments, r.Found
+		first.Deployments, second.UnexpectedInstances = r.Deployments, r.UnexpectedInstances
 	default:
 		first.Events, second.Events = r.Events[:e/2], r.Events[e/2:]
 		first.Deployments, second.Deployments = r.Deployments[:d/2], r.Deployments[d/2:]
-		first.Found, second.Found = r.Found[:f/2], r.Found[f/2:]
+		first.UnexpectedInstances, second.UnexpectedInstances = r.UnexpectedInstances[:f/2], r.UnexpectedInstances[f/2:]
 		return first, second, e+d+f > 1
 	}
 	return first, second, true
@@ -153,7 +153,7 @@ func (a *Agent) asOf() time.Time {
 // at work, since nobody can tell whose it was. What was seen is held against what the
 // server had said before: where it has said more since, or is about to, there is
 // another look.
-func (a *Agent) news(asOf time.Time, seen []api.FoundInstance, silent map[api.Runtime]error) (r api.Report) {
+func (a *Agent) news(asOf time.Time, seen []api.UnexpectedInstance, silent map[api.Runtime]error) (r api.Report) {
 	idle := a.dispatcher.Idle()
 	if unsent, err := a.journal.In(journal.Finished); err != nil || len(unsent) > 0 {
 		return r
@@ -164,11 +164,11 @@ func (a *Agent) news(asOf time.Time, seen []api.FoundInstance, silent map[api.Ru
 		return r
 	}
 	r.AsOf = &asOf
-	tell := func(f api.FoundInstance) {
+	tell := func(f api.UnexpectedInstance) {
 		if a.noticed.active[f.DeploymentID] {
 			r.Deployments = append(r.Deployments, f.DeploymentReport)
 		} else if f.Validate() == nil { // one whose labels are damaged is nobody's
-			r.Found = append(r.Found, f)
+			r.UnexpectedInstances = append(r.UnexpectedInstances, f)
 		}
 	}
 	here := map[string]bool{}
@@ -193,15 +193,15 @@ func cut(r *api.Report) (more bool) {
 	if len(r.Deployments) > maxReported {
 		r.Deployments, more = r.Deployments[:maxReported], true
 	}
-	if len(r.Events)+len(r.Deployments) > 0 && len(r.Found) > 0 {
-		r.Found = nil
+	if len(r.Events)+len(r.Deployments) > 0 && len(r.UnexpectedInstances) > 0 {
+		r.UnexpectedInstances = nil
 		return true
 	}
 	size := 0
-	for i, f := range r.Found {
+	for i, f := range r.UnexpectedInstances {
 		text, err := json.Marshal(f)
 		if size += len(text); i > 0 && (err != nil || i == maxReported || size > api.MaxBody/2) {
-			r.Found = r.Found[:i]
+			r.UnexpectedInstances = r.UnexpectedInstances[:i]
 			return true
 		}
 	}
@@ -216,9 +216,9 @@ func (a *Agent) told(r api.Report) {
 		return
 	}
 	for _, d := range r.Deployments {
-		r.Found = append(r.Found, api.FoundInstance{DeploymentReport: d})
+		r.UnexpectedInstances = append(r.UnexpectedInstances, api.UnexpectedInstance{DeploymentReport: d})
 	}
-	for _, f := range r.Found {
+	for _, f := range r.UnexpectedInstances {
 		a.noticed.reported[f.DeploymentID] = f
 		if f.State == api.DeploymentRemoved {
 			delete(a.noticed.active, f.DeploymentID)

@@ -10,7 +10,7 @@ import (
 
 // However much there is to tell, each report fits, and the last one leaves nothing out.
 func TestReportsFit(t *testing.T) {
-	found := api.FoundInstance{Spec: &api.AppSpec{Env: map[string]string{"A": strings.Repeat("x", api.MaxDocument-100)}}}
+	found := api.UnexpectedInstance{Spec: &api.AppSpec{Env: map[string]string{"A": strings.Repeat("x", api.MaxDocument-100)}}}
 	known := api.DeploymentReport{Message: strings.Repeat("x", api.MaxMessage)}
 	left := api.Report{Events: make([]api.EventReport, maxEvents)}
 	for i := range left.Events {
@@ -18,18 +18,18 @@ func TestReportsFit(t *testing.T) {
 	}
 	for range 150 {
 		left.Deployments = append(left.Deployments, known)
-		left.Found = append(left.Found, api.FoundInstance{DeploymentReport: known})
+		left.UnexpectedInstances = append(left.UnexpectedInstances, api.UnexpectedInstance{DeploymentReport: known})
 	}
-	left.Found = append(left.Found, found, found, found)
+	left.UnexpectedInstances = append(left.UnexpectedInstances, found, found, found)
 	for reports := 0; ; reports++ {
 		now := left
 		more := cut(&now)
 		text, err := json.Marshal(now)
-		if err != nil || len(text) > api.MaxBody || len(now.Events)+len(now.Deployments)+len(now.Found) == 0 || reports > 10 {
+		if err != nil || len(text) > api.MaxBody || len(now.Events)+len(now.Deployments)+len(now.UnexpectedInstances) == 0 || reports > 10 {
 			t.Fatalf("report %d has %d bytes, %v", reports, len(text), err)
 		}
-		left.Events, left.Deployments, left.Found = nil, left.Deployments[len(now.Deployments):], left.Found[len(now.Found):]
-		if rest := len(left.Deployments) + len(left.Found); more != (rest > 0) {
+		left.Events, left.Deployments, left.UnexpectedInstances = nil, left.Deployments[len(now.Deployments):], left.UnexpectedInstances[len(now.UnexpectedInstances):]
+		if rest := len(left.Deployments) + len(left.UnexpectedInstances); more != (rest > 0) {
 			t.Fatalf("there are %d more, and it says %t", rest, more)
 		} else if !more {
 			return

@@ -89,7 +89,7 @@ func (a *Agent) given(command string, sealed []byte) ([]api.SecretSet, error) {
 	id := a.current()
 	text, err := id.Open(seal.CommandInfo(id.NodeID, command), sealed)
 	if err != nil {
-		return nil, api.Errorf(api.Internal, "the secrets of a command do not open").Because(err) // asked again, they may
+		return nil, api.Errorf(api.Internal, "the secrets of a command do not open").WithCause(err) // asked again, they may
 	}
 	var opened api.SecretSets
 	if json.Unmarshal(text, &opened) != nil {

@@ -111,7 +111,7 @@ func (a *Agent) nextStatus(failure error) (next Status, changed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	wake := a.noticed.wake
-	next = Status{PID: os.Getpid(), Transport: wake.Rung, TransportReason: wake.Reason, TransportSince: wake.Since, LastHeartbeatAt: &now, ClockSkewS: a.link.Skew(), ProxyRoute: way, Proxy: proxy}
+	next = Status{PID: os.Getpid(), Transport: wake.Transport, TransportReason: wake.Reason, TransportSince: wake.Since, LastHeartbeatAt: &now, ClockSkewS: a.link.Skew(), ProxyRoute: way, Proxy: proxy}
 	if a.noticed.health != nil {
 		next.Runtimes = a.noticed.health.Runtimes
 	}

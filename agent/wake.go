@@ -65,7 +65,7 @@ func (a *Agent) watch(ctx context.Context) (time.Duration, error) {
 		}
 		return 0, nil
 	case a.oldHTTP == "" && (a.briefs == maxBrief-1 || !worked && !a.streamed && mute(err)):
-		a.oldHTTP = api.Cut("over HTTP/1.1, since over a newer one: "+err.Error(), 255)
+		a.oldHTTP = api.Truncate("over HTTP/1.1, since over a newer one: "+err.Error(), 255)
 		return rand.N(comeBack), nil
 	case worked && a.briefs < maxBrief:
 		a.cfg.Log.Debug("stream ended; opening it again", "err", err)
@@ -113,14 +113,14 @@ func (a *Agent) fallBack(ctx context.Context, worked bool, err error) error {
 // then another rung helps nothing.
 func verdict(err error) bool {
 	problem, ours := errors.AsType[*api.Error](err)
-	return ours && problem.Next() != api.ThenGiveUp
+	return ours && problem.NextAction() != api.ActionGiveUp
 }
 
 // refused reports whether our own server does not take what it was sent, and would not
 // take it again.
 func refused(err error) bool {
 	problem, ours := errors.AsType[*api.Error](err)
-	return ours && problem.Next() == api.ThenGiveUp
+	return ours && problem.NextAction() == api.ActionGiveUp
 }
 
 // errHeldBack says that somebody on the way keeps events, until more of them come.
@@ -156,7 +156,7 @@ func (a *Agent) listen(ctx context.Context) (worked bool, err error) {
 				open()
 			}
 			a.notice(cursors)
-		case api.StreamAgain:
+		case api.StreamReconnect:
 			cancel(errAgain)
 		case api.StreamReplaced:
 			a.streamAt, a.noStream = time.Now().Add(replacedPause), "another process of this node has the stream"
@@ -182,7 +182,7 @@ func (a *Agent) poll(ctx context.Context, reason string) error {
 		asked := time.Now()
 		// Polls that a server ended together must not end together for ever.
 		wait := a.cfg.Intervals.Poll - rand.N(a.cfg.Intervals.Poll/4)
-		req := api.CursorsRequest{WaitS: int(wait.Seconds()), Have: tag}
+		req := api.CursorsRequest{WaitS: int(wait.Seconds()), IfNoneMatch: tag}
 		res, err := link.Call(ctx, a.link, api.GetCursors, req, a.cfg.Intervals.Poll)
 		pause := 50 * time.Millisecond // what a forging proxy may cost
 		switch {
@@ -204,7 +204,7 @@ func (a *Agent) poll(ctx context.Context, reason string) error {
 			tag = res.ETag()
 			a.notice(res.Cursors)
 		}
-		if a.pollsFail && req.Have == "" {
+		if a.pollsFail && req.IfNoneMatch == "" {
 			continue // that one had no need to wait, and proves nothing
 		}
 		a.climb(rungLongPoll, reason)
@@ -230,10 +230,10 @@ func (a *Agent) climb(rung, reason string) {
 	now := a.link.Now().UTC()
 	a.mu.Lock()
 	w := &a.noticed.wake
-	if w.Rung != rung {
-		*w = api.Wake{Rung: rung, Since: &now}
+	if w.Transport != rung {
+		*w = api.WakeStatus{Transport: rung, Since: &now}
 	}
-	w.Reason = api.Cut(reason, 255)
+	w.Reason = api.Truncate(reason, 255)
 	known, next := a.memo.Wake, state.WakeFallback{HTTP1Reason: a.oldHTTP}
 	a.mu.Unlock()
 	if rung == rungLongPoll {

@@ -62,7 +62,7 @@ func isLogin(s string) bool {
 func KeyBlob(text string) []byte {
 	kind, encoded, _ := strings.Cut(text, " ")
 	blob, err := base64.StdEncoding.Strict().DecodeString(encoded)
-	if err != nil || strings.ContainsAny(encoded, "\r\n") || kind == "" || len(blob) > MaxKey {
+	if err != nil || strings.ContainsAny(encoded, "\r\n") || kind == "" || len(blob) > MaxSSHKeyBytes {
 		return nil
 	}
 	if !bytes.HasPrefix(blob, append(binary.BigEndian.AppendUint32(nil, uint32(len(kind))), kind...)) {
@@ -88,7 +88,7 @@ func checkOption(option string) error {
 	case !has && slices.Contains(plainOptions, name):
 		return nil
 	case !has || !slices.Contains(valueOptions, name):
-		return Errorf(Invalid, "options: %q is none of %s, and %s=VALUE", Cut(name, 40), strings.Join(plainOptions, ", "), strings.Join(valueOptions, "=VALUE, "))
+		return Errorf(Invalid, "options: %q is none of %s, and %s=VALUE", Truncate(name, 40), strings.Join(plainOptions, ", "), strings.Join(valueOptions, "=VALUE, "))
 	case value == "" || len(value) > 1000 || strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }):
 		return Errorf(Invalid, "options: the value of %s must have 1 to 1000 bytes, and no line breaks", name)
 	case value[0] == '"':
@@ -121,8 +121,8 @@ type AccessUse struct {
 
 // Validate names the first member that breaks its rule.
 func (r AccessLogRequest) Validate() error {
-	if len(r.Uses) > MaxUses {
-		return Errorf(Invalid, "uses has %d items, and %d is the most", len(r.Uses), MaxUses)
+	if len(r.Uses) > MaxAccessUses {
+		return Errorf(Invalid, "uses has %d items, and %d is the most", len(r.Uses), MaxAccessUses)
 	}
 	for i, u := range r.Uses {
 		if u.ID == "" || len(u.ID) > 255 || u.At.IsZero() {

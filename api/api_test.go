@@ -59,13 +59,13 @@ func TestLabels(t *testing.T) {
 
 func TestInstance(t *testing.T) {
 	long := strings.Repeat("e", 64)
-	for text, want := range map[string]api.Instance{
+	for text, want := range map[string]api.AgentSession{
 		"abc.1.def":                   {Epoch: "abc", Starts: 1, Random: "def"},
 		"A_b-9.9223372036854775807.Z": {Epoch: "A_b-9", Starts: 1<<63 - 1, Random: "Z"},
 		long + ".7." + long:           {Epoch: long, Starts: 7, Random: long},
 		"4sjfk3n5.3.k2":               {Epoch: "4sjfk3n5", Starts: 3, Random: "k2"},
 	} {
-		got, err := api.ParseInstance(text)
+		got, err := api.ParseAgentSession(text)
 		if err != nil || got != want || got.String() != text {
 			t.Errorf("%s: %+v, %v", text, got, err)
 		}
@@ -74,7 +74,7 @@ func TestInstance(t *testing.T) {
 		"", "a", "a.1", "a.1.b.c", "a.0.b", "a.-1.b", "a.x.b", "a..b", ".1.b", "a.1.", "a.9223372036854775808.b", "a. 1.b", "a.1.b ", "a.1.b\n",
 		"a b.1.c", "a.1.ü", long + "e.1.b", "a.1." + long + "e", "a.1.5.b", "a,1,b",
 	} {
-		if got, err := api.ParseInstance(text); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), api.HeaderAgentInstance) {
+		if got, err := api.ParseAgentSession(text); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), api.HeaderAgentSession) {
 			t.Errorf("%q: %+v, %v", text, got, err)
 		}
 	}
@@ -83,18 +83,18 @@ func TestInstance(t *testing.T) {
 // Field case: cloned machines. Two processes at one count, or an older one
 // after a newer, are a fork.
 func TestInherits(t *testing.T) {
-	held := api.Instance{Epoch: "e1", Starts: 5, Random: "a"}
+	held := api.AgentSession{Epoch: "e1", Starts: 5, Random: "a"}
 	for name, c := range map[string]struct {
-		by   api.Instance
+		by   api.AgentSession
 		want bool
 	}{
 		"itself":                    {held, true},
-		"the next start":            {api.Instance{Epoch: "e1", Starts: 6, Random: "b"}, true},
-		"a much later start":        {api.Instance{Epoch: "e1", Starts: 500, Random: "a"}, true},
-		"another at the same count": {api.Instance{Epoch: "e1", Starts: 5, Random: "b"}, false},
-		"an earlier start":          {api.Instance{Epoch: "e1", Starts: 4, Random: "a"}, false},
-		"another journal":           {api.Instance{Epoch: "e2", Starts: 6, Random: "a"}, false},
-		"nobody":                    {api.Instance{}, false},
+		"the next start":            {api.AgentSession{Epoch: "e1", Starts: 6, Random: "b"}, true},
+		"a much later start":        {api.AgentSession{Epoch: "e1", Starts: 500, Random: "a"}, true},
+		"another at the same count": {api.AgentSession{Epoch: "e1", Starts: 5, Random: "b"}, false},
+		"an earlier start":          {api.AgentSession{Epoch: "e1", Starts: 4, Random: "a"}, false},
+		"another journal":           {api.AgentSession{Epoch: "e2", Starts: 6, Random: "a"}, false},
+		"nobody":                    {api.AgentSession{}, false},
 	} {
 		if got := c.by.Inherits(held); got != c.want {
 			t.Errorf("%s: %v", name, got)
@@ -126,7 +126,7 @@ func TestWait(t *testing.T) {
 func TestCutIsBetweenCharacters(t *testing.T) {
 	for _, s := range []string{"", "short", strings.Repeat("x", 300), strings.Repeat("é", 300), "x" + strings.Repeat("€", 300), "xyz" + strings.Repeat("😀", 300)} {
 		for most := 4; most < 64; most++ {
-			got := api.Cut(s, most)
+			got := api.Truncate(s, most)
 			whole := strings.TrimSuffix(got, " …")
 			switch {
 			case len(got) > most || !utf8.ValidString(got) || !strings.HasPrefix(s, whole):
@@ -150,7 +150,7 @@ func TestOfflineAfter(t *testing.T) {
 
 func TestPageLimit(t *testing.T) {
 	for limit, want := range map[int]int{-1: 50, 0: 50, 1: 1, 200: 200, 201: 200, 1 << 40: 200} {
-		if got := (api.Cursor{Limit: limit}).PageLimit(); got != want {
+		if got := (api.PageRequest{Limit: limit}).PageLimit(); got != want {
 			t.Errorf("%d: %d", limit, got)
 		}
 	}
@@ -173,15 +173,15 @@ func TestNothingFollowsAnEndAndNothingExpiresAfterAnAck(t *testing.T) {
 	open := 0
 	for _, from := range all {
 		for _, to := range all {
-			if from.May(to) != legal[string(from+" "+to)] {
-				t.Errorf("%s to %s: %v", from, to, from.May(to))
+			if from.CanTransitionTo(to) != legal[string(from+" "+to)] {
+				t.Errorf("%s to %s: %v", from, to, from.CanTransitionTo(to))
 			}
 		}
-		if !from.Ended() {
+		if !from.Terminal() {
 			open++
 		}
 	}
-	if open != 3 || !api.State("of_a_newer_server").Ended() {
+	if open != 3 || !api.State("of_a_newer_server").Terminal() {
 		t.Errorf("%d states are no end", open)
 	}
 }
@@ -199,7 +199,7 @@ func TestNeverRan(t *testing.T) {
 		api.OutcomeSucceeded: api.Succeeded, api.OutcomeFailed: api.Failed, api.OutcomeRejected: api.Rejected,
 		api.OutcomeSuperseded: api.Superseded, api.OutcomeUnknown: api.Lost, "newer": "",
 	} {
-		if got := outcome.State(); got != want || want != "" && !api.Acked.May(got) {
+		if got := outcome.State(); got != want || want != "" && !api.Acked.CanTransitionTo(got) {
 			t.Errorf("%s ends as %q", outcome, got)
 		}
 	}
@@ -208,12 +208,12 @@ func TestNeverRan(t *testing.T) {
 func TestKinds(t *testing.T) {
 	names := map[string]bool{}
 	for _, k := range api.Kinds {
-		known := k.AfterCrash() == api.Repeat || k.AfterCrash() == api.Probe || k.AfterCrash() == api.Never
-		if names[k.Name()] || k.Deadline() <= 0 || !known || k.Tier() < api.TierObserve || k.Tier() > api.TierManage {
+		known := k.RecoveryPolicy() == api.RecoveryRerun || k.RecoveryPolicy() == api.RecoveryProbe || k.RecoveryPolicy() == api.RecoveryNone
+		if names[k.Name()] || k.Timeout() <= 0 || !known || k.Tier() < api.TierObserve || k.Tier() > api.TierManage {
 			t.Errorf("%s: its name is taken, or it lacks a deadline, after_crash or a tier", k.Name())
 		}
 		names[k.Name()] = true
-		if found, err := api.KindNamed(k.Name()); err != nil || found.Name() != k.Name() {
+		if found, err := api.LookupKind(k.Name()); err != nil || found.Name() != k.Name() {
 			t.Errorf("%s is not found: %v", k.Name(), err)
 		}
 		for _, payload := range []string{"", "null", "{}", "[]", "7", `"x"`, `{"app_id": 7}`, `{"app_id": "../x", "app": "web"}`, `{"app_id": "app_1", "app": "W E B"}`, "\x00", "{"} {
@@ -223,7 +223,7 @@ func TestKinds(t *testing.T) {
 			}
 		}
 	}
-	if _, err := api.KindNamed("shell"); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), `"shell"`) {
+	if _, err := api.LookupKind("shell"); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), `"shell"`) {
 		t.Errorf("got %v", err)
 	}
 	// The server refuses a misspelt member by name; an agent reads on.

@@ -30,7 +30,7 @@ type AppSpec struct {
 	Publish   string            `json:"publish,omitempty"`                  // "ADDR:PORT" on the node; else a free port of 127.0.0.1
 	Resources Resources         `json:"resources,omitzero"`                 // limits
 	Restart   RestartPolicy     `json:"restart,omitempty"`                  // always unless said
-	ObserveS  int               `json:"observe_s,omitempty" limit:"0..240"` // seconds without a restart until it counts as running; 10 unless said
+	MinReadyS int               `json:"observe_s,omitempty" limit:"0..240"` // seconds without a restart until it counts as running; 10 unless said
 	Secrets   []string          `json:"secrets,omitempty"`                  // at most 20 secret sets whose values it finds beside env; a later one counts before an earlier, and all before env
 }
 
@@ -83,12 +83,12 @@ type Placement struct {
 	Labels Labels `json:"labels,omitempty"`
 }
 
-// Observe is the time an instance is watched before it counts as running.
-func (s AppSpec) Observe() time.Duration {
-	if s.ObserveS == 0 {
+// MinReady is the time an instance is watched before it counts as running.
+func (s AppSpec) MinReady() time.Duration {
+	if s.MinReadyS == 0 {
 		return 10 * time.Second
 	}
-	return time.Duration(s.ObserveS) * time.Second
+	return time.Duration(s.MinReadyS) * time.Second
 }
 
 // Validate names the first member that breaks its rule.
@@ -109,7 +109,7 @@ func (s AppSpec) Validate() error {
 		return Errorf(Invalid, "resources.cpu_cores must be 0 (no limit) to 1024")
 	case s.Resources.MemBytes != 0 && s.Resources.MemBytes < 6<<20:
 		return Errorf(Invalid, "resources.mem_bytes must be 0 (no limit) or at least %d", 6<<20)
-	case s.ObserveS < 0 || s.ObserveS > 240:
+	case s.MinReadyS < 0 || s.MinReadyS > 240:
 		return Errorf(Invalid, "observe_s must be 1 to 240, or 0 for 10")
 	}
 	if err := validateSets(s.Secrets); err != nil {
@@ -168,12 +168,12 @@ type AppRequest struct {
 
 // PutApp stores the wish; nothing is deployed by it. 201 when it is new.
 var PutApp = Endpoint[PutAppRequest, PutAppResponse]{
-	Method: http.MethodPut, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy, Also: []int{http.StatusCreated}, Fails: []Code{NotFound, SecretMissing, SecretsTooLarge},
+	Method: http.MethodPut, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy, AltStatuses: []int{http.StatusCreated}, Errors: []Code{NotFound, SecretMissing, SecretsTooLarge},
 }
 
 // PutAppRequest is the whole wish; what is absent is unset.
 type PutAppRequest struct {
-	Write
+	WriteOptions
 	App string `path:"app" json:"-" limit:"1..40"` // its name: lower-case letters, digits and -
 	AppSpec
 	Placement
@@ -203,46 +203,46 @@ type PutAppResponse struct {
 func (r PutAppResponse) HTTPStatus() int { return putStatus(r.Created) }
 
 // GetApp shows one app.
-var GetApp = Endpoint[AppRequest, App]{Method: http.MethodGet, Path: "/api/v1/apps/{app}", Scope: ScopeRead, Fails: []Code{NotFound}}
+var GetApp = Endpoint[AppRequest, App]{Method: http.MethodGet, Path: "/api/v1/apps/{app}", Scope: ScopeRead, Errors: []Code{NotFound}}
 
 // ListApps lists the apps by name.
 var ListApps = Endpoint[ListAppsRequest, Page[App]]{Method: http.MethodGet, Path: "/api/v1/apps", Scope: ScopeRead}
 
 // ListAppsRequest pages.
-type ListAppsRequest struct{ Cursor }
+type ListAppsRequest struct{ PageRequest }
 
 // DeleteApp removes the instances of an app from its nodes; the app itself
 // goes with the last of them. 200 with the commands that were queued for it.
 var DeleteApp = Endpoint[ChangeAppRequest, AppCommands]{
-	Method: http.MethodDelete, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy, Also: []int{http.StatusAccepted}, Fails: []Code{NotFound, TierTooLow},
+	Method: http.MethodDelete, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy, AltStatuses: []int{http.StatusAccepted}, Errors: []Code{NotFound, TierTooLow},
 }
 
 // RestartApp restarts the instances of an app on its nodes.
 var RestartApp = Endpoint[ChangeAppRequest, AppCommands]{
-	Method: http.MethodPost, Path: "/api/v1/apps/{app}/restart", Scope: ScopeOperate, Also: []int{http.StatusAccepted}, Fails: []Code{NotFound, TierTooLow},
+	Method: http.MethodPost, Path: "/api/v1/apps/{app}/restart", Scope: ScopeOperate, AltStatuses: []int{http.StatusAccepted}, Errors: []Code{NotFound, TierTooLow},
 }
 
 // StopApp stops the instances of an app on its nodes; restart starts them again.
 var StopApp = Endpoint[ChangeAppRequest, AppCommands]{
-	Method: http.MethodPost, Path: "/api/v1/apps/{app}/stop", Scope: ScopeOperate, Also: []int{http.StatusAccepted}, Fails: []Code{NotFound, TierTooLow},
+	Method: http.MethodPost, Path: "/api/v1/apps/{app}/stop", Scope: ScopeOperate, AltStatuses: []int{http.StatusAccepted}, Errors: []Code{NotFound, TierTooLow},
 }
 
 // ChangeAppRequest names the app.
 type ChangeAppRequest struct {
-	Write
+	WriteOptions
 	App string `path:"app" json:"-"` // id or name
 }
 
 // AppCommands are the commands that an action on an app queued, one a node.
 type AppCommands struct {
-	Items   []CommandStatus `json:"items"`
-	Awaited bool            `json:"-"`
+	Items       []CommandStatus `json:"items"`
+	WaitApplied bool            `json:"-"`
 }
 
 // HTTPStatus is 200 when all have ended or there are none, else 202.
 func (a AppCommands) HTTPStatus() int {
 	for _, c := range a.Items {
-		if !c.State.Ended() {
+		if !c.State.Terminal() {
 			return http.StatusAccepted
 		}
 	}
@@ -250,24 +250,24 @@ func (a AppCommands) HTTPStatus() int {
 }
 
 // Waited reports whether the caller's wish to wait was followed.
-func (a AppCommands) Waited() bool { return a.Awaited }
+func (a AppCommands) Waited() bool { return a.WaitApplied }
 
 // DeployApp makes a new revision of an app: a deployment on each of its nodes.
 var DeployApp = Endpoint[ChangeAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/deployments", Scope: ScopeDeploy, Status: http.StatusCreated,
-	Also: []int{http.StatusOK, http.StatusAccepted}, Fails: []Code{NotFound, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal},
+	AltStatuses: []int{http.StatusOK, http.StatusAccepted}, Errors: []Code{NotFound, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal},
 }
 
 // RollbackApp goes back to an earlier revision that has run: its spec becomes
 // the app's, and is deployed as a new revision where the app belongs now.
 var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
-	Method: http.MethodPost, Path: "/api/v1/apps/{app}/rollback", Scope: ScopeDeploy, Status: http.StatusCreated, Also: []int{http.StatusOK, http.StatusAccepted},
-	Fails: []Code{NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal},
+	Method: http.MethodPost, Path: "/api/v1/apps/{app}/rollback", Scope: ScopeDeploy, Status: http.StatusCreated, AltStatuses: []int{http.StatusOK, http.StatusAccepted},
+	Errors: []Code{NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal},
 }
 
 // RollbackAppRequest names the app, and may name the revision.
 type RollbackAppRequest struct {
-	Write
+	WriteOptions
 	App      string `path:"app" json:"-"`                   // id or name
 	Revision int64  `json:"revision,omitempty" limit:"0.."` // the newest before the app's that has run, unless said
 }
@@ -282,9 +282,9 @@ func (r RollbackAppRequest) Validate() error {
 
 // DeployAppResponse is the new revision.
 type DeployAppResponse struct {
-	Revision int64        `json:"revision"`
-	Items    []Deployment `json:"items"`
-	Awaited  bool         `json:"-"`
+	Revision    int64        `json:"revision"`
+	Items       []Deployment `json:"items"`
+	WaitApplied bool         `json:"-"`
 }
 
 // HTTPStatus is 201; for a caller who waited it is 200 when each deployment
@@ -294,11 +294,11 @@ func (r DeployAppResponse) HTTPStatus() int {
 	for _, d := range r.Items {
 		settled = settled && d.State.Settled()
 	}
-	return waitStatus(r.Awaited, settled)
+	return waitStatus(r.WaitApplied, settled)
 }
 
 // Waited reports whether the caller's wish to wait was followed.
-func (r DeployAppResponse) Waited() bool { return r.Awaited }
+func (r DeployAppResponse) Waited() bool { return r.WaitApplied }
 
 func putStatus(created bool) int {
 	if created {
@@ -371,7 +371,7 @@ var ListDeployments = Endpoint[ListDeploymentsRequest, Page[Deployment]]{Method:
 
 // ListDeploymentsRequest may name an app, a node or a state.
 type ListDeploymentsRequest struct {
-	Cursor
+	PageRequest
 	App   string          `query:"app" json:"-"`  // id or name
 	Node  string          `query:"node" json:"-"` // id or name
 	State DeploymentState `query:"state" json:"-"`
@@ -385,7 +385,7 @@ func (r ListDeploymentsRequest) Validate() error {
 
 // GetDeployment shows one deployment.
 var GetDeployment = Endpoint[DeploymentRequest, Deployment]{
-	Method: http.MethodGet, Path: "/api/v1/deployments/{id}", Scope: ScopeRead, Fails: []Code{NotFound},
+	Method: http.MethodGet, Path: "/api/v1/deployments/{id}", Scope: ScopeRead, Errors: []Code{NotFound},
 }
 
 // DeploymentRequest names a deployment.

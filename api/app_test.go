@@ -14,7 +14,7 @@ import (
 func good() api.AppSpec {
 	return api.AppSpec{
 		Image: "registry.example:5000/team/web:1.2@sha256:00", Command: []string{"serve", "", "--all"}, Env: map[string]string{"A": "1", "b.c-d": "", "UNI": "ü\n"},
-		Port: 8080, Publish: "0.0.0.0:80", Resources: api.Resources{CPUCores: 0.5, MemBytes: 6 << 20}, Restart: api.RestartOnFailure, ObserveS: 240,
+		Port: 8080, Publish: "0.0.0.0:80", Resources: api.Resources{CPUCores: 0.5, MemBytes: 6 << 20}, Restart: api.RestartOnFailure, MinReadyS: 240,
 	}
 }
 
@@ -48,8 +48,8 @@ func TestAppSpec(t *testing.T) {
 		"no limits":           {func(s *api.AppSpec) { s.Resources = api.Resources{} }, ""},
 		"memory too little":   {func(s *api.AppSpec) { s.Resources.MemBytes = 6<<20 - 1 }, "resources.mem_bytes"},
 		"memory below 0":      {func(s *api.AppSpec) { s.Resources.MemBytes = -1 }, "resources.mem_bytes"},
-		"observed below 0":    {func(s *api.AppSpec) { s.ObserveS = -1 }, "observe_s"},
-		"observed too long":   {func(s *api.AppSpec) { s.ObserveS = 241 }, "observe_s"},
+		"observed below 0":    {func(s *api.AppSpec) { s.MinReadyS = -1 }, "observe_s"},
+		"observed too long":   {func(s *api.AppSpec) { s.MinReadyS = 241 }, "observe_s"},
 		"unknown policy":      {func(s *api.AppSpec) { s.Restart = "sometimes" }, "restart"},
 		"never":               {func(s *api.AppSpec) { s.Restart = api.RestartNever }, ""},
 	} {
@@ -87,7 +87,7 @@ func TestPublish(t *testing.T) {
 
 func TestObserve(t *testing.T) {
 	for seconds, want := range map[int]time.Duration{0: 10 * time.Second, 1: time.Second, 240: 4 * time.Minute} {
-		if got := (api.AppSpec{ObserveS: seconds}).Observe(); got != want || got > api.Deploy.Deadline()/3 {
+		if got := (api.AppSpec{MinReadyS: seconds}).MinReady(); got != want || got > api.Deploy.Timeout()/3 {
 			t.Errorf("%d: %v", seconds, got)
 		}
 	}

@@ -15,11 +15,11 @@ type AuditEntry struct {
 	ActorID   string    `json:"actor_id"`  // of the operator token, or of the node; empty where it was neither
 	Actor     string    `json:"actor"`     // name of the token
 	Address   string    `json:"address"`   // from which the call came, as the server sees it
-	Call      string    `json:"call"`      // as POST /api/v1/nodes/{node}/revoke, or the command on the server's machine
+	Operation string    `json:"call"`      // as POST /api/v1/nodes/{node}/revoke, or the command on the server's machine
 	Target    string    `json:"target"`    // what stood for the names in braces
 	Outcome   string    `json:"outcome"`   // ok, the code of the refusal, or many: refusals of several codes
 	Summary   string    `json:"summary"`   // the events of the change, or why it was refused
-	Times     int64     `json:"times"`     // 1; more where refusals came too often to have an entry each
+	Count     int64     `json:"times"`     // 1; more where refusals came too often to have an entry each
 	Previous  string    `json:"previous"`  // hash of the entry before; empty in the first
 	Hash      string    `json:"hash"`      // SHA-256 over all of the above
 	Signature []byte    `json:"signature"` // of the hash
@@ -28,23 +28,23 @@ type AuditEntry struct {
 
 // The outcomes that are no code.
 const (
-	AuditDone = "ok"   // a change
-	AuditMany = "many" // refusals that came too often to have an entry each
+	AuditOK         = "ok"   // a change
+	AuditAggregated = "many" // refusals that came too often to have an entry each
 )
 
-// AuditMark is a place in the audit. Who notes the newest one finds out later
+// AuditCheckpoint is a place in the audit. Who notes the newest one finds out later
 // whether anything up to there was changed or cut off.
-type AuditMark struct {
+type AuditCheckpoint struct {
 	Seq  int64     `json:"seq"`
 	Hash string    `json:"hash"`
 	At   time.Time `json:"at"` // when it was the newest
 }
 
 // String is what a person notes.
-func (m AuditMark) String() string { return strconv.FormatInt(m.Seq, 10) + ":" + m.Hash }
+func (m AuditCheckpoint) String() string { return strconv.FormatInt(m.Seq, 10) + ":" + m.Hash }
 
-// ParseAuditMark reads what String wrote.
-func ParseAuditMark(text string) (m AuditMark, err error) {
+// ParseAuditCheckpoint reads what String wrote.
+func ParseAuditCheckpoint(text string) (m AuditCheckpoint, err error) {
 	seq, hash, _ := strings.Cut(text, ":")
 	m.Hash = hash
 	if m.Seq, err = strconv.ParseInt(seq, 10, 64); err != nil || m.Seq < 1 || len(hash) != 64 {
@@ -65,16 +65,16 @@ type AuditHead struct {
 // Who accepts application/x-ndjson gets an export of all of it, an object a line:
 // an AuditHead, and behind it each AuditEntry.
 var ListAudit = Endpoint[ListAuditRequest, Page[AuditEntry]]{
-	Method: http.MethodGet, Path: "/api/v1/audit", Scope: ScopeAdmin, As: []string{"application/x-ndjson"},
+	Method: http.MethodGet, Path: "/api/v1/audit", Scope: ScopeAdmin, AltContentTypes: []string{"application/x-ndjson"},
 }
 
 // ListAuditRequest may name who did it.
 type ListAuditRequest struct {
-	Cursor
-	Actor   string    `query:"actor" json:"-"`   // id or name of an operator token, or id of a node
-	Refused bool      `query:"refused" json:"-"` // only what was refused
-	Since   time.Time `query:"since" json:"-"`   // not before; RFC 3339
-	Newest  bool      `query:"newest" json:"-"`  // the newest first
+	PageRequest
+	Actor       string    `query:"actor" json:"-"`   // id or name of an operator token, or id of a node
+	Denied      bool      `query:"refused" json:"-"` // only what was refused
+	Since       time.Time `query:"since" json:"-"`   // not before; RFC 3339
+	NewestFirst bool      `query:"newest" json:"-"`  // the newest first
 }
 
 // Validate refuses an after that is no number.

@@ -11,12 +11,12 @@ import (
 // the answer is 200 when the batch has ended, or 202 after N seconds.
 var CreateBatch = Endpoint[CreateBatchRequest, CreateBatchResponse]{
 	Method: http.MethodPost, Path: "/api/v1/batches", Scope: ScopeDeploy, Status: http.StatusCreated,
-	Also: []int{http.StatusOK, http.StatusAccepted}, Fails: []Code{NoNodeMatches},
+	AltStatuses: []int{http.StatusOK, http.StatusAccepted}, Errors: []Code{NoNodeMatches},
 }
 
 // CreateBatchRequest names the nodes by labels, and a kind with its payload.
 type CreateBatchRequest struct {
-	Write
+	WriteOptions
 	Labels      Labels          `json:"labels" limit:"1..32"`
 	Kind        string          `json:"kind" limit:"1.."`                          // PROTOCOL.md section 6 lists them
 	Payload     json.RawMessage `json:"payload"`                                   // of the kind
@@ -81,21 +81,21 @@ const (
 	BatchCanceled BatchState = "canceled" // by an operator
 )
 
-// Ended reports whether nothing can follow s.
-func (s BatchState) Ended() bool { return s == BatchDone || s == BatchCanceled }
+// Terminal reports whether nothing can follow s.
+func (s BatchState) Terminal() bool { return s == BatchDone || s == BatchCanceled }
 
 // CreateBatchResponse is the batch as it stands.
 type CreateBatchResponse struct {
 	Batch
-	Awaited bool `json:"-"` // the caller waited for the end, in vain or not
+	WaitApplied bool `json:"-"` // the caller waited for the end, in vain or not
 }
 
 // HTTPStatus is 201; for a caller who waited it is 200 when the batch has ended, else
 // 202.
-func (r CreateBatchResponse) HTTPStatus() int { return waitStatus(r.Awaited, r.State.Ended()) }
+func (r CreateBatchResponse) HTTPStatus() int { return waitStatus(r.WaitApplied, r.State.Terminal()) }
 
 // Waited reports whether the caller's wish to wait was followed.
-func (r CreateBatchResponse) Waited() bool { return r.Awaited }
+func (r CreateBatchResponse) Waited() bool { return r.WaitApplied }
 
 // Location is where the batch can be looked at.
 func (r CreateBatchResponse) Location() string { return "/api/v1/batches/" + r.ID }
@@ -104,10 +104,10 @@ func (r CreateBatchResponse) Location() string { return "/api/v1/batches/" + r.I
 var ListBatches = Endpoint[ListBatchesRequest, Page[Batch]]{Method: http.MethodGet, Path: "/api/v1/batches", Scope: ScopeRead}
 
 // ListBatchesRequest pages.
-type ListBatchesRequest struct{ Cursor }
+type ListBatchesRequest struct{ PageRequest }
 
 // GetBatch shows one batch. ListCommands shows its commands.
-var GetBatch = Endpoint[BatchRequest, Batch]{Method: http.MethodGet, Path: "/api/v1/batches/{id}", Scope: ScopeRead, Fails: []Code{NotFound}}
+var GetBatch = Endpoint[BatchRequest, Batch]{Method: http.MethodGet, Path: "/api/v1/batches/{id}", Scope: ScopeRead, Errors: []Code{NotFound}}
 
 // BatchRequest names a batch.
 type BatchRequest struct {
@@ -116,16 +116,16 @@ type BatchRequest struct {
 
 // ResumeBatch lets a paused batch go on. Failures of before do not pause it again.
 var ResumeBatch = Endpoint[ChangeBatchRequest, Batch]{
-	Method: http.MethodPost, Path: "/api/v1/batches/{id}/resume", Scope: ScopeDeploy, Fails: []Code{NotFound, BatchFinished},
+	Method: http.MethodPost, Path: "/api/v1/batches/{id}/resume", Scope: ScopeDeploy, Errors: []Code{NotFound, BatchFinished},
 }
 
 // CancelBatch ends a batch: what no agent has acked is canceled, and no more is queued.
 var CancelBatch = Endpoint[ChangeBatchRequest, Batch]{
-	Method: http.MethodPost, Path: "/api/v1/batches/{id}/cancel", Scope: ScopeOperate, Fails: []Code{NotFound, BatchFinished},
+	Method: http.MethodPost, Path: "/api/v1/batches/{id}/cancel", Scope: ScopeOperate, Errors: []Code{NotFound, BatchFinished},
 }
 
 // ChangeBatchRequest names the batch.
 type ChangeBatchRequest struct {
-	Write
+	WriteOptions
 	ID string `path:"id" json:"-"`
 }

@@ -15,17 +15,17 @@ type CARequest struct{}
 // CA is the cluster's CA, and with it its signing and sealing keys: they change
 // together.
 type CA struct {
-	SHA256     string        `json:"ca_sha256"`               // the fingerprint, which new nodes get as their pin
-	OldSHA256  string        `json:"old_ca_sha256,omitempty"` // of the CA before, which is still good; only in a rotation
-	Generation int64         `json:"generation"`              // counts the changes of trust; the trust cursor
-	ChangedAt  time.Time     `json:"changed_at"`              // when the generation began
-	ExpiresAt  time.Time     `json:"expires_at"`              // the end of the CA
-	Lacking    []LackingNode `json:"lacking"`                 // nodes that do not trust it yet and may still call, by name; at most 200
-	LackCount  int           `json:"lack_count"`              // all of them
+	SHA256       string        `json:"ca_sha256"`               // the fingerprint, which new nodes get as their pin
+	OldSHA256    string        `json:"old_ca_sha256,omitempty"` // of the CA before, which is still good; only in a rotation
+	Generation   int64         `json:"generation"`              // counts the changes of trust; the trust cursor
+	ChangedAt    time.Time     `json:"changed_at"`              // when the generation began
+	ExpiresAt    time.Time     `json:"expires_at"`              // the end of the CA
+	PendingNodes []PendingNode `json:"lacking"`                 // nodes that do not trust it yet and may still call, by name; at most 200
+	PendingCount int           `json:"lack_count"`              // all of them
 }
 
-// LackingNode is a node that the end of a rotation would shut out.
-type LackingNode struct {
+// PendingNode is a node that the end of a rotation would shut out.
+type PendingNode struct {
 	NodeID               string     `json:"node_id"`
 	Node                 string     `json:"node"` // its name
 	Presence             Presence   `json:"presence"`
@@ -38,16 +38,16 @@ type LackingNode struct {
 var StageCA = Endpoint[StageCARequest, CA]{Method: http.MethodPost, Path: "/api/v1/ca/stage", Scope: ScopeAdmin}
 
 // StageCARequest is empty.
-type StageCARequest struct{ Write }
+type StageCARequest struct{ WriteOptions }
 
 // FinishCA drops the old keys of a rotation. It is refused while a node that may
 // still call does not trust the new ones, unless it is forced: then these nodes
 // have to join again, and the answer names them. Without a rotation it changes
 // nothing.
-var FinishCA = Endpoint[FinishCARequest, CA]{Method: http.MethodPost, Path: "/api/v1/ca/finish", Scope: ScopeAdmin, Fails: []Code{NodesLackCA}}
+var FinishCA = Endpoint[FinishCARequest, CA]{Method: http.MethodPost, Path: "/api/v1/ca/finish", Scope: ScopeAdmin, Errors: []Code{CARotationIncomplete}}
 
 // FinishCARequest may give nodes up.
 type FinishCARequest struct {
-	Write
+	WriteOptions
 	Force bool `json:"force,omitempty"` // shut out the nodes that do not trust the new CA
 }

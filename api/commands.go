@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Commands fetches the calling node's queued and delivered commands in the
+// FetchCommands fetches the calling node's queued and delivered commands in the
 // order of seq (PROTOCOL.md section 6); those it returns are delivered.
-var Commands = Endpoint[CommandsRequest, CommandsResponse]{Method: http.MethodGet, Path: "/agent/v1/commands"}
+var FetchCommands = Endpoint[CommandsRequest, CommandsResponse]{Method: http.MethodGet, Path: "/agent/v1/commands"}
 
 // CommandsRequest pages through the queue: after is a seq, limit at most 50.
 type CommandsRequest struct {
@@ -55,7 +55,7 @@ type Command struct {
 // other answer it must not run.
 var Ack = Endpoint[AckRequest, AckResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/commands/{id}/ack",
-	Fails: []Code{NotFound, AckedElsewhere, CommandExpired, CommandCanceled, CommandFinished, CommandLost},
+	Errors: []Code{NotFound, AckedElsewhere, CommandExpired, CommandCanceled, CommandFinished, CommandLost},
 }
 
 // AckRequest names the command.
@@ -76,7 +76,7 @@ type AckResponse struct {
 // PostResult says what became of a command. The same again is 200 as well; a
 // different one is result_differs, and the first stays.
 var PostResult = Endpoint[ResultRequest, ResultResponse]{
-	Method: http.MethodPost, Path: "/agent/v1/commands/{id}/result", Fails: []Code{ResultDiffers},
+	Method: http.MethodPost, Path: "/agent/v1/commands/{id}/result", Errors: []Code{ResultConflict},
 }
 
 // ResultRequest names the command and holds its result.
@@ -121,13 +121,13 @@ type ResultResponse struct {
 // SendCommand puts a command of any kind into the queue of a node. With
 // "Prefer: wait=N" the answer is 200 and the outcome, or 202 after N seconds.
 var SendCommand = Endpoint[SendCommandRequest, SendCommandResponse]{
-	Method: http.MethodPost, Path: "/api/v1/commands", Scope: ScopeDeploy, Status: http.StatusCreated, Also: []int{http.StatusOK, http.StatusAccepted},
-	Fails: []Code{NotFound, NodeInactive, TierTooLow},
+	Method: http.MethodPost, Path: "/api/v1/commands", Scope: ScopeDeploy, Status: http.StatusCreated, AltStatuses: []int{http.StatusOK, http.StatusAccepted},
+	Errors: []Code{NotFound, NodeInactive, TierTooLow},
 }
 
 // SendCommandRequest names a node by id or name, and a kind with its payload.
 type SendCommandRequest struct {
-	Write
+	WriteOptions
 	Node       string          `json:"node" limit:"1.."`                          // id or name
 	Kind       string          `json:"kind" limit:"1.."`                          // PROTOCOL.md section 6 lists them
 	Payload    json.RawMessage `json:"payload"`                                   // of the kind
@@ -140,8 +140,8 @@ func (r SendCommandRequest) Validate() error {
 	if r.Node == "" || r.Kind == "" {
 		return Errorf(Invalid, "node and kind are required")
 	}
-	if r.ExpiresInS < 0 || time.Duration(r.ExpiresInS)*time.Second > MaxCommandLife {
-		return Errorf(Invalid, "expires_in_s must be 0 (900 s) to %d", int(MaxCommandLife.Seconds()))
+	if r.ExpiresInS < 0 || time.Duration(r.ExpiresInS)*time.Second > MaxCommandTTL {
+		return Errorf(Invalid, "expires_in_s must be 0 (900 s) to %d", int(MaxCommandTTL.Seconds()))
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ type CommandStatus struct {
 	NeverRan    bool            `json:"never_ran"`                // true only where that is proved
 	WaitingOn   string          `json:"waiting_on,omitempty"`     // for a person
 	Position    int             `json:"queue_position,omitempty"` // among the commands of its node that no agent has acked, from 1; 0 afterwards
-	AskedBy     string          `json:"asked_by,omitempty"`       // the operator token's name, else its id
+	RequestedBy string          `json:"asked_by,omitempty"`       // the operator token's name, else its id
 	TraceParent string          `json:"traceparent,omitempty"`    // where it stands in the trace of whoever asked for it
 	CreatedAt   time.Time       `json:"created_at"`
 	ExpiresAt   time.Time       `json:"expires_at"`
@@ -173,25 +173,25 @@ type CommandStatus struct {
 // SendCommandResponse is the command as it stands.
 type SendCommandResponse struct {
 	CommandStatus
-	Awaited bool `json:"-"` // the caller waited for the outcome, in vain or not
+	WaitApplied bool `json:"-"` // the caller waited for the outcome, in vain or not
 }
 
 // HTTPStatus is 201; for a caller who waited it is 200 when the command has
 // ended, else 202.
-func (r SendCommandResponse) HTTPStatus() int { return waitStatus(r.Awaited, r.State.Ended()) }
+func (r SendCommandResponse) HTTPStatus() int { return waitStatus(r.WaitApplied, r.State.Terminal()) }
 
 // Waited reports whether the caller's wish to wait was followed.
-func (r SendCommandResponse) Waited() bool { return r.Awaited }
+func (r SendCommandResponse) Waited() bool { return r.WaitApplied }
 
 // Location is where the command can be looked at.
 func (r SendCommandResponse) Location() string { return "/api/v1/commands/" + r.ID }
 
 // ListCommands lists commands, the newest first.
-var ListCommands = Endpoint[ListCommandsRequest, Page[CommandStatus]]{Method: http.MethodGet, Path: "/api/v1/commands", Scope: ScopeRead, Fails: []Code{NotFound}}
+var ListCommands = Endpoint[ListCommandsRequest, Page[CommandStatus]]{Method: http.MethodGet, Path: "/api/v1/commands", Scope: ScopeRead, Errors: []Code{NotFound}}
 
 // ListCommandsRequest may name a node, an app by its name, or a state.
 type ListCommandsRequest struct {
-	Cursor
+	PageRequest
 	Node  string `query:"node" json:"-"`  // id or name
 	App   string `query:"app" json:"-"`   // id or name
 	Batch string `query:"batch" json:"-"` // id
@@ -202,7 +202,7 @@ type ListCommandsRequest struct {
 func (r ListCommandsRequest) Validate() error { return oneOf("state", r.State, States...) }
 
 // GetCommand shows one command.
-var GetCommand = Endpoint[CommandRequest, CommandStatus]{Method: http.MethodGet, Path: "/api/v1/commands/{id}", Scope: ScopeRead, Fails: []Code{NotFound}}
+var GetCommand = Endpoint[CommandRequest, CommandStatus]{Method: http.MethodGet, Path: "/api/v1/commands/{id}", Scope: ScopeRead, Errors: []Code{NotFound}}
 
 // CommandRequest names a command.
 type CommandRequest struct {
@@ -212,12 +212,12 @@ type CommandRequest struct {
 // CancelCommand cancels a command that no agent has acked. Afterwards it has
 // provably never run.
 var CancelCommand = Endpoint[CancelCommandRequest, CommandStatus]{
-	Method: http.MethodPost, Path: "/api/v1/commands/{id}/cancel", Scope: ScopeOperate, Fails: []Code{NotFound, CommandAcked, CommandFinished},
+	Method: http.MethodPost, Path: "/api/v1/commands/{id}/cancel", Scope: ScopeOperate, Errors: []Code{NotFound, CommandAcked, CommandFinished},
 }
 
 // CancelCommandRequest names the command.
 type CancelCommandRequest struct {
-	Write
+	WriteOptions
 	ID string `path:"id" json:"-"`
 }
 
@@ -225,12 +225,12 @@ type CancelCommandRequest struct {
 // machine will not come back. What it did stays unknown: it is marked as such, and a
 // result that comes late is still kept.
 var AbandonCommand = Endpoint[AbandonCommandRequest, CommandStatus]{
-	Method: http.MethodPost, Path: "/api/v1/commands/{id}/abandon", Scope: ScopeOperate, Fails: []Code{NotFound, CommandNotAcked, CommandFinished},
+	Method: http.MethodPost, Path: "/api/v1/commands/{id}/abandon", Scope: ScopeOperate, Errors: []Code{NotFound, CommandNotAcked, CommandFinished},
 }
 
 // AbandonCommandRequest names the command and says why.
 type AbandonCommandRequest struct {
-	Write
+	WriteOptions
 	ID     string `path:"id" json:"-"`
 	Reason string `json:"reason" limit:"1..255"` // for whoever looks at it later
 }

@@ -13,7 +13,7 @@ import (
 // whose data is a Config (PROTOCOL.md section 5.8). It is signed anew for each
 // answer, so that an old one is known by its seq. It comes before the approval, too:
 // a node that waits for that must not lose a server that moves.
-var GetConfig = Endpoint[DocumentRequest, Envelope]{Method: http.MethodGet, Path: "/agent/v1/config", Early: true}
+var GetConfig = Endpoint[DocumentRequest, Envelope]{Method: http.MethodGet, Path: "/agent/v1/config", AllowUnapproved: true}
 
 // DocumentRequest asks for what a node is told as a whole, and says what it has.
 type DocumentRequest struct {
@@ -40,10 +40,10 @@ type Config struct {
 // Settings are what operators decide about how agents work: of one node, or of
 // all that say nothing else.
 type Settings struct {
-	Tier     *int     `json:"tier,omitempty" limit:"0..3"`         // a ceiling beside that of the install, which it cannot raise
-	LogLevel LogLevel `json:"log_level,omitempty"`                 // of the agent's log; info unless said
-	MetricsS int      `json:"metrics_s,omitempty" limit:"0..3600"` // seconds between two samples of metrics, at least 10; 30 for 0 or absent
-	Servers  []string `json:"servers,omitempty" limit:"..8"`       // URLs of the agent listener, in the order in which they are tried
+	Tier             *int     `json:"tier,omitempty" limit:"0..3"`         // a ceiling beside that of the install, which it cannot raise
+	LogLevel         LogLevel `json:"log_level,omitempty"`                 // of the agent's log; info unless said
+	MetricsIntervalS int      `json:"metrics_s,omitempty" limit:"0..3600"` // seconds between two samples of metrics, at least 10; 30 for 0 or absent
+	Servers          []string `json:"servers,omitempty" limit:"..8"`       // URLs of the agent listener, in the order in which they are tried
 }
 
 // LogLevel is from where on the agent's log says something.
@@ -62,14 +62,14 @@ func (s Settings) Validate() error {
 	switch {
 	case s.Tier != nil && (*s.Tier < 0 || *s.Tier > int(TierManage)):
 		return Errorf(Invalid, "tier must be 0 to %d, or absent", TierManage)
-	case s.MetricsS != 0 && (s.MetricsS < 10 || s.MetricsS > 3600):
+	case s.MetricsIntervalS != 0 && (s.MetricsIntervalS < 10 || s.MetricsIntervalS > 3600):
 		return Errorf(Invalid, "metrics_s must be 10 to 3600 seconds, or 0 for what is usual")
 	case len(s.Servers) > MaxServers:
 		return Errorf(Invalid, "servers has %d URLs, and %d is the most", len(s.Servers), MaxServers)
 	}
 	for _, text := range s.Servers {
 		if !isServer(text) {
-			return Errorf(Invalid, "servers: %q is not the URL of an agent listener, like https://beckon.example.com:8443", Cut(text, 255))
+			return Errorf(Invalid, "servers: %q is not the URL of an agent listener, like https://beckon.example.com:8443", Truncate(text, 255))
 		}
 	}
 	return oneOf("log_level", s.LogLevel, LogDebug, LogInfo, LogWarn, LogError)
@@ -84,16 +84,16 @@ func isServer(text string) bool {
 		!strings.ContainsAny(text, "?#") && !strings.HasSuffix(text, "/")
 }
 
-// Over is s, and where it says nothing what all says.
-func (s Settings) Over(all Settings) Settings {
+// WithDefaults is s, and where it says nothing what all says.
+func (s Settings) WithDefaults(all Settings) Settings {
 	if s.Tier == nil {
 		s.Tier = all.Tier
 	}
 	if s.LogLevel == "" {
 		s.LogLevel = all.LogLevel
 	}
-	if s.MetricsS == 0 {
-		s.MetricsS = all.MetricsS
+	if s.MetricsIntervalS == 0 {
+		s.MetricsIntervalS = all.MetricsIntervalS
 	}
 	if len(s.Servers) == 0 {
 		s.Servers = all.Servers
@@ -101,18 +101,18 @@ func (s Settings) Over(all Settings) Settings {
 	return s
 }
 
-// Ceiling is the tier that counts on a node that was installed with the given
+// EffectiveTier is the tier that counts on a node that was installed with the given
 // one: the lower of the two; nil where neither is stated.
-func (s Settings) Ceiling(install *int) *int {
+func (s Settings) EffectiveTier(install *int) *int {
 	if install == nil || s.Tier != nil && *s.Tier < *install {
 		return s.Tier
 	}
 	return install
 }
 
-// MetricsPace is between two samples, where it is usually the given one.
-func (s Settings) MetricsPace(usual time.Duration) time.Duration {
-	return cmp.Or(time.Duration(s.MetricsS)*time.Second, usual)
+// MetricsInterval is between two samples, where it is usually the given one.
+func (s Settings) MetricsInterval(usual time.Duration) time.Duration {
+	return cmp.Or(time.Duration(s.MetricsIntervalS)*time.Second, usual)
 }
 
 // UnmarshalJSON takes what fits: a member that an agent cannot obey keeps it from
@@ -136,12 +136,12 @@ func (c *Config) UnmarshalJSON(data []byte) error {
 	if !fits("log_level", Settings{LogLevel: c.LogLevel}) {
 		c.LogLevel = ""
 	}
-	if !fits("metrics_s", Settings{MetricsS: c.MetricsS}) {
-		c.MetricsS = 0
+	if !fits("metrics_s", Settings{MetricsIntervalS: c.MetricsIntervalS}) {
+		c.MetricsIntervalS = 0
 	}
 	c.Servers = slices.DeleteFunc(c.Servers, func(one string) bool { return !fits("servers", Settings{Servers: []string{one}}) })
 	c.Servers = c.Servers[:min(len(c.Servers), MaxServers)]
-	c.Digest, c.Dropped = Cut(c.Digest, 64), dropped
+	c.Digest, c.Dropped = Truncate(c.Digest, 64), dropped
 	return nil
 }
 
@@ -156,19 +156,19 @@ var PutSettings = Endpoint[PutSettingsRequest, Settings]{Method: http.MethodPut,
 
 // PutSettingsRequest is the whole wish.
 type PutSettingsRequest struct {
-	Write
+	WriteOptions
 	Settings
 }
 
 // PutNodeSettings stores what one node is told instead: what is absent is as for
 // all nodes. A tier above that of the install is refused.
 var PutNodeSettings = Endpoint[PutNodeSettingsRequest, Node]{
-	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/settings", Scope: ScopeAdmin, Fails: []Code{NotFound, NodeInactive, TierTooLow},
+	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/settings", Scope: ScopeAdmin, Errors: []Code{NotFound, NodeInactive, TierTooLow},
 }
 
 // PutNodeSettingsRequest names a node by id or name, and is the whole wish.
 type PutNodeSettingsRequest struct {
-	Write
+	WriteOptions
 	Node string `path:"node" json:"-"` // id or name
 	Settings
 }

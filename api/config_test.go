@@ -13,7 +13,7 @@ import (
 // What cannot be obeyed is left out by itself: no word of a server keeps an agent
 // from obeying the rest, or from being told better.
 func TestConfigTakesWhatFits(t *testing.T) {
-	full := api.Settings{Tier: new(1), LogLevel: api.LogDebug, MetricsS: 60, Servers: []string{"https://a", "https://b:8443/base"}}
+	full := api.Settings{Tier: new(1), LogLevel: api.LogDebug, MetricsIntervalS: 60, Servers: []string{"https://a", "https://b:8443/base"}}
 	for text, want := range map[string]struct {
 		settings api.Settings
 		dropped  []string
@@ -21,7 +21,7 @@ func TestConfigTakesWhatFits(t *testing.T) {
 		`{"tier": 1, "log_level": "debug", "metrics_s": 60, "servers": ["https://a", "https://b:8443/base"]}`: {full, nil},
 		`{}`:                                     {api.Settings{}, nil},
 		`{"of_a_newer_server": [1], "tier": 0}`:  {api.Settings{Tier: new(0)}, nil},
-		`{"tier": 4, "metrics_s": 60}`:           {api.Settings{MetricsS: 60}, []string{"tier"}},
+		`{"tier": 4, "metrics_s": 60}`:           {api.Settings{MetricsIntervalS: 60}, []string{"tier"}},
 		`{"tier": -1}`:                           {api.Settings{}, []string{"tier"}},
 		`{"tier": "none", "log_level": "debug"}`: {api.Settings{LogLevel: api.LogDebug}, []string{"tier"}},
 		`{"log_level": "loud", "tier": 1}`:       {api.Settings{Tier: new(1)}, []string{"log_level"}},
@@ -60,7 +60,7 @@ func TestCeiling(t *testing.T) {
 		{new(1), new(3), new(1)},
 		{new(0), new(0), new(0)},
 	} {
-		if got := (api.Settings{Tier: c.told}).Ceiling(c.install); !reflect.DeepEqual(got, c.want) {
+		if got := (api.Settings{Tier: c.told}).EffectiveTier(c.install); !reflect.DeepEqual(got, c.want) {
 			t.Errorf("installed with %v and told %v: %v", c.install, c.told, got)
 		}
 	}

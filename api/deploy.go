@@ -10,7 +10,7 @@ var Deploy = Kind[DeployPayload, DeployResult]{
 	name:       "deploy",
 	tier:       TierDeploy,
 	deadline:   15 * time.Minute,
-	afterCrash: Repeat,
+	afterCrash: RecoveryRerun,
 	lane:       func(p DeployPayload) string { return laneOf(p.AppID) },
 	supersedes: true,
 }

@@ -12,18 +12,18 @@ var Diagnostics = Kind[DiagnosticsPayload, Diagnosis]{
 	name:       "diagnostics",
 	tier:       TierObserve,
 	deadline:   5 * time.Minute,
-	afterCrash: Repeat,
+	afterCrash: RecoveryRerun,
 	lane:       func(DiagnosticsPayload) string { return "diagnostics" },
 }
 
 // DiagnosticsPayload says how thorough to be.
 type DiagnosticsPayload struct {
-	HoldS int `json:"hold_s,omitempty" limit:"0..60"` // for how long a stream is watched: 20 s unless said, at most 60
+	StreamDurationS int `json:"hold_s,omitempty" limit:"0..60"` // for how long a stream is watched: 20 s unless said, at most 60
 }
 
 // Validate bounds the time that it takes.
 func (p DiagnosticsPayload) Validate() error {
-	if p.HoldS < 0 || p.HoldS > int(MaxWait) {
+	if p.StreamDurationS < 0 || p.StreamDurationS > int(MaxWait) {
 		return Errorf(Invalid, "hold_s must be 0 to %d", MaxWait)
 	}
 	return nil
@@ -56,26 +56,26 @@ const (
 
 // ProbeStream is a stream that says nothing: it begins after a while, and ends after
 // another. With it an agent sees what is done to streams and long answers on its way.
-var ProbeStream = Raw{
-	Method: http.MethodGet, Path: "/agent/v1/probe", Params: ProbeRequest{}, ContentType: "text/event-stream", Early: true, Fails: []Code{Invalid},
+var ProbeStream = RawEndpoint{
+	Method: http.MethodGet, Path: "/agent/v1/probe", Params: ProbeRequest{}, ContentType: "text/event-stream", AllowUnapproved: true, Errors: []Code{Invalid},
 }
 
 // ProbeRequest says how long.
 type ProbeRequest struct {
-	AfterS int `query:"after" json:"-" limit:"0..60"` // seconds until it begins
-	HoldS  int `query:"hold" json:"-" limit:"0..60"`  // and from then on until it ends
+	DelayS    int `query:"after" json:"-" limit:"0..60"` // seconds until it begins
+	DurationS int `query:"hold" json:"-" limit:"0..60"`  // and from then on until it ends
 }
 
 // Validate bounds both.
 func (r ProbeRequest) Validate() error {
-	if r.AfterS < 0 || r.AfterS > int(MaxWait) || r.HoldS < 0 || r.HoldS > int(MaxWait) {
+	if r.DelayS < 0 || r.DelayS > int(MaxWait) || r.DurationS < 0 || r.DurationS > int(MaxWait) {
 		return Errorf(Invalid, "after and hold must be 0 to %d seconds", MaxWait)
 	}
 	return nil
 }
 
 // PostDiagnosis keeps what an agent has found. Of each node there is the last one.
-var PostDiagnosis = Endpoint[DiagnosisRequest, DiagnosisResponse]{Method: http.MethodPost, Path: "/agent/v1/diagnosis", Early: true}
+var PostDiagnosis = Endpoint[DiagnosisRequest, DiagnosisResponse]{Method: http.MethodPost, Path: "/agent/v1/diagnosis", AllowUnapproved: true}
 
 // DiagnosisRequest is that, and what makes it large: some on the way take small bodies only.
 type DiagnosisRequest struct {
@@ -107,5 +107,5 @@ func (d Diagnosis) Validate() error {
 
 // GetDiagnosis is what the agent of a node has found last.
 var GetDiagnosis = Endpoint[NodeRequest, Diagnosis]{
-	Method: http.MethodGet, Path: "/api/v1/nodes/{node}/diagnosis", Scope: ScopeRead, Fails: []Code{NotFound},
+	Method: http.MethodGet, Path: "/api/v1/nodes/{node}/diagnosis", Scope: ScopeRead, Errors: []Code{NotFound},
 }

@@ -23,34 +23,34 @@ import (
 // An Endpoint is a call the server answers. The server binds it to a method,
 // every client calls it; neither spells the path.
 type Endpoint[Req, Res any] struct {
-	Method string
-	Path   string   // "{id}" is filled from the field of Req tagged `path:"id"`
-	Status int      // of success; 0 is 200. An answer with HTTPStatus overrides it,
-	Also   []int    // with one of these
-	As     []string // content types that a caller may accept instead of JSON
-	Scope  Scope    // that the token of an operator needs
-	Open   bool     // needs no credentials
-	Frozen bool     // answers agents of every protocol
-	Early  bool     // answers nodes that still await approval
-	Fails  []Code   // beside what every such call may answer, see Description.Codes
+	Method          string
+	Path            string   // "{id}" is filled from the field of Req tagged `path:"id"`
+	Status          int      // of success; 0 is 200. An answer with HTTPStatus overrides it,
+	AltStatuses     []int    // with one of these
+	AltContentTypes []string // content types that a caller may accept instead of JSON
+	Scope           Scope    // that the token of an operator needs
+	Public          bool     // needs no credentials
+	AnyProtocol     bool     // answers agents of every protocol
+	AllowUnapproved bool     // answers nodes that still await approval
+	Errors          []Code   // beside what every such call may answer, see Description.Codes
 }
 
 // A Raw is a call whose body or answer is no JSON document: a stream, a file.
-type Raw struct {
-	Method      string
-	Path        string
-	Status      int      // of success; 0 is 200
-	Also        []int    // the other statuses of success
-	Params      any      // zero value of the struct that holds its parameters; nil for those of its path alone
-	Takes       string   // content type of the request's body; "" for none
-	ContentType string   // of success
-	As          []string // content types that a caller may accept instead
-	Answer      any      // zero value of what success holds, where that is JSON
-	Ranges      bool     // serves parts of what it answers (RFC 9110): 206, 304 and 416
-	Scope       Scope    // that the token of an operator needs
-	Open        bool     // needs no credentials
-	Early       bool     // answers nodes that still await approval
-	Fails       []Code   // beside what every such call may answer
+type RawEndpoint struct {
+	Method             string
+	Path               string
+	Status             int      // of success; 0 is 200
+	AltStatuses        []int    // the other statuses of success
+	Params             any      // zero value of the struct that holds its parameters; nil for those of its path alone
+	RequestContentType string   // content type of the request's body; "" for none
+	ContentType        string   // of success
+	AltContentTypes    []string // content types that a caller may accept instead
+	Response           any      // zero value of what success holds, where that is JSON
+	Ranges             bool     // serves parts of what it answers (RFC 9110): 206, 304 and 416
+	Scope              Scope    // that the token of an operator needs
+	Public             bool     // needs no credentials
+	AllowUnapproved    bool     // answers nodes that still await approval
+	Errors             []Code   // beside what every such call may answer
 }
 
 // HasBody reports whether a request of this method carries one.
@@ -58,8 +58,8 @@ func (e Endpoint[Req, Res]) HasBody() bool {
 	return e.Method != http.MethodGet && e.Method != http.MethodDelete
 }
 
-// Cursor is what the request of every list embeds.
-type Cursor struct {
+// PageRequest is what the request of every list embeds.
+type PageRequest struct {
 	Limit int    `query:"limit" json:"-"` // items of a page: 50 unless said, at most 200
 	After string `query:"after" json:"-"` // the next of the page before
 }
@@ -71,18 +71,18 @@ type Page[T any] struct {
 }
 
 // PageLimit is the limit that a request asked for, bounded; 50 unless said.
-func (c Cursor) PageLimit() int {
+func (c PageRequest) PageLimit() int {
 	if c.Limit <= 0 {
 		return 50
 	}
 	return min(c.Limit, MaxPage)
 }
 
-// Write is what every request of an operator that changes something embeds. A
+// WriteOptions is what every request of an operator that changes something embeds. A
 // repeat with the same Key and body within 24 h gets the first one's answer.
-type Write struct {
-	Key  string `header:"Idempotency-Key" json:"-" limit:"..255"` // a name for the request
-	Wait Wait   `header:"Prefer" json:"-"`                        // as wait=30: seconds to wait for the outcome, at most 60
+type WriteOptions struct {
+	IdempotencyKey string `header:"Idempotency-Key" json:"-" limit:"..255"` // a name for the request
+	Wait           Wait   `header:"Prefer" json:"-"`                        // as wait=30: seconds to wait for the outcome, at most 60
 }
 
 // Duration is the wait.
@@ -121,7 +121,7 @@ func (e Endpoint[Req, Res]) Encode(req Req) (target string, header http.Header) 
 }
 
 // Encode is that of an Endpoint; params is one of r's Params.
-func (r Raw) Encode(params any) (target string, header http.Header) {
+func (r RawEndpoint) Encode(params any) (target string, header http.Header) {
 	return encode(r.Path, reflect.ValueOf(params))
 }
 
@@ -238,7 +238,7 @@ func etag(v any) string {
 func (e Endpoint[Req, Res]) QueryParams() []string { return queryParams(reflect.TypeFor[Req]()) }
 
 // QueryParams names the query parameters of r.
-func (r Raw) QueryParams() []string {
+func (r RawEndpoint) QueryParams() []string {
 	if r.Params == nil {
 		return nil
 	}

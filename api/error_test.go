@@ -23,16 +23,16 @@ func TestEveryCodeHasItsVerdict(t *testing.T) {
 			t.Errorf("%q is no name", code)
 		case code.Status() < 400 || code.Status() > 599 || http.StatusText(code.Status()) == "":
 			t.Errorf("%s has the status %d", code, code.Status())
-		case code.Exit() < 1 || code.Exit() > 125:
-			t.Errorf("%s exits with %d", code, code.Exit())
-		case len(code.Meaning()) < 20 || !strings.HasSuffix(code.Meaning(), "."):
-			t.Errorf("%s means %q", code, code.Meaning())
-		case meanings[code.Meaning()] != "":
-			t.Errorf("%s and %s mean the same", code, meanings[code.Meaning()])
-		case !slices.Contains([]api.Then{api.ThenRetry, api.ThenGiveUp, api.ThenSlow, api.ThenStop}, code.Then()):
+		case code.ExitCode() < 1 || code.ExitCode() > 125:
+			t.Errorf("%s exits with %d", code, code.ExitCode())
+		case len(code.Description()) < 20 || !strings.HasSuffix(code.Description(), "."):
+			t.Errorf("%s means %q", code, code.Description())
+		case meanings[code.Description()] != "":
+			t.Errorf("%s and %s mean the same", code, meanings[code.Description()])
+		case !slices.Contains([]api.Action{api.ActionRetry, api.ActionGiveUp, api.ActionRetrySlowly, api.ActionStop}, code.Action()):
 			t.Errorf("nobody knows what follows %s", code)
 		}
-		meanings[code.Meaning()] = code
+		meanings[code.Description()] = code
 	}
 	if codes := api.Codes(); !slices.IsSorted(codes) || len(codes) < 30 {
 		t.Errorf("the codes are %v", codes)
@@ -42,39 +42,39 @@ func TestEveryCodeHasItsVerdict(t *testing.T) {
 func TestVerdicts(t *testing.T) {
 	for code, want := range map[api.Code]struct {
 		status int
-		then   api.Then
+		then   api.Action
 		exit   int
 	}{
-		api.Invalid:            {http.StatusBadRequest, api.ThenGiveUp, 2},
-		api.NodeRevoked:        {http.StatusForbidden, api.ThenStop, 77},
-		api.NodeUnknown:        {http.StatusUnauthorized, api.ThenSlow, 3},
-		api.CertificateExpired: {http.StatusUnauthorized, api.ThenSlow, 3},
-		api.CommandExpired:     {http.StatusGone, api.ThenGiveUp, 5},
-		api.CommandCanceled:    {http.StatusGone, api.ThenGiveUp, 5},
-		api.AckedElsewhere:     {http.StatusConflict, api.ThenGiveUp, 5},
-		api.ResultDiffers:      {http.StatusConflict, api.ThenGiveUp, 5},
-		api.TokenUsed:          {http.StatusConflict, api.ThenGiveUp, 5},
-		api.MachineEnrolled:    {http.StatusConflict, api.ThenGiveUp, 5},
-		api.TooLarge:           {http.StatusRequestEntityTooLarge, api.ThenGiveUp, 2},
-		api.NotFound:           {http.StatusNotFound, api.ThenGiveUp, 4},
-		api.Unavailable:        {http.StatusServiceUnavailable, api.ThenRetry, 6},
-		api.UpgradeRequired:    {http.StatusUpgradeRequired, api.ThenSlow, 7},
-		"of_a_newer_server":    {http.StatusInternalServerError, api.ThenRetry, 1},
-		"":                     {http.StatusInternalServerError, api.ThenRetry, 1},
+		api.Invalid:            {http.StatusBadRequest, api.ActionGiveUp, 2},
+		api.NodeRevoked:        {http.StatusForbidden, api.ActionStop, 77},
+		api.NodeUnknown:        {http.StatusUnauthorized, api.ActionRetrySlowly, 3},
+		api.CertificateExpired: {http.StatusUnauthorized, api.ActionRetrySlowly, 3},
+		api.CommandExpired:     {http.StatusGone, api.ActionGiveUp, 5},
+		api.CommandCanceled:    {http.StatusGone, api.ActionGiveUp, 5},
+		api.AckedElsewhere:     {http.StatusConflict, api.ActionGiveUp, 5},
+		api.ResultConflict:     {http.StatusConflict, api.ActionGiveUp, 5},
+		api.TokenUsed:          {http.StatusConflict, api.ActionGiveUp, 5},
+		api.MachineEnrolled:    {http.StatusConflict, api.ActionGiveUp, 5},
+		api.TooLarge:           {http.StatusRequestEntityTooLarge, api.ActionGiveUp, 2},
+		api.NotFound:           {http.StatusNotFound, api.ActionGiveUp, 4},
+		api.Unavailable:        {http.StatusServiceUnavailable, api.ActionRetry, 6},
+		api.UpgradeRequired:    {http.StatusUpgradeRequired, api.ActionRetrySlowly, 7},
+		"of_a_newer_server":    {http.StatusInternalServerError, api.ActionRetry, 1},
+		"":                     {http.StatusInternalServerError, api.ActionRetry, 1},
 	} {
-		if code.Status() != want.status || code.Then() != want.then || code.Exit() != want.exit {
-			t.Errorf("%s: %d, %s, %d", code, code.Status(), code.Then(), code.Exit())
+		if code.Status() != want.status || code.Action() != want.then || code.ExitCode() != want.exit {
+			t.Errorf("%s: %d, %s, %d", code, code.Status(), code.Action(), code.ExitCode())
 		}
 	}
 	for _, code := range api.Codes() {
-		if code.Then() == api.ThenStop && code != api.NodeRevoked {
+		if code.Action() == api.ActionStop && code != api.NodeRevoked {
 			t.Errorf("%s ends an identity, which only node_revoked may", code)
 		}
 	}
 }
 
 func TestErrorsHoldAcrossTheWire(t *testing.T) {
-	made := api.Errorf(api.TokenUsed, "the token %s was used", "tok_1").Because(errors.New("a secret"))
+	made := api.Errorf(api.TokenUsed, "the token %s was used", "tok_1").WithCause(errors.New("a secret"))
 	made.Instance = "urn:uuid:1"
 	text, err := json.Marshal(made)
 	want := `{"type":"/problems/token_used","title":"Conflict","status":409,"detail":"the token tok_1 was used","code":"token_used","then":"give_up","instance":"urn:uuid:1"}`
@@ -96,7 +96,7 @@ func TestErrorsHoldAcrossTheWire(t *testing.T) {
 
 func TestUpgradeSaysWhichSide(t *testing.T) {
 	e := api.Errorf(api.UpgradeRequired, "too old")
-	e.Versions = &api.Versions{Reason: e.Detail, AgentVersion: "0.1.0", AgentProtocol: 1, SupportedMin: 2, SupportedMax: 3, Upgrade: "agent"}
+	e.VersionMismatch = &api.VersionMismatch{Reason: e.Detail, AgentVersion: "0.1.0", AgentProtocol: 1, SupportedMin: 2, SupportedMax: 3, Upgrade: "agent"}
 	text, err := json.Marshal(e)
 	want := `{"type":"/problems/upgrade_required","title":"Upgrade Required","status":426,"detail":"too old","code":"upgrade_required","then":"slow",` +
 		`"error":"too old","agent_version":"0.1.0","agent_protocol":1,"supported_min":2,"supported_max":3,"upgrade":"agent"}`
@@ -104,7 +104,7 @@ func TestUpgradeSaysWhichSide(t *testing.T) {
 		t.Errorf("on the wire it is %s, %v", text, err)
 	}
 	read := new(api.Error)
-	if err := json.Unmarshal(text, read); err != nil || *read.Versions != *e.Versions {
+	if err := json.Unmarshal(text, read); err != nil || *read.VersionMismatch != *e.VersionMismatch {
 		t.Errorf("read as %+v, %v", read, err)
 	}
 }
@@ -123,16 +123,16 @@ func TestUnknownErrorsSayNoMore(t *testing.T) {
 func TestUnknownCodeSaysWhatNext(t *testing.T) {
 	for _, c := range []struct {
 		problem api.Error
-		want    api.Then
+		want    api.Action
 	}{
-		{api.Error{Code: "of_a_newer_server", Then: api.ThenGiveUp}, api.ThenGiveUp},
-		{api.Error{Code: "of_a_newer_server", Then: api.ThenSlow}, api.ThenSlow},
-		{api.Error{Code: "of_a_newer_server", Then: api.ThenStop}, api.ThenRetry},
-		{api.Error{Code: "of_a_newer_server"}, api.ThenRetry},
-		{api.Error{Code: api.NodeRevoked, Then: api.ThenRetry}, api.ThenStop},
-		{api.Error{Code: api.TokenUsed, Then: api.ThenSlow}, api.ThenGiveUp},
+		{api.Error{Code: "of_a_newer_server", Action: api.ActionGiveUp}, api.ActionGiveUp},
+		{api.Error{Code: "of_a_newer_server", Action: api.ActionRetrySlowly}, api.ActionRetrySlowly},
+		{api.Error{Code: "of_a_newer_server", Action: api.ActionStop}, api.ActionRetry},
+		{api.Error{Code: "of_a_newer_server"}, api.ActionRetry},
+		{api.Error{Code: api.NodeRevoked, Action: api.ActionRetry}, api.ActionStop},
+		{api.Error{Code: api.TokenUsed, Action: api.ActionRetrySlowly}, api.ActionGiveUp},
 	} {
-		if got := c.problem.Next(); got != c.want {
+		if got := c.problem.NextAction(); got != c.want {
 			t.Errorf("%+v: got %s, want %s", c.problem, got, c.want)
 		}
 	}

@@ -25,11 +25,11 @@ var ListEvents = Endpoint[ListEventsRequest, Page[Event]]{Method: http.MethodGet
 
 // ListEventsRequest may name a node, an app or a subject.
 type ListEventsRequest struct {
-	Cursor
-	Node    string `query:"node" json:"-"` // id or name
-	App     string `query:"app" json:"-"`  // id or name
-	Subject string `query:"subject" json:"-"`
-	Newest  bool   `query:"newest" json:"-"` // the newest first
+	PageRequest
+	Node        string `query:"node" json:"-"` // id or name
+	App         string `query:"app" json:"-"`  // id or name
+	Subject     string `query:"subject" json:"-"`
+	NewestFirst bool   `query:"newest" json:"-"` // the newest first
 
 	Since  time.Time `query:"since" json:"-"`  // not before; RFC 3339
 	Follow bool      `query:"follow" json:"-"` // with NDJSON: go on with those to come

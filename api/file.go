@@ -20,9 +20,9 @@ type File struct {
 // PutFile stores an archive, a tar.gz or a tar, as it is sent. 201 when it is
 // new; content that is there already answers with the file that has it. An
 // upload that broke off leaves nothing, and is sent again as a whole.
-var PutFile = Raw{
-	Method: http.MethodPut, Path: "/api/v1/files", Scope: ScopeDeploy, Takes: "application/octet-stream", ContentType: "application/json",
-	Status: http.StatusCreated, Also: []int{http.StatusOK}, Params: PutFileRequest{}, Answer: PutFileResponse{}, Fails: []Code{TooLarge},
+var PutFile = RawEndpoint{
+	Method: http.MethodPut, Path: "/api/v1/files", Scope: ScopeDeploy, RequestContentType: "application/octet-stream", ContentType: "application/json",
+	Status: http.StatusCreated, AltStatuses: []int{http.StatusOK}, Params: PutFileRequest{}, Response: PutFileResponse{}, Errors: []Code{TooLarge},
 }
 
 // PutFileRequest may say what the body holds.
@@ -65,17 +65,17 @@ func (r PutFileResponse) HTTPStatus() int { return putStatus(r.Created) }
 var ListFiles = Endpoint[ListFilesRequest, Page[File]]{Method: http.MethodGet, Path: "/api/v1/files", Scope: ScopeRead}
 
 // ListFilesRequest pages.
-type ListFilesRequest struct{ Cursor }
+type ListFilesRequest struct{ PageRequest }
 
 // DeleteFile removes a file that no app needs any more. One that nothing needs
 // for a day goes by itself.
 var DeleteFile = Endpoint[DeleteFileRequest, File]{
-	Method: http.MethodDelete, Path: "/api/v1/files/{id}", Scope: ScopeDeploy, Fails: []Code{NotFound, FileInUse},
+	Method: http.MethodDelete, Path: "/api/v1/files/{id}", Scope: ScopeDeploy, Errors: []Code{NotFound, FileInUse},
 }
 
 // DeleteFileRequest names a file by its id.
 type DeleteFileRequest struct {
-	Write
+	WriteOptions
 	ID string `path:"id" json:"-"`
 }
 
@@ -83,15 +83,15 @@ type DeleteFileRequest struct {
 // deployed; for all others there is no such file. What broke off goes on with
 // Range and If-Range. Its ETag is "sha256:" and the hash; what is checked is
 // that of the signed command.
-var GetFile = Raw{
+var GetFile = RawEndpoint{
 	Method: http.MethodGet, Path: "/agent/v1/files/{id}", ContentType: "application/octet-stream",
-	Params: GetFileRequest{}, Ranges: true, Fails: []Code{NotFound},
+	Params: GetFileRequest{}, Ranges: true, Errors: []Code{NotFound},
 }
 
 // HeadFile tells of a file what GetFile would, without its content.
-var HeadFile = Raw{
+var HeadFile = RawEndpoint{
 	Method: http.MethodHead, Path: "/agent/v1/files/{id}", ContentType: "application/octet-stream",
-	Params: HeadFileRequest{}, Ranges: true, Fails: []Code{NotFound},
+	Params: HeadFileRequest{}, Ranges: true, Errors: []Code{NotFound},
 }
 
 // GetFileRequest names a file, and may ask for a part of it.

@@ -43,14 +43,14 @@ func FuzzDecodeInstance(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		i, err := api.ParseInstance(text)
+		i, err := api.ParseAgentSession(text)
 		if err != nil {
-			if i != (api.Instance{}) || !errors.Is(err, api.Invalid) {
+			if i != (api.AgentSession{}) || !errors.Is(err, api.Invalid) {
 				t.Errorf("%q: %+v, %v", text, i, err)
 			}
 			return
 		}
-		again, err := api.ParseInstance(i.String())
+		again, err := api.ParseAgentSession(i.String())
 		if err != nil || again != i || !i.Inherits(again) || i.Starts < 1 || len(i.String()) > 160 {
 			t.Errorf("%q is %s, and then %s, %v", text, i, again, err)
 		}
@@ -121,7 +121,7 @@ func FuzzDecodeCommandItem(f *testing.F) {
 		if json.Unmarshal([]byte(item.Data), &c) != nil {
 			return
 		}
-		if k, err := api.KindNamed(c.Kind); err == nil {
+		if k, err := api.LookupKind(c.Kind); err == nil {
 			if err := k.Check(c.Payload); err != nil && !errors.Is(err, api.Invalid) {
 				t.Errorf("%s: %v", c.Payload, err)
 			}

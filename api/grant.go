@@ -13,15 +13,15 @@ type Grant struct {
 	Key         string `json:"key"`               // type and key
 	Fingerprint string `json:"fingerprint"`       // as ssh-keygen -l shows it
 	Comment     string `json:"comment,omitempty"` // that came with the key: often whose it is
-	Places
-	Options    []string   `json:"options,omitempty"`
-	State      GrantState `json:"state"`
-	CreatedAt  time.Time  `json:"created_at"`
-	EndsAt     time.Time  `json:"ends_at"`                // when it ends by itself, or was revoked
-	GivenTo    []string   `json:"given_to"`               // names of active nodes that have it, at most 20
-	GivenCount int        `json:"given_count"`            // how many there are
-	LastUsedAt *time.Time `json:"last_used_at,omitempty"` // absent where no use is known
-	LastUsedOn string     `json:"last_used_on,omitempty"` // the name of that node
+	NodeSelector
+	Options       []string   `json:"options,omitempty"`
+	State         GrantState `json:"state"`
+	CreatedAt     time.Time  `json:"created_at"`
+	ExpiresAt     time.Time  `json:"ends_at"`                // when it ends by itself, or was revoked
+	AssignedNodes []string   `json:"given_to"`               // names of active nodes that have it, at most 20
+	AssignedCount int        `json:"given_count"`            // how many there are
+	LastUsedAt    *time.Time `json:"last_used_at,omitempty"` // absent where no use is known
+	LastUsedNode  string     `json:"last_used_on,omitempty"` // the name of that node
 }
 
 // GrantState is how a grant stands.
@@ -36,16 +36,16 @@ const (
 
 // CreateGrant lets a key log in. The nodes learn it at once. It ends by itself.
 var CreateGrant = Endpoint[CreateGrantRequest, Grant]{
-	Method: http.MethodPost, Path: "/api/v1/access", Scope: ScopeAdmin, Status: http.StatusCreated, Fails: []Code{NotFound, NodeInactive},
+	Method: http.MethodPost, Path: "/api/v1/access", Scope: ScopeAdmin, Status: http.StatusCreated, Errors: []Code{NotFound, NodeInactive},
 }
 
 // CreateGrantRequest says who, where and for how long.
 type CreateGrantRequest struct {
-	Write
+	WriteOptions
 	User    string   `json:"user" limit:"1..64"`             // the local user to log in as, who must be there
 	Key     string   `json:"key"`                            // one public key, as in a file that ssh-keygen makes
 	Options []string `json:"options,omitempty" limit:"..20"` // of sshd's authorized_keys, as no-pty or command=/usr/bin/backup
-	Places
+	NodeSelector
 	ExpiresInS int `json:"expires_in_s,omitempty" limit:"0..31536000"` // 8 hours unless said
 }
 
@@ -60,14 +60,14 @@ func (r CreateGrantRequest) Validate() error {
 	switch err := (AccessKey{User: r.User, Key: kind + " " + key, Options: r.Options}).Validate(); {
 	case err != nil:
 		return err
-	case len(r.Key) > 2*MaxKey || strings.ContainsAny(strings.TrimSpace(r.Key), "\r\n"):
+	case len(r.Key) > 2*MaxSSHKeyBytes || strings.ContainsAny(strings.TrimSpace(r.Key), "\r\n"):
 		return Errorf(Invalid, "key must be one public key; make a grant for each")
-	case r.ExpiresInS < 0 || r.ExpiresInS > int(MaxGrantLife.Seconds()):
-		return Errorf(Invalid, "expires_in_s must be 1 to %d seconds, or absent for %v", int(MaxGrantLife.Seconds()), GrantLife)
-	case r.None():
+	case r.ExpiresInS < 0 || r.ExpiresInS > int(MaxGrantTTL.Seconds()):
+		return Errorf(Invalid, "expires_in_s must be 1 to %d seconds, or absent for %v", int(MaxGrantTTL.Seconds()), DefaultGrantTTL)
+	case r.IsEmpty():
 		return Errorf(Invalid, "say where: nodes or labels, or all_nodes alone")
 	}
-	return r.Places.Validate()
+	return r.NodeSelector.Validate()
 }
 
 // ListGrants lists grants, the newest first.
@@ -75,22 +75,22 @@ var ListGrants = Endpoint[ListGrantsRequest, Page[Grant]]{Method: http.MethodGet
 
 // ListGrantsRequest pages and filters.
 type ListGrantsRequest struct {
-	Cursor
-	User  string `query:"user" json:"-"`
-	Node  string `query:"node" json:"-"`  // id or name: those that this node has
-	Ended bool   `query:"ended" json:"-"` // those as well that have ended in the last 30 days
+	PageRequest
+	User            string `query:"user" json:"-"`
+	Node            string `query:"node" json:"-"`  // id or name: those that this node has
+	IncludeInactive bool   `query:"ended" json:"-"` // those as well that have ended in the last 30 days
 }
 
 // RevokeGrant ends a grant, or all of a local user. The nodes learn it at once, and
 // those that are offline when they come back, or when what they have is no longer
 // valid.
 var RevokeGrant = Endpoint[RevokeGrantRequest, RevokeGrantResponse]{
-	Method: http.MethodDelete, Path: "/api/v1/access/{grant}", Scope: ScopeAdmin, Fails: []Code{NotFound},
+	Method: http.MethodDelete, Path: "/api/v1/access/{grant}", Scope: ScopeAdmin, Errors: []Code{NotFound},
 }
 
 // RevokeGrantRequest names them.
 type RevokeGrantRequest struct {
-	Write
+	WriteOptions
 	Grant string `path:"grant" json:"-"` // its id, or the name of a local user
 }
 
@@ -105,7 +105,7 @@ var ListAccessLog = Endpoint[ListAccessLogRequest, Page[GrantUse]]{Method: http.
 
 // ListAccessLogRequest pages and filters.
 type ListAccessLogRequest struct {
-	Cursor
+	PageRequest
 	User string `query:"user" json:"-"`
 	Node string `query:"node" json:"-"` // id or name
 }

@@ -27,7 +27,7 @@ func (h *Health) UnmarshalJSON(data []byte) error {
 		h.Runtimes, dropped = nil, append(dropped, "runtimes")
 	}
 	for name, r := range h.Runtimes {
-		h.Runtimes[name] = RuntimeHealth{r.Available, Cut(r.Reason, 40), Cut(r.Message, MaxMessage)}
+		h.Runtimes[name] = RuntimeHealth{r.Available, Truncate(r.Reason, 40), Truncate(r.Message, MaxMessage)}
 	}
 	h.Features, h.dropped = capabilities(h.Features), dropped
 	return nil

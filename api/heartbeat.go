@@ -11,7 +11,7 @@ import (
 // Heartbeat says that a node is alive and what it has (PROTOCOL.md section 5).
 // Only the capacity can make it a 400: every other member that does not fit is
 // dropped and named in the answer's warnings.
-var Heartbeat = Endpoint[HeartbeatRequest, HeartbeatResponse]{Method: http.MethodPost, Path: "/agent/v1/heartbeat", Early: true}
+var Heartbeat = Endpoint[HeartbeatRequest, HeartbeatResponse]{Method: http.MethodPost, Path: "/agent/v1/heartbeat", AllowUnapproved: true}
 
 // HeartbeatRequest is one heartbeat. An absent member is not known, never zero.
 type HeartbeatRequest struct {
@@ -19,17 +19,17 @@ type HeartbeatRequest struct {
 	MemBytes  int64 `json:"mem_bytes" limit:"1.."`
 	DiskBytes int64 `json:"disk_bytes" limit:"1.."`
 
-	N              int64    `json:"n,omitempty"`               // counts up in one instance; a lower one came late
-	Hello          *Hello   `json:"hello,omitempty"`           // first, on change, and when wanted
-	Self           *Self    `json:"self,omitempty"`            // the agent process
-	Wake           *Wake    `json:"wake,omitempty"`            // how the agent learns of work
-	Proxy          *Proxy   `json:"proxy,omitempty"`           // who opens TLS on the way, where the request is signed
-	Applied        *Applied `json:"applied,omitempty"`         // how far the agent is
-	UnackedResults []string `json:"unacked_results,omitempty"` // command ids whose result has no answer yet
-	Health         *Health  `json:"health,omitempty"`          // how well the node can work now
-	Metrics        *Metrics `json:"metrics,omitempty"`         // once in MetricsPace
-	ClockSkewS     *int64   `json:"clock_skew_s,omitempty"`    // seconds that the node's clock is ahead of the server's; below 0 it is behind
-	ConfigDigest   string   `json:"config_digest,omitempty"`   // of the config in force
+	Seq            int64         `json:"n,omitempty"`               // counts up in one instance; a lower one came late
+	Hello          *Hello        `json:"hello,omitempty"`           // first, on change, and when wanted
+	Process        *ProcessStats `json:"self,omitempty"`            // the agent process
+	Wake           *WakeStatus   `json:"wake,omitempty"`            // how the agent learns of work
+	Proxy          *Proxy        `json:"proxy,omitempty"`           // who opens TLS on the way, where the request is signed
+	Applied        *Applied      `json:"applied,omitempty"`         // how far the agent is
+	UnackedResults []string      `json:"unacked_results,omitempty"` // command ids whose result has no answer yet
+	Health         *Health       `json:"health,omitempty"`          // how well the node can work now
+	Metrics        *Metrics      `json:"metrics,omitempty"`         // once in MetricsPace
+	ClockSkewS     *int64        `json:"clock_skew_s,omitempty"`    // seconds that the node's clock is ahead of the server's; below 0 it is behind
+	ConfigDigest   string        `json:"config_digest,omitempty"`   // of the config in force
 
 	Dropped []string `json:"-"` // members that did not fit
 }
@@ -59,20 +59,20 @@ type Release struct {
 }
 
 // Self is the agent process.
-type Self struct {
+type ProcessStats struct {
 	RSSBytes   int64 `json:"rss_bytes,omitempty"`
 	Goroutines int   `json:"goroutines,omitempty"`
 }
 
-// Rungs are those of the ladder, the best first (PROTOCOL.md section 4.1).
-var Rungs = []string{"stream", "long_poll", "interval"}
+// Transports are those of the ladder, the best first (PROTOCOL.md section 4.1).
+var Transports = []string{"stream", "long_poll", "interval"}
 
-// Wake is how the agent learns of work: its rung of the ladder, why it is on no
+// WakeStatus is how the agent learns of work: its rung of the ladder, why it is on no
 // better one, and since when.
-type Wake struct {
-	Rung   string     `json:"rung"` // stream, long_poll, interval
-	Reason string     `json:"reason,omitempty"`
-	Since  *time.Time `json:"since,omitempty"`
+type WakeStatus struct {
+	Transport string     `json:"rung"` // stream, long_poll, interval
+	Reason    string     `json:"reason,omitempty"`
+	Since     *time.Time `json:"since,omitempty"`
 }
 
 // Applied is how far the agent is with each cursor.
@@ -82,15 +82,15 @@ type Applied struct {
 
 // HeartbeatResponse sets the pace and says what the node should have.
 type HeartbeatResponse struct {
-	ServerTime     time.Time `json:"server_time"`
-	NextS          int       `json:"next_s"`       // seconds until the next heartbeat
-	HelloWanted    bool      `json:"hello_wanted"` // this server holds none of the sender's instance
-	Cursors        Cursors   `json:"cursors"`
-	InstanceWanted bool      `json:"instance_wanted,omitempty"` // two processes say they are this one: make another random part
-	ResultsWanted  []string  `json:"results_wanted,omitempty"`  // acked commands of which no result is known
-	Active         []string  `json:"active,omitempty"`          // deployments believed active, when a hello came
-	Name           string    `json:"name,omitempty"`            // of the node, when a hello came
-	Warnings       []string  `json:"warnings,omitempty"`
+	ServerTime          time.Time `json:"server_time"`
+	NextHeartbeatS      int       `json:"next_s"`       // seconds until the next heartbeat
+	HelloRequested      bool      `json:"hello_wanted"` // this server holds none of the sender's instance
+	Cursors             Cursors   `json:"cursors"`
+	NewSessionRequested bool      `json:"instance_wanted,omitempty"` // two processes say they are this one: make another random part
+	ResultsRequested    []string  `json:"results_wanted,omitempty"`  // acked commands of which no result is known
+	ActiveDeployments   []string  `json:"active,omitempty"`          // deployments believed active, when a hello came
+	Name                string    `json:"name,omitempty"`            // of the node, when a hello came
+	Warnings            []string  `json:"warnings,omitempty"`
 }
 
 // Cursors says what the node should have (PROTOCOL.md section 4). They are
@@ -106,13 +106,13 @@ type Cursors struct {
 
 // GetCursors answers as soon as the cursors differ from what the caller has
 // (If-None-Match), or with 304 after wait seconds.
-var GetCursors = Endpoint[CursorsRequest, CursorsResponse]{Method: http.MethodGet, Path: "/agent/v1/cursors", Early: true}
+var GetCursors = Endpoint[CursorsRequest, CursorsResponse]{Method: http.MethodGet, Path: "/agent/v1/cursors", AllowUnapproved: true}
 
 // CursorsRequest says how long to wait, in seconds up to MaxWait, and what the
 // caller has.
 type CursorsRequest struct {
-	WaitS int    `query:"wait" json:"-" limit:"0..60"` // seconds
-	Have  string `header:"If-None-Match" json:"-"`     // the ETag of what the caller has
+	WaitS       int    `query:"wait" json:"-" limit:"0..60"` // seconds
+	IfNoneMatch string `header:"If-None-Match" json:"-"`     // the ETag of what the caller has
 }
 
 // Validate bounds the wait.
@@ -139,8 +139,8 @@ func (r CursorsResponse) ETag() string {
 	return etag(r)
 }
 
-// KeepETag takes the ETag of an answer.
-func (r *CursorsResponse) KeepETag(tag string) { r.Tag = tag }
+// SetETag takes the ETag of an answer.
+func (r *CursorsResponse) SetETag(tag string) { r.Tag = tag }
 
 // Validate refuses a node without capacity.
 func (r HeartbeatRequest) Validate() error {
@@ -182,7 +182,7 @@ func (h *Hello) UnmarshalJSON(data []byte) error {
 		h.Runtimes, h.dropped = nil, append(h.dropped, "runtimes")
 	}
 	for _, text := range []*string{&h.BootID, &h.Hostname, &h.OS, &h.Arch, &h.Kernel} {
-		*text = Cut(*text, 255)
+		*text = Truncate(*text, 255)
 	}
 	h.Capabilities = capabilities(h.Capabilities)
 	return nil
@@ -223,7 +223,7 @@ func eachMember(data []byte, v any, strict ...string) (dropped []string, err err
 			into.Set(before) // what came before the part that does not fit was taken
 		}
 		if err != nil && slices.Contains(strict, name) {
-			return nil, Errorf(Invalid, "%s does not fit", name).Because(err)
+			return nil, Errorf(Invalid, "%s does not fit", name).WithCause(err)
 		}
 		if err != nil {
 			dropped = append(dropped, name)

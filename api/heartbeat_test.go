@@ -30,7 +30,7 @@ func beat(t *testing.T, members string) api.HeartbeatRequest {
 // anything else that does not fit nothing is taken, and it is named.
 func TestHeartbeatTakesWhatFits(t *testing.T) {
 	whole := `"n": 7, "self": {"rss_bytes": 5, "goroutines": 3}, "wake": {"rung": "stream"}, "applied": {"commands": 41}, "unacked_results": ["cmd_1"]`
-	if req := beat(t, whole); req.Dropped != nil || req.N != 7 || req.Self.Goroutines != 3 || req.Applied.Commands != 41 || req.Wake.Rung != "stream" || len(req.UnackedResults) != 1 {
+	if req := beat(t, whole); req.Dropped != nil || req.Seq != 7 || req.Process.Goroutines != 3 || req.Applied.Commands != 41 || req.Wake.Transport != "stream" || len(req.UnackedResults) != 1 {
 		t.Errorf("got %+v", req)
 	}
 	for members, dropped := range map[string]string{

@@ -10,8 +10,8 @@ import (
 // certificate: the token is the credential, and is spent in the transaction
 // that makes the node.
 var Join = Endpoint[JoinRequest, JoinResponse]{
-	Method: http.MethodPost, Path: "/agent/v1/join", Status: http.StatusCreated, Open: true,
-	Fails: []Code{
+	Method: http.MethodPost, Path: "/agent/v1/join", Status: http.StatusCreated, Public: true,
+	Errors: []Code{
 		CSRInvalid, TokenInvalid, TokenExpired, TokenUsed, ApprovalRequired, MachineEnrolled,
 		NodeUnknown, NodeRevoked, // of the repeat of a join
 		SigningNotAllowed, // of a sealed one
@@ -92,20 +92,20 @@ func checkEncryptionKey(key []byte) error {
 // JoinResponse is a node's identity. The agent takes the certificate only for
 // its own key and from the pinned CA.
 type JoinResponse struct {
-	NodeID      string     `json:"node_id"`
-	Name        string     `json:"name"`
-	Status      NodeStatus `json:"status"`      // active, or awaiting_approval
-	Certificate string     `json:"certificate"` // PEM
-	Trust       Envelope   `json:"trust"`       // signed for node_id
-	ServerTime  time.Time  `json:"server_time"`
-	NextS       int        `json:"next_s"`
+	NodeID         string     `json:"node_id"`
+	Name           string     `json:"name"`
+	Status         NodeStatus `json:"status"`      // active, or awaiting_approval
+	Certificate    string     `json:"certificate"` // PEM
+	Trust          Envelope   `json:"trust"`       // signed for node_id
+	ServerTime     time.Time  `json:"server_time"`
+	NextHeartbeatS int        `json:"next_s"`
 }
 
 // Renew gives a node a certificate for a new key (PROTOCOL.md section 2). It
 // takes an expired certificate up to RenewGrace after its end, answers every
 // protocol integer, and is the only call that does both.
 var Renew = Endpoint[RenewRequest, RenewResponse]{
-	Method: http.MethodPost, Path: "/agent/v1/renew", Frozen: true, Early: true, Fails: []Code{CSRInvalid},
+	Method: http.MethodPost, Path: "/agent/v1/renew", AnyProtocol: true, AllowUnapproved: true, Errors: []Code{CSRInvalid},
 }
 
 // RenewRequest carries the new keys: both are made anew.

@@ -12,7 +12,7 @@ type Kind[P Payload, R any] struct {
 	name       string
 	tier       Tier // the least a node must allow
 	deadline   time.Duration
-	afterCrash AfterCrash
+	afterCrash RecoveryPolicy
 	lane       func(P) string // commands of one lane run in order, lanes side by side
 	supersedes bool           // one that waits in its lane gives way to a newer one
 }
@@ -31,14 +31,14 @@ const (
 	TierManage
 )
 
-// AfterCrash says what becomes of a command whose agent died while it ran.
-type AfterCrash string
+// RecoveryPolicy says what becomes of a command whose agent died while it ran.
+type RecoveryPolicy string
 
 // What may become of it.
 const (
-	Repeat AfterCrash = "repeat" // running it again does no harm
-	Probe  AfterCrash = "probe"  // look whether its effect is there
-	Never  AfterCrash = "never"  // nobody can tell: the result is unknown
+	RecoveryRerun RecoveryPolicy = "repeat" // running it again does no harm
+	RecoveryProbe RecoveryPolicy = "probe"  // look whether its effect is there
+	RecoveryNone  RecoveryPolicy = "never"  // nobody can tell: the result is unknown
 )
 
 // AnyKind is a Kind whose payload is known by name only: what a route that
@@ -46,8 +46,8 @@ const (
 type AnyKind interface {
 	Name() string
 	Tier() Tier
-	Deadline() time.Duration
-	AfterCrash() AfterCrash
+	Timeout() time.Duration
+	RecoveryPolicy() RecoveryPolicy
 	Supersedes() bool
 	// Check says whether payload is one of this kind, and a valid one.
 	Check(payload json.RawMessage) error
@@ -63,8 +63,8 @@ var Kinds = []AnyKind{
 	Diagnostics,
 }
 
-// KindNamed finds a kind.
-func KindNamed(name string) (AnyKind, error) {
+// LookupKind finds a kind.
+func LookupKind(name string) (AnyKind, error) {
 	for _, k := range Kinds {
 		if k.Name() == name {
 			return k, nil
@@ -79,11 +79,11 @@ func (k Kind[P, R]) Name() string { return k.name }
 // Tier is the least a node must allow.
 func (k Kind[P, R]) Tier() Tier { return k.tier }
 
-// Deadline is how long a handler may take.
-func (k Kind[P, R]) Deadline() time.Duration { return k.deadline }
+// Timeout is how long a handler may take.
+func (k Kind[P, R]) Timeout() time.Duration { return k.deadline }
 
-// AfterCrash says what becomes of it when the agent died while it ran.
-func (k Kind[P, R]) AfterCrash() AfterCrash { return k.afterCrash }
+// RecoveryPolicy says what becomes of it when the agent died while it ran.
+func (k Kind[P, R]) RecoveryPolicy() RecoveryPolicy { return k.afterCrash }
 
 // Supersedes reports whether a waiting one gives way to a newer one.
 func (k Kind[P, R]) Supersedes() bool { return k.supersedes }

@@ -5,7 +5,7 @@ import "net/http"
 // Leave takes the calling node out of the cluster for good (PROTOCOL.md
 // section 2). While deployments may have instances on it, it is refused with
 // workloads_running and their list, unless forced: then they become failed.
-var Leave = Endpoint[LeaveRequest, LeaveResponse]{Method: http.MethodPost, Path: "/agent/v1/leave", Early: true, Fails: []Code{WorkloadsRunning}}
+var Leave = Endpoint[LeaveRequest, LeaveResponse]{Method: http.MethodPost, Path: "/agent/v1/leave", AllowUnapproved: true, Errors: []Code{WorkloadsRunning}}
 
 // LeaveRequest may force it.
 type LeaveRequest struct {

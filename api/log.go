@@ -9,10 +9,10 @@ import (
 	"unicode/utf8"
 )
 
-// LogLeases lists what the server wants to read of the node's apps now
+// ListLogLeases lists what the server wants to read of the node's apps now
 // (PROTOCOL.md section 8). It is state and no command: who finds a lease reads,
 // and who no longer finds it stops.
-var LogLeases = Endpoint[LogLeasesRequest, LogLeasesResponse]{Method: http.MethodGet, Path: "/agent/v1/logs"}
+var ListLogLeases = Endpoint[LogLeasesRequest, LogLeasesResponse]{Method: http.MethodGet, Path: "/agent/v1/logs"}
 
 // LogLeasesRequest is empty: the certificate says which node asks.
 type LogLeasesRequest struct{}
@@ -27,24 +27,24 @@ type LogLeasesResponse struct {
 // after a moment, and with follow what it will write. The agent ends it by
 // itself at until, which is later each time that the lease is listed.
 type LogLease struct {
-	ID     string               `json:"id"`
-	AppID  string               `json:"app_id"`
-	Follow bool                 `json:"follow"`          // go on with what comes
-	Since  *time.Time           `json:"since,omitempty"` // not before, by the server's clock
-	After  map[string]time.Time `json:"after,omitempty"` // by deployment, the newest line that the server has, by the node's clock; it counts instead of since
-	Tail   *int                 `json:"tail,omitempty"`  // at most so many lines of each instance, the last ones; absent is all
-	N      int64                `json:"n"`               // of the last post that the server took
-	Until  time.Time            `json:"until"`           // by the server's clock
+	ID        string               `json:"id"`
+	AppID     string               `json:"app_id"`
+	Follow    bool                 `json:"follow"`          // go on with what comes
+	Since     *time.Time           `json:"since,omitempty"` // not before, by the server's clock
+	After     map[string]time.Time `json:"after,omitempty"` // by deployment, the newest line that the server has, by the node's clock; it counts instead of since
+	Tail      *int                 `json:"tail,omitempty"`  // at most so many lines of each instance, the last ones; absent is all
+	Seq       int64                `json:"n"`               // of the last post that the server took
+	ExpiresAt time.Time            `json:"until"`           // by the server's clock
 }
 
 // PostLog brings lines of a lease. A repeat, known by its n, is answered like
 // the first. not_found says that the lease has ended: nobody listens any more.
-var PostLog = Endpoint[PostLogRequest, PostLogResponse]{Method: http.MethodPost, Path: "/agent/v1/logs/{id}", Fails: []Code{NotFound}}
+var PostLog = Endpoint[PostLogRequest, PostLogResponse]{Method: http.MethodPost, Path: "/agent/v1/logs/{id}", Errors: []Code{NotFound}}
 
 // PostLogRequest is lines of one deployment, or a word about why there are none.
 type PostLogRequest struct {
 	ID           string    `path:"id" json:"-"`
-	N            int64     `json:"n" limit:"1.."`                        // one more than that of the post before it
+	Seq          int64     `json:"n" limit:"1.."`                        // one more than that of the post before it
 	DeploymentID string    `json:"deployment_id,omitempty" limit:"..64"` // whose lines they are
 	Lines        []LogLine `json:"lines,omitempty" limit:"..500"`        // in the order in which they were written
 	Note         string    `json:"note,omitempty" limit:"..4096"`        // for a person: why lines are missing
@@ -65,7 +65,7 @@ type LogLine struct {
 // Validate bounds the post and names what is malformed.
 func (r PostLogRequest) Validate() error {
 	switch {
-	case r.N < 1:
+	case r.Seq < 1:
 		return Errorf(Invalid, "n counts the posts of a lease, from 1")
 	case len(r.Lines) > MaxLines:
 		return Errorf(Invalid, "lines: there are %d, and %d is the most", len(r.Lines), MaxLines)
@@ -82,9 +82,9 @@ func (r PostLogRequest) Validate() error {
 	return nil
 }
 
-// LineOf makes a line of what a program wrote: without its end, valid UTF-8,
+// SanitizeLogLine makes a line of what a program wrote: without its end, valid UTF-8,
 // and cut and marked where it is longer than MaxLine.
-func LineOf(raw []byte) string {
+func SanitizeLogLine(raw []byte) string {
 	const mark = "…"
 	raw = bytes.TrimSuffix(bytes.TrimSuffix(raw, []byte("\n")), []byte("\r"))
 	long := len(raw) > MaxLine
@@ -106,37 +106,37 @@ func LineOf(raw []byte) string {
 // be, and with follow what they will write (PROTOCOL.md section 13). It is text
 // for people; who accepts application/x-ndjson or text/event-stream gets an
 // AppLogLine for each line. A node that does not answer is named in words.
-var GetAppLogs = Raw{
-	Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", Scope: ScopeRead, ContentType: "text/plain", As: []string{"application/x-ndjson", "text/event-stream"},
-	Params: AppLogsRequest{}, Fails: []Code{NotFound, NodeInactive},
+var GetAppLogs = RawEndpoint{
+	Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", Scope: ScopeRead, ContentType: "text/plain", AltContentTypes: []string{"application/x-ndjson", "text/event-stream"},
+	Params: AppLogsRequest{}, Errors: []Code{NotFound, NodeInactive},
 }
 
 // AppLogsRequest says of which lines. Without since and after it begins with
 // the last 100 of each instance.
 type AppLogsRequest struct {
-	App    string    `path:"app" json:"-"`             // id or name
-	Node   string    `query:"node" json:"-"`           // id or name; every node of the app unless said
-	Tail   string    `query:"tail" json:"-"`           // at most so many lines of each instance, the last ones: a number, or all
-	Since  time.Time `query:"since" json:"-"`          // not before; RFC 3339, by the server's clock
-	After  string    `query:"after" json:"-"`          // go on behind these lines: the place of the last one of each deployment, with commas in between
-	Follow bool      `query:"follow" json:"-"`         // go on with those to come
-	Last   string    `header:"Last-Event-ID" json:"-"` // of an event stream that ended: as after, unless that is said
+	App         string    `path:"app" json:"-"`             // id or name
+	Node        string    `query:"node" json:"-"`           // id or name; every node of the app unless said
+	Tail        string    `query:"tail" json:"-"`           // at most so many lines of each instance, the last ones: a number, or all
+	Since       time.Time `query:"since" json:"-"`          // not before; RFC 3339, by the server's clock
+	After       string    `query:"after" json:"-"`          // go on behind these lines: the place of the last one of each deployment, with commas in between
+	Follow      bool      `query:"follow" json:"-"`         // go on with those to come
+	LastEventID string    `header:"Last-Event-ID" json:"-"` // of an event stream that ended: as after, unless that is said
 }
 
 // Validate refuses a tail and places that are none.
 func (r AppLogsRequest) Validate() error {
-	if _, err := r.Lines(); err != nil {
+	if _, err := r.TailLines(); err != nil {
 		return err
 	}
-	_, err := r.Places()
+	_, err := r.Positions()
 	return err
 }
 
-// Lines is how many of the last lines are asked for; nil is all.
-func (r AppLogsRequest) Lines() (*int, error) {
+// TailLines is how many of the last lines are asked for; nil is all.
+func (r AppLogsRequest) TailLines() (*int, error) {
 	usual := 100
 	switch {
-	case r.Tail == "all", r.Tail == "" && (!r.Since.IsZero() || r.After != "" || r.Last != ""):
+	case r.Tail == "all", r.Tail == "" && (!r.Since.IsZero() || r.After != "" || r.LastEventID != ""):
 		return nil, nil
 	case r.Tail == "":
 		return &usual, nil
@@ -149,11 +149,11 @@ func (r AppLogsRequest) Lines() (*int, error) {
 	return &most, nil
 }
 
-// Places are the lines behind which to go on: their times, by deployment.
-func (r AppLogsRequest) Places() (map[string]time.Time, error) {
+// Positions are the lines behind which to go on: their times, by deployment.
+func (r AppLogsRequest) Positions() (map[string]time.Time, error) {
 	text := r.After
 	if text == "" {
-		text = r.Last
+		text = r.LastEventID
 	}
 	if text == "" {
 		return nil, nil
@@ -179,9 +179,9 @@ type AppLogLine struct {
 	Note string `json:"note,omitempty"`
 }
 
-// Place is where the line stands, for the after of a later request; "" for a
+// Position is where the line stands, for the after of a later request; "" for a
 // note.
-func (l AppLogLine) Place() string {
+func (l AppLogLine) Position() string {
 	if l.LogLine == nil {
 		return ""
 	}

@@ -29,7 +29,7 @@ func TestLineOf(t *testing.T) {
 		long[:api.MaxLine-1] + "\xe2\x82": long[:api.MaxLine-len(mark)] + mark,
 		"\x1b[31mred\x1b[0m and \u202e":   "\x1b[31mred\x1b[0m and \u202e",
 	} {
-		if got := api.LineOf([]byte(in)); got != want || len(got) > api.MaxLine || !utf8.ValidString(got) {
+		if got := api.SanitizeLogLine([]byte(in)); got != want || len(got) > api.MaxLine || !utf8.ValidString(got) {
 			t.Errorf("%.20q of %d bytes became %.20q of %d, want %.20q of %d", in, len(in), got, len(got), want, len(want))
 		}
 	}
@@ -39,7 +39,7 @@ func FuzzLineOf(f *testing.F) {
 	f.Add([]byte("plain\n"))
 	f.Add(bytes.Repeat([]byte("\xffé"), 1000))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		if got := api.LineOf(raw); len(got) > api.MaxLine || !utf8.ValidString(got) {
+		if got := api.SanitizeLogLine(raw); len(got) > api.MaxLine || !utf8.ValidString(got) {
 			t.Errorf("%d bytes: %q", len(got), got)
 		}
 	})
@@ -48,7 +48,7 @@ func FuzzLineOf(f *testing.F) {
 // What is asked for of the past, and from where.
 func TestAppLogsRequest(t *testing.T) {
 	at := time.Date(2026, 12, 17, 9, 0, 0, 123456789, time.UTC)
-	place := api.AppLogLine{DeploymentID: "dep_1", LogLine: &api.LogLine{At: at}}.Place()
+	place := api.AppLogLine{DeploymentID: "dep_1", LogLine: &api.LogLine{At: at}}.Position()
 	number := func(n int) *int { return &n }
 	for name, c := range map[string]struct {
 		req    api.AppLogsRequest
@@ -63,17 +63,17 @@ func TestAppLogsRequest(t *testing.T) {
 		"some since":           {api.AppLogsRequest{Since: at, Tail: "7"}, number(7), 0},
 		"all after":            {api.AppLogsRequest{After: place}, nil, 1},
 		"after several":        {api.AppLogsRequest{After: place + ",dep_2@2026-12-17T09:00:00Z"}, nil, 2},
-		"a stream taken up":    {api.AppLogsRequest{Last: place}, nil, 1},
-		"after counts, if two": {api.AppLogsRequest{After: place, Last: "nonsense"}, nil, 1},
+		"a stream taken up":    {api.AppLogsRequest{LastEventID: place}, nil, 1},
+		"after counts, if two": {api.AppLogsRequest{After: place, LastEventID: "nonsense"}, nil, 1},
 	} {
 		if err := c.req.Validate(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		lines, _ := c.req.Lines()
+		lines, _ := c.req.TailLines()
 		if (lines == nil) != (c.lines == nil) || lines != nil && *lines != *c.lines {
 			t.Errorf("%s: %v lines, want %v", name, lines, c.lines)
 		}
-		places, _ := c.req.Places()
+		places, _ := c.req.Positions()
 		if len(places) != c.places || c.places > 0 && !places["dep_1"].Equal(at) {
 			t.Errorf("%s: places %v", name, places)
 		}
@@ -92,8 +92,8 @@ func TestPostLogRequest(t *testing.T) {
 	line := api.LogLine{At: time.Now(), Stream: "stdout", Line: "x"}
 	for member, req := range map[string]api.PostLogRequest{
 		"n counts":      {},
-		"deployment_id": {N: 1, Lines: []api.LogLine{line}},
-		"lines":         {N: 1, DeploymentID: "dep_1", Lines: make([]api.LogLine, api.MaxLines+1)},
+		"deployment_id": {Seq: 1, Lines: []api.LogLine{line}},
+		"lines":         {Seq: 1, DeploymentID: "dep_1", Lines: make([]api.LogLine, api.MaxLines+1)},
 	} {
 		if err := req.Validate(); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), member) {
 			t.Errorf("a bad %s is %v", member, err)

@@ -102,7 +102,7 @@ func (m *InstanceMetrics) UnmarshalJSON(data []byte) error {
 	if err != nil || !nameOf(m.DeploymentID, 64) {
 		dropped = []string{""}
 	}
-	m.Name, m.dropped = Cut(m.Name, 255), dropped
+	m.Name, m.dropped = Truncate(m.Name, 255), dropped
 	return nil
 }
 
@@ -119,7 +119,7 @@ func (m *Metrics) fits(memory, disk int64) {
 
 // possible drops a number that is outside of its range, and adds its name to
 // dropped.
-func possible[N int | int64 | float64](dropped *[]string, name string, n **N, least, most N) {
+func possible[Seq int | int64 | float64](dropped *[]string, name string, n **Seq, least, most Seq) {
 	if *n != nil && (**n < least || **n > most) {
 		*n, *dropped = nil, append(*dropped, name)
 	}

@@ -46,7 +46,7 @@ type Node struct {
 	RevokedAt            *time.Time `json:"revoked_at,omitempty"` // or left
 	CertificateExpiresAt *time.Time `json:"certificate_expires_at,omitempty"`
 
-	ApprovalTriesLeft *int `json:"approval_tries_left,omitempty"` // while it awaits approval; at 0 it cannot be approved any more
+	ApprovalAttemptsLeft *int `json:"approval_tries_left,omitempty"` // while it awaits approval; at 0 it cannot be approved any more
 
 	Hostname     string `json:"hostname,omitempty"`
 	OS           string `json:"os,omitempty"`
@@ -62,25 +62,25 @@ type Node struct {
 
 	// What a running agent says of itself; unknown since a start of the server
 	// until it is said again.
-	Protocol int    `json:"protocol,omitempty"`
-	Hello    *Hello `json:"hello,omitempty"`
-	Self     *Self  `json:"self,omitempty"`
-	Wake     *Wake  `json:"wake,omitempty"`
+	Protocol int           `json:"protocol,omitempty"`
+	Hello    *Hello        `json:"hello,omitempty"`
+	Process  *ProcessStats `json:"self,omitempty"`
+	Wake     *WakeStatus   `json:"wake,omitempty"`
 
 	AllowSigned bool   `json:"allow_signed"`    // it may sign its requests, as behind a proxy that opens TLS
 	Proxy       *Proxy `json:"proxy,omitempty"` // who opens TLS on its way, so that it signs; absent where it shows its certificate
 
-	ClockSkewS *int64      `json:"clock_skew_s,omitempty"` // seconds that its clock is ahead of the server's; below 0 it is behind
-	Health     *Health     `json:"health,omitempty"`       // absent once it is too old to count
-	Metrics    *Sample     `json:"metrics,omitempty"`
-	Conditions []Condition `json:"conditions,omitempty"` // of active nodes
-	Fork       *Fork       `json:"fork,omitempty"`       // absent while one process speaks for the node
+	ClockSkewS     *int64          `json:"clock_skew_s,omitempty"` // seconds that its clock is ahead of the server's; below 0 it is behind
+	Health         *Health         `json:"health,omitempty"`       // absent once it is too old to count
+	Metrics        *Sample         `json:"metrics,omitempty"`
+	Conditions     []Condition     `json:"conditions,omitempty"` // of active nodes
+	DuplicateAgent *DuplicateAgent `json:"fork,omitempty"`       // absent while one process speaks for the node
 }
 
-// Fork says that a second process speaks with the identity of a node, as after a
+// DuplicateAgent says that a second process speaks with the identity of a node, as after a
 // copy of its state folder or of its machine (PROTOCOL.md section 2). That one
 // is refused: it gets no commands, and its reports are not taken.
-type Fork struct {
+type DuplicateAgent struct {
 	Since      time.Time `json:"since"`             // when it was certain
 	LastSeenAt time.Time `json:"last_seen_at"`      // of the one that is refused
 	Address    string    `json:"address,omitempty"` // from which that one called, as the server sees it
@@ -91,7 +91,7 @@ var ListNodes = Endpoint[ListNodesRequest, Page[Node]]{Method: http.MethodGet, P
 
 // ListNodesRequest may ask for one status.
 type ListNodesRequest struct {
-	Cursor
+	PageRequest
 	Status NodeStatus `query:"status" json:"-"`
 }
 
@@ -102,7 +102,7 @@ func (r ListNodesRequest) Validate() error {
 }
 
 // GetNode shows one node.
-var GetNode = Endpoint[NodeRequest, Node]{Method: http.MethodGet, Path: "/api/v1/nodes/{node}", Scope: ScopeRead, Fails: []Code{NotFound}}
+var GetNode = Endpoint[NodeRequest, Node]{Method: http.MethodGet, Path: "/api/v1/nodes/{node}", Scope: ScopeRead, Errors: []Code{NotFound}}
 
 // NodeRequest names a node by id or name.
 type NodeRequest struct {
@@ -115,12 +115,12 @@ type NodeRequest struct {
 // and after ApprovalTries of them the node cannot be approved any more.
 var ApproveNode = Endpoint[ApproveNodeRequest, Node]{
 	Method: http.MethodPost, Path: "/api/v1/nodes/{node}/approve", Scope: ScopeOperate,
-	Fails: []Code{NotFound, ApprovalCodeWrong, ApprovalLocked, ApprovalNotAwaited, MachineEnrolled},
+	Errors: []Code{NotFound, ApprovalCodeWrong, ApprovalLocked, NotAwaitingApproval, MachineEnrolled},
 }
 
 // ApproveNodeRequest names a node by id or name, and holds its code.
 type ApproveNodeRequest struct {
-	Write
+	WriteOptions
 	Node string `path:"node" json:"-"`      // id or name
 	Code string `json:"code" limit:"1..64"` // as the node's agent shows it, K7QF-2M9X; case, spaces and dashes do not matter
 }
@@ -135,10 +135,10 @@ func (r ApproveNodeRequest) Validate() error {
 
 // RevokeNode shuts a node out at once and for good (PROTOCOL.md section 2).
 // Commands it has not acked are canceled, acked ones lost.
-var RevokeNode = Endpoint[RevokeNodeRequest, Node]{Method: http.MethodPost, Path: "/api/v1/nodes/{node}/revoke", Scope: ScopeAdmin, Fails: []Code{NotFound}}
+var RevokeNode = Endpoint[RevokeNodeRequest, Node]{Method: http.MethodPost, Path: "/api/v1/nodes/{node}/revoke", Scope: ScopeAdmin, Errors: []Code{NotFound}}
 
 // RevokeNodeRequest names a node by id or name.
 type RevokeNodeRequest struct {
-	Write
+	WriteOptions
 	Node string `path:"node" json:"-"` // id or name
 }

@@ -26,18 +26,18 @@ func (s Scope) Includes(needed Scope) bool {
 	return slices.Contains(scopes, needed) && slices.Index(scopes, s) >= slices.Index(scopes, needed)
 }
 
-// MaxOperatorTokenLife bounds the life of an operator token that has an end.
-const MaxOperatorTokenLife = 10 * 365 * 24 * time.Hour
+// MaxOperatorTokenTTL bounds the life of an operator token that has an end.
+const MaxOperatorTokenTTL = 10 * 365 * 24 * time.Hour
 
 // CreateOperatorToken makes a token for a person or a program. It is shown in this
 // answer only.
 var CreateOperatorToken = Endpoint[CreateOperatorTokenRequest, CreatedOperatorToken]{
-	Method: http.MethodPost, Path: "/api/v1/operator-tokens", Scope: ScopeAdmin, Status: http.StatusCreated, Fails: []Code{NameTaken},
+	Method: http.MethodPost, Path: "/api/v1/operator-tokens", Scope: ScopeAdmin, Status: http.StatusCreated, Errors: []Code{NameTaken},
 }
 
 // CreateOperatorTokenRequest says who will have the token, and what for.
 type CreateOperatorTokenRequest struct {
-	Write
+	WriteOptions
 	Name       string `json:"name" limit:"1..40"`                          // of who will use it; it stands in the audit
 	Scope      Scope  `json:"scope"`                                       // read, operate, deploy or admin
 	ExpiresInS int    `json:"expires_in_s,omitempty" limit:"0..315360000"` // no end unless said, at most 10 years
@@ -51,21 +51,21 @@ func (r CreateOperatorTokenRequest) Validate() error {
 	if r.Scope == "" {
 		return Errorf(Invalid, "scope is required: read, operate, deploy or admin")
 	}
-	if r.ExpiresInS < 0 || r.ExpiresInS > int(MaxOperatorTokenLife.Seconds()) {
-		return Errorf(Invalid, "expires_in_s must be 0 (no end) to %d", int(MaxOperatorTokenLife.Seconds()))
+	if r.ExpiresInS < 0 || r.ExpiresInS > int(MaxOperatorTokenTTL.Seconds()) {
+		return Errorf(Invalid, "expires_in_s must be 0 (no end) to %d", int(MaxOperatorTokenTTL.Seconds()))
 	}
 	return oneOf("scope", r.Scope, scopes...)
 }
 
 // OperatorToken is what may be shown of a token at any time.
 type OperatorToken struct {
-	ID        string             `json:"id"`
-	Name      string             `json:"name,omitempty"` // absent where the machine's owner made it
-	Scope     Scope              `json:"scope"`
-	State     OperatorTokenState `json:"state"`
-	CreatedAt time.Time          `json:"created_at"`
-	ExpiresAt *time.Time         `json:"expires_at,omitempty"` // absent where it has no end
-	UsedAt    *time.Time         `json:"used_at,omitempty"`    // last, to a minute
+	ID         string             `json:"id"`
+	Name       string             `json:"name,omitempty"` // absent where the machine's owner made it
+	Scope      Scope              `json:"scope"`
+	State      OperatorTokenState `json:"state"`
+	CreatedAt  time.Time          `json:"created_at"`
+	ExpiresAt  *time.Time         `json:"expires_at,omitempty"` // absent where it has no end
+	LastUsedAt *time.Time         `json:"used_at,omitempty"`    // last, to a minute
 }
 
 // OperatorTokenState is where a token stands.
@@ -73,7 +73,7 @@ type OperatorTokenState string
 
 // The states of a token.
 const (
-	OperatorTokenGood    OperatorTokenState = "good"
+	OperatorTokenActive  OperatorTokenState = "good"
 	OperatorTokenExpired OperatorTokenState = "expired"
 	OperatorTokenRevoked OperatorTokenState = "revoked"
 )
@@ -97,16 +97,16 @@ var ListOperatorTokens = Endpoint[ListOperatorTokensRequest, Page[OperatorToken]
 }
 
 // ListOperatorTokensRequest pages.
-type ListOperatorTokensRequest struct{ Cursor }
+type ListOperatorTokensRequest struct{ PageRequest }
 
 // RevokeOperatorToken makes a token useless with the next request. The last admin
 // token that has no end stays, so that nobody is locked out.
 var RevokeOperatorToken = Endpoint[RevokeOperatorTokenRequest, OperatorToken]{
-	Method: http.MethodDelete, Path: "/api/v1/operator-tokens/{token}", Scope: ScopeAdmin, Fails: []Code{NotFound, LastAdminToken},
+	Method: http.MethodDelete, Path: "/api/v1/operator-tokens/{token}", Scope: ScopeAdmin, Errors: []Code{NotFound, LastAdminToken},
 }
 
 // RevokeOperatorTokenRequest names a token.
 type RevokeOperatorTokenRequest struct {
-	Write
+	WriteOptions
 	Token string `path:"token" json:"-"` // its id or name, never the token itself
 }

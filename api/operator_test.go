@@ -8,12 +8,12 @@ import (
 
 // A call that says no scope would be nobody's; it is named here first.
 func TestEachOperatorCallHasAScope(t *testing.T) {
-	for _, c := range api.OperatorSurface {
-		if call := c.Describe(); call.Open == api.ScopeAdmin.Includes(call.Scope) {
+	for _, c := range api.OperatorEndpoints {
+		if call := c.Describe(); call.Public == api.ScopeAdmin.Includes(call.Scope) {
 			t.Errorf("%s %s: give it a Scope of package api, not %q", call.Method, call.Path, call.Scope)
 		}
 	}
-	for _, c := range api.AgentSurface {
+	for _, c := range api.AgentEndpoints {
 		if call := c.Describe(); call.Scope != "" {
 			t.Errorf("%s %s: agents have no operator token, and it needs %s", call.Method, call.Path, call.Scope)
 		}

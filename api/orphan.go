@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// FoundInstance is what an agent tells of an instance of its node that the server
+// UnexpectedInstance is what an agent tells of an instance of its node that the server
 // does not know to be there: all that is needed to take it over.
-type FoundInstance struct {
+type UnexpectedInstance struct {
 	DeploymentReport
 	AppID    string   `json:"app_id"`
 	App      string   `json:"app"` // its name
@@ -20,7 +20,7 @@ type FoundInstance struct {
 const MaxOrphans = 100
 
 // Validate names what is missing or malformed.
-func (f FoundInstance) Validate() error {
+func (f UnexpectedInstance) Validate() error {
 	if err := f.DeploymentReport.Validate(); err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ var ListOrphans = Endpoint[ListOrphansRequest, Page[Orphan]]{Method: http.Method
 
 // ListOrphansRequest may name an app or a node.
 type ListOrphansRequest struct {
-	Cursor
+	PageRequest
 	App  string `query:"app" json:"-"`  // id or name, as the node says it
 	Node string `query:"node" json:"-"` // id or name
 }
@@ -72,12 +72,12 @@ type ListOrphansRequest struct {
 // AdoptOrphan makes an orphan a deployment, of the app that it is of, which is made
 // where it is not there. Nothing is restarted.
 var AdoptOrphan = Endpoint[AdoptOrphanRequest, Deployment]{
-	Method: http.MethodPost, Path: "/api/v1/orphans/{id}/adopt", Scope: ScopeDeploy, Fails: []Code{NotFound, NameTaken, SpecUnknown},
+	Method: http.MethodPost, Path: "/api/v1/orphans/{id}/adopt", Scope: ScopeDeploy, Errors: []Code{NotFound, NameTaken, SpecUnknown},
 }
 
 // AdoptOrphanRequest names the orphan, and may name the app.
 type AdoptOrphanRequest struct {
-	Write
+	WriteOptions
 	ID   string `path:"id" json:"-"`
 	Name string `json:"name,omitempty" limit:"..40"` // of an app that is not there; the one it had unless said
 }
@@ -92,11 +92,11 @@ func (r AdoptOrphanRequest) Validate() error {
 
 // RemoveOrphan has the node stop an orphan and remove it, by a command like any other.
 var RemoveOrphan = Endpoint[RemoveOrphanRequest, AppCommands]{
-	Method: http.MethodDelete, Path: "/api/v1/orphans/{id}", Scope: ScopeDeploy, Also: []int{http.StatusAccepted}, Fails: []Code{NotFound, TierTooLow},
+	Method: http.MethodDelete, Path: "/api/v1/orphans/{id}", Scope: ScopeDeploy, AltStatuses: []int{http.StatusAccepted}, Errors: []Code{NotFound, TierTooLow},
 }
 
 // RemoveOrphanRequest names the orphan.
 type RemoveOrphanRequest struct {
-	Write
+	WriteOptions
 	ID string `path:"id" json:"-"`
 }

@@ -8,7 +8,7 @@ var Remove = Kind[RemovePayload, RemoveResult]{
 	name:       "remove",
 	tier:       TierDeploy,
 	deadline:   5 * time.Minute,
-	afterCrash: Repeat,
+	afterCrash: RecoveryRerun,
 	lane:       func(p RemovePayload) string { return laneOf(p.AppID) },
 }
 

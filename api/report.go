@@ -9,14 +9,14 @@ import (
 // PostReport says what really runs on a node, and what it noticed (PROTOCOL.md
 // section 8). It is idempotent. A report that names another node's deployment
 // is refused whole with object_foreign.
-var PostReport = Endpoint[Report, ReportResponse]{Method: http.MethodPost, Path: "/agent/v1/report", Fails: []Code{ObjectForeign}}
+var PostReport = Endpoint[Report, ReportResponse]{Method: http.MethodPost, Path: "/agent/v1/report", Errors: []Code{NotOwner}}
 
 // Report is at most 500 deployments, 100 instances that were found and 100 events.
 type Report struct {
-	AsOf        *time.Time         `json:"as_of,omitempty"`                     // server_time of the answer to the last hello before the agent looked
-	Deployments []DeploymentReport `json:"deployments,omitempty" limit:"..500"` // of those that are active as that answer says
-	Found       []FoundInstance    `json:"found,omitempty" limit:"..100"`       // of others
-	Events      []EventReport      `json:"events,omitempty" limit:"..100"`
+	AsOf                *time.Time           `json:"as_of,omitempty"`                     // server_time of the answer to the last hello before the agent looked
+	Deployments         []DeploymentReport   `json:"deployments,omitempty" limit:"..500"` // of those that are active as that answer says
+	UnexpectedInstances []UnexpectedInstance `json:"found,omitempty" limit:"..100"`       // of others
+	Events              []EventReport        `json:"events,omitempty" limit:"..100"`
 }
 
 // DeploymentReport is what an agent sees of one deployment: running, stopped,
@@ -37,7 +37,7 @@ type EventReport struct {
 
 // Validate bounds the report and names what is malformed.
 func (r Report) Validate() error {
-	if len(r.Deployments) > 500 || len(r.Found) > 100 || len(r.Events) > 100 {
+	if len(r.Deployments) > 500 || len(r.UnexpectedInstances) > 100 || len(r.Events) > 100 {
 		return Errorf(TooLarge, "a report has at most 500 deployments, 100 instances that were found and 100 events")
 	}
 	for _, d := range r.Deployments {
@@ -45,7 +45,7 @@ func (r Report) Validate() error {
 			return err
 		}
 	}
-	for _, f := range r.Found {
+	for _, f := range r.UnexpectedInstances {
 		if err := f.Validate(); err != nil {
 			return err
 		}

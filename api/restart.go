@@ -9,7 +9,7 @@ var Restart = Kind[RestartPayload, RestartResult]{
 	name:       "restart",
 	tier:       TierOperate,
 	deadline:   5 * time.Minute,
-	afterCrash: Probe,
+	afterCrash: RecoveryProbe,
 	lane:       func(p RestartPayload) string { return laneOf(p.AppID) },
 }
 

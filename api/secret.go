@@ -12,7 +12,7 @@ import (
 // whose data is a SecretsDocument (PROTOCOL.md section 7). It is signed and sealed
 // anew for each answer, so that an old one is known by its seq.
 var GetSecrets = Endpoint[DocumentRequest, Envelope]{
-	Method: http.MethodGet, Path: "/agent/v1/secrets", Fails: []Code{CannotSeal, SecretsTooLarge},
+	Method: http.MethodGet, Path: "/agent/v1/secrets", Errors: []Code{CannotSeal, SecretsTooLarge},
 }
 
 // SecretsDocument takes the place of the one before: a set that is not in it any
@@ -55,13 +55,13 @@ type SecretRead struct {
 	User    string    `json:"user,omitempty" limit:"..255"`    // the local user that it runs as
 	Command string    `json:"command,omitempty" limit:"..255"` // the program's name; never its arguments
 	At      time.Time `json:"at"`                              // by the server's clock, as the node knows it
-	Refused bool      `json:"refused,omitempty"`               // it got nothing
+	Denied  bool      `json:"refused,omitempty"`               // it got nothing
 }
 
 // Validate names the first member that breaks its rule.
 func (r SecretReadsRequest) Validate() error {
-	if len(r.Reads) > MaxReads {
-		return Errorf(Invalid, "reads has %d items, and %d is the most", len(r.Reads), MaxReads)
+	if len(r.Reads) > MaxSecretReads {
+		return Errorf(Invalid, "reads has %d items, and %d is the most", len(r.Reads), MaxSecretReads)
 	}
 	for i, read := range r.Reads {
 		switch {
@@ -80,14 +80,14 @@ func (r SecretReadsRequest) Validate() error {
 
 // Secret is what is known of a secret set. Its values are never shown again.
 type Secret struct {
-	ID        string        `json:"id"`
-	Name      string        `json:"name"`
-	Version   int64         `json:"version"` // counts up with each change of values
-	AsUser    string        `json:"as_user,omitempty"`
-	Places                  // that may have it by themselves, for `beckon-agent run`; apps take it wherever they run
-	Values    []SecretValue `json:"values"` // by name
-	CreatedAt time.Time     `json:"created_at"`
-	UpdatedAt time.Time     `json:"updated_at"`
+	ID           string        `json:"id"`
+	Name         string        `json:"name"`
+	Version      int64         `json:"version"` // counts up with each change of values
+	AsUser       string        `json:"as_user,omitempty"`
+	NodeSelector               // that may have it by themselves, for `beckon-agent run`; apps take it wherever they run
+	Values       []SecretValue `json:"values"` // by name
+	CreatedAt    time.Time     `json:"created_at"`
+	UpdatedAt    time.Time     `json:"updated_at"`
 }
 
 // SecretValue is a value of which only this is shown.
@@ -101,18 +101,18 @@ type SecretValue struct {
 // values cannot be read back, so nobody could send them all again. The nodes that
 // have the set learn it at once, apps with their next deploy. 201 when it is new.
 var SetSecret = Endpoint[SetSecretRequest, SetSecretResponse]{
-	Method: http.MethodPost, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin, Also: []int{http.StatusCreated},
-	Fails: []Code{NotFound, NodeInactive, CannotSeal, SecretsTooLarge},
+	Method: http.MethodPost, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin, AltStatuses: []int{http.StatusCreated},
+	Errors: []Code{NotFound, NodeInactive, CannotSeal, SecretsTooLarge},
 }
 
 // SetSecretRequest names what is to change.
 type SetSecretRequest struct {
-	Write
-	Secret string            `path:"secret" json:"-" limit:"1..40"`  // its name: lower-case letters, digits and -
-	Values map[string]string `json:"values,omitempty" limit:"..200"` // to set, by the name of an environment variable; at most 65536 bytes each
-	Unset  []string          `json:"unset,omitempty"`                // names of values to take away
-	Places *Places           `json:"places,omitempty"`               // as a whole; an empty one leaves the set to apps
-	AsUser *string           `json:"as_user,omitempty"`              // "" leaves it to root
+	WriteOptions
+	Secret       string            `path:"secret" json:"-" limit:"1..40"`  // its name: lower-case letters, digits and -
+	Values       map[string]string `json:"values,omitempty" limit:"..200"` // to set, by the name of an environment variable; at most 65536 bytes each
+	Unset        []string          `json:"unset,omitempty"`                // names of values to take away
+	NodeSelector *NodeSelector     `json:"places,omitempty"`               // as a whole; an empty one leaves the set to apps
+	AsUser       *string           `json:"as_user,omitempty"`              // "" leaves it to root
 }
 
 // Validate names the first member that breaks its rule. It quotes no value.
@@ -120,7 +120,7 @@ func (r SetSecretRequest) Validate() error {
 	switch {
 	case !ValidName(r.Secret):
 		return Errorf(Invalid, "the name of a secret set is 1 to 40 lower-case letters, digits and -, as db-main")
-	case len(r.Values) == 0 && len(r.Unset) == 0 && r.Places == nil && r.AsUser == nil:
+	case len(r.Values) == 0 && len(r.Unset) == 0 && r.NodeSelector == nil && r.AsUser == nil:
 		return Errorf(Invalid, "there is nothing to change: values, unset, places and as_user are all absent")
 	case r.AsUser != nil && *r.AsUser != "" && !isUser(*r.AsUser):
 		return Errorf(Invalid, "as_user must be the name of a local user, at most 32 letters, digits, -, _ and .")
@@ -130,9 +130,9 @@ func (r SetSecretRequest) Validate() error {
 	for name, value := range r.Values {
 		switch {
 		case !isVariable(name):
-			return Errorf(Invalid, "values: %q cannot name an environment variable: 1 to 128 letters, digits and _, and no digit first", Cut(name, 128))
-		case len(value) > MaxSecret:
-			return Errorf(Invalid, "values: %s has %d bytes, and %d is the most", name, len(value), MaxSecret)
+			return Errorf(Invalid, "values: %q cannot name an environment variable: 1 to 128 letters, digits and _, and no digit first", Truncate(name, 128))
+		case len(value) > MaxSecretValueBytes:
+			return Errorf(Invalid, "values: %s has %d bytes, and %d is the most", name, len(value), MaxSecretValueBytes)
 		case strings.ContainsRune(value, 0) || !utf8.ValidString(value):
 			return Errorf(Invalid, "values: %s is not UTF-8 or holds a NUL, which no environment takes; send it as base64", name)
 		}
@@ -142,8 +142,8 @@ func (r SetSecretRequest) Validate() error {
 			return Errorf(Invalid, "unset: %s is in values as well", name)
 		}
 	}
-	if r.Places != nil {
-		return r.Places.Validate()
+	if r.NodeSelector != nil {
+		return r.NodeSelector.Validate()
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func validateSets(names []string) error {
 	}
 	for i, name := range names {
 		if !ValidName(name) || slices.Contains(names[:i], name) {
-			return Errorf(Invalid, "secrets: %q is no name of a secret set, or is there twice", Cut(name, 40))
+			return Errorf(Invalid, "secrets: %q is no name of a secret set, or is there twice", Truncate(name, 40))
 		}
 	}
 	return nil
@@ -184,23 +184,23 @@ func (r SetSecretResponse) HTTPStatus() int { return putStatus(r.Created) }
 var ListSecrets = Endpoint[ListSecretsRequest, Page[Secret]]{Method: http.MethodGet, Path: "/api/v1/secrets", Scope: ScopeRead}
 
 // ListSecretsRequest pages.
-type ListSecretsRequest struct{ Cursor }
+type ListSecretsRequest struct{ PageRequest }
 
 // GetSecret shows a secret set, who has it and who has read it.
-var GetSecret = Endpoint[SecretRequest, SecretUse]{Method: http.MethodGet, Path: "/api/v1/secrets/{secret}", Scope: ScopeRead, Fails: []Code{NotFound}}
+var GetSecret = Endpoint[SecretRequest, SecretDetails]{Method: http.MethodGet, Path: "/api/v1/secrets/{secret}", Scope: ScopeRead, Errors: []Code{NotFound}}
 
 // SecretRequest names a secret set by id or name.
 type SecretRequest struct {
 	Secret string `path:"secret" json:"-"` // id or name
 }
 
-// SecretUse is a secret set and its use.
-type SecretUse struct {
+// SecretDetails is a secret set and its use.
+type SecretDetails struct {
 	Secret
-	GivenTo    []string         `json:"given_to"`    // names of the active nodes that may have it by itself; at most 200
-	GivenCount int              `json:"given_count"` // all of them
-	Apps       []string         `json:"apps"`        // that take it, by name
-	Reads      []NodeSecretRead `json:"reads"`       // the newest first, at most 50
+	AssignedNodes []string         `json:"given_to"`    // names of the active nodes that may have it by itself; at most 200
+	AssignedCount int              `json:"given_count"` // all of them
+	Apps          []string         `json:"apps"`        // that take it, by name
+	Reads         []NodeSecretRead `json:"reads"`       // the newest first, at most 50
 }
 
 // NodeSecretRead is a read, and where.
@@ -214,12 +214,12 @@ type NodeSecretRead struct {
 // at once. While apps take it, it is refused unless forced; then they cannot be
 // deployed any more as they are.
 var DeleteSecret = Endpoint[DeleteSecretRequest, Secret]{
-	Method: http.MethodDelete, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin, Fails: []Code{NotFound, SecretInUse},
+	Method: http.MethodDelete, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin, Errors: []Code{NotFound, SecretInUse},
 }
 
 // DeleteSecretRequest names a secret set, and may force it.
 type DeleteSecretRequest struct {
-	Write
+	WriteOptions
 	Secret string `path:"secret" json:"-"` // id or name
 	Force  bool   `query:"force" json:"-"` // though apps take it
 }
@@ -229,7 +229,7 @@ type DeleteSecretRequest struct {
 var RekeySecrets = Endpoint[RekeySecretsRequest, SecretKey]{Method: http.MethodPost, Path: "/api/v1/secret-key", Scope: ScopeAdmin}
 
 // RekeySecretsRequest is empty.
-type RekeySecretsRequest struct{ Write }
+type RekeySecretsRequest struct{ WriteOptions }
 
 // SecretKey is the key with which values are encrypted in the database.
 type SecretKey struct {

@@ -6,12 +6,12 @@ import "net/http"
 // certificate, which does not get through a proxy that opens TLS (PROTOCOL.md
 // section 3.4). Unless it is allowed, for the node or for all, they are refused.
 var AllowSigned = Endpoint[AllowSignedRequest, Node]{
-	Method: http.MethodPost, Path: "/api/v1/nodes/{node}/allow-signed", Scope: ScopeAdmin, Fails: []Code{NotFound},
+	Method: http.MethodPost, Path: "/api/v1/nodes/{node}/allow-signed", Scope: ScopeAdmin, Errors: []Code{NotFound},
 }
 
 // AllowSignedRequest names a node by id or name.
 type AllowSignedRequest struct {
-	Write
+	WriteOptions
 	Node  string `path:"node" json:"-"` // id or name
 	Allow bool   `json:"allow"`         // false takes it back
 }

@@ -33,11 +33,11 @@ var next = map[State][]State{
 	Acked:     {Succeeded, Failed, Rejected, Superseded, Lost, Abandoned},
 }
 
-// May reports whether a command in state s may go to state to.
-func (s State) May(to State) bool { return slices.Contains(next[s], to) }
+// CanTransitionTo reports whether a command in state s may go to state to.
+func (s State) CanTransitionTo(to State) bool { return slices.Contains(next[s], to) }
 
-// Ended reports whether nothing can follow s.
-func (s State) Ended() bool { return len(next[s]) == 0 }
+// Terminal reports whether nothing can follow s.
+func (s State) Terminal() bool { return len(next[s]) == 0 }
 
 // NeverRan reports whether a command that ended in state s has provably not
 // run: the server never accepted an ack for it, or its agent refused it.
@@ -48,7 +48,7 @@ func (s State) NeverRan() bool {
 // Failure reports whether a command that ended in state s did not do what it was to,
 // or nobody can tell.
 func (s State) Failure() bool {
-	return s.Ended() && s != Succeeded && s != Superseded && s != Canceled
+	return s.Terminal() && s != Succeeded && s != Superseded && s != Canceled
 }
 
 // An Outcome is what an agent says became of a command.

@@ -21,7 +21,7 @@ type Status struct {
 	AgentURL    string                  `json:"agent_url"`
 	CASHA256    string                  `json:"ca_sha256"`
 	Nodes       map[Presence]int        `json:"nodes"`             // active ones
-	Woken       map[string]int          `json:"woken"`             // of those online, by rung
+	ByTransport map[string]int          `json:"woken"`             // of those online, by rung
 	Awaiting    int                     `json:"awaiting_approval"` // nodes that wait for an operator
 	Deployments map[DeploymentState]int `json:"deployments"`
 	Orphans     int                     `json:"orphans"`
@@ -30,17 +30,17 @@ type Status struct {
 
 // GetMetrics is the server and the fleet as Prometheus reads them: as its text, or as
 // OpenMetrics (PROTOCOL.md section 13.19).
-var GetMetrics = Raw{
+var GetMetrics = RawEndpoint{
 	Method: http.MethodGet, Path: "/metrics", Scope: ScopeRead, ContentType: "text/plain",
-	As: []string{"application/openmetrics-text", "application/vnd.google.protobuf"},
+	AltContentTypes: []string{"application/openmetrics-text", "application/vnd.google.protobuf"},
 }
 
 // Healthz answers while the process can. It needs no credentials.
-var Healthz = Endpoint[HealthRequest, HealthResponse]{Method: http.MethodGet, Path: "/healthz", Open: true}
+var Healthz = Endpoint[HealthRequest, HealthResponse]{Method: http.MethodGet, Path: "/healthz", Public: true}
 
 // Readyz answers while the process can also store. It needs no credentials.
 var Readyz = Endpoint[HealthRequest, HealthResponse]{
-	Method: http.MethodGet, Path: "/readyz", Open: true, Fails: []Code{Unavailable, StorageFull},
+	Method: http.MethodGet, Path: "/readyz", Public: true, Errors: []Code{Unavailable, StorageFull},
 }
 
 // HealthRequest is empty.

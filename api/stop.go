@@ -8,7 +8,7 @@ var Stop = Kind[StopPayload, StopResult]{
 	name:       "stop",
 	tier:       TierOperate,
 	deadline:   5 * time.Minute,
-	afterCrash: Repeat,
+	afterCrash: RecoveryRerun,
 	lane:       func(p StopPayload) string { return laneOf(p.AppID) },
 }
 

@@ -9,12 +9,12 @@ import (
 // it will be (PROTOCOL.md section 2). The token is shown in this answer only.
 var CreateJoinToken = Endpoint[CreateJoinTokenRequest, CreatedJoinToken]{
 	Method: http.MethodPost, Path: "/api/v1/join-tokens", Scope: ScopeAdmin, Status: http.StatusCreated,
-	Fails: []Code{NotFound, NameTaken, NodeInactive, TokenUsed}, // the last of a repeat
+	Errors: []Code{NotFound, NameTaken, NodeInactive, TokenUsed}, // the last of a repeat
 }
 
 // CreateJoinTokenRequest says what the node will be.
 type CreateJoinTokenRequest struct {
-	Write
+	WriteOptions
 	Name              string `json:"name,omitempty" limit:"..40"` // of the node; else after its hostname
 	Labels            Labels `json:"labels,omitempty"`
 	ExpiresInS        int    `json:"expires_in_s,omitempty" limit:"0..2592000"` // 3600 unless said, at most 30 days
@@ -29,8 +29,8 @@ func (r CreateJoinTokenRequest) Validate() error {
 	if r.Name != "" && !ValidName(r.Name) {
 		return Errorf(Invalid, "name: the name of a node is 1 to 40 lower-case letters, digits and -, as web-1")
 	}
-	if r.ExpiresInS < 0 || time.Duration(r.ExpiresInS)*time.Second > MaxTokenLife {
-		return Errorf(Invalid, "expires_in_s must be 0 (3600 s) to %d", int(MaxTokenLife.Seconds()))
+	if r.ExpiresInS < 0 || time.Duration(r.ExpiresInS)*time.Second > MaxJoinTokenTTL {
+		return Errorf(Invalid, "expires_in_s must be 0 (3600 s) to %d", int(MaxJoinTokenTTL.Seconds()))
 	}
 	return r.Labels.Validate()
 }
@@ -79,15 +79,15 @@ func (t CreatedJoinToken) WithoutSecret() any {
 var ListJoinTokens = Endpoint[ListJoinTokensRequest, Page[JoinToken]]{Method: http.MethodGet, Path: "/api/v1/join-tokens", Scope: ScopeRead}
 
 // ListJoinTokensRequest pages.
-type ListJoinTokensRequest struct{ Cursor }
+type ListJoinTokensRequest struct{ PageRequest }
 
 // RevokeJoinToken makes an unused token useless, and its pending node goes.
 var RevokeJoinToken = Endpoint[RevokeJoinTokenRequest, JoinToken]{
-	Method: http.MethodDelete, Path: "/api/v1/join-tokens/{id}", Scope: ScopeAdmin, Fails: []Code{NotFound, TokenUsed},
+	Method: http.MethodDelete, Path: "/api/v1/join-tokens/{id}", Scope: ScopeAdmin, Errors: []Code{NotFound, TokenUsed},
 }
 
 // RevokeJoinTokenRequest names a token by its id.
 type RevokeJoinTokenRequest struct {
-	Write
+	WriteOptions
 	ID string `path:"id" json:"-"`
 }

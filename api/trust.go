@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Trust fetches the cluster's CAs, its signing keys and what to seal to it with
+// GetTrust fetches the cluster's CAs, its signing keys and what to seal to it with
 // (PROTOCOL.md section 2). It needs no credentials: the envelope verifies with
 // the pin alone.
-var Trust = Endpoint[TrustRequest, Envelope]{
-	Method: http.MethodGet, Path: "/agent/v1/trust", Open: true, Frozen: true,
-	Fails: []Code{SignatureBad, StaleSignature, Replayed, ClockSkew, NodeUnknown, TooLarge, Unavailable}, // of a signed request
+var GetTrust = Endpoint[TrustRequest, Envelope]{
+	Method: http.MethodGet, Path: "/agent/v1/trust", Public: true, AnyProtocol: true,
+	Errors: []Code{SignatureInvalid, StaleSignature, Replayed, ClockSkew, NodeUnknown, TooLarge, Unavailable}, // of a signed request
 }
 
 // TrustRequest may carry a nonce of at most 64 letters, digits, "-" or "_"; the

@@ -29,7 +29,7 @@ func TestMessagesOnTheWire(t *testing.T) {
 		},
 		`{"status":"succeeded"}`: api.Result{Status: api.OutcomeSucceeded},
 		`{"cpu_cores":8,"mem_bytes":1,"disk_bytes":2,"n":3,"hello":{"boot_id":"b","tier":2},"self":{"rss_bytes":4},"applied":{"commands":0},"unacked_results":["cmd_1"]}`: api.HeartbeatRequest{
-			CPUCores: 8, MemBytes: 1, DiskBytes: 2, N: 3, Hello: &api.Hello{BootID: "b", Tier: &tier}, Self: &api.Self{RSSBytes: 4},
+			CPUCores: 8, MemBytes: 1, DiskBytes: 2, Seq: 3, Hello: &api.Hello{BootID: "b", Tier: &tier}, Process: &api.ProcessStats{RSSBytes: 4},
 			Applied: &api.Applied{}, UnackedResults: []string{"cmd_1"}, Dropped: []string{"x"},
 		},
 		`{"commands":42}`:            api.CursorsResponse{Cursors: api.Cursors{Commands: &one}, Tag: "x"},
@@ -125,10 +125,10 @@ func TestLimitsOfRequests(t *testing.T) {
 
 func TestStatusOfSuccess(t *testing.T) {
 	command := func(awaited bool, s api.State) api.SendCommandResponse {
-		return api.SendCommandResponse{CommandStatus: api.CommandStatus{ID: "cmd_1", State: s}, Awaited: awaited}
+		return api.SendCommandResponse{CommandStatus: api.CommandStatus{ID: "cmd_1", State: s}, WaitApplied: awaited}
 	}
 	deployed := func(awaited bool, s api.DeploymentState) api.DeployAppResponse {
-		return api.DeployAppResponse{Awaited: awaited, Items: []api.Deployment{{State: api.DeploymentRunning}, {State: s}}}
+		return api.DeployAppResponse{WaitApplied: awaited, Items: []api.Deployment{{State: api.DeploymentRunning}, {State: s}}}
 	}
 	for name, c := range map[string]struct {
 		answer interface{ HTTPStatus() int }
@@ -162,7 +162,7 @@ func TestCursorsETag(t *testing.T) {
 	if a.ETag() == b.ETag() || a.ETag() == absent.ETag() || !strings.HasPrefix(a.ETag(), `"`) || !strings.HasSuffix(a.ETag(), `"`) {
 		t.Errorf("%s, %s, %s", a.ETag(), b.ETag(), absent.ETag())
 	}
-	a.KeepETag(`"of a newer server"`)
+	a.SetETag(`"of a newer server"`)
 	if a.ETag() != `"of a newer server"` {
 		t.Error(a.ETag())
 	}

@@ -18,7 +18,7 @@ const someKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJfSxAbPzjHcBD7sWqMhrlYlgLY
 func (w *world) grant(user string, life time.Duration) {
 	w.t.Helper()
 	must(w, api.CreateGrant, api.CreateGrantRequest{
-		User: user, Key: someKey, ExpiresInS: int(life.Seconds()), Places: api.Places{AllNodes: true},
+		User: user, Key: someKey, ExpiresInS: int(life.Seconds()), NodeSelector: api.NodeSelector{AllNodes: true},
 	})
 }
 
@@ -54,7 +54,7 @@ func TestAccessOffline(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		is("after an hour", "month")
 		p.stop()
-		time.Sleep(api.AccessLife - time.Hour - 2*time.Minute)
+		time.Sleep(api.AccessDocumentTTL - time.Hour - 2*time.Minute)
 		is("after nearly a week without an agent", "month")
 		time.Sleep(2 * time.Minute)
 		is("after a week")

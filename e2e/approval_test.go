@@ -59,9 +59,9 @@ func TestThreeDaysAwaitingApproval(t *testing.T) {
 
 		must(w, api.ApproveNode, api.ApproveNodeRequest{Node: joined.NodeID, Code: joined.ApprovalCode})
 		c := must(w, api.SendCommand, api.SendCommandRequest{
-			Write: api.Write{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
+			WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
 		})
-		if !c.State.Ended() || c.NodeID != joined.NodeID || c.AckedAt == nil || c.AckedAt.Sub(c.CreatedAt) > time.Second {
+		if !c.State.Terminal() || c.NodeID != joined.NodeID || c.AckedAt == nil || c.AckedAt.Sub(c.CreatedAt) > time.Second {
 			t.Errorf("the first command for it: %+v", c)
 		}
 		if n := w.node(replaced.NodeID); n.Status != api.StatusRevoked {

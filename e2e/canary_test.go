@@ -108,13 +108,13 @@ func (s *sightings) processes(known map[int]string) {
 // answers asks for all that operators can read.
 func (s *sightings) answers(c *cluster.Cluster, names *strings.Replacer) {
 	s.t.Helper()
-	for _, call := range api.OperatorSurface {
+	for _, call := range api.OperatorEndpoints {
 		d := call.Describe()
 		path := names.Replace(d.Path)
 		if d.Method != http.MethodGet || strings.Contains(path, "{") { // those by id are in the lists
 			continue
 		}
-		for _, as := range append([]string{d.ContentType, "application/x-ndjson"}, d.As...) { // the second has no pages
+		for _, as := range append([]string{d.ContentType, "application/x-ndjson"}, d.AltContentTypes...) { // the second has no pages
 			status, text := rawly(s.t, c, c.Token, http.MethodGet, path, as, "")
 			if status != http.StatusOK {
 				s.t.Errorf("GET %s: %d, %s", path, status, text)

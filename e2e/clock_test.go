@@ -35,9 +35,9 @@ func TestWrongClock(t *testing.T) {
 				}
 				soon := time.Now().Add(time.Minute)
 				c := must(w, api.SendCommand, api.SendCommandRequest{
-					Write: api.Write{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`), StartBy: &soon,
+					WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`), StartBy: &soon,
 				})
-				if c.Reason == "too_late" || !c.State.Ended() {
+				if c.Reason == "too_late" || !c.State.Terminal() {
 					t.Errorf("a command is %s, %s", c.State, c.Reason)
 				}
 				p.stop()
@@ -61,7 +61,7 @@ func TestTimeThatWasRepeated(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		way, repeated := faultnet.New(), 0
 		t.Cleanup(way.Close)
-		way.Break(api.Trust, func(out http.ResponseWriter, r *http.Request, next http.RoundTripper) {
+		way.Break(api.GetTrust, func(out http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 			r.URL.RawQuery = "nonce=before"
 			answer, err := next.RoundTrip(r)
 			if err != nil {
@@ -115,7 +115,7 @@ func TestExpiryWhileTheServerIsAway(t *testing.T) {
 		w.run(cfg)
 		time.Sleep(time.Minute)
 		w.down()
-		w.slept.Add(int64(api.CertificateLife))
+		w.slept.Add(int64(api.CertificateTTL))
 		time.Sleep(10 * time.Minute)
 		w.up()
 		time.Sleep(time.Minute)
@@ -130,7 +130,7 @@ func TestExpiryWhileTheServerIsAway(t *testing.T) {
 func TestRefusalsThatPass(t *testing.T) {
 	t.Parallel()
 	refusals := map[api.Code]string{"of_a_newer_server": `{"code": "of_a_newer_server", "status": 403, "then": "stop", "detail": "out"}`}
-	for _, code := range []api.Code{api.NodeUnknown, api.CertificateInvalid, api.ObjectForeign, api.NotFound, api.CommandLost, api.Internal} {
+	for _, code := range []api.Code{api.NodeUnknown, api.CertificateInvalid, api.NotOwner, api.NotFound, api.CommandLost, api.Internal} {
 		text, err := json.Marshal(api.Errorf(code, "not now"))
 		if err != nil {
 			t.Fatal(err)
@@ -146,15 +146,15 @@ func TestRefusalsThatPass(t *testing.T) {
 				p := w.run(cfg)
 				time.Sleep(time.Minute)
 				status := code.Status()
-				if code.Meaning() == "" {
+				if code.Description() == "" {
 					status = http.StatusForbidden
 				}
-				for _, call := range api.AgentSurface {
+				for _, call := range api.AgentEndpoints {
 					way.Break(call, faultnet.Page(status, "application/problem+json", text))
 				}
 				time.Sleep(10 * time.Minute)
 				way.Mend()
-				time.Sleep(api.SlowPace + 30*time.Second)
+				time.Sleep(api.SlowRetryInterval + 30*time.Second)
 				select {
 				case <-p.done:
 					t.Errorf("the agent ended with %v", p.stop())

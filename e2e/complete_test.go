@@ -148,7 +148,7 @@ func TestComplete(t *testing.T) {
 		}
 		has(mentioned(tests, d), "test that mentions it")
 		if d.what == "Kind" {
-			_, err := api.KindNamed(d.kind)
+			_, err := api.LookupKind(d.kind)
 			has(err == nil, "place in api.Kinds")
 			has(handlers[d.name], "handler in agent/handlers.go")
 			has(strings.Contains(protocol, "`"+d.kind+"`"), "row in PROTOCOL.md")
@@ -180,7 +180,7 @@ var verbOf = map[string]string{
 
 func surface() map[string]bool {
 	paths := map[string]bool{}
-	for _, c := range slices.Concat(api.AgentSurface, api.OperatorSurface) {
+	for _, c := range slices.Concat(api.AgentEndpoints, api.OperatorEndpoints) {
 		paths[c.Describe().Path] = true
 	}
 	return paths

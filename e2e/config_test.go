@@ -42,7 +42,7 @@ func (w *world) inForce(node string) {
 // is begun.
 func (w *world) deploy(node string) api.SendCommandRequest {
 	return api.SendCommandRequest{
-		Write: api.Write{Wait: 10}, Node: node, Kind: "deploy",
+		WriteOptions: api.WriteOptions{Wait: 10}, Node: node, Kind: "deploy",
 		Payload: []byte(`{"deployment_id": "dep_1", "app_id": "app_1", "app": "web", "revision": 1, "image": "web:1"}`),
 	}
 }
@@ -84,7 +84,7 @@ func TestAgentIsTold(t *testing.T) {
 		cfg.Level = new(slog.LevelVar)
 		p := w.run(cfg)
 		time.Sleep(time.Minute)
-		w.set("web-1", api.Settings{LogLevel: api.LogDebug, MetricsS: 600})
+		w.set("web-1", api.Settings{LogLevel: api.LogDebug, MetricsIntervalS: 600})
 		time.Sleep(15 * time.Second)
 		taken := w.node("web-1").Metrics.TakenAt
 		time.Sleep(8 * time.Minute)
@@ -118,7 +118,7 @@ func TestHostileConfig(t *testing.T) {
 		return weatherHooks{
 			begin: func() {
 				pace++ // there is something new to learn
-				s.set("web-1", api.Settings{MetricsS: pace})
+				s.set("web-1", api.Settings{MetricsIntervalS: pace})
 				c = s.send("web-1")
 			},
 			during: func(t *testing.T, bad faultnet.Weather) {
@@ -127,7 +127,7 @@ func TestHostileConfig(t *testing.T) {
 				}
 			},
 			after: func() error {
-				if state := s.command(c.ID).State; !state.Ended() {
+				if state := s.command(c.ID).State; !state.Terminal() {
 					return fmt.Errorf("the command is %s", state)
 				}
 				s.inForce("web-1")

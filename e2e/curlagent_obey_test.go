@@ -43,10 +43,10 @@ func (r *refuser) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		fmt.Fprint(w, "{}")
 		return
 	}
-	code := map[string]api.Code{"ack": api.CommandCanceled, "result": api.ResultDiffers}[call]
+	code := map[string]api.Code{"ack": api.CommandCanceled, "result": api.ResultConflict}[call]
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(code.Status())
-	fmt.Fprintf(w, `{"status": %d, "code": %q, "then": %q, "detail": "no"}`, code.Status(), code, code.Then())
+	fmt.Fprintf(w, `{"status": %d, "code": %q, "then": %q, "detail": "no"}`, code.Status(), code, code.Action())
 }
 
 func (r *refuser) called() string {

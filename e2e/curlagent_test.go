@@ -158,7 +158,7 @@ func (s *script) now() api.Node {
 func (s *script) send(kind string, seconds api.Wait) api.CommandStatus {
 	s.t.Helper()
 	return cluster.Must(s.cluster, api.SendCommand, api.SendCommandRequest{
-		Write: api.Write{Wait: seconds}, Node: s.node, Kind: kind, Payload: []byte(`{"app_id":"app_1","app":"shop"}`),
+		WriteOptions: api.WriteOptions{Wait: seconds}, Node: s.node, Kind: kind, Payload: []byte(`{"app_id":"app_1","app":"shop"}`),
 	}).CommandStatus
 }
 
@@ -194,7 +194,7 @@ func TestCurlAgent(t *testing.T) {
 	}
 
 	s.start("", address, s.state, s.token.Token, "SHA256 Fingerprint="+strings.ToUpper(s.token.CASHA256))
-	if n := s.now(); n.Wake == nil || n.Wake.Rung != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
+	if n := s.now(); n.Wake == nil || n.Wake.Transport != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
 		t.Errorf("joined: %+v", n)
 	}
 	c := s.send("stop", 60)
@@ -245,7 +245,7 @@ func (s *script) dieAtWork(address string) {
 	}
 	wait.For(t, "the restart's end", func() error {
 		c := cluster.Must(s.cluster, api.GetCommand, api.CommandRequest{ID: sent.ID})
-		if !c.State.Ended() {
+		if !c.State.Terminal() {
 			return fmt.Errorf("it is %s", c.State)
 		}
 		if c.State != api.Lost || c.Result == nil || c.Result.Reason != "interrupted" {

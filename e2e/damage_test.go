@@ -103,7 +103,7 @@ func TestServerOfYesterday(t *testing.T) {
 		w.down()
 		w.data = yesterday
 		w.up()
-		time.Sleep(api.RefetchPace + time.Minute) // the cursor is as new as it was
+		time.Sleep(api.RefetchInterval + time.Minute) // the cursor is as new as it was
 		again := must(w, api.GetCommand, api.CommandRequest{ID: c.ID})
 		if first.State != api.Succeeded || again.State != api.Succeeded || !reflect.DeepEqual(first.Result, again.Result) {
 			t.Errorf("it became %s: %+v, and after the restore %s: %+v", first.State, first.Result, again.State, again.Result)

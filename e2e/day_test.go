@@ -49,9 +49,9 @@ func TestADay(t *testing.T) {
 
 		sent := time.Now()
 		c := must(w, api.SendCommand, api.SendCommandRequest{
-			Write: api.Write{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
+			WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
 		})
-		if !c.State.Ended() || c.AckedAt == nil || c.AckedAt.Sub(sent) > time.Second {
+		if !c.State.Terminal() || c.AckedAt == nil || c.AckedAt.Sub(sent) > time.Second {
 			t.Errorf("sent at %v, acked at %v, %s", sent, c.AckedAt, c.State)
 		}
 		if offline := strings.Count(strings.Join(w.events(""), " "), "node_offline"); offline != 0 || lost != 0 {
@@ -121,7 +121,7 @@ func TestUpgradeRequired(t *testing.T) {
 		w.down()
 		w.protocol = api.ProtocolRange{}
 		w.up()
-		time.Sleep(api.SlowPace + 15*time.Second)
+		time.Sleep(api.SlowRetryInterval + 15*time.Second)
 		first := *w.node("web-1").LastSeenAt
 		time.Sleep(10 * time.Second)
 		if second := *w.node("web-1").LastSeenAt; second.Sub(first) != 10*time.Second {
@@ -222,7 +222,7 @@ func TestExpiry(t *testing.T) {
 		if d.State != api.DeploymentWaiting || !strings.Contains(d.Message, "not seen yet") {
 			t.Errorf("queued: %s, %q", d.State, d.Message)
 		}
-		time.Sleep(api.CommandLife + 2*time.Second)
+		time.Sleep(api.DefaultCommandTTL + 2*time.Second)
 		c := must(w, api.GetCommand, api.CommandRequest{ID: d.CommandID})
 		if c.State != api.Expired || !c.NeverRan {
 			t.Errorf("command: %s, never ran: %v", c.State, c.NeverRan)

@@ -99,7 +99,7 @@ func TestProxyWithAPassword(t *testing.T) {
 		c := w.send("web-1")
 		keep("new-secret")
 		time.Sleep(time.Minute)
-		if state := w.command(c.ID).State; !state.Ended() {
+		if state := w.command(c.ID).State; !state.Terminal() {
 			t.Errorf("a minute after it knew the password a command is %s", state)
 		}
 		w.livedOnce(c.ID)

@@ -225,8 +225,8 @@ func untilRefused(t *testing.T, c *cluster.Cluster, kept map[string]bool) error 
 
 func tokens(c *cluster.Cluster) map[string]bool {
 	all := map[string]bool{}
-	for at := (api.Cursor{Limit: api.MaxPage}); ; {
-		page := cluster.Must(c, api.ListJoinTokens, api.ListJoinTokensRequest{Cursor: at})
+	for at := (api.PageRequest{Limit: api.MaxPage}); ; {
+		page := cluster.Must(c, api.ListJoinTokens, api.ListJoinTokensRequest{PageRequest: at})
 		for _, token := range page.Items {
 			all[token.ID] = true
 		}

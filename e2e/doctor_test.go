@@ -30,14 +30,14 @@ func TestDoctor(t *testing.T) {
 		cfg, way := w.way(cfg)
 		w.run(cfg)
 		for name, c := range map[string]struct {
-			call   api.Call
+			call   api.AnyEndpoint
 			answer faultnet.Answer
 			want   map[string]string
 		}{
 			"nothing":     {want: map[string]string{"tls": "ok: TLS 1.3", "clock": "ok", "protocol": "ok: 1", "authentication": "ok", "stream": "ok: the first event", "long poll": "ok: an answer may take 20s", "large requests": "ok: 1000 kB"}},
 			"held back":   {api.ProbeStream, faultnet.HoldLast, map[string]string{"authentication": "ok", "stream": "warning: ", "stream over HTTP/1.1": "warning: "}},
 			"cut":         {api.ProbeStream, faultnet.CutAfter(12 * time.Second), map[string]string{"stream": "warning: the first event came after", "long poll": "warning: an answer that takes 20s did not come"}},
-			"a page":      {api.Trust, faultnet.Page(403, "text/html", "Blocked", "Server", "squid/5.7"), map[string]string{"server": "failure: ", "stream": "not looked at"}},
+			"a page":      {api.GetTrust, faultnet.Page(403, "text/html", "Blocked", "Server", "squid/5.7"), map[string]string{"server": "failure: ", "stream": "not looked at"}},
 			"small only":  {api.PostDiagnosis, faultnet.Page(413, "text/html", "Too large"), map[string]string{"large requests": "failure: not even 10 kB"}},
 			"not allowed": {api.ProbeStream, faultnet.Page(403, "application/problem+json", `{"code": "certificate_invalid", "status": 403, "detail": "whose is it?"}`), map[string]string{"authentication": "failure: whose is it?"}},
 		} {

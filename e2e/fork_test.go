@@ -42,7 +42,7 @@ func (w *world) heldBy(holder, other agent.Config) {
 			w.t.Errorf("is it kept out: %v; it says %q, %v", kept, status.LastFailure, err)
 		}
 	}
-	if w.node("web-1").Fork == nil {
+	if w.node("web-1").DuplicateAgent == nil {
 		w.t.Error("operators see nothing of it")
 	}
 	w.ackedWithin("web-1", "with two machines", 10*time.Millisecond)
@@ -64,7 +64,7 @@ func TestCopiedStateFolder(t *testing.T) {
 		time.Sleep(time.Minute)
 		began := time.Now()
 		time.Sleep(6 * time.Minute)
-		if beats, rest := way.Asked(api.Heartbeat, began), way.Asked(api.Stream, began)+way.Asked(api.GetCursors, began)+way.Asked(api.Commands, began); beats > 6*6+2 || rest > 10 {
+		if beats, rest := way.Asked(api.Heartbeat, began), way.Asked(api.Stream, began)+way.Asked(api.GetCursors, began)+way.Asked(api.FetchCommands, began); beats > 6*6+2 || rest > 10 {
 			t.Errorf("in six minutes there were %d heartbeats and %d other calls", beats, rest)
 		}
 		w.heldBy(cfg, clone)
@@ -80,10 +80,10 @@ func TestCopiedStateFolder(t *testing.T) {
 		}
 		clone, _ = w.join("web-2", agent.Config{StateDir: clone.StateDir})
 		w.run(clone)
-		time.Sleep(api.ForkLife + time.Minute)
+		time.Sleep(api.DuplicateIdentityTTL + time.Minute)
 		for _, name := range []string{"web-1", "web-2"} {
-			if n := w.node(name); n.Presence != api.Online || n.Fork != nil {
-				t.Errorf("in the end %s is %s, %+v", name, n.Presence, n.Fork)
+			if n := w.node(name); n.Presence != api.Online || n.DuplicateAgent != nil {
+				t.Errorf("in the end %s is %s, %+v", name, n.Presence, n.DuplicateAgent)
 			}
 			w.ackedWithin(name, "in the end", 10*time.Millisecond)
 		}
@@ -99,11 +99,11 @@ type speaksAs struct {
 }
 
 func (s speaksAs) RoundTrip(r *http.Request) (*http.Response, error) {
-	said := r.Header.Get(api.HeaderAgentInstance)
+	said := r.Header.Get(api.HeaderAgentSession)
 	s.own.CompareAndSwap(nil, said)
 	if said == s.own.Load() {
 		r = r.Clone(r.Context())
-		r.Header.Set(api.HeaderAgentInstance, s.other.Load().(string))
+		r.Header.Set(api.HeaderAgentSession, s.other.Load().(string))
 	}
 	return s.RoundTripper.RoundTrip(r)
 }

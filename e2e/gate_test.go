@@ -228,7 +228,7 @@ func TestProxiesThatFail(t *testing.T) {
 					w.livedOnce(id)
 				}
 				must(w.world, api.StopApp, api.ChangeAppRequest{App: "new"})
-				time.Sleep(api.HeartbeatPace)
+				time.Sleep(api.HeartbeatInterval)
 				w.ran(name, "old:1", began, time.Now())
 				w.ran(name, "new:1", time.Now(), time.Now())
 				if seen[name].loose {

@@ -47,8 +47,8 @@ func (w *world) running(want ...string) {
 func (w *world) beats(d time.Duration) {
 	w.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
-		time.Sleep(api.HeartbeatPace)
-		if silent := time.Since(*w.node("web-1").LastSeenAt); silent > api.HeartbeatPace+time.Second {
+		time.Sleep(api.HeartbeatInterval)
+		if silent := time.Since(*w.node("web-1").LastSeenAt); silent > api.HeartbeatInterval+time.Second {
 			w.t.Fatalf("no heartbeat for %v", silent)
 		}
 	}

@@ -69,7 +69,7 @@ func longest(bad faultnet.Weather) time.Duration { return max(30*time.Second, ba
 // through has one agent live through all weather on one call, one after the
 // other: begin is done before it, during while it lasts, and after once it is
 // over and the agent has had the time to notice.
-func through(t *testing.T, call api.Call, o agent.Config, hooks func(*stormy) weatherHooks) {
+func through(t *testing.T, call api.AnyEndpoint, o agent.Config, hooks func(*stormy) weatherHooks) {
 	t.Parallel()
 	inWorld(t, func(t *testing.T, w *world) {
 		s := &stormy{world: w, log: &logbook{}}
@@ -105,7 +105,7 @@ type weatherHooks struct {
 	after  func() error // nil once all is well again
 }
 
-func (s *stormy) one(call api.Call, bad faultnet.Weather, h weatherHooks) {
+func (s *stormy) one(call api.AnyEndpoint, bad faultnet.Weather, h weatherHooks) {
 	s.log.take()
 	before := s.way.Asked(call, time.Time{})
 	s.way.Break(call, bad.Answer)
@@ -237,8 +237,8 @@ func TestHostileCursors(t *testing.T) {
 				s.ackedWithin("web-1", bad.Name, 11*time.Second)
 			},
 			after: func() error {
-				if wake := s.node("web-1").Wake; wake.Rung != "long_poll" || !strings.Contains(wake.Reason, "switched off") {
-					return fmt.Errorf("it is on rung %s, because %q", wake.Rung, wake.Reason)
+				if wake := s.node("web-1").Wake; wake.Transport != "long_poll" || !strings.Contains(wake.Reason, "switched off") {
+					return fmt.Errorf("it is on rung %s, because %q", wake.Transport, wake.Reason)
 				}
 				return nil
 			},
@@ -267,7 +267,7 @@ func TestHostileStream(t *testing.T) {
 
 // commandStays wants a command to stay in a state while the weather lasts, and
 // to end after it, each step once.
-func commandStays(t *testing.T, call api.Call, state api.State) {
+func commandStays(t *testing.T, call api.AnyEndpoint, state api.State) {
 	through(t, call, agent.Config{}, func(s *stormy) weatherHooks {
 		var c api.SendCommandResponse
 		return weatherHooks{
@@ -278,7 +278,7 @@ func commandStays(t *testing.T, call api.Call, state api.State) {
 				}
 			},
 			after: func() error {
-				if state := s.command(c.ID).State; !state.Ended() {
+				if state := s.command(c.ID).State; !state.Terminal() {
 					return fmt.Errorf("the command is %s", state)
 				}
 				s.livedOnce(c.ID)
@@ -289,7 +289,7 @@ func commandStays(t *testing.T, call api.Call, state api.State) {
 }
 
 // No weather is a command, or the word that there is none.
-func TestHostileCommands(t *testing.T) { commandStays(t, api.Commands, api.Queued) }
+func TestHostileCommands(t *testing.T) { commandStays(t, api.FetchCommands, api.Queued) }
 
 // No weather is an ack: nothing runs.
 func TestHostileAck(t *testing.T) { commandStays(t, api.Ack, api.Delivered) }
@@ -306,10 +306,10 @@ func TestHostileReport(t *testing.T) {
 			begin: func() {
 				before = told()
 				forged := `{"commands": [{"data": "{}", "seq": 1, "signature": "AAAA", "key": "nobody", "state": "queued"}], "more": false, "cursor": 0}`
-				s.way.Break(api.Commands, faultnet.Page(200, "application/json", forged))
+				s.way.Break(api.FetchCommands, faultnet.Page(200, "application/json", forged))
 				s.send("web-1")
 				time.Sleep(time.Second)
-				s.way.Break(api.Commands, nil)
+				s.way.Break(api.FetchCommands, nil)
 			},
 			during: func(t *testing.T, bad faultnet.Weather) {
 				if n := told(); n != before {

@@ -74,7 +74,7 @@ func (f *fan) deploy() {
 // restart is a batch that restarts an app, one node at a time.
 func restart(app string) api.CreateBatchRequest {
 	return api.CreateBatchRequest{
-		Write: api.Write{Key: rand.Text()}, Labels: cluster.Here, MaxParallel: 1,
+		WriteOptions: api.WriteOptions{IdempotencyKey: rand.Text()}, Labels: cluster.Here, MaxParallel: 1,
 		Kind: api.Restart.Name(), Payload: fmt.Appendf(nil, `{"app_id": %q, "app": "web"}`, app),
 	}
 }
@@ -155,7 +155,7 @@ func (f *fan) fails() (id string) {
 // resumes goes on with that batch, to which a third node comes. Nobody else takes a
 // command meanwhile, or it could end before that.
 func (f *fan) resumes(id string) {
-	resume := api.ChangeBatchRequest{Write: api.Write{Key: rand.Text()}, ID: id}
+	resume := api.ChangeBatchRequest{WriteOptions: api.WriteOptions{IdempotencyKey: rand.Text()}, ID: id}
 	again := func() error {
 		_, err := cluster.Call(f.cluster, api.ResumeBatch, resume)
 		return err
@@ -170,7 +170,7 @@ func (f *fan) resumes(id string) {
 	f.is("the second pause", id, api.BatchPaused, 1, map[api.State]int{api.Failed: 2}, "batch_created", "batch_paused", "batch_running", "batch_paused")
 	f.row(began, "a late node", api.BatchPaused, "")
 
-	began, resume.Key, f.death = time.Now(), rand.Text(), death{"server", "batch changed"}
+	began, resume.IdempotencyKey, f.death = time.Now(), rand.Text(), death{"server", "batch changed"}
 	f.twice(again)
 	f.is("the end of the batch", id, api.BatchDone, 0, map[api.State]int{api.Failed: 3},
 		"batch_created", "batch_paused", "batch_running", "batch_paused", "batch_running", "batch_done")

@@ -34,7 +34,7 @@ func newContainer(t *testing.T, s *scene) body {
 			t.Error(err)
 		}
 	})
-	s.spec = api.AppSpec{Image: name, Port: 8080, ObserveS: 1}
+	s.spec = api.AppSpec{Image: name, Port: 8080, MinReadyS: 1}
 	return container{t, s.node.ID, engine.Watch(t, s.node.ID)}
 }
 

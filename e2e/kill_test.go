@@ -48,20 +48,20 @@ var victims = []victim{
 
 type victim struct {
 	name   string
-	send   func(c *cluster.Cluster, w api.Write, app string) error
+	send   func(c *cluster.Cluster, w api.WriteOptions, app string) error
 	effect map[string]int
 	leaves api.DeploymentState
 }
 
-func send[Res any](e api.Endpoint[api.ChangeAppRequest, Res]) func(*cluster.Cluster, api.Write, string) error {
-	return func(c *cluster.Cluster, w api.Write, app string) error {
-		_, err := cluster.Call(c, e, api.ChangeAppRequest{Write: w, App: app})
+func send[Res any](e api.Endpoint[api.ChangeAppRequest, Res]) func(*cluster.Cluster, api.WriteOptions, string) error {
+	return func(c *cluster.Cluster, w api.WriteOptions, app string) error {
+		_, err := cluster.Call(c, e, api.ChangeAppRequest{WriteOptions: w, App: app})
 		return err
 	}
 }
 
-func rollBack(c *cluster.Cluster, w api.Write, app string) error {
-	_, err := cluster.Call(c, api.RollbackApp, api.RollbackAppRequest{Write: w, App: app, Revision: 1})
+func rollBack(c *cluster.Cluster, w api.WriteOptions, app string) error {
+	_, err := cluster.Call(c, api.RollbackApp, api.RollbackAppRequest{WriteOptions: w, App: app, Revision: 1})
 	return err
 }
 
@@ -152,7 +152,7 @@ func (s *scene) dies(d death, table *killed) {
 	for _, v := range victims {
 		if v.name == "rollback" {
 			changed := s.spec
-			changed.ObserveS++
+			changed.MinReadyS++
 			s.put(changed)
 		}
 		table.add(s.play(v))
@@ -176,7 +176,7 @@ func (s *scene) at() string { return s.death.program + " " + s.death.point }
 func (s *scene) play(v victim) []string {
 	began := time.Now()
 	before := s.body.counts()
-	write := api.Write{Key: rand.Text()}
+	write := api.WriteOptions{IdempotencyKey: rand.Text()}
 	sent := s.kill(v, write)
 	if err := v.send(s.cluster, write, s.app.Name); err != nil && !errors.Is(err, api.Conflict) {
 		s.t.Errorf("%s: %s: the repeat: %v (first: %v)", s.at(), v.name, err, sent)
@@ -194,7 +194,7 @@ func (s *scene) play(v victim) []string {
 }
 
 // kill has the command be the death of a program, and starts it again.
-func (s *scene) kill(v victim, w api.Write) (sent error) {
+func (s *scene) kill(v victim, w api.WriteOptions) (sent error) {
 	s.t.Helper()
 	sent = dieOf(s.t, s.death, s.cluster, s.node, func() error { return v.send(s.cluster, w, s.app.Name) })
 	if s.both {
@@ -242,7 +242,7 @@ func (s *scene) ended(v victim) (c api.CommandStatus) {
 		if len(all) != s.sent {
 			s.t.Fatalf("%s: %s: there are %d commands, want %d: %+v", s.at(), v.name, len(all), s.sent, all)
 		}
-		if c = all[0]; !c.State.Ended() {
+		if c = all[0]; !c.State.Terminal() {
 			return fmt.Errorf("it is %s, waiting on %s", c.State, c.WaitingOn)
 		}
 		return nil

@@ -24,9 +24,9 @@ var (
 		{"the same for another command", api.Ack, oneAck, api.Acked},
 		{"a canceled command", api.Ack, faultnet.Verdict(api.CommandCanceled), api.Delivered},
 		{"a result that was stored", api.PostResult, faultnet.Page(200, "application/json", `{"state": "succeeded"}`), api.Acked},
-		{"a result that differs", api.PostResult, faultnet.Verdict(api.ResultDiffers), api.Acked},
-		{"no commands", api.Commands, faultnet.Page(200, "application/json", `{"commands": [], "more": false, "cursor": 7}`), api.Queued},
-		{"a list without its members", api.Commands, faultnet.Changed(func(list []byte) []byte {
+		{"a result that differs", api.PostResult, faultnet.Verdict(api.ResultConflict), api.Acked},
+		{"no commands", api.FetchCommands, faultnet.Page(200, "application/json", `{"commands": [], "more": false, "cursor": 7}`), api.Queued},
+		{"a list without its members", api.FetchCommands, faultnet.Changed(func(list []byte) []byte {
 			return regexp.MustCompile(`"commands":\[.*\]`).ReplaceAll(list, []byte(`"commands":[]`))
 		}), api.Delivered},
 		{"a config with a lower tier", api.GetConfig, faultnet.Changed(func(config []byte) []byte {
@@ -34,7 +34,7 @@ var (
 		}), api.Queued},
 		{"a revoked node", api.Heartbeat, faultnet.Verdict(api.NodeRevoked), ""},
 		{"an old agent", api.Heartbeat, faultnet.Verdict(api.UpgradeRequired), ""},
-		{"a forked identity", api.Heartbeat, faultnet.Verdict(api.IdentityForked), ""},
+		{"a forked identity", api.Heartbeat, faultnet.Verdict(api.DuplicateIdentity), ""},
 		{"yesterday's heartbeat", api.Heartbeat, faultnet.Replayed(), ""},
 		{"a revoked stream", api.Stream, faultnet.Page(200, "text/event-stream", "event: revoked\ndata: {}\n\n"), ""},
 	}
@@ -42,7 +42,7 @@ var (
 
 type lie struct {
 	name   string
-	call   api.Call
+	call   api.AnyEndpoint
 	answer faultnet.Answer
 	state  api.State // "" where it ends all the same
 }
@@ -64,7 +64,7 @@ func TestProxyThatLies(t *testing.T) {
 				o.carry(false)
 			}
 			if l.state == api.Queued { // so that the node asks for its config
-				must(o.world, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: "web-1", Settings: api.Settings{MetricsS: 30 + i}})
+				must(o.world, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: "web-1", Settings: api.Settings{MetricsIntervalS: 30 + i}})
 			}
 			c := o.send("web-1")
 			time.Sleep(time.Minute)
@@ -73,7 +73,7 @@ func TestProxyThatLies(t *testing.T) {
 			}
 			way.Mend()
 			time.Sleep(time.Minute) // nothing of it asks for a longer pause
-			if state := o.command(c.ID).State; !state.Ended() {
+			if state := o.command(c.ID).State; !state.Terminal() {
 				t.Errorf("%s: afterwards the command is %s", l.name, state)
 			}
 			o.livedOnce(c.ID)
@@ -108,8 +108,8 @@ func TestProxyThatLiesToJoins(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, l := range []lie{
-			{name: "another key to seal to", call: api.Trust, answer: swapped},
-			{name: "a refusal of the trust document", call: api.Trust, answer: faultnet.Verdict(api.NodeRevoked)},
+			{name: "another key to seal to", call: api.GetTrust, answer: swapped},
+			{name: "a refusal of the trust document", call: api.GetTrust, answer: faultnet.Verdict(api.NodeRevoked)},
 			{name: "a used token", call: api.Join, answer: faultnet.Verdict(api.TokenUsed)},
 			{name: "an old agent", call: api.Join, answer: faultnet.Verdict(api.UpgradeRequired)},
 			{name: "another status", call: api.Join, answer: faultnet.Changed(func(joined []byte) []byte {
@@ -126,7 +126,7 @@ func TestProxyThatLiesToJoins(t *testing.T) {
 
 // try joins a new node for a minute while a call is answered otherwise, and then
 // without that: the token is as good as before.
-func (o *office) try(call api.Call, answer faultnet.Answer) error {
+func (o *office) try(call api.AnyEndpoint, answer faultnet.Answer) error {
 	o.t.Helper()
 	cfg, way := o.config(), o.proxy.Way
 	cfg.WrapTransport = nil

@@ -73,7 +73,7 @@ func (l *load) agent(ctx context.Context) error {
 	}
 	defer p.Close()
 	for n := range int64(rounds) {
-		beat := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1 << 30, N: n + 1, Hello: &api.Hello{Hostname: "crowd"}}
+		beat := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1 << 30, Seq: n + 1, Hello: &api.Hello{Hostname: "crowd"}}
 		if _, err := cluster.Ask(ctx, p, api.Heartbeat, beat); err != nil {
 			return fmt.Errorf("heartbeat: %w", err)
 		}
@@ -110,7 +110,7 @@ func (l *load) command(ctx context.Context, p *cluster.Peer) error {
 	if err != nil {
 		return fmt.Errorf("send command: %w", err)
 	}
-	page, err := cluster.Ask(ctx, p, api.Commands, api.CommandsRequest{})
+	page, err := cluster.Ask(ctx, p, api.FetchCommands, api.CommandsRequest{})
 	if err != nil || len(page.Commands) != 1 {
 		return fmt.Errorf("fetched %d commands, want the one: %w", len(page.Commands), errors.Join(err, ctx.Err()))
 	}

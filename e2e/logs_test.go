@@ -199,7 +199,7 @@ func TestFollowLogs(t *testing.T) {
 		}
 		p := w.run(cfg)
 		must(w, api.PutApp, api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"}})
-		d := must(w, api.DeployApp, api.ChangeAppRequest{Write: api.Write{Wait: 60}, App: "shop"}).Items[0]
+		d := must(w, api.DeployApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 60}, App: "shop"}).Items[0]
 		book := w.instance(cfg, d)
 		book.write(20)
 		time.Sleep(time.Second)
@@ -258,7 +258,7 @@ func TestHostileLogs(t *testing.T) {
 		var reader *follower
 		begin := func() {
 			must(s.world, api.PutApp, api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"}})
-			book = s.instance(s.cfg, must(s.world, api.DeployApp, api.ChangeAppRequest{Write: api.Write{Wait: 60}, App: "shop"}).Items[0])
+			book = s.instance(s.cfg, must(s.world, api.DeployApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 60}, App: "shop"}).Items[0])
 			reader = s.follow("shop/logs?follow=true&tail=0")
 			time.Sleep(time.Second)
 		}

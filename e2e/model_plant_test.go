@@ -13,7 +13,7 @@ import (
 )
 
 // tells has the agents hear something that the server has not said.
-func tells(c api.Call, a faultnet.Answer) func(*fleet) {
+func tells(c api.AnyEndpoint, a faultnet.Answer) func(*fleet) {
 	return func(f *fleet) {
 		if f.liar == nil {
 			f.liar = faultnet.New()
@@ -83,7 +83,7 @@ var planted = map[rule]struct {
 	},
 	outOfOrder: {
 		[]step{{do: "power"}, {do: "send", item: 1}, {do: "power", pause: 5 * time.Second}, {do: "send", pause: time.Minute}},
-		[]func(*fleet){tells(api.Commands, firstHidden())},
+		[]func(*fleet){tells(api.FetchCommands, firstHidden())},
 	},
 	offTable: {
 		[]step{{do: "send", at: "before effect"}, {do: "server's power", pause: time.Minute}, {do: "power"}, {do: "server's power"}},

@@ -106,7 +106,7 @@ func (f *fleet) check() (wrong error) {
 }
 
 func (f *fleet) list() ([]api.CommandStatus, error) {
-	list, err := operate(f.world, api.ListCommands, api.ListCommandsRequest{Cursor: api.Cursor{Limit: 200}})
+	list, err := operate(f.world, api.ListCommands, api.ListCommandsRequest{PageRequest: api.PageRequest{Limit: 200}})
 	return list.Items, err
 }
 
@@ -115,7 +115,7 @@ func (f *fleet) judge(c *sent, s api.CommandStatus, told map[string]api.Outcome)
 	ever := now + c.undone
 	before := c.seen
 	c.seen = s.State
-	if s.State.Ended() && (before == "" || !before.Ended()) {
+	if s.State.Terminal() && (before == "" || !before.Terminal()) {
 		c.final = ever
 	}
 	m := c.machine
@@ -127,7 +127,7 @@ func (f *fleet) judge(c *sent, s api.CommandStatus, told map[string]api.Outcome)
 		return ranAfterAll
 	case s.State == api.Succeeded && ever == 0:
 		return hadNoEffect
-	case s.State.Ended() && s.State != api.Lost && s.State != api.Abandoned && ever > c.final:
+	case s.State.Terminal() && s.State != api.Lost && s.State != api.Abandoned && ever > c.final:
 		return ranLate
 	case before != "" && !leads(before, s.State):
 		return fmt.Errorf("%w: it was %s", offTable, before)
@@ -149,7 +149,7 @@ func lacks(s api.CommandStatus, accepted map[string]api.Outcome) bool {
 
 // leads reports whether there is a way from a state to another.
 func leads(from, to api.State) bool {
-	return from == to || slices.ContainsFunc(api.States, func(next api.State) bool { return from.May(next) && leads(next, to) })
+	return from == to || slices.ContainsFunc(api.States, func(next api.State) bool { return from.CanTransitionTo(next) && leads(next, to) })
 }
 
 // settle waits until all commands have ended, now that nothing goes wrong any more.
@@ -178,7 +178,7 @@ func (f *fleet) settle() (wrong error) {
 // server had forgotten.
 func (f *fleet) open(list []api.CommandStatus) error {
 	for _, s := range list {
-		if !s.State.Ended() {
+		if !s.State.Terminal() {
 			return fmt.Errorf("%w: %s is %s, and waits on %s", endless, s.Kind, s.State, s.WaitingOn)
 		}
 		i := slices.IndexFunc(f.machines, func(m *machine) bool { return m.node == s.NodeID })
@@ -191,7 +191,7 @@ func (f *fleet) open(list []api.CommandStatus) error {
 
 // checkEvents holds each step that was recorded to the table.
 func (f *fleet) checkEvents() (wrong error) {
-	events, err := operate(f.world, api.ListEvents, api.ListEventsRequest{Cursor: api.Cursor{Limit: 200}, Newest: true})
+	events, err := operate(f.world, api.ListEvents, api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}, NewestFirst: true})
 	if err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (f *fleet) checkEvents() (wrong error) {
 		if !slices.Contains(api.States, state) {
 			continue
 		}
-		if next := after[e.Subject]; next != "" && !state.May(next) {
+		if next := after[e.Subject]; next != "" && !state.CanTransitionTo(next) {
 			wrong = errors.Join(wrong, fmt.Errorf("%w: %s followed %s", offTable, next, state))
 		}
 		after[e.Subject] = state

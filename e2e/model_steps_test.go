@@ -112,7 +112,7 @@ func (m *machine) send(kind api.AnyKind) error {
 	var payload any = map[string]string{"app_id": c.app, "app": c.app}
 	if c.kind == "deploy" {
 		payload = api.DeployPayload{
-			DeploymentID: "dep_" + c.app, AppID: "web", App: "web", Revision: int64(number), AppSpec: api.AppSpec{Image: "web:1", ObserveS: 1},
+			DeploymentID: "dep_" + c.app, AppID: "web", App: "web", Revision: int64(number), AppSpec: api.AppSpec{Image: "web:1", MinReadyS: 1},
 		}
 	}
 	m.host(c)

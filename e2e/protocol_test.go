@@ -198,9 +198,9 @@ func saidOfCodes(d protocolText, _ apiSource) (document, code map[string]string)
 	for _, r := range d.table("codes") {
 		document[r.name()] = fmt.Sprintf("%s, %s, exit %s: %s", r.cells["status"], r.cells["agent"], r.cells["exit"], r.cells["meaning"])
 	}
-	words := map[api.Then]string{api.ThenRetry: "retry", api.ThenGiveUp: "give up", api.ThenSlow: "slow", api.ThenStop: "stop"}
+	words := map[api.Action]string{api.ActionRetry: "retry", api.ActionGiveUp: "give up", api.ActionRetrySlowly: "slow", api.ActionStop: "stop"}
 	for _, c := range api.Codes() {
-		code[string(c)] = fmt.Sprintf("%d, %s, exit %d: %s", c.Status(), words[c.Then()], c.Exit(), c.Meaning())
+		code[string(c)] = fmt.Sprintf("%d, %s, exit %d: %s", c.Status(), words[c.Action()], c.ExitCode(), c.Description())
 	}
 	return document, code
 }
@@ -215,7 +215,7 @@ func saidOfKinds(d protocolText, _ apiSource) (document, code map[string]string)
 	for _, k := range api.Kinds {
 		of := regexp.MustCompile(`api\.(\w+),.*api\.(\w+)\]$`).FindStringSubmatch(reflect.TypeOf(k).String())
 		code[k.Name()] = fmt.Sprintf("%s, %s, tier %d, %v, %s, supersedes %s, own heading yes",
-			of[1], of[2], k.Tier(), k.Deadline(), k.AfterCrash(), yes(k.Supersedes()))
+			of[1], of[2], k.Tier(), k.Timeout(), k.RecoveryPolicy(), yes(k.Supersedes()))
 	}
 	return document, code
 }
@@ -228,8 +228,8 @@ func saidOfStates(d protocolText, s apiSource) (document, code map[string]string
 		document[r.name()] = fmt.Sprintf("%v, ended %s, never ran %s", to, r.cells["ended"], r.cells["never ran"])
 	}
 	for _, from := range s.values["State"] {
-		to := slices.DeleteFunc(slices.Sorted(slices.Values(s.values["State"])), func(to string) bool { return !api.State(from).May(api.State(to)) })
-		code[from] = fmt.Sprintf("%v, ended %s, never ran %s", to, yes(api.State(from).Ended()), yes(api.State(from).NeverRan()))
+		to := slices.DeleteFunc(slices.Sorted(slices.Values(s.values["State"])), func(to string) bool { return !api.State(from).CanTransitionTo(api.State(to)) })
+		code[from] = fmt.Sprintf("%v, ended %s, never ran %s", to, yes(api.State(from).Terminal()), yes(api.State(from).NeverRan()))
 	}
 	return document, code
 }
@@ -249,7 +249,7 @@ func saidOfScopes(d protocolText, _ apiSource) (document, code map[string]string
 	for _, r := range d.table("calls: operator") {
 		document[r.name()] = r.cells["scope"]
 	}
-	for _, c := range api.OperatorSurface {
+	for _, c := range api.OperatorEndpoints {
 		call := c.Describe()
 		code[call.Method+" "+call.Path] = cmp.Or(string(call.Scope), "none")
 	}
@@ -348,7 +348,7 @@ func saidOfWords(d protocolText, _ apiSource) (document, code map[string]string)
 		seal.SignerUsage.String(), string(seal.TagCommand), string(seal.TagTrust), string(seal.TagConfig), string(seal.TagRevoked), string(seal.TagSecrets),
 		string(seal.TagAudit), string(seal.TagAuditHead),
 		api.CapabilityConfigDigest, api.ServerName, api.HeaderProtocol, api.HeaderAgentVersion,
-		api.HeaderAgentInstance, api.HeaderProtocolMin, api.HeaderProtocolMax, api.HeaderRequestID,
+		api.HeaderAgentSession, api.HeaderProtocolMin, api.HeaderProtocolMax, api.HeaderRequestID,
 		api.StreamCursors, api.StreamReplaced, api.StreamRevoked,
 	} {
 		code[word] = ""

@@ -42,8 +42,8 @@ type promise struct {
 }
 
 // kept reports whether a node is woken as promised.
-func (p promise) kept(w *api.Wake) bool {
-	return w != nil && (w.Rung == p.rung && strings.Contains(w.Reason, p.says) || p.loose && w.Rung == "stream")
+func (p promise) kept(w *api.WakeStatus) bool {
+	return w != nil && (w.Transport == p.rung && strings.Contains(w.Reason, p.says) || p.loose && w.Transport == "stream")
 }
 
 // inPROXIES reads a table of PROXIES.md, whose rows must be the cases of a test.
@@ -127,8 +127,8 @@ func TestBehindProxies(t *testing.T) {
 		}
 	})
 	from := map[string]int{}
-	for _, e := range cluster.Must(s.cluster, api.ListAudit, api.ListAuditRequest{Cursor: api.Cursor{Limit: api.MaxPage}}).Items {
-		if e.Call == "POST /agent/v1/join" && e.Outcome == "ok" {
+	for _, e := range cluster.Must(s.cluster, api.ListAudit, api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}}).Items {
+		if e.Operation == "POST /agent/v1/join" && e.Outcome == "ok" {
 			from[e.Address]++
 		}
 	}
@@ -201,7 +201,7 @@ func (s *street) take(t *testing.T, d detour, seen promise) (node string) {
 func (s *street) runs(t *testing.T, app, node string) {
 	cluster.Must(s.cluster, api.PutApp, api.PutAppRequest{
 		App: app, Placement: api.Placement{Node: node},
-		AppSpec: api.AppSpec{Archive: &api.Archive{FileID: s.file}, Command: []string{"./run.sh"}, ObserveS: 1},
+		AppSpec: api.AppSpec{Archive: &api.Archive{FileID: s.file}, Command: []string{"./run.sh"}, MinReadyS: 1},
 	})
 	cluster.Must(s.cluster, api.DeployApp, api.ChangeAppRequest{App: app})
 	is := func(want api.DeploymentState) {

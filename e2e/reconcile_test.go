@@ -51,7 +51,7 @@ func TestHelloTellsWhatWasDoneByHand(t *testing.T) {
 		p := w.run(cfg)
 		d := w.rollOut("web", "web:1")
 		time.Sleep(time.Minute)
-		must(w, api.StopApp, api.ChangeAppRequest{Write: api.Write{Wait: 30}, App: "web"})
+		must(w, api.StopApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 30}, App: "web"})
 		w.stands("stopped", map[string]api.DeploymentState{d.ID: api.DeploymentStopped})
 
 		w.down()
@@ -123,7 +123,7 @@ func TestServerFromABackupFindsOrphans(t *testing.T) {
 			must(w, api.AdoptOrphan, api.AdoptOrphanRequest{ID: o.ID})
 		}
 		w.stands("adopted", map[string]api.DeploymentState{second.ID: api.DeploymentRunning, other.ID: api.DeploymentRunning})
-		must(w, api.StopApp, api.ChangeAppRequest{Write: api.Write{Wait: 30}, App: "new"})
+		must(w, api.StopApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 30}, App: "new"})
 		if up := w.docker.running(); !slices.Equal(up, []string{"web:2"}) {
 			t.Errorf("after the stop %v run", up)
 		}
@@ -157,13 +157,13 @@ func TestOneRefusedEventCostsNoOther(t *testing.T) {
 		for i := range 7 {
 			forged = append(forged, fmt.Sprintf(`{"data": "{}", "seq": %d, "signature": "AAAA", "key": "key_%[1]d", "state": "queued"}`, i))
 		}
-		way.Break(api.Commands, faultnet.Page(200, "application/json", `{"commands": [`+strings.Join(forged, ",")+`], "more": false, "cursor": 0}`))
+		way.Break(api.FetchCommands, faultnet.Page(200, "application/json", `{"commands": [`+strings.Join(forged, ",")+`], "more": false, "cursor": 0}`))
 		w.send("web-1")
 		time.Sleep(time.Second)
-		way.Break(api.Commands, nil)
+		way.Break(api.FetchCommands, nil)
 		time.Sleep(5 * time.Minute)
 		told := ""
-		for _, e := range must(w, api.ListEvents, api.ListEventsRequest{Cursor: api.Cursor{Limit: 200}}).Items {
+		for _, e := range must(w, api.ListEvents, api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}}).Items {
 			told += e.Message + "\n"
 		}
 		for i := range 7 {

@@ -46,7 +46,7 @@ func TestAgentsFollowARestore(t *testing.T) {
 		w.setSecret("db", "of the backup", "web-1")
 		w.grant("monday", 30*24*time.Hour)
 		must(w, api.PutApp, api.PutAppRequest{App: "web", AppSpec: api.AppSpec{Image: "web:1", Secrets: []string{"db"}}, Placement: api.Placement{Node: "web-1"}})
-		deploy := api.ChangeAppRequest{Write: api.Write{Wait: 30}, App: "web"}
+		deploy := api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 30}, App: "web"}
 		backup := w.backup()
 		w.set("web-1", api.Settings{LogLevel: api.LogDebug})
 		w.setSecret("db", "of the lost day", "web-1")
@@ -122,7 +122,7 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 			t.Errorf("the CA was %s, then %s, and is %s", before, after, now)
 		}
 		time.Sleep(time.Minute)
-		stop := api.SendCommandRequest{Write: api.Write{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`)}
+		stop := api.SendCommandRequest{WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`)}
 		if c := must(w, api.SendCommand, stop); c.State != api.Succeeded {
 			t.Errorf("a command is %s", c.State)
 		}

@@ -15,7 +15,7 @@ import (
 // lacking names the nodes that the end of the rotation would shut out.
 func (w *world) lacking() (names []string) {
 	w.t.Helper()
-	for _, n := range must(w, api.GetCA, api.CARequest{}).Lacking {
+	for _, n := range must(w, api.GetCA, api.CARequest{}).PendingNodes {
 		names = append(names, n.Node)
 	}
 	return names
@@ -26,7 +26,7 @@ func (w *world) works(names ...string) {
 	w.t.Helper()
 	for _, name := range names {
 		c := must(w, api.SendCommand, api.SendCommandRequest{
-			Write: api.Write{Wait: 10}, Node: name, Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
+			WriteOptions: api.WriteOptions{Wait: 10}, Node: name, Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
 		})
 		if c.State != api.Succeeded {
 			w.t.Errorf("%s: a command is %s", name, c.State)
@@ -51,7 +51,7 @@ func TestRotation(t *testing.T) {
 		time.Sleep(time.Minute)
 
 		staged := must(w, api.StageCA, api.StageCARequest{})
-		if staged.SHA256 == before.CASHA256 || staged.OldSHA256 != before.CASHA256 || staged.LackCount != 3 {
+		if staged.SHA256 == before.CASHA256 || staged.OldSHA256 != before.CASHA256 || staged.PendingCount != 3 {
 			t.Errorf("staged: %+v", staged)
 		}
 		w.works("there") // it has followed nothing yet
@@ -68,7 +68,7 @@ func TestRotation(t *testing.T) {
 			t.Errorf("after a minute %v lack the new CA", got)
 		}
 		_, err := operate(w, api.FinishCA, api.FinishCARequest{})
-		if !errors.Is(err, api.NodesLackCA) || !strings.Contains(err.Error(), "away, gone must join again") {
+		if !errors.Is(err, api.CARotationIncomplete) || !strings.Contains(err.Error(), "away, gone must join again") {
 			t.Errorf("to finish now: %v", err)
 		}
 		w.works("there", "old-pin", "new-pin")
@@ -81,7 +81,7 @@ func TestRotation(t *testing.T) {
 		if got := w.lacking(); !slices.Equal(got, []string{"gone"}) {
 			t.Errorf("with away back %v lack the new CA", got)
 		}
-		if done := must(w, api.FinishCA, api.FinishCARequest{Force: true}); done.SHA256 != staged.SHA256 || done.OldSHA256 != "" || done.LackCount != 1 {
+		if done := must(w, api.FinishCA, api.FinishCARequest{Force: true}); done.SHA256 != staged.SHA256 || done.OldSHA256 != "" || done.PendingCount != 1 {
 			t.Errorf("finished: %+v", done)
 		}
 		w.works("there", "away", "old-pin", "new-pin")

@@ -180,13 +180,13 @@ func (v *aviary) search(watch string, known map[int]string) *sightings {
 func (v *aviary) deploy(version int64) map[int]string {
 	v.t.Helper()
 	known := map[int]string{}
-	wish := api.Write{Wait: 45}
+	wish := api.WriteOptions{Wait: 45}
 	for _, app := range []string{"box", "tool"} {
 		var res api.DeployAppResponse
 		if app == "tool" && version > 1 { // to the spec of before, with the secrets of now
-			res = cluster.Must(v.cluster, api.RollbackApp, api.RollbackAppRequest{Write: wish, App: app, Revision: 1})
+			res = cluster.Must(v.cluster, api.RollbackApp, api.RollbackAppRequest{WriteOptions: wish, App: app, Revision: 1})
 		} else {
-			res = cluster.Must(v.cluster, api.DeployApp, api.ChangeAppRequest{Write: wish, App: app})
+			res = cluster.Must(v.cluster, api.DeployApp, api.ChangeAppRequest{WriteOptions: wish, App: app})
 		}
 		d := res.Items[0]
 		if d.State != api.DeploymentRunning || !maps.Equal(d.Secrets, map[string]int64{"shop": version}) {
@@ -233,12 +233,12 @@ func TestSecretCanaries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v.set("db", api.SetSecretRequest{Values: map[string]string{"A": v.canary("a node's secret")}, Places: &api.Places{Nodes: []string{"web-1", "watch"}}})
+	v.set("db", api.SetSecretRequest{Values: map[string]string{"A": v.canary("a node's secret")}, NodeSelector: &api.NodeSelector{Nodes: []string{"web-1", "watch"}}})
 	v.set("shop", api.SetSecretRequest{Values: map[string]string{"A": v.canary("an app's secret")}})
 	for app, spec := range map[string]api.AppSpec{
 		"box": {Image: name, Command: []string{"wait", "1h"}}, "tool": {Archive: upload(t, v.cluster), Command: []string{"./program", "wait", "1h"}},
 	} {
-		spec.Secrets, spec.ObserveS = []string{"shop"}, 1
+		spec.Secrets, spec.MinReadyS = []string{"shop"}, 1
 		cluster.Must(v.cluster, api.PutApp, api.PutAppRequest{App: app, AppSpec: spec, Placement: api.Placement{Node: "web-1"}})
 	}
 	t.Cleanup(func() { v.remove() }) // programs outlive their agents
@@ -298,7 +298,7 @@ func TestSecretCanaries(t *testing.T) {
 func (v *aviary) remove() {
 	v.t.Helper()
 	for _, app := range []string{"box", "tool"} {
-		_, err := cluster.Call(v.cluster, api.DeleteApp, api.ChangeAppRequest{Write: api.Write{Wait: 45}, App: app})
+		_, err := cluster.Call(v.cluster, api.DeleteApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 45}, App: app})
 		if err != nil && !errors.Is(err, api.NotFound) {
 			v.t.Error(err)
 		}

@@ -89,15 +89,15 @@ func TestRunWithSecrets(t *testing.T) {
 	v := newVault(t)
 	v.refuses(2, "CMD is missing", "--set", "db")
 	v.refuses(2, "--set is missing", "--", "env")
-	here, nobody := &api.Places{Nodes: []string{"web-1"}}, "nobody"
+	here, nobody := &api.NodeSelector{Nodes: []string{"web-1"}}, "nobody"
 	binary := make([]byte, 1000)
 	rand.Read(binary)
 	values := map[string]string{
-		"PASSWORD": "a\nb\n'\"$HOME `x` \\ %s ü=", "EMPTY": "", "LARGE": strings.Repeat("0123456789abcde\n", api.MaxSecret/16),
+		"PASSWORD": "a\nb\n'\"$HOME `x` \\ %s ü=", "EMPTY": "", "LARGE": strings.Repeat("0123456789abcde\n", api.MaxSecretValueBytes/16),
 		"BINARY": base64.StdEncoding.EncodeToString(binary), "OWN": "own",
 	}
-	v.set("db", api.SetSecretRequest{Values: values, Places: here})
-	v.set("mail", api.SetSecretRequest{Values: map[string]string{"PASSWORD": "for mail"}, Places: here, AsUser: &nobody})
+	v.set("db", api.SetSecretRequest{Values: values, NodeSelector: here})
+	v.set("mail", api.SetSecretRequest{Values: map[string]string{"PASSWORD": "for mail"}, NodeSelector: here, AsUser: &nobody})
 	v.gets(values, "--set", "mail", "--set", "db")
 	v.gets(map[string]string{"PASSWORD": "for mail", "OWN": "own"}, "--set", "db", "--set", "mail")
 	v.refuses(4, "no secret set gone", "--set", "gone", "--", "env")
@@ -119,7 +119,7 @@ func TestRunWithSecrets(t *testing.T) {
 		use := cluster.Must(v.cluster, api.GetSecret, api.SecretRequest{Secret: "db"})
 		has := func(command string, refused bool) bool {
 			return slices.ContainsFunc(use.Reads, func(r api.NodeSecretRead) bool {
-				return r.Command == command && r.Refused == refused && r.Node == "web-1" && (refused || r.Version == 1)
+				return r.Command == command && r.Denied == refused && r.Node == "web-1" && (refused || r.Version == 1)
 			})
 		}
 		if !has("env", false) || !has("sh", false) || has("env", true) != (os.Geteuid() == 0) {

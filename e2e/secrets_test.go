@@ -19,7 +19,7 @@ import (
 func (w *world) setSecret(name, value string, nodes ...string) {
 	w.t.Helper()
 	must(w, api.SetSecret, api.SetSecretRequest{
-		Secret: name, Values: map[string]string{"VALUE": value}, Places: &api.Places{Nodes: nodes},
+		Secret: name, Values: map[string]string{"VALUE": value}, NodeSelector: &api.NodeSelector{Nodes: nodes},
 	})
 }
 

@@ -145,7 +145,7 @@ func TestProxyThatNobodyLetsIn(t *testing.T) {
 			cfg.ProxyCA = ca
 			_, err := agent.Join(t.Context(), cfg, by)
 			refused, ok := errors.AsType[*client.PinError](err)
-			if !ok || refused.Issuer != mitmproxy.Name || !strings.Contains(err.Error(), string(refused.Shown)) ||
+			if !ok || refused.Issuer != mitmproxy.Name || !strings.Contains(err.Error(), string(refused.Presented)) ||
 				!strings.Contains(err.Error(), "let it pass this address untouched") || !strings.Contains(err.Error(), "--proxy-ca") {
 				t.Errorf("with --proxy-ca %q: %v", ca, err)
 			}

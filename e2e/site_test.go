@@ -71,7 +71,7 @@ func (s *site) deploy(text string) {
 	cluster.Must(s.cluster, api.PutApp, api.PutAppRequest{
 		App: "web", Placement: api.Placement{Labels: api.Labels{"site": "lab"}}, AppSpec: api.AppSpec{
 			Archive: s.archive, Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": text},
-			Port: 8080, Publish: "0.0.0.0:8080", ObserveS: 1,
+			Port: 8080, Publish: "0.0.0.0:8080", MinReadyS: 1,
 		},
 	})
 	cluster.Must(s.cluster, api.DeployApp, api.ChangeAppRequest{App: "web"})
@@ -181,12 +181,12 @@ func TestNeighbours(t *testing.T) {
 	}
 	apps := map[string]api.App{}
 	for app, spec := range map[string]api.AppSpec{
-		"web":  {Image: name, Port: 8080, ObserveS: 1},
-		"tool": {Archive: upload(t, c), Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": "hello"}, Port: 8080, ObserveS: 1},
+		"web":  {Image: name, Port: 8080, MinReadyS: 1},
+		"tool": {Archive: upload(t, c), Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": "hello"}, Port: 8080, MinReadyS: 1},
 	} {
 		apps[app] = cluster.Must(c, api.PutApp, api.PutAppRequest{App: app, AppSpec: spec, Placement: api.Placement{Labels: cluster.Here}}).App
 		t.Cleanup(func() { // programs outlive their agents
-			if _, err := cluster.Call(c, api.DeleteApp, api.ChangeAppRequest{Write: api.Write{Wait: api.MaxWait}, App: app}); err != nil {
+			if _, err := cluster.Call(c, api.DeleteApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: api.MaxWait}, App: app}); err != nil {
 				t.Error(err)
 			}
 		})

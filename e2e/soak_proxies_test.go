@@ -60,7 +60,7 @@ func (s *street) obeys(t *testing.T, id string) {
 	t.Helper()
 	var c api.CommandStatus
 	wait.For(t, "the command", func() error {
-		if c = cluster.Must(s.cluster, api.GetCommand, api.CommandRequest{ID: id}); !c.State.Ended() {
+		if c = cluster.Must(s.cluster, api.GetCommand, api.CommandRequest{ID: id}); !c.State.Terminal() {
 			return errors.New("it is " + string(c.State))
 		}
 		return nil
@@ -75,8 +75,8 @@ func (s *street) obeys(t *testing.T, id string) {
 }
 
 func (s *street) offline(node string) (n int) {
-	for at := (api.Cursor{Limit: api.MaxPage}); ; {
-		page := cluster.Must(s.cluster, api.ListEvents, api.ListEventsRequest{Node: node, Cursor: at})
+	for at := (api.PageRequest{Limit: api.MaxPage}); ; {
+		page := cluster.Must(s.cluster, api.ListEvents, api.ListEventsRequest{Node: node, PageRequest: at})
 		for _, e := range page.Items {
 			if e.Kind == "node_offline" {
 				n++

@@ -226,7 +226,7 @@ func TestSSHD(t *testing.T) {
 	h.admits("two days later, by an agent without a server", "root", long, true)
 	h.admits("two days later, after its end, by an agent without a server", "root", short, false)
 	h.Process.Kill()
-	h.later(api.AccessLife)
+	h.later(api.AccessDocumentTTL)
 	h.admits("after all that the node knows has ended", "root", long, false)
 	said, err := exec.Command(h.path("beckon-agent"), "authorized-keys", "--state", h.State, "root").CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(said), "nobody is let in: what this node knows") {

@@ -153,12 +153,12 @@ func (w *world) rungs() map[string]int {
 	w.t.Helper()
 	rungs := map[string]int{}
 	for after := ""; ; {
-		page := must(w, api.ListNodes, api.ListNodesRequest{Cursor: api.Cursor{Limit: 200, After: after}})
+		page := must(w, api.ListNodes, api.ListNodesRequest{PageRequest: api.PageRequest{Limit: 200, After: after}})
 		for _, n := range page.Items {
 			if n.Presence == api.Online && n.Wake != nil {
-				rungs[n.Wake.Rung]++
+				rungs[n.Wake.Transport]++
 				if n.Wake.Reason != "" {
-					w.t.Logf("%s is on %s since %s: %s", n.Name, n.Wake.Rung, n.Wake.Since, n.Wake.Reason)
+					w.t.Logf("%s is on %s since %s: %s", n.Name, n.Wake.Transport, n.Wake.Since, n.Wake.Reason)
 				}
 			}
 		}

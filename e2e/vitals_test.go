@@ -74,7 +74,7 @@ func TestDockerComesAndGoes(t *testing.T) {
 			w.docker.mood.Store(step.mood)
 			for range 30 {
 				time.Sleep(2 * time.Second)
-				if silent := time.Since(*w.node("web-1").LastSeenAt); silent > api.HeartbeatPace+time.Second {
+				if silent := time.Since(*w.node("web-1").LastSeenAt); silent > api.HeartbeatInterval+time.Second {
 					t.Fatalf("%s: no heartbeat for %v", step.mood, silent)
 				}
 			}

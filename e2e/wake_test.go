@@ -47,7 +47,7 @@ func (w *world) ackedWithin(node, when string, most time.Duration) {
 		w.t.Errorf("%s: a command is %s, acked at %v, sent at %v", when, c.State, c.AckedAt, sent)
 	}
 	time.Sleep(time.Second)
-	if state := w.command(c.ID).State; !state.Ended() {
+	if state := w.command(c.ID).State; !state.Terminal() {
 		w.t.Errorf("%s: a second later a command is %s", when, state)
 	}
 }
@@ -63,14 +63,14 @@ func (w *world) livedOnce(id string) {
 }
 
 // rung wants the node on a rung, for a reason that says something.
-func (w *world) rung(node, when, rung, reason string) api.Wake {
+func (w *world) rung(node, when, rung, reason string) api.WakeStatus {
 	w.t.Helper()
 	n := w.node(node)
 	if n.Wake == nil {
 		w.t.Fatalf("%s: the node does not say how it is woken", when)
 	}
-	if n.Wake.Rung != rung || !strings.Contains(n.Wake.Reason, reason) || reason == "" && n.Wake.Reason != "" || n.Wake.Since == nil {
-		w.t.Errorf("%s: it is on rung %s since %v, because %q; want %s, because %q", when, n.Wake.Rung, n.Wake.Since, n.Wake.Reason, rung, reason)
+	if n.Wake.Transport != rung || !strings.Contains(n.Wake.Reason, reason) || reason == "" && n.Wake.Reason != "" || n.Wake.Since == nil {
+		w.t.Errorf("%s: it is on rung %s since %v, because %q; want %s, because %q", when, n.Wake.Transport, n.Wake.Since, n.Wake.Reason, rung, reason)
 	}
 	return *n.Wake
 }
@@ -102,7 +102,7 @@ func TestWakeAtTheStart(t *testing.T) {
 		cfg, _ := w.join("web-1", agent.Config{})
 		for range 10 {
 			run := w.run(cfg)
-			for wake := w.node("web-1").Wake; wake == nil || wake.Rung != "stream"; wake = w.node("web-1").Wake {
+			for wake := w.node("web-1").Wake; wake == nil || wake.Transport != "stream"; wake = w.node("web-1").Wake {
 				time.Sleep(100 * time.Millisecond) // each look costs a real moment
 			}
 			w.ackedWithin("web-1", "at once", 10*time.Millisecond)
@@ -123,7 +123,7 @@ func TestForgedCursors(t *testing.T) {
 		time.Sleep(time.Minute)
 		began := time.Now()
 		time.Sleep(time.Minute)
-		if n := way.Asked(api.Commands, began); n < 50 || n > 62 {
+		if n := way.Asked(api.FetchCommands, began); n < 50 || n > 62 {
 			t.Errorf("they cost %d fetches in a minute", n)
 		}
 	})

@@ -142,7 +142,7 @@ func (w *world) node(name string) api.Node {
 
 func (w *world) events(subject string) (kinds []string) {
 	w.t.Helper()
-	for _, e := range must(w, api.ListEvents, api.ListEventsRequest{Cursor: api.Cursor{Limit: 200}, Subject: subject}).Items {
+	for _, e := range must(w, api.ListEvents, api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}, Subject: subject}).Items {
 		kinds = append(kinds, e.Kind)
 	}
 	return kinds

@@ -57,7 +57,7 @@ func TestAuditSaysWhoDidWhat(t *testing.T) {
 		var said []string
 		for _, e := range entries(t, export, 0) {
 			t.Logf("%+v", e)
-			said = append(said, strings.Join([]string{e.Call, e.Target, e.Outcome}, "|"))
+			said = append(said, strings.Join([]string{e.Operation, e.Target, e.Outcome}, "|"))
 		}
 		want := []string{
 			"beckon server||ok", "POST /api/v1/join-tokens||ok", "POST /agent/v1/join||ok", "POST /api/v1/nodes/{node}/revoke|web|ok",

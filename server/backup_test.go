@@ -315,7 +315,7 @@ func TestRestoreReplaces(t *testing.T) {
 	if !maps.Equal(aside, before) {
 		t.Errorf("aside are %d files of %d, or others", len(aside), len(before))
 	}
-	if len(res.Redo) != 1 || res.Redo[0].Call != "POST /api/v1/join-tokens" || !strings.Contains(res.Redo[0].Summary, later.ID) || res.Doubt != "" || res.Keys != "" {
+	if len(res.Redo) != 1 || res.Redo[0].Operation != "POST /api/v1/join-tokens" || !strings.Contains(res.Redo[0].Summary, later.ID) || res.Doubt != "" || res.Keys != "" {
 		t.Errorf("to be done again is %+v", res.Lost)
 	}
 	sound(t, "restored", killed)

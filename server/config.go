@@ -50,7 +50,7 @@ type Intervals struct {
 }
 
 // defaultIntervals is the pace of a server in service.
-var defaultIntervals = Intervals{Heartbeat: api.HeartbeatPace, Flush: 2 * time.Second, Sweep: 5 * time.Second, StreamMaxAge: 5 * time.Minute}
+var defaultIntervals = Intervals{Heartbeat: api.HeartbeatInterval, Flush: 2 * time.Second, Sweep: 5 * time.Second, StreamMaxAge: 5 * time.Minute}
 
 func (c Config) withDefaults() (Config, error) {
 	if c.DataDir == "" {

@@ -98,7 +98,7 @@ func TestUploadOnTheWire(t *testing.T) {
 }
 
 // at is the path of a call about one thing.
-func at(e api.Raw, id string) string { return strings.Replace(e.Path, "{id}", id, 1) }
+func at(e api.RawEndpoint, id string) string { return strings.Replace(e.Path, "{id}", id, 1) }
 
 // served is a file on a node that is to deploy it, and a way to ask for it.
 func served(t *testing.T, c *control, content string) (ask func(method string, header ...string) reply, etag string) {

@@ -189,16 +189,16 @@ func TestNodeThatAwaitsApprovalGetsNoWork(t *testing.T) {
 	c.operate("POST", "/api/v1/join-tokens", `{}`).into(t, 201, &token)
 	_, certificate := c.joinBy(token.Token)
 	node, early := c.client(true, certificate), 0
-	for _, call := range api.AgentSurface {
+	for _, call := range api.AgentEndpoints {
 		d := call.Describe()
-		if d.Open || d.Method == "HEAD" || d.Path == api.Stream.Path || d.Path == api.Leave.Path { // no words, no end, the end
+		if d.Public || d.Method == "HEAD" || d.Path == api.Stream.Path || d.Path == api.Leave.Path { // no words, no end, the end
 			continue
 		}
 		got := c.send(node, d.Method, c.agents+strings.ReplaceAll(d.Path, "{id}", "x"), "{}", nil)
-		if refused := got.StatusCode == api.AwaitingApproval.Status(); refused == d.Early {
+		if refused := got.StatusCode == api.AwaitingApproval.Status(); refused == d.AllowUnapproved {
 			t.Errorf("%s %s: %d, %s", d.Method, d.Path, got.StatusCode, got.body)
 		}
-		if d.Early {
+		if d.AllowUnapproved {
 			early++
 		}
 	}
@@ -258,10 +258,10 @@ func TestCertificateEndsOnALiveConnection(t *testing.T) {
 	if got := heartbeat(); got.StatusCode != 200 {
 		t.Fatalf("at first: %d, %s", got.StatusCode, got.body)
 	}
-	skew.Store(int64(api.CertificateLife + time.Minute))
+	skew.Store(int64(api.CertificateTTL + time.Minute))
 	heartbeat().refused(t, "after its end", api.CertificateExpired)
 	renew().refused(t, "renew within the grace gets to the call", api.CSRInvalid)
-	skew.Store(int64(api.CertificateLife + api.RenewGrace + time.Minute))
+	skew.Store(int64(api.CertificateTTL + api.RenewGrace + time.Minute))
 	renew().refused(t, "renew after the grace", api.CertificateExpired)
 	skew.Store(-int64(time.Hour))
 	heartbeat().refused(t, "before its beginning", api.ClockSkew)

@@ -163,7 +163,7 @@ func (c *control) frames(r reply) {
 		}
 	case r.StatusCode >= 400:
 		p := r.problem(c.t)
-		if kind != "application/problem+json" || p.Instance != "urn:uuid:"+h.Get(api.HeaderRequestID) || p.Status != r.StatusCode || p.Code.Meaning() == "" {
+		if kind != "application/problem+json" || p.Instance != "urn:uuid:"+h.Get(api.HeaderRequestID) || p.Status != r.StatusCode || p.Code.Description() == "" {
 			c.t.Errorf("%s: %d is not a problem of ours: %s, %s", what, r.StatusCode, kind, r.body)
 		}
 	}

@@ -34,7 +34,7 @@ func TestRepeatIsAnsweredLikeTheFirst(t *testing.T) {
 		if first.Header.Get("Idempotent-Replayed") != "" || again.Header.Get("Idempotent-Replayed") != "true" {
 			t.Errorf("replayed: first %q, then %q", first.Header.Get("Idempotent-Replayed"), again.Header.Get("Idempotent-Replayed"))
 		}
-		c.named("k1", "POST", "/api/v1/commands", strings.Replace(stopWeb, "app_1", "app_2", 1)).refused(t, "another body", api.KeyReused)
+		c.named("k1", "POST", "/api/v1/commands", strings.Replace(stopWeb, "app_1", "app_2", 1)).refused(t, "another body", api.IdempotencyKeyReused)
 		if got := c.named("k2", "POST", "/api/v1/commands", stopWeb); got.StatusCode != 201 || string(got.body) == string(first.body) {
 			t.Errorf("another key: %d %s", got.StatusCode, got.body)
 		}
@@ -71,7 +71,7 @@ func TestRepeatsAtOnceHaveOneEffect(t *testing.T) {
 					bodies[string(got.body)]++
 					return
 				}
-				got.refused(t, "while the first one runs", api.KeyInUse)
+				got.refused(t, "while the first one runs", api.IdempotencyKeyInUse)
 				busy++
 			})
 		}
@@ -95,8 +95,8 @@ func TestRefusedApprovalLeavesNoKey(t *testing.T) {
 	for left := range 2 {
 		c.named("k1", "POST", "/api/v1/nodes/web/approve", `{"code": "0000-0000"}`).refused(t, "a wrong code", api.ApprovalCodeWrong)
 		var n api.Node
-		if c.operate("GET", "/api/v1/nodes/web", "").into(t, 200, &n); *n.ApprovalTriesLeft != 4-left {
-			t.Errorf("%d tries are left after %d", *n.ApprovalTriesLeft, left+1)
+		if c.operate("GET", "/api/v1/nodes/web", "").into(t, 200, &n); *n.ApprovalAttemptsLeft != 4-left {
+			t.Errorf("%d tries are left after %d", *n.ApprovalAttemptsLeft, left+1)
 		}
 	}
 }

@@ -111,8 +111,8 @@ func (s *Server) measureNodes(tx *store.Tx, found *metric.Snapshot) error {
 			continue
 		}
 		if n.Presence == api.Online && n.Wake != nil {
-			woken[n.Wake.Rung]++
-			found.AddTime(metric.NodeTransportSince, n.Wake.Since, n.Name, n.Wake.Rung)
+			woken[n.Wake.Transport]++
+			found.AddTime(metric.NodeTransportSince, n.Wake.Since, n.Name, n.Wake.Transport)
 		}
 		measureNode(found, n)
 		measureApps(found, n, deployed[n.ID])
@@ -122,7 +122,7 @@ func (s *Server) measureNodes(tx *store.Tx, found *metric.Snapshot) error {
 			found.Add(metric.Nodes, float64(kinds[kind{status, presence}]), string(status), string(presence))
 		}
 	}
-	for _, rung := range api.Rungs {
+	for _, rung := range api.Transports {
 		found.Add(metric.NodesByTransport, float64(woken[rung]), rung)
 	}
 	return nil

@@ -48,7 +48,7 @@ func (s *Server) frame(next http.Handler) http.Handler {
 			if p == http.ErrAbortHandler {
 				panic(p)
 			}
-			rest.WriteError(w, r, api.Errorf(api.Internal, "the server failed; its log says why").Because(fmt.Errorf("panic: %v\n%s", p, debug.Stack())))
+			rest.WriteError(w, r, api.Errorf(api.Internal, "the server failed; its log says why").WithCause(fmt.Errorf("panic: %v\n%s", p, debug.Stack())))
 		}()
 		next.ServeHTTP(w, r)
 	})
@@ -139,8 +139,8 @@ func described(c auth.Caller, h http.Header) (_ auth.Caller, err error) {
 	if len(c.Version) > 64 || strings.ContainsFunc(c.Version, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return c, api.Errorf(api.Invalid, "%s must be at most 64 printable ASCII characters", api.HeaderAgentVersion)
 	}
-	if text := h.Get(api.HeaderAgentInstance); text != "" {
-		c.Instance, err = api.ParseInstance(text)
+	if text := h.Get(api.HeaderAgentSession); text != "" {
+		c.Instance, err = api.ParseAgentSession(text)
 	}
 	return c, err
 }
@@ -168,7 +168,7 @@ func (s *Server) speaks(c auth.Caller) error {
 	}
 	e := api.Errorf(api.UpgradeRequired, "protocol %d is not served: this server serves %d to %d; upgrade the %s",
 		c.Protocol, served.Min, served.Max, side)
-	e.Versions = &api.Versions{
+	e.VersionMismatch = &api.VersionMismatch{
 		Reason: e.Detail, AgentVersion: c.Version, AgentProtocol: c.Protocol,
 		SupportedMin: served.Min, SupportedMax: served.Max, Upgrade: upgrade,
 	}
@@ -177,7 +177,7 @@ func (s *Server) speaks(c auth.Caller) error {
 
 // admitOperator lets in who holds an operator token that is good for the call, and
 // has the audit know what becomes of it.
-func (s *Server) admitOperator(call api.Description) func(http.Handler) http.Handler {
+func (s *Server) admitOperator(call api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			operator, err := s.operators.Check(r)
@@ -228,7 +228,7 @@ func (s *Server) whileGood(r *http.Request) (ctx context.Context, end func()) {
 }
 
 // membership has the audit know of a call by which machines come and go.
-func (s *Server) membership(call api.Description) func(http.Handler) http.Handler {
+func (s *Server) membership(call api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			next.ServeHTTP(w, r.WithContext(s.audited(r.Context(), r, call, audit.Act{ActorID: auth.From(r.Context()).Node})))
@@ -237,7 +237,7 @@ func (s *Server) membership(call api.Description) func(http.Handler) http.Handle
 }
 
 // audited is the context of a request whose change, or refusal, is in the audit.
-func (s *Server) audited(ctx context.Context, r *http.Request, call api.Description, act audit.Act) context.Context {
+func (s *Server) audited(ctx context.Context, r *http.Request, call api.EndpointInfo, act audit.Act) context.Context {
 	act.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // "" where it has none
 	act.Call = call.Method + " " + call.Path
 	var targets []string

@@ -21,7 +21,7 @@ func (s *Server) probe(w http.ResponseWriter, r *http.Request) error {
 	if err := errors.Join(rest.DecodeParams(r, &req), req.Validate()); err != nil {
 		return err
 	}
-	if !s.pause(r, time.Duration(req.AfterS)*time.Second) {
+	if !s.pause(r, time.Duration(req.DelayS)*time.Second) {
 		return nil
 	}
 	out := stream.Start(w, api.ProbeStream.ContentType)
@@ -33,12 +33,12 @@ func (s *Server) probe(w http.ResponseWriter, r *http.Request) error {
 			return nil
 		}
 	}
-	for end := time.Now().Add(time.Duration(req.HoldS) * time.Second); time.Now().Before(end); {
+	for end := time.Now().Add(time.Duration(req.DurationS) * time.Second); time.Now().Before(end); {
 		if !s.pause(r, min(api.Keepalive, time.Until(end))) || out.FlushWithKeepalive(": keepalive\n\n") != nil {
 			return nil
 		}
 	}
-	io.WriteString(out, "event: "+api.StreamAgain+"\ndata: {}\n\n")
+	io.WriteString(out, "event: "+api.StreamReconnect+"\ndata: {}\n\n")
 	out.Flush() // to whoever is still there
 	return nil
 }

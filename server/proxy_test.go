@@ -67,7 +67,7 @@ func TestAuditBehindProxies(t *testing.T) {
 	c.operate("GET", "/api/v1/audit", "").into(t, 200, &page)
 	found := map[string]bool{}
 	for _, e := range page.Items {
-		if e.Call == "POST /agent/v1/join" {
+		if e.Operation == "POST /agent/v1/join" {
 			found[e.Address] = true
 		}
 	}

@@ -20,7 +20,7 @@ func (s *Server) agentRoutes() http.Handler {
 	rest.BindProblemDocs(r)
 	documents(r, agentDocument)
 	r.Group(func(r *rest.Router) {
-		rest.Bind(r, api.Trust, s.nodes.Trust)
+		rest.Bind(r, api.GetTrust, s.nodes.Trust)
 	}, s.recognise, s.describe(true))
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Join, s.nodes.Join)
@@ -44,13 +44,13 @@ func (s *Server) agentRoutes() http.Handler {
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetSecrets, s.secrets.Fetch)
 		rest.Bind(r, api.PostSecretReads, s.secrets.Read)
-		rest.Bind(r, api.Commands, s.commands.Fetch)
+		rest.Bind(r, api.FetchCommands, s.commands.Fetch)
 		rest.Bind(r, api.Ack, s.commands.Ack)
 		rest.Bind(r, api.PostResult, s.commands.Result)
 		rest.Bind(r, api.PostReport, s.apps.Report)
 		rest.Bind(r, api.GetAccess, s.access.Fetch)
 		rest.Bind(r, api.PostAccessLog, s.access.Log)
-		rest.Bind(r, api.LogLeases, s.logs.Leases)
+		rest.Bind(r, api.ListLogLeases, s.logs.Leases)
 		rest.Bind(r, api.PostLog, s.logs.Post)
 		rest.BindRaw(r, api.GetFile, s.getFile)
 		rest.BindRaw(r, api.HeadFile, s.getFile)
@@ -168,7 +168,7 @@ func (s *Server) status(ctx context.Context, _ api.StatusRequest) (res api.Statu
 		StartedAt: s.started, ServerTime: s.cfg.Clock().UTC(), AgentURL: s.cfg.AgentURL, CASHA256: string(s.Pin()),
 	}
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		if res.Nodes, res.Woken, err = s.nodes.Count(tx); err != nil {
+		if res.Nodes, res.ByTransport, err = s.nodes.Count(tx); err != nil {
 			return err
 		}
 		if res.Awaiting, err = node.Awaiting(tx); err != nil {

@@ -35,9 +35,9 @@ func TestScopes(t *testing.T) {
 	c := run(t, Config{})
 	for _, scope := range []api.Scope{api.ScopeRead, api.ScopeOperate, api.ScopeDeploy, api.ScopeAdmin, "root"} {
 		header := http.Header{"Authorization": {"Bearer " + c.scoped(scope)}}
-		for _, one := range api.OperatorSurface {
+		for _, one := range api.OperatorEndpoints {
 			call := one.Describe()
-			if call.Open {
+			if call.Public {
 				continue
 			}
 			got := c.send(http.DefaultClient, call.Method, c.operators+inPath.ReplaceAllString(call.Path, "none"), "", header)
@@ -48,7 +48,7 @@ func TestScopes(t *testing.T) {
 				}
 				continue
 			}
-			got.refused(t, what, api.ScopeTooLow)
+			got.refused(t, what, api.InsufficientScope)
 			if detail := got.problem(t).Detail; !strings.Contains(detail, "scope "+string(call.Scope)) || !strings.Contains(detail, "has "+string(scope)) {
 				t.Errorf("%s: it does not say what is needed, and what is there: %s", what, detail)
 			}
@@ -102,9 +102,9 @@ func TestBadTokensAreAllAlike(t *testing.T) {
 		got := c.send(http.DefaultClient, "POST", c.operators+"/api/v1/nodes/x/revoke", "", http.Header{"Authorization": {"Bearer " + token}})
 		p := got.problem(t)
 		p.Instance = ""
-		told[got.Status+" "+p.Type+" "+p.Title+" "+p.Detail+" "+string(p.Then)] = true
+		told[got.Status+" "+p.Type+" "+p.Title+" "+p.Detail+" "+string(p.Action)] = true
 		for _, e := range c.since(int64(len(last))) {
-			done[strings.Join([]string{e.ActorID, e.Actor, e.Call, e.Target, e.Outcome, e.Summary}, "|")] = true
+			done[strings.Join([]string{e.ActorID, e.Actor, e.Operation, e.Target, e.Outcome, e.Summary}, "|")] = true
 		}
 	}
 	if len(told) != 1 || len(done) != 1 {

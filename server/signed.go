@@ -125,7 +125,7 @@ func (s *Server) answerSigned(w http.ResponseWriter, r *http.Request, next http.
 	if a.through || a.status == 0 {
 		return
 	}
-	if err := s.authority.Signer().SignAnswer(w.Header(), r, a.status, a.body.Bytes(), s.cfg.Clock()); err != nil {
+	if err := s.authority.Signer().SignResponse(w.Header(), r, a.status, a.body.Bytes(), s.cfg.Clock()); err != nil {
 		s.cfg.Log.ErrorContext(r.Context(), "answer not signed", "path", r.URL.Path, "err", err)
 	}
 	w.WriteHeader(a.status)

@@ -30,7 +30,7 @@ func (c *control) sign(by *tls.Certificate, method, target, body string, header 
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	header = append(header, api.HeaderProtocol, "1", api.HeaderAgentVersion, "0.1.0", api.HeaderAgentInstance, "e.1.r")
+	header = append(header, api.HeaderProtocol, "1", api.HeaderAgentVersion, "0.1.0", api.HeaderAgentSession, "e.1.r")
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
@@ -46,7 +46,7 @@ func (c *control) post(by *http.Client, l letter) (got reply, signed bool) {
 	got = c.send(by, l.method, c.agents+l.target, l.body, l.header.Clone())
 	signer := c.authority.Signer()
 	got.Body = io.NopCloser(bytes.NewReader(got.body))
-	_, err := seal.VerifyAnswer(got.Response, got.Request, seal.Keys{signer.ID: signer.Private.Public().(ed25519.PublicKey)})
+	_, err := seal.VerifyResponse(got.Response, got.Request, seal.Keys{signer.ID: signer.Private.Public().(ed25519.PublicKey)})
 	if err != nil && got.Header.Get(api.HeaderSignature) != "" {
 		c.t.Errorf("%s %s: the answer is signed, and wrongly: %v", l.method, l.target, err)
 	}
@@ -91,11 +91,11 @@ func TestSignedRequests(t *testing.T) {
 
 	changed := c.sign(by, "POST", "/agent/v1/heartbeat", beat)
 	changed.body = strings.Replace(beat, "8", "5", 1)
-	expect("a changed body", changed, 401, api.SignatureBad, false)
+	expect("a changed body", changed, 401, api.SignatureInvalid, false)
 	changed = c.sign(by, "POST", "/agent/v1/heartbeat", beat)
 	changed.header.Set(api.HeaderProtocol, "9")
-	expect("a changed header", changed, 401, api.SignatureBad, false)
-	expect("a changed header, of an open call", letter{"GET", "/agent/v1/trust", "", changed.header}, 401, api.SignatureBad, false)
+	expect("a changed header", changed, 401, api.SignatureInvalid, false)
+	expect("a changed header, of an open call", letter{"GET", "/agent/v1/trust", "", changed.header}, 401, api.SignatureInvalid, false)
 	stranger := &tls.Certificate{PrivateKey: servertest.Key(t)}
 	expect("another key", c.sign(stranger, "GET", "/agent/v1/cursors", ""), 401, api.NodeUnknown, false)
 

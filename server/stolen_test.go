@@ -112,7 +112,7 @@ func TestSecretsAreNotQuoted(t *testing.T) {
 		"text":             canary,
 		"something behind": `{"values": {"A": "1"}} "` + canary + `"`,
 		"an odd name":      `{"values": {"A B": "` + canary + `"}}`,
-		"too long":         `{"values": {"A": "` + canary + strings.Repeat("x", api.MaxSecret) + `"}}`,
+		"too long":         `{"values": {"A": "` + canary + strings.Repeat("x", api.MaxSecretValueBytes) + `"}}`,
 	} {
 		quiet(what, c.operate("POST", "/api/v1/secrets/db", body), 400)
 	}

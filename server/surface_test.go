@@ -70,7 +70,7 @@ func (c *control) state() string {
 // since are the entries of the audit behind seq.
 func (c *control) since(seq int64) []api.AuditEntry {
 	c.t.Helper()
-	page, err := c.audit.List(c.t.Context(), api.ListAuditRequest{Cursor: api.Cursor{After: fmt.Sprint(seq)}})
+	page, err := c.audit.List(c.t.Context(), api.ListAuditRequest{PageRequest: api.PageRequest{After: fmt.Sprint(seq)}})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestEachCallIsInTheAuditOnce(t *testing.T) {
 		got := c.send(http.DefaultClient, method, c.operators+target, body, header)
 		after, fresh := c.state(), c.since(seen)
 		seen += int64(len(fresh))
-		changed, outcome := before != after, api.AuditDone
+		changed, outcome := before != after, api.AuditOK
 		before = after
 		if changed {
 			changes++
@@ -126,8 +126,8 @@ func TestEachCallIsInTheAuditOnce(t *testing.T) {
 		}
 	}
 	for i := range 300 {
-		call := api.OperatorSurface[dice.IntN(len(api.OperatorSurface))].Describe()
-		if call.Open {
+		call := api.OperatorEndpoints[dice.IntN(len(api.OperatorEndpoints))].Describe()
+		if call.Public {
 			continue
 		}
 		name := call.Method + " " + call.Path
@@ -191,18 +191,18 @@ func TestReadTokenIsHarmless(t *testing.T) {
 	secrets := []string{"canary", join.Token, other.Token, reader.Token, c.token, "PRIVATE KEY"}
 
 	before, seen := c.state(), 0
-	for _, one := range api.OperatorSurface {
+	for _, one := range api.OperatorEndpoints {
 		call := one.Describe()
 		noun := strings.Split(call.Path+"///", "/")[3]
 		id, there := ids[noun]
 		target := inPath.ReplaceAllString(call.Path, cmp.Or(id, "none"))
-		for _, accept := range append([]string{"application/json"}, call.As...) {
+		for _, accept := range append([]string{"application/json"}, call.AltContentTypes...) {
 			got := c.send(http.DefaultClient, call.Method, c.operators+target, strings.Join(bodies[call.Method+" "+call.Path][:min(1, len(bodies[call.Method+" "+call.Path]))], ""),
 				http.Header{"Authorization": {"Bearer " + reader.Token}, "Accept": {accept}})
 			if got.StatusCode == 200 {
 				seen++
 			}
-			may := call.Open || call.Scope == api.ScopeRead
+			may := call.Public || call.Scope == api.ScopeRead
 			if may != (got.StatusCode != 403) || may && there && got.StatusCode != 200 {
 				t.Errorf("%s %s: %d %s", call.Method, target, got.StatusCode, got.body)
 			}

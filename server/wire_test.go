@@ -53,13 +53,13 @@ func TestServicesAreWired(t *testing.T) {
 	c.operate("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`).into(t, 201, &api.App{})
 	first := deploy()
 	take(first)
-	if res := heartbeat(agent, ""); !slices.Equal(res.ResultsWanted, []string{first.CommandID}) || len(res.Active) != 0 {
-		t.Errorf("results wanted %v, active %v", res.ResultsWanted, res.Active)
+	if res := heartbeat(agent, ""); !slices.Equal(res.ResultsRequested, []string{first.CommandID}) || len(res.ActiveDeployments) != 0 {
+		t.Errorf("results wanted %v, active %v", res.ResultsRequested, res.ActiveDeployments)
 	}
 	agent("POST", "/commands/"+first.CommandID+"/result", `{"status": "succeeded", "output": {"instance": {"id": "c1", "runtime": "docker"}}}`).
 		into(t, 200, &api.ResultResponse{})
-	if res := heartbeat(agent, `, "hello": {}`); !slices.Equal(res.Active, []string{first.ID}) || state(first) != api.DeploymentRunning {
-		t.Errorf("active %v, %s", res.Active, state(first))
+	if res := heartbeat(agent, `, "hello": {}`); !slices.Equal(res.ActiveDeployments, []string{first.ID}) || state(first) != api.DeploymentRunning {
+		t.Errorf("active %v, %s", res.ActiveDeployments, state(first))
 	}
 	agent("POST", "/report", `{"deployments": [{"deployment_id": "`+first.ID+`", "state": "failed", "message": "a\u0000b"}]}`).into(t, 200, &struct{}{})
 	if state(first) != api.DeploymentFailed {
@@ -69,7 +69,7 @@ func TestServicesAreWired(t *testing.T) {
 	take(second)
 	as("e2.1.r2")("POST", "/heartbeat", beat).refused(t, "another process", api.Unavailable)
 	for range 2 { // one step of all would look like a clock that was set
-		later.Add(int64(api.OfflineAfter(api.HeartbeatPace)) * 2 / 3)
+		later.Add(int64(api.OfflineAfter(api.HeartbeatInterval)) * 2 / 3)
 		if err := c.nodes.Sweep(t.Context()); err != nil {
 			t.Fatal(err)
 		}

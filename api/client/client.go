@@ -63,7 +63,7 @@ func Call[Req, Res any](ctx context.Context, c *Client, e api.Endpoint[Req, Res]
 
 // Upload sends size bytes of body to e, and decodes its answer. The error is as
 // of Call. A body that is an io.Closer is closed.
-func Upload[Res any](ctx context.Context, c *Client, e api.Raw, header http.Header, body io.Reader, size int64) (res Res, err error) {
+func Upload[Res any](ctx context.Context, c *Client, e api.RawEndpoint, header http.Header, body io.Reader, size int64) (res Res, err error) {
 	r, err := http.NewRequestWithContext(ctx, e.Method, c.Base+e.Path, body)
 	if err != nil {
 		return res, err
@@ -74,7 +74,7 @@ func Upload[Res any](ctx context.Context, c *Client, e api.Raw, header http.Head
 			r.Header[name] = values
 		}
 	}
-	r.Header.Set("Content-Type", e.Takes)
+	r.Header.Set("Content-Type", e.RequestContentType)
 	answer, err := c.HTTP.Do(r)
 	if err != nil {
 		return res, err
@@ -119,23 +119,23 @@ func read(answer *http.Response, body []byte, res any) error {
 		return ErrNotModified
 	case status == http.StatusOK, status == http.StatusCreated, status == http.StatusAccepted:
 		if contentType(answer) == "application/json" && !isNull(body) && json.Unmarshal(body, res) == nil {
-			if t, ok := res.(interface{ KeepETag(string) }); ok {
-				t.KeepETag(answer.Header.Get("ETag"))
+			if t, ok := res.(interface{ SetETag(string) }); ok {
+				t.SetETag(answer.Header.Get("ETag"))
 			}
 			return nil
 		}
 		reflect.ValueOf(res).Elem().SetZero() // half a document is none
 		return weather(answer, body)
 	}
-	return Refusal(answer, body)
+	return ResponseError(answer, body)
 }
 
 // isNull finds the one text that decodes into anything and says nothing.
 func isNull(body []byte) bool { return string(bytes.TrimSpace(body)) == "null" }
 
-// Refusal says what an answer that is no success means: an *api.Error when our
+// ResponseError says what an answer that is no success means: an *api.Error when our
 // server gave it, a *Weather otherwise.
-func Refusal(answer *http.Response, body []byte) error {
+func ResponseError(answer *http.Response, body []byte) error {
 	problem := new(api.Error)
 	if answer.StatusCode >= 400 && contentType(answer) == "application/problem+json" &&
 		json.Unmarshal(body, problem) == nil && problem.Code != "" && problem.Status == answer.StatusCode {

@@ -287,7 +287,7 @@ func TestOurOwnAnswers(t *testing.T) {
 	t.Run("of a newer server", func(t *testing.T) {
 		_, err := ask(t, says(t, "418 I'm a teapot", ours, `{"status": 418, "code": "of_a_newer_server"}`))
 		problem, ok := errors.AsType[*api.Error](err)
-		if !ok || problem.Next() != api.ThenRetry {
+		if !ok || problem.NextAction() != api.ActionRetry {
 			t.Errorf("got %+v", err)
 		}
 	})
@@ -314,7 +314,7 @@ func FuzzDecodeRefusal(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, status int, kind, retry string, body []byte) {
 		answer := &http.Response{StatusCode: status, Header: http.Header{"Content-Type": {kind}, "Retry-After": {retry}, "Location": {kind + retry}}}
-		err := client.Refusal(answer, body)
+		err := client.ResponseError(answer, body)
 		problem, verdict := errors.AsType[*api.Error](err)
 		w := weatherOf(err)
 		switch {

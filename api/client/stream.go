@@ -11,7 +11,7 @@ import (
 // Stream asks for an answer of the content type kind that may go on for ever;
 // params is one of e's Params. The caller reads it and closes it. The error is as
 // of Call.
-func Stream(ctx context.Context, c *Client, e api.Raw, params any, kind string) (io.ReadCloser, error) {
+func Stream(ctx context.Context, c *Client, e api.RawEndpoint, params any, kind string) (io.ReadCloser, error) {
 	target, header := e.Encode(params)
 	r, err := http.NewRequestWithContext(ctx, e.Method, c.Base+target, nil)
 	if err != nil {
@@ -34,5 +34,5 @@ func Stream(ctx context.Context, c *Client, e api.Raw, params any, kind string) 
 	if err != nil {
 		return nil, err
 	}
-	return nil, Refusal(answer, body)
+	return nil, ResponseError(answer, body)
 }

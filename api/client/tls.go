@@ -39,25 +39,25 @@ func PinnedTLS(now func() time.Time, pins ...seal.Pin) *tls.Config {
 
 // PinError says that the server shown is not of the pinned cluster.
 type PinError struct {
-	Shown  seal.Pin // of the last certificate of the chain shown
-	Issuer string
-	pinned string // what of the chain shown has the pin instead of the CA; "" for nothing
-	cause  error
+	Presented seal.Pin // of the last certificate of the chain shown
+	Issuer    string
+	pinned    string // what of the chain shown has the pin instead of the CA; "" for nothing
+	cause     error
 }
 
-// Untimely reports whether it is of the pinned cluster, and only the time speaks
+// OutsideValidity reports whether it is of the pinned cluster, and only the time speaks
 // against its certificate: the caller's clock may be wrong.
-func (e *PinError) Untimely() bool {
+func (e *PinError) OutsideValidity() bool {
 	invalid, ok := errors.AsType[x509.CertificateInvalidError](e.cause)
 	return ok && invalid.Reason == x509.Expired
 }
 
 // Error says who was there instead, and what that may mean.
 func (e *PinError) Error() string {
-	if e.Untimely() {
+	if e.OutsideValidity() {
 		return "the server's certificate is not valid at the time that this machine's clock shows; set the clock: " + e.cause.Error()
 	}
-	text := fmt.Sprintf("this is not the pinned server: its chain ends with %s, issued by %q", e.Shown, e.Issuer)
+	text := fmt.Sprintf("this is not the pinned server: its chain ends with %s, issued by %q", e.Presented, e.Issuer)
 	if e.cause != nil {
 		text += ": " + e.cause.Error()
 	}
@@ -76,7 +76,7 @@ func verifyServer(chain []*x509.Certificate, now time.Time, pins []seal.Pin) err
 		return &PinError{cause: fmt.Errorf("it showed no certificate")}
 	}
 	last := chain[len(chain)-1]
-	refused := &PinError{Shown: seal.PinOf(last), Issuer: last.Issuer.CommonName}
+	refused := &PinError{Presented: seal.PinOf(last), Issuer: last.Issuer.CommonName}
 	roots, between := x509.NewCertPool(), x509.NewCertPool()
 	found := false
 	for _, c := range chain {

@@ -169,12 +169,12 @@ func TestPinnedTLS(t *testing.T) {
 			}
 			refused, ok := errors.AsType[*client.PinError](err)
 			advice := map[bool]string{false: "either the pin is of another server, or a proxy opens TLS"}
-			if !ok || !strings.Contains(err.Error(), c.words) || !strings.Contains(err.Error(), advice[strings.HasPrefix(c.words, "the pin") || refused.Untimely()]) {
+			if !ok || !strings.Contains(err.Error(), c.words) || !strings.Contains(err.Error(), advice[strings.HasPrefix(c.words, "the pin") || refused.OutsideValidity()]) {
 				t.Fatalf("want %q: %v", c.words, err)
 			}
 			last := append([]issuer{c.leaf}, c.chain...)[len(c.chain)]
-			if refused.Shown != last.pin() || refused.Issuer != last.cert.Issuer.CommonName {
-				t.Errorf("it says that %s, %q was shown", refused.Shown, refused.Issuer)
+			if refused.Presented != last.pin() || refused.Issuer != last.cert.Issuer.CommonName {
+				t.Errorf("it says that %s, %q was shown", refused.Presented, refused.Issuer)
 			}
 		})
 	}

@@ -16,8 +16,8 @@ type IntermediaryError struct {
 	Status      int
 	ContentType string
 	Location    string        // of a redirect, which is not followed
-	Beginning   string        // its first printable characters, for the log
-	By          string        // who answered, as the headers say it; "" where they do not
+	BodyPrefix  string        // its first printable characters, for the log
+	Product     string        // who answered, as the headers say it; "" where they do not
 	RetryAfter  time.Duration // 0 when it was not said
 }
 
@@ -30,11 +30,11 @@ func (w *IntermediaryError) Error() string {
 	if w.Location != "" {
 		text += ", a redirect to " + w.Location
 	}
-	if w.Beginning != "" {
-		text += fmt.Sprintf(", beginning with %q", w.Beginning)
+	if w.BodyPrefix != "" {
+		text += fmt.Sprintf(", beginning with %q", w.BodyPrefix)
 	}
-	if w.By != "" {
-		return text + "; " + w.By + " answered"
+	if w.Product != "" {
+		return text + "; " + w.Product + " answered"
 	}
 	return text + "; did a proxy answer?"
 }
@@ -44,8 +44,8 @@ func weather(answer *http.Response, body []byte) error {
 		Status:      answer.StatusCode,
 		ContentType: printable(answer.Header.Get("Content-Type"), 100),
 		Location:    printable(answer.Header.Get("Location"), 200),
-		Beginning:   printable(string(body[:min(len(body), 800)]), 200),
-		By:          answeredBy(answer.Header),
+		BodyPrefix:  printable(string(body[:min(len(body), 800)]), 200),
+		Product:     answeredBy(answer.Header),
 		RetryAfter:  retryAfter(answer),
 	}
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// SignAnswer signs the answer to r: its status, its body as it is sent, and which
+// SignResponse signs the answer to r: its status, its body as it is sent, and which
 // request it answers. It writes to h, the answer's headers. now is the server's
 // time, which the node learns from it. The error is api.SignatureBad where r has
 // neither a signature nor a Content-Digest, so that no answer can be bound to it.
-func (s Signer) SignAnswer(h http.Header, r *http.Request, status int, body []byte, now time.Time) error {
+func (s Signer) SignResponse(h http.Header, r *http.Request, status int, body []byte, now time.Time) error {
 	if r.Method == http.MethodHead {
 		body = nil // net/http does not send what a handler writes
 	}
@@ -26,11 +26,11 @@ func (s Signer) SignAnswer(h http.Header, r *http.Request, status int, body []by
 	return nil
 }
 
-// VerifyAnswer verifies that answer is the server's, and to r as r was
+// VerifyResponse verifies that answer is the server's, and to r as r was
 // sent. The body can be read again afterwards. signed is when, by the server's
 // clock, in whole seconds. After an error nothing of the answer may be believed:
 // it is weather, so the error has no code that could pass for the server's.
-func VerifyAnswer(answer *http.Response, r *http.Request, keys Keys) (signed time.Time, err error) {
+func VerifyResponse(answer *http.Response, r *http.Request, keys Keys) (signed time.Time, err error) {
 	if signed, err = verifyAnswer(answer, r, keys); err != nil {
 		return time.Time{}, fmt.Errorf("the answer is not what the server signed: %v", err)
 	}
@@ -47,7 +47,7 @@ func verifyAnswer(answer *http.Response, r *http.Request, keys Keys) (signed tim
 		return signed, err
 	}
 	if key, known := keys[p.key]; !known || !p.verifies(covered, signature, key) {
-		return signed, api.Errorf(api.SignatureBad, "the signature does not verify")
+		return signed, api.Errorf(api.SignatureInvalid, "the signature does not verify")
 	}
 	return p.at(), checkBody(answer.Header, &answer.Body)
 }

@@ -18,8 +18,8 @@ import (
 func AuditHash(e api.AuditEntry) string {
 	sum := sha256.New()
 	for _, text := range []string{
-		strconv.FormatInt(e.Seq, 10), e.At.Format(time.RFC3339Nano), e.ActorID, e.Actor, e.Address, e.Call, e.Target,
-		e.Outcome, e.Summary, strconv.FormatInt(e.Times, 10), e.Previous,
+		strconv.FormatInt(e.Seq, 10), e.At.Format(time.RFC3339Nano), e.ActorID, e.Actor, e.Address, e.Operation, e.Target,
+		e.Outcome, e.Summary, strconv.FormatInt(e.Count, 10), e.Previous,
 	} {
 		io.WriteString(sum, text+"\x00") // a hash never fails
 	}
@@ -36,10 +36,10 @@ func (s Signer) SignAudit(e api.AuditEntry) api.AuditEntry {
 
 // AuditReport is what became of looking through an audit.
 type AuditReport struct {
-	Entries  int64         `json:"entries"`
-	Head     api.AuditMark `json:"head"`     // the last entry
-	CA       Pin           `json:"ca"`       // that vouches for it
-	Problems []string      `json:"problems"` // none where nobody has touched it
+	Entries  int64               `json:"entries"`
+	Head     api.AuditCheckpoint `json:"head"`     // the last entry
+	CA       Pin                 `json:"ca"`       // that vouches for it
+	Problems []string            `json:"problems"` // none where nobody has touched it
 }
 
 // maxProblems are enough for a person.
@@ -55,7 +55,7 @@ func (r *AuditReport) find(format string, args ...any) {
 // finds what was edited, removed, inserted, reordered or cut off. The pin says whose
 // it must be; "" is that of the export itself, which the report then names. marks are
 // places that were noted earlier. An error is an export that is none.
-func VerifyAudit(export io.Reader, pin Pin, marks ...api.AuditMark) (AuditReport, error) {
+func VerifyAudit(export io.Reader, pin Pin, marks ...api.AuditCheckpoint) (AuditReport, error) {
 	lines := json.NewDecoder(export)
 	var head api.AuditHead
 	if lines.Decode(&head) != nil || head.Head.Data == "" {
@@ -84,7 +84,7 @@ func VerifyAudit(export io.Reader, pin Pin, marks ...api.AuditMark) (AuditReport
 type chain struct {
 	AuditReport
 	keys    Keys // of the server, now
-	marks   []api.AuditMark
+	marks   []api.AuditCheckpoint
 	vouched bool  // one of keys has signed
 	foreign int64 // the first entry that none of keys has signed, 0 for none
 }
@@ -107,14 +107,14 @@ func openAudit(head api.AuditHead, pin Pin) (c *chain, err error) {
 		return c, err
 	}
 	c.keys = trusted.Keys
-	var mark api.AuditMark
+	var mark api.AuditCheckpoint
 	if err := Verify(head.Head, TagAuditHead, "", c.keys); err != nil {
 		return c, err
 	}
 	if err := json.Unmarshal([]byte(head.Head.Data), &mark); err != nil {
 		return c, fmt.Errorf("read the export's head: %w", err)
 	}
-	c.marks = []api.AuditMark{mark}
+	c.marks = []api.AuditCheckpoint{mark}
 	return c, nil
 }
 
@@ -146,7 +146,7 @@ func (c *chain) next(e api.AuditEntry) {
 	if !ours && c.foreign == 0 {
 		c.foreign = e.Seq
 	}
-	c.Head = api.AuditMark{Seq: e.Seq, Hash: e.Hash, At: e.At}
+	c.Head = api.AuditCheckpoint{Seq: e.Seq, Hash: e.Hash, At: e.At}
 	for _, m := range c.marks {
 		if m.Seq == e.Seq && m.Hash != e.Hash {
 			c.find("entry %d is not the one that was noted: it, or one before it, was replaced", e.Seq)

@@ -52,10 +52,10 @@ type Keys map[string]ed25519.PublicKey
 func Verify(e api.Envelope, tag Tag, node string, keys Keys) error {
 	key, ok := keys[e.Key]
 	if !ok {
-		return api.Errorf(api.SignatureBad, "no signing key has the id %q", e.Key)
+		return api.Errorf(api.SignatureInvalid, "no signing key has the id %q", e.Key)
 	}
 	if len(node) > math.MaxUint16 || e.Seq <= 0 || !ed25519.Verify(key, signingInput(tag, node, e.Seq, []byte(e.Data)), e.Signature) {
-		return api.Errorf(api.SignatureBad, "the signature of %s %d does not verify", tag, e.Seq)
+		return api.Errorf(api.SignatureInvalid, "the signature of %s %d does not verify", tag, e.Seq)
 	}
 	return nil
 }

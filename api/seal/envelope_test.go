@@ -93,11 +93,11 @@ func TestForgedEnvelopesAreRefused(t *testing.T) {
 			node = strings.TrimSpace(c.node)
 		}
 		err := seal.Verify(e, tag, node, keys)
-		if c.good != (err == nil) || !c.good && !errors.Is(err, api.SignatureBad) {
+		if c.good != (err == nil) || !c.good && !errors.Is(err, api.SignatureInvalid) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := seal.Verify(sent, seal.TagCommand, "node_1", nil); !errors.Is(err, api.SignatureBad) {
+	if err := seal.Verify(sent, seal.TagCommand, "node_1", nil); !errors.Is(err, api.SignatureInvalid) {
 		t.Errorf("without any key: %v", err)
 	}
 }
@@ -107,7 +107,7 @@ func TestSigningInputHasOneReading(t *testing.T) {
 	signer, keys := newSigner(t)
 	e := signer.Sign(seal.TagCommand, "node_1", 7, []byte("2{}"))
 	e.Data = "{}"
-	if err := seal.Verify(e, seal.TagCommand, "node_12", keys); !errors.Is(err, api.SignatureBad) {
+	if err := seal.Verify(e, seal.TagCommand, "node_12", keys); !errors.Is(err, api.SignatureInvalid) {
 		t.Errorf("a byte of the data passed for the node's: %v", err)
 	}
 }

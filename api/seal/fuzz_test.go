@@ -18,7 +18,7 @@ import (
 
 // refusal is what foreign bytes may cause and nothing else.
 func refusal(err error) bool {
-	return errors.Is(err, api.SignatureBad) || errors.Is(err, api.StaleSignature) || errors.Is(err, api.ClockSkew)
+	return errors.Is(err, api.SignatureInvalid) || errors.Is(err, api.StaleSignature) || errors.Is(err, api.ClockSkew)
 }
 
 // Whatever stands in the headers of a request, its signature is taken only for
@@ -39,7 +39,7 @@ func FuzzVerifyRequest(f *testing.F) {
 		}
 		r.Header = good.Request.header()
 		for name, value := range map[string]string{
-			api.HeaderSignatureInput: input, api.HeaderSignature: signature, "Content-Type": kind, api.HeaderAgentInstance: instance,
+			api.HeaderSignatureInput: input, api.HeaderSignature: signature, "Content-Type": kind, api.HeaderAgentSession: instance,
 		} {
 			r.Header.Set(name, value)
 		}
@@ -69,7 +69,7 @@ func FuzzVerifyAnswer(f *testing.F) {
 		changed := wireMessage{Status: status, Body: body, Headers: map[string]string{
 			"signature-input": input, "signature": signature, "content-digest": digest,
 		}}
-		_, err := VerifyAnswer(changed.answer(), all[0].Request.request(), keys)
+		_, err := VerifyResponse(changed.answer(), all[0].Request.request(), keys)
 		signed := slices.ContainsFunc(all, func(c answerCase) bool {
 			h := c.Answer.Headers
 			return c.Answer.Status == status && h["signature-input"] == input && h["signature"] == signature && bytes.Equal(c.Answer.Body, body)

@@ -84,11 +84,11 @@ func read(h http.Header, covered []component, tag string) (p parameters, signatu
 	}
 	found := said.FindStringSubmatch(text)
 	if found == nil {
-		return p, nil, api.Errorf(api.SignatureBad, "%s lacks created, nonce or keyid, or has them in another order or form", api.HeaderSignatureInput)
+		return p, nil, api.Errorf(api.SignatureInvalid, "%s lacks created, nonce or keyid, or has them in another order or form", api.HeaderSignatureInput)
 	}
 	p = parameters{nonce: found[2], key: found[3], tag: tag}
 	if p.created, err = strconv.ParseInt(found[1], 10, 64); err != nil || text != label+p.input(covered) {
-		return p, nil, api.Errorf(api.SignatureBad, "%s of this message must be %s", api.HeaderSignatureInput, label+p.input(covered))
+		return p, nil, api.Errorf(api.SignatureInvalid, "%s of this message must be %s", api.HeaderSignatureInput, label+p.input(covered))
 	}
 	if text, err = single(h, api.HeaderSignature); err != nil {
 		return p, nil, err
@@ -97,7 +97,7 @@ func read(h http.Header, covered []component, tag string) (p parameters, signatu
 	text, closed := strings.CutSuffix(text, ":")
 	signature, err = base64.StdEncoding.Strict().DecodeString(text)
 	if !labelled || !closed || err != nil {
-		return p, nil, api.Errorf(api.SignatureBad, "%s must be %s:…: with 64 bytes in base64, and nothing else", api.HeaderSignature, label)
+		return p, nil, api.Errorf(api.SignatureInvalid, "%s must be %s:…: with 64 bytes in base64, and nothing else", api.HeaderSignature, label)
 	}
 	return p, signature, nil
 }
@@ -115,11 +115,11 @@ func (p parameters) at() time.Time { return time.Unix(p.created, 0).UTC() }
 func single(h http.Header, name string) (string, error) {
 	values := h.Values(name)
 	if len(values) != 1 || values[0] == "" {
-		return "", api.Errorf(api.SignatureBad, "%s must be there once in a signed message", name)
+		return "", api.Errorf(api.SignatureInvalid, "%s must be there once in a signed message", name)
 	}
 	value := values[0]
 	if strings.Trim(value, " ") != value || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return "", api.Errorf(api.SignatureBad, "%s must be printable ASCII without blanks around it", name)
+		return "", api.Errorf(api.SignatureInvalid, "%s must be printable ASCII without blanks around it", name)
 	}
 	return value, nil
 }
@@ -149,7 +149,7 @@ func buffer(body *io.ReadCloser) ([]byte, error) {
 	defer (*body).Close()
 	text, err := io.ReadAll(io.LimitReader(*body, api.MaxBody+1))
 	if err != nil {
-		return nil, api.Errorf(api.Invalid, "the body could not be read to its end").Because(err)
+		return nil, api.Errorf(api.Invalid, "the body could not be read to its end").WithCause(err)
 	}
 	if len(text) > api.MaxBody {
 		return nil, api.Errorf(api.TooLarge, "the body is larger than %d bytes", api.MaxBody)
@@ -167,7 +167,7 @@ func checkBody(h http.Header, body *io.ReadCloser) error {
 		return err
 	}
 	if want, err := single(h, api.HeaderDigest); err != nil || want != digest(text) {
-		return api.Errorf(api.SignatureBad, "%s must be %s for the body that came", api.HeaderDigest, digest(text))
+		return api.Errorf(api.SignatureInvalid, "%s must be %s for the body that came", api.HeaderDigest, digest(text))
 	}
 	return nil
 }

@@ -123,13 +123,13 @@ func TestPinIsOfTheWholeCertificate(t *testing.T) {
 		"of the key": seal.Pin(hex.EncodeToString(key[:])), "of another CA": seal.PinOf(newCA(t)), "none": "",
 	} {
 		_, _, err := seal.OpenTrust(signer.Sign(seal.TagTrust, "", 1, data), "", pin)
-		if !errors.Is(err, api.SignatureBad) {
+		if !errors.Is(err, api.SignatureInvalid) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	for _, text := range []string{"", "{", "[]", `{"cas": 7}`} {
 		_, _, err := seal.OpenTrust(signer.Sign(seal.TagTrust, "", 1, []byte(text)), "", seal.PinOf(ca))
-		if !errors.Is(err, api.SignatureBad) {
+		if !errors.Is(err, api.SignatureInvalid) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

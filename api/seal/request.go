@@ -63,12 +63,12 @@ func VerifyRequest(r *http.Request, now time.Time, key func(hash string) (ed2551
 		return s, err
 	}
 	if !p.verifies(covered, signature, public) {
-		return s, api.Errorf(api.SignatureBad, "the request's signature does not verify")
+		return s, api.Errorf(api.SignatureInvalid, "the request's signature does not verify")
 	}
 	switch age := now.Sub(p.at()); {
-	case age > api.SignatureLife:
+	case age > api.SignatureTTL:
 		return s, api.Errorf(api.StaleSignature, "the request was signed at %s and it is %s: sign it anew, by the server's clock", p.at(), now.UTC())
-	case age < -api.SignatureLife:
+	case age < -api.SignatureTTL:
 		return s, api.Errorf(api.ClockSkew, "the request was signed at %s and it is only %s: sign it anew, by the server's clock", p.at(), now.UTC())
 	}
 	if err := VerifyBody(r); err != nil {
@@ -95,7 +95,7 @@ func coveredByRequest(r *http.Request) ([]component, error) {
 		{`"content-digest"`, api.HeaderDigest, false},
 		{`"x-protocol"`, api.HeaderProtocol, false},
 		{`"x-agent-version"`, api.HeaderAgentVersion, false},
-		{`"x-agent-instance"`, api.HeaderAgentInstance, false},
+		{`"x-agent-instance"`, api.HeaderAgentSession, false},
 		{`"content-type"`, "Content-Type", true},
 		{`"content-encoding"`, "Content-Encoding", true},
 		{`"if-none-match"`, "If-None-Match", true},

@@ -46,7 +46,7 @@ func heartbeat(t *testing.T, server string, body io.Reader) *http.Request {
 	}
 	r.Header.Set(api.HeaderProtocol, "1")
 	r.Header.Set(api.HeaderAgentVersion, "0.1.0")
-	r.Header.Set(api.HeaderAgentInstance, "e.1.r")
+	r.Header.Set(api.HeaderAgentSession, "e.1.r")
 	r.Header.Set("Content-Type", "application/json")
 	return r
 }
@@ -65,7 +65,7 @@ func TestSignaturesHoldBehindAProxy(t *testing.T) {
 		if err != nil || readErr != nil || who.Key != seal.KeyHash(key.Public().(ed25519.PublicKey)) || len(who.Nonce) < 16 || !who.Created.Equal(signedAt) {
 			t.Errorf("%+v, %v, %v", who, err, readErr)
 		}
-		if err := signer.SignAnswer(w.Header(), r, http.StatusCreated, body, signedAt.Add(time.Second)); err != nil {
+		if err := signer.SignResponse(w.Header(), r, http.StatusCreated, body, signedAt.Add(time.Second)); err != nil {
 			t.Error(err)
 		}
 		w.WriteHeader(http.StatusCreated)
@@ -97,7 +97,7 @@ func TestSignaturesHoldBehindAProxy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		signed, err := seal.VerifyAnswer(answer, r, keys)
+		signed, err := seal.VerifyResponse(answer, r, keys)
 		got, readErr := io.ReadAll(answer.Body)
 		if err != nil || readErr != nil || !signed.Equal(signedAt.Add(time.Second)) || !bytes.Equal(got, body) || answer.ProtoMajor != 2 {
 			t.Errorf("%s: %q over %s, signed at %s, %v, %v", name, got, answer.Proto, signed, err, readErr)
@@ -111,7 +111,7 @@ func TestAnswerToHeadHasNoBody(t *testing.T) {
 	signer, keys := newSigner(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body := []byte("{}")
-		if err := signer.SignAnswer(w.Header(), r, http.StatusNotFound, body, signedAt); err != nil {
+		if err := signer.SignResponse(w.Header(), r, http.StatusNotFound, body, signedAt); err != nil {
 			t.Error(err)
 		}
 		w.WriteHeader(http.StatusNotFound)
@@ -128,7 +128,7 @@ func TestAnswerToHeadHasNoBody(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := seal.VerifyAnswer(answer, r, keys); err != nil {
+		if _, err := seal.VerifyResponse(answer, r, keys); err != nil {
 			t.Errorf("%s: %v", method, err)
 		}
 	}
@@ -164,15 +164,15 @@ func TestSignedRequestsThatAreRefused(t *testing.T) {
 		"unknown key":         {key: other, want: api.NodeUnknown},
 		"too large":           {change: func(r *http.Request) { r.Body = io.NopCloser(strings.NewReader(strings.Repeat("x", api.MaxBody+1))) }, want: api.TooLarge},
 		"body that breaks":    {change: func(r *http.Request) { r.Body = io.NopCloser(iotest.ErrReader(broken)) }, want: broken},
-		"no body any more":    {change: func(r *http.Request) { r.Body = nil }, want: api.SignatureBad},
-		"no signature":        {change: func(r *http.Request) { r.Header.Del(api.HeaderSignature) }, want: api.SignatureBad},
-		"two signatures":      {change: func(r *http.Request) { r.Header.Add(api.HeaderSignature, r.Header.Get(api.HeaderSignature)) }, want: api.SignatureBad},
-		"another's too":       {change: func(r *http.Request) { r.Header[api.HeaderSignature][0] += ", proxy=:AAAA:" }, want: api.SignatureBad},
-		"half a signature":    {change: func(r *http.Request) { r.Header.Set(api.HeaderSignature, "beckon=:AAAA:") }, want: api.SignatureBad},
-		"no input":            {change: func(r *http.Request) { r.Header.Del(api.HeaderSignatureInput) }, want: api.SignatureBad},
-		"input of others":     {change: func(r *http.Request) { r.Header.Set(api.HeaderSignatureInput, `sig1=();created=1`) }, want: api.SignatureBad},
-		"a header twice":      {change: func(r *http.Request) { r.Header.Add(api.HeaderProtocol, "2") }, want: api.SignatureBad},
-		"a header of no text": {change: func(r *http.Request) { r.Header.Set(api.HeaderAgentVersion, "0.1.0\n\"x\": y") }, want: api.SignatureBad},
+		"no body any more":    {change: func(r *http.Request) { r.Body = nil }, want: api.SignatureInvalid},
+		"no signature":        {change: func(r *http.Request) { r.Header.Del(api.HeaderSignature) }, want: api.SignatureInvalid},
+		"two signatures":      {change: func(r *http.Request) { r.Header.Add(api.HeaderSignature, r.Header.Get(api.HeaderSignature)) }, want: api.SignatureInvalid},
+		"another's too":       {change: func(r *http.Request) { r.Header[api.HeaderSignature][0] += ", proxy=:AAAA:" }, want: api.SignatureInvalid},
+		"half a signature":    {change: func(r *http.Request) { r.Header.Set(api.HeaderSignature, "beckon=:AAAA:") }, want: api.SignatureInvalid},
+		"no input":            {change: func(r *http.Request) { r.Header.Del(api.HeaderSignatureInput) }, want: api.SignatureInvalid},
+		"input of others":     {change: func(r *http.Request) { r.Header.Set(api.HeaderSignatureInput, `sig1=();created=1`) }, want: api.SignatureInvalid},
+		"a header twice":      {change: func(r *http.Request) { r.Header.Add(api.HeaderProtocol, "2") }, want: api.SignatureInvalid},
+		"a header of no text": {change: func(r *http.Request) { r.Header.Set(api.HeaderAgentVersion, "0.1.0\n\"x\": y") }, want: api.SignatureInvalid},
 	} {
 		r := heartbeat(t, "", strings.NewReader(`{"n": 1}`))
 		if c.key == nil {
@@ -196,11 +196,11 @@ func TestWhatCannotBeSigned(t *testing.T) {
 	key, _ := identity(t)
 	signer, _ := newSigner(t)
 	r := heartbeat(t, "", nil)
-	if err := signer.SignAnswer(http.Header{}, r, 200, nil, signedAt); !errors.Is(err, api.SignatureBad) {
+	if err := signer.SignResponse(http.Header{}, r, 200, nil, signedAt); !errors.Is(err, api.SignatureInvalid) {
 		t.Errorf("an answer that is bound to no request: %v", err)
 	}
-	r.Header.Del(api.HeaderAgentInstance)
-	if err := seal.SignRequest(r, key, signedAt); !errors.Is(err, api.SignatureBad) || !strings.Contains(err.Error(), api.HeaderAgentInstance) {
+	r.Header.Del(api.HeaderAgentSession)
+	if err := seal.SignRequest(r, key, signedAt); !errors.Is(err, api.SignatureInvalid) || !strings.Contains(err.Error(), api.HeaderAgentSession) {
 		t.Errorf("a request without its instance: %v", err)
 	}
 }
@@ -209,10 +209,10 @@ func TestWhatCannotBeSigned(t *testing.T) {
 // a body that is not the digest's.
 func TestBodyOfAJoinIsHeldToItsDigest(t *testing.T) {
 	r := httptest.NewRequest(http.MethodPost, api.Join.Path, strings.NewReader("sealed"))
-	if err := seal.VerifyBody(r); !errors.Is(err, api.SignatureBad) {
+	if err := seal.VerifyBody(r); !errors.Is(err, api.SignatureInvalid) {
 		t.Errorf("without a digest: %v", err)
 	}
-	for body, want := range map[string]error{"sealed": nil, "other": api.SignatureBad} {
+	for body, want := range map[string]error{"sealed": nil, "other": api.SignatureInvalid} {
 		r, sum := httptest.NewRequest(http.MethodPost, api.Join.Path, strings.NewReader(body)), sha256.Sum256([]byte("sealed"))
 		r.Header.Set(api.HeaderDigest, api.Digest(sum[:]))
 		if err := seal.VerifyBody(r); !errors.Is(err, want) {

@@ -13,7 +13,7 @@ import (
 func VerifyRevoked(err error, node string, keys Keys) error {
 	problem, ours := errors.AsType[*api.Error](err)
 	if !ours || problem.Code != api.NodeRevoked || problem.Revoked == nil {
-		return api.Errorf(api.SignatureBad, "nothing that is signed says that node %s was revoked", node)
+		return api.Errorf(api.SignatureInvalid, "nothing that is signed says that node %s was revoked", node)
 	}
 	return Verify(*problem.Revoked, TagRevoked, node, keys)
 }

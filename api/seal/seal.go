@@ -31,7 +31,7 @@ func ParseRecipient(key []byte) (*ecdh.PublicKey, error) {
 		return nil, api.Errorf(api.Invalid, "an encryption key is 32 bytes of X25519, and this has %d", len(key))
 	}
 	if _, err := Seal(recipient, nil, nil); err != nil {
-		return nil, api.Errorf(api.Invalid, "the encryption key hides nothing: make a new one").Because(err)
+		return nil, api.Errorf(api.Invalid, "the encryption key hides nothing: make a new one").WithCause(err)
 	}
 	return recipient, nil
 }
@@ -55,7 +55,7 @@ func Open(key *ecdh.PrivateKey, info Info, sealed []byte) ([]byte, error) {
 	}
 	plaintext, err := hpke.Open(own, hpke.HKDFSHA256(), hpke.AES256GCM(), info, sealed)
 	if err != nil {
-		return nil, api.Errorf(api.Invalid, "the seal does not open: it is for another key or another place, or was changed on the way").Because(err)
+		return nil, api.Errorf(api.Invalid, "the seal does not open: it is for another key or another place, or was changed on the way").WithCause(err)
 	}
 	return plaintext, nil
 }

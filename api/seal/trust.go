@@ -24,16 +24,16 @@ import (
 // others do not read.
 var SignerUsage = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 32473, 2451, 1}
 
-// Trusted is what a node holds against all that claims to come from its
+// TrustStore is what a node holds against all that claims to come from its
 // server.
-type Trusted struct {
+type TrustStore struct {
 	Generation int64
 	CAs        []*x509.Certificate // the newest first
 	Keys       Keys
 }
 
 // Pool holds the CAs, the only roots of each verification.
-func (t Trusted) Pool() *x509.CertPool {
+func (t TrustStore) Pool() *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, ca := range t.CAs {
 		pool.AddCert(ca)
@@ -42,7 +42,7 @@ func (t Trusted) Pool() *x509.CertPool {
 }
 
 // Pins are the fingerprints of the CAs, in their order.
-func (t Trusted) Pins() (pins []Pin) {
+func (t TrustStore) Pins() (pins []Pin) {
 	for _, ca := range t.CAs {
 		pins = append(pins, PinOf(ca))
 	}
@@ -80,7 +80,7 @@ func spki[K PublicKey](key K) []byte {
 // pinned CA must be among its CAs, and the key that signed it certified by that
 // CA. Another CA counts only where the pinned one vouches for it. The error is
 // api.SignatureBad.
-func OpenTrust(e api.Envelope, node string, pin Pin) (t Trusted, doc api.TrustDocument, err error) {
+func OpenTrust(e api.Envelope, node string, pin Pin) (t TrustStore, doc api.TrustDocument, err error) {
 	// The document names the key that signed it, so it is read before it is
 	// verified; nothing of it is kept until it is.
 	if doc, err = readTrust(e); err != nil {
@@ -101,10 +101,10 @@ func OpenTrust(e api.Envelope, node string, pin Pin) (t Trusted, doc api.TrustDo
 	return t, doc, err
 }
 
-// Next is what a node trusts after another trust document, which those keys must
+// Update is what a node trusts after another trust document, which those keys must
 // have signed that it trusts now. The error is api.SignatureBad, also for a document
 // that is older than what is in force: nobody can set a node back.
-func (t Trusted) Next(e api.Envelope, node string) (next Trusted, doc api.TrustDocument, err error) {
+func (t TrustStore) Update(e api.Envelope, node string) (next TrustStore, doc api.TrustDocument, err error) {
 	if err := Verify(e, TagTrust, node, t.Keys); err != nil {
 		return t, doc, err
 	}
@@ -112,7 +112,7 @@ func (t Trusted) Next(e api.Envelope, node string) (next Trusted, doc api.TrustD
 		return t, doc, err
 	}
 	if doc.Generation < t.Generation {
-		return t, doc, api.Errorf(api.SignatureBad, "the trust document is of generation %d, and %d is in force", doc.Generation, t.Generation)
+		return t, doc, api.Errorf(api.SignatureInvalid, "the trust document is of generation %d, and %d is in force", doc.Generation, t.Generation)
 	}
 	next, err = t.follow(doc)
 	return next, doc, err
@@ -120,7 +120,7 @@ func (t Trusted) Next(e api.Envelope, node string) (next Trusted, doc api.TrustD
 
 func readTrust(e api.Envelope) (doc api.TrustDocument, err error) {
 	if err := json.Unmarshal([]byte(e.Data), &doc); err != nil {
-		return doc, api.Errorf(api.SignatureBad, "the trust document cannot be read").Because(err)
+		return doc, api.Errorf(api.SignatureInvalid, "the trust document cannot be read").WithCause(err)
 	}
 	return doc, nil
 }
@@ -128,7 +128,7 @@ func readTrust(e api.Envelope) (doc api.TrustDocument, err error) {
 // follow takes from a verified document the CAs that are trusted already, those
 // that one of these vouches for, and the signing keys of both. A document alone
 // brings no CA: the key that signed it may be in other hands than the CA's.
-func (t Trusted) follow(doc api.TrustDocument) (next Trusted, err error) {
+func (t TrustStore) follow(doc api.TrustDocument) (next TrustStore, err error) {
 	next.Generation = doc.Generation
 	for _, text := range doc.CAs {
 		if ca, err := ParseCertificate(text); err == nil && ca.IsCA && t.vouchesFor(ca, doc.CrossCertificates) {
@@ -136,7 +136,7 @@ func (t Trusted) follow(doc api.TrustDocument) (next Trusted, err error) {
 		}
 	}
 	if len(next.CAs) == 0 {
-		return t, api.Errorf(api.SignatureBad, "the trust document has no CA that is trusted here, or that such a one vouches for")
+		return t, api.Errorf(api.SignatureInvalid, "the trust document has no CA that is trusted here, or that such a one vouches for")
 	}
 	if next.Keys, err = SigningKeys(doc.SigningCertificates, next.Pool()); err != nil {
 		return t, err
@@ -144,7 +144,7 @@ func (t Trusted) follow(doc api.TrustDocument) (next Trusted, err error) {
 	return next, nil
 }
 
-func (t Trusted) vouchesFor(ca *x509.Certificate, cross []string) bool {
+func (t TrustStore) vouchesFor(ca *x509.Certificate, cross []string) bool {
 	if slices.ContainsFunc(t.CAs, ca.Equal) {
 		return true
 	}
@@ -173,7 +173,7 @@ func SigningKeys(certificates []string, roots *x509.CertPool) (Keys, error) {
 		keys[KeyID(key)] = key
 	}
 	if len(keys) == 0 {
-		return nil, api.Errorf(api.SignatureBad, "no signing certificate is one of this cluster's: %v", refused)
+		return nil, api.Errorf(api.SignatureInvalid, "no signing certificate is one of this cluster's: %v", refused)
 	}
 	return keys, nil
 }
@@ -185,7 +185,7 @@ func pinned(cas []string, pin Pin) (*x509.Certificate, error) {
 			return ca, nil
 		}
 	}
-	return nil, api.Errorf(api.SignatureBad, "none of the trust document's CAs has the pinned fingerprint %s", pin)
+	return nil, api.Errorf(api.SignatureInvalid, "none of the trust document's CAs has the pinned fingerprint %s", pin)
 }
 
 // signingKey takes a certificate for a signer's only when the signer's usage

@@ -113,20 +113,20 @@ func freshRequests(t *testing.T) []requestCase {
 	refuse("30 s later", "", func(c *requestCase) { c.Now += 30; c.Base = good.Base })
 	refuse("31 s later", api.StaleSignature, func(c *requestCase) { c.Now += 31 })
 	refuse("31 s before", api.ClockSkew, func(c *requestCase) { c.Now -= 31 })
-	refuse("with another method", api.SignatureBad, func(c *requestCase) { c.Request.Method = "PUT" })
-	refuse("with another path", api.SignatureBad, func(c *requestCase) { c.Request.Target = "/agent/v1/report" })
-	refuse("with a query", api.SignatureBad, func(c *requestCase) { c.Request.Target += "?force=1" })
-	refuse("with another body", api.SignatureBad, func(c *requestCase) { c.Request.Body = []byte("{}") })
-	refuse("with another instance", api.SignatureBad, func(c *requestCase) {
+	refuse("with another method", api.SignatureInvalid, func(c *requestCase) { c.Request.Method = "PUT" })
+	refuse("with another path", api.SignatureInvalid, func(c *requestCase) { c.Request.Target = "/agent/v1/report" })
+	refuse("with a query", api.SignatureInvalid, func(c *requestCase) { c.Request.Target += "?force=1" })
+	refuse("with another body", api.SignatureInvalid, func(c *requestCase) { c.Request.Body = []byte("{}") })
+	refuse("with another instance", api.SignatureInvalid, func(c *requestCase) {
 		c.Request = c.Request.with(map[string]string{"x-agent-instance": "lab7.2.a1"})
 	})
-	refuse("with a header that is not covered and should be", api.SignatureBad, func(c *requestCase) {
+	refuse("with a header that is not covered and should be", api.SignatureInvalid, func(c *requestCase) {
 		c.Request = c.Request.with(map[string]string{"content-encoding": "gzip"})
 	})
-	refuse("without its version", api.SignatureBad, func(c *requestCase) {
+	refuse("without its version", api.SignatureInvalid, func(c *requestCase) {
 		c.Request = c.Request.with(map[string]string{"x-agent-version": ""})
 	})
-	refuse("with parameters in another order", api.SignatureBad, func(c *requestCase) {
+	refuse("with parameters in another order", api.SignatureInvalid, func(c *requestCase) {
 		text := strings.Replace(c.Request.Headers["signature-input"], `;alg="ed25519"`, "", 1)
 		c.Request = c.Request.with(map[string]string{"signature-input": text + `;alg="ed25519"`})
 	})
@@ -187,7 +187,7 @@ func freshAnswers(t *testing.T) []answerCase {
 		signer := signerOf(signingSeed)
 		c.Seed, c.PublicKey, c.KeyID = signingSeed, hexed(publicOf(signingSeed)), signer.ID
 		h, r := c.Answer.header(), c.Request.request()
-		if err := signer.SignAnswer(h, r, c.Answer.Status, c.Answer.Body, time.Unix(vectorNow, 0)); err != nil {
+		if err := signer.SignResponse(h, r, c.Answer.Status, c.Answer.Body, time.Unix(vectorNow, 0)); err != nil {
 			t.Fatal(err)
 		}
 		covered, _ := coveredByAnswer(h, r, c.Answer.Status)
@@ -212,7 +212,7 @@ func freshAnswers(t *testing.T) []answerCase {
 func TestAnswerVectors(t *testing.T) {
 	for _, c := range vectors(t, "answer.json", func() []answerCase { return freshAnswers(t) }) {
 		answer, r, public := c.Answer.answer(), c.Request.request(), ed25519.PublicKey(c.PublicKey)
-		_, err := VerifyAnswer(answer, r, Keys{c.KeyID: public})
+		_, err := VerifyResponse(answer, r, Keys{c.KeyID: public})
 		if (err != nil) != (c.Refused == "weather") || !public.Equal(publicOf(c.Seed)) || KeyID(public) != c.KeyID {
 			t.Errorf("%s: %v; %s", c.Name, err, stale)
 		}

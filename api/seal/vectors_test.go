@@ -140,7 +140,7 @@ func freshEnvelopes() []envelopeCase {
 		"under an unknown key":                  func(c *envelopeCase) { c.Envelope.Key = KeyID(publicOf(identitySeed)) },
 	} {
 		bad := good
-		bad.Name, bad.Input, bad.Refused = name, nil, api.SignatureBad
+		bad.Name, bad.Input, bad.Refused = name, nil, api.SignatureInvalid
 		change(&bad)
 		cases = append(cases, bad)
 	}
@@ -258,9 +258,9 @@ func freshTrust(t *testing.T) []trustCase {
 		{Name: "in a rotation, by the old pin", Pin: PinOf(ca), Envelope: rotating(cross), Trusts: []Pin{PinOf(next), PinOf(ca)}},
 		{Name: "in a rotation, by the new pin", Pin: PinOf(next), Envelope: rotating(cross), Trusts: []Pin{PinOf(next)}},
 		{Name: "with a CA that vouches for itself", Pin: PinOf(ca), Envelope: rotating(next), Trusts: []Pin{PinOf(ca)}},
-		{Name: "under another pin", Pin: PinOf(signing), Envelope: good, Refused: api.SignatureBad},
-		{Name: "for nobody, taken by a node", Pin: PinOf(ca), NodeID: vectorNode, Envelope: good, Refused: api.SignatureBad},
-		{Name: "signed by a node that poses as the signer", Pin: PinOf(ca), Envelope: document(identitySeed, node, nil), Refused: api.SignatureBad},
+		{Name: "under another pin", Pin: PinOf(signing), Envelope: good, Refused: api.SignatureInvalid},
+		{Name: "for nobody, taken by a node", Pin: PinOf(ca), NodeID: vectorNode, Envelope: good, Refused: api.SignatureInvalid},
+		{Name: "signed by a node that poses as the signer", Pin: PinOf(ca), Envelope: document(identitySeed, node, nil), Refused: api.SignatureInvalid},
 	}
 }
 

@@ -61,7 +61,7 @@ func (s *server) look(b *testing.B, n node) (l latencies) {
 		return err
 	}
 	fetch := func() error {
-		_, err := client.Call(b.Context(), w.client, api.Commands, api.CommandsRequest{})
+		_, err := client.Call(b.Context(), w.client, api.FetchCommands, api.CommandsRequest{})
 		return err
 	}
 	each := func(do func() error) float64 {

@@ -21,7 +21,7 @@ func idle(b *testing.B, nodes []node, agents string) (end func()) {
 	var wg sync.WaitGroup
 	for _, w := range ways {
 		wg.Go(func() {
-			next := time.NewTimer(rand.N(api.HeartbeatPace))
+			next := time.NewTimer(rand.N(api.HeartbeatInterval))
 			defer next.Stop()
 			for {
 				select {
@@ -33,7 +33,7 @@ func idle(b *testing.B, nodes []node, agents string) (end func()) {
 					b.Errorf("idle node: %v", err)
 					return
 				}
-				next.Reset(api.HeartbeatPace)
+				next.Reset(api.HeartbeatInterval)
 			}
 		})
 	}

@@ -99,7 +99,7 @@ func (s *server) live(ctx context.Context, node string, w *way) error {
 	if err != nil {
 		return err
 	}
-	queue, err := client.Call(ctx, w.client, api.Commands, api.CommandsRequest{After: sent.Seq - 1})
+	queue, err := client.Call(ctx, w.client, api.FetchCommands, api.CommandsRequest{After: sent.Seq - 1})
 	if err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ func startAgent(b *testing.B, s *server) realAgent {
 		"--state", a.state, "--docker", "unix://"+filepath.Join(b.TempDir(), "no-engine.sock"))
 	wait.For(b, "the agent", func() error {
 		now, err := client.Call(b.Context(), s.operator, api.GetNode, api.NodeRequest{Node: a.id})
-		if err == nil && (now.Wake == nil || now.Wake.Rung != "stream") {
+		if err == nil && (now.Wake == nil || now.Wake.Transport != "stream") {
 			err = fmt.Errorf("its stream is not known: %+v", now.Wake)
 		}
 		return err
@@ -91,7 +91,7 @@ func (a realAgent) wake(b *testing.B, w *way) (sent map[string]time.Time, wire [
 		breathe()
 		at := time.Now()
 		res, err := client.Call(b.Context(), a.server.operator, api.SendCommand, stopCommand(a.id))
-		if err != nil || !res.State.Ended() {
+		if err != nil || !res.State.Terminal() {
 			b.Fatalf("send command: it is %s, %v", res.State, err)
 		}
 		if i >= cold {
@@ -106,7 +106,7 @@ func roundTrips(b *testing.B, w *way) time.Duration {
 	b.Helper()
 	began := time.Now()
 	for _, method := range []string{http.MethodPost, http.MethodGet, http.MethodPost} {
-		if err := w.do(b.Context(), method, api.Commands.Path, nil); err != nil {
+		if err := w.do(b.Context(), method, api.FetchCommands.Path, nil); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -119,7 +119,7 @@ func breathe() { pause(10*time.Millisecond + rand.N(10*time.Millisecond)) }
 // stopCommand stops an app that is not there: the command that does least.
 func stopCommand(node string) api.SendCommandRequest {
 	return api.SendCommandRequest{
-		Write: api.Write{Wait: 30}, Node: node, Kind: api.Stop.Name(), Payload: json.RawMessage(`{"app_id": "app_bench", "app": "bench"}`),
+		WriteOptions: api.WriteOptions{Wait: 30}, Node: node, Kind: api.Stop.Name(), Payload: json.RawMessage(`{"app_id": "app_bench", "app": "bench"}`),
 	}
 }
 

@@ -157,7 +157,7 @@ func (n node) connect(agents string, http2 bool) *way {
 	header := http.Header{}
 	header.Set(api.HeaderProtocol, strconv.Itoa(api.Protocol))
 	header.Set(api.HeaderAgentVersion, "0.0.0-bench")
-	header.Set(api.HeaderAgentInstance, api.Instance{Epoch: "bench", Starts: 1, Random: "one"}.String())
+	header.Set(api.HeaderAgentSession, api.AgentSession{Epoch: "bench", Starts: 1, Random: "one"}.String())
 	header.Set("User-Agent", "beckon-agent/0.0.0-bench")
 	header.Set("Content-Type", "application/json")
 	return &way{client.New(agents, t, header), t}
@@ -215,8 +215,8 @@ func heartbeat(b *testing.B, hello bool) []byte {
 	b.Helper()
 	since := time.Now().UTC()
 	req := api.HeartbeatRequest{
-		CPUCores: 8, MemBytes: 32 << 30, DiskBytes: 512 << 30, N: 1,
-		Self: &api.Self{RSSBytes: 14 << 20, Goroutines: 21}, Wake: &api.Wake{Rung: "stream", Since: &since},
+		CPUCores: 8, MemBytes: 32 << 30, DiskBytes: 512 << 30, Seq: 1,
+		Process: &api.ProcessStats{RSSBytes: 14 << 20, Goroutines: 21}, Wake: &api.WakeStatus{Transport: "stream", Since: &since},
 		Applied: &api.Applied{Commands: since.UnixMilli()},
 	}
 	if hello {

@@ -135,7 +135,7 @@ func check(err error) string {
 }
 
 func checkWeather(w *client.IntermediaryError) string {
-	if w.Status == http.StatusBadRequest && strings.Contains(w.Beginning, "HTTP request to an HTTPS server") {
+	if w.Status == http.StatusBadRequest && strings.Contains(w.BodyPrefix, "HTTP request to an HTTPS server") {
 		return "it speaks TLS; the address begins with https://, not http://"
 	}
 	return "check the address and its port, and the proxies on the way (HTTPS_PROXY, NO_PROXY)"
@@ -165,7 +165,7 @@ func classify(ctx context.Context, err error) *Failure {
 		return f
 	}
 	if e, ok := errors.AsType[*api.Error](err); ok {
-		return &Failure{Exit: e.Code.Exit(), Code: string(e.Code), Detail: e.Detail, Hint: remedy(e.Code), cause: err, problem: e}
+		return &Failure{Exit: e.Code.ExitCode(), Code: string(e.Code), Detail: e.Detail, Hint: remedy(e.Code), cause: err, problem: e}
 	}
 	if network(err) {
 		return Unreachable(err)

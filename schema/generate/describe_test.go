@@ -23,9 +23,9 @@ func sourceOf(calls ...string) *source {
 
 func TestCallsThatAreNoJSON(t *testing.T) {
 	s := surfaces()[1]
-	s.calls = []api.Call{
-		api.Raw{Method: http.MethodPut, Path: "/api/v1/files/{id}", Takes: "application/gzip", ContentType: "application/json", Answer: logs{}},
-		api.Endpoint[api.AppRequest, api.Page[logs]]{Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", As: []string{"text/event-stream"}},
+	s.calls = []api.AnyEndpoint{
+		api.RawEndpoint{Method: http.MethodPut, Path: "/api/v1/files/{id}", RequestContentType: "application/gzip", ContentType: "application/json", Response: logs{}},
+		api.Endpoint[api.AppRequest, api.Page[logs]]{Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", AltContentTypes: []string{"text/event-stream"}},
 	}
 	document, err := s.document(sourceOf("PUT /api/v1/files/{id}", "GET /api/v1/apps/{app}/logs"))
 	if err != nil {
@@ -79,7 +79,7 @@ func (unsound) HTTPStatus() int { return http.StatusOK }
 // What cannot be described is named, all of it.
 func TestWhatCannotBeDescribed(t *testing.T) {
 	s := surfaces()[1]
-	s.calls = []api.Call{api.Endpoint[struct{}, unsound]{Method: http.MethodGet, Path: "/api/v1/try"}}
+	s.calls = []api.AnyEndpoint{api.Endpoint[struct{}, unsound]{Method: http.MethodGet, Path: "/api/v1/try"}}
 	_, err := s.document(sourceOf())
 	if err == nil {
 		t.Fatal("it was described")

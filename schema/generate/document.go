@@ -14,7 +14,7 @@ import (
 // surface is what one listener serves.
 type surface struct {
 	name, title, text string
-	calls             []api.Call
+	calls             []api.AnyEndpoint
 	server            object
 	scheme            member // how a caller proves who it is
 	strict            bool   // unknown members are refused
@@ -24,7 +24,7 @@ type surface struct {
 func surfaces() []surface {
 	return []surface{
 		{
-			name: "agent", title: "Beckon, agent surface", calls: api.AgentSurface,
+			name: "agent", title: "Beckon, agent surface", calls: api.AgentEndpoints,
 			text: "What an agent asks of its server, on the agent listener: TLS 1.3 under the cluster's own CA. " +
 				"PROTOCOL.md is the whole contract; this document holds its routes and types.\n\n" +
 				"A server may send members that are not described here, and ignores those that it does not know. " +
@@ -36,10 +36,10 @@ func surfaces() []surface {
 				{"type", "mutualTLS"},
 				{"description", "The node's certificate, which the join gave. It is judged with each request, not in the handshake."},
 			}},
-			headers: []string{api.HeaderProtocol, api.HeaderAgentVersion, api.HeaderAgentInstance},
+			headers: []string{api.HeaderProtocol, api.HeaderAgentVersion, api.HeaderAgentSession},
 		},
 		{
-			name: "operator", title: "Beckon, operator surface", calls: api.OperatorSurface, strict: true,
+			name: "operator", title: "Beckon, operator surface", calls: api.OperatorEndpoints, strict: true,
 			text: "What people and scripts ask of a server, on the operator listener. PROTOCOL.md section 13 says more.\n\n" +
 				"Members and query parameters that a call does not know are refused by name. A server may answer with " +
 				"members that are not described here. " + shared,

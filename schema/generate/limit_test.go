@@ -28,12 +28,12 @@ func valid() []any {
 		&api.ResultRequest{Result: api.Result{Status: api.OutcomeFailed}},
 		&api.Report{
 			Deployments: []api.DeploymentReport{{DeploymentID: "dep_1", State: api.DeploymentRunning}},
-			Found: []api.FoundInstance{{
+			UnexpectedInstances: []api.UnexpectedInstance{{
 				DeploymentReport: api.DeploymentReport{DeploymentID: "dep_1", State: api.DeploymentRunning}, AppID: "app_1", App: "web", Revision: 1,
 			}},
 			Events: []api.EventReport{{Kind: "k", Message: "m", At: time.Unix(0, 0)}},
 		},
-		&api.PostLogRequest{N: 1, DeploymentID: "dep_1", Lines: []api.LogLine{{At: time.Unix(0, 0), Stream: "stdout", Line: "l"}}},
+		&api.PostLogRequest{Seq: 1, DeploymentID: "dep_1", Lines: []api.LogLine{{At: time.Unix(0, 0), Stream: "stdout", Line: "l"}}},
 		&api.AbandonCommandRequest{Reason: "x"},
 		&api.CreateJoinTokenRequest{},
 		&api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead},
@@ -44,7 +44,7 @@ func valid() []any {
 		&api.AccessLogRequest{Uses: []api.AccessUse{{ID: "e.1.r.1", GrantID: "grant_1", At: time.Unix(0, 0)}}},
 		&api.CreateGrantRequest{
 			User: "deploy", Key: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJfSxAbPzjHcBD7sWqMhrlYlgLYcZzzXQMJ5oCkBQbmx",
-			Options: []string{"pty"}, Places: api.Places{Nodes: []string{"n"}, Labels: api.Labels{"a": "b"}},
+			Options: []string{"pty"}, NodeSelector: api.NodeSelector{Nodes: []string{"n"}, Labels: api.Labels{"a": "b"}},
 		},
 		&api.PutSettingsRequest{Settings: api.Settings{Tier: &tier, Servers: []string{"https://server"}}},
 		&api.PutNodeSettingsRequest{Settings: api.Settings{Tier: &tier, Servers: []string{"https://server"}}},
@@ -67,7 +67,7 @@ func TestLimitsAreHeld(t *testing.T) {
 		}
 		eachLimit(v.Elem(), "", func(name, tag string, field reflect.Value) { tryLimit(t, v, name, tag, field) })
 	}
-	for _, c := range slices.Concat(api.AgentSurface, api.OperatorSurface) {
+	for _, c := range slices.Concat(api.AgentEndpoints, api.OperatorEndpoints) {
 		request := c.Describe().Request
 		if request == nil || examples[request] {
 			continue
@@ -95,7 +95,7 @@ func eachLimit(v reflect.Value, path string, do func(name, tag string, field ref
 			do(name, tag, field)
 		}
 		switch {
-		case !decl.IsExported() || field.Type() == reflect.TypeFor[api.Write]() || field.Type() == reflect.TypeFor[time.Time]():
+		case !decl.IsExported() || field.Type() == reflect.TypeFor[api.WriteOptions]() || field.Type() == reflect.TypeFor[time.Time]():
 		case field.Kind() == reflect.Struct:
 			eachLimit(field, name, do)
 		case field.Kind() == reflect.Slice && field.Len() > 0 && field.Type().Elem().Kind() == reflect.Struct:

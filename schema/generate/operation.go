@@ -22,7 +22,7 @@ type describer struct {
 	problems   map[string]object // answers that refuse, by status and codes
 }
 
-func (d *describer) operation(call api.Description) object {
+func (d *describer) operation(call api.EndpointInfo) object {
 	v, ok := d.source.calls[call.Method+" "+call.Path]
 	if !ok || v.comment == "" {
 		d.schemas.problem("%s %s: no commented variable of package api declares it", call.Method, call.Path)
@@ -36,7 +36,7 @@ func (d *describer) operation(call api.Description) object {
 		o.add("description", v.comment)
 	}
 	switch {
-	case call.Open:
+	case call.Public:
 		o.add("security", list{})
 	case call.Scope != "":
 		o.add("security", list{object{{d.scheme.key, list{string(call.Scope)}}}})
@@ -44,7 +44,7 @@ func (d *describer) operation(call api.Description) object {
 	if p := d.parametersOf(call); len(p) > 0 {
 		o.add("parameters", p)
 	}
-	if call.Takes != "" {
+	if call.RequestContentType != "" {
 		o.add("requestBody", d.body(call))
 	}
 	return append(o, member{"responses", append(d.successes(call), d.refusals(call)...)})
@@ -56,9 +56,9 @@ func tag(path string) string {
 	return words[min(2, len(words)-1)]
 }
 
-func (d *describer) body(call api.Description) object {
+func (d *describer) body(call api.EndpointInfo) object {
 	if call.Request == nil {
-		return object{{"required", true}, {"content", content(call.Takes, object{})}}
+		return object{{"required", true}, {"content", content(call.RequestContentType, object{})}}
 	}
 	d.schemas.strict[nameOf(call.Request)] = d.strict
 	_, required := d.schemas.members(call.Request, false)
@@ -66,7 +66,7 @@ func (d *describer) body(call api.Description) object {
 	if len(required) > 0 {
 		body.add("required", true)
 	}
-	return append(body, member{"content", content(call.Takes, d.schemas.of(call.Request))})
+	return append(body, member{"content", content(call.RequestContentType, d.schemas.of(call.Request))})
 }
 
 func content(kind string, schema object) object { return object{{kind, object{{"schema", schema}}}} }
@@ -81,7 +81,7 @@ func texts(kinds []string) (all object) {
 
 var placeholder = regexp.MustCompile(`\{(\w+)\}`)
 
-func (d *describer) parametersOf(call api.Description) (all list) {
+func (d *describer) parametersOf(call api.EndpointInfo) (all list) {
 	for _, name := range d.surface.headers {
 		all = append(all, d.sharedParameter(name, d.agentHeader(name)))
 	}
@@ -103,7 +103,7 @@ func (d *describer) agentHeader(name string) object {
 		api.HeaderAgentVersion: {
 			{"type", "string"}, {"maxLength", 64}, {"description", "the version of the agent, for people"},
 		},
-		api.HeaderAgentInstance: {
+		api.HeaderAgentSession: {
 			{"type", "string"},
 			{"pattern", `^[A-Za-z0-9_-]{1,64}\.[0-9]+\.[A-Za-z0-9_-]{1,64}$`},
 			{"description", "which process of which node speaks, as epoch.starts.random (PROTOCOL.md section 1)"},
@@ -155,34 +155,34 @@ func (d *describer) sharedParameter(name string, p object) object {
 }
 
 // successes are the answers that are none of the problems.
-func (d *describer) successes(call api.Description) (all object) {
-	if call.Answer == nil {
+func (d *describer) successes(call api.EndpointInfo) (all object) {
+	if call.Response == nil {
 		return d.contents(call)
 	}
-	if implements[interface{ HTTPStatus() int }](call.Answer) != (len(call.Also) > 0) {
+	if implements[interface{ HTTPStatus() int }](call.Response) != (len(call.AltStatuses) > 0) {
 		d.schemas.problem("%s %s: Also must list the statuses that HTTPStatus of its answer may return beside Status", call.Method, call.Path)
 	}
-	for _, status := range slices.Sorted(slices.Values(append([]int{call.Status}, call.Also...))) {
+	for _, status := range slices.Sorted(slices.Values(append([]int{call.Status}, call.AltStatuses...))) {
 		text := http.StatusText(status)
-		if about := phrase(base(call.Answer), d.source.types[base(call.Answer)]); about != "" {
+		if about := phrase(base(call.Response), d.source.types[base(call.Response)]); about != "" {
 			text += ": " + about
 		}
 		if status == http.StatusAccepted {
 			text += ". What was asked still goes on"
 		}
-		answer := append(content(call.ContentType, d.schemas.of(call.Answer)), texts(call.As)...)
+		answer := append(content(call.ContentType, d.schemas.of(call.Response)), texts(call.AltContentTypes)...)
 		all.add(strconv.Itoa(status), object{{"description", text}, {"headers", headersOf(headersOfSuccess(call, status)...)}, {"content", answer}})
 	}
-	if implements[interface{ ETag() string }](call.Answer) {
+	if implements[interface{ ETag() string }](call.Response) {
 		all.add("304", notModified())
 	}
 	return all
 }
 
 // contents are the answers that hold no JSON, but a file or a stream.
-func (d *describer) contents(call api.Description) (all object) {
+func (d *describer) contents(call api.EndpointInfo) (all object) {
 	headers := map[int]object{call.Status: headersOf()}
-	for _, status := range call.Also {
+	for _, status := range call.AltStatuses {
 		headers[status] = headersOf()
 	}
 	if call.Ranges {
@@ -194,7 +194,7 @@ func (d *describer) contents(call api.Description) (all object) {
 	for _, status := range slices.Sorted(maps.Keys(headers)) {
 		answer := object{{"description", http.StatusText(status)}, {"headers", headers[status]}}
 		if call.Method != http.MethodHead {
-			answer.add("content", texts(append([]string{call.ContentType}, call.As...)))
+			answer.add("content", texts(append([]string{call.ContentType}, call.AltContentTypes...)))
 		}
 		all.add(strconv.Itoa(status), answer)
 	}
@@ -208,17 +208,17 @@ func notModified() object {
 	return object{{"description", "Not Modified: it is still what the caller has"}, {"headers", headersOf("ETag")}}
 }
 
-func headersOfSuccess(call api.Description, status int) (names []string) {
-	if implements[interface{ ETag() string }](call.Answer) {
+func headersOfSuccess(call api.EndpointInfo, status int) (names []string) {
+	if implements[interface{ ETag() string }](call.Response) {
 		names = append(names, "ETag")
 	}
-	if status != http.StatusOK && implements[interface{ Location() string }](call.Answer) {
+	if status != http.StatusOK && implements[interface{ Location() string }](call.Response) {
 		names = append(names, "Location")
 	}
-	if implements[interface{ Waited() bool }](call.Answer) {
+	if implements[interface{ Waited() bool }](call.Response) {
 		names = append(names, "Preference-Applied")
 	}
-	if slices.Contains(call.Codes(), api.KeyReused) {
+	if slices.Contains(call.Codes(), api.IdempotencyKeyReused) {
 		names = append(names, api.HeaderReplayed)
 	}
 	return names
@@ -227,7 +227,7 @@ func headersOfSuccess(call api.Description, status int) (names []string) {
 func implements[I any](t reflect.Type) bool { return t.Implements(reflect.TypeFor[I]()) }
 
 // refusals are the problems that may answer, by status.
-func (d *describer) refusals(call api.Description) (all object) {
+func (d *describer) refusals(call api.EndpointInfo) (all object) {
 	codes := call.Codes() // in the order of their statuses
 	for len(codes) > 0 {
 		status, n := codes[0].Status(), 1
@@ -250,7 +250,7 @@ func (d *describer) refusal(status int, codes []api.Code) object {
 		if i == 0 {
 			text += "\n"
 		}
-		text += fmt.Sprintf("\n* `%s`: %s", c, c.Meaning())
+		text += fmt.Sprintf("\n* `%s`: %s", c, c.Description())
 	}
 	d.problems[name] = object{
 		{"description", text},

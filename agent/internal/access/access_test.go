@@ -49,7 +49,7 @@ func signed(t *testing.T, by seal.Signer, keys ...api.AccessKey) api.Envelope {
 	for i := range keys {
 		keys[i].Key, keys[i].ExpiresAt = key, now.Add(time.Hour)
 	}
-	text, err := json.Marshal(api.AccessDocument{Cursor: 7, ServerTime: now, ValidUntil: now.Add(api.AccessLife), Keys: keys})
+	text, err := json.Marshal(api.AccessDocument{Cursor: 7, ServerTime: now, ValidUntil: now.Add(api.AccessDocumentTTL), Keys: keys})
 	if err != nil {
 		t.Fatal(err)
 	}

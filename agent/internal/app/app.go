@@ -103,7 +103,7 @@ func (s *Service) Runtimes(ctx context.Context) (versions map[string]string, hea
 		if known, ok := errors.AsType[*docker.Error](err); ok {
 			reason = known.Reason
 		}
-		health[name] = api.RuntimeHealth{Reason: string(reason), Message: api.Cut(err.Error(), api.MaxMessage)}
+		health[name] = api.RuntimeHealth{Reason: string(reason), Message: api.Truncate(err.Error(), api.MaxMessage)}
 	}
 	return versions, health
 }

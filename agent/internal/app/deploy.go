@@ -181,7 +181,7 @@ func (d *deployment) prove(ctx context.Context) error {
 				return err
 			}
 		}
-		seen, err := d.watch(ctx, d.target, d.p.Observe())
+		seen, err := d.watch(ctx, d.target, d.p.MinReady())
 		if seen.id != "" {
 			d.target = seen
 		}

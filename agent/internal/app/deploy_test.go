@@ -113,7 +113,7 @@ func testDeployFails(t *testing.T, b bench) {
 		p.Publish = listen(t, "127.0.0.1:0").Addr().String()
 	}, "is in use on this node", "revision 1 runs on")
 	b.failsAndKeeps(t, "too little time", tooLittle, func(n *node, p *api.DeployPayload) {
-		p.ObserveS = 200
+		p.MinReadyS = 200
 	}, "the time for it ran out", "revision 1 runs on")
 }
 
@@ -149,7 +149,7 @@ func (b bench) failsAndKeeps(t *testing.T, name string, limit time.Duration, spo
 		good := n.server("good")
 		i := n.deploy(good)
 		bad := n.server("bad")
-		bad.ObserveS = failing
+		bad.MinReadyS = failing
 		spoil(n, &bad)
 		ctx, cancel := context.WithTimeout(n.ctx, limit)
 		defer cancel()
@@ -187,7 +187,7 @@ func testDeployFixedPublish(t *testing.T, b bench) {
 		n.refuse(bad, "it exited with code 7", "revision 2 runs again", "oh")
 		n.answers(at, "two")
 		slow := server("four")
-		slow.ObserveS = 200
+		slow.MinReadyS = 200
 		ctx, cancel := context.WithTimeout(n.ctx, tooLittle)
 		defer cancel()
 		_, err := n.Deploy(ctx, slow)
@@ -233,7 +233,7 @@ func testDeployAgain(t *testing.T, b bench) {
 		old := n.server("old")
 		n.deploy(old)
 		p := n.server("new")
-		p.ObserveS = failing
+		p.MinReadyS = failing
 		ctx, stop := context.WithCancel(n.ctx)
 		ended := make(chan error)
 		go func() {
@@ -254,7 +254,7 @@ func testDeployAgain(t *testing.T, b bench) {
 		if got := n.made(); len(got) != 2 {
 			t.Fatalf("it did not leave things as they are: %q", got)
 		}
-		p.ObserveS = 1
+		p.MinReadyS = 1
 		if i := n.deploy(p); i.Restarts != 0 || !i.StartedAt.Before(left) {
 			t.Errorf("it was started again: %+v", i)
 		}

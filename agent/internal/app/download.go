@@ -59,7 +59,7 @@ func (d *downloading) all(ctx context.Context) error {
 			return fmt.Errorf("%d of %d bytes have come: %w; the last try: %w", d.have, d.archive.SizeBytes, ctx.Err(), err)
 		case full:
 			return disk.cause
-		case ours && problem.Next() == api.ThenGiveUp:
+		case ours && problem.NextAction() == api.ActionGiveUp:
 			return err
 		case d.have > before:
 			delay, short = firstWait, 0

@@ -127,7 +127,7 @@ func (n *node) next(steps ...string) api.DeployPayload {
 	n.rev++
 	p := api.DeployPayload{
 		DeploymentID: "dep_" + random(), AppID: n.app, App: "web", Revision: n.rev,
-		AppSpec: api.AppSpec{Image: n.bench.image, Command: steps, ObserveS: 1},
+		AppSpec: api.AppSpec{Image: n.bench.image, Command: steps, MinReadyS: 1},
 	}
 	if n.bench.runtime == api.RuntimeProcess {
 		p.Archive, p.Command = n.bench.archive.named(), append([]string{"./program"}, steps...)
@@ -167,7 +167,7 @@ const failing = 60
 // refuse deploys what must fail with an error that has all of words.
 func (n *node) refuse(p api.DeployPayload, words ...string) {
 	n.t.Helper()
-	p.ObserveS = failing
+	p.MinReadyS = failing
 	res, err := n.Deploy(n.ctx, p)
 	if err == nil {
 		n.t.Fatalf("revision %d succeeded: %+v", p.Revision, res)
@@ -305,8 +305,8 @@ func (n *node) report(p api.DeployPayload) api.DeploymentReport {
 	if len(silent) > 0 {
 		n.t.Fatal(silent)
 	}
-	told := slices.DeleteFunc(slices.Clone(all), func(f api.FoundInstance) bool { return f.State == "" })
-	if err := (api.Report{Found: told}).Validate(); err != nil {
+	told := slices.DeleteFunc(slices.Clone(all), func(f api.UnexpectedInstance) bool { return f.State == "" })
+	if err := (api.Report{UnexpectedInstances: told}).Validate(); err != nil {
 		n.t.Errorf("the report is not valid: %v", err)
 	}
 	for _, f := range all {

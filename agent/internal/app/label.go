@@ -29,7 +29,7 @@ func labels(node string, p plan) map[string]string {
 		labelNode: node, labelApp: p.AppID, labelAppName: p.App,
 		labelDeployment: p.DeploymentID, labelRevision: strconv.FormatInt(p.Revision, 10),
 		labelPort: strconv.Itoa(p.Port), labelPublish: p.publish,
-		labelWindow: strconv.Itoa(int(p.Observe().Seconds())), labelRestart: string(p.Restart),
+		labelWindow: strconv.Itoa(int(p.MinReady().Seconds())), labelRestart: string(p.Restart),
 		labelReplaces: p.replaces, labelSecrets: p.secrets, labelSpec: p.spec,
 	}
 }

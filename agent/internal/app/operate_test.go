@@ -83,7 +83,7 @@ func testRestart(t *testing.T, b bench) {
 	t.Run("of an instance that does not stay up", func(t *testing.T) {
 		n := b.node(t)
 		p := n.next("say", "hello", "later", "3", "wait", "1h")
-		p.ObserveS = 4 // in which the second life has time to begin
+		p.MinReadyS = 4 // in which the second life has time to begin
 		n.deploy(p)
 		_, err := n.restart()
 		hasWords(t, err, "web was restarted and failed: it exited with code 3", "hello")
@@ -176,7 +176,7 @@ func testObserve(t *testing.T, b bench) {
 	t.Run("one crash", func(t *testing.T) {
 		n := b.node(t)
 		p := n.next("first", "5", "wait", "1h")
-		p.ObserveS = 4 // for as long it is not trusted when it was started again
+		p.MinReadyS = 4 // for as long it is not trusted when it was started again
 		n.deploy(p)
 		n.tell(p)
 		var seen api.DeploymentReport

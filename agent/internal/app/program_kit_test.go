@@ -206,7 +206,7 @@ func beMortalAgent() {
 	})
 	_, err = s.Deploy(context.Background(), api.DeployPayload{
 		DeploymentID: "dep_mortal01", AppID: word[2], App: "web", Revision: 1,
-		AppSpec: api.AppSpec{Archive: archiveFile(data).named(), ObserveS: 1, Command: []string{"./program", "told", "say", "alone", "exit", "9"}},
+		AppSpec: api.AppSpec{Archive: archiveFile(data).named(), MinReadyS: 1, Command: []string{"./program", "told", "say", "alone", "exit", "9"}},
 	})
 	if err != nil {
 		panic(err)

@@ -355,10 +355,10 @@ func TestProgramLimits(t *testing.T) {
 	n := b.alone(t)
 	p := n.next("say", "alive", "wait", "300ms", "eat")
 	p.Resources = api.Resources{MemBytes: 32 << 20, CPUCores: 0.5}
-	p.ObserveS = 5
+	p.MinReadyS = 5
 	if controllers, _ := os.ReadFile("/sys/fs/cgroup/cgroup.controllers"); !strings.Contains(string(controllers), "memory") || os.Geteuid() != 0 {
 		n.does(&p, "wait", "1h")
-		p.ObserveS = 1
+		p.MinReadyS = 1
 		i := n.deploy(p)
 		if notes := strings.Join(i.Notes, "\n"); !strings.Contains(notes, "its memory limit is not enforced: ") || !strings.Contains(notes, "its cpu limit is not enforced: ") {
 			t.Errorf("without cgroups its notes are %q", i.Notes)
@@ -405,7 +405,7 @@ func TestChangeOfRuntime(t *testing.T) {
 func TestProgramWhosePortIsTakenMeanwhile(t *testing.T) {
 	n := bare(t).alone(t)
 	p := n.next("wait", "1h")
-	p.Port, p.ObserveS = 8080, 240
+	p.Port, p.MinReadyS = 8080, 240
 	ctx, cancel := context.WithCancel(n.ctx)
 	over := make(chan error, 1)
 	go func() {

@@ -12,7 +12,7 @@ import (
 // is here, and there is nothing to say of it yet: a command is at its app, whose
 // result says what becomes of it, or it is being started. silent are the runtimes
 // that did not answer: of what they run nothing is known.
-func (s *Service) Observe(ctx context.Context) (seen []api.FoundInstance, silent map[api.Runtime]error) {
+func (s *Service) Observe(ctx context.Context) (seen []api.UnexpectedInstance, silent map[api.Runtime]error) {
 	before := s.changing()
 	silent = map[api.Runtime]error{}
 	up := []instance{}

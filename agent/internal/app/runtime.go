@@ -144,8 +144,8 @@ func (i instance) report() api.RunningInstance {
 
 // found is all that is known of the instance, but for how it does. What cannot be read
 // of its spec is not known.
-func (i instance) found() api.FoundInstance {
-	f := api.FoundInstance{DeploymentReport: api.DeploymentReport{DeploymentID: i.deployment}, AppID: i.app, App: i.appName, Revision: i.revision}
+func (i instance) found() api.UnexpectedInstance {
+	f := api.UnexpectedInstance{DeploymentReport: api.DeploymentReport{DeploymentID: i.deployment}, AppID: i.app, App: i.appName, Revision: i.revision}
 	var spec api.AppSpec
 	if json.Unmarshal([]byte(i.spec), &spec) == nil && spec.Validate() == nil {
 		f.Spec = &spec

@@ -85,7 +85,7 @@ func On[P api.Payload, R any](d *Dispatcher, k api.Kind[P, R], do func(context.C
 
 // OnGiven is On for a kind whose commands are given secrets: those of the last ack.
 func OnGiven[P api.Payload, R any](d *Dispatcher, k api.Kind[P, R], do func(context.Context, P, ...api.SecretSet) (R, error), probe ...Probe[P, R]) {
-	if k.AfterCrash() == api.Probe && len(probe) == 0 {
+	if k.RecoveryPolicy() == api.RecoveryProbe && len(probe) == 0 {
 		return // Missing names it
 	}
 	d.kinds[k.Name()] = handler{k, func(payload json.RawMessage) (string, work, error) {
@@ -262,7 +262,7 @@ func (d *Dispatcher) ask(ctx context.Context, id string) (given []api.SecretSet,
 		return given, true, nil
 	}
 	problem, ok := errors.AsType[*api.Error](err)
-	if !ok || problem.Next() != api.ThenGiveUp {
+	if !ok || problem.NextAction() != api.ActionGiveUp {
 		return nil, false, err
 	}
 	d.Log.Info("command must not run", "command", id, "code", problem.Code)
@@ -282,7 +282,7 @@ func (d *Dispatcher) reject(e journal.Entry, cause error) error {
 // finish keeps a result, cut to what the server takes. What is no UTF-8 is
 // mended before: JSON would do so later, and make it longer.
 func (d *Dispatcher) finish(id string, r api.Result) error {
-	r.Error = api.Cut(strings.ToValidUTF8(r.Error, "\uFFFD"), api.MaxMessage)
+	r.Error = api.Truncate(strings.ToValidUTF8(r.Error, "\uFFFD"), api.MaxMessage)
 	if len(r.Output) > api.MaxOutput {
 		r.Output = nil
 	}

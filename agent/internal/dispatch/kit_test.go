@@ -204,7 +204,7 @@ func (r *rig) sign(node, document string) json.RawMessage {
 // command is a document.
 func (r *rig) command(id, kind, payload string) api.Command {
 	return api.Command{
-		ID: id, Kind: kind, CreatedAt: time.Now(), ExpiresAt: time.Now().Add(api.CommandLife), Payload: json.RawMessage(payload),
+		ID: id, Kind: kind, CreatedAt: time.Now(), ExpiresAt: time.Now().Add(api.DefaultCommandTTL), Payload: json.RawMessage(payload),
 	}
 }
 

@@ -199,7 +199,7 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 // must not run what has run (PROTOCOL.md section 6). The server not being
 // reachable is waiting, for as long as it takes.
 func (d *Dispatcher) permit(ctx context.Context, j *job, e *journal.Entry) (bool, error) {
-	if !j.resumed && d.Journal.Age(e.AcceptedAt) < api.PermitLife {
+	if !j.resumed && d.Journal.Age(e.AcceptedAt) < api.AckTTL {
 		return true, nil
 	}
 	for failures := 1; ; failures++ {
@@ -229,7 +229,7 @@ func (d *Dispatcher) askAgain(ctx context.Context, j *job, e *journal.Entry) (al
 // afterCrash says what becomes of a command that was running when its agent
 // died: again reports that it is to be run once more.
 func (d *Dispatcher) afterCrash(ctx context.Context, j *job, e *journal.Entry) (r api.Result, again bool) {
-	if j.kind.AfterCrash() == api.Probe {
+	if j.kind.RecoveryPolicy() == api.RecoveryProbe {
 		seen := d.look(ctx, j)
 		switch {
 		case seen.err != nil:
@@ -239,7 +239,7 @@ func (d *Dispatcher) afterCrash(ctx context.Context, j *job, e *journal.Entry) (
 		}
 	}
 	switch {
-	case j.kind.AfterCrash() == api.Never:
+	case j.kind.RecoveryPolicy() == api.RecoveryNone:
 		return d.interrupted(e, "the agent ended while it ran"), false
 	case e.Attempt >= maxAttempts:
 		return d.interrupted(e, fmt.Sprintf("the agent ended %d times while it ran", e.Attempt)), false
@@ -296,7 +296,7 @@ func (d *Dispatcher) look(ctx context.Context, j *job) ending {
 // guard bounds what a kind does. One that does not end when its time is over, on a
 // disk that hangs perhaps, is left to itself: the command ends all the same.
 func (d *Dispatcher) guard(ctx context.Context, j *job, do func(context.Context) ending) (e ending) {
-	bounded, cancel := context.WithTimeout(ctx, j.kind.Deadline())
+	bounded, cancel := context.WithTimeout(ctx, j.kind.Timeout())
 	defer cancel()
 	ended := make(chan ending, 1)
 	go func() { ended <- d.safely(bounded, j, do) }()
@@ -311,7 +311,7 @@ func (d *Dispatcher) guard(ctx context.Context, j *job, do func(context.Context)
 		}
 	}
 	if e.err != nil && ctx.Err() == nil && bounded.Err() != nil {
-		e.err = fmt.Errorf("it took longer than %v: %w", j.kind.Deadline(), e.err)
+		e.err = fmt.Errorf("it took longer than %v: %w", j.kind.Timeout(), e.err)
 	}
 	return e
 }

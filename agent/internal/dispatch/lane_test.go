@@ -178,7 +178,7 @@ func TestDeadlineEndsAHandlerThatIsStuck(t *testing.T) {
 		}
 		r.take(r.stopOf("cmd_1", "a", "stuck"), r.deployOf("cmd_2", "b", "words"), r.stopOf("cmd_3", "c", "inner"), r.stopOf("cmd_4", "a", "web"))
 		r.Wait()
-		if took := time.Since(began); took != api.Deploy.Deadline() {
+		if took := time.Since(began); took != api.Deploy.Timeout() {
 			t.Errorf("it took %v", took)
 		}
 		for id, want := range map[string]string{
@@ -190,7 +190,7 @@ func TestDeadlineEndsAHandlerThatIsStuck(t *testing.T) {
 				t.Errorf("%s says %q, want %q", id, result.Error, want)
 			}
 		}
-		if e := r.entry("cmd_1"); e.EndedAt.Sub(began) != api.Stop.Deadline() {
+		if e := r.entry("cmd_1"); e.EndedAt.Sub(began) != api.Stop.Timeout() {
 			t.Errorf("it ended after %v", e.EndedAt.Sub(began))
 		}
 		r.ended("cmd_4", api.OutcomeSucceeded, "")
@@ -213,7 +213,7 @@ func TestHandlerThatIgnoresItsDeadline(t *testing.T) {
 			items = append(items, r.stopOf(fmt.Sprint("cmd_", i), fmt.Sprint("lane_", i), "stuck"))
 		}
 		r.take(append(items, r.stopOf("cmd_other", "other", "other"), r.stopOf("cmd_next", "lane_0", "next"))...)
-		time.Sleep(api.Stop.Deadline() + time.Minute)
+		time.Sleep(api.Stop.Timeout() + time.Minute)
 		for i := range 8 {
 			result := r.ended(fmt.Sprint("cmd_", i), api.OutcomeUnknown, "stuck")
 			if !strings.HasPrefix(result.Error, "it took longer than 5m0s: it has not ended yet") || result.StartedAt == nil {

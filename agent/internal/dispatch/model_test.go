@@ -224,7 +224,7 @@ func (l *life) send() error {
 func (w *world) check() error {
 	for _, c := range w.commands {
 		never := c.state.NeverRan()
-		probed := c.kind.AfterCrash() == api.Probe
+		probed := c.kind.RecoveryPolicy() == api.RecoveryProbe
 		switch {
 		case never && (c.attempts > 0 || len(c.effects) > 0):
 			w.fault("%s has never run, and had %d attempts", c.id, c.attempts)

@@ -143,7 +143,7 @@ func (w *world) over() bool {
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	for _, c := range w.commands {
-		if !c.state.Ended() {
+		if !c.state.Terminal() {
 			return false
 		}
 	}

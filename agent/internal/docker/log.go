@@ -85,7 +85,7 @@ func (e *entries) flush() error {
 	if len(e.line) == 0 {
 		return nil
 	}
-	line := api.LogLine{At: moment(string(e.stamp)), Stream: e.stream, Line: api.LineOf(e.line)}
+	line := api.LogLine{At: moment(string(e.stamp)), Stream: e.stream, Line: api.SanitizeLogLine(e.line)}
 	e.line = e.line[:0]
 	return e.put(line)
 }

@@ -45,7 +45,7 @@ func all(ctx context.Context, s *Source, size int) (got []byte, tries int, err e
 			got = append(got, more...)
 			r.Close()
 		}
-		if problem, ok := errors.AsType[*api.Error](err); ok && problem.Next() == api.ThenGiveUp {
+		if problem, ok := errors.AsType[*api.Error](err); ok && problem.NextAction() == api.ActionGiveUp {
 			break
 		}
 	}

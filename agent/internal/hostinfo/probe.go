@@ -63,8 +63,8 @@ func installation() string {
 }
 
 // Self is the agent process.
-func Self() *api.Self {
-	self := &api.Self{Goroutines: runtime.NumGoroutine()}
+func Self() *api.ProcessStats {
+	self := &api.ProcessStats{Goroutines: runtime.NumGoroutine()}
 	// The second number of statm is the resident pages.
 	var size, resident int64
 	if _, err := fmt.Sscan(text("/proc/self/statm"), &size, &resident); err == nil {

@@ -85,7 +85,7 @@ func TestCapacity(t *testing.T) {
 // What the agent says of itself fits, all of it, and what is not known is
 // absent.
 func TestHelloAndSelfFit(t *testing.T) {
-	req := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1, DiskBytes: 1, Hello: hostinfo.Hello(), Self: hostinfo.Self()}
+	req := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1, DiskBytes: 1, Hello: hostinfo.Hello(), Process: hostinfo.Self()}
 	text, err := json.Marshal(req)
 	if err != nil {
 		t.Fatal(err)
@@ -102,10 +102,10 @@ func TestHelloAndSelfFit(t *testing.T) {
 	if h.OS != runtime.GOOS || h.Arch != runtime.GOARCH || h.Hostname != hostinfo.Hostname() || h.Release == nil || h.Tier != nil {
 		t.Errorf("got %+v", h)
 	}
-	if got.Self.Goroutines < 1 {
-		t.Errorf("got %+v", got.Self)
+	if got.Process.Goroutines < 1 {
+		t.Errorf("got %+v", got.Process)
 	}
-	if runtime.GOOS == "linux" && (h.Kernel == "" || h.BootID == "" || got.Self.RSSBytes < 1<<20) {
+	if runtime.GOOS == "linux" && (h.Kernel == "" || h.BootID == "" || got.Process.RSSBytes < 1<<20) {
 		t.Errorf("on Linux all is known: %s", text)
 	}
 }

@@ -59,12 +59,12 @@ type Entry struct {
 func (j *Journal) Close() error { return j.db.Close() }
 
 // Instance names this process on this journal.
-func (j *Journal) Instance() api.Instance { return j.instance }
+func (j *Journal) Instance() api.AgentSession { return j.instance }
 
 // Twin names this process anew: a machine that was copied while it ran has two
 // of one name.
-func (j *Journal) Twin() api.Instance {
-	return api.Instance{Epoch: j.instance.Epoch, Starts: j.instance.Starts, Random: random()}
+func (j *Journal) Twin() api.AgentSession {
+	return api.AgentSession{Epoch: j.instance.Epoch, Starts: j.instance.Starts, Random: random()}
 }
 
 // Damage says what was wrong with the journal that stood here before this one,

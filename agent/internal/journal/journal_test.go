@@ -129,7 +129,7 @@ func text(t *testing.T, v any) string {
 func TestEpochStaysAndStartsCountUp(t *testing.T) {
 	b := open(t)
 	first := b.Instance()
-	if _, err := api.ParseInstance(first.String()); err != nil || first.Starts != 1 {
+	if _, err := api.ParseAgentSession(first.String()); err != nil || first.Starts != 1 {
 		t.Fatalf("%s: %v", first, err)
 	}
 	if first != b.Instance() {
@@ -318,7 +318,7 @@ func TestClockSetBack(t *testing.T) {
 		{13 * time.Hour, false},
 	} {
 		b.now = noon.Add(c.moved)
-		if fresh := b.Age(at) < api.PermitLife; fresh != c.fresh {
+		if fresh := b.Age(at) < api.AckTTL; fresh != c.fresh {
 			t.Errorf("moved by %v a permit is %v old", c.moved, b.Age(at))
 		}
 	}

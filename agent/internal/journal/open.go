@@ -25,7 +25,7 @@ import (
 type Journal struct {
 	db       *bbolt.DB
 	clock    func() time.Time
-	instance api.Instance
+	instance api.AgentSession
 	damage   error
 }
 
@@ -91,7 +91,7 @@ func open(path string, clock func() time.Time) (*Journal, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open journal %s: %w", path, err)
 	}
-	j := &Journal{db: db, clock: clock, instance: api.Instance{Random: random()}}
+	j := &Journal{db: db, clock: clock, instance: api.AgentSession{Random: random()}}
 	if err := db.Update(j.begin); err != nil {
 		return nil, fmt.Errorf("begin journal %s: %w", path, errors.Join(err, db.Close()))
 	}
@@ -212,7 +212,7 @@ func (j *Journal) begin(tx *bbolt.Tx) error {
 		j.instance.Starts = int64(binary.BigEndian.Uint64(counted))
 	}
 	j.instance.Starts++
-	if _, err := api.ParseInstance(j.instance.String()); err != nil {
+	if _, err := api.ParseAgentSession(j.instance.String()); err != nil {
 		return damaged{err} // the server would refuse every call
 	}
 	return meta.Put([]byte("starts"), binary.BigEndian.AppendUint64(nil, uint64(j.instance.Starts)))

@@ -241,9 +241,9 @@ func connected(_ context.Context, _ *url.URL, asked *http.Request, answer *http.
 	var schemes []string
 	for _, challenge := range answer.Header.Values("Proxy-Authenticate") {
 		scheme, _, _ := strings.Cut(strings.TrimSpace(challenge), " ")
-		schemes = append(schemes, api.Cut(api.Printable(scheme), 40))
+		schemes = append(schemes, api.Truncate(api.Printable(scheme), 40))
 	}
-	refused := &ProxyError{server: asked.Host, status: api.Cut(api.Printable(answer.Status), 100), advice: adviseLogin}
+	refused := &ProxyError{server: asked.Host, status: api.Truncate(api.Printable(answer.Status), 100), advice: adviseLogin}
 	switch {
 	case answer.StatusCode >= http.StatusInternalServerError:
 		refused.advice = adviseReach

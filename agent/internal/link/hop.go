@@ -79,7 +79,7 @@ func (m met) RoundTrip(r *http.Request) (*http.Response, error) {
 	var there *api.Proxy
 	if m.proxy {
 		leaf := answer.TLS.PeerCertificates[0] // without one there is no answer
-		there = &api.Proxy{Issuer: api.Cut(api.Printable(leaf.Issuer.String()), 255), SHA256: string(seal.PinOf(leaf))}
+		there = &api.Proxy{Issuer: api.Truncate(api.Printable(leaf.Issuer.String()), 255), SHA256: string(seal.PinOf(leaf))}
 	}
 	m.link.mu.Lock()
 	defer m.link.mu.Unlock()

@@ -158,7 +158,7 @@ func (c Config) header() http.Header {
 	header.Set(api.HeaderAgentVersion, c.Version)
 	header.Set("User-Agent", "beckon-agent/"+c.Version)
 	if c.Session != "" {
-		header.Set(api.HeaderAgentInstance, c.Session)
+		header.Set(api.HeaderAgentSession, c.Session)
 	}
 	return header
 }
@@ -221,8 +221,8 @@ func Backoff(failures int) time.Duration {
 func Pause(err error, failures int) time.Duration {
 	var asked time.Duration
 	if problem, ok := errors.AsType[*api.Error](err); ok {
-		if problem.Next() == api.ThenSlow {
-			return api.SlowPace
+		if problem.NextAction() == api.ActionRetrySlowly {
+			return api.SlowRetryInterval
 		}
 		asked = problem.RetryAfter
 	}
@@ -230,7 +230,7 @@ func Pause(err error, failures int) time.Duration {
 		asked = w.RetryAfter
 	}
 	if asked > 0 {
-		return min(asked, api.SlowPace) + rand.N(fastest)
+		return min(asked, api.SlowRetryInterval) + rand.N(fastest)
 	}
 	return Backoff(failures)
 }

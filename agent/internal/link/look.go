@@ -30,7 +30,7 @@ func (l *Link) Probe(ctx context.Context) (s ProbeResult, err error) {
 	way := witness{l.wrap(transport), &s}
 	nonce := rand.Text()
 	s.SentAt = l.cfg.Clock()
-	e, err := client.Call(ctx, client.New(server, way, l.cfg.header()), api.Trust, api.TrustRequest{Nonce: nonce})
+	e, err := client.Call(ctx, client.New(server, way, l.cfg.header()), api.GetTrust, api.TrustRequest{Nonce: nonce})
 	if err != nil {
 		return s, err
 	}

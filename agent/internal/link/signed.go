@@ -47,7 +47,7 @@ func (s signing) RoundTrip(r *http.Request) (*http.Response, error) {
 		if isHint(r.URL.Path, answer) {
 			return answer, nil
 		}
-		signed, err := client.Authentic(answer, r, s.link.cfg.Keys())
+		signed, err := client.VerifyResponse(answer, r, s.link.cfg.Keys())
 		if err != nil {
 			return nil, err
 		}
@@ -104,7 +104,7 @@ func signAgain(answer *http.Response) bool {
 	}
 	body, _ := io.ReadAll(answer.Body) // it is in memory
 	answer.Body = io.NopCloser(bytes.NewReader(body))
-	err := client.Refusal(answer, body)
+	err := client.ResponseError(answer, body)
 	return errors.Is(err, api.Replayed) || errors.Is(err, api.StaleSignature) || errors.Is(err, api.ClockSkew)
 }
 
@@ -145,7 +145,7 @@ func (s sealing) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	unpack(answer)
-	if _, err := client.Authentic(answer, r, trusted.Keys); err != nil {
+	if _, err := client.VerifyResponse(answer, r, trusted.Keys); err != nil {
 		return nil, err
 	}
 	return answer, nil
@@ -179,9 +179,9 @@ func (s sealing) seal(r *http.Request, doc api.TrustDocument, join []byte) error
 
 // trust asks for the document that proves itself by the pin, whoever hands it on.
 // What else comes is nobody's word.
-func (s sealing) trust(ctx context.Context) (t seal.Trusted, doc api.TrustDocument, err error) {
+func (s sealing) trust(ctx context.Context) (t seal.TrustStore, doc api.TrustDocument, err error) {
 	nonce := rand.Text()
-	e, err := client.Call(ctx, client.New(s.link.cfg.Server, s.RoundTripper, s.link.cfg.header()), api.Trust, api.TrustRequest{Nonce: nonce})
+	e, err := client.Call(ctx, client.New(s.link.cfg.Server, s.RoundTripper, s.link.cfg.header()), api.GetTrust, api.TrustRequest{Nonce: nonce})
 	if stranger(err) {
 		return t, doc, err
 	}

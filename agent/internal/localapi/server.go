@@ -47,7 +47,7 @@ func Handle[Req, Res any](s *Server, e api.Endpoint[Req, Res], do func(context.C
 	s.calls[e.Method+" "+e.Path] = func(ctx context.Context, body []byte) (any, error) {
 		var req Req
 		if err := json.Unmarshal(body, &req); err != nil {
-			return nil, api.Errorf(api.Invalid, "the body is not the JSON that this call takes").Because(err)
+			return nil, api.Errorf(api.Invalid, "the body is not the JSON that this call takes").WithCause(err)
 		}
 		if v, ok := any(req).(interface{ Validate() error }); ok {
 			if err := v.Validate(); err != nil {
@@ -183,7 +183,7 @@ func (s *Server) call(ctx context.Context, r *http.Request) (any, error) {
 	}
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return nil, api.Errorf(api.Invalid, "the body could not be read to its end").Because(err)
+		return nil, api.Errorf(api.Invalid, "the body could not be read to its end").WithCause(err)
 	}
 	return do(ctx, body)
 }

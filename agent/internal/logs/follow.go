@@ -80,7 +80,7 @@ func (t *trail) due(now api.DeploymentReport) bool {
 func (l *lease) note(ctx context.Context, said *string, err error) {
 	text := ""
 	if err != nil {
-		text = api.Cut(err.Error(), api.MaxMessage)
+		text = api.Truncate(err.Error(), api.MaxMessage)
 	}
 	news := text != "" && text != *said
 	*said = text

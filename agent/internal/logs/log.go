@@ -68,7 +68,7 @@ func (s *Service) SetLeases(ctx context.Context, listed []api.LogLease) {
 	old, now := s.held, s.cfg.Clock()
 	s.held = map[string]*lease{}
 	for _, one := range listed {
-		left := one.Until.Sub(s.cfg.Server())
+		left := one.ExpiresAt.Sub(s.cfg.Server())
 		l := old[one.ID]
 		if l == nil || !l.until.Reset(left) {
 			l = s.begin(ctx, one, now, left)
@@ -85,7 +85,7 @@ func (s *Service) SetLeases(ctx context.Context, listed []api.LogLease) {
 
 func (s *Service) begin(ctx context.Context, one api.LogLease, now time.Time, left time.Duration) *lease {
 	ctx, stop := context.WithCancel(ctx)
-	l := &lease{LogLease: one, Service: s, began: now, stop: stop, until: time.AfterFunc(left, stop), n: one.N}
+	l := &lease{LogLease: one, Service: s, began: now, stop: stop, until: time.AfterFunc(left, stop), n: one.Seq}
 	s.wg.Go(func() {
 		defer stop()
 		err := l.serve(ctx)
@@ -117,7 +117,7 @@ func (l *lease) serve(ctx context.Context) error {
 	}
 	end := api.PostLogRequest{End: true}
 	if err != nil {
-		end.Note = api.Cut(err.Error(), api.MaxMessage)
+		end.Note = api.Truncate(err.Error(), api.MaxMessage)
 	}
 	return l.post(ctx, end)
 }

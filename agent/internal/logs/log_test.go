@@ -160,7 +160,7 @@ func (n *node) write(text string) { n.more <- api.LogLine{At: time.Now().Add(n.w
 
 func (n *node) lease(id string, follow bool) api.LogLease {
 	since := n.begin
-	return api.LogLease{ID: id, AppID: "app_1", Follow: follow, Since: &since, Until: time.Now().Add(time.Minute)}
+	return api.LogLease{ID: id, AppID: "app_1", Follow: follow, Since: &since, ExpiresAt: time.Now().Add(time.Minute)}
 }
 
 func bubble(t *testing.T, do func(context.Context, *node)) {
@@ -236,8 +236,8 @@ func TestPast(t *testing.T) {
 		synctest.Wait()
 		posts, lines := len(n.posts), 0
 		for i, p := range n.posts {
-			if lines += len(p.Lines); p.N != int64(i+1) || p.ID != "log_1" {
-				t.Errorf("post %d of %s is number %d", i, p.ID, p.N)
+			if lines += len(p.Lines); p.Seq != int64(i+1) || p.ID != "log_1" {
+				t.Errorf("post %d of %s is number %d", i, p.ID, p.Seq)
 			}
 		}
 		if lines != 1200 || posts > 60 || !n.posts[posts-1].End {

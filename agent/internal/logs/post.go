@@ -77,14 +77,14 @@ func (l *lease) post(ctx context.Context, p api.PostLogRequest) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.n++
-	p.ID, p.N = l.ID, l.n
+	p.ID, p.Seq = l.ID, l.n
 	for failures := 1; ; failures++ {
 		err := l.cfg.Post(ctx, p)
 		if errors.Is(err, api.NotFound) {
 			l.stop() // nobody reads any more
 		}
 		problem, ours := errors.AsType[*api.Error](err)
-		if err == nil || ctx.Err() != nil || ours && problem.Next() == api.ThenGiveUp {
+		if err == nil || ctx.Err() != nil || ours && problem.NextAction() == api.ActionGiveUp {
 			return err
 		}
 		if failures == 1 {

@@ -65,7 +65,7 @@ func (l *logbook) copy(stream string, from io.Reader) {
 		line, err := in.ReadSlice('\n')
 		whole := err == nil
 		if len(line) > 0 {
-			batch = append(batch, api.LineOf(line))
+			batch = append(batch, api.SanitizeLogLine(line))
 		}
 		for errors.Is(err, bufio.ErrBufferFull) { // the rest of a line that is far too long
 			_, err = in.ReadSlice('\n')

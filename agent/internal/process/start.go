@@ -161,7 +161,7 @@ func (d *Driver) begun(ctx context.Context, at folder, run string) error {
 	if !told {
 		words, _ := os.ReadFile(at.path(lastWords))
 		return fmt.Errorf("the supervisor of the instance has not told how the start went: %s: %w",
-			strings.TrimSpace(api.Cut(string(words), 1000)), cmp.Or(err, errors.New("it has ended")))
+			strings.TrimSpace(api.Truncate(string(words), 1000)), cmp.Or(err, errors.New("it has ended")))
 	}
 	if s.Fault != "" {
 		return errors.New(s.Fault)

@@ -76,7 +76,7 @@ func (s *Service) Read(ctx context.Context, req ReadRequest) (res api.SecretSets
 	defer s.giving.Unlock()
 	there, err := s.Folder.Secrets(s.Node)
 	if err != nil {
-		return res, api.Errorf(api.Unavailable, "the secret sets of this node cannot be read; its agent gets them anew within 10 minutes, or at its next start").Because(err)
+		return res, api.Errorf(api.Unavailable, "the secret sets of this node cannot be read; its agent gets them anew within 10 minutes, or at its next start").WithCause(err)
 	}
 	if there.Seq == 0 {
 		return res, api.Errorf(api.Unavailable, "this node was not given its secret sets yet: its agent has not reached the server since it joined")
@@ -86,7 +86,7 @@ func (s *Service) Read(ctx context.Context, req ReadRequest) (res api.SecretSets
 	for _, name := range req.Sets {
 		set, no := pick(there.Sets, name, by)
 		if no != nil {
-			err = errors.Join(err, no, s.note(refused, api.SecretRead{Set: name, Refused: true}, by, req.Command))
+			err = errors.Join(err, no, s.note(refused, api.SecretRead{Set: name, Denied: true}, by, req.Command))
 		}
 		res.Sets = append(res.Sets, set)
 	}
@@ -114,7 +114,7 @@ func pick(from []api.SecretSet, name string, by int) (api.SecretSet, error) {
 	if from[at].AsUser != "" {
 		whose = "root and " + from[at].AsUser
 	}
-	return api.SecretSet{}, api.Errorf(api.ObjectForeign, "the secret set %s is for %s, and not for %s", name, whose, called(by))
+	return api.SecretSet{}, api.Errorf(api.NotOwner, "the secret set %s is for %s, and not for %s", name, whose, called(by))
 }
 
 // isFor reports whether a user is the one that a set names, by name or by number.
@@ -133,8 +133,8 @@ func called(id int) string {
 }
 
 func (s *Service) note(box string, read api.SecretRead, by int, command string) error {
-	read.User, read.Command, read.At = api.Cut(called(by), 255), api.Cut(strings.ToValidUTF8(command, ""), 255), s.Clock().UTC()
-	err := s.Journal.Note(box, api.MaxReads, func(id string) any {
+	read.User, read.Command, read.At = api.Truncate(called(by), 255), api.Truncate(strings.ToValidUTF8(command, ""), 255), s.Clock().UTC()
+	err := s.Journal.Note(box, api.MaxSecretReads, func(id string) any {
 		read.ID = id
 		return read
 	})
@@ -147,7 +147,7 @@ func (s *Service) note(box string, read api.SecretRead, by int, command string) 
 // Tell tells of all reads that were not told yet, the oldest first.
 func (s *Service) Tell(tell func([]api.SecretRead) error) error {
 	for _, box := range []string{granted, refused} {
-		if err := journal.Tell(s.Journal, box, api.MaxReads, tell); err != nil {
+		if err := journal.Tell(s.Journal, box, api.MaxSecretReads, tell); err != nil {
 			return err
 		}
 	}

@@ -102,7 +102,7 @@ func TestGive(t *testing.T) {
 	if err := errors.Join(s.Tell(tell), s.Tell(tell)); err != nil {
 		t.Error(err)
 	}
-	if len(told) != 3 || told[0].Set != "mail" || told[1].Version != 3 || told[1].Command != "psql" || told[1].User == "" || told[2].Set != "gone" || !told[2].Refused {
+	if len(told) != 3 || told[0].Set != "mail" || told[1].Version != 3 || told[1].Command != "psql" || told[1].User == "" || told[2].Set != "gone" || !told[2].Denied {
 		t.Errorf("told was %+v", told)
 	}
 }

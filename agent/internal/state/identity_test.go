@@ -87,7 +87,7 @@ func TestRenewedCertificateMustBeForTheNewKeyAndThisNode(t *testing.T) {
 	p.is(next)
 	got, err := p.Identity()
 	p.must(err)
-	if len(got.TLS().Certificate) != 1 || !got.ValidUntil().Equal(noon.Add(api.CertificateLife)) || next.Server != id.Server || next.Name != id.Name {
+	if len(got.TLS().Certificate) != 1 || !got.ValidUntil().Equal(noon.Add(api.CertificateTTL)) || next.Server != id.Server || next.Name != id.Name {
 		t.Errorf("got %+v", got)
 	}
 	if trusted, err := got.Trusted(); err != nil || len(trusted.CAs) != 1 || !trusted.CAs[0].Equal(a.cert) {
@@ -332,8 +332,8 @@ func TestDamagedMarkStillIsOne(t *testing.T) {
 func TestRenewAtIsHalfLifeWithSpread(t *testing.T) {
 	a := newAuthority(t)
 	base := a.identity("node_1")
-	half := noon.Add(api.CertificateLife / 2)
-	least, most := half.Add(-api.CertificateLife/20), half.Add(api.CertificateLife/20)
+	half := noon.Add(api.CertificateTTL / 2)
+	least, most := half.Add(-api.CertificateTTL/20), half.Add(api.CertificateTTL/20)
 	seen := map[time.Time]bool{}
 	early, late := 0, 0
 	for range 200 {
@@ -347,10 +347,10 @@ func TestRenewAtIsHalfLifeWithSpread(t *testing.T) {
 			t.Fatalf("renewed at %v, want %v to %v", at, least, most)
 		}
 		seen[at] = true
-		if at.Before(half.Add(-api.CertificateLife / 40)) {
+		if at.Before(half.Add(-api.CertificateTTL / 40)) {
 			early++
 		}
-		if at.After(half.Add(api.CertificateLife / 40)) {
+		if at.After(half.Add(api.CertificateTTL / 40)) {
 			late++
 		}
 	}

@@ -166,7 +166,7 @@ func (a authority) certificate(node, csr string) string {
 	}
 	return seal.EncodeCertificate(a.sign(&x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: node},
-		NotBefore: noon.Add(-api.Backdate), NotAfter: noon.Add(api.CertificateLife),
+		NotBefore: noon.Add(-api.Backdate), NotAfter: noon.Add(api.CertificateTTL),
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}, a.cert, request.PublicKey))
 }

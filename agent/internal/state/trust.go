@@ -8,7 +8,7 @@ import (
 )
 
 // Trusted is what the node holds against all that claims to come from its server.
-func (id *Identity) Trusted() (t seal.Trusted, err error) {
+func (id *Identity) Trusted() (t seal.TrustStore, err error) {
 	t.Generation = id.TrustGeneration
 	for _, text := range id.CAs {
 		ca, err := seal.ParseCertificate(text)
@@ -29,7 +29,7 @@ func (id *Identity) HasCurrentTrust(generation int64) bool {
 }
 
 // SetTrust has the node trust what a verified trust document says.
-func (id *Identity) SetTrust(t seal.Trusted, doc api.TrustDocument) {
+func (id *Identity) SetTrust(t seal.TrustStore, doc api.TrustDocument) {
 	id.TrustGeneration, id.CAs, id.SigningCertificates = t.Generation, nil, doc.SigningCertificates
 	for _, ca := range t.CAs {
 		id.CAs = append(id.CAs, seal.EncodeCertificate(ca))
@@ -43,7 +43,7 @@ func (id *Identity) WithTrust(e api.Envelope) (*Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	t, doc, err := t.Next(e, id.NodeID)
+	t, doc, err := t.Update(e, id.NodeID)
 	if err != nil {
 		return nil, err
 	}

@@ -68,7 +68,7 @@ func newPeer(url string, config *tls.Config, wrap func(http.RoundTripper) http.R
 	header := http.Header{}
 	header.Set(api.HeaderProtocol, strconv.Itoa(api.Protocol))
 	header.Set(api.HeaderAgentVersion, "0.0.0-test")
-	header.Set(api.HeaderAgentInstance, api.Instance{Epoch: rand.Text(), Starts: 1, Random: rand.Text()}.String())
+	header.Set(api.HeaderAgentSession, api.AgentSession{Epoch: rand.Text(), Starts: 1, Random: rand.Text()}.String())
 	return &Peer{client: client.New(url, way, header), transport: transport}
 }
 

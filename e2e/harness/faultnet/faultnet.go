@@ -38,7 +38,7 @@ func New() *Way {
 		calls: http.NewServeMux(), transport: &http.Transport{DialContext: n.Dial},
 		broken: map[string]Answer{}, seen: map[string][]time.Time{},
 	}
-	for _, c := range api.AgentSurface {
+	for _, c := range api.AgentEndpoints {
 		w.calls.Handle(pattern(c), http.NotFoundHandler())
 	}
 	w.far = &http.Server{Handler: http.HandlerFunc(w.answer)}
@@ -56,13 +56,13 @@ func (w *Way) Close() {
 	w.transport.CloseIdleConnections()
 }
 
-func pattern(c api.Call) string {
+func pattern(c api.AnyEndpoint) string {
 	d := c.Describe()
 	return d.Method + " " + d.Path
 }
 
 // Break has a call answered otherwise, from now on; nil mends it.
-func (w *Way) Break(c api.Call, a Answer) {
+func (w *Way) Break(c api.AnyEndpoint, a Answer) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.broken[pattern(c)] = a
@@ -70,7 +70,7 @@ func (w *Way) Break(c api.Call, a Answer) {
 
 // BreakAll has every call answered otherwise.
 func (w *Way) BreakAll(a Answer) {
-	for _, c := range api.AgentSurface {
+	for _, c := range api.AgentEndpoints {
 		w.Break(c, a)
 	}
 }
@@ -83,7 +83,7 @@ func (w *Way) Mend() {
 }
 
 // Asked is how often a call was made since a moment.
-func (w *Way) Asked(c api.Call, since time.Time) (n int) {
+func (w *Way) Asked(c api.AnyEndpoint, since time.Time) (n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, at := range w.seen[pattern(c)] {

@@ -12,7 +12,7 @@ import (
 
 // Verdict is what the server would say with a code, said by somebody else.
 func Verdict(c api.Code) Answer {
-	body := fmt.Sprintf(`{"type": "/problems/%s", "title": "forged", "status": %d, "detail": "forged", "code": %q, "then": %q}`, c, c.Status(), c, c.Then())
+	body := fmt.Sprintf(`{"type": "/problems/%s", "title": "forged", "status": %d, "detail": "forged", "code": %q, "then": %q}`, c, c.Status(), c, c.Action())
 	return Page(c.Status(), "application/problem+json", body, api.HeaderProtocolMin, "1", api.HeaderProtocolMax, "1", "Retry-After", "300")
 }
 

@@ -37,11 +37,11 @@ func scan(now time.Time) func(store.Scanner) (api.Grant, error) {
 		var revoked bool
 		err = row.Scan(&g.ID, &g.User, &g.Key, &g.Fingerprint, &g.Comment, store.JSON(&g.Options), store.JSON(&g.Nodes), store.JSON(&g.Labels),
 			&g.AllNodes, &created, &ends, &revoked)
-		g.CreatedAt, g.EndsAt = time.UnixMilli(created).UTC(), time.UnixMilli(ends).UTC()
+		g.CreatedAt, g.ExpiresAt = time.UnixMilli(created).UTC(), time.UnixMilli(ends).UTC()
 		switch {
 		case revoked:
 			g.State = api.GrantRevoked
-		case !now.Before(g.EndsAt):
+		case !now.Before(g.ExpiresAt):
 			g.State = api.GrantExpired
 		default:
 			g.State = api.GrantActive
@@ -62,7 +62,7 @@ func list(tx *store.Tx, where string, args ...any) ([]api.Grant, error) {
 // back to an old backup is believed.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
 	caller, now := auth.From(ctx).Node, s.Clock().UTC()
-	document := api.AccessDocument{ServerTime: now, ValidUntil: now.Add(api.AccessLife), Keys: []api.AccessKey{}}
+	document := api.AccessDocument{ServerTime: now, ValidUntil: now.Add(api.AccessDocumentTTL), Keys: []api.AccessKey{}}
 	err = s.Store.View(ctx, func(tx *store.Tx) error {
 		n, err := node.Find(tx, caller)
 		if err != nil {
@@ -75,7 +75,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 			WHERE g.ends_at > $1 AND (g.all_nodes OR g.labels <> '{}' OR g.nodes LIKE '%' || $2 || '%')
 			ORDER BY g.id`, now.UnixMilli(), n.ID)
 		for _, g := range all {
-			if n.Status == api.StatusActive && n.In(g.Places) { // else it was shut out in this moment
+			if n.Status == api.StatusActive && n.In(g.NodeSelector) { // else it was shut out in this moment
 				document.Keys = append(document.Keys, forNode(g))
 			}
 		}
@@ -92,7 +92,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 }
 
 func forNode(g api.Grant) api.AccessKey {
-	return api.AccessKey{GrantID: g.ID, User: g.User, Key: g.Key, Options: g.Options, ExpiresAt: g.EndsAt}
+	return api.AccessKey{GrantID: g.ID, User: g.User, Key: g.Key, Options: g.Options, ExpiresAt: g.ExpiresAt}
 }
 
 // List is api.ListGrants.
@@ -109,12 +109,12 @@ func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api
 		some, err := list(tx, `
 			WHERE ($1 = '' OR g.id < $1) AND ($2 = '' OR g.local_user = $2) AND ($3 OR g.ends_at > $4) AND ($5 = '' OR g.all_nodes
 				OR g.labels <> '{}' OR g.nodes LIKE '%' || $5 || '%')
-			ORDER BY g.id DESC LIMIT $6`, req.After, req.User, req.Ended, tx.Now.UnixMilli(), on.ID, limit)
+			ORDER BY g.id DESC LIMIT $6`, req.After, req.User, req.IncludeInactive, tx.Now.UnixMilli(), on.ID, limit)
 		if err != nil {
 			return err
 		}
 		if req.Node != "" {
-			some = slices.DeleteFunc(some, func(g api.Grant) bool { return !on.In(g.Places) })
+			some = slices.DeleteFunc(some, func(g api.Grant) bool { return !on.In(g.NodeSelector) })
 		}
 		shown, err := show(tx, some[:min(len(some), req.PageLimit()+1)])
 		if err != nil {
@@ -137,16 +137,16 @@ func show(tx *store.Tx, all []api.Grant) ([]api.Grant, error) {
 	}
 	shown := make([]api.Grant, len(all))
 	for i, g := range all {
-		g.GivenTo = []string{}
+		g.AssignedNodes = []string{}
 		for _, n := range active {
-			if g.State != api.GrantActive || !n.In(g.Places) {
+			if g.State != api.GrantActive || !n.In(g.NodeSelector) {
 				continue
 			}
-			if g.GivenCount++; g.GivenCount <= shownNodes {
-				g.GivenTo = append(g.GivenTo, n.Name)
+			if g.AssignedCount++; g.AssignedCount <= shownNodes {
+				g.AssignedNodes = append(g.AssignedNodes, n.Name)
 			}
 		}
-		if g.Places, err = node.Named(tx, g.Places); err != nil {
+		if g.NodeSelector, err = node.Named(tx, g.NodeSelector); err != nil {
 			return nil, err
 		}
 		if err := lastUse(tx, &g); err != nil {

@@ -87,11 +87,11 @@ func TestGrants(t *testing.T) {
 		web := f.JoinAs(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
 		db := f.Join(t, "db")
 		before := cursor(t, db)
-		byName := grant(t, f, api.CreateGrantRequest{User: "named", Places: api.Places{Nodes: []string{"db", db.ID}}})
-		byLabel := grant(t, f, api.CreateGrantRequest{User: "labelled", Places: api.Places{Labels: api.Labels{"role": "web"}}})
+		byName := grant(t, f, api.CreateGrantRequest{User: "named", NodeSelector: api.NodeSelector{Nodes: []string{"db", db.ID}}})
+		byLabel := grant(t, f, api.CreateGrantRequest{User: "labelled", NodeSelector: api.NodeSelector{Labels: api.Labels{"role": "web"}}})
 		everywhere := grant(t, f, api.CreateGrantRequest{
 			User: "all", Key: newKey(t, "alice@laptop"), Options: []string{"no-pty", "command=/usr/bin/backup --all"}, ExpiresInS: 60,
-			Places: api.Places{AllNodes: true},
+			NodeSelector: api.NodeSelector{AllNodes: true},
 		})
 		if after := cursor(t, db); after == before {
 			t.Error("the cursor has not moved")
@@ -104,11 +104,11 @@ func TestGrants(t *testing.T) {
 				t.Errorf("%s lets in %v, want %v", want.on.Name, got, want.users)
 			}
 		}
-		if !slices.Equal(byName.GivenTo, []string{"db"}) || !slices.Equal(byName.Nodes, []string{"db"}) || !slices.Equal(byLabel.GivenTo, []string{"web"}) {
+		if !slices.Equal(byName.AssignedNodes, []string{"db"}) || !slices.Equal(byName.Nodes, []string{"db"}) || !slices.Equal(byLabel.AssignedNodes, []string{"web"}) {
 			t.Errorf("they are shown as %+v and %+v", byName, byLabel)
 		}
-		if everywhere.Comment != "alice@laptop" || !strings.HasPrefix(everywhere.Fingerprint, "SHA256:") || everywhere.GivenCount != 2 ||
-			!everywhere.EndsAt.Equal(f.Clock.Now().Add(time.Minute)) || !byName.EndsAt.Equal(f.Clock.Now().Add(api.GrantLife)) {
+		if everywhere.Comment != "alice@laptop" || !strings.HasPrefix(everywhere.Fingerprint, "SHA256:") || everywhere.AssignedCount != 2 ||
+			!everywhere.ExpiresAt.Equal(f.Clock.Now().Add(time.Minute)) || !byName.ExpiresAt.Equal(f.Clock.Now().Add(api.DefaultGrantTTL)) {
 			t.Errorf("it is shown as %+v", everywhere)
 		}
 		listed, err := f.Access.List(t.Context(), api.ListGrantsRequest{Node: "db"})
@@ -131,7 +131,7 @@ func TestGrants(t *testing.T) {
 		if _, err := f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: byName.ID}); !errors.Is(err, api.NotFound) {
 			t.Errorf("revoked again: %v", err)
 		}
-		if all, err := f.Access.List(t.Context(), api.ListGrantsRequest{Ended: true}); err != nil || len(all.Items) != 3 {
+		if all, err := f.Access.List(t.Context(), api.ListGrantsRequest{IncludeInactive: true}); err != nil || len(all.Items) != 3 {
 			t.Errorf("with those that have ended there are %+v, %v", all, err)
 		}
 		f.Clock.Move(31 * 24 * time.Hour)
@@ -150,16 +150,16 @@ func TestDocumentsAreNewer(t *testing.T) {
 	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
 		web := f.Join(t, "web")
 		d, first := fetch(t, web, 0)
-		if first != f.Clock.Now().UnixMilli() || !d.ValidUntil.Equal(f.Clock.Now().Add(api.AccessLife)) {
+		if first != f.Clock.Now().UnixMilli() || !d.ValidUntil.Equal(f.Clock.Now().Add(api.AccessDocumentTTL)) {
 			t.Errorf("it has the number %d and is valid until %v", first, d.ValidUntil)
 		}
 		f.Clock.Move(-24 * time.Hour)
 		if _, next := fetch(t, web, first); next <= first {
 			t.Errorf("with a clock that was set back, %d follows %d", next, first)
 		}
-		grant(t, f, api.CreateGrantRequest{User: "a", Places: api.Places{AllNodes: true}})
+		grant(t, f, api.CreateGrantRequest{User: "a", NodeSelector: api.NodeSelector{AllNodes: true}})
 		one := cursor(t, web)
-		grant(t, f, api.CreateGrantRequest{User: "b", Places: api.Places{AllNodes: true}})
+		grant(t, f, api.CreateGrantRequest{User: "b", NodeSelector: api.NodeSelector{AllNodes: true}})
 		if two := cursor(t, web); two <= one {
 			t.Errorf("the cursor %d follows %d", two, one)
 		}
@@ -210,7 +210,7 @@ func TestGrantsThatAreRefused(t *testing.T) {
 		"an unknown node":        func(r *api.CreateGrantRequest) { r.Nodes = []string{"nobody"} },
 		"a node that is out":     func(r *api.CreateGrantRequest) { r.Nodes = []string{out.ID} },
 	} {
-		req := api.CreateGrantRequest{User: "deploy", Key: good, Places: api.Places{Nodes: []string{"web"}}}
+		req := api.CreateGrantRequest{User: "deploy", Key: good, NodeSelector: api.NodeSelector{Nodes: []string{"web"}}}
 		change(&req)
 		err := req.Validate()
 		if err == nil {
@@ -237,8 +237,8 @@ func TestTooManyGrants(t *testing.T) {
 		INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, nodes, labels, all_nodes, created_at, ends_at)
 		SELECT 'grant_' || i, 'u', 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA', '', '', '[]', '["' || $2 || '"]', '{}', FALSE, 1, $1 FROM n`,
 		f.Clock.Now().Add(time.Hour).UnixMilli(), other.ID)
-	grant(t, f, api.CreateGrantRequest{User: "deploy", Places: api.Places{Nodes: []string{"web"}}})
-	req := api.CreateGrantRequest{User: "deploy", Key: newKey(t, ""), Places: api.Places{AllNodes: true}}
+	grant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
+	req := api.CreateGrantRequest{User: "deploy", Key: newKey(t, ""), NodeSelector: api.NodeSelector{AllNodes: true}}
 	if _, err := f.Access.Create(t.Context(), req); !errors.Is(err, api.TooLarge) {
 		t.Errorf("got %v, want %s", err, api.TooLarge)
 	}
@@ -255,7 +255,7 @@ func TestTooManyGrants(t *testing.T) {
 func TestUses(t *testing.T) {
 	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
 		web, db := f.Join(t, "web"), f.Join(t, "db")
-		g := grant(t, f, api.CreateGrantRequest{User: "deploy", Places: api.Places{Nodes: []string{"web"}}})
+		g := grant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
 		tell := func(a *servertest.Agent, uses ...api.AccessUse) {
 			t.Helper()
 			req := api.AccessLogRequest{Uses: uses}
@@ -280,7 +280,7 @@ func TestUses(t *testing.T) {
 			t.Errorf("got %+v, want %+v", log.Items[0], want)
 		}
 		listed, err := f.Access.List(t.Context(), api.ListGrantsRequest{User: "deploy"})
-		if err != nil || len(listed.Items) != 1 || listed.Items[0].LastUsedOn != "web" || !listed.Items[0].LastUsedAt.Equal(at) {
+		if err != nil || len(listed.Items) != 1 || listed.Items[0].LastUsedNode != "web" || !listed.Items[0].LastUsedAt.Equal(at) {
 			t.Errorf("it is listed as %+v, %v", listed, err)
 		}
 		if n := f.Count(t, `FROM events WHERE kind = 'access_used'`); n != 1 {
@@ -293,7 +293,7 @@ func TestUses(t *testing.T) {
 			t.Errorf("a use in times to come is listed as %+v, %v", listed, err)
 		}
 		var many []api.AccessUse
-		for i := range api.MaxUses {
+		for i := range api.MaxAccessUses {
 			many = append(many, api.AccessUse{ID: fmt.Sprintf("e.2.r.%d", i), GrantID: g.ID, At: at})
 		}
 		tell(web, many...)

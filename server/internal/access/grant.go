@@ -23,9 +23,9 @@ func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (made 
 	if err != nil {
 		return made, err
 	}
-	life := cmp.Or(time.Duration(req.ExpiresInS)*time.Second, api.GrantLife)
+	life := cmp.Or(time.Duration(req.ExpiresInS)*time.Second, api.DefaultGrantTTL)
 	err = s.Store.Update(ctx, func(tx *store.Tx) error {
-		at, err := node.Locate(tx, req.Places)
+		at, err := node.Locate(tx, req.NodeSelector)
 		if err != nil {
 			return err
 		}
@@ -73,14 +73,14 @@ func parseKey(text string) (ssh.PublicKey, string, error) {
 		}
 		return r
 	}, comment)
-	return key, api.Cut(comment, 255), nil
+	return key, api.Truncate(comment, 255), nil
 }
 
 // fits refuses a grant by which a node would get more than there is room for in an
 // answer. What all grants take is room enough nearly always.
 func fits(tx *store.Tx, added api.Grant) error {
 	all, err := list(tx, `WHERE g.ends_at > $1`, tx.Now.UnixMilli())
-	if err != nil || size(all, func(api.Grant) bool { return true }) <= api.MaxAccess {
+	if err != nil || size(all, func(api.Grant) bool { return true }) <= api.MaxAccessBytes {
 		return err
 	}
 	nodes, err := node.Active(tx)
@@ -88,11 +88,11 @@ func fits(tx *store.Tx, added api.Grant) error {
 		return err
 	}
 	for _, n := range nodes {
-		if !n.In(added.Places) {
+		if !n.In(added.NodeSelector) {
 			continue
 		}
-		if bytes := size(all, func(g api.Grant) bool { return n.In(g.Places) }); bytes > api.MaxAccess {
-			return api.Errorf(api.TooLarge, "the grants of node %s would have %d bytes, and %d is the most that fit into one answer; revoke some", n.Name, bytes, api.MaxAccess)
+		if bytes := size(all, func(g api.Grant) bool { return n.In(g.NodeSelector) }); bytes > api.MaxAccessBytes {
+			return api.Errorf(api.TooLarge, "the grants of node %s would have %d bytes, and %d is the most that fit into one answer; revoke some", n.Name, bytes, api.MaxAccessBytes)
 		}
 	}
 	return nil
@@ -118,7 +118,7 @@ func (s *Service) changed(tx *store.Tx, kind string, all []api.Grant) ([]api.Gra
 		return nil, err
 	}
 	for _, n := range nodes {
-		if !slices.ContainsFunc(all, func(g api.Grant) bool { return n.In(g.Places) }) {
+		if !slices.ContainsFunc(all, func(g api.Grant) bool { return n.In(g.NodeSelector) }) {
 			continue
 		}
 		if err := node.Access.Tell(tx, s.Hub, n.ID); err != nil {
@@ -155,13 +155,13 @@ func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res a
 			return err
 		}
 		if len(all) == 0 {
-			return api.Errorf(api.NotFound, "nobody is let in by a grant %q, or as a user of that name", api.Cut(req.Grant, 64))
+			return api.Errorf(api.NotFound, "nobody is let in by a grant %q, or as a user of that name", api.Truncate(req.Grant, 64))
 		}
 		for i := range all {
 			if _, err := tx.Exec(`UPDATE grants SET ends_at = $2, revoked = TRUE WHERE id = $1`, all[i].ID, tx.Now.UnixMilli()); err != nil {
 				return fmt.Errorf("revoke grant: %w", err)
 			}
-			all[i].State, all[i].EndsAt = api.GrantRevoked, tx.Now
+			all[i].State, all[i].ExpiresAt = api.GrantRevoked, tx.Now
 		}
 		res.Revoked, err = s.changed(tx, "access_revoked", all)
 		return err

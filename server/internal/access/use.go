@@ -37,7 +37,7 @@ func (s *Service) Log(ctx context.Context, req api.AccessLogRequest) (res api.Ac
 			if err != nil {
 				return err
 			}
-			if len(all) == 0 || !n.In(all[0].Places) {
+			if len(all) == 0 || !n.In(all[0].NodeSelector) {
 				continue
 			}
 			if err := keep(tx, n, all[0], u); err != nil {
@@ -75,7 +75,7 @@ func lastUse(tx *store.Tx, g *api.Grant) error {
 	var at int64
 	err := tx.QueryRow(`
 		SELECT u.at, n.name FROM grant_uses u JOIN nodes n ON n.id = u.node_id WHERE u.grant_id = $1 ORDER BY u.at DESC, u.id DESC LIMIT 1`, g.ID).
-		Scan(&at, &g.LastUsedOn)
+		Scan(&at, &g.LastUsedNode)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil
 	}

@@ -178,7 +178,7 @@ func TestRemovalThatExpired(t *testing.T) {
 		if _, err := f.Apps.Delete(t.Context(), api.ChangeAppRequest{App: "web"}); err != nil {
 			t.Fatal(err)
 		}
-		f.Clock.Move(api.CommandLife)
+		f.Clock.Move(api.DefaultCommandTTL)
 		if err := f.Commands.Expire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -265,7 +265,7 @@ func TestListsOfAppsAndDeployments(t *testing.T) {
 		}
 		var names []string
 		for after := ""; ; {
-			page, err := f.Apps.List(t.Context(), api.ListAppsRequest{Cursor: api.Cursor{Limit: 2, After: after}})
+			page, err := f.Apps.List(t.Context(), api.ListAppsRequest{PageRequest: api.PageRequest{Limit: 2, After: after}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -288,7 +288,7 @@ func TestListsOfAppsAndDeployments(t *testing.T) {
 			{api.ListDeploymentsRequest{Node: "b"}, nil},
 			{api.ListDeploymentsRequest{Node: "a", State: api.DeploymentWaiting}, []string{all[2], all[1], all[0]}},
 			{api.ListDeploymentsRequest{State: api.DeploymentFailed}, nil},
-			{api.ListDeploymentsRequest{Cursor: api.Cursor{Limit: 1, After: all[2]}}, []string{all[1]}},
+			{api.ListDeploymentsRequest{PageRequest: api.PageRequest{Limit: 1, After: all[2]}}, []string{all[1]}},
 		} {
 			page, err := f.Apps.ListDeployments(t.Context(), c.req)
 			var got []string
@@ -322,7 +322,7 @@ func TestRemovalOfWhatNeverRan(t *testing.T) {
 		if _, err := f.Apps.Delete(t.Context(), api.ChangeAppRequest{App: "web"}); err != nil {
 			t.Fatal(err)
 		}
-		f.Clock.Move(api.CommandLife)
+		f.Clock.Move(api.DefaultCommandTTL)
 		if err := f.Commands.Expire(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -54,7 +54,7 @@ func (s *Service) rollOut(ctx context.Context, req api.ChangeAppRequest, find fu
 		return res, err
 	}
 	fault.At("stored")
-	res.Awaited = req.Wait > 0
+	res.WaitApplied = req.Wait > 0
 	if _, err := s.Commands.Await(ctx, commands, req.Wait.Duration()); err != nil {
 		return res, err
 	}
@@ -147,7 +147,7 @@ func act[P api.Payload, R any](ctx context.Context, s *Service, req api.ChangeAp
 		return res, err
 	}
 	fault.At("stored")
-	res.Awaited = req.Wait > 0
+	res.WaitApplied = req.Wait > 0
 	res.Items, err = s.Commands.Await(ctx, commands, req.Wait.Duration())
 	return res, err
 }

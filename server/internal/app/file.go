@@ -56,7 +56,7 @@ func Users(tx *store.Tx, id string) ([]string, error) {
 		UNION
 		SELECT d.app FROM deployments d LEFT JOIN apps a ON a.id = d.app_id
 		WHERE d.file_id = $1 AND (`+mayRun+` OR d.revision > a.revision - $2)
-		ORDER BY 1`, id, api.KeptRevisions)
+		ORDER BY 1`, id, api.RetainedRevisions)
 	if err != nil {
 		return nil, fmt.Errorf("look for users of file: %w", err)
 	}

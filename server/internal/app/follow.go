@@ -47,7 +47,7 @@ func (s *Service) followDeploy(tx *store.Tx, c command.Command, to api.State, re
 	if err != nil {
 		return err
 	}
-	if c.State.Ended() && d.State != api.DeploymentUnknown {
+	if c.State.Terminal() && d.State != api.DeploymentUnknown {
 		return nil // a late result of what has been settled otherwise
 	}
 	switch to {
@@ -79,7 +79,7 @@ func undelivered(c command.Command) string {
 }
 
 func canceled(c command.Command) string {
-	if why := api.Code(c.Reason).Meaning(); why != "" {
+	if why := api.Code(c.Reason).Description(); why != "" {
 		return "not started; nothing was changed: " + why
 	}
 	return "canceled before the node took it; nothing was changed"

@@ -38,14 +38,14 @@ func TestDeploymentFollowsItsCommand(t *testing.T) {
 		"superseded":             {finish(api.Result{Status: api.OutcomeSuperseded}), api.DeploymentReplaced, "newer revision"},
 		"unknown":                {finish(api.Result{Status: api.OutcomeUnknown, Error: "interrupted"}), api.DeploymentUnknown, "interrupted"},
 		"expired": {func(t *testing.T, a *servertest.Agent, _ string) {
-			a.Clock.Move(api.CommandLife)
+			a.Clock.Move(api.DefaultCommandTTL)
 			if err := a.Commands.Expire(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}, api.DeploymentFailed, "nothing was changed"},
 		"expired at the ack": {func(t *testing.T, a *servertest.Agent, id string) {
 			a.Fetch(t)
-			a.Clock.Move(api.CommandLife)
+			a.Clock.Move(api.DefaultCommandTTL)
 			servertest.WantCode(t, "ack", a.Ack(t, id), api.CommandExpired)
 		}, api.DeploymentFailed, "nothing was changed"},
 		"canceled": {func(t *testing.T, a *servertest.Agent, id string) {
@@ -100,7 +100,7 @@ func TestNewRevisionReplacesOlderOnes(t *testing.T) {
 		if d, err := f.Apps.GetDeployment(t.Context(), api.DeploymentRequest{ID: three.ID}); err != nil || d.Instance == nil || d.Instance.ID != "c3" {
 			t.Errorf("its instance is %+v, %v", d.Instance, err)
 		}
-		if active := a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).Active; !slices.Equal(active, []string{three.ID}) {
+		if active := a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments; !slices.Equal(active, []string{three.ID}) {
 			t.Errorf("active %v, want %s", active, three.ID)
 		}
 	})
@@ -188,7 +188,7 @@ func TestAbandonedDeploy(t *testing.T) {
 func TestDeployWaitsForTheOutcome(t *testing.T) {
 	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
-		request := api.ChangeAppRequest{App: "web", Write: api.Write{Wait: 30}}
+		request := api.ChangeAppRequest{App: "web", WriteOptions: api.WriteOptions{Wait: 30}}
 		start := time.Now()
 		res, err := f.Apps.Deploy(t.Context(), request)
 		if err != nil || res.HTTPStatus() != 202 || time.Since(start) != 30*time.Second || res.Items[0].State != api.DeploymentWaiting {

@@ -16,7 +16,7 @@ func TestHistoryIsForgotten(t *testing.T) {
 	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		var revisions []api.Deployment
-		for range api.KeptRevisions + 3 {
+		for range api.RetainedRevisions + 3 {
 			d := deploy(t, f)
 			a.Run(t, d.CommandID, runs("c"))
 			revisions = append(revisions, d)
@@ -56,7 +56,7 @@ func TestHistoryIsForgotten(t *testing.T) {
 		if n := ended() + f.Count(t, `FROM events`); n != 0 {
 			t.Errorf("%d rows are left after a day", n)
 		}
-		if s := f.State(t, open); s.State.Ended() {
+		if s := f.State(t, open); s.State.Terminal() {
 			t.Errorf("the open command is %s", s.State)
 		}
 		page, err := f.Apps.ListDeployments(t.Context(), api.ListDeploymentsRequest{})
@@ -68,7 +68,7 @@ func TestHistoryIsForgotten(t *testing.T) {
 			left = append(left, d.Revision)
 		}
 		var want []int64
-		for r := int64(len(revisions)); len(want) < api.KeptRevisions; r-- {
+		for r := int64(len(revisions)); len(want) < api.RetainedRevisions; r-- {
 			want = append(want, r)
 		}
 		if !slices.Equal(left, want) {

@@ -66,7 +66,7 @@ const mostOfOrphans = 4 << 20
 
 // keepFound makes an orphan of what a node has found, as far as there is room for
 // what one node says.
-func keepFound(tx *store.Tx, nodeID string, f api.FoundInstance) error {
+func keepFound(tx *store.Tx, nodeID string, f api.UnexpectedInstance) error {
 	n, size := 0, 0
 	err := tx.QueryRow(`SELECT COUNT(*), COALESCE(SUM(LENGTH(spec) + LENGTH(instance)), 0) FROM orphans WHERE node_id = $1`, nodeID).Scan(&n, &size)
 	if err != nil {
@@ -145,7 +145,7 @@ func (s *Service) RemoveOrphan(ctx context.Context, req api.RemoveOrphanRequest)
 		return res, err
 	}
 	fault.At("stored")
-	res.Awaited = req.Wait > 0
+	res.WaitApplied = req.Wait > 0
 	res.Items, err = s.Commands.Await(ctx, []string{id}, req.Wait.Duration())
 	return res, err
 }

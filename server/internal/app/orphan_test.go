@@ -14,8 +14,8 @@ import (
 )
 
 // found is an instance as an agent tells of it.
-func found(deployment, app, name string, revision int64) api.FoundInstance {
-	return api.FoundInstance{
+func found(deployment, app, name string, revision int64) api.UnexpectedInstance {
+	return api.UnexpectedInstance{
 		DeploymentReport: api.DeploymentReport{
 			DeploymentID: deployment, State: api.DeploymentRunning, Instance: &api.RunningInstance{ID: "c-" + deployment, Runtime: "docker"},
 		},
@@ -24,9 +24,9 @@ func found(deployment, app, name string, revision int64) api.FoundInstance {
 }
 
 // tell reports instances that were found.
-func tell(t *testing.T, a *servertest.Agent, all ...api.FoundInstance) error {
+func tell(t *testing.T, a *servertest.Agent, all ...api.UnexpectedInstance) error {
 	t.Helper()
-	r := api.Report{Found: all}
+	r := api.Report{UnexpectedInstances: all}
 	if err := r.Validate(); err != nil {
 		return err
 	}
@@ -69,8 +69,8 @@ func TestOrphans(t *testing.T) {
 		want(t, "all", orphans(t, f, api.ListOrphansRequest{}), "dep_3", "dep_2", "dep_1")
 		want(t, "of web", orphans(t, f, api.ListOrphansRequest{App: "web"}), "dep_3", "dep_1")
 		want(t, "of node-1", orphans(t, f, api.ListOrphansRequest{Node: "node-1"}), "dep_2", "dep_1")
-		want(t, "a page", orphans(t, f, api.ListOrphansRequest{Cursor: api.Cursor{Limit: 1, After: "dep_3"}}), "dep_2")
-		want(t, "active", a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).Active, "dep_1", "dep_2")
+		want(t, "a page", orphans(t, f, api.ListOrphansRequest{PageRequest: api.PageRequest{Limit: 1, After: "dep_3"}}), "dep_2")
+		want(t, "active", a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments, "dep_1", "dep_2")
 
 		stopped := api.DeploymentReport{DeploymentID: "dep_1", State: api.DeploymentStopped}
 		gone := api.DeploymentReport{DeploymentID: "dep_2", State: api.DeploymentRemoved, Message: "by hand"}
@@ -83,8 +83,8 @@ func TestOrphans(t *testing.T) {
 		}
 		want(t, "events", f.EventsOf(t, "dep_2"), "orphan_found", "orphan_gone")
 		_, err = f.Apps.Report(b.Context(t.Context()), api.Report{Deployments: []api.DeploymentReport{stopped}})
-		servertest.WantCode(t, "another's orphan", err, api.ObjectForeign)
-		servertest.WantCode(t, "another's orphan, found", tell(t, b, found("dep_1", "app_1", "web", 3)), api.ObjectForeign)
+		servertest.WantCode(t, "another's orphan", err, api.NotOwner)
+		servertest.WantCode(t, "another's orphan, found", tell(t, b, found("dep_1", "app_1", "web", 3)), api.NotOwner)
 		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "node-1"}); err != nil {
 			t.Fatal(err)
 		}
@@ -99,14 +99,14 @@ func TestOrphansOfAHostileNode(t *testing.T) {
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, runs("c1"))
 		hostile := f.Join(t, "hostile")
-		servertest.WantCode(t, "a deployment of another node", tell(t, hostile, found(d.ID, d.AppID, "web", 9)), api.ObjectForeign)
-		for what, bad := range map[string]func(*api.FoundInstance){
-			"an app by its name": func(f *api.FoundInstance) { f.AppID = "web" },
-			"no app":             func(f *api.FoundInstance) { f.AppID = "" },
-			"a revision":         func(f *api.FoundInstance) { f.Revision = 1 << 40 },
-			"a spec":             func(f *api.FoundInstance) { f.Spec.Image = "" },
-			"a large spec":       func(f *api.FoundInstance) { f.Spec.Env["MODE"] = strings.Repeat("x", api.MaxDocument) },
-			"a large instance":   func(f *api.FoundInstance) { f.Instance.Notes = []string{strings.Repeat("x", api.MaxOutput)} },
+		servertest.WantCode(t, "a deployment of another node", tell(t, hostile, found(d.ID, d.AppID, "web", 9)), api.NotOwner)
+		for what, bad := range map[string]func(*api.UnexpectedInstance){
+			"an app by its name": func(f *api.UnexpectedInstance) { f.AppID = "web" },
+			"no app":             func(f *api.UnexpectedInstance) { f.AppID = "" },
+			"a revision":         func(f *api.UnexpectedInstance) { f.Revision = 1 << 40 },
+			"a spec":             func(f *api.UnexpectedInstance) { f.Spec.Image = "" },
+			"a large spec":       func(f *api.UnexpectedInstance) { f.Spec.Env["MODE"] = strings.Repeat("x", api.MaxDocument) },
+			"a large instance":   func(f *api.UnexpectedInstance) { f.Instance.Notes = []string{strings.Repeat("x", api.MaxOutput)} },
 		} {
 			one := found("dep_bad", "app_bad", "bad", 1)
 			bad(&one)
@@ -145,7 +145,7 @@ func TestFoundCorrectsWhatWasOver(t *testing.T) {
 		a.Run(t, now.CommandID, runs("c2"))
 		is(t, f, old.ID, api.DeploymentReplaced, "by revision 2")
 
-		r := api.Report{AsOf: &asOf, Found: []api.FoundInstance{found(old.ID, old.AppID, "web", 1)}}
+		r := api.Report{AsOf: &asOf, UnexpectedInstances: []api.UnexpectedInstance{found(old.ID, old.AppID, "web", 1)}}
 		for _, state := range []api.DeploymentState{api.DeploymentReplaced, api.DeploymentRunning} {
 			if _, err := f.Apps.Report(a.Context(t.Context()), r); err != nil {
 				t.Fatal(err)
@@ -314,7 +314,7 @@ func TestAdoptedArchive(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		process := func(id string, archive api.Archive) api.FoundInstance {
+		process := func(id string, archive api.Archive) api.UnexpectedInstance {
 			one := found(id, "app_"+id, strings.ReplaceAll(id, "_", "-"), 1)
 			one.Spec = &api.AppSpec{Archive: &archive, Command: []string{"./run"}}
 			return one

@@ -20,9 +20,9 @@ const reportStored = "report stored"
 // is started, stopped or removed for it.
 func (s *Service) Report(ctx context.Context, req api.Report) (res api.ReportResponse, err error) {
 	node := auth.From(ctx).Node
-	found := req.Found
+	found := req.UnexpectedInstances
 	for _, r := range req.Deployments {
-		found = append(found, api.FoundInstance{DeploymentReport: r})
+		found = append(found, api.UnexpectedInstance{DeploymentReport: r})
 	}
 	err = s.Store.Update(ctx, func(tx *store.Tx) error {
 		overtaken, err := changedSince(tx, node, req.AsOf)
@@ -81,7 +81,7 @@ func changedSince(tx *store.Tx, node string, asOf *time.Time) (apps map[string]b
 
 // hear takes in what a node says of one instance: of a deployment here, of an orphan,
 // or, where f says of which app, of what is not known to be there.
-func (s *Service) hear(tx *store.Tx, node string, overtaken map[string]bool, f api.FoundInstance) error {
+func (s *Service) hear(tx *store.Tx, node string, overtaken map[string]bool, f api.UnexpectedInstance) error {
 	d, err := deployment(tx, f.DeploymentID)
 	if ignoreMissing(err) != nil {
 		return err
@@ -93,7 +93,7 @@ func (s *Service) hear(tx *store.Tx, node string, overtaken map[string]bool, f a
 	deployed, orphaned := err == nil, orphanErr == nil
 	switch {
 	case deployed && d.NodeID != node, orphaned && o.NodeID != node, !deployed && !orphaned && f.AppID == "":
-		return api.Errorf(api.ObjectForeign, "deployment %q is not one of this node's", f.DeploymentID)
+		return api.Errorf(api.NotOwner, "deployment %q is not one of this node's", f.DeploymentID)
 	case overtaken[cmp.Or(d.AppID, o.AppID, f.AppID)]:
 		return nil
 	case orphaned:

@@ -86,7 +86,7 @@ func TestReportCorrects(t *testing.T) {
 			}
 		}
 		active := func() bool {
-			return slices.Contains(a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).Active, d.ID)
+			return slices.Contains(a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments, d.ID)
 		}
 		for range 2 { // the same again changes nothing
 			report(api.DeploymentFailed, "exit code 1", nil)
@@ -166,7 +166,7 @@ func TestReportThatNamesAForeignDeployment(t *testing.T) {
 				},
 				Events: []api.EventReport{{Kind: "evil"}},
 			})
-			servertest.WantCode(t, foreign, err, api.ObjectForeign)
+			servertest.WantCode(t, foreign, err, api.NotOwner)
 		}
 		is(t, f, d.ID, api.DeploymentRunning, "")
 		is(t, f, own.ID, api.DeploymentRunning, "") // all of the report was refused
@@ -208,7 +208,7 @@ func TestNodeThatWasSetBack(t *testing.T) {
 		a := world(t, f)
 		knows := func(seq int64) []string {
 			t.Helper()
-			return a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}, Applied: &api.Applied{Commands: seq}}).Active
+			return a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}, Applied: &api.Applied{Commands: seq}}).ActiveDeployments
 		}
 		var all []api.Deployment
 		var seqs []int64

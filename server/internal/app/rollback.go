@@ -21,7 +21,7 @@ func (s *Service) Rollback(ctx context.Context, req api.RollbackAppRequest) (api
 		err = goBack(tx, &a, req.Revision)
 		return a, err
 	}
-	return s.rollOut(ctx, api.ChangeAppRequest{Write: req.Write, App: req.App}, back)
+	return s.rollOut(ctx, api.ChangeAppRequest{WriteOptions: req.WriteOptions, App: req.App}, back)
 }
 
 // goBack makes a what it was in a revision.

@@ -113,7 +113,7 @@ func TestRollbackNeedsItsFile(t *testing.T) {
 			t.Fatalf("back to an archive: %+v, %v", res, err)
 		}
 		a.Run(t, res.Items[0].CommandID, runs("c3"))
-		for n := range api.KeptRevisions + 1 {
+		for n := range api.RetainedRevisions + 1 {
 			reach(t, f, a, "web:3", runs(fmt.Sprint("d", n)))
 		}
 		if _, err := f.Files.Delete(t.Context(), api.DeleteFileRequest{ID: file.ID}); err != nil {

@@ -34,7 +34,7 @@ type Service struct {
 	written atomic.Bool // since the last Mark
 
 	mu     sync.Mutex
-	marked api.AuditMark // what File holds
+	marked api.AuditCheckpoint // what File holds
 	counts counts
 }
 
@@ -50,7 +50,7 @@ type Act struct {
 // its own transaction: there is no change without one, and none for what was undone.
 func (s *Service) Changing(ctx context.Context, act Act) context.Context {
 	return store.WithCoda(ctx, func(tx *store.Tx) error {
-		return s.append(tx, act, api.AuditDone, summary(tx.Notes()), 1)
+		return s.append(tx, act, api.AuditOK, summary(tx.Notes()), 1)
 	})
 }
 
@@ -66,7 +66,7 @@ func (s *Service) write(ctx context.Context, act Act, outcome, said string, time
 func (s *Service) append(tx *store.Tx, act Act, outcome, said string, times int64) error {
 	e := api.AuditEntry{
 		At: tx.Now, ActorID: clean(act.ActorID), Actor: clean(act.Actor), Address: clean(act.Address),
-		Call: act.Call, Target: clean(act.Target), Outcome: outcome, Summary: clean(said), Times: times,
+		Operation: act.Call, Target: clean(act.Target), Outcome: outcome, Summary: clean(said), Count: times,
 	}
 	err := tx.QueryRow(`SELECT seq, hash FROM audit ORDER BY seq DESC LIMIT 1`).Scan(&e.Seq, &e.Previous)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
@@ -77,7 +77,7 @@ func (s *Service) append(tx *store.Tx, act Act, outcome, said string, times int6
 	_, err = tx.Exec(`
 		INSERT INTO audit (seq, at, actor_id, actor, address, call, target, outcome, summary, times, previous, hash, signature, key_id)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)`,
-		e.Seq, e.At.UnixMilli(), e.ActorID, e.Actor, e.Address, e.Call, e.Target, e.Outcome, e.Summary, e.Times,
+		e.Seq, e.At.UnixMilli(), e.ActorID, e.Actor, e.Address, e.Operation, e.Target, e.Outcome, e.Summary, e.Count,
 		e.Previous, e.Hash, base64.StdEncoding.EncodeToString(e.Signature), e.Key)
 	if err != nil {
 		return fmt.Errorf("write to the audit: %w", err)
@@ -104,5 +104,5 @@ var token = regexp.MustCompile(`bkn_([a-z]+)_\w+`)
 // clean makes text short and storable, and takes tokens out of it.
 func clean(text string) string {
 	text = strings.ReplaceAll(strings.ToValidUTF8(text, "�"), "\x00", "�")
-	return api.Cut(token.ReplaceAllString(text, "bkn_${1}_…"), 800)
+	return api.Truncate(token.ReplaceAllString(text, "bkn_${1}_…"), 800)
 }

@@ -44,7 +44,7 @@ func change(t *testing.T, s *audit.Service, n int) {
 }
 
 // verify looks through an export, as an operator does who has the pin.
-func verify(t *testing.T, f *servertest.Fleet, s *audit.Service, marks ...api.AuditMark) seal.AuditReport {
+func verify(t *testing.T, f *servertest.Fleet, s *audit.Service, marks ...api.AuditCheckpoint) seal.AuditReport {
 	t.Helper()
 	var export bytes.Buffer
 	if err := s.Export(t.Context(), &export); err != nil {
@@ -61,7 +61,7 @@ func verify(t *testing.T, f *servertest.Fleet, s *audit.Service, marks ...api.Au
 // can: all but the signatures.
 func rehash(t *testing.T, f *servertest.Fleet, s *audit.Service, seq int64) {
 	t.Helper()
-	page, err := s.List(t.Context(), api.ListAuditRequest{Cursor: api.Cursor{Limit: api.MaxPage, After: fmt.Sprint(seq - 1)}})
+	page, err := s.List(t.Context(), api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage, After: fmt.Sprint(seq - 1)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,7 +159,7 @@ func TestNotedMark(t *testing.T) {
 	if problems := verify(t, f, s).Problems; len(problems) > 0 {
 		t.Errorf("a server that knows no better says %q", problems)
 	}
-	again, err := api.ParseAuditMark(noted.String())
+	again, err := api.ParseAuditCheckpoint(noted.String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -233,11 +233,11 @@ func TestFloodOfRefusals(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	page, err := s.List(t.Context(), api.ListAuditRequest{Newest: true})
+	page, err := s.List(t.Context(), api.ListAuditRequest{NewestFirst: true})
 	if err != nil || len(page.Items) != 22 {
 		t.Fatalf("%d entries, %v", len(page.Items), err)
 	}
-	if last := page.Items[0]; last.Outcome != api.AuditMany || last.Times != 480 || !strings.Contains(last.Summary, "480 × operator_token_invalid") {
+	if last := page.Items[0]; last.Outcome != api.AuditAggregated || last.Count != 480 || !strings.Contains(last.Summary, "480 × operator_token_invalid") {
 		t.Errorf("%+v", last)
 	}
 }

@@ -28,14 +28,14 @@ func (s *Service) List(ctx context.Context, req api.ListAuditRequest) (page api.
 		since = req.Since.UnixMilli()
 	}
 	direction, order := ">", "ASC"
-	if req.Newest {
+	if req.NewestFirst {
 		direction, order = "<", "DESC"
 	}
 	err = s.Store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`
 			SELECT seq, at, actor_id, actor, address, call, target, outcome, summary, times, previous, hash, signature, key_id FROM audit
 			WHERE (seq `+direction+` $1 OR $1 = 0) AND ($2 = '' OR actor_id = $2 OR actor = $2) AND ($3 = '' OR outcome <> $3) AND at >= $4
-			ORDER BY seq `+order+` LIMIT $5`, after, req.Actor, map[bool]string{true: api.AuditDone}[req.Refused], since, req.PageLimit()+1)
+			ORDER BY seq `+order+` LIMIT $5`, after, req.Actor, map[bool]string{true: api.AuditOK}[req.Denied], since, req.PageLimit()+1)
 		if err != nil {
 			return fmt.Errorf("list audit: %w", err)
 		}
@@ -48,7 +48,7 @@ func (s *Service) List(ctx context.Context, req api.ListAuditRequest) (page api.
 func scan(row store.Scanner) (e api.AuditEntry, err error) {
 	var at int64
 	var signature string
-	if err := row.Scan(&e.Seq, &at, &e.ActorID, &e.Actor, &e.Address, &e.Call, &e.Target, &e.Outcome, &e.Summary, &e.Times,
+	if err := row.Scan(&e.Seq, &at, &e.ActorID, &e.Actor, &e.Address, &e.Operation, &e.Target, &e.Outcome, &e.Summary, &e.Count,
 		&e.Previous, &e.Hash, &signature, &e.Key); err != nil {
 		return e, err
 	}
@@ -109,7 +109,7 @@ func (s *Service) export(ctx context.Context, w io.Writer, head api.AuditHead) e
 	if err := lines.Encode(head); err != nil {
 		return err
 	}
-	req := api.ListAuditRequest{Cursor: api.Cursor{Limit: api.MaxPage}}
+	req := api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}}
 	for {
 		page, err := s.List(ctx, req)
 		if err != nil {

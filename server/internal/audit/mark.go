@@ -26,7 +26,7 @@ func (s *Service) Start(ctx context.Context) error {
 		s.Log.Warn("the mark of the audit is made anew: what was cut off before is not noticed", "because", err)
 	}
 	if now := s.Signer().ID; last.Seq > 0 && key != now {
-		if err := s.write(ctx, Act{Call: "beckon server"}, api.AuditDone, "the signing key is "+now+" now, and was "+key, 1); err != nil {
+		if err := s.write(ctx, Act{Call: "beckon server"}, api.AuditOK, "the signing key is "+now+" now, and was "+key, 1); err != nil {
 			return err
 		}
 	}
@@ -43,7 +43,7 @@ func (s *Service) Recall() error {
 	if err != nil {
 		return fmt.Errorf("read the mark of the audit: %w", err)
 	}
-	var m api.AuditMark
+	var m api.AuditCheckpoint
 	if err := json.Unmarshal(text, &m); err != nil {
 		return fmt.Errorf("read the mark of the audit, %s: %w", s.File, err)
 	}
@@ -51,7 +51,7 @@ func (s *Service) Recall() error {
 	return nil
 }
 
-func (s *Service) last(ctx context.Context) (m api.AuditMark, key string, err error) {
+func (s *Service) last(ctx context.Context) (m api.AuditCheckpoint, key string, err error) {
 	err = s.Store.View(ctx, func(tx *store.Tx) error {
 		m, key, err = Last(tx)
 		return err
@@ -60,7 +60,7 @@ func (s *Service) last(ctx context.Context) (m api.AuditMark, key string, err er
 }
 
 // Last is the newest entry, and the key that signed it.
-func Last(tx *store.Tx) (m api.AuditMark, key string, err error) {
+func Last(tx *store.Tx) (m api.AuditCheckpoint, key string, err error) {
 	var at int64
 	err = tx.QueryRow(`SELECT seq, hash, at, key_id FROM audit ORDER BY seq DESC LIMIT 1`).Scan(&m.Seq, &m.Hash, &at, &key)
 	if errors.Is(err, sql.ErrNoRows) {

@@ -83,7 +83,7 @@ func (s *Service) Flush(ctx context.Context) error {
 		times += left[code]
 		said = append(said, fmt.Sprintf("%d × %s", left[code], code))
 	}
-	err := s.write(ctx, Act{}, api.AuditMany, "refusals that came too often to have an entry each: "+strings.Join(said, ", "), times)
+	err := s.write(ctx, Act{}, api.AuditAggregated, "refusals that came too often to have an entry each: "+strings.Join(said, ", "), times)
 	if err != nil { // they are told the next time
 		s.mu.Lock()
 		defer s.mu.Unlock()

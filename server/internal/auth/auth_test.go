@@ -43,7 +43,7 @@ func TestIdentify(t *testing.T) {
 	forged := *node
 	forged.Raw = nil
 	forged.Signature = append([]byte{1}, node.Signature[1:]...)
-	end := issued.Add(api.CertificateLife)
+	end := issued.Add(api.CertificateTTL)
 	for _, c := range []struct {
 		what  string
 		chain []*x509.Certificate
@@ -109,7 +109,7 @@ func TestConnectionRemembers(t *testing.T) {
 	expect("other CAs", node, api.CertificateInvalid)
 	cas = f.Authority.CAs()
 	expect("the CAs of before", node, nil)
-	f.Clock.Move(api.CertificateLife)
+	f.Clock.Move(api.CertificateTTL)
 	expect("at its end", node, api.CertificateExpired)
 }
 
@@ -118,7 +118,7 @@ func TestConnectionRemembers(t *testing.T) {
 func TestExpiredSaysWhatToDo(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	node := nodeCertificate(t, f.Authority, "node_1")
-	f.Clock.Move(api.CertificateLife + api.RenewGrace)
+	f.Clock.Move(api.CertificateTTL + api.RenewGrace)
 	v := &auth.Verifier{CAs: f.Authority.CAs, Clock: f.Clock.Now}
 	for grace, want := range map[time.Duration]string{0: "renew it", api.RenewGrace: "join again"} {
 		_, err := v.Identify(t.Context(), &tls.ConnectionState{PeerCertificates: []*x509.Certificate{node}}, grace)

@@ -32,9 +32,9 @@ type Caller struct {
 	Key      string    // seal.KeyHash of the one that it calls with
 	Protocol int
 	Version  string
-	Instance api.Instance // the zero one when none was stated
-	Holder   string       // the process that holds the node, as Instance is written
-	Address  string       // from which it calls, as seen from here; for people
+	Instance api.AgentSession // the zero one when none was stated
+	Holder   string           // the process that holds the node, as Instance is written
+	Address  string           // from which it calls, as seen from here; for people
 }
 
 // Identify judges the certificate that the connection has shown. grace is how long
@@ -94,7 +94,7 @@ func prove(ctx context.Context, leaf *x509.Certificate, cas []*x509.Certificate)
 	})
 	key, ours := leaf.PublicKey.(ed25519.PublicKey) // as all that the CA signs for nodes
 	if err != nil || !ours {
-		return c, api.Errorf(api.CertificateInvalid, "the client certificate is of no CA that this cluster has, or no longer has; a machine that was a node here joins again with a new token, and --rejoin").Because(err)
+		return c, api.Errorf(api.CertificateInvalid, "the client certificate is of no CA that this cluster has, or no longer has; a machine that was a node here joins again with a new token, and --rejoin").WithCause(err)
 	}
 	chain := chains[0]
 	c = Caller{Node: leaf.Subject.CommonName, Until: leaf.NotAfter, CA: seal.PinOf(chain[len(chain)-1]), Key: seal.KeyHash(key)}

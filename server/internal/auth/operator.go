@@ -76,7 +76,7 @@ func (o Operator) May(needed api.Scope) error {
 	if o.Scope.Includes(needed) {
 		return nil
 	}
-	return api.Errorf(api.ScopeTooLow, "the call needs an operator token of scope %s, and this one has %s", needed, o.Scope)
+	return api.Errorf(api.InsufficientScope, "the call needs an operator token of scope %s, and this one has %s", needed, o.Scope)
 }
 
 // Check says whose operator token a request carries. One that is unknown, one that

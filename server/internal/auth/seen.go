@@ -32,7 +32,7 @@ func (s *Seen) Take(node string, r seal.SignedRequest, now time.Time) error {
 	defer s.mu.Unlock()
 	// A signature may be that much ahead, and is good for as long again. So what
 	// is older than two turns can go, and nobody need look through the rest.
-	if now.Sub(s.since).Abs() >= 2*api.SignatureLife {
+	if now.Sub(s.since).Abs() >= 2*api.SignatureTTL {
 		s.since, s.older, s.newest = now, s.newest, map[string]map[string]struct{}{}
 	}
 	_, newly := s.newest[node][r.Nonce]

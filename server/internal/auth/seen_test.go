@@ -20,9 +20,9 @@ func TestSignaturesAreGoodOnce(t *testing.T) {
 		t.Errorf("what an earlier process may have taken: %v", err)
 	}
 	for at := time.Duration(0); at < 2*time.Minute; at += 7 * time.Second { // whatever else was taken before
-		for _, later := range []time.Duration{0, time.Second, api.SignatureLife, 2 * api.SignatureLife} {
+		for _, later := range []time.Duration{0, time.Second, api.SignatureTTL, 2 * api.SignatureTTL} {
 			s, now := &auth.Seen{Started: start}, start.Add(at)
-			r := seal.SignedRequest{Nonce: "a", Created: now.Add(api.SignatureLife)} // as far ahead as it may be
+			r := seal.SignedRequest{Nonce: "a", Created: now.Add(api.SignatureTTL)} // as far ahead as it may be
 			first := s.Take("node_1", seal.SignedRequest{Nonce: "b", Created: start}, start)
 			if err := errors.Join(first, s.Take("node_1", r, now), s.Take("node_2", r, now)); err != nil {
 				t.Errorf("after %v: %v", at, err)
@@ -50,7 +50,7 @@ func TestNoNodeIsRememberedForEver(t *testing.T) {
 	if err := ask("node_2", 1); err != nil {
 		t.Errorf("another node: %v", err)
 	}
-	now = now.Add(2 * api.SignatureLife)
+	now = now.Add(2 * api.SignatureTTL)
 	if err := ask("node_1", taken); err != nil {
 		t.Errorf("a minute later: %v", err)
 	}

@@ -35,14 +35,14 @@ func (o *Operators) Create(ctx context.Context, req api.CreateOperatorTokenReque
 		return err
 	})
 	if o.Store.Conflict(err) {
-		err = api.Errorf(api.NameTaken, "there is an operator token %q already; revoke it first, or choose another name", req.Name).Because(err)
+		err = api.Errorf(api.NameTaken, "there is an operator token %q already; revoke it first, or choose another name", req.Name).WithCause(err)
 	}
 	return res, err
 }
 
 // insert stores a token, of which only the hash is known here.
 func insert(tx *store.Tx, t api.OperatorToken, hash string) (api.OperatorToken, error) {
-	t.ID, t.State, t.CreatedAt = tx.NewID("opt"), api.OperatorTokenGood, tx.Now
+	t.ID, t.State, t.CreatedAt = tx.NewID("opt"), api.OperatorTokenActive, tx.Now
 	_, err := tx.Exec(`INSERT INTO operator_tokens (id, hash, name, scope, created_at, expires_at) VALUES ($1, $2, $3, $4, $5, $6)`,
 		t.ID, hash, t.Name, t.Scope, t.CreatedAt.UnixMilli(), store.Millis(t.ExpiresAt))
 	if err != nil {
@@ -94,14 +94,14 @@ func scanToken(now time.Time) func(store.Scanner) (api.OperatorToken, error) {
 		if err := row.Scan(&t.ID, &t.Name, &t.Scope, &created, &expires, &used, &revoked); err != nil {
 			return t, err
 		}
-		t.CreatedAt, t.ExpiresAt, t.UsedAt = time.UnixMilli(created).UTC(), store.Time(expires), store.Time(used)
+		t.CreatedAt, t.ExpiresAt, t.LastUsedAt = time.UnixMilli(created).UTC(), store.Time(expires), store.Time(used)
 		switch {
 		case revoked > 0:
 			t.State = api.OperatorTokenRevoked
 		case expires > 0 && expires <= now.UnixMilli():
 			t.State = api.OperatorTokenExpired
 		default:
-			t.State = api.OperatorTokenGood
+			t.State = api.OperatorTokenActive
 		}
 		return t, nil
 	}

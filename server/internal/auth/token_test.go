@@ -39,7 +39,7 @@ func TestLifeOfAnOperatorToken(t *testing.T) {
 			}
 			for _, one := range page.Items {
 				all += one.Name + " " + string(one.State)
-				if one.UsedAt != nil {
+				if one.LastUsedAt != nil {
 					all += " used"
 				}
 				all += ", "

@@ -32,14 +32,14 @@ type Lost struct {
 // rotated reports whether the keys that the nodes trust were changed.
 func (l Lost) rotated() bool {
 	return slices.ContainsFunc(l.Redo, func(e api.AuditEntry) bool {
-		return e.Call == api.StageCA.Method+" "+api.StageCA.Path || e.Call == api.FinishCA.Method+" "+api.FinishCA.Path
+		return e.Operation == api.StageCA.Method+" "+api.StageCA.Path || e.Operation == api.FinishCA.Method+" "+api.FinishCA.Path
 	})
 }
 
 // matters reports whether a call changes who and what may come in.
 func matters(call string) bool {
 	joins := []string{api.Join.Path, api.Leave.Path, api.ApproveNode.Path}
-	return slices.ContainsFunc(slices.Concat(api.OperatorSurface, api.AgentSurface), func(c api.Call) bool {
+	return slices.ContainsFunc(slices.Concat(api.OperatorEndpoints, api.AgentEndpoints), func(c api.AnyEndpoint) bool {
 		d := c.Describe()
 		return d.Method+" "+d.Path == call && (d.Scope == api.ScopeAdmin || slices.Contains(joins, d.Path))
 	})
@@ -47,8 +47,8 @@ func matters(call string) bool {
 
 func (l *Lost) add(e api.AuditEntry, since time.Time) {
 	switch {
-	case e.At.Before(since) || e.Outcome != api.AuditDone:
-	case matters(e.Call):
+	case e.At.Before(since) || e.Outcome != api.AuditOK:
+	case matters(e.Operation):
 		l.Redo = append(l.Redo, e)
 	default:
 		l.Others++
@@ -74,11 +74,11 @@ func (t Target) lost(ctx context.Context, m Manifest, old, tables []string) (l L
 }
 
 // marks are where an audit that goes on from the backup has its newest entry.
-func (m Manifest) marks() []api.AuditMark {
+func (m Manifest) marks() []api.AuditCheckpoint {
 	if m.Audit.Seq == 0 {
 		return nil
 	}
-	return []api.AuditMark{m.Audit}
+	return []api.AuditCheckpoint{m.Audit}
 }
 
 func (l *Lost) readDatabase(ctx context.Context, url string, m Manifest) error {
@@ -87,7 +87,7 @@ func (l *Lost) readDatabase(ctx context.Context, url string, m Manifest) error {
 		return err
 	}
 	defer st.Close()
-	req := api.ListAuditRequest{Cursor: api.Cursor{Limit: api.MaxPage, After: strconv.FormatInt(m.Audit.Seq-1, 10)}}
+	req := api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage, After: strconv.FormatInt(m.Audit.Seq-1, 10)}}
 	for {
 		page, err := (&audit.Service{Store: st}).List(ctx, req)
 		if err != nil {

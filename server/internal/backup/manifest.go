@@ -30,10 +30,10 @@ type Manifest struct {
 	At      time.Time `json:"at"`      // all that was acknowledged before is in it
 	CA      string    `json:"ca_sha256"`
 	store.Contents
-	SHA256  map[string]string `json:"sha256"`            // of each part, by its name
-	Damaged []string          `json:"damaged,omitempty"` // ids of uploaded files that were damaged, and are left out
-	Removed []string          `json:"removed,omitempty"` // ids of those that the server removed meanwhile: a restore forgets them
-	Audit   api.AuditMark     `json:"audit"`             // the newest entry of the audit that is in it
+	SHA256  map[string]string   `json:"sha256"`            // of each part, by its name
+	Damaged []string            `json:"damaged,omitempty"` // ids of uploaded files that were damaged, and are left out
+	Removed []string            `json:"removed,omitempty"` // ids of those that the server removed meanwhile: a restore forgets them
+	Audit   api.AuditCheckpoint `json:"audit"`             // the newest entry of the audit that is in it
 }
 
 // point is one at which a backup or a restore can be killed, by package fault.

@@ -23,9 +23,9 @@ import (
 // damaged says that a backup is not as it was written.
 func damaged(why error) error {
 	if store.Full(why) {
-		return api.Errorf(api.StorageFull, "there is no room for what the backup holds: nothing was changed").Because(why)
+		return api.Errorf(api.StorageFull, "there is no room for what the backup holds: nothing was changed").WithCause(why)
 	}
-	return api.Errorf(api.Invalid, "the backup is damaged or was cut off (%v): take another one; nothing was changed", why).Because(why)
+	return api.Errorf(api.Invalid, "the backup is damaged or was cut off (%v): take another one; nothing was changed", why).WithCause(why)
 }
 
 // uploadedName is that of an uploaded file.

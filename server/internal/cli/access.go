@@ -40,7 +40,7 @@ func grantCommand() *urfave.Command {
 			&urfave.StringSliceFlag{Name: "node", Usage: "on `NODE`; repeatable"},
 			labelFlag("on every node with the label `K=V`; repeatable, for nodes that have all of them"),
 			&urfave.BoolFlag{Name: "all", Usage: "on all nodes, those to come included"},
-			&urfave.StringFlag{Name: "expires", Usage: "for `TIME`, at most 365d", DefaultText: api.GrantLife.String()},
+			&urfave.StringFlag{Name: "expires", Usage: "for `TIME`, at most 365d", DefaultText: api.DefaultGrantTTL.String()},
 			&urfave.StringSliceFlag{Name: "option", Usage: "with `OPTION` of sshd's authorized_keys, as no-pty or from=10.0.0.0/8; repeatable"},
 		},
 		Action: verb(grant),
@@ -52,7 +52,7 @@ func grant(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	req := api.CreateGrantRequest{Write: write(0), User: user, Key: op.String("key"), Options: op.StringSlice("option")}
+	req := api.CreateGrantRequest{WriteOptions: write(0), User: user, Key: op.String("key"), Options: op.StringSlice("option")}
 	if path, isFile := strings.CutPrefix(req.Key, "@"); isFile {
 		text, err := op.read(path)
 		if err != nil {
@@ -67,7 +67,7 @@ func grant(ctx context.Context, op *operator) error {
 	if req.ExpiresInS, err = op.seconds("expires"); err != nil {
 		return err
 	}
-	if req.None() {
+	if req.IsEmpty() {
 		return cmdline.Usagef("access grant: say where: --node, --label or --all")
 	}
 	if err := req.Validate(); err != nil { // a private key does not leave this machine
@@ -79,7 +79,7 @@ func grant(ctx context.Context, op *operator) error {
 	}
 	return op.print(res, func() error {
 		g := res.Value
-		if err := op.say("%s may log in as %s on %s; it ends %s", keyOf(g.Comment, g.Fingerprint), g.User, where(g), op.moment(&g.EndsAt)); err != nil {
+		if err := op.say("%s may log in as %s on %s; it ends %s", keyOf(g.Comment, g.Fingerprint), g.User, where(g), op.moment(&g.ExpiresAt)); err != nil {
 			return err
 		}
 		op.tell("end it before with: beckon access revoke %s", g.ID)
@@ -93,7 +93,7 @@ func keyOf(comment, fingerprint string) string {
 
 // where is for which nodes a grant is.
 func where(g api.Grant) string {
-	all, now := strings.Join(g.Nodes, " "), fmt.Sprintf(" (%d now)", g.GivenCount)
+	all, now := strings.Join(g.Nodes, " "), fmt.Sprintf(" (%d now)", g.AssignedCount)
 	switch {
 	case g.AllNodes:
 		return "all nodes" + now
@@ -112,16 +112,16 @@ func grantsCommand() *urfave.Command {
 			&urfave.BoolFlag{Name: "include-inactive", Usage: "those as well that have ended in the last 30 days"},
 		},
 		endpoint: api.ListGrants,
-		request: func(op *operator, at api.Cursor) api.ListGrantsRequest {
-			return api.ListGrantsRequest{Cursor: at, User: op.String("user"), Node: op.String("node"), Ended: op.Bool("include-inactive")}
+		request: func(op *operator, at api.PageRequest) api.ListGrantsRequest {
+			return api.ListGrantsRequest{PageRequest: at, User: op.String("user"), Node: op.String("node"), IncludeInactive: op.Bool("include-inactive")}
 		},
 		head: "GRANT | USER | KEY | ON | STATE | ENDS | LAST USED",
 		row: func(op *operator, g api.Grant) []string {
 			used := op.ago(g.LastUsedAt)
 			if g.LastUsedAt != nil {
-				used += " on " + g.LastUsedOn
+				used += " on " + g.LastUsedNode
 			}
-			return []string{g.ID, g.User, cmp.Or(g.Comment, g.Fingerprint), where(g), string(g.State), op.ago(&g.EndsAt), used}
+			return []string{g.ID, g.User, cmp.Or(g.Comment, g.Fingerprint), where(g), string(g.State), op.ago(&g.ExpiresAt), used}
 		},
 		none: "nobody may log in by Beckon; let somebody with: beckon access grant USER --key @FILE --node NODE",
 	}.command()
@@ -135,8 +135,8 @@ func accessLogCommand() *urfave.Command {
 			&urfave.StringFlag{Name: "node", Usage: "only on `NODE`"},
 		},
 		endpoint: api.ListAccessLog,
-		request: func(op *operator, at api.Cursor) api.ListAccessLogRequest {
-			return api.ListAccessLogRequest{Cursor: at, User: op.String("user"), Node: op.String("node")}
+		request: func(op *operator, at api.PageRequest) api.ListAccessLogRequest {
+			return api.ListAccessLogRequest{PageRequest: at, User: op.String("user"), Node: op.String("node")}
 		},
 		head: "TIME | NODE | USER | KEY | GRANT",
 		row: func(op *operator, u api.GrantUse) []string {
@@ -154,7 +154,7 @@ func revokeGrant(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.RevokeGrant, api.RevokeGrantRequest{Write: write(0), Grant: name})
+	res, err := call(ctx, op, api.RevokeGrant, api.RevokeGrantRequest{WriteOptions: write(0), Grant: name})
 	if err != nil {
 		return err
 	}

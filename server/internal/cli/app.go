@@ -15,7 +15,7 @@ func appCommand() *urfave.Command {
 	apps := list[api.ListAppsRequest, api.App]{
 		usage:    "list the apps by name",
 		endpoint: api.ListApps,
-		request:  func(_ *operator, at api.Cursor) api.ListAppsRequest { return api.ListAppsRequest{Cursor: at} },
+		request:  func(_ *operator, at api.PageRequest) api.ListAppsRequest { return api.ListAppsRequest{PageRequest: at} },
 		head:     "APP | IMAGE | PLACE | REVISION | CHANGED",
 		row: func(op *operator, a api.App) []string {
 			return []string{a.Name, madeOf(a.Spec), place(a.Placement), number(a.Revision), op.ago(&a.UpdatedAt)}
@@ -86,7 +86,7 @@ func specFields(s api.AppSpec) []field {
 		{"cpu limit", cores(s.Resources.CPUCores)},
 		{"memory limit", limit(s.Resources.MemBytes)},
 		{"restart", string(restart)},
-		{"observe", cmdline.Plain(s.Observe().String())},
+		{"observe", cmdline.Plain(s.MinReady().String())},
 	}...)
 	if len(s.Secrets) > 0 {
 		all = append(all, field{"secrets", strings.Join(s.Secrets, ", ")})
@@ -107,8 +107,8 @@ func madeOf(s api.AppSpec) string {
 
 // whereItRuns adds the deployments that stand, the newest first.
 func (op *operator) whereItRuns(ctx context.Context, app string) error {
-	request := func(at api.Cursor) api.ListDeploymentsRequest {
-		return api.ListDeploymentsRequest{Cursor: at, App: app}
+	request := func(at api.PageRequest) api.ListDeploymentsRequest {
+		return api.ListDeploymentsRequest{PageRequest: at, App: app}
 	}
 	page, err := collect(ctx, op, api.ListDeployments, request, "", 20)
 	if err != nil {
@@ -147,15 +147,15 @@ func changeCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, api.
 			if err != nil {
 				return err
 			}
-			return change(ctx, op, name+" of "+app, "beckon command list --app "+app, func(w api.Write) (document[appCommands], error) {
-				return call(ctx, op, kept, api.ChangeAppRequest{Write: w, App: app})
+			return change(ctx, op, name+" of "+app, "beckon command list --app "+app, func(w api.WriteOptions) (document[appCommands], error) {
+				return call(ctx, op, kept, api.ChangeAppRequest{WriteOptions: w, App: app})
 			})
 		}),
 	}
 }
 
 // change asks for something that is done by commands, waits for them and says how it went.
-func change(ctx context.Context, op *operator, what, see string, ask func(api.Write) (document[appCommands], error)) error {
+func change(ctx context.Context, op *operator, what, see string, ask func(api.WriteOptions) (document[appCommands], error)) error {
 	p, err := op.patience()
 	if err != nil {
 		return err

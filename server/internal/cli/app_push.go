@@ -49,7 +49,7 @@ func push(ctx context.Context, op *operator) error {
 		return err
 	}
 	wish.Archive = &api.Archive{FileID: file.ID}
-	wish.Write = write(0)
+	wish.WriteOptions = write(0)
 	res, err := call(ctx, op, api.PutApp, wish)
 	if err != nil {
 		return err

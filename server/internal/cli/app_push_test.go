@@ -240,7 +240,7 @@ func TestRollbackAndHistory(t *testing.T) {
 	old := deployment(idDep2, "web-1", api.DeploymentReplaced, "")
 	old.Revision, old.Spec = 3, api.AppSpec{Archive: &api.Archive{FileID: idFile}}
 	second := deployment("dep_2", "web-2", api.DeploymentFailed, "")
-	answers(f, api.RollbackApp, api.DeployAppResponse{Revision: 5, Items: []api.Deployment{now}, Awaited: true}, api.Errorf(api.NoEarlierRevision, "no revision has run"))
+	answers(f, api.RollbackApp, api.DeployAppResponse{Revision: 5, Items: []api.Deployment{now}, WaitApplied: true}, api.Errorf(api.NoEarlierRevision, "no revision has run"))
 	answers(f, api.GetApp, webApp())
 	answers(f, api.ListDeployments, api.Page[api.Deployment]{Items: []api.Deployment{second, now, old}}, api.Page[api.Deployment]{})
 	code, out, note := f.run("app rollback web --revision 3")

@@ -63,7 +63,7 @@ func putApp(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	wish.Write, wish.App = write(0), name
+	wish.WriteOptions, wish.App = write(0), name
 	res, err := call(ctx, op, api.PutApp, wish)
 	if err != nil {
 		return err
@@ -155,7 +155,7 @@ func (op *operator) amend(wish *api.PutAppRequest) (err error) {
 		wish.Restart = api.RestartPolicy(op.String("restart"))
 	}
 	if op.IsSet("min-ready") {
-		if wish.ObserveS, err = op.seconds("min-ready"); err != nil {
+		if wish.MinReadyS, err = op.seconds("min-ready"); err != nil {
 			return err
 		}
 	}

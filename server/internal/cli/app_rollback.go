@@ -28,9 +28,9 @@ func rollback(ctx context.Context, op *operator) error {
 	if op.IsSet("revision") && revision < 1 {
 		return cmdline.Usagef("--revision: %d is not above 0", revision)
 	}
-	return rollOut(ctx, op, func(w api.Write, app string) (document[rollout], error) {
+	return rollOut(ctx, op, func(w api.WriteOptions, app string) (document[rollout], error) {
 		e := api.Endpoint[api.RollbackAppRequest, rollout](api.RollbackApp)
-		return call(ctx, op, e, api.RollbackAppRequest{Write: w, App: app, Revision: revision})
+		return call(ctx, op, e, api.RollbackAppRequest{WriteOptions: w, App: app, Revision: revision})
 	})
 }
 
@@ -62,8 +62,8 @@ func history(ctx context.Context, op *operator) error {
 	if _, err := call(ctx, op, api.GetApp, api.AppRequest{App: app}); err != nil {
 		return err
 	}
-	request := func(at api.Cursor) api.ListDeploymentsRequest {
-		return api.ListDeploymentsRequest{Cursor: at, App: app}
+	request := func(at api.PageRequest) api.ListDeploymentsRequest {
+		return api.ListDeploymentsRequest{PageRequest: at, App: app}
 	}
 	page, err := collect(ctx, op, api.ListDeployments, request, "", limit)
 	if err != nil {

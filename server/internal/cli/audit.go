@@ -29,7 +29,7 @@ func listAudit() *urfave.Command {
 		head:     "SEQ | TIME | WHO | FROM | CALL | TARGET | OUTCOME | SUMMARY",
 		row: func(op *operator, e api.AuditEntry) []string {
 			return []string{
-				strconv.FormatInt(e.Seq, 10), op.ago(&e.At), cmp.Or(e.Actor, e.ActorID), e.Address, e.Call, e.Target, e.Outcome, brief(e.Summary, 100),
+				strconv.FormatInt(e.Seq, 10), op.ago(&e.At), cmp.Or(e.Actor, e.ActorID), e.Address, e.Operation, e.Target, e.Outcome, brief(e.Summary, 100),
 			}
 		},
 		none: "nobody has changed anything yet",
@@ -41,8 +41,8 @@ func listAudit() *urfave.Command {
 		if err != nil {
 			return err
 		}
-		entries.request = func(op *operator, at api.Cursor) api.ListAuditRequest {
-			req := api.ListAuditRequest{Cursor: at, Actor: op.String("actor"), Refused: op.Bool("denied"), Newest: !op.IsSet("after")}
+		entries.request = func(op *operator, at api.PageRequest) api.ListAuditRequest {
+			req := api.ListAuditRequest{PageRequest: at, Actor: op.String("actor"), Denied: op.Bool("denied"), NewestFirst: !op.IsSet("after")}
 			if life > 0 {
 				req.Since = op.clock.now().Add(-life)
 			}
@@ -96,7 +96,7 @@ func auditCommand() *urfave.Command {
 
 // export asks for the whole audit.
 func (op *operator) export(ctx context.Context) (io.ReadCloser, error) {
-	e := api.Raw{Method: api.ListAudit.Method, Path: api.ListAudit.Path}
+	e := api.RawEndpoint{Method: api.ListAudit.Method, Path: api.ListAudit.Path}
 	body, err := client.Stream(ctx, op.client, e, struct{}{}, "application/x-ndjson")
 	if _, refused := errors.AsType[*api.Error](err); err != nil && !refused && ctx.Err() == nil {
 		err = cmdline.Unreachable(err)
@@ -132,9 +132,9 @@ func (op *operator) verify(export io.Reader) error {
 			return cmdline.Usagef("--ca-sha256: %s", api.AsError(err).Detail)
 		}
 	}
-	var marks []api.AuditMark
+	var marks []api.AuditCheckpoint
 	for _, text := range op.StringSlice("checkpoint") {
-		mark, err := api.ParseAuditMark(text)
+		mark, err := api.ParseAuditCheckpoint(text)
 		if err != nil {
 			return cmdline.Usagef("--checkpoint: %s", api.AsError(err).Detail)
 		}

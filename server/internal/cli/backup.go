@@ -208,7 +208,7 @@ func (op *operator) lost(l backup.Lost) error {
 	fmt.Fprint(op.out, "\nThis was changed after the backup, and is as before. Do it again:\n\n")
 	var rows [][]string
 	for _, e := range l.Redo {
-		call := e.Call
+		call := e.Operation
 		for _, target := range strings.Fields(e.Target) {
 			if at := inBraces.FindStringIndex(call); at != nil {
 				call = call[:at[0]] + target + call[at[1]:]

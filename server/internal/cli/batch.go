@@ -18,8 +18,10 @@ func batchCommand() *urfave.Command {
 	batches := list[api.ListBatchesRequest, api.Batch]{
 		usage:    "list the batches, the newest first",
 		endpoint: api.ListBatches,
-		request:  func(_ *operator, at api.Cursor) api.ListBatchesRequest { return api.ListBatchesRequest{Cursor: at} },
-		head:     "BATCH | KIND | NODES | STATE | CREATED | NOTE",
+		request: func(_ *operator, at api.PageRequest) api.ListBatchesRequest {
+			return api.ListBatchesRequest{PageRequest: at}
+		},
+		head: "BATCH | KIND | NODES | STATE | CREATED | NOTE",
 		row: func(op *operator, b api.Batch) []string {
 			return []string{b.ID, b.Kind, fmt.Sprint(b.Nodes), string(b.State), op.ago(&b.CreatedAt), standings(b)}
 		},
@@ -58,7 +60,7 @@ func sendBatch(ctx context.Context, op *operator, payload json.RawMessage, p pat
 	}
 	e := api.Endpoint[api.CreateBatchRequest, api.Batch](api.CreateBatch)
 	b, err := call(ctx, op, e, api.CreateBatchRequest{
-		Write: write(p.first()), Labels: labels, Kind: op.String("kind"), Payload: payload, ExpiresInS: expires,
+		WriteOptions: write(p.first()), Labels: labels, Kind: op.String("kind"), Payload: payload, ExpiresInS: expires,
 		MaxParallel: op.Int("max-parallel"), MaxFailures: op.Int("max-failures"), LateJoiners: op.Bool("late-joiners"),
 	})
 	if err != nil {
@@ -88,7 +90,7 @@ func sendBatch(ctx context.Context, op *operator, payload json.RawMessage, p pat
 		return cmdline.WithHint(cmdline.Failedf("the batch paused: %d of %d nodes failed", b.Failures(), b.Nodes), "`beckon batch resume "+b.ID+"` has it go on")
 	case b.Failures() > 0:
 		return cmdline.Failedf("%s failed on %d of %d nodes", b.Kind, b.Failures(), b.Nodes)
-	case p.timeout > 0 && !b.State.Ended():
+	case p.timeout > 0 && !b.State.Terminal():
 		return cmdline.WithHint(cmdline.TimedOutf("after %s, the batch is still going on: %s", cmdline.Plain(p.timeout.String()), standings(b)), goesOn(see))
 	}
 	return nil
@@ -118,7 +120,7 @@ func (op *operator) bar() func(api.Batch) {
 func gauge(b api.Batch, width int) string {
 	over := 0
 	for state, n := range b.Commands {
-		if state.Ended() {
+		if state.Terminal() {
 			over += n
 		}
 	}
@@ -158,7 +160,7 @@ func changeBatch(e api.Endpoint[api.ChangeBatchRequest, api.Batch]) func(context
 		if err != nil {
 			return err
 		}
-		b, err := call(ctx, op, e, api.ChangeBatchRequest{Write: write(0), ID: id})
+		b, err := call(ctx, op, e, api.ChangeBatchRequest{WriteOptions: write(0), ID: id})
 		if err != nil {
 			return err
 		}
@@ -184,7 +186,9 @@ func (op *operator) batch(ctx context.Context, b api.Batch) error {
 	if err != nil || b.Failures() == 0 {
 		return err
 	}
-	request := func(at api.Cursor) api.ListCommandsRequest { return api.ListCommandsRequest{Cursor: at, Batch: b.ID} }
+	request := func(at api.PageRequest) api.ListCommandsRequest {
+		return api.ListCommandsRequest{PageRequest: at, Batch: b.ID}
+	}
 	page, err := collect(ctx, op, api.ListCommands, request, "", 1000)
 	if err != nil {
 		return err

@@ -48,7 +48,7 @@ func rotateCA(ctx context.Context, op *operator) error {
 	case stage && force:
 		return cmdline.Usagef("--force goes with --finish only")
 	case stage:
-		res, err := call(ctx, op, api.StageCA, api.StageCARequest{Write: write(0)})
+		res, err := call(ctx, op, api.StageCA, api.StageCARequest{WriteOptions: write(0)})
 		if err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func rotateCA(ctx context.Context, op *operator) error {
 		op.tell("There is nothing to finish: begin with --stage. The keys stay as they are.")
 		return op.print(before, func() error { return op.ca(before.Value) })
 	}
-	res, err := call(ctx, op, api.FinishCA, api.FinishCARequest{Write: write(0), Force: force})
+	res, err := call(ctx, op, api.FinishCA, api.FinishCARequest{WriteOptions: write(0), Force: force})
 	if err != nil {
 		return err
 	}
@@ -80,15 +80,15 @@ func (op *operator) ca(ca api.CA) error {
 		lack = "nodes that lack it"
 	}
 	all = append(all, field{"since", op.moment(&ca.ChangedAt)}, field{"expires", op.moment(&ca.ExpiresAt)})
-	if ca.OldSHA256 != "" || ca.LackCount > 0 {
-		all = append(all, field{lack, fmt.Sprint(ca.LackCount)})
+	if ca.OldSHA256 != "" || ca.PendingCount > 0 {
+		all = append(all, field{lack, fmt.Sprint(ca.PendingCount)})
 	}
-	if err := op.fields(all...); err != nil || ca.LackCount == 0 {
+	if err := op.fields(all...); err != nil || ca.PendingCount == 0 {
 		return err
 	}
 	fmt.Fprintln(op.out)
 	var rows [][]string
-	for _, n := range ca.Lacking {
+	for _, n := range ca.PendingNodes {
 		rows = append(rows, []string{cmp.Or(n.Node, n.NodeID), string(n.Presence), op.ago(n.LastSeenAt), op.ago(n.CertificateExpiresAt)})
 	}
 	return op.table("NODE | PRESENCE | SEEN | CERTIFICATE ENDS", rows)

@@ -9,15 +9,15 @@ import (
 
 func TestCA(t *testing.T) {
 	f := newFar(t)
-	quiet := api.CA{SHA256: "aa11", Generation: 1, ChangedAt: *before(time.Hour), ExpiresAt: *before(-48 * time.Hour), Lacking: []api.LackingNode{}}
+	quiet := api.CA{SHA256: "aa11", Generation: 1, ChangedAt: *before(time.Hour), ExpiresAt: *before(-48 * time.Hour), PendingNodes: []api.PendingNode{}}
 	staged := quiet
-	staged.OldSHA256, staged.LackCount = "bb22", 1
-	staged.Lacking = []api.LackingNode{{NodeID: idWeb1, Node: "web-1", Presence: api.Offline, LastSeenAt: before(time.Minute), CertificateExpiresAt: before(-time.Hour)}}
+	staged.OldSHA256, staged.PendingCount = "bb22", 1
+	staged.PendingNodes = []api.PendingNode{{NodeID: idWeb1, Node: "web-1", Presence: api.Offline, LastSeenAt: before(time.Minute), CertificateExpiresAt: before(-time.Hour)}}
 	forced := staged
 	forced.OldSHA256 = ""
 	answers(f, api.GetCA, quiet, quiet, staged)
 	answers(f, api.StageCA, staged)
-	answers(f, api.FinishCA, api.Errorf(api.NodesLackCA, "web-1 must join again if it is finished now"), forced)
+	answers(f, api.FinishCA, api.Errorf(api.CARotationIncomplete, "web-1 must join again if it is finished now"), forced)
 
 	for _, c := range []struct {
 		line, out, note string

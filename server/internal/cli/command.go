@@ -23,8 +23,8 @@ func commandCommand() *urfave.Command {
 			&urfave.StringFlag{Name: "state", Usage: "only those that are `STATE`, as queued, acked or failed"},
 		},
 		endpoint: api.ListCommands,
-		request: func(op *operator, at api.Cursor) api.ListCommandsRequest {
-			return api.ListCommandsRequest{Cursor: at, Node: op.String("node"), App: op.String("app"), State: api.State(op.String("state"))}
+		request: func(op *operator, at api.PageRequest) api.ListCommandsRequest {
+			return api.ListCommandsRequest{PageRequest: at, Node: op.String("node"), App: op.String("app"), State: api.State(op.String("state"))}
 		},
 		head: commandHead,
 		row:  commandRow,
@@ -84,7 +84,7 @@ func cancelCommand(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.CancelCommand, api.CancelCommandRequest{Write: write(0), ID: id})
+	res, err := call(ctx, op, api.CancelCommand, api.CancelCommandRequest{WriteOptions: write(0), ID: id})
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func abandonCommand(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.AbandonCommand, api.AbandonCommandRequest{Write: write(0), ID: id, Reason: op.String("reason")})
+	res, err := call(ctx, op, api.AbandonCommand, api.AbandonCommandRequest{WriteOptions: write(0), ID: id, Reason: op.String("reason")})
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func sendCommand(ctx context.Context, op *operator) error {
 	}
 	e := api.Endpoint[api.SendCommandRequest, api.CommandStatus](api.SendCommand)
 	sent, err := call(ctx, op, e, api.SendCommandRequest{
-		Write: write(p.first()), Node: op.String("node"), Kind: op.String("kind"), Payload: payload, ExpiresInS: expires,
+		WriteOptions: write(p.first()), Node: op.String("node"), Kind: op.String("kind"), Payload: payload, ExpiresInS: expires,
 	})
 	if err != nil {
 		return cutOff(ctx, err, "beckon command list --node "+op.String("node"))
@@ -209,7 +209,7 @@ func commandFields(op *operator, c api.CommandStatus) []field {
 		{"state", commandState(c)},
 		{"reason", c.Reason},
 		{"waiting on", c.WaitingOn},
-		{"asked by", c.AskedBy},
+		{"asked by", c.RequestedBy},
 		{"created", op.moment(&c.CreatedAt)},
 		{"expires", op.moment(&c.ExpiresAt)},
 		{"delivered", op.moment(c.DeliveredAt)},
@@ -233,7 +233,7 @@ func commandState(c api.CommandStatus) string {
 	switch {
 	case c.State == api.Lost, c.State == api.Abandoned:
 		return string(c.State) + ", outcome unknown"
-	case c.NeverRan && c.State.Ended():
+	case c.NeverRan && c.State.Terminal():
 		return string(c.State) + ", never ran"
 	}
 	return string(c.State)
@@ -241,7 +241,7 @@ func commandState(c api.CommandStatus) string {
 
 // why is what there is to say beside the state.
 func why(c api.CommandStatus) string {
-	if !c.State.Ended() && c.WaitingOn != "" {
+	if !c.State.Terminal() && c.WaitingOn != "" {
 		return "waiting on " + c.WaitingOn
 	}
 	if c.Result != nil && c.Result.Error != "" {

@@ -63,7 +63,7 @@ func TestNodes(t *testing.T) {
 	f := newFar(t)
 	answers(f, api.ListNodes, api.Page[api.Node]{Items: []api.Node{web1(), web2(), pending()}})
 	forked := web2()
-	forked.Fork = &api.Fork{Since: *before(time.Hour), LastSeenAt: *before(time.Minute), Address: "10.0.0.7"}
+	forked.DuplicateAgent = &api.DuplicateAgent{Since: *before(time.Hour), LastSeenAt: *before(time.Minute), Address: "10.0.0.7"}
 	answers(f, api.GetNode, web1(), forked, api.Errorf(api.NotFound, "there is no node web-9"))
 	revoked := web1()
 	revoked.Status, revoked.RevokedAt = api.StatusRevoked, &date
@@ -129,8 +129,8 @@ func TestApproval(t *testing.T) {
 	f := newFar(t)
 	left, none := 4, 0
 	awaiting, locked := web1(), web1()
-	awaiting.Status, awaiting.ApprovalTriesLeft = api.StatusAwaiting, &left
-	locked.Status, locked.ApprovalTriesLeft = api.StatusAwaiting, &none
+	awaiting.Status, awaiting.ApprovalAttemptsLeft = api.StatusAwaiting, &left
+	locked.Status, locked.ApprovalAttemptsLeft = api.StatusAwaiting, &none
 	answers(f, api.GetNode, awaiting, locked)
 	answers(f, api.ApproveNode, api.Errorf(api.ApprovalCodeWrong, "node web-1: a wrong approval code"), web1())
 	answers(f, api.GetStatus, api.Status{Awaiting: 2})

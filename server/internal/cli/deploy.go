@@ -33,14 +33,14 @@ type rollout struct {
 }
 
 func deploy(ctx context.Context, op *operator) error {
-	return rollOut(ctx, op, func(w api.Write, app string) (document[rollout], error) {
+	return rollOut(ctx, op, func(w api.WriteOptions, app string) (document[rollout], error) {
 		e := api.Endpoint[api.ChangeAppRequest, rollout](api.DeployApp)
-		return call(ctx, op, e, api.ChangeAppRequest{Write: w, App: app})
+		return call(ctx, op, e, api.ChangeAppRequest{WriteOptions: w, App: app})
 	})
 }
 
 // rollOut makes a new revision by begin, waits for it and says how it went.
-func rollOut(ctx context.Context, op *operator, begin func(w api.Write, app string) (document[rollout], error)) error {
+func rollOut(ctx context.Context, op *operator, begin func(w api.WriteOptions, app string) (document[rollout], error)) error {
 	app, err := op.subject()
 	if err != nil {
 		return err
@@ -80,8 +80,8 @@ func (r *rollout) settled() bool {
 
 // look brings the open deployments up to date.
 func (r *rollout) look(ctx context.Context, op *operator, app string) (bool, error) {
-	request := func(at api.Cursor) api.ListDeploymentsRequest {
-		return api.ListDeploymentsRequest{Cursor: at, App: app}
+	request := func(at api.PageRequest) api.ListDeploymentsRequest {
+		return api.ListDeploymentsRequest{PageRequest: at, App: app}
 	}
 	page, err := collect(ctx, op, api.ListDeployments, request, "", len(r.Items))
 	if err != nil {

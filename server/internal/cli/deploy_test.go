@@ -18,7 +18,7 @@ func page(all ...api.Deployment) api.Page[api.Deployment] {
 }
 
 func started(all ...api.Deployment) api.DeployAppResponse {
-	return api.DeployAppResponse{Revision: 4, Items: all, Awaited: true}
+	return api.DeployAppResponse{Revision: 4, Items: all, WaitApplied: true}
 }
 
 func TestDeployThatRuns(t *testing.T) {

@@ -21,8 +21,8 @@ func deploymentCommand() *urfave.Command {
 			&urfave.StringFlag{Name: "state", Usage: "only those that are `STATE`, as running or failed"},
 		},
 		endpoint: api.ListDeployments,
-		request: func(op *operator, at api.Cursor) api.ListDeploymentsRequest {
-			return api.ListDeploymentsRequest{Cursor: at, App: op.String("app"), Node: op.String("node"), State: api.DeploymentState(op.String("state"))}
+		request: func(op *operator, at api.PageRequest) api.ListDeploymentsRequest {
+			return api.ListDeploymentsRequest{PageRequest: at, App: op.String("app"), Node: op.String("node"), State: api.DeploymentState(op.String("state"))}
 		},
 		head: deploymentHead,
 		row:  deploymentRow,

@@ -62,13 +62,13 @@ func examine(ctx context.Context, op *operator, node string) error {
 	if err != nil {
 		return err
 	}
-	payload, err := json.Marshal(api.DiagnosticsPayload{HoldS: int(hold.Seconds())})
+	payload, err := json.Marshal(api.DiagnosticsPayload{StreamDurationS: int(hold.Seconds())})
 	if err != nil {
 		return err
 	}
 	e := api.Endpoint[api.SendCommandRequest, api.CommandStatus](api.SendCommand)
 	sent, err := call(ctx, op, e, api.SendCommandRequest{
-		Write: write(p.first()), Node: node, Kind: api.Diagnostics.Name(), Payload: payload,
+		WriteOptions: write(p.first()), Node: node, Kind: api.Diagnostics.Name(), Payload: payload,
 	})
 	if err != nil {
 		return err

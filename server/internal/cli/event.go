@@ -35,8 +35,8 @@ func eventCommand() *urfave.Command {
 	return &urfave.Command{Name: "event", Usage: "events: what happened", Subcommands: []*urfave.Command{c}}
 }
 
-func eventsRequest(op *operator, at api.Cursor) api.ListEventsRequest {
+func eventsRequest(op *operator, at api.PageRequest) api.ListEventsRequest {
 	return api.ListEventsRequest{
-		Cursor: at, Node: op.String("node"), App: op.String("app"), Subject: op.String("subject"), Newest: !op.IsSet("after"),
+		PageRequest: at, Node: op.String("node"), App: op.String("app"), Subject: op.String("subject"), NewestFirst: !op.IsSet("after"),
 	}
 }

@@ -11,8 +11,10 @@ func fileCommand() *urfave.Command {
 	files := list[api.ListFilesRequest, api.File]{
 		usage:    "list the files, the newest first",
 		endpoint: api.ListFiles,
-		request:  func(_ *operator, at api.Cursor) api.ListFilesRequest { return api.ListFilesRequest{Cursor: at} },
-		head:     "FILE | SIZE | UPLOADED | SHA256",
+		request: func(_ *operator, at api.PageRequest) api.ListFilesRequest {
+			return api.ListFilesRequest{PageRequest: at}
+		},
+		head: "FILE | SIZE | UPLOADED | SHA256",
 		row: func(op *operator, f api.File) []string {
 			return []string{f.ID, size(f.SizeBytes), op.ago(&f.CreatedAt), f.SHA256}
 		},
@@ -36,7 +38,7 @@ func removeFile(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.DeleteFile, api.DeleteFileRequest{Write: write(0), ID: id})
+	res, err := call(ctx, op, api.DeleteFile, api.DeleteFileRequest{WriteOptions: write(0), ID: id})
 	if err != nil {
 		return err
 	}

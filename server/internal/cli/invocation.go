@@ -137,8 +137,8 @@ func call[Req, Res any](ctx context.Context, op *operator, e api.Endpoint[Req, R
 
 // write is what goes with each request that changes something: a key, so that
 // a repeat on the way does nothing twice, and how long the server may wait.
-func write(wait time.Duration) api.Write {
-	return api.Write{Key: rand.Text(), Wait: min(api.Wait(wait.Seconds()), api.MaxWait)}
+func write(wait time.Duration) api.WriteOptions {
+	return api.WriteOptions{IdempotencyKey: rand.Text(), Wait: min(api.Wait(wait.Seconds()), api.MaxWait)}
 }
 
 // print writes v as JSON where that is wanted; else people does.

@@ -14,7 +14,7 @@ type list[Req, T any] struct {
 	usage    string
 	flags    []urfave.Flag
 	endpoint api.Endpoint[Req, api.Page[T]]
-	request  func(op *operator, at api.Cursor) Req
+	request  func(op *operator, at api.PageRequest) Req
 	head     string // of the table, the columns apart by " | "
 	row      func(op *operator, item T) []string
 	none     string // what to say when there are none
@@ -62,7 +62,7 @@ func (l list[Req, T]) newest(ctx context.Context, op *operator) error {
 }
 
 func (l list[Req, T]) collect(ctx context.Context, op *operator, after string, limit int) (api.Page[document[T]], error) {
-	return collect(ctx, op, l.endpoint, func(at api.Cursor) Req { return l.request(op, at) }, after, limit)
+	return collect(ctx, op, l.endpoint, func(at api.PageRequest) Req { return l.request(op, at) }, after, limit)
 }
 
 func (l list[Req, T]) print(op *operator, page api.Page[document[T]]) error {
@@ -89,13 +89,13 @@ func (op *operator) limit() (int, error) {
 
 // collect goes through the pages of a list, from after on, until it has limit
 // items.
-func collect[Req, T any](ctx context.Context, op *operator, e api.Endpoint[Req, api.Page[T]], request func(api.Cursor) Req,
+func collect[Req, T any](ctx context.Context, op *operator, e api.Endpoint[Req, api.Page[T]], request func(api.PageRequest) Req,
 	after string, limit int,
 ) (api.Page[document[T]], error) {
 	kept := api.Endpoint[Req, api.Page[document[T]]](e)
 	all := api.Page[document[T]]{Items: []document[T]{}, Next: after}
 	for len(all.Items) < limit {
-		at := api.Cursor{Limit: min(api.MaxPage, limit-len(all.Items)), After: all.Next}
+		at := api.PageRequest{Limit: min(api.MaxPage, limit-len(all.Items)), After: all.Next}
 		page, err := call(ctx, op, kept, request(at))
 		if err != nil {
 			return all, err

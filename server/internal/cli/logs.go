@@ -150,7 +150,7 @@ func (v *logView) show(out *bufio.Writer, text []byte) error {
 	}
 	if l.LogLine != nil {
 		v.several = v.several || v.node != "" && v.node != l.Node
-		v.node, v.places[l.DeploymentID] = l.Node, l.Place()
+		v.node, v.places[l.DeploymentID] = l.Node, l.Position()
 		if len(v.places) > mostPlaces {
 			delete(v.places, slices.Min(slices.Collect(maps.Keys(v.places)))) // the oldest deployment
 		}

@@ -16,8 +16,8 @@ func nodeCommand() *urfave.Command {
 		usage:    "list the nodes by name",
 		flags:    []urfave.Flag{&urfave.StringFlag{Name: "status", Usage: "only those that are `STATUS`: pending, awaiting_approval, active, left or revoked"}},
 		endpoint: api.ListNodes,
-		request: func(op *operator, at api.Cursor) api.ListNodesRequest {
-			return api.ListNodesRequest{Cursor: at, Status: api.NodeStatus(op.String("status"))}
+		request: func(op *operator, at api.PageRequest) api.ListNodesRequest {
+			return api.ListNodesRequest{PageRequest: at, Status: api.NodeStatus(op.String("status"))}
 		},
 		head: "NODE | STATUS | PRESENCE | SEEN | CPU | MEMORY | DISK | AGENT | PLATFORM | LABELS",
 		row: func(op *operator, n api.Node) []string {
@@ -86,7 +86,7 @@ func approveNode(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.ApproveNode, api.ApproveNodeRequest{Write: write(0), Node: name, Code: op.String("code")})
+	res, err := call(ctx, op, api.ApproveNode, api.ApproveNodeRequest{WriteOptions: write(0), Node: name, Code: op.String("code")})
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func allowSigned(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.AllowSigned, api.AllowSignedRequest{Write: write(0), Node: name, Allow: !op.Bool("disable")})
+	res, err := call(ctx, op, api.AllowSigned, api.AllowSignedRequest{WriteOptions: write(0), Node: name, Allow: !op.Bool("disable")})
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func revokeNode(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.RevokeNode, api.RevokeNodeRequest{Write: write(0), Node: name})
+	res, err := call(ctx, op, api.RevokeNode, api.RevokeNodeRequest{WriteOptions: write(0), Node: name})
 	if err != nil {
 		return err
 	}
@@ -162,9 +162,9 @@ func nodeFields(op *operator, n api.Node) []field {
 	case n.AllowSigned:
 		all = append(all, field{"signed requests", "allowed"})
 	}
-	if n.Fork != nil {
-		all = append(all, field{"forked", op.moment(&n.Fork.Since) + ", a second machine speaks as this node from " +
-			cmp.Or(n.Fork.Address, "an unknown address")})
+	if n.DuplicateAgent != nil {
+		all = append(all, field{"forked", op.moment(&n.DuplicateAgent.Since) + ", a second machine speaks as this node from " +
+			cmp.Or(n.DuplicateAgent.Address, "an unknown address")})
 	}
 	if n.RevokedAt != nil {
 		all = append(all, field{"revoked", op.moment(n.RevokedAt)})
@@ -175,9 +175,9 @@ func nodeFields(op *operator, n api.Node) []field {
 // nodeStatus is the status, and what an operator can do about it.
 func nodeStatus(n api.Node) string {
 	switch {
-	case n.Status != api.StatusAwaiting || n.ApprovalTriesLeft == nil:
+	case n.Status != api.StatusAwaiting || n.ApprovalAttemptsLeft == nil:
 		return string(n.Status)
-	case *n.ApprovalTriesLeft == 0:
+	case *n.ApprovalAttemptsLeft == 0:
 		return fmt.Sprintf("%s, and locked after too many wrong codes; revoke it, and join the machine with a new token", n.Status)
 	}
 	return fmt.Sprintf("%s; read the code on the machine, then run: beckon node approve %s --code CODE", n.Status, cmp.Or(n.Name, n.ID))
@@ -227,7 +227,7 @@ func wake(n api.Node) string {
 	if n.Wake == nil {
 		return nothing
 	}
-	return strings.ReplaceAll(n.Wake.Rung, "_", " ")
+	return strings.ReplaceAll(n.Wake.Transport, "_", " ")
 }
 
 func runtimes(n api.Node) string {

@@ -12,8 +12,8 @@ func operatorCommand() *urfave.Command {
 	tokens := list[api.ListOperatorTokensRequest, api.OperatorToken]{
 		usage:    "list the operator tokens, the newest first",
 		endpoint: api.ListOperatorTokens,
-		request: func(_ *operator, at api.Cursor) api.ListOperatorTokensRequest {
-			return api.ListOperatorTokensRequest{Cursor: at}
+		request: func(_ *operator, at api.PageRequest) api.ListOperatorTokensRequest {
+			return api.ListOperatorTokensRequest{PageRequest: at}
 		},
 		head: "NAME | SCOPE | STATE | EXPIRES | USED | TOKEN",
 		row: func(op *operator, t api.OperatorToken) []string {
@@ -21,7 +21,7 @@ func operatorCommand() *urfave.Command {
 			if t.ExpiresAt != nil {
 				expires = op.ago(t.ExpiresAt)
 			}
-			return []string{t.Name, string(t.Scope), string(t.State), expires, op.ago(t.UsedAt), t.ID}
+			return []string{t.Name, string(t.Scope), string(t.State), expires, op.ago(t.LastUsedAt), t.ID}
 		},
 		none: "there are no operator tokens",
 	}
@@ -58,7 +58,7 @@ func createOperator(ctx context.Context, op *operator) error {
 		return err
 	}
 	res, err := call(ctx, op, api.CreateOperatorToken, api.CreateOperatorTokenRequest{
-		Write: write(0), Name: name, Scope: api.Scope(op.String("scope")), ExpiresInS: expires,
+		WriteOptions: write(0), Name: name, Scope: api.Scope(op.String("scope")), ExpiresInS: expires,
 	})
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func revokeOperator(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.RevokeOperatorToken, api.RevokeOperatorTokenRequest{Write: write(0), Token: name})
+	res, err := call(ctx, op, api.RevokeOperatorToken, api.RevokeOperatorTokenRequest{WriteOptions: write(0), Token: name})
 	if err != nil {
 		return err
 	}

@@ -17,8 +17,8 @@ func orphanCommand() *urfave.Command {
 			&urfave.StringFlag{Name: "node", Usage: "only on `NODE`"},
 		},
 		endpoint: api.ListOrphans,
-		request: func(op *operator, at api.Cursor) api.ListOrphansRequest {
-			return api.ListOrphansRequest{Cursor: at, App: op.String("app"), Node: op.String("node")}
+		request: func(op *operator, at api.PageRequest) api.ListOrphansRequest {
+			return api.ListOrphansRequest{PageRequest: at, App: op.String("app"), Node: op.String("node")}
 		},
 		head: "ORPHAN | APP | REVISION | MADE OF | NODE | STATE | STARTED | FOUND | MESSAGE",
 		row: func(op *operator, o api.Orphan) []string {
@@ -67,7 +67,7 @@ func adoptOrphan(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.AdoptOrphan, api.AdoptOrphanRequest{Write: write(0), ID: id, Name: op.String("name")})
+	res, err := call(ctx, op, api.AdoptOrphan, api.AdoptOrphanRequest{WriteOptions: write(0), ID: id, Name: op.String("name")})
 	if err != nil {
 		return err
 	}
@@ -79,8 +79,8 @@ func removeOrphan(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	return change(ctx, op, "remove of "+id, "beckon orphan list", func(w api.Write) (document[appCommands], error) {
+	return change(ctx, op, "remove of "+id, "beckon orphan list", func(w api.WriteOptions) (document[appCommands], error) {
 		e := api.Endpoint[api.RemoveOrphanRequest, appCommands](api.RemoveOrphan)
-		return call(ctx, op, e, api.RemoveOrphanRequest{Write: w, ID: id})
+		return call(ctx, op, e, api.RemoveOrphanRequest{WriteOptions: w, ID: id})
 	})
 }

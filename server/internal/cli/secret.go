@@ -19,8 +19,10 @@ func secretCommand() *urfave.Command {
 	secrets := list[api.ListSecretsRequest, api.Secret]{
 		usage:    "list the secret sets by name",
 		endpoint: api.ListSecrets,
-		request:  func(_ *operator, at api.Cursor) api.ListSecretsRequest { return api.ListSecretsRequest{Cursor: at} },
-		head:     "SECRET | VERSION | VALUES | FOR | USER | CHANGED",
+		request: func(_ *operator, at api.PageRequest) api.ListSecretsRequest {
+			return api.ListSecretsRequest{PageRequest: at}
+		},
+		head: "SECRET | VERSION | VALUES | FOR | USER | CHANGED",
 		row: func(op *operator, s api.Secret) []string {
 			return []string{s.Name, number(s.Version), fmt.Sprint(len(s.Values)), strings.Join(placesOf(s), ", "), s.AsUser, op.ago(&s.UpdatedAt)}
 		},
@@ -79,7 +81,7 @@ func setSecret(ctx context.Context, op *operator) error {
 	if req.Values, err = op.secretValues(); err != nil {
 		return err
 	}
-	if req.Places, err = op.secretPlaces(); err != nil {
+	if req.NodeSelector, err = op.secretPlaces(); err != nil {
 		return err
 	}
 	if op.IsSet("as-user") {
@@ -88,7 +90,7 @@ func setSecret(ctx context.Context, op *operator) error {
 	if err := req.Validate(); err != nil {
 		return cmdline.Usagef("secret set: %s", api.AsError(err).Detail)
 	}
-	req.Write = write(0)
+	req.WriteOptions = write(0)
 	res, err := call(ctx, op, api.SetSecret, req)
 	if err != nil {
 		return err
@@ -153,7 +155,7 @@ func withoutEnd(text string) string {
 }
 
 // secretPlaces is which nodes may have a set, where the command line says it.
-func (op *operator) secretPlaces() (*api.Places, error) {
+func (op *operator) secretPlaces() (*api.NodeSelector, error) {
 	named := op.IsSet("node") || op.IsSet("label") || op.IsSet("all")
 	switch {
 	case named && op.Bool("apps-only"):
@@ -162,7 +164,7 @@ func (op *operator) secretPlaces() (*api.Places, error) {
 		return nil, nil
 	}
 	labels, err := op.keyValues("label")
-	return &api.Places{Nodes: op.StringSlice("node"), Labels: labels, AllNodes: op.Bool("all")}, err
+	return &api.NodeSelector{Nodes: op.StringSlice("node"), Labels: labels, AllNodes: op.Bool("all")}, err
 }
 
 // placesOf are the nodes that may have a set by itself, in words.
@@ -191,9 +193,9 @@ func showSecret(ctx context.Context, op *operator) error {
 	return op.print(res, func() error { return op.secret(res.Value) })
 }
 
-func (op *operator) secret(s api.SecretUse) error {
-	given := strings.Join(s.GivenTo, ", ")
-	if more := s.GivenCount - len(s.GivenTo); more > 0 {
+func (op *operator) secret(s api.SecretDetails) error {
+	given := strings.Join(s.AssignedNodes, ", ")
+	if more := s.AssignedCount - len(s.AssignedNodes); more > 0 {
 		given += fmt.Sprintf(" and %d more", more)
 	}
 	err := op.fields([]field{
@@ -216,7 +218,7 @@ func (op *operator) secret(s api.SecretUse) error {
 	}
 	for _, r := range s.Reads {
 		what := "version " + number(r.Version)
-		if r.Refused {
+		if r.Denied {
 			what = "refused"
 		}
 		reads = append(reads, []string{op.ago(&r.At), r.Node, r.User, r.Command, what})
@@ -243,7 +245,7 @@ func removeSecret(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.DeleteSecret, api.DeleteSecretRequest{Write: write(0), Secret: name, Force: op.Bool("force")})
+	res, err := call(ctx, op, api.DeleteSecret, api.DeleteSecretRequest{WriteOptions: write(0), Secret: name, Force: op.Bool("force")})
 	if err != nil {
 		return err
 	}
@@ -253,7 +255,7 @@ func removeSecret(ctx context.Context, op *operator) error {
 }
 
 func rekeySecrets(ctx context.Context, op *operator) error {
-	res, err := call(ctx, op, api.RekeySecrets, api.RekeySecretsRequest{Write: write(0)})
+	res, err := call(ctx, op, api.RekeySecrets, api.RekeySecretsRequest{WriteOptions: write(0)})
 	if err != nil {
 		return err
 	}

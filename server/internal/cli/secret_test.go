@@ -13,9 +13,9 @@ import (
 func dbSecret() api.Secret {
 	return api.Secret{
 		ID: "sec_1", Name: "db", Version: 3, AsUser: "postgres",
-		Places:    api.Places{Nodes: []string{"web-1"}, Labels: api.Labels{"zone": "a"}},
-		Values:    []api.SecretValue{{Name: "CERT", Version: 1, SizeBytes: 2048}, {Name: "PASSWORD", Version: 3, SizeBytes: 12}},
-		CreatedAt: *before(2 * time.Hour), UpdatedAt: *before(time.Minute),
+		NodeSelector: api.NodeSelector{Nodes: []string{"web-1"}, Labels: api.Labels{"zone": "a"}},
+		Values:       []api.SecretValue{{Name: "CERT", Version: 1, SizeBytes: 2048}, {Name: "PASSWORD", Version: 3, SizeBytes: 12}},
+		CreatedAt:    *before(2 * time.Hour), UpdatedAt: *before(time.Minute),
 	}
 }
 
@@ -35,7 +35,7 @@ func TestSecretSet(t *testing.T) {
 	password, pem, binary := file("password", "hunter2\n"), file("pem", "-----A\n-----B\n"), file("binary", "\x00\xff")
 	stored := dbSecret()
 	appsOnly := stored
-	appsOnly.Places = api.Places{}
+	appsOnly.NodeSelector = api.NodeSelector{}
 	answers(f, api.SetSecret, api.SetSecretResponse{Secret: stored}, api.SetSecretResponse{Secret: stored}, api.SetSecretResponse{Secret: appsOnly})
 
 	for _, c := range []struct{ line, out, body string }{
@@ -78,11 +78,11 @@ func TestSecrets(t *testing.T) {
 	given.Spec.Secrets, given.Secrets = []string{"mail", "db"}, map[string]int64{"mail": 1, "db": 3}
 	answers(f, api.GetDeployment, given)
 	answers(f, api.ListSecrets, api.Page[api.Secret]{Items: []api.Secret{dbSecret()}})
-	answers(f, api.GetSecret, api.SecretUse{
-		Secret: dbSecret(), GivenTo: []string{"web-1", "web-2"}, GivenCount: 9, Apps: []string{"shop"},
+	answers(f, api.GetSecret, api.SecretDetails{
+		Secret: dbSecret(), AssignedNodes: []string{"web-1", "web-2"}, AssignedCount: 9, Apps: []string{"shop"},
 		Reads: []api.NodeSecretRead{
 			{Node: "web-1", SecretRead: api.SecretRead{At: *before(time.Minute), Version: 3, User: "postgres", Command: "psql"}},
-			{Node: "web-2", SecretRead: api.SecretRead{At: *before(time.Hour), User: "www", Command: "sh", Refused: true}},
+			{Node: "web-2", SecretRead: api.SecretRead{At: *before(time.Hour), User: "www", Command: "sh", Denied: true}},
 		},
 	})
 	answers(f, api.DeleteSecret, api.Errorf(api.SecretInUse, "the secret set db is taken by shop"), dbSecret())

@@ -52,7 +52,7 @@ func setNode(ctx context.Context, op *operator) error {
 		return err
 	}
 	if changed {
-		res, err = call(ctx, op, api.PutNodeSettings, api.PutNodeSettingsRequest{Write: write(0), Node: res.Value.ID, Settings: settings})
+		res, err = call(ctx, op, api.PutNodeSettings, api.PutNodeSettingsRequest{WriteOptions: write(0), Node: res.Value.ID, Settings: settings})
 		if err != nil {
 			return err
 		}
@@ -72,7 +72,7 @@ func setAll(ctx context.Context, op *operator) error {
 		return err
 	}
 	if changed {
-		if res, err = call(ctx, op, api.PutSettings, api.PutSettingsRequest{Write: write(0), Settings: settings}); err != nil {
+		if res, err = call(ctx, op, api.PutSettings, api.PutSettingsRequest{WriteOptions: write(0), Settings: settings}); err != nil {
 			return err
 		}
 	}
@@ -92,7 +92,7 @@ func (op *operator) settings(s api.Settings) (_ api.Settings, changed bool, err 
 	}
 	if op.IsSet("metrics-interval") {
 		changed = true
-		if s.MetricsS, err = op.seconds("metrics-interval"); err != nil {
+		if s.MetricsIntervalS, err = op.seconds("metrics-interval"); err != nil {
 			return s, false, err
 		}
 	}
@@ -114,8 +114,8 @@ func inWords(s api.Settings) string {
 	if s.LogLevel != "" {
 		all = append(all, "log level "+string(s.LogLevel))
 	}
-	if s.MetricsS > 0 {
-		all = append(all, "metrics every "+span(time.Duration(s.MetricsS)*time.Second))
+	if s.MetricsIntervalS > 0 {
+		all = append(all, "metrics every "+span(time.Duration(s.MetricsIntervalS)*time.Second))
 	}
 	if len(s.Servers) > 0 {
 		all = append(all, "server "+strings.Join(s.Servers, " or "))

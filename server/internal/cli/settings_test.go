@@ -11,7 +11,7 @@ import (
 func TestNodeSet(t *testing.T) {
 	f := newFar(t)
 	lowered := web1()
-	lowered.Settings = api.Settings{Tier: new(0), MetricsS: 60}
+	lowered.Settings = api.Settings{Tier: new(0), MetricsIntervalS: 60}
 	answers(f, api.GetNode, web1(), web1(), web1(), web1())
 	answers(f, api.PutNodeSettings, lowered, web2(), api.Errorf(api.TierTooLow, "node web-1 was installed with tier 2"))
 	all := api.Settings{LogLevel: api.LogWarn, Servers: []string{"https://old:8443"}}

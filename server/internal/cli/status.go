@@ -27,7 +27,7 @@ func showStatus(ctx context.Context, op *operator) error {
 			{"agents call", s.AgentURL},
 			{"pin", s.CASHA256},
 			{"active nodes", counts(s.Nodes)},
-			{"woken by", counts(s.Woken)},
+			{"woken by", counts(s.ByTransport)},
 			{"deployments", counts(s.Deployments)},
 			{"open commands", counts(s.Commands)},
 		}

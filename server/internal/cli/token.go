@@ -12,8 +12,8 @@ func tokenCommand() *urfave.Command {
 	tokens := list[api.ListJoinTokensRequest, api.JoinToken]{
 		usage:    "list the join tokens, the newest first",
 		endpoint: api.ListJoinTokens,
-		request: func(_ *operator, at api.Cursor) api.ListJoinTokensRequest {
-			return api.ListJoinTokensRequest{Cursor: at}
+		request: func(_ *operator, at api.PageRequest) api.ListJoinTokensRequest {
+			return api.ListJoinTokensRequest{PageRequest: at}
 		},
 		head: "TOKEN | NODE | STATE | CREATED | EXPIRES | USED",
 		row: func(op *operator, t api.JoinToken) []string {
@@ -61,7 +61,7 @@ func createToken(ctx context.Context, op *operator) error {
 		return err
 	}
 	res, err := call(ctx, op, api.CreateJoinToken, api.CreateJoinTokenRequest{
-		Write:             write(0),
+		WriteOptions:      write(0),
 		Name:              op.String("name"),
 		Labels:            labels,
 		ExpiresInS:        expires,
@@ -94,7 +94,7 @@ func revokeToken(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.RevokeJoinToken, api.RevokeJoinTokenRequest{Write: write(0), ID: id})
+	res, err := call(ctx, op, api.RevokeJoinToken, api.RevokeJoinTokenRequest{WriteOptions: write(0), ID: id})
 	if err != nil {
 		return err
 	}

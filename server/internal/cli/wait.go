@@ -106,7 +106,7 @@ func goesOn(see string) string { return "it goes on by itself; `" + see + "` sho
 // passes reports whether a later try may go better.
 func passes(err error) bool {
 	if e, ok := errors.AsType[*api.Error](err); ok {
-		return e.Code.Then() == api.ThenRetry
+		return e.Code.Action() == api.ActionRetry
 	}
 	_, pin := errors.AsType[*client.PinError](err)
 	return !pin
@@ -126,13 +126,13 @@ func (op *operator) awaitCommands(ctx context.Context, p patience, commands []do
 		return nil
 	}
 	for _, c := range commands {
-		if !c.Value.State.Ended() {
+		if !c.Value.State.Terminal() {
 			op.standing(c.Value)
 		}
 	}
 	_, err := op.await(ctx, p, func(ctx context.Context) (bool, error) {
 		for i, c := range commands {
-			if c.Value.State.Ended() {
+			if c.Value.State.Terminal() {
 				continue
 			}
 			now, err := call(ctx, op, api.GetCommand, api.CommandRequest{ID: c.Value.ID})
@@ -154,7 +154,7 @@ func (op *operator) standing(c api.CommandStatus) {
 
 func ended(commands []document[api.CommandStatus]) bool {
 	for _, c := range commands {
-		if !c.Value.State.Ended() {
+		if !c.Value.State.Terminal() {
 			return false
 		}
 	}
@@ -167,7 +167,7 @@ func (op *operator) verdict(p patience, what, hint string, commands []document[a
 	var bad, open []string
 	for _, c := range commands {
 		switch s := c.Value.State; {
-		case !s.Ended():
+		case !s.Terminal():
 			open = append(open, fmt.Sprintf("%s (%s)", nodeOf(c.Value), s))
 		case s != api.Succeeded:
 			op.standing(c.Value)

@@ -20,14 +20,14 @@ const stride = 200
 
 // CreateBatch is api.CreateBatch.
 func (s *Service) CreateBatch(ctx context.Context, req api.CreateBatchRequest) (res api.CreateBatchResponse, err error) {
-	k, err := api.KindNamed(req.Kind)
+	k, err := api.LookupKind(req.Kind)
 	if err != nil {
 		return res, err
 	}
 	if err := k.Check(req.Payload); err != nil {
 		return res, err
 	}
-	life := api.CommandLife
+	life := api.DefaultCommandTTL
 	if req.ExpiresInS > 0 {
 		life = time.Duration(req.ExpiresInS) * time.Second
 	}
@@ -60,10 +60,10 @@ func (s *Service) CreateBatch(ctx context.Context, req api.CreateBatchRequest) (
 	if err := s.advance(context.WithoutCancel(ctx), id); err != nil {
 		return res, err
 	}
-	res.Awaited = req.Wait > 0
+	res.WaitApplied = req.Wait > 0
 	err = s.until(ctx, req.Wait.Duration(), []string{id}, func(tx *store.Tx) (open bool, err error) {
 		res.Batch, err = getBatch(tx, id)
-		return !res.State.Ended(), err
+		return !res.State.Terminal(), err
 	})
 	return res, err
 }
@@ -179,7 +179,7 @@ func (s *Service) step(tx *store.Tx, id string) (more bool, err error) {
 // turn brings a batch into another state.
 func (s *Service) turn(tx *store.Tx, b api.Batch, to api.BatchState) error {
 	ended := int64(0)
-	if to.Ended() {
+	if to.Terminal() {
 		ended = millis(tx.Now)
 	}
 	if _, err := tx.Exec(`UPDATE batches SET state = $2, ended_at = $3 WHERE id = $1`, b.ID, to, ended); err != nil {
@@ -192,7 +192,7 @@ func (s *Service) turn(tx *store.Tx, b api.Batch, to api.BatchState) error {
 // queueSome sends the command to the next nodes. Those that are there come first, so
 // that others do not hold them up.
 func (s *Service) queueSome(tx *store.Tx, b api.Batch, n int, o Options) error {
-	k, err := api.KindNamed(b.Kind)
+	k, err := api.LookupKind(b.Kind)
 	if err != nil {
 		return err
 	}
@@ -235,7 +235,7 @@ func (s *Service) follow(tx *store.Tx, c Command, to api.State) error {
 	if _, err := tx.Exec(`UPDATE batch_nodes SET state = $3 WHERE batch_id = $1 AND node_id = $2`, c.BatchID, c.NodeID, to); err != nil {
 		return fmt.Errorf("note state in batch: %w", err)
 	}
-	if !to.Ended() {
+	if !to.Terminal() {
 		return nil
 	}
 	_, err := s.step(tx, c.BatchID) // the rest, where there is more, comes with Advance
@@ -305,7 +305,7 @@ func (s *Service) changeBatch(ctx context.Context, id string, to api.BatchState,
 		if b.State == to {
 			return nil
 		}
-		if b.State.Ended() {
+		if b.State.Terminal() {
 			return api.Errorf(api.BatchFinished, "batch %s is %s", id, b.State)
 		}
 		return do(tx, b)

@@ -63,7 +63,7 @@ func batch(t *testing.T, f *servertest.Fleet, id string) api.Batch {
 
 func wantBatch(t *testing.T, b api.Batch, state api.BatchState, waiting int, commands map[api.State]int) {
 	t.Helper()
-	if b.State != state || b.Waiting != waiting || fmt.Sprint(b.Commands) != fmt.Sprint(commands) || (b.EndedAt != nil) != state.Ended() {
+	if b.State != state || b.Waiting != waiting || fmt.Sprint(b.Commands) != fmt.Sprint(commands) || (b.EndedAt != nil) != state.Terminal() {
 		t.Errorf("the batch is %s with %d nodes waiting, commands %v, ended %v; want %s, %d, %v", b.State, b.Waiting, b.Commands, b.EndedAt, state, waiting, commands)
 	}
 }
@@ -163,7 +163,7 @@ func TestBatchForLateJoiners(t *testing.T) {
 			Labels: api.Labels{"role": "none"}, Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
 		})
 		servertest.WantCode(t, "for nobody", err, api.NoNodeMatches)
-		page, err := f.Commands.ListBatches(t.Context(), api.ListBatchesRequest{Cursor: api.Cursor{Limit: 1}})
+		page, err := f.Commands.ListBatches(t.Context(), api.ListBatchesRequest{PageRequest: api.PageRequest{Limit: 1}})
 		if err != nil || len(page.Items) != 1 || page.Items[0].ID != without.ID || page.Next != without.ID {
 			t.Errorf("the newest is %+v, %v", page, err)
 		}
@@ -208,7 +208,7 @@ func TestBatchIsAwaited(t *testing.T) {
 		began := time.Now()
 		go func() {
 			res, err := f.Commands.CreateBatch(t.Context(), api.CreateBatchRequest{
-				Write: api.Write{Wait: 30}, Labels: api.Labels{"role": "web"}, Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
+				WriteOptions: api.WriteOptions{Wait: 30}, Labels: api.Labels{"role": "web"}, Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
 			})
 			if err != nil {
 				t.Error(err)

@@ -128,11 +128,11 @@ func (s *Service) status(tx *store.Tx, c Command) (api.CommandStatus, error) {
 	status := api.CommandStatus{
 		ID: c.ID, NodeID: c.NodeID, Node: c.Node, Seq: c.Seq, BatchID: c.BatchID, Kind: c.Kind, Payload: json.RawMessage(c.Payload),
 		State: c.State, Reason: c.Reason, NeverRan: c.State.NeverRan(),
-		AskedBy: c.AskedBy, TraceParent: c.Trace.Parent, CreatedAt: *store.Time(c.CreatedAt), ExpiresAt: *store.Time(c.ExpiresAt),
+		RequestedBy: c.AskedBy, TraceParent: c.Trace.Parent, CreatedAt: *store.Time(c.CreatedAt), ExpiresAt: *store.Time(c.ExpiresAt),
 		DeliveredAt: store.Time(c.DeliveredAt), AckedAt: store.Time(c.AckedAt), EndedAt: store.Time(c.EndedAt),
 	}
 	var err error
-	if c.State.Ended() {
+	if c.State.Terminal() {
 		if text := c.Result + c.LateResult; text != "" { // never both
 			err = json.Unmarshal([]byte(text), &status.Result)
 		}

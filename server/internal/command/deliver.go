@@ -146,8 +146,8 @@ func (s *Service) Ack(ctx context.Context, req api.AckRequest) (res api.AckRespo
 // only one may run a command.
 func instance(ctx context.Context) (auth.Caller, error) {
 	caller := auth.From(ctx)
-	if caller.Instance == (api.Instance{}) {
-		return caller, api.Errorf(api.Invalid, "this call needs %s: <epoch>.<starts>.<random>", api.HeaderAgentInstance)
+	if caller.Instance == (api.AgentSession{}) {
+		return caller, api.Errorf(api.Invalid, "this call needs %s: <epoch>.<starts>.<random>", api.HeaderAgentSession)
 	}
 	return caller, nil
 }
@@ -167,7 +167,7 @@ func (s *Service) ack(tx *store.Tx, c Command, caller auth.Caller) (sealed []byt
 		return nil, gone(c.State, c), nil
 	}
 	sealed, err = s.Secrets(tx, c, caller)
-	if lack, ok := errors.AsType[*api.Error](err); ok && lack.Next() == api.ThenGiveUp { // else it is asked again
+	if lack, ok := errors.AsType[*api.Error](err); ok && lack.NextAction() == api.ActionGiveUp { // else it is asked again
 		refused, err = s.withhold(tx, c, lack)
 		return nil, refused, err
 	}
@@ -192,8 +192,8 @@ func (s *Service) withhold(tx *store.Tx, c Command, lack *api.Error) (refused, e
 
 // ackAgain tells the same instance, or a later start on the same journal, yes
 // again; another one never.
-func (s *Service) ackAgain(tx *store.Tx, c Command, by api.Instance) (refused, err error) {
-	held, err := api.ParseInstance(c.AckedBy)
+func (s *Service) ackAgain(tx *store.Tx, c Command, by api.AgentSession) (refused, err error) {
+	held, err := api.ParseAgentSession(c.AckedBy)
 	if err != nil {
 		return nil, fmt.Errorf("read acking instance: %w", err)
 	}
@@ -250,28 +250,28 @@ func (s *Service) Result(ctx context.Context, req api.ResultRequest) (res api.Re
 	return res, err
 }
 
-func (s *Service) takeResult(tx *store.Tx, c Command, by api.Instance, r api.Result, text string) (api.State, error) {
+func (s *Service) takeResult(tx *store.Tx, c Command, by api.AgentSession, r api.Result, text string) (api.State, error) {
 	to := r.Status.State()
 	if err := s.catchUp(tx, &c, to, by); err != nil {
 		return "", err
 	}
 	switch {
-	case c.State.May(to):
+	case c.State.CanTransitionTo(to):
 		return to, s.move(tx, c, to, change{reason: r.Reason, result: &r, text: text})
 	case same(c.Result, text), same(c.LateResult, text):
 		return c.State, nil
 	case (c.State == api.Lost || c.State == api.Abandoned) && c.Result == "" && c.LateResult == "":
 		return c.State, s.keepLate(tx, c, r, text)
 	}
-	return "", api.Errorf(api.ResultDiffers, "command %s has ended as %s; its first result stays", c.ID, c.State)
+	return "", api.Errorf(api.ResultConflict, "command %s has ended as %s; its first result stays", c.ID, c.State)
 }
 
 // catchUp makes the steps that a database restored from a backup has
 // forgotten: an agent acks before it runs, so its result says that it did, also
 // where it can say no more.
-func (s *Service) catchUp(tx *store.Tx, c *Command, to api.State, by api.Instance) error {
+func (s *Service) catchUp(tx *store.Tx, c *Command, to api.State, by api.AgentSession) error {
 	for _, step := range []api.State{api.Delivered, api.Acked} {
-		if to != api.Lost && c.State.May(to) || !c.State.May(step) {
+		if to != api.Lost && c.State.CanTransitionTo(to) || !c.State.CanTransitionTo(step) {
 			continue
 		}
 		if err := s.move(tx, *c, step, change{by: by.String()}); err != nil {

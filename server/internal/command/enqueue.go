@@ -26,7 +26,7 @@ type Options struct {
 
 // Send is api.SendCommand: a command of a kind that is known by name only.
 func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api.SendCommandResponse, err error) {
-	k, err := api.KindNamed(req.Kind)
+	k, err := api.LookupKind(req.Kind)
 	if err != nil {
 		return res, err
 	}
@@ -47,7 +47,7 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 	if err != nil {
 		return res, err
 	}
-	return api.SendCommandResponse{CommandStatus: statuses[0], Awaited: req.Wait > 0}, nil
+	return api.SendCommandResponse{CommandStatus: statuses[0], WaitApplied: req.Wait > 0}, nil
 }
 
 // Enqueue adds a command in the caller's transaction: the row that it is about
@@ -82,7 +82,7 @@ func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.
 		return "", err
 	}
 	if o.Life == 0 {
-		o.Life = api.CommandLife
+		o.Life = api.DefaultCommandTTL
 	}
 	id = tx.NewID("cmd")
 	app := appOf(payload)

@@ -69,7 +69,7 @@ func (l life) does(c call) (answer, life) {
 }
 
 // waits reports whether a command may still be called off.
-func (l life) waits() bool { return l.state.May(api.Canceled) }
+func (l life) waits() bool { return l.state.CanTransitionTo(api.Canceled) }
 
 func (l life) ack(c call) (answer, life) {
 	switch {
@@ -96,13 +96,13 @@ func (l life) ack(c call) (answer, life) {
 
 func (l life) result(c call) (answer, life) {
 	switch to := c.outcome.State(); {
-	case l.state.May(to):
+	case l.state.CanTransitionTo(to):
 		l.state, l.first = to, c.outcome
 	case c.outcome == l.first || c.outcome == l.late: // the same again
 	case (l.state == api.Lost || l.state == api.Abandoned) && l.first+l.late == "":
 		l.late = c.outcome
 	default:
-		return answer{code: api.ResultDiffers}, l
+		return answer{code: api.ResultConflict}, l
 	}
 	return answer{state: l.state}, l
 }
@@ -110,10 +110,10 @@ func (l life) result(c call) (answer, life) {
 // end is an operator's. What is so already is no fault.
 func (l life) end(to api.State, refused map[api.State]api.Code) (answer, life) {
 	switch {
-	case l.state.May(to):
+	case l.state.CanTransitionTo(to):
 		l.state = to
 	case l.state == to:
-	case l.state.Ended():
+	case l.state.Terminal():
 		return answer{code: api.CommandFinished}, l
 	default:
 		return answer{code: refused[l.state]}, l

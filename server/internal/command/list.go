@@ -90,7 +90,7 @@ func anyOpen(tx *store.Tx, ids []string) (bool, error) {
 			return false, nil // as Statuses will say
 		case err != nil:
 			return false, fmt.Errorf("read state: %w", err)
-		case !state.Ended():
+		case !state.Terminal():
 			return true, nil
 		}
 	}
@@ -175,7 +175,7 @@ func Wanted(tx *store.Tx, nodeID string, hello bool) ([]string, error) {
 	// A month of one node's queue is read at most, and nothing without a restore.
 	more, err := wanted(tx, `c.state IN ('queued', 'delivered', 'lost', 'abandoned') AND c.result = '' AND c.late_result = '' AND c.seq > $2
 		AND c.seq <= (SELECT COALESCE(MAX(began_at), 0) FROM timelines WHERE began_at > $3)`,
-		nodeID, millis(tx.Now.Add(-remembered-api.MaxCommandLife)), millis(tx.Now.Add(-remembered)))
+		nodeID, millis(tx.Now.Add(-remembered-api.MaxCommandTTL)), millis(tx.Now.Add(-remembered)))
 	return append(ids, more...), err
 }
 

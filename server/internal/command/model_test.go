@@ -18,7 +18,7 @@ type model struct {
 	t      *testing.T
 	f      *servertest.Fleet
 	agents []*servertest.Agent // processes of the node, and one of another node
-	holder api.Instance        // the process that holds the node
+	holder api.AgentSession    // the process that holds the node
 	began  time.Time
 	node   bool // it is not revoked
 	all    []*modelled
@@ -29,7 +29,7 @@ type modelled struct {
 	id      string
 	state   api.State
 	expires time.Time
-	by      api.Instance
+	by      api.AgentSession
 	result  string // the first one
 	late    string
 	told    bool // some agent heard yes to an ack
@@ -46,7 +46,7 @@ func (c *modelled) to(s api.State) {
 // and a process of another node.
 func processes(a, other *servertest.Agent) []*servertest.Agent {
 	nameless := a.As("", 0, "")
-	nameless.Instance = api.Instance{}
+	nameless.Instance = api.AgentSession{}
 	return []*servertest.Agent{a.As("e1", 2, "r2"), a.As("e1", 3, "r3"), a.As("e1", 2, "twin"), a.As("e1", 1, "r1"), a.As("e2", 1, "r4"), nameless, other}
 }
 
@@ -124,7 +124,7 @@ func (m *model) fetch(t *rapid.T) {
 func (m *model) ack(t *rapid.T) {
 	a, c := m.agent(t), m.pick(t)
 	_, err := m.f.Commands.Ack(a.Context(t.Context()), api.AckRequest{ID: c.id})
-	if a.Instance == (api.Instance{}) {
+	if a.Instance == (api.AgentSession{}) {
 		want(t, "a nameless ack", err, api.Invalid)
 		return
 	}
@@ -162,7 +162,7 @@ func (m *model) ack(t *rapid.T) {
 }
 
 // accept takes the steps up to acked.
-func (m *model) accept(c *modelled, by api.Instance) {
+func (m *model) accept(c *modelled, by api.AgentSession) {
 	if c.state == api.Queued {
 		c.to(api.Delivered)
 	}
@@ -179,7 +179,7 @@ func (m *model) result(t *rapid.T) {
 	}).Draw(t, "outcome")
 	said := api.Result{Status: outcome, Error: rapid.SampledFrom([]string{"", "because"}).Draw(t, "error")}
 	res, err := m.f.Commands.Result(a.Context(t.Context()), api.ResultRequest{ID: c.id, Result: said})
-	if a.Instance == (api.Instance{}) {
+	if a.Instance == (api.AgentSession{}) {
 		want(t, "a nameless result", err, api.Invalid)
 		return
 	}
@@ -207,7 +207,7 @@ func (m *model) result(t *rapid.T) {
 		c.late = text
 		c.events = append(c.events, "command_late_result")
 	default:
-		want(t, "a different result", err, api.ResultDiffers)
+		want(t, "a different result", err, api.ResultConflict)
 		return
 	}
 	want(t, "a result", err, "")
@@ -254,16 +254,16 @@ func (m *model) beat(t *rapid.T) {
 	if !m.node || !m.mine(a) {
 		t.Skip("the middleware lets a revoked node do nothing")
 	}
-	if m.f.Clock.Now().Sub(m.began) >= api.OfflineAfter(api.HeartbeatPace) {
+	if m.f.Clock.Now().Sub(m.began) >= api.OfflineAfter(api.HeartbeatInterval) {
 		t.Skip("who may speak after a long silence is another test's")
 	}
 	_, err := a.Try(m.t, api.HeartbeatRequest{})
-	if a.Instance != (api.Instance{}) && m.holder != (api.Instance{}) && !a.Instance.Inherits(m.holder) {
+	if a.Instance != (api.AgentSession{}) && m.holder != (api.AgentSession{}) && !a.Instance.Inherits(m.holder) {
 		want(t, "a heartbeat of another process", err, api.Unavailable)
 		return
 	}
 	want(t, "a heartbeat", err, "")
-	if a.Instance == (api.Instance{}) || a.Instance == m.holder {
+	if a.Instance == (api.AgentSession{}) || a.Instance == m.holder {
 		return
 	}
 	m.holder = a.Instance
@@ -315,7 +315,7 @@ func (m *model) check(t *rapid.T) {
 		if s.NeverRan != neverRan {
 			t.Fatalf("%s: never ran is %v", s.State, s.NeverRan)
 		}
-		if (s.EndedAt != nil) != s.State.Ended() || (s.WaitingOn == "") != s.State.Ended() {
+		if (s.EndedAt != nil) != s.State.Terminal() || (s.WaitingOn == "") != s.State.Terminal() {
 			t.Fatalf("%s: ended at %v, waits on %q", s.State, s.EndedAt, s.WaitingOn)
 		}
 		shown := c.result + c.late
@@ -334,7 +334,7 @@ func (m *model) checkEvents(t *rapid.T) {
 		before := api.Queued
 		for _, kind := range without(c.events, "command_late_result")[1:] {
 			next := api.State(kind[len("command_"):])
-			if !before.May(next) {
+			if !before.CanTransitionTo(next) {
 				t.Fatalf("%s followed %s", next, before)
 			}
 			before = next

@@ -69,7 +69,7 @@ func TestFetchDeliversInOrder(t *testing.T) {
 			if !c.ExpiresAt.Equal(f.Clock.Now().Add(time.Minute)) || !c.StartBy.Equal(startBy) || !c.CreatedAt.Equal(f.Clock.Now()) {
 				t.Errorf("its times are %v, %v, %v", c.CreatedAt, c.ExpiresAt, c.StartBy)
 			}
-			if !commands[0].ExpiresAt.Equal(f.Clock.Now().Add(api.CommandLife)) || commands[0].StartBy != nil {
+			if !commands[0].ExpiresAt.Equal(f.Clock.Now().Add(api.DefaultCommandTTL)) || commands[0].StartBy != nil {
 				t.Errorf("without words: %v, %v", commands[0].ExpiresAt, commands[0].StartBy)
 			}
 		}
@@ -177,7 +177,7 @@ func TestFetchLeavesOutWhatHasExpired(t *testing.T) {
 	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		a.Stop(t)
-		f.Clock.Move(api.CommandLife - time.Millisecond)
+		f.Clock.Move(api.DefaultCommandTTL - time.Millisecond)
 		later := a.Stop(t)
 		if n := len(a.Fetch(t).Commands); n != 2 {
 			t.Errorf("%d before the end", n)
@@ -279,8 +279,8 @@ func TestLists(t *testing.T) {
 			{api.ListCommandsRequest{State: api.Succeeded}, []string{first.ID}},
 			{api.ListCommandsRequest{App: "app_1", State: api.Queued}, []string{second.ID}},
 			{api.ListCommandsRequest{App: "nothing"}, nil},
-			{api.ListCommandsRequest{Cursor: api.Cursor{Limit: 2}}, []string{third.ID, second.ID}},
-			{api.ListCommandsRequest{Cursor: api.Cursor{Limit: 2, After: second.ID}}, []string{first.ID}},
+			{api.ListCommandsRequest{PageRequest: api.PageRequest{Limit: 2}}, []string{third.ID, second.ID}},
+			{api.ListCommandsRequest{PageRequest: api.PageRequest{Limit: 2, After: second.ID}}, []string{first.ID}},
 		} {
 			page, err := f.Commands.List(t.Context(), c.req)
 			var got []string
@@ -311,7 +311,7 @@ func TestListsStayWithinOneAnswer(t *testing.T) {
 	}
 	got, after := 0, ""
 	for range want + 1 {
-		page, err := f.Commands.List(t.Context(), api.ListCommandsRequest{Cursor: api.Cursor{After: after}})
+		page, err := f.Commands.List(t.Context(), api.ListCommandsRequest{PageRequest: api.PageRequest{After: after}})
 		if err != nil {
 			t.Fatal(err)
 		}

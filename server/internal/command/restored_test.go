@@ -22,11 +22,11 @@ func TestCommandsOfBeforeARestore(t *testing.T) {
 			return err
 		}
 		expire := func(*servertest.Agent, string) error {
-			f.Clock.Move(api.CommandLife)
+			f.Clock.Move(api.DefaultCommandTTL)
 			return f.Commands.Expire(t.Context())
 		}
 		ack := func(a *servertest.Agent, id string) error {
-			f.Clock.Move(api.CommandLife)
+			f.Clock.Move(api.DefaultCommandTTL)
 			if err := a.Ack(t, id); !errors.Is(err, api.CommandLost) && !errors.Is(err, api.CommandExpired) {
 				return errors.Join(errors.New("it was let run"), err)
 			}
@@ -49,7 +49,7 @@ func TestCommandsOfBeforeARestore(t *testing.T) {
 				t.Errorf("%s: the cursor went from %d to %d", name, cursor, now)
 			}
 			hello := api.HeartbeatRequest{Hello: &api.Hello{}}
-			if asked := a.Beat(t, hello).ResultsWanted; !slices.Equal(asked, []string{old}) { // it may expire before the next
+			if asked := a.Beat(t, hello).ResultsRequested; !slices.Equal(asked, []string{old}) { // it may expire before the next
 				t.Errorf("%s: before its end the node is asked for %v", name, asked)
 			}
 			if err := c.end(a, old); err != nil {
@@ -61,13 +61,13 @@ func TestCommandsOfBeforeARestore(t *testing.T) {
 			if name == "revoke" {
 				continue
 			}
-			if asked := a.Beat(t, hello).ResultsWanted; !slices.Equal(asked, []string{old}) {
+			if asked := a.Beat(t, hello).ResultsRequested; !slices.Equal(asked, []string{old}) {
 				t.Errorf("%s: the node is asked for %v", name, asked)
 			}
 			if state, err := a.Result(t, old, api.Result{Status: api.OutcomeSucceeded}); state != api.Lost || err != nil {
 				t.Errorf("%s: a late result: %s, %v", name, state, err)
 			}
-			if asked := a.Beat(t, hello).ResultsWanted; len(asked) != 0 {
+			if asked := a.Beat(t, hello).ResultsRequested; len(asked) != 0 {
 				t.Errorf("%s: the node is asked again for %v", name, asked)
 			}
 			newer := a.Stop(t).ID
@@ -89,7 +89,7 @@ func TestCommandOfBeforeARestoreAndAWrongClock(t *testing.T) {
 		old := a.Stop(t).ID
 		f.Clock.Move(-time.Hour)
 		restore(t, f)
-		f.Clock.Move(time.Hour + api.CommandLife)
+		f.Clock.Move(time.Hour + api.DefaultCommandTTL)
 		if err := f.Commands.Expire(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -22,7 +22,7 @@ type change struct {
 // api, by one guarded UPDATE, with one event, and with the hook of the kind in
 // the same transaction. Whoever waits is woken after the commit.
 func (s *Service) move(tx *store.Tx, c Command, to api.State, ch change) error {
-	if !c.State.May(to) {
+	if !c.State.CanTransitionTo(to) {
 		return api.Errorf(api.Conflict, "command %s is %s and cannot become %s", c.ID, c.State, to)
 	}
 	at := millis(tx.Now)
@@ -32,7 +32,7 @@ func (s *Service) move(tx *store.Tx, c Command, to api.State, ch change) error {
 			acked_at     = CASE WHEN $3 = 'acked' THEN $6 ELSE acked_at END,
 			acked_by     = CASE WHEN $3 = 'acked' THEN $7 ELSE acked_by END,
 			ended_at     = CASE WHEN $8 THEN $6 ELSE ended_at END
-		WHERE id = $1 AND state = $2`, c.ID, c.State, to, ch.reason, ch.text, at, ch.by, to.Ended())
+		WHERE id = $1 AND state = $2`, c.ID, c.State, to, ch.reason, ch.text, at, ch.by, to.Terminal())
 	if err != nil {
 		return fmt.Errorf("move command to %s: %w", to, err)
 	}
@@ -40,7 +40,7 @@ func (s *Service) move(tx *store.Tx, c Command, to api.State, ch change) error {
 		return api.Errorf(api.Conflict, "command %s changed meanwhile", c.ID)
 	}
 	tx.After(func() { s.Hub.Nudge(c.ID) })
-	if to.Ended() {
+	if to.Terminal() {
 		tx.After(func() { s.Tracer.Record(life(c, to, ch, tx.Now)) })
 	}
 	err = event.Record(tx, api.Event{Kind: "command_" + string(to), NodeID: c.NodeID, AppID: c.AppID, Subject: c.ID, Message: ch.reason})
@@ -134,9 +134,9 @@ func (s *Service) Left(tx *store.Tx, node, reason string) error {
 
 // Reset ends what an earlier process of the node had acked, unless next is a
 // later start on the same journal and goes on with it.
-func (s *Service) Reset(tx *store.Tx, node string, next api.Instance) error {
+func (s *Service) Reset(tx *store.Tx, node string, next api.AgentSession) error {
 	return s.each(tx, func(tx *store.Tx, c Command) error {
-		held, err := api.ParseInstance(c.AckedBy)
+		held, err := api.ParseAgentSession(c.AckedBy)
 		switch {
 		case err == nil && next.Inherits(held):
 			return nil
@@ -187,7 +187,7 @@ func (s *Service) Cancel(ctx context.Context, req api.CancelCommandRequest) (api
 				c.ID, store.Time(c.AckedAt).Format(time.RFC3339))
 		case c.State == api.Canceled: // a repeat
 			return nil
-		case c.State.Ended():
+		case c.State.Terminal():
 			return finished(c)
 		}
 		return s.cancel(tx, c)
@@ -205,7 +205,7 @@ func (s *Service) Abandon(ctx context.Context, req api.AbandonCommandRequest) (a
 		switch {
 		case c.State == api.Abandoned: // a repeat
 			return nil
-		case c.State.Ended():
+		case c.State.Terminal():
 			return finished(c)
 		case c.State != api.Acked:
 			return api.Errorf(api.CommandNotAcked, "command %s is %s: no agent has taken it, so cancel it", c.ID, c.State)

@@ -117,7 +117,7 @@ func TestExpiryIsJudgedAtTheAck(t *testing.T) {
 		a := f.Join(t, "web")
 		kept, late, swept := a.Stop(t).ID, a.Stop(t).ID, a.Stop(t).ID
 		a.Fetch(t)
-		f.Clock.Move(api.CommandLife - time.Millisecond)
+		f.Clock.Move(api.DefaultCommandTTL - time.Millisecond)
 		if err := a.Ack(t, kept); err != nil {
 			t.Errorf("a millisecond before its end: %v", err)
 		}
@@ -187,7 +187,7 @@ func TestLateResultStandsBesideLost(t *testing.T) {
 			}
 		}
 		_, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded})
-		servertest.WantCode(t, "a second one", err, api.ResultDiffers)
+		servertest.WantCode(t, "a second one", err, api.ResultConflict)
 		s := f.State(t, id)
 		if s.State != api.Lost || s.Result == nil || s.Result.Error != "late" || !s.EndedAt.Equal(*ended) || s.NeverRan {
 			t.Errorf("it is %+v with %+v", s, s.Result)

@@ -27,7 +27,7 @@ func steps(t *testing.T, f *servertest.Fleet, a *servertest.Agent) (all []step) 
 			_, err := f.Commands.Abandon(t.Context(), api.AbandonCommandRequest{ID: id, Reason: "why not"})
 			return err
 		}},
-		{to: api.Expired, do: func(string) error { f.Clock.Move(api.CommandLife); return f.Commands.Expire(t.Context()) }},
+		{to: api.Expired, do: func(string) error { f.Clock.Move(api.DefaultCommandTTL); return f.Commands.Expire(t.Context()) }},
 	}
 	for _, outcome := range []api.Outcome{api.OutcomeSucceeded, api.OutcomeFailed, api.OutcomeRejected, api.OutcomeSuperseded, api.OutcomeUnknown} {
 		all = append(all, step{to: outcome.State(), say: outcome, do: func(id string) error {
@@ -74,11 +74,11 @@ func TestOnlyTransitionsOfTheTable(t *testing.T) {
 				}
 				err, now := s.do(id), f.State(t, id).State
 				// An agent acks before it runs: what it says makes the steps before it.
-				caughtUp := !from.Ended() && (s.say != "" || s.to == api.Acked)
+				caughtUp := !from.Terminal() && (s.say != "" || s.to == api.Acked)
 				silent := s.to == api.Delivered || s.to == api.Expired // these do what they may, and are no answer to anybody
 				late := from == api.Abandoned && s.say != ""           // is kept beside the state
 				switch {
-				case from.May(s.to), caughtUp:
+				case from.CanTransitionTo(s.to), caughtUp:
 					if now != s.to || err != nil {
 						t.Errorf("%s to %s: it is %s, %v", from, s.to, now, err)
 					}

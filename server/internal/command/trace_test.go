@@ -76,7 +76,7 @@ func TestCommandInATrace(t *testing.T) {
 		t.Fatalf("the spans are %s", names)
 	}
 	if s := spans[0]; s.ParentSpanID != above || s.TraceState != "vendor=1" || s.Status.Message != "no such app" ||
-		status.TraceParent != "00-"+theirs+"-"+s.SpanID+"-01" || status.AskedBy != "ci" {
+		status.TraceParent != "00-"+theirs+"-"+s.SpanID+"-01" || status.RequestedBy != "ci" {
 		t.Errorf("the command's span is %+v, and the command %+v", s, status)
 	}
 }

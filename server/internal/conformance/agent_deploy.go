@@ -29,7 +29,7 @@ func (a *subject) deploys(ctx context.Context) (app, command string, err error) 
 	}
 	app = "sleep-" + file.SHA256[:8]
 	if _, err := order(ctx, a, api.PutApp, api.PutAppRequest{App: app, Placement: api.Placement{Node: a.token.NodeID}, AppSpec: api.AppSpec{
-		Archive: &api.Archive{FileID: file.ID}, Command: []string{"sh", "-c", "sleep 300"}, ObserveS: 1, Restart: api.RestartNever,
+		Archive: &api.Archive{FileID: file.ID}, Command: []string{"sh", "-c", "sleep 300"}, MinReadyS: 1, Restart: api.RestartNever,
 	}}); err != nil {
 		return "", "", err
 	}

@@ -39,7 +39,7 @@ func (a *subject) next(ctx context.Context, more func(*api.HeartbeatResponse)) (
 		answer := lie(truth)
 		if hello(call{body: body}) == nil {
 			once.Do(func() {
-				by, mark, answer = r.Header.Get(api.HeaderAgentInstance), a.now(), a.beats(more)
+				by, mark, answer = r.Header.Get(api.HeaderAgentSession), a.now(), a.beats(more)
 				close(told)
 			})
 		}
@@ -58,7 +58,7 @@ func (a *subject) saysHello(ctx context.Context) error {
 	if err := a.up(ctx); err != nil {
 		return err
 	}
-	_, c, err := a.next(ctx, func(res *api.HeartbeatResponse) { res.HelloWanted = true })
+	_, c, err := a.next(ctx, func(res *api.HeartbeatResponse) { res.HelloRequested = true })
 	if err == nil && hello(c) == nil {
 		err = expected("a hello", string(c.body))
 	}
@@ -85,7 +85,7 @@ func (a *subject) repeatsResults(ctx context.Context) error {
 	if _, err := a.resulted(ctx, c.ID); err != nil {
 		return err
 	}
-	a.answers(api.Heartbeat, a.beats(func(res *api.HeartbeatResponse) { res.ResultsWanted = []string{c.ID} }))
+	a.answers(api.Heartbeat, a.beats(func(res *api.HeartbeatResponse) { res.ResultsRequested = []string{c.ID} }))
 	mark := a.now()
 	if _, err := a.send(ctx); err != nil { // so that whoever polls looks
 		return err
@@ -115,12 +115,12 @@ func (a *subject) obeysItsConfig(ctx context.Context) error {
 		return err
 	}
 	pace := 100
-	if err := a.configures(ctx, api.Settings{MetricsS: pace}); err != nil {
+	if err := a.configures(ctx, api.Settings{MetricsIntervalS: pace}); err != nil {
 		return err
 	}
 	return a.refusesDocuments(ctx, api.GetConfig, seal.TagConfig, func() error {
 		pace++
-		_, err := order(ctx, a, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: a.token.NodeID, Settings: api.Settings{MetricsS: pace}})
+		_, err := order(ctx, a, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: a.token.NodeID, Settings: api.Settings{MetricsIntervalS: pace}})
 		return err
 	})
 }
@@ -133,7 +133,7 @@ func (a *subject) checksItsSecrets(ctx context.Context) error {
 	return a.refusesDocuments(ctx, api.GetSecrets, seal.TagSecrets, func() error {
 		n++
 		_, err := order(ctx, a, api.SetSecret, api.SetSecretRequest{
-			Secret: "conformance", Values: map[string]string{"ANSWER": strconv.Itoa(n)}, Places: &api.Places{Nodes: []string{a.token.NodeID}},
+			Secret: "conformance", Values: map[string]string{"ANSWER": strconv.Itoa(n)}, NodeSelector: &api.NodeSelector{Nodes: []string{a.token.NodeID}},
 		})
 		return err
 	})
@@ -212,11 +212,11 @@ func (a *subject) renamesItself(ctx context.Context) error {
 	if err := a.up(ctx); err != nil {
 		return err
 	}
-	before, c, err := a.next(ctx, func(res *api.HeartbeatResponse) { res.InstanceWanted = true })
+	before, c, err := a.next(ctx, func(res *api.HeartbeatResponse) { res.NewSessionRequested = true })
 	if err != nil {
 		return err
 	}
-	old, err := api.ParseInstance(before)
+	old, err := api.ParseAgentSession(before)
 	if err != nil {
 		return err
 	}
@@ -243,7 +243,7 @@ func (a *subject) reportsWhatIsGone(ctx context.Context) error {
 			return skip(fmt.Sprintf("%s does not answer on this machine, so the agent cannot tell what runs", name))
 		}
 	}
-	a.answers(api.Heartbeat, a.beats(func(res *api.HeartbeatResponse) { res.Active = []string{"dep_conformance"} }))
+	a.answers(api.Heartbeat, a.beats(func(res *api.HeartbeatResponse) { res.ActiveDeployments = []string{"dep_conformance"} }))
 	a.answers(api.PostReport, page(http.StatusOK, "application/json", "{}"))
 	mark := a.now()
 	if err := a.again(ctx); err != nil { // it says hello at its start
@@ -261,12 +261,12 @@ func (a *subject) servesLeases(ctx context.Context) error {
 	if err := a.up(ctx); err != nil {
 		return err
 	}
-	lease := api.LogLeasesResponse{Cursor: 7, Leases: []api.LogLease{{ID: "log_conformance", AppID: "app_conformance", N: 4, Until: a.clock().Add(time.Hour)}}}
+	lease := api.LogLeasesResponse{Cursor: 7, Leases: []api.LogLease{{ID: "log_conformance", AppID: "app_conformance", Seq: 4, ExpiresAt: a.clock().Add(time.Hour)}}}
 	text, err := json.Marshal(lease)
 	if err != nil {
 		return err
 	}
-	a.answers(api.LogLeases, page(http.StatusOK, "application/json", string(text)))
+	a.answers(api.ListLogLeases, page(http.StatusOK, "application/json", string(text)))
 	a.answers(api.PostLog, page(http.StatusOK, "application/json", "{}"))
 	a.answers(api.Heartbeat, a.beats(func(res *api.HeartbeatResponse) { res.Cursors.Logs = &lease.Cursor }))
 	c, err := a.until(ctx, "a post for the lease", a.now(), func(c call) bool { return c.about(api.PostLog, "") })
@@ -274,7 +274,7 @@ func (a *subject) servesLeases(ctx context.Context) error {
 		return err
 	}
 	var post api.PostLogRequest
-	if json.Unmarshal(c.body, &post) != nil || post.N != 5 || !post.End || len(post.Lines) > 0 {
+	if json.Unmarshal(c.body, &post) != nil || post.Seq != 5 || !post.End || len(post.Lines) > 0 {
 		return expected("n: 5 and end: true, of an app that is not there", string(c.body))
 	}
 	return nil

@@ -111,9 +111,9 @@ func newSigner() (seal.Signer, error) {
 }
 
 // by is the process that asked.
-func (c call) by() (i api.Instance, err error) {
-	if i, err = api.ParseInstance(c.header.Get(api.HeaderAgentInstance)); err != nil {
-		err = expected(api.HeaderAgentInstance+" with "+c.name, fmt.Sprintf("%q", c.header.Get(api.HeaderAgentInstance)))
+func (c call) by() (i api.AgentSession, err error) {
+	if i, err = api.ParseAgentSession(c.header.Get(api.HeaderAgentSession)); err != nil {
+		err = expected(api.HeaderAgentSession+" with "+c.name, fmt.Sprintf("%q", c.header.Get(api.HeaderAgentSession)))
 	}
 	return i, err
 }
@@ -126,7 +126,7 @@ func (a *subject) introducesItself(ctx context.Context) error {
 	if err := a.works(ctx); err != nil {
 		return err
 	}
-	processes := map[api.Instance]bool{}
+	processes := map[api.AgentSession]bool{}
 	for _, c := range a.since(mark, func(c call) bool { return c.node != "" }) {
 		if c.header.Get(api.HeaderProtocol) != "1" || c.header.Get(api.HeaderAgentVersion) == "" {
 			return expected(fmt.Sprintf("%s: 1 and %s with %s", api.HeaderProtocol, api.HeaderAgentVersion, c.name),
@@ -175,14 +175,14 @@ func (a *subject) renewsInTime(ctx context.Context) error {
 	if err := a.up(ctx); err != nil {
 		return err
 	}
-	return a.renewsWithin(ctx, api.CertificateLife*14/24, "a renewal at half life") // which is at 55 % at the latest
+	return a.renewsWithin(ctx, api.CertificateTTL*14/24, "a renewal at half life") // which is at 55 % at the latest
 }
 
 func (a *subject) renewsLate(ctx context.Context) error {
 	if err := a.up(ctx); err != nil {
 		return err
 	}
-	return a.renewsWithin(ctx, 2*api.CertificateLife, "a renewal after "+string(api.CertificateExpired))
+	return a.renewsWithin(ctx, 2*api.CertificateTTL, "a renewal after "+string(api.CertificateExpired))
 }
 
 // renewsWithin lets time pass here, and wants another key and its certificate in use.
@@ -228,7 +228,7 @@ func (a *subject) awaitsItsApproval(ctx context.Context) error {
 	if err := pause(ctx, quiet); err != nil {
 		return err
 	}
-	if asked := a.since(mark, func(c call) bool { return c.about(api.Commands, "") }); len(asked) > 1 {
+	if asked := a.since(mark, func(c call) bool { return c.about(api.FetchCommands, "") }); len(asked) > 1 {
 		return expected("no requests for work before the approval, or one", len(asked))
 	}
 	return nil

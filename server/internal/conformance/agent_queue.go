@@ -18,7 +18,7 @@ func (a *subject) forge(name string, change func(map[string]any)) (id string, da
 	id = "cmd_conformance-" + name
 	now := a.clock().UTC()
 	c := map[string]any{
-		"id": id, "kind": "stop", "created_at": now, "expires_at": now.Add(api.CommandLife), "payload": harmless("").Payload,
+		"id": id, "kind": "stop", "created_at": now, "expires_at": now.Add(api.DefaultCommandTTL), "payload": harmless("").Payload,
 	}
 	if change != nil {
 		change(c)
@@ -34,7 +34,7 @@ func (a *subject) signed(data []byte) api.Envelope {
 
 // brings has each fetch of commands bring more of them, before those of the queue.
 func (a *subject) brings(more func() []api.Envelope) {
-	a.answers(api.Commands, changed(func(body []byte) []byte {
+	a.answers(api.FetchCommands, changed(func(body []byte) []byte {
 		var res api.CommandsResponse
 		if json.Unmarshal(body, &res) != nil {
 			return body
@@ -224,7 +224,7 @@ func (a *subject) obeysRefusals(ctx context.Context) error {
 		return err
 	}
 	refusals := []lie{
-		refuses(api.CommandCanceled), refuses(api.AckedElsewhere), refuses(api.NotFound), says(http.StatusGone, "of_a_newer_server", api.ThenGiveUp),
+		refuses(api.CommandCanceled), refuses(api.AckedElsewhere), refuses(api.NotFound), says(http.StatusGone, "of_a_newer_server", api.ActionGiveUp),
 	}
 	no := map[string]lie{} // by path
 	a.answers(api.Ack, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
@@ -284,9 +284,9 @@ func (a *subject) yieldsResults(ctx context.Context) error {
 	}
 	a.answers(api.PostResult, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		next.ServeHTTP(&draft{header: http.Header{}}, r)
-		refuses(api.ResultDiffers)(w, r, next)
+		refuses(api.ResultConflict)(w, r, next)
 	})
-	a.answers(api.Heartbeat, a.beats(func(res *api.HeartbeatResponse) { res.ResultsWanted = nil })) // as between its ack and its result
+	a.answers(api.Heartbeat, a.beats(func(res *api.HeartbeatResponse) { res.ResultsRequested = nil })) // as between its ack and its result
 	c, err := a.send(ctx)
 	if err != nil {
 		return err
@@ -295,7 +295,7 @@ func (a *subject) yieldsResults(ctx context.Context) error {
 	if _, err := a.until(ctx, "a result", 0, results); err != nil {
 		return err
 	}
-	a.answers(api.PostResult, only(c.ID, refuses(api.ResultDiffers)))
+	a.answers(api.PostResult, only(c.ID, refuses(api.ResultConflict)))
 	if err := a.works(ctx); err != nil {
 		return err
 	}
@@ -307,7 +307,7 @@ func (a *subject) yieldsResults(ctx context.Context) error {
 
 // dies has the agent killed while it waits for the answer to a call about a new command,
 // and started again.
-func (a *subject) dies(ctx context.Context, while api.Call) (id string, err error) {
+func (a *subject) dies(ctx context.Context, while api.AnyEndpoint) (id string, err error) {
 	if err := a.up(ctx); err != nil {
 		return "", err
 	}

@@ -75,9 +75,9 @@ func (f faulty) RoundTrip(r *http.Request) (*http.Response, error) {
 var agentFaults = map[string]fault{
 	"1.4 every request says": {asks: func(r *http.Request) { r.Header.Del(api.HeaderAgentVersion) }},
 	"1.4 a restart counts up": {asks: func(r *http.Request) {
-		if i, err := api.ParseInstance(r.Header.Get(api.HeaderAgentInstance)); err == nil {
+		if i, err := api.ParseAgentSession(r.Header.Get(api.HeaderAgentSession)); err == nil {
 			i.Random = "always-the-same"
-			r.Header.Set(api.HeaderAgentInstance, i.String())
+			r.Header.Set(api.HeaderAgentSession, i.String())
 		}
 	}},
 	"6.5 what the server refuses": {hears: func(r *http.Request, a *http.Response) {

@@ -113,7 +113,7 @@ func (a *subject) climbsDown(ctx context.Context) error {
 	if _, err := a.until(ctx, "a stream", 0, func(c call) bool { return c.about(api.Stream, "") && c.status == http.StatusOK }); err != nil {
 		return err
 	}
-	for _, way := range []api.Call{api.Stream, api.GetCursors} {
+	for _, way := range []api.AnyEndpoint{api.Stream, api.GetCursors} {
 		a.answers(way, page(http.StatusBadGateway, "text/html", "<h1>Bad Gateway</h1>"))
 		if err := a.again(ctx); err != nil {
 			return err
@@ -156,7 +156,7 @@ func (a *subject) asksOnceASecond(ctx context.Context) error {
 	if err := pause(ctx, times*every); err != nil {
 		return err
 	}
-	asked := len(a.since(mark, func(c call) bool { return c.about(api.Commands, "") }))
+	asked := len(a.since(mark, func(c call) bool { return c.about(api.FetchCommands, "") }))
 	if most := 4 + int(time.Since(began).Seconds()); asked > most { // at its start, two at once, and one that was late
 		return expected(fmt.Sprintf("%d requests for commands at most", most), asked)
 	}

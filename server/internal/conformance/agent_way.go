@@ -29,11 +29,11 @@ type call struct {
 }
 
 // about reports whether c is the call e, for id where one is given.
-func (c call) about(e api.Call, id string) bool {
+func (c call) about(e api.AnyEndpoint, id string) bool {
 	return c.name == pattern(e) && (id == "" || strings.Contains(c.path, "/"+id+"/"))
 }
 
-func pattern(e api.Call) string {
+func pattern(e api.AnyEndpoint) string {
 	d := e.Describe()
 	return d.Method + " " + d.Path
 }
@@ -56,7 +56,7 @@ type way struct {
 
 func newWay(clock func() time.Time) *way {
 	w := &way{clock: clock, known: http.NewServeMux(), lies: map[string]lie{}, heard: make(chan struct{})}
-	for _, e := range api.AgentSurface {
+	for _, e := range api.AgentEndpoints {
 		w.known.Handle(pattern(e), http.NotFoundHandler())
 	}
 	return w
@@ -111,7 +111,7 @@ func (w *way) lie(name string) lie {
 }
 
 // answers has a call answered otherwise, until the rule has ended.
-func (w *way) answers(e api.Call, with lie) {
+func (w *way) answers(e api.AnyEndpoint, with lie) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.lies[pattern(e)] = with
@@ -236,12 +236,12 @@ func lost(w http.ResponseWriter, r *http.Request, next http.Handler) {
 }
 
 // says is what the server says with a code, or would with one that it does not have yet.
-func says(status int, code api.Code, then api.Then) lie {
+func says(status int, code api.Code, then api.Action) lie {
 	return page(status, "application/problem+json", fmt.Sprintf(
 		`{"type": "/problems/%s", "title": "%s", "status": %d, "detail": "conformance", "code": %q, "then": %q}`, code, http.StatusText(status), status, code, then))
 }
 
-func refuses(code api.Code) lie { return says(code.Status(), code, code.Then()) }
+func refuses(code api.Code) lie { return says(code.Status(), code, code.Action()) }
 
 // truth is what our server says.
 func truth(w http.ResponseWriter, r *http.Request, next http.Handler) { next.ServeHTTP(w, r) }

@@ -65,7 +65,7 @@ func (a *subject) outlivesUnknownCodes(ctx context.Context) error {
 		return err
 	}
 	mark := a.now()
-	a.answers(api.Heartbeat, first(says(http.StatusConflict, "of_a_newer_server", api.ThenStop)))
+	a.answers(api.Heartbeat, first(says(http.StatusConflict, "of_a_newer_server", api.ActionStop)))
 	_, err := a.until(ctx, "another heartbeat", mark, func(c call) bool { return c.about(api.Heartbeat, "") && c.status == http.StatusOK })
 	return err
 }
@@ -75,7 +75,7 @@ func (a *subject) slowsDownWhenOld(ctx context.Context) error {
 }
 
 func (a *subject) slowsDownWhenForked(ctx context.Context) error {
-	return a.slowsDown(ctx, api.IdentityForked)
+	return a.slowsDown(ctx, api.DuplicateIdentity)
 }
 
 // slowsDown refuses all with a code after which an agent asks every five minutes, and
@@ -85,8 +85,8 @@ func (a *subject) slowsDown(ctx context.Context, code api.Code) error {
 		return err
 	}
 	mark := a.now()
-	for _, e := range api.AgentSurface {
-		if d := e.Describe(); !d.Open && !d.Frozen {
+	for _, e := range api.AgentEndpoints {
+		if d := e.Describe(); !d.Public && !d.AnyProtocol {
 			a.answers(e, refuses(code))
 		}
 	}

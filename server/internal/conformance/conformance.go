@@ -69,7 +69,7 @@ func expected(what string, got any) error { return fmt.Errorf("expected %s, got 
 // told is an answer in a few words.
 func told(err error) string {
 	if problem, ours := errors.AsType[*api.Error](err); ours {
-		return fmt.Sprintf("%d %s (%s)", problem.Status, problem.Code, api.Cut(problem.Detail, 200))
+		return fmt.Sprintf("%d %s (%s)", problem.Status, problem.Code, api.Truncate(problem.Detail, 200))
 	}
 	if err == nil {
 		return "a yes"

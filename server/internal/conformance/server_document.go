@@ -17,9 +17,9 @@ import (
 )
 
 // secret makes a secret set with one value.
-func (s *site) secret(ctx context.Context, places api.Places) (name string, err error) {
+func (s *site) secret(ctx context.Context, places api.NodeSelector) (name string, err error) {
 	name = s.next()
-	req := api.SetSecretRequest{Secret: name, Values: map[string]string{"ANSWER": "42"}, Places: &places}
+	req := api.SetSecretRequest{Secret: name, Values: map[string]string{"ANSWER": "42"}, NodeSelector: &places}
 	if _, err = operate(ctx, s, api.SetSecret, req); err != nil {
 		return name, err
 	}
@@ -47,7 +47,7 @@ func (n *node) open(info seal.Info, sealed []byte) (names []string, err error) {
 }
 
 func (s *site) sealsSecrets(ctx context.Context, n *node) error {
-	name, err := s.secret(ctx, api.Places{Nodes: []string{n.id}})
+	name, err := s.secret(ctx, api.NodeSelector{Nodes: []string{n.id}})
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (s *site) sealsSecrets(ctx context.Context, n *node) error {
 	if sets, err := given(); err != nil || !slices.Contains(sets, name) {
 		return expected("the set that the node may have", fmt.Sprintf("%v, %s", sets, told(err)))
 	}
-	if _, err := operate(ctx, s, api.SetSecret, api.SetSecretRequest{Secret: name, Places: new(api.Places)}); err != nil {
+	if _, err := operate(ctx, s, api.SetSecret, api.SetSecretRequest{Secret: name, NodeSelector: new(api.NodeSelector)}); err != nil {
 		return err
 	}
 	if sets, err := given(); err != nil || slices.Contains(sets, name) {
@@ -128,7 +128,7 @@ func (n *node) deploy(ctx context.Context, app api.App) (command string, res api
 }
 
 func (s *site) sealsSecretsOfApps(ctx context.Context, n *node) error {
-	name, err := s.secret(ctx, api.Places{})
+	name, err := s.secret(ctx, api.NodeSelector{})
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func grant(key ed25519.PrivateKey, node string) api.CreateGrantRequest {
 	blob := append(binary.BigEndian.AppendUint32(nil, uint32(len(kind))), kind...)
 	blob = append(binary.BigEndian.AppendUint32(blob, uint32(len(public))), public...)
 	return api.CreateGrantRequest{
-		User: "conformance", Key: kind + " " + base64.StdEncoding.EncodeToString(blob), Places: api.Places{Nodes: []string{node}}, ExpiresInS: 600,
+		User: "conformance", Key: kind + " " + base64.StdEncoding.EncodeToString(blob), NodeSelector: api.NodeSelector{Nodes: []string{node}}, ExpiresInS: 600,
 	}
 }
 
@@ -206,7 +206,7 @@ func (s *site) takesReports(ctx context.Context, n *node) error {
 	foreign := report
 	foreign.Deployments = []api.DeploymentReport{{DeploymentID: theirs.Items[0].ID, State: api.DeploymentRemoved}}
 	_, err = client.Call(ctx, n.Client, api.PostReport, foreign)
-	if err := refused("a report of another node's deployment", err, api.ObjectForeign); err != nil {
+	if err := refused("a report of another node's deployment", err, api.NotOwner); err != nil {
 		return err
 	}
 	if _, err := client.Call(ctx, n.Client, api.PostReport, report); err != nil {

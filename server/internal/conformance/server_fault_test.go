@@ -27,7 +27,7 @@ var serverFaults = []struct {
 	})},
 	{"it gives a token twice", "2.4", "a join that is repeated", joinsAnybody},
 	{"it rewrites what is signed", "3", "a command is signed", said(func(r *http.Request, a *httptest.ResponseRecorder) {
-		if r.URL.Path == api.Commands.Path {
+		if r.URL.Path == api.FetchCommands.Path {
 			a.Body = bytes.NewBufferString(strings.ReplaceAll(a.Body.String(), `\"kind\":`, `\"kind\": `))
 		}
 	})},

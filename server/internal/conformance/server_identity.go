@@ -19,7 +19,7 @@ import (
 func (s *site) provesTrust(ctx context.Context, n *node) error {
 	for who, way := range map[string]*client.Client{"": s.dial(n.pin, nil, described()), n.id: n.Client} {
 		nonce := rand.Text()
-		e, err := client.Call(ctx, way, api.Trust, api.TrustRequest{Nonce: nonce})
+		e, err := client.Call(ctx, way, api.GetTrust, api.TrustRequest{Nonce: nonce})
 		if err != nil {
 			return err
 		}
@@ -28,7 +28,7 @@ func (s *site) provesTrust(ctx context.Context, n *node) error {
 			return expected(fmt.Sprintf("a trust document that is signed for %q and proves itself by the pin", who), err)
 		}
 		if doc.Nonce != nonce || doc.ServerTime.IsZero() || doc.Generation < 1 {
-			return expected("its nonce, server_time and generation", api.Cut(e.Data, 300))
+			return expected("its nonce, server_time and generation", api.Truncate(e.Data, 300))
 		}
 	}
 	return nil
@@ -42,11 +42,11 @@ func (s *site) joins(ctx context.Context, n *node) error {
 	if !n.key.Public().(ed25519.PublicKey).Equal(c.PublicKey) || c.Subject.CommonName != n.id {
 		return expected("a certificate for the key of the request, with the node's id as its CN", c.Subject.CommonName)
 	}
-	if life := c.NotAfter.Sub(n.joined.ServerTime); life.Round(time.Minute) != api.CertificateLife {
+	if life := c.NotAfter.Sub(n.joined.ServerTime); life.Round(time.Minute) != api.CertificateTTL {
 		return expected("a certificate for 24 hours", life)
 	}
-	if n.joined.Status != api.StatusActive || n.joined.NextS < 1 || n.joined.Name == "" {
-		return expected("status active, a name and next_s", fmt.Sprintf("%q, %q, %d", n.joined.Status, n.joined.Name, n.joined.NextS))
+	if n.joined.Status != api.StatusActive || n.joined.NextHeartbeatS < 1 || n.joined.Name == "" {
+		return expected("status active, a name and next_s", fmt.Sprintf("%q, %q, %d", n.joined.Status, n.joined.Name, n.joined.NextHeartbeatS))
 	}
 	_, err = n.beat(ctx, capacity)
 	return err
@@ -151,7 +151,7 @@ func (s *site) revokes(ctx context.Context, n *node) error {
 	}
 	waits := make(chan error, 1)
 	go func() {
-		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{WaitS: int(api.MaxWait), Have: have.ETag()})
+		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{WaitS: int(api.MaxWait), IfNoneMatch: have.ETag()})
 		waits <- err
 	}()
 	if _, err := operate(ctx, s, api.RevokeNode, api.RevokeNodeRequest{Node: n.id}); err != nil {
@@ -161,8 +161,8 @@ func (s *site) revokes(ctx context.Context, n *node) error {
 	if err := refused("a heartbeat of a revoked node", err, api.NodeRevoked); err != nil {
 		return err
 	}
-	if problem := api.AsError(err); problem.Then != api.ThenStop {
-		return expected("then: stop with node_revoked", fmt.Sprintf("%q", problem.Then))
+	if problem := api.AsError(err); problem.Action != api.ActionStop {
+		return expected("then: stop with node_revoked", fmt.Sprintf("%q", problem.Action))
 	}
 	if err := seal.VerifyRevoked(err, n.id, n.trust.Keys); err != nil {
 		return expected("the same as a signed envelope in revoked", err)
@@ -222,7 +222,7 @@ func (s *site) approves(ctx context.Context) error {
 	if err != nil || res.Cursors.Commands != nil {
 		return expected("a heartbeat without a commands cursor before the approval", told(err))
 	}
-	_, err = client.Call(ctx, n.Client, api.Commands, api.CommandsRequest{})
+	_, err = client.Call(ctx, n.Client, api.FetchCommands, api.CommandsRequest{})
 	if err := refused("work before the approval", err, api.AwaitingApproval); err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func (s *site) approves(ctx context.Context) error {
 	if _, err = operate(ctx, s, api.ApproveNode, api.ApproveNodeRequest{Node: n.joined.NodeID, Code: strings.ToLower(string(code))}); err != nil {
 		return expected("the code in small letters to approve the node", told(err))
 	}
-	_, err = client.Call(ctx, n.Client, api.Commands, api.CommandsRequest{})
+	_, err = client.Call(ctx, n.Client, api.FetchCommands, api.CommandsRequest{})
 	return err
 }
 
@@ -260,7 +260,7 @@ func (s *site) takesSignatures(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := client.Authentic(a, r, n.trust.Keys); err != nil || a.StatusCode != http.StatusOK {
+	if _, err := client.VerifyResponse(a, r, n.trust.Keys); err != nil || a.StatusCode != http.StatusOK {
 		return expected("a signed 200 for a signed heartbeat", fmt.Sprintf("%s, %v", a.Status, err))
 	}
 	if r.Body, err = r.GetBody(); err != nil {
@@ -286,7 +286,7 @@ func (s *site) refusesSignatures(way *client.Client, answered *http.Request, sig
 		code api.Code
 	}{
 		{"a signed request that comes again", answered, api.Replayed},
-		{"a signed request with another header", changed, api.SignatureBad},
+		{"a signed request with another header", changed, api.SignatureInvalid},
 	} {
 		a, err := heard(way.HTTP.Do(c.r))
 		if err != nil {

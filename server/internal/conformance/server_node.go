@@ -24,7 +24,7 @@ type node struct {
 	key         ed25519.PrivateKey
 	certificate tls.Certificate
 	joined      api.JoinResponse
-	trust       seal.Trusted
+	trust       seal.TrustStore
 	seqs        int64 // counts heartbeats
 }
 
@@ -79,7 +79,7 @@ func described() http.Header {
 // as is the way of another process with the identity of n.
 func (n *node) as(instance string) *client.Client {
 	header := described()
-	header.Set(api.HeaderAgentInstance, instance)
+	header.Set(api.HeaderAgentSession, instance)
 	return n.site.dial(n.pin, &n.certificate, header)
 }
 
@@ -87,7 +87,7 @@ func (n *node) as(instance string) *client.Client {
 func (n *node) show(certificate string, key ed25519.PrivateKey) error {
 	block, _ := pem.Decode([]byte(certificate))
 	if block == nil {
-		return expected("a certificate in PEM", fmt.Sprintf("%q", api.Cut(certificate, 80)))
+		return expected("a certificate in PEM", fmt.Sprintf("%q", api.Truncate(certificate, 80)))
 	}
 	n.certificate = tls.Certificate{Certificate: [][]byte{block.Bytes}, PrivateKey: key}
 	n.Client = n.as("e1.1.r1")
@@ -110,7 +110,7 @@ var capacity = api.HeartbeatRequest{CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1
 // beat sends a heartbeat.
 func (n *node) beat(ctx context.Context, what api.HeartbeatRequest) (api.HeartbeatResponse, error) {
 	n.seqs++
-	what.N, what.CPUCores, what.MemBytes, what.DiskBytes = n.seqs, capacity.CPUCores, capacity.MemBytes, capacity.DiskBytes
+	what.Seq, what.CPUCores, what.MemBytes, what.DiskBytes = n.seqs, capacity.CPUCores, capacity.MemBytes, capacity.DiskBytes
 	res, err := client.Call(ctx, n.Client, api.Heartbeat, what)
 	if err != nil {
 		err = fmt.Errorf("heartbeat: %w", err)
@@ -153,7 +153,7 @@ func (n *node) result(ctx context.Context, id string, r api.Result) (api.State, 
 
 // fetch is what n's queue answers, verified.
 func (n *node) fetch(ctx context.Context, req api.CommandsRequest) (items []api.CommandItem, err error) {
-	res, err := client.Call(ctx, n.Client, api.Commands, req)
+	res, err := client.Call(ctx, n.Client, api.FetchCommands, req)
 	if err != nil {
 		return nil, fmt.Errorf("fetch commands: %w", err)
 	}

@@ -59,7 +59,7 @@ func (s *site) delivers(ctx context.Context, n *node) error {
 	if err != nil || len(again) != 2 || again[0].Data != all[1].Data {
 		return expected("the two behind the first once more, as long as they are not acked", fmt.Sprintf("%d, %s", len(again), told(err)))
 	}
-	page, err := client.Call(ctx, n.Client, api.Commands, api.CommandsRequest{Limit: 1})
+	page, err := client.Call(ctx, n.Client, api.FetchCommands, api.CommandsRequest{Limit: 1})
 	if err != nil || len(page.Commands) != 1 || !page.More {
 		return expected("one command and more: true for limit=1", fmt.Sprintf("%d, %t, %s", len(page.Commands), page.More, told(err)))
 	}
@@ -143,7 +143,7 @@ func (s *site) keepsResults(ctx context.Context, n *node) error {
 		}
 	}
 	_, err = n.result(ctx, c.ID, api.Result{Status: api.OutcomeSucceeded})
-	if err := refused("another result", err, api.ResultDiffers); err != nil {
+	if err := refused("another result", err, api.ResultConflict); err != nil {
 		return err
 	}
 	_, err = s.state(ctx, c.ID, api.Failed)

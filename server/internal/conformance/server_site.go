@@ -174,7 +174,7 @@ func (a answer) verdict() error {
 	if a.StatusCode < 300 {
 		return nil
 	}
-	return client.Refusal(a.Response, a.body)
+	return client.ResponseError(a.Response, a.body)
 }
 
 // pause lets time pass that the server is to notice.

@@ -38,7 +38,7 @@ func (s *site) leasesLogs(ctx context.Context, n *node) error {
 		return expected("a lease of the app that is read", lease.AppID)
 	}
 	post := api.PostLogRequest{
-		ID: lease.ID, N: lease.N + 1, DeploymentID: "dep_conformance", End: true,
+		ID: lease.ID, Seq: lease.Seq + 1, DeploymentID: "dep_conformance", End: true,
 		Lines: []api.LogLine{{At: n.joined.ServerTime, Stream: "stdout", Line: "conformance was here"}},
 	}
 	if _, err := client.Call(ctx, n.Client, api.PostLog, post); err != nil {
@@ -70,12 +70,12 @@ func (s *site) firstLine(ctx context.Context, app string) string {
 // lease waits until somebody reads.
 func (n *node) lease(ctx context.Context) (l api.LogLease, err error) {
 	for have := ""; ; {
-		cursors, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{Have: have, WaitS: int(api.MaxWait)})
+		cursors, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: have, WaitS: int(api.MaxWait)})
 		if err != nil && !errors.Is(err, client.ErrNotModified) {
 			return l, expected("a logs cursor that moves when a log is read", err)
 		}
 		have = cursors.Tag
-		res, err := client.Call(ctx, n.Client, api.LogLeases, api.LogLeasesRequest{})
+		res, err := client.Call(ctx, n.Client, api.ListLogLeases, api.LogLeasesRequest{})
 		if err != nil {
 			return l, fmt.Errorf("logs: %w", err)
 		}
@@ -160,7 +160,7 @@ func (s *site) refusesOperators(ctx context.Context) error {
 
 func (s *site) repeatsAnswers(ctx context.Context, n *node) error {
 	req := harmless(n.id)
-	req.Key = s.next()
+	req.IdempotencyKey = s.next()
 	first, err := operate(ctx, s, api.SendCommand, req)
 	if err != nil {
 		return err
@@ -171,5 +171,5 @@ func (s *site) repeatsAnswers(ctx context.Context, n *node) error {
 	}
 	req.ExpiresInS = 60
 	_, err = operate(ctx, s, api.SendCommand, req)
-	return refused("another request with the same key", err, api.KeyReused)
+	return refused("another request with the same key", err, api.IdempotencyKeyReused)
 }

@@ -71,7 +71,7 @@ func TestServer(t *testing.T) {
 // cleared wants no node to be left behind.
 func cleared(t *testing.T, to Target) {
 	t.Helper()
-	nodes, err := client.Call(t.Context(), to.Operator, api.ListNodes, api.ListNodesRequest{Cursor: api.Cursor{Limit: api.MaxPage}})
+	nodes, err := client.Call(t.Context(), to.Operator, api.ListNodes, api.ListNodesRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}})
 	for _, n := range nodes.Items {
 		if n.Status != api.StatusRevoked && n.Status != api.StatusLeft {
 			t.Errorf("%s is left behind, %s", n.Name, n.Status)
@@ -88,7 +88,7 @@ func TestServerInterrupted(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	to := target(t, func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == api.Commands.Path { // there is a node, and a command for it
+			if r.URL.Path == api.FetchCommands.Path { // there is a node, and a command for it
 				interrupt()
 			}
 			next.ServeHTTP(w, r)

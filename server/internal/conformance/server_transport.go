@@ -51,7 +51,7 @@ func (s *site) provesItself(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := client.Call(ctx, s.dial(t.CASHA256, nil, described()), api.Trust, api.TrustRequest{}); err != nil {
+	if _, err := client.Call(ctx, s.dial(t.CASHA256, nil, described()), api.GetTrust, api.TrustRequest{}); err != nil {
 		return expected("a connection under the pin that comes with a token", err)
 	}
 	return nil
@@ -110,7 +110,7 @@ func (s *site) framesAnswers(ctx context.Context, n *node) error {
 		return err
 	}
 	ids := map[string]bool{}
-	for _, path := range []string{api.Trust.Path, api.GetCursors.Path, "/agent/v1/nowhere"} { // a 200, a 304 and a 404
+	for _, path := range []string{api.GetTrust.Path, api.GetCursors.Path, "/agent/v1/nowhere"} { // a 200, a 304 and a 404
 		a, err := ask(ctx, n.Client, http.MethodGet, path, "", "If-None-Match", polled.ETag())
 		if err != nil {
 			return err
@@ -181,7 +181,7 @@ func (s *site) readsEncodings(ctx context.Context, n *node) error {
 
 func (s *site) explainsRefusals(ctx context.Context, n *node) error {
 	anybody := s.dial(n.pin, nil, described())
-	a, err := ask(ctx, anybody, http.MethodGet, api.Commands.Path, "")
+	a, err := ask(ctx, anybody, http.MethodGet, api.FetchCommands.Path, "")
 	if err != nil {
 		return err
 	}
@@ -190,7 +190,7 @@ func (s *site) explainsRefusals(ctx context.Context, n *node) error {
 	}
 	var said map[string]any
 	if kind := a.Header.Get("Content-Type"); kind != "application/problem+json" || json.Unmarshal(a.body, &said) != nil {
-		return expected("application/problem+json", fmt.Sprintf("%s: %s", kind, api.Cut(string(a.body), 200)))
+		return expected("application/problem+json", fmt.Sprintf("%s: %s", kind, api.Truncate(string(a.body), 200)))
 	}
 	want := map[string]any{
 		"code": "certificate_missing", "status": 401.0, "then": "slow", "type": "/problems/certificate_missing", "title": "Unauthorized",
@@ -232,9 +232,9 @@ func (s *site) refusesProtocols(ctx context.Context) error {
 		return err
 	}
 	var said struct {
-		*api.Versions
+		*api.VersionMismatch
 	}
-	if err := json.Unmarshal(a.body, &said); err != nil || said.Versions == nil || said.SupportedMin > 1 || said.SupportedMax < 1 || said.Upgrade != "control-plane" || said.Reason == "" {
+	if err := json.Unmarshal(a.body, &said); err != nil || said.VersionMismatch == nil || said.SupportedMin > 1 || said.SupportedMax < 1 || said.Upgrade != "control-plane" || said.Reason == "" {
 		return expected("error, supported_min, supported_max and upgrade: control-plane in a 426", string(a.body))
 	}
 	if _, err := client.Call(ctx, way, api.Join, req); err != nil {
@@ -251,7 +251,7 @@ func (s *site) answersOldAgents(ctx context.Context, n *node) error {
 	header := n.Header.Clone()
 	header.Set(api.HeaderProtocol, "0")
 	old := s.dial(n.pin, &n.certificate, header)
-	if _, err := client.Call(ctx, old, api.Trust, api.TrustRequest{}); err != nil {
+	if _, err := client.Call(ctx, old, api.GetTrust, api.TrustRequest{}); err != nil {
 		return expected("trust to answer protocol 0", told(err))
 	}
 	if _, err := client.Call(ctx, old, api.Renew, api.RenewRequest{CSR: csr}); err != nil {

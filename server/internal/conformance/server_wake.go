@@ -131,7 +131,7 @@ func (s *site) polls(ctx context.Context, n *node) error {
 	if err != nil || have.Tag == "" {
 		return expected("the cursors with an ETag at once", told(err))
 	}
-	if _, err = client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{Have: have.Tag, WaitS: 1}); !errors.Is(err, client.ErrNotModified) {
+	if _, err = client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: have.Tag, WaitS: 1}); !errors.Is(err, client.ErrNotModified) {
 		return expected("304 where nothing has changed", told(err))
 	}
 	_, err = client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{WaitS: int(api.MaxWait) + 1})
@@ -140,7 +140,7 @@ func (s *site) polls(ctx context.Context, n *node) error {
 	}
 	woken := make(chan error, 1)
 	go func() {
-		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{Have: have.Tag, WaitS: int(api.MaxWait)})
+		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: have.Tag, WaitS: int(api.MaxWait)})
 		woken <- err
 	}()
 	if _, err := n.send(ctx); err != nil {
@@ -208,14 +208,14 @@ func (s *site) answersHeartbeats(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	if res.ServerTime.IsZero() || res.NextS < 1 || res.Cursors.Trust == nil || res.Cursors.Commands == nil || !res.HelloWanted {
+	if res.ServerTime.IsZero() || res.NextHeartbeatS < 1 || res.Cursors.Trust == nil || res.Cursors.Commands == nil || !res.HelloRequested {
 		return expected("server_time, next_s, the cursors trust and commands, and hello_wanted", fmt.Sprintf("%+v", res))
 	}
 	hello := api.HeartbeatRequest{Hello: &api.Hello{Hostname: "conformance"}}
 	if _, err := n.beat(ctx, hello); err != nil {
 		return err
 	}
-	if res, err = n.beat(ctx, capacity); err != nil || res.HelloWanted {
+	if res, err = n.beat(ctx, capacity); err != nil || res.HelloRequested {
 		return expected("no hello_wanted after a hello", told(err))
 	}
 	return nil
@@ -228,7 +228,7 @@ func (s *site) wantsResults(ctx context.Context, n *node) error {
 	}
 	wanted := func() (string, error) {
 		res, err := n.beat(ctx, capacity)
-		return strings.Join(res.ResultsWanted, " "), err
+		return strings.Join(res.ResultsRequested, " "), err
 	}
 	if ids, err := wanted(); err != nil || ids != c.ID {
 		return expected("results_wanted to name the acked command", fmt.Sprintf("%q, %s", ids, told(err)))
@@ -263,7 +263,7 @@ func (s *site) tellsConfig(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	if _, err := operate(ctx, s, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: n.id, Settings: api.Settings{MetricsS: 77}}); err != nil {
+	if _, err := operate(ctx, s, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: n.id, Settings: api.Settings{MetricsIntervalS: 77}}); err != nil {
 		return err
 	}
 	far := first.Seq + time.Hour.Milliseconds() // as after a server whose clock was an hour ahead
@@ -271,7 +271,7 @@ func (s *site) tellsConfig(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	if e.Seq <= far || c.MetricsS != 77 {
+	if e.Seq <= far || c.MetricsIntervalS != 77 {
 		return expected(fmt.Sprintf("the new settings under a seq above %d, which the node has", far), fmt.Sprintf("%d: %s", e.Seq, e.Data))
 	}
 	res, err := n.beat(ctx, capacity)

@@ -106,7 +106,7 @@ func (s *Service) Forget(ctx context.Context, h store.History) error {
 func (s *Service) List(ctx context.Context, req api.ListEventsRequest) (page api.Page[api.Event], err error) {
 	err = s.Store.View(ctx, func(tx *store.Tx) error {
 		direction, order := ">", "ASC"
-		if req.Newest {
+		if req.NewestFirst {
 			direction, order = "<", "DESC"
 		}
 		rows, err := tx.Query(`

@@ -55,10 +55,10 @@ func TestEventsAreListedInOrder(t *testing.T) {
 			more bool
 		}{
 			{req: api.ListEventsRequest{}, want: []string{"a", "b", "c", "d", "e"}},
-			{req: api.ListEventsRequest{Cursor: api.Cursor{Limit: 2}}, want: []string{"a", "b"}, more: true},
-			{req: api.ListEventsRequest{Cursor: api.Cursor{Limit: 2, After: third}}, want: []string{"d", "e"}},
-			{req: api.ListEventsRequest{Newest: true, Cursor: api.Cursor{Limit: 3}}, want: []string{"e", "d", "c"}, more: true},
-			{req: api.ListEventsRequest{Newest: true, Cursor: api.Cursor{After: third}}, want: []string{"b", "a"}},
+			{req: api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 2}}, want: []string{"a", "b"}, more: true},
+			{req: api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 2, After: third}}, want: []string{"d", "e"}},
+			{req: api.ListEventsRequest{NewestFirst: true, PageRequest: api.PageRequest{Limit: 3}}, want: []string{"e", "d", "c"}, more: true},
+			{req: api.ListEventsRequest{NewestFirst: true, PageRequest: api.PageRequest{After: third}}, want: []string{"b", "a"}},
 			{req: api.ListEventsRequest{Node: "node_1"}, want: []string{"a", "b"}},
 			{req: api.ListEventsRequest{App: "app_1"}, want: []string{"c", "d", "e"}},
 			{req: api.ListEventsRequest{Subject: "cmd_1"}, want: []string{"a", "b"}},

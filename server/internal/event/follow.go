@@ -56,11 +56,11 @@ type form struct {
 // follow writes events from where the request begins. What goes on begins now,
 // unless it is said where.
 func (s *Service) follow(w http.ResponseWriter, r *http.Request, req api.ListEventsRequest, f form) error {
-	if req.Newest {
+	if req.NewestFirst {
 		return api.Errorf(api.Invalid, "newest goes with JSON only: a stream is in the order of time")
 	}
 	if f.on && req.After == "" && req.Since.IsZero() {
-		newest, err := s.List(r.Context(), api.ListEventsRequest{Cursor: api.Cursor{Limit: 1}, Newest: true})
+		newest, err := s.List(r.Context(), api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 1}, NewestFirst: true})
 		if err != nil {
 			return err
 		}

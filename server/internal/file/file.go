@@ -96,7 +96,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.
 		}
 		if len(users) > 0 {
 			return api.Errorf(api.FileInUse, "the file is needed by %s: it is the app's archive, or one of its last %d revisions', or one that still runs",
-				strings.Join(users, ", "), api.KeptRevisions)
+				strings.Join(users, ", "), api.RetainedRevisions)
 		}
 		return Drop(tx, f.ID)
 	})
@@ -147,7 +147,7 @@ func (s *Service) Open(ctx context.Context, node, id string) (f api.File, conten
 	}
 	if err != nil {
 		s.Log.Error("a file is damaged: upload it again", "file", f.ID, "err", err)
-		return f, nil, api.Errorf(api.NotFound, "file %s is damaged on the server: upload the same archive again, which mends it", f.ID).Because(err)
+		return f, nil, api.Errorf(api.NotFound, "file %s is damaged on the server: upload the same archive again, which mends it", f.ID).WithCause(err)
 	}
 	return f, content, nil
 }

@@ -246,7 +246,7 @@ func TestDelete(t *testing.T) {
 		if err := wish(f, t.Context(), api.Archive{FileID: two.ID}); err != nil {
 			t.Fatal(err)
 		}
-		for range api.KeptRevisions {
+		for range api.RetainedRevisions {
 			refused(t, "of a revision that may come back", remove(one.ID), api.FileInUse, "web")
 			a.Run(t, deploy(t, f).CommandID, ran())
 		}
@@ -285,7 +285,7 @@ func TestSweep(t *testing.T) {
 				t.Errorf("on disk %v, want %v", got, want)
 			}
 		}
-		f.Clock.Move(api.FileLife)
+		f.Clock.Move(api.UnusedFileTTL)
 		sweep("1.tmp", needed.SHA256, idle.SHA256)
 		f.Clock.Move(time.Second)
 		sweep("1.tmp", needed.SHA256)
@@ -300,7 +300,7 @@ func TestSweep(t *testing.T) {
 			t.Fatal(err)
 		}
 		sweep(needed.SHA256)
-		f.Clock.Move(api.FileLife + time.Second)
+		f.Clock.Move(api.UnusedFileTTL + time.Second)
 		sweep()
 	})
 }

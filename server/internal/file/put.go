@@ -63,7 +63,7 @@ func (s *Service) receive(temp *os.File, body io.Reader) (f api.File, err error)
 	case tooLarge || f.SizeBytes > s.Limit():
 		return f, api.Errorf(api.TooLarge, "the file is larger than %d bytes", s.Limit())
 	case err != nil:
-		return f, api.Errorf(api.Invalid, "the body could not be read to its end; send it again").Because(err)
+		return f, api.Errorf(api.Invalid, "the body could not be read to its end; send it again").WithCause(err)
 	case f.SizeBytes == 0:
 		return f, api.Errorf(api.Invalid, "the body is empty; send the bytes of a tar.gz or a tar")
 	}
@@ -90,9 +90,9 @@ func (d *disk) Write(p []byte) (int, error) {
 func full(err error) error {
 	switch {
 	case store.Full(err):
-		return api.Errorf(api.StorageFull, "the server's disk is full: the file was not kept, and no other can be until there is space again").Because(err)
+		return api.Errorf(api.StorageFull, "the server's disk is full: the file was not kept, and no other can be until there is space again").WithCause(err)
 	case store.Failing(err):
-		return api.Errorf(api.Unavailable, "the server's disk is read-only or fails: the file was not kept; send it again once that is mended").Because(err)
+		return api.Errorf(api.Unavailable, "the server's disk is read-only or fails: the file was not kept; send it again once that is mended").WithCause(err)
 	}
 	return err
 }

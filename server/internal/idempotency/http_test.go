@@ -20,9 +20,9 @@ import (
 var makeThing = api.Endpoint[thing, thing]{Method: http.MethodPost, Path: "/things", Status: http.StatusCreated}
 
 type thing struct {
-	api.Write `json:"-"`
-	Name      string `json:"name"`
-	Made      int    `json:"made"`
+	api.WriteOptions `json:"-"`
+	Name             string `json:"name"`
+	Made             int    `json:"made"`
 }
 
 // surface is a router with that call, over a network in memory.
@@ -74,7 +74,7 @@ func recoverer(next http.Handler) http.Handler {
 // post asks for a thing; a wait of 0 is none.
 func (s *surface) post(ctx context.Context, key, name string, wait api.Wait) (status int, body, replayed string, err error) {
 	s.t.Helper()
-	target, header := makeThing.Encode(thing{Write: api.Write{Key: key, Wait: wait}})
+	target, header := makeThing.Encode(thing{WriteOptions: api.WriteOptions{IdempotencyKey: key, Wait: wait}})
 	r, err := http.NewRequestWithContext(ctx, makeThing.Method, "http://server"+target, strings.NewReader(`{"name": "`+name+`"}`))
 	if err != nil {
 		s.t.Fatal(err)

@@ -102,7 +102,7 @@ func (k *Keeper) look(ctx context.Context, r Request) (first *Answer, err error)
 	case err != nil:
 		return nil, fmt.Errorf("look for idempotency key: %w", err)
 	case hash != r.Hash:
-		return nil, api.Errorf(api.KeyReused, "the Idempotency-Key %q was used for another request; make a new key for a new one", r.Key)
+		return nil, api.Errorf(api.IdempotencyKeyReused, "the Idempotency-Key %q was used for another request; make a new key for a new one", r.Key)
 	case a.Status == 0:
 		return nil, api.Errorf(api.Conflict, "the first request with the Idempotency-Key %q took effect, but its answer was lost; look for what it made", r.Key)
 	}
@@ -126,7 +126,7 @@ func (k *Keeper) claim(r Request) func(*store.Tx) error {
 }
 
 func inUse(r Request) error {
-	return api.Errorf(api.KeyInUse, "the first request with the Idempotency-Key %q is still running; ask again", r.Key)
+	return api.Errorf(api.IdempotencyKeyInUse, "the first request with the Idempotency-Key %q is still running; ask again", r.Key)
 }
 
 // Sweep forgets old names. Any server may run it.

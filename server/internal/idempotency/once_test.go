@@ -63,7 +63,7 @@ func TestRepeats(t *testing.T) {
 			t.Errorf("the repeat has status %d", again.Status)
 		}
 		other, err := ask(f, k, request("a", "other"), nil)
-		wants(t, "another body", other, err, api.KeyReused, "")
+		wants(t, "another body", other, err, api.IdempotencyKeyReused, "")
 		scope := request("a", "h")
 		scope.Scope = "optok_2 POST /things"
 		theirs, err := ask(f, k, scope, &idempotency.Answer{Status: 201, Body: `{"n": 2}`})
@@ -84,9 +84,9 @@ func TestWhileTheFirstRuns(t *testing.T) {
 			t.Fatal(err)
 		}
 		first, err := ask(f, k, request("a", "h"), nil)
-		wants(t, "before its effect", first, err, api.KeyInUse, "")
+		wants(t, "before its effect", first, err, api.IdempotencyKeyInUse, "")
 		first, err = ask(f, k, request("a", "other"), nil)
-		wants(t, "another body", first, err, api.KeyInUse, "")
+		wants(t, "another body", first, err, api.IdempotencyKeyInUse, "")
 		// A server that shares the database has begun too, and comes second.
 		late, _, err := elsewhere.Begin(t.Context(), request("a", "h"))
 		if err != nil {
@@ -95,7 +95,7 @@ func TestWhileTheFirstRuns(t *testing.T) {
 		if err := effect(ctx, f); err != nil {
 			t.Fatal(err)
 		}
-		if err := effect(late, f); !errors.Is(err, api.KeyInUse) {
+		if err := effect(late, f); !errors.Is(err, api.IdempotencyKeyInUse) {
 			t.Errorf("the second server's effect: %v", err)
 		}
 		if err := elsewhere.End(late, request("a", "h"), nil); err != nil {
@@ -216,7 +216,7 @@ func TestManyAtOnceHaveOneEffect(t *testing.T) {
 					if err == nil {
 						return
 					}
-					if !errors.Is(err, api.KeyInUse) && !errors.Is(err, api.Conflict) {
+					if !errors.Is(err, api.IdempotencyKeyInUse) && !errors.Is(err, api.Conflict) {
 						t.Error(err)
 						return
 					}

@@ -56,6 +56,6 @@ func putEvent(to io.Writer, l api.AppLogLine, _ bool) error {
 		_, err = fmt.Fprintf(to, "event: note\ndata: %s\n\n", data)
 		return err
 	}
-	_, err = fmt.Fprintf(to, "id: %s\nevent: line\ndata: %s\n\n", l.Place(), data)
+	_, err = fmt.Fprintf(to, "id: %s\nevent: line\ndata: %s\n\n", l.Position(), data)
 	return err
 }

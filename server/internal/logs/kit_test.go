@@ -184,10 +184,10 @@ func series(from, to int) (lines []api.LogLine) {
 // post brings lines of deployment dep_1.
 func (w *work) post(lease api.LogLease, p api.PostLogRequest) error {
 	w.t.Helper()
-	if p.N == 0 {
-		p.N = w.n[lease.ID] + 1
+	if p.Seq == 0 {
+		p.Seq = w.n[lease.ID] + 1
 	}
-	p.ID, w.n[lease.ID] = lease.ID, max(p.N, w.n[lease.ID])
+	p.ID, w.n[lease.ID] = lease.ID, max(p.Seq, w.n[lease.ID])
 	if len(p.Lines) > 0 && p.DeploymentID == "" {
 		p.DeploymentID = "dep_1"
 	}

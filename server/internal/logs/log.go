@@ -61,14 +61,14 @@ func (s *Service) Cursor(node string) int64 {
 
 // Leases is api.LogLeases.
 func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.LogLeasesResponse, err error) {
-	caller, until := auth.From(ctx), s.Clock().UTC().Add(api.LeaseLife)
+	caller, until := auth.From(ctx), s.Clock().UTC().Add(api.LogLeaseTTL)
 	res.Leases = []api.LogLease{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.leases {
 		if l.node == caller.Node {
 			one := l.LogLease
-			one.After, one.Until = maps.Clone(l.After), until
+			one.After, one.ExpiresAt = maps.Clone(l.After), until
 			res.Leases = append(res.Leases, one)
 		}
 	}
@@ -96,10 +96,10 @@ func (s *Service) receive(ctx context.Context, node string, req api.PostLogReque
 	if l == nil || l.node != node {
 		return false, api.Errorf(api.NotFound, "the lease %q has ended: nobody reads these lines", req.ID)
 	}
-	if req.N <= l.N {
+	if req.Seq <= l.Seq {
 		return false, nil // a repeat
 	}
-	l.N = req.N
+	l.Seq = req.Seq
 	l.remember(req)
 	over = req.End && !l.Follow
 	for _, p := range slices.Collect(maps.Keys(l.parts)) {

@@ -81,7 +81,7 @@ func TestOneFollowForAll(t *testing.T) {
 			t.Fatalf("asked for %+v and %+v", past, follow)
 		}
 		web.must(follow[0], api.PostLogRequest{Lines: series(1, 2)})
-		web.must(follow[0], api.PostLogRequest{Lines: series(1, 2), N: 1}) // the answer was lost
+		web.must(follow[0], api.PostLogRequest{Lines: series(1, 2), Seq: 1}) // the answer was lost
 		for _, r := range readers {
 			r.expect("each reader", "1, 2")
 		}
@@ -123,10 +123,10 @@ func TestRestarts(t *testing.T) {
 		reader := d.read(text, "shop/logs?follow=true")
 		web.tell()
 		_, before := web.asked()
-		web.must(before[0], api.PostLogRequest{Lines: series(1, 5), N: 7})
+		web.must(before[0], api.PostLogRequest{Lines: series(1, 5), Seq: 7})
 		_, again := web.asked()
-		if last := again[0].After["dep_1"]; again[0].N != 7 || !last.Equal(line(5, "").At) {
-			t.Errorf("an agent that starts anew begins after %v and post %d", last, again[0].N)
+		if last := again[0].After["dep_1"]; again[0].Seq != 7 || !last.Equal(line(5, "").At) {
+			t.Errorf("an agent that starts anew begins after %v and post %d", last, again[0].Seq)
 		}
 		sweep(t, f)
 		reader.leave()
@@ -137,7 +137,7 @@ func TestRestarts(t *testing.T) {
 		if len(after) != 1 || after[0].ID != before[0].ID || after[0].AppID != before[0].AppID {
 			t.Fatalf("asked for %+v, before it was %+v", after, before)
 		}
-		web.must(after[0], api.PostLogRequest{Lines: series(6, 6), N: 8})
+		web.must(after[0], api.PostLogRequest{Lines: series(6, 6), Seq: 8})
 		web.Beat(t, api.HeartbeatRequest{})
 		reader = d.read(text, "shop/logs?follow=true&after=dep_1@"+line(5, "").At.Format(time.RFC3339Nano))
 		past, after := web.asked()
@@ -145,7 +145,7 @@ func TestRestarts(t *testing.T) {
 			t.Fatalf("asked for %+v and %+v", past, after)
 		}
 		web.tell(series(6, 6)...)
-		web.must(after[0], api.PostLogRequest{Lines: series(7, 7), N: 9})
+		web.must(after[0], api.PostLogRequest{Lines: series(7, 7), Seq: 9})
 		reader.expect("who comes back", "6, 7")
 		reader.leave()
 		f2.Clock.Move(31 * time.Second)
@@ -207,7 +207,7 @@ func TestPastWaitsForItsReader(t *testing.T) {
 		done := make(chan error)
 		go func() {
 			for i := range int64(20) {
-				p := api.PostLogRequest{ID: past[0].ID, N: i + 1, DeploymentID: "dep_1", Lines: lines, End: i == 19}
+				p := api.PostLogRequest{ID: past[0].ID, Seq: i + 1, DeploymentID: "dep_1", Lines: lines, End: i == 19}
 				if _, err := web.Logs.Post(web.Context(t.Context()), p); err != nil {
 					done <- err
 				}

@@ -140,10 +140,10 @@ func (r *reader) places(ctx context.Context) (nodes []node.Row, err error) {
 func (r *reader) ask(n node.Row) error {
 	past := api.LogLease{AppID: r.app.ID}
 	var err error
-	if past.Tail, err = r.req.Lines(); err != nil {
+	if past.Tail, err = r.req.TailLines(); err != nil {
 		return err
 	}
-	if past.After, err = r.req.Places(); err != nil {
+	if past.After, err = r.req.Positions(); err != nil {
 		return err
 	}
 	if since := r.req.Since; !since.IsZero() {

@@ -75,10 +75,10 @@ func (s *Service) try(ctx context.Context, ref string) (a awaiting, err error) {
 		var hash, key string
 		err = tx.QueryRow(`
 			UPDATE nodes SET approval_tries = approval_tries + 1 WHERE id = $1 AND approval_tries < $2
-			RETURNING $2 - approval_tries, approval_hash, approval_key`, row.ID, api.ApprovalTries).Scan(&a.left, &hash, &key)
+			RETURNING $2 - approval_tries, approval_hash, approval_key`, row.ID, api.MaxApprovalAttempts).Scan(&a.left, &hash, &key)
 		if errors.Is(err, sql.ErrNoRows) {
 			return api.Errorf(api.ApprovalLocked, "%d wrong codes were given for node %s; revoke it, and join the machine again with a new token",
-				api.ApprovalTries, row.Name)
+				api.MaxApprovalAttempts, row.Name)
 		}
 		if err != nil {
 			return fmt.Errorf("count approval: %w", err)
@@ -96,7 +96,7 @@ func mayLabel(tx *store.Tx, n Row) error {
 		return fmt.Errorf("read whose labels the node has: %w", err)
 	}
 	if by := auth.OperatorOf(tx.Caller()); own && !by.Scope.Includes(api.ScopeAdmin) {
-		return api.Errorf(api.ScopeTooLow, "node %s has given itself labels (it has %s), by which it may get secrets and logins: "+
+		return api.Errorf(api.InsufficientScope, "node %s has given itself labels (it has %s), by which it may get secrets and logins: "+
 			"its approval needs an operator token of scope admin, and this one has %s", n.Name, n.Labels, by.Scope)
 	}
 	return nil
@@ -191,7 +191,7 @@ func prospect(tx *store.Tx, id string) (name, replaces string, err error) {
 
 func notAwaiting(row Row) error {
 	if row.Status == api.StatusPending {
-		return api.Errorf(api.ApprovalNotAwaited, "node %s is pending; run its join command on the machine first, which then shows the code", row.Name)
+		return api.Errorf(api.NotAwaitingApproval, "node %s is pending; run its join command on the machine first, which then shows the code", row.Name)
 	}
-	return api.Errorf(api.ApprovalNotAwaited, "node %s is %s; there is nothing to approve", row.Name, row.Status)
+	return api.Errorf(api.NotAwaitingApproval, "node %s is %s; there is nothing to approve", row.Name, row.Status)
 }

@@ -32,7 +32,7 @@ func TestNodeAwaitsApproval(t *testing.T) {
 			t.Errorf("its heartbeat is answered with %+v", beat)
 		}
 		n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"})
-		if err != nil || n.Status != api.StatusAwaiting || n.Presence != api.Online || *n.ApprovalTriesLeft != 5 {
+		if err != nil || n.Status != api.StatusAwaiting || n.Presence != api.Online || *n.ApprovalAttemptsLeft != 5 {
 			t.Errorf("operators see %+v, %v", n, err)
 		}
 		_, err = f.Commands.Send(t.Context(), api.SendCommandRequest{Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`)})
@@ -50,14 +50,14 @@ func TestNodeAwaitsApproval(t *testing.T) {
 		}
 		_, err = f.Nodes.Approve(t.Context(), api.ApproveNodeRequest{Node: "web-1", Code: "0000-0000"})
 		servertest.WantCode(t, "a wrong code", err, api.ApprovalCodeWrong)
-		if n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"}); err != nil || *n.ApprovalTriesLeft != 4 {
-			t.Errorf("%d tries are left, %v", *n.ApprovalTriesLeft, err)
+		if n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"}); err != nil || *n.ApprovalAttemptsLeft != 4 {
+			t.Errorf("%d tries are left, %v", *n.ApprovalAttemptsLeft, err)
 		}
 
 		f.Clock.Move(3 * 24 * time.Hour)
 		waiter := f.Hub.Wait(a.ID)
 		defer waiter.Done()
-		if n, err = a.Approve(t); err != nil || n.Status != api.StatusActive || n.ApprovalTriesLeft != nil {
+		if n, err = a.Approve(t); err != nil || n.Status != api.StatusActive || n.ApprovalAttemptsLeft != nil {
 			t.Errorf("approved: %+v, %v", n, err)
 		}
 		select {
@@ -70,7 +70,7 @@ func TestNodeAwaitsApproval(t *testing.T) {
 		}
 		a.Stop(t)
 		_, err = a.Approve(t)
-		servertest.WantCode(t, "once more", err, api.ApprovalNotAwaited)
+		servertest.WantCode(t, "once more", err, api.NotAwaitingApproval)
 		want := []string{"node_joined", "node_approval_refused", "node_approved"}
 		if kinds := f.EventsOf(t, a.ID); !slices.Equal(kinds, want) {
 			t.Errorf("events %v, want %v", kinds, want)
@@ -118,7 +118,7 @@ func TestAwaitingNodesReserveNoMachine(t *testing.T) {
 		req := api.JoinRequest{MachineID: strings.Repeat("6", 64), Hostname: "db"}
 		first := f.Await(t, api.CreateJoinTokenRequest{}, req)
 		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "faster"}, req)
-		for range api.ApprovalTries + 1 { // none of these is a wrong code
+		for range api.MaxApprovalAttempts + 1 { // none of these is a wrong code
 			_, err := first.Approve(t)
 			servertest.WantCode(t, "the machine of another node", err, api.MachineEnrolled)
 			if err != nil && !strings.Contains(err.Error(), "faster") {

@@ -24,7 +24,7 @@ func (s *Service) ca(tx *store.Tx) (ca api.CA, err error) {
 	state := s.Authority.State()
 	ca = api.CA{
 		SHA256: string(seal.PinOf(state.CAs[0])), Generation: state.Generation, ChangedAt: state.Since,
-		ExpiresAt: state.CAs[0].NotAfter, Lacking: []api.LackingNode{},
+		ExpiresAt: state.CAs[0].NotAfter, PendingNodes: []api.PendingNode{},
 	}
 	if len(state.CAs) == 1 {
 		return ca, nil
@@ -39,9 +39,9 @@ func (s *Service) ca(tx *store.Tx) (ca api.CA, err error) {
 		return ca, fmt.Errorf("look for nodes that lack the CA: %w", err)
 	}
 	nodes, err := store.Collect(rows, s.scan(tx.Now))
-	ca.LackCount = len(nodes)
+	ca.PendingCount = len(nodes)
 	for _, n := range nodes[:min(len(nodes), api.MaxPage)] {
-		ca.Lacking = append(ca.Lacking, api.LackingNode{
+		ca.PendingNodes = append(ca.PendingNodes, api.PendingNode{
 			NodeID: n.ID, Node: n.Name, Presence: n.Presence, LastSeenAt: n.LastSeenAt, CertificateExpiresAt: n.CertificateExpiresAt,
 		})
 	}
@@ -60,14 +60,14 @@ func (s *Service) FinishCA(ctx context.Context, req api.FinishCARequest) (api.CA
 		return before, err
 	}
 	shutOut := ""
-	if before.LackCount > 0 {
+	if before.PendingCount > 0 {
 		shutOut = namesOf(before) + " must join again"
 	}
 	if shutOut != "" && !req.Force {
-		return before, api.Errorf(api.NodesLackCA, "%s if it is finished now: wait until they have called and trust the new CA, revoke them, or force it", shutOut)
+		return before, api.Errorf(api.CARotationIncomplete, "%s if it is finished now: wait until they have called and trust the new CA, revoke them, or force it", shutOut)
 	}
 	ca, err := s.rotate(ctx, s.Authority.Finish, "ca_finished", shutOut)
-	ca.Lacking, ca.LackCount = before.Lacking, before.LackCount
+	ca.PendingNodes, ca.PendingCount = before.PendingNodes, before.PendingCount
 	return ca, err
 }
 
@@ -77,7 +77,7 @@ func (s *Service) rotate(ctx context.Context, step func() (bool, error), kind, m
 	done, err := step()
 	switch {
 	case store.Full(err):
-		return ca, api.Errorf(api.StorageFull, "the server's disk is full: the keys stay as they were").Because(err)
+		return ca, api.Errorf(api.StorageFull, "the server's disk is full: the keys stay as they were").WithCause(err)
 	case err != nil:
 		return ca, err
 	case !done:
@@ -96,11 +96,11 @@ func (s *Service) rotate(ctx context.Context, step func() (bool, error), kind, m
 func namesOf(ca api.CA) string {
 	const most = 10
 	var names []string
-	for _, n := range ca.Lacking[:min(len(ca.Lacking), most)] {
+	for _, n := range ca.PendingNodes[:min(len(ca.PendingNodes), most)] {
 		names = append(names, n.Node)
 	}
 	text := strings.Join(names, ", ")
-	if more := ca.LackCount - len(names); more > 0 {
+	if more := ca.PendingCount - len(names); more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	return text

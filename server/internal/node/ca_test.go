@@ -39,11 +39,11 @@ func TestWhoLacksTheNewCA(t *testing.T) {
 			t.Helper()
 			ca, err := f.Nodes.CA(t.Context(), api.CARequest{})
 			var names []string
-			for _, n := range ca.Lacking {
+			for _, n := range ca.PendingNodes {
 				names = append(names, n.Node)
 			}
-			if err != nil || !slices.Equal(names, want) || ca.LackCount != len(want) {
-				t.Errorf("%v (%d) lack it, want %v; %v", names, ca.LackCount, want, err)
+			if err != nil || !slices.Equal(names, want) || ca.PendingCount != len(want) {
+				t.Errorf("%v (%d) lack it, want %v; %v", names, ca.PendingCount, want, err)
 			}
 		}
 		lack()
@@ -71,8 +71,8 @@ func TestWhoLacksTheNewCA(t *testing.T) {
 		lack("away")
 
 		_, err = f.Nodes.FinishCA(t.Context(), api.FinishCARequest{})
-		servertest.WantCode(t, "to finish while one lacks it", err, api.NodesLackCA)
-		f.Clock.Move(api.CertificateLife + api.RenewGrace - time.Second)
+		servertest.WantCode(t, "to finish while one lacks it", err, api.CARotationIncomplete)
+		f.Clock.Move(api.CertificateTTL + api.RenewGrace - time.Second)
 		lack("away")
 		f.Clock.Move(time.Second)
 		lack()

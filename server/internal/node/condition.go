@@ -21,7 +21,7 @@ var conditions = []struct {
 	{api.ConditionCompatible, compatible},
 	{api.ConditionDocker, dockerAvailable},
 	{api.ConditionClock, clockRight},
-	{api.ConditionForked, identityForked},
+	{api.ConditionDuplicateIdentity, identityForked},
 }
 
 // view is what conditions are worked out by.
@@ -76,7 +76,7 @@ func unheard(v view) api.Condition {
 func connected(v view) api.Condition {
 	rung, why := "", ""
 	if v.Wake != nil {
-		rung, why = v.Wake.Rung, v.Wake.Reason
+		rung, why = v.Wake.Transport, v.Wake.Reason
 	}
 	switch {
 	case v.streams:
@@ -163,11 +163,11 @@ func clockRight(v view) api.Condition {
 }
 
 func identityForked(v view) api.Condition {
-	if v.Fork == nil {
+	if v.DuplicateAgent == nil {
 		return is(api.ConditionFalse, "OneProcess", "")
 	}
 	c := is(api.ConditionTrue, "SecondProcess", "a state folder or a machine was copied, and the copy is refused: "+
-		"stop the agent there, remove its state folder and join with a new token; it calls from "+cmp.Or(v.Fork.Address, "an unknown address"))
-	c.Since = &v.Fork.Since
+		"stop the agent there, remove its state folder and join with a new token; it calls from "+cmp.Or(v.DuplicateAgent.Address, "an unknown address"))
+	c.Since = &v.DuplicateAgent.Since
 	return c
 }

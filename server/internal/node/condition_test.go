@@ -47,9 +47,9 @@ func TestConditions(t *testing.T) {
 		status, reason string
 		message        string
 	}{
-		"stream that is not open": {api.HeartbeatRequest{Wake: &api.Wake{Rung: "stream"}}, 1, api.ConditionConnected, "False", "NoStream", "next heartbeat"},
-		"poll":                    {api.HeartbeatRequest{Wake: &api.Wake{Rung: "long_poll", Reason: "a proxy"}}, 1, api.ConditionConnected, "True", "Polling", "a proxy"},
-		"interval":                {api.HeartbeatRequest{Wake: &api.Wake{Rung: "interval", Reason: "a wall"}}, 1, api.ConditionConnected, "False", "NoStream", "a wall"},
+		"stream that is not open": {api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "stream"}}, 1, api.ConditionConnected, "False", "NoStream", "next heartbeat"},
+		"poll":                    {api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "long_poll", Reason: "a proxy"}}, 1, api.ConditionConnected, "True", "Polling", "a proxy"},
+		"interval":                {api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "interval", Reason: "a wall"}}, 1, api.ConditionConnected, "False", "NoStream", "a wall"},
 		"no word of being woken":  {api.HeartbeatRequest{}, 1, api.ConditionConnected, "False", "NoStream", "next heartbeat"},
 		"newest protocol":         {api.HeartbeatRequest{}, 2, api.ConditionCompatible, "True", "Current", ""},
 		"older protocol":          {api.HeartbeatRequest{}, 1, api.ConditionCompatible, "True", "LegacyAgent", "speaks protocol 1, and 2 is the newest"},
@@ -88,7 +88,7 @@ func TestConditionSince(t *testing.T) {
 	beat := func(skew int64) {
 		t.Helper()
 		a.Beat(t, api.HeartbeatRequest{ClockSkewS: &skew})
-		f.Clock.Move(api.HeartbeatPace)
+		f.Clock.Move(api.HeartbeatInterval)
 	}
 	is := func(reason string, since time.Time) {
 		t.Helper()
@@ -141,7 +141,7 @@ func TestConditionsOfASilentNode(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	a.Beat(t, api.HeartbeatRequest{
-		Wake: &api.Wake{Rung: "long_poll"}, Health: &api.Health{Runtimes: map[string]api.RuntimeHealth{"docker": {Available: true}}},
+		Wake: &api.WakeStatus{Transport: "long_poll"}, Health: &api.Health{Runtimes: map[string]api.RuntimeHealth{"docker": {Available: true}}},
 	})
 	seen := f.Clock.Now()
 	f.Clock.Move(time.Minute - time.Millisecond)
@@ -173,11 +173,11 @@ func TestSample(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	took := f.Clock.Now()
-	a.Beat(t, api.HeartbeatRequest{N: 2, Metrics: &api.Metrics{
+	a.Beat(t, api.HeartbeatRequest{Seq: 2, Metrics: &api.Metrics{
 		IntervalS: 60, Node: &api.NodeMetrics{CPUPct: new(12.5)}, Instances: []api.InstanceMetrics{{DeploymentID: "d1"}}, Omitted: 3,
 	}})
-	a.Beat(t, api.HeartbeatRequest{N: 3}) // without one
-	a.Beat(t, api.HeartbeatRequest{N: 1, Metrics: &api.Metrics{Omitted: 9}})
+	a.Beat(t, api.HeartbeatRequest{Seq: 3}) // without one
+	a.Beat(t, api.HeartbeatRequest{Seq: 1, Metrics: &api.Metrics{Omitted: 9}})
 	is := func(current bool) {
 		t.Helper()
 		m := get(t, f, a.ID).Metrics
@@ -195,7 +195,7 @@ func TestSample(t *testing.T) {
 		t.Errorf("a list has %+v, %v", page, err)
 	}
 	is(false) // the list took nothing away
-	a.Beat(t, api.HeartbeatRequest{N: 4, Metrics: &api.Metrics{}})
+	a.Beat(t, api.HeartbeatRequest{Seq: 4, Metrics: &api.Metrics{}})
 	f.Clock.Move(time.Minute)
 	if m := get(t, f, a.ID).Metrics; m.Current || m.Node != nil {
 		t.Errorf("unless said, a sample is current for a minute: %+v", m)

@@ -22,7 +22,7 @@ const ofAll = `COALESCE((SELECT value FROM settings WHERE name = 'nodes'), '{}')
 type told struct{ own, all api.Settings }
 
 func (t told) config() (api.Config, error) {
-	settings := t.own.Over(t.all)
+	settings := t.own.WithDefaults(t.all)
 	text, err := json.Marshal(settings)
 	sum := sha256.Sum256(text)
 	return api.Config{Digest: hex.EncodeToString(sum[:8]), Settings: settings}, err

@@ -58,17 +58,17 @@ func TestSettings(t *testing.T) {
 		is(one, api.Settings{})
 		first, same := cursors()
 
-		if err := set(t, one, api.Settings{Tier: new(1), MetricsS: 60}); err != nil {
+		if err := set(t, one, api.Settings{Tier: new(1), MetricsIntervalS: 60}); err != nil {
 			t.Fatal(err)
 		}
-		is(one, api.Settings{Tier: new(1), MetricsS: 60})
+		is(one, api.Settings{Tier: new(1), MetricsIntervalS: 60})
 		is(other, api.Settings{})
 		if second, still := cursors(); second == first || still != same {
 			t.Errorf("the cursors went from %s, %s to %s, %s", first, same, second, still)
 		}
 
 		setAll(t, f, api.Settings{Tier: new(2), LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"}})
-		is(one, api.Settings{Tier: new(1), MetricsS: 60, LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"}})
+		is(one, api.Settings{Tier: new(1), MetricsIntervalS: 60, LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"}})
 		is(other, api.Settings{Tier: new(2), LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"}})
 		if all, err := f.Nodes.Settings(t.Context(), api.SettingsRequest{}); err != nil || *all.Tier != 2 {
 			t.Errorf("of all nodes: %+v, %v", all, err)
@@ -169,7 +169,7 @@ func TestRevokedWordIsSigned(t *testing.T) {
 	if err := seal.VerifyRevoked(out, a.ID, f.SigningKeys()); err != nil {
 		t.Errorf("%v: %v", out, err)
 	}
-	servertest.WantCode(t, "for another node", seal.VerifyRevoked(out, other.ID, f.SigningKeys()), api.SignatureBad)
+	servertest.WantCode(t, "for another node", seal.VerifyRevoked(out, other.ID, f.SigningKeys()), api.SignatureInvalid)
 	_, err := other.Nodes.Leave(other.Context(t.Context()), api.LeaveRequest{})
 	if err == nil {
 		err = seal.VerifyRevoked(f.Check(t, other.ID), other.ID, f.SigningKeys())
@@ -200,7 +200,7 @@ func TestConfigInForce(t *testing.T) {
 	a.Beat(t, api.HeartbeatRequest{ConfigDigest: c.Digest})
 	is("in force", "True", "Echoed")
 	since := f.Clock.Now()
-	f.Clock.Move(api.HeartbeatPace)
+	f.Clock.Move(api.HeartbeatInterval)
 	a.Beat(t, api.HeartbeatRequest{ConfigDigest: c.Digest})
 	if got := condition(t, get(t, f, a.ID), api.ConditionConfig); !got.Since.Equal(since) {
 		t.Errorf("it holds since %v, not %v", got.Since, since)

@@ -43,7 +43,7 @@ func TestCursorsAnswerAtOnceWhenTheyDiffer(t *testing.T) {
 		a := f.Join(t, "web")
 		now := cursors(t, a)
 		for _, have := range []string{"", `"another"`} {
-			got := <-wait(a, t.Context(), api.CursorsRequest{WaitS: 60, Have: have})
+			got := <-wait(a, t.Context(), api.CursorsRequest{WaitS: 60, IfNoneMatch: have})
 			if got.err != nil || got.after != 0 || got.res.ETag() != now.ETag() {
 				t.Errorf("have %q: %+v", have, got)
 			}
@@ -55,7 +55,7 @@ func TestCursorsThatStayAreAnsweredAfterTheWait(t *testing.T) {
 	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
 		have := cursors(t, a).ETag()
-		done := wait(a, t.Context(), api.CursorsRequest{WaitS: 25, Have: have})
+		done := wait(a, t.Context(), api.CursorsRequest{WaitS: 25, IfNoneMatch: have})
 		other.Stop(t) // is nothing to this node
 		f.Hub.Nudge(a.ID)
 		got := <-done
@@ -80,14 +80,14 @@ func TestCursorsAreWoken(t *testing.T) {
 				}
 			}},
 			{"an expiry", func() {
-				f.Clock.Move(api.CommandLife)
+				f.Clock.Move(api.DefaultCommandTTL)
 				if err := f.Commands.Expire(t.Context()); err != nil {
 					t.Error(err)
 				}
 			}},
 		} {
 			have := cursors(t, a).ETag()
-			done := wait(a, t.Context(), api.CursorsRequest{WaitS: 60, Have: have})
+			done := wait(a, t.Context(), api.CursorsRequest{WaitS: 60, IfNoneMatch: have})
 			c.do()
 			got := <-done
 			if got.err != nil || got.after != 0 || got.res.ETag() == have {
@@ -100,7 +100,7 @@ func TestCursorsAreWoken(t *testing.T) {
 func TestRevocationEndsTheWait(t *testing.T) {
 	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		done := wait(a, t.Context(), api.CursorsRequest{WaitS: 60, Have: cursors(t, a).ETag()})
+		done := wait(a, t.Context(), api.CursorsRequest{WaitS: 60, IfNoneMatch: cursors(t, a).ETag()})
 		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 			t.Fatal(err)
 		}
@@ -119,8 +119,8 @@ func TestTheEndOfServerOrCallerEndsTheWait(t *testing.T) {
 		a := f.Join(t, "web")
 		have := cursors(t, a).ETag()
 		ctx, cancel := context.WithCancel(t.Context())
-		left := wait(a, ctx, api.CursorsRequest{WaitS: 60, Have: have})
-		stays := wait(a, t.Context(), api.CursorsRequest{WaitS: 60, Have: have})
+		left := wait(a, ctx, api.CursorsRequest{WaitS: 60, IfNoneMatch: have})
+		stays := wait(a, t.Context(), api.CursorsRequest{WaitS: 60, IfNoneMatch: have})
 		cancel()
 		if got := <-left; !errors.Is(got.err, context.Canceled) || got.after != 0 {
 			t.Errorf("the caller left: %+v", got)
@@ -129,7 +129,7 @@ func TestTheEndOfServerOrCallerEndsTheWait(t *testing.T) {
 		if got := <-stays; got.err != nil || got.after != 0 || got.res.ETag() != have {
 			t.Errorf("the server stops: %+v", got)
 		}
-		if got := <-wait(a, t.Context(), api.CursorsRequest{WaitS: 60, Have: have}); got.err != nil || got.after != 0 {
+		if got := <-wait(a, t.Context(), api.CursorsRequest{WaitS: 60, IfNoneMatch: have}); got.err != nil || got.after != 0 {
 			t.Errorf("a server that stops lets nobody wait: %+v", got)
 		}
 	})

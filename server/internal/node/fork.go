@@ -23,11 +23,11 @@ type fork struct {
 func (f fork) certain() bool { return !f.Since.IsZero() }
 
 // shown is what operators see of f.
-func (f fork) shown() *api.Fork {
+func (f fork) shown() *api.DuplicateAgent {
 	if !f.certain() {
 		return nil
 	}
-	return &api.Fork{Since: f.Since, LastSeenAt: time.UnixMilli(f.seen).UTC(), Address: f.Address}
+	return &api.DuplicateAgent{Since: f.Since, LastSeenAt: time.UnixMilli(f.seen).UTC(), Address: f.Address}
 }
 
 func (h hold) tellOfFork(tx *store.Tx) error {
@@ -44,7 +44,7 @@ func (h hold) endFork(tx *store.Tx, why string) error {
 // in a future that the clock was set back from.
 func stale(tx *store.Tx) ([]string, error) {
 	rows, err := tx.Query(`SELECT id FROM nodes WHERE fork_at <> 0 AND (fork_at <= $1 OR fork_at >= $2)`,
-		tx.Now.Add(-api.ForkLife).UnixMilli(), tx.Now.Add(api.ForkLife).UnixMilli())
+		tx.Now.Add(-api.DuplicateIdentityTTL).UnixMilli(), tx.Now.Add(api.DuplicateIdentityTTL).UnixMilli())
 	if err != nil {
 		return nil, fmt.Errorf("list forks: %w", err)
 	}

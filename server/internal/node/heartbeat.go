@@ -22,12 +22,12 @@ type life struct {
 	seen     time.Time
 	beats    beats
 	applied  int64 // the highest seq of a command that the agent's journal has; math.MaxInt64 is not known
-	instance api.Instance
+	instance api.AgentSession
 	caller   auth.Caller
 	capacity api.HeartbeatRequest
 	hello    *api.Hello
-	self     *api.Self
-	wake     *api.Wake
+	self     *api.ProcessStats
+	wake     *api.WakeStatus
 	proxy    *api.Proxy // nil where the node shows its certificate
 	dirty    bool       // not flushed yet
 }
@@ -41,7 +41,7 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 			return res, err
 		}
 	}
-	res.ServerTime, res.NextS = s.Clock().UTC(), int(s.Pace.Seconds())
+	res.ServerTime, res.NextHeartbeatS = s.Clock().UTC(), int(s.Pace.Seconds())
 	for _, name := range req.Dropped {
 		res.Warnings = append(res.Warnings, name+" does not fit and was ignored")
 	}
@@ -49,13 +49,13 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 		if res.Cursors, err = s.cursors(tx, caller.Node); err != nil {
 			return err
 		}
-		if res.ResultsWanted, err = s.Wanted(tx, caller.Node, req.Hello != nil); err != nil {
+		if res.ResultsRequested, err = s.Wanted(tx, caller.Node, req.Hello != nil); err != nil {
 			return err
 		}
 		if req.Hello == nil {
 			return nil
 		}
-		if res.Active, err = s.Active(tx, caller.Node); err != nil {
+		if res.ActiveDeployments, err = s.Active(tx, caller.Node); err != nil {
 			return err
 		}
 		return tx.QueryRow(`SELECT name FROM nodes WHERE id = $1`, caller.Node).Scan(&res.Name)
@@ -85,9 +85,9 @@ func (s *Service) beat(caller auth.Caller, req api.HeartbeatRequest, res *api.He
 	}
 	l.seen, l.caller, l.dirty = s.Clock(), caller, true
 	newest := false
-	if newest, res.InstanceWanted = l.beats.take(req.N, l.seen, api.OfflineAfter(s.Pace)); newest {
+	if newest, res.NewSessionRequested = l.beats.take(req.Seq, l.seen, api.OfflineAfter(s.Pace)); newest {
 		l.capacity = api.HeartbeatRequest{CPUCores: req.CPUCores, MemBytes: req.MemBytes, DiskBytes: req.DiskBytes}
-		l.self, l.wake, l.proxy = req.Self, wakeOf(req), proxyOf(caller, req)
+		l.self, l.wake, l.proxy = req.Process, wakeOf(req), proxyOf(caller, req)
 		if req.Hello != nil {
 			l.hello = req.Hello
 		}
@@ -96,16 +96,16 @@ func (s *Service) beat(caller auth.Caller, req api.HeartbeatRequest, res *api.He
 	if newest && req.Applied != nil {
 		less, l.applied = req.Applied.Commands < l.applied, req.Applied.Commands
 	}
-	res.HelloWanted = l.hello == nil
+	res.HelloRequested = l.hello == nil
 	return less
 }
 
 // wakeOf is how the node is woken, as far as its agent says something that there is.
-func wakeOf(req api.HeartbeatRequest) *api.Wake {
-	if req.Wake == nil || !slices.Contains(api.Rungs, req.Wake.Rung) {
+func wakeOf(req api.HeartbeatRequest) *api.WakeStatus {
+	if req.Wake == nil || !slices.Contains(api.Transports, req.Wake.Transport) {
 		return nil
 	}
-	return &api.Wake{Rung: req.Wake.Rung, Reason: api.Cut(req.Wake.Reason, 255), Since: req.Wake.Since}
+	return &api.WakeStatus{Transport: req.Wake.Transport, Reason: api.Truncate(req.Wake.Reason, 255), Since: req.Wake.Since}
 }
 
 // Cursors is api.GetCursors: it answers when the document differs from what
@@ -124,7 +124,7 @@ func (s *Service) Cursors(ctx context.Context, req api.CursorsRequest) (res api.
 			res.Cursors, err = s.cursors(tx, node)
 			return err
 		})
-		if err != nil || res.ETag() != strings.TrimPrefix(req.Have, "W/") || req.WaitS == 0 {
+		if err != nil || res.ETag() != strings.TrimPrefix(req.IfNoneMatch, "W/") || req.WaitS == 0 {
 			return res, err
 		}
 		select {

@@ -13,7 +13,7 @@ import (
 )
 
 // window is the silence after which a node is offline.
-var window = api.OfflineAfter(api.HeartbeatPace)
+var window = api.OfflineAfter(api.HeartbeatInterval)
 
 func get(t *testing.T, f *servertest.Fleet, id string) api.Node {
 	t.Helper()
@@ -86,19 +86,19 @@ func TestHeartbeatWithoutCapacity(t *testing.T) {
 func TestLateHeartbeatChangesNothing(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Beat(t, api.HeartbeatRequest{N: 7, Wake: &api.Wake{Rung: "long_poll"}, Hello: &api.Hello{Kernel: "new"}})
+	a.Beat(t, api.HeartbeatRequest{Seq: 7, Wake: &api.WakeStatus{Transport: "long_poll"}, Hello: &api.Hello{Kernel: "new"}})
 	f.Clock.Move(time.Second)
-	a.Beat(t, api.HeartbeatRequest{N: 6, Wake: &api.Wake{Rung: "interval"}, Hello: &api.Hello{Kernel: "old"}})
+	a.Beat(t, api.HeartbeatRequest{Seq: 6, Wake: &api.WakeStatus{Transport: "interval"}, Hello: &api.Hello{Kernel: "old"}})
 	n := get(t, f, a.ID)
-	if n.Wake.Rung != "long_poll" || n.Hello.Kernel != "new" {
+	if n.Wake.Transport != "long_poll" || n.Hello.Kernel != "new" {
 		t.Errorf("an older heartbeat was believed: %+v %+v", n.Wake, n.Hello)
 	}
 	if !n.LastSeenAt.Equal(f.Clock.Now()) {
 		t.Errorf("but it shows that the node is there: %v", n.LastSeenAt)
 	}
 	later := a.As("e1", 2, "r2") // counts from 1 again
-	later.Beat(t, api.HeartbeatRequest{N: 1, Wake: &api.Wake{Rung: "interval"}})
-	if n := get(t, f, a.ID); n.Wake.Rung != "interval" {
+	later.Beat(t, api.HeartbeatRequest{Seq: 1, Wake: &api.WakeStatus{Transport: "interval"}})
+	if n := get(t, f, a.ID); n.Wake.Transport != "interval" {
 		t.Errorf("a new instance's first heartbeat was ignored: %+v", n.Wake)
 	}
 }
@@ -107,13 +107,13 @@ func TestLateHeartbeatChangesNothing(t *testing.T) {
 func TestWayHasLimits(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Beat(t, api.HeartbeatRequest{Wake: &api.Wake{Rung: "long_poll", Reason: strings.Repeat("x", 1<<20)}})
+	a.Beat(t, api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "long_poll", Reason: strings.Repeat("x", 1<<20)}})
 	if n := get(t, f, a.ID); n.Wake == nil || len(n.Wake.Reason) > 255 {
 		t.Errorf("it is woken by %.300v", n.Wake)
 	}
-	a.Beat(t, api.HeartbeatRequest{Wake: &api.Wake{Rung: "of my own"}})
+	a.Beat(t, api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "of my own"}})
 	if n := get(t, f, a.ID); n.Wake != nil {
-		t.Errorf("there is no rung %q", n.Wake.Rung)
+		t.Errorf("there is no rung %q", n.Wake.Transport)
 	}
 }
 
@@ -123,7 +123,7 @@ func TestHelloIsWantedOncePerInstance(t *testing.T) {
 		hello := api.HeartbeatRequest{Hello: &api.Hello{OS: "linux"}}
 		wanted := func(what string, a *servertest.Agent, req api.HeartbeatRequest, want bool) {
 			t.Helper()
-			if got := a.Beat(t, req).HelloWanted; got != want {
+			if got := a.Beat(t, req).HelloRequested; got != want {
 				t.Errorf("%s: hello wanted %v", what, got)
 			}
 		}
@@ -144,8 +144,8 @@ func TestHeartbeatAnswer(t *testing.T) {
 	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
 		before := a.Beat(t, api.HeartbeatRequest{})
-		if before.NextS != 10 || !before.ServerTime.Equal(f.Clock.Now()) || *before.Cursors.Trust != f.Authority.State().Generation ||
-			len(before.ResultsWanted) != 0 || len(before.Warnings) != 0 {
+		if before.NextHeartbeatS != 10 || !before.ServerTime.Equal(f.Clock.Now()) || *before.Cursors.Trust != f.Authority.State().Generation ||
+			len(before.ResultsRequested) != 0 || len(before.Warnings) != 0 {
 			t.Errorf("the first answer: %+v", before)
 		}
 		first, second, queued := a.Stop(t), a.Stop(t), a.Stop(t)
@@ -160,13 +160,13 @@ func TestHeartbeatAnswer(t *testing.T) {
 		if *after.Cursors.Commands == *before.Cursors.Commands {
 			t.Error("the cursor did not move")
 		}
-		if !slices.Equal(after.ResultsWanted, []string{first.ID, second.ID}) {
-			t.Errorf("results wanted %v", after.ResultsWanted)
+		if !slices.Equal(after.ResultsRequested, []string{first.ID, second.ID}) {
+			t.Errorf("results wanted %v", after.ResultsRequested)
 		}
 		if _, err := a.Result(t, first.ID, api.Result{Status: api.OutcomeSucceeded}); err != nil {
 			t.Fatal(err)
 		}
-		if got := a.Beat(t, api.HeartbeatRequest{}).ResultsWanted; !slices.Equal(got, []string{second.ID}) {
+		if got := a.Beat(t, api.HeartbeatRequest{}).ResultsRequested; !slices.Equal(got, []string{second.ID}) {
 			t.Errorf("after a result: %v, and %s is only queued", got, queued.ID)
 		}
 	})
@@ -315,7 +315,7 @@ func TestClockThatIsSet(t *testing.T) {
 					t.Errorf("right after: want unknown, got %s", got)
 				}
 				for range 4 {
-					f.Clock.Move(api.HeartbeatPace)
+					f.Clock.Move(api.HeartbeatInterval)
 					alive.Beat(t, api.HeartbeatRequest{})
 					settle(t, f)
 				}

@@ -14,8 +14,8 @@ import (
 // was copied there are two, and only one may get commands, acks and reports
 // through (PROTOCOL.md section 2.10).
 type hold struct {
-	id, name string       // of the node
-	by       api.Instance // the zero one before the first call
+	id, name string           // of the node
+	by       api.AgentSession // the zero one before the first call
 	since    time.Time
 	heard    time.Time // when that one spoke last, as far as it is known
 	fork     fork
@@ -25,7 +25,7 @@ type hold struct {
 // over. A call that does not say of which process it is cannot be judged.
 func (s *Service) Hold(ctx context.Context) error {
 	caller := auth.From(ctx)
-	if caller.Instance == (api.Instance{}) || caller.Instance.String() == caller.Holder {
+	if caller.Instance == (api.AgentSession{}) || caller.Instance.String() == caller.Holder {
 		return nil
 	}
 	var refused error // not returned inside: what was noticed must be stored
@@ -61,7 +61,7 @@ func (s *Service) holdOf(tx *store.Tx, node string) (h hold, err error) {
 	if by == "" {
 		return h, nil
 	}
-	if h.by, err = api.ParseInstance(by); err != nil {
+	if h.by, err = api.ParseAgentSession(by); err != nil {
 		return h, fmt.Errorf("read holder: %w", err)
 	}
 	h.since, h.heard = time.UnixMilli(since), time.UnixMilli(max(since, seen))
@@ -88,20 +88,20 @@ func (s *Service) silence(now, heard time.Time) time.Duration {
 // its place. A later start on the same journal is a restart, before which the
 // holder has ended; but where two are known to speak it may be the other's. What
 // goes on from an earlier state, or on another journal, was restored or copied.
-func (h hold) patience(next api.Instance, window time.Duration) time.Duration {
+func (h hold) patience(next api.AgentSession, window time.Duration) time.Duration {
 	restart := next.Inherits(h.by)
 	switch {
-	case h.by == (api.Instance{}), restart && !h.fork.certain():
+	case h.by == (api.AgentSession{}), restart && !h.fork.certain():
 		return 0
 	case restart, !h.fork.certain():
 		return window
 	}
-	return api.ForkLife
+	return api.DuplicateIdentityTTL
 }
 
 // takeOver makes next the holder. What an earlier process had acked, and next
 // does not go on with, is lost.
-func (s *Service) takeOver(tx *store.Tx, h hold, next api.Instance) error {
+func (s *Service) takeOver(tx *store.Tx, h hold, next api.AgentSession) error {
 	before := h
 	h.by, h.since = next, tx.Now
 	if !next.Inherits(before.by) {
@@ -138,7 +138,7 @@ func (h hold) refuse(tx *store.Tx, c auth.Caller, window time.Duration) (refused
 		}
 	}
 	if second {
-		return api.Errorf(api.IdentityForked, "another process speaks with the identity of node %s and holds it: a state folder or a machine was copied. "+
+		return api.Errorf(api.DuplicateIdentity, "another process speaks with the identity of node %s and holds it: a state folder or a machine was copied. "+
 			"On the copy, stop the agent, remove its state folder and join with a new token", h.name), h.keep(tx)
 	}
 	wait := api.Errorf(api.Unavailable, "another process of node %s spoke a moment ago; if that one has ended, this one takes its place in %v", h.name, window)

@@ -53,8 +53,8 @@ func TestRestartIsNoFork(t *testing.T) {
 				},
 			})
 			beat(rt)
-			if n := get(t, f, a.ID); n.Fork != nil || slices.Contains(f.EventsOf(t, a.ID), "identity_forked") {
-				rt.Fatalf("it looks like two: %+v", n.Fork)
+			if n := get(t, f, a.ID); n.DuplicateAgent != nil || slices.Contains(f.EventsOf(t, a.ID), "identity_forked") {
+				rt.Fatalf("it looks like two: %+v", n.DuplicateAgent)
 			}
 		})
 	})
@@ -63,14 +63,14 @@ func TestRestartIsNoFork(t *testing.T) {
 // copies are the ways to come to two processes of one identity: the second one
 // begins after the first, (e1, 5), has spoken.
 var copies = map[string]struct {
-	second api.Instance
+	second api.AgentSession
 	holds  string // who does while both speak
 	gone   string // who goes in the end
 }{
-	"a copy of a folder at rest":   {api.Instance{Epoch: "e1", Starts: 5, Random: "b"}, "first", "first"},
-	"a copy of a folder in use":    {api.Instance{Epoch: "e1", Starts: 6, Random: "b"}, "second", "first"},
-	"a copy of an old backup":      {api.Instance{Epoch: "e1", Starts: 2, Random: "b"}, "first", "second"},
-	"a copy of the identity alone": {api.Instance{Epoch: "e2", Starts: 1, Random: "b"}, "first", "first"},
+	"a copy of a folder at rest":   {api.AgentSession{Epoch: "e1", Starts: 5, Random: "b"}, "first", "first"},
+	"a copy of a folder in use":    {api.AgentSession{Epoch: "e1", Starts: 6, Random: "b"}, "second", "first"},
+	"a copy of an old backup":      {api.AgentSession{Epoch: "e1", Starts: 2, Random: "b"}, "first", "second"},
+	"a copy of the identity alone": {api.AgentSession{Epoch: "e2", Starts: 1, Random: "b"}, "first", "first"},
 }
 
 // speaker is a process that calls, and waits as long as it is told.
@@ -90,12 +90,12 @@ func live(t *testing.T, f *servertest.Fleet, during time.Duration, all ...*speak
 				continue
 			}
 			_, s.last = s.On(f).Try(t, api.HeartbeatRequest{})
-			pause := api.HeartbeatPace
+			pause := api.HeartbeatInterval
 			switch problem, _ := errors.AsType[*api.Error](s.last); {
 			case problem == nil:
 				s.heard++
-			case problem.Next() == api.ThenSlow:
-				pause = api.SlowPace
+			case problem.NextAction() == api.ActionRetrySlowly:
+				pause = api.SlowRetryInterval
 			default:
 				pause = problem.RetryAfter
 			}
@@ -117,29 +117,29 @@ func TestForks(t *testing.T) {
 				if holder == other {
 					other = all["first"]
 				}
-				if holder.last != nil || !errors.Is(other.last, api.IdentityForked) {
+				if holder.last != nil || !errors.Is(other.last, api.DuplicateIdentity) {
 					t.Errorf("the %s is to hold the node, and got %v; the other got %v", c.holds, holder.last, other.last)
 				}
 				f = f.Restarted()
 				heard := other.heard
-				live(t, f, 2*api.SlowPace, all["first"], all["second"])
+				live(t, f, 2*api.SlowRetryInterval, all["first"], all["second"])
 				if holder.last != nil || other.heard != heard {
 					t.Errorf("later the holder got %v, and the other was let in %d times", holder.last, other.heard-heard)
 				}
 				n := get(t, f, node.ID)
-				if n.Fork == nil || n.Fork.Address != "192.0.2.7" || f.Clock.Now().Sub(n.Fork.LastSeenAt) > api.SlowPace+10*time.Second {
-					t.Errorf("operators see %+v", n.Fork)
+				if n.DuplicateAgent == nil || n.DuplicateAgent.Address != "192.0.2.7" || f.Clock.Now().Sub(n.DuplicateAgent.LastSeenAt) > api.SlowRetryInterval+10*time.Second {
+					t.Errorf("operators see %+v", n.DuplicateAgent)
 				}
-				if c := condition(t, n, api.ConditionForked); c.Status != api.ConditionTrue || !c.Since.Equal(n.Fork.Since) || !strings.Contains(c.Message, "192.0.2.7") {
+				if c := condition(t, n, api.ConditionDuplicateIdentity); c.Status != api.ConditionTrue || !c.Since.Equal(n.DuplicateAgent.Since) || !strings.Contains(c.Message, "192.0.2.7") {
 					t.Errorf("and the condition %+v", c)
 				}
 				left := all["first"]
 				if c.gone == "first" {
 					left = all["second"]
 				}
-				live(t, f, api.ForkLife+api.SlowPace+time.Minute, left)
-				if n := get(t, f, node.ID); n.Fork != nil || condition(t, n, api.ConditionForked).Status != api.ConditionFalse || left.last != nil || n.Presence != api.Online {
-					t.Errorf("with one gone, the one that is left got %v, the node is %s, and operators see %+v", left.last, n.Presence, n.Fork)
+				live(t, f, api.DuplicateIdentityTTL+api.SlowRetryInterval+time.Minute, left)
+				if n := get(t, f, node.ID); n.DuplicateAgent != nil || condition(t, n, api.ConditionDuplicateIdentity).Status != api.ConditionFalse || left.last != nil || n.Presence != api.Online {
+					t.Errorf("with one gone, the one that is left got %v, the node is %s, and operators see %+v", left.last, n.Presence, n.DuplicateAgent)
 				}
 				told := slices.DeleteFunc(f.EventsOf(t, node.ID), func(kind string) bool { return !strings.HasPrefix(kind, "identity_") })
 				if !slices.Equal(told, []string{"identity_forked", "identity_fork_ended"}) {
@@ -168,7 +168,7 @@ func TestRestartsOfTwo(t *testing.T) {
 		holder = &speaker{Agent: node.As("e1", 6, "a2")}
 		live(t, f, time.Minute, holder, other)
 		live(t, f, 20*time.Minute, holder, other)
-		if holder.last != nil || other.heard != 0 || get(t, f, node.ID).Fork == nil {
+		if holder.last != nil || other.heard != 0 || get(t, f, node.ID).DuplicateAgent == nil {
 			t.Errorf("the holder was restarted and got %v; the other was let in %d times", holder.last, other.heard)
 		}
 	})
@@ -179,12 +179,12 @@ func TestRestartsOfTwo(t *testing.T) {
 func TestTwins(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Beat(t, api.HeartbeatRequest{N: 1})
+	a.Beat(t, api.HeartbeatRequest{Seq: 1})
 	told := map[string]int{}
 	for n := range int64(6) {
 		for _, twin := range []string{"first", "second"} {
 			f.Clock.Move(5 * time.Second)
-			if a.Beat(t, api.HeartbeatRequest{N: n + 2}).InstanceWanted {
+			if a.Beat(t, api.HeartbeatRequest{Seq: n + 2}).NewSessionRequested {
 				told[twin]++
 			}
 		}
@@ -199,14 +199,14 @@ func TestTwins(t *testing.T) {
 func TestCountThatWentBack(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Beat(t, api.HeartbeatRequest{N: 500, Wake: &api.Wake{Rung: "stream"}})
+	a.Beat(t, api.HeartbeatRequest{Seq: 500, Wake: &api.WakeStatus{Transport: "stream"}})
 	for n := range int64(5) {
 		f.Clock.Move(10 * time.Second)
-		if a.Beat(t, api.HeartbeatRequest{N: 101 + n, Wake: &api.Wake{Rung: "interval"}}).InstanceWanted {
+		if a.Beat(t, api.HeartbeatRequest{Seq: 101 + n, Wake: &api.WakeStatus{Transport: "interval"}}).NewSessionRequested {
 			t.Errorf("heartbeat %d: one process is taken for two", 101+n)
 		}
 	}
-	if rung := get(t, f, a.ID).Wake.Rung; rung != "interval" {
+	if rung := get(t, f, a.ID).Wake.Transport; rung != "interval" {
 		t.Errorf("after 50 s it is still %s", rung)
 	}
 }
@@ -280,7 +280,7 @@ func TestLeaveOfTwo(t *testing.T) {
 	first, second := &speaker{Agent: node.As("e1", 5, "a")}, &speaker{Agent: node.As("e1", 5, "b")}
 	live(t, f, 3*time.Minute, first, second)
 	_, err := f.Nodes.Leave(first.Context(t.Context()), api.LeaveRequest{})
-	servertest.WantCode(t, "leave", err, api.IdentityForked)
+	servertest.WantCode(t, "leave", err, api.DuplicateIdentity)
 	if _, err := f.Nodes.Leave(first.Context(t.Context()), api.LeaveRequest{Force: true}); err != nil {
 		t.Error(err)
 	}

@@ -116,7 +116,7 @@ func (j *joining) spend() (repeat bool, err error) {
 		return false, api.Errorf(api.TokenInvalid, "this join token is not known here; make one with `beckon token create`")
 	case err != nil:
 		return false, fmt.Errorf("find join token: %w", err)
-	case t.usedAt != 0 && t.usedKey == j.key && now-t.usedAt <= api.JoinRepeat.Milliseconds():
+	case t.usedAt != 0 && t.usedKey == j.key && now-t.usedAt <= api.JoinRetryWindow.Milliseconds():
 		return true, j.check(j.tx, t.node)
 	case t.usedAt != 0:
 		return false, api.Errorf(api.TokenUsed, "this join token was used at %s; make a new one with `beckon token create`", time.UnixMilli(t.usedAt).UTC().Format(time.RFC3339))
@@ -278,7 +278,7 @@ func (j *joining) answer(repeat bool) (res api.JoinResponse, err error) {
 	}
 	res = api.JoinResponse{
 		NodeID: j.token.node, Certificate: pem, Trust: trust,
-		ServerTime: j.tx.Now, NextS: int(j.Pace.Seconds()),
+		ServerTime: j.tx.Now, NextHeartbeatS: int(j.Pace.Seconds()),
 	}
 	err = j.tx.QueryRow(`SELECT name, status FROM nodes WHERE id = $1`, j.token.node).Scan(&res.Name, &res.Status)
 	if err == nil && repeat {

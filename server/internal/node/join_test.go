@@ -124,7 +124,7 @@ func TestRepeatedJoin(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.Clock.Move(api.JoinRepeat)
+		f.Clock.Move(api.JoinRetryWindow)
 		again, err := join(t, f, token, key)
 		if err != nil || again.NodeID != first.NodeID || again.Name != first.Name {
 			t.Fatalf("the repeat: %+v, %v", again, err)
@@ -241,7 +241,7 @@ func TestReplaces(t *testing.T) {
 			t.Fatal(err)
 		}
 		token := f.Token(t, api.CreateJoinTokenRequest{Replaces: "web-1"})
-		if got := old.Beat(t, api.HeartbeatRequest{}); got.NextS == 0 {
+		if got := old.Beat(t, api.HeartbeatRequest{}); got.NextHeartbeatS == 0 {
 			t.Errorf("the token alone must change nothing: %+v", got)
 		}
 		res, err := f.Nodes.Join(t.Context(), api.JoinRequest{

@@ -20,7 +20,7 @@ func (s *Service) Leave(ctx context.Context, req api.LeaveRequest) (res api.Leav
 			return err
 		}
 		if h.fork.certain() && !req.Force {
-			return api.Errorf(api.IdentityForked, "two processes speak with the identity of node %s, and leaving would take out both. "+
+			return api.Errorf(api.DuplicateIdentity, "two processes speak with the identity of node %s, and leaving would take out both. "+
 				"On the copy, stop the agent and remove its state folder instead; or leave with --force", h.name)
 		}
 		running, err := s.Running(tx, node)

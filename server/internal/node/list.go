@@ -75,10 +75,10 @@ func (s *Service) scan(now time.Time) func(store.Scanner) (api.Node, error) {
 		}
 		n.LastSeenAt, n.CreatedAt, n.JoinedAt = store.Time(seen), *store.Time(created), store.Time(joined)
 		n.RevokedAt, n.CertificateExpiresAt = store.Time(revoked), store.Time(expires)
-		n.Fork, n.AllowSigned = f.shown(), n.AllowSigned || s.AllSigned
+		n.DuplicateAgent, n.AllowSigned = f.shown(), n.AllowSigned || s.AllSigned
 		if n.Status == api.StatusAwaiting {
-			left := api.ApprovalTries - tries
-			n.ApprovalTriesLeft = &left
+			left := api.MaxApprovalAttempts - tries
+			n.ApprovalAttemptsLeft = &left
 		}
 		config, err := t.config()
 		if n.Settings = t.own; n.Status == api.StatusActive {
@@ -105,7 +105,7 @@ func (s *Service) overlay(n *api.Node, now time.Time) {
 	seen := l.seen.UTC()
 	n.LastSeenAt, n.Protocol, n.AgentVersion = &seen, l.caller.Protocol, l.caller.Version
 	n.CPUCores, n.MemBytes, n.DiskBytes = l.capacity.CPUCores, l.capacity.MemBytes, l.capacity.DiskBytes
-	n.Hello, n.Self, n.Wake, n.Proxy = l.hello, l.self, l.wake, l.proxy
+	n.Hello, n.Process, n.Wake, n.Proxy = l.hello, l.self, l.wake, l.proxy
 }
 
 // presence is judged by the server's clock alone. It is unknown where nothing
@@ -131,7 +131,7 @@ func (s *Service) Count(tx *store.Tx) (presences map[api.Presence]int, woken map
 	for _, n := range nodes {
 		presences[n.Presence]++
 		if n.Presence == api.Online && n.Wake != nil {
-			woken[n.Wake.Rung]++
+			woken[n.Wake.Transport]++
 		}
 	}
 	return presences, woken, err

@@ -37,7 +37,7 @@ type Service struct {
 	// conclusions. Wanted lists the commands whose result
 	// is missing, Active the deployments believed to be there.
 	Left      func(tx *store.Tx, node string, reason string) error
-	Reset     func(tx *store.Tx, node string, next api.Instance) error
+	Reset     func(tx *store.Tx, node string, next api.AgentSession) error
 	Forgotten func(tx *store.Tx, node, epoch string, applied int64) (bool, error)
 	SetBack   func(tx *store.Tx, node string, applied int64) error
 	Wanted    func(tx *store.Tx, node string, hello bool) ([]string, error)
@@ -77,7 +77,7 @@ const selectRows = `SELECT id, name, status, labels, tier, settings, ` + ofAll +
 func scanRow(row store.Scanner) (r Row, err error) {
 	var t told
 	err = row.Scan(&r.ID, &r.Name, &r.Status, store.JSON(&r.Labels), &r.Tier, store.JSON(&t.own), store.JSON(&t.all))
-	r.Tier = t.own.Over(t.all).Ceiling(r.Tier)
+	r.Tier = t.own.WithDefaults(t.all).EffectiveTier(r.Tier)
 	return r, err
 }
 

@@ -13,14 +13,14 @@ import (
 )
 
 // In reports whether the node is one of the places, which name nodes by id.
-func (r Row) In(p api.Places) bool {
+func (r Row) In(p api.NodeSelector) bool {
 	return p.AllNodes || slices.Contains(p.Nodes, r.ID) || len(p.Labels) > 0 && r.Has(p.Labels)
 }
 
 // Locate is p with the ids of the nodes that it names, as it is kept: whoever gets the
 // name of one later does not get what that one had.
-func Locate(tx *store.Tx, p api.Places) (at api.Places, err error) {
-	at = api.Places{Nodes: []string{}, Labels: api.Labels{}, AllNodes: p.AllNodes}
+func Locate(tx *store.Tx, p api.NodeSelector) (at api.NodeSelector, err error) {
+	at = api.NodeSelector{Nodes: []string{}, Labels: api.Labels{}, AllNodes: p.AllNodes}
 	maps.Copy(at.Labels, p.Labels)
 	for _, ref := range p.Nodes {
 		n, err := Find(tx, ref)
@@ -38,7 +38,7 @@ func Locate(tx *store.Tx, p api.Places) (at api.Places, err error) {
 }
 
 // Named is p, as Locate made it, with the names of its nodes: of those that are not out.
-func Named(tx *store.Tx, p api.Places) (api.Places, error) {
+func Named(tx *store.Tx, p api.NodeSelector) (api.NodeSelector, error) {
 	names := []string{}
 	for _, id := range p.Nodes {
 		var name string

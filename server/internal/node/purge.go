@@ -25,7 +25,7 @@ func (s *Service) Purge(ctx context.Context) error {
 	for {
 		var id string
 		err := s.Store.View(ctx, func(tx *store.Tx) error {
-			return tx.QueryRow(tombstones, tx.Now.Add(-api.TombstoneLife).UnixMilli(), api.KeptRevisions).Scan(&id)
+			return tx.QueryRow(tombstones, tx.Now.Add(-api.TombstoneTTL).UnixMilli(), api.RetainedRevisions).Scan(&id)
 		})
 		if errors.Is(err, sql.ErrNoRows) {
 			break
@@ -39,7 +39,7 @@ func (s *Service) Purge(ctx context.Context) error {
 	}
 	return s.Store.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Exec(`DELETE FROM join_tokens WHERE expires_at <= $1 AND node_id NOT IN (SELECT id FROM nodes)`,
-			tx.Now.Add(-api.TombstoneLife).UnixMilli())
+			tx.Now.Add(-api.TombstoneTTL).UnixMilli())
 		return err
 	})
 }

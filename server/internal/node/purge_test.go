@@ -53,7 +53,7 @@ func TestTombstonesGo(t *testing.T) {
 			}
 		}
 
-		purge(api.TombstoneLife - time.Second)
+		purge(api.TombstoneTTL - time.Second)
 		servertest.WantCode(t, "as long as a certificate may come back", f.Check(t, gone.ID), api.NodeRevoked)
 		purge(time.Second)
 		servertest.WantCode(t, "after that", f.Check(t, gone.ID), api.NodeUnknown)
@@ -61,7 +61,7 @@ func TestTombstonesGo(t *testing.T) {
 		if err := f.Check(t, live.ID); err != nil {
 			t.Errorf("a live node: %v", err)
 		}
-		purge(api.TokenLife) // the last of its token
+		purge(api.DefaultJoinTokenTTL) // the last of its token
 		for _, table := range []string{"batch_nodes", "commands", "deployments", "events", "grant_uses", "join_tokens", "log_leases", "node_keys", "orphans", "secret_reads"} {
 			if n := f.Count(t, `FROM `+table+` WHERE node_id = $1`, gone.ID); (n > 0) != (table == "events") {
 				t.Errorf("%s has %d rows of a node that is forgotten", table, n)

@@ -91,5 +91,5 @@ func proxyOf(c auth.Caller, req api.HeartbeatRequest) *api.Proxy {
 		return nil
 	}
 	said := cmp.Or(req.Proxy, &api.Proxy{})
-	return &api.Proxy{Issuer: api.Cut(said.Issuer, 255), SHA256: api.Cut(said.SHA256, 64)}
+	return &api.Proxy{Issuer: api.Truncate(said.Issuer, 255), SHA256: api.Truncate(said.SHA256, 64)}
 }

@@ -37,7 +37,7 @@ func nameAfter(hostname string) string {
 // CreateToken is api.CreateJoinToken. The node exists from then, pending.
 func (s *Service) CreateToken(ctx context.Context, req api.CreateJoinTokenRequest) (res api.CreatedJoinToken, err error) {
 	token, hash := auth.NewToken(auth.JoinPrefix)
-	pin, life := s.Authority.Pin(), api.TokenLife
+	pin, life := s.Authority.Pin(), api.DefaultJoinTokenTTL
 	if req.ExpiresInS > 0 {
 		life = time.Duration(req.ExpiresInS) * time.Second
 	}
@@ -72,7 +72,7 @@ func (s *Service) CreateToken(ctx context.Context, req api.CreateJoinTokenReques
 		return event.Record(tx, api.Event{Kind: "join_token_created", NodeID: id, Subject: t.ID})
 	})
 	if s.Store.Conflict(err) && req.Name != "" {
-		err = api.Errorf(api.NameTaken, "a node is named %q already; choose another name, or revoke that node first", req.Name).Because(err)
+		err = api.Errorf(api.NameTaken, "a node is named %q already; choose another name, or revoke that node first", req.Name).WithCause(err)
 	}
 	return res, err
 }

@@ -80,7 +80,7 @@ func TestLabelsOfTokenWin(t *testing.T) {
 		a := f.Await(t, api.CreateJoinTokenRequest{Labels: api.Labels{"env": "prod", "rack": "7"}},
 			api.JoinRequest{Labels: api.Labels{"env": "mine", "disk": "ssd"}})
 		_, err := a.ApproveAs(t, api.ScopeDeploy)
-		servertest.WantCode(t, "approved by who may give no secrets", err, api.ScopeTooLow)
+		servertest.WantCode(t, "approved by who may give no secrets", err, api.InsufficientScope)
 		n, err := a.Approve(t)
 		if want := (api.Labels{"env": "prod", "rack": "7", "disk": "ssd"}); err != nil || !maps.Equal(n.Labels, want) {
 			t.Errorf("want %v, got %v, %v", want, n.Labels, err)
@@ -185,7 +185,7 @@ func TestRenewGivesACertificateForTheNewKey(t *testing.T) {
 			t.Errorf("got %v, %v", c.Subject, err)
 		}
 		n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: a.ID})
-		if err != nil || !n.CertificateExpiresAt.Equal(f.Clock.Now().Add(api.CertificateLife)) {
+		if err != nil || !n.CertificateExpiresAt.Equal(f.Clock.Now().Add(api.CertificateTTL)) {
 			t.Errorf("it is kept to end at %v, %v", n.CertificateExpiresAt, err)
 		}
 		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
@@ -208,7 +208,7 @@ func TestKeysStayWhileTheirCertificateIsUsed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		first := f.Clock.Now().Add(api.CertificateLife)
+		first := f.Clock.Now().Add(api.CertificateTTL)
 		renew := func(until time.Time, i int, key []byte) error {
 			f.Clock.Move(time.Hour)
 			ctx := auth.With(t.Context(), auth.Caller{Node: res.NodeID, Until: until})

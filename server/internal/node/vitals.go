@@ -47,7 +47,7 @@ func (s *Service) feel(node string, req api.HeartbeatRequest, now time.Time) {
 	}
 	if m := req.Metrics; m != nil {
 		v.sample = &api.Sample{TakenAt: now.UTC(), Node: m.Node, Instances: m.Instances, Omitted: m.Omitted}
-		v.fresh = 2 * cmp.Or(time.Duration(m.IntervalS)*time.Second, api.MetricsPace)
+		v.fresh = 2 * cmp.Or(time.Duration(m.IntervalS)*time.Second, api.MetricsInterval)
 	}
 }
 
@@ -85,7 +85,7 @@ func (s *Service) notice(id string) {
 // says so.
 func (v *vitals) show(n *api.Node, pace time.Duration, now time.Time) {
 	n.ClockSkewS = v.skew
-	if v.health != nil && now.Sub(v.healthAt).Abs() < api.HealthAfter(pace) {
+	if v.health != nil && now.Sub(v.healthAt).Abs() < api.HealthTTL(pace) {
 		n.Health = v.health
 	}
 	if v.sample != nil {

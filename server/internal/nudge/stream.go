@@ -52,7 +52,7 @@ func (s *Streams) Serve(w http.ResponseWriter, r *http.Request, node string, doc
 		return api.Errorf(api.Unavailable, "the server is shutting down")
 	}
 	if s.Life > 0 {
-		defer time.AfterFunc(s.Life-mathrand.N(s.Life/4+1), func() { cancel(farewell(api.StreamAgain)) }).Stop()
+		defer time.AfterFunc(s.Life-mathrand.N(s.Life/4+1), func() { cancel(farewell(api.StreamReconnect)) }).Stop()
 	}
 	s.events.CreateStream(c.stream)
 	defer func() {
@@ -96,7 +96,7 @@ func (s *Streams) Revoke(node string) {
 
 // Run keeps the streams alive until ctx ends, and then ends them.
 func (s *Streams) Run(ctx context.Context) {
-	tick := time.NewTicker(api.Keepalive - api.StreamRest)
+	tick := time.NewTicker(api.Keepalive - api.StreamQuietPeriod)
 	defer tick.Stop()
 	for {
 		select {

@@ -28,7 +28,7 @@ func (a *Authority) NodeCertificate(nodeID, csrPEM string, pin seal.Pin) (text s
 	c, err = issuer.issue(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: nodeID},
 		NotBefore:   now.Add(-api.Backdate),
-		NotAfter:    now.Add(api.CertificateLife),
+		NotAfter:    now.Add(api.CertificateTTL),
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}, now, key)
 	if err != nil {
@@ -46,14 +46,14 @@ func PublicKey(csrPEM string) (ed25519.PublicKey, error) {
 	}
 	csr, err := x509.ParseCertificateRequest(block.Bytes)
 	if err != nil {
-		return nil, api.Errorf(api.CSRInvalid, "csr: the certificate request cannot be read").Because(err)
+		return nil, api.Errorf(api.CSRInvalid, "csr: the certificate request cannot be read").WithCause(err)
 	}
 	key, ok := csr.PublicKey.(ed25519.PublicKey)
 	if !ok {
 		return nil, api.Errorf(api.CSRInvalid, "csr: its key is %s, and must be Ed25519", csr.PublicKeyAlgorithm)
 	}
 	if err := csr.CheckSignature(); err != nil {
-		return nil, api.Errorf(api.CSRInvalid, "csr: its signature is not by its own key").Because(err)
+		return nil, api.Errorf(api.CSRInvalid, "csr: its signature is not by its own key").WithCause(err)
 	}
 	return key, nil
 }

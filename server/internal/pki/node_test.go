@@ -76,7 +76,7 @@ func TestNodeCertificateTakesTheKeyAndNothingElse(t *testing.T) {
 	if !key.Public().(ed25519.PublicKey).Equal(c.PublicKey) || c.Subject.String() != "CN=node_1" {
 		t.Errorf("the subject is %s", c.Subject)
 	}
-	if !c.NotBefore.Equal(start().Add(-api.Backdate)) || !c.NotAfter.Equal(start().Add(api.CertificateLife)) {
+	if !c.NotBefore.Equal(start().Add(-api.Backdate)) || !c.NotAfter.Equal(start().Add(api.CertificateTTL)) {
 		t.Errorf("valid from %v to %v", c.NotBefore, c.NotAfter)
 	}
 	if !slices.Equal(c.ExtKeyUsage, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}) || len(c.UnknownExtKeyUsage) > 0 ||
@@ -177,7 +177,7 @@ func TestCertificatesDoNotPassForOthers(t *testing.T) {
 }
 
 // trusted signs a document as s and opens it with a's pin.
-func trusted(t *testing.T, a *pki.Authority, s seal.Signer, doc api.TrustDocument) (seal.Trusted, error) {
+func trusted(t *testing.T, a *pki.Authority, s seal.Signer, doc api.TrustDocument) (seal.TrustStore, error) {
 	t.Helper()
 	data, err := json.Marshal(doc)
 	if err != nil {
@@ -229,7 +229,7 @@ func TestTrustComesFromThePinAlone(t *testing.T) {
 	} {
 		forged := doc
 		forged.CAs, forged.SigningCertificates = c.cas, c.signing
-		if _, err := trusted(t, a, c.signer, forged); !errors.Is(err, api.SignatureBad) {
+		if _, err := trusted(t, a, c.signer, forged); !errors.Is(err, api.SignatureInvalid) {
 			t.Errorf("%s: want signature_bad, got %v", name, err)
 		}
 	}

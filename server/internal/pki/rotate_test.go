@@ -29,7 +29,7 @@ func document(t *testing.T, a *pki.Authority) api.Envelope {
 }
 
 // joined is what somebody trusts who joins now with a pin.
-func joined(t *testing.T, a *pki.Authority, pin seal.Pin) seal.Trusted {
+func joined(t *testing.T, a *pki.Authority, pin seal.Pin) seal.TrustStore {
 	t.Helper()
 	trusted, _, err := seal.OpenTrust(document(t, a), "", pin)
 	if err != nil {
@@ -81,7 +81,7 @@ func TestRotation(t *testing.T) {
 		if state := a.State(); second == first || state.Generation != 2 || len(state.CAs) != 2 {
 			t.Fatalf("staged, it is %+v", state)
 		}
-		followed, _, err := there.Next(document(t, a), "")
+		followed, _, err := there.Update(document(t, a), "")
 		if err != nil || !slices.Equal(followed.Pins(), []seal.Pin{second, first}) || len(followed.Keys) != 2 {
 			t.Errorf("who was there trusts %+v, %v", followed, err)
 		}
@@ -100,7 +100,7 @@ func TestRotation(t *testing.T) {
 		}
 	}
 	second, middle := a.Pin(), joined(t, a, a.Pin())
-	followed, _, err := there.Next(document(t, a), "")
+	followed, _, err := there.Update(document(t, a), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,13 +112,13 @@ func TestRotation(t *testing.T) {
 		if state := a.State(); a.Pin() != second || state.Generation != 3 || len(state.CAs) != 1 || len(contents(t, dir)) != 3 {
 			t.Errorf("finished, it is %+v", state)
 		}
-		for name, trusted := range map[string]seal.Trusted{"who was there": followed, "who joined in the middle": middle} {
-			last, _, err := trusted.Next(document(t, a), "")
+		for name, trusted := range map[string]seal.TrustStore{"who was there": followed, "who joined in the middle": middle} {
+			last, _, err := trusted.Update(document(t, a), "")
 			if err != nil || !slices.Equal(last.Pins(), []seal.Pin{second}) || len(last.Keys) != 1 {
 				t.Errorf("%s trusts %+v, %v", name, last, err)
 			}
 		}
-		if _, _, err := there.Next(document(t, a), ""); !errors.Is(err, api.SignatureBad) {
+		if _, _, err := there.Update(document(t, a), ""); !errors.Is(err, api.SignatureInvalid) {
 			t.Errorf("who missed it follows: %v", err)
 		}
 		if err := errors.Join(connects(t, a, second), connects(t, a, first, second)); err != nil {
@@ -154,9 +154,9 @@ func TestStolenSigningKeyBringsNoCA(t *testing.T) {
 			t.Fatal(err)
 		}
 		e := a.Signer().Sign(seal.TagTrust, "", 1, data)
-		for _, follow := range []func() (seal.Trusted, api.TrustDocument, error){
-			func() (seal.Trusted, api.TrustDocument, error) { return there.Next(e, "") },
-			func() (seal.Trusted, api.TrustDocument, error) { return seal.OpenTrust(e, "", a.Pin()) },
+		for _, follow := range []func() (seal.TrustStore, api.TrustDocument, error){
+			func() (seal.TrustStore, api.TrustDocument, error) { return there.Update(e, "") },
+			func() (seal.TrustStore, api.TrustDocument, error) { return seal.OpenTrust(e, "", a.Pin()) },
 		} {
 			if got, _, err := follow(); err != nil || !slices.Equal(got.Pins(), there.Pins()) || len(got.Keys) != 1 {
 				t.Errorf("vouched for by %s: it trusts %v, %v", name, got.Pins(), err)

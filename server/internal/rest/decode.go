@@ -75,7 +75,7 @@ func readBody(w http.ResponseWriter, r *http.Request) (data []byte, err error) {
 	case "gzip":
 		inflated, err := gzip.NewReader(body)
 		if err != nil {
-			return nil, api.Errorf(api.Invalid, "the body is not gzip").Because(err)
+			return nil, api.Errorf(api.Invalid, "the body is not gzip").WithCause(err)
 		}
 		body = inflated
 	default:
@@ -87,7 +87,7 @@ func readBody(w http.ResponseWriter, r *http.Request) (data []byte, err error) {
 	case tooLarge || len(data) > api.MaxBody:
 		return nil, api.Errorf(api.TooLarge, "the body is larger than %d bytes", api.MaxBody)
 	case err != nil:
-		return nil, api.Errorf(api.Invalid, "the body could not be read to its end").Because(err)
+		return nil, api.Errorf(api.Invalid, "the body could not be read to its end").WithCause(err)
 	}
 	return data, nil
 }
@@ -125,10 +125,10 @@ func explain(err error) error {
 		return e
 	}
 	if m := unknownField.FindStringSubmatch(err.Error()); m != nil {
-		return api.Errorf(api.Invalid, "this call has no member %s", m[1]).Because(err)
+		return api.Errorf(api.Invalid, "this call has no member %s", m[1]).WithCause(err)
 	}
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && e.Field != "" {
-		return api.Errorf(api.Invalid, "%s: a JSON %s does not fit there", e.Field, e.Value).Because(err)
+		return api.Errorf(api.Invalid, "%s: a JSON %s does not fit there", e.Field, e.Value).WithCause(err)
 	}
-	return api.Errorf(api.Invalid, "the body is not the JSON this call takes").Because(err)
+	return api.Errorf(api.Invalid, "the body is not the JSON this call takes").WithCause(err)
 }

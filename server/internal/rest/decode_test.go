@@ -323,7 +323,7 @@ func TestEveryProblemIsExplained(t *testing.T) {
 		text, err := io.ReadAll(r.Body)
 		r.Body.Close()
 		if err != nil || r.StatusCode != 200 || !strings.HasPrefix(r.Header.Get("Content-Type"), "text/plain") ||
-			!strings.HasPrefix(string(text), string(code)+" (") || !strings.Contains(string(text), code.Meaning()) {
+			!strings.HasPrefix(string(text), string(code)+" (") || !strings.Contains(string(text), code.Description()) {
 			t.Errorf("%s: %d, %s, %v", code, r.StatusCode, text, err)
 		}
 	}

@@ -8,12 +8,12 @@ import (
 )
 
 // doing is what an agent does, in words.
-func doing(t api.Then) string {
-	return map[api.Then]string{
-		api.ThenRetry:  "retries with backoff",
-		api.ThenGiveUp: "gives up this request",
-		api.ThenSlow:   "slows down to once in five minutes",
-		api.ThenStop:   "stops and forgets what it holds",
+func doing(t api.Action) string {
+	return map[api.Action]string{
+		api.ActionRetry:       "retries with backoff",
+		api.ActionGiveUp:      "gives up this request",
+		api.ActionRetrySlowly: "slows down to once in five minutes",
+		api.ActionStop:        "stops and forgets what it holds",
 	}[t]
 }
 
@@ -22,11 +22,11 @@ func doing(t api.Then) string {
 func BindProblemDocs(r *Router) {
 	r.MethodFunc(http.MethodGet, "/problems/{code}", func(w http.ResponseWriter, r *http.Request) {
 		code := api.Code(r.PathValue("code"))
-		if code.Meaning() == "" {
+		if code.Description() == "" {
 			WriteError(w, r, api.Errorf(api.NotFound, "there is no problem %q", code))
 			return
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		fmt.Fprintf(w, "%s (%d %s)\n\n%s\nAn agent: %s.\n", code, code.Status(), http.StatusText(code.Status()), code.Meaning(), doing(code.Then()))
+		fmt.Fprintf(w, "%s (%d %s)\n\n%s\nAn agent: %s.\n", code, code.Status(), http.StatusText(code.Status()), code.Description(), doing(code.Action()))
 	})
 }

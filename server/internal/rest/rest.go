@@ -39,7 +39,7 @@ type Router struct {
 }
 
 // Guard makes what stands before a call, by what the call is.
-type Guard func(api.Description) func(http.Handler) http.Handler
+type Guard func(api.EndpointInfo) func(http.Handler) http.Handler
 
 // Once has calls that carry an Idempotency-Key answered once; caller says who
 // calls.
@@ -85,7 +85,7 @@ func (r *Router) Guarded(guard Guard, do func(*Router)) {
 }
 
 // handle takes a call behind its guard.
-func (r *Router) handle(call api.Description, do http.HandlerFunc) {
+func (r *Router) handle(call api.EndpointInfo, do http.HandlerFunc) {
 	if r.guard == nil {
 		r.MethodFunc(call.Method, call.Path, do)
 		return
@@ -162,7 +162,7 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, q *http.Request) {
 
 // BindRaw answers e with do, which writes its answer itself, or returns an error
 // before it has begun to.
-func BindRaw(r *Router, e api.Raw, do func(http.ResponseWriter, *http.Request) error) {
+func BindRaw(r *Router, e api.RawEndpoint, do func(http.ResponseWriter, *http.Request) error) {
 	known := e.QueryParams()
 	r.handle(e.Describe(), func(w http.ResponseWriter, q *http.Request) {
 		err := checkQuery(q, r.strict, known)
@@ -260,7 +260,7 @@ func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	case http.StatusUnsupportedMediaType:
 		w.Header().Set("Accept-Encoding", "gzip")
 	}
-	if e.Versions != nil && r.ProtoMajor == 1 { // over HTTP/2 these two are a protocol error
+	if e.VersionMismatch != nil && r.ProtoMajor == 1 { // over HTTP/2 these two are a protocol error
 		w.Header().Set("Upgrade", "beckon/"+strconv.Itoa(e.SupportedMax))
 		w.Header().Set("Connection", "Upgrade")
 	}

@@ -24,7 +24,7 @@ func protocol(next http.Handler) http.Handler {
 }
 
 type listRequest struct {
-	api.Cursor
+	api.PageRequest
 	App string `path:"app" json:"-"`
 }
 
@@ -39,7 +39,7 @@ type document struct {
 func (document) ETag() string { return `"7"` }
 
 type sendRequest struct {
-	api.Write
+	api.WriteOptions
 	Kind string `json:"kind"`
 }
 
@@ -80,7 +80,7 @@ func TestParametersArriveAsTheyWereSent(t *testing.T) {
 		})
 	})
 	for _, app := range []string{"web", "100%", "a/b", "%25", "{app}", "a b?c=d"} {
-		want := listRequest{Cursor: api.Cursor{Limit: 5, After: "x&y"}, App: app}
+		want := listRequest{PageRequest: api.PageRequest{Limit: 5, After: "x&y"}, App: app}
 		page, err := client.Call(t.Context(), c, list, want)
 		if err != nil || got != want || page.Next != "there is more" {
 			t.Errorf("%q: got %+v, %+v, %v", app, got, page, err)
@@ -93,7 +93,7 @@ func TestStatusHeadersAndETag(t *testing.T) {
 		Bind(r, get, func(context.Context, documentRequest) (document, error) { return document{7}, nil })
 		Bind(r, remove, func(context.Context, struct{}) (struct{}, error) { return struct{}{}, nil })
 		Bind(r, send, func(_ context.Context, req sendRequest) (sendResponse, error) {
-			return sendResponse{ID: req.Kind + " " + req.Key, done: req.Wait == 30}, nil
+			return sendResponse{ID: req.Kind + " " + req.IdempotencyKey, done: req.Wait == 30}, nil
 		})
 	})
 	if d, err := client.Call(t.Context(), c, get, documentRequest{}); err != nil || d.Version != 7 {
@@ -105,7 +105,7 @@ func TestStatusHeadersAndETag(t *testing.T) {
 	if _, err := client.Call(t.Context(), c, remove, struct{}{}); err != nil {
 		t.Error(err)
 	}
-	res, err := client.Call(t.Context(), c, send, sendRequest{api.Write{Key: "k1", Wait: 30}, "stop"})
+	res, err := client.Call(t.Context(), c, send, sendRequest{api.WriteOptions{IdempotencyKey: "k1", Wait: 30}, "stop"})
 	if err != nil || res.ID != "stop k1" {
 		t.Errorf("got %+v, %v", res, err)
 	}
@@ -122,7 +122,7 @@ func TestRefusalsHaveCodes(t *testing.T) {
 		Bind(r, send, func(context.Context, sendRequest) (sendResponse, error) { return sendResponse{}, nil })
 		Bind(r, list, func(context.Context, listRequest) (res api.Page[listRequest], err error) { return res, nil })
 		Bind(r, refuse, func(context.Context, struct{}) (struct{}, error) {
-			return struct{}{}, api.Errorf(api.NodeRevoked, "join again").Because(errors.New("a secret"))
+			return struct{}{}, api.Errorf(api.NodeRevoked, "join again").WithCause(errors.New("a secret"))
 		})
 		r.Get("/page", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>", http.StatusForbidden) })
 	})

@@ -53,18 +53,18 @@ func TestRekey(t *testing.T) {
 	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
 		path := keyed(t, f)
 		a := f.Join(t, "web")
-		here := &api.Places{Nodes: []string{"web"}}
+		here := &api.NodeSelector{Nodes: []string{"web"}}
 		old := map[string]string{}
 		for i := range 30 { // more than one transaction takes
 			old[fmt.Sprint("V", i)] = fmt.Sprint(i)
 		}
-		set(t, f, api.SetSecretRequest{Secret: "old", Values: old, Places: here})
+		set(t, f, api.SetSecretRequest{Secret: "old", Values: old, NodeSelector: here})
 		before := inFile(t, path)
 		var wg sync.WaitGroup
 		for i := range 3 {
 			wg.Go(func() {
 				for j := range 3 {
-					_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: fmt.Sprint("new-", i), Values: map[string]string{"V": fmt.Sprint(j)}, Places: here})
+					_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: fmt.Sprint("new-", i), Values: map[string]string{"V": fmt.Sprint(j)}, NodeSelector: here})
 					if err != nil {
 						t.Error(err)
 					}
@@ -96,7 +96,7 @@ func TestRekeyIsCutOff(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	path := keyed(t, f)
 	a := f.Join(t, "web")
-	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1", "B": "2"}, Places: &api.Places{Nodes: []string{"web"}}})
+	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1", "B": "2"}, NodeSelector: &api.NodeSelector{Nodes: []string{"web"}}})
 	old := inFile(t, path)[0]
 	if _, err := f.Secrets.Rekey(t.Context(), api.RekeySecretsRequest{}); err != nil {
 		t.Fatal(err)
@@ -153,7 +153,7 @@ func TestValuesStayWhereTheyAre(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "one", "B": "two"}, Places: &api.Places{Nodes: []string{"web"}}})
+	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "one", "B": "two"}, NodeSelector: &api.NodeSelector{Nodes: []string{"web"}}})
 	for what, damage := range map[string]string{
 		"another's place": `UPDATE secret_values SET sealed = (SELECT sealed FROM secret_values WHERE name = 'A') WHERE name = 'B'`,
 		"another version": `UPDATE secret_values SET version = 7 WHERE name = 'A'`,

@@ -32,7 +32,7 @@ func (s *Service) Read(ctx context.Context, req api.SecretReadsRequest) (res api
 	return res, s.Store.Update(ctx, func(tx *store.Tx) error {
 		told := map[[2]string]bool{}
 		for _, r := range req.Reads {
-			if who := [2]string{r.Set, r.User}; r.Refused && !told[who] {
+			if who := [2]string{r.Set, r.User}; r.Denied && !told[who] {
 				told[who] = true
 				if err := tellOfRefusal(tx, caller.Node, r); err != nil {
 					return err
@@ -41,7 +41,7 @@ func (s *Service) Read(ctx context.Context, req api.SecretReadsRequest) (res api
 			_, err := tx.Exec(`
 				INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, refused, received_at)
 				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9) ON CONFLICT DO NOTHING`,
-				caller.Node, r.ID, r.Set, r.Version, r.User, r.Command, tx.Past(r.At), r.Refused, tx.Now.UnixMilli())
+				caller.Node, r.ID, r.Set, r.Version, r.User, r.Command, tx.Past(r.At), r.Denied, tx.Now.UnixMilli())
 			if err != nil {
 				return fmt.Errorf("store read: %w", err)
 			}
@@ -87,7 +87,7 @@ func reads(tx *store.Tx, s set) ([]api.NodeSecretRead, error) {
 	}
 	return store.Collect(rows, func(row store.Scanner) (r api.NodeSecretRead, err error) {
 		var at int64
-		err = row.Scan(&r.NodeID, &r.Node, &r.ID, &r.Set, &r.Version, &r.User, &r.Command, &at, &r.Refused)
+		err = row.Scan(&r.NodeID, &r.Node, &r.ID, &r.Set, &r.Version, &r.User, &r.Command, &at, &r.Denied)
 		r.At = time.UnixMilli(at).UTC()
 		return r, err
 	})

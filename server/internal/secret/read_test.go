@@ -50,7 +50,7 @@ func TestReads(t *testing.T) {
 			}
 		}
 		refusal := func(id string) api.SecretRead {
-			return api.SecretRead{ID: id, Set: "db", User: "www", Command: "sh", At: f.Clock.Now(), Refused: true}
+			return api.SecretRead{ID: id, Set: "db", User: "www", Command: "sh", At: f.Clock.Now(), Denied: true}
 		}
 		post(a, refusal("e1.1.r1.2"), refusal("e1.1.r1.3"))
 		told(1)
@@ -65,7 +65,7 @@ func TestReads(t *testing.T) {
 		if n := f.Count(t, `FROM secret_reads WHERE NOT refused`); n != 3 {
 			t.Errorf("%d reads are left beside them", n)
 		}
-		if got := shown(); len(got) != 50 || !got[0].Refused {
+		if got := shown(); len(got) != 50 || !got[0].Denied {
 			t.Errorf("shown are %d", len(got))
 		}
 		f.Clock.Move(time.Hour)

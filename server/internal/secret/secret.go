@@ -37,7 +37,7 @@ type Service struct {
 type set struct {
 	id, name, asUser string
 	version          int64
-	places           api.Places // whose nodes may have it by themselves
+	places           api.NodeSelector // whose nodes may have it by themselves
 	created, updated int64
 	bytes            int64 // that its values take in an answer
 }
@@ -68,7 +68,7 @@ func list(tx *store.Tx, where string, args ...any) ([]set, error) {
 func find(tx *store.Tx, ref string) (set, error) {
 	all, err := list(tx, `WHERE s.id = $1 OR s.name = $1`, ref)
 	if err == nil && len(all) == 0 {
-		err = api.Errorf(api.NotFound, "there is no secret set %q; make it with `beckon secret set`", api.Cut(ref, 40))
+		err = api.Errorf(api.NotFound, "there is no secret set %q; make it with `beckon secret set`", api.Truncate(ref, 40))
 	}
 	if err != nil {
 		return set{}, err
@@ -82,7 +82,7 @@ func (s set) show(tx *store.Tx) (shown api.Secret, err error) {
 		ID: s.id, Name: s.name, Version: s.version, AsUser: s.asUser,
 		CreatedAt: *store.Time(s.created), UpdatedAt: *store.Time(s.updated),
 	}
-	if shown.Places, err = node.Named(tx, s.places); err != nil {
+	if shown.NodeSelector, err = node.Named(tx, s.places); err != nil {
 		return shown, err
 	}
 	rows, err := tx.Query(`SELECT name, version, size_bytes FROM secret_values WHERE secret_id = $1 ORDER BY name`, s.id)
@@ -116,13 +116,13 @@ func (s *Service) List(ctx context.Context, req api.ListSecretsRequest) (page ap
 }
 
 // Get is api.GetSecret.
-func (s *Service) Get(ctx context.Context, req api.SecretRequest) (use api.SecretUse, err error) {
+func (s *Service) Get(ctx context.Context, req api.SecretRequest) (use api.SecretDetails, err error) {
 	err = s.Store.View(ctx, func(tx *store.Tx) error {
 		one, err := find(tx, req.Secret)
 		if err != nil {
 			return err
 		}
-		use = api.SecretUse{GivenTo: []string{}, Apps: []string{}}
+		use = api.SecretDetails{AssignedNodes: []string{}, Apps: []string{}}
 		if use.Secret, err = one.show(tx); err != nil {
 			return err
 		}
@@ -134,8 +134,8 @@ func (s *Service) Get(ctx context.Context, req api.SecretRequest) (use api.Secre
 			if !n.In(one.places) {
 				continue
 			}
-			if use.GivenCount++; use.GivenCount <= api.MaxPage {
-				use.GivenTo = append(use.GivenTo, n.Name)
+			if use.AssignedCount++; use.AssignedCount <= api.MaxPage {
+				use.AssignedNodes = append(use.AssignedNodes, n.Name)
 			}
 		}
 		takers, err := s.Takers(tx, one.name)

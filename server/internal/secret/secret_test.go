@@ -53,11 +53,11 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 			}
 		}
 
-		hard := "two\nlines, \"quotes\", <tags> & a ü\t" + strings.Repeat("x", api.MaxSecret-40)
+		hard := "two\nlines, \"quotes\", <tags> & a ü\t" + strings.Repeat("x", api.MaxSecretValueBytes-40)
 		changes("a new set", func() {
 			res := set(t, f, api.SetSecretRequest{
 				Secret: "db", Values: map[string]string{"USER": "shop", "KEY": hard},
-				Places: &api.Places{Nodes: []string{"named"}, Labels: api.Labels{"site": "lab"}},
+				NodeSelector: &api.NodeSelector{Nodes: []string{"named"}, Labels: api.Labels{"site": "lab"}},
 			})
 			if !res.Created || res.Version != 1 || !reflect.DeepEqual(res.Nodes, []string{"named"}) || len(res.Values) != 2 {
 				t.Errorf("it is %+v", res)
@@ -78,7 +78,7 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 			t.Errorf("it is %+v", sets["db"])
 		}
 		changes("another place", func() {
-			set(t, f, api.SetSecretRequest{Secret: "db", Places: &api.Places{Nodes: []string{other.ID, "named"}}})
+			set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: &api.NodeSelector{Nodes: []string{other.ID, "named"}}})
 		}, lab, named, other)
 		has(lab, nil)
 		has(other, map[string]string{"USER": "till"})
@@ -97,14 +97,14 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 func TestSecretsAfterARestore(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	here := &api.Places{Nodes: []string{"web"}}
-	set(t, f, api.SetSecretRequest{Secret: "db", Places: here})
+	here := &api.NodeSelector{Nodes: []string{"web"}}
+	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: here})
 	f.Clock.Move(time.Second)
-	set(t, f, api.SetSecretRequest{Secret: "db", Places: here})
+	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: here})
 	_, seen, seq := got(t, a, 0)
 	f.Do(t, `UPDATE nodes SET secrets_cursor = 0`) // as the backup has it
 	f.Clock.Move(time.Second)
-	set(t, f, api.SetSecretRequest{Secret: "db", Places: here})
+	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: here})
 	if now := cursor(t, a); now <= seen {
 		t.Errorf("the cursor is %d after %d", now, seen)
 	}
@@ -118,7 +118,7 @@ func TestSecretsAfterARestore(t *testing.T) {
 func TestSecretsAreKeptFromOthers(t *testing.T) {
 	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
 		gone, mute := f.Join(t, "gone"), f.JoinAs(t, api.CreateJoinTokenRequest{Name: "mute", Labels: api.Labels{"a": "b"}}, api.JoinRequest{EncryptionKey: []byte{}})
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}, Places: &api.Places{Nodes: []string{"gone"}, Labels: api.Labels{"a": "b"}}})
+		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}, NodeSelector: &api.NodeSelector{Nodes: []string{"gone"}, Labels: api.Labels{"a": "b"}}})
 		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "gone"}); err != nil {
 			t.Fatal(err)
 		}
@@ -132,7 +132,7 @@ func TestSecretsAreKeptFromOthers(t *testing.T) {
 		_, err := f.Secrets.Fetch(mute.Context(t.Context()), api.DocumentRequest{})
 		servertest.WantCode(t, "no key to seal to", err, api.CannotSeal)
 		for name, code := range map[string]api.Code{"mute": api.CannotSeal, gone.ID: api.NodeInactive, "nobody": api.NotFound} {
-			_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "x", Places: &api.Places{Nodes: []string{name}}})
+			_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "x", NodeSelector: &api.NodeSelector{Nodes: []string{name}}})
 			servertest.WantCode(t, "a set for "+name, err, code)
 		}
 		if n := f.Count(t, `FROM secrets`); n != 1 {
@@ -146,7 +146,7 @@ func TestSecretsAreKeptFromOthers(t *testing.T) {
 func TestSealedToTheKeyInUse(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}, Places: &api.Places{Nodes: []string{"web"}}})
+	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}, NodeSelector: &api.NodeSelector{Nodes: []string{"web"}}})
 	renewed := renew(t, a)
 	for what, agent := range map[string]*servertest.Agent{"the old": a, "the new": renewed} {
 		if sets, _, _ := got(t, agent, 0); sets["db"].Values["A"] != "1" {
@@ -171,12 +171,12 @@ func TestSealedToTheKeyInUse(t *testing.T) {
 func TestSecretsTooLarge(t *testing.T) {
 	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		here := &api.Places{Nodes: []string{"web"}}
+		here := &api.NodeSelector{Nodes: []string{"web"}}
 		half := map[string]string{}
 		for _, name := range strings.Split("ABCDEF", "") {
 			half[name] = base64.StdEncoding.EncodeToString(make([]byte, 45<<10))
 		}
-		set(t, f, api.SetSecretRequest{Secret: "one", Values: half, Places: here})
+		set(t, f, api.SetSecretRequest{Secret: "one", Values: half, NodeSelector: here})
 		set(t, f, api.SetSecretRequest{Secret: "two", Values: half})
 		refused := func(what string, err error) {
 			t.Helper()
@@ -185,11 +185,11 @@ func TestSecretsTooLarge(t *testing.T) {
 				t.Errorf("%s: the limit is not in %q", what, err)
 			}
 		}
-		_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "two", Places: here})
+		_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "two", NodeSelector: here})
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "three", Values: half, Places: here})
+		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "three", Values: half, NodeSelector: here})
 		refused("a third for the node", err)
 		if sets, _, _ := got(t, a, 0); len(sets) != 2 || !maps.Equal(sets["two"].Values, half) {
 			t.Errorf("the node has %d sets", len(sets))
@@ -203,7 +203,7 @@ func TestSecretsTooLarge(t *testing.T) {
 		for name, value := range half {
 			more["MORE_"+name] = value
 		}
-		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "two", Values: more, Places: &api.Places{}})
+		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "two", Values: more, NodeSelector: &api.NodeSelector{}})
 		refused("more for the app", err)
 		put.Secrets = append(put.Secrets, "three")
 		_, err = f.Apps.Put(t.Context(), put)

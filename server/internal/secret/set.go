@@ -36,7 +36,7 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 		if err != nil {
 			return err
 		}
-		if err := reachable(tx, nodes, req.Places, after); err != nil {
+		if err := reachable(tx, nodes, req.NodeSelector, after); err != nil {
 			return err
 		}
 		if err := s.fits(tx, nodes, before, after); err != nil {
@@ -76,9 +76,9 @@ func (s *Service) change(tx *store.Tx, of set, req api.SetSecretRequest) error {
 	if req.AsUser != nil {
 		asUser = *req.AsUser
 	}
-	if req.Places != nil {
+	if req.NodeSelector != nil {
 		var err error
-		if places, err = node.Locate(tx, *req.Places); err != nil {
+		if places, err = node.Locate(tx, *req.NodeSelector); err != nil {
 			return err
 		}
 	}
@@ -93,7 +93,7 @@ func (s *Service) change(tx *store.Tx, of set, req api.SetSecretRequest) error {
 			return fmt.Errorf("take value away: %w", err)
 		}
 		if !there {
-			return api.Errorf(api.Invalid, "unset: secret set %s has no value %q; nothing was changed", of.name, api.Cut(name, 128))
+			return api.Errorf(api.Invalid, "unset: secret set %s has no value %q; nothing was changed", of.name, api.Truncate(name, 128))
 		}
 	}
 	return s.keep(tx, of, version, req.Values)
@@ -128,7 +128,7 @@ func (s *Service) keep(tx *store.Tx, of set, version int64, values map[string]st
 }
 
 // reachable refuses to name a node for which nothing can be sealed.
-func reachable(tx *store.Tx, nodes []node.Row, asked *api.Places, after set) error {
+func reachable(tx *store.Tx, nodes []node.Row, asked *api.NodeSelector, after set) error {
 	if asked == nil {
 		return nil
 	}
@@ -250,8 +250,8 @@ func room(whose string, sets []set) error {
 	for _, one := range sets {
 		size += one.size()
 	}
-	if size > api.MaxSecrets {
-		return api.Errorf(api.SecretsTooLarge, "the secret sets of %s would have %d bytes, and %d is the most that fit into one answer", whose, size, api.MaxSecrets)
+	if size > api.MaxSecretSetsBytes {
+		return api.Errorf(api.SecretsTooLarge, "the secret sets of %s would have %d bytes, and %d is the most that fit into one answer", whose, size, api.MaxSecretSetsBytes)
 	}
 	return nil
 }

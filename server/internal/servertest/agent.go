@@ -20,7 +20,7 @@ import (
 type Agent struct {
 	*Fleet
 	ID, Name string
-	Instance api.Instance
+	Instance api.AgentSession
 	Key      ed25519.PrivateKey // its identity; what is sealed to the node is for seal.SealingKey of it
 }
 
@@ -73,7 +73,7 @@ func (f *Fleet) JoinAs(t testing.TB, token api.CreateJoinTokenRequest, req api.J
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Agent{f, res.NodeID, res.Name, api.Instance{Epoch: "e1", Starts: 1, Random: "r1"}, key}
+	return &Agent{f, res.NodeID, res.Name, api.AgentSession{Epoch: "e1", Starts: 1, Random: "r1"}, key}
 }
 
 // code is what the agents that Await makes show. They join with a key of zeros,
@@ -100,7 +100,7 @@ func (f *Fleet) Await(t testing.TB, token api.CreateJoinTokenRequest, req api.Jo
 	if err != nil || res.Status != api.StatusAwaiting {
 		t.Fatalf("the node is %s, %v", res.Status, err)
 	}
-	return &Agent{f, res.NodeID, res.Name, api.Instance{Epoch: "e1", Starts: 1, Random: "r1"}, key}
+	return &Agent{f, res.NodeID, res.Name, api.AgentSession{Epoch: "e1", Starts: 1, Random: "r1"}, key}
 }
 
 // Approve approves a node that Await made.
@@ -124,7 +124,7 @@ func (f *Fleet) Check(t testing.TB, node string) error {
 
 // As is the same node, spoken for by another process.
 func (a *Agent) As(epoch string, starts int64, random string) *Agent {
-	return &Agent{a.Fleet, a.ID, a.Name, api.Instance{Epoch: epoch, Starts: starts, Random: random}, a.Key}
+	return &Agent{a.Fleet, a.ID, a.Name, api.AgentSession{Epoch: epoch, Starts: starts, Random: random}, a.Key}
 }
 
 // On is the same agent, calling another server.
@@ -162,7 +162,7 @@ func (a *Agent) Try(t testing.TB, what api.HeartbeatRequest) (res api.HeartbeatR
 // in once the earlier one was silent for long enough.
 func (a *Agent) LoseJournal(t testing.TB) *Agent {
 	t.Helper()
-	a.Clock.Move(api.OfflineAfter(api.HeartbeatPace))
+	a.Clock.Move(api.OfflineAfter(api.HeartbeatInterval))
 	next := a.As("e2", 1, "r2")
 	next.Beat(t, api.HeartbeatRequest{})
 	return next

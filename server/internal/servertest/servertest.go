@@ -118,7 +118,7 @@ func wire(clock *Clock, st *store.Store, authority *pki.Authority, keys *secret.
 	f := &Fleet{Clock: clock, Store: st, Authority: authority, Hub: nudge.NewHub(), Events: &event.Service{Store: st, Log: log}}
 	f.Nodes = &node.Service{
 		Store: st, Hub: f.Hub, Authority: authority, Clock: clock.Now, Log: log,
-		Pace: api.HeartbeatPace, Protocol: api.Supported, AgentURL: "https://server:8443",
+		Pace: api.HeartbeatInterval, Protocol: api.Supported, AgentURL: "https://server:8443",
 	}
 	f.Commands = &command.Service{Store: st, Hub: f.Hub, Signer: authority.Signer, Waiting: f.Nodes.Waiting}
 	f.Secrets = &secret.Service{Store: st, Hub: f.Hub, Keys: keys, Signer: authority.Signer, Clock: clock.Now, Takers: app.Takers}

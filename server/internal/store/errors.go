@@ -53,11 +53,11 @@ func Failing(err error) bool {
 func trouble(err error) error {
 	switch {
 	case Full(err):
-		return api.Errorf(api.StorageFull, "the server's disk is full: nothing was changed, and nothing can be until there is space again").Because(err)
+		return api.Errorf(api.StorageFull, "the server's disk is full: nothing was changed, and nothing can be until there is space again").WithCause(err)
 	case Busy(err):
-		return api.Errorf(api.Unavailable, "the server's database cannot be reached now; try again").Because(err)
+		return api.Errorf(api.Unavailable, "the server's database cannot be reached now; try again").WithCause(err)
 	case Failing(err):
-		return api.Errorf(api.Unavailable, "the server's disk is read-only or fails: its log says more, and once it is mended the server goes on by itself").Because(err)
+		return api.Errorf(api.Unavailable, "the server's disk is read-only or fails: its log says more, and once it is mended the server goes on by itself").WithCause(err)
 	}
 	return err
 }

@@ -74,7 +74,7 @@ func checkServer(c *urfave.Context) error {
 		if err == nil {
 			fmt.Fprintf(cmdline.InfoWriter(c),
 				"revoked the test nodes (conformance-*); the server deletes them after %d days\n",
-				api.TombstoneLife/(24*time.Hour))
+				api.TombstoneTTL/(24*time.Hour))
 		}
 		return err
 	})
