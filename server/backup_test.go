@@ -50,13 +50,13 @@ func TestBackupUnderLoad(t *testing.T) {
 			for n := 0; ctx.Err() == nil; n++ {
 				var token api.CreatedJoinToken
 				c.operate("POST", "/api/v1/join-tokens", `{}`).into(t, 201, &token)
-				stored, err := c.files.Put(t.Context(), strings.NewReader(fmt.Sprint("archive ", writer, n)), "")
+				stored, err := c.svc.Files.Put(t.Context(), strings.NewReader(fmt.Sprint("archive ", writer, n)), "")
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				if n%2 == 0 { // some go while a backup is under way
-					if _, err := c.files.Delete(t.Context(), api.DeleteFileRequest{ID: stored.ID}); err != nil {
+					if _, err := c.svc.Files.Delete(t.Context(), api.DeleteFileRequest{ID: stored.ID}); err != nil {
 						t.Error(err)
 					}
 				}
@@ -286,7 +286,7 @@ func gzipped(t *testing.T, name string) []byte {
 func TestRestoreReplaces(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
-	if _, err := c.files.Put(t.Context(), strings.NewReader(archive), ""); err != nil {
+	if _, err := c.svc.Files.Put(t.Context(), strings.NewReader(archive), ""); err != nil {
 		t.Fatal(err)
 	}
 	backup := backedUp(t, c.cfg, "")
@@ -342,7 +342,7 @@ func TestRestoreWithAnAudit(t *testing.T) {
 	backup := backedUp(t, c.cfg, "")
 	c.operate("POST", "/api/v1/nodes/web-1/revoke", `{}`).into(t, 200, new(api.Node))
 	var export bytes.Buffer
-	if err := c.audit.Export(t.Context(), &export); err != nil {
+	if err := c.svc.Audit.Export(t.Context(), &export); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "audit")

@@ -51,8 +51,8 @@ func used(t *testing.T) string {
 	}
 	defer s.Close()
 	_, err = s.FirstToken(t.Context())
-	_, putErr := s.files.Put(t.Context(), strings.NewReader(archive), "")
-	_, setErr := s.secrets.Set(t.Context(), api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "a secret"}})
+	_, putErr := s.svc.Files.Put(t.Context(), strings.NewReader(archive), "")
+	_, setErr := s.svc.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "a secret"}})
 	if err := errors.Join(err, putErr, setErr); err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func starts(t *testing.T, what, dir string) (pin string) {
 	if token, err := s.FirstToken(t.Context()); token != "" || err != nil {
 		t.Errorf("%s: it has forgotten its operators: %v", what, err)
 	}
-	again, err := s.files.Put(t.Context(), strings.NewReader(archive), "")
+	again, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), "")
 	if text, readErr := os.ReadFile(filepath.Join(dir, archiveFile)); again.Created || string(text) != archive || errors.Join(err, readErr) != nil {
 		t.Errorf("%s: sent again, the archive is %+v, %q, %v", what, again, text, errors.Join(err, readErr))
 	}

@@ -23,10 +23,10 @@ func (s *Server) putFile(w http.ResponseWriter, r *http.Request) error {
 		return api.Errorf(api.Invalid, "a file is kept as it is sent: leave Content-Encoding out, a tar.gz is fine as it is")
 	case r.Header.Get("Content-Range") != "":
 		return api.Errorf(api.Invalid, "an upload is one whole: leave Content-Range out, and after a failure send all of it again")
-	case r.ContentLength > s.files.Limit():
-		return api.Errorf(api.TooLarge, "the file has %d bytes, and %d is the most", r.ContentLength, s.files.Limit())
+	case r.ContentLength > s.svc.Files.Limit():
+		return api.Errorf(api.TooLarge, "the file has %d bytes, and %d is the most", r.ContentLength, s.svc.Files.Limit())
 	}
-	res, err := s.files.Put(r.Context(), rest.UploadBody(w, r, s.files.Limit()), want)
+	res, err := s.svc.Files.Put(r.Context(), rest.UploadBody(w, r, s.svc.Files.Limit()), want)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (s *Server) getFile(w http.ResponseWriter, r *http.Request) error {
 	if err := rest.DecodeParams(r, &req); err != nil {
 		return err
 	}
-	f, content, err := s.files.Open(r.Context(), auth.From(r.Context()).Node, req.ID)
+	f, content, err := s.svc.Files.Open(r.Context(), auth.From(r.Context()).Node, req.ID)
 	if err != nil {
 		return err
 	}

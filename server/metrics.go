@@ -75,7 +75,7 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) measureSelf(found *metric.Snapshot) {
 	found.Add(metric.BuildInfo, 1, s.cfg.Version)
 	found.AddTime(metric.CAExpires, &s.authority.CAs()[0].NotAfter)
-	found.Add(metric.Streams, float64(s.hub.Streams.Count()))
+	found.Add(metric.Streams, float64(s.svc.Hub.Streams.Count()))
 	done := s.store.Tally()
 	found.Add(metric.Updates, float64(done.Updates))
 	found.Add(metric.UpdateSeconds, done.Took.Seconds())
@@ -92,7 +92,7 @@ func (s *Server) measureSelf(found *metric.Snapshot) {
 
 // measureNodes tells how many nodes there are of each kind, and of each active one how it is.
 func (s *Server) measureNodes(tx *store.Tx, found *metric.Snapshot) error {
-	members, err := s.nodes.Members(tx)
+	members, err := s.svc.Nodes.Members(tx)
 	if err != nil {
 		return err
 	}

@@ -70,7 +70,7 @@ func (s *Server) identify(grace time.Duration) func(http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			caller, err := s.who(r, grace)
 			if err == nil {
-				caller, err = s.nodes.Check(r.Context(), caller)
+				caller, err = s.svc.Nodes.Authorize(r.Context(), caller)
 			}
 			if err != nil {
 				rest.WriteError(w, r, err)
@@ -148,7 +148,7 @@ func described(c auth.Caller, h http.Header) (_ auth.Caller, err error) {
 // hold lets only one process speak for a node.
 func (s *Server) hold(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := s.nodes.Hold(r.Context()); err != nil {
+		if err := s.svc.Heartbeats.AcquireSession(r.Context()); err != nil {
 			rest.WriteError(w, r, err)
 			return
 		}
@@ -161,7 +161,7 @@ func (s *Server) speaks(c auth.Caller) error {
 	if c.Protocol >= served.Min && c.Protocol <= served.Max {
 		return nil
 	}
-	s.nodes.Refused(c)
+	s.svc.Presence.RecordProtocolMismatch(c)
 	upgrade, side := "control-plane", "server"
 	if c.Protocol < served.Min {
 		upgrade, side = "agent", "agent"
@@ -180,7 +180,7 @@ func (s *Server) speaks(c auth.Caller) error {
 func (s *Server) admitOperator(call api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			operator, err := s.operators.Check(r)
+			operator, err := s.svc.Operators.Check(r)
 			ctx := auth.WithOperator(r.Context(), operator)
 			r = r.WithContext(s.audited(ctx, r, call, audit.Act{ActorID: operator.ID, Actor: operator.Name}))
 			if err == nil {
@@ -216,7 +216,7 @@ func (s *Server) whileGood(r *http.Request) (ctx context.Context, end func()) {
 				return
 			case <-tick.C:
 			}
-			if _, err := s.operators.Check(r); errors.Is(err, api.OperatorTokenInvalid) {
+			if _, err := s.svc.Operators.Check(r); errors.Is(err, api.OperatorTokenInvalid) {
 				cancel()
 			}
 		}
@@ -248,13 +248,13 @@ func (s *Server) audited(ctx context.Context, r *http.Request, call api.Endpoint
 	refusing := ctx
 	ctx = rest.WithErrorObserver(ctx, func(e *api.Error) {
 		if e.Code != api.ApprovalRequired { // a question back, with which many joins begin
-			s.audit.Refused(refusing, act, e)
+			s.svc.Audit.Refused(refusing, act, e)
 		}
 	})
 	if call.Method == http.MethodGet {
 		return ctx
 	}
-	return s.audit.Changing(ctx, act)
+	return s.svc.Audit.Changing(ctx, act)
 }
 
 // inPath finds the parameters of a path, as {node}.

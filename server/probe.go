@@ -1,17 +1,13 @@
 package server
 
 import (
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/command"
-	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
-	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/stream"
 )
 
@@ -53,16 +49,4 @@ func (s *Server) pause(r *http.Request, long time.Duration) bool {
 	case <-time.After(long):
 		return true
 	}
-}
-
-// followDiagnostics keeps what a node was asked to find.
-func followDiagnostics(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
-	if to != api.Succeeded || result == nil {
-		return nil
-	}
-	var found api.Diagnosis
-	if json.Unmarshal(result.Output, &found) != nil || found.Validate() != nil {
-		return nil // an agent's nonsense stays with its command
-	}
-	return node.KeepDiagnosis(tx, c.NodeID, found)
 }

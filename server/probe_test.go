@@ -26,7 +26,7 @@ func TestDiagnosis(t *testing.T) {
 		c.send(node, "POST", at, body, nil).refused(t, body[:30], api.Invalid)
 	}
 	for _, output := range []string{`{"findings": [{"check": "dns", "status": "\u001b[2J"}]}`, `[]`} { // there is no tx: nothing is written
-		if err := followDiagnostics(nil, command.Command{NodeID: id}, api.Succeeded, &api.Result{Output: json.RawMessage(output)}); err != nil {
+		if err := (command.DiagnosticsObserver{}).CommandChanged(nil, command.Command{NodeID: id}, api.Succeeded, &api.Result{Output: json.RawMessage(output)}); err != nil {
 			t.Error(err)
 		}
 	}

@@ -60,7 +60,7 @@ func TestAuditBehindProxies(t *testing.T) {
 	c.send(passed, "POST", c.agents+"/agent/v1/join", nobody, nil)
 	c.send(c.client(true, nil), "POST", c.agents+"/agent/v1/join", nobody, http.Header{"X-Forwarded-For": {"203.0.113.8"}})
 	c.send(c.client(true, nil), "POST", c.agents+"/agent/v1/join", nobody, nil)
-	if err := c.audit.Flush(t.Context()); err != nil {
+	if err := c.svc.Audit.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	var page api.Page[api.AuditEntry]

@@ -20,38 +20,38 @@ func (s *Server) agentRoutes() http.Handler {
 	rest.BindProblemDocs(r)
 	documents(r, agentDocument)
 	r.Group(func(r *rest.Router) {
-		rest.Bind(r, api.GetTrust, s.nodes.Trust)
+		rest.Bind(r, api.GetTrust, s.svc.Enroll.Trust)
 	}, s.recognise, s.describe(true))
 	r.Group(func(r *rest.Router) {
-		rest.Bind(r, api.Join, s.nodes.Join)
+		rest.Bind(r, api.Join, s.svc.Enroll.Join)
 	}, s.membership(api.Join.Describe()), s.describe(false), s.sealed)
 	r.Group(func(r *rest.Router) {
-		rest.Bind(r, api.Renew, s.nodes.Renew)
+		rest.Bind(r, api.Renew, s.svc.Enroll.Renew)
 	}, s.identify(api.RenewGrace), s.describe(true))
 	r.Group(func(r *rest.Router) {
-		rest.Bind(r, api.Heartbeat, s.nodes.Heartbeat)
-		rest.Bind(r, api.GetCursors, s.nodes.Cursors)
+		rest.Bind(r, api.Heartbeat, s.svc.Heartbeats.Heartbeat)
+		rest.Bind(r, api.GetCursors, s.svc.Heartbeats.Cursors)
 		rest.BindRaw(r, api.Stream, s.stream)
-		rest.Bind(r, api.GetConfig, s.nodes.Config)
+		rest.Bind(r, api.GetConfig, s.svc.NodeConfig.Config)
 	}, s.identify(0), s.describe(false), s.hold)
 	r.Group(func(r *rest.Router) {
-		rest.Bind(r, api.Leave, s.nodes.Leave) // of a person, beside the process that holds the node
+		rest.Bind(r, api.Leave, s.svc.Enroll.Leave) // of a person, beside the process that holds the node
 	}, s.identify(0), s.membership(api.Leave.Describe()), s.describe(false))
 	r.Group(func(r *rest.Router) {
 		rest.BindRaw(r, api.ProbeStream, s.probe) // likewise
-		rest.Bind(r, api.PostDiagnosis, s.nodes.Diagnosed)
+		rest.Bind(r, api.PostDiagnosis, s.svc.Nodes.PostDiagnosis)
 	}, s.identify(0), s.describe(false))
 	r.Group(func(r *rest.Router) {
-		rest.Bind(r, api.GetSecrets, s.secrets.Fetch)
-		rest.Bind(r, api.PostSecretReads, s.secrets.Read)
-		rest.Bind(r, api.FetchCommands, s.commands.Fetch)
-		rest.Bind(r, api.Ack, s.commands.Ack)
-		rest.Bind(r, api.PostResult, s.commands.Result)
-		rest.Bind(r, api.PostReport, s.apps.Report)
-		rest.Bind(r, api.GetAccess, s.access.Fetch)
-		rest.Bind(r, api.PostAccessLog, s.access.Log)
-		rest.Bind(r, api.ListLogLeases, s.logs.Leases)
-		rest.Bind(r, api.PostLog, s.logs.Post)
+		rest.Bind(r, api.GetSecrets, s.svc.Secrets.Fetch)
+		rest.Bind(r, api.PostSecretReads, s.svc.Secrets.Read)
+		rest.Bind(r, api.FetchCommands, s.svc.Commands.Fetch)
+		rest.Bind(r, api.Ack, s.svc.Commands.Ack)
+		rest.Bind(r, api.PostResult, s.svc.Commands.Result)
+		rest.Bind(r, api.PostReport, s.svc.Apps.Report)
+		rest.Bind(r, api.GetAccess, s.svc.Access.Fetch)
+		rest.Bind(r, api.PostAccessLog, s.svc.Access.Log)
+		rest.Bind(r, api.ListLogLeases, s.svc.Logs.Leases)
+		rest.Bind(r, api.PostLog, s.svc.Logs.Post)
 		rest.BindRaw(r, api.GetFile, s.getFile)
 		rest.BindRaw(r, api.HeadFile, s.getFile)
 	}, s.identify(0), s.describe(false), s.hold, approved)
@@ -64,8 +64,8 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request) error {
 	caller := auth.From(r.Context())
 	ctx, cancel := context.WithTimeout(r.Context(), caller.Until.Sub(s.cfg.Clock()))
 	defer cancel()
-	document := func() []byte { return s.nodes.Document(ctx, caller.Node) }
-	return s.hub.Streams.Serve(w, r.WithContext(ctx), caller.Node, document)
+	document := func() []byte { return s.svc.Heartbeats.CursorsJSON(ctx, caller.Node) }
+	return s.svc.Hub.Streams.Serve(w, r.WithContext(ctx), caller.Node, document)
 }
 
 // appLogs is api.GetAppLogs.
@@ -74,13 +74,13 @@ func (s *Server) appLogs(w http.ResponseWriter, r *http.Request) error {
 	if err := errors.Join(rest.DecodeParams(r, &req), req.Validate()); err != nil {
 		return err
 	}
-	return s.logs.Read(w, r, req)
+	return s.svc.Logs.Read(w, r, req)
 }
 
 // operatorRoutes is every call an operator makes.
 func (s *Server) operatorRoutes() http.Handler {
 	r := rest.NewRouter(true, s.measured, s.frame)
-	r.Once(s.once, func(q *http.Request) string { return auth.OperatorOf(q.Context()).ID })
+	r.Once(s.svc.Idempotency, func(q *http.Request) string { return auth.OperatorOf(q.Context()).ID })
 	rest.BindProblemDocs(r)
 	documents(r, operatorDocument)
 	rest.Bind(r, api.Healthz, s.healthz)
@@ -88,64 +88,64 @@ func (s *Server) operatorRoutes() http.Handler {
 	r.Guarded(s.admitOperator, func(r *rest.Router) {
 		rest.Bind(r, api.GetStatus, s.status)
 		rest.BindRaw(r, api.GetMetrics, s.metrics)
-		rest.Bind(r, api.GetCA, s.nodes.CA)
-		rest.Bind(r, api.StageCA, s.nodes.StageCA)
-		rest.Bind(r, api.FinishCA, s.nodes.FinishCA)
-		rest.Bind(r, api.CreateJoinToken, s.nodes.CreateToken, rest.WithReplay[api.CreateJoinTokenRequest](s.nodes.CreateTokenAgain))
-		rest.Bind(r, api.ListJoinTokens, s.nodes.ListTokens)
-		rest.Bind(r, api.RevokeJoinToken, s.nodes.RevokeToken)
-		rest.Bind(r, api.ListNodes, s.nodes.List)
-		rest.Bind(r, api.GetNode, s.nodes.Get)
-		rest.Bind(r, api.GetDiagnosis, s.nodes.Diagnosis)
-		rest.Bind(r, api.ApproveNode, s.nodes.Approve)
-		rest.Bind(r, api.AllowSigned, s.nodes.AllowSigned)
-		rest.Bind(r, api.RevokeNode, s.nodes.Revoke)
-		rest.Bind(r, api.PutNodeSettings, s.nodes.PutNodeSettings)
-		rest.Bind(r, api.GetSettings, s.nodes.Settings)
-		rest.Bind(r, api.PutSettings, s.nodes.PutSettings)
-		rest.Bind(r, api.PutApp, s.apps.Put)
-		rest.Bind(r, api.ListApps, s.apps.List)
-		rest.Bind(r, api.GetApp, s.apps.Get)
-		rest.Bind(r, api.DeleteApp, s.apps.Delete)
-		rest.Bind(r, api.RestartApp, s.apps.Restart)
-		rest.Bind(r, api.StopApp, s.apps.Stop)
-		rest.Bind(r, api.DeployApp, s.apps.Deploy)
-		rest.Bind(r, api.RollbackApp, s.apps.Rollback)
+		rest.Bind(r, api.GetCA, s.svc.Enroll.CA)
+		rest.Bind(r, api.StageCA, s.svc.Enroll.StageCA)
+		rest.Bind(r, api.FinishCA, s.svc.Enroll.FinishCA)
+		rest.Bind(r, api.CreateJoinToken, s.svc.Enroll.CreateToken, rest.WithReplay[api.CreateJoinTokenRequest](s.svc.Enroll.ReissueToken))
+		rest.Bind(r, api.ListJoinTokens, s.svc.Enroll.ListTokens)
+		rest.Bind(r, api.RevokeJoinToken, s.svc.Enroll.RevokeToken)
+		rest.Bind(r, api.ListNodes, s.svc.Nodes.List)
+		rest.Bind(r, api.GetNode, s.svc.Nodes.Get)
+		rest.Bind(r, api.GetDiagnosis, s.svc.Nodes.Diagnosis)
+		rest.Bind(r, api.ApproveNode, s.svc.Enroll.Approve)
+		rest.Bind(r, api.AllowSigned, s.svc.Nodes.AllowSigned)
+		rest.Bind(r, api.RevokeNode, s.svc.Enroll.Revoke)
+		rest.Bind(r, api.PutNodeSettings, s.svc.NodeConfig.PutNodeSettings)
+		rest.Bind(r, api.GetSettings, s.svc.NodeConfig.Settings)
+		rest.Bind(r, api.PutSettings, s.svc.NodeConfig.PutSettings)
+		rest.Bind(r, api.PutApp, s.svc.Apps.Put)
+		rest.Bind(r, api.ListApps, s.svc.Apps.List)
+		rest.Bind(r, api.GetApp, s.svc.Apps.Get)
+		rest.Bind(r, api.DeleteApp, s.svc.Apps.Delete)
+		rest.Bind(r, api.RestartApp, s.svc.Apps.Restart)
+		rest.Bind(r, api.StopApp, s.svc.Apps.Stop)
+		rest.Bind(r, api.DeployApp, s.svc.Apps.Deploy)
+		rest.Bind(r, api.RollbackApp, s.svc.Apps.Rollback)
 		rest.BindRaw(r, api.GetAppLogs, s.appLogs)
 		rest.BindRaw(r, api.PutFile, s.putFile)
-		rest.Bind(r, api.ListFiles, s.files.List)
-		rest.Bind(r, api.DeleteFile, s.files.Delete)
-		rest.Bind(r, api.SetSecret, s.secrets.Set)
-		rest.Bind(r, api.ListSecrets, s.secrets.List)
-		rest.Bind(r, api.GetSecret, s.secrets.Get)
-		rest.Bind(r, api.DeleteSecret, s.secrets.Delete)
-		rest.Bind(r, api.RekeySecrets, s.secrets.Rekey)
-		rest.Bind(r, api.CreateGrant, s.access.Create)
-		rest.Bind(r, api.ListGrants, s.access.List)
-		rest.Bind(r, api.RevokeGrant, s.access.Revoke)
-		rest.Bind(r, api.ListAccessLog, s.access.Uses)
-		rest.Bind(r, api.ListDeployments, s.apps.ListDeployments)
-		rest.Bind(r, api.GetDeployment, s.apps.GetDeployment)
-		rest.Bind(r, api.ListOrphans, s.apps.ListOrphans)
-		rest.Bind(r, api.AdoptOrphan, s.apps.Adopt)
-		rest.Bind(r, api.RemoveOrphan, s.apps.RemoveOrphan)
-		rest.Bind(r, api.SendCommand, s.commands.Send)
-		rest.Bind(r, api.ListCommands, s.commands.List)
-		rest.Bind(r, api.GetCommand, s.commands.Get)
-		rest.Bind(r, api.CancelCommand, s.commands.Cancel)
-		rest.Bind(r, api.AbandonCommand, s.commands.Abandon)
-		rest.Bind(r, api.CreateBatch, s.commands.CreateBatch)
-		rest.Bind(r, api.ListBatches, s.commands.ListBatches)
-		rest.Bind(r, api.GetBatch, s.commands.GetBatch)
-		rest.Bind(r, api.ResumeBatch, s.commands.ResumeBatch)
-		rest.Bind(r, api.CancelBatch, s.commands.CancelBatch)
-		rest.Bind(r, api.ListEvents, s.events.List,
-			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", s.events.NDJSON),
-			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", s.events.SSE))
-		rest.Bind(r, api.CreateOperatorToken, s.operators.Create, rest.WithReplay[api.CreateOperatorTokenRequest](s.operators.CreateAgain))
-		rest.Bind(r, api.ListOperatorTokens, s.operators.List)
-		rest.Bind(r, api.RevokeOperatorToken, s.operators.Revoke)
-		rest.Bind(r, api.ListAudit, s.audit.List, rest.WithContentType[api.ListAuditRequest, api.Page[api.AuditEntry]]("application/x-ndjson", s.audit.NDJSON))
+		rest.Bind(r, api.ListFiles, s.svc.Files.List)
+		rest.Bind(r, api.DeleteFile, s.svc.Files.Delete)
+		rest.Bind(r, api.SetSecret, s.svc.Secrets.Set)
+		rest.Bind(r, api.ListSecrets, s.svc.Secrets.List)
+		rest.Bind(r, api.GetSecret, s.svc.Secrets.Get)
+		rest.Bind(r, api.DeleteSecret, s.svc.Secrets.Delete)
+		rest.Bind(r, api.RekeySecrets, s.svc.Secrets.Rekey)
+		rest.Bind(r, api.CreateGrant, s.svc.Access.Create)
+		rest.Bind(r, api.ListGrants, s.svc.Access.List)
+		rest.Bind(r, api.RevokeGrant, s.svc.Access.Revoke)
+		rest.Bind(r, api.ListAccessLog, s.svc.Access.Uses)
+		rest.Bind(r, api.ListDeployments, s.svc.Apps.ListDeployments)
+		rest.Bind(r, api.GetDeployment, s.svc.Apps.GetDeployment)
+		rest.Bind(r, api.ListOrphans, s.svc.Apps.ListOrphans)
+		rest.Bind(r, api.AdoptOrphan, s.svc.Apps.Adopt)
+		rest.Bind(r, api.RemoveOrphan, s.svc.Apps.RemoveOrphan)
+		rest.Bind(r, api.SendCommand, s.svc.Commands.Send)
+		rest.Bind(r, api.ListCommands, s.svc.Commands.List)
+		rest.Bind(r, api.GetCommand, s.svc.Commands.Get)
+		rest.Bind(r, api.CancelCommand, s.svc.Commands.Cancel)
+		rest.Bind(r, api.AbandonCommand, s.svc.Commands.Abandon)
+		rest.Bind(r, api.CreateBatch, s.svc.Commands.CreateBatch)
+		rest.Bind(r, api.ListBatches, s.svc.Commands.ListBatches)
+		rest.Bind(r, api.GetBatch, s.svc.Commands.GetBatch)
+		rest.Bind(r, api.ResumeBatch, s.svc.Commands.ResumeBatch)
+		rest.Bind(r, api.CancelBatch, s.svc.Commands.CancelBatch)
+		rest.Bind(r, api.ListEvents, s.svc.Events.List,
+			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", s.svc.Events.NDJSON),
+			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", s.svc.Events.SSE))
+		rest.Bind(r, api.CreateOperatorToken, s.svc.Operators.Create, rest.WithReplay[api.CreateOperatorTokenRequest](s.svc.Operators.CreateAgain))
+		rest.Bind(r, api.ListOperatorTokens, s.svc.Operators.List)
+		rest.Bind(r, api.RevokeOperatorToken, s.svc.Operators.Revoke)
+		rest.Bind(r, api.ListAudit, s.svc.Audit.List, rest.WithContentType[api.ListAuditRequest, api.Page[api.AuditEntry]]("application/x-ndjson", s.svc.Audit.NDJSON))
 	})
 	return r
 }
@@ -168,10 +168,10 @@ func (s *Server) status(ctx context.Context, _ api.StatusRequest) (res api.Statu
 		StartedAt: s.started, ServerTime: s.cfg.Clock().UTC(), AgentURL: s.cfg.AgentURL, CASHA256: string(s.Pin()),
 	}
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		if res.Nodes, res.ByTransport, err = s.nodes.Count(tx); err != nil {
+		if res.Nodes, res.ByTransport, err = s.svc.Nodes.Count(tx); err != nil {
 			return err
 		}
-		if res.Awaiting, err = node.Awaiting(tx); err != nil {
+		if res.Awaiting, err = node.CountAwaiting(tx); err != nil {
 			return err
 		}
 		if res.Deployments, err = app.Counts(tx); err != nil {

@@ -44,7 +44,7 @@ func (s *Server) Run(ctx context.Context, on Listeners) error {
 			failed <- one.ServeTLS(one.on, "", "")
 		})
 	}
-	wg.Go(func() { s.hub.Streams.Run(ctx) })
+	wg.Go(func() { s.svc.Hub.Streams.Run(ctx) })
 	wg.Go(func() { s.tracer.Run(ctx) })
 	s.jobs(ctx, &wg)
 
@@ -55,14 +55,14 @@ func (s *Server) Run(ctx context.Context, on Listeners) error {
 	}
 	cancel()
 	close(s.stopping)
-	s.hub.Close()
+	s.svc.Hub.Close()
 	closing, done := context.WithTimeout(context.WithoutCancel(ctx), grace)
 	defer done()
 	for _, one := range surfaces {
 		err = errors.Join(err, stop(closing, one.Server))
 	}
 	wg.Wait()
-	if flushErr := errors.Join(s.nodes.Flush(closing), s.logs.Sweep(closing), s.audit.Flush(closing), s.operators.Flush(closing)); flushErr != nil {
+	if flushErr := errors.Join(s.svc.Presence.Flush(closing), s.svc.Logs.Sweep(closing), s.svc.Audit.Flush(closing), s.svc.Operators.Flush(closing)); flushErr != nil {
 		s.cfg.Log.Warn("last heartbeats, log leases, refusals and uses of tokens not stored", "err", flushErr)
 	}
 	return err
@@ -106,19 +106,21 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 		pace time.Duration
 		do   func(context.Context) error
 	}{
-		{"flush heartbeats", s.cfg.Intervals.Flush, s.nodes.Flush},
-		{"sweep nodes", s.cfg.Intervals.Sweep, s.nodes.Sweep},
-		{"expire commands", s.cfg.Intervals.Sweep, s.commands.Expire},
-		{"advance batches", s.cfg.Intervals.Sweep, s.commands.Advance},
-		{"sweep log leases", s.cfg.Intervals.Sweep, s.logs.Sweep},
-		{"mark the audit", time.Second, s.audit.Mark},
-		{"count refusals", time.Minute, s.audit.Flush},
-		{"store the use of operator tokens", time.Minute, s.operators.Flush},
-		{"forget idempotency keys", time.Hour, s.once.Sweep},
-		{"sweep files", time.Hour, s.files.Sweep},
-		{"forget reads of secrets", time.Hour, s.secrets.Sweep},
-		{"forget grants", time.Hour, s.access.Sweep},
-		{"forget nodes", time.Hour, s.nodes.Purge},
+		{"flush heartbeats", s.cfg.Intervals.Flush, s.svc.Presence.Flush},
+		{"mark nodes offline", s.cfg.Intervals.Sweep, s.svc.Presence.Sweep},
+		{"expire duplicate agents", s.cfg.Intervals.Sweep, s.svc.Heartbeats.Sweep},
+		{"delete unused pending nodes", s.cfg.Intervals.Sweep, s.svc.Enroll.Sweep},
+		{"expire commands", s.cfg.Intervals.Sweep, s.svc.Commands.Expire},
+		{"advance batches", s.cfg.Intervals.Sweep, s.svc.Commands.Advance},
+		{"sweep log leases", s.cfg.Intervals.Sweep, s.svc.Logs.Sweep},
+		{"mark the audit", time.Second, s.svc.Audit.Mark},
+		{"count refusals", time.Minute, s.svc.Audit.Flush},
+		{"store the use of operator tokens", time.Minute, s.svc.Operators.Flush},
+		{"forget idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
+		{"sweep files", time.Hour, s.svc.Files.Sweep},
+		{"forget reads of secrets", time.Hour, s.svc.Secrets.Sweep},
+		{"forget grants", time.Hour, s.svc.Access.Sweep},
+		{"forget nodes", time.Hour, s.svc.Enroll.Purge},
 		{"forget history", time.Hour, s.forget},
 	} {
 		wg.Go(func() {
@@ -142,7 +144,7 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 // one that made it.
 func (s *Server) forget(ctx context.Context) error {
 	h := store.History{Age: time.Duration(s.cfg.RetentionDays) * 24 * time.Hour, Rows: s.cfg.RetentionRows}
-	return errors.Join(s.commands.Forget(ctx, h), s.apps.Forget(ctx, h), s.events.Forget(ctx, h))
+	return errors.Join(s.svc.Commands.Prune(ctx, h), s.svc.Apps.Forget(ctx, h), s.svc.Events.Forget(ctx, h))
 }
 
 func (s *Server) http(h http.Handler, config *tls.Config) *http.Server {

@@ -13,23 +13,15 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/internal/durable"
-	"github.com/beckon-fleet/beckon/server/internal/access"
-	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
-	"github.com/beckon-fleet/beckon/server/internal/command"
-	"github.com/beckon-fleet/beckon/server/internal/event"
-	"github.com/beckon-fleet/beckon/server/internal/file"
-	"github.com/beckon-fleet/beckon/server/internal/idempotency"
-	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/metric"
-	"github.com/beckon-fleet/beckon/server/internal/node"
-	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
+	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
 // Server is one, with all that it has.
@@ -38,22 +30,9 @@ type Server struct {
 	unlock    func()
 	store     *store.Store
 	authority *pki.Authority
-	hub       *nudge.Hub
-	verifier  *auth.Verifier
-	seen      *auth.Seen
-	operators *auth.Operators
-	nodes     *node.Service
+	svc       *wiring.Services
 	tracer    *trace.Tracer
 	process   *metric.Registry
-	commands  *command.Service
-	apps      *app.Service
-	files     *file.Service
-	logs      *logs.Service
-	secrets   *secret.Service
-	access    *access.Service
-	events    *event.Service
-	audit     *audit.Service
-	once      *idempotency.Keeper
 	started   time.Time
 	stopping  chan struct{}
 	ready     readiness
@@ -102,18 +81,34 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, errors.Join(err, st.Close())
 	}
-	s := &Server{cfg: cfg, store: st, authority: authority, hub: nudge.NewHub(), stopping: make(chan struct{}), started: cfg.Clock().UTC()}
-	s.hub.Streams.Life = cfg.Intervals.StreamMaxAge
-	s.wire(keys)
-	if err := errors.Join(durable.Dir(s.files.Dir), s.files.Start()); err != nil {
-		return nil, errors.Join(fmt.Errorf("folder of files: %w", err), st.Close())
+	filesDir := filepath.Join(cfg.DataDir, "files")
+	if err := durable.Dir(filesDir); err != nil {
+		return nil, errors.Join(fmt.Errorf("create upload directory: %w", err), st.Close())
 	}
-	if err := errors.Join(s.logs.Start(ctx), s.secrets.Start(ctx), s.audit.Start(ctx)); err != nil {
+	s := &Server{cfg: cfg, store: st, authority: authority, stopping: make(chan struct{}), started: cfg.Clock().UTC()}
+	s.process = metric.New(cfg.Log)
+	s.tracer = trace.New(cfg.OTLPEndpoint, cfg.Version, cfg.Log)
+	s.svc, err = wiring.New(wiring.Config{
+		Store:               st,
+		Authority:           authority,
+		SecretKeys:          keys,
+		Clock:               cfg.Clock,
+		Log:                 cfg.Log,
+		Tracer:              s.tracer,
+		Stopping:            s.stopping,
+		FilesDir:            filesDir,
+		AuditCheckpointFile: filepath.Join(cfg.DataDir, audit.File),
+		AgentURL:            cfg.AgentURL,
+		HeartbeatInterval:   cfg.Intervals.Heartbeat,
+		StreamMaxAge:        cfg.Intervals.StreamMaxAge,
+		Protocol:            cfg.Protocol,
+		AllowSigned:         cfg.AllowSigned,
+	})
+	if err == nil {
+		err = s.svc.Start(ctx)
+	}
+	if err != nil {
 		return nil, errors.Join(err, st.Close())
-	}
-	if missing := s.commands.Unfollowed(); len(missing) > 0 {
-		st.Close()
-		return nil, fmt.Errorf("nothing follows the commands %v", missing)
 	}
 	return s, nil
 }
@@ -143,50 +138,9 @@ func openKept(ctx context.Context, cfg Config) (st *store.Store, authority *pki.
 	return st, authority, nil
 }
 
-// wire is who knows whom.
-func (s *Server) wire(keys *secret.Keys) {
-	s.verifier = &auth.Verifier{CAs: s.authority.CAs, Clock: s.cfg.Clock}
-	s.seen = &auth.Seen{Started: s.started}
-	s.operators = &auth.Operators{Store: s.store}
-	s.events = &event.Service{Store: s.store, Stopping: s.stopping, Log: s.cfg.Log}
-	s.audit = &audit.Service{
-		Store: s.store, Signer: s.authority.Signer, Trust: s.authority.TrustDocument, File: filepath.Join(s.cfg.DataDir, audit.File), Log: s.cfg.Log,
-	}
-	s.once = &idempotency.Keeper{Store: s.store}
-	s.nodes = &node.Service{
-		Store: s.store, Hub: s.hub, Authority: s.authority, Clock: s.cfg.Clock, Log: s.cfg.Log,
-		Pace: s.cfg.Intervals.Heartbeat, Protocol: s.cfg.Protocol, AgentURL: s.cfg.AgentURL, AllSigned: s.cfg.AllowSigned,
-	}
-	s.process = metric.New(s.cfg.Log)
-	s.tracer = trace.New(s.cfg.OTLPEndpoint, s.cfg.Version, s.cfg.Log)
-	s.commands = &command.Service{Store: s.store, Hub: s.hub, Signer: s.authority.Signer, Waiting: s.nodes.Waiting, Tracer: s.tracer}
-	s.secrets = &secret.Service{Store: s.store, Hub: s.hub, Keys: keys, Signer: s.authority.Signer, Clock: s.cfg.Clock, Takers: app.Takers}
-	s.apps = &app.Service{Store: s.store, Commands: s.commands, NeedSecrets: s.secrets.Need, SealSecrets: s.secrets.ForCommand}
-	s.apps.Follow()
-	s.commands.On(api.Diagnostics, followDiagnostics)
-	s.files = &file.Service{Store: s.store, Dir: filepath.Join(s.cfg.DataDir, "files"), Log: s.cfg.Log, Users: app.Users, Serves: app.Serves}
-	s.logs = &logs.Service{
-		Store: s.store, Hub: s.hub, Nodes: s.nodes, Clock: s.cfg.Clock, Log: s.cfg.Log, Stopping: s.stopping, Places: app.Places,
-	}
-	s.access = &access.Service{Store: s.store, Hub: s.hub, Signer: s.authority.Signer, Clock: s.cfg.Clock}
-	s.nodes.Logs = s.logs.Cursor
-	s.nodes.Reset = s.commands.Reset
-	s.nodes.Forgotten = command.Forgotten
-	s.nodes.SetBack = func(tx *store.Tx, node string, applied int64) error {
-		return errors.Join(s.commands.SetBack(tx, node, applied), s.apps.SetBack(tx, node, applied))
-	}
-	s.nodes.Wanted = command.Wanted
-	s.nodes.Active = app.Active
-	s.nodes.Running = app.Running
-	s.nodes.Left = func(tx *store.Tx, node, reason string) error {
-		return errors.Join(s.commands.Left(tx, node, reason), s.apps.Left(tx, node, reason))
-	}
-	s.nodes.Start()
-}
-
 // Close ends a server that is not to Run.
 func (s *Server) Close() {
-	if err := s.audit.Mark(context.Background()); err != nil {
+	if err := s.svc.Audit.Mark(context.Background()); err != nil {
 		s.cfg.Log.Warn("the mark of the audit is an older one", "err", err)
 	}
 	s.store.Close()
@@ -200,11 +154,11 @@ func (s *Server) Pin() seal.Pin { return s.authority.Pin() }
 // FirstToken mints an operator token when there is none yet, which is at the
 // first start; else it returns "".
 func (s *Server) FirstToken(ctx context.Context) (string, error) {
-	any, err := s.operators.Any(ctx)
+	any, err := s.svc.Operators.Any(ctx)
 	if err != nil || any {
 		return "", err
 	}
-	return s.operators.Mint(s.audit.Changing(ctx, audit.Act{Call: "beckon server"}))
+	return s.svc.Operators.Mint(s.svc.Audit.Changing(ctx, audit.Act{Call: "beckon server"}))
 }
 
 // MintToken mints an operator token in the data folder of a server that may be

@@ -56,11 +56,11 @@ func (s *Server) signed(next http.Handler) http.Handler {
 func (s *Server) verify(r *http.Request) (caller auth.Caller, verified bool, err error) {
 	now := s.cfg.Clock()
 	request, err := seal.VerifyRequest(r, now, func(hash string) (key ed25519.PublicKey, err error) {
-		caller, key, err = s.nodes.Signer(r.Context(), hash)
+		caller, key, err = s.svc.Nodes.LookupSigningKey(r.Context(), hash)
 		return key, err
 	})
 	if err == nil {
-		return caller, true, s.seen.Take(caller.Node, request, now)
+		return caller, true, s.svc.ReplayCache.Take(caller.Node, request, now)
 	}
 	return caller, errors.Is(err, api.StaleSignature) || errors.Is(err, api.ClockSkew), err
 }
@@ -71,7 +71,7 @@ func (s *Server) who(r *http.Request, grace time.Duration) (auth.Caller, error) 
 	by, signed := r.Context().Value(signatureKey{}).(signature)
 	switch {
 	case !signed:
-		return s.verifier.Identify(r.Context(), r.TLS, grace)
+		return s.svc.Verifier.Identify(r.Context(), r.TLS, grace)
 	case by.err != nil:
 		return auth.Caller{}, by.err
 	}

@@ -70,7 +70,7 @@ func (c *control) state() string {
 // since are the entries of the audit behind seq.
 func (c *control) since(seq int64) []api.AuditEntry {
 	c.t.Helper()
-	page, err := c.audit.List(c.t.Context(), api.ListAuditRequest{PageRequest: api.PageRequest{After: fmt.Sprint(seq)}})
+	page, err := c.svc.Audit.List(c.t.Context(), api.ListAuditRequest{PageRequest: api.PageRequest{After: fmt.Sprint(seq)}})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -146,7 +146,7 @@ func TestEachCallIsInTheAuditOnce(t *testing.T) {
 		}
 		ask(name, call.Method, target, body, header)
 		if i%20 == 0 { // a minute later
-			if err := c.audit.Flush(t.Context()); err != nil {
+			if err := c.svc.Audit.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -70,7 +70,7 @@ func TestServicesAreWired(t *testing.T) {
 	as("e2.1.r2")("POST", "/heartbeat", beat).refused(t, "another process", api.Unavailable)
 	for range 2 { // one step of all would look like a clock that was set
 		later.Add(int64(api.OfflineAfter(api.HeartbeatInterval)) * 2 / 3)
-		if err := c.nodes.Sweep(t.Context()); err != nil {
+		if err := c.svc.Presence.Sweep(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -168,7 +168,7 @@ func TestOddInputIsNeverOurFault(t *testing.T) {
 		}
 		var nodes api.Page[api.Node]
 		c.operate("GET", "/api/v1/nodes?status=active&limit=200", "").into(t, 200, &nodes)
-		if err := c.nodes.Flush(t.Context()); err != nil {
+		if err := c.svc.Presence.Flush(t.Context()); err != nil {
 			t.Errorf("what was taken cannot be stored: %v", err)
 		}
 		c.operate("GET", "/readyz", "").into(t, 200, &api.HealthResponse{})

@@ -15,15 +15,21 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
+	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // Service is the grants. Fill its fields, then use it.
 type Service struct {
-	Store  *store.Store
-	Hub    *nudge.Hub
-	Signer func() seal.Signer // of now: a rotation of the keys changes it
-	Clock  func() time.Time
+	store     *store.Store
+	hub       *nudge.Hub
+	authority *pki.Authority
+	clock     func() time.Time
+}
+
+// New returns a Service that signs access documents with authority's current key.
+func New(st *store.Store, hub *nudge.Hub, authority *pki.Authority, clock func() time.Time) *Service {
+	return &Service{store: st, hub: hub, authority: authority, clock: clock}
 }
 
 const selectGrants = `
@@ -61,9 +67,9 @@ func list(tx *store.Tx, where string, args ...any) ([]api.Grant, error) {
 // Fetch is api.GetAccess. Its number is that of a config: a server that was set
 // back to an old backup is believed.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
-	caller, now := auth.From(ctx).Node, s.Clock().UTC()
+	caller, now := auth.From(ctx).Node, s.clock().UTC()
 	document := api.AccessDocument{ServerTime: now, ValidUntil: now.Add(api.AccessDocumentTTL), Keys: []api.AccessKey{}}
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		n, err := node.Find(tx, caller)
 		if err != nil {
 			return err
@@ -75,7 +81,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 			WHERE g.ends_at > $1 AND (g.all_nodes OR g.labels <> '{}' OR g.nodes LIKE '%' || $2 || '%')
 			ORDER BY g.id`, now.UnixMilli(), n.ID)
 		for _, g := range all {
-			if n.Status == api.StatusActive && n.In(g.NodeSelector) { // else it was shut out in this moment
+			if n.Status == api.StatusActive && n.Matches(g.NodeSelector) { // else it was shut out in this moment
 				document.Keys = append(document.Keys, forNode(g))
 			}
 		}
@@ -88,7 +94,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	if err != nil {
 		return e, fmt.Errorf("encode access: %w", err)
 	}
-	return s.Signer().Sign(seal.TagAccess, caller, max(now.UnixMilli(), req.After+1), text), nil
+	return s.authority.Signer().Sign(seal.TagAccess, caller, max(now.UnixMilli(), req.After+1), text), nil
 }
 
 func forNode(g api.Grant) api.AccessKey {
@@ -97,7 +103,7 @@ func forNode(g api.Grant) api.AccessKey {
 
 // List is api.ListGrants.
 func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api.Page[api.Grant], err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		var on node.Row
 		limit := req.PageLimit() + 1
 		if req.Node != "" {
@@ -114,7 +120,7 @@ func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api
 			return err
 		}
 		if req.Node != "" {
-			some = slices.DeleteFunc(some, func(g api.Grant) bool { return !on.In(g.NodeSelector) })
+			some = slices.DeleteFunc(some, func(g api.Grant) bool { return !on.Matches(g.NodeSelector) })
 		}
 		shown, err := show(tx, some[:min(len(some), req.PageLimit()+1)])
 		if err != nil {
@@ -131,7 +137,7 @@ const shownNodes = 20
 
 // show is what operators see of grants.
 func show(tx *store.Tx, all []api.Grant) ([]api.Grant, error) {
-	active, err := node.Active(tx)
+	active, err := node.ListActive(tx)
 	if err != nil {
 		return nil, err
 	}
@@ -139,14 +145,14 @@ func show(tx *store.Tx, all []api.Grant) ([]api.Grant, error) {
 	for i, g := range all {
 		g.AssignedNodes = []string{}
 		for _, n := range active {
-			if g.State != api.GrantActive || !n.In(g.NodeSelector) {
+			if g.State != api.GrantActive || !n.Matches(g.NodeSelector) {
 				continue
 			}
 			if g.AssignedCount++; g.AssignedCount <= shownNodes {
 				g.AssignedNodes = append(g.AssignedNodes, n.Name)
 			}
 		}
-		if g.NodeSelector, err = node.Named(tx, g.NodeSelector); err != nil {
+		if g.NodeSelector, err = node.SelectorWithNames(tx, g.NodeSelector); err != nil {
 			return nil, err
 		}
 		if err := lastUse(tx, &g); err != nil {

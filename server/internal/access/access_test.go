@@ -52,7 +52,7 @@ func fetch(t testing.TB, a *servertest.Agent, after int64) (d api.AccessDocument
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.Read(t, seal.TagAccess, e, &d)
+	a.OpenEnvelope(t, seal.TagAccess, e, &d)
 	for _, k := range d.Keys {
 		if err := k.Validate(); err != nil {
 			t.Errorf("%+v: %v", k, err)
@@ -73,7 +73,7 @@ func users(t testing.TB, a *servertest.Agent) (all []string) {
 
 func cursor(t testing.TB, a *servertest.Agent) int64 {
 	t.Helper()
-	c := a.Beat(t, api.HeartbeatRequest{}).Cursors.Access
+	c := a.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Access
 	if c == nil {
 		t.Fatal("an active node has no access cursor")
 	}
@@ -83,8 +83,8 @@ func cursor(t testing.TB, a *servertest.Agent) int64 {
 // A grant goes to the nodes that it names, to those with its labels, or to all, and
 // to nobody else; and it goes from all of them.
 func TestGrants(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
-		web := f.JoinAs(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		web := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
 		db := f.Join(t, "db")
 		before := cursor(t, db)
 		byName := grant(t, f, api.CreateGrantRequest{User: "named", NodeSelector: api.NodeSelector{Nodes: []string{"db", db.ID}}})
@@ -116,7 +116,7 @@ func TestGrants(t *testing.T) {
 			t.Errorf("the grants of db are %+v, %v", listed, err)
 		}
 
-		f.Clock.Move(time.Minute)
+		f.Clock.Advance(time.Minute)
 		if got := users(t, db); !slices.Equal(got, []string{"named"}) {
 			t.Errorf("once a grant has ended, db lets in %v", got)
 		}
@@ -134,7 +134,7 @@ func TestGrants(t *testing.T) {
 		if all, err := f.Access.List(t.Context(), api.ListGrantsRequest{IncludeInactive: true}); err != nil || len(all.Items) != 3 {
 			t.Errorf("with those that have ended there are %+v, %v", all, err)
 		}
-		f.Clock.Move(31 * 24 * time.Hour)
+		f.Clock.Advance(31 * 24 * time.Hour)
 		if err := f.Access.Sweep(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -147,13 +147,13 @@ func TestGrants(t *testing.T) {
 // Whatever becomes of the server's clock and database, a document is newer than what
 // the node has, and a cursor is one that it has not seen.
 func TestDocumentsAreNewer(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web := f.Join(t, "web")
 		d, first := fetch(t, web, 0)
 		if first != f.Clock.Now().UnixMilli() || !d.ValidUntil.Equal(f.Clock.Now().Add(api.AccessDocumentTTL)) {
 			t.Errorf("it has the number %d and is valid until %v", first, d.ValidUntil)
 		}
-		f.Clock.Move(-24 * time.Hour)
+		f.Clock.Advance(-24 * time.Hour)
 		if _, next := fetch(t, web, first); next <= first {
 			t.Errorf("with a clock that was set back, %d follows %d", next, first)
 		}
@@ -170,7 +170,7 @@ func TestGrantsThatAreRefused(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
 	out := f.Join(t, "out")
-	if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: out.ID}); err != nil {
+	if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: out.ID}); err != nil {
 		t.Fatal(err)
 	}
 	_, private, err := ed25519.GenerateKey(nil)
@@ -233,7 +233,7 @@ func TestTooManyGrants(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	f.Join(t, "web")
 	other := f.Join(t, "other")
-	f.Do(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2500)
+	f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2500)
 		INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, nodes, labels, all_nodes, created_at, ends_at)
 		SELECT 'grant_' || i, 'u', 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA', '', '', '[]', '["' || $2 || '"]', '{}', FALSE, 1, $1 FROM n`,
 		f.Clock.Now().Add(time.Hour).UnixMilli(), other.ID)
@@ -253,7 +253,7 @@ func TestTooManyGrants(t *testing.T) {
 
 // Uses are told once, by the node that has the grant, and few of them by an event.
 func TestUses(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web, db := f.Join(t, "web"), f.Join(t, "db")
 		g := grant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
 		tell := func(a *servertest.Agent, uses ...api.AccessUse) {
@@ -286,7 +286,7 @@ func TestUses(t *testing.T) {
 		if n := f.Count(t, `FROM events WHERE kind = 'access_used'`); n != 1 {
 			t.Errorf("%d events tell of it", n)
 		}
-		f.Clock.Move(time.Minute)
+		f.Clock.Advance(time.Minute)
 		tell(web, api.AccessUse{ID: "e.1.r.4", GrantID: g.ID, At: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)}) // which no JSON can show
 		listed, err = f.Access.List(t.Context(), api.ListGrantsRequest{User: "deploy"})
 		if err != nil || !listed.Items[0].LastUsedAt.Equal(f.Clock.Now()) {

@@ -24,8 +24,8 @@ func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (made 
 		return made, err
 	}
 	life := cmp.Or(time.Duration(req.ExpiresInS)*time.Second, api.DefaultGrantTTL)
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
-		at, err := node.Locate(tx, req.NodeSelector)
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
+		at, err := node.ResolveSelector(tx, req.NodeSelector)
 		if err != nil {
 			return err
 		}
@@ -83,15 +83,15 @@ func fits(tx *store.Tx, added api.Grant) error {
 	if err != nil || size(all, func(api.Grant) bool { return true }) <= api.MaxAccessBytes {
 		return err
 	}
-	nodes, err := node.Active(tx)
+	nodes, err := node.ListActive(tx)
 	if err != nil {
 		return err
 	}
 	for _, n := range nodes {
-		if !n.In(added.NodeSelector) {
+		if !n.Matches(added.NodeSelector) {
 			continue
 		}
-		if bytes := size(all, func(g api.Grant) bool { return n.In(g.NodeSelector) }); bytes > api.MaxAccessBytes {
+		if bytes := size(all, func(g api.Grant) bool { return n.Matches(g.NodeSelector) }); bytes > api.MaxAccessBytes {
 			return api.Errorf(api.TooLarge, "the grants of node %s would have %d bytes, and %d is the most that fit into one answer; revoke some", n.Name, bytes, api.MaxAccessBytes)
 		}
 	}
@@ -113,15 +113,15 @@ func size(all []api.Grant, counts func(api.Grant) bool) (bytes int) {
 
 // changed tells the nodes that have or had the grants, and records what happened.
 func (s *Service) changed(tx *store.Tx, kind string, all []api.Grant) ([]api.Grant, error) {
-	nodes, err := node.Active(tx)
+	nodes, err := node.ListActive(tx)
 	if err != nil {
 		return nil, err
 	}
 	for _, n := range nodes {
-		if !slices.ContainsFunc(all, func(g api.Grant) bool { return n.In(g.NodeSelector) }) {
+		if !slices.ContainsFunc(all, func(g api.Grant) bool { return n.Matches(g.NodeSelector) }) {
 			continue
 		}
-		if err := node.Access.Tell(tx, s.Hub, n.ID); err != nil {
+		if err := node.Access.BumpCursor(tx, s.hub, n.ID); err != nil {
 			return nil, err
 		}
 	}
@@ -148,7 +148,7 @@ func who(g api.Grant) string {
 
 // Revoke is api.RevokeGrant.
 func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res api.RevokeGrantResponse, err error) {
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		const live = `WHERE (g.id = $1 OR g.local_user = $1) AND g.ends_at > $2 ORDER BY g.id`
 		all, err := list(tx, live, req.Grant, tx.Now.UnixMilli())
 		if err != nil {

@@ -27,7 +27,7 @@ const quiet = time.Hour
 // Log is api.PostAccessLog. What a node says of a grant that it never had is no news.
 func (s *Service) Log(ctx context.Context, req api.AccessLogRequest) (res api.AccessLogResponse, err error) {
 	caller := auth.From(ctx).Node
-	return res, s.Store.Update(ctx, func(tx *store.Tx) error {
+	return res, s.store.Update(ctx, func(tx *store.Tx) error {
 		n, err := node.Find(tx, caller)
 		if err != nil {
 			return err
@@ -37,7 +37,7 @@ func (s *Service) Log(ctx context.Context, req api.AccessLogRequest) (res api.Ac
 			if err != nil {
 				return err
 			}
-			if len(all) == 0 || !n.In(all[0].NodeSelector) {
+			if len(all) == 0 || !n.Matches(all[0].NodeSelector) {
 				continue
 			}
 			if err := keep(tx, n, all[0], u); err != nil {
@@ -88,7 +88,7 @@ func lastUse(tx *store.Tx, g *api.Grant) error {
 
 // Uses is api.ListAccessLog.
 func (s *Service) Uses(ctx context.Context, req api.ListAccessLogRequest) (page api.Page[api.GrantUse], err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`
 			SELECT u.id, u.at, g.id, g.local_user, g.fingerprint, g.comment, n.id, n.name
 			FROM grant_uses u JOIN grants g ON g.id = u.grant_id JOIN nodes n ON n.id = u.node_id
@@ -110,7 +110,7 @@ func (s *Service) Uses(ctx context.Context, req api.ListAccessLogRequest) (page 
 
 // Sweep forgets what is long over. Any server may run it.
 func (s *Service) Sweep(ctx context.Context) error {
-	return s.Store.Update(ctx, func(tx *store.Tx) error {
+	return s.store.Update(ctx, func(tx *store.Tx) error {
 		old := tx.Now.Add(-keptFor).UnixMilli()
 		for _, part := range []string{
 			`DELETE FROM grant_uses WHERE received_at < $1 OR grant_id IN (SELECT id FROM grants WHERE ends_at < $1)`,

@@ -9,23 +9,30 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // Service is the apps.
 type Service struct {
-	Store    *store.Store
-	Commands *command.Service
-
-	// NeedSecrets says whether an app can have secret sets; SealSecrets seals them to
-	// the process that is to run a command, and says which versions they are.
-	NeedSecrets func(tx *store.Tx, sets []string) error
-	SealSecrets func(tx *store.Tx, to auth.Caller, command string, sets []string) ([]byte, map[string]int64, error)
+	store    *store.Store
+	nodes    *node.Service
+	commands *command.Service
+	secrets  *secret.Service
 }
+
+// New returns a Service. commands must have been created with a
+// [CommandObserver], which keeps deployment states up to date.
+func New(st *store.Store, nodes *node.Service, commands *command.Service, secrets *secret.Service) *Service {
+	return &Service{store: st, nodes: nodes, commands: commands, secrets: secrets}
+}
+
+// Consumers finds the apps that use a secret set or a file. It implements
+// [secret.Consumers] and [file.Consumers].
+type Consumers struct{}
 
 const selectApps = `SELECT id, name, spec, placement, revision, created_at, updated_at FROM apps `
 
@@ -62,7 +69,7 @@ func appByID(tx *store.Tx, id string) (api.App, error) {
 
 // Put is api.PutApp. What was being removed is wanted again.
 func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAppResponse, err error) {
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		spec, err := resolve(tx, req.AppSpec)
 		if err != nil {
 			return err
@@ -72,7 +79,7 @@ func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAp
 				return err
 			}
 		}
-		if err := s.NeedSecrets(tx, spec.Secrets); err != nil {
+		if err := s.secrets.Need(tx, spec.Secrets); err != nil {
 			return err
 		}
 		id := tx.NewID("app")
@@ -94,7 +101,7 @@ func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAp
 
 // Get is api.GetApp.
 func (s *Service) Get(ctx context.Context, req api.AppRequest) (a api.App, err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		a, err = find(tx, req.App)
 		return err
 	})
@@ -103,7 +110,7 @@ func (s *Service) Get(ctx context.Context, req api.AppRequest) (a api.App, err e
 
 // List is api.ListApps.
 func (s *Service) List(ctx context.Context, req api.ListAppsRequest) (page api.Page[api.App], err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectApps+`WHERE name > $1 ORDER BY name LIMIT $2`, req.After, req.PageLimit()+1)
 		if err != nil {
 			return fmt.Errorf("list apps: %w", err)
@@ -146,6 +153,6 @@ func (s *Service) Delete(ctx context.Context, req api.ChangeAppRequest) (api.App
 func (s *Service) Forget(ctx context.Context, h store.History) error {
 	over := fmt.Sprintf(`FROM deployments d LEFT JOIN apps a ON a.id = d.app_id
 		WHERE NOT %s AND (a.id IS NULL OR d.revision <= a.revision - %d)`, mayRun, api.RetainedRevisions)
-	return s.Store.Forget(ctx, h, `SELECT d.updated_at `+over+` ORDER BY d.updated_at DESC`,
+	return s.store.Forget(ctx, h, `SELECT d.updated_at `+over+` ORDER BY d.updated_at DESC`,
 		`DELETE FROM deployments WHERE id IN (SELECT d.id `+over+` AND d.updated_at < $1 ORDER BY d.updated_at LIMIT $2)`)
 }

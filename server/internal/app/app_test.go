@@ -76,7 +76,7 @@ func act(t *testing.T, a *servertest.Agent, do func(context.Context, api.ChangeA
 }
 
 func TestStopRestartRemove(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, runs("c1"))
@@ -103,7 +103,7 @@ func TestStopRestartRemove(t *testing.T) {
 		is(t, f, d.ID, api.DeploymentRemoved, "")
 		_, err := f.Apps.Get(t.Context(), api.AppRequest{App: "web"})
 		servertest.WantCode(t, "the app after its last instance", err, api.NotFound)
-		if got := f.EventsOf(t, d.AppID); got[len(got)-1] != "app_removed" {
+		if got := f.EventKinds(t, d.AppID); got[len(got)-1] != "app_removed" {
 			t.Errorf("events %v", got)
 		}
 		page, err := f.Apps.ListDeployments(t.Context(), api.ListDeploymentsRequest{App: "web", State: api.DeploymentRemoved})
@@ -114,7 +114,7 @@ func TestStopRestartRemove(t *testing.T) {
 }
 
 func TestAppThatIsNowhere(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		world(t, f)
 		for name, do := range map[string]func(context.Context, api.ChangeAppRequest) (api.AppCommands, error){
 			"stop": f.Apps.Stop, "restart": f.Apps.Restart,
@@ -136,7 +136,7 @@ func TestAppThatIsNowhere(t *testing.T) {
 }
 
 func TestPutOnNoNode(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		_, err := f.Apps.Put(t.Context(), api.PutAppRequest{App: "web", AppSpec: api.AppSpec{Image: "web:1"}, Placement: api.Placement{Node: "nobody"}})
 		if !errors.Is(err, api.NotFound) || !strings.Contains(err.Error(), `there is no node "nobody"`) {
 			t.Errorf("got %v", err)
@@ -149,7 +149,7 @@ func TestPutOnNoNode(t *testing.T) {
 
 // An app that is put again while its instances go stays, without instances.
 func TestPutWhileRemoving(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, runs("c1"))
@@ -171,14 +171,14 @@ func TestPutWhileRemoving(t *testing.T) {
 // A removal that never ran leaves the app while its instance may be there, and
 // can be asked for again. When the node is shut out, nothing is in its way.
 func TestRemovalThatExpired(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, runs("c1"))
 		if _, err := f.Apps.Delete(t.Context(), api.ChangeAppRequest{App: "web"}); err != nil {
 			t.Fatal(err)
 		}
-		f.Clock.Move(api.DefaultCommandTTL)
+		f.Clock.Advance(api.DefaultCommandTTL)
 		if err := f.Commands.Expire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -186,7 +186,7 @@ func TestRemovalThatExpired(t *testing.T) {
 		if res, err := f.Apps.Delete(t.Context(), api.ChangeAppRequest{App: "web"}); err != nil || len(res.Items) != 1 {
 			t.Errorf("again: %+v, %v", res, err)
 		}
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 			t.Fatal(err)
 		}
 		is(t, f, d.ID, api.DeploymentUnknown, "node_revoked")
@@ -196,17 +196,17 @@ func TestRemovalThatExpired(t *testing.T) {
 }
 
 func TestPlacement(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		low := int(api.TierOperate)
 		for name, labels := range map[string]api.Labels{
 			"a": {"env": "prod", "disk": "ssd"}, "b": {"env": "prod"}, "c": {"env": "test", "disk": "ssd"}, "d": nil,
 		} {
-			f.JoinAs(t, api.CreateJoinTokenRequest{Name: name, Labels: labels}, api.JoinRequest{})
+			f.JoinWith(t, api.CreateJoinTokenRequest{Name: name, Labels: labels}, api.JoinRequest{})
 		}
-		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "low", Labels: api.Labels{"tier": "low"}}, api.JoinRequest{Tier: &low})
-		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "also-low", Labels: api.Labels{"tier": "low"}}, api.JoinRequest{})
-		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "gone", Labels: api.Labels{"env": "prod"}}, api.JoinRequest{})
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "gone"}); err != nil {
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "low", Labels: api.Labels{"tier": "low"}}, api.JoinRequest{Tier: &low})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "also-low", Labels: api.Labels{"tier": "low"}}, api.JoinRequest{})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "gone", Labels: api.Labels{"env": "prod"}}, api.JoinRequest{})
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "gone"}); err != nil {
 			t.Fatal(err)
 		}
 		f.Token(t, api.CreateJoinTokenRequest{Name: "pending", Labels: api.Labels{"env": "prod"}})
@@ -248,7 +248,7 @@ func TestPlacement(t *testing.T) {
 }
 
 func TestListsOfAppsAndDeployments(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Join(t, "a")
 		f.Join(t, "b")
 		var all []string
@@ -316,13 +316,13 @@ func TestListsOfAppsAndDeployments(t *testing.T) {
 // An app that was to go goes with the last thing that was in its way, though
 // neither its deploy nor its removal ever reached the node.
 func TestRemovalOfWhatNeverRan(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		world(t, f)
 		d := deploy(t, f)
 		if _, err := f.Apps.Delete(t.Context(), api.ChangeAppRequest{App: "web"}); err != nil {
 			t.Fatal(err)
 		}
-		f.Clock.Move(api.DefaultCommandTTL)
+		f.Clock.Advance(api.DefaultCommandTTL)
 		if err := f.Commands.Expire(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -23,13 +23,13 @@ func (s *Service) Deploy(ctx context.Context, req api.ChangeAppRequest) (api.Dep
 // rollOut deploys what find finds.
 func (s *Service) rollOut(ctx context.Context, req api.ChangeAppRequest, find func(*store.Tx, string) (api.App, error)) (res api.DeployAppResponse, err error) {
 	var ids, commands []string
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		ids, commands = nil, nil // it may run twice
 		a, err := find(tx, req.App)
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(needFile(tx, a), s.NeedSecrets(tx, a.Spec.Secrets)); err != nil {
+		if err := errors.Join(needFile(tx, a), s.secrets.Need(tx, a.Spec.Secrets)); err != nil {
 			return err
 		}
 		nodes, err := place(tx, a.Placement)
@@ -55,7 +55,7 @@ func (s *Service) rollOut(ctx context.Context, req api.ChangeAppRequest, find fu
 	}
 	fault.At("stored")
 	res.WaitApplied = req.Wait > 0
-	if _, err := s.Commands.Await(ctx, commands, req.Wait.Duration()); err != nil {
+	if _, err := s.commands.Await(ctx, commands, req.Wait.Duration()); err != nil {
 		return res, err
 	}
 	res.Items, err = s.deployments(context.WithoutCancel(ctx), ids) // as Await: the answer may be kept
@@ -68,13 +68,13 @@ func place(tx *store.Tx, p api.Placement) ([]node.Row, error) {
 		n, err := node.Find(tx, p.Node)
 		return []node.Row{n}, err
 	}
-	all, err := node.Active(tx)
+	all, err := node.ListActive(tx)
 	if err != nil {
 		return nil, err
 	}
 	var fit []node.Row
 	for _, n := range all {
-		if n.Has(p.Labels) {
+		if n.HasLabels(p.Labels) {
 			fit = append(fit, n)
 		}
 	}
@@ -86,12 +86,12 @@ func place(tx *store.Tx, p api.Placement) ([]node.Row, error) {
 
 func (s *Service) deployOn(tx *store.Tx, a api.App, n node.Row) (id, cmd string, err error) {
 	if len(a.Spec.Secrets) > 0 {
-		if _, err := node.Recipient(tx, n.ID, ""); err != nil {
+		if _, err := node.EncryptionKey(tx, n.ID, ""); err != nil {
 			return "", "", err
 		}
 	}
 	id = tx.NewID("dep")
-	cmd, err = command.Enqueue(tx, s.Commands, n, api.Deploy, api.DeployPayload{
+	cmd, err = command.Enqueue(tx, s.commands, n, api.Deploy, api.DeployPayload{
 		DeploymentID: id, AppID: a.ID, App: a.Name, Revision: a.Revision, AppSpec: a.Spec,
 	})
 	if err != nil {
@@ -115,7 +115,7 @@ func act[P api.Payload, R any](ctx context.Context, s *Service, req api.ChangeAp
 	first func(*store.Tx, api.App) error, payload func(api.App) P,
 ) (res api.AppCommands, err error) {
 	var commands []string
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		commands = nil // it may run twice
 		a, err := find(tx, req.App)
 		if err != nil {
@@ -135,7 +135,7 @@ func act[P api.Payload, R any](ctx context.Context, s *Service, req api.ChangeAp
 			if err != nil {
 				return err
 			}
-			cmd, err := command.Enqueue(tx, s.Commands, n, k, payload(a))
+			cmd, err := command.Enqueue(tx, s.commands, n, k, payload(a))
 			if err != nil {
 				return err
 			}
@@ -148,7 +148,7 @@ func act[P api.Payload, R any](ctx context.Context, s *Service, req api.ChangeAp
 	}
 	fault.At("stored")
 	res.WaitApplied = req.Wait > 0
-	res.Items, err = s.Commands.Await(ctx, commands, req.Wait.Duration())
+	res.Items, err = s.commands.Await(ctx, commands, req.Wait.Duration())
 	return res, err
 }
 
@@ -186,7 +186,7 @@ func (s *Service) GetDeployment(ctx context.Context, req api.DeploymentRequest) 
 }
 
 func (s *Service) deployments(ctx context.Context, ids []string) (list []api.Deployment, err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		list = make([]api.Deployment, len(ids))
 		for i, id := range ids {
 			if list[i], err = deployment(tx, id); err != nil {
@@ -206,14 +206,14 @@ func (s *Service) explain(tx *store.Tx, d *api.Deployment) error {
 	if d.State.Settled() {
 		return nil
 	}
-	waiting, err := s.Commands.Waiting(tx, d.NodeID)
+	waiting, err := s.nodes.DescribePresence(tx, d.NodeID)
 	d.Message = "waiting for " + waiting
 	return err
 }
 
 // ListDeployments is api.ListDeployments.
 func (s *Service) ListDeployments(ctx context.Context, req api.ListDeploymentsRequest) (page api.Page[api.Deployment], err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectDeployments+`
 			WHERE ($1 = '' OR d.id < $1) AND ($2 = '' OR d.app_id = $2 OR d.app = $2) AND ($3 = '' OR d.node_id = $3 OR n.name = $3)
 				AND ($4 = '' OR d.state = $4)

@@ -48,9 +48,9 @@ func fileOf(s api.AppSpec) string {
 	return s.Archive.FileID
 }
 
-// Users names the apps that need a file: what they are now, what may run
+// FileConsumers names the apps that need a file: what they are now, what may run
 // somewhere, and what a rollback may want back.
-func Users(tx *store.Tx, id string) ([]string, error) {
+func (Consumers) FileConsumers(tx *store.Tx, id string) ([]string, error) {
 	rows, err := tx.Query(`
 		SELECT name FROM apps WHERE file_id = $1
 		UNION
@@ -63,8 +63,8 @@ func Users(tx *store.Tx, id string) ([]string, error) {
 	return store.Collect(rows, store.ScanText)
 }
 
-// Serves reports whether a node is to run, or may run, something of a file.
-func Serves(tx *store.Tx, node, id string) (bool, error) {
+// NodeNeedsFile reports whether a node is to run, or may run, something of a file.
+func (Consumers) NodeNeedsFile(tx *store.Tx, node, id string) (bool, error) {
 	n := 0
 	err := tx.QueryRow(`SELECT COUNT(*) FROM deployments d WHERE d.node_id = $1 AND d.file_id = $2 AND `+mayRun, node, id).Scan(&n)
 	if err != nil || n > 0 {

@@ -10,16 +10,40 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Follow has the deployments follow the commands that are about them.
-func (s *Service) Follow() {
-	s.Commands.On(api.Deploy, s.followDeploy)
-	s.Commands.On(api.Restart, s.followRestart)
-	s.Commands.On(api.Stop, s.followStop)
-	s.Commands.On(api.Remove, s.followRemove)
-	s.Commands.Secrets = s.secretsOf
+// CommandObserver updates deployments as their commands change state, and
+// supplies the secrets for deploy commands. It implements [command.Observer]
+// and [command.SecretSealer].
+type CommandObserver struct {
+	secrets *secret.Service
+}
+
+// NewCommandObserver returns an observer to pass to [command.New].
+func NewCommandObserver(secrets *secret.Service) *CommandObserver {
+	return &CommandObserver{secrets: secrets}
+}
+
+// Kinds implements [command.Observer].
+func (*CommandObserver) Kinds() []api.AnyKind {
+	return []api.AnyKind{api.Deploy, api.Restart, api.Stop, api.Remove}
+}
+
+// CommandChanged implements [command.Observer].
+func (*CommandObserver) CommandChanged(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
+	switch c.Kind {
+	case api.Deploy.Name():
+		return followDeploy(tx, c, to, result)
+	case api.Restart.Name():
+		return followRestart(tx, c, to, result)
+	case api.Stop.Name():
+		return followStop(tx, c, to, result)
+	case api.Remove.Name():
+		return followRemove(tx, c, to, result)
+	}
+	return fmt.Errorf("unexpected command kind %q", c.Kind)
 }
 
 func deployment(tx *store.Tx, id string) (api.Deployment, error) {
@@ -35,7 +59,7 @@ func deployment(tx *store.Tx, id string) (api.Deployment, error) {
 
 // followDeploy says what the state of a deploy command means for its
 // deployment. A command sent by hand may name none.
-func (s *Service) followDeploy(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
+func followDeploy(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
 	var payload api.DeployPayload
 	if err := json.Unmarshal([]byte(c.Payload), &payload); err != nil {
 		return fmt.Errorf("read deploy: %w", err)
@@ -52,21 +76,21 @@ func (s *Service) followDeploy(tx *store.Tx, c command.Command, to api.State, re
 	}
 	switch to {
 	case api.Acked:
-		return s.set(tx, d, api.DeploymentStarting, "", nil)
+		return setState(tx, d, api.DeploymentStarting, "", nil)
 	case api.Succeeded:
-		return s.deployed(tx, d, result)
+		return deployed(tx, d, result)
 	case api.Expired:
-		return s.set(tx, d, api.DeploymentFailed, undelivered(c), nil)
+		return setState(tx, d, api.DeploymentFailed, undelivered(c), nil)
 	case api.Canceled:
-		return s.set(tx, d, api.DeploymentFailed, canceled(c), nil)
+		return setState(tx, d, api.DeploymentFailed, canceled(c), nil)
 	case api.Superseded:
-		return s.set(tx, d, api.DeploymentReplaced, "a newer revision came before this one started", nil)
+		return setState(tx, d, api.DeploymentReplaced, "a newer revision came before this one started", nil)
 	case api.Failed, api.Rejected:
-		return s.set(tx, d, api.DeploymentFailed, messageOf(result, "the node gave no reason"), nil)
+		return setState(tx, d, api.DeploymentFailed, messageOf(result, "the node gave no reason"), nil)
 	case api.Lost:
-		return s.set(tx, d, api.DeploymentUnknown, messageOf(result, "nobody can tell what became of it: "+c.Reason), nil)
+		return setState(tx, d, api.DeploymentUnknown, messageOf(result, "nobody can tell what became of it: "+c.Reason), nil)
 	case api.Abandoned:
-		return s.set(tx, d, api.DeploymentUnknown, "an operator waits no longer for the node to tell: "+c.Reason, nil)
+		return setState(tx, d, api.DeploymentUnknown, "an operator waits no longer for the node to tell: "+c.Reason, nil)
 	}
 	return nil
 }
@@ -94,18 +118,18 @@ func messageOf(r *api.Result, otherwise string) string {
 
 // deployed makes d the one that runs, and the older ones on its node replaced;
 // or d itself, when the result of a newer one was faster.
-func (s *Service) deployed(tx *store.Tx, d api.Deployment, r *api.Result) error {
+func deployed(tx *store.Tx, d api.Deployment, r *api.Result) error {
 	var res api.DeployResult
 	if err := json.Unmarshal(r.Output, &res); err != nil || res.Instance.ID == "" {
-		return s.set(tx, d, api.DeploymentUnknown, "the node says it succeeded, but not what runs", nil)
+		return setState(tx, d, api.DeploymentUnknown, "the node says it succeeded, but not what runs", nil)
 	}
 	newer := int64(0)
-	err := s.each(tx, d.AppID, d.NodeID, func(other api.Deployment) error {
+	err := eachPresent(tx, d.AppID, d.NodeID, func(other api.Deployment) error {
 		switch {
 		case other.ID == d.ID:
 			return nil
 		case other.Revision < d.Revision:
-			return s.set(tx, other, api.DeploymentReplaced, fmt.Sprintf("by revision %d", d.Revision), nil)
+			return setState(tx, other, api.DeploymentReplaced, fmt.Sprintf("by revision %d", d.Revision), nil)
 		case other.State == api.DeploymentRunning || other.State == api.DeploymentStopped:
 			newer = other.Revision
 		}
@@ -115,14 +139,14 @@ func (s *Service) deployed(tx *store.Tx, d api.Deployment, r *api.Result) error 
 		return err
 	}
 	if newer > 0 {
-		return s.set(tx, d, api.DeploymentReplaced, fmt.Sprintf("by revision %d", newer), nil)
+		return setState(tx, d, api.DeploymentReplaced, fmt.Sprintf("by revision %d", newer), nil)
 	}
-	return s.set(tx, d, api.DeploymentRunning, "", &res.Instance)
+	return setState(tx, d, api.DeploymentRunning, "", &res.Instance)
 }
 
-// each does do for every deployment of the app that may have an instance on
+// eachPresent does do for every deployment of the app that may have an instance on
 // the node.
-func (s *Service) each(tx *store.Tx, app, nodeID string, do func(api.Deployment) error) error {
+func eachPresent(tx *store.Tx, app, nodeID string, do func(api.Deployment) error) error {
 	rows, err := tx.Query(selectDeployments+`
 		WHERE d.app_id = $1 AND d.node_id = $2 AND `+isPresent+` ORDER BY d.id`, app, nodeID)
 	if err != nil {
@@ -141,7 +165,7 @@ func (s *Service) each(tx *store.Tx, app, nodeID string, do func(api.Deployment)
 }
 
 // followRestart believes a node of its own deployments only.
-func (s *Service) followRestart(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
+func followRestart(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
 	if to != api.Succeeded {
 		return nil
 	}
@@ -156,22 +180,22 @@ func (s *Service) followRestart(tx *store.Tx, c command.Command, to api.State, r
 	if d.NodeID != c.NodeID || d.AppID != c.AppID || !present(d) {
 		return nil
 	}
-	return s.set(tx, d, api.DeploymentRunning, "", &res.Instance)
+	return setState(tx, d, api.DeploymentRunning, "", &res.Instance)
 }
 
-func (s *Service) followStop(tx *store.Tx, c command.Command, to api.State, _ *api.Result) error {
+func followStop(tx *store.Tx, c command.Command, to api.State, _ *api.Result) error {
 	if to != api.Succeeded {
 		return nil
 	}
-	return s.each(tx, c.AppID, c.NodeID, func(d api.Deployment) error {
+	return eachPresent(tx, c.AppID, c.NodeID, func(d api.Deployment) error {
 		if wantedAfter(d, c) {
 			return nil
 		}
-		return s.set(tx, d, api.DeploymentStopped, "stopped by an operator", d.Instance)
+		return setState(tx, d, api.DeploymentStopped, "stopped by an operator", d.Instance)
 	})
 }
 
-func (s *Service) followRemove(tx *store.Tx, c command.Command, to api.State, _ *api.Result) error {
+func followRemove(tx *store.Tx, c command.Command, to api.State, _ *api.Result) error {
 	if to != api.Succeeded {
 		return nil
 	}
@@ -179,11 +203,11 @@ func (s *Service) followRemove(tx *store.Tx, c command.Command, to api.State, _ 
 	if err := json.Unmarshal([]byte(c.Payload), &p); err != nil {
 		return fmt.Errorf("read remove: %w", err)
 	}
-	err := s.each(tx, c.AppID, c.NodeID, func(d api.Deployment) error {
+	err := eachPresent(tx, c.AppID, c.NodeID, func(d api.Deployment) error {
 		if wantedAfter(d, c) || p.DeploymentID != "" && p.DeploymentID != d.ID {
 			return nil
 		}
-		return s.set(tx, d, api.DeploymentRemoved, "", nil)
+		return setState(tx, d, api.DeploymentRemoved, "", nil)
 	})
 	if err != nil {
 		return err
@@ -206,8 +230,8 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// set writes a deployment's state, with one event, unless it is so already.
-func (s *Service) set(tx *store.Tx, d api.Deployment, to api.DeploymentState, message string, instance *api.RunningInstance) error {
+// setState writes a deployment's state, with one event, unless it is so already.
+func setState(tx *store.Tx, d api.Deployment, to api.DeploymentState, message string, instance *api.RunningInstance) error {
 	return write(tx, event.Record, d, to, message, instance)
 }
 
@@ -263,9 +287,9 @@ func present(d api.Deployment) bool {
 	return d.State == api.DeploymentFailed && d.Instance != nil
 }
 
-// Active lists the ids of a node's deployments that have an instance, as far
+// ActiveDeployments lists the ids of a node's deployments that have an instance, as far
 // as is known, orphans included.
-func Active(tx *store.Tx, nodeID string) ([]string, error) {
+func ActiveDeployments(tx *store.Tx, nodeID string) ([]string, error) {
 	rows, err := tx.Query(`SELECT d.id FROM deployments d WHERE d.node_id = $1 AND `+isPresent+orphansToo, nodeID)
 	if err != nil {
 		return nil, fmt.Errorf("list active deployments: %w", err)
@@ -276,9 +300,9 @@ func Active(tx *store.Tx, nodeID string) ([]string, error) {
 // orphansToo adds them to the ids of deployments.
 const orphansToo = ` UNION SELECT id FROM orphans WHERE node_id = $1 ORDER BY 1`
 
-// Running lists the ids of a node's deployments that have an instance or are
+// RunningDeployments lists the ids of a node's deployments that have an instance or are
 // under way, orphans included.
-func Running(tx *store.Tx, nodeID string) ([]string, error) {
+func RunningDeployments(tx *store.Tx, nodeID string) ([]string, error) {
 	rows, err := tx.Query(`SELECT d.id FROM deployments d WHERE d.node_id = $1 AND `+mayRun+orphansToo, nodeID)
 	if err != nil {
 		return nil, fmt.Errorf("list running deployments: %w", err)
@@ -286,10 +310,10 @@ func Running(tx *store.Tx, nodeID string) ([]string, error) {
 	return store.Collect(rows, store.ScanText)
 }
 
-// SetBack is for a node whose disk went back to where it knew the commands up to a
+// NodeReverted is for a node whose disk went back to where it knew the commands up to a
 // seq: what was replaced or removed since then may run again. The node's next
 // report tells. Of an app that is gone since, it tells of orphans.
-func (s *Service) SetBack(tx *store.Tx, node string, applied int64) error {
+func NodeReverted(tx *store.Tx, node string, applied int64) error {
 	rows, err := tx.Query(selectDeployments+`
 		WHERE d.node_id = $1 AND d.state IN ('replaced', 'removed') AND d.ran AND d.app_id IN (SELECT id FROM apps)
 			AND d.updated_at >= (SELECT MIN(created_at) FROM commands WHERE node_id = $1 AND seq > $2) ORDER BY d.id`, node, applied)
@@ -301,17 +325,17 @@ func (s *Service) SetBack(tx *store.Tx, node string, applied int64) error {
 		return err
 	}
 	for _, d := range list {
-		if err := s.set(tx, d, api.DeploymentUnknown, "the node was set back to an earlier state; it may run again", d.Instance); err != nil {
+		if err := setState(tx, d, api.DeploymentUnknown, "the node was set back to an earlier state; it may run again", d.Instance); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Left ends the deployments of a node that is shut out. Of one that was revoked
+// NodeRemoved ends the deployments of a node that is shut out. Of one that was revoked
 // nobody will hear again, so they are unknown; one that left took them with it.
 // Those under way were ended by their commands. Its orphans are nobody's any more.
-func (s *Service) Left(tx *store.Tx, nodeID, reason string) error {
+func NodeRemoved(tx *store.Tx, nodeID, reason string) error {
 	if _, err := tx.Exec(`DELETE FROM orphans WHERE node_id = $1`, nodeID); err != nil {
 		return fmt.Errorf("forget orphans: %w", err)
 	}
@@ -325,9 +349,9 @@ func (s *Service) Left(tx *store.Tx, nodeID, reason string) error {
 	}
 	for _, d := range list {
 		if reason == "node_left" {
-			err = s.set(tx, d, api.DeploymentFailed, "the node left the cluster", nil)
+			err = setState(tx, d, api.DeploymentFailed, "the node left the cluster", nil)
 		} else {
-			err = s.set(tx, d, api.DeploymentUnknown, "nobody can tell any more: "+reason, d.Instance)
+			err = setState(tx, d, api.DeploymentUnknown, "nobody can tell any more: "+reason, d.Instance)
 		}
 		if err != nil {
 			return err

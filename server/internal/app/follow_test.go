@@ -38,14 +38,14 @@ func TestDeploymentFollowsItsCommand(t *testing.T) {
 		"superseded":             {finish(api.Result{Status: api.OutcomeSuperseded}), api.DeploymentReplaced, "newer revision"},
 		"unknown":                {finish(api.Result{Status: api.OutcomeUnknown, Error: "interrupted"}), api.DeploymentUnknown, "interrupted"},
 		"expired": {func(t *testing.T, a *servertest.Agent, _ string) {
-			a.Clock.Move(api.DefaultCommandTTL)
+			a.Clock.Advance(api.DefaultCommandTTL)
 			if err := a.Commands.Expire(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}, api.DeploymentFailed, "nothing was changed"},
 		"expired at the ack": {func(t *testing.T, a *servertest.Agent, id string) {
 			a.Fetch(t)
-			a.Clock.Move(api.DefaultCommandTTL)
+			a.Clock.Advance(api.DefaultCommandTTL)
 			servertest.WantCode(t, "ack", a.Ack(t, id), api.CommandExpired)
 		}, api.DeploymentFailed, "nothing was changed"},
 		"canceled": {func(t *testing.T, a *servertest.Agent, id string) {
@@ -54,7 +54,7 @@ func TestDeploymentFollowsItsCommand(t *testing.T) {
 			}
 		}, api.DeploymentFailed, "nothing was changed"},
 		"lost": {func(t *testing.T, a *servertest.Agent, id string) {
-			a.Beat(t, api.HeartbeatRequest{})
+			a.Heartbeat(t, api.HeartbeatRequest{})
 			a.Fetch(t)
 			if err := a.Ack(t, id); err != nil {
 				t.Fatal(err)
@@ -62,18 +62,18 @@ func TestDeploymentFollowsItsCommand(t *testing.T) {
 			a.LoseJournal(t)
 		}, api.DeploymentUnknown, "journal_lost"},
 		"revoked": {func(t *testing.T, a *servertest.Agent, _ string) {
-			if _, err := a.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+			if _, err := a.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 				t.Fatal(err)
 			}
 		}, api.DeploymentFailed, "nothing was changed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+			servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 				a := world(t, f)
 				d := deploy(t, f)
 				c.do(t, a, d.CommandID)
 				is(t, f, d.ID, c.want, c.says)
-				got := f.EventsOf(t, d.ID)
+				got := f.EventKinds(t, d.ID)
 				if got[0] != "deployment_waiting" || got[len(got)-1] != "deployment_"+string(c.want) {
 					t.Errorf("events %v", got)
 				}
@@ -83,7 +83,7 @@ func TestDeploymentFollowsItsCommand(t *testing.T) {
 }
 
 func TestNewRevisionReplacesOlderOnes(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		one, two, three := deploy(t, f), deploy(t, f), deploy(t, f)
 		if one.Revision != 1 || three.Revision != 3 {
@@ -100,7 +100,7 @@ func TestNewRevisionReplacesOlderOnes(t *testing.T) {
 		if d, err := f.Apps.GetDeployment(t.Context(), api.DeploymentRequest{ID: three.ID}); err != nil || d.Instance == nil || d.Instance.ID != "c3" {
 			t.Errorf("its instance is %+v, %v", d.Instance, err)
 		}
-		if active := a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments; !slices.Equal(active, []string{three.ID}) {
+		if active := a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments; !slices.Equal(active, []string{three.ID}) {
 			t.Errorf("active %v, want %s", active, three.ID)
 		}
 	})
@@ -108,7 +108,7 @@ func TestNewRevisionReplacesOlderOnes(t *testing.T) {
 
 // Results travel by themselves: an older one may come last.
 func TestResultsOutOfOrder(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		one, two := deploy(t, f), deploy(t, f)
 		a.Fetch(t)
@@ -127,7 +127,7 @@ func TestResultsOutOfOrder(t *testing.T) {
 // lost is a deployment of which nobody can tell, and its node's next journal.
 func lost(t *testing.T, a *servertest.Agent) (api.Deployment, *servertest.Agent) {
 	t.Helper()
-	a.Beat(t, api.HeartbeatRequest{})
+	a.Heartbeat(t, api.HeartbeatRequest{})
 	d := deploy(t, a.Fleet)
 	a.Fetch(t)
 	if err := a.Ack(t, d.CommandID); err != nil {
@@ -146,7 +146,7 @@ func late(t *testing.T, a *servertest.Agent, d api.Deployment) {
 }
 
 func TestLateResultTellsWhatBecameOfIt(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d, _ := lost(t, a)
 		late(t, a, d)
@@ -155,7 +155,7 @@ func TestLateResultTellsWhatBecameOfIt(t *testing.T) {
 }
 
 func TestLateResultOfWhatIsReplaced(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d, fresh := lost(t, a)
 		two := deploy(t, f)
@@ -167,7 +167,7 @@ func TestLateResultOfWhatIsReplaced(t *testing.T) {
 }
 
 func TestAbandonedDeploy(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Fetch(t)
@@ -186,7 +186,7 @@ func TestAbandonedDeploy(t *testing.T) {
 }
 
 func TestDeployWaitsForTheOutcome(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		request := api.ChangeAppRequest{App: "web", WriteOptions: api.WriteOptions{Wait: 30}}
 		start := time.Now()

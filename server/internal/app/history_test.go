@@ -13,24 +13,24 @@ import (
 // What is over is forgotten by age and by count, and nothing else is: no open
 // command, nothing that runs, nothing that a rollback may want.
 func TestHistoryIsForgotten(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		var revisions []api.Deployment
 		for range api.RetainedRevisions + 3 {
 			d := deploy(t, f)
 			a.Run(t, d.CommandID, runs("c"))
 			revisions = append(revisions, d)
-			f.Clock.Move(time.Second)
+			f.Clock.Advance(time.Second)
 		}
-		open := a.Stop(t).ID
-		f.Do(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)
+		open := a.SendStop(t).ID
+		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)
 			INSERT INTO commands (id, node_id, seq, kind, payload, state, created_at, expires_at, ended_at)
 			SELECT 'cmd_' || i, $1, i, 'stop', '{}', 'canceled', 0, 0, i FROM n`, a.ID) // more than two transactions take
 		forget := func(age time.Duration, rows int) {
 			t.Helper()
 			h := store.History{Age: age, Rows: rows}
 			for _, part := range []func() error{
-				func() error { return f.Commands.Forget(t.Context(), h) },
+				func() error { return f.Commands.Prune(t.Context(), h) },
 				func() error { return f.Apps.Forget(t.Context(), h) },
 				func() error { return f.Events.Forget(t.Context(), h) },
 			} {
@@ -51,12 +51,12 @@ func TestHistoryIsForgotten(t *testing.T) {
 		if n := f.Count(t, `FROM events`); n < 5 || n > 10 { // several have the same moment
 			t.Errorf("%d events are left of 5", n)
 		}
-		f.Clock.Move(25 * time.Hour)
+		f.Clock.Advance(25 * time.Hour)
 		forget(24*time.Hour, 1_000_000)
 		if n := ended() + f.Count(t, `FROM events`); n != 0 {
 			t.Errorf("%d rows are left after a day", n)
 		}
-		if s := f.State(t, open); s.State.Terminal() {
+		if s := f.CommandStatus(t, open); s.State.Terminal() {
 			t.Errorf("the open command is %s", s.State)
 		}
 		page, err := f.Apps.ListDeployments(t.Context(), api.ListDeploymentsRequest{})

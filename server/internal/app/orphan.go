@@ -42,7 +42,7 @@ func orphan(tx *store.Tx, id string) (api.Orphan, error) {
 
 // ListOrphans is api.ListOrphans.
 func (s *Service) ListOrphans(ctx context.Context, req api.ListOrphansRequest) (page api.Page[api.Orphan], err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectOrphans+`
 			WHERE ($1 = '' OR o.id < $1) AND ($2 = '' OR o.app_id = $2 OR o.app = $2) AND ($3 = '' OR o.node_id = $3 OR n.name = $3)
 			ORDER BY o.id DESC LIMIT $4`, req.After, req.App, req.Node, req.PageLimit()+1)
@@ -129,7 +129,7 @@ func eachOrphan(tx *store.Tx, where string, do func(api.Orphan) error, args ...a
 // RemoveOrphan is api.RemoveOrphan.
 func (s *Service) RemoveOrphan(ctx context.Context, req api.RemoveOrphanRequest) (res api.AppCommands, err error) {
 	var id string
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		o, err := orphan(tx, req.ID)
 		if err != nil {
 			return err
@@ -138,7 +138,7 @@ func (s *Service) RemoveOrphan(ctx context.Context, req api.RemoveOrphanRequest)
 		if err != nil {
 			return err
 		}
-		id, err = command.Enqueue(tx, s.Commands, n, api.Remove, api.RemovePayload{AppID: o.AppID, App: o.App, DeploymentID: o.ID})
+		id, err = command.Enqueue(tx, s.commands, n, api.Remove, api.RemovePayload{AppID: o.AppID, App: o.App, DeploymentID: o.ID})
 		return err
 	})
 	if err != nil {
@@ -146,6 +146,6 @@ func (s *Service) RemoveOrphan(ctx context.Context, req api.RemoveOrphanRequest)
 	}
 	fault.At("stored")
 	res.WaitApplied = req.Wait > 0
-	res.Items, err = s.Commands.Await(ctx, []string{id}, req.Wait.Duration())
+	res.Items, err = s.commands.Await(ctx, []string{id}, req.Wait.Duration())
 	return res, err
 }

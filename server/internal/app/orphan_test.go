@@ -56,7 +56,7 @@ func want(t *testing.T, what string, got []string, want ...string) {
 
 // What no deployment stands for is an orphan, from when it is found until it is gone.
 func TestOrphans(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, b := f.Join(t, "node-1"), f.Join(t, "node-2")
 		for range 2 { // the same again is the same
 			if err := tell(t, a, found("dep_1", "app_1", "web", 3), found("dep_2", "app_2", "mail", 1)); err != nil {
@@ -70,7 +70,7 @@ func TestOrphans(t *testing.T) {
 		want(t, "of web", orphans(t, f, api.ListOrphansRequest{App: "web"}), "dep_3", "dep_1")
 		want(t, "of node-1", orphans(t, f, api.ListOrphansRequest{Node: "node-1"}), "dep_2", "dep_1")
 		want(t, "a page", orphans(t, f, api.ListOrphansRequest{PageRequest: api.PageRequest{Limit: 1, After: "dep_3"}}), "dep_2")
-		want(t, "active", a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments, "dep_1", "dep_2")
+		want(t, "active", a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments, "dep_1", "dep_2")
 
 		stopped := api.DeploymentReport{DeploymentID: "dep_1", State: api.DeploymentStopped}
 		gone := api.DeploymentReport{DeploymentID: "dep_2", State: api.DeploymentRemoved, Message: "by hand"}
@@ -81,11 +81,11 @@ func TestOrphans(t *testing.T) {
 		if err != nil || len(page.Items) != 1 || page.Items[0].State != api.DeploymentStopped || page.Items[0].Instance.ID != "c-dep_1" || page.Items[0].Spec.Env["MODE"] != "fast" {
 			t.Errorf("got %+v, %v", page.Items, err)
 		}
-		want(t, "events", f.EventsOf(t, "dep_2"), "orphan_found", "orphan_gone")
+		want(t, "events", f.EventKinds(t, "dep_2"), "orphan_found", "orphan_gone")
 		_, err = f.Apps.Report(b.Context(t.Context()), api.Report{Deployments: []api.DeploymentReport{stopped}})
 		servertest.WantCode(t, "another's orphan", err, api.NotOwner)
 		servertest.WantCode(t, "another's orphan, found", tell(t, b, found("dep_1", "app_1", "web", 3)), api.NotOwner)
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "node-1"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "node-1"}); err != nil {
 			t.Fatal(err)
 		}
 		want(t, "after its node was revoked", orphans(t, f, api.ListOrphansRequest{}), "dep_3")
@@ -94,7 +94,7 @@ func TestOrphans(t *testing.T) {
 
 // Whoever is root on a node can say much, of that node alone.
 func TestOrphansOfAHostileNode(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, runs("c1"))
@@ -135,12 +135,12 @@ func TestOrphansOfAHostileNode(t *testing.T) {
 
 // What a node has although it was over here is so again: nothing but the truth.
 func TestFoundCorrectsWhatWasOver(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		old := deploy(t, f)
 		a.Run(t, old.CommandID, runs("c1"))
 		asOf := f.Clock.Now()
-		f.Clock.Move(time.Second)
+		f.Clock.Advance(time.Second)
 		now := deploy(t, f)
 		a.Run(t, now.CommandID, runs("c2"))
 		is(t, f, old.ID, api.DeploymentReplaced, "by revision 2")
@@ -159,7 +159,7 @@ func TestFoundCorrectsWhatWasOver(t *testing.T) {
 			t.Errorf("there are %d commands and orphans", n)
 		}
 		act(t, a, f.Apps.Delete, api.Result{Status: api.OutcomeSucceeded})
-		f.Clock.Move(time.Second)
+		f.Clock.Advance(time.Second)
 		if err := tell(t, a, found(old.ID, old.AppID, "web", 1)); err != nil { // its app is gone
 			t.Fatal(err)
 		}
@@ -174,7 +174,7 @@ func TestFoundCorrectsWhatWasOver(t *testing.T) {
 
 // A node that says now this and now that is believed, and fills no events.
 func TestReportsOfAHostileNode(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, runs("c1"))
@@ -198,19 +198,19 @@ func TestReportsOfAHostileNode(t *testing.T) {
 			if n := f.Count(t, `FROM events`) - before; n != i { // the second is an hour later
 				t.Errorf("report %d makes %d events", i, n)
 			}
-			f.Clock.Move(time.Hour)
+			f.Clock.Advance(time.Hour)
 		}
 	})
 }
 
 // Of a deployment that is known here a node says how it does, and not what it is.
 func TestFoundDoesNotRewriteWhatIsKnown(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		old := deploy(t, f)
 		a.Run(t, old.CommandID, runs("c1"))
 		act(t, a, f.Apps.Delete, api.Result{Status: api.OutcomeSucceeded})
-		f.Clock.Move(time.Second)
+		f.Clock.Advance(time.Second)
 		if err := tell(t, a, found(old.ID, "app_other", "other", 99)); err != nil {
 			t.Fatal(err)
 		}
@@ -227,7 +227,7 @@ func TestFoundDoesNotRewriteWhatIsKnown(t *testing.T) {
 
 // From its adoption on an orphan is a deployment like any other.
 func TestAdopt(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, b := f.Join(t, "node-1"), f.Join(t, "node-2")
 		lost := found("dep_4", "app_4", "lost", 1)
 		lost.Spec = nil
@@ -259,7 +259,7 @@ func TestAdopt(t *testing.T) {
 			t.Errorf("of the same app: %+v, %v", d, err)
 		}
 		want(t, "left", orphans(t, f, api.ListOrphansRequest{}), "dep_4")
-		want(t, "events", f.EventsOf(t, "dep_3"), "orphan_found", "orphan_adopted")
+		want(t, "events", f.EventKinds(t, "dep_3"), "orphan_found", "orphan_adopted")
 
 		app, err := f.Apps.Get(t.Context(), api.AppRequest{App: "web"})
 		if err != nil || app.ID != "app_1" || app.Revision != 8 || app.Placement.Node != "node-1" || app.Spec.Env["MODE"] != "fast" {
@@ -284,7 +284,7 @@ func TestAdopt(t *testing.T) {
 
 // An orphan goes by a command that means it alone.
 func TestRemoveOrphan(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, runs("c1"))
@@ -308,7 +308,7 @@ func TestRemoveOrphan(t *testing.T) {
 
 // A node gets no file of somebody else by saying that it runs it.
 func TestAdoptedArchive(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "node-1")
 		here, err := f.Files.Put(t.Context(), strings.NewReader("files"), "")
 		if err != nil {

@@ -8,10 +8,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Places finds an app by id or name, and the active nodes that may have
+// LogSources finds an app by id or name, and the active nodes that may have
 // something to say of it: an instance may be there, or the newest revision has
 // failed there.
-func Places(tx *store.Tx, ref string) (a api.App, nodes []node.Row, err error) {
+func LogSources(tx *store.Tx, ref string) (a api.App, nodes []node.Row, err error) {
 	if a, err = find(tx, ref); err != nil {
 		return a, nil, err
 	}

@@ -24,7 +24,7 @@ func (s *Service) Report(ctx context.Context, req api.Report) (res api.ReportRes
 	for _, r := range req.Deployments {
 		found = append(found, api.UnexpectedInstance{DeploymentReport: r})
 	}
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		overtaken, err := changedSince(tx, node, req.AsOf)
 		if err != nil {
 			return err

@@ -12,7 +12,7 @@ import (
 
 // A hostile node's restart says nothing of others' deployments.
 func TestRestartNamesAForeignDeployment(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		victim := world(t, f)
 		d := deploy(t, f)
 		victim.Run(t, d.CommandID, runs("c1"))
@@ -28,7 +28,7 @@ func TestRestartNamesAForeignDeployment(t *testing.T) {
 
 // A deploy command that names a deployment which is not its own moves nothing.
 func TestForeignDeployCommand(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, runs("c1"))
@@ -43,7 +43,7 @@ func TestForeignDeployCommand(t *testing.T) {
 
 // Whoever is root on a node fills neither the disk nor the events of all others.
 func TestNodesThatSayTooMuch(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		hostile, other := f.Join(t, "hostile"), f.Join(t, "other")
 		say := func(by *servertest.Agent, want int) {
 			t.Helper()
@@ -61,13 +61,13 @@ func TestNodesThatSayTooMuch(t *testing.T) {
 			say(hostile, want)
 		}
 		say(other, 100)
-		f.Clock.Move(time.Hour)
+		f.Clock.Advance(time.Hour)
 		say(hostile, 600)
 	})
 }
 
 func TestReportCorrects(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		waiting := deploy(t, f)
@@ -86,7 +86,7 @@ func TestReportCorrects(t *testing.T) {
 			}
 		}
 		active := func() bool {
-			return slices.Contains(a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments, d.ID)
+			return slices.Contains(a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments, d.ID)
 		}
 		for range 2 { // the same again changes nothing
 			report(api.DeploymentFailed, "exit code 1", nil)
@@ -109,7 +109,7 @@ func TestReportCorrects(t *testing.T) {
 		is(t, f, waiting.ID, api.DeploymentWaiting, "")
 		want := []string{"waiting", "starting", "running", "failed", "running", "stopped", "removed"}
 		var got []string
-		for _, kind := range f.EventsOf(t, d.ID) {
+		for _, kind := range f.EventKinds(t, d.ID) {
 			got = append(got, strings.TrimPrefix(kind, "deployment_"))
 		}
 		if !slices.Equal(got, want) {
@@ -123,7 +123,7 @@ func TestReportCorrects(t *testing.T) {
 
 // A node knows that something was stopped, and the server by whom.
 func TestReportOfWhatWasStopped(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, runs("c1"))
@@ -138,7 +138,7 @@ func TestReportOfWhatWasStopped(t *testing.T) {
 
 // What failed without ever having run has nothing that could come back.
 func TestReportOfWhatNeverRan(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, api.Result{Status: api.OutcomeFailed, Error: "no such image"})
@@ -151,7 +151,7 @@ func TestReportOfWhatNeverRan(t *testing.T) {
 }
 
 func TestReportThatNamesAForeignDeployment(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, runs("c1"))
@@ -177,7 +177,7 @@ func TestReportThatNamesAForeignDeployment(t *testing.T) {
 }
 
 func TestRevokeMakesDeploymentsUnknown(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		running := deploy(t, f)
 		a.Run(t, running.CommandID, runs("c1"))
@@ -187,7 +187,7 @@ func TestRevokeMakesDeploymentsUnknown(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 {
-			if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+			if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -195,7 +195,7 @@ func TestRevokeMakesDeploymentsUnknown(t *testing.T) {
 		is(t, f, taken.ID, api.DeploymentUnknown, "node_revoked")
 		is(t, f, waiting.ID, api.DeploymentFailed, "nothing was changed")
 		for _, d := range []api.Deployment{running, taken} {
-			if got := f.EventsOf(t, d.ID); slices.Index(got, "deployment_unknown") != len(got)-1 {
+			if got := f.EventKinds(t, d.ID); slices.Index(got, "deployment_unknown") != len(got)-1 {
 				t.Errorf("events %v", got)
 			}
 		}
@@ -204,21 +204,21 @@ func TestRevokeMakesDeploymentsUnknown(t *testing.T) {
 
 // What a node ran before it was set back may run again, and is what it says.
 func TestNodeThatWasSetBack(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		knows := func(seq int64) []string {
 			t.Helper()
-			return a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}, Applied: &api.Applied{Commands: seq}}).ActiveDeployments
+			return a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}, Applied: &api.Applied{Commands: seq}}).ActiveDeployments
 		}
 		var all []api.Deployment
 		var seqs []int64
 		for _, container := range []string{"c1", "c2", "c3"} {
-			f.Clock.Move(time.Second)
+			f.Clock.Advance(time.Second)
 			d := deploy(t, f)
 			a.Run(t, d.CommandID, runs(container))
-			all, seqs = append(all, d), append(seqs, f.State(t, d.CommandID).Seq)
+			all, seqs = append(all, d), append(seqs, f.CommandStatus(t, d.CommandID).Seq)
 		}
-		a = a.As("e1", 2, "r2")
+		a = a.WithSession("e1", 2, "r2")
 		if active := knows(seqs[1]); !slices.Equal(active, []string{all[1].ID, all[2].ID}) {
 			t.Errorf("active are %v of %+v", active, all)
 		}

@@ -28,7 +28,7 @@ func back(f *servertest.Fleet, t *testing.T, revision int64) (api.DeployAppRespo
 }
 
 func TestRollback(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		_, err := back(f, t, 0)
 		servertest.WantCode(t, "never deployed", err, api.NoEarlierRevision)
@@ -77,11 +77,11 @@ func TestRollback(t *testing.T) {
 
 // A deploy that cannot be placed changes nothing, the app neither.
 func TestRollbackIsWholeOrNothing(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		reach(t, f, a, "web:1", runs("c1"))
 		reach(t, f, a, "web:2", runs("c2"))
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 			t.Fatal(err)
 		}
 		_, err := back(f, t, 0)
@@ -94,7 +94,7 @@ func TestRollbackIsWholeOrNothing(t *testing.T) {
 }
 
 func TestRollbackNeedsItsFile(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "node-1")
 		file, err := f.Files.Put(t.Context(), strings.NewReader("one"), "")
 		if err != nil {
@@ -121,7 +121,7 @@ func TestRollbackNeedsItsFile(t *testing.T) {
 		}
 		_, err = back(f, t, 1)
 		servertest.WantCode(t, "its file is gone", err, api.FileMissing)
-		if kinds := f.EventsOf(t, file.ID); !slices.Contains(kinds, "file_removed") {
+		if kinds := f.EventKinds(t, file.ID); !slices.Contains(kinds, "file_removed") {
 			t.Errorf("events %v", kinds)
 		}
 	})
@@ -130,7 +130,7 @@ func TestRollbackNeedsItsFile(t *testing.T) {
 // What a node says of a revision does not go to others where we know better: not even
 // that of the oldest node, which comes first.
 func TestRollbackToANumberGivenTwice(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		oldest, a := f.Join(t, "node-0"), world(t, f)
 		first := deploy(t, f)
 		a.Run(t, first.CommandID, runs("c1"))

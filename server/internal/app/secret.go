@@ -11,9 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// secretsOf seals what an app takes to the process that is about to run its deploy,
+// SealSecrets seals what an app takes to the process that is about to run its deploy,
 // and notes on the deployment which versions it gets.
-func (s *Service) secretsOf(tx *store.Tx, c command.Command, to auth.Caller) ([]byte, error) {
+func (o *CommandObserver) SealSecrets(tx *store.Tx, c command.Command, to auth.Caller) ([]byte, error) {
 	if c.Kind != api.Deploy.Name() {
 		return nil, nil
 	}
@@ -24,7 +24,7 @@ func (s *Service) secretsOf(tx *store.Tx, c command.Command, to auth.Caller) ([]
 	if len(p.Secrets) == 0 {
 		return nil, nil
 	}
-	sealed, versions, err := s.SealSecrets(tx, to, c.ID, p.Secrets)
+	sealed, versions, err := o.secrets.ForCommand(tx, to, c.ID, p.Secrets)
 	if err != nil {
 		return nil, err
 	}
@@ -34,9 +34,9 @@ func (s *Service) secretsOf(tx *store.Tx, c command.Command, to auth.Caller) ([]
 	return sealed, nil
 }
 
-// Takers are the apps that take a secret set, or are being deployed with it, and all
+// SecretConsumers are the apps that take a secret set, or are being deployed with it, and all
 // sets that each of them takes.
-func Takers(tx *store.Tx, set string) (map[string][]string, error) {
+func (Consumers) SecretConsumers(tx *store.Tx, set string) (map[string][]string, error) {
 	const takes = `spec LIKE '%"secrets":[%'`
 	rows, err := tx.Query(`SELECT app, spec FROM deployments WHERE state IN ('waiting', 'starting') AND ` + takes + `
 		UNION ALL SELECT name, spec FROM apps WHERE ` + takes)

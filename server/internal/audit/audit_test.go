@@ -69,15 +69,15 @@ func rehash(t *testing.T, f *servertest.Fleet, s *audit.Service, seq int64) {
 	for _, e := range page.Items {
 		e.Previous = previous
 		previous = seal.AuditHash(e)
-		f.Do(t, `UPDATE audit SET previous = $2, hash = $3 WHERE seq = $1`, e.Seq, e.Previous, previous)
+		f.Exec(t, `UPDATE audit SET previous = $2, hash = $3 WHERE seq = $1`, e.Seq, e.Previous, previous)
 	}
 }
 
 // shift makes room for an entry, or closes the gap that one has left.
 func shift(t *testing.T, f *servertest.Fleet, from, by int) {
 	t.Helper()
-	f.Do(t, `UPDATE audit SET seq = -seq WHERE seq >= $1`, from)
-	f.Do(t, `UPDATE audit SET seq = $1 - seq WHERE seq < 0`, by)
+	f.Exec(t, `UPDATE audit SET seq = -seq WHERE seq >= $1`, from)
+	f.Exec(t, `UPDATE audit SET seq = $1 - seq WHERE seq < 0`, by)
 }
 
 const insert = `
@@ -86,51 +86,51 @@ const insert = `
 
 // Whoever may write to the database is found out, and where.
 func TestTampering(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		for _, c := range []struct {
 			what, want string
 			do         func(*audit.Service)
 		}{
 			{"nothing", "", func(*audit.Service) {}},
-			{"edited", "entry 5 was changed", func(*audit.Service) { f.Do(t, `UPDATE audit SET actor = 'eve' WHERE seq = 5`) }},
-			{"edited, the last one", "entry 10 was changed", func(*audit.Service) { f.Do(t, `UPDATE audit SET summary = '' WHERE seq = 10`) }},
+			{"edited", "entry 5 was changed", func(*audit.Service) { f.Exec(t, `UPDATE audit SET actor = 'eve' WHERE seq = 5`) }},
+			{"edited, the last one", "entry 10 was changed", func(*audit.Service) { f.Exec(t, `UPDATE audit SET summary = '' WHERE seq = 10`) }},
 			{"edited and hashed", "entry 5 was not written by this server", func(s *audit.Service) {
-				f.Do(t, `UPDATE audit SET actor = 'eve' WHERE seq = 5`)
+				f.Exec(t, `UPDATE audit SET actor = 'eve' WHERE seq = 5`)
 				rehash(t, f, s, 5)
 			}},
 			{"edited as if by an older key", "entry 5 was not written by this server", func(s *audit.Service) {
-				f.Do(t, `UPDATE audit SET actor = 'eve', key_id = 'older' WHERE seq = 5`)
+				f.Exec(t, `UPDATE audit SET actor = 'eve', key_id = 'older' WHERE seq = 5`)
 				rehash(t, f, s, 5)
 			}},
-			{"removed", "entries 5 to 5 are missing", func(*audit.Service) { f.Do(t, `DELETE FROM audit WHERE seq = 5`) }},
+			{"removed", "entries 5 to 5 are missing", func(*audit.Service) { f.Exec(t, `DELETE FROM audit WHERE seq = 5`) }},
 			{"removed and closed", "entry 5 does not follow entry 4", func(*audit.Service) {
-				f.Do(t, `DELETE FROM audit WHERE seq = 5`)
+				f.Exec(t, `DELETE FROM audit WHERE seq = 5`)
 				shift(t, f, 6, -1)
 			}},
 			{"removed, closed and hashed", "entry 5 was not written by this server", func(s *audit.Service) {
-				f.Do(t, `DELETE FROM audit WHERE seq = 5`)
+				f.Exec(t, `DELETE FROM audit WHERE seq = 5`)
 				shift(t, f, 6, -1)
-				f.Do(t, `UPDATE audit SET previous = (SELECT hash FROM audit WHERE seq = 4) WHERE seq = 5`)
+				f.Exec(t, `UPDATE audit SET previous = (SELECT hash FROM audit WHERE seq = 4) WHERE seq = 5`)
 				rehash(t, f, s, 5)
 			}},
 			{"inserted", "entry 5 does not follow entry 4", func(*audit.Service) {
 				shift(t, f, 5, 1)
-				f.Do(t, fmt.Sprintf(insert, 5))
+				f.Exec(t, fmt.Sprintf(insert, 5))
 			}},
-			{"inserted at the end", "entry 11 does not follow entry 10", func(*audit.Service) { f.Do(t, fmt.Sprintf(insert, 11)) }},
+			{"inserted at the end", "entry 11 does not follow entry 10", func(*audit.Service) { f.Exec(t, fmt.Sprintf(insert, 11)) }},
 			{"reordered", "entry 5 does not follow entry 4", func(*audit.Service) {
-				f.Do(t, `UPDATE audit SET seq = -5 WHERE seq = 5`)
-				f.Do(t, `UPDATE audit SET seq = 5 WHERE seq = 6`)
-				f.Do(t, `UPDATE audit SET seq = 6 WHERE seq = -5`)
+				f.Exec(t, `UPDATE audit SET seq = -5 WHERE seq = 5`)
+				f.Exec(t, `UPDATE audit SET seq = 5 WHERE seq = 6`)
+				f.Exec(t, `UPDATE audit SET seq = 6 WHERE seq = -5`)
 			}},
-			{"cut off", "entries 8 to 10 are missing at the end", func(*audit.Service) { f.Do(t, `DELETE FROM audit WHERE seq > 7`) }},
+			{"cut off", "entries 8 to 10 are missing at the end", func(*audit.Service) { f.Exec(t, `DELETE FROM audit WHERE seq > 7`) }},
 			{"cut off, and gone on", "entry 10 is not the one that was noted", func(s *audit.Service) {
-				f.Do(t, `DELETE FROM audit WHERE seq > 7`)
+				f.Exec(t, `DELETE FROM audit WHERE seq > 7`)
 				change(t, s, 5)
 			}},
-			{"removed as a whole", "entries 1 to 10 are missing at the end", func(*audit.Service) { f.Do(t, `DELETE FROM audit`) }},
+			{"removed as a whole", "entries 1 to 10 are missing at the end", func(*audit.Service) { f.Exec(t, `DELETE FROM audit`) }},
 		} {
-			f.Do(t, `DELETE FROM audit`)
+			f.Exec(t, `DELETE FROM audit`)
 			s, file := &audit.Service{}, fileOf(t)
 			s = begin(t, f, file)
 			change(t, s, 10)
@@ -154,7 +154,7 @@ func TestNotedMark(t *testing.T) {
 	s := begin(t, f, fileOf(t))
 	change(t, s, 5)
 	noted := verify(t, f, s).Head
-	f.Do(t, `DELETE FROM audit WHERE seq = 5`)
+	f.Exec(t, `DELETE FROM audit WHERE seq = 5`)
 	s = begin(t, f, fileOf(t))
 	if problems := verify(t, f, s).Problems; len(problems) > 0 {
 		t.Errorf("a server that knows no better says %q", problems)
@@ -195,7 +195,7 @@ func TestAuditOutlivesARotation(t *testing.T) {
 	if _, err := seal.VerifyAudit(&export, old); err == nil {
 		t.Error("the old pin proves what the new keys say")
 	}
-	f.Do(t, `UPDATE audit SET actor = 'eve' WHERE seq = 2`)
+	f.Exec(t, `UPDATE audit SET actor = 'eve' WHERE seq = 2`)
 	rehash(t, f, s, 2)
 	if problems := verify(t, f, s).Problems; len(problems) == 0 {
 		t.Error("who has no key made the entries of before the rotation anew")
@@ -205,7 +205,7 @@ func TestAuditOutlivesARotation(t *testing.T) {
 // Many who write at once, by several servers where the database takes them, make
 // one chain.
 func TestOneChain(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		s, file := begin(t, f, fileOf(t)), fileOf(t)
 		other := begin(t, f, file)
 		var wg sync.WaitGroup

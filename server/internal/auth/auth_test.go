@@ -109,7 +109,7 @@ func TestConnectionRemembers(t *testing.T) {
 	expect("other CAs", node, api.CertificateInvalid)
 	cas = f.Authority.CAs()
 	expect("the CAs of before", node, nil)
-	f.Clock.Move(api.CertificateTTL)
+	f.Clock.Advance(api.CertificateTTL)
 	expect("at its end", node, api.CertificateExpired)
 }
 
@@ -118,7 +118,7 @@ func TestConnectionRemembers(t *testing.T) {
 func TestExpiredSaysWhatToDo(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	node := nodeCertificate(t, f.Authority, "node_1")
-	f.Clock.Move(api.CertificateTTL + api.RenewGrace)
+	f.Clock.Advance(api.CertificateTTL + api.RenewGrace)
 	v := &auth.Verifier{CAs: f.Authority.CAs, Clock: f.Clock.Now}
 	for grace, want := range map[time.Duration]string{0: "renew it", api.RenewGrace: "join again"} {
 		_, err := v.Identify(t.Context(), &tls.ConnectionState{PeerCertificates: []*x509.Certificate{node}}, grace)
@@ -139,7 +139,7 @@ func TestCallerOfAContext(t *testing.T) {
 }
 
 func TestOperatorTokens(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		o := &auth.Operators{Store: f.Store}
 		if any, err := o.Any(t.Context()); any || err != nil {
 			t.Errorf("at first: %v, %v", any, err)
@@ -155,7 +155,7 @@ func TestOperatorTokens(t *testing.T) {
 		if any, err := o.Any(t.Context()); !any || err != nil {
 			t.Errorf("then: %v, %v", any, err)
 		}
-		f.Do(t, `DELETE FROM operator_tokens WHERE hash = $1`, auth.TokenHash(second))
+		f.Exec(t, `DELETE FROM operator_tokens WHERE hash = $1`, auth.TokenHash(second))
 		join := f.Token(t, api.CreateJoinTokenRequest{}).Token
 		for header, want := range map[string]api.Code{
 			"":                            api.OperatorTokenMissing,

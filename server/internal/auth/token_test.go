@@ -18,7 +18,7 @@ func bearer(token string) *http.Request {
 }
 
 func TestLifeOfAnOperatorToken(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		o := &auth.Operators{Store: f.Store}
 		created := func(name string, scope api.Scope, seconds int) api.CreatedOperatorToken {
 			t.Helper()
@@ -53,7 +53,7 @@ func TestLifeOfAnOperatorToken(t *testing.T) {
 		if _, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead}); !errors.Is(err, api.NameTaken) {
 			t.Errorf("a second one of the name: %v", err)
 		}
-		f.Clock.Move(time.Minute)
+		f.Clock.Advance(time.Minute)
 		if _, err := o.Check(bearer(ci.Token)); !errors.Is(err, api.OperatorTokenInvalid) {
 			t.Errorf("at its end: %v", err)
 		}
@@ -82,7 +82,7 @@ func TestLifeOfAnOperatorToken(t *testing.T) {
 
 // Nobody is locked out: there is always an admin token that does not run out.
 func TestLastAdminTokenStays(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		o := &auth.Operators{Store: f.Store}
 		if _, err := o.Mint(t.Context()); err != nil {
 			t.Fatal(err)

@@ -148,7 +148,7 @@ func (t Target) prepare(ctx context.Context, stage string, m Manifest) (timeline
 		if timeline, err = event.BeginTimeline(tx, m.At); err != nil {
 			return err
 		}
-		return command.Restored(tx)
+		return command.BumpCursorsAfterRestore(tx)
 	})
 	return timeline, errors.Join(err, st.Close())
 }

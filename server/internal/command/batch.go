@@ -32,7 +32,7 @@ func (s *Service) CreateBatch(ctx context.Context, req api.CreateBatchRequest) (
 		life = time.Duration(req.ExpiresInS) * time.Second
 	}
 	var id string
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		id = tx.NewID("bat")
 		from := originOf(tx.Caller())
 		_, err := tx.Exec(`
@@ -70,12 +70,12 @@ func (s *Service) CreateBatch(ctx context.Context, req api.CreateBatchRequest) (
 
 // invite adds the active nodes that have the labels and are not in the batch yet.
 func invite(tx *store.Tx, batch string, labels api.Labels) (n int, err error) {
-	all, err := node.Active(tx)
+	all, err := node.ListActive(tx)
 	if err != nil {
 		return 0, err
 	}
 	for _, one := range all {
-		if !one.Has(labels) {
+		if !one.HasLabels(labels) {
 			continue
 		}
 		added, err := tx.Changed(`INSERT INTO batch_nodes (batch_id, node_id) VALUES ($1, $2) ON CONFLICT DO NOTHING`, batch, one.ID)
@@ -92,7 +92,7 @@ func invite(tx *store.Tx, batch string, labels api.Labels) (n int, err error) {
 // advance queues what a batch allows, in several transactions.
 func (s *Service) advance(ctx context.Context, id string) error {
 	for more := true; more; {
-		err := s.Store.Update(ctx, func(tx *store.Tx) (err error) {
+		err := s.store.Update(ctx, func(tx *store.Tx) (err error) {
 			more, err = s.step(tx, id)
 			return err
 		})
@@ -109,7 +109,7 @@ func (s *Service) advance(ctx context.Context, id string) error {
 // run it.
 func (s *Service) Advance(ctx context.Context) error {
 	var running []api.Batch
-	err := s.Store.View(ctx, func(tx *store.Tx) (err error) {
+	err := s.store.View(ctx, func(tx *store.Tx) (err error) {
 		running, err = listBatches(tx, `WHERE state = 'running'`)
 		return err
 	})
@@ -125,7 +125,7 @@ func (s *Service) Advance(ctx context.Context) error {
 // inviteLate is invite for a batch that ran a moment ago. One that has ended since takes
 // nobody any more: nothing would come of it.
 func (s *Service) inviteLate(ctx context.Context, b api.Batch) error {
-	return s.Store.Update(ctx, func(tx *store.Tx) error {
+	return s.store.Update(ctx, func(tx *store.Tx) error {
 		runs, err := tx.Changed(`UPDATE batches SET state = state WHERE id = $1 AND state = 'running'`, b.ID)
 		if err != nil {
 			return fmt.Errorf("lock batch: %w", err)
@@ -185,7 +185,7 @@ func (s *Service) turn(tx *store.Tx, b api.Batch, to api.BatchState) error {
 	if _, err := tx.Exec(`UPDATE batches SET state = $2, ended_at = $3 WHERE id = $1`, b.ID, to, ended); err != nil {
 		return fmt.Errorf("turn batch %s: %w", to, err)
 	}
-	tx.After(func() { s.Hub.Nudge(b.ID) })
+	tx.After(func() { s.hub.Nudge(b.ID) })
 	return event.Record(tx, api.Event{Kind: "batch_" + string(to), Subject: b.ID, Message: fmt.Sprintf("%d of %d nodes failed", b.Failures(), b.Nodes)})
 }
 
@@ -244,7 +244,7 @@ func (s *Service) follow(tx *store.Tx, c Command, to api.State) error {
 
 // GetBatch is api.GetBatch.
 func (s *Service) GetBatch(ctx context.Context, req api.BatchRequest) (b api.Batch, err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		b, err = getBatch(tx, req.ID)
 		return err
 	})
@@ -253,7 +253,7 @@ func (s *Service) GetBatch(ctx context.Context, req api.BatchRequest) (b api.Bat
 
 // ListBatches is api.ListBatches.
 func (s *Service) ListBatches(ctx context.Context, req api.ListBatchesRequest) (page api.Page[api.Batch], err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		some, err := listBatches(tx, `WHERE $1 = '' OR id < $1 ORDER BY id DESC LIMIT $2`, req.After, req.PageLimit()+1)
 		if err != nil {
 			return err
@@ -297,7 +297,7 @@ func (s *Service) CancelBatch(ctx context.Context, req api.ChangeBatchRequest) (
 
 // changeBatch does do to a batch that is to come into a state. A repeat does nothing.
 func (s *Service) changeBatch(ctx context.Context, id string, to api.BatchState, do func(*store.Tx, api.Batch) error) error {
-	err := s.Store.Update(ctx, func(tx *store.Tx) error {
+	err := s.store.Update(ctx, func(tx *store.Tx) error {
 		b, err := getBatch(tx, id)
 		if err != nil {
 			return err

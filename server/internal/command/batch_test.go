@@ -14,7 +14,7 @@ import (
 // crowd is nodes with one label.
 func crowd(t *testing.T, f *servertest.Fleet, n int) (all []*servertest.Agent) {
 	for i := range n {
-		all = append(all, f.JoinAs(t, api.CreateJoinTokenRequest{Name: fmt.Sprintf("web-%02d", i), Labels: api.Labels{"role": "web"}}, api.JoinRequest{}))
+		all = append(all, f.JoinWith(t, api.CreateJoinTokenRequest{Name: fmt.Sprintf("web-%02d", i), Labels: api.Labels{"role": "web"}}, api.JoinRequest{}))
 	}
 	f.Join(t, "other")
 	return all
@@ -70,7 +70,7 @@ func wantBatch(t *testing.T, b api.Batch, state api.BatchState, waiting int, com
 
 // No more commands are open than the batch allows, and each node gets one.
 func TestBatchGoesInSteps(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		all := crowd(t, f, 5)
 		b := stopAll(t, f, api.CreateBatchRequest{MaxParallel: 2})
 		wantBatch(t, b, api.BatchRunning, 3, map[api.State]int{api.Queued: 2})
@@ -95,7 +95,7 @@ func TestBatchGoesInSteps(t *testing.T) {
 
 // Failures pause it; what failed before it was resumed does not pause it again.
 func TestBatchPauses(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		all := crowd(t, f, 6)
 		b := stopAll(t, f, api.CreateBatchRequest{MaxParallel: 1, MaxFailures: 2})
 		work(t, all[0], api.OutcomeFailed)
@@ -112,7 +112,7 @@ func TestBatchPauses(t *testing.T) {
 			wantBatch(t, b, api.BatchRunning, 3, map[api.State]int{api.Failed: 1, api.Rejected: 1, api.Queued: 1})
 		}
 		work(t, all[2], api.OutcomeFailed)
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: all[4].ID}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: all[4].ID}); err != nil {
 			t.Fatal(err)
 		}
 		work(t, all[3], api.OutcomeSucceeded) // after it comes the one that was revoked
@@ -126,7 +126,7 @@ func TestBatchPauses(t *testing.T) {
 
 // A cancel ends what no agent has taken; the rest says how it went.
 func TestBatchIsCanceled(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		all := crowd(t, f, 4)
 		b := stopAll(t, f, api.CreateBatchRequest{MaxParallel: 3})
 		taken := delivered(t, all[0])[0].ID
@@ -148,10 +148,10 @@ func TestBatchIsCanceled(t *testing.T) {
 // Nodes that come while it runs have the command too, where that was asked for; and a
 // server that ended in the middle goes on.
 func TestBatchForLateJoiners(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		crowd(t, f, 2)
 		with, without := stopAll(t, f, api.CreateBatchRequest{LateJoiners: true}), stopAll(t, f, api.CreateBatchRequest{})
-		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "late", Labels: api.Labels{"role": "web", "zone": "a"}}, api.JoinRequest{})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "late", Labels: api.Labels{"role": "web", "zone": "a"}}, api.JoinRequest{})
 		for range 2 {
 			if err := f.Restarted().Commands.Advance(t.Context()); err != nil {
 				t.Fatal(err)
@@ -173,10 +173,10 @@ func TestBatchForLateJoiners(t *testing.T) {
 // A batch that ends while somebody looks for nodes that came late takes none of them: its
 // command would never be sent.
 func TestBatchEndsBeforeLateJoiners(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := crowd(t, f, 1)[0]
 		b := stopAll(t, f, api.CreateBatchRequest{LateJoiners: true})
-		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "late", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "late", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
 		work(t, a, api.OutcomeSucceeded)
 		if err := f.Commands.InviteLate(t.Context(), b); err != nil {
 			t.Fatal(err)
@@ -188,11 +188,11 @@ func TestBatchEndsBeforeLateJoiners(t *testing.T) {
 // A batch that cannot go on, as of a kind that this version does not know, holds up no
 // other.
 func TestBatchThatIsStuck(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		crowd(t, f, 2)
 		stuck, well := stopAll(t, f, api.CreateBatchRequest{MaxParallel: 1}), stopAll(t, f, api.CreateBatchRequest{MaxParallel: 1})
-		f.Do(t, `UPDATE batches SET max_parallel = 0`)
-		f.Do(t, `UPDATE batches SET kind = 'bygone' WHERE id = $1`, stuck.ID)
+		f.Exec(t, `UPDATE batches SET max_parallel = 0`)
+		f.Exec(t, `UPDATE batches SET kind = 'bygone' WHERE id = $1`, stuck.ID)
 		if err := f.Commands.Advance(t.Context()); err == nil {
 			t.Error("nobody is told")
 		}
@@ -202,7 +202,7 @@ func TestBatchThatIsStuck(t *testing.T) {
 
 // Who waits is answered when the last command has ended.
 func TestBatchIsAwaited(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		a := crowd(t, f, 1)[0]
 		done := make(chan api.CreateBatchResponse)
 		began := time.Now()

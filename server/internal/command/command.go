@@ -10,49 +10,80 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
+	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
 )
 
-// Service is the queue. Fill the exported fields, then use it.
+// Service manages the command queues of all nodes.
 type Service struct {
-	Store  *store.Store
-	Hub    *nudge.Hub
-	Signer func() seal.Signer // of now: a rotation of the keys changes it
-	// Waiting says for a person whom a command for a node waits on.
-	Waiting func(tx *store.Tx, node string) (string, error)
-	// Secrets seals what a command needs to the process that is about to run it; nil
-	// for nothing. An *api.Error says that there is no such thing any more.
-	Secrets func(tx *store.Tx, c Command, to auth.Caller) ([]byte, error)
-
-	Tracer *trace.Tracer // nil sends no traces
-
-	hooks map[string]Hook
+	store     *store.Store
+	hub       *nudge.Hub
+	authority *pki.Authority
+	nodes     *node.Service
+	secrets   SecretSealer
+	tracer    *trace.Tracer
+	observers map[string]Observer // by command kind
 }
 
-// Hook is told, in the transaction that makes it so, that a command of its
-// kind came into a state. result is nil but where the agent gave one.
-type Hook func(tx *store.Tx, c Command, to api.State, result *api.Result) error
-
-// On has hook follow the commands of kind k.
-func (s *Service) On(k api.AnyKind, hook Hook) {
-	if s.hooks == nil {
-		s.hooks = map[string]Hook{}
-	}
-	s.hooks[k.Name()] = hook
+// An Observer keeps other data consistent with the state of commands.
+type Observer interface {
+	// Kinds returns the command kinds to observe.
+	Kinds() []api.AnyKind
+	// CommandChanged is called in the transaction that moves c from c.State to
+	// the state to; an error rolls that transaction back. result is nil unless
+	// the agent reported one. It is also called for a late result, in which
+	// case c.State is already terminal and does not change.
+	CommandChanged(tx *store.Tx, c Command, to api.State, result *api.Result) error
 }
 
-// Unfollowed names the kinds whose commands nobody follows.
-func (s *Service) Unfollowed() (names []string) {
-	for _, k := range api.Kinds {
-		if s.hooks[k.Name()] == nil {
-			names = append(names, k.Name())
+// A SecretSealer supplies the secrets that a command needs.
+type SecretSealer interface {
+	// SealSecrets encrypts the secrets of c for the agent that is acknowledging
+	// it, or returns nil if c needs none. An [*api.Error] that is not retryable
+	// terminates the command.
+	SealSecrets(tx *store.Tx, c Command, to auth.Caller) ([]byte, error)
+}
+
+// Config holds the dependencies of a [Service].
+type Config struct {
+	Store     *store.Store
+	Hub       *nudge.Hub
+	Authority *pki.Authority
+	Nodes     *node.Service
+	Secrets   SecretSealer
+	Tracer    *trace.Tracer // nil disables tracing
+	Observers []Observer
+}
+
+// New returns a Service. It fails unless every kind in [api.Kinds] has exactly
+// one observer.
+func New(cfg Config) (*Service, error) {
+	observers := map[string]Observer{}
+	for _, o := range cfg.Observers {
+		for _, k := range o.Kinds() {
+			if observers[k.Name()] != nil {
+				return nil, fmt.Errorf("multiple observers for command kind %s", k.Name())
+			}
+			observers[k.Name()] = o
 		}
 	}
-	return names
+	var missing []string
+	for _, k := range api.Kinds {
+		if observers[k.Name()] == nil {
+			missing = append(missing, k.Name())
+		}
+	}
+	if len(missing) > 0 {
+		return nil, fmt.Errorf("no observer for command kinds %v", missing)
+	}
+	return &Service{
+		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, nodes: cfg.Nodes,
+		secrets: cfg.Secrets, tracer: cfg.Tracer, observers: observers,
+	}, nil
 }
 
 // Command is a row of the queue.
@@ -138,7 +169,7 @@ func (s *Service) status(tx *store.Tx, c Command) (api.CommandStatus, error) {
 		}
 		return status, err
 	}
-	if status.WaitingOn, err = s.Waiting(tx, c.NodeID); err != nil || c.State == api.Acked {
+	if status.WaitingOn, err = s.nodes.DescribePresence(tx, c.NodeID); err != nil || c.State == api.Acked {
 		return status, err
 	}
 	err = tx.QueryRow(`SELECT COUNT(*) FROM commands c WHERE c.node_id = $1 AND `+isOpen+` AND c.state <> 'acked' AND c.seq <= $2`, c.NodeID, c.Seq).Scan(&status.Position)

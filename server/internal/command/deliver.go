@@ -35,10 +35,10 @@ func (s *Service) Fetch(ctx context.Context, req api.CommandsRequest) (res api.C
 		return err
 	}
 	// An empty queue is the usual answer, and costs no write.
-	if err := s.Store.View(ctx, read); err != nil || !slices.ContainsFunc(some, queued) {
+	if err := s.store.View(ctx, read); err != nil || !slices.ContainsFunc(some, queued) {
 		return res, err
 	}
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		if err := read(tx); err != nil {
 			return err
 		}
@@ -107,7 +107,7 @@ func (s *Service) item(c Command) (json.RawMessage, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode command: %w", err)
 	}
-	item := api.CommandItem{Envelope: s.Signer().Sign(seal.TagCommand, c.NodeID, c.Seq, text), State: c.State}
+	item := api.CommandItem{Envelope: s.authority.Signer().Sign(seal.TagCommand, c.NodeID, c.Seq, text), State: c.State}
 	if c.Trace.Parent != "" {
 		item.Trace = &api.Trace{Parent: c.Trace.Parent, State: c.Trace.State}
 	}
@@ -122,7 +122,7 @@ func (s *Service) Ack(ctx context.Context, req api.AckRequest) (res api.AckRespo
 		return res, err
 	}
 	var refused error // not returned inside: what is expired must be stored
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		refused = nil
 		c, err := ofNode(tx, req.ID, caller.Node)
 		if err != nil {
@@ -166,7 +166,7 @@ func (s *Service) ack(tx *store.Tx, c Command, caller auth.Caller) (sealed []byt
 	default:
 		return nil, gone(c.State, c), nil
 	}
-	sealed, err = s.Secrets(tx, c, caller)
+	sealed, err = s.secrets.SealSecrets(tx, c, caller)
 	if lack, ok := errors.AsType[*api.Error](err); ok && lack.NextAction() == api.ActionGiveUp { // else it is asked again
 		refused, err = s.withhold(tx, c, lack)
 		return nil, refused, err
@@ -229,7 +229,7 @@ func (s *Service) Result(ctx context.Context, req api.ResultRequest) (res api.Re
 	if err != nil {
 		return res, fmt.Errorf("encode result: %w", err)
 	}
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		c, err := ofNode(tx, req.ID, caller.Node)
 		if api.AsError(err).Code == api.NotFound {
 			res.State = ""
@@ -296,5 +296,5 @@ func (s *Service) keepLate(tx *store.Tx, c Command, r api.Result, text string) e
 	if err != nil {
 		return err
 	}
-	return s.hooks[c.Kind](tx, c, r.Status.State(), &r)
+	return s.observers[c.Kind].CommandChanged(tx, c, r.Status.State(), &r)
 }

@@ -31,7 +31,7 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 		return res, err
 	}
 	var id string
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		n, err := node.Find(tx, req.Node)
 		if err != nil {
 			return err
@@ -74,7 +74,7 @@ func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.
 	if n.Status != api.StatusActive {
 		return "", api.Errorf(api.NodeInactive, "node %s is %s; commands go to active nodes only", n.Name, n.Status)
 	}
-	if err := n.Allows(k); err != nil {
+	if err := n.CheckTier(k); err != nil {
 		return "", err
 	}
 	seq, err := nextSeq(tx, n.ID)
@@ -91,7 +91,7 @@ func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.
 		CreatedAt: millis(tx.Now), ExpiresAt: millis(tx.Now.Add(o.Life)), StartBy: store.Millis(o.StartBy),
 	}
 	from := cmp.Or(o.from, originOf(tx.Caller()))
-	c.AskedBy, c.TraceAbove, c.Trace = from.by, from.trace, s.Tracer.NewSpanContext(from.trace)
+	c.AskedBy, c.TraceAbove, c.Trace = from.by, from.trace, s.tracer.NewSpanContext(from.trace)
 	item, err := s.item(c)
 	if err != nil {
 		return "", err
@@ -108,7 +108,7 @@ func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.
 	if err != nil {
 		return "", fmt.Errorf("store command: %w", err)
 	}
-	tx.After(func() { s.Hub.Nudge(n.ID) })
+	tx.After(func() { s.hub.Nudge(n.ID) })
 	return id, event.Record(tx, api.Event{Kind: "command_queued", NodeID: n.ID, AppID: app, Subject: id, Message: k.Name()})
 }
 
@@ -141,7 +141,7 @@ func nextSeq(tx *store.Tx, node string) (seq int64, err error) {
 
 // changed moves the node's commands cursor and wakes it once that is durable.
 func (s *Service) changed(tx *store.Tx, node string) error {
-	tx.After(func() { s.Hub.Nudge(node) })
+	tx.After(func() { s.hub.Nudge(node) })
 	_, err := tx.Exec(`UPDATE nodes SET command_count = command_count + 1 WHERE id = $1`, node)
 	if err != nil {
 		return fmt.Errorf("move commands cursor: %w", err)
@@ -149,9 +149,9 @@ func (s *Service) changed(tx *store.Tx, node string) error {
 	return nil
 }
 
-// Restored moves the cursors of all nodes after a restore from a backup, to where
+// BumpCursorsAfterRestore moves the cursors of all nodes after a restore from a backup, to where
 // none has been: else one could come back to what an agent has seen, and not wake it.
-func Restored(tx *store.Tx) error {
+func BumpCursorsAfterRestore(tx *store.Tx) error {
 	if _, err := tx.Exec(`UPDATE nodes SET command_count = $1 WHERE command_count < $1`, millis(tx.Now)); err != nil {
 		return fmt.Errorf("move commands cursors: %w", err)
 	}

@@ -207,7 +207,7 @@ type list struct {
 // Eight operators and four processes of one node call at once, over several moments
 // of the clock. As far as any of them can tell, each command is one register.
 func TestQueueIsLinearizable(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		c := &rush{Fleet: f, node: f.Join(t, "web"), told: map[string][]porcupine.Operation{}}
 		for range 6 { // 48 commands: one fetch has room for all
 			var all sync.WaitGroup
@@ -215,17 +215,17 @@ func TestQueueIsLinearizable(t *testing.T) {
 				all.Go(func() { c.operate(t) })
 			}
 			for i := range 4 {
-				all.Go(func() { c.carryOut(t, c.node.As("e1", 1, fmt.Sprint("r", i))) })
+				all.Go(func() { c.carryOut(t, c.node.WithSession("e1", 1, fmt.Sprint("r", i))) })
 			}
 			all.Go(func() {
 				c.list(t, "expire", func() (map[string]bool, error) { return nil, f.Commands.Expire(t.Context()) })
 			})
 			all.Wait()
-			f.Clock.Move(time.Second)
+			f.Clock.Advance(time.Second)
 		}
 		ends := map[api.State]int{}
 		for _, cmd := range c.commands {
-			ends[f.State(t, cmd.ID).State]++
+			ends[f.CommandStatus(t, cmd.ID).State]++
 			if told := c.history(cmd); !linearizable(told) {
 				t.Errorf("this cannot have been told of one command:%s", inWords(told))
 			}
@@ -280,7 +280,7 @@ func (c *rush) carryOut(t *testing.T, a *servertest.Agent) {
 	})
 	for _, i := range rand.Perm(len(given))[:len(given)/2] {
 		cmd := api.CommandStatus{ID: given[i].ID, ExpiresAt: given[i].ExpiresAt}
-		took := c.ask(cmd, call{verb: "ack", who: a.Instance.Random}, func() (api.State, error) { return api.Acked, a.Ack(t, cmd.ID) })
+		took := c.ask(cmd, call{verb: "ack", who: a.Session.Random}, func() (api.State, error) { return api.Acked, a.Ack(t, cmd.ID) })
 		for range rand.IntN(3) {
 			if took.code != "" {
 				break

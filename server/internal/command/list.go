@@ -14,7 +14,7 @@ import (
 
 // Get is api.GetCommand.
 func (s *Service) Get(ctx context.Context, req api.CommandRequest) (status api.CommandStatus, err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		c, err := get(tx, req.ID)
 		if err != nil {
 			return err
@@ -27,7 +27,7 @@ func (s *Service) Get(ctx context.Context, req api.CommandRequest) (status api.C
 
 // List is api.ListCommands.
 func (s *Service) List(ctx context.Context, req api.ListCommandsRequest) (page api.Page[api.CommandStatus], err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		nodeID := ""
 		if req.Node != "" {
 			n, err := node.Find(tx, req.Node)
@@ -107,7 +107,7 @@ func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (
 	if err != nil {
 		return nil, err
 	}
-	err = s.Store.View(context.WithoutCancel(ctx), func(tx *store.Tx) error {
+	err = s.store.View(context.WithoutCancel(ctx), func(tx *store.Tx) error {
 		list, err = s.Statuses(tx, ids)
 		return err
 	})
@@ -117,14 +117,14 @@ func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (
 // until looks, again when one of the names is nudged, until nothing is open, the wait
 // is over or the caller has gone.
 func (s *Service) until(ctx context.Context, wait time.Duration, names []string, look func(*store.Tx) (open bool, err error)) error {
-	waiter := s.Hub.Wait(names...)
+	waiter := s.hub.Wait(names...)
 	defer waiter.Done()
 	end := time.NewTimer(wait)
 	defer end.Stop()
 	view := context.WithoutCancel(ctx) // what was asked is done, whether its caller is there or not
 	for waiting := wait > 0; ; {
 		var open bool
-		err := s.Store.View(view, func(tx *store.Tx) (err error) {
+		err := s.store.View(view, func(tx *store.Tx) (err error) {
 			open, err = look(tx)
 			return err
 		})
@@ -164,10 +164,10 @@ func Counts(tx *store.Tx) (counts map[api.State]int, since map[api.State]time.Ti
 // remembered is how long agents keep results.
 const remembered = 7 * 24 * time.Hour
 
-// Wanted lists the ids of commands whose results are missing, oldest first: the node's
+// MissingResults lists the ids of commands whose results are missing, oldest first: the node's
 // acked ones. A node that says hello is asked for all others as well that are older than a
 // restore of the server and have none: it may have sent them to the server of then.
-func Wanted(tx *store.Tx, nodeID string, hello bool) ([]string, error) {
+func MissingResults(tx *store.Tx, nodeID string, hello bool) ([]string, error) {
 	ids, err := wanted(tx, isOpen+` AND c.state = 'acked'`, nodeID)
 	if err != nil || !hello {
 		return ids, err

@@ -45,17 +45,17 @@ func (c *modelled) to(s api.State) {
 // twin at the same start, an earlier start, another journal, a nameless one,
 // and a process of another node.
 func processes(a, other *servertest.Agent) []*servertest.Agent {
-	nameless := a.As("", 0, "")
-	nameless.Instance = api.AgentSession{}
-	return []*servertest.Agent{a.As("e1", 2, "r2"), a.As("e1", 3, "r3"), a.As("e1", 2, "twin"), a.As("e1", 1, "r1"), a.As("e2", 1, "r4"), nameless, other}
+	nameless := a.WithSession("", 0, "")
+	nameless.Session = api.AgentSession{}
+	return []*servertest.Agent{a.WithSession("e1", 2, "r2"), a.WithSession("e1", 3, "r3"), a.WithSession("e1", 2, "twin"), a.WithSession("e1", 1, "r1"), a.WithSession("e2", 1, "r4"), nameless, other}
 }
 
 func TestLifeOfACommand(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		other := f.Join(t, "other")
 		rapid.Check(t, func(rt *rapid.T) {
 			m := &model{t: t, f: f, node: true, began: f.Clock.Now()}
-			m.agents = processes(f.JoinAs(t, api.CreateJoinTokenRequest{}, api.JoinRequest{}), other)
+			m.agents = processes(f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{}), other)
 			rt.Repeat(map[string]func(*rapid.T){
 				"enqueue": m.enqueue, "fetch": m.fetch, "ack": m.ack, "ack ": m.ack, "result": m.result, "result ": m.result,
 				"cancel": m.cancel, "wait": m.wait, "expire": m.expire, "beat": m.beat, "revoke": m.revoke,
@@ -124,7 +124,7 @@ func (m *model) fetch(t *rapid.T) {
 func (m *model) ack(t *rapid.T) {
 	a, c := m.agent(t), m.pick(t)
 	_, err := m.f.Commands.Ack(a.Context(t.Context()), api.AckRequest{ID: c.id})
-	if a.Instance == (api.AgentSession{}) {
+	if a.Session == (api.AgentSession{}) {
 		want(t, "a nameless ack", err, api.Invalid)
 		return
 	}
@@ -140,16 +140,16 @@ func (m *model) ack(t *rapid.T) {
 			return
 		}
 		want(t, "an ack", err, "")
-		m.accept(c, a.Instance)
+		m.accept(c, a.Session)
 		c.told = true
 	case api.Acked:
-		inherits := a.Instance == c.by || a.Instance.Epoch == c.by.Epoch && a.Instance.Starts > c.by.Starts
+		inherits := a.Session == c.by || a.Session.Epoch == c.by.Epoch && a.Session.Starts > c.by.Starts
 		if !inherits {
-			want(t, fmt.Sprintf("an ack by %v after %v", a.Instance, c.by), err, api.AckedElsewhere)
+			want(t, fmt.Sprintf("an ack by %v after %v", a.Session, c.by), err, api.AckedElsewhere)
 			return
 		}
 		want(t, "an ack again", err, "")
-		c.by = a.Instance
+		c.by = a.Session
 	case api.Expired:
 		want(t, "ack of expired", err, api.CommandExpired)
 	case api.Canceled:
@@ -179,7 +179,7 @@ func (m *model) result(t *rapid.T) {
 	}).Draw(t, "outcome")
 	said := api.Result{Status: outcome, Error: rapid.SampledFrom([]string{"", "because"}).Draw(t, "error")}
 	res, err := m.f.Commands.Result(a.Context(t.Context()), api.ResultRequest{ID: c.id, Result: said})
-	if a.Instance == (api.AgentSession{}) {
+	if a.Session == (api.AgentSession{}) {
 		want(t, "a nameless result", err, api.Invalid)
 		return
 	}
@@ -198,7 +198,7 @@ func (m *model) result(t *rapid.T) {
 				c.to(api.Delivered)
 			}
 		} else {
-			m.accept(c, a.Instance)
+			m.accept(c, a.Session)
 		}
 		c.to(outcome.State())
 		c.result = text
@@ -237,7 +237,7 @@ func (m *model) cancel(t *rapid.T) {
 }
 
 func (m *model) wait(t *rapid.T) {
-	m.f.Clock.Move(time.Duration(rapid.SampledFrom([]int{1, 500, 1000}).Draw(t, "ms")) * time.Millisecond)
+	m.f.Clock.Advance(time.Duration(rapid.SampledFrom([]int{1, 500, 1000}).Draw(t, "ms")) * time.Millisecond)
 }
 
 func (m *model) expire(t *rapid.T) {
@@ -257,16 +257,16 @@ func (m *model) beat(t *rapid.T) {
 	if m.f.Clock.Now().Sub(m.began) >= api.OfflineAfter(api.HeartbeatInterval) {
 		t.Skip("who may speak after a long silence is another test's")
 	}
-	_, err := a.Try(m.t, api.HeartbeatRequest{})
-	if a.Instance != (api.AgentSession{}) && m.holder != (api.AgentSession{}) && !a.Instance.Inherits(m.holder) {
+	_, err := a.TryHeartbeat(m.t, api.HeartbeatRequest{})
+	if a.Session != (api.AgentSession{}) && m.holder != (api.AgentSession{}) && !a.Session.Inherits(m.holder) {
 		want(t, "a heartbeat of another process", err, api.Unavailable)
 		return
 	}
 	want(t, "a heartbeat", err, "")
-	if a.Instance == (api.AgentSession{}) || a.Instance == m.holder {
+	if a.Session == (api.AgentSession{}) || a.Session == m.holder {
 		return
 	}
-	m.holder = a.Instance
+	m.holder = a.Session
 	for _, c := range m.all {
 		if c.state == api.Acked && !m.holder.Inherits(c.by) {
 			c.to(api.Lost)
@@ -278,7 +278,7 @@ func (m *model) revoke(t *rapid.T) {
 	if rapid.IntRange(0, 3).Draw(t, "dice") > 0 {
 		t.Skip("seldom")
 	}
-	_, err := m.f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: m.agents[0].ID})
+	_, err := m.f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: m.agents[0].ID})
 	want(t, "revoke", err, "")
 	m.node = false
 	for _, c := range m.all {
@@ -328,7 +328,7 @@ func (m *model) check(t *rapid.T) {
 // checkEvents wants one event for each step, and each step in the table.
 func (m *model) checkEvents(t *rapid.T) {
 	for _, c := range m.all {
-		if got := m.f.EventsOf(m.t, c.id); !slices.Equal(without(got, "result_unclaimed"), c.events) {
+		if got := m.f.EventKinds(m.t, c.id); !slices.Equal(without(got, "result_unclaimed"), c.events) {
 			t.Fatalf("events %v, want %v", got, c.events)
 		}
 		before := api.Queued

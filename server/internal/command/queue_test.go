@@ -23,7 +23,7 @@ func read(t *testing.T, a *servertest.Agent, res api.CommandsResponse) (items []
 		if err := json.Unmarshal(raw, &item); err != nil {
 			t.Fatal(err)
 		}
-		a.Read(t, seal.TagCommand, item.Envelope, &c)
+		a.OpenEnvelope(t, seal.TagCommand, item.Envelope, &c)
 		items, commands = append(items, item), append(commands, c)
 	}
 	return items, commands
@@ -42,12 +42,12 @@ func padded(with string, size int) json.RawMessage {
 }
 
 func TestFetchDeliversInOrder(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
 		var want []string
 		for range 3 {
-			want = append(want, a.Stop(t).ID)
-			other.Stop(t)
+			want = append(want, a.SendStop(t).ID)
+			other.SendStop(t)
 		}
 		startBy := f.Clock.Now().Add(time.Hour)
 		last := a.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: padded("x", 0), ExpiresInS: 60, StartBy: &startBy})
@@ -74,7 +74,7 @@ func TestFetchDeliversInOrder(t *testing.T) {
 			}
 		}
 		for _, id := range want { // durable: another server sees it too
-			if s := f.Restarted().State(t, id); s.State != api.Delivered || s.DeliveredAt == nil {
+			if s := f.Restarted().CommandStatus(t, id); s.State != api.Delivered || s.DeliveredAt == nil {
 				t.Errorf("%s is %s", id, s.State)
 			}
 		}
@@ -90,19 +90,19 @@ func TestFetchedAgainIsTheSameToTheByte(t *testing.T) {
 	a.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: json.RawMessage(` { "app" : "web",  "app_id":"app_1", "deployment_id": "dep_1",
 		"revision": 1, "image": "web:1", "env": {"x": "<&>\u2028"} , "resources": {"cpu_cores": 1.50} } `)})
 	first, _ := read(t, a, a.Fetch(t))
-	f.Clock.Move(time.Minute)
-	again, _ := read(t, a.On(f.Restarted()), a.On(f.Restarted()).Fetch(t))
+	f.Clock.Advance(time.Minute)
+	again, _ := read(t, a.WithServer(f.Restarted()), a.WithServer(f.Restarted()).Fetch(t))
 	if first[0].Data != again[0].Data || first[0].Seq != again[0].Seq {
 		t.Errorf("first %s, then %s", first[0].Data, again[0].Data)
 	}
 }
 
 func TestFetchPages(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		var all []string
 		for range 60 {
-			all = append(all, a.Stop(t).ID)
+			all = append(all, a.SendStop(t).ID)
 		}
 		var got []string
 		after := int64(0)
@@ -135,7 +135,7 @@ func TestFetchPages(t *testing.T) {
 // An answer stays within what an agent reads, whatever is in the queue, and
 // nothing in the queue can block what is behind it.
 func TestFetchStaysWithinOneAnswer(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		sent := 0
 		for with, size := range map[string]int{
@@ -174,15 +174,15 @@ func TestFetchStaysWithinOneAnswer(t *testing.T) {
 }
 
 func TestFetchLeavesOutWhatHasExpired(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		a.Stop(t)
-		f.Clock.Move(api.DefaultCommandTTL - time.Millisecond)
-		later := a.Stop(t)
+		a.SendStop(t)
+		f.Clock.Advance(api.DefaultCommandTTL - time.Millisecond)
+		later := a.SendStop(t)
 		if n := len(a.Fetch(t).Commands); n != 2 {
 			t.Errorf("%d before the end", n)
 		}
-		f.Clock.Move(time.Millisecond)
+		f.Clock.Advance(time.Millisecond)
 		if _, commands := read(t, a, a.Fetch(t)); len(commands) != 1 || commands[0].ID != later.ID {
 			t.Errorf("at the end: %v", commands)
 		}
@@ -190,12 +190,12 @@ func TestFetchLeavesOutWhatHasExpired(t *testing.T) {
 }
 
 func TestSeqRises(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		last := int64(0)
 		rises := func(what string) {
 			t.Helper()
-			seq := a.Stop(t).Seq
+			seq := a.SendStop(t).Seq
 			if seq <= last || seq < f.Clock.Now().UnixMilli() {
 				t.Errorf("%s: %d after %d at %d", what, seq, last, f.Clock.Now().UnixMilli())
 			}
@@ -204,28 +204,28 @@ func TestSeqRises(t *testing.T) {
 		for range 20 {
 			rises("in one millisecond")
 		}
-		f.Clock.Move(-time.Hour)
+		f.Clock.Advance(-time.Hour)
 		rises("after the clock went back")
-		f.Clock.Move(2 * time.Hour)
+		f.Clock.Advance(2 * time.Hour)
 		rises("later")
 		if last != f.Clock.Now().UnixMilli() {
 			t.Errorf("a number is the time where it can be: %d", last)
 		}
 		// A restored database knows fewer numbers than it gave out.
-		f.Do(t, `UPDATE nodes SET command_seq = 0`)
-		f.Clock.Move(time.Millisecond)
+		f.Exec(t, `UPDATE nodes SET command_seq = 0`)
+		f.Clock.Advance(time.Millisecond)
 		rises("after a restore")
 	})
 }
 
 func TestCommandsThatAreRefused(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		operate, none := int(api.TierOperate), int(api.TierObserve)
 		a := f.Join(t, "web")
-		low := f.JoinAs(t, api.CreateJoinTokenRequest{Name: "low"}, api.JoinRequest{Tier: &operate})
-		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "none"}, api.JoinRequest{Tier: &none})
+		low := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "low"}, api.JoinRequest{Tier: &operate})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "none"}, api.JoinRequest{Tier: &none})
 		gone := f.Join(t, "gone")
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "gone"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "gone"}); err != nil {
 			t.Fatal(err)
 		}
 		f.Token(t, api.CreateJoinTokenRequest{Name: "pending"})
@@ -256,7 +256,7 @@ func TestCommandsThatAreRefused(t *testing.T) {
 		if n := f.Count(t, `FROM commands`) + f.Count(t, `FROM events WHERE kind = 'command_queued'`); n != 0 {
 			t.Errorf("%d traces of refused commands", n)
 		}
-		low.Stop(t)
+		low.SendStop(t)
 		f.Commands.Send(t.Context(), api.SendCommandRequest{Node: "web", Kind: "deploy", Payload: padded("x", 0)})
 		if n := f.Count(t, `FROM commands`); n != 2 {
 			t.Errorf("%d of 2 good ones are there", n)
@@ -265,9 +265,9 @@ func TestCommandsThatAreRefused(t *testing.T) {
 }
 
 func TestLists(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, b := f.Join(t, "a"), f.Join(t, "b")
-		first, second, third := a.Stop(t), b.Stop(t), a.Stop(t)
+		first, second, third := a.SendStop(t), b.SendStop(t), a.SendStop(t)
 		a.Run(t, first.ID, api.Result{Status: api.OutcomeSucceeded, Output: json.RawMessage(`{"deployment_ids": []}`)})
 		for _, c := range []struct {
 			req  api.ListCommandsRequest
@@ -294,7 +294,7 @@ func TestLists(t *testing.T) {
 		if _, err := f.Commands.List(t.Context(), api.ListCommandsRequest{Node: "nobody"}); !errors.Is(err, api.NotFound) {
 			t.Errorf("the list of no node: %v", err)
 		}
-		if s := f.State(t, first.ID); string(s.Result.Output) != `{"deployment_ids":[]}` || s.Result.Status != api.OutcomeSucceeded {
+		if s := f.CommandStatus(t, first.ID); string(s.Result.Output) != `{"deployment_ids":[]}` || s.Result.Status != api.OutcomeSucceeded {
 			t.Errorf("the result is shown as %+v", s.Result)
 		}
 	})
@@ -330,13 +330,13 @@ func TestListsStayWithinOneAnswer(t *testing.T) {
 
 // Who waits sees how many are before him; what an agent has is in no queue.
 func TestPlaceInTheQueue(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
-		other.Stop(t)
-		ids := []string{a.Stop(t).ID, a.Stop(t).ID, a.Stop(t).ID}
+		other.SendStop(t)
+		ids := []string{a.SendStop(t).ID, a.SendStop(t).ID, a.SendStop(t).ID}
 		places := func() (all []int) {
 			for _, id := range ids {
-				all = append(all, f.State(t, id).Position)
+				all = append(all, f.CommandStatus(t, id).Position)
 			}
 			return all
 		}

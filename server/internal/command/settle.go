@@ -39,16 +39,16 @@ func (s *Service) move(tx *store.Tx, c Command, to api.State, ch change) error {
 	if !won {
 		return api.Errorf(api.Conflict, "command %s changed meanwhile", c.ID)
 	}
-	tx.After(func() { s.Hub.Nudge(c.ID) })
+	tx.After(func() { s.hub.Nudge(c.ID) })
 	if to.Terminal() {
-		tx.After(func() { s.Tracer.Record(life(c, to, ch, tx.Now)) })
+		tx.After(func() { s.tracer.Record(life(c, to, ch, tx.Now)) })
 	}
 	err = event.Record(tx, api.Event{Kind: "command_" + string(to), NodeID: c.NodeID, AppID: c.AppID, Subject: c.ID, Message: ch.reason})
 	if err != nil {
 		return err
 	}
 	c.Reason = ch.reason
-	if err := s.hooks[c.Kind](tx, c, to, ch.result); err != nil {
+	if err := s.observers[c.Kind].CommandChanged(tx, c, to, ch.result); err != nil {
 		return err
 	}
 	return s.follow(tx, c, to)
@@ -79,26 +79,26 @@ func (s *Service) callOff(tx *store.Tx, c Command, to api.State, reason string) 
 func (s *Service) Expire(ctx context.Context) error {
 	const overdue = `WHERE c.state IN ('queued', 'delivered') AND c.expires_at <= $1 `
 	var due bool
-	err := s.Store.View(ctx, func(tx *store.Tx) error {
+	err := s.store.View(ctx, func(tx *store.Tx) error {
 		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM commands c `+overdue, millis(tx.Now)).Scan(&due)
 	})
 	if err != nil || !due {
 		return err
 	}
-	return s.Store.Update(ctx, func(tx *store.Tx) error {
+	return s.store.Update(ctx, func(tx *store.Tx) error {
 		return s.each(tx, s.expire, overdue+`ORDER BY c.seq LIMIT 500`, millis(tx.Now))
 	})
 }
 
-// Forget deletes commands and batches that ended long ago. Any server may run it. A
+// Prune deletes commands and batches that ended long ago. Any server may run it. A
 // result that comes for one later is kept as an event.
-func (s *Service) Forget(ctx context.Context, h store.History) error {
-	err := s.Store.Forget(ctx, h, `SELECT ended_at FROM batches WHERE ended_at > 0 ORDER BY ended_at DESC`, `
+func (s *Service) Prune(ctx context.Context, h store.History) error {
+	err := s.store.Forget(ctx, h, `SELECT ended_at FROM batches WHERE ended_at > 0 ORDER BY ended_at DESC`, `
 		DELETE FROM batches WHERE id IN (SELECT id FROM batches WHERE ended_at > 0 AND ended_at < $1 ORDER BY ended_at LIMIT $2)`)
 	if err != nil {
 		return err
 	}
-	return s.Store.Forget(ctx, h, `SELECT ended_at FROM commands WHERE ended_at > 0 ORDER BY ended_at DESC`, `
+	return s.store.Forget(ctx, h, `SELECT ended_at FROM commands WHERE ended_at > 0 ORDER BY ended_at DESC`, `
 		DELETE FROM commands WHERE id IN (SELECT id FROM commands WHERE ended_at > 0 AND ended_at < $1 ORDER BY ended_at LIMIT $2)`)
 }
 
@@ -120,9 +120,9 @@ func (s *Service) each(tx *store.Tx, do func(*store.Tx, Command) error, where st
 	return nil
 }
 
-// Left ends the commands of a node that is shut out: what it never acked has
+// NodeRemoved ends the commands of a node that is shut out: what it never acked has
 // never run, and of the rest nobody can tell.
-func (s *Service) Left(tx *store.Tx, node, reason string) error {
+func (s *Service) NodeRemoved(tx *store.Tx, node, reason string) error {
 	return s.each(tx, func(tx *store.Tx, c Command) error {
 		if c.State == api.Acked {
 			return s.move(tx, c, api.Lost, change{reason: reason})
@@ -132,9 +132,9 @@ func (s *Service) Left(tx *store.Tx, node, reason string) error {
 	}, `WHERE c.node_id = $1 AND `+isOpen+` ORDER BY c.seq`, node)
 }
 
-// Reset ends what an earlier process of the node had acked, unless next is a
+// SessionReplaced ends what an earlier process of the node had acked, unless next is a
 // later start on the same journal and goes on with it.
-func (s *Service) Reset(tx *store.Tx, node string, next api.AgentSession) error {
+func (s *Service) SessionReplaced(tx *store.Tx, node string, next api.AgentSession) error {
 	return s.each(tx, func(tx *store.Tx, c Command) error {
 		held, err := api.ParseAgentSession(c.AckedBy)
 		switch {
@@ -150,10 +150,10 @@ func (s *Service) Reset(tx *store.Tx, node string, next api.AgentSession) error 
 // overtaken is how long after an ack a heartbeat may arrive that was made before.
 const overtaken = 15 * time.Second
 
-// Forgotten reports whether a journal that ends at a seq had acked what is above,
+// JournalReverted reports whether a journal that ends at a seq had acked what is above,
 // since it was last noticed that the node was set back; or earlier, where that has not
 // ended, since a process was between the one that acked it and the one that forgot it.
-func Forgotten(tx *store.Tx, node, epoch string, applied int64) (forgotten bool, err error) {
+func JournalReverted(tx *store.Tx, node, epoch string, applied int64) (forgotten bool, err error) {
 	err = tx.QueryRow(`
 		SELECT COUNT(*) > 0 FROM commands c JOIN nodes n ON n.id = c.node_id
 		WHERE c.node_id = $1 AND c.seq > $2 AND (c.acked_at > n.set_back_at OR c.state = 'acked') AND c.acked_by LIKE $3 AND `+beforeNow,
@@ -168,9 +168,9 @@ func Forgotten(tx *store.Tx, node, epoch string, applied int64) (forgotten bool,
 // its heartbeat may have been made before that.
 const beforeNow = `(c.acked_by <> n.holder OR c.acked_at <= $4)`
 
-// SetBack ends what a node had acked and does not know any more: its journal ends
+// NodeReverted ends what a node had acked and does not know any more: its journal ends
 // at a seq.
-func (s *Service) SetBack(tx *store.Tx, node string, applied int64) error {
+func (s *Service) NodeReverted(tx *store.Tx, node string, applied int64) error {
 	return s.each(tx, func(tx *store.Tx, c Command) error {
 		return s.move(tx, c, api.Lost, change{reason: "node_set_back"})
 	}, `WHERE c.node_id = $1 AND `+isOpen+` AND c.seq > $2 AND c.state = $3 AND `+beforeNow+` ORDER BY c.seq`,
@@ -220,7 +220,7 @@ func finished(c Command) error {
 
 // change has an operator do something to a command, and shows how it then stands.
 func (s *Service) change(ctx context.Context, id string, do func(*store.Tx, Command) error) (status api.CommandStatus, err error) {
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		c, err := get(tx, id)
 		if err != nil {
 			return err

@@ -19,18 +19,18 @@ import (
 
 // Of two that race for a command one wins, and both are told which.
 func TestCancelRacesAck(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		wins := map[api.State]int{}
 		for range 15 {
-			id := a.Stop(t).ID
+			id := a.SendStop(t).ID
 			a.Fetch(t)
 			var acked, canceled error
 			var wg sync.WaitGroup
 			wg.Go(func() { acked = a.Ack(t, id) })
 			wg.Go(func() { _, canceled = f.Commands.Cancel(t.Context(), api.CancelCommandRequest{ID: id}) })
 			wg.Wait()
-			state := f.State(t, id).State
+			state := f.CommandStatus(t, id).State
 			wins[state]++
 			switch {
 			case state == api.Acked && acked == nil && errors.Is(canceled, api.CommandAcked):
@@ -38,7 +38,7 @@ func TestCancelRacesAck(t *testing.T) {
 			default:
 				t.Errorf("it is %s; the ack got %v, the cancel %v", state, acked, canceled)
 			}
-			if n := len(f.EventsOf(t, id)); n != 3 {
+			if n := len(f.EventKinds(t, id)); n != 3 {
 				t.Errorf("%d events", n)
 			}
 		}
@@ -47,16 +47,16 @@ func TestCancelRacesAck(t *testing.T) {
 }
 
 func TestTwoProcessesRaceForAnAck(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		id := a.Stop(t).ID
+		id := a.SendStop(t).ID
 		var mu sync.Mutex
 		var told []api.Code
 		var wg sync.WaitGroup
 		for _, random := range []string{"r1", "r2", "r3", "r4", "r5", "r6"} {
 			wg.Go(func() {
 				var code api.Code
-				if err := a.As("e1", 1, random).Ack(t, id); err != nil {
+				if err := a.WithSession("e1", 1, random).Ack(t, id); err != nil {
 					code = api.AsError(err).Code
 				}
 				mu.Lock()
@@ -75,9 +75,9 @@ func TestTwoProcessesRaceForAnAck(t *testing.T) {
 
 // An ack passes on to a later start on the same journal, and never back.
 func TestAckIsInherited(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		id := a.Stop(t).ID
+		id := a.SendStop(t).ID
 		a.Fetch(t)
 		for _, c := range []struct {
 			epoch  string
@@ -96,15 +96,15 @@ func TestAckIsInherited(t *testing.T) {
 			{"", 0, "", api.Invalid},
 		} {
 			var code api.Code
-			by := a.As(c.epoch, c.starts, c.random)
+			by := a.WithSession(c.epoch, c.starts, c.random)
 			if err := by.Ack(t, id); err != nil {
 				code = api.AsError(err).Code
 			}
 			if code != c.want {
-				t.Errorf("%s: want %q, got %q", by.Instance, c.want, code)
+				t.Errorf("%s: want %q, got %q", by.Session, c.want, code)
 			}
 		}
-		if n := len(f.EventsOf(t, id)); n != 3 {
+		if n := len(f.EventKinds(t, id)); n != 3 {
 			t.Errorf("%d events: an ack again is none", n)
 		}
 	})
@@ -113,17 +113,17 @@ func TestAckIsInherited(t *testing.T) {
 // Expiry is judged when the ack is asked for, and is stored though the ack is
 // refused. A job that ends the same command at the same time changes nothing.
 func TestExpiryIsJudgedAtTheAck(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		kept, late, swept := a.Stop(t).ID, a.Stop(t).ID, a.Stop(t).ID
+		kept, late, swept := a.SendStop(t).ID, a.SendStop(t).ID, a.SendStop(t).ID
 		a.Fetch(t)
-		f.Clock.Move(api.DefaultCommandTTL - time.Millisecond)
+		f.Clock.Advance(api.DefaultCommandTTL - time.Millisecond)
 		if err := a.Ack(t, kept); err != nil {
 			t.Errorf("a millisecond before its end: %v", err)
 		}
-		f.Clock.Move(time.Millisecond)
+		f.Clock.Advance(time.Millisecond)
 		servertest.WantCode(t, "at its end", a.Ack(t, late), api.CommandExpired)
-		if s := f.State(t, late); s.State != api.Expired || !s.NeverRan || s.Reason != "not_delivered" {
+		if s := f.CommandStatus(t, late); s.State != api.Expired || !s.NeverRan || s.Reason != "not_delivered" {
 			t.Errorf("it is %+v", s)
 		}
 		for range 2 {
@@ -132,7 +132,7 @@ func TestExpiryIsJudgedAtTheAck(t *testing.T) {
 			}
 		}
 		for id, want := range map[string]api.State{kept: api.Acked, late: api.Expired, swept: api.Expired} {
-			if s := f.State(t, id); s.State != want {
+			if s := f.CommandStatus(t, id); s.State != want {
 				t.Errorf("want %s, got %s", want, s.State)
 			}
 		}
@@ -146,9 +146,9 @@ func TestExpiryIsJudgedAtTheAck(t *testing.T) {
 }
 
 func TestResultOfACommandThatIsNotKnown(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
-		id := other.Stop(t).ID
+		id := other.SendStop(t).ID
 		other.Fetch(t)
 		for _, id := range []string{"cmd_forgotten", id, ""} {
 			state, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded})
@@ -160,7 +160,7 @@ func TestResultOfACommandThatIsNotKnown(t *testing.T) {
 		if err != nil || len(page.Items) != 1 || page.Items[0].Kind != "result_unclaimed" || !strings.Contains(page.Items[0].Message, "succeeded") {
 			t.Errorf("the event: %+v, %v", page.Items, err)
 		}
-		if s := f.State(t, id); s.State != api.Delivered || s.Result != nil {
+		if s := f.CommandStatus(t, id); s.State != api.Delivered || s.Result != nil {
 			t.Errorf("the other node's command is %+v", s)
 		}
 		servertest.WantCode(t, "an ack of another node's", a.Ack(t, id), api.NotFound)
@@ -169,17 +169,17 @@ func TestResultOfACommandThatIsNotKnown(t *testing.T) {
 }
 
 func TestLateResultStandsBesideLost(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		a.Beat(t, api.HeartbeatRequest{})
-		id := a.Stop(t).ID
+		a.Heartbeat(t, api.HeartbeatRequest{})
+		id := a.SendStop(t).ID
 		a.Fetch(t)
 		if err := a.Ack(t, id); err != nil {
 			t.Fatal(err)
 		}
 		a.LoseJournal(t)
-		ended := f.State(t, id).EndedAt
-		f.Clock.Move(time.Minute)
+		ended := f.CommandStatus(t, id).EndedAt
+		f.Clock.Advance(time.Minute)
 		late := api.Result{Status: api.OutcomeFailed, Error: "late", Attempt: 1, Output: json.RawMessage(`{"x": [1, 2]}`)}
 		for range 2 {
 			if state, err := a.Result(t, id, late); err != nil || state != api.Lost {
@@ -188,7 +188,7 @@ func TestLateResultStandsBesideLost(t *testing.T) {
 		}
 		_, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded})
 		servertest.WantCode(t, "a second one", err, api.ResultConflict)
-		s := f.State(t, id)
+		s := f.CommandStatus(t, id)
 		if s.State != api.Lost || s.Result == nil || s.Result.Error != "late" || !s.EndedAt.Equal(*ended) || s.NeverRan {
 			t.Errorf("it is %+v with %+v", s, s.Result)
 		}
@@ -200,12 +200,12 @@ func TestLateResultStandsBesideLost(t *testing.T) {
 
 // What an operator gives up on stays unknown, and takes one late result.
 func TestAbandon(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		abandon := func(id string) (api.CommandStatus, error) {
 			return f.Commands.Abandon(t.Context(), api.AbandonCommandRequest{ID: id, Reason: "the machine burned"})
 		}
-		id := a.Stop(t).ID
+		id := a.SendStop(t).ID
 		_, err := abandon(id)
 		servertest.WantCode(t, "before an ack", err, api.CommandNotAcked)
 		a.Fetch(t)
@@ -222,10 +222,10 @@ func TestAbandon(t *testing.T) {
 		if state, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded}); err != nil || state != api.Abandoned {
 			t.Errorf("the late result: %s, %v", state, err)
 		}
-		if s := f.State(t, id); s.State != api.Abandoned || s.Result == nil || s.Result.Status != api.OutcomeSucceeded {
+		if s := f.CommandStatus(t, id); s.State != api.Abandoned || s.Result == nil || s.Result.Status != api.OutcomeSucceeded {
 			t.Errorf("after the late result it is %+v", s)
 		}
-		done := a.Stop(t).ID
+		done := a.SendStop(t).ID
 		a.Run(t, done, api.Result{Status: api.OutcomeSucceeded})
 		_, err = abandon(done)
 		servertest.WantCode(t, "after its end", err, api.CommandFinished)
@@ -233,7 +233,7 @@ func TestAbandon(t *testing.T) {
 }
 
 func TestAwait(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		type end struct {
 			list  []api.CommandStatus
@@ -249,7 +249,7 @@ func TestAwait(t *testing.T) {
 			synctest.Wait()
 			return done
 		}
-		first, second := a.Stop(t).ID, a.Stop(t).ID
+		first, second := a.SendStop(t).ID, a.SendStop(t).ID
 		a.Fetch(t)
 
 		both := await(t.Context(), second, first)
@@ -266,7 +266,7 @@ func TestAwait(t *testing.T) {
 			t.Errorf("both ended: %+v", got)
 		}
 
-		third := a.Stop(t).ID
+		third := a.SendStop(t).ID
 		if got := <-await(t.Context(), third); got.err != nil || got.after != 30*time.Second || got.list[0].State != api.Queued {
 			t.Errorf("after the wait: %+v", got)
 		}
@@ -281,7 +281,7 @@ func TestAwait(t *testing.T) {
 			t.Errorf("of none: %+v", got)
 		}
 
-		fourth := a.Stop(t).ID
+		fourth := a.SendStop(t).ID
 		ctx, cancel := context.WithCancel(t.Context())
 		left, stays := await(ctx, fourth), await(t.Context(), fourth)
 		cancel()
@@ -299,7 +299,7 @@ func TestAwait(t *testing.T) {
 }
 
 func TestSendWaitsForTheOutcome(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		request := api.SendCommandRequest{Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`)}
 		if res := a.Send(t, request); res.HTTPStatus() != 201 {
@@ -322,42 +322,11 @@ func TestSendWaitsForTheOutcome(t *testing.T) {
 	})
 }
 
-// Every kind is followed, or the server would not start.
-func TestUnfollowedKindsAreNamed(t *testing.T) {
-	f := servertest.New(t, servertest.SQLite(t))
-	if names := f.Commands.Unfollowed(); len(names) != 0 {
-		t.Errorf("nobody follows %v", names)
-	}
-	if names := new(command.Service).Unfollowed(); len(names) != len(api.Kinds) {
-		t.Errorf("a service without hooks names %v", names)
-	}
-}
-
-// What a hook refuses undoes the transition it was told of, event and all.
-func TestHookAndTransitionStandOrFallTogether(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
-		a := f.Join(t, "web")
-		id := a.Stop(t).ID
-		fail := errors.New("the hook fails")
-		var told []api.State
-		f.Commands.On(api.Stop, func(_ *store.Tx, _ command.Command, to api.State, _ *api.Result) error {
-			told = append(told, to)
-			return fail
-		})
-		if _, err := f.Commands.Cancel(t.Context(), api.CancelCommandRequest{ID: id}); !errors.Is(err, fail) {
-			t.Errorf("the cancel: %v", err)
-		}
-		if s, events := f.State(t, id), f.EventsOf(t, id); s.State != api.Queued || len(events) != 1 {
-			t.Errorf("it is %s, with %v; the hook was told %v", s.State, events, told)
-		}
-	})
-}
-
 func TestCounts(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	for i := range 4 {
-		id := a.Stop(t).ID
+		id := a.SendStop(t).ID
 		if i < 2 {
 			a.Fetch(t)
 		}

@@ -27,7 +27,7 @@ func steps(t *testing.T, f *servertest.Fleet, a *servertest.Agent) (all []step) 
 			_, err := f.Commands.Abandon(t.Context(), api.AbandonCommandRequest{ID: id, Reason: "why not"})
 			return err
 		}},
-		{to: api.Expired, do: func(string) error { f.Clock.Move(api.DefaultCommandTTL); return f.Commands.Expire(t.Context()) }},
+		{to: api.Expired, do: func(string) error { f.Clock.Advance(api.DefaultCommandTTL); return f.Commands.Expire(t.Context()) }},
 	}
 	for _, outcome := range []api.Outcome{api.OutcomeSucceeded, api.OutcomeFailed, api.OutcomeRejected, api.OutcomeSuperseded, api.OutcomeUnknown} {
 		all = append(all, step{to: outcome.State(), say: outcome, do: func(id string) error {
@@ -56,12 +56,12 @@ var ways = map[api.State][]api.State{
 // Whatever somebody does to a command in whatever state: it goes along the table, or
 // stays where it is and whoever asked is told no.
 func TestOnlyTransitionsOfTheTable(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		all := steps(t, f, a)
 		for _, from := range api.States {
 			for _, s := range all {
-				id := a.Stop(t).ID
+				id := a.SendStop(t).ID
 				for _, to := range ways[from] {
 					for _, one := range all {
 						if one.to == to && one.do(id) != nil {
@@ -69,10 +69,10 @@ func TestOnlyTransitionsOfTheTable(t *testing.T) {
 						}
 					}
 				}
-				if now := f.State(t, id).State; now != from {
+				if now := f.CommandStatus(t, id).State; now != from {
 					t.Fatalf("the way to %s leads to %s", from, now)
 				}
-				err, now := s.do(id), f.State(t, id).State
+				err, now := s.do(id), f.CommandStatus(t, id).State
 				// An agent acks before it runs: what it says makes the steps before it.
 				caughtUp := !from.Terminal() && (s.say != "" || s.to == api.Acked)
 				silent := s.to == api.Delivered || s.to == api.Expired // these do what they may, and are no answer to anybody

@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
+	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
 // One trace leads from whoever asked over the queue to what ran on the node.
@@ -34,8 +35,8 @@ func TestCommandInATrace(t *testing.T) {
 	}))
 	defer far.Close()
 	f := servertest.New(t, servertest.SQLite(t))
-	a := f.JoinAs(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
-	f.Commands.Tracer = trace.New(far.URL, "1", slog.New(slog.DiscardHandler))
+	a := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
+	f.Reconfigure(func(cfg *wiring.Config) { cfg.Tracer = trace.New(far.URL, "1", slog.New(slog.DiscardHandler)) })
 
 	const theirs, above = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 	r := httptest.NewRequestWithContext(auth.WithOperator(t.Context(), auth.Operator{ID: "opt_1", Name: "ci"}), http.MethodPost, "/", nil)
@@ -50,7 +51,7 @@ func TestCommandInATrace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.Clock.Move(time.Second)
+	f.Clock.Advance(time.Second)
 	for i, raw := range a.Fetch(t).Commands {
 		var item api.CommandItem
 		if err := json.Unmarshal(raw, &item); err != nil || item.Trace == nil || item.Trace.State != "vendor=1" || item.Trace.Parent[3:35] != theirs {
@@ -58,13 +59,13 @@ func TestCommandInATrace(t *testing.T) {
 		}
 	}
 	began, finished := f.Clock.Now(), f.Clock.Now().Add(time.Second)
-	f.Clock.Move(2 * time.Second)
+	f.Clock.Advance(2 * time.Second)
 	a.Run(t, one.ID, api.Result{Status: api.OutcomeFailed, Error: "no such app", StartedAt: &began, FinishedAt: &finished})
 	over, end := context.WithCancel(t.Context())
 	end()
-	f.Commands.Tracer.Run(over)
+	f.Config.Tracer.Run(over)
 
-	status := f.State(t, one.ID)
+	status := f.CommandStatus(t, one.ID)
 	names := ""
 	for _, s := range spans {
 		names += s.Name + ", "

@@ -36,10 +36,10 @@ func kinds(list []api.Event) (kinds []string) {
 }
 
 func TestEventsAreListedInOrder(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		start := f.Clock.Now()
 		record(t, f, api.Event{NodeID: "node_1", Subject: "cmd_1"}, "a", "b")
-		f.Clock.Move(time.Minute)
+		f.Clock.Advance(time.Minute)
 		record(t, f, api.Event{AppID: "app_1", Message: "words"}, "c", "d", "e")
 		all, err := f.Events.List(t.Context(), api.ListEventsRequest{})
 		if err != nil || len(all.Items) != 5 {
@@ -75,9 +75,9 @@ func TestEventsAreListedInOrder(t *testing.T) {
 }
 
 func TestEventsOfANameOutliveIt(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		old := f.Join(t, "web")
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "web"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "web"}); err != nil {
 			t.Fatal(err)
 		}
 		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: "web"})
@@ -94,7 +94,7 @@ func TestEventsOfANameOutliveIt(t *testing.T) {
 
 // What undoes a transaction undoes its event.
 func TestEventFallsWithItsTransaction(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		fail := errors.New("undone")
 		err := f.Store.Update(t.Context(), func(tx *store.Tx) error {
 			return errors.Join(event.Record(tx, api.Event{Kind: "never"}), fail)
@@ -138,7 +138,7 @@ func streams(t *testing.T, f *servertest.Fleet, do func(http.ResponseWriter, *ht
 }
 
 func TestNDJSONIsAnEventALine(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		for range 130 { // more than a page
 			record(t, f, api.Event{}, "x")
 		}
@@ -162,7 +162,7 @@ func TestNDJSONIsAnEventALine(t *testing.T) {
 }
 
 func TestSSETakesUpWhereItEnded(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		record(t, f, api.Event{}, "old", "known", "missed")
 		all, err := f.Events.List(t.Context(), api.ListEventsRequest{})
 		if err != nil {

@@ -111,14 +111,14 @@ func expect(t *testing.T, what string, c chan string, want string) {
 }
 
 func TestWhereStreamsBegin(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		s := newReader(t, f)
 		before := lines(s.open(sse, ""))
 		start := f.Clock.Now()
 		record(t, f, api.Event{NodeID: "node_1"}, "a", "b")
 		time.Sleep(time.Second)
 		expect(t, "begun when there was none", before, "a b")
-		f.Clock.Move(time.Minute)
+		f.Clock.Advance(time.Minute)
 		record(t, f, api.Event{NodeID: "node_2"}, "c", "d")
 		all, err := f.Events.List(t.Context(), api.ListEventsRequest{})
 		if err != nil {
@@ -159,7 +159,7 @@ func TestWhereStreamsBegin(t *testing.T) {
 }
 
 func TestStreamsGoOnAndEnd(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		s := newReader(t, f)
 		var open []chan string
 		for _, accept := range []string{sse, ndjson} {
@@ -190,7 +190,7 @@ func TestStreamsGoOnAndEnd(t *testing.T) {
 // A quiet stream shows that it lives, at least every 15 s, and no oftener than
 // it must.
 func TestSignsOfLife(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		s := newReader(t, f)
 		c := lines(s.open(sse, ""))
 		time.Sleep(time.Minute)
@@ -207,7 +207,7 @@ func TestSignsOfLife(t *testing.T) {
 }
 
 func TestNewestIsNoStream(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		s := newReader(t, f)
 		record(t, f, api.Event{}, "a", "b")
 		for _, accept := range []string{sse, ndjson} {
@@ -224,7 +224,7 @@ func TestNewestIsNoStream(t *testing.T) {
 
 // Who does not read is cut, and holds nobody up.
 func TestSlowReader(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		s := newReader(t, f)
 		slow := s.open(sse, "")
 		quick := lines(s.open(sse, ""))

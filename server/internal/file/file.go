@@ -22,17 +22,28 @@ import (
 
 // Service is the files.
 type Service struct {
-	Store *store.Store
-	Dir   string // of their bytes, and of nothing else
-	Log   *slog.Logger
-	Most  int64 // bytes of a file; api.MaxFile unless said
-
-	// Users names the apps that need a file.
-	Users func(tx *store.Tx, id string) ([]string, error)
-	// Serves reports whether a node is to run something of a file.
-	Serves func(tx *store.Tx, node, id string) (bool, error)
+	store     *store.Store
+	dir       string // of their bytes, and of nothing else
+	log       *slog.Logger
+	maxSize   int64 // bytes of a file; api.MaxFile unless said
+	consumers Consumers
 
 	naming sync.Mutex // what is on disk and what the database says change together
+}
+
+// Consumers finds the apps and nodes that use a file.
+type Consumers interface {
+	// FileConsumers returns the names of the apps that need the file.
+	FileConsumers(tx *store.Tx, fileID string) ([]string, error)
+	// NodeNeedsFile reports whether the node runs, or has been asked to run,
+	// an app from the file.
+	NodeNeedsFile(tx *store.Tx, nodeID, fileID string) (bool, error)
+}
+
+// New returns a Service that stores uploads of up to maxSize bytes in dir. A
+// maxSize of 0 means [api.MaxFile]. Call [Service.Start] before serving requests.
+func New(st *store.Store, dir string, maxSize int64, consumers Consumers, log *slog.Logger) *Service {
+	return &Service{store: st, dir: dir, maxSize: maxSize, consumers: consumers, log: log}
 }
 
 const selectFiles = `SELECT id, sha256, size_bytes, created_at FROM files `
@@ -71,7 +82,7 @@ func explain(err error, id string) error {
 
 // List is api.ListFiles.
 func (s *Service) List(ctx context.Context, req api.ListFilesRequest) (page api.Page[api.File], err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectFiles+`WHERE $1 = '' OR id < $1 ORDER BY id DESC LIMIT $2`, req.After, req.PageLimit()+1)
 		if err != nil {
 			return fmt.Errorf("list files: %w", err)
@@ -86,11 +97,11 @@ func (s *Service) List(ctx context.Context, req api.ListFilesRequest) (page api.
 func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.File, err error) {
 	s.naming.Lock()
 	defer s.naming.Unlock()
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		if f, err = Need(tx, req.ID); err != nil { // who is about to need it waits, and then finds none
 			return err
 		}
-		users, err := s.Users(tx, f.ID)
+		users, err := s.consumers.FileConsumers(tx, f.ID)
 		if err != nil {
 			return err
 		}
@@ -118,17 +129,17 @@ func Drop(tx *store.Tx, id string) error {
 // an orphan, which Sweep removes.
 func (s *Service) forget(f api.File) {
 	if err := os.Remove(s.path(f)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.Log.Warn("bytes of a removed file are still on disk", "file", f.ID, "err", err)
+		s.log.Warn("bytes of a removed file are still on disk", "file", f.ID, "err", err)
 	}
 }
 
-func (s *Service) path(f api.File) string { return filepath.Join(s.Dir, f.SHA256) }
+func (s *Service) path(f api.File) string { return filepath.Join(s.dir, f.SHA256) }
 
 // Open is the content of a file, for a node that it serves. For others there is
 // none.
 func (s *Service) Open(ctx context.Context, node, id string) (f api.File, content *os.File, err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
-		serves, err := s.Serves(tx, node, id)
+	err = s.store.View(ctx, func(tx *store.Tx) error {
+		serves, err := s.consumers.NodeNeedsFile(tx, node, id)
 		if err != nil {
 			return err
 		}
@@ -146,7 +157,7 @@ func (s *Service) Open(ctx context.Context, node, id string) (f api.File, conten
 		err = errors.Join(fmt.Errorf("%s is not as long as it was", s.path(f)), content.Close())
 	}
 	if err != nil {
-		s.Log.Error("a file is damaged: upload it again", "file", f.ID, "err", err)
+		s.log.Error("a file is damaged: upload it again", "file", f.ID, "err", err)
 		return f, nil, api.Errorf(api.NotFound, "file %s is damaged on the server: upload the same archive again, which mends it", f.ID).WithCause(err)
 	}
 	return f, content, nil

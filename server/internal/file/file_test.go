@@ -18,6 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
 func hash(text string) string {
@@ -37,7 +38,7 @@ func put(t *testing.T, f *servertest.Fleet, text string) api.PutFileResponse {
 // onDisk is the names of what is kept.
 func onDisk(t *testing.T, f *servertest.Fleet) (names []string) {
 	t.Helper()
-	entries, err := os.ReadDir(f.Files.Dir)
+	entries, err := os.ReadDir(f.Config.FilesDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +77,7 @@ func ran() api.Result {
 }
 
 func TestPutKeepsContentOnce(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		first := put(t, f, "one")
 		if !first.Created || first.SHA256 != hash("one") || first.SizeBytes != 3 || !strings.HasPrefix(first.ID, "file_") {
 			t.Errorf("stored %+v", first)
@@ -90,7 +91,7 @@ func TestPutKeepsContentOnce(t *testing.T) {
 		if err != nil || len(page.Items) != 2 || page.Items[0] != other.File || page.Items[1] != first.File {
 			t.Errorf("listed %+v, %v", page, err)
 		}
-		if got := f.EventsOf(t, first.ID); !slices.Equal(got, []string{"file_stored"}) {
+		if got := f.EventKinds(t, first.ID); !slices.Equal(got, []string{"file_stored"}) {
 			t.Errorf("events %v", got)
 		}
 	})
@@ -98,8 +99,8 @@ func TestPutKeepsContentOnce(t *testing.T) {
 
 // What is refused leaves nothing behind.
 func TestPutRefuses(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
-		f.Files.Most = 10
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		f.Reconfigure(func(cfg *wiring.Config) { cfg.MaxFileSize = 10 })
 		for name, c := range map[string]struct {
 			body io.Reader
 			want string
@@ -126,7 +127,7 @@ func TestPutRefuses(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
-	f.Files.Dir = durabletest.SmallDisk(t, 64<<10)
+	f.Reconfigure(func(cfg *wiring.Config) { cfg.FilesDir = durabletest.SmallDisk(t, 64<<10) })
 	_, err := f.Files.Put(t.Context(), strings.NewReader(strings.Repeat("x", 1<<20)), "")
 	refused(t, "a file larger than the disk", err, api.StorageFull, "disk is full")
 	if got := onDisk(t, f); len(got) != 0 {
@@ -136,7 +137,7 @@ func TestFullDisk(t *testing.T) {
 }
 
 func TestAppNamesAFile(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Join(t, "node-1")
 		file := put(t, f, "one")
 		refused(t, "no file", wish(f, t.Context(), api.Archive{FileID: "file_1"}), api.NotFound, `"file_1"`)
@@ -160,7 +161,7 @@ func TestAppNamesAFile(t *testing.T) {
 
 // A node gets what it is to run or may run, and learns nothing of all else.
 func TestWhoGetsAFile(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "node-1"), f.Join(t, "node-2")
 		one, two := put(t, f, "one"), put(t, f, "two")
 		may := func(when string, node, id string, want bool) {
@@ -198,14 +199,14 @@ func TestWhoGetsAFile(t *testing.T) {
 }
 
 func TestDamagedFileIsMended(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "node-1")
 		file := put(t, f, "one")
 		if err := wish(f, t.Context(), api.Archive{FileID: file.ID}); err != nil {
 			t.Fatal(err)
 		}
 		deploy(t, f)
-		path := filepath.Join(f.Files.Dir, file.SHA256)
+		path := filepath.Join(f.Config.FilesDir, file.SHA256)
 		for what, damage := range map[string]func() error{
 			"cut":    func() error { return os.Truncate(path, 1) },
 			"gone":   func() error { return os.Remove(path) },
@@ -230,7 +231,7 @@ func TestDamagedFileIsMended(t *testing.T) {
 }
 
 func TestDelete(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "node-1")
 		one, two := put(t, f, "one"), put(t, f, "two")
 		remove := func(id string) error {
@@ -257,21 +258,21 @@ func TestDelete(t *testing.T) {
 		if got := onDisk(t, f); !slices.Equal(got, []string{two.SHA256}) {
 			t.Errorf("on disk: %v", got)
 		}
-		if got := f.EventsOf(t, one.ID); !slices.Equal(got, []string{"file_stored", "file_removed"}) {
+		if got := f.EventKinds(t, one.ID); !slices.Equal(got, []string{"file_stored", "file_removed"}) {
 			t.Errorf("events %v", got)
 		}
 	})
 }
 
 func TestSweep(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Join(t, "node-1")
 		needed, idle := put(t, f, "needed"), put(t, f, "idle")
 		if err := wish(f, t.Context(), api.Archive{FileID: needed.ID}); err != nil {
 			t.Fatal(err)
 		}
 		for name, text := range map[string]string{"orphan": "x", "1.tmp": "x"} {
-			if err := os.WriteFile(filepath.Join(f.Files.Dir, name), []byte(text), 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(f.Config.FilesDir, name), []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -285,13 +286,13 @@ func TestSweep(t *testing.T) {
 				t.Errorf("on disk %v, want %v", got, want)
 			}
 		}
-		f.Clock.Move(api.UnusedFileTTL)
+		f.Clock.Advance(api.UnusedFileTTL)
 		sweep("1.tmp", needed.SHA256, idle.SHA256)
-		f.Clock.Move(time.Second)
+		f.Clock.Advance(time.Second)
 		sweep("1.tmp", needed.SHA256)
 		sweep("1.tmp", needed.SHA256)
-		if f.Count(t, `FROM files`) != 1 || f.EventsOf(t, idle.ID)[1] != "file_removed" {
-			t.Errorf("events %v", f.EventsOf(t, idle.ID))
+		if f.Count(t, `FROM files`) != 1 || f.EventKinds(t, idle.ID)[1] != "file_removed" {
+			t.Errorf("events %v", f.EventKinds(t, idle.ID))
 		}
 		if err := f.Files.Start(); err != nil {
 			t.Fatal(err)
@@ -300,7 +301,7 @@ func TestSweep(t *testing.T) {
 			t.Fatal(err)
 		}
 		sweep(needed.SHA256)
-		f.Clock.Move(api.UnusedFileTTL + time.Second)
+		f.Clock.Advance(api.UnusedFileTTL + time.Second)
 		sweep()
 	})
 }
@@ -308,7 +309,7 @@ func TestSweep(t *testing.T) {
 // payload is what a command carries.
 func payload(t *testing.T, f *servertest.Fleet, command string, into *api.DeployPayload) {
 	t.Helper()
-	if err := json.Unmarshal(f.State(t, command).Payload, into); err != nil {
+	if err := json.Unmarshal(f.CommandStatus(t, command).Payload, into); err != nil {
 		t.Fatal(err)
 	}
 }

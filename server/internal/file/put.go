@@ -22,13 +22,13 @@ import (
 const unfinished = ".tmp" // the end of the names of uploads under way
 
 // Limit is how many bytes a file may have.
-func (s *Service) Limit() int64 { return cmp.Or(s.Most, api.MaxFile) }
+func (s *Service) Limit() int64 { return cmp.Or(s.maxSize, api.MaxFile) }
 
 // Put is api.PutFile: it keeps what body holds, whose hash must be want unless
 // that is "". What fails leaves nothing behind. The same content again is the
 // same file, and mends one that was damaged.
 func (s *Service) Put(ctx context.Context, body io.Reader, want string) (res api.PutFileResponse, err error) {
-	temp, err := os.CreateTemp(s.Dir, "*"+unfinished)
+	temp, err := os.CreateTemp(s.dir, "*"+unfinished)
 	if err != nil {
 		return res, full(fmt.Errorf("make file: %w", err))
 	}
@@ -102,7 +102,7 @@ func (s *Service) place(temp string, f api.File) error {
 	if err := durable.Rename(temp, s.path(f)); err != nil {
 		return fmt.Errorf("name file: %w", err)
 	}
-	dir, err := os.Open(s.Dir)
+	dir, err := os.Open(s.dir)
 	if err != nil {
 		return fmt.Errorf("sync folder: %w", err)
 	}
@@ -116,7 +116,7 @@ func (s *Service) place(temp string, f api.File) error {
 // record has the database know the file. Bytes that it does not come to know
 // are an orphan, which Sweep removes.
 func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileResponse, err error) {
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		known, err := scan(tx.QueryRow(`UPDATE files SET needed_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`,
 			f.SHA256, tx.Now.UnixMilli()))
 		if err == nil {
@@ -141,7 +141,7 @@ func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileRespon
 // Start makes the folder ready: uploads that an earlier process had not
 // finished go.
 func (s *Service) Start() error {
-	left, err := filepath.Glob(filepath.Join(s.Dir, "*"+unfinished))
+	left, err := filepath.Glob(filepath.Join(s.dir, "*"+unfinished))
 	if err != nil {
 		return fmt.Errorf("look for unfinished uploads: %w", err)
 	}

@@ -19,7 +19,7 @@ func (s *Service) Sweep(ctx context.Context) error {
 	defer s.naming.Unlock()
 	var gone []api.File
 	known := map[string]bool{}
-	err := s.Store.Update(ctx, func(tx *store.Tx) error {
+	err := s.store.Update(ctx, func(tx *store.Tx) error {
 		gone = nil // it may run twice
 		clear(known)
 		all, err := All(tx)
@@ -57,7 +57,7 @@ func All(tx *store.Tx) ([]api.File, error) {
 
 // keep says of a needed file that it is, and removes one that was not for long.
 func (s *Service) keep(tx *store.Tx, f api.File) (bool, error) {
-	users, err := s.Users(tx, f.ID)
+	users, err := s.consumers.FileConsumers(tx, f.ID)
 	if err != nil {
 		return false, err
 	}
@@ -73,13 +73,13 @@ func (s *Service) keep(tx *store.Tx, f api.File) (bool, error) {
 }
 
 func (s *Service) removeOrphans(known map[string]bool) (err error) {
-	entries, err := os.ReadDir(s.Dir)
+	entries, err := os.ReadDir(s.dir)
 	if err != nil {
 		return fmt.Errorf("list folder: %w", err)
 	}
 	for _, e := range entries {
 		if name := e.Name(); !known[name] && !strings.HasSuffix(name, unfinished) {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(s.Dir, name)))
+			err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, name)))
 		}
 	}
 	return err

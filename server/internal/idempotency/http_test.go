@@ -99,7 +99,7 @@ func (s *surface) expect(what, key, name string, status int, body, replayed stri
 }
 
 func TestWhileTheFirstWaits(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		s := newSurface(t, f)
 		var first sync.WaitGroup
 		first.Go(func() {
@@ -122,7 +122,7 @@ func TestWhileTheFirstWaits(t *testing.T) {
 }
 
 func TestWhoGoesAwayFindsTheAnswer(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		s := newSurface(t, f)
 		ctx, leave := context.WithTimeout(t.Context(), 5*time.Second)
 		defer leave()
@@ -136,7 +136,7 @@ func TestWhoGoesAwayFindsTheAnswer(t *testing.T) {
 
 // A call that panics does not hold its key for ever.
 func TestPanicFreesTheKey(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		s := newSurface(t, f)
 		s.broken = true
 		s.expect("the first", "k", "a", 500, "it panicked", "")
@@ -149,7 +149,7 @@ func TestPanicFreesTheKey(t *testing.T) {
 }
 
 func TestTwentyRepeatsAtOnce(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		s := newSurface(t, f)
 		var all sync.WaitGroup
 		for range 20 {

@@ -53,7 +53,7 @@ func wants(t *testing.T, what string, first *idempotency.Answer, err error, code
 }
 
 func TestRepeats(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		k := &idempotency.Keeper{Store: f.Store}
 		first, err := ask(f, k, request("a", "h"), &idempotency.Answer{Status: 201, Body: `{"n": 1}`})
 		wants(t, "the first", first, err, "", "")
@@ -77,7 +77,7 @@ func TestRepeats(t *testing.T) {
 }
 
 func TestWhileTheFirstRuns(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		k, elsewhere := &idempotency.Keeper{Store: f.Store}, &idempotency.Keeper{Store: f.Store}
 		ctx, _, err := k.Begin(t.Context(), request("a", "h"))
 		if err != nil {
@@ -115,7 +115,7 @@ func TestWhileTheFirstRuns(t *testing.T) {
 // An effect and its name stand or fall together, and so do later effects of the
 // same request.
 func TestNameFallsWithItsEffect(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		k := &idempotency.Keeper{Store: f.Store}
 		ctx, _, err := k.Begin(t.Context(), request("a", "h"))
 		if err != nil {
@@ -145,7 +145,7 @@ func TestNameFallsWithItsEffect(t *testing.T) {
 // When a server died between an effect and its answer, a repeat is told that
 // there was an effect: it must neither be done again nor made up.
 func TestLostAnswer(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		k := &idempotency.Keeper{Store: f.Store}
 		ctx, _, err := k.Begin(t.Context(), request("a", "h"))
 		if err != nil {
@@ -164,7 +164,7 @@ func TestLostAnswer(t *testing.T) {
 
 // The answer is kept though its caller has gone.
 func TestCallerHasGone(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		k := &idempotency.Keeper{Store: f.Store}
 		caller, leave := context.WithCancel(t.Context())
 		ctx, _, err := k.Begin(caller, request("a", "h"))
@@ -184,7 +184,7 @@ func TestCallerHasGone(t *testing.T) {
 }
 
 func TestKeysAreForgottenAfterADay(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		k := &idempotency.Keeper{Store: f.Store}
 		repeat := func(what, body string) {
 			t.Helper()
@@ -195,9 +195,9 @@ func TestKeysAreForgottenAfterADay(t *testing.T) {
 			wants(t, what, first, err, "", body)
 		}
 		repeat("the first", "")
-		f.Clock.Move(24 * time.Hour)
+		f.Clock.Advance(24 * time.Hour)
 		repeat("a day later", `{"n": 1}`)
-		f.Clock.Move(time.Millisecond)
+		f.Clock.Advance(time.Millisecond)
 		repeat("after that", "")
 		if n := effects(t, f); n != 2 {
 			t.Errorf("%d effects", n)
@@ -206,7 +206,7 @@ func TestKeysAreForgottenAfterADay(t *testing.T) {
 }
 
 func TestManyAtOnceHaveOneEffect(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		servers := []*idempotency.Keeper{{Store: f.Store}, {Store: f.Store}}
 		var wg sync.WaitGroup
 		for i := range 20 {

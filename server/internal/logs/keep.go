@@ -17,8 +17,8 @@ const grace = 30 * time.Second
 // Their readers come back, or the leases end.
 func (s *Service) Start(ctx context.Context) error {
 	s.leases, s.cursors = map[string]*lease{}, map[string]int64{}
-	now := s.Clock().UTC()
-	return s.Store.View(ctx, func(tx *store.Tx) error {
+	now := s.clock().UTC()
+	return s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`SELECT id, node_id, app_id FROM log_leases`)
 		if err != nil {
 			return fmt.Errorf("read log leases: %w", err)
@@ -41,13 +41,13 @@ func (s *Service) Start(ctx context.Context) error {
 // a log.
 func (s *Service) Sweep(ctx context.Context) error {
 	for _, node := range s.endIdle() {
-		s.Hub.Nudge(node)
+		s.hub.Nudge(node)
 	}
 	fresh, gone := s.unstored()
 	if len(fresh)+len(gone) == 0 {
 		return nil
 	}
-	err := s.Store.Update(ctx, func(tx *store.Tx) error {
+	err := s.store.Update(ctx, func(tx *store.Tx) error {
 		for _, l := range fresh {
 			_, err := tx.Exec(`INSERT INTO log_leases (id, node_id, app_id) VALUES ($1, $2, $3) ON CONFLICT (id) DO NOTHING`, l.ID, l.node, l.AppID)
 			if err != nil {
@@ -80,7 +80,7 @@ func (s *Service) endIdle() (nodes []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.leases {
-		if l.Follow && len(l.parts) == 0 && s.Clock().Sub(l.idle).Abs() >= grace {
+		if l.Follow && len(l.parts) == 0 && s.clock().Sub(l.idle).Abs() >= grace {
 			s.end(l)
 			nodes = append(nodes, l.node)
 		}

@@ -47,7 +47,7 @@ func newDesk(t *testing.T, f *servertest.Fleet) *desk {
 func (d *desk) app(name string, nodes ...*servertest.Agent) {
 	d.t.Helper()
 	for _, n := range nodes {
-		n.Beat(d.t, api.HeartbeatRequest{})
+		n.Heartbeat(d.t, api.HeartbeatRequest{})
 		req := api.PutAppRequest{App: name, AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Node: n.ID}}
 		if _, err := d.Apps.Put(d.t.Context(), req); err != nil {
 			d.t.Fatal(err)

@@ -23,14 +23,12 @@ import (
 // Service is the leases and those who read. Fill the exported fields, then
 // Start it.
 type Service struct {
-	Store    *store.Store
-	Hub      *nudge.Hub
-	Nodes    *node.Service
-	Clock    func() time.Time
-	Log      *slog.Logger
-	Stopping <-chan struct{} // closed when streams are to end
-	// Places finds an app, and the active nodes on which it may have instances.
-	Places func(tx *store.Tx, app string) (api.App, []node.Row, error)
+	store    *store.Store
+	hub      *nudge.Hub
+	nodes    *node.Service
+	clock    func() time.Time
+	log      *slog.Logger
+	stopping <-chan struct{} // closed when streams are to end
 
 	mu      sync.Mutex
 	leases  map[string]*lease // by id
@@ -38,6 +36,15 @@ type Service struct {
 	cursor  int64            // the last one given out
 	cursors map[string]int64 // by node; none for a node without leases
 	gone    []string         // ids of leases that are stored and have ended
+}
+
+// New returns a Service whose streams end when stopping is closed. Call
+// [Service.Start] before serving requests.
+func New(
+	st *store.Store, hub *nudge.Hub, nodes *node.Service,
+	clock func() time.Time, log *slog.Logger, stopping <-chan struct{},
+) *Service {
+	return &Service{store: st, hub: hub, nodes: nodes, clock: clock, log: log, stopping: stopping}
 }
 
 // lease is what a node is asked for, and how far it is with that.
@@ -61,7 +68,7 @@ func (s *Service) Cursor(node string) int64 {
 
 // Leases is api.LogLeases.
 func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.LogLeasesResponse, err error) {
-	caller, until := auth.From(ctx), s.Clock().UTC().Add(api.LogLeaseTTL)
+	caller, until := auth.From(ctx), s.clock().UTC().Add(api.LogLeaseTTL)
 	res.Leases = []api.LogLease{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,7 +90,7 @@ func (s *Service) Post(ctx context.Context, req api.PostLogRequest) (res api.Pos
 	node := auth.From(ctx).Node
 	over, err := s.receive(ctx, node, req)
 	if over {
-		s.Hub.Nudge(node)
+		s.hub.Nudge(node)
 	}
 	return res, err
 }
@@ -152,7 +159,7 @@ func (s *Service) changed(node string) {
 	delete(s.cursors, node)
 	for _, l := range s.leases {
 		if l.node == node {
-			s.cursor = max(s.cursor+1, s.Clock().UnixMilli())
+			s.cursor = max(s.cursor+1, s.clock().UnixMilli())
 			s.cursors[node] = s.cursor
 			return
 		}

@@ -14,7 +14,7 @@ import (
 // Whatever is written while a reader looks at the past comes once, and in its
 // order.
 func TestPastAndPresentMeet(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		web := d.node("web-1")
 		d.app("shop", web.Agent)
@@ -36,7 +36,7 @@ func TestPastAndPresentMeet(t *testing.T) {
 
 // Where more is written meanwhile than can be held, the past is read on.
 func TestLongPast(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		web := d.node("web-1")
 		d.app("shop", web.Agent)
@@ -67,7 +67,7 @@ func TestLongPast(t *testing.T) {
 // A node follows an app once, however many read; it stops soon after the last of
 // them has gone.
 func TestOneFollowForAll(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		web := d.node("web-1")
 		d.app("shop", web.Agent)
@@ -87,7 +87,7 @@ func TestOneFollowForAll(t *testing.T) {
 		}
 		readers[0].leave()
 		readers[1].leave()
-		f.Clock.Move(time.Minute)
+		f.Clock.Advance(time.Minute)
 		sweep(t, f)
 		web.must(follow[0], api.PostLogRequest{Lines: series(3, 3)})
 		readers[2].expect("the last reader", "3")
@@ -95,7 +95,7 @@ func TestOneFollowForAll(t *testing.T) {
 		if _, still := web.asked(); len(still) != 1 {
 			t.Error("a reader who comes back at once finds nothing")
 		}
-		f.Clock.Move(31 * time.Second)
+		f.Clock.Advance(31 * time.Second)
 		sweep(t, f)
 		if err := web.post(follow[0], api.PostLogRequest{Lines: series(4, 4)}); !errors.Is(err, api.NotFound) {
 			t.Errorf("after the last reader has gone: %v", err)
@@ -116,7 +116,7 @@ func sweep(t *testing.T, f *servertest.Fleet) {
 // A server that starts anew goes on with what was followed, and so does an
 // agent, behind the last line that the server has.
 func TestRestarts(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		web := d.node("web-1")
 		d.app("shop", web.Agent)
@@ -132,13 +132,13 @@ func TestRestarts(t *testing.T) {
 		reader.leave()
 
 		f2 := f.Restarted()
-		d, web = newDesk(t, f2), &work{web.On(f2), t, web.n}
+		d, web = newDesk(t, f2), &work{web.WithServer(f2), t, web.n}
 		_, after := web.asked()
 		if len(after) != 1 || after[0].ID != before[0].ID || after[0].AppID != before[0].AppID {
 			t.Fatalf("asked for %+v, before it was %+v", after, before)
 		}
 		web.must(after[0], api.PostLogRequest{Lines: series(6, 6), Seq: 8})
-		web.Beat(t, api.HeartbeatRequest{})
+		web.Heartbeat(t, api.HeartbeatRequest{})
 		reader = d.read(text, "shop/logs?follow=true&after=dep_1@"+line(5, "").At.Format(time.RFC3339Nano))
 		past, after := web.asked()
 		if len(after) != 1 || after[0].ID != before[0].ID || !past[0].After["dep_1"].Equal(line(5, "").At) || past[0].Tail != nil {
@@ -148,7 +148,7 @@ func TestRestarts(t *testing.T) {
 		web.must(after[0], api.PostLogRequest{Lines: series(7, 7), Seq: 9})
 		reader.expect("who comes back", "6, 7")
 		reader.leave()
-		f2.Clock.Move(31 * time.Second)
+		f2.Clock.Advance(31 * time.Second)
 		sweep(t, f2)
 		if n := f.Count(t, "FROM log_leases"); n != 0 {
 			t.Errorf("%d leases are left in the database", n)
@@ -159,7 +159,7 @@ func TestRestarts(t *testing.T) {
 // Who reads too slowly is told how many lines that cost, and costs nobody else
 // any, nor time.
 func TestSlowReader(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		web := d.node("web-1")
 		d.app("shop", web.Agent)
@@ -194,7 +194,7 @@ func TestSlowReader(t *testing.T) {
 
 // A look at the past goes at the pace of its reader, who misses nothing.
 func TestPastWaitsForItsReader(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		web := d.node("web-1")
 		d.app("shop", web.Agent)
@@ -232,7 +232,7 @@ func TestPastWaitsForItsReader(t *testing.T) {
 
 // A node learns nothing of the leases of another one.
 func TestForeignLease(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		web, other := d.node("web-1"), d.node("web-2")
 		d.app("shop", web.Agent)

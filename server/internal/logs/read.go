@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/stream"
@@ -41,7 +42,7 @@ type reader struct {
 
 // Read is api.GetAppLogs. An error comes before the answer has begun.
 func (s *Service) Read(w http.ResponseWriter, q *http.Request, req api.AppLogsRequest) error {
-	r := &reader{Service: s, req: req, began: s.Clock().UTC(), news: make(chan struct{}, 1), form: formOf(q.Header.Get("Accept"))}
+	r := &reader{Service: s, req: req, began: s.clock().UTC(), news: make(chan struct{}, 1), form: formOf(q.Header.Get("Accept"))}
 	if err := s.enter(); err != nil {
 		return err
 	}
@@ -53,7 +54,7 @@ func (s *Service) Read(w http.ResponseWriter, q *http.Request, req api.AppLogsRe
 		r.notes = append(r.notes, api.AppLogLine{Note: r.app.Name + " is deployed nowhere"})
 	}
 	if err := r.run(q.Context(), stream.Start(w, r.form.contentType)); err != nil {
-		s.Log.Debug("log not read to its end", "app", r.app.Name, "err", err) // too late to say so
+		s.log.Debug("log not read to its end", "app", r.app.Name, "err", err) // too late to say so
 	}
 	return nil
 }
@@ -85,7 +86,7 @@ func (r *reader) run(ctx context.Context, out *stream.Writer) error {
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case <-r.Stopping:
+			case <-r.stopping:
 				return nil
 			case <-r.news:
 			case <-tick.C:
@@ -114,15 +115,15 @@ func (r *reader) open(ctx context.Context) error {
 			if err := r.ask(n); err != nil {
 				return err
 			}
-			r.Hub.Nudge(n.ID)
+			r.hub.Nudge(n.ID)
 		}
 	}
 	return nil
 }
 
 func (r *reader) places(ctx context.Context) (nodes []node.Row, err error) {
-	err = r.Store.View(ctx, func(tx *store.Tx) error {
-		if r.app, nodes, err = r.Places(tx, r.req.App); err != nil || r.req.Node == "" {
+	err = r.store.View(ctx, func(tx *store.Tx) error {
+		if r.app, nodes, err = app.LogSources(tx, r.req.App); err != nil || r.req.Node == "" {
 			return err
 		}
 		n, err := node.Find(tx, r.req.Node)
@@ -168,7 +169,7 @@ func (s *Service) following(node, app string) *lease {
 			return l
 		}
 	}
-	now := s.Clock().UTC()
+	now := s.clock().UTC()
 	return s.add(node, api.LogLease{AppID: app, Follow: true, Since: &now})
 }
 
@@ -186,12 +187,12 @@ func (r *reader) close() {
 		}
 		if p.follow != nil {
 			delete(p.follow.parts, p)
-			p.follow.idle = r.Clock()
+			p.follow.idle = r.clock()
 		}
 	}
 	r.mu.Unlock()
 	for _, id := range changed {
-		r.Hub.Nudge(id)
+		r.hub.Nudge(id)
 	}
 }
 
@@ -226,7 +227,7 @@ func (r *reader) chase(ctx context.Context) {
 			continue
 		}
 		p.looked = time.Now()
-		n, err := r.Nodes.Get(ctx, api.NodeRequest{Node: p.node.ID})
+		n, err := r.nodes.Get(ctx, api.NodeRequest{Node: p.node.ID})
 		if err != nil {
 			return // the next look may say more
 		}
@@ -241,7 +242,7 @@ func (r *reader) chase(ctx context.Context) {
 		}
 		r.mu.Unlock()
 		if gaveUp {
-			r.Hub.Nudge(n.ID)
+			r.hub.Nudge(n.ID)
 		}
 	}
 }

@@ -14,8 +14,8 @@ import (
 func (d *desk) fleetwide(name string) (one, two *work) {
 	d.t.Helper()
 	join := func(name string) *work {
-		n := d.JoinAs(d.t, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
-		n.Beat(d.t, api.HeartbeatRequest{})
+		n := d.JoinWith(d.t, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
+		n.Heartbeat(d.t, api.HeartbeatRequest{})
 		return &work{n, d.t, map[string]int64{}}
 	}
 	one, two = join("web-1"), join("web-2")
@@ -35,7 +35,7 @@ func (d *desk) deploy(name string) {
 }
 
 func TestForms(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		one, two := d.fleetwide("shop")
 		wild := line(1, "\x1b[31m<red>\x1b[0m\x07")
@@ -62,18 +62,18 @@ func TestForms(t *testing.T) {
 // Of each node that does not answer the reader learns why, and does not wait for
 // one that is away.
 func TestSilentNodes(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		one, two := d.fleetwide("shop")
-		f.Clock.Move(time.Minute)
-		one.Beat(t, api.HeartbeatRequest{})
+		f.Clock.Advance(time.Minute)
+		one.Heartbeat(t, api.HeartbeatRequest{})
 		past, following := d.read(text, "shop/logs"), d.read(text, "shop/logs?follow=true")
 		past.expect("at once", "beckon: web-2 is offline since 2026-11-30 12:00:00 UTC")
 		one.tell(line(1, "here"))
 		past.expect("when the other has answered", "web-1 | here, end")
 		following.expect("who follows", "beckon: web-2 is offline since 2026-11-30 12:00:00 UTC, web-1 | here")
 
-		two.Beat(t, api.HeartbeatRequest{})
+		two.Heartbeat(t, api.HeartbeatRequest{})
 		two.tell(line(2, "back"))
 		following.expect("when it is back", "web-2 | back")
 
@@ -85,7 +85,7 @@ func TestSilentNodes(t *testing.T) {
 		if old, _ := one.asked(); len(old) != 0 {
 			t.Errorf("it is asked for %+v, which nobody reads", old)
 		}
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "web-1"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "web-1"}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(20 * time.Second)
@@ -95,7 +95,7 @@ func TestSilentNodes(t *testing.T) {
 
 // Who follows an app follows it to new nodes, and to its end.
 func TestFollowWherever(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		web, other := d.node("web-1"), d.node("web-2")
 		req := api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Node: "web-1"}}
@@ -111,7 +111,7 @@ func TestFollowWherever(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		other.tell(line(2, "two"))
 		reader.expect("wherever it is", "beckon: shop is deployed nowhere, one, web-2 | two")
-		f.Do(t, "DELETE FROM apps")
+		f.Exec(t, "DELETE FROM apps")
 		time.Sleep(3 * time.Second)
 		reader.expect("its end", "beckon: shop was removed, end")
 	})
@@ -119,7 +119,7 @@ func TestFollowWherever(t *testing.T) {
 
 // A quiet log is kept alive where its form has a way to do so.
 func TestKeepalive(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		web := d.node("web-1")
 		d.app("shop", web.Agent)
@@ -139,7 +139,7 @@ func TestKeepalive(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
 		web := d.node("web-1")
 		d.app("shop", web.Agent)

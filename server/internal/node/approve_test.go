@@ -12,8 +12,8 @@ import (
 )
 
 func TestNodeAwaitsApproval(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
-		token, err := f.Nodes.CreateToken(t.Context(), api.CreateJoinTokenRequest{})
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		token, err := f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{})
 		if err != nil || token.AutoApprove {
 			t.Fatalf("a token approves unless it is told not to: %+v, %v", token.JoinToken, err)
 		}
@@ -23,11 +23,11 @@ func TestNodeAwaitsApproval(t *testing.T) {
 			t.Error("the token was spent")
 		}
 
-		a := f.Await(t, api.CreateJoinTokenRequest{Name: "web-1", Labels: api.Labels{"env": "prod"}}, api.JoinRequest{})
-		if err := f.Check(t, a.ID); err != nil {
+		a := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "web-1", Labels: api.Labels{"env": "prod"}}, api.JoinRequest{})
+		if err := f.Authorize(t, a.ID); err != nil {
 			t.Errorf("it may not call: %v", err)
 		}
-		beat := a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}})
+		beat := a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}})
 		if beat.Cursors.Commands != nil || beat.Cursors.Trust == nil || beat.Name != "web-1" {
 			t.Errorf("its heartbeat is answered with %+v", beat)
 		}
@@ -45,16 +45,16 @@ func TestNodeAwaitsApproval(t *testing.T) {
 		servertest.WantCode(t, "a deploy by label", err, api.NoNodeMatches)
 
 		for _, malformed := range []string{"K7QF-2M9", "K7QF-2M9XX", "K7QF-2M9!"} {
-			_, err = f.Nodes.Approve(t.Context(), api.ApproveNodeRequest{Node: "web-1", Code: malformed})
+			_, err = f.Enroll.Approve(t.Context(), api.ApproveNodeRequest{Node: "web-1", Code: malformed})
 			servertest.WantCode(t, malformed, err, api.Invalid)
 		}
-		_, err = f.Nodes.Approve(t.Context(), api.ApproveNodeRequest{Node: "web-1", Code: "0000-0000"})
+		_, err = f.Enroll.Approve(t.Context(), api.ApproveNodeRequest{Node: "web-1", Code: "0000-0000"})
 		servertest.WantCode(t, "a wrong code", err, api.ApprovalCodeWrong)
 		if n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"}); err != nil || *n.ApprovalAttemptsLeft != 4 {
 			t.Errorf("%d tries are left, %v", *n.ApprovalAttemptsLeft, err)
 		}
 
-		f.Clock.Move(3 * 24 * time.Hour)
+		f.Clock.Advance(3 * 24 * time.Hour)
 		waiter := f.Hub.Wait(a.ID)
 		defer waiter.Done()
 		if n, err = a.Approve(t); err != nil || n.Status != api.StatusActive || n.ApprovalAttemptsLeft != nil {
@@ -65,14 +65,14 @@ func TestNodeAwaitsApproval(t *testing.T) {
 		default:
 			t.Error("the node is not woken")
 		}
-		if beat := a.Beat(t, api.HeartbeatRequest{}); beat.Cursors.Commands == nil {
+		if beat := a.Heartbeat(t, api.HeartbeatRequest{}); beat.Cursors.Commands == nil {
 			t.Error("its cursors do not say that it is approved")
 		}
-		a.Stop(t)
+		a.SendStop(t)
 		_, err = a.Approve(t)
 		servertest.WantCode(t, "once more", err, api.NotAwaitingApproval)
 		want := []string{"node_joined", "node_approval_refused", "node_approved"}
-		if kinds := f.EventsOf(t, a.ID); !slices.Equal(kinds, want) {
+		if kinds := f.EventKinds(t, a.ID); !slices.Equal(kinds, want) {
 			t.Errorf("events %v, want %v", kinds, want)
 		}
 	})
@@ -80,11 +80,11 @@ func TestNodeAwaitsApproval(t *testing.T) {
 
 // Codes that are tried at once, on two servers, are no more than five.
 func TestWrongCodesLock(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
-		a := f.Await(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{})
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		a := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{})
 		servers := []*servertest.Fleet{f, f.Restarted()}
 		ends := race(20, func(i int) error {
-			_, err := servers[i%2].Nodes.Approve(t.Context(), api.ApproveNodeRequest{Node: "web-1", Code: "0000-0000"})
+			_, err := servers[i%2].Enroll.Approve(t.Context(), api.ApproveNodeRequest{Node: "web-1", Code: "0000-0000"})
 			return err
 		})
 		if want := (map[api.Code]int{api.ApprovalCodeWrong: 5, api.ApprovalLocked: 15}); !maps.Equal(ends, want) {
@@ -97,27 +97,27 @@ func TestWrongCodesLock(t *testing.T) {
 
 // What a join with approval changes for others, its approval does.
 func TestApprovalReplaces(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		machine := strings.Repeat("7", 64)
-		old := f.JoinAs(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{MachineID: machine})
-		next := f.Await(t, api.CreateJoinTokenRequest{Replaces: "web-1"}, api.JoinRequest{MachineID: machine, Hostname: "reimaged"})
-		if err := f.Check(t, old.ID); err != nil || next.Name == "web-1" {
+		old := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{MachineID: machine})
+		next := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Replaces: "web-1"}, api.JoinRequest{MachineID: machine, Hostname: "reimaged"})
+		if err := f.Authorize(t, old.ID); err != nil || next.Name == "web-1" {
 			t.Errorf("before the approval web-1 is %s, %v", next.Name, err)
 		}
 		if n, err := next.Approve(t); err != nil || n.Name != "web-1" {
 			t.Errorf("approved as %s, %v", n.Name, err)
 		}
-		servertest.WantCode(t, "the old node", f.Check(t, old.ID), api.NodeRevoked)
+		servertest.WantCode(t, "the old node", f.Authorize(t, old.ID), api.NodeRevoked)
 	})
 }
 
 // Whoever awaits approval keeps no machine out, and is itself kept out by who
 // was approved first.
 func TestAwaitingNodesReserveNoMachine(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		req := api.JoinRequest{MachineID: strings.Repeat("6", 64), Hostname: "db"}
-		first := f.Await(t, api.CreateJoinTokenRequest{}, req)
-		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "faster"}, req)
+		first := f.JoinUnapproved(t, api.CreateJoinTokenRequest{}, req)
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "faster"}, req)
 		for range api.MaxApprovalAttempts + 1 { // none of these is a wrong code
 			_, err := first.Approve(t)
 			servertest.WantCode(t, "the machine of another node", err, api.MachineEnrolled)
@@ -125,7 +125,7 @@ func TestAwaitingNodesReserveNoMachine(t *testing.T) {
 				t.Errorf("it does not name the node: %v", err)
 			}
 		}
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "faster"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "faster"}); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := first.Approve(t); err != nil || n.Name != "db" {

@@ -8,6 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
 // condition is one of a node, which has each of them once.
@@ -28,8 +29,8 @@ func condition(t *testing.T, n api.Node, kind api.ConditionType) (found api.Cond
 // beatIn is a heartbeat in a protocol.
 func beatIn(t *testing.T, a *servertest.Agent, protocol int, req api.HeartbeatRequest) {
 	t.Helper()
-	caller := auth.Caller{Node: a.ID, Protocol: protocol, Instance: a.Instance}
-	if _, err := a.Nodes.Heartbeat(auth.With(t.Context(), caller), req); err != nil {
+	caller := auth.Caller{Node: a.ID, Protocol: protocol, Instance: a.Session}
+	if _, err := a.Heartbeats.Heartbeat(auth.With(t.Context(), caller), req); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -39,7 +40,7 @@ func TestConditions(t *testing.T) {
 		return &api.Health{Runtimes: map[string]api.RuntimeHealth{"docker": {Available: available, Reason: reason, Message: "do this"}}}
 	}
 	f := servertest.New(t, servertest.SQLite(t))
-	f.Nodes.Protocol = api.ProtocolRange{Min: 1, Max: 2}
+	f.Reconfigure(func(cfg *wiring.Config) { cfg.Protocol = api.ProtocolRange{Min: 1, Max: 2} })
 	for name, c := range map[string]struct {
 		says           api.HeartbeatRequest
 		protocol       int
@@ -87,8 +88,8 @@ func TestConditionSince(t *testing.T) {
 	began := f.Clock.Now()
 	beat := func(skew int64) {
 		t.Helper()
-		a.Beat(t, api.HeartbeatRequest{ClockSkewS: &skew})
-		f.Clock.Move(api.HeartbeatInterval)
+		a.Heartbeat(t, api.HeartbeatRequest{ClockSkewS: &skew})
+		f.Clock.Advance(api.HeartbeatInterval)
 	}
 	is := func(reason string, since time.Time) {
 		t.Helper()
@@ -103,13 +104,13 @@ func TestConditionSince(t *testing.T) {
 		beat(skew)
 	}
 	is("Ahead", changed)
-	a = a.As("e1", 2, "r2") // a restart of the agent is none of the machine
+	a = a.WithSession("e1", 2, "r2") // a restart of the agent is none of the machine
 	beat(60)
 	is("Ahead", changed)
 	back := f.Clock.Now()
 	beat(0)
 	is("Right", back)
-	f.Clock.Move(-24 * time.Hour)
+	f.Clock.Advance(-24 * time.Hour)
 	beat(0)
 	if c := condition(t, get(t, f, a.ID), api.ConditionClock); c.Since.After(f.Clock.Now()) || c.Since.After(began) {
 		t.Errorf("after the clock was set back it holds since %v, and now is %v", c.Since, f.Clock.Now())
@@ -119,7 +120,7 @@ func TestConditionSince(t *testing.T) {
 // Who was turned away for its protocol is seen to be, until it is let in.
 func TestRefusedProtocol(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
-	f.Nodes.Protocol = api.ProtocolRange{Min: 2, Max: 3}
+	f.Reconfigure(func(cfg *wiring.Config) { cfg.Protocol = api.ProtocolRange{Min: 2, Max: 3} })
 	a := f.Join(t, "web")
 	is := func(status api.ConditionStatus, reason, message string) {
 		t.Helper()
@@ -128,23 +129,23 @@ func TestRefusedProtocol(t *testing.T) {
 		}
 	}
 	is(api.ConditionUnknown, "NotSeenSinceStart", "heard nothing")
-	f.Nodes.Refused(auth.Caller{Node: a.ID, Protocol: 1})
+	f.Presence.RecordProtocolMismatch(auth.Caller{Node: a.ID, Protocol: 1})
 	is(api.ConditionFalse, "ProtocolTooOld", "upgrade the agent")
-	f.Nodes.Refused(auth.Caller{Node: a.ID, Protocol: 4})
+	f.Presence.RecordProtocolMismatch(auth.Caller{Node: a.ID, Protocol: 4})
 	is(api.ConditionFalse, "ProtocolTooNew", "upgrade the server")
 	beatIn(t, a, 3, api.HeartbeatRequest{})
 	is(api.ConditionTrue, "Current", "")
-	f.Nodes.Refused(auth.Caller{Protocol: 9}) // a join
+	f.Presence.RecordProtocolMismatch(auth.Caller{Protocol: 9}) // a join
 }
 
 func TestConditionsOfASilentNode(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Beat(t, api.HeartbeatRequest{
+	a.Heartbeat(t, api.HeartbeatRequest{
 		Wake: &api.WakeStatus{Transport: "long_poll"}, Health: &api.Health{Runtimes: map[string]api.RuntimeHealth{"docker": {Available: true}}},
 	})
 	seen := f.Clock.Now()
-	f.Clock.Move(time.Minute - time.Millisecond)
+	f.Clock.Advance(time.Minute - time.Millisecond)
 	n := get(t, f, a.ID)
 	if c := condition(t, n, api.ConditionConnected); c.Status != api.ConditionFalse || c.Reason != "NoStream" || !c.Since.Equal(seen) {
 		t.Errorf("who is offline is %+v", c)
@@ -152,7 +153,7 @@ func TestConditionsOfASilentNode(t *testing.T) {
 	if c := condition(t, n, api.ConditionDocker); c.Status != api.ConditionTrue || n.Health == nil {
 		t.Errorf("health does not count any more: %+v", c)
 	}
-	f.Clock.Move(time.Millisecond)
+	f.Clock.Advance(time.Millisecond)
 	n = get(t, f, a.ID)
 	if c := condition(t, n, api.ConditionDocker); c.Status != api.ConditionUnknown || n.Health != nil {
 		t.Errorf("health of a minute ago still counts: %+v", c)
@@ -160,7 +161,7 @@ func TestConditionsOfASilentNode(t *testing.T) {
 	if c := condition(t, get(t, f.Restarted(), a.ID), api.ConditionDocker); c.Reason != "NotSeenSinceStart" || c.Since != nil {
 		t.Errorf("after a restart of the server: %+v", c)
 	}
-	if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+	if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 		t.Fatal(err)
 	}
 	if n := get(t, f, a.ID); n.Conditions != nil || n.Metrics != nil || n.Health != nil {
@@ -173,11 +174,11 @@ func TestSample(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	took := f.Clock.Now()
-	a.Beat(t, api.HeartbeatRequest{Seq: 2, Metrics: &api.Metrics{
+	a.Heartbeat(t, api.HeartbeatRequest{Seq: 2, Metrics: &api.Metrics{
 		IntervalS: 60, Node: &api.NodeMetrics{CPUPct: new(12.5)}, Instances: []api.InstanceMetrics{{DeploymentID: "d1"}}, Omitted: 3,
 	}})
-	a.Beat(t, api.HeartbeatRequest{Seq: 3}) // without one
-	a.Beat(t, api.HeartbeatRequest{Seq: 1, Metrics: &api.Metrics{Omitted: 9}})
+	a.Heartbeat(t, api.HeartbeatRequest{Seq: 3}) // without one
+	a.Heartbeat(t, api.HeartbeatRequest{Seq: 1, Metrics: &api.Metrics{Omitted: 9}})
 	is := func(current bool) {
 		t.Helper()
 		m := get(t, f, a.ID).Metrics
@@ -186,17 +187,17 @@ func TestSample(t *testing.T) {
 		}
 	}
 	is(true)
-	f.Clock.Move(2*time.Minute - time.Millisecond)
+	f.Clock.Advance(2*time.Minute - time.Millisecond)
 	is(true)
-	f.Clock.Move(time.Millisecond)
+	f.Clock.Advance(time.Millisecond)
 	is(false)
 	page, err := f.Nodes.List(t.Context(), api.ListNodesRequest{})
 	if err != nil || len(page.Items) != 1 || page.Items[0].Metrics.Instances != nil || page.Items[0].Metrics.Omitted != 3 {
 		t.Errorf("a list has %+v, %v", page, err)
 	}
 	is(false) // the list took nothing away
-	a.Beat(t, api.HeartbeatRequest{Seq: 4, Metrics: &api.Metrics{}})
-	f.Clock.Move(time.Minute)
+	a.Heartbeat(t, api.HeartbeatRequest{Seq: 4, Metrics: &api.Metrics{}})
+	f.Clock.Advance(time.Minute)
 	if m := get(t, f, a.ID).Metrics; m.Current || m.Node != nil {
 		t.Errorf("unless said, a sample is current for a minute: %+v", m)
 	}

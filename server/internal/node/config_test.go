@@ -14,35 +14,35 @@ import (
 // toldTo is the config that an agent gets which has one of the given seq.
 func toldTo(t *testing.T, a *servertest.Agent, after int64) (c api.Config, seq int64) {
 	t.Helper()
-	e, err := a.Nodes.Config(a.Context(t.Context()), api.DocumentRequest{After: after})
+	e, err := a.NodeConfig.Config(a.Context(t.Context()), api.DocumentRequest{After: after})
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.Read(t, seal.TagConfig, e, &c)
+	a.OpenEnvelope(t, seal.TagConfig, e, &c)
 	return c, e.Seq
 }
 
 func setAll(t *testing.T, f *servertest.Fleet, s api.Settings) {
 	t.Helper()
-	if _, err := f.Nodes.PutSettings(t.Context(), api.PutSettingsRequest{Settings: s}); err != nil {
+	if _, err := f.NodeConfig.PutSettings(t.Context(), api.PutSettingsRequest{Settings: s}); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func set(t *testing.T, a *servertest.Agent, s api.Settings) error {
 	t.Helper()
-	_, err := a.Nodes.PutNodeSettings(t.Context(), api.PutNodeSettingsRequest{Node: a.Name, Settings: s})
+	_, err := a.NodeConfig.PutNodeSettings(t.Context(), api.PutNodeSettingsRequest{Node: a.Name, Settings: s})
 	return err
 }
 
 // What is set for one node counts before what is set for all, member by member,
 // and only those nodes are told anew for whom something has changed.
 func TestSettings(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		one, other := f.Join(t, "one"), f.Join(t, "other")
 		cursors := func() (string, string) {
 			t.Helper()
-			return one.Beat(t, api.HeartbeatRequest{}).Cursors.Config, other.Beat(t, api.HeartbeatRequest{}).Cursors.Config
+			return one.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Config, other.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Config
 		}
 		is := func(a *servertest.Agent, want api.Settings) {
 			t.Helper()
@@ -51,7 +51,7 @@ func TestSettings(t *testing.T) {
 			if !reflect.DeepEqual(c.Settings, want) || !reflect.DeepEqual(*shown.Config, c) {
 				t.Errorf("%s is told %+v, and shown as told %+v, want %+v", a.Name, c, shown.Config, want)
 			}
-			if cursor := a.Beat(t, api.HeartbeatRequest{}).Cursors.Config; cursor != c.Digest || cursor == "" {
+			if cursor := a.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Config; cursor != c.Digest || cursor == "" {
 				t.Errorf("the cursor is %q, the digest %q", cursor, c.Digest)
 			}
 		}
@@ -70,7 +70,7 @@ func TestSettings(t *testing.T) {
 		setAll(t, f, api.Settings{Tier: new(2), LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"}})
 		is(one, api.Settings{Tier: new(1), MetricsIntervalS: 60, LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"}})
 		is(other, api.Settings{Tier: new(2), LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"}})
-		if all, err := f.Nodes.Settings(t.Context(), api.SettingsRequest{}); err != nil || *all.Tier != 2 {
+		if all, err := f.NodeConfig.Settings(t.Context(), api.SettingsRequest{}); err != nil || *all.Tier != 2 {
 			t.Errorf("of all nodes: %+v, %v", all, err)
 		}
 
@@ -89,9 +89,9 @@ func TestSettings(t *testing.T) {
 
 // A tier can be lowered, and raised again up to that of the install.
 func TestTierIsLoweredOnly(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		deploy := api.SendCommandRequest{Kind: "deploy", Payload: json.RawMessage(`{"deployment_id": "d", "app_id": "a", "app": "a", "revision": 1, "image": "a:1"}`)}
-		a := f.JoinAs(t, api.CreateJoinTokenRequest{Name: "web"}, api.JoinRequest{Tier: new(2)})
+		a := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web"}, api.JoinRequest{Tier: new(2)})
 		free := f.Join(t, "free") // says no tier
 		mayDeploy := func(what string, a *servertest.Agent, want bool) {
 			t.Helper()
@@ -116,9 +116,9 @@ func TestTierIsLoweredOnly(t *testing.T) {
 		mayDeploy("its own word counts before that of all", a, true)
 		mayDeploy("that of all", free, false)
 		setAll(t, f, api.Settings{Tier: new(3)})
-		mayDeploy("all may do more than its install", f.JoinAs(t, api.CreateJoinTokenRequest{}, api.JoinRequest{Tier: new(1)}), false)
+		mayDeploy("all may do more than its install", f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{Tier: new(1)}), false)
 
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 			t.Fatal(err)
 		}
 		servertest.WantCode(t, "a node that is out", set(t, a, api.Settings{}), api.NodeInactive)
@@ -137,7 +137,7 @@ func TestConfigIsAlwaysNewer(t *testing.T) {
 	for what, move := range map[string]time.Duration{
 		"within one moment": 0, "a day later": 24 * time.Hour, "the clock was set back by a year": -365 * 24 * time.Hour,
 	} {
-		f.Clock.Move(move)
+		f.Clock.Advance(move)
 		if _, next := toldTo(t, a, last); next <= last {
 			t.Errorf("%s: %d after %d", what, next, last)
 		} else {
@@ -149,8 +149,8 @@ func TestConfigIsAlwaysNewer(t *testing.T) {
 // A node is told how to work before its approval, too, and of no work.
 func TestConfigBeforeTheApproval(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
-	a := f.Await(t, api.CreateJoinTokenRequest{Name: "web"}, api.JoinRequest{})
-	if c := a.Beat(t, api.HeartbeatRequest{}).Cursors; c.Config == "" || c.Commands != nil || c.Logs != nil || c.Secrets != nil || c.Access != nil {
+	a := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "web"}, api.JoinRequest{})
+	if c := a.Heartbeat(t, api.HeartbeatRequest{}).Cursors; c.Config == "" || c.Commands != nil || c.Logs != nil || c.Secrets != nil || c.Access != nil {
 		t.Errorf("the cursors are %+v", c)
 	}
 }
@@ -159,20 +159,20 @@ func TestConfigBeforeTheApproval(t *testing.T) {
 func TestRevokedWordIsSigned(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a, other := f.Join(t, "web"), f.Join(t, "other")
-	if err := seal.VerifyRevoked(f.Check(t, a.ID), a.ID, f.SigningKeys()); err == nil {
+	if err := seal.VerifyRevoked(f.Authorize(t, a.ID), a.ID, f.SigningKeys()); err == nil {
 		t.Error("an active node is out")
 	}
-	if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+	if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 		t.Fatal(err)
 	}
-	out := f.Check(t, a.ID)
+	out := f.Authorize(t, a.ID)
 	if err := seal.VerifyRevoked(out, a.ID, f.SigningKeys()); err != nil {
 		t.Errorf("%v: %v", out, err)
 	}
 	servertest.WantCode(t, "for another node", seal.VerifyRevoked(out, other.ID, f.SigningKeys()), api.SignatureInvalid)
-	_, err := other.Nodes.Leave(other.Context(t.Context()), api.LeaveRequest{})
+	_, err := other.Enroll.Leave(other.Context(t.Context()), api.LeaveRequest{})
 	if err == nil {
-		err = seal.VerifyRevoked(f.Check(t, other.ID), other.ID, f.SigningKeys())
+		err = seal.VerifyRevoked(f.Authorize(t, other.ID), other.ID, f.SigningKeys())
 	}
 	if err != nil {
 		t.Errorf("of a node that left: %v", err)
@@ -190,18 +190,18 @@ func TestConfigInForce(t *testing.T) {
 		}
 	}
 	is("before it has called", "Unknown", "NotConnected")
-	a.Beat(t, api.HeartbeatRequest{})
+	a.Heartbeat(t, api.HeartbeatRequest{})
 	is("before it has said what it can", "Unknown", "NotReported")
-	a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{OS: "linux"}})
+	a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{OS: "linux"}})
 	is("a simple agent", "Unknown", "AgentDoesNotEcho")
-	a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{Capabilities: []string{api.CapabilityConfigDigest}}})
+	a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{Capabilities: []string{api.CapabilityConfigDigest}}})
 	is("before it has asked", "False", "NotEchoed")
 	c, _ := toldTo(t, a, 0)
-	a.Beat(t, api.HeartbeatRequest{ConfigDigest: c.Digest})
+	a.Heartbeat(t, api.HeartbeatRequest{ConfigDigest: c.Digest})
 	is("in force", "True", "Echoed")
 	since := f.Clock.Now()
-	f.Clock.Move(api.HeartbeatInterval)
-	a.Beat(t, api.HeartbeatRequest{ConfigDigest: c.Digest})
+	f.Clock.Advance(api.HeartbeatInterval)
+	a.Heartbeat(t, api.HeartbeatRequest{ConfigDigest: c.Digest})
 	if got := condition(t, get(t, f, a.ID), api.ConditionConfig); !got.Since.Equal(since) {
 		t.Errorf("it holds since %v, not %v", got.Since, since)
 	}
@@ -209,6 +209,6 @@ func TestConfigInForce(t *testing.T) {
 		t.Fatal(err)
 	}
 	is("told anew", "False", "NotEchoed")
-	f.Clock.Move(window)
+	f.Clock.Advance(window)
 	is("silent", "Unknown", "NotConnected")
 }

@@ -22,7 +22,7 @@ type answer struct {
 func wait(a *servertest.Agent, ctx context.Context, req api.CursorsRequest) <-chan answer {
 	done, start := make(chan answer, 1), time.Now()
 	go func() {
-		res, err := a.Nodes.Cursors(a.Context(ctx), req)
+		res, err := a.Heartbeats.Cursors(a.Context(ctx), req)
 		done <- answer{res, err, time.Since(start)}
 	}()
 	synctest.Wait()
@@ -31,7 +31,7 @@ func wait(a *servertest.Agent, ctx context.Context, req api.CursorsRequest) <-ch
 
 func cursors(t *testing.T, a *servertest.Agent) api.CursorsResponse {
 	t.Helper()
-	res, err := a.Nodes.Cursors(a.Context(t.Context()), api.CursorsRequest{})
+	res, err := a.Heartbeats.Cursors(a.Context(t.Context()), api.CursorsRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func cursors(t *testing.T, a *servertest.Agent) api.CursorsResponse {
 }
 
 func TestCursorsAnswerAtOnceWhenTheyDiffer(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		now := cursors(t, a)
 		for _, have := range []string{"", `"another"`} {
@@ -52,11 +52,11 @@ func TestCursorsAnswerAtOnceWhenTheyDiffer(t *testing.T) {
 }
 
 func TestCursorsThatStayAreAnsweredAfterTheWait(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
 		have := cursors(t, a).ETag()
 		done := wait(a, t.Context(), api.CursorsRequest{WaitS: 25, IfNoneMatch: have})
-		other.Stop(t) // is nothing to this node
+		other.SendStop(t) // is nothing to this node
 		f.Hub.Nudge(a.ID)
 		got := <-done
 		if got.err != nil || got.after != 25*time.Second || got.res.ETag() != have { // which is a 304
@@ -66,21 +66,21 @@ func TestCursorsThatStayAreAnsweredAfterTheWait(t *testing.T) {
 }
 
 func TestCursorsAreWoken(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		queued := a.Stop(t)
+		queued := a.SendStop(t)
 		for _, c := range []struct {
 			by string
 			do func()
 		}{
-			{"a command", func() { a.Stop(t) }},
+			{"a command", func() { a.SendStop(t) }},
 			{"a cancel", func() {
 				if _, err := f.Commands.Cancel(t.Context(), api.CancelCommandRequest{ID: queued.ID}); err != nil {
 					t.Error(err)
 				}
 			}},
 			{"an expiry", func() {
-				f.Clock.Move(api.DefaultCommandTTL)
+				f.Clock.Advance(api.DefaultCommandTTL)
 				if err := f.Commands.Expire(t.Context()); err != nil {
 					t.Error(err)
 				}
@@ -98,10 +98,10 @@ func TestCursorsAreWoken(t *testing.T) {
 }
 
 func TestRevocationEndsTheWait(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		done := wait(a, t.Context(), api.CursorsRequest{WaitS: 60, IfNoneMatch: cursors(t, a).ETag()})
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 			t.Fatal(err)
 		}
 		got := <-done
@@ -109,13 +109,13 @@ func TestRevocationEndsTheWait(t *testing.T) {
 		if got.after != 0 {
 			t.Errorf("it ended after %v", got.after)
 		}
-		servertest.WantCode(t, "the next call", f.Check(t, a.ID), api.NodeRevoked)
-		servertest.WantCode(t, "a stranger's", f.Check(t, "node_1"), api.NodeUnknown)
+		servertest.WantCode(t, "the next call", f.Authorize(t, a.ID), api.NodeRevoked)
+		servertest.WantCode(t, "a stranger's", f.Authorize(t, "node_1"), api.NodeUnknown)
 	})
 }
 
 func TestTheEndOfServerOrCallerEndsTheWait(t *testing.T) {
-	servertest.EachBubble(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		have := cursors(t, a).ETag()
 		ctx, cancel := context.WithCancel(t.Context())

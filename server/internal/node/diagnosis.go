@@ -9,15 +9,15 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Diagnosed is api.PostDiagnosis.
-func (s *Service) Diagnosed(ctx context.Context, req api.DiagnosisRequest) (res api.DiagnosisResponse, err error) {
+// PostDiagnosis is api.PostDiagnosis.
+func (s *Service) PostDiagnosis(ctx context.Context, req api.DiagnosisRequest) (res api.DiagnosisResponse, err error) {
 	return res, s.Store.Update(ctx, func(tx *store.Tx) error {
-		return KeepDiagnosis(tx, auth.From(ctx).Node, req.Diagnosis)
+		return SaveDiagnosis(tx, auth.From(ctx).Node, req.Diagnosis)
 	})
 }
 
-// KeepDiagnosis keeps what the agent of a node has found, in place of what it found before.
-func KeepDiagnosis(tx *store.Tx, node string, found api.Diagnosis) error {
+// SaveDiagnosis keeps what the agent of a node has found, in place of what it found before.
+func SaveDiagnosis(tx *store.Tx, node string, found api.Diagnosis) error {
 	if _, err := tx.Exec(`UPDATE nodes SET diagnosis = $2 WHERE id = $1`, node, store.JSON(found)); err != nil {
 		return fmt.Errorf("keep diagnosis: %w", err)
 	}

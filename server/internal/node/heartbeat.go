@@ -140,9 +140,9 @@ func (s *Service) Cursors(ctx context.Context, req api.CursorsRequest) (res api.
 	}
 }
 
-// Document is the cursors document of a node, for its stream; nil when it
+// CursorsJSON is the cursors document of a node, for its stream; nil when it
 // cannot be read now.
-func (s *Service) Document(ctx context.Context, node string) (document []byte) {
+func (s *Service) CursorsJSON(ctx context.Context, node string) (document []byte) {
 	err := s.Store.View(ctx, func(tx *store.Tx) error {
 		if err := s.check(tx, node); err != nil {
 			return err

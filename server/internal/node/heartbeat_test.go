@@ -27,7 +27,7 @@ func get(t *testing.T, f *servertest.Fleet, id string) api.Node {
 // settle does what the server does from time to time.
 func settle(t *testing.T, f *servertest.Fleet) {
 	t.Helper()
-	if err := errors.Join(f.Nodes.Flush(t.Context()), f.Nodes.Sweep(t.Context())); err != nil {
+	if err := errors.Join(f.Presence.Flush(t.Context()), f.Presence.Sweep(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -49,7 +49,7 @@ func TestHeartbeatMembersThatDoNotFit(t *testing.T) {
 			t.Errorf("%s: %v", body, err)
 			continue
 		}
-		res, err := f.Nodes.Heartbeat(a.Context(t.Context()), req)
+		res, err := f.Heartbeats.Heartbeat(a.Context(t.Context()), req)
 		if err != nil || len(res.Warnings) != len(want) {
 			t.Errorf("%s: want warnings of %v, got %q, %v", body, want, res.Warnings, err)
 			continue
@@ -86,9 +86,9 @@ func TestHeartbeatWithoutCapacity(t *testing.T) {
 func TestLateHeartbeatChangesNothing(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Beat(t, api.HeartbeatRequest{Seq: 7, Wake: &api.WakeStatus{Transport: "long_poll"}, Hello: &api.Hello{Kernel: "new"}})
-	f.Clock.Move(time.Second)
-	a.Beat(t, api.HeartbeatRequest{Seq: 6, Wake: &api.WakeStatus{Transport: "interval"}, Hello: &api.Hello{Kernel: "old"}})
+	a.Heartbeat(t, api.HeartbeatRequest{Seq: 7, Wake: &api.WakeStatus{Transport: "long_poll"}, Hello: &api.Hello{Kernel: "new"}})
+	f.Clock.Advance(time.Second)
+	a.Heartbeat(t, api.HeartbeatRequest{Seq: 6, Wake: &api.WakeStatus{Transport: "interval"}, Hello: &api.Hello{Kernel: "old"}})
 	n := get(t, f, a.ID)
 	if n.Wake.Transport != "long_poll" || n.Hello.Kernel != "new" {
 		t.Errorf("an older heartbeat was believed: %+v %+v", n.Wake, n.Hello)
@@ -96,8 +96,8 @@ func TestLateHeartbeatChangesNothing(t *testing.T) {
 	if !n.LastSeenAt.Equal(f.Clock.Now()) {
 		t.Errorf("but it shows that the node is there: %v", n.LastSeenAt)
 	}
-	later := a.As("e1", 2, "r2") // counts from 1 again
-	later.Beat(t, api.HeartbeatRequest{Seq: 1, Wake: &api.WakeStatus{Transport: "interval"}})
+	later := a.WithSession("e1", 2, "r2") // counts from 1 again
+	later.Heartbeat(t, api.HeartbeatRequest{Seq: 1, Wake: &api.WakeStatus{Transport: "interval"}})
 	if n := get(t, f, a.ID); n.Wake.Transport != "interval" {
 		t.Errorf("a new instance's first heartbeat was ignored: %+v", n.Wake)
 	}
@@ -107,56 +107,56 @@ func TestLateHeartbeatChangesNothing(t *testing.T) {
 func TestWayHasLimits(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Beat(t, api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "long_poll", Reason: strings.Repeat("x", 1<<20)}})
+	a.Heartbeat(t, api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "long_poll", Reason: strings.Repeat("x", 1<<20)}})
 	if n := get(t, f, a.ID); n.Wake == nil || len(n.Wake.Reason) > 255 {
 		t.Errorf("it is woken by %.300v", n.Wake)
 	}
-	a.Beat(t, api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "of my own"}})
+	a.Heartbeat(t, api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "of my own"}})
 	if n := get(t, f, a.ID); n.Wake != nil {
 		t.Errorf("there is no rung %q", n.Wake.Transport)
 	}
 }
 
 func TestHelloIsWantedOncePerInstance(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		hello := api.HeartbeatRequest{Hello: &api.Hello{OS: "linux"}}
 		wanted := func(what string, a *servertest.Agent, req api.HeartbeatRequest, want bool) {
 			t.Helper()
-			if got := a.Beat(t, req).HelloRequested; got != want {
+			if got := a.Heartbeat(t, req).HelloRequested; got != want {
 				t.Errorf("%s: hello wanted %v", what, got)
 			}
 		}
 		wanted("the first", a, api.HeartbeatRequest{}, true)
 		wanted("with a hello", a, hello, false)
 		wanted("the next", a, api.HeartbeatRequest{}, false)
-		restarted := a.As("e1", 2, "r2")
+		restarted := a.WithSession("e1", 2, "r2")
 		wanted("of a new instance", restarted, api.HeartbeatRequest{}, true)
 		if n := get(t, f, a.ID); n.Hello != nil {
 			t.Errorf("the old instance's hello is shown: %+v", n.Hello)
 		}
 		wanted("of the new instance with one", restarted, hello, false)
-		wanted("after a restart of the server", restarted.On(f.Restarted()), api.HeartbeatRequest{}, true)
+		wanted("after a restart of the server", restarted.WithServer(f.Restarted()), api.HeartbeatRequest{}, true)
 	})
 }
 
 func TestHeartbeatAnswer(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
-		before := a.Beat(t, api.HeartbeatRequest{})
+		before := a.Heartbeat(t, api.HeartbeatRequest{})
 		if before.NextHeartbeatS != 10 || !before.ServerTime.Equal(f.Clock.Now()) || *before.Cursors.Trust != f.Authority.State().Generation ||
 			len(before.ResultsRequested) != 0 || len(before.Warnings) != 0 {
 			t.Errorf("the first answer: %+v", before)
 		}
-		first, second, queued := a.Stop(t), a.Stop(t), a.Stop(t)
-		other.Stop(t)
+		first, second, queued := a.SendStop(t), a.SendStop(t), a.SendStop(t)
+		other.SendStop(t)
 		a.Fetch(t)
 		for _, id := range []string{second.ID, first.ID} {
 			if err := a.Ack(t, id); err != nil {
 				t.Fatal(err)
 			}
 		}
-		after := a.Beat(t, api.HeartbeatRequest{})
+		after := a.Heartbeat(t, api.HeartbeatRequest{})
 		if *after.Cursors.Commands == *before.Cursors.Commands {
 			t.Error("the cursor did not move")
 		}
@@ -166,34 +166,34 @@ func TestHeartbeatAnswer(t *testing.T) {
 		if _, err := a.Result(t, first.ID, api.Result{Status: api.OutcomeSucceeded}); err != nil {
 			t.Fatal(err)
 		}
-		if got := a.Beat(t, api.HeartbeatRequest{}).ResultsRequested; !slices.Equal(got, []string{second.ID}) {
+		if got := a.Heartbeat(t, api.HeartbeatRequest{}).ResultsRequested; !slices.Equal(got, []string{second.ID}) {
 			t.Errorf("after a result: %v, and %s is only queued", got, queued.ID)
 		}
 	})
 }
 
 func TestEpochChangeLosesWhatWasAcked(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		a.Beat(t, api.HeartbeatRequest{})
-		acked, ended, queued := a.Stop(t), a.Stop(t), a.Stop(t)
+		a.Heartbeat(t, api.HeartbeatRequest{})
+		acked, ended, queued := a.SendStop(t), a.SendStop(t), a.SendStop(t)
 		a.Run(t, ended.ID, api.Result{Status: api.OutcomeSucceeded})
 		if err := a.Ack(t, acked.ID); err != nil {
 			t.Fatal(err)
 		}
-		a.As("e1", 2, "r2").Beat(t, api.HeartbeatRequest{}) // a restart is no loss
-		if s := f.State(t, acked.ID); s.State != api.Acked {
+		a.WithSession("e1", 2, "r2").Heartbeat(t, api.HeartbeatRequest{}) // a restart is no loss
+		if s := f.CommandStatus(t, acked.ID); s.State != api.Acked {
 			t.Fatalf("after a restart of the agent: %s", s.State)
 		}
 		fresh := a.LoseJournal(t)
-		fresh.Beat(t, api.HeartbeatRequest{})
-		if s := f.State(t, acked.ID); s.State != api.Lost || s.Reason != "journal_lost" || s.NeverRan {
+		fresh.Heartbeat(t, api.HeartbeatRequest{})
+		if s := f.CommandStatus(t, acked.ID); s.State != api.Lost || s.Reason != "journal_lost" || s.NeverRan {
 			t.Errorf("acked: %+v", s)
 		}
-		if a, b := f.State(t, ended.ID), f.State(t, queued.ID); a.State != api.Succeeded || b.State != api.Delivered {
+		if a, b := f.CommandStatus(t, ended.ID), f.CommandStatus(t, queued.ID); a.State != api.Succeeded || b.State != api.Delivered {
 			t.Errorf("the others: %s, %s", a.State, b.State)
 		}
-		if got := f.EventsOf(t, acked.ID); !slices.Equal(got, []string{"command_queued", "command_delivered", "command_acked", "command_lost"}) {
+		if got := f.EventKinds(t, acked.ID); !slices.Equal(got, []string{"command_queued", "command_delivered", "command_acked", "command_lost"}) {
 			t.Errorf("events %v", got)
 		}
 		if err := fresh.Ack(t, queued.ID); err != nil {
@@ -204,22 +204,22 @@ func TestEpochChangeLosesWhatWasAcked(t *testing.T) {
 
 // An agent may ack before its first heartbeat on a new journal.
 func TestAckBeforeTheFirstHeartbeatIsKept(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		c := a.Stop(t)
+		c := a.SendStop(t)
 		a.Fetch(t)
 		if err := a.Ack(t, c.ID); err != nil {
 			t.Fatal(err)
 		}
-		a.Beat(t, api.HeartbeatRequest{})
-		if s := f.State(t, c.ID); s.State != api.Acked {
+		a.Heartbeat(t, api.HeartbeatRequest{})
+		if s := f.CommandStatus(t, c.ID); s.State != api.Acked {
 			t.Errorf("it is %s", s.State)
 		}
 	})
 }
 
 func TestPresence(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		is := func(when string, want api.Presence) {
 			t.Helper()
@@ -229,24 +229,24 @@ func TestPresence(t *testing.T) {
 			}
 		}
 		is("never seen", api.PresenceUnknown)
-		f.Clock.Move(window)
+		f.Clock.Advance(window)
 		is("never seen for long", api.PresenceUnknown)
-		a.Beat(t, api.HeartbeatRequest{})
+		a.Heartbeat(t, api.HeartbeatRequest{})
 		is("after a heartbeat", api.Online)
-		f.Clock.Move(window - time.Millisecond)
+		f.Clock.Advance(window - time.Millisecond)
 		is("just within the window", api.Online)
-		f.Clock.Move(time.Millisecond)
+		f.Clock.Advance(time.Millisecond)
 		is("at its end", api.Offline)
-		f.Clock.Move(time.Millisecond)
+		f.Clock.Advance(time.Millisecond)
 		is("after it", api.Offline)
-		a.Beat(t, api.HeartbeatRequest{})
+		a.Heartbeat(t, api.HeartbeatRequest{})
 		is("back", api.Online)
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 			t.Fatal(err)
 		}
 		is("revoked", api.PresenceUnknown)
 		var presence []string
-		for _, kind := range f.EventsOf(t, a.ID) {
+		for _, kind := range f.EventKinds(t, a.ID) {
 			if strings.HasPrefix(kind, "node_o") {
 				presence = append(presence, kind)
 			}
@@ -259,18 +259,18 @@ func TestPresence(t *testing.T) {
 
 // A server that was away heard nobody: that is no proof of silence.
 func TestJustStartedServerDeclaresNobodyOffline(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		alive, gone, offline := f.Join(t, "alive"), f.Join(t, "gone"), f.Join(t, "offline")
-		offline.Beat(t, api.HeartbeatRequest{})
+		offline.Heartbeat(t, api.HeartbeatRequest{})
 		settle(t, f)
 		for range 2 {
-			f.Clock.Move(window)
+			f.Clock.Advance(window)
 			settle(t, f)
 		}
-		alive.Beat(t, api.HeartbeatRequest{})
-		gone.Beat(t, api.HeartbeatRequest{})
+		alive.Heartbeat(t, api.HeartbeatRequest{})
+		gone.Heartbeat(t, api.HeartbeatRequest{})
 		settle(t, f)
-		f.Clock.Move(time.Minute)
+		f.Clock.Advance(time.Minute)
 
 		f = f.Restarted()
 		settle(t, f)
@@ -279,9 +279,9 @@ func TestJustStartedServerDeclaresNobodyOffline(t *testing.T) {
 				t.Errorf("%s: want %s, got %s", a.Name, want, got)
 			}
 		}
-		alive.On(f).Beat(t, api.HeartbeatRequest{})
-		f.Clock.Move(window)
-		alive.On(f).Beat(t, api.HeartbeatRequest{})
+		alive.WithServer(f).Heartbeat(t, api.HeartbeatRequest{})
+		f.Clock.Advance(window)
+		alive.WithServer(f).Heartbeat(t, api.HeartbeatRequest{})
 		settle(t, f)
 		for a, want := range map[*servertest.Agent]api.Presence{alive: api.Online, gone: api.Offline, offline: api.Offline} {
 			if got := get(t, f, a.ID).Presence; got != want {
@@ -299,24 +299,24 @@ func TestJustStartedServerDeclaresNobodyOffline(t *testing.T) {
 func TestClockThatIsSet(t *testing.T) {
 	for name, by := range map[string]time.Duration{"back": -24 * time.Hour, "forward": 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
-			servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+			servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 				alive, gone := f.Join(t, "alive"), f.Join(t, "gone")
 				for range 3 { // the server runs for longer than a window
-					f.Clock.Move(window)
+					f.Clock.Advance(window)
 					settle(t, f)
 				}
 				for _, a := range []*servertest.Agent{alive, gone} {
-					a.Beat(t, api.HeartbeatRequest{})
+					a.Heartbeat(t, api.HeartbeatRequest{})
 				}
 				settle(t, f)
-				f.Clock.Move(by)
+				f.Clock.Advance(by)
 				settle(t, f)
 				if got := get(t, f, gone.ID).Presence; got != api.PresenceUnknown {
 					t.Errorf("right after: want unknown, got %s", got)
 				}
 				for range 4 {
-					f.Clock.Move(api.HeartbeatInterval)
-					alive.Beat(t, api.HeartbeatRequest{})
+					f.Clock.Advance(api.HeartbeatInterval)
+					alive.Heartbeat(t, api.HeartbeatRequest{})
 					settle(t, f)
 				}
 				if a, b := get(t, f, alive.ID).Presence, get(t, f, gone.ID).Presence; a != api.Online || b != api.Offline {
@@ -334,9 +334,9 @@ func TestClockThatIsSet(t *testing.T) {
 }
 
 func TestFlushWritesOnce(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		a.Beat(t, api.HeartbeatRequest{})
+		a.Heartbeat(t, api.HeartbeatRequest{})
 		if n := f.Count(t, `FROM nodes WHERE seen_at > 0`); n != 0 {
 			t.Error("a heartbeat wrote")
 		}
@@ -348,12 +348,12 @@ func TestFlushWritesOnce(t *testing.T) {
 		if stored() != 1 {
 			t.Error("the flush did not")
 		}
-		f.Do(t, `UPDATE nodes SET cpu_cores = 9`)
+		f.Exec(t, `UPDATE nodes SET cpu_cores = 9`)
 		settle(t, f)
 		if stored() != 0 {
 			t.Error("an unchanged heartbeat was written again")
 		}
-		a.Beat(t, api.HeartbeatRequest{})
+		a.Heartbeat(t, api.HeartbeatRequest{})
 		settle(t, f)
 		if stored() != 1 {
 			t.Error("the next one was not written")
@@ -366,12 +366,12 @@ func TestFlushWritesOnce(t *testing.T) {
 
 // A heartbeat that comes as its node is revoked brings it not back.
 func TestFlushOfARevokedNode(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 			t.Fatal(err)
 		}
-		a.Beat(t, api.HeartbeatRequest{Hello: &api.Hello{}})
+		a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}})
 		settle(t, f)
 		if n := get(t, f, a.ID); n.Status != api.StatusRevoked || n.Presence != api.PresenceUnknown || n.Hello != nil {
 			t.Errorf("it is %+v", n)
@@ -385,17 +385,17 @@ func TestFlushOfARevokedNode(t *testing.T) {
 func TestWaitingOnNamesTheNode(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	c := a.Stop(t)
+	c := a.SendStop(t)
 	is := func(want string) {
 		t.Helper()
-		if got := f.State(t, c.ID).WaitingOn; got != want {
+		if got := f.CommandStatus(t, c.ID).WaitingOn; got != want {
 			t.Errorf("want %q, got %q", want, got)
 		}
 	}
 	is("node web, not seen yet")
-	a.Beat(t, api.HeartbeatRequest{})
+	a.Heartbeat(t, api.HeartbeatRequest{})
 	is("node web, online")
-	f.Clock.Move(window)
+	f.Clock.Advance(window)
 	is("node web, offline, last seen 2026-11-30T12:00:00Z")
 	is("node web, offline, last seen " + f.Clock.Now().Add(-window).Format(time.RFC3339))
 }

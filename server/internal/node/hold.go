@@ -21,9 +21,9 @@ type hold struct {
 	fork     fork
 }
 
-// Hold lets the caller in where its process holds the node, or takes the node
+// AcquireSession lets the caller in where its process holds the node, or takes the node
 // over. A call that does not say of which process it is cannot be judged.
-func (s *Service) Hold(ctx context.Context) error {
+func (s *Service) AcquireSession(ctx context.Context) error {
 	caller := auth.From(ctx)
 	if caller.Instance == (api.AgentSession{}) || caller.Instance.String() == caller.Holder {
 		return nil

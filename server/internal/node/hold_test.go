@@ -17,29 +17,29 @@ import (
 // last requests come late, is never kept out and never looks like two, whichever
 // of two servers is asked and whenever one of them is restarted.
 func TestRestartIsNoFork(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		rapid.Check(t, func(rt *rapid.T) {
 			servers := []*servertest.Fleet{f.Restarted(), f.Restarted()}
-			a := f.JoinAs(t, api.CreateJoinTokenRequest{}, api.JoinRequest{})
+			a := f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{})
 			ended := map[*servertest.Agent]time.Time{}
 			ask := func(rt *rapid.T, a *servertest.Agent) error {
-				_, err := a.On(rapid.SampledFrom(servers).Draw(rt, "server")).Try(t, api.HeartbeatRequest{})
+				_, err := a.WithServer(rapid.SampledFrom(servers).Draw(rt, "server")).TryHeartbeat(t, api.HeartbeatRequest{})
 				return err
 			}
 			beat := func(rt *rapid.T) {
 				if err := ask(rt, a); err != nil {
-					rt.Fatalf("%s: %v", a.Instance, err)
+					rt.Fatalf("%s: %v", a.Session, err)
 				}
 			}
 			rt.Repeat(map[string]func(*rapid.T){
 				"": func(rt *rapid.T) {
-					f.Clock.Move(time.Duration(rapid.IntRange(0, 10_000).Draw(rt, "ms")) * time.Millisecond)
+					f.Clock.Advance(time.Duration(rapid.IntRange(0, 10_000).Draw(rt, "ms")) * time.Millisecond)
 				},
 				"settle": func(rt *rapid.T) { settle(t, rapid.SampledFrom(servers).Draw(rt, "settles")) },
 				"beat":   beat, "beat ": beat,
 				"restart": func(rt *rapid.T) {
 					ended[a] = f.Clock.Now()
-					a = a.As("e1", a.Instance.Starts+1, fmt.Sprint("r", len(ended)))
+					a = a.WithSession("e1", a.Session.Starts+1, fmt.Sprint("r", len(ended)))
 				},
 				"late": func(rt *rapid.T) {
 					for old, at := range ended {
@@ -53,7 +53,7 @@ func TestRestartIsNoFork(t *testing.T) {
 				},
 			})
 			beat(rt)
-			if n := get(t, f, a.ID); n.DuplicateAgent != nil || slices.Contains(f.EventsOf(t, a.ID), "identity_forked") {
+			if n := get(t, f, a.ID); n.DuplicateAgent != nil || slices.Contains(f.EventKinds(t, a.ID), "identity_forked") {
 				rt.Fatalf("it looks like two: %+v", n.DuplicateAgent)
 			}
 		})
@@ -84,12 +84,12 @@ type speaker struct {
 // live has the speakers call for a while.
 func live(t *testing.T, f *servertest.Fleet, during time.Duration, all ...*speaker) {
 	t.Helper()
-	for end := f.Clock.Now().Add(during); f.Clock.Now().Before(end); f.Clock.Move(10 * time.Second) {
+	for end := f.Clock.Now().Add(during); f.Clock.Now().Before(end); f.Clock.Advance(10 * time.Second) {
 		for _, s := range all {
 			if f.Clock.Now().Before(s.next) {
 				continue
 			}
-			_, s.last = s.On(f).Try(t, api.HeartbeatRequest{})
+			_, s.last = s.WithServer(f).TryHeartbeat(t, api.HeartbeatRequest{})
 			pause := api.HeartbeatInterval
 			switch problem, _ := errors.AsType[*api.Error](s.last); {
 			case problem == nil:
@@ -108,9 +108,9 @@ func live(t *testing.T, f *servertest.Fleet, during time.Duration, all ...*speak
 func TestForks(t *testing.T) {
 	for name, c := range copies {
 		t.Run(name, func(t *testing.T) {
-			servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+			servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 				node := f.Join(t, "web")
-				all := map[string]*speaker{"first": {Agent: node.As("e1", 5, "a")}, "second": {Agent: node.As(c.second.Epoch, c.second.Starts, c.second.Random)}}
+				all := map[string]*speaker{"first": {Agent: node.WithSession("e1", 5, "a")}, "second": {Agent: node.WithSession(c.second.Epoch, c.second.Starts, c.second.Random)}}
 				live(t, f, time.Minute, all["first"])
 				live(t, f, 2*time.Minute, all["first"], all["second"])
 				holder, other := all[c.holds], all["second"]
@@ -141,7 +141,7 @@ func TestForks(t *testing.T) {
 				if n := get(t, f, node.ID); n.DuplicateAgent != nil || condition(t, n, api.ConditionDuplicateIdentity).Status != api.ConditionFalse || left.last != nil || n.Presence != api.Online {
 					t.Errorf("with one gone, the one that is left got %v, the node is %s, and operators see %+v", left.last, n.Presence, n.DuplicateAgent)
 				}
-				told := slices.DeleteFunc(f.EventsOf(t, node.ID), func(kind string) bool { return !strings.HasPrefix(kind, "identity_") })
+				told := slices.DeleteFunc(f.EventKinds(t, node.ID), func(kind string) bool { return !strings.HasPrefix(kind, "identity_") })
 				if !slices.Equal(told, []string{"identity_forked", "identity_fork_ended"}) {
 					t.Errorf("events %v", told)
 				}
@@ -153,19 +153,19 @@ func TestForks(t *testing.T) {
 // While two are known to speak, a restart of the one that is kept out takes the
 // node from nobody, and a restart of the holder costs it a moment.
 func TestRestartsOfTwo(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		node := f.Join(t, "web")
-		holder, other := &speaker{Agent: node.As("e1", 5, "a")}, &speaker{Agent: node.As("e1", 5, "b")}
+		holder, other := &speaker{Agent: node.WithSession("e1", 5, "a")}, &speaker{Agent: node.WithSession("e1", 5, "b")}
 		live(t, f, time.Minute, holder)
 		live(t, f, 2*time.Minute, holder, other)
 		for i := range int64(3) {
-			other = &speaker{Agent: node.As("e1", 6+i, "b")}
+			other = &speaker{Agent: node.WithSession("e1", 6+i, "b")}
 			live(t, f, 10*time.Minute, holder, other)
 			if holder.last != nil || other.heard != 0 {
 				t.Fatalf("restart %d of the other one: the holder got %v, the other %v", i+1, holder.last, other.last)
 			}
 		}
-		holder = &speaker{Agent: node.As("e1", 6, "a2")}
+		holder = &speaker{Agent: node.WithSession("e1", 6, "a2")}
 		live(t, f, time.Minute, holder, other)
 		live(t, f, 20*time.Minute, holder, other)
 		if holder.last != nil || other.heard != 0 || get(t, f, node.ID).DuplicateAgent == nil {
@@ -179,12 +179,12 @@ func TestRestartsOfTwo(t *testing.T) {
 func TestTwins(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Beat(t, api.HeartbeatRequest{Seq: 1})
+	a.Heartbeat(t, api.HeartbeatRequest{Seq: 1})
 	told := map[string]int{}
 	for n := range int64(6) {
 		for _, twin := range []string{"first", "second"} {
-			f.Clock.Move(5 * time.Second)
-			if a.Beat(t, api.HeartbeatRequest{Seq: n + 2}).NewSessionRequested {
+			f.Clock.Advance(5 * time.Second)
+			if a.Heartbeat(t, api.HeartbeatRequest{Seq: n + 2}).NewSessionRequested {
 				told[twin]++
 			}
 		}
@@ -199,10 +199,10 @@ func TestTwins(t *testing.T) {
 func TestCountThatWentBack(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Beat(t, api.HeartbeatRequest{Seq: 500, Wake: &api.WakeStatus{Transport: "stream"}})
+	a.Heartbeat(t, api.HeartbeatRequest{Seq: 500, Wake: &api.WakeStatus{Transport: "stream"}})
 	for n := range int64(5) {
-		f.Clock.Move(10 * time.Second)
-		if a.Beat(t, api.HeartbeatRequest{Seq: 101 + n, Wake: &api.WakeStatus{Transport: "interval"}}).NewSessionRequested {
+		f.Clock.Advance(10 * time.Second)
+		if a.Heartbeat(t, api.HeartbeatRequest{Seq: 101 + n, Wake: &api.WakeStatus{Transport: "interval"}}).NewSessionRequested {
 			t.Errorf("heartbeat %d: one process is taken for two", 101+n)
 		}
 	}
@@ -214,33 +214,33 @@ func TestCountThatWentBack(t *testing.T) {
 // What a node acked, and knows nothing of any more, is lost, and an event says
 // why; what its journal has goes on.
 func TestNodeThatWasSetBack(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		a.Beat(t, api.HeartbeatRequest{})
-		known, forgotten := a.Stop(t), a.Stop(t)
+		a.Heartbeat(t, api.HeartbeatRequest{})
+		known, forgotten := a.SendStop(t), a.SendStop(t)
 		a.Fetch(t)
 		for _, id := range []string{known.ID, forgotten.ID} {
 			if err := a.Ack(t, id); err != nil {
 				t.Fatal(err)
 			}
 		}
-		a.Beat(t, api.HeartbeatRequest{Applied: &api.Applied{Commands: forgotten.Seq}})
+		a.Heartbeat(t, api.HeartbeatRequest{Applied: &api.Applied{Commands: forgotten.Seq}})
 		settle(t, f)
-		restored := a.On(f.Restarted()).As("e1", 2, "r2") // which looks like any restart
-		overtakes := a.Stop(t)
+		restored := a.WithServer(f.Restarted()).WithSession("e1", 2, "r2") // which looks like any restart
+		overtakes := a.SendStop(t)
 		if err := restored.Ack(t, overtakes.ID); err != nil { // before its first heartbeat arrives
 			t.Fatal(err)
 		}
 		defer func() {
-			if s := f.State(t, overtakes.ID).State; s != api.Acked {
+			if s := f.CommandStatus(t, overtakes.ID).State; s != api.Acked {
 				t.Errorf("what it has just acked is %s", s)
 			}
 		}()
 		for range 2 {
-			restored.Beat(t, api.HeartbeatRequest{Applied: &api.Applied{Commands: known.Seq}})
+			restored.Heartbeat(t, api.HeartbeatRequest{Applied: &api.Applied{Commands: known.Seq}})
 		}
-		if s := f.State(t, forgotten.ID); s.State != api.Lost || s.Reason != "node_set_back" || f.State(t, known.ID).State != api.Acked {
-			t.Errorf("forgotten: %s, %s; known: %s", s.State, s.Reason, f.State(t, known.ID).State)
+		if s := f.CommandStatus(t, forgotten.ID); s.State != api.Lost || s.Reason != "node_set_back" || f.CommandStatus(t, known.ID).State != api.Acked {
+			t.Errorf("forgotten: %s, %s; known: %s", s.State, s.Reason, f.CommandStatus(t, known.ID).State)
 		}
 		if n := f.Count(t, `FROM events WHERE kind = 'node_set_back' AND node_id = $1`, a.ID); n != 1 {
 			t.Errorf("%d events say why", n)
@@ -251,23 +251,23 @@ func TestNodeThatWasSetBack(t *testing.T) {
 // A process that goes on from an earlier start takes over once the later one is
 // silent; what that one had acked is lost.
 func TestSnapshotOfAnEarlierStart(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
-		a := f.Join(t, "web").As("e1", 7, "r7")
-		a.Beat(t, api.HeartbeatRequest{})
-		c := a.Stop(t)
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		a := f.Join(t, "web").WithSession("e1", 7, "r7")
+		a.Heartbeat(t, api.HeartbeatRequest{})
+		c := a.SendStop(t)
 		a.Fetch(t)
 		if err := a.Ack(t, c.ID); err != nil {
 			t.Fatal(err)
 		}
-		restored := a.As("e1", 6, "x")
-		_, err := restored.Try(t, api.HeartbeatRequest{})
+		restored := a.WithSession("e1", 6, "x")
+		_, err := restored.TryHeartbeat(t, api.HeartbeatRequest{})
 		servertest.WantCode(t, "at once", err, api.Unavailable)
-		f.Clock.Move(api.AsError(err).RetryAfter)
-		restored.Beat(t, api.HeartbeatRequest{})
-		if s := f.State(t, c.ID); s.State != api.Lost || s.Reason != "node_set_back" {
+		f.Clock.Advance(api.AsError(err).RetryAfter)
+		restored.Heartbeat(t, api.HeartbeatRequest{})
+		if s := f.CommandStatus(t, c.ID); s.State != api.Lost || s.Reason != "node_set_back" {
 			t.Errorf("what was acked is %s, %s", s.State, s.Reason)
 		}
-		if got := f.EventsOf(t, a.ID); !slices.Contains(got, "node_set_back") || slices.Contains(got, "identity_forked") {
+		if got := f.EventKinds(t, a.ID); !slices.Contains(got, "node_set_back") || slices.Contains(got, "identity_forked") {
 			t.Errorf("events %v", got)
 		}
 	})
@@ -277,11 +277,11 @@ func TestSnapshotOfAnEarlierStart(t *testing.T) {
 func TestLeaveOfTwo(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	node := f.Join(t, "web")
-	first, second := &speaker{Agent: node.As("e1", 5, "a")}, &speaker{Agent: node.As("e1", 5, "b")}
+	first, second := &speaker{Agent: node.WithSession("e1", 5, "a")}, &speaker{Agent: node.WithSession("e1", 5, "b")}
 	live(t, f, 3*time.Minute, first, second)
-	_, err := f.Nodes.Leave(first.Context(t.Context()), api.LeaveRequest{})
+	_, err := f.Enroll.Leave(first.Context(t.Context()), api.LeaveRequest{})
 	servertest.WantCode(t, "leave", err, api.DuplicateIdentity)
-	if _, err := f.Nodes.Leave(first.Context(t.Context()), api.LeaveRequest{Force: true}); err != nil {
+	if _, err := f.Enroll.Leave(first.Context(t.Context()), api.LeaveRequest{Force: true}); err != nil {
 		t.Error(err)
 	}
 }

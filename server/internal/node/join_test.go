@@ -19,7 +19,7 @@ import (
 
 func join(t *testing.T, f *servertest.Fleet, token string, key ed25519.PrivateKey) (api.JoinResponse, error) {
 	t.Helper()
-	return f.Nodes.Join(t.Context(), api.JoinRequest{Token: token, CSR: servertest.CSR(t, key), Hostname: "host"})
+	return f.Enroll.Join(t.Context(), api.JoinRequest{Token: token, CSR: servertest.CSR(t, key), Hostname: "host"})
 }
 
 // wantCode fails where err is not the verdict code.
@@ -48,14 +48,14 @@ func race(n int, do func(i int) error) map[api.Code]int {
 }
 
 func TestOneOfManyJoinsWinsAToken(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token := f.Token(t, api.CreateJoinTokenRequest{}).Token
 		requests := make([]api.JoinRequest, 50)
 		for i := range requests {
 			requests[i] = api.JoinRequest{Token: token, CSR: servertest.CSR(t, servertest.Key(t))}
 		}
 		ends := race(len(requests), func(i int) error {
-			_, err := f.Nodes.Join(t.Context(), requests[i])
+			_, err := f.Enroll.Join(t.Context(), requests[i])
 			return err
 		})
 		if want := (map[api.Code]int{"": 1, api.TokenUsed: 49}); !maps.Equal(ends, want) {
@@ -68,7 +68,7 @@ func TestOneOfManyJoinsWinsAToken(t *testing.T) {
 }
 
 func TestOneOfManyTokensWinsAMachine(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		requests := make([]api.JoinRequest, 50)
 		for i := range requests {
 			requests[i] = api.JoinRequest{
@@ -77,7 +77,7 @@ func TestOneOfManyTokensWinsAMachine(t *testing.T) {
 			}
 		}
 		ends := race(len(requests), func(i int) error {
-			_, err := f.Nodes.Join(t.Context(), requests[i])
+			_, err := f.Enroll.Join(t.Context(), requests[i])
 			if err != nil && !strings.Contains(err.Error(), "clone") {
 				t.Errorf("this does not name the node: %v", err)
 			}
@@ -94,7 +94,7 @@ func TestOneOfManyTokensWinsAMachine(t *testing.T) {
 
 // Machines out of one image have one hostname. That is no reason to refuse any.
 func TestManyMachinesOfOneHostname(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		requests := make([]api.JoinRequest, 30)
 		for i := range requests {
 			requests[i] = api.JoinRequest{
@@ -105,7 +105,7 @@ func TestManyMachinesOfOneHostname(t *testing.T) {
 		var mu sync.Mutex
 		names := map[string]bool{}
 		ends := race(len(requests), func(i int) error {
-			res, err := f.Nodes.Join(t.Context(), requests[i])
+			res, err := f.Enroll.Join(t.Context(), requests[i])
 			mu.Lock()
 			defer mu.Unlock()
 			names[res.Name] = true
@@ -118,13 +118,13 @@ func TestManyMachinesOfOneHostname(t *testing.T) {
 }
 
 func TestRepeatedJoin(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token, key := f.Token(t, api.CreateJoinTokenRequest{}).Token, servertest.Key(t)
 		first, err := join(t, f, token, key)
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.Clock.Move(api.JoinRetryWindow)
+		f.Clock.Advance(api.JoinRetryWindow)
 		again, err := join(t, f, token, key)
 		if err != nil || again.NodeID != first.NodeID || again.Name != first.Name {
 			t.Fatalf("the repeat: %+v, %v", again, err)
@@ -138,22 +138,22 @@ func TestRepeatedJoin(t *testing.T) {
 		}
 		_, err = join(t, f, token, servertest.Key(t))
 		servertest.WantCode(t, "another key", err, api.TokenUsed)
-		f.Clock.Move(time.Millisecond)
+		f.Clock.Advance(time.Millisecond)
 		_, err = join(t, f, token, key)
 		servertest.WantCode(t, "the same key after ten minutes", err, api.TokenUsed)
-		if got := f.EventsOf(t, first.NodeID); !slices.Equal(got, []string{"node_joined", "node_join_repeated"}) {
+		if got := f.EventKinds(t, first.NodeID); !slices.Equal(got, []string{"node_joined", "node_join_repeated"}) {
 			t.Errorf("events %v", got)
 		}
 	})
 }
 
 func TestRepeatOfAJoinByARevokedNode(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token, key := f.Token(t, api.CreateJoinTokenRequest{Name: "web"}).Token, servertest.Key(t)
 		if _, err := join(t, f, token, key); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "web"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "web"}); err != nil {
 			t.Fatal(err)
 		}
 		_, err := join(t, f, token, key)
@@ -162,13 +162,13 @@ func TestRepeatOfAJoinByARevokedNode(t *testing.T) {
 }
 
 func TestRefusedJoinSpendsNothing(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 		if err != nil {
 			t.Fatal(err)
 		}
 		machine := strings.Repeat("b", 64)
-		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "first"}, api.JoinRequest{MachineID: machine})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "first"}, api.JoinRequest{MachineID: machine})
 		token := f.Token(t, api.CreateJoinTokenRequest{Name: "second"})
 		good := servertest.CSR(t, servertest.Key(t))
 		cut := good[:len(good)/2]
@@ -183,10 +183,10 @@ func TestRefusedJoinSpendsNothing(t *testing.T) {
 			"a duplicate": {api.JoinRequest{CSR: good, MachineID: machine}, api.MachineEnrolled},
 		} {
 			c.req.Token = token.Token
-			_, err := f.Nodes.Join(t.Context(), c.req)
+			_, err := f.Enroll.Join(t.Context(), c.req)
 			servertest.WantCode(t, name, err, c.want)
 		}
-		res, err := f.Nodes.Join(t.Context(), api.JoinRequest{Token: token.Token, CSR: good, MachineID: strings.Repeat("c", 64)})
+		res, err := f.Enroll.Join(t.Context(), api.JoinRequest{Token: token.Token, CSR: good, MachineID: strings.Repeat("c", 64)})
 		if err != nil || res.NodeID != token.NodeID || res.Name != "second" || res.Status != api.StatusActive {
 			t.Errorf("a good join after the refusals: %+v, %v", res, err)
 		}
@@ -194,12 +194,12 @@ func TestRefusedJoinSpendsNothing(t *testing.T) {
 }
 
 func TestDuplicateMachineIsNamed(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		machine := strings.Repeat("d", 64)
-		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "original"}, api.JoinRequest{MachineID: machine})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "original"}, api.JoinRequest{MachineID: machine})
 		token := f.Token(t, api.CreateJoinTokenRequest{Name: "clone"})
 		req := api.JoinRequest{Token: token.Token, CSR: servertest.CSR(t, servertest.Key(t)), MachineID: machine}
-		_, err := f.Nodes.Join(t.Context(), req)
+		_, err := f.Enroll.Join(t.Context(), req)
 		servertest.WantCode(t, "a clone", err, api.MachineEnrolled)
 		if err == nil || !strings.Contains(err.Error(), "original") || !strings.Contains(err.Error(), "beckon node revoke original") {
 			t.Errorf("the joiner is not told what to do: %v", err)
@@ -208,23 +208,23 @@ func TestDuplicateMachineIsNamed(t *testing.T) {
 		if err != nil || len(page.Items) != 2 || page.Items[1].Kind != "machine_already_enrolled" || !strings.Contains(page.Items[1].Message, "original") {
 			t.Errorf("operators see %+v, %v", page.Items, err)
 		}
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "original"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "original"}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := f.Nodes.Join(t.Context(), req); err != nil {
+		if _, err := f.Enroll.Join(t.Context(), req); err != nil {
 			t.Errorf("after the advice was followed: %v", err)
 		}
 	})
 }
 
 func TestMachineReuse(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		machine := strings.Repeat("e", 64)
-		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "one"}, api.JoinRequest{MachineID: machine})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "one"}, api.JoinRequest{MachineID: machine})
 		for _, name := range []string{"two", "three"} {
-			f.JoinAs(t, api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true}, api.JoinRequest{MachineID: machine})
+			f.JoinWith(t, api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true}, api.JoinRequest{MachineID: machine})
 		}
-		_, err := f.Nodes.Join(t.Context(), api.JoinRequest{
+		_, err := f.Enroll.Join(t.Context(), api.JoinRequest{
 			Token: f.Token(t, api.CreateJoinTokenRequest{}).Token, CSR: servertest.CSR(t, servertest.Key(t)), MachineID: machine,
 		})
 		servertest.WantCode(t, "a token that does not allow it", err, api.MachineEnrolled)
@@ -232,70 +232,70 @@ func TestMachineReuse(t *testing.T) {
 }
 
 func TestReplaces(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		machine := strings.Repeat("f", 64)
-		old := f.JoinAs(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{MachineID: machine})
-		waiting, taken := old.Stop(t), old.Stop(t)
+		old := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{MachineID: machine})
+		waiting, taken := old.SendStop(t), old.SendStop(t)
 		old.Fetch(t)
 		if err := old.Ack(t, taken.ID); err != nil {
 			t.Fatal(err)
 		}
 		token := f.Token(t, api.CreateJoinTokenRequest{Replaces: "web-1"})
-		if got := old.Beat(t, api.HeartbeatRequest{}); got.NextHeartbeatS == 0 {
+		if got := old.Heartbeat(t, api.HeartbeatRequest{}); got.NextHeartbeatS == 0 {
 			t.Errorf("the token alone must change nothing: %+v", got)
 		}
-		res, err := f.Nodes.Join(t.Context(), api.JoinRequest{
+		res, err := f.Enroll.Join(t.Context(), api.JoinRequest{
 			Token: token.Token, CSR: servertest.CSR(t, servertest.Key(t)), MachineID: machine, Hostname: "reimaged",
 		})
 		if err != nil || res.Name != "web-1" || res.NodeID == old.ID {
 			t.Fatalf("the join: %+v, %v", res, err)
 		}
-		servertest.WantCode(t, "the old node", f.Check(t, old.ID), api.NodeRevoked)
-		if a, b := f.State(t, waiting.ID), f.State(t, taken.ID); a.State != api.Canceled || !a.NeverRan || b.State != api.Lost || b.NeverRan {
+		servertest.WantCode(t, "the old node", f.Authorize(t, old.ID), api.NodeRevoked)
+		if a, b := f.CommandStatus(t, waiting.ID), f.CommandStatus(t, taken.ID); a.State != api.Canceled || !a.NeverRan || b.State != api.Lost || b.NeverRan {
 			t.Errorf("its commands are %s and %s", a.State, b.State)
 		}
 		if n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"}); err != nil || n.ID != res.NodeID {
 			t.Errorf("web-1 is %s, %v", n.ID, err)
 		}
-		_, err = f.Nodes.CreateToken(t.Context(), api.CreateJoinTokenRequest{Replaces: old.ID})
+		_, err = f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{Replaces: old.ID})
 		servertest.WantCode(t, "to replace what is revoked", err, api.NodeInactive)
-		_, err = f.Nodes.CreateToken(t.Context(), api.CreateJoinTokenRequest{Replaces: "nobody"})
+		_, err = f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{Replaces: "nobody"})
 		servertest.WantCode(t, "to replace nobody", err, api.NotFound)
 	})
 }
 
 // A refused join must not revoke the node that it would have replaced.
 func TestRefusedReplacementRevokesNothing(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		old := f.Join(t, "web-1")
 		machine := strings.Repeat("9", 64)
-		f.JoinAs(t, api.CreateJoinTokenRequest{Name: "other"}, api.JoinRequest{MachineID: machine})
-		_, err := f.Nodes.Join(t.Context(), api.JoinRequest{
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "other"}, api.JoinRequest{MachineID: machine})
+		_, err := f.Enroll.Join(t.Context(), api.JoinRequest{
 			Token: f.Token(t, api.CreateJoinTokenRequest{Replaces: "web-1"}).Token, CSR: servertest.CSR(t, servertest.Key(t)), MachineID: machine,
 		})
 		servertest.WantCode(t, "the machine of another node", err, api.MachineEnrolled)
-		if err := f.Check(t, old.ID); err != nil {
+		if err := f.Authorize(t, old.ID); err != nil {
 			t.Errorf("web-1: %v", err)
 		}
 	})
 }
 
 func TestPriorNodeStandsForAMachineWithoutID(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		live := f.Join(t, "live")
 		req := api.JoinRequest{CSR: servertest.CSR(t, servertest.Key(t)), PriorNodeID: live.ID}
 		req.Token = f.Token(t, api.CreateJoinTokenRequest{}).Token
-		_, err := f.Nodes.Join(t.Context(), req)
+		_, err := f.Enroll.Join(t.Context(), req)
 		servertest.WantCode(t, "no machine id, a live prior node", err, api.MachineEnrolled)
 		req.MachineID = strings.Repeat("8", 64)
-		if _, err := f.Nodes.Join(t.Context(), req); err != nil {
+		if _, err := f.Enroll.Join(t.Context(), req); err != nil {
 			t.Errorf("with a machine id of its own: %v", err)
 		}
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: live.ID}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: live.ID}); err != nil {
 			t.Fatal(err)
 		}
-		f.JoinAs(t, api.CreateJoinTokenRequest{}, api.JoinRequest{PriorNodeID: live.ID})
-		f.JoinAs(t, api.CreateJoinTokenRequest{}, api.JoinRequest{PriorNodeID: "node_of_another_cluster"})
-		f.JoinAs(t, api.CreateJoinTokenRequest{}, api.JoinRequest{})
+		f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{PriorNodeID: live.ID})
+		f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{PriorNodeID: "node_of_another_cluster"})
+		f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{})
 	})
 }

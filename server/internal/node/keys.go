@@ -44,11 +44,11 @@ func (s *Service) keepKeys(tx *store.Tx, node string, c *x509.Certificate, encry
 	return nil
 }
 
-// Recipient is the key to which is sealed what only one node may read: the one that
+// EncryptionKey is the key to which is sealed what only one node may read: the one that
 // came with the certificate whose key has that hash, since the node may not have got
 // a newer one; or the newest, where hash is empty. The error is api.CannotSeal, or
 // api.Unavailable until the node renews: a database of a backup lacks its last keys.
-func Recipient(tx *store.Tx, node, hash string) (*ecdh.PublicKey, error) {
+func EncryptionKey(tx *store.Tx, node, hash string) (*ecdh.PublicKey, error) {
 	var text string
 	err := tx.QueryRow(`
 		SELECT encryption_key FROM node_keys WHERE node_id = $1 AND ($2 = '' OR hash = $2) ORDER BY expires_at DESC LIMIT 1`, node, hash).Scan(&text)

@@ -150,14 +150,14 @@ func (s *Service) all(tx *store.Tx, where string) ([]api.Node, error) {
 	return store.Collect(rows, s.scan(tx.Now))
 }
 
-// Awaiting counts the nodes that wait for an operator to approve them.
-func Awaiting(tx *store.Tx) (n int, err error) {
+// CountAwaiting counts the nodes that wait for an operator to approve them.
+func CountAwaiting(tx *store.Tx) (n int, err error) {
 	err = tx.QueryRow(`SELECT COUNT(*) FROM nodes WHERE status = 'awaiting_approval'`).Scan(&n)
 	return n, err
 }
 
-// Waiting says for a person whom a command for the node waits on.
-func (s *Service) Waiting(tx *store.Tx, id string) (string, error) {
+// DescribePresence says for a person whom a command for the node waits on.
+func (s *Service) DescribePresence(tx *store.Tx, id string) (string, error) {
 	n, err := s.get(tx, id)
 	if err != nil {
 		return "", err

@@ -96,8 +96,8 @@ func Find(tx *store.Tx, ref string) (r Row, err error) {
 	return r, nil
 }
 
-// Active lists the active nodes, by name.
-func Active(tx *store.Tx) ([]Row, error) {
+// ListActive lists the active nodes, by name.
+func ListActive(tx *store.Tx) ([]Row, error) {
 	rows, err := tx.Query(selectRows + `WHERE status = 'active' ORDER BY name`)
 	if err != nil {
 		return nil, fmt.Errorf("list active nodes: %w", err)
@@ -105,8 +105,8 @@ func Active(tx *store.Tx) ([]Row, error) {
 	return store.Collect(rows, scanRow)
 }
 
-// Has reports whether the node carries all of the labels.
-func (r Row) Has(labels api.Labels) bool {
+// HasLabels reports whether the node carries all of the labels.
+func (r Row) HasLabels(labels api.Labels) bool {
 	for key, value := range labels {
 		if have, ok := r.Labels[key]; !ok || have != value {
 			return false
@@ -115,17 +115,17 @@ func (r Row) Has(labels api.Labels) bool {
 	return true
 }
 
-// Allows says whether the node lets commands of kind k in; where it states no
+// CheckTier says whether the node lets commands of kind k in; where it states no
 // ceiling, its agent decides.
-func (r Row) Allows(k api.AnyKind) error {
+func (r Row) CheckTier(k api.AnyKind) error {
 	if r.Tier != nil && *r.Tier < int(k.Tier()) {
 		return api.Errorf(api.TierTooLow, "node %s allows tier %d, and %s needs %d", r.Name, *r.Tier, k.Name(), k.Tier())
 	}
 	return nil
 }
 
-// Check says whether a node may call at all, and fills in what is known of it.
-func (s *Service) Check(ctx context.Context, c auth.Caller) (auth.Caller, error) {
+// Authorize says whether a node may call at all, and fills in what is known of it.
+func (s *Service) Authorize(ctx context.Context, c auth.Caller) (auth.Caller, error) {
 	err := s.Store.View(ctx, func(tx *store.Tx) error {
 		if err := s.admit(tx, &c); err != nil {
 			return err

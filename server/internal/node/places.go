@@ -12,14 +12,14 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// In reports whether the node is one of the places, which name nodes by id.
-func (r Row) In(p api.NodeSelector) bool {
-	return p.AllNodes || slices.Contains(p.Nodes, r.ID) || len(p.Labels) > 0 && r.Has(p.Labels)
+// Matches reports whether the node is one of the places, which name nodes by id.
+func (r Row) Matches(p api.NodeSelector) bool {
+	return p.AllNodes || slices.Contains(p.Nodes, r.ID) || len(p.Labels) > 0 && r.HasLabels(p.Labels)
 }
 
-// Locate is p with the ids of the nodes that it names, as it is kept: whoever gets the
+// ResolveSelector is p with the ids of the nodes that it names, as it is kept: whoever gets the
 // name of one later does not get what that one had.
-func Locate(tx *store.Tx, p api.NodeSelector) (at api.NodeSelector, err error) {
+func ResolveSelector(tx *store.Tx, p api.NodeSelector) (at api.NodeSelector, err error) {
 	at = api.NodeSelector{Nodes: []string{}, Labels: api.Labels{}, AllNodes: p.AllNodes}
 	maps.Copy(at.Labels, p.Labels)
 	for _, ref := range p.Nodes {
@@ -37,8 +37,8 @@ func Locate(tx *store.Tx, p api.NodeSelector) (at api.NodeSelector, err error) {
 	return at, nil
 }
 
-// Named is p, as Locate made it, with the names of its nodes: of those that are not out.
-func Named(tx *store.Tx, p api.NodeSelector) (api.NodeSelector, error) {
+// SelectorWithNames is p, as Locate made it, with the names of its nodes: of those that are not out.
+func SelectorWithNames(tx *store.Tx, p api.NodeSelector) (api.NodeSelector, error) {
 	names := []string{}
 	for _, id := range p.Nodes {
 		var name string
@@ -65,8 +65,8 @@ const (
 	Access  Document = "access_cursor"
 )
 
-// Tell has a node fetch a document anew, and wakes it.
-func (d Document) Tell(tx *store.Tx, hub *nudge.Hub, node string) error {
+// BumpCursor has a node fetch a document anew, and wakes it.
+func (d Document) BumpCursor(tx *store.Tx, hub *nudge.Hub, node string) error {
 	// The clock keeps it from coming back to what a node has seen, when the database was
 	// restored from a backup.
 	_, err := tx.Exec(`UPDATE nodes SET `+string(d)+` = CASE WHEN `+string(d)+` >= $2 THEN `+string(d)+` + 1 ELSE $2 END WHERE id = $1`,

@@ -11,7 +11,7 @@ import (
 )
 
 func TestTombstonesGo(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		deploy := func(app string, a *servertest.Agent) {
 			put := api.PutAppRequest{App: app, AppSpec: api.AppSpec{Image: "x:1"}, Placement: api.Placement{Node: a.Name}}
 			if _, err := f.Apps.Put(t.Context(), put); err != nil {
@@ -24,22 +24,22 @@ func TestTombstonesGo(t *testing.T) {
 		live, needed, gone := f.Join(t, "live"), f.Join(t, "needed"), f.Join(t, "gone")
 		deploy("kept", needed)
 		deploy("removed", gone)
-		f.Do(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)
+		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)
 			INSERT INTO commands (id, node_id, seq, kind, payload, state, created_at, expires_at)
 			SELECT 'cmd_' || i, $1, i, 'stop', '{}', 'canceled', 0, 0 FROM n`, gone.ID) // more than two transactions take
-		f.Do(t, `INSERT INTO batches (id, kind, payload, labels, life_ms, max_parallel, max_failures, late_joiners, state, created_at)
+		f.Exec(t, `INSERT INTO batches (id, kind, payload, labels, life_ms, max_parallel, max_failures, late_joiners, state, created_at)
 			VALUES ('bat_1', 'stop', '{}', '{}', 0, 0, 0, FALSE, 'done', 0)`)
-		f.Do(t, `INSERT INTO batch_nodes (batch_id, node_id) VALUES ('bat_1', $1)`, gone.ID)
-		f.Do(t, `INSERT INTO log_leases (id, node_id, app_id) VALUES ('log_1', $1, 'app_1')`, gone.ID)
-		f.Do(t, `INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, refused, received_at)
+		f.Exec(t, `INSERT INTO batch_nodes (batch_id, node_id) VALUES ('bat_1', $1)`, gone.ID)
+		f.Exec(t, `INSERT INTO log_leases (id, node_id, app_id) VALUES ('log_1', $1, 'app_1')`, gone.ID)
+		f.Exec(t, `INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, refused, received_at)
 			VALUES ($1, 'e.1.r.1', 'db', 1, 'root', 'psql', 0, FALSE, 0)`, gone.ID)
-		f.Do(t, `INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, labels, all_nodes, created_at, ends_at)
+		f.Exec(t, `INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, labels, all_nodes, created_at, ends_at)
 			VALUES ('grant_1', 'root', '', '', '', '[]', '{}', FALSE, 0, 0)`)
-		f.Do(t, `INSERT INTO grant_uses (id, node_id, entry, grant_id, at, received_at) VALUES ('use_1', $1, 'e.1.r.1', 'grant_1', 0, 0)`, gone.ID)
-		f.Do(t, `INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
+		f.Exec(t, `INSERT INTO grant_uses (id, node_id, entry, grant_id, at, received_at) VALUES ('use_1', $1, 'e.1.r.1', 'grant_1', 0, 0)`, gone.ID)
+		f.Exec(t, `INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
 			VALUES ('dep_1', $1, 'app_1', 'web', 1, 'null', 'running', '', '', 0)`, gone.ID)
 		for _, a := range []*servertest.Agent{needed, gone} {
-			if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+			if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -47,18 +47,18 @@ func TestTombstonesGo(t *testing.T) {
 			t.Fatal(err)
 		}
 		purge := func(after time.Duration) {
-			f.Clock.Move(after)
-			if err := f.Nodes.Purge(t.Context()); err != nil {
+			f.Clock.Advance(after)
+			if err := f.Enroll.Purge(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 
 		purge(api.TombstoneTTL - time.Second)
-		servertest.WantCode(t, "as long as a certificate may come back", f.Check(t, gone.ID), api.NodeRevoked)
+		servertest.WantCode(t, "as long as a certificate may come back", f.Authorize(t, gone.ID), api.NodeRevoked)
 		purge(time.Second)
-		servertest.WantCode(t, "after that", f.Check(t, gone.ID), api.NodeUnknown)
-		servertest.WantCode(t, "one that a rollback may need", f.Check(t, needed.ID), api.NodeRevoked)
-		if err := f.Check(t, live.ID); err != nil {
+		servertest.WantCode(t, "after that", f.Authorize(t, gone.ID), api.NodeUnknown)
+		servertest.WantCode(t, "one that a rollback may need", f.Authorize(t, needed.ID), api.NodeRevoked)
+		if err := f.Authorize(t, live.ID); err != nil {
 			t.Errorf("a live node: %v", err)
 		}
 		purge(api.DefaultJoinTokenTTL) // the last of its token

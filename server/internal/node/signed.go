@@ -16,10 +16,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Signer finds who signs with the key that has a hash, and the key. Like its
+// LookupSigningKey finds who signs with the key that has a hash, and the key. Like its
 // certificate it is good until an end, which is Until, and for as long as its CA is.
 // The error is api.NodeUnknown.
-func (s *Service) Signer(ctx context.Context, hash string) (c auth.Caller, key ed25519.PublicKey, err error) {
+func (s *Service) LookupSigningKey(ctx context.Context, hash string) (c auth.Caller, key ed25519.PublicKey, err error) {
 	var text string
 	var until int64
 	err = s.Store.View(ctx, func(tx *store.Tx) error {

@@ -77,10 +77,10 @@ func (s *Service) CreateToken(ctx context.Context, req api.CreateJoinTokenReques
 	return res, err
 }
 
-// CreateTokenAgain answers the repeat of a CreateToken: the answer may have been
+// ReissueToken answers the repeat of a CreateToken: the answer may have been
 // lost with its secret, so the token is replaced, under the same id, unless it
 // was used.
-func (s *Service) CreateTokenAgain(ctx context.Context, first api.CreatedJoinToken) (res api.CreatedJoinToken, err error) {
+func (s *Service) ReissueToken(ctx context.Context, first api.CreatedJoinToken) (res api.CreatedJoinToken, err error) {
 	token, hash := auth.NewToken(auth.JoinPrefix)
 	pin := s.Authority.Pin()
 	err = s.Store.Update(ctx, func(tx *store.Tx) error {

@@ -17,12 +17,12 @@ import (
 )
 
 func TestTokensThatAreNoGood(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		_, err := join(t, f, "bkn_join_guessed", servertest.Key(t))
 		servertest.WantCode(t, "unknown", err, api.TokenInvalid)
 
 		revoked := f.Token(t, api.CreateJoinTokenRequest{})
-		if _, err := f.Nodes.RevokeToken(t.Context(), api.RevokeJoinTokenRequest{ID: revoked.ID}); err != nil {
+		if _, err := f.Enroll.RevokeToken(t.Context(), api.RevokeJoinTokenRequest{ID: revoked.ID}); err != nil {
 			t.Fatal(err)
 		}
 		_, err = join(t, f, revoked.Token, servertest.Key(t))
@@ -30,18 +30,18 @@ func TestTokensThatAreNoGood(t *testing.T) {
 
 		expires := f.Token(t, api.CreateJoinTokenRequest{ExpiresInS: 60})
 		lasts := f.Token(t, api.CreateJoinTokenRequest{ExpiresInS: 60})
-		f.Clock.Move(time.Minute - time.Millisecond)
+		f.Clock.Advance(time.Minute - time.Millisecond)
 		if _, err := join(t, f, lasts.Token, servertest.Key(t)); err != nil {
 			t.Errorf("a millisecond before its end: %v", err)
 		}
-		f.Clock.Move(time.Millisecond)
+		f.Clock.Advance(time.Millisecond)
 		_, err = join(t, f, expires.Token, servertest.Key(t))
 		servertest.WantCode(t, "expired", err, api.TokenExpired)
 	})
 }
 
 func TestNames(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		long := strings.Repeat("x", 60)
 		for _, c := range []struct{ asked, hostname, want string }{
 			{"", "web-7.example.com", "web-7"},
@@ -60,14 +60,14 @@ func TestNames(t *testing.T) {
 			{"", "chosen", "chosen-*"},
 			{"", "10.0.0.1", "10"},
 		} {
-			a := f.JoinAs(t, api.CreateJoinTokenRequest{Name: c.asked}, api.JoinRequest{Hostname: c.hostname})
+			a := f.JoinWith(t, api.CreateJoinTokenRequest{Name: c.asked}, api.JoinRequest{Hostname: c.hostname})
 			if want := strings.Replace(c.want, "*", a.ID[len(a.ID)-8:], 1); a.Name != want || !api.ValidName(a.Name) {
 				t.Errorf("asked %q, hostname %q: want %q, got %q", c.asked, c.hostname, want, a.Name)
 			}
 		}
-		_, err := f.Nodes.CreateToken(t.Context(), api.CreateJoinTokenRequest{Name: "chosen"})
+		_, err := f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{Name: "chosen"})
 		servertest.WantCode(t, "a name that is taken", err, api.NameTaken)
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "chosen"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "chosen"}); err != nil {
 			t.Fatal(err)
 		}
 		f.Join(t, "chosen")
@@ -76,8 +76,8 @@ func TestNames(t *testing.T) {
 
 // A machine's own labels count beside the token's once an admin has approved it.
 func TestLabelsOfTokenWin(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
-		a := f.Await(t, api.CreateJoinTokenRequest{Labels: api.Labels{"env": "prod", "rack": "7"}},
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		a := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Labels: api.Labels{"env": "prod", "rack": "7"}},
 			api.JoinRequest{Labels: api.Labels{"env": "mine", "disk": "ssd"}})
 		_, err := a.ApproveAs(t, api.ScopeDeploy)
 		servertest.WantCode(t, "approved by who may give no secrets", err, api.InsufficientScope)
@@ -91,12 +91,12 @@ func TestLabelsOfTokenWin(t *testing.T) {
 // Whoever has a token that needs no approval gets nothing by what he says of himself:
 // neither what is for a label, nor what is for the name of a node that is out.
 func TestNobodyGivesHimselfMore(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Join(t, "vault")
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "vault"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "vault"}); err != nil {
 			t.Fatal(err)
 		}
-		a := f.JoinAs(t, api.CreateJoinTokenRequest{Labels: api.Labels{"env": "test"}},
+		a := f.JoinWith(t, api.CreateJoinTokenRequest{Labels: api.Labels{"env": "test"}},
 			api.JoinRequest{Hostname: "vault", Labels: api.Labels{"env": "prod", "role": "vault"}})
 		n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: a.ID})
 		if err != nil || !maps.Equal(n.Labels, api.Labels{"env": "test"}) || n.Name == "vault" || !strings.HasPrefix(n.Name, "vault-") {
@@ -109,7 +109,7 @@ func TestNobodyGivesHimselfMore(t *testing.T) {
 }
 
 func TestPendingNodesGoWithTheirTokens(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		revoked := f.Token(t, api.CreateJoinTokenRequest{Name: "revoked"})
 		expired := f.Token(t, api.CreateJoinTokenRequest{Name: "expired", ExpiresInS: 60})
 		lasting := f.Token(t, api.CreateJoinTokenRequest{Name: "lasting"})
@@ -119,14 +119,14 @@ func TestPendingNodesGoWithTheirTokens(t *testing.T) {
 			t.Errorf("before its join: %+v, %v", n, err)
 		}
 		for range 2 { // a repeat says the same
-			token, err := f.Nodes.RevokeToken(t.Context(), api.RevokeJoinTokenRequest{ID: revoked.ID})
+			token, err := f.Enroll.RevokeToken(t.Context(), api.RevokeJoinTokenRequest{ID: revoked.ID})
 			if err != nil || token.State != api.TokenStateRevoked {
 				t.Fatalf("revoke: %+v, %v", token, err)
 			}
 		}
-		f.Clock.Move(time.Minute)
+		f.Clock.Advance(time.Minute)
 		for range 2 {
-			if err := f.Nodes.Sweep(t.Context()); err != nil {
+			if err := f.Presence.Sweep(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -139,7 +139,7 @@ func TestPendingNodesGoWithTheirTokens(t *testing.T) {
 			t.Errorf("left are %v, %v", names, err)
 		}
 		states := map[string]api.JoinTokenState{}
-		tokens, err := f.Nodes.ListTokens(t.Context(), api.ListJoinTokensRequest{})
+		tokens, err := f.Enroll.ListTokens(t.Context(), api.ListJoinTokensRequest{})
 		for _, token := range tokens.Items {
 			states[token.NodeID] = token.State
 		}
@@ -152,19 +152,19 @@ func TestPendingNodesGoWithTheirTokens(t *testing.T) {
 		}
 		for _, token := range tokens.Items {
 			if token.State == api.TokenStateUsed {
-				_, err := f.Nodes.RevokeToken(t.Context(), api.RevokeJoinTokenRequest{ID: token.ID})
+				_, err := f.Enroll.RevokeToken(t.Context(), api.RevokeJoinTokenRequest{ID: token.ID})
 				servertest.WantCode(t, "revoke a used token", err, api.TokenUsed)
 			}
 		}
-		_, err = f.Nodes.RevokeToken(t.Context(), api.RevokeJoinTokenRequest{ID: "jtk_none"})
+		_, err = f.Enroll.RevokeToken(t.Context(), api.RevokeJoinTokenRequest{ID: "jtk_none"})
 		servertest.WantCode(t, "revoke no token", err, api.NotFound)
 	})
 }
 
 func TestRevokedPendingNodeTakesItsTokenAlong(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token := f.Token(t, api.CreateJoinTokenRequest{Name: "web"})
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "web"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "web"}); err != nil {
 			t.Fatal(err)
 		}
 		_, err := join(t, f, token.Token, servertest.Key(t))
@@ -173,10 +173,10 @@ func TestRevokedPendingNodeTakesItsTokenAlong(t *testing.T) {
 }
 
 func TestRenewGivesACertificateForTheNewKey(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, key := f.Join(t, "web"), servertest.Key(t)
-		f.Clock.Move(12 * time.Hour)
-		res, err := f.Nodes.Renew(a.Context(t.Context()), api.RenewRequest{CSR: servertest.CSR(t, key)})
+		f.Clock.Advance(12 * time.Hour)
+		res, err := f.Enroll.Renew(a.Context(t.Context()), api.RenewRequest{CSR: servertest.CSR(t, key)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -188,10 +188,10 @@ func TestRenewGivesACertificateForTheNewKey(t *testing.T) {
 		if err != nil || !n.CertificateExpiresAt.Equal(f.Clock.Now().Add(api.CertificateTTL)) {
 			t.Errorf("it is kept to end at %v, %v", n.CertificateExpiresAt, err)
 		}
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 			t.Fatal(err)
 		}
-		_, err = f.Nodes.Renew(a.Context(t.Context()), api.RenewRequest{CSR: servertest.CSR(t, key)})
+		_, err = f.Enroll.Renew(a.Context(t.Context()), api.RenewRequest{CSR: servertest.CSR(t, key)})
 		servertest.WantCode(t, "renew a revoked node", err, api.NodeRevoked)
 	})
 }
@@ -199,10 +199,10 @@ func TestRenewGivesACertificateForTheNewKey(t *testing.T) {
 // The server seals to the key that goes with the certificate which the node
 // shows: after a lost answer that is still the old one.
 func TestKeysStayWhileTheirCertificateIsUsed(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		secrets := []ed25519.PrivateKey{servertest.Key(t), servertest.Key(t), servertest.Key(t)}
 		encryption := func(i int) []byte { return seal.SealingKey(secrets[i]).PublicKey().Bytes() }
-		res, err := f.Nodes.Join(t.Context(), api.JoinRequest{
+		res, err := f.Enroll.Join(t.Context(), api.JoinRequest{
 			Token: f.Token(t, api.CreateJoinTokenRequest{}).Token, CSR: servertest.CSR(t, secrets[0]), EncryptionKey: encryption(0),
 		})
 		if err != nil {
@@ -210,9 +210,9 @@ func TestKeysStayWhileTheirCertificateIsUsed(t *testing.T) {
 		}
 		first := f.Clock.Now().Add(api.CertificateTTL)
 		renew := func(until time.Time, i int, key []byte) error {
-			f.Clock.Move(time.Hour)
+			f.Clock.Advance(time.Hour)
 			ctx := auth.With(t.Context(), auth.Caller{Node: res.NodeID, Until: until})
-			_, err := f.Nodes.Renew(ctx, api.RenewRequest{CSR: servertest.CSR(t, secrets[i]), EncryptionKey: key})
+			_, err := f.Enroll.Renew(ctx, api.RenewRequest{CSR: servertest.CSR(t, secrets[i]), EncryptionKey: key})
 			return err
 		}
 		kept := func(want ...int) {
@@ -248,7 +248,7 @@ func TestTrustIsSignedForTheCaller(t *testing.T) {
 		if c.node != "" {
 			ctx = a.Context(ctx)
 		}
-		e, err := f.Nodes.Trust(ctx, api.TrustRequest{Nonce: "n1"})
+		e, err := f.Enroll.Trust(ctx, api.TrustRequest{Nonce: "n1"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -60,9 +60,9 @@ func (s *Service) vitalsOf(node string) *vitals {
 	return v
 }
 
-// Refused notes that a caller was turned away for its protocol, if it is a node.
+// RecordProtocolMismatch notes that a caller was turned away for its protocol, if it is a node.
 // Nothing else comes of such a call.
-func (s *Service) Refused(caller auth.Caller) {
+func (s *Service) RecordProtocolMismatch(caller auth.Caller) {
 	if caller.Node == "" {
 		return
 	}

@@ -15,7 +15,7 @@ import (
 // Nothing is left of 200 streams on a real network, however they end.
 func TestNothingIsLeft(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	f := &fixture{Hub: nudge.NewHub()}
+	f := &fixture{Hub: nudge.NewHub(0)}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -3,7 +3,10 @@
 // a while. A topic is the id of what changed: a node, a command, a deployment.
 package nudge
 
-import "sync"
+import (
+	"sync"
+	"time"
+)
 
 // Hub knows who waits for what.
 type Hub struct {
@@ -15,7 +18,7 @@ type Hub struct {
 }
 
 // NewHub returns a hub for whose streams somebody must Run.
-func NewHub() *Hub { return &Hub{Streams: NewStreams()} }
+func NewHub(streamMaxAge time.Duration) *Hub { return &Hub{Streams: newStreams(streamMaxAge)} }
 
 // Waiter is somebody who waits.
 type Waiter struct {

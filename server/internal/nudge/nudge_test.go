@@ -18,7 +18,7 @@ func woken(w *nudge.Waiter) (yes, open bool) {
 }
 
 func TestNudge(t *testing.T) {
-	h := nudge.NewHub()
+	h := nudge.NewHub(0)
 	a, both, b := h.Wait("a"), h.Wait("a", "b"), h.Wait("b")
 	for range 3 {
 		h.Nudge("a")
@@ -46,7 +46,7 @@ func TestNudge(t *testing.T) {
 }
 
 func TestNudgeBeforeTheWaitIsNotKept(t *testing.T) {
-	h := nudge.NewHub()
+	h := nudge.NewHub(0)
 	h.Nudge("a")
 	if yes, _ := woken(h.Wait("a")); yes {
 		t.Error("who waits looks at the state itself; an old nudge is nothing to it")
@@ -54,7 +54,7 @@ func TestNudgeBeforeTheWaitIsNotKept(t *testing.T) {
 }
 
 func TestCloseWakesForGood(t *testing.T) {
-	h := nudge.NewHub()
+	h := nudge.NewHub(0)
 	a, both := h.Wait("a"), h.Wait("a", "b")
 	h.Close()
 	h.Nudge("a") // must not reach what is closed
@@ -71,7 +71,7 @@ func TestCloseWakesForGood(t *testing.T) {
 
 // Whoever waits, leaves, nudges and closes at once meets no race and no panic.
 func TestManyAtOnce(t *testing.T) {
-	h := nudge.NewHub()
+	h := nudge.NewHub(0)
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {

@@ -19,9 +19,9 @@ const writeTimeout = 5 * time.Second
 // Streams holds the nodes' event streams, at most one for each node
 // (PROTOCOL.md section 4).
 type Streams struct {
-	// Life is how long a stream lives at most, so that no proxy ends it in the middle;
+	// maxAge is how long a stream lives at most, so that no proxy ends it in the middle;
 	// the last quarter is spread over the fleet. 0 is for ever.
-	Life time.Duration
+	maxAge time.Duration
 
 	events *sse.Server
 
@@ -32,13 +32,13 @@ type Streams struct {
 
 // NewStreams wraps r3labs/sse so that its defects are not met: it has one
 // stream for each connection, and none is removed while somebody reads it.
-func NewStreams() *Streams {
+func newStreams(maxAge time.Duration) *Streams {
 	s := sse.New()
 	s.AutoReplay = false // it would keep every event for ever
 	s.AutoStream = false // it loses reconnects to a race
 	s.BufferSize = 1     // of 1024 pointers by default, for each stream
 	s.Headers = map[string]string{"Cache-Control": "no-store, no-transform", "X-Accel-Buffering": "no"}
-	return &Streams{events: s, conns: map[string]*conn{}}
+	return &Streams{maxAge: maxAge, events: s, conns: map[string]*conn{}}
 }
 
 // Serve is a node's stream until it goes, is replaced or r's context ends.
@@ -51,8 +51,8 @@ func (s *Streams) Serve(w http.ResponseWriter, r *http.Request, node string, doc
 	if !s.add(node, c) {
 		return api.Errorf(api.Unavailable, "the server is shutting down")
 	}
-	if s.Life > 0 {
-		defer time.AfterFunc(s.Life-mathrand.N(s.Life/4+1), func() { cancel(farewell(api.StreamReconnect)) }).Stop()
+	if s.maxAge > 0 {
+		defer time.AfterFunc(s.maxAge-mathrand.N(s.maxAge/4+1), func() { cancel(farewell(api.StreamReconnect)) }).Stop()
 	}
 	s.events.CreateStream(c.stream)
 	defer func() {

@@ -37,6 +37,10 @@ const greedy = "/greedy"
 
 // each runs do over HTTP/1.1 and HTTP/2, which treat deadlines differently.
 func each(t *testing.T, do func(*testing.T, *fixture)) {
+	eachProtocolWithMaxAge(t, 0, do)
+}
+
+func eachProtocolWithMaxAge(t *testing.T, maxAge time.Duration, do func(*testing.T, *fixture)) {
 	for _, name := range []string{"http1", "http2"} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -45,7 +49,7 @@ func each(t *testing.T, do func(*testing.T, *fixture)) {
 				protocols.SetUnencryptedHTTP2(name == "http2")
 				n := memnet.New()
 				transport := &http.Transport{DialContext: n.Dial, Protocols: &protocols}
-				f := &fixture{Hub: nudge.NewHub(), client: &http.Client{Transport: transport}}
+				f := &fixture{Hub: nudge.NewHub(maxAge), client: &http.Client{Transport: transport}}
 				s := &http.Server{Protocols: &protocols, Handler: http.HandlerFunc(f.serve)}
 				go s.Serve(n)
 				defer time.Sleep(time.Minute) // of fake time, in which all that is at work ends
@@ -193,8 +197,7 @@ func TestEveryConnectGetsTheDocumentFirst(t *testing.T) {
 // The first events come one by one, the first of them with padding, so that a node sees
 // who holds them back. After its life a stream is to be opened anew.
 func TestHowAStreamBeginsAndEnds(t *testing.T) {
-	each(t, func(t *testing.T, f *fixture) {
-		f.Streams.Life = 5 * time.Minute
+	eachProtocolWithMaxAge(t, 5*time.Minute, func(t *testing.T, f *fixture) {
 		began := time.Now()
 		answer, hangUp := f.open(t, "/web-1", http.Header{})
 		defer hangUp()

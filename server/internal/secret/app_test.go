@@ -58,7 +58,7 @@ func ack(t *testing.T, a *servertest.Agent, command string) (values []map[string
 // An app's secrets come with the yes to its ack and nowhere else, with the values
 // of that moment; and the deployment says which these are.
 func TestSecretsOfApps(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		servertest.WantCode(t, "an app with a set that is not there", putShop(t, f, "web", "db"), api.SecretMissing)
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "old"}})
@@ -84,7 +84,7 @@ func TestSecretsOfApps(t *testing.T) {
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "newer"}})
 		is("asked again before a late start", "newer", map[string]int64{"mail": 1, "db": 3})
 
-		stop := a.Stop(t)
+		stop := a.SendStop(t)
 		a.Fetch(t)
 		if got := ack(t, a, stop.ID); got != nil {
 			t.Errorf("a stop comes with %v", got)
@@ -95,7 +95,7 @@ func TestSecretsOfApps(t *testing.T) {
 // What an app takes is not taken away by oversight; and where it was, its deploy has
 // provably not run and says why.
 func TestSecretsThatAppsTake(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 		if err := putShop(t, f, "web", "db"); err != nil {
@@ -120,7 +120,7 @@ func TestSecretsThatAppsTake(t *testing.T) {
 		}
 
 		servertest.WantCode(t, "not acked before", a.Ack(t, second.CommandID), api.CommandCanceled)
-		if c := f.State(t, second.CommandID); c.State != api.Canceled || c.Reason != "secret_missing" || !c.NeverRan {
+		if c := f.CommandStatus(t, second.CommandID); c.State != api.Canceled || c.Reason != "secret_missing" || !c.NeverRan {
 			t.Errorf("the command is %+v", c)
 		}
 		if d := deployment(t, f, second.ID); d.State != api.DeploymentFailed || !strings.Contains(d.Message, "secret set") {
@@ -138,7 +138,7 @@ func TestSecretsThatAppsTake(t *testing.T) {
 // A node that nothing can be sealed to gets no app that takes secrets.
 func TestSecretsOfAppsNeedAKey(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
-	f.JoinAs(t, api.CreateJoinTokenRequest{Name: "mute"}, api.JoinRequest{EncryptionKey: []byte{}})
+	f.JoinWith(t, api.CreateJoinTokenRequest{Name: "mute"}, api.JoinRequest{EncryptionKey: []byte{}})
 	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 	if err := putShop(t, f, "mute", "db"); err != nil {
 		t.Fatal(err)

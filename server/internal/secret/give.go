@@ -17,9 +17,9 @@ import (
 // Fetch is api.GetSecrets. A node that is out by now has no sets.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
 	caller := auth.From(ctx)
-	seq := max(s.Clock().UnixMilli(), req.After+1)
+	seq := max(s.clock().UnixMilli(), req.After+1)
 	var document api.SecretsDocument
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		n, err := node.Find(tx, caller.Node)
 		if err != nil {
 			return err
@@ -44,7 +44,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	if err != nil {
 		return e, fmt.Errorf("encode secrets: %w", err)
 	}
-	return s.Signer().Sign(seal.TagSecrets, caller.Node, seq, text), nil
+	return s.authority.Signer().Sign(seal.TagSecrets, caller.Node, seq, text), nil
 }
 
 // ForCommand seals sets to the node that is to run a command, and says which
@@ -88,7 +88,7 @@ func (s *Service) need(tx *store.Tx, names []string) ([]set, error) {
 
 // seal encrypts sets for the caller alone.
 func (s *Service) seal(tx *store.Tx, to auth.Caller, whose string, sets []set, info seal.Info) ([]byte, error) {
-	recipient, err := node.Recipient(tx, to.Node, to.Key)
+	recipient, err := node.EncryptionKey(tx, to.Node, to.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (s *Service) values(tx *store.Tx, where string, args ...any) ([]value, erro
 		if err := row.Scan(&v.set, &v.name, &v.version, &key, &sealed); err != nil {
 			return v, err
 		}
-		v.text, err = s.Keys.open(key, v.place, sealed)
+		v.text, err = s.keys.open(key, v.place, sealed)
 		return v, err
 	})
 }

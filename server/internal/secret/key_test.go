@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
 // keyed has the key of a fleet's secrets in a file that the test can see.
@@ -31,7 +32,7 @@ func reopen(t *testing.T, f *servertest.Fleet, path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.Secrets.Keys = keys
+	f.Reconfigure(func(cfg *wiring.Config) { cfg.SecretKeys = keys })
 	if err := f.Secrets.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +51,7 @@ func inFile(t *testing.T, path string) []string {
 // A change of keys leaves nothing that the old one reads, while sets are being
 // stored.
 func TestRekey(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		path := keyed(t, f)
 		a := f.Join(t, "web")
 		here := &api.NodeSelector{Nodes: []string{"web"}}
@@ -126,7 +127,7 @@ func TestRekeyIsCutOff(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.Secrets.Keys = keys
+	f.Reconfigure(func(cfg *wiring.Config) { cfg.SecretKeys = keys })
 	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"B": "2"}})
 	finishes("in between", old)
 
@@ -158,7 +159,7 @@ func TestValuesStayWhereTheyAre(t *testing.T) {
 		"another's place": `UPDATE secret_values SET sealed = (SELECT sealed FROM secret_values WHERE name = 'A') WHERE name = 'B'`,
 		"another version": `UPDATE secret_values SET version = 7 WHERE name = 'A'`,
 	} {
-		f.Do(t, damage)
+		f.Exec(t, damage)
 		if _, err := a.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{}); err == nil || strings.Contains(err.Error(), "one") {
 			t.Errorf("%s: %v", what, err)
 		}

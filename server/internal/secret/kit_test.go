@@ -26,7 +26,7 @@ func got(t *testing.T, a *servertest.Agent, after int64) (sets map[string]api.Se
 		t.Fatal(err)
 	}
 	var d api.SecretsDocument
-	a.Read(t, seal.TagSecrets, e, &d)
+	a.OpenEnvelope(t, seal.TagSecrets, e, &d)
 	sets = map[string]api.SecretSet{}
 	for _, one := range open(t, a, seal.DocumentInfo(seal.TagSecrets, a.ID, e.Seq), d.Sealed).Sets {
 		sets[one.Name] = one
@@ -49,7 +49,7 @@ func open(t *testing.T, a *servertest.Agent, info seal.Info, sealed []byte) (all
 // cursor is what the heartbeat says.
 func cursor(t *testing.T, a *servertest.Agent) int64 {
 	t.Helper()
-	return *a.Beat(t, api.HeartbeatRequest{}).Cursors.Secrets
+	return *a.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Secrets
 }
 
 // renew is the agent after a renewal, with its new key.
@@ -57,7 +57,7 @@ func renew(t *testing.T, a *servertest.Agent) *servertest.Agent {
 	t.Helper()
 	next := *a
 	next.Key = servertest.Key(t)
-	_, err := a.Nodes.Renew(a.Context(t.Context()), api.RenewRequest{
+	_, err := a.Enroll.Renew(a.Context(t.Context()), api.RenewRequest{
 		CSR: servertest.CSR(t, next.Key), EncryptionKey: seal.SealingKey(next.Key).PublicKey().Bytes(),
 	})
 	if err != nil {

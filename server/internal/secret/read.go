@@ -29,7 +29,7 @@ const (
 // Read is api.PostSecretReads.
 func (s *Service) Read(ctx context.Context, req api.SecretReadsRequest) (res api.SecretReadsResponse, err error) {
 	caller := auth.From(ctx)
-	return res, s.Store.Update(ctx, func(tx *store.Tx) error {
+	return res, s.store.Update(ctx, func(tx *store.Tx) error {
 		told := map[[2]string]bool{}
 		for _, r := range req.Reads {
 			if who := [2]string{r.Set, r.User}; r.Denied && !told[who] {
@@ -95,7 +95,7 @@ func reads(tx *store.Tx, s set) ([]api.NodeSecretRead, error) {
 
 // Sweep forgets old reads. Any server may run it.
 func (s *Service) Sweep(ctx context.Context) error {
-	return s.Store.Update(ctx, func(tx *store.Tx) error {
+	return s.store.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Exec(`DELETE FROM secret_reads WHERE received_at < $1`, tx.Now.Add(-readLife).UnixMilli())
 		return err
 	})

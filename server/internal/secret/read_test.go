@@ -12,7 +12,7 @@ import (
 // Who has read a set is shown, each read once; refusals are told, and cannot be used
 // to fill the database or to hide the others.
 func TestReads(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 		post := func(by *servertest.Agent, reads ...api.SecretRead) {
@@ -54,7 +54,7 @@ func TestReads(t *testing.T) {
 		}
 		post(a, refusal("e1.1.r1.2"), refusal("e1.1.r1.3"))
 		told(1)
-		f.Do(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000)
+		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000)
 			INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, refused, received_at)
 			SELECT $1, 'e1.1.r2.' || i, 'db', 0, 'www', 'sh', 0, TRUE, $2 FROM n`, a.ID, f.Clock.Now().UnixMilli())
 		post(a, refusal("e1.1.r1.4"))
@@ -68,11 +68,11 @@ func TestReads(t *testing.T) {
 		if got := shown(); len(got) != 50 || !got[0].Denied {
 			t.Errorf("shown are %d", len(got))
 		}
-		f.Clock.Move(time.Hour)
+		f.Clock.Advance(time.Hour)
 		post(a, refusal("e1.1.r1.5"))
 		told(2)
 
-		f.Clock.Move(time.Hour)
+		f.Clock.Advance(time.Hour)
 		var invented []api.SecretRead
 		for i := range 100 {
 			invented = append(invented, refusal(fmt.Sprintf("e1.1.r3.%d", i)))
@@ -81,7 +81,7 @@ func TestReads(t *testing.T) {
 		post(a, append(invented, refusal("e1.1.r1.6"))...)
 		told(22)
 
-		f.Clock.Move(30 * 24 * time.Hour)
+		f.Clock.Advance(30 * 24 * time.Hour)
 		if err := f.Secrets.Sweep(t.Context()); err != nil {
 			t.Fatal(err)
 		}

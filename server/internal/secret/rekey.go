@@ -18,8 +18,8 @@ func (s *Service) Rekey(ctx context.Context, _ api.RekeySecretsRequest) (res api
 	if err := s.changeKey(); err != nil {
 		return res, fmt.Errorf("make a new key: %w", err)
 	}
-	res.ID = s.Keys.current().id
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	res.ID = s.keys.current().id
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		return event.Record(tx, api.Event{Kind: "secrets_rekeyed", Message: "the key is " + res.ID})
 	})
 	if err != nil {
@@ -33,14 +33,14 @@ func (s *Service) Rekey(ctx context.Context, _ api.RekeySecretsRequest) (res api
 func (s *Service) changeKey() error {
 	s.storing.Lock()
 	defer s.storing.Unlock()
-	return s.Keys.change()
+	return s.keys.change()
 }
 
 // Start finishes a change of keys that was interrupted.
 func (s *Service) Start(ctx context.Context) error {
 	s.rekeying.Lock()
 	defer s.rekeying.Unlock()
-	if s.Keys.alone() {
+	if s.keys.alone() {
 		return nil
 	}
 	return s.encryptAnew(ctx)
@@ -50,8 +50,8 @@ func (s *Service) Start(ctx context.Context) error {
 // time so that nobody waits long, and then drops these.
 func (s *Service) encryptAnew(ctx context.Context) error {
 	for more := true; more; {
-		err := s.Store.Update(ctx, func(tx *store.Tx) error {
-			with := s.Keys.current()
+		err := s.store.Update(ctx, func(tx *store.Tx) error {
+			with := s.keys.current()
 			some, err := s.values(tx, `WHERE key_id <> $1 ORDER BY secret_id, name LIMIT 20`, with.id)
 			if err != nil {
 				return err
@@ -70,7 +70,7 @@ func (s *Service) encryptAnew(ctx context.Context) error {
 			return fmt.Errorf("encrypt secrets anew: %w", err)
 		}
 	}
-	if err := s.Keys.drop(); err != nil {
+	if err := s.keys.drop(); err != nil {
 		return fmt.Errorf("drop the old key: %w", err)
 	}
 	return nil

@@ -12,25 +12,42 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
+	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // Service is the secret sets. Fill the exported fields, then use it.
 type Service struct {
-	Store  *store.Store
-	Hub    *nudge.Hub
-	Keys   *Keys
-	Signer func() seal.Signer // of now: a rotation of the keys changes it
-	Clock  func() time.Time
-
-	// Takers are the apps that take a set, and all sets that each of them takes.
-	Takers func(tx *store.Tx, set string) (map[string][]string, error)
+	store     *store.Store
+	hub       *nudge.Hub
+	keys      *Keys
+	authority *pki.Authority
+	clock     func() time.Time
+	consumers Consumers
 
 	rekeying sync.Mutex   // one change of keys at a time
 	storing  sync.RWMutex // held by those who store values with the key in use
+}
+
+// Consumers finds the apps that use a secret set.
+type Consumers interface {
+	// SecretConsumers maps the name of each app that uses set to the names of
+	// all the sets that app uses.
+	SecretConsumers(tx *store.Tx, set string) (map[string][]string, error)
+}
+
+// New returns a Service that encrypts stored values with keys. Call
+// [Service.Start] before serving requests.
+func New(
+	st *store.Store, hub *nudge.Hub, authority *pki.Authority,
+	keys *Keys, consumers Consumers, clock func() time.Time,
+) *Service {
+	return &Service{
+		store: st, hub: hub, authority: authority,
+		keys: keys, consumers: consumers, clock: clock,
+	}
 }
 
 // set is a secret set without its values.
@@ -82,7 +99,7 @@ func (s set) show(tx *store.Tx) (shown api.Secret, err error) {
 		ID: s.id, Name: s.name, Version: s.version, AsUser: s.asUser,
 		CreatedAt: *store.Time(s.created), UpdatedAt: *store.Time(s.updated),
 	}
-	if shown.NodeSelector, err = node.Named(tx, s.places); err != nil {
+	if shown.NodeSelector, err = node.SelectorWithNames(tx, s.places); err != nil {
 		return shown, err
 	}
 	rows, err := tx.Query(`SELECT name, version, size_bytes FROM secret_values WHERE secret_id = $1 ORDER BY name`, s.id)
@@ -98,7 +115,7 @@ func (s set) show(tx *store.Tx) (shown api.Secret, err error) {
 
 // List is api.ListSecrets.
 func (s *Service) List(ctx context.Context, req api.ListSecretsRequest) (page api.Page[api.Secret], err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		some, err := list(tx, `WHERE s.name > $1 ORDER BY s.name LIMIT $2`, req.After, req.PageLimit()+1)
 		if err != nil {
 			return err
@@ -117,7 +134,7 @@ func (s *Service) List(ctx context.Context, req api.ListSecretsRequest) (page ap
 
 // Get is api.GetSecret.
 func (s *Service) Get(ctx context.Context, req api.SecretRequest) (use api.SecretDetails, err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		one, err := find(tx, req.Secret)
 		if err != nil {
 			return err
@@ -126,19 +143,19 @@ func (s *Service) Get(ctx context.Context, req api.SecretRequest) (use api.Secre
 		if use.Secret, err = one.show(tx); err != nil {
 			return err
 		}
-		nodes, err := node.Active(tx)
+		nodes, err := node.ListActive(tx)
 		if err != nil {
 			return err
 		}
 		for _, n := range nodes {
-			if !n.In(one.places) {
+			if !n.Matches(one.places) {
 				continue
 			}
 			if use.AssignedCount++; use.AssignedCount <= api.MaxPage {
 				use.AssignedNodes = append(use.AssignedNodes, n.Name)
 			}
 		}
-		takers, err := s.Takers(tx, one.name)
+		takers, err := s.consumers.SecretConsumers(tx, one.name)
 		if err != nil {
 			return err
 		}

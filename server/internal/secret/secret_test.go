@@ -18,8 +18,8 @@ import (
 // What is set, changed and taken away reaches those who may have it, wakes them, and
 // nobody else.
 func TestSecretsReachTheirNodes(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
-		lab := f.JoinAs(t, api.CreateJoinTokenRequest{Name: "lab", Labels: api.Labels{"site": "lab"}}, api.JoinRequest{})
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		lab := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "lab", Labels: api.Labels{"site": "lab"}}, api.JoinRequest{})
 		named, other := f.Join(t, "named"), f.Join(t, "other")
 		all := []*servertest.Agent{lab, named, other}
 		// changes does something, and wants it to reach these and to leave the others alone.
@@ -99,16 +99,16 @@ func TestSecretsAfterARestore(t *testing.T) {
 	a := f.Join(t, "web")
 	here := &api.NodeSelector{Nodes: []string{"web"}}
 	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: here})
-	f.Clock.Move(time.Second)
+	f.Clock.Advance(time.Second)
 	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: here})
 	_, seen, seq := got(t, a, 0)
-	f.Do(t, `UPDATE nodes SET secrets_cursor = 0`) // as the backup has it
-	f.Clock.Move(time.Second)
+	f.Exec(t, `UPDATE nodes SET secrets_cursor = 0`) // as the backup has it
+	f.Clock.Advance(time.Second)
 	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: here})
 	if now := cursor(t, a); now <= seen {
 		t.Errorf("the cursor is %d after %d", now, seen)
 	}
-	f.Clock.Move(-365 * 24 * time.Hour)
+	f.Clock.Advance(-365 * 24 * time.Hour)
 	if _, _, next := got(t, a, seq); next <= seq {
 		t.Errorf("the document is %d after %d", next, seq)
 	}
@@ -116,10 +116,10 @@ func TestSecretsAfterARestore(t *testing.T) {
 
 // Who is out gets nothing, and what nobody can open is given to nobody.
 func TestSecretsAreKeptFromOthers(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
-		gone, mute := f.Join(t, "gone"), f.JoinAs(t, api.CreateJoinTokenRequest{Name: "mute", Labels: api.Labels{"a": "b"}}, api.JoinRequest{EncryptionKey: []byte{}})
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		gone, mute := f.Join(t, "gone"), f.JoinWith(t, api.CreateJoinTokenRequest{Name: "mute", Labels: api.Labels{"a": "b"}}, api.JoinRequest{EncryptionKey: []byte{}})
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}, NodeSelector: &api.NodeSelector{Nodes: []string{"gone"}, Labels: api.Labels{"a": "b"}}})
-		if _, err := f.Nodes.Revoke(t.Context(), api.RevokeNodeRequest{Node: "gone"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "gone"}); err != nil {
 			t.Fatal(err)
 		}
 		if sets, _, _ := got(t, gone, 0); len(sets) > 0 { // its request was let in a moment before
@@ -158,7 +158,7 @@ func TestSealedToTheKeyInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := deployShop(t, f)
-	f.Do(t, `DELETE FROM node_keys WHERE hash = $1`, seal.KeyHash(renewed.Key.Public().(ed25519.PublicKey))) // as a backup has it
+	f.Exec(t, `DELETE FROM node_keys WHERE hash = $1`, seal.KeyHash(renewed.Key.Public().(ed25519.PublicKey))) // as a backup has it
 	_, err := f.Secrets.Fetch(renewed.Context(t.Context()), api.DocumentRequest{})
 	servertest.WantCode(t, "with a key that is not known any more", err, api.Unavailable)
 	servertest.WantCode(t, "its ack", renewed.Ack(t, d.CommandID), api.Unavailable)
@@ -169,7 +169,7 @@ func TestSealedToTheKeyInUse(t *testing.T) {
 
 // What does not fit into an answer is refused to whoever makes it grow.
 func TestSecretsTooLarge(t *testing.T) {
-	servertest.Each(t, func(t *testing.T, f *servertest.Fleet) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		here := &api.NodeSelector{Nodes: []string{"web"}}
 		half := map[string]string{}
@@ -209,7 +209,7 @@ func TestSecretsTooLarge(t *testing.T) {
 		_, err = f.Apps.Put(t.Context(), put)
 		refused("an app with a third", err)
 
-		f.Do(t, `UPDATE secret_values SET sent_bytes = sent_bytes * 2`) // as if more had come with the labels of a join
+		f.Exec(t, `UPDATE secret_values SET sent_bytes = sent_bytes * 2`) // as if more had come with the labels of a join
 		_, err = f.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{})
 		refused("to fetch too much", err)
 		set(t, f, api.SetSecretRequest{Secret: "two", Unset: []string{"A"}}) // less is welcome, though it is too much still

@@ -20,7 +20,7 @@ const maxValues = 200
 func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.SetSecretResponse, err error) {
 	s.storing.RLock()
 	defer s.storing.RUnlock()
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		before, created, err := begin(tx, req)
 		if err != nil {
 			return err
@@ -32,7 +32,7 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 		if err != nil {
 			return err
 		}
-		nodes, err := node.Active(tx)
+		nodes, err := node.ListActive(tx)
 		if err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func (s *Service) change(tx *store.Tx, of set, req api.SetSecretRequest) error {
 	}
 	if req.NodeSelector != nil {
 		var err error
-		if places, err = node.Locate(tx, *req.NodeSelector); err != nil {
+		if places, err = node.ResolveSelector(tx, *req.NodeSelector); err != nil {
 			return err
 		}
 	}
@@ -101,7 +101,7 @@ func (s *Service) change(tx *store.Tx, of set, req api.SetSecretRequest) error {
 
 // keep stores values, encrypted.
 func (s *Service) keep(tx *store.Tx, of set, version int64, values map[string]string) error {
-	with := s.Keys.current()
+	with := s.keys.current()
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		value := values[name]
 		sent, err := encode(map[string]string{name: value})
@@ -136,7 +136,7 @@ func reachable(tx *store.Tx, nodes []node.Row, asked *api.NodeSelector, after se
 		if !slices.Contains(after.places.Nodes, n.ID) {
 			continue
 		}
-		if _, err := node.Recipient(tx, n.ID, ""); err != nil {
+		if _, err := node.EncryptionKey(tx, n.ID, ""); err != nil {
 			return err
 		}
 	}
@@ -145,12 +145,12 @@ func reachable(tx *store.Tx, nodes []node.Row, asked *api.NodeSelector, after se
 
 // Delete is api.DeleteSecret.
 func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (gone api.Secret, err error) {
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		one, err := find(tx, req.Secret)
 		if err != nil {
 			return err
 		}
-		takers, err := s.Takers(tx, one.name)
+		takers, err := s.consumers.SecretConsumers(tx, one.name)
 		if err != nil {
 			return err
 		}
@@ -161,7 +161,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (gone
 		if gone, err = one.show(tx); err != nil {
 			return err
 		}
-		nodes, err := node.Active(tx)
+		nodes, err := node.ListActive(tx)
 		if err != nil {
 			return err
 		}
@@ -184,10 +184,10 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (gone
 // wakes it.
 func (s *Service) tell(tx *store.Tx, nodes []node.Row, before, after set) error {
 	for _, n := range nodes {
-		if !n.In(before.places) && !n.In(after.places) {
+		if !n.Matches(before.places) && !n.Matches(after.places) {
 			continue
 		}
-		if err := node.Secrets.Tell(tx, s.Hub, n.ID); err != nil {
+		if err := node.Secrets.BumpCursor(tx, s.hub, n.ID); err != nil {
 			return err
 		}
 	}
@@ -203,7 +203,7 @@ func (s *Service) fits(tx *store.Tx, nodes []node.Row, before, after set) error 
 		return err
 	}
 	for _, n := range nodes {
-		if !n.In(after.places) || !grown && n.In(before.places) {
+		if !n.Matches(after.places) || !grown && n.Matches(before.places) {
 			continue
 		}
 		if err := room("node "+n.Name, given(all, n)); err != nil {
@@ -213,7 +213,7 @@ func (s *Service) fits(tx *store.Tx, nodes []node.Row, before, after set) error 
 	if !grown {
 		return nil
 	}
-	takers, err := s.Takers(tx, after.name)
+	takers, err := s.consumers.SecretConsumers(tx, after.name)
 	if err != nil {
 		return err
 	}
@@ -227,7 +227,7 @@ func (s *Service) fits(tx *store.Tx, nodes []node.Row, before, after set) error 
 
 func given(all []set, n node.Row) (some []set) {
 	for _, one := range all {
-		if n.In(one.places) {
+		if n.Matches(one.places) {
 			some = append(some, one)
 		}
 	}

@@ -20,7 +20,7 @@ import (
 type Agent struct {
 	*Fleet
 	ID, Name string
-	Instance api.AgentSession
+	Session  api.AgentSession
 	Key      ed25519.PrivateKey // its identity; what is sealed to the node is for seal.SealingKey of it
 }
 
@@ -48,7 +48,7 @@ func Key(t testing.TB) ed25519.PrivateKey {
 func (f *Fleet) Token(t testing.TB, req api.CreateJoinTokenRequest) api.CreatedJoinToken {
 	t.Helper()
 	req.AutoApprove = true
-	token, err := f.Nodes.CreateToken(t.Context(), req)
+	token, err := f.Enroll.CreateToken(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,18 +58,18 @@ func (f *Fleet) Token(t testing.TB, req api.CreateJoinTokenRequest) api.CreatedJ
 // Join makes an active node.
 func (f *Fleet) Join(t testing.TB, name string) *Agent {
 	t.Helper()
-	return f.JoinAs(t, api.CreateJoinTokenRequest{Name: name}, api.JoinRequest{})
+	return f.JoinWith(t, api.CreateJoinTokenRequest{Name: name}, api.JoinRequest{})
 }
 
-// JoinAs is Join by a token and with words of the machine's own.
-func (f *Fleet) JoinAs(t testing.TB, token api.CreateJoinTokenRequest, req api.JoinRequest) *Agent {
+// JoinWith is Join by a token and with words of the machine's own.
+func (f *Fleet) JoinWith(t testing.TB, token api.CreateJoinTokenRequest, req api.JoinRequest) *Agent {
 	t.Helper()
 	key := Key(t)
 	req.Token, req.CSR = f.Token(t, token).Token, CSR(t, key)
 	if req.EncryptionKey == nil { // an empty one is none
 		req.EncryptionKey = seal.SealingKey(key).PublicKey().Bytes()
 	}
-	res, err := f.Nodes.Join(t.Context(), req)
+	res, err := f.Enroll.Join(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,10 +83,10 @@ const (
 	approval = "l+y8XVpcMO/qoyyT0FjQ8nvvrUmtWKICghR0BxhAdvw="
 )
 
-// Await makes a node that awaits approval. Approve has the code.
-func (f *Fleet) Await(t testing.TB, token api.CreateJoinTokenRequest, req api.JoinRequest) *Agent {
+// JoinUnapproved makes a node that awaits approval. Approve has the code.
+func (f *Fleet) JoinUnapproved(t testing.TB, token api.CreateJoinTokenRequest, req api.JoinRequest) *Agent {
 	t.Helper()
-	made, err := f.Nodes.CreateToken(t.Context(), token)
+	made, err := f.Enroll.CreateToken(t.Context(), token)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func (f *Fleet) Await(t testing.TB, token api.CreateJoinTokenRequest, req api.Jo
 	}
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	req.Token, req.CSR, req.Approval = made.Token, CSR(t, key), hash
-	res, err := f.Nodes.Join(t.Context(), req)
+	res, err := f.Enroll.Join(t.Context(), req)
 	if err != nil || res.Status != api.StatusAwaiting {
 		t.Fatalf("the node is %s, %v", res.Status, err)
 	}
@@ -112,64 +112,64 @@ func (a *Agent) Approve(t testing.TB) (api.Node, error) {
 // ApproveAs is Approve by an operator of a scope.
 func (a *Agent) ApproveAs(t testing.TB, scope api.Scope) (api.Node, error) {
 	t.Helper()
-	return a.Nodes.Approve(auth.WithOperator(t.Context(), auth.Operator{Scope: scope}), api.ApproveNodeRequest{Node: a.ID, Code: code})
+	return a.Enroll.Approve(auth.WithOperator(t.Context(), auth.Operator{Scope: scope}), api.ApproveNodeRequest{Node: a.ID, Code: code})
 }
 
-// Check says whether a node may call.
-func (f *Fleet) Check(t testing.TB, node string) error {
+// Authorize says whether a node may call.
+func (f *Fleet) Authorize(t testing.TB, node string) error {
 	t.Helper()
-	_, err := f.Nodes.Check(t.Context(), auth.Caller{Node: node})
+	_, err := f.Nodes.Authorize(t.Context(), auth.Caller{Node: node})
 	return err
 }
 
-// As is the same node, spoken for by another process.
-func (a *Agent) As(epoch string, starts int64, random string) *Agent {
+// WithSession is the same node, spoken for by another process.
+func (a *Agent) WithSession(epoch string, starts int64, random string) *Agent {
 	return &Agent{a.Fleet, a.ID, a.Name, api.AgentSession{Epoch: epoch, Starts: starts, Random: random}, a.Key}
 }
 
-// On is the same agent, calling another server.
-func (a *Agent) On(f *Fleet) *Agent { return &Agent{f, a.ID, a.Name, a.Instance, a.Key} }
+// WithServer is the same agent, calling another server.
+func (a *Agent) WithServer(f *Fleet) *Agent { return &Agent{f, a.ID, a.Name, a.Session, a.Key} }
 
 // Context is that of a call by the agent.
 func (a *Agent) Context(ctx context.Context) context.Context {
 	return auth.With(ctx, auth.Caller{
-		Node: a.ID, Protocol: api.Protocol, Version: "1.2.3", Instance: a.Instance, Address: "192.0.2.7",
+		Node: a.ID, Protocol: api.Protocol, Version: "1.2.3", Instance: a.Session, Address: "192.0.2.7",
 		Key: seal.KeyHash(a.Key.Public().(ed25519.PublicKey)),
 	})
 }
 
-// Beat sends a heartbeat; what says more than that the node is there.
-func (a *Agent) Beat(t testing.TB, what api.HeartbeatRequest) api.HeartbeatResponse {
+// Heartbeat sends a heartbeat; what says more than that the node is there.
+func (a *Agent) Heartbeat(t testing.TB, what api.HeartbeatRequest) api.HeartbeatResponse {
 	t.Helper()
-	res, err := a.Try(t, what)
+	res, err := a.TryHeartbeat(t, what)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return res
 }
 
-// Try is Beat for a process that may be kept out.
-func (a *Agent) Try(t testing.TB, what api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
+// TryHeartbeat is Beat for a process that may be kept out.
+func (a *Agent) TryHeartbeat(t testing.TB, what api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
 	t.Helper()
 	what.CPUCores, what.MemBytes, what.DiskBytes = 8, 32<<30, 512<<30
-	if err := a.Nodes.Hold(a.Context(t.Context())); err != nil {
+	if err := a.Heartbeats.AcquireSession(a.Context(t.Context())); err != nil {
 		return res, err
 	}
-	return a.Nodes.Heartbeat(a.Context(t.Context()), what)
+	return a.Heartbeats.Heartbeat(a.Context(t.Context()), what)
 }
 
 // LoseJournal is the next process of the node, which begins a journal. It is let
 // in once the earlier one was silent for long enough.
 func (a *Agent) LoseJournal(t testing.TB) *Agent {
 	t.Helper()
-	a.Clock.Move(api.OfflineAfter(api.HeartbeatInterval))
-	next := a.As("e2", 1, "r2")
-	next.Beat(t, api.HeartbeatRequest{})
+	a.Clock.Advance(api.OfflineAfter(api.HeartbeatInterval))
+	next := a.WithSession("e2", 1, "r2")
+	next.Heartbeat(t, api.HeartbeatRequest{})
 	return next
 }
 
-// Stop queues a command of the kind that needs least.
-func (a *Agent) Stop(t testing.TB) api.SendCommandResponse {
+// SendStop queues a command of the kind that needs least.
+func (a *Agent) SendStop(t testing.TB) api.SendCommandResponse {
 	t.Helper()
 	return a.Send(t, api.SendCommandRequest{Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`)})
 }
@@ -191,8 +191,8 @@ func (f *Fleet) SigningKeys() seal.Keys {
 	return seal.Keys{signer.ID: signer.Private.Public().(ed25519.PublicKey)}
 }
 
-// Read verifies an envelope as the agent does, and reads what it says.
-func (a *Agent) Read(t testing.TB, tag seal.Tag, e api.Envelope, into any) {
+// OpenEnvelope verifies an envelope as the agent does, and reads what it says.
+func (a *Agent) OpenEnvelope(t testing.TB, tag seal.Tag, e api.Envelope, into any) {
 	t.Helper()
 	if err := seal.Verify(e, tag, a.ID, a.SigningKeys()); err != nil {
 		t.Fatal(err)
@@ -238,8 +238,8 @@ func (a *Agent) Run(t testing.TB, id string, r api.Result) {
 	}
 }
 
-// State is where a command stands.
-func (f *Fleet) State(t testing.TB, id string) api.CommandStatus {
+// CommandStatus is where a command stands.
+func (f *Fleet) CommandStatus(t testing.TB, id string) api.CommandStatus {
 	t.Helper()
 	status, err := f.Commands.Get(t.Context(), api.CommandRequest{ID: id})
 	if err != nil {

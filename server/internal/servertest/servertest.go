@@ -14,18 +14,11 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/access"
-	"github.com/beckon-fleet/beckon/server/internal/app"
-	"github.com/beckon-fleet/beckon/server/internal/command"
-	"github.com/beckon-fleet/beckon/server/internal/event"
-	"github.com/beckon-fleet/beckon/server/internal/file"
-	logs "github.com/beckon-fleet/beckon/server/internal/logs"
-	"github.com/beckon-fleet/beckon/server/internal/node"
-	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
+	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
 // Clock stands still until it is moved.
@@ -41,8 +34,8 @@ func (c *Clock) Now() time.Time {
 	return c.now
 }
 
-// Move moves the clock, back where by is below 0.
-func (c *Clock) Move(by time.Duration) {
+// Advance moves the clock, back where by is below 0.
+func (c *Clock) Advance(by time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.now = c.now.Add(by)
@@ -53,28 +46,21 @@ type Fleet struct {
 	Clock     *Clock
 	Store     *store.Store
 	Authority *pki.Authority
-	Hub       *nudge.Hub
-	Nodes     *node.Service
-	Commands  *command.Service
-	Apps      *app.Service
-	Events    *event.Service
-	Files     *file.Service
-	Logs      *logs.Service
-	Secrets   *secret.Service
-	Access    *access.Service
+	Config    wiring.Config // used to build Services
+	*wiring.Services
 }
 
-// Each runs do with a fleet on an empty database of each kind, beside other
+// EachDB runs do with a fleet on an empty database of each kind, beside other
 // tests.
-func Each(t *testing.T, do func(*testing.T, *Fleet)) {
+func EachDB(t *testing.T, do func(*testing.T, *Fleet)) {
 	t.Helper()
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) { do(t, New(t, url)) })
 }
 
-// EachBubble is Each in a bubble of package synctest: what waits is told from
+// EachDBSynctest is Each in a bubble of package synctest: what waits is told from
 // what is still under way.
-func EachBubble(t *testing.T, do func(*testing.T, *Fleet)) {
+func EachDBSynctest(t *testing.T, do func(*testing.T, *Fleet)) {
 	t.Helper()
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
@@ -103,48 +89,48 @@ func New(t *testing.T, url string) *Fleet {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return wire(clock, st, authority, keys, t.TempDir())
-}
-
-// Restarted is the fleet after a restart of its server: all that was only in
-// memory is gone.
-func (f *Fleet) Restarted() *Fleet {
-	return wire(f.Clock, f.Store, f.Authority, f.Secrets.Keys, f.Files.Dir)
-}
-
-// wire is what wire in package server does.
-func wire(clock *Clock, st *store.Store, authority *pki.Authority, keys *secret.Keys, files string) *Fleet {
-	log := slog.New(slog.DiscardHandler)
-	f := &Fleet{Clock: clock, Store: st, Authority: authority, Hub: nudge.NewHub(), Events: &event.Service{Store: st, Log: log}}
-	f.Nodes = &node.Service{
-		Store: st, Hub: f.Hub, Authority: authority, Clock: clock.Now, Log: log,
-		Pace: api.HeartbeatInterval, Protocol: api.Supported, AgentURL: "https://server:8443",
-	}
-	f.Commands = &command.Service{Store: st, Hub: f.Hub, Signer: authority.Signer, Waiting: f.Nodes.Waiting}
-	f.Secrets = &secret.Service{Store: st, Hub: f.Hub, Keys: keys, Signer: authority.Signer, Clock: clock.Now, Takers: app.Takers}
-	f.Apps = &app.Service{Store: st, Commands: f.Commands, NeedSecrets: f.Secrets.Need, SealSecrets: f.Secrets.ForCommand}
-	f.Apps.Follow()
-	f.Commands.On(api.Diagnostics, func(*store.Tx, command.Command, api.State, *api.Result) error { return nil })
-	f.Files = &file.Service{Store: st, Dir: files, Log: log, Users: app.Users, Serves: app.Serves}
-	f.Logs = &logs.Service{Store: st, Hub: f.Hub, Nodes: f.Nodes, Clock: clock.Now, Log: log, Places: app.Places}
-	f.Access = &access.Service{Store: st, Hub: f.Hub, Signer: authority.Signer, Clock: clock.Now}
-	f.Nodes.Logs = f.Logs.Cursor
-	f.Nodes.Reset = f.Commands.Reset
-	f.Nodes.Forgotten = command.Forgotten
-	f.Nodes.SetBack = func(tx *store.Tx, node string, applied int64) error {
-		return errors.Join(f.Commands.SetBack(tx, node, applied), f.Apps.SetBack(tx, node, applied))
-	}
-	f.Nodes.Wanted = command.Wanted
-	f.Nodes.Active = app.Active
-	f.Nodes.Running = app.Running
-	f.Nodes.Left = func(tx *store.Tx, node, reason string) error {
-		return errors.Join(f.Commands.Left(tx, node, reason), f.Apps.Left(tx, node, reason))
-	}
-	f.Nodes.Start()
-	if err := f.Logs.Start(context.Background()); err != nil {
-		panic(err) // the database was just opened
-	}
+	f := &Fleet{Clock: clock, Store: st, Authority: authority, Config: wiring.Config{
+		Store:               st,
+		Authority:           authority,
+		SecretKeys:          keys,
+		Clock:               clock.Now,
+		Log:                 slog.New(slog.DiscardHandler),
+		FilesDir:            t.TempDir(),
+		AuditCheckpointFile: filepath.Join(t.TempDir(), "checkpoint"),
+		AgentURL:            "https://server:8443",
+		HeartbeatInterval:   api.HeartbeatInterval,
+		Protocol:            api.Supported,
+	}}
+	f.start()
 	return f
+}
+
+// Restarted returns a fleet with the same database, keys and clock, but none of
+// f's in-memory state. f remains usable and can act as a second server.
+func (f *Fleet) Restarted() *Fleet {
+	next := *f
+	next.start()
+	return &next
+}
+
+// Reconfigure applies edit to the configuration and rebuilds the services in
+// place, discarding their in-memory state.
+func (f *Fleet) Reconfigure(edit func(*wiring.Config)) {
+	edit(&f.Config)
+	f.start()
+}
+
+// start builds the services and reloads log leases. It skips the other startup
+// recovery steps so that tests can run them explicitly.
+func (f *Fleet) start() {
+	services, err := wiring.New(f.Config)
+	if err == nil {
+		err = services.Logs.Start(context.Background())
+	}
+	if err != nil {
+		panic(err)
+	}
+	f.Services = services
 }
 
 // WantCode wants what was refused to have been refused with a code.
@@ -155,9 +141,9 @@ func WantCode(t testing.TB, what string, err error, code api.Code) {
 	}
 }
 
-// EventsOf lists the kinds of the events about a command, a deployment, a node
+// EventKinds lists the kinds of the events about a command, a deployment, a node
 // or an app, the oldest first.
-func (f *Fleet) EventsOf(t testing.TB, about string) (kinds []string) {
+func (f *Fleet) EventKinds(t testing.TB, about string) (kinds []string) {
 	t.Helper()
 	err := f.Store.View(t.Context(), func(tx *store.Tx) error {
 		rows, err := tx.Query(`
@@ -186,8 +172,8 @@ func (f *Fleet) Count(t testing.TB, from string, args ...any) (n int) {
 	return n
 }
 
-// Do runs SQL that stands for what no call does, as another server's work.
-func (f *Fleet) Do(t testing.TB, statement string, args ...any) {
+// Exec runs SQL that stands for what no call does, as another server's work.
+func (f *Fleet) Exec(t testing.TB, statement string, args ...any) {
 	t.Helper()
 	err := f.Store.Update(t.Context(), func(tx *store.Tx) error {
 		_, err := tx.Exec(statement, args...)

@@ -1,0 +1,132 @@
+// Package wiring constructs the server's services and connects them to each
+// other. The server and the service tests (package servertest) both use it.
+package wiring
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/access"
+	"github.com/beckon-fleet/beckon/server/internal/app"
+	"github.com/beckon-fleet/beckon/server/internal/audit"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/idempotency"
+	"github.com/beckon-fleet/beckon/server/internal/logs"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/nudge"
+	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/secret"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+	"github.com/beckon-fleet/beckon/server/internal/trace"
+)
+
+// Config holds the resources and settings that the services are built from.
+// Fields are required unless noted.
+type Config struct {
+	Store      *store.Store
+	Authority  *pki.Authority
+	SecretKeys *secret.Keys
+	Clock      func() time.Time
+	Log        *slog.Logger
+	Tracer     *trace.Tracer   // nil disables tracing
+	Stopping   <-chan struct{} // closed at shutdown to end log and event streams; may be nil
+
+	FilesDir            string // existing directory for uploads
+	MaxFileSize         int64  // in bytes; 0 means api.MaxFile
+	AuditCheckpointFile string
+
+	AgentURL          string // server URL shown in join commands
+	HeartbeatInterval time.Duration
+	StreamMaxAge      time.Duration     // maximum age of an agent's event stream; 0 means no limit
+	Protocol          api.ProtocolRange // supported protocol versions
+	AllowSigned       bool              // allow signed mode for every node
+}
+
+// Services holds the services of one server.
+type Services struct {
+	Hub         *nudge.Hub
+	Verifier    *auth.Verifier
+	ReplayCache *auth.Seen
+	Operators   *auth.Operators
+	Events      *event.Service
+	Audit       *audit.Service
+	Idempotency *idempotency.Keeper
+
+	Presence   *node.Service
+	Nodes      *node.Service
+	NodeConfig *node.Service
+	Access     *access.Service
+	Secrets    *secret.Service
+	Files      *file.Service
+	Commands   *command.Service
+	Apps       *app.Service
+	Logs       *logs.Service
+	Heartbeats *node.Service
+	Enroll     *node.Service
+}
+
+// New constructs the services in dependency order. It does no I/O and starts no
+// goroutines.
+func New(cfg Config) (*Services, error) {
+	st, authority, hub := cfg.Store, cfg.Authority, nudge.NewHub(cfg.StreamMaxAge)
+	s := &Services{Hub: hub}
+	s.Verifier = &auth.Verifier{CAs: authority.CAs, Clock: cfg.Clock}
+	s.ReplayCache = &auth.Seen{Started: cfg.Clock().UTC()}
+	s.Operators = &auth.Operators{Store: st}
+	s.Events = &event.Service{Store: st, Stopping: cfg.Stopping, Log: cfg.Log}
+	s.Audit = &audit.Service{Store: st, Signer: authority.Signer, Trust: authority.TrustDocument, File: cfg.AuditCheckpointFile, Log: cfg.Log}
+	s.Idempotency = &idempotency.Keeper{Store: st}
+
+	s.Nodes = &node.Service{
+		Store: st, Hub: hub, Authority: authority, Clock: cfg.Clock, Log: cfg.Log,
+		Pace: cfg.HeartbeatInterval, Protocol: cfg.Protocol, AgentURL: cfg.AgentURL, AllSigned: cfg.AllowSigned,
+	}
+	s.Access = access.New(st, hub, authority, cfg.Clock)
+	s.Secrets = secret.New(st, hub, authority, cfg.SecretKeys, app.Consumers{}, cfg.Clock)
+	s.Files = file.New(st, cfg.FilesDir, cfg.MaxFileSize, app.Consumers{}, cfg.Log)
+
+	appObserver := app.NewCommandObserver(s.Secrets)
+	var err error
+	s.Commands, err = command.New(command.Config{
+		Store: st, Hub: hub, Authority: authority, Nodes: s.Nodes, Tracer: cfg.Tracer,
+		Secrets:   appObserver,
+		Observers: []command.Observer{appObserver, command.DiagnosticsObserver{}},
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.Apps = app.New(st, s.Nodes, s.Commands, s.Secrets)
+	s.Logs = logs.New(st, hub, s.Nodes, cfg.Clock, cfg.Log, cfg.Stopping)
+
+	s.Presence, s.NodeConfig, s.Heartbeats, s.Enroll = s.Nodes, s.Nodes, s.Nodes, s.Nodes
+	s.Nodes.Logs = s.Logs.Cursor
+	s.Nodes.Reset = s.Commands.SessionReplaced
+	s.Nodes.Forgotten = command.JournalReverted
+	s.Nodes.SetBack = func(tx *store.Tx, node string, applied int64) error {
+		return errors.Join(s.Commands.NodeReverted(tx, node, applied), app.NodeReverted(tx, node, applied))
+	}
+	s.Nodes.Wanted = command.MissingResults
+	s.Nodes.Active = app.ActiveDeployments
+	s.Nodes.Running = app.RunningDeployments
+	s.Nodes.Left = func(tx *store.Tx, node, reason string) error {
+		return errors.Join(s.Commands.NodeRemoved(tx, node, reason), app.NodeRemoved(tx, node, reason))
+	}
+	s.Nodes.Start()
+	return s, nil
+}
+
+// Start loads stored state and cleans up work that a previous process left
+// unfinished. Call it once, before serving requests.
+func (s *Services) Start(ctx context.Context) error {
+	if err := s.Files.Start(); err != nil {
+		return fmt.Errorf("prepare upload directory: %w", err)
+	}
+	return errors.Join(s.Logs.Start(ctx), s.Secrets.Start(ctx), s.Audit.Start(ctx))
+}
