@@ -30,8 +30,8 @@ const (
 
 // CheckResult is what Check says of one part of a server.
 type CheckResult struct {
-	Component string      `json:"part"`
-	Status    CheckStatus `json:"verdict"`
+	Component string      `json:"component"`
+	Status    CheckStatus `json:"status"`
 	Detail    string      `json:"detail"` // what was found, and what to do where that is not right
 }
 

@@ -63,7 +63,7 @@ func Agent(ctx context.Context, c Command, o Options) error {
 		if unable != nil {
 			return skip("there is no server for it to call")
 		}
-		ctx, cancel := context.WithTimeout(ctx, o.Patience+silence)
+		ctx, cancel := context.WithTimeout(ctx, o.Timeout+silence)
 		defer cancel()
 		err = r.holds(a, ctx)
 		a.honest()

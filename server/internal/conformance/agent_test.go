@@ -106,10 +106,10 @@ func line(t *testing.T, fault string) string {
 }
 
 // tryAgent returns what came of the rules that are not ok.
-func tryAgent(t *testing.T, line string, o Options) (broken []Finding) {
+func tryAgent(t *testing.T, line string, o Options) (broken []Result) {
 	t.Helper()
 	var output bytes.Buffer
-	o.Patience, o.Tell = patience, func(f Finding) {
+	o.Timeout, o.Report = patience, func(f Result) {
 		if f.Outcome != OK {
 			broken = append(broken, f)
 		}

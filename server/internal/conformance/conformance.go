@@ -33,8 +33,8 @@ const (
 	Skipped Outcome = "skipped"
 )
 
-// Finding is a rule and what came of it.
-type Finding struct {
+// Result is a rule and what came of it.
+type Result struct {
 	Section string  `json:"section"` // of PROTOCOL.md
 	Rule    string  `json:"rule"`
 	Profile Profile `json:"profile"`
@@ -46,8 +46,8 @@ type Finding struct {
 type Options struct {
 	Profile  Profile
 	Sections []string      // of PROTOCOL.md, as 6 or 6.5; empty for all
-	Patience time.Duration // how long what must happen may take
-	Tell     func(Finding) // hears of each rule as soon as something came of it
+	Timeout  time.Duration // how long what must happen may take
+	Report   func(Result)  // hears of each rule as soon as something came of it
 }
 
 // rule is one thing that the other side must do. S is the stage that it is played on.
@@ -103,13 +103,13 @@ func check[S any](ctx context.Context, o Options, rules []rule[S], play func(con
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		f := Finding{Section: r.section, Rule: r.says, Profile: r.profile, Outcome: OK}
+		f := Result{Section: r.section, Rule: r.says, Profile: r.profile, Outcome: OK}
 		if reason, skipped := errors.AsType[skip](err); skipped {
 			f.Outcome, f.Detail = Skipped, string(reason)
 		} else if err != nil {
 			f.Outcome, f.Detail = Failed, strings.Join(strings.Fields(api.Printable(err.Error())), " ")
 		}
-		o.Tell(f)
+		o.Report(f)
 	}
 	return nil
 }

@@ -90,9 +90,9 @@ func TestServerFaults(t *testing.T) {
 	for _, fault := range serverFaults {
 		t.Run(fault.name, func(t *testing.T) {
 			t.Parallel()
-			var failed []Finding
+			var failed []Result
 			err := Server(t.Context(), target(t, fault.before), Options{
-				Profile: Core, Sections: []string{fault.section}, Patience: patience, Tell: func(f Finding) {
+				Profile: Core, Sections: []string{fault.section}, Timeout: patience, Report: func(f Result) {
 					if f.Outcome != OK {
 						failed = append(failed, f)
 					}
@@ -104,7 +104,7 @@ func TestServerFaults(t *testing.T) {
 			if len(failed) != 1 || !strings.HasPrefix(failed[0].Rule, fault.rule) || !strings.Contains(failed[0].Detail, "expected ") || !strings.Contains(failed[0].Detail, ", got ") {
 				t.Errorf("want the rule %q broken, got %+v", fault.rule, failed)
 			}
-			if slices.ContainsFunc(failed, func(f Finding) bool { return strings.Contains(f.Detail, "\n") }) {
+			if slices.ContainsFunc(failed, func(f Result) bool { return strings.Contains(f.Detail, "\n") }) {
 				t.Errorf("more than a line: %+v", failed)
 			}
 		})

@@ -29,13 +29,13 @@ const leftovers = 30 * time.Second
 // there is named conformance-…, and removed when the rule has ended, also where ctx
 // ends first. The error is ctx's, or says what could not be tried or removed.
 func Server(ctx context.Context, t Target, o Options) error {
-	s := &site{Target: t, name: "conformance-" + strings.ToLower(rand.Text()[:6]), patience: o.Patience}
+	s := &site{Target: t, name: "conformance-" + strings.ToLower(rand.Text()[:6]), patience: o.Timeout}
 	if _, err := s.token(ctx, api.CreateJoinTokenRequest{}); err != nil { // without which nothing can be tried
 		return err
 	}
 	left := s.clear(context.WithoutCancel(ctx))
 	err := check(ctx, o, serverRules, func(ctx context.Context, r rule[*site]) error {
-		trying, cancel := context.WithTimeout(ctx, o.Patience+silence)
+		trying, cancel := context.WithTimeout(ctx, o.Timeout+silence)
 		defer cancel()
 		err := r.holds(s, trying)
 		left = errors.Join(left, s.clear(context.WithoutCancel(ctx)))

@@ -56,7 +56,7 @@ func listen(t *testing.T) net.Listener {
 func TestServer(t *testing.T) {
 	t.Parallel()
 	to, rules := target(t, nil), 0
-	err := Server(t.Context(), to, Options{Profile: Full, Patience: patience, Tell: func(f Finding) {
+	err := Server(t.Context(), to, Options{Profile: Full, Timeout: patience, Report: func(f Result) {
 		rules++
 		if f.Outcome != OK {
 			t.Errorf("%s %s: %s: %s", f.Section, f.Rule, f.Outcome, f.Detail)
@@ -94,7 +94,7 @@ func TestServerInterrupted(t *testing.T) {
 			next.ServeHTTP(w, r)
 		})
 	})
-	err := Server(ctx, to, Options{Profile: Core, Sections: []string{"6.4"}, Patience: patience, Tell: func(f Finding) {
+	err := Server(ctx, to, Options{Profile: Core, Sections: []string{"6.4"}, Timeout: patience, Report: func(f Result) {
 		t.Errorf("nothing can be said of %s %s: %s", f.Section, f.Rule, f.Outcome)
 	}})
 	if !errors.Is(err, context.Canceled) {

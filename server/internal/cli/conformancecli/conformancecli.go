@@ -89,9 +89,9 @@ func checkAgent(c *urfave.Context) error {
 
 // report is the JSON output of a run.
 type report struct {
-	Profile  conformance.Profile   `json:"profile"`
-	Conforms bool                  `json:"conforms"` // no check failed
-	Rules    []conformance.Finding `json:"rules"`
+	Profile  conformance.Profile  `json:"profile"`
+	Conforms bool                 `json:"conforms"` // no check failed
+	Rules    []conformance.Result `json:"rules"`
 }
 
 // runChecks calls run and prints each result as it arrives, then a summary. It
@@ -106,8 +106,8 @@ func runChecks(c *urfave.Context, subject string, run func(conformance.Options) 
 	err := run(conformance.Options{
 		Profile:  r.Profile,
 		Sections: sections,
-		Patience: c.Duration("timeout"),
-		Tell: func(f conformance.Finding) {
+		Timeout:  c.Duration("timeout"),
+		Report: func(f conformance.Result) {
 			r.Rules = append(r.Rules, f)
 			counts[f.Outcome]++
 			if !cmdline.JSON(c) {
@@ -135,7 +135,7 @@ func runChecks(c *urfave.Context, subject string, run func(conformance.Options) 
 	return err
 }
 
-func printResult(w io.Writer, f conformance.Finding) {
+func printResult(w io.Writer, f conformance.Result) {
 	outcome := string(f.Outcome)
 	if f.Outcome == conformance.Failed {
 		outcome = "FAILED"
