@@ -18,15 +18,13 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
-	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
 // What the benchmarks of a run share.
 var (
 	figures table
-	shipped build.Programs
+	shipped build.Binaries
 	limits  sync.Once // built into the folder of the shipped ones
-	ports   proc.Ports
 )
 
 func TestMain(m *testing.M) {

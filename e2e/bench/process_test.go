@@ -37,7 +37,7 @@ func start(b *testing.B, pinned bool, name string, env []string, args ...string)
 		line = append(line, "taskset", "-c", cpu)
 	}
 	line = append(append(line, program(b, name)), args...)
-	p, err := proc.Start(proc.Spec{Name: name, Logs: b.TempDir(), Path: "/bin/sh", Args: line, Env: proc.Environ(env...)})
+	p, err := proc.Start(proc.Spec{Name: name, LogDir: b.TempDir(), Path: "/bin/sh", Args: line, Env: proc.Environ(env...)})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -51,14 +51,14 @@ func start(b *testing.B, pinned bool, name string, env []string, args ...string)
 func (p process) says(b *testing.B, line *regexp.Regexp) (named string) {
 	b.Helper()
 	wait.For(b, "a line of output", func() error {
-		if m := line.FindStringSubmatch(p.Out()); m != nil {
+		if m := line.FindStringSubmatch(p.Stdout()); m != nil {
 			named = m[1]
 			return nil
 		}
-		if !p.Runs() {
-			b.Fatalf("it has ended: %s", p.Err())
+		if !p.Running() {
+			b.Fatalf("it has ended: %s", p.Stderr())
 		}
-		return fmt.Errorf("it has written %q", p.Out())
+		return fmt.Errorf("it has written %q", p.Stdout())
 	})
 	return named
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -44,7 +45,7 @@ var tokenLine = regexp.MustCompile(`(?m)^operator token: (\S+)$`)
 // startServer starts a server that is at its first start.
 func startServer(b *testing.B, env ...string) *server {
 	b.Helper()
-	agents, operators := ports.Free(b), ports.Free(b)
+	agents, operators := proc.FreeAddr(b), proc.FreeAddr(b)
 	s := &server{data: filepath.Join(b.TempDir(), "data"), agents: "https://" + agents}
 	s.args = []string{"server", "--data", s.data, "--agent-listen", agents, "--operator-listen", operators}
 	s.process = start(b, true, "beckon", env, s.args...)

@@ -306,7 +306,7 @@ func TestSecondInterrupt(t *testing.T) {
 		}), []string{"sample", "node", "list"}, os.Stdout, os.Stderr)
 	}
 	p, err := proc.Start(proc.Spec{
-		Name: "sample", Logs: t.TempDir(), Path: os.Args[0], Args: []string{"-test.run", "^TestSecondInterrupt$"}, Env: proc.Environ("SAMPLE_HANGS=1"),
+		Name: "sample", LogDir: t.TempDir(), Path: os.Args[0], Args: []string{"-test.run", "^TestSecondInterrupt$"}, Env: proc.Environ("SAMPLE_HANGS=1"),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -315,8 +315,8 @@ func TestSecondInterrupt(t *testing.T) {
 	says := func(word string) {
 		t.Helper()
 		wait.For(t, word, func() error {
-			if !strings.Contains(p.Out(), word) {
-				return fmt.Errorf("it says %q, %q", p.Out(), p.Err())
+			if !strings.Contains(p.Stdout(), word) {
+				return fmt.Errorf("it says %q, %q", p.Stdout(), p.Stderr())
 			}
 			return nil
 		})
@@ -327,12 +327,12 @@ func TestSecondInterrupt(t *testing.T) {
 	}
 	says("told")
 	wait.For(t, "its end", func() error {
-		if !p.Runs() {
+		if !p.Running() {
 			return nil
 		}
 		return cmp.Or(p.Signal(syscall.SIGTERM), errors.New("it runs")) // it may not have noticed yet that it was told
 	})
-	if code, err := p.Exit(wait.Long); code != 128+int(syscall.SIGTERM) || err != nil {
+	if code, err := p.Wait(wait.Timeout); code != 128+int(syscall.SIGTERM) || err != nil {
 		t.Errorf("it ended with %d, %v", code, err)
 	}
 }

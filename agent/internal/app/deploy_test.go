@@ -11,6 +11,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
 func TestDeploy(t *testing.T) {
@@ -169,7 +170,7 @@ func TestDeployFixedPublish(t *testing.T) { onBoth(t, testDeployFixedPublish) }
 func testDeployFixedPublish(t *testing.T, b bench) {
 	t.Run("success, then failures that roll back", func(t *testing.T) {
 		n := b.node(t)
-		at := ports.Free(t)
+		at := proc.FreeAddr(t)
 		server := func(text string) api.DeployPayload {
 			p := n.server(text)
 			p.Publish, p.Restart = at, api.RestartOnFailure
@@ -202,7 +203,7 @@ func testDeployFixedPublish(t *testing.T, b bench) {
 	t.Run("an app that was stopped stays so", func(t *testing.T) {
 		n := b.node(t)
 		good := n.server("good")
-		good.Publish = ports.Free(t)
+		good.Publish = proc.FreeAddr(t)
 		n.deploy(good)
 		n.stop()
 		n.refuse(n.next("exit", "1"), "revision 2 of web failed")
@@ -269,7 +270,7 @@ func TestDeployAgainContainers(t *testing.T) {
 	t.Run("after a crash between create and start", func(t *testing.T) {
 		n := b.node(t)
 		p := n.server("one")
-		id := n.byHand(p, map[string]string{"beckon.publish": ports.Free(t)})
+		id := n.byHand(p, map[string]string{"beckon.publish": proc.FreeAddr(t)})
 		i := n.deploy(p)
 		if i.ID != id {
 			t.Errorf("%s was made instead of %s", i.ID, id)
@@ -291,14 +292,14 @@ func TestDeployAgainContainers(t *testing.T) {
 	t.Run("removes what crashes left", func(t *testing.T) {
 		n := b.node(t)
 		left, p := n.server("left"), n.server("new")
-		n.byHand(left, map[string]string{"beckon.publish": ports.Free(t)})
+		n.byHand(left, map[string]string{"beckon.publish": proc.FreeAddr(t)})
 		n.deploy(p)
 		n.only(p)
 	})
 
 	t.Run("a crash of the agent between stop and start", func(t *testing.T) {
 		n := b.node(t)
-		at := ports.Free(t)
+		at := proc.FreeAddr(t)
 		good := n.server("good")
 		good.Publish = at
 		n.deploy(good)

@@ -20,12 +20,10 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
 // What the tests share.
 var (
-	ports   proc.Ports
 	program dockertest.Program
 )
 

@@ -122,7 +122,7 @@ func driver(dir string) *process.Driver {
 		panic(err)
 	}
 	return process.New(process.Config{
-		Dir: dir, Supervisor: []string{"env", "GORACE=" + proc.Race, self, "supervise"}, Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Dir: dir, Supervisor: []string{"env", "GORACE=" + proc.RaceOptions, self, "supervise"}, Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 }
 

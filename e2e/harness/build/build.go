@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// Programs are the built programs. The zero value builds at the first use.
-type Programs struct {
+// Binaries are the built programs. The zero value builds at the first use.
+type Binaries struct {
 	once sync.Once
 	path string
 	err  error
@@ -21,8 +21,11 @@ type Programs struct {
 // Dir is a folder with the programs beckon and beckon-agent, as they are shipped, but
 // that they die at the point of a command's life that is in the file that BECKON_FAULT
 // names.
-func (p *Programs) Dir(t testing.TB) string {
+func (p *Binaries) Dir(t testing.TB) string {
 	t.Helper()
+	if dir := os.Getenv("BECKON_TEST_BIN"); dir != "" {
+		return dir
+	}
 	p.once.Do(func() {
 		if p.path, p.err = os.MkdirTemp("", "beckon-programs-"); p.err == nil {
 			p.err = compile(p.path)
@@ -35,7 +38,7 @@ func (p *Programs) Dir(t testing.TB) string {
 }
 
 // Remove removes what was built.
-func (p *Programs) Remove() error {
+func (p *Binaries) Remove() error {
 	if err := os.RemoveAll(p.path); err != nil {
 		return fmt.Errorf("remove programs: %w", err)
 	}
@@ -49,10 +52,10 @@ func compile(to string) error {
 	}
 	args := []string{"build", "-tags=faults", "-o", to}
 	env := append(os.Environ(), "CGO_ENABLED=0")
-	if raced {
+	if Race {
 		args, env = append(args, "-race"), os.Environ()
 	}
-	cmd := exec.Command("go", append(args, "./server/cmd/beckon", "./server/cmd/beckon-conformance", "./agent/cmd/beckon-agent")...)
+	cmd := exec.Command("go", append(args, "./server/cmd/...", "./agent/cmd/...")...)
 	cmd.Dir, cmd.Env = root, env
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)

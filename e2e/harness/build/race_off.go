@@ -2,5 +2,5 @@
 
 package build
 
-// raced says that the test runs without the race detector.
-const raced = false
+// Race says that the test runs without the race detector.
+const Race = false

@@ -2,6 +2,6 @@
 
 package build
 
-// raced says that the test runs with the race detector: then so do the
+// Race says that the test runs with the race detector: then so do the
 // programs, and the compiler's cache serves both.
-const raced = true
+const Race = true

@@ -72,8 +72,8 @@ func newPeer(url string, config *tls.Config, wrap func(http.RoundTripper) http.R
 	return &Peer{client: client.New(url, way, header), transport: transport}
 }
 
-// Ask makes one call of an agent.
-func Ask[Req, Res any](ctx context.Context, p *Peer, e api.Endpoint[Req, Res], req Req) (Res, error) {
+// PeerCall makes one call of an agent.
+func PeerCall[Req, Res any](ctx context.Context, p *Peer, e api.Endpoint[Req, Res], req Req) (Res, error) {
 	return client.Call(ctx, p.client, e, req)
 }
 

@@ -14,23 +14,23 @@ import (
 
 // Rules are what a gate does to what passes. The zero value lets all of it pass.
 type Rules struct {
-	User  string        // the USER:PASSWORD that it wants; "" for nobody's
-	NTLM  bool          // it wants that, and no password
-	Opens bool          // it leads to Opened, and not to Out
-	Life  time.Duration // after which a connection is cut, whatever it does
-	Idle  time.Duration // without a byte either way, after which it is cut
-	// Dark lets so many bytes more come back, and then none either way, and nobody is
+	Credentials string        // the USER:PASSWORD that it wants; "" for nobody's
+	NTLM        bool          // it wants that, and no password
+	Intercept   bool          // it leads to Opened, and not to Out
+	MaxAge      time.Duration // after which a connection is cut, whatever it does
+	IdleTimeout time.Duration // without a byte either way, after which it is cut
+	// BlackholeAfter lets so many bytes more come back, and then none either way, and nobody is
 	// told; below zero CONNECT itself is never answered. 0 lets all through.
-	Dark int
-	Shut bool // nobody is let through, which is said
+	BlackholeAfter int
+	Deny           bool // nobody is let through, which is said
 }
 
-// Way is one that dials.
-type Way func(ctx context.Context, network, address string) (net.Conn, error)
+// DialFunc is one that dials.
+type DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Gate is such a proxy. It is an http.Handler, for any listener.
-type Gate struct {
-	Out, Opened Way // to what is outside, and to who opens TLS before that
+// Proxy is such a proxy. It is an http.Handler, for any listener.
+type Proxy struct {
+	Dial, DialInterceptor DialFunc // to what is outside, and to who opens TLS before that
 
 	mu      sync.Mutex
 	rules   Rules
@@ -38,15 +38,15 @@ type Gate struct {
 	passing map[*passage]struct{}
 }
 
-// Set has other rules hold for what comes from now on.
-func (g *Gate) Set(r Rules) {
+// SetRules has other rules hold for what comes from now on.
+func (g *Proxy) SetRules(r Rules) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.rules = r
 }
 
-// Cut ends all that passes.
-func (g *Gate) Cut() {
+// CloseTunnels ends all that passes.
+func (g *Proxy) CloseTunnels() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for p := range g.passing {
@@ -54,9 +54,9 @@ func (g *Gate) Cut() {
 	}
 }
 
-// Darken has nothing more come through of what passes now, as after a sleep or a NAT
+// BlackholeTunnels has nothing more come through of what passes now, as after a sleep or a NAT
 // that forgot it.
-func (g *Gate) Darken() {
+func (g *Proxy) BlackholeTunnels() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for p := range g.passing {
@@ -64,8 +64,8 @@ func (g *Gate) Darken() {
 	}
 }
 
-// Asked is how often somebody wanted to get out in a time.
-func (g *Gate) Asked(from time.Time, within time.Duration) (n int) {
+// Requests is how often somebody wanted to get out in a time.
+func (g *Proxy) Requests(from time.Time, within time.Duration) (n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, at := range g.asked {
@@ -76,7 +76,7 @@ func (g *Gate) Asked(from time.Time, within time.Duration) (n int) {
 	return n
 }
 
-func (g *Gate) ask() Rules {
+func (g *Proxy) ask() Rules {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.asked = append(g.asked, time.Now())
@@ -84,27 +84,27 @@ func (g *Gate) ask() Rules {
 }
 
 // ServeHTTP takes CONNECT.
-func (g *Gate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (g *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rules := g.ask()
 	switch {
-	case r.Method != http.MethodConnect || rules.Shut:
+	case r.Method != http.MethodConnect || rules.Deny:
 		page(w, http.StatusForbidden, "This address is not allowed here.")
 		return
 	case rules.NTLM:
 		w.Header().Set("Proxy-Authenticate", "NTLM")
 		page(w, http.StatusProxyAuthRequired, "Who are you?")
 		return
-	case rules.User != "" && r.Header.Get("Proxy-Authorization") != "Basic "+base64.StdEncoding.EncodeToString([]byte(rules.User)):
+	case rules.Credentials != "" && r.Header.Get("Proxy-Authorization") != "Basic "+base64.StdEncoding.EncodeToString([]byte(rules.Credentials)):
 		w.Header().Set("Proxy-Authenticate", `Basic realm="gate"`)
 		page(w, http.StatusProxyAuthRequired, "Who are you?")
 		return
-	case rules.Dark < 0:
+	case rules.BlackholeAfter < 0:
 		<-r.Context().Done() // until the caller gives up
 		return
 	}
-	out := g.Out
-	if rules.Opens {
-		out = g.Opened
+	out := g.Dial
+	if rules.Intercept {
+		out = g.DialInterceptor
 	}
 	far, err := out(r.Context(), "tcp", r.Host)
 	if err != nil {
@@ -116,7 +116,7 @@ func (g *Gate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		far.Close()
 		return
 	}
-	p := &passage{near: near, far: far, rules: rules, ended: make(chan struct{}), left: rules.Dark, dark: make(chan struct{})}
+	p := &passage{near: near, far: far, rules: rules, ended: make(chan struct{}), left: rules.BlackholeAfter, dark: make(chan struct{})}
 	g.pass(p)
 }
 
@@ -126,7 +126,7 @@ func page(w http.ResponseWriter, status int, text string) {
 	io.WriteString(w, "<html><h1>"+text+"</h1></html>")
 }
 
-func (g *Gate) pass(p *passage) {
+func (g *Proxy) pass(p *passage) {
 	g.mu.Lock()
 	if g.passing == nil {
 		g.passing = map[*passage]struct{}{}
@@ -163,17 +163,17 @@ func (p *passage) darken() { p.blind.Do(func() { close(p.dark) }) }
 
 // run copies both ways until one side is done, or the gate has had enough.
 func (p *passage) run() {
-	if p.rules.Life > 0 {
-		defer time.AfterFunc(p.rules.Life, p.end).Stop()
+	if p.rules.MaxAge > 0 {
+		defer time.AfterFunc(p.rules.MaxAge, p.end).Stop()
 	}
 	var idle *time.Timer
-	if p.rules.Idle > 0 {
-		idle = time.AfterFunc(p.rules.Idle, p.end)
+	if p.rules.IdleTimeout > 0 {
+		idle = time.AfterFunc(p.rules.IdleTimeout, p.end)
 		defer idle.Stop()
 	}
 	moved := func() {
 		if idle != nil {
-			idle.Reset(p.rules.Idle)
+			idle.Reset(p.rules.IdleTimeout)
 		}
 	}
 	var both sync.WaitGroup
@@ -184,7 +184,7 @@ func (p *passage) run() {
 
 // allow is how many of the next bytes may come back.
 func (p *passage) allow(n int) int {
-	if p.rules.Dark == 0 {
+	if p.rules.BlackholeAfter == 0 {
 		return n
 	}
 	n = min(n, p.left)

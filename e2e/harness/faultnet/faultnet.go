@@ -13,12 +13,12 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
-// Answer answers a request instead of the server, to which next leads.
-type Answer func(w http.ResponseWriter, r *http.Request, next http.RoundTripper)
+// Handler answers a request instead of the server, to which next leads.
+type Handler func(w http.ResponseWriter, r *http.Request, next http.RoundTripper)
 
-// Way is an agent's way to its server. What is broken on it is answered by a
+// Injector is an agent's way to its server. What is broken on it is answered by a
 // real HTTP server in memory, so that it is wrong on the wire.
-type Way struct {
+type Injector struct {
 	calls     *http.ServeMux // knows the calls of agents by their patterns
 	far       *http.Server
 	transport *http.Transport
@@ -26,17 +26,17 @@ type Way struct {
 
 	mu     sync.Mutex
 	closed bool
-	broken map[string]Answer // by pattern
+	broken map[string]Handler // by pattern
 	seen   map[string][]time.Time
 	nexts  []http.RoundTripper
 }
 
 // New returns a way on which nothing is broken. Close ends it.
-func New() *Way {
+func New() *Injector {
 	n := memnet.New()
-	w := &Way{
+	w := &Injector{
 		calls: http.NewServeMux(), transport: &http.Transport{DialContext: n.Dial},
-		broken: map[string]Answer{}, seen: map[string][]time.Time{},
+		broken: map[string]Handler{}, seen: map[string][]time.Time{},
 	}
 	for _, c := range api.AgentEndpoints {
 		w.calls.Handle(pattern(c), http.NotFoundHandler())
@@ -47,7 +47,7 @@ func New() *Way {
 }
 
 // Close ends the answers that are under way.
-func (w *Way) Close() {
+func (w *Injector) Close() {
 	w.far.Close()
 	w.mu.Lock()
 	w.closed = true
@@ -61,29 +61,29 @@ func pattern(c api.AnyEndpoint) string {
 	return d.Method + " " + d.Path
 }
 
-// Break has a call answered otherwise, from now on; nil mends it.
-func (w *Way) Break(c api.AnyEndpoint, a Answer) {
+// Inject has a call answered otherwise, from now on; nil mends it.
+func (w *Injector) Inject(c api.AnyEndpoint, a Handler) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.broken[pattern(c)] = a
 }
 
-// BreakAll has every call answered otherwise.
-func (w *Way) BreakAll(a Answer) {
+// InjectAll has every call answered otherwise.
+func (w *Injector) InjectAll(a Handler) {
 	for _, c := range api.AgentEndpoints {
-		w.Break(c, a)
+		w.Inject(c, a)
 	}
 }
 
-// Mend takes all of it back.
-func (w *Way) Mend() {
+// Reset takes all of it back.
+func (w *Injector) Reset() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	clear(w.broken)
 }
 
-// Asked is how often a call was made since a moment.
-func (w *Way) Asked(c api.AnyEndpoint, since time.Time) (n int) {
+// Requests is how often a call was made since a moment.
+func (w *Injector) Requests(c api.AnyEndpoint, since time.Time) (n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, at := range w.seen[pattern(c)] {
@@ -95,7 +95,7 @@ func (w *Way) Asked(c api.AnyEndpoint, since time.Time) (n int) {
 }
 
 // Wrap fits agent.Config.
-func (w *Way) Wrap(next http.RoundTripper) http.RoundTripper {
+func (w *Injector) Wrap(next http.RoundTripper) http.RoundTripper {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.nexts = append(w.nexts, next)
@@ -104,7 +104,7 @@ func (w *Way) Wrap(next http.RoundTripper) http.RoundTripper {
 
 // traveller is one transport of an agent's, number which among those of a way.
 type traveller struct {
-	way   *Way
+	way   *Injector
 	next  http.RoundTripper
 	which string
 }
@@ -122,7 +122,7 @@ func (t traveller) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.way.transport.RoundTrip(far)
 }
 
-func (w *Way) note(r *http.Request) Answer {
+func (w *Injector) note(r *http.Request) Handler {
 	_, call := w.calls.Handler(r)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -130,7 +130,7 @@ func (w *Way) note(r *http.Request) Answer {
 	return w.broken[call]
 }
 
-func (w *Way) answer(out http.ResponseWriter, r *http.Request) {
+func (w *Injector) answer(out http.ResponseWriter, r *http.Request) {
 	a, next := w.begin(r)
 	if a == nil {
 		panic(http.ErrAbortHandler) // closed or mended meanwhile
@@ -144,7 +144,7 @@ func (w *Way) answer(out http.ResponseWriter, r *http.Request) {
 
 // begin returns the answer to a request, which is then under way, and the way
 // that it came by.
-func (w *Way) begin(r *http.Request) (Answer, http.RoundTripper) {
+func (w *Injector) begin(r *http.Request) (Handler, http.RoundTripper) {
 	_, call := w.calls.Handler(r)
 	which, err := strconv.Atoi(r.Header.Get(whichHeader))
 	w.mu.Lock()

@@ -8,11 +8,11 @@ import (
 
 // What proxies that open TLS do to every call.
 
-// Whole passes an answer on when all of it has come, as who looks for viruses does.
-var Whole = Changed(func(body []byte) []byte { return body })
+// BufferResponse passes an answer on when all of it has come, as who looks for viruses does.
+var BufferResponse = RewriteBody(func(body []byte) []byte { return body })
 
-// HoldLast passes each piece of an answer on when the next one has come.
-func HoldLast(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
+// DelayLastChunk passes each piece of an answer on when the next one has come.
+func DelayLastChunk(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	out := &lagging{to: flushing{w}}
 	relay(r, next, func(answer *http.Response) { head(w, answer) }, out)
 	out.to.Write(out.held) // a client that has gone needs none
@@ -29,8 +29,8 @@ func (l *lagging) Write(p []byte) (int, error) {
 	return len(p), err
 }
 
-// Pack packs every answer, whether the client can read that or not.
-func Pack(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
+// ForceGzip packs every answer, whether the client can read that or not.
+func ForceGzip(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	packed := gzip.NewWriter(flushing{w})
 	relay(r, next, func(answer *http.Response) {
 		answer.Header.Del("Content-Length")
@@ -50,20 +50,20 @@ func (p packing) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Unpack has nobody ask for an answer that is packed.
-func Unpack(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
+// StripAcceptEncoding has nobody ask for an answer that is packed.
+func StripAcceptEncoding(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	r.Header.Del("Accept-Encoding")
 	relay(r, next, func(answer *http.Response) { head(w, answer) }, flushing{w})
 }
 
-// Polite has a page of its own for whatever fails, and calls that a success.
-func Polite(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
+// MaskErrors has a page of its own for whatever fails, and calls that a success.
+func MaskErrors(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	answer, err := next.RoundTrip(r)
 	if err != nil || answer.StatusCode >= 500 {
 		if err == nil {
 			answer.Body.Close()
 		}
-		Page(http.StatusOK, "text/html", "<h1>Sorry, this site has a problem.</h1>")(w, r, next)
+		Respond(http.StatusOK, "text/html", "<h1>Sorry, this site has a problem.</h1>")(w, r, next)
 		return
 	}
 	defer answer.Body.Close()
@@ -73,8 +73,8 @@ func Polite(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	}
 }
 
-// Small hangs up on requests with more than most bytes.
-func Small(most int64) Answer {
+// LimitRequestSize hangs up on requests with more than most bytes.
+func LimitRequestSize(most int64) Handler {
 	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 		if r.ContentLength > most {
 			panic(http.ErrAbortHandler)

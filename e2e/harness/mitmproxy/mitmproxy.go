@@ -27,13 +27,13 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
-// Name is whose certificate the proxy shows.
-const Name = "Example Corp inspection"
+// Issuer is whose certificate the proxy shows.
+const Issuer = "Example Corp inspection"
 
-// Opener is such a proxy, in the place of the server.
-type Opener struct {
-	CA  string        // the file of its CA, PEM
-	Way *faultnet.Way // from there to the server, on which calls can be answered otherwise
+// Proxy is such a proxy, in the place of the server.
+type Proxy struct {
+	CA     string             // the file of its CA, PEM
+	Faults *faultnet.Injector // from there to the server, on which calls can be answered otherwise
 
 	server *http.Server
 	next   http.RoundTripper
@@ -45,14 +45,14 @@ type Opener struct {
 // New has a proxy take the connections that come in by l, and dial the server for
 // them. It speaks TLS 1.2 to its clients, as old ones do; as may make it older still.
 // It ends with the test.
-func New(t testing.TB, l net.Listener, dial func(ctx context.Context, network, address string) (net.Conn, error), as ...func(*http.Server)) *Opener {
+func New(t testing.TB, l net.Listener, dial func(ctx context.Context, network, address string) (net.Conn, error), as ...func(*http.Server)) *Proxy {
 	t.Helper()
 	certificate, ca := issue(t)
-	o := &Opener{CA: filepath.Join(t.TempDir(), "proxy-ca.pem"), Way: faultnet.New()}
+	o := &Proxy{CA: filepath.Join(t.TempDir(), "proxy-ca.pem"), Faults: faultnet.New()}
 	transport := &http.Transport{
 		DialContext: dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: true, DisableCompression: true,
 	}
-	o.next = o.Way.Wrap(transport)
+	o.next = o.Faults.Wrap(transport)
 	if err := os.WriteFile(o.CA, ca, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -79,28 +79,28 @@ func New(t testing.TB, l net.Listener, dial func(ctx context.Context, network, a
 	t.Cleanup(func() {
 		o.server.Close()
 		<-ended
-		o.Way.Close()
+		o.Faults.Close()
 		transport.CloseIdleConnections()
 	})
 	return o
 }
 
-// Heard is all that has passed so far, in both directions.
-func (o *Opener) Heard() string {
+// Traffic is all that has passed so far, in both directions.
+func (o *Proxy) Traffic() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.heard.String()
 }
 
 // Write writes down what passes.
-func (o *Opener) Write(p []byte) (int, error) {
+func (o *Proxy) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.heard.Write(p)
 }
 
 // RoundTrip hands a request on.
-func (o *Opener) RoundTrip(r *http.Request) (*http.Response, error) {
+func (o *Proxy) RoundTrip(r *http.Request) (*http.Response, error) {
 	asked, err := httputil.DumpRequest(r, true)
 	if err != nil {
 		return nil, err
@@ -130,7 +130,7 @@ func issue(t testing.TB) (certificate tls.Certificate, ca []byte) {
 		t.Fatal(err)
 	}
 	root := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: Name}, IsCA: true, BasicConstraintsValid: true,
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: Issuer}, IsCA: true, BasicConstraintsValid: true,
 		NotBefore: time.Now().AddDate(-1, 0, 0), NotAfter: time.Now().AddDate(1, 0, 0), KeyUsage: x509.KeyUsageCertSign,
 	}
 	leaf := &x509.Certificate{

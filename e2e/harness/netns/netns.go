@@ -19,53 +19,53 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// Campus is such a network.
-type Campus struct {
-	Gate    string // the address of this side that machines inside reach, for proxies
-	Outside string // an address of this side that they do not, for what is behind these
-	Inside  string // the address of all machines inside
+// Namespace is such a network.
+type Namespace struct {
+	GatewayIP  string // the address of this side that machines inside reach, for proxies
+	ExternalIP string // an address of this side that they do not, for what is behind these
+	InternalIP string // the address of all machines inside
 
 	space string // the namespace
 }
 
 // New makes a campus. It needs root, and network namespaces.
-func New(t testing.TB) *Campus {
+func New(t testing.TB) *Namespace {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		testenv.Missing(t, "this test needs network namespaces: run it as root")
 	}
-	holder, err := proc.Start(proc.Spec{Name: "campus", Logs: t.TempDir(), Path: "unshare", Args: []string{"--net", "sleep", "infinity"}, Env: proc.Environ()})
+	holder, err := proc.Start(proc.Spec{Name: "campus", LogDir: t.TempDir(), Path: "unshare", Args: []string{"--net", "sleep", "infinity"}, Env: proc.Environ()})
 	if err != nil {
 		testenv.Missing(t, "this test needs unshare and ip: install util-linux and iproute2: "+err.Error())
 	}
 	t.Cleanup(holder.Kill)
-	c := &Campus{space: fmt.Sprintf("/proc/%d/ns/net", holder.ID())}
+	c := &Namespace{space: fmt.Sprintf("/proc/%d/ns/net", holder.PID())}
 	ours, err := os.Readlink("/proc/self/ns/net")
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = wait.Until(wait.Long, func() error {
+	err = wait.Until(wait.Timeout, func() error {
 		theirs, err := os.Readlink(c.space)
-		if err == nil && theirs == ours && holder.Runs() {
+		if err == nil && theirs == ours && holder.Running() {
 			err = errors.New("it is not there yet")
 		}
 		return err
 	})
-	if !holder.Runs() || err != nil {
-		testenv.Missing(t, "this test needs network namespaces, and they are not allowed here: "+holder.Err())
+	if !holder.Running() || err != nil {
+		testenv.Missing(t, "this test needs network namespaces, and they are not allowed here: "+holder.Stderr())
 	}
-	if err := c.lay(holder.ID()); err != nil {
+	if err := c.lay(holder.PID()); err != nil {
 		testenv.Missing(t, "this test needs network namespaces, and one could not be connected: "+err.Error())
 	}
 	return c
 }
 
 // lay lays the cable. Networks for benchmarks (RFC 2544) are nobody's own.
-func (c *Campus) lay(holder int) error {
+func (c *Namespace) lay(holder int) error {
 	for taken := true; taken; {
 		base := net.IPv4(198, 18+byte(rand.N(2)), byte(rand.N(256)), byte(16*rand.N(16)))
-		c.Gate, c.Inside, c.Outside = host(base, 1), host(base, 2), host(base, 9)
-		free, err := net.Listen("tcp", c.Gate+":0")
+		c.GatewayIP, c.InternalIP, c.ExternalIP = host(base, 1), host(base, 2), host(base, 9)
+		free, err := net.Listen("tcp", c.GatewayIP+":0")
 		if taken = err == nil; taken {
 			free.Close()
 		}
@@ -73,10 +73,10 @@ func (c *Campus) lay(holder int) error {
 	cable := "bkn" + strings.ToLower(crand.Text()[:8])
 	for _, step := range []string{
 		"ip link add " + cable + " type veth peer name cable netns " + strconv.Itoa(holder),
-		"ip address add " + c.Gate + "/29 dev " + cable,
-		"ip address add " + c.Outside + "/32 dev " + cable,
+		"ip address add " + c.GatewayIP + "/29 dev " + cable,
+		"ip address add " + c.ExternalIP + "/32 dev " + cable,
 		"ip link set " + cable + " up",
-		"nsenter --net=" + c.space + " ip address add " + c.Inside + "/29 dev cable",
+		"nsenter --net=" + c.space + " ip address add " + c.InternalIP + "/29 dev cable",
 		"nsenter --net=" + c.space + " ip link set cable up",
 		"nsenter --net=" + c.space + " ip link set lo up",
 	} {
@@ -94,7 +94,7 @@ func host(base net.IP, n byte) string {
 }
 
 // Enter has a program run inside.
-func (c *Campus) Enter(s proc.Spec) proc.Spec {
+func (c *Namespace) Enter(s proc.Spec) proc.Spec {
 	s.Args = append([]string{"--net=" + c.space, "--", s.Path}, s.Args...)
 	s.Path = "nsenter"
 	return s

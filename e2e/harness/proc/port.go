@@ -7,13 +7,8 @@ import (
 	"testing"
 )
 
-// Ports gives out addresses of 127.0.0.1 that nobody listens on. They lie below
-// those that the system gives to outgoing connections, so that a server finds its
-// own again after a restart, and above those that agents choose for instances.
-type Ports struct{}
-
 // Free is such an address. No other test gets it until this one ends.
-func (Ports) Free(t testing.TB) string {
+func FreeAddr(t testing.TB) string {
 	t.Helper()
 	for range 1000 {
 		address := fmt.Sprintf("127.0.0.1:%d", 30000+rand.N(2768))

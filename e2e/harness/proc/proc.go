@@ -18,12 +18,12 @@ const patience = time.Minute
 
 // Spec is a program to run.
 type Spec struct {
-	Name string // of its output: NAME.out and NAME.err in Logs
-	Logs string
-	Path string
-	Args []string
-	Dir  string
-	Env  []string // all of it
+	Name   string // of its output: NAME.out and NAME.err in Logs
+	LogDir string
+	Path   string
+	Args   []string
+	Dir    string
+	Env    []string // all of it
 }
 
 // Process is a program that runs, or has ended.
@@ -38,12 +38,12 @@ func Start(s Spec) (*Process, error) {
 	cmd := exec.Command(s.Path, s.Args...)
 	cmd.Dir, cmd.Env, cmd.SysProcAttr = s.Dir, s.Env, &syscall.SysProcAttr{}
 	tie(cmd.SysProcAttr)
-	out, err := os.Create(filepath.Join(s.Logs, s.Name+".out"))
+	out, err := os.Create(filepath.Join(s.LogDir, s.Name+".out"))
 	if err != nil {
 		return nil, fmt.Errorf("make output file: %w", err)
 	}
 	defer out.Close()
-	note, err := os.Create(filepath.Join(s.Logs, s.Name+".err"))
+	note, err := os.Create(filepath.Join(s.LogDir, s.Name+".err"))
 	if err != nil {
 		return nil, fmt.Errorf("make output file: %w", err)
 	}
@@ -60,8 +60,8 @@ func Start(s Spec) (*Process, error) {
 	return p, nil
 }
 
-// ID is its process id.
-func (p *Process) ID() int { return p.cmd.Process.Pid }
+// PID is its process id.
+func (p *Process) PID() int { return p.cmd.Process.Pid }
 
 // Signal sends one signal to the process and to nothing else.
 func (p *Process) Signal(s os.Signal) error {
@@ -71,8 +71,8 @@ func (p *Process) Signal(s os.Signal) error {
 	return nil
 }
 
-// Runs reports whether the process has not ended.
-func (p *Process) Runs() bool {
+// Running reports whether the process has not ended.
+func (p *Process) Running() bool {
 	select {
 	case <-p.done:
 		return false
@@ -81,9 +81,9 @@ func (p *Process) Runs() bool {
 	}
 }
 
-// Exit waits for the process to end by itself and returns its exit code as a
+// Wait waits for the process to end by itself and returns its exit code as a
 // shell tells it: 128 and the signal, where a signal ended it.
-func (p *Process) Exit(within time.Duration) (int, error) {
+func (p *Process) Wait(within time.Duration) (int, error) {
 	select {
 	case <-p.done:
 	case <-time.After(within):
@@ -107,21 +107,21 @@ func (p *Process) Stop() (int, error) {
 	if err := p.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return 0, err
 	}
-	code, err := p.Exit(patience)
+	code, err := p.Wait(patience)
 	if err != nil {
 		p.Kill()
 	}
 	return code, err
 }
 
-// Out is what the process has written to stdout so far.
-func (p *Process) Out() string { return p.read(".out") }
+// Stdout is what the process has written to stdout so far.
+func (p *Process) Stdout() string { return p.read(".out") }
 
-// Err is what the process has written to stderr so far.
-func (p *Process) Err() string { return p.read(".err") }
+// Stderr is what the process has written to stderr so far.
+func (p *Process) Stderr() string { return p.read(".err") }
 
 func (p *Process) read(ending string) string {
-	text, err := os.ReadFile(filepath.Join(p.spec.Logs, p.spec.Name+ending))
+	text, err := os.ReadFile(filepath.Join(p.spec.LogDir, p.spec.Name+ending))
 	if err != nil {
 		return err.Error()
 	}
@@ -136,9 +136,9 @@ func Environ(more ...string) (env []string) {
 			env = append(env, pair)
 		}
 	}
-	return append(append(env, "GORACE="+Race), more...)
+	return append(append(env, "GORACE="+RaceOptions), more...)
 }
 
-// Race is GORACE for programs built with the race detector: a race ends them,
+// RaceOptions is GORACE for programs built with the race detector: a race ends them,
 // and nothing else keeps them from ending.
-const Race = "halt_on_error=1 atexit_sleep_ms=0"
+const RaceOptions = "halt_on_error=1 atexit_sleep_ms=0"

@@ -24,7 +24,7 @@ func TestProcess(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, err := proc.Start(proc.Spec{
-				Name: "it", Logs: t.TempDir(), Path: "bash", Args: []string{"-c", c.script + "; echo $BECKON_TOKEN"}, Env: proc.Environ(),
+				Name: "it", LogDir: t.TempDir(), Path: "bash", Args: []string{"-c", c.script + "; echo $BECKON_TOKEN"}, Env: proc.Environ(),
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -32,15 +32,15 @@ func TestProcess(t *testing.T) {
 			t.Cleanup(p.Kill)
 			if c.signal != 0 {
 				wait.For(t, "the script", func() error {
-					if !strings.Contains(p.Out(), "ready") {
+					if !strings.Contains(p.Stdout(), "ready") {
 						return errors.New("it is not ready")
 					}
 					return p.Signal(c.signal)
 				})
 			}
-			code, err := p.Exit(wait.Long)
-			if err != nil || code != c.code || p.Runs() || strings.Contains(p.Out(), "secret") {
-				t.Errorf("exit code %d, %v, runs %v, wrote %q; want %d", code, err, p.Runs(), p.Out(), c.code)
+			code, err := p.Wait(wait.Timeout)
+			if err != nil || code != c.code || p.Running() || strings.Contains(p.Stdout(), "secret") {
+				t.Errorf("exit code %d, %v, runs %v, wrote %q; want %d", code, err, p.Running(), p.Stdout(), c.code)
 			}
 		})
 	}

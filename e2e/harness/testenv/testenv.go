@@ -7,7 +7,9 @@ package testenv
 
 import (
 	"os"
+	"os/exec"
 	"testing"
+	"time"
 )
 
 // Integration skips the test under go test -short. Call it from tests that
@@ -42,4 +44,27 @@ func Missing(t testing.TB, remedy string) {
 		t.Fatal(remedy)
 	}
 	t.Skip(remedy)
+}
+
+func Tools(t *testing.T, names ...string) {
+	t.Helper()
+	Integration(t)
+	for _, name := range names {
+		if _, err := exec.LookPath(name); err != nil {
+			Missing(t, "this test needs "+name+": run scripts/setup.sh test")
+		}
+	}
+}
+
+// SoakDuration is how long each machine stays behind its proxy; 0 but in `make soak`.
+func SoakDuration(t *testing.T) time.Duration {
+	text := os.Getenv("BECKON_SOAK")
+	if text == "" {
+		return 0
+	}
+	long, err := time.ParseDuration(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return long
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Long is enough for whatever takes a moment, on a busy machine too.
-const Long = 2 * time.Minute
+// Timeout is enough for whatever takes a moment, on a busy machine too.
+const Timeout = 2 * time.Minute
 
 // The pauses between looks, from the first to the longest: what is looked at
 // wants the processor, too.
@@ -38,7 +38,7 @@ func Until(within time.Duration, look func() error) error {
 // For is Until for a test, which fails when it waited in vain.
 func For(t testing.TB, what string, look func() error) {
 	t.Helper()
-	if err := Until(Long, look); err != nil {
+	if err := Until(Timeout, look); err != nil {
 		t.Fatalf("waiting for %s: %v", what, err)
 	}
 }

@@ -1,0 +1,52 @@
+package cli
+
+import (
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+)
+
+// Each verb that the programs' own help names has a transcript.
+func TestVerbsHaveTranscripts(t *testing.T) {
+	t.Parallel()
+	transcripts := repofile.Read(t, "e2e/cli/testdata/*.txtar")
+	for _, program := range []string{"beckon", "beckon-agent"} {
+		all := verbs(t, program)
+		if len(all) < 3 {
+			t.Errorf("%s seems to have the verbs %v only: this test no longer understands its help", program, all)
+		}
+		for _, verb := range all {
+			if !regexp.MustCompile(`(?m)\b` + verb + `( |$)`).MatchString(transcripts) {
+				t.Errorf("%s has no transcript in e2e/testdata", verb)
+			}
+		}
+	}
+}
+
+// verbs are the command lines that do something.
+func verbs(t *testing.T, words ...string) (all []string) {
+	t.Helper()
+	help := exec.Command(filepath.Join(suite.BinDir(t), words[0]), append(slices.Clone(words[1:]), "--help")...)
+	help.Env = proc.Environ()
+	text, err := help.Output()
+	if err != nil {
+		t.Fatalf("%v --help: %v", words, err)
+	}
+	line := strings.Join(words, " ")
+	if !strings.Contains(string(text), "Usage: "+line+" COMMAND ") {
+		all = append(all, line)
+	}
+	_, rest, _ := strings.Cut(string(text), "\nCommands:\n")
+	rest, _, _ = strings.Cut(rest, "\n\n")
+	for row := range strings.Lines(rest) {
+		all = append(all, verbs(t, append(slices.Clone(words), strings.Fields(row)[0])...)...)
+	}
+	return all
+}

@@ -1,0 +1,65 @@
+package conformance
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+)
+
+// Whoever builds an agent is told by `beckon-conformance` whether it is one. Ours is, and so
+// are the 150 lines of bash. Most of the time they wait, so that they do it side by side.
+func TestConformance(t *testing.T) {
+	t.Parallel()
+	const (
+		ours  = `exec beckon-agent join --url "$BECKON_AGENT_URL" --ca-sha256 "$BECKON_CA_SHA256"` // the rest it finds by itself
+		shell = `exec ` + curlAgent + ` "$BECKON_AGENT_URL" "$BECKON_AGENT_STATE" "$BECKON_JOIN_TOKEN" "$BECKON_CA_SHA256"`
+	)
+	for name, args := range map[string][]string{
+		"ours, sections 1 to 3":   {ours, "--profile=full", "--section=1", "--section=2", "--section=3"},
+		"ours, the others":        {ours, "--profile=full", "--section=4", "--section=5", "--section=6", "--section=7", "--section=8", "--section=12", "--section=14"},
+		"in bash, sections 1 + 3": {shell, "--section=1", "--section=3"},
+		"in bash, section 2":      {shell, "--section=2"},
+		"in bash, section 6":      {shell, "--section=6"},
+		"in bash, the others":     {shell, "--section=5", "--section=14"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			conform(t, args[0], args[1:]...)
+		})
+	}
+}
+
+func conform(t *testing.T, agent string, args ...string) {
+	t.Helper()
+	needCurlAgent(t)
+	dir, log := suite.BinDir(t), filepath.Join(t.TempDir(), "agent.log")
+	args = append([]string{"conformance", "-o", "json", "--timeout", "5m", "--agent", "exec 2>>'" + log + "'; " + agent}, args...)
+	c := exec.CommandContext(t.Context(), filepath.Join(dir, "beckon"), args...)
+	c.Env = proc.Environ("PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"), "CURL_AGENT_HOOK="+curlAgentHook, "HOOK_LOG="+log)
+	var said bytes.Buffer
+	c.Stderr = &said
+	out, err := c.Output()
+	var found struct {
+		Conforms bool
+		Rules    []struct{ Section, Rule, Outcome, Detail string }
+	}
+	if err != nil || json.Unmarshal(out, &found) != nil || !found.Conforms || len(found.Rules) == 0 {
+		t.Errorf("%v: %s", err, &said)
+	}
+	for _, r := range found.Rules {
+		if r.Outcome != "ok" {
+			t.Errorf("%s %s: %s: %s", r.Section, r.Rule, r.Outcome, r.Detail)
+		}
+	}
+	text, err := os.ReadFile(log)
+	if err != nil || strings.Contains(string(text), "DATA RACE") || t.Failed() {
+		t.Errorf("%v, the agent wrote\n%s", err, text)
+	}
+}

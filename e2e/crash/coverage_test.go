@@ -1,0 +1,29 @@
+package crash
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
+)
+
+// The crash points in the source and the ones in the kill matrix must match.
+func TestEveryCrashPointIsTested(t *testing.T) {
+	var declared []death
+	for _, process := range []string{"server", "agent"} {
+		for _, name := range repofile.CrashPoints(t, process) {
+			declared = append(declared, death{process, name})
+		}
+	}
+	tested := slices.Concat(deaths, deathsOfBatch)
+	for _, p := range declared {
+		if !slices.Contains(tested, p) {
+			t.Errorf("no test kills the %s at crash point %q", p.program, p.point)
+		}
+	}
+	for _, p := range tested {
+		if !slices.Contains(declared, p) {
+			t.Errorf("the %s has no crash point %q", p.program, p.point)
+		}
+	}
+}

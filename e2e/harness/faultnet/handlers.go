@@ -1,0 +1,147 @@
+package faultnet
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// BadResponse is an answer that no server of ours gives.
+type BadResponse struct {
+	Name       string
+	Handler    Handler
+	WantLog    []string      // what a log must say of it
+	RetryAfter time.Duration // its Retry-After
+}
+
+// BadResponses is all the weather that every call must live through.
+var BadResponses = []BadResponse{
+	{Name: "page", Handler: Respond(200, "text/html", "<html><h1>It works!</h1></html>"), WantLog: []string{"status 200", "text/html", "It works!"}},
+	{
+		Name: "login page", Handler: Respond(200, "text/html; charset=utf-8", "<!DOCTYPE html>\n<form action=/login>\n  Please sign in"),
+		WantLog: []string{"status 200", "text/html", "<form action=/login> Please sign in"},
+	},
+	{
+		Name: "redirect", Handler: Respond(302, "text/html", "moved", "Location", "https://portal.example/login"),
+		WantLog: []string{"status 302", "text/html", "https://portal.example/login"},
+	},
+	{Name: "half a document", Handler: Respond(200, "application/json", `{"status": "ok", "commands": [`), WantLog: []string{"status 200", "application/json", `commands`}},
+	{Name: "no content", Handler: Respond(204, "", ""), WantLog: []string{"status 204", "no content type"}},
+	{
+		Name: "proxy's password", Handler: Respond(407, "text/html", "<title>Proxy Authentication Required</title>", "Proxy-Authenticate", `Basic realm="proxy"`),
+		WantLog: []string{"status 407", "text/html", "Proxy Authentication Required"},
+	},
+	{Name: "forbidden", Handler: Respond(403, "text/html", "<title>Blocked by policy</title>"), WantLog: []string{"status 403", "text/html", "Blocked by policy"}},
+	{Name: "gateway", Handler: Respond(502, "text/html", "<h1>502 Bad Gateway</h1>"), WantLog: []string{"status 502", "text/html", "502 Bad Gateway"}},
+	{
+		Name: "overloaded", Handler: Respond(503, "text/html", "<h1>Try later</h1>", "Retry-After", "120"),
+		WantLog: []string{"status 503", "text/html", "Try later"}, RetryAfter: 2 * time.Minute,
+	},
+	{Name: "another type", Handler: Respond(200, "text/plain", `{"status": "active", "state": "acked"}`), WantLog: []string{"status 200", "text/plain", "acked"}},
+	{Name: "endless", Handler: endless, WantLog: []string{"status 200", "application/json", "xxxxxxxxxx"}},
+	{Name: "empty", Handler: Respond(200, "application/json", ""), WantLog: []string{"status 200", "application/json"}},
+}
+
+// Respond is an answer whose headers are pairs of a name and a value.
+func Respond(status int, kind, body string, header ...string) Handler {
+	return func(w http.ResponseWriter, _ *http.Request, _ http.RoundTripper) {
+		for i := 0; i < len(header); i += 2 {
+			w.Header().Set(header[i], header[i+1])
+		}
+		if kind != "" {
+			w.Header().Set("Content-Type", kind)
+		}
+		w.WriteHeader(status)
+		io.WriteString(w, body)
+	}
+}
+
+func endless(w http.ResponseWriter, r *http.Request, _ http.RoundTripper) {
+	w.Header().Set("Content-Type", "application/json")
+	io.WriteString(w, `{"status": "`)
+	for chunk := strings.Repeat("x", 32<<10); r.Context().Err() == nil; {
+		if _, err := io.WriteString(w, chunk); err != nil {
+			return
+		}
+	}
+}
+
+// Abort closes the connection instead of answering.
+func Abort(http.ResponseWriter, *http.Request, http.RoundTripper) { panic(http.ErrAbortHandler) }
+
+// Hang never answers.
+func Hang(_ http.ResponseWriter, r *http.Request, _ http.RoundTripper) { <-r.Context().Done() }
+
+// WithholdResponse lets a request through and never an answer, as who waits for the whole
+// of it does with a stream.
+func WithholdResponse(_ http.ResponseWriter, r *http.Request, next http.RoundTripper) {
+	relay(r, next, func(*http.Response) {}, io.Discard)
+}
+
+// WithholdBody lets the headers of an answer through, and never its body.
+func WithholdBody(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
+	relay(r, next, func(answer *http.Response) { head(w, answer) }, io.Discard)
+}
+
+// AbortAfter cuts an answer that takes longer, the wait for its head included.
+func AbortAfter(long time.Duration) Handler {
+	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
+		ctx, cancel := context.WithTimeout(r.Context(), long)
+		defer cancel()
+		relay(r.WithContext(ctx), next, func(answer *http.Response) { head(w, answer) }, flushing{w})
+	}
+}
+
+// AbortAfterFirstWrite cuts an answer after its first bytes.
+func AbortAfterFirstWrite(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
+	relay(r, next, func(answer *http.Response) { head(w, answer) }, once{flushing{w}})
+}
+
+// head passes the head of an answer on.
+func head(w http.ResponseWriter, answer *http.Response) {
+	for name, values := range answer.Header {
+		w.Header()[name] = values
+	}
+	w.WriteHeader(answer.StatusCode)
+	http.NewResponseController(w).Flush()
+}
+
+// relay asks next, has the head of its answer seen and its body written to out.
+func relay(r *http.Request, next http.RoundTripper, head func(*http.Response), out io.Writer) {
+	answer, err := next.RoundTrip(r)
+	if err != nil {
+		panic(http.ErrAbortHandler)
+	}
+	defer answer.Body.Close()
+	head(answer)
+	if _, err := io.Copy(out, answer.Body); err != nil {
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// flushing has every write go out at once.
+type flushing struct{ w http.ResponseWriter }
+
+func (f flushing) Write(p []byte) (int, error) {
+	n, err := f.w.Write(p)
+	if err == nil {
+		err = http.NewResponseController(f.w).Flush()
+	}
+	return n, err
+}
+
+var errCut = errors.New("cut")
+
+// once takes one write.
+type once struct{ flushing }
+
+func (o once) Write(p []byte) (int, error) {
+	n, err := o.flushing.Write(p)
+	if err == nil {
+		err = errCut
+	}
+	return n, err
+}

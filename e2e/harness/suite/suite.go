@@ -1,0 +1,86 @@
+// Package suite holds the fixtures that all tests of an end-to-end suite share:
+// the compiled binaries and the test image. Each is created on first use. A
+// suite that uses them must call [Main] from TestMain.
+package suite
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/client"
+	"github.com/beckon-fleet/beckon/e2e/harness/build"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+)
+
+var (
+	binaries build.Binaries
+	image    dockerenv.Image
+)
+
+// Main runs the tests, removes the shared fixtures and exits.
+func Main(m *testing.M) {
+	code := m.Run()
+	if err := errors.Join(image.Remove(), binaries.Remove()); err != nil {
+		fmt.Fprintln(os.Stderr, "remove fixtures:", err)
+		code = max(code, 1)
+	}
+	os.Exit(code)
+}
+
+// BinDir returns the directory that contains the Beckon binaries. It skips the
+// test under go test -short. See [build.Binaries.Dir].
+func BinDir(t testing.TB) string {
+	t.Helper()
+	testenv.Integration(t)
+	return binaries.Dir(t)
+}
+
+// Image returns the name of the test image. It requires Docker.
+func Image(t testing.TB) string {
+	t.Helper()
+	dockerenv.Require(t)
+	name, err := image.Name()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return name
+}
+
+// NewCluster returns a cluster on free loopback ports. Its server is not started.
+func NewCluster(t testing.TB) *cluster.Cluster {
+	t.Helper()
+	return cluster.New(t, cluster.Config{
+		BinDir: BinDir(t), AgentAddr: proc.FreeAddr(t), OperatorAddr: proc.FreeAddr(t),
+	})
+}
+
+// UploadArchive stores the program that tests run, for apps that run as a process.
+func UploadArchive(t *testing.T, c *cluster.Cluster) *api.Archive {
+	t.Helper()
+	path, err := image.Archive()
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	info, err := f.Stat()
+	if err != nil {
+		t.Fatal(err)
+	}
+	operator := client.New(c.URL, http.DefaultTransport, http.Header{"Authorization": {"Bearer " + c.Token}})
+	file, err := client.Upload[api.PutFileResponse](context.Background(), operator, api.PutFile, nil, f, info.Size())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &api.Archive{FileID: file.ID}
+}

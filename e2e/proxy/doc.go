@@ -1,0 +1,2 @@
+// Package proxy runs the agent binary behind real forward and reverse proxies.
+package proxy

@@ -1,0 +1,3 @@
+// Package repo checks the structure of the repository: import rules, and that
+// every endpoint and command kind is wired up and tested.
+package repo

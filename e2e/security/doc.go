@@ -1,0 +1,3 @@
+// Package security tests secret handling, SSH access and the TLS configuration
+// of the compiled binaries.
+package security

@@ -1,0 +1,249 @@
+package security
+
+import (
+	"crypto/ed25519"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/crypto/ssh"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+)
+
+// host is a machine that is a node, and whose sshd asks the agent.
+type host struct {
+	*cluster.Node
+	t       *testing.T
+	dir     string
+	address string
+	sshd    *proc.Process
+}
+
+// The path to a command must be root's alone, which a temporary folder is not:
+// thence env.
+const sshdConfig = `
+ListenAddress %[1]s
+HostKey %[2]s/host_key
+PidFile none
+UsePAM no
+LogLevel VERBOSE
+PermitRootLogin prohibit-password
+PasswordAuthentication no
+KbdInteractiveAuthentication no
+AuthorizedKeysFile none
+AuthorizedKeysCommand /usr/bin/env %[2]s/beckon-agent authorized-keys --state %[3]s %%u %%f
+AuthorizedKeysCommandUser root
+`
+
+// newHost makes a node in a folder into which any user can look, as into /var/lib, and
+// runs an sshd on it.
+func newHost(t *testing.T) (*cluster.Cluster, *host) {
+	t.Helper()
+	const sshd = "/usr/sbin/sshd"
+	if _, err := os.Stat(sshd); err != nil || os.Geteuid() != 0 {
+		testenv.Missing(t, "this test needs sshd, and root to run it: install openssh-server")
+	}
+	dir, err := os.MkdirTemp("/tmp", "beckon-sshd-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	s := cluster.New(t, cluster.Config{BinDir: suite.BinDir(t), AgentAddr: proc.FreeAddr(t), OperatorAddr: proc.FreeAddr(t), StateRoot: dir})
+	s.Start("")
+	h := &host{Node: s.Join("web-1"), t: t, dir: dir, address: proc.FreeAddr(t)}
+	program, err := os.ReadFile(filepath.Join(s.BinDir, "beckon-agent"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, private, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key, err := ssh.MarshalPrivateKey(private, "")
+	err = errors.Join(err, os.MkdirAll("/run/sshd", 0o755), os.Chmod(dir, 0o755),
+		os.WriteFile(h.path("beckon-agent"), program, 0o755), os.WriteFile(h.path("host_key"), pem.EncodeToMemory(key), 0o600),
+		os.WriteFile(h.path("sshd_config"), fmt.Appendf(nil, sshdConfig, h.address, dir, h.State), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	args := []string{"-D", "-e", "-f", h.path("sshd_config")}
+	// Newer ones shut out whoever is refused as often as this test.
+	if lenient := []string{"-o", "PerSourcePenalties=no"}; exec.Command(sshd, append([]string{"-t", "-f", h.path("sshd_config")}, lenient...)...).Run() == nil {
+		args = append(args, lenient...)
+	}
+	if h.sshd, err = proc.Start(proc.Spec{Name: "sshd", LogDir: dir, Path: sshd, Args: args}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(h.sshd.Kill)
+	return s, h
+}
+
+func (h *host) path(name string) string { return filepath.Join(h.dir, name) }
+
+// login runs a command as a user of the host. errRefused says that sshd did not let
+// the key in.
+func (h *host) login(user string, key ssh.Signer) (said string, err error) {
+	c, err := ssh.Dial("tcp", h.address, &ssh.ClientConfig{
+		User: user, Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: ssh.InsecureIgnoreHostKey(), Timeout: wait.Timeout,
+	})
+	if err != nil && strings.Contains(err.Error(), "unable to authenticate") {
+		return "", errRefused
+	}
+	if err != nil {
+		return "", err
+	}
+	defer c.Close()
+	session, err := c.NewSession()
+	if err != nil {
+		return "", err
+	}
+	defer session.Close()
+	text, err := session.Output("echo hello")
+	return strings.TrimSpace(string(text)), err
+}
+
+var errRefused = errors.New("sshd refuses the key")
+
+// admits waits until a login ends as wanted: what is to happen on another machine takes
+// a moment.
+func (h *host) admits(when, user string, key ssh.Signer, want bool) {
+	h.t.Helper()
+	err := wait.Until(wait.Timeout, func() error {
+		said, err := h.login(user, key)
+		if want && err == nil && said != "hello" {
+			return fmt.Errorf("it says %q", said)
+		}
+		if !want && errors.Is(err, errRefused) {
+			return nil
+		}
+		if !want && err == nil {
+			return errors.New("sshd lets the key in")
+		}
+		return err
+	})
+	if err != nil {
+		h.t.Errorf("%s, %s: %v\n%s", when, user, err, h.sshd.Stderr())
+	}
+}
+
+// later has the agent, which does not run, have left its copy so much earlier.
+func (h *host) later(by time.Duration) {
+	h.t.Helper()
+	path := h.State + "-public/access.json"
+	text, err := os.ReadFile(path)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	var all map[string]json.RawMessage
+	var noted map[string]any
+	if err := errors.Join(json.Unmarshal(text, &all), json.Unmarshal(all["noted"], &noted)); err != nil {
+		h.t.Fatal(err)
+	}
+	clock, err := time.Parse(time.RFC3339, noted["clock"].(string))
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	noted["clock"] = clock.Add(-by)
+	if all["noted"], err = json.Marshal(noted); err == nil {
+		text, err = json.Marshal(all)
+	}
+	if err := errors.Join(err, os.WriteFile(path, text, 0o644)); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+func owner(t *testing.T) (ssh.Signer, string) {
+	t.Helper()
+	_, private, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key, err := ssh.NewSignerFromKey(private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return key, string(ssh.MarshalAuthorizedKey(key.PublicKey()))
+}
+
+// A real sshd lets in whom operators have granted it, and nobody else: by user and by
+// key, until the grant ends, whether agent and server can be reached or not.
+func TestSSHD(t *testing.T) {
+	t.Parallel()
+	s, h := newHost(t)
+	h.Start("")
+	short, shortKey := owner(t)
+	long, longKey := owner(t)
+	bound, boundKey := owner(t)
+	stranger, _ := owner(t)
+	grant := func(req api.CreateGrantRequest) api.Grant {
+		t.Helper()
+		req.Labels = cluster.Labels
+		return cluster.Must(s, api.CreateGrant, req)
+	}
+	h.admits("before there is a grant", "root", short, false)
+	grant(api.CreateGrantRequest{User: "root", Key: shortKey})
+	grant(api.CreateGrantRequest{User: "root", Key: longKey, ExpiresInS: 30 * 24 * 3600})
+	revoked := grant(api.CreateGrantRequest{User: "root", Key: boundKey, Options: []string{`command=printf '%s' "hello" # \"`, "no-pty", "from=127.0.0.1"}})
+	for _, key := range []ssh.Signer{short, long, bound} {
+		h.admits("with a grant", "root", key, true)
+	}
+	h.admits("as another user", "nobody", short, false)
+	h.admits("with another key", "root", stranger, false)
+	wait.For(t, "the uses", func() error {
+		log, err := cluster.Call(s, api.ListAccessLog, api.ListAccessLogRequest{Node: "web-1"})
+		used := map[string]bool{}
+		for _, u := range log.Items {
+			used[u.GrantID] = true
+		}
+		if err == nil && len(used) != 3 {
+			err = fmt.Errorf("the log has %+v", log.Items)
+		}
+		return err
+	})
+	cluster.Must(s, api.RevokeGrant, api.RevokeGrantRequest{Grant: revoked.ID})
+	h.admits("once its grant is revoked", "root", bound, false)
+
+	s.Stop()
+	h.admits("without a server", "root", short, true)
+	h.Process.Kill()
+	h.admits("with the agent killed", "root", short, true)
+	h.admits("with the agent killed, once its grant is revoked", "root", bound, false)
+	h.later(48 * time.Hour)
+	h.admits("two days later, after its end", "root", short, false)
+	h.admits("two days later", "root", long, true)
+	h.StartNoWait()
+	h.admits("two days later, by an agent without a server", "root", long, true)
+	h.admits("two days later, after its end, by an agent without a server", "root", short, false)
+	h.Process.Kill()
+	h.later(api.AccessDocumentTTL)
+	h.admits("after all that the node knows has ended", "root", long, false)
+	said, err := exec.Command(h.path("beckon-agent"), "authorized-keys", "--state", h.State, "root").CombinedOutput()
+	if err != nil || !strings.HasPrefix(string(said), "nobody is let in: what this node knows") {
+		t.Errorf("it says %q, %v", said, err)
+	}
+
+	s.Start("")
+	h.Start("")
+	h.admits("once the server is back", "root", long, true)
+	cluster.Must(s, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
+	h.admits("once the node is revoked", "root", long, false)
+	if _, err := h.Process.Wait(wait.Timeout); err != nil {
+		t.Error(err)
+	}
+	if _, err := os.Stat(h.State + "-public/access.json"); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a node that is revoked keeps who may log in: %v", err)
+	}
+}

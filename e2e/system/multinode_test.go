@@ -1,0 +1,209 @@
+package system
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/wait"
+)
+
+// says wants an app to answer with a text.
+func says(t *testing.T, address, text string) {
+	t.Helper()
+	wait.For(t, address, func() error {
+		answer, err := http.Get("http://" + address)
+		if err != nil {
+			return err
+		}
+		defer answer.Body.Close()
+		got, err := io.ReadAll(answer.Body)
+		if err == nil && !strings.Contains(string(got), text) {
+			err = fmt.Errorf("it says %q, not %q", got, text)
+		}
+		return err
+	})
+}
+
+// site is a server outside of a private network, and the machines in it.
+type site struct {
+	t       *testing.T
+	cluster *cluster.Cluster
+	archive *api.Archive
+	ports   map[string]string // where each machine's app is reached
+}
+
+// deploy deploys a revision whose instances answer with text.
+func (s *site) deploy(text string) {
+	s.t.Helper()
+	cluster.Must(s.cluster, api.PutApp, api.PutAppRequest{
+		App: "web", Placement: api.Placement{Labels: api.Labels{"site": "lab"}}, AppSpec: api.AppSpec{
+			Archive: s.archive, Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": text},
+			Port: 8080, Publish: "0.0.0.0:8080", MinReadyS: 1,
+		},
+	})
+	cluster.Must(s.cluster, api.DeployApp, api.ChangeAppRequest{App: "web"})
+}
+
+// is waits until a revision is in a state on a node.
+func (s *site) is(node string, revision int64, state api.DeploymentState, message string) {
+	s.t.Helper()
+	wait.For(s.t, node+"'s deployment", func() error {
+		for _, d := range cluster.Must(s.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: "web"}).Items {
+			if d.Node != node || d.Revision != revision {
+				continue
+			}
+			if d.State != state || !strings.Contains(d.Message, message) {
+				return fmt.Errorf("it is %s: %s", d.State, d.Message)
+			}
+			return nil
+		}
+		return fmt.Errorf("there is none")
+	})
+}
+
+func (s *site) presence(node string, want api.Presence) {
+	s.t.Helper()
+	wait.For(s.t, node, func() error {
+		if n := cluster.Must(s.cluster, api.GetNode, api.NodeRequest{Node: node}); n.Presence != want {
+			return fmt.Errorf("it is %s", n.Presence)
+		}
+		return nil
+	})
+}
+
+// Three machines in a private network, of which one is cut off, one loses its
+// power, and one is set back to an older state: what is said of each is true all
+// along, and in the end all three do what they should.
+func TestSite(t *testing.T) {
+	dockerenv.Require(t)
+	t.Parallel()
+	network := dockerenv.NewNetwork(t)
+	c := cluster.New(t, cluster.Config{
+		BinDir: suite.BinDir(t), AgentAddr: network.Gateway + ":8443", OperatorAddr: proc.FreeAddr(t),
+	})
+	c.Start("")
+	s := &site{t: t, cluster: c, archive: suite.UploadArchive(t, c), ports: map[string]string{}}
+	machines := map[string]*dockerenv.Machine{}
+	for _, name := range []string{"cut", "killed", "restored"} {
+		token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"site": "lab"}, AutoApprove: true})
+		s.ports[name] = proc.FreeAddr(t)
+		machines[name] = network.StartMachine(name, s.ports[name], "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256)
+	}
+	for name := range machines {
+		s.presence(name, api.Online)
+	}
+	s.deploy("first")
+	for name, address := range s.ports {
+		s.is(name, 1, api.DeploymentRunning, "")
+		says(t, address, "first")
+	}
+
+	machines["killed"].Kill()
+	snapshot := filepath.Join(t.TempDir(), "disk")
+	machines["restored"].Snapshot(snapshot)
+	machines["cut"].Disconnect()
+	s.deploy("second")
+	s.is("restored", 2, api.DeploymentRunning, "")
+	says(t, s.ports["restored"], "second")
+	s.is("cut", 2, api.DeploymentWaiting, "")
+	machines["cut"].Reconnect()
+	s.is("cut", 2, api.DeploymentRunning, "")
+	says(t, s.ports["cut"], "second")
+	machines["restored"].Restore(snapshot)
+	s.is("restored", 2, api.DeploymentRemoved, "")
+	s.is("restored", 1, api.DeploymentRunning, "")
+	says(t, s.ports["restored"], "first")
+
+	s.presence("killed", api.Offline)
+	s.is("killed", 2, api.DeploymentWaiting, "offline")
+	machines["killed"].Start()
+	s.is("killed", 2, api.DeploymentRunning, "")
+	s.deploy("third")
+	for name, address := range s.ports {
+		s.is(name, 3, api.DeploymentRunning, "")
+		says(t, address, "third")
+	}
+}
+
+// Two agents on one machine run the same two apps side by side, one of each
+// runtime. What happens to the one, or is asked of it, is nothing to the other.
+func TestNeighbours(t *testing.T) {
+	dockerenv.Require(t)
+	t.Parallel()
+	c := suite.NewCluster(t)
+	c.Start("")
+	left, right := c.Join("left"), c.Join("right")
+	for _, n := range []*cluster.Node{left, right} {
+		n.Start("")
+		t.Cleanup(func() {
+			n.Process.Kill()
+			if err := dockerenv.RemoveContainers(n.ID); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	name := suite.Image(t)
+	apps := map[string]api.App{}
+	for app, spec := range map[string]api.AppSpec{
+		"web":  {Image: name, Port: 8080, MinReadyS: 1},
+		"tool": {Archive: suite.UploadArchive(t, c), Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": "hello"}, Port: 8080, MinReadyS: 1},
+	} {
+		apps[app] = cluster.Must(c, api.PutApp, api.PutAppRequest{App: app, AppSpec: spec, Placement: api.Placement{Labels: cluster.Labels}}).App
+		t.Cleanup(func() { // programs outlive their agents
+			if _, err := cluster.Call(c, api.DeleteApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: api.MaxWait}, App: app}); err != nil {
+				t.Error(err)
+			}
+		})
+		cluster.Must(c, api.DeployApp, api.ChangeAppRequest{App: app})
+	}
+	s := &neighbours{t, c}
+	s.are("at first", map[string]api.DeploymentState{"left": api.DeploymentRunning, "right": api.DeploymentRunning})
+
+	witness := dockerenv.Watch(t, right.ID)
+	left.Process.Kill()
+	left.Start("")
+	for app, a := range apps {
+		cluster.Must(c, api.SendCommand, api.SendCommandRequest{
+			Node: left.ID, Kind: api.Remove.Name(), Payload: fmt.Appendf(nil, `{"app_id": %q, "app": %q}`, a.ID, app),
+		})
+	}
+	s.are("after a removal", map[string]api.DeploymentState{"left": api.DeploymentRemoved, "right": api.DeploymentRunning})
+	if n := witness.Count("die"); n != 0 {
+		t.Errorf("a container of the other agent ended %d times", n)
+	}
+}
+
+type neighbours struct {
+	t       *testing.T
+	cluster *cluster.Cluster
+}
+
+// are waits until the instances of each node are in a state, and wants those
+// that run to answer.
+func (s *neighbours) are(when string, want map[string]api.DeploymentState) {
+	s.t.Helper()
+	var all []api.Deployment
+	wait.For(s.t, when, func() error {
+		all = cluster.Must(s.cluster, api.ListDeployments, api.ListDeploymentsRequest{}).Items
+		for _, d := range all {
+			if d.State != want[d.Node] {
+				return fmt.Errorf("%s on %s is %s: %s", d.App, d.Node, d.State, d.Message)
+			}
+		}
+		return nil
+	})
+	for _, d := range all {
+		if d.State == api.DeploymentRunning {
+			says(s.t, d.Instance.Publish, "hello")
+		}
+	}
+}
