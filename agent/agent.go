@@ -218,7 +218,7 @@ func (a *Agent) recall() (err error) {
 	if err := a.journal.Damage(); err != nil { // the new epoch tells the server what that means
 		a.cfg.Log.Error("damaged journal put aside; what it held is not known any more", "err", err)
 		a.noticed.events = append(a.noticed.events, api.EventReport{
-			Kind: "journal_damaged", Message: api.Truncate(err.Error(), api.MaxMessage), At: a.cfg.Clock().UTC(),
+			Kind: "journal_corrupt", Message: api.Truncate(err.Error(), api.MaxMessage), At: a.cfg.Clock().UTC(),
 		})
 	}
 	if a.memo, err = a.folder.LoadCachedState(a.identity.NodeID); err != nil {

@@ -32,13 +32,13 @@ type Status struct {
 	ApprovalCode string `json:"approval_code,omitempty"`
 	PID          int    `json:"pid,omitempty"`
 	// The running agent's own words, absent where none runs.
-	LastHeartbeatAt *time.Time `json:"last_answer_at,omitempty"` // of a heartbeat
-	Transport       string     `json:"rung,omitempty"`           // how it is woken
-	TransportReason string     `json:"rung_reason,omitempty"`    // why on no better one
-	TransportSince  *time.Time `json:"rung_since,omitempty"`
+	LastHeartbeatAt *time.Time `json:"last_answer_at,omitempty"`   // of a heartbeat
+	Transport       string     `json:"transport,omitempty"`        // how it is woken
+	TransportReason string     `json:"transport_reason,omitempty"` // why on no better one
+	TransportSince  *time.Time `json:"transport_since,omitempty"`
 	LastFailure     string     `json:"last_failure,omitempty"` // since the last answer
 	ClockSkewS      *int64     `json:"clock_skew_s,omitempty"` // seconds that this machine's clock is ahead of the server's; below 0 it is behind
-	ProxyRoute      string     `json:"way,omitempty"`          // by which proxy the server is reached, and who said so; or why by none
+	ProxyRoute      string     `json:"proxy_route,omitempty"`  // by which proxy the server is reached, and who said so; or why by none
 	Proxy           *api.Proxy `json:"proxy,omitempty"`        // who opens TLS on the way
 	// What can run instances here, and if not, why.
 	Runtimes map[string]api.RuntimeHealth `json:"runtimes,omitempty"`

@@ -21,17 +21,17 @@ type App struct {
 
 // AppSpec is how an instance of an app runs. Both sides check it.
 type AppSpec struct {
-	Image     string            `json:"image,omitempty" limit:"1..255"`     // what a container is made of, as registry/name:tag; or
-	Archive   *Archive          `json:"archive,omitempty"`                  // what a process is run in
-	Runtime   Runtime           `json:"runtime,omitempty"`                  // docker for an image and process for an archive, which is all there is
-	Command   []string          `json:"command,omitempty" limit:"..100"`    // instead of the image's own
-	Env       map[string]string `json:"env,omitempty" limit:"..200"`        // visible to proxies on the way; not for secrets
-	Port      int               `json:"port,omitempty" limit:"0..65535"`    // on which the instance listens, 0 for none
-	Publish   string            `json:"publish,omitempty"`                  // "ADDR:PORT" on the node; else a free port of 127.0.0.1
-	Resources Resources         `json:"resources,omitzero"`                 // limits
-	Restart   RestartPolicy     `json:"restart,omitempty"`                  // always unless said
-	MinReadyS int               `json:"observe_s,omitempty" limit:"0..240"` // seconds without a restart until it counts as running; 10 unless said
-	Secrets   []string          `json:"secrets,omitempty"`                  // at most 20 secret sets whose values it finds beside env; a later one counts before an earlier, and all before env
+	Image     string            `json:"image,omitempty" limit:"1..255"`       // what a container is made of, as registry/name:tag; or
+	Archive   *Archive          `json:"archive,omitempty"`                    // what a process is run in
+	Runtime   Runtime           `json:"runtime,omitempty"`                    // docker for an image and process for an archive, which is all there is
+	Command   []string          `json:"command,omitempty" limit:"..100"`      // instead of the image's own
+	Env       map[string]string `json:"env,omitempty" limit:"..200"`          // visible to proxies on the way; not for secrets
+	Port      int               `json:"port,omitempty" limit:"0..65535"`      // on which the instance listens, 0 for none
+	Publish   string            `json:"publish,omitempty"`                    // "ADDR:PORT" on the node; else a free port of 127.0.0.1
+	Resources Resources         `json:"resources,omitzero"`                   // limits
+	Restart   RestartPolicy     `json:"restart,omitempty"`                    // always unless said
+	MinReadyS int               `json:"min_ready_s,omitempty" limit:"0..240"` // seconds without a restart until it counts as running; 10 unless said
+	Secrets   []string          `json:"secrets,omitempty"`                    // at most 20 secret sets whose values it finds beside env; a later one counts before an earlier, and all before env
 }
 
 // Runtime is what runs instances.
@@ -110,7 +110,7 @@ func (s AppSpec) Validate() error {
 	case s.Resources.MemBytes != 0 && s.Resources.MemBytes < 6<<20:
 		return Errorf(Invalid, "resources.mem_bytes must be 0 (no limit) or at least %d", 6<<20)
 	case s.MinReadyS < 0 || s.MinReadyS > 240:
-		return Errorf(Invalid, "observe_s must be 1 to 240, or 0 for 10")
+		return Errorf(Invalid, "min_ready_s must be 1 to 240, or 0 for 10")
 	}
 	if err := validateSets(s.Secrets); err != nil {
 		return err

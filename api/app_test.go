@@ -48,8 +48,8 @@ func TestAppSpec(t *testing.T) {
 		"no limits":           {func(s *api.AppSpec) { s.Resources = api.Resources{} }, ""},
 		"memory too little":   {func(s *api.AppSpec) { s.Resources.MemBytes = 6<<20 - 1 }, "resources.mem_bytes"},
 		"memory below 0":      {func(s *api.AppSpec) { s.Resources.MemBytes = -1 }, "resources.mem_bytes"},
-		"observed below 0":    {func(s *api.AppSpec) { s.MinReadyS = -1 }, "observe_s"},
-		"observed too long":   {func(s *api.AppSpec) { s.MinReadyS = 241 }, "observe_s"},
+		"observed below 0":    {func(s *api.AppSpec) { s.MinReadyS = -1 }, "min_ready_s"},
+		"observed too long":   {func(s *api.AppSpec) { s.MinReadyS = 241 }, "min_ready_s"},
 		"unknown policy":      {func(s *api.AppSpec) { s.Restart = "sometimes" }, "restart"},
 		"never":               {func(s *api.AppSpec) { s.Restart = api.RestartNever }, ""},
 	} {

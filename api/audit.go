@@ -15,11 +15,11 @@ type AuditEntry struct {
 	ActorID   string    `json:"actor_id"`  // of the operator token, or of the node; empty where it was neither
 	Actor     string    `json:"actor"`     // name of the token
 	Address   string    `json:"address"`   // from which the call came, as the server sees it
-	Operation string    `json:"call"`      // as POST /api/v1/nodes/{node}/revoke, or the command on the server's machine
+	Operation string    `json:"operation"` // as POST /api/v1/nodes/{node}/revoke, or the command on the server's machine
 	Target    string    `json:"target"`    // what stood for the names in braces
 	Outcome   string    `json:"outcome"`   // ok, the code of the refusal, or many: refusals of several codes
 	Summary   string    `json:"summary"`   // the events of the change, or why it was refused
-	Count     int64     `json:"times"`     // 1; more where refusals came too often to have an entry each
+	Count     int64     `json:"count"`     // 1; more where refusals came too often to have an entry each
 	Previous  string    `json:"previous"`  // hash of the entry before; empty in the first
 	Hash      string    `json:"hash"`      // SHA-256 over all of the above
 	Signature []byte    `json:"signature"` // of the hash
@@ -28,8 +28,8 @@ type AuditEntry struct {
 
 // The outcomes that are no code.
 const (
-	AuditOK         = "ok"   // a change
-	AuditAggregated = "many" // refusals that came too often to have an entry each
+	AuditOK         = "ok"         // a change
+	AuditAggregated = "aggregated" // refusals that came too often to have an entry each
 )
 
 // AuditCheckpoint is a place in the audit. Who notes the newest one finds out later
@@ -71,10 +71,10 @@ var ListAudit = Endpoint[ListAuditRequest, Page[AuditEntry]]{
 // ListAuditRequest may name who did it.
 type ListAuditRequest struct {
 	PageRequest
-	Actor       string    `query:"actor" json:"-"`   // id or name of an operator token, or id of a node
-	Denied      bool      `query:"refused" json:"-"` // only what was refused
-	Since       time.Time `query:"since" json:"-"`   // not before; RFC 3339
-	NewestFirst bool      `query:"newest" json:"-"`  // the newest first
+	Actor       string    `query:"actor" json:"-"`        // id or name of an operator token, or id of a node
+	Denied      bool      `query:"denied" json:"-"`       // only what was refused
+	Since       time.Time `query:"since" json:"-"`        // not before; RFC 3339
+	NewestFirst bool      `query:"newest_first" json:"-"` // the newest first
 }
 
 // Validate refuses an after that is no number.

@@ -20,8 +20,8 @@ type CA struct {
 	Generation   int64         `json:"generation"`              // counts the changes of trust; the trust cursor
 	ChangedAt    time.Time     `json:"changed_at"`              // when the generation began
 	ExpiresAt    time.Time     `json:"expires_at"`              // the end of the CA
-	PendingNodes []PendingNode `json:"lacking"`                 // nodes that do not trust it yet and may still call, by name; at most 200
-	PendingCount int           `json:"lack_count"`              // all of them
+	PendingNodes []PendingNode `json:"pending_nodes"`           // nodes that do not trust it yet and may still call, by name; at most 200
+	PendingCount int           `json:"pending_count"`           // all of them
 }
 
 // PendingNode is a node that the end of a rotation would shut out.

@@ -74,7 +74,7 @@ type AckResponse struct {
 }
 
 // PostResult says what became of a command. The same again is 200 as well; a
-// different one is result_differs, and the first stays.
+// different one is result_conflict, and the first stays.
 var PostResult = Endpoint[ResultRequest, ResultResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/commands/{id}/result", Errors: []Code{ResultConflict},
 }
@@ -88,7 +88,7 @@ type ResultRequest struct {
 // Result is what became of a command on the node.
 type Result struct {
 	Status     Outcome         `json:"status"`
-	Reason     string          `json:"reason,omitempty" limit:"..40"`  // one word for a program, as "too_late"
+	Reason     string          `json:"reason,omitempty" limit:"..40"`  // one word for a program, as "start_deadline_exceeded"
 	Error      string          `json:"error,omitempty" limit:"..4096"` // for a person; at most 4 KiB
 	Output     json.RawMessage `json:"output,omitempty"`               // of the kind's result type; at most 64 KiB
 	StartedAt  *time.Time      `json:"started_at,omitempty"`
@@ -160,7 +160,7 @@ type CommandStatus struct {
 	NeverRan    bool            `json:"never_ran"`                // true only where that is proved
 	WaitingOn   string          `json:"waiting_on,omitempty"`     // for a person
 	Position    int             `json:"queue_position,omitempty"` // among the commands of its node that no agent has acked, from 1; 0 afterwards
-	RequestedBy string          `json:"asked_by,omitempty"`       // the operator token's name, else its id
+	RequestedBy string          `json:"requested_by,omitempty"`   // the operator token's name, else its id
 	TraceParent string          `json:"traceparent,omitempty"`    // where it stands in the trace of whoever asked for it
 	CreatedAt   time.Time       `json:"created_at"`
 	ExpiresAt   time.Time       `json:"expires_at"`

@@ -28,10 +28,10 @@ type ConditionType string
 
 // The conditions of a node.
 const (
-	ConditionConnected         ConditionType = "Connected"       // the server can wake the agent at once
-	ConditionConfig            ConditionType = "ConfigInForce"   // the agent works as it was told last
-	ConditionCompatible        ConditionType = "Compatible"      // the agent speaks a protocol that this server serves
-	ConditionDocker            ConditionType = "DockerAvailable" // the node can run images
-	ConditionClock             ConditionType = "ClockRight"      // the node's clock is within 5 s of the server's
-	ConditionDuplicateIdentity ConditionType = "IdentityForked"  // a second process speaks with the node's identity
+	ConditionConnected         ConditionType = "Connected"         // the server can wake the agent at once
+	ConditionConfig            ConditionType = "ConfigInForce"     // the agent works as it was told last
+	ConditionCompatible        ConditionType = "Compatible"        // the agent speaks a protocol that this server serves
+	ConditionDocker            ConditionType = "DockerAvailable"   // the node can run images
+	ConditionClock             ConditionType = "ClockSynchronized" // the node's clock is within 5 s of the server's
+	ConditionDuplicateIdentity ConditionType = "DuplicateIdentity" // a second process speaks with the node's identity
 )

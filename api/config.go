@@ -40,10 +40,10 @@ type Config struct {
 // Settings are what operators decide about how agents work: of one node, or of
 // all that say nothing else.
 type Settings struct {
-	Tier             *int     `json:"tier,omitempty" limit:"0..3"`         // a ceiling beside that of the install, which it cannot raise
-	LogLevel         LogLevel `json:"log_level,omitempty"`                 // of the agent's log; info unless said
-	MetricsIntervalS int      `json:"metrics_s,omitempty" limit:"0..3600"` // seconds between two samples of metrics, at least 10; 30 for 0 or absent
-	Servers          []string `json:"servers,omitempty" limit:"..8"`       // URLs of the agent listener, in the order in which they are tried
+	Tier             *int     `json:"tier,omitempty" limit:"0..3"`                  // a ceiling beside that of the install, which it cannot raise
+	LogLevel         LogLevel `json:"log_level,omitempty"`                          // of the agent's log; info unless said
+	MetricsIntervalS int      `json:"metrics_interval_s,omitempty" limit:"0..3600"` // seconds between two samples of metrics, at least 10; 30 for 0 or absent
+	Servers          []string `json:"servers,omitempty" limit:"..8"`                // URLs of the agent listener, in the order in which they are tried
 }
 
 // LogLevel is from where on the agent's log says something.
@@ -63,7 +63,7 @@ func (s Settings) Validate() error {
 	case s.Tier != nil && (*s.Tier < 0 || *s.Tier > int(TierManage)):
 		return Errorf(Invalid, "tier must be 0 to %d, or absent", TierManage)
 	case s.MetricsIntervalS != 0 && (s.MetricsIntervalS < 10 || s.MetricsIntervalS > 3600):
-		return Errorf(Invalid, "metrics_s must be 10 to 3600 seconds, or 0 for what is usual")
+		return Errorf(Invalid, "metrics_interval_s must be 10 to 3600 seconds, or 0 for what is usual")
 	case len(s.Servers) > MaxServers:
 		return Errorf(Invalid, "servers has %d URLs, and %d is the most", len(s.Servers), MaxServers)
 	}
@@ -136,7 +136,7 @@ func (c *Config) UnmarshalJSON(data []byte) error {
 	if !fits("log_level", Settings{LogLevel: c.LogLevel}) {
 		c.LogLevel = ""
 	}
-	if !fits("metrics_s", Settings{MetricsIntervalS: c.MetricsIntervalS}) {
+	if !fits("metrics_interval_s", Settings{MetricsIntervalS: c.MetricsIntervalS}) {
 		c.MetricsIntervalS = 0
 	}
 	c.Servers = slices.DeleteFunc(c.Servers, func(one string) bool { return !fits("servers", Settings{Servers: []string{one}}) })

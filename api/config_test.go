@@ -18,18 +18,18 @@ func TestConfigTakesWhatFits(t *testing.T) {
 		settings api.Settings
 		dropped  []string
 	}{
-		`{"tier": 1, "log_level": "debug", "metrics_s": 60, "servers": ["https://a", "https://b:8443/base"]}`: {full, nil},
-		`{}`:                                     {api.Settings{}, nil},
-		`{"of_a_newer_server": [1], "tier": 0}`:  {api.Settings{Tier: new(0)}, nil},
-		`{"tier": 4, "metrics_s": 60}`:           {api.Settings{MetricsIntervalS: 60}, []string{"tier"}},
-		`{"tier": -1}`:                           {api.Settings{}, []string{"tier"}},
-		`{"tier": "none", "log_level": "debug"}`: {api.Settings{LogLevel: api.LogDebug}, []string{"tier"}},
-		`{"log_level": "loud", "tier": 1}`:       {api.Settings{Tier: new(1)}, []string{"log_level"}},
-		`{"metrics_s": 0.001, "tier": 1}`:        {api.Settings{Tier: new(1)}, []string{"metrics_s"}},
-		`{"metrics_s": 1}`:                       {api.Settings{}, []string{"metrics_s"}},
-		`{"metrics_s": 1e18}`:                    {api.Settings{}, []string{"metrics_s"}},
-		`{"servers": "https://a", "tier": 1}`:    {api.Settings{Tier: new(1)}, []string{"servers"}},
-		`{"servers": ["http://a", "https://b"]}`: {api.Settings{Servers: []string{"https://b"}}, []string{"servers"}},
+		`{"tier": 1, "log_level": "debug", "metrics_interval_s": 60, "servers": ["https://a", "https://b:8443/base"]}`: {full, nil},
+		`{}`:                                       {api.Settings{}, nil},
+		`{"of_a_newer_server": [1], "tier": 0}`:    {api.Settings{Tier: new(0)}, nil},
+		`{"tier": 4, "metrics_interval_s": 60}`:    {api.Settings{MetricsIntervalS: 60}, []string{"tier"}},
+		`{"tier": -1}`:                             {api.Settings{}, []string{"tier"}},
+		`{"tier": "none", "log_level": "debug"}`:   {api.Settings{LogLevel: api.LogDebug}, []string{"tier"}},
+		`{"log_level": "loud", "tier": 1}`:         {api.Settings{Tier: new(1)}, []string{"log_level"}},
+		`{"metrics_interval_s": 0.001, "tier": 1}`: {api.Settings{Tier: new(1)}, []string{"metrics_interval_s"}},
+		`{"metrics_interval_s": 1}`:                {api.Settings{}, []string{"metrics_interval_s"}},
+		`{"metrics_interval_s": 1e18}`:             {api.Settings{}, []string{"metrics_interval_s"}},
+		`{"servers": "https://a", "tier": 1}`:      {api.Settings{Tier: new(1)}, []string{"servers"}},
+		`{"servers": ["http://a", "https://b"]}`:   {api.Settings{Servers: []string{"https://b"}}, []string{"servers"}},
 		`{"servers": ["", "https://", "::", "https://u:p@a", "https://a?b", "https://a/", "https://a b"]}`: {api.Settings{}, slices.Repeat([]string{"servers"}, 7)},
 	} {
 		var c api.Config

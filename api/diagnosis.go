@@ -18,13 +18,13 @@ var Diagnostics = Kind[DiagnosticsPayload, Diagnosis]{
 
 // DiagnosticsPayload says how thorough to be.
 type DiagnosticsPayload struct {
-	StreamDurationS int `json:"hold_s,omitempty" limit:"0..60"` // for how long a stream is watched: 20 s unless said, at most 60
+	StreamDurationS int `json:"stream_duration_s,omitempty" limit:"0..60"` // for how long a stream is watched: 20 s unless said, at most 60
 }
 
 // Validate bounds the time that it takes.
 func (p DiagnosticsPayload) Validate() error {
 	if p.StreamDurationS < 0 || p.StreamDurationS > int(MaxWait) {
-		return Errorf(Invalid, "hold_s must be 0 to %d", MaxWait)
+		return Errorf(Invalid, "stream_duration_s must be 0 to %d", MaxWait)
 	}
 	return nil
 }
@@ -62,8 +62,8 @@ var ProbeStream = RawEndpoint{
 
 // ProbeRequest says how long.
 type ProbeRequest struct {
-	DelayS    int `query:"after" json:"-" limit:"0..60"` // seconds until it begins
-	DurationS int `query:"hold" json:"-" limit:"0..60"`  // and from then on until it ends
+	DelayS    int `query:"delay_s" json:"-" limit:"0..60"`    // seconds until it begins
+	DurationS int `query:"duration_s" json:"-" limit:"0..60"` // and from then on until it ends
 }
 
 // Validate bounds both.

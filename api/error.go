@@ -33,25 +33,25 @@ const (
 	UpgradeRequired      Code = "upgrade_required"
 	OperatorTokenMissing Code = "operator_token_missing"
 	OperatorTokenInvalid Code = "operator_token_invalid"
-	InsufficientScope    Code = "scope_too_low"
+	InsufficientScope    Code = "insufficient_scope"
 	LastAdminToken       Code = "last_admin_token"
 	CertificateMissing   Code = "certificate_missing"
 	CertificateInvalid   Code = "certificate_invalid"
 	CertificateExpired   Code = "certificate_expired"
-	SignatureInvalid     Code = "signature_bad"
+	SignatureInvalid     Code = "signature_invalid"
 	StaleSignature       Code = "stale_signature"
 	Replayed             Code = "replayed"
 	SigningNotAllowed    Code = "signing_not_allowed"
 	ClockSkew            Code = "clock_skew"
 	NodeUnknown          Code = "node_unknown"
 	NodeRevoked          Code = "node_revoked"
-	DuplicateIdentity    Code = "identity_forked"
+	DuplicateIdentity    Code = "duplicate_identity"
 	AwaitingApproval     Code = "awaiting_approval"
 	ApprovalRequired     Code = "approval_required"
 	ApprovalCodeWrong    Code = "approval_code_wrong"
 	ApprovalLocked       Code = "approval_locked"
-	NotAwaitingApproval  Code = "approval_not_awaited"
-	NotOwner             Code = "object_foreign"
+	NotAwaitingApproval  Code = "not_awaiting_approval"
+	NotOwner             Code = "not_owner"
 	WorkloadsRunning     Code = "workloads_running"
 	FileInUse            Code = "file_in_use"
 	FileMissing          Code = "file_missing"
@@ -65,9 +65,9 @@ const (
 	NodeInactive         Code = "node_inactive"
 	NoNodeMatches        Code = "no_node_matches"
 	TierTooLow           Code = "tier_too_low"
-	CARotationIncomplete Code = "nodes_lack_ca"
+	CARotationIncomplete Code = "ca_rotation_incomplete"
 	AckedElsewhere       Code = "acked_elsewhere"
-	ResultConflict       Code = "result_differs"
+	ResultConflict       Code = "result_conflict"
 	BatchFinished        Code = "batch_finished"
 	CommandNotAcked      Code = "command_not_acked"
 	CommandAcked         Code = "command_acked"
@@ -87,10 +87,10 @@ type Action string
 
 // What a code may ask for.
 const (
-	ActionRetry       Action = "retry"   // with backoff; also what an unknown code without one means
-	ActionGiveUp      Action = "give_up" // this request is wrong: a repeat gets the same answer
-	ActionRetrySlowly Action = "slow"    // every five minutes, until a person has mended something
-	ActionStop        Action = "stop"    // the agent purges what it holds and exits
+	ActionRetry       Action = "retry"        // with backoff; also what an unknown code without one means
+	ActionGiveUp      Action = "give_up"      // this request is wrong: a repeat gets the same answer
+	ActionRetrySlowly Action = "retry_slowly" // every five minutes, until a person has mended something
+	ActionStop        Action = "stop"         // the agent purges what it holds and exits
 )
 
 type verdict struct {
@@ -197,7 +197,7 @@ type Error struct {
 	Status           int       `json:"status"`
 	Detail           string    `json:"detail"` // for the person: what, and what to do
 	Code             Code      `json:"code"`
-	Action           Action    `json:"then,omitempty"`     // what an agent does next
+	Action           Action    `json:"action,omitempty"`   // what an agent does next
 	Instance         string    `json:"instance,omitempty"` // urn:uuid of the request
 	*VersionMismatch           // of upgrade_required only
 	Workloads        []string  `json:"workloads,omitempty"` // of workloads_running only: ids of deployments

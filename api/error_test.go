@@ -77,7 +77,7 @@ func TestErrorsHoldAcrossTheWire(t *testing.T) {
 	made := api.Errorf(api.TokenUsed, "the token %s was used", "tok_1").WithCause(errors.New("a secret"))
 	made.Instance = "urn:uuid:1"
 	text, err := json.Marshal(made)
-	want := `{"type":"/problems/token_used","title":"Conflict","status":409,"detail":"the token tok_1 was used","code":"token_used","then":"give_up","instance":"urn:uuid:1"}`
+	want := `{"type":"/problems/token_used","title":"Conflict","status":409,"detail":"the token tok_1 was used","code":"token_used","action":"give_up","instance":"urn:uuid:1"}`
 	if err != nil || string(text) != want {
 		t.Errorf("on the wire it is %s, %v", text, err)
 	}
@@ -98,7 +98,7 @@ func TestUpgradeSaysWhichSide(t *testing.T) {
 	e := api.Errorf(api.UpgradeRequired, "too old")
 	e.VersionMismatch = &api.VersionMismatch{Reason: e.Detail, AgentVersion: "0.1.0", AgentProtocol: 1, SupportedMin: 2, SupportedMax: 3, Upgrade: "agent"}
 	text, err := json.Marshal(e)
-	want := `{"type":"/problems/upgrade_required","title":"Upgrade Required","status":426,"detail":"too old","code":"upgrade_required","then":"slow",` +
+	want := `{"type":"/problems/upgrade_required","title":"Upgrade Required","status":426,"detail":"too old","code":"upgrade_required","action":"retry_slowly",` +
 		`"error":"too old","agent_version":"0.1.0","agent_protocol":1,"supported_min":2,"supported_max":3,"upgrade":"agent"}`
 	if err != nil || string(text) != want {
 		t.Errorf("on the wire it is %s, %v", text, err)

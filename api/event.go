@@ -29,7 +29,7 @@ type ListEventsRequest struct {
 	Node        string `query:"node" json:"-"` // id or name
 	App         string `query:"app" json:"-"`  // id or name
 	Subject     string `query:"subject" json:"-"`
-	NewestFirst bool   `query:"newest" json:"-"` // the newest first
+	NewestFirst bool   `query:"newest_first" json:"-"` // the newest first
 
 	Since  time.Time `query:"since" json:"-"`  // not before; RFC 3339
 	Follow bool      `query:"follow" json:"-"` // with NDJSON: go on with those to come

@@ -60,8 +60,8 @@ func FuzzDecodeInstance(f *testing.F) {
 func FuzzDecodeHeartbeat(f *testing.F) {
 	for _, seed := range []string{
 		`{"cpu_cores": 8, "mem_bytes": 33554432000, "disk_bytes": 512000000000}`,
-		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, "n": 812, "hello": {"boot_id": "b", "capabilities": ["config-digest"], "tier": 2, "release": {"kind": "systemd"}}}`,
-		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, "self": {"rss_bytes": 11534336, "goroutines": "x"}, "wake": {"rung": "stream"}, "applied": {"commands": 41}}`,
+		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, "seq": 812, "hello": {"boot_id": "b", "capabilities": ["config-digest"], "tier": 2, "release": {"kind": "systemd"}}}`,
+		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, "process": {"rss_bytes": 11534336, "goroutines": "x"}, "wake": {"transport": "stream"}, "applied": {"commands": 41}}`,
 		`{"cpu_cores": 8, "CPU_CORES": "x", "mem_bytes": 1e999, "disk_bytes": null, "hello": {"tier": 1e999, "runtimes": {"": ""}}}`,
 		`{"hello": {"hostname": "` + strings.Repeat("é", 200) + `"}}`,
 		`null`, `[]`, `{`, strings.Repeat(`{"hello":`, 100) + strings.Repeat("}", 100),

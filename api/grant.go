@@ -17,11 +17,11 @@ type Grant struct {
 	Options       []string   `json:"options,omitempty"`
 	State         GrantState `json:"state"`
 	CreatedAt     time.Time  `json:"created_at"`
-	ExpiresAt     time.Time  `json:"ends_at"`                // when it ends by itself, or was revoked
-	AssignedNodes []string   `json:"given_to"`               // names of active nodes that have it, at most 20
-	AssignedCount int        `json:"given_count"`            // how many there are
-	LastUsedAt    *time.Time `json:"last_used_at,omitempty"` // absent where no use is known
-	LastUsedNode  string     `json:"last_used_on,omitempty"` // the name of that node
+	ExpiresAt     time.Time  `json:"expires_at"`               // when it ends by itself, or was revoked
+	AssignedNodes []string   `json:"assigned_nodes"`           // names of active nodes that have it, at most 20
+	AssignedCount int        `json:"assigned_count"`           // how many there are
+	LastUsedAt    *time.Time `json:"last_used_at,omitempty"`   // absent where no use is known
+	LastUsedNode  string     `json:"last_used_node,omitempty"` // the name of that node
 }
 
 // GrantState is how a grant stands.
@@ -77,8 +77,8 @@ var ListGrants = Endpoint[ListGrantsRequest, Page[Grant]]{Method: http.MethodGet
 type ListGrantsRequest struct {
 	PageRequest
 	User            string `query:"user" json:"-"`
-	Node            string `query:"node" json:"-"`  // id or name: those that this node has
-	IncludeInactive bool   `query:"ended" json:"-"` // those as well that have ended in the last 30 days
+	Node            string `query:"node" json:"-"`             // id or name: those that this node has
+	IncludeInactive bool   `query:"include_inactive" json:"-"` // those as well that have ended in the last 30 days
 }
 
 // RevokeGrant ends a grant, or all of a local user. The nodes learn it at once, and

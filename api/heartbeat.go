@@ -19,9 +19,9 @@ type HeartbeatRequest struct {
 	MemBytes  int64 `json:"mem_bytes" limit:"1.."`
 	DiskBytes int64 `json:"disk_bytes" limit:"1.."`
 
-	Seq            int64         `json:"n,omitempty"`               // counts up in one instance; a lower one came late
+	Seq            int64         `json:"seq,omitempty"`             // counts up in one instance; a lower one came late
 	Hello          *Hello        `json:"hello,omitempty"`           // first, on change, and when wanted
-	Process        *ProcessStats `json:"self,omitempty"`            // the agent process
+	Process        *ProcessStats `json:"process,omitempty"`         // the agent process
 	Wake           *WakeStatus   `json:"wake,omitempty"`            // how the agent learns of work
 	Proxy          *Proxy        `json:"proxy,omitempty"`           // who opens TLS on the way, where the request is signed
 	Applied        *Applied      `json:"applied,omitempty"`         // how far the agent is
@@ -70,7 +70,7 @@ var Transports = []string{"stream", "long_poll", "interval"}
 // WakeStatus is how the agent learns of work: its rung of the ladder, why it is on no
 // better one, and since when.
 type WakeStatus struct {
-	Transport string     `json:"rung"` // stream, long_poll, interval
+	Transport string     `json:"transport"` // stream, long_poll, interval
 	Reason    string     `json:"reason,omitempty"`
 	Since     *time.Time `json:"since,omitempty"`
 }
@@ -83,13 +83,13 @@ type Applied struct {
 // HeartbeatResponse sets the pace and says what the node should have.
 type HeartbeatResponse struct {
 	ServerTime          time.Time `json:"server_time"`
-	NextHeartbeatS      int       `json:"next_s"`       // seconds until the next heartbeat
-	HelloRequested      bool      `json:"hello_wanted"` // this server holds none of the sender's instance
+	NextHeartbeatS      int       `json:"next_heartbeat_s"` // seconds until the next heartbeat
+	HelloRequested      bool      `json:"hello_requested"`  // this server holds none of the sender's instance
 	Cursors             Cursors   `json:"cursors"`
-	NewSessionRequested bool      `json:"instance_wanted,omitempty"` // two processes say they are this one: make another random part
-	ResultsRequested    []string  `json:"results_wanted,omitempty"`  // acked commands of which no result is known
-	ActiveDeployments   []string  `json:"active,omitempty"`          // deployments believed active, when a hello came
-	Name                string    `json:"name,omitempty"`            // of the node, when a hello came
+	NewSessionRequested bool      `json:"new_session_requested,omitempty"` // two processes say they are this one: make another random part
+	ResultsRequested    []string  `json:"results_requested,omitempty"`     // acked commands of which no result is known
+	ActiveDeployments   []string  `json:"active_deployments,omitempty"`    // deployments believed active, when a hello came
+	Name                string    `json:"name,omitempty"`                  // of the node, when a hello came
 	Warnings            []string  `json:"warnings,omitempty"`
 }
 

@@ -29,37 +29,37 @@ func beat(t *testing.T, members string) api.HeartbeatRequest {
 // Field case: one bad sample kills the whole report. Only the capacity can; of
 // anything else that does not fit nothing is taken, and it is named.
 func TestHeartbeatTakesWhatFits(t *testing.T) {
-	whole := `"n": 7, "self": {"rss_bytes": 5, "goroutines": 3}, "wake": {"rung": "stream"}, "applied": {"commands": 41}, "unacked_results": ["cmd_1"]`
+	whole := `"seq": 7, "process": {"rss_bytes": 5, "goroutines": 3}, "wake": {"transport": "stream"}, "applied": {"commands": 41}, "unacked_results": ["cmd_1"]`
 	if req := beat(t, whole); req.Dropped != nil || req.Seq != 7 || req.Process.Goroutines != 3 || req.Applied.Commands != 41 || req.Wake.Transport != "stream" || len(req.UnackedResults) != 1 {
 		t.Errorf("got %+v", req)
 	}
 	for members, dropped := range map[string]string{
-		`"n": "7"`:                  "n",
-		`"n": 1.5`:                  "n",
-		`"n": 1e999`:                "n",
-		`"n": 99999999999999999999`: "n",
-		`"self": 7`:                 "self",
-		`"self": {"rss_bytes": 5, "goroutines": "many"}`:         "self",
-		`"self": {"rss_bytes": 1e999}`:                           "self",
-		`"wake": "stream"`:                                       "wake",
-		`"wake": {"rung": 7}`:                                    "wake",
-		`"applied": {"commands": "41"}`:                          "applied",
-		`"unacked_results": ["cmd_1", 7]`:                        "unacked_results",
-		`"unacked_results": {"cmd_1": 1}`:                        "unacked_results",
-		`"hello": []`:                                            "hello",
-		`"hello": "hi"`:                                          "hello",
-		`"hello": {"tier": 4}`:                                   "hello.tier",
-		`"hello": {"tier": -1}`:                                  "hello.tier",
-		`"hello": {"tier": "2", "os": "linux", "boot_id": 7}`:    "hello.boot_id hello.tier",
-		`"hello": {"release": {"kind": 7}}`:                      "hello.release",
-		`"hello": {"runtimes": {"docker": 28}}`:                  "hello.runtimes",
-		`"hello": {"runtimes": ` + object(9) + `}`:               "hello.runtimes",
-		`"hello": {"capabilities": "config-digest"}`:             "hello.capabilities",
-		`"hello": {"capabilities": ["config-digest", {}]}`:       "hello.capabilities",
-		`"n": [], "self": [], "wake": [], "hello": {"tier": []}`: "n self wake hello.tier",
-		`"clock_skew_s": "fast"`:                                 "clock_skew_s",
-		`"of_a_newer_agent": {"a": [[[]]]}`:                      "",
-		`"n": null, "hello": null, "self": null`:                 "",
+		`"seq": "7"`:                  "seq",
+		`"seq": 1.5`:                  "seq",
+		`"seq": 1e999`:                "seq",
+		`"seq": 99999999999999999999`: "seq",
+		`"process": 7`:                "process",
+		`"process": {"rss_bytes": 5, "goroutines": "many"}`:           "process",
+		`"process": {"rss_bytes": 1e999}`:                             "process",
+		`"wake": "stream"`:                                            "wake",
+		`"wake": {"transport": 7}`:                                    "wake",
+		`"applied": {"commands": "41"}`:                               "applied",
+		`"unacked_results": ["cmd_1", 7]`:                             "unacked_results",
+		`"unacked_results": {"cmd_1": 1}`:                             "unacked_results",
+		`"hello": []`:                                                 "hello",
+		`"hello": "hi"`:                                               "hello",
+		`"hello": {"tier": 4}`:                                        "hello.tier",
+		`"hello": {"tier": -1}`:                                       "hello.tier",
+		`"hello": {"tier": "2", "os": "linux", "boot_id": 7}`:         "hello.boot_id hello.tier",
+		`"hello": {"release": {"kind": 7}}`:                           "hello.release",
+		`"hello": {"runtimes": {"docker": 28}}`:                       "hello.runtimes",
+		`"hello": {"runtimes": ` + object(9) + `}`:                    "hello.runtimes",
+		`"hello": {"capabilities": "config-digest"}`:                  "hello.capabilities",
+		`"hello": {"capabilities": ["config-digest", {}]}`:            "hello.capabilities",
+		`"seq": [], "process": [], "wake": [], "hello": {"tier": []}`: "process seq wake hello.tier",
+		`"clock_skew_s": "fast"`:                                      "clock_skew_s",
+		`"of_a_newer_agent": {"a": [[[]]]}`:                           "",
+		`"seq": null, "hello": null, "process": null`:                 "",
 	} {
 		req := beat(t, members)
 		if got := strings.Join(req.Dropped, " "); got != dropped {

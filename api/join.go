@@ -98,7 +98,7 @@ type JoinResponse struct {
 	Certificate    string     `json:"certificate"` // PEM
 	Trust          Envelope   `json:"trust"`       // signed for node_id
 	ServerTime     time.Time  `json:"server_time"`
-	NextHeartbeatS int        `json:"next_s"`
+	NextHeartbeatS int        `json:"next_heartbeat_s"`
 }
 
 // Renew gives a node a certificate for a new key (PROTOCOL.md section 2). It

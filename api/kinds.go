@@ -36,9 +36,9 @@ type RecoveryPolicy string
 
 // What may become of it.
 const (
-	RecoveryRerun RecoveryPolicy = "repeat" // running it again does no harm
-	RecoveryProbe RecoveryPolicy = "probe"  // look whether its effect is there
-	RecoveryNone  RecoveryPolicy = "never"  // nobody can tell: the result is unknown
+	RecoveryRerun RecoveryPolicy = "rerun" // running it again does no harm
+	RecoveryProbe RecoveryPolicy = "probe" // look whether its effect is there
+	RecoveryNone  RecoveryPolicy = "none"  // nobody can tell: the result is unknown
 )
 
 // AnyKind is a Kind whose payload is known by name only: what a route that

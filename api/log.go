@@ -33,8 +33,8 @@ type LogLease struct {
 	Since     *time.Time           `json:"since,omitempty"` // not before, by the server's clock
 	After     map[string]time.Time `json:"after,omitempty"` // by deployment, the newest line that the server has, by the node's clock; it counts instead of since
 	Tail      *int                 `json:"tail,omitempty"`  // at most so many lines of each instance, the last ones; absent is all
-	Seq       int64                `json:"n"`               // of the last post that the server took
-	ExpiresAt time.Time            `json:"until"`           // by the server's clock
+	Seq       int64                `json:"seq"`             // of the last post that the server took
+	ExpiresAt time.Time            `json:"expires_at"`      // by the server's clock
 }
 
 // PostLog brings lines of a lease. A repeat, known by its n, is answered like
@@ -44,7 +44,7 @@ var PostLog = Endpoint[PostLogRequest, PostLogResponse]{Method: http.MethodPost,
 // PostLogRequest is lines of one deployment, or a word about why there are none.
 type PostLogRequest struct {
 	ID           string    `path:"id" json:"-"`
-	Seq          int64     `json:"n" limit:"1.."`                        // one more than that of the post before it
+	Seq          int64     `json:"seq" limit:"1.."`                      // one more than that of the post before it
 	DeploymentID string    `json:"deployment_id,omitempty" limit:"..64"` // whose lines they are
 	Lines        []LogLine `json:"lines,omitempty" limit:"..500"`        // in the order in which they were written
 	Note         string    `json:"note,omitempty" limit:"..4096"`        // for a person: why lines are missing

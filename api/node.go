@@ -46,7 +46,7 @@ type Node struct {
 	RevokedAt            *time.Time `json:"revoked_at,omitempty"` // or left
 	CertificateExpiresAt *time.Time `json:"certificate_expires_at,omitempty"`
 
-	ApprovalAttemptsLeft *int `json:"approval_tries_left,omitempty"` // while it awaits approval; at 0 it cannot be approved any more
+	ApprovalAttemptsLeft *int `json:"approval_attempts_left,omitempty"` // while it awaits approval; at 0 it cannot be approved any more
 
 	Hostname     string `json:"hostname,omitempty"`
 	OS           string `json:"os,omitempty"`
@@ -64,7 +64,7 @@ type Node struct {
 	// until it is said again.
 	Protocol int           `json:"protocol,omitempty"`
 	Hello    *Hello        `json:"hello,omitempty"`
-	Process  *ProcessStats `json:"self,omitempty"`
+	Process  *ProcessStats `json:"process,omitempty"`
 	Wake     *WakeStatus   `json:"wake,omitempty"`
 
 	AllowSigned bool   `json:"allow_signed"`    // it may sign its requests, as behind a proxy that opens TLS
@@ -73,8 +73,8 @@ type Node struct {
 	ClockSkewS     *int64          `json:"clock_skew_s,omitempty"` // seconds that its clock is ahead of the server's; below 0 it is behind
 	Health         *Health         `json:"health,omitempty"`       // absent once it is too old to count
 	Metrics        *Sample         `json:"metrics,omitempty"`
-	Conditions     []Condition     `json:"conditions,omitempty"` // of active nodes
-	DuplicateAgent *DuplicateAgent `json:"fork,omitempty"`       // absent while one process speaks for the node
+	Conditions     []Condition     `json:"conditions,omitempty"`      // of active nodes
+	DuplicateAgent *DuplicateAgent `json:"duplicate_agent,omitempty"` // absent while one process speaks for the node
 }
 
 // DuplicateAgent says that a second process speaks with the identity of a node, as after a

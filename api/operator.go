@@ -64,8 +64,8 @@ type OperatorToken struct {
 	Scope      Scope              `json:"scope"`
 	State      OperatorTokenState `json:"state"`
 	CreatedAt  time.Time          `json:"created_at"`
-	ExpiresAt  *time.Time         `json:"expires_at,omitempty"` // absent where it has no end
-	LastUsedAt *time.Time         `json:"used_at,omitempty"`    // last, to a minute
+	ExpiresAt  *time.Time         `json:"expires_at,omitempty"`   // absent where it has no end
+	LastUsedAt *time.Time         `json:"last_used_at,omitempty"` // last, to a minute
 }
 
 // OperatorTokenState is where a token stands.
@@ -73,7 +73,7 @@ type OperatorTokenState string
 
 // The states of a token.
 const (
-	OperatorTokenActive  OperatorTokenState = "good"
+	OperatorTokenActive  OperatorTokenState = "active"
 	OperatorTokenExpired OperatorTokenState = "expired"
 	OperatorTokenRevoked OperatorTokenState = "revoked"
 )

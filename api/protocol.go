@@ -28,7 +28,7 @@ type ProtocolRange struct{ Min, Max int }
 const (
 	HeaderProtocol     = "X-Protocol"
 	HeaderAgentVersion = "X-Agent-Version"
-	HeaderAgentSession = "X-Agent-Instance"
+	HeaderAgentSession = "X-Agent-Session"
 	HeaderProtocolMin  = "X-Protocol-Min"
 	HeaderProtocolMax  = "X-Protocol-Max"
 	HeaderRequestID    = "X-Request-Id"
@@ -77,7 +77,7 @@ const (
 	TombstoneTTL         = 30 * 24 * time.Hour  // of what is known of a node that was revoked or has left
 	DefaultCommandTTL    = 15 * time.Minute     // until a command nobody acked expires
 	MaxCommandTTL        = 30 * 24 * time.Hour  // of any command
-	HeartbeatInterval    = 10 * time.Second     // unless next_s says otherwise
+	HeartbeatInterval    = 10 * time.Second     // unless next_heartbeat_s says otherwise
 	MetricsInterval      = 30 * time.Second     // between samples of what a node uses
 	SlowRetryInterval    = 5 * time.Minute      // of an agent that was told to upgrade or is not known
 	RefetchInterval      = 10 * time.Minute     // every document is fetched as often, cursors or not

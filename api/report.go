@@ -8,14 +8,14 @@ import (
 
 // PostReport says what really runs on a node, and what it noticed (PROTOCOL.md
 // section 8). It is idempotent. A report that names another node's deployment
-// is refused whole with object_foreign.
+// is refused whole with not_owner.
 var PostReport = Endpoint[Report, ReportResponse]{Method: http.MethodPost, Path: "/agent/v1/report", Errors: []Code{NotOwner}}
 
 // Report is at most 500 deployments, 100 instances that were found and 100 events.
 type Report struct {
-	AsOf                *time.Time           `json:"as_of,omitempty"`                     // server_time of the answer to the last hello before the agent looked
-	Deployments         []DeploymentReport   `json:"deployments,omitempty" limit:"..500"` // of those that are active as that answer says
-	UnexpectedInstances []UnexpectedInstance `json:"found,omitempty" limit:"..100"`       // of others
+	AsOf                *time.Time           `json:"as_of,omitempty"`                              // server_time of the answer to the last hello before the agent looked
+	Deployments         []DeploymentReport   `json:"deployments,omitempty" limit:"..500"`          // of those that are active as that answer says
+	UnexpectedInstances []UnexpectedInstance `json:"unexpected_instances,omitempty" limit:"..100"` // of others
 	Events              []EventReport        `json:"events,omitempty" limit:"..100"`
 }
 

@@ -55,7 +55,7 @@ type SecretRead struct {
 	User    string    `json:"user,omitempty" limit:"..255"`    // the local user that it runs as
 	Command string    `json:"command,omitempty" limit:"..255"` // the program's name; never its arguments
 	At      time.Time `json:"at"`                              // by the server's clock, as the node knows it
-	Denied  bool      `json:"refused,omitempty"`               // it got nothing
+	Denied  bool      `json:"denied,omitempty"`                // it got nothing
 }
 
 // Validate names the first member that breaks its rule.
@@ -111,7 +111,7 @@ type SetSecretRequest struct {
 	Secret       string            `path:"secret" json:"-" limit:"1..40"`  // its name: lower-case letters, digits and -
 	Values       map[string]string `json:"values,omitempty" limit:"..200"` // to set, by the name of an environment variable; at most 65536 bytes each
 	Unset        []string          `json:"unset,omitempty"`                // names of values to take away
-	NodeSelector *NodeSelector     `json:"places,omitempty"`               // as a whole; an empty one leaves the set to apps
+	NodeSelector *NodeSelector     `json:"node_selector,omitempty"`        // as a whole; an empty one leaves the set to apps
 	AsUser       *string           `json:"as_user,omitempty"`              // "" leaves it to root
 }
 
@@ -197,10 +197,10 @@ type SecretRequest struct {
 // SecretDetails is a secret set and its use.
 type SecretDetails struct {
 	Secret
-	AssignedNodes []string         `json:"given_to"`    // names of the active nodes that may have it by itself; at most 200
-	AssignedCount int              `json:"given_count"` // all of them
-	Apps          []string         `json:"apps"`        // that take it, by name
-	Reads         []NodeSecretRead `json:"reads"`       // the newest first, at most 50
+	AssignedNodes []string         `json:"assigned_nodes"` // names of the active nodes that may have it by itself; at most 200
+	AssignedCount int              `json:"assigned_count"` // all of them
+	Apps          []string         `json:"apps"`           // that take it, by name
+	Reads         []NodeSecretRead `json:"reads"`          // the newest first, at most 50
 }
 
 // NodeSecretRead is a read, and where.

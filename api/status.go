@@ -21,7 +21,7 @@ type Status struct {
 	AgentURL    string                  `json:"agent_url"`
 	CASHA256    string                  `json:"ca_sha256"`
 	Nodes       map[Presence]int        `json:"nodes"`             // active ones
-	ByTransport map[string]int          `json:"woken"`             // of those online, by rung
+	ByTransport map[string]int          `json:"by_transport"`      // of those online, by rung
 	Awaiting    int                     `json:"awaiting_approval"` // nodes that wait for an operator
 	Deployments map[DeploymentState]int `json:"deployments"`
 	Orphans     int                     `json:"orphans"`

@@ -22,13 +22,13 @@ func TestMessagesOnTheWire(t *testing.T) {
 			Envelope: api.Envelope{Data: `{"id": 1}`, Seq: 7, Signature: []byte{1, 2}, Key: "k1"}, State: api.Queued,
 		},
 		`{"commands":[{"a":1}],"more":true,"cursor":42}`: api.CommandsResponse{Commands: []json.RawMessage{json.RawMessage(`{"a":1}`)}, More: true, Cursor: 42},
-		`{"status":"failed","reason":"too_late","error":"no","output":{"a":1},"started_at":"2026-11-30T12:00:00Z","finished_at":"2026-11-30T12:00:00Z","attempt":2}`: api.ResultRequest{
+		`{"status":"failed","reason":"start_deadline_exceeded","error":"no","output":{"a":1},"started_at":"2026-11-30T12:00:00Z","finished_at":"2026-11-30T12:00:00Z","attempt":2}`: api.ResultRequest{
 			ID: "cmd_1", Result: api.Result{
-				Status: api.OutcomeFailed, Reason: "too_late", Error: "no", Output: json.RawMessage(`{"a":1}`), StartedAt: &at, FinishedAt: &at, Attempt: 2,
+				Status: api.OutcomeFailed, Reason: "start_deadline_exceeded", Error: "no", Output: json.RawMessage(`{"a":1}`), StartedAt: &at, FinishedAt: &at, Attempt: 2,
 			},
 		},
 		`{"status":"succeeded"}`: api.Result{Status: api.OutcomeSucceeded},
-		`{"cpu_cores":8,"mem_bytes":1,"disk_bytes":2,"n":3,"hello":{"boot_id":"b","tier":2},"self":{"rss_bytes":4},"applied":{"commands":0},"unacked_results":["cmd_1"]}`: api.HeartbeatRequest{
+		`{"cpu_cores":8,"mem_bytes":1,"disk_bytes":2,"seq":3,"hello":{"boot_id":"b","tier":2},"process":{"rss_bytes":4},"applied":{"commands":0},"unacked_results":["cmd_1"]}`: api.HeartbeatRequest{
 			CPUCores: 8, MemBytes: 1, DiskBytes: 2, Seq: 3, Hello: &api.Hello{BootID: "b", Tier: &tier}, Process: &api.ProcessStats{RSSBytes: 4},
 			Applied: &api.Applied{}, UnackedResults: []string{"cmd_1"}, Dropped: []string{"x"},
 		},
@@ -48,7 +48,7 @@ func TestUnknownMembersAreIgnored(t *testing.T) {
 		`{"id": "cmd_1", "kind": "stop", "expires_at": "2026-11-30T12:00:00Z", "priority": {"a": [1]}, "payload": {}}`: new(api.Command),
 		`{"data": "x", "seq": 1, "signature": "AQI=", "key": "k", "state": "of_a_newer_server", "trace": {}}`:          new(api.CommandItem),
 		`{"commands": [], "more": false, "cursor": 1, "hint": null}`:                                                   new(api.CommandsResponse),
-		`{"server_time": "2026-11-30T12:00:00Z", "next_s": 10, "cursors": {"secrets": 3}, "config": {}}`:               new(api.HeartbeatResponse),
+		`{"server_time": "2026-11-30T12:00:00Z", "next_heartbeat_s": 10, "cursors": {"secrets": 3}, "config": {}}`:     new(api.HeartbeatResponse),
 		`{"type": "/problems/x", "status": 400, "detail": "d", "code": "x", "extra": [1]}`:                             new(api.Error),
 	} {
 		if err := json.Unmarshal([]byte(text), v); err != nil {
@@ -111,7 +111,7 @@ func TestLimitsOfRequests(t *testing.T) {
 		"report, nameless":      {page(1), "kind"},
 		"report, odd state":     {api.Report{Deployments: []api.DeploymentReport{{DeploymentID: "dep_1", State: api.DeploymentWaiting}}}, "state"},
 		"report, long message":  {api.Report{Deployments: []api.DeploymentReport{{DeploymentID: "dep_1", State: api.DeploymentFailed, Message: strings.Repeat("x", api.MaxMessage+1)}}}, "message"},
-		"report":                {api.Report{Deployments: []api.DeploymentReport{{DeploymentID: "dep_1", State: api.DeploymentRemoved}}, Events: []api.EventReport{{Kind: "command_differs"}}}, ""},
+		"report":                {api.Report{Deployments: []api.DeploymentReport{{DeploymentID: "dep_1", State: api.DeploymentRemoved}}, Events: []api.EventReport{{Kind: "command_conflict"}}}, ""},
 	} {
 		err := c.req.Validate()
 		switch {

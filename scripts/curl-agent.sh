@@ -22,7 +22,7 @@ call() { # PATH [JSON [ARGUMENT...]]: a GET, or a POST. Leaves $tmp/answer, of a
 	20[012]\ application/json) jq -es 'length == 1' "$tmp/answer" &>/dev/null && good=yes ;;
 	304\ *) [[ $range && $* == *If-None-Match* ]] && good=yes ;;
 	[45]??\ application/problem+json) read -r code next detail < <(
-		get "select(.status == $http and .code) | \"\(.code) \(.then) \(.detail)\"" 2>/dev/null) ;;
+		get "select(.status == $http and .code) | \"\(.code) \(.action) \(.detail)\"" 2>/dev/null) ;;
 	esac
 	[[ $good ]] && failures=0 offset=$(($(date -d "${date:-now}" +%s) - EPOCHSECONDS)) && return # (5.2)
 	say "$1: ${code:-weather}: ${detail:=HTTP $http $(<"$tmp/error")}"
@@ -70,12 +70,12 @@ renew() { openssl genpkey -algorithm ed25519 >"$tmp/key" && ask renew "$(csr "$t
 
 beat() { # a heartbeat (5). The main loop does what its answer wants; at half life it renews (2.6)
 	beats=$((beats + 1)) pause=30
-	ask heartbeat "$(jq -n --arg host "$(uname -n)" "{n: $beats, cpu_cores: $(nproc), wake: {rung: \"long_poll\"},
+	ask heartbeat "$(jq -n --arg host "$(uname -n)" "{seq: $beats, cpu_cores: $(nproc), wake: {transport: \"long_poll\"},
 		mem_bytes: $(($(getconf _PHYS_PAGES) * $(getconf PAGE_SIZE))), disk_bytes: $(df -B1 --output=size "$state" | tail -n1)
 		} + if $hello then {hello: {hostname: \$host, os: \"linux\"}} else {} end")" || return
-	hello=$(get .hello_wanted) && pause=$(get 'if .hello_wanted then 0 else [.next_s, 1] | max | floor end')
+	hello=$(get .hello_requested) && pause=$(get 'if .hello_requested then 0 else [.next_heartbeat_s, 1] | max | floor end')
 	get '.cursors.commands // empty' >"$state/seen"
-	get '.results_wanted[]? | select(test("^cmd_[0-9a-z-]+$"))' >"$state/wanted"
+	get '.results_requested[]? | select(test("^cmd_[0-9a-z-]+$"))' >"$state/wanted"
 	openssl x509 -in "$state/node.pem" -noout -checkend $((38880 + 2 * 0x${node: -3} + offset)) >/dev/null || renew
 }
 
@@ -135,7 +135,7 @@ main() {
 	read -r epoch starts < <(cat "$state/epoch" 2>/dev/null || echo "$(openssl rand -hex 8) 0")
 	echo "$epoch $((starts + 1))" | put "$state/epoch" || die "cannot write to $state"
 	as=(--capath /dev/null --cacert "$state/trust/ca.crt" --cert "$state/node.pem"
-		-H "X-Agent-Instance: $epoch.$((starts + 1)).$(openssl rand -hex 4)") # (1.4)
+		-H "X-Agent-Session: $epoch.$((starts + 1)).$(openssl rand -hex 4)") # (1.4)
 	node=$(name "$state/node.pem") joined=yes
 	say "this is $node" && beat
 	(trap reap EXIT && trap exit TERM && while nap "$pause" && kill -0 $$ 2>/dev/null; do tmp=$tmp/heart beat; done) &

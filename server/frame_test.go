@@ -220,9 +220,9 @@ func TestWhatAnAgentSaysOfItself(t *testing.T) {
 	_, certificate := c.join("web")
 	node := c.client(true, certificate)
 	for name, values := range map[string][]string{
-		"X-Protocol":       {"one", "1.0", "-1", "1 2", "0x1", "99999999999999999999"},
-		"X-Agent-Version":  {strings.Repeat("1", 65), "1.0 beta", "1.0\xff", "vérsion"},
-		"X-Agent-Instance": {"x", "a.b.c", "a.0.c", "a.-1.c", "a.1.", ".1.c", "a.1.c.d", "a b.1.c", "a.1." + strings.Repeat("c", 65), "a.99999999999999999999.c"},
+		"X-Protocol":      {"one", "1.0", "-1", "1 2", "0x1", "99999999999999999999"},
+		"X-Agent-Version": {strings.Repeat("1", 65), "1.0 beta", "1.0\xff", "vérsion"},
+		"X-Agent-Session": {"x", "a.b.c", "a.0.c", "a.-1.c", "a.1.", ".1.c", "a.1.c.d", "a b.1.c", "a.1." + strings.Repeat("c", 65), "a.99999999999999999999.c"},
 	} {
 		for _, value := range values {
 			got := c.send(node, "POST", c.agents+"/agent/v1/heartbeat", beat, http.Header{name: {value}})
@@ -232,7 +232,7 @@ func TestWhatAnAgentSaysOfItself(t *testing.T) {
 		}
 	}
 	for name, value := range map[string]string{
-		"X-Protocol": "", "X-Agent-Version": "1.2.3-rc.1+build.5", "X-Agent-Instance": "e-1.12.r_2", "X-Forwarded-Client-Cert": "Subject=CN=evil",
+		"X-Protocol": "", "X-Agent-Version": "1.2.3-rc.1+build.5", "X-Agent-Session": "e-1.12.r_2", "X-Forwarded-Client-Cert": "Subject=CN=evil",
 	} {
 		if got := c.send(node, "POST", c.agents+"/agent/v1/heartbeat", beat, http.Header{name: {value}}); got.StatusCode != 200 {
 			t.Errorf("%s %q: %d, %s", name, value, got.StatusCode, got.body)

@@ -84,11 +84,11 @@ func (c *control) fleet() {
 			c.t.Fatalf("%s", got.body)
 		}
 	}
-	beat(c.client(false, certificate), `, "wake": {"rung": "long_poll", "reason": "canary-of-a-reason", "since": "2026-12-17T09:00:00Z"}, "clock_skew_s": 60,
+	beat(c.client(false, certificate), `, "wake": {"transport": "long_poll", "reason": "canary-of-a-reason", "since": "2026-12-17T09:00:00Z"}, "clock_skew_s": 60,
 		"metrics": {"node": {"cpu_pct": 25, "mem_used": 400, "disk_used": 500},
 			"instances": [{"deployment_id": "`+deployed.Items[0].ID+`", "cpu_cores": 0.5, "mem_bytes": 300, "restarts": 4}]}`)
 	_, odd := c.join("odd")
-	beat(c.client(false, odd), `, "wake": {"rung": "canary-of-a-rung"}`)
+	beat(c.client(false, odd), `, "wake": {"transport": "canary-of-a-rung"}`)
 	do("POST", "/api/v1/join-tokens", `{"name": "new"}`, 201)
 	c.send(http.DefaultClient, "GET", c.operators+"/canary-of-a-path", "", nil)
 	c.send(http.DefaultClient, "canary-of-a-method", c.operators+"/healthz", "", nil)
@@ -112,36 +112,36 @@ func TestMetrics(t *testing.T) {
 		c.fleet()
 		all := c.scrape()
 		for name, want := range map[string]float64{
-			`beckon_build_info{version="1.2.3"}`:                                                  1,
-			`beckon_nodes{presence="online",status="active"}`:                                     2,
-			`beckon_nodes{presence="offline",status="active"}`:                                    0,
-			`beckon_nodes{presence="unknown",status="pending"}`:                                   1,
-			`beckon_nodes_by_transport{transport="stream"}`:                                                   0,
-			`beckon_nodes_by_transport{transport="long_poll"}`:                                                1,
-			`beckon_nodes_by_transport{transport="interval"}`:                                                 0,
-			`beckon_node_online{node="web"}`:                                                      1,
-			`beckon_node_transport_since_timestamp_seconds{node="web",transport="long_poll"}`:              1797498000,
-			`beckon_node_condition{node="web",type="ClockRight"}`:                                 0,
-			`beckon_node_condition{node="web",type="Connected"}`:                                  1,
-			`beckon_node_condition{node="web",type="IdentityForked"}`:                             0,
-			`beckon_node_cpu_ratio{node="web"}`:                                                   0.25,
-			`beckon_node_memory_bytes{node="web"}`:                                                1000,
-			`beckon_node_memory_used_bytes{node="web"}`:                                           400,
-			`beckon_node_disk_used_bytes{node="web"}`:                                             500,
-			`beckon_deployments{app="shop",node="web",state="running"}`:                           1,
-			`beckon_deployments{app="shop",node="web",state="waiting"}`:                           1,
-			`beckon_app_cpu_cores{app="shop",node="web"}`:                                         0.5,
-			`beckon_app_memory_bytes{app="shop",node="web"}`:                                      300,
-			`beckon_app_restarts_total{app="shop",node="web"}`:                                    4,
-			`beckon_commands{state="queued"}`:                                                     2,
-			`beckon_commands{state="acked"}`:                                                      0,
-			`beckon_events_total{kind="node_joined"}`:                                             2,
-			`beckon_events_total{kind="command_lost"}`:                                            0,
+			`beckon_build_info{version="1.2.3"}`:                                                   1,
+			`beckon_nodes{presence="online",status="active"}`:                                      2,
+			`beckon_nodes{presence="offline",status="active"}`:                                     0,
+			`beckon_nodes{presence="unknown",status="pending"}`:                                    1,
+			`beckon_nodes_by_transport{transport="stream"}`:                                        0,
+			`beckon_nodes_by_transport{transport="long_poll"}`:                                     1,
+			`beckon_nodes_by_transport{transport="interval"}`:                                      0,
+			`beckon_node_online{node="web"}`:                                                       1,
+			`beckon_node_transport_since_timestamp_seconds{node="web",transport="long_poll"}`:      1797498000,
+			`beckon_node_condition{node="web",type="ClockSynchronized"}`:                           0,
+			`beckon_node_condition{node="web",type="Connected"}`:                                   1,
+			`beckon_node_condition{node="web",type="DuplicateIdentity"}`:                           0,
+			`beckon_node_cpu_ratio{node="web"}`:                                                    0.25,
+			`beckon_node_memory_bytes{node="web"}`:                                                 1000,
+			`beckon_node_memory_used_bytes{node="web"}`:                                            400,
+			`beckon_node_disk_used_bytes{node="web"}`:                                              500,
+			`beckon_deployments{app="shop",node="web",state="running"}`:                            1,
+			`beckon_deployments{app="shop",node="web",state="waiting"}`:                            1,
+			`beckon_app_cpu_cores{app="shop",node="web"}`:                                          0.5,
+			`beckon_app_memory_bytes{app="shop",node="web"}`:                                       300,
+			`beckon_app_restarts_total{app="shop",node="web"}`:                                     4,
+			`beckon_commands{state="queued"}`:                                                      2,
+			`beckon_commands{state="acked"}`:                                                       0,
+			`beckon_events_total{kind="node_joined"}`:                                              2,
+			`beckon_events_total{kind="command_lost"}`:                                             0,
 			`beckon_http_requests_total{route="POST /agent/v1/heartbeat",status="200"}`:            2,
 			`beckon_http_request_duration_seconds{route="POST /agent/v1/heartbeat"}`:               2,
 			`beckon_http_requests_total{route="POST /api/v1/apps/{app}/deployments",status="201"}`: 2,
-			`beckon_http_requests_total{route="unmatched",status="404"}`:                                1,
-			`beckon_http_requests_total{route="unmatched",status="405"}`:                                1,
+			`beckon_http_requests_total{route="unmatched",status="404"}`:                           1,
+			`beckon_http_requests_total{route="unmatched",status="405"}`:                           1,
 		} {
 			if got, there := all.values[name]; !there || got != want {
 				t.Errorf("%s: want %v, got %v, %v", name, want, got, there)

@@ -39,10 +39,10 @@ func TestDiagnosis(t *testing.T) {
 		t.Errorf("it is %+v", last)
 	}
 	probe := c.agents + api.ProbeStream.Path
-	got := c.send(node, "GET", probe+"?hold=1", "", nil)
-	if want := "event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: again\ndata: {}\n\n"; got.StatusCode != http.StatusOK || string(got.body) != want {
+	got := c.send(node, "GET", probe+"?duration_s=1", "", nil)
+	if want := "event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: reconnect\ndata: {}\n\n"; got.StatusCode != http.StatusOK || string(got.body) != want {
 		t.Errorf("the probe says %d, %q", got.StatusCode, got.body)
 	}
-	c.send(node, "GET", probe+"?after=61", "", nil).refused(t, "too long", api.Invalid)
-	c.send(node, "GET", probe+"?hold=-1", "", nil).refused(t, "too short", api.Invalid)
+	c.send(node, "GET", probe+"?delay_s=61", "", nil).refused(t, "too long", api.Invalid)
+	c.send(node, "GET", probe+"?duration_s=-1", "", nil).refused(t, "too short", api.Invalid)
 }

@@ -23,7 +23,7 @@ func TestServicesAreWired(t *testing.T) {
 	node := c.client(true, certificate)
 	as := func(instance string) func(method, path, body string) reply {
 		return func(method, path, body string) reply {
-			return c.send(node, method, c.agents+"/agent/v1"+path, body, http.Header{"X-Agent-Instance": {instance}, "X-Agent-Version": {"1.0.0"}})
+			return c.send(node, method, c.agents+"/agent/v1"+path, body, http.Header{"X-Agent-Session": {instance}, "X-Agent-Version": {"1.0.0"}})
 		}
 	}
 	agent := as("e1.1.r1")
@@ -108,7 +108,7 @@ func TestOddInputIsNeverOurFault(t *testing.T) {
 		c := run(t, Config{Database: url})
 		_, certificate := c.join("web")
 		node := c.client(true, certificate)
-		headers := http.Header{"X-Agent-Instance": {"e1.1.r1"}}
+		headers := http.Header{"X-Agent-Session": {"e1.1.r1"}}
 		harmless := func(what string, got reply) {
 			t.Helper()
 			if got.StatusCode >= 500 {

@@ -26,7 +26,7 @@ func refusal(err error) bool {
 func FuzzVerifyRequest(f *testing.F) {
 	for _, c := range vectors[requestCase](f, "request.json", nil) {
 		h := c.Request.Headers
-		f.Add(h["signature-input"], h["signature"], c.Request.Target, h["content-type"], h["x-agent-instance"], c.Request.Body)
+		f.Add(h["signature-input"], h["signature"], c.Request.Target, h["content-type"], h["x-agent-session"], c.Request.Body)
 	}
 	f.Add("beckon=();created=0;nonce=\"0123456789abcdef\";keyid=\"0123456789abcdef\";", "beckon=::", "/", "", "", []byte(nil))
 	f.Add(strings.Repeat(";created=1", 1000), "beckon=:AAAA:, beckon=:AAAA:", "/x/agent/v1/heartbeat", "a\nb", "\"", []byte{0})
@@ -52,7 +52,7 @@ func FuzzVerifyRequest(f *testing.F) {
 		}
 		was := good.Request.Headers
 		if input != was["signature-input"] || signature != was["signature"] || signedPath(r) != good.Request.Target || r.URL.RawQuery != "" ||
-			kind != was["content-type"] || instance != was["x-agent-instance"] || !bytes.Equal(body, good.Request.Body) {
+			kind != was["content-type"] || instance != was["x-agent-session"] || !bytes.Equal(body, good.Request.Body) {
 			t.Errorf("taken for what was signed: %q %q %q %q %q %q", input, signature, target, kind, instance, body)
 		}
 	})

@@ -95,7 +95,7 @@ func coveredByRequest(r *http.Request) ([]component, error) {
 		{`"content-digest"`, api.HeaderDigest, false},
 		{`"x-protocol"`, api.HeaderProtocol, false},
 		{`"x-agent-version"`, api.HeaderAgentVersion, false},
-		{`"x-agent-instance"`, api.HeaderAgentSession, false},
+		{`"x-agent-session"`, api.HeaderAgentSession, false},
 		{`"content-type"`, "Content-Type", true},
 		{`"content-encoding"`, "Content-Encoding", true},
 		{`"if-none-match"`, "If-None-Match", true},

@@ -84,7 +84,7 @@ func (c *requestCase) sign(t *testing.T) {
 }
 
 func freshRequests(t *testing.T) []requestCase {
-	always := map[string]string{"x-protocol": "1", "x-agent-version": "0.1.0", "x-agent-instance": "lab7.1.a1"}
+	always := map[string]string{"x-protocol": "1", "x-agent-version": "0.1.0", "x-agent-session": "lab7.1.a1"}
 	cases := []requestCase{
 		{Name: "with a body", Request: wireMessage{
 			Method: "POST", Target: "/agent/v1/heartbeat", Headers: map[string]string{"content-type": "application/json"},
@@ -118,7 +118,7 @@ func freshRequests(t *testing.T) []requestCase {
 	refuse("with a query", api.SignatureInvalid, func(c *requestCase) { c.Request.Target += "?force=1" })
 	refuse("with another body", api.SignatureInvalid, func(c *requestCase) { c.Request.Body = []byte("{}") })
 	refuse("with another instance", api.SignatureInvalid, func(c *requestCase) {
-		c.Request = c.Request.with(map[string]string{"x-agent-instance": "lab7.2.a1"})
+		c.Request = c.Request.with(map[string]string{"x-agent-session": "lab7.2.a1"})
 	})
 	refuse("with a header that is not covered and should be", api.SignatureInvalid, func(c *requestCase) {
 		c.Request = c.Request.with(map[string]string{"content-encoding": "gzip"})
@@ -172,7 +172,7 @@ func freshAnswers(t *testing.T) []answerCase {
 	problem := map[string]string{"content-type": "application/problem+json"}
 	cases := []answerCase{
 		{Name: "a success", Request: requests[0].Request, Answer: wireMessage{
-			Status: 200, Headers: map[string]string{"content-type": "application/json"}, Body: []byte(`{"next_s":10}`),
+			Status: 200, Headers: map[string]string{"content-type": "application/json"}, Body: []byte(`{"next_heartbeat_s":10}`),
 		}},
 		{Name: "nothing new", Request: requests[1].Request, Answer: wireMessage{Status: 304, Headers: map[string]string{"x-protocol-max": "1"}}},
 		{Name: "a refusal", Request: requests[0].Request, Answer: wireMessage{
@@ -201,7 +201,7 @@ func freshAnswers(t *testing.T) []answerCase {
 		cases = append(cases, bad)
 	}
 	refuse("with another status", func(c *answerCase) { c.Answer.Status = 201 })
-	refuse("with another body", func(c *answerCase) { c.Answer.Body = []byte(`{"next_s":9999}`) })
+	refuse("with another body", func(c *answerCase) { c.Answer.Body = []byte(`{"next_heartbeat_s":9999}`) })
 	refuse("to another request", func(c *answerCase) { c.Request = requests[1].Request })
 	refuse("without a signature", func(c *answerCase) {
 		c.Answer = c.Answer.with(map[string]string{"signature": "", "signature-input": ""})

@@ -46,7 +46,7 @@ func (r *refuser) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	code := map[string]api.Code{"ack": api.CommandCanceled, "result": api.ResultConflict}[call]
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(code.Status())
-	fmt.Fprintf(w, `{"status": %d, "code": %q, "then": %q, "detail": "no"}`, code.Status(), code, code.Action())
+	fmt.Fprintf(w, `{"status": %d, "code": %q, "action": %q, "detail": "no"}`, code.Status(), code, code.Action())
 }
 
 func (r *refuser) called() string {

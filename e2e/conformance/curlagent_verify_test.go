@@ -157,7 +157,7 @@ func (a authority) serves(t *testing.T, cas []string) (address string, joins *at
 			joins.Add(1)
 			w.Header().Set("Content-Type", "application/problem+json")
 			w.WriteHeader(http.StatusConflict)
-			fmt.Fprint(w, `{"status": 409, "code": "token_used", "then": "give_up", "detail": "d"}`)
+			fmt.Fprint(w, `{"status": 409, "code": "token_used", "action": "give_up", "detail": "d"}`)
 			return
 		}
 		data, err := json.Marshal(api.TrustDocument{Generation: 1, CAs: cas})
@@ -215,7 +215,7 @@ func TestCurlAgentObeysCodes(t *testing.T) {
 	t.Parallel()
 	const problem = "application/problem+json"
 	say := func(status int, code, then string) string {
-		return fmt.Sprintf(`{"status": %d, "code": "%s", "then": "%s", "detail": "d"}`, status, code, then)
+		return fmt.Sprintf(`{"status": %d, "code": "%s", "action": "%s", "detail": "d"}`, status, code, then)
 	}
 	answers := []struct {
 		status     int
@@ -233,20 +233,20 @@ func TestCurlAgentObeysCodes(t *testing.T) {
 		{403, "application/json", say(403, "node_revoked", "stop"), "nap [12]"},
 		{403, problem, say(404, "node_revoked", "stop"), "nap [12]"},
 		{403, problem, say(403, "node_revoked", "stop"), "exit 77"},
-		{401, problem, say(401, "node_unknown", "slow"), "nap 300"},
-		{401, problem, say(401, "certificate_expired", "slow"), "renew"},
-		{401, problem, say(401, "clock_skew", "slow"), "renew"},
-		{426, problem, say(426, "upgrade_required", "slow"), "nap 300"},
+		{401, problem, say(401, "node_unknown", "retry_slowly"), "nap 300"},
+		{401, problem, say(401, "certificate_expired", "retry_slowly"), "renew"},
+		{401, problem, say(401, "clock_skew", "retry_slowly"), "renew"},
+		{426, problem, say(426, "upgrade_required", "retry_slowly"), "nap 300"},
 		{404, problem, say(404, "not_found", "give_up"), "no not_found"},
 		{409, problem, say(409, "acked_elsewhere", "give_up"), "no acked_elsewhere"},
 		{409, problem, say(409, "of_a_newer_server", ""), "nap [12]"},
 		{409, problem, say(409, "of_a_newer_server", "retry"), "nap [12]"},
 		{409, problem, say(409, "of_a_newer_server", "wait_for_it"), "nap [12]"},
 		{409, problem, say(409, "of_a_newer_server", "stop"), "nap [12]"},
-		{409, problem, say(409, "of_a_newer_server", "slow"), "nap 300"},
+		{409, problem, say(409, "of_a_newer_server", "retry_slowly"), "nap 300"},
 		{409, problem, say(409, "of_a_newer_server", "give_up"), "no of_a_newer_server"},
 		{409, problem, `{"status": 409, "code": "of_an_older_server"}`, "nap [12]"},
-		{409, problem, `{"status": 409, "then": "give_up"}`, "nap [12]"},
+		{409, problem, `{"status": 409, "action": "give_up"}`, "nap [12]"},
 		{410, problem, say(410, "command_canceled", "give_up"), "no command_canceled"},
 		{503, problem, say(503, "unavailable", "retry"), "nap [12]"},
 	}

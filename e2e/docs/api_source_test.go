@@ -70,7 +70,7 @@ func (s apiSource) readCall(t *testing.T, literal *ast.CompositeLit) {
 	if generic, ok := kind.(*ast.IndexListExpr); ok {
 		kind = generic.X
 	}
-	if name, ok := kind.(*ast.Ident); !ok || name.Name != "Endpoint" && name.Name != "Raw" {
+	if name, ok := kind.(*ast.Ident); !ok || name.Name != "Endpoint" && name.Name != "RawEndpoint" {
 		return
 	}
 	method, path, status := "", "", http.StatusOK

@@ -140,7 +140,7 @@ func saidOfCodes(d markdown.Document, _ apiSource) (document, code map[string]st
 	for _, r := range d.Table("codes") {
 		document[r.Name()] = fmt.Sprintf("%s, %s, exit %s: %s", r.Cells["status"], r.Cells["agent"], r.Cells["exit"], r.Cells["meaning"])
 	}
-	words := map[api.Action]string{api.ActionRetry: "retry", api.ActionGiveUp: "give up", api.ActionRetrySlowly: "slow", api.ActionStop: "stop"}
+	words := map[api.Action]string{api.ActionRetry: "retry", api.ActionGiveUp: "give up", api.ActionRetrySlowly: "retry_slowly", api.ActionStop: "stop"}
 	for _, c := range api.Codes() {
 		code[string(c)] = fmt.Sprintf("%d, %s, exit %d: %s", c.Status(), words[c.Action()], c.ExitCode(), c.Description())
 	}

@@ -59,7 +59,7 @@ func declaration(lit *ast.CompositeLit) (d declared) {
 	case *ast.IndexExpr:
 		of = generic.X
 	}
-	if x, ok := of.(*ast.Ident); ok && slices.Contains([]string{"Endpoint", "Raw", "Kind"}, x.Name) {
+	if x, ok := of.(*ast.Ident); ok && slices.Contains([]string{"Endpoint", "RawEndpoint", "Kind"}, x.Name) {
 		d.what = x.Name
 	}
 	for _, e := range lit.Elts {

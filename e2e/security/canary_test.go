@@ -257,7 +257,7 @@ func TestSecretCanaries(t *testing.T) {
 		return nil
 	})
 	v.mistype()
-	cluster.Must(v.cluster, api.SendCommand, api.SendCommandRequest{Node: "web-1", Kind: api.Diagnostics.Name(), Payload: []byte(`{"hold_s": 1}`)})
+	cluster.Must(v.cluster, api.SendCommand, api.SendCommandRequest{Node: "web-1", Kind: api.Diagnostics.Name(), Payload: []byte(`{"stream_duration_s": 1}`)})
 	wait.For(t, "the node to look at itself", func() error {
 		_, err := cluster.Call(v.cluster, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
 		return err

@@ -38,7 +38,7 @@ func TestWrongClock(t *testing.T) {
 				c := simcluster.Must(w, api.SendCommand, api.SendCommandRequest{
 					WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`), StartBy: &soon,
 				})
-				if c.Reason == "too_late" || !c.State.Terminal() {
+				if c.Reason == "start_deadline_exceeded" || !c.State.Terminal() {
 					t.Errorf("a command is %s, %s", c.State, c.Reason)
 				}
 				p.Stop()
@@ -130,7 +130,7 @@ func TestExpiryWhileTheServerIsAway(t *testing.T) {
 // was restored, or not be well. Only node_revoked is for good.
 func TestRefusalsThatPass(t *testing.T) {
 	t.Parallel()
-	refusals := map[api.Code]string{"of_a_newer_server": `{"code": "of_a_newer_server", "status": 403, "then": "stop", "detail": "out"}`}
+	refusals := map[api.Code]string{"of_a_newer_server": `{"code": "of_a_newer_server", "status": 403, "action": "stop", "detail": "out"}`}
 	for _, code := range []api.Code{api.NodeUnknown, api.CertificateInvalid, api.NotOwner, api.NotFound, api.CommandLost, api.Internal} {
 		text, err := json.Marshal(api.Errorf(code, "not now"))
 		if err != nil {

@@ -60,7 +60,7 @@ func TestDamagedStateFolder(t *testing.T) {
 				}
 			}
 		}
-		if got := w.Events(""); !slices.Contains(got, "agent_journal_damaged") {
+		if got := w.Events(""); !slices.Contains(got, "agent_journal_corrupt") {
 			t.Errorf("nobody was told of the damaged journals: %v", got)
 		}
 	})

@@ -149,7 +149,7 @@ func TestRestoredStateFolder(t *testing.T) {
 		time.Sleep(40 * time.Second)
 		w.ExpectAck("web-1", "restored", 10*time.Millisecond)
 		told := w.Events("")
-		if !slices.Contains(told, "node_set_back") || slices.Contains(told, "identity_forked") {
+		if !slices.Contains(told, "node_state_reverted") || slices.Contains(told, "duplicate_identity") {
 			t.Errorf("events %v", told)
 		}
 	})

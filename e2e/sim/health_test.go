@@ -63,14 +63,14 @@ func TestDockerComesAndGoes(t *testing.T) {
 		w.StartAgent(cfg)
 		for _, step := range []struct{ mood, reason, message string }{
 			{"well", "Available", ""},
-			{"hanging", "NotAnswering", "does not answer"},
+			{"hanging", "Unresponsive", "does not answer"},
 			{"well", "Available", ""},
 			{"absent", "Absent", "install Docker"},
-			{"forbidden", "NoPermission", "run it as root"},
-			{"breaking off", "NotAnswering", "look at its log"},
+			{"forbidden", "PermissionDenied", "run it as root"},
+			{"breaking off", "Unresponsive", "look at its log"},
 			{"stopped", "Absent", "start it"},
 			{"too old", "TooOld", "upgrade it to 20.10"},
-			{"hanging", "NotAnswering", "does not answer"},
+			{"hanging", "Unresponsive", "does not answer"},
 			{"well", "Available", ""},
 		} {
 			w.Docker.Mode.Store(step.mood)

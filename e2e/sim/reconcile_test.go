@@ -97,7 +97,7 @@ func TestNodeFromASnapshotSaysWhatRuns(t *testing.T) {
 		time.Sleep(time.Minute)
 		w.StartAgent(snapshot)
 		expectReconciled(w, "set back", map[string]api.DeploymentState{first.ID: api.DeploymentRunning, second.ID: api.DeploymentRemoved})
-		if events := w.Events(""); !slices.Contains(events, "node_set_back") {
+		if events := w.Events(""); !slices.Contains(events, "node_state_reverted") {
 			t.Errorf("nobody says why: %v", events)
 		}
 	})

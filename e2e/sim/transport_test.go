@@ -86,7 +86,7 @@ func TestBrokenStreams(t *testing.T) {
 		"cut before a word":        {faultnet.Abort, "EOF"},
 		"cut after the first word": {faultnet.AbortAfterFirstWrite, "unexpected EOF"},
 		"cut after five seconds":   {faultnet.AbortAfter(5 * time.Second), "cut within 15s, 3 times in a row"},
-		"an old one from a cache":  {faultnet.Respond(200, "text/event-stream", "event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: again\ndata: {}\n\n"), "cut within 15s, 3 times in a row"},
+		"an old one from a cache":  {faultnet.Respond(200, "text/event-stream", "event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: reconnect\ndata: {}\n\n"), "cut within 15s, 3 times in a row"},
 		"a page":                   {faultnet.Respond(200, "text/html", "<h1>Welcome</h1>"), "Welcome"},
 		"not there":                {faultnet.Respond(404, "application/problem+json", `{"code": "not_found", "status": 404, "detail": "nothing here"}`), "nothing here"},
 	} {

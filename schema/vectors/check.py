@@ -28,7 +28,7 @@ class Refused(Exception):
     """Says why a message is not to be believed. Its first argument is the code."""
 
 
-def need(condition, code="signature_bad"):
+def need(condition, code="signature_invalid"):
     if not condition:
         raise Refused(code)
 
@@ -56,7 +56,7 @@ def verify(public, signature, message):
     try:
         public.verify(signature, message)
     except InvalidSignature:
-        raise Refused("signature_bad") from None
+        raise Refused("signature_invalid") from None
 
 
 # 3. Envelope
@@ -218,7 +218,7 @@ def check_request(case):
     request, headers = case["request"], case["request"]["headers"]
     path, _, query = request["target"].partition("?")
     covered = [('"@method"', request["method"]), ('"@path"', path), ('"@query"', "?" + query)]
-    for name in ["content-digest", "x-protocol", "x-agent-version", "x-agent-instance"]:
+    for name in ["content-digest", "x-protocol", "x-agent-version", "x-agent-session"]:
         need(name in headers)
         covered.append((f'"{name}"', headers[name]))
     for name in ["content-type", "content-encoding", "if-none-match", "range"]:

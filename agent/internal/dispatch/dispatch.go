@@ -144,7 +144,7 @@ func (d *Dispatcher) Take(ctx context.Context, items []json.RawMessage) error {
 func (d *Dispatcher) again(known *journal.Entry, item api.CommandItem) error {
 	if known.Data != item.Data {
 		d.Log.Error("command came again with other content", "command", known.ID)
-		d.Event("command_differs", fmt.Sprintf("command %s came again with other content and was refused", known.ID))
+		d.Event("command_conflict", fmt.Sprintf("command %s came again with other content and was refused", known.ID))
 		return nil
 	}
 	wanted, err := d.Journal.Want([]string{known.ID})

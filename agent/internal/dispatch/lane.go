@@ -165,7 +165,7 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 		return err
 	}
 	if e.Step == journal.Accepted && c.StartBy != nil && d.Clock().After(*c.StartBy) {
-		return d.finish(j.id, api.Result{Status: api.OutcomeRejected, Reason: "too_late", Error: "it was to start by " + c.StartBy.Format(time.RFC3339)})
+		return d.finish(j.id, api.Result{Status: api.OutcomeRejected, Reason: "start_deadline_exceeded", Error: "it was to start by " + c.StartBy.Format(time.RFC3339)})
 	}
 	if err := d.mayDo(j.kind); err != nil {
 		return d.reject(*e, err)

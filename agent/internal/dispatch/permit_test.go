@@ -168,7 +168,7 @@ func TestStartBy(t *testing.T) {
 					r.ended("cmd_2", api.OutcomeSucceeded, "")
 					return
 				}
-				result := r.ended("cmd_2", api.OutcomeRejected, "too_late")
+				result := r.ended("cmd_2", api.OutcomeRejected, "start_deadline_exceeded")
 				if !strings.Contains(result.Error, until.Format(time.RFC3339)) || result.StartedAt != nil {
 					t.Errorf("it says %+v", result)
 				}

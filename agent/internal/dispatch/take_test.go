@@ -311,7 +311,7 @@ func TestSameIDWithOtherContentIsRefused(t *testing.T) {
 				}
 				before := r.entry("cmd_1").Step
 				r.take(r.stopOf("cmd_1", "a", "other"), r.stopOf("cmd_2", "b", "good"))
-				r.noticed("command_differs", "cmd_1", "was refused")
+				r.noticed("command_conflict", "cmd_1", "was refused")
 				if step != "running" {
 					r.at("cmd_1", before)
 				}

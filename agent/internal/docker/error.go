@@ -18,10 +18,10 @@ type Reason string
 
 // The reasons.
 const (
-	Absent    Reason = "absent"    // no engine listens there
-	Forbidden Reason = "forbidden" // the agent may not use it
-	Silent    Reason = "silent"    // it does not answer, or broke off
-	TooOld    Reason = "too_old"   // it speaks no API version we do
+	Absent    Reason = "absent"       // no engine listens there
+	Forbidden Reason = "forbidden"    // the agent may not use it
+	Silent    Reason = "unresponsive" // it does not answer, or broke off
+	TooOld    Reason = "too_old"      // it speaks no API version we do
 
 	NotFound  Reason = "not_found"  // there is no such container or image
 	NameTaken Reason = "name_taken" // another container has the name

@@ -57,7 +57,7 @@ func (w witness) RoundTrip(r *http.Request) (*http.Response, error) {
 // ProbeStream opens a stream like the one that wakes nodes, over HTTP/1.1 only where old says
 // so. It begins after a while, and lives for another.
 func (l *Link) ProbeStream(ctx context.Context, old bool, after, hold time.Duration, on func(event string, data []byte)) error {
-	target := fmt.Sprintf("%s?after=%d&hold=%d", api.ProbeStream.Path, int(after.Seconds()), int(hold.Seconds()))
+	target := fmt.Sprintf("%s?delay_s=%d&duration_s=%d", api.ProbeStream.Path, int(after.Seconds()), int(hold.Seconds()))
 	_, err := l.listen(ctx, old, target, after+openTimeout, on)
 	return err
 }

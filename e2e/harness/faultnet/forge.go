@@ -12,7 +12,7 @@ import (
 
 // ForgeError is what the server would say with a code, said by somebody else.
 func ForgeError(c api.Code) Handler {
-	body := fmt.Sprintf(`{"type": "/problems/%s", "title": "forged", "status": %d, "detail": "forged", "code": %q, "then": %q}`, c, c.Status(), c, c.Action())
+	body := fmt.Sprintf(`{"type": "/problems/%s", "title": "forged", "status": %d, "detail": "forged", "code": %q, "action": %q}`, c, c.Status(), c, c.Action())
 	return Respond(c.Status(), "application/problem+json", body, api.HeaderProtocolMin, "1", api.HeaderProtocolMax, "1", "Retry-After", "300")
 }
 

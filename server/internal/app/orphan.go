@@ -105,7 +105,7 @@ func dropOrphan(tx *store.Tx, o api.Orphan, why string) error {
 	if _, err := tx.Exec(`DELETE FROM orphans WHERE id = $1`, o.ID); err != nil {
 		return fmt.Errorf("forget orphan: %w", err)
 	}
-	return event.Say(tx, api.Event{Kind: "orphan_gone", NodeID: o.NodeID, AppID: o.AppID, Subject: o.ID, Message: why})
+	return event.Say(tx, api.Event{Kind: "orphan_removed", NodeID: o.NodeID, AppID: o.AppID, Subject: o.ID, Message: why})
 }
 
 // eachOrphan does do for every orphan that the clause selects.

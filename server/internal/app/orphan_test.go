@@ -81,7 +81,7 @@ func TestOrphans(t *testing.T) {
 		if err != nil || len(page.Items) != 1 || page.Items[0].State != api.DeploymentStopped || page.Items[0].Instance.ID != "c-dep_1" || page.Items[0].Spec.Env["MODE"] != "fast" {
 			t.Errorf("got %+v, %v", page.Items, err)
 		}
-		want(t, "events", f.EventKinds(t, "dep_2"), "orphan_found", "orphan_gone")
+		want(t, "events", f.EventKinds(t, "dep_2"), "orphan_found", "orphan_removed")
 		_, err = f.Apps.Report(b.Context(t.Context()), api.Report{Deployments: []api.DeploymentReport{stopped}})
 		servertest.WantCode(t, "another's orphan", err, api.NotOwner)
 		servertest.WantCode(t, "another's orphan, found", tell(t, b, found("dep_1", "app_1", "web", 3)), api.NotOwner)

@@ -53,7 +53,7 @@ func TestNodesThatSayTooMuch(t *testing.T) {
 			if _, err := by.Result(t, "cmd_none", api.Result{Status: api.OutcomeSucceeded}); err != nil {
 				t.Fatal(err)
 			}
-			if n := f.Count(t, `FROM events WHERE node_id = $1 AND kind IN ('agent_x', 'result_unclaimed')`, by.ID); n != want {
+			if n := f.Count(t, `FROM events WHERE node_id = $1 AND kind IN ('agent_x', 'result_for_unknown_command')`, by.ID); n != want {
 				t.Errorf("%d events are of %s, want %d", n, by.Name, want)
 			}
 		}

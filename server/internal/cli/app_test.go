@@ -19,8 +19,8 @@ func TestPutApp(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"app put web --image x --node web-1": `{"image":"x","node":"web-1"}`,
-		"app put --image x:1 --node web-1 web --command serve~--dir~/srv --env A=1,2 --env B= --env C=a=b --port 80 --publish 0.0.0.0:8088 --cpu 0.5 --memory 256m --restart on_failure --min-ready 15s": `{"image":"x:1","command":["serve","--dir","/srv"],"env":{"A":"1,2","B":"","C":"a=b"},"port":80,"publish":"0.0.0.0:8088","resources":{"cpu_cores":0.5,"mem_bytes":268435456},"restart":"on_failure","observe_s":15,"node":"web-1"}`,
-		"app put web --image x --arg sh --arg -c --arg echo~hi,~you --label role=web --label zone=a":                                                                                                   `{"image":"x","command":["sh","-c","echo hi, you"],"labels":{"role":"web","zone":"a"}}`,
+		"app put --image x:1 --node web-1 web --command serve~--dir~/srv --env A=1,2 --env B= --env C=a=b --port 80 --publish 0.0.0.0:8088 --cpu 0.5 --memory 256m --restart on_failure --min-ready 15s": `{"image":"x:1","command":["serve","--dir","/srv"],"env":{"A":"1,2","B":"","C":"a=b"},"port":80,"publish":"0.0.0.0:8088","resources":{"cpu_cores":0.5,"mem_bytes":268435456},"restart":"on_failure","min_ready_s":15,"node":"web-1"}`,
+		"app put web --image x --arg sh --arg -c --arg echo~hi,~you --label role=web --label zone=a":                                                                                                     `{"image":"x","command":["sh","-c","echo hi, you"],"labels":{"role":"web","zone":"a"}}`,
 		"app put web --file " + spec: `{"image":"x","resources":{"cpu_cores":1},"labels":{"role":"web"}}`,
 	} {
 		f.sent = nil
@@ -56,7 +56,7 @@ func TestPutAppThatMakesNoSense(t *testing.T) {
 		"app put web --image x --node n --memory -1m":                    `--memory: "-1m" is not a size`,
 		"app put web --image x --node n --cpu NaN":                       "--cpu: NaN is not a number of cores",
 		"app put web --image x --node n --cpu -1":                        "--cpu: -1 is not a number of cores",
-		"app put web --image x --node n --min-ready 1500ms":                "--min-ready: 1.5s is not a number of whole seconds",
+		"app put web --image x --node n --min-ready 1500ms":              "--min-ready: 1.5s is not a number of whole seconds",
 		"app put web --image x --node n --command echo~'a~b'":            "give each word by --arg",
 		"app put web --image x --node n --command a --arg b":             "--command and --arg do not go together",
 		"app put web --file x --image y":                                 "--file is the whole wish; --image does not go with it",

@@ -105,7 +105,7 @@ func TestNodes(t *testing.T) {
 		"",
 		"CONDITION   STATUS   REASON       SINCE   MESSAGE",
 		"Connected   True     Polling      1m ago  no stream: a proxy",
-		"ClockRight  Unknown  NotReported  -       -",
+		"ClockSynchronized  Unknown  NotReported  -       -",
 		"",
 		"INSTANCE                                                        CPU CORES  MEMORY   LIMIT    RESTARTS  STARTED",
 		"beckon-web-00000011 (dep_019ad5a0-0000-7000-8000-000000000011)  0.25       100 MiB  256 MiB  0         1h ago",
@@ -272,7 +272,7 @@ func TestListsGoThroughAllPages(t *testing.T) {
 	f.mux.HandleFunc("GET "+api.ListEvents.Path, func(w http.ResponseWriter, r *http.Request) {
 		q := r.URL.Query()
 		at, step, limit := 1, 1, 3
-		if q.Get("newest") == "true" {
+		if q.Get("newest_first") == "true" {
 			at, step = 7, -1
 		}
 		if after, err := strconv.Atoi(q.Get("after")); err == nil {

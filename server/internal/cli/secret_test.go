@@ -42,10 +42,10 @@ func TestSecretSet(t *testing.T) {
 		{
 			"secret set db PASSWORD=@" + password + " CERT=@" + pem + " USER=shop=1 --node web-1 --on zone=a --as-user postgres",
 			"secret set db is stored, version 3, for node web-1 and nodes with zone=a\n",
-			`{"values":{"CERT":"-----A\n-----B\n","PASSWORD":"hunter2","USER":"shop=1"},"places":{"nodes":["web-1"],"labels":{"zone":"a"}},"as_user":"postgres"}`,
+			`{"values":{"CERT":"-----A\n-----B\n","PASSWORD":"hunter2","USER":"shop=1"},"node_selector":{"nodes":["web-1"],"labels":{"zone":"a"}},"as_user":"postgres"}`,
 		},
 		{"secret set db --base64 BLOB=@" + binary + " --unset USER", "secret set db is stored, version 3, for node web-1 and nodes with zone=a\n", `{"values":{"BLOB":"AP8="},"unset":["USER"]}`},
-		{"secret set db --apps-only", "secret set db is stored, version 3, for apps only\n", `{"places":{}}`},
+		{"secret set db --apps-only", "secret set db is stored, version 3, for apps only\n", `{"node_selector":{}}`},
 	} {
 		code, out, note := f.run(c.line)
 		expect(t, c.line, code, out, note, 0, c.out, "an app takes it with its next deploy, after: beckon app put APP … --secret db\n")

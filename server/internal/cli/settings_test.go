@@ -29,7 +29,7 @@ func TestNodeSet(t *testing.T) {
 		{"node set web-1", 0, "set for node web-1 (" + idWeb1 + "): tier 1\n", "", "GET /api/v1/nodes/web-1", ""},
 		{
 			"node set web-1 --tier 0 --metrics-interval 1m", 0, "set for node web-1 (" + idWeb1 + "): tier 0, metrics every 1m\n", "",
-			"PUT /api/v1/nodes/" + idWeb1 + "/settings", `{"tier":0,"metrics_s":60}`,
+			"PUT /api/v1/nodes/" + idWeb1 + "/settings", `{"tier":0,"metrics_interval_s":60}`,
 		},
 		{"node set web-1 --reset", 0, "set for node web-2 (" + idWeb2 + "): nothing\n", "", "PUT /api/v1/nodes/" + idWeb1 + "/settings", `{}`},
 		{"node set web-1 --tier 3", 5, "", "beckon: node web-1 was installed with tier 2\n", "PUT /api/v1/nodes/" + idWeb1 + "/settings", `{"tier":3}`},

@@ -215,7 +215,7 @@ func (s *Service) queueSome(tx *store.Tx, b api.Batch, n int, o Options) error {
 		_, err = s.enqueue(tx, row, k, b.Payload, o)
 		if refusal, ours := errors.AsType[*api.Error](err); ours { // it is out, or its tier forbids it
 			state = api.Rejected
-			err = event.Record(tx, api.Event{Kind: "batch_node_refused", NodeID: id, Subject: b.ID, Message: refusal.Detail})
+			err = event.Record(tx, api.Event{Kind: "batch_node_skipped", NodeID: id, Subject: b.ID, Message: refusal.Detail})
 		}
 		if err != nil {
 			return err

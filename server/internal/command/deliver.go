@@ -234,7 +234,7 @@ func (s *Service) Result(ctx context.Context, req api.ResultRequest) (res api.Re
 		if api.AsError(err).Code == api.NotFound {
 			res.State = ""
 			return event.Say(tx, api.Event{
-				Kind: "result_unclaimed", NodeID: caller.Node, Subject: req.ID,
+				Kind: "result_for_unknown_command", NodeID: caller.Node, Subject: req.ID,
 				Message: fmt.Sprintf("a result (%s) came for a command that is not known here", req.Status),
 			})
 		}

@@ -328,7 +328,7 @@ func (m *model) check(t *rapid.T) {
 // checkEvents wants one event for each step, and each step in the table.
 func (m *model) checkEvents(t *rapid.T) {
 	for _, c := range m.all {
-		if got := m.f.EventKinds(m.t, c.id); !slices.Equal(without(got, "result_unclaimed"), c.events) {
+		if got := m.f.EventKinds(m.t, c.id); !slices.Equal(without(got, "result_for_unknown_command"), c.events) {
 			t.Fatalf("events %v, want %v", got, c.events)
 		}
 		before := api.Queued

@@ -141,7 +141,7 @@ func (s *Service) SessionReplaced(tx *store.Tx, node string, next api.AgentSessi
 		case err == nil && next.Inherits(held):
 			return nil
 		case err == nil && next.Epoch == held.Epoch:
-			return s.move(tx, c, api.Lost, change{reason: "node_set_back"})
+			return s.move(tx, c, api.Lost, change{reason: "node_state_reverted"})
 		}
 		return s.move(tx, c, api.Lost, change{reason: "journal_lost"})
 	}, `WHERE c.node_id = $1 AND `+isOpen+` AND c.state = 'acked' ORDER BY c.seq`, node)
@@ -172,7 +172,7 @@ const beforeNow = `(c.acked_by <> n.holder OR c.acked_at <= $4)`
 // at a seq.
 func (s *Service) NodeReverted(tx *store.Tx, node string, applied int64) error {
 	return s.each(tx, func(tx *store.Tx, c Command) error {
-		return s.move(tx, c, api.Lost, change{reason: "node_set_back"})
+		return s.move(tx, c, api.Lost, change{reason: "node_state_reverted"})
 	}, `WHERE c.node_id = $1 AND `+isOpen+` AND c.seq > $2 AND c.state = $3 AND `+beforeNow+` ORDER BY c.seq`,
 		node, applied, api.Acked, millis(tx.Now.Add(-overtaken)))
 }

@@ -157,7 +157,7 @@ func TestResultOfACommandThatIsNotKnown(t *testing.T) {
 			}
 		}
 		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: a.ID, Subject: "cmd_forgotten"})
-		if err != nil || len(page.Items) != 1 || page.Items[0].Kind != "result_unclaimed" || !strings.Contains(page.Items[0].Message, "succeeded") {
+		if err != nil || len(page.Items) != 1 || page.Items[0].Kind != "result_for_unknown_command" || !strings.Contains(page.Items[0].Message, "succeeded") {
 			t.Errorf("the event: %+v, %v", page.Items, err)
 		}
 		if s := f.CommandStatus(t, id); s.State != api.Delivered || s.Result != nil {

@@ -90,7 +90,7 @@ func (a *subject) repeatsResults(ctx context.Context) error {
 	if _, err := a.send(ctx); err != nil { // so that whoever polls looks
 		return err
 	}
-	if _, err := a.until(ctx, "the result that results_wanted names", mark, func(k call) bool { return k.about(api.PostResult, c.ID) }); err != nil {
+	if _, err := a.until(ctx, "the result that results_requested names", mark, func(k call) bool { return k.about(api.PostResult, c.ID) }); err != nil {
 		return err
 	}
 	return a.oneResult(c.ID)

@@ -300,7 +300,7 @@ func (a *subject) yieldsResults(ctx context.Context) error {
 		return err
 	}
 	if n := len(a.since(0, results)); n != 1 {
-		return expected("one result, which result_differs has confirmed", n)
+		return expected("one result, which result_conflict has confirmed", n)
 	}
 	return nil
 }

@@ -238,7 +238,7 @@ func lost(w http.ResponseWriter, r *http.Request, next http.Handler) {
 // says is what the server says with a code, or would with one that it does not have yet.
 func says(status int, code api.Code, then api.Action) lie {
 	return page(status, "application/problem+json", fmt.Sprintf(
-		`{"type": "/problems/%s", "title": "%s", "status": %d, "detail": "conformance", "code": %q, "then": %q}`, code, http.StatusText(status), status, code, then))
+		`{"type": "/problems/%s", "title": "%s", "status": %d, "detail": "conformance", "code": %q, "action": %q}`, code, http.StatusText(status), status, code, then))
 }
 
 func refuses(code api.Code) lie { return says(code.Status(), code, code.Action()) }

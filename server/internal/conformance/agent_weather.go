@@ -13,7 +13,7 @@ import (
 var forecast = []lie{
 	page(http.StatusOK, "text/html", "<form>Please sign in</form>"),
 	page(http.StatusFound, "text/html", "moved"),
-	page(http.StatusForbidden, "application/problem+json", `{"status": 404, "code": "node_revoked", "then": "stop"}`),
+	page(http.StatusForbidden, "application/problem+json", `{"status": 404, "code": "node_revoked", "action": "stop"}`),
 }
 
 func (a *subject) livesThroughWeather(ctx context.Context) error {

@@ -39,7 +39,7 @@ var serverRules = []rule[*site]{
 	{"6.5", Core, "an ack is good again for the same process and for a restart; then nobody cancels", asNode((*site).acks)},
 	{"6.5", Core, "a command that was canceled, has expired or has ended is 410", asNode((*site).refusesAcks)},
 	{"6.5", Core, "a command of another node is not found", asNode((*site).hidesCommands)},
-	{"6.6", Core, "the first result stays: the same again is a yes, another one result_differs", asNode((*site).keepsResults)},
+	{"6.6", Core, "the first result stays: the same again is a yes, another one result_conflict", asNode((*site).keepsResults)},
 	{"6.6", Core, "what was rejected without an ack has never run", asNode((*site).takesRejections)},
 	{"6.6", Core, "a result of a command that is not known is taken", asNode((*site).takesUnknownResults)},
 	{"6.6", Full, "an abandoned command takes one late result", asNode((*site).takesLateResults)},

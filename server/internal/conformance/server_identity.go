@@ -46,7 +46,7 @@ func (s *site) joins(ctx context.Context, n *node) error {
 		return expected("a certificate for 24 hours", life)
 	}
 	if n.joined.Status != api.StatusActive || n.joined.NextHeartbeatS < 1 || n.joined.Name == "" {
-		return expected("status active, a name and next_s", fmt.Sprintf("%q, %q, %d", n.joined.Status, n.joined.Name, n.joined.NextHeartbeatS))
+		return expected("status active, a name and next_heartbeat_s", fmt.Sprintf("%q, %q, %d", n.joined.Status, n.joined.Name, n.joined.NextHeartbeatS))
 	}
 	_, err = n.beat(ctx, capacity)
 	return err

@@ -193,7 +193,7 @@ func (s *site) explainsRefusals(ctx context.Context, n *node) error {
 		return expected("application/problem+json", fmt.Sprintf("%s: %s", kind, api.Truncate(string(a.body), 200)))
 	}
 	want := map[string]any{
-		"code": "certificate_missing", "status": 401.0, "then": "slow", "type": "/problems/certificate_missing", "title": "Unauthorized",
+		"code": "certificate_missing", "status": 401.0, "action": "retry_slowly", "type": "/problems/certificate_missing", "title": "Unauthorized",
 		"instance": "urn:uuid:" + a.Header.Get(api.HeaderRequestID),
 	}
 	for member, value := range want {

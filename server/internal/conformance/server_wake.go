@@ -209,14 +209,14 @@ func (s *site) answersHeartbeats(ctx context.Context, n *node) error {
 		return err
 	}
 	if res.ServerTime.IsZero() || res.NextHeartbeatS < 1 || res.Cursors.Trust == nil || res.Cursors.Commands == nil || !res.HelloRequested {
-		return expected("server_time, next_s, the cursors trust and commands, and hello_wanted", fmt.Sprintf("%+v", res))
+		return expected("server_time, next_heartbeat_s, the cursors trust and commands, and hello_requested", fmt.Sprintf("%+v", res))
 	}
 	hello := api.HeartbeatRequest{Hello: &api.Hello{Hostname: "conformance"}}
 	if _, err := n.beat(ctx, hello); err != nil {
 		return err
 	}
 	if res, err = n.beat(ctx, capacity); err != nil || res.HelloRequested {
-		return expected("no hello_wanted after a hello", told(err))
+		return expected("no hello_requested after a hello", told(err))
 	}
 	return nil
 }
@@ -231,13 +231,13 @@ func (s *site) wantsResults(ctx context.Context, n *node) error {
 		return strings.Join(res.ResultsRequested, " "), err
 	}
 	if ids, err := wanted(); err != nil || ids != c.ID {
-		return expected("results_wanted to name the acked command", fmt.Sprintf("%q, %s", ids, told(err)))
+		return expected("results_requested to name the acked command", fmt.Sprintf("%q, %s", ids, told(err)))
 	}
 	if _, err := n.result(ctx, c.ID, api.Result{Status: api.OutcomeSucceeded}); err != nil {
 		return err
 	}
 	if ids, err := wanted(); err != nil || ids != "" {
-		return expected("no results_wanted once the result is there", fmt.Sprintf("%q, %s", ids, told(err)))
+		return expected("no results_requested once the result is there", fmt.Sprintf("%q, %s", ids, told(err)))
 	}
 	return nil
 }

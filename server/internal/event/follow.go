@@ -57,7 +57,7 @@ type form struct {
 // unless it is said where.
 func (s *Service) follow(w http.ResponseWriter, r *http.Request, req api.ListEventsRequest, f form) error {
 	if req.NewestFirst {
-		return api.Errorf(api.Invalid, "newest goes with JSON only: a stream is in the order of time")
+		return api.Errorf(api.Invalid, "newest_first goes with JSON only: a stream is in the order of time")
 	}
 	if f.on && req.After == "" && req.Since.IsZero() {
 		newest, err := s.List(r.Context(), api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 1}, NewestFirst: true})

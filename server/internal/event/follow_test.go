@@ -211,14 +211,14 @@ func TestNewestIsNoStream(t *testing.T) {
 		s := newReader(t, f)
 		record(t, f, api.Event{}, "a", "b")
 		for _, accept := range []string{sse, ndjson} {
-			answer := s.open(accept, "?newest=true")
+			answer := s.open(accept, "?newest_first=true")
 			text, err := io.ReadAll(answer.Body)
 			answer.Body.Close()
-			if err != nil || answer.StatusCode != 400 || !strings.Contains(string(text), "newest goes with JSON only") {
+			if err != nil || answer.StatusCode != 400 || !strings.Contains(string(text), "newest_first goes with JSON only") {
 				t.Errorf("%s: %d %s, %v", accept, answer.StatusCode, text, err)
 			}
 		}
-		expect(t, "as JSON", lines(s.open("application/json", "?newest=true&limit=1")), "b end")
+		expect(t, "as JSON", lines(s.open("application/json", "?newest_first=true&limit=1")), "b end")
 	})
 }
 

@@ -125,7 +125,7 @@ func (s *Service) refuse(ctx context.Context, a awaiting) error {
 		said = "a wrong approval code, and the last try: it cannot be approved any more"
 	}
 	err := s.Store.Update(store.Apart(ctx), func(tx *store.Tx) error {
-		return event.Record(tx, api.Event{Kind: "node_approval_refused", NodeID: a.id, Message: a.name + ": " + said})
+		return event.Record(tx, api.Event{Kind: "node_approval_failed", NodeID: a.id, Message: a.name + ": " + said})
 	})
 	if err != nil {
 		return err

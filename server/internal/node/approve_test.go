@@ -71,7 +71,7 @@ func TestNodeAwaitsApproval(t *testing.T) {
 		a.SendStop(t)
 		_, err = a.Approve(t)
 		servertest.WantCode(t, "once more", err, api.NotAwaitingApproval)
-		want := []string{"node_joined", "node_approval_refused", "node_approved"}
+		want := []string{"node_joined", "node_approval_failed", "node_approved"}
 		if kinds := f.EventKinds(t, a.ID); !slices.Equal(kinds, want) {
 			t.Errorf("events %v, want %v", kinds, want)
 		}

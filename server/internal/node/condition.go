@@ -130,7 +130,7 @@ func compatible(v view) api.Condition {
 
 // dockerReasons has a word for each that an agent gives.
 var dockerReasons = map[string]string{
-	"absent": "Absent", "forbidden": "NoPermission", "silent": "NotAnswering", "too_old": "TooOld",
+	"absent": "Absent", "forbidden": "PermissionDenied", "unresponsive": "Unresponsive", "too_old": "TooOld",
 }
 
 func dockerAvailable(v view) api.Condition {
@@ -159,14 +159,14 @@ func clockRight(v view) api.Condition {
 	case skew < -limit:
 		return is(api.ConditionFalse, "Behind", fmt.Sprintf("its clock is %d s behind the server's; %s", -skew, advice))
 	}
-	return is(api.ConditionTrue, "Right", "")
+	return is(api.ConditionTrue, "Synchronized", "")
 }
 
 func identityForked(v view) api.Condition {
 	if v.DuplicateAgent == nil {
-		return is(api.ConditionFalse, "OneProcess", "")
+		return is(api.ConditionFalse, "SingleAgent", "")
 	}
-	c := is(api.ConditionTrue, "SecondProcess", "a state folder or a machine was copied, and the copy is refused: "+
+	c := is(api.ConditionTrue, "MultipleAgents", "a state folder or a machine was copied, and the copy is refused: "+
 		"stop the agent there, remove its state folder and join with a new token; it calls from "+cmp.Or(v.DuplicateAgent.Address, "an unknown address"))
 	c.Since = &v.DuplicateAgent.Since
 	return c

@@ -56,14 +56,14 @@ func TestConditions(t *testing.T) {
 		"older protocol":          {api.HeartbeatRequest{}, 1, api.ConditionCompatible, "True", "LegacyAgent", "speaks protocol 1, and 2 is the newest"},
 		"Docker":                  {api.HeartbeatRequest{Health: docker(true, "")}, 1, api.ConditionDocker, "True", "Available", ""},
 		"Docker absent":           {api.HeartbeatRequest{Health: docker(false, "absent")}, 1, api.ConditionDocker, "False", "Absent", "do this"},
-		"Docker forbidden":        {api.HeartbeatRequest{Health: docker(false, "forbidden")}, 1, api.ConditionDocker, "False", "NoPermission", "do this"},
-		"Docker hanging":          {api.HeartbeatRequest{Health: docker(false, "silent")}, 1, api.ConditionDocker, "False", "NotAnswering", "do this"},
+		"Docker forbidden":        {api.HeartbeatRequest{Health: docker(false, "forbidden")}, 1, api.ConditionDocker, "False", "PermissionDenied", "do this"},
+		"Docker hanging":          {api.HeartbeatRequest{Health: docker(false, "unresponsive")}, 1, api.ConditionDocker, "False", "Unresponsive", "do this"},
 		"Docker too old":          {api.HeartbeatRequest{Health: docker(false, "too_old")}, 1, api.ConditionDocker, "False", "TooOld", "do this"},
 		"Docker otherwise":        {api.HeartbeatRequest{Health: docker(false, "of_a_newer_agent")}, 1, api.ConditionDocker, "False", "Unusable", "do this"},
 		"Docker not told":         {api.HeartbeatRequest{Health: &api.Health{}}, 1, api.ConditionDocker, "Unknown", "NotReported", "not said"},
 		"no health":               {api.HeartbeatRequest{}, 1, api.ConditionDocker, "Unknown", "NotReported", "not said"},
-		"clock":                   {api.HeartbeatRequest{ClockSkewS: new(int64(5))}, 1, api.ConditionClock, "True", "Right", ""},
-		"clock a little slow":     {api.HeartbeatRequest{ClockSkewS: new(int64(-5))}, 1, api.ConditionClock, "True", "Right", ""},
+		"clock":                   {api.HeartbeatRequest{ClockSkewS: new(int64(5))}, 1, api.ConditionClock, "True", "Synchronized", ""},
+		"clock a little slow":     {api.HeartbeatRequest{ClockSkewS: new(int64(-5))}, 1, api.ConditionClock, "True", "Synchronized", ""},
 		"clock ahead":             {api.HeartbeatRequest{ClockSkewS: new(int64(6))}, 1, api.ConditionClock, "False", "Ahead", "6 s ahead"},
 		"clock behind":            {api.HeartbeatRequest{ClockSkewS: new(int64(-3600))}, 1, api.ConditionClock, "False", "Behind", "3600 s behind"},
 		"no clock":                {api.HeartbeatRequest{}, 1, api.ConditionClock, "Unknown", "NotReported", "not said"},
@@ -109,7 +109,7 @@ func TestConditionSince(t *testing.T) {
 	is("Ahead", changed)
 	back := f.Clock.Now()
 	beat(0)
-	is("Right", back)
+	is("Synchronized", back)
 	f.Clock.Advance(-24 * time.Hour)
 	beat(0)
 	if c := condition(t, get(t, f, a.ID), api.ConditionClock); c.Since.After(f.Clock.Now()) || c.Since.After(began) {

@@ -31,13 +31,13 @@ func (f fork) shown() *api.DuplicateAgent {
 }
 
 func (h hold) tellOfFork(tx *store.Tx) error {
-	return event.Record(tx, api.Event{Kind: "identity_forked", NodeID: h.id, Message: fmt.Sprintf(
+	return event.Record(tx, api.Event{Kind: "duplicate_identity", NodeID: h.id, Message: fmt.Sprintf(
 		"a second process speaks with the identity of %s, from %s, and is refused: a state folder or a machine was copied. "+
 			"On the copy, stop the agent, remove its state folder and join with a new token", h.name, cmp.Or(h.fork.Address, "an unknown address"))})
 }
 
 func (h hold) endFork(tx *store.Tx, why string) error {
-	return event.Record(tx, api.Event{Kind: "identity_fork_ended", NodeID: h.id, Message: h.name + ": " + why})
+	return event.Record(tx, api.Event{Kind: "duplicate_identity_resolved", NodeID: h.id, Message: h.name + ": " + why})
 }
 
 // stale lists the nodes whose other process has not asked for long, or did so

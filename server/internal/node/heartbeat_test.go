@@ -39,8 +39,8 @@ func TestHeartbeatMembersThatDoNotFit(t *testing.T) {
 	for body, want := range map[string][]string{
 		`{` + capacity + `, "hello": {"tier": "two", "kernel": 7, "os": "linux"}}`:          {"hello.kernel", "hello.tier"},
 		`{` + capacity + `, "hello": {"tier": 9, "runtimes": {"docker": {"deep": [[1]]}}}}`: {"hello.runtimes", "hello.tier"},
-		`{` + capacity + `, "hello": "hi", "self": [], "wake": 7, "n": "one"}`:              {"hello", "n", "self", "wake"},
-		`{` + capacity + `, "self": {"rss_bytes": 1e400}, "n": 1e99}`:                       {"n", "self"},
+		`{` + capacity + `, "hello": "hi", "process": [], "wake": 7, "seq": "one"}`:         {"hello", "process", "seq", "wake"},
+		`{` + capacity + `, "process": {"rss_bytes": 1e400}, "seq": 1e99}`:                  {"process", "seq"},
 		`{` + capacity + `, "of_a_newer_agent": {"x": 1}, "hello": {"new": true}}`:          nil,
 		`{` + capacity + `, "hello": null}`:                                                 nil,
 	} {

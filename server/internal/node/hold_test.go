@@ -53,7 +53,7 @@ func TestRestartIsNoFork(t *testing.T) {
 				},
 			})
 			beat(rt)
-			if n := get(t, f, a.ID); n.DuplicateAgent != nil || slices.Contains(f.EventKinds(t, a.ID), "identity_forked") {
+			if n := get(t, f, a.ID); n.DuplicateAgent != nil || slices.Contains(f.EventKinds(t, a.ID), "duplicate_identity") {
 				rt.Fatalf("it looks like two: %+v", n.DuplicateAgent)
 			}
 		})
@@ -142,7 +142,7 @@ func TestForks(t *testing.T) {
 					t.Errorf("with one gone, the one that is left got %v, the node is %s, and operators see %+v", left.last, n.Presence, n.DuplicateAgent)
 				}
 				told := slices.DeleteFunc(f.EventKinds(t, node.ID), func(kind string) bool { return !strings.HasPrefix(kind, "identity_") })
-				if !slices.Equal(told, []string{"identity_forked", "identity_fork_ended"}) {
+				if !slices.Equal(told, []string{"duplicate_identity", "duplicate_identity_resolved"}) {
 					t.Errorf("events %v", told)
 				}
 			})
@@ -239,10 +239,10 @@ func TestNodeThatWasSetBack(t *testing.T) {
 		for range 2 {
 			restored.Heartbeat(t, api.HeartbeatRequest{Applied: &api.Applied{Commands: known.Seq}})
 		}
-		if s := f.CommandStatus(t, forgotten.ID); s.State != api.Lost || s.Reason != "node_set_back" || f.CommandStatus(t, known.ID).State != api.Acked {
+		if s := f.CommandStatus(t, forgotten.ID); s.State != api.Lost || s.Reason != "node_state_reverted" || f.CommandStatus(t, known.ID).State != api.Acked {
 			t.Errorf("forgotten: %s, %s; known: %s", s.State, s.Reason, f.CommandStatus(t, known.ID).State)
 		}
-		if n := f.Count(t, `FROM events WHERE kind = 'node_set_back' AND node_id = $1`, a.ID); n != 1 {
+		if n := f.Count(t, `FROM events WHERE kind = 'node_state_reverted' AND node_id = $1`, a.ID); n != 1 {
 			t.Errorf("%d events say why", n)
 		}
 	})
@@ -264,10 +264,10 @@ func TestSnapshotOfAnEarlierStart(t *testing.T) {
 		servertest.WantCode(t, "at once", err, api.Unavailable)
 		f.Clock.Advance(api.AsError(err).RetryAfter)
 		restored.Heartbeat(t, api.HeartbeatRequest{})
-		if s := f.CommandStatus(t, c.ID); s.State != api.Lost || s.Reason != "node_set_back" {
+		if s := f.CommandStatus(t, c.ID); s.State != api.Lost || s.Reason != "node_state_reverted" {
 			t.Errorf("what was acked is %s, %s", s.State, s.Reason)
 		}
-		if got := f.EventKinds(t, a.ID); !slices.Contains(got, "node_set_back") || slices.Contains(got, "identity_forked") {
+		if got := f.EventKinds(t, a.ID); !slices.Contains(got, "node_state_reverted") || slices.Contains(got, "duplicate_identity") {
 			t.Errorf("events %v", got)
 		}
 	})

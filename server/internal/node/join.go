@@ -282,7 +282,7 @@ func (j *joining) answer(repeat bool) (res api.JoinResponse, err error) {
 	}
 	err = j.tx.QueryRow(`SELECT name, status FROM nodes WHERE id = $1`, j.token.node).Scan(&res.Name, &res.Status)
 	if err == nil && repeat {
-		err = event.Record(j.tx, api.Event{Kind: "node_join_repeated", NodeID: j.token.node, Message: "the answer to the join was lost and given again"})
+		err = event.Record(j.tx, api.Event{Kind: "node_join_retried", NodeID: j.token.node, Message: "the answer to the join was lost and given again"})
 	}
 	return res, err
 }

@@ -141,7 +141,7 @@ func TestRepeatedJoin(t *testing.T) {
 		f.Clock.Advance(time.Millisecond)
 		_, err = join(t, f, token, key)
 		servertest.WantCode(t, "the same key after ten minutes", err, api.TokenUsed)
-		if got := f.EventKinds(t, first.NodeID); !slices.Equal(got, []string{"node_joined", "node_join_repeated"}) {
+		if got := f.EventKinds(t, first.NodeID); !slices.Equal(got, []string{"node_joined", "node_join_retried"}) {
 			t.Errorf("events %v", got)
 		}
 	})

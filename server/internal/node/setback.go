@@ -35,7 +35,7 @@ func recordSetBack(tx *store.Tx, node string) error {
 		return fmt.Errorf("keep when the node was set back: %w", err)
 	}
 	return event.Record(tx, api.Event{
-		Kind: "node_set_back", NodeID: node,
+		Kind: "node_state_reverted", NodeID: node,
 		Message: "the node goes on from an earlier state, as after a restore from a snapshot or a backup: what it had acked since is lost",
 	})
 }

@@ -210,7 +210,7 @@ func TestHowAStreamBeginsAndEnds(t *testing.T) {
 			t.Errorf("it lived for %v", took)
 		}
 		names := regexp.MustCompile(`(?m)^event: (\w+)$`).FindAllString(string(text), -1)
-		if got := strings.Join(names, ", "); got != "event: opening, event: cursors, event: open, event: again" {
+		if got := strings.Join(names, ", "); got != "event: opening, event: cursors, event: open, event: reconnect" {
 			t.Errorf("it had %s", got)
 		}
 		if first, _, _ := bytes.Cut(text, []byte("\n\n")); len(first) < 2<<10 {

@@ -230,7 +230,7 @@ func TestTrustComesFromThePinAlone(t *testing.T) {
 		forged := doc
 		forged.CAs, forged.SigningCertificates = c.cas, c.signing
 		if _, err := trusted(t, a, c.signer, forged); !errors.Is(err, api.SignatureInvalid) {
-			t.Errorf("%s: want signature_bad, got %v", name, err)
+			t.Errorf("%s: want signature_invalid, got %v", name, err)
 		}
 	}
 }

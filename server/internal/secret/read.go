@@ -72,7 +72,7 @@ func tellOfRefusal(tx *store.Tx, node string, r api.SecretRead) error {
 		return nil
 	}
 	return event.Record(tx, api.Event{
-		Kind: "secret_read_refused", NodeID: node, Message: fmt.Sprintf("user %q was refused the secret set %s, for %q", r.User, r.Set, r.Command),
+		Kind: "secret_read_denied", NodeID: node, Message: fmt.Sprintf("user %q was refused the secret set %s, for %q", r.User, r.Set, r.Command),
 	})
 }
 

@@ -45,7 +45,7 @@ func TestReads(t *testing.T) {
 
 		told := func(want int) {
 			t.Helper()
-			if n := f.Count(t, `FROM events WHERE kind = 'secret_read_refused' AND node_id = $1`, a.ID); n != want {
+			if n := f.Count(t, `FROM events WHERE kind = 'secret_read_denied' AND node_id = $1`, a.ID); n != want {
 				t.Errorf("%d events tell of refusals, want %d", n, want)
 			}
 		}
