@@ -9,25 +9,26 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Findings prints a diagnosis, a line for each check with what to do about it. The
-// error says how many failed.
-func Findings(w io.Writer, d api.Diagnosis) error {
+// PrintFindings prints one line per diagnostic check and returns the result of
+// [FindingsError].
+func PrintFindings(w io.Writer, d api.Diagnosis) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, f := range d.Findings {
 		line := f.Message
 		if f.Advice != "" {
-			line += "; what to do: " + f.Advice
+			line += "; hint: " + f.Advice
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\n", oneLine(string(f.Status)), oneLine(f.Check), oneLine(line))
 	}
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	return Healthy(d)
+	return FindingsError(d)
 }
 
-// Healthy is an error where a check has failed.
-func Healthy(d api.Diagnosis) error {
+// FindingsError returns an error that counts the failed checks, or nil if none
+// failed.
+func FindingsError(d api.Diagnosis) error {
 	failed := 0
 	for _, f := range d.Findings {
 		if f.Status == api.FindingFailure {

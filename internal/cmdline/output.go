@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"strings"
 	"syscall"
 
 	"github.com/beckon-fleet/beckon/api"
@@ -13,18 +14,18 @@ import (
 // output is a writer that records its first error. A closed pipe is not an
 // error: that write and all later ones are discarded.
 type output struct {
-	to   io.Writer
-	gone bool
-	err  error
+	w          io.Writer
+	pipeClosed bool
+	err        error
 }
 
 func (o *output) Write(p []byte) (int, error) {
-	if o.gone {
+	if o.pipeClosed {
 		return len(p), nil
 	}
-	n, err := o.to.Write(p)
+	n, err := o.w.Write(p)
 	if errors.Is(err, syscall.EPIPE) || errors.Is(err, io.ErrClosedPipe) {
-		o.gone = true
+		o.pipeClosed = true
 		return len(p), nil
 	}
 	if o.err == nil {
@@ -35,9 +36,9 @@ func (o *output) Write(p []byte) (int, error) {
 
 // PipeClosed reports whether a write to w, which must be the app's Writer or
 // ErrWriter, has hit a closed pipe. Streaming commands use it to stop.
-func Gone(w io.Writer) bool {
+func PipeClosed(w io.Writer) bool {
 	o, ok := w.(*output)
-	return ok && o.gone
+	return ok && o.pipeClosed
 }
 
 // InfoWriter returns the writer for progress messages and notices. It is stderr
@@ -60,3 +61,15 @@ func WriteJSON(w io.Writer, v any) error {
 // Printable makes text safe to write to a terminal. Use it on all text received
 // from another machine. See [api.Printable].
 func Printable(text string) string { return api.Printable(text) }
+
+// TrimDuration removes trailing zero units from a formatted duration, so that
+// "2m0s" becomes "2m".
+func TrimDuration(text string) string {
+	if short, ok := strings.CutSuffix(text, "m0s"); ok {
+		text = short + "m"
+	}
+	if short, ok := strings.CutSuffix(text, "h0m"); ok {
+		text = short + "h"
+	}
+	return text
+}

@@ -7,19 +7,20 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// Hidden is for a flag with a URL that may need a password: all users of the machine
-// would see it there, so that only the flag's variable may have one. instead says what
-// to do.
-func Hidden(flag, variable, instead string) func(*cli.Context, string) error {
+// RejectPassword returns a flag action that rejects a URL or connection string
+// containing a password, because other users can see command lines. A value
+// that comes from the environment variable envVar is allowed. The error ends
+// with remedy.
+func RejectPassword(flag, envVar, remedy string) func(*cli.Context, string) error {
 	return func(_ *cli.Context, url string) error {
 		_, rest, ok := strings.Cut(url, "://")
 		if !ok {
 			rest = url
 		}
 		user := rest[:max(strings.LastIndexByte(rest, '@'), 0)]
-		if url == os.Getenv(variable) || !strings.Contains(user, ":") && !strings.Contains(url, "password=") {
+		if url == os.Getenv(envVar) || !strings.Contains(user, ":") && !strings.Contains(url, "password=") {
 			return nil
 		}
-		return Usagef("--%s must not hold a password, which all users of this machine could see: %s", flag, instead)
+		return Usagef("--%s must not contain a password, because other users can see command lines; %s", flag, remedy)
 	}
 }

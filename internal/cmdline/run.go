@@ -1,7 +1,6 @@
-// Package cmdline makes a command line of urfave/cli behave as people and scripts
-// expect: flags work before and after arguments, what is not known is an error
-// that names it, data goes to stdout and all else to stderr, and the exit code
-// says what kind of failure it was.
+// Package cmdline runs urfave/cli apps with the conventions that all Beckon
+// binaries share: flags may follow arguments, results go to stdout and
+// everything else to stderr, and the exit code identifies the kind of error.
 package cmdline
 
 import (
@@ -10,97 +9,163 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/urfave/cli/v2"
 )
 
-// Run runs one command line and returns its exit code (see exitRows).
+// Run runs app with args, whose first element is the binary name. It prints any
+// error to stderr and returns the exit code.
 //
-// How many arguments a command takes is read from its ArgsUsage: "NODE" is one,
-// "[NODE]" at most one, "WORD..." one or more; without it there are none. Flags
-// of the program and of outer commands may stand anywhere on the line; "--" ends
-// them. The context of an action ends with the first SIGINT or SIGTERM; the
-// second one ends the process.
+// A command's ArgsUsage determines how many arguments it accepts: "NODE" means
+// exactly one, "[NODE]" at most one and "ARG..." one or more. A command inherits
+// the flags of its ancestors. Flags may appear anywhere between the command that
+// defines them and "--". Only slice flags may be repeated. Values are never
+// trimmed or split at commas.
 //
-// A reader of stdout that goes away changes nothing, not even the exit code: the
-// action goes on and its outcome decides. Any other failure to write is one.
+// The first SIGINT or SIGTERM cancels the action's context, and the second
+// terminates the process. A closed stdout pipe neither stops the action nor
+// affects the exit code. Any other error writing to stdout is a failure.
 func Run(app *cli.App, args []string, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	defer context.AfterFunc(ctx, stop)()
-	pipe := make(chan os.Signal, 1) // whoever listens is not killed by a closed pipe
-	signal.Notify(pipe, syscall.SIGPIPE)
-	defer signal.Stop(pipe)
+	// Subscribing to SIGPIPE stops the runtime from exiting on a closed pipe.
+	sigpipe := make(chan os.Signal, 1)
+	signal.Notify(sigpipe, syscall.SIGPIPE)
+	defer signal.Stop(sigpipe)
 
-	out, note := &output{to: stdout}, &output{to: stderr}
-	err := run(ctx, app, args, out, note)
+	out := &output{w: stdout}
+	app.Writer, app.ErrWriter = out, &output{w: stderr}
+	err := run(ctx, app, args[1:])
 	if err == nil && out.err != nil {
 		err = fmt.Errorf("write output: %w", out.err)
 	}
 	if err == nil {
 		return exitOK
 	}
-	failure := explain(ctx, err)
-	failure.print(note, app.Name, wantsJSON(app, args))
-	return failure.Exit
+	exitErr := asError(ctx, err)
+	exitErr.print(app.ErrWriter, app.Name, wantsJSON(args))
+	return exitErr.Exit
 }
 
-func run(ctx context.Context, app *cli.App, args []string, stdout, stderr io.Writer) error {
-	prepare(app, stdout, stderr)
-	line, err := parse(app, args)
+func run(ctx context.Context, app *cli.App, args []string) error {
+	line, err := splitArgs(rootCommand(app), args)
 	switch {
+	case len(args) > 0 && args[len(args)-1] == completionFlag:
+		// App.EnableBashCompletion is not used because it runs the command when
+		// the line contains "--", as in "beckon node revoke web-1 --<Tab>".
+		cli.DefaultCompleteWithFlags(line.cmd.flatten())(cli.NewContext(app, nil, nil))
+		return nil
 	case err != nil:
-		return err
+		// Reported below as a usage error.
 	case line.version:
-		_, err = fmt.Fprintln(stdout, app.Name, app.Version)
+		_, err = fmt.Fprintln(app.Writer, app.Name, app.Version)
 		return err
 	case line.help:
-		return help(stdout, app, line.path)
+		line.cmd.printHelp(app.Writer)
+		return nil
+	default:
+		err = line.checkArgs()
 	}
-	if err := line.check(); err != nil {
-		return err
+	if err != nil {
+		return line.cmd.usageError(err)
 	}
-	return app.RunContext(ctx, line.ordered())
+	return execute(ctx, *app, line)
 }
 
-// prepare takes from the library what it would do by itself: help and usage
-// errors on stdout, ending the process, and splitting values at commas.
-func prepare(app *cli.App, stdout, stderr io.Writer) {
-	app.Writer, app.ErrWriter = stdout, stderr
+// execute has urfave/cli parse the flags and run the selected command.
+func execute(ctx context.Context, app cli.App, line commandLine) error {
+	cmd := line.cmd.flatten()
+	for _, f := range cmd.Flags {
+		if slice, ok := f.(*cli.StringSliceFlag); ok {
+			slice.KeepSpace = true
+		}
+	}
+	parsed := false
+	cmd.Before = func(*cli.Context) error { parsed = true; return nil }
+
+	// Stop the library from printing errors and help to stdout, and from exiting.
+	cmd.OnUsageError = func(_ *cli.Context, err error, _ bool) error { return err }
+	cmd.HideHelp, cmd.CustomHelpTemplate = true, `{{""}}`
 	app.HideHelp, app.HideVersion = true, true
-	app.DisableSliceFlagSeparator = true
 	app.ExitErrHandler = func(*cli.Context, error) {}
-	app.OnUsageError = usageError
-	prepareCommands(app.Commands)
-}
 
-func prepareCommands(commands []*cli.Command) {
-	for _, c := range commands {
-		c.HideHelp = true
-		c.OnUsageError = usageError
-		prepareCommands(c.Subcommands)
+	app.DisableSliceFlagSeparator = true
+	app.Commands, app.Flags = []*cli.Command{cmd}, nil
+	args := slices.Concat([]string{app.Name, cmd.Name}, line.flags, []string{"--"}, line.args)
+	err := app.RunContext(ctx, args)
+	if err != nil && !parsed {
+		return line.cmd.usageError(describeParseError(err, cmd.Flags))
 	}
+	return err
 }
 
-func usageError(_ *cli.Context, err error, _ bool) error { return Usagef("%v", err) }
-
-// OutputFlag is the program's flag by which a caller chooses between tables for
-// people and JSON for programs. It rules how Run prints an error, too.
-func OutputFlag() cli.Flag {
-	return &cli.StringFlag{
-		Name:    outputFlag,
-		Aliases: []string{"o"},
-		Usage:   "print `FORMAT`: table for people, json for programs",
-		Value:   formatTable,
+// describeParseError replaces package flag's bare "parse error" with the kind
+// of value that was expected.
+func describeParseError(err error, flags []cli.Flag) error {
+	for _, f := range flags {
+		name := f.Names()[0]
+		prefix, ok := strings.CutSuffix(err.Error(), " -"+name+": parse error")
+		if !ok {
+			continue
+		}
+		expected := "an integer"
+		switch f.(type) {
+		case *cli.BoolFlag:
+			expected = "true or false"
+		case *cli.DurationFlag:
+			expected = "a duration such as 30s, 2m or 1h"
+		case *cli.Float64Flag:
+			expected = "a number"
+		}
+		return fmt.Errorf("%s --%s: expected %s", prefix, name, expected)
 	}
+	return err
 }
-
-// JSON reports whether the caller wants JSON.
-func JSON(c *cli.Context) bool { return c.String(outputFlag) == formatJSON }
 
 const (
 	outputFlag  = "output"
 	formatTable = "table"
 	formatJSON  = "json"
 )
+
+// OutputFlag returns the --output flag, which selects table or JSON output. It
+// also controls how [Run] prints errors.
+func OutputFlag() cli.Flag {
+	return &cli.StringFlag{
+		Name:    outputFlag,
+		Aliases: []string{"o"},
+		Usage:   "Output `FORMAT`: table or json",
+		Value:   formatTable,
+		Action: func(_ *cli.Context, format string) error {
+			if format != formatTable && format != formatJSON {
+				return Usagef("--output: invalid format %q (expected table or json)", format)
+			}
+			return nil
+		},
+	}
+}
+
+// JSON reports whether JSON output is selected.
+func JSON(c *cli.Context) bool { return c.String(outputFlag) == formatJSON }
+
+// wantsJSON is like [JSON] but scans the raw arguments, because parsing may fail
+// before it reaches --output.
+func wantsJSON(args []string) bool {
+	for i, arg := range args {
+		if arg == "--" {
+			break
+		}
+		name, value, hasValue := strings.Cut(strings.TrimLeft(arg, "-"), "=")
+		if !hasValue && i+1 < len(args) {
+			value = args[i+1]
+		}
+		if isFlag(arg) && (name == "o" || name == outputFlag) {
+			return value == formatJSON
+		}
+	}
+	return false
+}

@@ -27,11 +27,11 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// sample is a program with all that a line can hold. Its verbs print what
-// reached them.
-func sample(act cli.ActionFunc) *cli.App {
-	if act == nil {
-		act = func(c *cli.Context) error {
+// sampleApp returns an app with nested commands and several kinds of flags.
+// Every command runs action, which by default prints the parsed values.
+func sampleApp(action cli.ActionFunc) *cli.App {
+	if action == nil {
+		action = func(c *cli.Context) error {
 			_, err := fmt.Fprintf(c.App.Writer, "%s args=%q url=%s label=%q force=%v json=%v wait=%v\n",
 				c.Command.Name, c.Args().Slice(), c.String("url"), c.StringSlice("label"), c.Bool("force"), JSON(c), c.Duration("wait"))
 			return err
@@ -39,39 +39,39 @@ func sample(act cli.ActionFunc) *cli.App {
 	}
 	flags := func() []cli.Flag {
 		return []cli.Flag{
-			&cli.BoolFlag{Name: "force", Usage: "do it anyway"},
-			&cli.StringSliceFlag{Name: "label", Usage: "only with the label `K=V`"},
-			&cli.DurationFlag{Name: "wait", Usage: "wait `TIME`", Value: 30 * time.Second},
+			&cli.BoolFlag{Name: "force", Usage: "Skip safety checks"},
+			&cli.StringSliceFlag{Name: "label", Usage: "Filter by label `K=V`"},
+			&cli.DurationFlag{Name: "wait", Usage: "Wait for `DURATION`", Value: 30 * time.Second},
 		}
 	}
 	data := func() cli.Flag { return &cli.StringFlag{Name: "data", Required: true} }
 	return &cli.App{
 		Name:    "sample",
-		Usage:   "a program",
+		Usage:   "A sample app",
 		Version: "1.2.3",
-		Flags:   []cli.Flag{OutputFlag(), &cli.StringFlag{Name: "url", EnvVars: []string{"SAMPLE_URL"}, Usage: "call `URL`"}},
+		Flags:   []cli.Flag{OutputFlag(), &cli.StringFlag{Name: "url", EnvVars: []string{"SAMPLE_URL"}, Usage: "Server `URL`"}},
 		Commands: []*cli.Command{
-			{Name: "node", Usage: "machines", Subcommands: []*cli.Command{
-				{Name: "list", Usage: "list them", Flags: flags(), Action: act},
-				{Name: "show", Usage: "show one", Flags: flags(), Action: act, ArgsUsage: "NODE"},
+			{Name: "node", Usage: "Manage nodes", Subcommands: []*cli.Command{
+				{Name: "list", Usage: "List nodes", Flags: flags(), Action: action},
+				{Name: "show", Usage: "Show a node", Flags: flags(), Action: action, ArgsUsage: "NODE"},
 			}},
-			{Name: "run", Usage: "run words", ArgsUsage: "[HOST] WORD...", Action: act, Flags: []cli.Flag{
+			{Name: "run", Usage: "Run a command", ArgsUsage: "[HOST] WORD...", Action: action, Flags: []cli.Flag{
 				&cli.StringFlag{Name: "set", Required: true, EnvVars: []string{"SAMPLE_SET"}},
 			}},
-			{Name: "serve", Usage: "serve", Action: act, Flags: append(flags(), data()), Subcommands: []*cli.Command{
-				{Name: "token", Usage: "make a token", Action: act, Flags: append(flags()[1:], data())},
+			{Name: "serve", Usage: "serve", Action: action, Flags: append(flags(), data()), Subcommands: []*cli.Command{
+				{Name: "token", Usage: "Create a token", Action: action, Flags: append(flags()[1:], data())},
 			}},
 		},
 	}
 }
 
-func try(app *cli.App, words ...string) (code int, stdout, stderr string) {
-	var out, note bytes.Buffer
-	code = Run(app, append([]string{"sample"}, words...), &out, &note)
-	return code, out.String(), note.String()
+func runApp(app *cli.App, args ...string) (code int, stdout, stderr string) {
+	var out, errOut bytes.Buffer
+	code = Run(app, append([]string{"sample"}, args...), &out, &errOut)
+	return code, out.String(), errOut.String()
 }
 
-func TestFlagsWorkWhereverTheyStand(t *testing.T) {
+func TestFlagsInAnyPosition(t *testing.T) {
 	plain := "label=[] force=false json=false wait=30s\n"
 	for line, want := range map[string]string{
 		"node list":                                   `list args=[] url= ` + plain,
@@ -96,178 +96,225 @@ func TestFlagsWorkWhereverTheyStand(t *testing.T) {
 		"serve token --label a=1 --data d --label b=": `token args=[] url= label=["a=1" "b="] force=false json=false wait=30s` + "\n",
 		"run --set s -- a --b -o json":                `run args=["a" "--b" "-o" "json"] url= label=[] force=false json=false wait=0s` + "\n",
 	} {
-		code, out, note := try(sample(nil), strings.Fields(line)...)
-		if code != 0 || out != want || note != "" {
-			t.Errorf("%s: exit %d\n got %swant %s%s", line, code, out, want, note)
+		code, out, errOut := runApp(sampleApp(nil), strings.Fields(line)...)
+		if code != 0 || out != want || errOut != "" {
+			t.Errorf("%s: exit code %d\n got %swant %s%s", line, code, out, want, errOut)
 		}
 	}
 }
 
-func TestUsageErrorsNameWhatIsWrong(t *testing.T) {
+func TestUsageErrors(t *testing.T) {
 	for line, want := range map[string]string{
-		"":                            `a command is missing; choose from node, run, serve`,
-		"nod":                         `there is no command "nod"; choose from node, run, serve`,
-		"node":                        `node: a command is missing; choose from list, show`,
-		"node shw web-1":              `node: there is no command "shw"; choose from list, show`,
-		"serve tokn":                  `serve: there is no command "tokn"; choose from token`,
-		"node show":                   `node show: NODE is missing`,
-		"node show a b":               `node show: "b" is one argument too many`,
-		"node list a":                 `node list: "a" is one argument too many`,
-		"node show a --bogus":         `node show: there is no flag --bogus`,
-		"node show --bogus=1 a":       `node show: there is no flag --bogus`,
-		"--bogus node show a":         `there is no flag --bogus`,
-		"node --force show a":         `node: there is no flag --force`,
-		"node show a -x":              `node show: there is no flag -x`,
-		"node show a --wait":          `node show: --wait needs a value`,
-		"node show a --wait soon":     `node show: --wait: "soon" is not a duration, as 30s, 2m or 1h`,
-		"node show a --force=maybe":   `node show: --force: "maybe" is not true or false`,
-		"node show a -o yaml":         `node show: --output: "yaml" is not table or json`,
-		"run a":                       `run: --set is missing`,
-		"serve":                       `serve: --data is missing`,
-		"serve token":                 `serve token: --data is missing`,
-		"run --set s":                 `run: WORD is missing`,
-		"node list --version":         `node list: there is no flag --version`,
-		"node list --label":           `node list: --label needs a value`,
-		"node list --force --force=x": `node list: --force: "x" is not true or false`,
+		"":                          `missing command (available: node, run, serve)`,
+		"nod":                       `unknown command "nod" (available: node, run, serve)`,
+		"node":                      `node: missing command (available: list, show)`,
+		"node shw web-1":            `node: unknown command "shw" (available: list, show)`,
+		"serve tokn":                `serve: unknown command "tokn" (available: token)`,
+		"node show":                 `node show: missing argument NODE`,
+		"node show a b":             `node show: unexpected argument "b"`,
+		"node list a":               `node list: unexpected argument "a"`,
+		"node show a --bogus":       `node show: unknown flag --bogus`,
+		"node show --bogus=1 a":     `node show: unknown flag --bogus`,
+		"--bogus node show a":       `unknown flag --bogus`,
+		"node --force show a":       `node: unknown flag --force`,
+		"node show a -x":            `node show: unknown flag -x`,
+		"node show a --wait":        `node show: --wait requires a value`,
+		"node show a --wait soon":   `node show: invalid value "soon" for flag --wait: expected a duration such as 30s, 2m or 1h`,
+		"node show a --force=maybe": `node show: invalid boolean value "maybe" for --force: expected true or false`,
+		"run a":                     `run: Required flag "set" not set`,
+		"run run":                   `run: Required flag "set" not set`,
+		"serve":                     `serve: Required flag "data" not set`,
+		"serve token":               `serve token: Required flag "data" not set`,
+		"run --set s":               `run: missing argument WORD`,
+		"node list --version":       `node list: unknown flag --version`,
+		"node list --label":         `node list: --label requires a value`,
+
+		"node list --force --force=false":  `node list: --force cannot be specified more than once`,
+		"node show --wait 1s a --wait=2s":  `node show: --wait cannot be specified more than once`,
+		"--url a node list --url a":        `node list: --url cannot be specified more than once`,
+		"node list -o table --output json": `node list: --output cannot be specified more than once`,
+		"serve --data a token --data b":    `serve token: --data cannot be specified more than once`,
 	} {
-		code, out, note := try(sample(nil), strings.Fields(line)...)
-		lines := strings.Split(strings.TrimSuffix(note, "\n"), "\n")
+		code, out, errOut := runApp(sampleApp(nil), strings.Fields(line)...)
+		lines := strings.Split(strings.TrimSuffix(errOut, "\n"), "\n")
 		if code != 2 || out != "" || lines[0] != "sample: "+want {
-			t.Errorf("%q: exit %d, stdout %q, stderr\n%swant %s", line, code, out, note, want)
+			t.Errorf("%q: exit %d, stdout %q, stderr\n%swant %s", line, code, out, errOut, want)
 		}
 		if len(lines) != 2 || !strings.HasPrefix(lines[1], "hint: sample ") {
-			t.Errorf("%q: want one line of hint, got %q", line, lines[1:])
+			t.Errorf("%q: got %q, want one hint line", line, lines[1:])
 		}
 	}
-	_, _, note := try(sample(nil), "node", "show")
-	if want := "hint: sample node show [options] NODE (more: sample node show --help)\n"; !strings.HasSuffix(note, want) {
-		t.Errorf("got %q, want it to end with %q", note, want)
+	_, _, errOut := runApp(sampleApp(nil), "node", "show")
+	if want := "hint: sample node show [OPTIONS] NODE (see sample node show --help)\n"; !strings.HasSuffix(errOut, want) {
+		t.Errorf("got %q, want it to end with %q", errOut, want)
 	}
 }
 
-func TestRequiredFlagMayComeFromTheEnvironment(t *testing.T) {
+func TestInvalidOutputFormat(t *testing.T) {
+	code, out, errOut := runApp(sampleApp(nil), "node", "show", "a", "-o", "yaml")
+	want := "sample: --output: invalid format \"yaml\" (expected table or json)\n"
+	if code != 2 || out != "" || errOut != want {
+		t.Errorf("exit %d, stdout %q, stderr %q; want exit 2, stderr %q", code, out, errOut, want)
+	}
+}
+
+func TestFlagValuesKeepWhitespaceAndCommas(t *testing.T) {
+	_, out, errOut := runApp(sampleApp(nil), "node", "show", " n ", "--url", " u,v ",
+		"--label", " a=1, b \n", "--label=\t", "--label", "")
+	want := `show args=[" n "] url= u,v  label=[" a=1, b \n" "\t" ""] `
+	if !strings.HasPrefix(out, want) {
+		t.Errorf("stdout = %q, want prefix %q; stderr: %s", out, want, errOut)
+	}
+}
+
+func TestCompletionNeverRunsCommand(t *testing.T) {
+	originalArgs := os.Args
+	t.Cleanup(func() { os.Args = originalArgs })
+	for line, want := range map[string]string{
+		"":                 "node\nrun\nserve\n",
+		"node":             "list\nshow\n",
+		"node show a":      "",
+		"node show a --fo": "--force\n",
+		"node show a --":   "--force\n--label\n--wait\n--output\n--url\n",
+		"node show -- a":   "",
+	} {
+		// urfave/cli reads the word to complete from os.Args.
+		os.Args = strings.Fields("sample " + line + " " + completionFlag)
+		if code, out, errOut := runApp(sampleApp(nil), os.Args[1:]...); code != 0 || out != want || errOut != "" {
+			t.Errorf("%q: exit %d, stdout %q, stderr %q; want stdout %q", line, code, out, errOut, want)
+		}
+	}
+}
+
+func TestRequiredFlagFromEnvironment(t *testing.T) {
 	t.Setenv("SAMPLE_SET", "s")
-	if code, out, note := try(sample(nil), "run", "a"); code != 0 || !strings.HasPrefix(out, `run args=["a"]`) {
-		t.Errorf("exit %d, %s%s", code, out, note)
+	if code, out, errOut := runApp(sampleApp(nil), "run", "a"); code != 0 || !strings.HasPrefix(out, `run args=["a"]`) {
+		t.Errorf("exit %d, %s%s", code, out, errOut)
 	}
 }
 
-func TestHelpIsNoFailure(t *testing.T) {
+func TestHelpAndVersion(t *testing.T) {
 	t.Setenv("SAMPLE_URL", "http://secret.example")
 	for line, want := range map[string][]string{
-		"--help":               {"sample: a program\n", "Usage: sample COMMAND [options]\n", "  node ", "-o, --output FORMAT", "(table unless said)", "[$SAMPLE_URL]", "  130 "},
-		"help":                 {"sample: a program\n"},
-		"-h":                   {"sample: a program\n"},
-		"node --help":          {"sample node: machines\n", "  show   show one\n"},
-		"help node":            {"sample node: machines\n"},
-		"node help":            {"sample node: machines\n"},
-		"node show --help":     {"sample node show: show one\n", "Usage: sample node show [options] NODE\n", "--label K=V", "(30s unless said)", "--url URL"},
-		"help node show":       {"sample node show: show one\n"},
-		"node help show":       {"sample node show: show one\n"},
-		"node show a -h":       {"sample node show: show one\n"},
-		"node show -o json -h": {"sample node show: show one\n"},
-		"serve --help":         {"Usage: sample serve [COMMAND] [options]\n"},
+		"--help": {
+			"A sample app\n", "Usage: sample [OPTIONS] COMMAND\n", "  node ",
+			"--output FORMAT, -o FORMAT", `(default: "table")`, "[$SAMPLE_URL]", "  130 ",
+		},
+		"help":        {"A sample app\n"},
+		"-h":          {"A sample app\n"},
+		"node --help": {"\nManage nodes\n", "  show  Show a node\n"},
+		"help node":   {"\nManage nodes\n"},
+		"node help":   {"\nManage nodes\n"},
+		"node show --help": {
+			"\nShow a node\n", "Usage: sample node show [OPTIONS] NODE\n",
+			"--label K=V", "(repeatable)", "(default: 30s)", "--url URL",
+		},
+		"help node show":       {"\nShow a node\n"},
+		"node help show":       {"\nShow a node\n"},
+		"node show a -h":       {"\nShow a node\n"},
+		"node show -o json -h": {"\nShow a node\n"},
+		"serve --help":         {"Usage: sample serve [OPTIONS] [COMMAND]\n", "(required)"},
 		"--version":            {"sample 1.2.3\n"},
 	} {
-		code, out, note := try(sample(nil), strings.Fields(line)...)
-		if code != 0 || note != "" {
-			t.Errorf("%s: exit %d, stderr %q", line, code, note)
+		code, out, errOut := runApp(sampleApp(nil), strings.Fields(line)...)
+		if code != 0 || errOut != "" {
+			t.Errorf("%s: exit %d, stderr %q", line, code, errOut)
 		}
 		for _, part := range want {
 			if !strings.Contains(out, part) {
-				t.Errorf("%s: %q is missing in\n%s", line, part, out)
+				t.Errorf("%s: help does not contain %q:\n%s", line, part, out)
 			}
 		}
 		if strings.Contains(out, "secret.example") {
-			t.Errorf("%s shows what the environment holds:\n%s", line, out)
+			t.Errorf("%s: help leaks the value of an environment variable:\n%s", line, out)
 		}
 	}
 }
 
-// failing runs the program with a verb that fails with err.
-func failing(err error, words ...string) (code int, stdout, stderr string) {
-	return try(sample(func(*cli.Context) error { return err }), append([]string{"node", "list"}, words...)...)
+// runFailing runs a command whose action returns err.
+func runFailing(err error, args ...string) (code int, stdout, stderr string) {
+	return runApp(sampleApp(func(*cli.Context) error { return err }), append([]string{"node", "list"}, args...)...)
 }
 
-func refusal(t *testing.T, address string) error {
+func requestError(t *testing.T, address string) error {
 	t.Helper()
 	c := client.New(address, &http.Transport{}, nil)
 	_, err := client.Call(t.Context(), c, api.GetStatus, api.StatusRequest{})
 	if err == nil {
-		t.Fatal("the call went well")
+		t.Fatal("request succeeded, want an error")
 	}
-	return fmt.Errorf("ask: %w", err)
+	return fmt.Errorf("get status: %w", err)
 }
 
 func TestExitCodes(t *testing.T) {
-	page := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "Access\x1b[2J denied", http.StatusForbidden)
 	}))
-	defer page.Close()
+	defer proxy.Close()
 	secure := httptest.NewUnstartedServer(http.NotFoundHandler())
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
 	secure.StartTLS()
 	defer secure.Close()
 	closed := httptest.NewServer(nil)
 	closed.Close()
-	plainOverTLS := strings.Replace(page.URL, "http:", "https:", 1)
+	plainOverTLS := strings.Replace(proxy.URL, "http:", "https:", 1)
 	tlsOverPlain := strings.Replace(secure.URL, "https:", "http:", 1)
 	for name, c := range map[string]struct {
-		err         error
-		exit        int
-		code, words string
+		err           error
+		exit          int
+		code, message string
 	}{
-		"api not found":  {api.Errorf(api.NotFound, "there is no node x"), 4, "not_found", "there is no node x\n"},
-		"api wrapped":    {fmt.Errorf("show: %w", api.Errorf(api.NameTaken, "taken")), 5, "name_taken", "taken\n"},
-		"api token":      {api.Errorf(api.OperatorTokenInvalid, "wrong token"), 3, "operator_token_invalid", "beckon server token --data DIR"},
-		"api upgrade":    {api.Errorf(api.UpgradeRequired, "too old"), 7, "upgrade_required", "too old\n"},
-		"api revoked":    {api.Errorf(api.NodeRevoked, "revoked"), 77, "node_revoked", "revoked\n"},
-		"api internal":   {api.Errorf(api.Internal, "failed"), 1, "internal", "failed\n"},
-		"api unknown":    {&api.Error{Code: "of_tomorrow", Detail: "new"}, 1, "of_tomorrow", "new\n"},
-		"usage":          {Usagef("--x makes no sense"), 2, "usage", "--x makes no sense\n"},
-		"failed":         {Failedf("1 of 2 failed"), 1, "failed", "1 of 2 failed\n"},
-		"timed out":      {TimedOutf("still going on"), 8, "timed_out", "still going on\n"},
-		"other":          {errors.New("disk on fire"), 1, "failed", "disk on fire\n"},
-		"missing file":   {fmt.Errorf("read: %w", &os.PathError{Op: "open", Path: "x", Err: syscall.ENOENT}), 1, "failed", "open x"},
-		"hint":           {WithHint(errors.New("broken"), "mend it"), 1, "failed", "broken\nhint: mend it\n"},
-		"canceled alone": {context.Canceled, 1, "failed", "context canceled\n"},
-		"proxy's page":   {refusal(t, page.URL), 6, "unreachable", "proxies on the way"},
-		"refused":        {refusal(t, closed.URL), 6, "unreachable", "cannot reach " + closed.URL + ": "},
-		"refused hint":   {refusal(t, closed.URL), 6, "unreachable", "nothing listens there"},
-		"unknown CA":     {refusal(t, secure.URL), 6, "unreachable", "BECKON_CA_SHA256"},
-		"TLS to plain":   {refusal(t, plainOverTLS), 6, "unreachable", "begins with http://, not https://"},
-		"plain to TLS":   {refusal(t, tlsOverPlain), 6, "unreachable", "begins with https://, not http://"},
-		"alert":          {Unreachable(tls.AlertError(40)), 6, "unreachable", "check the address"},
-		"own code":       {&Failure{Exit: 42, Code: "child", Detail: "the child failed"}, 42, "child", "the child failed\n"},
-		"child":          {exec.Command("false").Run(), 1, "failed", "exit status 1\n"},
+		"api not found":       {api.Errorf(api.NotFound, "node x not found"), 4, "not_found", "node x not found\n"},
+		"api wrapped":         {fmt.Errorf("show: %w", api.Errorf(api.NameTaken, "taken")), 5, "name_taken", "taken\n"},
+		"api token":           {api.Errorf(api.OperatorTokenInvalid, "wrong token"), 3, "operator_token_invalid", "beckon server token --data DIR"},
+		"api upgrade":         {api.Errorf(api.UpgradeRequired, "too old"), 7, "upgrade_required", "too old\n"},
+		"api revoked":         {api.Errorf(api.NodeRevoked, "revoked"), 77, "node_revoked", "revoked\n"},
+		"api internal":        {api.Errorf(api.Internal, "failed"), 1, "internal", "failed\n"},
+		"api unknown":         {&api.Error{Code: "future_code", Detail: "new"}, 1, "future_code", "new\n"},
+		"usage":               {Usagef("--x is invalid"), 2, "usage", "--x is invalid\n"},
+		"failed":              {Failedf("1 of 2 failed"), 1, "failed", "1 of 2 failed\n"},
+		"timed out":           {TimedOutf("still running"), 8, "timed_out", "still running\n"},
+		"other":               {errors.New("disk failure"), 1, "failed", "disk failure\n"},
+		"missing file":        {fmt.Errorf("read: %w", &os.PathError{Op: "open", Path: "x", Err: syscall.ENOENT}), 1, "failed", "open x"},
+		"hint":                {WithHint(errors.New("broken"), "fix it"), 1, "failed", "broken\nhint: fix it\n"},
+		"canceled, no signal": {context.Canceled, 1, "failed", "context canceled\n"},
+		"proxy error page":    {requestError(t, proxy.URL), 6, "unreachable", "proxy settings"},
+		"refused":             {requestError(t, closed.URL), 6, "unreachable", "cannot reach " + closed.URL + ": "},
+		"refused hint":        {requestError(t, closed.URL), 6, "unreachable", "running and listening"},
+		"unknown CA":          {requestError(t, secure.URL), 6, "unreachable", "BECKON_CA_SHA256"},
+		"TLS to plain":        {requestError(t, plainOverTLS), 6, "unreachable", "use http:// instead of https://"},
+		"plain to TLS":        {requestError(t, tlsOverPlain), 6, "unreachable", "use https:// instead of http://"},
+		"alert":               {Unreachable(tls.AlertError(40)), 6, "unreachable", "check the address"},
+		"custom exit code":    {&Error{Exit: 42, Code: "child", Detail: "the child failed"}, 42, "child", "the child failed\n"},
+		"child":               {exec.Command("false").Run(), 1, "failed", "exit status 1\n"},
 	} {
-		exit, out, note := failing(c.err)
-		if exit != c.exit || out != "" || !strings.HasPrefix(note, "sample: ") || !strings.Contains(note, c.words) || strings.Contains(note, "\x1b") {
-			t.Errorf("%s: exit %d, want %d; stdout %q, stderr %q", name, exit, c.exit, out, note)
+		exit, out, errOut := runFailing(c.err)
+		if exit != c.exit || out != "" || !strings.HasPrefix(errOut, "sample: ") || !strings.Contains(errOut, c.message) || strings.Contains(errOut, "\x1b") {
+			t.Errorf("%s: exit %d, want %d; stdout %q, stderr %q", name, exit, c.exit, out, errOut)
 		}
-		exit, out, note = failing(c.err, "-o", "json")
+		exit, out, errOut = runFailing(c.err, "-o", "json")
 		var problem struct{ Code, Detail string }
-		if err := json.Unmarshal([]byte(note), &problem); err != nil || exit != c.exit || out != "" || problem.Code != c.code || problem.Detail == "" {
-			t.Errorf("%s as JSON: exit %d, stdout %q, stderr %q, %v", name, exit, out, note, err)
+		if err := json.Unmarshal([]byte(errOut), &problem); err != nil || exit != c.exit || out != "" || problem.Code != c.code || problem.Detail == "" {
+			t.Errorf("%s as JSON: exit %d, stdout %q, stderr %q, %v", name, exit, out, errOut, err)
 		}
 	}
 }
 
-func TestJSONErrorsAreTheServersOwn(t *testing.T) {
-	_, _, note := failing(api.Errorf(api.NotFound, "there is no node <x>"), "-o=json")
-	want := `{"type":"/problems/not_found","title":"Not Found","status":404,"detail":"there is no node <x>","code":"not_found","action":"give_up"}` + "\n"
-	if note != want {
-		t.Errorf("got %s, want %s", note, want)
+func TestJSONErrors(t *testing.T) {
+	_, _, errOut := runFailing(api.Errorf(api.NotFound, "node <x> not found"), "-o=json")
+	want := `{"type":"/problems/not_found","title":"Not Found","status":404,"detail":"node <x> not found","code":"not_found","action":"give_up"}` + "\n"
+	if errOut != want {
+		t.Errorf("got %s, want %s", errOut, want)
 	}
 	for _, line := range []string{"node shw -o json", "-o json --bogus", "node list --bogus --output=json", "node show --wait x -o json"} {
-		code, out, note := try(sample(nil), strings.Fields(line)...)
-		var f Failure
-		if err := json.Unmarshal([]byte(note), &f); err != nil || code != 2 || out != "" || f.Code != "usage" || f.Hint == "" {
-			t.Errorf("%s: exit %d, stdout %q, stderr %q", line, code, out, note)
+		code, out, errOut := runApp(sampleApp(nil), strings.Fields(line)...)
+		var f Error
+		if err := json.Unmarshal([]byte(errOut), &f); err != nil || code != 2 || out != "" || f.Code != "usage" || f.Hint == "" {
+			t.Errorf("%s: exit %d, stdout %q, stderr %q", line, code, out, errOut)
 		}
 	}
-	if _, _, note := try(sample(nil), "node", "list", "--bogus", "--", "-o", "json"); !strings.HasPrefix(note, "sample: ") {
-		t.Errorf("what follows -- is no flag, got %q", note)
+	if _, _, errOut := runApp(sampleApp(nil), "node", "list", "--bogus", "--", "-o", "json"); !strings.HasPrefix(errOut, "sample: ") {
+		t.Errorf("stderr = %q, want plain text because -o follows --", errOut)
 	}
 }
 
@@ -277,123 +324,123 @@ func TestInterrupt(t *testing.T) {
 			return err
 		}
 		<-c.Context.Done()
-		return WithHint(fmt.Errorf("wait: %w", c.Context.Err()), "it goes on")
+		return WithHint(fmt.Errorf("wait: %w", c.Context.Err()), "still running")
 	}
-	code, out, note := try(sample(wait), "node", "list")
-	if code != 130 || out != "" || note != "sample: interrupted\nhint: it goes on\n" {
-		t.Errorf("exit %d, stdout %q, stderr %q", code, out, note)
+	code, out, errOut := runApp(sampleApp(wait), "node", "list")
+	if code != 130 || out != "" || errOut != "sample: interrupted\nhint: still running\n" {
+		t.Errorf("exit %d, stdout %q, stderr %q", code, out, errOut)
 	}
-	orderly := func(c *cli.Context) error {
+	graceful := func(c *cli.Context) error {
 		if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
 			return err
 		}
 		<-c.Context.Done()
 		return nil
 	}
-	if code, _, note := try(sample(orderly), "node", "list"); code != 0 || note != "" {
-		t.Errorf("a program that ended in order: exit %d, stderr %q", code, note)
+	if code, _, errOut := runApp(sampleApp(graceful), "node", "list"); code != 0 || errOut != "" {
+		t.Errorf("graceful shutdown: exit %d, stderr %q; want exit 0 and no output", code, errOut)
 	}
 }
 
-// A program that does not end when it is told to does so when it is told again.
-func TestSecondInterrupt(t *testing.T) {
+func TestSecondSignalTerminatesProcess(t *testing.T) {
 	if os.Getenv("SAMPLE_HANGS") != "" {
-		Run(sample(func(c *cli.Context) error {
-			fmt.Println("begun")
+		Run(sampleApp(func(c *cli.Context) error {
+			fmt.Println("started")
 			<-c.Context.Done()
-			fmt.Println("told")
+			fmt.Println("canceled")
 			select {}
 		}), []string{"sample", "node", "list"}, os.Stdout, os.Stderr)
 	}
 	p, err := proc.Start(proc.Spec{
-		Name: "sample", LogDir: t.TempDir(), Path: os.Args[0], Args: []string{"-test.run", "^TestSecondInterrupt$"}, Env: proc.Environ("SAMPLE_HANGS=1"),
+		Name: "sample", LogDir: t.TempDir(), Path: os.Args[0], Args: []string{"-test.run", "^TestSecondSignalTerminatesProcess$"}, Env: proc.Environ("SAMPLE_HANGS=1"),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.Kill)
-	says := func(word string) {
+	waitForOutput := func(word string) {
 		t.Helper()
 		wait.For(t, word, func() error {
 			if !strings.Contains(p.Stdout(), word) {
-				return fmt.Errorf("it says %q, %q", p.Stdout(), p.Stderr())
+				return fmt.Errorf("stdout %q, stderr %q", p.Stdout(), p.Stderr())
 			}
 			return nil
 		})
 	}
-	says("begun")
+	waitForOutput("started")
 	if err := p.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	says("told")
-	wait.For(t, "its end", func() error {
+	waitForOutput("canceled")
+	wait.For(t, "process exit", func() error {
 		if !p.Running() {
 			return nil
 		}
-		return cmp.Or(p.Signal(syscall.SIGTERM), errors.New("it runs")) // it may not have noticed yet that it was told
+		// Keep signaling, because the handler may not be uninstalled yet.
+		return cmp.Or(p.Signal(syscall.SIGTERM), errors.New("still running"))
 	})
 	if code, err := p.Wait(wait.Timeout); code != 128+int(syscall.SIGTERM) || err != nil {
-		t.Errorf("it ended with %d, %v", code, err)
+		t.Errorf("Exit() = %d, %v; want termination by SIGTERM", code, err)
 	}
 }
 
-func TestWritingFails(t *testing.T) {
+func TestWriteErrors(t *testing.T) {
 	reader, writer, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer writer.Close()
 	reader.Close()
-	var note bytes.Buffer
-	if code := Run(sample(nil), []string{"sample", "node", "list"}, writer, &note); code != 0 || note.Len() > 0 {
-		t.Errorf("reader gone: exit %d, stderr %q", code, note.String())
+	var errOut bytes.Buffer
+	if code := Run(sampleApp(nil), []string{"sample", "node", "list"}, writer, &errOut); code != 0 || errOut.Len() > 0 {
+		t.Errorf("closed stdout: exit %d, stderr %q; want exit 0 and no output", code, errOut.String())
 	}
 	failed := func(c *cli.Context) error {
 		fmt.Fprintln(c.App.Writer, "table")
-		return Failedf("it failed")
+		return Failedf("action failed")
 	}
-	if code := Run(sample(failed), []string{"sample", "node", "list"}, writer, &note); code != 1 {
-		t.Errorf("reader gone and the action failed: exit %d", code)
+	if code := Run(sampleApp(failed), []string{"sample", "node", "list"}, writer, &errOut); code != 1 {
+		t.Errorf("closed stdout and failed action: exit %d, want 1", code)
 	}
-	if code := Run(sample(failed), []string{"sample", "node", "list"}, io.Discard, writer); code != 1 {
-		t.Errorf("reader of stderr gone: exit %d", code)
+	if code := Run(sampleApp(failed), []string{"sample", "node", "list"}, io.Discard, writer); code != 1 {
+		t.Errorf("closed stderr: exit %d, want 1", code)
 	}
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
 		testenv.Missing(t, "run this on Linux: "+err.Error())
 	}
 	defer full.Close()
-	note.Reset()
-	code := Run(sample(nil), []string{"sample", "node", "list"}, full, &note)
-	if code != 1 || !strings.Contains(note.String(), "no space left") {
-		t.Errorf("full disk: exit %d, stderr %q", code, note.String())
+	errOut.Reset()
+	code := Run(sampleApp(nil), []string{"sample", "node", "list"}, full, &errOut)
+	if code != 1 || !strings.Contains(errOut.String(), "no space left") {
+		t.Errorf("full disk: exit %d, stderr %q", code, errOut.String())
 	}
 }
 
-// TestReaderOfStdoutGoes runs a process of its own: the runtime treats a closed
-// pipe on the real stdout unlike any other.
-func TestReaderOfStdoutGoes(t *testing.T) {
+// This test needs a subprocess because the runtime handles a closed pipe on
+// file descriptor 1 specially.
+func TestClosedStdoutDoesNotKillProcess(t *testing.T) {
 	if os.Getenv("SAMPLE_CHILD") != "" {
-		os.Exit(Run(sample(nil), []string{"sample", "node", "list"}, os.Stdout, os.Stderr))
+		os.Exit(Run(sampleApp(nil), []string{"sample", "node", "list"}, os.Stdout, os.Stderr))
 	}
 	reader, writer, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	reader.Close()
-	child := exec.Command(os.Args[0], "-test.run=^TestReaderOfStdoutGoes$")
+	child := exec.Command(os.Args[0], "-test.run=^TestClosedStdoutDoesNotKillProcess$")
 	child.Env = append(os.Environ(), "SAMPLE_CHILD=1")
-	var note bytes.Buffer
-	child.Stdout, child.Stderr = writer, &note
+	var errOut bytes.Buffer
+	child.Stdout, child.Stderr = writer, &errOut
 	err = child.Run()
 	writer.Close()
-	if err != nil || note.Len() > 0 {
-		t.Errorf("%v, stderr %q", err, note.String())
+	if err != nil || errOut.Len() > 0 {
+		t.Errorf("child error = %v, stderr %q; want success and no output", err, errOut.String())
 	}
 }
 
 func TestPrintable(t *testing.T) {
 	if got := Printable("a\x1b[31mb\r\nc\td\x00\u202eé"); got != "ab\nc\tdé" {
-		t.Errorf("got %q", got)
+		t.Errorf("Printable() = %q, want control sequences removed", got)
 	}
 }

@@ -56,7 +56,7 @@ func wayFlags() []urfave.Flag {
 	return []urfave.Flag{
 		&urfave.StringFlag{
 			Name: "proxy", EnvVars: []string{"BECKON_PROXY"},
-			Action: cmdline.Hidden("proxy", "BECKON_PROXY", "put USER:PASSWORD into a file, and name that with --proxy-credentials"),
+			Action: cmdline.RejectPassword("proxy", "BECKON_PROXY", "put USER:PASSWORD into a file, and name that with --proxy-credentials"),
 			Usage:  "reach the server by the proxy at `URL`, as http://HOST:PORT, https:// or socks5://; none: by no proxy", DefaultText: "HTTPS_PROXY",
 		},
 		&urfave.StringFlag{

@@ -32,9 +32,9 @@ func doctorCommand() *urfave.Command {
 				return err
 			}
 			if cmdline.JSON(c) || c.Bool("json") {
-				return errors.Join(json.NewEncoder(c.App.Writer).Encode(found), cmdline.Healthy(found))
+				return errors.Join(json.NewEncoder(c.App.Writer).Encode(found), cmdline.FindingsError(found))
 			}
-			return cmdline.Findings(c.App.Writer, found)
+			return cmdline.PrintFindings(c.App.Writer, found)
 		},
 	}
 }

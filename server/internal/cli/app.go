@@ -86,7 +86,7 @@ func specFields(s api.AppSpec) []field {
 		{"cpu limit", cores(s.Resources.CPUCores)},
 		{"memory limit", limit(s.Resources.MemBytes)},
 		{"restart", string(restart)},
-		{"observe", cmdline.Plain(s.MinReady().String())},
+		{"observe", cmdline.TrimDuration(s.MinReady().String())},
 	}...)
 	if len(s.Secrets) > 0 {
 		all = append(all, field{"secrets", strings.Join(s.Secrets, ", ")})

@@ -101,7 +101,7 @@ func writeBackup(ctx context.Context, op *operator) error {
 	}
 	if path == "-" {
 		m, err := server.Backup(ctx, beside(op.Context), op.out, passphrase)
-		if err == nil && cmdline.Gone(op.out) {
+		if err == nil && cmdline.PipeClosed(op.out) {
 			err = cmdline.Failedf("whoever read the backup went away before its end")
 		}
 		if err == nil {

@@ -91,7 +91,7 @@ func sendBatch(ctx context.Context, op *operator, payload json.RawMessage, p pat
 	case b.Failures() > 0:
 		return cmdline.Failedf("%s failed on %d of %d nodes", b.Kind, b.Failures(), b.Nodes)
 	case p.timeout > 0 && !b.State.Terminal():
-		return cmdline.WithHint(cmdline.TimedOutf("after %s, the batch is still going on: %s", cmdline.Plain(p.timeout.String()), standings(b)), goesOn(see))
+		return cmdline.WithHint(cmdline.TimedOutf("after %s, the batch is still going on: %s", cmdline.TrimDuration(p.timeout.String()), standings(b)), goesOn(see))
 	}
 	return nil
 }

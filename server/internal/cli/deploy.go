@@ -173,7 +173,7 @@ func (r *rollout) verdict(op *operator, p patience, app, hint string) error {
 		return cmdline.Failedf("revision %d of %s does not run on %s", r.Revision, app, strings.Join(bad, ", "))
 	case len(open) > 0 && p.timeout > 0:
 		return cmdline.WithHint(cmdline.TimedOutf("after %s, revision %d of %s is still on its way to %s",
-			cmdline.Plain(p.timeout.String()), r.Revision, app, strings.Join(open, ", ")), hint)
+			cmdline.TrimDuration(p.timeout.String()), r.Revision, app, strings.Join(open, ", ")), hint)
 	}
 	return nil
 }

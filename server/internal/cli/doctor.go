@@ -45,11 +45,11 @@ func doctor(ctx context.Context, op *operator) error {
 		if op.Bool("last") {
 			op.tell("this was found: %s", op.ago(&found.Value.TakenAt))
 		}
-		return cmdline.Findings(op.out, found.Value)
+		return cmdline.PrintFindings(op.out, found.Value)
 	}); err != nil {
 		return err
 	}
-	return cmdline.Healthy(found.Value)
+	return cmdline.FindingsError(found.Value)
 }
 
 // examine has the node look, and waits for it.

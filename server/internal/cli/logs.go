@@ -71,7 +71,7 @@ func (v *logView) watch(ctx context.Context, req api.AppLogsRequest, began time.
 		err := v.read(ctx, req)
 		_, refused := errors.AsType[*api.Error](err)
 		switch {
-		case req.Follow && ctx.Err() != nil, cmdline.Gone(v.out), err == nil && !req.Follow:
+		case req.Follow && ctx.Err() != nil, cmdline.PipeClosed(v.out), err == nil && !req.Follow:
 			return nil
 		case refused && !passes(err), !v.open, !v.heard && !req.Follow:
 			return err
@@ -133,7 +133,7 @@ func (v *logView) read(ctx context.Context, req api.AppLogsRequest) error {
 		if in.Buffered() > 0 {
 			continue
 		}
-		if err := out.Flush(); err != nil || cmdline.Gone(v.out) {
+		if err := out.Flush(); err != nil || cmdline.PipeClosed(v.out) {
 			return err
 		}
 	}

@@ -36,7 +36,7 @@ func serverCommand() *urfave.Command {
 			&urfave.DurationFlag{Name: "stream-max-age", Value: 5 * time.Minute, Usage: "have nodes open their event streams anew after `TIME`, which is to be below what any proxy on the way allows"},
 			&urfave.StringFlag{
 				Name: "otlp-endpoint", EnvVars: []string{"OTEL_EXPORTER_OTLP_ENDPOINT"}, Usage: "send traces of commands to the OTLP endpoint `URL`, as http://localhost:4318",
-				Action: cmdline.Hidden("otlp-endpoint", "OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT in its place"),
+				Action: cmdline.RejectPassword("otlp-endpoint", "OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT in its place"),
 			},
 			&urfave.IntFlag{Name: "retention-days", Value: 90, Usage: "forget ended commands, ended deployments and events after `DAYS`, at least 8"},
 			&urfave.IntFlag{Name: "retention-rows", Value: 1_000_000, Usage: "and keep no more than the newest `ROWS` of each, at least 1000"},
@@ -52,7 +52,7 @@ func dataFlags() []urfave.Flag {
 		&urfave.StringFlag{Name: "data", Required: true, Usage: "the `DIR` of all that must not be lost"},
 		&urfave.StringFlag{
 			Name: "database", EnvVars: []string{"BECKON_DATABASE"}, Usage: "a PostgreSQL `URL` (one SQLite file in the data folder unless said); one with a password only by the variable",
-			Action: cmdline.Hidden("database", "BECKON_DATABASE", "set BECKON_DATABASE in its place"),
+			Action: cmdline.RejectPassword("database", "BECKON_DATABASE", "set BECKON_DATABASE in its place"),
 		},
 		&urfave.StringFlag{Name: "secret-key-file", Usage: "the `FILE` with the key of the secrets in the database; made at the first start", DefaultText: "secret.key in the data folder"},
 	}

@@ -179,7 +179,7 @@ func (op *operator) verdict(p patience, what, hint string, commands []document[a
 		return cmdline.Failedf("%s did not succeed on %s", what, strings.Join(bad, ", "))
 	case len(open) > 0 && p.timeout > 0:
 		return cmdline.WithHint(cmdline.TimedOutf("after %s, %s is still going on, on %s",
-			cmdline.Plain(p.timeout.String()), what, strings.Join(open, ", ")), hint)
+			cmdline.TrimDuration(p.timeout.String()), what, strings.Join(open, ", ")), hint)
 	}
 	return nil
 }
