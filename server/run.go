@@ -45,7 +45,6 @@ func (s *Server) Run(ctx context.Context, on Listeners) error {
 		})
 	}
 	wg.Go(func() { s.svc.Hub.Streams.Run(ctx) })
-	wg.Go(func() { s.tracer.Run(ctx) })
 	s.jobs(ctx, &wg)
 
 	var err error

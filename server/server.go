@@ -140,6 +140,7 @@ func openKept(ctx context.Context, cfg Config) (st *store.Store, authority *pki.
 
 // Close ends a server that is not to Run.
 func (s *Server) Close() {
+	s.tracer.Close()
 	if err := s.svc.Audit.Mark(context.Background()); err != nil {
 		s.cfg.Log.Warn("the mark of the audit is an older one", "err", err)
 	}

@@ -1,7 +1,6 @@
 package command_test
 
 import (
-	"context"
 	"encoding/json"
 	"log/slog"
 	"net/http"
@@ -61,9 +60,7 @@ func TestCommandInATrace(t *testing.T) {
 	began, finished := f.Clock.Now(), f.Clock.Now().Add(time.Second)
 	f.Clock.Advance(2 * time.Second)
 	a.Run(t, one.ID, api.Result{Status: api.OutcomeFailed, Error: "no such app", StartedAt: &began, FinishedAt: &finished})
-	over, end := context.WithCancel(t.Context())
-	end()
-	f.Config.Tracer.Run(over)
+	f.Config.Tracer.Close()
 
 	status := f.CommandStatus(t, one.ID)
 	names := ""

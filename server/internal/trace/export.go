@@ -1,216 +1,168 @@
 package trace
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"fmt"
-	"io"
+	"crypto/rand"
 	"log/slog"
-	"net/http"
-	"strconv"
 	"strings"
 	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
+	"go.opentelemetry.io/otel/sdk/resource"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	oteltrace "go.opentelemetry.io/otel/trace"
 )
 
 const (
-	most  = 500 // spans in one request
-	queue = 10 * most
-	pace  = 2 * time.Second // between requests
-	limit = 3 * time.Second // for a request; so long may the last one hold up a server that ends
+	maxQueuedSpans = 5000
+	exportInterval = 2 * time.Second
+	exportTimeout  = 3 * time.Second // bounds each export, and the final flush at shutdown
 )
 
-// Tracer sends spans to an OTLP endpoint, as JSON over HTTP. The nil one sends none, and
-// passes on what came in.
+// Tracer exports spans to an OTLP/HTTP endpoint. A nil Tracer exports nothing
+// and propagates incoming trace contexts unchanged.
 type Tracer struct {
-	url     string
-	about   []attribute
-	log     *slog.Logger
-	client  http.Client
-	waiting chan span
+	provider *sdktrace.TracerProvider
+	log      *slog.Logger
 }
 
-// New is a tracer for an endpoint such as http://localhost:4318; nil for none.
+// New returns a Tracer that exports to endpoint, a base URL such as
+// http://localhost:4318. It returns nil if endpoint is empty. Call
+// [Tracer.Close] to stop it.
 func New(endpoint, version string, log *slog.Logger) *Tracer {
 	if endpoint == "" {
 		return nil
 	}
-	return &Tracer{
-		url: strings.TrimSuffix(endpoint, "/") + "/v1/traces", log: log, client: http.Client{Timeout: limit}, waiting: make(chan span, queue),
-		about: []attribute{text("service.name", "beckon"), text("service.version", version)},
-	}
+	log = log.With("endpoint", endpoint)
+	// The HTTP exporter connects on demand, so it does not need to be started.
+	exporter := otlptracehttp.NewUnstarted(
+		otlptracehttp.WithEndpointURL(strings.TrimSuffix(endpoint, "/")+"/v1/traces"),
+		otlptracehttp.WithEncoding(otlptracehttp.EncodingJSON),
+		otlptracehttp.WithTimeout(exportTimeout),
+		otlptracehttp.WithRetry(otlptracehttp.RetryConfig{Enabled: false}),
+	)
+	provider := sdktrace.NewTracerProvider(
+		sdktrace.WithBatcher(&loggingExporter{SpanExporter: exporter, log: log},
+			sdktrace.WithMaxQueueSize(maxQueuedSpans), sdktrace.WithBatchTimeout(exportInterval)),
+		sdktrace.WithIDGenerator(idGenerator{}),
+		sdktrace.WithSampler(sdktrace.AlwaysSample()), // Record applies the stored sampling flag
+		sdktrace.WithResource(resource.NewSchemaless(
+			attribute.String("service.name", "beckon"), attribute.String("service.version", version))),
+	)
+	return &Tracer{provider: provider, log: log}
 }
 
-// NewSpanContext is where something new will stand in a trace: below another place, or in a
-// trace of its own.
-func (t *Tracer) NewSpanContext(above Context) Context {
+// Close exports the queued spans, waiting at most 3 seconds, and stops t.
+func (t *Tracer) Close() {
 	if t == nil {
-		return above
+		return
 	}
-	return above.below()
+	ctx, cancel := context.WithTimeout(context.Background(), exportTimeout)
+	defer cancel()
+	if err := t.provider.Shutdown(ctx); err != nil {
+		t.log.Warn("failed to export remaining spans", "err", err)
+	}
 }
 
-// Step is a part of what was done.
+// NewSpanContext allocates the IDs of a child span of parent, or of the root of
+// a new sampled trace if parent is zero. A command can outlive the server
+// process, so the caller stores the result and passes it to [Tracer.Record]
+// when the command finishes.
+func (t *Tracer) NewSpanContext(parent Context) Context {
+	if t == nil {
+		return parent
+	}
+	sc := parent.parse()
+	if !sc.IsValid() {
+		sc = sc.WithTraceID(randomTraceID()).WithTraceFlags(oteltrace.FlagsSampled)
+	}
+	return format(sc.WithSpanID(randomSpanID()))
+}
+
+// Step is a named time interval.
 type Step struct {
 	Name       string
 	Start, End time.Time
 }
 
-// Span is what a span tells, and those below it.
+// Span describes a finished operation.
 type Span struct {
-	Context, Parent Context // of Begin
 	Step
-	Steps      []Step
+	Context    Context // result of NewSpanContext(Parent)
+	Parent     Context
+	Steps      []Step // exported as child spans
 	Attributes map[string]string
-	Failure    string // why it did not work; "" where it did
+	Failure    string // error message; empty on success
 }
 
-// Record sends spans of work that has ended. Where nobody takes them, they are dropped.
-func (t *Tracer) Record(w Span) {
-	trace, id, flags, ok := w.Context.parts()
-	if t == nil || !ok || flags == "00" { // whoever asked samples, and not this one
+// Record queues s for export if its trace is sampled. It never blocks: spans
+// are dropped while the queue is full.
+func (t *Tracer) Record(s Span) {
+	sc := s.Context.parse()
+	if t == nil || !sc.IsSampled() {
 		return
 	}
-	_, above, _, _ := w.Parent.parts()
-	whole := newSpan(trace, id, above, w.Step)
-	whole.State = w.Context.State
-	for key, value := range w.Attributes {
-		whole.Attributes = append(whole.Attributes, text(key, value))
+	tracer := t.provider.Tracer("github.com/beckon-fleet/beckon")
+	ctx := oteltrace.ContextWithSpanContext(context.Background(), s.Parent.parse().WithTraceState(sc.TraceState()))
+	_, span := tracer.Start(context.WithValue(ctx, allocatedIDsKey{}, sc), s.Name, oteltrace.WithTimestamp(s.Start))
+	for key, value := range s.Attributes {
+		span.SetAttributes(attribute.String(key, value))
 	}
-	if w.Failure != "" {
-		whole.Status = &status{2, w.Failure}
+	if s.Failure != "" {
+		span.SetStatus(codes.Error, s.Failure)
 	}
-	t.send(whole)
-	for _, s := range w.Steps {
-		t.send(newSpan(trace, random(8), id, s))
+	span.End(oteltrace.WithTimestamp(s.End))
+
+	ctx = oteltrace.ContextWithSpan(ctx, span)
+	for _, step := range s.Steps {
+		_, child := tracer.Start(ctx, step.Name, oteltrace.WithTimestamp(step.Start))
+		child.End(oteltrace.WithTimestamp(step.End))
 	}
 }
 
-func (t *Tracer) send(s span) {
-	select {
-	case t.waiting <- s:
-	default: // the endpoint is too slow
+type allocatedIDsKey struct{}
+
+// idGenerator makes the SDK reuse the IDs that NewSpanContext allocated, which
+// Record passes under allocatedIDsKey. Other spans get random IDs.
+type idGenerator struct{}
+
+func (idGenerator) NewIDs(ctx context.Context) (oteltrace.TraceID, oteltrace.SpanID) {
+	if sc, ok := ctx.Value(allocatedIDsKey{}).(oteltrace.SpanContext); ok {
+		return sc.TraceID(), sc.SpanID()
 	}
+	return randomTraceID(), randomSpanID()
 }
 
-// Run sends what Done is told until ctx ends, and then the rest.
-func (t *Tracer) Run(ctx context.Context) {
-	if t == nil {
-		return
-	}
-	tick := time.NewTicker(pace)
-	defer tick.Stop()
-	for failed := false; ; {
-		over := false
-		select {
-		case <-ctx.Done():
-			over = true
-		case <-tick.C:
-		}
-		err := t.flush(context.WithoutCancel(ctx))
-		if err != nil && !failed {
-			t.log.Warn("traces are not taken, and dropped until they are", "endpoint", t.url, "err", err)
-		}
-		failed = err != nil
-		if over {
-			return
-		}
-	}
+func (g idGenerator) NewSpanID(ctx context.Context, _ oteltrace.TraceID) oteltrace.SpanID {
+	_, id := g.NewIDs(ctx)
+	return id
 }
 
-// flush sends what is waiting.
-func (t *Tracer) flush(ctx context.Context) error {
-	for {
-		var some []span
-		for len(some) < most && len(t.waiting) > 0 {
-			some = append(some, <-t.waiting)
-		}
-		if len(some) == 0 {
-			return nil
-		}
-		if err := t.post(ctx, some); err != nil {
-			return err
-		}
-	}
+func randomTraceID() (id oteltrace.TraceID) {
+	rand.Read(id[:])
+	return id
 }
 
-func (t *Tracer) post(ctx context.Context, some []span) error {
-	body, err := json.Marshal(request{[]resourceSpans{{resource{t.about}, []scopeSpans{{scope{"github.com/beckon-fleet/beckon"}, some}}}}})
-	if err != nil {
-		return fmt.Errorf("encode spans: %w", err)
+func randomSpanID() (id oteltrace.SpanID) {
+	rand.Read(id[:])
+	return id
+}
+
+// loggingExporter logs one warning per outage. Without it, the SDK would pass
+// every failed export to its global error handler.
+type loggingExporter struct {
+	sdktrace.SpanExporter
+	log     *slog.Logger
+	failing bool // the SDK serializes calls to ExportSpans
+}
+
+func (e *loggingExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
+	err := e.SpanExporter.ExportSpans(ctx, spans)
+	if err != nil && !e.failing {
+		e.log.Warn("trace export failed; dropping spans until the endpoint recovers", "err", err)
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, t.url, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	r.Header.Set("Content-Type", "application/json")
-	answer, err := t.client.Do(r)
-	if err != nil {
-		return err
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode/100 != 2 {
-		said, _ := io.ReadAll(io.LimitReader(answer.Body, 200)) // for the log; the status says enough
-		return fmt.Errorf("it answers %s: %q", answer.Status, said)
-	}
+	e.failing = err != nil
 	return nil
-}
-
-// What follows is ExportTraceServiceRequest of OTLP 1, as JSON.
-
-type request struct {
-	Resources []resourceSpans `json:"resourceSpans"`
-}
-
-type resourceSpans struct {
-	Resource resource     `json:"resource"`
-	Scopes   []scopeSpans `json:"scopeSpans"`
-}
-
-type resource struct {
-	Attributes []attribute `json:"attributes"`
-}
-
-type scopeSpans struct {
-	Scope scope  `json:"scope"`
-	Spans []span `json:"spans"`
-}
-
-type scope struct {
-	Name string `json:"name"`
-}
-
-type span struct {
-	Trace      string      `json:"traceId"`
-	ID         string      `json:"spanId"`
-	Above      string      `json:"parentSpanId,omitempty"`
-	State      string      `json:"traceState,omitempty"`
-	Name       string      `json:"name"`
-	Kind       int         `json:"kind"`
-	Begin      string      `json:"startTimeUnixNano"`
-	End        string      `json:"endTimeUnixNano"`
-	Attributes []attribute `json:"attributes,omitempty"`
-	Status     *status     `json:"status,omitempty"`
-}
-
-type status struct {
-	Code    int    `json:"code"`
-	Message string `json:"message"`
-}
-
-type attribute struct {
-	Key   string `json:"key"`
-	Value value  `json:"value"`
-}
-
-type value struct {
-	Text string `json:"stringValue"`
-}
-
-func text(key, of string) attribute { return attribute{key, value{of}} }
-
-func newSpan(trace, id, above string, s Step) span {
-	const internal = 1
-	nanos := func(at time.Time) string { return strconv.FormatInt(at.UnixNano(), 10) }
-	return span{Trace: trace, ID: id, Above: above, Name: s.Name, Kind: internal, Begin: nanos(s.Start), End: nanos(s.End)}
 }

@@ -1,68 +1,54 @@
-// Package trace shows the way of a command in the traces of whoever asked for it: W3C
-// Trace Context comes in with a request and goes on to the node, and spans go out over
-// OTLP where an endpoint is configured (PROTOCOL.md section 13.8).
+// Package trace adds commands to the distributed trace of the operator request
+// that created them. It reads W3C Trace Context headers, which the server
+// forwards to the node, and exports spans over OTLP if an endpoint is
+// configured. See docs/operator-api.md.
 package trace
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"net/http"
-	"regexp"
 	"strings"
+
+	"go.opentelemetry.io/otel/propagation"
+	oteltrace "go.opentelemetry.io/otel/trace"
 )
 
-// Context is a place in a trace, as the headers traceparent and tracestate say it. The
-// zero one is in none.
-type Context struct{ Parent, State string }
+// maxStateBytes is the size of the longest tracestate that is propagated.
+const maxStateBytes = 512
 
-// parent is a traceparent. Of versions to come the beginning is the same.
-var parent = regexp.MustCompile(`^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$`)
-
-// parts are trace id, span id and flags; ok is false where l is in no trace.
-func (l Context) parts() (trace, span, flags string, ok bool) {
-	m := parent.FindStringSubmatch(l.Parent)
-	if m == nil || m[1] == "ff" || m[1] == "00" && m[5] != "" || strings.Trim(m[2], "0") == "" || strings.Trim(m[3], "0") == "" {
-		return "", "", "", false
-	}
-	return m[2], m[3], m[4], true
+// Context identifies a span in a form that can be stored in the database. The
+// zero value belongs to no trace.
+type Context struct {
+	Parent string // value of the traceparent header
+	State  string // value of the tracestate header
 }
 
-type linkKey struct{}
+// parse returns c as a span context, which is invalid if c is empty or malformed.
+func (c Context) parse() oteltrace.SpanContext {
+	headers := propagation.MapCarrier{"traceparent": c.Parent, "tracestate": c.State}
+	ctx := propagation.TraceContext{}.Extract(context.Background(), headers)
+	return oteltrace.SpanContextFromContext(ctx)
+}
 
-// Extract is the context of a request, with the place that its headers name. What is
-// malformed names none. What versions to come have behind that is left out: it may be
-// long, and no text that can be stored. So is baggage, which may hold anything.
+// format is the inverse of [Context.parse].
+func format(sc oteltrace.SpanContext) Context {
+	headers := propagation.MapCarrier{}
+	ctx := oteltrace.ContextWithSpanContext(context.Background(), sc)
+	propagation.TraceContext{}.Inject(ctx, headers)
+	return Context{Parent: headers["traceparent"], State: headers["tracestate"]}
+}
+
+// Extract returns r's context with the trace context from r's headers added.
+// It ignores malformed headers, and baggage, which may contain sensitive data.
 func Extract(r *http.Request) context.Context {
-	l := Context{r.Header.Get("Traceparent"), strings.Join(r.Header.Values("Tracestate"), ",")}
-	trace, span, flags, ok := l.parts()
-	if !ok {
-		return r.Context()
+	c := Context{Parent: r.Header.Get("Traceparent")}
+	if state := strings.Join(r.Header.Values("Tracestate"), ","); len(state) <= maxStateBytes {
+		c.State = state
 	}
-	l.Parent = "00-" + trace + "-" + span + "-" + flags
-	if len(l.State) > 512 || strings.ContainsFunc(l.State, func(r rune) bool { return r < ' ' || r > '~' }) {
-		l.State = ""
-	}
-	return context.WithValue(r.Context(), linkKey{}, l)
+	return oteltrace.ContextWithSpanContext(r.Context(), c.parse())
 }
 
-// FromContext is the place in a context.
+// FromContext returns the trace context that [Extract] stored in ctx, if any.
 func FromContext(ctx context.Context) Context {
-	l, _ := ctx.Value(linkKey{}).(Context)
-	return l
-}
-
-// below is a new place under l, or in a trace of its own.
-func (l Context) below() Context {
-	trace, _, flags, ok := l.parts()
-	if !ok {
-		trace, flags = random(16), "01" // sampled
-	}
-	return Context{"00-" + trace + "-" + random(8) + "-" + flags, l.State}
-}
-
-func random(n int) string {
-	id := make([]byte, n)
-	rand.Read(id) // it never fails
-	return hex.EncodeToString(id)
+	return format(oteltrace.SpanContextFromContext(ctx))
 }
