@@ -164,11 +164,10 @@ func (a *Agent) open() (err error) {
 	if a.capacity, err = hostinfo.Capacity(a.cfg.StateDir); err != nil {
 		return err
 	}
-	engine, err := docker.New(a.cfg.Docker)
+	engine, err := docker.New(a.cfg.Docker, a.cfg.Dial)
 	if err != nil {
 		return err
 	}
-	engine.Dial = a.cfg.Dial
 	if err := a.recall(); err != nil {
 		return err
 	}
@@ -192,8 +191,8 @@ func (a *Agent) open() (err error) {
 		Post: a.postLog, Backoff: link.Pause, Clock: a.cfg.Clock, Server: a.link.Now, Log: a.cfg.Log,
 	})
 	a.dispatcher = dispatch.New(dispatch.Config{
-		Node: a.identity.NodeID, Keys: a.signingKeys, Tier: a.ceiling, Journal: a.journal, Clock: a.link.Now, Log: a.cfg.Log,
-		Ack: a.ack, Done: a.results.raise, Event: a.event, Backoff: link.Pause,
+		Node: a.identity.NodeID, Keys: dispatchDeps{a}, Tier: dispatchDeps{a}, Journal: a.journal, Clock: a.link.Now, Log: a.cfg.Log,
+		Acker: dispatchDeps{a}, Results: dispatchDeps{a}, Events: dispatchDeps{a}, Backoff: link.Pause,
 	})
 	a.secrets = &secret.Service{Node: a.identity.NodeID, Folder: a.folder, Journal: a.journal, Clock: a.link.Now, Noted: a.reads.raise}
 	a.local = localapi.NewServer(localapi.PublicDirFor(a.cfg.StateDir), a.cfg.Log)

@@ -187,10 +187,9 @@ func (d *doctor) examine(ctx context.Context) bool {
 }
 
 func (d *doctor) lookAtDocker(ctx context.Context) {
-	engine, err := docker.New(d.cfg.Docker)
+	engine, err := docker.New(d.cfg.Docker, d.cfg.Dial)
 	version := ""
 	if err == nil {
-		engine.Dial = d.cfg.Dial
 		version, err = engine.Version(ctx)
 		err = errors.Join(err, engine.Close())
 	}

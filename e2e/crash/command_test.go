@@ -26,7 +26,7 @@ var deaths = []death{
 	{"server", "acked"},
 	{"server", "result stored"},
 	{"agent", "received"},
-	{"agent", "journalled"},
+	{"agent", "journaled"},
 	{"agent", "acked"},
 	{"agent", "started"},
 	{"agent", "finished"},

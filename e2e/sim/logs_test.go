@@ -47,7 +47,7 @@ func newInstanceLog(w *simcluster.Cluster, cfg agent.Config, d api.Deployment) *
 	if err := os.MkdirAll(filepath.Join(dir, "logs"), 0o700); err != nil {
 		w.T.Fatal(err)
 	}
-	for name, text := range map[string]string{"wish.json": `{"restart": "never"}`, "spec.json": string(spec)} {
+	for name, text := range map[string]string{"desired.json": `{"restart": "never"}`, "spec.json": string(spec)} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			w.T.Fatal(err)
 		}

@@ -95,20 +95,20 @@ func TestDeployFails(t *testing.T) { onBoth(t, testDeployFails) }
 
 func testDeployFails(t *testing.T, b bench) {
 	b.failsAndKeeps(t, "exit at once", time.Minute, func(n *node, p *api.DeployPayload) {
-		n.does(p, "say", "first words", "cry", "last words", "exit", "3")
+		n.does(p, "echo", "first words", "echo-stderr", "last words", "exit", "3")
 	}, "revision 2 of web failed: it exited with code 3", "revision 1 runs on", "\nfirst words", "\nlast words")
 	b.failsAndKeeps(t, "exit late in the window", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, "wait", "1200ms", "exit", "4")
 	}, "it exited with code 4 after ", "revision 1 runs on")
 	b.failsAndKeeps(t, "exit without a failure", time.Minute, func(n *node, p *api.DeployPayload) {
-		n.does(p, "say", "all done", "exit", "0")
+		n.does(p, "echo", "all done", "exit", "0")
 	}, "it exited with code 0", "all done")
 	b.failsAndKeeps(t, "exit of what is never restarted", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, "exit", "5")
 		p.Restart = api.RestartNever
 	}, "it exited with code 5")
 	b.failsAndKeeps(t, "a log that is long and bites", time.Minute, func(n *node, p *api.DeployPayload) {
-		n.does(p, append(slices.Repeat([]string{"raw"}, 12), "say", "the end", "exit", "1")...)
+		n.does(p, append(slices.Repeat([]string{"raw"}, 12), "echo", "the end", "exit", "1")...)
 	}, "\nred bell end\nxxx", "the end")
 	b.failsAndKeeps(t, "a port that another program has", time.Minute, func(n *node, p *api.DeployPayload) {
 		p.Publish = listen(t, "127.0.0.1:0").Addr().String()
@@ -126,7 +126,7 @@ const tooLittle = 24 * time.Second
 func TestDeployImageFails(t *testing.T) {
 	b := newBench(t)
 	b.failsAndKeeps(t, "out of memory", time.Minute, func(n *node, p *api.DeployPayload) {
-		p.Command, p.Resources.MemBytes = []string{"eat"}, 16<<20
+		p.Command, p.Resources.MemBytes = []string{"oom"}, 16<<20
 	}, "more memory than it may", "exit code 137")
 	b.failsAndKeeps(t, "no such program", time.Minute, func(n *node, p *api.DeployPayload) {
 		p.Image = program.Image(t, `ENTRYPOINT ["/nothing"]`)
@@ -184,7 +184,7 @@ func testDeployFixedPublish(t *testing.T, b bench) {
 		n.only(good)
 
 		bad := server("three")
-		n.does(&bad, "say", "oh", "wait", "300ms", "exit", "7")
+		n.does(&bad, "echo", "oh", "wait", "300ms", "exit", "7")
 		n.refuse(bad, "it exited with code 7", "revision 2 runs again", "oh")
 		n.answers(at, "two")
 		slow := server("four")

@@ -65,7 +65,7 @@ func newBench(t *testing.T) bench {
 // bare has no Docker.
 func bare(t *testing.T) bench {
 	t.Parallel()
-	engine, err := docker.New("unix:///nowhere/docker.sock")
+	engine, err := docker.New("unix:///nowhere/docker.sock", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -239,15 +239,15 @@ func (n *node) runs(p api.DeployPayload) bool {
 // tell lets the instance of p go on where it waits to be told.
 func (n *node) tell(p api.DeployPayload) {
 	n.t.Helper()
-	path := n.folder(p, "root", "told")
+	path := n.folder(p, "root", "resume")
 	if n.bench.runtime == api.RuntimeDocker {
-		path = filepath.Join(n.t.TempDir(), "told")
+		path = filepath.Join(n.t.TempDir(), "resume")
 	}
 	if err := os.WriteFile(path, nil, 0o644); err != nil {
 		n.t.Fatal(err)
 	}
 	if n.bench.runtime == api.RuntimeDocker {
-		dockertest.CLI(n.t, "cp", path, instanceName(p)+":/told")
+		dockertest.CLI(n.t, "cp", path, instanceName(p)+":/resume")
 	}
 }
 

@@ -82,7 +82,7 @@ func testRestart(t *testing.T, b bench) {
 
 	t.Run("of an instance that does not stay up", func(t *testing.T) {
 		n := b.node(t)
-		p := n.next("say", "hello", "later", "3", "wait", "1h")
+		p := n.next("echo", "hello", "exit-on-restart", "3", "wait", "1h")
 		p.MinReadyS = 4 // in which the second life has time to begin
 		n.deploy(p)
 		_, err := n.restart()
@@ -106,7 +106,7 @@ func testRestart(t *testing.T, b bench) {
 func TestRemove(t *testing.T) { onBoth(t, testRemove) }
 
 func testRemove(t *testing.T, b bench) {
-	for name, steps := range map[string][]string{"one that ends": {"wait", "1h"}, "one that is deaf": {"deaf", "child", "wait", "1h"}} {
+	for name, steps := range map[string][]string{"one that ends": {"wait", "1h"}, "one that is deaf": {"ignore-term", "child", "wait", "1h"}} {
 		t.Run(name, func(t *testing.T) {
 			n := b.node(t)
 			p := n.next(steps...)
@@ -155,7 +155,7 @@ func testObserve(t *testing.T, b bench) {
 
 	t.Run("a crash loop", func(t *testing.T) {
 		n := b.node(t)
-		p := n.next("say", "hello", "told", "exit", "3")
+		p := n.next("echo", "hello", "pause", "exit", "3")
 		n.deploy(p)
 		n.tell(p)
 		var words string
@@ -175,7 +175,7 @@ func testObserve(t *testing.T, b bench) {
 
 	t.Run("one crash", func(t *testing.T) {
 		n := b.node(t)
-		p := n.next("first", "5", "wait", "1h")
+		p := n.next("exit-first-run", "5", "wait", "1h")
 		p.MinReadyS = 4 // for as long it is not trusted when it was started again
 		n.deploy(p)
 		n.tell(p)
@@ -198,7 +198,7 @@ func testObserve(t *testing.T, b bench) {
 
 	t.Run("an end by itself", func(t *testing.T) {
 		n := b.node(t)
-		p := n.next("told", "say", "bye", "exit", "6")
+		p := n.next("pause", "echo", "bye", "exit", "6")
 		p.Restart = api.RestartNever
 		n.deploy(p)
 		n.tell(p)
@@ -212,7 +212,7 @@ func testObserve(t *testing.T, b bench) {
 
 func TestWithoutEngine(t *testing.T) {
 	service := func(t *testing.T, socket string) *app.Service {
-		engine, err := docker.New("unix://" + socket)
+		engine, err := docker.New("unix://" + socket, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -24,7 +24,7 @@ func TestProgramWhoseAgentDiesAtItsStart(t *testing.T) {
 
 	t.Run("deploy", func(t *testing.T) {
 		n := b.node(t)
-		p := n.next("say", "begun", "wait", "1h")
+		p := n.next("echo", "begun", "wait", "1h")
 		open := n.diesAtTheStart(p, func(ctx context.Context, s *app.Service) error {
 			_, err := s.Deploy(ctx, p)
 			return err
@@ -38,7 +38,7 @@ func TestProgramWhoseAgentDiesAtItsStart(t *testing.T) {
 
 	t.Run("restart", func(t *testing.T) {
 		n := b.node(t)
-		p := n.next("say", "begun", "wait", "1h")
+		p := n.next("echo", "begun", "wait", "1h")
 		n.deploy(p)
 		payload := api.RestartPayload{AppID: n.app, App: "web"}
 		_, before, err := n.Restarted(n.ctx, payload)
@@ -60,7 +60,7 @@ func TestProgramWhoseAgentDiesAtItsStart(t *testing.T) {
 
 	t.Run("stop after it", func(t *testing.T) {
 		n := b.node(t)
-		p := n.next("say", "begun", "wait", "1h")
+		p := n.next("echo", "begun", "wait", "1h")
 		n.deploy(p)
 		open := n.diesAtTheStart(p, func(ctx context.Context, s *app.Service) error {
 			_, err := s.Restart(ctx, api.RestartPayload{AppID: n.app, App: "web"})

@@ -197,7 +197,7 @@ func beMortalAgent() {
 	if err != nil {
 		panic(err)
 	}
-	engine, err := docker.New("unix:///nowhere/docker.sock")
+	engine, err := docker.New("unix:///nowhere/docker.sock", nil)
 	if err != nil {
 		panic(err)
 	}
@@ -206,7 +206,7 @@ func beMortalAgent() {
 	})
 	_, err = s.Deploy(context.Background(), api.DeployPayload{
 		DeploymentID: "dep_mortal01", AppID: word[2], App: "web", Revision: 1,
-		AppSpec: api.AppSpec{Archive: archiveFile(data).named(), MinReadyS: 1, Command: []string{"./program", "told", "say", "alone", "exit", "9"}},
+		AppSpec: api.AppSpec{Archive: archiveFile(data).named(), MinReadyS: 1, Command: []string{"./program", "pause", "echo", "alone", "exit", "9"}},
 	})
 	if err != nil {
 		panic(err)

@@ -24,7 +24,7 @@ func TestProgram(t *testing.T) {
 
 	t.Run("listens where it is told, among its files", func(t *testing.T) {
 		n := b.node(t)
-		p := n.next("env", "who", "serve")
+		p := n.next("env", "whoami", "serve")
 		p.Port, p.Env = 8080, map[string]string{"TEXT": "hello", "PORT": "1", "HOME": "/elsewhere"}
 		i := n.deploy(p)
 		n.answers(i.Publish, "hello")
@@ -39,9 +39,9 @@ func TestProgram(t *testing.T) {
 		if err != nil || slices.ContainsFunc(lines, func(l process.Line) bool { return strings.HasPrefix(l.Line, "GOTOOLCHAIN=") }) {
 			t.Errorf("it has the agent's environment: %v, %v", lines, err)
 		}
-		who := fmt.Sprintf("who %d %d [] %s", 65534, 65534, n.folder(p, "root"))
+		who := fmt.Sprintf("whoami %d %d [] %s", 65534, 65534, n.folder(p, "root"))
 		if os.Geteuid() != 0 {
-			who = fmt.Sprintf("who %d ", os.Geteuid())
+			who = fmt.Sprintf("whoami %d ", os.Geteuid())
 			if len(i.Notes) != 1 || !strings.Contains(i.Notes[0], "run the agent as root") {
 				t.Errorf("its notes are %q", i.Notes)
 			}
@@ -58,7 +58,7 @@ func TestProgram(t *testing.T) {
 		p := n.next("wait", "1h")
 		p.Env = map[string]string{"SECRET": "x"}
 		n.deploy(p)
-		for name, want := range map[string]fs.FileMode{"root": 0o700, "logs": 0o700, "spec.json": 0o600, "wish.json": 0o600, "state.json": 0o600} {
+		for name, want := range map[string]fs.FileMode{"root": 0o700, "logs": 0o700, "spec.json": 0o600, "desired.json": 0o600, "state.json": 0o600} {
 			if info, err := os.Stat(n.folder(p, name)); err != nil || info.Mode().Perm() != want {
 				t.Errorf("%s: %v, %v", name, info, err)
 			}
@@ -152,7 +152,7 @@ func TestProgramLog(t *testing.T) {
 
 	t.Run("flood", func(t *testing.T) {
 		n := b.node(t)
-		p := n.next("flood", "12", "say", "after the flood", "wait", "1h")
+		p := n.next("flood", "12", "echo", "after the flood", "wait", "1h")
 		n.deploy(p)
 		n.wrote(p, "after the flood")
 		size := int64(0)
@@ -175,7 +175,7 @@ func TestProgramLog(t *testing.T) {
 
 	t.Run("bytes", func(t *testing.T) {
 		n := b.node(t)
-		p := n.next("raw", "cry", "on the other stream", "wait", "1h")
+		p := n.next("raw", "echo-stderr", "on the other stream", "wait", "1h")
 		n.deploy(p)
 		n.wrote(p, "on the other stream")
 		lines, err := n.programs().Lines(p.DeploymentID, 10)
@@ -326,7 +326,7 @@ func TestProgramAfterAReboot(t *testing.T) {
 // A damaged file never starts anything by itself, and a deploy mends it.
 func TestProgramWithDamagedFiles(t *testing.T) {
 	b := bare(t)
-	for _, name := range []string{"spec.json", "wish.json", "state.json"} {
+	for _, name := range []string{"spec.json", "desired.json", "state.json"} {
 		for damage, content := range map[string]string{"empty": "", "half": `{"run": "x`, "zeros": "\x00\x00\x00"} {
 			t.Run(name+" "+damage, func(t *testing.T) {
 				n := b.node(t)
@@ -353,7 +353,7 @@ func TestProgramWithDamagedFiles(t *testing.T) {
 func TestProgramLimits(t *testing.T) {
 	b := bare(t)
 	n := b.alone(t)
-	p := n.next("say", "alive", "wait", "300ms", "eat")
+	p := n.next("echo", "alive", "wait", "300ms", "oom")
 	p.Resources = api.Resources{MemBytes: 32 << 20, CPUCores: 0.5}
 	p.MinReadyS = 5
 	if controllers, _ := os.ReadFile("/sys/fs/cgroup/cgroup.controllers"); !strings.Contains(string(controllers), "memory") || os.Geteuid() != 0 {

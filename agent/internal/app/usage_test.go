@@ -19,7 +19,7 @@ func TestUsage(t *testing.T) {
 		if all, _ := n.Usage(n.ctx); all == nil || len(all) != 0 {
 			t.Errorf("where nothing runs there are %+v", all)
 		}
-		p := n.next("beat", "2ms", "1000000")
+		p := n.next("tick", "2ms", "1000000")
 		p.Resources.MemBytes = 64 << 20
 		n.deploy(p)
 		n.Observe(n.ctx)

@@ -27,23 +27,53 @@ const (
 	maxID    = 64 // characters of a command's id
 )
 
-// Config is what a dispatcher works with.
+// KeySource supplies the server's command signing keys, which can rotate.
+type KeySource interface {
+	SigningKeys() seal.Keys
+}
+
+// TierSource supplies the node's current tier.
+type TierSource interface {
+	// Tier returns the highest command tier allowed, or nil if there is no limit.
+	Tier() *int
+}
+
+// Acker acknowledges commands to the server.
+type Acker interface {
+	// Ack requests permission to run a command and returns the command's
+	// secrets, which are never journaled.
+	Ack(ctx context.Context, id string) ([]api.SecretSet, error)
+}
+
+// EventRecorder queues node events for the next report.
+type EventRecorder interface {
+	Record(kind, message string)
+}
+
+// Notifier wakes another goroutine. Notify must not block.
+type Notifier interface {
+	Notify()
+}
+
+// Config holds the dependencies of a [Dispatcher].
 type Config struct {
-	Node    string
-	Keys    func() seal.Keys
-	Tier    func() *int // the ceiling that counts now; nil allows all
+	Node    string // node ID
+	Keys    KeySource
+	Tier    TierSource
+	Acker   Acker
+	Events  EventRecorder
+	Results Notifier // notified when the journal has a result to deliver
 	Journal *journal.Journal
-	Clock   func() time.Time // the server's time, as well as it is known
+	Clock   func() time.Time // best estimate of the server's time
 	Log     *slog.Logger
-	Ack     func(ctx context.Context, id string) ([]api.SecretSet, error) // with what the command is given and the journal is not
-	Done    func()                                                        // a result is in the journal
-	Event   func(kind, message string)
-	Backoff func(err error, failures int) time.Duration // after a failure, before the next try
+
+	// Backoff returns the retry delay after the given number of failures.
+	Backoff func(err error, failures int) time.Duration
 }
 
 // Dispatcher runs commands.
 type Dispatcher struct {
-	Config
+	cfg   Config
 	kinds map[string]handler
 
 	mu    sync.Mutex
@@ -70,7 +100,12 @@ type work struct {
 
 // New returns a dispatcher without handlers.
 func New(c Config) *Dispatcher {
-	return &Dispatcher{Config: c, kinds: map[string]handler{}, lanes: map[string]*lane{}, slots: make(chan struct{}, maxLanes)}
+	return &Dispatcher{
+		cfg:   c,
+		kinds: map[string]handler{},
+		lanes: map[string]*lane{},
+		slots: make(chan struct{}, maxLanes),
+	}
 }
 
 // A Probe looks at what a command changes. The sign is another one once that has
@@ -120,16 +155,16 @@ func (d *Dispatcher) Take(ctx context.Context, items []json.RawMessage) error {
 		if err != nil {
 			// It has no id that could be believed, so nothing is said of one: the
 			// real command, if there is one, ends by itself.
-			d.Log.Error("command not verified", "seq", item.Seq, "err", err)
-			d.Event("command_not_verified", err.Error())
+			d.cfg.Log.Error("command not verified", "seq", item.Seq, "err", err)
+			d.cfg.Events.Record("command_not_verified", err.Error())
 			continue
 		}
-		known, err := d.Journal.Receive(id, item.Seq, item.Data)
+		known, err := d.cfg.Journal.Receive(id, item.Seq, item.Data)
 		if err != nil {
 			return fmt.Errorf("journal command: %w", err)
 		}
 		if known == nil {
-			fault.At("journalled")
+			fault.At("journaled")
 			continue
 		}
 		if err := d.again(known, item); err != nil {
@@ -143,16 +178,16 @@ func (d *Dispatcher) Take(ctx context.Context, items []json.RawMessage) error {
 // send one that it knows to have ended, so it gets that one's result again.
 func (d *Dispatcher) again(known *journal.Entry, item api.CommandItem) error {
 	if known.Data != item.Data {
-		d.Log.Error("command came again with other content", "command", known.ID)
-		d.Event("command_conflict", fmt.Sprintf("command %s came again with other content and was refused", known.ID))
+		d.cfg.Log.Error("command came again with other content", "command", known.ID)
+		d.cfg.Events.Record("command_conflict", fmt.Sprintf("command %s came again with other content and was refused", known.ID))
 		return nil
 	}
-	wanted, err := d.Journal.Want([]string{known.ID})
+	wanted, err := d.cfg.Journal.Want([]string{known.ID})
 	if err != nil {
 		return fmt.Errorf("journal command: %w", err)
 	}
 	if wanted {
-		d.Done()
+		d.cfg.Results.Notify()
 	}
 	return nil
 }
@@ -163,7 +198,7 @@ func (d *Dispatcher) open(raw json.RawMessage) (id string, item api.CommandItem,
 	if err := json.Unmarshal(raw, &item); err != nil {
 		return "", item, fmt.Errorf("read item: %w", err)
 	}
-	if err := seal.Verify(item.Envelope, seal.TagCommand, d.Node, d.Keys()); err != nil {
+	if err := seal.Verify(item.Envelope, seal.TagCommand, d.cfg.Node, d.cfg.Keys.SigningKeys()); err != nil {
 		return "", item, err
 	}
 	var c struct {
@@ -188,7 +223,7 @@ func parse(data string) (c api.Command, err error) {
 // admit asks for what was received and lets it into its lane. A server that
 // fails at one command holds up that one's lane, and no other.
 func (d *Dispatcher) admit(ctx context.Context) error {
-	waiting, err := d.Journal.In(journal.Received)
+	waiting, err := d.cfg.Journal.In(journal.Received)
 	if err != nil {
 		return fmt.Errorf("read journal: %w", err)
 	}
@@ -244,7 +279,7 @@ func (d *Dispatcher) judge(e journal.Entry) (lane string, w work, err error) {
 // mayDo holds a kind to the tier. It may be lowered at any time, so it is asked
 // again before a command starts.
 func (d *Dispatcher) mayDo(k api.AnyKind) error {
-	if tier := d.Tier(); tier != nil && *tier < int(k.Tier()) {
+	if tier := d.cfg.Tier.Tier(); tier != nil && *tier < int(k.Tier()) {
 		return api.Errorf(api.TierTooLow, "this node allows tier %d, and %s needs %d", *tier, k.Name(), k.Tier())
 	}
 	return nil
@@ -253,9 +288,9 @@ func (d *Dispatcher) mayDo(k api.AnyKind) error {
 // ask acks a command: the commit point. Refused is for good; an error means
 // that there was no answer of the server's.
 func (d *Dispatcher) ask(ctx context.Context, id string) (given []api.SecretSet, allowed bool, err error) {
-	given, err = d.Ack(ctx, id)
+	given, err = d.cfg.Acker.Ack(ctx, id)
 	if err == nil {
-		if err := d.Journal.Accept(id); err != nil {
+		if err := d.cfg.Journal.Accept(id); err != nil {
 			return nil, false, fmt.Errorf("journal ack: %w", err)
 		}
 		fault.At("acked")
@@ -265,8 +300,8 @@ func (d *Dispatcher) ask(ctx context.Context, id string) (given []api.SecretSet,
 	if !ok || problem.NextAction() != api.ActionGiveUp {
 		return nil, false, err
 	}
-	d.Log.Info("command must not run", "command", id, "code", problem.Code)
-	return nil, false, d.Journal.Refuse(id, string(problem.Code))
+	d.cfg.Log.Info("command must not run", "command", id, "code", problem.Code)
+	return nil, false, d.cfg.Journal.Refuse(id, string(problem.Code))
 }
 
 // reject ends what the agent may not run. What an earlier process had begun is
@@ -286,17 +321,17 @@ func (d *Dispatcher) finish(id string, r api.Result) error {
 	if len(r.Output) > api.MaxOutput {
 		r.Output = nil
 	}
-	if err := d.Journal.Finish(id, r); err != nil {
+	if err := d.cfg.Journal.Finish(id, r); err != nil {
 		return fmt.Errorf("journal result: %w", err)
 	}
 	fault.At("finished")
-	d.Done()
+	d.cfg.Results.Notify()
 	return nil
 }
 
 // Resume takes up what an earlier process had accepted or begun.
 func (d *Dispatcher) Resume(ctx context.Context) error {
-	open, err := d.Journal.In(journal.Accepted, journal.Started)
+	open, err := d.cfg.Journal.In(journal.Accepted, journal.Started)
 	if err != nil {
 		return fmt.Errorf("read journal: %w", err)
 	}

@@ -78,9 +78,8 @@ func (r *rig) start() {
 	}
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.Dispatcher = dispatch.New(dispatch.Config{
-		Node: "node_1", Keys: r.keys, Tier: r.ceiling, Journal: r.journal, Clock: time.Now, Log: slog.New(slog.DiscardHandler),
-		Ack: r.ack, Done: func() { r.note(func() { r.done++ }) },
-		Event:   func(kind, message string) { r.note(func() { r.events = append(r.events, kind+": "+message) }) },
+		Node: "node_1", Keys: r, Tier: r, Acker: r, Events: r, Results: r,
+		Journal: r.journal, Clock: time.Now, Log: slog.New(slog.DiscardHandler),
 		Backoff: func(_ error, failures int) time.Duration { return time.Duration(failures) * time.Second },
 	})
 	r.handlers()
@@ -130,7 +129,7 @@ func (r *rig) run(ctx context.Context, app string) ([]string, error) {
 // canary is what every ack gives, as a new version each time.
 const canary = "canary-of-the-ack"
 
-func (r *rig) ack(_ context.Context, id string) (given []api.SecretSet, err error) {
+func (r *rig) Ack(_ context.Context, id string) (given []api.SecretSet, err error) {
 	var answer func(string) error
 	r.note(func() {
 		r.asked = append(r.asked, id)
@@ -141,7 +140,7 @@ func (r *rig) ack(_ context.Context, id string) (given []api.SecretSet, err erro
 }
 
 // ceiling is the tier of now, which lowered changes.
-func (r *rig) ceiling() (tier *int) {
+func (r *rig) Tier() (tier *int) {
 	r.note(func() { tier = r.tier })
 	return tier
 }
@@ -154,10 +153,15 @@ func (r *rig) lowered(to api.Tier) {
 // answers has the server answer differently from now on.
 func (r *rig) answers(answer func(id string) error) { r.note(func() { r.answer = answer }) }
 
-func (r *rig) keys() seal.Keys {
+func (r *rig) SigningKeys() seal.Keys {
 	return seal.Keys{r.signer.ID: r.signer.Private.Public().(ed25519.PublicKey)}
 }
 
+func (r *rig) Notify() { r.note(func() { r.done++ }) }
+
+func (r *rig) Record(kind, message string) {
+	r.note(func() { r.events = append(r.events, kind+": "+message) })
+}
 func (r *rig) note(do func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -55,7 +55,7 @@ func (d *Dispatcher) enter(ctx context.Context, name string, j job) {
 		l.at.overtake(j)
 		kept := l.waiting[:0]
 		for _, old := range l.waiting {
-			if old.kind.Name() != j.kind.Name() || old.begun(d.Journal) || !d.supersede(old, j) {
+			if old.kind.Name() != j.kind.Name() || old.begun(d.cfg.Journal) || !d.supersede(old, j) {
 				old.overtake(j)
 				kept = append(kept, old)
 			}
@@ -77,7 +77,7 @@ func (j job) begun(of *journal.Journal) bool {
 func (d *Dispatcher) supersede(old, by job) bool {
 	err := d.finish(old.id, api.Result{Status: api.OutcomeSuperseded, Reason: newerCommand, Error: gaveWay(by.id) + beforeAll})
 	if err != nil {
-		d.Log.Error("superseded command not journalled", "command", old.id, "err", err)
+		d.cfg.Log.Error("superseded command not journalled", "command", old.id, "err", err)
 	}
 	return err == nil
 }
@@ -128,11 +128,11 @@ func (d *Dispatcher) carryOn(ctx context.Context, j *job) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		d.Log.Error("command not carried on; trying again", "command", j.id, "err", err)
+		d.cfg.Log.Error("command not carried on; trying again", "command", j.id, "err", err)
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(d.Backoff(err, failures)):
+		case <-time.After(d.cfg.Backoff(err, failures)):
 		}
 	}
 }
@@ -152,7 +152,7 @@ func (d *Dispatcher) next(l *lane) (j job, ok bool) {
 
 // run takes a job from its permit to its result.
 func (d *Dispatcher) run(ctx context.Context, j *job) error {
-	e, err := d.Journal.Get(j.id)
+	e, err := d.cfg.Journal.Get(j.id)
 	if err != nil || e == nil || e.Step != journal.Accepted && e.Step != journal.Started {
 		return err
 	}
@@ -164,7 +164,7 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 	if err != nil || !allowed {
 		return err
 	}
-	if e.Step == journal.Accepted && c.StartBy != nil && d.Clock().After(*c.StartBy) {
+	if e.Step == journal.Accepted && c.StartBy != nil && d.cfg.Clock().After(*c.StartBy) {
 		return d.finish(j.id, api.Result{Status: api.OutcomeRejected, Reason: "start_deadline_exceeded", Error: "it was to start by " + c.StartBy.Format(time.RFC3339)})
 	}
 	if err := d.mayDo(j.kind); err != nil {
@@ -185,7 +185,7 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 			return d.conclude(ctx, j, found, api.Result{Attempt: e.Attempt})
 		}
 	}
-	attempt, err := d.Journal.Start(j.id, found.sign)
+	attempt, err := d.cfg.Journal.Start(j.id, found.sign)
 	if err != nil {
 		return fmt.Errorf("journal start: %w", err)
 	}
@@ -199,7 +199,7 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 // must not run what has run (PROTOCOL.md section 6). The server not being
 // reachable is waiting, for as long as it takes.
 func (d *Dispatcher) permit(ctx context.Context, j *job, e *journal.Entry) (bool, error) {
-	if !j.resumed && d.Journal.Age(e.AcceptedAt) < api.AckTTL {
+	if !j.resumed && d.cfg.Journal.Age(e.AcceptedAt) < api.AckTTL {
 		return true, nil
 	}
 	for failures := 1; ; failures++ {
@@ -207,11 +207,11 @@ func (d *Dispatcher) permit(ctx context.Context, j *job, e *journal.Entry) (bool
 		if err == nil {
 			return allowed, nil
 		}
-		d.Log.Warn("waiting to ask whether a command may still run", "command", j.id, "err", err)
+		d.cfg.Log.Warn("waiting to ask whether a command may still run", "command", j.id, "err", err)
 		select {
 		case <-ctx.Done():
 			return false, ctx.Err()
-		case <-time.After(d.Backoff(err, failures)):
+		case <-time.After(d.cfg.Backoff(err, failures)):
 		}
 	}
 }
@@ -221,7 +221,7 @@ func (d *Dispatcher) permit(ctx context.Context, j *job, e *journal.Entry) (bool
 func (d *Dispatcher) askAgain(ctx context.Context, j *job, e *journal.Entry) (allowed bool, err error) {
 	j.given, allowed, err = d.ask(ctx, j.id)
 	if err == nil && !allowed && e.Step == journal.Started {
-		d.Event("command_interrupted", "command "+j.id+" had begun and may not go on")
+		d.cfg.Events.Record("command_interrupted", "command "+j.id+" had begun and may not go on")
 	}
 	return allowed, err
 }
@@ -306,7 +306,7 @@ func (d *Dispatcher) guard(ctx context.Context, j *job, do func(context.Context)
 		select {
 		case e = <-ended:
 		case <-time.After(patience):
-			d.Log.Error("handler does not end", "command", j.id)
+			d.cfg.Log.Error("handler does not end", "command", j.id)
 			j.stuck, e.err = ended, errors.New("it has not ended yet, and nobody can tell what it does")
 		}
 	}
@@ -320,7 +320,7 @@ func (d *Dispatcher) guard(ctx context.Context, j *job, do func(context.Context)
 func (d *Dispatcher) safely(ctx context.Context, j *job, do func(context.Context) ending) (e ending) {
 	defer func() {
 		if p := recover(); p != nil {
-			d.Log.Error("handler panicked", "command", j.id, "panic", p, "stack", string(debug.Stack()))
+			d.cfg.Log.Error("handler panicked", "command", j.id, "panic", p, "stack", string(debug.Stack()))
 			e = ending{err: fmt.Errorf("the agent has a bug in %s: %v", j.kind.Name(), p)}
 		}
 	}()
@@ -331,7 +331,7 @@ func (d *Dispatcher) succeeded(output any, started time.Time, attempt int) api.R
 	r := api.Result{Status: api.OutcomeSucceeded, StartedAt: &started, FinishedAt: d.moment(), Attempt: attempt}
 	text, err := json.Marshal(output)
 	if err != nil {
-		d.Log.Error("output not encoded", "err", err)
+		d.cfg.Log.Error("output not encoded", "err", err)
 		return r
 	}
 	r.Output = text
@@ -339,6 +339,6 @@ func (d *Dispatcher) succeeded(output any, started time.Time, attempt int) api.R
 }
 
 func (d *Dispatcher) moment() *time.Time {
-	now := d.Clock().Round(0).UTC()
+	now := d.cfg.Clock().Round(0).UTC()
 	return &now
 }

@@ -97,6 +97,8 @@ func (l *life) dead() error {
 	return nil
 }
 
+func (l *life) Notify() { l.point() }
+
 func (w *world) born(n int) (*life, error) {
 	j, err := journal.Open(w.path, time.Now)
 	if err != nil {
@@ -108,8 +110,8 @@ func (w *world) born(n int) (*life, error) {
 	}
 	l.ctx, l.kill = context.WithCancel(context.Background())
 	l.Dispatcher = dispatch.New(dispatch.Config{
-		Node: "node_1", Keys: w.keys, Tier: func() *int { return nil }, Journal: j, Clock: time.Now, Log: slog.New(slog.DiscardHandler),
-		Ack: l.ack, Done: func() { l.point() }, Event: func(string, string) {},
+		Node: "node_1", Keys: w.rig, Tier: w.rig, Events: w.rig, Acker: l, Results: l,
+		Journal: j, Clock: time.Now, Log: slog.New(slog.DiscardHandler),
 		Backoff: func(error, int) time.Duration { return time.Second },
 	})
 	dispatch.On(l.Dispatcher, api.Deploy, func(ctx context.Context, p api.DeployPayload) (res api.DeployResult, err error) {
@@ -128,7 +130,7 @@ func (w *world) born(n int) (*life, error) {
 }
 
 // ack asks the server; the process may die before and after.
-func (l *life) ack(_ context.Context, id string) ([]api.SecretSet, error) {
+func (l *life) Ack(_ context.Context, id string) ([]api.SecretSet, error) {
 	if err := l.point(); err != nil {
 		return nil, err
 	}

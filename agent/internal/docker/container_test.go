@@ -40,7 +40,7 @@ func TestContainer(t *testing.T) {
 		t.Errorf("an image that nobody made is there: %t, %v", here, err)
 	}
 	spec := docker.Spec{
-		Name: "beckon-test-" + node, Image: image, Command: []string{"say", "hello", "wait", "1h"},
+		Name: "beckon-test-" + node, Image: image, Command: []string{"echo", "hello", "wait", "1h"},
 		Labels: map[string]string{"beckon.node": node}, Grace: time.Second,
 	}
 	id, err := d.Create(ctx, spec)

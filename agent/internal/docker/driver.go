@@ -27,15 +27,16 @@ const (
 	longest  = time.Hour        // for a whole pull
 )
 
+// DialFunc opens a network connection, like [net.Dialer.DialContext].
+type DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
 // Driver is one engine. It connects when it is needed and again after the
 // engine was away, so that it may be made before there is an engine.
 type Driver struct {
-	// Dial replaces the way to the engine, for tests; nil is the network's.
-	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-
-	host  string // as a person writes it
-	at    *url.URL
-	quiet time.Duration
+	dialContext DialFunc
+	host        string // as a person writes it
+	at          *url.URL
+	quiet       time.Duration
 
 	mu     sync.Mutex
 	engine *client.Client // nil until an engine has told its API version
@@ -44,13 +45,16 @@ type Driver struct {
 // New drives the engine at host, as unix:///var/run/docker.sock. "" is what
 // DOCKER_HOST says, else the default socket. It fails only on settings that
 // cannot work, never because no engine answers.
-func New(host string) (*Driver, error) {
+func New(host string, dial DialFunc) (*Driver, error) {
 	host = cmp.Or(host, os.Getenv(client.EnvOverrideHost), client.DefaultDockerHost)
 	at, err := client.ParseHostURL(host)
 	if err != nil || at.Scheme != "unix" && at.Scheme != "tcp" {
 		return nil, fmt.Errorf("the Docker engine %q cannot be used: write unix:///path/of/socket or tcp://host:port into DOCKER_HOST", host)
 	}
-	d := &Driver{host: host, at: at, quiet: quiet}
+	if dial == nil {
+		dial = (&net.Dialer{Timeout: greeting}).DialContext
+	}
+	d := &Driver{dialContext: dial, host: host, at: at, quiet: quiet}
 	engine, err := d.open()
 	if err != nil {
 		return nil, fmt.Errorf("set up the client of Docker (look at DOCKER_HOST, DOCKER_CERT_PATH and DOCKER_TLS_VERIFY): %w", err)
@@ -144,11 +148,7 @@ func (d *Driver) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	if d.at.Scheme == "unix" {
 		network, addr = "unix", d.at.Host
 	}
-	dial := d.Dial
-	if dial == nil {
-		dial = (&net.Dialer{Timeout: greeting}).DialContext
-	}
-	conn, err := dial(ctx, network, addr)
+	conn, err := d.dialContext(ctx, network, addr)
 	if err == nil || ctx.Err() != nil {
 		return conn, err
 	}

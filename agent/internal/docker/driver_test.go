@@ -17,12 +17,12 @@ import (
 
 func TestNewRefusesWhatCannotWork(t *testing.T) {
 	for _, host := range []string{"nonsense", "ssh://root@example.com", "unix://", "npipe:////./pipe/docker_engine"} {
-		if _, err := New(host); err == nil || !strings.Contains(err.Error(), "DOCKER_HOST") {
+		if _, err := New(host, nil); err == nil || !strings.Contains(err.Error(), "DOCKER_HOST") {
 			t.Errorf("%s: %v", host, err)
 		}
 	}
 	t.Setenv("DOCKER_HOST", "unix:///nowhere/docker.sock")
-	d, err := New("")
+	d, err := New("", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func fake(t *testing.T, handler http.HandlerFunc) *Driver {
 		_ = server.Close()
 		<-served
 	})
-	d, err := New("unix://" + socket)
+	d, err := New("unix://"+socket, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,13 +23,13 @@ func TestLog(t *testing.T) {
 		return dockertest.CLI(t, slices.Concat([]string{"create", label}, args)...)
 	}
 	t.Run("turns", func(t *testing.T) {
-		logThatTurns(t, d, create("--log-opt=max-size=8k", "--log-opt=max-file=3", image, "beat", "30ms", "150"))
+		logThatTurns(t, d, create("--log-opt=max-size=8k", "--log-opt=max-file=3", image, "tick", "30ms", "150"))
 	})
-	t.Run("none", func(t *testing.T) { logThatIsNotKept(t, d, create("--log-driver=none", image, "say", "x")) })
+	t.Run("none", func(t *testing.T) { logThatIsNotKept(t, d, create("--log-driver=none", image, "echo", "x")) })
 	t.Run("lines", func(t *testing.T) {
-		linesOfAnyKind(t, d, create(image, "say", strings.Repeat("é", 20_000), "raw", "cry", "end"))
+		linesOfAnyKind(t, d, create(image, "echo", strings.Repeat("é", 20_000), "raw", "echo-stderr", "end"))
 	})
-	t.Run("end", func(t *testing.T) { followThatIsLeft(t, d, create(image, "say", "one", "wait", "1h")) })
+	t.Run("end", func(t *testing.T) { followThatIsLeft(t, d, create(image, "echo", "one", "wait", "1h")) })
 }
 
 // A log that turns every two seconds is followed through its turns and a restart,
@@ -55,7 +55,7 @@ func logThatTurns(t *testing.T, d *docker.Driver, id string) {
 		t.Errorf("%d lines came of 300", len(got))
 	}
 	for i, l := range got {
-		if want := fmt.Sprintf("beat %d", i%150+1); l.Line != want || l.Stream != "stdout" {
+		if want := fmt.Sprintf("tick %d", i%150+1); l.Line != want || l.Stream != "stdout" {
 			t.Fatalf("line %d is %+v, want %q", i, l, want)
 		}
 	}

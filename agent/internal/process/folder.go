@@ -20,7 +20,7 @@ const (
 	rootDir   = "root"
 	logDir    = "logs"
 	specFile  = "spec.json"
-	wishFile  = "wish.json"
+	wishFile  = "desired.json"
 	stateFile = "state.json"
 	lockFile  = "lock"
 	// What a supervisor has to say that fits nowhere else: why it failed.

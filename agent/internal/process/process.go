@@ -5,7 +5,7 @@
 // is told of, whatever becomes of the agent.
 //
 // A folder holds root/ (the program's own files), spec.json (what to run,
-// never changed), wish.json (written by the agent: whether it should run),
+// never changed), desired.json (written by the agent: whether it should run),
 // state.json (written by the supervisor: what became of it), logs/ and lock,
 // on which there is an flock from before its supervisor begins until that ends.
 package process

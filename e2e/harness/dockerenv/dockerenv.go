@@ -60,7 +60,7 @@ func (i *Image) Name() (string, error) {
 			return
 		}
 		if i.err = build.Static(program, filepath.Join(i.dir, "program")); i.err == nil {
-			i.name, i.err = importFiles(i.dir, `ENTRYPOINT ["/program"]`, `CMD ["say", "begun", "serve"]`, "ENV PORT=8080 TEXT=hello")
+			i.name, i.err = importFiles(i.dir, `ENTRYPOINT ["/program"]`, `CMD ["echo", "begun", "serve"]`, "ENV PORT=8080 TEXT=hello")
 		}
 	})
 	return i.name, i.err

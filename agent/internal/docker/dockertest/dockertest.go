@@ -21,7 +21,7 @@ import (
 // fails where nothing may be skipped (BECKON_CI=1).
 func Engine(t testing.TB) *docker.Driver {
 	t.Helper()
-	driver, err := docker.New("")
+	driver, err := docker.New("", nil)
 	if err == nil {
 		_, err = driver.Version(t.Context())
 	}

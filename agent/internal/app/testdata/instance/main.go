@@ -9,12 +9,12 @@
 //	env         write the environment, a line a variable
 //	raw         write what a terminal would obey
 //	serve       answer requests on $PORT with $TEXT, until told to end
-//	beat D N    write "beat 1" to "beat N", a duration apart
+//	beat D N    write "tick 1" to "tick N", a duration apart
 //	flood N     write N MiB of lines
 //	who         write the user, the groups and the folder
 //	child       start a process that ignores SIGTERM and its parent's end
 //	exit N      exit with code N
-//	told        wait until there is a file "told" beside it
+//	told        wait until there is a file "resume" beside it
 //	first N     in the first life only: exit with code N once it is told
 //	later N     in all lives but the first: exit with code N
 package main
@@ -49,18 +49,18 @@ func main() {
 // step carries out one step and says how many arguments it took.
 func step(name string, args []string) (used int, err error) {
 	switch name {
-	case "say":
+	case "echo":
 		_, err = fmt.Println(args[0])
 		return 1, err
-	case "cry":
+	case "echo-stderr":
 		_, err = fmt.Fprintln(os.Stderr, args[0])
 		return 1, err
 	case "wait":
 		return 1, wait(args[0])
-	case "deaf":
+	case "ignore-term":
 		signal.Ignore(syscall.SIGTERM)
 		return 0, nil
-	case "eat":
+	case "oom":
 		return 0, eat()
 	case "env":
 		_, err = fmt.Println(strings.Join(os.Environ(), "\n"))
@@ -70,21 +70,21 @@ func step(name string, args []string) (used int, err error) {
 		return 0, err
 	case "serve":
 		return 0, serve()
-	case "beat":
+	case "tick":
 		return 2, beat(args[0], args[1])
 	case "flood":
 		return 1, flood(args[0])
-	case "who":
+	case "whoami":
 		return 0, who()
 	case "child":
 		return 0, child()
 	case "exit":
 		return 1, exit(args[0])
-	case "told":
+	case "pause":
 		return 0, told()
-	case "first":
+	case "exit-first-run":
 		return 1, first(args[0])
-	case "later":
+	case "exit-on-restart":
 		return 1, later(args[0])
 	}
 	return 0, fmt.Errorf("no step %q", name)
@@ -121,7 +121,7 @@ func wait(duration string) error {
 func beat(duration, times string) error {
 	n, err := strconv.Atoi(times)
 	for i := 1; i <= n && err == nil; i++ {
-		fmt.Println("beat", i)
+		fmt.Println("tick", i)
 		err = wait(duration)
 	}
 	return err
@@ -142,12 +142,12 @@ func who() error {
 		return err
 	}
 	dir, err := os.Getwd()
-	fmt.Println("who", os.Geteuid(), os.Getegid(), groups, dir)
+	fmt.Println("whoami", os.Geteuid(), os.Getegid(), groups, dir)
 	return err
 }
 
 func child() error {
-	cmd := exec.Command("/proc/self/exe", "deaf", "say", "child", "wait", "1h")
+	cmd := exec.Command("/proc/self/exe", "ignore-term", "echo", "child", "wait", "1h")
 	cmd.Stdout, cmd.SysProcAttr = os.Stdout, &syscall.SysProcAttr{Setsid: true}
 	return cmd.Start()
 }
@@ -155,7 +155,7 @@ func child() error {
 // told lets the test say when to go on: no duration is right on every machine.
 func told() error {
 	for {
-		_, err := os.Stat("told")
+		_, err := os.Stat("resume")
 		if !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -184,7 +184,7 @@ func later(code string) error {
 
 // livedBefore marks that the instance has lived.
 func livedBefore() (bool, error) {
-	err := os.Mkdir("lived", 0o700) // a container begins in /
+	err := os.Mkdir("started", 0o700) // a container begins in /
 	if errors.Is(err, fs.ErrExist) {
 		return true, nil
 	}
