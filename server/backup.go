@@ -36,7 +36,7 @@ type RestoreOptions struct {
 // Restore makes a data folder, and its database, what a backup holds. It refuses a
 // folder that a server uses, and one that has something in it unless Replace is set:
 // then that is kept aside. A crash leaves the old or the new.
-func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (res backup.Restored, err error) {
+func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (res backup.RestoreResult, err error) {
 	cfg, err = cfg.withDefaults()
 	if err != nil {
 		return res, err
@@ -44,13 +44,13 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (re
 	to := backup.Target{Dir: cfg.DataDir, Audit: o.AuditFile, Clock: cfg.Clock}
 	if path, ours := strings.CutPrefix(cfg.Database, "sqlite:"); !ours {
 		to.Postgres = cfg.Database
-	} else if path != filepath.Join(cfg.DataDir, backup.Database) {
+	} else if path != filepath.Join(cfg.DataDir, backup.DatabaseFile) {
 		return res, api.Errorf(api.Invalid, "a SQLite database is restored into the data folder, and not to %s", path)
 	}
 	if err := durable.Dir(cfg.DataDir); err != nil {
 		return res, err
 	}
-	unlock, err := store.Lock(cfg.DataDir)
+	unlock, err := store.LockDir(cfg.DataDir)
 	if err != nil {
 		return res, err
 	}

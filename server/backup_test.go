@@ -145,11 +145,11 @@ func TestBackupMovesBetweenDatabases(t *testing.T) {
 			if !errors.Is(err, api.Conflict) {
 				t.Errorf("over a database in use: %v", err)
 			}
-			var res backup.Restored
-			if res, err = Restore(t.Context(), next, bytes.NewReader(from), RestoreOptions{Replace: true}); res.Schema == "" || res.Aside != "" {
+			var res backup.RestoreResult
+			if res, err = Restore(t.Context(), next, bytes.NewReader(from), RestoreOptions{Replace: true}); res.PreviousSchema == "" || res.PreviousDir != "" {
 				t.Errorf("put aside: %+v", res)
 			}
-			defer drop(t, postgres, res.Schema)
+			defer drop(t, postgres, res.PreviousSchema)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -169,7 +169,7 @@ func TestBackupMovesBetweenDatabases(t *testing.T) {
 
 func drop(t *testing.T, url, schema string) {
 	t.Helper()
-	st, err := store.Look(url, time.Now)
+	st, err := store.OpenUnchecked(url, time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestRestoreCannot(t *testing.T) {
 	t.Parallel()
 	dir := used(t)
 	old := backedUp(t, Config{DataDir: dir}, "")
-	st, err := store.Look("sqlite:"+filepath.Join(dir, "beckon.db"), time.Now)
+	st, err := store.OpenUnchecked("sqlite:"+filepath.Join(dir, "beckon.db"), time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -307,7 +307,7 @@ func TestRestoreReplaces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	aside := durabletest.Files(t, res.Aside)
+	aside := durabletest.Files(t, res.PreviousDir)
 	for _, name := range []string{"lock", "beckon.db", "beckon.db-wal", "beckon.db-shm"} { // it was asked what came after the backup
 		delete(before, name)
 		delete(aside, name)
@@ -315,8 +315,8 @@ func TestRestoreReplaces(t *testing.T) {
 	if !maps.Equal(aside, before) {
 		t.Errorf("aside are %d files of %d, or others", len(aside), len(before))
 	}
-	if len(res.Redo) != 1 || res.Redo[0].Operation != "POST /api/v1/join-tokens" || !strings.Contains(res.Redo[0].Summary, later.ID) || res.Doubt != "" || res.Keys != "" {
-		t.Errorf("to be done again is %+v", res.Lost)
+	if len(res.AccessChanges) != 1 || res.AccessChanges[0].Operation != "POST /api/v1/join-tokens" || !strings.Contains(res.AccessChanges[0].Summary, later.ID) || res.IncompleteReason != "" || res.Keys != "" {
+		t.Errorf("to be done again is %+v", res.LostChanges)
 	}
 	sound(t, "restored", killed)
 	if st, _, err := join(t.Context(), killed); err != nil {
@@ -362,16 +362,16 @@ func TestRestoreWithAnAudit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(res.Redo) != c.redo || !strings.Contains(res.Doubt, c.doubt) || (res.Doubt == "") != (c.doubt == "") {
-			t.Errorf("%s: %+v", what, res.Lost)
+		if len(res.AccessChanges) != c.redo || !strings.Contains(res.IncompleteReason, c.doubt) || (res.IncompleteReason == "") != (c.doubt == "") {
+			t.Errorf("%s: %+v", what, res.LostChanges)
 		}
-		if c.redo > 0 && (res.Redo[0].Target != "web-1" || !strings.Contains(res.Redo[0].Summary, id)) {
-			t.Errorf("%s: to be done again is %+v", what, res.Redo[0])
+		if c.redo > 0 && (res.AccessChanges[0].Target != "web-1" || !strings.Contains(res.AccessChanges[0].Summary, id)) {
+			t.Errorf("%s: to be done again is %+v", what, res.AccessChanges[0])
 		}
 	}
 	res, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(backup), RestoreOptions{})
-	if err != nil || res.Doubt == "" {
-		t.Errorf("without one nothing is in doubt: %+v, %v", res.Lost, err)
+	if err != nil || res.IncompleteReason == "" {
+		t.Errorf("without one nothing is in doubt: %+v, %v", res.LostChanges, err)
 	}
 }
 

@@ -44,7 +44,7 @@ func Check(ctx context.Context, cfg Config) (all []CheckResult, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return nil, err
 	}
-	authority, keysErr := pki.Borrow(cfg.DataDir, cfg.Clock)
+	authority, keysErr := pki.Load(cfg.DataDir, cfg.Clock)
 	if keysErr != nil {
 		all = append(all, failed("keys", keysErr))
 	} else {
@@ -79,8 +79,8 @@ func checkAudit(ctx context.Context, cfg Config, st *store.Store, authority *pki
 }
 
 func lookThrough(ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority) (report seal.AuditReport, err error) {
-	log := &audit.Service{Store: st, Signer: authority.Signer, Trust: authority.TrustDocument, File: filepath.Join(cfg.DataDir, audit.File), Log: cfg.Log}
-	if err := log.Recall(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	log := &audit.Service{Store: st, Signer: authority.Signer, Trust: authority.TrustDocument, File: filepath.Join(cfg.DataDir, audit.CheckpointFile), Log: cfg.Log}
+	if err := log.LoadCheckpoint(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return report, err
 	}
 	export, to := io.Pipe()
@@ -106,7 +106,7 @@ func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult 
 
 // checkFiles reads the archives that operators have uploaded.
 func checkFiles(ctx context.Context, cfg Config, st *store.Store) CheckResult {
-	whole, damaged, err := backup.Source{Store: st, Dir: cfg.DataDir}.Uploaded(ctx)
+	whole, damaged, err := backup.Source{Store: st, Dir: cfg.DataDir}.VerifyUploads(ctx)
 	switch {
 	case err != nil:
 		return failed("files", err)

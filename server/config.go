@@ -56,8 +56,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.DataDir == "" {
 		return c, fmt.Errorf("the server needs a data folder")
 	}
-	c.Database = cmp.Or(c.Database, "sqlite:"+filepath.Join(c.DataDir, backup.Database))
-	c.SecretKeyFile = cmp.Or(c.SecretKeyFile, filepath.Join(c.DataDir, backup.SecretKey))
+	c.Database = cmp.Or(c.Database, "sqlite:"+filepath.Join(c.DataDir, backup.DatabaseFile))
+	c.SecretKeyFile = cmp.Or(c.SecretKeyFile, filepath.Join(c.DataDir, backup.SecretKeyFile))
 	c.AgentURL = cmp.Or(c.AgentURL, "https://localhost:8443")
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
 	c.RetentionDays, c.RetentionRows = cmp.Or(c.RetentionDays, 90), cmp.Or(c.RetentionRows, 1_000_000)

@@ -40,7 +40,7 @@ func (s *Server) getFile(w http.ResponseWriter, r *http.Request) error {
 	if err := rest.DecodeParams(r, &req); err != nil {
 		return err
 	}
-	f, content, err := s.svc.Files.Open(r.Context(), auth.From(r.Context()).Node, req.ID)
+	f, content, err := s.svc.Files.Open(r.Context(), auth.CallerFrom(r.Context()).Node, req.ID)
 	if err != nil {
 		return err
 	}

@@ -76,15 +76,15 @@ func (s *Server) measureSelf(found *metric.Snapshot) {
 	found.Add(metric.BuildInfo, 1, s.cfg.Version)
 	found.AddTime(metric.CAExpires, &s.authority.CAs()[0].NotAfter)
 	found.Add(metric.Streams, float64(s.svc.Hub.Streams.Count()))
-	done := s.store.Tally()
+	done := s.store.Stats()
 	found.Add(metric.Updates, float64(done.Updates))
-	found.Add(metric.UpdateSeconds, done.Took.Seconds())
+	found.Add(metric.UpdateSeconds, done.Duration.Seconds())
 	// What is worth an alarm is told from the start: from nothing to 1 is no increase.
 	events := map[string]int{"node_offline": 0, "deployment_failed": 0, "deployment_unknown": 0}
 	for _, state := range api.States {
 		events["command_"+string(state)] = 0
 	}
-	maps.Copy(events, done.Counted)
+	maps.Copy(events, done.Counters)
 	for kind, n := range events {
 		found.Add(metric.Events, float64(n), kind)
 	}

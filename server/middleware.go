@@ -77,7 +77,7 @@ func (s *Server) identify(grace time.Duration) func(http.Handler) http.Handler {
 				return
 			}
 			caller.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // "" where it has none
-			next.ServeHTTP(w, r.WithContext(auth.With(r.Context(), caller)))
+			next.ServeHTTP(w, r.WithContext(auth.WithCaller(r.Context(), caller)))
 		})
 	}
 }
@@ -85,7 +85,7 @@ func (s *Server) identify(grace time.Duration) func(http.Handler) http.Handler {
 // approved keeps what is work from a node that no operator has approved yet.
 func approved(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if caller := auth.From(r.Context()); caller.Awaiting {
+		if caller := auth.CallerFrom(r.Context()); caller.AwaitingApproval {
 			rest.WriteError(w, r, api.Errorf(api.AwaitingApproval, "node %s awaits approval; give an operator the code that its agent shows", caller.Node))
 			return
 		}
@@ -103,7 +103,7 @@ func (s *Server) recognise(next http.Handler) http.Handler {
 			return
 		}
 		if caller, err := s.who(r, api.RenewGrace); err == nil {
-			r = r.WithContext(auth.With(r.Context(), caller))
+			r = r.WithContext(auth.WithCaller(r.Context(), caller))
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -115,7 +115,7 @@ func (s *Server) recognise(next http.Handler) http.Handler {
 func (s *Server) describe(frozen bool) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			caller, err := described(auth.From(r.Context()), r.Header)
+			caller, err := described(auth.CallerFrom(r.Context()), r.Header)
 			if err == nil && !frozen {
 				err = s.speaks(caller)
 			}
@@ -123,7 +123,7 @@ func (s *Server) describe(frozen bool) func(http.Handler) http.Handler {
 				rest.WriteError(w, r, err)
 				return
 			}
-			next.ServeHTTP(w, r.WithContext(auth.With(r.Context(), caller)))
+			next.ServeHTTP(w, r.WithContext(auth.WithCaller(r.Context(), caller)))
 		})
 	}
 }
@@ -140,7 +140,7 @@ func described(c auth.Caller, h http.Header) (_ auth.Caller, err error) {
 		return c, api.Errorf(api.Invalid, "%s must be at most 64 printable ASCII characters", api.HeaderAgentVersion)
 	}
 	if text := h.Get(api.HeaderAgentSession); text != "" {
-		c.Instance, err = api.ParseAgentSession(text)
+		c.Session, err = api.ParseAgentSession(text)
 	}
 	return c, err
 }
@@ -180,11 +180,11 @@ func (s *Server) speaks(c auth.Caller) error {
 func (s *Server) admitOperator(call api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			operator, err := s.svc.Operators.Check(r)
+			operator, err := s.svc.Operators.Authenticate(r)
 			ctx := auth.WithOperator(r.Context(), operator)
-			r = r.WithContext(s.audited(ctx, r, call, audit.Act{ActorID: operator.ID, Actor: operator.Name}))
+			r = r.WithContext(s.audited(ctx, r, call, audit.Action{ActorID: operator.ID, Actor: operator.Name}))
 			if err == nil {
-				err = operator.May(call.Scope)
+				err = operator.RequireScope(call.Scope)
 			}
 			if err != nil {
 				rest.WriteError(w, r, err)
@@ -216,7 +216,7 @@ func (s *Server) whileGood(r *http.Request) (ctx context.Context, end func()) {
 				return
 			case <-tick.C:
 			}
-			if _, err := s.svc.Operators.Check(r); errors.Is(err, api.OperatorTokenInvalid) {
+			if _, err := s.svc.Operators.Authenticate(r); errors.Is(err, api.OperatorTokenInvalid) {
 				cancel()
 			}
 		}
@@ -231,13 +231,13 @@ func (s *Server) whileGood(r *http.Request) (ctx context.Context, end func()) {
 func (s *Server) membership(call api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			next.ServeHTTP(w, r.WithContext(s.audited(r.Context(), r, call, audit.Act{ActorID: auth.From(r.Context()).Node})))
+			next.ServeHTTP(w, r.WithContext(s.audited(r.Context(), r, call, audit.Action{ActorID: auth.CallerFrom(r.Context()).Node})))
 		})
 	}
 }
 
 // audited is the context of a request whose change, or refusal, is in the audit.
-func (s *Server) audited(ctx context.Context, r *http.Request, call api.EndpointInfo, act audit.Act) context.Context {
+func (s *Server) audited(ctx context.Context, r *http.Request, call api.EndpointInfo, act audit.Action) context.Context {
 	act.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // "" where it has none
 	act.Call = call.Method + " " + call.Path
 	var targets []string
@@ -248,13 +248,13 @@ func (s *Server) audited(ctx context.Context, r *http.Request, call api.Endpoint
 	refusing := ctx
 	ctx = rest.WithErrorObserver(ctx, func(e *api.Error) {
 		if e.Code != api.ApprovalRequired { // a question back, with which many joins begin
-			s.svc.Audit.Refused(refusing, act, e)
+			s.svc.Audit.RecordRejection(refusing, act, e)
 		}
 	})
 	if call.Method == http.MethodGet {
 		return ctx
 	}
-	return s.svc.Audit.Changing(ctx, act)
+	return s.svc.Audit.WithAction(ctx, act)
 }
 
 // inPath finds the parameters of a path, as {node}.

@@ -61,8 +61,8 @@ func (s *Server) agentRoutes() http.Handler {
 // stream wakes a node. It ends at the latest with the certificate that opened
 // it.
 func (s *Server) stream(w http.ResponseWriter, r *http.Request) error {
-	caller := auth.From(r.Context())
-	ctx, cancel := context.WithTimeout(r.Context(), caller.Until.Sub(s.cfg.Clock()))
+	caller := auth.CallerFrom(r.Context())
+	ctx, cancel := context.WithTimeout(r.Context(), caller.ExpiresAt.Sub(s.cfg.Clock()))
 	defer cancel()
 	document := func() []byte { return s.svc.Heartbeats.CursorsJSON(ctx, caller.Node) }
 	return s.svc.Hub.Streams.Serve(w, r.WithContext(ctx), caller.Node, document)
@@ -80,7 +80,7 @@ func (s *Server) appLogs(w http.ResponseWriter, r *http.Request) error {
 // operatorRoutes is every call an operator makes.
 func (s *Server) operatorRoutes() http.Handler {
 	r := rest.NewRouter(true, s.measured, s.frame)
-	r.Once(s.svc.Idempotency, func(q *http.Request) string { return auth.OperatorOf(q.Context()).ID })
+	r.Once(s.svc.Idempotency, func(q *http.Request) string { return auth.OperatorFrom(q.Context()).ID })
 	rest.BindProblemDocs(r)
 	documents(r, operatorDocument)
 	rest.Bind(r, api.Healthz, s.healthz)
@@ -142,7 +142,7 @@ func (s *Server) operatorRoutes() http.Handler {
 		rest.Bind(r, api.ListEvents, s.svc.Events.List,
 			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", s.svc.Events.NDJSON),
 			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", s.svc.Events.SSE))
-		rest.Bind(r, api.CreateOperatorToken, s.svc.Operators.Create, rest.WithReplay[api.CreateOperatorTokenRequest](s.svc.Operators.CreateAgain))
+		rest.Bind(r, api.CreateOperatorToken, s.svc.Operators.Create, rest.WithReplay[api.CreateOperatorTokenRequest](s.svc.Operators.Reissue))
 		rest.Bind(r, api.ListOperatorTokens, s.svc.Operators.List)
 		rest.Bind(r, api.RevokeOperatorToken, s.svc.Operators.Revoke)
 		rest.Bind(r, api.ListAudit, s.svc.Audit.List, rest.WithContentType[api.ListAuditRequest, api.Page[api.AuditEntry]]("application/x-ndjson", s.svc.Audit.NDJSON))

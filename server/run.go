@@ -112,7 +112,7 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"expire commands", s.cfg.Intervals.Sweep, s.svc.Commands.Expire},
 		{"advance batches", s.cfg.Intervals.Sweep, s.svc.Commands.Advance},
 		{"sweep log leases", s.cfg.Intervals.Sweep, s.svc.Logs.Sweep},
-		{"mark the audit", time.Second, s.svc.Audit.Mark},
+		{"mark the audit", time.Second, s.svc.Audit.Checkpoint},
 		{"count refusals", time.Minute, s.svc.Audit.Flush},
 		{"store the use of operator tokens", time.Minute, s.svc.Operators.Flush},
 		{"forget idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
@@ -142,8 +142,8 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 // forget deletes what was over long ago. Commands come first: a deployment shows the
 // one that made it.
 func (s *Server) forget(ctx context.Context) error {
-	h := store.History{Age: time.Duration(s.cfg.RetentionDays) * 24 * time.Hour, Rows: s.cfg.RetentionRows}
-	return errors.Join(s.svc.Commands.Prune(ctx, h), s.svc.Apps.Forget(ctx, h), s.svc.Events.Forget(ctx, h))
+	h := store.Retention{Age: time.Duration(s.cfg.RetentionDays) * 24 * time.Hour, Rows: s.cfg.RetentionRows}
+	return errors.Join(s.svc.Commands.Prune(ctx, h), s.svc.Apps.Forget(ctx, h), s.svc.Events.Prune(ctx, h))
 }
 
 func (s *Server) http(h http.Handler, config *tls.Config) *http.Server {
@@ -153,7 +153,7 @@ func (s *Server) http(h http.Handler, config *tls.Config) *http.Server {
 		ReadHeaderTimeout: 10 * time.Second, // the rest has a deadline for each body and answer, in rest
 		IdleTimeout:       120 * time.Second,
 		MaxHeaderBytes:    32 << 10,
-		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return auth.Remember(ctx) },
+		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return auth.WithCertificateCache(ctx) },
 		HTTP2:             &http.HTTP2Config{SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second},
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 	}

@@ -50,7 +50,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if err := durable.Dir(cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
-	unlock, err := store.Lock(cfg.DataDir)
+	unlock, err := store.LockDir(cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 // tidy ends what a process that was killed had begun in the folder, a restore above
 // all.
 func tidy(ctx context.Context, cfg Config) error {
-	return errors.Join(durable.Sweep(cfg.DataDir), backup.Settle(cfg.DataDir, backup.Began(ctx, cfg.Database)))
+	return errors.Join(durable.Sweep(cfg.DataDir), backup.Recover(cfg.DataDir, backup.TimelineChecker(ctx, cfg.Database)))
 }
 
 func open(ctx context.Context, cfg Config) (*Server, error) {
@@ -97,7 +97,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 		Tracer:              s.tracer,
 		Stopping:            s.stopping,
 		FilesDir:            filesDir,
-		AuditCheckpointFile: filepath.Join(cfg.DataDir, audit.File),
+		AuditCheckpointFile: filepath.Join(cfg.DataDir, audit.CheckpointFile),
 		AgentURL:            cfg.AgentURL,
 		HeartbeatInterval:   cfg.Intervals.Heartbeat,
 		StreamMaxAge:        cfg.Intervals.StreamMaxAge,
@@ -118,16 +118,16 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 // is in use without keys that they were. Neither is ever begun anew by itself.
 func openKept(ctx context.Context, cfg Config) (st *store.Store, authority *pki.Authority, err error) {
 	if pki.Exists(cfg.DataDir) {
-		if err := store.Missing(cfg.Database); err != nil {
+		if err := store.CheckExists(cfg.Database); err != nil {
 			return nil, nil, err
 		}
 	}
 	if st, err = store.Open(ctx, cfg.Database, cfg.Clock); err != nil {
 		return nil, nil, err
 	}
-	used, err := (&auth.Operators{Store: st}).Any(ctx)
+	used, err := (&auth.Operators{Store: st}).HasTokens(ctx)
 	if err == nil && used {
-		err = pki.Missing(cfg.DataDir)
+		err = pki.CheckExists(cfg.DataDir)
 	}
 	if err == nil {
 		authority, err = pki.Open(cfg.DataDir, cfg.Clock, cfg.TLSNames)
@@ -141,7 +141,7 @@ func openKept(ctx context.Context, cfg Config) (st *store.Store, authority *pki.
 // Close ends a server that is not to Run.
 func (s *Server) Close() {
 	s.tracer.Close()
-	if err := s.svc.Audit.Mark(context.Background()); err != nil {
+	if err := s.svc.Audit.Checkpoint(context.Background()); err != nil {
 		s.cfg.Log.Warn("the mark of the audit is an older one", "err", err)
 	}
 	s.store.Close()
@@ -155,11 +155,11 @@ func (s *Server) Pin() seal.Pin { return s.authority.Pin() }
 // FirstToken mints an operator token when there is none yet, which is at the
 // first start; else it returns "".
 func (s *Server) FirstToken(ctx context.Context) (string, error) {
-	any, err := s.svc.Operators.Any(ctx)
+	any, err := s.svc.Operators.HasTokens(ctx)
 	if err != nil || any {
 		return "", err
 	}
-	return s.svc.Operators.Mint(s.svc.Audit.Changing(ctx, audit.Act{Call: "beckon server"}))
+	return s.svc.Operators.CreateAdminToken(s.svc.Audit.WithAction(ctx, audit.Action{Call: "beckon server"}))
 }
 
 // MintToken mints an operator token in the data folder of a server that may be
@@ -170,12 +170,12 @@ func MintToken(ctx context.Context, cfg Config) (string, error) {
 		return "", err
 	}
 	defer st.Close()
-	authority, err := pki.Borrow(cfg.DataDir, cfg.Clock)
+	authority, err := pki.Load(cfg.DataDir, cfg.Clock)
 	if err != nil {
 		return "", err
 	}
 	log := &audit.Service{Store: st, Signer: authority.Signer}
-	return (&auth.Operators{Store: st}).Mint(log.Changing(ctx, audit.Act{Call: "beckon server token"}))
+	return (&auth.Operators{Store: st}).CreateAdminToken(log.WithAction(ctx, audit.Action{Call: "beckon server token"}))
 }
 
 // join opens the database of a server that may be running.
@@ -184,15 +184,15 @@ func join(ctx context.Context, cfg Config) (*store.Store, Config, error) {
 	if err != nil {
 		return nil, cfg, err
 	}
-	if cut, err := backup.CutOff(cfg.DataDir); cut || err != nil {
+	if cut, err := backup.Interrupted(cfg.DataDir); cut || err != nil {
 		return nil, cfg, errors.Join(err, api.Errorf(api.Conflict, "a restore of %s was cut off: start the server, which finishes it", cfg.DataDir))
 	}
 	if !pki.Exists(cfg.DataDir) {
 		return nil, cfg, api.Errorf(api.NotFound, "there is no server in %s; start one with `beckon server --data %s`", cfg.DataDir, cfg.DataDir)
 	}
-	if err := store.Missing(cfg.Database); err != nil {
+	if err := store.CheckExists(cfg.Database); err != nil {
 		return nil, cfg, err
 	}
-	st, err := store.Join(ctx, cfg.Database, cfg.Clock)
+	st, err := store.OpenShared(ctx, cfg.Database, cfg.Clock)
 	return st, cfg, err
 }

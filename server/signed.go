@@ -60,7 +60,7 @@ func (s *Server) verify(r *http.Request) (caller auth.Caller, verified bool, err
 		return key, err
 	})
 	if err == nil {
-		return caller, true, s.svc.ReplayCache.Take(caller.Node, request, now)
+		return caller, true, s.svc.ReplayCache.Add(caller.Node, request, now)
 	}
 	return caller, errors.Is(err, api.StaleSignature) || errors.Is(err, api.ClockSkew), err
 }
@@ -79,7 +79,7 @@ func (s *Server) who(r *http.Request, grace time.Duration) (auth.Caller, error) 
 		return auth.Caller{}, api.Errorf(api.CertificateInvalid, "the certificate of the key that signed is of no CA that this cluster still has; "+
 			"join again with a new token, and --rejoin")
 	}
-	return by.caller, auth.Expired(by.caller.Until, s.cfg.Clock(), grace)
+	return by.caller, auth.CheckExpiry(by.caller.ExpiresAt, s.cfg.Clock(), grace)
 }
 
 // sealed opens the join of a machine that is behind a proxy which opens TLS, and
@@ -109,9 +109,9 @@ func (s *Server) sealed(next http.Handler) http.Handler {
 			rest.WriteError(w, r, err)
 			return
 		}
-		caller := auth.From(r.Context())
+		caller := auth.CallerFrom(r.Context())
 		caller.Signed = true
-		r = r.WithContext(auth.With(r.Context(), caller))
+		r = r.WithContext(auth.WithCaller(r.Context(), caller))
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		r.Header.Del("Content-Encoding") // it is of what came, and covered by nothing
 		s.answerSigned(w, r, next)

@@ -67,7 +67,7 @@ func list(tx *store.Tx, where string, args ...any) ([]api.Grant, error) {
 // Fetch is api.GetAccess. Its number is that of a config: a server that was set
 // back to an old backup is believed.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
-	caller, now := auth.From(ctx).Node, s.clock().UTC()
+	caller, now := auth.CallerFrom(ctx).Node, s.clock().UTC()
 	document := api.AccessDocument{ServerTime: now, ValidUntil: now.Add(api.AccessDocumentTTL), Keys: []api.AccessKey{}}
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		n, err := node.Find(tx, caller)
@@ -126,7 +126,7 @@ func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api
 		if err != nil {
 			return err
 		}
-		page, err = store.Fit(shown, req.PageLimit(), func(g api.Grant) string { return g.ID })
+		page, err = store.Paginate(shown, req.PageLimit(), func(g api.Grant) string { return g.ID })
 		return err
 	})
 	return page, err

@@ -26,7 +26,7 @@ const quiet = time.Hour
 
 // Log is api.PostAccessLog. What a node says of a grant that it never had is no news.
 func (s *Service) Log(ctx context.Context, req api.AccessLogRequest) (res api.AccessLogResponse, err error) {
-	caller := auth.From(ctx).Node
+	caller := auth.CallerFrom(ctx).Node
 	return res, s.store.Update(ctx, func(tx *store.Tx) error {
 		n, err := node.Find(tx, caller)
 		if err != nil {
@@ -60,7 +60,7 @@ func keep(tx *store.Tx, n node.Row, g api.Grant, u api.AccessUse) error {
 	}
 	fresh, err := tx.Changed(`
 		INSERT INTO grant_uses (id, node_id, entry, grant_id, at, received_at) VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (node_id, entry) DO NOTHING`,
-		tx.NewID("use"), n.ID, u.ID, g.ID, tx.Past(u.At), tx.Now.UnixMilli())
+		tx.NewID("use"), n.ID, u.ID, g.ID, tx.ClampMillis(u.At), tx.Now.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("store use: %w", err)
 	}

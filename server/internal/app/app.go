@@ -150,9 +150,9 @@ func (s *Service) Delete(ctx context.Context, req api.ChangeAppRequest) (api.App
 
 // Forget deletes deployments that were over long ago, but for those of the last
 // revisions of an app, to which a rollback may go. Any server may run it.
-func (s *Service) Forget(ctx context.Context, h store.History) error {
+func (s *Service) Forget(ctx context.Context, h store.Retention) error {
 	over := fmt.Sprintf(`FROM deployments d LEFT JOIN apps a ON a.id = d.app_id
 		WHERE NOT %s AND (a.id IS NULL OR d.revision <= a.revision - %d)`, mayRun, api.RetainedRevisions)
-	return s.store.Forget(ctx, h, `SELECT d.updated_at `+over+` ORDER BY d.updated_at DESC`,
+	return s.store.Prune(ctx, h, `SELECT d.updated_at `+over+` ORDER BY d.updated_at DESC`,
 		`DELETE FROM deployments WHERE id IN (SELECT d.id `+over+` AND d.updated_at < $1 ORDER BY d.updated_at LIMIT $2)`)
 }

@@ -28,11 +28,11 @@ func TestHistoryIsForgotten(t *testing.T) {
 			SELECT 'cmd_' || i, $1, i, 'stop', '{}', 'canceled', 0, 0, i FROM n`, a.ID) // more than two transactions take
 		forget := func(age time.Duration, rows int) {
 			t.Helper()
-			h := store.History{Age: age, Rows: rows}
+			h := store.Retention{Age: age, Rows: rows}
 			for _, part := range []func() error{
 				func() error { return f.Commands.Prune(t.Context(), h) },
 				func() error { return f.Apps.Forget(t.Context(), h) },
-				func() error { return f.Events.Forget(t.Context(), h) },
+				func() error { return f.Events.Prune(t.Context(), h) },
 			} {
 				if err := part(); err != nil {
 					t.Fatal(err)

@@ -82,7 +82,7 @@ func keepFound(tx *store.Tx, nodeID string, f api.UnexpectedInstance) error {
 	if err != nil {
 		return fmt.Errorf("store orphan: %w", err)
 	}
-	return event.Say(tx, api.Event{
+	return event.RecordFromAgent(tx, api.Event{
 		Kind: "orphan_found", NodeID: nodeID, AppID: f.AppID, Subject: f.DeploymentID,
 		Message: fmt.Sprintf("revision %d of %s, which is %s; no deployment here stands for it", f.Revision, f.App, f.State),
 	})
@@ -105,7 +105,7 @@ func dropOrphan(tx *store.Tx, o api.Orphan, why string) error {
 	if _, err := tx.Exec(`DELETE FROM orphans WHERE id = $1`, o.ID); err != nil {
 		return fmt.Errorf("forget orphan: %w", err)
 	}
-	return event.Say(tx, api.Event{Kind: "orphan_removed", NodeID: o.NodeID, AppID: o.AppID, Subject: o.ID, Message: why})
+	return event.RecordFromAgent(tx, api.Event{Kind: "orphan_removed", NodeID: o.NodeID, AppID: o.AppID, Subject: o.ID, Message: why})
 }
 
 // eachOrphan does do for every orphan that the clause selects.

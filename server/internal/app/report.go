@@ -19,7 +19,7 @@ const reportStored = "report stored"
 // Report is api.PostReport: what really runs corrects what was believed. Nothing
 // is started, stopped or removed for it.
 func (s *Service) Report(ctx context.Context, req api.Report) (res api.ReportResponse, err error) {
-	node := auth.From(ctx).Node
+	node := auth.CallerFrom(ctx).Node
 	found := req.UnexpectedInstances
 	for _, r := range req.Deployments {
 		found = append(found, api.UnexpectedInstance{DeploymentReport: r})
@@ -46,7 +46,7 @@ func keepEvents(tx *store.Tx, node string, events []api.EventReport) error {
 	if len(events) == 0 { // as most have none
 		return nil
 	}
-	room, err := event.Room(tx, node)
+	room, err := event.AgentQuota(tx, node)
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (s *Service) hear(tx *store.Tx, node string, overtaken map[string]bool, f a
 		return err
 	case err == nil && deployed:
 		why := cmp.Or(f.Message, fmt.Sprintf("the node has its instance, though it was %s", d.State))
-		return write(tx, event.Change, d, f.State, why, f.Instance)
+		return write(tx, event.RecordStateChange, d, f.State, why, f.Instance)
 	case deployed: // what is known here is not the node's to say
 		f.AppID, f.App, f.Revision, f.Spec = d.AppID, d.App, d.Revision, &d.Spec
 	}
@@ -129,5 +129,5 @@ func (s *Service) correct(tx *store.Tx, d api.Deployment, r api.DeploymentReport
 	if r.State == api.DeploymentStopped && d.State == r.State {
 		r.Message = cmp.Or(r.Message, d.Message) // who stopped it is known here
 	}
-	return write(tx, event.Change, d, r.State, r.Message, instance)
+	return write(tx, event.RecordStateChange, d, r.State, r.Message, instance)
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// File is the usual name of a Service's File.
-const File = "audit.json"
+// CheckpointFile is the usual name of a Service's File.
+const CheckpointFile = "audit.json"
 
 // Service writes and reads the audit.
 type Service struct {
@@ -38,32 +38,32 @@ type Service struct {
 	counts counts
 }
 
-// Act is who does what.
-type Act struct {
+// Action is who does what.
+type Action struct {
 	ActorID, Actor string // id and name of the operator token, or the id of the node
 	Address        string // from which
 	Call           string // as POST /api/v1/nodes/{node}/revoke
 	Target         string // what stands for the names in braces
 }
 
-// Changing has the first Update of the returned context write an entry for act, in
+// WithAction has the first Update of the returned context write an entry for act, in
 // its own transaction: there is no change without one, and none for what was undone.
-func (s *Service) Changing(ctx context.Context, act Act) context.Context {
-	return store.WithCoda(ctx, func(tx *store.Tx) error {
+func (s *Service) WithAction(ctx context.Context, act Action) context.Context {
+	return store.WithPreCommitHook(ctx, func(tx *store.Tx) error {
 		return s.append(tx, act, api.AuditOK, summary(tx.Notes()), 1)
 	})
 }
 
 // write adds an entry that stands by itself, whatever becomes of the request.
-func (s *Service) write(ctx context.Context, act Act, outcome, said string, times int64) error {
-	ctx = store.WithCoda(store.Apart(context.WithoutCancel(ctx)), func(tx *store.Tx) error {
+func (s *Service) write(ctx context.Context, act Action, outcome, said string, times int64) error {
+	ctx = store.WithPreCommitHook(store.WithoutHooks(context.WithoutCancel(ctx)), func(tx *store.Tx) error {
 		return s.append(tx, act, outcome, said, times)
 	})
 	return s.Store.Update(ctx, func(*store.Tx) error { return nil })
 }
 
 // append is only called in a coda: so nobody else looks for the last entry meanwhile.
-func (s *Service) append(tx *store.Tx, act Act, outcome, said string, times int64) error {
+func (s *Service) append(tx *store.Tx, act Action, outcome, said string, times int64) error {
 	e := api.AuditEntry{
 		At: tx.Now, ActorID: clean(act.ActorID), Actor: clean(act.Actor), Address: clean(act.Address),
 		Operation: act.Call, Target: clean(act.Target), Outcome: outcome, Summary: clean(said), Count: times,

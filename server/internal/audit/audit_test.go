@@ -34,7 +34,7 @@ func fileOf(t *testing.T) string { return filepath.Join(t.TempDir(), "audit.json
 func change(t *testing.T, s *audit.Service, n int) {
 	t.Helper()
 	for i := range n {
-		ctx := s.Changing(t.Context(), audit.Act{Actor: "ci", Call: "POST /api/v1/test", Target: fmt.Sprint(i)})
+		ctx := s.WithAction(t.Context(), audit.Action{Actor: "ci", Call: "POST /api/v1/test", Target: fmt.Sprint(i)})
 		for range 2 { // the second is the same request's, and has none
 			if err := s.Store.Update(ctx, func(tx *store.Tx) error { tx.Note("changed"); return nil }); err != nil {
 				t.Fatal(err)
@@ -224,10 +224,10 @@ func TestFloodOfRefusals(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	s := begin(t, f, fileOf(t))
 	for range 500 {
-		s.Refused(t.Context(), audit.Act{Call: "GET /api/v1/nodes"}, api.Errorf(api.OperatorTokenInvalid, "no"))
+		s.RecordRejection(t.Context(), audit.Action{Call: "GET /api/v1/nodes"}, api.Errorf(api.OperatorTokenInvalid, "no"))
 	}
-	s.Refused(t.Context(), audit.Act{ActorID: "opt_1", Call: "GET /api/v1/nodes"}, api.Errorf(api.NotFound, "no"))
-	s.Refused(t.Context(), audit.Act{ActorID: "opt_1"}, api.Errorf(api.Unavailable, "a failure of ours is no refusal"))
+	s.RecordRejection(t.Context(), audit.Action{ActorID: "opt_1", Call: "GET /api/v1/nodes"}, api.Errorf(api.NotFound, "no"))
+	s.RecordRejection(t.Context(), audit.Action{ActorID: "opt_1"}, api.Errorf(api.Unavailable, "a failure of ours is no refusal"))
 	for range 2 {
 		if err := s.Flush(t.Context()); err != nil {
 			t.Fatal(err)

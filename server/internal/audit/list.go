@@ -85,7 +85,7 @@ func (s *Service) Export(ctx context.Context, w io.Writer) error {
 
 // head says what is noted outside of the database: at best the newest entry.
 func (s *Service) head(ctx context.Context) (h api.AuditHead, err error) {
-	if err := s.Mark(ctx); err != nil { // a full disk hides nothing: the older mark is as true
+	if err := s.Checkpoint(ctx); err != nil { // a full disk hides nothing: the older mark is as true
 		s.Log.Warn("the mark of the audit is an older one", "err", err)
 	}
 	s.mu.Lock()

@@ -22,23 +22,23 @@ func (s *Service) Start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.Recall(); err != nil && last.Seq > 0 {
+	if err := s.LoadCheckpoint(); err != nil && last.Seq > 0 {
 		s.Log.Warn("the mark of the audit is made anew: what was cut off before is not noticed", "because", err)
 	}
 	if now := s.Signer().ID; last.Seq > 0 && key != now {
-		if err := s.write(ctx, Act{Call: "beckon server"}, api.AuditOK, "the signing key is "+now+" now, and was "+key, 1); err != nil {
+		if err := s.write(ctx, Action{Call: "beckon server"}, api.AuditOK, "the signing key is "+now+" now, and was "+key, 1); err != nil {
 			return err
 		}
 	}
 	s.written.Store(true)
-	if err := s.Mark(ctx); err != nil { // as on a full disk, which keeps no server from its start
+	if err := s.Checkpoint(ctx); err != nil { // as on a full disk, which keeps no server from its start
 		s.Log.Warn("the mark of the audit is an older one", "err", err)
 	}
 	return nil
 }
 
-// Recall reads what was noted outside of the database.
-func (s *Service) Recall() error {
+// LoadCheckpoint reads what was noted outside of the database.
+func (s *Service) LoadCheckpoint() error {
 	text, err := os.ReadFile(s.File)
 	if err != nil {
 		return fmt.Errorf("read the mark of the audit: %w", err)
@@ -53,14 +53,14 @@ func (s *Service) Recall() error {
 
 func (s *Service) last(ctx context.Context) (m api.AuditCheckpoint, key string, err error) {
 	err = s.Store.View(ctx, func(tx *store.Tx) error {
-		m, key, err = Last(tx)
+		m, key, err = LastEntry(tx)
 		return err
 	})
 	return m, key, err
 }
 
-// Last is the newest entry, and the key that signed it.
-func Last(tx *store.Tx) (m api.AuditCheckpoint, key string, err error) {
+// LastEntry is the newest entry, and the key that signed it.
+func LastEntry(tx *store.Tx) (m api.AuditCheckpoint, key string, err error) {
 	var at int64
 	err = tx.QueryRow(`SELECT seq, hash, at, key_id FROM audit ORDER BY seq DESC LIMIT 1`).Scan(&m.Seq, &m.Hash, &at, &key)
 	if errors.Is(err, sql.ErrNoRows) {
@@ -73,10 +73,10 @@ func Last(tx *store.Tx) (m api.AuditCheckpoint, key string, err error) {
 	return m, key, nil
 }
 
-// Mark notes the newest entry outside of the database, so that a chain whose end was
+// Checkpoint notes the newest entry outside of the database, so that a chain whose end was
 // cut off is known by that. It goes on from what is noted only where that is still
 // in the database: else it stays, and VerifyAudit tells.
-func (s *Service) Mark(ctx context.Context) error {
+func (s *Service) Checkpoint(ctx context.Context) error {
 	if !s.written.Swap(false) {
 		return nil
 	}

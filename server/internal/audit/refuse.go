@@ -29,8 +29,8 @@ type counts struct {
 // quoted is what a caller sent, in a sentence about it.
 var quoted = regexp.MustCompile(`"[^"]*"`)
 
-// Refused writes an entry for what act was refused. A failure of our own is none.
-func (s *Service) Refused(ctx context.Context, act Act, e *api.Error) {
+// RecordRejection writes an entry for what act was refused. A failure of our own is none.
+func (s *Service) RecordRejection(ctx context.Context, act Action, e *api.Error) {
 	if e.Code.Status() >= http.StatusInternalServerError || !s.room(act.ActorID, e.Code) {
 		return
 	}
@@ -83,7 +83,7 @@ func (s *Service) Flush(ctx context.Context) error {
 		times += left[code]
 		said = append(said, fmt.Sprintf("%d × %s", left[code], code))
 	}
-	err := s.write(ctx, Act{}, api.AuditAggregated, "refusals that came too often to have an entry each: "+strings.Join(said, ", "), times)
+	err := s.write(ctx, Action{}, api.AuditAggregated, "refusals that came too often to have an entry each: "+strings.Join(said, ", "), times)
 	if err != nil { // they are told the next time
 		s.mu.Lock()
 		defer s.mu.Unlock()

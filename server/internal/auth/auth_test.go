@@ -78,7 +78,7 @@ func TestIdentify(t *testing.T) {
 			}
 			continue
 		}
-		if err != nil || got.Node != "node_1" || !got.Until.Equal(end) {
+		if err != nil || got.Node != "node_1" || !got.ExpiresAt.Equal(end) {
 			t.Errorf("%s: got %+v, %v", c.what, got, err)
 		}
 	}
@@ -94,7 +94,7 @@ func TestConnectionRemembers(t *testing.T) {
 	node, stranger := nodeCertificate(t, f.Authority, "node_1"), nodeCertificate(t, other.Authority, "node_1")
 	cas := f.Authority.CAs()
 	v := &auth.Verifier{CAs: func() []*x509.Certificate { return cas }, Clock: f.Clock.Now}
-	ctx := auth.Remember(t.Context())
+	ctx := auth.WithCertificateCache(t.Context())
 	expect := func(what string, c *x509.Certificate, want error) {
 		t.Helper()
 		got, err := v.Identify(ctx, &tls.ConnectionState{PeerCertificates: []*x509.Certificate{c}}, 0)
@@ -129,11 +129,11 @@ func TestExpiredSaysWhatToDo(t *testing.T) {
 }
 
 func TestCallerOfAContext(t *testing.T) {
-	if got := auth.From(t.Context()); got != (auth.Caller{}) {
+	if got := auth.CallerFrom(t.Context()); got != (auth.Caller{}) {
 		t.Errorf("nobody is %+v", got)
 	}
 	c := auth.Caller{Node: "node_1", Protocol: 1}
-	if got := auth.From(auth.With(t.Context(), c)); got != c {
+	if got := auth.CallerFrom(auth.WithCaller(t.Context(), c)); got != c {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -141,18 +141,18 @@ func TestCallerOfAContext(t *testing.T) {
 func TestOperatorTokens(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		o := &auth.Operators{Store: f.Store}
-		if any, err := o.Any(t.Context()); any || err != nil {
+		if any, err := o.HasTokens(t.Context()); any || err != nil {
 			t.Errorf("at first: %v, %v", any, err)
 		}
-		token, err := o.Mint(t.Context())
+		token, err := o.CreateAdminToken(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		second, err := o.Mint(t.Context())
+		second, err := o.CreateAdminToken(t.Context())
 		if err != nil || second == token || !strings.HasPrefix(token, auth.OperatorPrefix) {
 			t.Fatalf("minted %q and %q, %v", token, second, err)
 		}
-		if any, err := o.Any(t.Context()); !any || err != nil {
+		if any, err := o.HasTokens(t.Context()); !any || err != nil {
 			t.Errorf("then: %v, %v", any, err)
 		}
 		f.Exec(t, `DELETE FROM operator_tokens WHERE hash = $1`, auth.TokenHash(second))
@@ -177,7 +177,7 @@ func TestOperatorTokens(t *testing.T) {
 			"Bearer bkn_op_' OR '1' = '1": api.OperatorTokenInvalid,
 			"Bearer \xff\xfe":             api.OperatorTokenInvalid,
 		} {
-			by, err := o.Check(&http.Request{Header: http.Header{"Authorization": {header}}})
+			by, err := o.Authenticate(&http.Request{Header: http.Header{"Authorization": {header}}})
 			if want == "" {
 				if err != nil || !strings.HasPrefix(by.ID, "opt_") || by.Scope != api.ScopeAdmin {
 					t.Errorf("%q: %+v, %v", header, by, err)
@@ -214,7 +214,7 @@ func TestFailedStoreIsNoVerdict(t *testing.T) {
 		t.Fatal(err)
 	}
 	st.Close()
-	_, err = (&auth.Operators{Store: st}).Check(&http.Request{Header: http.Header{"Authorization": {"Bearer bkn_op_x"}}})
+	_, err = (&auth.Operators{Store: st}).Authenticate(&http.Request{Header: http.Header{"Authorization": {"Bearer bkn_op_x"}}})
 	if err == nil || errors.Is(err, api.OperatorTokenInvalid) {
 		t.Errorf("a database that cannot be read says %v", err)
 	}

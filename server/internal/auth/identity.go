@@ -24,17 +24,17 @@ type Verifier struct {
 
 // Caller is the agent that calls.
 type Caller struct {
-	Node     string
-	Awaiting bool      // an operator's approval
-	Signed   bool      // the request is signed, or its join sealed: a proxy opens TLS on the way
-	Until    time.Time // the end of the certificate, which a stream must not outlive
-	CA       seal.Pin  // of the certificate
-	Key      string    // seal.KeyHash of the one that it calls with
-	Protocol int
-	Version  string
-	Instance api.AgentSession // the zero one when none was stated
-	Holder   string           // the process that holds the node, as Instance is written
-	Address  string           // from which it calls, as seen from here; for people
+	Node             string
+	AwaitingApproval bool      // an operator's approval
+	Signed           bool      // the request is signed, or its join sealed: a proxy opens TLS on the way
+	ExpiresAt        time.Time // the end of the certificate, which a stream must not outlive
+	CA               seal.Pin  // of the certificate
+	Key              string    // seal.KeyHash of the one that it calls with
+	Protocol         int
+	Version          string
+	Session          api.AgentSession // the zero one when none was stated
+	ActiveSession    string           // the process that holds the node, as Instance is written
+	Address          string           // from which it calls, as seen from here; for people
 }
 
 // Identify judges the certificate that the connection has shown. grace is how long
@@ -54,7 +54,7 @@ func (v *Verifier) Identify(ctx context.Context, state *tls.ConnectionState, gra
 	if now.Before(leaf.NotBefore) && grace == 0 {
 		return c, api.Errorf(api.ClockSkew, "the certificate is valid from %s, and here it is %s: the clock was set back; renew it", leaf.NotBefore, now.UTC())
 	}
-	if err := Expired(leaf.NotAfter, now, grace); err != nil {
+	if err := CheckExpiry(leaf.NotAfter, now, grace); err != nil {
 		return c, err
 	}
 	return proven, nil
@@ -69,10 +69,10 @@ type proof struct {
 
 type proofKey struct{}
 
-// Remember is for the context of a connection: what its certificate has proven holds
+// WithCertificateCache is for the context of a connection: what its certificate has proven holds
 // until the CAs are others. To look at the signature for each request would be a
 // third of what a heartbeat costs.
-func Remember(ctx context.Context) context.Context {
+func WithCertificateCache(ctx context.Context) context.Context {
 	return context.WithValue(ctx, proofKey{}, new(atomic.Pointer[proof]))
 }
 
@@ -97,15 +97,15 @@ func prove(ctx context.Context, leaf *x509.Certificate, cas []*x509.Certificate)
 		return c, api.Errorf(api.CertificateInvalid, "the client certificate is of no CA that this cluster has, or no longer has; a machine that was a node here joins again with a new token, and --rejoin").WithCause(err)
 	}
 	chain := chains[0]
-	c = Caller{Node: leaf.Subject.CommonName, Until: leaf.NotAfter, CA: seal.PinOf(chain[len(chain)-1]), Key: seal.KeyHash(key)}
+	c = Caller{Node: leaf.Subject.CommonName, ExpiresAt: leaf.NotAfter, CA: seal.PinOf(chain[len(chain)-1]), Key: seal.KeyHash(key)}
 	if remembers {
 		kept.Store(&proof{leaf, slices.Clone(cas), c})
 	}
 	return c, nil
 }
 
-// Expired judges the end of a certificate, which is also that of its key.
-func Expired(end, now time.Time, grace time.Duration) error {
+// CheckExpiry judges the end of a certificate, which is also that of its key.
+func CheckExpiry(end, now time.Time, grace time.Duration) error {
 	switch {
 	case now.Before(end.Add(grace)):
 		return nil
@@ -117,13 +117,13 @@ func Expired(end, now time.Time, grace time.Duration) error {
 
 type key struct{}
 
-// With returns the context of a call by c.
-func With(ctx context.Context, c Caller) context.Context {
+// WithCaller returns the context of a call by c.
+func WithCaller(ctx context.Context, c Caller) context.Context {
 	return context.WithValue(ctx, key{}, c)
 }
 
-// From returns who is calling; the zero Caller where nobody was identified.
-func From(ctx context.Context) Caller {
+// CallerFrom returns who is calling; the zero Caller where nobody was identified.
+func CallerFrom(ctx context.Context) Caller {
 	c, _ := ctx.Value(key{}).(Caller)
 	return c
 }

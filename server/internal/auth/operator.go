@@ -45,9 +45,9 @@ type Operators struct {
 	used map[string]time.Time // by id, since the last Flush
 }
 
-// Mint makes an operator token that may do everything and has no end, for the owner
+// CreateAdminToken makes an operator token that may do everything and has no end, for the owner
 // of the machine.
-func (o *Operators) Mint(ctx context.Context) (token string, err error) {
+func (o *Operators) CreateAdminToken(ctx context.Context) (token string, err error) {
 	token, hash := NewToken(OperatorPrefix)
 	err = o.Store.Update(ctx, func(tx *store.Tx) error {
 		_, err := insert(tx, api.OperatorToken{Scope: api.ScopeAdmin}, hash)
@@ -56,8 +56,8 @@ func (o *Operators) Mint(ctx context.Context) (token string, err error) {
 	return token, err
 }
 
-// Any reports whether there is an operator token at all.
-func (o *Operators) Any(ctx context.Context) (any bool, err error) {
+// HasTokens reports whether there is an operator token at all.
+func (o *Operators) HasTokens(ctx context.Context) (any bool, err error) {
 	err = o.Store.View(ctx, func(tx *store.Tx) error {
 		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM operator_tokens`).Scan(&any)
 	})
@@ -71,18 +71,18 @@ type Operator struct {
 	Scope api.Scope
 }
 
-// May refuses what the token's scope does not include.
-func (o Operator) May(needed api.Scope) error {
+// RequireScope refuses what the token's scope does not include.
+func (o Operator) RequireScope(needed api.Scope) error {
 	if o.Scope.Includes(needed) {
 		return nil
 	}
 	return api.Errorf(api.InsufficientScope, "the call needs an operator token of scope %s, and this one has %s", needed, o.Scope)
 }
 
-// Check says whose operator token a request carries. One that is unknown, one that
+// Authenticate says whose operator token a request carries. One that is unknown, one that
 // was revoked and one that has run out are told alike, after the same work: the
 // database finds none of them.
-func (o *Operators) Check(r *http.Request) (Operator, error) {
+func (o *Operators) Authenticate(r *http.Request) (Operator, error) {
 	scheme, token, ok := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !ok || !strings.EqualFold(scheme, "Bearer") { // RFC 9110 section 11.1
 		return Operator{}, api.Errorf(api.OperatorTokenMissing, "send an operator token as Authorization: Bearer bkn_op_…")
@@ -114,9 +114,9 @@ func WithOperator(ctx context.Context, by Operator) context.Context {
 	return context.WithValue(ctx, operatorKey{}, by)
 }
 
-// OperatorOf is the holder of the token that came with a call; the zero Operator
+// OperatorFrom is the holder of the token that came with a call; the zero Operator
 // where none did.
-func OperatorOf(ctx context.Context) Operator {
+func OperatorFrom(ctx context.Context) Operator {
 	by, _ := ctx.Value(operatorKey{}).(Operator)
 	return by
 }

@@ -12,8 +12,8 @@ import (
 // makes within the life of a signature.
 const mostSeen = 4096
 
-// Seen lets each signed request through once, whoever sends it again.
-type Seen struct {
+// ReplayCache lets each signed request through once, whoever sends it again.
+type ReplayCache struct {
 	Started time.Time // what was signed before may have come to the process before this one
 
 	mu            sync.Mutex
@@ -21,10 +21,10 @@ type Seen struct {
 	newest, older map[string]map[string]struct{}
 }
 
-// Take takes a request of a node whose signature was verified. The error is
+// Add takes a request of a node whose signature was verified. The error is
 // api.Replayed; api.StaleSignature for one that an earlier process may have taken;
 // and api.Unavailable for a node that asks too much.
-func (s *Seen) Take(node string, r seal.SignedRequest, now time.Time) error {
+func (s *ReplayCache) Add(node string, r seal.SignedRequest, now time.Time) error {
 	if r.Created.Before(s.Started) {
 		return api.Errorf(api.StaleSignature, "the request was signed before this server started, at %s; sign it anew", s.Started)
 	}

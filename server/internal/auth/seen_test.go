@@ -15,19 +15,19 @@ import (
 // has passed.
 func TestSignaturesAreGoodOnce(t *testing.T) {
 	start := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
-	s := &auth.Seen{Started: start}
-	if err := s.Take("node_1", seal.SignedRequest{Nonce: "a", Created: start.Add(-time.Second)}, start); !errors.Is(err, api.StaleSignature) {
+	s := &auth.ReplayCache{Started: start}
+	if err := s.Add("node_1", seal.SignedRequest{Nonce: "a", Created: start.Add(-time.Second)}, start); !errors.Is(err, api.StaleSignature) {
 		t.Errorf("what an earlier process may have taken: %v", err)
 	}
 	for at := time.Duration(0); at < 2*time.Minute; at += 7 * time.Second { // whatever else was taken before
 		for _, later := range []time.Duration{0, time.Second, api.SignatureTTL, 2 * api.SignatureTTL} {
-			s, now := &auth.Seen{Started: start}, start.Add(at)
+			s, now := &auth.ReplayCache{Started: start}, start.Add(at)
 			r := seal.SignedRequest{Nonce: "a", Created: now.Add(api.SignatureTTL)} // as far ahead as it may be
-			first := s.Take("node_1", seal.SignedRequest{Nonce: "b", Created: start}, start)
-			if err := errors.Join(first, s.Take("node_1", r, now), s.Take("node_2", r, now)); err != nil {
+			first := s.Add("node_1", seal.SignedRequest{Nonce: "b", Created: start}, start)
+			if err := errors.Join(first, s.Add("node_1", r, now), s.Add("node_2", r, now)); err != nil {
 				t.Errorf("after %v: %v", at, err)
 			}
-			if err := s.Take("node_1", r, now.Add(later)); !errors.Is(err, api.Replayed) {
+			if err := s.Add("node_1", r, now.Add(later)); !errors.Is(err, api.Replayed) {
 				t.Errorf("after %v, and %v later, it is taken again: %v", at, later, err)
 			}
 		}
@@ -37,9 +37,9 @@ func TestSignaturesAreGoodOnce(t *testing.T) {
 // No node can fill the server's memory, and none keeps another from asking.
 func TestNoNodeIsRememberedForEver(t *testing.T) {
 	now := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
-	s := &auth.Seen{Started: now}
+	s := &auth.ReplayCache{Started: now}
 	ask := func(node string, i int) error {
-		return s.Take(node, seal.SignedRequest{Nonce: fmt.Sprint(i), Created: now}, now)
+		return s.Add(node, seal.SignedRequest{Nonce: fmt.Sprint(i), Created: now}, now)
 	}
 	taken := 0
 	for ; taken < 100000 && ask("node_1", taken) == nil; taken++ {

@@ -34,7 +34,7 @@ func (o *Operators) Create(ctx context.Context, req api.CreateOperatorTokenReque
 		res = api.CreatedOperatorToken{OperatorToken: t, Token: token}
 		return err
 	})
-	if o.Store.Conflict(err) {
+	if o.Store.IsUniqueViolation(err) {
 		err = api.Errorf(api.NameTaken, "there is an operator token %q already; revoke it first, or choose another name", req.Name).WithCause(err)
 	}
 	return res, err
@@ -51,10 +51,10 @@ func insert(tx *store.Tx, t api.OperatorToken, hash string) (api.OperatorToken, 
 	return t, event.Record(tx, api.Event{Kind: "operator_token_created", Subject: t.ID, Message: cmp.Or(t.Name, "of the machine's owner") + ", with scope " + string(t.Scope)})
 }
 
-// CreateAgain answers the repeat of a Create: the answer may have been lost with its
+// Reissue answers the repeat of a Create: the answer may have been lost with its
 // secret, so the token is replaced, under the same id, unless it was used.
-func (o *Operators) CreateAgain(ctx context.Context, first api.CreatedOperatorToken) (res api.CreatedOperatorToken, err error) {
-	if err := o.Flush(store.Apart(ctx)); err != nil {
+func (o *Operators) Reissue(ctx context.Context, first api.CreatedOperatorToken) (res api.CreatedOperatorToken, err error) {
+	if err := o.Flush(store.WithoutHooks(ctx)); err != nil {
 		return res, err
 	}
 	token, hash := NewToken(OperatorPrefix)

@@ -47,14 +47,14 @@ func TestLifeOfAnOperatorToken(t *testing.T) {
 			return all
 		}
 		ci := created("ci", api.ScopeDeploy, 60)
-		if by, err := o.Check(bearer(ci.Token)); err != nil || by != (auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
+		if by, err := o.Authenticate(bearer(ci.Token)); err != nil || by != (auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
 			t.Errorf("%+v, %v", by, err)
 		}
 		if _, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead}); !errors.Is(err, api.NameTaken) {
 			t.Errorf("a second one of the name: %v", err)
 		}
 		f.Clock.Advance(time.Minute)
-		if _, err := o.Check(bearer(ci.Token)); !errors.Is(err, api.OperatorTokenInvalid) {
+		if _, err := o.Authenticate(bearer(ci.Token)); !errors.Is(err, api.OperatorTokenInvalid) {
 			t.Errorf("at its end: %v", err)
 		}
 		if got := states(); got != "ci expired used, " {
@@ -69,7 +69,7 @@ func TestLifeOfAnOperatorToken(t *testing.T) {
 				t.Errorf("%+v, %v", gone, err)
 			}
 		}
-		if _, err := o.Check(bearer(again.Token)); !errors.Is(err, api.OperatorTokenInvalid) {
+		if _, err := o.Authenticate(bearer(again.Token)); !errors.Is(err, api.OperatorTokenInvalid) {
 			t.Errorf("revoked: %v", err)
 		}
 		for _, none := range []string{"nobody", "", again.Token} {
@@ -84,7 +84,7 @@ func TestLifeOfAnOperatorToken(t *testing.T) {
 func TestLastAdminTokenStays(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		o := &auth.Operators{Store: f.Store}
-		if _, err := o.Mint(t.Context()); err != nil {
+		if _, err := o.CreateAdminToken(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		page, err := o.List(t.Context(), api.ListOperatorTokensRequest{})
@@ -126,17 +126,17 @@ func TestOperatorTokenAgain(t *testing.T) {
 	if !ok || kept.Token != "" {
 		t.Fatalf("it keeps %+v", kept)
 	}
-	second, err := o.CreateAgain(t.Context(), kept)
+	second, err := o.Reissue(t.Context(), kept)
 	if err != nil || second.ID != first.ID || second.Token == first.Token {
 		t.Fatalf("%+v, %v", second, err)
 	}
-	if _, err := o.Check(bearer(first.Token)); !errors.Is(err, api.OperatorTokenInvalid) {
+	if _, err := o.Authenticate(bearer(first.Token)); !errors.Is(err, api.OperatorTokenInvalid) {
 		t.Errorf("the first one: %v", err)
 	}
-	if by, err := o.Check(bearer(second.Token)); err != nil || by.ID != first.ID {
+	if by, err := o.Authenticate(bearer(second.Token)); err != nil || by.ID != first.ID {
 		t.Errorf("the second one: %+v, %v", by, err)
 	}
-	if _, err := o.CreateAgain(t.Context(), kept); !errors.Is(err, api.Conflict) {
+	if _, err := o.Reissue(t.Context(), kept); !errors.Is(err, api.Conflict) {
 		t.Errorf("after it was used: %v", err)
 	}
 }

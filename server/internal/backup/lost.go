@@ -18,20 +18,20 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Lost is what was changed after a backup, and is not in it.
-type Lost struct {
-	// Redo are the changes of who and what may come in, the oldest first. Where nobody
+// LostChanges is what was changed after a backup, and is not in it.
+type LostChanges struct {
+	// AccessChanges are the changes of who and what may come in, the oldest first. Where nobody
 	// makes them again, who was shut out is in again.
-	Redo   []api.AuditEntry `json:"redo"`
-	Others int              `json:"others"`          // changes besides: of apps, deployments, commands
-	Doubt  string           `json:"doubt,omitempty"` // why there may be more
+	AccessChanges    []api.AuditEntry `json:"redo"`
+	OtherChanges     int              `json:"others"`          // changes besides: of apps, deployments, commands
+	IncompleteReason string           `json:"doubt,omitempty"` // why there may be more
 
 	ours bool // what is there goes on from the backup
 }
 
 // rotated reports whether the keys that the nodes trust were changed.
-func (l Lost) rotated() bool {
-	return slices.ContainsFunc(l.Redo, func(e api.AuditEntry) bool {
+func (l LostChanges) rotated() bool {
+	return slices.ContainsFunc(l.AccessChanges, func(e api.AuditEntry) bool {
 		return e.Operation == api.StageCA.Method+" "+api.StageCA.Path || e.Operation == api.FinishCA.Method+" "+api.FinishCA.Path
 	})
 }
@@ -45,30 +45,30 @@ func matters(call string) bool {
 	})
 }
 
-func (l *Lost) add(e api.AuditEntry, since time.Time) {
+func (l *LostChanges) add(e api.AuditEntry, since time.Time) {
 	switch {
 	case e.At.Before(since) || e.Outcome != api.AuditOK:
 	case matters(e.Operation):
-		l.Redo = append(l.Redo, e)
+		l.AccessChanges = append(l.AccessChanges, e)
 	default:
-		l.Others++
+		l.OtherChanges++
 	}
 }
 
 // lost reads the audit of what is there, which is about to give way, or an export.
-func (t Target) lost(ctx context.Context, m Manifest, old, tables []string) (l Lost) {
-	l.Redo = []api.AuditEntry{}
+func (t Target) lost(ctx context.Context, m Manifest, old, tables []string) (l LostChanges) {
+	l.AccessChanges = []api.AuditEntry{}
 	err := errors.New("the audit of the server as it was last is not here")
 	switch {
 	case t.Audit != "":
 		err = l.readExport(t.Audit, m)
 	case len(tables) > 0:
 		err = l.readDatabase(ctx, t.Postgres, m)
-	case slices.Contains(old, Database):
-		err = l.readDatabase(ctx, "sqlite:"+filepath.Join(t.Dir, Database), m)
+	case slices.Contains(old, DatabaseFile):
+		err = l.readDatabase(ctx, "sqlite:"+filepath.Join(t.Dir, DatabaseFile), m)
 	}
 	if err != nil {
-		l.Doubt = err.Error()
+		l.IncompleteReason = err.Error()
 	}
 	return l
 }
@@ -81,8 +81,8 @@ func (m Manifest) marks() []api.AuditCheckpoint {
 	return []api.AuditCheckpoint{m.Audit}
 }
 
-func (l *Lost) readDatabase(ctx context.Context, url string, m Manifest) error {
-	st, err := store.Look(url, time.Now)
+func (l *LostChanges) readDatabase(ctx context.Context, url string, m Manifest) error {
+	st, err := store.OpenUnchecked(url, time.Now)
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (l *Lost) readDatabase(ctx context.Context, url string, m Manifest) error {
 
 // readExport reads the file twice: to see whether it can be believed, and for what it
 // says, which counts in any case.
-func (l *Lost) readExport(path string, m Manifest) error {
+func (l *LostChanges) readExport(path string, m Manifest) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return fmt.Errorf("read the audit: %w", err)

@@ -13,11 +13,11 @@ import (
 
 // What a backup holds, in this order, under the names that it has in a data folder.
 const (
-	Database  = "beckon.db" // SQLite, whichever database the server has
-	keys      = pki.KeysFile
-	SecretKey = "secret.key"    // wherever the server has it
-	Folder    = "files"         // that operators uploaded, each under the name of its hash
-	manifest  = "manifest.json" // the last: a backup without one was cut off
+	DatabaseFile  = "beckon.db" // SQLite, whichever database the server has
+	keys          = pki.KeysFile
+	SecretKeyFile = "secret.key"    // wherever the server has it
+	UploadsDir    = "files"         // that operators uploaded, each under the name of its hash
+	manifest      = "manifest.json" // the last: a backup without one was cut off
 )
 
 // format is what this version writes, and the newest that it reads.

@@ -20,14 +20,14 @@ const (
 	decided   = ".restore-decided"   // what was there is being moved into it
 	arriving  = ".restore-arriving"  // all in it is being moved to where it belongs
 
-	// Aside begins the name of the folder that keeps what was there.
-	Aside = "before-restore-"
+	// PreviousDirPrefix begins the name of the folder that keeps what was there.
+	PreviousDirPrefix = "before-restore-"
 )
 
 // stays are in a data folder whatever is restored there: who has it now, what disks
 // have, and what earlier restores have put aside.
 func stays(name string) bool {
-	return name == "lock" || name == "lost+found" || strings.HasPrefix(name, Aside) || strings.HasPrefix(name, ".restore-")
+	return name == "lock" || name == "lost+found" || strings.HasPrefix(name, PreviousDirPrefix) || strings.HasPrefix(name, ".restore-")
 }
 
 // inTheWay lists what is in a data folder and would have to give way.
@@ -44,16 +44,16 @@ func inTheWay(dir string) (names []string, err error) {
 	return names, nil
 }
 
-// CutOff reports whether a restore has not come to its end in a data folder.
-func CutOff(dir string) (bool, error) {
+// Interrupted reports whether a restore has not come to its end in a data folder.
+func Interrupted(dir string) (bool, error) {
 	found, err := filepath.Glob(filepath.Join(dir, ".restore-[!u]*"))
 	return len(found) > 0, err
 }
 
-// Settle brings a restore that was cut off to its end: what had not been decided is
+// Recover brings a restore that was cut off to its end: what had not been decided is
 // forgotten. Only who has locked the folder may do that. has says whether the
 // server's database has a timeline.
-func Settle(dir string, has func(timeline string) (bool, error)) error {
+func Recover(dir string, has func(timeline string) (bool, error)) error {
 	if err := os.RemoveAll(filepath.Join(dir, unpacking)); err != nil {
 		return fmt.Errorf("forget an unfinished restore: %w", err)
 	}
@@ -68,7 +68,7 @@ func Settle(dir string, has func(timeline string) (bool, error)) error {
 		}
 		if !yes {
 			err = os.RemoveAll(path)
-		} else if err = removeAll(filepath.Join(path, Database+"*")); err == nil { // it has its place elsewhere
+		} else if err = removeAll(filepath.Join(path, DatabaseFile+"*")); err == nil { // it has its place elsewhere
 			err = step(path, filepath.Join(dir, decided))
 		}
 		if err != nil {
@@ -117,7 +117,7 @@ func moveAside(dir, stage string) error {
 	if err != nil || len(old) == 0 {
 		return err
 	}
-	aside, err := filepath.Glob(filepath.Join(stage, Aside+"*"))
+	aside, err := filepath.Glob(filepath.Join(stage, PreviousDirPrefix+"*"))
 	if err != nil {
 		return err
 	}

@@ -22,14 +22,14 @@ import (
 
 // damaged says that a backup is not as it was written.
 func damaged(why error) error {
-	if store.Full(why) {
+	if store.IsDiskFull(why) {
 		return api.Errorf(api.StorageFull, "there is no room for what the backup holds: nothing was changed").WithCause(why)
 	}
 	return api.Errorf(api.Invalid, "the backup is damaged or was cut off (%v): take another one; nothing was changed", why).WithCause(why)
 }
 
 // uploadedName is that of an uploaded file.
-var uploadedName = regexp.MustCompile(`^` + Folder + `/[0-9a-f]{64}$`)
+var uploadedName = regexp.MustCompile(`^` + UploadsDir + `/[0-9a-f]{64}$`)
 
 // unpack writes the parts of a backup into an empty folder. When it returns no
 // error, all are there as they were written, and durable.
@@ -38,7 +38,7 @@ func unpack(r io.Reader, passphrase, dir string) (m Manifest, err error) {
 	if err != nil {
 		return m, err
 	}
-	if err := os.Mkdir(filepath.Join(dir, Folder), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(dir, UploadsDir), 0o700); err != nil {
 		return m, fmt.Errorf("unpack the backup: %w", err)
 	}
 	zipped, err := gzip.NewReader(opened)
@@ -54,7 +54,7 @@ func unpack(r io.Reader, passphrase, dir string) (m Manifest, err error) {
 		if head.Name == manifest {
 			break
 		}
-		if head.Name != Database && head.Name != keys && head.Name != SecretKey && !uploadedName.MatchString(head.Name) {
+		if head.Name != DatabaseFile && head.Name != keys && head.Name != SecretKeyFile && !uploadedName.MatchString(head.Name) {
 			return m, api.Errorf(api.Invalid, "the backup holds %q, which this version does not know: restore it with the version that wrote it", head.Name)
 		}
 		if got[head.Name], err = receive(filepath.Join(dir, head.Name), in); err != nil {
@@ -73,10 +73,10 @@ func unpack(r io.Reader, passphrase, dir string) (m Manifest, err error) {
 	if m.Format > format {
 		return m, api.Errorf(api.Invalid, "the backup is of format %d and this version reads %d: restore it with version %s", m.Format, format, m.Version)
 	}
-	if !maps.Equal(got, m.SHA256) || got[Database] == "" || got[keys] == "" {
+	if !maps.Equal(got, m.SHA256) || got[DatabaseFile] == "" || got[keys] == "" {
 		return m, damaged(errors.New("its parts are not those that it lists"))
 	}
-	return m, errors.Join(durable.SyncDir(filepath.Join(dir, Folder)), durable.SyncDir(dir))
+	return m, errors.Join(durable.SyncDir(filepath.Join(dir, UploadsDir)), durable.SyncDir(dir))
 }
 
 // receive writes one part to a new file.
@@ -94,7 +94,7 @@ func receive(path string, from io.Reader) (hash string, err error) {
 	if err = errors.Join(err, to.Close()); err == nil {
 		return hex.EncodeToString(sum.Sum(nil)), nil
 	}
-	if ours && !store.Full(err) {
+	if ours && !store.IsDiskFull(err) {
 		return "", fmt.Errorf("unpack the backup: %w", err)
 	}
 	return "", damaged(err)

@@ -32,30 +32,30 @@ type Target struct {
 	Clock    func() time.Time
 }
 
-// Restored says what a restore has done.
-type Restored struct {
-	Manifest Manifest `json:"backup"`
-	Timeline string   `json:"timeline"`
-	Aside    string   `json:"aside,omitempty"`        // the folder with what was there
-	Schema   string   `json:"aside_schema,omitempty"` // the PostgreSQL schema with what was in the database
-	Keys     Keys     `json:"keys,omitempty"`         // where they were changed after the backup
-	Lost
+// RestoreResult says what a restore has done.
+type RestoreResult struct {
+	Manifest       Manifest  `json:"backup"`
+	Timeline       string    `json:"timeline"`
+	PreviousDir    string    `json:"aside,omitempty"`        // the folder with what was there
+	PreviousSchema string    `json:"aside_schema,omitempty"` // the PostgreSQL schema with what was in the database
+	Keys           KeyStatus `json:"keys,omitempty"`         // where they were changed after the backup
+	LostChanges
 }
 
-// Keys is what became of keys that are newer than the backup.
-type Keys string
+// KeyStatus is what became of keys that are newer than the backup.
+type KeyStatus string
 
 // The nodes trust only the newest that they have seen: who has those of the backup is a
 // stranger to them.
 const (
-	KeysKept Keys = "kept" // those that were there stay
-	KeysLost Keys = "lost" // they were not there, or damaged
+	KeysRetained KeyStatus = "kept" // those that were there stay
+	KeysLost     KeyStatus = "lost" // they were not there, or damaged
 )
 
 // Restore puts what a backup holds in the place of what is there, which has to be
 // nothing unless replace is set; then it is kept aside. All is tried before
 // anything is touched.
-func (t Target) Restore(ctx context.Context, r io.Reader, passphrase string, replace bool) (res Restored, err error) {
+func (t Target) Restore(ctx context.Context, r io.Reader, passphrase string, replace bool) (res RestoreResult, err error) {
 	old, tables, err := t.inTheWay(ctx)
 	if err != nil {
 		return res, err
@@ -71,22 +71,22 @@ func (t Target) Restore(ctx context.Context, r io.Reader, passphrase string, rep
 	if res.Manifest, err = unpack(r, passphrase, stage); err != nil {
 		return res, err
 	}
-	res.Lost = t.lost(ctx, res.Manifest, old, tables)
-	if res.Keys, err = t.keepKeys(stage, res.Lost); err != nil {
+	res.LostChanges = t.lost(ctx, res.Manifest, old, tables)
+	if res.Keys, err = t.keepKeys(stage, res.LostChanges); err != nil {
 		return res, err
 	}
 	if res.Timeline, err = t.prepare(ctx, stage, res.Manifest); err != nil {
 		return res, err
 	}
-	aside := Aside + t.Clock().UTC().Format("20060102-150405-") + res.Timeline[len(res.Timeline)-4:]
+	aside := PreviousDirPrefix + t.Clock().UTC().Format("20060102-150405-") + res.Timeline[len(res.Timeline)-4:]
 	if len(old) > 0 {
-		res.Aside = filepath.Join(t.Dir, aside)
+		res.PreviousDir = filepath.Join(t.Dir, aside)
 		if err := os.Mkdir(filepath.Join(stage, aside), 0o700); err != nil {
 			return res, fmt.Errorf("make a folder for what is there: %w", err)
 		}
 	}
 	if len(tables) > 0 {
-		res.Schema = strings.ReplaceAll(aside, "-", "_")
+		res.PreviousSchema = strings.ReplaceAll(aside, "-", "_")
 	}
 	fault.At(string(unpacked))
 	return res, t.decide(ctx, stage, res)
@@ -95,14 +95,14 @@ func (t Target) Restore(ctx context.Context, r io.Reader, passphrase string, rep
 // inTheWay is what is in the folder, and in a database elsewhere.
 func (t Target) inTheWay(ctx context.Context) (old, tables []string, err error) {
 	if old, err = inTheWay(t.Dir); err == nil && t.Postgres != "" {
-		tables, err = store.Tables(ctx, t.Postgres)
+		tables, err = store.PostgresTables(ctx, t.Postgres)
 	}
 	return old, tables, err
 }
 
 // keepKeys takes the keys that are there in the place of older ones: since a rotation
 // the nodes trust no others.
-func (t Target) keepKeys(stage string, l Lost) (Keys, error) {
+func (t Target) keepKeys(stage string, l LostChanges) (KeyStatus, error) {
 	if !l.rotated() {
 		return "", nil
 	}
@@ -110,20 +110,20 @@ func (t Target) keepKeys(stage string, l Lost) (Keys, error) {
 	if err != nil || !l.ours {
 		return KeysLost, nil
 	}
-	return KeysKept, durable.Write(filepath.Join(stage, keys), text, 0o600)
+	return KeysRetained, durable.Write(filepath.Join(stage, keys), text, 0o600)
 }
 
 // prepare proves what was unpacked, brings it to this version, and begins a
 // timeline in it.
 func (t Target) prepare(ctx context.Context, stage string, m Manifest) (timeline string, err error) {
-	if err := pki.Restored(stage, t.Clock); err != nil {
+	if err := pki.BumpGeneration(stage, t.Clock); err != nil {
 		return "", damaged(err)
 	}
-	authority, err := pki.Borrow(stage, t.Clock)
+	authority, err := pki.Load(stage, t.Clock)
 	if err != nil {
 		return "", damaged(err)
 	}
-	path := filepath.Join(stage, Database)
+	path := filepath.Join(stage, DatabaseFile)
 	contents, err := store.Inspect(ctx, path)
 	if err != nil {
 		return "", damaged(err)
@@ -136,8 +136,8 @@ func (t Target) prepare(ctx context.Context, stage string, m Manifest) (timeline
 		return "", err
 	}
 	log := &audit.Service{Store: st, Signer: authority.Signer}
-	err = st.Update(log.Changing(ctx, audit.Act{Call: "beckon restore"}), func(tx *store.Tx) error {
-		if _, _, err := secret.Prove(tx, filepath.Join(stage, SecretKey)); err != nil {
+	err = st.Update(log.WithAction(ctx, audit.Action{Call: "beckon restore"}), func(tx *store.Tx) error {
+		if _, _, err := secret.Prove(tx, filepath.Join(stage, SecretKeyFile)); err != nil {
 			return damaged(err)
 		}
 		for _, id := range m.Removed {
@@ -155,40 +155,40 @@ func (t Target) prepare(ctx context.Context, stage string, m Manifest) (timeline
 
 // decide makes what is in stage the one that counts: by a rename, or by the commit
 // of a database elsewhere.
-func (t Target) decide(ctx context.Context, stage string, res Restored) error {
+func (t Target) decide(ctx context.Context, stage string, res RestoreResult) error {
 	if t.Postgres == "" {
 		if err := step(stage, filepath.Join(t.Dir, decided)); err != nil {
 			return fmt.Errorf("finish the restore: %w", err)
 		}
 		fault.At(string(begun))
-		return Settle(t.Dir, nil)
+		return Recover(t.Dir, nil)
 	}
 	path := filepath.Join(t.Dir, waiting+res.Timeline)
 	if err := step(stage, path); err != nil {
 		return fmt.Errorf("finish the restore: %w", err)
 	}
 	fault.At(string(waits))
-	from, err := store.Look("sqlite:"+filepath.Join(path, Database), t.Clock)
+	from, err := store.OpenUnchecked("sqlite:"+filepath.Join(path, DatabaseFile), t.Clock)
 	if err == nil {
-		err = errors.Join(store.Fill(ctx, t.Postgres, from, res.Schema), from.Close())
+		err = errors.Join(store.ImportPostgres(ctx, t.Postgres, from, res.PreviousSchema), from.Close())
 	}
 	fault.At(string(filled))
 	// Whether it was committed is the database's to say: the answer may be lost.
-	return errors.Join(err, Settle(t.Dir, Began(context.WithoutCancel(ctx), t.Postgres)))
+	return errors.Join(err, Recover(t.Dir, TimelineChecker(context.WithoutCancel(ctx), t.Postgres)))
 }
 
-// Began asks a PostgreSQL database, of whatever version, for a timeline. Another
+// TimelineChecker asks a PostgreSQL database, of whatever version, for a timeline. Another
 // has none.
-func Began(ctx context.Context, url string) func(timeline string) (bool, error) {
+func TimelineChecker(ctx context.Context, url string) func(timeline string) (bool, error) {
 	return func(timeline string) (has bool, err error) {
 		if strings.HasPrefix(url, "sqlite:") {
 			return false, nil
 		}
-		names, err := store.Tables(ctx, url)
+		names, err := store.PostgresTables(ctx, url)
 		if err != nil || !slices.Contains(names, "timelines") {
 			return false, err
 		}
-		st, err := store.Look(url, time.Now)
+		st, err := store.OpenUnchecked(url, time.Now)
 		if err != nil {
 			return false, err
 		}

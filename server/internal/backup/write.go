@@ -116,7 +116,7 @@ func (s Source) gather(ctx context.Context) (m Manifest, parts []part, open []*o
 		if secretKeys, _, err = secret.Prove(tx, s.Secrets); err != nil {
 			return err
 		}
-		m.Audit, _, err = audit.Last(tx)
+		m.Audit, _, err = audit.LastEntry(tx)
 		return err
 	})
 	if err != nil {
@@ -132,16 +132,16 @@ func (s Source) gather(ctx context.Context) (m Manifest, parts []part, open []*o
 		return m, nil, open, err
 	}
 	m.CA = string(seal.PinOf(state.CAs[0]))
-	parts = []part{{Database, info.Size(), database}, inMemory(keys, text)}
+	parts = []part{{DatabaseFile, info.Size(), database}, inMemory(keys, text)}
 	if len(secretKeys) > 0 {
-		parts = append(parts, inMemory(SecretKey, secretKeys))
+		parts = append(parts, inMemory(SecretKeyFile, secretKeys))
 	}
 	for _, f := range uploaded {
 		content, err := s.open(f)
 		switch {
 		case err == nil:
 			open = append(open, content)
-			parts = append(parts, part{Folder + "/" + f.SHA256, f.SizeBytes, content})
+			parts = append(parts, part{UploadsDir + "/" + f.SHA256, f.SizeBytes, content})
 		case s.removed(ctx, f):
 			m.Removed = append(m.Removed, f.ID)
 		case errors.Is(err, errDamaged), errors.Is(err, os.ErrNotExist):
@@ -173,7 +173,7 @@ var errDamaged = errors.New("its content is not what its name says")
 
 // open opens an uploaded file that is whole.
 func (s Source) open(f api.File) (*os.File, error) {
-	content, err := os.Open(filepath.Join(s.Dir, Folder, f.SHA256))
+	content, err := os.Open(filepath.Join(s.Dir, UploadsDir, f.SHA256))
 	if err != nil {
 		return nil, err
 	}
@@ -190,8 +190,8 @@ func (s Source) open(f api.File) (*os.File, error) {
 	return content, nil
 }
 
-// Uploaded reads all uploaded files, and says how many are whole, and which are not.
-func (s Source) Uploaded(ctx context.Context) (whole int, damaged []string, err error) {
+// VerifyUploads reads all uploaded files, and says how many are whole, and which are not.
+func (s Source) VerifyUploads(ctx context.Context) (whole int, damaged []string, err error) {
 	var all []api.File
 	err = s.Store.View(ctx, func(tx *store.Tx) error {
 		all, err = file.All(tx)

@@ -172,42 +172,42 @@ func restoreBackup(ctx context.Context, op *operator) error {
 	return op.print(res, func() error { return op.restored(res) })
 }
 
-func (op *operator) restored(res backup.Restored) error {
+func (op *operator) restored(res backup.RestoreResult) error {
 	m := res.Manifest
 	err := op.say("%s is what the server was at %s (%s)", op.String("data"), m.At.Format(timeInUTC), holds(m))
-	if res.Aside != "" {
-		op.tell("What was there is kept in %s.", res.Aside)
+	if res.PreviousDir != "" {
+		op.tell("What was there is kept in %s.", res.PreviousDir)
 	}
 	if path := op.String("secret-key-file"); path != "" {
 		op.tell("The key of the secrets has come into the data folder, as secret.key: put it in the place of %s.", path)
 	}
-	if res.Schema != "" {
-		op.tell("What was in the database is kept in its schema %s.", res.Schema)
+	if res.PreviousSchema != "" {
+		op.tell("What was in the database is kept in its schema %s.", res.PreviousSchema)
 	}
 	switch res.Keys {
-	case backup.KeysKept:
+	case backup.KeysRetained:
 		op.tell("The keys were changed after the backup. Those that were there stay: the nodes trust no others.")
 	case backup.KeysLost:
 		op.tell("The keys were changed after the backup, and the newer ones are lost: nodes that know them must join again.")
 	}
-	return errors.Join(err, op.lost(res.Lost))
+	return errors.Join(err, op.lost(res.LostChanges))
 }
 
 // lost shows what operators have to do again.
-func (op *operator) lost(l backup.Lost) error {
-	if l.Doubt != "" {
+func (op *operator) lost(l backup.LostChanges) error {
+	if l.IncompleteReason != "" {
 		op.tell("Who and what was shut out after the backup is in again, and not all of it is known: %s. "+
-			"Think of nodes, tokens, access and secrets, or look into an export of the audit (--audit).", l.Doubt)
+			"Think of nodes, tokens, access and secrets, or look into an export of the audit (--audit).", l.IncompleteReason)
 	}
-	if l.Others > 0 {
-		op.tell("Other changes that are gone, of apps, deployments and the like: %d. What nodes run all the same shows in: beckon orphan list", l.Others)
+	if l.OtherChanges > 0 {
+		op.tell("Other changes that are gone, of apps, deployments and the like: %d. What nodes run all the same shows in: beckon orphan list", l.OtherChanges)
 	}
-	if len(l.Redo) == 0 {
+	if len(l.AccessChanges) == 0 {
 		return nil
 	}
 	fmt.Fprint(op.out, "\nThis was changed after the backup, and is as before. Do it again:\n\n")
 	var rows [][]string
-	for _, e := range l.Redo {
+	for _, e := range l.AccessChanges {
 		call := e.Operation
 		for _, target := range strings.Fields(e.Target) {
 			if at := inBraces.FindStringIndex(call); at != nil {

@@ -34,7 +34,7 @@ func (s *Service) CreateBatch(ctx context.Context, req api.CreateBatchRequest) (
 	var id string
 	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		id = tx.NewID("bat")
-		from := originOf(tx.Caller())
+		from := originOf(tx.CallerContext())
 		_, err := tx.Exec(`
 			INSERT INTO batches (id, kind, payload, labels, life_ms, max_parallel, max_failures, late_joiners, state, created_at,
 				asked_by, trace_above, trace_state)
@@ -258,7 +258,7 @@ func (s *Service) ListBatches(ctx context.Context, req api.ListBatchesRequest) (
 		if err != nil {
 			return err
 		}
-		page, err = store.Fit(some, req.PageLimit(), func(b api.Batch) string { return b.ID })
+		page, err = store.Paginate(some, req.PageLimit(), func(b api.Batch) string { return b.ID })
 		return err
 	})
 	return page, err

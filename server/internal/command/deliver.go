@@ -24,7 +24,7 @@ const (
 // Fetch is api.Commands. What it returns is delivered, and that is durable
 // before the answer goes out.
 func (s *Service) Fetch(ctx context.Context, req api.CommandsRequest) (res api.CommandsResponse, err error) {
-	caller := auth.From(ctx)
+	caller := auth.CallerFrom(ctx)
 	limit := req.Limit
 	if limit <= 0 || limit > maxFetch {
 		limit = maxFetch
@@ -145,8 +145,8 @@ func (s *Service) Ack(ctx context.Context, req api.AckRequest) (res api.AckRespo
 // instance is the caller, who must say which process of its node it is: of two
 // only one may run a command.
 func instance(ctx context.Context) (auth.Caller, error) {
-	caller := auth.From(ctx)
-	if caller.Instance == (api.AgentSession{}) {
+	caller := auth.CallerFrom(ctx)
+	if caller.Session == (api.AgentSession{}) {
 		return caller, api.Errorf(api.Invalid, "this call needs %s: <epoch>.<starts>.<random>", api.HeaderAgentSession)
 	}
 	return caller, nil
@@ -155,7 +155,7 @@ func instance(ctx context.Context) (auth.Caller, error) {
 func (s *Service) ack(tx *store.Tx, c Command, caller auth.Caller) (sealed []byte, refused, err error) {
 	switch c.State {
 	case api.Acked:
-		if refused, err = s.ackAgain(tx, c, caller.Instance); refused != nil || err != nil {
+		if refused, err = s.ackAgain(tx, c, caller.Session); refused != nil || err != nil {
 			return nil, refused, err
 		}
 	case api.Queued, api.Delivered:
@@ -172,7 +172,7 @@ func (s *Service) ack(tx *store.Tx, c Command, caller auth.Caller) (sealed []byt
 		return nil, refused, err
 	}
 	if err == nil && c.State != api.Acked {
-		err = s.catchUp(tx, &c, api.Succeeded, caller.Instance)
+		err = s.catchUp(tx, &c, api.Succeeded, caller.Session)
 	}
 	return sealed, nil, err
 }
@@ -233,7 +233,7 @@ func (s *Service) Result(ctx context.Context, req api.ResultRequest) (res api.Re
 		c, err := ofNode(tx, req.ID, caller.Node)
 		if api.AsError(err).Code == api.NotFound {
 			res.State = ""
-			return event.Say(tx, api.Event{
+			return event.RecordFromAgent(tx, api.Event{
 				Kind: "result_for_unknown_command", NodeID: caller.Node, Subject: req.ID,
 				Message: fmt.Sprintf("a result (%s) came for a command that is not known here", req.Status),
 			})
@@ -241,7 +241,7 @@ func (s *Service) Result(ctx context.Context, req api.ResultRequest) (res api.Re
 		if err != nil {
 			return err
 		}
-		res.State, err = s.takeResult(tx, c, caller.Instance, req.Result, string(text))
+		res.State, err = s.takeResult(tx, c, caller.Session, req.Result, string(text))
 		return err
 	})
 	if err == nil {

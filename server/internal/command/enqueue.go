@@ -90,7 +90,7 @@ func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.
 		ID: id, NodeID: n.ID, Seq: seq, Kind: k.Name(), Payload: string(payload), State: api.Queued,
 		CreatedAt: millis(tx.Now), ExpiresAt: millis(tx.Now.Add(o.Life)), StartBy: store.Millis(o.StartBy),
 	}
-	from := cmp.Or(o.from, originOf(tx.Caller()))
+	from := cmp.Or(o.from, originOf(tx.CallerContext()))
 	c.AskedBy, c.TraceAbove, c.Trace = from.by, from.trace, s.tracer.NewSpanContext(from.trace)
 	item, err := s.item(c)
 	if err != nil {

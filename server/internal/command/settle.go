@@ -62,7 +62,7 @@ func (s *Service) expire(tx *store.Tx, c Command) error {
 // callOff ends a command of which no ack is known: so it has never run. Of one that
 // is older than a restore from a backup nobody can tell that.
 func (s *Service) callOff(tx *store.Tx, c Command, to api.State, reason string) (api.State, error) {
-	known, err := event.Known(tx, c.CreatedAt)
+	known, err := event.HistoryComplete(tx, c.CreatedAt)
 	if err != nil {
 		return to, err
 	}
@@ -92,13 +92,13 @@ func (s *Service) Expire(ctx context.Context) error {
 
 // Prune deletes commands and batches that ended long ago. Any server may run it. A
 // result that comes for one later is kept as an event.
-func (s *Service) Prune(ctx context.Context, h store.History) error {
-	err := s.store.Forget(ctx, h, `SELECT ended_at FROM batches WHERE ended_at > 0 ORDER BY ended_at DESC`, `
+func (s *Service) Prune(ctx context.Context, h store.Retention) error {
+	err := s.store.Prune(ctx, h, `SELECT ended_at FROM batches WHERE ended_at > 0 ORDER BY ended_at DESC`, `
 		DELETE FROM batches WHERE id IN (SELECT id FROM batches WHERE ended_at > 0 AND ended_at < $1 ORDER BY ended_at LIMIT $2)`)
 	if err != nil {
 		return err
 	}
-	return s.store.Forget(ctx, h, `SELECT ended_at FROM commands WHERE ended_at > 0 ORDER BY ended_at DESC`, `
+	return s.store.Prune(ctx, h, `SELECT ended_at FROM commands WHERE ended_at > 0 ORDER BY ended_at DESC`, `
 		DELETE FROM commands WHERE id IN (SELECT id FROM commands WHERE ended_at > 0 AND ended_at < $1 ORDER BY ended_at LIMIT $2)`)
 }
 

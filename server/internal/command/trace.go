@@ -18,7 +18,7 @@ type origin struct {
 }
 
 func originOf(ctx context.Context) origin {
-	operator := auth.OperatorOf(ctx)
+	operator := auth.OperatorFrom(ctx)
 	return origin{cmp.Or(operator.Name, operator.ID), trace.FromContext(ctx)}
 }
 

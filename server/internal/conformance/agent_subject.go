@@ -153,7 +153,7 @@ func (a *subject) serve(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	keys, err := pki.Borrow(data, a.clock)
+	keys, err := pki.Load(data, a.clock)
 	if err != nil {
 		return err
 	}

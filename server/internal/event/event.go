@@ -35,9 +35,9 @@ const ofAgents = "agent_"
 // mostTold is how many events of an hour are what one node says unasked.
 const mostTold = 500
 
-// Room is how many more of these a node may have now: else whoever is root there would
+// AgentQuota is how many more of these a node may have now: else whoever is root there would
 // push out the events of all others, and fill the disk.
-func Room(tx *store.Tx, node string) (n int, err error) {
+func AgentQuota(tx *store.Tx, node string) (n int, err error) {
 	err = tx.QueryRow(`
 		SELECT COUNT(*) FROM (SELECT kind, at FROM events WHERE node_id = $1 ORDER BY id DESC LIMIT $2) AS newest
 		WHERE at > $3 AND (kind LIKE 'agent_%' OR kind LIKE 'orphan_%' OR kind = 'result_for_unknown_command')`, node, 2*mostTold, tx.Now.Add(-time.Hour).UnixMilli()).Scan(&n)
@@ -47,9 +47,9 @@ func Room(tx *store.Tx, node string) (n int, err error) {
 	return max(0, mostTold-n), nil
 }
 
-// Say is Record of what a node says unasked, as far as it has room.
-func Say(tx *store.Tx, e api.Event) error {
-	if room, err := Room(tx, e.NodeID); room == 0 || err != nil {
+// RecordFromAgent is Record of what a node says unasked, as far as it has room.
+func RecordFromAgent(tx *store.Tx, e api.Event) error {
+	if room, err := AgentQuota(tx, e.NodeID); room == 0 || err != nil {
 		return err
 	}
 	return Record(tx, e)
@@ -59,9 +59,9 @@ func Say(tx *store.Tx, e api.Event) error {
 // what it says of its deployments makes no more of them.
 const mostChanges = 1000
 
-// Change is Record of how a deployment does, as its node says unasked. One that says now
+// RecordStateChange is Record of how a deployment does, as its node says unasked. One that says now
 // this and now that would else push out the events of all others, too.
-func Change(tx *store.Tx, e api.Event) error {
+func RecordStateChange(tx *store.Tx, e api.Event) error {
 	var at int64
 	err := tx.QueryRow(`SELECT COALESCE((SELECT at FROM events WHERE node_id = $1 ORDER BY id DESC LIMIT 1 OFFSET $2), 0)`,
 		e.NodeID, mostChanges-1).Scan(&at)
@@ -96,9 +96,9 @@ type Service struct {
 	Log      *slog.Logger
 }
 
-// Forget deletes old events. Their ids rise with time. Any server may run it.
-func (s *Service) Forget(ctx context.Context, h store.History) error {
-	return s.Store.Forget(ctx, h, `SELECT at FROM events ORDER BY id DESC`, `
+// Prune deletes old events. Their ids rise with time. Any server may run it.
+func (s *Service) Prune(ctx context.Context, h store.Retention) error {
+	return s.Store.Prune(ctx, h, `SELECT at FROM events ORDER BY id DESC`, `
 		DELETE FROM events WHERE id IN (SELECT id FROM events ORDER BY id LIMIT $2) AND at < $1`)
 }
 

@@ -80,7 +80,7 @@ func (s *Service) follow(w http.ResponseWriter, r *http.Request, req api.ListEve
 
 // pump asks the database again and again: any server may have written.
 func (s *Service) pump(ctx context.Context, out *stream.Writer, req api.ListEventsRequest, page api.Page[api.Event], f form) (err error) {
-	told := overlap{window: s.Store.Settling(), known: req.After}
+	told := overlap{window: s.Store.MaxCommitLag(), known: req.After}
 	for {
 		for _, e := range page.Items {
 			if told.before(e) {

@@ -36,9 +36,9 @@ func HasTimeline(tx *store.Tx, id string) (has bool, err error) {
 	return has, err
 }
 
-// Known reports whether all is known here of what was made at a moment: the server
+// HistoryComplete reports whether all is known here of what was made at a moment: the server
 // was not restored from a backup since.
-func Known(tx *store.Tx, since int64) (known bool, err error) {
+func HistoryComplete(tx *store.Tx, since int64) (known bool, err error) {
 	err = tx.QueryRow(`SELECT COUNT(*) = 0 FROM timelines WHERE began_at > $1`, since).Scan(&known)
 	if err != nil {
 		return false, fmt.Errorf("look for restores: %w", err)

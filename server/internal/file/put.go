@@ -89,9 +89,9 @@ func (d *disk) Write(p []byte) (int, error) {
 // full says of a disk in trouble what its caller may be told.
 func full(err error) error {
 	switch {
-	case store.Full(err):
+	case store.IsDiskFull(err):
 		return api.Errorf(api.StorageFull, "the server's disk is full: the file was not kept, and no other can be until there is space again").WithCause(err)
-	case store.Failing(err):
+	case store.IsIOError(err):
 		return api.Errorf(api.Unavailable, "the server's disk is read-only or fails: the file was not kept; send it again once that is mended").WithCause(err)
 	}
 	return err

@@ -18,8 +18,8 @@ import (
 // keep is how long a key is remembered.
 const keep = 24 * time.Hour
 
-// Answer is what the first request was told.
-type Answer struct {
+// Response is what the first request was told.
+type Response struct {
 	Status int
 	Body   string
 }
@@ -28,8 +28,8 @@ type Answer struct {
 // must be the same in a repeat.
 type Request struct{ Scope, Key, Hash string }
 
-// Keeper remembers requests and their answers.
-type Keeper struct {
+// Service remembers requests and their answers.
+type Service struct {
 	Store *store.Store
 
 	mu      sync.Mutex
@@ -40,7 +40,7 @@ type Keeper struct {
 // whose first Update remembers the name in its own transaction: the effect and
 // the name stand or fall together. End must follow. Errors: KeyReused,
 // KeyInUse, Conflict when the first one's answer was lost in a crash.
-func (k *Keeper) Begin(ctx context.Context, r Request) (claimed context.Context, first *Answer, err error) {
+func (k *Service) Begin(ctx context.Context, r Request) (claimed context.Context, first *Response, err error) {
 	if !k.enter(r) {
 		return nil, nil, inUse(r)
 	}
@@ -53,12 +53,12 @@ func (k *Keeper) Begin(ctx context.Context, r Request) (claimed context.Context,
 	if err != nil || first != nil {
 		return nil, first, err
 	}
-	return store.WithPrelude(ctx, k.claim(r)), nil, nil
+	return store.WithBeginHook(ctx, k.claim(r)), nil, nil
 }
 
 // End forgets that the request is running and, where it has an answer, keeps
 // it: whether the caller is still there or not.
-func (k *Keeper) End(ctx context.Context, r Request, a *Answer) error {
+func (k *Service) End(ctx context.Context, r Request, a *Response) error {
 	defer k.leave(r)
 	if a == nil {
 		return nil
@@ -69,7 +69,7 @@ func (k *Keeper) End(ctx context.Context, r Request, a *Answer) error {
 	})
 }
 
-func (k *Keeper) enter(r Request) bool {
+func (k *Service) enter(r Request) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	name := Request{Scope: r.Scope, Key: r.Key}
@@ -83,15 +83,15 @@ func (k *Keeper) enter(r Request) bool {
 	return true
 }
 
-func (k *Keeper) leave(r Request) {
+func (k *Service) leave(r Request) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.running, Request{Scope: r.Scope, Key: r.Key})
 }
 
-func (k *Keeper) look(ctx context.Context, r Request) (first *Answer, err error) {
+func (k *Service) look(ctx context.Context, r Request) (first *Response, err error) {
 	var hash string
-	var a Answer
+	var a Response
 	err = k.Store.View(ctx, func(tx *store.Tx) error {
 		return tx.QueryRow(`SELECT hash, status, answer FROM idempotency_keys WHERE scope = $1 AND name = $2`, r.Scope, r.Key).
 			Scan(&hash, &a.Status, &a.Body)
@@ -110,7 +110,7 @@ func (k *Keeper) look(ctx context.Context, r Request) (first *Answer, err error)
 }
 
 // claim remembers the name in the first transaction of the request.
-func (k *Keeper) claim(r Request) func(*store.Tx) error {
+func (k *Service) claim(r Request) func(*store.Tx) error {
 	return func(tx *store.Tx) error {
 		won, err := tx.Changed(`
 			INSERT INTO idempotency_keys (scope, name, hash, created_at) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
@@ -130,7 +130,7 @@ func inUse(r Request) error {
 }
 
 // Sweep forgets old names. Any server may run it.
-func (k *Keeper) Sweep(ctx context.Context) error {
+func (k *Service) Sweep(ctx context.Context) error {
 	return k.Store.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Exec(`DELETE FROM idempotency_keys WHERE created_at < $1`, tx.Now.Add(-keep).UnixMilli())
 		return err

@@ -26,7 +26,7 @@ func effects(t *testing.T, f *servertest.Fleet) int {
 }
 
 // ask is one request from its beginning to its end.
-func ask(f *servertest.Fleet, k *idempotency.Keeper, r idempotency.Request, answer *idempotency.Answer) (first *idempotency.Answer, err error) {
+func ask(f *servertest.Fleet, k *idempotency.Service, r idempotency.Request, answer *idempotency.Response) (first *idempotency.Response, err error) {
 	ctx, first, err := k.Begin(context.Background(), r)
 	if err != nil || first != nil {
 		return first, err
@@ -42,7 +42,7 @@ func request(key, hash string) idempotency.Request {
 }
 
 // wants holds what a repeat is told against what it should be.
-func wants(t *testing.T, what string, first *idempotency.Answer, err error, code api.Code, body string) {
+func wants(t *testing.T, what string, first *idempotency.Response, err error, code api.Code, body string) {
 	t.Helper()
 	switch {
 	case code != "" && !errors.Is(err, code):
@@ -54,8 +54,8 @@ func wants(t *testing.T, what string, first *idempotency.Answer, err error, code
 
 func TestRepeats(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k := &idempotency.Keeper{Store: f.Store}
-		first, err := ask(f, k, request("a", "h"), &idempotency.Answer{Status: 201, Body: `{"n": 1}`})
+		k := &idempotency.Service{Store: f.Store}
+		first, err := ask(f, k, request("a", "h"), &idempotency.Response{Status: 201, Body: `{"n": 1}`})
 		wants(t, "the first", first, err, "", "")
 		again, err := ask(f, k, request("a", "h"), nil)
 		wants(t, "the repeat", again, err, "", `{"n": 1}`)
@@ -66,19 +66,19 @@ func TestRepeats(t *testing.T) {
 		wants(t, "another body", other, err, api.IdempotencyKeyReused, "")
 		scope := request("a", "h")
 		scope.Scope = "optok_2 POST /things"
-		theirs, err := ask(f, k, scope, &idempotency.Answer{Status: 201, Body: `{"n": 2}`})
+		theirs, err := ask(f, k, scope, &idempotency.Response{Status: 201, Body: `{"n": 2}`})
 		wants(t, "another operator", theirs, err, "", "")
 		if n := effects(t, f); n != 2 {
 			t.Errorf("%d effects of two requests", n)
 		}
-		restarted, err := ask(f, &idempotency.Keeper{Store: f.Store}, request("a", "h"), nil)
+		restarted, err := ask(f, &idempotency.Service{Store: f.Store}, request("a", "h"), nil)
 		wants(t, "after a restart of the server", restarted, err, "", `{"n": 1}`)
 	})
 }
 
 func TestWhileTheFirstRuns(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k, elsewhere := &idempotency.Keeper{Store: f.Store}, &idempotency.Keeper{Store: f.Store}
+		k, elsewhere := &idempotency.Service{Store: f.Store}, &idempotency.Service{Store: f.Store}
 		ctx, _, err := k.Begin(t.Context(), request("a", "h"))
 		if err != nil {
 			t.Fatal(err)
@@ -104,7 +104,7 @@ func TestWhileTheFirstRuns(t *testing.T) {
 		if n := effects(t, f); n != 1 {
 			t.Errorf("%d effects", n)
 		}
-		if err := k.End(ctx, request("a", "h"), &idempotency.Answer{Status: 200, Body: "{}"}); err != nil {
+		if err := k.End(ctx, request("a", "h"), &idempotency.Response{Status: 200, Body: "{}"}); err != nil {
 			t.Fatal(err)
 		}
 		first, err = ask(f, elsewhere, request("a", "h"), nil)
@@ -116,7 +116,7 @@ func TestWhileTheFirstRuns(t *testing.T) {
 // same request.
 func TestNameFallsWithItsEffect(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k := &idempotency.Keeper{Store: f.Store}
+		k := &idempotency.Service{Store: f.Store}
 		ctx, _, err := k.Begin(t.Context(), request("a", "h"))
 		if err != nil {
 			t.Fatal(err)
@@ -133,7 +133,7 @@ func TestNameFallsWithItsEffect(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if err := k.End(ctx, request("a", "h"), &idempotency.Answer{Status: 200, Body: "{}"}); err != nil {
+		if err := k.End(ctx, request("a", "h"), &idempotency.Response{Status: 200, Body: "{}"}); err != nil {
 			t.Error(err)
 		}
 		if n := f.Count(t, `FROM idempotency_keys`); n != 1 || effects(t, f) != 2 {
@@ -146,7 +146,7 @@ func TestNameFallsWithItsEffect(t *testing.T) {
 // there was an effect: it must neither be done again nor made up.
 func TestLostAnswer(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k := &idempotency.Keeper{Store: f.Store}
+		k := &idempotency.Service{Store: f.Store}
 		ctx, _, err := k.Begin(t.Context(), request("a", "h"))
 		if err != nil {
 			t.Fatal(err)
@@ -154,7 +154,7 @@ func TestLostAnswer(t *testing.T) {
 		if err := effect(ctx, f); err != nil {
 			t.Fatal(err)
 		}
-		first, err := ask(f, &idempotency.Keeper{Store: f.Store}, request("a", "h"), nil)
+		first, err := ask(f, &idempotency.Service{Store: f.Store}, request("a", "h"), nil)
 		wants(t, "the repeat", first, err, api.Conflict, "")
 		if n := effects(t, f); n != 1 || !strings.Contains(err.Error(), "took effect") {
 			t.Errorf("%d effects, %v", n, err)
@@ -165,7 +165,7 @@ func TestLostAnswer(t *testing.T) {
 // The answer is kept though its caller has gone.
 func TestCallerHasGone(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k := &idempotency.Keeper{Store: f.Store}
+		k := &idempotency.Service{Store: f.Store}
 		caller, leave := context.WithCancel(t.Context())
 		ctx, _, err := k.Begin(caller, request("a", "h"))
 		if err != nil {
@@ -175,7 +175,7 @@ func TestCallerHasGone(t *testing.T) {
 			t.Fatal(err)
 		}
 		leave()
-		if err := k.End(ctx, request("a", "h"), &idempotency.Answer{Status: 202, Body: `{"n": 1}`}); err != nil {
+		if err := k.End(ctx, request("a", "h"), &idempotency.Response{Status: 202, Body: `{"n": 1}`}); err != nil {
 			t.Fatal(err)
 		}
 		first, err := ask(f, k, request("a", "h"), nil)
@@ -185,13 +185,13 @@ func TestCallerHasGone(t *testing.T) {
 
 func TestKeysAreForgottenAfterADay(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k := &idempotency.Keeper{Store: f.Store}
+		k := &idempotency.Service{Store: f.Store}
 		repeat := func(what, body string) {
 			t.Helper()
 			if err := k.Sweep(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			first, err := ask(f, k, request("a", "h"), &idempotency.Answer{Status: 201, Body: `{"n": 1}`})
+			first, err := ask(f, k, request("a", "h"), &idempotency.Response{Status: 201, Body: `{"n": 1}`})
 			wants(t, what, first, err, "", body)
 		}
 		repeat("the first", "")
@@ -207,12 +207,12 @@ func TestKeysAreForgottenAfterADay(t *testing.T) {
 
 func TestManyAtOnceHaveOneEffect(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		servers := []*idempotency.Keeper{{Store: f.Store}, {Store: f.Store}}
+		servers := []*idempotency.Service{{Store: f.Store}, {Store: f.Store}}
 		var wg sync.WaitGroup
 		for i := range 20 {
 			wg.Go(func() {
 				for { // as a client does
-					_, err := ask(f, servers[i%2], request("a", "h"), &idempotency.Answer{Status: 201, Body: "{}"})
+					_, err := ask(f, servers[i%2], request("a", "h"), &idempotency.Response{Status: 201, Body: "{}"})
 					if err == nil {
 						return
 					}

@@ -68,7 +68,7 @@ func (s *Service) Cursor(node string) int64 {
 
 // Leases is api.LogLeases.
 func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.LogLeasesResponse, err error) {
-	caller, until := auth.From(ctx), s.clock().UTC().Add(api.LogLeaseTTL)
+	caller, until := auth.CallerFrom(ctx), s.clock().UTC().Add(api.LogLeaseTTL)
 	res.Leases = []api.LogLease{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,7 +87,7 @@ func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.L
 // Post is api.PostLog. A look at the past goes on at the pace of its reader: its
 // next post has to wait. Who follows delays nobody.
 func (s *Service) Post(ctx context.Context, req api.PostLogRequest) (res api.PostLogResponse, err error) {
-	node := auth.From(ctx).Node
+	node := auth.CallerFrom(ctx).Node
 	over, err := s.receive(ctx, node, req)
 	if over {
 		s.hub.Nudge(node)

@@ -57,7 +57,7 @@ type awaiting struct {
 
 // try counts one. It stands whatever becomes of the request.
 func (s *Service) try(ctx context.Context, ref string) (a awaiting, err error) {
-	err = s.Store.Update(store.Apart(ctx), func(tx *store.Tx) error {
+	err = s.Store.Update(store.WithoutHooks(ctx), func(tx *store.Tx) error {
 		row, err := Find(tx, ref)
 		if err != nil {
 			return err
@@ -95,7 +95,7 @@ func mayLabel(tx *store.Tx, n Row) error {
 	if err := tx.QueryRow(`SELECT own_labels FROM nodes WHERE id = $1`, n.ID).Scan(&own); err != nil {
 		return fmt.Errorf("read whose labels the node has: %w", err)
 	}
-	if by := auth.OperatorOf(tx.Caller()); own && !by.Scope.Includes(api.ScopeAdmin) {
+	if by := auth.OperatorFrom(tx.CallerContext()); own && !by.Scope.Includes(api.ScopeAdmin) {
 		return api.Errorf(api.InsufficientScope, "node %s has given itself labels (it has %s), by which it may get secrets and logins: "+
 			"its approval needs an operator token of scope admin, and this one has %s", n.Name, n.Labels, by.Scope)
 	}
@@ -124,7 +124,7 @@ func (s *Service) refuse(ctx context.Context, a awaiting) error {
 	if a.left == 0 {
 		said = "a wrong approval code, and the last try: it cannot be approved any more"
 	}
-	err := s.Store.Update(store.Apart(ctx), func(tx *store.Tx) error {
+	err := s.Store.Update(store.WithoutHooks(ctx), func(tx *store.Tx) error {
 		return event.Record(tx, api.Event{Kind: "node_approval_failed", NodeID: a.id, Message: a.name + ": " + said})
 	})
 	if err != nil {

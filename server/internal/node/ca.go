@@ -76,7 +76,7 @@ func (s *Service) FinishCA(ctx context.Context, req api.FinishCARequest) (api.CA
 func (s *Service) rotate(ctx context.Context, step func() (bool, error), kind, message string) (ca api.CA, err error) {
 	done, err := step()
 	switch {
-	case store.Full(err):
+	case store.IsDiskFull(err):
 		return ca, api.Errorf(api.StorageFull, "the server's disk is full: the keys stay as they were").WithCause(err)
 	case err != nil:
 		return ca, err

@@ -15,7 +15,7 @@ import (
 
 // showing is the context of a call with a certificate of the CA with that pin.
 func showing(t *testing.T, a *servertest.Agent, pin seal.Pin) context.Context {
-	return auth.With(t.Context(), auth.Caller{Node: a.ID, Protocol: api.Protocol, Instance: a.Session, CA: pin})
+	return auth.WithCaller(t.Context(), auth.Caller{Node: a.ID, Protocol: api.Protocol, Session: a.Session, CA: pin})
 }
 
 func calls(t *testing.T, a *servertest.Agent, pin seal.Pin) {

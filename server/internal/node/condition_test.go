@@ -29,8 +29,8 @@ func condition(t *testing.T, n api.Node, kind api.ConditionType) (found api.Cond
 // beatIn is a heartbeat in a protocol.
 func beatIn(t *testing.T, a *servertest.Agent, protocol int, req api.HeartbeatRequest) {
 	t.Helper()
-	caller := auth.Caller{Node: a.ID, Protocol: protocol, Instance: a.Session}
-	if _, err := a.Heartbeats.Heartbeat(auth.With(t.Context(), caller), req); err != nil {
+	caller := auth.Caller{Node: a.ID, Protocol: protocol, Session: a.Session}
+	if _, err := a.Heartbeats.Heartbeat(auth.WithCaller(t.Context(), caller), req); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -32,7 +32,7 @@ func (t told) config() (api.Config, error) {
 // so a server that was set back to an old backup is believed. It is above what the
 // node has, too, since clocks can be set back.
 func (s *Service) Config(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
-	node := auth.From(ctx).Node
+	node := auth.CallerFrom(ctx).Node
 	var t told
 	err = s.Store.View(ctx, func(tx *store.Tx) error {
 		return tx.QueryRow(`SELECT settings, `+ofAll+` FROM nodes WHERE id = $1`, node).Scan(store.JSON(&t.own), store.JSON(&t.all))

@@ -12,7 +12,7 @@ import (
 // PostDiagnosis is api.PostDiagnosis.
 func (s *Service) PostDiagnosis(ctx context.Context, req api.DiagnosisRequest) (res api.DiagnosisResponse, err error) {
 	return res, s.Store.Update(ctx, func(tx *store.Tx) error {
-		return SaveDiagnosis(tx, auth.From(ctx).Node, req.Diagnosis)
+		return SaveDiagnosis(tx, auth.CallerFrom(ctx).Node, req.Diagnosis)
 	})
 }
 

@@ -35,7 +35,7 @@ type life struct {
 // Heartbeat is api.Heartbeat. It writes nothing itself: what is new goes to the
 // database with the next Flush.
 func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
-	caller := auth.From(ctx)
+	caller := auth.CallerFrom(ctx)
 	if less := s.beat(caller, req, &res); less {
 		if err := s.compare(ctx, caller, req.Applied.Commands); err != nil {
 			return res, err
@@ -79,8 +79,8 @@ func (s *Service) beat(caller auth.Caller, req api.HeartbeatRequest, res *api.He
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.lives[caller.Node]
-	if l == nil || l.instance != caller.Instance {
-		l = &life{instance: caller.Instance, applied: math.MaxInt64}
+	if l == nil || l.instance != caller.Session {
+		l = &life{instance: caller.Session, applied: math.MaxInt64}
 		s.lives[caller.Node] = l
 	}
 	l.seen, l.caller, l.dirty = s.Clock(), caller, true
@@ -111,7 +111,7 @@ func wakeOf(req api.HeartbeatRequest) *api.WakeStatus {
 // Cursors is api.GetCursors: it answers when the document differs from what
 // the caller has, or after the wait.
 func (s *Service) Cursors(ctx context.Context, req api.CursorsRequest) (res api.CursorsResponse, err error) {
-	node := auth.From(ctx).Node
+	node := auth.CallerFrom(ctx).Node
 	waiter := s.Hub.Wait(node)
 	defer waiter.Done()
 	end := time.NewTimer(time.Duration(req.WaitS) * time.Second)

@@ -24,8 +24,8 @@ type hold struct {
 // AcquireSession lets the caller in where its process holds the node, or takes the node
 // over. A call that does not say of which process it is cannot be judged.
 func (s *Service) AcquireSession(ctx context.Context) error {
-	caller := auth.From(ctx)
-	if caller.Instance == (api.AgentSession{}) || caller.Instance.String() == caller.Holder {
+	caller := auth.CallerFrom(ctx)
+	if caller.Session == (api.AgentSession{}) || caller.Session.String() == caller.ActiveSession {
 		return nil
 	}
 	var refused error // not returned inside: what was noticed must be stored
@@ -35,10 +35,10 @@ func (s *Service) AcquireSession(ctx context.Context) error {
 			return err
 		}
 		switch {
-		case caller.Instance == h.by:
+		case caller.Session == h.by:
 			refused = nil
-		case s.silence(tx.Now, h.heard) >= h.patience(caller.Instance, api.OfflineAfter(s.Pace)):
-			refused, err = nil, s.takeOver(tx, h, caller.Instance)
+		case s.silence(tx.Now, h.heard) >= h.patience(caller.Session, api.OfflineAfter(s.Pace)):
+			refused, err = nil, s.takeOver(tx, h, caller.Session)
 		default:
 			refused, err = h.refuse(tx, caller, api.OfflineAfter(s.Pace))
 		}
@@ -126,7 +126,7 @@ func (s *Service) takeOver(tx *store.Tx, h hold, next api.AgentSession) error {
 // came late, does not ask again; one that goes on asking while the holder speaks
 // as well is a second one, which operators learn.
 func (h hold) refuse(tx *store.Tx, c auth.Caller, window time.Duration) (refused, err error) {
-	if other := c.Instance.String(); h.fork.Other != other {
+	if other := c.Session.String(); h.fork.Other != other {
 		h.fork.Other, h.fork.Asked = other, tx.Now
 	}
 	h.fork.Address, h.fork.seen = c.Address, tx.Now.UnixMilli()

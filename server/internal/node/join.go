@@ -23,7 +23,7 @@ import (
 
 // Trust is api.Trust: signed for the caller where there is one.
 func (s *Service) Trust(ctx context.Context, req api.TrustRequest) (api.Envelope, error) {
-	return s.trust(auth.From(ctx).Node, req.Nonce)
+	return s.trust(auth.CallerFrom(ctx).Node, req.Nonce)
 }
 
 func (s *Service) trust(node, nonce string) (e api.Envelope, err error) {
@@ -44,7 +44,7 @@ func (s *Service) Join(ctx context.Context, req api.JoinRequest) (res api.JoinRe
 	if err := checkRecipient(req.EncryptionKey); err != nil {
 		return res, err
 	}
-	j := joining{Service: s, req: req, public: key, key: seal.KeyHash(key), signed: auth.From(ctx).Signed}
+	j := joining{Service: s, req: req, public: key, key: seal.KeyHash(key), signed: auth.CallerFrom(ctx).Signed}
 	err = s.contend(ctx, func(tx *store.Tx) error {
 		j.tx = tx
 		res, err = j.join()
@@ -60,7 +60,7 @@ func (s *Service) Join(ctx context.Context, req api.JoinRequest) (res api.JoinRe
 // machine or by this hostname, that was faster. The next try sees it, and
 // refuses the one and renames the other.
 func (s *Service) contend(ctx context.Context, do func(*store.Tx) error) (err error) {
-	for tries := 0; tries == 0 || s.Store.Conflict(err) && tries < 3; tries++ {
+	for tries := 0; tries == 0 || s.Store.IsUniqueViolation(err) && tries < 3; tries++ {
 		err = s.Store.Update(ctx, do)
 	}
 	return err
@@ -290,7 +290,7 @@ func (j *joining) answer(repeat bool) (res api.JoinResponse, err error) {
 // tellOfDuplicate lets operators see what the joiner was told. It is a
 // transaction of its own: the join's was undone.
 func (s *Service) tellOfDuplicate(ctx context.Context, pending string, cause error) {
-	err := s.Store.Update(store.Apart(ctx), func(tx *store.Tx) error {
+	err := s.Store.Update(store.WithoutHooks(ctx), func(tx *store.Tx) error {
 		return event.Record(tx, api.Event{Kind: "machine_already_enrolled", NodeID: pending, Message: api.AsError(cause).Detail})
 	})
 	if err != nil {
@@ -300,7 +300,7 @@ func (s *Service) tellOfDuplicate(ctx context.Context, pending string, cause err
 
 // Renew is api.Renew.
 func (s *Service) Renew(ctx context.Context, req api.RenewRequest) (res api.RenewResponse, err error) {
-	caller := auth.From(ctx)
+	caller := auth.CallerFrom(ctx)
 	if err := checkRecipient(req.EncryptionKey); err != nil {
 		return res, err
 	}

@@ -80,7 +80,7 @@ func (s *Service) issuer(c *x509.Certificate) seal.Pin {
 // dropKeys forgets the keys that are older than those the node calls with: it has
 // given them up.
 func dropKeys(tx *store.Tx, caller auth.Caller) error {
-	if _, err := tx.Exec(`DELETE FROM node_keys WHERE node_id = $1 AND expires_at < $2`, caller.Node, caller.Until.UnixMilli()); err != nil {
+	if _, err := tx.Exec(`DELETE FROM node_keys WHERE node_id = $1 AND expires_at < $2`, caller.Node, caller.ExpiresAt.UnixMilli()); err != nil {
 		return fmt.Errorf("forget the node's old keys: %w", err)
 	}
 	return nil

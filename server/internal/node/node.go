@@ -141,8 +141,8 @@ func (s *Service) check(tx *store.Tx, id string) error {
 
 func (s *Service) admit(tx *store.Tx, c *auth.Caller) error {
 	var status api.NodeStatus
-	err := tx.QueryRow(`SELECT status, holder FROM nodes WHERE id = $1`, c.Node).Scan(&status, &c.Holder)
-	c.Awaiting = status == api.StatusAwaiting
+	err := tx.QueryRow(`SELECT status, holder FROM nodes WHERE id = $1`, c.Node).Scan(&status, &c.ActiveSession)
+	c.AwaitingApproval = status == api.StatusAwaiting
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return api.Errorf(api.NodeUnknown, "no node %s is known here; the server may have been restored from an older backup", c.Node)

@@ -15,7 +15,7 @@ import (
 func (s *Service) compare(ctx context.Context, c auth.Caller, applied int64) error {
 	var forgotten bool
 	err := s.Store.View(ctx, func(tx *store.Tx) (err error) {
-		forgotten, err = s.Forgotten(tx, c.Node, c.Instance.Epoch, applied)
+		forgotten, err = s.Forgotten(tx, c.Node, c.Session.Epoch, applied)
 		return err
 	})
 	if err != nil || !forgotten {

@@ -32,7 +32,7 @@ func (s *Service) LookupSigningKey(ctx context.Context, hash string) (c auth.Cal
 	case err != nil:
 		return c, nil, fmt.Errorf("find the node's key: %w", err)
 	}
-	c.Until, c.Signed, c.Key = time.UnixMilli(until).UTC(), true, hash
+	c.ExpiresAt, c.Signed, c.Key = time.UnixMilli(until).UTC(), true, hash
 	if key, err = base64.StdEncoding.DecodeString(text); err != nil {
 		return c, nil, fmt.Errorf("read the node's key: %w", err)
 	}

@@ -71,13 +71,13 @@ func TestSignersChange(t *testing.T) {
 			return last
 		}
 		caller := signers(true)
-		if end := f.Clock.Now().Add(api.CertificateTTL); !caller.Until.Equal(end) || caller.CA != f.Authority.Pin() {
-			t.Errorf("it is good until %v, of CA %s; want %v, %s", caller.Until, caller.CA, end, f.Authority.Pin())
+		if end := f.Clock.Now().Add(api.CertificateTTL); !caller.ExpiresAt.Equal(end) || caller.CA != f.Authority.Pin() {
+			t.Errorf("it is good until %v, of CA %s; want %v, %s", caller.ExpiresAt, caller.CA, end, f.Authority.Pin())
 		}
 		renew := func(by auth.Caller) {
 			t.Helper()
 			f.Clock.Advance(api.CertificateTTL / 2)
-			if _, err := f.Enroll.Renew(auth.With(t.Context(), by), api.RenewRequest{CSR: next()}); err != nil {
+			if _, err := f.Enroll.Renew(auth.WithCaller(t.Context(), by), api.RenewRequest{CSR: next()}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -71,7 +71,7 @@ func (s *Service) CreateToken(ctx context.Context, req api.CreateJoinTokenReques
 		res = s.created(t, token, pin)
 		return event.Record(tx, api.Event{Kind: "join_token_created", NodeID: id, Subject: t.ID})
 	})
-	if s.Store.Conflict(err) && req.Name != "" {
+	if s.Store.IsUniqueViolation(err) && req.Name != "" {
 		err = api.Errorf(api.NameTaken, "a node is named %q already; choose another name, or revoke that node first", req.Name).WithCause(err)
 	}
 	return res, err

@@ -211,7 +211,7 @@ func TestKeysStayWhileTheirCertificateIsUsed(t *testing.T) {
 		first := f.Clock.Now().Add(api.CertificateTTL)
 		renew := func(until time.Time, i int, key []byte) error {
 			f.Clock.Advance(time.Hour)
-			ctx := auth.With(t.Context(), auth.Caller{Node: res.NodeID, Until: until})
+			ctx := auth.WithCaller(t.Context(), auth.Caller{Node: res.NodeID, ExpiresAt: until})
 			_, err := f.Enroll.Renew(ctx, api.RenewRequest{CSR: servertest.CSR(t, secrets[i]), EncryptionKey: key})
 			return err
 		}

@@ -151,8 +151,8 @@ func Read(dir string, clock func() time.Time) (text []byte, s State, err error) 
 	return text, a.State(), nil
 }
 
-// Borrow is Read for who signs beside a server that may be running.
-func Borrow(dir string, clock func() time.Time) (*Authority, error) {
+// Load is Read for who signs beside a server that may be running.
+func Load(dir string, clock func() time.Time) (*Authority, error) {
 	a := &Authority{dir: dir, clock: clock}
 	_, err := a.read()
 	return a, err

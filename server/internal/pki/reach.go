@@ -16,9 +16,9 @@ func Exists(dir string) bool {
 	return false
 }
 
-// Missing says that dir has no keys, for a server that had some: Open would take
+// CheckExists says that dir has no keys, for a server that had some: Open would take
 // it for a first start and make others, which no node trusts.
-func Missing(dir string) error {
+func CheckExists(dir string) error {
 	if Exists(dir) {
 		return nil
 	}

@@ -47,10 +47,10 @@ func (a *Authority) Finish() (finished bool, err error) {
 	return true, a.renewServer()
 }
 
-// Restored gives the keys that a backup brought into a folder a generation which no
+// BumpGeneration gives the keys that a backup brought into a folder a generation which no
 // node has seen. So each of them looks what it is to trust, and renews: by that the
 // keys it made since the backup are known here again.
-func Restored(dir string, clock func() time.Time) error {
+func BumpGeneration(dir string, clock func() time.Time) error {
 	a := &Authority{dir: dir, clock: clock}
 	t, err := a.readKeys()
 	if err != nil {

@@ -41,7 +41,7 @@ func (b *binding[Req, Res]) serveOnce(w http.ResponseWriter, q *http.Request, na
 
 // first does what is asked, and keeps the answer.
 func (b *binding[Req, Res]) first(ctx context.Context, w http.ResponseWriter, q *http.Request, named idempotency.Request, req Req) {
-	var kept *idempotency.Answer
+	var kept *idempotency.Response
 	ended := false
 	end := func() {
 		if ended {
@@ -67,7 +67,7 @@ func (b *binding[Req, Res]) first(ctx context.Context, w http.ResponseWriter, q 
 }
 
 // keepable is the answer without its secret.
-func keepable(status int, res any) (*idempotency.Answer, error) {
+func keepable(status int, res any) (*idempotency.Response, error) {
 	if s, ok := res.(interface{ WithoutSecret() any }); ok {
 		res = s.WithoutSecret()
 	}
@@ -75,11 +75,11 @@ func keepable(status int, res any) (*idempotency.Answer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode answer: %w", err)
 	}
-	return &idempotency.Answer{Status: status, Body: string(text)}, nil
+	return &idempotency.Response{Status: status, Body: string(text)}, nil
 }
 
 // replay gives the first answer again; where it held a secret, a new one.
-func (b *binding[Req, Res]) replay(w http.ResponseWriter, q *http.Request, first idempotency.Answer) {
+func (b *binding[Req, Res]) replay(w http.ResponseWriter, q *http.Request, first idempotency.Response) {
 	var res Res
 	err := json.Unmarshal([]byte(first.Body), &res)
 	if err == nil && b.again != nil {

@@ -33,7 +33,7 @@ const retryAfter = 5 * time.Second
 type Router struct {
 	chi.Router
 	strict bool
-	keeper *idempotency.Keeper // nil where keys mean nothing
+	keeper *idempotency.Service // nil where keys mean nothing
 	caller func(*http.Request) string
 	guard  Guard // nil where none is needed
 }
@@ -43,7 +43,7 @@ type Guard func(api.EndpointInfo) func(http.Handler) http.Handler
 
 // Once has calls that carry an Idempotency-Key answered once; caller says who
 // calls.
-func (r *Router) Once(k *idempotency.Keeper, caller func(*http.Request) string) {
+func (r *Router) Once(k *idempotency.Service, caller func(*http.Request) string) {
 	r.keeper, r.caller = k, caller
 }
 

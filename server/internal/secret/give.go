@@ -16,7 +16,7 @@ import (
 
 // Fetch is api.GetSecrets. A node that is out by now has no sets.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
-	caller := auth.From(ctx)
+	caller := auth.CallerFrom(ctx)
 	seq := max(s.clock().UnixMilli(), req.After+1)
 	var document api.SecretsDocument
 	err = s.store.View(ctx, func(tx *store.Tx) error {

@@ -28,7 +28,7 @@ const (
 
 // Read is api.PostSecretReads.
 func (s *Service) Read(ctx context.Context, req api.SecretReadsRequest) (res api.SecretReadsResponse, err error) {
-	caller := auth.From(ctx)
+	caller := auth.CallerFrom(ctx)
 	return res, s.store.Update(ctx, func(tx *store.Tx) error {
 		told := map[[2]string]bool{}
 		for _, r := range req.Reads {
@@ -41,7 +41,7 @@ func (s *Service) Read(ctx context.Context, req api.SecretReadsRequest) (res api
 			_, err := tx.Exec(`
 				INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, refused, received_at)
 				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9) ON CONFLICT DO NOTHING`,
-				caller.Node, r.ID, r.Set, r.Version, r.User, r.Command, tx.Past(r.At), r.Denied, tx.Now.UnixMilli())
+				caller.Node, r.ID, r.Set, r.Version, r.User, r.Command, tx.ClampMillis(r.At), r.Denied, tx.Now.UnixMilli())
 			if err != nil {
 				return fmt.Errorf("store read: %w", err)
 			}

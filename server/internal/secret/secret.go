@@ -126,7 +126,7 @@ func (s *Service) List(ctx context.Context, req api.ListSecretsRequest) (page ap
 				return err
 			}
 		}
-		page, err = store.Fit(shown, req.PageLimit(), func(one api.Secret) string { return one.Name })
+		page, err = store.Paginate(shown, req.PageLimit(), func(one api.Secret) string { return one.Name })
 		return err
 	})
 	return page, err

@@ -132,8 +132,8 @@ func (a *Agent) WithServer(f *Fleet) *Agent { return &Agent{f, a.ID, a.Name, a.S
 
 // Context is that of a call by the agent.
 func (a *Agent) Context(ctx context.Context) context.Context {
-	return auth.With(ctx, auth.Caller{
-		Node: a.ID, Protocol: api.Protocol, Version: "1.2.3", Instance: a.Session, Address: "192.0.2.7",
+	return auth.WithCaller(ctx, auth.Caller{
+		Node: a.ID, Protocol: api.Protocol, Version: "1.2.3", Session: a.Session, Address: "192.0.2.7",
 		Key: seal.KeyHash(a.Key.Public().(ed25519.PublicKey)),
 	})
 }

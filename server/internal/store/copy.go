@@ -15,18 +15,18 @@ import (
 // values in one.
 const atOnce = 50
 
-// Look opens a database as it stands, of whatever version, to View what is in it.
-func Look(url string, clock func() time.Time) (*Store, error) {
-	if err := Missing(url); err != nil {
+// OpenUnchecked opens a database as it stands, of whatever version, to View what is in it.
+func OpenUnchecked(url string, clock func() time.Time) (*Store, error) {
+	if err := CheckExists(url); err != nil {
 		return nil, err
 	}
 	return connect(url, clock)
 }
 
-// Fill makes a PostgreSQL database hold what the SQLite database from does, all at
+// ImportPostgres makes a PostgreSQL database hold what the SQLite database from does, all at
 // once or not at all. The tables that are there go to a schema of the name aside,
 // as they are; where aside is "" there must be none.
-func Fill(ctx context.Context, url string, from *Store, aside string) error {
+func ImportPostgres(ctx context.Context, url string, from *Store, aside string) error {
 	to, err := connect(url, from.clock)
 	if err != nil {
 		return err
@@ -78,8 +78,8 @@ func moveAway(tx *Tx, aside string) error {
 	return nil
 }
 
-// Tables lists the tables in a PostgreSQL database, of whatever version.
-func Tables(ctx context.Context, url string) (names []string, err error) {
+// PostgresTables lists the tables in a PostgreSQL database, of whatever version.
+func PostgresTables(ctx context.Context, url string) (names []string, err error) {
 	s, err := connect(url, time.Now)
 	if err != nil {
 		return nil, err

@@ -16,47 +16,47 @@ import (
 // ErrClosed is what comes after Close gets. It is Busy.
 var ErrClosed = errors.New("store is closed")
 
-// Conflict reports whether err is a UNIQUE constraint's no.
-func (s *Store) Conflict(err error) bool {
+// IsUniqueViolation reports whether err is a UNIQUE constraint's no.
+func (s *Store) IsUniqueViolation(err error) bool {
 	code := sqliteCode(err)
 	return code == lib.SQLITE_CONSTRAINT_UNIQUE || code == lib.SQLITE_CONSTRAINT_PRIMARYKEY || sqlState(err) == "23505"
 }
 
-// Full reports whether err is a full disk: nothing was stored, and nothing will
+// IsDiskFull reports whether err is a full disk: nothing was stored, and nothing will
 // be until a person makes room.
-func Full(err error) bool {
+func IsDiskFull(err error) bool {
 	code := sqliteCode(err)
 	return code&0xff == lib.SQLITE_FULL || code == lib.SQLITE_IOERR_SHMSIZE || // no room for the log's index
 		sqlState(err) == "53100" || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// Busy reports whether err is a database that cannot be had at the moment: it
+// IsUnavailable reports whether err is a database that cannot be had at the moment: it
 // is locked, is starting, cannot be reached, or was closed. What was asked may
 // be asked again; if it was an Update, it may have happened.
-func Busy(err error) bool {
+func IsUnavailable(err error) bool {
 	code := sqliteCode(err) & 0xff
 	return code == lib.SQLITE_BUSY || code == lib.SQLITE_LOCKED || busyState(sqlState(err)) ||
 		unreachable(err) || errors.Is(err, ErrClosed)
 }
 
-// Failing reports whether err is a disk that does not do what disks do: it takes
+// IsIOError reports whether err is a disk that does not do what disks do: it takes
 // no writes, or cannot be read. What was asked may be asked again once a person
 // has mended it; if it was an Update, it may have happened.
-func Failing(err error) bool {
+func IsIOError(err error) bool {
 	code := sqliteCode(err) & 0xff
 	state := sqlState(err) // of a standby that cannot be written, and of a failing disk
-	return !Full(err) && (code == lib.SQLITE_READONLY || code == lib.SQLITE_IOERR || code == lib.SQLITE_CANTOPEN ||
+	return !IsDiskFull(err) && (code == lib.SQLITE_READONLY || code == lib.SQLITE_IOERR || code == lib.SQLITE_CANTOPEN ||
 		state == "25006" || state == "58030" || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EIO))
 }
 
 // trouble says of a database in trouble what its caller may be told.
 func trouble(err error) error {
 	switch {
-	case Full(err):
+	case IsDiskFull(err):
 		return api.Errorf(api.StorageFull, "the server's disk is full: nothing was changed, and nothing can be until there is space again").WithCause(err)
-	case Busy(err):
+	case IsUnavailable(err):
 		return api.Errorf(api.Unavailable, "the server's database cannot be reached now; try again").WithCause(err)
-	case Failing(err):
+	case IsIOError(err):
 		return api.Errorf(api.Unavailable, "the server's disk is read-only or fails: its log says more, and once it is mended the server goes on by itself").WithCause(err)
 	}
 	return err

@@ -13,7 +13,7 @@ func OpenFiles(ctx context.Context, url string, files fs.FS) (*Store, error) {
 }
 
 // Join with other migrations than the product's.
-func JoinFiles(ctx context.Context, url string, files fs.FS) (*Store, error) {
+func OpenSharedFiles(ctx context.Context, url string, files fs.FS) (*Store, error) {
 	return open(ctx, url, time.Now, files, true)
 }
 

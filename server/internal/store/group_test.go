@@ -151,7 +151,7 @@ func TestReadOnlyDatabase(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := add(i)
-		if readOnly == 1 != (Failing(err) && errors.Is(err, api.Unavailable)) || readOnly == 0 && err != nil {
+		if readOnly == 1 != (IsIOError(err) && errors.Is(err, api.Unavailable)) || readOnly == 0 && err != nil {
 			t.Errorf("read-only %d: %v", readOnly, err)
 		}
 	}

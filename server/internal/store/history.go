@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// History is how much is kept of what is over.
-type History struct {
+// Retention is how much is kept of what is over.
+type Retention struct {
 	Age  time.Duration // what is older goes
 	Rows int           // of each table the newest, above 0; beyond them even younger ones go
 }
@@ -18,10 +18,10 @@ type History struct {
 // database.
 const batch = 500
 
-// Forget deletes what is over and older than h keeps. newest selects the moments of
+// Prune deletes what is over and older than h keeps. newest selects the moments of
 // the rows in question, the newest first; oldest deletes at most $2 of those before
 // $1, the oldest first.
-func (s *Store) Forget(ctx context.Context, h History, newest, oldest string) error {
+func (s *Store) Prune(ctx context.Context, h Retention, newest, oldest string) error {
 	var cut int64
 	err := s.View(ctx, func(tx *Tx) error {
 		cut = tx.Now.Add(-h.Age).UnixMilli()

@@ -18,10 +18,10 @@ import (
 // before it is upgraded: there is one, of the newest upgrade.
 const keptAs = ".before-upgrade"
 
-// Missing says what is wrong when nothing is left of a SQLite database that had
+// CheckExists says what is wrong when nothing is left of a SQLite database that had
 // been made: then Open would silently begin another. A PostgreSQL that is empty
 // was named by somebody.
-func Missing(url string) error {
+func CheckExists(url string) error {
 	path, ours := strings.CutPrefix(url, "sqlite:")
 	if !ours {
 		return nil
@@ -56,7 +56,7 @@ func (d sqlite) explain(err error) error {
 	if damaged(err) {
 		return fmt.Errorf("it is damaged, restore a backup: %w", err)
 	}
-	if !Failing(err) {
+	if !IsIOError(err) {
 		return err
 	}
 	file, cause := os.OpenFile(d.path, os.O_RDWR, 0)

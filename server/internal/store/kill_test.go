@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 
 // commitLoop prints each number once its row is acknowledged.
 func commitLoop(dir string) error {
-	if _, err := store.Lock(dir); err != nil {
+	if _, err := store.LockDir(dir); err != nil {
 		return err
 	}
 	golden, err := os.ReadFile(filepath.Join(dir, "golden"))
@@ -70,7 +70,7 @@ func TestKilledServerLosesNothingAcknowledged(t *testing.T) {
 		t.Fatal(err)
 	}
 	acknowledged := killAfter(t, dir, 500)
-	release, err := store.Lock(dir)
+	release, err := store.LockDir(dir)
 	if err != nil {
 		t.Fatalf("the lock outlived its process: %v", err)
 	}
@@ -119,7 +119,7 @@ func killAfter(t *testing.T, dir string, rows int) (acknowledged []int) {
 			t.Fatalf("%q: %v, %v", line, err, convErr)
 		}
 		if acknowledged = append(acknowledged, n); len(acknowledged) == rows {
-			if _, err := store.Lock(dir); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("(process %d)", cmd.Process.Pid)) {
+			if _, err := store.LockDir(dir); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("(process %d)", cmd.Process.Pid)) {
 				t.Errorf("want an error that names the process, got %v", err)
 			}
 			kill()
@@ -129,19 +129,19 @@ func killAfter(t *testing.T, dir string, rows int) (acknowledged []int) {
 
 func TestLockIsForOne(t *testing.T) {
 	dir := t.TempDir()
-	release, err := store.Lock(dir)
+	release, err := store.LockDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := store.Lock(dir); err == nil || !strings.Contains(err.Error(), strconv.Itoa(os.Getpid())) || !strings.Contains(err.Error(), dir) {
+	if _, err := store.LockDir(dir); err == nil || !strings.Contains(err.Error(), strconv.Itoa(os.Getpid())) || !strings.Contains(err.Error(), dir) {
 		t.Errorf("want an error that names process and folder, got %v", err)
 	}
 	release()
-	if release, err = store.Lock(dir); err != nil {
+	if release, err = store.LockDir(dir); err != nil {
 		t.Fatal(err)
 	}
 	release()
-	if _, err := store.Lock(filepath.Join(dir, "none")); err == nil {
+	if _, err := store.LockDir(filepath.Join(dir, "none")); err == nil {
 		t.Error("a folder that is not there was locked")
 	}
 }

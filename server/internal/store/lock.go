@@ -11,9 +11,9 @@ import (
 	"syscall"
 )
 
-// Lock makes this process the only server of a data folder, until it calls
+// LockDir makes this process the only server of a data folder, until it calls
 // release or ends, however it ends. The error says which process has it.
-func Lock(dir string) (release func(), err error) {
+func LockDir(dir string) (release func(), err error) {
 	file, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("lock folder: %w: move that away; it holds nothing, and a server makes it anew", err)

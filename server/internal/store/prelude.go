@@ -13,23 +13,23 @@ type companion struct {
 	done bool // a transaction with it has been committed
 }
 
-// WithPrelude has the first Update of the returned context run do before its
+// WithBeginHook has the first Update of the returned context run do before its
 // own work, in the same transaction: both stand or fall together. The context
 // is one request's, whose updates follow one another.
-func WithPrelude(ctx context.Context, do func(*Tx) error) context.Context {
+func WithBeginHook(ctx context.Context, do func(*Tx) error) context.Context {
 	return context.WithValue(ctx, preludeKey{}, &companion{do: do})
 }
 
-// WithCoda is WithPrelude for what comes behind the update's own work. Updates with
+// WithPreCommitHook is WithPrelude for what comes behind the update's own work. Updates with
 // a coda follow one another, also those of several servers: each sees all that the
 // one before it did.
-func WithCoda(ctx context.Context, do func(*Tx) error) context.Context {
+func WithPreCommitHook(ctx context.Context, do func(*Tx) error) context.Context {
 	return context.WithValue(ctx, codaKey{}, &companion{do: do})
 }
 
-// Apart is ctx for an update that stands whatever becomes of the request: prelude
+// WithoutHooks is ctx for an update that stands whatever becomes of the request: prelude
 // and coda wait for the next one.
-func Apart(ctx context.Context) context.Context {
+func WithoutHooks(ctx context.Context) context.Context {
 	return context.WithValue(context.WithValue(ctx, preludeKey{}, nil), codaKey{}, nil)
 }
 

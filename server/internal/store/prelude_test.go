@@ -23,8 +23,8 @@ func TestCompanionsAreThereOnce(t *testing.T) {
 					return err
 				}
 			}
-			ctx := WithCoda(WithPrelude(t.Context(), note("before")), note("behind"))
-			if err := s.Update(Apart(ctx), func(*Tx) error { return nil }); err != nil {
+			ctx := WithPreCommitHook(WithBeginHook(t.Context(), note("before")), note("behind"))
+			if err := s.Update(WithoutHooks(ctx), func(*Tx) error { return nil }); err != nil {
 				t.Error(err)
 			}
 			for range 2 {

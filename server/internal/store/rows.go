@@ -39,11 +39,11 @@ func Page[T any](rows *sql.Rows, limit int, scan func(Scanner) (T, error), key f
 	if err != nil {
 		return page, err
 	}
-	return Fit(all, limit, key)
+	return Paginate(all, limit, key)
 }
 
-// Fit is Page for items that were read already.
-func Fit[T any](all []T, limit int, key func(T) string) (page api.Page[T], err error) {
+// Paginate is Page for items that were read already.
+func Paginate[T any](all []T, limit int, key func(T) string) (page api.Page[T], err error) {
 	page.Items = all
 	size, fit := 0, 0
 	for ; fit < min(limit, len(page.Items)); fit++ {

@@ -41,13 +41,13 @@ func TestSnapshotsAreOfOneKind(t *testing.T) {
 		defer closeStore(t, from)
 		crowd(t, from)
 		for _, there := range []string{"", "before_" + schemaOf(t, aside)} {
-			if names, err := store.Tables(t.Context(), aside); (len(names) == 0) != (there == "") || err != nil {
+			if names, err := store.PostgresTables(t.Context(), aside); (len(names) == 0) != (there == "") || err != nil {
 				t.Errorf("there are %v, %v", names, err)
 			}
-			if err := store.Fill(t.Context(), aside, from, there); err != nil {
+			if err := store.ImportPostgres(t.Context(), aside, from, there); err != nil {
 				t.Fatal(err)
 			}
-			other, err := store.Join(t.Context(), aside, time.Now)
+			other, err := store.OpenShared(t.Context(), aside, time.Now)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -62,7 +62,7 @@ func TestSnapshotsAreOfOneKind(t *testing.T) {
 			}
 			closeStore(t, other)
 		}
-		if err := store.Fill(t.Context(), aside, from, ""); err == nil || !strings.Contains(err.Error(), "there are tables in it already") {
+		if err := store.ImportPostgres(t.Context(), aside, from, ""); err == nil || !strings.Contains(err.Error(), "there are tables in it already") {
 			t.Errorf("into one that is in use: %v", err)
 		}
 	})
@@ -91,7 +91,7 @@ func snapshot(t *testing.T, s *store.Store, tables []string) (all []string) {
 	if err := s.Check(t.Context()); err != nil {
 		t.Errorf("the database is not sound: %v", err)
 	}
-	copied, err := store.Look("sqlite:"+path, time.Now)
+	copied, err := store.OpenUnchecked("sqlite:"+path, time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}

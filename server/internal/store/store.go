@@ -60,9 +60,9 @@ func Open(ctx context.Context, url string, clock func() time.Time) (*Store, erro
 	return open(ctx, url, clock, schema.Files, false)
 }
 
-// Join is Open for a database that a server may be using: one of an older
+// OpenShared is Open for a database that a server may be using: one of an older
 // version is refused, and not upgraded under that server's feet.
-func Join(ctx context.Context, url string, clock func() time.Time) (*Store, error) {
+func OpenShared(ctx context.Context, url string, clock func() time.Time) (*Store, error) {
 	return open(ctx, url, clock, schema.Files, true)
 }
 
@@ -148,10 +148,10 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// Settling is how long after its moment a transaction may become visible behind
+// MaxCommitLag is how long after its moment a transaction may become visible behind
 // later ones. Where one writer follows the other that is never; where many
 // write at once, who reads on from the newest looks back as far.
-func (s *Store) Settling() time.Duration {
+func (s *Store) MaxCommitLag() time.Duration {
 	if s.dialect.oneWriter() {
 		return 0
 	}

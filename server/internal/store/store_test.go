@@ -44,7 +44,7 @@ func TestReadThenWriteLosesNothing(t *testing.T) {
 						return err
 					})
 					if err != nil {
-						t.Errorf("busy %v: %v", store.Busy(err), err)
+						t.Errorf("busy %v: %v", store.IsUnavailable(err), err)
 					}
 				}
 			})
@@ -157,7 +157,7 @@ func TestViewSeesOneStateAndCannotWrite(t *testing.T) {
 		}
 		for _, query := range []string{`INSERT INTO t (a) VALUES (3)`, `DELETE FROM t`, `CREATE TABLE u (a BIGINT)`} {
 			err := s.View(t.Context(), func(tx *store.Tx) error { _, err := tx.Exec(query); return err })
-			if err == nil || store.Busy(err) || store.Full(err) {
+			if err == nil || store.IsUnavailable(err) || store.IsDiskFull(err) {
 				t.Errorf("%s in a View: %v", query, err)
 			}
 		}
@@ -220,7 +220,7 @@ func TestConflict(t *testing.T) {
 			})
 		}
 		first, again, null := add("x"), add("x"), add(nil)
-		if first != nil || !s.Conflict(again) || s.Conflict(nil) || s.Conflict(null) || null == nil {
+		if first != nil || !s.IsUniqueViolation(again) || s.IsUniqueViolation(nil) || s.IsUniqueViolation(null) || null == nil {
 			t.Errorf("%v, %v, %v", first, again, null)
 		}
 	})

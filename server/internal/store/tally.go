@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// Tally is what this process has stored since it opened the database.
-type Tally struct {
-	Updates int            // that were committed
-	Took    time.Duration  // all of them, from the call until they were durable
-	Counted map[string]int // by the words of Tx.Count
+// Stats is what this process has stored since it opened the database.
+type Stats struct {
+	Updates  int            // that were committed
+	Duration time.Duration  // all of them, from the call until they were durable
+	Counters map[string]int // by the words of Tx.Count
 }
 
 type tally struct {
 	mu sync.Mutex
-	Tally
+	Stats
 }
 
-// Tally is how things stand now.
-func (s *Store) Tally() Tally {
+// Stats is how things stand now.
+func (s *Store) Stats() Stats {
 	s.tally.mu.Lock()
 	defer s.tally.mu.Unlock()
-	now := s.tally.Tally
-	now.Counted = maps.Clone(now.Counted)
+	now := s.tally.Stats
+	now.Counters = maps.Clone(now.Counters)
 	return now
 }
 
@@ -32,11 +32,11 @@ func (t *tally) add(tx *Tx, took time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.Updates++
-	t.Took += took
-	if t.Counted == nil {
-		t.Counted = map[string]int{}
+	t.Duration += took
+	if t.Counters == nil {
+		t.Counters = map[string]int{}
 	}
 	for _, what := range tx.counted {
-		t.Counted[what]++
+		t.Counters[what]++
 	}
 }

@@ -14,7 +14,7 @@ func TestTally(t *testing.T) {
 	each(t, func(t *testing.T, s *store.Store) {
 		mustExec(t, s, `CREATE TABLE counter (n BIGINT)`)
 		mustExec(t, s, `INSERT INTO counter (n) VALUES (0)`)
-		before := s.Tally()
+		before := s.Stats()
 		const callers = 20
 		var wg sync.WaitGroup
 		for i := range callers {
@@ -33,8 +33,8 @@ func TestTally(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		after := s.Tally()
-		if after.Counted["tried"] != callers/2 || after.Updates-before.Updates != callers/2 || after.Took <= before.Took {
+		after := s.Stats()
+		if after.Counters["tried"] != callers/2 || after.Updates-before.Updates != callers/2 || after.Duration <= before.Duration {
 			t.Errorf("got %+v, after %+v", after, before)
 		}
 	})

@@ -39,8 +39,8 @@ func TestFullAndBusyTellTroubleApart(t *testing.T) {
 		"postgres standby":     {err: &pgconn.PgError{Code: "25006"}, failing: true},
 		"postgres bad disk":    {err: &pgconn.PgError{Code: "58030"}, failing: true},
 	} {
-		if store.Full(c.err) != c.full || store.Busy(c.err) != c.busy || store.Failing(c.err) != c.failing {
-			t.Errorf("%s: full %v, busy %v, failing %v", name, store.Full(c.err), store.Busy(c.err), store.Failing(c.err))
+		if store.IsDiskFull(c.err) != c.full || store.IsUnavailable(c.err) != c.busy || store.IsIOError(c.err) != c.failing {
+			t.Errorf("%s: full %v, busy %v, failing %v", name, store.IsDiskFull(c.err), store.IsUnavailable(c.err), store.IsIOError(c.err))
 		}
 	}
 }
@@ -72,7 +72,7 @@ func TestFullDisk(t *testing.T) {
 			switch {
 			case err == nil:
 				stored++
-			case store.Full(err):
+			case store.IsDiskFull(err):
 				full++
 			default:
 				t.Errorf("want a full disk, got %v", err)
@@ -104,13 +104,13 @@ func TestBusySQLite(t *testing.T) {
 		_, err := other.Exec(`INSERT INTO t (a) VALUES (1)`)
 		return err
 	})
-	if !store.Busy(err) || store.Full(err) {
+	if !store.IsUnavailable(err) || store.IsDiskFull(err) {
 		t.Errorf("want busy, got %v", err)
 	}
 }
 
 func TestBusyPostgres(t *testing.T) {
-	if _, err := store.Open(t.Context(), "postgres://b@127.0.0.1:1/x?sslmode=disable", time.Now); !store.Busy(err) {
+	if _, err := store.Open(t.Context(), "postgres://b@127.0.0.1:1/x?sslmode=disable", time.Now); !store.IsUnavailable(err) {
 		t.Errorf("nobody listens: want busy, got %v", err)
 	}
 	s := openFiles(t, storetest.Postgres(t), first)
@@ -119,10 +119,10 @@ func TestBusyPostgres(t *testing.T) {
 		_, err := tx.Exec(`SELECT pg_terminate_backend(pg_backend_pid())`)
 		return err
 	}
-	if err := s.Update(t.Context(), kill); !store.Busy(err) || store.Full(err) {
+	if err := s.Update(t.Context(), kill); !store.IsUnavailable(err) || store.IsDiskFull(err) {
 		t.Errorf("the connection was cut: want busy, got %v", err)
 	}
-	if err := s.View(t.Context(), kill); !store.Busy(err) {
+	if err := s.View(t.Context(), kill); !store.IsUnavailable(err) {
 		t.Errorf("the connection was cut: want busy, got %v", err)
 	}
 	mustExec(t, s, `INSERT INTO t (a) VALUES (1)`)

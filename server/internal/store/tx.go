@@ -31,9 +31,9 @@ func (s *Store) newTx(by, ctx context.Context, tx *sql.Tx) *Tx {
 	return &Tx{Now: s.clock().UTC().Truncate(time.Millisecond), by: by, ctx: ctx, tx: tx}
 }
 
-// Caller is the context with which Update or View was called: for what it says of who
+// CallerContext is the context with which Update or View was called: for what it says of who
 // asks, not for its end.
-func (t *Tx) Caller() context.Context { return t.by }
+func (t *Tx) CallerContext() context.Context { return t.by }
 
 // Exec runs a statement that answers no rows.
 func (t *Tx) Exec(query string, args ...any) (sql.Result, error) {
@@ -79,9 +79,9 @@ func (t *Tx) Changed(query string, args ...any) (bool, error) {
 // sort by the time they were made.
 func (t *Tx) NewID(prefix string) string { return prefix + "_" + uuid.Must(uuid.NewV7()).String() }
 
-// Past is when something was, by the word of whoever tells of it, in milliseconds. It
+// ClampMillis is when something was, by the word of whoever tells of it, in milliseconds. It
 // was not later than now, whatever he says, and is a time that JSON can show.
-func (t *Tx) Past(at time.Time) int64 { return max(0, min(at.UnixMilli(), t.Now.UnixMilli())) }
+func (t *Tx) ClampMillis(at time.Time) int64 { return max(0, min(at.UnixMilli(), t.Now.UnixMilli())) }
 
 // After runs do once the transaction is durable, and never when it failed:
 // the place for nudges and woken waiters.

@@ -84,7 +84,7 @@ func TestUpgradeWithoutRoom(t *testing.T) {
 	if err := os.WriteFile(ballast, make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := store.OpenFiles(t.Context(), url, files(t, url, both())); !store.Full(err) || !strings.Contains(err.Error(), "keep a copy before the upgrade") {
+	if s, err := store.OpenFiles(t.Context(), url, files(t, url, both())); !store.IsDiskFull(err) || !strings.Contains(err.Error(), "keep a copy before the upgrade") {
 		if err == nil {
 			s.Close()
 		}
@@ -258,7 +258,7 @@ func TestUpgradeKeepsPlaces(t *testing.T) {
 func TestJoinLeavesAnOlderDatabaseAlone(t *testing.T) {
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		closeStore(t, openFiles(t, url, first))
-		s, err := store.JoinFiles(t.Context(), url, files(t, url, both()))
+		s, err := store.OpenSharedFiles(t.Context(), url, files(t, url, both()))
 		if err == nil {
 			s.Close()
 		}
@@ -266,7 +266,7 @@ func TestJoinLeavesAnOlderDatabaseAlone(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		closeStore(t, openFiles(t, url, first))
-		if s, err = store.JoinFiles(t.Context(), url, files(t, url, first)); err != nil {
+		if s, err = store.OpenSharedFiles(t.Context(), url, files(t, url, first)); err != nil {
 			t.Fatal(err)
 		}
 		closeStore(t, s)

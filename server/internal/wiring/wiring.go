@@ -53,11 +53,11 @@ type Config struct {
 type Services struct {
 	Hub         *nudge.Hub
 	Verifier    *auth.Verifier
-	ReplayCache *auth.Seen
+	ReplayCache *auth.ReplayCache
 	Operators   *auth.Operators
 	Events      *event.Service
 	Audit       *audit.Service
-	Idempotency *idempotency.Keeper
+	Idempotency *idempotency.Service
 
 	Presence   *node.Service
 	Nodes      *node.Service
@@ -78,11 +78,11 @@ func New(cfg Config) (*Services, error) {
 	st, authority, hub := cfg.Store, cfg.Authority, nudge.NewHub(cfg.StreamMaxAge)
 	s := &Services{Hub: hub}
 	s.Verifier = &auth.Verifier{CAs: authority.CAs, Clock: cfg.Clock}
-	s.ReplayCache = &auth.Seen{Started: cfg.Clock().UTC()}
+	s.ReplayCache = &auth.ReplayCache{Started: cfg.Clock().UTC()}
 	s.Operators = &auth.Operators{Store: st}
 	s.Events = &event.Service{Store: st, Stopping: cfg.Stopping, Log: cfg.Log}
 	s.Audit = &audit.Service{Store: st, Signer: authority.Signer, Trust: authority.TrustDocument, File: cfg.AuditCheckpointFile, Log: cfg.Log}
-	s.Idempotency = &idempotency.Keeper{Store: st}
+	s.Idempotency = &idempotency.Service{Store: st}
 
 	s.Nodes = &node.Service{
 		Store: st, Hub: hub, Authority: authority, Clock: cfg.Clock, Log: cfg.Log,
