@@ -177,10 +177,10 @@ func (a *Agent) open() (err error) {
 	a.reads, a.uses = newSignal(), newSignal()
 	a.config, a.sets, a.logins = a.configDocument(), a.secretsDocument(), a.accessDocument()
 	way := a.cfg.link(cmp.Or(a.memo.Server, a.identity.Server))
-	way.Session, way.Keys = a.journal.Instance().String(), a.signingKeys
+	way.Session, way.Keys = a.journal.Session().String(), a.signingKeys
 	a.link = link.New(way, &certificate, trusted.Pins()...)
 	a.link.ForceHTTP1(a.oldHTTP != "")
-	programs := process.New(process.Config{Dir: process.Folder(a.cfg.StateDir), Log: a.cfg.Log})
+	programs := process.New(process.Config{Dir: process.DefaultDir(a.cfg.StateDir), Log: a.cfg.Log})
 	a.apps = app.New(app.Config{
 		Node: a.identity.NodeID, Docker: engine, Trace: a.folder.Path("containers"), Process: programs, Source: file.New(a.link),
 		Awaited: func(app string) bool { return a.dispatcher.Busy(api.Stop.Lane(api.StopPayload{AppID: app})) },
@@ -200,7 +200,7 @@ func (a *Agent) open() (err error) {
 	localapi.Handle(a.local, access.KeysEndpoint, a.access.Lookup)
 	a.setLevel(a.memo.Config.LogLevel)
 	a.handlers()
-	if missing := a.dispatcher.Missing(); len(missing) > 0 {
+	if missing := a.dispatcher.UnhandledKinds(); len(missing) > 0 {
 		return errors.Join(a.journal.Close(), fmt.Errorf("nothing carries out %v", missing))
 	}
 	return nil
@@ -214,7 +214,7 @@ func (a *Agent) recall() (err error) {
 	if err := a.folder.RemoveTempFiles(); err != nil { // the journal's lock says that we are alone
 		return errors.Join(err, a.journal.Close())
 	}
-	if err := a.journal.Damage(); err != nil { // the new epoch tells the server what that means
+	if err := a.journal.Corruption(); err != nil { // the new epoch tells the server what that means
 		a.cfg.Log.Error("damaged journal put aside; what it held is not known any more", "err", err)
 		a.noticed.events = append(a.noticed.events, api.EventReport{
 			Kind: "journal_corrupt", Message: api.Truncate(err.Error(), api.MaxMessage), At: a.cfg.Clock().UTC(),

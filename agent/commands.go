@@ -35,7 +35,7 @@ func (a *Agent) commands(ctx context.Context) (time.Duration, error) {
 			fault.At("received")
 		}
 		found = found || len(res.Commands) > 0
-		if err := a.dispatcher.Take(ctx, res.Commands); err != nil {
+		if err := a.dispatcher.Receive(ctx, res.Commands); err != nil {
 			return 0, err
 		}
 		last := lastSeq(res.Commands)
@@ -45,7 +45,7 @@ func (a *Agent) commands(ctx context.Context) (time.Duration, error) {
 		}
 		after = last
 	}
-	if err := a.journal.Sweep(); err != nil {
+	if err := a.journal.Prune(); err != nil {
 		return 0, err
 	}
 	if !found {
@@ -104,7 +104,7 @@ func (a *Agent) ack(ctx context.Context, id string) ([]api.SecretSet, error) {
 // sendResults sends what has no answer yet. A result that differs from what
 // the server has is confirmed too: the first stays.
 func (a *Agent) sendResults(ctx context.Context) (time.Duration, error) {
-	unsent, err := a.journal.In(journal.Finished)
+	unsent, err := a.journal.List(journal.Finished)
 	if err != nil {
 		return 0, err
 	}

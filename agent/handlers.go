@@ -7,9 +7,9 @@ import (
 
 // handlers is every command there is, and what carries it out.
 func (a *Agent) handlers() {
-	dispatch.OnGiven(a.dispatcher, api.Deploy, a.apps.Deploy)
-	dispatch.On(a.dispatcher, api.Restart, a.apps.Restart, a.apps.Restarted)
-	dispatch.On(a.dispatcher, api.Stop, a.apps.Stop)
-	dispatch.On(a.dispatcher, api.Remove, a.apps.Remove)
-	dispatch.On(a.dispatcher, api.Diagnostics, a.diagnose)
+	dispatch.HandleWithSecrets(a.dispatcher, api.Deploy, a.apps.Deploy)
+	dispatch.Handle(a.dispatcher, api.Restart, a.apps.Restart, a.apps.Restarted)
+	dispatch.Handle(a.dispatcher, api.Stop, a.apps.Stop)
+	dispatch.Handle(a.dispatcher, api.Remove, a.apps.Remove)
+	dispatch.Handle(a.dispatcher, api.Diagnostics, a.diagnose)
 }

@@ -104,7 +104,7 @@ func (a *Agent) next() (api.HeartbeatRequest, error) {
 	if err != nil {
 		return api.HeartbeatRequest{}, err
 	}
-	unsent, err := a.journal.In(journal.Finished)
+	unsent, err := a.journal.List(journal.Finished)
 	if err != nil {
 		return api.HeartbeatRequest{}, err
 	}
@@ -139,7 +139,7 @@ func (a *Agent) answered(req api.HeartbeatRequest, res api.HeartbeatResponse) (t
 	for _, warning := range res.Warnings {
 		a.cfg.Log.Warn("the server ignored a part of the heartbeat", "warning", warning)
 	}
-	wanted, err := a.journal.Want(res.ResultsRequested)
+	wanted, err := a.journal.RequeueResults(res.ResultsRequested)
 	if err != nil {
 		return 0, err
 	}
@@ -152,7 +152,7 @@ func (a *Agent) answered(req api.HeartbeatRequest, res api.HeartbeatResponse) (t
 	a.notice(res.Cursors)
 	if res.NewSessionRequested {
 		a.cfg.Log.Error("another process says it is this one: the machine was copied while it ran")
-		a.link.SetSession(a.journal.Twin().String())
+		a.link.SetSession(a.journal.NewSession().String())
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

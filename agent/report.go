@@ -155,7 +155,7 @@ func (a *Agent) asOf() time.Time {
 // another look.
 func (a *Agent) news(asOf time.Time, seen []api.UnexpectedInstance, silent map[api.Runtime]error) (r api.Report) {
 	idle := a.dispatcher.Idle()
-	if unsent, err := a.journal.In(journal.Finished); err != nil || len(unsent) > 0 {
+	if unsent, err := a.journal.List(journal.Finished); err != nil || len(unsent) > 0 {
 		return r
 	}
 	a.mu.Lock()

@@ -47,7 +47,7 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (re
 	} else if path != filepath.Join(cfg.DataDir, backup.DatabaseFile) {
 		return res, api.Errorf(api.Invalid, "a SQLite database is restored into the data folder, and not to %s", path)
 	}
-	if err := durable.Dir(cfg.DataDir); err != nil {
+	if err := durable.EnsurePrivateDir(cfg.DataDir); err != nil {
 		return res, err
 	}
 	unlock, err := store.LockDir(cfg.DataDir)

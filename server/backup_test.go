@@ -388,7 +388,7 @@ func TestCheckFinds(t *testing.T) {
 	} {
 		for _, damage := range []string{"half", "NULs"} {
 			dir := durabletest.Copy(t, whole)
-			durabletest.Damages[damage](t, filepath.Join(dir, name))
+			durabletest.Corruptions[damage](t, filepath.Join(dir, name))
 			all, err := Check(t.Context(), Config{DataDir: dir})
 			found := false
 			for _, f := range all {

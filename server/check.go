@@ -95,7 +95,7 @@ func lookThrough(ctx context.Context, cfg Config, st *store.Store, authority *pk
 func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult {
 	values := 0
 	err := st.View(ctx, func(tx *store.Tx) (err error) {
-		_, values, err = secret.Prove(tx, cfg.SecretKeyFile)
+		_, values, err = secret.VerifyKeys(tx, cfg.SecretKeyFile)
 		return err
 	})
 	if err != nil {

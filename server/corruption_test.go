@@ -71,7 +71,7 @@ func TestDamagedFolder(t *testing.T) {
 		if !known {
 			t.Errorf("nobody has said what becomes of a damaged %s", name)
 		}
-		for damage, do := range durabletest.Damages {
+		for damage, do := range durabletest.Corruptions {
 			what := name + " " + damage
 			dir := durabletest.Copy(t, whole)
 			path := filepath.Join(dir, name)

@@ -23,10 +23,10 @@ func (s *Server) putFile(w http.ResponseWriter, r *http.Request) error {
 		return api.Errorf(api.Invalid, "a file is kept as it is sent: leave Content-Encoding out, a tar.gz is fine as it is")
 	case r.Header.Get("Content-Range") != "":
 		return api.Errorf(api.Invalid, "an upload is one whole: leave Content-Range out, and after a failure send all of it again")
-	case r.ContentLength > s.svc.Files.Limit():
-		return api.Errorf(api.TooLarge, "the file has %d bytes, and %d is the most", r.ContentLength, s.svc.Files.Limit())
+	case r.ContentLength > s.svc.Files.MaxSize():
+		return api.Errorf(api.TooLarge, "the file has %d bytes, and %d is the most", r.ContentLength, s.svc.Files.MaxSize())
 	}
-	res, err := s.svc.Files.Put(r.Context(), rest.UploadBody(w, r, s.svc.Files.Limit()), want)
+	res, err := s.svc.Files.Put(r.Context(), rest.UploadBody(w, r, s.svc.Files.MaxSize()), want)
 	if err != nil {
 		return err
 	}

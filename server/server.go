@@ -47,7 +47,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := durable.Dir(cfg.DataDir); err != nil {
+	if err := durable.EnsurePrivateDir(cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
 	unlock, err := store.LockDir(cfg.DataDir)
@@ -69,7 +69,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 // tidy ends what a process that was killed had begun in the folder, a restore above
 // all.
 func tidy(ctx context.Context, cfg Config) error {
-	return errors.Join(durable.Sweep(cfg.DataDir), backup.Recover(cfg.DataDir, backup.TimelineChecker(ctx, cfg.Database)))
+	return errors.Join(durable.RemoveTempFiles(cfg.DataDir), backup.Recover(cfg.DataDir, backup.TimelineChecker(ctx, cfg.Database)))
 }
 
 func open(ctx context.Context, cfg Config) (*Server, error) {
@@ -82,7 +82,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, errors.Join(err, st.Close())
 	}
 	filesDir := filepath.Join(cfg.DataDir, "files")
-	if err := durable.Dir(filesDir); err != nil {
+	if err := durable.EnsurePrivateDir(filesDir); err != nil {
 		return nil, errors.Join(fmt.Errorf("create upload directory: %w", err), st.Close())
 	}
 	s := &Server{cfg: cfg, store: st, authority: authority, stopping: make(chan struct{}), started: cfg.Clock().UTC()}

@@ -39,7 +39,7 @@ func TestDamagedStateFolder(t *testing.T) {
 			if !known {
 				t.Errorf("nobody has said what becomes of a damaged %s", name)
 			}
-			for damage, do := range durabletest.Damages {
+			for damage, do := range durabletest.Corruptions {
 				what, again := name+" "+damage, cfg
 				again.StateDir = durabletest.Copy(t, cfg.StateDir)
 				path := filepath.Join(again.StateDir, name)

@@ -92,7 +92,7 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 		after := w.Server.Pin()
 		w.StopServer()
 		damaged := durabletest.Copy(t, w.DataDir)
-		durabletest.Damages["half"](t, filepath.Join(damaged, "keys.json"))
+		durabletest.Corruptions["half"](t, filepath.Join(damaged, "keys.json"))
 		for dir, want := range map[string]string{w.DataDir: "kept", damaged: "lost"} {
 			res, err := server.Restore(t.Context(), server.Config{DataDir: dir, Clock: w.Now, Log: w.Log}, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
 			if string(res.Keys) != want || err != nil {

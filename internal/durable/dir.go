@@ -14,10 +14,10 @@ const (
 	others  = 0o077 // what it may not
 )
 
-// Dir makes path a folder that this program can write and nobody else can
+// EnsurePrivateDir makes path a folder that this program can write and nobody else can
 // read, or says in a sentence why it is not one. Call it before anything is
 // spent that would be lost with an unwritable folder.
-func Dir(path string) error {
+func EnsurePrivateDir(path string) error {
 	info, err := makeDir(path)
 	if err != nil {
 		return err

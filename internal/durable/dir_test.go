@@ -26,7 +26,7 @@ func TestDirIsMadeOrTightened(t *testing.T) {
 	for name, path := range map[string]string{
 		"new": filepath.Join(t.TempDir(), "a", "b"), "old and open": old, "a link to a folder": link, "again": old,
 	} {
-		if err := durable.Dir(path); err != nil {
+		if err := durable.EnsurePrivateDir(path); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		info, err := os.Stat(path)
@@ -72,7 +72,7 @@ func TestDirSaysWhyNot(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := c.prepare(t)
-			err := durable.Dir(path)
+			err := durable.EnsurePrivateDir(path)
 			if err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), path) {
 				t.Errorf("want %q and the path, got %v", c.want, err)
 			}

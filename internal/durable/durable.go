@@ -105,9 +105,9 @@ func writeTemp(dir string, data []byte, mode fs.FileMode) (path string, err erro
 	return file.Name(), nil
 }
 
-// Sweep removes from dir what died half-written. Call it while nobody writes
+// RemoveTempFiles removes from dir what died half-written. Call it while nobody writes
 // there: at the start, once the folder is locked.
-func Sweep(dir string) error {
+func RemoveTempFiles(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return fmt.Errorf("sweep folder: %w", err)

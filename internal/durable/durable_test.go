@@ -144,13 +144,13 @@ func TestSweepTakesOnlyWhatIsHalfWritten(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, ".tmp-folder"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := durable.Sweep(dir); err != nil {
+	if err := durable.RemoveTempFiles(dir); err != nil {
 		t.Fatal(err)
 	}
 	if got := strings.Join(names(t, dir), " "); got != ".tmp-folder file file.tmp x.tmp-1" {
 		t.Errorf("there is still: %s", got)
 	}
-	if err := durable.Sweep(filepath.Join(dir, "none")); !errors.Is(err, fs.ErrNotExist) {
+	if err := durable.RemoveTempFiles(filepath.Join(dir, "none")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("want not exist, got %v", err)
 	}
 }

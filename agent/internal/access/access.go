@@ -126,7 +126,7 @@ func (s *Service) note(grant string) {
 		s.lately = map[string]time.Time{}
 	}
 	s.lately[grant] = now
-	err := s.Journal.Note(usesBox, api.MaxAccessUses, func(id string) any { return api.AccessUse{ID: id, GrantID: grant, At: now.UTC()} })
+	err := s.Journal.Enqueue(usesBox, api.MaxAccessUses, func(id string) any { return api.AccessUse{ID: id, GrantID: grant, At: now.UTC()} })
 	if err != nil { // as with a full disk, on which one may have to log in
 		s.Log.Warn("the use of a grant was not noted", "grant", grant, "err", err)
 	}
@@ -135,5 +135,5 @@ func (s *Service) note(grant string) {
 
 // Tell tells of all uses that were not told yet, the oldest first.
 func (s *Service) Tell(tell func([]api.AccessUse) error) error {
-	return journal.Tell(s.Journal, usesBox, api.MaxAccessUses, tell)
+	return journal.Flush(s.Journal, usesBox, api.MaxAccessUses, tell)
 }

@@ -112,7 +112,7 @@ func (s *Service) Runtimes(ctx context.Context) (versions map[string]string, hea
 // after a restart of the machine, for instance. Containers are their engine's
 // to keep. Call it at the start and every few seconds.
 func (s *Service) Keep() {
-	started, err := s.programs.Keep()
+	started, err := s.programs.Recover()
 	if len(started) > 0 {
 		s.log.Warn("instances had no supervisor and were started again", "instances", started)
 	}
@@ -149,7 +149,7 @@ func (s *Service) instances(ctx context.Context, app string, asked api.Runtime) 
 	switch {
 	case err != nil && needed:
 		return nil, err
-	case errors.Is(err, docker.Absent):
+	case errors.Is(err, docker.Unavailable):
 	case err != nil:
 		s.log.Warn("nobody knows whether the app has containers, too", "app", app, "error", err)
 	}

@@ -42,7 +42,7 @@ func (c containers) instances(ctx context.Context, app string) (ours []instance,
 		having[labelApp] = app
 	}
 	all, err := c.engine.List(ctx, having)
-	if errors.Is(err, docker.Absent) && c.never() {
+	if errors.Is(err, docker.Unavailable) && c.never() {
 		return nil, nil
 	}
 	if err != nil {
@@ -76,8 +76,8 @@ func (c containers) read(from docker.Container) (instance, bool) {
 	}
 	i.by, i.id, i.name, i.image = c, from.ID, from.Name, from.Image
 	i.phase = map[docker.State]phase{docker.Created: made, docker.Running: running, docker.Restarting: looping, docker.Exited: down}[from.State]
-	i.restart = map[docker.Restart]restart{docker.OnFailure: onFailure, docker.UnlessStopped: always}[from.Restart]
-	i.restarts, i.startedAt, i.fault, i.unhealthy = from.Restarts, from.StartedAt, from.Fault, from.Unhealthy
+	i.restart = map[docker.RestartPolicy]restart{docker.OnFailure: onFailure, docker.UnlessStopped: always}[from.Restart]
+	i.restarts, i.startedAt, i.fault, i.unhealthy = from.Restarts, from.StartedAt, from.StartError, from.Unhealthy
 	i.memLimit = from.MemLimit
 	i.held = i.phase == down && i.restart == always && i.fault == ""
 	if from.Exit != nil {
@@ -117,7 +117,7 @@ func (c containers) create(ctx context.Context, p plan) (instance, error) {
 	}
 	spec := c.spec(p)
 	id, err := c.engine.Create(ctx, spec)
-	if errors.Is(err, docker.NameTaken) {
+	if errors.Is(err, docker.NameInUse) {
 		return instance{}, c.nameTaken(ctx, spec.Name, err)
 	}
 	if err != nil {
@@ -138,7 +138,7 @@ func (c containers) spec(p plan) docker.Spec {
 	return docker.Spec{
 		Name: instanceName(p.App, p.DeploymentID), Image: p.Image, Command: p.Command, Env: env, Labels: labels(c.node, p),
 		Port: p.Port, Publish: p.publish,
-		NanoCPUs: int64(p.Resources.CPUCores * 1e9), MemBytes: p.Resources.MemBytes, Grace: grace,
+		NanoCPUs: int64(p.Resources.CPUCores * 1e9), MemBytes: p.Resources.MemBytes, StopTimeout: grace,
 	}
 }
 
@@ -154,7 +154,7 @@ func (c containers) nameTaken(ctx context.Context, name string, err error) error
 
 func (c containers) start(ctx context.Context, id string) (taken bool, err error) {
 	if err := c.engine.Start(ctx, id); err != nil {
-		return errors.Is(err, docker.PortTaken), fmt.Errorf("start container: %w", err)
+		return errors.Is(err, docker.PortInUse), fmt.Errorf("start container: %w", err)
 	}
 	return false, nil
 }
@@ -177,8 +177,8 @@ func (c containers) remove(ctx context.Context, id string) error {
 }
 
 func (c containers) setRestart(ctx context.Context, id string, r restart) error {
-	policy := map[restart]docker.Restart{never: docker.Never, onFailure: docker.OnFailure, always: docker.UnlessStopped}[r]
-	if err := c.engine.SetRestart(ctx, id, policy); err != nil {
+	policy := map[restart]docker.RestartPolicy{never: docker.Never, onFailure: docker.OnFailure, always: docker.UnlessStopped}[r]
+	if err := c.engine.SetRestartPolicy(ctx, id, policy); err != nil {
 		return fmt.Errorf("set restart policy of container %s: %w", short(id), err)
 	}
 	return nil

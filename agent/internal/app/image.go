@@ -20,7 +20,7 @@ func (c containers) fetch(ctx context.Context, p api.DeployPayload) error {
 	if here {
 		return nil
 	}
-	if err := dispatch.Gently(ctx, func(ctx context.Context) error { return c.pull(ctx, p.Image) }); err != nil {
+	if err := dispatch.Preemptible(ctx, func(ctx context.Context) error { return c.pull(ctx, p.Image) }); err != nil {
 		return fmt.Errorf("pull image: %w", err)
 	}
 	return nil

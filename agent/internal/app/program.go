@@ -45,7 +45,7 @@ func (p programs) instances(_ context.Context, app string) (ours []instance, err
 }
 
 func (p programs) look(_ context.Context, id string) (instance, bool, error) {
-	found, there, err := p.driver.Look(id)
+	found, there, err := p.driver.Inspect(id)
 	if err != nil || !there {
 		return instance{}, false, err
 	}
@@ -63,11 +63,11 @@ func (p programs) read(from process.Process) (instance, bool) {
 	}
 	i.by, i.id, i.name = p, from.ID, from.Name
 	i.phase = map[process.State]phase{
-		process.Made: made, process.Starting: starting, process.Running: running, process.Waiting: looping, process.Ended: down,
+		process.Created: made, process.Starting: starting, process.Running: running, process.Restarting: looping, process.Exited: down,
 	}[from.State]
-	i.restart = map[process.Restart]restart{process.OnFailure: onFailure, process.Always: always}[from.Restart]
-	i.restarts, i.startedAt, i.fault, i.notes = from.Restarts, from.StartedAt, from.Fault, from.Notes
-	i.held, i.lost, i.pid, i.memLimit = from.Held, from.Lost, from.PID, from.MemLimit
+	i.restart = map[process.RestartPolicy]restart{process.OnFailure: onFailure, process.Always: always}[from.Restart]
+	i.restarts, i.startedAt, i.fault, i.notes = from.Restarts, from.StartedAt, from.StartError, from.Warnings
+	i.held, i.lost, i.pid, i.memLimit = from.Stopped, from.Lost, from.PID, from.MemLimit
 	if from.Exit != nil {
 		i.exit = &exit{code: from.Exit.Code, oom: from.Exit.OOM, at: from.Exit.At}
 	}
@@ -89,7 +89,7 @@ func (p programs) usage(_ context.Context, running []instance) map[string]used {
 }
 
 func (p programs) lines(_ context.Context, id string, most int) (texts []string, err error) {
-	lines, err := p.driver.Lines(id, most)
+	lines, err := p.driver.Tail(id, most)
 	for _, l := range lines {
 		texts = append(texts, l.Line)
 	}
@@ -159,7 +159,7 @@ func (p programs) unpack(ctx context.Context, a api.Archive, root, workshop stri
 		return fmt.Errorf("the archive has %d bytes and there is room for %d on this node: free some of its disk", a.SizeBytes, room)
 	}
 	path := filepath.Join(workshop, "archive")
-	if err := dispatch.Gently(ctx, func(ctx context.Context) error { return p.download(ctx, a, path) }); err != nil {
+	if err := dispatch.Preemptible(ctx, func(ctx context.Context) error { return p.download(ctx, a, path) }); err != nil {
 		return fmt.Errorf("download archive %s: %w", a.FileID, err)
 	}
 	file, err := os.Open(path)
@@ -190,7 +190,7 @@ func roomAt(dir string) (int64, error) {
 
 func (p programs) start(ctx context.Context, id string) (taken bool, err error) {
 	err = p.driver.Start(ctx, id)
-	return errors.Is(err, process.ErrAddressTaken), err
+	return errors.Is(err, process.ErrAddressInUse), err
 }
 
 func (p programs) outrun(ctx context.Context, i instance) bool {
@@ -202,5 +202,5 @@ func (p programs) stop(ctx context.Context, id string) error { return p.driver.S
 func (p programs) remove(ctx context.Context, id string) error { return p.driver.Remove(ctx, id) }
 
 func (p programs) setRestart(_ context.Context, id string, r restart) error {
-	return p.driver.SetRestart(id, map[restart]process.Restart{never: process.Never, onFailure: process.OnFailure, always: process.Always}[r])
+	return p.driver.SetRestartPolicy(id, map[restart]process.RestartPolicy{never: process.Never, onFailure: process.OnFailure, always: process.Always}[r])
 }

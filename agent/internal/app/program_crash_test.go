@@ -112,7 +112,7 @@ func (n *node) begun(p api.DeployPayload, want int) {
 	var lines []process.Line
 	n.until(fmt.Sprintf("it has begun %d times", want), func() bool {
 		var err error
-		lines, err = n.programs().Lines(p.DeploymentID, 100)
+		lines, err = n.programs().Tail(p.DeploymentID, 100)
 		return err == nil && len(lines) >= want
 	})
 	if len(lines) != want {
@@ -138,7 +138,7 @@ func TestDamagedInstanceFolder(t *testing.T) {
 		if strings.HasPrefix(name, "root/") {
 			continue // the program's own
 		}
-		for damage, do := range durabletest.Damages {
+		for damage, do := range durabletest.Corruptions {
 			n.dir = durabletest.Copy(t, whole)
 			do(t, n.folder(p, name))
 			n.Service = n.agent()

@@ -141,7 +141,7 @@ func (n *node) processes() []process.Process {
 // process is that of p.
 func (n *node) process(p api.DeployPayload) process.Process {
 	n.t.Helper()
-	found, _, err := n.programs().Look(p.DeploymentID)
+	found, _, err := n.programs().Inspect(p.DeploymentID)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -181,7 +181,7 @@ func (n *node) kill(pid int) {
 func (n *node) wrote(p api.DeployPayload, want string) {
 	n.t.Helper()
 	n.until("it has written "+want, func() bool {
-		lines, err := n.programs().Lines(p.DeploymentID, 1000)
+		lines, err := n.programs().Tail(p.DeploymentID, 1000)
 		return err == nil && slices.ContainsFunc(lines, func(l process.Line) bool { return l.Line == want })
 	})
 }

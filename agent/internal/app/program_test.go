@@ -35,7 +35,7 @@ func TestProgram(t *testing.T) {
 		for _, line := range []string{"PORT=" + port, "HOST=127.0.0.1", "HOME=/elsewhere", "TEXT=hello", "BECKON_INSTANCE=" + p.DeploymentID} {
 			n.wrote(p, line)
 		}
-		lines, err := n.programs().Lines(p.DeploymentID, 100)
+		lines, err := n.programs().Tail(p.DeploymentID, 100)
 		if err != nil || slices.ContainsFunc(lines, func(l process.Line) bool { return strings.HasPrefix(l.Line, "GOTOOLCHAIN=") }) {
 			t.Errorf("it has the agent's environment: %v, %v", lines, err)
 		}
@@ -167,8 +167,8 @@ func TestProgramLog(t *testing.T) {
 		if err != nil || len(files) != 3 || size > 4<<20 {
 			t.Errorf("the log has %d files of %d bytes, %v", len(files), size, err)
 		}
-		lines, err := n.programs().Lines(p.DeploymentID, 1e6)
-		if err != nil || lines[len(lines)-1].N != 12<<13+1 || lines[len(lines)-1].N-lines[0].N != int64(len(lines)-1) {
+		lines, err := n.programs().Tail(p.DeploymentID, 1e6)
+		if err != nil || lines[len(lines)-1].Seq != 12<<13+1 || lines[len(lines)-1].Seq-lines[0].Seq != int64(len(lines)-1) {
 			t.Errorf("%d lines, from %+v to %+v, %v", len(lines), lines[0], lines[len(lines)-1], err)
 		}
 	})
@@ -178,7 +178,7 @@ func TestProgramLog(t *testing.T) {
 		p := n.next("raw", "echo-stderr", "on the other stream", "wait", "1h")
 		n.deploy(p)
 		n.wrote(p, "on the other stream")
-		lines, err := n.programs().Lines(p.DeploymentID, 10)
+		lines, err := n.programs().Tail(p.DeploymentID, 10)
 		if err != nil || len(lines) != 3 {
 			t.Fatalf("%+v, %v", lines, err)
 		}

@@ -112,14 +112,14 @@ func New(c Config) *Dispatcher {
 // happened, and "" where it cannot have. So no clock has to be right.
 type Probe[P api.Payload, R any] func(ctx context.Context, p P) (res R, sign string, err error)
 
-// On carries out commands of kind k with do. A kind that is probed after a
+// Handle carries out commands of kind k with do. A kind that is probed after a
 // crash needs the probe.
-func On[P api.Payload, R any](d *Dispatcher, k api.Kind[P, R], do func(context.Context, P) (R, error), probe ...Probe[P, R]) {
-	OnGiven(d, k, func(ctx context.Context, p P, _ ...api.SecretSet) (R, error) { return do(ctx, p) }, probe...)
+func Handle[P api.Payload, R any](d *Dispatcher, k api.Kind[P, R], do func(context.Context, P) (R, error), probe ...Probe[P, R]) {
+	HandleWithSecrets(d, k, func(ctx context.Context, p P, _ ...api.SecretSet) (R, error) { return do(ctx, p) }, probe...)
 }
 
-// OnGiven is On for a kind whose commands are given secrets: those of the last ack.
-func OnGiven[P api.Payload, R any](d *Dispatcher, k api.Kind[P, R], do func(context.Context, P, ...api.SecretSet) (R, error), probe ...Probe[P, R]) {
+// HandleWithSecrets is On for a kind whose commands are given secrets: those of the last ack.
+func HandleWithSecrets[P api.Payload, R any](d *Dispatcher, k api.Kind[P, R], do func(context.Context, P, ...api.SecretSet) (R, error), probe ...Probe[P, R]) {
 	if k.RecoveryPolicy() == api.RecoveryProbe && len(probe) == 0 {
 		return // Missing names it
 	}
@@ -136,8 +136,8 @@ func OnGiven[P api.Payload, R any](d *Dispatcher, k api.Kind[P, R], do func(cont
 	}}
 }
 
-// Missing names the kinds that nothing carries out.
-func (d *Dispatcher) Missing() (names []string) {
+// UnhandledKinds names the kinds that nothing carries out.
+func (d *Dispatcher) UnhandledKinds() (names []string) {
 	for _, k := range api.Kinds {
 		if d.kinds[k.Name()].prepare == nil {
 			names = append(names, k.Name())
@@ -146,10 +146,10 @@ func (d *Dispatcher) Missing() (names []string) {
 	return names
 }
 
-// Take journals items one by one, so that a bad one never blocks the next, and
+// Receive journals items one by one, so that a bad one never blocks the next, and
 // then lets in what the server allows. An error means that the server could
 // not be asked; the rest is asked for with the next Take.
-func (d *Dispatcher) Take(ctx context.Context, items []json.RawMessage) error {
+func (d *Dispatcher) Receive(ctx context.Context, items []json.RawMessage) error {
 	for _, raw := range items {
 		id, item, err := d.open(raw)
 		if err != nil {
@@ -182,7 +182,7 @@ func (d *Dispatcher) again(known *journal.Entry, item api.CommandItem) error {
 		d.cfg.Events.Record("command_conflict", fmt.Sprintf("command %s came again with other content and was refused", known.ID))
 		return nil
 	}
-	wanted, err := d.cfg.Journal.Want([]string{known.ID})
+	wanted, err := d.cfg.Journal.RequeueResults([]string{known.ID})
 	if err != nil {
 		return fmt.Errorf("journal command: %w", err)
 	}
@@ -223,7 +223,7 @@ func parse(data string) (c api.Command, err error) {
 // admit asks for what was received and lets it into its lane. A server that
 // fails at one command holds up that one's lane, and no other.
 func (d *Dispatcher) admit(ctx context.Context) error {
-	waiting, err := d.cfg.Journal.In(journal.Received)
+	waiting, err := d.cfg.Journal.List(journal.Received)
 	if err != nil {
 		return fmt.Errorf("read journal: %w", err)
 	}
@@ -331,7 +331,7 @@ func (d *Dispatcher) finish(id string, r api.Result) error {
 
 // Resume takes up what an earlier process had accepted or begun.
 func (d *Dispatcher) Resume(ctx context.Context) error {
-	open, err := d.cfg.Journal.In(journal.Accepted, journal.Started)
+	open, err := d.cfg.Journal.List(journal.Accepted, journal.Started)
 	if err != nil {
 		return fmt.Errorf("read journal: %w", err)
 	}

@@ -234,7 +234,7 @@ func (d *Dispatcher) afterCrash(ctx context.Context, j *job, e *journal.Entry) (
 		switch {
 		case seen.err != nil:
 			return d.interrupted(e, "the agent ended while it ran, and whether it took effect cannot be seen: "+seen.err.Error()), false
-		case seen.sign != "" && seen.sign != e.Before:
+		case seen.sign != "" && seen.sign != e.Fingerprint:
 			return d.succeeded(seen.output, e.StartedAt, e.Attempt), false
 		}
 	}

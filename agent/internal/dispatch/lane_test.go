@@ -91,7 +91,7 @@ func TestAtMostEightAtOnce(t *testing.T) {
 		if most.Load() != 8 || time.Since(began) != 3*time.Minute {
 			t.Errorf("20 lanes ran %d at once, for %v", most.Load(), time.Since(began))
 		}
-		if list, err := r.journal.In(journal.Finished); len(list) != 20 || err != nil {
+		if list, err := r.journal.List(journal.Finished); len(list) != 20 || err != nil {
 			t.Errorf("%d ended: %v", len(list), err)
 		}
 	})

@@ -114,16 +114,16 @@ func (w *world) born(n int) (*life, error) {
 		Journal: j, Clock: time.Now, Log: slog.New(slog.DiscardHandler),
 		Backoff: func(error, int) time.Duration { return time.Second },
 	})
-	dispatch.On(l.Dispatcher, api.Deploy, func(ctx context.Context, p api.DeployPayload) (res api.DeployResult, err error) {
+	dispatch.Handle(l.Dispatcher, api.Deploy, func(ctx context.Context, p api.DeployPayload) (res api.DeployResult, err error) {
 		return res, l.work(ctx, p.App)
 	})
-	dispatch.On(l.Dispatcher, api.Stop, func(ctx context.Context, p api.StopPayload) (res api.StopResult, err error) {
+	dispatch.Handle(l.Dispatcher, api.Stop, func(ctx context.Context, p api.StopPayload) (res api.StopResult, err error) {
 		return res, l.work(ctx, p.App)
 	})
-	dispatch.On(l.Dispatcher, api.Remove, func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
+	dispatch.Handle(l.Dispatcher, api.Remove, func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
 		return res, l.work(ctx, p.App)
 	})
-	dispatch.On(l.Dispatcher, api.Restart, func(ctx context.Context, p api.RestartPayload) (res api.RestartResult, err error) {
+	dispatch.Handle(l.Dispatcher, api.Restart, func(ctx context.Context, p api.RestartPayload) (res api.RestartResult, err error) {
 		return res, l.work(ctx, p.App)
 	}, l.look)
 	return l, nil
@@ -197,7 +197,7 @@ func (l *life) live() error {
 			return errors.New("it does not end")
 		}
 		l.advance()
-		err := l.Take(l.ctx, l.list())
+		err := l.Receive(l.ctx, l.list())
 		if err != nil && l.dead() == nil && !errors.Is(err, errNoAnswer) && !errors.Is(err, api.Internal) {
 			return err
 		}
@@ -213,13 +213,13 @@ func (l *life) live() error {
 
 // send sends what has no answer yet.
 func (l *life) send() error {
-	unsent, err := l.journal.In(journal.Finished)
+	unsent, err := l.journal.List(journal.Finished)
 	for _, e := range unsent {
 		if l.takeResult(e.ID, *e.Result) {
 			err = errors.Join(err, l.journal.Confirm(e.ID))
 		}
 	}
-	return errors.Join(err, l.journal.Sweep())
+	return errors.Join(err, l.journal.Prune())
 }
 
 // check is what must be true in the end.

@@ -17,42 +17,42 @@ import (
 // Spec is a container to be made. Its log is kept in files of bounded size
 // and its processes gain no privileges.
 type Spec struct {
-	Name     string
-	Image    string
-	Command  []string // instead of the image's own
-	Env      []string // NAME=value
-	Labels   map[string]string
-	Port     int    // on which it listens (TCP), 0 for none
-	Publish  string // ADDR:PORT of the machine that leads to Port
-	NanoCPUs int64  // 0 for no limit
-	MemBytes int64  // 0 for no limit
-	Grace    time.Duration
+	Name        string
+	Image       string
+	Command     []string // instead of the image's own
+	Env         []string // NAME=value
+	Labels      map[string]string
+	Port        int    // on which it listens (TCP), 0 for none
+	Publish     string // ADDR:PORT of the machine that leads to Port
+	NanoCPUs    int64  // 0 for no limit
+	MemBytes    int64  // 0 for no limit
+	StopTimeout time.Duration
 }
 
-// Restart is an engine's restart policy.
-type Restart string
+// RestartPolicy is an engine's restart policy.
+type RestartPolicy string
 
 // The restart policies.
 const (
-	Never         Restart = "no"
-	OnFailure     Restart = "on-failure" // at most five times in a row
-	UnlessStopped Restart = "unless-stopped"
+	Never         RestartPolicy = "no"
+	OnFailure     RestartPolicy = "on-failure" // at most five times in a row
+	UnlessStopped RestartPolicy = "unless-stopped"
 )
 
 // Container is what the engine knows of one.
 type Container struct {
-	ID        string
-	Name      string
-	Image     string // the id of the image it was made from
-	Labels    map[string]string
-	State     State
-	Restart   Restart
-	Restarts  int       // by the engine, since it was last started by hand
-	StartedAt time.Time // zero when it never was
-	Exit      *Exit     // the last one; nil when there was none or nobody knows
-	Fault     string    // why the engine could not start it
-	Unhealthy bool      // by the health check of its image
-	MemLimit  int64     // bytes, 0 for none
+	ID         string
+	Name       string
+	Image      string // the id of the image it was made from
+	Labels     map[string]string
+	State      State
+	Restart    RestartPolicy
+	Restarts   int       // by the engine, since it was last started by hand
+	StartedAt  time.Time // zero when it never was
+	Exit       *Exit     // the last one; nil when there was none or nobody knows
+	StartError string    // why the engine could not start it
+	Unhealthy  bool      // by the health check of its image
+	MemLimit   int64     // bytes, 0 for none
 }
 
 // State is where a container stands.
@@ -75,7 +75,7 @@ type Exit struct {
 
 // Create makes a container that nothing restarts, and does not start it.
 func (d *Driver) Create(ctx context.Context, s Spec) (id string, err error) {
-	seconds := int(s.Grace.Seconds())
+	seconds := int(s.StopTimeout.Seconds())
 	config := &container.Config{
 		Image: s.Image, Cmd: s.Command, Env: s.Env, Labels: s.Labels, StopTimeout: &seconds,
 	}
@@ -109,7 +109,7 @@ func ports(port int, publish string) (network.PortSet, network.PortMap, error) {
 	return network.PortSet{own: {}}, network.PortMap{own: {binding}}, nil
 }
 
-func policy(r Restart) container.RestartPolicy {
+func policy(r RestartPolicy) container.RestartPolicy {
 	p := container.RestartPolicy{Name: container.RestartPolicyMode(r)}
 	if r == OnFailure {
 		p.MaximumRetryCount = 5
@@ -117,8 +117,8 @@ func policy(r Restart) container.RestartPolicy {
 	return p
 }
 
-// SetRestart changes the restart policy of a container, which may be running.
-func (d *Driver) SetRestart(ctx context.Context, id string, r Restart) error {
+// SetRestartPolicy changes the restart policy of a container, which may be running.
+func (d *Driver) SetRestartPolicy(ctx context.Context, id string, r RestartPolicy) error {
 	return d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
 		p := policy(r)
 		_, err := engine.ContainerUpdate(ctx, id, client.ContainerUpdateOptions{RestartPolicy: &p})
@@ -212,8 +212,8 @@ func read(seen container.InspectResponse) (Container, error) {
 	}
 	c := Container{
 		ID: seen.ID, Name: strings.TrimPrefix(seen.Name, "/"), Image: seen.Image, Labels: seen.Config.Labels,
-		State: Exited, Restart: Restart(seen.HostConfig.RestartPolicy.Name), Restarts: seen.RestartCount,
-		StartedAt: moment(seen.State.StartedAt), Fault: seen.State.Error, MemLimit: seen.HostConfig.Memory,
+		State: Exited, Restart: RestartPolicy(seen.HostConfig.RestartPolicy.Name), Restarts: seen.RestartCount,
+		StartedAt: moment(seen.State.StartedAt), StartError: seen.State.Error, MemLimit: seen.HostConfig.Memory,
 	}
 	switch {
 	case seen.State.Restarting:

@@ -41,11 +41,11 @@ func TestContainer(t *testing.T) {
 	}
 	spec := docker.Spec{
 		Name: "beckon-test-" + node, Image: image, Command: []string{"echo", "hello", "wait", "1h"},
-		Labels: map[string]string{"beckon.node": node}, Grace: time.Second,
+		Labels: map[string]string{"beckon.node": node}, StopTimeout: time.Second,
 	}
 	id, err := d.Create(ctx, spec)
 	must(err)
-	if _, err := d.Create(ctx, spec); !errors.Is(err, docker.NameTaken) {
+	if _, err := d.Create(ctx, spec); !errors.Is(err, docker.NameInUse) {
 		t.Errorf("the second of the name is %v", err)
 	}
 	c, err := d.Inspect(ctx, spec.Name)
@@ -55,7 +55,7 @@ func TestContainer(t *testing.T) {
 	}
 	must(d.Start(ctx, id))
 	must(d.Start(ctx, id))
-	must(d.SetRestart(ctx, id, docker.OnFailure))
+	must(d.SetRestartPolicy(ctx, id, docker.OnFailure))
 	all, err := d.List(ctx, map[string]string{"beckon.node": node})
 	must(err)
 	if len(all) != 1 || all[0].State != docker.Running || all[0].Restart != docker.OnFailure || all[0].StartedAt.IsZero() || all[0].Labels["beckon.node"] != node {

@@ -26,7 +26,7 @@ func TestNewRefusesWhatCannotWork(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.Version(t.Context()); !errors.Is(err, Absent) || !strings.Contains(err.Error(), "/nowhere/docker.sock") {
+	if _, err := d.Version(t.Context()); !errors.Is(err, Unavailable) || !strings.Contains(err.Error(), "/nowhere/docker.sock") {
 		t.Errorf("DOCKER_HOST was not heeded: %v", err)
 	}
 }
@@ -35,9 +35,9 @@ func TestUnreachable(t *testing.T) {
 	d := &Driver{host: "unix:///x.sock"}
 	for cause, want := range map[error]Reason{
 		fs.ErrPermission:         Forbidden,
-		fs.ErrNotExist:           Absent,
-		syscall.ECONNREFUSED:     Absent,
-		errors.New("no such ho"): Absent,
+		fs.ErrNotExist:           Unavailable,
+		syscall.ECONNREFUSED:     Unavailable,
+		errors.New("no such ho"): Unavailable,
 	} {
 		err := d.unreachable(&net.OpError{Op: "dial", Net: "unix", Err: cause})
 		if !errors.Is(err, want) || !strings.Contains(err.Error(), "unix:///x.sock") || !strings.Contains(err.Error(), ": ") {
@@ -83,7 +83,7 @@ func TestEngineThatBreaksOff(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}
 	})
-	if _, err := d.Version(t.Context()); !errors.Is(err, Silent) {
+	if _, err := d.Version(t.Context()); !errors.Is(err, Unresponsive) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -187,7 +187,7 @@ func TestPortTaken(t *testing.T) {
 		"failed to set up container networking: driver failed programming external connectivity on endpoint x: failed to bind host port 0.0.0.0:80/tcp",
 	} {
 		d := &Driver{}
-		if err := d.explain(t.Context(), errors.New("Error response from daemon: "+text)); !errors.Is(err, PortTaken) || strings.HasPrefix(err.Error(), "Error response") {
+		if err := d.explain(t.Context(), errors.New("Error response from daemon: "+text)); !errors.Is(err, PortInUse) || strings.HasPrefix(err.Error(), "Error response") {
 			t.Errorf("%s became %v", text, err)
 		}
 	}

@@ -18,16 +18,16 @@ type Reason string
 
 // The reasons.
 const (
-	Absent    Reason = "absent"       // no engine listens there
-	Forbidden Reason = "forbidden"    // the agent may not use it
-	Silent    Reason = "unresponsive" // it does not answer, or broke off
-	TooOld    Reason = "too_old"      // it speaks no API version we do
+	Unavailable  Reason = "absent"       // no engine listens there
+	Forbidden    Reason = "forbidden"    // the agent may not use it
+	Unresponsive Reason = "unresponsive" // it does not answer, or broke off
+	TooOld       Reason = "too_old"      // it speaks no API version we do
 
 	NotFound  Reason = "not_found"  // there is no such container or image
-	NameTaken Reason = "name_taken" // another container has the name
-	PortTaken Reason = "port_taken" // something else listens on the port
+	NameInUse Reason = "name_taken" // another container has the name
+	PortInUse Reason = "port_taken" // something else listens on the port
 
-	Unreadable Reason = "unreadable" // the container's log driver keeps nothing that could be read
+	LogsUnavailable Reason = "unreadable" // the container's log driver keeps nothing that could be read
 
 	ImageUnknown        Reason = "image_unknown"        // the registry has no such image
 	ImageDenied         Reason = "image_denied"         // the registry wants a login, or hides that it has none
@@ -68,17 +68,17 @@ func (d *Driver) explain(ctx context.Context, err error) error {
 	text := said(err)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return &Error{Silent, fmt.Sprintf("the Docker engine at %s does not answer: look at its log, or restart it", d.host)}
+		return &Error{Unresponsive, fmt.Sprintf("the Docker engine at %s does not answer: look at its log, or restart it", d.host)}
 	case client.IsErrConnectionFailed(err):
-		return &Error{Silent, fmt.Sprintf("the Docker engine at %s broke off: look at its log (%s)", d.host, text)}
+		return &Error{Unresponsive, fmt.Sprintf("the Docker engine at %s broke off: look at its log (%s)", d.host, text)}
 	case errdefs.IsNotFound(err):
 		return &Error{NotFound, text}
 	case errdefs.IsConflict(err) && strings.Contains(text, "is already in use by container"):
-		return &Error{NameTaken, text}
+		return &Error{NameInUse, text}
 	case portTaken(text):
-		return &Error{PortTaken, text}
+		return &Error{PortInUse, text}
 	case strings.Contains(text, "logging driver does not support reading"):
-		return &Error{Unreadable, "its log cannot be read: Docker keeps none with the container's log driver (none, or one that sends it away)"}
+		return &Error{LogsUnavailable, "its log cannot be read: Docker keeps none with the container's log driver (none, or one that sends it away)"}
 	}
 	return &Error{Refused, "Docker refuses: " + text}
 }
@@ -89,11 +89,11 @@ func (d *Driver) unreachable(err error) *Error {
 	case errors.Is(err, fs.ErrPermission):
 		return &Error{Forbidden, fmt.Sprintf("the agent may not use the Docker engine at %s: run it as root, or add its user to the group of the socket", d.host)}
 	case errors.Is(err, fs.ErrNotExist):
-		return &Error{Absent, fmt.Sprintf("there is no Docker engine at %s: install Docker and start it, or set DOCKER_HOST", d.host)}
+		return &Error{Unavailable, fmt.Sprintf("there is no Docker engine at %s: install Docker and start it, or set DOCKER_HOST", d.host)}
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return &Error{Absent, fmt.Sprintf("the Docker engine at %s is not running: start it", d.host)}
+		return &Error{Unavailable, fmt.Sprintf("the Docker engine at %s is not running: start it", d.host)}
 	}
-	return &Error{Absent, fmt.Sprintf("the Docker engine at %s cannot be reached: look at DOCKER_HOST and the network (%v)", d.host, err)}
+	return &Error{Unavailable, fmt.Sprintf("the Docker engine at %s cannot be reached: look at DOCKER_HOST and the network (%v)", d.host, err)}
 }
 
 // said is what the engine said, in one line of bounded length.

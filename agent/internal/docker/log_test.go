@@ -75,7 +75,7 @@ func logThatIsNotKept(t *testing.T, d *docker.Driver, id string) {
 		"read":   d.Read(t.Context(), id, time.Time{}, -1, nil),
 		"follow": d.Follow(t.Context(), id, time.Time{}, nil),
 	} {
-		if !errors.Is(err, docker.Unreadable) || !strings.Contains(err.Error(), "log driver") {
+		if !errors.Is(err, docker.LogsUnavailable) || !strings.Contains(err.Error(), "log driver") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -51,25 +51,25 @@ type Entry struct {
 	EndedAt     time.Time   `json:"ended_at,omitzero"`
 	ConfirmedAt time.Time   `json:"confirmed_at,omitzero"`
 	Attempt     int         `json:"attempt,omitempty"`
-	Before      string      `json:"before,omitempty"` // what the last attempt found, by which its effect is known
+	Fingerprint string      `json:"before,omitempty"` // what the last attempt found, by which its effect is known
 	Result      *api.Result `json:"result,omitempty"`
 }
 
 // Close ends it.
 func (j *Journal) Close() error { return j.db.Close() }
 
-// Instance names this process on this journal.
-func (j *Journal) Instance() api.AgentSession { return j.instance }
+// Session names this process on this journal.
+func (j *Journal) Session() api.AgentSession { return j.instance }
 
-// Twin names this process anew: a machine that was copied while it ran has two
+// NewSession names this process anew: a machine that was copied while it ran has two
 // of one name.
-func (j *Journal) Twin() api.AgentSession {
+func (j *Journal) NewSession() api.AgentSession {
 	return api.AgentSession{Epoch: j.instance.Epoch, Starts: j.instance.Starts, Random: random()}
 }
 
-// Damage says what was wrong with the journal that stood here before this one,
+// Corruption says what was wrong with the journal that stood here before this one,
 // and where it is now; nil where nothing was wrong.
-func (j *Journal) Damage() error { return j.damage }
+func (j *Journal) Corruption() error { return j.damage }
 
 // HighestSeq is the highest ever received in this epoch.
 func (j *Journal) HighestSeq() (seq int64, err error) {
@@ -114,7 +114,7 @@ func (j *Journal) Accept(id string) error {
 // Start keeps that the command is about to run, and what it finds.
 func (j *Journal) Start(id, before string) (attempt int, err error) {
 	err = j.change(id, func(e *Entry) {
-		e.Step, e.StartedAt, e.Before = Started, j.now(), before
+		e.Step, e.StartedAt, e.Fingerprint = Started, j.now(), before
 		e.Attempt++
 		attempt = e.Attempt
 	})
@@ -144,9 +144,9 @@ func (j *Journal) Confirm(id string) error {
 	})
 }
 
-// Want makes confirmed results of these commands unconfirmed again, and
+// RequeueResults makes confirmed results of these commands unconfirmed again, and
 // reports whether there are any.
-func (j *Journal) Want(ids []string) (any bool, err error) {
+func (j *Journal) RequeueResults(ids []string) (any bool, err error) {
 	for _, id := range ids {
 		e, err := j.Get(id)
 		if err != nil {
@@ -172,8 +172,8 @@ func (j *Journal) Get(id string) (e *Entry, err error) {
 	return e, err
 }
 
-// In lists the entries at any of the steps, in the order of seq.
-func (j *Journal) In(steps ...Step) (list []Entry, err error) {
+// List lists the entries at any of the steps, in the order of seq.
+func (j *Journal) List(steps ...Step) (list []Entry, err error) {
 	err = j.db.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(entriesBucket).ForEach(func(_, text []byte) error {
 			var e Entry
@@ -190,9 +190,9 @@ func (j *Journal) In(steps ...Step) (list []Entry, err error) {
 	return list, err
 }
 
-// Sweep drops what nobody will ask about any more.
-func (j *Journal) Sweep() error {
-	done, err := j.In(Confirmed, Refused)
+// Prune drops what nobody will ask about any more.
+func (j *Journal) Prune() error {
+	done, err := j.List(Confirmed, Refused)
 	if err != nil {
 		return err
 	}

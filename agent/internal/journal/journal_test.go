@@ -66,7 +66,7 @@ func (b *book) entry(id string) *journal.Entry {
 // ids are those of the entries at the steps, all in one string.
 func (b *book) ids(steps ...journal.Step) string {
 	b.t.Helper()
-	list, err := b.In(steps...)
+	list, err := b.List(steps...)
 	b.must(err)
 	var ids []string
 	for _, e := range list {
@@ -128,21 +128,21 @@ func text(t *testing.T, v any) string {
 
 func TestEpochStaysAndStartsCountUp(t *testing.T) {
 	b := open(t)
-	first := b.Instance()
+	first := b.Session()
 	if _, err := api.ParseAgentSession(first.String()); err != nil || first.Starts != 1 {
 		t.Fatalf("%s: %v", first, err)
 	}
-	if first != b.Instance() {
+	if first != b.Session() {
 		t.Error("one process has two names")
 	}
 	for starts := int64(2); starts < 5; starts++ {
 		b.reopen()
-		next := b.Instance()
+		next := b.Session()
 		if next.Epoch != first.Epoch || next.Starts != starts || next.Random == first.Random || !next.Inherits(first) {
 			t.Errorf("after %s came %s", first, next)
 		}
 	}
-	if other := open(t).Instance(); other.Epoch == first.Epoch {
+	if other := open(t).Session(); other.Epoch == first.Epoch {
 		t.Errorf("two journals have the epoch %s", first.Epoch)
 	}
 }
@@ -215,13 +215,13 @@ func TestWantedResultsAreSentAgain(t *testing.T) {
 	b.must(b.Finish("cmd_finished", api.Result{Status: api.OutcomeSucceeded}))
 	b.must(b.Finish("cmd_confirmed", api.Result{Status: api.OutcomeSucceeded}))
 	b.must(b.Confirm("cmd_confirmed"))
-	if any, err := b.Want([]string{"cmd_unknown", "cmd_received", "cmd_refused", "cmd_finished"}); any || err != nil {
+	if any, err := b.RequeueResults([]string{"cmd_unknown", "cmd_received", "cmd_refused", "cmd_finished"}); any || err != nil {
 		t.Errorf("there is nothing to send again: %v, %v", any, err)
 	}
 	if got := b.ids(journal.Finished); got != "cmd_finished" {
 		t.Errorf("unsent are %s", got)
 	}
-	if any, err := b.Want([]string{"cmd_unknown", "cmd_confirmed"}); !any || err != nil {
+	if any, err := b.RequeueResults([]string{"cmd_unknown", "cmd_confirmed"}); !any || err != nil {
 		t.Errorf("one is wanted: %v, %v", any, err)
 	}
 	b.reopen()
@@ -237,12 +237,12 @@ func TestResultCanBeSentAgainForAWeek(t *testing.T) {
 	b.must(b.Finish("cmd_1", api.Result{Status: api.OutcomeFailed, Error: "of last week"}))
 	b.must(b.Confirm("cmd_1"))
 	b.now = b.now.Add(7 * 24 * time.Hour)
-	b.must(b.Sweep())
+	b.must(b.Prune())
 	b.reopen()
-	if any, err := b.Want([]string{"cmd_1"}); !any || err != nil {
+	if any, err := b.RequeueResults([]string{"cmd_1"}); !any || err != nil {
 		t.Errorf("it is wanted: %v, %v", any, err)
 	}
-	if unsent, err := b.In(journal.Finished); err != nil || len(unsent) != 1 || unsent[0].Result.Error != "of last week" {
+	if unsent, err := b.List(journal.Finished); err != nil || len(unsent) != 1 || unsent[0].Result.Error != "of last week" {
 		t.Errorf("to be sent are %+v, %v", unsent, err)
 	}
 }
@@ -266,17 +266,17 @@ func TestSweepKeepsSevenDays(t *testing.T) {
 			b.now = noon.Add(c.confirmed)
 			b.must(b.Confirm("cmd_1"))
 			b.now = noon.Add(c.stays)
-			b.must(b.Sweep())
+			b.must(b.Prune())
 			if b.entry("cmd_1") == nil {
 				t.Errorf("it was dropped after %v", c.stays)
 			}
 			b.now = b.now.Add(time.Second)
-			b.must(b.Sweep())
+			b.must(b.Prune())
 			if b.entry("cmd_1") != nil {
 				t.Errorf("it is still there after %v", c.stays+time.Second)
 			}
 			b.reopen()
-			if seq, err := b.HighestSeq(); err != nil || seq != 7 || b.Damage() != nil {
+			if seq, err := b.HighestSeq(); err != nil || seq != 7 || b.Corruption() != nil {
 				t.Errorf("the highest seq ever is forgotten: %d, %v", seq, err)
 			}
 		})
@@ -294,7 +294,7 @@ func TestSweepDropsNothingUnfinished(t *testing.T) {
 	b.must(b.Finish("cmd_4", api.Result{Status: api.OutcomeSucceeded}))
 	b.must(b.Refuse("cmd_5", "command_canceled"))
 	b.now = noon.AddDate(1, 0, 0)
-	b.must(b.Sweep())
+	b.must(b.Prune())
 	if got := b.ids(journal.Received, journal.Accepted, journal.Started, journal.Finished, journal.Refused); got != "cmd_1 cmd_2 cmd_3 cmd_4" {
 		t.Errorf("after a year there are %s", got)
 	}
@@ -325,7 +325,7 @@ func TestClockSetBack(t *testing.T) {
 	b.now = noon.Add(-365 * 24 * time.Hour)
 	b.must(b.Finish("cmd_1", api.Result{Status: api.OutcomeSucceeded}))
 	b.must(b.Confirm("cmd_1"))
-	b.must(b.Sweep())
+	b.must(b.Prune())
 	b.reopen()
 	if e := b.entry("cmd_1"); e == nil || e.Step != journal.Confirmed {
 		t.Errorf("in the past it became %+v", e)
@@ -358,11 +358,11 @@ func TestOneProcessAtATime(t *testing.T) {
 			t.Errorf("it waited for %v", took)
 		}
 	})
-	if b.entry("cmd_1") == nil || b.Instance().Starts != 1 {
+	if b.entry("cmd_1") == nil || b.Session().Starts != 1 {
 		t.Error("the second one changed something")
 	}
 	b.reopen()
-	if b.Instance().Starts != 2 {
-		t.Errorf("it was counted as start %d", b.Instance().Starts)
+	if b.Session().Starts != 2 {
+		t.Errorf("it was counted as start %d", b.Session().Starts)
 	}
 }

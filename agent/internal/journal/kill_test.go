@@ -37,8 +37,8 @@ func write(path string) error {
 	if err != nil {
 		return err
 	}
-	if j.Damage() != nil {
-		return j.Damage()
+	if j.Corruption() != nil {
+		return j.Corruption()
 	}
 	base, err := j.HighestSeq()
 	if err != nil {
@@ -84,8 +84,8 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer j.Close()
-	if j.Damage() != nil || j.Instance().Starts != rounds+1 {
-		t.Errorf("%s: %v", j.Instance(), j.Damage())
+	if j.Corruption() != nil || j.Session().Starts != rounds+1 {
+		t.Errorf("%s: %v", j.Session(), j.Corruption())
 	}
 	if len(said) < rounds {
 		t.Fatalf("only %d commands were written", len(said))

@@ -8,10 +8,10 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Note keeps what the server is to be told of something that has happened here,
+// Enqueue keeps what the server is to be told of something that has happened here,
 // however long it cannot be. The id that note gets is the process's with a number.
 // Of more than most notes in a box the oldest give way.
-func (j *Journal) Note(box string, most int, note func(id string) any) error {
+func (j *Journal) Enqueue(box string, most int, note func(id string) any) error {
 	return j.db.Update(func(tx *bbolt.Tx) error {
 		b, err := tx.CreateBucketIfNotExists(boxName(box))
 		if err != nil {
@@ -38,9 +38,9 @@ func (j *Journal) Note(box string, most int, note func(id string) any) error {
 	})
 }
 
-// Tell has tell pass on the oldest notes in a box, at most so many, and drops them once
+// Flush has tell pass on the oldest notes in a box, at most so many, and drops them once
 // it has. Where there are none, it is not called.
-func Tell[T any](j *Journal, box string, most int, tell func([]T) error) error {
+func Flush[T any](j *Journal, box string, most int, tell func([]T) error) error {
 	notes, last, err := j.notes(box, most)
 	if err != nil || len(notes) == 0 {
 		return err

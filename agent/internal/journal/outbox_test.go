@@ -18,9 +18,9 @@ func TestNotes(t *testing.T) {
 	ids := map[string]bool{}
 	note := func(box, text string) {
 		t.Helper()
-		b.must(b.Note(box, 3, func(id string) any {
-			if ids[id] || !strings.HasPrefix(id, b.Instance().String()+".") {
-				t.Errorf("a note of %s got the id %s", b.Instance(), id)
+		b.must(b.Enqueue(box, 3, func(id string) any {
+			if ids[id] || !strings.HasPrefix(id, b.Session().String()+".") {
+				t.Errorf("a note of %s got the id %s", b.Session(), id)
 			}
 			ids[id] = true
 			return text
@@ -30,7 +30,7 @@ func TestNotes(t *testing.T) {
 	tell := func(box string, most int, meanwhile func() error, want ...string) {
 		t.Helper()
 		var got []string
-		err := journal.Tell(b.Journal, box, most, func(texts []string) error {
+		err := journal.Flush(b.Journal, box, most, func(texts []string) error {
 			got = texts
 			return meanwhile()
 		})

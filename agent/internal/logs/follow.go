@@ -68,7 +68,7 @@ func (t *trail) due(now api.DeploymentReport) bool {
 		default:
 			return false
 		}
-		if errors.Is(t.err, docker.Unreadable) || now.State != api.DeploymentRunning && started.Equal(t.started) {
+		if errors.Is(t.err, docker.LogsUnavailable) || now.State != api.DeploymentRunning && started.Equal(t.started) {
 			return false
 		}
 	}

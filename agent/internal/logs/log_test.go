@@ -282,7 +282,7 @@ func TestInstancesComeAndGo(t *testing.T) {
 			note   string
 			once   bool
 		}{
-			{fmt.Errorf("read: %w", docker.Unreadable), "note read: unreadable", true},
+			{fmt.Errorf("read: %w", docker.LogsUnavailable), "note read: unreadable", true},
 			{errors.New("the engine is away"), "note the engine is away", false},
 		} {
 			n.SetLeases(ctx, nil)

@@ -124,7 +124,7 @@ func (d *Driver) build(ctx context.Context, made folder, s Spec, as account, fil
 	}
 	err = save(made, specFile, spec{
 		Name: s.Name, Labels: s.Labels, Command: s.Command, Env: s.Env, Address: s.Address, Limits: s.Limits,
-		Owner: as.owner, Notes: d.notes(as),
+		Owner: as.owner, Warnings: d.notes(as),
 	})
 	if err == nil {
 		err = save(made, wishFile, wish{Restart: Never})

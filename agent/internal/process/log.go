@@ -24,7 +24,7 @@ const (
 // Line is one line that a program wrote. A log is files of lines as JSON, one
 // a line: log is the newest, log.1 is before it, and so on.
 type Line struct {
-	N int64 `json:"n"` // one more than that of the line before
+	Seq int64 `json:"n"` // one more than that of the line before
 	api.LogLine
 }
 
@@ -43,7 +43,7 @@ type logbook struct {
 func openLog(dir string) *logbook {
 	l := &logbook{dir: dir}
 	if lines, err := readLines(dir, 1); err == nil && len(lines) > 0 {
-		l.n = lines[0].N
+		l.n = lines[0].Seq
 	}
 	return l
 }
@@ -156,8 +156,8 @@ func logFile(dir string, n int) string {
 	return filepath.Join(dir, logName+"."+strconv.Itoa(n))
 }
 
-// Lines are the last that an instance wrote, the oldest first.
-func (d *Driver) Lines(id string, most int) ([]Line, error) {
+// Tail are the last that an instance wrote, the oldest first.
+func (d *Driver) Tail(id string, most int) ([]Line, error) {
 	at, err := d.mustFind(id)
 	if err != nil {
 		return nil, err

@@ -67,10 +67,10 @@ func New(cfg Config) *Driver {
 	return d
 }
 
-// Folder is where the instances of an agent are unless said: in its state
+// DefaultDir is where the instances of an agent are unless said: in its state
 // folder; and beside that where the agent is root, since the state folder lets
 // nobody else pass.
-func Folder(state string) string {
+func DefaultDir(state string) string {
 	if os.Geteuid() == 0 {
 		return filepath.Clean(state) + "-apps"
 	}
@@ -82,21 +82,21 @@ type State string
 
 // The states.
 const (
-	Made     State = "made"     // never started
-	Starting State = "starting" // its supervisor begins and has not told yet how the start went: Start waits for that
-	Running  State = "running"  // its program lives
-	Waiting  State = "waiting"  // its program ended, and will be started again, by its supervisor or by Keep
-	Ended    State = "ended"    // nothing of it lives
+	Created    State = "made"     // never started
+	Starting   State = "starting" // its supervisor begins and has not told yet how the start went: Start waits for that
+	Running    State = "running"  // its program lives
+	Restarting State = "waiting"  // its program ended, and will be started again, by its supervisor or by Keep
+	Exited     State = "ended"    // nothing of it lives
 )
 
-// Restart is the restart policy of an instance.
-type Restart string
+// RestartPolicy is the restart policy of an instance.
+type RestartPolicy string
 
 // The restart policies.
 const (
-	Never     Restart = "never"
-	OnFailure Restart = "on_failure" // at most five times in a row
-	Always    Restart = "always"
+	Never     RestartPolicy = "never"
+	OnFailure RestartPolicy = "on_failure" // at most five times in a row
+	Always    RestartPolicy = "always"
 )
 
 // Exit is how a program ended. A signal shows as code 128 and its number, as
@@ -109,20 +109,20 @@ type Exit struct {
 
 // Process is what is known of an instance.
 type Process struct {
-	ID, App   string
-	Name      string
-	Labels    map[string]string // nil where what to run is damaged
-	State     State
-	Restart   Restart
-	Held      bool      // stopped by Stop, and not started since
-	Lost      bool      // its supervisor ended before it: nobody knows how it did
-	Restarts  int       // since Start, by supervisors and by Keep
-	PID       int       // of the program, 0 while none runs
-	StartedAt time.Time // the program; zero when it never was
-	Exit      *Exit     // the last; nil when there was none or nobody knows
-	Fault     string    // why the program could not be started
-	Notes     []string  // what a person should know: limits that are not enforced
-	MemLimit  int64     // bytes; 0 for none, or none that is known to be enforced
+	ID, App    string
+	Name       string
+	Labels     map[string]string // nil where what to run is damaged
+	State      State
+	Restart    RestartPolicy
+	Stopped    bool      // stopped by Stop, and not started since
+	Lost       bool      // its supervisor ended before it: nobody knows how it did
+	Restarts   int       // since Start, by supervisors and by Keep
+	PID        int       // of the program, 0 while none runs
+	StartedAt  time.Time // the program; zero when it never was
+	Exit       *Exit     // the last; nil when there was none or nobody knows
+	StartError string    // why the program could not be started
+	Warnings   []string  // what a person should know: limits that are not enforced
+	MemLimit   int64     // bytes; 0 for none, or none that is known to be enforced
 }
 
 // Runtime says what runs programs here, and as whom.
@@ -190,8 +190,8 @@ func names(dir string) (all []string, err error) {
 	return all, err
 }
 
-// Look finds one instance.
-func (d *Driver) Look(id string) (p Process, found bool, err error) {
+// Inspect finds one instance.
+func (d *Driver) Inspect(id string) (p Process, found bool, err error) {
 	d.reap()
 	at, found, err := d.find(id)
 	if err != nil || !found {

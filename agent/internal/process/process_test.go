@@ -33,12 +33,12 @@ func TestLogTurnsAndGoesOn(t *testing.T) {
 		}
 	}
 	got, err := readLines(dir, 1<<30)
-	if err != nil || got[len(got)-1].N != 4*(lines+2) || got[len(got)-1].Line != "last, without an end" {
+	if err != nil || got[len(got)-1].Seq != 4*(lines+2) || got[len(got)-1].Line != "last, without an end" {
 		t.Fatalf("the last is %+v, %v", got[len(got)-1], err)
 	}
 	for i := range got[1:] {
-		if got[i+1].N != got[i].N+1 {
-			t.Fatalf("%d comes after %d", got[i+1].N, got[i].N)
+		if got[i+1].Seq != got[i].Seq+1 {
+			t.Fatalf("%d comes after %d", got[i+1].Seq, got[i].Seq)
 		}
 	}
 	files, err := os.ReadDir(dir)
@@ -82,7 +82,7 @@ func TestWanted(t *testing.T) {
 		want bool
 	}{
 		{wish{}, state{Phase: living}, false},
-		{wish{Held: true, Restart: Always}, state{Phase: stopped}, false},
+		{wish{Stopped: true, Restart: Always}, state{Phase: stopped}, false},
 		{wish{Up: true, Restart: Never}, state{Phase: living}, false},
 		{wish{Up: true, Restart: Always}, state{Phase: living}, true},
 		{wish{Up: true, Restart: Always}, state{Phase: ended, Exit: ok}, true},
@@ -91,7 +91,7 @@ func TestWanted(t *testing.T) {
 		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, Exit: ok}, false},
 		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, Exit: bad, Streak: 1}, true},
 		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, Exit: bad, Streak: 6}, false},
-		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, Fault: "no program", Streak: 1}, true},
+		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, StartError: "no program", Streak: 1}, true},
 	} {
 		if got := wanted(c.w, c.s); got != c.want {
 			t.Errorf("%+v %+v: %t", c.w, c.s, got)
@@ -106,7 +106,7 @@ func TestPolicy(t *testing.T) {
 	}
 	start := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for _, c := range []struct {
-		restart Restart
+		restart RestartPolicy
 		code    int
 		lived   time.Duration
 		lives   int // until it stays ended; 0 for never

@@ -25,8 +25,8 @@ const (
 	begin = 20 * time.Second
 )
 
-// ErrAddressTaken says that something else listens where the instance must.
-var ErrAddressTaken = errors.New("the address is in use")
+// ErrAddressInUse says that something else listens where the instance must.
+var ErrAddressInUse = errors.New("the address is in use")
 
 // Start starts an instance and returns when its program runs, or with why it
 // does not. One whose supervisor is there already, begun by a process of the
@@ -58,7 +58,7 @@ func (d *Driver) Start(ctx context.Context, id string) error {
 		return err
 	}
 	run, err := d.spawn(at, func(w *wish, _ state) bool {
-		w.Up, w.Held, w.Again = true, false, false
+		w.Up, w.Stopped, w.Again = true, false, false
 		return true
 	})
 	if err != nil {
@@ -85,7 +85,7 @@ func free(ctx context.Context, address string) error {
 	case err == nil:
 		return l.Close()
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("listen on %s: %w", address, ErrAddressTaken)
+		return fmt.Errorf("listen on %s: %w", address, ErrAddressInUse)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("nothing can listen on %s: the address is not one of this node", address)
 	}
@@ -163,8 +163,8 @@ func (d *Driver) begun(ctx context.Context, at folder, run string) error {
 		return fmt.Errorf("the supervisor of the instance has not told how the start went: %s: %w",
 			strings.TrimSpace(api.Truncate(string(words), 1000)), cmp.Or(err, errors.New("it has ended")))
 	}
-	if s.Fault != "" {
-		return errors.New(s.Fault)
+	if s.StartError != "" {
+		return errors.New(s.StartError)
 	}
 	return nil
 }
@@ -195,7 +195,7 @@ func (d *Driver) Stop(ctx context.Context, id string) error {
 
 // silence has an instance stay down, and ends it.
 func (d *Driver) silence(ctx context.Context, at folder, by syscall.Signal) error {
-	if err := d.change(at, func(w *wish) { w.Up, w.Held = false, true }); err != nil {
+	if err := d.change(at, func(w *wish) { w.Up, w.Stopped = false, true }); err != nil {
 		return err
 	}
 	return d.quell(ctx, at, by)
@@ -256,8 +256,8 @@ func (d *Driver) change(at folder, how func(*wish)) error {
 	return nil
 }
 
-// SetRestart changes the restart policy of an instance, which may be running.
-func (d *Driver) SetRestart(id string, r Restart) error {
+// SetRestartPolicy changes the restart policy of an instance, which may be running.
+func (d *Driver) SetRestartPolicy(id string, r RestartPolicy) error {
 	at, err := d.mustFind(id)
 	if err != nil {
 		return err

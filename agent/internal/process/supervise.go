@@ -71,7 +71,7 @@ func (f folder) supervisor(told <-chan os.Signal, log *slog.Logger) (*supervisor
 	}
 	s.state = state{Run: s.wish.Run, StartedAt: before.StartedAt}
 	if s.wish.Again {
-		s.state.Restarts, s.state.Streak, s.state.Fault = before.Restarts+1, before.Streak, before.Fault
+		s.state.Restarts, s.state.Streak, s.state.StartError = before.Restarts+1, before.Streak, before.StartError
 		if before.Phase != living { // else nobody knows how it ended
 			s.state.Exit = before.Exit
 		}
@@ -87,7 +87,7 @@ func (s *supervisor) run() (err error) {
 		return fmt.Errorf("end what is left of the program: %w", err)
 	}
 	s.book = openLog(s.at.path(logDir))
-	s.limit, s.state.Notes = limit(s.at.id(), s.spec.Limits)
+	s.limit, s.state.Warnings = limit(s.at.id(), s.spec.Limits)
 	defer func() { err = errors.Join(err, s.book.close(), s.limit.close()) }()
 	for {
 		if s.live() {
@@ -115,7 +115,7 @@ func (s *supervisor) run() (err error) {
 
 // another reports whether the program is to be started again, and counts.
 func (s *supervisor) another() bool {
-	lived := s.state.Fault == "" && s.state.StartedAt != nil && s.state.Exit != nil && s.state.Exit.At.Sub(*s.state.StartedAt) >= healthy
+	lived := s.state.StartError == "" && s.state.StartedAt != nil && s.state.Exit != nil && s.state.Exit.At.Sub(*s.state.StartedAt) >= healthy
 	if lived {
 		s.state.Streak = 0
 	}
@@ -156,11 +156,11 @@ func (s *supervisor) rest() (told bool) {
 func (s *supervisor) live() (told bool) {
 	p, err := s.start()
 	if err != nil {
-		s.state.Fault, s.state.Exit, s.state.PID = err.Error(), nil, 0
+		s.state.StartError, s.state.Exit, s.state.PID = err.Error(), nil, 0
 		return false
 	}
 	now := time.Now().UTC()
-	s.state.Phase, s.state.PID, s.state.StartedAt, s.state.Fault = living, p.cmd.Process.Pid, &now, ""
+	s.state.Phase, s.state.PID, s.state.StartedAt, s.state.StartError = living, p.cmd.Process.Pid, &now, ""
 	s.save()
 	look := time.NewTicker(10 * time.Second)
 	defer look.Stop()

@@ -134,7 +134,7 @@ func called(id int) string {
 
 func (s *Service) note(box string, read api.SecretRead, by int, command string) error {
 	read.User, read.Command, read.At = api.Truncate(called(by), 255), api.Truncate(strings.ToValidUTF8(command, ""), 255), s.Clock().UTC()
-	err := s.Journal.Note(box, api.MaxSecretReads, func(id string) any {
+	err := s.Journal.Enqueue(box, api.MaxSecretReads, func(id string) any {
 		read.ID = id
 		return read
 	})
@@ -147,7 +147,7 @@ func (s *Service) note(box string, read api.SecretRead, by int, command string) 
 // Tell tells of all reads that were not told yet, the oldest first.
 func (s *Service) Tell(tell func([]api.SecretRead) error) error {
 	for _, box := range []string{granted, refused} {
-		if err := journal.Tell(s.Journal, box, api.MaxSecretReads, tell); err != nil {
+		if err := journal.Flush(s.Journal, box, api.MaxSecretReads, tell); err != nil {
 			return err
 		}
 	}

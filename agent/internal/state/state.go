@@ -44,7 +44,7 @@ type Dir struct {
 // Open makes the folder, 0700, and proves that it can be written: before a
 // token is spent for what could then not be kept.
 func Open(path string, clock func() time.Time, log *slog.Logger) (*Dir, error) {
-	if err := durable.Dir(path); err != nil {
+	if err := durable.EnsurePrivateDir(path); err != nil {
 		return nil, fmt.Errorf("state folder: %w", err)
 	}
 	return &Dir{path: path, clock: clock, log: log}, nil
@@ -58,7 +58,7 @@ func OpenReadOnly(path string, clock func() time.Time, log *slog.Logger) *Dir {
 // RemoveTempFiles removes what an earlier process left half-written. Call it once no
 // other process can be writing.
 func (f *Dir) RemoveTempFiles() error {
-	if err := durable.Sweep(f.path); err != nil {
+	if err := durable.RemoveTempFiles(f.path); err != nil {
 		return fmt.Errorf("state folder: %w", err)
 	}
 	return nil

@@ -262,7 +262,7 @@ func TestUses(t *testing.T) {
 			if err := req.Validate(); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := f.Access.Log(a.Context(t.Context()), req); err != nil {
+			if _, err := f.Access.RecordUses(a.Context(t.Context()), req); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -271,7 +271,7 @@ func TestUses(t *testing.T) {
 		tell(web, one, two, api.AccessUse{ID: "e.1.r.3", GrantID: "grant_other", At: at})
 		tell(web, one, two)
 		tell(db, one)
-		log, err := f.Access.Uses(t.Context(), api.ListAccessLogRequest{})
+		log, err := f.Access.ListUses(t.Context(), api.ListAccessLogRequest{})
 		if err != nil || len(log.Items) != 2 {
 			t.Fatalf("the log has %+v, %v", log, err)
 		}

@@ -24,8 +24,8 @@ const (
 // quiet is how long no further event tells of a grant that is used again on a node.
 const quiet = time.Hour
 
-// Log is api.PostAccessLog. What a node says of a grant that it never had is no news.
-func (s *Service) Log(ctx context.Context, req api.AccessLogRequest) (res api.AccessLogResponse, err error) {
+// RecordUses is api.PostAccessLog. What a node says of a grant that it never had is no news.
+func (s *Service) RecordUses(ctx context.Context, req api.AccessLogRequest) (res api.AccessLogResponse, err error) {
 	caller := auth.CallerFrom(ctx).Node
 	return res, s.store.Update(ctx, func(tx *store.Tx) error {
 		n, err := node.Find(tx, caller)
@@ -86,8 +86,8 @@ func lastUse(tx *store.Tx, g *api.Grant) error {
 	return nil
 }
 
-// Uses is api.ListAccessLog.
-func (s *Service) Uses(ctx context.Context, req api.ListAccessLogRequest) (page api.Page[api.GrantUse], err error) {
+// ListUses is api.ListAccessLog.
+func (s *Service) ListUses(ctx context.Context, req api.ListAccessLogRequest) (page api.Page[api.GrantUse], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`
 			SELECT u.id, u.at, g.id, g.local_user, g.fingerprint, g.comment, n.id, n.name

@@ -44,7 +44,7 @@ func ownArchive(tx *store.Tx, a *api.Archive) error {
 	if a == nil {
 		return nil
 	}
-	f, err := file.Holding(tx, a.SHA256)
+	f, err := file.AcquireByDigest(tx, a.SHA256)
 	if err == nil {
 		a.FileID, a.SizeBytes = f.ID, f.SizeBytes
 		return nil
@@ -52,7 +52,7 @@ func ownArchive(tx *store.Tx, a *api.Archive) error {
 	if !errors.Is(err, api.NotFound) {
 		return err
 	}
-	_, err = file.Need(tx, a.FileID)
+	_, err = file.Acquire(tx, a.FileID)
 	if err == nil {
 		return api.Errorf(api.SpecUnknown, "the node says that it runs the file %s, which has another content here: remove the orphan", a.FileID)
 	}

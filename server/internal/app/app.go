@@ -79,7 +79,7 @@ func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAp
 				return err
 			}
 		}
-		if err := s.secrets.Need(tx, spec.Secrets); err != nil {
+		if err := s.secrets.CheckSets(tx, spec.Secrets); err != nil {
 			return err
 		}
 		id := tx.NewID("app")

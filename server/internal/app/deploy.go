@@ -29,7 +29,7 @@ func (s *Service) rollOut(ctx context.Context, req api.ChangeAppRequest, find fu
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(needFile(tx, a), s.secrets.Need(tx, a.Spec.Secrets)); err != nil {
+		if err := errors.Join(needFile(tx, a), s.secrets.CheckSets(tx, a.Spec.Secrets)); err != nil {
 			return err
 		}
 		nodes, err := place(tx, a.Placement)

@@ -15,7 +15,7 @@ func resolve(tx *store.Tx, s api.AppSpec) (api.AppSpec, error) {
 	if s.Archive == nil {
 		return s, nil
 	}
-	f, err := file.Need(tx, s.Archive.FileID)
+	f, err := file.Acquire(tx, s.Archive.FileID)
 	if err != nil {
 		return s, err
 	}
@@ -32,7 +32,7 @@ func needFile(tx *store.Tx, a api.App) error {
 	if a.Spec.Archive == nil {
 		return nil
 	}
-	_, err := file.Need(tx, a.Spec.Archive.FileID)
+	_, err := file.Acquire(tx, a.Spec.Archive.FileID)
 	if errors.Is(err, api.NotFound) {
 		return api.Errorf(api.FileMissing, "%s is to run from the file %s, which is not here any more; upload it again and put the app anew",
 			a.Name, a.Spec.Archive.FileID)

@@ -24,7 +24,7 @@ func (o *CommandObserver) SealSecrets(tx *store.Tx, c command.Command, to auth.C
 	if len(p.Secrets) == 0 {
 		return nil, nil
 	}
-	sealed, versions, err := o.secrets.ForCommand(tx, to, c.ID, p.Secrets)
+	sealed, versions, err := o.secrets.SealForCommand(tx, to, c.ID, p.Secrets)
 	if err != nil {
 		return nil, err
 	}

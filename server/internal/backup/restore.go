@@ -137,11 +137,11 @@ func (t Target) prepare(ctx context.Context, stage string, m Manifest) (timeline
 	}
 	log := &audit.Service{Store: st, Signer: authority.Signer}
 	err = st.Update(log.WithAction(ctx, audit.Action{Call: "beckon restore"}), func(tx *store.Tx) error {
-		if _, _, err := secret.Prove(tx, filepath.Join(stage, SecretKeyFile)); err != nil {
+		if _, _, err := secret.VerifyKeys(tx, filepath.Join(stage, SecretKeyFile)); err != nil {
 			return damaged(err)
 		}
 		for _, id := range m.Removed {
-			if err := file.Drop(tx, id); err != nil {
+			if err := file.DeleteRecord(tx, id); err != nil {
 				return err
 			}
 		}

@@ -113,7 +113,7 @@ func (s Source) gather(ctx context.Context) (m Manifest, parts []part, open []*o
 		if uploaded, err = file.All(tx); err != nil {
 			return err
 		}
-		if secretKeys, _, err = secret.Prove(tx, s.Secrets); err != nil {
+		if secretKeys, _, err = secret.VerifyKeys(tx, s.Secrets); err != nil {
 			return err
 		}
 		m.Audit, _, err = audit.LastEntry(tx)

@@ -57,15 +57,15 @@ func scan(row store.Scanner) (f api.File, err error) {
 	return f, err
 }
 
-// Need finds a file that something is going to need, and keeps it from being
+// Acquire finds a file that something is going to need, and keeps it from being
 // removed until the caller's transaction ends.
-func Need(tx *store.Tx, id string) (api.File, error) {
+func Acquire(tx *store.Tx, id string) (api.File, error) {
 	f, err := scan(tx.QueryRow(`UPDATE files SET needed_at = $2 WHERE id = $1 RETURNING id, sha256, size_bytes, created_at`, id, tx.Now.UnixMilli()))
 	return f, explain(err, id)
 }
 
-// Holding is Need for a file that is known by its content.
-func Holding(tx *store.Tx, sha256 string) (api.File, error) {
+// AcquireByDigest is Need for a file that is known by its content.
+func AcquireByDigest(tx *store.Tx, sha256 string) (api.File, error) {
 	f, err := scan(tx.QueryRow(`UPDATE files SET needed_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`, sha256, tx.Now.UnixMilli()))
 	return f, explain(err, sha256)
 }
@@ -98,7 +98,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.
 	s.naming.Lock()
 	defer s.naming.Unlock()
 	err = s.store.Update(ctx, func(tx *store.Tx) error {
-		if f, err = Need(tx, req.ID); err != nil { // who is about to need it waits, and then finds none
+		if f, err = Acquire(tx, req.ID); err != nil { // who is about to need it waits, and then finds none
 			return err
 		}
 		users, err := s.consumers.FileConsumers(tx, f.ID)
@@ -109,7 +109,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.
 			return api.Errorf(api.FileInUse, "the file is needed by %s: it is the app's archive, or one of its last %d revisions', or one that still runs",
 				strings.Join(users, ", "), api.RetainedRevisions)
 		}
-		return Drop(tx, f.ID)
+		return DeleteRecord(tx, f.ID)
 	})
 	if err == nil {
 		s.forget(f)
@@ -117,8 +117,8 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.
 	return f, err
 }
 
-// Drop forgets a file whose bytes are gone, or go next.
-func Drop(tx *store.Tx, id string) error {
+// DeleteRecord forgets a file whose bytes are gone, or go next.
+func DeleteRecord(tx *store.Tx, id string) error {
 	if _, err := tx.Exec(`DELETE FROM files WHERE id = $1`, id); err != nil {
 		return fmt.Errorf("remove file: %w", err)
 	}

@@ -21,8 +21,8 @@ import (
 
 const unfinished = ".tmp" // the end of the names of uploads under way
 
-// Limit is how many bytes a file may have.
-func (s *Service) Limit() int64 { return cmp.Or(s.maxSize, api.MaxFile) }
+// MaxSize is how many bytes a file may have.
+func (s *Service) MaxSize() int64 { return cmp.Or(s.maxSize, api.MaxFile) }
 
 // Put is api.PutFile: it keeps what body holds, whose hash must be want unless
 // that is "". What fails leaves nothing behind. The same content again is the
@@ -55,13 +55,13 @@ func (s *Service) Put(ctx context.Context, body io.Reader, want string) (res api
 func (s *Service) receive(temp *os.File, body io.Reader) (f api.File, err error) {
 	sum := sha256.New()
 	disk := &disk{to: temp}
-	f.SizeBytes, err = io.Copy(io.MultiWriter(disk, sum), io.LimitReader(body, s.Limit()+1))
+	f.SizeBytes, err = io.Copy(io.MultiWriter(disk, sum), io.LimitReader(body, s.MaxSize()+1))
 	_, tooLarge := errors.AsType[*http.MaxBytesError](err)
 	switch {
 	case disk.err != nil:
 		return f, full(fmt.Errorf("write file: %w", disk.err))
-	case tooLarge || f.SizeBytes > s.Limit():
-		return f, api.Errorf(api.TooLarge, "the file is larger than %d bytes", s.Limit())
+	case tooLarge || f.SizeBytes > s.MaxSize():
+		return f, api.Errorf(api.TooLarge, "the file is larger than %d bytes", s.MaxSize())
 	case err != nil:
 		return f, api.Errorf(api.Invalid, "the body could not be read to its end; send it again").WithCause(err)
 	case f.SizeBytes == 0:

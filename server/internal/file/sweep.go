@@ -69,7 +69,7 @@ func (s *Service) keep(tx *store.Tx, f api.File) (bool, error) {
 	if err != nil || !old {
 		return true, err
 	}
-	return false, Drop(tx, f.ID)
+	return false, DeleteRecord(tx, f.ID)
 }
 
 func (s *Service) removeOrphans(known map[string]bool) (err error) {

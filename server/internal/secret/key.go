@@ -67,10 +67,10 @@ func OpenKeys(ctx context.Context, st *store.Store, path string) (*Keys, error) 
 	return k, nil
 }
 
-// Prove opens every value in a database with the keys of a file, and says how many
+// VerifyKeys opens every value in a database with the keys of a file, and says how many
 // there are. text is the file's, or nothing where it is no good and no value needs
 // it. Nothing is changed.
-func Prove(tx *store.Tx, path string) (text []byte, values int, err error) {
+func VerifyKeys(tx *store.Tx, path string) (text []byte, values int, err error) {
 	k := &Keys{path: path}
 	text, bad := os.ReadFile(path)
 	if bad == nil {

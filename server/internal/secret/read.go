@@ -26,8 +26,8 @@ const (
 	mostRefused = 20
 )
 
-// Read is api.PostSecretReads.
-func (s *Service) Read(ctx context.Context, req api.SecretReadsRequest) (res api.SecretReadsResponse, err error) {
+// RecordReads is api.PostSecretReads.
+func (s *Service) RecordReads(ctx context.Context, req api.SecretReadsRequest) (res api.SecretReadsResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	return res, s.store.Update(ctx, func(tx *store.Tx) error {
 		told := map[[2]string]bool{}

@@ -17,7 +17,7 @@ func TestReads(t *testing.T) {
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 		post := func(by *servertest.Agent, reads ...api.SecretRead) {
 			t.Helper()
-			if _, err := by.Secrets.Read(by.Context(t.Context()), api.SecretReadsRequest{Reads: reads}); err != nil {
+			if _, err := by.Secrets.RecordReads(by.Context(t.Context()), api.SecretReadsRequest{Reads: reads}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -35,11 +35,11 @@ func (t *turn) overtake(by job) {
 	}
 }
 
-// Gently is for what a command does before it changes anything, as to fetch an image,
+// Preemptible is for what a command does before it changes anything, as to fetch an image,
 // which may take minutes. It gives that up when a newer command is to take the place of
 // the one that ctx is of. An error must end the command. Once this was done, changes may
 // follow, so that a second call only does what it is told.
-func Gently(ctx context.Context, do func(context.Context) error) error {
+func Preemptible(ctx context.Context, do func(context.Context) error) error {
 	t, ok := ctx.Value(turnKey{}).(*turn)
 	if !ok || t.firm {
 		return do(ctx)

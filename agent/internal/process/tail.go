@@ -61,7 +61,7 @@ func (d *Driver) Follow(ctx context.Context, id string, after time.Time, put fun
 		if _, gone := os.Stat(t.dir); errors.Is(gone, fs.ErrNotExist) {
 			return nil
 		}
-		lines, err = t.next(func(oldest Line, _ int) bool { return oldest.N <= t.n+1 })
+		lines, err = t.next(func(oldest Line, _ int) bool { return oldest.Seq <= t.n+1 })
 	}
 }
 
@@ -120,8 +120,8 @@ func (t *trail) next(enough func(oldest Line, have int) bool) (fresh []Line, err
 		if lines, err = t.rest(file); err != nil {
 			return nil, err
 		}
-		if !same && len(lines) > 0 && lines[0].N <= t.n {
-			t.n = lines[0].N - 1 // somebody has removed the log: it is counted anew
+		if !same && len(lines) > 0 && lines[0].Seq <= t.n {
+			t.n = lines[0].Seq - 1 // somebody has removed the log: it is counted anew
 		}
 	}
 	// From the newer to the older: what turns meanwhile is read twice, and
@@ -134,8 +134,8 @@ func (t *trail) next(enough func(oldest Line, have int) bool) (fresh []Line, err
 		lines = append(parse(content), lines...)
 	}
 	for _, l := range lines {
-		if l.N > t.n {
-			t.n = l.N
+		if l.Seq > t.n {
+			t.n = l.Seq
 			fresh = append(fresh, l)
 		}
 	}

@@ -81,7 +81,7 @@ func TestRead(t *testing.T) {
 	book := openLog(dir)
 	book.write("stdout", []string{"1", "2", "3"})
 	book.write("stderr", []string{"4", "5"})
-	all, err := d.Lines("dep_1", 10)
+	all, err := d.Tail("dep_1", 10)
 	if err != nil || len(all) != 5 {
 		t.Fatalf("%+v, %v", all, err)
 	}
@@ -121,7 +121,7 @@ func TestTrailOfARemovedLog(t *testing.T) {
 	dir := t.TempDir()
 	next := func(trail *trail, want int) {
 		t.Helper()
-		if lines, err := trail.next(func(oldest Line, _ int) bool { return oldest.N <= trail.n+1 }); err != nil || len(lines) != want {
+		if lines, err := trail.next(func(oldest Line, _ int) bool { return oldest.Seq <= trail.n+1 }); err != nil || len(lines) != want {
 			t.Errorf("%+v, %v; want %d lines", lines, err, want)
 		}
 	}

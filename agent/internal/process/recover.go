@@ -19,11 +19,11 @@ const (
 	mostInARow   = 5               // failures after which on_failure gives up
 )
 
-// Keep starts the instances that should run and have no supervisor, as after
+// Recover starts the instances that should run and have no supervisor, as after
 // a restart of the machine, and returns their ids. It is to be called at the
 // start of the agent and again and again: one that is lost time after time is
 // started at most once a minute.
-func (d *Driver) Keep() (started []string, err error) {
+func (d *Driver) Recover() (started []string, err error) {
 	d.reap()
 	if err := d.sweepOnce(); err != nil {
 		return nil, err

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// Damages are what power cuts, bad disks and helping hands make of a file, by
+// Corruptions are what power cuts, bad disks and helping hands make of a file, by
 // name. Those that change who may read it leave its content alone.
-var Damages = map[string]func(t testing.TB, path string){
+var Corruptions = map[string]func(t testing.TB, path string){
 	"empty": func(t testing.TB, path string) { change(t, path, func([]byte) []byte { return nil }) },
 	"half": func(t testing.TB, path string) {
 		change(t, path, func(text []byte) []byte { return text[:len(text)/2] })

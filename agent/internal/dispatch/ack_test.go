@@ -198,7 +198,7 @@ func TestAckedCommandDoesNotExpire(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.answers(func(string) error { return errNoAnswer })
 		item := r.stopOf("cmd_1", "a", "web")
-		if err := r.Take(r.ctx, []json.RawMessage{item}); err == nil {
+		if err := r.Receive(r.ctx, []json.RawMessage{item}); err == nil {
 			t.Error("nobody answered")
 		}
 		time.Sleep(30 * 24 * time.Hour)

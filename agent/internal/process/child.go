@@ -137,7 +137,7 @@ func (s *supervisor) launch(cmd *exec.Cmd) error {
 	if withoutErr := again.Start(); withoutErr != nil {
 		return err
 	}
-	s.state.Notes = []string{fmt.Sprintf("its limits are not enforced: it could not be started within them: %v", err)}
+	s.state.Warnings = []string{fmt.Sprintf("its limits are not enforced: it could not be started within them: %v", err)}
 	*cmd = *again
 	return nil
 }

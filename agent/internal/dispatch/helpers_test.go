@@ -91,7 +91,7 @@ func (r *rig) start() {
 func (r *rig) handlers() {
 	d := r.Dispatcher
 	if r.without != "deploy" {
-		dispatch.OnGiven(d, api.Deploy, func(ctx context.Context, p api.DeployPayload, given ...api.SecretSet) (res api.DeployResult, err error) {
+		dispatch.HandleWithSecrets(d, api.Deploy, func(ctx context.Context, p api.DeployPayload, given ...api.SecretSet) (res api.DeployResult, err error) {
 			r.note(func() {
 				for _, set := range given {
 					r.given = append(r.given, set.Version)
@@ -102,20 +102,20 @@ func (r *rig) handlers() {
 		})
 	}
 	if r.without != "stop" {
-		dispatch.On(d, api.Stop, func(ctx context.Context, p api.StopPayload) (res api.StopResult, err error) {
+		dispatch.Handle(d, api.Stop, func(ctx context.Context, p api.StopPayload) (res api.StopResult, err error) {
 			res.DeploymentIDs, err = r.run(ctx, p.App)
 			return res, err
 		})
 	}
-	dispatch.On(d, api.Restart, func(ctx context.Context, p api.RestartPayload) (res api.RestartResult, err error) {
+	dispatch.Handle(d, api.Restart, func(ctx context.Context, p api.RestartPayload) (res api.RestartResult, err error) {
 		_, err = r.run(ctx, p.App)
 		return res, err
 	}, func(ctx context.Context, _ api.RestartPayload) (api.RestartResult, string, error) {
 		done, err := r.look(ctx)
 		return api.RestartResult{DeploymentID: "seen"}, fmt.Sprint("happened: ", done), err
 	})
-	dispatch.On(d, api.Diagnostics, func(context.Context, api.DiagnosticsPayload) (res api.Diagnosis, err error) { return res, nil })
-	dispatch.On(d, api.Remove, func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
+	dispatch.Handle(d, api.Diagnostics, func(context.Context, api.DiagnosticsPayload) (res api.Diagnosis, err error) { return res, nil })
+	dispatch.Handle(d, api.Remove, func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
 		_, err = r.run(ctx, p.App)
 		return res, err
 	})
@@ -189,7 +189,7 @@ func (r *rig) restart() {
 // could be asked.
 func (r *rig) take(items ...json.RawMessage) {
 	r.t.Helper()
-	if err := r.Take(r.ctx, items); err != nil {
+	if err := r.Receive(r.ctx, items); err != nil {
 		r.t.Fatal(err)
 	}
 }

@@ -40,7 +40,7 @@ func written(t *testing.T, commands int) specimen {
 	b.reopen()
 	file, err := os.ReadFile(b.path)
 	b.must(err)
-	return specimen{b.Instance().Epoch, file, commands}
+	return specimen{b.Session().Epoch, file, commands}
 }
 
 // damaged is what may be left of a file.
@@ -121,8 +121,8 @@ func wholeAgain(t *testing.T, name, path string, s specimen) bool {
 		t.Errorf("%s: %v", name, err)
 		return false
 	}
-	all, err := j.In(journal.Received, journal.Finished)
-	damage, now := j.Damage(), j.Instance()
+	all, err := j.List(journal.Received, journal.Finished)
+	damage, now := j.Corruption(), j.Session()
 	if err := errors.Join(err, j.Close()); err != nil {
 		t.Errorf("%s: %v", name, err)
 	}
@@ -142,7 +142,7 @@ func wholeAgain(t *testing.T, name, path string, s specimen) bool {
 	if now.Epoch == s.epoch || now.Starts != 1 || len(all) != 0 || len(aside) != 1 || !strings.Contains(damage.Error(), aside[0]) {
 		t.Errorf("%s: %v; %d commands in epoch %s, beside %v", name, damage, len(all), now.Epoch, aside)
 	}
-	if j, err = journal.Open(path, time.Now); err != nil || j.Damage() != nil || j.Instance().Starts != 2 || j.Instance().Epoch != now.Epoch {
+	if j, err = journal.Open(path, time.Now); err != nil || j.Corruption() != nil || j.Session().Starts != 2 || j.Session().Epoch != now.Epoch {
 		t.Errorf("%s: the start after that: %v", name, err)
 	}
 	if err == nil {
@@ -159,14 +159,14 @@ func wholeAgain(t *testing.T, name, path string, s specimen) bool {
 func TestEmptyJournalIsANewEpoch(t *testing.T) {
 	b := open(t)
 	b.receive("cmd_1", 7)
-	epoch := b.Instance().Epoch
+	epoch := b.Session().Epoch
 	b.must(b.Close())
 	b.must(os.Truncate(b.path, 0))
 	b.Journal = nil
 	b.reopen()
 	seq, err := b.HighestSeq()
-	if now := b.Instance(); now.Epoch == epoch || now.Starts != 1 || seq != 0 || err != nil || b.entry("cmd_1") != nil || b.Damage() != nil {
-		t.Errorf("after %s came %s, seq %d: %v, %v", epoch, now, seq, err, b.Damage())
+	if now := b.Session(); now.Epoch == epoch || now.Starts != 1 || seq != 0 || err != nil || b.entry("cmd_1") != nil || b.Corruption() != nil {
+		t.Errorf("after %s came %s, seq %d: %v, %v", epoch, now, seq, err, b.Corruption())
 	}
 }
 
@@ -186,7 +186,7 @@ func TestDamagedJournalIsPutAsideOnce(t *testing.T) {
 			if err == nil {
 				opened.Add(1)
 				t.Cleanup(func() { j.Close() })
-				err = j.Damage()
+				err = j.Corruption()
 			} else if !strings.Contains(err.Error(), "another agent uses") {
 				t.Errorf("got %v", err)
 			}
@@ -255,7 +255,7 @@ func TestFullDisk(t *testing.T) {
 	b.must(file.Close())
 	b.receive("cmd_last", 200)
 	b.reopen()
-	if b.Damage() != nil || b.entry("cmd_last") == nil || b.entry("cmd_1") == nil {
-		t.Errorf("with room again: %v, %s", b.Damage(), b.ids(journal.Received))
+	if b.Corruption() != nil || b.entry("cmd_last") == nil || b.entry("cmd_1") == nil {
+		t.Errorf("with room again: %v, %s", b.Corruption(), b.ids(journal.Received))
 	}
 }

@@ -157,7 +157,7 @@ func TestExpiryThatCannotBeRead(t *testing.T) {
 				r.Wait()
 				r.saw("after")
 				r.ended("cmd_bad", api.OutcomeRejected, "invalid")
-				if err := errors.Join(r.journal.Confirm("cmd_bad"), sleep(r.ctx, 8*24*time.Hour), r.journal.Sweep()); err != nil || r.entry("cmd_bad") != nil {
+				if err := errors.Join(r.journal.Confirm("cmd_bad"), sleep(r.ctx, 8*24*time.Hour), r.journal.Prune()); err != nil || r.entry("cmd_bad") != nil {
 					t.Errorf("after a week it is still there: %v", err)
 				}
 			})
@@ -217,7 +217,7 @@ func TestUnansweredAckIsAskedAgain(t *testing.T) {
 			bubble(t, func(r *rig) {
 				r.answers(func(string) error { return failure })
 				items := []json.RawMessage{r.stopOf("cmd_1", "a", "one"), r.stopOf("cmd_2", "b", "two")}
-				if err := r.Take(r.ctx, items); !errors.Is(err, failure) {
+				if err := r.Receive(r.ctx, items); !errors.Is(err, failure) {
 					t.Errorf("got %v", err)
 				}
 				r.restart()
@@ -247,7 +247,7 @@ func TestServerThatFailsAtOneCommand(t *testing.T) {
 			}
 			return nil
 		})
-		err := r.Take(r.ctx, []json.RawMessage{
+		err := r.Receive(r.ctx, []json.RawMessage{
 			r.stopOf("cmd_1", "a", "first"), r.stopOf("cmd_2", "b", "other"), r.stopOf("cmd_3", "a", "second"),
 		})
 		if !errors.Is(err, api.Internal) {
@@ -324,12 +324,12 @@ func TestSameIDWithOtherContentIsRefused(t *testing.T) {
 
 func TestMissingKindsAreNamed(t *testing.T) {
 	bubble(t, func(r *rig) {
-		if missing := r.Missing(); len(missing) != 0 {
+		if missing := r.UnhandledKinds(); len(missing) != 0 {
 			t.Errorf("nothing carries out %v", missing)
 		}
 		r.without = "stop"
 		r.restart()
-		if missing := r.Missing(); fmt.Sprint(missing) != "[stop]" {
+		if missing := r.UnhandledKinds(); fmt.Sprint(missing) != "[stop]" {
 			t.Errorf("missing are %v", missing)
 		}
 	})

@@ -47,9 +47,9 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	return s.authority.Signer().Sign(seal.TagSecrets, caller.Node, seq, text), nil
 }
 
-// ForCommand seals sets to the node that is to run a command, and says which
+// SealForCommand seals sets to the node that is to run a command, and says which
 // versions they are. The errors are those of Need, and api.CannotSeal.
-func (s *Service) ForCommand(tx *store.Tx, caller auth.Caller, command string, names []string) (sealed []byte, versions map[string]int64, err error) {
+func (s *Service) SealForCommand(tx *store.Tx, caller auth.Caller, command string, names []string) (sealed []byte, versions map[string]int64, err error) {
 	sets, err := s.need(tx, names)
 	if err != nil {
 		return nil, nil, err
@@ -62,9 +62,9 @@ func (s *Service) ForCommand(tx *store.Tx, caller auth.Caller, command string, n
 	return sealed, versions, err
 }
 
-// Need says whether an app can have these sets: api.SecretMissing where one is not
+// CheckSets says whether an app can have these sets: api.SecretMissing where one is not
 // there, api.SecretsTooLarge where they are too much together.
-func (s *Service) Need(tx *store.Tx, names []string) error {
+func (s *Service) CheckSets(tx *store.Tx, names []string) error {
 	if len(names) == 0 { // as most do
 		return nil
 	}

@@ -24,10 +24,10 @@ func TestFetchingGivesWayToANewerDeploy(t *testing.T) {
 			}
 		}
 		r.handle = func(ctx context.Context, _ string) ([]string, error) {
-			if err := dispatch.Gently(ctx, idle); err != nil {
+			if err := dispatch.Preemptible(ctx, idle); err != nil {
 				return nil, err
 			}
-			return nil, dispatch.Gently(ctx, idle) // to change something
+			return nil, dispatch.Preemptible(ctx, idle) // to change something
 		}
 		r.take(r.deployOf("cmd_1", "a", "a-1"))
 		synctest.Wait() // it fetches
@@ -54,7 +54,7 @@ func TestFetchingGivesWayToANewerDeploy(t *testing.T) {
 func TestFetchingAgainGivesWay(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.handle = func(ctx context.Context, app string) ([]string, error) {
-			return nil, dispatch.Gently(ctx, func(ctx context.Context) error {
+			return nil, dispatch.Preemptible(ctx, func(ctx context.Context) error {
 				if app == "a-2" {
 					return nil
 				}

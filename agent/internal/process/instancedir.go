@@ -39,37 +39,37 @@ func (f folder) path(name string) string { return filepath.Join(string(f), name)
 
 // spec is what to run. It is written once.
 type spec struct {
-	Name    string            `json:"name"`
-	Labels  map[string]string `json:"labels"`
-	Command []string          `json:"command"`
-	Env     []string          `json:"env"`
-	Address string            `json:"address,omitempty"`
-	Limits  Limits            `json:"limits,omitzero"`
-	Owner   *Owner            `json:"owner,omitempty"` // absent: as the agent itself
-	Notes   []string          `json:"notes,omitempty"`
+	Name     string            `json:"name"`
+	Labels   map[string]string `json:"labels"`
+	Command  []string          `json:"command"`
+	Env      []string          `json:"env"`
+	Address  string            `json:"address,omitempty"`
+	Limits   Limits            `json:"limits,omitzero"`
+	Owner    *Owner            `json:"owner,omitempty"` // absent: as the agent itself
+	Warnings []string          `json:"notes,omitempty"`
 }
 
 // wish is what the agent wants of an instance. The supervisor reads it at its
 // start and whenever the program has ended.
 type wish struct {
-	Run     string  `json:"run,omitempty"`  // which supervisor is meant; a new one for each
-	Up      bool    `json:"up"`             // it should run
-	Held    bool    `json:"held,omitempty"` // it was stopped on purpose
-	Again   bool    `json:"again,omitempty"`
-	Restart Restart `json:"restart"`
+	Run     string        `json:"run,omitempty"`  // which supervisor is meant; a new one for each
+	Up      bool          `json:"up"`             // it should run
+	Stopped bool          `json:"held,omitempty"` // it was stopped on purpose
+	Again   bool          `json:"again,omitempty"`
+	Restart RestartPolicy `json:"restart"`
 }
 
 // state is what a supervisor knows of its instance.
 type state struct {
-	Run       string     `json:"run"` // of the supervisor that wrote it
-	Phase     phase      `json:"phase"`
-	PID       int        `json:"pid,omitempty"`
-	StartedAt *time.Time `json:"started_at,omitempty"`
-	Restarts  int        `json:"restarts,omitempty"`
-	Streak    int        `json:"streak,omitempty"` // lives in a row that were short
-	Exit      *Exit      `json:"exit,omitempty"`
-	Fault     string     `json:"fault,omitempty"`
-	Notes     []string   `json:"notes,omitempty"`
+	Run        string     `json:"run"` // of the supervisor that wrote it
+	Phase      phase      `json:"phase"`
+	PID        int        `json:"pid,omitempty"`
+	StartedAt  *time.Time `json:"started_at,omitempty"`
+	Restarts   int        `json:"restarts,omitempty"`
+	Streak     int        `json:"streak,omitempty"` // lives in a row that were short
+	Exit       *Exit      `json:"exit,omitempty"`
+	StartError string     `json:"fault,omitempty"`
+	Warnings   []string   `json:"notes,omitempty"`
 }
 
 // phase is where a supervisor stands.
@@ -142,7 +142,7 @@ func (f folder) look() (Process, error) {
 		return Process{}, err
 	}
 	if err != nil {
-		s = spec{Name: f.id(), Notes: []string{"damaged: read what to run: " + err.Error() + ": deploy its app again"}}
+		s = spec{Name: f.id(), Warnings: []string{"damaged: read what to run: " + err.Error() + ": deploy its app again"}}
 	}
 	alive, err := f.alive()
 	if err != nil {
@@ -150,16 +150,16 @@ func (f folder) look() (Process, error) {
 	}
 	w, st, damage := f.intent() // after alive: what a supervisor wrote last
 	if damage != nil {
-		s.Notes = append(s.Notes, "damaged: "+damage.Error())
+		s.Warnings = append(s.Warnings, "damaged: "+damage.Error())
 	}
 	p := Process{
-		ID: f.id(), App: f.app(), Name: s.Name, Labels: s.Labels, State: Ended, Restart: w.Restart, Restarts: st.Restarts,
-		Exit: st.Exit, Fault: st.Fault, Notes: append(s.Notes, st.Notes...),
+		ID: f.id(), App: f.app(), Name: s.Name, Labels: s.Labels, State: Exited, Restart: w.Restart, Restarts: st.Restarts,
+		Exit: st.Exit, StartError: st.StartError, Warnings: append(s.Warnings, st.Warnings...),
 	}
 	if st.StartedAt != nil {
 		p.StartedAt = *st.StartedAt
 	}
-	if len(st.Notes) == 0 { // they say which limits are not enforced
+	if len(st.Warnings) == 0 { // they say which limits are not enforced
 		p.MemLimit = s.Limits.MemBytes
 	}
 	switch {
@@ -168,16 +168,16 @@ func (f folder) look() (Process, error) {
 	case alive && w.Up && st.Run != w.Run && damage == nil:
 		p.State = Starting
 	case alive:
-		p.State = Waiting
+		p.State = Restarting
 	case st.StartedAt == nil && damage == nil:
-		p.State = Made
+		p.State = Created
 	case wanted(w, st):
-		p.State = Waiting // for Keep
+		p.State = Restarting // for Keep
 	}
-	if p.Lost = !alive && p.State != Made && st.Phase != ended && st.Phase != stopped; p.Lost && st.Phase != resting {
+	if p.Lost = !alive && p.State != Created && st.Phase != ended && st.Phase != stopped; p.Lost && st.Phase != resting {
 		p.Exit = nil
 	}
-	p.Held = p.State == Ended && w.Held
+	p.Stopped = p.State == Exited && w.Stopped
 	return p, nil
 }
 
@@ -210,7 +210,7 @@ func wanted(w wish, s state) bool {
 }
 
 // failed reports whether the last life was no success.
-func (s state) failed() bool { return s.Fault != "" || s.Exit == nil || s.Exit.Code != 0 }
+func (s state) failed() bool { return s.StartError != "" || s.Exit == nil || s.Exit.Code != 0 }
 
 // over reports whether the supervisor that wrote the state has nothing left to do.
 func (s state) over() bool { return s.Phase == ended || s.Phase == stopped }
