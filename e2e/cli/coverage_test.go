@@ -14,39 +14,39 @@ import (
 )
 
 // Each verb that the programs' own help names has a transcript.
-func TestVerbsHaveTranscripts(t *testing.T) {
+func TestEveryCommandHasTranscript(t *testing.T) {
 	t.Parallel()
 	transcripts := repofile.Read(t, "e2e/cli/testdata/*.txtar")
-	for _, program := range []string{"beckon", "beckon-agent"} {
-		all := verbs(t, program)
+	for _, binary := range []string{"beckon", "beckon-agent"} {
+		all := listCommands(t, binary)
 		if len(all) < 3 {
-			t.Errorf("%s seems to have the verbs %v only: this test no longer understands its help", program, all)
+			t.Errorf("%s seems to have the verbs %v only: this test no longer understands its help", binary, all)
 		}
-		for _, verb := range all {
-			if !regexp.MustCompile(`(?m)\b` + verb + `( |$)`).MatchString(transcripts) {
-				t.Errorf("%s has no transcript in e2e/testdata", verb)
+		for _, command := range all {
+			if !regexp.MustCompile(`(?m)\b` + command + `( |$)`).MatchString(transcripts) {
+				t.Errorf("%s has no transcript in e2e/testdata", command)
 			}
 		}
 	}
 }
 
-// verbs are the command lines that do something.
-func verbs(t *testing.T, words ...string) (all []string) {
+// listCommands are the command lines that do something.
+func listCommands(t *testing.T, argv ...string) (all []string) {
 	t.Helper()
-	help := exec.Command(filepath.Join(suite.BinDir(t), words[0]), append(slices.Clone(words[1:]), "--help")...)
+	help := exec.Command(filepath.Join(suite.BinDir(t), argv[0]), append(slices.Clone(argv[1:]), "--help")...)
 	help.Env = proc.Environ()
 	text, err := help.Output()
 	if err != nil {
-		t.Fatalf("%v --help: %v", words, err)
+		t.Fatalf("%v --help: %v", argv, err)
 	}
-	line := strings.Join(words, " ")
+	line := strings.Join(argv, " ")
 	if !strings.Contains(string(text), "Usage: "+line+" COMMAND ") {
 		all = append(all, line)
 	}
 	_, rest, _ := strings.Cut(string(text), "\nCommands:\n")
 	rest, _, _ = strings.Cut(rest, "\n\n")
 	for row := range strings.Lines(rest) {
-		all = append(all, verbs(t, append(slices.Clone(words), strings.Fields(row)[0])...)...)
+		all = append(all, listCommands(t, append(slices.Clone(argv), strings.Fields(row)[0])...)...)
 	}
 	return all
 }

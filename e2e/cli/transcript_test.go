@@ -44,28 +44,28 @@ func TestTranscripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir:                "testdata",
 		RequireUniqueNames: true,
-		Setup:              func(e *testscript.Env) error { return prepare(e, dir) },
+		Setup:              func(e *testscript.Env) error { return setup(e, dir) },
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": exits, "start": start, "signal": signal, "end": end, "until": until,
-			"becomes": becomes, "take": take, "up": up, "node": node, "docker": docker, "proxy": proxy,
+			"exits": cmdExits, "start": cmdStart, "signal": cmdSignal, "end": cmdEnd, "until": cmdUntil,
+			"becomes": cmdBecomes, "take": cmdTake, "up": cmdUp, "node": cmdNode, "docker": cmdDocker, "proxy": cmdProxy,
 		},
 	})
 }
 
-// stage is the processes beside one script.
-type stage struct {
-	t       testing.TB
-	running map[string]*proc.Process
+// scriptState is the processes beside one script.
+type scriptState struct {
+	t         testing.TB
+	processes map[string]*proc.Process
 }
 
-func prepare(e *testscript.Env, programs string) error {
+func setup(e *testscript.Env, binDir string) error {
 	t, ok := e.T().(testing.TB)
 	if !ok {
 		return errors.New("the transcripts need testing.T")
 	}
-	s := &stage{t, map[string]*proc.Process{}}
+	s := &scriptState{t, map[string]*proc.Process{}}
 	e.Values["stage"] = s
-	e.Setenv("PATH", programs+string(os.PathListSeparator)+os.Getenv("PATH"))
+	e.Setenv("PATH", binDir+string(os.PathListSeparator)+os.Getenv("PATH"))
 	e.Setenv("HOME", e.WorkDir)
 	e.Setenv("GORACE", proc.RaceOptions)
 	e.Setenv("AGENTS", proc.FreeAddr(t))
@@ -76,13 +76,13 @@ func prepare(e *testscript.Env, programs string) error {
 	if host, ok := os.LookupEnv("DOCKER_HOST"); ok {
 		e.Setenv("DOCKER_HOST", host)
 	}
-	e.Defer(func() { s.clear(e.WorkDir) })
+	e.Defer(func() { s.cleanup(e.WorkDir) })
 	return nil
 }
 
-// clear ends what the script left running, and removes its containers.
-func (s *stage) clear(dir string) {
-	for _, p := range s.running {
+// cleanup ends what the script left running, and removes its containers.
+func (s *scriptState) cleanup(dir string) {
+	for _, p := range s.processes {
 		p.Kill()
 		if strings.Contains(p.Stderr(), "DATA RACE") {
 			s.t.Errorf("the race detector found something:\n%s", p.Stderr())
@@ -108,17 +108,17 @@ func (s *stage) clear(dir string) {
 	}
 }
 
-func on(ts *testscript.TestScript) *stage { return ts.Value("stage").(*stage) }
+func stateOf(ts *testscript.TestScript) *scriptState { return ts.Value("stage").(*scriptState) }
 
-// arguments wants at least so many, and no "!".
-func arguments(ts *testscript.TestScript, neg bool, args []string, least int, usage string) {
-	if neg || len(args) < least {
+// checkArgs wants at least so many, and no "!".
+func checkArgs(ts *testscript.TestScript, neg bool, args []string, minArgs int, usage string) {
+	if neg || len(args) < minArgs {
 		ts.Fatalf("usage: %s", usage)
 	}
 }
 
-func exits(ts *testscript.TestScript, neg bool, args []string) {
-	arguments(ts, neg, args, 2, "exits CODE PROGRAM ARG...")
+func cmdExits(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 2, "exits CODE PROGRAM ARG...")
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
 	code := 0
@@ -134,14 +134,14 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-func start(ts *testscript.TestScript, neg bool, args []string) {
-	arguments(ts, neg, args, 2, "start NAME PROGRAM ARG...")
+func cmdStart(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 2, "start NAME PROGRAM ARG...")
 	launch(ts, args[0], args[1], args[2:]...)
 }
 
-func launch(ts *testscript.TestScript, name, program string, args ...string) *proc.Process {
-	s := on(ts)
-	if p := s.running[name]; p != nil && p.Running() {
+func launch(ts *testscript.TestScript, name, binary string, args ...string) *proc.Process {
+	s := stateOf(ts)
+	if p := s.processes[name]; p != nil && p.Running() {
 		ts.Fatalf("%s runs already", name)
 	}
 	var env []string
@@ -150,44 +150,44 @@ func launch(ts *testscript.TestScript, name, program string, args ...string) *pr
 			env = append(env, key+"="+value)
 		}
 	}
-	if strings.HasPrefix(program, "beckon") {
-		folder, _, _ := strings.Cut(ts.Getenv("PATH"), string(os.PathListSeparator))
-		program = filepath.Join(folder, program)
+	if strings.HasPrefix(binary, "beckon") {
+		binDir, _, _ := strings.Cut(ts.Getenv("PATH"), string(os.PathListSeparator))
+		binary = filepath.Join(binDir, binary)
 	}
-	p, err := proc.Start(proc.Spec{Name: name, LogDir: ts.Getenv("WORK"), Path: program, Args: args, Dir: ts.MkAbs("."), Env: env})
+	p, err := proc.Start(proc.Spec{Name: name, LogDir: ts.Getenv("WORK"), Path: binary, Args: args, Dir: ts.MkAbs("."), Env: env})
 	ts.Check(err)
-	s.running[name] = p
+	s.processes[name] = p
 	return p
 }
 
-func process(ts *testscript.TestScript, name string) *proc.Process {
-	p := on(ts).running[name]
+func lookupProcess(ts *testscript.TestScript, name string) *proc.Process {
+	p := stateOf(ts).processes[name]
 	if p == nil {
 		ts.Fatalf("nothing was started as %s", name)
 	}
 	return p
 }
 
-func signal(ts *testscript.TestScript, neg bool, args []string) {
-	arguments(ts, neg, args, 2, "signal NAME INT|TERM|KILL")
+func cmdSignal(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 2, "signal NAME INT|TERM|KILL")
 	s, ok := map[string]syscall.Signal{"INT": syscall.SIGINT, "TERM": syscall.SIGTERM, "KILL": syscall.SIGKILL}[args[1]]
 	if !ok {
 		ts.Fatalf("there is no signal %s", args[1])
 	}
-	ts.Check(process(ts, args[0]).Signal(s))
+	ts.Check(lookupProcess(ts, args[0]).Signal(s))
 }
 
-func end(ts *testscript.TestScript, neg bool, args []string) {
-	arguments(ts, neg, args, 2, "end NAME CODE")
-	p := process(ts, args[0])
+func cmdEnd(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 2, "end NAME CODE")
+	p := lookupProcess(ts, args[0])
 	code, err := p.Wait(wait.Timeout)
 	if err != nil || strconv.Itoa(code) != args[1] {
 		ts.Fatalf("%s: exit code %d, want %s, %v\n%s", args[0], code, args[1], err, p.Stderr())
 	}
 }
 
-func until(ts *testscript.TestScript, neg bool, args []string) {
-	arguments(ts, neg, args, 2, "until REGEXP FILE")
+func cmdUntil(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 2, "until REGEXP FILE")
 	pattern, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
 	ts.Check(wait.Until(wait.Timeout, func() error {
@@ -199,8 +199,8 @@ func until(ts *testscript.TestScript, neg bool, args []string) {
 	}))
 }
 
-func becomes(ts *testscript.TestScript, neg bool, args []string) {
-	arguments(ts, neg, args, 2, "becomes REGEXP PROGRAM ARG...")
+func cmdBecomes(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 2, "becomes REGEXP PROGRAM ARG...")
 	pattern, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
 	ts.Check(wait.Until(wait.Timeout, func() error {
@@ -212,8 +212,8 @@ func becomes(ts *testscript.TestScript, neg bool, args []string) {
 	}))
 }
 
-func take(ts *testscript.TestScript, neg bool, args []string) {
-	arguments(ts, neg, args, 3, "take NAME REGEXP FILE")
+func cmdTake(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 3, "take NAME REGEXP FILE")
 	text := ts.ReadFile(args[2])
 	m := regexp.MustCompile("(?m)" + args[1]).FindStringSubmatch(text)
 	if len(m) != 2 {
@@ -222,33 +222,33 @@ func take(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Setenv(args[0], m[1])
 }
 
-func up(ts *testscript.TestScript, neg bool, args []string) {
-	arguments(ts, neg, args, 0, "up")
+func cmdUp(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 0, "up")
 	p := launch(ts, "server", "beckon", "server", "--data", "srv", "--agent-listen", ts.Getenv("AGENTS"), "--operator-listen", ts.Getenv("OPERATORS"))
-	until(ts, false, []string{"msg=serving", "server.err"})
+	cmdUntil(ts, false, []string{"msg=serving", "server.err"})
 	if strings.Contains(p.Stdout(), "operator token") {
-		take(ts, false, []string{"BECKON_TOKEN", `^operator token: (\S+)$`, "server.out"})
+		cmdTake(ts, false, []string{"BECKON_TOKEN", `^operator token: (\S+)$`, "server.out"})
 	}
 }
 
-func node(ts *testscript.TestScript, neg bool, args []string) {
-	arguments(ts, neg, args, 1, "node NAME [FLAG...]")
+func cmdNode(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 1, "node NAME [FLAG...]")
 	// All nodes of a script are one machine.
 	ts.Check(ts.Exec("beckon", append([]string{"token", "create", "--name", args[0], "--allow-machine-reuse", "--auto-approve"}, args[1:]...)...))
-	words := strings.Fields(ts.ReadFile("stdout"))
-	launch(ts, args[0], words[0], append(words[1:], "--state", args[0]+".state")...)
-	becomes(ts, false, []string{`presence: +online`, "beckon", "node", "show", args[0]})
+	argv := strings.Fields(ts.ReadFile("stdout"))
+	launch(ts, args[0], argv[0], append(argv[1:], "--state", args[0]+".state")...)
+	cmdBecomes(ts, false, []string{`presence: +online`, "beckon", "node", "show", args[0]})
 }
 
-func docker(ts *testscript.TestScript, neg bool, args []string) {
-	arguments(ts, neg, args, 1, "docker VAR")
-	ts.Setenv(args[0], suite.Image(on(ts).t))
+func cmdDocker(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 1, "docker VAR")
+	ts.Setenv(args[0], suite.Image(stateOf(ts).t))
 }
 
-func proxy(ts *testscript.TestScript, neg bool, args []string) {
-	arguments(ts, neg, args, 0, "proxy")
+func cmdProxy(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 0, "proxy")
 	if _, err := exec.LookPath("mitmdump"); err != nil {
-		testenv.Missing(on(ts).t, "this test needs mitmproxy: install it")
+		testenv.Missing(stateOf(ts).t, "this test needs mitmproxy: install it")
 	}
 	host, port, err := net.SplitHostPort(ts.Getenv("PROXY"))
 	ts.Check(err)

@@ -18,42 +18,42 @@ import (
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	const (
-		ours  = `exec beckon-agent join --url "$BECKON_AGENT_URL" --ca-sha256 "$BECKON_CA_SHA256"` // the rest it finds by itself
-		shell = `exec ` + curlAgent + ` "$BECKON_AGENT_URL" "$BECKON_AGENT_STATE" "$BECKON_JOIN_TOKEN" "$BECKON_CA_SHA256"`
+		goAgent   = `exec beckon-agent join --url "$BECKON_AGENT_URL" --ca-sha256 "$BECKON_CA_SHA256"` // the rest it finds by itself
+		bashAgent = `exec ` + curlAgent + ` "$BECKON_AGENT_URL" "$BECKON_AGENT_STATE" "$BECKON_JOIN_TOKEN" "$BECKON_CA_SHA256"`
 	)
 	for name, args := range map[string][]string{
-		"ours, sections 1 to 3":   {ours, "--profile=full", "--section=1", "--section=2", "--section=3"},
-		"ours, the others":        {ours, "--profile=full", "--section=4", "--section=5", "--section=6", "--section=7", "--section=8", "--section=12", "--section=14"},
-		"in bash, sections 1 + 3": {shell, "--section=1", "--section=3"},
-		"in bash, section 2":      {shell, "--section=2"},
-		"in bash, section 6":      {shell, "--section=6"},
-		"in bash, the others":     {shell, "--section=5", "--section=14"},
+		"ours, sections 1 to 3":   {goAgent, "--profile=full", "--section=1", "--section=2", "--section=3"},
+		"ours, the others":        {goAgent, "--profile=full", "--section=4", "--section=5", "--section=6", "--section=7", "--section=8", "--section=12", "--section=14"},
+		"in bash, sections 1 + 3": {bashAgent, "--section=1", "--section=3"},
+		"in bash, section 2":      {bashAgent, "--section=2"},
+		"in bash, section 6":      {bashAgent, "--section=6"},
+		"in bash, the others":     {bashAgent, "--section=5", "--section=14"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			conform(t, args[0], args[1:]...)
+			runConformance(t, args[0], args[1:]...)
 		})
 	}
 }
 
-func conform(t *testing.T, agent string, args ...string) {
+func runConformance(t *testing.T, agent string, args ...string) {
 	t.Helper()
-	needCurlAgent(t)
+	requireCurlAgentTools(t)
 	dir, log := suite.BinDir(t), filepath.Join(t.TempDir(), "agent.log")
 	args = append([]string{"conformance", "-o", "json", "--timeout", "5m", "--agent", "exec 2>>'" + log + "'; " + agent}, args...)
 	c := exec.CommandContext(t.Context(), filepath.Join(dir, "beckon"), args...)
 	c.Env = proc.Environ("PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"), "CURL_AGENT_HOOK="+curlAgentHook, "HOOK_LOG="+log)
-	var said bytes.Buffer
-	c.Stderr = &said
+	var stderr bytes.Buffer
+	c.Stderr = &stderr
 	out, err := c.Output()
-	var found struct {
+	var report struct {
 		Conforms bool
 		Rules    []struct{ Section, Rule, Outcome, Detail string }
 	}
-	if err != nil || json.Unmarshal(out, &found) != nil || !found.Conforms || len(found.Rules) == 0 {
-		t.Errorf("%v: %s", err, &said)
+	if err != nil || json.Unmarshal(out, &report) != nil || !report.Conforms || len(report.Rules) == 0 {
+		t.Errorf("%v: %s", err, &stderr)
 	}
-	for _, r := range found.Rules {
+	for _, r := range report.Rules {
 		if r.Outcome != "ok" {
 			t.Errorf("%s %s: %s: %s", r.Section, r.Rule, r.Outcome, r.Detail)
 		}

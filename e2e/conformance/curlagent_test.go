@@ -28,15 +28,15 @@ const (
 
 // A protocol that takes more than this in bash has become too hard. Every line
 // counts.
-const curlAgentLines = 150
+const maxCurlAgentLines = 150
 
 func TestCurlAgentIsShort(t *testing.T) {
 	text, err := os.ReadFile(curlAgent)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := bytes.Count(text, []byte("\n")); n > curlAgentLines {
-		t.Errorf("%s has %d lines, more than %d", curlAgent, n, curlAgentLines)
+	if n := bytes.Count(text, []byte("\n")); n > maxCurlAgentLines {
+		t.Errorf("%s has %d lines, more than %d", curlAgent, n, maxCurlAgentLines)
 	}
 	for n, line := range bytes.Split(text, []byte("\n")) {
 		if len(line) > 120 {
@@ -45,30 +45,30 @@ func TestCurlAgentIsShort(t *testing.T) {
 	}
 }
 
-// script is a node whose agent is the script.
-type script struct {
+// curlNode is a node whose agent is the script.
+type curlNode struct {
 	t       *testing.T
 	cluster *cluster.Cluster
 	node    string // its id
 	token   api.CreatedJoinToken
 	state   string
-	log     string // of the hook
+	hookLog string // of the hook
 	process *proc.Process
 	starts  int
 }
 
-func newScript(t *testing.T) *script {
+func newCurlNode(t *testing.T) *curlNode {
 	t.Helper()
-	needCurlAgent(t)
-	s := &script{t: t, cluster: suite.NewCluster(t), state: filepath.Join(t.TempDir(), "state")}
-	s.log = filepath.Join(filepath.Dir(s.state), "hook.log")
+	requireCurlAgentTools(t)
+	s := &curlNode{t: t, cluster: suite.NewCluster(t), state: filepath.Join(t.TempDir(), "state")}
+	s.hookLog = filepath.Join(filepath.Dir(s.state), "hook.log")
 	s.cluster.Start("")
 	s.token = cluster.Must(s.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "bash-1", AutoApprove: true})
 	s.node = s.token.NodeID
 	return s
 }
 
-func needCurlAgent(t *testing.T) {
+func requireCurlAgentTools(t *testing.T) {
 	t.Helper()
 	for _, tool := range []string{"bash", "curl", "openssl", "jq", "basenc"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -78,16 +78,16 @@ func needCurlAgent(t *testing.T) {
 }
 
 // run starts the script, or, where more is given, bash with it.
-func (s *script) run(more string, args ...string) *proc.Process {
+func (s *curlNode) run(snippet string, args ...string) *proc.Process {
 	s.t.Helper()
 	s.starts++
 	path := curlAgent
-	if more != "" {
-		path, args = "bash", append([]string{"-c", `source "$1" && shift && ` + more, "sourced", curlAgent}, args...)
+	if snippet != "" {
+		path, args = "bash", append([]string{"-c", `source "$1" && shift && ` + snippet, "sourced", curlAgent}, args...)
 	}
 	p, err := proc.Start(proc.Spec{
 		Name: fmt.Sprintf("script-%d", s.starts), LogDir: filepath.Dir(s.state), Path: path, Args: args,
-		Env: proc.Environ("CURL_AGENT_HOOK="+curlAgentHook, "HOOK_LOG="+s.log),
+		Env: proc.Environ("CURL_AGENT_HOOK="+curlAgentHook, "HOOK_LOG="+s.hookLog),
 	})
 	if err != nil {
 		s.t.Fatal(err)
@@ -99,27 +99,27 @@ func (s *script) run(more string, args ...string) *proc.Process {
 
 // kill ends the script and what it runs beside itself, like a machine that
 // loses its power.
-func (s *script) kill() {
+func (s *curlNode) kill() {
 	s.process.Kill()
-	for _, pid := range s.left() {
+	for _, pid := range s.findProcesses() {
 		_ = syscall.Kill(pid, syscall.SIGKILL) // it may be gone already
 	}
-	s.alone()
+	s.waitForProcessesToExit()
 }
 
-// alone waits until nothing of the script runs any more.
-func (s *script) alone() {
+// waitForProcessesToExit waits until nothing of the script runs any more.
+func (s *curlNode) waitForProcessesToExit() {
 	s.t.Helper()
 	wait.For(s.t, "the end of what ran beside the script", func() error {
-		if left := s.left(); len(left) > 0 {
-			return fmt.Errorf("these still run: %v", left)
+		if pids := s.findProcesses(); len(pids) > 0 {
+			return fmt.Errorf("these still run: %v", pids)
 		}
 		return nil
 	})
 }
 
 // left is the processes with the state folder in their command line.
-func (s *script) left() (pids []int) {
+func (s *curlNode) findProcesses() (pids []int) {
 	s.t.Helper()
 	all, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil {
@@ -135,38 +135,38 @@ func (s *script) left() (pids []int) {
 }
 
 // start starts the script and waits for a heartbeat.
-func (s *script) start(more string, args ...string) {
+func (s *curlNode) start(snippet string, args ...string) {
 	s.t.Helper()
-	began := time.Now()
-	p := s.run(more, args...)
+	start := time.Now()
+	p := s.run(snippet, args...)
 	wait.For(s.t, "the script", func() error {
 		if !p.Running() {
 			s.t.Fatalf("it has ended:\n%s", p.Stderr())
 		}
-		if n := s.now(); n.Presence != api.Online || n.Hello == nil || n.LastSeenAt.Before(began) {
+		if n := s.getNode(); n.Presence != api.Online || n.Hello == nil || n.LastSeenAt.Before(start) {
 			return fmt.Errorf("it is %s: %s", n.Presence, p.Stderr())
 		}
 		return nil
 	})
 }
 
-func (s *script) now() api.Node {
+func (s *curlNode) getNode() api.Node {
 	s.t.Helper()
 	return cluster.Must(s.cluster, api.GetNode, api.NodeRequest{Node: s.node})
 }
 
 // send sends a command and waits for its end, or for a moment only.
-func (s *script) send(kind string, seconds api.Wait) api.CommandStatus {
+func (s *curlNode) send(kind string, seconds api.Wait) api.CommandStatus {
 	s.t.Helper()
 	return cluster.Must(s.cluster, api.SendCommand, api.SendCommandRequest{
 		WriteOptions: api.WriteOptions{Wait: seconds}, Node: s.node, Kind: kind, Payload: []byte(`{"app_id":"app_1","app":"shop"}`),
 	}).CommandStatus
 }
 
-// asked is what the hook was asked so far, and the process of the last time.
-func (s *script) asked() (kinds []string, pid int) {
+// hookCalls is what the hook was asked so far, and the process of the last time.
+func (s *curlNode) hookCalls() (kinds []string, pid int) {
 	s.t.Helper()
-	text, err := os.ReadFile(s.log)
+	text, err := os.ReadFile(s.hookLog)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -182,12 +182,12 @@ func (s *script) asked() (kinds []string, pid int) {
 
 // An agent can be written in bash: it joins, works, dies, comes back as the
 // same node, and leaves.
-func TestCurlAgent(t *testing.T) {
+func TestCurlAgentLifecycle(t *testing.T) {
 	t.Parallel()
-	s := newScript(t)
+	s := newCurlNode(t)
 	address := s.token.URL
-	wrong := strings.Repeat("0", 64)
-	if code, err := s.run("", address, s.state, s.token.Token, wrong).Wait(wait.Timeout); code != 1 || !strings.Contains(s.process.Stderr(), "token was not sent") {
+	wrongPin := strings.Repeat("0", 64)
+	if code, err := s.run("", address, s.state, s.token.Token, wrongPin).Wait(wait.Timeout); code != 1 || !strings.Contains(s.process.Stderr(), "token was not sent") {
 		t.Fatalf("with a wrong pin: exit code %d, %v\n%s", code, err, s.process.Stderr())
 	}
 	if token := cluster.Must(s.cluster, api.ListJoinTokens, api.ListJoinTokensRequest{}).Items[0]; token.State != api.TokenStateUnused {
@@ -195,7 +195,7 @@ func TestCurlAgent(t *testing.T) {
 	}
 
 	s.start("", address, s.state, s.token.Token, "SHA256 Fingerprint="+strings.ToUpper(s.token.CASHA256))
-	if n := s.now(); n.Wake == nil || n.Wake.Transport != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
+	if n := s.getNode(); n.Wake == nil || n.Wake.Transport != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
 		t.Errorf("joined: %+v", n)
 	}
 	c := s.send("stop", 60)
@@ -205,16 +205,16 @@ func TestCurlAgent(t *testing.T) {
 	if c := s.send("remove", 60); c.State != api.Failed || !strings.Contains(c.Result.Error, "there is no remove here") {
 		t.Errorf("remove is %s: %+v", c.State, c.Result)
 	}
-	s.dieAtWork(address)
-	if kinds, _ := s.asked(); strings.Join(kinds, " ") != "stop remove restart" {
+	s.crashDuringCommand(address)
+	if kinds, _ := s.hookCalls(); strings.Join(kinds, " ") != "stop remove restart" {
 		t.Errorf("the hook was asked %v", kinds)
 	}
-	s.private()
+	s.expectPrivateState()
 
 	if code, err := s.process.Stop(); err != nil || code != 0 {
 		t.Fatalf("leave: exit code %d, %v\n%s", code, err, s.process.Stderr())
 	}
-	if n := s.now(); n.Status != api.StatusLeft {
+	if n := s.getNode(); n.Status != api.StatusLeft {
 		t.Errorf("after it left it is %s", n.Status)
 	}
 	if _, err := os.Stat(filepath.Join(s.state, "node.pem")); err == nil {
@@ -222,27 +222,27 @@ func TestCurlAgent(t *testing.T) {
 	}
 }
 
-// dieAtWork kills the script while the hook works, and starts it again: the
+// crashDuringCommand kills the script while the hook works, and starts it again: the
 // same node, which says that it cannot tell what came of the command.
-func (s *script) dieAtWork(address string) {
+func (s *curlNode) crashDuringCommand(address string) {
 	t := s.t
 	t.Helper()
 	sent := s.send("restart", 0)
 	wait.For(t, "the hook", func() error {
-		if kinds, _ := s.asked(); kinds[len(kinds)-1] != "restart" {
+		if kinds, _ := s.hookCalls(); kinds[len(kinds)-1] != "restart" {
 			return fmt.Errorf("it was asked %v", kinds)
 		}
 		return nil
 	})
 	s.process.Kill()
-	_, pid := s.asked()
+	_, pid := s.hookCalls()
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Errorf("end the hook: %v", err)
 	}
-	s.alone() // the heart does not beat on
+	s.waitForProcessesToExit() // the heart does not beat on
 	s.start("", "--leave", address, s.state)
-	if said := s.process.Stderr(); !strings.Contains(said, "this is "+s.node+"\n") {
-		t.Errorf("started again, it says\n%s", said)
+	if stderr := s.process.Stderr(); !strings.Contains(stderr, "this is "+s.node+"\n") {
+		t.Errorf("started again, it says\n%s", stderr)
 	}
 	wait.For(t, "the restart's end", func() error {
 		c := cluster.Must(s.cluster, api.GetCommand, api.CommandRequest{ID: sent.ID})
@@ -256,8 +256,8 @@ func (s *script) dieAtWork(address string) {
 	})
 }
 
-// private wants all of the state folder to be readable by its owner alone.
-func (s *script) private() {
+// expectPrivateState wants all of the state folder to be readable by its owner alone.
+func (s *curlNode) expectPrivateState() {
 	s.t.Helper()
 	err := filepath.WalkDir(s.state, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
@@ -277,10 +277,10 @@ func (s *script) private() {
 // 77 at once and at each start, until it joins anew.
 func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
 	t.Parallel()
-	s := newScript(t)
+	s := newCurlNode(t)
 	// Each look at the certificate says that half of its life is over.
-	always := `openssl() { if [[ $* == *-checkend* ]]; then return 1; fi; command openssl "$@"; }; main "$@"`
-	s.start(always, s.token.URL, s.state, s.token.Token, s.token.CASHA256)
+	alwaysRenew := `openssl() { if [[ $* == *-checkend* ]]; then return 1; fi; command openssl "$@"; }; main "$@"`
+	s.start(alwaysRenew, s.token.URL, s.state, s.token.Token, s.token.CASHA256)
 	first := s.identity()
 	wait.For(t, "another key", func() error {
 		if s.identity() == first {
@@ -304,7 +304,7 @@ func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
 	s.start("", s.token.URL, s.state, s.token.Token, s.token.CASHA256)
 }
 
-func (s *script) identity() string {
+func (s *curlNode) identity() string {
 	s.t.Helper()
 	text, err := os.ReadFile(filepath.Join(s.state, "node.pem"))
 	if err != nil {
@@ -313,10 +313,10 @@ func (s *script) identity() string {
 	return string(text)
 }
 
-// sourced runs a few lines of bash with the functions of the script.
-func sourced(t *testing.T, lines string, args ...string) (out []string) {
+// runSourced runs a few lines of bash with the functions of the script.
+func runSourced(t *testing.T, lines string, args ...string) (out []string) {
 	t.Helper()
-	needCurlAgent(t)
+	requireCurlAgentTools(t)
 	c := exec.CommandContext(t.Context(), "bash", append([]string{"-c", `source "$1" && shift && ` + lines, "sourced", curlAgent}, args...)...)
 	text, err := c.CombinedOutput()
 	if err != nil {

@@ -43,11 +43,11 @@ func writeJSON(t *testing.T, path string, v any) string {
 
 func newSigner(t *testing.T) (seal.Signer, ed25519.PublicKey) {
 	t.Helper()
-	public, private, err := ed25519.GenerateKey(nil)
+	public, expectPrivateState, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return seal.Signer{ID: seal.KeyID(public), Private: private}, public
+	return seal.Signer{ID: seal.KeyID(public), Private: expectPrivateState}, public
 }
 
 // trustedSigner puts its key into a folder, where the script keeps those that
@@ -66,7 +66,7 @@ func trustedSigner(t *testing.T, dir string) seal.Signer {
 }
 
 // What was doctored on the way is not taken for the server's.
-func TestCurlAgentVerifies(t *testing.T) {
+func TestCurlAgentRejectsTamperedEnvelopes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	trust := filepath.Join(dir, "trust")
@@ -75,10 +75,10 @@ func TestCurlAgentVerifies(t *testing.T) {
 	}
 	signer := trustedSigner(t, trust)
 	document := `{"id": "cmd_1", "text": "Grüß <b>\u0000\u2028 \ud83d\ude00"}` + " \u2028\n"
-	good := signer.Sign(seal.TagCommand, "node_1", 1796126400000, []byte(document))
+	valid := signer.Sign(seal.TagCommand, "node_1", 1796126400000, []byte(document))
 	var files []string
 	add := func(name string, v any) { files = append(files, writeJSON(t, filepath.Join(dir, name), v)) }
-	for name, doctor := range map[string]func(e *api.Envelope){
+	for name, tamper := range map[string]func(e *api.Envelope){
 		"data":         func(e *api.Envelope) { e.Data = "[" + e.Data[1:] },
 		"more data":    func(e *api.Envelope) { e.Data += " " },
 		"seq":          func(e *api.Envelope) { e.Seq++ },
@@ -90,15 +90,15 @@ func TestCurlAgentVerifies(t *testing.T) {
 		"tag":          func(e *api.Envelope) { *e = signer.Sign(seal.TagTrust, "node_1", e.Seq, []byte(e.Data)) },
 		"seq 0":        func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_1", 0, []byte(e.Data)) },
 	} {
-		e := good
-		doctor(&e)
+		e := valid
+		tamper(&e)
 		add(name, e)
 	}
 	add("text", "text")
 	add("nothing", nil)
-	add("good", good)
+	add("good", valid)
 	verify := `tmp=$1 state=$1 node=node_1 && shift && for f in "$@"; do if verify "$f"; then echo "${f##*/}"; fi; done`
-	if got := sourced(t, verify, append([]string{dir}, files...)...); !slices.Equal(got, []string{"good"}) {
+	if got := runSourced(t, verify, append([]string{dir}, files...)...); !slices.Equal(got, []string{"good"}) {
 		t.Errorf("these verify: %q", got)
 	}
 	if data, err := os.ReadFile(filepath.Join(dir, "data")); string(data) != document {
@@ -106,30 +106,30 @@ func TestCurlAgentVerifies(t *testing.T) {
 	}
 }
 
-// authority is a CA that may be of the pin, or not.
-type authority struct {
+// testCA is a CA that may be of the pin, or not.
+type testCA struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-func newAuthority(t *testing.T) authority {
+func newTestCA(t *testing.T) testCA {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := authority{&x509.Certificate{
+	a := testCA{&x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "CA"}, NotBefore: time.Unix(1, 0), NotAfter: time.Unix(1<<32, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}, key}
-	a.cert, err = seal.ParseCertificate(a.certify(t, a.cert, key.Public()))
+	a.cert, err = seal.ParseCertificate(a.issue(t, a.cert, key.Public()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return a
 }
 
-func (a authority) certify(t *testing.T, template *x509.Certificate, public any) string {
+func (a testCA) issue(t *testing.T, template *x509.Certificate, public any) string {
 	t.Helper()
 	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, public, a.key)
 	if err != nil {
@@ -138,15 +138,15 @@ func (a authority) certify(t *testing.T, template *x509.Certificate, public any)
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
-// serves is a server with a certificate of a's. It has cas in its trust
+// startServer is a server with a certificate of a's. It has cas in its trust
 // document, and refuses each join.
-func (a authority) serves(t *testing.T, cas []string) (address string, joins *atomic.Int32) {
+func (a testCA) startServer(t *testing.T, cas []string) (address string, joins *atomic.Int32) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	block, _ := pem.Decode([]byte(a.certify(t, &x509.Certificate{
+	block, _ := pem.Decode([]byte(a.issue(t, &x509.Certificate{
 		SerialNumber: big.NewInt(2), NotBefore: time.Unix(1, 0), NotAfter: time.Unix(1<<32, 0),
 		DNSNames: []string{api.ServerName}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}, key.Public())))
@@ -175,34 +175,34 @@ func (a authority) serves(t *testing.T, cas []string) (address string, joins *at
 
 // Only a server that holds a key of the pinned CA's sees the token, whatever a
 // trust document says.
-func TestCurlAgentTrusts(t *testing.T) {
+func TestCurlAgentSendsTokenOnlyToPinnedServer(t *testing.T) {
 	t.Parallel()
-	ours, theirs := newAuthority(t), newAuthority(t)
-	ca, other := seal.EncodeCertificate(ours.cert), seal.EncodeCertificate(theirs.cert)
-	const unproved, weather = "the token was not sent", "nap"
+	pinned, attacker := newTestCA(t), newTestCA(t)
+	ca, other := seal.EncodeCertificate(pinned.cert), seal.EncodeCertificate(attacker.cert)
+	const pinMismatch, retries = "the token was not sent", "nap"
 	for name, c := range map[string]struct {
-		server authority
+		server testCA
 		cas    []string
 		want   string
 	}{
-		"good":                     {ours, []string{ca}, "token_used"},
-		"good, of two CAs":         {ours, []string{other, ca, other}, "token_used"},
-		"good, with more behind":   {ours, []string{ca + other}, "token_used"},
-		"no CA":                    {theirs, nil, unproved},
-		"no certificate":           {theirs, []string{"", "text"}, unproved},
-		"another CA":               {theirs, []string{other}, unproved},
-		"another CA before":        {theirs, []string{other + ca}, unproved},
-		"replayed":                 {theirs, []string{ca}, weather},
-		"replayed, with another":   {theirs, []string{other, ca, other}, weather},
-		"replayed, another behind": {theirs, []string{ca + other}, weather},
+		"good":                     {pinned, []string{ca}, "token_used"},
+		"good, of two CAs":         {pinned, []string{other, ca, other}, "token_used"},
+		"good, with more behind":   {pinned, []string{ca + other}, "token_used"},
+		"no CA":                    {attacker, nil, pinMismatch},
+		"no certificate":           {attacker, []string{"", "text"}, pinMismatch},
+		"another CA":               {attacker, []string{other}, pinMismatch},
+		"another CA before":        {attacker, []string{other + ca}, pinMismatch},
+		"replayed":                 {attacker, []string{ca}, retries},
+		"replayed, with another":   {attacker, []string{other, ca, other}, retries},
+		"replayed, another behind": {attacker, []string{ca + other}, retries},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			address, joins := c.server.serves(t, c.cas)
-			out := strings.Join(sourced(t, `mkdir "$1/tmp" && tmp=$1/tmp state=$1 address=$2 pin=$3 joined='' failures=0
+			address, joins := c.server.startServer(t, c.cas)
+			out := strings.Join(runSourced(t, `mkdir "$1/tmp" && tmp=$1/tmp state=$1 address=$2 pin=$3 joined='' failures=0
 				nap() { echo nap && exit; }
-				(join token) || true`, dir, address, string(seal.PinOf(ours.cert))), "\n")
+				(join token) || true`, dir, address, string(seal.PinOf(pinned.cert))), "\n")
 			if sent := joins.Load() > 0; !strings.Contains(out, c.want) || sent != (c.want == "token_used") {
 				t.Errorf("want %q, got the token sent: %t\n%s", c.want, sent, out)
 			}
@@ -211,16 +211,16 @@ func TestCurlAgentTrusts(t *testing.T) {
 }
 
 // Only our server's own words are a verdict; each has its own consequence.
-func TestCurlAgentObeysCodes(t *testing.T) {
+func TestCurlAgentHandlesErrorCodes(t *testing.T) {
 	t.Parallel()
 	const problem = "application/problem+json"
-	say := func(status int, code, then string) string {
-		return fmt.Sprintf(`{"status": %d, "code": "%s", "action": "%s", "detail": "d"}`, status, code, then)
+	problemBody := func(status int, code, action string) string {
+		return fmt.Sprintf(`{"status": %d, "code": "%s", "action": "%s", "detail": "d"}`, status, code, action)
 	}
-	answers := []struct {
-		status     int
-		kind, body string
-		want       string
+	responses := []struct {
+		status            int
+		contentType, body string
+		want              string
 	}{
 		{200, "application/json; charset=utf-8", `{}`, "yes"},
 		{200, "application/json", `{} {}`, "nap [12]"},
@@ -229,46 +229,46 @@ func TestCurlAgentObeysCodes(t *testing.T) {
 		{200, "text/html", `{}`, "nap [12]"},
 		{302, "application/json", `{}`, "nap [12]"},
 		{304, "", ``, "nap [12]"},
-		{403, "text/html", say(403, "node_revoked", "stop"), "nap [12]"},
-		{403, "application/json", say(403, "node_revoked", "stop"), "nap [12]"},
-		{403, problem, say(404, "node_revoked", "stop"), "nap [12]"},
-		{403, problem, say(403, "node_revoked", "stop"), "exit 77"},
-		{401, problem, say(401, "node_unknown", "retry_slowly"), "nap 300"},
-		{401, problem, say(401, "certificate_expired", "retry_slowly"), "renew"},
-		{401, problem, say(401, "clock_skew", "retry_slowly"), "renew"},
-		{426, problem, say(426, "upgrade_required", "retry_slowly"), "nap 300"},
-		{404, problem, say(404, "not_found", "give_up"), "no not_found"},
-		{409, problem, say(409, "acked_elsewhere", "give_up"), "no acked_elsewhere"},
-		{409, problem, say(409, "of_a_newer_server", ""), "nap [12]"},
-		{409, problem, say(409, "of_a_newer_server", "retry"), "nap [12]"},
-		{409, problem, say(409, "of_a_newer_server", "wait_for_it"), "nap [12]"},
-		{409, problem, say(409, "of_a_newer_server", "stop"), "nap [12]"},
-		{409, problem, say(409, "of_a_newer_server", "retry_slowly"), "nap 300"},
-		{409, problem, say(409, "of_a_newer_server", "give_up"), "no of_a_newer_server"},
+		{403, "text/html", problemBody(403, "node_revoked", "stop"), "nap [12]"},
+		{403, "application/json", problemBody(403, "node_revoked", "stop"), "nap [12]"},
+		{403, problem, problemBody(404, "node_revoked", "stop"), "nap [12]"},
+		{403, problem, problemBody(403, "node_revoked", "stop"), "exit 77"},
+		{401, problem, problemBody(401, "node_unknown", "retry_slowly"), "nap 300"},
+		{401, problem, problemBody(401, "certificate_expired", "retry_slowly"), "renew"},
+		{401, problem, problemBody(401, "clock_skew", "retry_slowly"), "renew"},
+		{426, problem, problemBody(426, "upgrade_required", "retry_slowly"), "nap 300"},
+		{404, problem, problemBody(404, "not_found", "give_up"), "no not_found"},
+		{409, problem, problemBody(409, "acked_elsewhere", "give_up"), "no acked_elsewhere"},
+		{409, problem, problemBody(409, "of_a_newer_server", ""), "nap [12]"},
+		{409, problem, problemBody(409, "of_a_newer_server", "retry"), "nap [12]"},
+		{409, problem, problemBody(409, "of_a_newer_server", "wait_for_it"), "nap [12]"},
+		{409, problem, problemBody(409, "of_a_newer_server", "stop"), "nap [12]"},
+		{409, problem, problemBody(409, "of_a_newer_server", "retry_slowly"), "nap 300"},
+		{409, problem, problemBody(409, "of_a_newer_server", "give_up"), "no of_a_newer_server"},
 		{409, problem, `{"status": 409, "code": "of_an_older_server"}`, "nap [12]"},
 		{409, problem, `{"status": 409, "action": "give_up"}`, "nap [12]"},
-		{410, problem, say(410, "command_canceled", "give_up"), "no command_canceled"},
-		{503, problem, say(503, "unavailable", "retry"), "nap [12]"},
+		{410, problem, problemBody(410, "command_canceled", "give_up"), "no command_canceled"},
+		{503, problem, problemBody(503, "unavailable", "retry"), "nap [12]"},
 	}
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n, _ := strconv.Atoi(path.Base(r.URL.Path))
-		a := answers[n]
-		w.Header().Set("Content-Type", a.kind)
+		a := responses[n]
+		w.Header().Set("Content-Type", a.contentType)
 		w.Header().Set("X-Protocol-Max", "1")
 		w.WriteHeader(a.status)
 		fmt.Fprint(w, a.body)
 	}))
 	t.Cleanup(server.Close)
-	out := sourced(t, `tmp=$1 state=$1 address=$2 as=(--insecure) joined=yes failures=0
+	out := runSourced(t, `tmp=$1 state=$1 address=$2 as=(--insecure) joined=yes failures=0
 		say() { :; }
 		nap() { echo "nap ${1%.*}" && exit; }
 		renew() { echo renew && exit; }
 		for ((n = 0; n < $3; n++)); do
 			(if ask "$n"; then echo yes; else echo "no $code"; fi) || echo "exit $?"
-		done`, t.TempDir(), server.Listener.Addr().String(), strconv.Itoa(len(answers)))
-	for n, a := range answers {
+		done`, t.TempDir(), server.Listener.Addr().String(), strconv.Itoa(len(responses)))
+	for n, a := range responses {
 		if n >= len(out) || !regexp.MustCompile("^"+a.want+"$").MatchString(out[n]) {
-			t.Errorf("%d %s %s: want %s, got %q", a.status, a.kind, a.body, a.want, out[min(n, len(out)-1)])
+			t.Errorf("%d %s %s: want %s, got %q", a.status, a.contentType, a.body, a.want, out[min(n, len(out)-1)])
 		}
 	}
 }

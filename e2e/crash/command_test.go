@@ -18,9 +18,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// deaths is where in a command's life a program is killed. Each is tried with
+// commandCrashPoints is where in a command's life a program is killed. Each is tried with
 // every command of victims.
-var deaths = []death{
+var commandCrashPoints = []crashPoint{
 	{"server", "stored"},
 	{"server", "delivered"},
 	{"server", "acked"},
@@ -34,12 +34,12 @@ var deaths = []death{
 	{"agent", "result confirmed"},
 }
 
-type death struct{ program, point string }
+type crashPoint struct{ process, name string }
 
-// victims are the commands that are under way when a program dies, in the order
+// operations are the commands that are under way when a program dies, in the order
 // in which they are sent, what each does to instances, once, and how that leaves
 // the deployment.
-var victims = []victim{
+var operations = []operation{
 	{"deploy", send(api.DeployApp), map[string]int{"create": 1, "start": 1}, api.DeploymentRunning},
 	{"restart", send(api.RestartApp), map[string]int{"start": 1, "die": 1}, api.DeploymentRunning},
 	{"rollback", rollBack, map[string]int{"create": 1, "start": 1, "die": 1, "destroy": 1}, api.DeploymentRunning},
@@ -47,11 +47,11 @@ var victims = []victim{
 	{"remove", send(api.DeleteApp), map[string]int{"destroy": 1}, api.DeploymentRemoved},
 }
 
-type victim struct {
-	name   string
-	send   func(c *cluster.Cluster, w api.WriteOptions, app string) error
-	effect map[string]int
-	leaves api.DeploymentState
+type operation struct {
+	name        string
+	send        func(c *cluster.Cluster, w api.WriteOptions, app string) error
+	wantEffects map[string]int
+	wantState   api.DeploymentState
 }
 
 func send[Res any](e api.Endpoint[api.ChangeAppRequest, Res]) func(*cluster.Cluster, api.WriteOptions, string) error {
@@ -66,37 +66,37 @@ func rollBack(c *cluster.Cluster, w api.WriteOptions, app string) error {
 	return err
 }
 
-// stages are what an app is made of, and whether both programs die: what one makes of
+// variants are what an app is made of, and whether both programs die: what one makes of
 // the other's death does not depend on the app.
-var stages = []scene{
-	{stage: "docker", build: newContainer},
-	{stage: "process, both sides", build: newFiles, both: true},
+var variants = []fixture{
+	{variant: "docker", newRuntime: newDockerRuntime},
+	{variant: "process, both sides", newRuntime: newProcessRuntime, killBoth: true},
 }
 
 // Whoever is killed, and wherever, alone or with the other side: the command
 // ends as it would have, what it does is done once, each step of it is told
 // once, though the operator sends it again, and what the server says is so.
-func TestKilled(t *testing.T) {
+func TestCommandsSurviveCrashes(t *testing.T) {
 	t.Parallel()
-	var table killed
+	var table resultTable
 	t.Run("side by side", func(t *testing.T) {
 		t.Run("batches", func(t *testing.T) {
 			t.Parallel()
-			killBatches(t, &table)
+			testBatchCrashes(t, &table)
 		})
-		for _, s := range stages {
-			left := make(chan death, len(deaths))
-			for _, d := range deaths {
-				left <- d
+		for _, f := range variants {
+			pending := make(chan crashPoint, len(commandCrashPoints))
+			for _, d := range commandCrashPoints {
+				pending <- d
 			}
-			close(left)
+			close(pending)
 			for range 2 { // each cluster is several processes
-				t.Run(s.stage, func(t *testing.T) {
+				t.Run(f.variant, func(t *testing.T) {
 					t.Parallel()
-					s := s
-					s.begin(t)
-					for d := range left {
-						s.dies(d, &table)
+					f := f
+					f.start(t)
+					for d := range pending {
+						f.runOperations(d, &table)
 					}
 				})
 			}
@@ -105,124 +105,124 @@ func TestKilled(t *testing.T) {
 	t.Log(table.String())
 }
 
-// scene is a cluster in which a program dies, again and again. Each death has an app of
+// fixture is a cluster in which a program dies, again and again. Each death has an app of
 // its own.
-type scene struct {
-	stage string // in words
-	both  bool   // the other program dies with it
-	build func(*testing.T, *scene) body
+type fixture struct {
+	variant    string // in words
+	killBoth   bool   // the other program dies with it
+	newRuntime func(*testing.T, *fixture) appRuntime
 
 	t       *testing.T
 	cluster *cluster.Cluster
 	node    *cluster.Node
-	body    body
+	runtime appRuntime
 	spec    api.AppSpec // of the apps
 
-	death death
-	app   api.App
-	sent  int                 // commands about the app
-	told  map[string][]string // what events must have said, by what they are about
+	crash      crashPoint
+	app        api.App
+	sent       int                 // commands about the app
+	wantEvents map[string][]string // what events must have said, by what they are about
 }
 
 // body is what an app is made of, and where its effects are counted.
-type body interface {
-	// counts is how often what has happened to the node's instances.
-	counts() map[string]int
+type appRuntime interface {
+	// eventCounts is how often what has happened to the node's instances.
+	eventCounts() map[string]int
 	// instances are the ids of all of the node's, and of those that run.
-	instances() (all, up []string)
+	instances() (all, running []string)
 }
 
-func (s *scene) begin(t *testing.T) {
-	s.t, s.cluster = t, suite.NewCluster(t)
-	s.cluster.Start("")
-	s.node = s.cluster.Join("web-1")
+func (f *fixture) start(t *testing.T) {
+	f.t, f.cluster = t, suite.NewCluster(t)
+	f.cluster.Start("")
+	f.node = f.cluster.Join("web-1")
 	t.Cleanup(func() {
-		s.node.Process.Kill()
+		f.node.Process.Kill()
 		if t.Failed() {
-			t.Log(s.cluster.Logs())
+			t.Log(f.cluster.Logs())
 		}
 	})
-	s.node.Start("")
-	s.body = s.build(t, s)
+	f.node.Start("")
+	f.runtime = f.newRuntime(t, f)
 }
 
-// dies plays all victims with an app whose every command is the death of a program.
-func (s *scene) dies(d death, table *killed) {
-	s.death, s.sent, s.told = d, 0, map[string][]string{}
-	s.put(s.spec)
-	for _, v := range victims {
-		if v.name == "rollback" {
-			changed := s.spec
+// runOperations plays all victims with an app whose every command is the death of a program.
+func (f *fixture) runOperations(point crashPoint, table *resultTable) {
+	f.crash, f.sent, f.wantEvents = point, 0, map[string][]string{}
+	f.putApp(f.spec)
+	for _, op := range operations {
+		if op.name == "rollback" {
+			changed := f.spec
 			changed.MinReadyS++
-			s.put(changed)
+			f.putApp(changed)
 		}
-		table.add(s.play(v))
+		table.add(f.runOperation(op))
 	}
-	s.told[""] = []string{"app_stored", "app_stored", "app_rolled_back", "app_removed"}
-	toldOnce(s.t, s.at(), s.cluster, api.ListEventsRequest{App: s.app.ID}, s.told)
+	f.wantEvents[""] = []string{"app_stored", "app_stored", "app_rolled_back", "app_removed"}
+	expectEvents(f.t, f.label(), f.cluster, api.ListEventsRequest{App: f.app.ID}, f.wantEvents)
 }
 
-// put stores the app of a death.
-func (s *scene) put(spec api.AppSpec) {
-	s.t.Helper()
-	s.app = cluster.Must(s.cluster, api.PutApp, api.PutAppRequest{
-		App: strings.ReplaceAll(s.at(), " ", "-"), AppSpec: spec, Placement: api.Placement{Node: s.node.ID},
+// putApp stores the app of a death.
+func (f *fixture) putApp(spec api.AppSpec) {
+	f.t.Helper()
+	f.app = cluster.Must(f.cluster, api.PutApp, api.PutAppRequest{
+		App: strings.ReplaceAll(f.label(), " ", "-"), AppSpec: spec, Placement: api.Placement{Node: f.node.ID},
 	}).App
 }
 
-func (s *scene) at() string { return s.death.program + " " + s.death.point }
+func (f *fixture) label() string { return f.crash.process + " " + f.crash.name }
 
-// play sends a command, sees the program die of it, starts it again and looks
+// runOperation sends a command, sees the program die of it, starts it again and looks
 // at what has become of the command.
-func (s *scene) play(v victim) []string {
-	began := time.Now()
-	before := s.body.counts()
+func (f *fixture) runOperation(op operation) []string {
+	start := time.Now()
+	before := f.runtime.eventCounts()
 	write := api.WriteOptions{IdempotencyKey: rand.Text()}
-	sent := s.kill(v, write)
-	if err := v.send(s.cluster, write, s.app.Name); err != nil && !errors.Is(err, api.Conflict) {
-		s.t.Errorf("%s: %s: the repeat: %v (first: %v)", s.at(), v.name, err, sent)
+	firstErr := f.sendAndCrash(op, write)
+	if err := op.send(f.cluster, write, f.app.Name); err != nil && !errors.Is(err, api.Conflict) {
+		f.t.Errorf("%s: %s: the repeat: %v (first: %v)", f.label(), op.name, err, firstErr)
 	}
-	c := s.ended(v)
+	c := f.waitForCommand(op)
 	if c.State != api.Succeeded {
-		s.t.Errorf("%s: %s: the command is %s (%s): %+v", s.at(), v.name, c.State, c.Reason, c.Result)
+		f.t.Errorf("%s: %s: the command is %s (%s): %+v", f.label(), op.name, c.State, c.Reason, c.Result)
 	}
-	did := s.effectOnce(v, before)
-	s.isSo(v)
+	effects := f.expectEffects(op, before)
+	f.expectDeploymentState(op)
 	return []string{
-		s.stage, s.death.program, s.death.point, v.name, string(c.State), fmt.Sprint(c.Result.Attempt), did, string(v.leaves),
-		time.Since(began).Round(100 * time.Millisecond).String(),
+		f.variant, f.crash.process, f.crash.name, op.name, string(c.State), fmt.Sprint(c.Result.Attempt), effects, string(op.wantState),
+		time.Since(start).Round(100 * time.Millisecond).String(),
 	}
 }
 
-// kill has the command be the death of a program, and starts it again.
-func (s *scene) kill(v victim, w api.WriteOptions) (sent error) {
-	s.t.Helper()
-	sent = dieOf(s.t, s.death, s.cluster, s.node, func() error { return v.send(s.cluster, w, s.app.Name) })
-	if s.both {
-		s.node.Process.Kill()
-		s.cluster.Process.Kill()
+// sendAndCrash has the command be the death of a program, and starts it again.
+func (f *fixture) sendAndCrash(op operation, w api.WriteOptions) (sendErr error) {
+	f.t.Helper()
+	sendErr = triggerCrash(f.t, f.crash, f.cluster, f.node, func() error { return op.send(f.cluster, w, f.app.Name) })
+	if f.killBoth {
+		f.node.Process.Kill()
+		f.cluster.Process.Kill()
 	}
-	revive(s.cluster, s.node)
-	return sent
+	restartExited(f.cluster, f.node)
+	return sendErr
 }
 
-// dieOf has what do does be the death of a program.
-func dieOf(t *testing.T, d death, c *cluster.Cluster, n *cluster.Node, do func() error) (done error) {
+// triggerCrash has what do does be the death of a program.
+func triggerCrash(t *testing.T, point crashPoint, c *cluster.Cluster, n *cluster.Node, trigger func() error) (triggerErr error) {
 	t.Helper()
-	dying, arm := n.Process, n.CrashAt
-	if d.program == "server" {
-		dying, arm = c.Process, c.CrashAt
+	target, crashAt := n.Process, n.CrashAt
+	if point.process == "server" {
+		target, crashAt = c.Process, c.CrashAt
 	}
-	arm(d.point)
-	done = do()
-	if code, err := dying.Wait(wait.Timeout); err != nil || code != 137 {
-		t.Fatalf("the %s was to die at %s: exit code %d, %v (%v)", d.program, d.point, code, err, done)
+	crashAt(point.name)
+	triggerErr = trigger()
+	if code, err := target.Wait(wait.Timeout); err != nil || code != 137 {
+		t.Fatalf("the %s was to die at %s: exit code %d, %v (%v)", point.process, point.name, code, err, triggerErr)
 	}
-	return done
+	return triggerErr
 }
 
-// revive starts whoever is dead.
-func revive(c *cluster.Cluster, nodes ...*cluster.Node) {
+// restartExited starts whoever is dead.
+func restartExited(c *cluster.Cluster, nodes ...*cluster.Node) {
 	if !c.Process.Running() {
 		c.Start("")
 	}
@@ -233,39 +233,39 @@ func revive(c *cluster.Cluster, nodes ...*cluster.Node) {
 	}
 }
 
-// ended is the command that was sent last, once it has ended. There is one more than
+// waitForCommand is the command that was sent last, once it has ended. There is one more than
 // before.
-func (s *scene) ended(v victim) (c api.CommandStatus) {
-	s.t.Helper()
-	s.sent++
-	wait.For(s.t, "the end of the "+v.name, func() error {
-		all := cluster.Must(s.cluster, api.ListCommands, api.ListCommandsRequest{App: s.app.ID}).Items
-		if len(all) != s.sent {
-			s.t.Fatalf("%s: %s: there are %d commands, want %d: %+v", s.at(), v.name, len(all), s.sent, all)
+func (f *fixture) waitForCommand(op operation) (c api.CommandStatus) {
+	f.t.Helper()
+	f.sent++
+	wait.For(f.t, "the end of the "+op.name, func() error {
+		all := cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{App: f.app.ID}).Items
+		if len(all) != f.sent {
+			f.t.Fatalf("%s: %s: there are %d commands, want %d: %+v", f.label(), op.name, len(all), f.sent, all)
 		}
 		if c = all[0]; !c.State.Terminal() {
 			return fmt.Errorf("it is %s, waiting on %s", c.State, c.WaitingOn)
 		}
 		return nil
 	})
-	s.told[c.ID] = commandTold
+	f.wantEvents[c.ID] = successEvents
 	return c
 }
 
-// effectOnce wants what the command does to have happened once, and says it.
-func (s *scene) effectOnce(v victim, before map[string]int) (did string) {
-	s.t.Helper()
+// expectEffects wants what the command does to have happened once, and says it.
+func (f *fixture) expectEffects(op operation, before map[string]int) (effects string) {
+	f.t.Helper()
 	var all []string
 	for _, action := range []string{"create", "start", "die", "destroy"} {
-		want, n := v.effect[action], 0
-		wait.For(s.t, v.name+"'s "+action, func() error {
-			if n = s.body.counts()[action] - before[action]; n < want {
+		want, n := op.wantEffects[action], 0
+		wait.For(f.t, op.name+"'s "+action, func() error {
+			if n = f.runtime.eventCounts()[action] - before[action]; n < want {
 				return fmt.Errorf("%d times, want %d", n, want)
 			}
 			return nil
 		})
 		if n != want {
-			s.t.Errorf("%s: %s: %s happened %d times, want %d", s.at(), v.name, action, n, want)
+			f.t.Errorf("%s: %s: %s happened %d times, want %d", f.label(), op.name, action, n, want)
 		}
 		if n != 0 {
 			all = append(all, fmt.Sprintf("%d %s", n, action))
@@ -274,74 +274,74 @@ func (s *scene) effectOnce(v victim, before map[string]int) (did string) {
 	return strings.Join(all, ", ")
 }
 
-// isSo holds the server's word against what is there.
-func (s *scene) isSo(v victim) {
-	s.t.Helper()
-	deployments := cluster.Must(s.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: s.app.ID}).Items
-	now := deployments[0]
-	if now.State != v.leaves || (now.Instance == nil) != (v.leaves == api.DeploymentRemoved) {
-		s.t.Fatalf("%s: %s: want the newest deployment to be %s, got %+v", s.at(), v.name, v.leaves, deployments)
+// expectDeploymentState holds the server's word against what is there.
+func (f *fixture) expectDeploymentState(op operation) {
+	f.t.Helper()
+	deployments := cluster.Must(f.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: f.app.ID}).Items
+	latest := deployments[0]
+	if latest.State != op.wantState || (latest.Instance == nil) != (op.wantState == api.DeploymentRemoved) {
+		f.t.Fatalf("%s: %s: want the newest deployment to be %s, got %+v", f.label(), op.name, op.wantState, deployments)
 	}
-	if s.told[now.ID] == nil {
-		s.told[now.ID] = []string{"deployment_waiting", "deployment_starting"}
+	if f.wantEvents[latest.ID] == nil {
+		f.wantEvents[latest.ID] = []string{"deployment_waiting", "deployment_starting"}
 		for _, old := range deployments[1:] {
-			s.told[old.ID] = append(s.told[old.ID], "deployment_replaced")
+			f.wantEvents[old.ID] = append(f.wantEvents[old.ID], "deployment_replaced")
 		}
 	}
-	if state := "deployment_" + string(v.leaves); !slices.Contains(s.told[now.ID], state) {
-		s.told[now.ID] = append(s.told[now.ID], state)
+	if state := "deployment_" + string(op.wantState); !slices.Contains(f.wantEvents[latest.ID], state) {
+		f.wantEvents[latest.ID] = append(f.wantEvents[latest.ID], state)
 	}
-	var all, up []string
-	if v.leaves != api.DeploymentRemoved {
-		all = append(all, now.Instance.ID)
-		if app := cluster.Must(s.cluster, api.GetApp, api.AppRequest{App: s.app.ID}); !reflect.DeepEqual(app.Spec, now.Spec) {
-			s.t.Errorf("%s: %s: the app is %+v, and what runs is %+v", s.at(), v.name, app.Spec, now.Spec)
+	var all, running []string
+	if op.wantState != api.DeploymentRemoved {
+		all = append(all, latest.Instance.ID)
+		if app := cluster.Must(f.cluster, api.GetApp, api.AppRequest{App: f.app.ID}); !reflect.DeepEqual(app.Spec, latest.Spec) {
+			f.t.Errorf("%s: %s: the app is %+v, and what runs is %+v", f.label(), op.name, app.Spec, latest.Spec)
 		}
 	}
-	if v.leaves == api.DeploymentRunning {
-		up = all
+	if op.wantState == api.DeploymentRunning {
+		running = all
 	}
-	if allNow, upNow := s.body.instances(); !slices.Equal(all, allNow) || !slices.Equal(up, upNow) {
-		s.t.Errorf("%s: %s: the node has the instances %v, of which %v run; the server says %v and %v", s.at(), v.name, allNow, upNow, all, up)
+	if gotAll, gotRunning := f.runtime.instances(); !slices.Equal(all, gotAll) || !slices.Equal(running, gotRunning) {
+		f.t.Errorf("%s: %s: the node has the instances %v, of which %v run; the server says %v and %v", f.label(), op.name, gotAll, gotRunning, all, running)
 	}
 }
 
-// commandTold is what events say of a command that succeeds.
-var commandTold = []string{"command_queued", "command_delivered", "command_acked", "command_succeeded"}
+// successEvents is what events say of a command that succeeds.
+var successEvents = []string{"command_queued", "command_delivered", "command_acked", "command_succeeded"}
 
-// toldOnce holds the events to each step of all that they are about.
-func toldOnce(t *testing.T, at string, c *cluster.Cluster, which api.ListEventsRequest, want map[string][]string) {
+// expectEvents holds the events to each step of all that they are about.
+func expectEvents(t *testing.T, label string, c *cluster.Cluster, filter api.ListEventsRequest, want map[string][]string) {
 	t.Helper()
-	which.Limit = 200
+	filter.Limit = 200
 	got := map[string][]string{}
-	for _, e := range cluster.Must(c, api.ListEvents, which).Items {
+	for _, e := range cluster.Must(c, api.ListEvents, filter).Items {
 		got[e.Subject] = append(got[e.Subject], e.Kind)
 	}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("%s: the events are %v, want %v", at, got, want)
+		t.Errorf("%s: the events are %v, want %v", label, got, want)
 	}
 }
 
-// killed is the table of what was tried and what became of it.
-type killed struct {
+// resultTable is the table of what was tried and what became of it.
+type resultTable struct {
 	mu   sync.Mutex
 	rows [][]string
 }
 
-func (k *killed) add(row []string) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.rows = append(k.rows, row)
+func (r *resultTable) add(row []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.rows = append(r.rows, row)
 }
 
-func (k *killed) String() string {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	slices.SortFunc(k.rows, slices.Compare)
+func (r *resultTable) String() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	slices.SortFunc(r.rows, slices.Compare)
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "\nSTAGE\tKILLED\tAT\tCOMMAND\tBECAME\tATTEMPTS\tEFFECT\tDEPLOYMENT\tTOOK")
-	for _, row := range k.rows {
+	for _, row := range r.rows {
 		fmt.Fprintln(w, strings.Join(row, "\t"))
 	}
 	w.Flush()

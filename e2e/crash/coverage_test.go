@@ -9,21 +9,21 @@ import (
 
 // The crash points in the source and the ones in the kill matrix must match.
 func TestEveryCrashPointIsTested(t *testing.T) {
-	var declared []death
+	var declared []crashPoint
 	for _, process := range []string{"server", "agent"} {
 		for _, name := range repofile.CrashPoints(t, process) {
-			declared = append(declared, death{process, name})
+			declared = append(declared, crashPoint{process, name})
 		}
 	}
-	tested := slices.Concat(deaths, deathsOfBatch)
+	tested := slices.Concat(commandCrashPoints, batchCrashPoints)
 	for _, p := range declared {
 		if !slices.Contains(tested, p) {
-			t.Errorf("no test kills the %s at crash point %q", p.program, p.point)
+			t.Errorf("no test kills the %s at crash point %q", p.process, p.name)
 		}
 	}
 	for _, p := range tested {
 		if !slices.Contains(declared, p) {
-			t.Errorf("the %s has no crash point %q", p.program, p.point)
+			t.Errorf("the %s has no crash point %q", p.process, p.name)
 		}
 	}
 }

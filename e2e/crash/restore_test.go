@@ -20,12 +20,12 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// deathsOfRestore is where a restore is killed, whether the new counts then, and
+// restoreCrashPoints is where a restore is killed, whether the new counts then, and
 // whether it happens with SQLite (false) and with PostgreSQL (true).
-var deathsOfRestore = []struct {
+var restoreCrashPoints = []struct {
 	point    string
 	restored bool
-	with     []bool
+	postgres []bool
 }{
 	{"restore unpacked", false, []bool{false, true}},
 	{"restore waits", false, []bool{true}},
@@ -37,105 +37,105 @@ var deathsOfRestore = []struct {
 
 // Wherever a backup is killed there is no half one; wherever a restore is, the
 // server that starts next is the old or the new one, whole.
-func TestKilledRestore(t *testing.T) {
+func TestBackupAndRestoreAreAtomic(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	k := killer{t, filepath.Join(suite.BinDir(t), "beckon"), filepath.Join(dir, "trap"), ""}
+	r := crashRunner{t, filepath.Join(suite.BinDir(t), "beckon"), filepath.Join(dir, "trap"), ""}
 	old, backup := server.Config{DataDir: filepath.Join(dir, "old")}, filepath.Join(dir, "backup")
-	k.tokens(old)
+	r.countTokens(old)
 	for _, point := range []string{"backup copied", "backup finished"} {
-		k.run(point, "backup", backup, "--data", old.DataDir)
+		r.run(point, "backup", backup, "--data", old.DataDir)
 		if _, err := os.Stat(backup); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("killed at %q, it left something: %v", point, err)
 		}
 	}
-	k.run("", "backup", backup, "--data", old.DataDir) // of one token
+	r.run("", "backup", backup, "--data", old.DataDir) // of one token
 	if _, err := server.MintToken(t.Context(), old); err != nil {
 		t.Fatal(err)
 	}
-	if n := k.tokens(old); n != 2 {
+	if n := r.countTokens(old); n != 2 {
 		t.Fatalf("there are %d tokens", n)
 	}
-	if left, err := filepath.Glob(filepath.Join(old.DataDir, ".tmp-*")); len(left) > 0 || err != nil {
-		t.Errorf("killed backups left %v, %v", left, err)
+	if leftovers, err := filepath.Glob(filepath.Join(old.DataDir, ".tmp-*")); len(leftovers) > 0 || err != nil {
+		t.Errorf("killed backups left %v, %v", leftovers, err)
 	}
 	latest := filepath.Join(dir, "latest")
-	k.run("", "backup", latest, "--data", old.DataDir)
-	t.Run("sqlite", func(t *testing.T) { k.restores(t, "", old.DataDir, backup, latest) })
-	t.Run("postgres", func(t *testing.T) { k.restores(t, postgres(t), old.DataDir, backup, latest) })
+	r.run("", "backup", latest, "--data", old.DataDir)
+	t.Run("sqlite", func(t *testing.T) { r.testRestore(t, "", old.DataDir, backup, latest) })
+	t.Run("postgres", func(t *testing.T) { r.testRestore(t, newPostgresDatabase(t), old.DataDir, backup, latest) })
 }
 
-// restores kills one at each point, and wants what is then there to be backup or
+// testRestore kills one at each point, and wants what is then there to be backup or
 // latest, of which the first has one token and the other two.
-func (k killer) restores(t *testing.T, database, data, backup, latest string) {
-	k.t = t
-	for _, d := range deathsOfRestore {
-		if !slices.Contains(d.with, database != "") {
+func (r crashRunner) testRestore(t *testing.T, database, data, backup, latest string) {
+	r.t = t
+	for _, d := range restoreCrashPoints {
+		if !slices.Contains(d.postgres, database != "") {
 			continue
 		}
 		cfg := server.Config{DataDir: durabletest.Copy(t, data), Database: database}
-		k.database = database
-		to := []string{"--data", cfg.DataDir, "--replace"}
+		r.database = database
+		flags := []string{"--data", cfg.DataDir, "--replace"}
 		if database != "" {
-			k.run("", append([]string{"restore", latest}, to...)...)
+			r.run("", append([]string{"restore", latest}, flags...)...)
 		}
-		k.run(d.point, append([]string{"restore", backup}, to...)...)
-		if n, want := k.tokens(cfg), map[bool]int64{true: 1, false: 2}[d.restored]; n != want {
+		r.run(d.point, append([]string{"restore", backup}, flags...)...)
+		if n, want := r.countTokens(cfg), map[bool]int64{true: 1, false: 2}[d.restored]; n != want {
 			t.Errorf("killed at %q with %q, the next server has %d tokens, want %d", d.point, database, n, want)
 		}
-		if left, err := filepath.Glob(filepath.Join(cfg.DataDir, ".restore-*")); len(left) > 0 || err != nil {
-			t.Errorf("killed at %q, %v is left, %v", d.point, left, err)
+		if leftovers, err := filepath.Glob(filepath.Join(cfg.DataDir, ".restore-*")); len(leftovers) > 0 || err != nil {
+			t.Errorf("killed at %q, %v is left, %v", d.point, leftovers, err)
 		}
 	}
 }
 
-// killer runs a program that dies where it is told to.
-type killer struct {
-	t            *testing.T
-	beckon, trap string
-	database     string // "" is SQLite
+// crashRunner runs a program that dies where it is told to.
+type crashRunner struct {
+	t                 *testing.T
+	beckon, faultFile string
+	database          string // "" is SQLite
 }
 
 // run wants it killed at a point; with "" it ends well.
-func (k killer) run(point string, args ...string) {
-	k.t.Helper()
-	if err := os.WriteFile(k.trap, []byte(point), 0o600); err != nil {
-		k.t.Fatal(err)
+func (r crashRunner) run(point string, args ...string) {
+	r.t.Helper()
+	if err := os.WriteFile(r.faultFile, []byte(point), 0o600); err != nil {
+		r.t.Fatal(err)
 	}
-	cmd := exec.CommandContext(k.t.Context(), k.beckon, args...)
-	cmd.Env = proc.Environ("BECKON_FAULT="+k.trap, "BECKON_DATABASE="+k.database)
+	cmd := exec.CommandContext(r.t.Context(), r.beckon, args...)
+	cmd.Env = proc.Environ("BECKON_FAULT="+r.faultFile, "BECKON_DATABASE="+r.database)
 	out, err := cmd.CombinedOutput()
 	if killed := cmd.ProcessState.ExitCode() == -1; killed != (point != "") || !killed && err != nil {
-		k.t.Fatalf("%v, to be killed at %q: %v\n%s", args, point, err, out)
+		r.t.Fatalf("%v, to be killed at %q: %v\n%s", args, point, err, out)
 	}
 }
 
-// tokens starts a server, and says how many operator tokens it has. All that it
+// countTokens starts a server, and says how many operator tokens it has. All that it
 // keeps is as it should be.
-func (k killer) tokens(cfg server.Config) int64 {
-	k.t.Helper()
+func (r crashRunner) countTokens(cfg server.Config) int64 {
+	r.t.Helper()
 	cfg.Log = slog.New(slog.DiscardHandler)
-	s, err := server.New(k.t.Context(), cfg)
+	f, err := server.New(r.t.Context(), cfg)
 	if err != nil {
-		k.t.Fatal(err)
+		r.t.Fatal(err)
 	}
-	_, err = s.FirstToken(k.t.Context())
-	s.Close()
-	findings, checkErr := server.Check(k.t.Context(), cfg)
+	_, err = f.FirstToken(r.t.Context())
+	f.Close()
+	findings, checkErr := server.Check(r.t.Context(), cfg)
 	for _, f := range findings {
 		if f.Status != server.CheckOK {
-			k.t.Errorf("%+v", f)
+			r.t.Errorf("%+v", f)
 		}
 	}
-	m, backupErr := server.Backup(k.t.Context(), cfg, io.Discard, "")
+	m, backupErr := server.Backup(r.t.Context(), cfg, io.Discard, "")
 	if err := errors.Join(err, checkErr, backupErr); err != nil {
-		k.t.Fatal(err)
+		r.t.Fatal(err)
 	}
 	return m.Rows["operator_tokens"]
 }
 
-// postgres is a database of its own on the PostgreSQL that there is for tests.
-func postgres(t *testing.T) string {
+// newPostgresDatabase is a database of its own on the PostgreSQL that there is for tests.
+func newPostgresDatabase(t *testing.T) string {
 	t.Helper()
 	address := os.Getenv("BECKON_TEST_POSTGRES")
 	if address == "" {
@@ -146,14 +146,14 @@ func postgres(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	do := func(statement string) {
+	execSQL := func(statement string) {
 		if out, err := exec.Command("psql", address, "-c", statement).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", statement, err, out)
 		}
 	}
 	name := "beckon_" + strings.ToLower(rand.Text())
-	do("CREATE DATABASE " + name)
-	t.Cleanup(func() { do("DROP DATABASE " + name + " WITH (FORCE)") })
+	execSQL("CREATE DATABASE " + name)
+	t.Cleanup(func() { execSQL("DROP DATABASE " + name + " WITH (FORCE)") })
 	u.Path = "/" + name
 	return u.String()
 }

@@ -16,132 +16,132 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 )
 
-// container is an app of an image. The engine itself is asked what happens.
-type container struct {
+// dockerRuntime is an app of an image. The engine itself is asked what happens.
+type dockerRuntime struct {
 	t       *testing.T
 	node    string
-	witness *dockerenv.Watcher
+	watcher *dockerenv.Watcher
 }
 
-func newContainer(t *testing.T, s *scene) body {
+func newDockerRuntime(t *testing.T, f *fixture) appRuntime {
 	dockerenv.Require(t)
 	name := suite.Image(t)
 	t.Cleanup(func() {
-		s.node.Process.Kill()
-		if err := dockerenv.RemoveContainers(s.node.ID); err != nil {
+		f.node.Process.Kill()
+		if err := dockerenv.RemoveContainers(f.node.ID); err != nil {
 			t.Error(err)
 		}
 	})
-	s.spec = api.AppSpec{Image: name, Port: 8080, MinReadyS: 1}
-	return container{t, s.node.ID, dockerenv.Watch(t, s.node.ID)}
+	f.spec = api.AppSpec{Image: name, Port: 8080, MinReadyS: 1}
+	return dockerRuntime{t, f.node.ID, dockerenv.Watch(t, f.node.ID)}
 }
 
-func (c container) counts() map[string]int {
+func (c dockerRuntime) eventCounts() map[string]int {
 	all := map[string]int{}
 	for _, action := range []string{"create", "start", "die", "destroy"} {
-		all[action] = c.witness.Count(action)
+		all[action] = c.watcher.Count(action)
 	}
 	return all
 }
 
-func (c container) instances() (all, up []string) {
+func (c dockerRuntime) instances() (all, running []string) {
 	c.t.Helper()
 	all, err := dockerenv.Containers(c.node)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	if up, err = dockerenv.Containers(c.node, "status=running"); err != nil {
+	if running, err = dockerenv.Containers(c.node, "status=running"); err != nil {
 		c.t.Fatal(err)
 	}
-	return all, up
+	return all, running
 }
 
-// files are an app that runs among them. Each life of it writes down that it began.
-type files struct {
-	t     *testing.T
-	dir   string // of the instances
-	notes string
+// processRuntime are an app that runs among them. Each life of it writes down that it began.
+type processRuntime struct {
+	t        *testing.T
+	dir      string // of the instances
+	startLog string
 }
 
-// life is what they do: it notes the instance, the process and when that began, since
+// appScript is what they do: it notes the instance, the process and when that began, since
 // process ids come again.
-const life = `#!/bin/sh
+const appScript = `#!/bin/sh
 read -r stat </proc/$$/stat
 set -- $stat
 echo "$BECKON_INSTANCE $$ ${22}" >>"$NOTES"
 exec sleep 3600
 `
 
-func newFiles(t *testing.T, s *scene) body {
+func newProcessRuntime(t *testing.T, f *fixture) appRuntime {
 	dir, err := os.MkdirTemp("", "beckon-notes-")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	p := files{t: t, dir: s.node.State + "-apps", notes: filepath.Join(dir, "notes")}
+	p := processRuntime{t: t, dir: f.node.State + "-apps", startLog: filepath.Join(dir, "notes")}
 	if os.Geteuid() != 0 {
-		p.dir = filepath.Join(s.node.State, "apps")
+		p.dir = filepath.Join(f.node.State, "apps")
 	}
-	pushed := t.TempDir()
+	appDir := t.TempDir()
 	for path, text := range map[string]string{
-		filepath.Join(pushed, "run.sh"): life, p.notes: "",
+		filepath.Join(appDir, "run.sh"): appScript, p.startLog: "",
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for path, mode := range map[string]os.FileMode{dir: 0o711, p.notes: 0o666} { // another user writes them
+	for path, mode := range map[string]os.FileMode{dir: 0o711, p.startLog: 0o666} { // another user writes them
 		if err := os.Chmod(path, mode); err != nil {
 			t.Fatal(err)
 		}
 	}
-	push := exec.CommandContext(t.Context(), filepath.Join(s.cluster.BinDir, "beckon"), "app", "push", "pushed", pushed,
-		"--command", "./run.sh", "--node", s.node.ID, "--min-ready", "1s", "--env", "NOTES="+p.notes)
-	push.Env = proc.Environ("BECKON_URL="+s.cluster.URL, "BECKON_TOKEN="+s.cluster.Token)
+	push := exec.CommandContext(t.Context(), filepath.Join(f.cluster.BinDir, "beckon"), "app", "push", "pushed", appDir,
+		"--command", "./run.sh", "--node", f.node.ID, "--min-ready", "1s", "--env", "NOTES="+p.startLog)
+	push.Env = proc.Environ("BECKON_URL="+f.cluster.URL, "BECKON_TOKEN="+f.cluster.Token)
 	if out, err := push.CombinedOutput(); err != nil {
 		t.Fatalf("push: %v\n%s", err, out)
 	}
-	s.spec = cluster.Must(s.cluster, api.GetApp, api.AppRequest{App: "pushed"}).Spec
+	f.spec = cluster.Must(f.cluster, api.GetApp, api.AppRequest{App: "pushed"}).Spec
 	return p
 }
 
-// lives are the processes that there ever were, by instance.
-func (p files) lives() (all []string, up []string) {
+// starts are the processes that there ever were, by instance.
+func (p processRuntime) starts() (all []string, running []string) {
 	p.t.Helper()
-	text, err := os.ReadFile(p.notes)
+	text, err := os.ReadFile(p.startLog)
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	for line := range strings.Lines(string(text)) {
-		var id, pid, began string
-		if _, err := fmt.Sscan(line, &id, &pid, &began); err != nil {
+		var id, pid, startTime string
+		if _, err := fmt.Sscan(line, &id, &pid, &startTime); err != nil {
 			p.t.Fatalf("%q: %v", line, err)
 		}
 		all = append(all, id)
 		stat, err := os.ReadFile("/proc/" + pid + "/stat")
-		if now := strings.Fields(string(stat)); err == nil && len(now) > 21 && now[21] == began {
-			up = append(up, id)
+		if fields := strings.Fields(string(stat)); err == nil && len(fields) > 21 && fields[21] == startTime {
+			running = append(running, id)
 		}
 	}
-	return all, up
+	return all, running
 }
 
-func (p files) counts() map[string]int {
-	lives, up := p.lives()
-	there, _ := p.instances()
-	ever := slices.Compact(slices.Sorted(slices.Values(lives)))
-	return map[string]int{"create": len(ever), "start": len(lives), "die": len(lives) - len(up), "destroy": len(ever) - len(there)}
+func (p processRuntime) eventCounts() map[string]int {
+	starts, running := p.starts()
+	existing, _ := p.instances()
+	created := slices.Compact(slices.Sorted(slices.Values(starts)))
+	return map[string]int{"create": len(created), "start": len(starts), "die": len(starts) - len(running), "destroy": len(created) - len(existing)}
 }
 
-func (p files) instances() (all, up []string) {
+func (p processRuntime) instances() (all, running []string) {
 	p.t.Helper()
-	folders, err := filepath.Glob(filepath.Join(p.dir, "*", "*"))
+	dirs, err := filepath.Glob(filepath.Join(p.dir, "*", "*"))
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	for _, path := range folders {
+	for _, path := range dirs {
 		all = append(all, filepath.Base(path))
 	}
-	_, up = p.lives()
-	return all, up
+	_, running = p.starts()
+	return all, running
 }

@@ -17,11 +17,11 @@ import (
 // apiSource is what the source of package api says, where its values alone
 // cannot tell all there is.
 type apiSource struct {
-	types   map[string]ast.Expr
-	calls   map[string]string   // "POST /agent/v1/join" and the status of its success
-	members map[string]string   // "JoinRequest.token" and its type
-	values  map[string][]string // of each type of strings
-	limits  map[string]string   // numbers and durations
+	types     map[string]ast.Expr
+	endpoints map[string]string   // "POST /agent/v1/join" and the status of its success
+	fields    map[string]string   // "JoinRequest.token" and its type
+	values    map[string][]string // of each type of strings
+	limits    map[string]string   // numbers and durations
 }
 
 func parseAPI(t *testing.T) apiSource {
@@ -56,7 +56,7 @@ func parseAPI(t *testing.T) apiSource {
 			case *ast.ValueSpec:
 				s.readConst(n)
 			case *ast.CompositeLit:
-				s.readCall(t, n)
+				s.readEndpoint(t, n)
 			}
 			return true
 		})
@@ -64,8 +64,8 @@ func parseAPI(t *testing.T) apiSource {
 	return s
 }
 
-// readCall takes an Endpoint[…]{…} or a Raw{…} apart.
-func (s apiSource) readCall(t *testing.T, literal *ast.CompositeLit) {
+// readEndpoint takes an Endpoint[…]{…} or a Raw{…} apart.
+func (s apiSource) readEndpoint(t *testing.T, literal *ast.CompositeLit) {
 	kind := literal.Type
 	if generic, ok := kind.(*ast.IndexListExpr); ok {
 		kind = generic.X
@@ -88,36 +88,36 @@ func (s apiSource) readCall(t *testing.T, literal *ast.CompositeLit) {
 			status = http.StatusCreated
 		}
 	}
-	s.calls[method+" "+path] = strconv.Itoa(status)
+	s.endpoints[method+" "+path] = strconv.Itoa(status)
 }
 
 // readType collects the members of a struct that travel outside of the path.
 func (s apiSource) readType(spec *ast.TypeSpec) {
-	structure, ok := spec.Type.(*ast.StructType)
+	structType, ok := spec.Type.(*ast.StructType)
 	if !ok {
 		return
 	}
-	for _, field := range structure.Fields.List {
+	for _, field := range structType.Fields.List {
 		if field.Tag == nil {
 			continue
 		}
 		tag := reflect.StructTag(unquoted(field.Tag))
 		name, options, _ := strings.Cut(tag.Get("json"), ",")
 		_, pointer := field.Type.(*ast.StarExpr)
-		said, absent := s.typeName(field.Type), options != "" || pointer
-		for _, place := range []string{"query", "header"} {
-			if outside, ok := tag.Lookup(place); ok {
-				name, absent = outside, true
-				said = map[string]string{"query": said, "header": "string"}[place] + ", " + place
+		description, optional := s.typeName(field.Type), options != "" || pointer
+		for _, location := range []string{"query", "header"} {
+			if paramName, ok := tag.Lookup(location); ok {
+				name, optional = paramName, true
+				description = map[string]string{"query": description, "header": "string"}[location] + ", " + location
 			}
 		}
 		if name == "-" {
 			continue
 		}
-		if absent {
-			said += ", may be absent"
+		if optional {
+			description += ", may be absent"
 		}
-		s.members[spec.Name.Name+"."+name] = said
+		s.fields[spec.Name.Name+"."+name] = description
 	}
 }
 
@@ -132,8 +132,8 @@ func (s apiSource) typeName(e ast.Expr) string {
 		if word, ok := words[e.Name]; ok {
 			return word
 		}
-		if under, ok := s.types[e.Name].(*ast.Ident); ok {
-			return words[under.Name]
+		if underlying, ok := s.types[e.Name].(*ast.Ident); ok {
+			return words[underlying.Name]
 		}
 		return e.Name
 	case *ast.SelectorExpr:
@@ -166,11 +166,11 @@ func (s apiSource) readConst(spec *ast.ValueSpec) {
 		}
 		return
 	}
-	value, timed := evaluate(spec.Values[0])
+	value, isDuration := evaluate(spec.Values[0])
 	number, exact := constant.Int64Val(value)
 	switch {
 	case !exact:
-	case timed:
+	case isDuration:
 		s.limits[spec.Names[0].Name] = time.Duration(number).String()
 	case typed != nil && typed.Name == "Wait":
 		s.limits[spec.Names[0].Name] = (time.Duration(number) * time.Second).String()
@@ -182,20 +182,20 @@ func (s apiSource) readConst(spec *ast.ValueSpec) {
 var durations = map[string]time.Duration{"Second": time.Second, "Minute": time.Minute, "Hour": time.Hour}
 
 // evaluate works out a constant of numbers and durations.
-func evaluate(e ast.Expr) (value constant.Value, timed bool) {
+func evaluate(e ast.Expr) (value constant.Value, isDuration bool) {
 	switch e := e.(type) {
 	case *ast.BasicLit:
 		return constant.MakeFromLiteral(e.Value, e.Kind, 0), false
 	case *ast.SelectorExpr:
 		return constant.MakeInt64(int64(durations[e.Sel.Name])), true
 	case *ast.BinaryExpr:
-		x, timedX := evaluate(e.X)
-		y, timedY := evaluate(e.Y)
+		x, xIsDuration := evaluate(e.X)
+		y, yIsDuration := evaluate(e.Y)
 		if e.Op == token.SHL {
 			bits, _ := constant.Uint64Val(y)
 			return constant.Shift(x, e.Op, uint(bits)), false
 		}
-		return constant.BinaryOp(x, e.Op, y), timedX || timedY
+		return constant.BinaryOp(x, e.Op, y), xIsDuration || yIsDuration
 	}
 	return constant.MakeUnknown(), false
 }

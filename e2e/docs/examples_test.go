@@ -28,7 +28,7 @@ import (
 // an active node web-1 and an engine. A comment may name in parentheses, as in
 // (instance.publish), what the answer of the next line holds; a block of json
 // that follows is the shape of the last answer.
-func TestDocuments(t *testing.T) {
+func TestCurlExamples(t *testing.T) {
 	testenv.Tools(t, "bash", "curl")
 	dockerenv.Require(t)
 	root, err := build.Root()
@@ -43,7 +43,7 @@ func TestDocuments(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			blocks := runnable(string(text))
+			blocks := parseExamples(string(text))
 			if len(blocks) == 0 {
 				t.Fatalf("%s has no block to run", document)
 			}
@@ -68,7 +68,7 @@ func TestDocuments(t *testing.T) {
 }
 
 // What README.md says of backups works as it stands there, but for where things are.
-func TestReadmeBackup(t *testing.T) {
+func TestBackupExample(t *testing.T) {
 	t.Parallel()
 	testenv.Tools(t, "bash", "openssl")
 	text, err := os.ReadFile("../../README.md")
@@ -77,13 +77,13 @@ func TestReadmeBackup(t *testing.T) {
 	}
 	c := suite.NewCluster(t)
 	c.Start("")
-	here := strings.NewReplacer("/var/lib/beckon", c.DataDir, "/etc", t.TempDir(), "/var/backups", t.TempDir(), "$(date +%F)", "today")
+	localPaths := strings.NewReplacer("/var/lib/beckon", c.DataDir, "/etc", t.TempDir(), "/var/backups", t.TempDir(), "$(date +%F)", "today")
 	for _, name := range []string{"backup", "restore"} {
 		script := markdown.Document(text).Block("test: " + name)
 		if script == "" {
 			t.Fatalf("README.md does not say how to %s", name)
 		}
-		cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", here.Replace(script))
+		cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", localPaths.Replace(script))
 		cmd.Env = proc.Environ("PATH=" + c.BinDir + ":" + os.Getenv("PATH"))
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)
@@ -94,43 +94,43 @@ func TestReadmeBackup(t *testing.T) {
 	cluster.Must(c, api.GetStatus, api.StatusRequest{})
 }
 
-// block is a runnable block of a document.
-type block struct {
+// example is a runnable block of a document.
+type example struct {
 	script string
 	shape  string // of the last answer; "" is not said
 }
 
-var marked = regexp.MustCompile("(?m)^<!-- test: curl -->\n```sh\n((?s:.*?))^```\n(?:\n*```json\n((?s:.*?))^```\n)?")
+var examplePattern = regexp.MustCompile("(?m)^<!-- test: curl -->\n```sh\n((?s:.*?))^```\n(?:\n*```json\n((?s:.*?))^```\n)?")
 
-func runnable(text string) (all []block) {
-	for _, m := range marked.FindAllStringSubmatch(text, -1) {
-		all = append(all, block{m[1], m[2]})
+func parseExamples(text string) (all []example) {
+	for _, m := range examplePattern.FindAllStringSubmatch(text, -1) {
+		all = append(all, example{m[1], m[2]})
 	}
 	return all
 }
 
-var promised = regexp.MustCompile(`\(([a-z_]+(?:\.[a-z_]+)*)\)`)
+var fieldPattern = regexp.MustCompile(`\(([a-z_]+(?:\.[a-z_]+)*)\)`)
 
 // run runs a block line by line: a comment is about the line that follows it.
-func (b block) run(t *testing.T, c *cluster.Cluster) {
+func (b example) run(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
-	var members []string
-	var answer any
+	var fields []string
+	var resp any
 	for line := range strings.Lines(b.script) {
 		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") {
-			for _, m := range promised.FindAllStringSubmatch(line, -1) {
-				members = append(members, m[1])
+			for _, m := range fieldPattern.FindAllStringSubmatch(line, -1) {
+				fields = append(fields, m[1])
 			}
 			continue
 		}
-		answer = ask(t, c, line)
-		for _, member := range members {
-			if !holds(answer, strings.Split(member, ".")) {
-				t.Errorf("%s\nthe answer holds no %s: %v", line, member, answer)
+		resp = runLine(t, c, line)
+		for _, field := range fields {
+			if !hasField(resp, strings.Split(field, ".")) {
+				t.Errorf("%s\nthe answer holds no %s: %v", line, field, resp)
 			}
 		}
-		members = nil
+		fields = nil
 	}
 	if b.shape == "" {
 		return
@@ -139,13 +139,13 @@ func (b block) run(t *testing.T, c *cluster.Cluster) {
 	if err := json.Unmarshal([]byte(b.shape), &shape); err != nil {
 		t.Fatalf("the answer shown is no JSON: %v\n%s", err, b.shape)
 	}
-	for _, wrong := range misfits("answer", shape, answer) {
-		t.Error(wrong)
+	for _, mismatch := range shapeMismatches("answer", shape, resp) {
+		t.Error(mismatch)
 	}
 }
 
-// ask runs one line and returns the JSON that it wrote, or nil for text.
-func ask(t *testing.T, c *cluster.Cluster, line string) (answer any) {
+// runLine runs one line and returns the JSON that it wrote, or nil for text.
+func runLine(t *testing.T, c *cluster.Cluster, line string) (resp any) {
 	t.Helper()
 	cmd := exec.Command("bash", "-c", line)
 	cmd.Dir = t.TempDir()
@@ -162,32 +162,32 @@ func ask(t *testing.T, c *cluster.Cluster, line string) (answer any) {
 	}
 	var all []any // a document, or a line for each of a list
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
-		answer = nil
-		if err := d.Decode(&answer); err != nil {
+		resp = nil
+		if err := d.Decode(&resp); err != nil {
 			t.Fatalf("%s\nthe answer is no JSON: %v: %s", line, err, out)
 		}
-		all = append(all, answer)
+		all = append(all, resp)
 	}
 	if len(all) > 1 {
 		return all
 	}
-	if problem, ok := answer.(map[string]any); ok && problem["code"] != nil && problem["detail"] != nil {
+	if problem, ok := resp.(map[string]any); ok && problem["code"] != nil && problem["detail"] != nil {
 		t.Errorf("%s\nit was refused: %v", line, problem["detail"])
 	}
-	return answer
+	return resp
 }
 
-// holds reports whether v holds a member with this path, at any depth.
-func holds(v any, path []string) bool {
+// hasField reports whether v holds a member with this path, at any depth.
+func hasField(v any, path []string) bool {
 	switch v := v.(type) {
 	case []any:
-		return slices.ContainsFunc(v, func(one any) bool { return holds(one, path) })
+		return slices.ContainsFunc(v, func(item any) bool { return hasField(item, path) })
 	case map[string]any:
-		if member, ok := v[path[0]]; ok && (len(path) == 1 || holds(member, path[1:])) {
+		if field, ok := v[path[0]]; ok && (len(path) == 1 || hasField(field, path[1:])) {
 			return true
 		}
-		for _, member := range v {
-			if holds(member, path) {
+		for _, field := range v {
+			if hasField(field, path) {
 				return true
 			}
 		}
@@ -195,40 +195,40 @@ func holds(v any, path []string) bool {
 	return false
 }
 
-// misfits says where got has not the shape of want: each member that is shown
+// shapeMismatches says where got has not the shape of want: each member that is shown
 // is there and of the same type. More members, and other values, are fine.
-func misfits(at string, want, got any) (wrong []string) {
+func shapeMismatches(path string, want, got any) (mismatches []string) {
 	switch want := want.(type) {
 	case map[string]any:
 		object, ok := got.(map[string]any)
 		if !ok {
-			return []string{at + " is no object"}
+			return []string{path + " is no object"}
 		}
-		for name, member := range want {
+		for name, field := range want {
 			if found, ok := object[name]; ok {
-				wrong = append(wrong, misfits(at+"."+name, member, found)...)
+				mismatches = append(mismatches, shapeMismatches(path+"."+name, field, found)...)
 			} else {
-				wrong = append(wrong, at+"."+name+" is not there")
+				mismatches = append(mismatches, path+"."+name+" is not there")
 			}
 		}
 	case []any:
 		list, ok := got.([]any)
 		if !ok || len(list) == 0 && len(want) > 0 {
-			return []string{at + " is no list, or an empty one"}
+			return []string{path + " is no list, or an empty one"}
 		}
 		for i := range min(len(want), 1) {
-			wrong = append(wrong, misfits(fmt.Sprintf("%s[%d]", at, i), want[i], list[i])...)
+			mismatches = append(mismatches, shapeMismatches(fmt.Sprintf("%s[%d]", path, i), want[i], list[i])...)
 		}
 	default:
 		if reflect.TypeOf(want) != reflect.TypeOf(got) {
-			return []string{fmt.Sprintf("%s is %T, and %T is shown", at, got, want)}
+			return []string{fmt.Sprintf("%s is %T, and %T is shown", path, got, want)}
 		}
 	}
-	return wrong
+	return mismatches
 }
 
-func TestShapes(t *testing.T) {
-	for want, misfit := range map[string]bool{
+func TestExampleParsingAndMatching(t *testing.T) {
+	for want, wantMismatch := range map[string]bool{
 		`{"a": 1, "b": {"c": ["x"]}}`: false,
 		`{"b": {}}`:                   false,
 		`{"a": "1"}`:                  true,
@@ -243,15 +243,15 @@ func TestShapes(t *testing.T) {
 		if err := json.Unmarshal([]byte(`{"a": 2, "b": {"c": ["y", "z"]}, "more": null}`), &got); err != nil {
 			t.Fatal(err)
 		}
-		if wrong := misfits("it", shape, got); (len(wrong) > 0) != misfit {
-			t.Errorf("%s: %v", want, wrong)
+		if mismatches := shapeMismatches("it", shape, got); (len(mismatches) > 0) != wantMismatch {
+			t.Errorf("%s: %v", want, mismatches)
 		}
-		if !holds(got, []string{"b", "c"}) || holds(got, []string{"a", "c"}) {
+		if !hasField(got, []string{"b", "c"}) || hasField(got, []string{"a", "c"}) {
 			t.Error("holds finds what is not there, or not what is")
 		}
 	}
-	blocks := runnable("<!-- test: curl -->\n```sh\ncurl x\n```\n\n```json\n{}\n```\n<!-- test: curl -->\n```sh\ncurl y\n```\ntext\n")
-	if want := []block{{"curl x\n", "{}\n"}, {"curl y\n", ""}}; !slices.Equal(blocks, want) {
+	blocks := parseExamples("<!-- test: curl -->\n```sh\ncurl x\n```\n\n```json\n{}\n```\n<!-- test: curl -->\n```sh\ncurl y\n```\ntext\n")
+	if want := []example{{"curl x\n", "{}\n"}, {"curl y\n", ""}}; !slices.Equal(blocks, want) {
 		t.Errorf("found %+v", blocks)
 	}
 }

@@ -29,29 +29,29 @@ import (
 // and what the code says, by name. broken is a row of the document and a wrong
 // one in its place, which the check must notice.
 var protocolChecks = []struct {
-	name   string
-	said   func(markdown.Document, apiSource) (document, code map[string]string)
-	broken [2]string
+	name     string
+	extract  func(markdown.Document, apiSource) (document, code map[string]string)
+	mutation [2]string
 }{
-	{"codes", saidOfCodes, [2]string{"| `not_found` | 404 |", "| `not_found` | 410 |"}},
-	{"kinds", saidOfKinds, [2]string{"| 1 | 5 min | probe |", "| 1 | 5 min | repeat |"}},
-	{"transitions", saidOfStates, [2]string{"| `queued` | `delivered`, ", "| `queued` | `acked`, `delivered`, "}},
-	{"calls", saidOfCalls, [2]string{"| `POST /agent/v1/join` | 201 |", "| `POST /agent/v1/join` | 200 |"}},
-	{"scopes", saidOfScopes, [2]string{"| `GET /api/v1/status` | 200 | read |", "| `GET /api/v1/status` | 200 | operate |"}},
-	{"paths", saidOfPaths, [2]string{"$BECKON_URL/api/v1/status", "$BECKON_URL/api/v1/state"}},
-	{"members", saidOfMembers, [2]string{"| `cpu_cores` | integer |", "| `cpu_cores`? | integer |"}},
-	{"values", saidOfValues, [2]string{"| `replaced` | a newer", "| `superseded` | a newer"}},
-	{"limits", saidOfLimits, [2]string{"| `RenewGrace` | 7 d |", "| `RenewGrace` | 8 d |"}},
-	{"tiers", saidOfTiers, [2]string{"| 2 | deploy |", "| 2 | manage |"}},
-	{"crash points", saidOfCrashPoints, [2]string{"| agent | `journalled` * |", "| agent | `journaled` * |"}},
-	{"words", saidOfWords, [2]string{"1.3.6.1.4.1.32473.2451.1", "1.3.6.1.4.1.32473.2451.2"}},
-	{"vector", saidOfVector, [2]string{"seq              1796029976715", "seq              1796029976716"}},
-	{"links", saidOfLinks, [2]string{"(#64-fetch)", "(#65-fetch)"}},
+	{"codes", extractErrorCodes, [2]string{"| `not_found` | 404 |", "| `not_found` | 410 |"}},
+	{"kinds", extractKinds, [2]string{"| 1 | 5 min | probe |", "| 1 | 5 min | repeat |"}},
+	{"transitions", extractTransitions, [2]string{"| `queued` | `delivered`, ", "| `queued` | `acked`, `delivered`, "}},
+	{"calls", extractEndpoints, [2]string{"| `POST /agent/v1/join` | 201 |", "| `POST /agent/v1/join` | 200 |"}},
+	{"scopes", extractScopes, [2]string{"| `GET /api/v1/status` | 200 | read |", "| `GET /api/v1/status` | 200 | operate |"}},
+	{"paths", extractPaths, [2]string{"$BECKON_URL/api/v1/status", "$BECKON_URL/api/v1/state"}},
+	{"members", extractFields, [2]string{"| `cpu_cores` | integer |", "| `cpu_cores`? | integer |"}},
+	{"values", extractEnums, [2]string{"| `replaced` | a newer", "| `superseded` | a newer"}},
+	{"limits", extractLimits, [2]string{"| `RenewGrace` | 7 d |", "| `RenewGrace` | 8 d |"}},
+	{"tiers", extractTiers, [2]string{"| 2 | deploy |", "| 2 | manage |"}},
+	{"crash points", extractCrashPoints, [2]string{"| agent | `journalled` * |", "| agent | `journaled` * |"}},
+	{"words", extractWireConstants, [2]string{"1.3.6.1.4.1.32473.2451.1", "1.3.6.1.4.1.32473.2451.2"}},
+	{"vector", extractEnvelopeVector, [2]string{"seq              1796029976715", "seq              1796029976716"}},
+	{"links", extractLinks, [2]string{"(#64-fetch)", "(#65-fetch)"}},
 }
 
-// TestProtocol names what PROTOCOL.md lacks, has too much, or says otherwise
+// TestProtocolMatchesCode names what PROTOCOL.md lacks, has too much, or says otherwise
 // than the code; and that each of its checks can fail.
-func TestProtocol(t *testing.T) {
+func TestProtocolMatchesCode(t *testing.T) {
 	text, err := os.ReadFile("../../PROTOCOL.md")
 	if err != nil {
 		t.Fatal(err)
@@ -59,30 +59,30 @@ func TestProtocol(t *testing.T) {
 	source := parseAPI(t)
 	for _, c := range protocolChecks {
 		t.Run(c.name, func(t *testing.T) {
-			for _, problem := range differences(c.said(markdown.Document(text), source)) {
+			for _, problem := range differences(c.extract(markdown.Document(text), source)) {
 				t.Error(problem)
 			}
-			if !strings.Contains(string(text), c.broken[0]) {
-				t.Fatalf("PROTOCOL.md lacks %q, with which this check is tried", c.broken[0])
+			if !strings.Contains(string(text), c.mutation[0]) {
+				t.Fatalf("PROTOCOL.md lacks %q, with which this check is tried", c.mutation[0])
 			}
-			broken := strings.ReplaceAll(string(text), c.broken[0], c.broken[1])
-			if len(differences(c.said(markdown.Document(broken), source))) == 0 {
-				t.Errorf("the check does not notice %q instead of %q", c.broken[1], c.broken[0])
+			mutated := strings.ReplaceAll(string(text), c.mutation[0], c.mutation[1])
+			if len(differences(c.extract(markdown.Document(mutated), source))) == 0 {
+				t.Errorf("the check does not notice %q instead of %q", c.mutation[1], c.mutation[0])
 			}
 		})
 	}
 }
 
-// TestProtocolWithOpenSSL runs the worked example as a reader would, and once
+// TestEnvelopeOpenSSLExample runs the worked example as a reader would, and once
 // more with another number.
-func TestProtocolWithOpenSSL(t *testing.T) {
+func TestEnvelopeOpenSSLExample(t *testing.T) {
 	testenv.Tools(t, "bash", "openssl", "jq", "basenc")
 	text, err := os.ReadFile("../../PROTOCOL.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	script := markdown.Document(text).Block("test: openssl")
-	vector, _ := saidOfVector(markdown.Document(text), apiSource{})
+	vector, _ := extractEnvelopeVector(markdown.Document(text), apiSource{})
 	out, err := runScript(t, script)
 	for _, want := range []string{vector["key id"] + "\n", vector["sha256 of input"], "Signature Verified Successfully"} {
 		if err != nil || !strings.Contains(out, want) {
@@ -122,8 +122,8 @@ func differences(document, code map[string]string) (problems []string) {
 	return problems
 }
 
-// amount is "15 min" or "200 bytes" as the code prints it.
-func amount(cell string) string {
+// normalizeQuantity is "15 min" or "200 bytes" as the code prints it.
+func normalizeQuantity(cell string) string {
 	number, unit, _ := strings.Cut(cell, " ")
 	n, err := strconv.ParseInt(number, 10, 64)
 	length, ok := map[string]time.Duration{"s": time.Second, "min": time.Minute, "h": time.Hour, "d": 24 * time.Hour}[unit]
@@ -133,9 +133,9 @@ func amount(cell string) string {
 	return (time.Duration(n) * length).String()
 }
 
-func yes(b bool) string { return map[bool]string{true: "yes", false: "no"}[b] }
+func yesNo(b bool) string { return map[bool]string{true: "yes", false: "no"}[b] }
 
-func saidOfCodes(d markdown.Document, _ apiSource) (document, code map[string]string) {
+func extractErrorCodes(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("codes") {
 		document[r.Name()] = fmt.Sprintf("%s, %s, exit %s: %s", r.Cells["status"], r.Cells["agent"], r.Cells["exit"], r.Cells["meaning"])
@@ -147,22 +147,22 @@ func saidOfCodes(d markdown.Document, _ apiSource) (document, code map[string]st
 	return document, code
 }
 
-func saidOfKinds(d markdown.Document, _ apiSource) (document, code map[string]string) {
+func extractKinds(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("kinds") {
 		heading := strings.Contains(string(d), "\n#### `"+r.Name()+"`\n")
 		document[r.Name()] = fmt.Sprintf("%s, %s, tier %s, %s, %s, supersedes %s, own heading %s", r.Cells["payload"], r.Cells["result"],
-			r.Cells["tier"], amount(r.Cells["deadline"]), r.Cells["after_crash"], r.Cells["supersedes"], yes(heading))
+			r.Cells["tier"], normalizeQuantity(r.Cells["deadline"]), r.Cells["after_crash"], r.Cells["supersedes"], yesNo(heading))
 	}
 	for _, k := range api.Kinds {
-		of := regexp.MustCompile(`api\.(\w+),.*api\.(\w+)\]$`).FindStringSubmatch(reflect.TypeOf(k).String())
+		typeArgs := regexp.MustCompile(`api\.(\w+),.*api\.(\w+)\]$`).FindStringSubmatch(reflect.TypeOf(k).String())
 		code[k.Name()] = fmt.Sprintf("%s, %s, tier %d, %v, %s, supersedes %s, own heading yes",
-			of[1], of[2], k.Tier(), k.Timeout(), k.RecoveryPolicy(), yes(k.Supersedes()))
+			typeArgs[1], typeArgs[2], k.Tier(), k.Timeout(), k.RecoveryPolicy(), yesNo(k.Supersedes()))
 	}
 	return document, code
 }
 
-func saidOfStates(d markdown.Document, s apiSource) (document, code map[string]string) {
+func extractTransitions(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("transitions") {
 		to := markdown.CodeSpans(r.Cells["may become"])
@@ -171,40 +171,40 @@ func saidOfStates(d markdown.Document, s apiSource) (document, code map[string]s
 	}
 	for _, from := range s.values["State"] {
 		to := slices.DeleteFunc(slices.Sorted(slices.Values(s.values["State"])), func(to string) bool { return !api.State(from).CanTransitionTo(api.State(to)) })
-		code[from] = fmt.Sprintf("%v, ended %s, never ran %s", to, yes(api.State(from).Terminal()), yes(api.State(from).NeverRan()))
+		code[from] = fmt.Sprintf("%v, ended %s, never ran %s", to, yesNo(api.State(from).Terminal()), yesNo(api.State(from).NeverRan()))
 	}
 	return document, code
 }
 
-// saidOfCalls compares the first status of each call: the one without a wait.
-func saidOfCalls(d markdown.Document, s apiSource) (document, code map[string]string) {
+// extractEndpoints compares the first status of each call: the one without a wait.
+func extractEndpoints(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document = map[string]string{}
 	for _, r := range append(d.Table("calls: agent"), d.Table("calls: operator")...) {
 		document[r.Name()], _, _ = strings.Cut(r.Cells["success"], ",")
 	}
-	return document, s.calls
+	return document, s.endpoints
 }
 
-// saidOfScopes compares what the token of an operator needs for each call.
-func saidOfScopes(d markdown.Document, _ apiSource) (document, code map[string]string) {
+// extractScopes compares what the token of an operator needs for each call.
+func extractScopes(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("calls: operator") {
 		document[r.Name()] = r.Cells["scope"]
 	}
 	for _, c := range api.OperatorEndpoints {
-		call := c.Describe()
-		code[call.Method+" "+call.Path] = cmp.Or(string(call.Scope), "none")
+		endpoint := c.Describe()
+		code[endpoint.Method+" "+endpoint.Path] = cmp.Or(string(endpoint.Scope), "none")
 	}
 	return document, code
 }
 
-// saidOfPaths finds calls that are mentioned anywhere and do not exist.
-func saidOfPaths(d markdown.Document, s apiSource) (document, code map[string]string) {
+// extractPaths finds calls that are mentioned anywhere and do not exist.
+func extractPaths(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, path := range regexp.MustCompile(`/(?:agent|api)/v1/[a-z][\w{}$/-]*`).FindAllString(string(d), -1) {
 		document[path] = ""
-		for call := range s.calls {
-			_, pattern, _ := strings.Cut(call, " ")
+		for endpoint := range s.endpoints {
+			_, pattern, _ := strings.Cut(endpoint, " ")
 			if regexp.MustCompile(`^` + regexp.MustCompile(`\{\w+\}`).ReplaceAllString(pattern, `[^/]+`) + `$`).MatchString(path) {
 				code[path] = ""
 			}
@@ -213,17 +213,17 @@ func saidOfPaths(d markdown.Document, s apiSource) (document, code map[string]st
 	return document, code
 }
 
-func saidOfMembers(d markdown.Document, s apiSource) (document, code map[string]string) {
+func extractFields(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document = map[string]string{}
 	for name, rows := range d.Tables("fields") {
 		for _, r := range rows {
 			document[name+"."+r.Name()] = r.Cells["type"] + map[bool]string{true: ", may be absent"}[strings.HasSuffix(r.First, "?")]
 		}
 	}
-	return document, s.members
+	return document, s.fields
 }
 
-func saidOfValues(d markdown.Document, s apiSource) (document, code map[string]string) {
+func extractEnums(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for name, rows := range d.Tables("values") {
 		for _, r := range rows {
@@ -243,15 +243,15 @@ func saidOfValues(d markdown.Document, s apiSource) (document, code map[string]s
 	return document, code
 }
 
-func saidOfLimits(d markdown.Document, s apiSource) (document, code map[string]string) {
+func extractLimits(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document = map[string]string{}
 	for _, r := range d.Table("limits") {
-		document[r.Name()] = amount(r.Cells["value"])
+		document[r.Name()] = normalizeQuantity(r.Cells["value"])
 	}
 	return document, s.limits
 }
 
-func saidOfTiers(d markdown.Document, _ apiSource) (document, code map[string]string) {
+func extractTiers(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("tiers") {
 		document[r.Cells["name"]] = r.First
@@ -262,7 +262,7 @@ func saidOfTiers(d markdown.Document, _ apiSource) (document, code map[string]st
 	return document, code
 }
 
-func saidOfCrashPoints(d markdown.Document, _ apiSource) (document, code map[string]string) {
+func extractCrashPoints(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range slices.Concat(d.Table("life"), d.Table("life: Batch")) {
 		if strings.HasSuffix(r.Cells["step"], "*") {
@@ -283,8 +283,8 @@ func saidOfCrashPoints(d markdown.Document, _ apiSource) (document, code map[str
 	return document, code
 }
 
-// saidOfWords are strings of the wire that must stand somewhere.
-func saidOfWords(d markdown.Document, _ apiSource) (document, code map[string]string) {
+// extractWireConstants are strings of the wire that must stand somewhere.
+func extractWireConstants(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, word := range []string{
 		seal.SignerUsage.String(), string(seal.TagCommand), string(seal.TagTrust), string(seal.TagConfig), string(seal.TagRevoked), string(seal.TagSecrets),
@@ -301,8 +301,8 @@ func saidOfWords(d markdown.Document, _ apiSource) (document, code map[string]st
 	return document, code
 }
 
-// saidOfVector makes the worked example anew from its seed.
-func saidOfVector(d markdown.Document, _ apiSource) (document, code map[string]string) {
+// extractEnvelopeVector makes the worked example anew from its seed.
+func extractEnvelopeVector(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document = map[string]string{}
 	for line := range strings.Lines(d.Block("vector: envelope")) {
 		words := strings.Fields(line)
@@ -317,25 +317,25 @@ func saidOfVector(d markdown.Document, _ apiSource) (document, code map[string]s
 	private := ed25519.NewKeyFromSeed(seed)
 	public := private.Public().(ed25519.PublicKey)
 	node := document["node id"]
-	again := seal.Signer{ID: seal.KeyID(public), Private: private}.Sign(seal.TagCommand, node, e.Seq, []byte(e.Data))
-	before := fmt.Appendf(nil, "%s%c%c%s", seal.TagCommand, 0, len(node), node)
+	signed := seal.Signer{ID: seal.KeyID(public), Private: private}.Sign(seal.TagCommand, node, e.Seq, []byte(e.Data))
+	prefix := fmt.Appendf(nil, "%s%c%c%s", seal.TagCommand, 0, len(node), node)
 	for shift := 56; shift >= 0; shift -= 8 {
-		before = append(before, byte(e.Seq>>shift))
+		prefix = append(prefix, byte(e.Seq>>shift))
 	}
-	input := sha256.Sum256(append(slices.Clip(before), e.Data...))
-	text, err := json.Marshal(again)
-	if err != nil || seal.Verify(e, seal.TagCommand, node, seal.Keys{again.Key: public}) != nil {
+	input := sha256.Sum256(append(slices.Clip(prefix), e.Data...))
+	text, err := json.Marshal(signed)
+	if err != nil || seal.Verify(e, seal.TagCommand, node, seal.Keys{signed.Key: public}) != nil {
 		return document, nil
 	}
 	return document, map[string]string{
-		"seed": hex.EncodeToString(seed), "public key": hex.EncodeToString(public), "key id": again.Key,
-		"tag": string(seal.TagCommand), "node id": node, "seq": strconv.FormatInt(e.Seq, 10), "before data": hex.EncodeToString(before),
+		"seed": hex.EncodeToString(seed), "public key": hex.EncodeToString(public), "key id": signed.Key,
+		"tag": string(seal.TagCommand), "node id": node, "seq": strconv.FormatInt(e.Seq, 10), "before data": hex.EncodeToString(prefix),
 		"data length": strconv.Itoa(len(e.Data)), "sha256 of input": hex.EncodeToString(input[:]),
-		"signature": hex.EncodeToString(again.Signature), "envelope": string(text),
+		"signature": hex.EncodeToString(signed.Signature), "envelope": string(text),
 	}
 }
 
-func saidOfLinks(d markdown.Document, _ apiSource) (document, code map[string]string) {
+func extractLinks(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	slugs := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(string(d), -1) {

@@ -14,19 +14,19 @@ import (
 )
 
 // What is set and does something else is said at once, as PROXIES.md says.
-func TestProxySettings(t *testing.T) {
+func TestProxyMisconfigurationMessages(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../PROXIES.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, says := markdown.Document(text).Table("proxies: settings"), ""
+	rows, want := markdown.Document(text).Table("proxies: settings"), ""
 	if len(rows) == 0 {
 		t.Fatal("there is no table of settings")
 	}
 	for _, row := range rows {
 		if words := markdown.CodeSpans(row.Cells["what you see"]); len(words) > 0 {
-			says = words[0]
+			want = words[0]
 		} // else it is the same as before
 		env := []string{"HTTP_PROXY=", "http_proxy=", "HTTPS_PROXY=", "https_proxy=", "NO_PROXY=", "no_proxy="}
 		p, err := proc.Start(proc.Spec{
@@ -40,8 +40,8 @@ func TestProxySettings(t *testing.T) {
 		}
 		t.Cleanup(p.Kill)
 		wait.For(t, row.First, func() error {
-			if !strings.Contains(p.Stderr(), says) {
-				return fmt.Errorf("it says %s, want %s", p.Stderr(), says)
+			if !strings.Contains(p.Stderr(), want) {
+				return fmt.Errorf("it says %s, want %s", p.Stderr(), want)
 			}
 			return nil
 		})

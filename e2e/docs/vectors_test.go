@@ -13,7 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-const vectorFolder = "../../schema/vectors"
+const vectorDir = "../../schema/vectors"
 
 // The vectors are what PROTOCOL.md says to a program that has no line of ours,
 // and it notices when one of them is not.
@@ -22,27 +22,27 @@ func TestVectorsWithPython(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", "import argon2, cryptography").CombinedOutput(); err != nil {
 		testenv.Missing(t, "run scripts/setup.sh test: "+string(out))
 	}
-	check := filepath.Join(vectorFolder, "check.py")
+	check := filepath.Join(vectorDir, "check.py")
 	if out, err := exec.CommandContext(t.Context(), check).CombinedOutput(); err != nil {
 		t.Errorf("%v:\n%s", err, out)
 	}
-	files, err := filepath.Glob(vectorFolder + "/*.json")
+	files, err := filepath.Glob(vectorDir + "/*.json")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no vectors: %v", err)
 	}
-	wrong := strings.NewReplacer(`"node_id": "node_0`, `"node_id": "node_1`, `"pin": "2`, `"pin": "3`, "2M9X", "2M9Y",
+	corrupt := strings.NewReplacer(`"node_id": "node_0`, `"node_id": "node_1`, `"pin": "2`, `"pin": "3`, "2M9X", "2M9Y",
 		`"x-protocol": "1"`, `"x-protocol": "2"`, `"status": 200`, `"status": 201`)
-	broken := t.TempDir()
+	corruptDir := t.TempDir()
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err == nil {
-			err = os.WriteFile(filepath.Join(broken, filepath.Base(file)), []byte(wrong.Replace(string(text))), 0o600)
+			err = os.WriteFile(filepath.Join(corruptDir, filepath.Base(file)), []byte(corrupt.Replace(string(text))), 0o600)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	out, err := exec.CommandContext(t.Context(), check, broken).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), check, corruptDir).CombinedOutput()
 	for _, file := range files {
 		name := strings.TrimSuffix(filepath.Base(file), ".json")
 		if err == nil || !regexp.MustCompile(`(?m)^`+name+`: .*, not None$`).Match(out) {
@@ -52,13 +52,13 @@ func TestVectorsWithPython(t *testing.T) {
 }
 
 // A request is signed with openssl and a shell, as PROTOCOL.md shows it.
-func TestRequestSignedWithOpenSSL(t *testing.T) {
+func TestSignedRequestOpenSSLExample(t *testing.T) {
 	testenv.Tools(t, "bash", "openssl", "basenc", "base64")
 	text, err := os.ReadFile("../../PROTOCOL.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	file, err := os.ReadFile(vectorFolder + "/request.json")
+	file, err := os.ReadFile(vectorDir + "/request.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,67 +27,67 @@ import (
 // are planned.
 type fleet struct {
 	*simcluster.Cluster
-	machines []*machine
-	era      atomic.Int64 // counts the processes of the server
-	kept     []byte       // the last backup
-	restored bool         // the server has been, from a backup
+	machines   []*machine
+	generation atomic.Int64 // counts the processes of the server
+	backup     []byte       // the last backup
+	restored   bool         // the server has been, from a backup
 
-	plant // nothing, but where the rules themselves are tested
+	mutation // nothing, but where the rules themselves are tested
 
-	mu   sync.Mutex
-	trap *trap
-	all  []*sent
-	told map[string]api.Outcome // the first result of each command to which the server said yes
-	owed map[string]api.Outcome // the same, before it was restored
+	mu                    sync.Mutex
+	breakpoint            *breakpoint
+	commands              []*trackedCommand
+	accepted              map[string]api.Outcome // the first result of each command to which the server said yes
+	acceptedBeforeRestore map[string]api.Outcome // the same, before it was restored
 }
 
-// plant is what makes a fleet break a rule.
-type plant struct {
-	liar   *faultnet.Injector                         // between the agents and the server
-	spoils func(c *fakedocker.Container, what string) // after each change of an engine's
-	finds  func(left string) (found string)           // the folder that a killed process has left, and the one that the next finds
+// mutation is what makes a fleet break a rule.
+type mutation struct {
+	faults            *faultnet.Injector                         // between the agents and the server
+	afterDockerChange func(c *fakedocker.Container, what string) // after each change of an engine's
+	tamperDir         func(dir string) (replacement string)      // the folder that a killed process has left, and the one that the next finds
 }
 
 // machine is one node: what is on its disk, and the process that runs there.
 type machine struct {
 	*fleet
-	name, node string
-	state      string // the agent's folder
-	engine     *fakedocker.Engine
-	life       *agentLife   // nil while it is off
-	ahead      atomic.Int64 // of its clock
-	kills      int
-	saved      *disk // a snapshot
-	setBack    bool  // it has been, to one
-	revoked    bool
-	moody      bool // its engine has kept a call waiting, or broken it off
+	name, node    string
+	stateDir      string // the agent's folder
+	engine        *fakedocker.Engine
+	process       *agentProcess // nil while it is off
+	clockOffset   atomic.Int64  // of its clock
+	kills         int
+	saved         *diskSnapshot // a snapshot
+	reverted      bool          // it has been, to one
+	revoked       bool
+	dockerFaulted bool // its engine has kept a call waiting, or broken it off
 }
 
-// disk is what a machine keeps, and goes back to when it is set back to a snapshot.
-type disk struct {
-	state      string
+// diskSnapshot is what a machine keeps, and goes back to when it is set back to a snapshot.
+type diskSnapshot struct {
+	stateDir   string
 	containers []fakedocker.Container
 }
 
-// agentLife is one process of an agent.
-type agentLife struct {
+// agentProcess is one process of an agent.
+type agentProcess struct {
 	*machine
 	dead   bool // it was killed: what it still does reaches nobody
 	cancel context.CancelFunc
-	ended  chan struct{}
+	done   chan struct{}
 }
 
 // later lets fake time go by.
 func later(d time.Duration) { time.Sleep(d) }
 
-func (m *machine) now() time.Time { return time.Now().Add(time.Duration(m.ahead.Load())) }
+func (m *machine) now() time.Time { return time.Now().Add(time.Duration(m.clockOffset.Load())) }
 
 // start switches a machine on.
 func (m *machine) start() error {
 	engine := memnet.New()
-	l := &agentLife{machine: m, ended: make(chan struct{})}
+	p := &agentProcess{machine: m, done: make(chan struct{})}
 	a, err := agent.New(agent.Config{
-		StateDir: m.state, DisableLocalAPI: true, Clock: m.now, Log: m.Log, Intervals: agent.Intervals{Observe: time.Hour, Metrics: time.Hour},
+		StateDir: m.stateDir, DisableLocalAPI: true, Clock: m.now, Log: m.Log, Intervals: agent.Intervals{Observe: time.Hour, Metrics: time.Hour},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if network == "unix" {
 				return engine.Dial(ctx, network, address)
@@ -95,10 +95,10 @@ func (m *machine) start() error {
 			return m.DialFromAgent(ctx, network, address)
 		},
 		WrapTransport: func(next http.RoundTripper) http.RoundTripper {
-			if m.liar != nil {
-				next = m.liar.Wrap(next)
+			if m.faults != nil {
+				next = m.faults.Wrap(next)
 			}
-			return wire{next, l}
+			return agentTransport{next, p}
 		},
 	})
 	if errors.Is(err, api.NodeRevoked) {
@@ -108,7 +108,7 @@ func (m *machine) start() error {
 		return fmt.Errorf("start %s: %w", m.name, err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	docker := &http.Server{Handler: http.HandlerFunc(l.serve)}
+	docker := &http.Server{Handler: http.HandlerFunc(p.serveDocker)}
 	served := make(chan struct{})
 	go func() {
 		docker.Serve(engine)
@@ -118,89 +118,89 @@ func (m *machine) start() error {
 		a.Run(ctx)
 		docker.Shutdown(context.Background()) // waits for what it was doing
 		<-served
-		close(l.ended)
+		close(p.done)
 	}()
-	l.cancel, m.life = cancel, l
+	p.cancel, m.process = cancel, p
 	return nil
 }
 
 // kill ends the process at this very moment: the disk stays as it is now, whatever
 // the process writes afterwards.
 func (m *machine) kill() error {
-	if m.life == nil {
+	if m.process == nil {
 		return nil
 	}
 	m.kills++
 	synctest.Wait() // until nobody writes
-	kept, err := m.snapshot()
+	snap, err := m.snapshot()
 	m.mu.Lock()
-	m.life.dead = true
+	m.process.dead = true
 	m.mu.Unlock()
-	m.life.cancel()
-	<-m.life.ended
-	err = errors.Join(err, os.RemoveAll(m.state))
-	if m.finds != nil {
-		kept.state = m.finds(kept.state)
+	m.process.cancel()
+	<-m.process.done
+	err = errors.Join(err, os.RemoveAll(m.stateDir))
+	if m.tamperDir != nil {
+		snap.stateDir = m.tamperDir(snap.stateDir)
 	}
-	m.life = nil
-	m.put(kept)
+	m.process = nil
+	m.loadSnapshot(snap)
 	return err
 }
 
 // save keeps the machine's disk as it is now.
 func (m *machine) save() error {
 	synctest.Wait()
-	kept, err := m.snapshot()
-	m.saved = &kept
+	snap, err := m.snapshot()
+	m.saved = &snap
 	return err
 }
 
-// goBack puts the saved disk in the place of what is there.
-func (m *machine) goBack() error {
+// revert puts the saved disk in the place of what is there.
+func (m *machine) revert() error {
 	if err := m.kill(); err != nil {
 		return err
 	}
-	before := map[*sent]int{}
-	for _, c := range m.all {
+	before := map[*trackedCommand]int{}
+	for _, c := range m.commands {
 		if c.machine == m {
 			before[c] = c.effects()
 		}
 	}
-	m.put(*m.saved)
-	m.saved, m.setBack = nil, true
+	m.loadSnapshot(*m.saved)
+	m.saved, m.reverted = nil, true
 	for c, n := range before {
-		m.host(c)
+		m.ensureAppRunning(c)
 		c.undone += n - c.effects()
 	}
 	return m.start()
 }
 
-// restoreKept restores the server from its backup.
-func (f *fleet) restoreKept() {
-	f.era.Add(1)
+// restoreBackup restores the server from its backup.
+func (f *fleet) restoreBackup() {
+	f.generation.Add(1)
 	f.mu.Lock()
-	maps.Copy(f.owed, f.told)
-	clear(f.told)
+	maps.Copy(f.acceptedBeforeRestore, f.accepted)
+	clear(f.accepted)
 	f.mu.Unlock()
-	for _, c := range f.all {
-		c.seen = ""
+	for _, c := range f.commands {
+		c.lastState = ""
 	}
-	f.Restore(f.kept)
-	f.kept, f.restored = nil, true
+	f.Restore(f.backup)
+	f.backup, f.restored = nil, true
 }
 
-func (m *machine) snapshot() (disk, error) {
-	state, err := m.copy(m.state)
-	return disk{state, m.engine.Containers()}, err
+func (m *machine) snapshot() (diskSnapshot, error) {
+	state, err := m.copyDir(m.stateDir)
+	return diskSnapshot{state, m.engine.Containers()}, err
 }
 
-func (m *machine) put(d disk) {
-	m.state = d.state
+func (m *machine) loadSnapshot(d diskSnapshot) {
+	m.stateDir = d.stateDir
 	m.engine.SetContainers(d.containers)
 }
 
-// copy copies a folder to a new one.
-func (f *fleet) copy(from string) (string, error) {
+// copyDir copies a folder to a new one.
+func (f *fleet) copyDir(from string) (string, error) {
 	to, err := os.MkdirTemp(filepath.Dir(f.DataDir), "")
 	if err != nil {
 		return "", err
@@ -208,99 +208,99 @@ func (f *fleet) copy(from string) (string, error) {
 	return to, os.CopyFS(to, os.DirFS(from))
 }
 
-// crash ends the server as kill ends an agent.
-func (f *fleet) crash() error {
+// crashServer ends the server as kill ends an agent.
+func (f *fleet) crashServer() error {
 	synctest.Wait()
-	kept, err := f.copy(f.DataDir)
-	f.era.Add(1)
+	dataCopy, err := f.copyDir(f.DataDir)
+	f.generation.Add(1)
 	f.StopServer()
 	err = errors.Join(err, os.RemoveAll(f.DataDir))
-	if f.finds != nil {
-		kept = f.finds(kept)
+	if f.tamperDir != nil {
+		dataCopy = f.tamperDir(dataCopy)
 	}
-	f.DataDir = kept
+	f.DataDir = dataCopy
 	return err
 }
 
-// wire is the way from a process to the server, below which TLS begins.
-type wire struct {
+// agentTransport is the way from a process to the server, below which TLS begins.
+type agentTransport struct {
 	http.RoundTripper
-	*agentLife
+	*agentProcess
 }
 
-var errCut = errors.New("the connection was cut")
+var errConnectionLost = errors.New("the connection was cut")
 
-func (w wire) RoundTrip(r *http.Request) (*http.Response, error) {
-	call := r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]
-	if w.pass(r.Context(), "before "+call) {
-		return nil, errCut
+func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	endpoint := r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]
+	if t.reach(r.Context(), "before "+endpoint) {
+		return nil, errConnectionLost
 	}
-	era := w.era.Load()
-	res, err := w.RoundTripper.RoundTrip(r)
+	generation := t.generation.Load()
+	res, err := t.RoundTripper.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
-	if w.era.Load() == era { // else the server that has answered was killed before
-		w.heard(call, r, res)
-		if !w.pass(r.Context(), "after "+call) {
+	if t.generation.Load() == generation { // else the server that has answered was killed before
+		t.recordResult(endpoint, r, res)
+		if !t.reach(r.Context(), "after "+endpoint) {
 			return res, nil
 		}
 	}
 	res.Body.Close()
-	return nil, errCut
+	return nil, errConnectionLost
 }
 
-// trap holds the next one that passes a place of a machine.
-type trap struct {
+// breakpoint holds the next one that passes a place of a machine.
+type breakpoint struct {
 	machine *machine
-	place   string
-	sprung  chan struct{}
-	open    chan struct{}
-	lose    bool // who was held goes no further
+	point   string
+	hit     chan struct{}
+	resume  chan struct{}
+	drop    bool // who was held goes no further
 }
 
-// pass is called at each place of a command's way. It reports whether the way ends
+// reach is called at each place of a command's way. It reports whether the way ends
 // here.
-func (l *agentLife) pass(ctx context.Context, place string) (lost bool) {
-	l.mu.Lock()
-	t, dead := l.trap, l.dead
-	if dead || t == nil || t.machine != l.machine || t.place != place {
-		l.mu.Unlock()
+func (p *agentProcess) reach(ctx context.Context, point string) (dropped bool) {
+	p.mu.Lock()
+	bp, dead := p.breakpoint, p.dead
+	if dead || bp == nil || bp.machine != p.machine || bp.point != point {
+		p.mu.Unlock()
 		return dead
 	}
-	l.trap = nil
-	l.moody = l.moody || strings.HasSuffix(place, "effect")
-	l.mu.Unlock()
-	close(t.sprung)
+	p.breakpoint = nil
+	p.dockerFaulted = p.dockerFaulted || strings.HasSuffix(point, "effect")
+	p.mu.Unlock()
+	close(bp.hit)
 	select {
-	case <-t.open:
+	case <-bp.resume:
 	case <-ctx.Done(): // nobody waits for it any more
 		return true
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return t.lose || l.dead
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return bp.drop || p.dead
 }
 
-// hold has the next one that passes a place of the machine held there. What it
+// setBreakpoint has the next one that passes a place of the machine held there. What it
 // returns waits until that has happened, or for a while, and returns what lets go on.
-func (m *machine) hold(place string, lose bool) (caught func() (release func())) {
-	nobody := func() {}
-	if place == "" {
-		return func() func() { return nobody }
+func (m *machine) setBreakpoint(point string, drop bool) (awaitHit func() (release func())) {
+	noop := func() {}
+	if point == "" {
+		return func() func() { return noop }
 	}
-	t := &trap{m, place, make(chan struct{}), make(chan struct{}), lose}
+	bp := &breakpoint{m, point, make(chan struct{}), make(chan struct{}), drop}
 	m.mu.Lock()
-	m.trap = t
+	m.breakpoint = bp
 	m.mu.Unlock()
 	return func() func() {
 		select {
-		case <-t.sprung:
+		case <-bp.hit:
 		case <-time.After(15 * time.Second):
 		}
 		m.mu.Lock()
-		m.trap = nil
+		m.breakpoint = nil
 		m.mu.Unlock()
-		return func() { close(t.open) }
+		return func() { close(bp.resume) }
 	}
 }

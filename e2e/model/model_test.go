@@ -19,7 +19,7 @@ import (
 )
 
 // A plan is a day of a fleet of one to three machines.
-type plan struct {
+type scenario struct {
 	machines int
 	steps    []step
 }
@@ -27,85 +27,85 @@ type plan struct {
 // step is what happens on it: somebody does something to a machine, or to the
 // server. What comes of it can be held at a place of its way until the next step is done.
 type step struct {
-	do      string
+	action  string
 	machine int
-	item    int    // which command, or how it is done
-	at      string // the place; "" for none
-	lose    bool   // who is held there goes no further
+	variant int    // which command, or how it is done
+	breakAt string // the place; "" for none
+	drop    bool   // who is held there goes no further
 	pause   time.Duration
 }
 
-// places are where somebody can be held: a request of an agent before the server has it
+// breakpoints are where somebody can be held: a request of an agent before the server has it
 // and after it was answered, and a change that the container engine is to make.
-var places = []string{
+var breakpoints = []string{
 	"", "", "", "before commands", "after commands", "before ack", "after ack", "before result", "after result", "before effect", "after effect",
 	"after heartbeat",
 }
 
-// often holds what may happen, as often as it is likely.
-var often = []string{
+// weightedActions holds what may happen, as often as it is likely.
+var weightedActions = []string{
 	"send", "send", "send", "send", "send", "send", "power", "power", "power", "server's power", "server's power", "snapshot", "snapshot",
 	"backup", "cancel", "cancel", "abandon", "nothing", "nothing", "clock", "server's clock", "revoke",
 }
 
-func drawPlan(rt *rapid.T) plan {
-	p := plan{machines: rapid.SampledFrom([]int{1, 1, 1, 1, 2, 2, 3}).Draw(rt, "machines")}
-	one := rapid.Custom(func(t *rapid.T) step {
+func drawScenario(rt *rapid.T) scenario {
+	p := scenario{machines: rapid.SampledFrom([]int{1, 1, 1, 1, 2, 2, 3}).Draw(rt, "machines")}
+	stepGen := rapid.Custom(func(t *rapid.T) step {
 		return step{
-			do:      rapid.SampledFrom(often).Draw(t, "do"),
+			action:  rapid.SampledFrom(weightedActions).Draw(t, "do"),
 			machine: rapid.IntRange(0, p.machines-1).Draw(t, "machine"),
-			item:    rapid.IntRange(0, 3).Draw(t, "item"),
-			at:      rapid.SampledFrom(places).Draw(t, "at"),
-			lose:    rapid.Bool().Draw(t, "lose"),
+			variant: rapid.IntRange(0, 3).Draw(t, "item"),
+			breakAt: rapid.SampledFrom(breakpoints).Draw(t, "at"),
+			drop:    rapid.Bool().Draw(t, "lose"),
 			pause:   time.Duration(rapid.SampledFrom([]int{0, 0, 1, 15, 60}).Draw(t, "pause")) * time.Second,
 		}
 	})
-	p.steps = rapid.SliceOfN(one, 1, 8).Draw(rt, "steps")
+	p.steps = rapid.SliceOfN(stepGen, 1, 8).Draw(rt, "steps")
 	return p
 }
 
 var quiet = slog.New(slog.DiscardHandler)
 
-// seed is a fleet that has joined: each run begins with a copy.
-type seed struct {
+// baseline is a fleet that has joined: each run begins with a copy.
+type baseline struct {
 	dir, token string
 	nodes      []string
-	at         time.Time
+	createdAt  time.Time
 }
 
-func newSeed(t *testing.T) seed {
-	s := seed{dir: t.TempDir()}
+func newBaseline(t *testing.T) baseline {
+	s := baseline{dir: t.TempDir()}
 	synctest.Test(t, func(t *testing.T) {
-		w := simcluster.New(t)
-		w.DataDir = filepath.Join(s.dir, "server")
-		w.StartServer()
+		sc := simcluster.New(t)
+		sc.DataDir = filepath.Join(s.dir, "server")
+		sc.StartServer()
 		for i := range 3 {
 			name := fmt.Sprint("m", i)
-			cfg, joined := w.Join(name, agent.Config{StateDir: filepath.Join(s.dir, name)})
+			cfg, joined := sc.Join(name, agent.Config{StateDir: filepath.Join(s.dir, name)})
 			s.nodes = append(s.nodes, joined.NodeID)
-			p := w.StartAgent(cfg)
+			p := sc.StartAgent(cfg)
 			time.Sleep(15 * time.Second)
 			p.Stop()
 		}
-		w.StopServer()
-		s.token, s.at = w.Token, time.Now()
+		sc.StopServer()
+		s.token, s.createdAt = sc.Token, time.Now()
 	})
 	return s
 }
 
-// live has a fleet live through a plan, and returns which rules were broken.
-func (s seed) live(t *testing.T, p plan, plants ...func(*fleet)) (err error) {
+// runScenario has a fleet live through a plan, and returns which rules were broken.
+func (s baseline) runScenario(t *testing.T, p scenario, mutations ...func(*fleet)) (err error) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(s.at))
+		time.Sleep(time.Until(s.createdAt))
 		f := &fleet{
-			Cluster: &simcluster.Cluster{T: t, DataDir: filepath.Join(dir, "server"), Log: quiet, Token: s.token},
-			told:    map[string]api.Outcome{}, owed: map[string]api.Outcome{},
+			Cluster:  &simcluster.Cluster{T: t, DataDir: filepath.Join(dir, "server"), Log: quiet, Token: s.token},
+			accepted: map[string]api.Outcome{}, acceptedBeforeRestore: map[string]api.Outcome{},
 		}
-		for _, plant := range plants {
-			plant(f)
+		for _, mutate := range mutations {
+			mutate(f)
 		}
-		if err = f.set(s, p.machines); err == nil {
+		if err = f.setUp(s, p.machines); err == nil {
 			err = f.run(p.steps)
 		}
 		for _, m := range f.machines {
@@ -116,8 +116,8 @@ func (s seed) live(t *testing.T, p plan, plants ...func(*fleet)) (err error) {
 	return errors.Join(err, os.RemoveAll(dir))
 }
 
-// set sets the fleet up.
-func (f *fleet) set(s seed, machines int) error {
+// setUp sets the fleet up.
+func (f *fleet) setUp(s baseline, machines int) error {
 	if err := os.CopyFS(f.DataDir, os.DirFS(filepath.Join(s.dir, "server"))); err != nil {
 		return err
 	}
@@ -125,10 +125,10 @@ func (f *fleet) set(s seed, machines int) error {
 	for i, node := range s.nodes[:machines] {
 		m := &machine{fleet: f, name: fmt.Sprint("m", i), node: node}
 		m.engine = fakedocker.New(m.now)
-		m.engine.AfterChange = f.spoils
+		m.engine.AfterChange = f.afterDockerChange
 		f.machines = append(f.machines, m)
 		var err error
-		if m.state, err = f.copy(filepath.Join(s.dir, m.name)); err == nil {
+		if m.stateDir, err = f.copyDir(filepath.Join(s.dir, m.name)); err == nil {
 			err = m.start()
 		}
 		if err != nil {
@@ -140,20 +140,20 @@ func (f *fleet) set(s seed, machines int) error {
 
 // run lives through the steps. Who is held in one goes on after the next.
 func (f *fleet) run(steps []step) error {
-	caught := f.machines[0].hold("", false)
+	awaitHit := f.machines[0].setBreakpoint("", false)
 	for i, s := range steps {
 		m := f.machines[s.machine]
-		release := caught()
-		caught = m.hold(s.at, s.lose)
-		err := doings[s.do](m, s)
+		release := awaitHit()
+		awaitHit = m.setBreakpoint(s.breakAt, s.drop)
+		err := actions[s.action](m, s)
 		release()
 		time.Sleep(s.pause)
 		if err := errors.Join(err, f.check()); err != nil {
-			caught()()
+			awaitHit()()
 			return fmt.Errorf("after step %d: %w", i+1, err)
 		}
 	}
-	caught()()
+	awaitHit()()
 	return f.settle()
 }
 
@@ -168,7 +168,7 @@ func (f *fleet) run(steps []step) error {
 // the agents' pauses and the order of goroutines. So a rare failure may need its seed twice.
 func TestCommandsNeverLie(t *testing.T) {
 	t.Parallel()
-	s := newSeed(t)
+	s := newBaseline(t)
 	t.Run("faults", s.seeFaults)
 	t.Run("rare", s.rareDays)
 	t.Run("random", func(t *testing.T) {
@@ -176,7 +176,7 @@ func TestCommandsNeverLie(t *testing.T) {
 			t.Run(fmt.Sprint(i+1), func(t *testing.T) {
 				t.Parallel()
 				rapid.Check(t, func(rt *rapid.T) {
-					if err := s.live(t, drawPlan(rt)); err != nil {
+					if err := s.runScenario(t, drawScenario(rt)); err != nil {
 						rt.Fatal(err)
 					}
 				})
@@ -186,22 +186,22 @@ func TestCommandsNeverLie(t *testing.T) {
 }
 
 // rareDays are those that have broken a rule, and seldom come.
-func (s seed) rareDays(t *testing.T) {
+func (s baseline) rareDays(t *testing.T) {
 	for name, steps := range map[string][]step{
 		"an older disk comes back, after a start that was heard between": {
-			{do: "snapshot", at: "after heartbeat"},
-			{do: "send", at: "after ack", lose: true, pause: 15 * time.Second},
-			{do: "power", item: 3, at: "after commands", lose: true},
-			{do: "snapshot", item: 2, at: "after ack", lose: true, pause: time.Minute},
+			{action: "snapshot", breakAt: "after heartbeat"},
+			{action: "send", breakAt: "after ack", drop: true, pause: 15 * time.Second},
+			{action: "power", variant: 3, breakAt: "after commands", drop: true},
+			{action: "snapshot", variant: 2, breakAt: "after ack", drop: true, pause: time.Minute},
 		},
 		"the clock is set back during a restart, then the power fails": {
-			{do: "send", at: "after effect"}, {do: "clock", item: 1, at: "after effect"}, {do: "power", item: 1},
+			{action: "send", breakAt: "after effect"}, {action: "clock", variant: 1, breakAt: "after effect"}, {action: "power", variant: 1},
 		},
 		"a command ran after the backup, and has expired before the restore": {
-			{do: "send", at: "before ack"}, {do: "backup", pause: time.Minute}, {do: "backup"},
+			{action: "send", breakAt: "before ack"}, {action: "backup", pause: time.Minute}, {action: "backup"},
 		},
 	} {
-		if err := s.live(t, plan{1, steps}); err != nil {
+		if err := s.runScenario(t, scenario{1, steps}); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

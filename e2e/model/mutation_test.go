@@ -13,19 +13,19 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
-// tells has the agents hear something that the server has not said.
-func tells(c api.AnyEndpoint, a faultnet.Handler) func(*fleet) {
+// forgeResponse has the agents hear something that the server has not said.
+func forgeResponse(c api.AnyEndpoint, a faultnet.Handler) func(*fleet) {
 	return func(f *fleet) {
-		if f.liar == nil {
-			f.liar = faultnet.New()
-			f.T.Cleanup(f.liar.Close)
+		if f.faults == nil {
+			f.faults = faultnet.New()
+			f.T.Cleanup(f.faults.Close)
 		}
-		f.liar.Inject(c, a)
+		f.faults.Inject(c, a)
 	}
 }
 
-// firstHidden leaves the first command out of the first list that has more.
-func firstHidden() faultnet.Handler {
+// hideFirstCommand leaves the first command out of the first list that has more.
+func hideFirstCommand() faultnet.Handler {
 	hidden := false
 	return faultnet.RewriteBody(func(body []byte) []byte {
 		var list api.CommandsResponse
@@ -39,76 +39,76 @@ func firstHidden() faultnet.Handler {
 	})
 }
 
-// forgetful has the server find what it had when it was killed for the first time.
-func forgetful(f *fleet) {
+// loseServerWrites has the server find what it had when it was killed for the first time.
+func loseServerWrites(f *fleet) {
 	first := ""
-	f.finds = func(left string) string {
+	f.tamperDir = func(dir string) string {
 		if first == "" {
-			first, _ = f.copy(left)
-			return left
+			first, _ = f.copyDir(dir)
+			return dir
 		}
 		return first
 	}
 }
 
-// planted are faults, and the rule that each of them breaks.
-var planted = map[rule]struct {
-	steps  []step
-	faults []func(*fleet)
+// mutationTests are faults, and the rule that each of them breaks.
+var mutationTests = map[violation]struct {
+	steps     []step
+	mutations []func(*fleet)
 }{
-	ranTwice: {
-		[]step{{do: "send", pause: time.Minute}},
+	errRanTwice: {
+		[]step{{action: "send", pause: time.Minute}},
 		[]func(*fleet){func(f *fleet) {
-			f.spoils = func(c *fakedocker.Container, what string) {
+			f.afterDockerChange = func(c *fakedocker.Container, what string) {
 				if what == "start" {
 					c.Starts = append(c.Starts, time.Now())
 				}
 			}
 		}},
 	},
-	hadNoEffect: {
-		[]step{{do: "send", item: 3, pause: time.Minute}},
-		[]func(*fleet){func(f *fleet) { f.spoils = func(c *fakedocker.Container, _ string) { c.Removed = false } }},
+	errNoEffect: {
+		[]step{{action: "send", variant: 3, pause: time.Minute}},
+		[]func(*fleet){func(f *fleet) { f.afterDockerChange = func(c *fakedocker.Container, _ string) { c.Removed = false } }},
 	},
-	ranAfterAll: {
-		[]step{{do: "send", pause: time.Minute}},
-		[]func(*fleet){tells(api.Ack, faultnet.Respond(200, "application/json", `{"state": "acked"}`)), tells(api.PostResult, faultnet.Abort)},
+	errUnexpectedEffect: {
+		[]step{{action: "send", pause: time.Minute}},
+		[]func(*fleet){forgeResponse(api.Ack, faultnet.Respond(200, "application/json", `{"state": "acked"}`)), forgeResponse(api.PostResult, faultnet.Abort)},
 	},
-	ranLate: {
-		[]step{{do: "send", at: "before effect"}, {do: "snapshot", pause: time.Minute}, {do: "snapshot", pause: time.Minute}},
-		[]func(*fleet){tells(api.Ack, faultnet.Respond(200, "application/json", `{"state": "acked"}`))},
+	errRanLate: {
+		[]step{{action: "send", breakAt: "before effect"}, {action: "snapshot", pause: time.Minute}, {action: "snapshot", pause: time.Minute}},
+		[]func(*fleet){forgeResponse(api.Ack, faultnet.Respond(200, "application/json", `{"state": "acked"}`))},
 	},
-	resultGone: {
-		[]step{{do: "send", pause: time.Minute}},
-		[]func(*fleet){tells(api.PostResult, faultnet.Respond(200, "application/json", `{"state": "succeeded"}`))},
+	errResultLost: {
+		[]step{{action: "send", pause: time.Minute}},
+		[]func(*fleet){forgeResponse(api.PostResult, faultnet.Respond(200, "application/json", `{"state": "succeeded"}`))},
 	},
-	outOfOrder: {
-		[]step{{do: "power"}, {do: "send", item: 1}, {do: "power", pause: 5 * time.Second}, {do: "send", pause: time.Minute}},
-		[]func(*fleet){tells(api.FetchCommands, firstHidden())},
+	errOutOfOrder: {
+		[]step{{action: "power"}, {action: "send", variant: 1}, {action: "power", pause: 5 * time.Second}, {action: "send", pause: time.Minute}},
+		[]func(*fleet){forgeResponse(api.FetchCommands, hideFirstCommand())},
 	},
-	offTable: {
-		[]step{{do: "send", at: "before effect"}, {do: "server's power", pause: time.Minute}, {do: "power"}, {do: "server's power"}},
-		[]func(*fleet){forgetful},
+	errInvalidTransition: {
+		[]step{{action: "send", breakAt: "before effect"}, {action: "server's power", pause: time.Minute}, {action: "power"}, {action: "server's power"}},
+		[]func(*fleet){loseServerWrites},
 	},
-	lostForNothing: {
-		[]step{{do: "send", at: "before effect"}, {do: "power", item: 1, pause: time.Minute}},
+	errLostWithoutCause: {
+		[]step{{action: "send", breakAt: "before effect"}, {action: "power", variant: 1, pause: time.Minute}},
 		[]func(*fleet){func(f *fleet) {
-			f.finds = func(left string) string {
-				os.Remove(filepath.Join(left, "journal.db"))
-				return left
+			f.tamperDir = func(dir string) string {
+				os.Remove(filepath.Join(dir, "journal.db"))
+				return dir
 			}
 		}},
 	},
-	endless: {
-		[]step{{do: "send"}},
-		[]func(*fleet){tells(api.PostResult, faultnet.Abort)},
+	errNeverFinished: {
+		[]step{{action: "send"}},
+		[]func(*fleet){forgeResponse(api.PostResult, faultnet.Abort)},
 	},
 }
 
 // seeFaults holds each rule to the fault that is there for it.
-func (s seed) seeFaults(t *testing.T) {
-	for broken, p := range planted {
-		if err := s.live(t, plan{1, p.steps}, p.faults...); !errors.Is(err, broken) {
+func (s baseline) seeFaults(t *testing.T) {
+	for broken, p := range mutationTests {
+		if err := s.runScenario(t, scenario{1, p.steps}, p.mutations...); !errors.Is(err, broken) {
 			t.Errorf("%q is not seen: %v", broken, err)
 		}
 	}

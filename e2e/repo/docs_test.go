@@ -14,7 +14,7 @@ func TestPromisesAreHeld(t *testing.T) {
 		t.Fatal(err)
 	}
 	there := map[string]bool{}
-	for _, p := range sources(t) {
+	for _, p := range allPackages(t) {
 		for _, s := range p.files {
 			for _, d := range s.file.Decls {
 				if f, ok := d.(*ast.FuncDecl); ok && s.test {

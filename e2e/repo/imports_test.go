@@ -95,7 +95,7 @@ var foreign = map[string][]string{
 var onlyInTests = []string{"pgregory.net/rapid", "go.uber.org/goleak", "github.com/rogpeppe/go-internal", "github.com/getkin/kin-openapi", "github.com/tmaxmax/go-sse", "golang.org/x/net", "github.com/anishathalye/porcupine"}
 
 func TestImports(t *testing.T) {
-	for _, p := range sources(t) {
+	for _, p := range allPackages(t) {
 		for _, to := range p.Imports {
 			if to, ours := strings.CutPrefix(to, module+"/"); ours && !mayImport(p.path(), to) {
 				t.Errorf("%s imports %s: section 3 of the design forbids it, or has no place for one of them (arch_test.go)", p.path(), to)
@@ -104,7 +104,7 @@ func TestImports(t *testing.T) {
 	}
 	for pair, reason := range knowing {
 		from, to, _ := strings.Cut(pair, " ")
-		if !imports(sources(t), from, to) {
+		if !imports(allPackages(t), from, to) {
 			t.Errorf("%s no longer imports %s: take the exception away (%s)", from, to, reason)
 		}
 	}
@@ -158,7 +158,7 @@ func imports(all []pkg, from, to string) bool {
 
 // Another router, database or engine must be a change in one place.
 func TestForeignImports(t *testing.T) {
-	for _, p := range sources(t) {
+	for _, p := range allPackages(t) {
 		for _, to := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
 			m, ok := moduleOf(to)
 			if standard(to) || strings.HasPrefix(to, module) {
@@ -198,8 +198,8 @@ func moduleOf(importPath string) (string, bool) {
 
 // Types of others stay with the package that imports them.
 func TestForeignTypesStayInside(t *testing.T) {
-	for _, p := range sources(t) {
-		for _, s := range p.code() {
+	for _, p := range allPackages(t) {
+		for _, s := range p.nonTestFiles() {
 			known := s.imports()
 			for _, d := range s.file.Decls {
 				for _, e := range exposed(d) {
@@ -289,7 +289,7 @@ func TestPackageNames(t *testing.T) {
 	inner := []string{"internal/cli", "internal/durable", "internal/durable/durabletest", "internal/fault", "internal/version"}
 	unwanted := []string{"util", "utils", "common", "helper", "helpers", "type", "types", "model", "models", "misc", "base", "shared"}
 	top := map[string]bool{}
-	for _, p := range sources(t) {
+	for _, p := range allPackages(t) {
 		if strings.HasPrefix(p.path(), "internal/") && !slices.Contains(inner, p.path()) {
 			t.Errorf("%s: internal/ is for %v only", p.path(), inner)
 		}
@@ -309,15 +309,15 @@ func receiverExported(f *ast.FuncDecl) bool {
 	if f.Recv == nil {
 		return true
 	}
-	of := f.Recv.List[0].Type
+	typ := f.Recv.List[0].Type
 	for {
-		switch t := of.(type) {
+		switch t := typ.(type) {
 		case *ast.StarExpr:
-			of = t.X
+			typ = t.X
 		case *ast.IndexExpr:
-			of = t.X
+			typ = t.X
 		case *ast.IndexListExpr:
-			of = t.X
+			typ = t.X
 		case *ast.Ident:
 			return t.IsExported()
 		default:

@@ -25,31 +25,31 @@ type pkg struct {
 	ImportPath, Name, Dir                              string
 	GoFiles, TestGoFiles, XTestGoFiles, IgnoredGoFiles []string
 	Imports, TestImports, XTestImports                 []string
-	files                                              []source
+	files                                              []sourceFile
 }
 
-// source is one Go file.
-type source struct {
+// sourceFile is one Go file.
+type sourceFile struct {
 	path string // below the top folder
 	test bool
 	file *ast.File
-	at   *token.FileSet
+	fset *token.FileSet
 }
 
 // path is the package's path below the top folder.
 func (p pkg) path() string { return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/") }
 
-// code is what is built of the package, without its tests.
-func (p pkg) code() []source {
-	return slices.DeleteFunc(slices.Clone(p.files), func(s source) bool { return s.test })
+// nonTestFiles is what is built of the package, without its tests.
+func (p pkg) nonTestFiles() []sourceFile {
+	return slices.DeleteFunc(slices.Clone(p.files), func(s sourceFile) bool { return s.test })
 }
 
-// packages is all of them, read once for all tests that ask.
-var packages = sync.OnceValues(readPackages)
+// cachedPackages is all of them, read once for all tests that ask.
+var cachedPackages = sync.OnceValues(readPackages)
 
-func sources(t *testing.T) []pkg {
+func allPackages(t *testing.T) []pkg {
 	t.Helper()
-	all, err := packages()
+	all, err := cachedPackages()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,8 +69,8 @@ func readPackages() (all []pkg, err error) {
 			return nil, err
 		}
 		for _, name := range slices.Concat(p.GoFiles, p.IgnoredGoFiles, p.TestGoFiles, p.XTestGoFiles) {
-			s := source{path: filepath.Join(p.path(), name), test: strings.HasSuffix(name, "_test.go"), at: token.NewFileSet()}
-			if s.file, err = parser.ParseFile(s.at, filepath.Join(p.Dir, name), nil, parser.ParseComments); err != nil {
+			s := sourceFile{path: filepath.Join(p.path(), name), test: strings.HasSuffix(name, "_test.go"), fset: token.NewFileSet()}
+			if s.file, err = parser.ParseFile(s.fset, filepath.Join(p.Dir, name), nil, parser.ParseComments); err != nil {
 				return nil, err
 			}
 			p.files = append(p.files, s)
@@ -94,7 +94,7 @@ func goList(args ...string) ([]byte, error) {
 }
 
 // imports maps the names by which the file knows packages to their paths.
-func (s source) imports() map[string]string {
+func (s sourceFile) imports() map[string]string {
 	names := map[string]string{}
 	for _, spec := range s.file.Imports {
 		path := strings.Trim(spec.Path.Value, `"`)

@@ -20,42 +20,42 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// vault is a server with a node whose programs want secrets.
-type vault struct {
+// secretsFixture is a server with a node whose programs want secrets.
+type secretsFixture struct {
 	t       *testing.T
 	cluster *cluster.Cluster
 	node    *cluster.Node
 }
 
-func newVault(t *testing.T) *vault {
-	v := &vault{t: t, cluster: suite.NewCluster(t)}
-	v.cluster.Start("")
-	v.node = v.cluster.Join("web-1")
-	if err := os.Chmod(filepath.Dir(filepath.Dir(v.node.State)), 0o711); err != nil { // other users ask its agent
+func newSecretsFixture(t *testing.T) *secretsFixture {
+	fx := &secretsFixture{t: t, cluster: suite.NewCluster(t)}
+	fx.cluster.Start("")
+	fx.node = fx.cluster.Join("web-1")
+	if err := os.Chmod(filepath.Dir(filepath.Dir(fx.node.State)), 0o711); err != nil { // other users ask its agent
 		t.Fatal(err)
 	}
-	v.node.Start("")
-	return v
+	fx.node.Start("")
+	return fx
 }
 
-func (v *vault) set(name string, req api.SetSecretRequest) {
-	v.t.Helper()
+func (fx *secretsFixture) setSecret(name string, req api.SetSecretRequest) {
+	fx.t.Helper()
 	req.Secret = name
-	cluster.Must(v.cluster, api.SetSecret, req)
+	cluster.Must(fx.cluster, api.SetSecret, req)
 }
 
-// run is `beckon-agent run` on the node.
-func (v *vault) run(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(v.t.Context(), filepath.Join(v.cluster.BinDir, "beckon-agent"), append([]string{"run", "--state", v.node.State}, args...)...)
+// agentRun is `beckon-agent run` on the node.
+func (fx *secretsFixture) agentRun(args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon-agent"), append([]string{"run", "--state", fx.node.State}, args...)...)
 	cmd.Env = proc.Environ("OWN=own", "PASSWORD=own")
 	return cmd
 }
 
-// gets wants a program to find values in its environment, once the node has them.
-func (v *vault) gets(want map[string]string, args ...string) {
-	v.t.Helper()
-	wait.For(v.t, fmt.Sprint("a program with ", args), func() error {
-		out, err := v.run(append(args, "--", "env", "-0")...).Output()
+// expectEnv wants a program to find values in its environment, once the node has them.
+func (fx *secretsFixture) expectEnv(want map[string]string, args ...string) {
+	fx.t.Helper()
+	wait.For(fx.t, fmt.Sprint("a program with ", args), func() error {
+		out, err := fx.agentRun(append(args, "--", "env", "-0")...).Output()
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			return fmt.Errorf("%w: %s", err, exit.Stderr)
 		}
@@ -73,13 +73,13 @@ func (v *vault) gets(want map[string]string, args ...string) {
 	})
 }
 
-// refuses wants a program not to be run, for a reason.
-func (v *vault) refuses(code int, words string, args ...string) {
-	v.t.Helper()
-	cmd := v.run(args...)
+// expectExit wants a program not to be run, for a reason.
+func (fx *secretsFixture) expectExit(code int, wantOutput string, args ...string) {
+	fx.t.Helper()
+	cmd := fx.agentRun(args...)
 	out, err := cmd.CombinedOutput()
-	if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), words) {
-		v.t.Errorf("%v: %v, want exit code %d and %q:\n%s", args, err, code, words, out)
+	if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), wantOutput) {
+		fx.t.Errorf("%v: %v, want exit code %d and %q:\n%s", args, err, code, wantOutput, out)
 	}
 }
 
@@ -87,49 +87,49 @@ func (v *vault) refuses(code int, words string, args ...string) {
 // in it; and each user what is for him. Who asked, and for what, is told.
 func TestRunWithSecrets(t *testing.T) {
 	t.Parallel()
-	v := newVault(t)
-	v.refuses(2, "CMD is missing", "--set", "db")
-	v.refuses(2, "--set is missing", "--", "env")
-	here, nobody := &api.NodeSelector{Nodes: []string{"web-1"}}, "nobody"
+	fx := newSecretsFixture(t)
+	fx.expectExit(2, "CMD is missing", "--set", "db")
+	fx.expectExit(2, "--set is missing", "--", "env")
+	selector, nobody := &api.NodeSelector{Nodes: []string{"web-1"}}, "nobody"
 	binary := make([]byte, 1000)
 	rand.Read(binary)
 	values := map[string]string{
 		"PASSWORD": "a\nb\n'\"$HOME `x` \\ %s ü=", "EMPTY": "", "LARGE": strings.Repeat("0123456789abcde\n", api.MaxSecretValueBytes/16),
 		"BINARY": base64.StdEncoding.EncodeToString(binary), "OWN": "own",
 	}
-	v.set("db", api.SetSecretRequest{Values: values, NodeSelector: here})
-	v.set("mail", api.SetSecretRequest{Values: map[string]string{"PASSWORD": "for mail"}, NodeSelector: here, AsUser: &nobody})
-	v.gets(values, "--set", "mail", "--set", "db")
-	v.gets(map[string]string{"PASSWORD": "for mail", "OWN": "own"}, "--set", "db", "--set", "mail")
-	v.refuses(4, "no secret set gone", "--set", "gone", "--", "env")
-	v.refuses(7, "", "--set", "db", "--", "sh", "-c", "exit 7")
-	ended := v.run("--set", "db", "--", "sh", "-c", "kill -TERM $$")
-	_ = ended.Run() // how it ended is what counts
-	if status, ok := ended.ProcessState.Sys().(syscall.WaitStatus); !ok || status.Signal() != syscall.SIGTERM {
-		t.Errorf("a program that was told to end: %v", ended.ProcessState)
+	fx.setSecret("db", api.SetSecretRequest{Values: values, NodeSelector: selector})
+	fx.setSecret("mail", api.SetSecretRequest{Values: map[string]string{"PASSWORD": "for mail"}, NodeSelector: selector, AsUser: &nobody})
+	fx.expectEnv(values, "--set", "mail", "--set", "db")
+	fx.expectEnv(map[string]string{"PASSWORD": "for mail", "OWN": "own"}, "--set", "db", "--set", "mail")
+	fx.expectExit(4, "no secret set gone", "--set", "gone", "--", "env")
+	fx.expectExit(7, "", "--set", "db", "--", "sh", "-c", "exit 7")
+	signaled := fx.agentRun("--set", "db", "--", "sh", "-c", "kill -TERM $$")
+	_ = signaled.Run() // how it ended is what counts
+	if status, ok := signaled.ProcessState.Sys().(syscall.WaitStatus); !ok || status.Signal() != syscall.SIGTERM {
+		t.Errorf("a program that was told to end: %v", signaled.ProcessState)
 	}
-	v.refuses(1, "there-is-none", "--set", "db", "--", "there-is-none")
+	fx.expectExit(1, "there-is-none", "--set", "db", "--", "there-is-none")
 	if os.Geteuid() == 0 {
-		v.gets(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "nobody")
-		v.gets(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "65534")
-		v.refuses(3, "for root alone, and not for nobody", "--set", "db", "--as", "nobody", "--", "env")
-		v.refuses(3, "for root and nobody, and not for daemon", "--set", "mail", "--as", "daemon", "--", "env")
+		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "nobody")
+		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "65534")
+		fx.expectExit(3, "for root alone, and not for nobody", "--set", "db", "--as", "nobody", "--", "env")
+		fx.expectExit(3, "for root and nobody, and not for daemon", "--set", "mail", "--as", "daemon", "--", "env")
 	}
-	v.refuses(1, "no user nobody-here", "--set", "db", "--as", "nobody-here", "--", "env")
+	fx.expectExit(1, "no user nobody-here", "--set", "db", "--as", "nobody-here", "--", "env")
 	wait.For(t, "the reads", func() error {
-		use := cluster.Must(v.cluster, api.GetSecret, api.SecretRequest{Secret: "db"})
+		secret := cluster.Must(fx.cluster, api.GetSecret, api.SecretRequest{Secret: "db"})
 		has := func(command string, refused bool) bool {
-			return slices.ContainsFunc(use.Reads, func(r api.NodeSecretRead) bool {
+			return slices.ContainsFunc(secret.Reads, func(r api.NodeSecretRead) bool {
 				return r.Command == command && r.Denied == refused && r.Node == "web-1" && (refused || r.Version == 1)
 			})
 		}
 		if !has("env", false) || !has("sh", false) || has("env", true) != (os.Geteuid() == 0) {
-			return fmt.Errorf("%+v", use.Reads)
+			return fmt.Errorf("%+v", secret.Reads)
 		}
 		return nil
 	})
 
-	v.cluster.Stop() // what follows needs no server
-	v.node.Process.Kill()
-	v.refuses(1, "does not answer", "--set", "db", "--", "env")
+	fx.cluster.Stop() // what follows needs no server
+	fx.node.Process.Kill()
+	fx.expectExit(1, "does not answer", "--set", "db", "--", "env")
 }

@@ -23,8 +23,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// host is a machine that is a node, and whose sshd asks the agent.
-type host struct {
+// sshHost is a machine that is a node, and whose sshd asks the agent.
+type sshHost struct {
 	*cluster.Node
 	t       *testing.T
 	dir     string
@@ -48,9 +48,9 @@ AuthorizedKeysCommand /usr/bin/env %[2]s/beckon-agent authorized-keys --state %[
 AuthorizedKeysCommandUser root
 `
 
-// newHost makes a node in a folder into which any user can look, as into /var/lib, and
+// newSSHHost makes a node in a folder into which any user can look, as into /var/lib, and
 // runs an sshd on it.
-func newHost(t *testing.T) (*cluster.Cluster, *host) {
+func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 	t.Helper()
 	const sshd = "/usr/sbin/sshd"
 	if _, err := os.Stat(sshd); err != nil || os.Geteuid() != 0 {
@@ -63,8 +63,8 @@ func newHost(t *testing.T) (*cluster.Cluster, *host) {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	s := cluster.New(t, cluster.Config{BinDir: suite.BinDir(t), AgentAddr: proc.FreeAddr(t), OperatorAddr: proc.FreeAddr(t), StateRoot: dir})
 	s.Start("")
-	h := &host{Node: s.Join("web-1"), t: t, dir: dir, address: proc.FreeAddr(t)}
-	program, err := os.ReadFile(filepath.Join(s.BinDir, "beckon-agent"))
+	h := &sshHost{Node: s.Join("web-1"), t: t, dir: dir, address: proc.FreeAddr(t)}
+	binary, err := os.ReadFile(filepath.Join(s.BinDir, "beckon-agent"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func newHost(t *testing.T) (*cluster.Cluster, *host) {
 	}
 	key, err := ssh.MarshalPrivateKey(private, "")
 	err = errors.Join(err, os.MkdirAll("/run/sshd", 0o755), os.Chmod(dir, 0o755),
-		os.WriteFile(h.path("beckon-agent"), program, 0o755), os.WriteFile(h.path("host_key"), pem.EncodeToMemory(key), 0o600),
+		os.WriteFile(h.path("beckon-agent"), binary, 0o755), os.WriteFile(h.path("host_key"), pem.EncodeToMemory(key), 0o600),
 		os.WriteFile(h.path("sshd_config"), fmt.Appendf(nil, sshdConfig, h.address, dir, h.State), 0o600))
 	if err != nil {
 		t.Fatal(err)
@@ -91,11 +91,11 @@ func newHost(t *testing.T) (*cluster.Cluster, *host) {
 	return s, h
 }
 
-func (h *host) path(name string) string { return filepath.Join(h.dir, name) }
+func (h *sshHost) path(name string) string { return filepath.Join(h.dir, name) }
 
 // login runs a command as a user of the host. errRefused says that sshd did not let
 // the key in.
-func (h *host) login(user string, key ssh.Signer) (said string, err error) {
+func (h *sshHost) login(user string, key ssh.Signer) (output string, err error) {
 	c, err := ssh.Dial("tcp", h.address, &ssh.ClientConfig{
 		User: user, Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: ssh.InsecureIgnoreHostKey(), Timeout: wait.Timeout,
 	})
@@ -117,14 +117,14 @@ func (h *host) login(user string, key ssh.Signer) (said string, err error) {
 
 var errRefused = errors.New("sshd refuses the key")
 
-// admits waits until a login ends as wanted: what is to happen on another machine takes
+// expectLogin waits until a login ends as wanted: what is to happen on another machine takes
 // a moment.
-func (h *host) admits(when, user string, key ssh.Signer, want bool) {
+func (h *sshHost) expectLogin(when, user string, key ssh.Signer, want bool) {
 	h.t.Helper()
 	err := wait.Until(wait.Timeout, func() error {
-		said, err := h.login(user, key)
-		if want && err == nil && said != "hello" {
-			return fmt.Errorf("it says %q", said)
+		output, err := h.login(user, key)
+		if want && err == nil && output != "hello" {
+			return fmt.Errorf("it says %q", output)
 		}
 		if !want && errors.Is(err, errRefused) {
 			return nil
@@ -139,8 +139,8 @@ func (h *host) admits(when, user string, key ssh.Signer, want bool) {
 	}
 }
 
-// later has the agent, which does not run, have left its copy so much earlier.
-func (h *host) later(by time.Duration) {
+// ageAccessCache has the agent, which does not run, have left its copy so much earlier.
+func (h *sshHost) ageAccessCache(by time.Duration) {
 	h.t.Helper()
 	path := h.State + "-public/access.json"
 	text, err := os.ReadFile(path)
@@ -165,7 +165,7 @@ func (h *host) later(by time.Duration) {
 	}
 }
 
-func owner(t *testing.T) (ssh.Signer, string) {
+func newSSHKey(t *testing.T) (ssh.Signer, string) {
 	t.Helper()
 	_, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -180,28 +180,28 @@ func owner(t *testing.T) (ssh.Signer, string) {
 
 // A real sshd lets in whom operators have granted it, and nobody else: by user and by
 // key, until the grant ends, whether agent and server can be reached or not.
-func TestSSHD(t *testing.T) {
+func TestSSHDEnforcesGrants(t *testing.T) {
 	t.Parallel()
-	s, h := newHost(t)
+	s, h := newSSHHost(t)
 	h.Start("")
-	short, shortKey := owner(t)
-	long, longKey := owner(t)
-	bound, boundKey := owner(t)
-	stranger, _ := owner(t)
+	short, shortKey := newSSHKey(t)
+	long, longKey := newSSHKey(t)
+	restricted, restrictedKey := newSSHKey(t)
+	unknown, _ := newSSHKey(t)
 	grant := func(req api.CreateGrantRequest) api.Grant {
 		t.Helper()
 		req.Labels = cluster.Labels
 		return cluster.Must(s, api.CreateGrant, req)
 	}
-	h.admits("before there is a grant", "root", short, false)
+	h.expectLogin("before there is a grant", "root", short, false)
 	grant(api.CreateGrantRequest{User: "root", Key: shortKey})
 	grant(api.CreateGrantRequest{User: "root", Key: longKey, ExpiresInS: 30 * 24 * 3600})
-	revoked := grant(api.CreateGrantRequest{User: "root", Key: boundKey, Options: []string{`command=printf '%s' "hello" # \"`, "no-pty", "from=127.0.0.1"}})
-	for _, key := range []ssh.Signer{short, long, bound} {
-		h.admits("with a grant", "root", key, true)
+	revoked := grant(api.CreateGrantRequest{User: "root", Key: restrictedKey, Options: []string{`command=printf '%s' "hello" # \"`, "no-pty", "from=127.0.0.1"}})
+	for _, key := range []ssh.Signer{short, long, restricted} {
+		h.expectLogin("with a grant", "root", key, true)
 	}
-	h.admits("as another user", "nobody", short, false)
-	h.admits("with another key", "root", stranger, false)
+	h.expectLogin("as another user", "nobody", short, false)
+	h.expectLogin("with another key", "root", unknown, false)
 	wait.For(t, "the uses", func() error {
 		log, err := cluster.Call(s, api.ListAccessLog, api.ListAccessLogRequest{Node: "web-1"})
 		used := map[string]bool{}
@@ -214,32 +214,32 @@ func TestSSHD(t *testing.T) {
 		return err
 	})
 	cluster.Must(s, api.RevokeGrant, api.RevokeGrantRequest{Grant: revoked.ID})
-	h.admits("once its grant is revoked", "root", bound, false)
+	h.expectLogin("once its grant is revoked", "root", restricted, false)
 
 	s.Stop()
-	h.admits("without a server", "root", short, true)
+	h.expectLogin("without a server", "root", short, true)
 	h.Process.Kill()
-	h.admits("with the agent killed", "root", short, true)
-	h.admits("with the agent killed, once its grant is revoked", "root", bound, false)
-	h.later(48 * time.Hour)
-	h.admits("two days later, after its end", "root", short, false)
-	h.admits("two days later", "root", long, true)
+	h.expectLogin("with the agent killed", "root", short, true)
+	h.expectLogin("with the agent killed, once its grant is revoked", "root", restricted, false)
+	h.ageAccessCache(48 * time.Hour)
+	h.expectLogin("two days later, after its end", "root", short, false)
+	h.expectLogin("two days later", "root", long, true)
 	h.StartNoWait()
-	h.admits("two days later, by an agent without a server", "root", long, true)
-	h.admits("two days later, after its end, by an agent without a server", "root", short, false)
+	h.expectLogin("two days later, by an agent without a server", "root", long, true)
+	h.expectLogin("two days later, after its end, by an agent without a server", "root", short, false)
 	h.Process.Kill()
-	h.later(api.AccessDocumentTTL)
-	h.admits("after all that the node knows has ended", "root", long, false)
-	said, err := exec.Command(h.path("beckon-agent"), "authorized-keys", "--state", h.State, "root").CombinedOutput()
-	if err != nil || !strings.HasPrefix(string(said), "nobody is let in: what this node knows") {
-		t.Errorf("it says %q, %v", said, err)
+	h.ageAccessCache(api.AccessDocumentTTL)
+	h.expectLogin("after all that the node knows has ended", "root", long, false)
+	output, err := exec.Command(h.path("beckon-agent"), "authorized-keys", "--state", h.State, "root").CombinedOutput()
+	if err != nil || !strings.HasPrefix(string(output), "nobody is let in: what this node knows") {
+		t.Errorf("it says %q, %v", output, err)
 	}
 
 	s.Start("")
 	h.Start("")
-	h.admits("once the server is back", "root", long, true)
+	h.expectLogin("once the server is back", "root", long, true)
 	cluster.Must(s, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
-	h.admits("once the node is revoked", "root", long, false)
+	h.expectLogin("once the node is revoked", "root", long, false)
 	if _, err := h.Process.Wait(wait.Timeout); err != nil {
 		t.Error(err)
 	}

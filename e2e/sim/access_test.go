@@ -13,18 +13,18 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
-const someKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJfSxAbPzjHcBD7sWqMhrlYlgLYcZzzXQMJ5oCkBQbmx"
+const testSSHKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJfSxAbPzjHcBD7sWqMhrlYlgLYcZzzXQMJ5oCkBQbmx"
 
 // grantAccess lets somebody log in to every node as a user, for so long.
-func grantAccess(w *simcluster.Cluster, user string, life time.Duration) {
-	w.T.Helper()
-	simcluster.Must(w, api.CreateGrant, api.CreateGrantRequest{
-		User: user, Key: someKey, ExpiresInS: int(life.Seconds()), NodeSelector: api.NodeSelector{AllNodes: true},
+func grantAccess(sc *simcluster.Cluster, user string, ttl time.Duration) {
+	sc.T.Helper()
+	simcluster.Must(sc, api.CreateGrant, api.CreateGrantRequest{
+		User: user, Key: testSSHKey, ExpiresInS: int(ttl.Seconds()), NodeSelector: api.NodeSelector{AllNodes: true},
 	})
 }
 
-// letsIn is which of the users a node lets in.
-func letsIn(t *testing.T, cfg agent.Config, users ...string) []string {
+// authorizedUsers is which of the users a node lets in.
+func authorizedUsers(t *testing.T, cfg agent.Config, users ...string) []string {
 	t.Helper()
 	return slices.DeleteFunc(users, func(user string) bool {
 		lines, _ := agent.AuthorizedKeys(t.Context(), cfg, user, "")
@@ -34,64 +34,64 @@ func letsIn(t *testing.T, cfg agent.Config, users ...string) []string {
 
 // A node that hears nothing goes on with what it knows, and ends what is to end: each
 // grant, and after a week all of them. A clock that is set back brings none of it back.
-func TestAccessOffline(t *testing.T) {
+func TestGrantsExpireWhileOffline(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, w *simcluster.Cluster) {
-		cfg, _ := w.Join("web-1", agent.Config{Clock: w.Now})
-		p := w.StartAgent(cfg)
-		grantAccess(w, "hour", time.Hour)
-		grantAccess(w, "month", 30*24*time.Hour)
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{Clock: sc.Now})
+		p := sc.StartAgent(cfg)
+		grantAccess(sc, "hour", time.Hour)
+		grantAccess(sc, "month", 30*24*time.Hour)
 		time.Sleep(time.Minute)
-		is := func(when string, want ...string) {
+		expectUsers := func(when string, want ...string) {
 			t.Helper()
-			if got := letsIn(t, cfg, "hour", "month", "root"); !slices.Equal(got, want) {
+			if got := authorizedUsers(t, cfg, "hour", "month", "root"); !slices.Equal(got, want) {
 				t.Errorf("%s it lets in %v, want %v", when, got, want)
 			}
 		}
-		is("at first", "hour", "month")
-		w.StopServer()
+		expectUsers("at first", "hour", "month")
+		sc.StopServer()
 		time.Sleep(50 * time.Minute)
-		is("after 50 minutes", "hour", "month")
+		expectUsers("after 50 minutes", "hour", "month")
 		time.Sleep(10 * time.Minute)
-		is("after an hour", "month")
+		expectUsers("after an hour", "month")
 		p.Stop()
 		time.Sleep(api.AccessDocumentTTL - time.Hour - 2*time.Minute)
-		is("after nearly a week without an agent", "month")
+		expectUsers("after nearly a week without an agent", "month")
 		time.Sleep(2 * time.Minute)
-		is("after a week")
-		p = w.StartAgent(cfg)
+		expectUsers("after a week")
+		p = sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		is("after a week, with an agent")
+		expectUsers("after a week, with an agent")
 
-		w.StartServer()
+		sc.StartServer()
 		time.Sleep(5 * time.Minute)
-		is("once the server is back", "month")
-		w.ClockOffset.Add(-int64(10 * 24 * time.Hour))
-		is("with a clock that was set back", "month")
+		expectUsers("once the server is back", "month")
+		sc.ClockOffset.Add(-int64(10 * 24 * time.Hour))
+		expectUsers("with a clock that was set back", "month")
 		p.Stop()
 	})
 }
 
 // Whoever sits between the two can bring nobody in whom operators have shut out.
-func TestForgedAccess(t *testing.T) {
+func TestForgedAccessDocumentIsRejected(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, w *simcluster.Cluster) {
-		cfg, _ := w.Join("web-1", agent.Config{})
-		between := &meddler{of: api.GetAccess.Path}
-		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return between.wrap(w.Contract.Wrap(next)) }
-		p := w.StartAgent(cfg)
-		grantAccess(w, "old", time.Hour)
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		tamperer := &envelopeTamperer{path: api.GetAccess.Path}
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return tamperer.wrap(sc.Contract.Wrap(next)) }
+		p := sc.StartAgent(cfg)
+		grantAccess(sc, "old", time.Hour)
 		time.Sleep(time.Minute)
-		earlier := between.last()
-		simcluster.Must(w, api.RevokeGrant, api.RevokeGrantRequest{Grant: "old"})
-		grantAccess(w, "new", time.Hour)
+		stale := tamperer.last()
+		simcluster.Must(sc, api.RevokeGrant, api.RevokeGrantRequest{Grant: "old"})
+		grantAccess(sc, "new", time.Hour)
 		time.Sleep(time.Minute)
-		for what, answer := range map[string]func(api.Envelope) api.Envelope{
-			"an older one": func(api.Envelope) api.Envelope { return earlier },
+		for name, forge := range map[string]func(api.Envelope) api.Envelope{
+			"an older one": func(api.Envelope) api.Envelope { return stale },
 			"an older one with a new number": func(e api.Envelope) api.Envelope {
-				again := earlier
-				again.Seq = e.Seq
-				return again
+				forged := stale
+				forged.Seq = e.Seq
+				return forged
 			},
 			"one with another user": func(e api.Envelope) api.Envelope {
 				e.Data = strings.ReplaceAll(e.Data, `"new"`, `"old"`)
@@ -99,16 +99,16 @@ func TestForgedAccess(t *testing.T) {
 			},
 			"nothing": func(api.Envelope) api.Envelope { return api.Envelope{} },
 		} {
-			before := strings.Count(strings.Join(w.Events(""), " "), "agent_access_refused")
-			between.does(answer)
+			before := strings.Count(strings.Join(sc.Events(""), " "), "agent_access_refused")
+			tamperer.setForge(forge)
 			p.Stop()
-			p = w.StartAgent(cfg) // which asks at its start
+			p = sc.StartAgent(cfg) // which asks at its start
 			time.Sleep(time.Minute)
-			if got := letsIn(t, cfg, "old", "new"); !slices.Equal(got, []string{"new"}) {
-				t.Errorf("%s: it lets in %v", what, got)
+			if got := authorizedUsers(t, cfg, "old", "new"); !slices.Equal(got, []string{"new"}) {
+				t.Errorf("%s: it lets in %v", name, got)
 			}
-			if told := strings.Count(strings.Join(w.Events(""), " "), "agent_access_refused") - before; told != 1 {
-				t.Errorf("%s: operators were told %d times", what, told)
+			if reported := strings.Count(strings.Join(sc.Events(""), " "), "agent_access_refused") - before; reported != 1 {
+				t.Errorf("%s: operators were told %d times", name, reported)
 			}
 		}
 	})
@@ -116,33 +116,33 @@ func TestForgedAccess(t *testing.T) {
 
 // A server that was set back to yesterday's backup is believed; and a node that is out
 // lets nobody in.
-func TestAccessOfYesterdaysServer(t *testing.T) {
+func TestAccessFollowsRestoreAndLeave(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, w *simcluster.Cluster) {
-		cfg, _ := w.Join("web-1", agent.Config{})
-		gone, _ := w.Join("web-2", agent.Config{})
-		grantAccess(w, "kept", 24*time.Hour)
-		w.StopServer()
-		yesterday := durabletest.Copy(t, w.DataDir)
-		w.StartServer()
-		w.StartAgent(cfg)
-		w.StartAgent(gone)
-		grantAccess(w, "lost", 24*time.Hour)
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		departing, _ := sc.Join("web-2", agent.Config{})
+		grantAccess(sc, "kept", 24*time.Hour)
+		sc.StopServer()
+		backup := durabletest.Copy(t, sc.DataDir)
+		sc.StartServer()
+		sc.StartAgent(cfg)
+		sc.StartAgent(departing)
+		grantAccess(sc, "lost", 24*time.Hour)
 		time.Sleep(time.Minute)
-		if got := letsIn(t, cfg, "kept", "lost"); len(got) != 2 {
+		if got := authorizedUsers(t, cfg, "kept", "lost"); len(got) != 2 {
 			t.Errorf("it lets in %v", got)
 		}
-		if _, err := agent.Leave(t.Context(), gone, false); err != nil {
+		if _, err := agent.Leave(t.Context(), departing, false); err != nil {
 			t.Fatal(err)
 		}
-		if got := letsIn(t, gone, "kept", "lost"); len(got) > 0 {
+		if got := authorizedUsers(t, departing, "kept", "lost"); len(got) > 0 {
 			t.Errorf("once it has left, it lets in %v", got)
 		}
-		w.StopServer()
-		w.DataDir = yesterday
-		w.StartServer()
+		sc.StopServer()
+		sc.DataDir = backup
+		sc.StartServer()
 		time.Sleep(time.Minute)
-		if got := letsIn(t, cfg, "kept", "lost"); !slices.Equal(got, []string{"kept"}) {
+		if got := authorizedUsers(t, cfg, "kept", "lost"); !slices.Equal(got, []string{"kept"}) {
 			t.Errorf("with yesterday's server it lets in %v", got)
 		}
 	})

@@ -24,16 +24,16 @@ func finding(d api.Diagnosis, check string) string {
 }
 
 // The doctor names what is done to an agent on its way, whoever asks for it.
-func TestDoctor(t *testing.T) {
+func TestRemoteDiagnosticsDetectNetworkFaults(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, w *simcluster.Cluster) {
-		cfg, _ := w.Join("web-1", agent.Config{})
-		cfg, way := w.InjectFaults(cfg)
-		w.StartAgent(cfg)
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		cfg, faults := sc.InjectFaults(cfg)
+		sc.StartAgent(cfg)
 		for name, c := range map[string]struct {
-			call   api.AnyEndpoint
-			answer faultnet.Handler
-			want   map[string]string
+			endpoint api.AnyEndpoint
+			handler  faultnet.Handler
+			want     map[string]string
 		}{
 			"nothing":     {want: map[string]string{"tls": "ok: TLS 1.3", "clock": "ok", "protocol": "ok: 1", "authentication": "ok", "stream": "ok: the first event", "long poll": "ok: an answer may take 20s", "large requests": "ok: 1000 kB"}},
 			"held back":   {api.ProbeStream, faultnet.DelayLastChunk, map[string]string{"authentication": "ok", "stream": "warning: ", "stream over HTTP/1.1": "warning: "}},
@@ -42,18 +42,18 @@ func TestDoctor(t *testing.T) {
 			"small only":  {api.PostDiagnosis, faultnet.Respond(413, "text/html", "Too large"), map[string]string{"large requests": "failure: not even 10 kB"}},
 			"not allowed": {api.ProbeStream, faultnet.Respond(403, "application/problem+json", `{"code": "certificate_invalid", "status": 403, "detail": "whose is it?"}`), map[string]string{"authentication": "failure: whose is it?"}},
 		} {
-			if c.call != nil {
-				way.Inject(c.call, c.answer)
+			if c.endpoint != nil {
+				faults.Inject(c.endpoint, c.handler)
 			}
-			sent := simcluster.Must(w, api.SendCommand, api.SendCommandRequest{Node: "web-1", Kind: api.Diagnostics.Name(), Payload: json.RawMessage(`{}`)})
+			sent := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{Node: "web-1", Kind: api.Diagnostics.Name(), Payload: json.RawMessage(`{}`)})
 			time.Sleep(3 * time.Minute)
-			way.Reset()
-			if state := w.Command(sent.ID).State; state != api.Succeeded {
+			faults.Reset()
+			if state := sc.Command(sent.ID).State; state != api.Succeeded {
 				t.Errorf("%s: the command is %s", name, state)
 			}
-			there := simcluster.Must(w, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
+			stored := simcluster.Must(sc, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
 			for check, want := range c.want {
-				if got := finding(there, check); !strings.HasPrefix(got, want) {
+				if got := finding(stored, check); !strings.HasPrefix(got, want) {
 					t.Errorf("%s: %s is %q, want %q", name, check, got, want)
 				}
 			}
@@ -63,31 +63,31 @@ func TestDoctor(t *testing.T) {
 
 // On the machine itself it runs beside the agent and leaves word; before a join it sees
 // what there is to see.
-func TestDoctorOnTheMachine(t *testing.T) {
+func TestLocalDiagnostics(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, w *simcluster.Cluster) {
-		cfg, _ := w.Join("web-1", agent.Config{})
-		w.StartAgent(cfg)
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		here, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{StreamDuration: 30 * time.Second})
-		if err != nil || !strings.HasPrefix(finding(here, "state folder"), "ok: node web-1") || finding(here, "report") != "ok: the server has kept this" {
-			t.Errorf("it found %+v, %v", here, err)
+		local, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{StreamDuration: 30 * time.Second})
+		if err != nil || !strings.HasPrefix(finding(local, "state folder"), "ok: node web-1") || finding(local, "report") != "ok: the server has kept this" {
+			t.Errorf("it found %+v, %v", local, err)
 		}
-		if there := simcluster.Must(w, api.GetDiagnosis, api.NodeRequest{Node: "web-1"}); len(there.Findings) != len(here.Findings)-1 {
-			t.Errorf("the server has %+v", there)
+		if stored := simcluster.Must(sc, api.GetDiagnosis, api.NodeRequest{Node: "web-1"}); len(stored.Findings) != len(local.Findings)-1 {
+			t.Errorf("the server has %+v", stored)
 		}
-		w.ExpectTransport("web-1", "afterwards", "stream", "")
-		none := agent.Config{StateDir: cfg.StateDir + "-none", Dial: cfg.Dial, WrapTransport: cfg.WrapTransport, Log: w.Log}
-		if _, err := agent.Diagnose(t.Context(), none, agent.DoctorOptions{}); !errors.Is(err, api.Invalid) {
+		sc.ExpectTransport("web-1", "afterwards", "stream", "")
+		unjoined := agent.Config{StateDir: cfg.StateDir + "-none", Dial: cfg.Dial, WrapTransport: cfg.WrapTransport, Log: sc.Log}
+		if _, err := agent.Diagnose(t.Context(), unjoined, agent.DoctorOptions{}); !errors.Is(err, api.Invalid) {
 			t.Errorf("without a node and a URL: %v", err)
 		}
-		before, err := agent.Diagnose(t.Context(), none, agent.DoctorOptions{URL: "https://server"})
-		if err != nil || !strings.HasPrefix(finding(before, "tls"), "warning: TLS 1.3, issued by") || !strings.HasPrefix(finding(before, "authentication"), "warning: this machine has not joined") {
-			t.Errorf("before a join it found %+v, %v", before, err)
+		beforeJoin, err := agent.Diagnose(t.Context(), unjoined, agent.DoctorOptions{URL: "https://server"})
+		if err != nil || !strings.HasPrefix(finding(beforeJoin, "tls"), "warning: TLS 1.3, issued by") || !strings.HasPrefix(finding(beforeJoin, "authentication"), "warning: this machine has not joined") {
+			t.Errorf("before a join it found %+v, %v", beforeJoin, err)
 		}
-		other, err := agent.Diagnose(t.Context(), none, agent.DoctorOptions{URL: "https://server", Pin: strings.Repeat("0", 64)})
-		if err != nil || !strings.HasPrefix(finding(other, "tls"), "failure: this is not the pinned server") {
-			t.Errorf("with another pin it found %+v, %v", other, err)
+		wrongPin, err := agent.Diagnose(t.Context(), unjoined, agent.DoctorOptions{URL: "https://server", Pin: strings.Repeat("0", 64)})
+		if err != nil || !strings.HasPrefix(finding(wrongPin, "tls"), "failure: this is not the pinned server") {
+			t.Errorf("with another pin it found %+v, %v", wrongPin, err)
 		}
 	})
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// copied is the agent of a machine to which the state folder of another was
+// cloneState is the agent of a machine to which the state folder of another was
 // copied while no agent ran on it.
-func copied(t *testing.T, cfg agent.Config) agent.Config {
+func cloneState(t *testing.T, cfg agent.Config) agent.Config {
 	t.Helper()
 	from := cfg.StateDir
 	cfg.StateDir = filepath.Join(t.TempDir(), "copy")
@@ -30,45 +30,45 @@ func copied(t *testing.T, cfg agent.Config) agent.Config {
 	return cfg
 }
 
-// advice is what an agent that is kept out says to whoever asks on its machine.
-const advice = "On the copy, stop the agent, remove its state folder and join with a new token"
+// duplicateRemedy is what an agent that is kept out says to whoever asks on its machine.
+const duplicateRemedy = "On the copy, stop the agent, remove its state folder and join with a new token"
 
 // expectSessionHolder wants one of two machines to hold web-1, and the other one and the
 // operators to know.
-func expectSessionHolder(w *simcluster.Cluster, holder, other agent.Config) {
-	w.T.Helper()
-	for cfg, kept := range map[*agent.Config]bool{&holder: false, &other: true} {
+func expectSessionHolder(sc *simcluster.Cluster, holder, other agent.Config) {
+	sc.T.Helper()
+	for cfg, wantRejected := range map[*agent.Config]bool{&holder: false, &other: true} {
 		status, err := agent.ReadStatus(*cfg)
-		if err != nil || strings.Contains(status.LastFailure, advice) != kept {
-			w.T.Errorf("is it kept out: %v; it says %q, %v", kept, status.LastFailure, err)
+		if err != nil || strings.Contains(status.LastFailure, duplicateRemedy) != wantRejected {
+			sc.T.Errorf("is it kept out: %v; it says %q, %v", wantRejected, status.LastFailure, err)
 		}
 	}
-	if w.Node("web-1").DuplicateAgent == nil {
-		w.T.Error("operators see nothing of it")
+	if sc.Node("web-1").DuplicateAgent == nil {
+		sc.T.Error("operators see nothing of it")
 	}
-	w.ExpectAck("web-1", "with two machines", 10*time.Millisecond)
+	sc.ExpectAck("web-1", "with two machines", 10*time.Millisecond)
 }
 
 // Of two machines with one state folder one holds the node, and commands run
 // there alone. The other one calls seldom, goes on running, and says what to do;
 // once that was done there are two nodes.
-func TestCopiedStateFolder(t *testing.T) {
+func TestCopiedStateDirectoryIsDetected(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, w *simcluster.Cluster) {
-		cfg, _ := w.Join("web-1", agent.Config{})
-		clone := copied(t, cfg)
-		cfg, way := w.InjectFaults(cfg)
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		clone := cloneState(t, cfg)
+		cfg, faults := sc.InjectFaults(cfg)
 		clone.WrapTransport = cfg.WrapTransport
-		w.StartAgent(cfg)
+		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		second := w.StartAgent(clone)
+		second := sc.StartAgent(clone)
 		time.Sleep(time.Minute)
-		began := time.Now()
+		start := time.Now()
 		time.Sleep(6 * time.Minute)
-		if beats, rest := way.Requests(api.Heartbeat, began), way.Requests(api.Stream, began)+way.Requests(api.GetCursors, began)+way.Requests(api.FetchCommands, began); beats > 6*6+2 || rest > 10 {
-			t.Errorf("in six minutes there were %d heartbeats and %d other calls", beats, rest)
+		if heartbeats, others := faults.Requests(api.Heartbeat, start), faults.Requests(api.Stream, start)+faults.Requests(api.GetCursors, start)+faults.Requests(api.FetchCommands, start); heartbeats > 6*6+2 || others > 10 {
+			t.Errorf("in six minutes there were %d heartbeats and %d other calls", heartbeats, others)
 		}
-		expectSessionHolder(w, cfg, clone)
+		expectSessionHolder(sc, cfg, clone)
 		select {
 		case <-second.Done:
 			t.Error("the copy's agent has ended")
@@ -79,30 +79,30 @@ func TestCopiedStateFolder(t *testing.T) {
 		if err := os.RemoveAll(clone.StateDir); err != nil {
 			t.Fatal(err)
 		}
-		clone, _ = w.Join("web-2", agent.Config{StateDir: clone.StateDir})
-		w.StartAgent(clone)
+		clone, _ = sc.Join("web-2", agent.Config{StateDir: clone.StateDir})
+		sc.StartAgent(clone)
 		time.Sleep(api.DuplicateIdentityTTL + time.Minute)
 		for _, name := range []string{"web-1", "web-2"} {
-			if n := w.Node(name); n.Presence != api.Online || n.DuplicateAgent != nil {
+			if n := sc.Node(name); n.Presence != api.Online || n.DuplicateAgent != nil {
 				t.Errorf("in the end %s is %s, %+v", name, n.Presence, n.DuplicateAgent)
 			}
-			w.ExpectAck(name, "in the end", 10*time.Millisecond)
+			sc.ExpectAck(name, "in the end", 10*time.Millisecond)
 		}
 	})
 }
 
-// speaksAs has an agent say the instance of another until it makes itself a new
+// sessionCloner has an agent say the instance of another until it makes itself a new
 // one, as a machine does that was copied while it ran.
-type speaksAs struct {
+type sessionCloner struct {
 	http.RoundTripper
 	other *atomic.Value // what the other one says
 	own   *atomic.Value // what this one said first
 }
 
-func (s speaksAs) RoundTrip(r *http.Request) (*http.Response, error) {
-	said := r.Header.Get(api.HeaderAgentSession)
-	s.own.CompareAndSwap(nil, said)
-	if said == s.own.Load() {
+func (s sessionCloner) RoundTrip(r *http.Request) (*http.Response, error) {
+	session := r.Header.Get(api.HeaderAgentSession)
+	s.own.CompareAndSwap(nil, session)
+	if session == s.own.Load() {
 		r = r.Clone(r.Context())
 		r.Header.Set(api.HeaderAgentSession, s.other.Load().(string))
 	}
@@ -110,47 +110,47 @@ func (s speaksAs) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // Two machines that were copied while they ran are told apart all the same.
-func TestMachineThatWasCopiedWhileItRan(t *testing.T) {
+func TestLiveClonedMachineIsDetected(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, w *simcluster.Cluster) {
-		cfg, _ := w.Join("web-1", agent.Config{})
-		clone := copied(t, cfg)
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		clone := cloneState(t, cfg)
 		var first, own atomic.Value
 		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			return speaksAs{w.Contract.Wrap(next), &first, &first}
+			return sessionCloner{sc.Contract.Wrap(next), &first, &first}
 		}
 		clone.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			return speaksAs{w.Contract.Wrap(next), &first, &own}
+			return sessionCloner{sc.Contract.Wrap(next), &first, &own}
 		}
-		w.StartAgent(cfg)
+		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		w.StartAgent(clone)
+		sc.StartAgent(clone)
 		time.Sleep(3 * time.Minute)
-		expectSessionHolder(w, cfg, clone)
+		expectSessionHolder(sc, cfg, clone)
 	})
 }
 
 // A machine whose disk was set back goes on with what it has, and operators
 // learn what became of the rest.
-func TestRestoredStateFolder(t *testing.T) {
+func TestRestoredStateDirectoryIsReported(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, w *simcluster.Cluster) {
-		cfg, _ := w.Join("web-1", agent.Config{})
-		w.StartAgent(cfg).Stop()
-		backup := copied(t, cfg)
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		sc.StartAgent(cfg).Stop()
+		backup := cloneState(t, cfg)
 		for range 3 {
-			w.StartAgent(cfg).Stop()
+			sc.StartAgent(cfg).Stop()
 		}
-		p := w.StartAgent(cfg)
+		p := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		w.ExpectAck("web-1", "before", 10*time.Millisecond)
+		sc.ExpectAck("web-1", "before", 10*time.Millisecond)
 		p.Stop()
-		w.StartAgent(backup)
+		sc.StartAgent(backup)
 		time.Sleep(40 * time.Second)
-		w.ExpectAck("web-1", "restored", 10*time.Millisecond)
-		told := w.Events("")
-		if !slices.Contains(told, "node_state_reverted") || slices.Contains(told, "duplicate_identity") {
-			t.Errorf("events %v", told)
+		sc.ExpectAck("web-1", "restored", 10*time.Millisecond)
+		events := sc.Events("")
+		if !slices.Contains(events, "node_state_reverted") || slices.Contains(events, "duplicate_identity") {
+			t.Errorf("events %v", events)
 		}
 	})
 }

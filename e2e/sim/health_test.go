@@ -14,28 +14,28 @@ import (
 
 // What instances use comes with the heartbeats. One that cannot be measured
 // hides no other, and an engine that runs none is not asked.
-func TestInstancesAreMeasured(t *testing.T) {
+func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 	t.Parallel()
 	for name, containers := range map[string][]string{"none": nil, "some": {"bad1", "web", "bad2"}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := simcluster.New(t)
-				w.Docker = fakedocker.Start(t)
-				w.StartServer()
-				cfg, joined := w.Join("web-1", agent.Config{})
+				sc := simcluster.New(t)
+				sc.Docker = fakedocker.Start(t)
+				sc.StartServer()
+				cfg, joined := sc.Join("web-1", agent.Config{})
 				var all []fakedocker.Container
 				for _, id := range containers {
 					all = append(all, fakedocker.RunningContainer(id, map[string]string{
 						"beckon.node": joined.NodeID, "beckon.app": "app_1", "beckon.deployment": "dep_" + id, "beckon.revision": "1",
 					}, time.Now()))
 				}
-				w.Docker.SetContainers(all)
-				w.StartAgent(cfg)
+				sc.Docker.SetContainers(all)
+				sc.StartAgent(cfg)
 				time.Sleep(3 * time.Minute)
-				m := w.Node("web-1").Metrics
+				m := sc.Node("web-1").Metrics
 				if containers == nil {
-					if asked := w.Docker.StatsRequests.Load(); asked != 0 || m == nil || m.Instances == nil || len(m.Instances) != 0 {
-						t.Errorf("the engine was asked %d times, and the sample is %+v", asked, m)
+					if n := sc.Docker.StatsRequests.Load(); n != 0 || m == nil || m.Instances == nil || len(m.Instances) != 0 {
+						t.Errorf("the engine was asked %d times, and the sample is %+v", n, m)
 					}
 					return
 				}
@@ -53,15 +53,15 @@ func TestInstancesAreMeasured(t *testing.T) {
 
 // Whatever becomes of Docker, the server knows it within a minute, why, and
 // without a restart of anything; and no heartbeat waits for it.
-func TestDockerComesAndGoes(t *testing.T) {
+func TestDockerConditionTracksDaemonState(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := simcluster.New(t)
-		w.Docker = fakedocker.Start(t)
-		w.StartServer()
-		cfg, _ := w.Join("web-1", agent.Config{})
-		w.StartAgent(cfg)
-		for _, step := range []struct{ mood, reason, message string }{
+		sc := simcluster.New(t)
+		sc.Docker = fakedocker.Start(t)
+		sc.StartServer()
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		sc.StartAgent(cfg)
+		for _, step := range []struct{ mode, reason, message string }{
 			{"well", "Available", ""},
 			{"hanging", "Unresponsive", "does not answer"},
 			{"well", "Available", ""},
@@ -73,24 +73,24 @@ func TestDockerComesAndGoes(t *testing.T) {
 			{"hanging", "Unresponsive", "does not answer"},
 			{"well", "Available", ""},
 		} {
-			w.Docker.Mode.Store(step.mood)
+			sc.Docker.Mode.Store(step.mode)
 			for range 30 {
 				time.Sleep(2 * time.Second)
-				if silent := time.Since(*w.Node("web-1").LastSeenAt); silent > api.HeartbeatInterval+time.Second {
-					t.Fatalf("%s: no heartbeat for %v", step.mood, silent)
+				if age := time.Since(*sc.Node("web-1").LastSeenAt); age > api.HeartbeatInterval+time.Second {
+					t.Fatalf("%s: no heartbeat for %v", step.mode, age)
 				}
 			}
-			n := w.Node("web-1")
+			n := sc.Node("web-1")
 			c := conditionOf(t, n, api.ConditionDocker)
 			if c.Reason != step.reason || !strings.Contains(c.Message, step.message) || time.Since(*c.Since) > time.Minute {
-				t.Errorf("%s: it is %+v", step.mood, c)
+				t.Errorf("%s: it is %+v", step.mode, c)
 			}
 			if n.Metrics == nil || !n.Metrics.Current || n.Metrics.Node.DiskUsed == nil {
-				t.Errorf("%s: the sample is %+v", step.mood, n.Metrics)
+				t.Errorf("%s: the sample is %+v", step.mode, n.Metrics)
 			}
 			status, err := agent.ReadStatus(cfg)
 			if err != nil || status.Runtimes["docker"].Available != (c.Status == api.ConditionTrue) {
-				t.Errorf("%s: on the node it is %+v, %v", step.mood, status.Runtimes, err)
+				t.Errorf("%s: on the node it is %+v, %v", step.mode, status.Runtimes, err)
 			}
 		}
 	})

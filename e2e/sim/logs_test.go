@@ -22,17 +22,17 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// pages are what an instance has left on a node's disk: in a bubble no program
+// instanceLog are what an instance has left on a node's disk: in a bubble no program
 // can run.
-type pages struct {
+type instanceLog struct {
 	t    *testing.T
 	path string
 	n    int
 }
 
 // newInstanceLog makes one of an app that was deployed.
-func newInstanceLog(w *simcluster.Cluster, cfg agent.Config, d api.Deployment) *pages {
-	w.T.Helper()
+func newInstanceLog(sc *simcluster.Cluster, cfg agent.Config, d api.Deployment) *instanceLog {
+	sc.T.Helper()
 	apps := filepath.Join(cfg.StateDir, "apps")
 	if os.Geteuid() == 0 {
 		apps = cfg.StateDir + "-apps"
@@ -42,21 +42,21 @@ func newInstanceLog(w *simcluster.Cluster, cfg agent.Config, d api.Deployment) *
 		"beckon.node": d.NodeID, "beckon.app": d.AppID, "beckon.deployment": d.ID, "beckon.revision": "1",
 	}})
 	if err != nil {
-		w.T.Fatal(err)
+		sc.T.Fatal(err)
 	}
 	if err := os.MkdirAll(filepath.Join(dir, "logs"), 0o700); err != nil {
-		w.T.Fatal(err)
+		sc.T.Fatal(err)
 	}
 	for name, text := range map[string]string{"desired.json": `{"restart": "never"}`, "spec.json": string(spec)} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			w.T.Fatal(err)
+			sc.T.Fatal(err)
 		}
 	}
-	return &pages{t: w.T, path: filepath.Join(dir, "logs", "log")}
+	return &instanceLog{t: sc.T, path: filepath.Join(dir, "logs", "log")}
 }
 
 // write adds so many lines: 1, 2, 3 and so on.
-func (l *pages) write(lines int) {
+func (l *instanceLog) write(lines int) {
 	l.t.Helper()
 	file, err := os.OpenFile(l.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -70,69 +70,69 @@ func (l *pages) write(lines int) {
 	}
 }
 
-// follower reads a log as a browser does: it comes back with the id of the last
+// logFollower reads a log as a browser does: it comes back with the id of the last
 // line that it had.
-type follower struct {
-	w     *simcluster.Cluster
-	leave func()
+type logFollower struct {
+	sc    *simcluster.Cluster
+	close func()
 
-	mu   sync.Mutex
-	last string
-	got  []string
-	told []string // why lines are missing
+	mu     sync.Mutex
+	lastID string
+	got    []string
+	notes  []string // why lines are missing
 }
 
-func followLogs(w *simcluster.Cluster, target string) *follower {
-	f := &follower{w: w}
+func followLogs(sc *simcluster.Cluster, target string) *logFollower {
+	f := &logFollower{sc: sc}
 	f.connect(target)
 	return f
 }
 
-func (f *follower) connect(target string) {
-	f.w.T.Helper()
-	ctx, cancel := context.WithCancel(f.w.T.Context())
+func (f *logFollower) connect(target string) {
+	f.sc.T.Helper()
+	ctx, cancel := context.WithCancel(f.sc.T.Context())
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://server/api/v1/apps/"+target, nil)
 	if err != nil {
-		f.w.T.Fatal(err)
+		f.sc.T.Fatal(err)
 	}
 	f.mu.Lock()
-	r.Header = http.Header{"Accept": {"text/event-stream"}, "Authorization": {"Bearer " + f.w.Token}, "Last-Event-Id": {f.last}}
+	r.Header = http.Header{"Accept": {"text/event-stream"}, "Authorization": {"Bearer " + f.sc.Token}, "Last-Event-Id": {f.lastID}}
 	f.mu.Unlock()
-	transport := &http.Transport{DialContext: f.w.DialOperatorAPI}
-	res, err := client.New("", f.w.Contract.Wrap(transport), nil).HTTP.Do(r)
+	transport := &http.Transport{DialContext: f.sc.DialOperatorAPI}
+	res, err := client.New("", f.sc.Contract.Wrap(transport), nil).HTTP.Do(r)
 	if err != nil || res.StatusCode != http.StatusOK {
-		f.w.T.Fatalf("%s: %v, %v", target, res, err)
+		f.sc.T.Fatalf("%s: %v, %v", target, res, err)
 	}
 	go func() {
 		defer transport.CloseIdleConnections()
 		defer res.Body.Close()
 		for l := bufio.NewScanner(res.Body); l.Scan(); {
-			f.take(l.Text())
+			f.handleLine(l.Text())
 		}
 	}()
-	f.leave = cancel
+	f.close = cancel
 }
 
-func (f *follower) take(text string) {
+func (f *logFollower) handleLine(text string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if id, ok := strings.CutPrefix(text, "id: "); ok {
-		f.last = id
+		f.lastID = id
 	}
 	var l api.AppLogLine
 	if data, ok := strings.CutPrefix(text, "data: "); ok && json.Unmarshal([]byte(data), &l) == nil {
 		if l.LogLine != nil {
 			f.got = append(f.got, l.Line)
 		} else {
-			f.told = append(f.told, l.Note)
+			f.notes = append(f.notes, l.Note)
 		}
 	}
 }
 
 // expect wants the lines from one to another since the last time, each once and
 // in order.
-func (f *follower) expect(what string, from, to int) {
-	f.w.T.Helper()
+func (f *logFollower) expect(what string, from, to int) {
+	f.sc.T.Helper()
 	var want []string
 	for i := from; i <= to; i++ {
 		want = append(want, fmt.Sprint(i))
@@ -140,30 +140,30 @@ func (f *follower) expect(what string, from, to int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !slices.Equal(f.got, want) {
-		f.w.T.Errorf("%s: got %v, want %v", what, f.got, want)
+		f.sc.T.Errorf("%s: got %v, want %v", what, f.got, want)
 	}
 	f.got = nil
 }
 
-// fails wants the reader to have no line, and to have been told why.
-func (f *follower) fails(what, why string) {
-	f.w.T.Helper()
+// expectNote wants the reader to have no line, and to have been told why.
+func (f *logFollower) expectNote(what, want string) {
+	f.sc.T.Helper()
 	f.expect(what, 1, 0)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if told := strings.Join(f.told, ", "); !strings.Contains(told, why) {
-		f.w.T.Errorf("%s: the reader is told %q, want %q", what, told, why)
+	if notes := strings.Join(f.notes, ", "); !strings.Contains(notes, want) {
+		f.sc.T.Errorf("%s: the reader is told %q, want %q", what, notes, want)
 	}
 }
 
-// upstream counts the posts of lines by their leases.
-type upstream struct {
+// leaseRecorder counts the posts of lines by their leases.
+type leaseRecorder struct {
 	next  http.RoundTripper
 	mu    sync.Mutex
 	posts map[string]int
 }
 
-func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
+func (u *leaseRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 	if id, ok := strings.CutPrefix(r.URL.Path, "/agent/v1/logs/"); ok {
 		u.mu.Lock()
 		u.posts[id]++
@@ -172,8 +172,8 @@ func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 	return u.next.RoundTrip(r)
 }
 
-// since returns the leases of which lines came since the last call.
-func (u *upstream) since() (leases []string) {
+// takeLeases returns the leases of which lines came since the last call.
+func (u *leaseRecorder) takeLeases() (leases []string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for id := range u.posts {
@@ -186,96 +186,96 @@ func (u *upstream) since() (leases []string) {
 // An app is followed by several readers through one lease, which lives through
 // restarts of both programs, without a line that is missing or comes twice; and
 // it ends soon after the last reader has gone.
-func TestFollowLogs(t *testing.T) {
+func TestLogFollowersSurviveRestarts(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, w *simcluster.Cluster) {
-		cfg, _ := w.Join("web-1", agent.Config{})
-		up := &upstream{posts: map[string]int{}}
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		recorder := &leaseRecorder{posts: map[string]int{}}
 		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			up.next = w.Contract.Wrap(next)
-			return up
+			recorder.next = sc.Contract.Wrap(next)
+			return recorder
 		}
-		p := w.StartAgent(cfg)
-		simcluster.Must(w, api.PutApp, api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"}})
-		d := simcluster.Must(w, api.DeployApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 60}, App: "shop"}).Items[0]
-		book := newInstanceLog(w, cfg, d)
-		book.write(20)
+		p := sc.StartAgent(cfg)
+		simcluster.Must(sc, api.PutApp, api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"}})
+		d := simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 60}, App: "shop"}).Items[0]
+		appLog := newInstanceLog(sc, cfg, d)
+		appLog.write(20)
 		time.Sleep(time.Second)
 
-		one, two := followLogs(w, "shop/logs?follow=true&tail=5"), followLogs(w, "shop/logs?follow=true&tail=0")
+		one, two := followLogs(sc, "shop/logs?follow=true&tail=5"), followLogs(sc, "shop/logs?follow=true&tail=0")
 		time.Sleep(time.Second)
 		one.expect("the past", 16, 20)
 		two.expect("no past", 1, 0)
-		up.since()
-		book.write(2)
+		recorder.takeLeases()
+		appLog.write(2)
 		time.Sleep(time.Second)
 		one.expect("the present", 21, 22)
 		two.expect("the present for another reader", 21, 22)
-		before := up.since()
+		before := recorder.takeLeases()
 		if len(before) != 1 {
 			t.Errorf("for two readers the lines came by the leases %v", before)
 		}
 
 		p.Stop()
-		book.write(3)
+		appLog.write(3)
 		time.Sleep(time.Minute)
-		w.StartAgent(cfg)
+		sc.StartAgent(cfg)
 		time.Sleep(5 * time.Second)
 		one.expect("after a restart of the agent", 23, 25)
 		two.expect("after a restart of the agent, for another reader", 23, 25)
 
-		w.StopServer()
-		book.write(3)
-		w.StartServer()
+		sc.StopServer()
+		appLog.write(3)
+		sc.StartServer()
 		time.Sleep(5 * time.Second)
 		one.connect("shop/logs?follow=true")
 		time.Sleep(40 * time.Second) // the longest pause of an agent without an answer
 		one.expect("after a restart of the server", 26, 28)
-		up.since()
-		book.write(1)
+		recorder.takeLeases()
+		appLog.write(1)
 		time.Sleep(time.Second)
 		one.expect("from then on", 29, 29)
-		if after := up.since(); !slices.Equal(after, before) {
+		if after := recorder.takeLeases(); !slices.Equal(after, before) {
 			t.Errorf("the lines come by the leases %v, before the restarts it was %v", after, before)
 		}
 
-		one.leave()
+		one.close()
 		time.Sleep(40 * time.Second)
-		book.write(1)
+		appLog.write(1)
 		time.Sleep(time.Minute)
-		if after := up.since(); len(after) != 0 {
+		if after := recorder.takeLeases(); len(after) != 0 {
 			t.Errorf("nobody reads, and lines come by the leases %v", after)
 		}
 	})
 }
 
 // No weather takes a line: it is sent again, and comes once.
-func TestHostileLogs(t *testing.T) {
-	through(t, api.PostLog, agent.Config{}, func(s *stormy) weatherHooks {
-		var book *pages
-		var reader *follower
-		begin := func() {
+func TestBadLogUploadResponses(t *testing.T) {
+	testBadResponses(t, api.PostLog, agent.Config{}, func(s *faultFixture) faultHooks {
+		var appLog *instanceLog
+		var reader *logFollower
+		setUp := func() {
 			simcluster.Must(s.Cluster, api.PutApp, api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"}})
-			book = newInstanceLog(s.Cluster, s.cfg, simcluster.Must(s.Cluster, api.DeployApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 60}, App: "shop"}).Items[0])
+			appLog = newInstanceLog(s.Cluster, s.cfg, simcluster.Must(s.Cluster, api.DeployApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 60}, App: "shop"}).Items[0])
 			reader = followLogs(s.Cluster, "shop/logs?follow=true&tail=0")
 			time.Sleep(time.Second)
 		}
-		return weatherHooks{
-			begin: func() {
-				if book == nil {
-					begin()
+		return faultHooks{
+			trigger: func() {
+				if appLog == nil {
+					setUp()
 				}
-				book.write(3)
+				appLog.write(3)
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) { reader.expect(bad.Name, 1, 0) },
-			after: func() error {
+			recovered: func() error {
 				reader.mu.Lock()
 				got := len(reader.got)
 				reader.mu.Unlock()
 				if got == 0 {
 					return errors.New("no line has come")
 				}
-				reader.expect("after it", book.n-2, book.n)
+				reader.expect("after it", appLog.n-2, appLog.n)
 				return nil
 			},
 		}

@@ -19,155 +19,155 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// office is a network whose proxy opens TLS. Agents can be carried in and out.
-type office struct {
+// interceptedCluster is a network whose proxy opens TLS. Agents can be carried in and out.
+type interceptedCluster struct {
 	*simcluster.Cluster
-	proxy  *mitmproxy.Proxy
-	inside *memnet.Net
+	proxy         *mitmproxy.Proxy
+	proxyListener *memnet.Net
 
-	mu    sync.Mutex
-	out   bool
-	conns []net.Conn // of agents
+	mu     sync.Mutex
+	bypass bool
+	conns  []net.Conn // of agents
 }
 
-func newOffice(t *testing.T) *office {
-	w := simcluster.New(t)
-	w.StartServer()
-	o := &office{Cluster: w, inside: memnet.New()}
-	o.proxy = mitmproxy.New(t, o.inside, w.DialFromAgent)
-	return o
+func newInterceptedCluster(t *testing.T) *interceptedCluster {
+	base := simcluster.New(t)
+	base.StartServer()
+	sc := &interceptedCluster{Cluster: base, proxyListener: memnet.New()}
+	sc.proxy = mitmproxy.New(t, sc.proxyListener, base.DialFromAgent)
+	return sc
 }
 
-func (o *office) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	dial := o.inside.Dial
-	if o.out {
-		dial = o.DialFromAgent
+func (sc *interceptedCluster) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	dial := sc.proxyListener.Dial
+	if sc.bypass {
+		dial = sc.DialFromAgent
 	}
 	c, err := dial(ctx, network, address)
 	if err == nil {
-		o.conns = append(o.conns, c)
+		sc.conns = append(sc.conns, c)
 	}
 	return c, err
 }
 
-// carry takes the agents out of the office, or back in, which costs them their
+// setBypass takes the agents out of the office, or back in, which costs them their
 // connections.
-func (o *office) carry(out bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.out = out
-	for _, c := range o.conns {
+func (sc *interceptedCluster) setBypass(bypass bool) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	sc.bypass = bypass
+	for _, c := range sc.conns {
 		c.Close()
 	}
-	o.conns = nil
+	sc.conns = nil
 }
 
-// config is that of an agent in the office which trusts its proxy.
-func (o *office) config() agent.Config {
+// agentConfig is that of an agent in the office which trusts its proxy.
+func (sc *interceptedCluster) agentConfig() agent.Config {
 	return agent.Config{
 		DisableLocalAPI: true, // as in joinBy
-		StateDir:        filepath.Join(o.T.TempDir(), "agent"), Dial: o.dial, WrapTransport: o.Contract.Wrap, Log: o.Log, ProxyCA: o.proxy.CA,
-		Docker: "unix://" + filepath.Join(o.T.TempDir(), "no-engine.sock"),
+		StateDir:        filepath.Join(sc.T.TempDir(), "agent"), Dial: sc.dial, WrapTransport: sc.Contract.Wrap, Log: sc.Log, ProxyCA: sc.proxy.CA,
+		Docker: "unix://" + filepath.Join(sc.T.TempDir(), "no-engine.sock"),
 	}
 }
 
-// enter joins a node from the office. The proxy must not have learned the token.
-func (o *office) enter(cfg agent.Config) {
-	o.T.Helper()
-	token := simcluster.Must(o.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true, AllowSigned: true})
-	_, err := agent.Join(o.T.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
+// joinSigned joins a node from the office. The proxy must not have learned the token.
+func (sc *interceptedCluster) joinSigned(cfg agent.Config) {
+	sc.T.Helper()
+	token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true, AllowSigned: true})
+	_, err := agent.Join(sc.T.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
 	if err != nil {
-		o.T.Fatal(err)
+		sc.T.Fatal(err)
 	}
-	heard := o.proxy.Traffic()
-	if !strings.Contains(heard, "/agent/v1/join") || strings.Contains(heard, token.Token) || strings.Contains(heard, "CERTIFICATE REQUEST") {
-		o.T.Errorf("the proxy has read of the join:\n%s", heard)
+	traffic := sc.proxy.Traffic()
+	if !strings.Contains(traffic, "/agent/v1/join") || strings.Contains(traffic, token.Token) || strings.Contains(traffic, "CERTIFICATE REQUEST") {
+		sc.T.Errorf("the proxy has read of the join:\n%s", traffic)
 	}
 }
 
 // Behind a proxy that opens TLS all works as ever, with signatures; and outside of
 // it without.
-func TestSignedThroughAProxy(t *testing.T) {
+func TestSignedModeThroughInterceptingProxy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o := newOffice(t)
-		cfg := o.config()
+		sc := newInterceptedCluster(t)
+		cfg := sc.agentConfig()
 		cfg.Clock = func() time.Time { return time.Now().AddDate(-3, 0, 0) } // before the time of all certificates
-		o.enter(cfg)
-		p := o.StartAgent(cfg)
+		sc.joinSigned(cfg)
+		p := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		o.well("inside")
-		if n := o.Node("web-1"); n.Proxy == nil || !strings.Contains(n.Proxy.Issuer, mitmproxy.Issuer) || len(n.Proxy.SHA256) != 64 {
+		sc.expectHealthy("inside")
+		if n := sc.Node("web-1"); n.Proxy == nil || !strings.Contains(n.Proxy.Issuer, mitmproxy.Issuer) || len(n.Proxy.SHA256) != 64 {
 			t.Errorf("the node shows the proxy as %+v", n.Proxy)
 		}
 		if s, err := agent.ReadStatus(cfg); err != nil || s.Proxy == nil || !strings.Contains(s.Proxy.Issuer, mitmproxy.Issuer) {
 			t.Errorf("the agent's status shows the proxy as %+v, %v", s.Proxy, err)
 		}
-		for _, out := range []bool{true, false} {
-			o.carry(out)
+		for _, bypass := range []bool{true, false} {
+			sc.setBypass(bypass)
 			time.Sleep(time.Minute)
-			o.well(map[bool]string{true: "outside", false: "inside again"}[out])
-			if n := o.Node("web-1"); (n.Proxy == nil) != out {
-				t.Errorf("outside is %v, and the node shows the proxy as %+v", out, n.Proxy)
+			sc.expectHealthy(map[bool]string{true: "outside", false: "inside again"}[bypass])
+			if n := sc.Node("web-1"); (n.Proxy == nil) != bypass {
+				t.Errorf("outside is %v, and the node shows the proxy as %+v", bypass, n.Proxy)
 			}
 		}
 		p.Stop()
-		o.StopServer()
+		sc.StopServer()
 		time.Sleep(30 * time.Hour) // past the end of the certificate, and of its key
-		o.StartServer()
-		o.StartAgent(cfg)
+		sc.StartServer()
+		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		o.well("after a renewal")
+		sc.expectHealthy("after a renewal")
 	})
 }
 
-// well wants the node online, and woken at once for work.
-func (o *office) well(where string) {
-	o.T.Helper()
-	if n := o.Node("web-1"); n.Presence != api.Online {
-		o.T.Errorf("%s: the node is %s", where, n.Presence)
+// expectHealthy wants the node online, and woken at once for work.
+func (sc *interceptedCluster) expectHealthy(when string) {
+	sc.T.Helper()
+	if n := sc.Node("web-1"); n.Presence != api.Online {
+		sc.T.Errorf("%s: the node is %s", when, n.Presence)
 	}
-	o.ExpectTransport("web-1", where, "stream", "")
-	o.ExpectAck("web-1", where, 100*time.Millisecond)
+	sc.ExpectTransport("web-1", when, "stream", "")
+	sc.ExpectAck("web-1", when, 100*time.Millisecond)
 }
 
 // Who was not asked lets no proxy in: neither the machine's owner, nor an operator.
-func TestProxyThatNobodyLetsIn(t *testing.T) {
+func TestSignedModeRequiresAgentAndOperatorOptIn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o := newOffice(t)
-		token := simcluster.Must(o.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true})
-		by := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
-		cfg := o.config()
-		other := mitmproxy.New(t, memnet.New(), o.DialFromAgent)
+		sc := newInterceptedCluster(t)
+		token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true})
+		opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
+		cfg := sc.agentConfig()
+		other := mitmproxy.New(t, memnet.New(), sc.DialFromAgent)
 		for _, ca := range []string{"", other.CA} {
 			cfg.ProxyCA = ca
-			_, err := agent.Join(t.Context(), cfg, by)
-			refused, ok := errors.AsType[*client.PinError](err)
-			if !ok || refused.Issuer != mitmproxy.Issuer || !strings.Contains(err.Error(), string(refused.Presented)) ||
+			_, err := agent.Join(t.Context(), cfg, opts)
+			pinErr, ok := errors.AsType[*client.PinError](err)
+			if !ok || pinErr.Issuer != mitmproxy.Issuer || !strings.Contains(err.Error(), string(pinErr.Presented)) ||
 				!strings.Contains(err.Error(), "let it pass this address untouched") || !strings.Contains(err.Error(), "--proxy-ca") {
 				t.Errorf("with --proxy-ca %q: %v", ca, err)
 			}
 		}
-		if heard := o.proxy.Traffic(); heard != "" {
-			t.Errorf("a proxy that is not trusted has heard:\n%s", heard)
+		if traffic := sc.proxy.Traffic(); traffic != "" {
+			t.Errorf("a proxy that is not trusted has heard:\n%s", traffic)
 		}
-		cfg.ProxyCA = o.proxy.CA
-		if _, err := agent.Join(t.Context(), cfg, by); !errors.Is(err, api.SigningNotAllowed) {
+		cfg.ProxyCA = sc.proxy.CA
+		if _, err := agent.Join(t.Context(), cfg, opts); !errors.Is(err, api.SigningNotAllowed) {
 			t.Errorf("without an operator's word: %v", err)
 		}
-		simcluster.Must(o.Cluster, api.AllowSigned, api.AllowSignedRequest{Node: token.NodeID, Allow: true})
-		if _, err := agent.Join(t.Context(), cfg, by); err != nil {
+		simcluster.Must(sc.Cluster, api.AllowSigned, api.AllowSignedRequest{Node: token.NodeID, Allow: true})
+		if _, err := agent.Join(t.Context(), cfg, opts); err != nil {
 			t.Errorf("the token was spent by what was refused: %v", err)
 		}
-		o.StartAgent(cfg)
+		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		o.well("allowed")
-		simcluster.Must(o.Cluster, api.AllowSigned, api.AllowSignedRequest{Node: "web-1", Allow: false})
+		sc.expectHealthy("allowed")
+		simcluster.Must(sc.Cluster, api.AllowSigned, api.AllowSignedRequest{Node: "web-1", Allow: false})
 		time.Sleep(time.Minute)
-		if n := o.Node("web-1"); n.Presence != api.Offline || n.AllowSigned {
+		if n := sc.Node("web-1"); n.Presence != api.Offline || n.AllowSigned {
 			t.Errorf("no longer allowed: the node is %s, allowed is %v", n.Presence, n.AllowSigned)
 		}
 	})

@@ -10,11 +10,11 @@ import (
 
 // Who announces a body and never sends it is let go, whatever the answer is:
 // with no credentials, at a path that is not there, where no body belongs.
-func TestBodyThatNeverComes(t *testing.T) {
+func TestServerTimesOutMissingRequestBody(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, w *simcluster.Cluster) {
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		for _, line := range []string{"POST /api/v1/commands", "GET /healthz", "DELETE /api/v1/apps/web", "POST /nowhere", "PUT /api/v1/files"} {
-			conn, err := w.DialOperatorAPI(t.Context(), "tcp", "server:80")
+			conn, err := sc.DialOperatorAPI(t.Context(), "tcp", "server:80")
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -19,26 +19,26 @@ import (
 )
 
 const (
-	crowd  = 50 // agents that work side by side
-	rounds = 5  // of each
+	agentCount = 50 // agents that work side by side
+	rounds     = 5  // of each
 )
 
 // Many agents at once cost time, and nothing else: each request is answered
 // with what it asked for, and each command ends. It has the machine for itself.
-func TestCrowd(t *testing.T) {
+func TestConcurrentAgents(t *testing.T) {
 	c := suite.NewCluster(t)
 	c.Start("")
-	l := &load{t: t, cluster: c, seen: map[string]int{}}
-	l.operator = client.New(c.URL, l.watch(&http.Transport{MaxIdleConnsPerHost: crowd}), http.Header{"Authorization": {"Bearer " + c.Token}})
-	var all sync.WaitGroup
-	for range crowd {
-		all.Go(func() {
-			if err := l.agent(t.Context()); err != nil {
+	l := &loadTest{t: t, cluster: c, responses: map[string]int{}}
+	l.operator = client.New(c.URL, l.countResponses(&http.Transport{MaxIdleConnsPerHost: agentCount}), http.Header{"Authorization": {"Bearer " + c.Token}})
+	var wg sync.WaitGroup
+	for range agentCount {
+		wg.Go(func() {
+			if err := l.runAgent(t.Context()); err != nil {
 				l.fail(err)
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	l.report()
 	for state, n := range cluster.Must(c, api.GetStatus, api.StatusRequest{}).Commands {
 		if n != 0 {
@@ -54,34 +54,34 @@ func TestCrowd(t *testing.T) {
 	}
 }
 
-// load is what a crowd does to a server, and what came back.
-type load struct {
+// loadTest is what a crowd does to a server, and what came back.
+type loadTest struct {
 	t        *testing.T
 	cluster  *cluster.Cluster
 	operator *client.Client
 
-	mu     sync.Mutex
-	seen   map[string]int // answers, by call and status
-	failed []error
+	mu        sync.Mutex
+	responses map[string]int // answers, by call and status
+	errs      []error
 }
 
-// agent joins, and then does what an agent does, without a pause: it beats, asks
+// runAgent joins, and then does what an agent does, without a pause: it beats, asks
 // what is new, and carries out what an operator sends. Meanwhile another machine joins.
-func (l *load) agent(ctx context.Context) error {
+func (l *loadTest) runAgent(ctx context.Context) error {
 	p, err := l.join(ctx)
 	if err != nil {
 		return err
 	}
 	defer p.Close()
 	for n := range int64(rounds) {
-		beat := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1 << 30, Seq: n + 1, Hello: &api.Hello{Hostname: "crowd"}}
-		if _, err := cluster.PeerCall(ctx, p, api.Heartbeat, beat); err != nil {
+		heartbeat := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1 << 30, Seq: n + 1, Hello: &api.Hello{Hostname: "crowd"}}
+		if _, err := cluster.PeerCall(ctx, p, api.Heartbeat, heartbeat); err != nil {
 			return fmt.Errorf("heartbeat: %w", err)
 		}
 		if _, err := cluster.PeerCall(ctx, p, api.GetCursors, api.CursorsRequest{}); err != nil {
 			return fmt.Errorf("cursors: %w", err)
 		}
-		if err := l.command(ctx, p); err != nil {
+		if err := l.runCommand(ctx, p); err != nil {
 			return err
 		}
 		if n == rounds/2 {
@@ -95,16 +95,16 @@ func (l *load) agent(ctx context.Context) error {
 	return nil
 }
 
-func (l *load) join(ctx context.Context) (*cluster.Peer, error) {
+func (l *loadTest) join(ctx context.Context) (*cluster.Peer, error) {
 	token, err := client.Call(ctx, l.operator, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
 	if err != nil {
 		return nil, fmt.Errorf("make join token: %w", err)
 	}
-	return cluster.JoinPeer(ctx, token, l.watch)
+	return cluster.JoinPeer(ctx, token, l.countResponses)
 }
 
-// command sends one to the agent, which takes it to its end.
-func (l *load) command(ctx context.Context, p *cluster.Peer) error {
+// runCommand sends one to the agent, which takes it to its end.
+func (l *loadTest) runCommand(ctx context.Context, p *cluster.Peer) error {
 	_, err := client.Call(ctx, l.operator, api.SendCommand, api.SendCommandRequest{
 		Node: p.ID, Kind: api.Stop.Name(), Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
 	})
@@ -129,22 +129,22 @@ func (l *load) command(ctx context.Context, p *cluster.Peer) error {
 	return nil
 }
 
-func (l *load) fail(err error) {
+func (l *loadTest) fail(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failed = append(l.failed, err)
+	l.errs = append(l.errs, err)
 }
 
-// watch counts what comes back on a way to the server.
-func (l *load) watch(way http.RoundTripper) http.RoundTripper {
+// countResponses counts what comes back on a way to the server.
+func (l *loadTest) countResponses(next http.RoundTripper) http.RoundTripper {
 	return roundTripper(func(r *http.Request) (*http.Response, error) {
-		answer, err := way.RoundTrip(r)
+		resp, err := next.RoundTrip(r)
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if err == nil {
-			l.seen[fmt.Sprintf("%d %s %s", answer.StatusCode, r.Method, call(r.URL.Path))]++
+			l.responses[fmt.Sprintf("%d %s %s", resp.StatusCode, r.Method, routeOf(r.URL.Path))]++
 		}
-		return answer, err
+		return resp, err
 	})
 }
 
@@ -153,8 +153,8 @@ type roundTripper func(*http.Request) (*http.Response, error)
 // RoundTrip makes a function a way to a server.
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// call is a path without what names one command.
-func call(path string) string {
+// routeOf is a path without what names one command.
+func routeOf(path string) string {
 	parts := strings.Split(path, "/")
 	for i, part := range parts {
 		if strings.HasPrefix(part, "cmd_") {
@@ -164,9 +164,9 @@ func call(path string) string {
 	return strings.Join(parts, "/")
 }
 
-func (l *load) report() {
+func (l *loadTest) report() {
 	var lines []string
-	for what, n := range l.seen {
+	for what, n := range l.responses {
 		lines = append(lines, fmt.Sprintf("%s: %d", what, n))
 		if !strings.HasPrefix(what, "2") {
 			l.t.Errorf("%d answers were %s", n, what)
@@ -174,9 +174,9 @@ func (l *load) report() {
 	}
 	slices.Sort(lines)
 	l.t.Logf("what came back:\n%s", strings.Join(lines, "\n"))
-	for i, err := range l.failed {
+	for i, err := range l.errs {
 		if i == 5 {
-			l.t.Errorf("and %d more", len(l.failed)-i)
+			l.t.Errorf("and %d more", len(l.errs)-i)
 			break
 		}
 		l.t.Error(err)
@@ -185,28 +185,28 @@ func (l *load) report() {
 
 // Whoever hangs up loses nothing of anybody else's: what was confirmed is
 // there, whoever shared its transaction.
-func TestImpatientCallers(t *testing.T) {
+func TestCanceledRequestsDoNotLoseOtherWrites(t *testing.T) {
 	t.Parallel()
 	c := suite.NewCluster(t)
 	c.Start("")
-	l := &load{t: t, cluster: c, seen: map[string]int{}}
-	l.operator = client.New(c.URL, l.watch(&http.Transport{MaxIdleConnsPerHost: 16}), http.Header{"Authorization": {"Bearer " + c.Token}})
+	l := &loadTest{t: t, cluster: c, responses: map[string]int{}}
+	l.operator = client.New(c.URL, l.countResponses(&http.Transport{MaxIdleConnsPerHost: 16}), http.Header{"Authorization": {"Bearer " + c.Token}})
 	var mu sync.Mutex
-	kept := map[string]bool{}
-	var all sync.WaitGroup
+	committed := map[string]bool{}
+	var wg sync.WaitGroup
 	for caller := range 16 {
-		all.Go(func() {
+		wg.Go(func() {
 			for n := range 40 {
-				patience := time.Minute
+				timeout := time.Minute
 				if caller%2 == 1 {
-					patience = time.Duration(n%8) * time.Millisecond
+					timeout = time.Duration(n%8) * time.Millisecond
 				}
-				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				token, err := client.Call(ctx, l.operator, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
 				cancel()
 				mu.Lock()
 				if err == nil {
-					kept[token.ID] = true
+					committed[token.ID] = true
 				} else if caller%2 == 0 {
 					t.Errorf("a patient caller: %v", err)
 				}
@@ -214,13 +214,13 @@ func TestImpatientCallers(t *testing.T) {
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	l.report()
 	found := cluster.JoinTokenIDs(c)
-	for id := range kept {
+	for id := range committed {
 		if !found[id] {
 			t.Errorf("token %s was confirmed and is not there", id)
 		}
 	}
-	t.Logf("%d confirmed, %d there", len(kept), len(found))
+	t.Logf("%d confirmed, %d there", len(committed), len(found))
 }

@@ -22,13 +22,13 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// footprint is what a process holds.
-type footprint struct {
+// resourceUsage is what a process holds.
+type resourceUsage struct {
 	goroutines, files int
 	heap              uint64
 }
 
-func measure(t testing.TB) (f footprint) {
+func measure(t testing.TB) (f resourceUsage) {
 	t.Helper()
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -38,13 +38,13 @@ func measure(t testing.TB) (f footprint) {
 	runtime.GC() // finalizers have run
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return footprint{runtime.NumGoroutine(), len(entries), m.HeapAlloc}
+	return resourceUsage{runtime.NumGoroutine(), len(entries), m.HeapAlloc}
 }
 
-// backTo waits until the process holds no more than before, but for what comes
+// expectNoLeak waits until the process holds no more than before, but for what comes
 // and goes by itself (the database opens up to eight readers, of three files
 // each) and for slack bytes. A hundred leaks are more.
-func (f footprint) backTo(t testing.TB, slack uint64) {
+func (f resourceUsage) expectNoLeak(t testing.TB, slack uint64) {
 	t.Helper()
 	wait.For(t, "goroutines, files and memory to be given back", func() error {
 		now := measure(t)
@@ -55,14 +55,14 @@ func (f footprint) backTo(t testing.TB, slack uint64) {
 	})
 }
 
-// plane is a server in this process, on real sockets.
-type plane struct {
+// testServer is a server in this process, on real sockets.
+type testServer struct {
 	server     *server.Server
 	url, token string
 	operators  *http.Transport
 }
 
-func newPlane(t *testing.T) *plane {
+func newTestServer(t *testing.T) *testServer {
 	t.Helper()
 	agents, operators := loopback(t), loopback(t)
 	s, err := server.New(t.Context(), server.Config{
@@ -71,17 +71,17 @@ func newPlane(t *testing.T) *plane {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &plane{server: s, url: "http://" + operators.Addr().String(), operators: &http.Transport{}}
+	p := &testServer{server: s, url: "http://" + operators.Addr().String(), operators: &http.Transport{}}
 	if p.token, err = s.FirstToken(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error)
-	go func() { ended <- s.Run(ctx, server.Listeners{Agents: agents, Operators: operators}) }()
+	done := make(chan error)
+	go func() { done <- s.Run(ctx, server.Listeners{Agents: agents, Operators: operators}) }()
 	t.Cleanup(func() {
 		p.operators.CloseIdleConnections()
 		cancel()
-		if err := <-ended; err != nil && !errors.Is(err, http.ErrServerClosed) {
+		if err := <-done; err != nil && !errors.Is(err, http.ErrServerClosed) {
 			t.Errorf("the server ended with %v", err)
 		}
 	})
@@ -97,16 +97,16 @@ func loopback(t testing.TB) net.Listener {
 	return l
 }
 
-func (p *plane) operator() *client.Client {
+func (p *testServer) operator() *client.Client {
 	return client.New(p.url, p.operators, http.Header{"Authorization": {"Bearer " + p.token}})
 }
 
 // revoke revokes a node, whose stream ends with that.
-func (p *plane) revoke(t *testing.T, cfg agent.Config) {
+func (p *testServer) revoke(t *testing.T, cfg agent.Config) {
 	t.Helper()
-	far := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), IdleConnTimeout: time.Second}
-	events, hangUp := agentconn.ReadStream(t, far, agentconn.ReadIdentity(t, cfg.StateDir).Server)
-	defer hangUp()
+	transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), IdleConnTimeout: time.Second}
+	events, closeStream := agentconn.ReadStream(t, transport, agentconn.ReadIdentity(t, cfg.StateDir).Server)
+	defer closeStream()
 	<-events
 	status, err := agent.ReadStatus(cfg)
 	if err == nil {
@@ -121,7 +121,7 @@ func (p *plane) revoke(t *testing.T, cfg agent.Config) {
 }
 
 // join makes a node, whose requests wrap sees.
-func (p *plane) join(t *testing.T, wrap func(http.RoundTripper) http.RoundTripper) agent.Config {
+func (p *testServer) join(t *testing.T, wrap func(http.RoundTripper) http.RoundTripper) agent.Config {
 	t.Helper()
 	token, err := client.Call(t.Context(), p.operator(), api.CreateJoinToken, api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true})
 	if err != nil {
@@ -138,16 +138,16 @@ func (p *plane) join(t *testing.T, wrap func(http.RoundTripper) http.RoundTrippe
 }
 
 // Nothing is left of 200 streams, over HTTP/1.1 and HTTP/2, on either side.
-func TestStreamsLeaveNothing(t *testing.T) {
-	p := newPlane(t)
+func TestStreamsDoNotLeak(t *testing.T) {
+	p := newTestServer(t)
 	cfg := p.join(t, nil)
 	cycle := func(http2 bool) {
-		far := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), ForceAttemptHTTP2: http2, IdleConnTimeout: time.Second}
-		events, hangUp := agentconn.ReadStream(t, far, agentconn.ReadIdentity(t, cfg.StateDir).Server)
+		transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), ForceAttemptHTTP2: http2, IdleConnTimeout: time.Second}
+		events, closeStream := agentconn.ReadStream(t, transport, agentconn.ReadIdentity(t, cfg.StateDir).Server)
 		if first := <-events; !strings.Contains(first, "commands") {
 			t.Fatalf("the stream began with %q", first)
 		}
-		hangUp()
+		closeStream()
 	}
 	for range 10 {
 		cycle(false)
@@ -158,19 +158,19 @@ func TestStreamsLeaveNothing(t *testing.T) {
 		cycle(false)
 		cycle(true)
 	}
-	before.backTo(t, 2<<20)
+	before.expectNoLeak(t, 2<<20)
 }
 
 // Nothing is left of 100 machines that joined and left or were revoked, on either side,
 // nor of the agents that some of them ran.
-func TestJoinsAndLeavesLeaveNothing(t *testing.T) {
-	p := newPlane(t)
+func TestJoinAndLeaveDoNotLeak(t *testing.T) {
+	p := newTestServer(t)
 	cycle := func(i int) {
-		beats := make(chan struct{}, 100)
-		cfg := p.join(t, func(next http.RoundTripper) http.RoundTripper { return told{next, beats} })
+		heartbeats := make(chan struct{}, 100)
+		cfg := p.join(t, func(next http.RoundTripper) http.RoundTripper { return heartbeatNotifier{next, heartbeats} })
 		switch i % 4 {
 		case 0:
-			runUntil(t, cfg, beats)
+			runUntilHeartbeat(t, cfg, heartbeats)
 		case 1:
 			p.revoke(t, cfg)
 			return
@@ -186,40 +186,40 @@ func TestJoinsAndLeavesLeaveNothing(t *testing.T) {
 	for i := range 100 {
 		cycle(i)
 	}
-	before.backTo(t, 12<<20) // the timers of a dead HTTP/2 connection keep its 80 KiB for half a minute
+	before.expectNoLeak(t, 12<<20) // the timers of a dead HTTP/2 connection keep its 80 KiB for half a minute
 }
 
-// runUntil runs an agent until something is heard.
-func runUntil(t *testing.T, cfg agent.Config, heard <-chan struct{}) {
+// runUntilHeartbeat runs an agent until something is heard.
+func runUntilHeartbeat(t *testing.T, cfg agent.Config, heartbeats <-chan struct{}) {
 	t.Helper()
 	a, err := agent.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error)
-	go func() { ended <- a.Run(ctx) }()
+	done := make(chan error)
+	go func() { done <- a.Run(ctx) }()
 	select {
-	case <-heard:
+	case <-heartbeats:
 	case <-time.After(wait.Timeout):
 		t.Error("the agent does not beat")
 	}
 	cancel()
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
 }
 
-// told tells of each answered heartbeat.
-type told struct {
-	next  http.RoundTripper
-	beats chan struct{}
+// heartbeatNotifier tells of each answered heartbeat.
+type heartbeatNotifier struct {
+	next       http.RoundTripper
+	heartbeats chan struct{}
 }
 
-func (o told) RoundTrip(r *http.Request) (*http.Response, error) {
-	answer, err := o.next.RoundTrip(r)
+func (o heartbeatNotifier) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := o.next.RoundTrip(r)
 	if err == nil && r.URL.Path == api.Heartbeat.Path {
-		o.beats <- struct{}{}
+		o.heartbeats <- struct{}{}
 	}
-	return answer, err
+	return resp, err
 }

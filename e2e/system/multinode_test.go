@@ -16,16 +16,16 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// says wants an app to answer with a text.
-func says(t *testing.T, address, text string) {
+// expectAppResponse wants an app to answer with a text.
+func expectAppResponse(t *testing.T, address, text string) {
 	t.Helper()
 	wait.For(t, address, func() error {
-		answer, err := http.Get("http://" + address)
+		resp, err := http.Get("http://" + address)
 		if err != nil {
 			return err
 		}
-		defer answer.Body.Close()
-		got, err := io.ReadAll(answer.Body)
+		defer resp.Body.Close()
+		got, err := io.ReadAll(resp.Body)
 		if err == nil && !strings.Contains(string(got), text) {
 			err = fmt.Errorf("it says %q, not %q", got, text)
 		}
@@ -33,8 +33,8 @@ func says(t *testing.T, address, text string) {
 	})
 }
 
-// site is a server outside of a private network, and the machines in it.
-type site struct {
+// multiNodeFixture is a server outside of a private network, and the machines in it.
+type multiNodeFixture struct {
 	t       *testing.T
 	cluster *cluster.Cluster
 	archive *api.Archive
@@ -42,7 +42,7 @@ type site struct {
 }
 
 // deploy deploys a revision whose instances answer with text.
-func (s *site) deploy(text string) {
+func (s *multiNodeFixture) deploy(text string) {
 	s.t.Helper()
 	cluster.Must(s.cluster, api.PutApp, api.PutAppRequest{
 		App: "web", Placement: api.Placement{Labels: api.Labels{"site": "lab"}}, AppSpec: api.AppSpec{
@@ -53,8 +53,8 @@ func (s *site) deploy(text string) {
 	cluster.Must(s.cluster, api.DeployApp, api.ChangeAppRequest{App: "web"})
 }
 
-// is waits until a revision is in a state on a node.
-func (s *site) is(node string, revision int64, state api.DeploymentState, message string) {
+// waitForDeployment waits until a revision is in a state on a node.
+func (s *multiNodeFixture) waitForDeployment(node string, revision int64, state api.DeploymentState, message string) {
 	s.t.Helper()
 	wait.For(s.t, node+"'s deployment", func() error {
 		for _, d := range cluster.Must(s.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: "web"}).Items {
@@ -70,7 +70,7 @@ func (s *site) is(node string, revision int64, state api.DeploymentState, messag
 	})
 }
 
-func (s *site) presence(node string, want api.Presence) {
+func (s *multiNodeFixture) waitForPresence(node string, want api.Presence) {
 	s.t.Helper()
 	wait.For(s.t, node, func() error {
 		if n := cluster.Must(s.cluster, api.GetNode, api.NodeRequest{Node: node}); n.Presence != want {
@@ -83,7 +83,7 @@ func (s *site) presence(node string, want api.Presence) {
 // Three machines in a private network, of which one is cut off, one loses its
 // power, and one is set back to an older state: what is said of each is true all
 // along, and in the end all three do what they should.
-func TestSite(t *testing.T) {
+func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 	dockerenv.Require(t)
 	t.Parallel()
 	network := dockerenv.NewNetwork(t)
@@ -91,7 +91,7 @@ func TestSite(t *testing.T) {
 		BinDir: suite.BinDir(t), AgentAddr: network.Gateway + ":8443", OperatorAddr: proc.FreeAddr(t),
 	})
 	c.Start("")
-	s := &site{t: t, cluster: c, archive: suite.UploadArchive(t, c), ports: map[string]string{}}
+	s := &multiNodeFixture{t: t, cluster: c, archive: suite.UploadArchive(t, c), ports: map[string]string{}}
 	machines := map[string]*dockerenv.Machine{}
 	for _, name := range []string{"cut", "killed", "restored"} {
 		token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"site": "lab"}, AutoApprove: true})
@@ -99,12 +99,12 @@ func TestSite(t *testing.T) {
 		machines[name] = network.StartMachine(name, s.ports[name], "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256)
 	}
 	for name := range machines {
-		s.presence(name, api.Online)
+		s.waitForPresence(name, api.Online)
 	}
 	s.deploy("first")
 	for name, address := range s.ports {
-		s.is(name, 1, api.DeploymentRunning, "")
-		says(t, address, "first")
+		s.waitForDeployment(name, 1, api.DeploymentRunning, "")
+		expectAppResponse(t, address, "first")
 	}
 
 	machines["killed"].Kill()
@@ -112,31 +112,31 @@ func TestSite(t *testing.T) {
 	machines["restored"].Snapshot(snapshot)
 	machines["cut"].Disconnect()
 	s.deploy("second")
-	s.is("restored", 2, api.DeploymentRunning, "")
-	says(t, s.ports["restored"], "second")
-	s.is("cut", 2, api.DeploymentWaiting, "")
+	s.waitForDeployment("restored", 2, api.DeploymentRunning, "")
+	expectAppResponse(t, s.ports["restored"], "second")
+	s.waitForDeployment("cut", 2, api.DeploymentWaiting, "")
 	machines["cut"].Reconnect()
-	s.is("cut", 2, api.DeploymentRunning, "")
-	says(t, s.ports["cut"], "second")
+	s.waitForDeployment("cut", 2, api.DeploymentRunning, "")
+	expectAppResponse(t, s.ports["cut"], "second")
 	machines["restored"].Restore(snapshot)
-	s.is("restored", 2, api.DeploymentRemoved, "")
-	s.is("restored", 1, api.DeploymentRunning, "")
-	says(t, s.ports["restored"], "first")
+	s.waitForDeployment("restored", 2, api.DeploymentRemoved, "")
+	s.waitForDeployment("restored", 1, api.DeploymentRunning, "")
+	expectAppResponse(t, s.ports["restored"], "first")
 
-	s.presence("killed", api.Offline)
-	s.is("killed", 2, api.DeploymentWaiting, "offline")
+	s.waitForPresence("killed", api.Offline)
+	s.waitForDeployment("killed", 2, api.DeploymentWaiting, "offline")
 	machines["killed"].Start()
-	s.is("killed", 2, api.DeploymentRunning, "")
+	s.waitForDeployment("killed", 2, api.DeploymentRunning, "")
 	s.deploy("third")
 	for name, address := range s.ports {
-		s.is(name, 3, api.DeploymentRunning, "")
-		says(t, address, "third")
+		s.waitForDeployment(name, 3, api.DeploymentRunning, "")
+		expectAppResponse(t, address, "third")
 	}
 }
 
 // Two agents on one machine run the same two apps side by side, one of each
 // runtime. What happens to the one, or is asked of it, is nothing to the other.
-func TestNeighbours(t *testing.T) {
+func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 	dockerenv.Require(t)
 	t.Parallel()
 	c := suite.NewCluster(t)
@@ -165,10 +165,10 @@ func TestNeighbours(t *testing.T) {
 		})
 		cluster.Must(c, api.DeployApp, api.ChangeAppRequest{App: app})
 	}
-	s := &neighbours{t, c}
-	s.are("at first", map[string]api.DeploymentState{"left": api.DeploymentRunning, "right": api.DeploymentRunning})
+	s := &sharedMachine{t, c}
+	s.waitForDeployments("at first", map[string]api.DeploymentState{"left": api.DeploymentRunning, "right": api.DeploymentRunning})
 
-	witness := dockerenv.Watch(t, right.ID)
+	watcher := dockerenv.Watch(t, right.ID)
 	left.Process.Kill()
 	left.Start("")
 	for app, a := range apps {
@@ -176,20 +176,20 @@ func TestNeighbours(t *testing.T) {
 			Node: left.ID, Kind: api.Remove.Name(), Payload: fmt.Appendf(nil, `{"app_id": %q, "app": %q}`, a.ID, app),
 		})
 	}
-	s.are("after a removal", map[string]api.DeploymentState{"left": api.DeploymentRemoved, "right": api.DeploymentRunning})
-	if n := witness.Count("die"); n != 0 {
+	s.waitForDeployments("after a removal", map[string]api.DeploymentState{"left": api.DeploymentRemoved, "right": api.DeploymentRunning})
+	if n := watcher.Count("die"); n != 0 {
 		t.Errorf("a container of the other agent ended %d times", n)
 	}
 }
 
-type neighbours struct {
+type sharedMachine struct {
 	t       *testing.T
 	cluster *cluster.Cluster
 }
 
-// are waits until the instances of each node are in a state, and wants those
+// waitForDeployments waits until the instances of each node are in a state, and wants those
 // that run to answer.
-func (s *neighbours) are(when string, want map[string]api.DeploymentState) {
+func (s *sharedMachine) waitForDeployments(when string, want map[string]api.DeploymentState) {
 	s.t.Helper()
 	var all []api.Deployment
 	wait.For(s.t, when, func() error {
@@ -203,7 +203,7 @@ func (s *neighbours) are(when string, want map[string]api.DeploymentState) {
 	})
 	for _, d := range all {
 		if d.State == api.DeploymentRunning {
-			says(s.t, d.Instance.Publish, "hello")
+			expectAppResponse(s.t, d.Instance.Publish, "hello")
 		}
 	}
 }

@@ -28,22 +28,22 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// nudged queues a command, which every stream of the node tells of.
-func nudged(c *cluster.Cluster, node string) {
+// queueCommand queues a command, which every stream of the node tells of.
+func queueCommand(c *cluster.Cluster, node string) {
 	cluster.Must(c, api.SendCommand, api.SendCommandRequest{
 		Node: node, Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
 	})
 }
 
-// peer is a program or a library that reads a node's stream.
-type peer interface {
+// streamReader is a program or a library that reads a node's stream.
+type streamReader interface {
 	// read returns what was read so far, an event a line, and whether the
 	// stream has ended.
 	read() (events string, ended bool)
 }
 
-// reads holds a peer against what a stream says in its life.
-func reads(t *testing.T, c *cluster.Cluster, node string, p peer) {
+// expectStreamEvents holds a peer against what a stream says in its life.
+func expectStreamEvents(t *testing.T, c *cluster.Cluster, node string, p streamReader) {
 	t.Helper()
 	expect := func(what, last string, end bool) {
 		t.Helper()
@@ -57,16 +57,16 @@ func reads(t *testing.T, c *cluster.Cluster, node string, p peer) {
 		})
 	}
 	expect("the first event", `cursors {"trust":1,.*"commands":0\b.*}`, false)
-	nudged(c, node)
+	queueCommand(c, node)
 	expect("the event of a command", `cursors {"trust":1,.*"commands":1\b.*}`, false)
 	cluster.Must(c, api.RevokeNode, api.RevokeNodeRequest{Node: node})
 	expect("the end", `revoked {}`, true)
 }
 
-// curl reads a stream as a person would.
-type curl struct{ *proc.Process }
+// curlReader reads a stream as a person would.
+type curlReader struct{ *proc.Process }
 
-func (p curl) read() (events string, ended bool) {
+func (p curlReader) read() (events string, ended bool) {
 	ended = !p.Running()
 	for block := range strings.SplitSeq(p.Stdout(), "\n\n") {
 		name, data := "", ""
@@ -85,7 +85,7 @@ func (p curl) read() (events string, ended bool) {
 	return events, ended
 }
 
-func TestCurlReadsTheStream(t *testing.T) {
+func TestStreamWorksWithCurl(t *testing.T) {
 	t.Parallel()
 	path, err := exec.LookPath("curl")
 	if err != nil {
@@ -116,21 +116,21 @@ func TestCurlReadsTheStream(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(p.Kill)
-		reads(t, c, node.Name, curl{p})
+		expectStreamEvents(t, c, node.Name, curlReader{p})
 		if code, err := p.Wait(wait.Timeout); code != 0 || err != nil {
 			t.Errorf("curl %s ended with %d, %v: %s", version, code, err, p.Stderr())
 		}
 	}
 }
 
-// library reads a stream with a client that shares no code with ours.
-type library struct {
+// sseReader reads a stream with a client that shares no code with ours.
+type sseReader struct {
 	events chan string
 	ended  chan error
 	seen   *strings.Builder
 }
 
-func (l library) read() (events string, ended bool) {
+func (l sseReader) read() (events string, ended bool) {
 	select {
 	case err := <-l.ended:
 		l.ended <- err
@@ -147,26 +147,26 @@ func (l library) read() (events string, ended bool) {
 	}
 }
 
-func TestAnotherLibraryReadsTheStream(t *testing.T) {
+func TestStreamWorksWithIndependentSSEClient(t *testing.T) {
 	t.Parallel()
 	c := suite.NewCluster(t)
 	c.Start("")
 	for _, http2 := range []bool{false, true} {
 		node := c.Join(map[bool]string{false: "web-1", true: "web-2"}[http2])
-		far := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, node.State), ForceAttemptHTTP2: http2}
-		defer far.CloseIdleConnections()
+		transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, node.State), ForceAttemptHTTP2: http2}
+		defer transport.CloseIdleConnections()
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		r, err := http.NewRequestWithContext(ctx, "GET", "https://"+c.AgentAddr+api.Stream.Path, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		once := sse.Client{HTTPClient: &http.Client{Transport: far}, Backoff: sse.Backoff{MaxRetries: -1}}
-		connection := once.NewConnection(r)
-		l := library{events: make(chan string, 100), ended: make(chan error, 1), seen: &strings.Builder{}}
+		sseClient := sse.Client{HTTPClient: &http.Client{Transport: transport}, Backoff: sse.Backoff{MaxRetries: -1}}
+		connection := sseClient.NewConnection(r)
+		l := sseReader{events: make(chan string, 100), ended: make(chan error, 1), seen: &strings.Builder{}}
 		connection.SubscribeToAll(func(e sse.Event) { l.events <- e.Type + " " + e.Data + "\n" })
 		go func() { l.ended <- connection.Connect() }()
-		reads(t, c, node.Name, l)
+		expectStreamEvents(t, c, node.Name, l)
 		if err := <-l.ended; errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
@@ -174,15 +174,15 @@ func TestAnotherLibraryReadsTheStream(t *testing.T) {
 }
 
 // A server that is told to end does so in order, however many streams are open.
-func TestServerEndsWithOpenStreams(t *testing.T) {
+func TestGracefulShutdownWithOpenStreams(t *testing.T) {
 	t.Parallel()
 	c := suite.NewCluster(t)
 	c.Start("")
 	streams := make([]chan string, 100)
-	var all sync.WaitGroup
-	for first := range 8 {
-		all.Go(func() {
-			for i := first; i < len(streams); i += 8 {
+	var wg sync.WaitGroup
+	for worker := range 8 {
+		wg.Go(func() {
+			for i := worker; i < len(streams); i += 8 {
 				token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true})
 				cfg := agent.Config{StateDir: filepath.Join(t.TempDir(), "state"), Log: slog.New(slog.DiscardHandler)}
 				o := agent.JoinOptions{URL: "https://" + c.AgentAddr, Token: token.Token, Pin: token.CASHA256}
@@ -190,22 +190,22 @@ func TestServerEndsWithOpenStreams(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				far := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), ForceAttemptHTTP2: i%2 == 0}
-				t.Cleanup(far.CloseIdleConnections)
-				streams[i], _ = agentconn.ReadStream(t, far, "https://"+c.AgentAddr)
+				transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), ForceAttemptHTTP2: i%2 == 0}
+				t.Cleanup(transport.CloseIdleConnections)
+				streams[i], _ = agentconn.ReadStream(t, transport, "https://"+c.AgentAddr)
 				<-streams[i]
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	if t.Failed() {
 		return
 	}
 	if code, err := c.Process.Stop(); code != 0 || err != nil {
 		t.Errorf("with %d streams it ended with %d, %v: %s", len(streams), code, err, c.Process.Stderr())
 	}
-	if left, err := filepath.Glob(filepath.Join(c.DataDir, "*-wal")); err != nil || len(left) > 0 {
-		t.Errorf("its database was not closed: there are %v, %v", left, err)
+	if walFiles, err := filepath.Glob(filepath.Join(c.DataDir, "*-wal")); err != nil || len(walFiles) > 0 {
+		t.Errorf("its database was not closed: there are %v, %v", walFiles, err)
 	}
 	for _, s := range streams {
 		for data := range s {

@@ -27,11 +27,11 @@ type Identity struct {
 	Server      string   `json:"server"`
 }
 
-func ReadIdentity(t testing.TB, state string) (id Identity) {
+func ReadIdentity(t testing.TB, stateDir string) (id Identity) {
 	t.Helper()
-	names, err := filepath.Glob(filepath.Join(state, "identity-*.json"))
+	names, err := filepath.Glob(filepath.Join(stateDir, "identity-*.json"))
 	if err != nil || len(names) != 1 {
-		t.Fatalf("%d identities in %s, %v", len(names), state, err)
+		t.Fatalf("%d identities in %s, %v", len(names), stateDir, err)
 	}
 	text, err := os.ReadFile(names[0])
 	if err == nil {
@@ -43,9 +43,9 @@ func ReadIdentity(t testing.TB, state string) (id Identity) {
 	return id
 }
 
-func TLSConfig(t testing.TB, state string) *tls.Config {
+func TLSConfig(t testing.TB, stateDir string) *tls.Config {
 	t.Helper()
-	id := ReadIdentity(t, state)
+	id := ReadIdentity(t, stateDir)
 	ca, err := seal.ParseCertificate(id.CAs[0])
 	if err != nil {
 		t.Fatal(err)
@@ -68,26 +68,26 @@ func Transport(t *testing.T, cfg agent.Config) *http.Transport {
 
 // ReadStream reads the data of a stream's events, until it ends. That it was cut off
 // is the last of them, unless that was us.
-func ReadStream(t *testing.T, far http.RoundTripper, server string) (events chan string, hangUp func()) {
+func ReadStream(t *testing.T, transport http.RoundTripper, serverURL string) (events chan string, cancel func()) {
 	t.Helper()
-	ctx, hangUp := context.WithCancel(t.Context())
-	r, err := http.NewRequestWithContext(ctx, "GET", server+api.Stream.Path, nil)
+	ctx, cancel := context.WithCancel(t.Context())
+	r, err := http.NewRequestWithContext(ctx, "GET", serverURL+api.Stream.Path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, err := far.RoundTrip(r)
+	resp, err := transport.RoundTrip(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if answer.StatusCode != http.StatusOK {
-		text, err := io.ReadAll(answer.Body)
-		t.Fatalf("the stream is answered with %d, %s, %v", answer.StatusCode, text, err)
+	if resp.StatusCode != http.StatusOK {
+		text, err := io.ReadAll(resp.Body)
+		t.Fatalf("the stream is answered with %d, %s, %v", resp.StatusCode, text, err)
 	}
 	events = make(chan string, 2000)
 	go func() {
 		defer close(events)
-		defer answer.Body.Close()
-		lines := bufio.NewScanner(answer.Body)
+		defer resp.Body.Close()
+		lines := bufio.NewScanner(resp.Body)
 		for lines.Scan() {
 			if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok && data != "{}" { // which says nothing but its name
 				events <- data
@@ -97,5 +97,5 @@ func ReadStream(t *testing.T, far http.RoundTripper, server string) (events chan
 			events <- lines.Err().Error()
 		}
 	}()
-	return events, hangUp
+	return events, cancel
 }

@@ -21,36 +21,36 @@ type Binaries struct {
 // Dir is a folder with the programs beckon and beckon-agent, as they are shipped, but
 // that they die at the point of a command's life that is in the file that BECKON_FAULT
 // names.
-func (p *Binaries) Dir(t testing.TB) string {
+func (b *Binaries) Dir(t testing.TB) string {
 	t.Helper()
 	if dir := os.Getenv("BECKON_TEST_BIN"); dir != "" {
 		return dir
 	}
-	p.once.Do(func() {
-		if p.path, p.err = os.MkdirTemp("", "beckon-programs-"); p.err == nil {
-			p.err = compile(p.path)
+	b.once.Do(func() {
+		if b.path, b.err = os.MkdirTemp("", "beckon-programs-"); b.err == nil {
+			b.err = compile(b.path)
 		}
 	})
-	if p.err != nil {
-		t.Fatalf("build the programs: %v", p.err)
+	if b.err != nil {
+		t.Fatalf("build the programs: %v", b.err)
 	}
-	return p.path
+	return b.path
 }
 
 // Remove removes what was built.
-func (p *Binaries) Remove() error {
-	if err := os.RemoveAll(p.path); err != nil {
+func (b *Binaries) Remove() error {
+	if err := os.RemoveAll(b.path); err != nil {
 		return fmt.Errorf("remove programs: %w", err)
 	}
 	return nil
 }
 
-func compile(to string) error {
+func compile(output string) error {
 	root, err := Root()
 	if err != nil {
 		return err
 	}
-	args := []string{"build", "-tags=faults", "-o", to}
+	args := []string{"build", "-tags=faults", "-o", output}
 	env := append(os.Environ(), "CGO_ENABLED=0")
 	if Race {
 		args, env = append(args, "-race"), os.Environ()
@@ -64,12 +64,12 @@ func compile(to string) error {
 }
 
 // Static compiles a package of ours to a program that needs no other file.
-func Static(pkg, to string) error {
+func Static(pkg, output string) error {
 	root, err := Root()
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", to, pkg)
+	cmd := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", output, pkg)
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)

@@ -38,57 +38,57 @@ type Cluster struct {
 	Process *proc.Process
 
 	t         testing.TB
-	logs      string
-	trap      string // the file that BECKON_FAULT names
+	logDir    string
+	faultFile string // the file that BECKON_FAULT names
 	starts    int
 	transport *http.Transport
 }
 
 // New makes a cluster whose server does not run yet.
-func New(t testing.TB, c Config) *Cluster {
+func New(t testing.TB, cfg Config) *Cluster {
 	t.Helper()
-	if c.DataDir == "" {
-		c.DataDir = filepath.Join(t.TempDir(), "data")
+	if cfg.DataDir == "" {
+		cfg.DataDir = filepath.Join(t.TempDir(), "data")
 	}
-	s := &Cluster{Config: c, URL: "http://" + c.OperatorAddr, t: t, logs: t.TempDir(), transport: &http.Transport{}}
-	s.trap = filepath.Join(s.logs, "server.trap")
+	c := &Cluster{Config: cfg, URL: "http://" + cfg.OperatorAddr, t: t, logDir: t.TempDir(), transport: &http.Transport{}}
+	c.faultFile = filepath.Join(c.logDir, "server.trap")
 	t.Cleanup(func() {
-		s.Stop()
-		s.transport.CloseIdleConnections()
+		c.Stop()
+		c.transport.CloseIdleConnections()
 	})
-	return s
+	return c
 }
 
 var tokenLine = regexp.MustCompile(`(?m)^operator token: (\S+)$`)
 
 // Start starts the server and waits until it is ready. fault is for Arm, or "".
-func (s *Cluster) Start(fault string) {
-	s.t.Helper()
-	s.CrashAt(fault)
-	p := s.run()
-	wait.For(s.t, "the server", func() error {
+func (c *Cluster) Start(crashPoint string) {
+	c.t.Helper()
+	c.CrashAt(crashPoint)
+	p := c.run()
+	wait.For(c.t, "the server", func() error {
 		if !p.Running() {
-			s.t.Fatalf("the server has ended:\n%s", p.Stderr())
+			c.t.Fatalf("the server has ended:\n%s", p.Stderr())
 		}
-		_, err := Call(s, api.Readyz, api.HealthRequest{})
+		_, err := Call(c, api.Readyz, api.HealthRequest{})
 		return err
 	})
 	if m := tokenLine.FindStringSubmatch(p.Stdout()); m != nil {
-		s.Token = m[1]
+		c.Token = m[1]
 	}
 }
 
 // CrashAt has the server die once, at a point of a command's life. With "" it lives.
-func (s *Cluster) CrashAt(point string) {
-	s.t.Helper()
-	arm(s.t, s.trap, point)
+func (c *Cluster) CrashAt(point string) {
+	c.t.Helper()
+	writeCrashPoint(c.t, c.faultFile, point)
 }
 
-func arm(t testing.TB, trap, point string) {
+func writeCrashPoint(t testing.TB, faultFile, point string) {
 	t.Helper()
-	err := os.WriteFile(trap+".new", []byte(point), 0o600)
+	err := os.WriteFile(faultFile+".new", []byte(point), 0o600)
 	if err == nil {
-		err = os.Rename(trap+".new", trap) // nobody reads half a one
+		err = os.Rename(faultFile+".new", faultFile) // nobody reads half a one
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -96,52 +96,52 @@ func arm(t testing.TB, trap, point string) {
 }
 
 // RunUntilExit starts a server that is to end by itself.
-func (s *Cluster) RunUntilExit() (code int, said string) {
-	s.t.Helper()
-	code, err := s.run().Wait(wait.Timeout)
+func (c *Cluster) RunUntilExit() (code int, stderr string) {
+	c.t.Helper()
+	code, err := c.run().Wait(wait.Timeout)
 	if err != nil {
-		s.t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	return code, s.Process.Stderr()
+	return code, c.Process.Stderr()
 }
 
-func (s *Cluster) run() *proc.Process {
-	s.t.Helper()
-	s.starts++
+func (c *Cluster) run() *proc.Process {
+	c.t.Helper()
+	c.starts++
 	p, err := proc.Start(proc.Spec{
-		Name: fmt.Sprintf("server-%d", s.starts), LogDir: s.logs, Path: filepath.Join(s.BinDir, "beckon"),
-		Args: append([]string{"server", "--data", s.DataDir, "--agent-listen", s.AgentAddr, "--operator-listen", s.OperatorAddr}, s.Flags...),
-		Env:  proc.Environ("BECKON_FAULT=" + s.trap),
+		Name: fmt.Sprintf("server-%d", c.starts), LogDir: c.logDir, Path: filepath.Join(c.BinDir, "beckon"),
+		Args: append([]string{"server", "--data", c.DataDir, "--agent-listen", c.AgentAddr, "--operator-listen", c.OperatorAddr}, c.Flags...),
+		Env:  proc.Environ("BECKON_FAULT=" + c.faultFile),
 	})
 	if err != nil {
-		s.t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	s.Process = p
+	c.Process = p
 	return p
 }
 
 // Stop ends the server in good order, if it runs.
-func (s *Cluster) Stop() {
-	s.t.Helper()
-	if s.Process == nil || !s.Process.Running() {
+func (c *Cluster) Stop() {
+	c.t.Helper()
+	if c.Process == nil || !c.Process.Running() {
 		return
 	}
-	if code, err := s.Process.Stop(); err != nil || code != 0 {
-		s.t.Errorf("the server ended with exit code %d, %v:\n%s", code, err, s.Process.Stderr())
+	if code, err := c.Process.Stop(); err != nil || code != 0 {
+		c.t.Errorf("the server ended with exit code %d, %v:\n%s", code, err, c.Process.Stderr())
 	}
 }
 
 // Logs is what all starts of the server and of the agents have written so far.
-func (s *Cluster) Logs() string {
+func (c *Cluster) Logs() string {
 	var all strings.Builder
-	files, err := filepath.Glob(filepath.Join(s.logs, "*.err"))
+	files, err := filepath.Glob(filepath.Join(c.logDir, "*.err"))
 	if err != nil {
-		s.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
-			s.t.Fatal(err)
+			c.t.Fatal(err)
 		}
 		fmt.Fprintf(&all, "== %s\n%s", filepath.Base(file), text)
 	}
@@ -149,17 +149,17 @@ func (s *Cluster) Logs() string {
 }
 
 // Call makes one call of an operator.
-func Call[Req, Res any](s *Cluster, e api.Endpoint[Req, Res], req Req) (Res, error) {
-	header := http.Header{"Authorization": {"Bearer " + s.Token}}
-	return client.Call(context.Background(), client.New(s.URL, s.transport, header), e, req)
+func Call[Req, Res any](c *Cluster, e api.Endpoint[Req, Res], req Req) (Res, error) {
+	header := http.Header{"Authorization": {"Bearer " + c.Token}}
+	return client.Call(context.Background(), client.New(c.URL, c.transport, header), e, req)
 }
 
 // Must is Call where only an answer will do.
-func Must[Req, Res any](s *Cluster, e api.Endpoint[Req, Res], req Req) Res {
-	s.t.Helper()
-	res, err := Call(s, e, req)
+func Must[Req, Res any](c *Cluster, e api.Endpoint[Req, Res], req Req) Res {
+	c.t.Helper()
+	res, err := Call(c, e, req)
 	if err != nil {
-		s.t.Fatalf("%s %s: %v", e.Method, e.Path, err)
+		c.t.Fatalf("%s %s: %v", e.Method, e.Path, err)
 	}
 	return res
 }
@@ -169,27 +169,27 @@ type Node struct {
 	ID, Name, State string
 	Process         *proc.Process
 
-	cluster *Cluster
-	trap    string
-	starts  int
+	cluster   *Cluster
+	faultFile string
+	starts    int
 }
 
 // Labels is the label of all nodes of a cluster: they are one machine.
 var Labels = api.Labels{"machine": "this"}
 
 // Join makes a node of this machine. Its agent does not run yet.
-func (s *Cluster) Join(name string) *Node {
-	s.t.Helper()
-	token := Must(s, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: name, Labels: Labels, AllowMachineReuse: true, AutoApprove: true})
-	states := s.StateRoot
-	if states == "" {
-		states = s.t.TempDir()
+func (c *Cluster) Join(name string) *Node {
+	c.t.Helper()
+	token := Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: name, Labels: Labels, AllowMachineReuse: true, AutoApprove: true})
+	stateRoot := c.StateRoot
+	if stateRoot == "" {
+		stateRoot = c.t.TempDir()
 	}
-	n := &Node{ID: token.NodeID, Name: name, State: filepath.Join(states, name), cluster: s}
-	n.trap = filepath.Join(s.logs, name+".trap")
+	n := &Node{ID: token.NodeID, Name: name, State: filepath.Join(stateRoot, name), cluster: c}
+	n.faultFile = filepath.Join(c.logDir, name+".trap")
 	code, err := n.run("join", "join", "--no-run", "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256).Wait(wait.Timeout)
 	if err != nil || code != 0 {
-		s.t.Fatalf("join: exit code %d, %v\n%s", code, err, n.Process.Stderr())
+		c.t.Fatalf("join: exit code %d, %v\n%s", code, err, n.Process.Stderr())
 	}
 	return n
 }
@@ -197,22 +197,22 @@ func (s *Cluster) Join(name string) *Node {
 // CrashAt has the agent die once, at a point of a command's life. With "" it lives.
 func (n *Node) CrashAt(point string) {
 	n.cluster.t.Helper()
-	arm(n.cluster.t, n.trap, point)
+	writeCrashPoint(n.cluster.t, n.faultFile, point)
 }
 
 // Start starts the agent and waits until it is online. fault is for Arm, or "".
-func (n *Node) Start(fault string) {
+func (n *Node) Start(crashPoint string) {
 	n.cluster.t.Helper()
-	n.CrashAt(fault)
+	n.CrashAt(crashPoint)
 	n.starts++
 	p := n.run(fmt.Sprintf("agent-%d", n.starts), "run")
 	wait.For(n.cluster.t, "the agent", func() error {
 		if !p.Running() {
 			return nil // a fault may come at once
 		}
-		now, err := Call(n.cluster, api.GetNode, api.NodeRequest{Node: n.ID})
-		if err == nil && (now.Presence != api.Online || now.Hello == nil) {
-			err = errors.New("it is " + string(now.Presence))
+		node, err := Call(n.cluster, api.GetNode, api.NodeRequest{Node: n.ID})
+		if err == nil && (node.Presence != api.Online || node.Hello == nil) {
+			err = errors.New("it is " + string(node.Presence))
 		}
 		return err
 	})
@@ -225,12 +225,12 @@ func (n *Node) StartNoWait() {
 	n.run(fmt.Sprintf("agent-%d", n.starts), "run")
 }
 
-func (n *Node) run(log string, args ...string) *proc.Process {
+func (n *Node) run(logName string, args ...string) *proc.Process {
 	t := n.cluster.t
 	t.Helper()
 	p, err := proc.Start(proc.Spec{
-		Name: n.Name + "-" + log, LogDir: n.cluster.logs, Path: filepath.Join(n.cluster.BinDir, "beckon-agent"),
-		Args: append(args, "--state", n.State), Env: proc.Environ("BECKON_FAULT=" + n.trap),
+		Name: n.Name + "-" + logName, LogDir: n.cluster.logDir, Path: filepath.Join(n.cluster.BinDir, "beckon-agent"),
+		Args: append(args, "--state", n.State), Env: proc.Environ("BECKON_FAULT=" + n.faultFile),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -241,32 +241,32 @@ func (n *Node) run(log string, args ...string) *proc.Process {
 }
 
 // RawCall makes a call of an operator, whatever it may look like.
-func RawCall(t *testing.T, c *Cluster, token, method, path, as, body string) (status int, answer []byte) {
+func RawCall(t *testing.T, c *Cluster, token, method, path, accept, body string) (status int, respBody []byte) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(context.Background(), method, c.URL+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Header = http.Header{"Authorization": {"Bearer " + token}, "Accept": {as}, "Content-Type": {"application/json"}}
+	r.Header = http.Header{"Authorization": {"Bearer " + token}, "Accept": {accept}, "Content-Type": {"application/json"}}
 	res, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	if answer, err = io.ReadAll(res.Body); err != nil {
+	if respBody, err = io.ReadAll(res.Body); err != nil {
 		t.Fatal(err)
 	}
-	return res.StatusCode, answer
+	return res.StatusCode, respBody
 }
 
 func JoinTokenIDs(c *Cluster) map[string]bool {
 	all := map[string]bool{}
-	for at := (api.PageRequest{Limit: api.MaxPage}); ; {
-		page := Must(c, api.ListJoinTokens, api.ListJoinTokensRequest{PageRequest: at})
+	for pageReq := (api.PageRequest{Limit: api.MaxPage}); ; {
+		page := Must(c, api.ListJoinTokens, api.ListJoinTokensRequest{PageRequest: pageReq})
 		for _, token := range page.Items {
 			all[token.ID] = true
 		}
-		if at.After = page.Next; at.After == "" {
+		if pageReq.After = page.Next; pageReq.After == "" {
 			return all
 		}
 	}

@@ -40,9 +40,9 @@ func JoinPeer(ctx context.Context, token api.CreatedJoinToken, wrap func(http.Ro
 	if err != nil {
 		return nil, fmt.Errorf("make CSR: %w", err)
 	}
-	stranger := newPeer(token.URL, client.PinnedTLS(time.Now, pin), wrap)
-	defer stranger.Close()
-	res, err := client.Call(ctx, stranger.client, api.Join, api.JoinRequest{
+	anonymous := newPeer(token.URL, client.PinnedTLS(time.Now, pin), wrap)
+	defer anonymous.Close()
+	res, err := client.Call(ctx, anonymous.client, api.Join, api.JoinRequest{
 		Token: token.Token, CSR: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})),
 	})
 	if err != nil {
@@ -61,15 +61,15 @@ func JoinPeer(ctx context.Context, token api.CreatedJoinToken, wrap func(http.Ro
 
 func newPeer(url string, config *tls.Config, wrap func(http.RoundTripper) http.RoundTripper) *Peer {
 	transport := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true}
-	var way http.RoundTripper = transport
+	var rt http.RoundTripper = transport
 	if wrap != nil {
-		way = wrap(way)
+		rt = wrap(rt)
 	}
 	header := http.Header{}
 	header.Set(api.HeaderProtocol, strconv.Itoa(api.Protocol))
 	header.Set(api.HeaderAgentVersion, "0.0.0-test")
 	header.Set(api.HeaderAgentSession, api.AgentSession{Epoch: rand.Text(), Starts: 1, Random: rand.Text()}.String())
-	return &Peer{client: client.New(url, way, header), transport: transport}
+	return &Peer{client: client.New(url, rt, header), transport: transport}
 }
 
 // PeerCall makes one call of an agent.

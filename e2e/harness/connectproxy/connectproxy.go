@@ -32,186 +32,186 @@ type DialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 type Proxy struct {
 	Dial, DialInterceptor DialFunc // to what is outside, and to who opens TLS before that
 
-	mu      sync.Mutex
-	rules   Rules
-	asked   []time.Time
-	passing map[*passage]struct{}
+	mu       sync.Mutex
+	rules    Rules
+	requests []time.Time
+	tunnels  map[*tunnel]struct{}
 }
 
 // SetRules has other rules hold for what comes from now on.
-func (g *Proxy) SetRules(r Rules) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.rules = r
+func (p *Proxy) SetRules(r Rules) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rules = r
 }
 
 // CloseTunnels ends all that passes.
-func (g *Proxy) CloseTunnels() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for p := range g.passing {
-		p.end()
+func (p *Proxy) CloseTunnels() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for t := range p.tunnels {
+		t.close()
 	}
 }
 
 // BlackholeTunnels has nothing more come through of what passes now, as after a sleep or a NAT
 // that forgot it.
-func (g *Proxy) BlackholeTunnels() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for p := range g.passing {
-		p.darken()
+func (p *Proxy) BlackholeTunnels() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for t := range p.tunnels {
+		t.blackhole()
 	}
 }
 
 // Requests is how often somebody wanted to get out in a time.
-func (g *Proxy) Requests(from time.Time, within time.Duration) (n int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, at := range g.asked {
-		if !at.Before(from) && at.Before(from.Add(within)) {
+func (p *Proxy) Requests(from time.Time, window time.Duration) (n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, at := range p.requests {
+		if !at.Before(from) && at.Before(from.Add(window)) {
 			n++
 		}
 	}
 	return n
 }
 
-func (g *Proxy) ask() Rules {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.asked = append(g.asked, time.Now())
-	return g.rules
+func (p *Proxy) recordRequest() Rules {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.requests = append(p.requests, time.Now())
+	return p.rules
 }
 
 // ServeHTTP takes CONNECT.
-func (g *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	rules := g.ask()
+func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	rules := p.recordRequest()
 	switch {
 	case r.Method != http.MethodConnect || rules.Deny:
-		page(w, http.StatusForbidden, "This address is not allowed here.")
+		writeErrorPage(w, http.StatusForbidden, "This address is not allowed here.")
 		return
 	case rules.NTLM:
 		w.Header().Set("Proxy-Authenticate", "NTLM")
-		page(w, http.StatusProxyAuthRequired, "Who are you?")
+		writeErrorPage(w, http.StatusProxyAuthRequired, "Who are you?")
 		return
 	case rules.Credentials != "" && r.Header.Get("Proxy-Authorization") != "Basic "+base64.StdEncoding.EncodeToString([]byte(rules.Credentials)):
 		w.Header().Set("Proxy-Authenticate", `Basic realm="gate"`)
-		page(w, http.StatusProxyAuthRequired, "Who are you?")
+		writeErrorPage(w, http.StatusProxyAuthRequired, "Who are you?")
 		return
 	case rules.BlackholeAfter < 0:
 		<-r.Context().Done() // until the caller gives up
 		return
 	}
-	out := g.Dial
+	dial := p.Dial
 	if rules.Intercept {
-		out = g.DialInterceptor
+		dial = p.DialInterceptor
 	}
-	far, err := out(r.Context(), "tcp", r.Host)
+	upstream, err := dial(r.Context(), "tcp", r.Host)
 	if err != nil {
-		page(w, http.StatusBadGateway, "Nobody answers there.")
+		writeErrorPage(w, http.StatusBadGateway, "Nobody answers there.")
 		return
 	}
-	near, _, err := http.NewResponseController(w).Hijack()
+	client, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {
-		far.Close()
+		upstream.Close()
 		return
 	}
-	p := &passage{near: near, far: far, rules: rules, ended: make(chan struct{}), left: rules.BlackholeAfter, dark: make(chan struct{})}
-	g.pass(p)
+	t := &tunnel{client: client, upstream: upstream, rules: rules, closed: make(chan struct{}), remaining: rules.BlackholeAfter, blackholed: make(chan struct{})}
+	p.serveTunnel(t)
 }
 
-func page(w http.ResponseWriter, status int, text string) {
+func writeErrorPage(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/html")
 	w.WriteHeader(status)
 	io.WriteString(w, "<html><h1>"+text+"</h1></html>")
 }
 
-func (g *Proxy) pass(p *passage) {
-	g.mu.Lock()
-	if g.passing == nil {
-		g.passing = map[*passage]struct{}{}
+func (p *Proxy) serveTunnel(t *tunnel) {
+	p.mu.Lock()
+	if p.tunnels == nil {
+		p.tunnels = map[*tunnel]struct{}{}
 	}
-	g.passing[p] = struct{}{}
-	g.mu.Unlock()
-	io.WriteString(p.near, "HTTP/1.1 200 Connection established\r\n\r\n")
-	p.run()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	delete(g.passing, p)
+	p.tunnels[t] = struct{}{}
+	p.mu.Unlock()
+	io.WriteString(t.client, "HTTP/1.1 200 Connection established\r\n\r\n")
+	t.run()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.tunnels, t)
 }
 
-// passage is one connection through a gate.
-type passage struct {
-	near, far net.Conn
-	rules     Rules
-	once      sync.Once
-	ended     chan struct{}
-	blind     sync.Once
-	dark      chan struct{}
-	left      int // bytes that may come back until it is dark; 0 for no such end
+// tunnel is one connection through a gate.
+type tunnel struct {
+	client, upstream net.Conn
+	rules            Rules
+	closeOnce        sync.Once
+	closed           chan struct{}
+	blackholeOnce    sync.Once
+	blackholed       chan struct{}
+	remaining        int // bytes that may come back until it is dark; 0 for no such end
 }
 
-func (p *passage) end() {
-	p.once.Do(func() {
-		close(p.ended)
-		p.near.Close()
-		p.far.Close()
+func (t *tunnel) close() {
+	t.closeOnce.Do(func() {
+		close(t.closed)
+		t.client.Close()
+		t.upstream.Close()
 	})
 }
 
-func (p *passage) darken() { p.blind.Do(func() { close(p.dark) }) }
+func (t *tunnel) blackhole() { t.blackholeOnce.Do(func() { close(t.blackholed) }) }
 
 // run copies both ways until one side is done, or the gate has had enough.
-func (p *passage) run() {
-	if p.rules.MaxAge > 0 {
-		defer time.AfterFunc(p.rules.MaxAge, p.end).Stop()
+func (t *tunnel) run() {
+	if t.rules.MaxAge > 0 {
+		defer time.AfterFunc(t.rules.MaxAge, t.close).Stop()
 	}
 	var idle *time.Timer
-	if p.rules.IdleTimeout > 0 {
-		idle = time.AfterFunc(p.rules.IdleTimeout, p.end)
+	if t.rules.IdleTimeout > 0 {
+		idle = time.AfterFunc(t.rules.IdleTimeout, t.close)
 		defer idle.Stop()
 	}
-	moved := func() {
+	resetIdle := func() {
 		if idle != nil {
-			idle.Reset(p.rules.IdleTimeout)
+			idle.Reset(t.rules.IdleTimeout)
 		}
 	}
-	var both sync.WaitGroup
-	both.Go(func() { p.copy(p.far, p.near, moved, func(n int) int { return n }) })
-	both.Go(func() { p.copy(p.near, p.far, moved, p.allow) })
-	both.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { t.copy(t.upstream, t.client, resetIdle, func(n int) int { return n }) })
+	wg.Go(func() { t.copy(t.client, t.upstream, resetIdle, t.limit) })
+	wg.Wait()
 }
 
-// allow is how many of the next bytes may come back.
-func (p *passage) allow(n int) int {
-	if p.rules.BlackholeAfter == 0 {
+// limit is how many of the next bytes may come back.
+func (t *tunnel) limit(n int) int {
+	if t.rules.BlackholeAfter == 0 {
 		return n
 	}
-	n = min(n, p.left)
-	if p.left -= n; p.left == 0 {
-		p.darken()
+	n = min(n, t.remaining)
+	if t.remaining -= n; t.remaining == 0 {
+		t.blackhole()
 	}
 	return n
 }
 
-func (p *passage) copy(to, from net.Conn, moved func(), allow func(int) int) {
-	defer p.end()
+func (t *tunnel) copy(dst, src net.Conn, resetIdle func(), limit func(int) int) {
+	defer t.close()
 	for buffer := make([]byte, 16<<10); ; {
-		n, err := from.Read(buffer)
+		n, err := src.Read(buffer)
 		select {
-		case <-p.dark:
+		case <-t.blackholed:
 			if err == nil {
 				continue // taken, and never brought
 			}
-			if to == p.near {
-				<-p.ended // the far side is gone, and nobody here learns it
+			if dst == t.client {
+				<-t.closed // the far side is gone, and nobody here learns it
 			}
 			return
 		default:
 		}
-		if n = allow(n); n > 0 {
-			moved()
-			if _, err := to.Write(buffer[:n]); err != nil {
+		if n = limit(n); n > 0 {
+			resetIdle()
+			if _, err := dst.Write(buffer[:n]); err != nil {
 				return
 			}
 		}

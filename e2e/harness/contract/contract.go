@@ -38,7 +38,7 @@ func (c *Contract) Wrap(next http.RoundTripper) http.RoundTripper {
 	if c == nil {
 		return next
 	}
-	return &witness{c, next}
+	return &validator{c, next}
 }
 
 func (c *Contract) router(r *http.Request) routers.Router {
@@ -62,7 +62,7 @@ func load(t testing.TB, name string) routers.Router {
 		t.Fatalf("%s is no valid OpenAPI document: %v", name, err)
 	}
 	doc.Servers = nil // tests have their own
-	closeObjects(doc)
+	disallowUnknownFields(doc)
 	router, err := legacy.NewRouter(doc)
 	if err != nil {
 		t.Fatalf("%s: %v", name, err)
@@ -74,14 +74,14 @@ func load(t testing.TB, name string) routers.Router {
 	return router
 }
 
-// closeObjects has every object refuse members that it does not list. In the
+// disallowUnknownFields has every object refuse members that it does not list. In the
 // published documents they are open, since newer servers say more; this server
 // must not say what its document does not.
-func closeObjects(doc *openapi3.T) {
-	no := false
+func disallowUnknownFields(doc *openapi3.T) {
+	allowed := false
 	for _, s := range doc.Components.Schemas {
 		if s.Value.Type.Is("object") && s.Value.AdditionalProperties.Schema == nil {
-			s.Value.AdditionalProperties.Has = &no
+			s.Value.AdditionalProperties.Has = &allowed
 		}
 	}
 }

@@ -12,42 +12,42 @@ import (
 	"github.com/getkin/kin-openapi/openapi3filter"
 )
 
-// witness looks at what passes.
-type witness struct {
+// validator looks at what passes.
+type validator struct {
 	*Contract
 	next http.RoundTripper
 }
 
 // RoundTrip has next do it. A body is read to its end before the answer is
 // handed on, but that of an event stream.
-func (w *witness) RoundTrip(r *http.Request) (*http.Response, error) {
-	r, sent, err := keepBody(r)
+func (v *validator) RoundTrip(r *http.Request) (*http.Response, error) {
+	r, reqBody, err := bufferBody(r)
 	if err != nil {
 		return nil, err
 	}
-	res, err := w.next.RoundTrip(r)
+	res, err := v.next.RoundTrip(r)
 	if err != nil {
 		return nil, err // nobody has answered
 	}
-	kind, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")) // none at all is judged below
-	var got []byte
-	if kind != "text/event-stream" {
-		var broken error
-		got, broken = io.ReadAll(res.Body)
+	contentType, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")) // none at all is judged below
+	var respBody []byte
+	if contentType != "text/event-stream" {
+		var readErr error
+		respBody, readErr = io.ReadAll(res.Body)
 		res.Body.Close()
-		res.Body = io.NopCloser(io.MultiReader(bytes.NewReader(got), failing{broken}))
-		if broken != nil {
+		res.Body = io.NopCloser(io.MultiReader(bytes.NewReader(respBody), errReader{readErr}))
+		if readErr != nil {
 			return res, nil // half an answer breaks no rule
 		}
 	}
-	if err := w.judge(r, sent, res, kind, got); err != nil {
-		w.t.Errorf("%s %s was answered with %d, against the OpenAPI document: %v", r.Method, r.URL.RequestURI(), res.StatusCode, err)
+	if err := v.validate(r, reqBody, res, contentType, respBody); err != nil {
+		v.t.Errorf("%s %s was answered with %d, against the OpenAPI document: %v", r.Method, r.URL.RequestURI(), res.StatusCode, err)
 	}
 	return res, nil
 }
 
-// keepBody returns the request, and what its body holds.
-func keepBody(r *http.Request) (*http.Request, []byte, error) {
+// bufferBody returns the request, and what its body holds.
+func bufferBody(r *http.Request) (*http.Request, []byte, error) {
 	if r.Body == nil || r.Body == http.NoBody {
 		return r, nil, nil
 	}
@@ -62,38 +62,38 @@ func keepBody(r *http.Request) (*http.Request, []byte, error) {
 	return r, body, nil
 }
 
-// failing ends a body as the connection did.
-type failing struct{ err error }
+// errReader ends a body as the connection did.
+type errReader struct{ err error }
 
 // Read returns the error, or the end.
-func (f failing) Read([]byte) (int, error) {
+func (f errReader) Read([]byte) (int, error) {
 	if f.err == nil {
 		return 0, io.EOF
 	}
 	return 0, f.err
 }
 
-func (w *witness) judge(r *http.Request, sent []byte, res *http.Response, kind string, got []byte) error {
-	route, params, err := w.router(r).FindRoute(r)
+func (v *validator) validate(r *http.Request, reqBody []byte, res *http.Response, contentType string, respBody []byte) error {
+	route, params, err := v.router(r).FindRoute(r)
 	if err != nil {
 		return fmt.Errorf("find the call: %w", err)
 	}
-	answer := route.Operation.Responses.Status(res.StatusCode)
-	if answer == nil {
+	spec := route.Operation.Responses.Status(res.StatusCode)
+	if spec == nil {
 		return errors.New("the call has no such status")
 	}
-	if len(got) > 0 && len(answer.Value.Content) == 0 {
+	if len(respBody) > 0 && len(spec.Value.Content) == 0 {
 		return errors.New("the answer must have no body")
 	}
-	stream := kind == "text/event-stream"
-	if stream && answer.Value.Content.Get(kind) == nil {
+	stream := contentType == "text/event-stream"
+	if stream && spec.Value.Content.Get(contentType) == nil {
 		return errors.New("the call has no event stream")
 	}
 	r = r.Clone(context.Background())
-	r.Body = io.NopCloser(bytes.NewReader(sent))
+	r.Body = io.NopCloser(bytes.NewReader(reqBody))
 	if body := route.Operation.RequestBody; body != nil {
-		for takes := range body.Value.Content { // there is one
-			r.Header.Set("Content-Type", takes) // whatever curl says: servers do not judge it
+		for mediaType := range body.Value.Content { // there is one
+			r.Header.Set("Content-Type", mediaType) // whatever curl says: servers do not judge it
 		}
 	}
 	input := &openapi3filter.RequestValidationInput{
@@ -112,6 +112,6 @@ func (w *witness) judge(r *http.Request, sent []byte, res *http.Response, kind s
 	}
 	return openapi3filter.ValidateResponse(r.Context(), &openapi3filter.ResponseValidationInput{
 		RequestValidationInput: input, Status: res.StatusCode, Header: res.Header,
-		Body: io.NopCloser(bytes.NewReader(got)), Options: input.Options,
+		Body: io.NopCloser(bytes.NewReader(respBody)), Options: input.Options,
 	})
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// program is what images hold: its behaviour is its arguments.
-const program = "./agent/internal/app/testdata/instance"
+// testAppPackage is what images hold: its behaviour is its arguments.
+const testAppPackage = "./agent/internal/app/testdata/instance"
 
 // Require skips a test where no engine answers. Where nothing may be skipped
 // (BECKON_CI=1) the test fails.
@@ -59,7 +59,7 @@ func (i *Image) Name() (string, error) {
 		if i.dir, i.err = os.MkdirTemp("", "beckon-image-"); i.err != nil {
 			return
 		}
-		if i.err = build.Static(program, filepath.Join(i.dir, "program")); i.err == nil {
+		if i.err = build.Static(testAppPackage, filepath.Join(i.dir, "program")); i.err == nil {
 			i.name, i.err = importFiles(i.dir, `ENTRYPOINT ["/program"]`, `CMD ["echo", "begun", "serve"]`, "ENV PORT=8080 TEXT=hello")
 		}
 	})
@@ -69,7 +69,7 @@ func (i *Image) Name() (string, error) {
 // Archive is a tar with the image's program, for apps that run as a process.
 func (i *Image) Archive() (path string, err error) {
 	_, err = i.Name()
-	return filepath.Join(i.dir, archive), err
+	return filepath.Join(i.dir, archiveName), err
 }
 
 // Remove removes the image, and before it whatever still runs it.
@@ -77,23 +77,23 @@ func (i *Image) Remove() error {
 	if err := os.RemoveAll(i.dir); err != nil || i.name == "" {
 		return err
 	}
-	left, err := Docker("ps", "--all", "--quiet", "--filter", "ancestor="+i.name)
+	ids, err := Docker("ps", "--all", "--quiet", "--filter", "ancestor="+i.name)
 	if err != nil {
 		return err
 	}
-	if err := removeByID(left); err != nil {
+	if err := removeByID(ids); err != nil {
 		return err
 	}
 	_, err = Docker("image", "rm", "--force", i.name)
 	return err
 }
 
-// archive is the tar that an image is made of.
-const archive = "image.tar"
+// archiveName is the tar that an image is made of.
+const archiveName = "image.tar"
 
 // importFiles makes an image that holds what is in dir, and nothing else.
 func importFiles(dir string, changes ...string) (name string, err error) {
-	tar := exec.Command("tar", "-C", dir, "--exclude=./"+archive, "-cf", filepath.Join(dir, archive), ".")
+	tar := exec.Command("tar", "-C", dir, "--exclude=./"+archiveName, "-cf", filepath.Join(dir, archiveName), ".")
 	if out, err := tar.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("tar: %w\n%s", err, out)
 	}
@@ -102,14 +102,14 @@ func importFiles(dir string, changes ...string) (name string, err error) {
 	for _, change := range changes {
 		args = append(args, "--change", change)
 	}
-	_, err = Docker(append(args, filepath.Join(dir, archive), name)...)
+	_, err = Docker(append(args, filepath.Join(dir, archiveName), name)...)
 	return name, err
 }
 
 // Containers lists the ids of a node's containers, those that have ended too.
-func Containers(node string, more ...string) ([]string, error) {
+func Containers(node string, filters ...string) ([]string, error) {
 	args := []string{"ps", "--all", "--quiet", "--no-trunc", "--filter", "label=beckon.node=" + node}
-	for _, filter := range more {
+	for _, filter := range filters {
 		args = append(args, "--filter", filter)
 	}
 	ids, err := Docker(args...)
@@ -126,11 +126,11 @@ func RemoveContainers(node string) error {
 }
 
 // removeByID is content when somebody else has removed them meanwhile.
-func removeByID(ids string) (all error) {
+func removeByID(ids string) (errs error) {
 	for _, id := range strings.Fields(ids) {
 		if _, err := Docker("rm", "--force", "--volumes", id); err != nil && !strings.Contains(err.Error(), "No such container") {
-			all = errors.Join(all, err)
+			errs = errors.Join(errs, err)
 		}
 	}
-	return all
+	return errs
 }

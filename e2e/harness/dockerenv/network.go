@@ -23,27 +23,27 @@ type Network struct {
 
 // Machine is one of them.
 type Machine struct {
-	site *Network
-	name string
-	made []string // the command that does it
+	network    *Network
+	name       string
+	createArgs []string // the command that does it
 }
 
-// disk is the folder of a machine in which its agent keeps all that it has: its
+// dataDir is the folder of a machine in which its agent keeps all that it has: its
 // state, and beside that the programs that it runs.
-const disk = "/beckon"
+const dataDir = "/beckon"
 
 // NewNetwork makes an empty network.
 func NewNetwork(t testing.TB) *Network {
 	t.Helper()
-	s := &Network{t: t, name: "beckon-e2e-" + strings.ToLower(rand.Text())}
-	s.do("network", "create", s.name)
-	t.Cleanup(func() { s.do("network", "rm", s.name) })
-	s.Gateway = s.do("network", "inspect", "--format", "{{(index .IPAM.Config 0).Gateway}}", s.name)
+	n := &Network{t: t, name: "beckon-e2e-" + strings.ToLower(rand.Text())}
+	n.mustDocker("network", "create", n.name)
+	t.Cleanup(func() { n.mustDocker("network", "rm", n.name) })
+	n.Gateway = n.mustDocker("network", "inspect", "--format", "{{(index .IPAM.Config 0).Gateway}}", n.name)
 
 	dir := t.TempDir()
 	users := "root:x:0:0::/:\nnobody:x:65534:65534::/:\n"
-	for _, folder := range []string{"etc", disk} {
-		if err := os.Mkdir(filepath.Join(dir, folder), 0o755); err != nil {
+	for _, subdir := range []string{"etc", dataDir} {
+		if err := os.Mkdir(filepath.Join(dir, subdir), 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -57,82 +57,82 @@ func NewNetwork(t testing.TB) *Network {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.image = image
-	t.Cleanup(func() { s.do("image", "rm", "--force", image) })
-	return s
+	n.image = image
+	t.Cleanup(func() { n.mustDocker("image", "rm", "--force", image) })
+	return n
 }
 
-// do is Docker, where only success will do.
-func (s *Network) do(args ...string) string {
-	s.t.Helper()
+// mustDocker is Docker, where only success will do.
+func (n *Network) mustDocker(args ...string) string {
+	n.t.Helper()
 	out, err := Docker(args...)
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	return out
 }
 
 // StartMachine starts one whose agent joins by those arguments. Its port 8080 is
 // published at an address of this machine.
-func (s *Network) StartMachine(name, publish string, join ...string) *Machine {
-	s.t.Helper()
-	m := &Machine{site: s, name: s.name + "-" + name}
-	m.made = append([]string{
-		"create", "--name", m.name, "--hostname", name, "--network", s.name, "--publish", publish + ":8080", s.image, "join",
-		"--state", disk + "/state", "--docker", "unix:///none.sock",
-	}, join...)
-	s.t.Cleanup(func() {
-		if s.t.Failed() {
-			s.t.Logf("%s:\n%s", name, s.do("logs", m.name))
+func (n *Network) StartMachine(name, publish string, joinArgs ...string) *Machine {
+	n.t.Helper()
+	m := &Machine{network: n, name: n.name + "-" + name}
+	m.createArgs = append([]string{
+		"create", "--name", m.name, "--hostname", name, "--network", n.name, "--publish", publish + ":8080", n.image, "join",
+		"--state", dataDir + "/state", "--docker", "unix:///none.sock",
+	}, joinArgs...)
+	n.t.Cleanup(func() {
+		if n.t.Failed() {
+			n.t.Logf("%s:\n%s", name, n.mustDocker("logs", m.name))
 		}
-		s.do("rm", "--force", "--volumes", m.name)
+		n.mustDocker("rm", "--force", "--volumes", m.name)
 	})
-	s.do(m.made...)
+	n.mustDocker(m.createArgs...)
 	m.Start()
 	return m
 }
 
 // Disconnect takes the machine off the network.
-func (m *Machine) Disconnect() { m.site.do("network", "disconnect", m.site.name, m.name) }
+func (m *Machine) Disconnect() { m.network.mustDocker("network", "disconnect", m.network.name, m.name) }
 
 // Reconnect is the end of Cut.
-func (m *Machine) Reconnect() { m.site.do("network", "connect", m.site.name, m.name) }
+func (m *Machine) Reconnect() { m.network.mustDocker("network", "connect", m.network.name, m.name) }
 
 // Kill cuts the machine's power.
-func (m *Machine) Kill() { m.site.do("kill", m.name) }
+func (m *Machine) Kill() { m.network.mustDocker("kill", m.name) }
 
 // Start switches the machine on.
-func (m *Machine) Start() { m.site.do("start", m.name) }
+func (m *Machine) Start() { m.network.mustDocker("start", m.name) }
 
 // Snapshot copies the machine's disk as it is at this moment.
-func (m *Machine) Snapshot(to string) {
-	m.site.do("pause", m.name)
-	defer m.site.do("unpause", m.name)
-	file, err := os.Create(to)
+func (m *Machine) Snapshot(tarPath string) {
+	m.network.mustDocker("pause", m.name)
+	defer m.network.mustDocker("unpause", m.name)
+	file, err := os.Create(tarPath)
 	if err != nil {
-		m.site.t.Fatal(err)
+		m.network.t.Fatal(err)
 	}
 	defer file.Close()
-	copying := exec.Command("docker", "cp", m.name+":"+disk, "-") // a tar, which keeps owners
-	copying.Stdout = file
-	if err := copying.Run(); err != nil {
-		m.site.t.Fatal(err)
+	cmd := exec.Command("docker", "cp", m.name+":"+dataDir, "-") // a tar, which keeps owners
+	cmd.Stdout = file
+	if err := cmd.Run(); err != nil {
+		m.network.t.Fatal(err)
 	}
 }
 
 // Restore puts a new machine in this one's place, with that disk.
-func (m *Machine) Restore(from string) {
-	m.site.do("rm", "--force", "--volumes", m.name)
-	m.site.do(m.made...)
-	file, err := os.Open(from)
+func (m *Machine) Restore(tarPath string) {
+	m.network.mustDocker("rm", "--force", "--volumes", m.name)
+	m.network.mustDocker(m.createArgs...)
+	file, err := os.Open(tarPath)
 	if err != nil {
-		m.site.t.Fatal(err)
+		m.network.t.Fatal(err)
 	}
 	defer file.Close()
-	copying := exec.Command("docker", "cp", "-", m.name+":/")
-	copying.Stdin = file
-	if out, err := copying.CombinedOutput(); err != nil {
-		m.site.t.Fatalf("%v\n%s", err, out)
+	cmd := exec.Command("docker", "cp", "-", m.name+":/")
+	cmd.Stdin = file
+	if out, err := cmd.CombinedOutput(); err != nil {
+		m.network.t.Fatalf("%v\n%s", err, out)
 	}
 	m.Start()
 }

@@ -23,14 +23,14 @@ import (
 // that a real one cannot be made to show. A nil one is not there.
 type Engine struct {
 	net           *memnet.Net
-	clock         func() time.Time                // of its machine
-	Mode          atomic.Value                    // a string, see serve
-	StatsRequests atomic.Int64                    // how often somebody wanted to know what a container uses
-	AfterChange   func(c *Container, what string) // after each change; nil for nothing
+	clock         func() time.Time                  // of its machine
+	Mode          atomic.Value                      // a string, see serve
+	StatsRequests atomic.Int64                      // how often somebody wanted to know what a container uses
+	AfterChange   func(c *Container, action string) // after each change; nil for nothing
 
-	mu  sync.Mutex
-	all []Container // those that were removed, too: whatever happened can be counted
-	did []string    // to them, as "start web:1"
+	mu         sync.Mutex
+	containers []Container // those that were removed, too: whatever happened can be counted
+	actions    []string    // to them, as "start web:1"
 }
 
 // Container is one that an engine has, or had, as it tells of it.
@@ -64,11 +64,11 @@ func New(clock func() time.Time) *Engine {
 func Start(t *testing.T) *Engine {
 	e := New(time.Now)
 	s := &http.Server{Handler: http.HandlerFunc(e.ServeHTTP)}
-	ended := make(chan error)
-	go func() { ended <- s.Serve(e.net) }()
+	done := make(chan error)
+	go func() { done <- s.Serve(e.net) }()
 	t.Cleanup(func() {
 		s.Close()
-		<-ended
+		<-done
 	})
 	return e
 }
@@ -82,101 +82,101 @@ func RunningContainer(id string, labels map[string]string, since time.Time) (c C
 }
 
 func (e *Engine) Dial(ctx context.Context) (net.Conn, error) {
-	refused := error(syscall.ENOENT)
+	dialErr := error(syscall.ENOENT)
 	if e != nil {
-		refused = map[any]error{"absent": fs.ErrNotExist, "stopped": syscall.ECONNREFUSED, "forbidden": syscall.EACCES}[e.Mode.Load()]
+		dialErr = map[any]error{"absent": fs.ErrNotExist, "stopped": syscall.ECONNREFUSED, "forbidden": syscall.EACCES}[e.Mode.Load()]
 	}
-	if refused != nil {
-		return nil, &net.OpError{Op: "dial", Net: "unix", Err: refused}
+	if dialErr != nil {
+		return nil, &net.OpError{Op: "dial", Net: "unix", Err: dialErr}
 	}
 	return e.net.Dial(ctx, "", "")
 }
 
 func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	_, call, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/v"), "/")
-	part := append(strings.Split(call, "/"), "", "")
-	mood := e.Mode.Load()
+	_, path, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/v"), "/")
+	segments := append(strings.Split(path, "/"), "", "")
+	mode := e.Mode.Load()
 	w.Header().Set("Api-Version", "1.41")
 	w.Header().Set("Content-Type", "application/json")
 	switch {
-	case mood == "hanging":
+	case mode == "hanging":
 		<-r.Context().Done()
-	case mood == "too old":
+	case mode == "too old":
 		w.Header().Set("Api-Version", "1.24")
-		if call != "_ping" {
-			refuse(w, http.StatusBadRequest, "client version 1.41 is too new. Maximum supported API version is 1.24")
+		if path != "_ping" {
+			writeError(w, http.StatusBadRequest, "client version 1.41 is too new. Maximum supported API version is 1.24")
 		}
-	case mood != "well": // gone, and its old connections with it
+	case mode != "well": // gone, and its old connections with it
 		panic(http.ErrAbortHandler)
-	case part[0] == "version":
+	case segments[0] == "version":
 		fmt.Fprint(w, `{"Version":"20.10.24"}`)
-	case part[0] == "images":
-		e.image(w, r, call)
-	case part[0] != "containers":
-	case part[1] == "json":
-		e.list(w, r)
-	case part[1] == "create":
-		e.create(w, r)
-	case part[2] == "stats":
-		e.measure(w, r, part[1])
+	case segments[0] == "images":
+		e.serveImage(w, r, path)
+	case segments[0] != "containers":
+	case segments[1] == "json":
+		e.serveList(w, r)
+	case segments[1] == "create":
+		e.serveCreate(w, r)
+	case segments[2] == "stats":
+		e.serveStats(w, r, segments[1])
 	default:
-		e.one(w, r, part[1], part[2])
+		e.serveContainer(w, r, segments[1], segments[2])
 	}
 }
 
-func refuse(w http.ResponseWriter, status int, message string) {
+func writeError(w http.ResponseWriter, status int, message string) {
 	w.WriteHeader(status)
 	fmt.Fprintf(w, `{"message":%q}`, message)
 }
 
-// image answers calls about images. All are here but those called far, whose registry
+// serveImage answers calls about images. All are here but those called far, whose registry
 // takes a connection and never answers.
-func (e *Engine) image(w http.ResponseWriter, r *http.Request, call string) {
-	switch far := strings.Contains(call+r.FormValue("fromImage"), "far"); {
-	case far && r.Method == http.MethodPost:
+func (e *Engine) serveImage(w http.ResponseWriter, r *http.Request, path string) {
+	switch unreachable := strings.Contains(path+r.FormValue("fromImage"), "far"); {
+	case unreachable && r.Method == http.MethodPost:
 		<-r.Context().Done()
-	case far:
-		refuse(w, http.StatusNotFound, "No such image")
+	case unreachable:
+		writeError(w, http.StatusNotFound, "No such image")
 	default:
 		fmt.Fprint(w, `{"Id":"sha256:1"}`)
 	}
 }
 
-func (e *Engine) list(w http.ResponseWriter, r *http.Request) {
+func (e *Engine) serveList(w http.ResponseWriter, r *http.Request) {
 	var filters struct{ Label map[string]bool }
 	if err := json.Unmarshal([]byte(r.FormValue("filters")), &filters); err != nil {
-		refuse(w, http.StatusBadRequest, err.Error())
+		writeError(w, http.StatusBadRequest, err.Error())
 		return
 	}
 	found := []map[string]string{}
 	for _, c := range e.Containers() {
-		fits := !c.Removed
+		matches := !c.Removed
 		for label := range filters.Label {
 			name, value, _ := strings.Cut(label, "=")
-			fits = fits && c.Config.Labels[name] == value
+			matches = matches && c.Config.Labels[name] == value
 		}
-		if fits {
+		if matches {
 			found = append(found, map[string]string{"Id": c.ID})
 		}
 	}
 	json.NewEncoder(w).Encode(found)
 }
 
-func (e *Engine) create(w http.ResponseWriter, r *http.Request) {
+func (e *Engine) serveCreate(w http.ResponseWriter, r *http.Request) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	c := Container{ID: fmt.Sprint("made", len(e.did)), Name: "/" + r.FormValue("name")}
+	c := Container{ID: fmt.Sprint("made", len(e.actions)), Name: "/" + r.FormValue("name")}
 	if err := json.NewDecoder(r.Body).Decode(&c.Config); err != nil {
-		refuse(w, http.StatusBadRequest, err.Error())
+		writeError(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	e.all, e.did = append(e.all, c), append(e.did, "create "+c.Config.Image)
+	e.containers, e.actions = append(e.containers, c), append(e.actions, "create "+c.Config.Image)
 	w.WriteHeader(http.StatusCreated)
 	fmt.Fprintf(w, `{"Id":%q}`, c.ID)
 }
 
-// measure says that a container uses half a core. Those called bad do not say what they use.
-func (e *Engine) measure(w http.ResponseWriter, r *http.Request, id string) {
+// serveStats says that a container uses half a core. Those called bad do not say what they use.
+func (e *Engine) serveStats(w http.ResponseWriter, r *http.Request, id string) {
 	e.StatsRequests.Add(1)
 	if strings.HasPrefix(id, "bad") {
 		<-r.Context().Done()
@@ -186,50 +186,50 @@ func (e *Engine) measure(w http.ResponseWriter, r *http.Request, id string) {
 		now.Format(time.RFC3339Nano), now.Sub(time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC))/2)
 }
 
-// one shows a container, or changes it.
-func (e *Engine) one(w http.ResponseWriter, r *http.Request, id, what string) {
+// serveContainer shows a container, or changes it.
+func (e *Engine) serveContainer(w http.ResponseWriter, r *http.Request, id, action string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	at := slices.IndexFunc(e.all, func(c Container) bool { return !c.Removed && (c.ID == id || c.Name == "/"+id) })
+	i := slices.IndexFunc(e.containers, func(c Container) bool { return !c.Removed && (c.ID == id || c.Name == "/"+id) })
 	switch {
-	case at < 0:
-		refuse(w, http.StatusNotFound, "No such container")
-	case what == "json":
-		json.NewEncoder(w).Encode(e.all[at])
-	case what == "logs":
-		e.all[at].log(w)
-	case what == "update":
-		json.NewDecoder(r.Body).Decode(&e.all[at].HostConfig)
+	case i < 0:
+		writeError(w, http.StatusNotFound, "No such container")
+	case action == "json":
+		json.NewEncoder(w).Encode(e.containers[i])
+	case action == "logs":
+		e.containers[i].writeLogs(w)
+	case action == "update":
+		json.NewDecoder(r.Body).Decode(&e.containers[i].HostConfig)
 		fmt.Fprint(w, `{}`)
 	default:
 		if r.Method == http.MethodDelete {
-			what = "remove"
+			action = "remove"
 		}
-		c := &e.all[at]
-		e.did = append(e.did, what+" "+c.Config.Image)
-		c.become(what, e.clock())
+		c := &e.containers[i]
+		e.actions = append(e.actions, action+" "+c.Config.Image)
+		c.apply(action, e.clock())
 		if e.AfterChange != nil {
-			e.AfterChange(c, what)
+			e.AfterChange(c, action)
 		}
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
 
-func (c *Container) become(what string, now time.Time) {
+func (c *Container) apply(action string, now time.Time) {
 	switch {
-	case what == "start" && !c.State.Running:
+	case action == "start" && !c.State.Running:
 		c.State.Running, c.State.StartedAt = true, now
 		c.Starts = append(c.Starts, now)
-	case what == "stop" && c.State.Running:
+	case action == "stop" && c.State.Running:
 		c.State.Running = false
 		c.Stops = append(c.Stops, now)
-	case what == "remove":
+	case action == "remove":
 		c.State.Running, c.Removed = false, true
 	}
 }
 
-// log is what the container wrote: at each start how many there were.
-func (c *Container) log(w http.ResponseWriter) {
+// writeLogs is what the container wrote: at each start how many there were.
+func (c *Container) writeLogs(w http.ResponseWriter) {
 	for i, at := range c.Starts {
 		line := fmt.Sprintf("%s %d\n", at.UTC().Format(time.RFC3339Nano), i+1)
 		w.Write(binary.BigEndian.AppendUint32([]byte{1, 0, 0, 0}, uint32(len(line)))) // to stdout
@@ -242,42 +242,42 @@ func (c *Container) log(w http.ResponseWriter) {
 func (e *Engine) Containers() []Container {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	all := slices.Clone(e.all)
-	for i, c := range all {
-		all[i].Starts, all[i].Stops = slices.Clip(c.Starts), slices.Clip(c.Stops)
+	containers := slices.Clone(e.containers)
+	for i, c := range containers {
+		containers[i].Starts, containers[i].Stops = slices.Clip(c.Starts), slices.Clip(c.Stops)
 	}
-	return all
+	return containers
 }
 
-func (e *Engine) SetContainers(all []Container) {
+func (e *Engine) SetContainers(containers []Container) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.all = slices.Clone(all)
+	e.containers = slices.Clone(containers)
 }
 
 // SoleContainer is the one container that there ever was of an image.
 func (e *Engine) SoleContainer(t *testing.T, image string) Container {
 	t.Helper()
-	all := slices.DeleteFunc(e.Containers(), func(c Container) bool { return c.Config.Image != image })
-	if len(all) != 1 {
-		t.Fatalf("of %s there were %d containers", image, len(all))
+	containers := slices.DeleteFunc(e.Containers(), func(c Container) bool { return c.Config.Image != image })
+	if len(containers) != 1 {
+		t.Fatalf("of %s there were %d containers", image, len(containers))
 	}
-	return all[0]
+	return containers[0]
 }
 
 // Actions is what was done to containers so far.
 func (e *Engine) Actions() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return slices.Clone(e.did)
+	return slices.Clone(e.actions)
 }
 
 // StopImage stops what runs of an image, as somebody on the node would.
 func (e *Engine) StopImage(image string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for i, c := range e.all {
-		e.all[i].State.Running = c.State.Running && c.Config.Image != image
+	for i, c := range e.containers {
+		e.containers[i].State.Running = c.State.Running && c.Config.Image != image
 	}
 }
 

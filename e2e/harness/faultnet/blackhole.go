@@ -11,61 +11,61 @@ import (
 type Blackhole struct {
 	Next func(ctx context.Context, network, address string) (net.Conn, error) // to the server
 
-	mu  sync.Mutex
-	all []*darkConn
+	mu    sync.Mutex
+	conns []*blackholeConn
 }
 
-type darkConn struct {
+type blackholeConn struct {
 	net.Conn
-	dark chan struct{} // closed when it is
-	done chan struct{}
-	once sync.Once
+	dropping chan struct{} // closed when it is
+	closed   chan struct{}
+	once     sync.Once
 }
 
 // Dial fits agent.Config.
-func (d *Blackhole) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	c, err := d.Next(ctx, network, address)
+func (b *Blackhole) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := b.Next(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
-	dark := &darkConn{Conn: c, dark: make(chan struct{}), done: make(chan struct{})}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.all = append(d.all, dark)
-	return dark, nil
+	conn := &blackholeConn{Conn: c, dropping: make(chan struct{}), closed: make(chan struct{})}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.conns = append(b.conns, conn)
+	return conn, nil
 }
 
 // DropTraffic darkens every connection there is; new ones are not touched.
-func (d *Blackhole) DropTraffic() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, c := range d.all {
-		close(c.dark)
+func (b *Blackhole) DropTraffic() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, c := range b.conns {
+		close(c.dropping)
 	}
-	d.all = nil
+	b.conns = nil
 }
 
-func (c *darkConn) Read(p []byte) (int, error) {
+func (c *blackholeConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	select {
-	case <-c.dark:
-		<-c.done
+	case <-c.dropping:
+		<-c.closed
 		return 0, net.ErrClosed
 	default:
 		return n, err
 	}
 }
 
-func (c *darkConn) Write(p []byte) (int, error) {
+func (c *blackholeConn) Write(p []byte) (int, error) {
 	select {
-	case <-c.dark:
+	case <-c.dropping:
 		return len(p), nil
 	default:
 		return c.Conn.Write(p)
 	}
 }
 
-func (c *darkConn) Close() error {
-	c.once.Do(func() { close(c.done) })
+func (c *blackholeConn) Close() error {
+	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }

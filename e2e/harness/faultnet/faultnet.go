@@ -14,46 +14,46 @@ import (
 )
 
 // Handler answers a request instead of the server, to which next leads.
-type Handler func(w http.ResponseWriter, r *http.Request, next http.RoundTripper)
+type Handler func(in http.ResponseWriter, r *http.Request, next http.RoundTripper)
 
 // Injector is an agent's way to its server. What is broken on it is answered by a
 // real HTTP server in memory, so that it is wrong on the wire.
 type Injector struct {
-	calls     *http.ServeMux // knows the calls of agents by their patterns
-	far       *http.Server
+	routes    *http.ServeMux // knows the calls of agents by their patterns
+	server    *http.Server
 	transport *http.Transport
 	serving   sync.WaitGroup
 
-	mu     sync.Mutex
-	closed bool
-	broken map[string]Handler // by pattern
-	seen   map[string][]time.Time
-	nexts  []http.RoundTripper
+	mu        sync.Mutex
+	closed    bool
+	handlers  map[string]Handler // by pattern
+	requests  map[string][]time.Time
+	upstreams []http.RoundTripper
 }
 
 // New returns a way on which nothing is broken. Close ends it.
 func New() *Injector {
 	n := memnet.New()
-	w := &Injector{
-		calls: http.NewServeMux(), transport: &http.Transport{DialContext: n.Dial},
-		broken: map[string]Handler{}, seen: map[string][]time.Time{},
+	in := &Injector{
+		routes: http.NewServeMux(), transport: &http.Transport{DialContext: n.Dial},
+		handlers: map[string]Handler{}, requests: map[string][]time.Time{},
 	}
 	for _, c := range api.AgentEndpoints {
-		w.calls.Handle(pattern(c), http.NotFoundHandler())
+		in.routes.Handle(pattern(c), http.NotFoundHandler())
 	}
-	w.far = &http.Server{Handler: http.HandlerFunc(w.answer)}
-	go w.far.Serve(n)
-	return w
+	in.server = &http.Server{Handler: http.HandlerFunc(in.serveFault)}
+	go in.server.Serve(n)
+	return in
 }
 
 // Close ends the answers that are under way.
-func (w *Injector) Close() {
-	w.far.Close()
-	w.mu.Lock()
-	w.closed = true
-	w.mu.Unlock()
-	w.serving.Wait()
-	w.transport.CloseIdleConnections()
+func (in *Injector) Close() {
+	in.server.Close()
+	in.mu.Lock()
+	in.closed = true
+	in.mu.Unlock()
+	in.serving.Wait()
+	in.transport.CloseIdleConnections()
 }
 
 func pattern(c api.AnyEndpoint) string {
@@ -62,31 +62,31 @@ func pattern(c api.AnyEndpoint) string {
 }
 
 // Inject has a call answered otherwise, from now on; nil mends it.
-func (w *Injector) Inject(c api.AnyEndpoint, a Handler) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.broken[pattern(c)] = a
+func (in *Injector) Inject(c api.AnyEndpoint, h Handler) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.handlers[pattern(c)] = h
 }
 
 // InjectAll has every call answered otherwise.
-func (w *Injector) InjectAll(a Handler) {
+func (in *Injector) InjectAll(h Handler) {
 	for _, c := range api.AgentEndpoints {
-		w.Inject(c, a)
+		in.Inject(c, h)
 	}
 }
 
 // Reset takes all of it back.
-func (w *Injector) Reset() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	clear(w.broken)
+func (in *Injector) Reset() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	clear(in.handlers)
 }
 
 // Requests is how often a call was made since a moment.
-func (w *Injector) Requests(c api.AnyEndpoint, since time.Time) (n int) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, at := range w.seen[pattern(c)] {
+func (in *Injector) Requests(c api.AnyEndpoint, since time.Time) (n int) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, at := range in.requests[pattern(c)] {
 		if !at.Before(since) {
 			n++
 		}
@@ -95,64 +95,64 @@ func (w *Injector) Requests(c api.AnyEndpoint, since time.Time) (n int) {
 }
 
 // Wrap fits agent.Config.
-func (w *Injector) Wrap(next http.RoundTripper) http.RoundTripper {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.nexts = append(w.nexts, next)
-	return traveller{w, next, strconv.Itoa(len(w.nexts) - 1)}
+func (in *Injector) Wrap(next http.RoundTripper) http.RoundTripper {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.upstreams = append(in.upstreams, next)
+	return faultTransport{in, next, strconv.Itoa(len(in.upstreams) - 1)}
 }
 
-// traveller is one transport of an agent's, number which among those of a way.
-type traveller struct {
-	way   *Injector
-	next  http.RoundTripper
-	which string
+// faultTransport is one transport of an agent's, number which among those of a way.
+type faultTransport struct {
+	injector *Injector
+	next     http.RoundTripper
+	index    string
 }
 
-const whichHeader = "X-Way"
+const upstreamHeader = "X-Way"
 
 // RoundTrip goes to the server, or to the far end.
-func (t traveller) RoundTrip(r *http.Request) (*http.Response, error) {
-	if t.way.note(r) == nil {
+func (t faultTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if t.injector.record(r) == nil {
 		return t.next.RoundTrip(r)
 	}
-	far := r.Clone(r.Context())
-	far.URL.Scheme = "http"
-	far.Header.Set(whichHeader, t.which)
-	return t.way.transport.RoundTrip(far)
+	diverted := r.Clone(r.Context())
+	diverted.URL.Scheme = "http"
+	diverted.Header.Set(upstreamHeader, t.index)
+	return t.injector.transport.RoundTrip(diverted)
 }
 
-func (w *Injector) note(r *http.Request) Handler {
-	_, call := w.calls.Handler(r)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.seen[call] = append(w.seen[call], time.Now())
-	return w.broken[call]
+func (in *Injector) record(r *http.Request) Handler {
+	_, route := in.routes.Handler(r)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.requests[route] = append(in.requests[route], time.Now())
+	return in.handlers[route]
 }
 
-func (w *Injector) answer(out http.ResponseWriter, r *http.Request) {
-	a, next := w.begin(r)
-	if a == nil {
+func (in *Injector) serveFault(w http.ResponseWriter, r *http.Request) {
+	h, next := in.acquire(r)
+	if h == nil {
 		panic(http.ErrAbortHandler) // closed or mended meanwhile
 	}
-	defer w.serving.Done()
-	on := r.Clone(r.Context())
-	on.RequestURI, on.URL.Scheme, on.URL.Host = "", "https", r.Host
-	on.Header.Del(whichHeader)
-	a(out, on, next)
+	defer in.serving.Done()
+	req := r.Clone(r.Context())
+	req.RequestURI, req.URL.Scheme, req.URL.Host = "", "https", r.Host
+	req.Header.Del(upstreamHeader)
+	h(w, req, next)
 }
 
-// begin returns the answer to a request, which is then under way, and the way
+// acquire returns the answer to a request, which is then under way, and the way
 // that it came by.
-func (w *Injector) begin(r *http.Request) (Handler, http.RoundTripper) {
-	_, call := w.calls.Handler(r)
-	which, err := strconv.Atoi(r.Header.Get(whichHeader))
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	a := w.broken[call]
-	if a == nil || err != nil || w.closed {
+func (in *Injector) acquire(r *http.Request) (Handler, http.RoundTripper) {
+	_, route := in.routes.Handler(r)
+	index, err := strconv.Atoi(r.Header.Get(upstreamHeader))
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	h := in.handlers[route]
+	if h == nil || err != nil || in.closed {
 		return nil, nil
 	}
-	w.serving.Add(1)
-	return a, w.nexts[which]
+	in.serving.Add(1)
+	return h, in.upstreams[index]
 }

@@ -17,39 +17,39 @@ func ForgeError(c api.Code) Handler {
 }
 
 // RewriteBody is the server's answer with another body.
-func RewriteBody(change func(body []byte) []byte) Handler {
+func RewriteBody(rewrite func(body []byte) []byte) Handler {
 	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-		said := listen(r, next)
-		said.give(w, change(said.body))
+		resp := fetch(r, next)
+		resp.writeTo(w, rewrite(resp.body))
 	}
 }
 
 // ReplayFirst asks the server each time, and gives its first answer to all.
 func ReplayFirst() Handler {
 	var once sync.Once
-	var first heard
+	var first bufferedResponse
 	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-		said := listen(r, next)
-		once.Do(func() { first = said })
-		first.give(w, first.body)
+		resp := fetch(r, next)
+		once.Do(func() { first = resp })
+		first.writeTo(w, first.body)
 	}
 }
 
-// heard is an answer that was read to its end.
-type heard struct {
+// bufferedResponse is an answer that was read to its end.
+type bufferedResponse struct {
 	*http.Response
 	body []byte
 }
 
-func listen(r *http.Request, next http.RoundTripper) heard {
-	var answer heard
+func fetch(r *http.Request, next http.RoundTripper) bufferedResponse {
+	var resp bufferedResponse
 	body := new(bytes.Buffer)
-	relay(r, next, func(head *http.Response) { answer.Response = head }, body)
-	answer.body = body.Bytes()
-	return answer
+	relay(r, next, func(head *http.Response) { resp.Response = head }, body)
+	resp.body = body.Bytes()
+	return resp
 }
 
-func (a heard) give(w http.ResponseWriter, body []byte) {
+func (a bufferedResponse) writeTo(w http.ResponseWriter, body []byte) {
 	for name, values := range a.Header {
 		w.Header()[name] = values
 	}

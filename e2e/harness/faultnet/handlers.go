@@ -41,25 +41,25 @@ var BadResponses = []BadResponse{
 		WantLog: []string{"status 503", "text/html", "Try later"}, RetryAfter: 2 * time.Minute,
 	},
 	{Name: "another type", Handler: Respond(200, "text/plain", `{"status": "active", "state": "acked"}`), WantLog: []string{"status 200", "text/plain", "acked"}},
-	{Name: "endless", Handler: endless, WantLog: []string{"status 200", "application/json", "xxxxxxxxxx"}},
+	{Name: "endless", Handler: infiniteBody, WantLog: []string{"status 200", "application/json", "xxxxxxxxxx"}},
 	{Name: "empty", Handler: Respond(200, "application/json", ""), WantLog: []string{"status 200", "application/json"}},
 }
 
 // Respond is an answer whose headers are pairs of a name and a value.
-func Respond(status int, kind, body string, header ...string) Handler {
+func Respond(status int, contentType, body string, header ...string) Handler {
 	return func(w http.ResponseWriter, _ *http.Request, _ http.RoundTripper) {
 		for i := 0; i < len(header); i += 2 {
 			w.Header().Set(header[i], header[i+1])
 		}
-		if kind != "" {
-			w.Header().Set("Content-Type", kind)
+		if contentType != "" {
+			w.Header().Set("Content-Type", contentType)
 		}
 		w.WriteHeader(status)
 		io.WriteString(w, body)
 	}
 }
 
-func endless(w http.ResponseWriter, r *http.Request, _ http.RoundTripper) {
+func infiniteBody(w http.ResponseWriter, r *http.Request, _ http.RoundTripper) {
 	w.Header().Set("Content-Type", "application/json")
 	io.WriteString(w, `{"status": "`)
 	for chunk := strings.Repeat("x", 32<<10); r.Context().Err() == nil; {
@@ -83,49 +83,49 @@ func WithholdResponse(_ http.ResponseWriter, r *http.Request, next http.RoundTri
 
 // WithholdBody lets the headers of an answer through, and never its body.
 func WithholdBody(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-	relay(r, next, func(answer *http.Response) { head(w, answer) }, io.Discard)
+	relay(r, next, func(resp *http.Response) { copyHeader(w, resp) }, io.Discard)
 }
 
 // AbortAfter cuts an answer that takes longer, the wait for its head included.
-func AbortAfter(long time.Duration) Handler {
+func AbortAfter(timeout time.Duration) Handler {
 	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-		ctx, cancel := context.WithTimeout(r.Context(), long)
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
-		relay(r.WithContext(ctx), next, func(answer *http.Response) { head(w, answer) }, flushing{w})
+		relay(r.WithContext(ctx), next, func(resp *http.Response) { copyHeader(w, resp) }, flushWriter{w})
 	}
 }
 
 // AbortAfterFirstWrite cuts an answer after its first bytes.
 func AbortAfterFirstWrite(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-	relay(r, next, func(answer *http.Response) { head(w, answer) }, once{flushing{w}})
+	relay(r, next, func(resp *http.Response) { copyHeader(w, resp) }, singleWriteWriter{flushWriter{w}})
 }
 
-// head passes the head of an answer on.
-func head(w http.ResponseWriter, answer *http.Response) {
-	for name, values := range answer.Header {
+// copyHeader passes the head of an answer on.
+func copyHeader(w http.ResponseWriter, resp *http.Response) {
+	for name, values := range resp.Header {
 		w.Header()[name] = values
 	}
-	w.WriteHeader(answer.StatusCode)
+	w.WriteHeader(resp.StatusCode)
 	http.NewResponseController(w).Flush()
 }
 
 // relay asks next, has the head of its answer seen and its body written to out.
-func relay(r *http.Request, next http.RoundTripper, head func(*http.Response), out io.Writer) {
-	answer, err := next.RoundTrip(r)
+func relay(r *http.Request, next http.RoundTripper, onHeader func(*http.Response), out io.Writer) {
+	resp, err := next.RoundTrip(r)
 	if err != nil {
 		panic(http.ErrAbortHandler)
 	}
-	defer answer.Body.Close()
-	head(answer)
-	if _, err := io.Copy(out, answer.Body); err != nil {
+	defer resp.Body.Close()
+	onHeader(resp)
+	if _, err := io.Copy(out, resp.Body); err != nil {
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// flushing has every write go out at once.
-type flushing struct{ w http.ResponseWriter }
+// flushWriter has every write go out at once.
+type flushWriter struct{ w http.ResponseWriter }
 
-func (f flushing) Write(p []byte) (int, error) {
+func (f flushWriter) Write(p []byte) (int, error) {
 	n, err := f.w.Write(p)
 	if err == nil {
 		err = http.NewResponseController(f.w).Flush()
@@ -133,15 +133,15 @@ func (f flushing) Write(p []byte) (int, error) {
 	return n, err
 }
 
-var errCut = errors.New("cut")
+var errAborted = errors.New("cut")
 
-// once takes one write.
-type once struct{ flushing }
+// singleWriteWriter takes one write.
+type singleWriteWriter struct{ flushWriter }
 
-func (o once) Write(p []byte) (int, error) {
-	n, err := o.flushing.Write(p)
+func (o singleWriteWriter) Write(p []byte) (int, error) {
+	n, err := o.flushWriter.Write(p)
 	if err == nil {
-		err = errCut
+		err = errAborted
 	}
 	return n, err
 }

@@ -13,36 +13,36 @@ var BufferResponse = RewriteBody(func(body []byte) []byte { return body })
 
 // DelayLastChunk passes each piece of an answer on when the next one has come.
 func DelayLastChunk(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-	out := &lagging{to: flushing{w}}
-	relay(r, next, func(answer *http.Response) { head(w, answer) }, out)
-	out.to.Write(out.held) // a client that has gone needs none
+	out := &delayWriter{dst: flushWriter{w}}
+	relay(r, next, func(resp *http.Response) { copyHeader(w, resp) }, out)
+	out.dst.Write(out.pending) // a client that has gone needs none
 }
 
-type lagging struct {
-	to   flushing
-	held []byte
+type delayWriter struct {
+	dst     flushWriter
+	pending []byte
 }
 
-func (l *lagging) Write(p []byte) (int, error) {
-	_, err := l.to.Write(l.held)
-	l.held = append(l.held[:0], p...)
+func (l *delayWriter) Write(p []byte) (int, error) {
+	_, err := l.dst.Write(l.pending)
+	l.pending = append(l.pending[:0], p...)
 	return len(p), err
 }
 
 // ForceGzip packs every answer, whether the client can read that or not.
 func ForceGzip(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-	packed := gzip.NewWriter(flushing{w})
-	relay(r, next, func(answer *http.Response) {
-		answer.Header.Del("Content-Length")
-		answer.Header.Set("Content-Encoding", "gzip")
-		head(w, answer)
-	}, packing{packed})
-	packed.Close() // as above
+	zw := gzip.NewWriter(flushWriter{w})
+	relay(r, next, func(resp *http.Response) {
+		resp.Header.Del("Content-Length")
+		resp.Header.Set("Content-Encoding", "gzip")
+		copyHeader(w, resp)
+	}, gzipFlushWriter{zw})
+	zw.Close() // as above
 }
 
-type packing struct{ *gzip.Writer }
+type gzipFlushWriter struct{ *gzip.Writer }
 
-func (p packing) Write(b []byte) (int, error) {
+func (p gzipFlushWriter) Write(b []byte) (int, error) {
 	n, err := p.Writer.Write(b)
 	if err == nil {
 		err = p.Flush()
@@ -53,32 +53,32 @@ func (p packing) Write(b []byte) (int, error) {
 // StripAcceptEncoding has nobody ask for an answer that is packed.
 func StripAcceptEncoding(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	r.Header.Del("Accept-Encoding")
-	relay(r, next, func(answer *http.Response) { head(w, answer) }, flushing{w})
+	relay(r, next, func(resp *http.Response) { copyHeader(w, resp) }, flushWriter{w})
 }
 
 // MaskErrors has a page of its own for whatever fails, and calls that a success.
 func MaskErrors(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-	answer, err := next.RoundTrip(r)
-	if err != nil || answer.StatusCode >= 500 {
+	resp, err := next.RoundTrip(r)
+	if err != nil || resp.StatusCode >= 500 {
 		if err == nil {
-			answer.Body.Close()
+			resp.Body.Close()
 		}
 		Respond(http.StatusOK, "text/html", "<h1>Sorry, this site has a problem.</h1>")(w, r, next)
 		return
 	}
-	defer answer.Body.Close()
-	head(w, answer)
-	if _, err := io.Copy(flushing{w}, answer.Body); err != nil {
+	defer resp.Body.Close()
+	copyHeader(w, resp)
+	if _, err := io.Copy(flushWriter{w}, resp.Body); err != nil {
 		panic(http.ErrAbortHandler)
 	}
 }
 
 // LimitRequestSize hangs up on requests with more than most bytes.
-func LimitRequestSize(most int64) Handler {
+func LimitRequestSize(maxBytes int64) Handler {
 	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-		if r.ContentLength > most {
+		if r.ContentLength > maxBytes {
 			panic(http.ErrAbortHandler)
 		}
-		relay(r, next, func(answer *http.Response) { head(w, answer) }, flushing{w})
+		relay(r, next, func(resp *http.Response) { copyHeader(w, resp) }, flushWriter{w})
 	}
 }

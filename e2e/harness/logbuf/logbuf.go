@@ -8,33 +8,33 @@ import (
 
 // Buffer keeps what a program logs.
 type Buffer struct {
-	mu   sync.Mutex
-	text bytes.Buffer
+	mu  sync.Mutex
+	buf bytes.Buffer
 }
 
-func (l *Buffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
+func (b *Buffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.Write(p)
 }
 
 // String is what it has kept since the last take.
-func (l *Buffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
+func (b *Buffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.String()
 }
 
 // TakeWarnings returns the warnings and errors since the last take.
-func (l *Buffer) TakeWarnings() (lines []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for line := range strings.Lines(l.text.String()) {
+func (b *Buffer) TakeWarnings() (lines []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for line := range strings.Lines(b.buf.String()) {
 		bad := strings.Contains(line, "level=WARN") || strings.Contains(line, "level=ERROR")
 		if bad && !strings.Contains(line, "command not verified") { // which a test here brings about
 			lines = append(lines, strings.TrimSpace(line))
 		}
 	}
-	l.text.Reset()
+	b.buf.Reset()
 	return lines
 }

@@ -20,7 +20,7 @@ func (r Row) Name() string { return cmp.Or(append(CodeSpans(r.First), r.First)..
 
 func (d Document) Table(marker string) (rows []Row) {
 	_, after, _ := strings.Cut(string(d), "<!-- "+marker+" -->\n")
-	var titles []string
+	var headers []string
 	for line := range strings.Lines(after) {
 		inner, ok := strings.CutPrefix(strings.TrimSpace(line), "|")
 		if !ok {
@@ -30,12 +30,12 @@ func (d Document) Table(marker string) (rows []Row) {
 		r := Row{Cells: map[string]string{}}
 		for i := range cells {
 			cells[i] = strings.TrimSpace(cells[i])
-			if i < len(titles) {
-				r.Cells[titles[i]] = cells[i]
+			if i < len(headers) {
+				r.Cells[headers[i]] = cells[i]
 			}
 		}
-		if r.First = cells[0]; titles == nil {
-			titles = cells
+		if r.First = cells[0]; headers == nil {
+			headers = cells
 		} else if r.First != "---" {
 			rows = append(rows, r)
 		}
@@ -55,8 +55,8 @@ func (d Document) Tables(kind string) map[string][]Row {
 func (d Document) Block(marker string) string {
 	_, after, _ := strings.Cut(string(d), "<!-- "+marker+" -->\n```")
 	_, after, _ = strings.Cut(after, "\n")
-	inside, _, _ := strings.Cut(after, "\n```")
-	return inside
+	code, _, _ := strings.Cut(after, "\n```")
+	return code
 }
 
 func CodeSpans(cell string) (spans []string) {

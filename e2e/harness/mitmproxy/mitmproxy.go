@@ -38,92 +38,92 @@ type Proxy struct {
 	server *http.Server
 	next   http.RoundTripper
 
-	mu    sync.Mutex
-	heard bytes.Buffer
+	mu      sync.Mutex
+	traffic bytes.Buffer
 }
 
 // New has a proxy take the connections that come in by l, and dial the server for
 // them. It speaks TLS 1.2 to its clients, as old ones do; as may make it older still.
 // It ends with the test.
-func New(t testing.TB, l net.Listener, dial func(ctx context.Context, network, address string) (net.Conn, error), as ...func(*http.Server)) *Proxy {
+func New(t testing.TB, l net.Listener, dial func(ctx context.Context, network, address string) (net.Conn, error), options ...func(*http.Server)) *Proxy {
 	t.Helper()
-	certificate, ca := issue(t)
-	o := &Proxy{CA: filepath.Join(t.TempDir(), "proxy-ca.pem"), Faults: faultnet.New()}
+	certificate, ca := newCertificate(t)
+	p := &Proxy{CA: filepath.Join(t.TempDir(), "proxy-ca.pem"), Faults: faultnet.New()}
 	transport := &http.Transport{
 		DialContext: dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: true, DisableCompression: true,
 	}
-	o.next = o.Faults.Wrap(transport)
-	if err := os.WriteFile(o.CA, ca, 0o600); err != nil {
+	p.next = p.Faults.Wrap(transport)
+	if err := os.WriteFile(p.CA, ca, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	o.server = &http.Server{
+	p.server = &http.Server{
 		Handler: &httputil.ReverseProxy{
 			Rewrite:       func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "https", r.In.Host },
-			Transport:     o,
+			Transport:     p,
 			FlushInterval: -1,
 			ErrorLog:      log.New(io.Discard, "", 0),
 		},
 		TLSConfig: &tls.Config{Certificates: []tls.Certificate{certificate}, MaxVersion: tls.VersionTLS12},
 		ErrorLog:  log.New(io.Discard, "", 0),
 	}
-	for _, change := range as {
-		if change != nil {
-			change(o.server)
+	for _, option := range options {
+		if option != nil {
+			option(p.server)
 		}
 	}
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
-		o.server.ServeTLS(l, "", "") // until it is closed
+		defer close(done)
+		p.server.ServeTLS(l, "", "") // until it is closed
 	}()
 	t.Cleanup(func() {
-		o.server.Close()
-		<-ended
-		o.Faults.Close()
+		p.server.Close()
+		<-done
+		p.Faults.Close()
 		transport.CloseIdleConnections()
 	})
-	return o
+	return p
 }
 
 // Traffic is all that has passed so far, in both directions.
-func (o *Proxy) Traffic() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.heard.String()
+func (p *Proxy) Traffic() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.traffic.String()
 }
 
 // Write writes down what passes.
-func (o *Proxy) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.heard.Write(p)
+func (p *Proxy) Write(b []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.traffic.Write(b)
 }
 
 // RoundTrip hands a request on.
-func (o *Proxy) RoundTrip(r *http.Request) (*http.Response, error) {
-	asked, err := httputil.DumpRequest(r, true)
+func (p *Proxy) RoundTrip(r *http.Request) (*http.Response, error) {
+	reqDump, err := httputil.DumpRequest(r, true)
 	if err != nil {
 		return nil, err
 	}
-	o.Write(asked)
-	answer, err := o.next.RoundTrip(r)
+	p.Write(reqDump)
+	resp, err := p.next.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
-	said, err := httputil.DumpResponse(answer, false)
+	respDump, err := httputil.DumpResponse(resp, false)
 	if err != nil {
 		return nil, err
 	}
-	o.Write(said)
-	answer.Body = struct {
+	p.Write(respDump)
+	resp.Body = struct {
 		io.Reader
 		io.Closer
-	}{io.TeeReader(answer.Body, o), answer.Body}
-	return answer, nil
+	}{io.TeeReader(resp.Body, p), resp.Body}
+	return resp, nil
 }
 
-// issue makes a CA, and its certificate for every name that tests dial.
-func issue(t testing.TB) (certificate tls.Certificate, ca []byte) {
+// newCertificate makes a CA, and its certificate for every name that tests dial.
+func newCertificate(t testing.TB) (certificate tls.Certificate, ca []byte) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

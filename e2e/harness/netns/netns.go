@@ -25,7 +25,7 @@ type Namespace struct {
 	ExternalIP string // an address of this side that they do not, for what is behind these
 	InternalIP string // the address of all machines inside
 
-	space string // the namespace
+	path string // the namespace
 }
 
 // New makes a campus. It needs root, and network namespaces.
@@ -39,14 +39,14 @@ func New(t testing.TB) *Namespace {
 		testenv.Missing(t, "this test needs unshare and ip: install util-linux and iproute2: "+err.Error())
 	}
 	t.Cleanup(holder.Kill)
-	c := &Namespace{space: fmt.Sprintf("/proc/%d/ns/net", holder.PID())}
-	ours, err := os.Readlink("/proc/self/ns/net")
+	ns := &Namespace{path: fmt.Sprintf("/proc/%d/ns/net", holder.PID())}
+	hostNS, err := os.Readlink("/proc/self/ns/net")
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = wait.Until(wait.Timeout, func() error {
-		theirs, err := os.Readlink(c.space)
-		if err == nil && theirs == ours && holder.Running() {
+		holderNS, err := os.Readlink(ns.path)
+		if err == nil && holderNS == hostNS && holder.Running() {
 			err = errors.New("it is not there yet")
 		}
 		return err
@@ -54,48 +54,48 @@ func New(t testing.TB) *Namespace {
 	if !holder.Running() || err != nil {
 		testenv.Missing(t, "this test needs network namespaces, and they are not allowed here: "+holder.Stderr())
 	}
-	if err := c.lay(holder.PID()); err != nil {
+	if err := ns.createVeth(holder.PID()); err != nil {
 		testenv.Missing(t, "this test needs network namespaces, and one could not be connected: "+err.Error())
 	}
-	return c
+	return ns
 }
 
-// lay lays the cable. Networks for benchmarks (RFC 2544) are nobody's own.
-func (c *Namespace) lay(holder int) error {
-	for taken := true; taken; {
+// createVeth lays the cable. Networks for benchmarks (RFC 2544) are nobody's own.
+func (ns *Namespace) createVeth(holderPID int) error {
+	for inUse := true; inUse; {
 		base := net.IPv4(198, 18+byte(rand.N(2)), byte(rand.N(256)), byte(16*rand.N(16)))
-		c.GatewayIP, c.InternalIP, c.ExternalIP = host(base, 1), host(base, 2), host(base, 9)
-		free, err := net.Listen("tcp", c.GatewayIP+":0")
-		if taken = err == nil; taken {
-			free.Close()
+		ns.GatewayIP, ns.InternalIP, ns.ExternalIP = hostIP(base, 1), hostIP(base, 2), hostIP(base, 9)
+		listener, err := net.Listen("tcp", ns.GatewayIP+":0")
+		if inUse = err == nil; inUse {
+			listener.Close()
 		}
 	}
-	cable := "bkn" + strings.ToLower(crand.Text()[:8])
-	for _, step := range []string{
-		"ip link add " + cable + " type veth peer name cable netns " + strconv.Itoa(holder),
-		"ip address add " + c.GatewayIP + "/29 dev " + cable,
-		"ip address add " + c.ExternalIP + "/32 dev " + cable,
-		"ip link set " + cable + " up",
-		"nsenter --net=" + c.space + " ip address add " + c.InternalIP + "/29 dev cable",
-		"nsenter --net=" + c.space + " ip link set cable up",
-		"nsenter --net=" + c.space + " ip link set lo up",
+	veth := "bkn" + strings.ToLower(crand.Text()[:8])
+	for _, command := range []string{
+		"ip link add " + veth + " type veth peer name cable netns " + strconv.Itoa(holderPID),
+		"ip address add " + ns.GatewayIP + "/29 dev " + veth,
+		"ip address add " + ns.ExternalIP + "/32 dev " + veth,
+		"ip link set " + veth + " up",
+		"nsenter --net=" + ns.path + " ip address add " + ns.InternalIP + "/29 dev cable",
+		"nsenter --net=" + ns.path + " ip link set cable up",
+		"nsenter --net=" + ns.path + " ip link set lo up",
 	} {
-		words := strings.Fields(step)
-		if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("%s: %w: %s", step, err, out)
+		args := strings.Fields(command)
+		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w: %s", command, err, out)
 		}
 	}
 	return nil
 }
 
-func host(base net.IP, n byte) string {
+func hostIP(base net.IP, n byte) string {
 	ip := base.To4()
 	return net.IPv4(ip[0], ip[1], ip[2], ip[3]+n).String()
 }
 
 // Enter has a program run inside.
-func (c *Namespace) Enter(s proc.Spec) proc.Spec {
-	s.Args = append([]string{"--net=" + c.space, "--", s.Path}, s.Args...)
+func (ns *Namespace) Enter(s proc.Spec) proc.Spec {
+	s.Args = append([]string{"--net=" + ns.path, "--", s.Path}, s.Args...)
 	s.Path = "nsenter"
 	return s
 }

@@ -5,4 +5,4 @@ package proc
 import "syscall"
 
 // tie does nothing where the system cannot do it.
-func tie(*syscall.SysProcAttr) {}
+func killOnParentExit(*syscall.SysProcAttr) {}

@@ -13,17 +13,17 @@ func FreeAddr(t testing.TB) string {
 	for range 1000 {
 		address := fmt.Sprintf("127.0.0.1:%d", 30000+rand.N(2768))
 		// Its UDP port stands for it, in the tests of other processes too.
-		held, err := net.ListenPacket("udp", address)
+		reservation, err := net.ListenPacket("udp", address)
 		if err != nil {
 			continue
 		}
 		listener, err := net.Listen("tcp", address)
 		if err != nil {
-			held.Close()
+			reservation.Close()
 			continue
 		}
 		listener.Close()
-		t.Cleanup(func() { held.Close() })
+		t.Cleanup(func() { reservation.Close() })
 		return address
 	}
 	t.Fatal("no port of 127.0.0.1 is free")

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// patience is how long a process may take to end when it is asked to.
-const patience = time.Minute
+// stopTimeout is how long a process may take to end when it is asked to.
+const stopTimeout = time.Minute
 
 // Spec is a program to run.
 type Spec struct {
@@ -37,18 +37,18 @@ type Process struct {
 func Start(s Spec) (*Process, error) {
 	cmd := exec.Command(s.Path, s.Args...)
 	cmd.Dir, cmd.Env, cmd.SysProcAttr = s.Dir, s.Env, &syscall.SysProcAttr{}
-	tie(cmd.SysProcAttr)
-	out, err := os.Create(filepath.Join(s.LogDir, s.Name+".out"))
+	killOnParentExit(cmd.SysProcAttr)
+	stdout, err := os.Create(filepath.Join(s.LogDir, s.Name+".out"))
 	if err != nil {
 		return nil, fmt.Errorf("make output file: %w", err)
 	}
-	defer out.Close()
-	note, err := os.Create(filepath.Join(s.LogDir, s.Name+".err"))
+	defer stdout.Close()
+	stderr, err := os.Create(filepath.Join(s.LogDir, s.Name+".err"))
 	if err != nil {
 		return nil, fmt.Errorf("make output file: %w", err)
 	}
-	defer note.Close()
-	cmd.Stdout, cmd.Stderr = out, note
+	defer stderr.Close()
+	cmd.Stdout, cmd.Stderr = stdout, stderr
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", s.Name, err)
 	}
@@ -83,11 +83,11 @@ func (p *Process) Running() bool {
 
 // Wait waits for the process to end by itself and returns its exit code as a
 // shell tells it: 128 and the signal, where a signal ended it.
-func (p *Process) Wait(within time.Duration) (int, error) {
+func (p *Process) Wait(timeout time.Duration) (int, error) {
 	select {
 	case <-p.done:
-	case <-time.After(within):
-		return 0, fmt.Errorf("%s has not ended within %v", p.spec.Name, within)
+	case <-time.After(timeout):
+		return 0, fmt.Errorf("%s has not ended within %v", p.spec.Name, timeout)
 	}
 	if status, ok := p.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		return 128 + int(status.Signal()), nil
@@ -107,7 +107,7 @@ func (p *Process) Stop() (int, error) {
 	if err := p.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return 0, err
 	}
-	code, err := p.Wait(patience)
+	code, err := p.Wait(stopTimeout)
 	if err != nil {
 		p.Kill()
 	}
@@ -120,8 +120,8 @@ func (p *Process) Stdout() string { return p.read(".out") }
 // Stderr is what the process has written to stderr so far.
 func (p *Process) Stderr() string { return p.read(".err") }
 
-func (p *Process) read(ending string) string {
-	text, err := os.ReadFile(filepath.Join(p.spec.LogDir, p.spec.Name+ending))
+func (p *Process) read(ext string) string {
+	text, err := os.ReadFile(filepath.Join(p.spec.LogDir, p.spec.Name+ext))
 	if err != nil {
 		return err.Error()
 	}
@@ -130,13 +130,13 @@ func (p *Process) read(ending string) string {
 
 // Environ is this process's environment without what would steer Beckon's own
 // programs, and with more.
-func Environ(more ...string) (env []string) {
+func Environ(extra ...string) (env []string) {
 	for _, pair := range os.Environ() {
 		if !strings.HasPrefix(pair, "BECKON_") {
 			env = append(env, pair)
 		}
 	}
-	return append(append(env, "GORACE="+RaceOptions), more...)
+	return append(append(env, "GORACE="+RaceOptions), extra...)
 }
 
 // RaceOptions is GORACE for programs built with the race detector: a race ends them,

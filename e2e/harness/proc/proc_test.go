@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-func TestProcess(t *testing.T) {
+func TestExitCodeAndEnvironment(t *testing.T) {
 	t.Setenv("BECKON_TOKEN", "secret")
 	for name, c := range map[string]struct {
 		script string

@@ -25,8 +25,8 @@ type Expectation struct {
 	Intermittent bool // it is so now and then, and not always
 }
 
-// kept reports whether a node is woken as promised.
-func (p Expectation) kept(w *api.WakeStatus) bool {
+// matches reports whether a node is woken as promised.
+func (p Expectation) matches(w *api.WakeStatus) bool {
 	return w != nil && (w.Transport == p.Transport && strings.Contains(w.Reason, p.Message) || p.Intermittent && w.Transport == "stream")
 }
 
@@ -39,16 +39,16 @@ func Documented[Case any](t *testing.T, table string, cases map[string]Case) map
 	}
 	all, before := map[string]Expectation{}, Expectation{}
 	for _, row := range markdown.Document(text).Table("proxies: " + table) {
-		seen := row.Cells["what you see"]
-		p := Expectation{Transport: "stream", Message: strings.Join(markdown.CodeSpans(seen), ""), Intermittent: strings.Contains(seen, "now and then")}
+		expect := row.Cells["what you see"]
+		p := Expectation{Transport: "stream", Message: strings.Join(markdown.CodeSpans(expect), ""), Intermittent: strings.Contains(expect, "now and then")}
 		switch {
-		case strings.Contains(seen, "the same"):
+		case strings.Contains(expect, "the same"):
 			p = before
-		case strings.Contains(seen, "long polls"):
+		case strings.Contains(expect, "long polls"):
 			p.Transport = "long_poll"
-		case strings.Contains(seen, "no join"):
+		case strings.Contains(expect, "no join"):
 			p.Transport = ""
-		case strings.Contains(seen, "offline"):
+		case strings.Contains(expect, "offline"):
 			p.OfflineCount = 1
 		}
 		all[row.First], before = p, p
@@ -75,10 +75,10 @@ var Quirks = map[string]struct {
 	"has answers come unpacked":                           {Handler: faultnet.StripAcceptEncoding},
 	"has a page of its own for failures, with status 200": {Handler: faultnet.MaskErrors},
 	"drops requests over 100 KB":                          {Handler: faultnet.LimitRequestSize(100_000)},
-	"speaks HTTP/1.1 only":                                {Handler: faultnet.StripAcceptEncoding, Configure: oldHTTP},
+	"speaks HTTP/1.1 only":                                {Handler: faultnet.StripAcceptEncoding, Configure: http1Only},
 }
 
-func oldHTTP(s *http.Server) {
+func http1Only(s *http.Server) {
 	s.Protocols = new(http.Protocols)
 	s.Protocols.SetHTTP1(true)
 }
@@ -95,8 +95,8 @@ var Outages = map[string]connectproxy.Rules{
 }
 
 // UntrustedInterceptor is a way on which a proxy opens TLS, whose CA nobody was told of.
-func UntrustedInterceptor(t testing.TB, to connectproxy.DialFunc) connectproxy.DialFunc {
-	inside := memnet.New()
-	mitmproxy.New(t, inside, to)
-	return inside.Dial
+func UntrustedInterceptor(t testing.TB, dial connectproxy.DialFunc) connectproxy.DialFunc {
+	listener := memnet.New()
+	mitmproxy.New(t, listener, dial)
+	return listener.Dial
 }

@@ -45,104 +45,104 @@ type Cluster struct {
 }
 
 func New(t *testing.T) *Cluster {
-	w := &Cluster{
+	sc := &Cluster{
 		T: t, DataDir: filepath.Join(t.TempDir(), "server"), Log: slog.New(slog.DiscardHandler), Contract: contract.New(t),
 	}
-	t.Cleanup(func() { w.StopServer() })
-	return w
+	t.Cleanup(func() { sc.StopServer() })
+	return sc
 }
 
 // Run runs a test in a bubble, with a server that is up.
 func Run(t *testing.T, test func(*testing.T, *Cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := New(t)
-		w.StartServer()
-		test(t, w)
+		sc := New(t)
+		sc.StartServer()
+		test(t, sc)
 	})
 }
 
 // StartServer starts the server.
-func (w *Cluster) StartServer() {
-	w.T.Helper()
-	s, err := server.New(w.T.Context(), server.Config{
-		DataDir: w.DataDir, AgentURL: "https://server", Protocol: w.Protocol, Log: w.Log,
-		Clock: w.Now, Intervals: w.Intervals,
+func (sc *Cluster) StartServer() {
+	sc.T.Helper()
+	s, err := server.New(sc.T.Context(), server.Config{
+		DataDir: sc.DataDir, AgentURL: "https://server", Protocol: sc.Protocol, Log: sc.Log,
+		Clock: sc.Now, Intervals: sc.Intervals,
 	})
 	if err != nil {
-		w.T.Fatal(err)
+		sc.T.Fatal(err)
 	}
-	if token, err := s.FirstToken(w.T.Context()); err != nil {
-		w.T.Fatal(err)
+	if token, err := s.FirstToken(sc.T.Context()); err != nil {
+		sc.T.Fatal(err)
 	} else if token != "" {
-		w.Token = token
+		sc.Token = token
 	}
 	agents, operators := memnet.New(), memnet.New()
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error)
-	go func() { ended <- s.Run(ctx, server.Listeners{Agents: agents, Operators: operators}) }()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.Server, w.agents, w.operators = s, agents, operators
-	w.stop = func() {
+	done := make(chan error)
+	go func() { done <- s.Run(ctx, server.Listeners{Agents: agents, Operators: operators}) }()
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	sc.Server, sc.agents, sc.operators = s, agents, operators
+	sc.stop = func() {
 		cancel()
-		if err := <-ended; err != nil && !errors.Is(err, net.ErrClosed) {
-			w.T.Errorf("the server ended with %v", err)
+		if err := <-done; err != nil && !errors.Is(err, net.ErrClosed) {
+			sc.T.Errorf("the server ended with %v", err)
 		}
 	}
 }
 
 // Now is the time on the wall.
-func (w *Cluster) Now() time.Time {
-	return time.Now().Add(time.Duration(w.ClockOffset.Load()))
+func (sc *Cluster) Now() time.Time {
+	return time.Now().Add(time.Duration(sc.ClockOffset.Load()))
 }
 
 // StopServer stops the server. What dials it meanwhile is refused.
-func (w *Cluster) StopServer() {
-	w.mu.Lock()
-	stop := w.stop
-	w.stop = nil
-	w.mu.Unlock()
+func (sc *Cluster) StopServer() {
+	sc.mu.Lock()
+	stop := sc.stop
+	sc.stop = nil
+	sc.mu.Unlock()
 	if stop != nil {
 		stop()
 	}
 }
 
-func (w *Cluster) DialFromAgent(ctx context.Context, network, address string) (net.Conn, error) {
+func (sc *Cluster) DialFromAgent(ctx context.Context, network, address string) (net.Conn, error) {
 	if network == "unix" {
-		return w.Docker.Dial(ctx)
+		return sc.Docker.Dial(ctx)
 	}
-	w.mu.Lock()
-	n := w.agents
-	w.mu.Unlock()
+	sc.mu.Lock()
+	n := sc.agents
+	sc.mu.Unlock()
 	return n.Dial(ctx, network, address)
 }
 
 // operator calls the operator surface; each call has its own connection.
-func Call[Req, Res any](w *Cluster, e api.Endpoint[Req, Res], req Req) (Res, error) {
-	tr := &http.Transport{DialContext: w.DialOperatorAPI}
+func Call[Req, Res any](sc *Cluster, e api.Endpoint[Req, Res], req Req) (Res, error) {
+	tr := &http.Transport{DialContext: sc.DialOperatorAPI}
 	defer tr.CloseIdleConnections()
-	header := http.Header{"Authorization": {"Bearer " + w.Token}}
-	return client.Call(w.T.Context(), client.New("http://server", w.Contract.Wrap(tr), header), e, req)
+	header := http.Header{"Authorization": {"Bearer " + sc.Token}}
+	return client.Call(sc.T.Context(), client.New("http://server", sc.Contract.Wrap(tr), header), e, req)
 }
 
-func Must[Req, Res any](w *Cluster, e api.Endpoint[Req, Res], req Req) Res {
-	w.T.Helper()
-	res, err := Call(w, e, req)
+func Must[Req, Res any](sc *Cluster, e api.Endpoint[Req, Res], req Req) Res {
+	sc.T.Helper()
+	res, err := Call(sc, e, req)
 	if err != nil {
-		w.T.Fatalf("%s %s: %v", e.Method, e.Path, err)
+		sc.T.Fatalf("%s %s: %v", e.Method, e.Path, err)
 	}
 	return res
 }
 
-func (w *Cluster) Node(name string) api.Node {
-	w.T.Helper()
-	return Must(w, api.GetNode, api.NodeRequest{Node: name})
+func (sc *Cluster) Node(name string) api.Node {
+	sc.T.Helper()
+	return Must(sc, api.GetNode, api.NodeRequest{Node: name})
 }
 
-func (w *Cluster) Events(subject string) (kinds []string) {
-	w.T.Helper()
-	for _, e := range Must(w, api.ListEvents, api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}, Subject: subject}).Items {
+func (sc *Cluster) Events(subject string) (kinds []string) {
+	sc.T.Helper()
+	for _, e := range Must(sc, api.ListEvents, api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}, Subject: subject}).Items {
 		kinds = append(kinds, e.Kind)
 	}
 	return kinds
@@ -156,33 +156,33 @@ type Agent struct {
 }
 
 // Join makes a node of a state folder.
-func (w *Cluster) Join(name string, cfg agent.Config) (agent.Config, agent.JoinResult) {
-	w.T.Helper()
-	return w.JoinWithToken(api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true, AutoApprove: true}, cfg)
+func (sc *Cluster) Join(name string, cfg agent.Config) (agent.Config, agent.JoinResult) {
+	sc.T.Helper()
+	return sc.JoinWithToken(api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true, AutoApprove: true}, cfg)
 }
 
 // JoinWithToken is join with another kind of token.
-func (w *Cluster) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Config) (agent.Config, agent.JoinResult) {
-	w.T.Helper()
-	token := Must(w, api.CreateJoinToken, req)
+func (sc *Cluster) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Config) (agent.Config, agent.JoinResult) {
+	sc.T.Helper()
+	token := Must(sc, api.CreateJoinToken, req)
 	if cfg.StateDir == "" {
-		cfg.StateDir = filepath.Join(w.T.TempDir(), "agent")
+		cfg.StateDir = filepath.Join(sc.T.TempDir(), "agent")
 	}
-	cfg.Dial, cfg.WrapTransport, cfg.Log = w.DialFromAgent, w.Contract.Wrap, w.Log
+	cfg.Dial, cfg.WrapTransport, cfg.Log = sc.DialFromAgent, sc.Contract.Wrap, sc.Log
 	cfg.DisableLocalAPI = true // whoever waits at a real socket stops the bubble's time
-	joined, err := agent.Join(w.T.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
+	joined, err := agent.Join(sc.T.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
 	if err != nil {
-		w.T.Fatalf("join %s: %v", req.Name, err)
+		sc.T.Fatalf("join %s: %v", req.Name, err)
 	}
 	return cfg, joined
 }
 
 // StartAgent starts the agent of a node that has joined.
-func (w *Cluster) StartAgent(cfg agent.Config) *Agent {
-	w.T.Helper()
+func (sc *Cluster) StartAgent(cfg agent.Config) *Agent {
+	sc.T.Helper()
 	a, err := agent.New(cfg)
 	if err != nil {
-		w.T.Fatal(err)
+		sc.T.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &Agent{cfg: cfg, Done: make(chan struct{})}
@@ -196,14 +196,14 @@ func (w *Cluster) StartAgent(cfg agent.Config) *Agent {
 		<-p.Done
 		return result
 	}
-	w.T.Cleanup(func() { p.Stop() })
+	sc.T.Cleanup(func() { p.Stop() })
 	return p
 }
 
 // DialOperatorAPI connects to the server's operator listener.
-func (w *Cluster) DialOperatorAPI(ctx context.Context, network, address string) (net.Conn, error) {
-	w.mu.Lock()
-	n := w.operators
-	w.mu.Unlock()
+func (sc *Cluster) DialOperatorAPI(ctx context.Context, network, address string) (net.Conn, error) {
+	sc.mu.Lock()
+	n := sc.operators
+	sc.mu.Unlock()
 	return n.Dial(ctx, network, address)
 }

@@ -62,9 +62,9 @@ func SoakDuration(t *testing.T) time.Duration {
 	if text == "" {
 		return 0
 	}
-	long, err := time.ParseDuration(text)
+	d, err := time.ParseDuration(text)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return long
+	return d
 }

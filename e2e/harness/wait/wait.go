@@ -14,31 +14,31 @@ const Timeout = 2 * time.Minute
 // The pauses between looks, from the first to the longest: what is looked at
 // wants the processor, too.
 const (
-	shortest = 20 * time.Millisecond
-	longest  = 500 * time.Millisecond
+	minInterval = 20 * time.Millisecond
+	maxInterval = 500 * time.Millisecond
 )
 
 // Until looks until look is content. The error says what look said last.
-func Until(within time.Duration, look func() error) error {
-	end := time.NewTimer(within)
-	defer end.Stop()
-	for pause := shortest; ; pause = min(2*pause, longest) {
-		err := look()
+func Until(timeout time.Duration, check func() error) error {
+	deadline := time.NewTimer(timeout)
+	defer deadline.Stop()
+	for interval := minInterval; ; interval = min(2*interval, maxInterval) {
+		err := check()
 		if err == nil {
 			return nil
 		}
 		select {
-		case <-time.After(pause):
-		case <-end.C:
-			return fmt.Errorf("not within %v: %w", within, err)
+		case <-time.After(interval):
+		case <-deadline.C:
+			return fmt.Errorf("not within %v: %w", timeout, err)
 		}
 	}
 }
 
 // For is Until for a test, which fails when it waited in vain.
-func For(t testing.TB, what string, look func() error) {
+func For(t testing.TB, what string, check func() error) {
 	t.Helper()
-	if err := Until(Timeout, look); err != nil {
+	if err := Until(Timeout, check); err != nil {
 		t.Fatalf("waiting for %s: %v", what, err)
 	}
 }

@@ -10,21 +10,21 @@ import (
 )
 
 func TestUntil(t *testing.T) {
-	no := errors.New("no")
+	errNotReady := errors.New("no")
 	synctest.Test(t, func(t *testing.T) {
-		began, looks := time.Now(), 0
+		start, polls := time.Now(), 0
 		err := wait.Until(time.Minute, func() error {
-			if looks++; time.Since(began) < 10*time.Second {
-				return no
+			if polls++; time.Since(start) < 10*time.Second {
+				return errNotReady
 			}
 			return nil
 		})
-		if took := time.Since(began); err != nil || took > 11*time.Second || looks > 40 {
-			t.Errorf("%v after %v and %d looks", err, took, looks)
+		if elapsed := time.Since(start); err != nil || elapsed > 11*time.Second || polls > 40 {
+			t.Errorf("%v after %v and %d looks", err, elapsed, polls)
 		}
-		began = time.Now()
-		if err := wait.Until(time.Minute, func() error { return no }); !errors.Is(err, no) || time.Since(began) != time.Minute {
-			t.Errorf("in vain: %v after %v", err, time.Since(began))
+		start = time.Now()
+		if err := wait.Until(time.Minute, func() error { return errNotReady }); !errors.Is(err, errNotReady) || time.Since(start) != time.Minute {
+			t.Errorf("in vain: %v after %v", err, time.Since(start))
 		}
 	})
 }
