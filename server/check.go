@@ -79,7 +79,7 @@ func checkAudit(ctx context.Context, cfg Config, st *store.Store, authority *pki
 }
 
 func lookThrough(ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority) (report seal.AuditReport, err error) {
-	log := &audit.Service{Store: st, Signer: authority.Signer, Trust: authority.TrustDocument, File: filepath.Join(cfg.DataDir, audit.CheckpointFile), Log: cfg.Log}
+	log := audit.New(st, authority, filepath.Join(cfg.DataDir, audit.CheckpointFile), cfg.Log)
 	if err := log.LoadCheckpoint(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return report, err
 	}

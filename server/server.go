@@ -125,7 +125,7 @@ func openKept(ctx context.Context, cfg Config) (st *store.Store, authority *pki.
 	if st, err = store.Open(ctx, cfg.Database, cfg.Clock); err != nil {
 		return nil, nil, err
 	}
-	used, err := (&auth.Operators{Store: st}).HasTokens(ctx)
+	used, err := auth.NewOperators(st).HasTokens(ctx)
 	if err == nil && used {
 		err = pki.CheckExists(cfg.DataDir)
 	}
@@ -174,8 +174,8 @@ func MintToken(ctx context.Context, cfg Config) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	log := &audit.Service{Store: st, Signer: authority.Signer}
-	return (&auth.Operators{Store: st}).CreateAdminToken(log.WithAction(ctx, audit.Action{Call: "beckon server token"}))
+	log := audit.New(st, authority, filepath.Join(cfg.DataDir, audit.CheckpointFile), cfg.Log)
+	return auth.NewOperators(st).CreateAdminToken(log.WithAction(ctx, audit.Action{Call: "beckon server token"}))
 }
 
 // join opens the database of a server that may be running.

@@ -24,7 +24,7 @@ func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (made 
 		return made, err
 	}
 	life := cmp.Or(time.Duration(req.ExpiresInS)*time.Second, api.DefaultGrantTTL)
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		at, err := node.ResolveSelector(tx, req.NodeSelector)
 		if err != nil {
 			return err
@@ -148,7 +148,7 @@ func who(g api.Grant) string {
 
 // Revoke is api.RevokeGrant.
 func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res api.RevokeGrantResponse, err error) {
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		const live = `WHERE (g.id = $1 OR g.local_user = $1) AND g.ends_at > $2 ORDER BY g.id`
 		all, err := list(tx, live, req.Grant, tx.Now.UnixMilli())
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 
 // Adopt is api.AdoptOrphan.
 func (s *Service) Adopt(ctx context.Context, req api.AdoptOrphanRequest) (d api.Deployment, err error) {
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		o, err := orphan(tx, req.ID)
 		if err != nil {
 			return err

@@ -69,7 +69,7 @@ func appByID(tx *store.Tx, id string) (api.App, error) {
 
 // Put is api.PutApp. What was being removed is wanted again.
 func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAppResponse, err error) {
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		spec, err := resolve(tx, req.AppSpec)
 		if err != nil {
 			return err

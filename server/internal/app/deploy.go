@@ -23,7 +23,7 @@ func (s *Service) Deploy(ctx context.Context, req api.ChangeAppRequest) (api.Dep
 // rollOut deploys what find finds.
 func (s *Service) rollOut(ctx context.Context, req api.ChangeAppRequest, find func(*store.Tx, string) (api.App, error)) (res api.DeployAppResponse, err error) {
 	var ids, commands []string
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		ids, commands = nil, nil // it may run twice
 		a, err := find(tx, req.App)
 		if err != nil {
@@ -115,7 +115,7 @@ func act[P api.Payload, R any](ctx context.Context, s *Service, req api.ChangeAp
 	first func(*store.Tx, api.App) error, payload func(api.App) P,
 ) (res api.AppCommands, err error) {
 	var commands []string
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		commands = nil // it may run twice
 		a, err := find(tx, req.App)
 		if err != nil {

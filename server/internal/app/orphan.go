@@ -129,7 +129,7 @@ func eachOrphan(tx *store.Tx, where string, do func(api.Orphan) error, args ...a
 // RemoveOrphan is api.RemoveOrphan.
 func (s *Service) RemoveOrphan(ctx context.Context, req api.RemoveOrphanRequest) (res api.AppCommands, err error) {
 	var id string
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		o, err := orphan(tx, req.ID)
 		if err != nil {
 			return err

@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -25,17 +25,27 @@ const CheckpointFile = "audit.json"
 
 // Service writes and reads the audit.
 type Service struct {
-	Store  *store.Store
-	Signer func() seal.Signer
-	Trust  func(nonce string) api.TrustDocument // what proves the signer to who has the pin
-	File   string                               // outside of the database: the newest entry that was seen there
-	Log    *slog.Logger
+	store          *store.Store
+	authority      *pki.Authority
+	checkpointPath string // outside of the database: the newest entry that was seen there
+	log            *slog.Logger
 
 	written atomic.Bool // since the last Mark
 
 	mu     sync.Mutex
 	marked api.AuditCheckpoint // what File holds
 	counts counts
+}
+
+// New returns a Service that signs entries with authority and stores its
+// checkpoint at checkpointPath.
+func New(st *store.Store, authority *pki.Authority, checkpointPath string, log *slog.Logger) *Service {
+	return &Service{
+		store:          st,
+		authority:      authority,
+		checkpointPath: checkpointPath,
+		log:            log,
+	}
 }
 
 // Action is who does what.
@@ -59,7 +69,7 @@ func (s *Service) write(ctx context.Context, act Action, outcome, said string, t
 	ctx = store.WithPreCommitHook(store.WithoutHooks(context.WithoutCancel(ctx)), func(tx *store.Tx) error {
 		return s.append(tx, act, outcome, said, times)
 	})
-	return s.Store.Update(ctx, func(*store.Tx) error { return nil })
+	return s.store.Mutate(ctx, func(*store.Tx) error { return nil })
 }
 
 // append is only called in a coda: so nobody else looks for the last entry meanwhile.
@@ -73,7 +83,7 @@ func (s *Service) append(tx *store.Tx, act Action, outcome, said string, times i
 		return fmt.Errorf("read the end of the audit: %w", err)
 	}
 	e.Seq++
-	e = s.Signer().SignAudit(e)
+	e = s.authority.Signer().SignAudit(e)
 	_, err = tx.Exec(`
 		INSERT INTO audit (seq, at, actor_id, actor, address, call, target, outcome, summary, times, previous, hash, signature, key_id)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)`,

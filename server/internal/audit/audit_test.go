@@ -2,6 +2,7 @@ package audit_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -19,24 +20,21 @@ import (
 // begin starts the audit of a fleet, with a file of its own.
 func begin(t *testing.T, f *servertest.Fleet, file string) *audit.Service {
 	t.Helper()
-	s := &audit.Service{
-		Store: f.Store, Signer: f.Authority.Signer, Trust: f.Authority.TrustDocument, File: file, Log: slog.New(slog.DiscardHandler),
-	}
+	s := audit.New(f.Store, f.Authority, filepath.Join(file, audit.CheckpointFile), slog.New(slog.DiscardHandler))
 	if err := s.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func fileOf(t *testing.T) string { return filepath.Join(t.TempDir(), "audit.json") }
-
 // change makes n changes, each of which has an entry.
-func change(t *testing.T, s *audit.Service, n int) {
+func change(t *testing.T, f *servertest.Fleet, s *audit.Service, n int) {
 	t.Helper()
 	for i := range n {
 		ctx := s.WithAction(t.Context(), audit.Action{Actor: "ci", Call: "POST /api/v1/test", Target: fmt.Sprint(i)})
-		for range 2 { // the second is the same request's, and has none
-			if err := s.Store.Update(ctx, func(tx *store.Tx) error { tx.Note("changed"); return nil }); err != nil {
+		// Only Mutate writes an entry; the follow-up Update does not.
+		for _, write := range []func(context.Context, func(*store.Tx) error) error{f.Store.Mutate, f.Store.Update} {
+			if err := write(ctx, func(tx *store.Tx) error { tx.Note("changed"); return nil }); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -126,14 +124,14 @@ func TestTampering(t *testing.T) {
 			{"cut off", "entries 8 to 10 are missing at the end", func(*audit.Service) { f.Exec(t, `DELETE FROM audit WHERE seq > 7`) }},
 			{"cut off, and gone on", "entry 10 is not the one that was noted", func(s *audit.Service) {
 				f.Exec(t, `DELETE FROM audit WHERE seq > 7`)
-				change(t, s, 5)
+				change(t, f, s, 5)
 			}},
 			{"removed as a whole", "entries 1 to 10 are missing at the end", func(*audit.Service) { f.Exec(t, `DELETE FROM audit`) }},
 		} {
 			f.Exec(t, `DELETE FROM audit`)
-			s, file := &audit.Service{}, fileOf(t)
-			s = begin(t, f, file)
-			change(t, s, 10)
+			file := t.TempDir()
+			s := begin(t, f, file)
+			change(t, f, s, 10)
 			if report := verify(t, f, s); len(report.Problems) > 0 || report.Entries != 10 || report.Head.Seq != 10 {
 				t.Fatalf("before it is %s: %+v", c.what, report)
 			}
@@ -151,11 +149,11 @@ func TestTampering(t *testing.T) {
 // What an operator has noted is enough, where also the server's own mark is gone.
 func TestNotedMark(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
-	s := begin(t, f, fileOf(t))
-	change(t, s, 5)
+	s := begin(t, f, t.TempDir())
+	change(t, f, s, 5)
 	noted := verify(t, f, s).Head
 	f.Exec(t, `DELETE FROM audit WHERE seq = 5`)
-	s = begin(t, f, fileOf(t))
+	s = begin(t, f, t.TempDir())
 	if problems := verify(t, f, s).Problems; len(problems) > 0 {
 		t.Errorf("a server that knows no better says %q", problems)
 	}
@@ -171,9 +169,9 @@ func TestNotedMark(t *testing.T) {
 // A rotation replaces the key that signs; what came before holds all the same.
 func TestAuditOutlivesARotation(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
-	file := fileOf(t)
+	file := t.TempDir()
 	s := begin(t, f, file)
-	change(t, s, 3)
+	change(t, f, s, 3)
 	old := f.Authority.Pin()
 	for _, step := range []func() (bool, error){f.Authority.Stage, f.Authority.Finish} {
 		if done, err := step(); !done || err != nil {
@@ -183,7 +181,7 @@ func TestAuditOutlivesARotation(t *testing.T) {
 		if problems := verify(t, f, s).Problems; len(problems) > 0 {
 			t.Errorf("%q", problems)
 		}
-		change(t, s, 3)
+		change(t, f, s, 3)
 	}
 	if report := verify(t, f, s); len(report.Problems) > 0 || report.Entries != 10 {
 		t.Errorf("after the rotation: %+v", report)
@@ -206,11 +204,11 @@ func TestAuditOutlivesARotation(t *testing.T) {
 // one chain.
 func TestOneChain(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		s, file := begin(t, f, fileOf(t)), fileOf(t)
+		s, file := begin(t, f, t.TempDir()), t.TempDir()
 		other := begin(t, f, file)
 		var wg sync.WaitGroup
 		for i := range 12 {
-			wg.Go(func() { change(t, []*audit.Service{s, other}[i%2], 5) })
+			wg.Go(func() { change(t, f, []*audit.Service{s, other}[i%2], 5) })
 		}
 		wg.Wait()
 		if report := verify(t, f, s); len(report.Problems) > 0 || report.Entries != 60 {
@@ -222,7 +220,7 @@ func TestOneChain(t *testing.T) {
 // Refusals that come too often are counted, and nobody is forgotten.
 func TestFloodOfRefusals(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
-	s := begin(t, f, fileOf(t))
+	s := begin(t, f, t.TempDir())
 	for range 500 {
 		s.RecordRejection(t.Context(), audit.Action{Call: "GET /api/v1/nodes"}, api.Errorf(api.OperatorTokenInvalid, "no"))
 	}

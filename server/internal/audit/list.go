@@ -17,7 +17,13 @@ import (
 )
 
 // List is api.ListAudit.
-func (s *Service) List(ctx context.Context, req api.ListAuditRequest) (page api.Page[api.AuditEntry], err error) {
+func (s *Service) List(ctx context.Context, req api.ListAuditRequest) (api.Page[api.AuditEntry], error) {
+	return List(ctx, s.store, req)
+}
+
+// List returns one page of the audit log in st. It needs no keys and does not
+// verify the entries.
+func List(ctx context.Context, st *store.Store, req api.ListAuditRequest) (page api.Page[api.AuditEntry], err error) {
 	after, since := int64(0), int64(0)
 	if req.After != "" {
 		if after, err = strconv.ParseInt(req.After, 10, 64); err != nil {
@@ -31,7 +37,7 @@ func (s *Service) List(ctx context.Context, req api.ListAuditRequest) (page api.
 	if req.NewestFirst {
 		direction, order = "<", "DESC"
 	}
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = st.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`
 			SELECT seq, at, actor_id, actor, address, call, target, outcome, summary, times, previous, hash, signature, key_id FROM audit
 			WHERE (seq `+direction+` $1 OR $1 = 0) AND ($2 = '' OR actor_id = $2 OR actor = $2) AND ($3 = '' OR outcome <> $3) AND at >= $4
@@ -69,7 +75,7 @@ func (s *Service) NDJSON(w http.ResponseWriter, r *http.Request, req api.ListAud
 	}
 	out := stream.Start(w, "application/x-ndjson")
 	if err := s.export(r.Context(), out, head); err != nil {
-		s.Log.Debug("export of the audit ended", "err", err) // too late to say so: what is missing is noticed
+		s.log.Debug("export of the audit ended", "err", err) // too late to say so: what is missing is noticed
 	}
 	return nil
 }
@@ -86,7 +92,7 @@ func (s *Service) Export(ctx context.Context, w io.Writer) error {
 // head says what is noted outside of the database: at best the newest entry.
 func (s *Service) head(ctx context.Context) (h api.AuditHead, err error) {
 	if err := s.Checkpoint(ctx); err != nil { // a full disk hides nothing: the older mark is as true
-		s.Log.Warn("the mark of the audit is an older one", "err", err)
+		s.log.Warn("the mark of the audit is an older one", "err", err)
 	}
 	s.mu.Lock()
 	mark := s.marked
@@ -95,12 +101,12 @@ func (s *Service) head(ctx context.Context) (h api.AuditHead, err error) {
 	if err != nil {
 		return h, fmt.Errorf("encode mark: %w", err)
 	}
-	h.Head = s.Signer().Sign(seal.TagAuditHead, "", max(mark.Seq, 1), text)
-	document := s.Trust("")
+	h.Head = s.authority.Signer().Sign(seal.TagAuditHead, "", max(mark.Seq, 1), text)
+	document := s.authority.TrustDocument("")
 	if text, err = json.Marshal(document); err != nil {
 		return h, fmt.Errorf("encode trust document: %w", err)
 	}
-	h.Trust = s.Signer().Sign(seal.TagTrust, "", document.ServerTime.UnixMilli(), text)
+	h.Trust = s.authority.Signer().Sign(seal.TagTrust, "", document.ServerTime.UnixMilli(), text)
 	return h, nil
 }
 

@@ -23,36 +23,36 @@ func (s *Service) Start(ctx context.Context) error {
 		return err
 	}
 	if err := s.LoadCheckpoint(); err != nil && last.Seq > 0 {
-		s.Log.Warn("the mark of the audit is made anew: what was cut off before is not noticed", "because", err)
+		s.log.Warn("the mark of the audit is made anew: what was cut off before is not noticed", "because", err)
 	}
-	if now := s.Signer().ID; last.Seq > 0 && key != now {
+	if now := s.authority.Signer().ID; last.Seq > 0 && key != now {
 		if err := s.write(ctx, Action{Call: "beckon server"}, api.AuditOK, "the signing key is "+now+" now, and was "+key, 1); err != nil {
 			return err
 		}
 	}
 	s.written.Store(true)
 	if err := s.Checkpoint(ctx); err != nil { // as on a full disk, which keeps no server from its start
-		s.Log.Warn("the mark of the audit is an older one", "err", err)
+		s.log.Warn("the mark of the audit is an older one", "err", err)
 	}
 	return nil
 }
 
 // LoadCheckpoint reads what was noted outside of the database.
 func (s *Service) LoadCheckpoint() error {
-	text, err := os.ReadFile(s.File)
+	text, err := os.ReadFile(s.checkpointPath)
 	if err != nil {
 		return fmt.Errorf("read the mark of the audit: %w", err)
 	}
 	var m api.AuditCheckpoint
 	if err := json.Unmarshal(text, &m); err != nil {
-		return fmt.Errorf("read the mark of the audit, %s: %w", s.File, err)
+		return fmt.Errorf("read the mark of the audit, %s: %w", s.checkpointPath, err)
 	}
 	s.marked = m
 	return nil
 }
 
 func (s *Service) last(ctx context.Context) (m api.AuditCheckpoint, key string, err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		m, key, err = LastEntry(tx)
 		return err
 	})
@@ -95,21 +95,21 @@ func (s *Service) mark(ctx context.Context) error {
 		return err
 	}
 	var kept string
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		return tx.QueryRow(`SELECT hash FROM audit WHERE seq = $1`, s.marked.Seq).Scan(&kept)
 	})
 	switch {
 	case err != nil && !errors.Is(err, sql.ErrNoRows):
 		return fmt.Errorf("look for the marked entry: %w", err)
 	case kept != s.marked.Hash:
-		s.Log.Error("the audit was changed or cut off: `beckon audit verify` says where", "marked", s.marked.Seq, "newest", last.Seq)
+		s.log.Error("the audit was changed or cut off: `beckon audit verify` says where", "marked", s.marked.Seq, "newest", last.Seq)
 		return nil
 	}
 	text, err := json.Marshal(last)
 	if err != nil {
 		return fmt.Errorf("encode mark: %w", err)
 	}
-	if err := durable.Write(s.File, append(text, '\n'), 0o600); err != nil {
+	if err := durable.Write(s.checkpointPath, append(text, '\n'), 0o600); err != nil {
 		return err
 	}
 	s.marked = last

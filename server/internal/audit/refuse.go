@@ -39,7 +39,7 @@ func (s *Service) RecordRejection(ctx context.Context, act Action, e *api.Error)
 		said = quoted.ReplaceAllString(said, `"…"`)
 	}
 	if err := s.write(ctx, act, string(e.Code), said, 1); err != nil {
-		s.Log.WarnContext(ctx, "refusal not in the audit", "call", act.Call, "code", e.Code, "err", err)
+		s.log.WarnContext(ctx, "refusal not in the audit", "call", act.Call, "code", e.Code, "err", err)
 	}
 }
 

@@ -70,7 +70,7 @@ func TestIdentify(t *testing.T) {
 		{"another cluster's, expired", []*x509.Certificate{stranger}, end.Add(time.Hour), api.RenewGrace, api.CertificateInvalid},
 		{"before it, with grace", []*x509.Certificate{node}, issued.Add(-time.Hour), api.RenewGrace, ""},
 	} {
-		v := &auth.Verifier{CAs: f.Authority.CAs, Clock: func() time.Time { return c.at }}
+		v := auth.NewVerifier(f.Authority, func() time.Time { return c.at })
 		got, err := v.Identify(t.Context(), &tls.ConnectionState{PeerCertificates: c.chain}, c.grace)
 		if c.want != "" {
 			if !errors.Is(err, c.want) || got != (auth.Caller{}) {
@@ -92,8 +92,8 @@ func TestIdentify(t *testing.T) {
 func TestConnectionRemembers(t *testing.T) {
 	f, other := servertest.New(t, servertest.SQLite(t)), servertest.New(t, servertest.SQLite(t))
 	node, stranger := nodeCertificate(t, f.Authority, "node_1"), nodeCertificate(t, other.Authority, "node_1")
-	cas := f.Authority.CAs()
-	v := &auth.Verifier{CAs: func() []*x509.Certificate { return cas }, Clock: f.Clock.Now}
+	cas := &struct{ auth.CASource }{f.Authority}
+	v := auth.NewVerifier(cas, f.Clock.Now)
 	ctx := auth.WithCertificateCache(t.Context())
 	expect := func(what string, c *x509.Certificate, want error) {
 		t.Helper()
@@ -105,9 +105,9 @@ func TestConnectionRemembers(t *testing.T) {
 	expect("at first", node, nil)
 	expect("again", node, nil)
 	expect("another certificate", stranger, api.CertificateInvalid)
-	cas = other.Authority.CAs()
+	cas.CASource = other.Authority
 	expect("other CAs", node, api.CertificateInvalid)
-	cas = f.Authority.CAs()
+	cas.CASource = f.Authority
 	expect("the CAs of before", node, nil)
 	f.Clock.Advance(api.CertificateTTL)
 	expect("at its end", node, api.CertificateExpired)
@@ -119,7 +119,7 @@ func TestExpiredSaysWhatToDo(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	node := nodeCertificate(t, f.Authority, "node_1")
 	f.Clock.Advance(api.CertificateTTL + api.RenewGrace)
-	v := &auth.Verifier{CAs: f.Authority.CAs, Clock: f.Clock.Now}
+	v := auth.NewVerifier(f.Authority, f.Clock.Now)
 	for grace, want := range map[time.Duration]string{0: "renew it", api.RenewGrace: "join again"} {
 		_, err := v.Identify(t.Context(), &tls.ConnectionState{PeerCertificates: []*x509.Certificate{node}}, grace)
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -140,7 +140,7 @@ func TestCallerOfAContext(t *testing.T) {
 
 func TestOperatorTokens(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		o := &auth.Operators{Store: f.Store}
+		o := auth.NewOperators(f.Store)
 		if any, err := o.HasTokens(t.Context()); any || err != nil {
 			t.Errorf("at first: %v, %v", any, err)
 		}
@@ -214,7 +214,7 @@ func TestFailedStoreIsNoVerdict(t *testing.T) {
 		t.Fatal(err)
 	}
 	st.Close()
-	_, err = (&auth.Operators{Store: st}).Authenticate(&http.Request{Header: http.Header{"Authorization": {"Bearer bkn_op_x"}}})
+	_, err = auth.NewOperators(st).Authenticate(&http.Request{Header: http.Header{"Authorization": {"Bearer bkn_op_x"}}})
 	if err == nil || errors.Is(err, api.OperatorTokenInvalid) {
 		t.Errorf("a database that cannot be read says %v", err)
 	}

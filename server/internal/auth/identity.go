@@ -18,8 +18,18 @@ import (
 // Verifier judges client certificates. TLS only asks for them: a handshake
 // that fails cannot say why, and a live connection outlives its certificate.
 type Verifier struct {
-	CAs   func() []*x509.Certificate // whose certificates are good
-	Clock func() time.Time
+	cas   CASource
+	clock func() time.Time
+}
+
+// CASource provides the CAs whose certificates are currently trusted.
+type CASource interface {
+	CAs() []*x509.Certificate
+}
+
+// NewVerifier returns a Verifier that accepts certificates issued by cas.
+func NewVerifier(cas CASource, clock func() time.Time) *Verifier {
+	return &Verifier{cas: cas, clock: clock}
 }
 
 // Caller is the agent that calls.
@@ -46,11 +56,11 @@ func (v *Verifier) Identify(ctx context.Context, state *tls.ConnectionState, gra
 		return c, api.Errorf(api.CertificateMissing, "this call needs the node's client certificate")
 	}
 	leaf := state.PeerCertificates[0]
-	proven, err := prove(ctx, leaf, v.CAs())
+	proven, err := prove(ctx, leaf, v.cas.CAs())
 	if err != nil {
 		return c, err
 	}
-	now := v.Clock()
+	now := v.clock()
 	if now.Before(leaf.NotBefore) && grace == 0 {
 		return c, api.Errorf(api.ClockSkew, "the certificate is valid from %s, and here it is %s: the clock was set back; renew it", leaf.NotBefore, now.UTC())
 	}

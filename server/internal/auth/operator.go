@@ -39,17 +39,22 @@ func TokenHash(token string) string {
 
 // Operators knows the operators' tokens.
 type Operators struct {
-	Store *store.Store
+	store *store.Store
 
 	mu   sync.Mutex
 	used map[string]time.Time // by id, since the last Flush
+}
+
+// NewOperators returns an Operators backed by st.
+func NewOperators(st *store.Store) *Operators {
+	return &Operators{store: st}
 }
 
 // CreateAdminToken makes an operator token that may do everything and has no end, for the owner
 // of the machine.
 func (o *Operators) CreateAdminToken(ctx context.Context) (token string, err error) {
 	token, hash := NewToken(OperatorPrefix)
-	err = o.Store.Update(ctx, func(tx *store.Tx) error {
+	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
 		_, err := insert(tx, api.OperatorToken{Scope: api.ScopeAdmin}, hash)
 		return err
 	})
@@ -58,7 +63,7 @@ func (o *Operators) CreateAdminToken(ctx context.Context) (token string, err err
 
 // HasTokens reports whether there is an operator token at all.
 func (o *Operators) HasTokens(ctx context.Context) (any bool, err error) {
-	err = o.Store.View(ctx, func(tx *store.Tx) error {
+	err = o.store.View(ctx, func(tx *store.Tx) error {
 		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM operator_tokens`).Scan(&any)
 	})
 	return any, err
@@ -91,7 +96,7 @@ func (o *Operators) Authenticate(r *http.Request) (Operator, error) {
 	var now time.Time
 	var kept string
 	hash := TokenHash(strings.TrimSpace(token))
-	err := o.Store.View(r.Context(), func(tx *store.Tx) error {
+	err := o.store.View(r.Context(), func(tx *store.Tx) error {
 		now = tx.Now
 		return tx.QueryRow(`
 			SELECT hash, id, name, scope FROM operator_tokens WHERE hash = $1 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $2)`,

@@ -14,19 +14,24 @@ const mostSeen = 4096
 
 // ReplayCache lets each signed request through once, whoever sends it again.
 type ReplayCache struct {
-	Started time.Time // what was signed before may have come to the process before this one
+	startedAt time.Time // what was signed before may have come to the process before this one
 
 	mu            sync.Mutex
 	since         time.Time // of newest
 	newest, older map[string]map[string]struct{}
 }
 
+// NewReplayCache returns an empty cache for a server started at startedAt.
+func NewReplayCache(startedAt time.Time) *ReplayCache {
+	return &ReplayCache{startedAt: startedAt}
+}
+
 // Add takes a request of a node whose signature was verified. The error is
 // api.Replayed; api.StaleSignature for one that an earlier process may have taken;
 // and api.Unavailable for a node that asks too much.
 func (s *ReplayCache) Add(node string, r seal.SignedRequest, now time.Time) error {
-	if r.Created.Before(s.Started) {
-		return api.Errorf(api.StaleSignature, "the request was signed before this server started, at %s; sign it anew", s.Started)
+	if r.Created.Before(s.startedAt) {
+		return api.Errorf(api.StaleSignature, "the request was signed before this server started, at %s; sign it anew", s.startedAt)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

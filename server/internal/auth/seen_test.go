@@ -15,13 +15,13 @@ import (
 // has passed.
 func TestSignaturesAreGoodOnce(t *testing.T) {
 	start := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
-	s := &auth.ReplayCache{Started: start}
+	s := auth.NewReplayCache(start)
 	if err := s.Add("node_1", seal.SignedRequest{Nonce: "a", Created: start.Add(-time.Second)}, start); !errors.Is(err, api.StaleSignature) {
 		t.Errorf("what an earlier process may have taken: %v", err)
 	}
 	for at := time.Duration(0); at < 2*time.Minute; at += 7 * time.Second { // whatever else was taken before
 		for _, later := range []time.Duration{0, time.Second, api.SignatureTTL, 2 * api.SignatureTTL} {
-			s, now := &auth.ReplayCache{Started: start}, start.Add(at)
+			s, now := auth.NewReplayCache(start), start.Add(at)
 			r := seal.SignedRequest{Nonce: "a", Created: now.Add(api.SignatureTTL)} // as far ahead as it may be
 			first := s.Add("node_1", seal.SignedRequest{Nonce: "b", Created: start}, start)
 			if err := errors.Join(first, s.Add("node_1", r, now), s.Add("node_2", r, now)); err != nil {
@@ -37,7 +37,7 @@ func TestSignaturesAreGoodOnce(t *testing.T) {
 // No node can fill the server's memory, and none keeps another from asking.
 func TestNoNodeIsRememberedForEver(t *testing.T) {
 	now := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
-	s := &auth.ReplayCache{Started: now}
+	s := auth.NewReplayCache(now)
 	ask := func(node string, i int) error {
 		return s.Add(node, seal.SignedRequest{Nonce: fmt.Sprint(i), Created: now}, now)
 	}

@@ -19,7 +19,7 @@ import (
 // the name back.
 func (o *Operators) Create(ctx context.Context, req api.CreateOperatorTokenRequest) (res api.CreatedOperatorToken, err error) {
 	token, hash := NewToken(OperatorPrefix)
-	err = o.Store.Update(ctx, func(tx *store.Tx) error {
+	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
 		t := api.OperatorToken{Name: req.Name, Scope: req.Scope}
 		if req.ExpiresInS > 0 {
 			end := tx.Now.Add(time.Duration(req.ExpiresInS) * time.Second)
@@ -34,7 +34,7 @@ func (o *Operators) Create(ctx context.Context, req api.CreateOperatorTokenReque
 		res = api.CreatedOperatorToken{OperatorToken: t, Token: token}
 		return err
 	})
-	if o.Store.IsUniqueViolation(err) {
+	if o.store.IsUniqueViolation(err) {
 		err = api.Errorf(api.NameTaken, "there is an operator token %q already; revoke it first, or choose another name", req.Name).WithCause(err)
 	}
 	return res, err
@@ -58,7 +58,7 @@ func (o *Operators) Reissue(ctx context.Context, first api.CreatedOperatorToken)
 		return res, err
 	}
 	token, hash := NewToken(OperatorPrefix)
-	err = o.Store.Update(ctx, func(tx *store.Tx) error {
+	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
 		won, err := tx.Changed(`
 			UPDATE operator_tokens SET hash = $2 WHERE id = $1 AND used_at = 0 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $3)`,
 			first.ID, hash, tx.Now.UnixMilli())
@@ -77,7 +77,7 @@ const selectTokens = `SELECT id, name, scope, created_at, expires_at, used_at, r
 
 // List is api.ListOperatorTokens.
 func (o *Operators) List(ctx context.Context, req api.ListOperatorTokensRequest) (page api.Page[api.OperatorToken], err error) {
-	err = o.Store.View(ctx, func(tx *store.Tx) error {
+	err = o.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectTokens+`WHERE ($1 = '' OR id < $1) ORDER BY id DESC LIMIT $2`, req.After, req.PageLimit()+1)
 		if err != nil {
 			return fmt.Errorf("list operator tokens: %w", err)
@@ -110,7 +110,7 @@ func scanToken(now time.Time) func(store.Scanner) (api.OperatorToken, error) {
 // Revoke is api.RevokeOperatorToken. A name means the token that has it now, else the
 // last that had it. One that is revoked stays so.
 func (o *Operators) Revoke(ctx context.Context, req api.RevokeOperatorTokenRequest) (t api.OperatorToken, err error) {
-	err = o.Store.Update(ctx, func(tx *store.Tx) error {
+	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
 		find := func(ref string) error {
 			t, err = scanToken(tx.Now)(tx.QueryRow(selectTokens+`WHERE id = $1 OR name = $1 AND name <> '' ORDER BY revoked_at > 0, id DESC LIMIT 1`, ref))
 			return err
@@ -160,7 +160,7 @@ func (o *Operators) Flush(ctx context.Context) error {
 	if len(used) == 0 {
 		return nil
 	}
-	return o.Store.Update(ctx, func(tx *store.Tx) error {
+	return o.store.Update(ctx, func(tx *store.Tx) error {
 		for _, id := range slices.Sorted(maps.Keys(used)) { // in one order, so that no two servers wait for each other
 			if _, err := tx.Exec(`UPDATE operator_tokens SET used_at = $2 WHERE id = $1 AND used_at < $2`, id, used[id].UnixMilli()); err != nil {
 				return fmt.Errorf("store the use of operator tokens: %w", err)

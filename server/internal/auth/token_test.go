@@ -19,7 +19,7 @@ func bearer(token string) *http.Request {
 
 func TestLifeOfAnOperatorToken(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		o := &auth.Operators{Store: f.Store}
+		o := auth.NewOperators(f.Store)
 		created := func(name string, scope api.Scope, seconds int) api.CreatedOperatorToken {
 			t.Helper()
 			made, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: name, Scope: scope, ExpiresInS: seconds})
@@ -83,7 +83,7 @@ func TestLifeOfAnOperatorToken(t *testing.T) {
 // Nobody is locked out: there is always an admin token that does not run out.
 func TestLastAdminTokenStays(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		o := &auth.Operators{Store: f.Store}
+		o := auth.NewOperators(f.Store)
 		if _, err := o.CreateAdminToken(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -117,7 +117,7 @@ func TestLastAdminTokenStays(t *testing.T) {
 // Who has lost the answer gets another token in its place, unless the first was used.
 func TestOperatorTokenAgain(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
-	o := &auth.Operators{Store: f.Store}
+	o := auth.NewOperators(f.Store)
 	first, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead})
 	if err != nil {
 		t.Fatal(err)

@@ -89,7 +89,7 @@ func (l *LostChanges) readDatabase(ctx context.Context, url string, m Manifest) 
 	defer st.Close()
 	req := api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage, After: strconv.FormatInt(m.Audit.Seq-1, 10)}}
 	for {
-		page, err := (&audit.Service{Store: st}).List(ctx, req)
+		page, err := audit.List(ctx, st, req)
 		if err != nil {
 			return fmt.Errorf("read the audit of before: %w", err)
 		}

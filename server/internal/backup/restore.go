@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -135,8 +136,8 @@ func (t Target) prepare(ctx context.Context, stage string, m Manifest) (timeline
 	if err != nil {
 		return "", err
 	}
-	log := &audit.Service{Store: st, Signer: authority.Signer}
-	err = st.Update(log.WithAction(ctx, audit.Action{Call: "beckon restore"}), func(tx *store.Tx) error {
+	log := audit.New(st, authority, filepath.Join(stage, audit.CheckpointFile), slog.Default())
+	err = st.Mutate(log.WithAction(ctx, audit.Action{Call: "beckon restore"}), func(tx *store.Tx) error {
 		if _, _, err := secret.VerifyKeys(tx, filepath.Join(stage, SecretKeyFile)); err != nil {
 			return damaged(err)
 		}

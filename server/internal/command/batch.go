@@ -32,7 +32,7 @@ func (s *Service) CreateBatch(ctx context.Context, req api.CreateBatchRequest) (
 		life = time.Duration(req.ExpiresInS) * time.Second
 	}
 	var id string
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		id = tx.NewID("bat")
 		from := originOf(tx.CallerContext())
 		_, err := tx.Exec(`
@@ -297,7 +297,7 @@ func (s *Service) CancelBatch(ctx context.Context, req api.ChangeBatchRequest) (
 
 // changeBatch does do to a batch that is to come into a state. A repeat does nothing.
 func (s *Service) changeBatch(ctx context.Context, id string, to api.BatchState, do func(*store.Tx, api.Batch) error) error {
-	err := s.store.Update(ctx, func(tx *store.Tx) error {
+	err := s.store.Mutate(ctx, func(tx *store.Tx) error {
 		b, err := getBatch(tx, id)
 		if err != nil {
 			return err

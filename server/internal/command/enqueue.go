@@ -31,7 +31,7 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 		return res, err
 	}
 	var id string
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		n, err := node.Find(tx, req.Node)
 		if err != nil {
 			return err

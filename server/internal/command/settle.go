@@ -220,7 +220,7 @@ func finished(c Command) error {
 
 // change has an operator do something to a command, and shows how it then stands.
 func (s *Service) change(ctx context.Context, id string, do func(*store.Tx, Command) error) (status api.CommandStatus, err error) {
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		c, err := get(tx, id)
 		if err != nil {
 			return err

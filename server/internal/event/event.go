@@ -91,20 +91,25 @@ func words(e api.Event) string {
 
 // Service answers operators.
 type Service struct {
-	Store    *store.Store
-	Stopping <-chan struct{} // closed when streams are to end
-	Log      *slog.Logger
+	store    *store.Store
+	stopping <-chan struct{} // closed when streams are to end
+	log      *slog.Logger
+}
+
+// New returns a Service backed by st. Closing stopping ends all event streams.
+func New(st *store.Store, stopping <-chan struct{}, log *slog.Logger) *Service {
+	return &Service{store: st, stopping: stopping, log: log}
 }
 
 // Prune deletes old events. Their ids rise with time. Any server may run it.
 func (s *Service) Prune(ctx context.Context, h store.Retention) error {
-	return s.Store.Prune(ctx, h, `SELECT at FROM events ORDER BY id DESC`, `
+	return s.store.Prune(ctx, h, `SELECT at FROM events ORDER BY id DESC`, `
 		DELETE FROM events WHERE id IN (SELECT id FROM events ORDER BY id LIMIT $2) AND at < $1`)
 }
 
 // List is api.ListEvents. Node and app are ids or names.
 func (s *Service) List(ctx context.Context, req api.ListEventsRequest) (page api.Page[api.Event], err error) {
-	err = s.Store.View(ctx, func(tx *store.Tx) error {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
 		direction, order := ">", "ASC"
 		if req.NewestFirst {
 			direction, order = "<", "DESC"

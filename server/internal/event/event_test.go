@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -169,9 +170,9 @@ func TestSSETakesUpWhereItEnded(t *testing.T) {
 			t.Fatal(err)
 		}
 		stopping := make(chan struct{})
-		f.Events.Stopping = stopping
+		events := event.New(f.Store, stopping, slog.New(slog.DiscardHandler))
 		var req api.ListEventsRequest
-		url := streams(t, f, f.Events.SSE, &req)
+		url := streams(t, f, events.SSE, &req)
 		lines := open(t, url, http.Header{"Last-Event-ID": {all.Items[1].ID}})
 		next := func() (kind string) {
 			for lines.Scan() {

@@ -73,14 +73,14 @@ func (s *Service) follow(w http.ResponseWriter, r *http.Request, req api.ListEve
 		return err
 	}
 	if err := s.pump(r.Context(), stream.Start(w, f.contentType), req, page, f); err != nil {
-		s.Log.Debug("event stream ended", "err", err) // too late to say so: the reader takes it up again
+		s.log.Debug("event stream ended", "err", err) // too late to say so: the reader takes it up again
 	}
 	return nil
 }
 
 // pump asks the database again and again: any server may have written.
 func (s *Service) pump(ctx context.Context, out *stream.Writer, req api.ListEventsRequest, page api.Page[api.Event], f form) (err error) {
-	told := overlap{window: s.Store.MaxCommitLag(), known: req.After}
+	told := overlap{window: s.store.MaxCommitLag(), known: req.After}
 	for {
 		for _, e := range page.Items {
 			if told.before(e) {
@@ -153,7 +153,7 @@ func (s *Service) rest(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-s.Stopping:
+	case <-s.stopping:
 		return false
 	case <-time.After(look):
 		return true

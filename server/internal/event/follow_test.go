@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
+	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
@@ -26,11 +28,11 @@ type reader struct {
 
 func newReader(t *testing.T, f *servertest.Fleet) *reader {
 	s := &reader{t: t, net: memnet.New(), stop: make(chan struct{})}
-	f.Events.Stopping = s.stop
+	events := event.New(f.Store, s.stop, slog.New(slog.DiscardHandler))
 	r := rest.NewRouter(true)
-	rest.Bind(r, api.ListEvents, f.Events.List,
-		rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", f.Events.NDJSON),
-		rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", f.Events.SSE))
+	rest.Bind(r, api.ListEvents, events.List,
+		rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", events.NDJSON),
+		rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", events.SSE))
 	web := &http.Server{Handler: r}
 	go web.Serve(s.net)
 	transport := &http.Transport{DialContext: s.net.Dial}

@@ -97,7 +97,7 @@ func (s *Service) List(ctx context.Context, req api.ListFilesRequest) (page api.
 func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.File, err error) {
 	s.naming.Lock()
 	defer s.naming.Unlock()
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		if f, err = Acquire(tx, req.ID); err != nil { // who is about to need it waits, and then finds none
 			return err
 		}

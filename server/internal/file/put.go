@@ -116,7 +116,7 @@ func (s *Service) place(temp string, f api.File) error {
 // record has the database know the file. Bytes that it does not come to know
 // are an orphan, which Sweep removes.
 func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileResponse, err error) {
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		known, err := scan(tx.QueryRow(`UPDATE files SET needed_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`,
 			f.SHA256, tx.Now.UnixMilli()))
 		if err == nil {

@@ -30,10 +30,15 @@ type Request struct{ Scope, Key, Hash string }
 
 // Service remembers requests and their answers.
 type Service struct {
-	Store *store.Store
+	store *store.Store
 
 	mu      sync.Mutex
 	running map[Request]bool
+}
+
+// New returns a Service backed by st.
+func New(st *store.Store) *Service {
+	return &Service{store: st, running: map[Request]bool{}}
 }
 
 // Begin returns the answer of an earlier request of this name, or a context
@@ -63,7 +68,7 @@ func (k *Service) End(ctx context.Context, r Request, a *Response) error {
 	if a == nil {
 		return nil
 	}
-	return k.Store.Update(context.WithoutCancel(ctx), func(tx *store.Tx) error {
+	return k.store.Update(store.WithoutHooks(context.WithoutCancel(ctx)), func(tx *store.Tx) error {
 		_, err := tx.Exec(`UPDATE idempotency_keys SET status = $3, answer = $4 WHERE scope = $1 AND name = $2`, r.Scope, r.Key, a.Status, a.Body)
 		return err
 	})
@@ -75,9 +80,6 @@ func (k *Service) enter(r Request) bool {
 	name := Request{Scope: r.Scope, Key: r.Key}
 	if k.running[name] {
 		return false
-	}
-	if k.running == nil {
-		k.running = map[Request]bool{}
 	}
 	k.running[name] = true
 	return true
@@ -92,7 +94,7 @@ func (k *Service) leave(r Request) {
 func (k *Service) look(ctx context.Context, r Request) (first *Response, err error) {
 	var hash string
 	var a Response
-	err = k.Store.View(ctx, func(tx *store.Tx) error {
+	err = k.store.View(ctx, func(tx *store.Tx) error {
 		return tx.QueryRow(`SELECT hash, status, answer FROM idempotency_keys WHERE scope = $1 AND name = $2`, r.Scope, r.Key).
 			Scan(&hash, &a.Status, &a.Body)
 	})
@@ -131,7 +133,7 @@ func inUse(r Request) error {
 
 // Sweep forgets old names. Any server may run it.
 func (k *Service) Sweep(ctx context.Context) error {
-	return k.Store.Update(ctx, func(tx *store.Tx) error {
+	return k.store.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Exec(`DELETE FROM idempotency_keys WHERE created_at < $1`, tx.Now.Add(-keep).UnixMilli())
 		return err
 	})

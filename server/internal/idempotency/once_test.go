@@ -17,7 +17,7 @@ import (
 
 // effect is what a request does: it leaves an event.
 func effect(ctx context.Context, f *servertest.Fleet) error {
-	return f.Store.Update(ctx, func(tx *store.Tx) error { return event.Record(tx, api.Event{Kind: "effect"}) })
+	return f.Store.Mutate(ctx, func(tx *store.Tx) error { return event.Record(tx, api.Event{Kind: "effect"}) })
 }
 
 func effects(t *testing.T, f *servertest.Fleet) int {
@@ -54,7 +54,7 @@ func wants(t *testing.T, what string, first *idempotency.Response, err error, co
 
 func TestRepeats(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k := &idempotency.Service{Store: f.Store}
+		k := idempotency.New(f.Store)
 		first, err := ask(f, k, request("a", "h"), &idempotency.Response{Status: 201, Body: `{"n": 1}`})
 		wants(t, "the first", first, err, "", "")
 		again, err := ask(f, k, request("a", "h"), nil)
@@ -71,14 +71,14 @@ func TestRepeats(t *testing.T) {
 		if n := effects(t, f); n != 2 {
 			t.Errorf("%d effects of two requests", n)
 		}
-		restarted, err := ask(f, &idempotency.Service{Store: f.Store}, request("a", "h"), nil)
+		restarted, err := ask(f, idempotency.New(f.Store), request("a", "h"), nil)
 		wants(t, "after a restart of the server", restarted, err, "", `{"n": 1}`)
 	})
 }
 
 func TestWhileTheFirstRuns(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k, elsewhere := &idempotency.Service{Store: f.Store}, &idempotency.Service{Store: f.Store}
+		k, elsewhere := idempotency.New(f.Store), idempotency.New(f.Store)
 		ctx, _, err := k.Begin(t.Context(), request("a", "h"))
 		if err != nil {
 			t.Fatal(err)
@@ -116,13 +116,13 @@ func TestWhileTheFirstRuns(t *testing.T) {
 // same request.
 func TestNameFallsWithItsEffect(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k := &idempotency.Service{Store: f.Store}
+		k := idempotency.New(f.Store)
 		ctx, _, err := k.Begin(t.Context(), request("a", "h"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		undone := errors.New("undone")
-		err = f.Store.Update(ctx, func(tx *store.Tx) error {
+		err = f.Store.Mutate(ctx, func(tx *store.Tx) error {
 			return errors.Join(event.Record(tx, api.Event{Kind: "effect"}), undone)
 		})
 		if n := f.Count(t, `FROM idempotency_keys`); n != 0 || effects(t, f) != 0 || !errors.Is(err, undone) {
@@ -146,7 +146,7 @@ func TestNameFallsWithItsEffect(t *testing.T) {
 // there was an effect: it must neither be done again nor made up.
 func TestLostAnswer(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k := &idempotency.Service{Store: f.Store}
+		k := idempotency.New(f.Store)
 		ctx, _, err := k.Begin(t.Context(), request("a", "h"))
 		if err != nil {
 			t.Fatal(err)
@@ -154,7 +154,7 @@ func TestLostAnswer(t *testing.T) {
 		if err := effect(ctx, f); err != nil {
 			t.Fatal(err)
 		}
-		first, err := ask(f, &idempotency.Service{Store: f.Store}, request("a", "h"), nil)
+		first, err := ask(f, idempotency.New(f.Store), request("a", "h"), nil)
 		wants(t, "the repeat", first, err, api.Conflict, "")
 		if n := effects(t, f); n != 1 || !strings.Contains(err.Error(), "took effect") {
 			t.Errorf("%d effects, %v", n, err)
@@ -165,7 +165,7 @@ func TestLostAnswer(t *testing.T) {
 // The answer is kept though its caller has gone.
 func TestCallerHasGone(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k := &idempotency.Service{Store: f.Store}
+		k := idempotency.New(f.Store)
 		caller, leave := context.WithCancel(t.Context())
 		ctx, _, err := k.Begin(caller, request("a", "h"))
 		if err != nil {
@@ -185,7 +185,7 @@ func TestCallerHasGone(t *testing.T) {
 
 func TestKeysAreForgottenAfterADay(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		k := &idempotency.Service{Store: f.Store}
+		k := idempotency.New(f.Store)
 		repeat := func(what, body string) {
 			t.Helper()
 			if err := k.Sweep(t.Context()); err != nil {
@@ -207,7 +207,7 @@ func TestKeysAreForgottenAfterADay(t *testing.T) {
 
 func TestManyAtOnceHaveOneEffect(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		servers := []*idempotency.Service{{Store: f.Store}, {Store: f.Store}}
+		servers := []*idempotency.Service{idempotency.New(f.Store), idempotency.New(f.Store)}
 		var wg sync.WaitGroup
 		for i := range 20 {
 			wg.Go(func() {

@@ -83,7 +83,7 @@ func (s *Service) rotate(ctx context.Context, step func() (bool, error), kind, m
 	case !done:
 		return s.CA(ctx, api.CARequest{})
 	}
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.Store.Mutate(ctx, func(tx *store.Tx) error {
 		if ca, err = s.ca(tx); err != nil {
 			return err
 		}

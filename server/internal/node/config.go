@@ -76,7 +76,7 @@ func (s *Service) PutSettings(ctx context.Context, req api.PutSettingsRequest) (
 	if err != nil {
 		return req.Settings, fmt.Errorf("encode settings: %w", err)
 	}
-	return req.Settings, s.Store.Update(ctx, func(tx *store.Tx) error {
+	return req.Settings, s.Store.Mutate(ctx, func(tx *store.Tx) error {
 		_, err := tx.Exec(`INSERT INTO settings (name, value) VALUES ('nodes', $1) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, string(text))
 		if err != nil {
 			return fmt.Errorf("store settings: %w", err)
@@ -91,7 +91,7 @@ func (s *Service) PutNodeSettings(ctx context.Context, req api.PutNodeSettingsRe
 	if err != nil {
 		return n, fmt.Errorf("encode settings: %w", err)
 	}
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.Store.Mutate(ctx, func(tx *store.Tx) error {
 		if n, err = s.get(tx, req.Node); err != nil {
 			return err
 		}

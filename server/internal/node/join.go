@@ -61,7 +61,7 @@ func (s *Service) Join(ctx context.Context, req api.JoinRequest) (res api.JoinRe
 // refuses the one and renames the other.
 func (s *Service) contend(ctx context.Context, do func(*store.Tx) error) (err error) {
 	for tries := 0; tries == 0 || s.Store.IsUniqueViolation(err) && tries < 3; tries++ {
-		err = s.Store.Update(ctx, do)
+		err = s.Store.Mutate(ctx, do)
 	}
 	return err
 }

@@ -11,7 +11,7 @@ import (
 // Leave is api.Leave: a node takes itself out.
 func (s *Service) Leave(ctx context.Context, req api.LeaveRequest) (res api.LeaveResponse, err error) {
 	node := auth.CallerFrom(ctx).Node
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.Store.Mutate(ctx, func(tx *store.Tx) error {
 		if err := s.check(tx, node); err != nil {
 			return err
 		}

@@ -174,7 +174,7 @@ func (s *Service) DescribePresence(tx *store.Tx, id string) (string, error) {
 // Revoke is api.RevokeNode. Waiting calls of the node are woken once that is
 // durable, and learn it.
 func (s *Service) Revoke(ctx context.Context, req api.RevokeNodeRequest) (n api.Node, err error) {
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.Store.Mutate(ctx, func(tx *store.Tx) error {
 		row, err := Find(tx, req.Node)
 		if err != nil {
 			return err

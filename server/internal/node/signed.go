@@ -61,7 +61,7 @@ func (s *Service) maySign(tx *store.Tx, c auth.Caller) error {
 
 // AllowSigned is api.AllowSigned.
 func (s *Service) AllowSigned(ctx context.Context, req api.AllowSignedRequest) (n api.Node, err error) {
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.Store.Mutate(ctx, func(tx *store.Tx) error {
 		row, err := Find(tx, req.Node)
 		if err != nil {
 			return err

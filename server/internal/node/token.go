@@ -41,7 +41,7 @@ func (s *Service) CreateToken(ctx context.Context, req api.CreateJoinTokenReques
 	if req.ExpiresInS > 0 {
 		life = time.Duration(req.ExpiresInS) * time.Second
 	}
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.Store.Mutate(ctx, func(tx *store.Tx) error {
 		id := tx.NewID("node")
 		name := req.Name
 		if name == "" {
@@ -83,7 +83,7 @@ func (s *Service) CreateToken(ctx context.Context, req api.CreateJoinTokenReques
 func (s *Service) ReissueToken(ctx context.Context, first api.CreatedJoinToken) (res api.CreatedJoinToken, err error) {
 	token, hash := auth.NewToken(auth.JoinPrefix)
 	pin := s.Authority.Pin()
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.Store.Mutate(ctx, func(tx *store.Tx) error {
 		won, err := tx.Changed(`UPDATE join_tokens SET hash = $2, ca_sha256 = $4 WHERE id = $1 AND used_at = 0 AND revoked_at = 0 AND expires_at > $3`,
 			first.ID, hash, tx.Now.UnixMilli(), pin)
 		if err != nil {
@@ -168,7 +168,7 @@ func scanToken(now time.Time) func(store.Scanner) (api.JoinToken, error) {
 
 // RevokeToken is api.RevokeJoinToken.
 func (s *Service) RevokeToken(ctx context.Context, req api.RevokeJoinTokenRequest) (t api.JoinToken, err error) {
-	err = s.Store.Update(ctx, func(tx *store.Tx) error {
+	err = s.Store.Mutate(ctx, func(tx *store.Tx) error {
 		won, err := tx.Changed(`UPDATE join_tokens SET revoked_at = $2 WHERE id = $1 AND used_at = 0 AND revoked_at = 0`, req.ID, tx.Now.UnixMilli())
 		if err != nil {
 			return fmt.Errorf("revoke join token: %w", err)

@@ -19,7 +19,7 @@ func (s *Service) Rekey(ctx context.Context, _ api.RekeySecretsRequest) (res api
 		return res, fmt.Errorf("make a new key: %w", err)
 	}
 	res.ID = s.keys.current().id
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		return event.Record(tx, api.Event{Kind: "secrets_rekeyed", Message: "the key is " + res.ID})
 	})
 	if err != nil {

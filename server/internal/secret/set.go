@@ -20,7 +20,7 @@ const maxValues = 200
 func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.SetSecretResponse, err error) {
 	s.storing.RLock()
 	defer s.storing.RUnlock()
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		before, created, err := begin(tx, req)
 		if err != nil {
 			return err
@@ -145,7 +145,7 @@ func reachable(tx *store.Tx, nodes []node.Row, asked *api.NodeSelector, after se
 
 // Delete is api.DeleteSecret.
 func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (gone api.Secret, err error) {
-	err = s.store.Update(ctx, func(tx *store.Tx) error {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		one, err := find(tx, req.Secret)
 		if err != nil {
 			return err

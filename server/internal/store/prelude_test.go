@@ -28,7 +28,7 @@ func TestCompanionsAreThereOnce(t *testing.T) {
 				t.Error(err)
 			}
 			for range 2 {
-				err := s.Update(ctx, func(tx *Tx) error {
+				err := s.Mutate(ctx, func(tx *Tx) error {
 					switch i % 3 {
 					case 1:
 						return refused

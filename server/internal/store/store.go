@@ -177,6 +177,14 @@ func (s *Store) enter() error {
 // UPDATE. A full disk is api.StorageFull, a database that cannot be had now
 // api.Unavailable.
 func (s *Store) Update(ctx context.Context, do func(*Tx) error) error {
+	if begin, preCommit := hooksFrom(ctx); begin.pending() || preCommit.pending() {
+		return ErrMutateRequired
+	}
+	return s.commit(ctx, do)
+}
+
+// commit runs a write transaction, then its [Tx.After] callbacks.
+func (s *Store) commit(ctx context.Context, do func(*Tx) error) error {
 	if err := s.enter(); err != nil {
 		return trouble(err)
 	}
@@ -194,7 +202,7 @@ func (s *Store) Update(ctx context.Context, do func(*Tx) error) error {
 }
 
 func (s *Store) update(ctx context.Context, do func(*Tx) error) (*Tx, error) {
-	do = safely(s.accompanied(ctx, do))
+	do = safely(do)
 	if s.group != nil {
 		return s.group.update(ctx, do)
 	}

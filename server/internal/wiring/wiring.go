@@ -77,12 +77,12 @@ type Services struct {
 func New(cfg Config) (*Services, error) {
 	st, authority, hub := cfg.Store, cfg.Authority, nudge.NewHub(cfg.StreamMaxAge)
 	s := &Services{Hub: hub}
-	s.Verifier = &auth.Verifier{CAs: authority.CAs, Clock: cfg.Clock}
-	s.ReplayCache = &auth.ReplayCache{Started: cfg.Clock().UTC()}
-	s.Operators = &auth.Operators{Store: st}
-	s.Events = &event.Service{Store: st, Stopping: cfg.Stopping, Log: cfg.Log}
-	s.Audit = &audit.Service{Store: st, Signer: authority.Signer, Trust: authority.TrustDocument, File: cfg.AuditCheckpointFile, Log: cfg.Log}
-	s.Idempotency = &idempotency.Service{Store: st}
+	s.Verifier = auth.NewVerifier(authority, cfg.Clock)
+	s.ReplayCache = auth.NewReplayCache(cfg.Clock().UTC())
+	s.Operators = auth.NewOperators(st)
+	s.Events = event.New(st, cfg.Stopping, cfg.Log)
+	s.Audit = audit.New(st, authority, cfg.AuditCheckpointFile, cfg.Log)
+	s.Idempotency = idempotency.New(st)
 
 	s.Nodes = &node.Service{
 		Store: st, Hub: hub, Authority: authority, Clock: cfg.Clock, Log: cfg.Log,

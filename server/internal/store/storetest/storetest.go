@@ -53,6 +53,7 @@ func EachURL(t *testing.T, do func(t *testing.T, url string)) {
 // BECKON_TEST_POSTGRES names.
 func Postgres(t *testing.T) string {
 	t.Helper()
+	testenv.Integration(t)
 	server := os.Getenv("BECKON_TEST_POSTGRES")
 	if server == "" {
 		testenv.Missing(t, "BECKON_TEST_POSTGRES is not set: start a PostgreSQL and name it there, as in postgres://user@127.0.0.1/postgres?sslmode=disable")
