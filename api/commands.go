@@ -17,6 +17,14 @@ type CommandsRequest struct {
 	Limit int   `query:"limit" json:"-"` // at most 50, which is what it is unless said
 }
 
+// Validate rejects a negative After or Limit.
+func (r CommandsRequest) Validate() error {
+	if r.After < 0 || r.Limit < 0 {
+		return Errorf(Invalid, "after and limit must not be negative")
+	}
+	return nil
+}
+
 // CommandsResponse holds its items raw: each is decoded by itself, so that one
 // which an agent cannot read never hides the next. Cursor is the commands
 // cursor this answer is of.

@@ -8,8 +8,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 )
 
-// putFile is api.PutFile. A body that says it is too large is refused before it
-// is read.
+// putFile implements [api.PutFile]. It rejects an oversized Content-Length
+// without reading the body.
 func (s *Server) putFile(w http.ResponseWriter, r *http.Request) error {
 	var req api.PutFileRequest
 	if err := rest.DecodeParams(r, &req); err != nil {
@@ -20,11 +20,11 @@ func (s *Server) putFile(w http.ResponseWriter, r *http.Request) error {
 	case err != nil:
 		return err
 	case r.Header.Get("Content-Encoding") != "":
-		return api.Errorf(api.Invalid, "a file is kept as it is sent: leave Content-Encoding out, a tar.gz is fine as it is")
+		return api.Errorf(api.Invalid, "uploads do not support Content-Encoding; send the tar.gz file as is")
 	case r.Header.Get("Content-Range") != "":
-		return api.Errorf(api.Invalid, "an upload is one whole: leave Content-Range out, and after a failure send all of it again")
+		return api.Errorf(api.Invalid, "uploads do not support Content-Range; send the whole file")
 	case r.ContentLength > s.svc.Files.MaxSize():
-		return api.Errorf(api.TooLarge, "the file has %d bytes, and %d is the most", r.ContentLength, s.svc.Files.MaxSize())
+		return api.Errorf(api.TooLarge, "file size %d exceeds the limit of %d bytes", r.ContentLength, s.svc.Files.MaxSize())
 	}
 	res, err := s.svc.Files.Put(r.Context(), rest.UploadBody(w, r, s.svc.Files.MaxSize()), want)
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *Server) putFile(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// getFile is api.GetFile and api.HeadFile.
+// getFile implements [api.GetFile] and [api.HeadFile].
 func (s *Server) getFile(w http.ResponseWriter, r *http.Request) error {
 	var req api.HeadFileRequest
 	if err := rest.DecodeParams(r, &req); err != nil {

@@ -5,11 +5,10 @@ import (
 	"strings"
 )
 
-// http2Sound reports whether a Go release's HTTP/2 server is free of GO-2026-6617,
-// by which anybody who can connect could end the process: fixed in 1.26.9 and
-// in 1.27.2.
-func http2Sound(version string) bool {
-	minor, patch, ok := goRelease(version)
+// http2Safe reports whether a Go release has the fix for GO-2026-6617, which
+// lets any client crash an HTTP/2 server. It was fixed in 1.26.9 and 1.27.2.
+func http2Safe(version string) bool {
+	minor, patch, ok := parseGoVersion(version)
 	switch {
 	case !ok:
 		return strings.HasPrefix(version, "devel") // newer than any release
@@ -21,8 +20,9 @@ func http2Sound(version string) bool {
 	return minor > 27
 }
 
-// goRelease reads "go1.27.3"; a release candidate counts as its release's .0.
-func goRelease(version string) (minor, patch int, ok bool) {
+// parseGoVersion parses a version such as "go1.27.3". A release candidate has
+// patch level 0.
+func parseGoVersion(version string) (minor, patch int, ok bool) {
 	rest, ok := strings.CutPrefix(strings.Fields(version + " ")[0], "go1.")
 	if !ok {
 		return 0, 0, false

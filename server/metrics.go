@@ -15,40 +15,42 @@ import (
 	"github.com/go-chi/chi/v5"
 )
 
-// measured counts requests, by call. What is none of ours may have any path and method.
-func (s *Server) measured(next http.Handler) http.Handler {
+// instrument records request counts and durations by route. Requests that match
+// no route share one label value, which bounds the number of series.
+func (s *Server) instrument(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		began, answer := time.Now(), &answer{w, http.StatusOK}
+		start, recorder := time.Now(), &statusRecorder{w, http.StatusOK}
 		defer func() {
-			call := "unmatched"
+			route := "unmatched"
 			if path := chi.RouteContext(r.Context()).RoutePattern(); path != "" {
-				call = r.Method + " " + path
+				route = r.Method + " " + path
 			}
-			s.process.ObserveRequest(call, answer.status, time.Since(began))
+			s.process.ObserveRequest(route, recorder.status, time.Since(start))
 		}()
-		next.ServeHTTP(answer, r)
+		next.ServeHTTP(recorder, r)
 	})
 }
 
-// answer remembers its status.
-type answer struct {
+// statusRecorder records the status code of a response.
+type statusRecorder struct {
 	http.ResponseWriter
 	status int
 }
 
-func (a *answer) WriteHeader(status int) {
-	a.status = status
-	a.ResponseWriter.WriteHeader(status)
+func (r *statusRecorder) WriteHeader(status int) {
+	r.status = status
+	r.ResponseWriter.WriteHeader(status)
 }
 
-// Unwrap is for deadlines.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+// Unwrap lets [http.ResponseController] set deadlines.
+func (r *statusRecorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 
-// metrics is api.GetMetrics. All that it tells of the fleet is of one moment.
+// metrics implements [api.GetMetrics]. It reads all fleet metrics in one
+// transaction, so they are consistent with each other.
 func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
-	found := &metric.Snapshot{}
+	snapshot := &metric.Snapshot{}
 	err := s.store.View(r.Context(), func(tx *store.Tx) error {
-		if err := s.measureNodes(tx, found); err != nil {
+		if err := s.collectNodes(tx, snapshot); err != nil {
 			return err
 		}
 		counts, since, err := command.Counts(tx)
@@ -56,43 +58,44 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		for state, n := range counts {
-			found.Add(metric.Commands, float64(n), string(state))
+			snapshot.Add(metric.Commands, float64(n), string(state))
 		}
 		for state, at := range since {
-			found.AddTime(metric.OldestCommand, &at, string(state))
+			snapshot.AddTime(metric.OldestCommand, &at, string(state))
 		}
 		orphans, err := app.CountOrphans(tx)
-		found.Add(metric.Orphans, float64(orphans))
+		snapshot.Add(metric.Orphans, float64(orphans))
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	s.measureSelf(found)
-	return s.process.ServeScrape(w, r, found)
+	s.collectServer(snapshot)
+	return s.process.ServeScrape(w, r, snapshot)
 }
 
-func (s *Server) measureSelf(found *metric.Snapshot) {
-	found.Add(metric.BuildInfo, 1, s.cfg.Version)
-	found.AddTime(metric.CAExpires, &s.authority.CAs()[0].NotAfter)
-	found.Add(metric.Streams, float64(s.svc.Hub.Streams.Count()))
-	done := s.store.Stats()
-	found.Add(metric.Updates, float64(done.Updates))
-	found.Add(metric.UpdateSeconds, done.Duration.Seconds())
-	// What is worth an alarm is told from the start: from nothing to 1 is no increase.
+func (s *Server) collectServer(snapshot *metric.Snapshot) {
+	snapshot.Add(metric.BuildInfo, 1, s.cfg.Version)
+	snapshot.AddTime(metric.CAExpires, &s.authority.CAs()[0].NotAfter)
+	snapshot.Add(metric.Streams, float64(s.svc.Hub.Streams.Count()))
+	stats := s.store.Stats()
+	snapshot.Add(metric.Updates, float64(stats.Updates))
+	snapshot.Add(metric.UpdateSeconds, stats.Duration.Seconds())
+	// Initialize the counters that alerts depend on: Prometheus sees no
+	// increase in a series that first appears with the value 1.
 	events := map[string]int{"node_offline": 0, "deployment_failed": 0, "deployment_unknown": 0}
 	for _, state := range api.States {
 		events["command_"+string(state)] = 0
 	}
-	maps.Copy(events, done.Counters)
+	maps.Copy(events, stats.Counters)
 	for kind, n := range events {
-		found.Add(metric.Events, float64(n), kind)
+		snapshot.Add(metric.Events, float64(n), kind)
 	}
 }
 
-// measureNodes tells how many nodes there are of each kind, and of each active one how it is.
-func (s *Server) measureNodes(tx *store.Tx, found *metric.Snapshot) error {
-	members, err := s.svc.Nodes.Members(tx)
+// collectNodes adds node counts, and per-node metrics for active nodes.
+func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
+	nodes, err := s.svc.Nodes.Members(tx)
 	if err != nil {
 		return err
 	}
@@ -100,110 +103,112 @@ func (s *Server) measureNodes(tx *store.Tx, found *metric.Snapshot) error {
 	if err != nil {
 		return err
 	}
-	type kind struct {
+	type key struct {
 		status   api.NodeStatus
 		presence api.Presence
 	}
-	kinds, woken := map[kind]int{}, map[string]int{}
-	for _, n := range members {
-		kinds[kind{n.Status, n.Presence}]++
+	counts, byTransport := map[key]int{}, map[string]int{}
+	for _, n := range nodes {
+		counts[key{n.Status, n.Presence}]++
 		if n.Status != api.StatusActive {
 			continue
 		}
 		if n.Presence == api.Online && n.Wake != nil {
-			woken[n.Wake.Transport]++
-			found.AddTime(metric.NodeTransportSince, n.Wake.Since, n.Name, n.Wake.Transport)
+			byTransport[n.Wake.Transport]++
+			snapshot.AddTime(metric.NodeTransportSince, n.Wake.Since, n.Name, n.Wake.Transport)
 		}
-		measureNode(found, n)
-		measureApps(found, n, deployed[n.ID])
+		collectNode(snapshot, n)
+		collectApps(snapshot, n, deployed[n.ID])
 	}
 	for _, status := range []api.NodeStatus{api.StatusPending, api.StatusAwaiting, api.StatusActive} {
 		for _, presence := range []api.Presence{api.Online, api.Offline, api.PresenceUnknown} {
-			found.Add(metric.Nodes, float64(kinds[kind{status, presence}]), string(status), string(presence))
+			snapshot.Add(metric.Nodes, float64(counts[key{status, presence}]), string(status), string(presence))
 		}
 	}
-	for _, rung := range api.Transports {
-		found.Add(metric.NodesByTransport, float64(woken[rung]), rung)
+	for _, transport := range api.Transports {
+		snapshot.Add(metric.NodesByTransport, float64(byTransport[transport]), transport)
 	}
 	return nil
 }
 
-// measureNode tells how an active node is. What is not known, or not known any more, is absent.
-func measureNode(found *metric.Snapshot, n api.Node) {
-	names, words := labelsOf(n.Labels)
-	found.Add(metric.NodeInfo.WithLabels(names...), 1, append([]string{n.Name, n.ID, n.AgentVersion, n.OS, n.Arch}, words...)...)
+// collectNode adds the metrics of an active node, omitting unknown and stale
+// values.
+func collectNode(snapshot *metric.Snapshot, n api.Node) {
+	names, values := prometheusLabels(n.Labels)
+	snapshot.Add(metric.NodeInfo.WithLabels(names...), 1, append([]string{n.Name, n.ID, n.AgentVersion, n.OS, n.Arch}, values...)...)
 	if n.Presence != api.PresenceUnknown {
-		found.Add(metric.NodeOnline, number(n.Presence == api.Online), n.Name)
+		snapshot.Add(metric.NodeOnline, boolToFloat(n.Presence == api.Online), n.Name)
 	}
-	found.AddTime(metric.NodeLastSeen, n.LastSeenAt, n.Name)
-	found.AddTime(metric.NodeCertificateExpires, n.CertificateExpiresAt, n.Name)
+	snapshot.AddTime(metric.NodeLastSeen, n.LastSeenAt, n.Name)
+	snapshot.AddTime(metric.NodeCertificateExpires, n.CertificateExpiresAt, n.Name)
 	for _, c := range n.Conditions {
 		if c.Status != api.ConditionUnknown {
-			found.Add(metric.NodeCondition, number(c.Status == api.ConditionTrue), n.Name, string(c.Type))
+			snapshot.Add(metric.NodeCondition, boolToFloat(c.Status == api.ConditionTrue), n.Name, string(c.Type))
 		}
 	}
 	if n.MemBytes > 0 {
-		found.Add(metric.NodeMemory, float64(n.MemBytes), n.Name)
-		found.Add(metric.NodeDisk, float64(n.DiskBytes), n.Name)
+		snapshot.Add(metric.NodeMemory, float64(n.MemBytes), n.Name)
+		snapshot.Add(metric.NodeDisk, float64(n.DiskBytes), n.Name)
 	}
 	if n.Metrics == nil || !n.Metrics.Current || n.Metrics.Node == nil {
 		return
 	}
-	used := n.Metrics.Node
-	if used.CPUPct != nil {
-		found.Add(metric.NodeCPU, *used.CPUPct/100, n.Name)
+	usage := n.Metrics.Node
+	if usage.CPUPct != nil {
+		snapshot.Add(metric.NodeCPU, *usage.CPUPct/100, n.Name)
 	}
-	metric.AddOptional(found, metric.NodeMemoryUsed, used.MemUsed, n.Name)
-	metric.AddOptional(found, metric.NodeDiskUsed, used.DiskUsed, n.Name)
+	metric.AddOptional(snapshot, metric.NodeMemoryUsed, usage.MemUsed, n.Name)
+	metric.AddOptional(snapshot, metric.NodeDiskUsed, usage.DiskUsed, n.Name)
 }
 
-func number(is bool) float64 {
-	if is {
+func boolToFloat(b bool) float64 {
+	if b {
 		return 1
 	}
 	return 0
 }
 
-// labelsOf are the labels of a node as Prometheus can have them: site is label_site. Of two
-// that it could not tell apart the first one stays.
-func labelsOf(labels api.Labels) (names, words []string) {
+// prometheusLabels converts node labels to Prometheus labels: "site" becomes
+// "label_site". If two keys map to the same name, the first in sorted order
+// wins.
+func prometheusLabels(labels api.Labels) (names, values []string) {
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
-		if name := "label_" + unfit.ReplaceAllString(key, "_"); !slices.Contains(names, name) {
-			names, words = append(names, name), append(words, labels[key])
+		if name := "label_" + invalidLabelChars.ReplaceAllString(key, "_"); !slices.Contains(names, name) {
+			names, values = append(names, name), append(values, labels[key])
 		}
 	}
-	return names, words
+	return names, values
 }
 
-var unfit = regexp.MustCompile(`[^a-zA-Z0-9_]`)
+var invalidLabelChars = regexp.MustCompile(`[^a-zA-Z0-9_]`)
 
-// measureApps tells how the apps on a node stand, and what each uses.
-func measureApps(found *metric.Snapshot, n api.Node, deployed []app.Standing) {
-	type kind struct {
+// collectApps adds deployment counts and resource usage for the apps on a node.
+func collectApps(snapshot *metric.Snapshot, n api.Node, deployed []app.Standing) {
+	type key struct {
 		app   string
 		state api.DeploymentState
 	}
-	counts, running := map[kind]int{}, map[string]string{}
+	counts, running := map[key]int{}, map[string]string{}
 	for _, d := range deployed {
-		counts[kind{d.App, d.State}]++
+		counts[key{d.App, d.State}]++
 		if d.State == api.DeploymentRunning {
 			running[d.App] = d.ID
 		}
 	}
 	for k, count := range counts {
-		found.Add(metric.Deployments, float64(count), k.app, n.Name, string(k.state))
+		snapshot.Add(metric.Deployments, float64(count), k.app, n.Name, string(k.state))
 	}
 	if n.Metrics == nil || !n.Metrics.Current {
 		return
 	}
 	for name, id := range running {
-		at := slices.IndexFunc(n.Metrics.Instances, func(i api.InstanceMetrics) bool { return i.DeploymentID == id })
-		if at < 0 {
+		index := slices.IndexFunc(n.Metrics.Instances, func(i api.InstanceMetrics) bool { return i.DeploymentID == id })
+		if index < 0 {
 			continue
 		}
-		used := n.Metrics.Instances[at]
-		metric.AddOptional(found, metric.AppCPU, used.CPUCores, name, n.Name)
-		metric.AddOptional(found, metric.AppMemory, used.MemBytes, name, n.Name)
-		metric.AddOptional(found, metric.AppRestarts, used.Restarts, name, n.Name)
+		usage := n.Metrics.Instances[index]
+		metric.AddOptional(snapshot, metric.AppCPU, usage.CPUCores, name, n.Name)
+		metric.AddOptional(snapshot, metric.AppMemory, usage.MemBytes, name, n.Name)
+		metric.AddOptional(snapshot, metric.AppRestarts, usage.Restarts, name, n.Name)
 	}
 }

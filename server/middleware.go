@@ -2,8 +2,6 @@ package server
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
@@ -14,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"uuid"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
@@ -22,23 +21,21 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/trace"
 )
 
-// frame is what every answer has, errors and 304 included, and where a panic
-// becomes a problem (PROTOCOL.md section 1).
-func (s *Server) frame(next http.Handler) http.Handler {
-	lowest, highest := strconv.Itoa(s.cfg.Protocol.Min), strconv.Itoa(s.cfg.Protocol.Max)
+// CommonHeaders sets the headers that every response carries, including errors
+// and 304s, and converts panics to 500 errors. See PROTOCOL.md, "Headers".
+func (s *Server) CommonHeaders(next http.Handler) http.Handler {
+	minProtocol, maxProtocol := strconv.Itoa(s.cfg.Protocol.Min), strconv.Itoa(s.cfg.Protocol.Max)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Cache-Control", "no-store, no-transform")
 		h.Set("Vary", "Accept-Encoding")
-		h.Set(api.HeaderProtocolMin, lowest)
-		h.Set(api.HeaderProtocolMax, highest)
-		h.Set(api.HeaderRequestID, newUUID())
+		h.Set(api.HeaderProtocolMin, minProtocol)
+		h.Set(api.HeaderProtocolMax, maxProtocol)
+		h.Set(api.HeaderRequestID, uuid.NewV4().String())
 		if r.ContentLength != 0 {
-			// Also of a body that nobody reads: net/http reads it to its end before
-			// it sends an answer.
-			if err := http.NewResponseController(w).SetReadDeadline(time.Now().Add(rest.ReadTimeout)); err != nil {
-				s.cfg.Log.Debug("read deadline not set", "err", err)
-			}
+			// Set the deadline even if no handler reads the body: net/http
+			// drains it before sending the response.
+			rest.ExtendReadDeadline(w)
 		}
 		defer func() {
 			p := recover()
@@ -48,27 +45,20 @@ func (s *Server) frame(next http.Handler) http.Handler {
 			if p == http.ErrAbortHandler {
 				panic(p)
 			}
-			rest.WriteError(w, r, api.Errorf(api.Internal, "the server failed; its log says why").WithCause(fmt.Errorf("panic: %v\n%s", p, debug.Stack())))
+			cause := fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+			rest.WriteError(w, r, api.Errorf(api.Internal, "internal server error; see the server log").WithCause(cause))
 		}()
 		next.ServeHTTP(w, r)
 	})
 }
 
-// newUUID names a request: a version 4 UUID.
-func newUUID() string {
-	var b [16]byte
-	rand.Read(b[:]) // it never fails
-	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
-	text := hex.EncodeToString(b[:])
-	return text[:8] + "-" + text[8:12] + "-" + text[12:16] + "-" + text[16:20] + "-" + text[20:]
-}
-
-// identify answers "who" before anything else is done, and on every request: a
-// connection may be older than a revocation, and outlives its certificate.
-func (s *Server) identify(grace time.Duration) func(http.Handler) http.Handler {
+// requireNode authenticates the calling node, accepting a certificate for up to
+// grace after it expires. It checks every request, because a connection can
+// outlast its certificate or the node's revocation.
+func (s *Server) requireNode(grace time.Duration) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			caller, err := s.who(r, grace)
+			caller, err := s.authenticateNode(r, grace)
 			if err == nil {
 				caller, err = s.svc.Nodes.Authorize(r.Context(), caller)
 			}
@@ -76,48 +66,49 @@ func (s *Server) identify(grace time.Duration) func(http.Handler) http.Handler {
 				rest.WriteError(w, r, err)
 				return
 			}
-			caller.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // "" where it has none
+			caller.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // empty if not host:port
 			next.ServeHTTP(w, r.WithContext(auth.WithCaller(r.Context(), caller)))
 		})
 	}
 }
 
-// approved keeps what is work from a node that no operator has approved yet.
-func approved(next http.Handler) http.Handler {
+// requireApproved rejects nodes that an operator has not approved yet.
+func requireApproved(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if caller := auth.CallerFrom(r.Context()); caller.AwaitingApproval {
-			rest.WriteError(w, r, api.Errorf(api.AwaitingApproval, "node %s awaits approval; give an operator the code that its agent shows", caller.Node))
+			rest.WriteError(w, r, api.Errorf(api.AwaitingApproval,
+				"node %s is awaiting approval; give an operator the approval code that the agent printed", caller.Node))
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// recognise is identify for a call that anybody may make: it names the caller
-// where that can be told, also one who is about to renew. A signature that is no
-// good is refused all the same: its agent signs anew.
-func (s *Server) recognise(next http.Handler) http.Handler {
+// optionalNode identifies the caller of a public endpoint if it can, including
+// a node whose certificate has expired but is still renewable. An invalid
+// signature is still an error, so that the agent signs the request again.
+func (s *Server) optionalNode(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if by, signed := r.Context().Value(signatureKey{}).(signature); signed && by.err != nil {
-			rest.WriteError(w, r, by.err)
+		if sig, signed := r.Context().Value(signatureKey{}).(signatureResult); signed && sig.err != nil {
+			rest.WriteError(w, r, sig.err)
 			return
 		}
-		if caller, err := s.who(r, api.RenewGrace); err == nil {
+		if caller, err := s.authenticateNode(r, api.RenewGrace); err == nil {
 			r = r.WithContext(auth.WithCaller(r.Context(), caller))
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// describe reads what the agent says of itself in headers. A call whose
-// protocol is outside of the served range has no effect at all, unless it is
-// one of the frozen ones (PROTOCOL.md section 1).
-func (s *Server) describe(frozen bool) func(http.Handler) http.Handler {
+// agentHeaders adds the agent's protocol, version and session headers to the
+// caller. Unless anyProtocol is set, it rejects an unsupported protocol version
+// before the request has any effect. See PROTOCOL.md, "Version negotiation".
+func (s *Server) agentHeaders(anyProtocol bool) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			caller, err := described(auth.CallerFrom(r.Context()), r.Header)
-			if err == nil && !frozen {
-				err = s.speaks(caller)
+			caller, err := parseAgentHeaders(auth.CallerFrom(r.Context()), r.Header)
+			if err == nil && !anyProtocol {
+				err = s.checkProtocol(caller)
 			}
 			if err != nil {
 				rest.WriteError(w, r, err)
@@ -128,11 +119,11 @@ func (s *Server) describe(frozen bool) func(http.Handler) http.Handler {
 	}
 }
 
-func described(c auth.Caller, h http.Header) (_ auth.Caller, err error) {
-	c.Protocol = 1 // older agents than the header said nothing
+func parseAgentHeaders(c auth.Caller, h http.Header) (_ auth.Caller, err error) {
+	c.Protocol = 1 // default if the header is absent
 	if text := h.Get(api.HeaderProtocol); text != "" {
 		if c.Protocol, err = strconv.Atoi(text); err != nil || c.Protocol < 0 {
-			return c, api.Errorf(api.Invalid, "%s must be a whole number, not %q", api.HeaderProtocol, text)
+			return c, api.Errorf(api.Invalid, "%s must be a non-negative integer, got %q", api.HeaderProtocol, text)
 		}
 	}
 	c.Version = h.Get(api.HeaderAgentVersion)
@@ -145,8 +136,8 @@ func described(c auth.Caller, h http.Header) (_ auth.Caller, err error) {
 	return c, err
 }
 
-// hold lets only one process speak for a node.
-func (s *Server) hold(next http.Handler) http.Handler {
+// requireSession ensures that only one agent process acts as a node at a time.
+func (s *Server) requireSession(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := s.svc.Heartbeats.AcquireSession(r.Context()); err != nil {
 			rest.WriteError(w, r, err)
@@ -156,35 +147,37 @@ func (s *Server) hold(next http.Handler) http.Handler {
 	})
 }
 
-func (s *Server) speaks(c auth.Caller) error {
-	served := s.cfg.Protocol
-	if c.Protocol >= served.Min && c.Protocol <= served.Max {
+// checkProtocol returns [api.UpgradeRequired], and records the mismatch, if the
+// server does not support the caller's protocol version.
+func (s *Server) checkProtocol(c auth.Caller) error {
+	supported := s.cfg.Protocol
+	if c.Protocol >= supported.Min && c.Protocol <= supported.Max {
 		return nil
 	}
 	s.svc.Presence.RecordProtocolMismatch(c)
 	upgrade, side := "control-plane", "server"
-	if c.Protocol < served.Min {
+	if c.Protocol < supported.Min {
 		upgrade, side = "agent", "agent"
 	}
-	e := api.Errorf(api.UpgradeRequired, "protocol %d is not served: this server serves %d to %d; upgrade the %s",
-		c.Protocol, served.Min, served.Max, side)
+	e := api.Errorf(api.UpgradeRequired, "protocol %d is not supported (server supports %d to %d); upgrade the %s",
+		c.Protocol, supported.Min, supported.Max, side)
 	e.VersionMismatch = &api.VersionMismatch{
 		Reason: e.Detail, AgentVersion: c.Version, AgentProtocol: c.Protocol,
-		SupportedMin: served.Min, SupportedMax: served.Max, Upgrade: upgrade,
+		SupportedMin: supported.Min, SupportedMax: supported.Max, Upgrade: upgrade,
 	}
 	return e
 }
 
-// admitOperator lets in who holds an operator token that is good for the call, and
-// has the audit know what becomes of it.
-func (s *Server) admitOperator(call api.EndpointInfo) func(http.Handler) http.Handler {
+// requireOperator requires an operator token with the endpoint's scope, and
+// audits the request.
+func (s *Server) requireOperator(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			operator, err := s.svc.Operators.Authenticate(r)
 			ctx := auth.WithOperator(r.Context(), operator)
-			r = r.WithContext(s.audited(ctx, r, call, audit.Action{ActorID: operator.ID, Actor: operator.Name}))
+			r = r.WithContext(s.withAudit(ctx, r, endpoint, audit.Action{ActorID: operator.ID, Actor: operator.Name}))
 			if err == nil {
-				err = operator.RequireScope(call.Scope)
+				err = operator.RequireScope(endpoint.Scope)
 			}
 			if err != nil {
 				rest.WriteError(w, r, err)
@@ -192,22 +185,23 @@ func (s *Server) admitOperator(call api.EndpointInfo) func(http.Handler) http.Ha
 			}
 			r = r.WithContext(trace.Extract(r))
 			if r.Method == http.MethodGet {
-				while, end := s.whileGood(r)
-				defer end()
-				r = r.WithContext(while)
+				watchedCtx, stop := s.watchToken(r)
+				defer stop()
+				r = r.WithContext(watchedCtx)
 			}
 			next.ServeHTTP(w, r)
 		})
 	}
 }
 
-// whileGood is the context of a request that ends soon after its operator token is good
-// no more: who follows events or a log asks once, and hears for days.
-func (s *Server) whileGood(r *http.Request) (ctx context.Context, end func()) {
+// watchToken returns a context that is canceled soon after the request's
+// operator token expires or is revoked. Otherwise an event or log stream could
+// stay open for days on a single authentication. The caller must call stop.
+func (s *Server) watchToken(r *http.Request) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(r.Context())
 	r = r.WithContext(ctx)
-	var watch sync.WaitGroup
-	watch.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		tick := time.NewTicker(s.cfg.Intervals.Sweep)
 		defer tick.Stop()
 		for {
@@ -223,39 +217,40 @@ func (s *Server) whileGood(r *http.Request) (ctx context.Context, end func()) {
 	})
 	return ctx, func() {
 		cancel()
-		watch.Wait()
+		wg.Wait()
 	}
 }
 
-// membership has the audit know of a call by which machines come and go.
-func (s *Server) membership(call api.EndpointInfo) func(http.Handler) http.Handler {
+// auditMembership audits requests to the join and leave endpoints.
+func (s *Server) auditMembership(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			next.ServeHTTP(w, r.WithContext(s.audited(r.Context(), r, call, audit.Action{ActorID: auth.CallerFrom(r.Context()).Node})))
+			next.ServeHTTP(w, r.WithContext(s.withAudit(r.Context(), r, endpoint, audit.Action{ActorID: auth.CallerFrom(r.Context()).Node})))
 		})
 	}
 }
 
-// audited is the context of a request whose change, or refusal, is in the audit.
-func (s *Server) audited(ctx context.Context, r *http.Request, call api.EndpointInfo, act audit.Action) context.Context {
-	act.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // "" where it has none
-	act.Call = call.Method + " " + call.Path
+// withAudit returns a context that records the request's change, or its
+// rejection, in the audit log.
+func (s *Server) withAudit(ctx context.Context, r *http.Request, endpoint api.EndpointInfo, act audit.Action) context.Context {
+	act.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // empty if not host:port
+	act.Call = endpoint.Method + " " + endpoint.Path
 	var targets []string
-	for _, m := range inPath.FindAllStringSubmatch(call.Path, -1) {
+	for _, m := range pathParam.FindAllStringSubmatch(endpoint.Path, -1) {
 		targets = append(targets, r.PathValue(m[1]))
 	}
 	act.Target = strings.Join(targets, " ")
 	refusing := ctx
 	ctx = rest.WithErrorObserver(ctx, func(e *api.Error) {
-		if e.Code != api.ApprovalRequired { // a question back, with which many joins begin
+		if e.Code != api.ApprovalRequired { // a normal first step of many joins
 			s.svc.Audit.RecordRejection(refusing, act, e)
 		}
 	})
-	if call.Method == http.MethodGet {
+	if endpoint.Method == http.MethodGet {
 		return ctx
 	}
 	return s.svc.Audit.WithAction(ctx, act)
 }
 
-// inPath finds the parameters of a path, as {node}.
-var inPath = regexp.MustCompile(`\{(\w+)\}`)
+// pathParam matches a parameter in an endpoint's path, such as {node}.
+var pathParam = regexp.MustCompile(`\{(\w+)\}`)

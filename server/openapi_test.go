@@ -20,8 +20,8 @@ func TestDocumentsAreServed(t *testing.T) {
 		routes http.Handler
 		own    string
 	}{
-		"agents":    {s.agentRoutes(), agentDocument},
-		"operators": {s.operatorRoutes(), operatorDocument},
+		"agents":    {s.AgentHandler(), agentDocument},
+		"operators": {s.OperatorHandler(), operatorDocument},
 	} {
 		for path, document := range map[string]string{
 			"/openapi.yaml": c.own, "/openapi/agent.yaml": agentDocument, "/openapi/operator.yaml": operatorDocument,

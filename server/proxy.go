@@ -14,103 +14,106 @@ import (
 	"github.com/pires/go-proxyproto"
 )
 
-// What may stand before a server: proxies that call for others, and the agents' name
-// where agents and operators come in at one address.
+// This file supports reverse proxies, and serving both APIs on one listener.
 
-// trusts reports whether an address is that of a proxy whose word on whom it calls
-// for counts.
-func (s *Server) trusts(from netip.Addr) bool {
-	for _, proxies := range s.cfg.TrustedProxies {
-		if proxies.Contains(from) {
+// isTrustedProxy reports whether addr is in Config.TrustedProxies.
+func (s *Server) isTrustedProxy(addr netip.Addr) bool {
+	for _, prefix := range s.cfg.TrustedProxies {
+		if prefix.Contains(addr) {
 			return true
 		}
 	}
 	return false
 }
 
-// behind has connections of trusted proxies begin with whom they are of, where they
-// do so at all. From others that is no TLS, and ends them.
-func (s *Server) behind(l net.Listener) net.Listener {
+// withProxyProtocol accepts an optional PROXY protocol header from trusted
+// proxies. From any other peer, such a header fails the TLS handshake.
+func (s *Server) withProxyProtocol(l net.Listener) net.Listener {
 	if len(s.cfg.TrustedProxies) == 0 {
 		return l
 	}
 	return &proxyproto.Listener{Listener: l, ConnPolicy: func(c proxyproto.ConnPolicyOptions) (proxyproto.Policy, error) {
-		if from, ok := address(c.Upstream.String()); ok && s.trusts(from) {
+		if addr, ok := parseAddr(c.Upstream.String()); ok && s.isTrustedProxy(addr) {
 			return proxyproto.USE, nil
 		}
 		return proxyproto.SKIP, nil
 	}}
 }
 
-// calledFor has a request that a trusted proxy hands on be that of whom it names:
-// the last in X-Forwarded-For that is no trusted proxy itself. What stands before
-// that one anybody may have written.
-func (s *Server) calledFor(next http.Handler) http.Handler {
+// realIP sets RemoteAddr to the client's address if the request came through a
+// trusted proxy. The client is the last X-Forwarded-For entry that is not
+// itself a trusted proxy; earlier entries could be forged.
+func (s *Server) realIP(next http.Handler) http.Handler {
 	if len(s.cfg.TrustedProxies) == 0 {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		from, ok := address(r.RemoteAddr)
+		addr, ok := parseAddr(r.RemoteAddr)
 		hops := strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")
-		for i := len(hops) - 1; i >= 0 && ok && s.trusts(from); i-- {
-			if from, ok = address(strings.TrimSpace(hops[i])); ok {
-				r.RemoteAddr = netip.AddrPortFrom(from, 0).String()
+		for i := len(hops) - 1; i >= 0 && ok && s.isTrustedProxy(addr); i-- {
+			if addr, ok = parseAddr(strings.TrimSpace(hops[i])); ok {
+				r.RemoteAddr = netip.AddrPortFrom(addr, 0).String()
 			}
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// address reads an address, with a port or without. A zone is left out: no network has
-// addresses with one.
-func address(text string) (netip.Addr, bool) {
-	if with, err := netip.ParseAddrPort(text); err == nil {
-		return with.Addr().Unmap().WithZone(""), true
+// parseAddr parses an IP address with an optional port. It drops the IPv6 zone,
+// because [netip.Prefix] never matches an address that has one.
+func parseAddr(text string) (netip.Addr, bool) {
+	if addrPort, err := netip.ParseAddrPort(text); err == nil {
+		return addrPort.Addr().Unmap().WithZone(""), true
 	}
 	a, err := netip.ParseAddr(text)
 	return a.Unmap().WithZone(""), err == nil
 }
 
-// forAgents reports whether a name is one by which agents come in.
-func (s *Server) forAgents(name string) bool {
+// isAgentHost reports whether name is a host name of the agent API.
+func (s *Server) isAgentHost(name string) bool {
 	u, err := url.Parse(s.cfg.AgentURL)
 	return strings.EqualFold(name, api.ServerName) || err == nil && strings.EqualFold(name, u.Hostname())
 }
 
-// both serves agents and operators at one address. The name that a connection asked
-// for says whose it is. What is for the others is refused there: a browser that may
-// reuse a connection would else bring an operator's cookies to where agents call.
-func (s *Server) both(agents, operators http.Handler) http.Handler {
-	misdirected := s.frame(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		rest.WriteError(w, r, api.Errorf(api.Misdirected, "agents come in by %s, and operators by any other name of this server; this connection is for %s",
-			s.cfg.AgentURL, map[bool]string{true: "agents", false: "operators"}[s.forAgents(r.TLS.ServerName)]))
-	}))
+// routeBySNI serves both APIs on one listener, choosing by the TLS server name.
+// A request for the other API gets 421 Misdirected Request. Otherwise a browser
+// that reuses a connection could send an operator's cookies to the agent API.
+func (s *Server) routeBySNI(agents, operators http.Handler) http.Handler {
+	misdirected := func(audience string) http.Handler {
+		return s.CommonHeaders(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			rest.WriteError(w, r, api.Errorf(api.Misdirected,
+				"this connection is for %s: agents must connect to %s, and operators to any other name of this server",
+				audience, s.cfg.AgentURL))
+		}))
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname()
-		call := strings.HasPrefix(r.URL.Path, "/agent/")
-		shared := strings.HasPrefix(r.URL.Path, "/problems/") || strings.HasPrefix(r.URL.Path, "/openapi")
-		switch connected := s.forAgents(r.TLS.ServerName); {
-		case connected && (call || shared):
+		agentPath := strings.HasPrefix(r.URL.Path, "/agent/")
+		sharedPath := strings.HasPrefix(r.URL.Path, "/problems/") || strings.HasPrefix(r.URL.Path, "/openapi")
+		switch agentConn := s.isAgentHost(r.TLS.ServerName); {
+		case agentConn && (agentPath || sharedPath):
 			agents.ServeHTTP(w, r)
-		case !connected && !call && !s.forAgents(host):
+		case !agentConn && !agentPath && !s.isAgentHost(host):
 			operators.ServeHTTP(w, r)
+		case agentConn:
+			misdirected("agents").ServeHTTP(w, r)
 		default:
-			misdirected.ServeHTTP(w, r)
+			misdirected("operators").ServeHTTP(w, r)
 		}
 	})
 }
 
-// tlsForBoth asks for a client certificate where the name is that of agents: a browser
-// would ask its user for one.
-func (s *Server) tlsForBoth() *tls.Config {
+// sharedTLSConfig requests a client certificate only for the agent host name,
+// because the request would make a browser prompt its user.
+func (s *Server) sharedTLSConfig() *tls.Config {
 	agents, operators := s.tls(tls.RequestClientCert), s.tls(tls.NoClientCert)
 	operators.NextProtos = []string{"h2", "http/1.1"}
-	if !http2Sound(runtime.Version()) {
+	if !http2Safe(runtime.Version()) {
 		operators.NextProtos = operators.NextProtos[1:]
 	}
 	agents.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if s.forAgents(hello.ServerName) {
-			return nil, nil // this one
+		if s.isAgentHost(hello.ServerName) {
+			return nil, nil // keep the agent configuration
 		}
 		return operators, nil
 	}

@@ -35,7 +35,7 @@ func TestWhomProxiesCallFor(t *testing.T) {
 	} {
 		s := &Server{cfg: Config{TrustedProxies: c.trusted}}
 		r := &http.Request{RemoteAddr: "127.0.0.1:4711", Header: http.Header{"X-Forwarded-For": c.said}}
-		s.calledFor(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		s.realIP(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			if got, _, err := net.SplitHostPort(r.RemoteAddr); got != c.want || err != nil {
 				t.Errorf("%s: %s, %v; want %s", name, got, err, c.want)
 			}

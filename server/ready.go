@@ -8,24 +8,24 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// readiness is whether the database takes writes. Anybody may ask, so it is
-// tried once a second at most.
+// readiness checks that the database accepts writes. It caches the result for a
+// second, because /readyz is unauthenticated.
 type readiness struct {
-	mu  sync.Mutex
-	at  time.Time
-	err error
+	mu        sync.Mutex
+	checkedAt time.Time
+	err       error
 }
 
-func (r *readiness) ask(ctx context.Context, st *store.Store) error {
+func (r *readiness) check(ctx context.Context, st *store.Store) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.at.IsZero() && time.Since(r.at) < time.Second {
+	if !r.checkedAt.IsZero() && time.Since(r.checkedAt) < time.Second {
 		return r.err
 	}
 	r.err = st.Update(context.WithoutCancel(ctx), func(tx *store.Tx) error {
 		_, err := tx.Exec(`UPDATE migrations SET name = name WHERE name = (SELECT MAX(name) FROM migrations)`)
 		return err
 	})
-	r.at = time.Now()
+	r.checkedAt = time.Now()
 	return r.err
 }

@@ -4,43 +4,47 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strconv"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/app"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// agentRoutes is every call an agent makes.
-func (s *Server) agentRoutes() http.Handler {
-	r := rest.NewRouter(false, s.measured, s.frame, s.signed)
+// AgentHandler returns the handler for the agent API.
+func (s *Server) AgentHandler() http.Handler {
+	r := rest.NewRouter(false, s.instrument, s.CommonHeaders, s.signedMode)
 	rest.BindProblemDocs(r)
-	documents(r, agentDocument)
+	bindOpenAPI(r, agentDocument)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetTrust, s.svc.Enroll.Trust)
-	}, s.recognise, s.describe(true))
+	}, s.optionalNode, s.agentHeaders(true))
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Join, s.svc.Enroll.Join)
-	}, s.membership(api.Join.Describe()), s.describe(false), s.sealed)
+	}, s.auditMembership(api.Join.Describe()), s.agentHeaders(false), s.unsealJoin)
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Renew, s.svc.Enroll.Renew)
-	}, s.identify(api.RenewGrace), s.describe(true))
+	}, s.requireNode(api.RenewGrace), s.agentHeaders(true))
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Heartbeat, s.svc.Heartbeats.Heartbeat)
 		rest.Bind(r, api.GetCursors, s.svc.Heartbeats.Cursors)
-		rest.BindRaw(r, api.Stream, s.stream)
+		rest.BindRaw(r, api.Stream, s.serveStream)
 		rest.Bind(r, api.GetConfig, s.svc.NodeConfig.Config)
-	}, s.identify(0), s.describe(false), s.hold)
+	}, s.requireNode(0), s.agentHeaders(false), s.requireSession)
+	// Leave and the diagnostics endpoints are called from the command line
+	// while the agent is running, so they do not acquire the node's session.
 	r.Group(func(r *rest.Router) {
-		rest.Bind(r, api.Leave, s.svc.Enroll.Leave) // of a person, beside the process that holds the node
-	}, s.identify(0), s.membership(api.Leave.Describe()), s.describe(false))
+		rest.Bind(r, api.Leave, s.svc.Enroll.Leave)
+	}, s.requireNode(0), s.auditMembership(api.Leave.Describe()), s.agentHeaders(false))
 	r.Group(func(r *rest.Router) {
-		rest.BindRaw(r, api.ProbeStream, s.probe) // likewise
+		rest.BindRaw(r, api.ProbeStream, s.probe)
 		rest.Bind(r, api.PostDiagnosis, s.svc.Nodes.PostDiagnosis)
-	}, s.identify(0), s.describe(false))
+	}, s.requireNode(0), s.agentHeaders(false))
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetSecrets, s.svc.Secrets.Fetch)
 		rest.Bind(r, api.PostSecretReads, s.svc.Secrets.RecordReads)
@@ -54,21 +58,21 @@ func (s *Server) agentRoutes() http.Handler {
 		rest.Bind(r, api.PostLog, s.svc.Logs.Post)
 		rest.BindRaw(r, api.GetFile, s.getFile)
 		rest.BindRaw(r, api.HeadFile, s.getFile)
-	}, s.identify(0), s.describe(false), s.hold, approved)
+	}, s.requireNode(0), s.agentHeaders(false), s.requireSession, requireApproved)
 	return r
 }
 
-// stream wakes a node. It ends at the latest with the certificate that opened
-// it.
-func (s *Server) stream(w http.ResponseWriter, r *http.Request) error {
+// serveStream implements [api.Stream]. The stream closes no later than the
+// expiry of the certificate that opened it.
+func (s *Server) serveStream(w http.ResponseWriter, r *http.Request) error {
 	caller := auth.CallerFrom(r.Context())
 	ctx, cancel := context.WithTimeout(r.Context(), caller.ExpiresAt.Sub(s.cfg.Clock()))
 	defer cancel()
-	document := func() []byte { return s.svc.Heartbeats.CursorsJSON(ctx, caller.Node) }
-	return s.svc.Hub.Streams.Serve(w, r.WithContext(ctx), caller.Node, document)
+	cursors := func() []byte { return s.svc.Heartbeats.CursorsJSON(ctx, caller.Node) }
+	return s.svc.Hub.Streams.Serve(w, r.WithContext(ctx), caller.Node, cursors)
 }
 
-// appLogs is api.GetAppLogs.
+// appLogs implements [api.GetAppLogs].
 func (s *Server) appLogs(w http.ResponseWriter, r *http.Request) error {
 	var req api.AppLogsRequest
 	if err := errors.Join(rest.DecodeParams(r, &req), req.Validate()); err != nil {
@@ -77,24 +81,25 @@ func (s *Server) appLogs(w http.ResponseWriter, r *http.Request) error {
 	return s.svc.Logs.Read(w, r, req)
 }
 
-// operatorRoutes is every call an operator makes.
-func (s *Server) operatorRoutes() http.Handler {
-	r := rest.NewRouter(true, s.measured, s.frame)
-	r.Once(s.svc.Idempotency, func(q *http.Request) string { return auth.OperatorFrom(q.Context()).ID })
+// OperatorHandler returns the handler for the operator API.
+func (s *Server) OperatorHandler() http.Handler {
+	r := rest.NewRouter(true, s.instrument, s.CommonHeaders)
+	r.Once(s.svc.Idempotency, func(req *http.Request) string { return auth.OperatorFrom(req.Context()).ID })
 	rest.BindProblemDocs(r)
-	documents(r, operatorDocument)
+	bindOpenAPI(r, operatorDocument)
 	rest.Bind(r, api.Healthz, s.healthz)
 	rest.Bind(r, api.Readyz, s.readyz)
-	r.Guarded(s.admitOperator, func(r *rest.Router) {
+	r.Guarded(s.requireOperator, func(r *rest.Router) {
 		rest.Bind(r, api.GetStatus, s.status)
 		rest.BindRaw(r, api.GetMetrics, s.metrics)
 		rest.Bind(r, api.GetCA, s.svc.Enroll.CA)
 		rest.Bind(r, api.StageCA, s.svc.Enroll.StageCA)
 		rest.Bind(r, api.FinishCA, s.svc.Enroll.FinishCA)
-		rest.Bind(r, api.CreateJoinToken, s.svc.Enroll.CreateToken, rest.WithReplay[api.CreateJoinTokenRequest](s.svc.Enroll.ReissueToken))
-		rest.Bind(r, api.ListJoinTokens, s.svc.Enroll.ListTokens)
+		rest.Bind(r, api.CreateJoinToken, s.svc.Enroll.CreateToken,
+			rest.WithReplay[api.CreateJoinTokenRequest](s.svc.Enroll.ReissueToken))
+		rest.BindList(r, api.ListJoinTokens, s.svc.Enroll.ListTokens)
 		rest.Bind(r, api.RevokeJoinToken, s.svc.Enroll.RevokeToken)
-		rest.Bind(r, api.ListNodes, s.svc.Nodes.List)
+		rest.BindList(r, api.ListNodes, s.svc.Nodes.List)
 		rest.Bind(r, api.GetNode, s.svc.Nodes.Get)
 		rest.Bind(r, api.GetDiagnosis, s.svc.Nodes.Diagnosis)
 		rest.Bind(r, api.ApproveNode, s.svc.Enroll.Approve)
@@ -104,7 +109,7 @@ func (s *Server) operatorRoutes() http.Handler {
 		rest.Bind(r, api.GetSettings, s.svc.NodeConfig.Settings)
 		rest.Bind(r, api.PutSettings, s.svc.NodeConfig.PutSettings)
 		rest.Bind(r, api.PutApp, s.svc.Apps.Put)
-		rest.Bind(r, api.ListApps, s.svc.Apps.List)
+		rest.BindList(r, api.ListApps, s.svc.Apps.List)
 		rest.Bind(r, api.GetApp, s.svc.Apps.Get)
 		rest.Bind(r, api.DeleteApp, s.svc.Apps.Delete)
 		rest.Bind(r, api.RestartApp, s.svc.Apps.Restart)
@@ -113,50 +118,60 @@ func (s *Server) operatorRoutes() http.Handler {
 		rest.Bind(r, api.RollbackApp, s.svc.Apps.Rollback)
 		rest.BindRaw(r, api.GetAppLogs, s.appLogs)
 		rest.BindRaw(r, api.PutFile, s.putFile)
-		rest.Bind(r, api.ListFiles, s.svc.Files.List)
+		rest.BindList(r, api.ListFiles, s.svc.Files.List)
 		rest.Bind(r, api.DeleteFile, s.svc.Files.Delete)
 		rest.Bind(r, api.SetSecret, s.svc.Secrets.Set)
-		rest.Bind(r, api.ListSecrets, s.svc.Secrets.List)
+		rest.BindList(r, api.ListSecrets, s.svc.Secrets.List)
 		rest.Bind(r, api.GetSecret, s.svc.Secrets.Get)
 		rest.Bind(r, api.DeleteSecret, s.svc.Secrets.Delete)
 		rest.Bind(r, api.RekeySecrets, s.svc.Secrets.Rekey)
 		rest.Bind(r, api.CreateGrant, s.svc.Access.Create)
-		rest.Bind(r, api.ListGrants, s.svc.Access.List)
+		rest.BindList(r, api.ListGrants, s.svc.Access.List)
 		rest.Bind(r, api.RevokeGrant, s.svc.Access.Revoke)
-		rest.Bind(r, api.ListAccessLog, s.svc.Access.ListUses)
-		rest.Bind(r, api.ListDeployments, s.svc.Apps.ListDeployments)
+		rest.BindList(r, api.ListAccessLog, s.svc.Access.ListUses)
+		rest.BindList(r, api.ListDeployments, s.svc.Apps.ListDeployments)
 		rest.Bind(r, api.GetDeployment, s.svc.Apps.GetDeployment)
-		rest.Bind(r, api.ListOrphans, s.svc.Apps.ListOrphans)
+		rest.BindList(r, api.ListOrphans, s.svc.Apps.ListOrphans)
 		rest.Bind(r, api.AdoptOrphan, s.svc.Apps.Adopt)
 		rest.Bind(r, api.RemoveOrphan, s.svc.Apps.RemoveOrphan)
 		rest.Bind(r, api.SendCommand, s.svc.Commands.Send)
-		rest.Bind(r, api.ListCommands, s.svc.Commands.List)
+		rest.BindList(r, api.ListCommands, s.svc.Commands.List)
 		rest.Bind(r, api.GetCommand, s.svc.Commands.Get)
 		rest.Bind(r, api.CancelCommand, s.svc.Commands.Cancel)
 		rest.Bind(r, api.AbandonCommand, s.svc.Commands.Abandon)
 		rest.Bind(r, api.CreateBatch, s.svc.Commands.CreateBatch)
-		rest.Bind(r, api.ListBatches, s.svc.Commands.ListBatches)
+		rest.BindList(r, api.ListBatches, s.svc.Commands.ListBatches)
 		rest.Bind(r, api.GetBatch, s.svc.Commands.GetBatch)
 		rest.Bind(r, api.ResumeBatch, s.svc.Commands.ResumeBatch)
 		rest.Bind(r, api.CancelBatch, s.svc.Commands.CancelBatch)
-		rest.Bind(r, api.ListEvents, s.svc.Events.List,
+		rest.BindList(r, api.ListEvents, s.svc.Events.List,
+			rest.WithResumeKey[api.ListEventsRequest, api.Page[api.Event]](event.ValidID),
 			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", s.svc.Events.NDJSON),
 			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", s.svc.Events.SSE))
-		rest.Bind(r, api.CreateOperatorToken, s.svc.Operators.Create, rest.WithReplay[api.CreateOperatorTokenRequest](s.svc.Operators.Reissue))
-		rest.Bind(r, api.ListOperatorTokens, s.svc.Operators.List)
+		rest.Bind(r, api.CreateOperatorToken, s.svc.Operators.Create,
+			rest.WithReplay[api.CreateOperatorTokenRequest](s.svc.Operators.Reissue))
+		rest.BindList(r, api.ListOperatorTokens, s.svc.Operators.List)
 		rest.Bind(r, api.RevokeOperatorToken, s.svc.Operators.Revoke)
-		rest.Bind(r, api.ListAudit, s.svc.Audit.List, rest.WithContentType[api.ListAuditRequest, api.Page[api.AuditEntry]]("application/x-ndjson", s.svc.Audit.NDJSON))
+		rest.BindList(r, api.ListAudit, s.svc.Audit.List,
+			rest.WithResumeKey[api.ListAuditRequest, api.Page[api.AuditEntry]](isAuditSeq),
+			rest.WithContentType[api.ListAuditRequest, api.Page[api.AuditEntry]]("application/x-ndjson", s.svc.Audit.NDJSON))
 	})
 	return r
+}
+
+// isAuditSeq reports whether s is a well-formed audit sequence number.
+func isAuditSeq(s string) bool {
+	_, err := strconv.ParseUint(s, 10, 63)
+	return err == nil
 }
 
 func (s *Server) healthz(context.Context, api.HealthRequest) (api.HealthResponse, error) {
 	return api.HealthResponse{Status: "ok"}, nil
 }
 
-// readyz proves that the database takes writes.
+// readyz succeeds if the database accepts writes.
 func (s *Server) readyz(ctx context.Context, _ api.HealthRequest) (res api.HealthResponse, err error) {
-	if err := s.ready.ask(ctx, s.store); err != nil {
+	if err := s.ready.check(ctx, s.store); err != nil {
 		return res, err
 	}
 	return api.HealthResponse{Status: "ok"}, nil

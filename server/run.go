@@ -74,17 +74,17 @@ type surface struct {
 }
 
 func (s *Server) surfaces(on Listeners) []surface {
-	agents, operators := s.cfg.AgentMiddleware(s.agentRoutes()), s.operatorRoutes()
+	agents, operators := s.cfg.AgentMiddleware(s.AgentHandler()), s.OperatorHandler()
 	if on.Operators == on.Agents {
-		return []surface{{s.http(s.both(agents, operators), s.tlsForBoth()), s.behind(on.Agents)}}
+		return []surface{{s.http(s.routeBySNI(agents, operators), s.sharedTLSConfig()), s.withProxyProtocol(on.Agents)}}
 	}
 	var forOperators *tls.Config
 	if on.OperatorsTLS {
 		forOperators = s.tls(tls.NoClientCert)
 	}
 	return []surface{
-		{s.http(agents, s.tls(tls.RequestClientCert)), s.behind(on.Agents)}, // judged in identify
-		{s.http(operators, forOperators), s.behind(on.Operators)},
+		{s.http(agents, s.tls(tls.RequestClientCert)), s.withProxyProtocol(on.Agents)}, // judged in identify
+		{s.http(operators, forOperators), s.withProxyProtocol(on.Operators)},
 	}
 }
 
@@ -148,7 +148,7 @@ func (s *Server) forget(ctx context.Context) error {
 
 func (s *Server) http(h http.Handler, config *tls.Config) *http.Server {
 	w := &http.Server{
-		Handler:           s.calledFor(h),
+		Handler:           s.realIP(h),
 		TLSConfig:         config,
 		ReadHeaderTimeout: 10 * time.Second, // the rest has a deadline for each body and answer, in rest
 		IdleTimeout:       120 * time.Second,
@@ -157,7 +157,7 @@ func (s *Server) http(h http.Handler, config *tls.Config) *http.Server {
 		HTTP2:             &http.HTTP2Config{SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second},
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 	}
-	if !http2Sound(runtime.Version()) {
+	if !http2Safe(runtime.Version()) {
 		w.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){}
 		w.Protocols = new(http.Protocols)
 		w.Protocols.SetHTTP1(true)

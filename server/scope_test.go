@@ -40,7 +40,7 @@ func TestScopes(t *testing.T) {
 			if call.Public {
 				continue
 			}
-			got := c.send(http.DefaultClient, call.Method, c.operators+inPath.ReplaceAllString(call.Path, "none"), "", header)
+			got := c.send(http.DefaultClient, call.Method, c.operators+pathParam.ReplaceAllString(call.Path, "none"), "", header)
 			what := string(scope) + ": " + call.Method + " " + call.Path
 			if scope.Includes(call.Scope) {
 				if got.StatusCode == http.StatusForbidden {

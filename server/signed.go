@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"io"
 	"mime"
@@ -19,41 +18,44 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 )
 
-// Where a proxy opens TLS no certificate gets through. There a node signs its
-// requests, seals its join, and believes only answers that are signed (PROTOCOL.md
-// section 3).
+// This file implements signed mode. Client certificates cannot pass through a
+// proxy that intercepts TLS, so a node behind one signs its requests, encrypts
+// its join request, and trusts only signed responses. See PROTOCOL.md, "Signed
+// mode".
 
-// signature is what became of a request's signature.
-type signature struct {
+// signatureResult is the outcome of verifying a request's signature.
+type signatureResult struct {
 	caller auth.Caller
 	err    error
 }
 
 type signatureKey struct{}
 
-// signed judges requests that are signed, for who to tell, and signs the answers
-// to them. A request whose own signature does not verify is anybody's, and so its
-// answer is not signed: else somebody on the way could change a copy, and pass
-// what is said of that for the answer.
-func (s *Server) signed(next http.Handler) http.Handler {
+// signedMode verifies a signed request, stores the result for authenticateNode,
+// and signs the response.
+//
+// It signs only if the request's signature is authentic. Otherwise an
+// intermediary could send a modified copy of a request and present the signed
+// error as the response to the original.
+func (s *Server) signedMode(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if len(r.Header.Values(api.HeaderSignature)) == 0 {
 			next.ServeHTTP(w, r)
 			return
 		}
-		caller, verified, err := s.verify(r)
-		r = r.WithContext(context.WithValue(r.Context(), signatureKey{}, signature{caller, err}))
-		if !verified {
+		caller, authentic, err := s.verifySignature(r)
+		r = r.WithContext(context.WithValue(r.Context(), signatureKey{}, signatureResult{caller, err}))
+		if !authentic {
 			next.ServeHTTP(w, r)
 			return
 		}
-		s.answerSigned(w, r, next)
+		s.serveSigned(w, r, next)
 	})
 }
 
-// verify says whose signature a request has, and whether it is that one's at all:
-// it may be too old, or have come before.
-func (s *Server) verify(r *http.Request) (caller auth.Caller, verified bool, err error) {
+// verifySignature identifies the node that signed r. A signature that is
+// expired or replayed is authentic but still returns an error.
+func (s *Server) verifySignature(r *http.Request) (caller auth.Caller, authentic bool, err error) {
 	now := s.cfg.Clock()
 	request, err := seal.VerifyRequest(r, now, func(hash string) (key ed25519.PublicKey, err error) {
 		caller, key, err = s.svc.Nodes.LookupSigningKey(r.Context(), hash)
@@ -65,26 +67,27 @@ func (s *Server) verify(r *http.Request) (caller auth.Caller, verified bool, err
 	return caller, errors.Is(err, api.StaleSignature) || errors.Is(err, api.ClockSkew), err
 }
 
-// who is the caller: by the signature of the request where it has one, else by the
-// certificate of the connection. Either is good for grace after its end.
-func (s *Server) who(r *http.Request, grace time.Duration) (auth.Caller, error) {
-	by, signed := r.Context().Value(signatureKey{}).(signature)
+// authenticateNode identifies the caller by the request's signature or, if it
+// has none, by the client certificate. In both cases the node's certificate is
+// accepted for up to grace after it expires.
+func (s *Server) authenticateNode(r *http.Request, grace time.Duration) (auth.Caller, error) {
+	sig, signed := r.Context().Value(signatureKey{}).(signatureResult)
 	switch {
 	case !signed:
 		return s.svc.Verifier.Identify(r.Context(), r.TLS, grace)
-	case by.err != nil:
-		return auth.Caller{}, by.err
+	case sig.err != nil:
+		return auth.Caller{}, sig.err
 	}
-	if !slices.ContainsFunc(s.authority.CAs(), func(ca *x509.Certificate) bool { return seal.PinOf(ca) == by.caller.CA }) {
-		return auth.Caller{}, api.Errorf(api.CertificateInvalid, "the certificate of the key that signed is of no CA that this cluster still has; "+
-			"join again with a new token, and --rejoin")
+	if !slices.ContainsFunc(s.authority.CAs(), func(ca *x509.Certificate) bool { return seal.PinOf(ca) == sig.caller.CA }) {
+		return auth.Caller{}, api.Errorf(api.CertificateInvalid, "the node certificate was issued by a retired CA; "+
+			"join again with a new token and --rejoin")
 	}
-	return by.caller, auth.CheckExpiry(by.caller.ExpiresAt, s.cfg.Clock(), grace)
+	return sig.caller, auth.CheckExpiry(sig.caller.ExpiresAt, s.cfg.Clock(), grace)
 }
 
-// sealed opens the join of a machine that is behind a proxy which opens TLS, and
-// signs what is answered from then on: all that follows from what was sealed.
-func (s *Server) sealed(next http.Handler) http.Handler {
+// unsealJoin decrypts a sealed join request and signs the response to it. Plain
+// join requests pass through unchanged.
+func (s *Server) unsealJoin(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if len(r.Header.Values(api.HeaderDigest)) == 0 {
 			next.ServeHTTP(w, r)
@@ -100,7 +103,7 @@ func (s *Server) sealed(next http.Handler) http.Handler {
 			return
 		}
 		var join api.JoinRequest
-		if json.Unmarshal(body, &join) != nil || len(join.Sealed) == 0 {
+		if rest.DecodeAgentJSON(body, &join) != nil || len(join.Sealed) == 0 {
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			next.ServeHTTP(w, r)
 			return
@@ -113,60 +116,61 @@ func (s *Server) sealed(next http.Handler) http.Handler {
 		caller.Signed = true
 		r = r.WithContext(auth.WithCaller(r.Context(), caller))
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		r.Header.Del("Content-Encoding") // it is of what came, and covered by nothing
-		s.answerSigned(w, r, next)
+		r.Header.Del("Content-Encoding") // unauthenticated, and describes only the outer body
+		s.serveSigned(w, r, next)
 	})
 }
 
-// answerSigned has next answer, and signs that.
-func (s *Server) answerSigned(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	a := &heldAnswer{ResponseWriter: w}
-	next.ServeHTTP(a, r)
-	if a.through || a.status == 0 {
+// serveSigned calls next and signs its response.
+func (s *Server) serveSigned(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	b := &bufferedResponse{ResponseWriter: w}
+	next.ServeHTTP(b, r)
+	if b.passthrough || b.status == 0 {
 		return
 	}
-	if err := s.authority.Signer().SignResponse(w.Header(), r, a.status, a.body.Bytes(), s.cfg.Clock()); err != nil {
-		s.cfg.Log.ErrorContext(r.Context(), "answer not signed", "path", r.URL.Path, "err", err)
+	if err := s.authority.Signer().SignResponse(w.Header(), r, b.status, b.body.Bytes(), s.cfg.Clock()); err != nil {
+		s.cfg.Log.ErrorContext(r.Context(), "failed to sign response", "path", r.URL.Path, "err", err)
 	}
-	w.WriteHeader(a.status)
-	w.Write(a.body.Bytes()) // a caller that has gone needs no answer
+	w.WriteHeader(b.status)
+	w.Write(b.body.Bytes()) // fails only if the client disconnected
 }
 
-// heldAnswer holds an answer back until it is whole. Event streams and files go
-// out as they come: an event is a hint, and a file's digest came with a command.
-type heldAnswer struct {
+// bufferedResponse buffers a response so that it can be signed. Event streams
+// and files pass through unsigned: events are only hints, and the agent checks
+// a file against the digest in a signed command.
+type bufferedResponse struct {
 	http.ResponseWriter
-	status  int
-	body    bytes.Buffer
-	through bool
+	status      int
+	body        bytes.Buffer
+	passthrough bool
 }
 
-func (a *heldAnswer) WriteHeader(status int) {
-	if a.status != 0 {
+func (b *bufferedResponse) WriteHeader(status int) {
+	if b.status != 0 {
 		return
 	}
-	a.status = status
-	kind, _, _ := mime.ParseMediaType(a.Header().Get("Content-Type")) // none is none of the two
-	if a.through = status < 300 && (kind == "text/event-stream" || kind == "application/octet-stream"); a.through {
-		a.ResponseWriter.WriteHeader(status)
+	b.status = status
+	mediaType, _, _ := mime.ParseMediaType(b.Header().Get("Content-Type")) // a missing or invalid type is buffered
+	if b.passthrough = status < 300 && (mediaType == "text/event-stream" || mediaType == "application/octet-stream"); b.passthrough {
+		b.ResponseWriter.WriteHeader(status)
 	}
 }
 
-func (a *heldAnswer) Write(p []byte) (int, error) {
-	a.WriteHeader(http.StatusOK)
-	if a.through {
-		return a.ResponseWriter.Write(p)
+func (b *bufferedResponse) Write(p []byte) (int, error) {
+	b.WriteHeader(http.StatusOK)
+	if b.passthrough {
+		return b.ResponseWriter.Write(p)
 	}
-	return a.body.Write(p)
+	return b.body.Write(p)
 }
 
-// FlushError keeps a flush from sending what is held back.
-func (a *heldAnswer) FlushError() error {
-	if !a.through {
+// FlushError flushes only if the response is not being buffered.
+func (b *bufferedResponse) FlushError() error {
+	if !b.passthrough {
 		return nil
 	}
-	return http.NewResponseController(a.ResponseWriter).Flush()
+	return http.NewResponseController(b.ResponseWriter).Flush()
 }
 
-// Unwrap is for deadlines.
-func (a *heldAnswer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+// Unwrap lets [http.ResponseController] set deadlines.
+func (b *bufferedResponse) Unwrap() http.ResponseWriter { return b.ResponseWriter }

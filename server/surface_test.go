@@ -131,7 +131,7 @@ func TestEachCallIsInTheAuditOnce(t *testing.T) {
 			continue
 		}
 		name := call.Method + " " + call.Path
-		target := inPath.ReplaceAllStringFunc(call.Path, func(string) string { return names[dice.IntN(len(names))] })
+		target := pathParam.ReplaceAllStringFunc(call.Path, func(string) string { return names[dice.IntN(len(names))] })
 		body := "{}"
 		if all := bodies[name]; len(all) > 0 {
 			body = all[dice.IntN(len(all))]
@@ -195,7 +195,7 @@ func TestReadTokenIsHarmless(t *testing.T) {
 		call := one.Describe()
 		noun := strings.Split(call.Path+"///", "/")[3]
 		id, there := ids[noun]
-		target := inPath.ReplaceAllString(call.Path, cmp.Or(id, "none"))
+		target := pathParam.ReplaceAllString(call.Path, cmp.Or(id, "none"))
 		for _, accept := range append([]string{"application/json"}, call.AltContentTypes...) {
 			got := c.send(http.DefaultClient, call.Method, c.operators+target, strings.Join(bodies[call.Method+" "+call.Path][:min(1, len(bodies[call.Method+" "+call.Path]))], ""),
 				http.Header{"Authorization": {"Bearer " + reader.Token}, "Accept": {accept}})

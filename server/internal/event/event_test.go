@@ -193,6 +193,5 @@ func TestSSETakesUpWhereItEnded(t *testing.T) {
 		if got := next(); got != "" || lines.Err() != nil {
 			t.Errorf("a server that stops ends its streams: %q, %v", got, lines.Err())
 		}
-		open(t, url, http.Header{"Last-Event-Id": {"\xff"}}) // is no fault of ours
 	})
 }

@@ -7,9 +7,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/stream"
@@ -29,9 +27,10 @@ func (s *Service) NDJSON(w http.ResponseWriter, r *http.Request, req api.ListEve
 // SSE writes events as a browser's EventSource reads them, and goes on until
 // the reader leaves. Last-Event-ID takes up where an earlier stream ended.
 func (s *Service) SSE(w http.ResponseWriter, r *http.Request, req api.ListEventsRequest) error {
-	// One that is not ours, as of another server, begins now: it has no place in
-	// the order.
-	if last := r.Header.Get("Last-Event-ID"); strings.HasPrefix(last, "evt_") && utf8.ValidString(last) {
+	if last := r.Header.Get("Last-Event-ID"); last != "" {
+		if !ValidID(last) {
+			return api.Errorf(api.Invalid, "Last-Event-ID must be an event ID")
+		}
 		req.After = last
 	}
 	block := func(w io.Writer, e api.Event) error {

@@ -131,21 +131,19 @@ func TestWhereStreamsBegin(t *testing.T) {
 			accept, query, last string
 			begin, goOn         string
 		}{
-			"now":                       {sse, "", "", "", "e f"},
-			"now, NDJSON":               {ndjson, "?follow=true", "", "", "e f"},
-			"all of it":                 {ndjson, "", "", "a b c d end", "end"},
-			"a few":                     {ndjson, "?limit=3", "", "a b c end", "end"},
-			"since":                     {sse, "?since=" + minute, "", "c d", "e f"},
-			"since, NDJSON":             {ndjson, "?follow=true&since=" + minute, "", "c d", "e f"},
-			"since, and no more":        {ndjson, "?since=" + minute, "", "c d end", "end"},
-			"after":                     {sse, "?after=" + second, "", "c d", "e f"},
-			"after, NDJSON":             {ndjson, "?follow=true&after=" + second, "", "c d", "e f"},
-			"a page at a time":          {sse, "?limit=1&after=" + second, "", "c d", "e f"},
-			"after the last one read":   {sse, "", second, "c d", "e f"},
-			"read wins over asked":      {sse, "?after=" + all.Items[2].ID, second, "c d", "e f"},
-			"after what nobody has":     {sse, "", "42", "", "e f"},
-			"after what was never ours": {sse, "", "zzz", "", "e f"},
-			"of a node":                 {sse, "?node=node_1&since=" + start.Format(time.RFC3339), "", "a b", ""},
+			"now":                     {sse, "", "", "", "e f"},
+			"now, NDJSON":             {ndjson, "?follow=true", "", "", "e f"},
+			"all of it":               {ndjson, "", "", "a b c d end", "end"},
+			"a few":                   {ndjson, "?limit=3", "", "a b c end", "end"},
+			"since":                   {sse, "?since=" + minute, "", "c d", "e f"},
+			"since, NDJSON":           {ndjson, "?follow=true&since=" + minute, "", "c d", "e f"},
+			"since, and no more":      {ndjson, "?since=" + minute, "", "c d end", "end"},
+			"after":                   {sse, "?after=" + second, "", "c d", "e f"},
+			"after, NDJSON":           {ndjson, "?follow=true&after=" + second, "", "c d", "e f"},
+			"a page at a time":        {sse, "?limit=1&after=" + second, "", "c d", "e f"},
+			"after the last one read": {sse, "", second, "c d", "e f"},
+			"read wins over asked":    {sse, "?after=" + all.Items[2].ID, second, "c d", "e f"},
+			"of a node":               {sse, "?node=node_1&since=" + start.Format(time.RFC3339), "", "a b", ""},
 		}
 		streams := map[string]chan string{}
 		for name, c := range cases {

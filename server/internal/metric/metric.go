@@ -1,5 +1,4 @@
-// Package metric stands between the server and Prometheus: it counts what passes, and
-// writes down what a scrape has found.
+// Package metric defines the server's Prometheus metrics and serves scrapes.
 package metric
 
 import (
@@ -14,52 +13,56 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// writeTimeout is how long one answer may take.
+// writeTimeout limits the time to write a scrape response.
 const writeTimeout = 30 * time.Second
 
-// Registry is what this process counts by itself.
+// Registry holds the metrics that accumulate in this process: HTTP requests and
+// Go runtime statistics. Other metrics are read into a [Snapshot] on each
+// scrape.
 type Registry struct {
 	requests *prometheus.CounterVec
-	took     *prometheus.HistogramVec
+	duration *prometheus.HistogramVec
 	runtime  []prometheus.Collector
 	log      *slog.Logger
 }
 
-// New begins to count.
+// New returns a Registry that reports scrape errors to log.
 func New(log *slog.Logger) *Registry {
 	return &Registry{
 		log:     log,
 		runtime: []prometheus.Collector{collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})},
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "beckon_http_requests_total", Help: "Requests that were answered, by call and status.",
+			Name: "beckon_http_requests_total", Help: "Completed HTTP requests, by route and status.",
 		}, []string{"route", "status"}),
-		took: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "beckon_http_request_duration_seconds", Help: "How long requests took; of streams and polls, how long they lasted.",
+		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name: "beckon_http_request_duration_seconds", Help: "Duration of HTTP requests, including streams and long polls.",
 			Buckets: []float64{.001, .005, .025, .1, .5, 2.5, 10, 60},
 		}, []string{"route"}),
 	}
 }
 
-// ObserveRequest takes in a request. There are few calls: a path, which may be anything, is none.
-func (p *Registry) ObserveRequest(call string, status int, took time.Duration) {
-	p.requests.WithLabelValues(call, strconv.Itoa(status)).Inc()
-	p.took.WithLabelValues(call).Observe(took.Seconds())
+// ObserveRequest records a completed request. To bound the number of series,
+// route must be a pattern such as "GET /api/v1/nodes/{node}", not a request
+// path.
+func (m *Registry) ObserveRequest(route string, status int, duration time.Duration) {
+	m.requests.WithLabelValues(route, strconv.Itoa(status)).Inc()
+	m.duration.WithLabelValues(route).Observe(duration.Seconds())
 }
 
-// ServeScrape answers a scrape with what was found, and what the process counts, in the form
-// that is asked for. What cannot be written is left out, and logged.
-func (p *Registry) ServeScrape(w http.ResponseWriter, r *http.Request, found *Snapshot) error {
-	now := prometheus.NewRegistry() // a second one beside it would have all of it sorted twice
-	for _, one := range append([]prometheus.Collector{p.requests, p.took, found.all}, p.runtime...) {
-		if err := now.Register(one); err != nil {
+// ServeScrape writes snapshot and the process metrics in the format that the
+// client accepts. Invalid metrics are logged and omitted.
+func (m *Registry) ServeScrape(w http.ResponseWriter, r *http.Request, snapshot *Snapshot) error {
+	registry := prometheus.NewRegistry() // merging two registries would sort every series twice
+	for _, c := range append([]prometheus.Collector{m.requests, m.duration, snapshot.samples}, m.runtime...) {
+		if err := registry.Register(c); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
 		}
 	}
 	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
-		slog.Debug("write deadline not set", "err", err)
+		slog.Debug("failed to set write deadline", "err", err)
 	}
-	promhttp.HandlerFor(now, promhttp.HandlerOpts{
-		EnableOpenMetrics: true, ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(p.log.Handler(), slog.LevelError),
+	promhttp.HandlerFor(registry, promhttp.HandlerOpts{
+		EnableOpenMetrics: true, ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(m.log.Handler(), slog.LevelError),
 	}).ServeHTTP(w, r)
 	return nil
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Family is all that has one name.
+// Family describes a metric: its name, help text, type and label names.
 type Family struct {
 	name, help string
 	kind       prometheus.ValueType
@@ -26,45 +26,46 @@ func newFamily(name, help string, kind prometheus.ValueType, labels []string) Fa
 	return Family{name, help, kind, labels, prometheus.NewDesc(name, help, labels, nil)}
 }
 
-// WithLabels is the same family with more labels, which others of it lack.
+// WithLabels returns a copy of f with additional label names.
 func (f Family) WithLabels(labels ...string) Family {
 	return newFamily(f.name, f.help, f.kind, append(f.labels[:len(f.labels):len(f.labels)], labels...))
 }
 
-// Snapshot is what one scrape has found.
-type Snapshot struct{ all collector }
+// Snapshot holds the samples collected for one scrape. The zero value is empty.
+type Snapshot struct{ samples collector }
 
-// Add adds a value, with a word for each label of its family.
-func (f *Snapshot) Add(to Family, value float64, words ...string) {
-	one, err := prometheus.NewConstMetric(to.desc, to.kind, value, words...)
+// Add adds a sample. It takes one label value for each label of family.
+func (s *Snapshot) Add(family Family, value float64, labelValues ...string) {
+	sample, err := prometheus.NewConstMetric(family.desc, family.kind, value, labelValues...)
 	if err != nil {
-		one = prometheus.NewInvalidMetric(to.desc, err)
+		sample = prometheus.NewInvalidMetric(family.desc, err)
 	}
-	f.all = append(f.all, one)
+	s.samples = append(s.samples, sample)
 }
 
-// AddTime adds a moment, unless it is not known.
-func (f *Snapshot) AddTime(to Family, at *time.Time, words ...string) {
+// AddTime adds a timestamp in Unix seconds, unless at is nil.
+func (s *Snapshot) AddTime(family Family, at *time.Time, labelValues ...string) {
 	if at != nil {
-		f.Add(to, float64(at.UnixMilli())/1000, words...)
+		s.Add(family, float64(at.UnixMilli())/1000, labelValues...)
 	}
 }
 
-// AddOptional adds a number, unless it is not known.
-func AddOptional[N int | int64 | float64](f *Snapshot, to Family, value *N, words ...string) {
+// AddOptional adds a sample, unless value is nil.
+func AddOptional[N int | int64 | float64](s *Snapshot, family Family, value *N, labelValues ...string) {
 	if value != nil {
-		f.Add(to, float64(*value), words...)
+		s.Add(family, float64(*value), labelValues...)
 	}
 }
 
 type collector []prometheus.Metric
 
-// Describe says nothing beforehand: what is found may have any labels.
+// Describe sends nothing. That makes the collector unchecked, which allows
+// label names to vary within a family.
 func (collector) Describe(chan<- *prometheus.Desc) {}
 
-// Collect hands over all of it.
-func (c collector) Collect(to chan<- prometheus.Metric) {
-	for _, one := range c {
-		to <- one
+// Collect implements [prometheus.Collector].
+func (c collector) Collect(ch chan<- prometheus.Metric) {
+	for _, sample := range c {
+		ch <- sample
 	}
 }

@@ -1,140 +1,88 @@
 package rest
 
 import (
+	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// UploadBody is the body of a request that may take long, as long as it moves: each
-// read has a deadline of its own. It ends with an error after most bytes.
-func UploadBody(w http.ResponseWriter, q *http.Request, most int64) io.Reader {
-	return moving{http.MaxBytesReader(w, q.Body, most), http.NewResponseController(w)}
+// UploadBody returns r's body, limited to maxBytes. Each read has its own
+// deadline, so an upload may take any time as long as it makes progress.
+func UploadBody(w http.ResponseWriter, r *http.Request, maxBytes int64) io.Reader {
+	return uploadReader{body: http.MaxBytesReader(w, r.Body, maxBytes), w: w}
 }
 
-type moving struct {
-	io.Reader
-	control *http.ResponseController
+type uploadReader struct {
+	body io.Reader
+	w    http.ResponseWriter
 }
 
-func (m moving) Read(p []byte) (int, error) {
-	if err := m.control.SetReadDeadline(time.Now().Add(ReadTimeout)); err != nil {
-		slog.Debug("read deadline not set", "err", err)
+func (u uploadReader) Read(p []byte) (int, error) {
+	ExtendReadDeadline(u.w)
+	return u.body.Read(p)
+}
+
+// ServeContent serves content, which is size bytes long, with
+// [http.ServeContent]. Each write has its own deadline, so a download may take
+// any time as long as it makes progress.
+//
+// If it returns an error, it has not written a response. The error is
+// [api.RangeUnsatisfiable] if the byte range is malformed or out of bounds.
+func ServeContent(w http.ResponseWriter, r *http.Request, etag string, size int64, content io.ReadSeeker) error {
+	// The protocol has no 412 or multipart responses. RFC 9110, section 14.2,
+	// requires ignoring Range on HEAD requests and for unknown units.
+	r = r.Clone(r.Context())
+	r.Header.Del("If-Match")
+	ranges, isBytes := strings.CutPrefix(r.Header.Get("Range"), "bytes=")
+	if r.Method != http.MethodGet || !isBytes || strings.Contains(ranges, ",") {
+		r.Header.Del("Range")
+	} else if strings.TrimRight(ranges, "0") == "-" {
+		// An empty suffix is unsatisfiable, but net/http would respond with 206.
+		r.Header.Set("Range", fmt.Sprintf("bytes=%d-", size))
 	}
-	return m.Reader.Read(p)
-}
 
-// ServeContent answers GET and HEAD with size bytes of from, or the part that is
-// asked for (RFC 9110 section 14). Several parts at once, which no client of
-// ours asks for, and a Range that is malformed are answered with the whole. A
-// reader that takes something now and then may take as long as it likes.
-func ServeContent(w http.ResponseWriter, q *http.Request, etag string, size int64, from io.ReadSeeker) error {
 	h := w.Header()
 	h.Set("Cache-Control", "private, no-transform")
-	h.Set("ETag", etag)
-	h.Set("Accept-Ranges", "bytes")
-	if anyMatches(q.Header.Get("If-None-Match"), etag) {
-		w.WriteHeader(http.StatusNotModified)
-		return nil
-	}
-	p := part{0, size, http.StatusOK}
-	if condition := q.Header.Get("If-Range"); q.Method == http.MethodGet && (condition == "" || condition == etag) {
-		p = partOf(q.Header.Get("Range"), size)
-	}
-	if p.status == http.StatusRequestedRangeNotSatisfiable {
-		h.Del("ETag")
-		h.Set("Cache-Control", "no-store, no-transform")
-		h.Set("Content-Range", "bytes */"+strconv.FormatInt(size, 10))
-		return api.Errorf(api.RangeUnsatisfiable, "the file has %d bytes, and the Range begins behind them", size)
-	}
-	if _, err := from.Seek(p.start, io.SeekStart); err != nil {
-		return err
-	}
 	h.Set("Content-Type", "application/octet-stream")
-	h.Set("Content-Length", strconv.FormatInt(p.length, 10))
-	if p.status == http.StatusPartialContent {
-		h.Set("Content-Range", "bytes "+strconv.FormatInt(p.start, 10)+"-"+strconv.FormatInt(p.start+p.length-1, 10)+"/"+strconv.FormatInt(size, 10))
-	}
-	w.WriteHeader(p.status)
-	if q.Method == http.MethodHead {
+	h.Set("Accept-Ranges", "bytes")
+	h.Set("ETag", etag)
+	out := &downloadWriter{ResponseWriter: w}
+	http.ServeContent(out, r, "", time.Time{}, content)
+	if out.errorStatus == 0 {
 		return nil
 	}
-	if n, err := io.CopyN(taken{w, http.NewResponseController(w)}, from, p.length); err != nil {
-		slog.DebugContext(q.Context(), "content not sent to its end", "path", q.URL.Path, "sent", n, "of", p.length, "err", err)
-		panic(http.ErrAbortHandler) // the caller must not take it for all there is
+	h.Set("Cache-Control", "no-store, no-transform")
+	if out.errorStatus != http.StatusRequestedRangeNotSatisfiable {
+		return fmt.Errorf("serve content: %s", strings.TrimSpace(out.errorBody.String()))
 	}
-	return nil
+	h.Set("Content-Range", fmt.Sprintf("bytes */%d", size))
+	return api.Errorf(api.RangeUnsatisfiable, "invalid Range for a file of %d bytes", size)
 }
 
-// anyMatches reads an If-None-Match, which may list several tags. A proxy that
-// changed the coding has made a tag a weak one, which is as good (RFC 9110
-// 13.1.2).
-func anyMatches(header, etag string) bool {
-	for one := range strings.SplitSeq(header, ",") {
-		if one = strings.TrimSpace(one); one == "*" || strings.TrimPrefix(one, "W/") == etag {
-			return true
-		}
+// downloadWriter extends the deadline before each write. It captures net/http's
+// plain-text errors so that they can be replaced with JSON.
+type downloadWriter struct {
+	http.ResponseWriter
+	errorStatus int
+	errorBody   strings.Builder
+}
+
+func (w *downloadWriter) WriteHeader(status int) {
+	if status >= http.StatusBadRequest {
+		w.errorStatus = status
+		return
 	}
-	return false
+	w.ResponseWriter.WriteHeader(status)
 }
 
-// part is what is answered, and with which status.
-type part struct {
-	start, length int64
-	status        int
-}
-
-// partOf reads a Range of one part.
-func partOf(header string, size int64) part {
-	whole, nothing := part{0, size, http.StatusOK}, part{status: http.StatusRequestedRangeNotSatisfiable}
-	spec, ok := strings.CutPrefix(header, "bytes=")
-	first, last, dash := strings.Cut(strings.TrimSpace(spec), "-")
-	if !ok || !dash || !digits(first) || !digits(last) {
-		return whole
+func (w *downloadWriter) Write(p []byte) (int, error) {
+	if w.errorStatus != 0 {
+		return w.errorBody.Write(p)
 	}
-	switch start, end := number(first), number(last); {
-	case first == "" && last == "":
-		return whole
-	case first == "" && (end == 0 || size == 0):
-		return nothing
-	case first == "": // so many from the end
-		n := min(end, size)
-		return part{size - n, n, http.StatusPartialContent}
-	case last != "" && end < start:
-		return whole
-	case start >= size:
-		return nothing
-	case last == "":
-		return part{start, size - start, http.StatusPartialContent}
-	default:
-		return part{start, min(end, size-1) - start + 1, http.StatusPartialContent}
-	}
-}
-
-func digits(s string) bool {
-	return !strings.ContainsFunc(s, func(r rune) bool { return r < '0' || r > '9' })
-}
-
-// number reads digits; what is larger than any size is the largest.
-func number(s string) int64 {
-	n, _ := strconv.ParseInt(s, 10, 64) // out of range is the largest there is
-	return n
-}
-
-// taken gives each write a deadline of its own.
-type taken struct {
-	io.Writer
-	control *http.ResponseController
-}
-
-func (t taken) Write(p []byte) (int, error) {
-	if err := t.control.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
-		slog.Debug("write deadline not set", "err", err)
-	}
-	return t.Writer.Write(p)
+	extendWriteDeadline(w.ResponseWriter)
+	return w.ResponseWriter.Write(p)
 }

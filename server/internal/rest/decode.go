@@ -1,134 +1,118 @@
 package rest
 
 import (
-	"bytes"
 	"compress/gzip"
-	"encoding/json"
 	"errors"
 	"io"
-	"log/slog"
 	"net/http"
-	"regexp"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/beckon-fleet/beckon/api"
 )
 
-type readOptions struct {
-	body   bool
-	strict bool
-	query  []string // the parameters that the call knows
-}
-
-// read fills req, and returns the body it was read from.
-func read(w http.ResponseWriter, r *http.Request, req any, o readOptions) (body []byte, err error) {
-	if o.body {
+// decodeRequest decodes and validates r. It also returns the decompressed body.
+func (b *binding[Req, Res]) decodeRequest(w http.ResponseWriter, r *http.Request) (req Req, body []byte, err error) {
+	if b.endpoint.HasBody() {
 		if body, err = readBody(w, r); err != nil {
-			return nil, err
+			return req, nil, err
 		}
-		if err := decode(body, req, o.strict); err != nil {
-			return nil, err
+		if err := b.decoder.decode(body, &req); err != nil {
+			return req, nil, err
 		}
 	}
-	if err := checkQuery(r, o.strict, o.query); err != nil {
-		return nil, err
+	query, err := parseQuery(r, b.router.strict, b.queryParams)
+	if err != nil {
+		return req, nil, err
 	}
-	if err := api.Decode(req, param(r)); err != nil {
-		return nil, err
+	if b.paginated {
+		if err := b.resolvePageParams(query); err != nil {
+			return req, nil, err
+		}
 	}
-	if v, ok := req.(interface{ Validate() error }); ok {
-		return body, v.Validate()
+	if err := decodeParams(r, query, &req); err != nil {
+		return req, nil, err
 	}
-	return body, nil
+	if v, ok := any(&req).(interface{ Validate() error }); ok {
+		err = v.Validate()
+	}
+	return req, body, err
 }
 
-// checkQuery refuses parameters that a call does not know, where it is strict.
-func checkQuery(r *http.Request, strict bool, known []string) error {
-	if !strict {
-		return nil
+// parseQuery parses r's query string. It rejects a known parameter that is
+// repeated and, if strict is set, any unknown parameter.
+func parseQuery(r *http.Request, strict bool, known []string) (url.Values, error) {
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return nil, api.Errorf(api.Invalid, "malformed query string: %v", err)
 	}
-	for name := range r.URL.Query() {
-		if !slices.Contains(known, name) {
-			return api.Errorf(api.Invalid, "this call has no query parameter %q", name)
+	for name, values := range query {
+		switch isKnown := slices.Contains(known, name); {
+		case !isKnown && strict:
+			return nil, api.Errorf(api.Invalid, "unknown query parameter %q", name)
+		case isKnown && len(values) > 1:
+			return nil, api.Errorf(api.Invalid, "duplicate query parameter %q", name)
 		}
 	}
-	return nil
+	return query, nil
 }
 
-// readBody reads the whole body, inflated: at most api.MaxBody as sent and as
-// inflated.
-func readBody(w http.ResponseWriter, r *http.Request) (data []byte, err error) {
-	control := http.NewResponseController(w)
-	if err := control.SetReadDeadline(time.Now().Add(ReadTimeout)); err != nil {
-		slog.Debug("read deadline not set", "err", err)
-	}
-	defer func() {
-		if err == nil { // left behind, the deadline would end a call that only waits
-			control.SetReadDeadline(time.Time{})
+// DecodeParams fills the path, query and header fields of the struct that req
+// points to. It is for [BindRaw] handlers, and returns [api.Invalid] if a
+// parameter is malformed.
+func DecodeParams(r *http.Request, req any) error { return decodeParams(r, r.URL.Query(), req) }
+
+func decodeParams(r *http.Request, query url.Values, req any) error {
+	return api.Decode(req, func(location, name string) (value string, err error) {
+		switch {
+		case location == "query":
+			value = query.Get(name)
+		case location == "header":
+			value = r.Header.Get(name)
+		case r.URL.RawPath == "":
+			value = r.PathValue(name)
+		default: // chi matched the escaped path
+			value, err = url.PathUnescape(r.PathValue(name))
 		}
-	}()
+		if err == nil && !isStorable(value) {
+			err = errors.New("contains invalid UTF-8 or a NUL character")
+		}
+		return value, err
+	})
+}
+
+// isStorable reports whether every supported database can store s. PostgreSQL
+// rejects NUL and invalid UTF-8.
+func isStorable(s string) bool { return utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 }
+
+// readBody reads and decompresses the request body. [api.MaxBody] limits its
+// size both before and after decompression.
+func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	ExtendReadDeadline(w)
 	var body io.Reader = http.MaxBytesReader(w, r.Body, api.MaxBody)
-	switch strings.ToLower(r.Header.Get("Content-Encoding")) {
+	switch encoding := r.Header.Get("Content-Encoding"); strings.ToLower(encoding) {
 	case "", "identity":
 	case "gzip":
-		inflated, err := gzip.NewReader(body)
+		decompressed, err := gzip.NewReader(body)
 		if err != nil {
-			return nil, api.Errorf(api.Invalid, "the body is not gzip").WithCause(err)
+			return nil, api.Errorf(api.Invalid, "request body is not valid gzip").WithCause(err)
 		}
-		body = inflated
+		body = decompressed
 	default:
-		return nil, api.Errorf(api.EncodingUnsupported, "Content-Encoding %q is not known here; send gzip or none", r.Header.Get("Content-Encoding"))
+		return nil, api.Errorf(api.EncodingUnsupported, "unsupported Content-Encoding %q; use gzip or none", encoding)
 	}
-	data, err = io.ReadAll(io.LimitReader(body, api.MaxBody+1))
+	data, err := io.ReadAll(io.LimitReader(body, api.MaxBody+1))
 	_, tooLarge := errors.AsType[*http.MaxBytesError](err)
 	switch {
 	case tooLarge || len(data) > api.MaxBody:
-		return nil, api.Errorf(api.TooLarge, "the body is larger than %d bytes", api.MaxBody)
+		return nil, api.Errorf(api.TooLarge, "request body exceeds %d bytes", api.MaxBody)
 	case err != nil:
-		return nil, api.Errorf(api.Invalid, "the body could not be read to its end").WithCause(err)
+		return nil, api.Errorf(api.Invalid, "failed to read the request body").WithCause(err)
 	}
+	// Clear the deadline, or it would cancel a handler that waits for a result.
+	setReadDeadline(w, time.Time{})
 	return data, nil
-}
-
-// decode reads a request from JSON. Text that cannot be stored is refused where
-// a person has sent it, and mended where an agent has: a byte in a log must not
-// cost it the answer to a result.
-func decode(body []byte, req any, strict bool) error {
-	if len(bytes.TrimSpace(body)) == 0 {
-		return nil // an empty body is an empty request
-	}
-	mended := mend(body)
-	if strict && !bytes.Equal(mended, body) {
-		return api.Errorf(api.Invalid, `the body is not UTF-8, or a string in it holds a NUL (\u0000), which cannot be stored`)
-	}
-	body = mended
-	d := json.NewDecoder(bytes.NewReader(body))
-	if strict {
-		d.DisallowUnknownFields()
-	}
-	if err := d.Decode(req); err != nil {
-		return explain(err)
-	}
-	if _, err := d.Token(); err != io.EOF {
-		return api.Errorf(api.Invalid, "something follows the JSON value in the body")
-	}
-	return nil
-}
-
-var unknownField = regexp.MustCompile(`unknown (?:field|object member name) ("[^"]*")`)
-
-// explain says which member is at fault and why.
-func explain(err error) error {
-	if e, ok := errors.AsType[*api.Error](err); ok {
-		return e
-	}
-	if m := unknownField.FindStringSubmatch(err.Error()); m != nil {
-		return api.Errorf(api.Invalid, "this call has no member %s", m[1]).WithCause(err)
-	}
-	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && e.Field != "" {
-		return api.Errorf(api.Invalid, "%s: a JSON %s does not fit there", e.Field, e.Value).WithCause(err)
-	}
-	return api.Errorf(api.Invalid, "the body is not the JSON this call takes").WithCause(err)
 }

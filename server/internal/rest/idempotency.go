@@ -17,7 +17,7 @@ import (
 
 // serveOnce is serve for a request that has a name.
 func (b *binding[Req, Res]) serveOnce(w http.ResponseWriter, q *http.Request, name string, req Req, body []byte) {
-	if len(name) > 255 || !storable(name) {
+	if len(name) > 255 || !isStorable(name) {
 		WriteError(w, q, api.Errorf(api.Invalid, "%s is longer than 255 bytes, or not UTF-8", api.HeaderIdempotencyKey))
 		return
 	}

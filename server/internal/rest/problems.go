@@ -7,26 +7,26 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// doing is what an agent does, in words.
-func doing(t api.Action) string {
+// describeAction describes how an agent reacts to an error.
+func describeAction(action api.Action) string {
 	return map[api.Action]string{
 		api.ActionRetry:       "retries with backoff",
-		api.ActionGiveUp:      "gives up this request",
-		api.ActionRetrySlowly: "slows down to once in five minutes",
-		api.ActionStop:        "stops and forgets what it holds",
-	}[t]
+		api.ActionGiveUp:      "does not retry the request",
+		api.ActionRetrySlowly: "retries every five minutes",
+		api.ActionStop:        "stops and deletes its credentials and secrets",
+	}[action]
 }
 
-// BindProblemDocs serves what the type of every problem refers to: what the code
-// means, and what to do (RFC 9457 section 3.1.1).
+// BindProblemDocs serves /problems/{code}, the page that an error's "type"
+// field refers to. See RFC 9457, section 3.1.1.
 func BindProblemDocs(r *Router) {
 	r.MethodFunc(http.MethodGet, "/problems/{code}", func(w http.ResponseWriter, r *http.Request) {
 		code := api.Code(r.PathValue("code"))
 		if code.Description() == "" {
-			WriteError(w, r, api.Errorf(api.NotFound, "there is no problem %q", code))
+			WriteError(w, r, api.Errorf(api.NotFound, "unknown error code %q", code))
 			return
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		fmt.Fprintf(w, "%s (%d %s)\n\n%s\nAn agent: %s.\n", code, code.Status(), http.StatusText(code.Status()), code.Description(), doing(code.Action()))
+		fmt.Fprintf(w, "%s (%d %s)\n\n%s\nOn this error, an agent %s.\n", code, code.Status(), http.StatusText(code.Status()), code.Description(), describeAction(code.Action()))
 	})
 }

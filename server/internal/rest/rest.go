@@ -1,4 +1,5 @@
-// Package rest is all that stands between net/http and a service method.
+// Package rest binds service methods to HTTP endpoints. It decodes and
+// validates requests, and encodes responses and errors.
 package rest
 
 import (
@@ -8,7 +9,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,51 +20,44 @@ import (
 	"github.com/go-chi/chi/v5"
 )
 
-// ReadTimeout is how long one request's body may take as a whole; of an upload,
-// each part of it. A wait between body and answer has no limit but its own.
-const ReadTimeout = 30 * time.Second
-
-// writeTimeout is how long one answer may take.
-const writeTimeout = 30 * time.Second
-
-// retryAfter is when to ask again, where the refusal does not say it.
+// defaultRetryAfter is the Retry-After value for errors that do not set one.
 const retryAfter = 5 * time.Second
 
-// Router takes the calls of one surface.
+// Router routes the requests of one API (agent or operator).
 type Router struct {
 	chi.Router
 	strict bool
-	keeper *idempotency.Service // nil where keys mean nothing
+	keeper *idempotency.Service // nil if Idempotency-Key is ignored
 	caller func(*http.Request) string
-	guard  Guard // nil where none is needed
+	guard  Guard // nil if the endpoints need no guard
 }
 
-// Guard makes what stands before a call, by what the call is.
+// Guard returns the middleware that authorizes requests to an endpoint.
 type Guard func(api.EndpointInfo) func(http.Handler) http.Handler
 
-// Once has calls that carry an Idempotency-Key answered once; caller says who
-// calls.
+// UseIdempotency makes r execute requests with the same Idempotency-Key only
+// once. Keys are scoped to the client that callerID identifies.
 func (r *Router) Once(k *idempotency.Service, caller func(*http.Request) string) {
 	r.keeper, r.caller = k, caller
 }
 
-// NewRouter returns a router whose own refusals are problems like all others:
-// chi's are text, and clients take text for weather. A strict one refuses
-// members and query parameters that a call does not know, by name.
+// NewRouter returns a router that reports 404 and 405 as problem details (RFC
+// 9457), because clients attribute plain-text errors to an intermediary. A
+// strict router rejects unknown JSON fields and query parameters.
 func NewRouter(strict bool, middleware ...func(http.Handler) http.Handler) *Router {
 	r := chi.NewRouter()
 	r.Use(middleware...)
 	r.NotFound(func(w http.ResponseWriter, r *http.Request) {
-		WriteError(w, r, api.Errorf(api.NotFound, "there is nothing at %s", r.URL.Path))
+		WriteError(w, r, api.Errorf(api.NotFound, "no endpoint at %s", r.URL.Path))
 	})
 	r.MethodNotAllowed(func(w http.ResponseWriter, q *http.Request) {
 		w.Header().Set("Allow", allowed(r, cmp.Or(q.URL.RawPath, q.URL.Path)))
-		WriteError(w, q, api.Errorf(api.MethodNotAllowed, "%s takes no %s", q.URL.Path, q.Method))
+		WriteError(w, q, api.Errorf(api.MethodNotAllowed, "%s does not support method %s", q.URL.Path, q.Method))
 	})
 	return &Router{Router: r, strict: strict}
 }
 
-// allowed lists the methods that a path takes.
+// allowedMethods returns the value of the Allow header for path.
 func allowed(r chi.Routes, path string) string {
 	methods := []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete}
 	return strings.Join(slices.DeleteFunc(methods, func(method string) bool {
@@ -71,7 +65,7 @@ func allowed(r chi.Routes, path string) string {
 	}), ", ")
 }
 
-// Group is the same router, with more middleware in front of what do binds.
+// Group applies middleware to the endpoints that register binds.
 func (r *Router) Group(do func(*Router), middleware ...func(http.Handler) http.Handler) {
 	r.Router.Group(func(inner chi.Router) {
 		inner.Use(middleware...)
@@ -79,12 +73,12 @@ func (r *Router) Group(do func(*Router), middleware ...func(http.Handler) http.H
 	})
 }
 
-// Guarded is the same router, with guard in front of each call that do binds.
+// Guarded applies guard to the endpoints that register binds.
 func (r *Router) Guarded(guard Guard, do func(*Router)) {
 	do(&Router{r.Router, r.strict, r.keeper, r.caller, guard})
 }
 
-// handle takes a call behind its guard.
+// handle registers handler for endpoint, behind the guard if there is one.
 func (r *Router) handle(call api.EndpointInfo, do http.HandlerFunc) {
 	if r.guard == nil {
 		r.MethodFunc(call.Method, call.Path, do)
@@ -93,39 +87,47 @@ func (r *Router) handle(call api.EndpointInfo, do http.HandlerFunc) {
 	r.Method(call.Method, call.Path, r.guard(call)(do))
 }
 
-// Bind answers e with do. A parameter that cannot travel panics here.
+// Bind serves the JSON endpoint e with handler. It panics if e has a parameter
+// of an unsupported type.
 func Bind[Req, Res any](r *Router, e api.Endpoint[Req, Res], do func(context.Context, Req) (Res, error), options ...Option[Req, Res]) {
 	e.CheckParams()
-	b := binding[Req, Res]{router: r, endpoint: e, do: do, known: e.QueryParams()}
+	b := binding[Req, Res]{
+		router: r, endpoint: e, do: do,
+		decoder: newJSONDecoder(reflect.TypeFor[Req](), r.strict), queryParams: e.QueryParams(),
+	}
 	for _, o := range options {
 		o(&b)
 	}
 	r.handle(e.Describe(), b.serve)
 }
 
-// Option is what a call does beyond asking and answering in JSON.
+// Option configures an endpoint in [Bind].
 type Option[Req, Res any] func(*binding[Req, Res])
 
-// WithContentType answers callers who accept contentType with do, which writes its answer
-// itself, or returns an error before it has begun to.
+// WithContentType sends requests that accept contentType to handler, which must
+// either write the response or return an error without writing anything.
 func WithContentType[Req, Res any](contentType string, do func(http.ResponseWriter, *http.Request, Req) error) Option[Req, Res] {
 	return func(b *binding[Req, Res]) { b.as = append(b.as, form[Req]{contentType, do}) }
 }
 
-// WithReplay answers the repeat of a call whose answer held a secret: what is kept
-// of the answer does not.
+// WithReplay is for endpoints whose response contains a secret, which is never
+// stored. When an idempotent request is replayed, reissue builds a complete
+// response from the stored one.
 func WithReplay[Req, Res any](do func(ctx context.Context, first Res) (Res, error)) Option[Req, Res] {
 	return func(b *binding[Req, Res]) { b.again = do }
 }
 
-// binding is one call on one router.
+// binding connects an endpoint to its handler.
 type binding[Req, Res any] struct {
-	router   *Router
-	endpoint api.Endpoint[Req, Res]
-	do       func(context.Context, Req) (Res, error)
-	known    []string // query parameters
-	as       []form[Req]
-	again    func(context.Context, Res) (Res, error)
+	router      *Router
+	endpoint    api.Endpoint[Req, Res]
+	do          func(context.Context, Req) (Res, error)
+	decoder     jsonDecoder
+	queryParams []string
+	paginated   bool
+	isResumeKey func(string) bool // see WithResumeKey; may be nil
+	as          []form[Req]
+	again       func(context.Context, Res) (Res, error)
 }
 
 type form[Req any] struct {
@@ -134,8 +136,7 @@ type form[Req any] struct {
 }
 
 func (b *binding[Req, Res]) serve(w http.ResponseWriter, q *http.Request) {
-	var req Req
-	body, err := read(w, q, &req, readOptions{body: b.endpoint.HasBody(), strict: b.router.strict, query: b.known})
+	req, body, err := b.decodeRequest(w, q)
 	if err != nil {
 		WriteError(w, q, err)
 		return
@@ -160,12 +161,12 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, q *http.Request) {
 	WriteResponse(w, q, cmp.Or(b.endpoint.Status, http.StatusOK), res)
 }
 
-// BindRaw answers e with do, which writes its answer itself, or returns an error
-// before it has begun to.
+// BindRaw serves e with handler, which must either write the response or return
+// an error without writing anything.
 func BindRaw(r *Router, e api.RawEndpoint, do func(http.ResponseWriter, *http.Request) error) {
 	known := e.QueryParams()
 	r.handle(e.Describe(), func(w http.ResponseWriter, q *http.Request) {
-		err := checkQuery(q, r.strict, known)
+		_, err := parseQuery(q, r.strict, known)
 		if err == nil {
 			err = do(w, q)
 		}
@@ -175,42 +176,30 @@ func BindRaw(r *Router, e api.RawEndpoint, do func(http.ResponseWriter, *http.Re
 	})
 }
 
-// DecodeParams fills req, the Params of a Raw, from a request.
-func DecodeParams(q *http.Request, req any) error { return api.Decode(req, param(q)) }
-
-func param(r *http.Request) func(in, name string) (string, error) {
-	query := r.URL.Query()
-	return func(in, name string) (s string, err error) {
-		switch {
-		case in == "query":
-			s = query.Get(name)
-		case in == "header":
-			s = r.Header.Get(name)
-		case r.URL.RawPath == "":
-			s = r.PathValue(name)
-		default: // chi has matched the raw path
-			s, err = url.PathUnescape(r.PathValue(name))
-		}
-		if err == nil && !storable(s) {
-			err = errors.New("it is not UTF-8, or holds a NUL")
-		}
-		return s, err
-	}
-}
-
-// WriteResponse writes res. A document says its own ETag, which is all a long poll
-// needs; a command says its own status (202 while it runs, 200 after) and
-// where it can be looked at.
+// WriteResponse writes res as JSON. Optional methods of res refine the
+// response: HTTPStatus overrides status, Location sets that header, and ETag
+// enables 304 Not Modified, which long polling relies on.
 func WriteResponse(w http.ResponseWriter, r *http.Request, status int, res any) {
 	status = statusOf(status, res)
 	describe(w, r, status, res)
 	if t, ok := res.(interface{ ETag() string }); ok {
 		w.Header().Set("ETag", t.ETag())
-		if anyMatches(r.Header.Get("If-None-Match"), t.ETag()) {
+		if etagMatches(r.Header.Get("If-None-Match"), t.ETag()) {
 			status = http.StatusNotModified
 		}
 	}
 	write(w, status, "application/json", res)
+}
+
+// etagMatches reports whether an If-None-Match header matches etag. It uses weak
+// comparison (RFC 9110, section 13.1.2), because compressing proxies weaken tags.
+func etagMatches(header, etag string) bool {
+	for tag := range strings.SplitSeq(header, ",") {
+		if tag = strings.TrimSpace(tag); tag == "*" || strings.TrimPrefix(tag, "W/") == etag {
+			return true
+		}
+	}
+	return false
 }
 
 func statusOf(status int, res any) int {
@@ -232,14 +221,14 @@ func describe(w http.ResponseWriter, r *http.Request, status int, res any) {
 
 type refusalKey struct{}
 
-// WithErrorObserver has do know why a request of the returned context is refused, before its
-// caller does.
+// WithErrorObserver returns a request context for which [WriteError] calls
+// observe before it sends the response.
 func WithErrorObserver(ctx context.Context, do func(*api.Error)) context.Context {
 	return context.WithValue(ctx, refusalKey{}, do)
 }
 
-// WriteError answers with err and, where the fault is ours, logs its cause. That somebody has
-// hung up is nobody's fault.
+// WriteError writes err as problem details (RFC 9457). It logs the cause of a
+// 5xx error, unless the cause is that the client disconnected.
 func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	e := *api.AsError(err)
 	if id := w.Header().Get(api.HeaderRequestID); id != "" {
@@ -260,14 +249,14 @@ func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	case http.StatusUnsupportedMediaType:
 		w.Header().Set("Accept-Encoding", "gzip")
 	}
-	if e.VersionMismatch != nil && r.ProtoMajor == 1 { // over HTTP/2 these two are a protocol error
+	if e.VersionMismatch != nil && r.ProtoMajor == 1 { // HTTP/2 forbids both headers
 		w.Header().Set("Upgrade", "beckon/"+strconv.Itoa(e.SupportedMax))
 		w.Header().Set("Connection", "Upgrade")
 	}
 	write(w, e.Code.Status(), "application/problem+json", &e)
 }
 
-// challenge names the credentials that are missing or wrong.
+// authChallenge returns the WWW-Authenticate header for a 401 error code.
 func challenge(c api.Code) string {
 	if c == api.OperatorTokenMissing || c == api.OperatorTokenInvalid {
 		return `Bearer realm="beckon"`
@@ -276,20 +265,17 @@ func challenge(c api.Code) string {
 }
 
 func write(w http.ResponseWriter, status int, kind string, v any) {
-	// The caller may have waited; a deadline set earlier would be over.
-	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
-		slog.Debug("write deadline not set", "err", err)
-	}
+	extendWriteDeadline(w)
 	if status == http.StatusNotModified {
 		w.WriteHeader(status)
 		return
 	}
 	body, err := json.Marshal(v)
 	if err != nil {
-		slog.Error("answer not encoded", "err", err)
+		slog.Error("failed to encode response", "err", err)
 		status, kind, body = http.StatusInternalServerError, "application/problem+json", []byte(`{"code":"internal","status":500}`)
 	}
 	w.Header().Set("Content-Type", kind)
 	w.WriteHeader(status)
-	w.Write(append(body, '\n')) // a caller that has gone needs no answer
+	w.Write(append(body, '\n')) // fails only if the client disconnected
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 )
 
-// protocol stands for the server's middleware, by whose headers a client knows
-// its server.
+// protocolHeader sets the header that clients use to distinguish the server's
+// responses from an intermediary's.
 func protocol(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(api.HeaderProtocolMax, "1")
@@ -76,14 +76,14 @@ func TestParametersArriveAsTheyWereSent(t *testing.T) {
 	c := start(t, func(r *Router) {
 		Bind(r, list, func(_ context.Context, req listRequest) (api.Page[listRequest], error) {
 			got = req
-			return api.Page[listRequest]{Next: "there is more"}, nil
+			return api.Page[listRequest]{Next: "next-page"}, nil
 		})
 	})
 	for _, app := range []string{"web", "100%", "a/b", "%25", "{app}", "a b?c=d"} {
 		want := listRequest{PageRequest: api.PageRequest{Limit: 5, After: "x&y"}, App: app}
 		page, err := client.Call(t.Context(), c, list, want)
-		if err != nil || got != want || page.Next != "there is more" {
-			t.Errorf("%q: got %+v, %+v, %v", app, got, page, err)
+		if err != nil || got != want || page.Next != "next-page" {
+			t.Errorf("request = %+v, want %+v (response %+v, error %v)", got, want, page, err)
 		}
 	}
 }
@@ -97,7 +97,7 @@ func TestStatusHeadersAndETag(t *testing.T) {
 		})
 	})
 	if d, err := client.Call(t.Context(), c, get, documentRequest{}); err != nil || d.Version != 7 {
-		t.Errorf("got %+v, %v", d, err)
+		t.Errorf("GET /document = %+v, %v; want version 7", d, err)
 	}
 	if _, err := client.Call(t.Context(), c, get, documentRequest{`"7"`}); !errors.Is(err, client.ErrNotModified) {
 		t.Errorf("want not modified, got %v", err)
@@ -107,7 +107,7 @@ func TestStatusHeadersAndETag(t *testing.T) {
 	}
 	res, err := client.Call(t.Context(), c, send, sendRequest{api.WriteOptions{IdempotencyKey: "k1", Wait: 30}, "stop"})
 	if err != nil || res.ID != "stop k1" {
-		t.Errorf("got %+v, %v", res, err)
+		t.Errorf("POST /commands = %+v, %v; want the kind and key echoed", res, err)
 	}
 	if status := post(t, c, "/commands", `{"kind": "stop"}`, nil); status != http.StatusAccepted {
 		t.Errorf("want 202 without Prefer, got %d", status)
@@ -138,7 +138,7 @@ func TestRefusalsHaveCodes(t *testing.T) {
 	}
 	_, err = client.Call(t.Context(), c, api.Endpoint[struct{}, struct{}]{Method: "GET", Path: "/page"}, struct{}{})
 	if w, ok := errors.AsType[*client.IntermediaryError](err); !ok || w.Status != http.StatusForbidden {
-		t.Errorf("a proxy's page is weather, got %v", err)
+		t.Errorf("plain-text 403: got %v, want an IntermediaryError", err)
 	}
 	for body, want := range map[string]int{
 		`{"kind": "` + strings.Repeat("x", 2<<20) + `"}`: http.StatusRequestEntityTooLarge,
@@ -159,7 +159,7 @@ func TestUnsupportedParameterPanicsAtStart(t *testing.T) {
 	}
 	defer func() {
 		if recover() == nil {
-			t.Error("Bind took a float64")
+			t.Error("Bind did not panic on a float64 parameter")
 		}
 	}()
 	Bind(NewRouter(false), api.Endpoint[request, struct{}]{Method: "GET", Path: "/"}, nil)
@@ -181,7 +181,7 @@ func post(t *testing.T, c *client.Client, path, body string, header http.Header)
 	return answer.StatusCode
 }
 
-// Agents that end while they wait for news are no errors of the server's.
+// An agent that disconnects during a long poll is not a server error.
 func TestWhoHungUpIsNotLogged(t *testing.T) {
 	before := slog.Default()
 	defer slog.SetDefault(before)
@@ -192,10 +192,10 @@ func TestWhoHungUpIsNotLogged(t *testing.T) {
 	r := httptest.NewRequestWithContext(gone, http.MethodGet, "/", nil)
 	WriteError(httptest.NewRecorder(), r, fmt.Errorf("wait: %w", context.Canceled))
 	if log.Len() > 0 {
-		t.Errorf("logged was %s", log.String())
+		t.Errorf("log = %q, want empty", log.String())
 	}
-	WriteError(httptest.NewRecorder(), r, errors.New("the disk is gone"))
-	if !strings.Contains(log.String(), "the disk is gone") {
-		t.Errorf("logged was %q", log.String())
+	WriteError(httptest.NewRecorder(), r, errors.New("disk failure"))
+	if !strings.Contains(log.String(), "disk failure") {
+		t.Errorf("log = %q, want the error's cause", log.String())
 	}
 }

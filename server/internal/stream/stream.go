@@ -1,4 +1,4 @@
-// Package stream writes answers that go on for as long as their reader stays.
+// Package stream writes long-lived streaming HTTP responses.
 package stream
 
 import (
@@ -9,18 +9,18 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// writeTimeout is how long one write may take to a reader who does not read.
+// writeTimeout limits how long one write may block on a stalled client.
 const writeTimeout = 10 * time.Second
 
-// Writer gives each write its own deadline, so that a reader who does not read
-// holds nothing for long, and a quiet stream lives on.
+// Writer writes a streaming response. Each write has its own deadline, so a
+// stalled client is disconnected while an idle stream stays open.
 type Writer struct {
-	w       http.ResponseWriter
-	control *http.ResponseController
-	wrote   time.Time
+	w          http.ResponseWriter
+	controller *http.ResponseController
+	lastWrite  time.Time
 }
 
-// Start answers with 200 and a stream of contentType.
+// Start begins a 200 response of the given content type.
 func Start(w http.ResponseWriter, contentType string) *Writer {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("X-Accel-Buffering", "no")
@@ -28,33 +28,33 @@ func Start(w http.ResponseWriter, contentType string) *Writer {
 	return &Writer{w, http.NewResponseController(w), time.Now()}
 }
 
-// Write may keep p until a Flush.
+// Write writes p, which may stay buffered until the next flush.
 func (s *Writer) Write(p []byte) (int, error) {
-	if err := s.control.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+	if err := s.controller.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return 0, err
 	}
-	s.wrote = time.Now()
+	s.lastWrite = time.Now()
 	return s.w.Write(p)
 }
 
-// FlushWithKeepalive sends what was written; and life after long silence, so that nothing on
-// the way takes the stream for dead.
-func (s *Writer) FlushWithKeepalive(life string) error {
-	if time.Since(s.wrote) >= api.Keepalive && life != "" {
-		if _, err := io.WriteString(s, life); err != nil {
+// FlushWithKeepalive flushes buffered data. If the stream has been idle for
+// [api.Keepalive], it first writes keepalive so that proxies do not time out.
+func (s *Writer) FlushWithKeepalive(keepalive string) error {
+	if time.Since(s.lastWrite) >= api.Keepalive && keepalive != "" {
+		if _, err := io.WriteString(s, keepalive); err != nil {
 			return err
 		}
 	}
 	return s.Flush()
 }
 
-// Flush sends what was written.
+// Flush sends buffered data to the client.
 func (s *Writer) Flush() error {
-	if err := s.control.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+	if err := s.controller.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return err
 	}
-	if err := s.control.Flush(); err != nil {
+	if err := s.controller.Flush(); err != nil {
 		return err
 	}
-	return s.control.SetWriteDeadline(time.Time{})
+	return s.controller.SetWriteDeadline(time.Time{})
 }
