@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os"
 	"strings"
 	"syscall"
 
@@ -72,4 +73,18 @@ func TrimDuration(text string) string {
 		text = short + "h"
 	}
 	return text
+}
+
+// IsTerminal reports whether w, the app's Writer or ErrWriter, writes to a
+// character device such as a terminal.
+func IsTerminal(w io.Writer) bool {
+	if o, ok := w.(*output); ok {
+		w = o.w
+	}
+	file, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }

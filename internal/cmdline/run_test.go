@@ -444,3 +444,16 @@ func TestPrintable(t *testing.T) {
 		t.Errorf("Printable() = %q, want control sequences removed", got)
 	}
 }
+
+func TestIsTerminalInspectsUnderlyingFile(t *testing.T) {
+	device, err := os.Open(os.DevNull)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer device.Close()
+	for w, want := range map[io.Writer]bool{device: true, io.Discard: false} {
+		if got := IsTerminal(&output{w: w}); got != want {
+			t.Errorf("IsTerminal(%T) = %v, want %v", w, got, want)
+		}
+	}
+}

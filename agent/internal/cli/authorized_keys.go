@@ -4,32 +4,32 @@ import (
 	"fmt"
 
 	"github.com/beckon-fleet/beckon/agent"
-	"github.com/beckon-fleet/beckon/internal/cmdline"
 	urfave "github.com/urfave/cli/v2"
 )
 
 func authorizedKeysCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "authorized-keys",
-		Usage: "tell sshd which keys may log in as a user",
-		Description: "Have sshd ask for them, by two lines in /etc/ssh/sshd_config:\n\n" +
-			"  AuthorizedKeysCommand /usr/local/bin/beckon-agent authorized-keys %u %f\n" +
-			"  AuthorizedKeysCommandUser root\n\n" +
-			"The user is the agent's own. It must not be nobody: apps run as that one, and could change the answer.\n" +
-			"It answers though the agent does not run, and ends with exit code 0 whatever it finds, as sshd\n" +
-			"wants it. Where nobody is let in at all, it says why on stderr.",
+		Usage: "Print the SSH keys authorized for a local user",
+		Description: `To have sshd use this command, add these lines to /etc/ssh/sshd_config:
+
+  AuthorizedKeysCommand /usr/local/bin/beckon-agent authorized-keys %u %f
+  AuthorizedKeysCommandUser root
+
+Set AuthorizedKeysCommandUser to the user that runs the agent. Do not use
+"nobody": apps run as that user and could tamper with the output.
+
+This command works while the agent is stopped and, as sshd requires, exits with
+0 even if no key matches. If all access is denied, it prints the reason to stderr.`,
 		ArgsUsage: "USER [FINGERPRINT]",
 		Flags:     []urfave.Flag{stateFlag()},
 		Action: func(c *urfave.Context) error {
-			if n := c.NArg(); n < 1 || n > 2 {
-				return cmdline.Usagef("authorized-keys: say of which user, and at most one key")
-			}
 			lines, why := agent.AuthorizedKeys(c.Context, agent.Config{StateDir: c.String("state")}, c.Args().Get(0), c.Args().Get(1))
 			for _, line := range lines {
-				fmt.Fprintln(c.App.Writer, line) // sshd may stop to read at any time
+				fmt.Fprintln(c.App.Writer, line) // sshd may close the pipe at any time
 			}
 			if why != "" {
-				fmt.Fprintln(c.App.ErrWriter, "nobody is let in: "+why)
+				fmt.Fprintln(c.App.ErrWriter, "all SSH access denied: "+why)
 			}
 			return nil
 		},

@@ -1,4 +1,4 @@
-// Command beckon-agent is the program on a node.
+// Package cli implements the commands of the beckon-agent binary.
 package cli
 
 import (
@@ -11,16 +11,16 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// defaultState is where the state folder is unless said.
 const defaultState = "/var/lib/beckon-agent"
 
+// NewApp returns the beckon-agent command tree, to be run with [cmdline.Run].
 func NewApp() *urfave.App {
 	return &urfave.App{
 		Name:    "beckon-agent",
-		Usage:   "the agent of a Beckon node",
+		Usage:   "Run and manage the Beckon agent on this machine",
 		Version: version.String(),
-		Description: "The agent calls out to its server; nothing listens on the node. It keeps who it is in\n" +
-			"its state folder, which must survive restarts.",
+		Description: `The agent makes only outbound connections and opens no ports. It stores the node's
+identity in its state directory, which must persist across restarts.`,
 		Flags: []urfave.Flag{cmdline.OutputFlag()},
 		Commands: []*urfave.Command{
 			joinCommand(),
@@ -30,46 +30,46 @@ func NewApp() *urfave.App {
 			leaveCommand(),
 			authorizedKeysCommand(),
 			superviseCommand(),
+			cmdline.CompletionCommand(),
 		},
 	}
 }
 
 func stateFlag() urfave.Flag {
 	return &urfave.StringFlag{
-		Name: "state", Value: defaultState, EnvVars: []string{"BECKON_AGENT_STATE"}, Usage: "the state folder, `DIR`",
+		Name: "state", Value: defaultState, EnvVars: []string{"BECKON_AGENT_STATE"}, Usage: "Store agent state in `DIR`",
 	}
 }
 
 func dockerFlag() urfave.Flag {
-	return &urfave.StringFlag{Name: "docker", Usage: "the engine's socket, as `unix:///PATH` (DOCKER_HOST, else the usual one)"}
+	return &urfave.StringFlag{Name: "docker", Usage: "Docker daemon socket `URL`", DefaultText: "$DOCKER_HOST or unix:///var/run/docker.sock"}
 }
 
 func wakeFlag() urfave.Flag {
 	return &urfave.StringFlag{
 		Name: "transport", DefaultText: "auto", EnvVars: []string{"BECKON_TRANSPORT"},
-		Usage: "be woken by an event `WAY`: stream, long_poll, or interval, with the heartbeat; auto is the best that works",
+		Usage: "`TRANSPORT` for server notifications: auto, stream, long_poll or interval (heartbeats only)",
 	}
 }
 
-// wayFlags say how the server is reached.
 func wayFlags() []urfave.Flag {
 	return []urfave.Flag{
 		&urfave.StringFlag{
 			Name: "proxy", EnvVars: []string{"BECKON_PROXY"},
-			Action: cmdline.RejectPassword("proxy", "BECKON_PROXY", "put USER:PASSWORD into a file, and name that with --proxy-credentials"),
-			Usage:  "reach the server by the proxy at `URL`, as http://HOST:PORT, https:// or socks5://; none: by no proxy", DefaultText: "HTTPS_PROXY",
+			Action: cmdline.RejectPassword("proxy", "BECKON_PROXY", "store USER:PASSWORD in a file and use --proxy-credentials"),
+			Usage:  "Proxy `URL` (http, https or socks5), or \"none\" to connect directly", DefaultText: "$HTTPS_PROXY",
 		},
 		&urfave.StringFlag{
 			Name: "no-proxy", EnvVars: []string{"BECKON_NO_PROXY"},
-			Usage: "what is reached without the proxy, a `LIST` with commas, as .corp,10.0.0.0/8", DefaultText: "NO_PROXY",
+			Usage: "Comma-separated `LIST` of hosts, domains and CIDRs that bypass the proxy", DefaultText: "$NO_PROXY",
 		},
 		&urfave.StringFlag{
 			Name: "proxy-credentials", EnvVars: []string{"BECKON_PROXY_CREDENTIALS"},
-			Usage: "the proxy's USER:PASSWORD is in `FILE`, which may change at any time",
+			Usage: "Read the proxy's USER:PASSWORD from `FILE`; changes apply without a restart",
 		},
 		&urfave.StringFlag{
 			Name: "proxy-ca", EnvVars: []string{"BECKON_PROXY_CA"},
-			Usage: "let a proxy open TLS on the way whose CA is in `FILE`, or one that this machine trusts anyway (system)",
+			Usage: "Trust a TLS-intercepting proxy with the CA in `FILE`, or \"system\" for the system roots",
 		},
 	}
 }

@@ -13,15 +13,16 @@ import (
 func doctorCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "doctor",
-		Usage: "look at the way to the server, and say what is wrong with it",
-		Description: "It changes nothing, and may run beside the agent. Before a join it needs --url, and sees less.\n" +
-			"The server keeps the last report: `beckon node doctor NODE --last`.",
+		Usage: "Diagnose connectivity to the server",
+		Description: `This command changes no local state and can run alongside the agent. On a machine
+that has not joined, it requires --url and runs fewer checks. The server stores
+the latest report; view it with "beckon node doctor NODE --last".`,
 		Flags: append([]urfave.Flag{
 			stateFlag(), dockerFlag(),
-			&urfave.StringFlag{Name: "url", Usage: "the server, `https://HOST:PORT`", DefaultText: "that of the node"},
-			&urfave.StringFlag{Name: "ca-sha256", Usage: "the fingerprint of its CA, 64 `HEX` digits", DefaultText: "that of the node"},
-			&urfave.DurationFlag{Name: "stream-duration", Usage: "watch streams for `TIME`, at most 1m: what cuts them later is not seen", DefaultText: "20s"},
-			&urfave.BoolFlag{Name: "json", Usage: "the same as -o json"},
+			&urfave.StringFlag{Name: "url", Usage: "Server `URL`, as https://HOST:PORT", DefaultText: "saved at join"},
+			&urfave.StringFlag{Name: "ca-sha256", Usage: "SHA-256 `FINGERPRINT` of the cluster CA", DefaultText: "saved at join"},
+			&urfave.DurationFlag{Name: "stream-duration", Usage: "`DURATION` to hold test streams open to detect proxy timeouts, up to 1m", DefaultText: "20s"},
+			&urfave.BoolFlag{Name: "json", Usage: "Shorthand for --output json"},
 		}, wayFlags()...),
 		Action: func(c *urfave.Context) error {
 			if hold := c.Duration("stream-duration"); hold < 0 || hold > time.Minute {

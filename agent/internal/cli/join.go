@@ -16,18 +16,20 @@ import (
 func joinCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "join",
-		Usage: "make a node of this machine, and run its agent",
-		Description: "`beckon token create` prints the whole line. On a machine that has joined, it does as run does: the\n" +
-			"token is not used. A node that was away for too long, and is told to join again, needs --rejoin once,\n" +
-			"and a token that was made with --replaces and its name.",
+		Usage: "Join this machine to a cluster and run the agent",
+		Description: `"beckon token create" prints the complete join command. If this machine has
+already joined, the token is ignored and this command is equivalent to "run".
+
+If a node was offline for so long that it must join again, create a token with
+"beckon token create --replaces NODE" and run this command once with --rejoin.`,
 		Flags: append([]urfave.Flag{
-			&urfave.StringFlag{Name: "url", Required: true, Usage: "the server, `https://HOST:PORT`"},
-			&urfave.StringFlag{Name: "token", Required: true, EnvVars: []string{"BECKON_JOIN_TOKEN"}, Usage: "the join `TOKEN`"},
-			&urfave.StringFlag{Name: "ca-sha256", Required: true, Usage: "the fingerprint of the server's CA, 64 `HEX` digits"},
-			&urfave.StringSliceFlag{Name: "label", Usage: "a label of the node, `KEY=VALUE`; may repeat; counts only where an admin approves the node"},
-			&urfave.IntFlag{Name: "tier", Usage: "run commands up to `TIER` only: 0 observe, 1 operate, 2 deploy, 3 manage", DefaultText: "all"},
-			&urfave.BoolFlag{Name: "no-run", Usage: "end after joining"},
-			&urfave.BoolFlag{Name: "rejoin", Usage: "give up the node that this machine is, and join as another"},
+			&urfave.StringFlag{Name: "url", Required: true, Usage: "Server `URL`, as https://HOST:PORT"},
+			&urfave.StringFlag{Name: "token", Required: true, EnvVars: []string{"BECKON_JOIN_TOKEN"}, Usage: "Join `TOKEN`"},
+			&urfave.StringFlag{Name: "ca-sha256", Required: true, Usage: "SHA-256 `FINGERPRINT` of the cluster CA"},
+			&urfave.StringSliceFlag{Name: "label", Usage: "Request the node label `KEY=VALUE`; applied only if an admin approves the node"},
+			&urfave.IntFlag{Name: "tier", Usage: "Highest command `TIER` to accept: 0 (observe), 1 (operate), 2 (deploy) or 3 (manage)", DefaultText: "all"},
+			&urfave.BoolFlag{Name: "no-run", Usage: "Exit after joining instead of running the agent"},
+			&urfave.BoolFlag{Name: "rejoin", Usage: "Discard the current identity and join as a new node"},
 			stateFlag(), dockerFlag(), wakeFlag(),
 		}, wayFlags()...),
 		Action: join,
@@ -43,7 +45,7 @@ func join(c *urfave.Context) error {
 	if c.IsSet("tier") {
 		tier := c.Int("tier")
 		if tier < 0 || tier > int(api.TierManage) {
-			return cmdline.Usagef("--tier must be 0 to %d", api.TierManage)
+			return cmdline.Usagef("--tier must be between 0 and %d", api.TierManage)
 		}
 		cfg.Tier = &tier
 	}
@@ -55,17 +57,17 @@ func join(c *urfave.Context) error {
 	}
 	told := "joined as"
 	if joined.AlreadyJoined {
-		told = "this machine has joined already, as"
+		told = "already joined as"
 	}
 	fmt.Fprintf(c.App.ErrWriter, "%s node %s (%s) at %s\n", told, joined.Name, joined.NodeID, joined.Server)
 	if joined.ApprovalCode != "" {
-		fmt.Fprintf(c.App.ErrWriter, "\nIt gets no work until an operator approves it. On the operator's machine, run\n  %s\n\n",
+		fmt.Fprintf(c.App.ErrWriter, "\nThis node is awaiting approval. To approve it, run this as an operator:\n  %s\n\n",
 			agent.ApproveCommand(joined.Name, joined.ApprovalCode))
 	}
 	if c.Bool("no-run") {
 		return nil
 	}
-	if onTerminal() {
+	if cmdline.IsTerminal(c.App.ErrWriter) {
 		printUnit(c.App.ErrWriter, c.String("state"))
 	}
 	return run(c)
@@ -76,20 +78,15 @@ func parseLabels(words []string) (api.Labels, error) {
 	for _, word := range words {
 		key, value, ok := strings.Cut(word, "=")
 		if !ok {
-			return nil, cmdline.Usagef("--label must be KEY=VALUE, not %q", word)
+			return nil, cmdline.Usagef("--label: invalid value %q (expected KEY=VALUE)", word)
 		}
 		labels[key] = value
 	}
 	return labels, labels.Validate()
 }
 
-func onTerminal() bool {
-	info, err := os.Stderr.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
-}
-
-// printUnit shows how to have the agent run for good: a person who joins by
-// hand would have it end with the terminal. By which proxy it joined it remembers.
+// printUnit prints a systemd unit for the agent, which would otherwise exit
+// with the terminal. The unit needs no proxy flags because join saves them.
 func printUnit(w io.Writer, state string) {
 	program, err := os.Executable()
 	if err != nil {
@@ -99,7 +96,7 @@ func printUnit(w io.Writer, state string) {
 		state = absolute
 	}
 	fmt.Fprintf(w, `
-The agent now runs until you press Ctrl-C. To have it run for good, save this as
+The agent is running in the foreground. To run it as a service, save this as
 /etc/systemd/system/beckon-agent.service and run
   systemctl daemon-reload && systemctl enable --now beckon-agent
 

@@ -10,12 +10,12 @@ import (
 func leaveCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "leave",
-		Usage: "take this machine out of its fleet",
-		Description: "The server must answer. It refuses while apps run here, unless --force says that they\n" +
-			"are given up. What runs is left running; remove apps first to have them gone.",
+		Usage: "Remove this machine from the cluster",
+		Description: `The server must be reachable. If apps are deployed on this node, remove them first
+or use --force, which leaves them running but unmanaged.`,
 		Flags: append(wayFlags(),
 			stateFlag(),
-			&urfave.BoolFlag{Name: "force", Usage: "leave though apps run here"},
+			&urfave.BoolFlag{Name: "force", Usage: "Leave even if apps are deployed on this node"},
 		),
 		Action: func(c *urfave.Context) error {
 			name, err := agent.Leave(c.Context, config(c), c.Bool("force"))

@@ -17,7 +17,7 @@ import (
 func statusCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "status",
-		Usage: "show who this node is and how its agent gets on",
+		Usage: "Show the node's identity and the agent's status",
 		Flags: []urfave.Flag{stateFlag()},
 		Action: func(c *urfave.Context) error {
 			status, err := agent.ReadStatus(agent.Config{StateDir: c.String("state")})
@@ -44,23 +44,23 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 	row("id", s.NodeID)
 	row("server", s.Server)
 	if !s.CertificateExpiresAt.IsZero() {
-		row("certificate until", s.CertificateExpiresAt.Format(time.RFC3339))
+		row("certificate expires", s.CertificateExpiresAt.Format(time.RFC3339))
 	}
 	row("agent", s.Agent)
 	if s.ApprovalCode != "" {
-		row("to approve it", agent.ApproveCommand(s.Name, s.ApprovalCode))
+		row("approve with", agent.ApproveCommand(s.Name, s.ApprovalCode))
 	}
 	if s.LastHeartbeatAt != nil {
-		row("last answer", s.LastHeartbeatAt.Format(time.RFC3339))
+		row("last heartbeat", s.LastHeartbeatAt.Format(time.RFC3339))
 	}
 	row("proxy", s.ProxyRoute)
-	row("woken by", wokenBy(s))
+	row("transport", wokenBy(s))
 	if s.Proxy != nil {
-		row("TLS opened by", fmt.Sprintf("%s (certificate %s); requests are signed", s.Proxy.Issuer, s.Proxy.SHA256))
+		row("TLS intercepted by", fmt.Sprintf("%s (certificate %s); requests are signed", s.Proxy.Issuer, s.Proxy.SHA256))
 	}
 	row("last failure", s.LastFailure)
 	for _, name := range slices.Sorted(maps.Keys(s.Runtimes)) {
-		words := "can run apps"
+		words := "available"
 		if r := s.Runtimes[name]; !r.Available {
 			words = r.Message
 		}
@@ -70,7 +70,8 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 	return w.Flush()
 }
 
-// wokenBy says on which rung of the ladder the agent is, since when, and why.
+// formatTransport describes the current transport and when and why it was
+// selected.
 func wokenBy(s agent.Status) string {
 	text := s.Transport
 	if s.TransportSince != nil {
@@ -82,16 +83,17 @@ func wokenBy(s agent.Status) string {
 	return text
 }
 
-// clock says how the machine's clock goes.
+// formatClockSkew describes the offset from the server's clock, given in
+// seconds.
 func clock(skew *int64) string {
 	const limit = int64(api.MaxSkew / time.Second)
 	switch {
 	case skew == nil:
 		return ""
 	case *skew > limit:
-		return fmt.Sprintf("%d s ahead of the server's: set it", *skew)
+		return fmt.Sprintf("%ds ahead of the server; synchronize the clock", *skew)
 	case *skew < -limit:
-		return fmt.Sprintf("%d s behind the server's: set it", -*skew)
+		return fmt.Sprintf("%ds behind the server; synchronize the clock", -*skew)
 	}
-	return "right"
+	return "synchronized"
 }

@@ -8,12 +8,12 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// superviseCommand is how the agent calls itself to look after a program that
-// must outlive the agent. People have no use for it.
+// superviseCommand returns the hidden command that the agent spawns to
+// supervise an app process, so that the app survives agent restarts.
 func superviseCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:      "supervise",
-		Usage:     "look after one instance of an app; the agent calls this",
+		Usage:     "Supervise an app instance (internal)",
 		ArgsUsage: "DIR",
 		Hidden:    true,
 		Action: func(c *urfave.Context) error {

@@ -14,14 +14,15 @@ import (
 func accessCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "access",
-		Usage: "who may log in to nodes by SSH, with which key and until when",
+		Usage: "Manage SSH access to nodes",
 		Subcommands: []*urfave.Command{
 			grantCommand(),
 			grantsCommand(),
 			{
-				Name: "revoke", Usage: "end a grant, or all of a local user", ArgsUsage: "GRANT|USER", Action: verb(revokeGrant),
-				Description: "Nodes learn it at once; one that is offline, when it comes back, or a week after it was\n" +
-					"heard last. Who is logged in stays so.",
+				Name: "revoke", Usage: "Revoke a grant, or all grants for a local user", ArgsUsage: "GRANT|USER", Action: verb(revokeGrant),
+				Description: `Online nodes apply the change immediately. An offline node applies it when it
+reconnects, and denies all grants after a week without contact. Existing SSH
+sessions stay open.`,
 			},
 			accessLogCommand(),
 		},
@@ -31,17 +32,17 @@ func accessCommand() *urfave.Command {
 func grantCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "grant",
-		Usage: "let a key log in to nodes as the local user USER",
-		Description: "It ends by itself, also where the node is offline then. On each node sshd must ask the agent\n" +
-			"and the user must be there: see the README.",
+		Usage: "Grant an SSH key access to nodes as a local user",
+		Description: `The grant expires on time even if the node is offline. On each node, USER must
+exist and sshd must be set up as shown by "beckon-agent authorized-keys --help".`,
 		ArgsUsage: "USER",
 		Flags: []urfave.Flag{
-			&urfave.StringFlag{Name: "key", Required: true, Usage: "the public key, or `@FILE` that holds it, as @id_ed25519.pub"},
-			&urfave.StringSliceFlag{Name: "node", Usage: "on `NODE`; repeatable"},
-			labelFlag("on every node with the label `K=V`; repeatable, for nodes that have all of them"),
-			&urfave.BoolFlag{Name: "all", Usage: "on all nodes, those to come included"},
-			&urfave.StringFlag{Name: "expires", Usage: "for `TIME`, at most 365d", DefaultText: api.DefaultGrantTTL.String()},
-			&urfave.StringSliceFlag{Name: "option", Usage: "with `OPTION` of sshd's authorized_keys, as no-pty or from=10.0.0.0/8; repeatable"},
+			&urfave.StringFlag{Name: "key", Required: true, Usage: "Public `KEY`, or @FILE to read it from a file"},
+			&urfave.StringSliceFlag{Name: "node", Usage: "Grant access to `NODE`"},
+			labelFlag("Grant access to nodes that match every given `KEY=VALUE` label"),
+			&urfave.BoolFlag{Name: "all", Usage: "Grant access to all current and future nodes"},
+			&urfave.StringFlag{Name: "expires", Usage: "`DURATION` until the grant expires, up to 365d", DefaultText: api.DefaultGrantTTL.String()},
+			&urfave.StringSliceFlag{Name: "option", Usage: "Add an authorized_keys `OPTION`, such as no-pty or from=10.0.0.0/8"},
 		},
 		Action: verb(grant),
 	}
@@ -68,9 +69,10 @@ func grant(ctx context.Context, op *operator) error {
 		return err
 	}
 	if req.IsEmpty() {
-		return cmdline.Usagef("access grant: say where: --node, --label or --all")
+		return cmdline.Usagef("access grant: specify --node, --label or --all")
 	}
-	if err := req.Validate(); err != nil { // a private key does not leave this machine
+	// Validate locally so that a private key passed by mistake is never sent.
+	if err := req.Validate(); err != nil {
 		return err
 	}
 	res, err := call(ctx, op, api.CreateGrant, req)
@@ -79,10 +81,10 @@ func grant(ctx context.Context, op *operator) error {
 	}
 	return op.print(res, func() error {
 		g := res.Value
-		if err := op.say("%s may log in as %s on %s; it ends %s", keyOf(g.Comment, g.Fingerprint), g.User, where(g), op.moment(&g.ExpiresAt)); err != nil {
+		if err := op.say("granted %s access as %s on %s; expires %s", keyOf(g.Comment, g.Fingerprint), g.User, where(g), op.moment(&g.ExpiresAt)); err != nil {
 			return err
 		}
-		op.tell("end it before with: beckon access revoke %s", g.ID)
+		op.tell("to revoke it, run: beckon access revoke %s", g.ID)
 		return nil
 	})
 }
@@ -91,9 +93,9 @@ func keyOf(comment, fingerprint string) string {
 	return named(cmp.Or(comment, fingerprint), fingerprint)
 }
 
-// where is for which nodes a grant is.
+// grantNodes describes the nodes that a grant applies to.
 func where(g api.Grant) string {
-	all, now := strings.Join(g.Nodes, " "), fmt.Sprintf(" (%d now)", g.AssignedCount)
+	all, now := strings.Join(g.Nodes, " "), fmt.Sprintf(" (%d matching)", g.AssignedCount)
 	switch {
 	case g.AllNodes:
 		return "all nodes" + now
@@ -105,17 +107,17 @@ func where(g api.Grant) string {
 
 func grantsCommand() *urfave.Command {
 	return list[api.ListGrantsRequest, api.Grant]{
-		usage: "list who may log in where, the newest grant first",
+		usage: "List access grants, newest first",
 		flags: []urfave.Flag{
-			&urfave.StringFlag{Name: "user", Usage: "only as the local `USER`"},
-			&urfave.StringFlag{Name: "node", Usage: "only on `NODE`"},
-			&urfave.BoolFlag{Name: "include-inactive", Usage: "those as well that have ended in the last 30 days"},
+			&urfave.StringFlag{Name: "user", Usage: "Filter by local `USER`"},
+			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
+			&urfave.BoolFlag{Name: "include-inactive", Usage: "Include grants that expired or were revoked in the last 30 days"},
 		},
 		endpoint: api.ListGrants,
 		request: func(op *operator, at api.PageRequest) api.ListGrantsRequest {
 			return api.ListGrantsRequest{PageRequest: at, User: op.String("user"), Node: op.String("node"), IncludeInactive: op.Bool("include-inactive")}
 		},
-		head: "GRANT | USER | KEY | ON | STATE | ENDS | LAST USED",
+		head: "GRANT | USER | KEY | NODES | STATE | EXPIRES | LAST USED",
 		row: func(op *operator, g api.Grant) []string {
 			used := op.ago(g.LastUsedAt)
 			if g.LastUsedAt != nil {
@@ -123,16 +125,16 @@ func grantsCommand() *urfave.Command {
 			}
 			return []string{g.ID, g.User, cmp.Or(g.Comment, g.Fingerprint), where(g), string(g.State), op.ago(&g.ExpiresAt), used}
 		},
-		none: "nobody may log in by Beckon; let somebody with: beckon access grant USER --key @FILE --node NODE",
+		none: "no access grants; create one with: beckon access grant USER --key @FILE --node NODE",
 	}.command()
 }
 
 func accessLogCommand() *urfave.Command {
 	uses := list[api.ListAccessLogRequest, api.GrantUse]{
-		usage: "list when sshd asked for a key that may log in, the newest first",
+		usage: "List sshd lookups of granted keys, newest first",
 		flags: []urfave.Flag{
-			&urfave.StringFlag{Name: "user", Usage: "only as the local `USER`"},
-			&urfave.StringFlag{Name: "node", Usage: "only on `NODE`"},
+			&urfave.StringFlag{Name: "user", Usage: "Filter by local `USER`"},
+			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
 		},
 		endpoint: api.ListAccessLog,
 		request: func(op *operator, at api.PageRequest) api.ListAccessLogRequest {
@@ -142,7 +144,7 @@ func accessLogCommand() *urfave.Command {
 		row: func(op *operator, u api.GrantUse) []string {
 			return []string{op.ago(&u.At), u.Node, u.User, keyOf(u.Comment, u.Fingerprint), u.GrantID}
 		},
-		none: "no use of a grant is known",
+		none: "no access log entries",
 	}
 	c := uses.command()
 	c.Name = "log"
@@ -160,7 +162,7 @@ func revokeGrant(ctx context.Context, op *operator) error {
 	}
 	return op.print(res, func() error {
 		for _, g := range res.Value.Revoked {
-			if err := op.say("%s may no longer log in as %s", keyOf(g.Comment, g.Fingerprint), g.User); err != nil {
+			if err := op.say("revoked access for %s as %s", keyOf(g.Comment, g.Fingerprint), g.User); err != nil {
 				return err
 			}
 		}

@@ -13,28 +13,28 @@ import (
 
 func appCommand() *urfave.Command {
 	apps := list[api.ListAppsRequest, api.App]{
-		usage:    "list the apps by name",
+		usage:    "List apps",
 		endpoint: api.ListApps,
 		request:  func(_ *operator, at api.PageRequest) api.ListAppsRequest { return api.ListAppsRequest{PageRequest: at} },
-		head:     "APP | IMAGE | PLACE | REVISION | CHANGED",
+		head:     "APP | IMAGE | PLACEMENT | REVISION | UPDATED",
 		row: func(op *operator, a api.App) []string {
 			return []string{a.Name, madeOf(a.Spec), place(a.Placement), number(a.Revision), op.ago(&a.UpdatedAt)}
 		},
-		none: "there are no apps; say what you want to run with: beckon app put NAME --image IMAGE --node NODE",
+		none: "no apps; create one with: beckon app put NAME --image IMAGE --node NODE",
 	}
 	return &urfave.Command{
 		Name:  "app",
-		Usage: "apps: what you want to run, and where",
+		Usage: "Manage apps",
 		Subcommands: []*urfave.Command{
 			putAppCommand(),
 			pushCommand(),
 			apps.command(),
-			{Name: "show", Usage: "show an app and where it runs", ArgsUsage: "APP", Action: verb(showApp)},
-			changeCommand("restart", "restart the instances of an app, stopped ones too", api.RestartApp),
-			changeCommand("stop", "stop the instances of an app, and keep them", api.StopApp),
+			{Name: "show", Usage: "Show an app and its deployments", ArgsUsage: "APP", Action: verb(showApp)},
+			changeCommand("restart", "Restart an app's instances, including stopped ones", api.RestartApp),
+			changeCommand("stop", "Stop an app's instances without removing them", api.StopApp),
 			rollbackCommand(),
 			historyCommand(),
-			changeCommand("remove", "remove an app from its nodes, and then itself", api.DeleteApp),
+			changeCommand("remove", "Remove an app and its instances", api.DeleteApp),
 		},
 	}
 }
@@ -60,10 +60,10 @@ func appFields(op *operator, a api.App) []field {
 	all := []field{
 		{"name", a.Name},
 		{"id", a.ID},
-		{"place", place(a.Placement)},
+		{"placement", place(a.Placement)},
 		{"revision", number(a.Revision)},
 		{"created", op.moment(&a.CreatedAt)},
-		{"changed", op.moment(&a.UpdatedAt)},
+		{"updated", op.moment(&a.UpdatedAt)},
 	}
 	return append(all, specFields(a.Spec)...)
 }
@@ -86,7 +86,7 @@ func specFields(s api.AppSpec) []field {
 		{"cpu limit", cores(s.Resources.CPUCores)},
 		{"memory limit", limit(s.Resources.MemBytes)},
 		{"restart", string(restart)},
-		{"observe", cmdline.TrimDuration(s.MinReady().String())},
+		{"min ready", cmdline.TrimDuration(s.MinReady().String())},
 	}...)
 	if len(s.Secrets) > 0 {
 		all = append(all, field{"secrets", strings.Join(s.Secrets, ", ")})
@@ -97,7 +97,7 @@ func specFields(s api.AppSpec) []field {
 	return all
 }
 
-// madeOf is the image or the archive of an app.
+// appSource returns the app's image or the file ID of its archive.
 func madeOf(s api.AppSpec) string {
 	if s.Archive != nil {
 		return s.Archive.FileID
@@ -105,7 +105,8 @@ func madeOf(s api.AppSpec) string {
 	return s.Image
 }
 
-// whereItRuns adds the deployments that stand, the newest first.
+// printAppDeployments prints the app's recent deployments, newest first,
+// omitting replaced and removed ones.
 func (op *operator) whereItRuns(ctx context.Context, app string) error {
 	request := func(at api.PageRequest) api.ListDeploymentsRequest {
 		return api.ListDeploymentsRequest{PageRequest: at, App: app}
@@ -121,7 +122,7 @@ func (op *operator) whereItRuns(ctx context.Context, app string) error {
 		}
 	}
 	if len(rows) == 0 {
-		op.tell("it is deployed nowhere; run it with: beckon deploy %s", app)
+		op.tell("not deployed; deploy it with: beckon deploy %s", app)
 		return nil
 	}
 	if err := op.say(""); err != nil {
@@ -130,7 +131,8 @@ func (op *operator) whereItRuns(ctx context.Context, app string) error {
 	return op.table(deploymentHead, rows)
 }
 
-// appCommands is an api.AppCommands whose items are kept as they came.
+// appCommands is [api.AppCommands] with the original JSON of each item
+// preserved.
 type appCommands struct {
 	Items []document[api.CommandStatus] `json:"items"`
 }
@@ -154,7 +156,9 @@ func changeCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, api.
 	}
 }
 
-// change asks for something that is done by commands, waits for them and says how it went.
+// runOperation calls send, which queues commands, then waits for them and
+// prints the results. Messages refer to the operation by name and suggest
+// statusCmd for checking progress.
 func change(ctx context.Context, op *operator, what, see string, ask func(api.WriteOptions) (document[appCommands], error)) error {
 	p, err := op.patience()
 	if err != nil {
@@ -167,14 +171,14 @@ func change(ctx context.Context, op *operator, what, see string, ask func(api.Wr
 	return op.outcome(ctx, p, what, see, res.Value)
 }
 
-// outcome waits for what an action on an app queued, and shows it.
+// awaitOperation waits for the queued commands and prints their results.
 func (op *operator) outcome(ctx context.Context, p patience, what, see string, queued appCommands) error {
 	if err := op.awaitCommands(ctx, p, queued.Items); err != nil {
 		return cmdline.WithHint(err, goesOn(see))
 	}
 	err := op.print(queued, func() error {
 		if len(queued.Items) == 0 {
-			return op.say("%s: nothing to do: no active node has an instance of it (what a revoked node runs is out of reach)", what)
+			return op.say("%s: nothing to do: no instances on active nodes (revoked nodes cannot be managed)", what)
 		}
 		var rows [][]string
 		for _, c := range queued.Items {

@@ -7,23 +7,25 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
+	"github.com/beckon-fleet/beckon/server/internal/cli/pack"
 	urfave "github.com/urfave/cli/v2"
 )
 
 func pushCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "push",
-		Usage: "upload a folder, and make it what an app is",
-		Description: "Nothing runs by it; `beckon deploy APP` does that. What an app that was pushed before is\n" +
-			"otherwise stays, unless an option says it anew. Links are kept as links. What a line of the\n" +
-			"file .beckonignore in the folder matches stays here: *.log anywhere, build/ as a folder,\n" +
-			"doc/*.md below the folder; # begins a remark.",
+		Usage: "Create or update an app from a directory",
+		Description: `Upload DIR as the app's archive. Run "beckon deploy APP" to deploy it. Settings from
+an earlier push are kept unless you override them. Symbolic links are preserved.
+
+To exclude files, list patterns in DIR/.beckonignore using .dockerignore syntax:
+"*.log" matches at the top level, "**/*.log" matches at any depth, and
+"!keep.log" makes an exception.`,
 		ArgsUsage: "APP DIR",
 		Flags:     wishFlags(),
 		Action:    verb(push),
@@ -39,12 +41,15 @@ func push(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	packed, err := pack(ctx, op.Args().Get(1))
+	archive, err := pack.Dir(ctx, op.Args().Get(1))
+	if errors.Is(err, pack.ErrInvalid) {
+		return cmdline.Usagef("app push: %v", err)
+	}
 	if err != nil {
 		return err
 	}
-	defer packed.remove()
-	file, err := upload(ctx, op, packed)
+	defer archive.Remove()
+	file, err := upload(ctx, op, archive)
 	if err != nil {
 		return err
 	}
@@ -56,16 +61,17 @@ func push(ctx context.Context, op *operator) error {
 	}
 	return op.print(res, func() error {
 		a := res.Value.App
-		if err := op.say("app %s is stored: %s (%s, %s) on %s", a.Name, file.ID, several(packed.files, "file"), size(file.SizeBytes), place(a.Placement)); err != nil {
+		if err := op.say("app %s saved: %s (%s, %s) on %s", a.Name, file.ID, several(archive.FileCount, "file"), size(file.SizeBytes), place(a.Placement)); err != nil {
 			return err
 		}
-		op.tell("run it with: beckon deploy %s", a.Name)
+		op.tell("deploy it with: beckon deploy %s", a.Name)
 		return nil
 	})
 }
 
-// pushedWish is what the app is already, but for its archive, with what flags
-// say anew. It is checked before anything is sent.
+// pushRequest applies the flags to the app's current spec, if any, and
+// validates the result before anything is uploaded. The caller sets the
+// archive.
 func (op *operator) pushedWish(ctx context.Context, name string) (wish api.PutAppRequest, err error) {
 	now, err := call(ctx, op, api.GetApp, api.AppRequest{App: name})
 	switch {
@@ -75,7 +81,7 @@ func (op *operator) pushedWish(ctx context.Context, name string) (wish api.PutAp
 	case now.Value.Spec.Archive != nil:
 		wish.AppSpec, wish.Placement = now.Value.Spec, now.Value.Placement
 		name = now.Value.Name
-	default: // of an image: its command and limits mean something else
+	default: // an image app's command and limits do not carry over
 		wish.Placement = now.Value.Placement
 		name = now.Value.Name
 	}
@@ -84,7 +90,7 @@ func (op *operator) pushedWish(ctx context.Context, name string) (wish api.PutAp
 		return wish, err
 	}
 	if len(wish.Command) == 0 {
-		return wish, cmdline.Usagef("app push: --command is missing: the program to run in the folder, as ./server")
+		return wish, cmdline.Usagef("app push: --command is required (example: --command ./server)")
 	}
 	wish.Archive = &api.Archive{FileID: "pending"}
 	if err := wish.Validate(); err != nil {
@@ -93,35 +99,25 @@ func (op *operator) pushedWish(ctx context.Context, name string) (wish api.PutAp
 	return wish, nil
 }
 
-func upload(ctx context.Context, op *operator, p *packed) (f api.File, err error) {
-	if p.size > api.MaxFile {
-		return f, cmdline.Usagef("app push: the folder is %s when packed, and %s is the most; name in .beckonignore what is not needed", size(p.size), size(api.MaxFile))
+func upload(ctx context.Context, op *operator, p *pack.Archive) (f api.File, err error) {
+	if p.Size > api.MaxFile {
+		return f, cmdline.Usagef("app push: the archive is %s and the limit is %s; exclude files with .beckonignore", size(p.Size), size(api.MaxFile))
 	}
-	body := &progress{Reader: p.file, op: op, total: p.size, shown: isTerminal(op.note)}
+	body := &progress{Reader: p.File, op: op, total: p.Size, shown: cmdline.IsTerminal(op.note)}
 	defer body.end()
 	header := http.Header{}
-	header.Set(api.HeaderDigest, api.Digest(p.sum))
-	res, err := client.Upload[api.PutFileResponse](ctx, op.client, api.PutFile, header, io.NopCloser(body), p.size)
+	header.Set(api.HeaderDigest, api.Digest(p.SHA256))
+	res, err := client.Upload[api.PutFileResponse](ctx, op.client, api.PutFile, header, io.NopCloser(body), p.Size)
 	if _, refused := errors.AsType[*api.Error](err); err != nil && !refused && ctx.Err() == nil {
-		return f, cmdline.WithHint(cmdline.Unreachable(err), "nothing was kept of the upload; run it again")
+		return f, cmdline.WithHint(cmdline.Unreachable(err), "the partial upload was discarded; run the command again")
 	}
-	if err == nil && res.SHA256 != hex.EncodeToString(p.sum) {
-		return f, cmdline.Failedf("the server keeps something else than was sent (sha256 %s)", res.SHA256)
+	if err == nil && res.SHA256 != hex.EncodeToString(p.SHA256) {
+		return f, cmdline.Failedf("upload checksum mismatch: the server reports sha256 %s", res.SHA256)
 	}
 	return res.File, err
 }
 
-// isTerminal reports whether a person may be looking.
-func isTerminal(w io.Writer) bool {
-	file, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := file.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
-}
-
-// progress says on a terminal how far an upload is.
+// progressReader displays upload progress on a terminal.
 type progress struct {
 	io.Reader
 	op    *operator
@@ -132,7 +128,7 @@ type progress struct {
 	last time.Time
 }
 
-// Read counts.
+// Read implements [io.Reader] and updates the display.
 func (p *progress) Read(b []byte) (int, error) {
 	n, err := p.Reader.Read(b)
 	p.sent += int64(n)
@@ -143,7 +139,7 @@ func (p *progress) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// end clears the line.
+// clear erases the progress line.
 func (p *progress) end() {
 	if p.shown {
 		fmt.Fprint(p.op.note, "\r\x1b[K")

@@ -17,10 +17,12 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/cli/pack"
 )
 
-// tree makes files of texts; a name that ends with / is a folder, with * a file
-// that can be run, and a text that begins with -> is a link.
+// writeTree creates a temporary directory from a map of paths to contents. A
+// path ending in "/" is a directory and one ending in "*" is executable.
+// Content starting with "->" is a symbolic link target.
 func tree(t *testing.T, files map[string]string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -47,7 +49,8 @@ func tree(t *testing.T, files map[string]string) (dir string) {
 	return dir
 }
 
-// entries lists what is in a package.
+// archiveEntries returns "mode name content" for each entry of a tar.gz
+// archive.
 func entries(t *testing.T, data []byte) (all []string) {
 	t.Helper()
 	plain, err := gzip.NewReader(bytes.NewReader(data))
@@ -68,7 +71,7 @@ func entries(t *testing.T, data []byte) (all []string) {
 			t.Fatal(err)
 		}
 		if h.Uid != 0 || h.Gid != 0 || h.Uname != "" || h.ModTime.Unix() != 0 {
-			t.Errorf("%s tells who packed it, and when: %+v", h.Name, h)
+			t.Errorf("%s: header = %+v, want no owner or modification time", h.Name, h)
 		}
 		all = append(all, strings.TrimSpace(fmt.Sprintf("%o %s %s%s", h.Mode, h.Name, text, h.Linkname)))
 	}
@@ -76,15 +79,15 @@ func entries(t *testing.T, data []byte) (all []string) {
 
 func packs(t *testing.T, dir string) []byte {
 	t.Helper()
-	p, err := pack(t.Context(), dir)
+	p, err := pack.Dir(t.Context(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer p.remove()
-	data, err := io.ReadAll(p.file)
+	defer p.Remove()
+	data, err := io.ReadAll(p.File)
 	sum := sha256.Sum256(data)
-	if err != nil || int64(len(data)) != p.size || !bytes.Equal(sum[:], p.sum) {
-		t.Errorf("%d bytes, said are %d, %v", len(data), p.size, err)
+	if err != nil || int64(len(data)) != p.Size || !bytes.Equal(sum[:], p.SHA256) {
+		t.Errorf("read %d bytes, want %d with a matching digest (error: %v)", len(data), p.Size, err)
 	}
 	return data
 }
@@ -92,48 +95,76 @@ func packs(t *testing.T, dir string) []byte {
 func TestPackIsTheSameForTheSameFiles(t *testing.T) {
 	files := map[string]string{
 		"run*": "#!/bin/sh", "b/a": "1", "b/c/": "", "a.txt": "2", "link": "->b/a", "out": "->/etc/passwd",
-		".beckonignore": "# what is made\n\n*.log\nbuild/\n/doc/*.md\nb/x", "x.log": "-", "b/y.log": "-", "build/x": "-", "b/build/x": "-",
-		"doc/a.md": "-", "doc/b.txt": "3", "b/x": "-", "x": "4", "c/build": "5",
+		".beckonignore": "# build output\n\n**/*.log\n**/build/\n/doc/*.md\nb/x", "x.log": "-", "b/y.log": "-", "build/x": "-", "b/build/x": "-",
+		"doc/a.md": "-", "doc/b.txt": "3", "b/x": "-", "x": "4", "c/builder": "5",
 	}
 	first := tree(t, files)
 	data := packs(t, first)
 	want := lines(
-		"644 a.txt 2", "755 b/", "644 b/a 1", "755 b/c/", "755 c/", "644 c/build 5", "755 doc/", "644 doc/b.txt 3",
+		"644 a.txt 2", "755 b/", "644 b/a 1", "755 b/c/", "755 c/", "644 c/builder 5", "755 doc/", "644 doc/b.txt 3",
 		"777 link b/a", "777 out /etc/passwd", "755 run #!/bin/sh", "644 x 4")
 	if got := lines(entries(t, data)...); got != want {
-		t.Errorf("packed\n%s\nwant\n%s", got, want)
+		t.Errorf("archive entries:\n%s\nwant:\n%s", got, want)
 	}
 	second := tree(t, files)
 	if err := os.Chtimes(filepath.Join(second, "a.txt"), time.Unix(1, 0), time.Unix(1, 0)); err != nil {
 		t.Fatal(err)
 	}
-	by := filepath.Join(t.TempDir(), "by")
+	by := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(second, by); err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(packs(t, by), data) {
-		t.Error("the same files make other bytes")
+		t.Error("identical files produced different archives")
+	}
+}
+
+func TestIgnorePatterns(t *testing.T) {
+	for patterns, want := range map[string]string{
+		"":                   "a.log d/b.log d/e/c.log d/keep run",
+		"*.log":              "d/b.log d/e/c.log d/keep run",
+		"**/*.log":           "d/keep run",
+		"d/**/*.log":         "a.log d/keep run",
+		"**/*.log\n!d/b.log": "d/b.log d/keep run",
+		"!a.log\n**/*.log":   "d/keep run",
+		"d\n!d/e/c.log":      "a.log d/e/c.log run",
+		"*\n!**/keep":        "d/keep",
+		"d\n!.beckonignore":  "a.log run",
+	} {
+		dir := tree(t, map[string]string{
+			pack.IgnoreFile: patterns, "a.log": "", "d/b.log": "", "d/e/c.log": "", "d/keep": "", "run": "",
+		})
+		var files []string
+		for _, entry := range entries(t, packs(t, dir)) {
+			if name, ok := strings.CutPrefix(entry, "644 "); ok {
+				files = append(files, name)
+			}
+		}
+		if got := strings.Join(files, " "); got != want {
+			t.Errorf("patterns %q: archived %q, want %q", patterns, got, want)
+		}
 	}
 }
 
 func TestPushThatMakesNoSense(t *testing.T) {
 	f := newFar(t)
-	answers(f, api.GetApp, api.Errorf(api.NotFound, "there is no app"))
+	answers(f, api.GetApp, api.Errorf(api.NotFound, "app not found"))
 	full := tree(t, map[string]string{"a": "1"})
+	const prefix = "app push web --node n --command x "
 	for line, want := range map[string]string{
-		"app push web --node n --command x " + tree(t, nil):                                                "there is no file in",
-		"app push web --node n --command x " + tree(t, map[string]string{"a/": ""}):                        "there is no file in",
-		"app push web --node n --command x " + tree(t, map[string]string{".beckonignore": "a*", "ab": ""}): "there is no file in",
-		"app push web --node n --command x " + tree(t, map[string]string{".beckonignore": "[", "a": ""}):   `"[" is no pattern`,
-		"app push web --node n --command x " + tree(t, map[string]string{".beckonignore": "!a", "a": ""}):  `"!a" is no pattern`,
-		"app push web --node n --command x /nowhere":                                                       "is not a folder",
-		"app push web --node n --command x " + filepath.Join(full, "a"):                                    "is not a folder",
-		"app push web --node n " + full:                                                                    "--command is missing",
-		"app push web --command x " + full:                                                                 "either --node or --label",
-		"app push web --node n --command x --publish 1 " + full:                                            "publish needs port",
-		"app push web": "DIR is missing",
-		"app put web --node n --image x --archive file_1": "do not go together",
-		"app rollback web --revision 0":                   "--revision: 0 is not above 0",
+		prefix + tree(t, nil):                                                "no files found",
+		prefix + tree(t, map[string]string{"a/": ""}):                        "no files found",
+		prefix + tree(t, map[string]string{".beckonignore": "a*", "ab": ""}): "no files found",
+		prefix + tree(t, map[string]string{".beckonignore": "[", "a": ""}):   `"[": syntax error in pattern`,
+		prefix + tree(t, map[string]string{".beckonignore": "!", "a": ""}):   `"!": illegal exclusion pattern`,
+		"app push web --node n --command x /nowhere":                         "is not a directory",
+		prefix + filepath.Join(full, "a"):                                    "is not a directory",
+		"app push web --node n " + full:                                      "--command is required",
+		"app push web --command x " + full:                                   "one of --node and --label",
+		"app push web --node n --command x --publish 1 " + full:              "publish needs port",
+		"app push web": "missing argument DIR",
+		"app put web --node n --image x --archive file_1": "--image cannot be combined with --archive",
+		"app rollback web --revision 0":                   "--revision must be positive, got 0",
 	} {
 		code, out, note := f.run(line)
 		if code != 2 || out != "" || !strings.Contains(note, want) {
@@ -142,14 +173,14 @@ func TestPushThatMakesNoSense(t *testing.T) {
 	}
 	for _, sent := range f.sent {
 		if !strings.HasPrefix(sent, "GET ") {
-			t.Errorf("sent %q", sent)
+			t.Errorf("sent %q, want only GET requests", sent)
 		}
 	}
 }
 
 const idFile = "file_019ad5a0-0000-7000-8000-000000000041"
 
-// keeper takes files as a server does.
+// acceptUploads installs a handler for file uploads.
 func (f *far) keeper(t *testing.T) {
 	f.mux.HandleFunc("PUT /api/v1/files", func(w http.ResponseWriter, r *http.Request) {
 		_, body, _ := strings.Cut(f.sent[len(f.sent)-1], "/api/v1/files ")
@@ -157,7 +188,7 @@ func (f *far) keeper(t *testing.T) {
 		req := api.PutFileRequest{Digest: r.Header.Get("Content-Digest")}
 		sum, err := req.SHA256()
 		if err != nil || sum == "" || body == "" || r.ContentLength <= 0 {
-			t.Errorf("digest %q, %d bytes, %v", req.Digest, r.ContentLength, err)
+			t.Errorf("upload has digest %q and %d bytes (error: %v), want a digest and a body", req.Digest, r.ContentLength, err)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusCreated)
@@ -171,7 +202,7 @@ func TestPush(t *testing.T) {
 	dir := tree(t, map[string]string{"run*": "x", "a": "1"})
 	pushed := webApp()
 	pushed.Spec.Image, pushed.Spec.Archive = "", &api.Archive{FileID: idFile, SHA256: hex.EncodeToString(make([]byte, 32)), SizeBytes: 1 << 20}
-	answers(f, api.GetApp, api.Errorf(api.NotFound, "there is no app"), pushed, pushed, webApp())
+	answers(f, api.GetApp, api.Errorf(api.NotFound, "app not found"), pushed, pushed, webApp())
 	answers(f, api.PutApp, api.PutAppResponse{App: pushed})
 	archive := `{"archive":{"file_id":"` + idFile + `"},`
 	for _, c := range []struct{ line, want string }{
@@ -182,8 +213,8 @@ func TestPush(t *testing.T) {
 	} {
 		f.sent = nil
 		code, out, note := f.run(c.line)
-		if code != 0 || !strings.HasPrefix(out, "app web is stored: "+idFile+" (2 files, ") || !strings.HasSuffix(out, " on nodes with role=web\n") || note != "run it with: beckon deploy web\n" {
-			t.Errorf("%s: exit %d, %q, %q", c.line, code, out, note)
+		if code != 0 || !strings.HasPrefix(out, "app web saved: "+idFile+" (2 files, ") || !strings.HasSuffix(out, " on nodes with role=web\n") || note != "deploy it with: beckon deploy web\n" {
+			t.Errorf("%s: exit %d, stdout %q, stderr %q", c.line, code, out, note)
 		}
 		if want := "PUT /api/v1/apps/web " + c.want; len(f.sent) != 3 || f.sent[1] != "PUT /api/v1/files" || f.sent[2] != want {
 			t.Errorf("%s:\nsent %q\nwant %s", c.line, f.sent, want)
@@ -191,8 +222,8 @@ func TestPush(t *testing.T) {
 	}
 	f.sent = nil
 	code, out, note := f.run("app put web --archive " + idFile + " --command x --node n")
-	if code != 0 || !strings.HasPrefix(out, "app web is stored: "+idFile+" on ") || f.sent[0] != "PUT /api/v1/apps/web "+archive+`"command":["x"],"node":"n"}` {
-		t.Errorf("put: exit %d, %q, %q, sent %q", code, out, note, f.sent)
+	if code != 0 || !strings.HasPrefix(out, "app web saved: "+idFile+" on ") || f.sent[0] != "PUT /api/v1/apps/web "+archive+`"command":["x"],"node":"n"}` {
+		t.Errorf("put: exit %d, stdout %q, stderr %q, sent %q", code, out, note, f.sent)
 	}
 }
 
@@ -209,11 +240,11 @@ func TestPushRefused(t *testing.T) {
 	})
 	line := "app push web --command x " + tree(t, map[string]string{"a": "1"})
 	if code, out, note := f.run(line); code != 6 || out != "" || !strings.Contains(note, "disk is full") {
-		t.Errorf("full: exit %d, %q, %q", code, out, note)
+		t.Errorf("disk full: exit %d, stdout %q, stderr %q; want exit 6", code, out, note)
 	}
 	full = false
 	if code, out, note := f.run(line); code != 6 || out != "" || !strings.Contains(note, "not an answer of the server") {
-		t.Errorf("a proxy: exit %d, %q, %q", code, out, note)
+		t.Errorf("proxy error: exit %d, stdout %q, stderr %q; want exit 6", code, out, note)
 	}
 }
 
@@ -221,17 +252,17 @@ func TestFiles(t *testing.T) {
 	f := newFar(t)
 	file := api.File{ID: idFile, SHA256: "ab12", SizeBytes: 3 << 20, CreatedAt: *before(time.Hour)}
 	answers(f, api.ListFiles, api.Page[api.File]{Items: []api.File{file}}, api.Page[api.File]{Items: []api.File{}})
-	answers(f, api.DeleteFile, file, api.Errorf(api.FileInUse, "the file is needed by web"))
+	answers(f, api.DeleteFile, file, api.Errorf(api.FileInUse, "the file is used by web"))
 	code, out, note := f.run("file list")
 	expect(t, "file list", code, out, note, 0, lines(
 		"FILE                                       SIZE   UPLOADED  SHA256",
 		idFile+"  3 MiB  1h ago    ab12"), "")
 	code, out, note = f.run("file list")
-	expect(t, "none", code, out, note, 0, "", "there are no files; upload a folder with: beckon app push APP DIR\n")
+	expect(t, "empty list", code, out, note, 0, "", "no files; upload a directory with: beckon app push APP DIR\n")
 	code, out, note = f.run("file remove " + idFile)
-	expect(t, "file remove", code, out, note, 0, "file "+idFile+" is removed\n", "")
+	expect(t, "file remove", code, out, note, 0, "file "+idFile+" removed\n", "")
 	code, out, note = f.run("file remove " + idFile)
-	expect(t, "in use", code, out, note, 5, "", "beckon: the file is needed by web\n")
+	expect(t, "in use", code, out, note, 5, "", "beckon: the file is used by web\n")
 }
 
 func TestRollbackAndHistory(t *testing.T) {
@@ -245,17 +276,17 @@ func TestRollbackAndHistory(t *testing.T) {
 	answers(f, api.ListDeployments, api.Page[api.Deployment]{Items: []api.Deployment{second, now, old}}, api.Page[api.Deployment]{})
 	code, out, note := f.run("app rollback web --revision 3")
 	if code != 0 || !strings.Contains(out, "web-1  running  5") || f.sent[0] != `POST /api/v1/apps/web/rollback {"revision":3}` {
-		t.Errorf("exit %d, %q, %q, sent %q", code, out, note, f.sent)
+		t.Errorf("unexpected result: exit %d, stdout %q, stderr %q, sent %q", code, out, note, f.sent)
 	}
 	code, out, note = f.run("app rollback web")
 	if code != 5 || out != "" || f.sent[1] != `POST /api/v1/apps/web/rollback {}` || !strings.Contains(note, "no revision has run") {
-		t.Errorf("exit %d, %q, %q, sent %q", code, out, note, f.sent)
+		t.Errorf("unexpected result: exit %d, stdout %q, stderr %q, sent %q", code, out, note, f.sent)
 	}
 	code, out, note = f.run("app history web")
 	expect(t, "history", code, out, note, 0, lines(
-		"REVISION  MADE OF                                    DEPLOYMENTS          DEPLOYED",
+		"REVISION  SOURCE                                     DEPLOYMENTS          DEPLOYED",
 		"4         registry.example/web:4                     1 failed, 1 running  1m ago",
 		"3         "+idFile+"  1 replaced           1m ago"), "")
 	code, out, note = f.run("app history web")
-	expect(t, "no history", code, out, note, 0, "", "web was never deployed; run it with: beckon deploy web\n")
+	expect(t, "no history", code, out, note, 0, "", "web has never been deployed; deploy it with: beckon deploy web\n")
 }

@@ -1,11 +1,8 @@
 package cli
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
-	"io"
+	"encoding/json/v2"
 	"math"
 	"slices"
 	"strconv"
@@ -19,38 +16,38 @@ import (
 func putAppCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "put",
-		Usage: "say what an app is: all of it, what is left out is unset",
-		Description: "Nothing runs by it; `beckon deploy APP` does that. --file takes the body of\n" +
-			"PUT /api/v1/apps/APP instead of the other options.",
+		Usage: "Create an app or replace its spec",
+		Description: `Omitted options are reset to their defaults. Run "beckon deploy APP" to deploy the
+app. Instead of options, --file accepts the body of PUT /api/v1/apps/APP.`,
 		ArgsUsage: "APP",
-		Flags:     append(append(sourceFlags(), wishFlags()...), &urfave.StringFlag{Name: "file", Usage: "read the wish from `FILE` as JSON, or from stdin when it is -"}),
+		Flags:     append(append(sourceFlags(), wishFlags()...), &urfave.StringFlag{Name: "file", Usage: "Read the spec from a JSON `FILE` (\"-\" for stdin)"}),
 		Action:    verb(putApp),
 	}
 }
 
-// sourceFlags say what an app is made of.
+// sourceFlags returns the flags that select an app's image or archive.
 func sourceFlags() []urfave.Flag {
 	return []urfave.Flag{
-		&urfave.StringFlag{Name: "image", Usage: "run `IMAGE`, as registry/name:tag"},
-		&urfave.StringFlag{Name: "archive", Usage: "run --command among the files of the archive `FILE_ID`; `beckon app push` uploads one"},
+		&urfave.StringFlag{Name: "image", Usage: "Container `IMAGE` to run"},
+		&urfave.StringFlag{Name: "archive", Usage: "Run --command in the archive `FILE_ID` uploaded by \"beckon app push\""},
 	}
 }
 
-// wishFlags are the other members of the wish.
+// specFlags returns the flags shared by "app put" and "app push".
 func wishFlags() []urfave.Flag {
 	return []urfave.Flag{
-		&urfave.StringFlag{Name: "command", Usage: "run `WORDS` in it, split at spaces, instead of its own command"},
-		&urfave.StringSliceFlag{Name: "arg", Usage: "like --command, one `WORD` that may hold spaces; repeatable"},
-		&urfave.StringSliceFlag{Name: "env", Usage: "set the variable `K=V`; repeatable; not for secrets, proxies can read it"},
-		&urfave.StringSliceFlag{Name: "secret", Usage: "it finds the values of the secret set `NAME` in its environment; repeatable, a later one counts before an earlier; \"\" is none"},
-		&urfave.IntFlag{Name: "port", Usage: "its instances listen on `PORT`"},
-		&urfave.StringFlag{Name: "publish", Usage: "lead `ADDR:PORT` of the node to that port; else a free one of 127.0.0.1"},
-		&urfave.Float64Flag{Name: "cpu", Usage: "use at most `CORES`, as 0.5"},
-		&urfave.StringFlag{Name: "memory", Usage: "use at most `SIZE`, as 256m or 2g"},
-		&urfave.StringFlag{Name: "restart", Usage: "when an instance ends, restart it `WHEN`: always, on_failure or never", DefaultText: "always"},
-		&urfave.StringFlag{Name: "min-ready", Usage: "it counts as running after `TIME` without a restart", DefaultText: "10s"},
-		&urfave.StringFlag{Name: "node", Usage: "run on `NODE`"},
-		labelFlag("run on every active node with the label `K=V`; repeatable"),
+		&urfave.StringFlag{Name: "command", Usage: "`COMMAND` to run, split on spaces; overrides the image's command"},
+		&urfave.StringSliceFlag{Name: "arg", Usage: "Build the command one `ARG` at a time, preserving spaces"},
+		&urfave.StringSliceFlag{Name: "env", Usage: "Set the environment variable `KEY=VALUE`; use --secret for sensitive values"},
+		&urfave.StringSliceFlag{Name: "secret", Usage: "Add the secret set `NAME` to the environment; later sets take precedence, \"\" clears the list"},
+		&urfave.IntFlag{Name: "port", Usage: "`PORT` that the app listens on"},
+		&urfave.StringFlag{Name: "publish", Usage: "Publish the port at `ADDR:PORT` on the node (default: a free port on 127.0.0.1)"},
+		&urfave.Float64Flag{Name: "cpu", Usage: "CPU limit in `CORES`, such as 0.5"},
+		&urfave.StringFlag{Name: "memory", Usage: "Memory limit `SIZE`, such as 256m or 2g"},
+		&urfave.StringFlag{Name: "restart", Usage: "Restart `POLICY`: always, on_failure or never", DefaultText: "always"},
+		&urfave.StringFlag{Name: "min-ready", Usage: "`DURATION` an instance must run without restarting to be considered ready", DefaultText: "10s"},
+		&urfave.StringFlag{Name: "node", Usage: "Run the app on `NODE`"},
+		labelFlag("Run the app on active nodes that match every given `KEY=VALUE` label"),
 	}
 }
 
@@ -70,10 +67,10 @@ func putApp(ctx context.Context, op *operator) error {
 	}
 	return op.print(res, func() error {
 		a := res.Value.App
-		if err := op.say("app %s is stored: %s on %s", a.Name, madeOf(a.Spec), place(a.Placement)); err != nil {
+		if err := op.say("app %s saved: %s on %s", a.Name, madeOf(a.Spec), place(a.Placement)); err != nil {
 			return err
 		}
-		op.tell("run it with: beckon deploy %s", a.Name)
+		op.tell("deploy it with: beckon deploy %s", a.Name)
 		return nil
 	})
 }
@@ -85,7 +82,7 @@ func (op *operator) wish() (api.PutAppRequest, error) {
 	}
 	for _, f := range append(sourceFlags(), wishFlags()...) {
 		if name := f.Names()[0]; op.IsSet(name) {
-			return api.PutAppRequest{}, cmdline.Usagef("--file is the whole wish; --%s does not go with it", name)
+			return api.PutAppRequest{}, cmdline.Usagef("--file cannot be combined with --%s", name)
 		}
 	}
 	return op.wishOfFile(path)
@@ -96,13 +93,8 @@ func (op *operator) wishOfFile(path string) (wish api.PutAppRequest, err error) 
 	if err != nil {
 		return wish, err
 	}
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&wish); err != nil {
-		return wish, cmdline.Usagef("--file: %s is not the JSON of an app: %v", path, err)
-	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return wish, cmdline.Usagef("--file: something follows the JSON in %s", path)
+	if err := json.Unmarshal(data, &wish, json.RejectUnknownMembers(true)); err != nil {
+		return wish, cmdline.Usagef("--file: invalid app spec in %s: %v", path, err)
 	}
 	return wish, nil
 }
@@ -110,9 +102,9 @@ func (op *operator) wishOfFile(path string) (wish api.PutAppRequest, err error) 
 func (op *operator) wishOfFlags() (wish api.PutAppRequest, err error) {
 	switch image, archive := op.String("image"), op.String("archive"); {
 	case image == "" && archive == "":
-		return wish, cmdline.Usagef("app put: --image is missing (or --archive, or --file)")
+		return wish, cmdline.Usagef("app put: specify --image, --archive or --file")
 	case image != "" && archive != "":
-		return wish, cmdline.Usagef("app put: --image and --archive do not go together")
+		return wish, cmdline.Usagef("app put: --image cannot be combined with --archive")
 	case archive != "":
 		wish.Archive = &api.Archive{FileID: archive}
 	default:
@@ -121,7 +113,7 @@ func (op *operator) wishOfFlags() (wish api.PutAppRequest, err error) {
 	return wish, op.amend(&wish)
 }
 
-// amend sets what flags say, and leaves the rest of a wish as it is.
+// applySpecFlags overwrites the fields of req whose flags are set.
 func (op *operator) amend(wish *api.PutAppRequest) (err error) {
 	if op.IsSet("command") || op.IsSet("arg") {
 		if wish.Command, err = op.words(); err != nil {
@@ -143,7 +135,7 @@ func (op *operator) amend(wish *api.PutAppRequest) (err error) {
 		}
 	}
 	if (wish.Node == "") == (len(wish.Placement.Labels) == 0) {
-		return cmdline.Usagef("an app needs a place: either --node or --label")
+		return cmdline.Usagef("specify exactly one of --node and --label")
 	}
 	if op.IsSet("port") {
 		wish.Port = op.Int("port")
@@ -162,18 +154,18 @@ func (op *operator) amend(wish *api.PutAppRequest) (err error) {
 	return op.limits(&wish.Resources)
 }
 
-// words are the command. One string is split at spaces only, so what a shell
-// would do more is refused, not guessed.
+// commandArgs returns the app's command from --command or --arg. It rejects
+// shell syntax in --command, which is only split on spaces.
 func (op *operator) words() ([]string, error) {
 	command := op.String("command")
 	if command == "" {
 		return op.StringSlice("arg"), nil
 	}
 	if op.IsSet("arg") {
-		return nil, cmdline.Usagef("--command and --arg do not go together")
+		return nil, cmdline.Usagef("--command cannot be combined with --arg")
 	}
 	if strings.ContainsAny(command, "'\"\\$`") {
-		return nil, cmdline.Usagef("--command is split at spaces and knows no quotes or variables; give each word by --arg")
+		return nil, cmdline.Usagef("--command does not support quotes, escapes or variables; pass each argument with --arg")
 	}
 	return strings.Fields(command), nil
 }
@@ -181,19 +173,19 @@ func (op *operator) words() ([]string, error) {
 func (op *operator) limits(r *api.Resources) (err error) {
 	if op.IsSet("cpu") {
 		if r.CPUCores = op.Float64("cpu"); !(r.CPUCores > 0 && r.CPUCores <= 1024) {
-			return cmdline.Usagef("--cpu: %v is not a number of cores above 0", r.CPUCores)
+			return cmdline.Usagef("--cpu: invalid value %v (must be greater than 0 and at most 1024)", r.CPUCores)
 		}
 	}
 	if text := op.String("memory"); text != "" {
 		if r.MemBytes, err = parseSize(text); err != nil {
-			return cmdline.Usagef("--memory: %q is not a size, as 256m or 2g", text)
+			return cmdline.Usagef("--memory: invalid size %q (examples: 256m, 2g)", text)
 		}
 	}
 	return nil
 }
 
-// parseSize reads a number of bytes with an optional binary unit: 256m, 1.5g,
-// 512MiB.
+// parseSize parses a byte count with an optional binary unit, such as 256m,
+// 1.5g or 512MiB.
 func parseSize(text string) (int64, error) {
 	lower := strings.ToLower(strings.TrimSpace(text))
 	lower = strings.TrimSuffix(strings.TrimSuffix(lower, "b"), "i")

@@ -13,12 +13,12 @@ import (
 func rollbackCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "rollback",
-		Usage: "go back to what an app was in an earlier revision, as a new revision",
-		Description: "It goes back to the newest revision before the app's that has run, unless --revision names\n" +
-			"one, and waits as `beckon deploy` does. Where the app runs is not changed. Two in a row are\n" +
-			"back where they began.",
+		Usage: "Roll an app back to an earlier revision",
+		Description: `Deploy an earlier spec as a new revision and wait as "beckon deploy" does. The
+default is the most recent earlier revision that ran, so a second rollback undoes
+the first. The app's placement does not change.`,
 		ArgsUsage: "APP",
-		Flags:     append(waitFlags(2*time.Minute), &urfave.Int64Flag{Name: "revision", Usage: "go back to revision `N`; `beckon app history` shows them"}),
+		Flags:     append(waitFlags(2*time.Minute), &urfave.Int64Flag{Name: "revision", Usage: "Roll back to revision `N` (see \"beckon app history\")"}),
 		Action:    verb(rollback),
 	}
 }
@@ -26,7 +26,7 @@ func rollbackCommand() *urfave.Command {
 func rollback(ctx context.Context, op *operator) error {
 	revision := op.Int64("revision")
 	if op.IsSet("revision") && revision < 1 {
-		return cmdline.Usagef("--revision: %d is not above 0", revision)
+		return cmdline.Usagef("--revision must be positive, got %d", revision)
 	}
 	return rollOut(ctx, op, func(w api.WriteOptions, app string) (document[rollout], error) {
 		e := api.Endpoint[api.RollbackAppRequest, rollout](api.RollbackApp)
@@ -37,14 +37,14 @@ func rollback(ctx context.Context, op *operator) error {
 func historyCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:      "history",
-		Usage:     "list the revisions of an app, the newest first",
+		Usage:     "List an app's revisions, newest first",
 		ArgsUsage: "APP",
-		Flags:     []urfave.Flag{&urfave.IntFlag{Name: "limit", Value: 100, Usage: "look at most at the newest `N` deployments"}},
+		Flags:     []urfave.Flag{&urfave.IntFlag{Name: "limit", Value: 100, Usage: "Include only the latest `N` deployments"}},
 		Action:    verb(history),
 	}
 }
 
-// revision is what its deployments have in common.
+// revision summarizes the deployments of one app revision.
 type revision struct {
 	api.Deployment
 	states map[api.DeploymentState]int
@@ -75,14 +75,14 @@ func history(ctx context.Context, op *operator) error {
 			rows = append(rows, []string{number(r.Revision), madeOf(r.Spec), counts(r.states), op.ago(&r.CreatedAt)})
 		}
 		if len(rows) == 0 {
-			op.tell("%s was never deployed; run it with: beckon deploy %[1]s", app)
+			op.tell("%s has never been deployed; deploy it with: beckon deploy %[1]s", app)
 			return nil
 		}
-		return op.table("REVISION | MADE OF | DEPLOYMENTS | DEPLOYED", rows)
+		return op.table("REVISION | SOURCE | DEPLOYMENTS | DEPLOYED", rows)
 	})
 }
 
-// revisions are the deployments by revision, in their order.
+// groupByRevision groups deployments by revision, preserving their order.
 func revisions(deployments []document[api.Deployment]) (all []revision) {
 	for _, d := range deployments {
 		i := slices.IndexFunc(all, func(r revision) bool { return r.Revision == d.Value.Revision && r.AppID == d.Value.AppID })

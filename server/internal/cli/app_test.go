@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 func TestPutApp(t *testing.T) {
@@ -19,13 +20,20 @@ func TestPutApp(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"app put web --image x --node web-1": `{"image":"x","node":"web-1"}`,
-		"app put --image x:1 --node web-1 web --command serve~--dir~/srv --env A=1,2 --env B= --env C=a=b --port 80 --publish 0.0.0.0:8088 --cpu 0.5 --memory 256m --restart on_failure --min-ready 15s": `{"image":"x:1","command":["serve","--dir","/srv"],"env":{"A":"1,2","B":"","C":"a=b"},"port":80,"publish":"0.0.0.0:8088","resources":{"cpu_cores":0.5,"mem_bytes":268435456},"restart":"on_failure","min_ready_s":15,"node":"web-1"}`,
-		"app put web --image x --arg sh --arg -c --arg echo~hi,~you --label role=web --label zone=a":                                                                                                     `{"image":"x","command":["sh","-c","echo hi, you"],"labels":{"role":"web","zone":"a"}}`,
+		"app put --image x:1 --node web-1 web --command serve~--dir~/srv --env A=1,2 --env B= --env C=a=b " +
+			"--port 80 --publish 0.0.0.0:8088 --cpu 0.5 --memory 256m " +
+			"--restart on_failure --min-ready 15s": `{"image":"x:1","command":["serve","--dir","/srv"],` +
+			`"env":{"A":"1,2","B":"","C":"a=b"},"port":80,"publish":"0.0.0.0:8088",` +
+			`"resources":{"cpu_cores":0.5,"mem_bytes":268435456},"restart":"on_failure","min_ready_s":15,"node":"web-1"}`,
+
+		"app put web --image x --arg ~a,~ --env A=~1~ --node n": `{"image":"x","command":[" a, "],"env":{"A":" 1 "},"node":"n"}`,
+
+		"app put web --image x --arg sh --arg -c --arg echo~hi,~you --label role=web --label zone=a": `{"image":"x","command":["sh","-c","echo hi, you"],"labels":{"role":"web","zone":"a"}}`,
 		"app put web --file " + spec: `{"image":"x","resources":{"cpu_cores":1},"labels":{"role":"web"}}`,
 	} {
 		f.sent = nil
 		code, out, note := f.run(line)
-		expect(t, line, code, out, note, 0, "app web is stored: registry.example/web:4 on nodes with role=web\n", "run it with: beckon deploy web\n")
+		expect(t, line, code, out, note, 0, "app web saved: registry.example/web:4 on nodes with role=web\n", "deploy it with: beckon deploy web\n")
 		if len(f.sent) != 1 || f.sent[0] != "PUT /api/v1/apps/web "+want {
 			t.Errorf("%s:\nsent %s\nwant %s", line, f.sent, want)
 		}
@@ -47,28 +55,31 @@ func TestPutAppThatMakesNoSense(t *testing.T) {
 		return path
 	}
 	for line, want := range map[string]string{
-		"app put web --node n":                                           "--image is missing",
-		"app put web --image x":                                          "either --node or --label",
-		"app put web --image x --node n --label a=b":                     "either --node or --label",
-		"app put web --image x --node n --env A":                         `--env: "A" is not like KEY=VALUE`,
-		"app put web --image x --node n --env A=1 --env A=2":             "--env: A is given twice",
-		"app put web --image x --node n --memory lots":                   `--memory: "lots" is not a size`,
-		"app put web --image x --node n --memory -1m":                    `--memory: "-1m" is not a size`,
-		"app put web --image x --node n --cpu NaN":                       "--cpu: NaN is not a number of cores",
-		"app put web --image x --node n --cpu -1":                        "--cpu: -1 is not a number of cores",
-		"app put web --image x --node n --min-ready 1500ms":              "--min-ready: 1.5s is not a number of whole seconds",
-		"app put web --image x --node n --command echo~'a~b'":            "give each word by --arg",
-		"app put web --image x --node n --command a --arg b":             "--command and --arg do not go together",
-		"app put web --file x --image y":                                 "--file is the whole wish; --image does not go with it",
+		"app put web --node n":                                           "specify --image",
+		"app put web --image x":                                          "one of --node and --label",
+		"app put web --image x --node n --label a=b":                     "one of --node and --label",
+		"app put web --image x --node n --env A":                         `--env: invalid value "A" (expected KEY=VALUE)`,
+		"app put web --image x --node n --env A=1 --env A=2":             "--env: duplicate key A",
+		"app put web --image x --node a --node b":                        "--node cannot be specified more than once",
+		"app put web --image x --node n --memory lots":                   `--memory: invalid size "lots"`,
+		"app put web --image x --node n --memory -1m":                    `--memory: invalid size "-1m"`,
+		"app put web --image x --node n --cpu NaN":                       "--cpu: invalid value NaN",
+		"app put web --image x --node n --cpu -1":                        "--cpu: invalid value -1",
+		"app put web --image x --node n --min-ready 1500ms":              "--min-ready: 1.5s is not a whole number of seconds",
+		"app put web --image x --node n --command echo~'a~b'":            "pass each argument with --arg",
+		"app put web --image x --node n --command a --arg b":             "--command cannot be combined with --arg",
+		"app put web --file x --image y":                                 "--file cannot be combined with --image",
 		"app put web --file /nowhere/spec.json":                          "no such file",
 		"app put web --file " + spec(`{"image":"x","nod":"n"}`):          `"nod"`,
-		"app put web --file " + spec(`{"image":"x"} {}`):                 "something follows the JSON",
-		"app put web --file " + spec(`{"image":`):                        "is not the JSON of an app",
-		"app put web --file " + spec(strings.Repeat(" ", api.MaxBody+1)): "is longer than 1 MiB",
-		"app put web --port 80.5":                                        "--port: \"80.5\" is not a whole number",
-		"app put --image x --node n":                                     "app put: APP is missing",
-		"app put a b --image x":                                          `"b" is one argument too many`,
-		"app restart web --timeout 0s":                                   "--timeout: 0s is not above 0",
+		"app put web --file " + spec(`{"image":"x","image":"y"}`):        "duplicate",
+		"app put web --file " + spec(`{"image":"x","IMAGE":"y"}`):        `"IMAGE"`,
+		"app put web --file " + spec(`{"image":"x"} {}`):                 "after top-level value",
+		"app put web --file " + spec(`{"image":`):                        "invalid app spec",
+		"app put web --file " + spec(strings.Repeat(" ", api.MaxBody+1)): "request size limit of 1 MiB",
+		"app put web --port 80.5":                                        "\"80.5\" for flag --port: expected an integer",
+		"app put --image x --node n":                                     "app put: missing argument APP",
+		"app put a b --image x":                                          `unexpected argument "b"`,
+		"app restart web --timeout 0s":                                   "--timeout must be positive, got 0s",
 	} {
 		code, out, note := f.run(line)
 		if code != 2 || out != "" || !strings.Contains(note, want) {
@@ -76,7 +87,7 @@ func TestPutAppThatMakesNoSense(t *testing.T) {
 		}
 	}
 	if len(f.sent) > 0 {
-		t.Errorf("sent %q", f.sent)
+		t.Errorf("sent %q, want no requests", f.sent)
 	}
 }
 
@@ -86,12 +97,12 @@ func TestParseSize(t *testing.T) {
 		"1.5g": 3 << 29, "2G": 2 << 30, "1t": 1 << 40, "10b": 10,
 	} {
 		if got, err := parseSize(text); err != nil || got != want {
-			t.Errorf("%q: %d, %v, want %d", text, got, err, want)
+			t.Errorf("parseSize(%q) = %d, %v, want %d", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"", "m", "0", "-1", "1x", "NaN", "Inf", "99999999999t", "1 2", "k1"} {
 		if got, err := parseSize(text); err == nil {
-			t.Errorf("%q: %d", text, got)
+			t.Errorf("parseSize(%q) = %d, want an error", text, got)
 		}
 	}
 }
@@ -108,15 +119,15 @@ func TestShowApp(t *testing.T) {
 		api.Page[api.Deployment]{})
 	code, out, note := f.run("app list")
 	expect(t, "app list", code, out, note, 0, lines(
-		"APP  IMAGE                   PLACE                REVISION  CHANGED",
+		"APP  IMAGE                   PLACEMENT            REVISION  UPDATED",
 		"web  registry.example/web:4  nodes with role=web  4         1h30m ago"), "")
 	fields := []string{
 		"name:          web",
 		"id:            " + idApp,
-		"place:         nodes with role=web",
+		"placement:     nodes with role=web",
 		"revision:      4",
 		"created:       2026-11-27 12:00:00 UTC (3d ago)",
-		"changed:       2026-11-30 10:30:00 UTC (1h30m ago)",
+		"updated:       2026-11-30 10:30:00 UTC (1h30m ago)",
 		"image:         registry.example/web:4",
 		"command:       serve --dir /srv",
 		"port:          8080",
@@ -124,28 +135,29 @@ func TestShowApp(t *testing.T) {
 		"cpu limit:     0.5 cores",
 		"memory limit:  256 MiB",
 		"restart:       always",
-		"observe:       10s",
+		"min ready:     10s",
 		"env:",
 		"    GREETING=hello, world",
 		"    MODE=fast",
 	}
 	code, out, note = f.run("app show web")
 	expect(t, "app show", code, out, note, 0, lines(append(fields, "",
-		"DEPLOYMENT                                APP  REVISION  NODE   STATE    ADDRESS          SINCE   MESSAGE",
-		idDep2+"  web  4         web-2  waiting  -                5s ago  -",
-		idDep1+"  web  4         web-1  running  127.0.0.1:34567  5s ago  -")...), "")
+		"DEPLOYMENT                                APP  REVISION  NODE   STATE    ADDRESS          UPDATED  MESSAGE",
+		idDep2+"  web  4         web-2  waiting  -                5s ago   -",
+		idDep1+"  web  4         web-1  running  127.0.0.1:34567  5s ago   -")...), "")
 	code, out, note = f.run("app show web")
-	expect(t, "app show", code, out, note, 0, lines(fields...), "it is deployed nowhere; run it with: beckon deploy web\n")
+	expect(t, "app show", code, out, note, 0, lines(fields...), "not deployed; deploy it with: beckon deploy web\n")
 }
 
 func TestChangeApp(t *testing.T) {
+	testenv.Integration(t)
 	f := newFar(t)
 	two := api.AppCommands{Items: []api.CommandStatus{restart(idCmd1, "web-1", api.Succeeded), restart(idCmd2, "web-2", api.Queued)}}
 	answers(f, api.RestartApp, two)
 	answers(f, api.StopApp, api.AppCommands{})
 	answers(f, api.DeleteApp, api.AppCommands{Items: []api.CommandStatus{restart(idCmd1, "web-1", api.Succeeded)}})
 	answers(f, api.GetCommand, restart(idCmd2, "web-2", api.Queued), restart(idCmd2, "web-2", api.Failed), restart(idCmd2, "web-2", api.Succeeded), restart(idCmd2, "web-2", api.Queued))
-	head := "COMMAND                                   NODE   KIND     STATE      CREATED  NOTE"
+	head := "COMMAND                                   NODE   KIND     STATE      CREATED  DETAIL"
 	one := idCmd1 + "  web-1  restart  succeeded  20s ago  -"
 
 	code, out, note := f.run("app restart web")
@@ -163,20 +175,21 @@ func TestChangeApp(t *testing.T) {
 	code, out, note = f.run("app restart web --timeout 300ms")
 	expect(t, "times out", code, out, note, 8, lines(head, one, idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), lines(
 		"web-2: restart queued: waiting on web-2, offline since 11:57",
-		"beckon: after 300ms, restart of web is still going on, on web-2 (queued)",
-		"hint: it goes on by itself; `beckon command list --app web` shows how far it is"))
+		"beckon: timed out after 300ms waiting for restart of web on web-2 (queued)",
+		"hint: the operation continues in the background; check with: beckon command list --app web"))
 	code, out, note = f.run("app restart web --detach")
 	expect(t, "detached", code, out, note, 0, lines(head, one, idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), "")
 	code, out, note = f.run("app stop web")
-	expect(t, "stop", code, out, note, 0, "stop of web: nothing to do: no active node has an instance of it (what a revoked node runs is out of reach)\n", "")
+	expect(t, "stop", code, out, note, 0, "stop of web: nothing to do: no instances on active nodes (revoked nodes cannot be managed)\n", "")
 	code, out, note = f.run("app remove web")
 	expect(t, "remove", code, out, note, 0, lines(head, one), "")
 	if got := strings.Join(f.wait, " "); got != "wait=3 wait=3 wait=3 wait=3" {
-		t.Errorf("asked to wait: %s", got)
+		t.Errorf("Prefer headers = %q, want wait=3 four times", got)
 	}
 }
 
 func TestSendCommand(t *testing.T) {
+	testenv.Integration(t)
 	f := newFar(t)
 	payload := filepath.Join(t.TempDir(), "payload.json")
 	if err := os.WriteFile(payload, []byte("{\"app\": \"web\"}\n"), 0o600); err != nil {
@@ -191,21 +204,21 @@ func TestSendCommand(t *testing.T) {
 	} {
 		f.sent = nil
 		code, out, note := f.run(line + words)
-		if code != 0 || note != "" || !strings.Contains(out, "state:       queued\n") || f.sent[0] != "POST /api/v1/commands "+want {
+		if code != 0 || note != "" || !strings.Contains(out, "state:          queued\n") || f.sent[0] != "POST /api/v1/commands "+want {
 			t.Errorf("%s: exit %d, sent %s\n%s%s", words, code, f.sent, out, note)
 		}
 	}
 	code, out, note := f.run(line + "{} --wait 30s")
-	if code != 1 || !strings.Contains(out, "state:       failed\n") || !strings.HasSuffix(note, "beckon: command "+idCmd2+" did not succeed on web-2 (failed)\n") {
+	if code != 1 || !strings.Contains(out, "state:          failed\n") || !strings.HasSuffix(note, "beckon: command "+idCmd2+" did not succeed on web-2 (failed)\n") {
 		t.Errorf("failed: exit %d\n%s%s", code, out, note)
 	}
 	code, _, note = f.run(line + "{} --wait 300ms")
-	if code != 8 || !strings.Contains(note, "after 300ms, command "+idCmd2+" is still going on, on web-2 (queued)\n") {
+	if code != 8 || !strings.Contains(note, "timed out after 300ms waiting for command "+idCmd2+" on web-2 (queued)\n") {
 		t.Errorf("timed out: exit %d\n%s", code, note)
 	}
 	for _, words := range []string{"{", "@/nowhere", "{}~{}", "{} --wait -1s", "{} --expires 10ms"} {
 		if code, out, _ := f.run(line + words); code != 2 || out != "" {
-			t.Errorf("%s: exit %d", words, code)
+			t.Errorf("%s: exit %d, want 2 and no output", words, code)
 		}
 	}
 }
@@ -216,12 +229,12 @@ func TestSpan(t *testing.T) {
 		90 * time.Minute: "1h30m", 11*time.Hour + 30*time.Minute: "11h", 47 * time.Hour: "47h", 48 * time.Hour: "2d", 9000 * time.Hour: "375d", 7304 * 24 * time.Hour: "20y",
 	} {
 		if got := span(d); got != want {
-			t.Errorf("%v: %s, want %s", d, got, want)
+			t.Errorf("formatDuration(%v) = %s, want %s", d, got, want)
 		}
 	}
 	for n, want := range map[int64]string{0: "-", 1: "1 B", 1023: "1023 B", 1024: "1 KiB", 1536: "1.5 KiB", 1048575: "1 MiB", 256 << 20: "256 MiB", 1 << 62: "4 EiB"} {
 		if got := size(n); got != want {
-			t.Errorf("%d: %s, want %s", n, got, want)
+			t.Errorf("formatSize(%d) = %s, want %s", n, got, want)
 		}
 	}
 }

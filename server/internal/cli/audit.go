@@ -16,26 +16,25 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// listAudit is the verb that shows entries.
 func listAudit() *urfave.Command {
 	entries := list[api.ListAuditRequest, api.AuditEntry]{
-		usage: "list the newest entries, the oldest of them first",
+		usage: "List recent audit entries in chronological order",
 		flags: []urfave.Flag{
-			&urfave.StringFlag{Name: "actor", Usage: "only what `NAME` did, an operator token or a node's id"},
-			&urfave.BoolFlag{Name: "denied", Usage: "only what was refused"},
-			&urfave.StringFlag{Name: "since", Usage: "only of the last `TIME`, as 7d or 1h"},
+			&urfave.StringFlag{Name: "actor", Usage: "Filter by `ACTOR` (an operator token name or a node ID)"},
+			&urfave.BoolFlag{Name: "denied", Usage: "Show only denied requests"},
+			&urfave.StringFlag{Name: "since", Usage: "Show entries from the last `DURATION`, such as 7d or 1h"},
 		},
 		endpoint: api.ListAudit,
-		head:     "SEQ | TIME | WHO | FROM | CALL | TARGET | OUTCOME | SUMMARY",
+		head:     "SEQ | TIME | ACTOR | ADDRESS | OPERATION | TARGET | OUTCOME | SUMMARY",
 		row: func(op *operator, e api.AuditEntry) []string {
 			return []string{
 				strconv.FormatInt(e.Seq, 10), op.ago(&e.At), cmp.Or(e.Actor, e.ActorID), e.Address, e.Operation, e.Target, e.Outcome, brief(e.Summary, 100),
 			}
 		},
-		none: "nobody has changed anything yet",
+		none: "no audit entries",
 	}
 	c := entries.command()
-	c.Description = "With --after it goes on from there, and shows the oldest first up to --limit."
+	c.Description = "With --after, list the entries that follow the cursor instead of the latest ones."
 	c.Action = verb(func(ctx context.Context, op *operator) error {
 		life, err := op.life("since")
 		if err != nil {
@@ -59,13 +58,13 @@ func listAudit() *urfave.Command {
 func auditCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "audit",
-		Usage: "who changed what, and who was refused what",
+		Usage: "Inspect and verify the audit log",
 		Subcommands: []*urfave.Command{
 			listAudit(),
 			{
 				Name:        "export",
-				Usage:       "write all of it, an object a line",
-				Description: "The first line proves the others; `beckon audit verify FILE` looks through them, with no server.",
+				Usage:       "Export the audit log as newline-delimited JSON",
+				Description: "The first line authenticates the rest. Verify an export offline with\n\"beckon audit verify FILE\".",
 				Action: verb(func(ctx context.Context, op *operator) error {
 					export, err := op.export(ctx)
 					if err != nil {
@@ -80,13 +79,14 @@ func auditCommand() *urfave.Command {
 			},
 			{
 				Name:      "verify",
-				Usage:     "find entries that were changed, removed, inserted, moved or cut off",
+				Usage:     "Check the audit log for tampering",
 				ArgsUsage: "[FILE]",
-				Description: "It looks through the server's own audit, or without any server through an export in FILE. It ends\n" +
-					"with a line to note: given as --checkpoint later, it finds what was cut off since.",
+				Description: `Detect modified, deleted, inserted or reordered entries in the server's audit log,
+or offline in an exported FILE. On success, print a checkpoint. Pass it to a later
+run with --checkpoint to also detect truncation.`,
 				Flags: []urfave.Flag{
-					&urfave.StringFlag{Name: "ca-sha256", EnvVars: []string{apiclient.PinEnv}, Usage: "the `FINGERPRINT` of the CA that must vouch for it; else the one that does is shown"},
-					&urfave.StringSliceFlag{Name: "checkpoint", Usage: "an entry that was noted before, as `SEQ:HASH`; repeatable"},
+					&urfave.StringFlag{Name: "ca-sha256", EnvVars: []string{apiclient.PinEnv}, Usage: "Require the log to be authenticated by the CA with this SHA-256 `FINGERPRINT`"},
+					&urfave.StringSliceFlag{Name: "checkpoint", Usage: "Require the log to contain the checkpoint `SEQ:HASH`"},
 				},
 				Action: verifyAudit,
 			},
@@ -94,7 +94,7 @@ func auditCommand() *urfave.Command {
 	}
 }
 
-// export asks for the whole audit.
+// exportAudit streams the entire audit log. The caller closes the reader.
 func (op *operator) export(ctx context.Context) (io.ReadCloser, error) {
 	e := api.RawEndpoint{Method: api.ListAudit.Method, Path: api.ListAudit.Path}
 	body, err := client.Stream(ctx, op.client, e, struct{}{}, "application/x-ndjson")
@@ -154,13 +154,13 @@ func (op *operator) verify(export io.Reader) error {
 			return nil
 		}
 		if pin == "" {
-			op.tell("The CA %s vouches for it: is that the one of your server?", report.CA)
+			op.tell("The log is authenticated by CA %s. Confirm that this is your cluster CA.", report.CA)
 		}
-		op.tell("All %d entries are as they were written. To find out later whether the end was cut off, note the last one:", report.Entries)
+		op.tell("Verified %d entries. Save this checkpoint to detect truncation later:", report.Entries)
 		return op.say("%s", report.Head)
 	})
 	if err == nil && len(report.Problems) > 0 {
-		err = cmdline.Failedf("the audit is not as it was written")
+		err = cmdline.Failedf("audit log verification failed")
 	}
 	return err
 }

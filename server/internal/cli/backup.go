@@ -19,18 +19,19 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// shortest is how many characters a new passphrase has at least.
+// minPassphraseLen is the minimum passphrase length for a new backup, in
+// characters.
 const shortest = 12
 
 func backupCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:      "backup",
 		ArgsUsage: "FILE",
-		Usage:     "write all that the server is into one file, on its own machine",
-		Description: "The server may be running, and goes on. The file holds database, keys and uploaded files;\n" +
-			"with FILE as - it goes to stdout. Whoever has it is the server, unless it is encrypted.",
+		Usage:     "Back up the database, keys and uploads",
+		Description: `Run this on the server host. The server can keep running. Use "-" as FILE to write
+to stdout. Anyone with an unencrypted backup can impersonate the server.`,
 		Flags: append(dataFlags(), passphraseFlag(),
-			&urfave.BoolFlag{Name: "replace", Usage: "write over a FILE that is there"},
+			&urfave.BoolFlag{Name: "replace", Usage: "Overwrite FILE if it exists"},
 		),
 		Action: local(writeBackup),
 	}
@@ -40,13 +41,13 @@ func restoreCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:      "restore",
 		ArgsUsage: "FILE",
-		Usage:     "put back all that a backup holds, on the server's own machine",
-		Description: "The server must not be running. Whatever happens meanwhile, there is then the old server or\n" +
-			"the new one, whole. A backup of a server with SQLite can be restored into PostgreSQL, and the\n" +
-			"other way.",
+		Usage:     "Restore the server from a backup",
+		Description: `Run this on the server host with the server stopped. The restore is atomic: if it
+is interrupted, either the old or the restored data is intact. A SQLite backup can
+be restored to PostgreSQL and vice versa. Use "-" as FILE to read from stdin.`,
 		Flags: append(dataFlags(), passphraseFlag(),
-			&urfave.BoolFlag{Name: "replace", Usage: "put aside what is there; nothing of it is deleted"},
-			&urfave.StringFlag{Name: "audit", Usage: "say by an export of the audit in `FILE` what was changed after the backup (by the old data folder unless said)"},
+			&urfave.BoolFlag{Name: "replace", Usage: "Replace existing data, which is moved aside rather than deleted"},
+			&urfave.StringFlag{Name: "audit", Usage: "List changes made since the backup using the audit export `FILE` (default: the existing audit log)"},
 		),
 		Action: local(restoreBackup),
 	}
@@ -55,18 +56,18 @@ func restoreCommand() *urfave.Command {
 func checkCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:        "check",
-		Usage:       "read all that the server keeps, and say what is damaged",
-		Description: "On the server's own machine. The server may be running. The exit code is 1 where something failed.",
+		Usage:       "Check the integrity of the server's data",
+		Description: "Run this on the server host. The server can keep running. The exit code is 1 if any\ncheck fails.",
 		Flags:       dataFlags(),
 		Action:      local(checkServer),
 	}
 }
 
 func passphraseFlag() urfave.Flag {
-	return &urfave.StringFlag{Name: "passphrase-file", Usage: "the `FILE` whose one line encrypts the backup; age can open it, too"}
+	return &urfave.StringFlag{Name: "passphrase-file", Usage: "Read the backup's encryption passphrase from `FILE`; encrypted backups use the age format"}
 }
 
-// passphrase is what the file says, "" where none is named.
+// passphrase reads --passphrase-file. It returns "" if the flag is not set.
 func (op *operator) passphrase() (string, error) {
 	path := op.String("passphrase-file")
 	if path == "" {
@@ -78,12 +79,12 @@ func (op *operator) passphrase() (string, error) {
 	}
 	line := strings.TrimRight(string(text), "\r\n")
 	if line == "" || strings.Contains(line, "\n") || !utf8.ValidString(line) {
-		return "", cmdline.Usagef("--passphrase-file: %s does not hold one line of text", path)
+		return "", cmdline.Usagef("--passphrase-file: %s must contain exactly one line of text", path)
 	}
 	return line, nil
 }
 
-// written is what JSON says of a backup.
+// backupResult is the JSON output of the backup command.
 type written struct {
 	File      string `json:"file"`
 	Encrypted bool   `json:"encrypted"`
@@ -97,12 +98,12 @@ func writeBackup(ctx context.Context, op *operator) error {
 		return err
 	}
 	if n := utf8.RuneCountInString(passphrase); n > 0 && n < shortest {
-		return cmdline.Usagef("--passphrase-file: a passphrase of %d characters can be guessed; take %d or more", n, shortest)
+		return cmdline.Usagef("--passphrase-file: passphrase is too short (%d characters, minimum %d)", n, shortest)
 	}
 	if path == "-" {
 		m, err := server.Backup(ctx, beside(op.Context), op.out, passphrase)
 		if err == nil && cmdline.PipeClosed(op.out) {
-			err = cmdline.Failedf("whoever read the backup went away before its end")
+			err = cmdline.Failedf("stdout was closed before the backup was complete")
 		}
 		if err == nil {
 			op.tellOf(written{"stdout", passphrase != "", m})
@@ -110,7 +111,7 @@ func writeBackup(ctx context.Context, op *operator) error {
 		return err
 	}
 	if info, err := os.Stat(path); err == nil && (info.IsDir() || !op.Bool("replace")) {
-		return cmdline.WithHint(cmdline.Usagef("%s is there already", path), "name another file, or write over one with --replace")
+		return cmdline.WithHint(cmdline.Usagef("%s already exists", path), "choose another file, or overwrite it with --replace")
 	}
 	var m backup.Manifest
 	err = durable.WriteWith(path, 0o600, func(temp string) error {
@@ -131,14 +132,14 @@ func writeBackup(ctx context.Context, op *operator) error {
 	})
 }
 
-// tellOf says what a backup holds, and what it is worth to others.
+// printBackupSummary prints the backup's contents and any warnings to stderr.
 func (op *operator) tellOf(w written) {
-	op.tell("Backed up to %s: all until %s (%s).", w.File, w.At.Format(timeInUTC), holds(w.Manifest))
+	op.tell("Backed up to %s as of %s (%s).", w.File, w.At.Format(timeInUTC), holds(w.Manifest))
 	for _, id := range w.Damaged {
-		op.tell("File %s is damaged on the server and left out: upload the same archive again, which mends it.", id)
+		op.tell("Skipped corrupt file %s. Upload the same archive again to repair it.", id)
 	}
 	if !w.Encrypted {
-		op.tell("It is not encrypted: whoever has it holds the whole fleet. Keep it like a key, or give a --passphrase-file.")
+		op.tell("The backup is not encrypted and grants full control of the cluster. Store it securely or use --passphrase-file.")
 	}
 }
 
@@ -155,7 +156,7 @@ func restoreBackup(ctx context.Context, op *operator) error {
 	if path := op.Args().First(); path != "-" {
 		file, err := os.Open(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			return cmdline.Usagef("there is no file %s", path)
+			return cmdline.Usagef("file %s does not exist", path)
 		}
 		if err != nil {
 			return err
@@ -174,38 +175,39 @@ func restoreBackup(ctx context.Context, op *operator) error {
 
 func (op *operator) restored(res backup.RestoreResult) error {
 	m := res.Manifest
-	err := op.say("%s is what the server was at %s (%s)", op.String("data"), m.At.Format(timeInUTC), holds(m))
+	err := op.say("restored %s from the backup taken at %s (%s)", op.String("data"), m.At.Format(timeInUTC), holds(m))
 	if res.PreviousDir != "" {
-		op.tell("What was there is kept in %s.", res.PreviousDir)
+		op.tell("The previous data was moved to %s.", res.PreviousDir)
 	}
 	if path := op.String("secret-key-file"); path != "" {
-		op.tell("The key of the secrets has come into the data folder, as secret.key: put it in the place of %s.", path)
+		op.tell("The secret encryption key was restored to secret.key in the data directory. Move it to %s.", path)
 	}
 	if res.PreviousSchema != "" {
-		op.tell("What was in the database is kept in its schema %s.", res.PreviousSchema)
+		op.tell("The previous database tables were moved to schema %s.", res.PreviousSchema)
 	}
 	switch res.Keys {
 	case backup.KeysRetained:
-		op.tell("The keys were changed after the backup. Those that were there stay: the nodes trust no others.")
+		op.tell("The CA was rotated after the backup. The current keys were kept because nodes trust only those.")
 	case backup.KeysLost:
-		op.tell("The keys were changed after the backup, and the newer ones are lost: nodes that know them must join again.")
+		op.tell("The CA was rotated after the backup and the new keys are lost. Nodes that use them must join again.")
 	}
 	return errors.Join(err, op.lost(res.LostChanges))
 }
 
-// lost shows what operators have to do again.
+// printLostChanges lists the changes made after the backup, which the operator
+// must reapply.
 func (op *operator) lost(l backup.LostChanges) error {
 	if l.IncompleteReason != "" {
-		op.tell("Who and what was shut out after the backup is in again, and not all of it is known: %s. "+
-			"Think of nodes, tokens, access and secrets, or look into an export of the audit (--audit).", l.IncompleteReason)
+		op.tell("Revocations made after the backup were undone and cannot all be listed: %s. "+
+			"Review nodes, tokens, access grants and secrets, or supply an audit export with --audit.", l.IncompleteReason)
 	}
 	if l.OtherChanges > 0 {
-		op.tell("Other changes that are gone, of apps, deployments and the like: %d. What nodes run all the same shows in: beckon orphan list", l.OtherChanges)
+		op.tell("Other lost changes, such as to apps and deployments: %d. To find untracked instances, run: beckon orphan list", l.OtherChanges)
 	}
 	if len(l.AccessChanges) == 0 {
 		return nil
 	}
-	fmt.Fprint(op.out, "\nThis was changed after the backup, and is as before. Do it again:\n\n")
+	fmt.Fprint(op.out, "\nThese changes were made after the backup and must be reapplied:\n\n")
 	var rows [][]string
 	for _, e := range l.AccessChanges {
 		call := e.Operation
@@ -216,7 +218,7 @@ func (op *operator) lost(l backup.LostChanges) error {
 		}
 		rows = append(rows, []string{e.At.Format("2006-01-02 15:04:05"), cmp.Or(e.Actor, e.ActorID), call, brief(e.Summary, 80)})
 	}
-	return op.table("AT (UTC) | BY | CALL | WHAT IT DID", rows)
+	return op.table("TIME (UTC) | ACTOR | OPERATION | SUMMARY", rows)
 }
 
 var inBraces = regexp.MustCompile(`\{\w+\}`)
@@ -234,11 +236,11 @@ func checkServer(ctx context.Context, op *operator) error {
 			broken = append(broken, f.Component)
 		}
 	}
-	if err := op.print(all, func() error { return op.table("PART | VERDICT | DETAIL", rows) }); err != nil {
+	if err := op.print(all, func() error { return op.table("COMPONENT | STATUS | DETAIL", rows) }); err != nil {
 		return err
 	}
 	if len(broken) > 0 {
-		return cmdline.Failedf("%s: not as it should be", strings.Join(broken, ", "))
+		return cmdline.Failedf("integrity check failed: %s", strings.Join(broken, ", "))
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -16,36 +15,37 @@ import (
 
 func batchCommand() *urfave.Command {
 	batches := list[api.ListBatchesRequest, api.Batch]{
-		usage:    "list the batches, the newest first",
+		usage:    "List batches, newest first",
 		endpoint: api.ListBatches,
 		request: func(_ *operator, at api.PageRequest) api.ListBatchesRequest {
 			return api.ListBatchesRequest{PageRequest: at}
 		},
-		head: "BATCH | KIND | NODES | STATE | CREATED | NOTE",
+		head: "BATCH | KIND | NODES | STATE | CREATED | PROGRESS",
 		row: func(op *operator, b api.Batch) []string {
 			return []string{b.ID, b.Kind, fmt.Sprint(b.Nodes), string(b.State), op.ago(&b.CreatedAt), standings(b)}
 		},
-		none: "there are no batches",
+		none: "no batches",
 	}
 	return &urfave.Command{
-		Name:  "batch",
-		Usage: "batches: one command for many nodes, as `command send --label` makes them",
+		Name:        "batch",
+		Usage:       "Manage batches of commands",
+		Description: `A batch runs one command on many nodes. Create one with "beckon command send --label".`,
 		Subcommands: []*urfave.Command{
 			batches.command(),
-			{Name: "show", Usage: "show how far a batch is, and where it failed", ArgsUsage: "ID", Action: verb(showBatch)},
-			{Name: "resume", Usage: "let a batch go on that paused after failures", ArgsUsage: "ID", Action: verb(changeBatch(api.ResumeBatch))},
-			{Name: "cancel", Usage: "end a batch; what agents have taken goes on", ArgsUsage: "ID", Action: verb(changeBatch(api.CancelBatch))},
+			{Name: "show", Usage: "Show a batch's progress and failures", ArgsUsage: "ID", Action: verb(showBatch)},
+			{Name: "resume", Usage: "Resume a batch that paused after failures", ArgsUsage: "ID", Action: verb(changeBatch(api.ResumeBatch))},
+			{Name: "cancel", Usage: "Cancel a batch; acknowledged commands keep running", ArgsUsage: "ID", Action: verb(changeBatch(api.CancelBatch))},
 		},
 	}
 }
 
-// batchFlags are those of `command send` that make a batch.
+// batchFlags returns the "command send" flags that apply to batches.
 func batchFlags() []urfave.Flag {
 	return []urfave.Flag{
-		labelFlag("for every active node with the label `K=V`; repeatable", "selector"),
-		&urfave.IntFlag{Name: "max-parallel", Usage: "on at most `N` nodes at a time", DefaultText: "all"},
-		&urfave.IntFlag{Name: "max-failures", Usage: "pause once `N` have failed", DefaultText: "never"},
-		&urfave.BoolFlag{Name: "late-joiners", Usage: "also on nodes that come while it goes on"},
+		labelFlag("Send a batch to active nodes that match every `KEY=VALUE` label", "selector"),
+		&urfave.IntFlag{Name: "max-parallel", Usage: "Run on at most `N` nodes at a time", DefaultText: "all"},
+		&urfave.IntFlag{Name: "max-failures", Usage: "Pause the batch after `N` failures", DefaultText: "never"},
+		&urfave.BoolFlag{Name: "late-joiners", Usage: "Include nodes that join while the batch is running"},
 	}
 }
 
@@ -87,36 +87,34 @@ func sendBatch(ctx context.Context, op *operator, payload json.RawMessage, p pat
 	}
 	switch b := b.Value; {
 	case b.State == api.BatchPaused:
-		return cmdline.WithHint(cmdline.Failedf("the batch paused: %d of %d nodes failed", b.Failures(), b.Nodes), "`beckon batch resume "+b.ID+"` has it go on")
+		return cmdline.WithHint(cmdline.Failedf("batch paused: %d of %d nodes failed", b.Failures(), b.Nodes), "resume it with: beckon batch resume "+b.ID)
 	case b.Failures() > 0:
 		return cmdline.Failedf("%s failed on %d of %d nodes", b.Kind, b.Failures(), b.Nodes)
 	case p.timeout > 0 && !b.State.Terminal():
-		return cmdline.WithHint(cmdline.TimedOutf("after %s, the batch is still going on: %s", cmdline.TrimDuration(p.timeout.String()), standings(b)), goesOn(see))
+		return cmdline.WithHint(cmdline.TimedOutf("timed out after %s waiting for the batch: %s", cmdline.TrimDuration(p.timeout.String()), standings(b)), goesOn(see))
 	}
 	return nil
 }
 
-// rests reports whether waiting brings nothing more.
+// batchStopped reports whether the batch has finished or paused.
 func rests(b api.Batch) bool { return b.State != api.BatchRunning }
 
-// bar shows progress: on a terminal one line that fills up, else a line for each
-// change.
+// batchProgress returns a function that reports progress, as a progress bar on
+// a terminal or otherwise as one line per change.
 func (op *operator) bar() func(api.Batch) {
-	if f, ok := op.note.(*os.File); ok {
-		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeCharDevice != 0 {
-			return func(b api.Batch) {
-				end := ""
-				if rests(b) {
-					end = "\n"
-				}
-				fmt.Fprintf(f, "\r%s %s\x1b[K%s", gauge(b, 30), standings(b), end)
+	if cmdline.IsTerminal(op.note) {
+		return func(b api.Batch) {
+			end := ""
+			if rests(b) {
+				end = "\n"
 			}
+			fmt.Fprintf(op.note, "\r%s %s\x1b[K%s", gauge(b, 30), standings(b), end)
 		}
 	}
 	return func(b api.Batch) { op.progress(b.ID, standings(b), standings(b)) }
 }
 
-// gauge is how much of a batch is over, as [####----].
+// progressBar renders the fraction of finished commands, such as [####----].
 func gauge(b api.Batch, width int) string {
 	over := 0
 	for state, n := range b.Commands {
@@ -128,7 +126,7 @@ func gauge(b api.Batch, width int) string {
 	return "[" + strings.Repeat("#", full) + strings.Repeat("-", width-full) + "]"
 }
 
-// standings is how the nodes of a batch stand, in words.
+// batchSummary counts a batch's nodes by command state.
 func standings(b api.Batch) string {
 	var parts []string
 	for _, state := range api.States {
@@ -168,7 +166,8 @@ func changeBatch(e api.Endpoint[api.ChangeBatchRequest, api.Batch]) func(context
 	}
 }
 
-// bound is "2 nodes", or what holds without one.
+// formatBatchLimit formats a limit such as "2 nodes". It returns unlimited if n
+// is 0.
 func bound(n int, what, without string) string {
 	if n == 0 {
 		return without
@@ -176,12 +175,12 @@ func bound(n int, what, without string) string {
 	return several(n, what)
 }
 
-// batch prints a batch, and the commands of it that failed.
+// printBatch prints a batch and its failed commands.
 func (op *operator) batch(ctx context.Context, b api.Batch) error {
 	err := op.fields(
 		field{"id", b.ID}, field{"kind", b.Kind}, field{"labels", pairs(b.Labels, ", ")}, field{"state", string(b.State)},
-		field{"nodes", standings(b)}, field{"at a time", bound(b.MaxParallel, "node", "all")}, field{"pauses after", bound(b.MaxFailures, "failure", "never")},
-		field{"created", op.moment(&b.CreatedAt)}, field{"ended", op.moment(b.EndedAt)}, field{"payload", string(b.Payload)},
+		field{"nodes", standings(b)}, field{"max parallel", bound(b.MaxParallel, "node", "all")}, field{"pauses after", bound(b.MaxFailures, "failure", "never")},
+		field{"created", op.moment(&b.CreatedAt)}, field{"finished", op.moment(b.EndedAt)}, field{"payload", string(b.Payload)},
 	)
 	if err != nil || b.Failures() == 0 {
 		return err

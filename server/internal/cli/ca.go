@@ -13,18 +13,19 @@ import (
 func caCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "ca",
-		Usage: "the keys that the fleet knows its server by",
+		Usage: "Manage the cluster certificate authority",
 		Subcommands: []*urfave.Command{
-			{Name: "status", Usage: "say which CA is in use, and which nodes lack the next one", Action: verb(showCA)},
+			{Name: "status", Usage: "Show the current CA and the progress of a rotation", Action: verb(showCA)},
 			{
 				Name:  "rotate",
-				Usage: "change CA, signing key and sealing key; no node has to join again",
-				Description: "First --stage: all nodes that call learn to trust the next keys, within a minute. Then, when\n" +
-					"`beckon ca status` names no node any more, --finish: the old keys are worth nothing from then on.",
+				Usage: "Rotate the CA, signing key and encryption key",
+				Description: `Rotation has two steps and does not require nodes to rejoin. First run with --stage.
+Online nodes trust the new keys within a minute. When "beckon ca status" lists no
+pending nodes, run with --finish to retire the old keys.`,
 				Flags: []urfave.Flag{
-					&urfave.BoolFlag{Name: "stage", Usage: "make the next keys"},
-					&urfave.BoolFlag{Name: "finish", Usage: "drop the old keys"},
-					&urfave.BoolFlag{Name: "force", Usage: "finish, and shut out the nodes that lack the next keys"},
+					&urfave.BoolFlag{Name: "stage", Usage: "Generate and distribute new keys"},
+					&urfave.BoolFlag{Name: "finish", Usage: "Retire the old keys"},
+					&urfave.BoolFlag{Name: "force", Usage: "With --finish, lock out nodes that do not have the new keys"},
 				},
 				Action: verb(rotateCA),
 			},
@@ -44,15 +45,15 @@ func rotateCA(ctx context.Context, op *operator) error {
 	stage, finish, force := op.Bool("stage"), op.Bool("finish"), op.Bool("force")
 	switch {
 	case stage == finish:
-		return cmdline.Usagef("say either --stage or --finish")
+		return cmdline.Usagef("specify exactly one of --stage and --finish")
 	case stage && force:
-		return cmdline.Usagef("--force goes with --finish only")
+		return cmdline.Usagef("--force requires --finish")
 	case stage:
 		res, err := call(ctx, op, api.StageCA, api.StageCARequest{WriteOptions: write(0)})
 		if err != nil {
 			return err
 		}
-		op.tell("Back up keys.json in the server's data folder now: an older copy shuts out the nodes that follow.")
+		op.tell("Back up keys.json in the data directory now. Restoring an older copy would lock out updated nodes.")
 		return op.print(res, func() error { return op.ca(res.Value) })
 	}
 	before, err := call(ctx, op, api.GetCA, api.CARequest{})
@@ -60,26 +61,27 @@ func rotateCA(ctx context.Context, op *operator) error {
 		return err
 	}
 	if before.Value.OldSHA256 == "" {
-		op.tell("There is nothing to finish: begin with --stage. The keys stay as they are.")
+		op.tell("No rotation is in progress. Start one with --stage.")
 		return op.print(before, func() error { return op.ca(before.Value) })
 	}
 	res, err := call(ctx, op, api.FinishCA, api.FinishCARequest{WriteOptions: write(0), Force: force})
 	if err != nil {
 		return err
 	}
-	op.tell("Back up keys.json in the server's data folder now: no node trusts an older copy.")
+	op.tell("Back up keys.json in the data directory now. Nodes no longer trust the old keys.")
 	return op.print(res, func() error { return op.ca(res.Value) })
 }
 
-// ca shows the CA, and the nodes that lack it, or that its rotation shut out.
+// printCA prints the CA and the nodes that do not trust it yet. After a forced
+// rotation, those nodes are locked out.
 func (op *operator) ca(ca api.CA) error {
-	all := []field{{"pin of new nodes", ca.SHA256}}
-	lack := "nodes shut out"
+	all := []field{{"fingerprint", ca.SHA256}}
+	lack := "locked-out nodes"
 	if ca.OldSHA256 != "" {
-		all = append(all, field{"pin before", ca.OldSHA256 + ", in use until `beckon ca rotate --finish`"})
-		lack = "nodes that lack it"
+		all = append(all, field{"old fingerprint", ca.OldSHA256 + ", in use until `beckon ca rotate --finish`"})
+		lack = "pending nodes"
 	}
-	all = append(all, field{"since", op.moment(&ca.ChangedAt)}, field{"expires", op.moment(&ca.ExpiresAt)})
+	all = append(all, field{"updated", op.moment(&ca.ChangedAt)}, field{"expires", op.moment(&ca.ExpiresAt)})
 	if ca.OldSHA256 != "" || ca.PendingCount > 0 {
 		all = append(all, field{lack, fmt.Sprint(ca.PendingCount)})
 	}
@@ -91,5 +93,5 @@ func (op *operator) ca(ca api.CA) error {
 	for _, n := range ca.PendingNodes {
 		rows = append(rows, []string{cmp.Or(n.Node, n.NodeID), string(n.Presence), op.ago(n.LastSeenAt), op.ago(n.CertificateExpiresAt)})
 	}
-	return op.table("NODE | PRESENCE | SEEN | CERTIFICATE ENDS", rows)
+	return op.table("NODE | PRESENCE | LAST SEEN | CERTIFICATE EXPIRES", rows)
 }

@@ -17,46 +17,46 @@ func TestCA(t *testing.T) {
 	forced.OldSHA256 = ""
 	answers(f, api.GetCA, quiet, quiet, staged)
 	answers(f, api.StageCA, staged)
-	answers(f, api.FinishCA, api.Errorf(api.CARotationIncomplete, "web-1 must join again if it is finished now"), forced)
+	answers(f, api.FinishCA, api.Errorf(api.CARotationIncomplete, "web-1 does not have the new keys"), forced)
 
 	for _, c := range []struct {
 		line, out, note string
 		code            int
 	}{
 		{"ca status", lines(
-			"pin of new nodes:  aa11",
-			"since:             2026-11-30 11:00:00 UTC (1h ago)",
-			"expires:           2026-12-02 12:00:00 UTC (in 2d)"), "", 0},
+			"fingerprint:  aa11",
+			"updated:      2026-11-30 11:00:00 UTC (1h ago)",
+			"expires:      2026-12-02 12:00:00 UTC (in 2d)"), "", 0},
 		{
 			"ca rotate --finish", lines(
-				"pin of new nodes:  aa11",
-				"since:             2026-11-30 11:00:00 UTC (1h ago)",
-				"expires:           2026-12-02 12:00:00 UTC (in 2d)"),
-			"There is nothing to finish: begin with --stage. The keys stay as they are.\n", 0,
+				"fingerprint:  aa11",
+				"updated:      2026-11-30 11:00:00 UTC (1h ago)",
+				"expires:      2026-12-02 12:00:00 UTC (in 2d)"),
+			"No rotation is in progress. Start one with --stage.\n", 0,
 		},
 		{
 			"ca rotate --stage", lines(
-				"pin of new nodes:    aa11",
-				"pin before:          bb22, in use until `beckon ca rotate --finish`",
-				"since:               2026-11-30 11:00:00 UTC (1h ago)",
-				"expires:             2026-12-02 12:00:00 UTC (in 2d)",
-				"nodes that lack it:  1",
+				"fingerprint:      aa11",
+				"old fingerprint:  bb22, in use until `beckon ca rotate --finish`",
+				"updated:          2026-11-30 11:00:00 UTC (1h ago)",
+				"expires:          2026-12-02 12:00:00 UTC (in 2d)",
+				"pending nodes:    1",
 				"",
-				"NODE   PRESENCE  SEEN    CERTIFICATE ENDS",
-				"web-1  offline   1m ago  in 1h"),
-			"Back up keys.json in the server's data folder now: an older copy shuts out the nodes that follow.\n", 0,
+				"NODE   PRESENCE  LAST SEEN  CERTIFICATE EXPIRES",
+				"web-1  offline   1m ago     in 1h"),
+			"Back up keys.json in the data directory now. Restoring an older copy would lock out updated nodes.\n", 0,
 		},
-		{"ca rotate --finish", "", "beckon: web-1 must join again if it is finished now\n", 5},
+		{"ca rotate --finish", "", "beckon: web-1 does not have the new keys\n", 5},
 		{
 			"ca rotate --finish --force", lines(
-				"pin of new nodes:  aa11",
-				"since:             2026-11-30 11:00:00 UTC (1h ago)",
+				"fingerprint:       aa11",
+				"updated:           2026-11-30 11:00:00 UTC (1h ago)",
 				"expires:           2026-12-02 12:00:00 UTC (in 2d)",
-				"nodes shut out:    1",
+				"locked-out nodes:  1",
 				"",
-				"NODE   PRESENCE  SEEN    CERTIFICATE ENDS",
-				"web-1  offline   1m ago  in 1h"),
-			"Back up keys.json in the server's data folder now: no node trusts an older copy.\n", 0,
+				"NODE   PRESENCE  LAST SEEN  CERTIFICATE EXPIRES",
+				"web-1  offline   1m ago     in 1h"),
+			"Back up keys.json in the data directory now. Nodes no longer trust the old keys.\n", 0,
 		},
 	} {
 		code, out, note := f.run(c.line)
@@ -67,7 +67,7 @@ func TestCA(t *testing.T) {
 	}
 	for _, line := range []string{"ca rotate", "ca rotate --stage --finish", "ca rotate --stage --force"} {
 		if code, _, _ := f.run(line); code != 2 {
-			t.Errorf("%s: exit %d", line, code)
+			t.Errorf("%s: exit %d, want 2", line, code)
 		}
 	}
 }

@@ -1,4 +1,6 @@
-// Command beckon is the server, and the operator's way to speak to one.
+// Package cli implements the commands of the beckon binary. Most are clients of
+// the operator API. The server, backup, restore and check commands access the
+// data directory directly.
 package cli
 
 import (
@@ -8,14 +10,15 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
+// NewApp returns the beckon command tree, to be run with [cmdline.Run].
 func NewApp() *urfave.App {
 	return &urfave.App{
 		Name:    "beckon",
-		Usage:   "run software on machines that nobody can reach",
+		Usage:   "Deploy and manage software on machines behind NAT and proxies",
 		Version: version.String(),
-		Description: "`beckon server` runs the server; `backup`, `restore` and `check` work beside it, on its\n" +
-			"machine. All other commands ask one through its API, at BECKON_URL and with the operator\n" +
-			"token in BECKON_TOKEN.",
+		Description: `The server, backup, restore and check commands run on the server host. The other
+commands use the API at BECKON_URL with the operator token in BECKON_TOKEN. For an
+HTTPS URL, set BECKON_CA_SHA256 to trust the cluster CA by its fingerprint.`,
 		Flags: append([]urfave.Flag{cmdline.OutputFlag()}, apiclient.Flags()...),
 		Commands: []*urfave.Command{
 			serverCommand(),
@@ -39,6 +42,7 @@ func NewApp() *urfave.App {
 			eventCommand(),
 			operatorCommand(),
 			auditCommand(),
+			cmdline.CompletionCommand(),
 		},
 	}
 }

@@ -16,11 +16,11 @@ import (
 
 func commandCommand() *urfave.Command {
 	commands := list[api.ListCommandsRequest, api.CommandStatus]{
-		usage: "list the commands, the newest first",
+		usage: "List commands, newest first",
 		flags: []urfave.Flag{
-			&urfave.StringFlag{Name: "node", Usage: "only for `NODE`"},
-			&urfave.StringFlag{Name: "app", Usage: "only about `APP`"},
-			&urfave.StringFlag{Name: "state", Usage: "only those that are `STATE`, as queued, acked or failed"},
+			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
+			&urfave.StringFlag{Name: "app", Usage: "Filter by `APP`"},
+			&urfave.StringFlag{Name: "state", Usage: "Filter by `STATE`, such as queued, acked or failed"},
 		},
 		endpoint: api.ListCommands,
 		request: func(op *operator, at api.PageRequest) api.ListCommandsRequest {
@@ -28,30 +28,30 @@ func commandCommand() *urfave.Command {
 		},
 		head: commandHead,
 		row:  commandRow,
-		none: "there are no commands",
+		none: "no commands",
 	}
 	return &urfave.Command{
 		Name:  "command",
-		Usage: "commands: work in the queue of a node",
+		Usage: "Manage commands queued for nodes",
 		Subcommands: []*urfave.Command{
 			commands.command(),
-			{Name: "show", Usage: "show all that is known of a command", ArgsUsage: "ID", Action: verb(showCommand)},
-			{Name: "cancel", Usage: "cancel a command that its agent has not acked", ArgsUsage: "ID", Action: verb(cancelCommand)},
+			{Name: "show", Usage: "Show details of a command", ArgsUsage: "ID", Action: verb(showCommand)},
+			{Name: "cancel", Usage: "Cancel a command that has not been acknowledged", ArgsUsage: "ID", Action: verb(cancelCommand)},
 			{
-				Name: "abandon", Usage: "wait no longer for what an agent has acked; its outcome stays unknown", ArgsUsage: "ID",
-				Flags:  []urfave.Flag{&urfave.StringFlag{Name: "reason", Required: true, Usage: "`WORDS` for whoever looks at it later"}},
+				Name: "abandon", Usage: "Stop waiting for an acknowledged command, leaving its outcome unknown", ArgsUsage: "ID",
+				Flags:  []urfave.Flag{&urfave.StringFlag{Name: "reason", Required: true, Usage: "`REASON` to record with the command"}},
 				Action: verb(abandonCommand),
 			},
 			{
 				Name:  "send",
-				Usage: "put a command of any kind into the queue of a node, or of many",
+				Usage: "Send a command to one or more nodes",
 				Flags: append(batchFlags(),
-					&urfave.StringFlag{Name: "node", Usage: "for `NODE`"},
-					&urfave.StringFlag{Name: "kind", Required: true, Usage: "of the kind `KIND`: " + kinds()},
-					&urfave.StringFlag{Name: "app", Usage: "about `APP`: the payload of a restart, stop or remove"},
-					&urfave.StringFlag{Name: "payload", Usage: "with the payload `JSON`, @FILE or @- for stdin"},
-					&urfave.StringFlag{Name: "expires", Usage: "it expires when nobody acked it within `TIME`", DefaultText: "15m"},
-					&urfave.DurationFlag{Name: "wait", Usage: "wait for the outcome at most `TIME`"},
+					&urfave.StringFlag{Name: "node", Usage: "Send the command to `NODE`"},
+					&urfave.StringFlag{Name: "kind", Required: true, Usage: "Command `KIND`: " + kinds()},
+					&urfave.StringFlag{Name: "app", Usage: "Target `APP` of a restart, stop or remove command"},
+					&urfave.StringFlag{Name: "payload", Usage: "Command payload as `JSON`, @FILE, or @- for stdin"},
+					&urfave.StringFlag{Name: "expires", Usage: "Expire the command if it is not acknowledged within `DURATION`", DefaultText: "15m"},
+					&urfave.DurationFlag{Name: "wait", Usage: "Wait up to `DURATION` for the result"},
 				),
 				Action: verb(sendCommand),
 			},
@@ -109,7 +109,7 @@ func (op *operator) sayState(c api.CommandStatus) error {
 
 func sendCommand(ctx context.Context, op *operator) error {
 	if op.IsSet("node") == op.IsSet("label") {
-		return cmdline.Usagef("a command needs a place: either --node or --label")
+		return cmdline.Usagef("specify exactly one of --node and --label")
 	}
 	p, err := op.patienceOf("wait")
 	if err != nil {
@@ -144,21 +144,21 @@ func sendCommand(ctx context.Context, op *operator) error {
 	return op.verdict(p, "command "+sent.Value.ID, hint, one)
 }
 
-// payload is what --payload says: the JSON itself, or where it stands. --app is short
-// for one that names an app.
+// payload returns the command payload from --payload, or builds one from --app.
 func (op *operator) payload(ctx context.Context) (json.RawMessage, error) {
 	if op.String("kind") == api.Diagnostics.Name() && !op.IsSet("payload") && !op.IsSet("app") {
 		return json.RawMessage("{}"), nil
 	}
 	if op.IsSet("payload") == op.IsSet("app") {
-		return nil, cmdline.Usagef("say what the command is about: either --app APP or --payload JSON")
+		return nil, cmdline.Usagef("specify exactly one of --app and --payload")
 	}
 	if op.IsSet("app") {
 		a, err := call(ctx, op, api.GetApp, api.AppRequest{App: op.String("app")})
 		if err != nil {
 			return nil, err
 		}
-		return json.Marshal(api.StopPayload{AppID: a.Value.ID, App: a.Value.Name}) // restart and remove have the same
+		// Restart and remove payloads have the same fields as stop.
+		return json.Marshal(api.StopPayload{AppID: a.Value.ID, App: a.Value.Name})
 	}
 	text := op.String("payload")
 	if path, ok := strings.CutPrefix(text, "@"); ok {
@@ -169,12 +169,13 @@ func (op *operator) payload(ctx context.Context) (json.RawMessage, error) {
 		text = string(bytes.TrimSpace(data))
 	}
 	if !json.Valid([]byte(text)) {
-		return nil, cmdline.Usagef("--payload is not JSON")
+		return nil, cmdline.Usagef("--payload is not valid JSON")
 	}
 	return json.RawMessage(text), nil
 }
 
-// read reads a file that goes into a request, or stdin where its name is "-".
+// readInput reads a file, or stdin if path is "-". It fails if the content
+// would not fit in a request.
 func (op *operator) read(path string) ([]byte, error) {
 	from := op.App.Reader
 	if path != "-" {
@@ -190,12 +191,12 @@ func (op *operator) read(path string) ([]byte, error) {
 		return nil, cmdline.Usagef("read %s: %v", path, err)
 	}
 	if len(data) > api.MaxBody {
-		return nil, cmdline.Usagef("%s is longer than %s, the most that a request may have", path, size(api.MaxBody))
+		return nil, cmdline.Usagef("%s exceeds the request size limit of %s", path, size(api.MaxBody))
 	}
 	return data, nil
 }
 
-const commandHead = "COMMAND | NODE | KIND | STATE | CREATED | NOTE"
+const commandHead = "COMMAND | NODE | KIND | STATE | CREATED | DETAIL"
 
 func commandRow(op *operator, c api.CommandStatus) []string {
 	return []string{c.ID, nodeOf(c), c.Kind, commandState(c), op.ago(&c.CreatedAt), brief(why(c), 80)}
@@ -209,15 +210,15 @@ func commandFields(op *operator, c api.CommandStatus) []field {
 		{"state", commandState(c)},
 		{"reason", c.Reason},
 		{"waiting on", c.WaitingOn},
-		{"asked by", c.RequestedBy},
+		{"requested by", c.RequestedBy},
 		{"created", op.moment(&c.CreatedAt)},
 		{"expires", op.moment(&c.ExpiresAt)},
 		{"delivered", op.moment(c.DeliveredAt)},
 		{"acked", op.moment(c.AckedAt)},
-		{"ended", op.moment(c.EndedAt)},
+		{"finished", op.moment(c.EndedAt)},
 		{"payload", string(c.Payload)},
 	}
-	for _, f := range []field{{"in the queue", number(c.Position)}, {"batch", c.BatchID}, {"trace", c.TraceParent}} {
+	for _, f := range []field{{"queue position", number(c.Position)}, {"batch", c.BatchID}, {"trace", c.TraceParent}} {
 		if cell(f.value) != nothing {
 			all = append(all, f)
 		}
@@ -228,7 +229,8 @@ func commandFields(op *operator, c api.CommandStatus) []field {
 	return all
 }
 
-// commandState is the state in words, with what follows from it.
+// commandState formats the state, noting if the command never ran or its
+// outcome is unknown.
 func commandState(c api.CommandStatus) string {
 	switch {
 	case c.State == api.Lost, c.State == api.Abandoned:
@@ -239,7 +241,8 @@ func commandState(c api.CommandStatus) string {
 	return string(c.State)
 }
 
-// why is what there is to say beside the state.
+// commandDetail returns the error or reason that explains the command's state,
+// if any.
 func why(c api.CommandStatus) string {
 	if !c.State.Terminal() && c.WaitingOn != "" {
 		return "waiting on " + c.WaitingOn

@@ -36,8 +36,8 @@ func TestTokens(t *testing.T) {
 	line := "token create --name web-1 --label role=web --label zone=a,b --expires 2h --replaces old --allow-machine-reuse"
 	code, out, note := f.run(line)
 	expect(t, line, code, out, note, 0, command+"\n", lines(
-		"Run this on the machine. It works once, and expires in 1h.",
-		"The node will be web-1 ("+idWeb1+"). It gets no work until you approve it, with the code that the machine then shows:",
+		"Run this command on the machine. The token is single-use and expires in 1h.",
+		"The machine will join as web-1 ("+idWeb1+") and print an approval code. Approve it with:",
 		"  beckon node approve web-1 --code CODE"))
 	want := `POST /api/v1/join-tokens {"name":"web-1","labels":{"role":"web","zone":"a,b"},"expires_in_s":7200,"replaces":"old","allow_machine_reuse":true}`
 	if f.sent[0] != want || len(f.keys) != 1 {
@@ -45,8 +45,8 @@ func TestTokens(t *testing.T) {
 	}
 	code, out, note = f.run("token create --auto-approve")
 	expect(t, "token create --auto-approve", code, out, note, 0, command+"\n", lines(
-		"Run this on the machine. It works once, and expires in 1h.",
-		"The node will be web-1 ("+idWeb1+"); `beckon node list` shows when it is online."))
+		"Run this command on the machine. The token is single-use and expires in 1h.",
+		"The machine will join as web-1 ("+idWeb1+"). Check its status with: beckon node list"))
 	if want := `POST /api/v1/join-tokens {"auto_approve":true}`; f.sent[1] != want {
 		t.Errorf("sent %s, want %s", f.sent[1], want)
 	}
@@ -56,7 +56,7 @@ func TestTokens(t *testing.T) {
 		idToken+"  web-1  unused  1m ago   in 1h    -",
 		idToken+"  web-1  used    1m ago   -        10s ago"), "")
 	code, out, note = f.run("token revoke " + idToken)
-	expect(t, "token revoke", code, out, note, 0, "token "+idToken+" is revoked; nothing will join as web-1 with it\n", "")
+	expect(t, "token revoke", code, out, note, 0, "token "+idToken+" for node web-1 revoked\n", "")
 }
 
 func TestNodes(t *testing.T) {
@@ -64,65 +64,66 @@ func TestNodes(t *testing.T) {
 	answers(f, api.ListNodes, api.Page[api.Node]{Items: []api.Node{web1(), web2(), pending()}})
 	forked := web2()
 	forked.DuplicateAgent = &api.DuplicateAgent{Since: *before(time.Hour), LastSeenAt: *before(time.Minute), Address: "10.0.0.7"}
-	answers(f, api.GetNode, web1(), forked, api.Errorf(api.NotFound, "there is no node web-9"))
+	answers(f, api.GetNode, web1(), forked, api.Errorf(api.NotFound, "node web-9 not found"))
 	revoked := web1()
 	revoked.Status, revoked.RevokedAt = api.StatusRevoked, &date
-	answers(f, api.RevokeNode, revoked, api.Errorf(api.NodeInactive, "node web-1 is revoked already"))
+	answers(f, api.RevokeNode, revoked, api.Errorf(api.NodeInactive, "node web-1 is already revoked"))
 
 	code, out, note := f.run("node list --status active")
 	expect(t, "node list", code, out, note, 0, lines(
-		"NODE                                       STATUS   PRESENCE  SEEN    CPU  MEMORY  DISK  AGENT  PLATFORM     LABELS",
-		"web-1                                      active   online    4s ago  12%  26%     25%   0.1.0  linux/amd64  role=web, zone=a",
-		"web-2                                      active   offline   3m ago  -    -       -     -      -            -",
-		"node_019ad5a0-0000-7000-8000-000000000009  pending  -         -       -    -       -     -      -            -"), "")
+		"NODE                                       STATUS   PRESENCE  LAST SEEN  CPU  MEMORY  DISK  AGENT  PLATFORM     LABELS",
+		"web-1                                      active   online    4s ago     12%  26%     25%   0.1.0  linux/amd64  role=web, zone=a",
+		"web-2                                      active   offline   3m ago     -    -       -     -      -            -",
+		"node_019ad5a0-0000-7000-8000-000000000009  pending  -             -       -    -       -     -      -            -"), "")
 	if want := "GET /api/v1/nodes?limit=100&status=active"; f.sent[0] != want {
 		t.Errorf("sent %s, want %s", f.sent[0], want)
 	}
 	code, out, note = f.run("node show web-1")
 	expect(t, "node show", code, out, note, 0, lines(
-		"name:               web-1",
-		"id:                 node_019ad5a0-0000-7000-8000-000000000001",
-		"status:             active",
-		"presence:           online",
-		"last seen:          2026-11-30 11:59:56 UTC (4s ago)",
-		"labels:             role=web, zone=a",
-		"hostname:           rack-7",
-		"platform:           linux/amd64",
-		"cpu cores:          8, 12% busy",
-		"memory:             31.2 GiB, 8 GiB in use",
-		"disk:               476.8 GiB, 120 GiB in use",
-		"measured:           2026-11-30 11:59:48 UTC (12s ago)",
-		"agent:              0.1.0",
-		"protocol:           1",
-		"tier:               2, deploy",
-		"settings:           tier 1, log level debug",
-		"wake:               long poll",
-		"runtimes:           docker=20.10.24",
-		"capabilities:       config-digest",
-		"certificate until:  2026-12-01 08:05:00 UTC (in 20h)",
-		"created:            2026-11-28 10:00:00 UTC (2d ago)",
-		"joined:             2026-11-28 11:00:00 UTC (2d ago)",
+		"name:                 web-1",
+		"id:                   node_019ad5a0-0000-7000-8000-000000000001",
+		"status:               active",
+		"presence:             online",
+		"last seen:            2026-11-30 11:59:56 UTC (4s ago)",
+		"labels:               role=web, zone=a",
+		"hostname:             rack-7",
+		"platform:             linux/amd64",
+		"cpu cores:            8, 12% busy",
+		"memory:               31.2 GiB, 8 GiB in use",
+		"disk:                 476.8 GiB, 120 GiB in use",
+		"metrics collected:    2026-11-30 11:59:48 UTC (12s ago)",
+		"agent:                0.1.0",
+		"protocol:             1",
+		"tier:                 2, deploy",
+		"settings:             tier 1, log level debug",
+		"transport:            long poll",
+		"runtimes:             docker=20.10.24",
+		"capabilities:         config-digest",
+		"certificate expires:  2026-12-01 08:05:00 UTC (in 20h)",
+		"created:              2026-11-28 10:00:00 UTC (2d ago)",
+		"joined:               2026-11-28 11:00:00 UTC (2d ago)",
 		"",
-		"CONDITION   STATUS   REASON       SINCE   MESSAGE",
-		"Connected   True     Polling      1m ago  no stream: a proxy",
+		"CONDITION           STATUS   REASON       SINCE   MESSAGE",
+		"Connected           True     Polling      1m ago  stream blocked by proxy",
 		"ClockSynchronized  Unknown  NotReported  -       -",
 		"",
 		"INSTANCE                                                        CPU CORES  MEMORY   LIMIT    RESTARTS  STARTED",
 		"beckon-web-00000011 (dep_019ad5a0-0000-7000-8000-000000000011)  0.25       100 MiB  256 MiB  0         1h ago",
 		"dep_019ad5a0-0000-7000-8000-000000000012                        -          -        -        -         -"),
-		"instances that run too and are not listed: 3\n")
+		"instances omitted from this list: 3\n")
 	code, out, note = f.run("node show web-2")
-	if code != 0 || note != "" || strings.Count(out, ":  ") != 23 || !strings.Contains(out, "memory:             -\n") || !strings.Contains(out, "tier:               -\n") ||
-		!strings.Contains(out, "forked:             2026-11-30 11:00:00 UTC (1h ago), a second machine speaks as this node from 10.0.0.7\n") {
-		t.Errorf("what is not known: exit %d\n%s%s", code, out, note)
+	if code != 0 || note != "" || strings.Count(out, ":  ") != 23 ||
+		!strings.Contains(out, "memory:               -\n") || !strings.Contains(out, "tier:                 -\n") ||
+		!strings.Contains(out, "duplicate identity:   2026-11-30 11:00:00 UTC (1h ago), another machine is using this identity from 10.0.0.7\n") {
+		t.Errorf("node with unknown values: exit %d, unexpected output:\n%s%s", code, out, note)
 	}
 	code, out, note = f.run("node show web-9")
-	expect(t, "node show web-9", code, out, note, 4, "", "beckon: there is no node web-9\n")
+	expect(t, "node show web-9", code, out, note, 4, "", "beckon: node web-9 not found\n")
 	code, out, note = f.run("node revoke web-1")
-	expect(t, "node revoke", code, out, note, 0, "node web-1 ("+idWeb1+") is revoked: its calls are refused, "+
-		"commands it had not acked are canceled, acked ones are lost\n", "")
+	expect(t, "node revoke", code, out, note, 0, "node web-1 ("+idWeb1+") revoked; "+
+		"unacknowledged commands are canceled and acknowledged commands are marked lost\n", "")
 	code, out, note = f.run("node revoke web-1")
-	expect(t, "node revoke again", code, out, note, 5, "", "beckon: node web-1 is revoked already\n")
+	expect(t, "node revoke again", code, out, note, 5, "", "beckon: node web-1 is already revoked\n")
 }
 
 func TestApproval(t *testing.T) {
@@ -132,25 +133,25 @@ func TestApproval(t *testing.T) {
 	awaiting.Status, awaiting.ApprovalAttemptsLeft = api.StatusAwaiting, &left
 	locked.Status, locked.ApprovalAttemptsLeft = api.StatusAwaiting, &none
 	answers(f, api.GetNode, awaiting, locked)
-	answers(f, api.ApproveNode, api.Errorf(api.ApprovalCodeWrong, "node web-1: a wrong approval code"), web1())
+	answers(f, api.ApproveNode, api.Errorf(api.ApprovalCodeWrong, "node web-1: incorrect approval code"), web1())
 	answers(f, api.GetStatus, api.Status{Awaiting: 2})
 
 	for _, want := range []string{
-		"status:             awaiting_approval; read the code on the machine, then run: beckon node approve web-1 --code CODE\n",
-		"status:             awaiting_approval, and locked after too many wrong codes; revoke it, and join the machine with a new token\n",
+		"status:                awaiting_approval; read the code on the machine, then run: beckon node approve web-1 --code CODE\n",
+		"status:                awaiting_approval, locked after too many incorrect codes; revoke the node and join again with a new token\n",
 	} {
-		if code, out, note := f.run("node show web-1"); code != 0 || !strings.Contains(out, want) || !strings.Contains(out, "presence:           online") {
+		if code, out, note := f.run("node show web-1"); code != 0 || !strings.Contains(out, want) || !strings.Contains(out, "presence:              online") {
 			t.Errorf("want %s, got exit %d\n%s%s", want, code, out, note)
 		}
 	}
 	code, out, note := f.run("node approve web-1 --code 0000-0000")
-	expect(t, "a wrong code", code, out, note, 3, "", "beckon: node web-1: a wrong approval code\n")
+	expect(t, "a wrong code", code, out, note, 3, "", "beckon: node web-1: incorrect approval code\n")
 	code, out, note = f.run("node approve web-1 --code k7qf2m9x")
-	expect(t, "node approve", code, out, note, 0, "node web-1 ("+idWeb1+") is approved: it gets work from now on, and all that is for role=web, zone=a\n", "")
+	expect(t, "node approve", code, out, note, 0, "node web-1 ("+idWeb1+") approved with labels role=web, zone=a\n", "")
 	if want := `POST /api/v1/nodes/web-1/approve {"code":"k7qf2m9x"}`; f.sent[3] != want {
 		t.Errorf("sent %s, want %s", f.sent[3], want)
 	}
-	if code, out, note := f.run("status"); !strings.Contains(out, "to be approved:  2, see: beckon node list --status awaiting_approval\n") {
+	if code, out, note := f.run("status"); !strings.Contains(out, "awaiting approval:  2, see: beckon node list --status awaiting_approval\n") {
 		t.Errorf("status: exit %d\n%s%s", code, out, note)
 	}
 }
@@ -168,25 +169,25 @@ func TestStatus(t *testing.T) {
 		"version:        0.1.0",
 		"protocol:       1 to 2",
 		"started:        2026-11-29 10:00:00 UTC (26h ago)",
-		"agents call:    https://10.0.0.1:8443",
-		"pin:            ab12",
+		"agent URL:      https://10.0.0.1:8443",
+		"CA pin:         ab12",
 		"active nodes:   1 offline, 3 online",
-		"woken by:       none",
+		"transports:     none",
 		"deployments:    4 running",
 		"open commands:  none"), "")
 }
 
 func TestDeployments(t *testing.T) {
 	f := newFar(t)
-	failed := deployment(idDep2, "web-2", api.DeploymentFailed, "the instance exited with code 3 within its observation\nlog one\nlog two")
+	failed := deployment(idDep2, "web-2", api.DeploymentFailed, "the instance exited with code 3 before it became ready\nlog one\nlog two")
 	answers(f, api.ListDeployments, api.Page[api.Deployment]{Items: []api.Deployment{deployment(idDep1, "web-1", api.DeploymentRunning, ""), failed}})
 	answers(f, api.GetDeployment, failed, deployment(idDep1, "web-1", api.DeploymentRunning, ""))
 
 	code, out, note := f.run("deployment list --app web --node web-1 --state running --limit 7")
 	expect(t, "deployment list", code, out, note, 0, lines(
-		"DEPLOYMENT                                APP  REVISION  NODE   STATE    ADDRESS          SINCE   MESSAGE",
-		idDep1+"  web  4         web-1  running  127.0.0.1:34567  5s ago  -",
-		idDep2+"  web  4         web-2  failed   -                5s ago  the instance exited with code 3 within its observ…"), "")
+		"DEPLOYMENT                                APP  REVISION  NODE   STATE    ADDRESS          UPDATED  MESSAGE",
+		idDep1+"  web  4         web-1  running  127.0.0.1:34567  5s ago   -",
+		idDep2+"  web  4         web-2  failed   -                5s ago   the instance exited with code 3 before it became …"), "")
 	if want := "GET /api/v1/deployments?app=web&limit=7&node=web-1&state=running"; f.sent[0] != want {
 		t.Errorf("sent %s, want %s", f.sent[0], want)
 	}
@@ -197,9 +198,9 @@ func TestDeployments(t *testing.T) {
 		"revision:      4",
 		"node:          web-2 ("+idWeb2+")",
 		"state:         failed",
-		"deployed by:   "+idCmd1,
+		"command id:    "+idCmd1,
 		"created:       2026-11-30 11:59:00 UTC (1m ago)",
-		"changed:       2026-11-30 11:59:55 UTC (5s ago)",
+		"updated:       2026-11-30 11:59:55 UTC (5s ago)",
 		"image:         registry.example/web:4",
 		"command:       serve --dir /srv",
 		"port:          8080",
@@ -207,17 +208,17 @@ func TestDeployments(t *testing.T) {
 		"cpu limit:     0.5 cores",
 		"memory limit:  256 MiB",
 		"restart:       always",
-		"observe:       10s",
+		"min ready:     10s",
 		"env:",
 		"    GREETING=hello, world",
 		"    MODE=fast",
 		"message:",
-		"    the instance exited with code 3 within its observation",
+		"    the instance exited with code 3 before it became ready",
 		"    log one",
 		"    log two"), "")
 	code, out, _ = f.run("deployment show " + idDep1)
 	if code != 0 || !strings.Contains(out, "address:       127.0.0.1:34567\n") || !strings.Contains(out, "instance:      beckon-web-00000011 (4f1c9a)\n") {
-		t.Errorf("exit %d\n%s", code, out)
+		t.Errorf("unexpected result: exit %d\n%s", code, out)
 	}
 }
 
@@ -228,11 +229,11 @@ func TestCommands(t *testing.T) {
 		restart(idCmd2, "web-2", api.Expired), restart(idCmd2, "web-2", api.Lost),
 	}})
 	answers(f, api.GetCommand, restart(idCmd2, "web-2", api.Failed))
-	answers(f, api.CancelCommand, restart(idCmd2, "web-2", api.Expired), api.Errorf(api.CommandAcked, "web-2 has acked it"))
+	answers(f, api.CancelCommand, restart(idCmd2, "web-2", api.Expired), api.Errorf(api.CommandAcked, "command already acknowledged"))
 
 	code, out, note := f.run("command list --node web-2 --app web --state queued")
 	expect(t, "command list", code, out, note, 0, lines(
-		"COMMAND                                   NODE   KIND     STATE                  CREATED  NOTE",
+		"COMMAND                                   NODE   KIND     STATE                  CREATED  DETAIL",
 		idCmd1+"  web-1  restart  succeeded              20s ago  -",
 		idCmd2+"  web-2  restart  queued                 20s ago  waiting on web-2, offline since 11:57",
 		idCmd2+"  web-2  restart  failed                 20s ago  the instance exited with code 3 …",
@@ -240,21 +241,21 @@ func TestCommands(t *testing.T) {
 		idCmd2+"  web-2  restart  lost, outcome unknown  20s ago  node_revoked"), "")
 	code, out, note = f.run("command show " + idCmd2)
 	expect(t, "command show", code, out, note, 0, lines(
-		"id:          "+idCmd2,
-		"kind:        restart",
-		"node:        web-2 ("+idWeb2+")",
-		"state:       failed",
-		"reason:      -",
-		"waiting on:  -",
-		"asked by:    -",
-		"created:     2026-11-30 11:59:40 UTC (20s ago)",
-		"expires:     2026-11-30 12:14:00 UTC (in 14m)",
-		"delivered:   -",
-		"acked:       2026-11-30 11:59:41 UTC (19s ago)",
-		"ended:       2026-11-30 11:59:52 UTC (8s ago)",
-		`payload:     {"app_id":"`+idApp+`","app":"web"}`,
-		"result:      failed",
-		"output:      -",
+		"id:            "+idCmd2,
+		"kind:          restart",
+		"node:          web-2 ("+idWeb2+")",
+		"state:         failed",
+		"reason:        -",
+		"waiting on:    -",
+		"requested by:  -",
+		"created:       2026-11-30 11:59:40 UTC (20s ago)",
+		"expires:       2026-11-30 12:14:00 UTC (in 14m)",
+		"delivered:     -",
+		"acked:         2026-11-30 11:59:41 UTC (19s ago)",
+		"finished:      2026-11-30 11:59:52 UTC (8s ago)",
+		`payload:       {"app_id":"`+idApp+`","app":"web"}`,
+		"result:        failed",
+		"output:        -",
 		"error:",
 		"    the instance exited with code 3",
 		"    log line one",
@@ -262,11 +263,12 @@ func TestCommands(t *testing.T) {
 	code, out, note = f.run("command cancel " + idCmd2)
 	expect(t, "command cancel", code, out, note, 0, "command "+idCmd2+" (restart on web-2) is expired, never ran\n", "")
 	code, out, note = f.run("command cancel " + idCmd2)
-	expect(t, "command cancel", code, out, note, 5, "", "beckon: web-2 has acked it\n")
+	expect(t, "command cancel", code, out, note, 5, "", "beckon: command already acknowledged\n")
 }
 
-// TestListsGoThroughAllPages has a server that gives at most three items a
-// page, what no client knows yet among them.
+// The server returns at most three items per page. Event 1 has a field unknown
+// to the client, which JSON output must preserve. Results are summarized as the
+// event numbers, "!" for that field, and "+" followed by the next cursor.
 func TestListsGoThroughAllPages(t *testing.T) {
 	f := newFar(t)
 	f.mux.HandleFunc("GET "+api.ListEvents.Path, func(w http.ResponseWriter, r *http.Request) {
@@ -285,7 +287,7 @@ func TestListsGoThroughAllPages(t *testing.T) {
 		for ; at >= 1 && at <= 7 && len(items) < limit; at += step {
 			item := fmt.Sprintf(`{"id":"evt_%d"}`, at)
 			if at == 1 {
-				item = `{"id":"evt_1","kind":"a","of_tomorrow":1}`
+				item = `{"id":"evt_1","kind":"a","future_field":1}`
 			}
 			items = append(items, item)
 		}
@@ -300,7 +302,7 @@ func TestListsGoThroughAllPages(t *testing.T) {
 		var page struct {
 			Items []struct {
 				ID         string
-				OfTomorrow int `json:"of_tomorrow"`
+				OfTomorrow int `json:"future_field"`
 			}
 			Next string
 		}
@@ -327,7 +329,7 @@ func TestListsGoThroughAllPages(t *testing.T) {
 		}
 	}
 	_, _, note := f.run("event list --after 3 --limit 3")
-	if want := "there are more: --limit N shows more of them, --after 6 goes on\n"; note != want {
+	if want := "more results available; raise --limit or continue with --after 6\n"; note != want {
 		t.Errorf("got %q, want %q", note, want)
 	}
 }
@@ -337,7 +339,7 @@ func TestListThatNeverEnds(t *testing.T) {
 	answers(f, api.ListEvents, api.Page[api.Event]{Items: []api.Event{{ID: "evt_1", At: date, Kind: "a"}}, Next: "1"})
 	code, out, _ := f.run("event list --limit 3")
 	if code != 0 || strings.Count(out, "\n") != 3 {
-		t.Errorf("exit %d\n%s", code, out)
+		t.Errorf("unexpected result: exit %d\n%s", code, out)
 	}
 }
 
@@ -345,13 +347,13 @@ func TestEmptyLists(t *testing.T) {
 	f := newFar(t)
 	answers(f, api.ListNodes, api.Page[api.Node]{Items: []api.Node{}})
 	code, out, note := f.run("node list")
-	expect(t, "node list", code, out, note, 0, "", "there are no nodes; connect a machine with: beckon token create --name NODE\n")
+	expect(t, "node list", code, out, note, 0, "", "no nodes; add one with: beckon token create --name NODE\n")
 	code, out, note = f.run("node list --status revoked")
-	expect(t, "node list --status", code, out, note, 0, "", "nothing matches\n")
+	expect(t, "node list --status", code, out, note, 0, "", "no matching results\n")
 	code, out, note = f.run("node list -o json")
 	expect(t, "node list -o json", code, out, note, 0, lines("{", `  "items": []`, "}"), "")
 	code, out, note = f.run("node list --limit 0")
-	expect(t, "node list --limit 0", code, out, note, 2, "", "beckon: --limit: 0 is not a number above 0\n")
+	expect(t, "node list --limit 0", code, out, note, 2, "", "beckon: --limit must be positive, got 0\n")
 }
 
 func TestNamesThatNameNothing(t *testing.T) {
@@ -364,9 +366,9 @@ func TestNamesThatNameNothing(t *testing.T) {
 		}
 	}
 	if len(f.sent) > 0 {
-		t.Errorf("sent %q", f.sent)
+		t.Errorf("sent %q, want no requests", f.sent)
 	}
 	if code, _, _ := f.beckon("", "node", "show", "a/b"); code != 6 || f.sent[0] != "GET /api/v1/nodes/a%2Fb" {
-		t.Errorf("exit %d, sent %q", code, f.sent)
+		t.Errorf("unexpected result: exit %d, sent %q", code, f.sent)
 	}
 }

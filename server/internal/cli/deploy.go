@@ -15,18 +15,18 @@ import (
 func deployCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "deploy",
-		Usage: "run an app as it is stored now, as a new revision on each of its nodes",
-		Description: "It waits until the new revision runs on all of them: then, and only then, the exit code\n" +
-			"is 0. One that fails says why, and the revision before it keeps its place. When the time\n" +
-			"is up (8), the deployment goes on without you.",
+		Usage: "Deploy an app's current spec as a new revision",
+		Description: `By default, wait and exit with 0 only when the new revision is running on all of the
+app's nodes. A node where it fails keeps the previous revision. After a timeout
+(exit code 8), the deployment continues in the background.`,
 		ArgsUsage: "APP",
 		Flags:     waitFlags(2 * time.Minute),
 		Action:    verb(deploy),
 	}
 }
 
-// rollout is a new revision on its way: an api.DeployAppResponse whose items
-// are kept as they came.
+// rollout is [api.DeployAppResponse] with the original JSON of each item
+// preserved.
 type rollout struct {
 	Revision int64                      `json:"revision"`
 	Items    []document[api.Deployment] `json:"items"`
@@ -39,7 +39,8 @@ func deploy(ctx context.Context, op *operator) error {
 	})
 }
 
-// rollOut makes a new revision by begin, waits for it and says how it went.
+// runRollout calls start to create a revision, waits for its deployments and
+// prints the result.
 func rollOut(ctx context.Context, op *operator, begin func(w api.WriteOptions, app string) (document[rollout], error)) error {
 	app, err := op.subject()
 	if err != nil {
@@ -78,7 +79,8 @@ func (r *rollout) settled() bool {
 	return true
 }
 
-// look brings the open deployments up to date.
+// refresh reloads the unsettled deployments and reports whether all have
+// settled.
 func (r *rollout) look(ctx context.Context, op *operator, app string) (bool, error) {
 	request := func(at api.PageRequest) api.ListDeploymentsRequest {
 		return api.ListDeploymentsRequest{PageRequest: at, App: app}
@@ -96,7 +98,7 @@ func (r *rollout) look(ctx context.Context, op *operator, app string) (bool, err
 			continue
 		}
 		next, ok := now[d.Value.ID]
-		if !ok { // a newer revision came between
+		if !ok { // a newer revision pushed it off the page
 			if next, err = call(ctx, op, api.GetDeployment, api.DeploymentRequest{ID: d.Value.ID}); err != nil {
 				return false, err
 			}
@@ -107,10 +109,10 @@ func (r *rollout) look(ctx context.Context, op *operator, app string) (bool, err
 	return r.settled(), nil
 }
 
-// mostAsked bounds how many nodes are asked after in one look.
+// maxPresenceLookups limits the node requests made per progress update.
 const mostAsked = 10
 
-// show says what has changed, and which nodes keep it waiting.
+// printProgress reports state changes and points out nodes that are not online.
 func (r *rollout) show(ctx context.Context, op *operator) {
 	asked := 0
 	for _, d := range r.Items {
@@ -121,29 +123,29 @@ func (r *rollout) show(ctx context.Context, op *operator) {
 			standing(op, d.Value)
 		case asked < mostAsked && !op.json:
 			asked++
-			if key, absence := op.absence(ctx, d.Value.NodeID); ctx.Err() == nil { // else the node was not asked after
+			if key, absence := op.absence(ctx, d.Value.NodeID); ctx.Err() == nil { // skip a canceled lookup
 				op.progress(nodeName(d.Value), string(s)+key, string(s)+absence)
 			}
 		}
 	}
 }
 
-// standing says that a deployment does not run, and why.
+// reportDeployment reports a deployment's state and message.
 func standing(op *operator, d api.Deployment) {
 	op.progress(nodeName(d), string(d.State), string(d.State)+because(d.Message))
 }
 
-// absence says that a node is not there. Not being told costs a word of
-// comfort, nothing else.
+// presenceNote returns a progress key and message suffix for a node that is not
+// online. Errors are ignored because the note is only informational.
 func (op *operator) absence(ctx context.Context, id string) (key, text string) {
 	n, err := call(ctx, op, api.GetNode, api.NodeRequest{Node: id})
 	switch presence := n.Value.Presence; {
 	case err != nil || presence == api.Online:
 		return "", ""
 	case presence == api.PresenceUnknown:
-		return string(presence), "; whether the node is there is not known yet"
+		return string(presence), "; node presence is unknown"
 	default:
-		return string(presence), fmt.Sprintf("; the node is %s, seen %s", presence, op.ago(n.Value.LastSeenAt))
+		return string(presence), fmt.Sprintf("; node is %s, last seen %s", presence, op.ago(n.Value.LastSeenAt))
 	}
 }
 
@@ -155,8 +157,8 @@ func (r *rollout) table(op *operator) error {
 	return op.table("NODE | STATE | REVISION | ADDRESS | DEPLOYMENT", rows)
 }
 
-// verdict is the error that the rollout amounts to: one that failed weighs more
-// than one that is still open.
+// resultError returns an error if a deployment failed or the wait timed out. A
+// failure takes precedence.
 func (r *rollout) verdict(op *operator, p patience, app, hint string) error {
 	var bad, open []string
 	for _, d := range r.Items {
@@ -170,9 +172,9 @@ func (r *rollout) verdict(op *operator, p patience, app, hint string) error {
 	}
 	switch {
 	case len(bad) > 0:
-		return cmdline.Failedf("revision %d of %s does not run on %s", r.Revision, app, strings.Join(bad, ", "))
+		return cmdline.Failedf("revision %d of %s is not running on %s", r.Revision, app, strings.Join(bad, ", "))
 	case len(open) > 0 && p.timeout > 0:
-		return cmdline.WithHint(cmdline.TimedOutf("after %s, revision %d of %s is still on its way to %s",
+		return cmdline.WithHint(cmdline.TimedOutf("timed out after %s waiting for revision %d of %s on %s",
 			cmdline.TrimDuration(p.timeout.String()), r.Revision, app, strings.Join(open, ", ")), hint)
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 const rolloutHead = "NODE   STATE    REVISION  ADDRESS          DEPLOYMENT"
@@ -22,6 +23,7 @@ func started(all ...api.Deployment) api.DeployAppResponse {
 }
 
 func TestDeployThatRuns(t *testing.T) {
+	testenv.Integration(t)
 	f := newFar(t)
 	waiting, starting := deployment(idDep2, "web-2", api.DeploymentWaiting, ""), deployment(idDep2, "web-2", api.DeploymentStarting, "")
 	running1, running2 := deployment(idDep1, "web-1", api.DeploymentRunning, ""), deployment(idDep2, "web-2", api.DeploymentRunning, "")
@@ -38,14 +40,14 @@ func TestDeployThatRuns(t *testing.T) {
 	expect(t, "deploy", code, out, note, 0, table, lines(
 		"web: revision 4",
 		"web-1: running at 127.0.0.1:34567",
-		"web-2: waiting; the node is offline, seen 3m ago",
+		"web-2: waiting; node is offline, last seen 3m ago",
 		"web-2: starting",
 		"web-2: running at 127.0.0.1:34567"))
 	if len(f.keys) != 1 || strings.Join(f.wait, " ") != "wait=3" {
-		t.Errorf("keys %q, waits %q", f.keys, f.wait)
+		t.Errorf("idempotency keys = %q, Prefer headers = %q; want one key and wait=3", f.keys, f.wait)
 	}
 	code, out, note = f.run("deploy web")
-	expect(t, "deploy that is quick", code, out, note, 0, table, "")
+	expect(t, "deploy that finishes immediately", code, out, note, 0, table, "")
 }
 
 func TestDeployThatFails(t *testing.T) {
@@ -60,19 +62,20 @@ func TestDeployThatFails(t *testing.T) {
 		"web-2: failed: the instance exited with code 3",
 		"    panic: no config",
 		"    goroutine 1",
-		"beckon: revision 4 of web does not run on web-2 (failed)"))
+		"beckon: revision 4 of web is not running on web-2 (failed)"))
 
 	code, out, note = f.run("deploy web -o json")
 	var doc api.DeployAppResponse
 	if err := json.Unmarshal([]byte(out), &doc); err != nil || doc.Revision != 4 || len(doc.Items) != 2 || doc.Items[1].Message != failed.Message {
 		t.Errorf("%v, stdout %s", err, out)
 	}
-	if want := `{"code":"failed","detail":"revision 4 of web does not run on web-2 (failed)"}` + "\n"; code != 1 || note != want {
-		t.Errorf("exit %d, stderr %s, want %s", code, note, want)
+	if want := `{"code":"failed","detail":"revision 4 of web is not running on web-2 (failed)"}` + "\n"; code != 1 || note != want {
+		t.Errorf("unexpected result: exit %d, stderr %s, want %s", code, note, want)
 	}
 }
 
 func TestDeployThatTakesTooLong(t *testing.T) {
+	testenv.Integration(t)
 	f := newFar(t)
 	waiting := deployment(idDep2, "web-2", api.DeploymentWaiting, "")
 	answers(f, api.DeployApp, started(waiting))
@@ -83,19 +86,20 @@ func TestDeployThatTakesTooLong(t *testing.T) {
 	code, out, note := f.run("deploy web --timeout 400ms")
 	expect(t, "deploy", code, out, note, 8, table, lines(
 		"web: revision 4",
-		"web-2: waiting; whether the node is there is not known yet",
-		"beckon: after 400ms, revision 4 of web is still on its way to web-2 (waiting)",
-		"hint: it goes on by itself; `beckon deployment list --app web` shows how far it is"))
+		"web-2: waiting; node presence is unknown",
+		"beckon: timed out after 400ms waiting for revision 4 of web on web-2 (waiting)",
+		"hint: the operation continues in the background; check with: beckon deployment list --app web"))
 	code, out, note = f.run("deploy web --detach")
 	expect(t, "deploy --detach", code, out, note, 0, table, "")
 	code, _, note = f.run("deploy web --timeout 300ms -o json")
 	var problem struct{ Code, Hint string }
 	if err := json.Unmarshal([]byte(note), &problem); err != nil || code != 8 || problem.Code != "timed_out" || problem.Hint == "" {
-		t.Errorf("exit %d, stderr %s", code, note)
+		t.Errorf("unexpected result: exit %d, stderr %s", code, note)
 	}
 }
 
 func TestDeployThroughBadWeather(t *testing.T) {
+	testenv.Integration(t)
 	bad := func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "Bad Gateway", http.StatusBadGateway) }
 	waiting, running := deployment(idDep1, "web-1", api.DeploymentWaiting, ""), deployment(idDep1, "web-1", api.DeploymentRunning, "")
 	f := newFar(t)
@@ -103,19 +107,19 @@ func TestDeployThroughBadWeather(t *testing.T) {
 	answers(f, api.GetNode, bad)
 	answers(f, api.ListDeployments, bad, api.Errorf(api.Unavailable, "the server is starting"), page(running), bad)
 	code, out, note := f.run("deploy web")
-	if code != 0 || strings.Count(note, "trying on") != 1 || !strings.Contains(out, "running") {
-		t.Errorf("exit %d\n%s%s", code, out, note)
+	if code != 0 || strings.Count(note, "; retrying") != 1 || !strings.Contains(out, "running") {
+		t.Errorf("unexpected result: exit %d\n%s%s", code, out, note)
 	}
 	code, out, note = f.run("deploy web --timeout 1500ms")
 	if code != 6 || out != "" || !strings.Contains(note, "\nbeckon: not an answer of the server: status 502") {
-		t.Errorf("a server that stays away: exit %d\n%s%s", code, out, note)
+		t.Errorf("server stays unreachable: exit %d, want 6\n%s%s", code, out, note)
 	}
 	g := newFar(t)
 	answers(g, api.DeployApp, started(waiting), api.Errorf(api.NoNodeMatches, "no active node has role=web"))
 	answers(g, api.GetNode, web1())
 	answers(g, api.ListDeployments, api.Errorf(api.OperatorTokenInvalid, "the operator token was revoked"))
 	if code, _, note = g.run("deploy web"); code != 3 {
-		t.Errorf("a refusal: exit %d\n%s", code, note)
+		t.Errorf("revoked token: exit %d, want 3\n%s", code, note)
 	}
 	code, out, note = g.run("deploy web")
 	expect(t, "deploy", code, out, note, 5, "", "beckon: no active node has role=web\n")
@@ -135,9 +139,9 @@ func TestDeployInterrupted(t *testing.T) {
 		"web: revision 4",
 		"web-1: starting",
 		"beckon: interrupted",
-		"hint: it goes on by itself; `beckon deployment list --app web` shows how far it is"))
+		"hint: the operation continues in the background; check with: beckon deployment list --app web"))
 	code, out, note = f.run("deploy web")
-	expect(t, "deploy cut off", code, out, note, 130, "", lines(
+	expect(t, "interrupted during the first request", code, out, note, 130, "", lines(
 		"beckon: interrupted",
-		"hint: it may have begun all the same; `beckon deployment list --app web` shows it"))
+		"hint: the operation may have started; check with: beckon deployment list --app web"))
 }

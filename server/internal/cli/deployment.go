@@ -14,11 +14,11 @@ import (
 
 func deploymentCommand() *urfave.Command {
 	deployments := list[api.ListDeploymentsRequest, api.Deployment]{
-		usage: "list the deployments, the newest first",
+		usage: "List deployments, newest first",
 		flags: []urfave.Flag{
-			&urfave.StringFlag{Name: "app", Usage: "only of `APP`"},
-			&urfave.StringFlag{Name: "node", Usage: "only on `NODE`"},
-			&urfave.StringFlag{Name: "state", Usage: "only those that are `STATE`, as running or failed"},
+			&urfave.StringFlag{Name: "app", Usage: "Filter by `APP`"},
+			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
+			&urfave.StringFlag{Name: "state", Usage: "Filter by `STATE`, such as running or failed"},
 		},
 		endpoint: api.ListDeployments,
 		request: func(op *operator, at api.PageRequest) api.ListDeploymentsRequest {
@@ -26,14 +26,14 @@ func deploymentCommand() *urfave.Command {
 		},
 		head: deploymentHead,
 		row:  deploymentRow,
-		none: "there are no deployments; make one with: beckon deploy APP",
+		none: "no deployments; create one with: beckon deploy APP",
 	}
 	return &urfave.Command{
 		Name:  "deployment",
-		Usage: "deployments: revisions of apps on nodes",
+		Usage: "Inspect deployments of app revisions to nodes",
 		Subcommands: []*urfave.Command{
 			deployments.command(),
-			{Name: "show", Usage: "show all that is known of a deployment", ArgsUsage: "ID", Action: verb(showDeployment)},
+			{Name: "show", Usage: "Show details of a deployment", ArgsUsage: "ID", Action: verb(showDeployment)},
 		},
 	}
 }
@@ -50,7 +50,7 @@ func showDeployment(ctx context.Context, op *operator) error {
 	return op.print(res, func() error { return op.fields(deploymentFields(op, res.Value)...) })
 }
 
-const deploymentHead = "DEPLOYMENT | APP | REVISION | NODE | STATE | ADDRESS | SINCE | MESSAGE"
+const deploymentHead = "DEPLOYMENT | APP | REVISION | NODE | STATE | ADDRESS | UPDATED | MESSAGE"
 
 func deploymentRow(op *operator, d api.Deployment) []string {
 	return []string{
@@ -59,7 +59,7 @@ func deploymentRow(op *operator, d api.Deployment) []string {
 	}
 }
 
-// address is where a running instance answers on its node.
+// publishedAddress returns the node address of a running deployment's instance.
 func address(d api.Deployment) string {
 	if d.State != api.DeploymentRunning || d.Instance == nil {
 		return nothing
@@ -74,9 +74,9 @@ func deploymentFields(op *operator, d api.Deployment) []field {
 		{"revision", number(d.Revision)},
 		{"node", named(d.Node, d.NodeID)},
 		{"state", string(d.State)},
-		{"deployed by", d.CommandID},
+		{"command id", d.CommandID},
 		{"created", op.moment(&d.CreatedAt)},
-		{"changed", op.moment(&d.UpdatedAt)},
+		{"updated", op.moment(&d.UpdatedAt)},
 	}
 	if i := d.Instance; i != nil {
 		all = append(all,
@@ -89,13 +89,13 @@ func deploymentFields(op *operator, d api.Deployment) []field {
 		)
 	}
 	if len(d.Secrets) > 0 {
-		all = append(all, field{"secrets given", versions(d.Secrets)})
+		all = append(all, field{"secret versions", versions(d.Secrets)})
 	}
 	all = append(all, specFields(d.Spec)...)
 	return append(all, field{"message", d.Message})
 }
 
-// versions is "db version 2, mail version 1", in order.
+// formatVersions returns a sorted list such as "db version 2, mail version 1".
 func versions(m map[string]int64) string {
 	var all []string
 	for _, name := range slices.Sorted(maps.Keys(m)) {

@@ -14,14 +14,14 @@ import (
 func doctorCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "doctor",
-		Usage: "have a node look at its way to the server, and show what it found",
-		Description: "A node that does not answer cannot be asked: run `beckon-agent doctor` there, or see what it found\n" +
-			"last, with --last.",
+		Usage: "Diagnose a node's connectivity to the server",
+		Description: `The node must be online. Otherwise, run "beckon-agent doctor" on the node, or use
+--last to see its latest report.`,
 		ArgsUsage: "NODE",
 		Flags: []urfave.Flag{
-			&urfave.BoolFlag{Name: "last", Usage: "ask nobody, and show what was found last"},
-			&urfave.DurationFlag{Name: "stream-duration", Usage: "have it watch streams for `TIME`, at most 1m: what cuts them later is not seen", DefaultText: "20s"},
-			&urfave.DurationFlag{Name: "timeout", Value: 2 * time.Minute, Usage: "wait for the node at most `TIME`"},
+			&urfave.BoolFlag{Name: "last", Usage: "Show the latest report without running new checks"},
+			&urfave.DurationFlag{Name: "stream-duration", Usage: "`DURATION` to hold test streams open to detect proxy timeouts, up to 1m", DefaultText: "20s"},
+			&urfave.DurationFlag{Name: "timeout", Value: 2 * time.Minute, Usage: "Maximum `DURATION` to wait for the report"},
 		},
 		Action: verb(doctor),
 	}
@@ -43,7 +43,7 @@ func doctor(ctx context.Context, op *operator) error {
 	}
 	if err := op.print(found, func() error {
 		if op.Bool("last") {
-			op.tell("this was found: %s", op.ago(&found.Value.TakenAt))
+			op.tell("report created: %s", op.ago(&found.Value.TakenAt))
 		}
 		return cmdline.PrintFindings(op.out, found.Value)
 	}); err != nil {
@@ -52,7 +52,7 @@ func doctor(ctx context.Context, op *operator) error {
 	return cmdline.FindingsError(found.Value)
 }
 
-// examine has the node look, and waits for it.
+// runDiagnostics sends a diagnostics command to the node and waits for it.
 func examine(ctx context.Context, op *operator, node string) error {
 	hold := op.Duration("stream-duration")
 	if hold < 0 || hold > time.Minute {
@@ -74,9 +74,9 @@ func examine(ctx context.Context, op *operator, node string) error {
 		return err
 	}
 	one := []document[api.CommandStatus]{sent}
-	hint := fmt.Sprintf("`beckon node doctor %s --last` shows what it found before", node)
+	hint := fmt.Sprintf("see the previous report with: beckon node doctor %s --last", node)
 	if err := op.awaitCommands(ctx, p, one); err != nil {
 		return cmdline.WithHint(err, hint)
 	}
-	return op.verdict(p, "the look at the way", hint, one)
+	return op.verdict(p, "diagnostics", hint, one)
 }

@@ -10,11 +10,11 @@ import (
 
 func eventCommand() *urfave.Command {
 	events := list[api.ListEventsRequest, api.Event]{
-		usage: "list the newest events, the oldest of them first",
+		usage: "List recent events in chronological order",
 		flags: []urfave.Flag{
-			&urfave.StringFlag{Name: "node", Usage: "only about `NODE`"},
-			&urfave.StringFlag{Name: "app", Usage: "only about `APP`"},
-			&urfave.StringFlag{Name: "subject", Usage: "only about the command or deployment `ID`"},
+			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
+			&urfave.StringFlag{Name: "app", Usage: "Filter by `APP`"},
+			&urfave.StringFlag{Name: "subject", Usage: "Filter by command or deployment `ID`"},
 		},
 		endpoint: api.ListEvents,
 		request:  eventsRequest,
@@ -22,17 +22,17 @@ func eventCommand() *urfave.Command {
 		row: func(op *operator, e api.Event) []string {
 			return []string{op.ago(&e.At), e.Kind, cmp.Or(e.Subject, e.NodeID, e.AppID), brief(e.Message, 100)}
 		},
-		none: "there are no events",
+		none: "no events",
 	}
 	c := events.command()
-	c.Description = "With --after it goes on from there, and shows the oldest first up to --limit."
+	c.Description = "With --after, list the events that follow the cursor instead of the latest ones."
 	c.Action = verb(func(ctx context.Context, op *operator) error {
 		if op.IsSet("after") {
 			return events.run(ctx, op)
 		}
 		return events.newest(ctx, op)
 	})
-	return &urfave.Command{Name: "event", Usage: "events: what happened", Subcommands: []*urfave.Command{c}}
+	return &urfave.Command{Name: "event", Usage: "Inspect cluster events", Subcommands: []*urfave.Command{c}}
 }
 
 func eventsRequest(op *operator, at api.PageRequest) api.ListEventsRequest {

@@ -14,7 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 )
 
-// date is the time by the clock of every server in these tests.
+// serverTime is the fixed time that fakeServer reports.
 var date = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
 
 func before(d time.Duration) *time.Time {
@@ -22,15 +22,15 @@ func before(d time.Duration) *time.Time {
 	return &t
 }
 
-// far is a server at the far end of the wire: it answers with what a test says,
-// and keeps what it was asked.
+// fakeServer is an operator API server that returns canned responses and
+// records requests.
 type far struct {
 	*httptest.Server
 	mux  *http.ServeMux
-	mu   sync.Mutex // a call that was cut off may be under way when the next one comes
-	sent []string   // "METHOD /path?query body", without the keys of writes
-	keys []string   // Idempotency-Key of each write
-	wait []string   // Prefer of each call that had one
+	mu   sync.Mutex // an aborted request can overlap the next one
+	sent []string   // "METHOD /path?query body"
+	keys []string
+	wait []string
 }
 
 func newFar(t *testing.T) *far {
@@ -39,7 +39,7 @@ func newFar(t *testing.T) *far {
 		w.Header().Set("Date", date.Format(http.TimeFormat))
 		f.keep(r)
 		if r.Header.Get("Authorization") != "Bearer bkn_op_x" {
-			problem(w, api.Errorf(api.OperatorTokenInvalid, "the operator token is not known here"))
+			problem(w, api.Errorf(api.OperatorTokenInvalid, "unknown operator token"))
 			return
 		}
 		f.mux.ServeHTTP(w, r)
@@ -68,8 +68,8 @@ func problem(w http.ResponseWriter, e *api.Error) {
 	json.NewEncoder(w).Encode(e)
 }
 
-// answers makes f answer e with each of the answers in turn, and with the last
-// one for ever. An *api.Error is a refusal, a func a page of another hand.
+// stub makes endpoint e return the given responses in order, repeating the
+// last. Each is a Res, an *api.Error or an HTTP handler function.
 func answers[Req, Res any](f *far, e api.Endpoint[Req, Res], all ...any) {
 	f.mux.HandleFunc(e.Method+" "+e.Path, func(w http.ResponseWriter, r *http.Request) {
 		f.mu.Lock()
@@ -95,8 +95,8 @@ func answers[Req, Res any](f *far, e api.Endpoint[Req, Res], all ...any) {
 	})
 }
 
-// run runs one command line against f. A word of the line may hold "~" for a
-// space.
+// run runs a command line against the server. In line, "~" stands for a space
+// within an argument.
 func (f *far) run(line string) (code int, stdout, stderr string) {
 	words := strings.Fields(line)
 	for i := range words {
@@ -109,12 +109,13 @@ func (f *far) beckon(stdin string, words ...string) (code int, stdout, stderr st
 	app := NewApp()
 	app.Reader = strings.NewReader(stdin)
 	var out, note bytes.Buffer
-	args := append([]string{"beckon", "--url", f.URL, "--token", "bkn_op_x"}, words...)
-	code = cmdline.Run(app, args, &out, &note)
+	words = append([]string{"beckon", "--url", f.URL, "--token", "bkn_op_x"}, words...)
+	code = cmdline.Run(app, words, &out, &note)
 	return code, out.String(), note.String()
 }
 
-// expect compares all that a run gave.
+// checkOutput compares a command's exit code, stdout and stderr with the
+// expected values.
 func expect(t *testing.T, line string, code int, stdout, stderr string, wantCode int, wantOut, wantNote string) {
 	t.Helper()
 	if code != wantCode || stdout != wantOut || stderr != wantNote {

@@ -9,7 +9,7 @@ import (
 
 func fileCommand() *urfave.Command {
 	files := list[api.ListFilesRequest, api.File]{
-		usage:    "list the files, the newest first",
+		usage:    "List uploaded files, newest first",
 		endpoint: api.ListFiles,
 		request: func(_ *operator, at api.PageRequest) api.ListFilesRequest {
 			return api.ListFilesRequest{PageRequest: at}
@@ -18,16 +18,16 @@ func fileCommand() *urfave.Command {
 		row: func(op *operator, f api.File) []string {
 			return []string{f.ID, size(f.SizeBytes), op.ago(&f.CreatedAt), f.SHA256}
 		},
-		none: "there are no files; upload a folder with: beckon app push APP DIR",
+		none: "no files; upload a directory with: beckon app push APP DIR",
 	}
 	return &urfave.Command{
 		Name:  "file",
-		Usage: "files: archives that were uploaded",
+		Usage: "Manage uploaded archives",
 		Subcommands: []*urfave.Command{
 			files.command(),
 			{
-				Name: "remove", Usage: "remove a file that no app needs", ArgsUsage: "ID", Action: verb(removeFile),
-				Description: "A file that nothing needs for a day goes by itself.",
+				Name: "remove", Usage: "Remove an unused file", ArgsUsage: "ID", Action: verb(removeFile),
+				Description: "Files that have been unused for a day are removed automatically.",
 			},
 		},
 	}
@@ -42,5 +42,5 @@ func removeFile(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error { return op.say("file %s is removed", res.Value.ID) })
+	return op.print(res, func() error { return op.say("file %s removed", res.Value.ID) })
 }

@@ -44,7 +44,7 @@ func web1() api.Node {
 			Omitted: 3,
 		},
 		Conditions: []api.Condition{
-			{Type: api.ConditionConnected, Status: api.ConditionTrue, Reason: "Polling", Message: "no stream: a proxy\x1b[2J", Since: before(time.Minute)},
+			{Type: api.ConditionConnected, Status: api.ConditionTrue, Reason: "Polling", Message: "stream blocked by proxy\x1b[2J", Since: before(time.Minute)},
 			{Type: api.ConditionClock, Status: api.ConditionUnknown, Reason: "NotReported"},
 		},
 	}

@@ -20,18 +20,19 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// operator is what a verb works with: a way to the server, and where to print.
+// invocation holds the flags, API client and output streams for one run of a
+// command.
 type operator struct {
 	*urfave.Context
 	client *client.Client
 	clock  *serverClock
-	out    io.Writer // data
-	note   io.Writer // all else; discarded where the caller wants JSON
+	out    io.Writer // results
+	note   io.Writer // progress and notices; discarded with JSON output
 	json   bool
-	said   map[string]string // by progress
+	said   map[string]string // last progress key reported for each subject
 }
 
-// verb makes an action of do.
+// apiAction adapts a command that uses the operator API.
 func verb(do func(context.Context, *operator) error) urfave.ActionFunc {
 	return func(c *urfave.Context) error {
 		op, err := newOperator(c)
@@ -43,19 +44,21 @@ func verb(do func(context.Context, *operator) error) urfave.ActionFunc {
 	}
 }
 
-// local makes an action of what is done on the server's own machine, without asking
-// the server.
+// localAction adapts a command that does not need an API client.
 func local(do func(context.Context, *operator) error) urfave.ActionFunc {
 	return func(c *urfave.Context) error { return do(c.Context, printer(c)) }
 }
 
-// printer is an operator who asks nobody.
+// newLocalInvocation returns an invocation with no API client.
 func printer(c *urfave.Context) *operator {
-	op := &operator{Context: c, clock: new(serverClock), out: c.App.Writer, note: c.App.ErrWriter, json: cmdline.JSON(c), said: map[string]string{}}
-	if op.json {
-		op.note = io.Discard
+	return &operator{
+		Context: c,
+		clock:   new(serverClock),
+		out:     c.App.Writer,
+		note:    cmdline.InfoWriter(c),
+		json:    cmdline.JSON(c),
+		said:    map[string]string{},
 	}
-	return op
 }
 
 func newOperator(c *urfave.Context) (*operator, error) {
@@ -70,8 +73,8 @@ func newOperator(c *urfave.Context) (*operator, error) {
 	return op, nil
 }
 
-// serverClock knows the time by the server's clock, so that "3m ago" is right
-// on a machine whose own clock is wrong.
+// serverClock is an [http.RoundTripper] that tracks the server's time, so that
+// relative times such as "3m ago" are correct even if the local clock is wrong.
 type serverClock struct {
 	to http.RoundTripper
 
@@ -79,7 +82,7 @@ type serverClock struct {
 	date time.Time
 }
 
-// RoundTrip keeps the date of the answer.
+// RoundTrip sends the request and records the response's Date header.
 func (s *serverClock) RoundTrip(r *http.Request) (*http.Response, error) {
 	answer, err := s.to.RoundTrip(r)
 	if err != nil {
@@ -93,7 +96,7 @@ func (s *serverClock) RoundTrip(r *http.Request) (*http.Response, error) {
 	return answer, nil
 }
 
-// CloseIdleConnections lets a client close what it kept.
+// CloseIdleConnections closes the underlying transport's idle connections.
 func (s *serverClock) CloseIdleConnections() {
 	if c, ok := s.to.(interface{ CloseIdleConnections() }); ok {
 		c.CloseIdleConnections()
@@ -109,23 +112,24 @@ func (s *serverClock) now() time.Time {
 	return s.date
 }
 
-// document is an answer as it was read and as it came, so that JSON output
-// holds what a newer server says, too.
+// document holds a decoded response and its original JSON, so that JSON output
+// includes fields added by newer servers.
 type document[T any] struct {
 	Value T
 	raw   json.RawMessage
 }
 
-// UnmarshalJSON reads the value and keeps the text.
+// UnmarshalJSON decodes Value and retains a copy of the input.
 func (d *document[T]) UnmarshalJSON(text []byte) error {
 	d.raw = append(json.RawMessage(nil), text...)
 	return json.Unmarshal(text, &d.Value)
 }
 
-// MarshalJSON is the text.
+// MarshalJSON returns the original JSON.
 func (d document[T]) MarshalJSON() ([]byte, error) { return d.raw, nil }
 
-// call asks the server. What is not its own refusal keeps it from answering.
+// call sends an API request. Errors other than API errors and cancellation are
+// reported as an unreachable server.
 func call[Req, Res any](ctx context.Context, op *operator, e api.Endpoint[Req, Res], req Req) (document[Res], error) {
 	kept := api.Endpoint[Req, document[Res]](e)
 	res, err := client.Call(ctx, op.client, kept, req)
@@ -135,49 +139,48 @@ func call[Req, Res any](ctx context.Context, op *operator, e api.Endpoint[Req, R
 	return res, cmdline.Unreachable(err)
 }
 
-// write is what goes with each request that changes something: a key, so that
-// a repeat on the way does nothing twice, and how long the server may wait.
+// writeOptions returns the options for a mutating request: a new idempotency
+// key and how long the server may wait for the result.
 func write(wait time.Duration) api.WriteOptions {
 	return api.WriteOptions{IdempotencyKey: rand.Text(), Wait: min(api.Wait(wait.Seconds()), api.MaxWait)}
 }
 
-// print writes v as JSON where that is wanted; else people does.
+// print writes v if JSON output is selected and calls printText otherwise.
 func (op *operator) print(v any, people func() error) error {
 	if !op.json {
 		return people()
 	}
-	encoder := json.NewEncoder(op.out)
-	encoder.SetEscapeHTML(false)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(v)
+	return cmdline.WriteJSON(op.out, v)
 }
 
-// say writes a sentence that is the result.
+// printf writes one sanitized line to stdout.
 func (op *operator) say(format string, args ...any) error {
 	_, err := fmt.Fprintln(op.out, cmdline.Printable(fmt.Sprintf(format, args...)))
 	return err
 }
 
-// tell writes what is no data. Nobody misses it where it cannot be written.
+// infof writes one sanitized line to stderr, unless JSON output is selected. It
+// ignores write errors.
 func (op *operator) tell(format string, args ...any) {
 	fmt.Fprintln(op.note, cmdline.Printable(fmt.Sprintf(format, args...)))
 }
 
-// subject is the argument that names what the verb is about.
+// nameArg returns the first argument, a resource name or ID. It rejects values
+// that cannot be a URL path segment.
 func (op *operator) subject() (string, error) {
 	name := op.Args().First()
 	if name == "" || name == "." || name == ".." {
-		return "", cmdline.Usagef("%q is no name and no id", name)
+		return "", cmdline.Usagef("invalid name or ID %q", name)
 	}
 	return name, nil
 }
 
-// labelFlag chooses nodes by their labels, under the same names for every verb.
+// labelFlag returns the --label flag for selecting nodes.
 func labelFlag(usage string, also ...string) urfave.Flag {
 	return &urfave.StringSliceFlag{Name: "label", Aliases: append([]string{"on"}, also...), Usage: usage}
 }
 
-// keyValues reads what a repeatable flag like "--label k=v" was given.
+// keyValues parses a repeatable KEY=VALUE flag.
 func (op *operator) keyValues(flag string) (map[string]string, error) {
 	given := op.StringSlice(flag)
 	if len(given) == 0 {
@@ -187,17 +190,18 @@ func (op *operator) keyValues(flag string) (map[string]string, error) {
 	for _, text := range given {
 		key, value, ok := strings.Cut(text, "=")
 		if !ok || key == "" {
-			return nil, cmdline.Usagef("--%s: %q is not like KEY=VALUE", flag, text)
+			return nil, cmdline.Usagef("--%s: invalid value %q (expected KEY=VALUE)", flag, text)
 		}
 		if _, twice := all[key]; twice {
-			return nil, cmdline.Usagef("--%s: %s is given twice", flag, key)
+			return nil, cmdline.Usagef("--%s: duplicate key %s", flag, key)
 		}
 		all[key] = value
 	}
 	return all, nil
 }
 
-// life reads how long something lasts, which may be said in days; 0 is not given.
+// durationFlag parses a positive duration, which may be in days ("30d"). It
+// returns 0 if the flag is not set.
 func (op *operator) life(flag string) (time.Duration, error) {
 	text := op.String(flag)
 	if !op.IsSet(flag) {
@@ -210,16 +214,16 @@ func (op *operator) life(flag string) (time.Duration, error) {
 		d = time.Duration(n) * 24 * time.Hour
 	}
 	if err != nil || d <= 0 {
-		return 0, cmdline.Usagef("--%s: %q is not a time like 30d, 8h or 90s", flag, text)
+		return 0, cmdline.Usagef("--%s: invalid duration %q (examples: 30d, 8h, 90s)", flag, text)
 	}
 	return d, nil
 }
 
-// seconds is life for what travels as whole seconds.
+// secondsFlag is like durationFlag but requires and returns whole seconds.
 func (op *operator) seconds(flag string) (int, error) {
 	d, err := op.life(flag)
 	if err == nil && d%time.Second != 0 {
-		err = cmdline.Usagef("--%s: %s is not a number of whole seconds", flag, d)
+		err = cmdline.Usagef("--%s: %s is not a whole number of seconds", flag, d)
 	}
 	return int(d / time.Second), err
 }

@@ -24,7 +24,7 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// alone runs a line without the flags that tests give elsewhere.
+// runCLI runs beckon with exactly the given arguments.
 func alone(words ...string) (code int, stdout, stderr string) {
 	var out, note bytes.Buffer
 	code = cmdline.Run(NewApp(), append([]string{"beckon"}, words...), &out, &note)
@@ -34,7 +34,7 @@ func alone(words ...string) (code int, stdout, stderr string) {
 func TestCredentials(t *testing.T) {
 	t.Setenv("BECKON_URL", "")
 	t.Setenv("BECKON_TOKEN", "")
-	mint := "`beckon server token --data DIR` makes an operator token"
+	mint := "`beckon server token --data DIR` on the server host to create a token"
 	for _, words := range [][]string{{"status"}, {"node", "list"}, {"deploy", "web"}, {"status", "--token", " "}, {"status", "--token", "a\nb"}} {
 		code, out, note := alone(words...)
 		if code != 3 || out != "" || !strings.Contains(note, mint) {
@@ -44,24 +44,24 @@ func TestCredentials(t *testing.T) {
 	code, _, note := alone("status", "-o", "json")
 	var problem api.Error
 	if err := json.Unmarshal([]byte(note), &problem); err != nil || code != 3 || problem.Code != api.OperatorTokenMissing {
-		t.Errorf("exit %d, %s", code, note)
+		t.Errorf("unexpected result: exit %d, %s", code, note)
 	}
 	f := newFar(t)
 	answers(f, api.GetStatus, api.Status{Version: "9"})
 	code, out, note := alone("status", "--url", f.URL+"/", "--token", "wrong")
-	if code != 3 || out != "" || !strings.HasPrefix(note, "beckon: the operator token is not known here\nhint: ") || !strings.Contains(note, mint) {
-		t.Errorf("exit %d, %s%s", code, out, note)
+	if code != 3 || out != "" || !strings.HasPrefix(note, "beckon: unknown operator token\nhint: ") || !strings.Contains(note, mint) {
+		t.Errorf("unexpected result: exit %d, %s%s", code, out, note)
 	}
 	t.Setenv("BECKON_URL", f.URL)
 	t.Setenv("BECKON_TOKEN", "bkn_op_x\n")
 	if code, out, note = alone("status"); code != 0 || !strings.Contains(out, "version:        9\n") {
-		t.Errorf("by the environment: exit %d, %s%s", code, out, note)
+		t.Errorf("credentials from the environment: exit %d, want 0\n%s%s", code, out, note)
 	}
 	if code, _, _ = alone("status", "--token", "wrong"); code != 3 {
-		t.Errorf("the flag does not win: exit %d", code)
+		t.Errorf("--token did not override BECKON_TOKEN: exit %d, want 3", code)
 	}
 	if _, out, _ = alone("status", "--help"); strings.Contains(out, "bkn_op_x") || strings.Contains(out, f.URL) {
-		t.Errorf("the help shows what the environment holds:\n%s", out)
+		t.Errorf("help leaks the value of an environment variable:\n%s", out)
 	}
 }
 
@@ -73,12 +73,11 @@ func TestAddresses(t *testing.T) {
 		}
 	}
 	if code, _, note := alone("status", "--token", "x", "--url", "http://u:secret@x"); code != 2 || strings.Contains(note, "secret") {
-		t.Errorf("exit %d, %s", code, note)
+		t.Errorf("unexpected result: exit %d, %s", code, note)
 	}
 }
 
-// secure is a TLS server whose certificate is that of ours, under a CA
-// of its own.
+// newTLSServer returns a fakeServer that uses TLS, and the pin of its CA.
 func secure(t *testing.T) (*far, seal.Pin) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -127,7 +126,7 @@ func TestPin(t *testing.T) {
 	}
 	t.Setenv("BECKON_CA_SHA256", "12:34")
 	if code, _, note = f.run("status"); code != 2 || !strings.Contains(note, "BECKON_CA_SHA256") {
-		t.Errorf("half a pin: exit %d, %s", code, note)
+		t.Errorf("malformed pin: exit %d, want 2\n%s", code, note)
 	}
 	t.Setenv("BECKON_CA_SHA256", string(pin))
 	if code, _, note = newFar(t).run("status"); code != 2 || !strings.Contains(note, "use https://") {
@@ -141,7 +140,8 @@ func TestEveryCommandSaysWhatItIs(t *testing.T) {
 		for _, c := range commands {
 			line := append(slices.Clone(path), c.Name)
 			code, out, note := alone(append(line, "--help")...)
-			if code != 0 || note != "" || c.Usage == "" || !strings.HasPrefix(out, "beckon "+strings.Join(line, " ")+": "+c.Usage+"\n") {
+			if code != 0 || note != "" || c.Usage == "" || !strings.Contains(out, "\n"+c.Usage+"\n") ||
+				!strings.HasPrefix(out, "Usage: beckon "+strings.Join(line, " ")+" [OPTIONS]") {
 				t.Errorf("%q: exit %d, %s%s", line, code, out, note)
 			}
 			walk(line, c.Subcommands)
@@ -152,14 +152,14 @@ func TestEveryCommandSaysWhatItIs(t *testing.T) {
 
 func TestServerThatIsNoServer(t *testing.T) {
 	f := newFar(t)
-	code, out, note := f.run("status") // the standard library's own 404
+	code, out, note := f.run("status") // not stubbed, so net/http returns a plain-text 404
 	if code != 6 || out != "" || !strings.HasPrefix(note, "beckon: not an answer of the server: status 404") {
-		t.Errorf("exit %d, %s%s", code, out, note)
+		t.Errorf("unexpected result: exit %d, %s%s", code, out, note)
 	}
 	f.Close()
 	code, out, note = f.run("node list -o json")
 	var problem struct{ Code, Detail, Hint string }
 	if err := json.Unmarshal([]byte(note), &problem); err != nil || code != 6 || out != "" || problem.Code != "unreachable" || problem.Hint == "" {
-		t.Errorf("exit %d, %s%s", code, out, note)
+		t.Errorf("unexpected result: exit %d, %s%s", code, out, note)
 	}
 }

@@ -9,25 +9,24 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// list is a verb that shows many of one thing.
+// list describes a "list" subcommand for a paginated endpoint.
 type list[Req, T any] struct {
 	usage    string
 	flags    []urfave.Flag
 	endpoint api.Endpoint[Req, api.Page[T]]
 	request  func(op *operator, at api.PageRequest) Req
-	head     string // of the table, the columns apart by " | "
+	head     string // column names separated by " | "
 	row      func(op *operator, item T) []string
-	none     string // what to say when there are none
+	none     string // shown when there are no items
 }
 
-// command is the verb.
 func (l list[Req, T]) command() *urfave.Command {
 	return &urfave.Command{
 		Name:  "list",
 		Usage: l.usage,
 		Flags: append(l.flags,
-			&urfave.IntFlag{Name: "limit", Value: 100, Usage: "show at most `N`"},
-			&urfave.StringFlag{Name: "after", Usage: "go on after `ID`, the next of an earlier answer"},
+			&urfave.IntFlag{Name: "limit", Value: 100, Usage: "Show at most `N` results"},
+			&urfave.StringFlag{Name: "after", Usage: "Continue from the `CURSOR` returned with the previous page"},
 		),
 		Action: verb(l.run),
 	}
@@ -45,8 +44,8 @@ func (l list[Req, T]) run(ctx context.Context, op *operator) error {
 	return l.print(op, page)
 }
 
-// newest shows the end of a list whose newest items can be asked for first: in
-// the order of time, the newest at the bottom where the eye is.
+// runLatest prints the latest items in chronological order. The request must
+// ask for the newest items first.
 func (l list[Req, T]) newest(ctx context.Context, op *operator) error {
 	limit, err := op.limit()
 	if err != nil {
@@ -69,11 +68,12 @@ func (l list[Req, T]) print(op *operator, page api.Page[document[T]]) error {
 	return op.print(page, func() error { return l.table(op, page) })
 }
 
-// emptiness says that there are none, or none of those asked for.
+// emptyResultMessage distinguishes an empty list from filters that match
+// nothing.
 func (l list[Req, T]) emptiness(op *operator) string {
 	for _, f := range l.flags {
 		if op.IsSet(f.Names()[0]) {
-			return "nothing matches"
+			return "no matching results"
 		}
 	}
 	return l.none
@@ -82,13 +82,13 @@ func (l list[Req, T]) emptiness(op *operator) string {
 func (op *operator) limit() (int, error) {
 	n := op.Int("limit")
 	if n < 1 {
-		return 0, cmdline.Usagef("--limit: %d is not a number above 0", n)
+		return 0, cmdline.Usagef("--limit must be positive, got %d", n)
 	}
 	return n, nil
 }
 
-// collect goes through the pages of a list, from after on, until it has limit
-// items.
+// collect fetches up to limit items, page by page, starting from the cursor
+// after.
 func collect[Req, T any](ctx context.Context, op *operator, e api.Endpoint[Req, api.Page[T]], request func(api.PageRequest) Req,
 	after string, limit int,
 ) (api.Page[document[T]], error) {
@@ -102,7 +102,7 @@ func collect[Req, T any](ctx context.Context, op *operator, e api.Endpoint[Req, 
 		}
 		all.Items = append(all.Items, page.Value.Items...)
 		if all.Next = page.Value.Next; all.Next == "" || all.Next == at.After {
-			all.Next = "" // the last one; one that names itself would never end
+			all.Next = "" // last page, or a repeated cursor that would loop forever
 			break
 		}
 	}
@@ -122,7 +122,7 @@ func (l list[Req, T]) table(op *operator, page api.Page[document[T]]) error {
 		return err
 	}
 	if page.Next != "" {
-		op.tell("there are more: --limit N shows more of them, --after %s goes on", page.Next)
+		op.tell("more results available; raise --limit or continue with --after %s", page.Next)
 	}
 	return nil
 }

@@ -21,23 +21,23 @@ import (
 func logsCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:        "logs",
-		Usage:       "show what an app writes",
+		Usage:       "Show an app's logs",
 		ArgsUsage:   "APP",
-		Description: "Its lines go to stdout. Why some are missing is said on stderr.",
+		Description: "Log lines go to stdout. Notices about missing lines go to stderr.",
 		Flags: []urfave.Flag{
-			&urfave.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "go on with what it writes, until you interrupt it"},
-			&urfave.StringFlag{Name: "tail", Usage: "begin with the last `N` lines of each instance, or with all", DefaultText: "100, or all with --since,"},
-			&urfave.StringFlag{Name: "since", Usage: "only what was written in the last `TIME`, as 10m"},
-			&urfave.StringFlag{Name: "node", Usage: "only what is written on `NODE`"},
+			&urfave.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "Follow log output"},
+			&urfave.StringFlag{Name: "tail", Usage: "Show the last `N` lines of each instance, or \"all\"", DefaultText: "100, or all with --since"},
+			&urfave.StringFlag{Name: "since", Usage: "Show logs from the last `DURATION`, such as 10m"},
+			&urfave.StringFlag{Name: "node", Usage: "Show logs from `NODE` only"},
 		},
 		Action: verb(showLogs),
 	}
 }
 
 const (
-	// silence is after how long without a sign of life an answer is dead.
+	// logIdleTimeout is how long a stream may go without data or a keepalive.
 	silence = 5 * api.Keepalive / 2
-	// mostPlaces fit into the address of a request.
+	// maxLogPositions limits the resume positions so that they fit in a URL.
 	mostPlaces = 200
 )
 
@@ -63,9 +63,9 @@ func showLogs(ctx context.Context, op *operator) error {
 	return v.watch(ctx, req, began)
 }
 
-// watch reads until the answer has ended or, of one that goes on, the caller has
-// had enough. What breaks off goes on behind the last line: a reader that stands
-// still, as a pager, is cut by the server after a while.
+// watch prints logs until the stream ends or, when following, until ctx is
+// canceled. It resumes an interrupted stream after the last line received,
+// because the server disconnects stalled readers such as pagers.
 func (v *logView) watch(ctx context.Context, req api.AppLogsRequest, began time.Time) error {
 	for pause := firstPause; ; pause = min(2*pause, 5*time.Second) {
 		err := v.read(ctx, req)
@@ -78,10 +78,12 @@ func (v *logView) watch(ctx context.Context, req api.AppLogsRequest, began time.
 		case v.heard:
 			pause = firstPause
 		case pause == 2*firstPause:
-			v.tell("%v; trying on", err)
+			v.tell("%v; retrying", err)
 		}
 		req.After = strings.Join(slices.Sorted(maps.Values(v.places)), ",")
-		if req.Follow { // an instance of which no line is known has written all of it since
+		if req.Follow {
+			// For an instance with no resume position, request everything
+			// logged since the command started.
 			req.Since, req.Tail = began, "all"
 		}
 		select {
@@ -91,17 +93,17 @@ func (v *logView) watch(ctx context.Context, req api.AppLogsRequest, began time.
 	}
 }
 
-// logView shows lines as they come.
+// logView prints a log stream and tracks where to resume it.
 type logView struct {
 	*operator
-	several bool              // nodes
-	node    string            // of the last line
-	places  map[string]string // by deployment, that of the last line
-	open    bool              // the server has answered once
-	heard   bool              // and in the last try
+	several bool              // prefix each line with its node
+	node    string            // node of the latest line
+	places  map[string]string // latest position by deployment ID
+	open    bool              // some attempt has opened the stream
+	heard   bool              // the latest attempt opened the stream
 }
 
-// read shows one answer, to its end.
+// read opens the stream once and prints it until it ends.
 func (v *logView) read(ctx context.Context, req api.AppLogsRequest) error {
 	v.heard = false
 	ctx, cancel := context.WithCancel(ctx)
@@ -139,7 +141,7 @@ func (v *logView) read(ctx context.Context, req api.AppLogsRequest) error {
 	}
 }
 
-// show writes one line of an answer; an empty one is a sign of life.
+// printLine prints one line of the response. Empty lines are keepalives.
 func (v *logView) show(out *bufio.Writer, text []byte) error {
 	if len(text) == 0 {
 		return nil

@@ -13,13 +13,13 @@ import (
 
 func nodeCommand() *urfave.Command {
 	nodes := list[api.ListNodesRequest, api.Node]{
-		usage:    "list the nodes by name",
-		flags:    []urfave.Flag{&urfave.StringFlag{Name: "status", Usage: "only those that are `STATUS`: pending, awaiting_approval, active, left or revoked"}},
+		usage:    "List nodes",
+		flags:    []urfave.Flag{&urfave.StringFlag{Name: "status", Usage: "Filter by `STATUS`: pending, awaiting_approval, active, left or revoked"}},
 		endpoint: api.ListNodes,
 		request: func(op *operator, at api.PageRequest) api.ListNodesRequest {
 			return api.ListNodesRequest{PageRequest: at, Status: api.NodeStatus(op.String("status"))}
 		},
-		head: "NODE | STATUS | PRESENCE | SEEN | CPU | MEMORY | DISK | AGENT | PLATFORM | LABELS",
+		head: "NODE | STATUS | PRESENCE | LAST SEEN | CPU | MEMORY | DISK | AGENT | PLATFORM | LABELS",
 		row: func(op *operator, n api.Node) []string {
 			cpu, memory, disk := load(n)
 			return []string{
@@ -27,38 +27,39 @@ func nodeCommand() *urfave.Command {
 				n.AgentVersion, platform(n), pairs(n.Labels, ", "),
 			}
 		},
-		none: "there are no nodes; connect a machine with: beckon token create --name NODE",
+		none: "no nodes; add one with: beckon token create --name NODE",
 	}
 	return &urfave.Command{
 		Name:  "node",
-		Usage: "nodes: machines with an agent",
+		Usage: "Manage nodes",
 		Subcommands: []*urfave.Command{
 			nodes.command(),
-			{Name: "show", Usage: "show all that is known of a node", ArgsUsage: "NODE", Action: verb(showNode)},
+			{Name: "show", Usage: "Show details of a node", ArgsUsage: "NODE", Action: verb(showNode)},
 			doctorCommand(),
 			{
 				Name:  "approve",
-				Usage: "let a node that has joined have work",
-				Description: "The code is shown on the machine itself: when it joins, in its agent's log, and by\n" +
-					"`beckon-agent status`. It proves that the node is that machine, and nobody else with its token.",
+				Usage: "Approve a node so that it can receive commands",
+				Description: `Get the approval code from the machine: it appears in the join output, the agent log
+and "beckon-agent status". The code proves that this machine, and not someone who
+obtained the join token, is the one that joined.`,
 				ArgsUsage: "NODE",
-				Flags:     []urfave.Flag{&urfave.StringFlag{Name: "code", Required: true, Usage: "the approval `CODE`, like K7QF-2M9X"}},
+				Flags:     []urfave.Flag{&urfave.StringFlag{Name: "code", Required: true, Usage: "Approval `CODE`, such as K7QF-2M9X"}},
 				Action:    verb(approveNode),
 			},
 			setNodeCommand(),
 			{
 				Name:  "allow-signed",
-				Usage: "let a node be behind a proxy that opens TLS",
-				Description: "No certificate gets through there, so the node signs its requests. Its agent must trust the\n" +
-					"proxy, too: `beckon-agent run --proxy-ca FILE`.",
+				Usage: "Allow a node to connect through a TLS-intercepting proxy",
+				Description: `Client certificates cannot pass through such a proxy, so the node signs its requests
+instead. The agent must also trust the proxy: "beckon-agent run --proxy-ca FILE".`,
 				ArgsUsage: "NODE",
-				Flags:     []urfave.Flag{&urfave.BoolFlag{Name: "disable", Usage: "take it back: the node must show its certificate"}},
+				Flags:     []urfave.Flag{&urfave.BoolFlag{Name: "disable", Usage: "Require a client certificate again"}},
 				Action:    verb(allowSigned),
 			},
 			{
 				Name:        "revoke",
-				Usage:       "shut a node out, at once and for good",
-				Description: "It asks nothing. The machine needs a new join token to come back, as another node.",
+				Usage:       "Permanently revoke a node's access",
+				Description: "Revocation is immediate and does not ask for confirmation. The machine can join\nagain only as a new node, with a new join token.",
 				ArgsUsage:   "NODE",
 				Action:      verb(revokeNode),
 			},
@@ -92,10 +93,10 @@ func approveNode(ctx context.Context, op *operator) error {
 	}
 	return op.print(res, func() error {
 		also := ""
-		if len(res.Value.Labels) > 0 { // some may be the machine's own words
-			also = ", and all that is for " + pairs(res.Value.Labels, ", ")
+		if len(res.Value.Labels) > 0 { // the node may have requested some of these itself
+			also = " with labels " + pairs(res.Value.Labels, ", ")
 		}
-		return op.say("node %s is approved: it gets work from now on%s", named(res.Value.Name, res.Value.ID), also)
+		return op.say("node %s approved%s", named(res.Value.Name, res.Value.ID), also)
 	})
 }
 
@@ -110,9 +111,9 @@ func allowSigned(ctx context.Context, op *operator) error {
 	}
 	return op.print(res, func() error {
 		if !res.Value.AllowSigned {
-			return op.say("node %s must show its certificate", named(res.Value.Name, res.Value.ID))
+			return op.say("node %s must use its client certificate", named(res.Value.Name, res.Value.ID))
 		}
-		return op.say("node %s may be behind a proxy that opens TLS", named(res.Value.Name, res.Value.ID))
+		return op.say("node %s may use signed requests", named(res.Value.Name, res.Value.ID))
 	})
 }
 
@@ -126,7 +127,7 @@ func revokeNode(ctx context.Context, op *operator) error {
 		return err
 	}
 	return op.print(res, func() error {
-		return op.say("node %s is revoked: its calls are refused, commands it had not acked are canceled, acked ones are lost",
+		return op.say("node %s revoked; unacknowledged commands are canceled and acknowledged commands are marked lost",
 			named(res.Value.Name, res.Value.ID))
 	})
 }
@@ -144,26 +145,26 @@ func nodeFields(op *operator, n api.Node) []field {
 		{"cpu cores", number(n.CPUCores) + busy(n.Metrics)},
 		{"memory", size(n.MemBytes) + inUse(n.Metrics, func(m *api.NodeMetrics) *int64 { return m.MemUsed })},
 		{"disk", size(n.DiskBytes) + inUse(n.Metrics, func(m *api.NodeMetrics) *int64 { return m.DiskUsed })},
-		{"measured", measured(op, n.Metrics)},
+		{"metrics collected", measured(op, n.Metrics)},
 		{"agent", n.AgentVersion},
 		{"protocol", number(n.Protocol)},
 		{"tier", tier(n.Tier)},
 		{"settings", settings(n)},
-		{"wake", wake(n)},
+		{"transport", wake(n)},
 		{"runtimes", runtimes(n)},
 		{"capabilities", capabilities(n)},
-		{"certificate until", op.moment(n.CertificateExpiresAt)},
+		{"certificate expires", op.moment(n.CertificateExpiresAt)},
 		{"created", op.moment(&n.CreatedAt)},
 		{"joined", op.moment(n.JoinedAt)},
 	}
 	switch {
 	case n.Proxy != nil:
-		all = append(all, field{"TLS opened by", cmp.Or(n.Proxy.Issuer, "an unknown proxy") + "; its requests are signed"})
+		all = append(all, field{"TLS intercepted by", cmp.Or(n.Proxy.Issuer, "an unknown proxy") + "; requests are signed"})
 	case n.AllowSigned:
 		all = append(all, field{"signed requests", "allowed"})
 	}
 	if n.DuplicateAgent != nil {
-		all = append(all, field{"forked", op.moment(&n.DuplicateAgent.Since) + ", a second machine speaks as this node from " +
+		all = append(all, field{"duplicate identity", op.moment(&n.DuplicateAgent.Since) + ", another machine is using this identity from " +
 			cmp.Or(n.DuplicateAgent.Address, "an unknown address")})
 	}
 	if n.RevokedAt != nil {
@@ -172,18 +173,20 @@ func nodeFields(op *operator, n api.Node) []field {
 	return all
 }
 
-// nodeStatus is the status, and what an operator can do about it.
+// nodeStatus formats the status, with the next step for a node awaiting
+// approval.
 func nodeStatus(n api.Node) string {
 	switch {
 	case n.Status != api.StatusAwaiting || n.ApprovalAttemptsLeft == nil:
 		return string(n.Status)
 	case *n.ApprovalAttemptsLeft == 0:
-		return fmt.Sprintf("%s, and locked after too many wrong codes; revoke it, and join the machine with a new token", n.Status)
+		return fmt.Sprintf("%s, locked after too many incorrect codes; revoke the node and join again with a new token", n.Status)
 	}
 	return fmt.Sprintf("%s; read the code on the machine, then run: beckon node approve %s --code CODE", n.Status, cmp.Or(n.Name, n.ID))
 }
 
-// presence is of nodes that have joined; the others are not expected.
+// formatPresence returns the node's presence, which applies only to joined
+// nodes.
 func presence(n api.Node) string {
 	if !n.Status.Joined() {
 		return nothing
@@ -215,7 +218,7 @@ func tier(t *int) string {
 	return fmt.Sprint(*t)
 }
 
-// settings is how operators have the agent work.
+// effectiveSettings formats the node's merged cluster and per-node settings.
 func settings(n api.Node) string {
 	if n.Config == nil {
 		return nothing

@@ -7,7 +7,6 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// conditions shows how a node is, a line for each thing that can be told.
 func conditions(op *operator, all []api.Condition) error {
 	var rows [][]string
 	for _, c := range all {
@@ -16,7 +15,7 @@ func conditions(op *operator, all []api.Condition) error {
 	return below(op, "CONDITION | STATUS | REASON | SINCE | MESSAGE", rows)
 }
 
-// instances shows what those that run on a node use.
+// printInstances prints the resource usage of a node's instances.
 func instances(op *operator, s *api.Sample) error {
 	if s == nil {
 		return nil
@@ -29,12 +28,13 @@ func instances(op *operator, s *api.Sample) error {
 		})
 	}
 	if s.Omitted > 0 {
-		op.tell("instances that run too and are not listed: %d", s.Omitted)
+		op.tell("instances omitted from this list: %d", s.Omitted)
 	}
 	return below(op, "INSTANCE | CPU CORES | MEMORY | LIMIT | RESTARTS | STARTED", rows)
 }
 
-// below is a table under something else, if there is anything in it.
+// printSection prints a blank line and a table, or nothing if there are no
+// rows.
 func below(op *operator, head string, rows [][]string) error {
 	if len(rows) == 0 {
 		return nil
@@ -43,7 +43,7 @@ func below(op *operator, head string, rows [][]string) error {
 	return op.table(head, rows)
 }
 
-// known is a value in words, or that it is not known.
+// formatOptional formats *v, or returns the placeholder if v is nil.
 func known[T any](v *T, words func(T) string) string {
 	if v == nil {
 		return nothing
@@ -51,7 +51,8 @@ func known[T any](v *T, words func(T) string) string {
 	return words(*v)
 }
 
-// load is how much of its cores, its memory and its disk a node uses now.
+// utilization returns a node's current CPU, memory and disk usage as
+// percentages.
 func load(n api.Node) (cpu, memory, disk string) {
 	if n.Metrics == nil || !n.Metrics.Current || n.Metrics.Node == nil {
 		return nothing, nothing, nothing
@@ -65,7 +66,7 @@ func load(n api.Node) (cpu, memory, disk string) {
 
 func percent(p float64) string { return strconv.FormatFloat(p, 'f', 0, 64) + "%" }
 
-// busy is what to add to a number of cores.
+// cpuUsageSuffix returns text such as ", 12% busy", or "" if usage is unknown.
 func busy(s *api.Sample) string {
 	if s == nil || s.Node == nil || s.Node.CPUPct == nil {
 		return ""
@@ -73,7 +74,8 @@ func busy(s *api.Sample) string {
 	return ", " + percent(*s.Node.CPUPct) + " busy"
 }
 
-// inUse is what to add to a size.
+// bytesUsedSuffix returns text such as ", 1 GiB in use", or "" if usage is
+// unknown.
 func inUse(s *api.Sample, of func(*api.NodeMetrics) *int64) string {
 	if s == nil || s.Node == nil || of(s.Node) == nil {
 		return ""
@@ -86,7 +88,7 @@ func measured(op *operator, s *api.Sample) string {
 	case s == nil:
 		return nothing
 	case !s.Current:
-		return op.moment(&s.TakenAt) + ", so not how it is now"
+		return op.moment(&s.TakenAt) + ", stale"
 	}
 	return op.moment(&s.TakenAt)
 }

@@ -10,12 +10,12 @@ import (
 
 func operatorCommand() *urfave.Command {
 	tokens := list[api.ListOperatorTokensRequest, api.OperatorToken]{
-		usage:    "list the operator tokens, the newest first",
+		usage:    "List operator tokens, newest first",
 		endpoint: api.ListOperatorTokens,
 		request: func(_ *operator, at api.PageRequest) api.ListOperatorTokensRequest {
 			return api.ListOperatorTokensRequest{PageRequest: at}
 		},
-		head: "NAME | SCOPE | STATE | EXPIRES | USED | TOKEN",
+		head: "NAME | SCOPE | STATE | EXPIRES | LAST USED | ID",
 		row: func(op *operator, t api.OperatorToken) []string {
 			expires := "never"
 			if t.ExpiresAt != nil {
@@ -23,27 +23,31 @@ func operatorCommand() *urfave.Command {
 			}
 			return []string{t.Name, string(t.Scope), string(t.State), expires, op.ago(t.LastUsedAt), t.ID}
 		},
-		none: "there are no operator tokens",
+		none: "no operator tokens",
 	}
 	return &urfave.Command{
 		Name:  "operator",
-		Usage: "operator tokens: who may ask this server for what",
+		Usage: "Manage operator tokens",
 		Subcommands: []*urfave.Command{
 			{
 				Name:      "create",
-				Usage:     "make a token for a person or a program, and print it",
+				Usage:     "Create an operator token",
 				ArgsUsage: "NAME",
-				Description: "Only the token goes to stdout; it is never shown again. Each scope includes those before it:\n" +
-					"read sees everything but secrets; operate restarts, stops, cancels and approves; deploy changes\n" +
-					"apps; admin does everything.",
+				Description: `The token is printed to stdout and cannot be retrieved later. Each scope includes
+the ones above it:
+
+  read     View everything except secrets
+  operate  Restart and stop apps, cancel commands and approve nodes
+  deploy   Create, update and deploy apps
+  admin    Full access`,
 				Flags: []urfave.Flag{
-					&urfave.StringFlag{Name: "scope", Required: true, Usage: "the token is good for `SCOPE`: read, operate, deploy or admin"},
-					&urfave.StringFlag{Name: "expires", Usage: "the token works for `TIME`, as 30d or 8h", DefaultText: "for ever"},
+					&urfave.StringFlag{Name: "scope", Required: true, Usage: "Token `SCOPE`: read, operate, deploy or admin"},
+					&urfave.StringFlag{Name: "expires", Usage: "`DURATION` until the token expires, such as 30d or 8h", DefaultText: "never"},
 				},
 				Action: verb(createOperator),
 			},
 			tokens.command(),
-			{Name: "revoke", Usage: "make a token useless, at once", ArgsUsage: "NAME", Action: verb(revokeOperator)},
+			{Name: "revoke", Usage: "Revoke an operator token", ArgsUsage: "NAME", Action: verb(revokeOperator)},
 		},
 	}
 }
@@ -64,11 +68,11 @@ func createOperator(ctx context.Context, op *operator) error {
 		return err
 	}
 	return op.print(res, func() error {
-		t, end := res.Value, "has no end"
+		t, end := res.Value, "never expires"
 		if t.ExpiresAt != nil {
 			end = "expires " + op.ago(t.ExpiresAt)
 		}
-		op.tell("The token of %s has scope %s, and %s. It is shown this once; it goes into BECKON_TOKEN.", t.Name, t.Scope, end)
+		op.tell("Token %s has scope %s and %s. It will not be shown again. Set BECKON_TOKEN to use it.", t.Name, t.Scope, end)
 		return op.say("%s", t.Token)
 	})
 }
@@ -83,6 +87,6 @@ func revokeOperator(ctx context.Context, op *operator) error {
 		return err
 	}
 	return op.print(res, func() error {
-		return op.say("the operator token %s is revoked", cmp.Or(res.Value.Name, res.Value.ID))
+		return op.say("operator token %s revoked", cmp.Or(res.Value.Name, res.Value.ID))
 	})
 }

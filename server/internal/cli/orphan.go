@@ -11,16 +11,16 @@ import (
 
 func orphanCommand() *urfave.Command {
 	orphans := list[api.ListOrphansRequest, api.Orphan]{
-		usage: "list what nodes run and no deployment stands for",
+		usage: "List orphaned instances",
 		flags: []urfave.Flag{
-			&urfave.StringFlag{Name: "app", Usage: "only of `APP`"},
-			&urfave.StringFlag{Name: "node", Usage: "only on `NODE`"},
+			&urfave.StringFlag{Name: "app", Usage: "Filter by `APP`"},
+			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
 		},
 		endpoint: api.ListOrphans,
 		request: func(op *operator, at api.PageRequest) api.ListOrphansRequest {
 			return api.ListOrphansRequest{PageRequest: at, App: op.String("app"), Node: op.String("node")}
 		},
-		head: "ORPHAN | APP | REVISION | MADE OF | NODE | STATE | STARTED | FOUND | MESSAGE",
+		head: "ORPHAN | APP | REVISION | SOURCE | NODE | STATE | STARTED | FOUND | MESSAGE",
 		row: func(op *operator, o api.Orphan) []string {
 			of, started := nothing, nothing
 			if o.Spec != nil {
@@ -33,27 +33,27 @@ func orphanCommand() *urfave.Command {
 				o.ID, o.App, number(o.Revision), of, cmp.Or(o.Node, o.NodeID), string(o.State), started, op.ago(&o.FoundAt), brief(o.Message, 50),
 			}
 		},
-		none: "there are no orphans: a deployment stands for all that nodes run",
+		none: "no orphans",
 	}
 	return &urfave.Command{
 		Name:  "orphan",
-		Usage: "orphans: what nodes run although this server does not know of it",
-		Description: "There are some after the server was restored from a backup: what was deployed since then runs\n" +
-			"on. Nothing happens to it until you adopt it or remove it.",
+		Usage: "Manage instances that have no deployment record",
+		Description: `Orphans appear when the server is restored from a backup, because instances deployed
+after the backup keep running. They are left alone until you adopt or remove them.`,
 		Subcommands: []*urfave.Command{
 			orphans.command(),
 			{
 				Name:  "adopt",
-				Usage: "make an orphan a deployment of its app",
-				Description: "Where its app is not there, it is made, as the node says that it was deployed: look at it before\n" +
-					"you deploy it again. Nothing is restarted.",
+				Usage: "Create a deployment record for an orphan",
+				Description: `The instance is not restarted. If its app does not exist, it is created from the
+spec that the node reports. Review that spec before you deploy the app again.`,
 				ArgsUsage: "ORPHAN",
-				Flags:     []urfave.Flag{&urfave.StringFlag{Name: "name", Usage: "call its app `NAME`, where another one has the name that it had"}},
+				Flags:     []urfave.Flag{&urfave.StringFlag{Name: "name", Usage: "Use `NAME` for the app if its original name is taken"}},
 				Action:    verb(adoptOrphan),
 			},
 			{
 				Name:      "remove",
-				Usage:     "stop an orphan and remove it from its node",
+				Usage:     "Stop and remove an orphan",
 				ArgsUsage: "ORPHAN",
 				Flags:     waitFlags(time.Minute),
 				Action:    verb(removeOrphan),
@@ -79,7 +79,7 @@ func removeOrphan(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	return change(ctx, op, "remove of "+id, "beckon orphan list", func(w api.WriteOptions) (document[appCommands], error) {
+	return change(ctx, op, "removal of "+id, "beckon orphan list", func(w api.WriteOptions) (document[appCommands], error) {
 		e := api.Endpoint[api.RemoveOrphanRequest, appCommands](api.RemoveOrphan)
 		return call(ctx, op, e, api.RemoveOrphanRequest{WriteOptions: w, ID: id})
 	})

@@ -16,18 +16,18 @@ func TestOrphans(t *testing.T) {
 	}
 	other := api.Orphan{ID: lost.ID, App: "old", NodeID: idWeb2, Revision: 1, State: lost.State, FoundAt: *before(5 * time.Second)}
 	answers(f, api.ListOrphans, api.Page[api.Orphan]{Items: []api.Orphan{one, other}}, api.Page[api.Orphan]{})
-	answers(f, api.AdoptOrphan, api.Errorf(api.NameTaken, "another app is called web"), deployment(idDep1, "web-1", api.DeploymentRunning, ""))
+	answers(f, api.AdoptOrphan, api.Errorf(api.NameTaken, "app web already exists"), deployment(idDep1, "web-1", api.DeploymentRunning, ""))
 	answers(f, api.RemoveOrphan, api.AppCommands{Items: []api.CommandStatus{restart(idCmd1, "web-1", api.Succeeded)}})
 
 	code, out, note := f.run("orphan list --node web-1")
 	expect(t, "orphan list", code, out, note, 0, lines(
-		"ORPHAN                                    APP  REVISION  MADE OF                 NODE                                       STATE    STARTED  FOUND   MESSAGE",
+		"ORPHAN                                    APP  REVISION  SOURCE                  NODE                                       STATE    STARTED  FOUND   MESSAGE",
 		idDep1+"  web  4         registry.example/web:4  web-1                                      running  3m ago   5s ago  -",
 		idDep2+"  old  1         -                       "+idWeb2+"  stopped  -        5s ago  -"), "")
 	code, out, note = f.run("orphan list")
-	expect(t, "orphan list of none", code, out, note, 0, "", "there are no orphans: a deployment stands for all that nodes run\n")
+	expect(t, "empty orphan list", code, out, note, 0, "", "no orphans\n")
 	code, out, note = f.run("orphan adopt " + idDep1)
-	expect(t, "orphan adopt", code, out, note, 5, "", "beckon: another app is called web\n")
+	expect(t, "orphan adopt", code, out, note, 5, "", "beckon: app web already exists\n")
 	if code, out, _ = f.run("orphan adopt " + idDep1 + " --name web-2"); code != 0 || out == "" {
 		t.Errorf("orphan adopt: exit %d\n%s", code, out)
 	}

@@ -14,11 +14,12 @@ import (
 )
 
 const (
-	nothing   = "-" // for what is not known
+	nothing   = "-" // shown for an unknown or empty value
 	timeInUTC = "2006-01-02 15:04:05 UTC"
 )
 
-// table writes rows under a head.
+// printTable prints aligned rows under header, whose columns are separated by "
+// | ".
 func (op *operator) table(head string, rows [][]string) error {
 	w := columns(op.out)
 	fmt.Fprintln(w, strings.ReplaceAll(head, " | ", "\t"))
@@ -31,17 +32,17 @@ func (op *operator) table(head string, rows [][]string) error {
 	return w.Flush()
 }
 
-// field is a name and what there is to say of it.
+// field is one labeled value in a detail view.
 type field struct{ name, value string }
 
-// fields writes one thing, a line a member. A value of several lines stands
-// below its name.
+// printFields prints one field per line. A multiline value is indented below
+// its name.
 func (op *operator) fields(all ...field) error {
 	w := columns(op.out)
 	for _, f := range all {
 		value := strings.TrimRight(cmdline.Printable(f.value), "\n")
 		if strings.Contains(value, "\n") {
-			w.Flush() // a block is no column
+			w.Flush() // multiline values are not aligned
 			fmt.Fprintf(op.out, "%s:\n%s\n", f.name, indent(value))
 			continue
 		}
@@ -52,12 +53,13 @@ func (op *operator) fields(all ...field) error {
 
 func columns(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 0, 2, ' ', 0) }
 
-// cell is text that fits into a table.
+// cell sanitizes text and collapses it to one line.
 func cell(text string) string {
 	return cmp.Or(strings.Join(strings.Fields(cmdline.Printable(text)), " "), nothing)
 }
 
-// brief is the first line of text, at most so many characters of it.
+// truncate returns the first line of text, shortened to maxRunes with an
+// ellipsis.
 func brief(text string, most int) string {
 	line, _, more := strings.Cut(strings.TrimSpace(text), "\n")
 	runes := []rune(line)
@@ -72,14 +74,14 @@ func brief(text string, most int) string {
 
 func indent(text string) string { return "    " + strings.ReplaceAll(text, "\n", "\n    ") }
 
-// ago is how far t is from now, by the server's clock.
+// relativeTime formats t relative to the server's clock, such as "3m ago".
 func (op *operator) ago(t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return nothing
 	}
 	past := op.clock.now().Sub(*t)
 	switch {
-	case past.Abs() < time.Second: // the server's date has whole seconds
+	case past.Abs() < time.Second: // the Date header has one-second resolution
 		return "now"
 	case past < 0:
 		return "in " + span(-past)
@@ -87,7 +89,7 @@ func (op *operator) ago(t *time.Time) string {
 	return span(past) + " ago"
 }
 
-// moment is the time itself, and how far it is.
+// timestamp formats t in UTC, followed by the relative time.
 func (op *operator) moment(t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return nothing
@@ -95,7 +97,8 @@ func (op *operator) moment(t *time.Time) string {
 	return fmt.Sprintf("%s (%s)", t.UTC().Format(timeInUTC), op.ago(t))
 }
 
-// span is a duration in one unit, or in two where one says too little.
+// formatDuration rounds d down to one unit, or to hours and minutes below 10
+// hours.
 func span(d time.Duration) string {
 	const (
 		day  = 24 * time.Hour
@@ -117,7 +120,7 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%dd", d/day)
 }
 
-// size is a number of bytes in binary units.
+// formatSize formats a byte count in binary units.
 func size(bytes int64) string {
 	if bytes <= 0 {
 		return nothing
@@ -134,7 +137,7 @@ func size(bytes int64) string {
 	return fmt.Sprintf("%s %ciB", text, units[unit])
 }
 
-// pairs is "a=1, b=2", in order, for a separator ", ".
+// formatPairs joins the sorted key=value pairs of m with separator.
 func pairs(m map[string]string, separator string) string {
 	var all []string
 	for _, key := range slices.Sorted(maps.Keys(m)) {
@@ -143,8 +146,8 @@ func pairs(m map[string]string, separator string) string {
 	return strings.Join(all, separator)
 }
 
-// counts is "2 offline, 3 online", in order, without those of which there are
-// none.
+// formatCounts formats nonzero counts sorted by key, such as "2 offline, 3
+// online".
 func counts[K ~string](m map[K]int) string {
 	var all []string
 	for _, key := range slices.Sorted(maps.Keys(m)) {
@@ -155,7 +158,7 @@ func counts[K ~string](m map[K]int) string {
 	return cmp.Or(strings.Join(all, ", "), "none")
 }
 
-// several is "1 file" or "2 files".
+// pluralize returns text such as "1 file" or "2 files".
 func several[N int | int64](n N, what string) string {
 	if n != 1 {
 		what += "s"
@@ -163,7 +166,7 @@ func several[N int | int64](n N, what string) string {
 	return fmt.Sprintf("%d %s", n, what)
 }
 
-// number is n, unless that is 0, which says nothing.
+// formatNonzero formats n, or returns the placeholder if n is 0.
 func number[N int | int64](n N) string {
 	if n == 0 {
 		return nothing

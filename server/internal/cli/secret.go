@@ -17,33 +17,33 @@ import (
 
 func secretCommand() *urfave.Command {
 	secrets := list[api.ListSecretsRequest, api.Secret]{
-		usage:    "list the secret sets by name",
+		usage:    "List secret sets",
 		endpoint: api.ListSecrets,
 		request: func(_ *operator, at api.PageRequest) api.ListSecretsRequest {
 			return api.ListSecretsRequest{PageRequest: at}
 		},
-		head: "SECRET | VERSION | VALUES | FOR | USER | CHANGED",
+		head: "SECRET | VERSION | VALUES | NODES | USER | UPDATED",
 		row: func(op *operator, s api.Secret) []string {
 			return []string{s.Name, number(s.Version), fmt.Sprint(len(s.Values)), strings.Join(placesOf(s), ", "), s.AsUser, op.ago(&s.UpdatedAt)}
 		},
-		none: "there are no secrets; make some with: beckon secret set NAME KEY=@FILE",
+		none: "no secret sets; create one with: beckon secret set NAME KEY=@FILE",
 	}
 	return &urfave.Command{
 		Name:  "secret",
-		Usage: "secrets: values that only some nodes and apps get, and nobody can read back",
+		Usage: "Manage secrets for apps and nodes",
 		Subcommands: []*urfave.Command{
 			setSecretCommand(),
 			secrets.command(),
-			{Name: "show", Usage: "show what is in a secret set but its values, who has it and who has read it", ArgsUsage: "NAME", Action: verb(showSecret)},
+			{Name: "show", Usage: "Show a secret set's keys, assignments and recent reads, but not its values", ArgsUsage: "NAME", Action: verb(showSecret)},
 			{
-				Name: "remove", Aliases: []string{"delete"}, Usage: "take a secret set away from all nodes and apps", ArgsUsage: "NAME",
-				Flags:  []urfave.Flag{&urfave.BoolFlag{Name: "force", Usage: "though apps take it: they go on running, and cannot be deployed as they are"}},
+				Name: "remove", Aliases: []string{"delete"}, Usage: "Remove a secret set", ArgsUsage: "NAME",
+				Flags:  []urfave.Flag{&urfave.BoolFlag{Name: "force", Usage: "Remove the set even if apps use it; they keep running but must be updated before the next deploy"}},
 				Action: verb(removeSecret),
 			},
 			{
-				Name: "rekey", Usage: "encrypt all secrets in the server's database with a new key", Action: verb(rekeySecrets),
-				Description: "For when somebody may have seen the old key, which is then of no use any more, but for older\n" +
-					"copies of the database: change what was in those as well.",
+				Name: "rekey", Usage: "Re-encrypt all secrets with a new key", Action: verb(rekeySecrets),
+				Description: `Use this if the encryption key may have been exposed. The old key can still decrypt
+older copies of the database, so also change the secrets in those copies.`,
 			},
 		},
 	}
@@ -52,21 +52,24 @@ func secretCommand() *urfave.Command {
 func setSecretCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "set",
-		Usage: "make a secret set, or change what is named; the rest stays",
-		Description: "KEY=@FILE takes the value from a file, and KEY=- from stdin. KEY=VALUE is for what is no secret:\n" +
-			"other users of this machine see it on the command line, and your shell keeps it. A text of one\n" +
-			"line loses the line break at its end; all else is taken as it is.\n\n" +
-			"Nodes get the set at once, for `beckon-agent run --set NAME`, and apps that take it with their\n" +
-			"next deploy.",
+		Usage: "Create or update a secret set",
+		Description: `Keys and options that you omit are unchanged. KEY=@FILE reads a value from a file and
+KEY=- reads it from stdin. The trailing newline of a single-line value is removed.
+Avoid KEY=VALUE for sensitive values, because it is visible to other users and is
+saved in your shell history.
+
+Any of --node, --label and --all replaces the previous node assignment. Nodes get
+the set immediately, for use with "beckon-agent run --set NAME". Apps that use the
+set get the new values on their next deploy.`,
 		ArgsUsage: "NAME [KEY=VALUE...]",
 		Flags: []urfave.Flag{
-			&urfave.StringSliceFlag{Name: "base64", Usage: "store the file of `KEY=@FILE` as base64, for what is no text: whoever uses the value decodes it; repeatable"},
-			&urfave.StringSliceFlag{Name: "unset", Usage: "take the value `KEY` away; repeatable"},
-			&urfave.StringSliceFlag{Name: "node", Usage: "`NODE` may have it; repeatable. What --node, --label and --all say takes the place of what they said before"},
-			labelFlag("every node with the label `K=V` may have it; repeatable, for nodes that have all of them"),
-			&urfave.BoolFlag{Name: "all", Usage: "all nodes may have it, those to come included"},
-			&urfave.BoolFlag{Name: "apps-only", Usage: "no node may have it by itself any more"},
-			&urfave.StringFlag{Name: "as-user", Usage: "`USER` of these nodes may have it, beside root; \"\" takes that back"},
+			&urfave.StringSliceFlag{Name: "base64", Usage: "Store a binary file, given as `KEY=@FILE`, in base64; the consumer must decode it"},
+			&urfave.StringSliceFlag{Name: "unset", Usage: "Remove `KEY` from the set"},
+			&urfave.StringSliceFlag{Name: "node", Usage: "Assign the set to `NODE`"},
+			labelFlag("Assign the set to nodes that match every given `KEY=VALUE` label"),
+			&urfave.BoolFlag{Name: "all", Usage: "Assign the set to all current and future nodes"},
+			&urfave.BoolFlag{Name: "apps-only", Usage: "Remove all node assignments, so that only apps can use the set"},
+			&urfave.StringFlag{Name: "as-user", Usage: "Allow the local `USER` to read the set in addition to root; \"\" clears this"},
 		},
 		Action: verb(setSecret),
 	}
@@ -97,16 +100,16 @@ func setSecret(ctx context.Context, op *operator) error {
 	}
 	return op.print(res, func() error {
 		s := res.Value.Secret
-		if err := op.say("secret set %s is stored, version %d, for %s", s.Name, s.Version, cmp.Or(strings.Join(placesOf(s), " and "), "apps only")); err != nil {
+		if err := op.say("secret set %s saved as version %d for %s", s.Name, s.Version, cmp.Or(strings.Join(placesOf(s), " and "), "apps only")); err != nil {
 			return err
 		}
-		op.tell("an app takes it with its next deploy, after: beckon app put APP … --secret %s", s.Name)
+		op.tell("to use it in an app, run `beckon app put APP ... --secret %s` and deploy the app", s.Name)
 		return nil
 	})
 }
 
-// secretValues reads the values that the command line names. What is wrong with it
-// is said without quoting any.
+// secretValues reads the values from the arguments and --base64. Its errors
+// never include a value.
 func (op *operator) secretValues() (map[string]string, error) {
 	values, stdin := map[string]string{}, false
 	for i, text := range slices.Concat(op.Args().Tail(), op.StringSlice("base64")) {
@@ -119,9 +122,9 @@ func (op *operator) secretValues() (map[string]string, error) {
 		_, twice := values[key]
 		switch {
 		case !ok || encoded && !file:
-			return nil, cmdline.Usagef("secret set: a value is given as KEY=@FILE, KEY=- or KEY=VALUE, and --base64 takes one of the first two")
+			return nil, cmdline.Usagef("secret set: expected KEY=@FILE, KEY=- or KEY=VALUE (--base64 accepts only the first two)")
 		case twice:
-			return nil, cmdline.Usagef("secret set: %s is given twice", key)
+			return nil, cmdline.Usagef("secret set: duplicate key %s", key)
 		case path == "-" && stdin:
 			return nil, cmdline.Usagef("secret set: only one value can come from stdin")
 		}
@@ -135,7 +138,7 @@ func (op *operator) secretValues() (map[string]string, error) {
 			case encoded:
 				value = base64.StdEncoding.EncodeToString(data)
 			case bytes.IndexByte(data, 0) >= 0 || !utf8.Valid(data):
-				return nil, cmdline.Usagef("secret set: what %s is to be is no text; say --base64 %s, and decode it where it is used", key, text)
+				return nil, cmdline.Usagef("secret set: the value of %s is binary; use --base64 %s and decode it in the app", key, text)
 			default:
 				value = withoutEnd(string(data))
 			}
@@ -145,8 +148,8 @@ func (op *operator) secretValues() (map[string]string, error) {
 	return values, nil
 }
 
-// withoutEnd takes the end of the line from a text of one line: editors and echo
-// put it there, and no password has one. A key of many lines may need it.
+// trimSingleLine removes the trailing newline that editors and echo add to a
+// single-line value. Multiline values, such as PEM keys, are unchanged.
 func withoutEnd(text string) string {
 	if line, rest, _ := strings.Cut(text, "\n"); rest == "" {
 		return strings.TrimSuffix(line, "\r")
@@ -154,12 +157,13 @@ func withoutEnd(text string) string {
 	return text
 }
 
-// secretPlaces is which nodes may have a set, where the command line says it.
+// secretSelector returns the node assignment from the flags, or nil to leave it
+// unchanged.
 func (op *operator) secretPlaces() (*api.NodeSelector, error) {
 	named := op.IsSet("node") || op.IsSet("label") || op.IsSet("all")
 	switch {
 	case named && op.Bool("apps-only"):
-		return nil, cmdline.Usagef("secret set: --apps-only does not go with --node, --label and --all")
+		return nil, cmdline.Usagef("secret set: --apps-only cannot be combined with --node, --label or --all")
 	case !named && !op.Bool("apps-only"):
 		return nil, nil
 	}
@@ -167,7 +171,7 @@ func (op *operator) secretPlaces() (*api.NodeSelector, error) {
 	return &api.NodeSelector{Nodes: op.StringSlice("node"), Labels: labels, AllNodes: op.Bool("all")}, err
 }
 
-// placesOf are the nodes that may have a set by itself, in words.
+// describeSelector returns one phrase for each part of the set's node selector.
 func placesOf(s api.Secret) (words []string) {
 	if s.AllNodes {
 		words = append(words, "all nodes")
@@ -202,12 +206,12 @@ func (op *operator) secret(s api.SecretDetails) error {
 		{"name", s.Name},
 		{"id", s.ID},
 		{"version", number(s.Version)},
-		{"for", strings.Join(placesOf(s.Secret), " and ")},
+		{"selector", strings.Join(placesOf(s.Secret), " and ")},
 		{"user", s.AsUser},
-		{"given to", given},
+		{"nodes", given},
 		{"apps", strings.Join(s.Apps, ", ")},
 		{"created", op.moment(&s.CreatedAt)},
-		{"changed", op.moment(&s.UpdatedAt)},
+		{"updated", op.moment(&s.UpdatedAt)},
 	}...)
 	if err != nil {
 		return err
@@ -219,14 +223,14 @@ func (op *operator) secret(s api.SecretDetails) error {
 	for _, r := range s.Reads {
 		what := "version " + number(r.Version)
 		if r.Denied {
-			what = "refused"
+			what = "denied"
 		}
 		reads = append(reads, []string{op.ago(&r.At), r.Node, r.User, r.Command, what})
 	}
 	for _, t := range []struct {
 		head string
 		rows [][]string
-	}{{"VALUE | SINCE VERSION | SIZE", values}, {"READ | NODE | USER | PROGRAM | GOT", reads}} {
+	}{{"KEY | SINCE VERSION | SIZE", values}, {"READ | NODE | USER | COMMAND | RESULT", reads}} {
 		if len(t.rows) == 0 {
 			continue
 		}
@@ -250,7 +254,7 @@ func removeSecret(ctx context.Context, op *operator) error {
 		return err
 	}
 	return op.print(res, func() error {
-		return op.say("secret set %s is removed; nodes that are online drop it at once", res.Value.Name)
+		return op.say("secret set %s removed; online nodes delete it immediately", res.Value.Name)
 	})
 }
 
@@ -259,6 +263,6 @@ func rekeySecrets(ctx context.Context, op *operator) error {
 	if err != nil {
 		return err
 	}
-	op.tell("Back up the server's secret key file now: an older copy cannot read the database any more.")
-	return op.print(res, func() error { return op.say("all secrets are encrypted with the new key %s", res.Value.ID) })
+	op.tell("Back up the server's secret key file now. Older copies can no longer decrypt the database.")
+	return op.print(res, func() error { return op.say("re-encrypted all secrets with key %s", res.Value.ID) })
 }

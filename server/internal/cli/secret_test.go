@@ -19,8 +19,8 @@ func dbSecret() api.Secret {
 	}
 }
 
-// What the command line says of values arrives as it is in the files, but for the
-// newline that editors leave behind a password.
+// Values are sent unchanged, except that a single-line file loses its trailing
+// newline.
 func TestSecretSet(t *testing.T) {
 	f := newFar(t)
 	dir := t.TempDir()
@@ -41,33 +41,33 @@ func TestSecretSet(t *testing.T) {
 	for _, c := range []struct{ line, out, body string }{
 		{
 			"secret set db PASSWORD=@" + password + " CERT=@" + pem + " USER=shop=1 --node web-1 --on zone=a --as-user postgres",
-			"secret set db is stored, version 3, for node web-1 and nodes with zone=a\n",
+			"secret set db saved as version 3 for node web-1 and nodes with zone=a\n",
 			`{"values":{"CERT":"-----A\n-----B\n","PASSWORD":"hunter2","USER":"shop=1"},"node_selector":{"nodes":["web-1"],"labels":{"zone":"a"}},"as_user":"postgres"}`,
 		},
-		{"secret set db --base64 BLOB=@" + binary + " --unset USER", "secret set db is stored, version 3, for node web-1 and nodes with zone=a\n", `{"values":{"BLOB":"AP8="},"unset":["USER"]}`},
-		{"secret set db --apps-only", "secret set db is stored, version 3, for apps only\n", `{"node_selector":{}}`},
+		{"secret set db --base64 BLOB=@" + binary + " --unset USER", "secret set db saved as version 3 for node web-1 and nodes with zone=a\n", `{"values":{"BLOB":"AP8="},"unset":["USER"]}`},
+		{"secret set db --apps-only", "secret set db saved as version 3 for apps only\n", `{"node_selector":{}}`},
 	} {
 		code, out, note := f.run(c.line)
-		expect(t, c.line, code, out, note, 0, c.out, "an app takes it with its next deploy, after: beckon app put APP … --secret db\n")
+		expect(t, c.line, code, out, note, 0, c.out, "to use it in an app, run `beckon app put APP ... --secret db` and deploy the app\n")
 		if last, want := f.sent[len(f.sent)-1], "POST /api/v1/secrets/db "+c.body; last != want {
 			t.Errorf("%s: sent %s, want %s", c.line, last, want)
 		}
 	}
 	for line, words := range map[string]string{
 		"secret set db":                              "there is nothing to change",
-		"secret set db hunter2":                      "a value is given as KEY=@FILE",
-		"secret set db A=1 A=2":                      "A is given twice",
+		"secret set db hunter2":                      "expected KEY=@FILE",
+		"secret set db A=1 A=2":                      "duplicate key A",
 		"secret set db A=- B=-":                      "only one value can come from stdin",
-		"secret set db A=@" + binary:                 "say --base64 A=@" + binary,
+		"secret set db A=@" + binary:                 "use --base64 A=@" + binary,
 		"secret set db A=@" + dir + "/none":          "no such file",
-		"secret set db --base64 A=text":              "--base64 takes one of the first two",
+		"secret set db --base64 A=text":              "--base64 accepts only the first two",
 		"secret set db A-B=hunter2":                  "cannot name an environment variable",
-		"secret set db A=1 --node web-1 --apps-only": "--apps-only does not go with",
+		"secret set db A=1 --node web-1 --apps-only": "--apps-only cannot be combined with",
 		"secret set DB A=1":                          "the name of a secret set",
 	} {
 		code, out, note := f.run(line)
 		if code != 2 || out != "" || !strings.Contains(note, words) || strings.Contains(note, "hunter2") {
-			t.Errorf("%s: exit %d, %s", line, code, note)
+			t.Errorf("%s: exit %d, stderr %q; want exit 2, %q and no secret value", line, code, note, words)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func TestSecrets(t *testing.T) {
 			{Node: "web-2", SecretRead: api.SecretRead{At: *before(time.Hour), User: "www", Command: "sh", Denied: true}},
 		},
 	})
-	answers(f, api.DeleteSecret, api.Errorf(api.SecretInUse, "the secret set db is taken by shop"), dbSecret())
+	answers(f, api.DeleteSecret, api.Errorf(api.SecretInUse, "the secret set db is used by shop"), dbSecret())
 	answers(f, api.RekeySecrets, api.SecretKey{ID: "k2"})
 	code, out, note := f.run("deployment show " + idDep1)
 	if code != 0 || !strings.Contains(out, " mail, db\n") || !strings.Contains(out, " db version 3, mail version 1\n") {
@@ -93,35 +93,35 @@ func TestSecrets(t *testing.T) {
 	}
 	code, out, note = f.run("secret list")
 	expect(t, "secret list", code, out, note, 0, lines(
-		"SECRET  VERSION  VALUES  FOR                            USER      CHANGED",
+		"SECRET  VERSION  VALUES  NODES                          USER      UPDATED",
 		"db      3        2       node web-1, nodes with zone=a  postgres  1m ago"), "")
 	code, out, note = f.run("secret show db")
 	expect(t, "secret show", code, out, note, 0, lines(
 		"name:      db",
 		"id:        sec_1",
 		"version:   3",
-		"for:       node web-1 and nodes with zone=a",
+		"selector:  node web-1 and nodes with zone=a",
 		"user:      postgres",
-		"given to:  web-1, web-2 and 7 more",
+		"nodes:     web-1, web-2 and 7 more",
 		"apps:      shop",
 		"created:   2026-11-30 10:00:00 UTC (2h ago)",
-		"changed:   2026-11-30 11:59:00 UTC (1m ago)",
+		"updated:   2026-11-30 11:59:00 UTC (1m ago)",
 		"",
-		"VALUE     SINCE VERSION  SIZE",
+		"KEY       SINCE VERSION  SIZE",
 		"CERT      1              2 KiB",
 		"PASSWORD  3              12 B",
 		"",
-		"READ    NODE   USER      PROGRAM  GOT",
+		"READ    NODE   USER      COMMAND  RESULT",
 		"1m ago  web-1  postgres  psql     version 3",
-		"1h ago  web-2  www       sh       refused"), "")
+		"1h ago  web-2  www       sh       denied"), "")
 	code, out, note = f.run("secret remove db")
-	expect(t, "secret remove", code, out, note, 5, "", "beckon: the secret set db is taken by shop\n")
+	expect(t, "secret remove", code, out, note, 5, "", "beckon: the secret set db is used by shop\n")
 	code, out, note = f.run("secret delete db --force")
-	expect(t, "secret delete --force", code, out, note, 0, "secret set db is removed; nodes that are online drop it at once\n", "")
+	expect(t, "secret delete --force", code, out, note, 0, "secret set db removed; online nodes delete it immediately\n", "")
 	if last, want := f.sent[len(f.sent)-1], "DELETE /api/v1/secrets/db?force=true"; last != want {
 		t.Errorf("sent %s, want %s", last, want)
 	}
 	code, out, note = f.run("secret rekey")
-	expect(t, "secret rekey", code, out, note, 0, "all secrets are encrypted with the new key k2\n",
-		"Back up the server's secret key file now: an older copy cannot read the database any more.\n")
+	expect(t, "secret rekey", code, out, note, 0, "re-encrypted all secrets with key k2\n",
+		"Back up the server's secret key file now. Older copies can no longer decrypt the database.\n")
 }

@@ -17,30 +17,31 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// serverCommand runs the server itself. It and its token command, and those in
-// backup.go, are the only ones that touch the data folder.
 func serverCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "server",
-		Usage: "run the server",
-		Description: "The first start makes the folder, the keys, the database and one operator token, which is\n" +
-			"printed once. Agents come in over TLS; operators over plain HTTP on this machine, and over\n" +
-			"TLS with the server's own certificate on any other address.",
+		Usage: "Run the server",
+		Description: `The first start creates the data directory, keys and database, and prints an operator
+token once. Agents always connect over TLS. The operator API uses plain HTTP on a
+loopback address and TLS on any other address.
+
+If --agent-listen and --operator-listen are the same, connections to the host name in
+--agent-url reach the agent API, and all others reach the operator API.`,
 		Flags: append(dataFlags(),
-			&urfave.StringFlag{Name: "agent-listen", Value: ":8443", Usage: "where agents come in, as `ADDR:PORT`"},
-			&urfave.StringFlag{Name: "operator-listen", Value: "127.0.0.1:8080", Usage: "where operators come in, as `ADDR:PORT`; where that is --agent-listen, agents come in by the name in --agent-url, and operators by any other"},
-			&urfave.StringFlag{Name: "agent-url", Usage: "the `URL` by which nodes reach the agent listener (https://<hostname>:<port> unless said)"},
-			&urfave.StringSliceFlag{Name: "tls-san", Usage: "another DNS name or IP address for the server certificate, as `NAME`; may repeat"},
-			&urfave.StringFlag{Name: "trusted-proxies", Usage: "believe reverse proxies at these `ADDRESSES` for whom they call, as 10.0.0.0/8,192.0.2.7"},
-			&urfave.BoolFlag{Name: "allow-signed", Usage: "let any node be behind a proxy that opens TLS: it signs its requests instead of showing its certificate"},
-			&urfave.DurationFlag{Name: "stream-max-age", Value: 5 * time.Minute, Usage: "have nodes open their event streams anew after `TIME`, which is to be below what any proxy on the way allows"},
+			&urfave.StringFlag{Name: "agent-listen", Value: ":8443", Usage: "Serve the agent API on `ADDR:PORT`"},
+			&urfave.StringFlag{Name: "operator-listen", Value: "127.0.0.1:8080", Usage: "Serve the operator API on `ADDR:PORT`"},
+			&urfave.StringFlag{Name: "agent-url", Usage: "`URL` that agents use to reach the server (default: https://HOSTNAME:PORT)"},
+			&urfave.StringSliceFlag{Name: "tls-san", Usage: "Add a DNS `NAME` or IP address to the server certificate"},
+			&urfave.StringFlag{Name: "trusted-proxies", Usage: "Comma-separated `LIST` of IPs or CIDRs of reverse proxies trusted to report client addresses"},
+			&urfave.BoolFlag{Name: "allow-signed", Usage: "Allow all nodes to use signed requests through TLS-intercepting proxies"},
+			&urfave.DurationFlag{Name: "stream-max-age", Value: 5 * time.Minute, Usage: "Reconnect event streams after `DURATION`; set this below any proxy's connection time limit"},
 			&urfave.StringFlag{
-				Name: "otlp-endpoint", EnvVars: []string{"OTEL_EXPORTER_OTLP_ENDPOINT"}, Usage: "send traces of commands to the OTLP endpoint `URL`, as http://localhost:4318",
-				Action: cmdline.RejectPassword("otlp-endpoint", "OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT in its place"),
+				Name: "otlp-endpoint", EnvVars: []string{"OTEL_EXPORTER_OTLP_ENDPOINT"}, Usage: "Export command traces to the OTLP/HTTP endpoint at `URL`",
+				Action: cmdline.RejectPassword("otlp-endpoint", "OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT instead"),
 			},
-			&urfave.IntFlag{Name: "retention-days", Value: 90, Usage: "forget ended commands, ended deployments and events after `DAYS`, at least 8"},
-			&urfave.IntFlag{Name: "retention-rows", Value: 1_000_000, Usage: "and keep no more than the newest `ROWS` of each, at least 1000"},
-			&urfave.BoolFlag{Name: "insecure-dev", Usage: "plain HTTP for operators on any address: tokens can be read on the way"},
+			&urfave.IntFlag{Name: "retention-days", Value: 90, Usage: "Retain command, deployment and event history for `N` days, at least 8"},
+			&urfave.IntFlag{Name: "retention-rows", Value: 1_000_000, Usage: "Retain at most `N` rows of each kind of history, at least 1000"},
+			&urfave.BoolFlag{Name: "insecure-dev", Usage: "Serve the operator API over plain HTTP on any address, exposing tokens to the network"},
 		),
 		Action:      runServer,
 		Subcommands: []*urfave.Command{serverTokenCommand()},
@@ -49,20 +50,20 @@ func serverCommand() *urfave.Command {
 
 func dataFlags() []urfave.Flag {
 	return []urfave.Flag{
-		&urfave.StringFlag{Name: "data", Required: true, Usage: "the `DIR` of all that must not be lost"},
+		&urfave.StringFlag{Name: "data", Required: true, Usage: "Store server data in `DIR`"},
 		&urfave.StringFlag{
-			Name: "database", EnvVars: []string{"BECKON_DATABASE"}, Usage: "a PostgreSQL `URL` (one SQLite file in the data folder unless said); one with a password only by the variable",
-			Action: cmdline.RejectPassword("database", "BECKON_DATABASE", "set BECKON_DATABASE in its place"),
+			Name: "database", EnvVars: []string{"BECKON_DATABASE"}, Usage: "PostgreSQL `URL`; use the variable if it contains a password (default: SQLite in the data directory)",
+			Action: cmdline.RejectPassword("database", "BECKON_DATABASE", "set BECKON_DATABASE instead"),
 		},
-		&urfave.StringFlag{Name: "secret-key-file", Usage: "the `FILE` with the key of the secrets in the database; made at the first start", DefaultText: "secret.key in the data folder"},
+		&urfave.StringFlag{Name: "secret-key-file", Usage: "`FILE` with the key that encrypts secrets, created on first start", DefaultText: "secret.key in the data directory"},
 	}
 }
 
 func serverTokenCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:        "token",
-		Usage:       "make another operator token, on the server's own machine",
-		Description: "The way back in. The server may be running meanwhile.",
+		Usage:       "Create an admin token directly in the database",
+		Description: "Run this on the server host to recover access. The server can keep running.",
 		Flags:       dataFlags(),
 		Action: func(c *urfave.Context) error {
 			token, err := server.MintToken(c.Context, beside(c))
@@ -75,7 +76,8 @@ func serverTokenCommand() *urfave.Command {
 	}
 }
 
-// beside is what a command knows of a server that may be running here.
+// maintenanceConfig returns the configuration for commands that access the
+// server's data directly, possibly while it is running.
 func beside(c *urfave.Context) server.Config {
 	return server.Config{
 		DataDir: c.String("data"), Database: c.String("database"), SecretKeyFile: c.String("secret-key-file"),
@@ -85,13 +87,13 @@ func beside(c *urfave.Context) server.Config {
 
 func runServer(c *urfave.Context) error {
 	if text := c.String("agent-url"); text != "" && !strings.HasPrefix(text, "https://") {
-		return cmdline.Usagef("--agent-url must begin with https://, as https://beckon.example.com:8443, not %q", text)
+		return cmdline.Usagef("--agent-url must start with https://, got %q (example: https://beckon.example.com:8443)", text)
 	}
 	if u, err := url.Parse(c.String("otlp-endpoint")); err != nil || c.String("otlp-endpoint") != "" && (u.Scheme != "http" && u.Scheme != "https" || u.Host == "") {
-		return cmdline.Usagef("--otlp-endpoint: %q is not the URL of an OTLP endpoint, like http://localhost:4318", c.String("otlp-endpoint"))
+		return cmdline.Usagef("--otlp-endpoint: invalid URL %q (example: http://localhost:4318)", c.String("otlp-endpoint"))
 	}
 	if c.Int("retention-days") < 8 || c.Int("retention-rows") < 1000 {
-		return cmdline.Usagef("--retention-days must be at least 8, since agents send results for a week, and --retention-rows at least 1000")
+		return cmdline.Usagef("--retention-days must be at least 8 (agents retry results for a week) and --retention-rows at least 1000")
 	}
 	if c.Duration("stream-max-age") < time.Minute {
 		return cmdline.Usagef("--stream-max-age must be at least 1m")
@@ -129,7 +131,7 @@ func runServer(c *urfave.Context) error {
 	return err
 }
 
-// trustedProxies reads addresses and networks, with commas between them.
+// parseTrustedProxies parses a comma-separated list of IP addresses and CIDRs.
 func trustedProxies(list string) (all []netip.Prefix, err error) {
 	if list == "" {
 		return nil, nil
@@ -141,26 +143,27 @@ func trustedProxies(list string) (all []netip.Prefix, err error) {
 			one, err = netip.ParseAddr(text)
 			network = netip.PrefixFrom(one, one.BitLen())
 		}
-		if mapped := network.Addr(); mapped.Is4In6() && network.Bits() >= 96 { // an IPv4 address, written as one of IPv6
+		if mapped := network.Addr(); mapped.Is4In6() && network.Bits() >= 96 { // IPv4-mapped IPv6
 			network = netip.PrefixFrom(mapped.Unmap(), network.Bits()-96)
 		}
 		if err != nil {
-			return nil, cmdline.Usagef("--trusted-proxies: %q is neither an address, like 192.0.2.7, nor a network, like 10.0.0.0/8", text)
+			return nil, cmdline.Usagef("--trusted-proxies: invalid IP address or CIDR %q (examples: 192.0.2.7, 10.0.0.0/8)", text)
 		}
 		all = append(all, network)
 	}
 	return all, nil
 }
 
-// listen opens both listeners before anything is made, so that a taken port
-// leaves nothing behind.
+// listen opens both listeners. It runs before the data directory is created, so
+// that a port conflict leaves no files behind.
 func listen(c *urfave.Context) (on server.Listeners, err error) {
-	one := c.String("agent-listen") == c.String("operator-listen") && !strings.HasSuffix(c.String("agent-listen"), ":0") // which is another port each time
+	// Port 0 selects a different port for each listener.
+	one := c.String("agent-listen") == c.String("operator-listen") && !strings.HasSuffix(c.String("agent-listen"), ":0")
 	if u, err := url.Parse(c.String("agent-url")); one && (err != nil || u.Hostname() == "" || net.ParseIP(u.Hostname()) != nil) {
-		return on, cmdline.Usagef("where agents and operators come in at one address, --agent-url must have a name for agents alone, as https://agents.example.com")
+		return on, cmdline.Usagef("a shared listen address requires a dedicated host name in --agent-url (example: https://agents.example.com)")
 	}
 	if on.Agents, err = net.Listen("tcp", c.String("agent-listen")); err != nil {
-		return on, cmdline.Failedf("listen for agents: %v; another address can be given with --agent-listen", err)
+		return on, cmdline.Failedf("listen for agents: %v; choose another address with --agent-listen", err)
 	}
 	if one {
 		on.Operators, on.OperatorsTLS = on.Agents, true
@@ -168,15 +171,15 @@ func listen(c *urfave.Context) (on server.Listeners, err error) {
 	}
 	if on.Operators, err = net.Listen("tcp", c.String("operator-listen")); err != nil {
 		on.Agents.Close()
-		return on, cmdline.Failedf("listen for operators: %v; another address can be given with --operator-listen", err)
+		return on, cmdline.Failedf("listen for operators: %v; choose another address with --operator-listen", err)
 	}
 	address, ok := on.Operators.Addr().(*net.TCPAddr)
 	on.OperatorsTLS = !(ok && address.IP.IsLoopback()) && !c.Bool("insecure-dev")
 	return on, nil
 }
 
-// defaultAgentURL is a guess that is right on one machine and in a network
-// whose hosts know each other's names.
+// defaultAgentURL derives a URL from the listen address. For a wildcard address
+// it uses the host name, which agents must be able to resolve.
 func defaultAgentURL(listening net.Addr) string {
 	address, ok := listening.(*net.TCPAddr)
 	if !ok {
@@ -192,7 +195,7 @@ func defaultAgentURL(listening net.Addr) string {
 	return "https://" + net.JoinHostPort(host, fmt.Sprint(address.Port))
 }
 
-// greet prints what is said once: the first operator token.
+// printInitialToken prints the initial operator token on the first start.
 func greet(c *urfave.Context, s *server.Server, on server.Listeners) error {
 	token, err := s.FirstToken(context.WithoutCancel(c.Context))
 	if err != nil || token == "" {
@@ -202,7 +205,15 @@ func greet(c *urfave.Context, s *server.Server, on server.Listeners) error {
 	if on.OperatorsTLS {
 		scheme, pin = "https", fmt.Sprintf("  export BECKON_CA_SHA256=%s\n", s.Pin())
 	}
-	_, err = fmt.Fprintf(c.App.Writer, "operator token: %s\n\nIt is shown this once. To use it:\n\n  export BECKON_URL=%s://%s\n  export BECKON_TOKEN=%s\n%s  beckon token create --name web-1\n\n",
+	_, err = fmt.Fprintf(c.App.Writer, `operator token: %s
+
+This token will not be shown again. To use it:
+
+  export BECKON_URL=%s://%s
+  export BECKON_TOKEN=%s
+%s  beckon token create --name web-1
+
+`,
 		token, scheme, on.Operators.Addr(), token, pin)
 	return err
 }

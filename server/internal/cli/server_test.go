@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// An IPv4 address may be written as one of IPv6. Callers are always compared as IPv4.
+// IPv4-mapped addresses are converted to IPv4, the form in which peers are
+// compared.
 func TestTrustedProxies(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "[]", "192.0.2.7,10.0.0.0/8": "[192.0.2.7/32 10.0.0.0/8]", "2001:db8::7": "[2001:db8::7/128]", "::/0": "[::/0]",
@@ -13,7 +14,7 @@ func TestTrustedProxies(t *testing.T) {
 	} {
 		got, err := trustedProxies(text)
 		if (err != nil) != (want == "") || err == nil && fmt.Sprint(got) != want {
-			t.Errorf("%q: %v, %v", text, got, err)
+			t.Errorf("parseTrustedProxies(%q) = %v, %v, want %q", text, got, err, want)
 		}
 	}
 }

@@ -15,18 +15,18 @@ import (
 func setNodeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "set",
-		Usage: "say how a node's agent is to work, or those of all nodes",
-		Description: "What is not named stays as it was; without options it shows what is set. The agent obeys at\n" +
-			"once, or when it comes back: `beckon node show NODE` says whether it has. What is set for a\n" +
-			"node counts before what is set for all.",
+		Usage: "Show or update agent settings for one node or all nodes",
+		Description: `Omitted settings are unchanged. With no settings, print the current ones. Per-node
+settings override those set with --all. Agents apply changes immediately or when
+they reconnect; check with "beckon node show NODE".`,
 		ArgsUsage: "[NODE]",
 		Flags: []urfave.Flag{
-			&urfave.BoolFlag{Name: "all", Usage: "all nodes, those to come included, in place of one"},
-			&urfave.BoolFlag{Name: "reset", Usage: "forget first what was set before"},
-			&urfave.IntFlag{Name: "tier", Usage: "run commands up to `TIER` only: 0 observe, 1 operate, 2 deploy, 3 manage; never above that of the install"},
-			&urfave.StringFlag{Name: "log-level", Usage: "log from `LEVEL` on: debug, info, warn or error"},
-			&urfave.StringFlag{Name: "metrics-interval", Usage: "measure every `TIME`, 10s to 1h"},
-			&urfave.StringSliceFlag{Name: "fallback-url", Usage: "call `URL` when the server does not answer where it was; repeatable, tried in order"},
+			&urfave.BoolFlag{Name: "all", Usage: "Apply to all current and future nodes"},
+			&urfave.BoolFlag{Name: "reset", Usage: "Clear the existing settings first"},
+			&urfave.IntFlag{Name: "tier", Usage: "Highest command `TIER` to accept: 0 (observe), 1 (operate), 2 (deploy) or 3 (manage); capped by the tier set at join"},
+			&urfave.StringFlag{Name: "log-level", Usage: "Log `LEVEL`: debug, info, warn or error"},
+			&urfave.StringFlag{Name: "metrics-interval", Usage: "Collect metrics every `DURATION`, from 10s to 1h"},
+			&urfave.StringSliceFlag{Name: "fallback-url", Usage: "Server `URL` to try, in the order given, when the current one is unreachable"},
 		},
 		Action: verb(setNode),
 	}
@@ -34,7 +34,7 @@ func setNodeCommand() *urfave.Command {
 
 func setNode(ctx context.Context, op *operator) error {
 	if op.Bool("all") == op.Args().Present() {
-		return cmdline.Usagef("node set: either NODE or --all")
+		return cmdline.Usagef("node set: specify exactly one of NODE and --all")
 	}
 	if op.Bool("all") {
 		return setAll(ctx, op)
@@ -58,7 +58,7 @@ func setNode(ctx context.Context, op *operator) error {
 		}
 	}
 	return op.print(res, func() error {
-		return op.say("set for node %s: %s", named(res.Value.Name, res.Value.ID), cmp.Or(inWords(res.Value.Settings), "nothing"))
+		return op.say("settings for node %s: %s", named(res.Value.Name, res.Value.ID), cmp.Or(inWords(res.Value.Settings), "none"))
 	})
 }
 
@@ -76,10 +76,10 @@ func setAll(ctx context.Context, op *operator) error {
 			return err
 		}
 	}
-	return op.print(res, func() error { return op.say("set for all nodes: %s", cmp.Or(inWords(res.Value), "nothing")) })
+	return op.print(res, func() error { return op.say("settings for all nodes: %s", cmp.Or(inWords(res.Value), "none")) })
 }
 
-// settings is what flags make of those there are.
+// applySettingsFlags applies the flags to s and reports whether any were set.
 func (op *operator) settings(s api.Settings) (_ api.Settings, changed bool, err error) {
 	if op.Bool("reset") {
 		s, changed = api.Settings{}, true
@@ -105,7 +105,8 @@ func (op *operator) settings(s api.Settings) (_ api.Settings, changed bool, err 
 	return s, changed, nil
 }
 
-// inWords is what is set; "" is nothing.
+// formatSettings lists the values that are set. It returns "" if there are
+// none.
 func inWords(s api.Settings) string {
 	var all []string
 	if s.Tier != nil {
@@ -118,7 +119,7 @@ func inWords(s api.Settings) string {
 		all = append(all, "metrics every "+span(time.Duration(s.MetricsIntervalS)*time.Second))
 	}
 	if len(s.Servers) > 0 {
-		all = append(all, "server "+strings.Join(s.Servers, " or "))
+		all = append(all, "fallback URL "+strings.Join(s.Servers, " or "))
 	}
 	return strings.Join(all, ", ")
 }

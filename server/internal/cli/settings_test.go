@@ -7,7 +7,6 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// What is not named stays as it was.
 func TestNodeSet(t *testing.T) {
 	f := newFar(t)
 	lowered := web1()
@@ -26,17 +25,17 @@ func TestNodeSet(t *testing.T) {
 		out, note  string
 		sent, body string
 	}{
-		{"node set web-1", 0, "set for node web-1 (" + idWeb1 + "): tier 1\n", "", "GET /api/v1/nodes/web-1", ""},
+		{"node set web-1", 0, "settings for node web-1 (" + idWeb1 + "): tier 1\n", "", "GET /api/v1/nodes/web-1", ""},
 		{
-			"node set web-1 --tier 0 --metrics-interval 1m", 0, "set for node web-1 (" + idWeb1 + "): tier 0, metrics every 1m\n", "",
+			"node set web-1 --tier 0 --metrics-interval 1m", 0, "settings for node web-1 (" + idWeb1 + "): tier 0, metrics every 1m\n", "",
 			"PUT /api/v1/nodes/" + idWeb1 + "/settings", `{"tier":0,"metrics_interval_s":60}`,
 		},
-		{"node set web-1 --reset", 0, "set for node web-2 (" + idWeb2 + "): nothing\n", "", "PUT /api/v1/nodes/" + idWeb1 + "/settings", `{}`},
+		{"node set web-1 --reset", 0, "settings for node web-2 (" + idWeb2 + "): none\n", "", "PUT /api/v1/nodes/" + idWeb1 + "/settings", `{}`},
 		{"node set web-1 --tier 3", 5, "", "beckon: node web-1 was installed with tier 2\n", "PUT /api/v1/nodes/" + idWeb1 + "/settings", `{"tier":3}`},
-		{"node set --all", 0, "set for all nodes: log level warn, server https://old:8443\n", "", "GET /api/v1/settings", ""},
+		{"node set --all", 0, "settings for all nodes: log level warn, fallback URL https://old:8443\n", "", "GET /api/v1/settings", ""},
 		{
 			"node set --all --fallback-url https://new:8443/ --fallback-url https://old:8443", 0,
-			"set for all nodes: log level warn, server https://new:8443 or https://old:8443\n", "",
+			"settings for all nodes: log level warn, fallback URL https://new:8443 or https://old:8443\n", "",
 			"PUT /api/v1/settings", `{"log_level":"warn","servers":["https://new:8443","https://old:8443"]}`,
 		},
 	} {

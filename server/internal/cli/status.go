@@ -9,7 +9,7 @@ import (
 )
 
 func statusCommand() *urfave.Command {
-	return &urfave.Command{Name: "status", Usage: "say what the server is, and how its fleet is", Action: verb(showStatus)}
+	return &urfave.Command{Name: "status", Usage: "Show server and cluster status", Action: verb(showStatus)}
 }
 
 func showStatus(ctx context.Context, op *operator) error {
@@ -24,15 +24,15 @@ func showStatus(ctx context.Context, op *operator) error {
 			{"version", s.Version},
 			{"protocol", protocols(s)},
 			{"started", op.moment(&s.StartedAt)},
-			{"agents call", s.AgentURL},
-			{"pin", s.CASHA256},
+			{"agent URL", s.AgentURL},
+			{"CA pin", s.CASHA256},
 			{"active nodes", counts(s.Nodes)},
-			{"woken by", counts(s.ByTransport)},
+			{"transports", counts(s.ByTransport)},
 			{"deployments", counts(s.Deployments)},
 			{"open commands", counts(s.Commands)},
 		}
 		if s.Awaiting > 0 {
-			all = append(all, field{"to be approved", number(s.Awaiting) + ", see: beckon node list --status awaiting_approval"})
+			all = append(all, field{"awaiting approval", number(s.Awaiting) + ", see: beckon node list --status awaiting_approval"})
 		}
 		if s.Orphans > 0 {
 			all = append(all, field{"orphans", number(s.Orphans) + ", see: beckon orphan list"})

@@ -10,7 +10,7 @@ import (
 
 func tokenCommand() *urfave.Command {
 	tokens := list[api.ListJoinTokensRequest, api.JoinToken]{
-		usage:    "list the join tokens, the newest first",
+		usage:    "List join tokens, newest first",
 		endpoint: api.ListJoinTokens,
 		request: func(_ *operator, at api.PageRequest) api.ListJoinTokensRequest {
 			return api.ListJoinTokensRequest{PageRequest: at}
@@ -23,30 +23,30 @@ func tokenCommand() *urfave.Command {
 			}
 			return []string{t.ID, cmp.Or(t.Node, t.NodeID), string(t.State), op.ago(&t.CreatedAt), expires, op.ago(t.UsedAt)}
 		},
-		none: "there are no join tokens; make one with: beckon token create --name NODE",
+		none: "no join tokens; create one with: beckon token create --name NODE",
 	}
 	return &urfave.Command{
 		Name:  "token",
-		Usage: "join tokens: with each, one machine may become a node",
+		Usage: "Manage join tokens",
 		Subcommands: []*urfave.Command{
 			{
 				Name:  "create",
-				Usage: "make a join token, and print the command that uses it",
-				Description: "The command to run on the machine is all that goes to stdout. The token in it works\n" +
-					"once, and is never shown again.",
+				Usage: "Create a join token and print the join command",
+				Description: `Only the join command is written to stdout. The token can be used once and cannot
+be retrieved later.`,
 				Flags: []urfave.Flag{
-					&urfave.StringFlag{Name: "name", Usage: "call the node `NAME`; else it is named after its host"},
-					&urfave.StringSliceFlag{Name: "label", Usage: "give the node the label `K=V`; repeatable"},
-					&urfave.StringFlag{Name: "expires", Usage: "the token works for `TIME`", DefaultText: "1h"},
-					&urfave.StringFlag{Name: "replaces", Usage: "the join revokes `NODE`, for a machine that was installed anew"},
-					&urfave.BoolFlag{Name: "allow-machine-reuse", Usage: "join though the machine is an active node already"},
-					&urfave.BoolFlag{Name: "allow-signed", Usage: "the node may be behind a proxy that opens TLS"},
-					&urfave.BoolFlag{Name: "auto-approve", Usage: "ask no operator to approve the node: whoever has the token is let in"},
+					&urfave.StringFlag{Name: "name", Usage: "Node `NAME` (default: the machine's host name)"},
+					&urfave.StringSliceFlag{Name: "label", Usage: "Set the node label `KEY=VALUE`"},
+					&urfave.StringFlag{Name: "expires", Usage: "`DURATION` until the token expires", DefaultText: "1h"},
+					&urfave.StringFlag{Name: "replaces", Usage: "Revoke `NODE` when the token is used, such as after reinstalling a machine"},
+					&urfave.BoolFlag{Name: "allow-machine-reuse", Usage: "Allow the join even if the machine is already an active node"},
+					&urfave.BoolFlag{Name: "allow-signed", Usage: "Allow the node to connect through a TLS-intercepting proxy"},
+					&urfave.BoolFlag{Name: "auto-approve", Usage: "Skip approval, so that anyone with the token can join"},
 				},
 				Action: verb(createToken),
 			},
 			tokens.command(),
-			{Name: "revoke", Usage: "make an unused token useless; its pending node goes", ArgsUsage: "TOKEN-ID", Action: verb(revokeToken)},
+			{Name: "revoke", Usage: "Revoke an unused join token and remove its pending node", ArgsUsage: "TOKEN-ID", Action: verb(revokeToken)},
 		},
 	}
 }
@@ -75,16 +75,18 @@ func createToken(ctx context.Context, op *operator) error {
 	}
 	return op.print(res, func() error {
 		t := res.Value
-		op.tell("Run this on the machine. It works once, and expires %s.", op.ago(&t.ExpiresAt))
+		op.tell("Run this command on the machine. The token is single-use and expires %s.", op.ago(&t.ExpiresAt))
 		if err := op.say("%s", t.Command); err != nil {
 			return err
 		}
 		if t.AutoApprove {
-			op.tell("The node will be %s; `beckon node list` shows when it is online.", named(t.Node, t.NodeID))
+			op.tell("The machine will join as %s. Check its status with: beckon node list", named(t.Node, t.NodeID))
 			return nil
 		}
-		op.tell("The node will be %s. It gets no work until you approve it, with the code that the machine then shows:", named(t.Node, t.NodeID))
-		op.tell("  beckon node approve %s --code CODE", cmp.Or(op.String("name"), t.NodeID)) // any other name changes with the join
+		op.tell("The machine will join as %s and print an approval code. Approve it with:", named(t.Node, t.NodeID))
+		// Without --name, use the ID, because the node is renamed when it
+		// joins.
+		op.tell("  beckon node approve %s --code CODE", cmp.Or(op.String("name"), t.NodeID))
 		return nil
 	})
 }
@@ -99,11 +101,11 @@ func revokeToken(ctx context.Context, op *operator) error {
 		return err
 	}
 	return op.print(res, func() error {
-		return op.say("token %s is revoked; nothing will join as %s with it", res.Value.ID, cmp.Or(res.Value.Node, res.Value.NodeID))
+		return op.say("token %s for node %s revoked", res.Value.ID, cmp.Or(res.Value.Node, res.Value.NodeID))
 	})
 }
 
-// named is a name and the id it stands for.
+// nameWithID returns "name (id)", or only the ID if there is no distinct name.
 func named(name, id string) string {
 	if name == "" || name == id {
 		return id

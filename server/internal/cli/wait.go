@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// firstWait is how long the server is asked to wait by itself: enough for
-	// what goes quickly, and short enough that progress shows.
+	// initialWait is how long the server may hold the first request. Quick
+	// operations finish within it, and slower ones soon start to show progress.
 	firstWait = 3 * time.Second
 
 	firstPause   = 250 * time.Millisecond
@@ -25,14 +25,14 @@ const (
 
 func waitFlags(timeout time.Duration) []urfave.Flag {
 	return []urfave.Flag{
-		&urfave.DurationFlag{Name: "timeout", Value: timeout, Usage: "wait for the outcome at most `TIME`"},
-		&urfave.BoolFlag{Name: "detach", Usage: "do not wait for the outcome"},
+		&urfave.DurationFlag{Name: "timeout", Value: timeout, Usage: "Maximum `DURATION` to wait for the result"},
+		&urfave.BoolFlag{Name: "detach", Usage: "Return without waiting for the result"},
 	}
 }
 
-// patience is how long a verb waits for its outcome, and until when.
+// waitLimit is how long a command waits for its result.
 type patience struct {
-	timeout time.Duration // 0 is not at all
+	timeout time.Duration // 0 means do not wait
 	end     time.Time
 }
 
@@ -42,27 +42,26 @@ func (op *operator) patience() (patience, error) {
 	}
 	timeout := op.Duration("timeout")
 	if timeout <= 0 {
-		return patience{}, cmdline.Usagef("--timeout: %s is not above 0; --detach does not wait", timeout)
+		return patience{}, cmdline.Usagef("--timeout must be positive, got %s; use --detach to skip waiting", timeout)
 	}
 	return patience{timeout, time.Now().Add(timeout)}, nil
 }
 
-// patienceOf is that of a flag which says how long to wait, and does not wait unless
-// it is given.
+// optionalWaitLimit reads a duration flag whose zero default means do not wait.
 func (op *operator) patienceOf(flag string) (patience, error) {
 	wait := op.Duration(flag)
 	if wait < 0 {
-		return patience{}, cmdline.Usagef("--%s: %s is below 0", flag, wait)
+		return patience{}, cmdline.Usagef("--%s must not be negative, got %s", flag, wait)
 	}
 	return patience{wait, time.Now().Add(wait)}, nil
 }
 
-// first is what the first request asks the server to wait.
+// initial returns how long the server may hold the first request.
 func (p patience) first() time.Duration { return min(p.timeout, firstWait) }
 
-// await looks until look says that all is over, or until there is no more
-// patience. A server that cannot be reached meanwhile is asked again; when it
-// stays away, that is the error.
+// poll calls check with backoff until it reports done or the deadline passes.
+// It retries transient errors and returns the last one if it persists until the
+// deadline.
 func (op *operator) await(ctx context.Context, p patience, look func(context.Context) (done bool, err error)) (bool, error) {
 	limited, cancel := context.WithDeadline(ctx, p.end)
 	defer cancel()
@@ -79,31 +78,32 @@ func (op *operator) await(ctx context.Context, p patience, look func(context.Con
 			return true, nil
 		case err == nil:
 			trouble = nil
-		case limited.Err() != nil: // the end of waiting, seen from within a call
+		case limited.Err() != nil: // the wait ended during the request
 		case !passes(err):
 			return false, err
 		default:
 			if trouble == nil {
-				op.tell("%v; trying on", err)
+				op.tell("%v; retrying", err)
 			}
 			trouble = err
 		}
 	}
 }
 
-// cutOff is the error of a first request. One that was interrupted may have
-// been carried out.
+// withInterruptHint warns that an interrupted request may have taken effect.
 func cutOff(ctx context.Context, err error, see string) error {
 	if ctx.Err() == nil {
 		return err
 	}
-	return cmdline.WithHint(err, "it may have begun all the same; `"+see+"` shows it")
+	return cmdline.WithHint(err, "the operation may have started; check with: "+see)
 }
 
-// goesOn is what to know of that for which nobody waits any more.
-func goesOn(see string) string { return "it goes on by itself; `" + see + "` shows how far it is" }
+// backgroundHint returns the hint for an operation that outlasts the wait.
+func goesOn(see string) string {
+	return "the operation continues in the background; check with: " + see
+}
 
-// passes reports whether a later try may go better.
+// isTransient reports whether retrying may succeed.
 func passes(err error) bool {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e.Code.Action() == api.ActionRetry
@@ -112,7 +112,7 @@ func passes(err error) bool {
 	return !pin
 }
 
-// progress says line about subject, unless key is still the one it had.
+// progress prints line if key has changed since the last call for subject.
 func (op *operator) progress(subject, key, line string) {
 	if op.said[subject] != key {
 		op.said[subject] = key
@@ -120,7 +120,8 @@ func (op *operator) progress(subject, key, line string) {
 	}
 }
 
-// awaitCommands waits until all of them have ended, and brings them up to date.
+// awaitCommands polls until all commands finish or the wait times out. It
+// updates commands in place.
 func (op *operator) awaitCommands(ctx context.Context, p patience, commands []document[api.CommandStatus]) error {
 	if p.timeout == 0 || ended(commands) {
 		return nil
@@ -147,7 +148,7 @@ func (op *operator) awaitCommands(ctx context.Context, p patience, commands []do
 	return err
 }
 
-// standing says where a command stands, and why.
+// reportCommand reports a command's state and the reason for it.
 func (op *operator) standing(c api.CommandStatus) {
 	op.progress(nodeOf(c), string(c.State), c.Kind+" "+commandState(c)+because(why(c)))
 }
@@ -161,8 +162,8 @@ func ended(commands []document[api.CommandStatus]) bool {
 	return true
 }
 
-// verdict is the error that the state of commands amounts to: one that failed
-// weighs more than one that is still open.
+// commandsError returns an error if a command failed or the wait timed out. A
+// failure takes precedence.
 func (op *operator) verdict(p patience, what, hint string, commands []document[api.CommandStatus]) error {
 	var bad, open []string
 	for _, c := range commands {
@@ -178,13 +179,14 @@ func (op *operator) verdict(p patience, what, hint string, commands []document[a
 	case len(bad) > 0:
 		return cmdline.Failedf("%s did not succeed on %s", what, strings.Join(bad, ", "))
 	case len(open) > 0 && p.timeout > 0:
-		return cmdline.WithHint(cmdline.TimedOutf("after %s, %s is still going on, on %s",
+		return cmdline.WithHint(cmdline.TimedOutf("timed out after %s waiting for %s on %s",
 			cmdline.TrimDuration(p.timeout.String()), what, strings.Join(open, ", ")), hint)
 	}
 	return nil
 }
 
-// because sets a reason, of one line or several, behind what it explains.
+// reasonSuffix formats text as ": text" with later lines indented. It returns
+// "" for blank text.
 func because(text string) string {
 	text = strings.TrimSpace(text)
 	if text == "" {
