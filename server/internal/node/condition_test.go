@@ -53,20 +53,20 @@ func TestConditions(t *testing.T) {
 		"interval":                {api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "interval", Reason: "a wall"}}, 1, api.ConditionConnected, "False", "NoStream", "a wall"},
 		"no word of being woken":  {api.HeartbeatRequest{}, 1, api.ConditionConnected, "False", "NoStream", "next heartbeat"},
 		"newest protocol":         {api.HeartbeatRequest{}, 2, api.ConditionCompatible, "True", "Current", ""},
-		"older protocol":          {api.HeartbeatRequest{}, 1, api.ConditionCompatible, "True", "LegacyAgent", "speaks protocol 1, and 2 is the newest"},
+		"older protocol":          {api.HeartbeatRequest{}, 1, api.ConditionCompatible, "True", "LegacyAgent", "uses protocol 1, but the latest is 2"},
 		"Docker":                  {api.HeartbeatRequest{Health: docker(true, "")}, 1, api.ConditionDocker, "True", "Available", ""},
 		"Docker absent":           {api.HeartbeatRequest{Health: docker(false, "absent")}, 1, api.ConditionDocker, "False", "Absent", "do this"},
 		"Docker forbidden":        {api.HeartbeatRequest{Health: docker(false, "forbidden")}, 1, api.ConditionDocker, "False", "PermissionDenied", "do this"},
 		"Docker hanging":          {api.HeartbeatRequest{Health: docker(false, "unresponsive")}, 1, api.ConditionDocker, "False", "Unresponsive", "do this"},
 		"Docker too old":          {api.HeartbeatRequest{Health: docker(false, "too_old")}, 1, api.ConditionDocker, "False", "TooOld", "do this"},
 		"Docker otherwise":        {api.HeartbeatRequest{Health: docker(false, "of_a_newer_agent")}, 1, api.ConditionDocker, "False", "Unusable", "do this"},
-		"Docker not told":         {api.HeartbeatRequest{Health: &api.Health{}}, 1, api.ConditionDocker, "Unknown", "NotReported", "not said"},
-		"no health":               {api.HeartbeatRequest{}, 1, api.ConditionDocker, "Unknown", "NotReported", "not said"},
+		"Docker not told":         {api.HeartbeatRequest{Health: &api.Health{}}, 1, api.ConditionDocker, "Unknown", "NotReported", "not reported"},
+		"no health":               {api.HeartbeatRequest{}, 1, api.ConditionDocker, "Unknown", "NotReported", "not reported"},
 		"clock":                   {api.HeartbeatRequest{ClockSkewS: new(int64(5))}, 1, api.ConditionClock, "True", "Synchronized", ""},
 		"clock a little slow":     {api.HeartbeatRequest{ClockSkewS: new(int64(-5))}, 1, api.ConditionClock, "True", "Synchronized", ""},
 		"clock ahead":             {api.HeartbeatRequest{ClockSkewS: new(int64(6))}, 1, api.ConditionClock, "False", "Ahead", "6 s ahead"},
 		"clock behind":            {api.HeartbeatRequest{ClockSkewS: new(int64(-3600))}, 1, api.ConditionClock, "False", "Behind", "3600 s behind"},
-		"no clock":                {api.HeartbeatRequest{}, 1, api.ConditionClock, "Unknown", "NotReported", "not said"},
+		"no clock":                {api.HeartbeatRequest{}, 1, api.ConditionClock, "Unknown", "NotReported", "not reported"},
 	} {
 		a := f.Join(t, "")
 		beatIn(t, a, c.protocol, c.says)
@@ -128,7 +128,7 @@ func TestRefusedProtocol(t *testing.T) {
 			t.Errorf("want %s %s, got %+v", status, reason, c)
 		}
 	}
-	is(api.ConditionUnknown, "NotSeenSinceStart", "heard nothing")
+	is(api.ConditionUnknown, "NotSeenSinceStart", "no heartbeat")
 	f.Presence.RecordProtocolMismatch(auth.Caller{Node: a.ID, Protocol: 1})
 	is(api.ConditionFalse, "ProtocolTooOld", "upgrade the agent")
 	f.Presence.RecordProtocolMismatch(auth.Caller{Node: a.ID, Protocol: 4})

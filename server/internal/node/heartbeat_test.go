@@ -27,7 +27,7 @@ func get(t *testing.T, f *servertest.Fleet, id string) api.Node {
 // settle does what the server does from time to time.
 func settle(t *testing.T, f *servertest.Fleet) {
 	t.Helper()
-	if err := errors.Join(f.Presence.Flush(t.Context()), f.Presence.Sweep(t.Context())); err != nil {
+	if err := errors.Join(f.Presence.Flush(t.Context()), f.Presence.Sweep(t.Context()), f.Heartbeats.Sweep(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 }

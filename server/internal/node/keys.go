@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"crypto/ecdh"
 	"crypto/ed25519"
 	"crypto/x509"
@@ -8,6 +9,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -15,73 +17,97 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// checkRecipient refuses a key that would hide nothing; none is fine.
-func checkRecipient(key []byte) error {
-	if len(key) == 0 {
-		return nil
-	}
-	_, err := seal.ParseRecipient(key)
-	return err
-}
-
-// keepKeys keeps what belongs to a certificate that the node gets, until it is of
-// no more use. The keys before stay beside it: the answer may be lost, and then
-// the node goes on with them.
-func (s *Service) keepKeys(tx *store.Tx, node string, c *x509.Certificate, encryption []byte) error {
-	identity := c.PublicKey.(ed25519.PublicKey) // no node has another kind
-	encode := base64.StdEncoding.EncodeToString
+// SaveKeys stores the identity key of a newly issued certificate together with
+// the node's X25519 encryption key, which may be empty. Older keys stay valid,
+// because the agent continues to use them if the response is lost.
+func (s *Service) SaveKeys(tx *store.Tx, id string, cert *x509.Certificate, encryptionKey []byte) error {
+	identityKey := cert.PublicKey.(ed25519.PublicKey) // the CA certifies only Ed25519 node keys
+	encode, expiresAt := base64.StdEncoding.EncodeToString, cert.NotAfter.UnixMilli()
 	_, err := tx.Exec(`
-		INSERT INTO node_keys (hash, node_id, identity_key, encryption_key, expires_at, ca_sha256) VALUES ($1, $2, $3, $4, $5, $6)
-		ON CONFLICT (hash) DO UPDATE SET node_id = excluded.node_id, encryption_key = excluded.encryption_key, expires_at = excluded.expires_at,
-			ca_sha256 = excluded.ca_sha256`,
-		seal.KeyHash(identity), node, encode(identity), encode(encryption), c.NotAfter.UnixMilli(), s.issuer(c))
+		INSERT INTO node_keys (hash, node_id, identity_key, encryption_key, expires_at, ca_sha256)
+		VALUES ($1, $2, $3, $4, $5, $6)
+		ON CONFLICT (hash) DO UPDATE SET
+			node_id = excluded.node_id, encryption_key = excluded.encryption_key,
+			expires_at = excluded.expires_at, ca_sha256 = excluded.ca_sha256`,
+		seal.KeyHash(identityKey), id, encode(identityKey), encode(encryptionKey), expiresAt, s.issuerPin(cert))
 	if err != nil {
-		return fmt.Errorf("keep the node's keys: %w", err)
+		return fmt.Errorf("store node keys: %w", err)
 	}
-	if _, err := tx.Exec(`UPDATE nodes SET certificate_expires_at = $2 WHERE id = $1`, node, c.NotAfter.UnixMilli()); err != nil {
-		return fmt.Errorf("keep certificate's end: %w", err)
+	if _, err := tx.Exec(`UPDATE nodes SET certificate_expires_at = $2 WHERE id = $1`, id, expiresAt); err != nil {
+		return fmt.Errorf("store certificate expiry: %w", err)
 	}
 	return nil
 }
 
-// EncryptionKey is the key to which is sealed what only one node may read: the one that
-// came with the certificate whose key has that hash, since the node may not have got
-// a newer one; or the newest, where hash is empty. The error is api.CannotSeal, or
-// api.Unavailable until the node renews: a database of a backup lacks its last keys.
-func EncryptionKey(tx *store.Tx, node, hash string) (*ecdh.PublicKey, error) {
-	var text string
-	err := tx.QueryRow(`
-		SELECT encryption_key FROM node_keys WHERE node_id = $1 AND ($2 = '' OR hash = $2) ORDER BY expires_at DESC LIMIT 1`, node, hash).Scan(&text)
-	switch {
-	case errors.Is(err, sql.ErrNoRows) && hash != "":
-		return nil, api.Errorf(api.Unavailable, "the key of node %s is newer than what is known here; that mends itself when it renews its certificate", node)
-	case errors.Is(err, sql.ErrNoRows) || err == nil && text == "":
-		return nil, api.Errorf(api.CannotSeal, "node %s has no encryption key, so nothing secret can be sent to it", node)
-	case err != nil:
-		return nil, fmt.Errorf("read the node's encryption key: %w", err)
-	}
-	key, err := base64.StdEncoding.DecodeString(text)
-	if err != nil {
-		return nil, fmt.Errorf("read the node's encryption key: %w", err)
-	}
-	return ecdh.X25519().NewPublicKey(key)
-}
-
-// issuer is which of our CAs a certificate is of.
-func (s *Service) issuer(c *x509.Certificate) seal.Pin {
-	for _, ca := range s.Authority.CAs() {
-		if c.CheckSignatureFrom(ca) == nil {
+// issuerPin returns the pin of the cluster CA that signed cert, or "" if none did.
+func (s *Service) issuerPin(cert *x509.Certificate) seal.Pin {
+	for _, ca := range s.authority.CAs() {
+		if cert.CheckSignatureFrom(ca) == nil {
 			return seal.PinOf(ca)
 		}
 	}
 	return ""
 }
 
-// dropKeys forgets the keys that are older than those the node calls with: it has
-// given them up.
-func dropKeys(tx *store.Tx, caller auth.Caller) error {
-	if _, err := tx.Exec(`DELETE FROM node_keys WHERE node_id = $1 AND expires_at < $2`, caller.Node, caller.ExpiresAt.UnixMilli()); err != nil {
-		return fmt.Errorf("forget the node's old keys: %w", err)
+// PruneKeys deletes the keys that are older than the one caller authenticated
+// with. The agent no longer uses them.
+func PruneKeys(tx *store.Tx, caller auth.Caller) error {
+	_, err := tx.Exec(`DELETE FROM node_keys WHERE node_id = $1 AND expires_at < $2`,
+		caller.Node, caller.ExpiresAt.UnixMilli())
+	if err != nil {
+		return fmt.Errorf("prune node keys: %w", err)
 	}
 	return nil
+}
+
+// EncryptionKey returns the public key for sealing data to a node. keyHash is the
+// hash of the identity key that the agent is using, which may not be its newest;
+// an empty keyHash selects the newest.
+//
+// It returns [api.CannotSeal] if the node has no encryption key, and
+// [api.Unavailable] if keyHash is unknown, as can happen between a server
+// restore and the node's next certificate renewal.
+func EncryptionKey(tx *store.Tx, id, keyHash string) (*ecdh.PublicKey, error) {
+	var encoded string
+	err := tx.QueryRow(`
+		SELECT encryption_key FROM node_keys WHERE node_id = $1 AND ($2 = '' OR hash = $2)
+		ORDER BY expires_at DESC LIMIT 1`, id, keyHash).Scan(&encoded)
+	switch {
+	case errors.Is(err, sql.ErrNoRows) && keyHash != "":
+		return nil, api.Errorf(api.Unavailable,
+			"the current key of node %s is unknown to the server until the node renews its certificate", id)
+	case errors.Is(err, sql.ErrNoRows) || err == nil && encoded == "":
+		return nil, api.Errorf(api.CannotSeal, "node %s has no encryption key and cannot receive secrets", id)
+	case err != nil:
+		return nil, fmt.Errorf("read node encryption key: %w", err)
+	}
+	key, err := base64.StdEncoding.DecodeString(encoded)
+	if err != nil {
+		return nil, fmt.Errorf("decode node encryption key: %w", err)
+	}
+	return ecdh.X25519().NewPublicKey(key)
+}
+
+// LookupSigningKey returns the identity key with the given hash and the node it
+// belongs to, or [api.NodeUnknown]. It does not check that the key is unexpired
+// or that its CA is still trusted; c carries both values for that purpose.
+func (s *Service) LookupSigningKey(ctx context.Context, hash string) (c auth.Caller, key ed25519.PublicKey, err error) {
+	var encoded string
+	var expiresAt int64
+	err = s.store.View(ctx, func(tx *store.Tx) error {
+		return tx.QueryRow(`
+			SELECT node_id, identity_key, expires_at, ca_sha256 FROM node_keys WHERE hash = $1`, hash).
+			Scan(&c.Node, &encoded, &expiresAt, &c.CA)
+	})
+	switch {
+	case errors.Is(err, sql.ErrNoRows):
+		return c, nil, api.Errorf(api.NodeUnknown, "request was signed with an unknown key; %s", restoreHint)
+	case err != nil:
+		return c, nil, fmt.Errorf("read node identity key: %w", err)
+	}
+	c.ExpiresAt, c.Signed, c.Key = time.UnixMilli(expiresAt).UTC(), true, hash
+	if key, err = base64.StdEncoding.DecodeString(encoded); err != nil {
+		return c, nil, fmt.Errorf("decode node identity key: %w", err)
+	}
+	return c, key, nil
 }

@@ -102,7 +102,7 @@ func TestNobodyGivesHimselfMore(t *testing.T) {
 		if err != nil || !maps.Equal(n.Labels, api.Labels{"env": "test"}) || n.Name == "vault" || !strings.HasPrefix(n.Name, "vault-") {
 			t.Errorf("it is %s with %v, %v", n.Name, n.Labels, err)
 		}
-		if n := f.Count(t, `FROM events WHERE node_id = $1 AND message LIKE '%do not count%'`, a.ID); n != 1 {
+		if n := f.Count(t, `FROM events WHERE node_id = $1 AND message LIKE '%were ignored%'`, a.ID); n != 1 {
 			t.Errorf("%d events tell operators", n)
 		}
 	})
@@ -126,7 +126,7 @@ func TestPendingNodesGoWithTheirTokens(t *testing.T) {
 		}
 		f.Clock.Advance(time.Minute)
 		for range 2 {
-			if err := f.Presence.Sweep(t.Context()); err != nil {
+			if err := f.Enroll.Sweep(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -15,13 +15,17 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/enroll"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/heartbeat"
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 	"github.com/beckon-fleet/beckon/server/internal/logs"
 	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/nodeconfig"
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/presence"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/trace"
@@ -59,17 +63,17 @@ type Services struct {
 	Audit       *audit.Service
 	Idempotency *idempotency.Service
 
-	Presence   *node.Service
+	Presence   *presence.Tracker
 	Nodes      *node.Service
-	NodeConfig *node.Service
+	NodeConfig *nodeconfig.Service
 	Access     *access.Service
 	Secrets    *secret.Service
 	Files      *file.Service
 	Commands   *command.Service
 	Apps       *app.Service
 	Logs       *logs.Service
-	Heartbeats *node.Service
-	Enroll     *node.Service
+	Heartbeats *heartbeat.Service
+	Enroll     *enroll.Service
 }
 
 // New constructs the services in dependency order. It does no I/O and starts no
@@ -84,10 +88,9 @@ func New(cfg Config) (*Services, error) {
 	s.Audit = audit.New(st, authority, cfg.AuditCheckpointFile, cfg.Log)
 	s.Idempotency = idempotency.New(st)
 
-	s.Nodes = &node.Service{
-		Store: st, Hub: hub, Authority: authority, Clock: cfg.Clock, Log: cfg.Log,
-		Pace: cfg.HeartbeatInterval, Protocol: cfg.Protocol, AgentURL: cfg.AgentURL, AllSigned: cfg.AllowSigned,
-	}
+	s.Presence = presence.New(st, hub.Streams, cfg.Clock, cfg.HeartbeatInterval, cfg.Protocol)
+	s.Nodes = node.New(st, authority, s.Presence, cfg.AllowSigned)
+	s.NodeConfig = nodeconfig.New(st, hub, authority, s.Nodes)
 	s.Access = access.New(st, hub, authority, cfg.Clock)
 	s.Secrets = secret.New(st, hub, authority, cfg.SecretKeys, app.Consumers{}, cfg.Clock)
 	s.Files = file.New(st, cfg.FilesDir, cfg.MaxFileSize, app.Consumers{}, cfg.Log)
@@ -105,20 +108,14 @@ func New(cfg Config) (*Services, error) {
 	s.Apps = app.New(st, s.Nodes, s.Commands, s.Secrets)
 	s.Logs = logs.New(st, hub, s.Nodes, cfg.Clock, cfg.Log, cfg.Stopping)
 
-	s.Presence, s.NodeConfig, s.Heartbeats, s.Enroll = s.Nodes, s.Nodes, s.Nodes, s.Nodes
-	s.Nodes.Logs = s.Logs.Cursor
-	s.Nodes.Reset = s.Commands.SessionReplaced
-	s.Nodes.Forgotten = command.JournalReverted
-	s.Nodes.SetBack = func(tx *store.Tx, node string, applied int64) error {
-		return errors.Join(s.Commands.NodeReverted(tx, node, applied), app.NodeReverted(tx, node, applied))
-	}
-	s.Nodes.Wanted = command.MissingResults
-	s.Nodes.Active = app.ActiveDeployments
-	s.Nodes.Running = app.RunningDeployments
-	s.Nodes.Left = func(tx *store.Tx, node, reason string) error {
-		return errors.Join(s.Commands.NodeRemoved(tx, node, reason), app.NodeRemoved(tx, node, reason))
-	}
-	s.Nodes.Start()
+	s.Heartbeats = heartbeat.New(heartbeat.Config{
+		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
+		Commands: s.Commands, AppLogs: s.Logs, Clock: cfg.Clock, Log: cfg.Log,
+	})
+	s.Enroll = enroll.New(enroll.Config{
+		Store: st, Hub: hub, Authority: authority, Presence: s.Presence, Nodes: s.Nodes,
+		Commands: s.Commands, Clock: cfg.Clock, Log: cfg.Log, AgentURL: cfg.AgentURL,
+	})
 	return s, nil
 }
 

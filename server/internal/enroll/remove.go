@@ -1,0 +1,105 @@
+package enroll
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/app"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Revoke implements [api.RevokeNode]. It is idempotent. The node's open stream
+// and long polls end once the change commits. See PROTOCOL.md, "Revocation".
+func (s *Service) Revoke(ctx context.Context, req api.RevokeNodeRequest) (n api.Node, err error) {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+		row, err := node.Find(tx, req.Node)
+		if err != nil {
+			return err
+		}
+		if err := s.remove(tx, row.ID, api.StatusRevoked, "node_revoked"); err != nil {
+			return err
+		}
+		n, err = s.nodes.Load(tx, row.ID)
+		return err
+	})
+	return n, err
+}
+
+// Leave implements [api.Leave], which removes the calling node. Unless req.Force
+// is set, it returns [api.DuplicateIdentity] if two agents share the node's
+// identity and [api.WorkloadsRunning] if apps may still be running on it.
+func (s *Service) Leave(ctx context.Context, req api.LeaveRequest) (api.LeaveResponse, error) {
+	id := auth.CallerFrom(ctx).Node
+	err := s.store.Mutate(ctx, func(tx *store.Tx) error {
+		if err := s.nodes.CheckJoined(tx, id); err != nil {
+			return err
+		}
+		if !req.Force {
+			if err := s.checkCanLeave(tx, id); err != nil {
+				return err
+			}
+		}
+		return s.remove(tx, id, api.StatusLeft, "node_left")
+	})
+	return api.LeaveResponse{Status: api.StatusLeft}, err
+}
+
+func (s *Service) checkCanLeave(tx *store.Tx, id string) error {
+	n, err := s.nodes.Load(tx, id)
+	if err != nil {
+		return err
+	}
+	if n.DuplicateAgent != nil {
+		return api.Errorf(api.DuplicateIdentity,
+			"two agents are using the identity of node %s, and leaving would remove both; "+
+				"stop the copied agent and remove its state directory instead, or leave with --force", n.Name)
+	}
+	running, err := app.RunningDeployments(tx, id)
+	if err != nil || len(running) == 0 {
+		return err
+	}
+	apiErr := api.Errorf(api.WorkloadsRunning,
+		"apps may still be running on this node (deployments: %d); remove them first, or leave with --force",
+		len(running))
+	apiErr.Workloads = running
+	return apiErr
+}
+
+// remove sets a node's status to revoked or left, and finalizes its unused join
+// token, commands and deployments. It does nothing if the node is already removed.
+func (s *Service) remove(tx *store.Tx, id string, status api.NodeStatus, reason string) error {
+	var name string
+	err := tx.QueryRow(`
+		UPDATE nodes SET status = $2, revoked_at = $3, online = FALSE, fork = '', fork_at = 0
+		WHERE id = $1 AND status NOT IN ('revoked', 'left') RETURNING name`,
+		id, status, tx.Now.UnixMilli()).Scan(&name)
+	if errors.Is(err, sql.ErrNoRows) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("remove node: %w", err)
+	}
+	_, err = tx.Exec(`
+		UPDATE join_tokens SET revoked_at = $2 WHERE node_id = $1 AND used_at = 0 AND revoked_at = 0`,
+		id, tx.Now.UnixMilli())
+	if err != nil {
+		return fmt.Errorf("revoke join token: %w", err)
+	}
+	tx.After(func() {
+		s.presence.Remove(id)
+		s.hub.Revoke(id)
+	})
+	if err := s.commands.NodeRemoved(tx, id, reason); err != nil {
+		return err
+	}
+	if err := app.NodeRemoved(tx, id, reason); err != nil {
+		return err
+	}
+	return event.Record(tx, api.Event{Kind: "node_" + string(status), NodeID: id, Message: name + ": " + reason})
+}

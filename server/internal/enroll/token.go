@@ -1,0 +1,208 @@
+package enroll
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// CreateToken implements [api.CreateJoinToken]. It also creates the token's node,
+// with status pending. See PROTOCOL.md, "Join tokens".
+func (s *Service) CreateToken(ctx context.Context, req api.CreateJoinTokenRequest) (res api.CreatedJoinToken, err error) {
+	token, hash := auth.NewToken(auth.JoinPrefix)
+	pin, ttl := s.authority.Pin(), api.DefaultJoinTokenTTL
+	if req.ExpiresInS > 0 {
+		ttl = time.Duration(req.ExpiresInS) * time.Second
+	}
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+		replacedID, err := resolveReplaced(tx, req.Replaces)
+		if err != nil {
+			return err
+		}
+		nodeID, name, err := createPendingNode(tx, req)
+		if err != nil {
+			return err
+		}
+		t := api.JoinToken{
+			ID: tx.NewID("jtk"), NodeID: nodeID, Node: name, State: api.TokenStateUnused,
+			AutoApprove: req.AutoApprove, CreatedAt: tx.Now, ExpiresAt: tx.Now.Add(ttl),
+		}
+		_, err = tx.Exec(`
+			INSERT INTO join_tokens (id, hash, node_id, replaces, machine_reuse, auto_approve,
+				ca_sha256, created_at, expires_at)
+			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)`,
+			t.ID, hash, nodeID, replacedID, req.AllowMachineReuse, t.AutoApprove,
+			pin, t.CreatedAt.UnixMilli(), t.ExpiresAt.UnixMilli())
+		if err != nil {
+			return fmt.Errorf("store join token: %w", err)
+		}
+		res = s.tokenResponse(t, token, pin)
+		return event.Record(tx, api.Event{Kind: "join_token_created", NodeID: nodeID, Subject: t.ID})
+	})
+	if s.store.IsUniqueViolation(err) && req.Name != "" {
+		err = api.Errorf(api.NameTaken,
+			"a node named %q already exists; choose another name, or revoke that node first", req.Name).WithCause(err)
+	}
+	return res, err
+}
+
+// ReissueToken handles a retry of [Service.CreateToken] with the same idempotency
+// key. The secret from the first response is not stored, so the token gets a new
+// secret under the same ID. It returns [api.TokenUsed] if the token is no longer
+// usable.
+func (s *Service) ReissueToken(ctx context.Context, first api.CreatedJoinToken) (res api.CreatedJoinToken, err error) {
+	token, hash := auth.NewToken(auth.JoinPrefix)
+	pin := s.authority.Pin()
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+		updated, err := tx.Changed(`
+			UPDATE join_tokens SET hash = $2, ca_sha256 = $4
+			WHERE id = $1 AND used_at = 0 AND revoked_at = 0 AND expires_at > $3`,
+			first.ID, hash, tx.Now.UnixMilli(), pin)
+		if err != nil {
+			return fmt.Errorf("replace join token: %w", err)
+		}
+		if !updated {
+			return api.Errorf(api.TokenUsed,
+				"the token created with this idempotency key is used, revoked or expired and cannot be reissued")
+		}
+		res = s.tokenResponse(first.JoinToken, token, pin)
+		return event.Record(tx, api.Event{Kind: "join_token_replaced", NodeID: first.NodeID, Subject: first.ID})
+	})
+	return res, err
+}
+
+func (s *Service) tokenResponse(t api.JoinToken, token string, pin seal.Pin) api.CreatedJoinToken {
+	return api.CreatedJoinToken{
+		JoinToken: t, Token: token, CASHA256: string(pin), URL: s.agentURL,
+		Command: fmt.Sprintf("beckon-agent join --url %s --token %s --ca-sha256 %s", s.agentURL, token, pin),
+	}
+}
+
+// resolveReplaced returns the ID of the node to replace, or "" if ref is empty.
+func resolveReplaced(tx *store.Tx, ref string) (string, error) {
+	if ref == "" {
+		return "", nil
+	}
+	n, err := node.Find(tx, ref)
+	if err == nil && n.Status != api.StatusActive {
+		err = api.Errorf(api.NodeInactive,
+			"node %s has status %s; only an active node can be replaced", n.Name, n.Status)
+	}
+	return n.ID, err
+}
+
+func createPendingNode(tx *store.Tx, req api.CreateJoinTokenRequest) (id, name string, err error) {
+	id = tx.NewID("node")
+	name = cmp.Or(req.Name, placeholderName(id))
+	if req.Labels == nil {
+		req.Labels = api.Labels{}
+	}
+	_, err = tx.Exec(`
+		INSERT INTO nodes (id, name, status, labels, allow_signed, created_at)
+		VALUES ($1, $2, 'pending', $3, $4, $5)`,
+		id, name, store.JSON(req.Labels), req.AllowSigned, tx.Now.UnixMilli())
+	if err != nil {
+		return "", "", fmt.Errorf("store pending node: %w", err)
+	}
+	return id, name, nil
+}
+
+const selectTokens = `
+	SELECT t.id, t.node_id, COALESCE(n.name, ''), t.auto_approve,
+		t.created_at, t.expires_at, t.used_at, t.revoked_at
+	FROM join_tokens t LEFT JOIN nodes n ON n.id = t.node_id `
+
+// ListTokens implements [api.ListJoinTokens].
+func (s *Service) ListTokens(ctx context.Context, req api.ListJoinTokensRequest) (page api.Page[api.JoinToken], err error) {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
+		rows, err := tx.Query(selectTokens+`WHERE ($1 = '' OR t.id < $1) ORDER BY t.id DESC LIMIT $2`,
+			req.After, req.PageLimit()+1)
+		if err != nil {
+			return fmt.Errorf("list join tokens: %w", err)
+		}
+		page, err = store.Page(rows, req.PageLimit(), scanToken(tx.Now), func(t api.JoinToken) string { return t.ID })
+		return err
+	})
+	return page, err
+}
+
+func scanToken(now time.Time) func(store.Scanner) (api.JoinToken, error) {
+	return func(row store.Scanner) (t api.JoinToken, err error) {
+		var created, expires, used, revoked int64
+		err = row.Scan(&t.ID, &t.NodeID, &t.Node, &t.AutoApprove, &created, &expires, &used, &revoked)
+		if err != nil {
+			return t, err
+		}
+		t.CreatedAt, t.ExpiresAt, t.UsedAt = *store.Time(created), *store.Time(expires), store.Time(used)
+		switch {
+		case used != 0:
+			t.State = api.TokenStateUsed
+		case revoked != 0:
+			t.State = api.TokenStateRevoked
+		case !now.Before(t.ExpiresAt):
+			t.State = api.TokenStateExpired
+		default:
+			t.State = api.TokenStateUnused
+		}
+		return t, nil
+	}
+}
+
+// RevokeToken implements [api.RevokeJoinToken] and deletes the token's pending
+// node. It is idempotent, and returns [api.TokenUsed] if the node has joined.
+func (s *Service) RevokeToken(ctx context.Context, req api.RevokeJoinTokenRequest) (t api.JoinToken, err error) {
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+		updated, err := tx.Changed(`
+			UPDATE join_tokens SET revoked_at = $2 WHERE id = $1 AND used_at = 0 AND revoked_at = 0`,
+			req.ID, tx.Now.UnixMilli())
+		if err != nil {
+			return fmt.Errorf("revoke join token: %w", err)
+		}
+		t, err = scanToken(tx.Now)(tx.QueryRow(selectTokens+`WHERE t.id = $1`, req.ID))
+		switch {
+		case errors.Is(err, sql.ErrNoRows):
+			return api.Errorf(api.NotFound, "join token %q not found", req.ID)
+		case err != nil:
+			return fmt.Errorf("read join token: %w", err)
+		case t.State == api.TokenStateUsed:
+			return api.Errorf(api.TokenUsed, "this token was already used; revoke node %s instead", t.Node)
+		case !updated:
+			return nil // already revoked
+		}
+		return deleteUnjoinable(tx)
+	})
+	return t, err
+}
+
+// unjoinable matches pending nodes whose token is revoked or expired at time $1.
+const unjoinable = `status = 'pending' AND id IN (
+	SELECT node_id FROM join_tokens WHERE used_at = 0 AND (revoked_at <> 0 OR expires_at <= $1))`
+
+// Sweep deletes pending nodes whose join token is revoked or expired.
+func (s *Service) Sweep(ctx context.Context) error {
+	var due bool
+	err := s.store.View(ctx, func(tx *store.Tx) error {
+		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM nodes WHERE `+unjoinable, tx.Now.UnixMilli()).Scan(&due)
+	})
+	if err != nil || !due {
+		return err
+	}
+	return s.store.Update(ctx, deleteUnjoinable)
+}
+
+func deleteUnjoinable(tx *store.Tx) error {
+	if _, err := tx.Exec(`DELETE FROM nodes WHERE `+unjoinable, tx.Now.UnixMilli()); err != nil {
+		return fmt.Errorf("delete pending nodes: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,83 @@
+package heartbeat
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Cursors implements [api.GetCursors]. It returns as soon as the cursors' ETag
+// differs from req.IfNoneMatch, after req.WaitS seconds, or at server shutdown.
+// See PROTOCOL.md, "Long polling".
+func (s *Service) Cursors(ctx context.Context, req api.CursorsRequest) (res api.CursorsResponse, err error) {
+	nodeID := auth.CallerFrom(ctx).Node
+	waiter := s.hub.Wait(nodeID)
+	defer waiter.Done()
+	timeout := time.NewTimer(time.Duration(req.WaitS) * time.Second)
+	defer timeout.Stop()
+	for {
+		res.Cursors, err = s.authorizedCursors(ctx, nodeID)
+		if err != nil || res.ETag() != strings.TrimPrefix(req.IfNoneMatch, "W/") || req.WaitS == 0 {
+			return res, err
+		}
+		select {
+		case <-timeout.C:
+			return res, nil
+		case <-ctx.Done():
+			return res, ctx.Err()
+		case _, ok := <-waiter.C():
+			if !ok {
+				return res, nil // the server is shutting down
+			}
+		}
+	}
+}
+
+// CursorsJSON returns the node's cursors, encoded for its event stream. On
+// failure it logs the error and returns nil.
+func (s *Service) CursorsJSON(ctx context.Context, nodeID string) (data []byte) {
+	cursors, err := s.authorizedCursors(ctx, nodeID)
+	if err == nil {
+		data, err = json.Marshal(cursors)
+	}
+	if errors.Is(err, api.NodeRevoked) { // revoked while the stream was being opened
+		s.hub.Streams.Revoke(nodeID)
+	}
+	if err != nil && ctx.Err() == nil {
+		s.log.WarnContext(ctx, "failed to read cursors", "node", nodeID, "err", err)
+	}
+	return data
+}
+
+// authorizedCursors loads the cursors for a long-lived request. It fails if the
+// node has been revoked since the request started.
+func (s *Service) authorizedCursors(ctx context.Context, nodeID string) (c api.Cursors, err error) {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
+		if err := s.nodes.CheckJoined(tx, nodeID); err != nil {
+			return err
+		}
+		c, err = s.loadCursors(tx, nodeID)
+		return err
+	})
+	return c, err
+}
+
+// loadCursors combines the node's stored cursors with those held in memory.
+func (s *Service) loadCursors(tx *store.Tx, nodeID string) (api.Cursors, error) {
+	c, err := node.StoredCursors(tx, nodeID)
+	if err != nil {
+		return c, err
+	}
+	c.Trust = new(s.authority.State().Generation)
+	if approved := c.Commands != nil; approved {
+		c.Logs = new(s.appLogs.Cursor(nodeID))
+	}
+	return c, nil
+}

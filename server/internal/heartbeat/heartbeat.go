@@ -1,0 +1,141 @@
+// Package heartbeat handles heartbeats and cursor polls, and decides which agent
+// process may act for a node. It combines data from the presence, node, command,
+// app and logs packages. See PROTOCOL.md, "Heartbeat".
+package heartbeat
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/fault"
+	"github.com/beckon-fleet/beckon/server/internal/app"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/command"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/logs"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/nudge"
+	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/presence"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Config holds the dependencies of a [Service]. All fields are required.
+type Config struct {
+	Store     *store.Store
+	Hub       *nudge.Hub
+	Authority *pki.Authority
+	Presence  *presence.Tracker
+	Nodes     *node.Service
+	Commands  *command.Service
+	AppLogs   *logs.Service
+	Clock     func() time.Time
+	Log       *slog.Logger
+}
+
+// Service implements the heartbeat and cursor endpoints.
+type Service struct {
+	store     *store.Store
+	hub       *nudge.Hub
+	authority *pki.Authority
+	presence  *presence.Tracker
+	nodes     *node.Service
+	commands  *command.Service
+	appLogs   *logs.Service
+	clock     func() time.Time
+	log       *slog.Logger
+}
+
+// New returns a Service.
+func New(cfg Config) *Service {
+	return &Service{
+		store: cfg.Store, hub: cfg.Hub, authority: cfg.Authority, presence: cfg.Presence,
+		nodes: cfg.Nodes, commands: cfg.Commands, appLogs: cfg.AppLogs, clock: cfg.Clock, log: cfg.Log,
+	}
+}
+
+// Heartbeat implements [api.Heartbeat]. It writes to the database only if the
+// agent's journal was rolled back; [presence.Tracker.Flush] stores the rest later.
+func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
+	caller := auth.CallerFrom(ctx)
+	followUp := s.presence.Record(caller, req)
+	if followUp.CheckJournal {
+		if err := s.detectJournalRollback(ctx, caller, req.Applied.Commands); err != nil {
+			return res, err
+		}
+	}
+	res = api.HeartbeatResponse{
+		ServerTime:          s.clock().UTC(),
+		NextHeartbeatS:      int(s.presence.Interval().Seconds()),
+		HelloRequested:      followUp.RequestHello,
+		NewSessionRequested: followUp.RequestNewSession,
+	}
+	for _, field := range req.Dropped {
+		res.Warnings = append(res.Warnings, field+" is invalid and was ignored")
+	}
+	err = s.store.View(ctx, func(tx *store.Tx) error {
+		return s.fillResponse(tx, caller.Node, req.Hello != nil, &res)
+	})
+	if err == nil {
+		s.presence.SetDesiredConfig(caller.Node, res.Cursors.Config)
+	}
+	s.presence.RefreshConditions(caller.Node)
+	if err == nil && req.Hello != nil {
+		fault.At("active read")
+	}
+	return res, err
+}
+
+// fillResponse sets the fields of res that come from the database. The node's
+// name and deployments are sent only in response to a hello.
+func (s *Service) fillResponse(tx *store.Tx, nodeID string, hello bool, res *api.HeartbeatResponse) (err error) {
+	if res.Cursors, err = s.loadCursors(tx, nodeID); err != nil {
+		return err
+	}
+	if res.ResultsRequested, err = command.MissingResults(tx, nodeID, hello); err != nil || !hello {
+		return err
+	}
+	if res.ActiveDeployments, err = app.ActiveDeployments(tx, nodeID); err != nil {
+		return err
+	}
+	return tx.QueryRow(`SELECT name FROM nodes WHERE id = $1`, nodeID).Scan(&res.Name)
+}
+
+// detectJournalRollback checks whether the agent has acked commands beyond
+// journalSeq, the end of its journal. If so, its disk was restored to an earlier
+// state, and the affected commands and deployments are marked lost and unknown.
+func (s *Service) detectJournalRollback(ctx context.Context, c auth.Caller, journalSeq int64) error {
+	var reverted bool
+	err := s.store.View(ctx, func(tx *store.Tx) (err error) {
+		reverted, err = command.JournalReverted(tx, c.Node, c.Session.Epoch, journalSeq)
+		return err
+	})
+	if err != nil || !reverted {
+		return err
+	}
+	return s.store.Update(ctx, func(tx *store.Tx) error {
+		if err := s.commands.NodeReverted(tx, c.Node, journalSeq); err != nil {
+			return err
+		}
+		if err := app.NodeReverted(tx, c.Node, journalSeq); err != nil {
+			return err
+		}
+		return recordReverted(tx, c.Node)
+	})
+}
+
+// recordReverted stores the time at which a rollback of the node's state was
+// detected, and records an event that explains the lost commands.
+func recordReverted(tx *store.Tx, nodeID string) error {
+	if _, err := tx.Exec(`UPDATE nodes SET set_back_at = $2 WHERE id = $1`, nodeID, tx.Now.UnixMilli()); err != nil {
+		return fmt.Errorf("store node rollback time: %w", err)
+	}
+	return event.Record(tx, api.Event{
+		Kind: "node_state_reverted", NodeID: nodeID,
+		Message: "the node reverted to an earlier state, probably from a snapshot or backup; " +
+			"commands acked after that point are lost",
+	})
+}

@@ -1,0 +1,113 @@
+// Package nodeconfig lets operators change node settings and serves the result
+// to agents as a signed document. See PROTOCOL.md, "Configuration".
+package nodeconfig
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/node"
+	"github.com/beckon-fleet/beckon/server/internal/nudge"
+	"github.com/beckon-fleet/beckon/server/internal/pki"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Service implements the settings and config endpoints.
+type Service struct {
+	store     *store.Store
+	hub       *nudge.Hub
+	authority *pki.Authority
+	nodes     *node.Service
+}
+
+// New returns a Service that signs configs with authority's current key.
+func New(st *store.Store, hub *nudge.Hub, authority *pki.Authority, nodes *node.Service) *Service {
+	return &Service{store: st, hub: hub, authority: authority, nodes: nodes}
+}
+
+// Config implements [api.GetConfig].
+//
+// The envelope's sequence number is the current Unix time in milliseconds, so
+// agents accept it even after the server is restored from a backup. It is also
+// always greater than req.After, in case the clock has moved backward.
+func (s *Service) Config(ctx context.Context, req api.DocumentRequest) (api.Envelope, error) {
+	nodeID := auth.CallerFrom(ctx).Node
+	var config api.Config
+	var seq int64
+	err := s.store.View(ctx, func(tx *store.Tx) (err error) {
+		seq = max(tx.Now.UnixMilli(), req.After+1)
+		config, err = node.DesiredConfig(tx, nodeID)
+		return err
+	})
+	if err != nil {
+		return api.Envelope{}, err
+	}
+	data, err := json.Marshal(config)
+	if err != nil {
+		return api.Envelope{}, fmt.Errorf("encode config: %w", err)
+	}
+	return s.authority.Signer().Sign(seal.TagConfig, nodeID, seq, data), nil
+}
+
+// Settings implements [api.GetSettings].
+func (s *Service) Settings(ctx context.Context, _ api.SettingsRequest) (settings api.Settings, err error) {
+	err = s.store.View(ctx, func(tx *store.Tx) error {
+		settings, err = node.GlobalSettings(tx)
+		return err
+	})
+	return settings, err
+}
+
+// PutSettings implements [api.PutSettings]. It sends no nudges: agents pick up
+// the change with their next heartbeat, which spreads out their requests.
+func (s *Service) PutSettings(ctx context.Context, req api.PutSettingsRequest) (api.Settings, error) {
+	data, err := json.Marshal(req.Settings)
+	if err != nil {
+		return req.Settings, fmt.Errorf("encode settings: %w", err)
+	}
+	return req.Settings, s.store.Mutate(ctx, func(tx *store.Tx) error {
+		_, err := tx.Exec(`
+			INSERT INTO settings (name, value) VALUES ('nodes', $1)
+			ON CONFLICT (name) DO UPDATE SET value = excluded.value`, string(data))
+		if err != nil {
+			return fmt.Errorf("store settings: %w", err)
+		}
+		return event.Record(tx, api.Event{Kind: "settings_stored", Message: "all nodes: " + string(data)})
+	})
+}
+
+// PutNodeSettings implements [api.PutNodeSettings]. It returns [api.NodeInactive]
+// for a removed node, and [api.TierTooLow] if the requested tier exceeds the one
+// the agent was installed with.
+func (s *Service) PutNodeSettings(ctx context.Context, req api.PutNodeSettingsRequest) (n api.Node, err error) {
+	data, err := json.Marshal(req.Settings)
+	if err != nil {
+		return n, fmt.Errorf("encode settings: %w", err)
+	}
+	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
+		if n, err = s.nodes.Load(tx, req.Node); err != nil {
+			return err
+		}
+		switch {
+		case n.Status == api.StatusLeft, n.Status == api.StatusRevoked:
+			return api.Errorf(api.NodeInactive, "node %s has status %s and cannot be configured", n.Name, n.Status)
+		case req.Tier != nil && n.Tier != nil && *req.Tier > *n.Tier:
+			return api.Errorf(api.TierTooLow,
+				"node %s was installed with tier %d, which can only be raised on the node itself", n.Name, *n.Tier)
+		}
+		if _, err := tx.Exec(`UPDATE nodes SET settings = $2 WHERE id = $1`, n.ID, string(data)); err != nil {
+			return fmt.Errorf("store settings: %w", err)
+		}
+		tx.After(func() { s.hub.Nudge(n.ID) })
+		if n, err = s.nodes.Load(tx, n.ID); err != nil {
+			return err
+		}
+		return event.Record(tx, api.Event{Kind: "settings_stored", NodeID: n.ID, Message: string(data)})
+	})
+	return n, err
+}

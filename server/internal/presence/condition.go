@@ -1,0 +1,206 @@
+package presence
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+)
+
+// conditions lists all node conditions in display order. To add one, write its
+// eval function and add it here. See PROTOCOL.md, "Conditions".
+var conditions = []struct {
+	kind api.ConditionType
+	eval func(conditionInput) api.Condition
+}{
+	{api.ConditionConnected, connected},
+	{api.ConditionConfig, configInForce},
+	{api.ConditionCompatible, compatible},
+	{api.ConditionDocker, dockerAvailable},
+	{api.ConditionClock, clockSynchronized},
+	{api.ConditionDuplicateIdentity, duplicateIdentity},
+}
+
+// conditionInput is the data that conditions are computed from.
+type conditionInput struct {
+	api.Node
+	desiredDigest  string       // of the config the agent should have
+	reportedDigest string       // of the config the agent has applied
+	incompatible   *auth.Caller // set if the last request used an unsupported protocol
+	streamOpen     bool
+	supported      api.ProtocolRange
+}
+
+// transition records the last change of a condition.
+type transition struct {
+	status api.ConditionStatus
+	reason string
+	at     time.Time
+}
+
+// update records c and returns the time when its status or reason last changed.
+func (t *transition) update(c api.Condition, now time.Time) time.Time {
+	if t.status != c.Status || t.reason != c.Reason || t.at.After(now) {
+		*t = transition{c.Status, c.Reason, now.UTC()}
+	}
+	return t.at
+}
+
+// RefreshConditions evaluates the conditions of a node that has just sent a
+// request, so that transition times do not depend on when the node is next read.
+func (t *Tracker) RefreshConditions(nodeID string) {
+	now := t.clock()
+	n := api.Node{ID: nodeID, Status: api.StatusActive, Presence: api.Online}
+	t.applyLiveState(&n, now)
+	t.evalConditions(n, now)
+}
+
+// evalConditions computes the conditions of a joined node. Unless an eval
+// function sets Since, it is the time when the current value was first observed.
+func (t *Tracker) evalConditions(n api.Node, now time.Time) []api.Condition {
+	in := conditionInput{Node: n, streamOpen: t.streams.Open(n.ID), supported: t.protocol}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	h := t.health[n.ID]
+	if h != nil {
+		in.desiredDigest, in.reportedDigest, in.incompatible = h.desiredDigest, h.reportedDigest, h.incompatible
+	}
+	if n.Config != nil {
+		in.desiredDigest = n.Config.Digest
+	}
+	result := make([]api.Condition, len(conditions))
+	for i, def := range conditions {
+		c := def.eval(in)
+		c.Type = def.kind
+		if c.Since == nil && h != nil {
+			c.Since = new(h.transitions[i].update(c, now))
+		}
+		result[i] = c
+	}
+	return result
+}
+
+func condition(status api.ConditionStatus, reason, message string) api.Condition {
+	return api.Condition{Status: status, Reason: reason, Message: message}
+}
+
+// notReported is the value of a condition whose input is missing or stale.
+func notReported(in conditionInput) api.Condition {
+	if in.Protocol == 0 {
+		return condition(api.ConditionUnknown, "NotSeenSinceStart", "no heartbeat since the server started")
+	}
+	return condition(api.ConditionUnknown, "NotReported", "the agent has not reported this recently")
+}
+
+func connected(in conditionInput) api.Condition {
+	wake := cmp.Or(in.Wake, &api.WakeStatus{})
+	switch {
+	case in.streamOpen:
+		return condition(api.ConditionTrue, "Open", "")
+	case in.Presence != api.Online:
+		c := condition(api.ConditionFalse, "NoStream", "the node is unreachable until its agent reconnects")
+		c.Since = in.LastSeenAt
+		return c
+	case wake.Transport == "long_poll":
+		return condition(api.ConditionTrue, "Polling", wake.Reason)
+	}
+	return condition(api.ConditionFalse, "NoStream",
+		cmp.Or(wake.Reason, "commands are delayed until the next heartbeat"))
+}
+
+func configInForce(in conditionInput) api.Condition {
+	switch {
+	case in.Presence != api.Online:
+		c := condition(api.ConditionUnknown, "NotConnected", "the agent will fetch its config when it reconnects")
+		c.Since = in.LastSeenAt
+		return c
+	case in.desiredDigest == "":
+		return condition(api.ConditionFalse, "NotEchoed", "the config has not been sent to the agent yet")
+	case in.reportedDigest == in.desiredDigest:
+		return condition(api.ConditionTrue, "Echoed", "")
+	case in.reportedDigest != "",
+		in.Hello != nil && slices.Contains(in.Hello.Capabilities, api.CapabilityConfigDigest):
+		return condition(api.ConditionFalse, "NotEchoed",
+			"the agent has not applied the latest config; if this persists, check the node's events")
+	case in.Hello != nil:
+		return condition(api.ConditionUnknown, "AgentDoesNotEcho",
+			"the agent does not report which config it has applied; upgrade the agent")
+	}
+	return notReported(in)
+}
+
+func compatible(in conditionInput) api.Condition {
+	if in.incompatible != nil {
+		reason, outdated := "ProtocolTooOld", "agent"
+		if in.incompatible.Protocol > in.supported.Max {
+			reason, outdated = "ProtocolTooNew", "server"
+		}
+		return condition(api.ConditionFalse, reason, fmt.Sprintf(
+			"the agent uses protocol %d, but this server supports %d to %d; upgrade the %s",
+			in.incompatible.Protocol, in.supported.Min, in.supported.Max, outdated))
+	}
+	switch {
+	case in.Protocol == 0:
+		return notReported(in)
+	case in.Protocol < in.supported.Max:
+		return condition(api.ConditionTrue, "LegacyAgent", fmt.Sprintf(
+			"the agent uses protocol %d, but the latest is %d; upgrade the agent before support ends",
+			in.Protocol, in.supported.Max))
+	}
+	return condition(api.ConditionTrue, "Current", "")
+}
+
+// dockerReasons maps the reasons in [api.RuntimeHealth] to condition reasons.
+var dockerReasons = map[string]string{
+	"absent":       "Absent",
+	"forbidden":    "PermissionDenied",
+	"unresponsive": "Unresponsive",
+	"too_old":      "TooOld",
+}
+
+func dockerAvailable(in conditionInput) api.Condition {
+	if in.Health == nil {
+		return notReported(in)
+	}
+	docker, ok := in.Health.Runtimes[string(api.RuntimeDocker)]
+	switch {
+	case !ok:
+		return notReported(in)
+	case docker.Available:
+		return condition(api.ConditionTrue, "Available", "")
+	}
+	return condition(api.ConditionFalse, cmp.Or(dockerReasons[docker.Reason], "Unusable"), docker.Message)
+}
+
+func clockSynchronized(in conditionInput) api.Condition {
+	if in.ClockSkewS == nil {
+		return notReported(in)
+	}
+	const format = "the node's clock is %d s %s the server's, which affects only the timestamps " +
+		"it reports; set the clock or enable NTP"
+	skew := *in.ClockSkewS
+	switch limit := int64(api.MaxSkew / time.Second); {
+	case skew > limit:
+		return condition(api.ConditionFalse, "Ahead", fmt.Sprintf(format, skew, "ahead of"))
+	case skew < -limit:
+		return condition(api.ConditionFalse, "Behind", fmt.Sprintf(format, -skew, "behind"))
+	}
+	return condition(api.ConditionTrue, "Synchronized", "")
+}
+
+// DuplicateIdentityHint explains the cause of a duplicate identity and its fix.
+const DuplicateIdentityHint = "a state directory or a machine was copied. " +
+	"On the copy, stop the agent, remove its state directory and join with a new token"
+
+func duplicateIdentity(in conditionInput) api.Condition {
+	if in.DuplicateAgent == nil {
+		return condition(api.ConditionFalse, "SingleAgent", "")
+	}
+	c := condition(api.ConditionTrue, "MultipleAgents", fmt.Sprintf("a second agent at %s is being rejected: %s",
+		cmp.Or(in.DuplicateAgent.Address, "an unknown address"), DuplicateIdentityHint))
+	c.Since = &in.DuplicateAgent.Since
+	return c
+}

@@ -1,0 +1,123 @@
+package presence
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/event"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Flush stores the heartbeats recorded since the last flush in one transaction,
+// and records an event for each node that came online.
+func (t *Tracker) Flush(ctx context.Context) error {
+	dirty := t.takeDirty()
+	if len(dirty) == 0 {
+		return nil
+	}
+	err := t.store.Update(ctx, func(tx *store.Tx) error {
+		for nodeID, s := range dirty {
+			if err := flushSession(tx, nodeID, s); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.markDirty(dirty)
+	}
+	return err
+}
+
+func flushSession(tx *store.Tx, nodeID string, s session) error {
+	_, err := tx.Exec(`
+		UPDATE nodes SET seen_at = $2, cpu_cores = $3, mem_bytes = $4, disk_bytes = $5,
+			agent_version = $6, ca_sha256 = COALESCE(NULLIF($7, ''), ca_sha256)
+		WHERE id = $1`,
+		nodeID, s.lastSeen.UnixMilli(), s.capacity.CPUCores, s.capacity.MemBytes, s.capacity.DiskBytes,
+		s.caller.Version, s.caller.CA)
+	if err != nil {
+		return fmt.Errorf("flush heartbeat: %w", err)
+	}
+	cameOnline, err := tx.Changed(`
+		UPDATE nodes SET online = TRUE
+		WHERE id = $1 AND NOT online AND status IN ('active', 'awaiting_approval')`, nodeID)
+	if err != nil || !cameOnline {
+		return err
+	}
+	return event.Record(tx, api.Event{Kind: "node_online", NodeID: nodeID})
+}
+
+// takeDirty returns copies of the dirty sessions and marks them clean.
+func (t *Tracker) takeDirty() map[string]session {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	dirty := map[string]session{}
+	for nodeID, s := range t.sessions {
+		if s.dirty {
+			dirty[nodeID] = *s
+			s.dirty = false
+		}
+	}
+	return dirty
+}
+
+func (t *Tracker) markDirty(sessions map[string]session) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for nodeID := range sessions {
+		if s := t.sessions[nodeID]; s != nil {
+			s.dirty = true
+		}
+	}
+}
+
+// timedOut matches online nodes that were last seen outside the range ($1, $2).
+const timedOut = `online AND (seen_at <= $1 OR seen_at >= $2)`
+
+// Sweep marks nodes offline whose last heartbeat is too old. It must run more
+// often than [Tracker.OfflineAfter], because a longer gap looks like a clock jump.
+func (t *Tracker) Sweep(ctx context.Context) error {
+	var due bool
+	err := t.store.View(ctx, func(tx *store.Tx) error {
+		from, to := t.onlineRange(tx.Now)
+		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM nodes WHERE `+timedOut, from, to).Scan(&due)
+	})
+	if err != nil || !due {
+		return err
+	}
+	return t.store.Update(ctx, t.markOffline)
+}
+
+// onlineRange returns the range of last-seen times, in Unix milliseconds, for
+// which a node stays online.
+func (t *Tracker) onlineRange(now time.Time) (from, to int64) {
+	if t.inGracePeriod(now) {
+		return math.MinInt64, math.MaxInt64
+	}
+	return now.Add(-t.OfflineAfter()).UnixMilli(), now.Add(t.OfflineAfter()).UnixMilli()
+}
+
+func (t *Tracker) markOffline(tx *store.Tx) error {
+	from, to := t.onlineRange(tx.Now)
+	rows, err := tx.Query(`UPDATE nodes SET online = FALSE WHERE `+timedOut+` RETURNING id`, from, to)
+	if err != nil {
+		return fmt.Errorf("mark nodes offline: %w", err)
+	}
+	ids, err := store.Collect(rows, store.ScanText)
+	if err != nil {
+		return err
+	}
+	slices.Sort(ids)
+	message := "no heartbeat for " + t.OfflineAfter().String()
+	for _, id := range ids {
+		if err := event.Record(tx, api.Event{Kind: "node_offline", NodeID: id, Message: message}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,79 @@
+package presence
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+)
+
+// healthState holds a node's latest health and metrics. Unlike a session, it
+// survives agent restarts. Timestamps are receipt times on the server's clock.
+type healthState struct {
+	clockSkewS     *int64
+	health         *api.Health
+	healthAt       time.Time
+	sample         *api.Sample
+	sampleTTL      time.Duration // how long sample counts as current
+	desiredDigest  string        // of the config the agent should have
+	reportedDigest string        // of the config the agent has applied
+	incompatible   *auth.Caller  // set if the last request used an unsupported protocol
+	transitions    []transition  // parallel to conditions
+}
+
+// healthLocked returns the node's health state, creating it if needed. t.mu must
+// be held.
+func (t *Tracker) healthLocked(nodeID string) *healthState {
+	h := t.health[nodeID]
+	if h == nil {
+		h = &healthState{transitions: make([]transition, len(conditions))}
+		t.health[nodeID] = h
+	}
+	return h
+}
+
+func (h *healthState) record(req api.HeartbeatRequest, now time.Time) {
+	h.clockSkewS, h.reportedDigest, h.incompatible = req.ClockSkewS, req.ConfigDigest, nil
+	if req.Health != nil {
+		h.health, h.healthAt = req.Health, now
+	}
+	if m := req.Metrics; m != nil {
+		h.sample = &api.Sample{TakenAt: now.UTC(), Node: m.Node, Instances: m.Instances, Omitted: m.Omitted}
+		h.sampleTTL = 2 * cmp.Or(time.Duration(m.IntervalS)*time.Second, api.MetricsInterval)
+	}
+}
+
+// applyTo copies h to n. Stale health is omitted; a stale metrics sample is
+// marked as not current.
+func (h *healthState) applyTo(n *api.Node, heartbeatInterval time.Duration, now time.Time) {
+	n.ClockSkewS = h.clockSkewS
+	if h.health != nil && now.Sub(h.healthAt).Abs() < api.HealthTTL(heartbeatInterval) {
+		n.Health = h.health
+	}
+	if h.sample != nil {
+		sample := *h.sample
+		sample.Current = now.Sub(sample.TakenAt).Abs() < h.sampleTTL
+		n.Metrics = &sample
+	}
+}
+
+// SetDesiredConfig records the digest of the config that the node should have.
+func (t *Tracker) SetDesiredConfig(nodeID, digest string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.healthLocked(nodeID).desiredDigest = digest
+}
+
+// RecordProtocolMismatch records that a request was rejected for its protocol
+// version. This affects only [api.ConditionCompatible]. Callers that have not
+// joined are ignored.
+func (t *Tracker) RecordProtocolMismatch(caller auth.Caller) {
+	if caller.Node == "" {
+		return
+	}
+	t.mu.Lock()
+	t.healthLocked(caller.Node).incompatible = &caller
+	t.mu.Unlock()
+	t.RefreshConditions(caller.Node)
+}

@@ -1,0 +1,128 @@
+// Package presence tracks which nodes are online, what their agents last
+// reported, and the conditions derived from those reports.
+//
+// Heartbeats are recorded in memory, and [Tracker.Flush] periodically stores a
+// summary. After a server restart, everything else is unknown until the agents
+// report it again. See PROTOCOL.md, "Presence".
+package presence
+
+import (
+	"sync"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/nudge"
+	"github.com/beckon-fleet/beckon/server/internal/store"
+)
+
+// Tracker holds the live state of all nodes. It is safe for concurrent use.
+type Tracker struct {
+	store    *store.Store
+	streams  *nudge.Streams
+	clock    func() time.Time
+	interval time.Duration // between heartbeats
+	protocol api.ProtocolRange
+
+	mu             sync.Mutex
+	listeningSince time.Time               // server start or last clock jump
+	latestTime     time.Time               // latest clock reading, for detecting jumps
+	sessions       map[string]*session     // by node ID
+	health         map[string]*healthState // by node ID
+}
+
+// New returns a Tracker that expects a heartbeat from each node every interval.
+// protocol is the range of versions that the server supports.
+func New(
+	st *store.Store, streams *nudge.Streams, clock func() time.Time,
+	interval time.Duration, protocol api.ProtocolRange,
+) *Tracker {
+	now := clock()
+	return &Tracker{
+		store: st, streams: streams, clock: clock, interval: interval, protocol: protocol,
+		listeningSince: now, latestTime: now,
+		sessions: map[string]*session{}, health: map[string]*healthState{},
+	}
+}
+
+// Interval returns how often agents should send heartbeats.
+func (t *Tracker) Interval() time.Duration { return t.interval }
+
+// OfflineAfter returns the time without a heartbeat after which a node is offline.
+func (t *Tracker) OfflineAfter() time.Duration { return api.OfflineAfter(t.interval) }
+
+// Annotate adds presence, conditions and the latest heartbeat data to a node read
+// from the database. storedOnline is the value of the node's online column.
+func (t *Tracker) Annotate(n *api.Node, storedOnline bool, now time.Time) {
+	n.Presence = api.PresenceUnknown
+	if !n.Status.Joined() {
+		return
+	}
+	t.applyLiveState(n, now)
+	n.Presence = t.presence(n.LastSeenAt, storedOnline, now)
+	n.Conditions = t.evalConditions(*n, now)
+}
+
+// applyLiveState copies the node's in-memory state, if any, to n.
+func (t *Tracker) applyLiveState(n *api.Node, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.sessions[n.ID]
+	if s == nil {
+		return
+	}
+	t.healthLocked(n.ID).applyTo(n, t.interval, now)
+	n.LastSeenAt, n.Protocol, n.AgentVersion = new(s.lastSeen.UTC()), s.caller.Protocol, s.caller.Version
+	n.CPUCores, n.MemBytes, n.DiskBytes = s.capacity.CPUCores, s.capacity.MemBytes, s.capacity.DiskBytes
+	n.Hello, n.Process, n.Wake, n.Proxy = s.hello, s.process, s.wake, s.proxy
+}
+
+// presence classifies a joined node using only the server's clock.
+func (t *Tracker) presence(lastSeen *time.Time, storedOnline bool, now time.Time) api.Presence {
+	switch {
+	case lastSeen == nil:
+		return api.PresenceUnknown
+	case now.Sub(*lastSeen).Abs() < t.OfflineAfter():
+		return api.Online
+	case storedOnline && t.inGracePeriod(now):
+		return api.PresenceUnknown
+	}
+	return api.Offline
+}
+
+// IdleTime returns the time since lastSeen, counting only the period in which
+// this server could have received a heartbeat.
+func (t *Tracker) IdleTime(lastSeen, now time.Time) time.Duration {
+	if since := t.observeClock(now); lastSeen.Before(since) || lastSeen.After(now) {
+		lastSeen = since
+	}
+	return max(now.Sub(lastSeen), 0)
+}
+
+// inGracePeriod reports whether the server has been listening too briefly to
+// conclude that a node is offline.
+func (t *Tracker) inGracePeriod(now time.Time) bool {
+	return now.Sub(t.observeClock(now)) < t.OfflineAfter()
+}
+
+// observeClock records a clock reading and returns the time since which the
+// server has been listening continuously. A jump resets that time: either the
+// clock was changed and older timestamps are not comparable, or the machine was
+// suspended and could not receive heartbeats.
+func (t *Tracker) observeClock(now time.Time) (listeningSince time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if step := now.Sub(t.latestTime); step.Abs() > t.OfflineAfter() {
+		t.listeningSince, t.latestTime = now, now
+	} else if step > 0 {
+		t.latestTime = now
+	}
+	return t.listeningSince
+}
+
+// Remove discards the in-memory state of a node that was revoked or has left.
+func (t *Tracker) Remove(nodeID string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.sessions, nodeID)
+	delete(t.health, nodeID)
+}

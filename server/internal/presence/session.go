@@ -1,0 +1,122 @@
+package presence
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/server/internal/auth"
+)
+
+// session holds the latest data reported by one agent process.
+type session struct {
+	caller     auth.Caller
+	lastSeen   time.Time
+	sequence   sequenceTracker
+	journalSeq int64                // highest command seq in the agent's journal; math.MaxInt64 if unknown
+	capacity   api.HeartbeatRequest // only the CPU, memory and disk fields are set
+	hello      *api.Hello
+	process    *api.ProcessStats
+	wake       *api.WakeStatus
+	proxy      *api.Proxy // nil unless the node uses signed mode
+	dirty      bool       // changed since the last Flush
+}
+
+// FollowUp lists the actions that a recorded heartbeat requires.
+type FollowUp struct {
+	// RequestHello is set if this session has not sent an [api.Hello] yet.
+	RequestHello bool
+	// RequestNewSession is set if two processes appear to share the session ID.
+	RequestNewSession bool
+	// CheckJournal is set if the reported journal position is the session's first
+	// or is lower than before, so the journal may have been rolled back.
+	CheckJournal bool
+}
+
+// Record records a heartbeat in memory. A heartbeat that arrives out of order
+// shows that the node is online, but its contents are ignored.
+func (t *Tracker) Record(caller auth.Caller, req api.HeartbeatRequest) FollowUp {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.sessions[caller.Node]
+	if s == nil || s.caller.Session != caller.Session {
+		s = &session{journalSeq: math.MaxInt64}
+		t.sessions[caller.Node] = s
+	}
+	s.lastSeen, s.caller, s.dirty = t.clock(), caller, true
+	newest, cloned := s.sequence.observe(req.Seq, s.lastSeen, t.OfflineAfter())
+	followUp := FollowUp{RequestNewSession: cloned}
+	if newest {
+		s.capacity = api.HeartbeatRequest{CPUCores: req.CPUCores, MemBytes: req.MemBytes, DiskBytes: req.DiskBytes}
+		s.process, s.wake, s.proxy = req.Process, sanitizeWake(req.Wake), sanitizeProxy(caller, req.Proxy)
+		if req.Hello != nil {
+			s.hello = req.Hello
+		}
+		if req.Applied != nil {
+			followUp.CheckJournal = req.Applied.Commands < s.journalSeq
+			s.journalSeq = req.Applied.Commands
+		}
+		t.healthLocked(caller.Node).record(req, s.lastSeen)
+	}
+	followUp.RequestHello = s.hello == nil
+	return followUp
+}
+
+// LastSeen returns the time of the node's last heartbeat if it came from the
+// given session, and the zero time otherwise.
+func (t *Tracker) LastSeen(nodeID string, id api.AgentSession) time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.sessions[nodeID]; s != nil && s.caller.Session == id {
+		return s.lastSeen
+	}
+	return time.Time{}
+}
+
+// sanitizeWake returns a size-limited copy of w, or nil if its transport is unknown.
+func sanitizeWake(w *api.WakeStatus) *api.WakeStatus {
+	if w == nil || !slices.Contains(api.Transports, w.Transport) {
+		return nil
+	}
+	return &api.WakeStatus{Transport: w.Transport, Reason: api.Truncate(w.Reason, 255), Since: w.Since}
+}
+
+// sanitizeProxy returns a size-limited copy of the TLS-intercepting proxy that
+// the agent reported, or nil if the caller does not use signed mode.
+func sanitizeProxy(caller auth.Caller, p *api.Proxy) *api.Proxy {
+	if !caller.Signed {
+		return nil
+	}
+	p = cmp.Or(p, &api.Proxy{})
+	return &api.Proxy{Issuer: api.Truncate(p.Issuer, 255), SHA256: api.Truncate(p.SHA256, 64)}
+}
+
+// sequenceTracker tracks a session's heartbeat sequence numbers, which start at 1.
+type sequenceTracker struct {
+	newest       int64
+	newestAt     time.Time
+	firstStaleAt time.Time // start of the current series of stale heartbeats
+	lastStaleAt  time.Time
+}
+
+// observe records a sequence number and reports whether it is the newest.
+//
+// A single stale number is a delayed request. If only stale numbers arrive for a
+// whole window, the process was restored from a memory snapshot, and its
+// numbering is adopted. If stale and new numbers both keep arriving, a running
+// machine was cloned and two processes share the session.
+func (s *sequenceTracker) observe(seq int64, now time.Time, window time.Duration) (newest, cloned bool) {
+	switch {
+	case seq == 0: // the agent does not number its heartbeats
+		return true, false
+	case seq > s.newest, now.Sub(s.newestAt).Abs() >= window:
+		s.newest, s.newestAt = seq, now
+		return true, false
+	case now.Sub(s.lastStaleAt).Abs() >= window:
+		s.firstStaleAt = now
+	}
+	s.lastStaleAt = now
+	return false, now.Sub(s.firstStaleAt) >= window
+}
