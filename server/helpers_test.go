@@ -11,8 +11,10 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
@@ -194,4 +196,15 @@ func (r reply) refused(t *testing.T, what string, code api.Code) {
 	if p := r.problem(t); r.StatusCode != code.Status() || p.Code != code {
 		t.Errorf("%s: want %s, got %d: %s", what, code, r.StatusCode, r.body)
 	}
+}
+
+// pathParam matches a parameter in an endpoint path, such as {node}.
+var pathParam = regexp.MustCompile(`\{\w+\}`)
+
+// startedAt returns the start time that the server reports.
+func (c *control) startedAt() time.Time {
+	c.t.Helper()
+	var status api.Status
+	c.operate("GET", api.GetStatus.Path, "").into(c.t, 200, &status)
+	return status.StartedAt
 }

@@ -147,7 +147,7 @@ func TestMetrics(t *testing.T) {
 				t.Errorf("%s: want %v, got %v, %v", name, want, got, there)
 			}
 		}
-		if since := all.values[`beckon_oldest_command_timestamp_seconds{state="queued"}`]; since < float64(c.started.Unix()) {
+		if since := all.values[`beckon_oldest_command_timestamp_seconds{state="queued"}`]; since < float64(c.startedAt().Unix()) {
 			t.Errorf("the first command waits since %v", since)
 		}
 		for name := range all.values {

@@ -9,6 +9,11 @@ import (
 	"github.com/beckon-fleet/beckon/schema"
 )
 
+const (
+	agentDocument    = "openapi/agent.yaml"
+	operatorDocument = "openapi/operator.yaml"
+)
+
 // Anybody may read the documents, on either listener.
 func TestDocumentsAreServed(t *testing.T) {
 	s, err := New(t.Context(), Config{DataDir: t.TempDir()})
@@ -20,8 +25,8 @@ func TestDocumentsAreServed(t *testing.T) {
 		routes http.Handler
 		own    string
 	}{
-		"agents":    {s.AgentHandler(), agentDocument},
-		"operators": {s.OperatorHandler(), operatorDocument},
+		"agents":    {s.api.AgentHandler(), agentDocument},
+		"operators": {s.api.OperatorHandler(), operatorDocument},
 	} {
 		for path, document := range map[string]string{
 			"/openapi.yaml": c.own, "/openapi/agent.yaml": agentDocument, "/openapi/operator.yaml": operatorDocument,

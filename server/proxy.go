@@ -80,7 +80,7 @@ func (s *Server) isAgentHost(name string) bool {
 // that reuses a connection could send an operator's cookies to the agent API.
 func (s *Server) routeBySNI(agents, operators http.Handler) http.Handler {
 	misdirected := func(audience string) http.Handler {
-		return s.CommonHeaders(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		return s.api.CommonHeaders(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			rest.WriteError(w, r, api.Errorf(api.Misdirected,
 				"this connection is for %s: agents must connect to %s, and operators to any other name of this server",
 				audience, s.cfg.AgentURL))

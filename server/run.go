@@ -74,7 +74,7 @@ type surface struct {
 }
 
 func (s *Server) surfaces(on Listeners) []surface {
-	agents, operators := s.cfg.AgentMiddleware(s.AgentHandler()), s.OperatorHandler()
+	agents, operators := s.cfg.AgentMiddleware(s.api.AgentHandler()), s.api.OperatorHandler()
 	if on.Operators == on.Agents {
 		return []surface{{s.http(s.routeBySNI(agents, operators), s.sharedTLSConfig()), s.withProxyProtocol(on.Agents)}}
 	}

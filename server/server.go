@@ -1,6 +1,9 @@
-// Package server is what agents and operators call. A request flows: listener (TLS 1.3) →
-// middleware.go (request id, identity, protocol) → rest.Bind (decode, validate)
-// → a service method (one transaction) → JSON.
+// Package server runs the Beckon server. It opens the data directory and
+// database, listens for agents and operators, and runs the background jobs. It
+// also provides the local maintenance operations: backup, restore and check.
+//
+// The services are constructed in internal/wiring, and the HTTP endpoints are
+// in internal/httpapi.
 package server
 
 import (
@@ -8,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -16,7 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
-	"github.com/beckon-fleet/beckon/server/internal/metric"
+	"github.com/beckon-fleet/beckon/server/internal/httpapi"
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 	"github.com/beckon-fleet/beckon/server/internal/secret"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -32,10 +34,8 @@ type Server struct {
 	authority *pki.Authority
 	svc       *wiring.Services
 	tracer    *trace.Tracer
-	process   *metric.Registry
-	started   time.Time
+	api       *httpapi.Server
 	stopping  chan struct{}
-	ready     readiness
 }
 
 // New opens the data folder, and makes at the first start what is missing in
@@ -85,8 +85,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 	if err := durable.EnsurePrivateDir(filesDir); err != nil {
 		return nil, errors.Join(fmt.Errorf("create upload directory: %w", err), st.Close())
 	}
-	s := &Server{cfg: cfg, store: st, authority: authority, stopping: make(chan struct{}), started: cfg.Clock().UTC()}
-	s.process = metric.New(cfg.Log)
+	s := &Server{cfg: cfg, store: st, authority: authority, stopping: make(chan struct{})}
 	s.tracer = trace.New(cfg.OTLPEndpoint, cfg.Version, cfg.Log)
 	s.svc, err = wiring.New(wiring.Config{
 		Store:               st,
@@ -108,8 +107,18 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 		err = s.svc.Start(ctx)
 	}
 	if err != nil {
+		s.tracer.Close()
 		return nil, errors.Join(err, st.Close())
 	}
+	s.api = httpapi.New(st, authority, s.svc, httpapi.Config{
+		Version:            cfg.Version,
+		AgentURL:           cfg.AgentURL,
+		Protocol:           cfg.Protocol,
+		Clock:              cfg.Clock,
+		Log:                cfg.Log,
+		Stopping:           s.stopping,
+		TokenCheckInterval: cfg.Intervals.Sweep,
+	})
 	return s, nil
 }
 

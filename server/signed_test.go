@@ -58,7 +58,7 @@ func (c *control) post(by *http.Client, l letter) (got reply, signed bool) {
 // it says. What is not signed by a node has no such answer.
 func TestSignedRequests(t *testing.T) {
 	c := run(t, Config{AllowSigned: true})
-	c.svc.ReplayCache = auth.NewReplayCache(c.started.Truncate(time.Second)) // the test begins within that second, and signatures tell no more
+	c.svc.ReplayCache = auth.NewReplayCache(c.startedAt().Truncate(time.Second)) // the test begins within that second, and signatures tell no more
 	id, by := c.join("one")
 	far := c.client(true, nil)
 	expect := func(what string, l letter, status int, code api.Code, want bool) reply {

@@ -1,4 +1,4 @@
-package server
+package httpapi
 
 import (
 	"context"
@@ -180,7 +180,7 @@ func (s *Server) readyz(ctx context.Context, _ api.HealthRequest) (res api.Healt
 func (s *Server) status(ctx context.Context, _ api.StatusRequest) (res api.Status, err error) {
 	res = api.Status{
 		Version: s.cfg.Version, ProtocolMin: s.cfg.Protocol.Min, ProtocolMax: s.cfg.Protocol.Max,
-		StartedAt: s.started, ServerTime: s.cfg.Clock().UTC(), AgentURL: s.cfg.AgentURL, CASHA256: string(s.Pin()),
+		StartedAt: s.started, ServerTime: s.cfg.Clock().UTC(), AgentURL: s.cfg.AgentURL, CASHA256: string(s.authority.Pin()),
 	}
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		if res.Nodes, res.ByTransport, err = s.svc.Nodes.Count(tx); err != nil {

@@ -1,4 +1,4 @@
-package server
+package httpapi
 
 import (
 	"context"
@@ -202,7 +202,7 @@ func (s *Server) watchToken(r *http.Request) (ctx context.Context, stop func()) 
 	r = r.WithContext(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		tick := time.NewTicker(s.cfg.Intervals.Sweep)
+		tick := time.NewTicker(s.cfg.TokenCheckInterval)
 		defer tick.Stop()
 		for {
 			select {

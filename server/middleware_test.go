@@ -97,7 +97,7 @@ func TestOperatorSurfaceIsFramed(t *testing.T) {
 func TestPanicIsAProblem(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
-	web := httptest.NewServer(c.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a secret") })))
+	web := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a secret") })))
 	defer web.Close()
 	for range 2 {
 		got := c.send(web.Client(), "GET", web.URL, "", nil)
@@ -105,7 +105,7 @@ func TestPanicIsAProblem(t *testing.T) {
 			t.Errorf("it tells what is none of the caller's business: %s", got.body)
 		}
 	}
-	gone := httptest.NewServer(c.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })))
+	gone := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })))
 	defer gone.Close()
 	if answer, err := gone.Client().Get(gone.URL); err == nil {
 		answer.Body.Close()

@@ -1,4 +1,4 @@
-package server
+package httpapi
 
 import (
 	"maps"
@@ -25,7 +25,7 @@ func (s *Server) instrument(next http.Handler) http.Handler {
 			if path := chi.RouteContext(r.Context()).RoutePattern(); path != "" {
 				route = r.Method + " " + path
 			}
-			s.process.ObserveRequest(route, recorder.status, time.Since(start))
+			s.registry.ObserveRequest(route, recorder.status, time.Since(start))
 		}()
 		next.ServeHTTP(recorder, r)
 	})
@@ -71,7 +71,7 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	s.collectServer(snapshot)
-	return s.process.ServeScrape(w, r, snapshot)
+	return s.registry.ServeScrape(w, r, snapshot)
 }
 
 func (s *Server) collectServer(snapshot *metric.Snapshot) {

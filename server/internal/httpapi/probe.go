@@ -1,4 +1,4 @@
-package server
+package httpapi
 
 import (
 	"errors"
@@ -46,7 +46,7 @@ func (s *Server) sleep(r *http.Request, d time.Duration) bool {
 	select {
 	case <-r.Context().Done():
 		return false
-	case <-s.stopping:
+	case <-s.cfg.Stopping:
 		return false
 	case <-time.After(d):
 		return true
