@@ -11,7 +11,7 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-const defaultState = "/var/lib/beckon-agent"
+const defaultStateDir = "/var/lib/beckon-agent"
 
 // NewApp returns the beckon-agent command tree, to be run with [cmdline.Run].
 func NewApp() *urfave.App {
@@ -37,31 +37,41 @@ identity in its state directory, which must persist across restarts.`,
 
 func stateFlag() urfave.Flag {
 	return &urfave.StringFlag{
-		Name: "state", Value: defaultState, EnvVars: []string{"BECKON_AGENT_STATE"}, Usage: "Store agent state in `DIR`",
+		Name:    "state",
+		Value:   defaultStateDir,
+		EnvVars: []string{"BECKON_AGENT_STATE"},
+		Usage:   "Store agent state in `DIR`",
 	}
 }
 
 func dockerFlag() urfave.Flag {
-	return &urfave.StringFlag{Name: "docker", Usage: "Docker daemon socket `URL`", DefaultText: "$DOCKER_HOST or unix:///var/run/docker.sock"}
-}
-
-func wakeFlag() urfave.Flag {
 	return &urfave.StringFlag{
-		Name: "transport", DefaultText: "auto", EnvVars: []string{"BECKON_TRANSPORT"},
-		Usage: "`TRANSPORT` for server notifications: auto, stream, long_poll or interval (heartbeats only)",
+		Name:        "docker",
+		Usage:       "Docker daemon socket `URL`",
+		DefaultText: "$DOCKER_HOST or unix:///var/run/docker.sock",
 	}
 }
 
-func wayFlags() []urfave.Flag {
+func transportFlag() urfave.Flag {
+	return &urfave.StringFlag{
+		Name: "transport", DefaultText: "auto", EnvVars: []string{"BECKON_TRANSPORT"},
+		Usage: "`TRANSPORT` for server notifications: auto, stream, " +
+			"long_poll or interval (heartbeats only)",
+	}
+}
+
+func proxyFlags() []urfave.Flag {
 	return []urfave.Flag{
 		&urfave.StringFlag{
 			Name: "proxy", EnvVars: []string{"BECKON_PROXY"},
-			Action: cmdline.RejectPassword("proxy", "BECKON_PROXY", "store USER:PASSWORD in a file and use --proxy-credentials"),
-			Usage:  "Proxy `URL` (http, https or socks5), or \"none\" to connect directly", DefaultText: "$HTTPS_PROXY",
+			Action:      cmdline.RejectPassword("proxy", "BECKON_PROXY", "store USER:PASSWORD in a file and use --proxy-credentials"),
+			Usage:       "Proxy `URL` (http, https or socks5), or \"none\" to connect directly",
+			DefaultText: "$HTTPS_PROXY",
 		},
 		&urfave.StringFlag{
 			Name: "no-proxy", EnvVars: []string{"BECKON_NO_PROXY"},
-			Usage: "Comma-separated `LIST` of hosts, domains and CIDRs that bypass the proxy", DefaultText: "$NO_PROXY",
+			Usage:       "Comma-separated `LIST` of hosts, domains and CIDRs that bypass the proxy",
+			DefaultText: "$NO_PROXY",
 		},
 		&urfave.StringFlag{
 			Name: "proxy-credentials", EnvVars: []string{"BECKON_PROXY_CREDENTIALS"},
@@ -74,11 +84,17 @@ func wayFlags() []urfave.Flag {
 	}
 }
 
-func config(c *urfave.Context) agent.Config {
+func agentConfig(c *urfave.Context) agent.Config {
 	level := new(slog.LevelVar)
 	return agent.Config{
-		StateDir: c.String("state"), Docker: c.String("docker"), Wake: c.String("transport"), Version: version.String(),
-		Proxy: c.String("proxy"), NoProxy: c.String("no-proxy"), ProxyCredentials: c.String("proxy-credentials"), ProxyCA: c.String("proxy-ca"),
-		Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})), Level: level,
+		StateDir:         c.String("state"),
+		Docker:           c.String("docker"),
+		Wake:             c.String("transport"),
+		Version:          version.String(),
+		Proxy:            c.String("proxy"),
+		NoProxy:          c.String("no-proxy"),
+		ProxyCredentials: c.String("proxy-credentials"),
+		ProxyCA:          c.String("proxy-ca"),
+		Log:              slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})), Level: level,
 	}
 }

@@ -19,23 +19,35 @@ that has not joined, it requires --url and runs fewer checks. The server stores
 the latest report; view it with "beckon node doctor NODE --last".`,
 		Flags: append([]urfave.Flag{
 			stateFlag(), dockerFlag(),
-			&urfave.StringFlag{Name: "url", Usage: "Server `URL`, as https://HOST:PORT", DefaultText: "saved at join"},
-			&urfave.StringFlag{Name: "ca-sha256", Usage: "SHA-256 `FINGERPRINT` of the cluster CA", DefaultText: "saved at join"},
-			&urfave.DurationFlag{Name: "stream-duration", Usage: "`DURATION` to hold test streams open to detect proxy timeouts, up to 1m", DefaultText: "20s"},
+			&urfave.StringFlag{
+				Name:        "url",
+				Usage:       "Server `URL`, as https://HOST:PORT",
+				DefaultText: "saved at join",
+			},
+			&urfave.StringFlag{
+				Name:        "ca-sha256",
+				Usage:       "SHA-256 `FINGERPRINT` of the cluster CA",
+				DefaultText: "saved at join",
+			},
+			&urfave.DurationFlag{
+				Name:        "stream-duration",
+				Usage:       "`DURATION` to hold test streams open to detect proxy timeouts, up to 1m",
+				DefaultText: "20s",
+			},
 			&urfave.BoolFlag{Name: "json", Usage: "Shorthand for --output json"},
-		}, wayFlags()...),
+		}, proxyFlags()...),
 		Action: func(c *urfave.Context) error {
-			if hold := c.Duration("stream-duration"); hold < 0 || hold > time.Minute {
+			if d := c.Duration("stream-duration"); d < 0 || d > time.Minute {
 				return cmdline.Usagef("--stream-duration must be at most 1m")
 			}
-			found, err := agent.Diagnose(c.Context, config(c), agent.DoctorOptions{URL: c.String("url"), Pin: c.String("ca-sha256"), StreamDuration: c.Duration("stream-duration")})
+			report, err := agent.Diagnose(c.Context, agentConfig(c), agent.DoctorOptions{URL: c.String("url"), Pin: c.String("ca-sha256"), StreamDuration: c.Duration("stream-duration")})
 			if err != nil {
 				return err
 			}
 			if cmdline.JSON(c) || c.Bool("json") {
-				return errors.Join(json.NewEncoder(c.App.Writer).Encode(found), cmdline.FindingsError(found))
+				return errors.Join(json.NewEncoder(c.App.Writer).Encode(report), cmdline.FindingsError(report))
 			}
-			return cmdline.PrintFindings(c.App.Writer, found)
+			return cmdline.PrintFindings(c.App.Writer, report)
 		},
 	}
 }

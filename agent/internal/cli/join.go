@@ -23,15 +23,38 @@ already joined, the token is ignored and this command is equivalent to "run".
 If a node was offline for so long that it must join again, create a token with
 "beckon token create --replaces NODE" and run this command once with --rejoin.`,
 		Flags: append([]urfave.Flag{
-			&urfave.StringFlag{Name: "url", Required: true, Usage: "Server `URL`, as https://HOST:PORT"},
-			&urfave.StringFlag{Name: "token", Required: true, EnvVars: []string{"BECKON_JOIN_TOKEN"}, Usage: "Join `TOKEN`"},
-			&urfave.StringFlag{Name: "ca-sha256", Required: true, Usage: "SHA-256 `FINGERPRINT` of the cluster CA"},
-			&urfave.StringSliceFlag{Name: "label", Usage: "Request the node label `KEY=VALUE`; applied only if an admin approves the node"},
-			&urfave.IntFlag{Name: "tier", Usage: "Highest command `TIER` to accept: 0 (observe), 1 (operate), 2 (deploy) or 3 (manage)", DefaultText: "all"},
+			&urfave.StringFlag{
+				Name:     "url",
+				Required: true,
+				Usage:    "Server `URL`, as https://HOST:PORT",
+			},
+			&urfave.StringFlag{
+				Name:     "token",
+				Required: true,
+				EnvVars:  []string{"BECKON_JOIN_TOKEN"},
+				Usage:    "Join `TOKEN`",
+			},
+			&urfave.StringFlag{
+				Name:     "ca-sha256",
+				Required: true,
+				Usage:    "SHA-256 `FINGERPRINT` of the cluster CA",
+			},
+			&urfave.StringSliceFlag{
+				Name:  "label",
+				Usage: "Request the node label `KEY=VALUE`; applied only if an admin approves the node",
+			},
+			&urfave.IntFlag{
+				Name:        "tier",
+				Usage:       "Highest command `TIER` to accept: 0 (observe), 1 (operate), 2 (deploy) or 3 (manage)",
+				DefaultText: "all",
+			},
 			&urfave.BoolFlag{Name: "no-run", Usage: "Exit after joining instead of running the agent"},
-			&urfave.BoolFlag{Name: "rejoin", Usage: "Discard the current identity and join as a new node"},
-			stateFlag(), dockerFlag(), wakeFlag(),
-		}, wayFlags()...),
+			&urfave.BoolFlag{
+				Name:  "rejoin",
+				Usage: "Discard the current identity and join as a new node",
+			},
+			stateFlag(), dockerFlag(), transportFlag(),
+		}, proxyFlags()...),
 		Action: join,
 	}
 }
@@ -41,7 +64,7 @@ func join(c *urfave.Context) error {
 	if err != nil {
 		return err
 	}
-	cfg := config(c)
+	cfg := agentConfig(c)
 	if c.IsSet("tier") {
 		tier := c.Int("tier")
 		if tier < 0 || tier > int(api.TierManage) {
@@ -50,16 +73,20 @@ func join(c *urfave.Context) error {
 		cfg.Tier = &tier
 	}
 	joined, err := agent.Join(c.Context, cfg, agent.JoinOptions{
-		URL: c.String("url"), Token: c.String("token"), Pin: c.String("ca-sha256"), Labels: labels, Rejoin: c.Bool("rejoin"),
+		URL:    c.String("url"),
+		Token:  c.String("token"),
+		Pin:    c.String("ca-sha256"),
+		Labels: labels,
+		Rejoin: c.Bool("rejoin"),
 	})
 	if err != nil {
 		return err
 	}
-	told := "joined as"
+	prefix := "joined as"
 	if joined.AlreadyJoined {
-		told = "already joined as"
+		prefix = "already joined as"
 	}
-	fmt.Fprintf(c.App.ErrWriter, "%s node %s (%s) at %s\n", told, joined.Name, joined.NodeID, joined.Server)
+	fmt.Fprintf(c.App.ErrWriter, "%s node %s (%s) at %s\n", prefix, joined.Name, joined.NodeID, joined.Server)
 	if joined.ApprovalCode != "" {
 		fmt.Fprintf(c.App.ErrWriter, "\nThis node is awaiting approval. To approve it, run this as an operator:\n  %s\n\n",
 			agent.ApproveCommand(joined.Name, joined.ApprovalCode))
@@ -73,12 +100,12 @@ func join(c *urfave.Context) error {
 	return run(c)
 }
 
-func parseLabels(words []string) (api.Labels, error) {
+func parseLabels(pairs []string) (api.Labels, error) {
 	labels := api.Labels{}
-	for _, word := range words {
-		key, value, ok := strings.Cut(word, "=")
+	for _, pair := range pairs {
+		key, value, ok := strings.Cut(pair, "=")
 		if !ok {
-			return nil, cmdline.Usagef("--label: invalid value %q (expected KEY=VALUE)", word)
+			return nil, cmdline.Usagef("--label: invalid value %q (expected KEY=VALUE)", pair)
 		}
 		labels[key] = value
 	}
@@ -88,9 +115,9 @@ func parseLabels(words []string) (api.Labels, error) {
 // printUnit prints a systemd unit for the agent, which would otherwise exit
 // with the terminal. The unit needs no proxy flags because join saves them.
 func printUnit(w io.Writer, state string) {
-	program, err := os.Executable()
+	binary, err := os.Executable()
 	if err != nil {
-		program = "/usr/local/bin/beckon-agent"
+		binary = "/usr/local/bin/beckon-agent"
 	}
 	if absolute, err := filepath.Abs(state); err == nil {
 		state = absolute
@@ -115,5 +142,5 @@ KillMode=process
 [Install]
 WantedBy=multi-user.target
 
-`, program, state)
+`, binary, state)
 }

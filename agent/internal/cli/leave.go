@@ -13,12 +13,12 @@ func leaveCommand() *urfave.Command {
 		Usage: "Remove this machine from the cluster",
 		Description: `The server must be reachable. If apps are deployed on this node, remove them first
 or use --force, which leaves them running but unmanaged.`,
-		Flags: append(wayFlags(),
+		Flags: append(proxyFlags(),
 			stateFlag(),
 			&urfave.BoolFlag{Name: "force", Usage: "Leave even if apps are deployed on this node"},
 		),
 		Action: func(c *urfave.Context) error {
-			name, err := agent.Leave(c.Context, config(c), c.Bool("force"))
+			name, err := agent.Leave(c.Context, agentConfig(c), c.Bool("force"))
 			if err != nil {
 				return err
 			}

@@ -18,17 +18,23 @@ With --set, fetch secret sets from the running agent and execute CMD with their
 values as environment variables. The values are not written anywhere else:
 
   beckon-agent run --set db -- psql -c 'SELECT 1'`,
-		Flags: append(wayFlags(),
-			stateFlag(), dockerFlag(), wakeFlag(),
-			&urfave.StringSliceFlag{Name: "set", Usage: "Pass the secret set `NAME` to CMD; later sets take precedence"},
-			&urfave.StringFlag{Name: "as", Usage: "Fetch the secrets and run CMD as `USER` (requires root)"},
+		Flags: append(proxyFlags(),
+			stateFlag(), dockerFlag(), transportFlag(),
+			&urfave.StringSliceFlag{
+				Name:  "set",
+				Usage: "Pass the secret set `NAME` to CMD; later sets take precedence",
+			},
+			&urfave.StringFlag{
+				Name:  "as",
+				Usage: "Fetch the secrets and run CMD as `USER` (requires root)",
+			},
 		),
 		Action: run,
 	}
 }
 
 func run(c *urfave.Context) error {
-	cfg, sets, command := config(c), c.StringSlice("set"), c.Args().Slice()
+	cfg, sets, command := agentConfig(c), c.StringSlice("set"), c.Args().Slice()
 	switch {
 	case len(sets) > 0 && len(command) > 0:
 		return agent.ExecWithSecrets(c.Context, cfg, sets, c.String("as"), command)

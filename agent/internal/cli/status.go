@@ -54,25 +54,25 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 		row("last heartbeat", s.LastHeartbeatAt.Format(time.RFC3339))
 	}
 	row("proxy", s.ProxyRoute)
-	row("transport", wokenBy(s))
+	row("transport", formatTransport(s))
 	if s.Proxy != nil {
 		row("TLS intercepted by", fmt.Sprintf("%s (certificate %s); requests are signed", s.Proxy.Issuer, s.Proxy.SHA256))
 	}
 	row("last failure", s.LastFailure)
 	for _, name := range slices.Sorted(maps.Keys(s.Runtimes)) {
-		words := "available"
+		status := "available"
 		if r := s.Runtimes[name]; !r.Available {
-			words = r.Message
+			status = r.Message
 		}
-		row(name, words)
+		row(name, status)
 	}
-	row("clock", clock(s.ClockSkewS))
+	row("clock", formatClockSkew(s.ClockSkewS))
 	return w.Flush()
 }
 
 // formatTransport describes the current transport and when and why it was
 // selected.
-func wokenBy(s agent.Status) string {
+func formatTransport(s agent.Status) string {
 	text := s.Transport
 	if s.TransportSince != nil {
 		text += " since " + s.TransportSince.Format(time.RFC3339)
@@ -85,7 +85,7 @@ func wokenBy(s agent.Status) string {
 
 // formatClockSkew describes the offset from the server's clock, given in
 // seconds.
-func clock(skew *int64) string {
+func formatClockSkew(skew *int64) string {
 	const limit = int64(api.MaxSkew / time.Second)
 	switch {
 	case skew == nil:

@@ -17,9 +17,12 @@ func accessCommand() *urfave.Command {
 		Usage: "Manage SSH access to nodes",
 		Subcommands: []*urfave.Command{
 			grantCommand(),
-			grantsCommand(),
+			listGrantsCommand(),
 			{
-				Name: "revoke", Usage: "Revoke a grant, or all grants for a local user", ArgsUsage: "GRANT|USER", Action: verb(revokeGrant),
+				Name:      "revoke",
+				Usage:     "Revoke a grant, or all grants for a local user",
+				ArgsUsage: "GRANT|USER",
+				Action:    apiAction(revokeGrant),
 				Description: `Online nodes apply the change immediately. An offline node applies it when it
 reconnects, and denies all grants after a week without contact. Existing SSH
 sessions stay open.`,
@@ -37,35 +40,46 @@ func grantCommand() *urfave.Command {
 exist and sshd must be set up as shown by "beckon-agent authorized-keys --help".`,
 		ArgsUsage: "USER",
 		Flags: []urfave.Flag{
-			&urfave.StringFlag{Name: "key", Required: true, Usage: "Public `KEY`, or @FILE to read it from a file"},
+			&urfave.StringFlag{
+				Name:     "key",
+				Required: true,
+				Usage:    "Public `KEY`, or @FILE to read it from a file",
+			},
 			&urfave.StringSliceFlag{Name: "node", Usage: "Grant access to `NODE`"},
 			labelFlag("Grant access to nodes that match every given `KEY=VALUE` label"),
 			&urfave.BoolFlag{Name: "all", Usage: "Grant access to all current and future nodes"},
-			&urfave.StringFlag{Name: "expires", Usage: "`DURATION` until the grant expires, up to 365d", DefaultText: api.DefaultGrantTTL.String()},
-			&urfave.StringSliceFlag{Name: "option", Usage: "Add an authorized_keys `OPTION`, such as no-pty or from=10.0.0.0/8"},
+			&urfave.StringFlag{
+				Name:        "expires",
+				Usage:       "`DURATION` until the grant expires, up to 365d",
+				DefaultText: api.DefaultGrantTTL.String(),
+			},
+			&urfave.StringSliceFlag{
+				Name:  "option",
+				Usage: "Add an authorized_keys `OPTION`, such as no-pty or from=10.0.0.0/8",
+			},
 		},
-		Action: verb(grant),
+		Action: apiAction(grant),
 	}
 }
 
-func grant(ctx context.Context, op *operator) error {
-	user, err := op.subject()
+func grant(ctx context.Context, inv *invocation) error {
+	user, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	req := api.CreateGrantRequest{WriteOptions: write(0), User: user, Key: op.String("key"), Options: op.StringSlice("option")}
+	req := api.CreateGrantRequest{WriteOptions: writeOptions(0), User: user, Key: inv.String("key"), Options: inv.StringSlice("option")}
 	if path, isFile := strings.CutPrefix(req.Key, "@"); isFile {
-		text, err := op.read(path)
+		text, err := inv.readInput(path)
 		if err != nil {
 			return err
 		}
 		req.Key = string(text)
 	}
-	req.Nodes, req.AllNodes = op.StringSlice("node"), op.Bool("all")
-	if req.Labels, err = op.keyValues("label"); err != nil {
+	req.Nodes, req.AllNodes = inv.StringSlice("node"), inv.Bool("all")
+	if req.Labels, err = inv.keyValues("label"); err != nil {
 		return err
 	}
-	if req.ExpiresInS, err = op.seconds("expires"); err != nil {
+	if req.ExpiresInS, err = inv.secondsFlag("expires"); err != nil {
 		return err
 	}
 	if req.IsEmpty() {
@@ -75,57 +89,65 @@ func grant(ctx context.Context, op *operator) error {
 	if err := req.Validate(); err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.CreateGrant, req)
+	res, err := call(ctx, inv, api.CreateGrant, req)
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
+	return inv.print(res, func() error {
 		g := res.Value
-		if err := op.say("granted %s access as %s on %s; expires %s", keyOf(g.Comment, g.Fingerprint), g.User, where(g), op.moment(&g.ExpiresAt)); err != nil {
+		if err := inv.printf("granted %s access as %s on %s; expires %s", keyName(g.Comment, g.Fingerprint), g.User, grantNodes(g), inv.timestamp(&g.ExpiresAt)); err != nil {
 			return err
 		}
-		op.tell("to revoke it, run: beckon access revoke %s", g.ID)
+		inv.infof("to revoke it, run: beckon access revoke %s", g.ID)
 		return nil
 	})
 }
 
-func keyOf(comment, fingerprint string) string {
-	return named(cmp.Or(comment, fingerprint), fingerprint)
+func keyName(comment, fingerprint string) string {
+	return nameWithID(cmp.Or(comment, fingerprint), fingerprint)
 }
 
 // grantNodes describes the nodes that a grant applies to.
-func where(g api.Grant) string {
-	all, now := strings.Join(g.Nodes, " "), fmt.Sprintf(" (%d matching)", g.AssignedCount)
+func grantNodes(g api.Grant) string {
+	names, count := strings.Join(g.Nodes, " "), fmt.Sprintf(" (%d matching)", g.AssignedCount)
 	switch {
 	case g.AllNodes:
-		return "all nodes" + now
+		return "all nodes" + count
 	case len(g.Labels) > 0:
-		return strings.TrimSpace(all + " " + pairs(g.Labels, ",") + now)
+		return strings.TrimSpace(names + " " + formatPairs(g.Labels, ",") + count)
 	}
-	return all
+	return names
 }
 
-func grantsCommand() *urfave.Command {
+func listGrantsCommand() *urfave.Command {
 	return list[api.ListGrantsRequest, api.Grant]{
 		usage: "List access grants, newest first",
 		flags: []urfave.Flag{
 			&urfave.StringFlag{Name: "user", Usage: "Filter by local `USER`"},
 			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
-			&urfave.BoolFlag{Name: "include-inactive", Usage: "Include grants that expired or were revoked in the last 30 days"},
+			&urfave.BoolFlag{
+				Name:  "include-inactive",
+				Usage: "Include grants that expired or were revoked in the last 30 days",
+			},
 		},
 		endpoint: api.ListGrants,
-		request: func(op *operator, at api.PageRequest) api.ListGrantsRequest {
-			return api.ListGrantsRequest{PageRequest: at, User: op.String("user"), Node: op.String("node"), IncludeInactive: op.Bool("include-inactive")}
+		request: func(inv *invocation, pageReq api.PageRequest) api.ListGrantsRequest {
+			return api.ListGrantsRequest{
+				PageRequest:     pageReq,
+				User:            inv.String("user"),
+				Node:            inv.String("node"),
+				IncludeInactive: inv.Bool("include-inactive"),
+			}
 		},
-		head: "GRANT | USER | KEY | NODES | STATE | EXPIRES | LAST USED",
-		row: func(op *operator, g api.Grant) []string {
-			used := op.ago(g.LastUsedAt)
+		header: "GRANT | USER | KEY | NODES | STATE | EXPIRES | LAST USED",
+		row: func(inv *invocation, g api.Grant) []string {
+			used := inv.relativeTime(g.LastUsedAt)
 			if g.LastUsedAt != nil {
 				used += " on " + g.LastUsedNode
 			}
-			return []string{g.ID, g.User, cmp.Or(g.Comment, g.Fingerprint), where(g), string(g.State), op.ago(&g.ExpiresAt), used}
+			return []string{g.ID, g.User, cmp.Or(g.Comment, g.Fingerprint), grantNodes(g), string(g.State), inv.relativeTime(&g.ExpiresAt), used}
 		},
-		none: "no access grants; create one with: beckon access grant USER --key @FILE --node NODE",
+		emptyMessage: "no access grants; create one with: beckon access grant USER --key @FILE --node NODE",
 	}.command()
 }
 
@@ -137,32 +159,36 @@ func accessLogCommand() *urfave.Command {
 			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
 		},
 		endpoint: api.ListAccessLog,
-		request: func(op *operator, at api.PageRequest) api.ListAccessLogRequest {
-			return api.ListAccessLogRequest{PageRequest: at, User: op.String("user"), Node: op.String("node")}
+		request: func(inv *invocation, pageReq api.PageRequest) api.ListAccessLogRequest {
+			return api.ListAccessLogRequest{
+				PageRequest: pageReq,
+				User:        inv.String("user"),
+				Node:        inv.String("node"),
+			}
 		},
-		head: "TIME | NODE | USER | KEY | GRANT",
-		row: func(op *operator, u api.GrantUse) []string {
-			return []string{op.ago(&u.At), u.Node, u.User, keyOf(u.Comment, u.Fingerprint), u.GrantID}
+		header: "TIME | NODE | USER | KEY | GRANT",
+		row: func(inv *invocation, u api.GrantUse) []string {
+			return []string{inv.relativeTime(&u.At), u.Node, u.User, keyName(u.Comment, u.Fingerprint), u.GrantID}
 		},
-		none: "no access log entries",
+		emptyMessage: "no access log entries",
 	}
 	c := uses.command()
 	c.Name = "log"
 	return c
 }
 
-func revokeGrant(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func revokeGrant(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.RevokeGrant, api.RevokeGrantRequest{WriteOptions: write(0), Grant: name})
+	res, err := call(ctx, inv, api.RevokeGrant, api.RevokeGrantRequest{WriteOptions: writeOptions(0), Grant: name})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
+	return inv.print(res, func() error {
 		for _, g := range res.Value.Revoked {
-			if err := op.say("revoked access for %s as %s", keyOf(g.Comment, g.Fingerprint), g.User); err != nil {
+			if err := inv.printf("revoked access for %s as %s", keyName(g.Comment, g.Fingerprint), g.User); err != nil {
 				return err
 			}
 		}

@@ -15,12 +15,14 @@ func appCommand() *urfave.Command {
 	apps := list[api.ListAppsRequest, api.App]{
 		usage:    "List apps",
 		endpoint: api.ListApps,
-		request:  func(_ *operator, at api.PageRequest) api.ListAppsRequest { return api.ListAppsRequest{PageRequest: at} },
-		head:     "APP | IMAGE | PLACEMENT | REVISION | UPDATED",
-		row: func(op *operator, a api.App) []string {
-			return []string{a.Name, madeOf(a.Spec), place(a.Placement), number(a.Revision), op.ago(&a.UpdatedAt)}
+		request: func(_ *invocation, pageReq api.PageRequest) api.ListAppsRequest {
+			return api.ListAppsRequest{PageRequest: pageReq}
 		},
-		none: "no apps; create one with: beckon app put NAME --image IMAGE --node NODE",
+		header: "APP | IMAGE | PLACEMENT | REVISION | UPDATED",
+		row: func(inv *invocation, a api.App) []string {
+			return []string{a.Name, appSource(a.Spec), formatPlacement(a.Placement), formatNonzero(a.Revision), inv.relativeTime(&a.UpdatedAt)}
+		},
+		emptyMessage: "no apps; create one with: beckon app put NAME --image IMAGE --node NODE",
 	}
 	return &urfave.Command{
 		Name:  "app",
@@ -29,43 +31,48 @@ func appCommand() *urfave.Command {
 			putAppCommand(),
 			pushCommand(),
 			apps.command(),
-			{Name: "show", Usage: "Show an app and its deployments", ArgsUsage: "APP", Action: verb(showApp)},
-			changeCommand("restart", "Restart an app's instances, including stopped ones", api.RestartApp),
-			changeCommand("stop", "Stop an app's instances without removing them", api.StopApp),
+			{
+				Name:      "show",
+				Usage:     "Show an app and its deployments",
+				ArgsUsage: "APP",
+				Action:    apiAction(showApp),
+			},
+			appOperationCommand("restart", "Restart an app's instances, including stopped ones", api.RestartApp),
+			appOperationCommand("stop", "Stop an app's instances without removing them", api.StopApp),
 			rollbackCommand(),
 			historyCommand(),
-			changeCommand("remove", "Remove an app and its instances", api.DeleteApp),
+			appOperationCommand("remove", "Remove an app and its instances", api.DeleteApp),
 		},
 	}
 }
 
-func showApp(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func showApp(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.GetApp, api.AppRequest{App: name})
+	res, err := call(ctx, inv, api.GetApp, api.AppRequest{App: name})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
-		if err := op.fields(appFields(op, res.Value)...); err != nil {
+	return inv.print(res, func() error {
+		if err := inv.printFields(appFields(inv, res.Value)...); err != nil {
 			return err
 		}
-		return op.whereItRuns(ctx, res.Value.Name)
+		return inv.printAppDeployments(ctx, res.Value.Name)
 	})
 }
 
-func appFields(op *operator, a api.App) []field {
-	all := []field{
+func appFields(inv *invocation, a api.App) []field {
+	fields := []field{
 		{"name", a.Name},
 		{"id", a.ID},
-		{"placement", place(a.Placement)},
-		{"revision", number(a.Revision)},
-		{"created", op.moment(&a.CreatedAt)},
-		{"updated", op.moment(&a.UpdatedAt)},
+		{"placement", formatPlacement(a.Placement)},
+		{"revision", formatNonzero(a.Revision)},
+		{"created", inv.timestamp(&a.CreatedAt)},
+		{"updated", inv.timestamp(&a.UpdatedAt)},
 	}
-	return append(all, specFields(a.Spec)...)
+	return append(fields, specFields(a.Spec)...)
 }
 
 func specFields(s api.AppSpec) []field {
@@ -73,32 +80,32 @@ func specFields(s api.AppSpec) []field {
 	if restart == "" {
 		restart = api.RestartAlways
 	}
-	all := []field{
+	fields := []field{
 		{"image", s.Image},
 	}
 	if s.Archive != nil {
-		all = []field{{"archive", named(s.Archive.FileID, size(s.Archive.SizeBytes))}}
+		fields = []field{{"archive", nameWithID(s.Archive.FileID, formatSize(s.Archive.SizeBytes))}}
 	}
-	all = append(all, []field{
+	fields = append(fields, []field{
 		{"command", strings.Join(s.Command, " ")},
-		{"port", number(s.Port)},
+		{"port", formatNonzero(s.Port)},
 		{"publish", s.Publish},
-		{"cpu limit", cores(s.Resources.CPUCores)},
-		{"memory limit", limit(s.Resources.MemBytes)},
+		{"cpu limit", formatCPULimit(s.Resources.CPUCores)},
+		{"memory limit", formatMemoryLimit(s.Resources.MemBytes)},
 		{"restart", string(restart)},
 		{"min ready", cmdline.TrimDuration(s.MinReady().String())},
 	}...)
 	if len(s.Secrets) > 0 {
-		all = append(all, field{"secrets", strings.Join(s.Secrets, ", ")})
+		fields = append(fields, field{"secrets", strings.Join(s.Secrets, ", ")})
 	}
 	if len(s.Env) > 0 {
-		all = append(all, field{"env", pairs(s.Env, "\n")})
+		fields = append(fields, field{"env", formatPairs(s.Env, "\n")})
 	}
-	return all
+	return fields
 }
 
 // appSource returns the app's image or the file ID of its archive.
-func madeOf(s api.AppSpec) string {
+func appSource(s api.AppSpec) string {
 	if s.Archive != nil {
 		return s.Archive.FileID
 	}
@@ -107,28 +114,28 @@ func madeOf(s api.AppSpec) string {
 
 // printAppDeployments prints the app's recent deployments, newest first,
 // omitting replaced and removed ones.
-func (op *operator) whereItRuns(ctx context.Context, app string) error {
-	request := func(at api.PageRequest) api.ListDeploymentsRequest {
-		return api.ListDeploymentsRequest{PageRequest: at, App: app}
+func (inv *invocation) printAppDeployments(ctx context.Context, app string) error {
+	request := func(pageReq api.PageRequest) api.ListDeploymentsRequest {
+		return api.ListDeploymentsRequest{PageRequest: pageReq, App: app}
 	}
-	page, err := collect(ctx, op, api.ListDeployments, request, "", 20)
+	page, err := collect(ctx, inv, api.ListDeployments, request, "", 20)
 	if err != nil {
 		return err
 	}
 	var rows [][]string
 	for _, d := range page.Items {
 		if s := d.Value.State; s != api.DeploymentReplaced && s != api.DeploymentRemoved {
-			rows = append(rows, deploymentRow(op, d.Value))
+			rows = append(rows, deploymentRow(inv, d.Value))
 		}
 	}
 	if len(rows) == 0 {
-		op.tell("not deployed; deploy it with: beckon deploy %s", app)
+		inv.infof("not deployed; deploy it with: beckon deploy %s", app)
 		return nil
 	}
-	if err := op.say(""); err != nil {
+	if err := inv.printf(""); err != nil {
 		return err
 	}
-	return op.table(deploymentHead, rows)
+	return inv.printTable(deploymentHeader, rows)
 }
 
 // appCommands is [api.AppCommands] with the original JSON of each item
@@ -137,20 +144,20 @@ type appCommands struct {
 	Items []document[api.CommandStatus] `json:"items"`
 }
 
-func changeCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, api.AppCommands]) *urfave.Command {
-	kept := api.Endpoint[api.ChangeAppRequest, appCommands](e)
+func appOperationCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, api.AppCommands]) *urfave.Command {
+	endpoint := api.Endpoint[api.ChangeAppRequest, appCommands](e)
 	return &urfave.Command{
 		Name:      name,
 		Usage:     usage,
 		ArgsUsage: "APP",
 		Flags:     waitFlags(time.Minute),
-		Action: verb(func(ctx context.Context, op *operator) error {
-			app, err := op.subject()
+		Action: apiAction(func(ctx context.Context, inv *invocation) error {
+			app, err := inv.nameArg()
 			if err != nil {
 				return err
 			}
-			return change(ctx, op, name+" of "+app, "beckon command list --app "+app, func(w api.WriteOptions) (document[appCommands], error) {
-				return call(ctx, op, kept, api.ChangeAppRequest{WriteOptions: w, App: app})
+			return runOperation(ctx, inv, name+" of "+app, "beckon command list --app "+app, func(w api.WriteOptions) (document[appCommands], error) {
+				return call(ctx, inv, endpoint, api.ChangeAppRequest{WriteOptions: w, App: app})
 			})
 		}),
 	}
@@ -159,57 +166,57 @@ func changeCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, api.
 // runOperation calls send, which queues commands, then waits for them and
 // prints the results. Messages refer to the operation by name and suggest
 // statusCmd for checking progress.
-func change(ctx context.Context, op *operator, what, see string, ask func(api.WriteOptions) (document[appCommands], error)) error {
-	p, err := op.patience()
+func runOperation(ctx context.Context, inv *invocation, name, statusCmd string, send func(api.WriteOptions) (document[appCommands], error)) error {
+	limit, err := inv.waitLimit()
 	if err != nil {
 		return err
 	}
-	res, err := ask(write(p.first()))
+	res, err := send(writeOptions(limit.initial()))
 	if err != nil {
-		return cutOff(ctx, err, see)
+		return withInterruptHint(ctx, err, statusCmd)
 	}
-	return op.outcome(ctx, p, what, see, res.Value)
+	return inv.awaitOperation(ctx, limit, name, statusCmd, res.Value)
 }
 
 // awaitOperation waits for the queued commands and prints their results.
-func (op *operator) outcome(ctx context.Context, p patience, what, see string, queued appCommands) error {
-	if err := op.awaitCommands(ctx, p, queued.Items); err != nil {
-		return cmdline.WithHint(err, goesOn(see))
+func (inv *invocation) awaitOperation(ctx context.Context, limit waitLimit, name, statusCmd string, queued appCommands) error {
+	if err := inv.awaitCommands(ctx, limit, queued.Items); err != nil {
+		return cmdline.WithHint(err, backgroundHint(statusCmd))
 	}
-	err := op.print(queued, func() error {
+	err := inv.print(queued, func() error {
 		if len(queued.Items) == 0 {
-			return op.say("%s: nothing to do: no instances on active nodes (revoked nodes cannot be managed)", what)
+			return inv.printf("%s: nothing to do: no instances on active nodes (revoked nodes cannot be managed)", name)
 		}
 		var rows [][]string
 		for _, c := range queued.Items {
-			rows = append(rows, commandRow(op, c.Value))
+			rows = append(rows, commandRow(inv, c.Value))
 		}
-		return op.table(commandHead, rows)
+		return inv.printTable(commandHeader, rows)
 	})
 	if err != nil {
 		return err
 	}
-	return op.verdict(p, what, goesOn(see), queued.Items)
+	return inv.commandsError(limit, name, backgroundHint(statusCmd), queued.Items)
 }
 
-func place(p api.Placement) string {
+func formatPlacement(p api.Placement) string {
 	if p.Node != "" {
 		return "node " + p.Node
 	}
 	if len(p.Labels) == 0 {
-		return nothing
+		return placeholder
 	}
-	return "nodes with " + pairs(p.Labels, ", ")
+	return "nodes with " + formatPairs(p.Labels, ", ")
 }
 
-func limit(bytes int64) string {
+func formatMemoryLimit(bytes int64) string {
 	if bytes == 0 {
 		return "none"
 	}
-	return size(bytes)
+	return formatSize(bytes)
 }
 
-func cores(n float64) string {
+func formatCPULimit(n float64) string {
 	if n == 0 {
 		return "none"
 	}

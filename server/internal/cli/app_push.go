@@ -27,21 +27,21 @@ To exclude files, list patterns in DIR/.beckonignore using .dockerignore syntax:
 "*.log" matches at the top level, "**/*.log" matches at any depth, and
 "!keep.log" makes an exception.`,
 		ArgsUsage: "APP DIR",
-		Flags:     wishFlags(),
-		Action:    verb(push),
+		Flags:     specFlags(),
+		Action:    apiAction(push),
 	}
 }
 
-func push(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func push(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	wish, err := op.pushedWish(ctx, name)
+	req, err := inv.pushRequest(ctx, name)
 	if err != nil {
 		return err
 	}
-	archive, err := pack.Dir(ctx, op.Args().Get(1))
+	archive, err := pack.Dir(ctx, inv.Args().Get(1))
 	if errors.Is(err, pack.ErrInvalid) {
 		return cmdline.Usagef("app push: %v", err)
 	}
@@ -49,22 +49,22 @@ func push(ctx context.Context, op *operator) error {
 		return err
 	}
 	defer archive.Remove()
-	file, err := upload(ctx, op, archive)
+	file, err := upload(ctx, inv, archive)
 	if err != nil {
 		return err
 	}
-	wish.Archive = &api.Archive{FileID: file.ID}
-	wish.WriteOptions = write(0)
-	res, err := call(ctx, op, api.PutApp, wish)
+	req.Archive = &api.Archive{FileID: file.ID}
+	req.WriteOptions = writeOptions(0)
+	res, err := call(ctx, inv, api.PutApp, req)
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
+	return inv.print(res, func() error {
 		a := res.Value.App
-		if err := op.say("app %s saved: %s (%s, %s) on %s", a.Name, file.ID, several(archive.FileCount, "file"), size(file.SizeBytes), place(a.Placement)); err != nil {
+		if err := inv.printf("app %s saved: %s (%s, %s) on %s", a.Name, file.ID, pluralize(archive.FileCount, "file"), formatSize(file.SizeBytes), formatPlacement(a.Placement)); err != nil {
 			return err
 		}
-		op.tell("deploy it with: beckon deploy %s", a.Name)
+		inv.infof("deploy it with: beckon deploy %s", a.Name)
 		return nil
 	})
 }
@@ -72,76 +72,76 @@ func push(ctx context.Context, op *operator) error {
 // pushRequest applies the flags to the app's current spec, if any, and
 // validates the result before anything is uploaded. The caller sets the
 // archive.
-func (op *operator) pushedWish(ctx context.Context, name string) (wish api.PutAppRequest, err error) {
-	now, err := call(ctx, op, api.GetApp, api.AppRequest{App: name})
+func (inv *invocation) pushRequest(ctx context.Context, name string) (req api.PutAppRequest, err error) {
+	current, err := call(ctx, inv, api.GetApp, api.AppRequest{App: name})
 	switch {
 	case errors.Is(err, api.NotFound):
 	case err != nil:
-		return wish, err
-	case now.Value.Spec.Archive != nil:
-		wish.AppSpec, wish.Placement = now.Value.Spec, now.Value.Placement
-		name = now.Value.Name
+		return req, err
+	case current.Value.Spec.Archive != nil:
+		req.AppSpec, req.Placement = current.Value.Spec, current.Value.Placement
+		name = current.Value.Name
 	default: // an image app's command and limits do not carry over
-		wish.Placement = now.Value.Placement
-		name = now.Value.Name
+		req.Placement = current.Value.Placement
+		name = current.Value.Name
 	}
-	wish.App = name
-	if err := op.amend(&wish); err != nil {
-		return wish, err
+	req.App = name
+	if err := inv.applySpecFlags(&req); err != nil {
+		return req, err
 	}
-	if len(wish.Command) == 0 {
-		return wish, cmdline.Usagef("app push: --command is required (example: --command ./server)")
+	if len(req.Command) == 0 {
+		return req, cmdline.Usagef("app push: --command is required (example: --command ./server)")
 	}
-	wish.Archive = &api.Archive{FileID: "pending"}
-	if err := wish.Validate(); err != nil {
-		return wish, cmdline.Usagef("app push: %s", api.AsError(err).Detail)
+	req.Archive = &api.Archive{FileID: "pending"}
+	if err := req.Validate(); err != nil {
+		return req, cmdline.Usagef("app push: %s", api.AsError(err).Detail)
 	}
-	return wish, nil
+	return req, nil
 }
 
-func upload(ctx context.Context, op *operator, p *pack.Archive) (f api.File, err error) {
-	if p.Size > api.MaxFile {
-		return f, cmdline.Usagef("app push: the archive is %s and the limit is %s; exclude files with .beckonignore", size(p.Size), size(api.MaxFile))
+func upload(ctx context.Context, inv *invocation, archive *pack.Archive) (f api.File, err error) {
+	if archive.Size > api.MaxFile {
+		return f, cmdline.Usagef("app push: the archive is %s and the limit is %s; exclude files with .beckonignore", formatSize(archive.Size), formatSize(api.MaxFile))
 	}
-	body := &progress{Reader: p.File, op: op, total: p.Size, shown: cmdline.IsTerminal(op.note)}
-	defer body.end()
+	body := &progressReader{Reader: archive.File, inv: inv, total: archive.Size, enabled: cmdline.IsTerminal(inv.info)}
+	defer body.clear()
 	header := http.Header{}
-	header.Set(api.HeaderDigest, api.Digest(p.SHA256))
-	res, err := client.Upload[api.PutFileResponse](ctx, op.client, api.PutFile, header, io.NopCloser(body), p.Size)
-	if _, refused := errors.AsType[*api.Error](err); err != nil && !refused && ctx.Err() == nil {
+	header.Set(api.HeaderDigest, api.Digest(archive.SHA256))
+	res, err := client.Upload[api.PutFileResponse](ctx, inv.client, api.PutFile, header, io.NopCloser(body), archive.Size)
+	if _, isAPIError := errors.AsType[*api.Error](err); err != nil && !isAPIError && ctx.Err() == nil {
 		return f, cmdline.WithHint(cmdline.Unreachable(err), "the partial upload was discarded; run the command again")
 	}
-	if err == nil && res.SHA256 != hex.EncodeToString(p.SHA256) {
+	if err == nil && res.SHA256 != hex.EncodeToString(archive.SHA256) {
 		return f, cmdline.Failedf("upload checksum mismatch: the server reports sha256 %s", res.SHA256)
 	}
 	return res.File, err
 }
 
 // progressReader displays upload progress on a terminal.
-type progress struct {
+type progressReader struct {
 	io.Reader
-	op    *operator
-	total int64
-	shown bool
+	inv     *invocation
+	total   int64
+	enabled bool
 
-	sent int64
-	last time.Time
+	sent       int64
+	lastUpdate time.Time
 }
 
 // Read implements [io.Reader] and updates the display.
-func (p *progress) Read(b []byte) (int, error) {
+func (p *progressReader) Read(b []byte) (int, error) {
 	n, err := p.Reader.Read(b)
 	p.sent += int64(n)
-	if p.shown && time.Since(p.last) > 200*time.Millisecond {
-		p.last = time.Now()
-		fmt.Fprintf(p.op.note, "\r\x1b[Kuploading: %s of %s", size(p.sent), size(p.total))
+	if p.enabled && time.Since(p.lastUpdate) > 200*time.Millisecond {
+		p.lastUpdate = time.Now()
+		fmt.Fprintf(p.inv.info, "\r\x1b[Kuploading: %s of %s", formatSize(p.sent), formatSize(p.total))
 	}
 	return n, err
 }
 
 // clear erases the progress line.
-func (p *progress) end() {
-	if p.shown {
-		fmt.Fprint(p.op.note, "\r\x1b[K")
+func (p *progressReader) clear() {
+	if p.enabled {
+		fmt.Fprint(p.inv.info, "\r\x1b[K")
 	}
 }

@@ -20,8 +20,11 @@ func putAppCommand() *urfave.Command {
 		Description: `Omitted options are reset to their defaults. Run "beckon deploy APP" to deploy the
 app. Instead of options, --file accepts the body of PUT /api/v1/apps/APP.`,
 		ArgsUsage: "APP",
-		Flags:     append(append(sourceFlags(), wishFlags()...), &urfave.StringFlag{Name: "file", Usage: "Read the spec from a JSON `FILE` (\"-\" for stdin)"}),
-		Action:    verb(putApp),
+		Flags: append(append(sourceFlags(), specFlags()...), &urfave.StringFlag{
+			Name:  "file",
+			Usage: "Read the spec from a JSON `FILE` (\"-\" for stdin)",
+		}),
+		Action: apiAction(putApp),
 	}
 }
 
@@ -29,139 +32,166 @@ app. Instead of options, --file accepts the body of PUT /api/v1/apps/APP.`,
 func sourceFlags() []urfave.Flag {
 	return []urfave.Flag{
 		&urfave.StringFlag{Name: "image", Usage: "Container `IMAGE` to run"},
-		&urfave.StringFlag{Name: "archive", Usage: "Run --command in the archive `FILE_ID` uploaded by \"beckon app push\""},
+		&urfave.StringFlag{
+			Name:  "archive",
+			Usage: "Run --command in the archive `FILE_ID` uploaded by \"beckon app push\"",
+		},
 	}
 }
 
 // specFlags returns the flags shared by "app put" and "app push".
-func wishFlags() []urfave.Flag {
+func specFlags() []urfave.Flag {
 	return []urfave.Flag{
-		&urfave.StringFlag{Name: "command", Usage: "`COMMAND` to run, split on spaces; overrides the image's command"},
-		&urfave.StringSliceFlag{Name: "arg", Usage: "Build the command one `ARG` at a time, preserving spaces"},
-		&urfave.StringSliceFlag{Name: "env", Usage: "Set the environment variable `KEY=VALUE`; use --secret for sensitive values"},
-		&urfave.StringSliceFlag{Name: "secret", Usage: "Add the secret set `NAME` to the environment; later sets take precedence, \"\" clears the list"},
+		&urfave.StringFlag{
+			Name:  "command",
+			Usage: "`COMMAND` to run, split on spaces; overrides the image's command",
+		},
+		&urfave.StringSliceFlag{
+			Name:  "arg",
+			Usage: "Build the command one `ARG` at a time, preserving spaces",
+		},
+		&urfave.StringSliceFlag{
+			Name:  "env",
+			Usage: "Set the environment variable `KEY=VALUE`; use --secret for sensitive values",
+		},
+		&urfave.StringSliceFlag{
+			Name: "secret",
+			Usage: "Add the secret set `NAME` to the environment; " +
+				"later sets take precedence, \"\" clears the list",
+		},
 		&urfave.IntFlag{Name: "port", Usage: "`PORT` that the app listens on"},
-		&urfave.StringFlag{Name: "publish", Usage: "Publish the port at `ADDR:PORT` on the node (default: a free port on 127.0.0.1)"},
+		&urfave.StringFlag{
+			Name:  "publish",
+			Usage: "Publish the port at `ADDR:PORT` on the node (default: a free port on 127.0.0.1)",
+		},
 		&urfave.Float64Flag{Name: "cpu", Usage: "CPU limit in `CORES`, such as 0.5"},
 		&urfave.StringFlag{Name: "memory", Usage: "Memory limit `SIZE`, such as 256m or 2g"},
-		&urfave.StringFlag{Name: "restart", Usage: "Restart `POLICY`: always, on_failure or never", DefaultText: "always"},
-		&urfave.StringFlag{Name: "min-ready", Usage: "`DURATION` an instance must run without restarting to be considered ready", DefaultText: "10s"},
+		&urfave.StringFlag{
+			Name:        "restart",
+			Usage:       "Restart `POLICY`: always, on_failure or never",
+			DefaultText: "always",
+		},
+		&urfave.StringFlag{
+			Name:        "min-ready",
+			Usage:       "`DURATION` an instance must run without restarting to be considered ready",
+			DefaultText: "10s",
+		},
 		&urfave.StringFlag{Name: "node", Usage: "Run the app on `NODE`"},
 		labelFlag("Run the app on active nodes that match every given `KEY=VALUE` label"),
 	}
 }
 
-func putApp(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func putApp(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	wish, err := op.wish()
+	req, err := inv.putRequest()
 	if err != nil {
 		return err
 	}
-	wish.WriteOptions, wish.App = write(0), name
-	res, err := call(ctx, op, api.PutApp, wish)
+	req.WriteOptions, req.App = writeOptions(0), name
+	res, err := call(ctx, inv, api.PutApp, req)
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
+	return inv.print(res, func() error {
 		a := res.Value.App
-		if err := op.say("app %s saved: %s on %s", a.Name, madeOf(a.Spec), place(a.Placement)); err != nil {
+		if err := inv.printf("app %s saved: %s on %s", a.Name, appSource(a.Spec), formatPlacement(a.Placement)); err != nil {
 			return err
 		}
-		op.tell("deploy it with: beckon deploy %s", a.Name)
+		inv.infof("deploy it with: beckon deploy %s", a.Name)
 		return nil
 	})
 }
 
-func (op *operator) wish() (api.PutAppRequest, error) {
-	path := op.String("file")
+func (inv *invocation) putRequest() (api.PutAppRequest, error) {
+	path := inv.String("file")
 	if path == "" {
-		return op.wishOfFlags()
+		return inv.putRequestFromFlags()
 	}
-	for _, f := range append(sourceFlags(), wishFlags()...) {
-		if name := f.Names()[0]; op.IsSet(name) {
+	for _, f := range append(sourceFlags(), specFlags()...) {
+		if name := f.Names()[0]; inv.IsSet(name) {
 			return api.PutAppRequest{}, cmdline.Usagef("--file cannot be combined with --%s", name)
 		}
 	}
-	return op.wishOfFile(path)
+	return inv.putRequestFromFile(path)
 }
 
-func (op *operator) wishOfFile(path string) (wish api.PutAppRequest, err error) {
-	data, err := op.read(path)
+func (inv *invocation) putRequestFromFile(path string) (req api.PutAppRequest, err error) {
+	data, err := inv.readInput(path)
 	if err != nil {
-		return wish, err
+		return req, err
 	}
-	if err := json.Unmarshal(data, &wish, json.RejectUnknownMembers(true)); err != nil {
-		return wish, cmdline.Usagef("--file: invalid app spec in %s: %v", path, err)
+	if err := json.Unmarshal(data, &req, json.RejectUnknownMembers(true)); err != nil {
+		return req, cmdline.Usagef("--file: invalid app spec in %s: %v", path, err)
 	}
-	return wish, nil
+	return req, nil
 }
 
-func (op *operator) wishOfFlags() (wish api.PutAppRequest, err error) {
-	switch image, archive := op.String("image"), op.String("archive"); {
+func (inv *invocation) putRequestFromFlags() (req api.PutAppRequest, err error) {
+	switch image, archive := inv.String("image"), inv.String("archive"); {
 	case image == "" && archive == "":
-		return wish, cmdline.Usagef("app put: specify --image, --archive or --file")
+		return req, cmdline.Usagef("app put: specify --image, --archive or --file")
 	case image != "" && archive != "":
-		return wish, cmdline.Usagef("app put: --image cannot be combined with --archive")
+		return req, cmdline.Usagef("app put: --image cannot be combined with --archive")
 	case archive != "":
-		wish.Archive = &api.Archive{FileID: archive}
+		req.Archive = &api.Archive{FileID: archive}
 	default:
-		wish.Image = image
+		req.Image = image
 	}
-	return wish, op.amend(&wish)
+	return req, inv.applySpecFlags(&req)
 }
 
 // applySpecFlags overwrites the fields of req whose flags are set.
-func (op *operator) amend(wish *api.PutAppRequest) (err error) {
-	if op.IsSet("command") || op.IsSet("arg") {
-		if wish.Command, err = op.words(); err != nil {
+func (inv *invocation) applySpecFlags(req *api.PutAppRequest) (err error) {
+	if inv.IsSet("command") || inv.IsSet("arg") {
+		if req.Command, err = inv.commandArgs(); err != nil {
 			return err
 		}
 	}
-	if op.IsSet("env") {
-		if wish.Env, err = op.keyValues("env"); err != nil {
+	if inv.IsSet("env") {
+		if req.Env, err = inv.keyValues("env"); err != nil {
 			return err
 		}
 	}
-	if op.IsSet("secret") {
-		wish.Secrets = slices.DeleteFunc(op.StringSlice("secret"), func(name string) bool { return name == "" })
+	if inv.IsSet("secret") {
+		req.Secrets = slices.DeleteFunc(inv.StringSlice("secret"), func(name string) bool { return name == "" })
 	}
-	if op.IsSet("node") || op.IsSet("label") {
-		wish.Placement = api.Placement{Node: op.String("node")}
-		if wish.Placement.Labels, err = op.keyValues("label"); err != nil {
+	if inv.IsSet("node") || inv.IsSet("label") {
+		req.Placement = api.Placement{Node: inv.String("node")}
+		if req.Placement.Labels, err = inv.keyValues("label"); err != nil {
 			return err
 		}
 	}
-	if (wish.Node == "") == (len(wish.Placement.Labels) == 0) {
+	if (req.Node == "") == (len(req.Placement.Labels) == 0) {
 		return cmdline.Usagef("specify exactly one of --node and --label")
 	}
-	if op.IsSet("port") {
-		wish.Port = op.Int("port")
+	if inv.IsSet("port") {
+		req.Port = inv.Int("port")
 	}
-	if op.IsSet("publish") {
-		wish.Publish = op.String("publish")
+	if inv.IsSet("publish") {
+		req.Publish = inv.String("publish")
 	}
-	if op.IsSet("restart") {
-		wish.Restart = api.RestartPolicy(op.String("restart"))
+	if inv.IsSet("restart") {
+		req.Restart = api.RestartPolicy(inv.String("restart"))
 	}
-	if op.IsSet("min-ready") {
-		if wish.MinReadyS, err = op.seconds("min-ready"); err != nil {
+	if inv.IsSet("min-ready") {
+		if req.MinReadyS, err = inv.secondsFlag("min-ready"); err != nil {
 			return err
 		}
 	}
-	return op.limits(&wish.Resources)
+	return inv.applyResourceFlags(&req.Resources)
 }
 
 // commandArgs returns the app's command from --command or --arg. It rejects
 // shell syntax in --command, which is only split on spaces.
-func (op *operator) words() ([]string, error) {
-	command := op.String("command")
+func (inv *invocation) commandArgs() ([]string, error) {
+	command := inv.String("command")
 	if command == "" {
-		return op.StringSlice("arg"), nil
+		return inv.StringSlice("arg"), nil
 	}
-	if op.IsSet("arg") {
+	if inv.IsSet("arg") {
 		return nil, cmdline.Usagef("--command cannot be combined with --arg")
 	}
 	if strings.ContainsAny(command, "'\"\\$`") {
@@ -170,13 +200,13 @@ func (op *operator) words() ([]string, error) {
 	return strings.Fields(command), nil
 }
 
-func (op *operator) limits(r *api.Resources) (err error) {
-	if op.IsSet("cpu") {
-		if r.CPUCores = op.Float64("cpu"); !(r.CPUCores > 0 && r.CPUCores <= 1024) {
+func (inv *invocation) applyResourceFlags(r *api.Resources) (err error) {
+	if inv.IsSet("cpu") {
+		if r.CPUCores = inv.Float64("cpu"); !(r.CPUCores > 0 && r.CPUCores <= 1024) {
 			return cmdline.Usagef("--cpu: invalid value %v (must be greater than 0 and at most 1024)", r.CPUCores)
 		}
 	}
-	if text := op.String("memory"); text != "" {
+	if text := inv.String("memory"); text != "" {
 		if r.MemBytes, err = parseSize(text); err != nil {
 			return cmdline.Usagef("--memory: invalid size %q (examples: 256m, 2g)", text)
 		}

@@ -18,19 +18,22 @@ func rollbackCommand() *urfave.Command {
 default is the most recent earlier revision that ran, so a second rollback undoes
 the first. The app's placement does not change.`,
 		ArgsUsage: "APP",
-		Flags:     append(waitFlags(2*time.Minute), &urfave.Int64Flag{Name: "revision", Usage: "Roll back to revision `N` (see \"beckon app history\")"}),
-		Action:    verb(rollback),
+		Flags: append(waitFlags(2*time.Minute), &urfave.Int64Flag{
+			Name:  "revision",
+			Usage: "Roll back to revision `N` (see \"beckon app history\")",
+		}),
+		Action: apiAction(rollback),
 	}
 }
 
-func rollback(ctx context.Context, op *operator) error {
-	revision := op.Int64("revision")
-	if op.IsSet("revision") && revision < 1 {
+func rollback(ctx context.Context, inv *invocation) error {
+	revision := inv.Int64("revision")
+	if inv.IsSet("revision") && revision < 1 {
 		return cmdline.Usagef("--revision must be positive, got %d", revision)
 	}
-	return rollOut(ctx, op, func(w api.WriteOptions, app string) (document[rollout], error) {
+	return runRollout(ctx, inv, func(w api.WriteOptions, app string) (document[rollout], error) {
 		e := api.Endpoint[api.RollbackAppRequest, rollout](api.RollbackApp)
-		return call(ctx, op, e, api.RollbackAppRequest{WriteOptions: w, App: app, Revision: revision})
+		return call(ctx, inv, e, api.RollbackAppRequest{WriteOptions: w, App: app, Revision: revision})
 	})
 }
 
@@ -39,8 +42,12 @@ func historyCommand() *urfave.Command {
 		Name:      "history",
 		Usage:     "List an app's revisions, newest first",
 		ArgsUsage: "APP",
-		Flags:     []urfave.Flag{&urfave.IntFlag{Name: "limit", Value: 100, Usage: "Include only the latest `N` deployments"}},
-		Action:    verb(history),
+		Flags: []urfave.Flag{&urfave.IntFlag{
+			Name:  "limit",
+			Value: 100,
+			Usage: "Include only the latest `N` deployments",
+		}},
+		Action: apiAction(history),
 	}
 }
 
@@ -50,46 +57,46 @@ type revision struct {
 	states map[api.DeploymentState]int
 }
 
-func history(ctx context.Context, op *operator) error {
-	app, err := op.subject()
+func history(ctx context.Context, inv *invocation) error {
+	app, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	limit, err := op.limit()
+	limit, err := inv.limit()
 	if err != nil {
 		return err
 	}
-	if _, err := call(ctx, op, api.GetApp, api.AppRequest{App: app}); err != nil {
+	if _, err := call(ctx, inv, api.GetApp, api.AppRequest{App: app}); err != nil {
 		return err
 	}
-	request := func(at api.PageRequest) api.ListDeploymentsRequest {
-		return api.ListDeploymentsRequest{PageRequest: at, App: app}
+	request := func(pageReq api.PageRequest) api.ListDeploymentsRequest {
+		return api.ListDeploymentsRequest{PageRequest: pageReq, App: app}
 	}
-	page, err := collect(ctx, op, api.ListDeployments, request, "", limit)
+	page, err := collect(ctx, inv, api.ListDeployments, request, "", limit)
 	if err != nil {
 		return err
 	}
-	return op.print(page, func() error {
+	return inv.print(page, func() error {
 		var rows [][]string
-		for _, r := range revisions(page.Items) {
-			rows = append(rows, []string{number(r.Revision), madeOf(r.Spec), counts(r.states), op.ago(&r.CreatedAt)})
+		for _, r := range groupByRevision(page.Items) {
+			rows = append(rows, []string{formatNonzero(r.Revision), appSource(r.Spec), formatCounts(r.states), inv.relativeTime(&r.CreatedAt)})
 		}
 		if len(rows) == 0 {
-			op.tell("%s has never been deployed; deploy it with: beckon deploy %[1]s", app)
+			inv.infof("%s has never been deployed; deploy it with: beckon deploy %[1]s", app)
 			return nil
 		}
-		return op.table("REVISION | SOURCE | DEPLOYMENTS | DEPLOYED", rows)
+		return inv.printTable("REVISION | SOURCE | DEPLOYMENTS | DEPLOYED", rows)
 	})
 }
 
 // groupByRevision groups deployments by revision, preserving their order.
-func revisions(deployments []document[api.Deployment]) (all []revision) {
+func groupByRevision(deployments []document[api.Deployment]) (groups []revision) {
 	for _, d := range deployments {
-		i := slices.IndexFunc(all, func(r revision) bool { return r.Revision == d.Value.Revision && r.AppID == d.Value.AppID })
+		i := slices.IndexFunc(groups, func(r revision) bool { return r.Revision == d.Value.Revision && r.AppID == d.Value.AppID })
 		if i < 0 {
-			i, all = len(all), append(all, revision{d.Value, map[api.DeploymentState]int{}})
+			i, groups = len(groups), append(groups, revision{d.Value, map[api.DeploymentState]int{}})
 		}
-		all[i].states[d.Value.State]++
+		groups[i].states[d.Value.State]++
 	}
-	return all
+	return groups
 }

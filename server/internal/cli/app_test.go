@@ -12,8 +12,8 @@ import (
 )
 
 func TestPutApp(t *testing.T) {
-	f := newFar(t)
-	answers(f, api.PutApp, api.PutAppResponse{App: webApp(), Created: true})
+	f := newFakeServer(t)
+	stub(f, api.PutApp, api.PutAppResponse{App: webApp(), Created: true})
 	spec := filepath.Join(t.TempDir(), "spec.json")
 	if err := os.WriteFile(spec, []byte(`{"image":"x","labels":{"role":"web"},"resources":{"cpu_cores":1}}`+"\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -31,22 +31,22 @@ func TestPutApp(t *testing.T) {
 		"app put web --image x --arg sh --arg -c --arg echo~hi,~you --label role=web --label zone=a": `{"image":"x","command":["sh","-c","echo hi, you"],"labels":{"role":"web","zone":"a"}}`,
 		"app put web --file " + spec: `{"image":"x","resources":{"cpu_cores":1},"labels":{"role":"web"}}`,
 	} {
-		f.sent = nil
-		code, out, note := f.run(line)
-		expect(t, line, code, out, note, 0, "app web saved: registry.example/web:4 on nodes with role=web\n", "deploy it with: beckon deploy web\n")
-		if len(f.sent) != 1 || f.sent[0] != "PUT /api/v1/apps/web "+want {
-			t.Errorf("%s:\nsent %s\nwant %s", line, f.sent, want)
+		f.requests = nil
+		code, out, errOut := f.run(line)
+		checkOutput(t, line, code, out, errOut, 0, "app web saved: registry.example/web:4 on nodes with role=web\n", "deploy it with: beckon deploy web\n")
+		if len(f.requests) != 1 || f.requests[0] != "PUT /api/v1/apps/web "+want {
+			t.Errorf("%s:\nsent %s\nwant %s", line, f.requests, want)
 		}
 	}
-	f.sent = nil
-	code, _, note := f.beckon(`{"image": "x", "node": "web-1"}`, "app", "put", "web", "--file", "-")
-	if code != 0 || f.sent[0] != `PUT /api/v1/apps/web {"image":"x","node":"web-1"}` {
-		t.Errorf("from stdin: exit %d, sent %s, %s", code, f.sent, note)
+	f.requests = nil
+	code, _, errOut := f.runArgs(`{"image": "x", "node": "web-1"}`, "app", "put", "web", "--file", "-")
+	if code != 0 || f.requests[0] != `PUT /api/v1/apps/web {"image":"x","node":"web-1"}` {
+		t.Errorf("from stdin: exit %d, sent %s, %s", code, f.requests, errOut)
 	}
 }
 
-func TestPutAppThatMakesNoSense(t *testing.T) {
-	f := newFar(t)
+func TestPutAppUsageErrors(t *testing.T) {
+	f := newFakeServer(t)
 	spec := func(text string) string {
 		path := filepath.Join(t.TempDir(), "spec.json")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -81,13 +81,13 @@ func TestPutAppThatMakesNoSense(t *testing.T) {
 		"app put a b --image x":                                          `unexpected argument "b"`,
 		"app restart web --timeout 0s":                                   "--timeout must be positive, got 0s",
 	} {
-		code, out, note := f.run(line)
-		if code != 2 || out != "" || !strings.Contains(note, want) {
-			t.Errorf("%s: exit %d, stdout %q, stderr %q, want %q", line, code, out, note, want)
+		code, out, errOut := f.run(line)
+		if code != 2 || out != "" || !strings.Contains(errOut, want) {
+			t.Errorf("%s: exit %d, stdout %q, stderr %q, want %q", line, code, out, errOut, want)
 		}
 	}
-	if len(f.sent) > 0 {
-		t.Errorf("sent %q, want no requests", f.sent)
+	if len(f.requests) > 0 {
+		t.Errorf("sent %q, want no requests", f.requests)
 	}
 }
 
@@ -108,17 +108,17 @@ func TestParseSize(t *testing.T) {
 }
 
 func TestShowApp(t *testing.T) {
-	f := newFar(t)
-	answers(f, api.ListApps, api.Page[api.App]{Items: []api.App{webApp()}})
-	answers(f, api.GetApp, webApp())
-	answers(f, api.ListDeployments,
+	f := newFakeServer(t)
+	stub(f, api.ListApps, api.Page[api.App]{Items: []api.App{webApp()}})
+	stub(f, api.GetApp, webApp())
+	stub(f, api.ListDeployments,
 		api.Page[api.Deployment]{Items: []api.Deployment{
 			deployment(idDep2, "web-2", api.DeploymentWaiting, ""), deployment(idDep1, "web-1", api.DeploymentRunning, ""),
 			deployment("dep_old", "web-1", api.DeploymentReplaced, ""),
 		}},
 		api.Page[api.Deployment]{})
-	code, out, note := f.run("app list")
-	expect(t, "app list", code, out, note, 0, lines(
+	code, out, errOut := f.run("app list")
+	checkOutput(t, "app list", code, out, errOut, 0, lines(
 		"APP  IMAGE                   PLACEMENT            REVISION  UPDATED",
 		"web  registry.example/web:4  nodes with role=web  4         1h30m ago"), "")
 	fields := []string{
@@ -140,100 +140,100 @@ func TestShowApp(t *testing.T) {
 		"    GREETING=hello, world",
 		"    MODE=fast",
 	}
-	code, out, note = f.run("app show web")
-	expect(t, "app show", code, out, note, 0, lines(append(fields, "",
+	code, out, errOut = f.run("app show web")
+	checkOutput(t, "app show", code, out, errOut, 0, lines(append(fields, "",
 		"DEPLOYMENT                                APP  REVISION  NODE   STATE    ADDRESS          UPDATED  MESSAGE",
 		idDep2+"  web  4         web-2  waiting  -                5s ago   -",
 		idDep1+"  web  4         web-1  running  127.0.0.1:34567  5s ago   -")...), "")
-	code, out, note = f.run("app show web")
-	expect(t, "app show", code, out, note, 0, lines(fields...), "not deployed; deploy it with: beckon deploy web\n")
+	code, out, errOut = f.run("app show web")
+	checkOutput(t, "app show", code, out, errOut, 0, lines(fields...), "not deployed; deploy it with: beckon deploy web\n")
 }
 
-func TestChangeApp(t *testing.T) {
+func TestAppRestartStopRemove(t *testing.T) {
 	testenv.Integration(t)
-	f := newFar(t)
-	two := api.AppCommands{Items: []api.CommandStatus{restart(idCmd1, "web-1", api.Succeeded), restart(idCmd2, "web-2", api.Queued)}}
-	answers(f, api.RestartApp, two)
-	answers(f, api.StopApp, api.AppCommands{})
-	answers(f, api.DeleteApp, api.AppCommands{Items: []api.CommandStatus{restart(idCmd1, "web-1", api.Succeeded)}})
-	answers(f, api.GetCommand, restart(idCmd2, "web-2", api.Queued), restart(idCmd2, "web-2", api.Failed), restart(idCmd2, "web-2", api.Succeeded), restart(idCmd2, "web-2", api.Queued))
-	head := "COMMAND                                   NODE   KIND     STATE      CREATED  DETAIL"
-	one := idCmd1 + "  web-1  restart  succeeded  20s ago  -"
+	f := newFakeServer(t)
+	queued := api.AppCommands{Items: []api.CommandStatus{restartCommand(idCmd1, "web-1", api.Succeeded), restartCommand(idCmd2, "web-2", api.Queued)}}
+	stub(f, api.RestartApp, queued)
+	stub(f, api.StopApp, api.AppCommands{})
+	stub(f, api.DeleteApp, api.AppCommands{Items: []api.CommandStatus{restartCommand(idCmd1, "web-1", api.Succeeded)}})
+	stub(f, api.GetCommand, restartCommand(idCmd2, "web-2", api.Queued), restartCommand(idCmd2, "web-2", api.Failed), restartCommand(idCmd2, "web-2", api.Succeeded), restartCommand(idCmd2, "web-2", api.Queued))
+	header := "COMMAND                                   NODE   KIND     STATE      CREATED  DETAIL"
+	firstRow := idCmd1 + "  web-1  restart  succeeded  20s ago  -"
 
-	code, out, note := f.run("app restart web")
-	expect(t, "fails", code, out, note, 1, lines(head, one,
+	code, out, errOut := f.run("app restart web")
+	checkOutput(t, "fails", code, out, errOut, 1, lines(header, firstRow,
 		idCmd2+"  web-2  restart  failed     20s ago  the instance exited with code 3 …"), lines(
 		"web-2: restart queued: waiting on web-2, offline since 11:57",
 		"web-2: restart failed: the instance exited with code 3",
 		"    log line one",
 		"    log line two",
 		"beckon: restart of web did not succeed on web-2 (failed)"))
-	code, out, note = f.run("app restart web")
-	expect(t, "succeeds", code, out, note, 0, lines(head, one, idCmd2+"  web-2  restart  succeeded  20s ago  -"), lines(
+	code, out, errOut = f.run("app restart web")
+	checkOutput(t, "succeeds", code, out, errOut, 0, lines(header, firstRow, idCmd2+"  web-2  restart  succeeded  20s ago  -"), lines(
 		"web-2: restart queued: waiting on web-2, offline since 11:57",
 		"web-2: restart succeeded"))
-	code, out, note = f.run("app restart web --timeout 300ms")
-	expect(t, "times out", code, out, note, 8, lines(head, one, idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), lines(
+	code, out, errOut = f.run("app restart web --timeout 300ms")
+	checkOutput(t, "times out", code, out, errOut, 8, lines(header, firstRow, idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), lines(
 		"web-2: restart queued: waiting on web-2, offline since 11:57",
 		"beckon: timed out after 300ms waiting for restart of web on web-2 (queued)",
 		"hint: the operation continues in the background; check with: beckon command list --app web"))
-	code, out, note = f.run("app restart web --detach")
-	expect(t, "detached", code, out, note, 0, lines(head, one, idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), "")
-	code, out, note = f.run("app stop web")
-	expect(t, "stop", code, out, note, 0, "stop of web: nothing to do: no instances on active nodes (revoked nodes cannot be managed)\n", "")
-	code, out, note = f.run("app remove web")
-	expect(t, "remove", code, out, note, 0, lines(head, one), "")
-	if got := strings.Join(f.wait, " "); got != "wait=3 wait=3 wait=3 wait=3" {
+	code, out, errOut = f.run("app restart web --detach")
+	checkOutput(t, "detached", code, out, errOut, 0, lines(header, firstRow, idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), "")
+	code, out, errOut = f.run("app stop web")
+	checkOutput(t, "stop", code, out, errOut, 0, "stop of web: nothing to do: no instances on active nodes (revoked nodes cannot be managed)\n", "")
+	code, out, errOut = f.run("app remove web")
+	checkOutput(t, "remove", code, out, errOut, 0, lines(header, firstRow), "")
+	if got := strings.Join(f.preferHeaders, " "); got != "wait=3 wait=3 wait=3 wait=3" {
 		t.Errorf("Prefer headers = %q, want wait=3 four times", got)
 	}
 }
 
 func TestSendCommand(t *testing.T) {
 	testenv.Integration(t)
-	f := newFar(t)
+	f := newFakeServer(t)
 	payload := filepath.Join(t.TempDir(), "payload.json")
 	if err := os.WriteFile(payload, []byte("{\"app\": \"web\"}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	answers(f, api.SendCommand, api.SendCommandResponse{CommandStatus: restart(idCmd2, "web-2", api.Queued)})
-	answers(f, api.GetCommand, restart(idCmd2, "web-2", api.Failed), restart(idCmd2, "web-2", api.Queued))
+	stub(f, api.SendCommand, api.SendCommandResponse{CommandStatus: restartCommand(idCmd2, "web-2", api.Queued)})
+	stub(f, api.GetCommand, restartCommand(idCmd2, "web-2", api.Failed), restartCommand(idCmd2, "web-2", api.Queued))
 	line := "command send --node web-2 --kind restart --payload "
-	for words, want := range map[string]string{
+	for args, want := range map[string]string{
 		`{"app":"web"}`:                 `{"node":"web-2","kind":"restart","payload":{"app":"web"}}`,
 		"@" + payload + " --expires 1h": `{"node":"web-2","kind":"restart","payload":{"app":"web"},"expires_in_s":3600}`,
 	} {
-		f.sent = nil
-		code, out, note := f.run(line + words)
-		if code != 0 || note != "" || !strings.Contains(out, "state:          queued\n") || f.sent[0] != "POST /api/v1/commands "+want {
-			t.Errorf("%s: exit %d, sent %s\n%s%s", words, code, f.sent, out, note)
+		f.requests = nil
+		code, out, errOut := f.run(line + args)
+		if code != 0 || errOut != "" || !strings.Contains(out, "state:          queued\n") || f.requests[0] != "POST /api/v1/commands "+want {
+			t.Errorf("%s: exit %d, sent %s\n%s%s", args, code, f.requests, out, errOut)
 		}
 	}
-	code, out, note := f.run(line + "{} --wait 30s")
-	if code != 1 || !strings.Contains(out, "state:          failed\n") || !strings.HasSuffix(note, "beckon: command "+idCmd2+" did not succeed on web-2 (failed)\n") {
-		t.Errorf("failed: exit %d\n%s%s", code, out, note)
+	code, out, errOut := f.run(line + "{} --wait 30s")
+	if code != 1 || !strings.Contains(out, "state:          failed\n") || !strings.HasSuffix(errOut, "beckon: command "+idCmd2+" did not succeed on web-2 (failed)\n") {
+		t.Errorf("failed: exit %d\n%s%s", code, out, errOut)
 	}
-	code, _, note = f.run(line + "{} --wait 300ms")
-	if code != 8 || !strings.Contains(note, "timed out after 300ms waiting for command "+idCmd2+" on web-2 (queued)\n") {
-		t.Errorf("timed out: exit %d\n%s", code, note)
+	code, _, errOut = f.run(line + "{} --wait 300ms")
+	if code != 8 || !strings.Contains(errOut, "timed out after 300ms waiting for command "+idCmd2+" on web-2 (queued)\n") {
+		t.Errorf("timed out: exit %d\n%s", code, errOut)
 	}
-	for _, words := range []string{"{", "@/nowhere", "{}~{}", "{} --wait -1s", "{} --expires 10ms"} {
-		if code, out, _ := f.run(line + words); code != 2 || out != "" {
-			t.Errorf("%s: exit %d, want 2 and no output", words, code)
+	for _, args := range []string{"{", "@/nowhere", "{}~{}", "{} --wait -1s", "{} --expires 10ms"} {
+		if code, out, _ := f.run(line + args); code != 2 || out != "" {
+			t.Errorf("%s: exit %d, want 2 and no output", args, code)
 		}
 	}
 }
 
-func TestSpan(t *testing.T) {
+func TestFormatDurationAndSize(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		time.Second: "1s", 59 * time.Second: "59s", time.Minute: "1m", 59*time.Minute + 59*time.Second: "59m", time.Hour: "1h",
 		90 * time.Minute: "1h30m", 11*time.Hour + 30*time.Minute: "11h", 47 * time.Hour: "47h", 48 * time.Hour: "2d", 9000 * time.Hour: "375d", 7304 * 24 * time.Hour: "20y",
 	} {
-		if got := span(d); got != want {
+		if got := formatDuration(d); got != want {
 			t.Errorf("formatDuration(%v) = %s, want %s", d, got, want)
 		}
 	}
 	for n, want := range map[int64]string{0: "-", 1: "1 B", 1023: "1023 B", 1024: "1 KiB", 1536: "1.5 KiB", 1048575: "1 MiB", 256 << 20: "256 MiB", 1 << 62: "4 EiB"} {
-		if got := size(n); got != want {
+		if got := formatSize(n); got != want {
 			t.Errorf("formatSize(%d) = %s, want %s", n, got, want)
 		}
 	}

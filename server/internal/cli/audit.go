@@ -16,41 +16,47 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-func listAudit() *urfave.Command {
+func listAuditCommand() *urfave.Command {
 	entries := list[api.ListAuditRequest, api.AuditEntry]{
 		usage: "List recent audit entries in chronological order",
 		flags: []urfave.Flag{
-			&urfave.StringFlag{Name: "actor", Usage: "Filter by `ACTOR` (an operator token name or a node ID)"},
+			&urfave.StringFlag{
+				Name:  "actor",
+				Usage: "Filter by `ACTOR` (an operator token name or a node ID)",
+			},
 			&urfave.BoolFlag{Name: "denied", Usage: "Show only denied requests"},
-			&urfave.StringFlag{Name: "since", Usage: "Show entries from the last `DURATION`, such as 7d or 1h"},
+			&urfave.StringFlag{
+				Name:  "since",
+				Usage: "Show entries from the last `DURATION`, such as 7d or 1h",
+			},
 		},
 		endpoint: api.ListAudit,
-		head:     "SEQ | TIME | ACTOR | ADDRESS | OPERATION | TARGET | OUTCOME | SUMMARY",
-		row: func(op *operator, e api.AuditEntry) []string {
+		header:   "SEQ | TIME | ACTOR | ADDRESS | OPERATION | TARGET | OUTCOME | SUMMARY",
+		row: func(inv *invocation, e api.AuditEntry) []string {
 			return []string{
-				strconv.FormatInt(e.Seq, 10), op.ago(&e.At), cmp.Or(e.Actor, e.ActorID), e.Address, e.Operation, e.Target, e.Outcome, brief(e.Summary, 100),
+				strconv.FormatInt(e.Seq, 10), inv.relativeTime(&e.At), cmp.Or(e.Actor, e.ActorID), e.Address, e.Operation, e.Target, e.Outcome, truncate(e.Summary, 100),
 			}
 		},
-		none: "no audit entries",
+		emptyMessage: "no audit entries",
 	}
 	c := entries.command()
 	c.Description = "With --after, list the entries that follow the cursor instead of the latest ones."
-	c.Action = verb(func(ctx context.Context, op *operator) error {
-		life, err := op.life("since")
+	c.Action = apiAction(func(ctx context.Context, inv *invocation) error {
+		since, err := inv.durationFlag("since")
 		if err != nil {
 			return err
 		}
-		entries.request = func(op *operator, at api.PageRequest) api.ListAuditRequest {
-			req := api.ListAuditRequest{PageRequest: at, Actor: op.String("actor"), Denied: op.Bool("denied"), NewestFirst: !op.IsSet("after")}
-			if life > 0 {
-				req.Since = op.clock.now().Add(-life)
+		entries.request = func(inv *invocation, pageReq api.PageRequest) api.ListAuditRequest {
+			req := api.ListAuditRequest{PageRequest: pageReq, Actor: inv.String("actor"), Denied: inv.Bool("denied"), NewestFirst: !inv.IsSet("after")}
+			if since > 0 {
+				req.Since = inv.clock.now().Add(-since)
 			}
 			return req
 		}
-		if op.IsSet("after") {
-			return entries.run(ctx, op)
+		if inv.IsSet("after") {
+			return entries.run(ctx, inv)
 		}
-		return entries.newest(ctx, op)
+		return entries.runLatest(ctx, inv)
 	})
 	return c
 }
@@ -60,18 +66,19 @@ func auditCommand() *urfave.Command {
 		Name:  "audit",
 		Usage: "Inspect and verify the audit log",
 		Subcommands: []*urfave.Command{
-			listAudit(),
+			listAuditCommand(),
 			{
-				Name:        "export",
-				Usage:       "Export the audit log as newline-delimited JSON",
-				Description: "The first line authenticates the rest. Verify an export offline with\n\"beckon audit verify FILE\".",
-				Action: verb(func(ctx context.Context, op *operator) error {
-					export, err := op.export(ctx)
+				Name:  "export",
+				Usage: "Export the audit log as newline-delimited JSON",
+				Description: "The first line authenticates the rest. Verify an export offline with\n" +
+					"\"beckon audit verify FILE\".",
+				Action: apiAction(func(ctx context.Context, inv *invocation) error {
+					export, err := inv.exportAudit(ctx)
 					if err != nil {
 						return err
 					}
 					defer export.Close()
-					if _, err := io.Copy(op.out, export); err != nil {
+					if _, err := io.Copy(inv.out, export); err != nil {
 						return cmdline.Unreachable(err)
 					}
 					return nil
@@ -81,12 +88,21 @@ func auditCommand() *urfave.Command {
 				Name:      "verify",
 				Usage:     "Check the audit log for tampering",
 				ArgsUsage: "[FILE]",
-				Description: `Detect modified, deleted, inserted or reordered entries in the server's audit log,
+				Description: `Detect modified,
+			deleted,
+			inserted or reordered entries in the server's audit log,
 or offline in an exported FILE. On success, print a checkpoint. Pass it to a later
 run with --checkpoint to also detect truncation.`,
 				Flags: []urfave.Flag{
-					&urfave.StringFlag{Name: "ca-sha256", EnvVars: []string{apiclient.PinEnv}, Usage: "Require the log to be authenticated by the CA with this SHA-256 `FINGERPRINT`"},
-					&urfave.StringSliceFlag{Name: "checkpoint", Usage: "Require the log to contain the checkpoint `SEQ:HASH`"},
+					&urfave.StringFlag{
+						Name:    "ca-sha256",
+						EnvVars: []string{apiclient.PinEnv},
+						Usage:   "Require the log to be authenticated by the CA with this SHA-256 `FINGERPRINT`",
+					},
+					&urfave.StringSliceFlag{
+						Name:  "checkpoint",
+						Usage: "Require the log to contain the checkpoint `SEQ:HASH`",
+					},
 				},
 				Action: verifyAudit,
 			},
@@ -95,10 +111,10 @@ run with --checkpoint to also detect truncation.`,
 }
 
 // exportAudit streams the entire audit log. The caller closes the reader.
-func (op *operator) export(ctx context.Context) (io.ReadCloser, error) {
+func (inv *invocation) exportAudit(ctx context.Context) (io.ReadCloser, error) {
 	e := api.RawEndpoint{Method: api.ListAudit.Method, Path: api.ListAudit.Path}
-	body, err := client.Stream(ctx, op.client, e, struct{}{}, "application/x-ndjson")
-	if _, refused := errors.AsType[*api.Error](err); err != nil && !refused && ctx.Err() == nil {
+	body, err := client.Stream(ctx, inv.client, e, struct{}{}, "application/x-ndjson")
+	if _, isAPIError := errors.AsType[*api.Error](err); err != nil && !isAPIError && ctx.Err() == nil {
 		err = cmdline.Unreachable(err)
 	}
 	return body, err
@@ -107,13 +123,13 @@ func (op *operator) export(ctx context.Context) (io.ReadCloser, error) {
 func verifyAudit(c *urfave.Context) error {
 	file := c.Args().First()
 	if file == "" {
-		return verb(func(ctx context.Context, op *operator) error {
-			export, err := op.export(ctx)
+		return apiAction(func(ctx context.Context, inv *invocation) error {
+			export, err := inv.exportAudit(ctx)
 			if err != nil {
 				return err
 			}
 			defer export.Close()
-			return op.verify(export)
+			return inv.verifyExport(export)
 		})(c)
 	}
 	export, err := os.Open(file)
@@ -121,32 +137,32 @@ func verifyAudit(c *urfave.Context) error {
 		return cmdline.Usagef("%v", err)
 	}
 	defer export.Close()
-	return printer(c).verify(export)
+	return newLocalInvocation(c).verifyExport(export)
 }
 
-func (op *operator) verify(export io.Reader) error {
+func (inv *invocation) verifyExport(export io.Reader) error {
 	var pin seal.Pin
 	var err error
-	if text := op.String("ca-sha256"); text != "" {
+	if text := inv.String("ca-sha256"); text != "" {
 		if pin, err = seal.ParsePin(text); err != nil {
 			return cmdline.Usagef("--ca-sha256: %s", api.AsError(err).Detail)
 		}
 	}
-	var marks []api.AuditCheckpoint
-	for _, text := range op.StringSlice("checkpoint") {
-		mark, err := api.ParseAuditCheckpoint(text)
+	var checkpoints []api.AuditCheckpoint
+	for _, text := range inv.StringSlice("checkpoint") {
+		checkpoint, err := api.ParseAuditCheckpoint(text)
 		if err != nil {
 			return cmdline.Usagef("--checkpoint: %s", api.AsError(err).Detail)
 		}
-		marks = append(marks, mark)
+		checkpoints = append(checkpoints, checkpoint)
 	}
-	report, err := seal.VerifyAudit(export, pin, marks...)
+	report, err := seal.VerifyAudit(export, pin, checkpoints...)
 	if err != nil {
 		return cmdline.Failedf("%v", err)
 	}
-	err = op.print(report, func() error {
+	err = inv.print(report, func() error {
 		for _, problem := range report.Problems {
-			if err := op.say("%s", problem); err != nil {
+			if err := inv.printf("%s", problem); err != nil {
 				return err
 			}
 		}
@@ -154,10 +170,10 @@ func (op *operator) verify(export io.Reader) error {
 			return nil
 		}
 		if pin == "" {
-			op.tell("The log is authenticated by CA %s. Confirm that this is your cluster CA.", report.CA)
+			inv.infof("The log is authenticated by CA %s. Confirm that this is your cluster CA.", report.CA)
 		}
-		op.tell("Verified %d entries. Save this checkpoint to detect truncation later:", report.Entries)
-		return op.say("%s", report.Head)
+		inv.infof("Verified %d entries. Save this checkpoint to detect truncation later:", report.Entries)
+		return inv.printf("%s", report.Head)
 	})
 	if err == nil && len(report.Problems) > 0 {
 		err = cmdline.Failedf("audit log verification failed")

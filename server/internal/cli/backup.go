@@ -21,7 +21,7 @@ import (
 
 // minPassphraseLen is the minimum passphrase length for a new backup, in
 // characters.
-const shortest = 12
+const minPassphraseLen = 12
 
 func backupCommand() *urfave.Command {
 	return &urfave.Command{
@@ -33,7 +33,7 @@ to stdout. Anyone with an unencrypted backup can impersonate the server.`,
 		Flags: append(dataFlags(), passphraseFlag(),
 			&urfave.BoolFlag{Name: "replace", Usage: "Overwrite FILE if it exists"},
 		),
-		Action: local(writeBackup),
+		Action: localAction(writeBackup),
 	}
 }
 
@@ -46,30 +46,41 @@ func restoreCommand() *urfave.Command {
 is interrupted, either the old or the restored data is intact. A SQLite backup can
 be restored to PostgreSQL and vice versa. Use "-" as FILE to read from stdin.`,
 		Flags: append(dataFlags(), passphraseFlag(),
-			&urfave.BoolFlag{Name: "replace", Usage: "Replace existing data, which is moved aside rather than deleted"},
-			&urfave.StringFlag{Name: "audit", Usage: "List changes made since the backup using the audit export `FILE` (default: the existing audit log)"},
+			&urfave.BoolFlag{
+				Name:  "replace",
+				Usage: "Replace existing data, which is moved aside rather than deleted",
+			},
+			&urfave.StringFlag{
+				Name: "audit",
+				Usage: "List changes made since the backup using the audit export `FILE` (default: " +
+					"the existing audit log)",
+			},
 		),
-		Action: local(restoreBackup),
+		Action: localAction(restoreBackup),
 	}
 }
 
 func checkCommand() *urfave.Command {
 	return &urfave.Command{
-		Name:        "check",
-		Usage:       "Check the integrity of the server's data",
-		Description: "Run this on the server host. The server can keep running. The exit code is 1 if any\ncheck fails.",
-		Flags:       dataFlags(),
-		Action:      local(checkServer),
+		Name:  "check",
+		Usage: "Check the integrity of the server's data",
+		Description: "Run this on the server host. The server can keep running. " +
+			"The exit code is 1 if any\ncheck fails.",
+		Flags:  dataFlags(),
+		Action: localAction(checkServer),
 	}
 }
 
 func passphraseFlag() urfave.Flag {
-	return &urfave.StringFlag{Name: "passphrase-file", Usage: "Read the backup's encryption passphrase from `FILE`; encrypted backups use the age format"}
+	return &urfave.StringFlag{
+		Name:  "passphrase-file",
+		Usage: "Read the backup's encryption passphrase from `FILE`; encrypted backups use the age format",
+	}
 }
 
 // passphrase reads --passphrase-file. It returns "" if the flag is not set.
-func (op *operator) passphrase() (string, error) {
-	path := op.String("passphrase-file")
+func (inv *invocation) passphrase() (string, error) {
+	path := inv.String("passphrase-file")
 	if path == "" {
 		return "", nil
 	}
@@ -85,75 +96,76 @@ func (op *operator) passphrase() (string, error) {
 }
 
 // backupResult is the JSON output of the backup command.
-type written struct {
+type backupResult struct {
 	File      string `json:"file"`
 	Encrypted bool   `json:"encrypted"`
 	backup.Manifest
 }
 
-func writeBackup(ctx context.Context, op *operator) error {
-	path := op.Args().First()
-	passphrase, err := op.passphrase()
+func writeBackup(ctx context.Context, inv *invocation) error {
+	path := inv.Args().First()
+	passphrase, err := inv.passphrase()
 	if err != nil {
 		return err
 	}
-	if n := utf8.RuneCountInString(passphrase); n > 0 && n < shortest {
-		return cmdline.Usagef("--passphrase-file: passphrase is too short (%d characters, minimum %d)", n, shortest)
+	if n := utf8.RuneCountInString(passphrase); n > 0 && n < minPassphraseLen {
+		return cmdline.Usagef("--passphrase-file: passphrase is too short (%d characters, minimum %d)", n, minPassphraseLen)
 	}
 	if path == "-" {
-		m, err := server.Backup(ctx, beside(op.Context), op.out, passphrase)
-		if err == nil && cmdline.PipeClosed(op.out) {
+		m, err := server.Backup(ctx, maintenanceConfig(inv.Context), inv.out, passphrase)
+		if err == nil && cmdline.PipeClosed(inv.out) {
 			err = cmdline.Failedf("stdout was closed before the backup was complete")
 		}
 		if err == nil {
-			op.tellOf(written{"stdout", passphrase != "", m})
+			inv.printBackupSummary(backupResult{"stdout", passphrase != "", m})
 		}
 		return err
 	}
-	if info, err := os.Stat(path); err == nil && (info.IsDir() || !op.Bool("replace")) {
+	if info, err := os.Stat(path); err == nil && (info.IsDir() || !inv.Bool("replace")) {
 		return cmdline.WithHint(cmdline.Usagef("%s already exists", path), "choose another file, or overwrite it with --replace")
 	}
 	var m backup.Manifest
 	err = durable.WriteWith(path, 0o600, func(temp string) error {
-		to, err := os.OpenFile(temp, os.O_WRONLY, 0)
+		f, err := os.OpenFile(temp, os.O_WRONLY, 0)
 		if err != nil {
 			return err
 		}
-		m, err = server.Backup(ctx, beside(op.Context), to, passphrase)
-		return errors.Join(err, to.Close())
+		m, err = server.Backup(ctx, maintenanceConfig(inv.Context), f, passphrase)
+		return errors.Join(err, f.Close())
 	})
 	if err != nil {
 		return err
 	}
-	w := written{path, passphrase != "", m}
-	return op.print(w, func() error {
-		op.tellOf(w)
+	result := backupResult{path, passphrase != "", m}
+	return inv.print(result, func() error {
+		inv.printBackupSummary(result)
 		return nil
 	})
 }
 
 // printBackupSummary prints the backup's contents and any warnings to stderr.
-func (op *operator) tellOf(w written) {
-	op.tell("Backed up to %s as of %s (%s).", w.File, w.At.Format(timeInUTC), holds(w.Manifest))
-	for _, id := range w.Damaged {
-		op.tell("Skipped corrupt file %s. Upload the same archive again to repair it.", id)
+func (inv *invocation) printBackupSummary(result backupResult) {
+	inv.infof("Backed up to %s as of %s (%s).", result.File, result.At.Format(timestampLayout), backupContents(result.Manifest))
+	for _, id := range result.Damaged {
+		inv.infof("Skipped corrupt file %s. Upload the same archive again to repair it.", id)
 	}
-	if !w.Encrypted {
-		op.tell("The backup is not encrypted and grants full control of the cluster. Store it securely or use --passphrase-file.")
+	if !result.Encrypted {
+		inv.infof("The backup is not encrypted and grants full control of the cluster. " +
+			"Store it securely or use --passphrase-file.")
 	}
 }
 
-func holds(m backup.Manifest) string {
-	return several(m.Rows["nodes"], "node") + ", " + several(m.Rows["apps"], "app") + ", " + several(m.Rows["files"], "file")
+func backupContents(m backup.Manifest) string {
+	return pluralize(m.Rows["nodes"], "node") + ", " + pluralize(m.Rows["apps"], "app") + ", " + pluralize(m.Rows["files"], "file")
 }
 
-func restoreBackup(ctx context.Context, op *operator) error {
-	passphrase, err := op.passphrase()
+func restoreBackup(ctx context.Context, inv *invocation) error {
+	passphrase, err := inv.passphrase()
 	if err != nil {
 		return err
 	}
-	var from io.Reader = op.App.Reader
-	if path := op.Args().First(); path != "-" {
+	var r io.Reader = inv.App.Reader
+	if path := inv.Args().First(); path != "-" {
 		file, err := os.Open(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			return cmdline.Usagef("file %s does not exist", path)
@@ -162,85 +174,89 @@ func restoreBackup(ctx context.Context, op *operator) error {
 			return err
 		}
 		defer file.Close()
-		from = file
+		r = file
 	}
-	res, err := server.Restore(ctx, beside(op.Context), from, server.RestoreOptions{
-		Passphrase: passphrase, Replace: op.Bool("replace"), AuditFile: op.String("audit"),
+	res, err := server.Restore(ctx, maintenanceConfig(inv.Context), r, server.RestoreOptions{
+		Passphrase: passphrase, Replace: inv.Bool("replace"), AuditFile: inv.String("audit"),
 	})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error { return op.restored(res) })
+	return inv.print(res, func() error { return inv.printRestoreSummary(res) })
 }
 
-func (op *operator) restored(res backup.RestoreResult) error {
+func (inv *invocation) printRestoreSummary(res backup.RestoreResult) error {
 	m := res.Manifest
-	err := op.say("restored %s from the backup taken at %s (%s)", op.String("data"), m.At.Format(timeInUTC), holds(m))
+	err := inv.printf("restored %s from the backup taken at %s (%s)", inv.String("data"), m.At.Format(timestampLayout), backupContents(m))
 	if res.PreviousDir != "" {
-		op.tell("The previous data was moved to %s.", res.PreviousDir)
+		inv.infof("The previous data was moved to %s.", res.PreviousDir)
 	}
-	if path := op.String("secret-key-file"); path != "" {
-		op.tell("The secret encryption key was restored to secret.key in the data directory. Move it to %s.", path)
+	if path := inv.String("secret-key-file"); path != "" {
+		inv.infof("The secret encryption key was restored to secret.key in the data directory. "+
+			"Move it to %s.", path)
 	}
 	if res.PreviousSchema != "" {
-		op.tell("The previous database tables were moved to schema %s.", res.PreviousSchema)
+		inv.infof("The previous database tables were moved to schema %s.", res.PreviousSchema)
 	}
 	switch res.Keys {
 	case backup.KeysRetained:
-		op.tell("The CA was rotated after the backup. The current keys were kept because nodes trust only those.")
+		inv.infof("The CA was rotated after the backup. " +
+			"The current keys were kept because nodes trust only those.")
 	case backup.KeysLost:
-		op.tell("The CA was rotated after the backup and the new keys are lost. Nodes that use them must join again.")
+		inv.infof("The CA was rotated after the backup and the new keys are lost. " +
+			"Nodes that use them must join again.")
 	}
-	return errors.Join(err, op.lost(res.LostChanges))
+	return errors.Join(err, inv.printLostChanges(res.LostChanges))
 }
 
 // printLostChanges lists the changes made after the backup, which the operator
 // must reapply.
-func (op *operator) lost(l backup.LostChanges) error {
+func (inv *invocation) printLostChanges(l backup.LostChanges) error {
 	if l.IncompleteReason != "" {
-		op.tell("Revocations made after the backup were undone and cannot all be listed: %s. "+
+		inv.infof("Revocations made after the backup were undone and cannot all be listed: %s. "+
 			"Review nodes, tokens, access grants and secrets, or supply an audit export with --audit.", l.IncompleteReason)
 	}
 	if l.OtherChanges > 0 {
-		op.tell("Other lost changes, such as to apps and deployments: %d. To find untracked instances, run: beckon orphan list", l.OtherChanges)
+		inv.infof("Other lost changes, such as to apps and deployments: %d. "+
+			"To find untracked instances, run: beckon orphan list", l.OtherChanges)
 	}
 	if len(l.AccessChanges) == 0 {
 		return nil
 	}
-	fmt.Fprint(op.out, "\nThese changes were made after the backup and must be reapplied:\n\n")
+	fmt.Fprint(inv.out, "\nThese changes were made after the backup and must be reapplied:\n\n")
 	var rows [][]string
 	for _, e := range l.AccessChanges {
-		call := e.Operation
+		operation := e.Operation
 		for _, target := range strings.Fields(e.Target) {
-			if at := inBraces.FindStringIndex(call); at != nil {
-				call = call[:at[0]] + target + call[at[1]:]
+			if loc := pathParamPattern.FindStringIndex(operation); loc != nil {
+				operation = operation[:loc[0]] + target + operation[loc[1]:]
 			}
 		}
-		rows = append(rows, []string{e.At.Format("2006-01-02 15:04:05"), cmp.Or(e.Actor, e.ActorID), call, brief(e.Summary, 80)})
+		rows = append(rows, []string{e.At.Format("2006-01-02 15:04:05"), cmp.Or(e.Actor, e.ActorID), operation, truncate(e.Summary, 80)})
 	}
-	return op.table("TIME (UTC) | ACTOR | OPERATION | SUMMARY", rows)
+	return inv.printTable("TIME (UTC) | ACTOR | OPERATION | SUMMARY", rows)
 }
 
-var inBraces = regexp.MustCompile(`\{\w+\}`)
+var pathParamPattern = regexp.MustCompile(`\{\w+\}`)
 
-func checkServer(ctx context.Context, op *operator) error {
-	all, err := server.Check(ctx, beside(op.Context))
+func checkServer(ctx context.Context, inv *invocation) error {
+	results, err := server.Check(ctx, maintenanceConfig(inv.Context))
 	if err != nil {
 		return err
 	}
-	var broken []string
+	var failed []string
 	var rows [][]string
-	for _, f := range all {
+	for _, f := range results {
 		rows = append(rows, []string{f.Component, string(f.Status), f.Detail})
 		if f.Status == server.CheckFailure {
-			broken = append(broken, f.Component)
+			failed = append(failed, f.Component)
 		}
 	}
-	if err := op.print(all, func() error { return op.table("COMPONENT | STATUS | DETAIL", rows) }); err != nil {
+	if err := inv.print(results, func() error { return inv.printTable("COMPONENT | STATUS | DETAIL", rows) }); err != nil {
 		return err
 	}
-	if len(broken) > 0 {
-		return cmdline.Failedf("integrity check failed: %s", strings.Join(broken, ", "))
+	if len(failed) > 0 {
+		return cmdline.Failedf("integrity check failed: %s", strings.Join(failed, ", "))
 	}
 	return nil
 }

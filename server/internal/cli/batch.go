@@ -17,14 +17,14 @@ func batchCommand() *urfave.Command {
 	batches := list[api.ListBatchesRequest, api.Batch]{
 		usage:    "List batches, newest first",
 		endpoint: api.ListBatches,
-		request: func(_ *operator, at api.PageRequest) api.ListBatchesRequest {
-			return api.ListBatchesRequest{PageRequest: at}
+		request: func(_ *invocation, pageReq api.PageRequest) api.ListBatchesRequest {
+			return api.ListBatchesRequest{PageRequest: pageReq}
 		},
-		head: "BATCH | KIND | NODES | STATE | CREATED | PROGRESS",
-		row: func(op *operator, b api.Batch) []string {
-			return []string{b.ID, b.Kind, fmt.Sprint(b.Nodes), string(b.State), op.ago(&b.CreatedAt), standings(b)}
+		header: "BATCH | KIND | NODES | STATE | CREATED | PROGRESS",
+		row: func(inv *invocation, b api.Batch) []string {
+			return []string{b.ID, b.Kind, fmt.Sprint(b.Nodes), string(b.State), inv.relativeTime(&b.CreatedAt), batchSummary(b)}
 		},
-		none: "no batches",
+		emptyMessage: "no batches",
 	}
 	return &urfave.Command{
 		Name:        "batch",
@@ -32,9 +32,24 @@ func batchCommand() *urfave.Command {
 		Description: `A batch runs one command on many nodes. Create one with "beckon command send --label".`,
 		Subcommands: []*urfave.Command{
 			batches.command(),
-			{Name: "show", Usage: "Show a batch's progress and failures", ArgsUsage: "ID", Action: verb(showBatch)},
-			{Name: "resume", Usage: "Resume a batch that paused after failures", ArgsUsage: "ID", Action: verb(changeBatch(api.ResumeBatch))},
-			{Name: "cancel", Usage: "Cancel a batch; acknowledged commands keep running", ArgsUsage: "ID", Action: verb(changeBatch(api.CancelBatch))},
+			{
+				Name:      "show",
+				Usage:     "Show a batch's progress and failures",
+				ArgsUsage: "ID",
+				Action:    apiAction(showBatch),
+			},
+			{
+				Name:      "resume",
+				Usage:     "Resume a batch that paused after failures",
+				ArgsUsage: "ID",
+				Action:    apiAction(changeBatch(api.ResumeBatch)),
+			},
+			{
+				Name:      "cancel",
+				Usage:     "Cancel a batch; acknowledged commands keep running",
+				ArgsUsage: "ID",
+				Action:    apiAction(changeBatch(api.CancelBatch)),
+			},
 		},
 	}
 }
@@ -43,46 +58,63 @@ func batchCommand() *urfave.Command {
 func batchFlags() []urfave.Flag {
 	return []urfave.Flag{
 		labelFlag("Send a batch to active nodes that match every `KEY=VALUE` label", "selector"),
-		&urfave.IntFlag{Name: "max-parallel", Usage: "Run on at most `N` nodes at a time", DefaultText: "all"},
-		&urfave.IntFlag{Name: "max-failures", Usage: "Pause the batch after `N` failures", DefaultText: "never"},
-		&urfave.BoolFlag{Name: "late-joiners", Usage: "Include nodes that join while the batch is running"},
+		&urfave.IntFlag{
+			Name:        "max-parallel",
+			Usage:       "Run on at most `N` nodes at a time",
+			DefaultText: "all",
+		},
+		&urfave.IntFlag{
+			Name:        "max-failures",
+			Usage:       "Pause the batch after `N` failures",
+			DefaultText: "never",
+		},
+		&urfave.BoolFlag{
+			Name:  "late-joiners",
+			Usage: "Include nodes that join while the batch is running",
+		},
 	}
 }
 
-func sendBatch(ctx context.Context, op *operator, payload json.RawMessage, p patience) error {
-	labels, err := op.keyValues("label")
+func sendBatch(ctx context.Context, inv *invocation, payload json.RawMessage, limit waitLimit) error {
+	labels, err := inv.keyValues("label")
 	if err != nil {
 		return err
 	}
-	expires, err := op.seconds("expires")
+	expires, err := inv.secondsFlag("expires")
 	if err != nil {
 		return err
 	}
 	e := api.Endpoint[api.CreateBatchRequest, api.Batch](api.CreateBatch)
-	b, err := call(ctx, op, e, api.CreateBatchRequest{
-		WriteOptions: write(p.first()), Labels: labels, Kind: op.String("kind"), Payload: payload, ExpiresInS: expires,
-		MaxParallel: op.Int("max-parallel"), MaxFailures: op.Int("max-failures"), LateJoiners: op.Bool("late-joiners"),
+	b, err := call(ctx, inv, e, api.CreateBatchRequest{
+		WriteOptions: writeOptions(limit.initial()),
+		Labels:       labels,
+		Kind:         inv.String("kind"),
+		Payload:      payload,
+		ExpiresInS:   expires,
+		MaxParallel:  inv.Int("max-parallel"),
+		MaxFailures:  inv.Int("max-failures"),
+		LateJoiners:  inv.Bool("late-joiners"),
 	})
 	if err != nil {
-		return cutOff(ctx, err, "beckon batch list")
+		return withInterruptHint(ctx, err, "beckon batch list")
 	}
-	see := "beckon batch show " + b.Value.ID
-	if p.timeout > 0 && !rests(b.Value) {
-		bar := op.bar()
-		bar(b.Value)
-		_, err = op.await(ctx, p, func(ctx context.Context) (bool, error) {
-			now, err := call(ctx, op, api.GetBatch, api.BatchRequest{ID: b.Value.ID})
+	statusCmd := "beckon batch show " + b.Value.ID
+	if limit.timeout > 0 && !batchStopped(b.Value) {
+		report := inv.batchProgress()
+		report(b.Value)
+		_, err = inv.poll(ctx, limit, func(ctx context.Context) (bool, error) {
+			latest, err := call(ctx, inv, api.GetBatch, api.BatchRequest{ID: b.Value.ID})
 			if err == nil {
-				b = now
-				bar(now.Value)
+				b = latest
+				report(latest.Value)
 			}
-			return err == nil && rests(now.Value), err
+			return err == nil && batchStopped(latest.Value), err
 		})
 		if err != nil {
-			return cmdline.WithHint(err, goesOn(see))
+			return cmdline.WithHint(err, backgroundHint(statusCmd))
 		}
 	}
-	if err := op.print(b, func() error { return op.batch(ctx, b.Value) }); err != nil {
+	if err := inv.print(b, func() error { return inv.printBatch(ctx, b.Value) }); err != nil {
 		return err
 	}
 	switch b := b.Value; {
@@ -90,44 +122,44 @@ func sendBatch(ctx context.Context, op *operator, payload json.RawMessage, p pat
 		return cmdline.WithHint(cmdline.Failedf("batch paused: %d of %d nodes failed", b.Failures(), b.Nodes), "resume it with: beckon batch resume "+b.ID)
 	case b.Failures() > 0:
 		return cmdline.Failedf("%s failed on %d of %d nodes", b.Kind, b.Failures(), b.Nodes)
-	case p.timeout > 0 && !b.State.Terminal():
-		return cmdline.WithHint(cmdline.TimedOutf("timed out after %s waiting for the batch: %s", cmdline.TrimDuration(p.timeout.String()), standings(b)), goesOn(see))
+	case limit.timeout > 0 && !b.State.Terminal():
+		return cmdline.WithHint(cmdline.TimedOutf("timed out after %s waiting for the batch: %s", cmdline.TrimDuration(limit.timeout.String()), batchSummary(b)), backgroundHint(statusCmd))
 	}
 	return nil
 }
 
 // batchStopped reports whether the batch has finished or paused.
-func rests(b api.Batch) bool { return b.State != api.BatchRunning }
+func batchStopped(b api.Batch) bool { return b.State != api.BatchRunning }
 
 // batchProgress returns a function that reports progress, as a progress bar on
 // a terminal or otherwise as one line per change.
-func (op *operator) bar() func(api.Batch) {
-	if cmdline.IsTerminal(op.note) {
+func (inv *invocation) batchProgress() func(api.Batch) {
+	if cmdline.IsTerminal(inv.info) {
 		return func(b api.Batch) {
 			end := ""
-			if rests(b) {
+			if batchStopped(b) {
 				end = "\n"
 			}
-			fmt.Fprintf(op.note, "\r%s %s\x1b[K%s", gauge(b, 30), standings(b), end)
+			fmt.Fprintf(inv.info, "\r%s %s\x1b[K%s", progressBar(b, 30), batchSummary(b), end)
 		}
 	}
-	return func(b api.Batch) { op.progress(b.ID, standings(b), standings(b)) }
+	return func(b api.Batch) { inv.progress(b.ID, batchSummary(b), batchSummary(b)) }
 }
 
 // progressBar renders the fraction of finished commands, such as [####----].
-func gauge(b api.Batch, width int) string {
-	over := 0
+func progressBar(b api.Batch, width int) string {
+	finished := 0
 	for state, n := range b.Commands {
 		if state.Terminal() {
-			over += n
+			finished += n
 		}
 	}
-	full := width * over / max(b.Nodes, 1)
-	return "[" + strings.Repeat("#", full) + strings.Repeat("-", width-full) + "]"
+	filled := width * finished / max(b.Nodes, 1)
+	return "[" + strings.Repeat("#", filled) + strings.Repeat("-", width-filled) + "]"
 }
 
 // batchSummary counts a batch's nodes by command state.
-func standings(b api.Batch) string {
+func batchSummary(b api.Batch) string {
 	var parts []string
 	for _, state := range api.States {
 		if n := b.Commands[state]; n > 0 {
@@ -140,70 +172,70 @@ func standings(b api.Batch) string {
 	return fmt.Sprintf("%s of %d", strings.Join(parts, ", "), b.Nodes)
 }
 
-func showBatch(ctx context.Context, op *operator) error {
-	id, err := op.subject()
+func showBatch(ctx context.Context, inv *invocation) error {
+	id, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	b, err := call(ctx, op, api.GetBatch, api.BatchRequest{ID: id})
+	b, err := call(ctx, inv, api.GetBatch, api.BatchRequest{ID: id})
 	if err != nil {
 		return err
 	}
-	return op.print(b, func() error { return op.batch(ctx, b.Value) })
+	return inv.print(b, func() error { return inv.printBatch(ctx, b.Value) })
 }
 
-func changeBatch(e api.Endpoint[api.ChangeBatchRequest, api.Batch]) func(context.Context, *operator) error {
-	return func(ctx context.Context, op *operator) error {
-		id, err := op.subject()
+func changeBatch(e api.Endpoint[api.ChangeBatchRequest, api.Batch]) func(context.Context, *invocation) error {
+	return func(ctx context.Context, inv *invocation) error {
+		id, err := inv.nameArg()
 		if err != nil {
 			return err
 		}
-		b, err := call(ctx, op, e, api.ChangeBatchRequest{WriteOptions: write(0), ID: id})
+		b, err := call(ctx, inv, e, api.ChangeBatchRequest{WriteOptions: writeOptions(0), ID: id})
 		if err != nil {
 			return err
 		}
-		return op.print(b, func() error { return op.say("batch %s is %s: %s", id, b.Value.State, standings(b.Value)) })
+		return inv.print(b, func() error { return inv.printf("batch %s is %s: %s", id, b.Value.State, batchSummary(b.Value)) })
 	}
 }
 
 // formatBatchLimit formats a limit such as "2 nodes". It returns unlimited if n
 // is 0.
-func bound(n int, what, without string) string {
+func formatBatchLimit(n int, unit, unlimited string) string {
 	if n == 0 {
-		return without
+		return unlimited
 	}
-	return several(n, what)
+	return pluralize(n, unit)
 }
 
 // printBatch prints a batch and its failed commands.
-func (op *operator) batch(ctx context.Context, b api.Batch) error {
-	err := op.fields(
-		field{"id", b.ID}, field{"kind", b.Kind}, field{"labels", pairs(b.Labels, ", ")}, field{"state", string(b.State)},
-		field{"nodes", standings(b)}, field{"max parallel", bound(b.MaxParallel, "node", "all")}, field{"pauses after", bound(b.MaxFailures, "failure", "never")},
-		field{"created", op.moment(&b.CreatedAt)}, field{"finished", op.moment(b.EndedAt)}, field{"payload", string(b.Payload)},
+func (inv *invocation) printBatch(ctx context.Context, b api.Batch) error {
+	err := inv.printFields(
+		field{"id", b.ID}, field{"kind", b.Kind}, field{"labels", formatPairs(b.Labels, ", ")}, field{"state", string(b.State)},
+		field{"nodes", batchSummary(b)}, field{"max parallel", formatBatchLimit(b.MaxParallel, "node", "all")}, field{"pauses after", formatBatchLimit(b.MaxFailures, "failure", "never")},
+		field{"created", inv.timestamp(&b.CreatedAt)}, field{"finished", inv.timestamp(b.EndedAt)}, field{"payload", string(b.Payload)},
 	)
 	if err != nil || b.Failures() == 0 {
 		return err
 	}
-	request := func(at api.PageRequest) api.ListCommandsRequest {
-		return api.ListCommandsRequest{PageRequest: at, Batch: b.ID}
+	request := func(pageReq api.PageRequest) api.ListCommandsRequest {
+		return api.ListCommandsRequest{PageRequest: pageReq, Batch: b.ID}
 	}
-	page, err := collect(ctx, op, api.ListCommands, request, "", 1000)
+	page, err := collect(ctx, inv, api.ListCommands, request, "", 1000)
 	if err != nil {
 		return err
 	}
 	var rows [][]string
 	for _, c := range page.Items {
 		if c.Value.State.Failure() {
-			rows = append(rows, commandRow(op, c.Value))
+			rows = append(rows, commandRow(inv, c.Value))
 		}
 	}
 	slices.SortFunc(rows, func(a, b []string) int { return cmp.Compare(a[1], b[1]) })
 	if len(rows) == 0 {
 		return nil
 	}
-	if err := op.say(""); err != nil {
+	if err := inv.printf(""); err != nil {
 		return err
 	}
-	return op.table(commandHead, rows)
+	return inv.printTable(commandHeader, rows)
 }

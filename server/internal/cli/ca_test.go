@@ -8,20 +8,20 @@ import (
 )
 
 func TestCA(t *testing.T) {
-	f := newFar(t)
-	quiet := api.CA{SHA256: "aa11", Generation: 1, ChangedAt: *before(time.Hour), ExpiresAt: *before(-48 * time.Hour), PendingNodes: []api.PendingNode{}}
-	staged := quiet
+	f := newFakeServer(t)
+	idle := api.CA{SHA256: "aa11", Generation: 1, ChangedAt: *ago(time.Hour), ExpiresAt: *ago(-48 * time.Hour), PendingNodes: []api.PendingNode{}}
+	staged := idle
 	staged.OldSHA256, staged.PendingCount = "bb22", 1
-	staged.PendingNodes = []api.PendingNode{{NodeID: idWeb1, Node: "web-1", Presence: api.Offline, LastSeenAt: before(time.Minute), CertificateExpiresAt: before(-time.Hour)}}
+	staged.PendingNodes = []api.PendingNode{{NodeID: idWeb1, Node: "web-1", Presence: api.Offline, LastSeenAt: ago(time.Minute), CertificateExpiresAt: ago(-time.Hour)}}
 	forced := staged
 	forced.OldSHA256 = ""
-	answers(f, api.GetCA, quiet, quiet, staged)
-	answers(f, api.StageCA, staged)
-	answers(f, api.FinishCA, api.Errorf(api.CARotationIncomplete, "web-1 does not have the new keys"), forced)
+	stub(f, api.GetCA, idle, idle, staged)
+	stub(f, api.StageCA, staged)
+	stub(f, api.FinishCA, api.Errorf(api.CARotationIncomplete, "web-1 does not have the new keys"), forced)
 
 	for _, c := range []struct {
-		line, out, note string
-		code            int
+		line, out, errOut string
+		code              int
 	}{
 		{"ca status", lines(
 			"fingerprint:  aa11",
@@ -59,11 +59,11 @@ func TestCA(t *testing.T) {
 			"Back up keys.json in the data directory now. Nodes no longer trust the old keys.\n", 0,
 		},
 	} {
-		code, out, note := f.run(c.line)
-		expect(t, c.line, code, out, note, c.code, c.out, c.note)
+		code, out, errOut := f.run(c.line)
+		checkOutput(t, c.line, code, out, errOut, c.code, c.out, c.errOut)
 	}
-	if want := `POST /api/v1/ca/finish {"force":true}`; f.sent[len(f.sent)-1] != want {
-		t.Errorf("sent %s, want %s", f.sent[len(f.sent)-1], want)
+	if want := `POST /api/v1/ca/finish {"force":true}`; f.requests[len(f.requests)-1] != want {
+		t.Errorf("sent %s, want %s", f.requests[len(f.requests)-1], want)
 	}
 	for _, line := range []string{"ca rotate", "ca rotate --stage --finish", "ca rotate --stage --force"} {
 		if code, _, _ := f.run(line); code != 2 {

@@ -20,46 +20,84 @@ func commandCommand() *urfave.Command {
 		flags: []urfave.Flag{
 			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
 			&urfave.StringFlag{Name: "app", Usage: "Filter by `APP`"},
-			&urfave.StringFlag{Name: "state", Usage: "Filter by `STATE`, such as queued, acked or failed"},
+			&urfave.StringFlag{
+				Name:  "state",
+				Usage: "Filter by `STATE`, such as queued, acked or failed",
+			},
 		},
 		endpoint: api.ListCommands,
-		request: func(op *operator, at api.PageRequest) api.ListCommandsRequest {
-			return api.ListCommandsRequest{PageRequest: at, Node: op.String("node"), App: op.String("app"), State: api.State(op.String("state"))}
+		request: func(inv *invocation, pageReq api.PageRequest) api.ListCommandsRequest {
+			return api.ListCommandsRequest{
+				PageRequest: pageReq,
+				Node:        inv.String("node"),
+				App:         inv.String("app"),
+				State:       api.State(inv.String("state")),
+			}
 		},
-		head: commandHead,
-		row:  commandRow,
-		none: "no commands",
+		header:       commandHeader,
+		row:          commandRow,
+		emptyMessage: "no commands",
 	}
 	return &urfave.Command{
 		Name:  "command",
 		Usage: "Manage commands queued for nodes",
 		Subcommands: []*urfave.Command{
 			commands.command(),
-			{Name: "show", Usage: "Show details of a command", ArgsUsage: "ID", Action: verb(showCommand)},
-			{Name: "cancel", Usage: "Cancel a command that has not been acknowledged", ArgsUsage: "ID", Action: verb(cancelCommand)},
 			{
-				Name: "abandon", Usage: "Stop waiting for an acknowledged command, leaving its outcome unknown", ArgsUsage: "ID",
-				Flags:  []urfave.Flag{&urfave.StringFlag{Name: "reason", Required: true, Usage: "`REASON` to record with the command"}},
-				Action: verb(abandonCommand),
+				Name:      "show",
+				Usage:     "Show details of a command",
+				ArgsUsage: "ID",
+				Action:    apiAction(showCommand),
+			},
+			{
+				Name:      "cancel",
+				Usage:     "Cancel a command that has not been acknowledged",
+				ArgsUsage: "ID",
+				Action:    apiAction(cancelCommand),
+			},
+			{
+				Name:      "abandon",
+				Usage:     "Stop waiting for an acknowledged command, leaving its outcome unknown",
+				ArgsUsage: "ID",
+				Flags: []urfave.Flag{&urfave.StringFlag{
+					Name:     "reason",
+					Required: true,
+					Usage:    "`REASON` to record with the command",
+				}},
+				Action: apiAction(abandonCommand),
 			},
 			{
 				Name:  "send",
 				Usage: "Send a command to one or more nodes",
 				Flags: append(batchFlags(),
 					&urfave.StringFlag{Name: "node", Usage: "Send the command to `NODE`"},
-					&urfave.StringFlag{Name: "kind", Required: true, Usage: "Command `KIND`: " + kinds()},
-					&urfave.StringFlag{Name: "app", Usage: "Target `APP` of a restart, stop or remove command"},
-					&urfave.StringFlag{Name: "payload", Usage: "Command payload as `JSON`, @FILE, or @- for stdin"},
-					&urfave.StringFlag{Name: "expires", Usage: "Expire the command if it is not acknowledged within `DURATION`", DefaultText: "15m"},
+					&urfave.StringFlag{
+						Name:     "kind",
+						Required: true,
+						Usage:    "Command `KIND`: " + kindNames(),
+					},
+					&urfave.StringFlag{
+						Name:  "app",
+						Usage: "Target `APP` of a restart, stop or remove command",
+					},
+					&urfave.StringFlag{
+						Name:  "payload",
+						Usage: "Command payload as `JSON`, @FILE, or @- for stdin",
+					},
+					&urfave.StringFlag{
+						Name:        "expires",
+						Usage:       "Expire the command if it is not acknowledged within `DURATION`",
+						DefaultText: "15m",
+					},
 					&urfave.DurationFlag{Name: "wait", Usage: "Wait up to `DURATION` for the result"},
 				),
-				Action: verb(sendCommand),
+				Action: apiAction(sendCommand),
 			},
 		},
 	}
 }
 
-func kinds() string {
+func kindNames() string {
 	var names []string
 	for _, k := range api.Kinds {
 		names = append(names, k.Name())
@@ -67,102 +105,106 @@ func kinds() string {
 	return strings.Join(names, ", ")
 }
 
-func showCommand(ctx context.Context, op *operator) error {
-	id, err := op.subject()
+func showCommand(ctx context.Context, inv *invocation) error {
+	id, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.GetCommand, api.CommandRequest{ID: id})
+	res, err := call(ctx, inv, api.GetCommand, api.CommandRequest{ID: id})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error { return op.fields(commandFields(op, res.Value)...) })
+	return inv.print(res, func() error { return inv.printFields(commandFields(inv, res.Value)...) })
 }
 
-func cancelCommand(ctx context.Context, op *operator) error {
-	id, err := op.subject()
+func cancelCommand(ctx context.Context, inv *invocation) error {
+	id, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.CancelCommand, api.CancelCommandRequest{WriteOptions: write(0), ID: id})
+	res, err := call(ctx, inv, api.CancelCommand, api.CancelCommandRequest{WriteOptions: writeOptions(0), ID: id})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error { return op.sayState(res.Value) })
+	return inv.print(res, func() error { return inv.printCommandState(res.Value) })
 }
 
-func abandonCommand(ctx context.Context, op *operator) error {
-	id, err := op.subject()
+func abandonCommand(ctx context.Context, inv *invocation) error {
+	id, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.AbandonCommand, api.AbandonCommandRequest{WriteOptions: write(0), ID: id, Reason: op.String("reason")})
+	res, err := call(ctx, inv, api.AbandonCommand, api.AbandonCommandRequest{WriteOptions: writeOptions(0), ID: id, Reason: inv.String("reason")})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error { return op.sayState(res.Value) })
+	return inv.print(res, func() error { return inv.printCommandState(res.Value) })
 }
 
-func (op *operator) sayState(c api.CommandStatus) error {
-	return op.say("command %s (%s on %s) is %s", c.ID, c.Kind, nodeOf(c), commandState(c))
+func (inv *invocation) printCommandState(c api.CommandStatus) error {
+	return inv.printf("command %s (%s on %s) is %s", c.ID, c.Kind, commandNode(c), commandState(c))
 }
 
-func sendCommand(ctx context.Context, op *operator) error {
-	if op.IsSet("node") == op.IsSet("label") {
+func sendCommand(ctx context.Context, inv *invocation) error {
+	if inv.IsSet("node") == inv.IsSet("label") {
 		return cmdline.Usagef("specify exactly one of --node and --label")
 	}
-	p, err := op.patienceOf("wait")
+	limit, err := inv.optionalWaitLimit("wait")
 	if err != nil {
 		return err
 	}
-	payload, err := op.payload(ctx)
+	payload, err := inv.payload(ctx)
 	if err != nil {
 		return err
 	}
-	if op.IsSet("label") {
-		return sendBatch(ctx, op, payload, p)
+	if inv.IsSet("label") {
+		return sendBatch(ctx, inv, payload, limit)
 	}
-	expires, err := op.seconds("expires")
+	expires, err := inv.secondsFlag("expires")
 	if err != nil {
 		return err
 	}
 	e := api.Endpoint[api.SendCommandRequest, api.CommandStatus](api.SendCommand)
-	sent, err := call(ctx, op, e, api.SendCommandRequest{
-		WriteOptions: write(p.first()), Node: op.String("node"), Kind: op.String("kind"), Payload: payload, ExpiresInS: expires,
+	sent, err := call(ctx, inv, e, api.SendCommandRequest{
+		WriteOptions: writeOptions(limit.initial()),
+		Node:         inv.String("node"),
+		Kind:         inv.String("kind"),
+		Payload:      payload,
+		ExpiresInS:   expires,
 	})
 	if err != nil {
-		return cutOff(ctx, err, "beckon command list --node "+op.String("node"))
+		return withInterruptHint(ctx, err, "beckon command list --node "+inv.String("node"))
 	}
-	one := []document[api.CommandStatus]{sent}
-	hint := goesOn("beckon command show " + sent.Value.ID)
-	if err := op.awaitCommands(ctx, p, one); err != nil {
+	commands := []document[api.CommandStatus]{sent}
+	hint := backgroundHint("beckon command show " + sent.Value.ID)
+	if err := inv.awaitCommands(ctx, limit, commands); err != nil {
 		return cmdline.WithHint(err, hint)
 	}
-	if err := op.print(one[0], func() error { return op.fields(commandFields(op, one[0].Value)...) }); err != nil {
+	if err := inv.print(commands[0], func() error { return inv.printFields(commandFields(inv, commands[0].Value)...) }); err != nil {
 		return err
 	}
-	return op.verdict(p, "command "+sent.Value.ID, hint, one)
+	return inv.commandsError(limit, "command "+sent.Value.ID, hint, commands)
 }
 
 // payload returns the command payload from --payload, or builds one from --app.
-func (op *operator) payload(ctx context.Context) (json.RawMessage, error) {
-	if op.String("kind") == api.Diagnostics.Name() && !op.IsSet("payload") && !op.IsSet("app") {
+func (inv *invocation) payload(ctx context.Context) (json.RawMessage, error) {
+	if inv.String("kind") == api.Diagnostics.Name() && !inv.IsSet("payload") && !inv.IsSet("app") {
 		return json.RawMessage("{}"), nil
 	}
-	if op.IsSet("payload") == op.IsSet("app") {
+	if inv.IsSet("payload") == inv.IsSet("app") {
 		return nil, cmdline.Usagef("specify exactly one of --app and --payload")
 	}
-	if op.IsSet("app") {
-		a, err := call(ctx, op, api.GetApp, api.AppRequest{App: op.String("app")})
+	if inv.IsSet("app") {
+		a, err := call(ctx, inv, api.GetApp, api.AppRequest{App: inv.String("app")})
 		if err != nil {
 			return nil, err
 		}
 		// Restart and remove payloads have the same fields as stop.
 		return json.Marshal(api.StopPayload{AppID: a.Value.ID, App: a.Value.Name})
 	}
-	text := op.String("payload")
+	text := inv.String("payload")
 	if path, ok := strings.CutPrefix(text, "@"); ok {
-		data, err := op.read(path)
+		data, err := inv.readInput(path)
 		if err != nil {
 			return nil, err
 		}
@@ -176,57 +218,57 @@ func (op *operator) payload(ctx context.Context) (json.RawMessage, error) {
 
 // readInput reads a file, or stdin if path is "-". It fails if the content
 // would not fit in a request.
-func (op *operator) read(path string) ([]byte, error) {
-	from := op.App.Reader
+func (inv *invocation) readInput(path string) ([]byte, error) {
+	r := inv.App.Reader
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
 			return nil, cmdline.Usagef("%v", err)
 		}
 		defer f.Close()
-		from = f
+		r = f
 	}
-	data, err := io.ReadAll(io.LimitReader(from, api.MaxBody+1))
+	data, err := io.ReadAll(io.LimitReader(r, api.MaxBody+1))
 	if err != nil {
 		return nil, cmdline.Usagef("read %s: %v", path, err)
 	}
 	if len(data) > api.MaxBody {
-		return nil, cmdline.Usagef("%s exceeds the request size limit of %s", path, size(api.MaxBody))
+		return nil, cmdline.Usagef("%s exceeds the request size limit of %s", path, formatSize(api.MaxBody))
 	}
 	return data, nil
 }
 
-const commandHead = "COMMAND | NODE | KIND | STATE | CREATED | DETAIL"
+const commandHeader = "COMMAND | NODE | KIND | STATE | CREATED | DETAIL"
 
-func commandRow(op *operator, c api.CommandStatus) []string {
-	return []string{c.ID, nodeOf(c), c.Kind, commandState(c), op.ago(&c.CreatedAt), brief(why(c), 80)}
+func commandRow(inv *invocation, c api.CommandStatus) []string {
+	return []string{c.ID, commandNode(c), c.Kind, commandState(c), inv.relativeTime(&c.CreatedAt), truncate(commandDetail(c), 80)}
 }
 
-func commandFields(op *operator, c api.CommandStatus) []field {
-	all := []field{
+func commandFields(inv *invocation, c api.CommandStatus) []field {
+	fields := []field{
 		{"id", c.ID},
 		{"kind", c.Kind},
-		{"node", named(c.Node, c.NodeID)},
+		{"node", nameWithID(c.Node, c.NodeID)},
 		{"state", commandState(c)},
 		{"reason", c.Reason},
 		{"waiting on", c.WaitingOn},
 		{"requested by", c.RequestedBy},
-		{"created", op.moment(&c.CreatedAt)},
-		{"expires", op.moment(&c.ExpiresAt)},
-		{"delivered", op.moment(c.DeliveredAt)},
-		{"acked", op.moment(c.AckedAt)},
-		{"finished", op.moment(c.EndedAt)},
+		{"created", inv.timestamp(&c.CreatedAt)},
+		{"expires", inv.timestamp(&c.ExpiresAt)},
+		{"delivered", inv.timestamp(c.DeliveredAt)},
+		{"acked", inv.timestamp(c.AckedAt)},
+		{"finished", inv.timestamp(c.EndedAt)},
 		{"payload", string(c.Payload)},
 	}
-	for _, f := range []field{{"queue position", number(c.Position)}, {"batch", c.BatchID}, {"trace", c.TraceParent}} {
-		if cell(f.value) != nothing {
-			all = append(all, f)
+	for _, f := range []field{{"queue position", formatNonzero(c.Position)}, {"batch", c.BatchID}, {"trace", c.TraceParent}} {
+		if cell(f.value) != placeholder {
+			fields = append(fields, f)
 		}
 	}
 	if c.Result != nil {
-		all = append(all, field{"result", string(c.Result.Status)}, field{"output", string(c.Result.Output)}, field{"error", c.Result.Error})
+		fields = append(fields, field{"result", string(c.Result.Status)}, field{"output", string(c.Result.Output)}, field{"error", c.Result.Error})
 	}
-	return all
+	return fields
 }
 
 // commandState formats the state, noting if the command never ran or its
@@ -243,7 +285,7 @@ func commandState(c api.CommandStatus) string {
 
 // commandDetail returns the error or reason that explains the command's state,
 // if any.
-func why(c api.CommandStatus) string {
+func commandDetail(c api.CommandStatus) string {
 	if !c.State.Terminal() && c.WaitingOn != "" {
 		return "waiting on " + c.WaitingOn
 	}
@@ -256,4 +298,4 @@ func why(c api.CommandStatus) string {
 	return c.Reason
 }
 
-func nodeOf(c api.CommandStatus) string { return cmp.Or(c.Node, c.NodeID) }
+func commandNode(c api.CommandStatus) string { return cmp.Or(c.Node, c.NodeID) }

@@ -15,71 +15,71 @@ import (
 func joinToken() api.JoinToken {
 	return api.JoinToken{
 		ID: idToken, NodeID: idWeb1, Node: "web-1", State: api.TokenStateUnused,
-		CreatedAt: *before(time.Minute), ExpiresAt: *before(-time.Hour),
+		CreatedAt: *ago(time.Minute), ExpiresAt: *ago(-time.Hour),
 	}
 }
 
 func TestTokens(t *testing.T) {
-	f := newFar(t)
+	f := newFakeServer(t)
 	command := "beckon-agent join --url https://10.0.0.1:8443 --token bkn_join_A --ca-sha256 ab12"
 	auto := joinToken()
 	auto.AutoApprove = true
-	answers(f, api.CreateJoinToken, api.CreatedJoinToken{JoinToken: joinToken(), Token: "bkn_join_A", Command: command},
+	stub(f, api.CreateJoinToken, api.CreatedJoinToken{JoinToken: joinToken(), Token: "bkn_join_A", Command: command},
 		api.CreatedJoinToken{JoinToken: auto, Token: "bkn_join_A", Command: command})
 	used := joinToken()
-	used.State, used.UsedAt = api.TokenStateUsed, before(10*time.Second)
-	answers(f, api.ListJoinTokens, api.Page[api.JoinToken]{Items: []api.JoinToken{joinToken(), used}})
+	used.State, used.UsedAt = api.TokenStateUsed, ago(10*time.Second)
+	stub(f, api.ListJoinTokens, api.Page[api.JoinToken]{Items: []api.JoinToken{joinToken(), used}})
 	revoked := joinToken()
 	revoked.State = api.TokenStateRevoked
-	answers(f, api.RevokeJoinToken, revoked)
+	stub(f, api.RevokeJoinToken, revoked)
 
 	line := "token create --name web-1 --label role=web --label zone=a,b --expires 2h --replaces old --allow-machine-reuse"
-	code, out, note := f.run(line)
-	expect(t, line, code, out, note, 0, command+"\n", lines(
+	code, out, errOut := f.run(line)
+	checkOutput(t, line, code, out, errOut, 0, command+"\n", lines(
 		"Run this command on the machine. The token is single-use and expires in 1h.",
 		"The machine will join as web-1 ("+idWeb1+") and print an approval code. Approve it with:",
 		"  beckon node approve web-1 --code CODE"))
 	want := `POST /api/v1/join-tokens {"name":"web-1","labels":{"role":"web","zone":"a,b"},"expires_in_s":7200,"replaces":"old","allow_machine_reuse":true}`
-	if f.sent[0] != want || len(f.keys) != 1 {
-		t.Errorf("sent %s with %d keys, want %s", f.sent[0], len(f.keys), want)
+	if f.requests[0] != want || len(f.idempotencyKeys) != 1 {
+		t.Errorf("sent %s with %d keys, want %s", f.requests[0], len(f.idempotencyKeys), want)
 	}
-	code, out, note = f.run("token create --auto-approve")
-	expect(t, "token create --auto-approve", code, out, note, 0, command+"\n", lines(
+	code, out, errOut = f.run("token create --auto-approve")
+	checkOutput(t, "token create --auto-approve", code, out, errOut, 0, command+"\n", lines(
 		"Run this command on the machine. The token is single-use and expires in 1h.",
 		"The machine will join as web-1 ("+idWeb1+"). Check its status with: beckon node list"))
-	if want := `POST /api/v1/join-tokens {"auto_approve":true}`; f.sent[1] != want {
-		t.Errorf("sent %s, want %s", f.sent[1], want)
+	if want := `POST /api/v1/join-tokens {"auto_approve":true}`; f.requests[1] != want {
+		t.Errorf("sent %s, want %s", f.requests[1], want)
 	}
-	code, out, note = f.run("token list")
-	expect(t, "token list", code, out, note, 0, lines(
+	code, out, errOut = f.run("token list")
+	checkOutput(t, "token list", code, out, errOut, 0, lines(
 		"TOKEN                                     NODE   STATE   CREATED  EXPIRES  USED",
 		idToken+"  web-1  unused  1m ago   in 1h    -",
 		idToken+"  web-1  used    1m ago   -        10s ago"), "")
-	code, out, note = f.run("token revoke " + idToken)
-	expect(t, "token revoke", code, out, note, 0, "token "+idToken+" for node web-1 revoked\n", "")
+	code, out, errOut = f.run("token revoke " + idToken)
+	checkOutput(t, "token revoke", code, out, errOut, 0, "token "+idToken+" for node web-1 revoked\n", "")
 }
 
 func TestNodes(t *testing.T) {
-	f := newFar(t)
-	answers(f, api.ListNodes, api.Page[api.Node]{Items: []api.Node{web1(), web2(), pending()}})
-	forked := web2()
-	forked.DuplicateAgent = &api.DuplicateAgent{Since: *before(time.Hour), LastSeenAt: *before(time.Minute), Address: "10.0.0.7"}
-	answers(f, api.GetNode, web1(), forked, api.Errorf(api.NotFound, "node web-9 not found"))
+	f := newFakeServer(t)
+	stub(f, api.ListNodes, api.Page[api.Node]{Items: []api.Node{web1(), web2(), pendingNode()}})
+	duplicated := web2()
+	duplicated.DuplicateAgent = &api.DuplicateAgent{Since: *ago(time.Hour), LastSeenAt: *ago(time.Minute), Address: "10.0.0.7"}
+	stub(f, api.GetNode, web1(), duplicated, api.Errorf(api.NotFound, "node web-9 not found"))
 	revoked := web1()
-	revoked.Status, revoked.RevokedAt = api.StatusRevoked, &date
-	answers(f, api.RevokeNode, revoked, api.Errorf(api.NodeInactive, "node web-1 is already revoked"))
+	revoked.Status, revoked.RevokedAt = api.StatusRevoked, &serverTime
+	stub(f, api.RevokeNode, revoked, api.Errorf(api.NodeInactive, "node web-1 is already revoked"))
 
-	code, out, note := f.run("node list --status active")
-	expect(t, "node list", code, out, note, 0, lines(
+	code, out, errOut := f.run("node list --status active")
+	checkOutput(t, "node list", code, out, errOut, 0, lines(
 		"NODE                                       STATUS   PRESENCE  LAST SEEN  CPU  MEMORY  DISK  AGENT  PLATFORM     LABELS",
 		"web-1                                      active   online    4s ago     12%  26%     25%   0.1.0  linux/amd64  role=web, zone=a",
 		"web-2                                      active   offline   3m ago     -    -       -     -      -            -",
 		"node_019ad5a0-0000-7000-8000-000000000009  pending  -             -       -    -       -     -      -            -"), "")
-	if want := "GET /api/v1/nodes?limit=100&status=active"; f.sent[0] != want {
-		t.Errorf("sent %s, want %s", f.sent[0], want)
+	if want := "GET /api/v1/nodes?limit=100&status=active"; f.requests[0] != want {
+		t.Errorf("sent %s, want %s", f.requests[0], want)
 	}
-	code, out, note = f.run("node show web-1")
-	expect(t, "node show", code, out, note, 0, lines(
+	code, out, errOut = f.run("node show web-1")
+	checkOutput(t, "node show", code, out, errOut, 0, lines(
 		"name:                 web-1",
 		"id:                   node_019ad5a0-0000-7000-8000-000000000001",
 		"status:               active",
@@ -111,60 +111,60 @@ func TestNodes(t *testing.T) {
 		"beckon-web-00000011 (dep_019ad5a0-0000-7000-8000-000000000011)  0.25       100 MiB  256 MiB  0         1h ago",
 		"dep_019ad5a0-0000-7000-8000-000000000012                        -          -        -        -         -"),
 		"instances omitted from this list: 3\n")
-	code, out, note = f.run("node show web-2")
-	if code != 0 || note != "" || strings.Count(out, ":  ") != 23 ||
+	code, out, errOut = f.run("node show web-2")
+	if code != 0 || errOut != "" || strings.Count(out, ":  ") != 23 ||
 		!strings.Contains(out, "memory:               -\n") || !strings.Contains(out, "tier:                 -\n") ||
 		!strings.Contains(out, "duplicate identity:   2026-11-30 11:00:00 UTC (1h ago), another machine is using this identity from 10.0.0.7\n") {
-		t.Errorf("node with unknown values: exit %d, unexpected output:\n%s%s", code, out, note)
+		t.Errorf("node with unknown values: exit %d, unexpected output:\n%s%s", code, out, errOut)
 	}
-	code, out, note = f.run("node show web-9")
-	expect(t, "node show web-9", code, out, note, 4, "", "beckon: node web-9 not found\n")
-	code, out, note = f.run("node revoke web-1")
-	expect(t, "node revoke", code, out, note, 0, "node web-1 ("+idWeb1+") revoked; "+
+	code, out, errOut = f.run("node show web-9")
+	checkOutput(t, "node show web-9", code, out, errOut, 4, "", "beckon: node web-9 not found\n")
+	code, out, errOut = f.run("node revoke web-1")
+	checkOutput(t, "node revoke", code, out, errOut, 0, "node web-1 ("+idWeb1+") revoked; "+
 		"unacknowledged commands are canceled and acknowledged commands are marked lost\n", "")
-	code, out, note = f.run("node revoke web-1")
-	expect(t, "node revoke again", code, out, note, 5, "", "beckon: node web-1 is already revoked\n")
+	code, out, errOut = f.run("node revoke web-1")
+	checkOutput(t, "node revoke again", code, out, errOut, 5, "", "beckon: node web-1 is already revoked\n")
 }
 
 func TestApproval(t *testing.T) {
-	f := newFar(t)
+	f := newFakeServer(t)
 	left, none := 4, 0
 	awaiting, locked := web1(), web1()
 	awaiting.Status, awaiting.ApprovalAttemptsLeft = api.StatusAwaiting, &left
 	locked.Status, locked.ApprovalAttemptsLeft = api.StatusAwaiting, &none
-	answers(f, api.GetNode, awaiting, locked)
-	answers(f, api.ApproveNode, api.Errorf(api.ApprovalCodeWrong, "node web-1: incorrect approval code"), web1())
-	answers(f, api.GetStatus, api.Status{Awaiting: 2})
+	stub(f, api.GetNode, awaiting, locked)
+	stub(f, api.ApproveNode, api.Errorf(api.ApprovalCodeWrong, "node web-1: incorrect approval code"), web1())
+	stub(f, api.GetStatus, api.Status{Awaiting: 2})
 
 	for _, want := range []string{
 		"status:                awaiting_approval; read the code on the machine, then run: beckon node approve web-1 --code CODE\n",
 		"status:                awaiting_approval, locked after too many incorrect codes; revoke the node and join again with a new token\n",
 	} {
-		if code, out, note := f.run("node show web-1"); code != 0 || !strings.Contains(out, want) || !strings.Contains(out, "presence:              online") {
-			t.Errorf("want %s, got exit %d\n%s%s", want, code, out, note)
+		if code, out, errOut := f.run("node show web-1"); code != 0 || !strings.Contains(out, want) || !strings.Contains(out, "presence:              online") {
+			t.Errorf("want %s, got exit %d\n%s%s", want, code, out, errOut)
 		}
 	}
-	code, out, note := f.run("node approve web-1 --code 0000-0000")
-	expect(t, "a wrong code", code, out, note, 3, "", "beckon: node web-1: incorrect approval code\n")
-	code, out, note = f.run("node approve web-1 --code k7qf2m9x")
-	expect(t, "node approve", code, out, note, 0, "node web-1 ("+idWeb1+") approved with labels role=web, zone=a\n", "")
-	if want := `POST /api/v1/nodes/web-1/approve {"code":"k7qf2m9x"}`; f.sent[3] != want {
-		t.Errorf("sent %s, want %s", f.sent[3], want)
+	code, out, errOut := f.run("node approve web-1 --code 0000-0000")
+	checkOutput(t, "a wrong code", code, out, errOut, 3, "", "beckon: node web-1: incorrect approval code\n")
+	code, out, errOut = f.run("node approve web-1 --code k7qf2m9x")
+	checkOutput(t, "node approve", code, out, errOut, 0, "node web-1 ("+idWeb1+") approved with labels role=web, zone=a\n", "")
+	if want := `POST /api/v1/nodes/web-1/approve {"code":"k7qf2m9x"}`; f.requests[3] != want {
+		t.Errorf("sent %s, want %s", f.requests[3], want)
 	}
-	if code, out, note := f.run("status"); !strings.Contains(out, "awaiting approval:  2, see: beckon node list --status awaiting_approval\n") {
-		t.Errorf("status: exit %d\n%s%s", code, out, note)
+	if code, out, errOut := f.run("status"); !strings.Contains(out, "awaiting approval:  2, see: beckon node list --status awaiting_approval\n") {
+		t.Errorf("status: exit %d\n%s%s", code, out, errOut)
 	}
 }
 
 func TestStatus(t *testing.T) {
-	f := newFar(t)
-	answers(f, api.GetStatus, api.Status{
-		Version: "0.1.0", ProtocolMin: 1, ProtocolMax: 2, StartedAt: *before(26 * time.Hour), AgentURL: "https://10.0.0.1:8443", CASHA256: "ab12",
+	f := newFakeServer(t)
+	stub(f, api.GetStatus, api.Status{
+		Version: "0.1.0", ProtocolMin: 1, ProtocolMax: 2, StartedAt: *ago(26 * time.Hour), AgentURL: "https://10.0.0.1:8443", CASHA256: "ab12",
 		Nodes:       map[api.Presence]int{api.Online: 3, api.Offline: 1, api.PresenceUnknown: 0},
 		Deployments: map[api.DeploymentState]int{api.DeploymentRunning: 4},
 	})
-	code, out, note := f.run("status")
-	expect(t, "status", code, out, note, 0, lines(
+	code, out, errOut := f.run("status")
+	checkOutput(t, "status", code, out, errOut, 0, lines(
 		"server:         "+f.URL,
 		"version:        0.1.0",
 		"protocol:       1 to 2",
@@ -178,21 +178,21 @@ func TestStatus(t *testing.T) {
 }
 
 func TestDeployments(t *testing.T) {
-	f := newFar(t)
+	f := newFakeServer(t)
 	failed := deployment(idDep2, "web-2", api.DeploymentFailed, "the instance exited with code 3 before it became ready\nlog one\nlog two")
-	answers(f, api.ListDeployments, api.Page[api.Deployment]{Items: []api.Deployment{deployment(idDep1, "web-1", api.DeploymentRunning, ""), failed}})
-	answers(f, api.GetDeployment, failed, deployment(idDep1, "web-1", api.DeploymentRunning, ""))
+	stub(f, api.ListDeployments, api.Page[api.Deployment]{Items: []api.Deployment{deployment(idDep1, "web-1", api.DeploymentRunning, ""), failed}})
+	stub(f, api.GetDeployment, failed, deployment(idDep1, "web-1", api.DeploymentRunning, ""))
 
-	code, out, note := f.run("deployment list --app web --node web-1 --state running --limit 7")
-	expect(t, "deployment list", code, out, note, 0, lines(
+	code, out, errOut := f.run("deployment list --app web --node web-1 --state running --limit 7")
+	checkOutput(t, "deployment list", code, out, errOut, 0, lines(
 		"DEPLOYMENT                                APP  REVISION  NODE   STATE    ADDRESS          UPDATED  MESSAGE",
 		idDep1+"  web  4         web-1  running  127.0.0.1:34567  5s ago   -",
 		idDep2+"  web  4         web-2  failed   -                5s ago   the instance exited with code 3 before it became …"), "")
-	if want := "GET /api/v1/deployments?app=web&limit=7&node=web-1&state=running"; f.sent[0] != want {
-		t.Errorf("sent %s, want %s", f.sent[0], want)
+	if want := "GET /api/v1/deployments?app=web&limit=7&node=web-1&state=running"; f.requests[0] != want {
+		t.Errorf("sent %s, want %s", f.requests[0], want)
 	}
-	code, out, note = f.run("deployment show " + idDep2)
-	expect(t, "deployment show", code, out, note, 0, lines(
+	code, out, errOut = f.run("deployment show " + idDep2)
+	checkOutput(t, "deployment show", code, out, errOut, 0, lines(
 		"id:            "+idDep2,
 		"app:           web ("+idApp+")",
 		"revision:      4",
@@ -223,24 +223,24 @@ func TestDeployments(t *testing.T) {
 }
 
 func TestCommands(t *testing.T) {
-	f := newFar(t)
-	answers(f, api.ListCommands, api.Page[api.CommandStatus]{Items: []api.CommandStatus{
-		restart(idCmd1, "web-1", api.Succeeded), restart(idCmd2, "web-2", api.Queued), restart(idCmd2, "web-2", api.Failed),
-		restart(idCmd2, "web-2", api.Expired), restart(idCmd2, "web-2", api.Lost),
+	f := newFakeServer(t)
+	stub(f, api.ListCommands, api.Page[api.CommandStatus]{Items: []api.CommandStatus{
+		restartCommand(idCmd1, "web-1", api.Succeeded), restartCommand(idCmd2, "web-2", api.Queued), restartCommand(idCmd2, "web-2", api.Failed),
+		restartCommand(idCmd2, "web-2", api.Expired), restartCommand(idCmd2, "web-2", api.Lost),
 	}})
-	answers(f, api.GetCommand, restart(idCmd2, "web-2", api.Failed))
-	answers(f, api.CancelCommand, restart(idCmd2, "web-2", api.Expired), api.Errorf(api.CommandAcked, "command already acknowledged"))
+	stub(f, api.GetCommand, restartCommand(idCmd2, "web-2", api.Failed))
+	stub(f, api.CancelCommand, restartCommand(idCmd2, "web-2", api.Expired), api.Errorf(api.CommandAcked, "command already acknowledged"))
 
-	code, out, note := f.run("command list --node web-2 --app web --state queued")
-	expect(t, "command list", code, out, note, 0, lines(
+	code, out, errOut := f.run("command list --node web-2 --app web --state queued")
+	checkOutput(t, "command list", code, out, errOut, 0, lines(
 		"COMMAND                                   NODE   KIND     STATE                  CREATED  DETAIL",
 		idCmd1+"  web-1  restart  succeeded              20s ago  -",
 		idCmd2+"  web-2  restart  queued                 20s ago  waiting on web-2, offline since 11:57",
 		idCmd2+"  web-2  restart  failed                 20s ago  the instance exited with code 3 …",
 		idCmd2+"  web-2  restart  expired, never ran     20s ago  -",
 		idCmd2+"  web-2  restart  lost, outcome unknown  20s ago  node_revoked"), "")
-	code, out, note = f.run("command show " + idCmd2)
-	expect(t, "command show", code, out, note, 0, lines(
+	code, out, errOut = f.run("command show " + idCmd2)
+	checkOutput(t, "command show", code, out, errOut, 0, lines(
 		"id:            "+idCmd2,
 		"kind:          restart",
 		"node:          web-2 ("+idWeb2+")",
@@ -260,59 +260,59 @@ func TestCommands(t *testing.T) {
 		"    the instance exited with code 3",
 		"    log line one",
 		"    log line two"), "")
-	code, out, note = f.run("command cancel " + idCmd2)
-	expect(t, "command cancel", code, out, note, 0, "command "+idCmd2+" (restart on web-2) is expired, never ran\n", "")
-	code, out, note = f.run("command cancel " + idCmd2)
-	expect(t, "command cancel", code, out, note, 5, "", "beckon: command already acknowledged\n")
+	code, out, errOut = f.run("command cancel " + idCmd2)
+	checkOutput(t, "command cancel", code, out, errOut, 0, "command "+idCmd2+" (restart on web-2) is expired, never ran\n", "")
+	code, out, errOut = f.run("command cancel " + idCmd2)
+	checkOutput(t, "command cancel", code, out, errOut, 5, "", "beckon: command already acknowledged\n")
 }
 
 // The server returns at most three items per page. Event 1 has a field unknown
 // to the client, which JSON output must preserve. Results are summarized as the
 // event numbers, "!" for that field, and "+" followed by the next cursor.
-func TestListsGoThroughAllPages(t *testing.T) {
-	f := newFar(t)
+func TestListPagination(t *testing.T) {
+	f := newFakeServer(t)
 	f.mux.HandleFunc("GET "+api.ListEvents.Path, func(w http.ResponseWriter, r *http.Request) {
 		q := r.URL.Query()
-		at, step, limit := 1, 1, 3
+		id, step, limit := 1, 1, 3
 		if q.Get("newest_first") == "true" {
-			at, step = 7, -1
+			id, step = 7, -1
 		}
 		if after, err := strconv.Atoi(q.Get("after")); err == nil {
-			at = after + step
+			id = after + step
 		}
 		if n, err := strconv.Atoi(q.Get("limit")); err == nil {
 			limit = min(limit, n)
 		}
 		items, next := []string{}, ""
-		for ; at >= 1 && at <= 7 && len(items) < limit; at += step {
-			item := fmt.Sprintf(`{"id":"evt_%d"}`, at)
-			if at == 1 {
+		for ; id >= 1 && id <= 7 && len(items) < limit; id += step {
+			item := fmt.Sprintf(`{"id":"evt_%d"}`, id)
+			if id == 1 {
 				item = `{"id":"evt_1","kind":"a","future_field":1}`
 			}
 			items = append(items, item)
 		}
-		if at >= 1 && at <= 7 {
-			next = strconv.Itoa(at - step)
+		if id >= 1 && id <= 7 {
+			next = strconv.Itoa(id - step)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprintf(w, `{"items":[%s],"next":%q}`, strings.Join(items, ","), next)
 	})
 	ids := func(line string) string {
-		code, out, note := f.run(line + " -o json")
+		code, out, errOut := f.run(line + " -o json")
 		var page struct {
 			Items []struct {
-				ID         string
-				OfTomorrow int `json:"future_field"`
+				ID          string
+				FutureField int `json:"future_field"`
 			}
 			Next string
 		}
-		if err := json.Unmarshal([]byte(out), &page); err != nil || code != 0 || note != "" {
-			t.Fatalf("%s: exit %d, %v, %s%s", line, code, err, out, note)
+		if err := json.Unmarshal([]byte(out), &page); err != nil || code != 0 || errOut != "" {
+			t.Fatalf("%s: exit %d, %v, %s%s", line, code, err, out, errOut)
 		}
 		text := ""
 		for _, item := range page.Items {
 			text += strings.TrimPrefix(item.ID, "evt_")
-			text += strings.Repeat("!", item.OfTomorrow)
+			text += strings.Repeat("!", item.FutureField)
 		}
 		return text + "+" + page.Next
 	}
@@ -328,15 +328,15 @@ func TestListsGoThroughAllPages(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", line, got, want)
 		}
 	}
-	_, _, note := f.run("event list --after 3 --limit 3")
-	if want := "more results available; raise --limit or continue with --after 6\n"; note != want {
-		t.Errorf("got %q, want %q", note, want)
+	_, _, errOut := f.run("event list --after 3 --limit 3")
+	if want := "more results available; raise --limit or continue with --after 6\n"; errOut != want {
+		t.Errorf("got %q, want %q", errOut, want)
 	}
 }
 
-func TestListThatNeverEnds(t *testing.T) {
-	f := newFar(t)
-	answers(f, api.ListEvents, api.Page[api.Event]{Items: []api.Event{{ID: "evt_1", At: date, Kind: "a"}}, Next: "1"})
+func TestListStopsOnRepeatedCursor(t *testing.T) {
+	f := newFakeServer(t)
+	stub(f, api.ListEvents, api.Page[api.Event]{Items: []api.Event{{ID: "evt_1", At: serverTime, Kind: "a"}}, Next: "1"})
 	code, out, _ := f.run("event list --limit 3")
 	if code != 0 || strings.Count(out, "\n") != 3 {
 		t.Errorf("unexpected result: exit %d\n%s", code, out)
@@ -344,31 +344,31 @@ func TestListThatNeverEnds(t *testing.T) {
 }
 
 func TestEmptyLists(t *testing.T) {
-	f := newFar(t)
-	answers(f, api.ListNodes, api.Page[api.Node]{Items: []api.Node{}})
-	code, out, note := f.run("node list")
-	expect(t, "node list", code, out, note, 0, "", "no nodes; add one with: beckon token create --name NODE\n")
-	code, out, note = f.run("node list --status revoked")
-	expect(t, "node list --status", code, out, note, 0, "", "no matching results\n")
-	code, out, note = f.run("node list -o json")
-	expect(t, "node list -o json", code, out, note, 0, lines("{", `  "items": []`, "}"), "")
-	code, out, note = f.run("node list --limit 0")
-	expect(t, "node list --limit 0", code, out, note, 2, "", "beckon: --limit must be positive, got 0\n")
+	f := newFakeServer(t)
+	stub(f, api.ListNodes, api.Page[api.Node]{Items: []api.Node{}})
+	code, out, errOut := f.run("node list")
+	checkOutput(t, "node list", code, out, errOut, 0, "", "no nodes; add one with: beckon token create --name NODE\n")
+	code, out, errOut = f.run("node list --status revoked")
+	checkOutput(t, "node list --status", code, out, errOut, 0, "", "no matching results\n")
+	code, out, errOut = f.run("node list -o json")
+	checkOutput(t, "node list -o json", code, out, errOut, 0, lines("{", `  "items": []`, "}"), "")
+	code, out, errOut = f.run("node list --limit 0")
+	checkOutput(t, "node list --limit 0", code, out, errOut, 2, "", "beckon: --limit must be positive, got 0\n")
 }
 
-func TestNamesThatNameNothing(t *testing.T) {
-	f := newFar(t)
-	for _, verb := range [][]string{{"node", "show"}, {"node", "revoke"}, {"token", "revoke"}, {"app", "remove"}, {"deploy"}, {"command", "cancel"}} {
+func TestInvalidResourceNames(t *testing.T) {
+	f := newFakeServer(t)
+	for _, command := range [][]string{{"node", "show"}, {"node", "revoke"}, {"token", "revoke"}, {"app", "remove"}, {"deploy"}, {"command", "cancel"}} {
 		for _, name := range []string{"", ".", ".."} {
-			if code, out, _ := f.beckon("", append(verb, name)...); code != 2 || out != "" {
-				t.Errorf("%q %q: exit %d, %s", verb, name, code, out)
+			if code, out, _ := f.runArgs("", append(command, name)...); code != 2 || out != "" {
+				t.Errorf("%q %q: exit %d, %s", command, name, code, out)
 			}
 		}
 	}
-	if len(f.sent) > 0 {
-		t.Errorf("sent %q, want no requests", f.sent)
+	if len(f.requests) > 0 {
+		t.Errorf("sent %q, want no requests", f.requests)
 	}
-	if code, _, _ := f.beckon("", "node", "show", "a/b"); code != 6 || f.sent[0] != "GET /api/v1/nodes/a%2Fb" {
-		t.Errorf("unexpected result: exit %d, sent %q", code, f.sent)
+	if code, _, _ := f.runArgs("", "node", "show", "a/b"); code != 6 || f.requests[0] != "GET /api/v1/nodes/a%2Fb" {
+		t.Errorf("unexpected result: exit %d, sent %q", code, f.requests)
 	}
 }

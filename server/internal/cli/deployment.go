@@ -21,85 +21,95 @@ func deploymentCommand() *urfave.Command {
 			&urfave.StringFlag{Name: "state", Usage: "Filter by `STATE`, such as running or failed"},
 		},
 		endpoint: api.ListDeployments,
-		request: func(op *operator, at api.PageRequest) api.ListDeploymentsRequest {
-			return api.ListDeploymentsRequest{PageRequest: at, App: op.String("app"), Node: op.String("node"), State: api.DeploymentState(op.String("state"))}
+		request: func(inv *invocation, pageReq api.PageRequest) api.ListDeploymentsRequest {
+			return api.ListDeploymentsRequest{
+				PageRequest: pageReq,
+				App:         inv.String("app"),
+				Node:        inv.String("node"),
+				State:       api.DeploymentState(inv.String("state")),
+			}
 		},
-		head: deploymentHead,
-		row:  deploymentRow,
-		none: "no deployments; create one with: beckon deploy APP",
+		header:       deploymentHeader,
+		row:          deploymentRow,
+		emptyMessage: "no deployments; create one with: beckon deploy APP",
 	}
 	return &urfave.Command{
 		Name:  "deployment",
 		Usage: "Inspect deployments of app revisions to nodes",
 		Subcommands: []*urfave.Command{
 			deployments.command(),
-			{Name: "show", Usage: "Show details of a deployment", ArgsUsage: "ID", Action: verb(showDeployment)},
+			{
+				Name:      "show",
+				Usage:     "Show details of a deployment",
+				ArgsUsage: "ID",
+				Action:    apiAction(showDeployment),
+			},
 		},
 	}
 }
 
-func showDeployment(ctx context.Context, op *operator) error {
-	id, err := op.subject()
+func showDeployment(ctx context.Context, inv *invocation) error {
+	id, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.GetDeployment, api.DeploymentRequest{ID: id})
+	res, err := call(ctx, inv, api.GetDeployment, api.DeploymentRequest{ID: id})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error { return op.fields(deploymentFields(op, res.Value)...) })
+	return inv.print(res, func() error { return inv.printFields(deploymentFields(inv, res.Value)...) })
 }
 
-const deploymentHead = "DEPLOYMENT | APP | REVISION | NODE | STATE | ADDRESS | UPDATED | MESSAGE"
+const deploymentHeader = "DEPLOYMENT | APP | REVISION | NODE | STATE | ADDRESS | UPDATED | MESSAGE"
 
-func deploymentRow(op *operator, d api.Deployment) []string {
+func deploymentRow(inv *invocation, d api.Deployment) []string {
 	return []string{
-		d.ID, cmp.Or(d.App, d.AppID), number(d.Revision), cmp.Or(d.Node, d.NodeID), string(d.State),
-		address(d), op.ago(&d.UpdatedAt), brief(d.Message, 50),
+		d.ID, cmp.Or(d.App, d.AppID), formatNonzero(d.Revision), cmp.Or(d.Node, d.NodeID), string(d.State),
+		publishedAddress(d), inv.relativeTime(&d.UpdatedAt), truncate(d.Message, 50),
 	}
 }
 
 // publishedAddress returns the node address of a running deployment's instance.
-func address(d api.Deployment) string {
+func publishedAddress(d api.Deployment) string {
 	if d.State != api.DeploymentRunning || d.Instance == nil {
-		return nothing
+		return placeholder
 	}
 	return d.Instance.Publish
 }
 
-func deploymentFields(op *operator, d api.Deployment) []field {
-	all := []field{
+func deploymentFields(inv *invocation, d api.Deployment) []field {
+	fields := []field{
 		{"id", d.ID},
-		{"app", named(d.App, d.AppID)},
-		{"revision", number(d.Revision)},
-		{"node", named(d.Node, d.NodeID)},
+		{"app", nameWithID(d.App, d.AppID)},
+		{"revision", formatNonzero(d.Revision)},
+		{"node", nameWithID(d.Node, d.NodeID)},
 		{"state", string(d.State)},
 		{"command id", d.CommandID},
-		{"created", op.moment(&d.CreatedAt)},
-		{"updated", op.moment(&d.UpdatedAt)},
+		{"created", inv.timestamp(&d.CreatedAt)},
+		{"updated", inv.timestamp(&d.UpdatedAt)},
 	}
 	if i := d.Instance; i != nil {
-		all = append(all,
-			field{"instance", named(i.Name, i.ID)},
+		fields = append(fields,
+			field{"instance", nameWithID(i.Name, i.ID)},
 			field{"runtime", string(i.Runtime)},
 			field{"address", i.Publish},
 			field{"image id", i.Image},
 			field{"restarts", fmt.Sprint(i.Restarts)},
-			field{"started", op.moment(i.StartedAt)},
+			field{"started", inv.timestamp(i.StartedAt)},
 		)
 	}
 	if len(d.Secrets) > 0 {
-		all = append(all, field{"secret versions", versions(d.Secrets)})
+		fields = append(fields, field{"secret versions", formatVersions(d.Secrets)})
 	}
-	all = append(all, specFields(d.Spec)...)
-	return append(all, field{"message", d.Message})
+	fields = append(fields, specFields(d.Spec)...)
+	return append(fields, field{"message", d.Message})
 }
 
 // formatVersions returns a sorted list such as "db version 2, mail version 1".
-func versions(m map[string]int64) string {
-	var all []string
+func formatVersions(m map[string]int64) string {
+	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(m)) {
-		all = append(all, fmt.Sprintf("%s version %d", name, m[name]))
+		parts = append(parts, fmt.Sprintf("%s version %d", name, m[name]))
 	}
-	return strings.Join(all, ", ")
+	return strings.Join(parts, ", ")
 }

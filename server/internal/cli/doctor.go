@@ -20,63 +20,74 @@ func doctorCommand() *urfave.Command {
 		ArgsUsage: "NODE",
 		Flags: []urfave.Flag{
 			&urfave.BoolFlag{Name: "last", Usage: "Show the latest report without running new checks"},
-			&urfave.DurationFlag{Name: "stream-duration", Usage: "`DURATION` to hold test streams open to detect proxy timeouts, up to 1m", DefaultText: "20s"},
-			&urfave.DurationFlag{Name: "timeout", Value: 2 * time.Minute, Usage: "Maximum `DURATION` to wait for the report"},
+			&urfave.DurationFlag{
+				Name:        "stream-duration",
+				Usage:       "`DURATION` to hold test streams open to detect proxy timeouts, up to 1m",
+				DefaultText: "20s",
+			},
+			&urfave.DurationFlag{
+				Name:  "timeout",
+				Value: 2 * time.Minute,
+				Usage: "Maximum `DURATION` to wait for the report",
+			},
 		},
-		Action: verb(doctor),
+		Action: apiAction(doctor),
 	}
 }
 
-func doctor(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func doctor(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	if !op.Bool("last") {
-		if err := examine(ctx, op, name); err != nil {
+	if !inv.Bool("last") {
+		if err := runDiagnostics(ctx, inv, name); err != nil {
 			return err
 		}
 	}
-	found, err := call(ctx, op, api.GetDiagnosis, api.NodeRequest{Node: name})
+	report, err := call(ctx, inv, api.GetDiagnosis, api.NodeRequest{Node: name})
 	if err != nil {
 		return err
 	}
-	if err := op.print(found, func() error {
-		if op.Bool("last") {
-			op.tell("report created: %s", op.ago(&found.Value.TakenAt))
+	if err := inv.print(report, func() error {
+		if inv.Bool("last") {
+			inv.infof("report created: %s", inv.relativeTime(&report.Value.TakenAt))
 		}
-		return cmdline.PrintFindings(op.out, found.Value)
+		return cmdline.PrintFindings(inv.out, report.Value)
 	}); err != nil {
 		return err
 	}
-	return cmdline.FindingsError(found.Value)
+	return cmdline.FindingsError(report.Value)
 }
 
 // runDiagnostics sends a diagnostics command to the node and waits for it.
-func examine(ctx context.Context, op *operator, node string) error {
-	hold := op.Duration("stream-duration")
-	if hold < 0 || hold > time.Minute {
+func runDiagnostics(ctx context.Context, inv *invocation, node string) error {
+	duration := inv.Duration("stream-duration")
+	if duration < 0 || duration > time.Minute {
 		return cmdline.Usagef("--stream-duration must be at most 1m")
 	}
-	p, err := op.patience()
+	limit, err := inv.waitLimit()
 	if err != nil {
 		return err
 	}
-	payload, err := json.Marshal(api.DiagnosticsPayload{StreamDurationS: int(hold.Seconds())})
+	payload, err := json.Marshal(api.DiagnosticsPayload{StreamDurationS: int(duration.Seconds())})
 	if err != nil {
 		return err
 	}
 	e := api.Endpoint[api.SendCommandRequest, api.CommandStatus](api.SendCommand)
-	sent, err := call(ctx, op, e, api.SendCommandRequest{
-		WriteOptions: write(p.first()), Node: node, Kind: api.Diagnostics.Name(), Payload: payload,
+	sent, err := call(ctx, inv, e, api.SendCommandRequest{
+		WriteOptions: writeOptions(limit.initial()),
+		Node:         node,
+		Kind:         api.Diagnostics.Name(),
+		Payload:      payload,
 	})
 	if err != nil {
 		return err
 	}
-	one := []document[api.CommandStatus]{sent}
+	commands := []document[api.CommandStatus]{sent}
 	hint := fmt.Sprintf("see the previous report with: beckon node doctor %s --last", node)
-	if err := op.awaitCommands(ctx, p, one); err != nil {
+	if err := inv.awaitCommands(ctx, limit, commands); err != nil {
 		return cmdline.WithHint(err, hint)
 	}
-	return op.verdict(p, "diagnostics", hint, one)
+	return inv.commandsError(limit, "diagnostics", hint, commands)
 }

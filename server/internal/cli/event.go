@@ -18,25 +18,32 @@ func eventCommand() *urfave.Command {
 		},
 		endpoint: api.ListEvents,
 		request:  eventsRequest,
-		head:     "TIME | EVENT | SUBJECT | MESSAGE",
-		row: func(op *operator, e api.Event) []string {
-			return []string{op.ago(&e.At), e.Kind, cmp.Or(e.Subject, e.NodeID, e.AppID), brief(e.Message, 100)}
+		header:   "TIME | EVENT | SUBJECT | MESSAGE",
+		row: func(inv *invocation, e api.Event) []string {
+			return []string{inv.relativeTime(&e.At), e.Kind, cmp.Or(e.Subject, e.NodeID, e.AppID), truncate(e.Message, 100)}
 		},
-		none: "no events",
+		emptyMessage: "no events",
 	}
 	c := events.command()
 	c.Description = "With --after, list the events that follow the cursor instead of the latest ones."
-	c.Action = verb(func(ctx context.Context, op *operator) error {
-		if op.IsSet("after") {
-			return events.run(ctx, op)
+	c.Action = apiAction(func(ctx context.Context, inv *invocation) error {
+		if inv.IsSet("after") {
+			return events.run(ctx, inv)
 		}
-		return events.newest(ctx, op)
+		return events.runLatest(ctx, inv)
 	})
-	return &urfave.Command{Name: "event", Usage: "Inspect cluster events", Subcommands: []*urfave.Command{c}}
+	return &urfave.Command{
+		Name:        "event",
+		Usage:       "Inspect cluster events",
+		Subcommands: []*urfave.Command{c}}
 }
 
-func eventsRequest(op *operator, at api.PageRequest) api.ListEventsRequest {
+func eventsRequest(inv *invocation, pageReq api.PageRequest) api.ListEventsRequest {
 	return api.ListEventsRequest{
-		PageRequest: at, Node: op.String("node"), App: op.String("app"), Subject: op.String("subject"), NewestFirst: !op.IsSet("after"),
+		PageRequest: pageReq,
+		Node:        inv.String("node"),
+		App:         inv.String("app"),
+		Subject:     inv.String("subject"),
+		NewestFirst: !inv.IsSet("after"),
 	}
 }

@@ -15,31 +15,31 @@ import (
 )
 
 // serverTime is the fixed time that fakeServer reports.
-var date = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
+var serverTime = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
 
-func before(d time.Duration) *time.Time {
-	t := date.Add(-d)
+func ago(d time.Duration) *time.Time {
+	t := serverTime.Add(-d)
 	return &t
 }
 
 // fakeServer is an operator API server that returns canned responses and
 // records requests.
-type far struct {
+type fakeServer struct {
 	*httptest.Server
-	mux  *http.ServeMux
-	mu   sync.Mutex // an aborted request can overlap the next one
-	sent []string   // "METHOD /path?query body"
-	keys []string
-	wait []string
+	mux             *http.ServeMux
+	mu              sync.Mutex // an aborted request can overlap the next one
+	requests        []string   // "METHOD /path?query body"
+	idempotencyKeys []string
+	preferHeaders   []string
 }
 
-func newFar(t *testing.T) *far {
-	f := &far{mux: http.NewServeMux()}
+func newFakeServer(t *testing.T) *fakeServer {
+	f := &fakeServer{mux: http.NewServeMux()}
 	f.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Date", date.Format(http.TimeFormat))
-		f.keep(r)
+		w.Header().Set("Date", serverTime.Format(http.TimeFormat))
+		f.record(r)
 		if r.Header.Get("Authorization") != "Bearer bkn_op_x" {
-			problem(w, api.Errorf(api.OperatorTokenInvalid, "unknown operator token"))
+			writeProblem(w, api.Errorf(api.OperatorTokenInvalid, "unknown operator token"))
 			return
 		}
 		f.mux.ServeHTTP(w, r)
@@ -48,21 +48,21 @@ func newFar(t *testing.T) *far {
 	return f
 }
 
-func (f *far) keep(r *http.Request) {
+func (f *fakeServer) record(r *http.Request) {
 	var body bytes.Buffer
 	body.ReadFrom(r.Body)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.sent = append(f.sent, strings.TrimSpace(r.Method+" "+r.URL.RequestURI()+" "+body.String()))
+	f.requests = append(f.requests, strings.TrimSpace(r.Method+" "+r.URL.RequestURI()+" "+body.String()))
 	if key := r.Header.Get("Idempotency-Key"); key != "" {
-		f.keys = append(f.keys, key)
+		f.idempotencyKeys = append(f.idempotencyKeys, key)
 	}
 	if wait := r.Header.Get("Prefer"); wait != "" {
-		f.wait = append(f.wait, wait)
+		f.preferHeaders = append(f.preferHeaders, wait)
 	}
 }
 
-func problem(w http.ResponseWriter, e *api.Error) {
+func writeProblem(w http.ResponseWriter, e *api.Error) {
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(e.Status)
 	json.NewEncoder(w).Encode(e)
@@ -70,17 +70,17 @@ func problem(w http.ResponseWriter, e *api.Error) {
 
 // stub makes endpoint e return the given responses in order, repeating the
 // last. Each is a Res, an *api.Error or an HTTP handler function.
-func answers[Req, Res any](f *far, e api.Endpoint[Req, Res], all ...any) {
+func stub[Req, Res any](f *fakeServer, e api.Endpoint[Req, Res], responses ...any) {
 	f.mux.HandleFunc(e.Method+" "+e.Path, func(w http.ResponseWriter, r *http.Request) {
 		f.mu.Lock()
-		next := all[0]
-		if len(all) > 1 {
-			all = all[1:]
+		next := responses[0]
+		if len(responses) > 1 {
+			responses = responses[1:]
 		}
 		f.mu.Unlock()
 		switch a := next.(type) {
 		case *api.Error:
-			problem(w, a)
+			writeProblem(w, a)
 		case func(http.ResponseWriter, *http.Request):
 			a(w, r)
 		case Res:
@@ -97,29 +97,29 @@ func answers[Req, Res any](f *far, e api.Endpoint[Req, Res], all ...any) {
 
 // run runs a command line against the server. In line, "~" stands for a space
 // within an argument.
-func (f *far) run(line string) (code int, stdout, stderr string) {
-	words := strings.Fields(line)
-	for i := range words {
-		words[i] = strings.ReplaceAll(words[i], "~", " ")
+func (f *fakeServer) run(line string) (code int, stdout, stderr string) {
+	args := strings.Fields(line)
+	for i := range args {
+		args[i] = strings.ReplaceAll(args[i], "~", " ")
 	}
-	return f.beckon("", words...)
+	return f.runArgs("", args...)
 }
 
-func (f *far) beckon(stdin string, words ...string) (code int, stdout, stderr string) {
+func (f *fakeServer) runArgs(stdin string, args ...string) (code int, stdout, stderr string) {
 	app := NewApp()
 	app.Reader = strings.NewReader(stdin)
-	var out, note bytes.Buffer
-	words = append([]string{"beckon", "--url", f.URL, "--token", "bkn_op_x"}, words...)
-	code = cmdline.Run(app, words, &out, &note)
-	return code, out.String(), note.String()
+	var out, errOut bytes.Buffer
+	args = append([]string{"beckon", "--url", f.URL, "--token", "bkn_op_x"}, args...)
+	code = cmdline.Run(app, args, &out, &errOut)
+	return code, out.String(), errOut.String()
 }
 
 // checkOutput compares a command's exit code, stdout and stderr with the
 // expected values.
-func expect(t *testing.T, line string, code int, stdout, stderr string, wantCode int, wantOut, wantNote string) {
+func checkOutput(t *testing.T, line string, code int, stdout, stderr string, wantCode int, wantOut, wantErrOut string) {
 	t.Helper()
-	if code != wantCode || stdout != wantOut || stderr != wantNote {
-		t.Errorf("%s: exit %d, want %d\nstdout:\n%s\nwant:\n%s\nstderr:\n%s\nwant:\n%s", line, code, wantCode, stdout, wantOut, stderr, wantNote)
+	if code != wantCode || stdout != wantOut || stderr != wantErrOut {
+		t.Errorf("%s: exit %d, want %d\nstdout:\n%s\nwant:\n%s\nstderr:\n%s\nwant:\n%s", line, code, wantCode, stdout, wantOut, stderr, wantErrOut)
 	}
 }
 

@@ -11,14 +11,14 @@ func fileCommand() *urfave.Command {
 	files := list[api.ListFilesRequest, api.File]{
 		usage:    "List uploaded files, newest first",
 		endpoint: api.ListFiles,
-		request: func(_ *operator, at api.PageRequest) api.ListFilesRequest {
-			return api.ListFilesRequest{PageRequest: at}
+		request: func(_ *invocation, pageReq api.PageRequest) api.ListFilesRequest {
+			return api.ListFilesRequest{PageRequest: pageReq}
 		},
-		head: "FILE | SIZE | UPLOADED | SHA256",
-		row: func(op *operator, f api.File) []string {
-			return []string{f.ID, size(f.SizeBytes), op.ago(&f.CreatedAt), f.SHA256}
+		header: "FILE | SIZE | UPLOADED | SHA256",
+		row: func(inv *invocation, f api.File) []string {
+			return []string{f.ID, formatSize(f.SizeBytes), inv.relativeTime(&f.CreatedAt), f.SHA256}
 		},
-		none: "no files; upload a directory with: beckon app push APP DIR",
+		emptyMessage: "no files; upload a directory with: beckon app push APP DIR",
 	}
 	return &urfave.Command{
 		Name:  "file",
@@ -26,21 +26,24 @@ func fileCommand() *urfave.Command {
 		Subcommands: []*urfave.Command{
 			files.command(),
 			{
-				Name: "remove", Usage: "Remove an unused file", ArgsUsage: "ID", Action: verb(removeFile),
+				Name:        "remove",
+				Usage:       "Remove an unused file",
+				ArgsUsage:   "ID",
+				Action:      apiAction(removeFile),
 				Description: "Files that have been unused for a day are removed automatically.",
 			},
 		},
 	}
 }
 
-func removeFile(ctx context.Context, op *operator) error {
-	id, err := op.subject()
+func removeFile(ctx context.Context, inv *invocation) error {
+	id, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.DeleteFile, api.DeleteFileRequest{WriteOptions: write(0), ID: id})
+	res, err := call(ctx, inv, api.DeleteFile, api.DeleteFileRequest{WriteOptions: writeOptions(0), ID: id})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error { return op.say("file %s removed", res.Value.ID) })
+	return inv.print(res, func() error { return inv.printf("file %s removed", res.Value.ID) })
 }

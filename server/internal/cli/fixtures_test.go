@@ -23,8 +23,8 @@ func web1() api.Node {
 	return api.Node{
 		ID: idWeb1, Name: "web-1", Status: api.StatusActive, Presence: api.Online,
 		Labels:     api.Labels{"zone": "a", "role": "web"},
-		LastSeenAt: before(4 * time.Second), CreatedAt: *before(50 * time.Hour), JoinedAt: before(49 * time.Hour),
-		CertificateExpiresAt: before(-20*time.Hour - 5*time.Minute),
+		LastSeenAt: ago(4 * time.Second), CreatedAt: *ago(50 * time.Hour), JoinedAt: ago(49 * time.Hour),
+		CertificateExpiresAt: ago(-20*time.Hour - 5*time.Minute),
 		Hostname:             "rack\x1b[2J-7", OS: "linux", Arch: "amd64", AgentVersion: "0.1.0",
 		Tier: &two, CPUCores: 8, MemBytes: 33554432000, DiskBytes: 512000000000, Protocol: 1,
 		Hello:    &api.Hello{Runtimes: map[string]string{"docker": "20.10.24"}, Capabilities: []string{api.CapabilityConfigDigest}},
@@ -32,19 +32,19 @@ func web1() api.Node {
 		Config:   &api.Config{Digest: "d1", Settings: api.Settings{Tier: new(1), LogLevel: api.LogDebug}},
 		Wake:     &api.WakeStatus{Transport: "long_poll"},
 		Metrics: &api.Sample{
-			TakenAt: *before(12 * time.Second), Current: true,
+			TakenAt: *ago(12 * time.Second), Current: true,
 			Node: &api.NodeMetrics{CPUPct: new(12.5), MemUsed: new(int64(8 << 30)), DiskUsed: new(int64(120 << 30))},
 			Instances: []api.InstanceMetrics{
 				{
 					DeploymentID: idDep1, Name: "beckon-web-00000011", CPUCores: new(0.25), MemBytes: new(int64(100 << 20)),
-					MemLimit: new(int64(256 << 20)), Restarts: new(0), StartedAt: before(time.Hour),
+					MemLimit: new(int64(256 << 20)), Restarts: new(0), StartedAt: ago(time.Hour),
 				},
 				{DeploymentID: idDep2},
 			},
 			Omitted: 3,
 		},
 		Conditions: []api.Condition{
-			{Type: api.ConditionConnected, Status: api.ConditionTrue, Reason: "Polling", Message: "stream blocked by proxy\x1b[2J", Since: before(time.Minute)},
+			{Type: api.ConditionConnected, Status: api.ConditionTrue, Reason: "Polling", Message: "stream blocked by proxy\x1b[2J", Since: ago(time.Minute)},
 			{Type: api.ConditionClock, Status: api.ConditionUnknown, Reason: "NotReported"},
 		},
 	}
@@ -53,17 +53,17 @@ func web1() api.Node {
 func web2() api.Node {
 	return api.Node{
 		ID: idWeb2, Name: "web-2", Status: api.StatusActive, Presence: api.Offline,
-		LastSeenAt: before(3 * time.Minute), CreatedAt: *before(time.Hour),
+		LastSeenAt: ago(3 * time.Minute), CreatedAt: *ago(time.Hour),
 	}
 }
 
-func pending() api.Node {
-	return api.Node{ID: "node_019ad5a0-0000-7000-8000-000000000009", Status: api.StatusPending, Presence: api.PresenceUnknown, CreatedAt: date}
+func pendingNode() api.Node {
+	return api.Node{ID: "node_019ad5a0-0000-7000-8000-000000000009", Status: api.StatusPending, Presence: api.PresenceUnknown, CreatedAt: serverTime}
 }
 
 func webApp() api.App {
 	return api.App{
-		ID: idApp, Name: "web", Revision: 4, CreatedAt: *before(72 * time.Hour), UpdatedAt: *before(90 * time.Minute),
+		ID: idApp, Name: "web", Revision: 4, CreatedAt: *ago(72 * time.Hour), UpdatedAt: *ago(90 * time.Minute),
 		Placement: api.Placement{Labels: api.Labels{"role": "web"}},
 		Spec: api.AppSpec{
 			Image: "registry.example/web:4", Command: []string{"serve", "--dir", "/srv"}, Port: 8080,
@@ -75,21 +75,21 @@ func webApp() api.App {
 func deployment(id, node string, state api.DeploymentState, message string) api.Deployment {
 	d := api.Deployment{
 		ID: id, AppID: idApp, App: "web", Node: node, Revision: 4, Spec: webApp().Spec, State: state, Message: message,
-		CommandID: idCmd1, CreatedAt: *before(time.Minute), UpdatedAt: *before(5 * time.Second),
+		CommandID: idCmd1, CreatedAt: *ago(time.Minute), UpdatedAt: *ago(5 * time.Second),
 	}
 	d.NodeID = map[string]string{"web-1": idWeb1, "web-2": idWeb2}[node]
 	if state == api.DeploymentRunning {
 		d.Instance = &api.RunningInstance{
 			ID: "4f1c9a", Name: "beckon-web-00000011", Runtime: "docker", Port: 8080, Publish: "127.0.0.1:34567",
-			Image: "sha256:77aa", StartedAt: before(15 * time.Second),
+			Image: "sha256:77aa", StartedAt: ago(15 * time.Second),
 		}
 	}
 	return d
 }
 
-func restart(id, node string, state api.State) api.CommandStatus {
+func restartCommand(id, node string, state api.State) api.CommandStatus {
 	c := api.CommandStatus{
-		ID: id, Node: node, Seq: 7, Kind: "restart", State: state, CreatedAt: *before(20 * time.Second), ExpiresAt: *before(-14 * time.Minute),
+		ID: id, Node: node, Seq: 7, Kind: "restart", State: state, CreatedAt: *ago(20 * time.Second), ExpiresAt: *ago(-14 * time.Minute),
 		Payload: json.RawMessage(`{"app_id":"` + idApp + `","app":"web"}`),
 	}
 	c.NodeID = map[string]string{"web-1": idWeb1, "web-2": idWeb2}[node]
@@ -97,15 +97,15 @@ func restart(id, node string, state api.State) api.CommandStatus {
 	case api.Queued:
 		c.WaitingOn = "web-2, offline since 11:57"
 	case api.Succeeded:
-		c.AckedAt, c.EndedAt = before(19*time.Second), before(8*time.Second)
+		c.AckedAt, c.EndedAt = ago(19*time.Second), ago(8*time.Second)
 		c.Result = &api.Result{Status: api.OutcomeSucceeded, Output: json.RawMessage(`{"deployment_id":"` + idDep1 + `"}`)}
 	case api.Failed:
-		c.AckedAt, c.EndedAt = before(19*time.Second), before(8*time.Second)
+		c.AckedAt, c.EndedAt = ago(19*time.Second), ago(8*time.Second)
 		c.Result = &api.Result{Status: api.OutcomeFailed, Error: "the instance exited with code 3\nlog line one\nlog line two"}
 	case api.Expired:
-		c.NeverRan, c.EndedAt, c.Reason = true, before(time.Second), "expired"
+		c.NeverRan, c.EndedAt, c.Reason = true, ago(time.Second), "expired"
 	case api.Lost:
-		c.AckedAt, c.EndedAt, c.Reason = before(19*time.Second), before(time.Second), "node_revoked"
+		c.AckedAt, c.EndedAt, c.Reason = ago(19*time.Second), ago(time.Second), "node_revoked"
 	}
 	return c
 }

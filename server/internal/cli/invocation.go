@@ -22,61 +22,61 @@ import (
 
 // invocation holds the flags, API client and output streams for one run of a
 // command.
-type operator struct {
+type invocation struct {
 	*urfave.Context
-	client *client.Client
-	clock  *serverClock
-	out    io.Writer // results
-	note   io.Writer // progress and notices; discarded with JSON output
-	json   bool
-	said   map[string]string // last progress key reported for each subject
+	client       *client.Client
+	clock        *serverClock
+	out          io.Writer // results
+	info         io.Writer // progress and notices; discarded with JSON output
+	json         bool
+	lastProgress map[string]string // last progress key reported for each subject
 }
 
 // apiAction adapts a command that uses the operator API.
-func verb(do func(context.Context, *operator) error) urfave.ActionFunc {
+func apiAction(fn func(context.Context, *invocation) error) urfave.ActionFunc {
 	return func(c *urfave.Context) error {
-		op, err := newOperator(c)
+		inv, err := newInvocation(c)
 		if err != nil {
 			return err
 		}
-		defer op.client.HTTP.CloseIdleConnections()
-		return do(c.Context, op)
+		defer inv.client.HTTP.CloseIdleConnections()
+		return fn(c.Context, inv)
 	}
 }
 
 // localAction adapts a command that does not need an API client.
-func local(do func(context.Context, *operator) error) urfave.ActionFunc {
-	return func(c *urfave.Context) error { return do(c.Context, printer(c)) }
+func localAction(fn func(context.Context, *invocation) error) urfave.ActionFunc {
+	return func(c *urfave.Context) error { return fn(c.Context, newLocalInvocation(c)) }
 }
 
 // newLocalInvocation returns an invocation with no API client.
-func printer(c *urfave.Context) *operator {
-	return &operator{
-		Context: c,
-		clock:   new(serverClock),
-		out:     c.App.Writer,
-		note:    cmdline.InfoWriter(c),
-		json:    cmdline.JSON(c),
-		said:    map[string]string{},
+func newLocalInvocation(c *urfave.Context) *invocation {
+	return &invocation{
+		Context:      c,
+		clock:        new(serverClock),
+		out:          c.App.Writer,
+		info:         cmdline.InfoWriter(c),
+		json:         cmdline.JSON(c),
+		lastProgress: map[string]string{},
 	}
 }
 
-func newOperator(c *urfave.Context) (*operator, error) {
+func newInvocation(c *urfave.Context) (*invocation, error) {
 	apiClient, err := apiclient.New(c)
 	if err != nil {
 		return nil, err
 	}
-	op := printer(c)
-	op.clock.to = apiClient.HTTP.Transport
-	apiClient.HTTP.Transport = op.clock
-	op.client = apiClient
-	return op, nil
+	inv := newLocalInvocation(c)
+	inv.clock.next = apiClient.HTTP.Transport
+	apiClient.HTTP.Transport = inv.clock
+	inv.client = apiClient
+	return inv, nil
 }
 
 // serverClock is an [http.RoundTripper] that tracks the server's time, so that
 // relative times such as "3m ago" are correct even if the local clock is wrong.
 type serverClock struct {
-	to http.RoundTripper
+	next http.RoundTripper
 
 	mu   sync.Mutex
 	date time.Time
@@ -84,21 +84,21 @@ type serverClock struct {
 
 // RoundTrip sends the request and records the response's Date header.
 func (s *serverClock) RoundTrip(r *http.Request) (*http.Response, error) {
-	answer, err := s.to.RoundTrip(r)
+	resp, err := s.next.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
-	if date, err := http.ParseTime(answer.Header.Get("Date")); err == nil {
+	if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.date = date
 	}
-	return answer, nil
+	return resp, nil
 }
 
 // CloseIdleConnections closes the underlying transport's idle connections.
 func (s *serverClock) CloseIdleConnections() {
-	if c, ok := s.to.(interface{ CloseIdleConnections() }); ok {
+	if c, ok := s.next.(interface{ CloseIdleConnections() }); ok {
 		c.CloseIdleConnections()
 	}
 }
@@ -130,10 +130,10 @@ func (d document[T]) MarshalJSON() ([]byte, error) { return d.raw, nil }
 
 // call sends an API request. Errors other than API errors and cancellation are
 // reported as an unreachable server.
-func call[Req, Res any](ctx context.Context, op *operator, e api.Endpoint[Req, Res], req Req) (document[Res], error) {
-	kept := api.Endpoint[Req, document[Res]](e)
-	res, err := client.Call(ctx, op.client, kept, req)
-	if _, refused := errors.AsType[*api.Error](err); err == nil || refused || ctx.Err() != nil {
+func call[Req, Res any](ctx context.Context, inv *invocation, e api.Endpoint[Req, Res], req Req) (document[Res], error) {
+	endpoint := api.Endpoint[Req, document[Res]](e)
+	res, err := client.Call(ctx, inv.client, endpoint, req)
+	if _, isAPIError := errors.AsType[*api.Error](err); err == nil || isAPIError || ctx.Err() != nil {
 		return res, err
 	}
 	return res, cmdline.Unreachable(err)
@@ -141,34 +141,37 @@ func call[Req, Res any](ctx context.Context, op *operator, e api.Endpoint[Req, R
 
 // writeOptions returns the options for a mutating request: a new idempotency
 // key and how long the server may wait for the result.
-func write(wait time.Duration) api.WriteOptions {
-	return api.WriteOptions{IdempotencyKey: rand.Text(), Wait: min(api.Wait(wait.Seconds()), api.MaxWait)}
+func writeOptions(wait time.Duration) api.WriteOptions {
+	return api.WriteOptions{
+		IdempotencyKey: rand.Text(),
+		Wait:           min(api.Wait(wait.Seconds()), api.MaxWait),
+	}
 }
 
 // print writes v if JSON output is selected and calls printText otherwise.
-func (op *operator) print(v any, people func() error) error {
-	if !op.json {
-		return people()
+func (inv *invocation) print(v any, printText func() error) error {
+	if !inv.json {
+		return printText()
 	}
-	return cmdline.WriteJSON(op.out, v)
+	return cmdline.WriteJSON(inv.out, v)
 }
 
 // printf writes one sanitized line to stdout.
-func (op *operator) say(format string, args ...any) error {
-	_, err := fmt.Fprintln(op.out, cmdline.Printable(fmt.Sprintf(format, args...)))
+func (inv *invocation) printf(format string, args ...any) error {
+	_, err := fmt.Fprintln(inv.out, cmdline.Printable(fmt.Sprintf(format, args...)))
 	return err
 }
 
 // infof writes one sanitized line to stderr, unless JSON output is selected. It
 // ignores write errors.
-func (op *operator) tell(format string, args ...any) {
-	fmt.Fprintln(op.note, cmdline.Printable(fmt.Sprintf(format, args...)))
+func (inv *invocation) infof(format string, args ...any) {
+	fmt.Fprintln(inv.info, cmdline.Printable(fmt.Sprintf(format, args...)))
 }
 
 // nameArg returns the first argument, a resource name or ID. It rejects values
 // that cannot be a URL path segment.
-func (op *operator) subject() (string, error) {
-	name := op.Args().First()
+func (inv *invocation) nameArg() (string, error) {
+	name := inv.Args().First()
 	if name == "" || name == "." || name == ".." {
 		return "", cmdline.Usagef("invalid name or ID %q", name)
 	}
@@ -176,35 +179,39 @@ func (op *operator) subject() (string, error) {
 }
 
 // labelFlag returns the --label flag for selecting nodes.
-func labelFlag(usage string, also ...string) urfave.Flag {
-	return &urfave.StringSliceFlag{Name: "label", Aliases: append([]string{"on"}, also...), Usage: usage}
+func labelFlag(usage string, aliases ...string) urfave.Flag {
+	return &urfave.StringSliceFlag{
+		Name:    "label",
+		Aliases: append([]string{"on"}, aliases...),
+		Usage:   usage,
+	}
 }
 
 // keyValues parses a repeatable KEY=VALUE flag.
-func (op *operator) keyValues(flag string) (map[string]string, error) {
-	given := op.StringSlice(flag)
-	if len(given) == 0 {
+func (inv *invocation) keyValues(flag string) (map[string]string, error) {
+	args := inv.StringSlice(flag)
+	if len(args) == 0 {
 		return nil, nil
 	}
-	all := map[string]string{}
-	for _, text := range given {
+	values := map[string]string{}
+	for _, text := range args {
 		key, value, ok := strings.Cut(text, "=")
 		if !ok || key == "" {
 			return nil, cmdline.Usagef("--%s: invalid value %q (expected KEY=VALUE)", flag, text)
 		}
-		if _, twice := all[key]; twice {
+		if _, duplicate := values[key]; duplicate {
 			return nil, cmdline.Usagef("--%s: duplicate key %s", flag, key)
 		}
-		all[key] = value
+		values[key] = value
 	}
-	return all, nil
+	return values, nil
 }
 
 // durationFlag parses a positive duration, which may be in days ("30d"). It
 // returns 0 if the flag is not set.
-func (op *operator) life(flag string) (time.Duration, error) {
-	text := op.String(flag)
-	if !op.IsSet(flag) {
+func (inv *invocation) durationFlag(flag string) (time.Duration, error) {
+	text := inv.String(flag)
+	if !inv.IsSet(flag) {
 		return 0, nil
 	}
 	d, err := time.ParseDuration(text)
@@ -220,8 +227,8 @@ func (op *operator) life(flag string) (time.Duration, error) {
 }
 
 // secondsFlag is like durationFlag but requires and returns whole seconds.
-func (op *operator) seconds(flag string) (int, error) {
-	d, err := op.life(flag)
+func (inv *invocation) secondsFlag(flag string) (int, error) {
+	d, err := inv.durationFlag(flag)
 	if err == nil && d%time.Second != 0 {
 		err = cmdline.Usagef("--%s: %s is not a whole number of seconds", flag, d)
 	}

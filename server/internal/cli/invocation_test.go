@@ -25,60 +25,60 @@ import (
 )
 
 // runCLI runs beckon with exactly the given arguments.
-func alone(words ...string) (code int, stdout, stderr string) {
-	var out, note bytes.Buffer
-	code = cmdline.Run(NewApp(), append([]string{"beckon"}, words...), &out, &note)
-	return code, out.String(), note.String()
+func runCLI(args ...string) (code int, stdout, stderr string) {
+	var out, errOut bytes.Buffer
+	code = cmdline.Run(NewApp(), append([]string{"beckon"}, args...), &out, &errOut)
+	return code, out.String(), errOut.String()
 }
 
 func TestCredentials(t *testing.T) {
 	t.Setenv("BECKON_URL", "")
 	t.Setenv("BECKON_TOKEN", "")
-	mint := "`beckon server token --data DIR` on the server host to create a token"
-	for _, words := range [][]string{{"status"}, {"node", "list"}, {"deploy", "web"}, {"status", "--token", " "}, {"status", "--token", "a\nb"}} {
-		code, out, note := alone(words...)
-		if code != 3 || out != "" || !strings.Contains(note, mint) {
-			t.Errorf("%q: exit %d, %s%s", words, code, out, note)
+	tokenHint := "`beckon server token --data DIR` on the server host to create a token"
+	for _, args := range [][]string{{"status"}, {"node", "list"}, {"deploy", "web"}, {"status", "--token", " "}, {"status", "--token", "a\nb"}} {
+		code, out, errOut := runCLI(args...)
+		if code != 3 || out != "" || !strings.Contains(errOut, tokenHint) {
+			t.Errorf("%q: exit %d, %s%s", args, code, out, errOut)
 		}
 	}
-	code, _, note := alone("status", "-o", "json")
+	code, _, errOut := runCLI("status", "-o", "json")
 	var problem api.Error
-	if err := json.Unmarshal([]byte(note), &problem); err != nil || code != 3 || problem.Code != api.OperatorTokenMissing {
-		t.Errorf("unexpected result: exit %d, %s", code, note)
+	if err := json.Unmarshal([]byte(errOut), &problem); err != nil || code != 3 || problem.Code != api.OperatorTokenMissing {
+		t.Errorf("unexpected result: exit %d, %s", code, errOut)
 	}
-	f := newFar(t)
-	answers(f, api.GetStatus, api.Status{Version: "9"})
-	code, out, note := alone("status", "--url", f.URL+"/", "--token", "wrong")
-	if code != 3 || out != "" || !strings.HasPrefix(note, "beckon: unknown operator token\nhint: ") || !strings.Contains(note, mint) {
-		t.Errorf("unexpected result: exit %d, %s%s", code, out, note)
+	f := newFakeServer(t)
+	stub(f, api.GetStatus, api.Status{Version: "9"})
+	code, out, errOut := runCLI("status", "--url", f.URL+"/", "--token", "wrong")
+	if code != 3 || out != "" || !strings.HasPrefix(errOut, "beckon: unknown operator token\nhint: ") || !strings.Contains(errOut, tokenHint) {
+		t.Errorf("unexpected result: exit %d, %s%s", code, out, errOut)
 	}
 	t.Setenv("BECKON_URL", f.URL)
 	t.Setenv("BECKON_TOKEN", "bkn_op_x\n")
-	if code, out, note = alone("status"); code != 0 || !strings.Contains(out, "version:        9\n") {
-		t.Errorf("credentials from the environment: exit %d, want 0\n%s%s", code, out, note)
+	if code, out, errOut = runCLI("status"); code != 0 || !strings.Contains(out, "version:        9\n") {
+		t.Errorf("credentials from the environment: exit %d, want 0\n%s%s", code, out, errOut)
 	}
-	if code, _, _ = alone("status", "--token", "wrong"); code != 3 {
+	if code, _, _ = runCLI("status", "--token", "wrong"); code != 3 {
 		t.Errorf("--token did not override BECKON_TOKEN: exit %d, want 3", code)
 	}
-	if _, out, _ = alone("status", "--help"); strings.Contains(out, "bkn_op_x") || strings.Contains(out, f.URL) {
+	if _, out, _ = runCLI("status", "--help"); strings.Contains(out, "bkn_op_x") || strings.Contains(out, f.URL) {
 		t.Errorf("help leaks the value of an environment variable:\n%s", out)
 	}
 }
 
-func TestAddresses(t *testing.T) {
+func TestInvalidServerURL(t *testing.T) {
 	for _, address := range []string{"x", "127.0.0.1:8080", "ftp://x", "http://", "http://x?y", "http://%zz", ":"} {
-		code, out, note := alone("status", "--token", "x", "--url", address)
-		if code != 2 || out != "" || !strings.Contains(note, "http://127.0.0.1:8080") {
-			t.Errorf("%s: exit %d, %s", address, code, note)
+		code, out, errOut := runCLI("status", "--token", "x", "--url", address)
+		if code != 2 || out != "" || !strings.Contains(errOut, "http://127.0.0.1:8080") {
+			t.Errorf("%s: exit %d, %s", address, code, errOut)
 		}
 	}
-	if code, _, note := alone("status", "--token", "x", "--url", "http://u:secret@x"); code != 2 || strings.Contains(note, "secret") {
-		t.Errorf("unexpected result: exit %d, %s", code, note)
+	if code, _, errOut := runCLI("status", "--token", "x", "--url", "http://u:secret@x"); code != 2 || strings.Contains(errOut, "secret") {
+		t.Errorf("unexpected result: exit %d, %s", code, errOut)
 	}
 }
 
 // newTLSServer returns a fakeServer that uses TLS, and the pin of its CA.
-func secure(t *testing.T) (*far, seal.Pin) {
+func newTLSServer(t *testing.T) (*fakeServer, seal.Pin) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +98,7 @@ func secure(t *testing.T) (*far, seal.Pin) {
 	root := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
 	ca := issue(root, root)
 	leaf := issue(&x509.Certificate{SerialNumber: big.NewInt(2), DNSNames: []string{api.ServerName}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}, ca)
-	f := newFar(t)
+	f := newFakeServer(t)
 	plain := f.Server
 	f.Server = httptest.NewUnstartedServer(plain.Config.Handler)
 	f.Server.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -109,40 +109,40 @@ func secure(t *testing.T) (*far, seal.Pin) {
 }
 
 func TestPin(t *testing.T) {
-	f, pin := secure(t)
-	answers(f, api.GetStatus, api.Status{Version: "9"})
-	code, out, note := f.run("status")
-	if code != 6 || out != "" || !strings.Contains(note, "BECKON_CA_SHA256") {
-		t.Errorf("without a pin: exit %d, %s%s", code, out, note)
+	f, pin := newTLSServer(t)
+	stub(f, api.GetStatus, api.Status{Version: "9"})
+	code, out, errOut := f.run("status")
+	if code != 6 || out != "" || !strings.Contains(errOut, "BECKON_CA_SHA256") {
+		t.Errorf("without a pin: exit %d, %s%s", code, out, errOut)
 	}
 	t.Setenv("BECKON_CA_SHA256", "SHA256:"+strings.ToUpper(string(pin)))
-	if code, out, note = f.run("status"); code != 0 {
-		t.Errorf("pinned: exit %d, %s%s", code, out, note)
+	if code, out, errOut = f.run("status"); code != 0 {
+		t.Errorf("pinned: exit %d, %s%s", code, out, errOut)
 	}
 	t.Setenv("BECKON_CA_SHA256", strings.Repeat("0", 64))
-	code, out, note = f.run("status")
-	if code != 6 || out != "" || !strings.Contains(note, "this is not the pinned server") {
-		t.Errorf("wrong pin: exit %d, %s%s", code, out, note)
+	code, out, errOut = f.run("status")
+	if code != 6 || out != "" || !strings.Contains(errOut, "this is not the pinned server") {
+		t.Errorf("wrong pin: exit %d, %s%s", code, out, errOut)
 	}
 	t.Setenv("BECKON_CA_SHA256", "12:34")
-	if code, _, note = f.run("status"); code != 2 || !strings.Contains(note, "BECKON_CA_SHA256") {
-		t.Errorf("malformed pin: exit %d, want 2\n%s", code, note)
+	if code, _, errOut = f.run("status"); code != 2 || !strings.Contains(errOut, "BECKON_CA_SHA256") {
+		t.Errorf("malformed pin: exit %d, want 2\n%s", code, errOut)
 	}
 	t.Setenv("BECKON_CA_SHA256", string(pin))
-	if code, _, note = newFar(t).run("status"); code != 2 || !strings.Contains(note, "use https://") {
-		t.Errorf("plain HTTP: exit %d, %s", code, note)
+	if code, _, errOut = newFakeServer(t).run("status"); code != 2 || !strings.Contains(errOut, "use https://") {
+		t.Errorf("plain HTTP: exit %d, %s", code, errOut)
 	}
 }
 
-func TestEveryCommandSaysWhatItIs(t *testing.T) {
+func TestEveryCommandHasHelp(t *testing.T) {
 	var walk func(path []string, commands []*urfave.Command)
 	walk = func(path []string, commands []*urfave.Command) {
 		for _, c := range commands {
 			line := append(slices.Clone(path), c.Name)
-			code, out, note := alone(append(line, "--help")...)
-			if code != 0 || note != "" || c.Usage == "" || !strings.Contains(out, "\n"+c.Usage+"\n") ||
+			code, out, errOut := runCLI(append(line, "--help")...)
+			if code != 0 || errOut != "" || c.Usage == "" || !strings.Contains(out, "\n"+c.Usage+"\n") ||
 				!strings.HasPrefix(out, "Usage: beckon "+strings.Join(line, " ")+" [OPTIONS]") {
-				t.Errorf("%q: exit %d, %s%s", line, code, out, note)
+				t.Errorf("%q: exit %d, %s%s", line, code, out, errOut)
 			}
 			walk(line, c.Subcommands)
 		}
@@ -150,16 +150,16 @@ func TestEveryCommandSaysWhatItIs(t *testing.T) {
 	walk(nil, NewApp().Commands)
 }
 
-func TestServerThatIsNoServer(t *testing.T) {
-	f := newFar(t)
-	code, out, note := f.run("status") // not stubbed, so net/http returns a plain-text 404
-	if code != 6 || out != "" || !strings.HasPrefix(note, "beckon: not an answer of the server: status 404") {
-		t.Errorf("unexpected result: exit %d, %s%s", code, out, note)
+func TestUnreachableServer(t *testing.T) {
+	f := newFakeServer(t)
+	code, out, errOut := f.run("status") // not stubbed, so net/http returns a plain-text 404
+	if code != 6 || out != "" || !strings.HasPrefix(errOut, "beckon: not an answer of the server: status 404") {
+		t.Errorf("unexpected result: exit %d, %s%s", code, out, errOut)
 	}
 	f.Close()
-	code, out, note = f.run("node list -o json")
+	code, out, errOut = f.run("node list -o json")
 	var problem struct{ Code, Detail, Hint string }
-	if err := json.Unmarshal([]byte(note), &problem); err != nil || code != 6 || out != "" || problem.Code != "unreachable" || problem.Hint == "" {
-		t.Errorf("unexpected result: exit %d, %s%s", code, out, note)
+	if err := json.Unmarshal([]byte(errOut), &problem); err != nil || code != 6 || out != "" || problem.Code != "unreachable" || problem.Hint == "" {
+		t.Errorf("unexpected result: exit %d, %s%s", code, out, errOut)
 	}
 }

@@ -26,99 +26,103 @@ func logsCommand() *urfave.Command {
 		Description: "Log lines go to stdout. Notices about missing lines go to stderr.",
 		Flags: []urfave.Flag{
 			&urfave.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "Follow log output"},
-			&urfave.StringFlag{Name: "tail", Usage: "Show the last `N` lines of each instance, or \"all\"", DefaultText: "100, or all with --since"},
+			&urfave.StringFlag{
+				Name:        "tail",
+				Usage:       "Show the last `N` lines of each instance, or \"all\"",
+				DefaultText: "100, or all with --since",
+			},
 			&urfave.StringFlag{Name: "since", Usage: "Show logs from the last `DURATION`, such as 10m"},
 			&urfave.StringFlag{Name: "node", Usage: "Show logs from `NODE` only"},
 		},
-		Action: verb(showLogs),
+		Action: apiAction(showLogs),
 	}
 }
 
 const (
 	// logIdleTimeout is how long a stream may go without data or a keepalive.
-	silence = 5 * api.Keepalive / 2
+	logIdleTimeout = 5 * api.Keepalive / 2
 	// maxLogPositions limits the resume positions so that they fit in a URL.
-	mostPlaces = 200
+	maxLogPositions = 200
 )
 
-func showLogs(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func showLogs(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	since, err := op.life("since")
+	since, err := inv.durationFlag("since")
 	if err != nil {
 		return err
 	}
-	app, err := call(ctx, op, api.GetApp, api.AppRequest{App: name})
+	app, err := call(ctx, inv, api.GetApp, api.AppRequest{App: name})
 	if err != nil {
 		return err
 	}
-	began := op.clock.now()
-	req := api.AppLogsRequest{App: name, Node: op.String("node"), Tail: op.String("tail"), Follow: op.Bool("follow")}
+	start := inv.clock.now()
+	req := api.AppLogsRequest{App: name, Node: inv.String("node"), Tail: inv.String("tail"), Follow: inv.Bool("follow")}
 	if since > 0 {
-		req.Since = began.Add(-since)
+		req.Since = start.Add(-since)
 	}
-	v := &logView{operator: op, several: req.Node == "" && app.Value.Placement.Node == "", places: map[string]string{}}
-	return v.watch(ctx, req, began)
+	v := &logView{invocation: inv, multiNode: req.Node == "" && app.Value.Placement.Node == "", positions: map[string]string{}}
+	return v.watch(ctx, req, start)
 }
 
 // watch prints logs until the stream ends or, when following, until ctx is
 // canceled. It resumes an interrupted stream after the last line received,
 // because the server disconnects stalled readers such as pagers.
-func (v *logView) watch(ctx context.Context, req api.AppLogsRequest, began time.Time) error {
-	for pause := firstPause; ; pause = min(2*pause, 5*time.Second) {
+func (v *logView) watch(ctx context.Context, req api.AppLogsRequest, start time.Time) error {
+	for delay := initialRetryDelay; ; delay = min(2*delay, 5*time.Second) {
 		err := v.read(ctx, req)
-		_, refused := errors.AsType[*api.Error](err)
+		_, isAPIError := errors.AsType[*api.Error](err)
 		switch {
 		case req.Follow && ctx.Err() != nil, cmdline.PipeClosed(v.out), err == nil && !req.Follow:
 			return nil
-		case refused && !passes(err), !v.open, !v.heard && !req.Follow:
+		case isAPIError && !isTransient(err), !v.everConnected, !v.connected && !req.Follow:
 			return err
-		case v.heard:
-			pause = firstPause
-		case pause == 2*firstPause:
-			v.tell("%v; retrying", err)
+		case v.connected:
+			delay = initialRetryDelay
+		case delay == 2*initialRetryDelay:
+			v.infof("%v; retrying", err)
 		}
-		req.After = strings.Join(slices.Sorted(maps.Values(v.places)), ",")
+		req.After = strings.Join(slices.Sorted(maps.Values(v.positions)), ",")
 		if req.Follow {
 			// For an instance with no resume position, request everything
 			// logged since the command started.
-			req.Since, req.Tail = began, "all"
+			req.Since, req.Tail = start, "all"
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(pause):
+		case <-time.After(delay):
 		}
 	}
 }
 
 // logView prints a log stream and tracks where to resume it.
 type logView struct {
-	*operator
-	several bool              // prefix each line with its node
-	node    string            // node of the latest line
-	places  map[string]string // latest position by deployment ID
-	open    bool              // some attempt has opened the stream
-	heard   bool              // the latest attempt opened the stream
+	*invocation
+	multiNode     bool              // prefix each line with its node
+	node          string            // node of the latest line
+	positions     map[string]string // latest position by deployment ID
+	everConnected bool              // some attempt has opened the stream
+	connected     bool              // the latest attempt opened the stream
 }
 
 // read opens the stream once and prints it until it ends.
 func (v *logView) read(ctx context.Context, req api.AppLogsRequest) error {
-	v.heard = false
+	v.connected = false
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	body, err := client.Stream(ctx, v.client, api.GetAppLogs, req, "application/x-ndjson")
-	if _, refused := errors.AsType[*api.Error](err); err != nil && !refused && ctx.Err() == nil {
+	if _, isAPIError := errors.AsType[*api.Error](err); err != nil && !isAPIError && ctx.Err() == nil {
 		err = cmdline.Unreachable(err)
 	}
 	if err != nil {
 		return err
 	}
 	defer body.Close()
-	v.open, v.heard = true, true
-	dead := time.AfterFunc(silence, cancel)
-	defer dead.Stop()
+	v.everConnected, v.connected = true, true
+	idleTimer := time.AfterFunc(logIdleTimeout, cancel)
+	defer idleTimer.Stop()
 	in, out := bufio.NewReaderSize(body, 64<<10), bufio.NewWriter(v.out)
 	for {
 		text, err := in.ReadBytes('\n')
@@ -128,8 +132,8 @@ func (v *logView) read(ctx context.Context, req api.AppLogsRequest) error {
 		if err != nil {
 			return errors.Join(out.Flush(), cmdline.Unreachable(err))
 		}
-		dead.Reset(silence)
-		if err := v.show(out, bytes.TrimSpace(text)); err != nil {
+		idleTimer.Reset(logIdleTimeout)
+		if err := v.printLine(out, bytes.TrimSpace(text)); err != nil {
 			return err
 		}
 		if in.Buffered() > 0 {
@@ -142,7 +146,7 @@ func (v *logView) read(ctx context.Context, req api.AppLogsRequest) error {
 }
 
 // printLine prints one line of the response. Empty lines are keepalives.
-func (v *logView) show(out *bufio.Writer, text []byte) error {
+func (v *logView) printLine(out *bufio.Writer, text []byte) error {
 	if len(text) == 0 {
 		return nil
 	}
@@ -151,10 +155,10 @@ func (v *logView) show(out *bufio.Writer, text []byte) error {
 		return cmdline.Unreachable(err)
 	}
 	if l.LogLine != nil {
-		v.several = v.several || v.node != "" && v.node != l.Node
-		v.node, v.places[l.DeploymentID] = l.Node, l.Position()
-		if len(v.places) > mostPlaces {
-			delete(v.places, slices.Min(slices.Collect(maps.Keys(v.places)))) // the oldest deployment
+		v.multiNode = v.multiNode || v.node != "" && v.node != l.Node
+		v.node, v.positions[l.DeploymentID] = l.Node, l.Position()
+		if len(v.positions) > maxLogPositions {
+			delete(v.positions, slices.Min(slices.Collect(maps.Keys(v.positions)))) // the oldest deployment
 		}
 	}
 	line := ""
@@ -162,9 +166,9 @@ func (v *logView) show(out *bufio.Writer, text []byte) error {
 	case v.json:
 		line = string(text)
 	case l.LogLine == nil:
-		v.tell("%s", l.Note)
+		v.infof("%s", l.Note)
 		return nil
-	case v.several:
+	case v.multiNode:
 		line = cmdline.Printable(l.Node + " | " + l.Line)
 	default:
 		line = cmdline.Printable(l.Line)

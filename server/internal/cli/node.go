@@ -13,28 +13,39 @@ import (
 
 func nodeCommand() *urfave.Command {
 	nodes := list[api.ListNodesRequest, api.Node]{
-		usage:    "List nodes",
-		flags:    []urfave.Flag{&urfave.StringFlag{Name: "status", Usage: "Filter by `STATUS`: pending, awaiting_approval, active, left or revoked"}},
+		usage: "List nodes",
+		flags: []urfave.Flag{&urfave.StringFlag{
+			Name:  "status",
+			Usage: "Filter by `STATUS`: pending, awaiting_approval, active, left or revoked",
+		}},
 		endpoint: api.ListNodes,
-		request: func(op *operator, at api.PageRequest) api.ListNodesRequest {
-			return api.ListNodesRequest{PageRequest: at, Status: api.NodeStatus(op.String("status"))}
-		},
-		head: "NODE | STATUS | PRESENCE | LAST SEEN | CPU | MEMORY | DISK | AGENT | PLATFORM | LABELS",
-		row: func(op *operator, n api.Node) []string {
-			cpu, memory, disk := load(n)
-			return []string{
-				cmp.Or(n.Name, n.ID), string(n.Status), presence(n), op.ago(n.LastSeenAt), cpu, memory, disk,
-				n.AgentVersion, platform(n), pairs(n.Labels, ", "),
+		request: func(inv *invocation, pageReq api.PageRequest) api.ListNodesRequest {
+			return api.ListNodesRequest{
+				PageRequest: pageReq,
+				Status:      api.NodeStatus(inv.String("status")),
 			}
 		},
-		none: "no nodes; add one with: beckon token create --name NODE",
+		header: "NODE | STATUS | PRESENCE | LAST SEEN | CPU | MEMORY | DISK | AGENT | PLATFORM | LABELS",
+		row: func(inv *invocation, n api.Node) []string {
+			cpu, memory, disk := utilization(n)
+			return []string{
+				cmp.Or(n.Name, n.ID), string(n.Status), formatPresence(n), inv.relativeTime(n.LastSeenAt), cpu, memory, disk,
+				n.AgentVersion, platform(n), formatPairs(n.Labels, ", "),
+			}
+		},
+		emptyMessage: "no nodes; add one with: beckon token create --name NODE",
 	}
 	return &urfave.Command{
 		Name:  "node",
 		Usage: "Manage nodes",
 		Subcommands: []*urfave.Command{
 			nodes.command(),
-			{Name: "show", Usage: "Show details of a node", ArgsUsage: "NODE", Action: verb(showNode)},
+			{
+				Name:      "show",
+				Usage:     "Show details of a node",
+				ArgsUsage: "NODE",
+				Action:    apiAction(showNode),
+			},
 			doctorCommand(),
 			{
 				Name:  "approve",
@@ -43,8 +54,12 @@ func nodeCommand() *urfave.Command {
 and "beckon-agent status". The code proves that this machine, and not someone who
 obtained the join token, is the one that joined.`,
 				ArgsUsage: "NODE",
-				Flags:     []urfave.Flag{&urfave.StringFlag{Name: "code", Required: true, Usage: "Approval `CODE`, such as K7QF-2M9X"}},
-				Action:    verb(approveNode),
+				Flags: []urfave.Flag{&urfave.StringFlag{
+					Name:     "code",
+					Required: true,
+					Usage:    "Approval `CODE`, such as K7QF-2M9X",
+				}},
+				Action: apiAction(approveNode),
 			},
 			setNodeCommand(),
 			{
@@ -53,124 +68,129 @@ obtained the join token, is the one that joined.`,
 				Description: `Client certificates cannot pass through such a proxy, so the node signs its requests
 instead. The agent must also trust the proxy: "beckon-agent run --proxy-ca FILE".`,
 				ArgsUsage: "NODE",
-				Flags:     []urfave.Flag{&urfave.BoolFlag{Name: "disable", Usage: "Require a client certificate again"}},
-				Action:    verb(allowSigned),
+				Flags: []urfave.Flag{&urfave.BoolFlag{
+					Name:  "disable",
+					Usage: "Require a client certificate again",
+				}},
+				Action: apiAction(allowSigned),
 			},
 			{
-				Name:        "revoke",
-				Usage:       "Permanently revoke a node's access",
-				Description: "Revocation is immediate and does not ask for confirmation. The machine can join\nagain only as a new node, with a new join token.",
-				ArgsUsage:   "NODE",
-				Action:      verb(revokeNode),
+				Name:  "revoke",
+				Usage: "Permanently revoke a node's access",
+				Description: "Revocation is immediate and does not ask for confirmation. The machine can join\n" +
+					"again only as a new node, with a new join token.",
+				ArgsUsage: "NODE",
+				Action:    apiAction(revokeNode),
 			},
 		},
 	}
 }
 
-func showNode(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func showNode(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.GetNode, api.NodeRequest{Node: name})
+	res, err := call(ctx, inv, api.GetNode, api.NodeRequest{Node: name})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
+	return inv.print(res, func() error {
 		n := res.Value
-		return errors.Join(op.fields(nodeFields(op, n)...), conditions(op, n.Conditions), instances(op, n.Metrics))
+		return errors.Join(inv.printFields(nodeFields(inv, n)...), printConditions(inv, n.Conditions), printInstances(inv, n.Metrics))
 	})
 }
 
-func approveNode(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func approveNode(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.ApproveNode, api.ApproveNodeRequest{WriteOptions: write(0), Node: name, Code: op.String("code")})
+	res, err := call(ctx, inv, api.ApproveNode, api.ApproveNodeRequest{WriteOptions: writeOptions(0), Node: name, Code: inv.String("code")})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
-		also := ""
+	return inv.print(res, func() error {
+		suffix := ""
 		if len(res.Value.Labels) > 0 { // the node may have requested some of these itself
-			also = " with labels " + pairs(res.Value.Labels, ", ")
+			suffix = " with labels " + formatPairs(res.Value.Labels, ", ")
 		}
-		return op.say("node %s approved%s", named(res.Value.Name, res.Value.ID), also)
+		return inv.printf("node %s approved%s", nameWithID(res.Value.Name, res.Value.ID), suffix)
 	})
 }
 
-func allowSigned(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func allowSigned(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.AllowSigned, api.AllowSignedRequest{WriteOptions: write(0), Node: name, Allow: !op.Bool("disable")})
+	res, err := call(ctx, inv, api.AllowSigned, api.AllowSignedRequest{WriteOptions: writeOptions(0), Node: name, Allow: !inv.Bool("disable")})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
+	return inv.print(res, func() error {
 		if !res.Value.AllowSigned {
-			return op.say("node %s must use its client certificate", named(res.Value.Name, res.Value.ID))
+			return inv.printf("node %s must use its client certificate", nameWithID(res.Value.Name, res.Value.ID))
 		}
-		return op.say("node %s may use signed requests", named(res.Value.Name, res.Value.ID))
+		return inv.printf("node %s may use signed requests", nameWithID(res.Value.Name, res.Value.ID))
 	})
 }
 
-func revokeNode(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func revokeNode(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.RevokeNode, api.RevokeNodeRequest{WriteOptions: write(0), Node: name})
+	res, err := call(ctx, inv, api.RevokeNode, api.RevokeNodeRequest{WriteOptions: writeOptions(0), Node: name})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
-		return op.say("node %s revoked; unacknowledged commands are canceled and acknowledged commands are marked lost",
-			named(res.Value.Name, res.Value.ID))
+	return inv.print(res, func() error {
+		return inv.printf("node %s revoked; unacknowledged commands are canceled and "+
+			"acknowledged commands are marked lost",
+			nameWithID(res.Value.Name, res.Value.ID))
 	})
 }
 
-func nodeFields(op *operator, n api.Node) []field {
-	all := []field{
+func nodeFields(inv *invocation, n api.Node) []field {
+	fields := []field{
 		{"name", n.Name},
 		{"id", n.ID},
 		{"status", nodeStatus(n)},
-		{"presence", presence(n)},
-		{"last seen", op.moment(n.LastSeenAt)},
-		{"labels", pairs(n.Labels, ", ")},
+		{"presence", formatPresence(n)},
+		{"last seen", inv.timestamp(n.LastSeenAt)},
+		{"labels", formatPairs(n.Labels, ", ")},
 		{"hostname", n.Hostname},
 		{"platform", platform(n)},
-		{"cpu cores", number(n.CPUCores) + busy(n.Metrics)},
-		{"memory", size(n.MemBytes) + inUse(n.Metrics, func(m *api.NodeMetrics) *int64 { return m.MemUsed })},
-		{"disk", size(n.DiskBytes) + inUse(n.Metrics, func(m *api.NodeMetrics) *int64 { return m.DiskUsed })},
-		{"metrics collected", measured(op, n.Metrics)},
+		{"cpu cores", formatNonzero(n.CPUCores) + cpuUsageSuffix(n.Metrics)},
+		{"memory", formatSize(n.MemBytes) + bytesUsedSuffix(n.Metrics, func(m *api.NodeMetrics) *int64 { return m.MemUsed })},
+		{"disk", formatSize(n.DiskBytes) + bytesUsedSuffix(n.Metrics, func(m *api.NodeMetrics) *int64 { return m.DiskUsed })},
+		{"metrics collected", formatSampleTime(inv, n.Metrics)},
 		{"agent", n.AgentVersion},
-		{"protocol", number(n.Protocol)},
-		{"tier", tier(n.Tier)},
-		{"settings", settings(n)},
-		{"transport", wake(n)},
-		{"runtimes", runtimes(n)},
-		{"capabilities", capabilities(n)},
-		{"certificate expires", op.moment(n.CertificateExpiresAt)},
-		{"created", op.moment(&n.CreatedAt)},
-		{"joined", op.moment(n.JoinedAt)},
+		{"protocol", formatNonzero(n.Protocol)},
+		{"tier", formatTier(n.Tier)},
+		{"settings", effectiveSettings(n)},
+		{"transport", formatTransport(n)},
+		{"runtimes", formatRuntimes(n)},
+		{"capabilities", formatCapabilities(n)},
+		{"certificate expires", inv.timestamp(n.CertificateExpiresAt)},
+		{"created", inv.timestamp(&n.CreatedAt)},
+		{"joined", inv.timestamp(n.JoinedAt)},
 	}
 	switch {
 	case n.Proxy != nil:
-		all = append(all, field{"TLS intercepted by", cmp.Or(n.Proxy.Issuer, "an unknown proxy") + "; requests are signed"})
+		fields = append(fields, field{"TLS intercepted by", cmp.Or(n.Proxy.Issuer, "an unknown proxy") + "; requests are signed"})
 	case n.AllowSigned:
-		all = append(all, field{"signed requests", "allowed"})
+		fields = append(fields, field{"signed requests", "allowed"})
 	}
 	if n.DuplicateAgent != nil {
-		all = append(all, field{"duplicate identity", op.moment(&n.DuplicateAgent.Since) + ", another machine is using this identity from " +
+		fields = append(fields, field{"duplicate identity", inv.timestamp(&n.DuplicateAgent.Since) + ", another machine is using this identity from " +
 			cmp.Or(n.DuplicateAgent.Address, "an unknown address")})
 	}
 	if n.RevokedAt != nil {
-		all = append(all, field{"revoked", op.moment(n.RevokedAt)})
+		fields = append(fields, field{"revoked", inv.timestamp(n.RevokedAt)})
 	}
-	return all
+	return fields
 }
 
 // nodeStatus formats the status, with the next step for a node awaiting
@@ -180,16 +200,17 @@ func nodeStatus(n api.Node) string {
 	case n.Status != api.StatusAwaiting || n.ApprovalAttemptsLeft == nil:
 		return string(n.Status)
 	case *n.ApprovalAttemptsLeft == 0:
-		return fmt.Sprintf("%s, locked after too many incorrect codes; revoke the node and join again with a new token", n.Status)
+		return fmt.Sprintf("%s, locked after too many incorrect codes; "+
+			"revoke the node and join again with a new token", n.Status)
 	}
 	return fmt.Sprintf("%s; read the code on the machine, then run: beckon node approve %s --code CODE", n.Status, cmp.Or(n.Name, n.ID))
 }
 
 // formatPresence returns the node's presence, which applies only to joined
 // nodes.
-func presence(n api.Node) string {
+func formatPresence(n api.Node) string {
 	if !n.Status.Joined() {
-		return nothing
+		return placeholder
 	}
 	return string(n.Presence)
 }
@@ -201,9 +222,9 @@ func platform(n api.Node) string {
 	return n.OS + "/" + n.Arch
 }
 
-func tier(t *int) string {
+func formatTier(t *int) string {
 	if t == nil {
-		return nothing
+		return placeholder
 	}
 	switch api.Tier(*t) {
 	case api.TierObserve:
@@ -219,30 +240,30 @@ func tier(t *int) string {
 }
 
 // effectiveSettings formats the node's merged cluster and per-node settings.
-func settings(n api.Node) string {
+func effectiveSettings(n api.Node) string {
 	if n.Config == nil {
-		return nothing
+		return placeholder
 	}
-	return inWords(n.Config.Settings)
+	return formatSettings(n.Config.Settings)
 }
 
-func wake(n api.Node) string {
+func formatTransport(n api.Node) string {
 	if n.Wake == nil {
-		return nothing
+		return placeholder
 	}
 	return strings.ReplaceAll(n.Wake.Transport, "_", " ")
 }
 
-func runtimes(n api.Node) string {
+func formatRuntimes(n api.Node) string {
 	if n.Hello == nil {
-		return nothing
+		return placeholder
 	}
-	return pairs(n.Hello.Runtimes, ", ")
+	return formatPairs(n.Hello.Runtimes, ", ")
 }
 
-func capabilities(n api.Node) string {
+func formatCapabilities(n api.Node) string {
 	if n.Hello == nil {
-		return nothing
+		return placeholder
 	}
 	return strings.Join(n.Hello.Capabilities, ", ")
 }

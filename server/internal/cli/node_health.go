@@ -7,67 +7,67 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func conditions(op *operator, all []api.Condition) error {
+func printConditions(inv *invocation, conditions []api.Condition) error {
 	var rows [][]string
-	for _, c := range all {
-		rows = append(rows, []string{string(c.Type), string(c.Status), c.Reason, op.ago(c.Since), c.Message})
+	for _, c := range conditions {
+		rows = append(rows, []string{string(c.Type), string(c.Status), c.Reason, inv.relativeTime(c.Since), c.Message})
 	}
-	return below(op, "CONDITION | STATUS | REASON | SINCE | MESSAGE", rows)
+	return printSection(inv, "CONDITION | STATUS | REASON | SINCE | MESSAGE", rows)
 }
 
 // printInstances prints the resource usage of a node's instances.
-func instances(op *operator, s *api.Sample) error {
+func printInstances(inv *invocation, s *api.Sample) error {
 	if s == nil {
 		return nil
 	}
 	var rows [][]string
 	for _, i := range s.Instances {
 		rows = append(rows, []string{
-			named(i.Name, i.DeploymentID), known(i.CPUCores, func(cores float64) string { return strconv.FormatFloat(cores, 'f', 2, 64) }),
-			known(i.MemBytes, size), known(i.MemLimit, size), known(i.Restarts, strconv.Itoa), op.ago(i.StartedAt),
+			nameWithID(i.Name, i.DeploymentID), formatOptional(i.CPUCores, func(cores float64) string { return strconv.FormatFloat(cores, 'f', 2, 64) }),
+			formatOptional(i.MemBytes, formatSize), formatOptional(i.MemLimit, formatSize), formatOptional(i.Restarts, strconv.Itoa), inv.relativeTime(i.StartedAt),
 		})
 	}
 	if s.Omitted > 0 {
-		op.tell("instances omitted from this list: %d", s.Omitted)
+		inv.infof("instances omitted from this list: %d", s.Omitted)
 	}
-	return below(op, "INSTANCE | CPU CORES | MEMORY | LIMIT | RESTARTS | STARTED", rows)
+	return printSection(inv, "INSTANCE | CPU CORES | MEMORY | LIMIT | RESTARTS | STARTED", rows)
 }
 
 // printSection prints a blank line and a table, or nothing if there are no
 // rows.
-func below(op *operator, head string, rows [][]string) error {
+func printSection(inv *invocation, header string, rows [][]string) error {
 	if len(rows) == 0 {
 		return nil
 	}
-	fmt.Fprintln(op.out)
-	return op.table(head, rows)
+	fmt.Fprintln(inv.out)
+	return inv.printTable(header, rows)
 }
 
 // formatOptional formats *v, or returns the placeholder if v is nil.
-func known[T any](v *T, words func(T) string) string {
+func formatOptional[T any](v *T, format func(T) string) string {
 	if v == nil {
-		return nothing
+		return placeholder
 	}
-	return words(*v)
+	return format(*v)
 }
 
 // utilization returns a node's current CPU, memory and disk usage as
 // percentages.
-func load(n api.Node) (cpu, memory, disk string) {
+func utilization(n api.Node) (cpu, memory, disk string) {
 	if n.Metrics == nil || !n.Metrics.Current || n.Metrics.Node == nil {
-		return nothing, nothing, nothing
+		return placeholder, placeholder, placeholder
 	}
-	of := func(all int64) func(int64) string {
-		return func(used int64) string { return percent(100 * float64(used) / float64(all)) }
+	percentOf := func(total int64) func(int64) string {
+		return func(used int64) string { return percent(100 * float64(used) / float64(total)) }
 	}
 	used := n.Metrics.Node
-	return known(used.CPUPct, percent), known(used.MemUsed, of(n.MemBytes)), known(used.DiskUsed, of(n.DiskBytes))
+	return formatOptional(used.CPUPct, percent), formatOptional(used.MemUsed, percentOf(n.MemBytes)), formatOptional(used.DiskUsed, percentOf(n.DiskBytes))
 }
 
 func percent(p float64) string { return strconv.FormatFloat(p, 'f', 0, 64) + "%" }
 
 // cpuUsageSuffix returns text such as ", 12% busy", or "" if usage is unknown.
-func busy(s *api.Sample) string {
+func cpuUsageSuffix(s *api.Sample) string {
 	if s == nil || s.Node == nil || s.Node.CPUPct == nil {
 		return ""
 	}
@@ -76,19 +76,19 @@ func busy(s *api.Sample) string {
 
 // bytesUsedSuffix returns text such as ", 1 GiB in use", or "" if usage is
 // unknown.
-func inUse(s *api.Sample, of func(*api.NodeMetrics) *int64) string {
-	if s == nil || s.Node == nil || of(s.Node) == nil {
+func bytesUsedSuffix(s *api.Sample, get func(*api.NodeMetrics) *int64) string {
+	if s == nil || s.Node == nil || get(s.Node) == nil {
 		return ""
 	}
-	return ", " + size(*of(s.Node)) + " in use"
+	return ", " + formatSize(*get(s.Node)) + " in use"
 }
 
-func measured(op *operator, s *api.Sample) string {
+func formatSampleTime(inv *invocation, s *api.Sample) string {
 	switch {
 	case s == nil:
-		return nothing
+		return placeholder
 	case !s.Current:
-		return op.moment(&s.TakenAt) + ", stale"
+		return inv.timestamp(&s.TakenAt) + ", stale"
 	}
-	return op.moment(&s.TakenAt)
+	return inv.timestamp(&s.TakenAt)
 }

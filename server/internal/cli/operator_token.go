@@ -12,18 +12,18 @@ func operatorCommand() *urfave.Command {
 	tokens := list[api.ListOperatorTokensRequest, api.OperatorToken]{
 		usage:    "List operator tokens, newest first",
 		endpoint: api.ListOperatorTokens,
-		request: func(_ *operator, at api.PageRequest) api.ListOperatorTokensRequest {
-			return api.ListOperatorTokensRequest{PageRequest: at}
+		request: func(_ *invocation, pageReq api.PageRequest) api.ListOperatorTokensRequest {
+			return api.ListOperatorTokensRequest{PageRequest: pageReq}
 		},
-		head: "NAME | SCOPE | STATE | EXPIRES | LAST USED | ID",
-		row: func(op *operator, t api.OperatorToken) []string {
+		header: "NAME | SCOPE | STATE | EXPIRES | LAST USED | ID",
+		row: func(inv *invocation, t api.OperatorToken) []string {
 			expires := "never"
 			if t.ExpiresAt != nil {
-				expires = op.ago(t.ExpiresAt)
+				expires = inv.relativeTime(t.ExpiresAt)
 			}
-			return []string{t.Name, string(t.Scope), string(t.State), expires, op.ago(t.LastUsedAt), t.ID}
+			return []string{t.Name, string(t.Scope), string(t.State), expires, inv.relativeTime(t.LastUsedAt), t.ID}
 		},
-		none: "no operator tokens",
+		emptyMessage: "no operator tokens",
 	}
 	return &urfave.Command{
 		Name:  "operator",
@@ -41,52 +41,68 @@ the ones above it:
   deploy   Create, update and deploy apps
   admin    Full access`,
 				Flags: []urfave.Flag{
-					&urfave.StringFlag{Name: "scope", Required: true, Usage: "Token `SCOPE`: read, operate, deploy or admin"},
-					&urfave.StringFlag{Name: "expires", Usage: "`DURATION` until the token expires, such as 30d or 8h", DefaultText: "never"},
+					&urfave.StringFlag{
+						Name:     "scope",
+						Required: true,
+						Usage:    "Token `SCOPE`: read, operate, deploy or admin",
+					},
+					&urfave.StringFlag{
+						Name:        "expires",
+						Usage:       "`DURATION` until the token expires, such as 30d or 8h",
+						DefaultText: "never",
+					},
 				},
-				Action: verb(createOperator),
+				Action: apiAction(createOperator),
 			},
 			tokens.command(),
-			{Name: "revoke", Usage: "Revoke an operator token", ArgsUsage: "NAME", Action: verb(revokeOperator)},
+			{
+				Name:      "revoke",
+				Usage:     "Revoke an operator token",
+				ArgsUsage: "NAME",
+				Action:    apiAction(revokeOperator),
+			},
 		},
 	}
 }
 
-func createOperator(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func createOperator(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	expires, err := op.seconds("expires")
+	expires, err := inv.secondsFlag("expires")
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.CreateOperatorToken, api.CreateOperatorTokenRequest{
-		WriteOptions: write(0), Name: name, Scope: api.Scope(op.String("scope")), ExpiresInS: expires,
+	res, err := call(ctx, inv, api.CreateOperatorToken, api.CreateOperatorTokenRequest{
+		WriteOptions: writeOptions(0),
+		Name:         name,
+		Scope:        api.Scope(inv.String("scope")),
+		ExpiresInS:   expires,
 	})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
-		t, end := res.Value, "never expires"
+	return inv.print(res, func() error {
+		t, expiry := res.Value, "never expires"
 		if t.ExpiresAt != nil {
-			end = "expires " + op.ago(t.ExpiresAt)
+			expiry = "expires " + inv.relativeTime(t.ExpiresAt)
 		}
-		op.tell("Token %s has scope %s and %s. It will not be shown again. Set BECKON_TOKEN to use it.", t.Name, t.Scope, end)
-		return op.say("%s", t.Token)
+		inv.infof("Token %s has scope %s and %s. It will not be shown again. Set BECKON_TOKEN to use it.", t.Name, t.Scope, expiry)
+		return inv.printf("%s", t.Token)
 	})
 }
 
-func revokeOperator(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func revokeOperator(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.RevokeOperatorToken, api.RevokeOperatorTokenRequest{WriteOptions: write(0), Token: name})
+	res, err := call(ctx, inv, api.RevokeOperatorToken, api.RevokeOperatorTokenRequest{WriteOptions: writeOptions(0), Token: name})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
-		return op.say("operator token %s revoked", cmp.Or(res.Value.Name, res.Value.ID))
+	return inv.print(res, func() error {
+		return inv.printf("operator token %s revoked", cmp.Or(res.Value.Name, res.Value.ID))
 	})
 }

@@ -17,23 +17,27 @@ func orphanCommand() *urfave.Command {
 			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
 		},
 		endpoint: api.ListOrphans,
-		request: func(op *operator, at api.PageRequest) api.ListOrphansRequest {
-			return api.ListOrphansRequest{PageRequest: at, App: op.String("app"), Node: op.String("node")}
+		request: func(inv *invocation, pageReq api.PageRequest) api.ListOrphansRequest {
+			return api.ListOrphansRequest{
+				PageRequest: pageReq,
+				App:         inv.String("app"),
+				Node:        inv.String("node"),
+			}
 		},
-		head: "ORPHAN | APP | REVISION | SOURCE | NODE | STATE | STARTED | FOUND | MESSAGE",
-		row: func(op *operator, o api.Orphan) []string {
-			of, started := nothing, nothing
+		header: "ORPHAN | APP | REVISION | SOURCE | NODE | STATE | STARTED | FOUND | MESSAGE",
+		row: func(inv *invocation, o api.Orphan) []string {
+			source, started := placeholder, placeholder
 			if o.Spec != nil {
-				of = madeOf(*o.Spec)
+				source = appSource(*o.Spec)
 			}
 			if o.Instance != nil {
-				started = op.ago(o.Instance.StartedAt)
+				started = inv.relativeTime(o.Instance.StartedAt)
 			}
 			return []string{
-				o.ID, o.App, number(o.Revision), of, cmp.Or(o.Node, o.NodeID), string(o.State), started, op.ago(&o.FoundAt), brief(o.Message, 50),
+				o.ID, o.App, formatNonzero(o.Revision), source, cmp.Or(o.Node, o.NodeID), string(o.State), started, inv.relativeTime(&o.FoundAt), truncate(o.Message, 50),
 			}
 		},
-		none: "no orphans",
+		emptyMessage: "no orphans",
 	}
 	return &urfave.Command{
 		Name:  "orphan",
@@ -48,39 +52,42 @@ after the backup keep running. They are left alone until you adopt or remove the
 				Description: `The instance is not restarted. If its app does not exist, it is created from the
 spec that the node reports. Review that spec before you deploy the app again.`,
 				ArgsUsage: "ORPHAN",
-				Flags:     []urfave.Flag{&urfave.StringFlag{Name: "name", Usage: "Use `NAME` for the app if its original name is taken"}},
-				Action:    verb(adoptOrphan),
+				Flags: []urfave.Flag{&urfave.StringFlag{
+					Name:  "name",
+					Usage: "Use `NAME` for the app if its original name is taken",
+				}},
+				Action: apiAction(adoptOrphan),
 			},
 			{
 				Name:      "remove",
 				Usage:     "Stop and remove an orphan",
 				ArgsUsage: "ORPHAN",
 				Flags:     waitFlags(time.Minute),
-				Action:    verb(removeOrphan),
+				Action:    apiAction(removeOrphan),
 			},
 		},
 	}
 }
 
-func adoptOrphan(ctx context.Context, op *operator) error {
-	id, err := op.subject()
+func adoptOrphan(ctx context.Context, inv *invocation) error {
+	id, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.AdoptOrphan, api.AdoptOrphanRequest{WriteOptions: write(0), ID: id, Name: op.String("name")})
+	res, err := call(ctx, inv, api.AdoptOrphan, api.AdoptOrphanRequest{WriteOptions: writeOptions(0), ID: id, Name: inv.String("name")})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error { return op.fields(deploymentFields(op, res.Value)...) })
+	return inv.print(res, func() error { return inv.printFields(deploymentFields(inv, res.Value)...) })
 }
 
-func removeOrphan(ctx context.Context, op *operator) error {
-	id, err := op.subject()
+func removeOrphan(ctx context.Context, inv *invocation) error {
+	id, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	return change(ctx, op, "removal of "+id, "beckon orphan list", func(w api.WriteOptions) (document[appCommands], error) {
+	return runOperation(ctx, inv, "removal of "+id, "beckon orphan list", func(w api.WriteOptions) (document[appCommands], error) {
 		e := api.Endpoint[api.RemoveOrphanRequest, appCommands](api.RemoveOrphan)
-		return call(ctx, op, e, api.RemoveOrphanRequest{WriteOptions: w, ID: id})
+		return call(ctx, inv, e, api.RemoveOrphanRequest{WriteOptions: w, ID: id})
 	})
 }

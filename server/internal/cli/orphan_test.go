@@ -8,26 +8,26 @@ import (
 )
 
 func TestOrphans(t *testing.T) {
-	f := newFar(t)
-	web, lost := webApp().Spec, deployment(idDep2, "web-2", api.DeploymentStopped, "")
-	one := api.Orphan{
+	f := newFakeServer(t)
+	web, stopped := webApp().Spec, deployment(idDep2, "web-2", api.DeploymentStopped, "")
+	first := api.Orphan{
 		ID: idDep1, AppID: idApp, App: "web", Node: "web-1", Revision: 4, Spec: &web, State: api.DeploymentRunning,
-		Instance: &api.RunningInstance{ID: "4f1c9a", StartedAt: before(3 * time.Minute)}, FoundAt: *before(5 * time.Second),
+		Instance: &api.RunningInstance{ID: "4f1c9a", StartedAt: ago(3 * time.Minute)}, FoundAt: *ago(5 * time.Second),
 	}
-	other := api.Orphan{ID: lost.ID, App: "old", NodeID: idWeb2, Revision: 1, State: lost.State, FoundAt: *before(5 * time.Second)}
-	answers(f, api.ListOrphans, api.Page[api.Orphan]{Items: []api.Orphan{one, other}}, api.Page[api.Orphan]{})
-	answers(f, api.AdoptOrphan, api.Errorf(api.NameTaken, "app web already exists"), deployment(idDep1, "web-1", api.DeploymentRunning, ""))
-	answers(f, api.RemoveOrphan, api.AppCommands{Items: []api.CommandStatus{restart(idCmd1, "web-1", api.Succeeded)}})
+	second := api.Orphan{ID: stopped.ID, App: "old", NodeID: idWeb2, Revision: 1, State: stopped.State, FoundAt: *ago(5 * time.Second)}
+	stub(f, api.ListOrphans, api.Page[api.Orphan]{Items: []api.Orphan{first, second}}, api.Page[api.Orphan]{})
+	stub(f, api.AdoptOrphan, api.Errorf(api.NameTaken, "app web already exists"), deployment(idDep1, "web-1", api.DeploymentRunning, ""))
+	stub(f, api.RemoveOrphan, api.AppCommands{Items: []api.CommandStatus{restartCommand(idCmd1, "web-1", api.Succeeded)}})
 
-	code, out, note := f.run("orphan list --node web-1")
-	expect(t, "orphan list", code, out, note, 0, lines(
+	code, out, errOut := f.run("orphan list --node web-1")
+	checkOutput(t, "orphan list", code, out, errOut, 0, lines(
 		"ORPHAN                                    APP  REVISION  SOURCE                  NODE                                       STATE    STARTED  FOUND   MESSAGE",
 		idDep1+"  web  4         registry.example/web:4  web-1                                      running  3m ago   5s ago  -",
 		idDep2+"  old  1         -                       "+idWeb2+"  stopped  -        5s ago  -"), "")
-	code, out, note = f.run("orphan list")
-	expect(t, "empty orphan list", code, out, note, 0, "", "no orphans\n")
-	code, out, note = f.run("orphan adopt " + idDep1)
-	expect(t, "orphan adopt", code, out, note, 5, "", "beckon: app web already exists\n")
+	code, out, errOut = f.run("orphan list")
+	checkOutput(t, "empty orphan list", code, out, errOut, 0, "", "no orphans\n")
+	code, out, errOut = f.run("orphan adopt " + idDep1)
+	checkOutput(t, "orphan adopt", code, out, errOut, 5, "", "beckon: app web already exists\n")
 	if code, out, _ = f.run("orphan adopt " + idDep1 + " --name web-2"); code != 0 || out == "" {
 		t.Errorf("orphan adopt: exit %d\n%s", code, out)
 	}
@@ -38,8 +38,8 @@ func TestOrphans(t *testing.T) {
 		"GET /api/v1/orphans?limit=100&node=web-1", "GET /api/v1/orphans?limit=100", "POST /api/v1/orphans/" + idDep1 + "/adopt {}",
 		"POST /api/v1/orphans/" + idDep1 + `/adopt {"name":"web-2"}`, "DELETE /api/v1/orphans/" + idDep1,
 	} {
-		if f.sent[i] != want {
-			t.Errorf("sent %s, want %s", f.sent[i], want)
+		if f.requests[i] != want {
+			t.Errorf("sent %s, want %s", f.requests[i], want)
 		}
 	}
 }

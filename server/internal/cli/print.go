@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	nothing   = "-" // shown for an unknown or empty value
-	timeInUTC = "2006-01-02 15:04:05 UTC"
+	placeholder     = "-" // shown for an unknown or empty value
+	timestampLayout = "2006-01-02 15:04:05 UTC"
 )
 
 // printTable prints aligned rows under header, whose columns are separated by "
 // | ".
-func (op *operator) table(head string, rows [][]string) error {
-	w := columns(op.out)
-	fmt.Fprintln(w, strings.ReplaceAll(head, " | ", "\t"))
+func (inv *invocation) printTable(header string, rows [][]string) error {
+	w := newTabWriter(inv.out)
+	fmt.Fprintln(w, strings.ReplaceAll(header, " | ", "\t"))
 	for _, row := range rows {
 		for i := range row {
 			row[i] = cell(row[i])
@@ -37,13 +37,13 @@ type field struct{ name, value string }
 
 // printFields prints one field per line. A multiline value is indented below
 // its name.
-func (op *operator) fields(all ...field) error {
-	w := columns(op.out)
-	for _, f := range all {
+func (inv *invocation) printFields(fields ...field) error {
+	w := newTabWriter(inv.out)
+	for _, f := range fields {
 		value := strings.TrimRight(cmdline.Printable(f.value), "\n")
 		if strings.Contains(value, "\n") {
 			w.Flush() // multiline values are not aligned
-			fmt.Fprintf(op.out, "%s:\n%s\n", f.name, indent(value))
+			fmt.Fprintf(inv.out, "%s:\n%s\n", f.name, indent(value))
 			continue
 		}
 		fmt.Fprintf(w, "%s:\t%s\n", f.name, cell(value))
@@ -51,20 +51,20 @@ func (op *operator) fields(all ...field) error {
 	return w.Flush()
 }
 
-func columns(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 0, 2, ' ', 0) }
+func newTabWriter(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 0, 2, ' ', 0) }
 
 // cell sanitizes text and collapses it to one line.
 func cell(text string) string {
-	return cmp.Or(strings.Join(strings.Fields(cmdline.Printable(text)), " "), nothing)
+	return cmp.Or(strings.Join(strings.Fields(cmdline.Printable(text)), " "), placeholder)
 }
 
 // truncate returns the first line of text, shortened to maxRunes with an
 // ellipsis.
-func brief(text string, most int) string {
+func truncate(text string, maxRunes int) string {
 	line, _, more := strings.Cut(strings.TrimSpace(text), "\n")
 	runes := []rune(line)
-	if len(runes) > most {
-		return string(runes[:most-1]) + "…"
+	if len(runes) > maxRunes {
+		return string(runes[:maxRunes-1]) + "…"
 	}
 	if more {
 		return line + " …"
@@ -75,31 +75,31 @@ func brief(text string, most int) string {
 func indent(text string) string { return "    " + strings.ReplaceAll(text, "\n", "\n    ") }
 
 // relativeTime formats t relative to the server's clock, such as "3m ago".
-func (op *operator) ago(t *time.Time) string {
+func (inv *invocation) relativeTime(t *time.Time) string {
 	if t == nil || t.IsZero() {
-		return nothing
+		return placeholder
 	}
-	past := op.clock.now().Sub(*t)
+	elapsed := inv.clock.now().Sub(*t)
 	switch {
-	case past.Abs() < time.Second: // the Date header has one-second resolution
+	case elapsed.Abs() < time.Second: // the Date header has one-second resolution
 		return "now"
-	case past < 0:
-		return "in " + span(-past)
+	case elapsed < 0:
+		return "in " + formatDuration(-elapsed)
 	}
-	return span(past) + " ago"
+	return formatDuration(elapsed) + " ago"
 }
 
 // timestamp formats t in UTC, followed by the relative time.
-func (op *operator) moment(t *time.Time) string {
+func (inv *invocation) timestamp(t *time.Time) string {
 	if t == nil || t.IsZero() {
-		return nothing
+		return placeholder
 	}
-	return fmt.Sprintf("%s (%s)", t.UTC().Format(timeInUTC), op.ago(t))
+	return fmt.Sprintf("%s (%s)", t.UTC().Format(timestampLayout), inv.relativeTime(t))
 }
 
 // formatDuration rounds d down to one unit, or to hours and minutes below 10
 // hours.
-func span(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	const (
 		day  = 24 * time.Hour
 		year = 365 * day
@@ -121,9 +121,9 @@ func span(d time.Duration) string {
 }
 
 // formatSize formats a byte count in binary units.
-func size(bytes int64) string {
+func formatSize(bytes int64) string {
 	if bytes <= 0 {
-		return nothing
+		return placeholder
 	}
 	const units = "KMGTPE"
 	if bytes < 1024 {
@@ -138,38 +138,38 @@ func size(bytes int64) string {
 }
 
 // formatPairs joins the sorted key=value pairs of m with separator.
-func pairs(m map[string]string, separator string) string {
-	var all []string
+func formatPairs(m map[string]string, separator string) string {
+	var parts []string
 	for _, key := range slices.Sorted(maps.Keys(m)) {
-		all = append(all, key+"="+m[key])
+		parts = append(parts, key+"="+m[key])
 	}
-	return strings.Join(all, separator)
+	return strings.Join(parts, separator)
 }
 
 // formatCounts formats nonzero counts sorted by key, such as "2 offline, 3
 // online".
-func counts[K ~string](m map[K]int) string {
-	var all []string
+func formatCounts[K ~string](m map[K]int) string {
+	var parts []string
 	for _, key := range slices.Sorted(maps.Keys(m)) {
 		if m[key] != 0 {
-			all = append(all, fmt.Sprintf("%d %s", m[key], key))
+			parts = append(parts, fmt.Sprintf("%d %s", m[key], key))
 		}
 	}
-	return cmp.Or(strings.Join(all, ", "), "none")
+	return cmp.Or(strings.Join(parts, ", "), "none")
 }
 
 // pluralize returns text such as "1 file" or "2 files".
-func several[N int | int64](n N, what string) string {
+func pluralize[N int | int64](n N, noun string) string {
 	if n != 1 {
-		what += "s"
+		noun += "s"
 	}
-	return fmt.Sprintf("%d %s", n, what)
+	return fmt.Sprintf("%d %s", n, noun)
 }
 
 // formatNonzero formats n, or returns the placeholder if n is 0.
-func number[N int | int64](n N) string {
+func formatNonzero[N int | int64](n N) string {
 	if n == 0 {
-		return nothing
+		return placeholder
 	}
 	return fmt.Sprint(n)
 }

@@ -19,14 +19,14 @@ func secretCommand() *urfave.Command {
 	secrets := list[api.ListSecretsRequest, api.Secret]{
 		usage:    "List secret sets",
 		endpoint: api.ListSecrets,
-		request: func(_ *operator, at api.PageRequest) api.ListSecretsRequest {
-			return api.ListSecretsRequest{PageRequest: at}
+		request: func(_ *invocation, pageReq api.PageRequest) api.ListSecretsRequest {
+			return api.ListSecretsRequest{PageRequest: pageReq}
 		},
-		head: "SECRET | VERSION | VALUES | NODES | USER | UPDATED",
-		row: func(op *operator, s api.Secret) []string {
-			return []string{s.Name, number(s.Version), fmt.Sprint(len(s.Values)), strings.Join(placesOf(s), ", "), s.AsUser, op.ago(&s.UpdatedAt)}
+		header: "SECRET | VERSION | VALUES | NODES | USER | UPDATED",
+		row: func(inv *invocation, s api.Secret) []string {
+			return []string{s.Name, formatNonzero(s.Version), fmt.Sprint(len(s.Values)), strings.Join(describeSelector(s), ", "), s.AsUser, inv.relativeTime(&s.UpdatedAt)}
 		},
-		none: "no secret sets; create one with: beckon secret set NAME KEY=@FILE",
+		emptyMessage: "no secret sets; create one with: beckon secret set NAME KEY=@FILE",
 	}
 	return &urfave.Command{
 		Name:  "secret",
@@ -34,14 +34,28 @@ func secretCommand() *urfave.Command {
 		Subcommands: []*urfave.Command{
 			setSecretCommand(),
 			secrets.command(),
-			{Name: "show", Usage: "Show a secret set's keys, assignments and recent reads, but not its values", ArgsUsage: "NAME", Action: verb(showSecret)},
 			{
-				Name: "remove", Aliases: []string{"delete"}, Usage: "Remove a secret set", ArgsUsage: "NAME",
-				Flags:  []urfave.Flag{&urfave.BoolFlag{Name: "force", Usage: "Remove the set even if apps use it; they keep running but must be updated before the next deploy"}},
-				Action: verb(removeSecret),
+				Name:      "show",
+				Usage:     "Show a secret set's keys, assignments and recent reads, but not its values",
+				ArgsUsage: "NAME",
+				Action:    apiAction(showSecret),
 			},
 			{
-				Name: "rekey", Usage: "Re-encrypt all secrets with a new key", Action: verb(rekeySecrets),
+				Name:      "remove",
+				Aliases:   []string{"delete"},
+				Usage:     "Remove a secret set",
+				ArgsUsage: "NAME",
+				Flags: []urfave.Flag{&urfave.BoolFlag{
+					Name: "force",
+					Usage: "Remove the set even if apps use it; " +
+						"they keep running but must be updated before the next deploy",
+				}},
+				Action: apiAction(removeSecret),
+			},
+			{
+				Name:   "rekey",
+				Usage:  "Re-encrypt all secrets with a new key",
+				Action: apiAction(rekeySecrets),
 				Description: `Use this if the encryption key may have been exposed. The old key can still decrypt
 older copies of the database, so also change the secrets in those copies.`,
 			},
@@ -63,84 +77,93 @@ the set immediately, for use with "beckon-agent run --set NAME". Apps that use t
 set get the new values on their next deploy.`,
 		ArgsUsage: "NAME [KEY=VALUE...]",
 		Flags: []urfave.Flag{
-			&urfave.StringSliceFlag{Name: "base64", Usage: "Store a binary file, given as `KEY=@FILE`, in base64; the consumer must decode it"},
+			&urfave.StringSliceFlag{
+				Name:  "base64",
+				Usage: "Store a binary file, given as `KEY=@FILE`, in base64; the consumer must decode it",
+			},
 			&urfave.StringSliceFlag{Name: "unset", Usage: "Remove `KEY` from the set"},
 			&urfave.StringSliceFlag{Name: "node", Usage: "Assign the set to `NODE`"},
 			labelFlag("Assign the set to nodes that match every given `KEY=VALUE` label"),
 			&urfave.BoolFlag{Name: "all", Usage: "Assign the set to all current and future nodes"},
-			&urfave.BoolFlag{Name: "apps-only", Usage: "Remove all node assignments, so that only apps can use the set"},
-			&urfave.StringFlag{Name: "as-user", Usage: "Allow the local `USER` to read the set in addition to root; \"\" clears this"},
+			&urfave.BoolFlag{
+				Name:  "apps-only",
+				Usage: "Remove all node assignments, so that only apps can use the set",
+			},
+			&urfave.StringFlag{
+				Name:  "as-user",
+				Usage: "Allow the local `USER` to read the set in addition to root; \"\" clears this",
+			},
 		},
-		Action: verb(setSecret),
+		Action: apiAction(setSecret),
 	}
 }
 
-func setSecret(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func setSecret(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	req := api.SetSecretRequest{Secret: name, Unset: op.StringSlice("unset")}
-	if req.Values, err = op.secretValues(); err != nil {
+	req := api.SetSecretRequest{Secret: name, Unset: inv.StringSlice("unset")}
+	if req.Values, err = inv.secretValues(); err != nil {
 		return err
 	}
-	if req.NodeSelector, err = op.secretPlaces(); err != nil {
+	if req.NodeSelector, err = inv.secretSelector(); err != nil {
 		return err
 	}
-	if op.IsSet("as-user") {
-		req.AsUser = new(op.String("as-user"))
+	if inv.IsSet("as-user") {
+		req.AsUser = new(inv.String("as-user"))
 	}
 	if err := req.Validate(); err != nil {
 		return cmdline.Usagef("secret set: %s", api.AsError(err).Detail)
 	}
-	req.WriteOptions = write(0)
-	res, err := call(ctx, op, api.SetSecret, req)
+	req.WriteOptions = writeOptions(0)
+	res, err := call(ctx, inv, api.SetSecret, req)
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
+	return inv.print(res, func() error {
 		s := res.Value.Secret
-		if err := op.say("secret set %s saved as version %d for %s", s.Name, s.Version, cmp.Or(strings.Join(placesOf(s), " and "), "apps only")); err != nil {
+		if err := inv.printf("secret set %s saved as version %d for %s", s.Name, s.Version, cmp.Or(strings.Join(describeSelector(s), " and "), "apps only")); err != nil {
 			return err
 		}
-		op.tell("to use it in an app, run `beckon app put APP ... --secret %s` and deploy the app", s.Name)
+		inv.infof("to use it in an app, run `beckon app put APP ... --secret %s` and deploy the app", s.Name)
 		return nil
 	})
 }
 
 // secretValues reads the values from the arguments and --base64. Its errors
 // never include a value.
-func (op *operator) secretValues() (map[string]string, error) {
-	values, stdin := map[string]string{}, false
-	for i, text := range slices.Concat(op.Args().Tail(), op.StringSlice("base64")) {
-		encoded := i >= len(op.Args().Tail())
+func (inv *invocation) secretValues() (map[string]string, error) {
+	values, stdinUsed := map[string]string{}, false
+	for i, text := range slices.Concat(inv.Args().Tail(), inv.StringSlice("base64")) {
+		encoded := i >= len(inv.Args().Tail())
 		key, value, ok := strings.Cut(text, "=")
-		path, file := strings.CutPrefix(value, "@")
+		path, fromFile := strings.CutPrefix(value, "@")
 		if value == "-" {
-			path, file = "-", true
+			path, fromFile = "-", true
 		}
-		_, twice := values[key]
+		_, duplicate := values[key]
 		switch {
-		case !ok || encoded && !file:
+		case !ok || encoded && !fromFile:
 			return nil, cmdline.Usagef("secret set: expected KEY=@FILE, KEY=- or KEY=VALUE (--base64 accepts only the first two)")
-		case twice:
+		case duplicate:
 			return nil, cmdline.Usagef("secret set: duplicate key %s", key)
-		case path == "-" && stdin:
+		case path == "-" && stdinUsed:
 			return nil, cmdline.Usagef("secret set: only one value can come from stdin")
 		}
-		if file {
-			data, err := op.read(path)
+		if fromFile {
+			data, err := inv.readInput(path)
 			if err != nil {
 				return nil, err
 			}
-			stdin = stdin || path == "-"
+			stdinUsed = stdinUsed || path == "-"
 			switch {
 			case encoded:
 				value = base64.StdEncoding.EncodeToString(data)
 			case bytes.IndexByte(data, 0) >= 0 || !utf8.Valid(data):
 				return nil, cmdline.Usagef("secret set: the value of %s is binary; use --base64 %s and decode it in the app", key, text)
 			default:
-				value = withoutEnd(string(data))
+				value = trimSingleLine(string(data))
 			}
 		}
 		values[key] = value
@@ -150,7 +173,7 @@ func (op *operator) secretValues() (map[string]string, error) {
 
 // trimSingleLine removes the trailing newline that editors and echo add to a
 // single-line value. Multiline values, such as PEM keys, are unchanged.
-func withoutEnd(text string) string {
+func trimSingleLine(text string) string {
 	if line, rest, _ := strings.Cut(text, "\n"); rest == "" {
 		return strings.TrimSuffix(line, "\r")
 	}
@@ -159,110 +182,111 @@ func withoutEnd(text string) string {
 
 // secretSelector returns the node assignment from the flags, or nil to leave it
 // unchanged.
-func (op *operator) secretPlaces() (*api.NodeSelector, error) {
-	named := op.IsSet("node") || op.IsSet("label") || op.IsSet("all")
+func (inv *invocation) secretSelector() (*api.NodeSelector, error) {
+	hasSelector := inv.IsSet("node") || inv.IsSet("label") || inv.IsSet("all")
 	switch {
-	case named && op.Bool("apps-only"):
+	case hasSelector && inv.Bool("apps-only"):
 		return nil, cmdline.Usagef("secret set: --apps-only cannot be combined with --node, --label or --all")
-	case !named && !op.Bool("apps-only"):
+	case !hasSelector && !inv.Bool("apps-only"):
 		return nil, nil
 	}
-	labels, err := op.keyValues("label")
-	return &api.NodeSelector{Nodes: op.StringSlice("node"), Labels: labels, AllNodes: op.Bool("all")}, err
+	labels, err := inv.keyValues("label")
+	return &api.NodeSelector{Nodes: inv.StringSlice("node"), Labels: labels, AllNodes: inv.Bool("all")}, err
 }
 
 // describeSelector returns one phrase for each part of the set's node selector.
-func placesOf(s api.Secret) (words []string) {
+func describeSelector(s api.Secret) (parts []string) {
 	if s.AllNodes {
-		words = append(words, "all nodes")
+		parts = append(parts, "all nodes")
 	}
 	if len(s.Nodes) > 0 {
-		words = append(words, "node "+strings.Join(s.Nodes, ", "))
+		parts = append(parts, "node "+strings.Join(s.Nodes, ", "))
 	}
 	if len(s.Labels) > 0 {
-		words = append(words, "nodes with "+pairs(s.Labels, ", "))
+		parts = append(parts, "nodes with "+formatPairs(s.Labels, ", "))
 	}
-	return words
+	return parts
 }
 
-func showSecret(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func showSecret(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.GetSecret, api.SecretRequest{Secret: name})
+	res, err := call(ctx, inv, api.GetSecret, api.SecretRequest{Secret: name})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error { return op.secret(res.Value) })
+	return inv.print(res, func() error { return inv.printSecret(res.Value) })
 }
 
-func (op *operator) secret(s api.SecretDetails) error {
-	given := strings.Join(s.AssignedNodes, ", ")
+func (inv *invocation) printSecret(s api.SecretDetails) error {
+	assigned := strings.Join(s.AssignedNodes, ", ")
 	if more := s.AssignedCount - len(s.AssignedNodes); more > 0 {
-		given += fmt.Sprintf(" and %d more", more)
+		assigned += fmt.Sprintf(" and %d more", more)
 	}
-	err := op.fields([]field{
+	err := inv.printFields([]field{
 		{"name", s.Name},
 		{"id", s.ID},
-		{"version", number(s.Version)},
-		{"selector", strings.Join(placesOf(s.Secret), " and ")},
+		{"version", formatNonzero(s.Version)},
+		{"selector", strings.Join(describeSelector(s.Secret), " and ")},
 		{"user", s.AsUser},
-		{"nodes", given},
+		{"nodes", assigned},
 		{"apps", strings.Join(s.Apps, ", ")},
-		{"created", op.moment(&s.CreatedAt)},
-		{"updated", op.moment(&s.UpdatedAt)},
+		{"created", inv.timestamp(&s.CreatedAt)},
+		{"updated", inv.timestamp(&s.UpdatedAt)},
 	}...)
 	if err != nil {
 		return err
 	}
 	var values, reads [][]string
 	for _, v := range s.Values {
-		values = append(values, []string{v.Name, number(v.Version), size(v.SizeBytes)})
+		values = append(values, []string{v.Name, formatNonzero(v.Version), formatSize(v.SizeBytes)})
 	}
 	for _, r := range s.Reads {
-		what := "version " + number(r.Version)
+		result := "version " + formatNonzero(r.Version)
 		if r.Denied {
-			what = "denied"
+			result = "denied"
 		}
-		reads = append(reads, []string{op.ago(&r.At), r.Node, r.User, r.Command, what})
+		reads = append(reads, []string{inv.relativeTime(&r.At), r.Node, r.User, r.Command, result})
 	}
 	for _, t := range []struct {
-		head string
-		rows [][]string
+		header string
+		rows   [][]string
 	}{{"KEY | SINCE VERSION | SIZE", values}, {"READ | NODE | USER | COMMAND | RESULT", reads}} {
 		if len(t.rows) == 0 {
 			continue
 		}
-		if err := op.say(""); err != nil {
+		if err := inv.printf(""); err != nil {
 			return err
 		}
-		if err := op.table(t.head, t.rows); err != nil {
+		if err := inv.printTable(t.header, t.rows); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func removeSecret(ctx context.Context, op *operator) error {
-	name, err := op.subject()
+func removeSecret(ctx context.Context, inv *invocation) error {
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.DeleteSecret, api.DeleteSecretRequest{WriteOptions: write(0), Secret: name, Force: op.Bool("force")})
+	res, err := call(ctx, inv, api.DeleteSecret, api.DeleteSecretRequest{WriteOptions: writeOptions(0), Secret: name, Force: inv.Bool("force")})
 	if err != nil {
 		return err
 	}
-	return op.print(res, func() error {
-		return op.say("secret set %s removed; online nodes delete it immediately", res.Value.Name)
+	return inv.print(res, func() error {
+		return inv.printf("secret set %s removed; online nodes delete it immediately", res.Value.Name)
 	})
 }
 
-func rekeySecrets(ctx context.Context, op *operator) error {
-	res, err := call(ctx, op, api.RekeySecrets, api.RekeySecretsRequest{WriteOptions: write(0)})
+func rekeySecrets(ctx context.Context, inv *invocation) error {
+	res, err := call(ctx, inv, api.RekeySecrets, api.RekeySecretsRequest{WriteOptions: writeOptions(0)})
 	if err != nil {
 		return err
 	}
-	op.tell("Back up the server's secret key file now. Older copies can no longer decrypt the database.")
-	return op.print(res, func() error { return op.say("re-encrypted all secrets with key %s", res.Value.ID) })
+	inv.infof("Back up the server's secret key file now. " +
+		"Older copies can no longer decrypt the database.")
+	return inv.print(res, func() error { return inv.printf("re-encrypted all secrets with key %s", res.Value.ID) })
 }

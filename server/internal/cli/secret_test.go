@@ -15,14 +15,14 @@ func dbSecret() api.Secret {
 		ID: "sec_1", Name: "db", Version: 3, AsUser: "postgres",
 		NodeSelector: api.NodeSelector{Nodes: []string{"web-1"}, Labels: api.Labels{"zone": "a"}},
 		Values:       []api.SecretValue{{Name: "CERT", Version: 1, SizeBytes: 2048}, {Name: "PASSWORD", Version: 3, SizeBytes: 12}},
-		CreatedAt:    *before(2 * time.Hour), UpdatedAt: *before(time.Minute),
+		CreatedAt:    *ago(2 * time.Hour), UpdatedAt: *ago(time.Minute),
 	}
 }
 
 // Values are sent unchanged, except that a single-line file loses its trailing
 // newline.
 func TestSecretSet(t *testing.T) {
-	f := newFar(t)
+	f := newFakeServer(t)
 	dir := t.TempDir()
 	file := func(name, text string) string {
 		t.Helper()
@@ -36,7 +36,7 @@ func TestSecretSet(t *testing.T) {
 	stored := dbSecret()
 	appsOnly := stored
 	appsOnly.NodeSelector = api.NodeSelector{}
-	answers(f, api.SetSecret, api.SetSecretResponse{Secret: stored}, api.SetSecretResponse{Secret: stored}, api.SetSecretResponse{Secret: appsOnly})
+	stub(f, api.SetSecret, api.SetSecretResponse{Secret: stored}, api.SetSecretResponse{Secret: stored}, api.SetSecretResponse{Secret: appsOnly})
 
 	for _, c := range []struct{ line, out, body string }{
 		{
@@ -47,13 +47,13 @@ func TestSecretSet(t *testing.T) {
 		{"secret set db --base64 BLOB=@" + binary + " --unset USER", "secret set db saved as version 3 for node web-1 and nodes with zone=a\n", `{"values":{"BLOB":"AP8="},"unset":["USER"]}`},
 		{"secret set db --apps-only", "secret set db saved as version 3 for apps only\n", `{"node_selector":{}}`},
 	} {
-		code, out, note := f.run(c.line)
-		expect(t, c.line, code, out, note, 0, c.out, "to use it in an app, run `beckon app put APP ... --secret db` and deploy the app\n")
-		if last, want := f.sent[len(f.sent)-1], "POST /api/v1/secrets/db "+c.body; last != want {
+		code, out, errOut := f.run(c.line)
+		checkOutput(t, c.line, code, out, errOut, 0, c.out, "to use it in an app, run `beckon app put APP ... --secret db` and deploy the app\n")
+		if last, want := f.requests[len(f.requests)-1], "POST /api/v1/secrets/db "+c.body; last != want {
 			t.Errorf("%s: sent %s, want %s", c.line, last, want)
 		}
 	}
-	for line, words := range map[string]string{
+	for line, want := range map[string]string{
 		"secret set db":                              "there is nothing to change",
 		"secret set db hunter2":                      "expected KEY=@FILE",
 		"secret set db A=1 A=2":                      "duplicate key A",
@@ -65,38 +65,38 @@ func TestSecretSet(t *testing.T) {
 		"secret set db A=1 --node web-1 --apps-only": "--apps-only cannot be combined with",
 		"secret set DB A=1":                          "the name of a secret set",
 	} {
-		code, out, note := f.run(line)
-		if code != 2 || out != "" || !strings.Contains(note, words) || strings.Contains(note, "hunter2") {
-			t.Errorf("%s: exit %d, stderr %q; want exit 2, %q and no secret value", line, code, note, words)
+		code, out, errOut := f.run(line)
+		if code != 2 || out != "" || !strings.Contains(errOut, want) || strings.Contains(errOut, "hunter2") {
+			t.Errorf("%s: exit %d, stderr %q; want exit 2, %q and no secret value", line, code, errOut, want)
 		}
 	}
 }
 
 func TestSecrets(t *testing.T) {
-	f := newFar(t)
-	given := deployment(idDep1, "web-1", api.DeploymentRunning, "")
-	given.Spec.Secrets, given.Secrets = []string{"mail", "db"}, map[string]int64{"mail": 1, "db": 3}
-	answers(f, api.GetDeployment, given)
-	answers(f, api.ListSecrets, api.Page[api.Secret]{Items: []api.Secret{dbSecret()}})
-	answers(f, api.GetSecret, api.SecretDetails{
+	f := newFakeServer(t)
+	withSecrets := deployment(idDep1, "web-1", api.DeploymentRunning, "")
+	withSecrets.Spec.Secrets, withSecrets.Secrets = []string{"mail", "db"}, map[string]int64{"mail": 1, "db": 3}
+	stub(f, api.GetDeployment, withSecrets)
+	stub(f, api.ListSecrets, api.Page[api.Secret]{Items: []api.Secret{dbSecret()}})
+	stub(f, api.GetSecret, api.SecretDetails{
 		Secret: dbSecret(), AssignedNodes: []string{"web-1", "web-2"}, AssignedCount: 9, Apps: []string{"shop"},
 		Reads: []api.NodeSecretRead{
-			{Node: "web-1", SecretRead: api.SecretRead{At: *before(time.Minute), Version: 3, User: "postgres", Command: "psql"}},
-			{Node: "web-2", SecretRead: api.SecretRead{At: *before(time.Hour), User: "www", Command: "sh", Denied: true}},
+			{Node: "web-1", SecretRead: api.SecretRead{At: *ago(time.Minute), Version: 3, User: "postgres", Command: "psql"}},
+			{Node: "web-2", SecretRead: api.SecretRead{At: *ago(time.Hour), User: "www", Command: "sh", Denied: true}},
 		},
 	})
-	answers(f, api.DeleteSecret, api.Errorf(api.SecretInUse, "the secret set db is used by shop"), dbSecret())
-	answers(f, api.RekeySecrets, api.SecretKey{ID: "k2"})
-	code, out, note := f.run("deployment show " + idDep1)
+	stub(f, api.DeleteSecret, api.Errorf(api.SecretInUse, "the secret set db is used by shop"), dbSecret())
+	stub(f, api.RekeySecrets, api.SecretKey{ID: "k2"})
+	code, out, errOut := f.run("deployment show " + idDep1)
 	if code != 0 || !strings.Contains(out, " mail, db\n") || !strings.Contains(out, " db version 3, mail version 1\n") {
-		t.Errorf("deployment show: exit %d, %s%s", code, out, note)
+		t.Errorf("deployment show: exit %d, %s%s", code, out, errOut)
 	}
-	code, out, note = f.run("secret list")
-	expect(t, "secret list", code, out, note, 0, lines(
+	code, out, errOut = f.run("secret list")
+	checkOutput(t, "secret list", code, out, errOut, 0, lines(
 		"SECRET  VERSION  VALUES  NODES                          USER      UPDATED",
 		"db      3        2       node web-1, nodes with zone=a  postgres  1m ago"), "")
-	code, out, note = f.run("secret show db")
-	expect(t, "secret show", code, out, note, 0, lines(
+	code, out, errOut = f.run("secret show db")
+	checkOutput(t, "secret show", code, out, errOut, 0, lines(
 		"name:      db",
 		"id:        sec_1",
 		"version:   3",
@@ -114,14 +114,14 @@ func TestSecrets(t *testing.T) {
 		"READ    NODE   USER      COMMAND  RESULT",
 		"1m ago  web-1  postgres  psql     version 3",
 		"1h ago  web-2  www       sh       denied"), "")
-	code, out, note = f.run("secret remove db")
-	expect(t, "secret remove", code, out, note, 5, "", "beckon: the secret set db is used by shop\n")
-	code, out, note = f.run("secret delete db --force")
-	expect(t, "secret delete --force", code, out, note, 0, "secret set db removed; online nodes delete it immediately\n", "")
-	if last, want := f.sent[len(f.sent)-1], "DELETE /api/v1/secrets/db?force=true"; last != want {
+	code, out, errOut = f.run("secret remove db")
+	checkOutput(t, "secret remove", code, out, errOut, 5, "", "beckon: the secret set db is used by shop\n")
+	code, out, errOut = f.run("secret delete db --force")
+	checkOutput(t, "secret delete --force", code, out, errOut, 0, "secret set db removed; online nodes delete it immediately\n", "")
+	if last, want := f.requests[len(f.requests)-1], "DELETE /api/v1/secrets/db?force=true"; last != want {
 		t.Errorf("sent %s, want %s", last, want)
 	}
-	code, out, note = f.run("secret rekey")
-	expect(t, "secret rekey", code, out, note, 0, "re-encrypted all secrets with key k2\n",
+	code, out, errOut = f.run("secret rekey")
+	checkOutput(t, "secret rekey", code, out, errOut, 0, "re-encrypted all secrets with key k2\n",
 		"Back up the server's secret key file now. Older copies can no longer decrypt the database.\n")
 }

@@ -28,20 +28,59 @@ loopback address and TLS on any other address.
 If --agent-listen and --operator-listen are the same, connections to the host name in
 --agent-url reach the agent API, and all others reach the operator API.`,
 		Flags: append(dataFlags(),
-			&urfave.StringFlag{Name: "agent-listen", Value: ":8443", Usage: "Serve the agent API on `ADDR:PORT`"},
-			&urfave.StringFlag{Name: "operator-listen", Value: "127.0.0.1:8080", Usage: "Serve the operator API on `ADDR:PORT`"},
-			&urfave.StringFlag{Name: "agent-url", Usage: "`URL` that agents use to reach the server (default: https://HOSTNAME:PORT)"},
-			&urfave.StringSliceFlag{Name: "tls-san", Usage: "Add a DNS `NAME` or IP address to the server certificate"},
-			&urfave.StringFlag{Name: "trusted-proxies", Usage: "Comma-separated `LIST` of IPs or CIDRs of reverse proxies trusted to report client addresses"},
-			&urfave.BoolFlag{Name: "allow-signed", Usage: "Allow all nodes to use signed requests through TLS-intercepting proxies"},
-			&urfave.DurationFlag{Name: "stream-max-age", Value: 5 * time.Minute, Usage: "Reconnect event streams after `DURATION`; set this below any proxy's connection time limit"},
 			&urfave.StringFlag{
-				Name: "otlp-endpoint", EnvVars: []string{"OTEL_EXPORTER_OTLP_ENDPOINT"}, Usage: "Export command traces to the OTLP/HTTP endpoint at `URL`",
-				Action: cmdline.RejectPassword("otlp-endpoint", "OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT instead"),
+				Name:  "agent-listen",
+				Value: ":8443",
+				Usage: "Serve the agent API on `ADDR:PORT`",
 			},
-			&urfave.IntFlag{Name: "retention-days", Value: 90, Usage: "Retain command, deployment and event history for `N` days, at least 8"},
-			&urfave.IntFlag{Name: "retention-rows", Value: 1_000_000, Usage: "Retain at most `N` rows of each kind of history, at least 1000"},
-			&urfave.BoolFlag{Name: "insecure-dev", Usage: "Serve the operator API over plain HTTP on any address, exposing tokens to the network"},
+			&urfave.StringFlag{
+				Name:  "operator-listen",
+				Value: "127.0.0.1:8080",
+				Usage: "Serve the operator API on `ADDR:PORT`",
+			},
+			&urfave.StringFlag{
+				Name:  "agent-url",
+				Usage: "`URL` that agents use to reach the server (default: https://HOSTNAME:PORT)",
+			},
+			&urfave.StringSliceFlag{
+				Name:  "tls-san",
+				Usage: "Add a DNS `NAME` or IP address to the server certificate",
+			},
+			&urfave.StringFlag{
+				Name: "trusted-proxies",
+				Usage: "Comma-separated `LIST` of IPs or CIDRs of reverse proxies " +
+					"trusted to report client addresses",
+			},
+			&urfave.BoolFlag{
+				Name:  "allow-signed",
+				Usage: "Allow all nodes to use signed requests through TLS-intercepting proxies",
+			},
+			&urfave.DurationFlag{
+				Name:  "stream-max-age",
+				Value: 5 * time.Minute,
+				Usage: "Reconnect event streams after `DURATION`; " +
+					"set this below any proxy's connection time limit",
+			},
+			&urfave.StringFlag{
+				Name:    "otlp-endpoint",
+				EnvVars: []string{"OTEL_EXPORTER_OTLP_ENDPOINT"},
+				Usage:   "Export command traces to the OTLP/HTTP endpoint at `URL`",
+				Action:  cmdline.RejectPassword("otlp-endpoint", "OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT instead"),
+			},
+			&urfave.IntFlag{
+				Name:  "retention-days",
+				Value: 90,
+				Usage: "Retain command, deployment and event history for `N` days, at least 8",
+			},
+			&urfave.IntFlag{
+				Name:  "retention-rows",
+				Value: 1_000_000,
+				Usage: "Retain at most `N` rows of each kind of history, at least 1000",
+			},
+			&urfave.BoolFlag{
+				Name:  "insecure-dev",
+				Usage: "Serve the operator API over plain HTTP on any address, exposing tokens to the network",
+			},
 		),
 		Action:      runServer,
 		Subcommands: []*urfave.Command{serverTokenCommand()},
@@ -52,10 +91,17 @@ func dataFlags() []urfave.Flag {
 	return []urfave.Flag{
 		&urfave.StringFlag{Name: "data", Required: true, Usage: "Store server data in `DIR`"},
 		&urfave.StringFlag{
-			Name: "database", EnvVars: []string{"BECKON_DATABASE"}, Usage: "PostgreSQL `URL`; use the variable if it contains a password (default: SQLite in the data directory)",
+			Name:    "database",
+			EnvVars: []string{"BECKON_DATABASE"},
+			Usage: "PostgreSQL `URL`; use the variable if it contains a password (default: " +
+				"SQLite in the data directory)",
 			Action: cmdline.RejectPassword("database", "BECKON_DATABASE", "set BECKON_DATABASE instead"),
 		},
-		&urfave.StringFlag{Name: "secret-key-file", Usage: "`FILE` with the key that encrypts secrets, created on first start", DefaultText: "secret.key in the data directory"},
+		&urfave.StringFlag{
+			Name:        "secret-key-file",
+			Usage:       "`FILE` with the key that encrypts secrets, created on first start",
+			DefaultText: "secret.key in the data directory",
+		},
 	}
 }
 
@@ -66,7 +112,7 @@ func serverTokenCommand() *urfave.Command {
 		Description: "Run this on the server host to recover access. The server can keep running.",
 		Flags:       dataFlags(),
 		Action: func(c *urfave.Context) error {
-			token, err := server.MintToken(c.Context, beside(c))
+			token, err := server.MintToken(c.Context, maintenanceConfig(c))
 			if err != nil {
 				return err
 			}
@@ -78,10 +124,12 @@ func serverTokenCommand() *urfave.Command {
 
 // maintenanceConfig returns the configuration for commands that access the
 // server's data directly, possibly while it is running.
-func beside(c *urfave.Context) server.Config {
+func maintenanceConfig(c *urfave.Context) server.Config {
 	return server.Config{
-		DataDir: c.String("data"), Database: c.String("database"), SecretKeyFile: c.String("secret-key-file"),
-		Version: version.String(), Log: slog.New(slog.DiscardHandler),
+		DataDir:       c.String("data"),
+		Database:      c.String("database"),
+		SecretKeyFile: c.String("secret-key-file"),
+		Version:       version.String(), Log: slog.New(slog.DiscardHandler),
 	}
 }
 
@@ -93,55 +141,65 @@ func runServer(c *urfave.Context) error {
 		return cmdline.Usagef("--otlp-endpoint: invalid URL %q (example: http://localhost:4318)", c.String("otlp-endpoint"))
 	}
 	if c.Int("retention-days") < 8 || c.Int("retention-rows") < 1000 {
-		return cmdline.Usagef("--retention-days must be at least 8 (agents retry results for a week) and --retention-rows at least 1000")
+		return cmdline.Usagef("--retention-days must be at least 8 (agents retry results " +
+			"for a week) and --retention-rows at least 1000")
 	}
 	if c.Duration("stream-max-age") < time.Minute {
 		return cmdline.Usagef("--stream-max-age must be at least 1m")
 	}
-	trusted, err := trustedProxies(c.String("trusted-proxies"))
+	trusted, err := parseTrustedProxies(c.String("trusted-proxies"))
 	if err != nil {
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(c.App.ErrWriter, nil))
-	on, err := listen(c)
+	listeners, err := listen(c)
 	if err != nil {
 		return err
 	}
 	agentURL := c.String("agent-url")
 	if agentURL == "" {
-		agentURL = defaultAgentURL(on.Agents.Addr())
+		agentURL = defaultAgentURL(listeners.Agents.Addr())
 	}
 	s, err := server.New(c.Context, server.Config{
-		DataDir: c.String("data"), Database: c.String("database"), AgentURL: strings.TrimSuffix(agentURL, "/"),
-		TLSNames: c.StringSlice("tls-san"), Version: version.String(), AllowSigned: c.Bool("allow-signed"), SecretKeyFile: c.String("secret-key-file"),
-		TrustedProxies: trusted, OTLPEndpoint: c.String("otlp-endpoint"), RetentionDays: c.Int("retention-days"), RetentionRows: c.Int("retention-rows"), Log: log,
-		Intervals: server.Intervals{StreamMaxAge: c.Duration("stream-max-age")},
+		DataDir:        c.String("data"),
+		Database:       c.String("database"),
+		AgentURL:       strings.TrimSuffix(agentURL, "/"),
+		TLSNames:       c.StringSlice("tls-san"),
+		Version:        version.String(),
+		AllowSigned:    c.Bool("allow-signed"),
+		SecretKeyFile:  c.String("secret-key-file"),
+		TrustedProxies: trusted,
+		OTLPEndpoint:   c.String("otlp-endpoint"),
+		RetentionDays:  c.Int("retention-days"),
+		RetentionRows:  c.Int("retention-rows"),
+		Log:            log,
+		Intervals:      server.Intervals{StreamMaxAge: c.Duration("stream-max-age")},
 	})
 	if err != nil {
 		return err
 	}
-	if err := greet(c, s, on); err != nil {
+	if err := printInitialToken(c, s, listeners); err != nil {
 		s.Close()
 		return err
 	}
-	log.Info("serving", "version", version.String(), "agents", on.Agents.Addr().String(), "agent_url", agentURL,
-		"operators", on.Operators.Addr().String(), "operators_tls", on.OperatorsTLS, "ca_sha256", string(s.Pin()))
-	err = s.Run(c.Context, on)
+	log.Info("serving", "version", version.String(), "agents", listeners.Agents.Addr().String(), "agent_url", agentURL,
+		"operators", listeners.Operators.Addr().String(), "operators_tls", listeners.OperatorsTLS, "ca_sha256", string(s.Pin()))
+	err = s.Run(c.Context, listeners)
 	log.Info("stopped")
 	return err
 }
 
 // parseTrustedProxies parses a comma-separated list of IP addresses and CIDRs.
-func trustedProxies(list string) (all []netip.Prefix, err error) {
+func parseTrustedProxies(list string) (prefixes []netip.Prefix, err error) {
 	if list == "" {
 		return nil, nil
 	}
 	for text := range strings.SplitSeq(list, ",") {
 		network, err := netip.ParsePrefix(text)
 		if err != nil {
-			var one netip.Addr
-			one, err = netip.ParseAddr(text)
-			network = netip.PrefixFrom(one, one.BitLen())
+			var addr netip.Addr
+			addr, err = netip.ParseAddr(text)
+			network = netip.PrefixFrom(addr, addr.BitLen())
 		}
 		if mapped := network.Addr(); mapped.Is4In6() && network.Bits() >= 96 { // IPv4-mapped IPv6
 			network = netip.PrefixFrom(mapped.Unmap(), network.Bits()-96)
@@ -149,39 +207,40 @@ func trustedProxies(list string) (all []netip.Prefix, err error) {
 		if err != nil {
 			return nil, cmdline.Usagef("--trusted-proxies: invalid IP address or CIDR %q (examples: 192.0.2.7, 10.0.0.0/8)", text)
 		}
-		all = append(all, network)
+		prefixes = append(prefixes, network)
 	}
-	return all, nil
+	return prefixes, nil
 }
 
 // listen opens both listeners. It runs before the data directory is created, so
 // that a port conflict leaves no files behind.
-func listen(c *urfave.Context) (on server.Listeners, err error) {
+func listen(c *urfave.Context) (listeners server.Listeners, err error) {
 	// Port 0 selects a different port for each listener.
-	one := c.String("agent-listen") == c.String("operator-listen") && !strings.HasSuffix(c.String("agent-listen"), ":0")
-	if u, err := url.Parse(c.String("agent-url")); one && (err != nil || u.Hostname() == "" || net.ParseIP(u.Hostname()) != nil) {
-		return on, cmdline.Usagef("a shared listen address requires a dedicated host name in --agent-url (example: https://agents.example.com)")
+	shared := c.String("agent-listen") == c.String("operator-listen") && !strings.HasSuffix(c.String("agent-listen"), ":0")
+	if u, err := url.Parse(c.String("agent-url")); shared && (err != nil || u.Hostname() == "" || net.ParseIP(u.Hostname()) != nil) {
+		return listeners, cmdline.Usagef("a shared listen address requires a dedicated host name in --agent-url (example: " +
+			"https://agents.example.com)")
 	}
-	if on.Agents, err = net.Listen("tcp", c.String("agent-listen")); err != nil {
-		return on, cmdline.Failedf("listen for agents: %v; choose another address with --agent-listen", err)
+	if listeners.Agents, err = net.Listen("tcp", c.String("agent-listen")); err != nil {
+		return listeners, cmdline.Failedf("listen for agents: %v; choose another address with --agent-listen", err)
 	}
-	if one {
-		on.Operators, on.OperatorsTLS = on.Agents, true
-		return on, nil
+	if shared {
+		listeners.Operators, listeners.OperatorsTLS = listeners.Agents, true
+		return listeners, nil
 	}
-	if on.Operators, err = net.Listen("tcp", c.String("operator-listen")); err != nil {
-		on.Agents.Close()
-		return on, cmdline.Failedf("listen for operators: %v; choose another address with --operator-listen", err)
+	if listeners.Operators, err = net.Listen("tcp", c.String("operator-listen")); err != nil {
+		listeners.Agents.Close()
+		return listeners, cmdline.Failedf("listen for operators: %v; choose another address with --operator-listen", err)
 	}
-	address, ok := on.Operators.Addr().(*net.TCPAddr)
-	on.OperatorsTLS = !(ok && address.IP.IsLoopback()) && !c.Bool("insecure-dev")
-	return on, nil
+	address, ok := listeners.Operators.Addr().(*net.TCPAddr)
+	listeners.OperatorsTLS = !(ok && address.IP.IsLoopback()) && !c.Bool("insecure-dev")
+	return listeners, nil
 }
 
 // defaultAgentURL derives a URL from the listen address. For a wildcard address
 // it uses the host name, which agents must be able to resolve.
-func defaultAgentURL(listening net.Addr) string {
-	address, ok := listening.(*net.TCPAddr)
+func defaultAgentURL(listenAddr net.Addr) string {
+	address, ok := listenAddr.(*net.TCPAddr)
 	if !ok {
 		return "https://localhost:8443"
 	}
@@ -196,13 +255,13 @@ func defaultAgentURL(listening net.Addr) string {
 }
 
 // printInitialToken prints the initial operator token on the first start.
-func greet(c *urfave.Context, s *server.Server, on server.Listeners) error {
+func printInitialToken(c *urfave.Context, s *server.Server, listeners server.Listeners) error {
 	token, err := s.FirstToken(context.WithoutCancel(c.Context))
 	if err != nil || token == "" {
 		return err
 	}
 	scheme, pin := "http", ""
-	if on.OperatorsTLS {
+	if listeners.OperatorsTLS {
 		scheme, pin = "https", fmt.Sprintf("  export BECKON_CA_SHA256=%s\n", s.Pin())
 	}
 	_, err = fmt.Fprintf(c.App.Writer, `operator token: %s
@@ -214,6 +273,6 @@ This token will not be shown again. To use it:
 %s  beckon token create --name web-1
 
 `,
-		token, scheme, on.Operators.Addr(), token, pin)
+		token, scheme, listeners.Operators.Addr(), token, pin)
 	return err
 }

@@ -23,82 +23,94 @@ they reconnect; check with "beckon node show NODE".`,
 		Flags: []urfave.Flag{
 			&urfave.BoolFlag{Name: "all", Usage: "Apply to all current and future nodes"},
 			&urfave.BoolFlag{Name: "reset", Usage: "Clear the existing settings first"},
-			&urfave.IntFlag{Name: "tier", Usage: "Highest command `TIER` to accept: 0 (observe), 1 (operate), 2 (deploy) or 3 (manage); capped by the tier set at join"},
+			&urfave.IntFlag{
+				Name: "tier",
+				Usage: "Highest command `TIER` to accept: 0 (observe), 1 (operate), " +
+					"2 (deploy) or 3 (manage); capped by the tier set at join",
+			},
 			&urfave.StringFlag{Name: "log-level", Usage: "Log `LEVEL`: debug, info, warn or error"},
-			&urfave.StringFlag{Name: "metrics-interval", Usage: "Collect metrics every `DURATION`, from 10s to 1h"},
-			&urfave.StringSliceFlag{Name: "fallback-url", Usage: "Server `URL` to try, in the order given, when the current one is unreachable"},
+			&urfave.StringFlag{
+				Name:  "metrics-interval",
+				Usage: "Collect metrics every `DURATION`, from 10s to 1h",
+			},
+			&urfave.StringSliceFlag{
+				Name:  "fallback-url",
+				Usage: "Server `URL` to try, in the order given, when the current one is unreachable",
+			},
 		},
-		Action: verb(setNode),
+		Action: apiAction(setNode),
 	}
 }
 
-func setNode(ctx context.Context, op *operator) error {
-	if op.Bool("all") == op.Args().Present() {
+func setNode(ctx context.Context, inv *invocation) error {
+	if inv.Bool("all") == inv.Args().Present() {
 		return cmdline.Usagef("node set: specify exactly one of NODE and --all")
 	}
-	if op.Bool("all") {
-		return setAll(ctx, op)
+	if inv.Bool("all") {
+		return setClusterSettings(ctx, inv)
 	}
-	name, err := op.subject()
+	name, err := inv.nameArg()
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, op, api.GetNode, api.NodeRequest{Node: name})
+	res, err := call(ctx, inv, api.GetNode, api.NodeRequest{Node: name})
 	if err != nil {
 		return err
 	}
-	settings, changed, err := op.settings(res.Value.Settings)
+	settings, changed, err := inv.applySettingsFlags(res.Value.Settings)
 	if err != nil {
 		return err
 	}
 	if changed {
-		res, err = call(ctx, op, api.PutNodeSettings, api.PutNodeSettingsRequest{WriteOptions: write(0), Node: res.Value.ID, Settings: settings})
+		res, err = call(ctx, inv, api.PutNodeSettings, api.PutNodeSettingsRequest{WriteOptions: writeOptions(0), Node: res.Value.ID, Settings: settings})
 		if err != nil {
 			return err
 		}
 	}
-	return op.print(res, func() error {
-		return op.say("settings for node %s: %s", named(res.Value.Name, res.Value.ID), cmp.Or(inWords(res.Value.Settings), "none"))
+	return inv.print(res, func() error {
+		return inv.printf("settings for node %s: %s", nameWithID(res.Value.Name, res.Value.ID), cmp.Or(formatSettings(res.Value.Settings), "none"))
 	})
 }
 
-func setAll(ctx context.Context, op *operator) error {
-	res, err := call(ctx, op, api.GetSettings, api.SettingsRequest{})
+func setClusterSettings(ctx context.Context, inv *invocation) error {
+	res, err := call(ctx, inv, api.GetSettings, api.SettingsRequest{})
 	if err != nil {
 		return err
 	}
-	settings, changed, err := op.settings(res.Value)
+	settings, changed, err := inv.applySettingsFlags(res.Value)
 	if err != nil {
 		return err
 	}
 	if changed {
-		if res, err = call(ctx, op, api.PutSettings, api.PutSettingsRequest{WriteOptions: write(0), Settings: settings}); err != nil {
+		if res, err = call(ctx, inv, api.PutSettings, api.PutSettingsRequest{WriteOptions: writeOptions(0), Settings: settings}); err != nil {
 			return err
 		}
 	}
-	return op.print(res, func() error { return op.say("settings for all nodes: %s", cmp.Or(inWords(res.Value), "none")) })
+	return inv.print(res, func() error {
+		return inv.printf("settings for all nodes: %s", cmp.Or(formatSettings(res.Value), "none"))
+	})
 }
 
 // applySettingsFlags applies the flags to s and reports whether any were set.
-func (op *operator) settings(s api.Settings) (_ api.Settings, changed bool, err error) {
-	if op.Bool("reset") {
+func (inv *invocation) applySettingsFlags(s api.Settings) (_ api.Settings, changed bool, err error) {
+	if inv.Bool("reset") {
 		s, changed = api.Settings{}, true
 	}
-	if op.IsSet("tier") {
-		s.Tier, changed = new(op.Int("tier")), true
+	if inv.IsSet("tier") {
+		s.Tier, changed = new(inv.Int("tier")), true
 	}
-	if op.IsSet("log-level") {
-		s.LogLevel, changed = api.LogLevel(op.String("log-level")), true
+	if inv.IsSet("log-level") {
+		s.LogLevel, changed = api.LogLevel(inv.String("log-level")), true
 	}
-	if op.IsSet("metrics-interval") {
+	if inv.IsSet("metrics-interval") {
 		changed = true
-		if s.MetricsIntervalS, err = op.seconds("metrics-interval"); err != nil {
+		if s.MetricsIntervalS, err = inv.secondsFlag("metrics-interval"); err != nil {
 			return s, false, err
 		}
 	}
-	if op.IsSet("fallback-url") {
+	if inv.IsSet("fallback-url") {
 		s.Servers, changed = nil, true
-		for _, url := range op.StringSlice("fallback-url") {
+		for _, url := range inv.StringSlice("fallback-url") {
 			s.Servers = append(s.Servers, strings.TrimRight(url, "/"))
 		}
 	}
@@ -107,19 +119,19 @@ func (op *operator) settings(s api.Settings) (_ api.Settings, changed bool, err 
 
 // formatSettings lists the values that are set. It returns "" if there are
 // none.
-func inWords(s api.Settings) string {
-	var all []string
+func formatSettings(s api.Settings) string {
+	var parts []string
 	if s.Tier != nil {
-		all = append(all, fmt.Sprintf("tier %d", *s.Tier))
+		parts = append(parts, fmt.Sprintf("tier %d", *s.Tier))
 	}
 	if s.LogLevel != "" {
-		all = append(all, "log level "+string(s.LogLevel))
+		parts = append(parts, "log level "+string(s.LogLevel))
 	}
 	if s.MetricsIntervalS > 0 {
-		all = append(all, "metrics every "+span(time.Duration(s.MetricsIntervalS)*time.Second))
+		parts = append(parts, "metrics every "+formatDuration(time.Duration(s.MetricsIntervalS)*time.Second))
 	}
 	if len(s.Servers) > 0 {
-		all = append(all, "fallback URL "+strings.Join(s.Servers, " or "))
+		parts = append(parts, "fallback URL "+strings.Join(s.Servers, " or "))
 	}
-	return strings.Join(all, ", ")
+	return strings.Join(parts, ", ")
 }

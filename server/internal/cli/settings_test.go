@@ -7,23 +7,23 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func TestNodeSet(t *testing.T) {
-	f := newFar(t)
+func TestNodeSetKeepsOmittedSettings(t *testing.T) {
+	f := newFakeServer(t)
 	lowered := web1()
 	lowered.Settings = api.Settings{Tier: new(0), MetricsIntervalS: 60}
-	answers(f, api.GetNode, web1(), web1(), web1(), web1())
-	answers(f, api.PutNodeSettings, lowered, web2(), api.Errorf(api.TierTooLow, "node web-1 was installed with tier 2"))
-	all := api.Settings{LogLevel: api.LogWarn, Servers: []string{"https://old:8443"}}
-	answers(f, api.GetSettings, all, all)
-	moved := all
+	stub(f, api.GetNode, web1(), web1(), web1(), web1())
+	stub(f, api.PutNodeSettings, lowered, web2(), api.Errorf(api.TierTooLow, "node web-1 was installed with tier 2"))
+	cluster := api.Settings{LogLevel: api.LogWarn, Servers: []string{"https://old:8443"}}
+	stub(f, api.GetSettings, cluster, cluster)
+	moved := cluster
 	moved.Servers = []string{"https://new:8443", "https://old:8443"}
-	answers(f, api.PutSettings, moved)
+	stub(f, api.PutSettings, moved)
 
 	for _, c := range []struct {
-		line       string
-		exit       int
-		out, note  string
-		sent, body string
+		line        string
+		exit        int
+		out, errOut string
+		sent, body  string
 	}{
 		{"node set web-1", 0, "settings for node web-1 (" + idWeb1 + "): tier 1\n", "", "GET /api/v1/nodes/web-1", ""},
 		{
@@ -39,15 +39,15 @@ func TestNodeSet(t *testing.T) {
 			"PUT /api/v1/settings", `{"log_level":"warn","servers":["https://new:8443","https://old:8443"]}`,
 		},
 	} {
-		code, out, note := f.run(c.line)
-		expect(t, c.line, code, out, note, c.exit, c.out, c.note)
-		if last, want := f.sent[len(f.sent)-1], strings.TrimSpace(c.sent+" "+c.body); last != want {
+		code, out, errOut := f.run(c.line)
+		checkOutput(t, c.line, code, out, errOut, c.exit, c.out, c.errOut)
+		if last, want := f.requests[len(f.requests)-1], strings.TrimSpace(c.sent+" "+c.body); last != want {
 			t.Errorf("%s: sent %s, want %s", c.line, last, want)
 		}
 	}
 	for _, line := range []string{"node set", "node set --tier 1", "node set web-1 --all", "node set web-1 --metrics-interval 1.5s"} {
-		if code, _, note := f.run(line); code != 2 {
-			t.Errorf("%s: exit %d, %s", line, code, note)
+		if code, _, errOut := f.run(line); code != 2 {
+			t.Errorf("%s: exit %d, %s", line, code, errOut)
 		}
 	}
 }

@@ -9,41 +9,45 @@ import (
 )
 
 func statusCommand() *urfave.Command {
-	return &urfave.Command{Name: "status", Usage: "Show server and cluster status", Action: verb(showStatus)}
+	return &urfave.Command{
+		Name:   "status",
+		Usage:  "Show server and cluster status",
+		Action: apiAction(showStatus),
+	}
 }
 
-func showStatus(ctx context.Context, op *operator) error {
-	res, err := call(ctx, op, api.GetStatus, api.StatusRequest{})
+func showStatus(ctx context.Context, inv *invocation) error {
+	res, err := call(ctx, inv, api.GetStatus, api.StatusRequest{})
 	if err != nil {
 		return err
 	}
 	s := res.Value
-	return op.print(res, func() error {
-		all := []field{
-			{"server", op.client.Base},
+	return inv.print(res, func() error {
+		fields := []field{
+			{"server", inv.client.Base},
 			{"version", s.Version},
-			{"protocol", protocols(s)},
-			{"started", op.moment(&s.StartedAt)},
+			{"protocol", protocolRange(s)},
+			{"started", inv.timestamp(&s.StartedAt)},
 			{"agent URL", s.AgentURL},
 			{"CA pin", s.CASHA256},
-			{"active nodes", counts(s.Nodes)},
-			{"transports", counts(s.ByTransport)},
-			{"deployments", counts(s.Deployments)},
-			{"open commands", counts(s.Commands)},
+			{"active nodes", formatCounts(s.Nodes)},
+			{"transports", formatCounts(s.ByTransport)},
+			{"deployments", formatCounts(s.Deployments)},
+			{"open commands", formatCounts(s.Commands)},
 		}
 		if s.Awaiting > 0 {
-			all = append(all, field{"awaiting approval", number(s.Awaiting) + ", see: beckon node list --status awaiting_approval"})
+			fields = append(fields, field{"awaiting approval", formatNonzero(s.Awaiting) + ", see: beckon node list --status awaiting_approval"})
 		}
 		if s.Orphans > 0 {
-			all = append(all, field{"orphans", number(s.Orphans) + ", see: beckon orphan list"})
+			fields = append(fields, field{"orphans", formatNonzero(s.Orphans) + ", see: beckon orphan list"})
 		}
-		return op.fields(all...)
+		return inv.printFields(fields...)
 	})
 }
 
-func protocols(s api.Status) string {
+func protocolRange(s api.Status) string {
 	if s.ProtocolMin == s.ProtocolMax {
-		return number(s.ProtocolMax)
+		return formatNonzero(s.ProtocolMax)
 	}
 	return fmt.Sprintf("%d to %d", s.ProtocolMin, s.ProtocolMax)
 }

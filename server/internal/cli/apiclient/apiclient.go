@@ -31,8 +31,17 @@ const (
 // Flags returns the --url and --token flags that [New] reads.
 func Flags() []urfave.Flag {
 	return []urfave.Flag{
-		&urfave.StringFlag{Name: "url", EnvVars: []string{"BECKON_URL"}, Usage: "`URL` of the operator API", DefaultText: defaultURL},
-		&urfave.StringFlag{Name: "token", EnvVars: []string{"BECKON_TOKEN"}, Usage: "Operator `TOKEN`; prefer the variable, because other users can see command lines"},
+		&urfave.StringFlag{
+			Name:        "url",
+			EnvVars:     []string{"BECKON_URL"},
+			Usage:       "`URL` of the operator API",
+			DefaultText: defaultURL,
+		},
+		&urfave.StringFlag{
+			Name:    "token",
+			EnvVars: []string{"BECKON_TOKEN"},
+			Usage:   "Operator `TOKEN`; prefer the variable, because other users can see command lines",
+		},
 	}
 }
 

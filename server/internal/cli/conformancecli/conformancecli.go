@@ -31,11 +31,28 @@ With --agent, act as the server and test the agent that CMD starts. CMD is run
 several times by sh, with BECKON_AGENT_URL, BECKON_JOIN_TOKEN, BECKON_CA_SHA256
 and BECKON_AGENT_STATE set. See PROTOCOL.md, "Conformance".`,
 		Flags: append([]urfave.Flag{
-			&urfave.StringFlag{Name: "target", Usage: "Test the server whose agent listener is at `URL`"},
-			&urfave.StringFlag{Name: "agent", Usage: "Test the agent started by the shell command `CMD`"},
-			&urfave.StringFlag{Name: "profile", Value: string(conformance.Core), Usage: "`PROFILE` to test: core or full"},
-			&urfave.StringSliceFlag{Name: "section", Usage: "Run only the checks for the PROTOCOL.md section with this `TITLE`"},
-			&urfave.DurationFlag{Name: "timeout", Value: time.Minute, Usage: "Maximum `DURATION` to wait for each expected event"},
+			&urfave.StringFlag{
+				Name:  "target",
+				Usage: "Test the server whose agent listener is at `URL`",
+			},
+			&urfave.StringFlag{
+				Name:  "agent",
+				Usage: "Test the agent started by the shell command `CMD`",
+			},
+			&urfave.StringFlag{
+				Name:  "profile",
+				Value: string(conformance.Core),
+				Usage: "`PROFILE` to test: core or full",
+			},
+			&urfave.StringSliceFlag{
+				Name:  "section",
+				Usage: "Run only the checks for the PROTOCOL.md section with this `TITLE`",
+			},
+			&urfave.DurationFlag{
+				Name:  "timeout",
+				Value: time.Minute,
+				Usage: "Maximum `DURATION` to wait for each expected event",
+			},
 			cmdline.OutputFlag(),
 		}, apiclient.Flags()...),
 		Action: func(c *urfave.Context) error {
