@@ -30,10 +30,10 @@ call() { # PATH [JSON [ARGUMENT...]]: a GET, or a POST. Leaves $tmp/answer, of a
 }
 ask() { until call "$@"; do bear "$1" || return; done; } # calls until the server says yes or no
 bear() { # PATH: waits as long as the refusal wants (14.1); where a repeat would get the same answer, it fails
-	[[ $next == give_up || (! $joined && $next$code =~ slow|stop|revoked) ]] && return 1
+	[[ $next == give_up || (! $joined && $next$code =~ retry_slowly|stop|revoked) ]] && return 1
 	if [[ $code == node_revoked ]]; then : | put "$state/revoked"; die "revoked: join with a new token" 77 # (2.7)
 	elif [[ $code =~ certificate_expired|clock_skew && $1 != renew ]] && renew; then return
-	elif [[ $next == slow ]]; then nap 300
+	elif [[ $next == retry_slowly ]]; then nap 300
 	else nap "$((1 + RANDOM % (failures < 4 ? 2 << failures++ : 30))).$((RANDOM % 10))"; fi # (1.9)
 }
 

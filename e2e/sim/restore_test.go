@@ -69,7 +69,7 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 		expectSecretsOnDisk(t, "what came after the restore", cfg, []string{"of today"}, []string{"of the backup"})
 		expectUsers("monday", "today")
 		for _, kind := range sc.Events("") {
-			if strings.Contains(kind, "refused") || strings.Contains(kind, "verified") || strings.Contains(kind, "differs") {
+			if strings.Contains(kind, "refused") || strings.Contains(kind, "verified") || strings.Contains(kind, "conflict") {
 				t.Errorf("an agent took something for false: %s", kind)
 			}
 		}
