@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"time"
@@ -114,7 +113,7 @@ func (a *Agent) configDocument() document {
 
 func (a *Agent) takeConfig(e api.Envelope) (cursor string, err error) {
 	var c api.Config
-	if err := json.Unmarshal([]byte(e.Data), &c); err != nil {
+	if err := api.Unmarshal([]byte(e.Data), &c); err != nil {
 		return "", api.Errorf(api.Invalid, "the config cannot be read: %v", err)
 	}
 	if len(c.Dropped) > 0 {

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"strconv"
 	"time"
@@ -46,7 +45,7 @@ func (a *Agent) secretsDocument() document {
 // have been withdrawn goes all the same.
 func (a *Agent) takeSecrets(e api.Envelope) (cursor string, err error) {
 	var d api.SecretsDocument
-	if err := json.Unmarshal([]byte(e.Data), &d); err != nil {
+	if err := api.Unmarshal([]byte(e.Data), &d); err != nil {
 		return "", api.Errorf(api.Invalid, "the secrets cannot be read: %v", err)
 	}
 	id := a.current()
@@ -55,7 +54,7 @@ func (a *Agent) takeSecrets(e api.Envelope) (cursor string, err error) {
 		return "", err
 	}
 	var opened api.SecretSets
-	if json.Unmarshal(text, &opened) != nil { // the error would quote secrets
+	if api.Unmarshal(text, &opened) != nil { // the error would quote secrets
 		return "", api.Errorf(api.Invalid, "what is sealed are no secret sets")
 	}
 	err = a.folder.SaveSecrets(state.Secrets{NodeID: id.NodeID, Seq: e.Seq, Cursor: d.Cursor, Sets: opened.Sets})
@@ -92,7 +91,7 @@ func (a *Agent) given(command string, sealed []byte) ([]api.SecretSet, error) {
 		return nil, api.Errorf(api.Internal, "the secrets of a command do not open").WithCause(err) // asked again, they may
 	}
 	var opened api.SecretSets
-	if json.Unmarshal(text, &opened) != nil {
+	if api.Unmarshal(text, &opened) != nil {
 		return nil, api.Errorf(api.Internal, "the secrets of a command are no secret sets")
 	}
 	return opened.Sets, nil

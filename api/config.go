@@ -119,7 +119,7 @@ func (s Settings) MetricsInterval(usual time.Duration) time.Duration {
 // no other.
 func (c *Config) UnmarshalJSON(data []byte) error {
 	type plain Config
-	dropped, err := eachMember(data, (*plain)(c))
+	dropped, err := unmarshalLenient(data, (*plain)(c))
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ type RuntimeHealth struct {
 // UnmarshalJSON takes what fits.
 func (h *Health) UnmarshalJSON(data []byte) error {
 	type plain Health
-	dropped, err := eachMember(data, (*plain)(h))
+	dropped, err := unmarshalLenient(data, (*plain)(h))
 	if err != nil {
 		return err
 	}

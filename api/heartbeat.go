@@ -1,9 +1,7 @@
 package api
 
 import (
-	"encoding/json"
 	"net/http"
-	"reflect"
 	"slices"
 	"time"
 )
@@ -153,7 +151,7 @@ func (r HeartbeatRequest) Validate() error {
 // UnmarshalJSON takes what fits; only the capacity can make it fail.
 func (r *HeartbeatRequest) UnmarshalJSON(data []byte) error {
 	type plain HeartbeatRequest
-	dropped, err := eachMember(data, (*plain)(r), "cpu_cores", "mem_bytes", "disk_bytes")
+	dropped, err := unmarshalLenient(data, (*plain)(r), "cpu_cores", "mem_bytes", "disk_bytes")
 	if r.Hello != nil {
 		dropped = append(dropped, within("hello", r.Hello.dropped)...)
 	}
@@ -171,7 +169,7 @@ func (r *HeartbeatRequest) UnmarshalJSON(data []byte) error {
 // UnmarshalJSON takes what fits.
 func (h *Hello) UnmarshalJSON(data []byte) error {
 	type plain Hello
-	dropped, err := eachMember(data, (*plain)(h))
+	dropped, err := unmarshalLenient(data, (*plain)(h))
 	if h.dropped = dropped; err != nil {
 		return err
 	}
@@ -196,39 +194,4 @@ func capabilities(names []string) (kept []string) {
 		}
 	}
 	return kept
-}
-
-// eachMember decodes an object member by member into v, and returns the names
-// of those that did not fit, of which nothing is taken. One of the strict ones
-// is an error.
-func eachMember(data []byte, v any, strict ...string) (dropped []string, err error) {
-	into := reflect.ValueOf(v).Elem()
-	before := reflect.New(into.Type()).Elem()
-	before.Set(into)
-	if json.Unmarshal(data, v) == nil {
-		return nil, nil // as nearly always: all of it fits
-	}
-	into.Set(before)
-	var members map[string]json.RawMessage
-	if err := json.Unmarshal(data, &members); err != nil {
-		return nil, err
-	}
-	for name, raw := range members {
-		before.Set(into)
-		one, err := json.Marshal(map[string]json.RawMessage{name: raw})
-		if err == nil {
-			err = json.Unmarshal(one, v)
-		}
-		if err != nil {
-			into.Set(before) // what came before the part that does not fit was taken
-		}
-		if err != nil && slices.Contains(strict, name) {
-			return nil, Errorf(Invalid, "%s does not fit", name).WithCause(err)
-		}
-		if err != nil {
-			dropped = append(dropped, name)
-		}
-	}
-	slices.Sort(dropped)
-	return dropped, nil
 }

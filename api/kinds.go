@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"encoding/json"
 	"time"
 )
@@ -99,11 +98,7 @@ func (k Kind[P, R]) Check(payload json.RawMessage) error {
 	if err != nil {
 		return err
 	}
-	// What an operator misspells is refused by name; an agent reads on, since a
-	// newer server may say more than it knows.
-	strict := json.NewDecoder(bytes.NewReader(payload))
-	strict.DisallowUnknownFields()
-	if err := strict.Decode(&p); err != nil {
+	if err := unmarshalStrict(payload, &p); err != nil {
 		return Errorf(Invalid, "the payload is not one of %s: %v", k.name, err)
 	}
 	return nil
@@ -111,7 +106,7 @@ func (k Kind[P, R]) Check(payload json.RawMessage) error {
 
 // Parse reads a payload of this kind and validates it.
 func (k Kind[P, R]) Parse(payload json.RawMessage) (p P, err error) {
-	if err := json.Unmarshal(payload, &p); err != nil {
+	if err := Unmarshal(payload, &p); err != nil {
 		return p, Errorf(Invalid, "the payload is not one of %s: %v", k.name, err)
 	}
 	err = p.Validate()

@@ -51,7 +51,7 @@ type Sample struct {
 // UnmarshalJSON takes what fits and can be.
 func (m *Metrics) UnmarshalJSON(data []byte) error {
 	type plain Metrics
-	dropped, err := eachMember(data, (*plain)(m))
+	dropped, err := unmarshalLenient(data, (*plain)(m))
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (m *Metrics) UnmarshalJSON(data []byte) error {
 // UnmarshalJSON takes what fits and can be.
 func (m *NodeMetrics) UnmarshalJSON(data []byte) error {
 	type plain NodeMetrics
-	dropped, err := eachMember(data, (*plain)(m))
+	dropped, err := unmarshalLenient(data, (*plain)(m))
 	possible(&dropped, "cpu_pct", &m.CPUPct, 0, 100)
 	possible(&dropped, "mem_used", &m.MemUsed, 0, 1<<53)
 	possible(&dropped, "disk_used", &m.DiskUsed, 0, 1<<53)
@@ -94,7 +94,7 @@ func (m *NodeMetrics) UnmarshalJSON(data []byte) error {
 // deployment_id.
 func (m *InstanceMetrics) UnmarshalJSON(data []byte) error {
 	type plain InstanceMetrics
-	dropped, err := eachMember(data, (*plain)(m))
+	dropped, err := unmarshalLenient(data, (*plain)(m))
 	possible(&dropped, "cpu_cores", &m.CPUCores, 0, 1<<20)
 	possible(&dropped, "mem_bytes", &m.MemBytes, 0, 1<<53)
 	possible(&dropped, "mem_limit", &m.MemLimit, 1, 1<<53)

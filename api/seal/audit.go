@@ -3,7 +3,8 @@ package seal
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -56,9 +57,9 @@ func (r *AuditReport) find(format string, args ...any) {
 // it must be; "" is that of the export itself, which the report then names. marks are
 // places that were noted earlier. An error is an export that is none.
 func VerifyAudit(export io.Reader, pin Pin, marks ...api.AuditCheckpoint) (AuditReport, error) {
-	lines := json.NewDecoder(export)
+	dec := jsontext.NewDecoder(export)
 	var head api.AuditHead
-	if lines.Decode(&head) != nil || head.Head.Data == "" {
+	if json.UnmarshalDecode(dec, &head) != nil || head.Head.Data == "" {
 		return AuditReport{}, errors.New("this is no export of the audit: it does not begin with its head")
 	}
 	c, err := openAudit(head, pin)
@@ -68,7 +69,7 @@ func VerifyAudit(export io.Reader, pin Pin, marks ...api.AuditCheckpoint) (Audit
 	c.marks = append(c.marks, marks...)
 	for {
 		var e api.AuditEntry
-		err := lines.Decode(&e)
+		err := json.UnmarshalDecode(dec, &e)
 		if errors.Is(err, io.EOF) {
 			c.end()
 			return c.AuditReport, nil
@@ -111,7 +112,7 @@ func openAudit(head api.AuditHead, pin Pin) (c *chain, err error) {
 	if err := Verify(head.Head, TagAuditHead, "", c.keys); err != nil {
 		return c, err
 	}
-	if err := json.Unmarshal([]byte(head.Head.Data), &mark); err != nil {
+	if err := api.Unmarshal([]byte(head.Head.Data), &mark); err != nil {
 		return c, fmt.Errorf("read the export's head: %w", err)
 	}
 	c.marks = []api.AuditCheckpoint{mark}

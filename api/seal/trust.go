@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"encoding/asn1"
 	"encoding/hex"
-	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -119,7 +118,7 @@ func (t TrustStore) Update(e api.Envelope, node string) (next TrustStore, doc ap
 }
 
 func readTrust(e api.Envelope) (doc api.TrustDocument, err error) {
-	if err := json.Unmarshal([]byte(e.Data), &doc); err != nil {
+	if err := api.Unmarshal([]byte(e.Data), &doc); err != nil {
 		return doc, api.Errorf(api.SignatureInvalid, "the trust document cannot be read").WithCause(err)
 	}
 	return doc, nil

@@ -38,7 +38,7 @@ func (s *snapshot) verify() error {
 	if err := seal.Verify(s.Envelope, seal.TagAccess, s.NodeID, s.Keys); err != nil {
 		return err
 	}
-	if err := json.Unmarshal([]byte(s.Envelope.Data), &s.document); err != nil {
+	if err := api.Unmarshal([]byte(s.Envelope.Data), &s.document); err != nil {
 		return api.Errorf(api.Invalid, "who may log in cannot be read: %v", err)
 	}
 	s.document.Keys = slices.DeleteFunc(s.document.Keys, func(k api.AccessKey) bool { return k.Validate() != nil })

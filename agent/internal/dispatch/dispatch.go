@@ -195,7 +195,7 @@ func (d *Dispatcher) again(known *journal.Entry, item api.CommandItem) error {
 // open verifies before it reads. Of what is verified the id is enough: whether
 // the rest makes sense is judged, and told, under that.
 func (d *Dispatcher) open(raw json.RawMessage) (id string, item api.CommandItem, err error) {
-	if err := json.Unmarshal(raw, &item); err != nil {
+	if err := api.Unmarshal(raw, &item); err != nil {
 		return "", item, fmt.Errorf("read item: %w", err)
 	}
 	if err := seal.Verify(item.Envelope, seal.TagCommand, d.cfg.Node, d.cfg.Keys.SigningKeys()); err != nil {
@@ -204,7 +204,7 @@ func (d *Dispatcher) open(raw json.RawMessage) (id string, item api.CommandItem,
 	var c struct {
 		ID string `json:"id"`
 	}
-	if err := json.Unmarshal([]byte(item.Data), &c); err != nil {
+	if err := api.Unmarshal([]byte(item.Data), &c); err != nil {
 		return "", item, fmt.Errorf("read command: %w", err)
 	}
 	if c.ID == "" || len(c.ID) > maxID {
@@ -214,7 +214,7 @@ func (d *Dispatcher) open(raw json.RawMessage) (id string, item api.CommandItem,
 }
 
 func parse(data string) (c api.Command, err error) {
-	if err := json.Unmarshal([]byte(data), &c); err != nil {
+	if err := api.Unmarshal([]byte(data), &c); err != nil {
 		return c, api.Errorf(api.Invalid, "the command cannot be read: %v", err)
 	}
 	return c, nil

@@ -202,7 +202,7 @@ func (j *Journal) Prune() error {
 		var c struct {
 			ExpiresAt time.Time `json:"expires_at"`
 		}
-		_ = json.Unmarshal([]byte(e.Data), &c) // what cannot be read was rejected, and has no end of its own
+		_ = api.Unmarshal([]byte(e.Data), &c) // what cannot be read was rejected, and has no end of its own
 		if last := latest(e.EndedAt, e.ConfirmedAt, c.ExpiresAt); now.After(last.Add(keep)) {
 			old = append(old, e)
 		}

@@ -2,7 +2,6 @@ package app
 
 import (
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
@@ -61,7 +60,7 @@ func deployment(tx *store.Tx, id string) (api.Deployment, error) {
 // deployment. A command sent by hand may name none.
 func followDeploy(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
 	var payload api.DeployPayload
-	if err := json.Unmarshal([]byte(c.Payload), &payload); err != nil {
+	if err := api.Unmarshal([]byte(c.Payload), &payload); err != nil {
 		return fmt.Errorf("read deploy: %w", err)
 	}
 	d, err := deployment(tx, payload.DeploymentID)
@@ -120,7 +119,7 @@ func messageOf(r *api.Result, otherwise string) string {
 // or d itself, when the result of a newer one was faster.
 func deployed(tx *store.Tx, d api.Deployment, r *api.Result) error {
 	var res api.DeployResult
-	if err := json.Unmarshal(r.Output, &res); err != nil || res.Instance.ID == "" {
+	if err := api.Unmarshal(r.Output, &res); err != nil || res.Instance.ID == "" {
 		return setState(tx, d, api.DeploymentUnknown, "the node says it succeeded, but not what runs", nil)
 	}
 	newer := int64(0)
@@ -170,7 +169,7 @@ func followRestart(tx *store.Tx, c command.Command, to api.State, result *api.Re
 		return nil
 	}
 	var res api.RestartResult
-	if json.Unmarshal(result.Output, &res) != nil {
+	if api.Unmarshal(result.Output, &res) != nil {
 		return nil
 	}
 	d, err := deployment(tx, res.DeploymentID)
@@ -200,7 +199,7 @@ func followRemove(tx *store.Tx, c command.Command, to api.State, _ *api.Result) 
 		return nil
 	}
 	var p api.RemovePayload
-	if err := json.Unmarshal([]byte(c.Payload), &p); err != nil {
+	if err := api.Unmarshal([]byte(c.Payload), &p); err != nil {
 		return fmt.Errorf("read remove: %w", err)
 	}
 	err := eachPresent(tx, c.AppID, c.NodeID, func(d api.Deployment) error {

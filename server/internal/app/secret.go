@@ -1,7 +1,6 @@
 package app
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -18,7 +17,7 @@ func (o *CommandObserver) SealSecrets(tx *store.Tx, c command.Command, to auth.C
 		return nil, nil
 	}
 	var p api.DeployPayload
-	if err := json.Unmarshal([]byte(c.Payload), &p); err != nil {
+	if err := api.Unmarshal([]byte(c.Payload), &p); err != nil {
 		return nil, fmt.Errorf("read deploy: %w", err)
 	}
 	if len(p.Secrets) == 0 {

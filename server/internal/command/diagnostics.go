@@ -1,8 +1,6 @@
 package command
 
 import (
-	"encoding/json"
-
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/node"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -21,7 +19,7 @@ func (DiagnosticsObserver) CommandChanged(tx *store.Tx, c Command, to api.State,
 		return nil
 	}
 	var diagnosis api.Diagnosis
-	if json.Unmarshal(result.Output, &diagnosis) != nil || diagnosis.Validate() != nil {
+	if api.Unmarshal(result.Output, &diagnosis) != nil || diagnosis.Validate() != nil {
 		return nil // invalid output remains visible in the command's result
 	}
 	return node.SaveDiagnosis(tx, c.NodeID, diagnosis)

@@ -117,7 +117,7 @@ func appOf(payload json.RawMessage) string {
 	var about struct {
 		AppID string `json:"app_id"`
 	}
-	if json.Unmarshal(payload, &about) != nil {
+	if api.Unmarshal(payload, &about) != nil {
 		return ""
 	}
 	return about.AppID

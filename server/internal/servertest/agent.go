@@ -197,7 +197,7 @@ func (a *Agent) OpenEnvelope(t testing.TB, tag seal.Tag, e api.Envelope, into an
 	if err := seal.Verify(e, tag, a.ID, a.SigningKeys()); err != nil {
 		t.Fatal(err)
 	}
-	if err := json.Unmarshal([]byte(e.Data), into); err != nil {
+	if err := api.Unmarshal([]byte(e.Data), into); err != nil {
 		t.Fatal(err)
 	}
 }
