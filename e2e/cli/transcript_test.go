@@ -97,7 +97,7 @@ func (s *scriptState) cleanup(dir string) {
 		if err != nil {
 			s.t.Error(err)
 		}
-		for _, node := range regexp.MustCompile(`msg="agent runs" node=(\S+)`).FindAllSubmatch(text, -1) {
+		for _, node := range regexp.MustCompile(`msg="agent started" node=(\S+)`).FindAllSubmatch(text, -1) {
 			if err := dockerenv.RemoveContainers(string(node[1])); err != nil && s.t.Failed() {
 				s.t.Log(err)
 			}

@@ -40,8 +40,8 @@ func runConformance(t *testing.T, agent string, args ...string) {
 	t.Helper()
 	requireCurlAgentTools(t)
 	dir, log := suite.BinDir(t), filepath.Join(t.TempDir(), "agent.log")
-	args = append([]string{"conformance", "-o", "json", "--timeout", "5m", "--agent", "exec 2>>'" + log + "'; " + agent}, args...)
-	c := exec.CommandContext(t.Context(), filepath.Join(dir, "beckon"), args...)
+	args = append([]string{"-o", "json", "--timeout", "5m", "--agent", "exec 2>>'" + log + "'; " + agent}, args...)
+	c := exec.CommandContext(t.Context(), filepath.Join(dir, "beckon-conformance"), args...)
 	c.Env = proc.Environ("PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"), "CURL_AGENT_HOOK="+curlAgentHook, "HOOK_LOG="+log)
 	var stderr bytes.Buffer
 	c.Stderr = &stderr

@@ -231,7 +231,7 @@ func TestSSHDEnforcesGrants(t *testing.T) {
 	h.ageAccessCache(api.AccessDocumentTTL)
 	h.expectLogin("after all that the node knows has ended", "root", long, false)
 	output, err := exec.Command(h.path("beckon-agent"), "authorized-keys", "--state", h.State, "root").CombinedOutput()
-	if err != nil || !strings.HasPrefix(string(output), "nobody is let in: what this node knows") {
+	if err != nil || !strings.HasPrefix(string(output), "all SSH access denied: what this node knows") {
 		t.Errorf("it says %q, %v", output, err)
 	}
 
