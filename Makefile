@@ -1,47 +1,46 @@
-# The ways to use this repository. Each is one line that calls go or a script
-# under scripts/, so that everything here works without make as well.
+# Each target calls go or a script in scripts/. Run make to list the targets.
 
 export GOTOOLCHAIN := go1.27.3
 
 version := $(shell git describe --tags --always --dirty 2>/dev/null)
-stamp   := -X github.com/beckon-fleet/beckon/internal/version.version=$(version)
+ldflags := -X github.com/beckon-fleet/beckon/internal/version.version=$(version)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo build test check e2e kills soak generate bench fuzz clean
+.PHONY: help demo build check fmt test test-full soak fuzz bench generate clean
 
-help: ## list these targets
-	@sed -n 's/^\([a-z0-9]*\): ## /  make \1	/p' $(firstword $(MAKEFILE_LIST))
+help: ## List the targets
+	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-10s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
-demo: ## start a server and an agent on this machine and deploy an app (DEMO_ONCE=1: check and exit)
+demo: ## Start a server and an agent and deploy an app (DEMO_ONCE=1 exits after the deploy)
 	@scripts/demo.sh
 
-build: ## build bin/beckon and bin/beckon-agent
-	CGO_ENABLED=0 go build -trimpath -ldflags '$(stamp)' -o bin/ ./server/cmd/beckon ./agent/cmd/beckon-agent
+build: ## Build the binaries into bin/
+	CGO_ENABLED=0 go build -trimpath -ldflags '$(ldflags)' -o bin/ ./server/cmd/... ./agent/cmd/...
 
-test: ## run every test with the race detector, on SQLite and PostgreSQL
-	@scripts/test.sh ./...
-
-check: ## look for what tests do not see: format, vet, staticcheck, vulnerabilities, other platforms
+check: ## Run the linters and the vulnerability scan
 	@scripts/check.sh
 
-e2e: ## run only the tests that use the built programs
-	@scripts/test.sh -count=1 ./e2e/...
+fmt: ## Format the Go code
+	@scripts/check.sh --fix
 
-kills: ## kill server and agent at every step of every command, and print the table of what became of it
-	@scripts/test.sh -count=1 -v -run '^TestKilled$$' ./e2e
+test: ## Run unit, simulation and end-to-end tests with Docker and PostgreSQL
+	@scripts/test.sh test
 
-soak: ## 10,000 bad days of a fleet, and a while behind every kind of proxy (50 minutes on two cores; SOAK_RUNS=N, SOAK_TIME=5m: less)
-	@go test -count=1 -timeout 0 -run '^TestCommandsNeverLie$$/^random$$' ./e2e -rapid.checks=$$(($${SOAK_RUNS:-10000} / 5))
-	@BECKON_SOAK=$${SOAK_TIME:-15m} go test -count=1 -timeout 0 -parallel 32 -run '^TestBehindProxies$$' ./e2e
+test-full: ## Run all tests, including the slow suites (SUITE=name runs only e2e/name)
+	@scripts/test.sh test-full $(SUITE)
 
-generate: ## write the OpenAPI documents anew from package api
-	@go run ./schema/generate
+soak: ## Run tests with random seeds, load tests and fuzzing (SOAK_RUNS, SOAK_TIME, FUZZ_TIME)
+	@scripts/test.sh soak
 
-bench: ## measure the programs beside what is possible at all (three minutes)
-	@scripts/bench.sh
-
-fuzz: ## feed every parser of foreign bytes with nonsense, a minute each (FUZZ_TIME=10s: shorter)
+fuzz: ## Run each fuzz target for FUZZ_TIME (default: 1m)
 	@scripts/fuzz.sh
 
-clean: ## remove what build made
+bench: ## Benchmark the binaries against baselines
+	@scripts/bench.sh
+
+generate: ## Regenerate the OpenAPI documents and the CLI reference
+	@go run ./schema/generate
+	@go generate ./...
+
+clean: ## Remove the build output
 	rm -rf bin

@@ -160,7 +160,8 @@ need_suite() {
 		need_sshd
 		need_packages testssl=testssl.sh
 		;;
-	conformance)
+	cli) need_packages mitmdump=mitmproxy ;;
+	docs)
 		/usr/bin/python3 -c 'import argon2, cryptography' 2>/dev/null ||
 			install python3-cryptography python3-argon2
 		;;

@@ -1,24 +1,89 @@
 #!/usr/bin/env bash
-# Runs the tests with the race detector, on SQLite and on a PostgreSQL to throw
-# away. Arguments go to go test.
+# Runs a test tier, after installing what it needs and starting a temporary
+# PostgreSQL cluster. See docs/testing.md.
 #
-#   scripts/test.sh [-run NAME] [./PACKAGE/...]
+#   scripts/test.sh test
+#   scripts/test.sh test-full [SUITE]
+#   scripts/test.sh soak
+#
+# TESTFLAGS holds additional go test flags, such as "-v -run TestName".
 set -euo pipefail
 # shellcheck source=scripts/env.sh
 source "$(dirname "${BASH_SOURCE[0]}")/env.sh"
 cd "$root"
 
-"$root/scripts/setup.sh" test
-(($#)) || set -- ./...
-export CGO_ENABLED=1 # of the race detector
-# It looks at our code. At the C that SQLite was made of it would look for longer
-# than at all the rest, and find nothing: that memory is none of Go's.
-# The programs that some tests run have crash points: with them everywhere, each package
-# is compiled once.
-export GOFLAGS="${GOFLAGS:-} -tags=faults -gcflags=modernc.org/...=-d=checkptr=0 -gcflags=modernc.org/sqlite/lib=-race=false"
-# More at once than there are CPUs: the tests over programs mostly wait.
-run=(go test -race -parallel 4 -timeout 45m)
-if [[ -n ${BECKON_TEST_POSTGRES:-} ]]; then
-	exec "${run[@]}" "$@"
+tier=${1:-} suite=${2:-}
+[[ $tier =~ ^(test|test-full|soak)$ ]] || die "usage: scripts/test.sh test | test-full [SUITE] | soak"
+if [[ -n $suite ]] && ! compgen -G "e2e/$suite/*_test.go" >/dev/null; then
+	die "unknown suite \"$suite\": docs/testing.md lists the suites"
 fi
-exec "$root/scripts/postgres.sh" run "${run[@]}" "$@"
+scripts/setup.sh "$@"
+[[ -n ${BECKON_TEST_POSTGRES:-} ]] || exec scripts/postgres.sh run scripts/test.sh "$@"
+
+# The faults tag compiles in the crash points. Omitting DWARF speeds up linking.
+export GOFLAGS="${GOFLAGS:-} -tags=faults -ldflags=-w"
+# SQLite is translated C that manages its own memory. Instrumenting it would
+# triple the run time without finding anything.
+race=(-race '-gcflags=modernc.org/...=-d=checkptr=0' '-gcflags=modernc.org/sqlite/lib=-race=false')
+read -ra extra_flags <<<"${TESTFLAGS:-}"
+failed=()
+
+BECKON_TEST_BIN=$(mktemp -d "${TMPDIR:-/tmp}/beckon-test-bin.XXXXXX")
+export BECKON_TEST_BIN
+trap 'rm -rf "$BECKON_TEST_BIN"' EXIT
+chmod 755 "$BECKON_TEST_BIN" # some tests run the agent as another user
+
+# build_binaries [FLAG...] builds the binaries once for all end-to-end suites.
+build_binaries() { go build "$@" -o "$BECKON_TEST_BIN/" ./server/cmd/... ./agent/cmd/...; }
+
+# run_tests NAME ARG... runs go test. A failure does not stop later steps.
+# Results are never cached, because the cache cannot see Docker or the binaries.
+# Parallelism exceeds the CPU count because most slow tests wait on processes.
+run_tests() {
+	local name=$1 start=$SECONDS
+	shift
+	log "running $name"
+	go test -count=1 -vet=off -parallel 8 "$@" "${extra_flags[@]}" || failed+=("$name")
+	log "$name took $((SECONDS - start))s"
+}
+
+cross_build() {
+	local platform
+	for platform in linux/amd64 linux/arm64 linux/arm darwin/arm64; do
+		log "building for $platform"
+		GOFLAGS=-trimpath CGO_ENABLED=0 GOOS=${platform%/*} GOARCH=${platform#*/} \
+			go build -buildvcs=false ./server/cmd/... ./agent/cmd/... || failed+=("build for $platform")
+	done
+}
+
+case $tier in
+test)
+	export RAPID_SEED=1
+	build_binaries
+	run_tests "unit and integration tests" -p 3 ./e2e/... ./...
+	run_tests "race detector tests" "${race[@]}" -short ./agent/... ./server/... ./e2e/sim
+	;;
+test-full)
+	export RAPID_SEED=1 BECKON_TEST_FULL=1
+	build_binaries "${race[@]}"
+	if [[ -n $suite ]]; then
+		run_tests "suite $suite" "${race[@]}" -timeout 30m "./e2e/$suite"
+	else
+		run_tests "all tests" "${race[@]}" -timeout 30m -p 2 ./e2e/... ./...
+		cross_build
+	fi
+	;;
+soak)
+	export BECKON_TEST_FULL=1 BECKON_SOAK=${SOAK_TIME:-15m}
+	build_binaries
+	run_tests "property tests" -timeout 0 ./api/... ./agent/... ./server/...
+	# The scenarios are divided among five shards.
+	run_tests "fault scenarios" -timeout 0 -run '^TestGeneratedFaultScenarios$' ./e2e/model \
+		"-rapid.checks=$(((${SOAK_RUNS:-10000} + 4) / 5))"
+	run_tests "proxy and load tests" -timeout 0 -parallel 32 ./e2e/proxy ./e2e/soak
+	scripts/fuzz.sh || failed+=(fuzzing)
+	;;
+esac
+
+((${#failed[@]} == 0)) || die "failed: ${failed[*]}"
+log "passed in ${SECONDS}s"

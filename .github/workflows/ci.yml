@@ -1,0 +1,47 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  make:
+    name: make ${{ matrix.target }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        # Every change runs the fast targets. Nightly and manual runs take the slow ones.
+        target: >-
+          ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request')
+          && '["check", "test"]' || '["test-full", "soak"]') }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # make check compares the API with the latest release tag
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/go-build
+            ~/go/pkg/mod
+          key: go-${{ matrix.target }}-${{ hashFiles('**/go.sum', 'go.mod') }}
+      # Some tests mount file systems, switch users or create network namespaces.
+      - name: Run make ${{ matrix.target }} as root
+        run: >-
+          sudo env "PATH=$PATH" "GOCACHE=$HOME/.cache/go-build" "GOMODCACHE=$HOME/go/pkg/mod"
+          BECKON_CI=1 make ${{ matrix.target }}
+      - name: Make the caches readable for upload
+        run: sudo chown -R "$USER" ~/.cache/go-build ~/go/pkg/mod
