@@ -12,9 +12,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// actions are what may happen in a step.
+// actions implements each step.action.
 var actions = map[string]func(*machine, step) error{
-	"nothing": func(*machine, step) error { return nil },
+	"wait": func(*machine, step) error { return nil },
 	"send": func(m *machine, s step) error {
 		for _, kind := range commandSequences[s.variant] {
 			if err := m.send(kind); err != nil {
@@ -28,34 +28,38 @@ var actions = map[string]func(*machine, step) error{
 	},
 	"abandon": func(m *machine, s step) error {
 		return updateCommand(m, s, api.AbandonCommand, func(id string) api.AbandonCommandRequest {
-			return api.AbandonCommandRequest{ID: id, Reason: "enough"}
+			return api.AbandonCommandRequest{ID: id, Reason: "test"}
 		})
 	},
-	"power": func(m *machine, s step) error { // cut, and there again at once or with the next one
+	// Kills the agent, or starts it if it is down. With variant 0 it stays
+	// down.
+	"kill agent": func(m *machine, s step) error {
 		if m.process == nil {
 			return m.start()
 		}
 		if err := m.kill(); err != nil || s.variant == 0 {
 			return err
 		}
-		later(s.pause)
+		time.Sleep(s.pause)
 		return m.start()
 	},
-	"server's power": func(m *machine, s step) error {
+	"kill server": func(m *machine, s step) error {
 		if err := m.crashServer(); err != nil {
 			return err
 		}
-		later(s.pause)
+		time.Sleep(s.pause)
 		m.StartServer()
 		return nil
 	},
-	"snapshot": func(m *machine, _ step) error { // taken, and gone back to with the next one
+	// Alternately takes a snapshot of the machine and reverts to it.
+	"snapshot": func(m *machine, _ step) error {
 		if m.saved == nil {
 			return m.save()
 		}
 		return m.revert()
 	},
-	"backup": func(m *machine, _ step) error { // likewise
+	// Alternately backs up the server and restores that backup.
+	"backup": func(m *machine, _ step) error {
 		if m.backup == nil {
 			m.backup = m.Backup()
 			return nil
@@ -63,11 +67,11 @@ var actions = map[string]func(*machine, step) error{
 		m.restoreBackup()
 		return nil
 	},
-	"clock": func(m *machine, s step) error {
+	"agent clock": func(m *machine, s step) error {
 		m.clockOffset.Add(int64(clockJumps[s.variant]))
 		return nil
 	},
-	"server's clock": func(m *machine, s step) error {
+	"server clock": func(m *machine, s step) error {
 		m.ClockOffset.Add(int64(clockJumps[s.variant]))
 		return nil
 	},
@@ -78,13 +82,14 @@ var actions = map[string]func(*machine, step) error{
 	},
 }
 
-// commandSequences are what an operator sends at once.
+// commandSequences holds the commands of the "send" action, by step.variant.
 var commandSequences = [][]api.AnyKind{{api.Restart}, {api.Deploy, api.Deploy, api.Deploy}, {api.Deploy, api.Stop}, {api.Restart, api.Remove}}
 
-// clockJumps are what clocks do.
+// clockJumps holds the offsets of the clock actions, by step.variant.
 var clockJumps = []time.Duration{-time.Hour, -time.Minute, time.Minute, time.Hour}
 
-// updateCommand has an operator do something to one of the machine's commands.
+// updateCommand calls e for one of the machine's commands. step.variant counts
+// back from the newest.
 func updateCommand[Req, Res any](m *machine, s step, e api.Endpoint[Req, Res], req func(id string) Req) error {
 	var ids []string
 	for _, c := range m.commands {
@@ -100,14 +105,15 @@ func updateCommand[Req, Res any](m *machine, s step, e api.Endpoint[Req, Res], r
 }
 
 func ignoreAPIError(err error) error {
-	if _, refused := errors.AsType[*api.Error](err); refused {
+	if _, ok := errors.AsType[*api.Error](err); ok {
 		return nil
 	}
 	return err
 }
 
-// send sends the machine a command: a deploy, whose lane has others, or what happens
-// once to an app of its own, which has been running there.
+// send queues a command for the machine. All deploys target one app, so they
+// share a lane. Every other command gets its own running app, so that its
+// effects can be counted separately.
 func (m *machine) send(kind api.AnyKind) error {
 	number := len(m.commands) + 1
 	c := &trackedCommand{machine: m, kind: kind.Name(), app: fmt.Sprint("app", number)}
@@ -131,7 +137,7 @@ func (m *machine) send(kind api.AnyKind) error {
 	return nil
 }
 
-// ensureAppRunning has the app of a command run on the machine, where it was not there before.
+// ensureAppRunning creates the container that c acts on, if it is missing.
 func (m *machine) ensureAppRunning(c *trackedCommand) {
 	all := m.engine.Containers()
 	if c.kind == "deploy" || slices.ContainsFunc(all, func(container fakedocker.Container) bool { return container.ID == c.app }) {

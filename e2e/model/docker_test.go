@@ -7,17 +7,18 @@ import (
 	"time"
 )
 
-// dockerLatency is how long the engine takes for a change.
+// dockerLatency is the duration of each mutating Docker request.
 const dockerLatency = 100 * time.Millisecond
 
-// serveDocker is the machine's container engine. Each change takes a moment, and is a place of
-// a command's way. A process that was killed has nothing done for it any more.
+// serveDocker wraps the fake Docker daemon. Mutating requests take
+// dockerLatency, pass the "effect" breakpoints and are dropped if the agent has
+// been killed.
 func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost && r.Method != http.MethodDelete {
 		p.engine.ServeHTTP(w, r)
 		return
 	}
-	body, err := io.ReadAll(r.Body) // else nobody here hears that the caller is gone
+	body, err := io.ReadAll(r.Body) // net/http detects a disconnect only after the body is read
 	if err != nil {
 		panic(http.ErrAbortHandler)
 	}
@@ -25,7 +26,7 @@ func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 	if p.reach(r.Context(), "before effect") {
 		panic(http.ErrAbortHandler)
 	}
-	later(dockerLatency)
+	time.Sleep(dockerLatency)
 	if p.killed() {
 		panic(http.ErrAbortHandler)
 	}

@@ -23,66 +23,63 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// fleet is a real server and its machines, each with a real agent, whose worst days
-// are planned.
+// fleet is the system under test, a server and its machines, plus an
+// independent record of what happened to them.
 type fleet struct {
 	*simcluster.Cluster
 	machines   []*machine
-	generation atomic.Int64 // counts the processes of the server
-	backup     []byte       // the last backup
-	restored   bool         // the server has been, from a backup
+	generation atomic.Int64 // incremented when the server is killed or restored
+	backup     []byte       // pending backup, if any
+	restored   bool         // the server has been restored from a backup
 
-	mutation // nothing, but where the rules themselves are tested
+	mutation // zero except in TestInvariantsDetectInjectedBugs
 
 	mu                    sync.Mutex
 	breakpoint            *breakpoint
 	commands              []*trackedCommand
-	accepted              map[string]api.Outcome // the first result of each command to which the server said yes
-	acceptedBeforeRestore map[string]api.Outcome // the same, before it was restored
+	accepted              map[string]api.Outcome // first result that the server accepted, by command ID
+	acceptedBeforeRestore map[string]api.Outcome // accepted results that a restore may have erased
 }
 
-// mutation is what makes a fleet break a rule.
+// mutation injects a bug that should violate an invariant.
 type mutation struct {
-	faults            *faultnet.Injector                         // between the agents and the server
-	afterDockerChange func(c *fakedocker.Container, what string) // after each change of an engine's
-	tamperDir         func(dir string) (replacement string)      // the folder that a killed process has left, and the one that the next finds
+	faults            *faultnet.Injector                           // forges server responses
+	afterDockerChange func(c *fakedocker.Container, action string) // alters a container after each change
+	tamperDir         func(dir string) (replacement string)        // alters the directory of a killed process
 }
 
-// machine is one node: what is on its disk, and the process that runs there.
+// machine is a node with its disk, Docker daemon and agent process.
 type machine struct {
 	*fleet
 	name, node    string
-	stateDir      string // the agent's folder
+	stateDir      string
 	engine        *fakedocker.Engine
-	process       *agentProcess // nil while it is off
-	clockOffset   atomic.Int64  // of its clock
+	process       *agentProcess // nil while the agent is down
+	clockOffset   atomic.Int64  // nanoseconds added to the machine's wall clock
 	kills         int
-	saved         *diskSnapshot // a snapshot
-	reverted      bool          // it has been, to one
+	saved         *diskSnapshot // pending snapshot, if any
+	reverted      bool          // the machine has been reverted to a snapshot
 	revoked       bool
-	dockerFaulted bool // its engine has kept a call waiting, or broken it off
+	dockerFaulted bool // a Docker request has been delayed or dropped
 }
 
-// diskSnapshot is what a machine keeps, and goes back to when it is set back to a snapshot.
+// diskSnapshot is a copy of a machine's persistent state.
 type diskSnapshot struct {
 	stateDir   string
 	containers []fakedocker.Container
 }
 
-// agentProcess is one process of an agent.
+// agentProcess is one run of an agent.
 type agentProcess struct {
 	*machine
-	dead   bool // it was killed: what it still does reaches nobody
+	dead   bool // killed; all further requests are dropped
 	cancel context.CancelFunc
 	done   chan struct{}
 }
 
-// later lets fake time go by.
-func later(d time.Duration) { time.Sleep(d) }
-
 func (m *machine) now() time.Time { return time.Now().Add(time.Duration(m.clockOffset.Load())) }
 
-// start switches a machine on.
+// start starts the agent. It does nothing if the agent knows it is revoked.
 func (m *machine) start() error {
 	engine := memnet.New()
 	p := &agentProcess{machine: m, done: make(chan struct{})}
@@ -116,7 +113,7 @@ func (m *machine) start() error {
 	}()
 	go func() {
 		a.Run(ctx)
-		docker.Shutdown(context.Background()) // waits for what it was doing
+		docker.Shutdown(context.Background()) // waits for in-flight requests
 		<-served
 		close(p.done)
 	}()
@@ -124,14 +121,14 @@ func (m *machine) start() error {
 	return nil
 }
 
-// kill ends the process at this very moment: the disk stays as it is now, whatever
-// the process writes afterwards.
+// kill simulates SIGKILL. It snapshots the disk, stops the agent and restores
+// the snapshot, which discards anything written during shutdown.
 func (m *machine) kill() error {
 	if m.process == nil {
 		return nil
 	}
 	m.kills++
-	synctest.Wait() // until nobody writes
+	synctest.Wait() // wait for writes in progress
 	snap, err := m.snapshot()
 	m.mu.Lock()
 	m.process.dead = true
@@ -147,7 +144,7 @@ func (m *machine) kill() error {
 	return err
 }
 
-// save keeps the machine's disk as it is now.
+// save takes the snapshot for a later revert.
 func (m *machine) save() error {
 	synctest.Wait()
 	snap, err := m.snapshot()
@@ -155,7 +152,7 @@ func (m *machine) save() error {
 	return err
 }
 
-// revert puts the saved disk in the place of what is there.
+// revert kills the agent and restarts it from the saved snapshot.
 func (m *machine) revert() error {
 	if err := m.kill(); err != nil {
 		return err
@@ -175,7 +172,7 @@ func (m *machine) revert() error {
 	return m.start()
 }
 
-// restoreBackup restores the server from its backup.
+// restoreBackup restores the server from the pending backup.
 func (f *fleet) restoreBackup() {
 	f.generation.Add(1)
 	f.mu.Lock()
@@ -199,7 +196,7 @@ func (m *machine) loadSnapshot(d diskSnapshot) {
 	m.engine.SetContainers(d.containers)
 }
 
-// copyDir copies a folder to a new one.
+// copyDir copies a directory to a new temporary one and returns its path.
 func (f *fleet) copyDir(from string) (string, error) {
 	to, err := os.MkdirTemp(filepath.Dir(f.DataDir), "")
 	if err != nil {
@@ -208,7 +205,7 @@ func (f *fleet) copyDir(from string) (string, error) {
 	return to, os.CopyFS(to, os.DirFS(from))
 }
 
-// crashServer ends the server as kill ends an agent.
+// crashServer simulates SIGKILL of the server in the same way as machine.kill.
 func (f *fleet) crashServer() error {
 	synctest.Wait()
 	dataCopy, err := f.copyDir(f.DataDir)
@@ -222,13 +219,13 @@ func (f *fleet) crashServer() error {
 	return err
 }
 
-// agentTransport is the way from a process to the server, below which TLS begins.
+// agentTransport adds breakpoints before and after each of an agent's requests.
 type agentTransport struct {
 	http.RoundTripper
 	*agentProcess
 }
 
-var errConnectionLost = errors.New("the connection was cut")
+var errConnectionLost = errors.New("connection lost")
 
 func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	endpoint := r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]
@@ -240,7 +237,7 @@ func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if t.generation.Load() == generation { // else the server that has answered was killed before
+	if t.generation.Load() == generation { // drop responses from a server that has been killed
 		t.recordResult(endpoint, r, res)
 		if !t.reach(r.Context(), "after "+endpoint) {
 			return res, nil
@@ -250,17 +247,17 @@ func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, errConnectionLost
 }
 
-// breakpoint holds the next one that passes a place of a machine.
+// breakpoint pauses the next request of a machine that reaches point.
 type breakpoint struct {
 	machine *machine
 	point   string
 	hit     chan struct{}
 	resume  chan struct{}
-	drop    bool // who was held goes no further
+	drop    bool // fail the request on resume
 }
 
-// reach is called at each place of a command's way. It reports whether the way ends
-// here.
+// reach blocks if a breakpoint is set at point. It reports whether the request
+// must be dropped.
 func (p *agentProcess) reach(ctx context.Context, point string) (dropped bool) {
 	p.mu.Lock()
 	bp, dead := p.breakpoint, p.dead
@@ -274,7 +271,7 @@ func (p *agentProcess) reach(ctx context.Context, point string) (dropped bool) {
 	close(bp.hit)
 	select {
 	case <-bp.resume:
-	case <-ctx.Done(): // nobody waits for it any more
+	case <-ctx.Done():
 		return true
 	}
 	p.mu.Lock()
@@ -282,8 +279,8 @@ func (p *agentProcess) reach(ctx context.Context, point string) (dropped bool) {
 	return bp.drop || p.dead
 }
 
-// setBreakpoint has the next one that passes a place of the machine held there. What it
-// returns waits until that has happened, or for a while, and returns what lets go on.
+// setBreakpoint sets a one-shot breakpoint, unless point is empty. awaitHit
+// waits up to 15s for a request to hit it, and release resumes that request.
 func (m *machine) setBreakpoint(point string, drop bool) (awaitHit func() (release func())) {
 	noop := func() {}
 	if point == "" {

@@ -14,33 +14,34 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// violation is one that was broken.
+// violation is an error that identifies a broken invariant.
 type violation string
 
 func (r violation) Error() string { return string(r) }
 
 const (
 	errRanTwice          violation = "a command took effect more than once"
-	errUnexpectedEffect  violation = "a command that never ran took effect"
+	errUnexpectedEffect  violation = "a command reported as never run took effect"
 	errNoEffect          violation = "a command succeeded without an effect"
-	errRanLate           violation = "a command took effect after its end"
-	errResultLost        violation = "a result that the server accepted is not there"
-	errOutOfOrder        violation = "a command failed, as one does that comes after a newer one of its lane"
-	errInvalidTransition violation = "a command changed its state against the table"
-	errLostWithoutCause  violation = "a command was lost for no reason"
-	errNeverFinished     violation = "a command does not end"
+	errRanLate           violation = "a command took effect after it finished"
+	errResultLost        violation = "an accepted result is missing"
+	errOutOfOrder        violation = "a command failed without a fault, which indicates out-of-order execution"
+	errInvalidTransition violation = "a command made an invalid state transition"
+	errLostWithoutCause  violation = "a command was reported lost without cause"
+	errNeverFinished     violation = "a command never finished"
 )
 
-// trackedCommand is a command, and what is known of it beside what the server says.
+// trackedCommand is the test's own record of a command.
 type trackedCommand struct {
 	id, kind, app string
 	machine       *machine
-	undone        int // effects that went when the machine was set back
+	undone        int // effects erased by reverting the machine
 	lastState     api.State
-	finalEffects  int // effects when it was seen to have ended
+	finalEffects  int // total effects when first seen in a terminal state
 }
 
-// effects counts what the command did to the machine as it is now.
+// effects returns how many times the command has been applied to the machine's
+// current containers.
 func (c *trackedCommand) effects() (n int) {
 	for _, container := range c.machine.engine.Containers() {
 		switch {
@@ -58,14 +59,14 @@ func (c *trackedCommand) effects() (n int) {
 	return n
 }
 
-// recordResult notes what the server says of results.
+// recordResult records a command result if the server accepted it.
 func (p *agentProcess) recordResult(endpoint string, r *http.Request, res *http.Response) {
 	if endpoint != "result" || res.StatusCode != http.StatusOK {
 		return
 	}
 	var result api.Result
 	if body, err := r.GetBody(); err != nil || json.NewDecoder(body).Decode(&result) != nil {
-		panic("a result that cannot be read was accepted")
+		panic("server accepted a malformed result")
 	}
 	id := strings.Split(r.URL.Path, "/")[4]
 	p.mu.Lock()
@@ -75,10 +76,10 @@ func (p *agentProcess) recordResult(endpoint string, r *http.Request, res *http.
 	}
 }
 
-// check holds all that the server says against what has happened.
+// check compares the reported status of every command with its actual effects.
 func (f *fleet) check() (violations error) {
 	f.mu.Lock()
-	accepted := maps.Clone(f.accepted) // before the server is asked: others follow at any moment
+	accepted := maps.Clone(f.accepted) // copy before listing, because more may be accepted meanwhile
 	f.mu.Unlock()
 	list, err := f.listCommands()
 	if err != nil {
@@ -90,7 +91,7 @@ func (f *fleet) check() (violations error) {
 		i := slices.IndexFunc(list, func(s api.CommandStatus) bool { return s.ID == c.id })
 		if i < 0 {
 			if !f.restored {
-				violations = errors.Join(violations, fmt.Errorf("%w: there is no %s %s", errResultLost, c.kind, c.id))
+				violations = errors.Join(violations, fmt.Errorf("%w: %s command %s not found", errResultLost, c.kind, c.id))
 			}
 			continue
 		}
@@ -99,7 +100,7 @@ func (f *fleet) check() (violations error) {
 			if list[i].Result != nil {
 				result = *list[i].Result
 			}
-			violations = errors.Join(violations, fmt.Errorf("%w: %s of %s is %s %s, with %d effects and %d undone; its result: %s %s %s",
+			violations = errors.Join(violations, fmt.Errorf("%w: %s of %s is %s %s (effects: %d, undone: %d, result: %s %s %s)",
 				err, c.kind, c.app, list[i].State, list[i].Reason, c.effects(), c.undone, result.Status, result.Reason, result.Error))
 		}
 	}
@@ -131,7 +132,7 @@ func (f *fleet) checkCommand(c *trackedCommand, s api.CommandStatus, accepted ma
 	case s.State.Terminal() && s.State != api.Lost && s.State != api.Abandoned && total > c.finalEffects:
 		return errRanLate
 	case before != "" && !reachable(before, s.State):
-		return fmt.Errorf("%w: it was %s", errInvalidTransition, before)
+		return fmt.Errorf("%w from %s", errInvalidTransition, before)
 	case missingResult(s, accepted):
 		return fmt.Errorf("%w: %s", errResultLost, accepted[c.id])
 	case s.State == api.Lost && !rolledBack && !m.revoked && m.kills < 3:
@@ -142,18 +143,20 @@ func (f *fleet) checkCommand(c *trackedCommand, s api.CommandStatus, accepted ma
 	return nil
 }
 
-// missingResult reports whether a command does not show a result that was accepted.
+// missingResult reports whether s lacks a result that the server accepted.
 func missingResult(s api.CommandStatus, accepted map[string]api.Outcome) bool {
 	want := accepted[s.ID]
 	return want != "" && (s.Result == nil || s.Result.Status != want)
 }
 
-// reachable reports whether there is a way from a state to another.
+// reachable reports whether a sequence of valid transitions connects two
+// states.
 func reachable(from, to api.State) bool {
 	return from == to || slices.ContainsFunc(api.States, func(next api.State) bool { return from.CanTransitionTo(next) && reachable(next, to) })
 }
 
-// settle waits until all commands have ended, now that nothing goes wrong any more.
+// settle starts any stopped agents, waits up to ten minutes for all commands to
+// finish and runs the final checks.
 func (f *fleet) settle() (violations error) {
 	for _, m := range f.machines {
 		if m.process == nil {
@@ -170,27 +173,28 @@ func (f *fleet) settle() (violations error) {
 		if violations = f.checkSettled(list); violations == nil {
 			return errors.Join(f.check(), f.checkEvents())
 		}
-		later(15 * time.Second)
+		time.Sleep(15 * time.Second)
 	}
 	return violations
 }
 
-// checkSettled says what has yet to come: the end of a command, or a result that a restored
-// server had forgotten.
+// checkSettled returns an error if a command is unfinished, or if a result
+// erased by a restore has not been resent.
 func (f *fleet) checkSettled(list []api.CommandStatus) error {
 	for _, s := range list {
 		if !s.State.Terminal() {
-			return fmt.Errorf("%w: %s is %s, and waits on %s", errNeverFinished, s.Kind, s.State, s.WaitingOn)
+			return fmt.Errorf("%w: %s is %s, waiting on %s", errNeverFinished, s.Kind, s.State, s.WaitingOn)
 		}
 		i := slices.IndexFunc(f.machines, func(m *machine) bool { return m.node == s.NodeID })
 		if m := f.machines[i]; !m.reverted && !m.revoked && missingResult(s, f.acceptedBeforeRestore) {
-			return fmt.Errorf("%w: %s was %s before the restore, and is %s", errResultLost, s.Kind, f.acceptedBeforeRestore[s.ID], s.State)
+			return fmt.Errorf("%w: %s was %s before the restore and is now %s", errResultLost, s.Kind, f.acceptedBeforeRestore[s.ID], s.State)
 		}
 	}
 	return nil
 }
 
-// checkEvents holds each step that was recorded to the table.
+// checkEvents verifies that the event log contains only valid state
+// transitions.
 func (f *fleet) checkEvents() (violations error) {
 	events, err := simcluster.Call(f.Cluster, api.ListEvents, api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}, NewestFirst: true})
 	if err != nil {

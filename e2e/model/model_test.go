@@ -16,47 +16,50 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// A plan is a day of a fleet of one to three machines.
+// scenario is a sequence of operator actions and faults for one to three
+// machines.
 type scenario struct {
 	machines int
 	steps    []step
 }
 
-// step is what happens on it: somebody does something to a machine, or to the
-// server. What comes of it can be held at a place of its way until the next step is done.
+// step is one action on a machine or the server. It may set a breakpoint, which
+// holds a request until the next step's action is complete.
 type step struct {
-	action  string
-	machine int
-	variant int    // which command, or how it is done
-	breakAt string // the place; "" for none
-	drop    bool   // who is held there goes no further
-	pause   time.Duration
+	action  string        // key of actions
+	machine int           // index into fleet.machines
+	variant int           // 0 to 3; the meaning depends on the action
+	breakAt string        // one of breakpoints
+	drop    bool          // fail the held request instead of resuming it
+	pause   time.Duration // fake time that passes after the action
 }
 
-// breakpoints are where somebody can be held: a request of an agent before the server has it
-// and after it was answered, and a change that the container engine is to make.
+// breakpoints lists where a request can be held: before or after an agent API
+// request, named by its last path segment, or a mutating Docker request
+// ("effect"). The empty entries set no breakpoint.
 var breakpoints = []string{
 	"", "", "", "before commands", "after commands", "before ack", "after ack", "before result", "after result", "before effect", "after effect",
 	"after heartbeat",
 }
 
-// weightedActions holds what may happen, as often as it is likely.
+// weightedActions repeats each action in proportion to its probability.
 var weightedActions = []string{
-	"send", "send", "send", "send", "send", "send", "power", "power", "power", "server's power", "server's power", "snapshot", "snapshot",
-	"backup", "cancel", "cancel", "abandon", "nothing", "nothing", "clock", "server's clock", "revoke",
+	"send", "send", "send", "send", "send", "send", "kill agent", "kill agent", "kill agent", "kill server", "kill server", "snapshot", "snapshot",
+	"backup", "cancel", "cancel", "abandon", "wait", "wait", "agent clock", "server clock", "revoke",
 }
 
 func drawScenario(rt *rapid.T) scenario {
 	p := scenario{machines: rapid.SampledFrom([]int{1, 1, 1, 1, 2, 2, 3}).Draw(rt, "machines")}
 	stepGen := rapid.Custom(func(t *rapid.T) step {
 		return step{
-			action:  rapid.SampledFrom(weightedActions).Draw(t, "do"),
+			action:  rapid.SampledFrom(weightedActions).Draw(t, "action"),
 			machine: rapid.IntRange(0, p.machines-1).Draw(t, "machine"),
-			variant: rapid.IntRange(0, 3).Draw(t, "item"),
-			breakAt: rapid.SampledFrom(breakpoints).Draw(t, "at"),
-			drop:    rapid.Bool().Draw(t, "lose"),
+			variant: rapid.IntRange(0, 3).Draw(t, "variant"),
+			breakAt: rapid.SampledFrom(breakpoints).Draw(t, "breakAt"),
+			drop:    rapid.Bool().Draw(t, "drop"),
 			pause:   time.Duration(rapid.SampledFrom([]int{0, 0, 1, 15, 60}).Draw(t, "pause")) * time.Second,
 		}
 	})
@@ -64,9 +67,8 @@ func drawScenario(rt *rapid.T) scenario {
 	return p
 }
 
-var quiet = slog.New(slog.DiscardHandler)
-
-// baseline is a fleet that has joined: each run begins with a copy.
+// baseline is the on-disk state of a server and three joined nodes. Each
+// scenario starts from a copy.
 type baseline struct {
 	dir, token string
 	nodes      []string
@@ -93,13 +95,13 @@ func newBaseline(t *testing.T) baseline {
 	return s
 }
 
-// runScenario has a fleet live through a plan, and returns which rules were broken.
+// runScenario runs p on a new fleet and returns any invariant violations.
 func (s baseline) runScenario(t *testing.T, p scenario, mutations ...func(*fleet)) (err error) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(s.createdAt))
 		f := &fleet{
-			Cluster:  &simcluster.Cluster{T: t, DataDir: filepath.Join(dir, "server"), Log: quiet, Token: s.token},
+			Cluster:  &simcluster.Cluster{T: t, DataDir: filepath.Join(dir, "server"), Log: slog.New(slog.DiscardHandler), Token: s.token},
 			accepted: map[string]api.Outcome{}, acceptedBeforeRestore: map[string]api.Outcome{},
 		}
 		for _, mutate := range mutations {
@@ -116,7 +118,7 @@ func (s baseline) runScenario(t *testing.T, p scenario, mutations ...func(*fleet
 	return errors.Join(err, os.RemoveAll(dir))
 }
 
-// setUp sets the fleet up.
+// setUp starts the server and the machines from a copy of the baseline.
 func (f *fleet) setUp(s baseline, machines int) error {
 	if err := os.CopyFS(f.DataDir, os.DirFS(filepath.Join(s.dir, "server"))); err != nil {
 		return err
@@ -138,7 +140,7 @@ func (f *fleet) setUp(s baseline, machines int) error {
 	return nil
 }
 
-// run lives through the steps. Who is held in one goes on after the next.
+// run executes the steps and checks the invariants after each one.
 func (f *fleet) run(steps []step) error {
 	awaitHit := f.machines[0].setBreakpoint("", false)
 	for i, s := range steps {
@@ -157,47 +159,67 @@ func (f *fleet) run(steps []step) error {
 	return f.settle()
 }
 
-// A fleet lives through days on which everything goes wrong that can: power cuts of
-// either side at any step of a command, lost requests and answers, snapshots and backups
-// that are gone back to, clocks that leap. Whatever an operator asks of it meanwhile, what
-// the server says of each command is true, and each ends.
+// The scenarios combine operator actions with crashes, dropped requests and
+// responses, disk rollbacks, restores and clock jumps. Every command must
+// finish, and its reported state must always match its effects.
 //
-// A day is a plan that is drawn before it begins, so that a failure is shrunk, and comes
-// again with the seed that is printed (-rapid.seed). Time is fake, and what happens is tied
-// to places on a command's way and not to moments: what stays to chance is the jitter in
-// the agents' pauses and the order of goroutines. So a rare failure may need its seed twice.
-func TestCommandsNeverLie(t *testing.T) {
+// Seeds are fixed except under make soak, where rapid shrinks a failure and
+// prints its seed. A seed determines the scenario but not the agents' jitter or
+// goroutine scheduling, so a rare failure may take several runs to reproduce.
+func TestGeneratedFaultScenarios(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	s := newBaseline(t)
-	t.Run("faults", s.seeFaults)
-	t.Run("rare", s.rareDays)
-	t.Run("random", func(t *testing.T) {
-		for i := range 5 { // each lives through 100 days, or through -rapid.checks of them
-			t.Run(fmt.Sprint(i+1), func(t *testing.T) {
-				t.Parallel()
-				rapid.Check(t, func(rt *rapid.T) {
-					if err := s.runScenario(t, drawScenario(rt)); err != nil {
-						rt.Fatal(err)
-					}
-				})
-			})
-		}
-	})
+	if testenv.SoakDuration(t) > 0 {
+		s.runRandomScenarios(t)
+		return
+	}
+	seeds := 25
+	if testenv.IsFull() {
+		seeds = 500
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Parallel()
+			p := rapid.Custom(drawScenario).Example(seed)
+			if err := s.runScenario(t, p); err != nil {
+				t.Errorf("%v\nscenario: %+v", err, p)
+			}
+		})
+	}
 }
 
-// rareDays are those that have broken a rule, and seldom come.
-func (s baseline) rareDays(t *testing.T) {
+// runRandomScenarios runs five parallel shards of -rapid.checks scenarios each.
+func (s baseline) runRandomScenarios(t *testing.T) {
+	for shard := range 5 {
+		t.Run(fmt.Sprint("shard=", shard), func(t *testing.T) {
+			t.Parallel()
+			rapid.Check(t, func(rt *rapid.T) {
+				if err := s.runScenario(t, drawScenario(rt)); err != nil {
+					rt.Fatal(err)
+				}
+			})
+		})
+	}
+}
+
+// These scenarios exposed bugs and are rarely generated. Add failures found by
+// make soak here.
+func TestRegressionFaultScenarios(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	s := newBaseline(t)
 	for name, steps := range map[string][]step{
-		"an older disk comes back, after a start that was heard between": {
+		"disk reverted after the server saw an agent restart": {
 			{action: "snapshot", breakAt: "after heartbeat"},
 			{action: "send", breakAt: "after ack", drop: true, pause: 15 * time.Second},
-			{action: "power", variant: 3, breakAt: "after commands", drop: true},
+			{action: "kill agent", variant: 3, breakAt: "after commands", drop: true},
 			{action: "snapshot", variant: 2, breakAt: "after ack", drop: true, pause: time.Minute},
 		},
-		"the clock is set back during a restart, then the power fails": {
-			{action: "send", breakAt: "after effect"}, {action: "clock", variant: 1, breakAt: "after effect"}, {action: "power", variant: 1},
+		"clock set back during a restart command, then agent killed": {
+			{action: "send", breakAt: "after effect"}, {action: "agent clock", variant: 1, breakAt: "after effect"}, {action: "kill agent", variant: 1},
 		},
-		"a command ran after the backup, and has expired before the restore": {
+		"command ran after the backup and expired before the restore": {
 			{action: "send", breakAt: "before ack"}, {action: "backup", pause: time.Minute}, {action: "backup"},
 		},
 	} {

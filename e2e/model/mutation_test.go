@@ -11,20 +11,22 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// forgeResponse has the agents hear something that the server has not said.
-func forgeResponse(c api.AnyEndpoint, a faultnet.Handler) func(*fleet) {
+// forgeResponse returns a mutation that replaces an endpoint's responses.
+func forgeResponse(endpoint api.AnyEndpoint, handler faultnet.Handler) func(*fleet) {
 	return func(f *fleet) {
 		if f.faults == nil {
 			f.faults = faultnet.New()
 			f.T.Cleanup(f.faults.Close)
 		}
-		f.faults.Inject(c, a)
+		f.faults.Inject(endpoint, handler)
 	}
 }
 
-// hideFirstCommand leaves the first command out of the first list that has more.
+// hideFirstCommand removes the first command from the first fetch response that
+// contains more than one.
 func hideFirstCommand() faultnet.Handler {
 	hidden := false
 	return faultnet.RewriteBody(func(body []byte) []byte {
@@ -34,12 +36,13 @@ func hideFirstCommand() faultnet.Handler {
 		}
 		hidden = true
 		list.Commands = list.Commands[1:]
-		body, _ = json.Marshal(list) // what was just read
+		body, _ = json.Marshal(list) // cannot fail: list was just decoded
 		return body
 	})
 }
 
-// loseServerWrites has the server find what it had when it was killed for the first time.
+// loseServerWrites makes every server crash roll the data back to the first
+// crash.
 func loseServerWrites(f *fleet) {
 	first := ""
 	f.tamperDir = func(dir string) string {
@@ -51,7 +54,7 @@ func loseServerWrites(f *fleet) {
 	}
 }
 
-// mutationTests are faults, and the rule that each of them breaks.
+// mutationTests holds, for each invariant, a scenario and bugs that violate it.
 var mutationTests = map[violation]struct {
 	steps     []step
 	mutations []func(*fleet)
@@ -59,8 +62,8 @@ var mutationTests = map[violation]struct {
 	errRanTwice: {
 		[]step{{action: "send", pause: time.Minute}},
 		[]func(*fleet){func(f *fleet) {
-			f.afterDockerChange = func(c *fakedocker.Container, what string) {
-				if what == "start" {
+			f.afterDockerChange = func(c *fakedocker.Container, action string) {
+				if action == "start" {
 					c.Starts = append(c.Starts, time.Now())
 				}
 			}
@@ -83,15 +86,15 @@ var mutationTests = map[violation]struct {
 		[]func(*fleet){forgeResponse(api.PostResult, faultnet.Respond(200, "application/json", `{"state": "succeeded"}`))},
 	},
 	errOutOfOrder: {
-		[]step{{action: "power"}, {action: "send", variant: 1}, {action: "power", pause: 5 * time.Second}, {action: "send", pause: time.Minute}},
+		[]step{{action: "kill agent"}, {action: "send", variant: 1}, {action: "kill agent", pause: 5 * time.Second}, {action: "send", pause: time.Minute}},
 		[]func(*fleet){forgeResponse(api.FetchCommands, hideFirstCommand())},
 	},
 	errInvalidTransition: {
-		[]step{{action: "send", breakAt: "before effect"}, {action: "server's power", pause: time.Minute}, {action: "power"}, {action: "server's power"}},
+		[]step{{action: "send", breakAt: "before effect"}, {action: "kill server", pause: time.Minute}, {action: "kill agent"}, {action: "kill server"}},
 		[]func(*fleet){loseServerWrites},
 	},
 	errLostWithoutCause: {
-		[]step{{action: "send", breakAt: "before effect"}, {action: "power", variant: 1, pause: time.Minute}},
+		[]step{{action: "send", breakAt: "before effect"}, {action: "kill agent", variant: 1, pause: time.Minute}},
 		[]func(*fleet){func(f *fleet) {
 			f.tamperDir = func(dir string) string {
 				os.Remove(filepath.Join(dir, "journal.db"))
@@ -105,11 +108,14 @@ var mutationTests = map[violation]struct {
 	},
 }
 
-// seeFaults holds each rule to the fault that is there for it.
-func (s baseline) seeFaults(t *testing.T) {
-	for broken, p := range mutationTests {
-		if err := s.runScenario(t, scenario{1, p.steps}, p.mutations...); !errors.Is(err, broken) {
-			t.Errorf("%q is not seen: %v", broken, err)
+// This verifies the checker itself: every invariant must be able to fail.
+func TestInvariantsDetectInjectedBugs(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	s := newBaseline(t)
+	for want, p := range mutationTests {
+		if err := s.runScenario(t, scenario{1, p.steps}, p.mutations...); !errors.Is(err, want) {
+			t.Errorf("runScenario() = %v, want violation %q", err, want)
 		}
 	}
 }

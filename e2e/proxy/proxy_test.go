@@ -1,68 +1,158 @@
 package proxy
 
 import (
+	"maps"
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
 	"github.com/beckon-fleet/beckon/e2e/harness/proxyenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// Whatever proxy there is between the programs: a machine joins, gets its work, runs an
-// app, shows its log and stops it; or it says what to do.
-func TestBehindProxies(t *testing.T) {
-	t.Parallel()
-	s := proxyenv.New(t)
-	site := s.CreateCertificate()
-	s.StartSquid()
-	s.StartTinyproxy()
-	s.StartMicrosocks()
-	mitm := s.StartMitmproxy()
-	s.StartReverseProxies()
-	gate, server := s.Net.GatewayIP, "https://"+s.Cluster.AgentAddr
-	known := func(scheme, port string) string {
-		return (&url.URL{Scheme: scheme, Host: gate + port, User: url.UserPassword("node", "p@ss word")}).String()
+// addresses holds the run-time values that the routes depend on.
+type addresses struct {
+	gateway string // IP address of the proxies
+	server  string // URL of the agent API
+	siteCA  string // certificate file of the proxies that serve TLS
+	mitmCA  string // CA certificate file of mitmproxy
+}
+
+func forwardRoutes(a addresses) map[string]proxyenv.Route {
+	anonymous := func(port string) string { return "http://" + a.gateway + port }
+	withPassword := func(scheme, port string) string {
+		user := url.UserPassword("node", "p@ss word")
+		return (&url.URL{Scheme: scheme, Host: a.gateway + port, User: user}).String()
 	}
-	out := map[string]proxyenv.Route{
-		"squid, with a password":                    {ServerURL: server, ProxyURL: known("http", ":3128")},
-		"squid, to port 443 only":                   {ServerURL: server, ProxyURL: "http://" + gate + ":3129"},
-		"squid, to port 443 only, and HAProxy":      {ServerURL: "https://" + gate, ProxyURL: "http://" + gate + ":3129"},
-		"squid, reached by TLS":                     {ServerURL: server, ProxyURL: known("https", ":3130"), SystemCAs: site},
-		"squid, reached by TLS, with a CA of yours": {ServerURL: server, ProxyURL: known("https", ":3130"), ProxyCA: site},
-		"squid, reached by TLS, not trusted":        {ServerURL: server, ProxyURL: known("https", ":3130")},
-		"tinyproxy":                                 {ServerURL: server, ProxyURL: "http://" + gate + ":8888"},
-		"microsocks, which speaks SOCKS5":           {ServerURL: server, ProxyURL: known("socks5", ":1080")},
-		"microsocks, not told the password":         {ServerURL: server, ProxyURL: "socks5://" + gate},
-		"mitmproxy, not trusted":                    {ServerURL: server, ProxyURL: "http://" + gate + ":8080"},
-		"mitmproxy":                                 {ServerURL: server, ProxyURL: "http://" + gate + ":8080", ProxyCA: mitm, Signed: true},
-		"mitmproxy before squid":                    {ServerURL: server, ProxyURL: "http://" + gate + ":8081", ProxyCA: mitm, Signed: true},
+	squidTLS := withPassword("https", ":3130")
+	return map[string]proxyenv.Route{
+		"Squid with a password": {
+			ServerURL: a.server, ProxyURL: withPassword("http", ":3128"), Want: proxyenv.Streaming,
+		},
+		"Squid limited to port 443": {
+			ServerURL: a.server, ProxyURL: anonymous(":3129"),
+			Want: proxyenv.Expectation{
+				Message: "403 Forbidden; have it allow CONNECT to that address and port, or have the server listen on port 443",
+			},
+		},
+		"Squid limited to port 443, with HAProxy": {
+			ServerURL: "https://" + a.gateway, ProxyURL: anonymous(":3129"), Want: proxyenv.Streaming,
+		},
+		"Squid over TLS": {
+			ServerURL: a.server, ProxyURL: squidTLS, SystemCAs: a.siteCA, Want: proxyenv.Streaming,
+		},
+		"Squid over TLS with a private CA": {
+			ServerURL: a.server, ProxyURL: squidTLS, ProxyCA: a.siteCA, Want: proxyenv.Streaming,
+		},
+		"Squid over TLS with an untrusted CA": {
+			ServerURL: a.server, ProxyURL: squidTLS,
+			Want: proxyenv.Expectation{Message: "is not trusted: x509: certificate signed by unknown authority"},
+		},
+		"Tinyproxy": {ServerURL: a.server, ProxyURL: anonymous(":8888"), Want: proxyenv.Streaming},
+		"MicroSocks (SOCKS5)": {
+			ServerURL: a.server, ProxyURL: withPassword("socks5", ":1080"), Want: proxyenv.Streaming,
+		},
+		"MicroSocks without credentials": {
+			ServerURL: a.server, ProxyURL: "socks5://" + a.gateway,
+			Want: proxyenv.Expectation{Message: "it wants a user and a password"},
+		},
+		"mitmproxy with an untrusted CA": {
+			ServerURL: a.server, ProxyURL: anonymous(":8080"), Want: proxyenv.PinMismatch,
+		},
+		"mitmproxy": {
+			ServerURL: a.server, ProxyURL: anonymous(":8080"), ProxyCA: a.mitmCA, Signed: true,
+			Want: proxyenv.Buffered,
+		},
+		"mitmproxy chained to Squid": {
+			ServerURL: a.server, ProxyURL: anonymous(":8081"), ProxyCA: a.mitmCA, Signed: true,
+			Want: proxyenv.Buffered,
+		},
 	}
-	before := map[string]proxyenv.Route{
-		"HAProxy":              {ServerURL: "https://" + gate},
-		"nginx":                {ServerURL: "https://" + gate + ":8004"},
-		"nginx, under a path":  {ServerURL: "https://" + gate + ":8001/fleet", ProxyCA: site, Signed: true},
-		"Caddy":                {ServerURL: "https://" + gate + ":8002", ProxyCA: site, Signed: true},
-		"Apache, under a path": {ServerURL: "https://" + gate + ":8003/fleet", ProxyCA: site, Signed: true},
+}
+
+func reverseRoutes(a addresses) map[string]proxyenv.Route {
+	base := "https://" + a.gateway
+	terminating := func(serverURL string) proxyenv.Route {
+		return proxyenv.Route{ServerURL: serverURL, ProxyCA: a.siteCA, Signed: true, Want: proxyenv.Streaming}
 	}
-	t.Run("side by side", func(t *testing.T) {
-		for table, ways := range map[string]map[string]proxyenv.Route{"out": out, "before": before} {
-			seen := proxyenv.Documented(t, table, ways)
-			for name, d := range ways {
-				t.Run(name, func(t *testing.T) {
-					t.Parallel()
-					s.CheckRoute(t, d, seen[name])
-				})
-			}
+	return map[string]proxyenv.Route{
+		"HAProxy":                   {ServerURL: base, Want: proxyenv.Streaming},
+		"nginx":                     {ServerURL: base + ":8004", Want: proxyenv.Streaming},
+		"nginx with a path prefix":  terminating(base + ":8001/fleet"),
+		"Caddy":                     terminating(base + ":8002"),
+		"Apache with a path prefix": terminating(base + ":8003/fleet"),
+	}
+}
+
+// Behind each proxy, the agent either joins and runs an app or reports an
+// actionable error.
+func TestAgentBehindRealProxies(t *testing.T) {
+	testenv.Full(t)
+	env := proxyenv.New(t)
+	a := addresses{
+		gateway: env.Net.GatewayIP,
+		server:  "https://" + env.Cluster.AgentAddr,
+		siteCA:  env.CreateCertificate(),
+	}
+	env.StartSquid()
+	env.StartTinyproxy()
+	env.StartMicrosocks()
+	a.mitmCA = env.StartMitmproxy()
+	env.StartReverseProxies()
+	routes, reverse := forwardRoutes(a), reverseRoutes(a)
+	maps.Copy(routes, reverse)
+	t.Run("routes", func(t *testing.T) {
+		for name, route := range routes {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				env.CheckRoute(t, route)
+			})
 		}
 	})
-	from := map[string]int{}
-	for _, e := range cluster.Must(s.Cluster, api.ListAudit, api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}}).Items {
+
+	// Reverse proxies pass on the client address. For the route through both
+	// Squid and HAProxy, the client is Squid.
+	joins := map[string]int{}
+	req := api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}}
+	for _, e := range cluster.Must(env.Cluster, api.ListAudit, req).Items {
 		if e.Operation == "POST /agent/v1/join" && e.Outcome == "ok" {
-			from[e.Address]++
+			joins[e.Address]++
 		}
 	}
-	if from[s.Net.InternalIP] != len(before) || from[gate] != 1 || len(from) != 3 {
-		t.Errorf("the audit has joins from %v; those before the server have said that they called for %s, and once for squid at %s", from, s.Net.InternalIP, gate)
+	if joins[env.Net.InternalIP] != len(reverse) || joins[a.gateway] != 1 || len(joins) != 3 {
+		t.Errorf("audited joins by address = %v, want %d from %s, 1 from %s and the rest from one address",
+			joins, len(reverse), env.Net.InternalIP, a.gateway)
+	}
+}
+
+// Each table in docs/proxies.md must list exactly the tested cases and quote the
+// message that the tests expect.
+func TestDocumentedProxiesMatchTests(t *testing.T) {
+	messages := map[string]map[string]string{"forward": {}, "reverse": {}, "quirks": {}, "outages": {}}
+	for name, route := range forwardRoutes(addresses{}) {
+		messages["forward"][name] = route.Want.Message
+	}
+	for name, route := range reverseRoutes(addresses{}) {
+		messages["reverse"][name] = route.Want.Message
+	}
+	for name, quirk := range proxyenv.Quirks {
+		messages["quirks"][name] = quirk.Want.Message
+	}
+	for name, outage := range proxyenv.Outages {
+		messages["outages"][name] = outage.Want.Message
+	}
+	doc := markdown.Document(repofile.Read(t, "docs/proxies.md"))
+	for table, want := range messages {
+		got := map[string]string{}
+		for _, row := range doc.Table("proxies: " + table) {
+			got[row.First] = strings.Join(markdown.CodeSpans(row.Cells["what you see"]), "")
+		}
+		if !maps.Equal(got, want) {
+			t.Errorf("rows and messages of table %q:\ngot  %q\nwant %q", table, got, want)
+		}
 	}
 }

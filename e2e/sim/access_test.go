@@ -15,7 +15,7 @@ import (
 
 const testSSHKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJfSxAbPzjHcBD7sWqMhrlYlgLYcZzzXQMJ5oCkBQbmx"
 
-// grantAccess lets somebody log in to every node as a user, for so long.
+// grantAccess grants SSH access as user on every node.
 func grantAccess(sc *simcluster.Cluster, user string, ttl time.Duration) {
 	sc.T.Helper()
 	simcluster.Must(sc, api.CreateGrant, api.CreateGrantRequest{
@@ -23,7 +23,7 @@ func grantAccess(sc *simcluster.Cluster, user string, ttl time.Duration) {
 	})
 }
 
-// authorizedUsers is which of the users a node lets in.
+// authorizedUsers returns the users for whom the node has an authorized key.
 func authorizedUsers(t *testing.T, cfg agent.Config, users ...string) []string {
 	t.Helper()
 	return slices.DeleteFunc(users, func(user string) bool {
@@ -32,8 +32,9 @@ func authorizedUsers(t *testing.T, cfg agent.Config, users ...string) []string {
 	})
 }
 
-// A node that hears nothing goes on with what it knows, and ends what is to end: each
-// grant, and after a week all of them. A clock that is set back brings none of it back.
+// An offline node serves its cached grants until they expire, and none once the
+// access document is a week old. Setting the clock back does not revive an
+// expired grant.
 func TestGrantsExpireWhileOffline(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -45,10 +46,10 @@ func TestGrantsExpireWhileOffline(t *testing.T) {
 		expectUsers := func(when string, want ...string) {
 			t.Helper()
 			if got := authorizedUsers(t, cfg, "hour", "month", "root"); !slices.Equal(got, want) {
-				t.Errorf("%s it lets in %v, want %v", when, got, want)
+				t.Errorf("%s: authorized users = %v, want %v", when, got, want)
 			}
 		}
-		expectUsers("at first", "hour", "month")
+		expectUsers("initially", "hour", "month")
 		sc.StopServer()
 		time.Sleep(50 * time.Minute)
 		expectUsers("after 50 minutes", "hour", "month")
@@ -67,12 +68,12 @@ func TestGrantsExpireWhileOffline(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		expectUsers("once the server is back", "month")
 		sc.ClockOffset.Add(-int64(10 * 24 * time.Hour))
-		expectUsers("with a clock that was set back", "month")
+		expectUsers("after setting the clock back", "month")
 		p.Stop()
 	})
 }
 
-// Whoever sits between the two can bring nobody in whom operators have shut out.
+// An attacker on the network path cannot restore a revoked grant.
 func TestForgedAccessDocumentIsRejected(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -87,35 +88,35 @@ func TestForgedAccessDocumentIsRejected(t *testing.T) {
 		grantAccess(sc, "new", time.Hour)
 		time.Sleep(time.Minute)
 		for name, forge := range map[string]func(api.Envelope) api.Envelope{
-			"an older one": func(api.Envelope) api.Envelope { return stale },
-			"an older one with a new number": func(e api.Envelope) api.Envelope {
+			"replayed": func(api.Envelope) api.Envelope { return stale },
+			"replayed with current seq": func(e api.Envelope) api.Envelope {
 				forged := stale
 				forged.Seq = e.Seq
 				return forged
 			},
-			"one with another user": func(e api.Envelope) api.Envelope {
+			"modified user": func(e api.Envelope) api.Envelope {
 				e.Data = strings.ReplaceAll(e.Data, `"new"`, `"old"`)
 				return e
 			},
-			"nothing": func(api.Envelope) api.Envelope { return api.Envelope{} },
+			"empty": func(api.Envelope) api.Envelope { return api.Envelope{} },
 		} {
-			before := strings.Count(strings.Join(sc.Events(""), " "), "agent_access_refused")
+			before := sc.CountEvents("agent_access_refused")
 			tamperer.setForge(forge)
 			p.Stop()
-			p = sc.StartAgent(cfg) // which asks at its start
+			p = sc.StartAgent(cfg) // fetches the document at startup
 			time.Sleep(time.Minute)
 			if got := authorizedUsers(t, cfg, "old", "new"); !slices.Equal(got, []string{"new"}) {
-				t.Errorf("%s: it lets in %v", name, got)
+				t.Errorf("%s: authorized users = %v, want [new]", name, got)
 			}
-			if reported := strings.Count(strings.Join(sc.Events(""), " "), "agent_access_refused") - before; reported != 1 {
-				t.Errorf("%s: operators were told %d times", name, reported)
+			if reported := sc.CountEvents("agent_access_refused") - before; reported != 1 {
+				t.Errorf("%s: got %d rejection events, want 1", name, reported)
 			}
 		}
 	})
 }
 
-// A server that was set back to yesterday's backup is believed; and a node that is out
-// lets nobody in.
+// A node accepts the older grants of a restored server, and a node that has
+// left authorizes no one.
 func TestAccessFollowsRestoreAndLeave(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -130,20 +131,20 @@ func TestAccessFollowsRestoreAndLeave(t *testing.T) {
 		grantAccess(sc, "lost", 24*time.Hour)
 		time.Sleep(time.Minute)
 		if got := authorizedUsers(t, cfg, "kept", "lost"); len(got) != 2 {
-			t.Errorf("it lets in %v", got)
+			t.Errorf("authorized users = %v, want [kept lost]", got)
 		}
 		if _, err := agent.Leave(t.Context(), departing, false); err != nil {
 			t.Fatal(err)
 		}
 		if got := authorizedUsers(t, departing, "kept", "lost"); len(got) > 0 {
-			t.Errorf("once it has left, it lets in %v", got)
+			t.Errorf("authorized users after leaving = %v, want none", got)
 		}
 		sc.StopServer()
 		sc.DataDir = backup
 		sc.StartServer()
 		time.Sleep(time.Minute)
 		if got := authorizedUsers(t, cfg, "kept", "lost"); !slices.Equal(got, []string{"kept"}) {
-			t.Errorf("with yesterday's server it lets in %v", got)
+			t.Errorf("authorized users after the restore = %v, want [kept]", got)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,31 +15,31 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/logbuf"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// faultFixture is an agent whose way to the server is broken for one call, and what
-// the test holds against it.
+// faultFixture is a cluster with one node, web-1, whose requests pass through a
+// fault injector and whose log is captured.
 type faultFixture struct {
 	*simcluster.Cluster
 	cfg    agent.Config
 	faults *faultnet.Injector
 	log    *logbuf.Buffer
-	agent  *simcluster.Agent // nil where the agent does not run
+	agent  *simcluster.Agent // nil if faultHooks.noAgent is set
 }
 
-// maxBackoff is how long an agent that waited for better weather may go on
-// waiting after it came.
+// maxBackoff returns the longest time an agent may wait before retrying after
+// bad.
 func maxBackoff(bad faultnet.BadResponse) time.Duration {
 	return max(30*time.Second, bad.RetryAfter+2*time.Second)
 }
 
-// testBadResponses has one agent live through all weather on one call, one after the
-// other: begin is done before it, during while it lasts, and after once it is
-// over and the agent has had the time to notice.
+// testBadResponses injects each bad response into one endpoint in turn. It
+// verifies that the agent logs the problem, backs off, keeps running and
+// recovers. The hooks add endpoint-specific checks.
 func testBadResponses(t *testing.T, endpoint api.AnyEndpoint, cfg agent.Config, hooks func(*faultFixture) faultHooks) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -57,22 +58,23 @@ func testBadResponses(t *testing.T, endpoint api.AnyEndpoint, cfg agent.Config, 
 	})
 }
 
-// badResponses is all weather, and with the race detector some of it.
+// badResponses returns all cases in the full tier and a sample otherwise.
 func badResponses() (selected []faultnet.BadResponse) {
 	for i, bad := range faultnet.BadResponses {
-		if !build.Race || i%3 == 0 || bad.RetryAfter > 0 {
+		if testenv.IsFull() || i%3 == 0 || bad.RetryAfter > 0 {
 			selected = append(selected, bad)
 		}
 	}
 	return selected
 }
 
+// faultHooks customizes testBadResponses. Only during is required.
 type faultHooks struct {
-	noAgent    bool          // no agent runs
-	extraDelay time.Duration // what after may take longer than the agent's own pause
-	trigger    func()
-	during     func(t *testing.T, bad faultnet.BadResponse)
-	recovered  func() error // nil once all is well again
+	noAgent    bool                                         // do not start the agent
+	extraDelay time.Duration                                // recovery time allowed in addition to maxBackoff
+	trigger    func()                                       // makes the agent call the endpoint
+	during     func(t *testing.T, bad faultnet.BadResponse) // runs while the fault is active
+	recovered  func() error                                 // polled after the fault is removed
 }
 
 func (s *faultFixture) runCase(endpoint api.AnyEndpoint, bad faultnet.BadResponse, h faultHooks) {
@@ -88,17 +90,17 @@ func (s *faultFixture) runCase(endpoint api.AnyEndpoint, bad faultnet.BadRespons
 	h.during(s.T, bad)
 	s.expectLogged(bad)
 	if n := s.faults.Requests(endpoint, time.Time{}) - before; n == 0 || bad.RetryAfter > 0 && n > 1 || n > 20 {
-		s.T.Errorf("%s: it was asked %d times in that time", bad.Name, n)
+		s.T.Errorf("%s: agent sent %d requests, want 1 to 20 (exactly 1 with Retry-After)", bad.Name, n)
 	}
 	if s.agent != nil {
 		select {
 		case <-s.agent.Done:
-			s.T.Fatalf("%s: the agent ended with %v", bad.Name, s.agent.Stop())
+			s.T.Fatalf("%s: agent exited: %v", bad.Name, s.agent.Stop())
 		default:
 		}
 	}
 	if status, err := agent.ReadStatus(s.cfg); err != nil || status.Name != "web-1" {
-		s.T.Errorf("%s: the agent is %+v, %v", bad.Name, status, err)
+		s.T.Errorf("%s: ReadStatus() = %+v, %v, want node web-1", bad.Name, status, err)
 	}
 	s.faults.Reset()
 	if h.recovered == nil {
@@ -107,30 +109,32 @@ func (s *faultFixture) runCase(endpoint api.AnyEndpoint, bad faultnet.BadRespons
 	cleared := time.Now()
 	for err := h.recovered(); err != nil; err = h.recovered() {
 		if time.Since(cleared) > maxBackoff(bad)+h.extraDelay {
-			s.T.Fatalf("%s: %v later %v", bad.Name, time.Since(cleared), err)
+			s.T.Fatalf("%s: not recovered after %v: %v", bad.Name, time.Since(cleared), err)
 		}
 		time.Sleep(2 * time.Second)
 	}
 }
 
-// expectLogged wants the weather in the log: in one message that names it, and in few.
+// expectLogged verifies that the agent logged at most four warnings and that
+// one of them describes bad.
 func (s *faultFixture) expectLogged(bad faultnet.BadResponse) {
 	s.T.Helper()
-	lines := s.log.TakeWarnings()
+	// TestBadReportResponses provokes the ignored warning on purpose.
+	lines := slices.DeleteFunc(s.log.TakeWarnings(), func(line string) bool {
+		return strings.Contains(line, "command not verified")
+	})
 	found := false
 	for _, line := range lines {
-		all := true
-		for _, fragment := range bad.WantLog {
-			all = all && strings.Contains(line, fragment)
-		}
-		found = found || all
+		found = found || !slices.ContainsFunc(bad.WantLog, func(fragment string) bool {
+			return !strings.Contains(line, fragment)
+		})
 	}
 	if !found || len(lines) > 4 {
-		s.T.Errorf("%s: want one message with %q, got %d:\n%s", bad.Name, bad.WantLog, len(lines), strings.Join(lines, "\n"))
+		s.T.Errorf("%s: want at most 4 warnings, one containing %q; got %d:\n%s", bad.Name, bad.WantLog, len(lines), strings.Join(lines, "\n"))
 	}
 }
 
-// No weather is a join: nothing is believed, and the token stays good.
+// A bad response does not complete a join, and the token remains usable.
 func TestBadJoinResponses(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -149,46 +153,48 @@ func TestBadJoinResponses(t *testing.T) {
 			joined, err := agent.Join(ctx, cfg, opts)
 			cancel()
 			if !errors.Is(err, context.DeadlineExceeded) || joined.NodeID != "" {
-				t.Errorf("%s: joined as %+v, %v", bad.Name, joined, err)
+				t.Errorf("%s: Join() = %+v, %v, want it to retry until the deadline", bad.Name, joined, err)
 			}
 			if _, err := agent.ReadStatus(cfg); !errors.Is(err, agent.ErrNotJoined) {
-				t.Errorf("%s: the folder says %v", bad.Name, err)
+				t.Errorf("%s: ReadStatus() = %v, want ErrNotJoined", bad.Name, err)
 			}
 			if n := faults.Requests(api.Join, time.Time{}) - before; n < 1 || bad.RetryAfter > 0 && n > 1 || n > 15 {
-				t.Errorf("%s: it was asked %d times", bad.Name, n)
+				t.Errorf("%s: agent sent %d requests, want 1 to 15 (exactly 1 with Retry-After)", bad.Name, n)
 			}
 			s.expectFirstWarning(bad)
 			faults.Reset()
 			if joined, err = agent.Join(t.Context(), cfg, opts); err != nil || joined.NodeID != token.NodeID {
-				t.Errorf("%s: mended, joined as %+v, %v", bad.Name, joined, err)
+				t.Errorf("%s: Join() without the fault = %+v, %v, want success", bad.Name, joined, err)
 			}
 		}
 	})
 }
 
-// expectFirstWarning is said for who tells of each failure, to a person who watches.
+// expectFirstWarning verifies that the first warning describes bad. It allows
+// any number of warnings, because an interactive join logs every failed
+// attempt.
 func (s *faultFixture) expectFirstWarning(bad faultnet.BadResponse) {
 	s.T.Helper()
 	lines := s.log.TakeWarnings()
 	for _, fragment := range bad.WantLog {
 		if len(lines) == 0 || !strings.Contains(lines[0], fragment) {
-			s.T.Errorf("%s: want %q in the first of %q", bad.Name, fragment, lines)
+			s.T.Errorf("%s: want %q in the first warning, got %q", bad.Name, fragment, lines)
 		}
 	}
 }
 
-// No weather is a heartbeat: the node counts as silent.
+// The node is offline while its heartbeats are intercepted.
 func TestBadHeartbeatResponses(t *testing.T) {
 	testBadResponses(t, api.Heartbeat, agent.Config{}, func(s *faultFixture) faultHooks {
 		return faultHooks{
 			during: func(t *testing.T, bad faultnet.BadResponse) {
 				if n := s.Node("web-1"); n.Presence != api.Offline {
-					t.Errorf("%s: the node is %s", bad.Name, n.Presence)
+					t.Errorf("%s: presence = %s, want offline", bad.Name, n.Presence)
 				}
 			},
 			recovered: func() error {
 				if n := s.Node("web-1"); n.Presence != api.Online {
-					return fmt.Errorf("the node is %s", n.Presence)
+					return fmt.Errorf("presence = %s, want online", n.Presence)
 				}
 				return nil
 			},
@@ -196,11 +202,11 @@ func TestBadHeartbeatResponses(t *testing.T) {
 	})
 }
 
-// No weather is news of cursors: work comes with the heartbeat.
+// When long polls fail, the agent learns of commands from heartbeats.
 func TestBadLongPollResponses(t *testing.T) {
 	testBadResponses(t, api.GetCursors, agent.Config{Wake: "long_poll"}, func(s *faultFixture) faultHooks {
 		return faultHooks{
-			extraDelay: time.Minute, // a poll that waited, and a heartbeat
+			extraDelay: time.Minute, // one full long poll plus a heartbeat
 			trigger:    func() { time.Sleep(40 * time.Second) },
 			during: func(t *testing.T, bad faultnet.BadResponse) {
 				s.ExpectTransport("web-1", bad.Name, "interval", "no long poll: not an answer of the server")
@@ -208,7 +214,7 @@ func TestBadLongPollResponses(t *testing.T) {
 			},
 			recovered: func() error {
 				if wake := s.Node("web-1").Wake; wake.Transport != "long_poll" || !strings.Contains(wake.Reason, "switched off") {
-					return fmt.Errorf("it is on rung %s, because %q", wake.Transport, wake.Reason)
+					return fmt.Errorf("transport = %s (reason %q), want long_poll", wake.Transport, wake.Reason)
 				}
 				return nil
 			},
@@ -216,11 +222,13 @@ func TestBadLongPollResponses(t *testing.T) {
 	})
 }
 
-// No weather is a stream: polls take its place.
+// When the event stream fails, the agent falls back to long polling.
 func TestBadStreamResponses(t *testing.T) {
 	testBadResponses(t, api.Stream, agent.Config{}, func(s *faultFixture) faultHooks {
 		return faultHooks{
-			trigger: func() { // a stream that is open would stay so, and who remembers that none works tries none
+			trigger: func() {
+				// Restart the agent to close any open stream, and delete the cached
+				// transport so that it tries the stream again.
 				s.agent.Stop()
 				if err := os.Remove(filepath.Join(s.cfg.StateDir, "memo.json")); err != nil {
 					s.T.Error(err)
@@ -235,8 +243,8 @@ func TestBadStreamResponses(t *testing.T) {
 	})
 }
 
-// testCommandStalls wants a command to stay in a state while the weather lasts, and
-// to end after it, each step once.
+// testCommandStalls verifies that a command stays in state while endpoint
+// fails, and then finishes without repeating a transition.
 func testCommandStalls(t *testing.T, endpoint api.AnyEndpoint, state api.State) {
 	testBadResponses(t, endpoint, agent.Config{}, func(s *faultFixture) faultHooks {
 		var c api.SendCommandResponse
@@ -244,12 +252,12 @@ func testCommandStalls(t *testing.T, endpoint api.AnyEndpoint, state api.State) 
 			trigger: func() { c = s.SendCommand("web-1") },
 			during: func(t *testing.T, bad faultnet.BadResponse) {
 				if got := s.Command(c.ID); got.State != state || got.Result != nil {
-					t.Errorf("%s: the command is %s, result %v; want %s", bad.Name, got.State, got.Result, state)
+					t.Errorf("%s: command is %s with result %v, want %s with none", bad.Name, got.State, got.Result, state)
 				}
 			},
 			recovered: func() error {
 				if state := s.Command(c.ID).State; !state.Terminal() {
-					return fmt.Errorf("the command is %s", state)
+					return fmt.Errorf("command is still %s", state)
 				}
 				s.ExpectLifecycleEvents(c.ID)
 				return nil
@@ -258,24 +266,25 @@ func testCommandStalls(t *testing.T, endpoint api.AnyEndpoint, state api.State) 
 	})
 }
 
-// No weather is a command, or the word that there is none.
+// A bad response is not mistaken for a list of commands, even an empty one.
 func TestBadFetchResponses(t *testing.T) { testCommandStalls(t, api.FetchCommands, api.Queued) }
 
-// No weather is an ack: nothing runs.
+// A command does not run until the server confirms the ack.
 func TestBadAckResponses(t *testing.T) { testCommandStalls(t, api.Ack, api.Delivered) }
 
-// No weather confirms a result: it is sent again.
+// A result is resent until the server confirms it.
 func TestBadResultResponses(t *testing.T) { testCommandStalls(t, api.PostResult, api.Acked) }
 
-// No weather takes a report: what was noticed is told later.
+// Agent events are retained until the server accepts the report.
 func TestBadReportResponses(t *testing.T) {
 	testBadResponses(t, api.PostReport, agent.Config{}, func(s *faultFixture) faultHooks {
-		reported := func() int { return strings.Count(strings.Join(s.Events(""), " "), "command_not_verified") }
+		reported := func() int { return s.CountEvents("agent_command_not_verified") }
 		before := 0
 		return faultHooks{
 			trigger: func() {
 				before = reported()
-				forged := `{"commands": [{"data": "{}", "seq": 1, "signature": "AAAA", "key": "nobody", "state": "queued"}], "more": false, "cursor": 0}`
+				// A command with a bad signature gives the agent an event to report.
+				forged := `{"commands": [{"data": "{}", "seq": 1, "signature": "AAAA", "key": "unknown", "state": "queued"}], "more": false, "cursor": 0}`
 				s.faults.Inject(api.FetchCommands, faultnet.Respond(200, "application/json", forged))
 				s.SendCommand("web-1")
 				time.Sleep(time.Second)
@@ -283,12 +292,12 @@ func TestBadReportResponses(t *testing.T) {
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) {
 				if n := reported(); n != before {
-					t.Errorf("%s: %d events were told", bad.Name, n-before)
+					t.Errorf("%s: server received %d events, want 0", bad.Name, n-before)
 				}
 			},
 			recovered: func() error {
 				if reported() == before {
-					return errors.New("no event was told")
+					return errors.New("event has not been reported")
 				}
 				return nil
 			},
@@ -296,7 +305,7 @@ func TestBadReportResponses(t *testing.T) {
 	})
 }
 
-// No weather is a leave: the node stays who it is.
+// The agent keeps its identity unless the server confirms the leave.
 func TestBadLeaveResponses(t *testing.T) {
 	testBadResponses(t, api.Leave, agent.Config{}, func(s *faultFixture) faultHooks {
 		return faultHooks{
@@ -304,18 +313,18 @@ func TestBadLeaveResponses(t *testing.T) {
 			during: func(t *testing.T, bad faultnet.BadResponse) {
 				_, err := agent.Leave(t.Context(), s.cfg, false)
 				if _, ok := errors.AsType[*client.IntermediaryError](err); !ok {
-					t.Errorf("%s: left with %v", bad.Name, err)
+					t.Errorf("%s: Leave() = %v, want an IntermediaryError", bad.Name, err)
 				}
 				if n := s.Node("web-1"); n.Status != api.StatusActive {
-					t.Errorf("%s: the node is %s", bad.Name, n.Status)
+					t.Errorf("%s: node status = %s, want active", bad.Name, n.Status)
 				}
-				s.cfg.Log.Warn("left", "err", err) // as the command line says it
+				s.cfg.Log.Warn("leave failed", "err", err) // stands in for the CLI printing the error
 			},
 		}
 	})
 }
 
-// No weather is a certificate: the old one serves until there is a new one.
+// The agent uses its old certificate until renewal succeeds.
 func TestBadRenewResponses(t *testing.T) {
 	testBadResponses(t, api.Renew, agent.Config{}, func(s *faultFixture) faultHooks {
 		var expiry time.Time
@@ -323,7 +332,7 @@ func TestBadRenewResponses(t *testing.T) {
 			trigger: func() {
 				s.agent.Stop()
 				s.StopServer()
-				time.Sleep(14 * time.Hour) // past the half of the certificate's life
+				time.Sleep(14 * time.Hour) // renewal is due after half the certificate's lifetime
 				s.StartServer()
 				s.agent = s.StartAgent(s.cfg)
 				expiry = *s.Node("web-1").CertificateExpiresAt
@@ -331,13 +340,13 @@ func TestBadRenewResponses(t *testing.T) {
 			during: func(t *testing.T, bad faultnet.BadResponse) {
 				n := s.Node("web-1")
 				if n.Presence != api.Online || !n.CertificateExpiresAt.Equal(expiry) {
-					t.Errorf("%s: it is %s, its certificate ends at %v, not at %v", bad.Name, n.Presence, n.CertificateExpiresAt, expiry)
+					t.Errorf("%s: node is %s, certificate expires %v; want online and %v", bad.Name, n.Presence, n.CertificateExpiresAt, expiry)
 				}
 			},
-			extraDelay: 10 * time.Second, // renewals come with heartbeats
+			extraDelay: 10 * time.Second, // renewal is attempted once per heartbeat
 			recovered: func() error {
 				if n := s.Node("web-1"); !n.CertificateExpiresAt.After(expiry) {
-					return fmt.Errorf("its certificate ends at %v still", expiry)
+					return fmt.Errorf("certificate still expires at %v", expiry)
 				}
 				return nil
 			},

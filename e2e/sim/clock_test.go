@@ -15,7 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// A machine whose clock is wrong joins, works and renews like any other.
+// An agent with a wrong clock can still join, run commands and renew.
 func TestAgentToleratesClockSkew(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
@@ -32,41 +32,41 @@ func TestAgentToleratesClockSkew(t *testing.T) {
 				n := sc.Node("web-1")
 				cond := conditionOf(t, n, api.ConditionClock)
 				if n.ClockSkewS == nil || *n.ClockSkewS != int64(skew/time.Second) || (cond.Status == api.ConditionTrue) != (skew.Abs() <= api.MaxSkew) {
-					t.Errorf("operators are told %+v", cond)
+					t.Errorf("reported skew or clock condition does not match a skew of %v: %+v", skew, cond)
 				}
 				startBy := time.Now().Add(time.Minute)
 				c := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
 					WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`), StartBy: &startBy,
 				})
 				if c.Reason == "start_deadline_exceeded" || !c.State.Terminal() {
-					t.Errorf("a command is %s, %s", c.State, c.Reason)
+					t.Errorf("command is %s (%s), want it started in time and finished", c.State, c.Reason)
 				}
 				p.Stop()
 				sc.StopServer()
-				time.Sleep(14 * time.Hour) // past the half of the certificate's life
+				time.Sleep(14 * time.Hour) // renewal is due after half the certificate's lifetime
 				sc.StartServer()
 				sc.StartAgent(cfg)
 				time.Sleep(time.Minute)
 				if n := sc.Node("web-1"); n.Presence != api.Online || time.Until(*n.CertificateExpiresAt) < 23*time.Hour {
-					t.Errorf("after half a day it is %s, and its certificate ends at %v", n.Presence, n.CertificateExpiresAt)
+					t.Errorf("node is %s, certificate expires %v; want online and renewed", n.Presence, n.CertificateExpiresAt)
 				}
 			})
 		})
 	}
 }
 
-// Who stands in the way cannot set an agent's clock with an answer that was
-// given before, and so have it take a certificate that has expired.
+// An attacker must not be able to set the agent's time by replaying a trust
+// document, which would make the agent accept an expired certificate.
 func TestReplayedTrustDocumentCannotSetClock(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		faults, replays := faultnet.New(), 0
 		t.Cleanup(faults.Close)
 		faults.Inject(api.GetTrust, func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-			r.URL.RawQuery = "nonce=before"
+			r.URL.RawQuery = "nonce=stale"
 			resp, err := next.RoundTrip(r)
 			if err != nil {
-				panic(http.ErrAbortHandler) // the agent dials no more for a while
+				panic(http.ErrAbortHandler) // the agent's dialer is backing off
 			}
 			replays++
 			defer resp.Body.Close()
@@ -84,31 +84,31 @@ func TestReplayedTrustDocumentCannotSetClock(t *testing.T) {
 		defer cancel()
 		joined, err := agent.Join(ctx, cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
 		if joined.NodeID != "" || err == nil || replays == 0 {
-			t.Errorf("joined as %+v, %v, and was told an old time %d times", joined, err, replays)
+			t.Errorf("Join() = %+v, %v after %d replays, want an error after at least one", joined, err, replays)
 		}
 	})
 }
 
-// A machine that slept finds that time has passed, though no timer did: it
-// renews within a minute, also what has expired meanwhile.
+// During a suspend the wall clock advances but timers do not. The agent must
+// renew within a minute of resuming, even if its certificate has expired.
 func TestCertificateRenewedAfterSuspend(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{Clock: sc.Now})
 		sc.StartAgent(cfg)
-		night := 13*time.Hour + 15*time.Minute // past every node's half life
+		night := 13*time.Hour + 15*time.Minute // later than any jittered renewal time
 		for _, suspended := range []time.Duration{0, night, night, -2 * time.Hour, 30 * time.Hour, 6 * 24 * time.Hour} {
 			sc.ClockOffset.Add(int64(suspended))
 			time.Sleep(time.Minute)
 			n := sc.Node("web-1")
 			if remaining := n.CertificateExpiresAt.Sub(sc.Now()); n.Presence != api.Online || remaining < 12*time.Hour {
-				t.Errorf("a minute after %v it is %s, and its certificate holds for %v", suspended, n.Presence, remaining)
+				t.Errorf("after a clock jump of %v: node is %s, certificate valid for %v; want online and 12h", suspended, n.Presence, remaining)
 			}
 		}
 	})
 }
 
-// A certificate that ends while the server is away is renewed when it is back.
+// A certificate that expires during a server outage is renewed afterward.
 func TestCertificateExpiresDuringOutage(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -121,18 +121,18 @@ func TestCertificateExpiresDuringOutage(t *testing.T) {
 		sc.StartServer()
 		time.Sleep(time.Minute)
 		if n := sc.Node("web-1"); n.Presence != api.Online || n.CertificateExpiresAt.Sub(sc.Now()) < 23*time.Hour {
-			t.Errorf("it is %s, and its certificate ends at %v", n.Presence, n.CertificateExpiresAt)
+			t.Errorf("node is %s, certificate expires %v; want online and renewed", n.Presence, n.CertificateExpiresAt)
 		}
 	})
 }
 
-// Whatever a server says for a while, a node stays who it is: it may be one that
-// was restored, or not be well. Only node_revoked is for good.
+// Only node_revoked is permanent. Any other error may come from a restored or
+// unhealthy server, so the agent must keep its identity and retry.
 func TestAgentKeepsIdentityAfterServerErrors(t *testing.T) {
 	t.Parallel()
-	bodies := map[api.Code]string{"of_a_newer_server": `{"code": "of_a_newer_server", "status": 403, "action": "stop", "detail": "out"}`}
+	bodies := map[api.Code]string{"future_code": `{"code": "future_code", "status": 403, "action": "stop", "detail": "injected"}`}
 	for _, code := range []api.Code{api.NodeUnknown, api.CertificateInvalid, api.NotOwner, api.NotFound, api.CommandLost, api.Internal} {
-		body, err := json.Marshal(api.Errorf(code, "not now"))
+		body, err := json.Marshal(api.Errorf(code, "injected"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -158,13 +158,13 @@ func TestAgentKeepsIdentityAfterServerErrors(t *testing.T) {
 				time.Sleep(api.SlowRetryInterval + 30*time.Second)
 				select {
 				case <-p.Done:
-					t.Errorf("the agent ended with %v", p.Stop())
+					t.Errorf("agent exited: %v", p.Stop())
 				default:
 				}
 				if n := sc.Node("web-1"); n.Presence != api.Online || n.ID != joined.NodeID {
-					t.Errorf("it is %s", n.Presence)
+					t.Errorf("node %s is %s, want %s online", n.ID, n.Presence, joined.NodeID)
 				}
-				sc.ExpectAck("web-1", "after all", 10*time.Second)
+				sc.ExpectAck("web-1", "after recovery", 10*time.Second)
 			})
 		})
 	}

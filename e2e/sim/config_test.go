@@ -24,8 +24,8 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
-// deployRequest is a command that needs tier 2. There is no engine: it fails where it
-// is begun.
+// deployRequest returns a command that requires tier 2. These tests have no
+// Docker daemon, so the state "failed" shows that the agent tried to run it.
 func deployRequest(node string) api.SendCommandRequest {
 	return api.SendCommandRequest{
 		WriteOptions: api.WriteOptions{Wait: 10}, Node: node, Kind: "deploy",
@@ -33,8 +33,8 @@ func deployRequest(node string) api.SendCommandRequest {
 	}
 }
 
-// An operator lowers a node's tier. It holds for what was in the queue before, and
-// it goes as it came.
+// Lowering a node's tier also rejects commands that are already queued.
+// Removing the setting restores the original tier.
 func TestLoweredTierAppliesToQueuedCommands(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -46,23 +46,23 @@ func TestLoweredTierAppliesToQueuedCommands(t *testing.T) {
 		sc.StartAgent(cfg)
 		time.Sleep(time.Second)
 		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: queued.ID}); c.State != api.Rejected || c.Result.Reason != "tier_too_low" || !c.NeverRan {
-			t.Errorf("what was queued before is %s: %+v", c.State, c.Result)
+			t.Errorf("queued command is %s: %+v, want rejected with tier_too_low", c.State, c.Result)
 		}
 		if _, err := simcluster.Call(sc, api.SendCommand, deployRequest("web-1")); !errors.Is(err, api.TierTooLow) {
-			t.Errorf("another one: %v", err)
+			t.Errorf("SendCommand() = %v, want tier_too_low", err)
 		}
 		sc.ExpectConfigApplied("web-1")
 		sc.SetSettings("web-1", api.Settings{})
 		time.Sleep(time.Second)
 		sc.ExpectConfigApplied("web-1")
 		if c := simcluster.Must(sc, api.SendCommand, deployRequest("web-1")); c.State != api.Failed {
-			t.Errorf("raised again, a deploy is %s: %+v", c.State, c.Result)
+			t.Errorf("deploy at the original tier is %s: %+v, want failed", c.State, c.Result)
 		}
 	})
 }
 
-// How much an agent logs and how often it measures changes while it runs, and is
-// the same after a restart that finds no server.
+// The log level and metrics interval change without a restart, and settings
+// survive a restart while the server is down.
 func TestSettingsApplyLiveAndPersist(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -75,46 +75,46 @@ func TestSettingsApplyLiveAndPersist(t *testing.T) {
 		sampledAt := sc.Node("web-1").Metrics.TakenAt
 		time.Sleep(8 * time.Minute)
 		if n := sc.Node("web-1"); !n.Metrics.TakenAt.Equal(sampledAt) || !n.Metrics.Current {
-			t.Errorf("told to measure every 10 minutes, it did at %v and %v", sampledAt, n.Metrics.TakenAt)
+			t.Errorf("metrics sampled at %v and %v, want one current sample per 10 minutes", sampledAt, n.Metrics.TakenAt)
 		}
 		if got := cfg.Level.Level(); got != slog.LevelDebug {
-			t.Errorf("it logs from %v on", got)
+			t.Errorf("log level = %v, want DEBUG", got)
 		}
 		p.Stop()
 		sc.StopServer()
 		cfg.Level = new(slog.LevelVar)
 		sc.StartAgent(cfg)
 		if got := cfg.Level.Level(); got != slog.LevelDebug {
-			t.Errorf("the next process logs from %v on", got)
+			t.Errorf("log level after restart = %v, want DEBUG", got)
 		}
 		sc.StartServer()
 		sc.SetSettings("web-1", api.Settings{})
 		time.Sleep(time.Minute)
 		if n := sc.Node("web-1"); time.Since(n.Metrics.TakenAt) > 41*time.Second || cfg.Level.Level() != slog.LevelInfo {
-			t.Errorf("told nothing any more, it measured %v ago, and logs from %v on", time.Since(n.Metrics.TakenAt), cfg.Level.Level())
+			t.Errorf("metrics age = %v, log level = %v; want the defaults restored", time.Since(n.Metrics.TakenAt), cfg.Level.Level())
 		}
 	})
 }
 
-// No weather is a config: what may be forbidden waits for it.
+// Commands wait until a pending config is fetched, because it may forbid them.
 func TestBadConfigResponses(t *testing.T) {
 	testBadResponses(t, api.GetConfig, agent.Config{}, func(s *faultFixture) faultHooks {
 		var c api.SendCommandResponse
 		interval := 60
 		return faultHooks{
 			trigger: func() {
-				interval++ // there is something new to learn
+				interval++ // forces a config fetch
 				s.SetSettings("web-1", api.Settings{MetricsIntervalS: interval})
 				c = s.SendCommand("web-1")
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) {
 				if state := s.Command(c.ID).State; state != api.Queued {
-					t.Errorf("%s: the command is %s", bad.Name, state)
+					t.Errorf("%s: command state = %s, want queued", bad.Name, state)
 				}
 			},
 			recovered: func() error {
 				if state := s.Command(c.ID).State; !state.Terminal() {
-					return fmt.Errorf("the command is %s", state)
+					return fmt.Errorf("command is still %s", state)
 				}
 				s.ExpectConfigApplied("web-1")
 				return nil
@@ -123,13 +123,14 @@ func TestBadConfigResponses(t *testing.T) {
 	})
 }
 
-// envelopeTamperer answers for the server where it is asked for a document.
+// envelopeTamperer records and optionally replaces the signed envelopes that
+// one endpoint returns.
 type envelopeTamperer struct {
-	path string // the path of that call; that of the config unless said
+	path string // endpoint path (default: the config endpoint)
 
 	mu    sync.Mutex
 	seen  []api.Envelope
-	forge func(api.Envelope) api.Envelope // nil lets all pass
+	forge func(api.Envelope) api.Envelope // nil leaves envelopes unchanged
 }
 
 func (m *envelopeTamperer) setForge(forge func(api.Envelope) api.Envelope) {
@@ -138,7 +139,7 @@ func (m *envelopeTamperer) setForge(forge func(api.Envelope) api.Envelope) {
 	m.forge = forge
 }
 
-// last is the newest that was answered.
+// last returns the most recent envelope that the server sent.
 func (m *envelopeTamperer) last() api.Envelope {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -175,8 +176,8 @@ func (m tamperTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// Whoever sits between the two can keep a config from a node, and tell it nothing:
-// neither what he makes up, nor what was true yesterday or is true of another node.
+// An attacker on the network path can withhold a config but cannot substitute a
+// modified one, an old one or another node's.
 func TestForgedConfigIsRejected(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -194,47 +195,47 @@ func TestForgedConfigIsRejected(t *testing.T) {
 		sc.SetSettings("web-1", api.Settings{})
 		time.Sleep(time.Minute)
 
-		for what, forge := range map[string]func(api.Envelope) api.Envelope{
-			"a lower tier": func(e api.Envelope) api.Envelope {
+		for label, forge := range map[string]func(api.Envelope) api.Envelope{
+			"modified tier": func(e api.Envelope) api.Envelope {
 				e.Data = `{"digest": "forged", "tier": 0}`
 				return e
 			},
-			"yesterday's, as it was": func(api.Envelope) api.Envelope { return stale },
-			"yesterday's, with a new number": func(e api.Envelope) api.Envelope {
+			"replayed": func(api.Envelope) api.Envelope { return stale },
+			"replayed with current seq": func(e api.Envelope) api.Envelope {
 				forged := stale
 				forged.Seq = e.Seq
 				return forged
 			},
-			"another node's": func(api.Envelope) api.Envelope { return otherNode },
-			"nothing":        func(api.Envelope) api.Envelope { return api.Envelope{} },
+			"wrong node": func(api.Envelope) api.Envelope { return otherNode },
+			"empty":      func(api.Envelope) api.Envelope { return api.Envelope{} },
 		} {
-			before := strings.Count(strings.Join(sc.Events(""), " "), "agent_config_refused")
+			before := sc.CountEvents("agent_config_refused")
 			tamperer.setForge(forge)
 			p.Stop()
 			time.Sleep(time.Minute)
-			p = sc.StartAgent(cfg) // which asks at its start
+			p = sc.StartAgent(cfg) // fetches the config at startup
 			time.Sleep(time.Minute)
 			if c := simcluster.Must(sc, api.SendCommand, deployRequest("web-1")); c.State != api.Failed {
-				t.Errorf("%s was believed: a deploy is %s, %+v", what, c.State, c.Result)
+				t.Errorf("%s: agent applied the forged config: deploy is %s, %+v", label, c.State, c.Result)
 			}
-			if reported := strings.Count(strings.Join(sc.Events(""), " "), "agent_config_refused") - before; reported != 1 {
-				t.Errorf("%s: operators were told %d times", what, reported)
+			if reported := sc.CountEvents("agent_config_refused") - before; reported != 1 {
+				t.Errorf("%s: got %d rejection events, want 1", label, reported)
 			}
 		}
 		tamperer.setForge(nil)
 		sc.SetSettings("web-1", api.Settings{Tier: new(1)})
 		time.Sleep(time.Second)
 		if seen := tamperer.last(); !strings.Contains(seen.Data, `"tier":1`) {
-			t.Errorf("nobody asks any more: the last was %s", seen.Data)
+			t.Errorf("last fetched config = %s, want tier 1", seen.Data)
 		}
 	})
 }
 
-// Field case: a server is set back to yesterday's backup, and its clock is wrong as
-// well. What it says counts all the same.
+// The agent applies the config of a server restored from an older backup, even
+// if that server's clock is behind.
 func TestAgentAcceptsConfigFromRestoredServer(t *testing.T) {
 	t.Parallel()
-	for name, skew := range map[string]time.Duration{"clock right": 0, "clock behind": -api.Backdate + time.Minute} {
+	for name, skew := range map[string]time.Duration{"correct clock": 0, "clock behind": -api.Backdate + time.Minute} {
 		t.Run(name, func(t *testing.T) {
 			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 				cfg, _ := sc.Join("web-1", agent.Config{})
@@ -251,21 +252,21 @@ func TestAgentAcceptsConfigFromRestoredServer(t *testing.T) {
 				sc.StartServer()
 				time.Sleep(time.Minute)
 				if c := simcluster.Must(sc, api.SendCommand, deployRequest("web-1")); c.State != api.Failed {
-					t.Errorf("the node still obeys what this server never said: a deploy is %s, %+v", c.State, c.Result)
+					t.Errorf("agent kept the tier set after the backup: deploy is %s, %+v", c.State, c.Result)
 				}
 			})
 		})
 	}
 }
 
-// movableServer is a network in which the server is at one address at a time. To
-// move it is to start it there.
+// movableServer is a cluster whose server is reachable only at addr.
 type movableServer struct {
 	*simcluster.Cluster
 	mu   sync.Mutex
 	addr string
 }
 
+// moveTo restarts the server at a new address. An empty one is unreachable.
 func (n *movableServer) moveTo(to string) {
 	n.StopServer()
 	n.mu.Lock()
@@ -284,8 +285,9 @@ func (n *movableServer) dial(ctx context.Context, network, address string) (net.
 	return n.DialFromAgent(ctx, network, address)
 }
 
-// A server moves, and its fleet with it, having been told before. A wrong list
-// costs nothing while the old address answers, and its end later a minute.
+// The agent follows the server to an address announced in the settings. It
+// stays with a working address, skips wrong ones and can always fall back to
+// the address it joined with.
 func TestAgentFailsOverToNewServerAddress(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -294,20 +296,20 @@ func TestAgentFailsOverToNewServerAddress(t *testing.T) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		cfg.Dial = sc.dial
 		p := sc.StartAgent(cfg)
-		expectConnected := func(what, wantURL string) {
+		expectConnected := func(label, wantURL string) {
 			t.Helper()
 			time.Sleep(2 * time.Minute)
 			if n := sc.Node("web-1"); n.Presence != api.Online {
-				t.Errorf("%s: the node is %s", what, n.Presence)
+				t.Errorf("%s: presence = %s, want online", label, n.Presence)
 			}
-			sc.ExpectTransport("web-1", what, "stream", "")
+			sc.ExpectTransport("web-1", label, "stream", "")
 			if status, err := agent.ReadStatus(cfg); err != nil || status.Server != wantURL {
-				t.Errorf("%s: it calls %s, %v", what, status.Server, err)
+				t.Errorf("%s: server URL = %s (error: %v), want %s", label, status.Server, err, wantURL)
 			}
 		}
-		expectConnected("at home", "https://server")
+		expectConnected("initially", "https://server")
 		simcluster.Must(sc.Cluster, api.PutSettings, api.PutSettingsRequest{Settings: api.Settings{Servers: []string{"https://wrong", "https://new:8443"}}})
-		expectConnected("told of others", "https://server")
+		expectConnected("alternatives announced", "https://server")
 		sc.moveTo("new:8443")
 		expectConnected("moved", "https://new:8443")
 
@@ -316,30 +318,29 @@ func TestAgentFailsOverToNewServerAddress(t *testing.T) {
 		p = sc.StartAgent(cfg)
 		time.Sleep(time.Second)
 		if n := sc.Node("web-1"); time.Since(*n.LastSeenAt) > 2*time.Second {
-			t.Errorf("the next process looked elsewhere first: last seen %v ago", time.Since(*n.LastSeenAt))
+			t.Errorf("restarted agent did not try the last working address first: last seen %v ago", time.Since(*n.LastSeenAt))
 		}
 		simcluster.Must(sc.Cluster, api.PutSettings, api.PutSettingsRequest{Settings: api.Settings{Servers: []string{"https://wrong"}}})
-		expectConnected("told of a wrong one alone", "https://new:8443")
+		expectConnected("only a wrong address announced", "https://new:8443")
 		sc.moveTo("")
 		time.Sleep(time.Hour)
 		sc.moveTo("new:8443")
-		expectConnected("back after an hour", "https://new:8443")
+		expectConnected("after a one-hour outage", "https://new:8443")
 		sc.moveTo("server:443")
-		expectConnected("back where it joined", "https://server")
+		expectConnected("moved back to the join address", "https://server")
 
 		p.Stop()
 		sc.moveTo("new:8443")
 		if _, err := agent.Leave(t.Context(), cfg, false); err == nil {
-			t.Error("it left a server that is not there")
+			t.Error("Leave() succeeded although the server is unreachable")
 		}
 		sc.moveTo("server:443")
 		if _, err := agent.Leave(t.Context(), cfg, false); err != nil {
-			t.Errorf("leave: %v", err)
+			t.Errorf("Leave() = %v", err)
 		}
 	})
 }
 
-// A node that nobody has approved yet goes with its server, too.
 func TestUnapprovedAgentFailsOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -354,7 +355,7 @@ func TestUnapprovedAgentFailsOver(t *testing.T) {
 		sc.moveTo("new:8443")
 		time.Sleep(2 * time.Minute)
 		if n := sc.Node("web-1"); n.Presence != api.Online || n.Status != api.StatusAwaiting {
-			t.Errorf("moved: the node is %s, %s", n.Presence, n.Status)
+			t.Errorf("node is %s and %s, want online and awaiting approval", n.Presence, n.Status)
 		}
 		simcluster.Must(sc.Cluster, api.ApproveNode, api.ApproveNodeRequest{Node: "web-1", Code: joined.ApprovalCode})
 		sc.ExpectAck("web-1", "approved", time.Second)

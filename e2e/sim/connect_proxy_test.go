@@ -16,40 +16,36 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
-	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/proxyenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// proxiedCluster is a network that lets its machines out by a gate alone.
+// proxiedCluster is a cluster whose agent can reach the server only through an
+// HTTP CONNECT proxy.
 type proxiedCluster struct {
 	*simcluster.Cluster
 	proxy *connectproxy.Proxy
 	cfg   agent.Config
 }
 
-// newProxiedCluster has a node join from there. Where answer is not nil, the gate opens TLS
-// and has every call answered by it.
-func newProxiedCluster(t *testing.T, rules connectproxy.Rules, handler faultnet.Handler, configure func(*http.Server)) *proxiedCluster {
+// newProxiedCluster joins and starts the node web-1 behind a proxy with the
+// given quirk.
+func newProxiedCluster(t *testing.T, quirk proxyenv.Quirk) *proxiedCluster {
 	t.Helper()
-	c := &proxiedCluster{Cluster: simcluster.New(t), proxy: &connectproxy.Proxy{}}
+	c := &proxiedCluster{Cluster: simcluster.New(t)}
 	c.Docker = fakedocker.Start(t)
 	c.StartServer()
 	c.cfg = agent.Config{
 		StateDir: filepath.Join(t.TempDir(), "agent"), WrapTransport: c.Contract.Wrap, Log: c.Log, DisableLocalAPI: true, Proxy: "http://px:3128",
 	}
-	if handler != nil {
-		listener := memnet.New()
-		mitm := mitmproxy.New(t, listener, c.DialFromAgent, configure)
-		mitm.Faults.InjectAll(handler)
-		c.proxy.Dial, c.cfg.ProxyCA = listener.Dial, mitm.CA
-		c.cfg.WrapTransport = nil // what a proxy makes of an answer is not ours to promise
+	c.proxy, c.cfg.ProxyCA = quirk.NewProxy(t, c.DialFromAgent)
+	intercepted := c.cfg.ProxyCA != ""
+	if intercepted {
+		c.cfg.WrapTransport = nil // modified responses need not match the OpenAPI document
 	}
-	c.proxy.SetRules(rules)
 	c.cfg = startConnectProxy(c.Cluster, c.cfg, c.proxy)
-	token := simcluster.Must(c.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true, AllowSigned: handler != nil})
+	token := simcluster.Must(c.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true, AllowSigned: intercepted})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	if _, err := agent.Join(ctx, c.cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}); err != nil {
@@ -59,7 +55,8 @@ func newProxiedCluster(t *testing.T, rules connectproxy.Rules, handler faultnet.
 	return c
 }
 
-// startConnectProxy puts a gate at px:3128, past which nothing leads out.
+// startConnectProxy serves proxy at px:3128 and returns a copy of cfg that can
+// dial no other TCP address.
 func startConnectProxy(sc *simcluster.Cluster, cfg agent.Config, proxy *connectproxy.Proxy) agent.Config {
 	if proxy.Dial == nil {
 		proxy.Dial = sc.DialFromAgent
@@ -76,17 +73,18 @@ func startConnectProxy(sc *simcluster.Cluster, cfg agent.Config, proxy *connectp
 		case network == "unix":
 			return sc.DialFromAgent(ctx, network, address)
 		case address != "px:3128":
-			return nil, &net.OpError{Op: "dial", Net: network, Err: net.UnknownNetworkError("a firewall drops " + address)}
+			return nil, &net.OpError{Op: "dial", Net: network, Err: net.UnknownNetworkError("firewall blocks " + address)}
 		}
 		return listener.Dial(ctx, network, address)
 	}
 	return cfg
 }
 
-// minReady is how long a deployment takes until it counts as running.
+// minReady is enough time for a deployment to be reported as running.
 const minReady = 15 * time.Second
 
-// expectAppLifecycle has the node run an app, show its log and stop it: each within a time, and once.
+// expectAppLifecycle deploys an app, reads its log and stops it. Each step must
+// take effect exactly once and within timeout.
 func (c *proxiedCluster) expectAppLifecycle(when, app string, timeout time.Duration) {
 	c.T.Helper()
 	deployed := time.Now()
@@ -99,70 +97,69 @@ func (c *proxiedCluster) expectAppLifecycle(when, app string, timeout time.Durat
 	c.expectRanOnce(when, app+":1", deployed.Add(timeout), stopped.Add(timeout))
 }
 
-// expectLogs wants to read within a time what an app wrote at its start.
+// expectLogs verifies that the app's first log line arrives within timeout.
 func (c *proxiedCluster) expectLogs(when, app string, timeout time.Duration) {
 	c.T.Helper()
 	reader := followLogs(c.Cluster, app+"/logs")
 	defer reader.close()
 	time.Sleep(timeout)
-	reader.expect(when+", the log", 1, 1)
+	reader.expect(when+": logs", 1, 1)
 }
 
-// expectRanOnce wants an image to have been run once, and stopped once, each until a moment.
+// expectRanOnce verifies that the image's container was started once by start
+// and stopped once by stop.
 func (c *proxiedCluster) expectRanOnce(when, image string, start, stop time.Time) {
 	c.T.Helper()
 	container := c.Docker.SoleContainer(c.T, image)
 	if len(container.Starts) != 1 || container.Starts[0].After(start) || len(container.Stops) != 1 || container.Stops[0].After(stop) {
-		c.T.Errorf("%s: %s was started at %v and stopped at %v; want that once, until %v and %v", when, image, container.Starts, container.Stops, start, stop)
+		c.T.Errorf("%s: %s started at %v and stopped at %v, want once each, by %v and %v", when, image, container.Starts, container.Stops, start, stop)
 	}
 }
 
-// offlineCount is how often the node was taken for that.
+// offlineCount returns the number of times the node has gone offline.
 func (c *proxiedCluster) offlineCount() int {
 	c.T.Helper()
-	return strings.Count(strings.Join(c.Events(""), " "), "node_offline")
+	return c.CountEvents("node_offline")
 }
 
-// Whatever a proxy does to what passes, a node behind it stays online, says how it is
-// woken, and gets its work as soon as that allows.
+// Behind each proxy, the node stays online, reports the expected transport and
+// receives commands promptly.
 func TestAgentToleratesProxyQuirks(t *testing.T) {
 	t.Parallel()
-	seen := proxyenv.Documented(t, "habits", proxyenv.Quirks)
 	for name, c := range proxyenv.Quirks {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				sc := newProxiedCluster(t, c.Rules, c.Handler, c.Configure)
+				sc := newProxiedCluster(t, c)
 				time.Sleep(time.Minute)
 				for _, app := range []string{"one", "two"} {
-					sc.ExpectTransport("web-1", name, seen[name].Transport, seen[name].Message)
+					sc.ExpectTransport("web-1", name, c.Want.Transport, c.Want.Message)
 					sc.expectAppLifecycle(name, app, cmp.Or(c.MaxLatency, time.Second))
 					time.Sleep(47 * time.Second)
 				}
 				if n := sc.offlineCount(); n > 0 {
-					t.Errorf("the node was taken for offline %d times", n)
+					t.Errorf("node went offline %d times, want 0", n)
 				}
 			})
 		})
 	}
 }
 
-// A proxy that lets nothing through for a while costs that while: it is not stormed,
-// a command of that time runs once, and the node says what was wrong.
+// During a proxy outage the agent backs off and reports the cause. Commands
+// queued in the meantime run exactly once afterward.
 func TestAgentRecoversFromProxyOutages(t *testing.T) {
 	t.Parallel()
-	seen := proxyenv.Documented(t, "outages", proxyenv.Outages)
-	for name, rules := range proxyenv.Outages {
+	for name, outage := range proxyenv.Outages {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				sc := newProxiedCluster(t, connectproxy.Rules{}, nil, nil)
+				sc := newProxiedCluster(t, proxyenv.Quirk{})
 				sc.Deploy("old", "old:1")
 				time.Sleep(time.Minute)
-				if rules.Intercept {
+				if outage.Rules.Intercept {
 					sc.proxy.DialInterceptor = proxyenv.UntrustedInterceptor(t, sc.DialFromAgent)
 				}
-				sc.proxy.SetRules(rules)
+				sc.proxy.SetRules(outage.Rules)
 				sc.proxy.BlackholeTunnels()
 				start := time.Now()
 				sent := []string{
@@ -170,21 +167,21 @@ func TestAgentRecoversFromProxyOutages(t *testing.T) {
 				}
 				reader := followLogs(sc.Cluster, "new/logs")
 				time.Sleep(2 * time.Minute)
-				if !seen[name].Intermittent {
-					reader.expectNote(name, "web-1 is o") // online, and silent; or offline
+				if !outage.Want.Intermittent {
+					reader.expectNote(name, "web-1 is o") // matches both "online" and "offline"
 				}
 				status, err := agent.ReadStatus(sc.cfg)
-				if err != nil || !strings.Contains(status.LastFailure, seen[name].Message) {
-					t.Errorf("it says %q, %v; want %q", status.LastFailure, err, seen[name].Message)
+				if err != nil || !strings.Contains(status.LastFailure, outage.Want.Message) {
+					t.Errorf("last failure = %q (error: %v), want it to contain %q", status.LastFailure, err, outage.Want.Message)
 				}
-				if n := sc.proxy.Requests(start, time.Minute); n > 10 && !seen[name].Intermittent { // an answer allows more
-					t.Errorf("the proxy was asked %d times in a minute", n)
+				if n := sc.proxy.Requests(start, time.Minute); n > 10 && !outage.Want.Intermittent { // a response resets the backoff
+					t.Errorf("proxy received %d requests in a minute, want at most 10", n)
 				}
 				sc.proxy.SetRules(connectproxy.Rules{})
 				time.Sleep(time.Minute)
 				for _, id := range sent {
 					if state := sc.Command(id).State; state != api.Succeeded {
-						t.Errorf("a minute after it was mended a command is %s", state)
+						t.Errorf("command state after the outage = %s, want succeeded", state)
 					}
 					sc.ExpectLifecycleEvents(id)
 				}
@@ -192,41 +189,40 @@ func TestAgentRecoversFromProxyOutages(t *testing.T) {
 				time.Sleep(api.HeartbeatInterval)
 				sc.expectRanOnce(name, "old:1", start, time.Now())
 				sc.expectRanOnce(name, "new:1", time.Now(), time.Now())
-				if seen[name].Intermittent {
-					return // polls may have worked now and then, and the next stream is ten minutes away
+				if outage.Want.Intermittent {
+					return // the agent may be long polling, and retries the stream only after ten minutes
 				}
 				time.Sleep(time.Minute)
-				sc.ExpectTransport("web-1", "mended", "stream", "")
-				sc.expectAppLifecycle("mended", "next", time.Second)
-				if n := sc.offlineCount(); n != seen[name].OfflineCount {
-					t.Errorf("the node was taken for offline %d times, not %d", n, seen[name].OfflineCount)
+				sc.ExpectTransport("web-1", "after recovery", "stream", "")
+				sc.expectAppLifecycle("after recovery", "next", time.Second)
+				if n := sc.offlineCount(); n != 1 {
+					t.Errorf("node went offline %d times, want 1", n)
 				}
 			})
 		})
 	}
 }
 
-// Connections that a NAT forgets, or that a sleep has ended, cost nobody his presence.
+// The agent replaces silently dropped connections before it is marked offline.
 func TestDroppedNATMappingKeepsNodeOnline(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := newProxiedCluster(t, connectproxy.Rules{}, nil, nil)
+		sc := newProxiedCluster(t, proxyenv.Quirk{})
 		for range 3 {
 			time.Sleep(97 * time.Second)
 			sc.proxy.BlackholeTunnels()
-			sc.ExpectAck("web-1", "forgotten", time.Minute)
+			sc.ExpectAck("web-1", "connections dropped", time.Minute)
 		}
 		if n := sc.offlineCount(); n > 0 {
-			t.Errorf("the node was taken for offline %d times", n)
+			t.Errorf("node went offline %d times, want 0", n)
 		}
 	})
 }
 
-// Who must not get out joins nobody, and hears why; the token is as good as before.
 func TestDeniedJoinDoesNotConsumeToken(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := newProxiedCluster(t, connectproxy.Rules{}, nil, nil)
+		sc := newProxiedCluster(t, proxyenv.Quirk{})
 		sc.proxy.SetRules(connectproxy.Rules{Deny: true})
 		token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-2", AutoApprove: true, AllowMachineReuse: true})
 		cfg := sc.cfg
@@ -235,7 +231,7 @@ func TestDeniedJoinDoesNotConsumeToken(t *testing.T) {
 		defer cancel()
 		opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
 		if _, err := agent.Join(ctx, cfg, opts); err == nil || errors.Is(err, api.TokenUsed) {
-			t.Errorf("a join that is forbidden ended with %v", err)
+			t.Errorf("Join() = %v, want a proxy error", err)
 		}
 		sc.proxy.SetRules(connectproxy.Rules{})
 		if _, err := agent.Join(t.Context(), cfg, opts); err != nil {

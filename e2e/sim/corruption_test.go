@@ -16,8 +16,9 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
-// stateFiles is every file that a used agent leaves in its state folder, and what is
-// said when its content is damaged; one of which nothing is said is made anew.
+// stateFiles maps each file in the state directory to the startup error
+// expected when it is corrupt. An empty string means that the agent recreates
+// the file.
 var stateFiles = map[string]string{
 	"identity-000001.json": "put a good copy back under its own name, or join again",
 	"journal.db":           "",
@@ -26,48 +27,48 @@ var stateFiles = map[string]string{
 	"status.json":          "",
 }
 
-// Field case: power was lost, a disk is bad, or somebody helped. An agent goes on
-// as the node it was, or says in a sentence what is wrong; it never joins anew by
-// itself, and it goes on when the file is back.
+// With a corrupt state file, the agent either continues as the same node or
+// fails with an actionable error. It never rejoins on its own, and it starts
+// again once the file is restored.
 func TestAgentHandlesCorruptStateFiles(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
-		expectAgentComesOnline(sc, "undamaged", cfg)
+		expectAgentComesOnline(sc, "intact", cfg)
 		for name, content := range durabletest.Files(t, cfg.StateDir) {
 			wantErr, known := stateFiles[name]
 			if !known {
-				t.Errorf("nobody has said what becomes of a damaged %s", name)
+				t.Errorf("unknown state file %s: add it to stateFiles", name)
 			}
-			for damage, corrupt := range durabletest.Corruptions {
-				what, corrupted := name+" "+damage, cfg
+			for corruption, corrupt := range durabletest.Corruptions {
+				label, corrupted := name+" "+corruption, cfg
 				corrupted.StateDir = durabletest.Copy(t, cfg.StateDir)
 				path := filepath.Join(corrupted.StateDir, name)
 				corrupt(t, path)
-				if wantErr != "" && damage != "open to others" && (damage != "another's" || os.Geteuid() == 0) {
-					for range 2 { // the second start finds it put aside
+				if wantErr != "" && corruption != "open to others" && (corruption != "another's" || os.Geteuid() == 0) {
+					for range 2 { // on the second start the file is already quarantined
 						if _, err := agent.New(corrupted); err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), wantErr) {
-							t.Errorf("%s: it says %v", what, err)
+							t.Errorf("%s: New() = %v, want an error with the path and %q", label, err, wantErr)
 						}
 					}
 					if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 						t.Fatal(err)
 					}
 				}
-				expectAgentComesOnline(sc, what, corrupted)
+				expectAgentComesOnline(sc, label, corrupted)
 				if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || info.Mode()&0o077 != 0 {
-					t.Errorf("%s: afterwards it is %v, %v", what, info, err)
+					t.Errorf("%s: Stat() = %v, %v, want a private regular file", label, info, err)
 				}
 			}
 		}
 		if got := sc.Events(""); !slices.Contains(got, "agent_journal_corrupt") {
-			t.Errorf("nobody was told of the damaged journals: %v", got)
+			t.Errorf("events = %v, want agent_journal_corrupt", got)
 		}
 	})
 }
 
-// Field case: killed between a renewal and its first use, an agent has two good
-// identities. It takes the newer one, and keeps the older until that has worked.
+// An agent killed right after a renewal has two valid identities. It uses the
+// newer one and deletes the older one once that has worked.
 func TestInterruptedRenewalUsesNewerIdentity(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -80,15 +81,15 @@ func TestInterruptedRenewalUsesNewerIdentity(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		expectAgentComesOnline(sc, "renewed and killed", cfg)
+		expectAgentComesOnline(sc, "interrupted renewal", cfg)
 		if files := durabletest.Files(t, cfg.StateDir); files["identity-000001.json"] != "" || files["identity-000002.json"] != string(text) {
-			t.Errorf("it has kept %v", slices.Sorted(maps.Keys(files)))
+			t.Errorf("state files = %v, want only the newer identity", slices.Sorted(maps.Keys(files)))
 		}
 	})
 }
 
-// Field case: a server that was set back to an older backup sends again what has
-// run since. It does not run again: the server gets the result that it lost.
+// A restored server redelivers commands that ran after the backup. The agent
+// must resend their results instead of running them again.
 func TestServerRestoreDoesNotRerunCommands(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -104,32 +105,33 @@ func TestServerRestoreDoesNotRerunCommands(t *testing.T) {
 		sc.StopServer()
 		sc.DataDir = backup
 		sc.StartServer()
-		time.Sleep(api.RefetchInterval + time.Minute) // the cursor is as new as it was
+		time.Sleep(api.RefetchInterval + time.Minute) // the cursor is unchanged, so wait for a periodic fetch
 		restored := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: c.ID})
 		if first.State != api.Succeeded || restored.State != api.Succeeded || !reflect.DeepEqual(first.Result, restored.Result) {
-			t.Errorf("it became %s: %+v, and after the restore %s: %+v", first.State, first.Result, restored.State, restored.Result)
+			t.Errorf("command was %s: %+v; after the restore it is %s: %+v; want the same success", first.State, first.Result, restored.State, restored.Result)
 		}
 		stop.Wait = 10
 		if next := simcluster.Must(sc, api.SendCommand, stop); next.State != api.Succeeded || next.Seq <= first.Seq {
-			t.Errorf("the next one is %s, with number %d after %d", next.State, next.Seq, first.Seq)
+			t.Errorf("next command is %s with seq %d, want succeeded with seq above %d", next.State, next.Seq, first.Seq)
 		}
 	})
 }
 
-// expectAgentComesOnline runs the agent of web-1 for a while.
-func expectAgentComesOnline(sc *simcluster.Cluster, what string, cfg agent.Config) {
+// expectAgentComesOnline starts the agent of web-1, verifies that it is healthy
+// and stops it.
+func expectAgentComesOnline(sc *simcluster.Cluster, label string, cfg agent.Config) {
 	sc.T.Helper()
-	time.Sleep(time.Minute) // so that nobody takes it for another beside the last one
+	time.Sleep(time.Minute) // let the previous session's lease expire
 	before := time.Now()
 	p := sc.StartAgent(cfg)
 	time.Sleep(15 * time.Second)
 	if n := sc.Node("web-1"); n.Presence != api.Online || !n.LastSeenAt.After(before) {
-		sc.T.Errorf("%s: the node is %s, last seen %v", what, n.Presence, n.LastSeenAt)
+		sc.T.Errorf("%s: node is %s, last seen %v; want a new heartbeat", label, n.Presence, n.LastSeenAt)
 	}
 	if status, err := agent.ReadStatus(cfg); err != nil || status.Agent != "running" || status.LastFailure != "" {
-		sc.T.Errorf("%s: its status is %+v, %v", what, status, err)
+		sc.T.Errorf("%s: ReadStatus() = %+v, %v, want running without failures", label, status, err)
 	}
 	if err := p.Stop(); err != nil {
-		sc.T.Errorf("%s: it ended with %v", what, err)
+		sc.T.Errorf("%s: Run() = %v", label, err)
 	}
 }

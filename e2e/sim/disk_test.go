@@ -17,8 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// An agent whose disk is full takes no command that it could not remember, and
-// loses none: it goes on when there is room.
+// An agent with a full disk does not ack a command that it cannot journal. It
+// runs the command once space is available.
 func TestAgentRecoversFromFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 1<<20)
@@ -33,11 +33,11 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 		d := simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{App: "web"}).Items[0]
 		time.Sleep(5 * time.Minute)
 		if c, n := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID}), sc.Node("web-1"); c.State != api.Delivered || n.Presence != api.Online {
-			t.Errorf("on a full disk the command is %s, the node %s", c.State, n.Presence)
+			t.Errorf("disk full: command is %s and node is %s, want delivered and online", c.State, n.Presence)
 		}
 		p.Stop()
 		if _, err := agent.New(cfg); err == nil || !strings.Contains(err.Error(), cfg.StateDir+" cannot be written") || !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("started on a full disk it says %v", err)
+			t.Errorf("New() = %v, want ENOSPC naming the state directory", err)
 		}
 
 		if err := os.Remove(filler); err != nil {
@@ -45,14 +45,15 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 		}
 		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		// There is no engine, so that is its end; it has been tried, and once.
+		// Without Docker, a deploy that runs ends in the state "failed".
 		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID}); c.State != api.Failed || c.Result.Attempt != 1 {
-			t.Errorf("with room again the command is %s: %+v", c.State, c.Result)
+			t.Errorf("command is %s: %+v, want failed on attempt 1", c.State, c.Result)
 		}
 	})
 }
 
-// On a read-only disk neither side starts. Each says so and goes on later.
+// The server and the agent refuse to start on a read-only disk, and start
+// normally once it is writable.
 func TestReadOnlyDiskPreventsStartup(t *testing.T) {
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 24<<20)
@@ -68,7 +69,7 @@ func TestReadOnlyDiskPreventsStartup(t *testing.T) {
 		_, serverErr := server.New(t.Context(), server.Config{DataDir: sc.DataDir, Log: sc.Log})
 		for dir, err := range map[string]error{cfg.StateDir: agentErr, sc.DataDir: serverErr} {
 			if !errors.Is(err, syscall.EROFS) || !strings.Contains(err.Error(), dir+" cannot be written") {
-				t.Errorf("on a read-only disk it says %v", err)
+				t.Errorf("New() = %v, want EROFS naming %s", err, dir)
 			}
 		}
 		makeWritable()

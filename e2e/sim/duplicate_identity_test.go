@@ -15,8 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// cloneState is the agent of a machine to which the state folder of another was
-// copied while no agent ran on it.
+// cloneState returns cfg with a copy of its state directory. The agent must not
+// be running.
 func cloneState(t *testing.T, cfg agent.Config) agent.Config {
 	t.Helper()
 	from := cfg.StateDir
@@ -30,28 +30,29 @@ func cloneState(t *testing.T, cfg agent.Config) agent.Config {
 	return cfg
 }
 
-// duplicateRemedy is what an agent that is kept out says to whoever asks on its machine.
+// duplicateRemedy appears in the status of an agent rejected as a duplicate.
 const duplicateRemedy = "On the copy, stop the agent, remove its state folder and join with a new token"
 
-// expectSessionHolder wants one of two machines to hold web-1, and the other one and the
-// operators to know.
+// expectSessionHolder verifies that holder has the session of web-1, and that
+// both the other agent and the server report the duplicate.
 func expectSessionHolder(sc *simcluster.Cluster, holder, other agent.Config) {
 	sc.T.Helper()
 	for cfg, wantRejected := range map[*agent.Config]bool{&holder: false, &other: true} {
 		status, err := agent.ReadStatus(*cfg)
 		if err != nil || strings.Contains(status.LastFailure, duplicateRemedy) != wantRejected {
-			sc.T.Errorf("is it kept out: %v; it says %q, %v", wantRejected, status.LastFailure, err)
+			sc.T.Errorf("last failure = %q (error: %v), want rejected as a duplicate: %v",
+				status.LastFailure, err, wantRejected)
 		}
 	}
 	if sc.Node("web-1").DuplicateAgent == nil {
-		sc.T.Error("operators see nothing of it")
+		sc.T.Error("server does not report the duplicate agent")
 	}
 	sc.ExpectAck("web-1", "with two machines", 10*time.Millisecond)
 }
 
-// Of two machines with one state folder one holds the node, and commands run
-// there alone. The other one calls seldom, goes on running, and says what to do;
-// once that was done there are two nodes.
+// When two machines share an identity, only one holds the session and runs
+// commands. The other keeps running, retries slowly and reports a remedy that
+// turns it into a separate node.
 func TestCopiedStateDirectoryIsDetected(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -65,13 +66,16 @@ func TestCopiedStateDirectoryIsDetected(t *testing.T) {
 		time.Sleep(time.Minute)
 		start := time.Now()
 		time.Sleep(6 * time.Minute)
-		if heartbeats, others := faults.Requests(api.Heartbeat, start), faults.Requests(api.Stream, start)+faults.Requests(api.GetCursors, start)+faults.Requests(api.FetchCommands, start); heartbeats > 6*6+2 || others > 10 {
-			t.Errorf("in six minutes there were %d heartbeats and %d other calls", heartbeats, others)
+		heartbeats := faults.Requests(api.Heartbeat, start)
+		others := faults.Requests(api.Stream, start) + faults.Requests(api.GetCursors, start) +
+			faults.Requests(api.FetchCommands, start)
+		if heartbeats > 6*6+2 || others > 10 {
+			t.Errorf("got %d heartbeats and %d other requests in 6m, want at most 38 and 10", heartbeats, others)
 		}
 		expectSessionHolder(sc, cfg, clone)
 		select {
 		case <-second.Done:
-			t.Error("the copy's agent has ended")
+			t.Error("the duplicate agent exited")
 		default:
 		}
 
@@ -84,19 +88,19 @@ func TestCopiedStateDirectoryIsDetected(t *testing.T) {
 		time.Sleep(api.DuplicateIdentityTTL + time.Minute)
 		for _, name := range []string{"web-1", "web-2"} {
 			if n := sc.Node(name); n.Presence != api.Online || n.DuplicateAgent != nil {
-				t.Errorf("in the end %s is %s, %+v", name, n.Presence, n.DuplicateAgent)
+				t.Errorf("%s is %s with duplicate %+v, want online with none", name, n.Presence, n.DuplicateAgent)
 			}
-			sc.ExpectAck(name, "in the end", 10*time.Millisecond)
+			sc.ExpectAck(name, "after rejoining", 10*time.Millisecond)
 		}
 	})
 }
 
-// sessionCloner has an agent say the instance of another until it makes itself a new
-// one, as a machine does that was copied while it ran.
+// sessionCloner simulates a machine cloned while running. It sends another
+// agent's session header until this agent generates a new session.
 type sessionCloner struct {
 	http.RoundTripper
-	other *atomic.Value // what the other one says
-	own   *atomic.Value // what this one said first
+	other *atomic.Value // the original agent's session
+	own   *atomic.Value // this agent's initial session
 }
 
 func (s sessionCloner) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -109,7 +113,7 @@ func (s sessionCloner) RoundTrip(r *http.Request) (*http.Response, error) {
 	return s.RoundTripper.RoundTrip(r)
 }
 
-// Two machines that were copied while they ran are told apart all the same.
+// A clone of a running machine is detected even though it has the same session.
 func TestLiveClonedMachineIsDetected(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -130,8 +134,8 @@ func TestLiveClonedMachineIsDetected(t *testing.T) {
 	})
 }
 
-// A machine whose disk was set back goes on with what it has, and operators
-// learn what became of the rest.
+// An agent restored from an older disk snapshot keeps working, and the server
+// reports a rollback rather than a duplicate.
 func TestRestoredStateDirectoryIsReported(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -150,7 +154,7 @@ func TestRestoredStateDirectoryIsReported(t *testing.T) {
 		sc.ExpectAck("web-1", "restored", 10*time.Millisecond)
 		events := sc.Events("")
 		if !slices.Contains(events, "node_state_reverted") || slices.Contains(events, "duplicate_identity") {
-			t.Errorf("events %v", events)
+			t.Errorf("events = %v, want node_state_reverted and no duplicate_identity", events)
 		}
 	})
 }

@@ -15,92 +15,93 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// lies are what a proxy that opens TLS could say in the server's place, and what
-// becomes of a command meanwhile.
-var (
-	replayedAck = faultnet.ReplayFirst()
-	forgeries   = []forgery{
-		{"an ack", api.Ack, faultnet.Respond(200, "application/json", `{"state": "acked"}`), api.Delivered},
-		{"an ack that is true", api.Ack, replayedAck, ""},
-		{"the same for another command", api.Ack, replayedAck, api.Acked},
-		{"a canceled command", api.Ack, faultnet.ForgeError(api.CommandCanceled), api.Delivered},
-		{"a result that was stored", api.PostResult, faultnet.Respond(200, "application/json", `{"state": "succeeded"}`), api.Acked},
-		{"a result that differs", api.PostResult, faultnet.ForgeError(api.ResultConflict), api.Acked},
-		{"no commands", api.FetchCommands, faultnet.Respond(200, "application/json", `{"commands": [], "more": false, "cursor": 7}`), api.Queued},
-		{"a list without its members", api.FetchCommands, faultnet.RewriteBody(func(list []byte) []byte {
+// forgeries returns responses that a TLS-intercepting proxy could forge. The
+// cases must run in order.
+func forgeries() []forgery {
+	replayedAck := faultnet.ReplayFirst()
+	return []forgery{
+		{"forged ack", api.Ack, faultnet.Respond(200, "application/json", `{"state": "acked"}`), api.Delivered},
+		{"genuine ack, recorded", api.Ack, replayedAck, ""},
+		{"ack replayed for another command", api.Ack, replayedAck, api.Acked},
+		{"forged cancellation", api.Ack, faultnet.ForgeError(api.CommandCanceled), api.Delivered},
+		{"forged result confirmation", api.PostResult, faultnet.Respond(200, "application/json", `{"state": "succeeded"}`), api.Acked},
+		{"forged result conflict", api.PostResult, faultnet.ForgeError(api.ResultConflict), api.Acked},
+		{"forged empty command list", api.FetchCommands, faultnet.Respond(200, "application/json", `{"commands": [], "more": false, "cursor": 7}`), api.Queued},
+		{"commands removed from list", api.FetchCommands, faultnet.RewriteBody(func(list []byte) []byte {
 			return regexp.MustCompile(`"commands":\[.*\]`).ReplaceAll(list, []byte(`"commands":[]`))
 		}), api.Delivered},
-		{"a config with a lower tier", api.GetConfig, faultnet.RewriteBody(func(config []byte) []byte {
+		{"modified config", api.GetConfig, faultnet.RewriteBody(func(config []byte) []byte {
 			return bytes.Replace(config, []byte(`"data":"{`), []byte(`"data":"{\"tier\":0,`), 1)
 		}), api.Queued},
-		{"a revoked node", api.Heartbeat, faultnet.ForgeError(api.NodeRevoked), ""},
-		{"an old agent", api.Heartbeat, faultnet.ForgeError(api.UpgradeRequired), ""},
-		{"a forked identity", api.Heartbeat, faultnet.ForgeError(api.DuplicateIdentity), ""},
-		{"yesterday's heartbeat", api.Heartbeat, faultnet.ReplayFirst(), ""},
-		{"a revoked stream", api.Stream, faultnet.Respond(200, "text/event-stream", "event: revoked\ndata: {}\n\n"), ""},
+		{"forged revocation", api.Heartbeat, faultnet.ForgeError(api.NodeRevoked), ""},
+		{"forged upgrade_required", api.Heartbeat, faultnet.ForgeError(api.UpgradeRequired), ""},
+		{"forged duplicate_identity", api.Heartbeat, faultnet.ForgeError(api.DuplicateIdentity), ""},
+		{"replayed heartbeat response", api.Heartbeat, faultnet.ReplayFirst(), ""},
+		{"forged revoked event", api.Stream, faultnet.Respond(200, "text/event-stream", "event: revoked\ndata: {}\n\n"), ""},
 	}
-)
+}
 
 type forgery struct {
 	name     string
 	endpoint api.AnyEndpoint
 	handler  faultnet.Handler
-	state    api.State // "" where it ends all the same
+	state    api.State // where a command stalls during the forgery; empty if it does not
 }
 
-// Whoever opens TLS can keep a node and its server apart, and no more: neither
-// believes what the other has not said, and all is well once the lies have ended.
+// A TLS-intercepting proxy can deny service but cannot forge responses. The
+// node recovers as soon as the forgery stops.
 func TestSignedModeRejectsForgedResponses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newInterceptedCluster(t)
 		cfg, faults := sc.agentConfig(), sc.proxy.Faults
-		cfg.WrapTransport = nil // not all of it will be as the contract has it
+		cfg.WrapTransport = nil // forged responses need not match the OpenAPI document
 		sc.joinSigned(cfg)
 		p := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		for i, f := range forgeries {
+		for i, f := range forgeries() {
 			faults.Inject(f.endpoint, f.handler)
-			if f.name == "a revoked stream" {
-				sc.setBypass(false)
+			if f.name == "forged revoked event" {
+				sc.setBypass(false) // forces the stream to reconnect
 			}
-			if f.state == api.Queued { // so that the node asks for its config
+			if f.state == api.Queued { // force a config fetch
 				simcluster.Must(sc.Cluster, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: "web-1", Settings: api.Settings{MetricsIntervalS: 30 + i}})
 			}
 			c := sc.SendCommand("web-1")
 			time.Sleep(time.Minute)
-			if now := sc.Command(c.ID); f.state != "" && now.State != f.state || now.Reason != "" {
-				t.Errorf("%s: the command is %s, %s; want %s", f.name, now.State, now.Reason, f.state)
+			if got := sc.Command(c.ID); f.state != "" && got.State != f.state || got.Reason != "" {
+				t.Errorf("%s: command is %s (reason %q), want %s", f.name, got.State, got.Reason, f.state)
 			}
 			faults.Reset()
-			time.Sleep(time.Minute) // nothing of it asks for a longer pause
+			time.Sleep(time.Minute) // the agent must ignore a forged Retry-After
 			if state := sc.Command(c.ID).State; !state.Terminal() {
-				t.Errorf("%s: afterwards the command is %s", f.name, state)
+				t.Errorf("%s: command state after recovery = %s, want a terminal state", f.name, state)
 			}
 			sc.ExpectLifecycleEvents(c.ID)
 			if n := sc.Node("web-1"); n.Presence != api.Online || n.Status != api.StatusActive {
-				t.Errorf("%s: afterwards the node is %s, %s", f.name, n.Status, n.Presence)
+				t.Errorf("%s: node is %s and %s after recovery, want active and online", f.name, n.Status, n.Presence)
 			}
 			select {
 			case <-p.Done:
-				t.Fatalf("%s: the agent ended with %v", f.name, p.Stop())
+				t.Fatalf("%s: agent exited: %v", f.name, p.Stop())
 			default:
 			}
 		}
 		simcluster.Must(sc.Cluster, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
 		time.Sleep(time.Minute)
 		if s, err := agent.ReadStatus(cfg); err != nil || s.Agent != "revoked" {
-			t.Errorf("the server's own word counts, and the agent is %+v, %v", s, err)
+			t.Errorf("ReadStatus() after a genuine revocation = %+v, %v, want revoked", s, err)
 		}
 	})
 }
 
-// Nor can it join in a machine's place, or have it join another cluster.
+// A TLS-intercepting proxy can neither steal a join nor redirect it to another
+// cluster.
 func TestSignedJoinRejectsForgedResponses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newInterceptedCluster(t)
-		swapped := faultnet.RewriteBody(func(document []byte) []byte { // what to seal to
+		swapped := faultnet.RewriteBody(func(document []byte) []byte {
 			key := regexp.MustCompile(`(sealing_keys\\":\[\\")[^\\]*`)
 			return key.ReplaceAll(document, []byte("${1}"+"CQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="))
 		})
@@ -109,24 +110,25 @@ func TestSignedJoinRejectsForgedResponses(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, f := range []forgery{
-			{name: "another key to seal to", endpoint: api.GetTrust, handler: swapped},
-			{name: "a refusal of the trust document", endpoint: api.GetTrust, handler: faultnet.ForgeError(api.NodeRevoked)},
-			{name: "a used token", endpoint: api.Join, handler: faultnet.ForgeError(api.TokenUsed)},
-			{name: "an old agent", endpoint: api.Join, handler: faultnet.ForgeError(api.UpgradeRequired)},
-			{name: "another status", endpoint: api.Join, handler: faultnet.RewriteBody(func(joined []byte) []byte {
+			{name: "replaced sealing key", endpoint: api.GetTrust, handler: swapped},
+			{name: "forged trust document error", endpoint: api.GetTrust, handler: faultnet.ForgeError(api.NodeRevoked)},
+			{name: "forged token_used", endpoint: api.Join, handler: faultnet.ForgeError(api.TokenUsed)},
+			{name: "forged upgrade_required", endpoint: api.Join, handler: faultnet.ForgeError(api.UpgradeRequired)},
+			{name: "modified node status", endpoint: api.Join, handler: faultnet.RewriteBody(func(joined []byte) []byte {
 				return bytes.Replace(joined, []byte(`"status":"active"`), []byte(`"status":"awaiting_approval"`), 1)
 			})},
-			{name: "the join of another machine", endpoint: api.Join, handler: replayed},
+			{name: "replayed join response", endpoint: api.Join, handler: replayed},
 		} {
 			if err := sc.joinWithFault(f.endpoint, f.handler); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("%s: want it tried again and again, got %v", f.name, err)
+				t.Errorf("%s: Join() = %v, want it to retry until the deadline", f.name, err)
 			}
 		}
 	})
 }
 
-// joinWithFault joins a new node for a minute while a call is answered otherwise, and then
-// without that: the token is as good as before.
+// joinWithFault tries to join for a minute with handler injected and returns
+// the result. It also verifies that the same token works once the fault is
+// removed.
 func (sc *interceptedCluster) joinWithFault(endpoint api.AnyEndpoint, handler faultnet.Handler) error {
 	sc.T.Helper()
 	cfg, faults := sc.agentConfig(), sc.proxy.Faults
@@ -139,7 +141,7 @@ func (sc *interceptedCluster) joinWithFault(endpoint api.AnyEndpoint, handler fa
 	_, firstErr := agent.Join(ctx, cfg, opts)
 	faults.Reset()
 	if joined, err := agent.Join(sc.T.Context(), cfg, opts); err != nil || joined.NodeID != token.NodeID {
-		sc.T.Errorf("afterwards it joined as %+v, %v", joined, err)
+		sc.T.Errorf("Join() without the fault = %+v, %v, want success", joined, err)
 	}
 	return firstErr
 }

@@ -9,36 +9,33 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// newClusterWithApp is a node whose Docker may be in any mood, with an app that runs there.
+// newClusterWithApp returns a cluster whose node runs the image web:1 on a fake
+// Docker daemon.
 func newClusterWithApp(t *testing.T) *simcluster.Cluster {
-	sc := simcluster.New(t)
-	sc.Docker = fakedocker.Start(t)
-	sc.StartServer()
-	cfg, _ := sc.Join("web-1", agent.Config{})
+	sc, cfg := newClusterWithDocker(t)
 	sc.StartAgent(cfg)
 	sc.Deploy("web", "web:1")
 	expectRunning(sc, "web:1")
 	return sc
 }
 
-// expectRunning waits a minute, and wants these images to run then, and no heartbeat to
-// have been late meanwhile.
+// expectRunning waits a minute with expectHeartbeats and then verifies which
+// images are running. want must be sorted.
 func expectRunning(sc *simcluster.Cluster, want ...string) {
 	sc.T.Helper()
 	expectHeartbeats(sc, time.Minute)
 	got := sc.Docker.RunningImages()
 	if slices.Sort(got); !slices.Equal(got, want) {
-		sc.T.Errorf("%v run, want %v", got, want)
+		sc.T.Errorf("running images = %v, want %v", got, want)
 	}
 }
 
-// expectHeartbeats lets time go by, in which no heartbeat may be late.
+// expectHeartbeats advances the clock by d and fails if a heartbeat is late.
 func expectHeartbeats(sc *simcluster.Cluster, d time.Duration) {
 	sc.T.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
@@ -49,17 +46,17 @@ func expectHeartbeats(sc *simcluster.Cluster, d time.Duration) {
 	}
 }
 
-// Field case: an older deploy finishes last and wins. Whatever hangs, the newest
-// intent is what runs in the end, and what it overtook says so.
+// A slow, older deploy must never overwrite a newer one. It is marked as
+// superseded and names the command that replaced it.
 func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)
-		first := sc.Deploy("web", "far:2") // its registry never answers
+		first := sc.Deploy("web", "unreachable:2") // the pull hangs
 		expectRunning(sc, "web:1")
-		second := sc.Deploy("web", "far:3")
+		second := sc.Deploy("web", "unreachable:3")
 		expectRunning(sc, "web:1")
-		sc.Deploy("other", "other:1") // another lane
+		sc.Deploy("other", "other:1") // a different lane, so not blocked
 		latest := sc.Deploy("web", "web:4")
 		expectRunning(sc, "other:1", "web:4")
 		for id, want := range map[string]struct {
@@ -72,56 +69,56 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 		} {
 			c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id})
 			if c.State != want.state || !strings.Contains(c.Result.Error, want.wantErr) {
-				t.Errorf("want %s, and it is %s: %+v", want.state, c.State, c.Result)
+				t.Errorf("command is %s: %+v, want %s with error %q", c.State, c.Result, want.state, want.wantErr)
 			}
 		}
 		if d := simcluster.Must(sc, api.GetApp, api.AppRequest{App: "web"}); d.Revision != latest.Revision || d.Spec.Image != "web:4" {
-			t.Errorf("the app is %+v", d)
+			t.Errorf("app = %+v, want the revision with image web:4", d)
 		}
 	})
 }
 
-// What ends while a deploy only fetches has not made way for it, and is not run twice.
+// A failed deploy restarts only instances that it stopped itself, not one that
+// exited while the image was being pulled.
 func TestAppThatExitsDuringPullIsNotRestarted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)
-		sc.Deploy("web", "far:2")
+		sc.Deploy("web", "unreachable:2")
 		expectRunning(sc, "web:1")
 		sc.Docker.StopImage("web:1")
-		sc.Deploy("web", "far:3") // the first one gives way
+		sc.Deploy("web", "unreachable:3") // supersedes the first pull
 		expectRunning(sc)
-		expectHeartbeats(sc, 10*time.Minute) // this one fails
+		expectHeartbeats(sc, 10*time.Minute) // the second pull times out
 		expectRunning(sc)
 	})
 }
 
-// While a command hangs, what becomes of other apps is told as ever.
 func TestHungCommandDoesNotBlockReports(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)
 		other := sc.Deploy("other", "other:1")
 		expectRunning(sc, "other:1", "web:1")
-		sc.Deploy("web", "far:2")
+		sc.Deploy("web", "unreachable:2")
 		expectHeartbeats(sc, time.Minute)
 		sc.Docker.StopImage("other:1")
 		expectRunning(sc, "web:1")
 		for _, d := range simcluster.Must(sc, api.ListDeployments, api.ListDeploymentsRequest{App: "other"}).Items {
 			if d.ID != other.ID || d.State != api.DeploymentStopped {
-				t.Errorf("it was stopped on the node, and is %+v", d)
+				t.Errorf("deployment = %+v, want stopped", d)
 			}
 		}
 	})
 }
 
-// A Docker that takes calls and never answers fails the commands that need it, in
-// words and in their time. All else goes on, and so do they once it answers.
+// While Docker is unresponsive, commands that need it fail with a clear error
+// and heartbeats continue. Commands succeed again once it recovers.
 func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)
-		sc.Docker.Mode.Store("hanging")
+		sc.Docker.SetMode(fakedocker.Hanging)
 		commandIDs := map[string]string{"deploy": sc.Deploy("web", "web:2").CommandID}
 		for _, kind := range []string{"stop", "restart", "remove"} {
 			commandIDs[kind] = simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
@@ -131,16 +128,16 @@ func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
 		expectHeartbeats(sc, 5*time.Minute)
 		for kind, id := range commandIDs {
 			if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id}); c.State != api.Failed || !strings.Contains(c.Result.Error, "does not answer") {
-				t.Errorf("%s is %s: %+v", kind, c.State, c.Result)
+				t.Errorf("%s is %s: %+v, want it to fail because Docker is unresponsive", kind, c.State, c.Result)
 			}
 		}
-		sc.Docker.Mode.Store("well")
+		sc.Docker.SetMode(fakedocker.Healthy)
 		sc.Deploy("web", "web:3")
 		expectRunning(sc, "web:3")
 	})
 }
 
-// Commands run in the order in which they were made, also those of one moment.
+// Commands run in creation order even if their timestamps are equal.
 func TestSimultaneousCommandsRunInOrder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -155,14 +152,14 @@ func TestSimultaneousCommandsRunInOrder(t *testing.T) {
 			}).ID)
 		}
 		if elapsed := time.Since(start); elapsed > time.Millisecond {
-			t.Fatalf("they were made within %v", elapsed)
+			t.Fatalf("creating the commands took %v, want at most 1ms of fake time", elapsed)
 		}
 		expectHeartbeats(sc, 5*time.Minute)
 		var last time.Time
 		for i, id := range ids {
 			c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id})
 			if c.State != api.Succeeded || c.Result.StartedAt.Before(last) {
-				t.Fatalf("command %d is %s, and began at %v after %v", i, c.State, c.Result.StartedAt, last)
+				t.Fatalf("command %d is %s, started %v; want succeeded, started no earlier than %v", i, c.State, c.Result.StartedAt, last)
 			}
 			last = *c.Result.FinishedAt
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// What instances use comes with the heartbeats. One that cannot be measured
-// hides no other, and an engine that runs none is not asked.
+// A container whose stats request hangs does not hide the others, and a node
+// without containers requests no stats.
 func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 	t.Parallel()
 	for name, containers := range map[string][]string{"none": nil, "some": {"bad1", "web", "bad2"}} {
@@ -35,45 +35,45 @@ func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 				m := sc.Node("web-1").Metrics
 				if containers == nil {
 					if n := sc.Docker.StatsRequests.Load(); n != 0 || m == nil || m.Instances == nil || len(m.Instances) != 0 {
-						t.Errorf("the engine was asked %d times, and the sample is %+v", n, m)
+						t.Errorf("got %d stats requests and metrics %+v, want 0 and an empty instance list", n, m)
 					}
 					return
 				}
 				if m == nil || !m.Current || len(m.Instances) != 1 || m.Omitted != 2 {
-					t.Fatalf("the sample is %+v", m)
+					t.Fatalf("metrics = %+v, want a current sample with 1 instance and 2 omitted", m)
 				}
 				i := m.Instances[0]
 				if i.DeploymentID != "dep_web" || i.CPUCores == nil || *i.CPUCores != 0.5 || *i.MemBytes != 4000 || *i.MemLimit != 256<<20 || *i.Restarts != 0 {
-					t.Errorf("the instance is %+v", i)
+					t.Errorf("instance metrics = %+v, want the fake daemon's values for dep_web", i)
 				}
 			})
 		})
 	}
 }
 
-// Whatever becomes of Docker, the server knows it within a minute, why, and
-// without a restart of anything; and no heartbeat waits for it.
+// The server learns of each change in Docker's availability, and its cause,
+// within a minute. No restart is needed and heartbeats are never delayed.
 func TestDockerConditionTracksDaemonState(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := simcluster.New(t)
-		sc.Docker = fakedocker.Start(t)
-		sc.StartServer()
-		cfg, _ := sc.Join("web-1", agent.Config{})
+		sc, cfg := newClusterWithDocker(t)
 		sc.StartAgent(cfg)
-		for _, step := range []struct{ mode, reason, message string }{
-			{"well", "Available", ""},
-			{"hanging", "Unresponsive", "does not answer"},
-			{"well", "Available", ""},
-			{"absent", "Absent", "install Docker"},
-			{"forbidden", "PermissionDenied", "run it as root"},
-			{"breaking off", "Unresponsive", "look at its log"},
-			{"stopped", "Absent", "start it"},
-			{"too old", "TooOld", "upgrade it to 20.10"},
-			{"hanging", "Unresponsive", "does not answer"},
-			{"well", "Available", ""},
+		for _, step := range []struct {
+			mode            fakedocker.Mode
+			reason, message string
+		}{
+			{fakedocker.Healthy, "Available", ""},
+			{fakedocker.Hanging, "Unresponsive", "does not answer"},
+			{fakedocker.Healthy, "Available", ""},
+			{fakedocker.Absent, "Absent", "install Docker"},
+			{fakedocker.Forbidden, "PermissionDenied", "run it as root"},
+			{fakedocker.Aborting, "Unresponsive", "look at its log"},
+			{fakedocker.Stopped, "Absent", "start it"},
+			{fakedocker.TooOld, "TooOld", "upgrade it to 20.10"},
+			{fakedocker.Hanging, "Unresponsive", "does not answer"},
+			{fakedocker.Healthy, "Available", ""},
 		} {
-			sc.Docker.Mode.Store(step.mode)
+			sc.Docker.SetMode(step.mode)
 			for range 30 {
 				time.Sleep(2 * time.Second)
 				if age := time.Since(*sc.Node("web-1").LastSeenAt); age > api.HeartbeatInterval+time.Second {
@@ -83,14 +83,14 @@ func TestDockerConditionTracksDaemonState(t *testing.T) {
 			n := sc.Node("web-1")
 			c := conditionOf(t, n, api.ConditionDocker)
 			if c.Reason != step.reason || !strings.Contains(c.Message, step.message) || time.Since(*c.Since) > time.Minute {
-				t.Errorf("%s: it is %+v", step.mode, c)
+				t.Errorf("%s: condition = %+v, want a recent %s with %q", step.mode, c, step.reason, step.message)
 			}
 			if n.Metrics == nil || !n.Metrics.Current || n.Metrics.Node.DiskUsed == nil {
-				t.Errorf("%s: the sample is %+v", step.mode, n.Metrics)
+				t.Errorf("%s: metrics = %+v, want a current sample", step.mode, n.Metrics)
 			}
 			status, err := agent.ReadStatus(cfg)
 			if err != nil || status.Runtimes["docker"].Available != (c.Status == api.ConditionTrue) {
-				t.Errorf("%s: on the node it is %+v, %v", step.mode, status.Runtimes, err)
+				t.Errorf("%s: local runtime status = %+v (error: %v), want it to match the condition", step.mode, status.Runtimes, err)
 			}
 		}
 	})
@@ -103,6 +103,6 @@ func conditionOf(t *testing.T, n api.Node, kind api.ConditionType) api.Condition
 			return c
 		}
 	}
-	t.Fatalf("%s is not among %+v", kind, n.Conditions)
+	t.Fatalf("condition %s not found in %+v", kind, n.Conditions)
 	return api.Condition{}
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// A node's certificate lives for 24 h. Its agent beats, renews at half life and
-// is woken within a second for as long as both programs run. All that is done at a
-// slower pace than in service: the race detector would take minutes for the day.
+// Over 25 hours, longer than a certificate's lifetime, the node stays online,
+// renews and still receives commands within a second. The intervals are longer
+// than in production to keep the test fast.
 func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -24,13 +24,13 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 		sc.StartServer()
 		cfg, joined := sc.Join("web-1", agent.Config{Intervals: agent.Intervals{Observe: 10 * time.Minute, Metrics: 10 * time.Minute}})
 		if joined.AlreadyJoined || joined.Name != "web-1" {
-			t.Fatalf("joined as %+v", joined)
+			t.Fatalf("Join() = %+v, want a new node named web-1", joined)
 		}
 		sc.StartAgent(cfg)
 		time.Sleep(5 * time.Second)
 		first := sc.Node("web-1")
 		if first.Presence != api.Online || first.Hello == nil || first.CPUCores == 0 {
-			t.Fatalf("after 5 s: %+v", first)
+			t.Fatalf("node after 5s = %+v, want online with host information", first)
 		}
 
 		missed := 0
@@ -39,13 +39,13 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 			n := sc.Node("web-1")
 			if n.Presence != api.Online || time.Since(*n.LastSeenAt) > 61*time.Second {
 				missed++
-				t.Errorf("hour %d: %s, last seen %v ago", hour+1, n.Presence, time.Since(*n.LastSeenAt))
+				t.Errorf("hour %d: node is %s, last seen %v ago; want online", hour+1, n.Presence, time.Since(*n.LastSeenAt))
 			}
 		}
-		// Renewed at 45 to 55 % of a day, once or twice by now.
+		// Renewal happens at 45-55% of the lifetime, so once or twice by now.
 		expiry := sc.Node("web-1").CertificateExpiresAt
 		if remaining := time.Until(*expiry); remaining < 10*time.Hour+45*time.Minute || !expiry.After(first.CertificateExpiresAt.Add(10*time.Hour)) {
-			t.Errorf("after 25 h the certificate holds for %v, the first one held until %v", remaining, first.CertificateExpiresAt)
+			t.Errorf("certificate is valid for %v and the first expired at %v, want it renewed", remaining, first.CertificateExpiresAt)
 		}
 
 		sent := time.Now()
@@ -53,24 +53,24 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 			WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
 		})
 		if !c.State.Terminal() || c.AckedAt == nil || c.AckedAt.Sub(sent) > time.Second {
-			t.Errorf("sent at %v, acked at %v, %s", sent, c.AckedAt, c.State)
+			t.Errorf("command sent at %v, acked at %v, state %s; want an ack within 1s", sent, c.AckedAt, c.State)
 		}
-		if offline := strings.Count(strings.Join(sc.Events(""), " "), "node_offline"); offline != 0 || missed != 0 {
-			t.Errorf("%d times offline, %d heartbeats lost", offline, missed)
+		if offline := sc.CountEvents("node_offline"); offline != 0 || missed != 0 {
+			t.Errorf("node went offline %d times and missed %d heartbeats, want 0", offline, missed)
 		}
 	})
 }
 
-// A machine that was off comes back by itself while its certificate is not
-// older than the grace, and is told what to do when it is.
+// An agent can renew an expired certificate within the grace period. After
+// that, it reports that it must rejoin.
 func TestRenewalGracePeriod(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		downtime   time.Duration
 		wantOnline bool
 	}{
-		"within the grace": {24*time.Hour + 6*24*time.Hour + 23*time.Hour, true},
-		"after the grace":  {24*time.Hour + 7*24*time.Hour + time.Hour, false},
+		"within grace period": {24*time.Hour + 6*24*time.Hour + 23*time.Hour, true},
+		"after grace period":  {24*time.Hour + 7*24*time.Hour + time.Hour, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -82,20 +82,20 @@ func TestRenewalGracePeriod(t *testing.T) {
 				p := sc.StartAgent(cfg)
 				time.Sleep(10 * time.Second)
 				if online := sc.Node("web-1").Presence == api.Online; online != c.wantOnline {
-					t.Errorf("online: %v, want %v", online, c.wantOnline)
+					t.Errorf("online = %v, want %v", online, c.wantOnline)
 				}
 				p.Stop()
 				status, err := agent.ReadStatus(cfg)
 				if err != nil || c.wantOnline == strings.Contains(status.LastFailure, "join again") {
-					t.Errorf("it says %q, %v", status.LastFailure, err)
+					t.Errorf("last failure = %q (error: %v), want advice to rejoin only after the grace period", status.LastFailure, err)
 				}
 			})
 		})
 	}
 }
 
-// An agent that is told to upgrade slows down to once in five minutes, and is
-// back to its pace at the first accepted request.
+// After upgrade_required the agent retries every five minutes. It returns to
+// its normal interval as soon as a request succeeds.
 func TestAgentBacksOffWhenUpgradeRequired(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -107,17 +107,17 @@ func TestAgentBacksOffWhenUpgradeRequired(t *testing.T) {
 		sc.StartServer()
 		time.Sleep(time.Hour)
 		if seen := sc.Node("web-1").LastSeenAt; time.Since(*seen) < time.Hour {
-			t.Errorf("a refused heartbeat counted: seen %v ago", time.Since(*seen))
+			t.Errorf("last seen %v ago, want rejected heartbeats not to count", time.Since(*seen))
 		}
 		if c := conditionOf(t, sc.Node("web-1"), api.ConditionCompatible); c.Reason != "ProtocolTooOld" || time.Since(*c.Since) < 50*time.Minute {
-			t.Errorf("operators are told %+v", c)
+			t.Errorf("condition = %+v, want ProtocolTooOld for at least 50m", c)
 		}
 		if _, err := simcluster.Call(sc, api.ListNodes, api.ListNodesRequest{}); err != nil {
-			t.Errorf("operators are not asked for a protocol: %v", err)
+			t.Errorf("ListNodes() = %v, want the operator API to be unaffected", err)
 		}
 		status, err := agent.ReadStatus(cfg)
 		if err != nil || !strings.Contains(status.LastFailure, "upgrade the agent") {
-			t.Errorf("the agent says %q, %v", status.LastFailure, err)
+			t.Errorf("last failure = %q (error: %v), want advice to upgrade", status.LastFailure, err)
 		}
 		sc.StopServer()
 		sc.Protocol = api.ProtocolRange{}
@@ -126,13 +126,13 @@ func TestAgentBacksOffWhenUpgradeRequired(t *testing.T) {
 		first := *sc.Node("web-1").LastSeenAt
 		time.Sleep(10 * time.Second)
 		if second := *sc.Node("web-1").LastSeenAt; second.Sub(first) != 10*time.Second {
-			t.Errorf("its pace is %v", second.Sub(first))
+			t.Errorf("heartbeat interval = %v, want 10s", second.Sub(first))
 		}
 	})
 }
 
-// A server that has started anew knows no hello, asks for one, and has it with
-// the next request; nobody is declared offline for its own absence.
+// A restarted server requests a new hello from each agent and does not count
+// its own downtime as missed heartbeats.
 func TestServerRestartDoesNotMarkNodesOffline(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -143,21 +143,21 @@ func TestServerRestartDoesNotMarkNodesOffline(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		sc.StartServer()
 		if p := sc.Node("web-1").Presence; p != api.PresenceUnknown {
-			t.Errorf("just started, it says %s", p)
+			t.Errorf("presence right after the restart = %s, want unknown", p)
 		}
-		time.Sleep(31 * time.Second) // the longest pause of an agent without an answer
+		time.Sleep(31 * time.Second) // exceeds the agent's maximum backoff
 		n := sc.Node("web-1")
 		if n.Presence != api.Online || n.Hello == nil {
-			t.Errorf("31 s later: %s, hello %v", n.Presence, n.Hello)
+			t.Errorf("node is %s with hello %v, want online with a hello", n.Presence, n.Hello)
 		}
 		if got := strings.Join(sc.Events(""), " "); strings.Contains(got, "node_offline") {
-			t.Errorf("events: %s", got)
+			t.Errorf("events = %s, want no node_offline", got)
 		}
 	})
 }
 
-// A node that falls silent is offline after three heartbeats by the server's
-// clock, and online at the first one after that.
+// A node is offline after three missed heartbeats, measured on the server's
+// clock, and online again at the next heartbeat.
 func TestNodeGoesOfflineAfterMissedHeartbeats(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -167,25 +167,25 @@ func TestNodeGoesOfflineAfterMissedHeartbeats(t *testing.T) {
 		p.Stop()
 		time.Sleep(15 * time.Second)
 		if n := sc.Node("web-1"); n.Presence != api.Online {
-			t.Errorf("after 15 s of silence: %s", n.Presence)
+			t.Errorf("presence after 15s = %s, want online", n.Presence)
 		}
 		time.Sleep(20 * time.Second)
 		if n := sc.Node("web-1"); n.Presence != api.Offline {
-			t.Errorf("after 35 s of silence: %s", n.Presence)
+			t.Errorf("presence after 35s = %s, want offline", n.Presence)
 		}
 		sc.StartAgent(cfg)
 		time.Sleep(5 * time.Second)
 		if n := sc.Node("web-1"); n.Presence != api.Online {
-			t.Errorf("back: %s", n.Presence)
+			t.Errorf("presence after restart = %s, want online", n.Presence)
 		}
 		if got := strings.Join(sc.Events(""), " "); !strings.Contains(got, "node_online node_offline node_online") {
-			t.Errorf("events: %s", got)
+			t.Errorf("events = %s, want online, offline, online", got)
 		}
 	})
 }
 
-// A revoked node is told so at its next call, waits included, and its agent
-// ends with the code that supervisors know; the next start says so unasked.
+// Revocation reaches a waiting agent immediately and makes it exit. Later
+// starts fail without contacting the server until the machine joins again.
 func TestRevokedAgentExits(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -196,24 +196,24 @@ func TestRevokedAgentExits(t *testing.T) {
 		simcluster.Must(sc, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
 		<-p.Done
 		if err := p.Stop(); !errors.Is(err, api.NodeRevoked) || time.Since(start) > time.Second {
-			t.Errorf("ended after %v with %v", time.Since(start), err)
+			t.Errorf("agent exited after %v with %v, want node_revoked within 1s", time.Since(start), err)
 		}
 		if _, err := agent.New(cfg); !errors.Is(err, api.NodeRevoked) {
-			t.Errorf("the next start: %v", err)
+			t.Errorf("New() = %v, want node_revoked", err)
 		}
 		_, rejoined := sc.Join("web-2", agent.Config{StateDir: cfg.StateDir})
 		if rejoined.AlreadyJoined || rejoined.NodeID == joined.NodeID {
-			t.Errorf("a fresh token gave %+v", rejoined)
+			t.Errorf("Join() = %+v, want a new node", rejoined)
 		}
 		sc.StartAgent(cfg)
 		time.Sleep(5 * time.Second)
 		if n := sc.Node("web-2"); n.Presence != api.Online {
-			t.Errorf("joined again: %s", n.Presence)
+			t.Errorf("presence after rejoining = %s, want online", n.Presence)
 		}
 	})
 }
 
-// A command for a node that is away expires provably undelivered.
+// A command for an offline node expires and is never delivered afterward.
 func TestUndeliveredCommandExpires(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -221,21 +221,21 @@ func TestUndeliveredCommandExpires(t *testing.T) {
 		simcluster.Must(sc, api.PutApp, api.PutAppRequest{App: "web", AppSpec: api.AppSpec{Image: "web:1"}, Placement: api.Placement{Node: "web-1"}})
 		d := simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{App: "web"}).Items[0]
 		if d.State != api.DeploymentWaiting || !strings.Contains(d.Message, "not seen yet") {
-			t.Errorf("queued: %s, %q", d.State, d.Message)
+			t.Errorf("deployment is %s (%q), want it waiting for the node", d.State, d.Message)
 		}
 		time.Sleep(api.DefaultCommandTTL + 2*time.Second)
 		c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID})
 		if c.State != api.Expired || !c.NeverRan {
-			t.Errorf("command: %s, never ran: %v", c.State, c.NeverRan)
+			t.Errorf("command is %s with NeverRan = %v, want expired and true", c.State, c.NeverRan)
 		}
 		d = simcluster.Must(sc, api.GetDeployment, api.DeploymentRequest{ID: d.ID})
 		if d.State != api.DeploymentFailed || !strings.Contains(d.Message, "nothing was changed") {
-			t.Errorf("deployment: %s, %q", d.State, d.Message)
+			t.Errorf("deployment is %s (%q), want failed without changes", d.State, d.Message)
 		}
 		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		if got := strings.Join(sc.Events(c.ID), " "); got != "command_queued command_expired" {
-			t.Errorf("events: %s", got)
+			t.Errorf("events = %s, want only queued and expired", got)
 		}
 	})
 }

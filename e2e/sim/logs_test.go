@@ -22,15 +22,15 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// instanceLog are what an instance has left on a node's disk: in a bubble no program
-// can run.
+// instanceLog writes the log file of a fake process instance, because real
+// processes cannot run under the fake clock.
 type instanceLog struct {
 	t    *testing.T
 	path string
-	n    int
+	n    int // lines written so far
 }
 
-// newInstanceLog makes one of an app that was deployed.
+// newInstanceLog creates the on-disk state of a process instance for d.
 func newInstanceLog(sc *simcluster.Cluster, cfg agent.Config, d api.Deployment) *instanceLog {
 	sc.T.Helper()
 	apps := filepath.Join(cfg.StateDir, "apps")
@@ -55,7 +55,7 @@ func newInstanceLog(sc *simcluster.Cluster, cfg agent.Config, d api.Deployment) 
 	return &instanceLog{t: sc.T, path: filepath.Join(dir, "logs", "log")}
 }
 
-// write adds so many lines: 1, 2, 3 and so on.
+// write appends lines whose text is their line number.
 func (l *instanceLog) write(lines int) {
 	l.t.Helper()
 	file, err := os.OpenFile(l.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -70,8 +70,8 @@ func (l *instanceLog) write(lines int) {
 	}
 }
 
-// logFollower reads a log as a browser does: it comes back with the id of the last
-// line that it had.
+// logFollower reads a log stream like a browser's EventSource, sending
+// Last-Event-ID when it reconnects.
 type logFollower struct {
 	sc    *simcluster.Cluster
 	close func()
@@ -79,7 +79,7 @@ type logFollower struct {
 	mu     sync.Mutex
 	lastID string
 	got    []string
-	notes  []string // why lines are missing
+	notes  []string // the server's explanations for missing lines
 }
 
 func followLogs(sc *simcluster.Cluster, target string) *logFollower {
@@ -101,7 +101,7 @@ func (f *logFollower) connect(target string) {
 	transport := &http.Transport{DialContext: f.sc.DialOperatorAPI}
 	res, err := client.New("", f.sc.Contract.Wrap(transport), nil).HTTP.Do(r)
 	if err != nil || res.StatusCode != http.StatusOK {
-		f.sc.T.Fatalf("%s: %v, %v", target, res, err)
+		f.sc.T.Fatalf("GET %s = %v, %v, want status 200", target, res, err)
 	}
 	go func() {
 		defer transport.CloseIdleConnections()
@@ -129,9 +129,9 @@ func (f *logFollower) handleLine(text string) {
 	}
 }
 
-// expect wants the lines from one to another since the last time, each once and
-// in order.
-func (f *logFollower) expect(what string, from, to int) {
+// expect verifies that exactly the lines numbered from through to have arrived
+// since the last call. If to < from, it expects none.
+func (f *logFollower) expect(label string, from, to int) {
 	f.sc.T.Helper()
 	var want []string
 	for i := from; i <= to; i++ {
@@ -140,23 +140,23 @@ func (f *logFollower) expect(what string, from, to int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !slices.Equal(f.got, want) {
-		f.sc.T.Errorf("%s: got %v, want %v", what, f.got, want)
+		f.sc.T.Errorf("%s: log lines = %v, want %v", label, f.got, want)
 	}
 	f.got = nil
 }
 
-// expectNote wants the reader to have no line, and to have been told why.
-func (f *logFollower) expectNote(what, want string) {
+// expectNote verifies that no lines arrived and that a note contains want.
+func (f *logFollower) expectNote(label, want string) {
 	f.sc.T.Helper()
-	f.expect(what, 1, 0)
+	f.expect(label, 1, 0)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if notes := strings.Join(f.notes, ", "); !strings.Contains(notes, want) {
-		f.sc.T.Errorf("%s: the reader is told %q, want %q", what, notes, want)
+		f.sc.T.Errorf("%s: notes = %q, want one containing %q", label, notes, want)
 	}
 }
 
-// leaseRecorder counts the posts of lines by their leases.
+// leaseRecorder counts log uploads by lease ID.
 type leaseRecorder struct {
 	next  http.RoundTripper
 	mu    sync.Mutex
@@ -172,7 +172,7 @@ func (u *leaseRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 	return u.next.RoundTrip(r)
 }
 
-// takeLeases returns the leases of which lines came since the last call.
+// takeLeases returns the leases used since the last call.
 func (u *leaseRecorder) takeLeases() (leases []string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -183,9 +183,9 @@ func (u *leaseRecorder) takeLeases() (leases []string) {
 	return leases
 }
 
-// An app is followed by several readers through one lease, which lives through
-// restarts of both programs, without a line that is missing or comes twice; and
-// it ends soon after the last reader has gone.
+// Followers of an app share one lease. It survives agent and server restarts
+// without losing or repeating lines, and expires after the last follower
+// leaves.
 func TestLogFollowersSurviveRestarts(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -204,16 +204,16 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 
 		one, two := followLogs(sc, "shop/logs?follow=true&tail=5"), followLogs(sc, "shop/logs?follow=true&tail=0")
 		time.Sleep(time.Second)
-		one.expect("the past", 16, 20)
-		two.expect("no past", 1, 0)
+		one.expect("tail=5", 16, 20)
+		two.expect("tail=0", 1, 0)
 		recorder.takeLeases()
 		appLog.write(2)
 		time.Sleep(time.Second)
-		one.expect("the present", 21, 22)
-		two.expect("the present for another reader", 21, 22)
+		one.expect("new lines", 21, 22)
+		two.expect("new lines, second follower", 21, 22)
 		before := recorder.takeLeases()
 		if len(before) != 1 {
-			t.Errorf("for two readers the lines came by the leases %v", before)
+			t.Errorf("leases = %v, want one for both followers", before)
 		}
 
 		p.Stop()
@@ -221,22 +221,22 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 		time.Sleep(time.Minute)
 		sc.StartAgent(cfg)
 		time.Sleep(5 * time.Second)
-		one.expect("after a restart of the agent", 23, 25)
-		two.expect("after a restart of the agent, for another reader", 23, 25)
+		one.expect("after agent restart", 23, 25)
+		two.expect("after agent restart, second follower", 23, 25)
 
 		sc.StopServer()
 		appLog.write(3)
 		sc.StartServer()
 		time.Sleep(5 * time.Second)
 		one.connect("shop/logs?follow=true")
-		time.Sleep(40 * time.Second) // the longest pause of an agent without an answer
-		one.expect("after a restart of the server", 26, 28)
+		time.Sleep(40 * time.Second) // exceeds the agent's maximum backoff
+		one.expect("after server restart", 26, 28)
 		recorder.takeLeases()
 		appLog.write(1)
 		time.Sleep(time.Second)
-		one.expect("from then on", 29, 29)
+		one.expect("new lines after server restart", 29, 29)
 		if after := recorder.takeLeases(); !slices.Equal(after, before) {
-			t.Errorf("the lines come by the leases %v, before the restarts it was %v", after, before)
+			t.Errorf("leases after the restarts = %v, want %v", after, before)
 		}
 
 		one.close()
@@ -244,12 +244,12 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 		appLog.write(1)
 		time.Sleep(time.Minute)
 		if after := recorder.takeLeases(); len(after) != 0 {
-			t.Errorf("nobody reads, and lines come by the leases %v", after)
+			t.Errorf("leases without followers = %v, want none", after)
 		}
 	})
 }
 
-// No weather takes a line: it is sent again, and comes once.
+// Log lines are resent after a bad response and arrive exactly once.
 func TestBadLogUploadResponses(t *testing.T) {
 	testBadResponses(t, api.PostLog, agent.Config{}, func(s *faultFixture) faultHooks {
 		var appLog *instanceLog
@@ -273,9 +273,9 @@ func TestBadLogUploadResponses(t *testing.T) {
 				got := len(reader.got)
 				reader.mu.Unlock()
 				if got == 0 {
-					return errors.New("no line has come")
+					return errors.New("no log lines received")
 				}
-				reader.expect("after it", appLog.n-2, appLog.n)
+				reader.expect("after recovery", appLog.n-2, appLog.n)
 				return nil
 			},
 		}

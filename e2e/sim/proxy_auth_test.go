@@ -17,8 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// Field case: the proxy's password changes, and the agent has to be restarted. Here its
-// file is read again, and meanwhile the status says what is wrong; nobody says what it is.
+// When the proxy password changes, the agent reports the failure and rereads
+// the credentials file without a restart. No output contains a password.
 func TestProxyCredentialsAreReloadedAndNeverLogged(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -46,7 +46,7 @@ func TestProxyCredentialsAreReloadedAndNeverLogged(t *testing.T) {
 		if _, err := agent.Join(t.Context(), joinCfg, opts); err != nil {
 			t.Fatal(err)
 		}
-		sc.StartAgent(cfg) // which knows the way from the join
+		sc.StartAgent(cfg) // uses the proxy settings saved by Join
 		time.Sleep(time.Minute)
 		sc.ExpectTransport("web-1", "through the proxy", "stream", "")
 		sc.ExpectAck("web-1", "through the proxy", 10*time.Millisecond)
@@ -55,22 +55,22 @@ func TestProxyCredentialsAreReloadedAndNeverLogged(t *testing.T) {
 		time.Sleep(time.Minute)
 		status, err := agent.ReadStatus(cfg)
 		if err != nil || status.ProxyRoute != "http://px:3128 (--proxy)" || !strings.Contains(status.LastFailure, "407 Proxy Authentication Required; user or password are wrong") {
-			t.Errorf("after another password it says %+v, %v", status, err)
+			t.Errorf("ReadStatus() = %+v, %v, want the proxy route and a credentials error", status, err)
 		}
 		diagnosis, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{})
 		if err != nil || !strings.Contains(finding(diagnosis, "connect"), "failure: the proxy does not let this machine through to server:443: 407") {
-			t.Errorf("the doctor finds %+v, %v", diagnosis, err)
+			t.Errorf("Diagnose() = %+v, %v, want a connect failure with status 407", diagnosis, err)
 		}
 		c := sc.SendCommand("web-1")
 		writePassword("new-secret")
 		time.Sleep(time.Minute)
 		if state := sc.Command(c.ID).State; !state.Terminal() {
-			t.Errorf("a minute after it knew the password a command is %s", state)
+			t.Errorf("command state after updating the password = %s, want a terminal state", state)
 		}
 		sc.ExpectLifecycleEvents(c.ID)
 		logged := log.String() + fmt.Sprintf("%v %+v %+v", joinErr, status, diagnosis)
 		if !strings.Contains(logged, "407") || strings.Contains(logged, "secret") {
-			t.Errorf("a password was shown, or nothing was said: %s", logged)
+			t.Errorf("output must mention 407 and no password: %s", logged)
 		}
 	})
 }

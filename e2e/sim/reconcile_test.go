@@ -19,7 +19,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// newClusterWithDocker is a node with an engine, on which no agent runs yet.
+// newClusterWithDocker returns a cluster with a fake Docker daemon, and the
+// configuration of a joined node whose agent is not started.
 func newClusterWithDocker(t *testing.T) (*simcluster.Cluster, agent.Config) {
 	sc := simcluster.New(t)
 	sc.Docker = fakedocker.Start(t)
@@ -28,8 +29,8 @@ func newClusterWithDocker(t *testing.T) (*simcluster.Cluster, agent.Config) {
 	return sc, cfg
 }
 
-// expectReconciled gives the two sides time to say hello, and wants deployments to be in these
-// states then, and nothing to have been done to containers for that.
+// expectReconciled waits for reconciliation and verifies the state of each
+// deployment. Reconciliation must not modify any container.
 func expectReconciled(sc *simcluster.Cluster, when string, want map[string]api.DeploymentState) {
 	sc.T.Helper()
 	before := sc.Docker.Actions()
@@ -40,12 +41,12 @@ func expectReconciled(sc *simcluster.Cluster, when string, want map[string]api.D
 		}
 	}
 	if after := sc.Docker.Actions(); len(after) != len(before) {
-		sc.T.Errorf("%s: the agent did %v", when, after[len(before):])
+		sc.T.Errorf("%s: container actions = %v, want none", when, after[len(before):])
 	}
 }
 
-// What was done on a node by hand, while the server or the agent was away, is known
-// after the next hello.
+// Changes made directly in Docker while the server or agent is down reach the
+// server after the next hello.
 func TestManualContainerChangesAreReconciled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -62,21 +63,20 @@ func TestManualContainerChangesAreReconciled(t *testing.T) {
 		sc.Docker.SetContainers(containers)
 		time.Sleep(time.Minute)
 		sc.StartServer()
-		expectReconciled(sc, "started by hand", map[string]api.DeploymentState{d.ID: api.DeploymentRunning})
+		expectReconciled(sc, "started manually", map[string]api.DeploymentState{d.ID: api.DeploymentRunning})
 
 		p.Stop()
 		sc.Docker.SetContainers(nil)
 		time.Sleep(time.Minute)
 		sc.StartAgent(cfg)
-		expectReconciled(sc, "removed by hand", map[string]api.DeploymentState{d.ID: api.DeploymentRemoved})
+		expectReconciled(sc, "removed manually", map[string]api.DeploymentState{d.ID: api.DeploymentRemoved})
 		want := []string{"deployment_waiting", "deployment_starting", "deployment_running", "deployment_stopped", "deployment_running", "deployment_removed"}
 		if got := sc.Events(d.ID); !slices.Equal(got, want) {
-			t.Errorf("the events are %v, want %v", got, want)
+			t.Errorf("events = %v, want %v", got, want)
 		}
 	})
 }
 
-// A machine that is set back to a snapshot says what runs on it now.
 func TestNodeSnapshotRestoreIsReconciled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -96,15 +96,15 @@ func TestNodeSnapshotRestoreIsReconciled(t *testing.T) {
 		sc.Docker.SetContainers(containers)
 		time.Sleep(time.Minute)
 		sc.StartAgent(snapshot)
-		expectReconciled(sc, "set back", map[string]api.DeploymentState{first.ID: api.DeploymentRunning, second.ID: api.DeploymentRemoved})
+		expectReconciled(sc, "restored from snapshot", map[string]api.DeploymentState{first.ID: api.DeploymentRunning, second.ID: api.DeploymentRemoved})
 		if events := sc.Events(""); !slices.Contains(events, "node_state_reverted") {
-			t.Errorf("nobody says why: %v", events)
+			t.Errorf("events = %v, want node_state_reverted", events)
 		}
 	})
 }
 
-// A server that is set back to a backup learns what runs, also what it has never heard
-// of. That runs on, until an operator says what is to become of it.
+// Deployments created after a backup become orphans when it is restored. They
+// keep running, and an operator can adopt them.
 func TestRestoredServerFindsOrphans(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -117,28 +117,27 @@ func TestRestoredServerFindsOrphans(t *testing.T) {
 		time.Sleep(time.Minute)
 		sc.Restore(backup)
 		expectReconciled(sc, "after the restore", map[string]api.DeploymentState{first.ID: api.DeploymentRemoved})
-		all := simcluster.Must(sc, api.ListOrphans, api.ListOrphansRequest{}).Items
-		if len(all) != 2 || all[0].ID != other.ID || all[0].Spec.Image != "new:1" || all[1].ID != second.ID || all[1].AppID != first.AppID || all[1].Revision != 2 {
-			t.Fatalf("the orphans are %+v", all)
+		orphans := simcluster.Must(sc, api.ListOrphans, api.ListOrphansRequest{}).Items
+		if len(orphans) != 2 || orphans[0].ID != other.ID || orphans[0].Spec.Image != "new:1" || orphans[1].ID != second.ID || orphans[1].AppID != first.AppID || orphans[1].Revision != 2 {
+			t.Fatalf("orphans = %+v, want new:1 and revision 2 of web", orphans)
 		}
-		for _, o := range all {
+		for _, o := range orphans {
 			simcluster.Must(sc, api.AdoptOrphan, api.AdoptOrphanRequest{ID: o.ID})
 		}
 		expectReconciled(sc, "adopted", map[string]api.DeploymentState{second.ID: api.DeploymentRunning, other.ID: api.DeploymentRunning})
 		simcluster.Must(sc, api.StopApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 30}, App: "new"})
 		if running := sc.Docker.RunningImages(); !slices.Equal(running, []string{"web:2"}) {
-			t.Errorf("after the stop %v run", running)
+			t.Errorf("running images = %v, want [web:2]", running)
 		}
 		if third := sc.Deploy("web", "web:3"); third.Revision != 3 {
-			t.Errorf("the next revision is %d", third.Revision)
+			t.Errorf("next revision = %d, want 3", third.Revision)
 		}
 		if got, want := sc.Events(other.ID), []string{"orphan_found", "orphan_adopted", "deployment_stopped"}; !slices.Equal(got, want) {
-			t.Errorf("the events are %v, want %v", got, want)
+			t.Errorf("events = %v, want %v", got, want)
 		}
 	})
 }
 
-// What the server will never take of a report costs nothing else that is in it.
 func TestRejectedEventDoesNotDropRestOfReport(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -150,11 +149,12 @@ func TestRejectedEventDoesNotDropRestOfReport(t *testing.T) {
 			body, err := io.ReadAll(r.Body)
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			if err == nil && bytes.Contains(body, []byte("key_3")) {
-				faultnet.Respond(400, "application/problem+json", `{"code": "invalid", "status": 400, "detail": "not that one"}`)(w, r, next)
+				faultnet.Respond(400, "application/problem+json", `{"code": "invalid", "status": 400, "detail": "injected"}`)(w, r, next)
 				return
 			}
 			faultnet.AbortAfter(time.Minute)(w, r, next)
 		})
+		// Each command with a bad signature produces an event that names its key.
 		var forged []string
 		for i := range 7 {
 			forged = append(forged, fmt.Sprintf(`{"data": "{}", "seq": %d, "signature": "AAAA", "key": "key_%[1]d", "state": "queued"}`, i))
@@ -170,7 +170,7 @@ func TestRejectedEventDoesNotDropRestOfReport(t *testing.T) {
 		}
 		for i := range 7 {
 			if key := fmt.Sprintf("key_%d", i); strings.Contains(reported, key) == (i == 3) {
-				t.Errorf("of 7 events, of which key_3 is refused, these were told:\n%s", reported)
+				t.Errorf("want events for all 7 keys except key_3, got:\n%s", reported)
 			}
 		}
 	})

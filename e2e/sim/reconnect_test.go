@@ -13,14 +13,15 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// requestStats is what the agents of a fleet are answered.
+// requestStats records when the server responds to a fleet of agents.
 type requestStats struct {
 	mu             sync.Mutex
 	start          time.Time
-	perSecond      map[string][]int      // answers in each second, by path
-	firstHeartbeat map[int]time.Duration // until the first heartbeat of each agent
+	perSecond      map[string][]int      // response counts by path and second
+	firstHeartbeat map[int]time.Duration // time of the first heartbeat by agent index
 }
 
 func (stats *requestStats) reset() {
@@ -29,8 +30,8 @@ func (stats *requestStats) reset() {
 	stats.start, stats.perSecond, stats.firstHeartbeat = time.Now(), map[string][]int{}, map[int]time.Duration{}
 }
 
-// countingTransport is one agent's way to the server. What cannot be dialled reaches
-// nobody, and is not counted.
+// countingTransport records one agent's requests. It ignores failed ones, which
+// put no load on the server.
 type countingTransport struct {
 	stats *requestStats
 	agent int
@@ -48,17 +49,17 @@ func (c countingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func (stats *requestStats) count(agent int, path string) {
 	stats.mu.Lock()
 	defer stats.mu.Unlock()
-	after := time.Since(stats.start)
-	seconds := append(stats.perSecond[path], make([]int, max(0, int(after/time.Second)+1-len(stats.perSecond[path])))...)
-	seconds[int(after/time.Second)]++
+	elapsed := time.Since(stats.start)
+	seconds := append(stats.perSecond[path], make([]int, max(0, int(elapsed/time.Second)+1-len(stats.perSecond[path])))...)
+	seconds[int(elapsed/time.Second)]++
 	stats.perSecond[path] = seconds
 	if _, ok := stats.firstHeartbeat[agent]; !ok && path == api.Heartbeat.Path {
-		stats.firstHeartbeat[agent] = after
+		stats.firstHeartbeat[agent] = elapsed
 	}
 }
 
-// reconnected is how many agents have come back, when the last of them did, and
-// the greatest number of answers in a second until then beside their mean.
+// reconnected returns how many agents have sent a heartbeat, when the last one
+// did, and the peak and mean requests per second up to then.
 func (stats *requestStats) reconnected() (n int, last time.Duration, peak int, mean float64) {
 	stats.mu.Lock()
 	defer stats.mu.Unlock()
@@ -69,7 +70,7 @@ func (stats *requestStats) reconnected() (n int, last time.Duration, peak int, m
 	return len(stats.firstHeartbeat), last, peak, mean
 }
 
-// totals is the answers in each second.
+// totals returns the requests per second over all paths. The caller holds mu.
 func (stats *requestStats) totals() (sum []int) {
 	for _, seconds := range stats.perSecond {
 		sum = append(sum, make([]int, max(0, len(seconds)-len(sum)))...)
@@ -80,21 +81,20 @@ func (stats *requestStats) totals() (sum []int) {
 	return sum
 }
 
-// String is the answers of each second, of each call.
 func (stats *requestStats) String() string {
 	stats.mu.Lock()
 	defer stats.mu.Unlock()
 	return fmt.Sprint(stats.perSecond)
 }
 
-// window is busiest from one second to another.
+// window returns the peak and mean requests per second in seconds [from, to).
 func (stats *requestStats) window(from, to int) (peak int, mean float64) {
 	stats.mu.Lock()
 	defer stats.mu.Unlock()
 	return peakAndMean(stats.totals()[from:to])
 }
 
-// peak is the most answers to a call in a second.
+// peak returns the highest number of requests to path in one second.
 func (stats *requestStats) peak(path string) int {
 	stats.mu.Lock()
 	defer stats.mu.Unlock()
@@ -102,7 +102,6 @@ func (stats *requestStats) peak(path string) int {
 	return peak
 }
 
-// peakAndMean is the greatest of the numbers, and the mean of them.
 func peakAndMean(seconds []int) (peak int, mean float64) {
 	sum := 0
 	for _, n := range seconds {
@@ -111,27 +110,27 @@ func peakAndMean(seconds []int) (peak int, mean float64) {
 	return peak, float64(sum) / float64(len(seconds))
 }
 
-// joinAgents joins agents whose answers are counted, some at a time.
+// joinAgents joins size nodes whose requests are recorded in stats.
 func joinAgents(sc *simcluster.Cluster, size int, stats *requestStats) []agent.Config {
-	all := make([]agent.Config, size)
+	configs := make([]agent.Config, size)
 	var wg sync.WaitGroup
 	for worker := range 8 {
 		wg.Go(func() {
 			for i := worker; i < size; i += 8 {
-				all[i], _ = sc.Join("", agent.Config{})
-				all[i].WrapTransport = func(next http.RoundTripper) http.RoundTripper { return countingTransport{stats, i, next} }
+				configs[i], _ = sc.Join("", agent.Config{})
+				configs[i].WrapTransport = func(next http.RoundTripper) http.RoundTripper { return countingTransport{stats, i, next} }
 			}
 		})
 	}
 	wg.Wait()
-	return all
+	return configs
 }
 
-// startAgents runs agents, all at once.
-func startAgents(sc *simcluster.Cluster, all []agent.Config) (stop func()) {
+// startAgents starts all agents simultaneously.
+func startAgents(sc *simcluster.Cluster, configs []agent.Config) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	for _, cfg := range all {
+	for _, cfg := range configs {
 		wg.Go(func() {
 			a, err := agent.New(cfg)
 			if err == nil {
@@ -148,7 +147,7 @@ func startAgents(sc *simcluster.Cluster, all []agent.Config) (stop func()) {
 	}
 }
 
-// countByTransport counts the nodes that are online, by their rung.
+// countByTransport counts the online nodes by wake transport.
 func countByTransport(sc *simcluster.Cluster) map[string]int {
 	sc.T.Helper()
 	counts := map[string]int{}
@@ -158,7 +157,7 @@ func countByTransport(sc *simcluster.Cluster) map[string]int {
 			if n.Presence == api.Online && n.Wake != nil {
 				counts[n.Wake.Transport]++
 				if n.Wake.Reason != "" {
-					sc.T.Logf("%s is on %s since %s: %s", n.Name, n.Wake.Transport, n.Wake.Since, n.Wake.Reason)
+					sc.T.Logf("%s has used %s since %s: %s", n.Name, n.Wake.Transport, n.Wake.Since, n.Wake.Reason)
 				}
 			}
 		}
@@ -168,8 +167,8 @@ func countByTransport(sc *simcluster.Cluster) map[string]int {
 	}
 }
 
-// maxPeakRatio is how many times the mean a peak may be. Of fewer agents chance makes
-// more.
+// maxPeakRatio is the limit on peak over mean request rate. The smaller fleet
+// used with the race detector has a higher variance.
 func maxPeakRatio() float64 {
 	if build.Race {
 		return 4
@@ -184,64 +183,67 @@ func fleetSize() int {
 	return 500
 }
 
-// A server that stops ends 500 streams in under 5 s. When it is back, so is
-// everybody within 30 s, and never three times as many at once as on average.
+// The server closes 500 streams in under 5s at shutdown. After a restart, all
+// agents reconnect within 30s without a thundering herd.
 func TestReconnectsAreStaggered(t *testing.T) {
+	testenv.Full(t)
 	t.Parallel()
 	size := fleetSize()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		stats := &requestStats{}
 		stats.reset()
-		all := joinAgents(sc, size, stats)
+		configs := joinAgents(sc, size, stats)
 		stats.reset()
-		defer startAgents(sc, all)()
+		defer startAgents(sc, configs)()
 		time.Sleep(30 * time.Second)
 		if counts := countByTransport(sc); counts["stream"] != size {
-			t.Fatalf("of %d agents so many are online on each rung: %v", size, counts)
+			t.Fatalf("want %d nodes on the stream transport, got %v", size, counts)
 		}
-		// They began at once, and do not beat at once for ever.
+		// Agents that start together must not stay in lockstep.
 		if peak, mean := stats.window(10, 30); float64(peak) > maxPeakRatio()*mean {
-			t.Errorf("begun at once, they make %d requests in one second, %.1f on average", peak, mean)
+			t.Errorf("request peak after startup is too high: %d/s, mean %.1f/s", peak, mean)
 		}
 		for _, downtime := range []time.Duration{10 * time.Second, time.Second, 2 * time.Minute} {
 			if !build.Race || downtime > time.Second {
-				expectStaggeredReconnect(sc, t, size, downtime, stats)
+				expectStaggeredReconnect(t, sc, size, downtime, stats)
 			}
 		}
 		time.Sleep(time.Minute)
 		if counts := countByTransport(sc); counts["stream"] != size {
-			t.Errorf("a minute later so many are online on each rung: %v", counts)
+			t.Errorf("nodes by transport = %v, want all on the stream", counts)
 		}
 		if got := strings.Join(sc.Events(""), " "); strings.Contains(got, "node_offline") {
-			t.Errorf("events: %s", got)
+			t.Errorf("events = %s, want no node_offline", got)
 		}
 	})
 }
 
-// expectStaggeredReconnect has the server go away for a while, and looks at the return.
-func expectStaggeredReconnect(sc *simcluster.Cluster, t *testing.T, size int, downtime time.Duration, stats *requestStats) {
+// expectStaggeredReconnect restarts the server after downtime and checks the
+// request rate as the agents reconnect.
+func expectStaggeredReconnect(t *testing.T, sc *simcluster.Cluster, size int, downtime time.Duration, stats *requestStats) {
 	t.Helper()
 	start := time.Now()
 	sc.StopServer()
 	if elapsed := time.Since(start); elapsed >= 5*time.Second {
-		t.Errorf("the server took %v to stop", elapsed)
+		t.Errorf("shutdown took %v, want under 5s", elapsed)
 	}
 	time.Sleep(downtime)
 	sc.StartServer()
 	stats.reset()
 	time.Sleep(30 * time.Second)
 	n, last, peak, mean := stats.reconnected()
-	t.Logf("away for %v: %d back within %v, at most %d answers in a second, %.1f on average: %v", downtime, n, last, peak, mean, stats)
+	t.Logf("downtime %v: %d agents reconnected within %v, peak %d/s, mean %.1f/s: %v", downtime, n, last, peak, mean, stats)
 	maxPerSecond := size / 3
 	if build.Race {
 		maxPerSecond = size / 2
 	}
-	for _, path := range []string{api.GetCursors.Path, api.Stream.Path} { // to wait again is what all of them want from the same moment on
+	// All agents lose these long-lived requests at the same instant.
+	for _, path := range []string{api.GetCursors.Path, api.Stream.Path} {
 		if peak := stats.peak(path); peak > maxPerSecond {
-			t.Errorf("away for %v: %d of %d agents call %s in one second", downtime, peak, size, path)
+			t.Errorf("downtime %v: %d of %d agents requested %s in the same second", downtime, peak, size, path)
 		}
 	}
 	if n < size || float64(peak) > maxPeakRatio()*mean {
-		t.Errorf("away for %v: %d of %d came back within %v, with %d answers in one second, %.1f on average", downtime, n, size, last, peak, mean)
+		t.Errorf("downtime %v: %d of %d agents reconnected within %v, peak %d/s, mean %.1f/s", downtime, n, size, last, peak, mean)
 	}
 }

@@ -16,68 +16,68 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// Field case: after a restore agents took all that the server said for old, and
-// nothing could be sealed to keys that they had made since. Here they take what the
-// backup says, and what comes after it, and work goes on at once.
+// After a restore, the agent must not reject the server's config, secrets and
+// grants as stale. The server must also be able to seal secrets to a key that
+// the agent generated after the backup.
 func TestAgentResyncsAfterServerRestore(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		cfg.Level = new(slog.LevelVar)
 		p := sc.StartAgent(cfg)
-		sc.SetSecret("db", "of the backup", "web-1")
-		grantAccess(sc, "monday", 30*24*time.Hour)
+		sc.SetSecret("db", "backup-value", "web-1")
+		grantAccess(sc, "alice", 30*24*time.Hour)
 		simcluster.Must(sc, api.PutApp, api.PutAppRequest{App: "web", AppSpec: api.AppSpec{Image: "web:1", Secrets: []string{"db"}}, Placement: api.Placement{Node: "web-1"}})
 		deploy := api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 30}, App: "web"}
 		backup := sc.Backup()
 		sc.SetSettings("web-1", api.Settings{LogLevel: api.LogDebug})
-		sc.SetSecret("db", "of the lost day", "web-1")
-		grantAccess(sc, "tuesday", 30*24*time.Hour)
+		sc.SetSecret("db", "lost-value", "web-1")
+		grantAccess(sc, "bob", 30*24*time.Hour)
 		simcluster.Must(sc, api.DeployApp, deploy)
 		p.Stop()
 		sc.StopServer()
 		time.Sleep(13 * time.Hour)
 		sc.StartServer()
 		sc.StartAgent(cfg)
-		time.Sleep(15 * time.Second) // now it has another key
-		expectSecretsOnDisk(t, "before the restore", cfg, []string{"of the lost day"}, nil)
+		time.Sleep(15 * time.Second) // the agent renews, which replaces its key
+		expectSecretsOnDisk(t, "before the restore", cfg, []string{"lost-value"}, nil)
 		sc.Restore(backup)
 		time.Sleep(time.Minute)
-		expectSecretsOnDisk(t, "after the restore", cfg, []string{"of the backup"}, []string{"of the lost day"})
+		expectSecretsOnDisk(t, "after the restore", cfg, []string{"backup-value"}, []string{"lost-value"})
 		expectUsers := func(want ...string) {
 			t.Helper()
-			if got := authorizedUsers(t, cfg, "monday", "tuesday", "today"); !slices.Equal(got, want) {
-				t.Errorf("it lets in %v, want %v", got, want)
+			if got := authorizedUsers(t, cfg, "alice", "bob", "carol"); !slices.Equal(got, want) {
+				t.Errorf("authorized users = %v, want %v", got, want)
 			}
 		}
-		expectUsers("monday")
+		expectUsers("alice")
 		if level := cfg.Level.Level(); level != slog.LevelInfo {
-			t.Errorf("it does not work as the backup says: it logs from %v on", level)
+			t.Errorf("log level after the restore = %v, want INFO", level)
 		}
 		sc.ExpectConfigApplied("web-1")
 		sc.SetSettings("web-1", api.Settings{LogLevel: api.LogWarn})
-		sc.SetSecret("db", "of today", "web-1")
-		grantAccess(sc, "today", time.Hour)
+		sc.SetSecret("db", "new-value", "web-1")
+		grantAccess(sc, "carol", time.Hour)
 		d := simcluster.Must(sc, api.DeployApp, deploy).Items[0]
 		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID}); c.State != api.Failed || !strings.Contains(c.Result.Error, "Docker") {
-			t.Errorf("a deploy with secrets is %s (%s): %+v", c.State, c.Reason, c.Result) // there is no engine, and that is all
+			t.Errorf("deploy is %s (%s): %+v, want it to fail only because Docker is missing", c.State, c.Reason, c.Result)
 		}
 		if level := cfg.Level.Level(); level != slog.LevelWarn {
-			t.Errorf("what came after the restore counts for nothing: it logs from %v on", level)
+			t.Errorf("log level = %v, want WARN", level)
 		}
 		time.Sleep(2 * time.Second)
-		expectSecretsOnDisk(t, "what came after the restore", cfg, []string{"of today"}, []string{"of the backup"})
-		expectUsers("monday", "today")
+		expectSecretsOnDisk(t, "updated after the restore", cfg, []string{"new-value"}, []string{"backup-value"})
+		expectUsers("alice", "carol")
 		for _, kind := range sc.Events("") {
 			if strings.Contains(kind, "refused") || strings.Contains(kind, "verified") || strings.Contains(kind, "conflict") {
-				t.Errorf("an agent took something for false: %s", kind)
+				t.Errorf("unexpected event %s", kind)
 			}
 		}
 	})
 }
 
-// Keys that were changed after the backup stay: a server with the older ones would be
-// a stranger to each node.
+// A restore keeps keys rotated after the backup, because nodes no longer trust
+// the old ones.
 func TestRestoreKeepsNewerKeys(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -91,31 +91,31 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 		time.Sleep(time.Minute)
 		after := sc.Server.Pin()
 		sc.StopServer()
-		damaged := durabletest.Copy(t, sc.DataDir)
-		durabletest.Corruptions["half"](t, filepath.Join(damaged, "keys.json"))
-		for dir, want := range map[string]string{sc.DataDir: "kept", damaged: "lost"} {
+		corruptDir := durabletest.Copy(t, sc.DataDir)
+		durabletest.Corruptions["half"](t, filepath.Join(corruptDir, "keys.json"))
+		for dir, want := range map[string]string{sc.DataDir: "kept", corruptDir: "lost"} {
 			res, err := server.Restore(t.Context(), server.Config{DataDir: dir, Clock: sc.Now, Log: sc.Log}, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
 			if string(res.Keys) != want || err != nil {
-				t.Errorf("the newer keys are %s, want %s, %v", res.Keys, want, err)
+				t.Errorf("Restore().Keys = %s, want %s (error: %v)", res.Keys, want, err)
 			}
 		}
 		sc.StartServer()
 		if got := sc.Server.Pin(); got != after || got == before {
-			t.Errorf("the CA was %s, then %s, and is %s", before, after, got)
+			t.Errorf("CA pin = %s, want the rotated pin %s (backup had %s)", got, after, before)
 		}
 		time.Sleep(time.Minute)
 		stop := api.SendCommandRequest{WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`)}
 		if c := simcluster.Must(sc, api.SendCommand, stop); c.State != api.Succeeded {
-			t.Errorf("a command is %s", c.State)
+			t.Errorf("command state = %s, want succeeded", c.State)
 		}
 		findings, err := server.Check(t.Context(), server.Config{DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log})
 		for _, f := range findings {
 			if f.Status != server.CheckOK {
-				t.Errorf("%+v", f)
+				t.Errorf("integrity check failed: %+v", f)
 			}
 		}
 		if err != nil || len(findings) < 5 {
-			t.Errorf("%+v, %v", findings, err)
+			t.Errorf("Check() = %+v, %v, want at least 5 findings", findings, err)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// nodesPendingCA names the nodes that the end of the rotation would shut out.
+// nodesPendingCA returns the nodes that finishing the rotation would lock out.
 func nodesPendingCA(sc *simcluster.Cluster) (names []string) {
 	sc.T.Helper()
 	for _, n := range simcluster.Must(sc, api.GetCA, api.CARequest{}).PendingNodes {
@@ -22,7 +22,7 @@ func nodesPendingCA(sc *simcluster.Cluster) (names []string) {
 	return names
 }
 
-// expectCommandsSucceed wants each of the nodes to carry out a command.
+// expectCommandsSucceed verifies that each node runs a command.
 func expectCommandsSucceed(sc *simcluster.Cluster, names ...string) {
 	sc.T.Helper()
 	for _, name := range names {
@@ -30,21 +30,21 @@ func expectCommandsSucceed(sc *simcluster.Cluster, names ...string) {
 			WriteOptions: api.WriteOptions{Wait: 10}, Node: name, Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
 		})
 		if c.State != api.Succeeded {
-			sc.T.Errorf("%s: a command is %s", name, c.State)
+			sc.T.Errorf("%s: command state = %s, want succeeded", name, c.State)
 		}
 	}
 }
 
-// Field case: CA, signing and sealing key change, and nobody joins anew. One agent
-// is away when the new keys are made, one joins with the pin of before, one with
-// the new one; the server restarts in between. Who comes back after the end is told
-// what to do, and it works.
+// Rotating the CA, signing and sealing keys does not require nodes to rejoin.
+// The test covers a node that is online throughout, one that returns during the
+// rotation, joins with the old and new pins, and server restarts. A node that
+// misses the whole rotation reports how to rejoin.
 func TestCARotation(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		online, _ := sc.Join("there", agent.Config{})
-		late, _ := sc.Join("away", agent.Config{})
-		missed, _ := sc.Join("gone", agent.Config{})
+		online, _ := sc.Join("online", agent.Config{})
+		late, _ := sc.Join("late", agent.Config{})
+		missed, _ := sc.Join("missed", agent.Config{})
 		sc.StartAgent(online)
 		sc.StartAgent(late).Stop()
 		sc.StartAgent(missed).Stop()
@@ -53,57 +53,57 @@ func TestCARotation(t *testing.T) {
 
 		staged := simcluster.Must(sc, api.StageCA, api.StageCARequest{})
 		if staged.SHA256 == oldToken.CASHA256 || staged.OldSHA256 != oldToken.CASHA256 || staged.PendingCount != 3 {
-			t.Errorf("staged: %+v", staged)
+			t.Errorf("StageCA() = %+v, want a new CA and 3 pending nodes", staged)
 		}
-		expectCommandsSucceed(sc, "there") // it has followed nothing yet
+		expectCommandsSucceed(sc, "online") // still uses the old CA
 		oldPin := online
 		oldPin.StateDir = filepath.Join(t.TempDir(), "old-pin")
 		if _, err := agent.Join(t.Context(), oldPin, agent.JoinOptions{URL: oldToken.URL, Token: oldToken.Token, Pin: oldToken.CASHA256}); err != nil {
-			t.Fatalf("with the pin of before: %v", err)
+			t.Fatalf("Join() with the old pin = %v", err)
 		}
 		newPin, _ := sc.Join("new-pin", agent.Config{})
 		sc.StartAgent(oldPin)
 		sc.StartAgent(newPin)
 		time.Sleep(time.Minute)
-		if got := nodesPendingCA(sc); !slices.Equal(got, []string{"away", "gone"}) {
-			t.Errorf("after a minute %v lack the new CA", got)
+		if got := nodesPendingCA(sc); !slices.Equal(got, []string{"late", "missed"}) {
+			t.Errorf("pending nodes = %v, want [late missed]", got)
 		}
 		_, err := simcluster.Call(sc, api.FinishCA, api.FinishCARequest{})
-		if !errors.Is(err, api.CARotationIncomplete) || !strings.Contains(err.Error(), "away, gone must join again") {
-			t.Errorf("to finish now: %v", err)
+		if !errors.Is(err, api.CARotationIncomplete) || !strings.Contains(err.Error(), "late, missed must join again") {
+			t.Errorf("FinishCA() = %v, want an error naming the pending nodes", err)
 		}
-		expectCommandsSucceed(sc, "there", "old-pin", "new-pin")
+		expectCommandsSucceed(sc, "online", "old-pin", "new-pin")
 
 		sc.StopServer()
 		sc.StartServer()
 		time.Sleep(time.Minute)
 		sc.StartAgent(late)
 		time.Sleep(time.Minute)
-		if got := nodesPendingCA(sc); !slices.Equal(got, []string{"gone"}) {
-			t.Errorf("with away back %v lack the new CA", got)
+		if got := nodesPendingCA(sc); !slices.Equal(got, []string{"missed"}) {
+			t.Errorf("pending nodes = %v, want [missed]", got)
 		}
 		if done := simcluster.Must(sc, api.FinishCA, api.FinishCARequest{Force: true}); done.SHA256 != staged.SHA256 || done.OldSHA256 != "" || done.PendingCount != 1 {
-			t.Errorf("finished: %+v", done)
+			t.Errorf("FinishCA() = %+v, want only the new CA and 1 pending node", done)
 		}
-		expectCommandsSucceed(sc, "there", "away", "old-pin", "new-pin")
+		expectCommandsSucceed(sc, "online", "late", "old-pin", "new-pin")
 		sc.StopServer()
 		sc.StartServer()
-		time.Sleep(time.Minute) // the old CA is forgotten here, too
-		expectCommandsSucceed(sc, "there", "away", "old-pin", "new-pin")
+		time.Sleep(time.Minute) // let the agents reconnect without the old CA
+		expectCommandsSucceed(sc, "online", "late", "old-pin", "new-pin")
 
 		p := sc.StartAgent(missed)
 		time.Sleep(time.Minute)
 		p.Stop()
 		if status, err := agent.ReadStatus(missed); err != nil || !strings.Contains(status.LastFailure, "join again with a new token, and --rejoin") {
-			t.Errorf("who missed it says %q, %v", status.LastFailure, err)
+			t.Errorf("last failure = %q (error: %v), want advice to rejoin", status.LastFailure, err)
 		}
-		rejoinToken := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{Replaces: "gone", AutoApprove: true})
+		rejoinToken := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{Replaces: "missed", AutoApprove: true})
 		joined, err := agent.Join(t.Context(), missed, agent.JoinOptions{URL: rejoinToken.URL, Token: rejoinToken.Token, Pin: rejoinToken.CASHA256, Rejoin: true})
-		if err != nil || joined.AlreadyJoined || joined.Name != "gone" {
-			t.Fatalf("joined again as %+v, %v", joined, err)
+		if err != nil || joined.AlreadyJoined || joined.Name != "missed" {
+			t.Fatalf("Join() = %+v, %v, want a new identity with the same name", joined, err)
 		}
 		sc.StartAgent(missed)
 		time.Sleep(5 * time.Second)
-		expectCommandsSucceed(sc, "gone")
+		expectCommandsSucceed(sc, "missed")
 	})
 }

@@ -17,9 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
-// expectSecretsOnDisk wants the state folder of an agent to hold the secrets there are, and none
-// that are not.
-func expectSecretsOnDisk(t *testing.T, what string, cfg agent.Config, present, absent []string) {
+// expectSecretsOnDisk searches the agent's state directory for secret values.
+func expectSecretsOnDisk(t *testing.T, label string, cfg agent.Config, present, absent []string) {
 	t.Helper()
 	var all strings.Builder
 	files, err := filepath.Glob(filepath.Join(cfg.StateDir, "*"))
@@ -35,19 +34,20 @@ func expectSecretsOnDisk(t *testing.T, what string, cfg agent.Config, present, a
 	}
 	for _, secret := range present {
 		if !strings.Contains(all.String(), secret) {
-			t.Errorf("%s: the node does not have %s", what, secret)
+			t.Errorf("%s: value %s is missing from the state directory", label, secret)
 		}
 	}
 	for _, secret := range absent {
 		if strings.Contains(all.String(), secret) {
-			t.Errorf("%s: %s is on the node's disk", what, secret)
+			t.Errorf("%s: value %s is still in the state directory", label, secret)
 		}
 	}
 }
 
-// A secret set, rotated or withdrawn: the node has it so within a nudge, keeps it
-// without a server, and has none once it is out.
+// A node applies secret changes within a second, retains its secrets while the
+// server is down, and erases them when it is revoked or leaves.
 func TestSecretChangesReachNodes(t *testing.T) {
+	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		other, _ := sc.Join("web-2", agent.Config{})
@@ -55,21 +55,21 @@ func TestSecretChangesReachNodes(t *testing.T) {
 		sc.StartAgent(other)
 		time.Sleep(time.Minute)
 		for _, step := range []struct {
-			what            string
+			label           string
 			do              func()
 			present, absent []string
 		}{
 			{"set", func() { sc.SetSecret("db", "first", "web-1") }, []string{"first"}, nil},
-			{"another one", func() { sc.SetSecret("mail", "second", "web-1", "web-2") }, []string{"first", "second"}, nil},
+			{"second set", func() { sc.SetSecret("mail", "second", "web-1", "web-2") }, []string{"first", "second"}, nil},
 			{"rotated", func() { sc.SetSecret("db", "third", "web-1") }, []string{"second", "third"}, []string{"first"}},
-			{"taken from the node", func() { sc.SetSecret("db", "fourth", "web-2") }, []string{"second"}, []string{"third", "fourth"}},
+			{"unassigned", func() { sc.SetSecret("db", "fourth", "web-2") }, []string{"second"}, []string{"third", "fourth"}},
 			{"deleted", func() { simcluster.Must(sc, api.DeleteSecret, api.DeleteSecretRequest{Secret: "mail"}) }, nil, []string{"second"}},
-			{"given again", func() { sc.SetSecret("db", "fifth", "web-1", "web-2") }, []string{"fifth"}, []string{"fourth"}},
+			{"reassigned", func() { sc.SetSecret("db", "fifth", "web-1", "web-2") }, []string{"fifth"}, []string{"fourth"}},
 		} {
-			time.Sleep(2 * time.Second) // so often is a document fetched at most
+			time.Sleep(2 * time.Second) // minimum interval between document fetches
 			step.do()
 			time.Sleep(time.Second)
-			expectSecretsOnDisk(t, step.what, cfg, step.present, step.absent)
+			expectSecretsOnDisk(t, step.label, cfg, step.present, step.absent)
 		}
 
 		sc.StopServer()
@@ -83,17 +83,18 @@ func TestSecretChangesReachNodes(t *testing.T) {
 		time.Sleep(time.Minute)
 		expectSecretsOnDisk(t, "revoked", cfg, nil, []string{"fifth"})
 		expectSecretsOnDisk(t, "another node", other, []string{"fifth"}, nil)
-		if _, err := agent.Leave(t.Context(), other, false); err != nil { // beside the agent, which runs
+		if _, err := agent.Leave(t.Context(), other, false); err != nil { // while the agent is running
 			t.Fatal(err)
 		}
-		expectSecretsOnDisk(t, "it has left", other, nil, []string{"fifth"})
+		expectSecretsOnDisk(t, "after leaving", other, nil, []string{"fifth"})
 		time.Sleep(time.Minute)
 		expectSecretsOnDisk(t, "a minute later", other, nil, []string{"fifth"})
 	})
 }
 
-// Who sits between the two cannot bring back what was withdrawn.
+// An attacker on the network path cannot restore an old secret value.
 func TestReplayedSecretsAreRejected(t *testing.T) {
+	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		tamperer := &envelopeTamperer{path: api.GetSecrets.Path}
@@ -102,12 +103,12 @@ func TestReplayedSecretsAreRejected(t *testing.T) {
 		p := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		old := tamperer.last()
-		expectSecretsOnDisk(t, "at first", cfg, []string{"withdrawn"}, nil)
+		expectSecretsOnDisk(t, "initially", cfg, []string{"withdrawn"}, nil)
 		sc.SetSecret("db", "newer", "web-1")
 		time.Sleep(time.Minute)
-		for what, forge := range map[string]func(api.Envelope) api.Envelope{
-			"an old one": func(api.Envelope) api.Envelope { return old },
-			"an old one with a new number": func(e api.Envelope) api.Envelope {
+		for label, forge := range map[string]func(api.Envelope) api.Envelope{
+			"replayed": func(api.Envelope) api.Envelope { return old },
+			"replayed with current seq": func(e api.Envelope) api.Envelope {
 				forged := old
 				forged.Seq = e.Seq
 				return forged
@@ -116,19 +117,20 @@ func TestReplayedSecretsAreRejected(t *testing.T) {
 			tamperer.setForge(forge)
 			p.Stop()
 			time.Sleep(time.Minute)
-			p = sc.StartAgent(cfg) // which asks at its start
+			p = sc.StartAgent(cfg) // fetches the secrets at startup
 			time.Sleep(time.Minute)
-			expectSecretsOnDisk(t, what, cfg, []string{"newer"}, []string{"withdrawn"})
+			expectSecretsOnDisk(t, label, cfg, []string{"newer"}, []string{"withdrawn"})
 		}
-		if reported := strings.Count(strings.Join(sc.Events(""), " "), "agent_secrets_refused"); reported != 2 {
-			t.Errorf("operators were told %d times", reported)
+		if reported := sc.CountEvents("agent_secrets_refused"); reported != 2 {
+			t.Errorf("got %d rejection events, want 2", reported)
 		}
 	})
 }
 
-// On a full disk nothing can be put in the place of what was withdrawn. It goes all
-// the same, and the rest comes back once there is room.
+// The agent erases a deleted secret even if it cannot write a new secrets file.
+// It restores the remaining secrets once space is available.
 func TestDeletedSecretIsErasedOnFullDisk(t *testing.T) {
+	t.Parallel()
 	disk := durabletest.SmallDisk(t, 2<<20)
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{StateDir: filepath.Join(disk, "agent")})
@@ -136,7 +138,7 @@ func TestDeletedSecretIsErasedOnFullDisk(t *testing.T) {
 		sc.SetSecret("mail", "stays", "web-1")
 		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		expectSecretsOnDisk(t, "at first", cfg, []string{"withdrawn", "stays"}, nil)
+		expectSecretsOnDisk(t, "initially", cfg, []string{"withdrawn", "stays"}, nil)
 		filler := durabletest.Fill(t, disk)
 		simcluster.Must(sc, api.DeleteSecret, api.DeleteSecretRequest{Secret: "db"})
 		time.Sleep(time.Minute)
@@ -145,11 +147,11 @@ func TestDeletedSecretIsErasedOnFullDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Minute)
-		expectSecretsOnDisk(t, "with room again", cfg, []string{"stays"}, []string{"withdrawn"})
+		expectSecretsOnDisk(t, "after freeing space", cfg, []string{"stays"}, []string{"withdrawn"})
 	})
 }
 
-// No weather is a secret set, or takes one away.
+// A bad response neither adds nor removes secrets.
 func TestBadSecretsResponses(t *testing.T) {
 	testBadResponses(t, api.GetSecrets, agent.Config{}, func(s *faultFixture) faultHooks {
 		n := 0
@@ -164,12 +166,12 @@ func TestBadSecretsResponses(t *testing.T) {
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) {
 				if has(n) || n > 1 && !has(n-1) {
-					t.Errorf("%s: it has not what it had", bad.Name)
+					t.Errorf("%s: stored secrets changed", bad.Name)
 				}
 			},
 			recovered: func() error {
 				if !has(n) {
-					return errors.New("it does not have the new values")
+					return errors.New("new value is not stored")
 				}
 				return nil
 			},

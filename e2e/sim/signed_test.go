@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"path/filepath"
 	"strings"
@@ -19,7 +20,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// interceptedCluster is a network whose proxy opens TLS. Agents can be carried in and out.
+// interceptedCluster is a cluster whose agents connect through a
+// TLS-intercepting proxy unless bypass is set.
 type interceptedCluster struct {
 	*simcluster.Cluster
 	proxy         *mitmproxy.Proxy
@@ -27,7 +29,7 @@ type interceptedCluster struct {
 
 	mu     sync.Mutex
 	bypass bool
-	conns  []net.Conn // of agents
+	conns  []net.Conn // dialed by agents
 }
 
 func newInterceptedCluster(t *testing.T) *interceptedCluster {
@@ -52,8 +54,8 @@ func (sc *interceptedCluster) dial(ctx context.Context, network, address string)
 	return c, err
 }
 
-// setBypass takes the agents out of the office, or back in, which costs them their
-// connections.
+// setBypass switches between direct and proxied connections. It closes the
+// existing ones, as a change of network would.
 func (sc *interceptedCluster) setBypass(bypass bool) {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
@@ -64,16 +66,17 @@ func (sc *interceptedCluster) setBypass(bypass bool) {
 	sc.conns = nil
 }
 
-// agentConfig is that of an agent in the office which trusts its proxy.
+// agentConfig returns the configuration of an agent that trusts the proxy's CA.
 func (sc *interceptedCluster) agentConfig() agent.Config {
 	return agent.Config{
-		DisableLocalAPI: true, // as in joinBy
+		DisableLocalAPI: true, // a real socket would stop the fake clock
 		StateDir:        filepath.Join(sc.T.TempDir(), "agent"), Dial: sc.dial, WrapTransport: sc.Contract.Wrap, Log: sc.Log, ProxyCA: sc.proxy.CA,
 		Docker: "unix://" + filepath.Join(sc.T.TempDir(), "no-engine.sock"),
 	}
 }
 
-// joinSigned joins a node from the office. The proxy must not have learned the token.
+// joinSigned joins web-1 through the proxy and verifies that the proxy could
+// read neither the token nor the CSR.
 func (sc *interceptedCluster) joinSigned(cfg agent.Config) {
 	sc.T.Helper()
 	token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true, AllowSigned: true})
@@ -83,39 +86,38 @@ func (sc *interceptedCluster) joinSigned(cfg agent.Config) {
 	}
 	traffic := sc.proxy.Traffic()
 	if !strings.Contains(traffic, "/agent/v1/join") || strings.Contains(traffic, token.Token) || strings.Contains(traffic, "CERTIFICATE REQUEST") {
-		sc.T.Errorf("the proxy has read of the join:\n%s", traffic)
+		sc.T.Errorf("want a sealed join request, but the proxy recorded:\n%s", traffic)
 	}
 }
 
-// Behind a proxy that opens TLS all works as ever, with signatures; and outside of
-// it without.
+// The agent uses signed mode behind the proxy and mutual TLS without it.
 func TestSignedModeThroughInterceptingProxy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newInterceptedCluster(t)
 		cfg := sc.agentConfig()
-		cfg.Clock = func() time.Time { return time.Now().AddDate(-3, 0, 0) } // before the time of all certificates
+		cfg.Clock = func() time.Time { return time.Now().AddDate(-3, 0, 0) } // before any certificate is valid
 		sc.joinSigned(cfg)
 		p := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		sc.expectHealthy("inside")
+		sc.expectHealthy("proxied")
 		if n := sc.Node("web-1"); n.Proxy == nil || !strings.Contains(n.Proxy.Issuer, mitmproxy.Issuer) || len(n.Proxy.SHA256) != 64 {
-			t.Errorf("the node shows the proxy as %+v", n.Proxy)
+			t.Errorf("Node.Proxy = %+v, want the proxy's issuer and fingerprint", n.Proxy)
 		}
 		if s, err := agent.ReadStatus(cfg); err != nil || s.Proxy == nil || !strings.Contains(s.Proxy.Issuer, mitmproxy.Issuer) {
-			t.Errorf("the agent's status shows the proxy as %+v, %v", s.Proxy, err)
+			t.Errorf("Status.Proxy = %+v (error: %v), want the proxy's issuer", s.Proxy, err)
 		}
 		for _, bypass := range []bool{true, false} {
 			sc.setBypass(bypass)
 			time.Sleep(time.Minute)
-			sc.expectHealthy(map[bool]string{true: "outside", false: "inside again"}[bypass])
+			sc.expectHealthy(fmt.Sprint("bypass=", bypass))
 			if n := sc.Node("web-1"); (n.Proxy == nil) != bypass {
-				t.Errorf("outside is %v, and the node shows the proxy as %+v", bypass, n.Proxy)
+				t.Errorf("bypass=%v: Node.Proxy = %+v, want it set only behind the proxy", bypass, n.Proxy)
 			}
 		}
 		p.Stop()
 		sc.StopServer()
-		time.Sleep(30 * time.Hour) // past the end of the certificate, and of its key
+		time.Sleep(30 * time.Hour) // the node's certificate expires
 		sc.StartServer()
 		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
@@ -123,17 +125,17 @@ func TestSignedModeThroughInterceptingProxy(t *testing.T) {
 	})
 }
 
-// expectHealthy wants the node online, and woken at once for work.
+// expectHealthy verifies that the node is online and streaming, and acks
+// promptly.
 func (sc *interceptedCluster) expectHealthy(when string) {
 	sc.T.Helper()
 	if n := sc.Node("web-1"); n.Presence != api.Online {
-		sc.T.Errorf("%s: the node is %s", when, n.Presence)
+		sc.T.Errorf("%s: presence = %s, want online", when, n.Presence)
 	}
 	sc.ExpectTransport("web-1", when, "stream", "")
 	sc.ExpectAck("web-1", when, 100*time.Millisecond)
 }
 
-// Who was not asked lets no proxy in: neither the machine's owner, nor an operator.
 func TestSignedModeRequiresAgentAndOperatorOptIn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -148,19 +150,19 @@ func TestSignedModeRequiresAgentAndOperatorOptIn(t *testing.T) {
 			pinErr, ok := errors.AsType[*client.PinError](err)
 			if !ok || pinErr.Issuer != mitmproxy.Issuer || !strings.Contains(err.Error(), string(pinErr.Presented)) ||
 				!strings.Contains(err.Error(), "let it pass this address untouched") || !strings.Contains(err.Error(), "--proxy-ca") {
-				t.Errorf("with --proxy-ca %q: %v", ca, err)
+				t.Errorf("Join() with --proxy-ca %q = %v, want a PinError with remedies", ca, err)
 			}
 		}
 		if traffic := sc.proxy.Traffic(); traffic != "" {
-			t.Errorf("a proxy that is not trusted has heard:\n%s", traffic)
+			t.Errorf("agent sent requests to an untrusted proxy:\n%s", traffic)
 		}
 		cfg.ProxyCA = sc.proxy.CA
 		if _, err := agent.Join(t.Context(), cfg, opts); !errors.Is(err, api.SigningNotAllowed) {
-			t.Errorf("without an operator's word: %v", err)
+			t.Errorf("Join() = %v, want api.SigningNotAllowed", err)
 		}
 		simcluster.Must(sc.Cluster, api.AllowSigned, api.AllowSignedRequest{Node: token.NodeID, Allow: true})
 		if _, err := agent.Join(t.Context(), cfg, opts); err != nil {
-			t.Errorf("the token was spent by what was refused: %v", err)
+			t.Errorf("Join() with the same token after allowing signed mode = %v", err)
 		}
 		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
@@ -168,7 +170,7 @@ func TestSignedModeRequiresAgentAndOperatorOptIn(t *testing.T) {
 		simcluster.Must(sc.Cluster, api.AllowSigned, api.AllowSignedRequest{Node: "web-1", Allow: false})
 		time.Sleep(time.Minute)
 		if n := sc.Node("web-1"); n.Presence != api.Offline || n.AllowSigned {
-			t.Errorf("no longer allowed: the node is %s, allowed is %v", n.Presence, n.AllowSigned)
+			t.Errorf("node is %s with AllowSigned = %v, want offline and false", n.Presence, n.AllowSigned)
 		}
 	})
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// Who announces a body and never sends it is let go, whatever the answer is:
-// with no credentials, at a path that is not there, where no body belongs.
+// The server disconnects a client that announces a body and never sends it,
+// even if the request is unauthenticated, has no route or takes no body.
 func TestServerTimesOutMissingRequestBody(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -23,7 +23,7 @@ func TestServerTimesOutMissingRequestBody(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := io.ReadAll(conn); err != nil || time.Since(start) > time.Minute {
-				t.Errorf("%s: let go after %v, %v", line, time.Since(start), err)
+				t.Errorf("%s: connection closed after %v (error: %v), want within 1m", line, time.Since(start), err)
 			}
 			conn.Close()
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// streamSpoofer asks for the stream of another node, from an event on that never was.
+// streamSpoofer requests another node's stream with an invalid Last-Event-ID.
 type streamSpoofer struct {
 	http.RoundTripper
 	other string
@@ -27,8 +27,8 @@ func (c streamSpoofer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return c.RoundTripper.RoundTrip(r)
 }
 
-// A stream is that of the node whose certificate was shown, whatever else is asked for,
-// and outlives every time-out of the server.
+// The client certificate alone determines whose events a stream carries. The
+// stream also outlasts the server's request timeouts.
 func TestStreamIsBoundToClientCertificate(t *testing.T) {
 	t.Parallel()
 	for _, http2 := range []bool{false, true} {
@@ -58,7 +58,7 @@ func TestStreamIsBoundToClientCertificate(t *testing.T) {
 						got = append(got, <-events)
 					}
 					if all := strings.Join(got, "\n"); len(got) > 1 || (all == "") != (step.want == "") || !strings.Contains(all, step.want) {
-						t.Errorf("a command for %q: the events %q, want one with %q", step.node, got, step.want)
+						t.Errorf("after a command for %q: events = %q, want %q", step.node, got, step.want)
 					}
 				}
 			})

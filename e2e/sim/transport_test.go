@@ -13,12 +13,11 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentconn"
-	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// The stream wakes a node at once; without it the same is done a little later.
 func TestCommandLatencyByTransport(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -28,17 +27,17 @@ func TestCommandLatencyByTransport(t *testing.T) {
 		pollCfg, _ := sc.Join("web-2", agent.Config{Wake: "long_poll"})
 		sc.StartAgent(pollCfg)
 		time.Sleep(5 * time.Minute)
-		sc.ExpectTransport("web-2", "with polls", "long_poll", "switched off")
-		if wake := sc.ExpectTransport("web-1", "with a stream", "stream", ""); wake.Since.Sub(start) > time.Second {
-			t.Errorf("the stream is open since %v, and the agent runs since %v", wake.Since, start)
+		sc.ExpectTransport("web-2", "long polling", "long_poll", "switched off")
+		if wake := sc.ExpectTransport("web-1", "streaming", "stream", ""); wake.Since.Sub(start) > time.Second {
+			t.Errorf("stream opened at %v, want within 1s of %v", wake.Since, start)
 		}
-		sc.ExpectAck("web-1", "with a stream", 10*time.Millisecond)
-		sc.ExpectAck("web-2", "with polls", 100*time.Millisecond)
+		sc.ExpectAck("web-1", "streaming", 10*time.Millisecond)
+		sc.ExpectAck("web-2", "long polling", 100*time.Millisecond)
 	})
 }
 
-// The first cursors of an agent come before it has fetched anything: a command that
-// follows them waits for nothing.
+// The fetch triggered by the initial cursors must not use up the rate limit and
+// delay the first real command.
 func TestCommandRightAfterStartupIsNotDelayed(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -46,16 +45,17 @@ func TestCommandRightAfterStartupIsNotDelayed(t *testing.T) {
 		for range 10 {
 			run := sc.StartAgent(cfg)
 			for wake := sc.Node("web-1").Wake; wake == nil || wake.Transport != "stream"; wake = sc.Node("web-1").Wake {
-				time.Sleep(100 * time.Millisecond) // each look costs a real moment
+				time.Sleep(100 * time.Millisecond) // shorter intervals slow the test down
 			}
-			sc.ExpectAck("web-1", "at once", 10*time.Millisecond)
+			sc.ExpectAck("web-1", "after startup", 10*time.Millisecond)
 			run.Stop()
 			time.Sleep(time.Minute)
 		}
 	})
 }
 
-// Cursors that promise what is not there cost a fetch a second, and two at once.
+// Cursors that announce nonexistent commands cause at most one fetch per
+// second, with a burst of two.
 func TestForgedCursorsAreRateLimited(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -67,28 +67,28 @@ func TestForgedCursorsAreRateLimited(t *testing.T) {
 		start := time.Now()
 		time.Sleep(time.Minute)
 		if n := faults.Requests(api.FetchCommands, start); n < 50 || n > 62 {
-			t.Errorf("they cost %d fetches in a minute", n)
+			t.Errorf("got %d fetches in a minute, want 50 to 62", n)
 		}
 	})
 }
 
-// A way that bears no stream costs a second, and is found out again when it
-// bears one.
+// If the stream does not work, the agent long polls and retries the stream
+// every ten minutes.
 func TestBrokenStreamFallsBackToLongPoll(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		handler faultnet.Handler
 		reason  string
 	}{
-		"held back":                {faultnet.WithholdResponse, "no byte of the stream came within 10s"},
-		"held back after the head": {faultnet.WithholdBody, "no byte of the stream came within 10s"},
-		"the last piece held back": {faultnet.DelayLastChunk, "the last event did not come within 8s"},
-		"cut before a word":        {faultnet.Abort, "EOF"},
-		"cut after the first word": {faultnet.AbortAfterFirstWrite, "unexpected EOF"},
-		"cut after five seconds":   {faultnet.AbortAfter(5 * time.Second), "cut within 15s, 3 times in a row"},
-		"an old one from a cache":  {faultnet.Respond(200, "text/event-stream", "event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: reconnect\ndata: {}\n\n"), "cut within 15s, 3 times in a row"},
-		"a page":                   {faultnet.Respond(200, "text/html", "<h1>Welcome</h1>"), "Welcome"},
-		"not there":                {faultnet.Respond(404, "application/problem+json", `{"code": "not_found", "status": 404, "detail": "nothing here"}`), "nothing here"},
+		"response withheld":         {faultnet.WithholdResponse, "no byte of the stream came within 10s"},
+		"body withheld":             {faultnet.WithholdBody, "no byte of the stream came within 10s"},
+		"last chunk delayed":        {faultnet.DelayLastChunk, "the last event did not come within 8s"},
+		"aborted before headers":    {faultnet.Abort, "EOF"},
+		"aborted after first chunk": {faultnet.AbortAfterFirstWrite, "unexpected EOF"},
+		"aborted after 5s":          {faultnet.AbortAfter(5 * time.Second), "cut within 15s, 3 times in a row"},
+		"cached stream":             {faultnet.Respond(200, "text/event-stream", "event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: reconnect\ndata: {}\n\n"), "cut within 15s, 3 times in a row"},
+		"HTML page":                 {faultnet.Respond(200, "text/html", "<h1>Welcome</h1>"), "Welcome"},
+		"not found":                 {faultnet.Respond(404, "application/problem+json", `{"code": "not_found", "status": 404, "detail": "nothing here"}`), "nothing here"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -104,23 +104,23 @@ func TestBrokenStreamFallsBackToLongPoll(t *testing.T) {
 				time.Sleep(8 * time.Minute)
 				sc.ExpectTransport("web-1", "still broken", "long_poll", c.reason)
 				if n := faults.Requests(api.Stream, start); n > 0 {
-					t.Errorf("%d streams were tried within ten minutes", n)
+					t.Errorf("got %d stream attempts before the retry interval, want 0", n)
 				}
 				faults.Reset()
 				time.Sleep(2 * time.Minute)
-				sc.ExpectTransport("web-1", "mended", "stream", "")
-				sc.ExpectAck("web-1", "mended", 10*time.Millisecond)
+				sc.ExpectTransport("web-1", "after recovery", "stream", "")
+				sc.ExpectAck("web-1", "after recovery", 10*time.Millisecond)
 			})
 		})
 	}
 }
 
-// Where HTTP/2 is blocked all goes over HTTP/1.1, and the next process knows it.
+// The fallback also applies after the agent restarts.
 func TestBlockedHTTP2FallsBackToHTTP1(t *testing.T) {
 	t.Parallel()
 	for name, shouldHang := range map[string]func(r *http.Request) bool{
-		"streams":   func(r *http.Request) bool { return r.URL.Path == api.Stream.Path },
-		"all calls": func(*http.Request) bool { return true },
+		"streams":      func(r *http.Request) bool { return r.URL.Path == api.Stream.Path },
+		"all requests": func(*http.Request) bool { return true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -141,7 +141,7 @@ func TestBlockedHTTP2FallsBackToHTTP1(t *testing.T) {
 	}
 }
 
-// http2Blocker is a way on which HTTP/2 is never answered.
+// http2Blocker makes selected HTTP/2 requests hang.
 type http2Blocker struct {
 	http.RoundTripper
 	http2      bool
@@ -156,7 +156,8 @@ func (b http2Blocker) RoundTrip(r *http.Request) (*http.Response, error) {
 	return b.RoundTripper.RoundTrip(r)
 }
 
-// The next process begins on the rung that worked, and climbs from there.
+// A restarted agent begins with the last working transport and retries the
+// stream later.
 func TestTransportPersistsAcrossRestart(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -169,17 +170,16 @@ func TestTransportPersistsAcrossRestart(t *testing.T) {
 		start := time.Now()
 		sc.StartAgent(cfg)
 		time.Sleep(50 * time.Second)
-		sc.ExpectTransport("web-1", "started again", "long_poll", "no byte of the stream came")
+		sc.ExpectTransport("web-1", "started again", "long_poll", "after restart")
 		if n := faults.Requests(api.Stream, start); n > 0 {
-			t.Errorf("%d streams were tried at once", n)
+			t.Errorf("got %d stream attempts right after the restart, want 0", n)
 		}
 		faults.Reset()
 		time.Sleep(time.Minute)
-		sc.ExpectTransport("web-1", "mended", "stream", "")
+		sc.ExpectTransport("web-1", "after recovery", "stream", "")
 	})
 }
 
-// A stream that is cut now and then is opened again, and stays the rung.
 func TestOccasionalDisconnectsKeepStreamTransport(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -189,26 +189,25 @@ func TestOccasionalDisconnectsKeepStreamTransport(t *testing.T) {
 		sc.StartAgent(cfg)
 		for range 5 {
 			time.Sleep(time.Minute)
-			sc.ExpectAck("web-1", "cut every minute", 5*time.Second)
+			sc.ExpectAck("web-1", "disconnected every minute", 5*time.Second)
 		}
-		sc.ExpectTransport("web-1", "cut every minute", "stream", "")
+		sc.ExpectTransport("web-1", "disconnected every minute", "stream", "")
 		if got := strings.Join(sc.Events(""), " "); strings.Contains(got, "offline") {
-			t.Errorf("events: %s", got)
+			t.Errorf("events = %s, want no node_offline", got)
 		}
 	})
 }
 
-// Where no answer may take long, work comes with the heartbeat.
 func TestBrokenLongPollFallsBackToHeartbeat(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		handler faultnet.Handler
 		stream  bool
 	}{
-		"cut after five seconds": {faultnet.AbortAfter(5 * time.Second), false},
-		"a page":                 {faultnet.Respond(200, "text/html", "<h1>Welcome</h1>"), false},
-		"never answered, and the stream is a page": {faultnet.Hang, true},
-		"cut, and the stream is a page":            {faultnet.AbortAfter(5 * time.Second), true},
+		"aborted after 5s":       {faultnet.AbortAfter(5 * time.Second), false},
+		"HTML page":              {faultnet.Respond(200, "text/html", "<h1>Welcome</h1>"), false},
+		"hanging, stream broken": {faultnet.Hang, true},
+		"aborted, stream broken": {faultnet.AbortAfter(5 * time.Second), true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -227,18 +226,22 @@ func TestBrokenLongPollFallsBackToHeartbeat(t *testing.T) {
 					time.Sleep(time.Minute)
 					sc.ExpectAck("web-1", "broken", 11*time.Second)
 				}
-				time.Sleep(time.Minute) // in which no poll was answered before it was cut
+				time.Sleep(time.Minute) // without commands, no poll returns early enough to succeed
 				sc.ExpectTransport("web-1", "broken", "interval", "no long poll: ")
 				faults.Reset()
 				time.Sleep(2 * time.Minute)
-				sc.ExpectTransport("web-1", "mended", map[bool]string{true: "stream", false: "long_poll"}[c.stream], map[bool]string{false: "switched off"}[c.stream])
-				sc.ExpectAck("web-1", "mended", 100*time.Millisecond)
+				if c.stream {
+					sc.ExpectTransport("web-1", "after recovery", "stream", "")
+				} else {
+					sc.ExpectTransport("web-1", "after recovery", "long_poll", "switched off")
+				}
+				sc.ExpectAck("web-1", "after recovery", 100*time.Millisecond)
 			})
 		})
 	}
 }
 
-// A server that was away is no reason to do without streams.
+// A server outage must not trigger transport fallback.
 func TestStreamResumesAfterServerOutage(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -250,14 +253,13 @@ func TestStreamResumesAfterServerOutage(t *testing.T) {
 			time.Sleep(downtime)
 			sc.StartServer()
 			time.Sleep(2 * time.Minute)
-			sc.ExpectTransport("web-1", "back after "+downtime.String(), "stream", "")
-			sc.ExpectAck("web-1", "back after "+downtime.String(), 10*time.Millisecond)
+			sc.ExpectTransport("web-1", "outage of "+downtime.String(), "stream", "")
+			sc.ExpectAck("web-1", "outage of "+downtime.String(), 10*time.Millisecond)
 		}
 	})
 }
 
-// Who has to renew first is not kept waiting by what the old certificate was
-// refused for.
+// Backoff caused by the old certificate must not carry over to the new one.
 func TestStreamOpensPromptlyAfterRenewal(t *testing.T) {
 	t.Parallel()
 	for name, downtime := range map[string]time.Duration{"due": 20 * time.Hour, "expired": 3 * 24 * time.Hour} {
@@ -269,7 +271,7 @@ func TestStreamOpensPromptlyAfterRenewal(t *testing.T) {
 				time.Sleep(downtime)
 				sc.StartServer()
 				sc.StartAgent(cfg)
-				time.Sleep(15 * time.Second) // room for two failures while connections are exchanged
+				time.Sleep(15 * time.Second) // allows two failures while connections are replaced
 				sc.ExpectAck("web-1", name, 10*time.Millisecond)
 				time.Sleep(10 * time.Second)
 				sc.ExpectTransport("web-1", name, "stream", "")
@@ -278,8 +280,8 @@ func TestStreamOpensPromptlyAfterRenewal(t *testing.T) {
 	}
 }
 
-// A connection that died unnoticed, as after a sleep or a change of networks,
-// costs less than a minute.
+// The agent recovers within a minute from a connection that died silently, as
+// after a suspend or a network change.
 func TestBlackholedConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
 	for name, wake := range map[string]string{"stream": "auto", "polls": "long_poll"} {
@@ -293,20 +295,21 @@ func TestBlackholedConnectionIsReplaced(t *testing.T) {
 				for range 2 {
 					time.Sleep(2 * time.Minute)
 					faults.DropTraffic()
-					sc.ExpectAck("web-1", "in the dark", time.Minute)
+					sc.ExpectAck("web-1", "blackholed", time.Minute)
 				}
 				time.Sleep(time.Minute)
-				sc.ExpectAck("web-1", "afterwards", 100*time.Millisecond)
+				sc.ExpectAck("web-1", "afterward", 100*time.Millisecond)
 			})
 		})
 	}
 }
 
-// A thousand commands at once are few events, and none of them is missed.
+// A burst of commands produces few stream events, and the last event carries
+// the final cursor.
 func TestNudgesAreCoalesced(t *testing.T) {
 	t.Parallel()
 	operators, perOperator := 20, 50
-	if build.Race {
+	if !testenv.IsFull() {
 		perOperator = 10
 	}
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -339,10 +342,10 @@ func TestNudgesAreCoalesced(t *testing.T) {
 		sent := operators * perOperator
 		t.Logf("%d events for %d commands", n, sent)
 		if n > sent/3 || !strings.Contains(last, fmt.Sprintf(`"commands":%d`, sent)) {
-			t.Errorf("%d events for %d commands, the last one %s", n, sent, last)
+			t.Errorf("got %d events for %d commands, ending with %s; want at most a third and the final cursor", n, sent, last)
 		}
 		if queued := simcluster.Must(sc, api.GetStatus, api.StatusRequest{}).Commands[api.Queued]; queued != sent {
-			t.Errorf("%d commands are queued", queued)
+			t.Errorf("queued commands = %d, want %d", queued, sent)
 		}
 	})
 }

@@ -5,56 +5,50 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
-	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/proxyenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// soak has the built programs meet all that proxies do, at its real times.
+// This repeats the proxy faults of the sim suite with the compiled binaries and
+// the real clock.
 func TestProxyFaultsInRealTime(t *testing.T) {
 	duration := testenv.SoakDuration(t)
 	if duration == 0 {
 		t.Skip("soak test: run make soak")
 	}
 	env := proxyenv.New(t)
-	habit, outage := proxyenv.Documented(t, "habits", proxyenv.Quirks), proxyenv.Documented(t, "outages", proxyenv.Outages)
-	for name, c := range proxyenv.Quirks {
-		proxy, route := &connectproxy.Proxy{}, proxyenv.Route{ServerURL: "https://server"}
-		if c.Handler != nil {
-			inside := memnet.New()
-			o := mitmproxy.New(t, inside, env.DialServer, c.Configure)
-			o.Faults.InjectAll(c.Handler)
-			proxy.Dial, route.ProxyCA, route.Signed = inside.Dial, o.CA, true
+	for name, quirk := range proxyenv.Quirks {
+		proxy, caFile := quirk.NewProxy(t, env.DialServer)
+		route := proxyenv.Route{
+			ServerURL: "https://server", ProxyURL: env.StartConnectProxy(proxy),
+			ProxyCA: caFile, Signed: caFile != "", Want: quirk.Want,
 		}
-		proxy.SetRules(c.Rules)
-		route.ProxyURL = env.StartConnectProxy(proxy)
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			env.CheckRoute(t, route, habit[name])
+			env.CheckRoute(t, route)
 		})
 	}
-	for name, rules := range proxyenv.Outages {
-		proxy := &connectproxy.Proxy{}
-		if rules.Intercept {
+	for name, outage := range proxyenv.Outages {
+		proxy := &connectproxy.Proxy{Dial: env.DialServer}
+		if outage.Rules.Intercept {
 			proxy.DialInterceptor = proxyenv.UntrustedInterceptor(t, env.DialServer)
 		}
-		route := proxyenv.Route{ServerURL: "https://server", ProxyURL: env.StartConnectProxy(proxy)}
+		route := proxyenv.Route{ServerURL: "https://server", ProxyURL: env.StartConnectProxy(proxy), Want: proxyenv.Streaming}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			node := env.CheckRoute(t, route, proxyenv.Expectation{Transport: "stream"})
+			node := env.CheckRoute(t, route)
 			before := env.OfflineCount(node)
-			proxy.SetRules(rules)
+			proxy.SetRules(outage.Rules)
 			proxy.BlackholeTunnels()
 			start, id := time.Now(), env.SendCommand(node)
 			<-time.After(max(duration/2, 2*time.Minute))
-			if n := proxy.Requests(start, time.Minute); n > 10 && !outage[name].Intermittent {
-				t.Errorf("the proxy was asked %d times in a minute", n)
+			if n := proxy.Requests(start, time.Minute); n > 10 && !outage.Want.Intermittent {
+				t.Errorf("proxy received %d requests in a minute, want at most 10", n)
 			}
 			proxy.SetRules(connectproxy.Rules{})
 			env.WaitForCommand(t, id)
-			if n := env.OfflineCount(node) - before; n != outage[name].OfflineCount && !outage[name].Intermittent {
-				t.Errorf("the node was taken for offline %d times", n)
+			if n := env.OfflineCount(node) - before; n != 1 && !outage.Want.Intermittent {
+				t.Errorf("node went offline %d times, want 1", n)
 			}
 		})
 	}

@@ -1,3 +1,5 @@
+// Package agentconn lets a test connect to the agent API with the credentials
+// of a node that has joined.
 package agentconn
 
 import (
@@ -19,7 +21,8 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Identity is what a test reads of a node's state folder, to speak for it.
+// Identity is the subset of an agent's identity file that is needed to connect.
+// Keys and certificates are PEM-encoded.
 type Identity struct {
 	Key         string   `json:"key"`
 	Certificate string   `json:"certificate"`
@@ -27,11 +30,12 @@ type Identity struct {
 	Server      string   `json:"server"`
 }
 
+// ReadIdentity reads the only identity file in an agent's state directory.
 func ReadIdentity(t testing.TB, stateDir string) (id Identity) {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(stateDir, "identity-*.json"))
 	if err != nil || len(names) != 1 {
-		t.Fatalf("%d identities in %s, %v", len(names), stateDir, err)
+		t.Fatalf("found %d identity files in %s (error: %v), want 1", len(names), stateDir, err)
 	}
 	text, err := os.ReadFile(names[0])
 	if err == nil {
@@ -43,6 +47,8 @@ func ReadIdentity(t testing.TB, stateDir string) (id Identity) {
 	return id
 }
 
+// TLSConfig returns a client configuration that presents the node's certificate
+// and pins the cluster CA.
 func TLSConfig(t testing.TB, stateDir string) *tls.Config {
 	t.Helper()
 	id := ReadIdentity(t, stateDir)
@@ -59,15 +65,17 @@ func TLSConfig(t testing.TB, stateDir string) *tls.Config {
 	return config
 }
 
-// Transport speaks for a node as its agent would.
+// Transport returns an HTTP transport that authenticates as the node and dials
+// with cfg.Dial.
 func Transport(t *testing.T, cfg agent.Config) *http.Transport {
 	t.Helper()
 	config := TLSConfig(t, cfg.StateDir)
 	return &http.Transport{DialContext: cfg.Dial, TLSClientConfig: config, ForceAttemptHTTP2: true}
 }
 
-// ReadStream reads the data of a stream's events, until it ends. That it was cut off
-// is the last of them, unless that was us.
+// ReadStream opens the event stream and sends the data of each event on the
+// returned channel, which is closed when the stream ends. If the stream fails
+// other than by cancel, the last value is the error text.
 func ReadStream(t *testing.T, transport http.RoundTripper, serverURL string) (events chan string, cancel func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -81,7 +89,7 @@ func ReadStream(t *testing.T, transport http.RoundTripper, serverURL string) (ev
 	}
 	if resp.StatusCode != http.StatusOK {
 		text, err := io.ReadAll(resp.Body)
-		t.Fatalf("the stream is answered with %d, %s, %v", resp.StatusCode, text, err)
+		t.Fatalf("open stream: status %d, want 200; body %s (error: %v)", resp.StatusCode, text, err)
 	}
 	events = make(chan string, 2000)
 	go func() {
@@ -89,7 +97,7 @@ func ReadStream(t *testing.T, transport http.RoundTripper, serverURL string) (ev
 		defer resp.Body.Close()
 		lines := bufio.NewScanner(resp.Body)
 		for lines.Scan() {
-			if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok && data != "{}" { // which says nothing but its name
+			if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok && data != "{}" { // skip events without a payload
 				events <- data
 			}
 		}

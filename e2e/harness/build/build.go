@@ -1,8 +1,8 @@
-// Package build makes the programs that black-box tests run, once for a run
-// of tests.
+// Package build compiles the binaries that black-box tests run.
 package build
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,36 +11,39 @@ import (
 	"testing"
 )
 
-// Binaries are the built programs. The zero value builds at the first use.
+// Binaries is a lazily compiled set of the Beckon binaries. The zero value is
+// ready to use.
 type Binaries struct {
 	once sync.Once
 	path string
 	err  error
 }
 
-// Dir is a folder with the programs beckon and beckon-agent, as they are shipped, but
-// that they die at the point of a command's life that is in the file that BECKON_FAULT
-// names.
+// Dir returns a directory that contains beckon, beckon-agent and
+// beckon-conformance, built with -tags faults so that they can be killed at the
+// crash point named in the file $BECKON_FAULT.
+//
+// If BECKON_TEST_BIN is set, Dir returns that directory and compiles nothing.
 func (b *Binaries) Dir(t testing.TB) string {
 	t.Helper()
 	if dir := os.Getenv("BECKON_TEST_BIN"); dir != "" {
 		return dir
 	}
 	b.once.Do(func() {
-		if b.path, b.err = os.MkdirTemp("", "beckon-programs-"); b.err == nil {
+		if b.path, b.err = os.MkdirTemp("", "beckon-bin-"); b.err == nil {
 			b.err = compile(b.path)
 		}
 	})
 	if b.err != nil {
-		t.Fatalf("build the programs: %v", b.err)
+		t.Fatalf("build binaries: %v", b.err)
 	}
 	return b.path
 }
 
-// Remove removes what was built.
+// Remove deletes the binaries that Dir compiled, if any.
 func (b *Binaries) Remove() error {
 	if err := os.RemoveAll(b.path); err != nil {
-		return fmt.Errorf("remove programs: %w", err)
+		return fmt.Errorf("remove binaries: %w", err)
 	}
 	return nil
 }
@@ -63,7 +66,8 @@ func compile(output string) error {
 	return nil
 }
 
-// Static compiles a package of ours to a program that needs no other file.
+// Static compiles pkg, a path relative to the repository root, into a
+// statically linked binary.
 func Static(pkg, output string) error {
 	root, err := Root()
 	if err != nil {
@@ -77,7 +81,7 @@ func Static(pkg, output string) error {
 	return nil
 }
 
-// Root is the top folder of this repository.
+// Root returns the root directory of the repository.
 func Root() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
@@ -88,7 +92,7 @@ func Root() (string, error) {
 			return dir, nil
 		}
 		if dir == filepath.Dir(dir) {
-			return "", fmt.Errorf("no go.mod above the working folder")
+			return "", errors.New("go.mod not found in the working directory or its parents")
 		}
 	}
 }

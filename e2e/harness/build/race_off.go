@@ -2,5 +2,5 @@
 
 package build
 
-// Race says that the test runs without the race detector.
+// Race reports whether the test was built with the race detector.
 const Race = false

@@ -2,6 +2,6 @@
 
 package build
 
-// Race says that the test runs with the race detector: then so do the
-// programs, and the compiler's cache serves both.
+// Race reports whether the test was built with the race detector. If so,
+// [Binaries] enables it too, which lets both builds share the build cache.
 const Race = true

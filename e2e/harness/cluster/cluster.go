@@ -1,5 +1,4 @@
-// Package cluster runs a server and its agents as processes, over loopback
-// and in folders that go with the test.
+// Package cluster runs a server and its agents as child processes of a test.
 package cluster
 
 import (
@@ -20,38 +19,39 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// Config says what a cluster is made of.
+// Config configures a [Cluster].
 type Config struct {
-	BinDir       string   // folder of the programs
-	DataDir      string   // of the server; a temporary one unless said
-	StateRoot    string   // where each agent has its state folder; temporary ones unless said
-	AgentAddr    string   // where agents come in, as 127.0.0.1:8443
-	OperatorAddr string   // where operators come in
-	Flags        []string // more of the server's
+	BinDir       string   // directory that contains the binaries
+	DataDir      string   // server data directory (default: temporary)
+	StateRoot    string   // parent of the agents' state directories (default: temporary)
+	AgentAddr    string   // listen address of the agent API, such as 127.0.0.1:8443
+	OperatorAddr string   // listen address of the operator API
+	Flags        []string // additional server flags
 }
 
-// Cluster is a server that can be killed and started again.
+// Cluster is a server process that can be killed and restarted.
 type Cluster struct {
 	Config
-	URL     string // for operators
-	Token   string // of an operator
+	URL     string // base URL of the operator API
+	Token   string // admin token
 	Process *proc.Process
 
 	t         testing.TB
 	logDir    string
-	faultFile string // the file that BECKON_FAULT names
+	faultFile string // passed as BECKON_FAULT
 	starts    int
 	transport *http.Transport
 }
 
-// New makes a cluster whose server does not run yet.
+// New returns a cluster whose server is not started. The server is stopped when
+// the test ends.
 func New(t testing.TB, cfg Config) *Cluster {
 	t.Helper()
 	if cfg.DataDir == "" {
 		cfg.DataDir = filepath.Join(t.TempDir(), "data")
 	}
 	c := &Cluster{Config: cfg, URL: "http://" + cfg.OperatorAddr, t: t, logDir: t.TempDir(), transport: &http.Transport{}}
-	c.faultFile = filepath.Join(c.logDir, "server.trap")
+	c.faultFile = filepath.Join(c.logDir, "server.fault")
 	t.Cleanup(func() {
 		c.Stop()
 		c.transport.CloseIdleConnections()
@@ -61,14 +61,15 @@ func New(t testing.TB, cfg Config) *Cluster {
 
 var tokenLine = regexp.MustCompile(`(?m)^operator token: (\S+)$`)
 
-// Start starts the server and waits until it is ready. fault is for Arm, or "".
+// Start starts the server and waits until it is ready. It passes crashPoint,
+// which may be empty, to [Cluster.CrashAt].
 func (c *Cluster) Start(crashPoint string) {
 	c.t.Helper()
 	c.CrashAt(crashPoint)
 	p := c.run()
 	wait.For(c.t, "the server", func() error {
 		if !p.Running() {
-			c.t.Fatalf("the server has ended:\n%s", p.Stderr())
+			c.t.Fatalf("server exited during startup:\n%s", p.Stderr())
 		}
 		_, err := Call(c, api.Readyz, api.HealthRequest{})
 		return err
@@ -78,7 +79,8 @@ func (c *Cluster) Start(crashPoint string) {
 	}
 }
 
-// CrashAt has the server die once, at a point of a command's life. With "" it lives.
+// CrashAt makes the server kill itself the next time it reaches the named crash
+// point. An empty name disables crashing.
 func (c *Cluster) CrashAt(point string) {
 	c.t.Helper()
 	writeCrashPoint(c.t, c.faultFile, point)
@@ -88,14 +90,14 @@ func writeCrashPoint(t testing.TB, faultFile, point string) {
 	t.Helper()
 	err := os.WriteFile(faultFile+".new", []byte(point), 0o600)
 	if err == nil {
-		err = os.Rename(faultFile+".new", faultFile) // nobody reads half a one
+		err = os.Rename(faultFile+".new", faultFile) // atomic, because the process may be reading it
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// RunUntilExit starts a server that is to end by itself.
+// RunUntilExit runs a server that is expected to fail at startup.
 func (c *Cluster) RunUntilExit() (code int, stderr string) {
 	c.t.Helper()
 	code, err := c.run().Wait(wait.Timeout)
@@ -120,18 +122,18 @@ func (c *Cluster) run() *proc.Process {
 	return p
 }
 
-// Stop ends the server in good order, if it runs.
+// Stop shuts the server down gracefully if it is running.
 func (c *Cluster) Stop() {
 	c.t.Helper()
 	if c.Process == nil || !c.Process.Running() {
 		return
 	}
 	if code, err := c.Process.Stop(); err != nil || code != 0 {
-		c.t.Errorf("the server ended with exit code %d, %v:\n%s", code, err, c.Process.Stderr())
+		c.t.Errorf("server exit code = %d (error: %v), want 0:\n%s", code, err, c.Process.Stderr())
 	}
 }
 
-// Logs is what all starts of the server and of the agents have written so far.
+// Logs returns the standard error of every server and agent process so far.
 func (c *Cluster) Logs() string {
 	var all strings.Builder
 	files, err := filepath.Glob(filepath.Join(c.logDir, "*.err"))
@@ -148,13 +150,13 @@ func (c *Cluster) Logs() string {
 	return all.String()
 }
 
-// Call makes one call of an operator.
+// Call sends an operator API request with the admin token.
 func Call[Req, Res any](c *Cluster, e api.Endpoint[Req, Res], req Req) (Res, error) {
 	header := http.Header{"Authorization": {"Bearer " + c.Token}}
 	return client.Call(context.Background(), client.New(c.URL, c.transport, header), e, req)
 }
 
-// Must is Call where only an answer will do.
+// Must is like [Call] but fails the test on error.
 func Must[Req, Res any](c *Cluster, e api.Endpoint[Req, Res], req Req) Res {
 	c.t.Helper()
 	res, err := Call(c, e, req)
@@ -164,7 +166,7 @@ func Must[Req, Res any](c *Cluster, e api.Endpoint[Req, Res], req Req) Res {
 	return res
 }
 
-// Node is a node of the cluster, whose agent can be killed and started again.
+// Node is a joined node whose agent process can be killed and restarted.
 type Node struct {
 	ID, Name, State string
 	Process         *proc.Process
@@ -174,10 +176,10 @@ type Node struct {
 	starts    int
 }
 
-// Labels is the label of all nodes of a cluster: they are one machine.
+// Labels are set on every node created by [Cluster.Join].
 var Labels = api.Labels{"machine": "this"}
 
-// Join makes a node of this machine. Its agent does not run yet.
+// Join joins this machine as a new, approved node without starting its agent.
 func (c *Cluster) Join(name string) *Node {
 	c.t.Helper()
 	token := Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: name, Labels: Labels, AllowMachineReuse: true, AutoApprove: true})
@@ -186,7 +188,7 @@ func (c *Cluster) Join(name string) *Node {
 		stateRoot = c.t.TempDir()
 	}
 	n := &Node{ID: token.NodeID, Name: name, State: filepath.Join(stateRoot, name), cluster: c}
-	n.faultFile = filepath.Join(c.logDir, name+".trap")
+	n.faultFile = filepath.Join(c.logDir, name+".fault")
 	code, err := n.run("join", "join", "--no-run", "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256).Wait(wait.Timeout)
 	if err != nil || code != 0 {
 		c.t.Fatalf("join: exit code %d, %v\n%s", code, err, n.Process.Stderr())
@@ -194,13 +196,14 @@ func (c *Cluster) Join(name string) *Node {
 	return n
 }
 
-// CrashAt has the agent die once, at a point of a command's life. With "" it lives.
+// CrashAt is like [Cluster.CrashAt] for the agent.
 func (n *Node) CrashAt(point string) {
 	n.cluster.t.Helper()
 	writeCrashPoint(n.cluster.t, n.faultFile, point)
 }
 
-// Start starts the agent and waits until it is online. fault is for Arm, or "".
+// Start starts the agent and waits until the node is online. It passes
+// crashPoint, which may be empty, to [Node.CrashAt].
 func (n *Node) Start(crashPoint string) {
 	n.cluster.t.Helper()
 	n.CrashAt(crashPoint)
@@ -208,17 +211,17 @@ func (n *Node) Start(crashPoint string) {
 	p := n.run(fmt.Sprintf("agent-%d", n.starts), "run")
 	wait.For(n.cluster.t, "the agent", func() error {
 		if !p.Running() {
-			return nil // a fault may come at once
+			return nil // it may reach the crash point before it is online
 		}
 		node, err := Call(n.cluster, api.GetNode, api.NodeRequest{Node: n.ID})
 		if err == nil && (node.Presence != api.Online || node.Hello == nil) {
-			err = errors.New("it is " + string(node.Presence))
+			err = errors.New("node is " + string(node.Presence))
 		}
 		return err
 	})
 }
 
-// StartNoWait starts the agent though no server is there to say that it is online.
+// StartNoWait starts the agent without waiting for the node to come online.
 func (n *Node) StartNoWait() {
 	n.cluster.t.Helper()
 	n.starts++
@@ -240,7 +243,7 @@ func (n *Node) run(logName string, args ...string) *proc.Process {
 	return p
 }
 
-// RawCall makes a call of an operator, whatever it may look like.
+// RawCall sends an arbitrary, possibly malformed request to the operator API.
 func RawCall(t *testing.T, c *Cluster, token, method, path, accept, body string) (status int, respBody []byte) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(context.Background(), method, c.URL+path, strings.NewReader(body))
@@ -259,6 +262,7 @@ func RawCall(t *testing.T, c *Cluster, token, method, path, accept, body string)
 	return res.StatusCode, respBody
 }
 
+// JoinTokenIDs returns the set of all join token IDs on the server.
 func JoinTokenIDs(c *Cluster) map[string]bool {
 	all := map[string]bool{}
 	for pageReq := (api.PageRequest{Limit: api.MaxPage}); ; {

@@ -17,8 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Peer is a node whose agent is the test itself: it speaks the protocol with a
-// real certificate, over a connection of its own.
+// Peer is a node for which the test acts as the agent. It has a real client
+// certificate and its own connection.
 type Peer struct {
 	ID string
 
@@ -26,7 +26,7 @@ type Peer struct {
 	transport *http.Transport
 }
 
-// JoinPeer joins with a token. wrap, where it is not nil, sees each request.
+// JoinPeer joins a new node. If wrap is not nil, it wraps the HTTP transport.
 func JoinPeer(ctx context.Context, token api.CreatedJoinToken, wrap func(http.RoundTripper) http.RoundTripper) (*Peer, error) {
 	pin, err := seal.ParsePin(token.CASHA256)
 	if err != nil {
@@ -38,7 +38,7 @@ func JoinPeer(ctx context.Context, token api.CreatedJoinToken, wrap func(http.Ro
 	}
 	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 	if err != nil {
-		return nil, fmt.Errorf("make CSR: %w", err)
+		return nil, fmt.Errorf("create CSR: %w", err)
 	}
 	anonymous := newPeer(token.URL, client.PinnedTLS(time.Now, pin), wrap)
 	defer anonymous.Close()
@@ -50,7 +50,7 @@ func JoinPeer(ctx context.Context, token api.CreatedJoinToken, wrap func(http.Ro
 	}
 	block, _ := pem.Decode([]byte(res.Certificate))
 	if block == nil {
-		return nil, fmt.Errorf("the certificate is not PEM: %q", res.Certificate)
+		return nil, fmt.Errorf("certificate is not PEM-encoded: %q", res.Certificate)
 	}
 	config := client.PinnedTLS(time.Now, pin)
 	config.Certificates = []tls.Certificate{{Certificate: [][]byte{block.Bytes}, PrivateKey: key}}
@@ -72,10 +72,10 @@ func newPeer(url string, config *tls.Config, wrap func(http.RoundTripper) http.R
 	return &Peer{client: client.New(url, rt, header), transport: transport}
 }
 
-// PeerCall makes one call of an agent.
+// PeerCall sends an agent API request as p.
 func PeerCall[Req, Res any](ctx context.Context, p *Peer, e api.Endpoint[Req, Res], req Req) (Res, error) {
 	return client.Call(ctx, p.client, e, req)
 }
 
-// Close ends the connections.
+// Close closes the peer's idle connections.
 func (p *Peer) Close() { p.transport.CloseIdleConnections() }

@@ -1,5 +1,5 @@
-// Package connectproxy is the proxy at the edge of a network, by which alone its machines get
-// out. It takes CONNECT, and can be told to fail in the ways that such proxies do.
+// Package connectproxy implements an HTTP CONNECT proxy that can simulate the
+// failures of corporate forward proxies.
 package connectproxy
 
 import (
@@ -12,25 +12,28 @@ import (
 	"time"
 )
 
-// Rules are what a gate does to what passes. The zero value lets all of it pass.
+// Rules control how a [Proxy] treats new connections. The zero value forwards
+// everything.
 type Rules struct {
-	Credentials string        // the USER:PASSWORD that it wants; "" for nobody's
-	NTLM        bool          // it wants that, and no password
-	Intercept   bool          // it leads to Opened, and not to Out
-	MaxAge      time.Duration // after which a connection is cut, whatever it does
-	IdleTimeout time.Duration // without a byte either way, after which it is cut
-	// BlackholeAfter lets so many bytes more come back, and then none either way, and nobody is
-	// told; below zero CONNECT itself is never answered. 0 lets all through.
+	Credentials string        // required Basic credentials as USER:PASSWORD, if any
+	NTLM        bool          // demand NTLM authentication
+	Intercept   bool          // connect with DialInterceptor instead of Dial
+	MaxAge      time.Duration // close tunnels after this long
+	IdleTimeout time.Duration // close tunnels that are idle for this long
+	// BlackholeAfter, if positive, is the number of bytes delivered to the
+	// client before the tunnel silently drops all traffic. If it is negative,
+	// the proxy never responds to CONNECT.
 	BlackholeAfter int
-	Deny           bool // nobody is let through, which is said
+	Deny           bool // reject every request with 403
 }
 
-// DialFunc is one that dials.
+// DialFunc has the signature of [net.Dialer.DialContext].
 type DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Proxy is such a proxy. It is an http.Handler, for any listener.
+// Proxy is an [http.Handler] that serves CONNECT requests.
 type Proxy struct {
-	Dial, DialInterceptor DialFunc // to what is outside, and to who opens TLS before that
+	Dial            DialFunc // connects to the destination
+	DialInterceptor DialFunc // connects to a TLS-intercepting proxy; see Rules.Intercept
 
 	mu       sync.Mutex
 	rules    Rules
@@ -38,14 +41,14 @@ type Proxy struct {
 	tunnels  map[*tunnel]struct{}
 }
 
-// SetRules has other rules hold for what comes from now on.
+// SetRules replaces the rules. Open tunnels are not affected.
 func (p *Proxy) SetRules(r Rules) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.rules = r
 }
 
-// CloseTunnels ends all that passes.
+// CloseTunnels closes all open tunnels.
 func (p *Proxy) CloseTunnels() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,8 +57,8 @@ func (p *Proxy) CloseTunnels() {
 	}
 }
 
-// BlackholeTunnels has nothing more come through of what passes now, as after a sleep or a NAT
-// that forgot it.
+// BlackholeTunnels silently drops all further traffic on the open tunnels, as
+// happens after a suspend or when a NAT mapping expires.
 func (p *Proxy) BlackholeTunnels() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,7 +67,7 @@ func (p *Proxy) BlackholeTunnels() {
 	}
 }
 
-// Requests is how often somebody wanted to get out in a time.
+// Requests returns the number of requests received in [from, from+window).
 func (p *Proxy) Requests(from time.Time, window time.Duration) (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -83,23 +86,23 @@ func (p *Proxy) recordRequest() Rules {
 	return p.rules
 }
 
-// ServeHTTP takes CONNECT.
+// ServeHTTP implements [http.Handler].
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rules := p.recordRequest()
 	switch {
 	case r.Method != http.MethodConnect || rules.Deny:
-		writeErrorPage(w, http.StatusForbidden, "This address is not allowed here.")
+		writeErrorPage(w, http.StatusForbidden, "Access denied.")
 		return
 	case rules.NTLM:
 		w.Header().Set("Proxy-Authenticate", "NTLM")
-		writeErrorPage(w, http.StatusProxyAuthRequired, "Who are you?")
+		writeErrorPage(w, http.StatusProxyAuthRequired, "Authentication required.")
 		return
 	case rules.Credentials != "" && r.Header.Get("Proxy-Authorization") != "Basic "+base64.StdEncoding.EncodeToString([]byte(rules.Credentials)):
-		w.Header().Set("Proxy-Authenticate", `Basic realm="gate"`)
-		writeErrorPage(w, http.StatusProxyAuthRequired, "Who are you?")
+		w.Header().Set("Proxy-Authenticate", `Basic realm="proxy"`)
+		writeErrorPage(w, http.StatusProxyAuthRequired, "Authentication required.")
 		return
 	case rules.BlackholeAfter < 0:
-		<-r.Context().Done() // until the caller gives up
+		<-r.Context().Done()
 		return
 	}
 	dial := p.Dial
@@ -108,7 +111,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	upstream, err := dial(r.Context(), "tcp", r.Host)
 	if err != nil {
-		writeErrorPage(w, http.StatusBadGateway, "Nobody answers there.")
+		writeErrorPage(w, http.StatusBadGateway, "Destination unreachable.")
 		return
 	}
 	client, _, err := http.NewResponseController(w).Hijack()
@@ -140,7 +143,7 @@ func (p *Proxy) serveTunnel(t *tunnel) {
 	delete(p.tunnels, t)
 }
 
-// tunnel is one connection through a gate.
+// tunnel is an established CONNECT tunnel.
 type tunnel struct {
 	client, upstream net.Conn
 	rules            Rules
@@ -148,7 +151,7 @@ type tunnel struct {
 	closed           chan struct{}
 	blackholeOnce    sync.Once
 	blackholed       chan struct{}
-	remaining        int // bytes that may come back until it is dark; 0 for no such end
+	remaining        int // bytes left of Rules.BlackholeAfter
 }
 
 func (t *tunnel) close() {
@@ -161,7 +164,7 @@ func (t *tunnel) close() {
 
 func (t *tunnel) blackhole() { t.blackholeOnce.Do(func() { close(t.blackholed) }) }
 
-// run copies both ways until one side is done, or the gate has had enough.
+// run copies in both directions until either side closes or a timeout expires.
 func (t *tunnel) run() {
 	if t.rules.MaxAge > 0 {
 		defer time.AfterFunc(t.rules.MaxAge, t.close).Stop()
@@ -182,7 +185,7 @@ func (t *tunnel) run() {
 	wg.Wait()
 }
 
-// limit is how many of the next bytes may come back.
+// limit returns how many of the next n bytes may be delivered to the client.
 func (t *tunnel) limit(n int) int {
 	if t.rules.BlackholeAfter == 0 {
 		return n
@@ -201,10 +204,10 @@ func (t *tunnel) copy(dst, src net.Conn, resetIdle func(), limit func(int) int) 
 		select {
 		case <-t.blackholed:
 			if err == nil {
-				continue // taken, and never brought
+				continue // discard
 			}
 			if dst == t.client {
-				<-t.closed // the far side is gone, and nobody here learns it
+				<-t.closed // hide the upstream's close from the client
 			}
 			return
 		default:

@@ -1,39 +1,54 @@
-// Package contract holds what tests send and receive to the OpenAPI documents:
-// whoever answers something that they do not say fails the test.
+// Package contract validates the HTTP traffic of a test against the OpenAPI
+// documents and fails the test on any violation.
 package contract
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/schema"
 	"github.com/getkin/kin-openapi/openapi3"
 	"github.com/getkin/kin-openapi/routers"
 	"github.com/getkin/kin-openapi/routers/legacy"
+
+	"github.com/beckon-fleet/beckon/schema"
 )
 
-// Contract is both documents, on behalf of one test.
+// Contract validates agent and operator API traffic for one test.
 type Contract struct {
 	t                testing.TB
 	agent, operators routers.Router
 }
 
-// New reads the documents, and fails the test where they are no valid OpenAPI.
+// Loading a document is slow, so all tests in a process share the result.
+var (
+	agentRouter    = sync.OnceValues(func() (routers.Router, error) { return load("agent.yaml") })
+	operatorRouter = sync.OnceValues(func() (routers.Router, error) { return load("operator.yaml") })
+)
+
+// New returns a Contract that reports violations to t. It fails the test if
+// either document is not valid OpenAPI.
 func New(t testing.TB) *Contract {
 	t.Helper()
-	return &Contract{t: t, agent: load(t, "agent.yaml"), operators: load(t, "operator.yaml")}
+	agent, agentErr := agentRouter()
+	operators, operatorErr := operatorRouter()
+	if err := errors.Join(agentErr, operatorErr); err != nil {
+		t.Fatal(err)
+	}
+	return &Contract{t: t, agent: agent, operators: operators}
 }
 
-// For is the same contract on behalf of another test: reading the documents takes
-// a while.
+// For returns a copy of c that reports violations to t.
 func (c *Contract) For(t testing.TB) *Contract { return &Contract{t, c.agent, c.operators} }
 
-// Wrap passes requests on to next and looks at the answers. A request is looked
-// at too, unless it was refused: tests send malformed ones on purpose. Of an
-// event stream only the beginning is judged. A path that is no call of the
-// documents fails the test, whatever the answer. A nil contract binds nobody.
+// Wrap returns a transport that validates every response from next. It also
+// validates the request unless the status is 4xx, because tests send malformed
+// requests on purpose. For event streams it validates only the headers. An
+// undocumented path always fails the test. If c is nil, Wrap returns next.
 func (c *Contract) Wrap(next http.RoundTripper) http.RoundTripper {
 	if c == nil {
 		return next
@@ -48,35 +63,34 @@ func (c *Contract) router(r *http.Request) routers.Router {
 	return c.operators
 }
 
-func load(t testing.TB, name string) routers.Router {
-	t.Helper()
+func load(name string) (routers.Router, error) {
 	text, err := schema.Files.ReadFile("openapi/" + name)
 	if err != nil {
-		t.Fatalf("%s: %v; run make generate", name, err)
+		return nil, fmt.Errorf("read %s (run make generate): %w", name, err)
 	}
 	doc, err := openapi3.NewLoader().LoadFromData(text)
 	if err != nil {
-		t.Fatalf("%s is no OpenAPI document: %v", name, err)
+		return nil, fmt.Errorf("parse %s: %w", name, err)
 	}
 	if err := doc.Validate(context.Background()); err != nil {
-		t.Fatalf("%s is no valid OpenAPI document: %v", name, err)
+		return nil, fmt.Errorf("validate %s: %w", name, err)
 	}
-	doc.Servers = nil // tests have their own
+	doc.Servers = nil // match requests to any host
 	disallowUnknownFields(doc)
 	router, err := legacy.NewRouter(doc)
 	if err != nil {
-		t.Fatalf("%s: %v", name, err)
+		return nil, fmt.Errorf("create router for %s: %w", name, err)
 	}
-	// For 3.1 the library compiles a JSON schema at each look at a value, which
-	// takes milliseconds; for 3.0 its own validator takes microseconds, and the
-	// documents use nothing that it does not know.
+	// For OpenAPI 3.1, kin-openapi compiles a JSON schema on every validation,
+	// which takes milliseconds. Its 3.0 validator takes microseconds and
+	// supports everything these documents use.
 	doc.OpenAPI = "3.0.3"
-	return router
+	return router, nil
 }
 
-// disallowUnknownFields has every object refuse members that it does not list. In the
-// published documents they are open, since newer servers say more; this server
-// must not say what its document does not.
+// disallowUnknownFields sets additionalProperties to false on every object. The
+// published documents allow unknown fields for forward compatibility, but this
+// server must send only documented ones.
 func disallowUnknownFields(doc *openapi3.T) {
 	allowed := false
 	for _, s := range doc.Components.Schemas {

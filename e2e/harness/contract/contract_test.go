@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// errorRecorder takes what a Contract would fail a test with.
+// errorRecorder records errors instead of failing the test.
 type errorRecorder struct {
 	testing.TB
 	mu   sync.Mutex
@@ -35,63 +35,63 @@ const (
 	revoked  = `{"type": "/problems/node_revoked", "title": "Forbidden", "status": 403, "detail": "no", "code": "node_revoked"}`
 )
 
-// exchange is a request, and what the server at the far end says to it.
+// exchange is a request and the response that the test server sends for it.
 type exchange struct {
 	route, body string // "POST /path"
 	status      int
 	contentType string
 	respBody    string
-	omitHeader  string // a header that the answer lacks
-	wantErr     string // a word of it; "" for none
+	omitHeader  string // response header to leave out
+	wantErr     string // substring of the expected violation; empty if valid
 }
 
 func TestViolationsAreReported(t *testing.T) {
 	contract := New(t)
 	for name, x := range map[string]exchange{
-		"as documented":             {"POST /api/v1/join-tokens", `{"name": "web-1"}`, 201, jsonType, created, "", ""},
-		"a documented refusal":      {"GET /api/v1/nodes/x", "", 404, problemType, notFound, "", ""},
-		"a refused bad request":     {"POST /api/v1/join-tokens", `{"name": 7}`, 404, problemType, notFound, "", ""},
-		"a bad request that passed": {"POST /api/v1/join-tokens", `{"name": 7}`, 201, jsonType, created, "", "request"},
-		"an unknown member sent":    {"POST /api/v1/join-tokens", `{"nam": "web-1"}`, 201, jsonType, created, "", "request"},
-		"a limit passed":            {"POST /api/v1/join-tokens", `{"expires_in_s": -1}`, 201, jsonType, created, "", "request"},
-		"a bad parameter":           {"GET /agent/v1/cursors?wait=600", "", 200, jsonType, `{}`, "", "request"},
-		"no such route":             {"GET /api/v1/machines", "", 200, jsonType, `{}`, "", "find the call"},
-		"no such method":            {"PUT /api/v1/nodes", `{}`, 200, jsonType, `{}`, "", "find the call"},
-		"no such status":            {"GET /api/v1/nodes/x", "", 204, "", "", "", "no such status"},
-		"no such code there":        {"GET /api/v1/nodes/x", "", 404, problemType, strings.Replace(notFound, "not_found", "no_node_matches", 2), "", "body"},
-		"a code of another status":  {"POST /agent/v1/heartbeat", `{}`, 403, problemType, strings.Replace(revoked, `"node_revoked"`, `"node_unknown"`, 1), "", "body"},
-		"an unknown member":         {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, `"id"`, `"more": 1, "id"`, 1), "", "more"},
-		"an unknown one in a list":  {"GET /api/v1/events", "", 200, jsonType, `{"items": [{"id": "1", "at": "2026-11-30T09:00:00Z", "kind": "k", "more": 1}]}`, "", "more"},
-		"an unknown one in a refusal": {
+		"valid":                    {"POST /api/v1/join-tokens", `{"name": "web-1"}`, 201, jsonType, created, "", ""},
+		"documented error":         {"GET /api/v1/nodes/x", "", 404, problemType, notFound, "", ""},
+		"invalid request rejected": {"POST /api/v1/join-tokens", `{"name": 7}`, 404, problemType, notFound, "", ""},
+		"invalid request accepted": {"POST /api/v1/join-tokens", `{"name": 7}`, 201, jsonType, created, "", "request"},
+		"unknown request field":    {"POST /api/v1/join-tokens", `{"nam": "web-1"}`, 201, jsonType, created, "", "request"},
+		"value out of range":       {"POST /api/v1/join-tokens", `{"expires_in_s": -1}`, 201, jsonType, created, "", "request"},
+		"invalid query parameter":  {"GET /agent/v1/cursors?wait=600", "", 200, jsonType, `{}`, "", "request"},
+		"no such route":            {"GET /api/v1/machines", "", 200, jsonType, `{}`, "", "find route"},
+		"no such method":           {"PUT /api/v1/nodes", `{}`, 200, jsonType, `{}`, "", "find route"},
+		"no such status":           {"GET /api/v1/nodes/x", "", 204, "", "", "", "no such status"},
+		"undocumented error code":  {"GET /api/v1/nodes/x", "", 404, problemType, strings.Replace(notFound, "not_found", "no_node_matches", 2), "", "body"},
+		"code and status mismatch": {"POST /agent/v1/heartbeat", `{}`, 403, problemType, strings.Replace(revoked, `"node_revoked"`, `"node_unknown"`, 1), "", "body"},
+		"unknown response field":   {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, `"id"`, `"more": 1, "id"`, 1), "", "more"},
+		"unknown field in list":    {"GET /api/v1/events", "", 200, jsonType, `{"items": [{"id": "1", "at": "2026-11-30T09:00:00Z", "kind": "k", "more": 1}]}`, "", "more"},
+		"unknown field in error": {
 			"GET /api/v1/nodes/x", "", 404, problemType, strings.Replace(notFound, `"type"`, `"more": 1, "type"`, 1), "", "more",
 		},
-		"a missing member":       {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, `"url": "https://s", `, "", 1), "", "url"},
-		"null for unknown":       {"GET /api/v1/events", "", 200, jsonType, `{"items": null}`, "", "items"},
-		"a word outside of enum": {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, `"unused"`, `"fresh"`, 1), "", "state"},
-		"a time that is none":    {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, "2026-11-30T09:00:00Z", "today", 1), "", "created_at"},
-		"another content type":   {"GET /api/v1/nodes/x", "", 404, jsonType, notFound, "", "json"},
-		"no content type":        {"GET /api/v1/events", "", 200, "", `{"items": []}`, "", "Content-Type"},
-		"no request id":          {"GET /api/v1/events", "", 200, jsonType, `{"items": []}`, "X-Request-Id", "X-Request-Id"},
-		"no ETag":                {"GET /agent/v1/cursors", "", 200, jsonType, `{}`, "Etag", "ETag"},
-		"not modified":           {"GET /agent/v1/cursors", "", 304, "", "", "", ""},
-		"not modified elsewhere": {"GET /agent/v1/commands", "", 304, "", "", "", "no such status"},
-		"a state that is empty":  {"POST /agent/v1/commands/c/result", `{"status": "failed"}`, 200, jsonType, `{"state": ""}`, "", ""},
-		"a state that is none":   {"POST /agent/v1/commands/c/result", `{"status": "failed"}`, 200, jsonType, `{"state": "done"}`, "", "state"},
-		"a stream elsewhere":     {"GET /agent/v1/commands", "", 200, "text/event-stream", "data: {}\n\n", "", "event stream"},
-		"a stream":               {"GET /agent/v1/stream", "", 200, "text/event-stream", "data: {}\n\n", "", ""},
-		"a stream without id":    {"GET /agent/v1/stream", "", 200, "text/event-stream", "data: {}\n\n", "X-Request-Id", "X-Request-Id"},
+		"missing field":             {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, `"url": "https://s", `, "", 1), "", "url"},
+		"null list":                 {"GET /api/v1/events", "", 200, jsonType, `{"items": null}`, "", "items"},
+		"invalid enum value":        {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, `"unused"`, `"fresh"`, 1), "", "state"},
+		"invalid timestamp":         {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, "2026-11-30T09:00:00Z", "today", 1), "", "created_at"},
+		"wrong content type":        {"GET /api/v1/nodes/x", "", 404, jsonType, notFound, "", "json"},
+		"no content type":           {"GET /api/v1/events", "", 200, "", `{"items": []}`, "", "Content-Type"},
+		"no request id":             {"GET /api/v1/events", "", 200, jsonType, `{"items": []}`, "X-Request-Id", "X-Request-Id"},
+		"no ETag":                   {"GET /agent/v1/cursors", "", 200, jsonType, `{}`, "Etag", "ETag"},
+		"not modified":              {"GET /agent/v1/cursors", "", 304, "", "", "", ""},
+		"undocumented 304":          {"GET /agent/v1/commands", "", 304, "", "", "", "no such status"},
+		"empty state":               {"POST /agent/v1/commands/c/result", `{"status": "failed"}`, 200, jsonType, `{"state": ""}`, "", ""},
+		"invalid state":             {"POST /agent/v1/commands/c/result", `{"status": "failed"}`, 200, jsonType, `{"state": "done"}`, "", "state"},
+		"undocumented stream":       {"GET /agent/v1/commands", "", 200, "text/event-stream", "data: {}\n\n", "", "event stream"},
+		"valid stream":              {"GET /agent/v1/stream", "", 200, "text/event-stream", "data: {}\n\n", "", ""},
+		"stream without request id": {"GET /agent/v1/stream", "", 200, "text/event-stream", "data: {}\n\n", "X-Request-Id", "X-Request-Id"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			rec := &errorRecorder{TB: t}
 			if got := x.roundTrip(t, contract.For(rec), x.request(t)); got != x.respBody {
-				t.Errorf("the caller got %q, and not %q", got, x.respBody)
+				t.Errorf("response body = %q, want %q", got, x.respBody)
 			}
 			errs := strings.Join(rec.errs, "\n")
 			if x.wantErr == "" && errs != "" {
-				t.Errorf("it was refused: %s", errs)
+				t.Errorf("unexpected violation: %s", errs)
 			}
 			if x.wantErr != "" && (len(rec.errs) != 1 || !strings.Contains(errs, x.wantErr)) {
-				t.Errorf("no word of %q in %q", x.wantErr, errs)
+				t.Errorf("want one violation containing %q, got %q", x.wantErr, errs)
 			}
 		})
 	}
@@ -107,12 +107,11 @@ func (x exchange) request(t *testing.T) *http.Request {
 	return r
 }
 
-// roundTrip sends the request through the contract to a server that reads it and
-// answers, and returns what came back.
+// roundTrip sends r through c to a test server and returns the response body.
 func (x exchange) roundTrip(t *testing.T, c *Contract, r *http.Request) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if body, err := io.ReadAll(r.Body); err != nil || x.body != "" && len(body) == 0 {
-			t.Errorf("the server got %q, %v", body, err)
+			t.Errorf("server read request body %q (error: %v), want it intact", body, err)
 		}
 		w.Header()["Content-Type"] = nil
 		for name, value := range map[string]string{
@@ -139,7 +138,6 @@ func (x exchange) roundTrip(t *testing.T, c *Contract, r *http.Request) string {
 	return string(got)
 }
 
-// A request in gzip cannot be looked into, and is passed on as it is.
 func TestCompressedRequestBodyIsNotValidated(t *testing.T) {
 	var compressed bytes.Buffer
 	w := gzip.NewWriter(&compressed)
@@ -154,7 +152,6 @@ func TestCompressedRequestBodyIsNotValidated(t *testing.T) {
 	}
 }
 
-// A stream is handed on when it begins.
 func TestStreamIsNotBuffered(t *testing.T) {
 	done := make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -172,11 +169,11 @@ func TestStreamIsNotBuffered(t *testing.T) {
 	res.Body.Close()
 	<-done
 	if len(rec.errs) != 1 || !strings.Contains(rec.errs[0], "X-Protocol-M") {
-		t.Errorf("said: %q", rec.errs)
+		t.Errorf("violations = %q, want one about the missing protocol headers", rec.errs)
 	}
 }
 
-// An answer that breaks off is the network's fault, and the caller sees it.
+// A truncated response is a network failure, which must reach the caller.
 func TestTruncatedResponseIsNotAViolation(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "100")
@@ -190,6 +187,6 @@ func TestTruncatedResponseIsNotAViolation(t *testing.T) {
 	}
 	defer res.Body.Close()
 	if got, err := io.ReadAll(res.Body); err == nil || string(got) != `{"items":` || len(rec.errs) != 0 {
-		t.Errorf("got %q, %v; said: %q", got, err, rec.errs)
+		t.Errorf("body = %q, error = %v, violations = %q; want a partial body and only a read error", got, err, rec.errs)
 	}
 }

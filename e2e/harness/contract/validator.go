@@ -12,14 +12,14 @@ import (
 	"github.com/getkin/kin-openapi/openapi3filter"
 )
 
-// validator looks at what passes.
+// validator is the transport returned by [Contract.Wrap].
 type validator struct {
 	*Contract
 	next http.RoundTripper
 }
 
-// RoundTrip has next do it. A body is read to its end before the answer is
-// handed on, but that of an event stream.
+// RoundTrip implements [http.RoundTripper]. It buffers the response body unless
+// it is an event stream.
 func (v *validator) RoundTrip(r *http.Request) (*http.Response, error) {
 	r, reqBody, err := bufferBody(r)
 	if err != nil {
@@ -27,9 +27,9 @@ func (v *validator) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	res, err := v.next.RoundTrip(r)
 	if err != nil {
-		return nil, err // nobody has answered
+		return nil, err
 	}
-	contentType, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")) // none at all is judged below
+	contentType, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")) // validate reports a missing type
 	var respBody []byte
 	if contentType != "text/event-stream" {
 		var readErr error
@@ -37,16 +37,16 @@ func (v *validator) RoundTrip(r *http.Request) (*http.Response, error) {
 		res.Body.Close()
 		res.Body = io.NopCloser(io.MultiReader(bytes.NewReader(respBody), errReader{readErr}))
 		if readErr != nil {
-			return res, nil // half an answer breaks no rule
+			return res, nil // a truncated response is not a violation
 		}
 	}
 	if err := v.validate(r, reqBody, res, contentType, respBody); err != nil {
-		v.t.Errorf("%s %s was answered with %d, against the OpenAPI document: %v", r.Method, r.URL.RequestURI(), res.StatusCode, err)
+		v.t.Errorf("%s %s (status %d) violates the OpenAPI document: %v", r.Method, r.URL.RequestURI(), res.StatusCode, err)
 	}
 	return res, nil
 }
 
-// bufferBody returns the request, and what its body holds.
+// bufferBody reads r's body and returns it with an equivalent unread request.
 func bufferBody(r *http.Request) (*http.Request, []byte, error) {
 	if r.Body == nil || r.Body == http.NoBody {
 		return r, nil, nil
@@ -62,10 +62,9 @@ func bufferBody(r *http.Request) (*http.Request, []byte, error) {
 	return r, body, nil
 }
 
-// errReader ends a body as the connection did.
+// errReader returns err from every read, or io.EOF if err is nil.
 type errReader struct{ err error }
 
-// Read returns the error, or the end.
 func (f errReader) Read([]byte) (int, error) {
 	if f.err == nil {
 		return 0, io.EOF
@@ -76,24 +75,24 @@ func (f errReader) Read([]byte) (int, error) {
 func (v *validator) validate(r *http.Request, reqBody []byte, res *http.Response, contentType string, respBody []byte) error {
 	route, params, err := v.router(r).FindRoute(r)
 	if err != nil {
-		return fmt.Errorf("find the call: %w", err)
+		return fmt.Errorf("find route: %w", err)
 	}
 	spec := route.Operation.Responses.Status(res.StatusCode)
 	if spec == nil {
-		return errors.New("the call has no such status")
+		return errors.New("operation has no such status")
 	}
 	if len(respBody) > 0 && len(spec.Value.Content) == 0 {
-		return errors.New("the answer must have no body")
+		return errors.New("response must not have a body")
 	}
 	stream := contentType == "text/event-stream"
 	if stream && spec.Value.Content.Get(contentType) == nil {
-		return errors.New("the call has no event stream")
+		return errors.New("operation does not return an event stream")
 	}
 	r = r.Clone(context.Background())
 	r.Body = io.NopCloser(bytes.NewReader(reqBody))
 	if body := route.Operation.RequestBody; body != nil {
-		for mediaType := range body.Value.Content { // there is one
-			r.Header.Set("Content-Type", mediaType) // whatever curl says: servers do not judge it
+		for mediaType := range body.Value.Content { // exactly one entry
+			r.Header.Set("Content-Type", mediaType) // the server ignores the request's Content-Type
 		}
 	}
 	input := &openapi3filter.RequestValidationInput{
@@ -107,7 +106,7 @@ func (v *validator) validate(r *http.Request, reqBody []byte, res *http.Response
 	}
 	if res.StatusCode < 400 || res.StatusCode >= 500 {
 		if err := openapi3filter.ValidateRequest(r.Context(), input); err != nil {
-			return fmt.Errorf("the request was taken: %w", err)
+			return fmt.Errorf("server accepted an invalid request: %w", err)
 		}
 	}
 	return openapi3filter.ValidateResponse(r.Context(), &openapi3filter.ResponseValidationInput{

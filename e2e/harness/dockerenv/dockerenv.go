@@ -1,5 +1,5 @@
-// Package dockerenv gives black-box tests the container engine of this machine:
-// an image without a registry, and a witness of what containers do.
+// Package dockerenv provides test fixtures on the local Docker daemon: an image
+// that needs no registry, a container event watcher, and private networks.
 package dockerenv
 
 import (
@@ -19,20 +19,21 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// testAppPackage is what images hold: its behaviour is its arguments.
+// testAppPackage is the binary in the test image. Its arguments script its
+// behavior.
 const testAppPackage = "./agent/internal/app/testdata/instance"
 
-// Require skips a test where no engine answers. Where nothing may be skipped
-// (BECKON_CI=1) the test fails.
+// Require marks an integration test that needs Docker. It calls
+// [testenv.Missing] if the daemon is unreachable.
 func Require(t testing.TB) {
 	t.Helper()
 	testenv.Integration(t)
 	if _, err := Docker("version", "--format", "{{.Server.Version}}"); err != nil {
-		testenv.Missing(t, "this test needs Docker: install docker.io, start it, and run as a user who may use it: "+err.Error())
+		testenv.Missing(t, "Docker is required: install docker.io, start it and grant this user access: "+err.Error())
 	}
 }
 
-// Docker runs the docker command and returns what it wrote.
+// Docker runs the docker CLI and returns its trimmed, combined output.
 func Docker(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
@@ -43,36 +44,37 @@ func Docker(args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// Image is one image for a run of tests. The zero value makes it at the first
-// use; nobody else has its name.
+// Image is a lazily built test image with a unique name. The zero value is
+// ready to use.
 type Image struct {
 	once sync.Once
 	name string
-	dir  string // of what it is made of
+	dir  string // the image's root file system
 	err  error
 }
 
-// Name makes the image where that was not done, and returns its name. An
-// instance without a command of its own says "begun" and serves on $PORT.
+// Name builds the image if necessary and returns its name. The default command
+// prints "started" and serves HTTP on $PORT.
 func (i *Image) Name() (string, error) {
 	i.once.Do(func() {
 		if i.dir, i.err = os.MkdirTemp("", "beckon-image-"); i.err != nil {
 			return
 		}
 		if i.err = build.Static(testAppPackage, filepath.Join(i.dir, "program")); i.err == nil {
-			i.name, i.err = importFiles(i.dir, `ENTRYPOINT ["/program"]`, `CMD ["echo", "begun", "serve"]`, "ENV PORT=8080 TEXT=hello")
+			i.name, i.err = importFiles(i.dir, `ENTRYPOINT ["/program"]`, `CMD ["echo", "started", "serve"]`, "ENV PORT=8080 TEXT=hello")
 		}
 	})
 	return i.name, i.err
 }
 
-// Archive is a tar with the image's program, for apps that run as a process.
+// Archive returns the path of a tar file that contains the image's binary, for
+// use with the process runtime.
 func (i *Image) Archive() (path string, err error) {
 	_, err = i.Name()
 	return filepath.Join(i.dir, archiveName), err
 }
 
-// Remove removes the image, and before it whatever still runs it.
+// Remove removes the image and any containers created from it.
 func (i *Image) Remove() error {
 	if err := os.RemoveAll(i.dir); err != nil || i.name == "" {
 		return err
@@ -88,10 +90,11 @@ func (i *Image) Remove() error {
 	return err
 }
 
-// archiveName is the tar that an image is made of.
+// archiveName is the tar file passed to docker import.
 const archiveName = "image.tar"
 
-// importFiles makes an image that holds what is in dir, and nothing else.
+// importFiles creates an image from the files in dir. The changes are
+// Dockerfile instructions.
 func importFiles(dir string, changes ...string) (name string, err error) {
 	tar := exec.Command("tar", "-C", dir, "--exclude=./"+archiveName, "-cf", filepath.Join(dir, archiveName), ".")
 	if out, err := tar.CombinedOutput(); err != nil {
@@ -106,7 +109,8 @@ func importFiles(dir string, changes ...string) (name string, err error) {
 	return name, err
 }
 
-// Containers lists the ids of a node's containers, those that have ended too.
+// Containers returns the IDs of a node's containers, including stopped ones,
+// that match the given docker ps filters.
 func Containers(node string, filters ...string) ([]string, error) {
 	args := []string{"ps", "--all", "--quiet", "--no-trunc", "--filter", "label=beckon.node=" + node}
 	for _, filter := range filters {
@@ -116,7 +120,7 @@ func Containers(node string, filters ...string) ([]string, error) {
 	return strings.Fields(ids), err
 }
 
-// RemoveContainers removes all containers of a node.
+// RemoveContainers removes all of a node's containers.
 func RemoveContainers(node string) error {
 	ids, err := Docker("ps", "--all", "--quiet", "--filter", "label=beckon.node="+node)
 	if err != nil {
@@ -125,7 +129,8 @@ func RemoveContainers(node string) error {
 	return removeByID(ids)
 }
 
-// removeByID is content when somebody else has removed them meanwhile.
+// removeByID removes the containers in a whitespace-separated list, ignoring
+// those that no longer exist.
 func removeByID(ids string) (errs error) {
 	for _, id := range strings.Fields(ids) {
 		if _, err := Docker("rm", "--force", "--volumes", id); err != nil && !strings.Contains(err.Error(), "No such container") {

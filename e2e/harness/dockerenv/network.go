@@ -11,28 +11,27 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
 )
 
-// Network is a private network whose machines are containers: each has an agent
-// and what that runs, and no container engine. It goes with the test.
+// Network is a private Docker network of simulated machines.
 type Network struct {
-	Gateway string // the address of this machine in that network
+	Gateway string // the host's IP address on the network
 
 	t     testing.TB
 	name  string
 	image string
 }
 
-// Machine is one of them.
+// Machine is a container that runs an agent. It has no Docker daemon, so its
+// apps use the process runtime.
 type Machine struct {
 	network    *Network
 	name       string
-	createArgs []string // the command that does it
+	createArgs []string // docker arguments that create the container
 }
 
-// dataDir is the folder of a machine in which its agent keeps all that it has: its
-// state, and beside that the programs that it runs.
+// dataDir is the directory in a machine that holds the agent's state and apps.
 const dataDir = "/beckon"
 
-// NewNetwork makes an empty network.
+// NewNetwork creates an empty network that is removed when the test ends.
 func NewNetwork(t testing.TB) *Network {
 	t.Helper()
 	n := &Network{t: t, name: "beckon-e2e-" + strings.ToLower(rand.Text())}
@@ -62,7 +61,7 @@ func NewNetwork(t testing.TB) *Network {
 	return n
 }
 
-// mustDocker is Docker, where only success will do.
+// mustDocker is like [Docker] but fails the test on error.
 func (n *Network) mustDocker(args ...string) string {
 	n.t.Helper()
 	out, err := Docker(args...)
@@ -72,8 +71,8 @@ func (n *Network) mustDocker(args ...string) string {
 	return out
 }
 
-// StartMachine starts one whose agent joins by those arguments. Its port 8080 is
-// published at an address of this machine.
+// StartMachine starts a machine that runs beckon-agent join with joinArgs. Its
+// port 8080 is published at the host address publish.
 func (n *Network) StartMachine(name, publish string, joinArgs ...string) *Machine {
 	n.t.Helper()
 	m := &Machine{network: n, name: n.name + "-" + name}
@@ -92,19 +91,19 @@ func (n *Network) StartMachine(name, publish string, joinArgs ...string) *Machin
 	return m
 }
 
-// Disconnect takes the machine off the network.
+// Disconnect detaches the machine from the network.
 func (m *Machine) Disconnect() { m.network.mustDocker("network", "disconnect", m.network.name, m.name) }
 
-// Reconnect is the end of Cut.
+// Reconnect reverses Disconnect.
 func (m *Machine) Reconnect() { m.network.mustDocker("network", "connect", m.network.name, m.name) }
 
-// Kill cuts the machine's power.
+// Kill simulates a power failure.
 func (m *Machine) Kill() { m.network.mustDocker("kill", m.name) }
 
-// Start switches the machine on.
+// Start boots the machine.
 func (m *Machine) Start() { m.network.mustDocker("start", m.name) }
 
-// Snapshot copies the machine's disk as it is at this moment.
+// Snapshot pauses the machine and copies its data directory to a tar file.
 func (m *Machine) Snapshot(tarPath string) {
 	m.network.mustDocker("pause", m.name)
 	defer m.network.mustDocker("unpause", m.name)
@@ -113,14 +112,14 @@ func (m *Machine) Snapshot(tarPath string) {
 		m.network.t.Fatal(err)
 	}
 	defer file.Close()
-	cmd := exec.Command("docker", "cp", m.name+":"+dataDir, "-") // a tar, which keeps owners
+	cmd := exec.Command("docker", "cp", m.name+":"+dataDir, "-") // tar output preserves ownership
 	cmd.Stdout = file
 	if err := cmd.Run(); err != nil {
 		m.network.t.Fatal(err)
 	}
 }
 
-// Restore puts a new machine in this one's place, with that disk.
+// Restore recreates and starts the machine with the data from a snapshot.
 func (m *Machine) Restore(tarPath string) {
 	m.network.mustDocker("rm", "--force", "--volumes", m.name)
 	m.network.mustDocker(m.createArgs...)

@@ -9,13 +9,13 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 )
 
-// Watcher sees what happens to the containers of one node, while and although
-// agents die: the engine itself is asked.
+// Watcher records Docker's events for one node's containers. It is independent
+// of the agent, so it misses nothing when the agent is killed.
 type Watcher struct {
 	process *proc.Process
 }
 
-// Watch begins to watch a node. It ends with the test.
+// Watch watches a node's containers until the test ends.
 func Watch(t testing.TB, node string) *Watcher {
 	t.Helper()
 	p, err := proc.Start(proc.Spec{
@@ -32,7 +32,8 @@ func Watch(t testing.TB, node string) *Watcher {
 	return &Watcher{p}
 }
 
-// Count is how often something has happened: create, start, die, destroy.
+// Count returns the number of events with the given action, such as "create",
+// "start", "die" or "destroy".
 func (w *Watcher) Count(action string) (n int) {
 	for line := range strings.Lines(w.process.Stdout()) {
 		if strings.TrimSpace(line) == action {

@@ -1,3 +1,6 @@
+// Package fakedocker implements the subset of the Docker Engine API that the
+// agent uses, in memory and with failure modes that are hard to provoke in a
+// real daemon.
 package fakedocker
 
 import (
@@ -19,21 +22,34 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
-// Engine is a Docker engine in memory, as far as agents ask it, with the faults
-// that a real one cannot be made to show. A nil one is not there.
+// Mode is the simulated condition of the daemon.
+type Mode string
+
+// Modes for [Engine.SetMode].
+const (
+	Healthy   Mode = "healthy"
+	Hanging   Mode = "hanging"   // accepts requests but never responds
+	Aborting  Mode = "aborting"  // closes the connection on every request
+	Absent    Mode = "absent"    // the socket does not exist
+	Stopped   Mode = "stopped"   // the socket refuses connections
+	Forbidden Mode = "forbidden" // the agent may not open the socket
+	TooOld    Mode = "too old"   // reports an unsupported API version
+)
+
+// Engine is a fake Docker daemon.
 type Engine struct {
 	net           *memnet.Net
-	clock         func() time.Time                  // of its machine
-	Mode          atomic.Value                      // a string, see serve
-	StatsRequests atomic.Int64                      // how often somebody wanted to know what a container uses
-	AfterChange   func(c *Container, action string) // after each change; nil for nothing
+	clock         func() time.Time                  // the machine's wall clock
+	mode          atomic.Value                      // holds a Mode
+	StatsRequests atomic.Int64                      // number of container stats requests
+	AfterChange   func(c *Container, action string) // optional; runs after start, stop and remove
 
 	mu         sync.Mutex
-	containers []Container // those that were removed, too: whatever happened can be counted
-	actions    []string    // to them, as "start web:1"
+	containers []Container // includes removed containers
+	actions    []string    // see Actions
 }
 
-// Container is one that an engine has, or had, as it tells of it.
+// Container is a container's inspect response plus its history.
 type Container struct {
 	ID, Name string
 	State    struct {
@@ -49,18 +65,21 @@ type Container struct {
 		RestartPolicy struct{ Name string }
 	}
 
-	Starts, Stops []time.Time // by the engine
+	Starts, Stops []time.Time // when it was started and stopped through the API
 	Removed       bool
 }
 
-// New is one that is well, and runs nothing.
+// New returns a healthy engine with no containers. The caller must serve it.
 func New(clock func() time.Time) *Engine {
 	e := &Engine{net: memnet.New(), clock: clock}
-	e.Mode.Store("well")
+	e.SetMode(Healthy)
 	return e
 }
 
-// Start is an engine that answers whoever dials it, until the test ends.
+// SetMode changes how the engine treats subsequent connections and requests.
+func (e *Engine) SetMode(mode Mode) { e.mode.Store(mode) }
+
+// Start returns a new engine that serves [Engine.Dial] until the test ends.
 func Start(t *testing.T) *Engine {
 	e := New(time.Now)
 	s := &http.Server{Handler: http.HandlerFunc(e.ServeHTTP)}
@@ -73,7 +92,8 @@ func Start(t *testing.T) *Engine {
 	return e
 }
 
-// RunningContainer is a container that runs, as it should go on to do.
+// RunningContainer returns a running container with the restart policy
+// unless-stopped and a 256 MiB memory limit.
 func RunningContainer(id string, labels map[string]string, since time.Time) (c Container) {
 	c.ID, c.Name = id, "/beckon-"+id
 	c.State.Running, c.State.StartedAt = true, since
@@ -81,10 +101,13 @@ func RunningContainer(id string, labels map[string]string, since time.Time) (c C
 	return c
 }
 
+// Dial connects to the engine's socket. A nil Engine behaves like [Absent].
 func (e *Engine) Dial(ctx context.Context) (net.Conn, error) {
 	dialErr := error(syscall.ENOENT)
 	if e != nil {
-		dialErr = map[any]error{"absent": fs.ErrNotExist, "stopped": syscall.ECONNREFUSED, "forbidden": syscall.EACCES}[e.Mode.Load()]
+		dialErr = map[any]error{
+			Absent: fs.ErrNotExist, Stopped: syscall.ECONNREFUSED, Forbidden: syscall.EACCES,
+		}[e.mode.Load()]
 	}
 	if dialErr != nil {
 		return nil, &net.OpError{Op: "dial", Net: "unix", Err: dialErr}
@@ -92,21 +115,22 @@ func (e *Engine) Dial(ctx context.Context) (net.Conn, error) {
 	return e.net.Dial(ctx, "", "")
 }
 
+// ServeHTTP serves the Docker Engine API.
 func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, path, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/v"), "/")
 	segments := append(strings.Split(path, "/"), "", "")
-	mode := e.Mode.Load()
+	mode := e.mode.Load()
 	w.Header().Set("Api-Version", "1.41")
 	w.Header().Set("Content-Type", "application/json")
 	switch {
-	case mode == "hanging":
+	case mode == Hanging:
 		<-r.Context().Done()
-	case mode == "too old":
+	case mode == TooOld:
 		w.Header().Set("Api-Version", "1.24")
 		if path != "_ping" {
 			writeError(w, http.StatusBadRequest, "client version 1.41 is too new. Maximum supported API version is 1.24")
 		}
-	case mode != "well": // gone, and its old connections with it
+	case mode != Healthy: // also breaks connections opened earlier
 		panic(http.ErrAbortHandler)
 	case segments[0] == "version":
 		fmt.Fprint(w, `{"Version":"20.10.24"}`)
@@ -129,10 +153,10 @@ func writeError(w http.ResponseWriter, status int, message string) {
 	fmt.Fprintf(w, `{"message":%q}`, message)
 }
 
-// serveImage answers calls about images. All are here but those called far, whose registry
-// takes a connection and never answers.
+// serveImage serves image inspection and pulls. Every image is present unless
+// its name contains "unreachable", in which case pulling it hangs.
 func (e *Engine) serveImage(w http.ResponseWriter, r *http.Request, path string) {
-	switch unreachable := strings.Contains(path+r.FormValue("fromImage"), "far"); {
+	switch unreachable := strings.Contains(path+r.FormValue("fromImage"), "unreachable"); {
 	case unreachable && r.Method == http.MethodPost:
 		<-r.Context().Done()
 	case unreachable:
@@ -165,7 +189,7 @@ func (e *Engine) serveList(w http.ResponseWriter, r *http.Request) {
 func (e *Engine) serveCreate(w http.ResponseWriter, r *http.Request) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	c := Container{ID: fmt.Sprint("made", len(e.actions)), Name: "/" + r.FormValue("name")}
+	c := Container{ID: fmt.Sprint("container", len(e.actions)), Name: "/" + r.FormValue("name")}
 	if err := json.NewDecoder(r.Body).Decode(&c.Config); err != nil {
 		writeError(w, http.StatusBadRequest, err.Error())
 		return
@@ -175,7 +199,8 @@ func (e *Engine) serveCreate(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, `{"Id":%q}`, c.ID)
 }
 
-// serveStats says that a container uses half a core. Those called bad do not say what they use.
+// serveStats reports a usage of half a core. It hangs for containers whose ID
+// starts with "bad".
 func (e *Engine) serveStats(w http.ResponseWriter, r *http.Request, id string) {
 	e.StatsRequests.Add(1)
 	if strings.HasPrefix(id, "bad") {
@@ -186,7 +211,7 @@ func (e *Engine) serveStats(w http.ResponseWriter, r *http.Request, id string) {
 		now.Format(time.RFC3339Nano), now.Sub(time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC))/2)
 }
 
-// serveContainer shows a container, or changes it.
+// serveContainer inspects or modifies one container.
 func (e *Engine) serveContainer(w http.ResponseWriter, r *http.Request, id, action string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -228,17 +253,16 @@ func (c *Container) apply(action string, now time.Time) {
 	}
 }
 
-// writeLogs is what the container wrote: at each start how many there were.
+// writeLogs writes one log line per start: "1", "2" and so on.
 func (c *Container) writeLogs(w http.ResponseWriter) {
 	for i, at := range c.Starts {
 		line := fmt.Sprintf("%s %d\n", at.UTC().Format(time.RFC3339Nano), i+1)
-		w.Write(binary.BigEndian.AppendUint32([]byte{1, 0, 0, 0}, uint32(len(line)))) // to stdout
+		w.Write(binary.BigEndian.AppendUint32([]byte{1, 0, 0, 0}, uint32(len(line)))) // stdout frame header
 		fmt.Fprint(w, line)
 	}
 }
 
-// Containers is what there is now, and ever was; set puts that, or something else, in its
-// place.
+// Containers returns a copy of all containers, including removed ones.
 func (e *Engine) Containers() []Container {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -249,30 +273,33 @@ func (e *Engine) Containers() []Container {
 	return containers
 }
 
+// SetContainers replaces all containers.
 func (e *Engine) SetContainers(containers []Container) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.containers = slices.Clone(containers)
 }
 
-// SoleContainer is the one container that there ever was of an image.
+// SoleContainer returns the container created from image. It fails the test
+// unless exactly one was ever created.
 func (e *Engine) SoleContainer(t *testing.T, image string) Container {
 	t.Helper()
 	containers := slices.DeleteFunc(e.Containers(), func(c Container) bool { return c.Config.Image != image })
 	if len(containers) != 1 {
-		t.Fatalf("of %s there were %d containers", image, len(containers))
+		t.Fatalf("image %s has %d containers, want 1", image, len(containers))
 	}
 	return containers[0]
 }
 
-// Actions is what was done to containers so far.
+// Actions returns the changes requested so far, such as "start web:1".
 func (e *Engine) Actions() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clone(e.actions)
 }
 
-// StopImage stops what runs of an image, as somebody on the node would.
+// StopImage stops the containers of an image without going through the API,
+// like an administrator on the node.
 func (e *Engine) StopImage(image string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -281,7 +308,7 @@ func (e *Engine) StopImage(image string) {
 	}
 }
 
-// running are the images of the containers that run.
+// RunningImages returns the image of each running container.
 func (e *Engine) RunningImages() (images []string) {
 	for _, c := range e.Containers() {
 		if c.State.Running {

@@ -6,10 +6,10 @@ import (
 	"sync"
 )
 
-// Blackhole is a network whose connections can go dark: nothing comes through
-// any more, and nobody is told.
+// Blackhole is a dialer whose connections can be made to drop all traffic
+// without reporting an error.
 type Blackhole struct {
-	Next func(ctx context.Context, network, address string) (net.Conn, error) // to the server
+	Next func(ctx context.Context, network, address string) (net.Conn, error) // underlying dialer
 
 	mu    sync.Mutex
 	conns []*blackholeConn
@@ -17,12 +17,12 @@ type Blackhole struct {
 
 type blackholeConn struct {
 	net.Conn
-	dropping chan struct{} // closed when it is
+	dropping chan struct{} // closed by DropTraffic
 	closed   chan struct{}
 	once     sync.Once
 }
 
-// Dial fits agent.Config.
+// Dial is suitable for agent.Config.Dial.
 func (b *Blackhole) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	c, err := b.Next(ctx, network, address)
 	if err != nil {
@@ -35,7 +35,7 @@ func (b *Blackhole) Dial(ctx context.Context, network, address string) (net.Conn
 	return conn, nil
 }
 
-// DropTraffic darkens every connection there is; new ones are not touched.
+// DropTraffic blackholes all existing connections. New ones work normally.
 func (b *Blackhole) DropTraffic() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

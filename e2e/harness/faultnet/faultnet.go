@@ -1,6 +1,6 @@
-// Package faultnet stands in an agent's way to its server, as proxies, captive
-// portals and broken networks do: some calls get another answer, or the right
-// one late, held back or cut.
+// Package faultnet injects faults between an agent and its server. It replaces,
+// delays and truncates responses, as proxies, captive portals and unreliable
+// networks do.
 package faultnet
 
 import (
@@ -13,25 +13,26 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
-// Handler answers a request instead of the server, to which next leads.
-type Handler func(in http.ResponseWriter, r *http.Request, next http.RoundTripper)
+// Handler handles a request in place of the server. It can reach the real
+// server through next.
+type Handler func(w http.ResponseWriter, r *http.Request, next http.RoundTripper)
 
-// Injector is an agent's way to its server. What is broken on it is answered by a
-// real HTTP server in memory, so that it is wrong on the wire.
+// Injector diverts requests for selected endpoints to a [Handler]. Handlers run
+// in a real in-memory HTTP server, so clients see faults at the wire level.
 type Injector struct {
-	routes    *http.ServeMux // knows the calls of agents by their patterns
+	routes    *http.ServeMux // maps a request to its endpoint's pattern
 	server    *http.Server
 	transport *http.Transport
 	serving   sync.WaitGroup
 
 	mu        sync.Mutex
 	closed    bool
-	handlers  map[string]Handler // by pattern
+	handlers  map[string]Handler // keyed by route pattern
 	requests  map[string][]time.Time
 	upstreams []http.RoundTripper
 }
 
-// New returns a way on which nothing is broken. Close ends it.
+// New returns an Injector with no faults. The caller must call Close.
 func New() *Injector {
 	n := memnet.New()
 	in := &Injector{
@@ -46,7 +47,7 @@ func New() *Injector {
 	return in
 }
 
-// Close ends the answers that are under way.
+// Close aborts active handlers and waits for them to return.
 func (in *Injector) Close() {
 	in.server.Close()
 	in.mu.Lock()
@@ -61,28 +62,29 @@ func pattern(c api.AnyEndpoint) string {
 	return d.Method + " " + d.Path
 }
 
-// Inject has a call answered otherwise, from now on; nil mends it.
+// Inject diverts an endpoint's requests to h. A nil h removes the fault.
 func (in *Injector) Inject(c api.AnyEndpoint, h Handler) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.handlers[pattern(c)] = h
 }
 
-// InjectAll has every call answered otherwise.
+// InjectAll diverts the requests of every agent endpoint to h.
 func (in *Injector) InjectAll(h Handler) {
 	for _, c := range api.AgentEndpoints {
 		in.Inject(c, h)
 	}
 }
 
-// Reset takes all of it back.
+// Reset removes all faults.
 func (in *Injector) Reset() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	clear(in.handlers)
 }
 
-// Requests is how often a call was made since a moment.
+// Requests returns the number of requests to an endpoint at or after since,
+// whether diverted or not.
 func (in *Injector) Requests(c api.AnyEndpoint, since time.Time) (n int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -94,7 +96,8 @@ func (in *Injector) Requests(c api.AnyEndpoint, since time.Time) (n int) {
 	return n
 }
 
-// Wrap fits agent.Config.
+// Wrap returns a transport that applies the faults and otherwise uses next. It
+// is suitable for agent.Config.Wrap.
 func (in *Injector) Wrap(next http.RoundTripper) http.RoundTripper {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -102,16 +105,16 @@ func (in *Injector) Wrap(next http.RoundTripper) http.RoundTripper {
 	return faultTransport{in, next, strconv.Itoa(len(in.upstreams) - 1)}
 }
 
-// faultTransport is one transport of an agent's, number which among those of a way.
+// faultTransport wraps one of the agent's transports. index is the position of
+// next in Injector.upstreams, and is passed to serveFault in upstreamHeader.
 type faultTransport struct {
 	injector *Injector
 	next     http.RoundTripper
 	index    string
 }
 
-const upstreamHeader = "X-Way"
+const upstreamHeader = "X-Fault-Upstream"
 
-// RoundTrip goes to the server, or to the far end.
 func (t faultTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if t.injector.record(r) == nil {
 		return t.next.RoundTrip(r)
@@ -133,7 +136,7 @@ func (in *Injector) record(r *http.Request) Handler {
 func (in *Injector) serveFault(w http.ResponseWriter, r *http.Request) {
 	h, next := in.acquire(r)
 	if h == nil {
-		panic(http.ErrAbortHandler) // closed or mended meanwhile
+		panic(http.ErrAbortHandler) // closed or reset since the request was diverted
 	}
 	defer in.serving.Done()
 	req := r.Clone(r.Context())
@@ -142,8 +145,8 @@ func (in *Injector) serveFault(w http.ResponseWriter, r *http.Request) {
 	h(w, req, next)
 }
 
-// acquire returns the answer to a request, which is then under way, and the way
-// that it came by.
+// acquire returns the handler and upstream transport for r. If the handler is
+// not nil, the caller must call in.serving.Done.
 func (in *Injector) acquire(r *http.Request) (Handler, http.RoundTripper) {
 	_, route := in.routes.Handler(r)
 	index, err := strconv.Atoi(r.Header.Get(upstreamHeader))

@@ -10,13 +10,13 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// ForgeError is what the server would say with a code, said by somebody else.
+// ForgeError responds with a well-formed but unsigned API error.
 func ForgeError(c api.Code) Handler {
 	body := fmt.Sprintf(`{"type": "/problems/%s", "title": "forged", "status": %d, "detail": "forged", "code": %q, "action": %q}`, c, c.Status(), c, c.Action())
 	return Respond(c.Status(), "application/problem+json", body, api.HeaderProtocolMin, "1", api.HeaderProtocolMax, "1", "Retry-After", "300")
 }
 
-// RewriteBody is the server's answer with another body.
+// RewriteBody forwards the request and rewrites the response body.
 func RewriteBody(rewrite func(body []byte) []byte) Handler {
 	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 		resp := fetch(r, next)
@@ -24,7 +24,7 @@ func RewriteBody(rewrite func(body []byte) []byte) Handler {
 	}
 }
 
-// ReplayFirst asks the server each time, and gives its first answer to all.
+// ReplayFirst forwards every request but always returns the first response.
 func ReplayFirst() Handler {
 	var once sync.Once
 	var first bufferedResponse
@@ -35,7 +35,7 @@ func ReplayFirst() Handler {
 	}
 }
 
-// bufferedResponse is an answer that was read to its end.
+// bufferedResponse is a response whose body has been read.
 type bufferedResponse struct {
 	*http.Response
 	body []byte
@@ -55,5 +55,5 @@ func (a bufferedResponse) writeTo(w http.ResponseWriter, body []byte) {
 	}
 	w.Header().Del("Content-Length")
 	w.WriteHeader(a.StatusCode)
-	io.Copy(w, bytes.NewReader(body)) // a client that has gone needs none
+	io.Copy(w, bytes.NewReader(body)) // fails only if the client disconnected
 }

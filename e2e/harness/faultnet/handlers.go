@@ -9,17 +9,19 @@ import (
 	"time"
 )
 
-// BadResponse is an answer that no server of ours gives.
+// BadResponse is a response that an intermediary might send but a Beckon server
+// never does.
 type BadResponse struct {
 	Name       string
 	Handler    Handler
-	WantLog    []string      // what a log must say of it
-	RetryAfter time.Duration // its Retry-After
+	WantLog    []string      // substrings that the agent must log
+	RetryAfter time.Duration // value of the Retry-After header, if any
 }
 
-// BadResponses is all the weather that every call must live through.
+// BadResponses lists the responses that the agent must tolerate on every
+// endpoint.
 var BadResponses = []BadResponse{
-	{Name: "page", Handler: Respond(200, "text/html", "<html><h1>It works!</h1></html>"), WantLog: []string{"status 200", "text/html", "It works!"}},
+	{Name: "HTML page", Handler: Respond(200, "text/html", "<html><h1>It works!</h1></html>"), WantLog: []string{"status 200", "text/html", "It works!"}},
 	{
 		Name: "login page", Handler: Respond(200, "text/html; charset=utf-8", "<!DOCTYPE html>\n<form action=/login>\n  Please sign in"),
 		WantLog: []string{"status 200", "text/html", "<form action=/login> Please sign in"},
@@ -28,24 +30,24 @@ var BadResponses = []BadResponse{
 		Name: "redirect", Handler: Respond(302, "text/html", "moved", "Location", "https://portal.example/login"),
 		WantLog: []string{"status 302", "text/html", "https://portal.example/login"},
 	},
-	{Name: "half a document", Handler: Respond(200, "application/json", `{"status": "ok", "commands": [`), WantLog: []string{"status 200", "application/json", `commands`}},
+	{Name: "truncated JSON", Handler: Respond(200, "application/json", `{"status": "ok", "commands": [`), WantLog: []string{"status 200", "application/json", `commands`}},
 	{Name: "no content", Handler: Respond(204, "", ""), WantLog: []string{"status 204", "no content type"}},
 	{
-		Name: "proxy's password", Handler: Respond(407, "text/html", "<title>Proxy Authentication Required</title>", "Proxy-Authenticate", `Basic realm="proxy"`),
+		Name: "proxy authentication", Handler: Respond(407, "text/html", "<title>Proxy Authentication Required</title>", "Proxy-Authenticate", `Basic realm="proxy"`),
 		WantLog: []string{"status 407", "text/html", "Proxy Authentication Required"},
 	},
 	{Name: "forbidden", Handler: Respond(403, "text/html", "<title>Blocked by policy</title>"), WantLog: []string{"status 403", "text/html", "Blocked by policy"}},
-	{Name: "gateway", Handler: Respond(502, "text/html", "<h1>502 Bad Gateway</h1>"), WantLog: []string{"status 502", "text/html", "502 Bad Gateway"}},
+	{Name: "bad gateway", Handler: Respond(502, "text/html", "<h1>502 Bad Gateway</h1>"), WantLog: []string{"status 502", "text/html", "502 Bad Gateway"}},
 	{
 		Name: "overloaded", Handler: Respond(503, "text/html", "<h1>Try later</h1>", "Retry-After", "120"),
 		WantLog: []string{"status 503", "text/html", "Try later"}, RetryAfter: 2 * time.Minute,
 	},
-	{Name: "another type", Handler: Respond(200, "text/plain", `{"status": "active", "state": "acked"}`), WantLog: []string{"status 200", "text/plain", "acked"}},
-	{Name: "endless", Handler: infiniteBody, WantLog: []string{"status 200", "application/json", "xxxxxxxxxx"}},
+	{Name: "wrong content type", Handler: Respond(200, "text/plain", `{"status": "active", "state": "acked"}`), WantLog: []string{"status 200", "text/plain", "acked"}},
+	{Name: "infinite body", Handler: infiniteBody, WantLog: []string{"status 200", "application/json", "xxxxxxxxxx"}},
 	{Name: "empty", Handler: Respond(200, "application/json", ""), WantLog: []string{"status 200", "application/json"}},
 }
 
-// Respond is an answer whose headers are pairs of a name and a value.
+// Respond sends a fixed response. header holds alternating names and values.
 func Respond(status int, contentType, body string, header ...string) Handler {
 	return func(w http.ResponseWriter, _ *http.Request, _ http.RoundTripper) {
 		for i := 0; i < len(header); i += 2 {
@@ -69,24 +71,25 @@ func infiniteBody(w http.ResponseWriter, r *http.Request, _ http.RoundTripper) {
 	}
 }
 
-// Abort closes the connection instead of answering.
+// Abort closes the connection without responding.
 func Abort(http.ResponseWriter, *http.Request, http.RoundTripper) { panic(http.ErrAbortHandler) }
 
-// Hang never answers.
+// Hang never responds.
 func Hang(_ http.ResponseWriter, r *http.Request, _ http.RoundTripper) { <-r.Context().Done() }
 
-// WithholdResponse lets a request through and never an answer, as who waits for the whole
-// of it does with a stream.
+// WithholdResponse forwards the request and discards the response. This is how
+// a buffering proxy appears to the client of an event stream.
 func WithholdResponse(_ http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	relay(r, next, func(*http.Response) {}, io.Discard)
 }
 
-// WithholdBody lets the headers of an answer through, and never its body.
+// WithholdBody forwards the response headers and discards the body.
 func WithholdBody(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	relay(r, next, func(resp *http.Response) { copyHeader(w, resp) }, io.Discard)
 }
 
-// AbortAfter cuts an answer that takes longer, the wait for its head included.
+// AbortAfter forwards the request and closes the connection if the response is
+// not complete within timeout.
 func AbortAfter(timeout time.Duration) Handler {
 	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
@@ -95,12 +98,13 @@ func AbortAfter(timeout time.Duration) Handler {
 	}
 }
 
-// AbortAfterFirstWrite cuts an answer after its first bytes.
+// AbortAfterFirstWrite closes the connection after the first chunk of the
+// response body.
 func AbortAfterFirstWrite(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	relay(r, next, func(resp *http.Response) { copyHeader(w, resp) }, singleWriteWriter{flushWriter{w}})
 }
 
-// copyHeader passes the head of an answer on.
+// copyHeader sends resp's status and headers to w.
 func copyHeader(w http.ResponseWriter, resp *http.Response) {
 	for name, values := range resp.Header {
 		w.Header()[name] = values
@@ -109,7 +113,8 @@ func copyHeader(w http.ResponseWriter, resp *http.Response) {
 	http.NewResponseController(w).Flush()
 }
 
-// relay asks next, has the head of its answer seen and its body written to out.
+// relay sends r to next, calls onHeader with the response and copies its body
+// to out. It aborts the handler on any error.
 func relay(r *http.Request, next http.RoundTripper, onHeader func(*http.Response), out io.Writer) {
 	resp, err := next.RoundTrip(r)
 	if err != nil {
@@ -122,7 +127,7 @@ func relay(r *http.Request, next http.RoundTripper, onHeader func(*http.Response
 	}
 }
 
-// flushWriter has every write go out at once.
+// flushWriter flushes after every write.
 type flushWriter struct{ w http.ResponseWriter }
 
 func (f flushWriter) Write(p []byte) (int, error) {
@@ -133,9 +138,9 @@ func (f flushWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-var errAborted = errors.New("cut")
+var errAborted = errors.New("aborted")
 
-// singleWriteWriter takes one write.
+// singleWriteWriter returns errAborted after a successful write.
 type singleWriteWriter struct{ flushWriter }
 
 func (o singleWriteWriter) Write(p []byte) (int, error) {

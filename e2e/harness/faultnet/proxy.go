@@ -6,16 +6,17 @@ import (
 	"net/http"
 )
 
-// What proxies that open TLS do to every call.
+// The handlers in this file imitate TLS-intercepting proxies.
 
-// BufferResponse passes an answer on when all of it has come, as who looks for viruses does.
+// BufferResponse forwards a response only once it is complete, like a virus
+// scanner.
 var BufferResponse = RewriteBody(func(body []byte) []byte { return body })
 
-// DelayLastChunk passes each piece of an answer on when the next one has come.
+// DelayLastChunk forwards each chunk of a response only when the next arrives.
 func DelayLastChunk(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	out := &delayWriter{dst: flushWriter{w}}
 	relay(r, next, func(resp *http.Response) { copyHeader(w, resp) }, out)
-	out.dst.Write(out.pending) // a client that has gone needs none
+	out.dst.Write(out.pending) // fails only if the client disconnected
 }
 
 type delayWriter struct {
@@ -29,7 +30,7 @@ func (l *delayWriter) Write(p []byte) (int, error) {
 	return len(p), err
 }
 
-// ForceGzip packs every answer, whether the client can read that or not.
+// ForceGzip compresses every response regardless of Accept-Encoding.
 func ForceGzip(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	zw := gzip.NewWriter(flushWriter{w})
 	relay(r, next, func(resp *http.Response) {
@@ -37,7 +38,7 @@ func ForceGzip(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 		resp.Header.Set("Content-Encoding", "gzip")
 		copyHeader(w, resp)
 	}, gzipFlushWriter{zw})
-	zw.Close() // as above
+	zw.Close() // fails only if the client disconnected
 }
 
 type gzipFlushWriter struct{ *gzip.Writer }
@@ -50,13 +51,14 @@ func (p gzipFlushWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// StripAcceptEncoding has nobody ask for an answer that is packed.
+// StripAcceptEncoding removes the Accept-Encoding request header.
 func StripAcceptEncoding(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	r.Header.Del("Accept-Encoding")
 	relay(r, next, func(resp *http.Response) { copyHeader(w, resp) }, flushWriter{w})
 }
 
-// MaskErrors has a page of its own for whatever fails, and calls that a success.
+// MaskErrors replaces connection errors and 5xx responses with an HTML page
+// that has status 200.
 func MaskErrors(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 	resp, err := next.RoundTrip(r)
 	if err != nil || resp.StatusCode >= 500 {
@@ -73,7 +75,7 @@ func MaskErrors(w http.ResponseWriter, r *http.Request, next http.RoundTripper) 
 	}
 }
 
-// LimitRequestSize hangs up on requests with more than most bytes.
+// LimitRequestSize closes the connection if the request body exceeds maxBytes.
 func LimitRequestSize(maxBytes int64) Handler {
 	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 		if r.ContentLength > maxBytes {

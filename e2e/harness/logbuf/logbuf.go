@@ -1,3 +1,4 @@
+// Package logbuf captures log output in tests.
 package logbuf
 
 import (
@@ -6,32 +7,33 @@ import (
 	"sync"
 )
 
-// Buffer keeps what a program logs.
+// Buffer is a log destination that is safe for concurrent use.
 type Buffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
+// Write implements io.Writer.
 func (b *Buffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.buf.Write(p)
 }
 
-// String is what it has kept since the last take.
+// String returns the buffered output.
 func (b *Buffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.buf.String()
 }
 
-// TakeWarnings returns the warnings and errors since the last take.
+// TakeWarnings empties the buffer and returns its WARN and ERROR lines, which
+// must be in the format of slog.TextHandler.
 func (b *Buffer) TakeWarnings() (lines []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for line := range strings.Lines(b.buf.String()) {
-		bad := strings.Contains(line, "level=WARN") || strings.Contains(line, "level=ERROR")
-		if bad && !strings.Contains(line, "command not verified") { // which a test here brings about
+		if strings.Contains(line, "level=WARN") || strings.Contains(line, "level=ERROR") {
 			lines = append(lines, strings.TrimSpace(line))
 		}
 	}

@@ -1,3 +1,5 @@
+// Package markdown extracts tables and code blocks from documentation. Each is
+// identified by an HTML comment on the preceding line: <!-- marker -->.
 package markdown
 
 import (
@@ -6,18 +8,20 @@ import (
 	"strings"
 )
 
-// Document is the document. What is checked in it stands under a comment,
-// which names it.
+// Document is Markdown source text.
 type Document string
 
+// Row is a table row.
 type Row struct {
-	First string
-	Cells map[string]string // by the column's title
+	First string            // text of the first cell
+	Cells map[string]string // keyed by lowercase column header
 }
 
-// Name is the first thing in the row that is set as code.
+// Name returns the first code span in the first cell, or the whole cell if it
+// has none.
 func (r Row) Name() string { return cmp.Or(append(CodeSpans(r.First), r.First)...) }
 
+// Table returns the body rows of the marked table, or nil if there is none.
 func (d Document) Table(marker string) (rows []Row) {
 	_, after, _ := strings.Cut(string(d), "<!-- "+marker+" -->\n")
 	var headers []string
@@ -31,7 +35,7 @@ func (d Document) Table(marker string) (rows []Row) {
 		for i := range cells {
 			cells[i] = strings.TrimSpace(cells[i])
 			if i < len(headers) {
-				r.Cells[headers[i]] = cells[i]
+				r.Cells[strings.ToLower(headers[i])] = cells[i]
 			}
 		}
 		if r.First = cells[0]; headers == nil {
@@ -43,7 +47,7 @@ func (d Document) Table(marker string) (rows []Row) {
 	return rows
 }
 
-// Tables are those whose comments begin with kind, by what follows it.
+// Tables returns the tables marked "kind: NAME", keyed by NAME.
 func (d Document) Tables(kind string) map[string][]Row {
 	found := map[string][]Row{}
 	for _, m := range regexp.MustCompile(`<!-- `+kind+`: (\w+) -->`).FindAllStringSubmatch(string(d), -1) {
@@ -52,6 +56,7 @@ func (d Document) Tables(kind string) map[string][]Row {
 	return found
 }
 
+// Block returns the contents of the marked code block, or "" if there is none.
 func (d Document) Block(marker string) string {
 	_, after, _ := strings.Cut(string(d), "<!-- "+marker+" -->\n```")
 	_, after, _ = strings.Cut(after, "\n")
@@ -59,6 +64,7 @@ func (d Document) Block(marker string) string {
 	return code
 }
 
+// CodeSpans returns the contents of the inline code spans in cell.
 func CodeSpans(cell string) (spans []string) {
 	for _, m := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cell, -1) {
 		spans = append(spans, m[1])

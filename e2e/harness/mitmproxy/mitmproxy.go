@@ -1,5 +1,5 @@
-// Package mitmproxy is a proxy that opens TLS, as companies have them: it shows a
-// certificate of its own, writes down all that passes, and hands it on.
+// Package mitmproxy implements a TLS-intercepting proxy. It presents its own
+// certificate, records all traffic and forwards it to the server.
 package mitmproxy
 
 import (
@@ -27,13 +27,13 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 )
 
-// Issuer is whose certificate the proxy shows.
+// Issuer is the common name of the proxy's CA.
 const Issuer = "Example Corp inspection"
 
-// Proxy is such a proxy, in the place of the server.
+// Proxy is a running TLS-intercepting proxy.
 type Proxy struct {
-	CA     string             // the file of its CA, PEM
-	Faults *faultnet.Injector // from there to the server, on which calls can be answered otherwise
+	CA     string             // path of the PEM-encoded CA certificate
+	Faults *faultnet.Injector // injects faults between the proxy and the server
 
 	server *http.Server
 	next   http.RoundTripper
@@ -42,9 +42,9 @@ type Proxy struct {
 	traffic bytes.Buffer
 }
 
-// New has a proxy take the connections that come in by l, and dial the server for
-// them. It speaks TLS 1.2 to its clients, as old ones do; as may make it older still.
-// It ends with the test.
+// New serves l until the test ends and connects to the server with dial. Like
+// many older proxies, it supports at most TLS 1.2. Each non-nil option may
+// modify the HTTP server before it starts.
 func New(t testing.TB, l net.Listener, dial func(ctx context.Context, network, address string) (net.Conn, error), options ...func(*http.Server)) *Proxy {
 	t.Helper()
 	certificate, ca := newCertificate(t)
@@ -74,7 +74,7 @@ func New(t testing.TB, l net.Listener, dial func(ctx context.Context, network, a
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		p.server.ServeTLS(l, "", "") // until it is closed
+		p.server.ServeTLS(l, "", "") // returns when the server is closed
 	}()
 	t.Cleanup(func() {
 		p.server.Close()
@@ -85,21 +85,21 @@ func New(t testing.TB, l net.Listener, dial func(ctx context.Context, network, a
 	return p
 }
 
-// Traffic is all that has passed so far, in both directions.
+// Traffic returns all requests and responses so far, in plain text.
 func (p *Proxy) Traffic() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.traffic.String()
 }
 
-// Write writes down what passes.
+// Write appends to the recorded traffic.
 func (p *Proxy) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.traffic.Write(b)
 }
 
-// RoundTrip hands a request on.
+// RoundTrip forwards r to the server and records the exchange.
 func (p *Proxy) RoundTrip(r *http.Request) (*http.Response, error) {
 	reqDump, err := httputil.DumpRequest(r, true)
 	if err != nil {
@@ -122,7 +122,8 @@ func (p *Proxy) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// newCertificate makes a CA, and its certificate for every name that tests dial.
+// newCertificate creates a CA and a server certificate for the host names that
+// tests use.
 func newCertificate(t testing.TB) (certificate tls.Certificate, ca []byte) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

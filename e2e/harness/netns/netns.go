@@ -1,5 +1,6 @@
-// Package netns is a network that lets its machines out by proxies alone. It is a
-// network namespace, which goes with the process that holds it, however a test ends.
+// Package netns creates a Linux network namespace whose processes can reach a
+// server only through a proxy. A child process holds the namespace, so the
+// kernel removes it even if the test crashes.
 package netns
 
 import (
@@ -19,22 +20,22 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// Namespace is such a network.
+// Namespace is a network namespace connected to the host by a veth pair.
 type Namespace struct {
-	GatewayIP  string // the address of this side that machines inside reach, for proxies
-	ExternalIP string // an address of this side that they do not, for what is behind these
-	InternalIP string // the address of all machines inside
+	GatewayIP  string // host address reachable from the namespace; proxies listen here
+	ExternalIP string // host address unreachable from the namespace; the server listens here
+	InternalIP string // address inside the namespace
 
-	path string // the namespace
+	path string // /proc/PID/ns/net
 }
 
-// New makes a campus. It needs root, and network namespaces.
+// New creates a namespace that lasts until the test ends. It requires root.
 func New(t testing.TB) *Namespace {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		testenv.Missing(t, "this test needs network namespaces: run it as root")
+		testenv.Missing(t, "creating a network namespace requires root")
 	}
-	holder, err := proc.Start(proc.Spec{Name: "campus", LogDir: t.TempDir(), Path: "unshare", Args: []string{"--net", "sleep", "infinity"}, Env: proc.Environ()})
+	holder, err := proc.Start(proc.Spec{Name: "netns", LogDir: t.TempDir(), Path: "unshare", Args: []string{"--net", "sleep", "infinity"}, Env: proc.Environ()})
 	if err != nil {
 		testenv.Missing(t, "this test needs unshare and ip: install util-linux and iproute2: "+err.Error())
 	}
@@ -47,20 +48,21 @@ func New(t testing.TB) *Namespace {
 	err = wait.Until(wait.Timeout, func() error {
 		holderNS, err := os.Readlink(ns.path)
 		if err == nil && holderNS == hostNS && holder.Running() {
-			err = errors.New("it is not there yet")
+			err = errors.New("namespace not created yet")
 		}
 		return err
 	})
 	if !holder.Running() || err != nil {
-		testenv.Missing(t, "this test needs network namespaces, and they are not allowed here: "+holder.Stderr())
+		testenv.Missing(t, "cannot create a network namespace: "+holder.Stderr())
 	}
 	if err := ns.createVeth(holder.PID()); err != nil {
-		testenv.Missing(t, "this test needs network namespaces, and one could not be connected: "+err.Error())
+		testenv.Missing(t, "cannot configure the network namespace: "+err.Error())
 	}
 	return ns
 }
 
-// createVeth lays the cable. Networks for benchmarks (RFC 2544) are nobody's own.
+// createVeth connects the namespace to the host. It picks a random subnet of
+// 198.18.0.0/15, which RFC 2544 reserves for benchmarks.
 func (ns *Namespace) createVeth(holderPID int) error {
 	for inUse := true; inUse; {
 		base := net.IPv4(198, 18+byte(rand.N(2)), byte(rand.N(256)), byte(16*rand.N(16)))
@@ -72,12 +74,12 @@ func (ns *Namespace) createVeth(holderPID int) error {
 	}
 	veth := "bkn" + strings.ToLower(crand.Text()[:8])
 	for _, command := range []string{
-		"ip link add " + veth + " type veth peer name cable netns " + strconv.Itoa(holderPID),
+		"ip link add " + veth + " type veth peer name uplink netns " + strconv.Itoa(holderPID),
 		"ip address add " + ns.GatewayIP + "/29 dev " + veth,
 		"ip address add " + ns.ExternalIP + "/32 dev " + veth,
 		"ip link set " + veth + " up",
-		"nsenter --net=" + ns.path + " ip address add " + ns.InternalIP + "/29 dev cable",
-		"nsenter --net=" + ns.path + " ip link set cable up",
+		"nsenter --net=" + ns.path + " ip address add " + ns.InternalIP + "/29 dev uplink",
+		"nsenter --net=" + ns.path + " ip link set uplink up",
 		"nsenter --net=" + ns.path + " ip link set lo up",
 	} {
 		args := strings.Fields(command)
@@ -93,7 +95,7 @@ func hostIP(base net.IP, n byte) string {
 	return net.IPv4(ip[0], ip[1], ip[2], ip[3]+n).String()
 }
 
-// Enter has a program run inside.
+// Enter returns a copy of s that runs inside the namespace.
 func (ns *Namespace) Enter(s proc.Spec) proc.Spec {
 	s.Args = append([]string{"--net=" + ns.path, "--", s.Path}, s.Args...)
 	s.Path = "nsenter"

@@ -2,5 +2,5 @@ package proc
 
 import "syscall"
 
-// killOnParentExit has the process die with the test, however that ends.
+// killOnParentExit makes the kernel kill the child when the test process exits.
 func killOnParentExit(a *syscall.SysProcAttr) { a.Pdeathsig = syscall.SIGKILL }

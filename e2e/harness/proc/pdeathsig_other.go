@@ -4,5 +4,5 @@ package proc
 
 import "syscall"
 
-// tie does nothing where the system cannot do it.
+// killOnParentExit is a no-op, because parent-death signals require Linux.
 func killOnParentExit(*syscall.SysProcAttr) {}

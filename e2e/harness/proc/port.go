@@ -7,12 +7,16 @@ import (
 	"testing"
 )
 
-// Free is such an address. No other test gets it until this one ends.
+// FreeAddr reserves an unused loopback TCP address until the test ends.
+//
+// The port is below the ephemeral range, so a restarted server can bind it
+// again, and above the range that agents assign to instances.
 func FreeAddr(t testing.TB) string {
 	t.Helper()
 	for range 1000 {
 		address := fmt.Sprintf("127.0.0.1:%d", 30000+rand.N(2768))
-		// Its UDP port stands for it, in the tests of other processes too.
+		// Holding the UDP port of the same number reserves it across test
+		// processes.
 		reservation, err := net.ListenPacket("udp", address)
 		if err != nil {
 			continue
@@ -26,6 +30,6 @@ func FreeAddr(t testing.TB) string {
 		t.Cleanup(func() { reservation.Close() })
 		return address
 	}
-	t.Fatal("no port of 127.0.0.1 is free")
+	t.Fatal("no free port on 127.0.0.1")
 	return ""
 }

@@ -1,5 +1,4 @@
-// Package proc runs programs as processes of a test. It ends those that it
-// started, and no others.
+// Package proc manages the child processes of a test.
 package proc
 
 import (
@@ -13,39 +12,39 @@ import (
 	"time"
 )
 
-// stopTimeout is how long a process may take to end when it is asked to.
+// stopTimeout is how long Stop waits after SIGTERM.
 const stopTimeout = time.Minute
 
-// Spec is a program to run.
+// Spec describes a process to start.
 type Spec struct {
-	Name   string // of its output: NAME.out and NAME.err in Logs
+	Name   string // output goes to Name.out and Name.err in LogDir
 	LogDir string
 	Path   string
 	Args   []string
 	Dir    string
-	Env    []string // all of it
+	Env    []string // the complete environment
 }
 
-// Process is a program that runs, or has ended.
+// Process is a running or exited child process.
 type Process struct {
 	spec Spec
 	cmd  *exec.Cmd
 	done chan struct{}
 }
 
-// Start starts a program. An output of the same name begins anew.
+// Start starts a process, truncating any existing output files.
 func Start(s Spec) (*Process, error) {
 	cmd := exec.Command(s.Path, s.Args...)
 	cmd.Dir, cmd.Env, cmd.SysProcAttr = s.Dir, s.Env, &syscall.SysProcAttr{}
 	killOnParentExit(cmd.SysProcAttr)
 	stdout, err := os.Create(filepath.Join(s.LogDir, s.Name+".out"))
 	if err != nil {
-		return nil, fmt.Errorf("make output file: %w", err)
+		return nil, fmt.Errorf("create stdout file: %w", err)
 	}
 	defer stdout.Close()
 	stderr, err := os.Create(filepath.Join(s.LogDir, s.Name+".err"))
 	if err != nil {
-		return nil, fmt.Errorf("make output file: %w", err)
+		return nil, fmt.Errorf("create stderr file: %w", err)
 	}
 	defer stderr.Close()
 	cmd.Stdout, cmd.Stderr = stdout, stderr
@@ -55,15 +54,15 @@ func Start(s Spec) (*Process, error) {
 	p := &Process{spec: s, cmd: cmd, done: make(chan struct{})}
 	go func() {
 		defer close(p.done)
-		_ = cmd.Wait() // Exit reads what became of it
+		_ = cmd.Wait() // Process.Wait reports the exit status
 	}()
 	return p, nil
 }
 
-// PID is its process id.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Signal sends one signal to the process and to nothing else.
+// Signal sends s to the process, but not to its children.
 func (p *Process) Signal(s os.Signal) error {
 	if err := p.cmd.Process.Signal(s); err != nil {
 		return fmt.Errorf("signal %s: %w", p.spec.Name, err)
@@ -71,7 +70,7 @@ func (p *Process) Signal(s os.Signal) error {
 	return nil
 }
 
-// Running reports whether the process has not ended.
+// Running reports whether the process has not yet exited.
 func (p *Process) Running() bool {
 	select {
 	case <-p.done:
@@ -81,13 +80,13 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Wait waits for the process to end by itself and returns its exit code as a
-// shell tells it: 128 and the signal, where a signal ended it.
+// Wait waits for the process to exit and returns its exit code. As in a shell,
+// the code is 128+N if signal N terminated the process.
 func (p *Process) Wait(timeout time.Duration) (int, error) {
 	select {
 	case <-p.done:
 	case <-time.After(timeout):
-		return 0, fmt.Errorf("%s has not ended within %v", p.spec.Name, timeout)
+		return 0, fmt.Errorf("%s did not exit within %v", p.spec.Name, timeout)
 	}
 	if status, ok := p.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		return 128 + int(status.Signal()), nil
@@ -95,14 +94,14 @@ func (p *Process) Wait(timeout time.Duration) (int, error) {
 	return p.cmd.ProcessState.ExitCode(), nil
 }
 
-// Kill is kill -9. When it returns, the process is gone.
+// Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() {
-	_ = p.cmd.Process.Kill() // it may be gone already
+	_ = p.cmd.Process.Kill() // it may have exited already
 	<-p.done
 }
 
-// Stop asks the process to end and returns its exit code. One that does not is
-// killed, which is an error.
+// Stop sends SIGTERM and returns the exit code. If the process does not exit in
+// time, Stop kills it and returns an error.
 func (p *Process) Stop() (int, error) {
 	if err := p.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return 0, err
@@ -114,10 +113,10 @@ func (p *Process) Stop() (int, error) {
 	return code, err
 }
 
-// Stdout is what the process has written to stdout so far.
+// Stdout returns the process's standard output so far.
 func (p *Process) Stdout() string { return p.read(".out") }
 
-// Stderr is what the process has written to stderr so far.
+// Stderr returns the process's standard error so far.
 func (p *Process) Stderr() string { return p.read(".err") }
 
 func (p *Process) read(ext string) string {
@@ -128,8 +127,8 @@ func (p *Process) read(ext string) string {
 	return string(text)
 }
 
-// Environ is this process's environment without what would steer Beckon's own
-// programs, and with more.
+// Environ returns the current environment without BECKON_ variables, plus
+// GORACE and the extra KEY=VALUE pairs.
 func Environ(extra ...string) (env []string) {
 	for _, pair := range os.Environ() {
 		if !strings.HasPrefix(pair, "BECKON_") {
@@ -139,6 +138,6 @@ func Environ(extra ...string) (env []string) {
 	return append(append(env, "GORACE="+RaceOptions), extra...)
 }
 
-// RaceOptions is GORACE for programs built with the race detector: a race ends them,
-// and nothing else keeps them from ending.
+// RaceOptions is the GORACE value for child processes: exit on the first data
+// race, and skip the race detector's delay at exit.
 const RaceOptions = "halt_on_error=1 atexit_sleep_ms=0"

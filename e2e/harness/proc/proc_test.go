@@ -19,12 +19,12 @@ func TestExitCodeAndEnvironment(t *testing.T) {
 	}{
 		"success": {"exit 0", 0, 0},
 		"failure": {"exit 3", 0, 3},
-		"asked":   {"trap 'exit 5' TERM; echo ready; while :; do sleep 0.05; done", syscall.SIGTERM, 5},
-		"killed":  {"echo ready; exec sleep 60", syscall.SIGKILL, 137},
+		"SIGTERM": {"trap 'exit 5' TERM; echo ready; while :; do sleep 0.05; done", syscall.SIGTERM, 5},
+		"SIGKILL": {"echo ready; exec sleep 60", syscall.SIGKILL, 137},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, err := proc.Start(proc.Spec{
-				Name: "it", LogDir: t.TempDir(), Path: "bash", Args: []string{"-c", c.script + "; echo $BECKON_TOKEN"}, Env: proc.Environ(),
+				Name: "script", LogDir: t.TempDir(), Path: "bash", Args: []string{"-c", c.script + "; echo $BECKON_TOKEN"}, Env: proc.Environ(),
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -33,14 +33,14 @@ func TestExitCodeAndEnvironment(t *testing.T) {
 			if c.signal != 0 {
 				wait.For(t, "the script", func() error {
 					if !strings.Contains(p.Stdout(), "ready") {
-						return errors.New("it is not ready")
+						return errors.New("not ready")
 					}
 					return p.Signal(c.signal)
 				})
 			}
 			code, err := p.Wait(wait.Timeout)
 			if err != nil || code != c.code || p.Running() || strings.Contains(p.Stdout(), "secret") {
-				t.Errorf("exit code %d, %v, runs %v, wrote %q; want %d", code, err, p.Running(), p.Stdout(), c.code)
+				t.Errorf("Wait() = %d, %v (running: %v, stdout: %q), want %d and no BECKON_TOKEN", code, err, p.Running(), p.Stdout(), c.code)
 			}
 		})
 	}

@@ -1,10 +1,7 @@
 package proxyenv
 
 import (
-	"maps"
 	"net/http"
-	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,70 +9,71 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 )
 
-// Expectation is what PROXIES.md says that one sees behind a proxy.
+// Expectation describes how an agent should behave behind a proxy.
 type Expectation struct {
-	Transport    string // "" where nobody can join
-	Message      string
-	OfflineCount int  // how often a node is, while that lasts
-	Intermittent bool // it is so now and then, and not always
+	// Transport is the wake transport that the node should use. It is empty if
+	// the agent cannot reach the server.
+	Transport string
+	// Message is a substring of the transport fallback reason or of the error.
+	Message string
+	// Intermittent means that the fault affects only some connections.
+	Intermittent bool
 }
 
-// matches reports whether a node is woken as promised.
-func (p Expectation) matches(w *api.WakeStatus) bool {
-	return w != nil && (w.Transport == p.Transport && strings.Contains(w.Reason, p.Message) || p.Intermittent && w.Transport == "stream")
+// Expectations shared by several proxies.
+var (
+	// Streaming is expected if the proxy passes the event stream through.
+	Streaming = Expectation{Transport: "stream"}
+	// Buffered is expected if the proxy buffers whole responses.
+	Buffered = Expectation{Transport: "long_poll", Message: "no byte of the stream came within 10s"}
+	// PinMismatch is expected if an untrusted proxy intercepts TLS.
+	PinMismatch = Expectation{Message: "this is not the pinned server"}
+)
+
+func (e Expectation) matches(wake *api.WakeStatus) bool {
+	if wake == nil {
+		return false
+	}
+	return wake.Transport == e.Transport && strings.Contains(wake.Reason, e.Message) ||
+		e.Intermittent && wake.Transport == "stream"
 }
 
-// Documented reads a table of PROXIES.md, whose rows must be the cases of a test.
-func Documented[Case any](t *testing.T, table string, cases map[string]Case) map[string]Expectation {
-	t.Helper()
-	text, err := os.ReadFile("../../PROXIES.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	all, before := map[string]Expectation{}, Expectation{}
-	for _, row := range markdown.Document(text).Table("proxies: " + table) {
-		expect := row.Cells["what you see"]
-		p := Expectation{Transport: "stream", Message: strings.Join(markdown.CodeSpans(expect), ""), Intermittent: strings.Contains(expect, "now and then")}
-		switch {
-		case strings.Contains(expect, "the same"):
-			p = before
-		case strings.Contains(expect, "long polls"):
-			p.Transport = "long_poll"
-		case strings.Contains(expect, "no join"):
-			p.Transport = ""
-		case strings.Contains(expect, "offline"):
-			p.OfflineCount = 1
-		}
-		all[row.First], before = p, p
-	}
-	if got, want := slices.Sorted(maps.Keys(all)), slices.Sorted(maps.Keys(cases)); !slices.Equal(got, want) {
-		t.Fatalf("PROXIES.md has the rows\n%q, and the tests are\n%q", got, want)
-	}
-	return all
-}
-
-// Quirks is what proxies do to what passes, by the names that PROXIES.md has for it.
-var Quirks = map[string]struct {
+// Quirk is a proxy behavior that must not take a node offline.
+type Quirk struct {
 	Rules      connectproxy.Rules
-	Handler    faultnet.Handler // to every call, where TLS is opened
-	Configure  func(*http.Server)
-	MaxLatency time.Duration // until the node has a command; a second unless said
-}{
-	"cuts connections after 20 s":                         {Rules: connectproxy.Rules{MaxAge: 20 * time.Second}, MaxLatency: 6 * time.Second},
-	"cuts connections after 60 s":                         {Rules: connectproxy.Rules{MaxAge: time.Minute}, MaxLatency: 6 * time.Second},
-	"cuts connections that are idle for 30 s":             {Rules: connectproxy.Rules{IdleTimeout: 30 * time.Second}},
-	"holds answers until they are whole":                  {Handler: faultnet.BufferResponse},
-	"holds the last piece of an answer":                   {Handler: faultnet.DelayLastChunk},
-	"packs answers though nobody asked for it":            {Handler: faultnet.ForceGzip},
-	"has answers come unpacked":                           {Handler: faultnet.StripAcceptEncoding},
-	"has a page of its own for failures, with status 200": {Handler: faultnet.MaskErrors},
-	"drops requests over 100 KB":                          {Handler: faultnet.LimitRequestSize(100_000)},
-	"speaks HTTP/1.1 only":                                {Handler: faultnet.StripAcceptEncoding, Configure: http1Only},
+	Handler    faultnet.Handler   // if set, the proxy intercepts TLS and applies it to every request
+	Configure  func(*http.Server) // optionally configures the intercepting proxy
+	MaxLatency time.Duration      // limit on command delivery time (default: 1s)
+	Want       Expectation
+}
+
+// Quirks is keyed by the row names in docs/proxies.md.
+var Quirks = map[string]Quirk{
+	"closes connections after 20 s": {
+		Rules: connectproxy.Rules{MaxAge: 20 * time.Second}, MaxLatency: 6 * time.Second, Want: Streaming,
+	},
+	"closes connections after 60 s": {
+		Rules: connectproxy.Rules{MaxAge: time.Minute}, MaxLatency: 6 * time.Second, Want: Streaming,
+	},
+	"closes idle connections after 30 s": {
+		Rules: connectproxy.Rules{IdleTimeout: 30 * time.Second}, Want: Streaming,
+	},
+	"delays the last chunk of a response": {
+		Handler: faultnet.DelayLastChunk,
+		Want:    Expectation{Transport: "long_poll", Message: "a proxy may hold it back", Intermittent: true},
+	},
+	"buffers whole responses":            {Handler: faultnet.BufferResponse, Want: Buffered},
+	"compresses every response":          {Handler: faultnet.ForceGzip, Want: Streaming},
+	"strips Accept-Encoding":             {Handler: faultnet.StripAcceptEncoding, Want: Streaming},
+	"serves error pages with status 200": {Handler: faultnet.MaskErrors, Want: Streaming},
+	"drops requests over 100 KB":         {Handler: faultnet.LimitRequestSize(100_000), Want: Streaming},
+	"supports only HTTP/1.1": {
+		Handler: faultnet.StripAcceptEncoding, Configure: http1Only, Want: Streaming,
+	},
 }
 
 func http1Only(s *http.Server) {
@@ -83,18 +81,49 @@ func http1Only(s *http.Server) {
 	s.Protocols.SetHTTP1(true)
 }
 
-// Outages is how proxies let nothing through any more, named as above.
-var Outages = map[string]connectproxy.Rules{
-	"wants another password":            {Credentials: "node:new"},
-	"forbids the address":               {Deny: true},
-	"does not answer":                   {BlackholeAfter: -1},
-	"goes dark in the TLS handshake":    {BlackholeAfter: 100},
-	"goes dark after the first answers": {BlackholeAfter: 4000},
-	"asks for NTLM":                     {NTLM: true},
-	"opens TLS from now on":             {Intercept: true},
+// Outage is a proxy failure that takes a node offline until it is fixed.
+type Outage struct {
+	Rules connectproxy.Rules
+	Want  Expectation
 }
 
-// UntrustedInterceptor is a way on which a proxy opens TLS, whose CA nobody was told of.
+// Outages is keyed by the row names in docs/proxies.md.
+var Outages = map[string]Outage{
+	"rejects the password": {
+		connectproxy.Rules{Credentials: "node:new"},
+		Expectation{Message: "407 Proxy Authentication Required"},
+	},
+	"requires NTLM": {
+		connectproxy.Rules{NTLM: true},
+		Expectation{Message: "it asks for NTLM, which is not supported"},
+	},
+	"denies the address": {connectproxy.Rules{Deny: true}, Expectation{Message: "403 Forbidden"}},
+	"does not respond":   {connectproxy.Rules{BlackholeAfter: -1}, Expectation{Message: "deadline exceeded"}},
+	"stalls during the TLS handshake": {
+		connectproxy.Rules{BlackholeAfter: 100}, Expectation{Message: "handshake timeout"},
+	},
+	"stalls after the first responses": {
+		connectproxy.Rules{BlackholeAfter: 4000}, Expectation{Intermittent: true},
+	},
+	"starts intercepting TLS": {connectproxy.Rules{Intercept: true}, PinMismatch},
+}
+
+// NewProxy returns a proxy that has the quirk and reaches the server with dial.
+// If it intercepts TLS, caFile is the path of its CA certificate.
+func (q Quirk) NewProxy(t testing.TB, dial connectproxy.DialFunc) (proxy *connectproxy.Proxy, caFile string) {
+	proxy = &connectproxy.Proxy{Dial: dial}
+	proxy.SetRules(q.Rules)
+	if q.Handler != nil {
+		listener := memnet.New()
+		mitm := mitmproxy.New(t, listener, dial, q.Configure)
+		mitm.Faults.InjectAll(q.Handler)
+		proxy.Dial, caFile = listener.Dial, mitm.CA
+	}
+	return proxy, caFile
+}
+
+// UntrustedInterceptor returns a dialer that connects through a
+// TLS-intercepting proxy whose CA no agent trusts.
 func UntrustedInterceptor(t testing.TB, dial connectproxy.DialFunc) connectproxy.DialFunc {
 	listener := memnet.New()
 	mitmproxy.New(t, listener, dial)

@@ -1,3 +1,5 @@
+// Package proxyenv runs agents behind real proxies, and defines the proxy
+// faults that the simulated and real-time tests share.
 package proxyenv
 
 import (
@@ -9,38 +11,37 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
+	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
 	"github.com/beckon-fleet/beckon/e2e/harness/netns"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// Env is a campus, a server to which nothing leads from it, and the proxies in
-// between, as Debian has them.
+// Env is a server, a network namespace with no route to it, and the proxies
+// that connect the two. File paths assume Debian's packages.
 type Env struct {
 	t         *testing.T
 	Net       *netns.Namespace
 	Cluster   *cluster.Cluster
-	dir       string // of the proxies, which other users read
-	archiveID string // the id of an uploaded archive
+	dir       string // proxy configuration and logs; accessible to all users
+	archiveID string // file ID of the test app
 }
 
-// nginxStreamModule is a part of nginx that Debian has in a package of its own.
+// nginxStreamModule is installed by the package libnginx-mod-stream.
 const nginxStreamModule = "/usr/lib/nginx/modules/ngx_stream_module.so"
 
+// New creates the namespace, starts the server and uploads a test app. It
+// requires root and starts no proxies.
 func New(t *testing.T) *Env {
 	ns := netns.New(t)
-	testenv.Tools(t, "openssl", "squid", "tinyproxy", "microsocks", "mitmdump", "haproxy", "nginx", "caddy", "apache2")
-	if _, err := os.Stat(nginxStreamModule); err != nil {
-		testenv.Missing(t, "this test needs nginx's stream module: run scripts/setup.sh test")
-	}
 	c := cluster.New(t, cluster.Config{
 		BinDir: suite.BinDir(t), AgentAddr: ns.ExternalIP + ":8443", OperatorAddr: proc.FreeAddr(t), Flags: []string{"--trusted-proxies", ns.ExternalIP},
 	})
@@ -70,9 +71,11 @@ func (env *Env) writeFile(name, text string) (path string) {
 	return path
 }
 
-// startProxy starts a proxy, and waits until it takes connections at a port of the gate.
+// startProxy runs the named binary and waits until it accepts connections on
+// the given port of the gateway address.
 func (env *Env) startProxy(port, name string, args ...string) (address string) {
 	env.t.Helper()
+	testenv.Tools(env.t, name)
 	p, err := proc.Start(proc.Spec{Name: name + port, LogDir: env.dir, Path: name, Args: args, Dir: env.dir, Env: proc.Environ("HOME=" + env.dir)})
 	env.must(err)
 	env.t.Cleanup(func() {
@@ -86,7 +89,7 @@ func (env *Env) startProxy(port, name string, args ...string) (address string) {
 	address = net.JoinHostPort(env.Net.GatewayIP, port)
 	wait.For(env.t, name, func() error {
 		if !p.Running() {
-			return errors.New("it has ended: " + p.Stderr())
+			return errors.New("proxy exited: " + p.Stderr())
 		}
 		c, err := net.Dial("tcp", address)
 		if err == nil {
@@ -97,9 +100,11 @@ func (env *Env) startProxy(port, name string, args ...string) (address string) {
 	return address
 }
 
-// CreateCertificate makes the certificate of those proxies that show one.
+// CreateCertificate creates the self-signed certificate of the proxies that
+// serve TLS and returns its path. Call it before starting them.
 func (env *Env) CreateCertificate() (ca string) {
 	env.t.Helper()
+	testenv.Tools(env.t, "openssl")
 	ca = filepath.Join(env.dir, "site.pem")
 	out, err := exec.Command("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=site",
 		"-addext", "subjectAltName=IP:"+env.Net.GatewayIP, "-keyout", filepath.Join(env.dir, "site.key"), "-out", ca).CombinedOutput()
@@ -110,8 +115,9 @@ func (env *Env) CreateCertificate() (ca string) {
 	return ca
 }
 
-// StartSquid lets machines out who know its password: at 3128 to 8443 and 443, and so by TLS
-// at 3130; at 3129 all of them, to 443 only.
+// StartSquid starts Squid. Ports 3128 (HTTP) and 3130 (HTTPS) require a
+// password and allow CONNECT to ports 443 and 8443. Port 3129 needs no password
+// but allows only port 443.
 func (env *Env) StartSquid() {
 	hash, err := exec.Command("openssl", "passwd", "-apr1", "p@ss word").Output()
 	env.must(err)
@@ -122,14 +128,14 @@ http_port %[1]s:3129
 https_port %[1]s:3130 tls-cert=%[3]s/site.pem tls-key=%[3]s/site.key
 auth_param basic program /usr/lib/squid/basic_ncsa_auth %[2]s
 auth_param basic children 1
-acl known proxy_auth REQUIRED
-acl narrow localport 3129
-acl usual port 443
-acl ours port 443 8443
-http_access deny narrow !usual
-http_access deny !ours
-http_access allow narrow
-http_access allow known
+acl authenticated proxy_auth REQUIRED
+acl restricted_listener localport 3129
+acl default_port port 443
+acl server_ports port 443 8443
+http_access deny restricted_listener !default_port
+http_access deny !server_ports
+http_access allow restricted_listener
+http_access allow authenticated
 http_access deny all
 cache deny all
 access_log none
@@ -140,6 +146,7 @@ shutdown_lifetime 0 seconds
 `, env.Net.GatewayIP, users, env.dir)))
 }
 
+// StartTinyproxy starts Tinyproxy on port 8888.
 func (env *Env) StartTinyproxy() {
 	env.startProxy("8888", "tinyproxy", "-d", "-c", env.writeFile("tinyproxy.conf", fmt.Sprintf(`
 Port 8888
@@ -149,12 +156,13 @@ ConnectPort 8443
 `, env.Net.GatewayIP)))
 }
 
-// StartMicrosocks speaks SOCKS5, and wants a password.
+// StartMicrosocks starts a password-protected SOCKS5 proxy on port 1080.
 func (env *Env) StartMicrosocks() {
 	env.startProxy("1080", "microsocks", "-i", env.Net.GatewayIP, "-p", "1080", "-u", "node", "-P", "p@ss word")
 }
 
-// StartMitmproxy opens TLS, at 8080 by itself and at 8081 before squid.
+// StartMitmproxy starts mitmproxy on port 8080 and, with Squid as its upstream,
+// on port 8081. It returns the path of mitmproxy's CA certificate.
 func (env *Env) StartMitmproxy() (ca string) {
 	for port, mode := range map[string][]string{
 		"8080": nil, "8081": {"--mode", "upstream:http://" + env.Net.GatewayIP + ":3128", "--upstream-auth", "node:p@ss word"},
@@ -164,29 +172,31 @@ func (env *Env) StartMitmproxy() (ca string) {
 	return filepath.Join(env.dir, "mitmproxy-ca-cert.pem")
 }
 
-// documentedConfig is the configuration that PROXIES.md has under a heading, with the
-// addresses and files of this street.
-func (env *Env) documentedConfig(heading, port string) string {
+// documentedConfig returns the code block marked "config: NAME" in
+// docs/proxies.md, with the example addresses and paths replaced by real ones.
+func (env *Env) documentedConfig(name, port string) string {
 	env.t.Helper()
-	text, err := os.ReadFile("../../PROXIES.md")
-	env.must(err)
-	_, below, _ := strings.Cut(string(text), "\n### "+heading+"\n")
-	m := regexp.MustCompile("(?s)^[^#]*?```[a-z]+\n(.*?)```").FindStringSubmatch(below)
-	if m == nil {
-		env.t.Fatalf("PROXIES.md has no configuration under %q", heading)
+	config := markdown.Document(repofile.Read(env.t, "docs/proxies.md")).Block("config: " + name)
+	if config == "" {
+		env.t.Fatalf("docs/proxies.md has no block marked <!-- config: %s -->", name)
 	}
 	return strings.NewReplacer(
 		"/etc/ssl/beckon.example.com", filepath.Join(env.dir, "site"), "/etc/ssl/beckon-ca.crt", filepath.Join(env.dir, "ca.crt"),
 		"beckon.example.com:443", net.JoinHostPort(env.Net.GatewayIP, port), "control.internal:8443", env.Cluster.AgentAddr,
-	).Replace(m[1])
+	).Replace(config) + "\n"
 }
 
-// StartReverseProxies starts the proxies that stand before the server.
+// StartReverseProxies starts HAProxy (port 443) and nginx (8004) with TLS
+// passthrough, and nginx (8001), Caddy (8002) and Apache (8003) with TLS
+// termination.
 func (env *Env) StartReverseProxies() {
+	if _, err := os.Stat(nginxStreamModule); err != nil {
+		testenv.Missing(env.t, "the nginx stream module is required: install libnginx-mod-stream")
+	}
 	clusterCA, err := os.ReadFile(filepath.Join(env.Cluster.DataDir, "ca.crt"))
 	env.must(err)
 	env.writeFile("ca.crt", string(clusterCA))
-	env.startProxy("443", "haproxy", "-db", "-f", env.writeFile("haproxy.cfg", env.documentedConfig("HAProxy, which passes TLS on", "443")))
+	env.startProxy("443", "haproxy", "-db", "-f", env.writeFile("haproxy.cfg", env.documentedConfig("haproxy", "443")))
 	env.startProxy("8001", "nginx", "-p", env.dir, "-e", "nginx.log", "-c", env.writeFile("nginx.conf", fmt.Sprintf(`
 daemon off;
 pid %[1]s/nginx.pid;
@@ -196,14 +206,14 @@ events {}
 http {
 	access_log off;
 	client_body_temp_path %[1]s/bodies;
-	proxy_temp_path %[1]s/answers;
+	proxy_temp_path %[1]s/responses;
 	fastcgi_temp_path %[1]s/f;
 	uwsgi_temp_path %[1]s/u;
 	scgi_temp_path %[1]s/s;
 	%[4]s
-}`, env.dir, nginxStreamModule, env.documentedConfig("nginx, which passes TLS on", "8004"), env.documentedConfig("nginx, which opens TLS", "8001"))))
+}`, env.dir, nginxStreamModule, env.documentedConfig("nginx-passthrough", "8004"), env.documentedConfig("nginx", "8001"))))
 	env.startProxy("8002", "caddy", "run", "--adapter", "caddyfile", "--config",
-		env.writeFile("Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n\tdefault_bind "+env.Net.GatewayIP+"\n}\n"+env.documentedConfig("Caddy, which opens TLS", "8002")))
+		env.writeFile("Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n\tdefault_bind "+env.Net.GatewayIP+"\n}\n"+env.documentedConfig("caddy", "8002")))
 	env.startProxy("8003", "apache2", "-D", "FOREGROUND", "-f", env.writeFile("apache.conf", fmt.Sprintf(`
 ServerRoot /usr/lib/apache2
 LoadModule mpm_event_module modules/mod_mpm_event.so
@@ -218,17 +228,14 @@ User nobody
 Group nogroup
 ServerName site
 Listen %[2]s:8003
-%[3]s`, env.dir, env.Net.GatewayIP, env.documentedConfig("Apache, which opens TLS", "8003"))))
+%[3]s`, env.dir, env.Net.GatewayIP, env.documentedConfig("apache", "8003"))))
 }
 
-// StartConnectProxy stands one of our own at the gate of the campus.
+// StartConnectProxy serves proxy on the gateway address and returns its URL.
 func (env *Env) StartConnectProxy(proxy *connectproxy.Proxy) (url string) {
 	env.t.Helper()
 	l, err := net.Listen("tcp", env.Net.GatewayIP+":0")
 	env.must(err)
-	if proxy.Dial == nil {
-		proxy.Dial = env.DialServer
-	}
 	srv := &http.Server{Handler: proxy}
 	go srv.Serve(l)
 	env.t.Cleanup(func() {
@@ -238,6 +245,7 @@ func (env *Env) StartConnectProxy(proxy *connectproxy.Proxy) (url string) {
 	return "http://" + l.Addr().String()
 }
 
+// DialServer connects to the server's agent listener, ignoring the address.
 func (env *Env) DialServer(ctx context.Context, network, _ string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, network, env.Cluster.AgentAddr)
 }

@@ -23,20 +23,22 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// Route is one way from the campus to the server.
+// Route is a network path from the namespace to the server.
 type Route struct {
-	ServerURL         string // of the server, as agents see it
-	ProxyURL, ProxyCA string
-	SystemCAs         string // a file with the CAs that its machine trusts; "" for the usual ones
-	Signed            bool   // TLS, so that requests are signed
+	ServerURL string // value of --url
+	ProxyURL  string // value of HTTPS_PROXY
+	ProxyCA   string // value of --proxy-ca
+	SystemCAs string // value of SSL_CERT_FILE
+	Signed    bool   // the proxy intercepts TLS, so the node needs signed mode
+	Want      Expectation
 }
 
-// uploadApp uploads an app with a file that takes more than one read.
+// uploadApp uploads the test app, padded so that it takes several reads.
 func (env *Env) uploadApp() {
 	var archive bytes.Buffer
 	zw := gzip.NewWriter(&archive)
 	tw := tar.NewWriter(zw)
-	for name, text := range map[string]string{"run.sh": "#!/bin/sh\necho it runs\nexec sleep 3600\n", "weight": rand.Text() + strings.Repeat(rand.Text(), 20_000)} {
+	for name, text := range map[string]string{"run.sh": "#!/bin/sh\necho app started\nexec sleep 3600\n", "padding": rand.Text() + strings.Repeat(rand.Text(), 20_000)} {
 		env.must(tw.WriteHeader(&tar.Header{Name: name, Mode: 0o755, Size: int64(len(text))}))
 		_, err := io.WriteString(tw, text)
 		env.must(err)
@@ -48,8 +50,10 @@ func (env *Env) uploadApp() {
 	env.archiveID = file.ID
 }
 
-// CheckRoute has a machine go a way, and returns its node.
-func (env *Env) CheckRoute(t *testing.T, route Route, expect Expectation) (node string) {
+// CheckRoute joins a node over route, runs an app on it and returns the node
+// ID. If the join is expected to fail, it checks the agent's error and returns
+// "".
+func (env *Env) CheckRoute(t *testing.T, route Route) (node string) {
 	app := "behind-" + strings.ToLower(rand.Text()[:8])
 	token := cluster.Must(env.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: app, AllowMachineReuse: true, AutoApprove: true, AllowSigned: route.Signed,
@@ -70,10 +74,10 @@ func (env *Env) CheckRoute(t *testing.T, route Route, expect Expectation) (node 
 			t.Log(agent.Stderr())
 		}
 	})
-	if expect.Transport == "" {
-		wait.For(t, "what it says", func() error {
-			if !strings.Contains(agent.Stderr(), expect.Message) {
-				return errors.New("it says " + agent.Stderr())
+	if route.Want.Transport == "" {
+		wait.For(t, "the join error", func() error {
+			if !strings.Contains(agent.Stderr(), route.Want.Message) {
+				return fmt.Errorf("agent output lacks %q:\n%s", route.Want.Message, agent.Stderr())
 			}
 			return nil
 		})
@@ -81,17 +85,17 @@ func (env *Env) CheckRoute(t *testing.T, route Route, expect Expectation) (node 
 	}
 	wait.For(t, "the node", func() error {
 		n, err := cluster.Call(env.Cluster, api.GetNode, api.NodeRequest{Node: token.NodeID})
-		if err == nil && (n.Presence != api.Online || !expect.matches(n.Wake)) {
-			err = fmt.Errorf("it is %s, and woken by %+v", n.Presence, n.Wake)
+		if err == nil && (n.Presence != api.Online || !route.Want.matches(n.Wake)) {
+			err = fmt.Errorf("node is %s with wake status %+v", n.Presence, n.Wake)
 		}
 		return err
 	})
 	env.checkAppLifecycle(t, app, token.NodeID)
-	env.checkStaysOnline(t, token.NodeID, expect, testenv.SoakDuration(t))
+	env.checkStaysOnline(t, token.NodeID, route.Want, testenv.SoakDuration(t))
 	return token.NodeID
 }
 
-// checkAppLifecycle deploys an app, reads its log, and ends it.
+// checkAppLifecycle deploys an app, reads its log, stops it and removes it.
 func (env *Env) checkAppLifecycle(t *testing.T, app, node string) {
 	cluster.Must(env.Cluster, api.PutApp, api.PutAppRequest{
 		App: app, Placement: api.Placement{Node: node},
@@ -103,7 +107,7 @@ func (env *Env) checkAppLifecycle(t *testing.T, app, node string) {
 		wait.For(t, "the deployment", func() error {
 			all, err := cluster.Call(env.Cluster, api.ListDeployments, api.ListDeploymentsRequest{App: app})
 			if err == nil && (len(all.Items) != 1 || all.Items[0].State != want) {
-				err = fmt.Errorf("there is %+v", all.Items)
+				err = fmt.Errorf("deployments are %+v", all.Items)
 			}
 			return err
 		})
@@ -111,7 +115,7 @@ func (env *Env) checkAppLifecycle(t *testing.T, app, node string) {
 	waitForState(api.DeploymentRunning)
 	wait.For(t, "the log", func() error {
 		status, text := cluster.RawCall(t, env.Cluster, env.Cluster.Token, "GET", "/api/v1/apps/"+app+"/logs", "text/plain", "")
-		if status != http.StatusOK || !strings.Contains(string(text), "it runs") {
+		if status != http.StatusOK || !strings.Contains(string(text), "app started") {
 			return fmt.Errorf("%d: %s", status, text)
 		}
 		return nil
@@ -122,8 +126,8 @@ func (env *Env) checkAppLifecycle(t *testing.T, app, node string) {
 	waitForState(api.DeploymentRemoved)
 }
 
-// checkStaysOnline has a node stay where it is for long: it never counts as offline, says the truth
-// of how it is woken, and gets its work.
+// checkStaysOnline verifies for the given duration that the node runs commands,
+// uses the expected transport and never goes offline.
 func (env *Env) checkStaysOnline(t *testing.T, node string, expect Expectation, duration time.Duration) {
 	tick := time.NewTicker(20 * time.Second)
 	defer tick.Stop()
@@ -131,28 +135,29 @@ func (env *Env) checkStaysOnline(t *testing.T, node string, expect Expectation, 
 		env.WaitForCommand(t, env.SendCommand(node))
 		n := cluster.Must(env.Cluster, api.GetNode, api.NodeRequest{Node: node})
 		if !expect.matches(n.Wake) {
-			t.Errorf("it is woken by %+v, and PROXIES.md says %+v", n.Wake, expect)
+			t.Errorf("wake status = %+v, want %+v", n.Wake, expect)
 		}
 	}
 	if n := env.OfflineCount(node); n > 0 {
-		t.Errorf("the node was taken for offline %d times", n)
+		t.Errorf("node went offline %d times, want 0", n)
 	}
 }
 
-// SendCommand sends a command that needs nothing on the node.
+// SendCommand queues a no-op command and returns its ID.
 func (env *Env) SendCommand(node string) (id string) {
 	return cluster.Must(env.Cluster, api.SendCommand, api.SendCommandRequest{
 		Node: node, Kind: api.Stop.Name(), Payload: []byte(`{"app_id": "app_1", "app": "none"}`), ExpiresInS: 3600,
 	}).ID
 }
 
-// WaitForCommand waits until a command has ended, which it does once.
+// WaitForCommand waits for a command to finish and verifies that it passed
+// through each state exactly once.
 func (env *Env) WaitForCommand(t *testing.T, id string) {
 	t.Helper()
 	var c api.CommandStatus
 	wait.For(t, "the command", func() error {
 		if c = cluster.Must(env.Cluster, api.GetCommand, api.CommandRequest{ID: id}); !c.State.Terminal() {
-			return errors.New("it is " + string(c.State))
+			return errors.New("command is " + string(c.State))
 		}
 		return nil
 	})
@@ -161,10 +166,11 @@ func (env *Env) WaitForCommand(t *testing.T, id string) {
 		kinds = append(kinds, e.Kind)
 	}
 	if got, want := strings.Join(kinds, " "), "command_queued command_delivered command_acked command_"+string(c.State); got != want {
-		t.Errorf("the command has the events %s", got)
+		t.Errorf("command events = %s, want %s", got, want)
 	}
 }
 
+// OfflineCount returns the number of times the node has gone offline.
 func (env *Env) OfflineCount(node string) (n int) {
 	for pageReq := (api.PageRequest{Limit: api.MaxPage}); ; {
 		page := cluster.Must(env.Cluster, api.ListEvents, api.ListEventsRequest{Node: node, PageRequest: pageReq})

@@ -7,7 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// ExpectAck sends a command and wants it acked in time, and then ended.
+// ExpectAck sends a command and verifies that the node acks it within timeout
+// and finishes it a second later. Failure messages are prefixed with when.
 func (sc *Cluster) ExpectAck(node, when string, timeout time.Duration) {
 	sc.T.Helper()
 	sent := time.Now()
@@ -15,43 +16,46 @@ func (sc *Cluster) ExpectAck(node, when string, timeout time.Duration) {
 	time.Sleep(timeout)
 	c.CommandStatus = sc.Command(c.ID)
 	if c.AckedAt == nil || c.AckedAt.Sub(sent) > timeout {
-		sc.T.Errorf("%s: a command is %s, acked at %v, sent at %v", when, c.State, c.AckedAt, sent)
+		sc.T.Errorf("%s: command sent at %v is %s, acked at %v; want an ack within %v",
+			when, sent, c.State, c.AckedAt, timeout)
 	}
 	time.Sleep(time.Second)
 	if state := sc.Command(c.ID).State; !state.Terminal() {
-		sc.T.Errorf("%s: a second later a command is %s", when, state)
+		sc.T.Errorf("%s: command state = %s, want a terminal state", when, state)
 	}
 }
 
-// ExpectLifecycleEvents wants a command to have gone through each step of its life, and
-// through each once.
+// ExpectLifecycleEvents verifies that a finished command passed through each
+// state exactly once.
 func (sc *Cluster) ExpectLifecycleEvents(id string) {
 	sc.T.Helper()
 	want := "command_queued command_delivered command_acked command_" + string(sc.Command(id).State)
 	if got := strings.Join(sc.Events(id), " "); got != want {
-		sc.T.Errorf("command %s has the events %s, want %s", id, got, want)
+		sc.T.Errorf("events of command %s = %s, want %s", id, got, want)
 	}
 }
 
-// ExpectTransport wants the node on a rung, for a reason that says something.
+// ExpectTransport verifies the node's wake transport and that its fallback
+// reason contains reason. If reason is empty, the node must report none.
 func (sc *Cluster) ExpectTransport(node, when, transport, reason string) api.WakeStatus {
 	sc.T.Helper()
 	n := sc.Node(node)
 	if n.Wake == nil {
-		sc.T.Fatalf("%s: the node does not say how it is woken", when)
+		sc.T.Fatalf("%s: node has no wake status", when)
 	}
 	if n.Wake.Transport != transport || !strings.Contains(n.Wake.Reason, reason) || reason == "" && n.Wake.Reason != "" || n.Wake.Since == nil {
-		sc.T.Errorf("%s: it is on rung %s since %v, because %q; want %s, because %q", when, n.Wake.Transport, n.Wake.Since, n.Wake.Reason, transport, reason)
+		sc.T.Errorf("%s: transport = %s (since %v, reason %q), want %s (reason %q)", when, n.Wake.Transport, n.Wake.Since, n.Wake.Reason, transport, reason)
 	}
 	return *n.Wake
 }
 
-// ExpectConfigApplied wants operators to see that a node works as it was told.
+// ExpectConfigApplied verifies that the node has confirmed its current
+// configuration.
 func (sc *Cluster) ExpectConfigApplied(node string) {
 	sc.T.Helper()
 	for _, c := range sc.Node(node).Conditions {
 		if c.Type == api.ConditionConfig && c.Reason != "Echoed" {
-			sc.T.Errorf("the config in force: %+v", c)
+			sc.T.Errorf("config condition = %+v, want the config confirmed by the agent", c)
 		}
 	}
 }

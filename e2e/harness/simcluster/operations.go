@@ -10,7 +10,8 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// InjectFaults puts a breakable way between the agent of a node and its server.
+// InjectFaults returns a copy of cfg whose requests pass through a new fault
+// injector.
 func (sc *Cluster) InjectFaults(cfg agent.Config) (agent.Config, *faultnet.Injector) {
 	faults := faultnet.New()
 	sc.T.Cleanup(faults.Close)
@@ -18,7 +19,7 @@ func (sc *Cluster) InjectFaults(cfg agent.Config) (agent.Config, *faultnet.Injec
 	return cfg, faults
 }
 
-// SendCommand queues a command that needs nothing on the node to be acked, and to end.
+// SendCommand queues a no-op command that succeeds without Docker.
 func (sc *Cluster) SendCommand(node string) api.SendCommandResponse {
 	sc.T.Helper()
 	return Must(sc, api.SendCommand, api.SendCommandRequest{
@@ -26,16 +27,20 @@ func (sc *Cluster) SendCommand(node string) api.SendCommandResponse {
 	})
 }
 
+// Command returns the status of a command.
 func (sc *Cluster) Command(id string) api.CommandStatus {
 	sc.T.Helper()
 	return Must(sc, api.GetCommand, api.CommandRequest{ID: id})
 }
 
+// SetSettings replaces a node's settings.
 func (sc *Cluster) SetSettings(node string, s api.Settings) {
 	sc.T.Helper()
 	Must(sc, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: node, Settings: s})
 }
 
+// SetSecret stores a secret set with the single key VALUE and assigns it to
+// nodes.
 func (sc *Cluster) SetSecret(name, value string, nodes ...string) {
 	sc.T.Helper()
 	Must(sc, api.SetSecret, api.SetSecretRequest{
@@ -43,13 +48,14 @@ func (sc *Cluster) SetSecret(name, value string, nodes ...string) {
 	})
 }
 
-// Deploy deploys an image of an app.
+// Deploy queues a deployment of image to the node "web-1".
 func (sc *Cluster) Deploy(app, image string) api.Deployment {
 	sc.T.Helper()
 	Must(sc, api.PutApp, api.PutAppRequest{App: app, AppSpec: api.AppSpec{Image: image}, Placement: api.Placement{Node: "web-1"}})
 	return Must(sc, api.DeployApp, api.ChangeAppRequest{App: app}).Items[0]
 }
 
+// Backup returns an unencrypted backup of the server.
 func (sc *Cluster) Backup() []byte {
 	sc.T.Helper()
 	var out bytes.Buffer
@@ -59,7 +65,7 @@ func (sc *Cluster) Backup() []byte {
 	return out.Bytes()
 }
 
-// Restore sets the server back to a backup, while it is down.
+// Restore stops the server, restores it from backup and starts it again.
 func (sc *Cluster) Restore(backup []byte) {
 	sc.T.Helper()
 	sc.StopServer()
@@ -67,4 +73,15 @@ func (sc *Cluster) Restore(backup []byte) {
 		sc.T.Fatal(err)
 	}
 	sc.StartServer()
+}
+
+// CountEvents returns how many of [Cluster.Events] have the given kind.
+func (sc *Cluster) CountEvents(kind string) (n int) {
+	sc.T.Helper()
+	for _, k := range sc.Events("") {
+		if k == kind {
+			n++
+		}
+	}
+	return n
 }

@@ -1,5 +1,5 @@
-// Package e2e runs the real server and the real agent: in one process under
-// fake time, and as the built programs.
+// Package simcluster runs the real server and agents in one process, on an
+// in-memory network inside a testing/synctest bubble.
 package simcluster
 
 import (
@@ -24,17 +24,17 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// Cluster is one server in a bubble, and the way to it. What is set before start
-// holds from the next start on.
+// Cluster is a simulated server that agents can join. Changes to the server's
+// settings take effect at the next [Cluster.StartServer].
 type Cluster struct {
 	T           *testing.T
 	DataDir     string
 	Protocol    api.ProtocolRange
-	Intervals   server.Intervals // what is left out is that of a server in service
-	ClockOffset atomic.Int64     // how much the wall clocks are ahead of the timers, after suspends
+	Intervals   server.Intervals // zero fields use the production defaults
+	ClockOffset atomic.Int64     // nanoseconds added to the wall clock; timers are unaffected
 	Log         *slog.Logger
-	Contract    *contract.Contract // what all traffic is held to
-	Docker      *fakedocker.Engine // of every machine; nil for none
+	Contract    *contract.Contract // validates all traffic; may be nil
+	Docker      *fakedocker.Engine // shared by all agents; nil if Docker is not installed
 
 	mu        sync.Mutex
 	agents    *memnet.Net
@@ -44,6 +44,8 @@ type Cluster struct {
 	Token     string
 }
 
+// New returns a cluster whose server is not started. It must be called inside a
+// synctest bubble.
 func New(t *testing.T) *Cluster {
 	sc := &Cluster{
 		T: t, DataDir: filepath.Join(t.TempDir(), "server"), Log: slog.New(slog.DiscardHandler), Contract: contract.New(t),
@@ -52,7 +54,7 @@ func New(t *testing.T) *Cluster {
 	return sc
 }
 
-// Run runs a test in a bubble, with a server that is up.
+// Run runs test in a new synctest bubble with a started server.
 func Run(t *testing.T, test func(*testing.T, *Cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -62,7 +64,7 @@ func Run(t *testing.T, test func(*testing.T, *Cluster)) {
 	})
 }
 
-// StartServer starts the server.
+// StartServer starts the server on DataDir.
 func (sc *Cluster) StartServer() {
 	sc.T.Helper()
 	s, err := server.New(sc.T.Context(), server.Config{
@@ -87,17 +89,17 @@ func (sc *Cluster) StartServer() {
 	sc.stop = func() {
 		cancel()
 		if err := <-done; err != nil && !errors.Is(err, net.ErrClosed) {
-			sc.T.Errorf("the server ended with %v", err)
+			sc.T.Errorf("Server.Run() = %v", err)
 		}
 	}
 }
 
-// Now is the time on the wall.
+// Now returns the simulated wall-clock time, including ClockOffset.
 func (sc *Cluster) Now() time.Time {
 	return time.Now().Add(time.Duration(sc.ClockOffset.Load()))
 }
 
-// StopServer stops the server. What dials it meanwhile is refused.
+// StopServer shuts the server down. Dials fail until it is started again.
 func (sc *Cluster) StopServer() {
 	sc.mu.Lock()
 	stop := sc.stop
@@ -108,6 +110,8 @@ func (sc *Cluster) StopServer() {
 	}
 }
 
+// DialFromAgent is an agent's dialer. It connects Unix sockets to the fake
+// Docker daemon and everything else to the server's agent listener.
 func (sc *Cluster) DialFromAgent(ctx context.Context, network, address string) (net.Conn, error) {
 	if network == "unix" {
 		return sc.Docker.Dial(ctx)
@@ -118,7 +122,7 @@ func (sc *Cluster) DialFromAgent(ctx context.Context, network, address string) (
 	return n.Dial(ctx, network, address)
 }
 
-// operator calls the operator surface; each call has its own connection.
+// Call sends an operator API request on a new connection.
 func Call[Req, Res any](sc *Cluster, e api.Endpoint[Req, Res], req Req) (Res, error) {
 	tr := &http.Transport{DialContext: sc.DialOperatorAPI}
 	defer tr.CloseIdleConnections()
@@ -126,6 +130,7 @@ func Call[Req, Res any](sc *Cluster, e api.Endpoint[Req, Res], req Req) (Res, er
 	return client.Call(sc.T.Context(), client.New("http://server", sc.Contract.Wrap(tr), header), e, req)
 }
 
+// Must is like [Call] but fails the test on error.
 func Must[Req, Res any](sc *Cluster, e api.Endpoint[Req, Res], req Req) Res {
 	sc.T.Helper()
 	res, err := Call(sc, e, req)
@@ -135,11 +140,14 @@ func Must[Req, Res any](sc *Cluster, e api.Endpoint[Req, Res], req Req) Res {
 	return res
 }
 
+// Node returns the node with the given name or ID.
 func (sc *Cluster) Node(name string) api.Node {
 	sc.T.Helper()
 	return Must(sc, api.GetNode, api.NodeRequest{Node: name})
 }
 
+// Events returns the kinds of the first 200 events about subject, or about any
+// subject if it is empty.
 func (sc *Cluster) Events(subject string) (kinds []string) {
 	sc.T.Helper()
 	for _, e := range Must(sc, api.ListEvents, api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}, Subject: subject}).Items {
@@ -148,20 +156,20 @@ func (sc *Cluster) Events(subject string) (kinds []string) {
 	return kinds
 }
 
-// Agent is one agent in the bubble.
+// Agent is an agent started by [Cluster.StartAgent].
 type Agent struct {
-	cfg  agent.Config
-	Stop func() error // ends it and returns what Run did
-	Done chan struct{}
+	Stop func() error  // stops the agent and returns the result of Run
+	Done chan struct{} // closed when Run returns
 }
 
-// Join makes a node of a state folder.
+// Join joins and approves a node. It returns cfg completed for
+// [Cluster.StartAgent].
 func (sc *Cluster) Join(name string, cfg agent.Config) (agent.Config, agent.JoinResult) {
 	sc.T.Helper()
 	return sc.JoinWithToken(api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true, AutoApprove: true}, cfg)
 }
 
-// JoinWithToken is join with another kind of token.
+// JoinWithToken is like [Cluster.Join] but creates the join token from req.
 func (sc *Cluster) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Config) (agent.Config, agent.JoinResult) {
 	sc.T.Helper()
 	token := Must(sc, api.CreateJoinToken, req)
@@ -169,7 +177,7 @@ func (sc *Cluster) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Confi
 		cfg.StateDir = filepath.Join(sc.T.TempDir(), "agent")
 	}
 	cfg.Dial, cfg.WrapTransport, cfg.Log = sc.DialFromAgent, sc.Contract.Wrap, sc.Log
-	cfg.DisableLocalAPI = true // whoever waits at a real socket stops the bubble's time
+	cfg.DisableLocalAPI = true // blocking on a real socket would stop the fake clock
 	joined, err := agent.Join(sc.T.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
 	if err != nil {
 		sc.T.Fatalf("join %s: %v", req.Name, err)
@@ -177,7 +185,8 @@ func (sc *Cluster) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Confi
 	return cfg, joined
 }
 
-// StartAgent starts the agent of a node that has joined.
+// StartAgent runs the agent of a joined node until it is stopped or the test
+// ends.
 func (sc *Cluster) StartAgent(cfg agent.Config) *Agent {
 	sc.T.Helper()
 	a, err := agent.New(cfg)
@@ -185,7 +194,7 @@ func (sc *Cluster) StartAgent(cfg agent.Config) *Agent {
 		sc.T.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &Agent{cfg: cfg, Done: make(chan struct{})}
+	p := &Agent{Done: make(chan struct{})}
 	var result error
 	go func() {
 		defer close(p.Done)

@@ -62,7 +62,8 @@ func NewCluster(t testing.TB) *cluster.Cluster {
 	})
 }
 
-// UploadArchive stores the program that tests run, for apps that run as a process.
+// UploadArchive uploads the test app for use with the process runtime. Its
+// command is ./program.
 func UploadArchive(t *testing.T, c *cluster.Cluster) *api.Archive {
 	t.Helper()
 	path, err := image.Archive()

@@ -46,17 +46,20 @@ func Missing(t testing.TB, remedy string) {
 	t.Skip(remedy)
 }
 
-func Tools(t *testing.T, names ...string) {
+// Tools marks an integration test that needs the named executables. It calls
+// [Missing] if one is not in PATH.
+func Tools(t testing.TB, names ...string) {
 	t.Helper()
 	Integration(t)
 	for _, name := range names {
 		if _, err := exec.LookPath(name); err != nil {
-			Missing(t, "this test needs "+name+": run scripts/setup.sh test")
+			Missing(t, name+" is not installed: see scripts/setup.sh")
 		}
 	}
 }
 
-// SoakDuration is how long each machine stays behind its proxy; 0 but in `make soak`.
+// SoakDuration returns the value of BECKON_SOAK, a duration such as "15m". It
+// is zero except under make soak.
 func SoakDuration(t *testing.T) time.Duration {
 	text := os.Getenv("BECKON_SOAK")
 	if text == "" {

@@ -1,5 +1,4 @@
-// Package wait is how a test waits for what another process does: it looks
-// again and again, and gives up at a deadline that only a broken program meets.
+// Package wait polls for conditions that depend on other processes.
 package wait
 
 import (
@@ -8,17 +7,17 @@ import (
 	"time"
 )
 
-// Timeout is enough for whatever takes a moment, on a busy machine too.
+// Timeout is generous enough that only a bug exceeds it, even on a busy
+// machine.
 const Timeout = 2 * time.Minute
 
-// The pauses between looks, from the first to the longest: what is looked at
-// wants the processor, too.
+// Polling backs off exponentially to leave CPU time for the process under test.
 const (
 	minInterval = 20 * time.Millisecond
 	maxInterval = 500 * time.Millisecond
 )
 
-// Until looks until look is content. The error says what look said last.
+// Until polls check until it returns nil. On timeout it wraps the last error.
 func Until(timeout time.Duration, check func() error) error {
 	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
@@ -30,12 +29,12 @@ func Until(timeout time.Duration, check func() error) error {
 		select {
 		case <-time.After(interval):
 		case <-deadline.C:
-			return fmt.Errorf("not within %v: %w", timeout, err)
+			return fmt.Errorf("timed out after %v: %w", timeout, err)
 		}
 	}
 }
 
-// For is Until for a test, which fails when it waited in vain.
+// For polls check until it returns nil, and fails the test after [Timeout].
 func For(t testing.TB, what string, check func() error) {
 	t.Helper()
 	if err := Until(Timeout, check); err != nil {

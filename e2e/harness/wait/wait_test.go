@@ -10,7 +10,7 @@ import (
 )
 
 func TestUntil(t *testing.T) {
-	errNotReady := errors.New("no")
+	errNotReady := errors.New("not ready")
 	synctest.Test(t, func(t *testing.T) {
 		start, polls := time.Now(), 0
 		err := wait.Until(time.Minute, func() error {
@@ -20,11 +20,11 @@ func TestUntil(t *testing.T) {
 			return nil
 		})
 		if elapsed := time.Since(start); err != nil || elapsed > 11*time.Second || polls > 40 {
-			t.Errorf("%v after %v and %d looks", err, elapsed, polls)
+			t.Errorf("Until() = %v after %v and %d polls, want nil within 11s and 40 polls", err, elapsed, polls)
 		}
 		start = time.Now()
 		if err := wait.Until(time.Minute, func() error { return errNotReady }); !errors.Is(err, errNotReady) || time.Since(start) != time.Minute {
-			t.Errorf("in vain: %v after %v", err, time.Since(start))
+			t.Errorf("Until() = %v after %v, want errNotReady after 1m", err, time.Since(start))
 		}
 	})
 }
