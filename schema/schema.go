@@ -1,17 +1,20 @@
-// Package schema embeds what outlives a binary.
+// Package schema embeds the database migrations and the OpenAPI documents.
 package schema
 
 import "embed"
 
-// Files holds the migrations, sql/NNNN_*.sql, one text for both databases, and
-// the schema that each database must have after them: sql.golden for SQLite,
-// sql.postgres.golden for PostgreSQL. A migration that was released never
-// changes; the golden files are written by
+// Files contains the following:
+//
+//   - sql/NNNN_name.sql: the migrations, shared by SQLite and PostgreSQL and
+//     numbered from 0001 without gaps. Never edit a released migration.
+//   - sql.golden and sql.postgres.golden: the expected schema of each database
+//     after all migrations.
+//   - openapi/agent.yaml and openapi/operator.yaml: generated from package api
+//     by "make generate".
+//
+// To regenerate the golden files, set BECKON_TEST_POSTGRES and run
 //
 //	go test ./server/internal/store -run Golden -update
-//
-// It holds the OpenAPI documents of both surfaces too, openapi/agent.yaml and
-// openapi/operator.yaml, which `make generate` writes from package api.
 //
 //go:embed sql/*.sql sql.golden sql.postgres.golden openapi/*.yaml
 var Files embed.FS

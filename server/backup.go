@@ -50,11 +50,11 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (re
 	if err := durable.EnsurePrivateDir(cfg.DataDir); err != nil {
 		return res, err
 	}
-	unlock, err := store.LockDir(cfg.DataDir)
+	lock, err := store.AcquireLock(ctx, cfg.DataDir, cfg.Database)
 	if err != nil {
 		return res, err
 	}
-	defer unlock()
+	defer lock.Release()
 	if err := tidy(ctx, cfg); err != nil {
 		return res, err
 	}

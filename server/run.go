@@ -26,6 +26,10 @@ type Listeners struct {
 // on which nothing was ever asked would hold net/http for five seconds.
 const grace = 3 * time.Second
 
+// maxInitialJobDelay bounds the wait before a job's first run, so that history
+// is pruned even on a server that restarts often.
+const maxInitialJobDelay = 30 * time.Second
+
 // Run answers agents and operators until ctx ends, and waits for all it began.
 // Waiting calls are answered at once with what they have.
 func (s *Server) Run(ctx context.Context, on Listeners) error {
@@ -33,7 +37,7 @@ func (s *Server) Run(ctx context.Context, on Listeners) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
-	failed := make(chan error, 2)
+	failed := make(chan error, 3) // two listeners and the lock
 	surfaces := s.surfaces(on)
 	for _, one := range surfaces {
 		wg.Go(func() {
@@ -44,6 +48,7 @@ func (s *Server) Run(ctx context.Context, on Listeners) error {
 			failed <- one.ServeTLS(one.on, "", "")
 		})
 	}
+	wg.Go(func() { failed <- s.lock.Maintain(ctx, s.cfg.Log) })
 	wg.Go(func() { s.svc.Hub.Streams.Run(ctx) })
 	s.jobs(ctx, &wg)
 
@@ -123,7 +128,7 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"forget history", time.Hour, s.forget},
 	} {
 		wg.Go(func() {
-			tick := time.NewTicker(job.pace)
+			tick := time.NewTicker(min(job.pace, maxInitialJobDelay))
 			defer tick.Stop()
 			for {
 				select {
@@ -131,6 +136,7 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 					return
 				case <-tick.C:
 				}
+				tick.Reset(job.pace)
 				if err := job.do(ctx); err != nil && ctx.Err() == nil {
 					s.cfg.Log.Error("job failed; it is tried again", "job", job.name, "err", err)
 				}

@@ -29,7 +29,7 @@ import (
 // Server is one, with all that it has.
 type Server struct {
 	cfg       Config
-	unlock    func()
+	lock      *store.Lock
 	store     *store.Store
 	authority *pki.Authority
 	svc       *wiring.Services
@@ -47,10 +47,14 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Check this first, so that a rejected data directory is left untouched.
+	if err := store.CheckNotLegacy(ctx, cfg.Database); err != nil {
+		return nil, err
+	}
 	if err := durable.EnsurePrivateDir(cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
-	unlock, err := store.LockDir(cfg.DataDir)
+	lock, err := store.AcquireLock(ctx, cfg.DataDir, cfg.Database)
 	if err != nil {
 		return nil, err
 	}
@@ -59,10 +63,10 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 		s, err = open(ctx, cfg)
 	}
 	if err != nil {
-		unlock()
+		lock.Release()
 		return nil, err
 	}
-	s.unlock = unlock
+	s.lock = lock
 	return s, nil
 }
 
@@ -154,7 +158,7 @@ func (s *Server) Close() {
 		s.cfg.Log.Warn("the mark of the audit is an older one", "err", err)
 	}
 	s.store.Close()
-	s.unlock()
+	s.lock.Release()
 }
 
 // Pin is the fingerprint of the cluster's CA, which agents and remote command
@@ -200,6 +204,9 @@ func join(ctx context.Context, cfg Config) (*store.Store, Config, error) {
 		return nil, cfg, api.Errorf(api.NotFound, "there is no server in %s; start one with `beckon server --data %s`", cfg.DataDir, cfg.DataDir)
 	}
 	if err := store.CheckExists(cfg.Database); err != nil {
+		return nil, cfg, err
+	}
+	if err := store.CheckNotLegacy(ctx, cfg.Database); err != nil {
 		return nil, cfg, err
 	}
 	st, err := store.OpenShared(ctx, cfg.Database, cfg.Clock)

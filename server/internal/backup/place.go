@@ -9,6 +9,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/internal/durable"
 	"github.com/beckon-fleet/beckon/internal/fault"
+	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 // A restore makes what is new in a folder within the data folder. How far it is,
@@ -27,7 +28,8 @@ const (
 // stays are in a data folder whatever is restored there: who has it now, what disks
 // have, and what earlier restores have put aside.
 func stays(name string) bool {
-	return name == "lock" || name == "lost+found" || strings.HasPrefix(name, PreviousDirPrefix) || strings.HasPrefix(name, ".restore-")
+	return name == store.DirLockFile || name == DatabaseFile+store.LockSuffix || name == "lost+found" ||
+		strings.HasPrefix(name, PreviousDirPrefix) || strings.HasPrefix(name, ".restore-")
 }
 
 // inTheWay lists what is in a data folder and would have to give way.

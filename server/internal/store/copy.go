@@ -11,11 +11,12 @@ import (
 	"github.com/beckon-fleet/beckon/schema"
 )
 
-// atOnce is how many rows travel in one statement. Either database takes 30,000
-// values in one.
-const atOnce = 50
+// rowsPerInsert is the number of rows in one INSERT statement. Both databases
+// accept at least 30,000 parameters per statement.
+const rowsPerInsert = 50
 
-// OpenUnchecked opens a database as it stands, of whatever version, to View what is in it.
+// OpenUnchecked opens an existing database without migrating it or verifying
+// its schema. Use it only for reading.
 func OpenUnchecked(url string, clock func() time.Time) (*Store, error) {
 	if err := CheckExists(url); err != nil {
 		return nil, err
@@ -23,62 +24,63 @@ func OpenUnchecked(url string, clock func() time.Time) (*Store, error) {
 	return connect(url, clock)
 }
 
-// ImportPostgres makes a PostgreSQL database hold what the SQLite database from does, all at
-// once or not at all. The tables that are there go to a schema of the name aside,
-// as they are; where aside is "" there must be none.
-func ImportPostgres(ctx context.Context, url string, from *Store, aside string) error {
-	to, err := connect(url, from.clock)
+// ImportPostgres atomically copies the SQLite database src into the PostgreSQL
+// database at url. Existing tables are moved, unchanged, to a new schema named
+// archiveSchema. If archiveSchema is empty, there must be no existing tables.
+func ImportPostgres(ctx context.Context, url string, src *Store, archiveSchema string) error {
+	dst, err := connect(url, src.clock)
 	if err != nil {
 		return err
 	}
-	known, err := migrations(schema.Files)
+	known, err := loadMigrations(schema.Files)
 	if err == nil {
-		err = to.alone(ctx, func(tx *Tx) error {
-			if err := moveAway(tx, aside); err != nil {
+		err = dst.withMigrationLock(ctx, func(tx *Tx) error {
+			if err := archiveTables(tx, archiveSchema); err != nil {
 				return err
 			}
-			if _, err := tx.Exec(createMigrations); err != nil {
+			if _, err := tx.Exec(createMigrationsTable); err != nil {
 				return err
 			}
-			if err := apply(tx, known); err != nil {
+			if err := applyAll(tx, known); err != nil {
 				return err
 			}
-			return from.View(ctx, func(source *Tx) error {
-				tables, err := tables(source)
+			return src.View(ctx, func(srcTx *Tx) error {
+				tables, err := sqliteTables(srcTx)
 				if err != nil {
 					return err
 				}
-				return copyRows(source, tx, tables)
+				return copyRows(srcTx, tx, tables)
 			})
 		})
 	}
-	if err = errors.Join(err, to.Close()); err != nil {
-		return fmt.Errorf("fill the %s: %w", to.dialect, trouble(err))
+	if err = errors.Join(err, dst.Close()); err != nil {
+		return fmt.Errorf("import into %s: %w", dst.dialect, toAPIError(err))
 	}
 	return nil
 }
 
-// moveAway gives the tables of a PostgreSQL database another schema.
-func moveAway(tx *Tx, aside string) error {
-	there, err := postgresTables(tx)
-	if err != nil || len(there) == 0 {
+// archiveTables moves all tables in the current PostgreSQL schema to a new one.
+func archiveTables(tx *Tx, archiveSchema string) error {
+	existing, err := postgresTables(tx)
+	if err != nil || len(existing) == 0 {
 		return err
 	}
-	if aside == "" {
-		return errors.New("there are tables in it already")
+	if archiveSchema == "" {
+		return errors.New("the database already contains tables")
 	}
-	if _, err := tx.Exec(`CREATE SCHEMA ` + aside); err != nil {
-		return fmt.Errorf("make a schema for what is there: %w", err)
+	if _, err := tx.Exec(`CREATE SCHEMA ` + archiveSchema); err != nil {
+		return fmt.Errorf("create schema for existing tables: %w", err)
 	}
-	for _, name := range there {
-		if _, err := tx.Exec(`ALTER TABLE ` + name + ` SET SCHEMA ` + aside); err != nil {
-			return fmt.Errorf("move table %s aside: %w", name, err)
+	for _, name := range existing {
+		if _, err := tx.Exec(`ALTER TABLE ` + name + ` SET SCHEMA ` + archiveSchema); err != nil {
+			return fmt.Errorf("archive table %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-// PostgresTables lists the tables in a PostgreSQL database, of whatever version.
+// PostgresTables lists the tables in the PostgreSQL database at url, regardless
+// of its schema version.
 func PostgresTables(ctx context.Context, url string) (names []string, err error) {
 	s, err := connect(url, time.Now)
 	if err != nil {
@@ -89,65 +91,67 @@ func PostgresTables(ctx context.Context, url string) (names []string, err error)
 		return err
 	})
 	if err = errors.Join(err, s.Close()); err != nil {
-		return nil, fmt.Errorf("look into the %s: %w", s.dialect, err)
+		return nil, fmt.Errorf("list tables in %s: %w", s.dialect, err)
 	}
 	return names, nil
 }
 
 func postgresTables(tx *Tx) ([]string, error) {
-	rows, err := tx.Query(`SELECT table_name::text FROM information_schema.tables WHERE table_schema = current_schema() ORDER BY 1`)
+	rows, err := tx.Query(`
+		SELECT table_name::text FROM information_schema.tables
+		WHERE table_schema = current_schema() ORDER BY 1`)
 	if err != nil {
 		return nil, err
 	}
 	return Collect(rows, ScanText)
 }
 
-func copyRows(from, to *Tx, tables []string) error {
+func copyRows(src, dst *Tx, tables []string) error {
 	for _, name := range tables {
-		if err := copyTable(from, to, name); err != nil {
+		if err := copyTable(src, dst, name); err != nil {
 			return fmt.Errorf("copy table %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-func copyTable(from, to *Tx, name string) error {
-	rows, err := from.Query(`SELECT * FROM ` + name)
+func copyTable(src, dst *Tx, name string) error {
+	rows, err := src.Query(`SELECT * FROM ` + name)
 	if err != nil {
 		return err
 	}
 	defer rows.Close()
-	kinds, err := rows.ColumnTypes()
+	columnTypes, err := rows.ColumnTypes()
 	if err != nil {
 		return err
 	}
 	var columns []string
-	for _, k := range kinds {
-		columns = append(columns, k.Name())
+	for _, col := range columnTypes {
+		columns = append(columns, col.Name())
 	}
-	into := `INSERT INTO ` + name + ` (` + strings.Join(columns, ", ") + `) VALUES `
+	insert := `INSERT INTO ` + name + ` (` + strings.Join(columns, ", ") + `) VALUES `
 	var values []any
 	flush := func() error {
 		if len(values) == 0 {
 			return nil
 		}
-		_, err := to.Exec(into+places(len(values)/len(columns), len(columns)), values...)
+		_, err := dst.Exec(insert+placeholders(len(values)/len(columns), len(columns)), values...)
 		values = values[:0]
 		return err
 	}
 	for rows.Next() {
 		row := make([]any, len(columns))
-		into := make([]any, len(columns))
+		dest := make([]any, len(columns))
 		for i := range row {
-			into[i] = &row[i]
+			dest[i] = &row[i]
 		}
-		if err := rows.Scan(into...); err != nil {
+		if err := rows.Scan(dest...); err != nil {
 			return err
 		}
-		for i, k := range kinds {
-			values = append(values, plainly(k, row[i]))
+		for i, col := range columnTypes {
+			values = append(values, portableValue(col, row[i]))
 		}
-		if len(values) >= atOnce*len(columns) {
+		if len(values) >= rowsPerInsert*len(columns) {
 			if err := flush(); err != nil {
 				return err
 			}
@@ -156,37 +160,38 @@ func copyTable(from, to *Tx, name string) error {
 	return errors.Join(rows.Err(), flush())
 }
 
-// places is "($1, $2), ($3, $4)".
-func places(rows, columns int) string {
-	var text strings.Builder
+// placeholders returns a VALUES list such as "($1, $2), ($3, $4)".
+func placeholders(rows, columns int) string {
+	var b strings.Builder
 	for i := range rows * columns {
 		switch {
 		case i == 0:
-			text.WriteString("(")
+			b.WriteString("(")
 		case i%columns == 0:
-			text.WriteString("), (")
+			b.WriteString("), (")
 		default:
-			text.WriteString(", ")
+			b.WriteString(", ")
 		}
-		fmt.Fprintf(&text, "$%d", i+1)
+		fmt.Fprintf(&b, "$%d", i+1)
 	}
-	return text.String() + ")"
+	return b.String() + ")"
 }
 
-// plainly is a value as either database takes it. SQLite answers a number for a
-// boolean, and bytes from a column of text where somebody gave it some.
-func plainly(k *sql.ColumnType, v any) any {
-	kind := k.DatabaseTypeName()
+// portableValue converts v to a type that both databases accept. SQLite returns
+// booleans as integers, and returns bytes from a TEXT column if bytes were
+// stored in it.
+func portableValue(col *sql.ColumnType, v any) any {
+	typeName := col.DatabaseTypeName()
 	switch v := v.(type) {
 	case int64:
-		if kind == "BOOLEAN" {
+		if typeName == "BOOLEAN" {
 			return v != 0
 		}
 	case []byte:
-		if kind == "TEXT" {
+		if typeName == "TEXT" {
 			return string(v)
 		}
-		return append([]byte{}, v...) // nil would be taken for NULL
+		return append([]byte{}, v...) // a nil slice would be stored as NULL
 	}
 	return v
 }

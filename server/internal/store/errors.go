@@ -13,64 +13,70 @@ import (
 	lib "modernc.org/sqlite/lib"
 )
 
-// ErrClosed is what comes after Close gets. It is Busy.
+// ErrClosed is returned by operations on a closed Store. It satisfies
+// [IsUnavailable].
 var ErrClosed = errors.New("store is closed")
 
-// IsUniqueViolation reports whether err is a UNIQUE constraint's no.
+// IsUniqueViolation reports whether err is a violation of a UNIQUE or PRIMARY
+// KEY constraint.
 func (s *Store) IsUniqueViolation(err error) bool {
 	code := sqliteCode(err)
 	return code == lib.SQLITE_CONSTRAINT_UNIQUE || code == lib.SQLITE_CONSTRAINT_PRIMARYKEY || sqlState(err) == "23505"
 }
 
-// IsDiskFull reports whether err is a full disk: nothing was stored, and nothing will
-// be until a person makes room.
+// IsDiskFull reports whether err was caused by a full disk or an exceeded
+// quota. If so, nothing was stored.
 func IsDiskFull(err error) bool {
 	code := sqliteCode(err)
-	return code&0xff == lib.SQLITE_FULL || code == lib.SQLITE_IOERR_SHMSIZE || // no room for the log's index
+	return code&0xff == lib.SQLITE_FULL || code == lib.SQLITE_IOERR_SHMSIZE || // no space for the WAL index
 		sqlState(err) == "53100" || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// IsUnavailable reports whether err is a database that cannot be had at the moment: it
-// is locked, is starting, cannot be reached, or was closed. What was asked may
-// be asked again; if it was an Update, it may have happened.
+// IsUnavailable reports whether err means that the database is locked,
+// starting, unreachable or closed. The operation can be retried, but a write
+// may already have committed.
 func IsUnavailable(err error) bool {
 	code := sqliteCode(err) & 0xff
-	return code == lib.SQLITE_BUSY || code == lib.SQLITE_LOCKED || busyState(sqlState(err)) ||
-		unreachable(err) || errors.Is(err, ErrClosed)
+	return code == lib.SQLITE_BUSY || code == lib.SQLITE_LOCKED || isUnavailableState(sqlState(err)) ||
+		isConnectionError(err) || errors.Is(err, ErrClosed)
 }
 
-// IsIOError reports whether err is a disk that does not do what disks do: it takes
-// no writes, or cannot be read. What was asked may be asked again once a person
-// has mended it; if it was an Update, it may have happened.
+// IsIOError reports whether err was caused by a read-only or failing disk. The
+// operation can be retried once the disk is fixed, but a write may already have
+// committed.
 func IsIOError(err error) bool {
 	code := sqliteCode(err) & 0xff
-	state := sqlState(err) // of a standby that cannot be written, and of a failing disk
+	state := sqlState(err) // 25006 is a read-only standby, 58030 an I/O error
 	return !IsDiskFull(err) && (code == lib.SQLITE_READONLY || code == lib.SQLITE_IOERR || code == lib.SQLITE_CANTOPEN ||
 		state == "25006" || state == "58030" || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EIO))
 }
 
-// trouble says of a database in trouble what its caller may be told.
-func trouble(err error) error {
+// toAPIError converts storage failures to API errors that are safe to show to
+// clients. It returns other errors unchanged.
+func toAPIError(err error) error {
 	switch {
 	case IsDiskFull(err):
-		return api.Errorf(api.StorageFull, "the server's disk is full: nothing was changed, and nothing can be until there is space again").WithCause(err)
+		return api.Errorf(api.StorageFull,
+			"the server's disk is full; nothing was changed; free some space and retry").WithCause(err)
 	case IsUnavailable(err):
-		return api.Errorf(api.Unavailable, "the server's database cannot be reached now; try again").WithCause(err)
+		return api.Errorf(api.Unavailable, "the server's database is unavailable; try again").WithCause(err)
 	case IsIOError(err):
-		return api.Errorf(api.Unavailable, "the server's disk is read-only or fails: its log says more, and once it is mended the server goes on by itself").WithCause(err)
+		return api.Errorf(api.Unavailable, "the server's disk is read-only or failing (see the server log); "+
+			"the server recovers automatically once the disk is fixed").WithCause(err)
 	}
 	return err
 }
 
-// damaged reports whether err is a file that is no database, or no longer.
-func damaged(err error) bool {
+// isCorrupt reports whether err means that a SQLite file is corrupt or is not a
+// database.
+func isCorrupt(err error) bool {
 	code := sqliteCode(err) & 0xff
 	return code == lib.SQLITE_NOTADB || code == lib.SQLITE_CORRUPT
 }
 
-// busyState: connection exceptions, too many connections, lock not available,
-// shutting down, crashed, starting.
-func busyState(state string) bool {
+// isUnavailableState reports whether a SQLSTATE means too many connections,
+// lock not available, shutdown, crash, startup or a connection exception.
+func isUnavailableState(state string) bool {
 	switch state {
 	case "53300", "55P03", "57P01", "57P02", "57P03":
 		return true
@@ -78,7 +84,7 @@ func busyState(state string) bool {
 	return strings.HasPrefix(state, "08")
 }
 
-func unreachable(err error) bool {
+func isConnectionError(err error) bool {
 	if _, ok := errors.AsType[*pgconn.ConnectError](err); ok {
 		return true
 	}

@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// Open with other migrations than the product's.
+// OpenFiles is like Open with custom migrations.
 func OpenFiles(ctx context.Context, url string, files fs.FS) (*Store, error) {
 	return open(ctx, url, time.Now, files, false)
 }
 
-// Join with other migrations than the product's.
+// OpenSharedFiles is like OpenShared with custom migrations.
 func OpenSharedFiles(ctx context.Context, url string, files fs.FS) (*Store, error) {
 	return open(ctx, url, time.Now, files, true)
 }
 
-// Golden applies the migrations to an empty database and returns the name and
-// the text of the file that would prove it.
+// Golden migrates an empty database and returns the name and contents of its
+// golden schema file.
 func Golden(ctx context.Context, url string, files fs.FS) (name, text string, err error) {
 	s, err := connect(url, time.Now)
 	if err != nil {
@@ -27,5 +27,13 @@ func Golden(ctx context.Context, url string, files fs.FS) (name, text string, er
 	if err = s.migrate(ctx, files, false); err == nil {
 		text, err = s.schema(ctx)
 	}
-	return s.dialect.golden(), text, errors.Join(err, s.Close())
+	return s.dialect.goldenFile(), text, errors.Join(err, s.Close())
+}
+
+// AbandonConnection simulates a network failure that PostgreSQL has not
+// noticed: l stops using its connection, but the session stays open.
+func (l *Lock) AbandonConnection() (cleanup func()) {
+	conn := l.postgres.conn
+	l.postgres.conn = nil
+	return func() { conn.Close(context.Background()) }
 }

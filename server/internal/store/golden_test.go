@@ -12,9 +12,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-var update = flag.Bool("update", false, "write the golden files of package schema")
+var update = flag.Bool("update", false, "regenerate the golden files in package schema")
 
-func TestGoldenFilesSayWhatTheMigrationsMake(t *testing.T) {
+func TestGoldenFilesMatchMigrations(t *testing.T) {
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		name, got, err := store.Golden(t.Context(), url, schema.Files)
 		if err != nil {

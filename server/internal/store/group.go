@@ -6,11 +6,12 @@ import (
 	"errors"
 )
 
-const maxGroup = 64
+const maxBatchSize = 64
 
-// group lets many updates share one commit, which is one wait for the disk.
-// There is no timer: a group is whatever came while the last one was written.
-type group struct {
+// groupCommitter batches concurrent updates into one transaction, so that they
+// share one fsync. There is no timer: a batch consists of the updates that
+// arrived while the previous one was committing.
+type groupCommitter struct {
 	store *Store
 	queue chan *update
 	done  chan struct{}
@@ -18,46 +19,46 @@ type group struct {
 
 type update struct {
 	ctx  context.Context
-	do   func(*Tx) error
+	fn   func(*Tx) error
 	tx   *Tx
 	err  error
 	done chan struct{}
 }
 
-func newGroup(s *Store) *group {
-	g := &group{s, make(chan *update), make(chan struct{})}
+func newGroupCommitter(s *Store) *groupCommitter {
+	g := &groupCommitter{s, make(chan *update), make(chan struct{})}
 	go g.run()
 	return g
 }
 
-// close ends the group. No update may be under way.
-func (g *group) close() {
+// close stops the committer. No update may be in progress.
+func (g *groupCommitter) close() {
 	close(g.queue)
 	<-g.done
 }
 
-func (g *group) update(ctx context.Context, do func(*Tx) error) (*Tx, error) {
-	u := &update{ctx: ctx, do: do, done: make(chan struct{})}
+func (g *groupCommitter) update(ctx context.Context, fn func(*Tx) error) (*Tx, error) {
+	u := &update{ctx: ctx, fn: fn, done: make(chan struct{})}
 	select {
 	case g.queue <- u:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	<-u.done // not on ctx: once taken, a caller learns what became of it
+	<-u.done // ignore ctx: once the update is accepted, the caller must get its outcome
 	return u.tx, u.err
 }
 
-func (g *group) run() {
+func (g *groupCommitter) run() {
 	defer close(g.done)
 	for u := range g.queue {
-		g.settle(g.gather(u))
+		g.processBatch(g.collectBatch(u))
 	}
 }
 
-// gather adds to u what is waiting at this moment.
-func (g *group) gather(u *update) []*update {
+// collectBatch returns u and the other updates that are already waiting.
+func (g *groupCommitter) collectBatch(u *update) []*update {
 	batch := []*update{u}
-	for len(batch) < maxGroup {
+	for len(batch) < maxBatchSize {
 		select {
 		case u := <-g.queue:
 			batch = append(batch, u)
@@ -68,10 +69,10 @@ func (g *group) gather(u *update) []*update {
 	return batch
 }
 
-// settle commits a batch. When that fails as a whole (a full disk takes the
-// transaction with it, savepoints and all), each update is tried alone, so
-// that only the one at fault is told no.
-func (g *group) settle(batch []*update) {
+// processBatch commits a batch and wakes its callers. If the whole transaction
+// fails, as it does on a full disk, each update is retried separately so that
+// only the one that caused the failure gets an error.
+func (g *groupCommitter) processBatch(batch []*update) {
 	if err := g.commit(batch); err != nil {
 		for _, u := range batch {
 			if err := g.commit([]*update{u}); err != nil {
@@ -84,9 +85,9 @@ func (g *group) settle(batch []*update) {
 	}
 }
 
-// commit does a batch in one transaction. No caller's context is in it: one
-// that ended would take the others' rows along.
-func (g *group) commit(batch []*update) error {
+// commit runs a batch in one transaction. It does not use any caller's context,
+// because canceling it would roll back the other callers' writes.
+func (g *groupCommitter) commit(batch []*update) error {
 	tx, err := g.store.write.Begin()
 	if err != nil {
 		return err
@@ -104,13 +105,13 @@ func (g *group) commit(batch []*update) error {
 	return tx.Commit()
 }
 
-// run does one update in a savepoint. Its own failure is u.err; an error is
-// returned when the transaction is gone.
+// run executes the update inside a savepoint and stores its result in u.err. It
+// returns an error only if the enclosing transaction is no longer usable.
 func (u *update) run(tx *sql.Tx) error {
 	if _, err := tx.Exec("SAVEPOINT one"); err != nil {
 		return err
 	}
-	u.err = u.do(u.tx)
+	u.err = u.fn(u.tx)
 	if err := u.tx.closeRows(); u.err == nil {
 		u.err = err
 	}

@@ -45,14 +45,14 @@ func count(t *testing.T, s *Store) (n int64) {
 	return n
 }
 
-// Of 200 callers who share commits some fail, some panic and some go away;
-// each is told the truth and nobody else is hurt.
-func TestGroupTellsEachCallerTheTruth(t *testing.T) {
+// Some of 200 callers that share commits fail, panic or cancel. Each must get
+// its own result, without affecting the others.
+func TestGroupCommitReturnsPerCallerResults(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	synctest.Test(t, func(t *testing.T) {
 		s := openTest(t, path)
 		defer s.Close()
-		refused := errors.New("refused by the rule")
+		errRejected := errors.New("rejected")
 		var stored, after atomic.Int64
 		var wg sync.WaitGroup
 		for i := range 200 {
@@ -69,43 +69,44 @@ func TestGroupTellsEachCallerTheTruth(t *testing.T) {
 					}
 					switch {
 					case i%5 == 0:
-						return refused
+						return errRejected
 					case i%11 == 0:
 						panic("a bug")
 					}
 					return nil
 				})
-				wrong := i%5 == 0 || i%11 == 0
+				wantErr := i%5 == 0 || i%11 == 0
 				if err == nil {
 					stored.Add(1)
 				}
-				if wrong && err == nil || !wrong && err != nil && !errors.Is(err, context.Canceled) {
+				if wantErr && err == nil || !wantErr && err != nil && !errors.Is(err, context.Canceled) {
 					t.Errorf("caller %d: %v", i, err)
 				}
 			})
 		}
 		wg.Wait()
 		if n := count(t, s); n != stored.Load() || n != after.Load() || n < 100 {
-			t.Errorf("%d rows, %d callers were told of one, After ran %d times", n, stored.Load(), after.Load())
+			t.Errorf("got %d rows, %d successful updates and %d After calls, want equal counts of at least 100", n, stored.Load(), after.Load())
 		}
 	})
 }
 
-func TestNobodyWritesForACallerWhoIsGone(t *testing.T) {
+func TestUpdateWithCanceledContext(t *testing.T) {
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	for range 100 { // the queue may be ready as well, and select takes either
+	for range 100 { // select chooses at random between the queue and ctx.Done
 		err := s.Update(ctx, func(*Tx) error { return nil })
 		if !errors.Is(err, context.Canceled) {
-			t.Fatalf("want canceled, got %v", err)
+			t.Fatalf("Update() = %v, want context.Canceled", err)
 		}
 	}
 }
 
-// A full database rolls the whole transaction back, savepoints and all.
-func TestFullDatabaseHurtsOnlyItsCause(t *testing.T) {
+// A full database rolls back the whole shared transaction, including its
+// savepoints. Only the update that caused it may fail.
+func TestFullDatabaseFailsOnlyOversizedUpdate(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	synctest.Test(t, func(t *testing.T) {
 		s := openTest(t, path)
@@ -113,9 +114,9 @@ func TestFullDatabaseHurtsOnlyItsCause(t *testing.T) {
 		if _, err := s.write.ExecContext(t.Context(), `PRAGMA max_page_count = 40`); err != nil {
 			t.Fatal(err)
 		}
-		hold := make(chan struct{})
+		release := make(chan struct{})
 		var wg sync.WaitGroup
-		wg.Go(func() { s.Update(t.Context(), func(*Tx) error { <-hold; return nil }) })
+		wg.Go(func() { s.Update(t.Context(), func(*Tx) error { <-release; return nil }) })
 		synctest.Wait() // so that the next three share one transaction
 		var errs [3]error
 		for i, text := range []string{"small", strings.Repeat("x", 1<<20), "small"} {
@@ -127,16 +128,16 @@ func TestFullDatabaseHurtsOnlyItsCause(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		close(hold)
+		close(release)
 		wg.Wait()
 		if errs[0] != nil || errs[1] == nil || errs[2] != nil || count(t, s) != 2 {
-			t.Errorf("%v, %d rows", errs, count(t, s))
+			t.Errorf("errors = %v with %d rows, want only the second update to fail and 2 rows", errs, count(t, s))
 		}
 	})
 }
 
-// A database that cannot be written for a while is told as that, and is over
-// when it is over.
+// Writes fail with an I/O error while the database is read-only, and succeed
+// again afterward.
 func TestReadOnlyDatabase(t *testing.T) {
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
@@ -152,10 +153,10 @@ func TestReadOnlyDatabase(t *testing.T) {
 		}
 		err := add(i)
 		if readOnly == 1 != (IsIOError(err) && errors.Is(err, api.Unavailable)) || readOnly == 0 && err != nil {
-			t.Errorf("read-only %d: %v", readOnly, err)
+			t.Errorf("query_only = %d: Update() = %v, want an I/O error only when read-only", readOnly, err)
 		}
 	}
 	if n := count(t, s); n != 2 {
-		t.Errorf("%d rows", n)
+		t.Errorf("got %d rows, want 2", n)
 	}
 }

@@ -8,42 +8,76 @@ import (
 	"time"
 )
 
-// Retention is how much is kept of what is over.
+// Retention limits how much history is stored.
 type Retention struct {
-	Age  time.Duration // what is older goes
-	Rows int           // of each table the newest, above 0; beyond them even younger ones go
+	Age  time.Duration // maximum age of a row
+	Rows int           // maximum number of rows per table; must be positive
 }
 
-// batch is how many rows are deleted at once, so that nobody waits long for the
-// database.
-const batch = 500
+// pruneBatchSize limits the rows deleted per transaction, so that pruning does
+// not block other writers for long.
+const pruneBatchSize = 500
 
-// Prune deletes what is over and older than h keeps. newest selects the moments of
-// the rows in question, the newest first; oldest deletes at most $2 of those before
-// $1, the oldest first.
-func (s *Store) Prune(ctx context.Context, h Retention, newest, oldest string) error {
-	var cut int64
+// Prune deletes the rows that exceed the retention limits and releases the disk
+// space they used.
+//
+// timesQuery must select the timestamps of the candidate rows, newest first.
+// deleteQuery must delete at most $2 of the rows older than $1, oldest first.
+func (s *Store) Prune(ctx context.Context, retention Retention, timesQuery, deleteQuery string) error {
+	var cutoff int64
 	err := s.View(ctx, func(tx *Tx) error {
-		cut = tx.Now.Add(-h.Age).UnixMilli()
-		var last int64 // of those that are kept
-		err := tx.QueryRow(newest+` LIMIT 1 OFFSET $1`, h.Rows-1).Scan(&last)
+		cutoff = tx.Now.Add(-retention.Age).UnixMilli()
+		var oldestRetained int64
+		err := tx.QueryRow(timesQuery+` LIMIT 1 OFFSET $1`, retention.Rows-1).Scan(&oldestRetained)
 		if errors.Is(err, sql.ErrNoRows) {
 			return nil
 		}
-		cut = max(cut, last)
+		cutoff = max(cutoff, oldestRetained)
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("look for what is old: %w", err)
+		return fmt.Errorf("find retention cutoff: %w", err)
 	}
-	for some := true; some; {
+	for deleted := true; deleted; {
 		err := s.Update(ctx, func(tx *Tx) (err error) {
-			some, err = tx.Changed(oldest, cut, batch)
+			deleted, err = tx.Changed(deleteQuery, cutoff, pruneBatchSize)
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("delete what is old: %w", err)
+			return fmt.Errorf("prune history: %w", err)
 		}
 	}
+	if err := s.dialect.reclaimSpace(ctx, s); err != nil {
+		return fmt.Errorf("reclaim disk space: %w", err)
+	}
+	return nil
+}
+
+// reclaimSpace shrinks the file by its free pages, 1,000 per transaction.
+func (sqlite) reclaimSpace(ctx context.Context, s *Store) error {
+	for more := true; more; {
+		err := s.Update(ctx, func(tx *Tx) error {
+			rows, err := tx.Query(`PRAGMA incremental_vacuum(1000)`)
+			if err != nil {
+				return err
+			}
+			defer rows.Close()
+			more = false
+			for rows.Next() { // each step frees one page
+				more = true
+			}
+			return rows.Err()
+		})
+		if err != nil {
+			return err
+		}
+	}
+	// The file is truncated when the WAL is checkpointed.
+	_, err := s.write.ExecContext(ctx, `PRAGMA wal_checkpoint(PASSIVE)`)
+	return err
+}
+
+// reclaimSpace does nothing: autovacuum makes the space reusable.
+func (postgres) reclaimSpace(context.Context, *Store) error {
 	return nil
 }

@@ -14,31 +14,32 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable"
 )
 
-// keptAs is the end of the name of the copy that is kept of a SQLite database
-// before it is upgraded: there is one, of the newest upgrade.
-const keptAs = ".before-upgrade"
+// upgradeBackupSuffix names the copy of a SQLite database that is saved before
+// an upgrade. Each upgrade replaces the previous copy.
+const upgradeBackupSuffix = ".before-upgrade"
 
-// CheckExists says what is wrong when nothing is left of a SQLite database that had
-// been made: then Open would silently begin another. A PostgreSQL that is empty
-// was named by somebody.
+// CheckExists returns an error if url names a SQLite file that is missing or
+// empty. Call it when a database is expected, because [Open] would silently
+// create a new one. An empty PostgreSQL database is accepted, since an operator
+// chose it explicitly.
 func CheckExists(url string) error {
-	path, ours := strings.CutPrefix(url, "sqlite:")
-	if !ours {
+	path, isSQLite := strings.CutPrefix(url, "sqlite:")
+	if !isSQLite {
 		return nil
 	}
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("the database %s is missing: restore it from a backup; a new one is never begun in its place", path)
+		return fmt.Errorf("database %s is missing: restore it from a backup; it is never recreated automatically", path)
 	case err == nil && info.Mode().IsRegular() && info.Size() == 0:
-		return fmt.Errorf("the database %s is empty: restore it from a backup; a new one is never begun in its place", path)
+		return fmt.Errorf("database %s is empty: restore it from a backup; it is never recreated automatically", path)
 	}
 	return nil
 }
 
-// keep copies the database to a file beside it, which is whole or not there.
-func (d sqlite) keep(ctx context.Context, db *sql.DB) error {
-	err := durable.WriteWith(d.path+keptAs, 0o600, func(temp string) error {
+// backupBeforeUpgrade atomically writes a verified copy next to the database.
+func (d sqlite) backupBeforeUpgrade(ctx context.Context, db *sql.DB) error {
+	err := durable.WriteWith(d.path+upgradeBackupSuffix, 0o600, func(temp string) error {
 		if _, err := db.ExecContext(ctx, `VACUUM INTO $1`, temp); err != nil {
 			return err
 		}
@@ -46,15 +47,16 @@ func (d sqlite) keep(ctx context.Context, db *sql.DB) error {
 		return err
 	})
 	if err == nil {
-		slog.Info("the database is upgraded to this version; a copy of what it was is kept", "copy", d.path+keptAs)
+		slog.Info("saved a copy of the database before upgrading it", "copy", d.path+upgradeBackupSuffix)
 	}
 	return err
 }
 
-// explain adds what the system says of a file that SQLite cannot open or write.
-func (d sqlite) explain(err error) error {
-	if damaged(err) {
-		return fmt.Errorf("it is damaged, restore a backup: %w", err)
+// explainOpenError adds the operating system's error and a remedy to SQLite's
+// generic failure to open or write a file.
+func (d sqlite) explainOpenError(err error) error {
+	if isCorrupt(err) {
+		return fmt.Errorf("the file is corrupt; restore it from a backup: %w", err)
 	}
 	if !IsIOError(err) {
 		return err
@@ -65,9 +67,9 @@ func (d sqlite) explain(err error) error {
 		file.Close()
 		return err
 	case errors.Is(cause, fs.ErrPermission):
-		return fmt.Errorf("%w: give it to the user that the server runs as: %w", errors.Unwrap(cause), err)
+		return fmt.Errorf("%w: change its owner to the user the server runs as: %w", errors.Unwrap(cause), err)
 	case errors.Is(cause, syscall.EISDIR):
-		return fmt.Errorf("it is a folder: move that away and restore the database from a backup: %w", err)
+		return fmt.Errorf("the path is a directory; remove it and restore the database from a backup: %w", err)
 	}
 	return fmt.Errorf("%w: %w", errors.Unwrap(cause), err)
 }

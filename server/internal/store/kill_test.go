@@ -17,28 +17,31 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// loopDir makes the test binary a server that commits until it is killed.
-const loopDir = "BECKON_TEST_COMMIT_LOOP"
+// commitLoopEnv names a directory in which the test binary commits rows until
+// it is killed.
+const commitLoopEnv = "BECKON_TEST_COMMIT_LOOP"
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(loopDir); dir != "" {
+	if dir := os.Getenv(commitLoopEnv); dir != "" {
 		fmt.Fprintln(os.Stderr, commitLoop(dir))
 		os.Exit(1)
 	}
 	os.Exit(m.Run())
 }
 
-// commitLoop prints each number once its row is acknowledged.
+// commitLoop inserts rows concurrently and prints each key after its commit.
 func commitLoop(dir string) error {
-	if _, err := store.LockDir(dir); err != nil {
+	lock, err := lockDir(dir)
+	if err != nil {
 		return err
 	}
+	defer lock.Release()
 	golden, err := os.ReadFile(filepath.Join(dir, "golden"))
 	if err != nil {
 		return err
 	}
 	s, err := store.OpenFiles(context.Background(), "sqlite:"+filepath.Join(dir, "state.db"), fstest.MapFS{
-		"sql/0001_init.sql": {Data: []byte(first["0001_init.sql"])}, "sql.golden": {Data: golden},
+		"sql/0001_table.sql": {Data: []byte(schemaV1["0001_table.sql"])}, "sql.golden": {Data: golden},
 	})
 	if err != nil {
 		return err
@@ -62,42 +65,42 @@ func commitLoop(dir string) error {
 	return <-errs
 }
 
-func TestKilledServerLosesNothingAcknowledged(t *testing.T) {
+func TestCommittedRowsSurviveKill(t *testing.T) {
 	dir := t.TempDir()
 	url := "sqlite:" + filepath.Join(dir, "state.db")
-	made := files(t, url, first).(fstest.MapFS)
-	if err := os.WriteFile(filepath.Join(dir, "golden"), made["sql.golden"].Data, 0o600); err != nil {
+	fsys := migrationFS(t, url, schemaV1).(fstest.MapFS)
+	if err := os.WriteFile(filepath.Join(dir, "golden"), fsys["sql.golden"].Data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	acknowledged := killAfter(t, dir, 500)
-	release, err := store.LockDir(dir)
+	committed := killAfter(t, dir, 500)
+	lock, err := lockDir(dir)
 	if err != nil {
-		t.Fatalf("the lock outlived its process: %v", err)
+		t.Fatalf("lock is still held after its process was killed: %v", err)
 	}
-	defer release()
-	s, err := store.OpenFiles(t.Context(), url, made)
+	defer lock.Release()
+	s, err := store.OpenFiles(t.Context(), url, fsys)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer closeStore(t, s)
-	for _, n := range acknowledged {
-		if number(t, s, `SELECT COUNT(*) FROM t WHERE a = $1`, n) != 1 {
-			t.Errorf("row %d was acknowledged and is gone", n)
+	for _, n := range committed {
+		if queryInt(t, s, `SELECT COUNT(*) FROM t WHERE a = $1`, n) != 1 {
+			t.Errorf("committed row %d is missing", n)
 		}
 	}
-	var verdict string
-	err = s.View(t.Context(), func(tx *store.Tx) error { return tx.QueryRow(`PRAGMA integrity_check`).Scan(&verdict) })
-	if err != nil || verdict != "ok" {
-		t.Errorf("integrity: %s, %v", verdict, err)
+	var result string
+	err = s.View(t.Context(), func(tx *store.Tx) error { return tx.QueryRow(`PRAGMA integrity_check`).Scan(&result) })
+	if err != nil || result != "ok" {
+		t.Errorf("integrity_check = %q, %v; want ok", result, err)
 	}
 }
 
-// killAfter runs a commit loop, kills it after so many rows, and returns all
-// that it acknowledged.
-func killAfter(t *testing.T, dir string, rows int) (acknowledged []int) {
+// killAfter runs commitLoop in a child process, kills it after the given number
+// of rows, and returns the keys that it reported as committed.
+func killAfter(t *testing.T, dir string, rows int) (committed []int) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0])
-	cmd.Env = append(os.Environ(), loopDir+"="+dir)
+	cmd.Env = append(os.Environ(), commitLoopEnv+"="+dir)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -111,37 +114,18 @@ func killAfter(t *testing.T, dir string, rows int) (acknowledged []int) {
 	defer kill()
 	for lines := bufio.NewReader(out); ; {
 		line, err := lines.ReadString('\n')
-		if err == io.EOF { // what follows the last line break was cut by the kill
-			return acknowledged
+		if err == io.EOF { // ignore a final line truncated by the kill
+			return committed
 		}
 		n, convErr := strconv.Atoi(strings.TrimSpace(line))
 		if err != nil || convErr != nil {
 			t.Fatalf("%q: %v, %v", line, err, convErr)
 		}
-		if acknowledged = append(acknowledged, n); len(acknowledged) == rows {
-			if _, err := store.LockDir(dir); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("(process %d)", cmd.Process.Pid)) {
-				t.Errorf("want an error that names the process, got %v", err)
+		if committed = append(committed, n); len(committed) == rows {
+			if _, err := lockDir(dir); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("(process %d)", cmd.Process.Pid)) {
+				t.Errorf("AcquireLock() = %v, want an error with the child's process ID", err)
 			}
 			kill()
 		}
-	}
-}
-
-func TestLockIsForOne(t *testing.T) {
-	dir := t.TempDir()
-	release, err := store.LockDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := store.LockDir(dir); err == nil || !strings.Contains(err.Error(), strconv.Itoa(os.Getpid())) || !strings.Contains(err.Error(), dir) {
-		t.Errorf("want an error that names process and folder, got %v", err)
-	}
-	release()
-	if release, err = store.LockDir(dir); err != nil {
-		t.Fatal(err)
-	}
-	release()
-	if _, err := store.LockDir(filepath.Join(dir, "none")); err == nil {
-		t.Error("a folder that is not there was locked")
 	}
 }

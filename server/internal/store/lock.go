@@ -1,9 +1,11 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -11,43 +13,111 @@ import (
 	"syscall"
 )
 
-// LockDir makes this process the only server of a data folder, until it calls
-// release or ends, however it ends. The error says which process has it.
-func LockDir(dir string) (release func(), err error) {
-	file, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
+const (
+	// DirLockFile is the name of the lock file in a data directory.
+	DirLockFile = "lock"
+	// LockSuffix is appended to the path of a SQLite database to name its lock file.
+	LockSuffix = ".lock"
+)
+
+// ErrLocked means that another process holds the lock on a data directory or
+// database.
+var ErrLocked = errors.New("in use by another server")
+
+// Lock is the exclusive right to serve from, or restore into, a data directory
+// and its database. It is advisory: commands such as backup open the database
+// without it. It is released automatically when the process exits.
+type Lock struct {
+	files    []*os.File
+	postgres *advisoryLock // nil for SQLite
+}
+
+// AcquireLock locks the existing directory dir and the database at url. It
+// returns [ErrLocked] if either is in use.
+func AcquireLock(ctx context.Context, dir, url string) (*Lock, error) {
+	d, err := dialectOf(url)
 	if err != nil {
-		return nil, fmt.Errorf("lock folder: %w: move that away; it holds nothing, and a server makes it anew", err)
+		return nil, err
+	}
+	l := &Lock{}
+	if err := l.lockFile(filepath.Join(dir, DirLockFile)); err != nil {
+		return nil, fmt.Errorf("lock data directory %s: %w", dir, err)
+	}
+	if file, ok := d.(sqlite); ok {
+		// Lock a separate file, because closing a descriptor for the database
+		// itself would drop the POSIX locks that SQLite holds on it.
+		err = l.lockFile(file.realPath() + LockSuffix)
+	} else {
+		l.postgres, err = acquireAdvisoryLock(ctx, url)
+	}
+	if err != nil {
+		l.Release()
+		return nil, fmt.Errorf("lock %s: %w", d, err)
+	}
+	return l, nil
+}
+
+// Maintain holds the lock until ctx is done, then returns nil.
+//
+// PostgreSQL releases the lock if its connection is lost. Maintain then tries
+// to reacquire it for as long as the database is unreachable. If another
+// process acquires it first, Maintain returns [ErrLocked] and the caller must
+// stop serving.
+func (l *Lock) Maintain(ctx context.Context, log *slog.Logger) error {
+	if l.postgres == nil {
+		<-ctx.Done()
+		return nil
+	}
+	return l.postgres.maintain(ctx, log)
+}
+
+// Release releases the lock. It must not be called while Maintain is running.
+func (l *Lock) Release() {
+	if l.postgres != nil {
+		l.postgres.release()
+	}
+	for _, file := range l.files {
+		file.Truncate(0)
+		// Closing is not enough: a child process shares the descriptor, and with
+		// it the lock, between fork and exec.
+		syscall.Flock(int(file.Fd()), syscall.LOCK_UN)
+		file.Close()
+	}
+	l.files, l.postgres = nil, nil
+}
+
+// lockFile takes an exclusive flock on path and writes the process ID to it.
+func (l *Lock) lockFile(path string) error {
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		if _, statErr := os.Lstat(path); statErr == nil {
+			return fmt.Errorf("%w: remove it; the lock file holds no data and is recreated automatically", err)
+		}
+		return err
 	}
 	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		err = fmt.Errorf("another server%s runs on the folder %s: stop it first, or name another folder", holder(file), dir)
-	} else if err != nil {
-		err = fmt.Errorf("lock folder %s: %w", dir, err)
+		err = fmt.Errorf("%w%s: stop it first", ErrLocked, describeOwner(file))
 	}
 	if err != nil {
 		file.Close()
-		return nil, err
+		return err
 	}
-	// The number only serves the other's message: on a full disk the lock
-	// holds without it.
+	// The process ID is only for error messages, so a full disk is not an error.
 	if file.Truncate(0) == nil {
 		file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}
-	return func() {
-		// A program that is being started holds all open files for a moment: the end
-		// of ours alone would not end the lock.
-		syscall.Flock(int(file.Fd()), syscall.LOCK_UN)
-		file.Close()
-	}, nil
+	l.files = append(l.files, file)
+	return nil
 }
 
-// holder is " (process N)", or nothing while the other has not yet said so.
-func holder(file *os.File) string {
-	text, err := io.ReadAll(io.LimitReader(file, 32))
+// describeOwner returns " (process N)", or "" if the lock file has no process ID.
+func describeOwner(file *os.File) string {
+	data, err := io.ReadAll(io.LimitReader(file, 32))
 	if err != nil {
 		return ""
 	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	pid, err := strconv.Atoi(strings.TrimSpace(string(data)))
 	if err != nil {
 		return ""
 	}

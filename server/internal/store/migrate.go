@@ -8,48 +8,49 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"slices"
+	"strings"
 )
 
-// migration is a numbered file, which never changes once a database has it.
+// migration is one numbered SQL file. It must not change once it has been
+// applied to a database.
 type migration struct{ name, text, checksum string }
 
-// createMigrations is the one table that no migration makes.
-const createMigrations = `CREATE TABLE IF NOT EXISTS migrations (
+// createMigrationsTable creates the table that records applied migrations.
+const createMigrationsTable = `CREATE TABLE IF NOT EXISTS migrations (
 	name TEXT PRIMARY KEY, checksum TEXT NOT NULL, applied_at BIGINT NOT NULL)`
 
-// migrate applies the files that the database has not seen, each together with
-// its row, and all in one transaction: an upgrade that was cut off has not begun.
-// Several servers may do so at once. A database that is in use by another
-// process is only looked at.
-func (s *Store) migrate(ctx context.Context, files fs.FS, inUse bool) error {
-	known, err := migrations(files)
+// migrate applies the pending migrations in order, in a single transaction, so
+// an interrupted upgrade has no effect. Several processes may call it
+// concurrently. If shared is set, pending migrations are an error.
+func (s *Store) migrate(ctx context.Context, files fs.FS, shared bool) error {
+	known, err := loadMigrations(files)
 	if err != nil {
 		return fmt.Errorf("read migrations: %w", err)
 	}
-	applied, err := s.applied(ctx)
+	applied, err := s.appliedMigrations(ctx)
 	if err != nil {
 		return err
 	}
-	if err := compare(known, applied); err != nil {
+	if err := checkHistory(known, applied); err != nil {
 		return err
 	}
-	missing := slices.DeleteFunc(known, func(m migration) bool { return applied[m.name] != "" })
+	pending := known[len(applied):]
 	switch {
-	case len(missing) == 0:
+	case len(pending) == 0:
 		return nil
-	case inUse:
-		return errors.New("an older version uses it: run that version's command, or start the server with this version first")
+	case shared:
+		return errors.New("the schema belongs to an older version: " +
+			"use that version's binary, or start this version's server first to upgrade it")
 	case len(applied) > 0:
-		if err := s.dialect.keep(ctx, s.write); err != nil {
-			return fmt.Errorf("keep a copy before the upgrade: %w", err)
+		if err := s.dialect.backupBeforeUpgrade(ctx, s.write); err != nil {
+			return fmt.Errorf("back up before upgrade: %w", err)
 		}
 	}
-	return s.alone(ctx, func(tx *Tx) error { return apply(tx, missing) })
+	return s.withMigrationLock(ctx, func(tx *Tx) error { return applyAll(tx, pending) })
 }
 
-func apply(tx *Tx, some []migration) error {
-	for _, m := range some {
+func applyAll(tx *Tx, migrations []migration) error {
+	for _, m := range migrations {
 		if err := m.apply(tx); err != nil {
 			return fmt.Errorf("apply migration %s: %w", m.name, err)
 		}
@@ -57,12 +58,17 @@ func apply(tx *Tx, some []migration) error {
 	return nil
 }
 
-func migrations(files fs.FS) (all []migration, err error) {
+// loadMigrations reads the migrations in order. They must be numbered from 0001
+// with no gaps or duplicates.
+func loadMigrations(files fs.FS) (all []migration, err error) {
 	paths, err := fs.Glob(files, "sql/*.sql") // sorted
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range paths {
+	for i, p := range paths {
+		if prefix := fmt.Sprintf("%04d_", i+1); !strings.HasPrefix(path.Base(p), prefix) {
+			return nil, fmt.Errorf("migration numbers must be contiguous: found %s, want %s*.sql", path.Base(p), prefix)
+		}
 		text, err := fs.ReadFile(files, p)
 		if err != nil {
 			return nil, err
@@ -73,10 +79,10 @@ func migrations(files fs.FS) (all []migration, err error) {
 	return all, nil
 }
 
-// applied are the checksums of what the database has, by name.
-func (s *Store) applied(ctx context.Context) (checksums map[string]string, err error) {
-	err = s.alone(ctx, func(tx *Tx) error {
-		if _, err := tx.Exec(createMigrations); err != nil {
+// appliedMigrations returns the checksums of the applied migrations by name.
+func (s *Store) appliedMigrations(ctx context.Context) (checksums map[string]string, err error) {
+	err = s.withMigrationLock(ctx, func(tx *Tx) error {
+		if _, err := tx.Exec(createMigrationsTable); err != nil {
 			return err
 		}
 		rows, err := tx.Query(`SELECT name, checksum FROM migrations`)
@@ -97,43 +103,50 @@ func (s *Store) applied(ctx context.Context) (checksums map[string]string, err e
 	return checksums, err
 }
 
-// compare keeps a binary off a database that is not of its line.
-func compare(known []migration, applied map[string]string) error {
-	unknown := len(applied)
-	for _, m := range known {
+// checkHistory verifies that the applied migrations are exactly the first
+// len(applied) known ones.
+func checkHistory(known []migration, applied map[string]string) error {
+	if _, ok := applied[legacyMigration]; ok {
+		return ErrLegacySchema
+	}
+	for _, m := range known[:min(len(known), len(applied))] {
 		checksum, ok := applied[m.name]
 		if !ok {
-			continue
+			return fmt.Errorf("migration %s was skipped, and a later or unknown one was applied: "+
+				"run the version that last used this database, or restore a backup", m.name)
 		}
-		unknown--
 		if checksum != m.checksum {
-			return fmt.Errorf("migration %s is not the one that made this database: run the version that made it, or a release that follows that version", m.name)
+			return fmt.Errorf("migration %s differs from the one applied to this database: "+
+				"run the version that created the database, or a later release", m.name)
 		}
 	}
-	if unknown > 0 {
-		return fmt.Errorf("a newer version has used this database: %d of its %d migrations are unknown to this one: run the newer version, or restore a backup from before the upgrade", unknown, len(applied))
+	if len(applied) > len(known) {
+		return fmt.Errorf("a newer version has used this database (schema version %d, supported up to %d): "+
+			"run the newer version, or restore a backup from before the upgrade", len(applied), len(known))
 	}
 	return nil
 }
 
-// apply does nothing where another server was quicker.
+// apply runs and records m, unless another process has already done so.
 func (m migration) apply(tx *Tx) error {
-	first, err := tx.Changed(`INSERT INTO migrations (name, checksum, applied_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+	inserted, err := tx.Changed(`
+		INSERT INTO migrations (name, checksum, applied_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
 		m.name, m.checksum, tx.Now.UnixMilli())
-	if err != nil || !first {
+	if err != nil || !inserted {
 		return err
 	}
 	_, err = tx.Exec(m.text)
 	return err
 }
 
-// alone runs do in a transaction that no other server's migration runs beside.
-func (s *Store) alone(ctx context.Context, do func(*Tx) error) error {
+// withMigrationLock runs fn in a write transaction that holds the migration
+// lock.
+func (s *Store) withMigrationLock(ctx context.Context, fn func(*Tx) error) error {
 	_, err := s.run(ctx, s.write, nil, func(tx *Tx) error {
-		if err := s.dialect.lock(tx); err != nil {
+		if err := s.dialect.lockMigrations(tx); err != nil {
 			return err
 		}
-		return do(tx)
+		return fn(tx)
 	})
 	return err
 }

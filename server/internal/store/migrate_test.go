@@ -16,12 +16,12 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// files are migrations with the golden file that they make on url's kind of
-// database.
-func files(t *testing.T, url string, texts map[string]string) fs.FS {
+// migrationFS returns the given migrations together with their golden file for
+// the type of database at url.
+func migrationFS(t *testing.T, url string, migrations map[string]string) fs.FS {
 	t.Helper()
 	all := fstest.MapFS{}
-	for name, text := range texts {
+	for name, text := range migrations {
 		all["sql/"+name] = &fstest.MapFile{Data: []byte(text)}
 	}
 	scratch := "sqlite:" + filepath.Join(t.TempDir(), "scratch.db")
@@ -36,9 +36,9 @@ func files(t *testing.T, url string, texts map[string]string) fs.FS {
 	return all
 }
 
-func openFiles(t *testing.T, url string, texts map[string]string) *store.Store {
+func openWithMigrations(t *testing.T, url string, migrations map[string]string) *store.Store {
 	t.Helper()
-	s, err := store.OpenFiles(t.Context(), url, files(t, url, texts))
+	s, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, migrations))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func mustExec(t *testing.T, s *store.Store, query string, args ...any) {
 	}
 }
 
-func number(t *testing.T, s *store.Store, query string, args ...any) (n int64) {
+func queryInt(t *testing.T, s *store.Store, query string, args ...any) (n int64) {
 	t.Helper()
 	err := s.View(t.Context(), func(tx *store.Tx) error { return tx.QueryRow(query, args...).Scan(&n) })
 	if err != nil {
@@ -73,46 +73,46 @@ func number(t *testing.T, s *store.Store, query string, args ...any) (n int64) {
 }
 
 var (
-	first  = map[string]string{"0001_init.sql": "-- one, two\nCREATE TABLE t (a BIGINT PRIMARY KEY, b TEXT NOT NULL DEFAULT 'x,y');"}
-	second = map[string]string{"0002_more.sql": "ALTER TABLE t ADD COLUMN c BIGINT; CREATE INDEX t_c ON t (c) WHERE c > 0; INSERT INTO t (a, c) VALUES (7, 7);"}
+	schemaV1        = map[string]string{"0001_table.sql": "-- one, two\nCREATE TABLE t (a BIGINT PRIMARY KEY, b TEXT NOT NULL DEFAULT 'x,y');"}
+	secondMigration = map[string]string{"0002_more.sql": "ALTER TABLE t ADD COLUMN c BIGINT; CREATE INDEX t_c ON t (c) WHERE c > 0; INSERT INTO t (a, c) VALUES (7, 7);"}
 )
 
-func both() map[string]string {
-	all := maps.Clone(first)
-	maps.Copy(all, second)
+func schemaV2() map[string]string {
+	all := maps.Clone(schemaV1)
+	maps.Copy(all, secondMigration)
 	return all
 }
 
 func TestEachMigrationRunsOnce(t *testing.T) {
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		closeStore(t, openFiles(t, url, first))
+		closeStore(t, openWithMigrations(t, url, schemaV1))
 		for range 2 {
-			s := openFiles(t, url, both())
-			if n := number(t, s, `SELECT SUM(c) FROM t`); n != 7 {
-				t.Errorf("the second migration left %d", n)
+			s := openWithMigrations(t, url, schemaV2())
+			if n := queryInt(t, s, `SELECT SUM(c) FROM t`); n != 7 {
+				t.Errorf("SUM(c) = %d, want 7", n)
 			}
 			closeStore(t, s)
 		}
 	})
 }
 
-func TestMigrationThatFailsLeavesNothing(t *testing.T) {
+func TestFailedMigrationRollsBack(t *testing.T) {
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		whole := files(t, url, both()).(fstest.MapFS)
-		broken := maps.Clone(whole)
+		valid := migrationFS(t, url, schemaV2()).(fstest.MapFS)
+		broken := maps.Clone(valid)
 		broken["sql/0002_more.sql"] = &fstest.MapFile{Data: []byte("ALTER TABLE t ADD COLUMN c BIGINT; INSERT INTO nowhere (a) VALUES (1);")}
 		if _, err := store.OpenFiles(t.Context(), url, broken); err == nil || !strings.Contains(err.Error(), "0002_more.sql") {
-			t.Fatalf("want an error that names the file, got %v", err)
+			t.Fatalf("Open() = %v, want an error that names 0002_more.sql", err)
 		}
-		s, err := store.OpenFiles(t.Context(), url, whole)
+		s, err := store.OpenFiles(t.Context(), url, valid)
 		if err != nil {
-			t.Fatalf("half of it stayed: %v", err)
+			t.Fatalf("Open() after a failed migration: %v", err)
 		}
 		closeStore(t, s)
 	})
 }
 
-func TestServersMayMigrateAtOnce(t *testing.T) {
+func TestConcurrentMigration(t *testing.T) {
 	url := storetest.Postgres(t)
 	var wg sync.WaitGroup
 	for range 8 {
@@ -130,40 +130,67 @@ func TestServersMayMigrateAtOnce(t *testing.T) {
 	wg.Wait()
 }
 
-func TestForeignDatabasesAreRefused(t *testing.T) {
+func TestMigrationNumbersMustBeContiguous(t *testing.T) {
+	for name, names := range map[string][]string{
+		"gap":            {"0001_a.sql", "0003_b.sql"},
+		"duplicate":      {"0001_a.sql", "0001_b.sql"},
+		"letter suffix":  {"0001_a.sql", "0002b_b.sql"},
+		"starts at zero": {"0000_a.sql", "0001_b.sql"},
+		"starts at two":  {"0002_a.sql"},
+	} {
+		fsys := fstest.MapFS{}
+		for _, file := range names {
+			fsys["sql/"+file] = &fstest.MapFile{Data: []byte("SELECT 1")}
+		}
+		_, err := store.OpenFiles(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "state.db"), fsys)
+		if err == nil || !strings.Contains(err.Error(), "must be contiguous") {
+			t.Errorf("%s: Open() = %v, want a numbering error", name, err)
+		}
+	}
+}
+
+func TestOpenRejectsMismatchedSchema(t *testing.T) {
 	for name, c := range map[string]struct {
-		made   map[string]string
-		change string
-		opened map[string]string
-		want   string
+		createWith map[string]string
+		change     string
+		openWith   map[string]string
+		want       string
 	}{
-		"changed migration":   {first, "", map[string]string{"0001_init.sql": first["0001_init.sql"] + "\n"}, "migration 0001_init.sql is not the one"},
-		"newer database":      {both(), "", first, "a newer version has used this database: 1 of its 2 migrations"},
-		"column too many":     {first, `ALTER TABLE t ADD COLUMN mine BIGINT`, first, "should not be there"},
-		"column too few":      {first, `ALTER TABLE t DROP COLUMN b`, first, "`table t: b "},
-		"index too few":       {both(), `DROP INDEX t_c`, both(), "`index t_c: CREATE INDEX t_c ON t "},
-		"table of a stranger": {first, `CREATE TABLE mine (a BIGINT)`, first, "`table mine: "},
+		"changed migration": {
+			schemaV1, "", map[string]string{"0001_table.sql": schemaV1["0001_table.sql"] + "\n"},
+			"migration 0001_table.sql differs",
+		},
+		"skipped migration": {
+			schemaV2(), `DELETE FROM migrations WHERE name = '0001_table.sql'`, schemaV2(),
+			"migration 0001_table.sql was skipped",
+		},
+		"legacy schema":  {schemaV1, `UPDATE migrations SET name = '0001_init.sql'`, schemaV1, "pre-release version"},
+		"newer database": {schemaV2(), "", schemaV1, "a newer version has used this database (schema version 2,"},
+		"extra column":   {schemaV1, `ALTER TABLE t ADD COLUMN extra BIGINT`, schemaV1, "is unexpected"},
+		"missing column": {schemaV1, `ALTER TABLE t DROP COLUMN b`, schemaV1, "`table t: b "},
+		"missing index":  {schemaV2(), `DROP INDEX t_c`, schemaV2(), "`index t_c: CREATE INDEX t_c ON t "},
+		"extra table":    {schemaV1, `CREATE TABLE extra (a BIGINT)`, schemaV1, "`table extra: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			storetest.EachURL(t, func(t *testing.T, url string) {
-				s := openFiles(t, url, c.made)
+				s := openWithMigrations(t, url, c.createWith)
 				if c.change != "" {
 					mustExec(t, s, c.change)
 				}
 				closeStore(t, s)
-				s, err := store.OpenFiles(t.Context(), url, files(t, url, c.opened))
+				s, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, c.openWith))
 				if err == nil {
 					s.Close()
 				}
 				if err == nil || !strings.Contains(err.Error(), c.want) {
-					t.Errorf("want %q, got %v", c.want, err)
+					t.Errorf("Open() = %v, want an error containing %q", err, c.want)
 				}
 			})
 		})
 	}
 }
 
-func TestOpenSaysWhyNot(t *testing.T) {
+func TestOpenErrors(t *testing.T) {
 	garbage := filepath.Join(t.TempDir(), "state.db")
 	if err := os.WriteFile(garbage, bytes.Repeat([]byte("garbage "), 1000), 0o600); err != nil {
 		t.Fatal(err)
@@ -175,7 +202,7 @@ func TestOpenSaysWhyNot(t *testing.T) {
 		"mysql://root:sesame@127.0.0.1/":         "must be sqlite:PATH",
 		"sqlite:/nowhere/state.db":               "open database /nowhere/state.db: ",
 		"sqlite:" + t.TempDir():                  "open database /",
-		"sqlite:" + garbage:                      "it is damaged, restore a backup",
+		"sqlite:" + garbage:                      "the file is corrupt; restore it from a backup",
 		"postgres://b:sesame@127.0.0.1:1/x":      "open PostgreSQL database: ",
 		"postgres://b:sesame@127.0.0.1:notaport": "open PostgreSQL database: ",
 	} {
@@ -184,12 +211,12 @@ func TestOpenSaysWhyNot(t *testing.T) {
 			s.Close()
 		}
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "sesame") {
-			t.Errorf("%s: want %q and no password, got %v", url, want, err)
+			t.Errorf("Open(%q) = %v, want an error containing %q and no password", url, err, want)
 		}
 	}
 }
 
-func TestAnyPathWillDo(t *testing.T) {
+func TestOpenEscapesSQLitePath(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a b?#%20.db")
 	s, err := store.Open(t.Context(), "sqlite:"+path, time.Now)
 	if err != nil {

@@ -24,7 +24,7 @@ func (s *Store) Mutate(ctx context.Context, fn func(*Tx) error) error {
 	begin, preCommit := hooksFrom(ctx)
 	return s.commit(ctx, func(tx *Tx) error {
 		if preCommit.pending() {
-			if err := s.dialect.queue(tx); err != nil {
+			if err := s.dialect.lockMutations(tx); err != nil {
 				return err
 			}
 		}

@@ -15,69 +15,70 @@ import (
 type postgres struct{ url string }
 
 const (
-	maxWriters    = 16                    // connections of one server that may write
-	migrationLock = int64(0x6265636b6f6e) // "beckon": the advisory lock of those who migrate
+	maxWriters    = 16                    // size of the write connection pool
+	migrationLock = int64(0x6265636b6f6e) // advisory lock key: "beckon" in ASCII
 )
 
 func (d postgres) open() (read, write *sql.DB, err error) {
-	if write, err = pool(d.url, maxWriters); err != nil {
+	if write, err = openPool(d.url, maxWriters); err != nil {
 		return nil, nil, err
 	}
-	read, err = pool(d.url, maxReaders)
+	read, err = openPool(d.url, maxReaders)
 	return read, write, err
 }
 
-func pool(url string, most int) (*sql.DB, error) {
+func openPool(url string, maxConns int) (*sql.DB, error) {
 	db, err := sql.Open("pgx", url)
 	if err != nil {
 		return nil, err
 	}
-	db.SetMaxOpenConns(most)
-	db.SetMaxIdleConns(most)
+	db.SetMaxOpenConns(maxConns)
+	db.SetMaxIdleConns(maxConns)
 	db.SetConnMaxIdleTime(5 * time.Minute)
 	return db, nil
 }
 
-// String leaves out the address, which may hold a password.
+// String omits the URL, which may contain a password.
 func (postgres) String() string { return "PostgreSQL database" }
 
-func (postgres) oneWriter() bool { return false }
+func (postgres) singleWriter() bool { return false }
 
-// again: serialization_failure and deadlock_detected.
-func (postgres) again(err error) bool {
+// retryable matches serialization_failure and deadlock_detected.
+func (postgres) retryable(err error) bool {
 	state := sqlState(err)
 	return state == "40001" || state == "40P01"
 }
 
-func (postgres) lock(tx *Tx) error {
+func (postgres) lockMigrations(tx *Tx) error {
 	_, err := tx.Exec(`SELECT pg_advisory_xact_lock($1)`, migrationLock)
 	return err
 }
 
-// queue locks a table, and not a row or a number: that alone leaves open what the
-// transaction will see, which is then all that was committed before its turn. The
-// table is one that nothing else writes once the server runs.
-func (postgres) queue(tx *Tx) error {
-	_, err := tx.Exec(`LOCK TABLE migrations IN SHARE ROW EXCLUSIVE MODE`)
+// lockMutations takes a table lock because LOCK TABLE, unlike the SELECT needed
+// for a row or advisory lock, does not fix the transaction's snapshot. The
+// transaction therefore sees everything that committed while it waited.
+func (postgres) lockMutations(tx *Tx) error {
+	_, err := tx.Exec(`LOCK TABLE mutation_lock IN EXCLUSIVE MODE`)
 	return err
 }
 
-func (postgres) golden() string { return "sql.postgres.golden" }
+func (postgres) goldenFile() string { return "sql.postgres.golden" }
 
-func (postgres) explain(err error) error { return err }
+func (postgres) explainOpenError(err error) error { return err }
 
-// keep leaves it to whoever runs PostgreSQL, and to its own backups.
-func (postgres) keep(context.Context, *sql.DB) error {
-	slog.Warn("the PostgreSQL database is upgraded to this version; Beckon keeps no copy of it: that is its operator's to do, with pg_dump")
+// backupBeforeUpgrade only logs a warning: PostgreSQL backups are the
+// operator's responsibility.
+func (postgres) backupBeforeUpgrade(context.Context, *sql.DB) error {
+	slog.Warn("upgrading the PostgreSQL schema without an automatic backup; use pg_dump before upgrades")
 	return nil
 }
 
-// schema is what PostgreSQL makes of it. NOT NULL stands with the columns;
-// newer versions have a constraint for it as well.
+// schema reads the system catalogs. NOT NULL is listed with each column, so the
+// equivalent constraints that newer PostgreSQL versions create are skipped.
 func (postgres) schema(tx *Tx) (lines []string, err error) {
 	rows, err := tx.Query(`
 		SELECT line FROM (
-			SELECT 'table' AS kind, table_name::text AS name, ordinal_position::int AS place,
+			SELECT 'table' AS kind, table_name::text AS name, ordinal_position::int AS ordinal,
 				'table ' || table_name || ': ' || column_name || ' ' || data_type ||
 				CASE is_nullable WHEN 'NO' THEN ' NOT NULL' ELSE '' END || COALESCE(' DEFAULT ' || column_default, '') AS line
 			FROM information_schema.columns WHERE table_schema = current_schema()
@@ -89,7 +90,7 @@ func (postgres) schema(tx *Tx) (lines []string, err error) {
 			SELECT 'index', relname::text, 0, 'index ' || relname || ': ' || pg_get_indexdef(indexrelid, 0, true)
 			FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
 			WHERE relnamespace = current_schema()::regnamespace
-		) AS s ORDER BY kind COLLATE "C", name COLLATE "C", place`)
+		) AS s ORDER BY kind COLLATE "C", name COLLATE "C", ordinal`)
 	if err != nil {
 		return nil, err
 	}
@@ -104,10 +105,10 @@ func (postgres) schema(tx *Tx) (lines []string, err error) {
 	return lines, rows.Err()
 }
 
-// pause waits a little longer after each try that lost a race, and reports
-// whether ctx allows another.
-func pause(ctx context.Context, try int) bool {
-	wait := time.Millisecond << min(try, 6)
+// backoff sleeps for a random time that grows with attempt. It returns false if
+// ctx is done first.
+func backoff(ctx context.Context, attempt int) bool {
+	wait := time.Millisecond << min(attempt, 6)
 	select {
 	case <-ctx.Done():
 		return false
@@ -116,7 +117,8 @@ func pause(ctx context.Context, try int) bool {
 	}
 }
 
-// sqlState is PostgreSQL's code, "" for other errors.
+// sqlState returns the SQLSTATE code of a PostgreSQL error, or "" for any other
+// error.
 func sqlState(err error) string {
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return e.Code

@@ -11,12 +11,13 @@ import (
 	modernc "modernc.org/sqlite"
 )
 
-// maxIdle is how many statements a connection to SQLite keeps: more than the server
-// runs again and again. Each takes some KiB.
-const maxIdle = 128
+// maxCachedStatements is the size of each SQLite connection's statement cache.
+// It exceeds the number of statements that the server runs frequently. Each
+// entry uses a few KiB.
+const maxCachedStatements = 128
 
-// openSQLite is sql.Open for SQLite, but its connections parse no text anew that they
-// know. The driver of PostgreSQL sees to that by itself.
+// openSQLite is like [sql.Open], but its connections cache prepared statements.
+// The PostgreSQL driver has such a cache built in.
 func openSQLite(dsn string) (*sql.DB, error) {
 	c, err := modernc.NewConnector(dsn)
 	if err != nil {
@@ -27,18 +28,19 @@ func openSQLite(dsn string) (*sql.DB, error) {
 
 type connector struct{ driver.Connector }
 
-// Connect is driver.Connector.
+// Connect implements [driver.Connector].
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
-	opened, err := c.Connector.Connect(ctx)
+	conn, err := c.Connector.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &connection{plainConnection: opened.(plainConnection)}, nil
+	return &cachingConn{driverConn: conn.(driverConn)}, nil
 }
 
-// plainConnection is what database/sql may see of the driver's. It cannot run a text
-// as it stands, so that each goes through PrepareContext.
-type plainConnection interface {
+// driverConn is the part of the driver's connection exposed to database/sql. It
+// omits ExecContext and QueryContext so that every query goes through
+// PrepareContext.
+type driverConn interface {
 	driver.Conn
 	driver.ConnBeginTx
 	driver.ConnPrepareContext
@@ -46,69 +48,70 @@ type plainConnection interface {
 	driver.Validator
 }
 
-// connection keeps the statements that nobody uses at the moment, the latest last. One
-// that is in use is not among them: the same text may be open twice. database/sql has
-// a lock around each call.
-type connection struct {
-	plainConnection
-	idle []*statement
+// cachingConn caches idle prepared statements, most recently used last. A
+// statement leaves the cache while in use, because the same query may be open
+// more than once. database/sql serializes calls, so no lock is needed.
+type cachingConn struct {
+	driverConn
+	idle []*cachedStmt
 }
 
-// PrepareContext is driver.ConnPrepareContext.
-func (c *connection) PrepareContext(ctx context.Context, text string) (driver.Stmt, error) {
+// PrepareContext implements [driver.ConnPrepareContext].
+func (c *cachingConn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
 	for i, s := range slices.Backward(c.idle) {
-		if s.text == text {
+		if s.query == query {
 			c.idle = slices.Delete(c.idle, i, i+1)
 			return s, nil
 		}
 	}
-	s, err := c.plainConnection.PrepareContext(ctx, text)
+	s, err := c.driverConn.PrepareContext(ctx, query)
 	if err != nil {
 		return nil, err
 	}
-	return &statement{s.(plainStatement), c, text}, nil
+	return &cachedStmt{s.(driverStmt), c, query}, nil
 }
 
-// BeginTx is driver.ConnBeginTx. Who only reads waits for nobody to begin or to end: to
-// watch ctx meanwhile costs more than either.
-func (c *connection) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
+// BeginTx implements [driver.ConnBeginTx]. Beginning or ending a read-only
+// transaction never blocks, so it skips the cost of watching ctx.
+func (c *cachingConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
 	if opts.ReadOnly {
 		ctx = context.WithoutCancel(ctx)
 	}
-	return c.plainConnection.BeginTx(ctx, opts)
+	return c.driverConn.BeginTx(ctx, opts)
 }
 
-// Close is driver.Conn. SQLite lets no file go of which there are statements.
-func (c *connection) Close() (err error) {
+// Close implements [driver.Conn]. It closes the cached statements first,
+// because SQLite does not release a file that still has any.
+func (c *cachingConn) Close() (err error) {
 	for _, s := range c.idle {
-		err = errors.Join(err, s.plainStatement.Close())
+		err = errors.Join(err, s.driverStmt.Close())
 	}
-	return errors.Join(err, c.plainConnection.Close())
+	return errors.Join(err, c.driverConn.Close())
 }
 
-type plainStatement interface {
+type driverStmt interface {
 	driver.Stmt
 	driver.StmtExecContext
 	driver.StmtQueryContext
 }
 
-type statement struct {
-	plainStatement
-	of   *connection
-	text string
+type cachedStmt struct {
+	driverStmt
+	conn  *cachingConn
+	query string
 }
 
-// Close is driver.Stmt: the statement waits for its next use. A PRAGMA does not, since
-// it does some of its work while it is parsed.
-func (s *statement) Close() error {
-	if strings.HasPrefix(s.text, "PRAGMA") {
-		return s.plainStatement.Close()
+// Close implements [driver.Stmt] by returning the statement to the cache. A
+// PRAGMA is not cached, because it may take effect when it is prepared.
+func (s *cachedStmt) Close() error {
+	if strings.HasPrefix(s.query, "PRAGMA") {
+		return s.driverStmt.Close()
 	}
-	s.of.idle = append(s.of.idle, s)
-	if len(s.of.idle) <= maxIdle {
+	s.conn.idle = append(s.conn.idle, s)
+	if len(s.conn.idle) <= maxCachedStatements {
 		return nil
 	}
-	oldest := s.of.idle[0]
-	s.of.idle = slices.Delete(s.of.idle, 0, 1)
-	return oldest.plainStatement.Close()
+	oldest := s.conn.idle[0]
+	s.conn.idle = slices.Delete(s.conn.idle, 0, 1)
+	return oldest.driverStmt.Close()
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// idle are the texts of the statements that wait on the writer's connection.
-func idle(t *testing.T, s *Store) (texts []string) {
+// cachedQueries returns the queries cached on the write connection.
+func cachedQueries(t *testing.T, s *Store) (queries []string) {
 	t.Helper()
 	c, err := s.write.Conn(t.Context())
 	if err != nil {
@@ -16,26 +16,26 @@ func idle(t *testing.T, s *Store) (texts []string) {
 	}
 	defer c.Close()
 	err = c.Raw(func(c any) error {
-		for _, s := range c.(*connection).idle {
-			texts = append(texts, s.text)
+		for _, s := range c.(*cachingConn).idle {
+			queries = append(queries, s.query)
 		}
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return texts
+	return queries
 }
 
-// The same text may be open several times at once, each with its own values.
-func TestStatementWithinItself(t *testing.T) {
+// The same query can be open several times at once with different arguments.
+func TestNestedUseOfCachedStatement(t *testing.T) {
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	exec(t, s, `INSERT INTO t (a) VALUES (1), (2), (3), (4)`)
-	const above = `SELECT a FROM t WHERE a > $1 ORDER BY a`
+	const selectAbove = `SELECT a FROM t WHERE a > $1 ORDER BY a`
 	var walk func(tx *Tx, from int) (int, error)
 	walk = func(tx *Tx, from int) (paths int, err error) {
-		rows, err := tx.Query(above, from)
+		rows, err := tx.Query(selectAbove, from)
 		if err != nil {
 			return 0, err
 		}
@@ -56,7 +56,7 @@ func TestStatementWithinItself(t *testing.T) {
 	for range 3 {
 		err := s.Update(t.Context(), func(tx *Tx) error {
 			if paths, err := walk(tx, 0); err != nil || paths != 15 {
-				t.Errorf("%d ways up instead of 15, %v", paths, err)
+				t.Errorf("walk() = %d, %v; want 15", paths, err)
 			}
 			return nil
 		})
@@ -64,19 +64,19 @@ func TestStatementWithinItself(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	known := 0
-	for _, text := range idle(t, s) {
-		if text == above {
-			known++
+	cached := 0
+	for _, text := range cachedQueries(t, s) {
+		if text == selectAbove {
+			cached++
 		}
 	}
-	if known != 5 {
-		t.Errorf("%d statements are kept, and 5 were open at once", known)
+	if cached != 5 {
+		t.Errorf("got %d cached statements, want 5 (one per nesting level)", cached)
 	}
 }
 
-// What is kept follows the schema, and fails no longer than its cause lasts.
-func TestStatementOutlivesItsTable(t *testing.T) {
+// A cached statement adapts to schema changes and recovers from errors.
+func TestCachedStatementSurvivesSchemaChange(t *testing.T) {
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	read := func() (columns int, err error) {
@@ -103,27 +103,27 @@ func TestStatementOutlivesItsTable(t *testing.T) {
 	} {
 		exec(t, s, step.change)
 		if got, err := read(); got != step.want || (err == nil) != (step.want > 0) {
-			t.Errorf("after %s: %d columns instead of %d, %v", step.change, got, step.want, err)
+			t.Errorf("after %s: got %d columns, want %d (error: %v)", step.change, got, step.want, err)
 		}
 	}
 }
 
-// Texts made at run time push out others, and a PRAGMA is asked anew each time.
-func TestFewStatementsAreKept(t *testing.T) {
+// The cache evicts old statements and never holds a PRAGMA.
+func TestStatementCacheEviction(t *testing.T) {
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
-	for i := range 2 * maxIdle {
+	for i := range 2 * maxCachedStatements {
 		exec(t, s, fmt.Sprintf(`DELETE FROM t WHERE a = %d`, i))
 	}
-	if n := len(idle(t, s)); n != maxIdle {
-		t.Errorf("%d statements are kept", n)
+	if n := len(cachedQueries(t, s)); n != maxCachedStatements {
+		t.Errorf("got %d cached statements, want %d", n, maxCachedStatements)
 	}
 	for _, want := range []string{"0", "1", "0"} {
 		exec(t, s, `PRAGMA recursive_triggers = `+want)
 		var got sql.NullString
 		err := s.Update(t.Context(), func(tx *Tx) error { return tx.QueryRow(`PRAGMA recursive_triggers`).Scan(&got) })
 		if err != nil || got.String != want {
-			t.Errorf("it is %q, and was set to %s, %v", got.String, want, err)
+			t.Errorf("recursive_triggers = %q, want %q (error: %v)", got.String, want, err)
 		}
 	}
 }

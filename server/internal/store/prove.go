@@ -8,24 +8,24 @@ import (
 	"strings"
 )
 
-// prove holds the schema in the database to the one that is written down, so
-// that no rule works on tables that somebody has changed by hand.
-func (s *Store) prove(ctx context.Context, files fs.FS) error {
-	golden, err := fs.ReadFile(files, s.dialect.golden())
+// verifySchema compares the database's schema with the golden file, so that the
+// server never runs on manually altered tables.
+func (s *Store) verifySchema(ctx context.Context, files fs.FS) error {
+	golden, err := fs.ReadFile(files, s.dialect.goldenFile())
 	if err != nil {
-		return fmt.Errorf("read schema: %w", err)
+		return fmt.Errorf("read expected schema: %w", err)
 	}
 	got, err := s.schema(ctx)
 	if err != nil {
-		return fmt.Errorf("read schema of the database: %w", err)
+		return fmt.Errorf("read database schema: %w", err)
 	}
-	if difference := difference(got, string(golden)); difference != "" {
-		return fmt.Errorf("the tables in the database are not those of this version: %s: restore a backup, or undo what was changed by hand", difference)
+	if diff := firstDifference(got, string(golden)); diff != "" {
+		return fmt.Errorf("schema does not match this version: %s: undo any manual changes or restore a backup", diff)
 	}
 	return nil
 }
 
-// schema is the text that a golden file holds.
+// schema returns the database's schema in the golden file format.
 func (s *Store) schema(ctx context.Context) (text string, err error) {
 	err = s.View(ctx, func(tx *Tx) error {
 		lines, err := s.dialect.schema(tx)
@@ -35,21 +35,22 @@ func (s *Store) schema(ctx context.Context) (text string, err error) {
 	return text, err
 }
 
-// difference names the first one, or is empty.
-func difference(got, want string) string {
+// firstDifference describes the first difference between two schemas, or
+// returns "" if they are equal.
+func firstDifference(got, want string) string {
 	if got == want {
 		return ""
 	}
-	have, wanted := strings.Split(got, "\n"), strings.Split(want, "\n")
-	for _, line := range wanted {
-		if !slices.Contains(have, line) {
+	gotLines, wantLines := strings.Split(got, "\n"), strings.Split(want, "\n")
+	for _, line := range wantLines {
+		if !slices.Contains(gotLines, line) {
 			return fmt.Sprintf("`%s` is missing", line)
 		}
 	}
-	for _, line := range have {
-		if !slices.Contains(wanted, line) {
-			return fmt.Sprintf("`%s` should not be there", line)
+	for _, line := range gotLines {
+		if !slices.Contains(wantLines, line) {
+			return fmt.Sprintf("`%s` is unexpected", line)
 		}
 	}
-	return "the columns of a table stand in another order"
+	return "a table's columns are in a different order"
 }

@@ -10,71 +10,72 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Scanner is one row, from a list or alone.
-type Scanner interface{ Scan(into ...any) error }
+// Scanner is implemented by [sql.Row] and [sql.Rows].
+type Scanner interface{ Scan(dest ...any) error }
 
-// Collect reads all rows and closes them.
+// Collect scans all rows into a non-nil slice and closes them.
 func Collect[T any](rows *sql.Rows, scan func(Scanner) (T, error)) ([]T, error) {
 	defer rows.Close()
-	all := []T{}
+	items := []T{}
 	for rows.Next() {
-		one, err := scan(rows)
+		item, err := scan(rows)
 		if err != nil {
 			return nil, fmt.Errorf("scan row: %w", err)
 		}
-		all = append(all, one)
+		items = append(items, item)
 	}
-	return all, rows.Err()
+	return items, rows.Err()
 }
 
-// maxPage is how many bytes the items of a page have at most; what surrounds
-// them has room beside it.
-const maxPage = api.MaxBody - 64<<10
+// maxPageBytes limits the JSON size of a page's items, leaving space for the
+// rest of the response.
+const maxPageBytes = api.MaxBody - 64<<10
 
-// Page reads at most limit of the rows, and no more than fit into one answer,
-// and says, when there are more, after which item the next page begins. The
-// query asks for limit+1.
+// Page scans up to limit rows, or fewer if they would not fit in one response.
+// If rows remain, it sets Next to the key of the last item. The query must
+// select limit+1 rows.
 func Page[T any](rows *sql.Rows, limit int, scan func(Scanner) (T, error), key func(T) string) (page api.Page[T], err error) {
-	all, err := Collect(rows, scan)
+	items, err := Collect(rows, scan)
 	if err != nil {
 		return page, err
 	}
-	return Paginate(all, limit, key)
+	return Paginate(items, limit, key)
 }
 
-// Paginate is Page for items that were read already.
-func Paginate[T any](all []T, limit int, key func(T) string) (page api.Page[T], err error) {
-	page.Items = all
-	size, fit := 0, 0
-	for ; fit < min(limit, len(page.Items)); fit++ {
-		text, err := json.Marshal(page.Items[fit])
+// Paginate is like [Page] for items that are already in memory.
+func Paginate[T any](items []T, limit int, key func(T) string) (page api.Page[T], err error) {
+	page.Items = items
+	size, n := 0, 0
+	for ; n < min(limit, len(page.Items)); n++ {
+		text, err := json.Marshal(page.Items[n])
 		if err != nil {
 			return page, fmt.Errorf("encode item: %w", err)
 		}
-		if size += len(text) + 1; size > maxPage && fit > 0 {
+		if size += len(text) + 1; size > maxPageBytes && n > 0 {
 			break
 		}
 	}
-	if fit < len(page.Items) {
-		page.Items = page.Items[:fit]
-		page.Next = key(page.Items[fit-1])
+	if n < len(page.Items) {
+		page.Items = page.Items[:n]
+		page.Next = key(page.Items[n-1])
 	}
 	return page, nil
 }
 
-// JSON keeps what v points to as text in a column: as an argument it is written, in a
-// Scan it is read. What is nil is kept as an empty text, and read as nothing.
+// JSON wraps v for use as a query argument or Scan destination for a TEXT
+// column that holds JSON. To scan, v must be a pointer. A nil value is stored
+// as the empty string, and scanning an empty string leaves v unchanged.
 func JSON(v any) interface {
 	driver.Valuer
 	sql.Scanner
 } {
-	return asJSON{v}
+	return jsonColumn{v}
 }
 
-type asJSON struct{ v any }
+type jsonColumn struct{ v any }
 
-// Value is driver.Valuer.
-func (j asJSON) Value() (driver.Value, error) {
+// Value implements [driver.Valuer].
+func (j jsonColumn) Value() (driver.Value, error) {
 	text, err := json.Marshal(j.v)
 	if err != nil {
 		return nil, fmt.Errorf("encode %T: %w", j.v, err)
@@ -85,22 +86,22 @@ func (j asJSON) Value() (driver.Value, error) {
 	return string(text), nil
 }
 
-// Scan is sql.Scanner.
-func (j asJSON) Scan(column any) error {
+// Scan implements [sql.Scanner].
+func (j jsonColumn) Scan(column any) error {
 	text, ok := column.(string)
 	if !ok {
-		return fmt.Errorf("read %T: the column is no text but %T", j.v, column)
+		return fmt.Errorf("scan %T: column has type %T, want string", j.v, column)
 	}
 	if text == "" {
 		return nil
 	}
 	if err := json.Unmarshal([]byte(text), j.v); err != nil {
-		return fmt.Errorf("read %T: %w", j.v, err)
+		return fmt.Errorf("scan %T: %w", j.v, err)
 	}
 	return nil
 }
 
-// Millis is how a time is kept: 0 for none.
+// Millis returns t in Unix milliseconds, or 0 if t is nil.
 func Millis(t *time.Time) int64 {
 	if t == nil {
 		return 0
@@ -108,7 +109,7 @@ func Millis(t *time.Time) int64 {
 	return t.UnixMilli()
 }
 
-// Time is what Millis kept.
+// Time is the inverse of [Millis]. The result is in UTC.
 func Time(millis int64) *time.Time {
 	if millis == 0 {
 		return nil
@@ -117,7 +118,7 @@ func Time(millis int64) *time.Time {
 	return &t
 }
 
-// ScanText reads a row of one text.
+// ScanText scans a row that has a single TEXT column.
 func ScanText(row Scanner) (s string, err error) {
 	err = row.Scan(&s)
 	return s, err

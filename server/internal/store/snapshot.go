@@ -8,25 +8,25 @@ import (
 	"time"
 )
 
-// Contents is what a database holds.
+// Contents summarizes a database.
 type Contents struct {
-	Schema string           `json:"schema"` // the newest of its migrations
-	Rows   map[string]int64 `json:"rows"`   // by table
+	Schema string           `json:"schema"` // file name of the latest applied migration
+	Rows   map[string]int64 `json:"rows"`   // row count by table
 }
 
-// Snapshot writes all that the database holds at one moment to the empty file at
-// path, as a SQLite database whichever kind s is, and reads it again to prove it
-// sound. Writers go on meanwhile. What was acknowledged before is in it. also sees
-// the copy.
-func (s *Store) Snapshot(ctx context.Context, path string, also ...func(*Tx) error) (c Contents, err error) {
-	if err := s.enter(); err != nil {
+// Snapshot writes a consistent copy of the database to the empty file at path
+// and verifies it with [Inspect], which also runs readers on the copy. The copy
+// is always in SQLite format and includes every write that committed before the
+// call. Other processes can continue to write.
+func (s *Store) Snapshot(ctx context.Context, path string, readers ...func(*Tx) error) (c Contents, err error) {
+	if err := s.startOperation(); err != nil {
 		return c, err
 	}
-	defer s.inside.Done()
+	defer s.inFlight.Done()
 	if err := s.dialect.snapshot(ctx, s, path); err != nil {
-		return c, trouble(fmt.Errorf("copy the %s: %w", s.dialect, err))
+		return c, toAPIError(fmt.Errorf("snapshot %s: %w", s.dialect, err))
 	}
-	return Inspect(ctx, path, also...)
+	return Inspect(ctx, path, readers...)
 }
 
 func (sqlite) snapshot(ctx context.Context, s *Store, path string) error {
@@ -35,58 +35,59 @@ func (sqlite) snapshot(ctx context.Context, s *Store, path string) error {
 }
 
 func (postgres) snapshot(ctx context.Context, s *Store, path string) error {
-	to, err := Open(ctx, "sqlite:"+path, s.clock)
+	dst, err := Open(ctx, "sqlite:"+path, s.clock)
 	if err != nil {
 		return err
 	}
-	err = s.View(ctx, func(from *Tx) error {
-		return to.alone(ctx, func(tx *Tx) error {
-			tables, err := tables(tx)
+	err = s.View(ctx, func(src *Tx) error {
+		return dst.withMigrationLock(ctx, func(tx *Tx) error {
+			tables, err := sqliteTables(tx)
 			if err != nil {
 				return err
 			}
-			return copyRows(from, tx, tables)
+			return copyRows(src, tx, tables)
 		})
 	})
-	return errors.Join(err, to.Close())
+	return errors.Join(err, dst.Close())
 }
 
-// Inspect reads all of a SQLite file that nobody writes, and says what it holds.
-func Inspect(ctx context.Context, path string, also ...func(*Tx) error) (c Contents, err error) {
+// Inspect checks the integrity of the SQLite file at path, runs readers on it
+// and returns a summary. The file must not change during the call.
+func Inspect(ctx context.Context, path string, readers ...func(*Tx) error) (c Contents, err error) {
 	db, err := sql.Open("sqlite", sqlite{path}.dsn()+readPragmas+"&immutable=1")
 	if err != nil {
 		return c, err
 	}
 	s := &Store{clock: time.Now}
 	_, err = s.run(ctx, db, &sql.TxOptions{ReadOnly: true}, func(tx *Tx) error {
-		if err := sound(tx); err != nil {
+		if err := checkIntegrity(tx); err != nil {
 			return err
 		}
-		if c, err = contents(tx); err != nil {
+		if c, err = summarize(tx); err != nil {
 			return err
 		}
-		for _, do := range also {
-			if err := do(tx); err != nil {
+		for _, fn := range readers {
+			if err := fn(tx); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
 	if err = errors.Join(err, db.Close()); err != nil {
-		return c, fmt.Errorf("read the copy: %w", err)
+		return c, fmt.Errorf("inspect snapshot: %w", err)
 	}
 	return c, nil
 }
 
-// Check reads all of the database to find what is damaged, beside a server that
-// works with it.
+// Check reads the entire database to detect corruption. It is safe to call
+// while a server is running.
 func (s *Store) Check(ctx context.Context) error {
 	return s.View(ctx, func(tx *Tx) error { return s.dialect.check(tx) })
 }
 
-func (sqlite) check(tx *Tx) error { return sound(tx) }
+func (sqlite) check(tx *Tx) error { return checkIntegrity(tx) }
 
-// check reads each row, and so each page, of which PostgreSQL then checks the sums.
+// check reads every row, which makes PostgreSQL verify the page checksums.
 func (postgres) check(tx *Tx) error {
 	names, err := postgresTables(tx)
 	if err != nil {
@@ -100,23 +101,23 @@ func (postgres) check(tx *Tx) error {
 	return nil
 }
 
-// sound reads all of a SQLite database.
-func sound(tx *Tx) error {
-	verdict := ""
-	if err := tx.QueryRow(`PRAGMA integrity_check(1)`).Scan(&verdict); err != nil {
+// checkIntegrity runs SQLite's integrity check.
+func checkIntegrity(tx *Tx) error {
+	result := ""
+	if err := tx.QueryRow(`PRAGMA integrity_check(1)`).Scan(&result); err != nil {
 		return err
 	}
-	if verdict != "ok" {
-		return fmt.Errorf("it is not sound: %s", verdict)
+	if result != "ok" {
+		return fmt.Errorf("integrity check failed: %s", result)
 	}
 	return nil
 }
 
-func contents(tx *Tx) (c Contents, err error) {
+func summarize(tx *Tx) (c Contents, err error) {
 	if err := tx.QueryRow(`SELECT MAX(name) FROM migrations`).Scan(&c.Schema); err != nil {
 		return c, err
 	}
-	names, err := tables(tx)
+	names, err := sqliteTables(tx)
 	c.Rows = map[string]int64{}
 	for _, name := range names {
 		var n int64
@@ -128,10 +129,12 @@ func contents(tx *Tx) (c Contents, err error) {
 	return c, err
 }
 
-// tables are those of a SQLite database that hold what it is for, in the order in
-// which they were made: so each comes after those that it refers to.
-func tables(tx *Tx) ([]string, error) {
-	rows, err := tx.Query(`SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%' AND name <> 'migrations' ORDER BY rowid`)
+// sqliteTables lists the data tables of a SQLite database in creation order, so
+// each table follows the ones it references.
+func sqliteTables(tx *Tx) ([]string, error) {
+	rows, err := tx.Query(`
+		SELECT name FROM sqlite_master
+		WHERE type = 'table' AND name NOT LIKE 'sqlite_%' AND name <> 'migrations' ORDER BY rowid`)
 	if err != nil {
 		return nil, err
 	}

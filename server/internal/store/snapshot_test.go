@@ -15,55 +15,55 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// rowsEach is more than travel at once.
-const rowsEach = 70
+// rowsPerTable is large enough to need more than one INSERT when copying.
+const rowsPerTable = 70
 
-// Whichever database it is of, a snapshot holds all that is in it, and either
-// database can be filled from it: every table, every kind of value.
-func TestSnapshotsAreOfOneKind(t *testing.T) {
+// A snapshot of either database preserves every table and column type, and can
+// be imported into PostgreSQL.
+func TestSnapshotAndImportRoundTrip(t *testing.T) {
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		s, err := store.Open(t.Context(), url, time.Now)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer closeStore(t, s)
-		tables := crowd(t, s)
-		want := snapshot(t, s, tables)
-		if len(want) != len(tables)*rowsEach {
-			t.Errorf("%d rows of %d tables", len(want), len(tables))
+		tables := fillAllTables(t, s)
+		want := snapshotRows(t, s, tables)
+		if len(want) != len(tables)*rowsPerTable {
+			t.Errorf("snapshot has %d rows, want %d", len(want), len(tables)*rowsPerTable)
 		}
 
-		aside := storetest.Postgres(t)
-		from, err := store.Open(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "other.db"), time.Now)
+		targetURL := storetest.Postgres(t)
+		src, err := store.Open(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "other.db"), time.Now)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer closeStore(t, from)
-		crowd(t, from)
-		for _, there := range []string{"", "before_" + schemaOf(t, aside)} {
-			if names, err := store.PostgresTables(t.Context(), aside); (len(names) == 0) != (there == "") || err != nil {
-				t.Errorf("there are %v, %v", names, err)
+		defer closeStore(t, src)
+		fillAllTables(t, src)
+		for _, archiveSchema := range []string{"", "before_" + schemaOf(t, targetURL)} {
+			if names, err := store.PostgresTables(t.Context(), targetURL); (len(names) == 0) != (archiveSchema == "") || err != nil {
+				t.Errorf("PostgresTables() = %v, %v; want tables only after the first import", names, err)
 			}
-			if err := store.ImportPostgres(t.Context(), aside, from, there); err != nil {
+			if err := store.ImportPostgres(t.Context(), targetURL, src, archiveSchema); err != nil {
 				t.Fatal(err)
 			}
-			other, err := store.OpenShared(t.Context(), aside, time.Now)
+			imported, err := store.OpenShared(t.Context(), targetURL, time.Now)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := snapshot(t, other, tables); strings.Join(got, "\n") != strings.Join(want, "\n") {
-				t.Errorf("%d rows came back as %d others", len(want), len(got))
+			if got := snapshotRows(t, imported, tables); strings.Join(got, "\n") != strings.Join(want, "\n") {
+				t.Errorf("rows differ after import: exported %d, imported %d", len(want), len(got))
 			}
-			if there != "" {
-				if n := number(t, other, `SELECT COUNT(*) FROM `+there+`.nodes`); n != rowsEach {
-					t.Errorf("%d nodes were put aside", n)
+			if archiveSchema != "" {
+				if n := queryInt(t, imported, `SELECT COUNT(*) FROM `+archiveSchema+`.nodes`); n != rowsPerTable {
+					t.Errorf("archived schema has %d nodes, want %d", n, rowsPerTable)
 				}
-				mustExec(t, other, `DROP SCHEMA `+there+` CASCADE`)
+				mustExec(t, imported, `DROP SCHEMA `+archiveSchema+` CASCADE`)
 			}
-			closeStore(t, other)
+			closeStore(t, imported)
 		}
-		if err := store.ImportPostgres(t.Context(), aside, from, ""); err == nil || !strings.Contains(err.Error(), "there are tables in it already") {
-			t.Errorf("into one that is in use: %v", err)
+		if err := store.ImportPostgres(t.Context(), targetURL, src, ""); err == nil || !strings.Contains(err.Error(), "already contains tables") {
+			t.Errorf("ImportPostgres() = %v, want an error about existing tables", err)
 		}
 	})
 }
@@ -77,19 +77,19 @@ func schemaOf(t *testing.T, address string) string {
 	return u.Query().Get("search_path")
 }
 
-// snapshot is all rows of a snapshot of s, as text.
-func snapshot(t *testing.T, s *store.Store, tables []string) (all []string) {
+// snapshotRows takes a snapshot of s and returns its rows as text.
+func snapshotRows(t *testing.T, s *store.Store, tables []string) (all []string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "copy.db")
 	c, err := s.Snapshot(t.Context(), path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c.Schema == "" || len(c.Rows) != len(tables) || c.Rows["nodes"] != rowsEach {
-		t.Errorf("it holds %+v", c)
+	if c.Schema == "" || len(c.Rows) != len(tables) || c.Rows["nodes"] != rowsPerTable {
+		t.Errorf("Snapshot() = %+v, want %d tables of %d rows", c, len(tables), rowsPerTable)
 	}
 	if err := s.Check(t.Context()); err != nil {
-		t.Errorf("the database is not sound: %v", err)
+		t.Errorf("Check() = %v, want nil", err)
 	}
 	copied, err := store.OpenUnchecked("sqlite:"+path, time.Now)
 	if err != nil {
@@ -97,39 +97,42 @@ func snapshot(t *testing.T, s *store.Store, tables []string) (all []string) {
 	}
 	defer closeStore(t, copied)
 	for _, table := range tables {
-		rowsOf(t, copied, `SELECT * FROM `+table+` ORDER BY 1`, func(_ []*sql.ColumnType, row []any) { all = append(all, fmt.Sprintf("%s %#v", table, row)) })
+		forEachRow(t, copied, `SELECT * FROM `+table+` ORDER BY 1`, func(_ []*sql.ColumnType, row []any) {
+			all = append(all, fmt.Sprintf("%s %#v", table, row))
+		})
 	}
 	return all
 }
 
-// crowd fills every table with rows: those of one number belong together.
-func crowd(t *testing.T, s *store.Store) (tables []string) {
+// fillAllTables populates every table. Row n has the same values in all tables,
+// which satisfies the foreign keys.
+func fillAllTables(t *testing.T, s *store.Store) (tables []string) {
 	t.Helper()
-	for line := range strings.Lines(golden(t)) {
+	for line := range strings.Lines(readGolden(t)) {
 		name, found := strings.CutPrefix(line, "table ")
 		name, _, _ = strings.Cut(name, ":")
 		if found && name != "migrations" && (len(tables) == 0 || tables[len(tables)-1] != name) {
 			tables = append(tables, name)
 		}
 	}
-	for left := tables; len(left) > 0; {
-		var later []string
-		for _, table := range left { // one that refers to others may come too early
-			if err := fill(t, s, table); err != nil && strings.Contains(strings.ToLower(err.Error()), "foreign key") {
-				later = append(later, table)
+	for remaining := tables; len(remaining) > 0; {
+		var deferred []string
+		for _, table := range remaining { // retry tables whose referenced tables are still empty
+			if err := fillTable(t, s, table); err != nil && strings.Contains(strings.ToLower(err.Error()), "foreign key") {
+				deferred = append(deferred, table)
 			} else if err != nil {
 				t.Fatalf("%s: %v", table, err)
 			}
 		}
-		if len(later) == len(left) {
-			t.Fatalf("nobody can fill %v", later)
+		if len(deferred) == len(remaining) {
+			t.Fatalf("cannot satisfy the foreign keys of %v", deferred)
 		}
-		left = later
+		remaining = deferred
 	}
 	return tables
 }
 
-func golden(t *testing.T) string {
+func readGolden(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile("../../../schema/sql.golden")
 	if err != nil {
@@ -138,21 +141,21 @@ func golden(t *testing.T) string {
 	return string(text)
 }
 
-func fill(t *testing.T, s *store.Store, table string) error {
+func fillTable(t *testing.T, s *store.Store, table string) error {
 	t.Helper()
-	var kinds []string
-	rowsOf(t, s, `SELECT * FROM `+table+` WHERE 1 = 0`, func(types []*sql.ColumnType, _ []any) {
+	var typeNames []string
+	forEachRow(t, s, `SELECT * FROM `+table+` WHERE 1 = 0`, func(types []*sql.ColumnType, _ []any) {
 		for _, k := range types {
-			kinds = append(kinds, k.DatabaseTypeName())
+			typeNames = append(typeNames, k.DatabaseTypeName())
 		}
 	})
 	return s.Update(t.Context(), func(tx *store.Tx) error {
-		for n := range rowsEach {
-			var places []string
+		for n := range rowsPerTable {
+			var placeholders []string
 			var values []any
-			for i, kind := range kinds {
-				places = append(places, fmt.Sprintf("$%d", i+1))
-				switch kind {
+			for i, typeName := range typeNames {
+				placeholders = append(placeholders, fmt.Sprintf("$%d", i+1))
+				switch typeName {
 				case "TEXT":
 					values = append(values, fmt.Sprintf("row %04d ü", n))
 				case "BOOLEAN", "BOOL":
@@ -163,7 +166,7 @@ func fill(t *testing.T, s *store.Store, table string) error {
 					values = append(values, int64(n)<<40)
 				}
 			}
-			if _, err := tx.Exec(`INSERT INTO `+table+` VALUES (`+strings.Join(places, ", ")+`)`, values...); err != nil {
+			if _, err := tx.Exec(`INSERT INTO `+table+` VALUES (`+strings.Join(placeholders, ", ")+`)`, values...); err != nil {
 				return err
 			}
 		}
@@ -171,8 +174,8 @@ func fill(t *testing.T, s *store.Store, table string) error {
 	})
 }
 
-// rowsOf calls do for every row, or once with the columns where there is none.
-func rowsOf(t *testing.T, s *store.Store, query string, do func([]*sql.ColumnType, []any)) {
+// forEachRow calls fn for each row, or once with a nil row if there are none.
+func forEachRow(t *testing.T, s *store.Store, query string, fn func([]*sql.ColumnType, []any)) {
 	t.Helper()
 	err := s.View(t.Context(), func(tx *store.Tx) error {
 		rows, err := tx.Query(query)
@@ -184,20 +187,20 @@ func rowsOf(t *testing.T, s *store.Store, query string, do func([]*sql.ColumnTyp
 		if err != nil {
 			return err
 		}
-		none := true
+		empty := true
 		for rows.Next() {
-			row, into := make([]any, len(types)), make([]any, len(types))
+			row, dest := make([]any, len(types)), make([]any, len(types))
 			for i := range row {
-				into[i] = &row[i]
+				dest[i] = &row[i]
 			}
-			if err := rows.Scan(into...); err != nil {
+			if err := rows.Scan(dest...); err != nil {
 				return err
 			}
-			none = false
-			do(types, row)
+			empty = false
+			fn(types, row)
 		}
-		if none {
-			do(types, nil)
+		if empty {
+			fn(types, nil)
 		}
 		return rows.Err()
 	})
@@ -206,29 +209,30 @@ func rowsOf(t *testing.T, s *store.Store, query string, do func([]*sql.ColumnTyp
 	}
 }
 
-// What is no database, or a damaged one, is no good copy.
-func TestInspectDamaged(t *testing.T) {
-	s := openFiles(t, "sqlite:"+filepath.Join(t.TempDir(), "state.db"), first)
+func TestInspectRejectsCorruptFile(t *testing.T) {
+	s := openWithMigrations(t, "sqlite:"+filepath.Join(t.TempDir(), "state.db"), schemaV1)
 	defer closeStore(t, s)
-	for n := range 500 {
-		mustExec(t, s, `INSERT INTO t (a, b) VALUES ($1, $2)`, n, strings.Repeat("x", 200))
-	}
+	mustExec(t, s, `
+		INSERT INTO t (a, b) WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r WHERE n < 500)
+		SELECT n, $1 FROM r`, strings.Repeat("x", 200))
 	path := filepath.Join(t.TempDir(), "copy.db")
 	if _, err := s.Snapshot(t.Context(), path); err != nil {
 		t.Fatal(err)
 	}
-	whole, err := os.ReadFile(path)
+	valid, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for what, text := range map[string][]byte{
-		"text": []byte("no database"), "half": whole[:len(whole)/2], "a page of NULs": append(append(whole[:8192:8192], make([]byte, 4096)...), whole[12288:]...),
+	for name, text := range map[string][]byte{
+		"not a database": []byte("plain text"),
+		"truncated":      valid[:len(valid)/2],
+		"zeroed page":    append(append(valid[:8192:8192], make([]byte, 4096)...), valid[12288:]...),
 	} {
 		if err := errors.Join(os.Remove(path), os.WriteFile(path, text, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		if c, err := store.Inspect(t.Context(), path); err == nil {
-			t.Errorf("%s is taken for %+v", what, c)
+			t.Errorf("%s: Inspect() = %+v, want an error", name, c)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"errors"
 	"net/url"
+	"os"
 	"strings"
 
 	driver "modernc.org/sqlite"
@@ -11,23 +12,29 @@ import (
 
 type sqlite struct{ path string }
 
-// The pragmas are in the DSN so that every connection of the pool has them;
-// busy_timeout comes first, since setting WAL may itself meet a lock. Readers
-// cannot write. _dqs=0 refuses "text" in double quotes, which PostgreSQL takes
-// for a column. The log goes into the file every 8 MiB, and gives back what a
-// long reader made it grow beyond 64.
+// Pragmas are set in the DSN so that they apply to every pooled connection.
+// busy_timeout comes first because enabling WAL mode may need a lock. _dqs=0
+// rejects double-quoted strings, which PostgreSQL treats as identifiers. The
+// WAL is checkpointed every 8 MiB, and is truncated to 64 MiB after a
+// long-running reader has made it grow.
 const (
-	allPragmas   = "?_dqs=0&_pragma=busy_timeout(10000)"
-	readPragmas  = "&_pragma=query_only(1)"
-	writePragmas = "&_txlock=immediate&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)&_pragma=foreign_keys(1)" +
+	commonPragmas = "?_dqs=0&_pragma=busy_timeout(10000)"
+	readPragmas   = "&_pragma=query_only(1)"
+	writePragmas  = "&_txlock=immediate&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)&_pragma=foreign_keys(1)" +
 		"&_pragma=wal_autocheckpoint(2000)&_pragma=journal_size_limit(67108864)"
 )
 
-func (d sqlite) dsn() string { return "file:" + (&url.URL{Path: d.path}).EscapedPath() + allPragmas }
+func (d sqlite) dsn() string { return "file:" + (&url.URL{Path: d.path}).EscapedPath() + commonPragmas }
 
 func (d sqlite) open() (read, write *sql.DB, err error) {
 	dsn := d.dsn()
-	if write, err = openSQLite(dsn + writePragmas); err != nil {
+	writeDSN := dsn + writePragmas
+	// auto_vacuum must be set before the first page is written, and persists.
+	// Setting it again would need the write lock and fail on a full disk.
+	if info, err := os.Stat(d.path); err != nil || info.Size() == 0 {
+		writeDSN += "&_pragma=auto_vacuum(INCREMENTAL)"
+	}
+	if write, err = openSQLite(writeDSN); err != nil {
 		return nil, nil, err
 	}
 	write.SetMaxOpenConns(1)
@@ -41,20 +48,20 @@ func (d sqlite) open() (read, write *sql.DB, err error) {
 
 func (d sqlite) String() string { return "database " + d.path }
 
-func (sqlite) oneWriter() bool { return true }
+func (sqlite) singleWriter() bool { return true }
 
-func (sqlite) again(error) bool { return false }
+func (sqlite) retryable(error) bool { return false }
 
-// lock has nothing to do: to begin a transaction that may write is the lock.
-func (sqlite) lock(*Tx) error { return nil }
+// lockMigrations does nothing: SQLite write transactions are already exclusive.
+func (sqlite) lockMigrations(*Tx) error { return nil }
 
-// queue has nothing to do either: there is one writer.
-func (sqlite) queue(*Tx) error { return nil }
+// lockMutations does nothing, for the same reason.
+func (sqlite) lockMutations(*Tx) error { return nil }
 
-func (sqlite) golden() string { return "sql.golden" }
+func (sqlite) goldenFile() string { return "sql.golden" }
 
-// schema is what SQLite keeps: the text of each CREATE, without comments and
-// line breaks, a table's column by column.
+// schema returns the normalized CREATE statements, with one line per column for
+// tables.
 func (sqlite) schema(tx *Tx) (lines []string, err error) {
 	rows, err := tx.Query(`
 		SELECT type, name, sql FROM sqlite_master
@@ -68,10 +75,10 @@ func (sqlite) schema(tx *Tx) (lines []string, err error) {
 		if err := rows.Scan(&kind, &name, &text); err != nil {
 			return nil, err
 		}
-		text = plain(text)
+		text = normalizeSQL(text)
 		parts := []string{text}
 		if kind == "table" {
-			parts = members(text)
+			parts = splitCreateTable(text)
 		}
 		for _, part := range parts {
 			lines = append(lines, kind+" "+name+": "+part)
@@ -80,8 +87,8 @@ func (sqlite) schema(tx *Tx) (lines []string, err error) {
 	return lines, rows.Err()
 }
 
-// plain is SQL without comments and needless space.
-func plain(text string) string {
+// normalizeSQL removes comments and collapses whitespace.
+func normalizeSQL(text string) string {
 	var out strings.Builder
 	for line := range strings.Lines(text) {
 		code, _, _ := strings.Cut(line, "--")
@@ -90,9 +97,9 @@ func plain(text string) string {
 	return strings.Join(strings.Fields(out.String()), " ")
 }
 
-// members splits CREATE TABLE at the outermost parentheses and the commas
-// between them.
-func members(text string) (parts []string) {
+// splitCreateTable splits a CREATE TABLE statement into its header, column
+// definitions and constraints.
+func splitCreateTable(text string) (parts []string) {
 	depth, start := 0, 0
 	cut := func(end int) {
 		if part := strings.TrimSpace(text[start:end]); part != "" {
@@ -118,7 +125,8 @@ func members(text string) (parts []string) {
 	return parts
 }
 
-// sqliteCode is SQLite's extended code, 0 for other errors.
+// sqliteCode returns the extended result code of a SQLite error, or 0 for any
+// other error.
 func sqliteCode(err error) int {
 	if e, ok := errors.AsType[*driver.Error](err); ok {
 		return e.Code()

@@ -1,6 +1,9 @@
-// Package store is the durable state: one SQLite file, or a PostgreSQL shared
-// by several servers. It knows no tables. Each package keeps its SQL beside
-// the rule that needs it and gets a Tx; the text is the same for both.
+// Package store provides transactions, migrations and snapshots on top of
+// SQLite or PostgreSQL. It contains no application queries: each service runs
+// its own SQL through a [Tx], using the same text for both databases.
+//
+// Use [Store.View] to read, [Store.Mutate] for the change that an audited API
+// request asks for, and [Store.Update] for all other writes.
 package store
 
 import (
@@ -17,85 +20,100 @@ import (
 	"github.com/beckon-fleet/beckon/schema"
 )
 
-const maxReaders = 8 // connections that only read, on either database
+const maxReaders = 8 // size of the read connection pool
 
 // Store is an open database. It is safe for concurrent use.
 type Store struct {
 	dialect     dialect
 	clock       func() time.Time
 	read, write *sql.DB
-	group       *group // nil where the database takes many writers at once
-	tally       tally
+	committer   *groupCommitter // nil if the database supports concurrent writers
+	stats       statsRecorder
 
-	mu     sync.Mutex
-	closed bool
-	inside sync.WaitGroup // updates and views under way
+	mu       sync.Mutex
+	closed   bool
+	inFlight sync.WaitGroup // operations in progress
 }
 
-// dialect is all in which the two databases differ.
+// dialect abstracts the differences between SQLite and PostgreSQL.
 type dialect interface {
-	fmt.Stringer // the database in words
+	// String names the database in error messages.
+	fmt.Stringer
+	// open creates the connection pools.
 	open() (read, write *sql.DB, err error)
-	oneWriter() bool              // so that writers share a transaction
-	again(error) bool             // the transaction lost a race and may be run again
-	explain(error) error          // why it could not be opened, and what to do
-	lock(*Tx) error               // keeps other servers from migrating until the transaction ends
-	queue(*Tx) error              // waits until no other transaction that queued is under way; before anything is read
-	schema(*Tx) ([]string, error) // a line for each table, column, constraint and index
-	golden() string               // the file that says what schema must answer
+	// explainOpenError adds a cause and a remedy to an error, if it can.
+	explainOpenError(error) error
+	// singleWriter reports whether writes should use group commit.
+	singleWriter() bool
+	// retryable reports whether a transaction failed because of a concurrent one.
+	retryable(error) bool
 
-	// keep makes a copy of a database that is about to be upgraded, or says that
-	// somebody else has to.
-	keep(ctx context.Context, db *sql.DB) error
-	// snapshot writes what is in s to an empty file, as a SQLite database.
+	// lockMigrations blocks other migrations until the transaction ends.
+	lockMigrations(*Tx) error
+	// lockMutations serializes the transactions that call it. It must be called
+	// before the transaction reads anything.
+	lockMutations(*Tx) error
+
+	// schema returns one line per column, constraint and index.
+	schema(*Tx) ([]string, error)
+	// goldenFile names the file that holds the expected output of schema.
+	goldenFile() string
+
+	// backupBeforeUpgrade runs before an existing database is migrated.
+	backupBeforeUpgrade(ctx context.Context, db *sql.DB) error
+	// snapshot copies s to the empty file at path, in SQLite format.
 	snapshot(ctx context.Context, s *Store, path string) error
-	check(*Tx) error // reads all of it
+	// check reads the entire database to detect corruption.
+	check(*Tx) error
+	// reclaimSpace returns unused space to the file system.
+	reclaimSpace(ctx context.Context, s *Store) error
 }
 
-// Open opens the database at url, "sqlite:PATH" or "postgres://…", brings it to
-// the newest schema and proves that it is that schema. Before that changes a
-// SQLite database, a copy is kept beside it. clock tells each transaction its
-// moment.
+// Open opens the database at url ("sqlite:PATH" or "postgres://..."), applies
+// pending migrations and verifies the resulting schema. It saves a copy of an
+// existing SQLite file before migrating it. clock provides [Tx.Now].
 func Open(ctx context.Context, url string, clock func() time.Time) (*Store, error) {
 	return open(ctx, url, clock, schema.Files, false)
 }
 
-// OpenShared is Open for a database that a server may be using: one of an older
-// version is refused, and not upgraded under that server's feet.
+// OpenShared is like [Open] for a database that a running server may be using.
+// It fails instead of applying pending migrations.
 func OpenShared(ctx context.Context, url string, clock func() time.Time) (*Store, error) {
 	return open(ctx, url, clock, schema.Files, true)
 }
 
-// OpenCopy is Open for a SQLite file that is a copy already: none is kept of it.
+// OpenCopy is like [Open] for a disposable SQLite file. It saves no copy before
+// migrating.
 func OpenCopy(ctx context.Context, path string, clock func() time.Time) (*Store, error) {
 	s, err := connect("sqlite:"+path, clock)
 	if err != nil {
 		return nil, err
 	}
-	s.dialect = copied{sqlite{path}}
+	s.dialect = disposableSQLite{sqlite{path}}
 	return s.prepare(ctx, schema.Files, false)
 }
 
-type copied struct{ sqlite }
+type disposableSQLite struct{ sqlite }
 
-func (copied) keep(context.Context, *sql.DB) error { return nil }
+func (disposableSQLite) backupBeforeUpgrade(context.Context, *sql.DB) error { return nil }
 
-func open(ctx context.Context, url string, clock func() time.Time, files fs.FS, inUse bool) (*Store, error) {
+func open(ctx context.Context, url string, clock func() time.Time, files fs.FS, shared bool) (*Store, error) {
 	s, err := connect(url, clock)
 	if err != nil {
 		return nil, err
 	}
-	return s.prepare(ctx, files, inUse)
+	return s.prepare(ctx, files, shared)
 }
 
-// prepare brings a database to the schema of files, or closes it.
-func (s *Store) prepare(ctx context.Context, files fs.FS, inUse bool) (*Store, error) {
-	err := s.migrate(ctx, files, inUse)
+// prepare migrates the database and verifies its schema. It closes s on
+// failure.
+func (s *Store) prepare(ctx context.Context, files fs.FS, shared bool) (*Store, error) {
+	err := s.migrate(ctx, files, shared)
 	if err == nil {
-		err = s.prove(ctx, files)
+		err = s.verifySchema(ctx, files)
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open %s: %w", s.dialect, s.dialect.explain(err)), s.Close())
+		return nil, errors.Join(fmt.Errorf("open %s: %w", s.dialect, s.dialect.explainOpenError(err)), s.Close())
 	}
 	return s, nil
 }
@@ -110,8 +128,8 @@ func connect(url string, clock func() time.Time) (*Store, error) {
 		return nil, fmt.Errorf("open %s: %w", d, err)
 	}
 	s := &Store{dialect: d, clock: clock, read: read, write: write}
-	if d.oneWriter() {
-		s.group = newGroup(s)
+	if d.singleWriter() {
+		s.committer = newGroupCommitter(s)
 	}
 	return s, nil
 }
@@ -123,110 +141,117 @@ func dialectOf(url string) (dialect, error) {
 	if strings.HasPrefix(url, "postgres://") || strings.HasPrefix(url, "postgresql://") {
 		return postgres{url}, nil
 	}
-	return nil, errors.New("the database must be sqlite:PATH or postgres://USER@HOST/NAME") // url may hold a password
+	// Do not include url, which may contain a password.
+	return nil, errors.New("the database URL must be sqlite:PATH or postgres://USER@HOST/NAME")
 }
 
-// Close ends the store once all that is under way has ended. A SQLite database
-// is then one file, without a log beside it.
+// Close waits for operations in progress and closes the database. For SQLite,
+// this checkpoints and removes the WAL, leaving a single file.
 func (s *Store) Close() error {
 	s.mu.Lock()
-	was := s.closed
+	alreadyClosed := s.closed
 	s.closed = true
 	s.mu.Unlock()
-	if was {
+	if alreadyClosed {
 		return nil
 	}
-	s.inside.Wait()
-	if s.group != nil {
-		s.group.close()
+	s.inFlight.Wait()
+	if s.committer != nil {
+		s.committer.close()
 	}
-	// The writer goes last: who closes the last connection to a SQLite file
-	// moves its log into it, and readers may not.
+	// Close the writer last: SQLite checkpoints when the last connection
+	// closes, and a read-only connection cannot do that.
 	if err := errors.Join(s.read.Close(), s.write.Close()); err != nil {
 		return fmt.Errorf("close database: %w", err)
 	}
 	return nil
 }
 
-// MaxCommitLag is how long after its moment a transaction may become visible behind
-// later ones. Where one writer follows the other that is never; where many
-// write at once, who reads on from the newest looks back as far.
+// MaxCommitLag returns how long after its [Tx.Now] a transaction is assumed to
+// commit. With concurrent writers, rows can become visible out of order, so
+// code that polls for new rows must reread this window. It is zero for SQLite,
+// which commits in order.
 func (s *Store) MaxCommitLag() time.Duration {
-	if s.dialect.oneWriter() {
+	if s.dialect.singleWriter() {
 		return 0
 	}
 	return 2 * time.Second
 }
 
-// enter counts a caller in, or refuses it.
-func (s *Store) enter() error {
+// startOperation registers an operation with s.inFlight, or returns ErrClosed.
+func (s *Store) startOperation() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return ErrClosed
 	}
-	s.inside.Add(1)
+	s.inFlight.Add(1)
 	return nil
 }
 
-// Update runs do in a transaction that may write, and returns when it is
-// durable. It may run do twice: do does nothing but SQL, calls no other Update,
-// and leaves the rest to Tx.After. A row that do read and then writes is still
-// as it was read. On PostgreSQL two updates that each read what the other writes
-// may both succeed: a rule over several rows needs a unique index or a guarded
-// UPDATE. A full disk is api.StorageFull, a database that cannot be had now
-// api.Unavailable.
-func (s *Store) Update(ctx context.Context, do func(*Tx) error) error {
+// Update runs fn in a write transaction and returns once it is durable.
+//
+// fn may run more than once. It must not start another write transaction, and
+// must defer side effects with [Tx.After]. Reading and then writing the same
+// row is atomic. PostgreSQL does allow write skew, however, so an invariant
+// that spans rows needs a unique index or a conditional UPDATE.
+//
+// Update returns [api.StorageFull] if the disk is full, [api.Unavailable] if
+// the database cannot be reached, and [ErrMutateRequired] if ctx has hooks that
+// [Store.Mutate] has yet to commit.
+func (s *Store) Update(ctx context.Context, fn func(*Tx) error) error {
 	if begin, preCommit := hooksFrom(ctx); begin.pending() || preCommit.pending() {
 		return ErrMutateRequired
 	}
-	return s.commit(ctx, do)
+	return s.commit(ctx, fn)
 }
 
 // commit runs a write transaction, then its [Tx.After] callbacks.
-func (s *Store) commit(ctx context.Context, do func(*Tx) error) error {
-	if err := s.enter(); err != nil {
-		return trouble(err)
+func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
+	if err := s.startOperation(); err != nil {
+		return toAPIError(err)
 	}
-	defer s.inside.Done()
-	began := time.Now()
-	tx, err := s.update(ctx, do)
+	defer s.inFlight.Done()
+	start := time.Now()
+	tx, err := s.update(ctx, fn)
 	if err != nil {
-		return trouble(err)
+		return toAPIError(err)
 	}
-	s.tally.add(tx, time.Since(began))
-	for _, do := range tx.after {
-		do()
+	s.stats.add(tx, time.Since(start))
+	for _, fn := range tx.after {
+		fn()
 	}
 	return nil
 }
 
-func (s *Store) update(ctx context.Context, do func(*Tx) error) (*Tx, error) {
-	do = safely(do)
-	if s.group != nil {
-		return s.group.update(ctx, do)
+func (s *Store) update(ctx context.Context, fn func(*Tx) error) (*Tx, error) {
+	fn = withRecovery(fn)
+	if s.committer != nil {
+		return s.committer.update(ctx, fn)
 	}
-	for try := 0; ; try++ {
-		tx, err := s.run(ctx, s.write, &sql.TxOptions{Isolation: sql.LevelRepeatableRead}, do)
-		if err == nil || !s.dialect.again(err) || !pause(ctx, try) {
+	for attempt := 0; ; attempt++ {
+		tx, err := s.run(ctx, s.write, &sql.TxOptions{Isolation: sql.LevelRepeatableRead}, fn)
+		if err == nil || !s.dialect.retryable(err) || !backoff(ctx, attempt) {
 			return tx, err
 		}
 	}
 }
 
-// View runs do on one consistent picture of the state. It cannot write, and
-// what it gives to Tx.After never runs.
-func (s *Store) View(ctx context.Context, do func(*Tx) error) error {
-	if err := s.enter(); err != nil {
-		return trouble(err)
+// View runs fn in a read-only transaction on a consistent snapshot. Callbacks
+// passed to [Tx.After] never run.
+func (s *Store) View(ctx context.Context, fn func(*Tx) error) error {
+	if err := s.startOperation(); err != nil {
+		return toAPIError(err)
 	}
-	defer s.inside.Done()
-	_, err := s.run(ctx, s.read, &sql.TxOptions{ReadOnly: true, Isolation: sql.LevelRepeatableRead}, do)
-	return trouble(err)
+	defer s.inFlight.Done()
+	_, err := s.run(ctx, s.read, &sql.TxOptions{ReadOnly: true, Isolation: sql.LevelRepeatableRead}, fn)
+	return toAPIError(err)
 }
 
-// begin begins a transaction. Who waits for a connection may be handed one that died with
-// the caller before, and database/sql gives up after three of these. Each is gone then.
+// begin starts a transaction, skipping broken connections. A caller waiting on
+// the pool can receive a connection that broke when its previous user was
+// canceled, and database/sql gives up after three of those. Each attempt
+// discards the broken connections it finds.
 func begin(ctx context.Context, db *sql.DB, opts *sql.TxOptions) (tx *sql.Tx, err error) {
 	for range maxWriters {
 		if tx, err = db.BeginTx(ctx, opts); !errors.Is(err, driver.ErrBadConn) {
@@ -236,15 +261,15 @@ func begin(ctx context.Context, db *sql.DB, opts *sql.TxOptions) (tx *sql.Tx, er
 	return tx, err
 }
 
-// run is a transaction of its own, which ends with ctx.
-func (s *Store) run(ctx context.Context, db *sql.DB, opts *sql.TxOptions, do func(*Tx) error) (*Tx, error) {
+// run runs fn in its own transaction, which is rolled back if ctx is canceled.
+func (s *Store) run(ctx context.Context, db *sql.DB, opts *sql.TxOptions, fn func(*Tx) error) (*Tx, error) {
 	tx, err := begin(ctx, db, opts)
 	if err != nil {
 		return nil, err
 	}
 	defer tx.Rollback()
 	t := s.newTx(ctx, ctx, tx)
-	if err := do(t); err != nil {
+	if err := fn(t); err != nil {
 		return nil, err
 	}
 	return t, tx.Commit()

@@ -16,18 +16,18 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// each runs do on an open database of each kind with the table t.
-func each(t *testing.T, do func(*testing.T, *store.Store)) {
+// forEachStore runs fn on SQLite and PostgreSQL stores that contain table t.
+func forEachStore(t *testing.T, fn func(*testing.T, *store.Store)) {
 	t.Helper()
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		s := openFiles(t, url, first)
+		s := openWithMigrations(t, url, schemaV1)
 		defer closeStore(t, s)
-		do(t, s)
+		fn(t, s)
 	})
 }
 
-func TestReadThenWriteLosesNothing(t *testing.T) {
-	each(t, func(t *testing.T, s *store.Store) {
+func TestReadModifyWriteIsAtomic(t *testing.T) {
+	forEachStore(t, func(t *testing.T, s *store.Store) {
 		mustExec(t, s, `CREATE TABLE counter (n BIGINT)`)
 		mustExec(t, s, `INSERT INTO counter (n) VALUES (0)`)
 		const callers, times = 50, 20
@@ -44,44 +44,43 @@ func TestReadThenWriteLosesNothing(t *testing.T) {
 						return err
 					})
 					if err != nil {
-						t.Errorf("busy %v: %v", store.IsUnavailable(err), err)
+						t.Errorf("Update() = %v, want nil", err)
 					}
 				}
 			})
 		}
 		wg.Wait()
-		if n := number(t, s, `SELECT n FROM counter`); n != callers*times {
-			t.Errorf("%d of %d were counted", n, callers*times)
+		if n := queryInt(t, s, `SELECT n FROM counter`); n != callers*times {
+			t.Errorf("counter = %d, want %d", n, callers*times)
 		}
 	})
 }
 
-// One caller's broken statement, panic, lost goroutine, forgotten rows or
-// departure is its own.
-func TestOneCallersTroubleIsItsOwn(t *testing.T) {
-	refused := errors.New("refused by the rule")
-	trouble := map[string]func(tx *store.Tx, leave func()) error{
-		"statement": func(tx *store.Tx, _ func()) error {
+// However an update fails, concurrent updates are unaffected.
+func TestFailedUpdateDoesNotAffectOthers(t *testing.T) {
+	errRejected := errors.New("rejected")
+	failures := map[string]func(tx *store.Tx, cancel func()) error{
+		"invalid statement": func(tx *store.Tx, _ func()) error {
 			_, err := tx.Exec(`INSERT INTO nowhere (a) VALUES (1)`)
 			return err
 		},
-		"twice":  func(tx *store.Tx, _ func()) error { _, err := tx.Exec(`INSERT INTO t (a) VALUES (-1)`); return err },
-		"rule":   func(*store.Tx, func()) error { return refused },
-		"panic":  func(*store.Tx, func()) error { panic("a bug") },
-		"goexit": func(*store.Tx, func()) error { exitGoroutine(); return nil },
-		"rows": func(tx *store.Tx, _ func()) error {
+		"duplicate key":  func(tx *store.Tx, _ func()) error { _, err := tx.Exec(`INSERT INTO t (a) VALUES (-1)`); return err },
+		"returned error": func(*store.Tx, func()) error { return errRejected },
+		"panic":          func(*store.Tx, func()) error { panic("a bug") },
+		"goexit":         func(*store.Tx, func()) error { exitGoroutine(); return nil },
+		"unclosed rows": func(tx *store.Tx, _ func()) error {
 			_, err := tx.Query(`INSERT INTO t (a) VALUES (1000000), (1000001) RETURNING a`)
-			return errors.Join(err, refused)
+			return errors.Join(err, errRejected)
 		},
-		"leaves": func(tx *store.Tx, leave func()) error {
-			go leave() // in the middle of a statement that writes
+		"canceled": func(tx *store.Tx, cancel func()) error {
+			go cancel() // cancel during a write statement
 			_, err := tx.Exec(`INSERT INTO t (a) WITH RECURSIVE r (n) AS (SELECT 1000 UNION ALL SELECT n + 1 FROM r WHERE n < 3000) SELECT n FROM r`)
-			return errors.Join(err, refused)
+			return errors.Join(err, errRejected)
 		},
 	}
-	for name, do := range trouble {
+	for name, fn := range failures {
 		t.Run(name, func(t *testing.T) {
-			each(t, func(t *testing.T, s *store.Store) {
+			forEachStore(t, func(t *testing.T, s *store.Store) {
 				mustExec(t, s, `INSERT INTO t (a) VALUES (-1)`)
 				var wg sync.WaitGroup
 				for i := range 60 {
@@ -93,7 +92,7 @@ func TestOneCallersTroubleIsItsOwn(t *testing.T) {
 								return err
 							}
 							if i%6 == 0 {
-								return do(tx, cancel)
+								return fn(tx, cancel)
 							}
 							return nil
 						})
@@ -103,19 +102,20 @@ func TestOneCallersTroubleIsItsOwn(t *testing.T) {
 					})
 				}
 				wg.Wait()
-				if n := number(t, s, `SELECT COUNT(*) FROM t`); n != 51 {
-					t.Errorf("%d rows instead of 51", n)
+				if n := queryInt(t, s, `SELECT COUNT(*) FROM t`); n != 51 {
+					t.Errorf("got %d rows, want 51", n)
 				}
 			})
 		})
 	}
 }
 
-// exitGoroutine is what t.Fatal does beyond marking the test.
+// exitGoroutine calls runtime.Goexit the way t.Fatal does, without failing the
+// test.
 func exitGoroutine() { new(testing.T).SkipNow() }
 
 func TestRowsLeftOpenAreClosedByTheCommit(t *testing.T) {
-	each(t, func(t *testing.T, s *store.Store) {
+	forEachStore(t, func(t *testing.T, s *store.Store) {
 		for i := range int64(20) {
 			err := s.Update(t.Context(), func(tx *store.Tx) error {
 				rows, err := tx.Query(`INSERT INTO t (a) VALUES ($1), ($2) RETURNING a`, 2*i, 2*i+1)
@@ -128,14 +128,14 @@ func TestRowsLeftOpenAreClosedByTheCommit(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if n := number(t, s, `SELECT COUNT(*) FROM t`); n != 40 {
-			t.Errorf("%d rows instead of 40", n)
+		if n := queryInt(t, s, `SELECT COUNT(*) FROM t`); n != 40 {
+			t.Errorf("got %d rows, want 40", n)
 		}
 	})
 }
 
-func TestViewSeesOneStateAndCannotWrite(t *testing.T) {
-	each(t, func(t *testing.T, s *store.Store) {
+func TestViewIsReadOnlySnapshot(t *testing.T) {
+	forEachStore(t, func(t *testing.T, s *store.Store) {
 		count := func(tx *store.Tx) (n int) {
 			if err := tx.QueryRow(`SELECT COUNT(*) FROM t`).Scan(&n); err != nil {
 				t.Error(err)
@@ -147,7 +147,7 @@ func TestViewSeesOneStateAndCannotWrite(t *testing.T) {
 			before := count(tx)
 			mustExec(t, s, `INSERT INTO t (a) VALUES (2)`)
 			if after := count(tx); before != 1 || after != 1 {
-				t.Errorf("%d rows, then %d", before, after)
+				t.Errorf("got %d rows before and %d after a concurrent insert, want 1 and 1", before, after)
 			}
 			tx.After(func() { t.Error("After ran for a View") })
 			return nil
@@ -158,109 +158,109 @@ func TestViewSeesOneStateAndCannotWrite(t *testing.T) {
 		for _, query := range []string{`INSERT INTO t (a) VALUES (3)`, `DELETE FROM t`, `CREATE TABLE u (a BIGINT)`} {
 			err := s.View(t.Context(), func(tx *store.Tx) error { _, err := tx.Exec(query); return err })
 			if err == nil || store.IsUnavailable(err) || store.IsDiskFull(err) {
-				t.Errorf("%s in a View: %v", query, err)
+				t.Errorf("%s in View = %v, want a read-only error", query, err)
 			}
 		}
-		if n := number(t, s, `SELECT COUNT(*) FROM t`); n != 2 {
-			t.Errorf("%d rows", n)
+		if n := queryInt(t, s, `SELECT COUNT(*) FROM t`); n != 2 {
+			t.Errorf("got %d rows, want 2", n)
 		}
 	})
 }
 
-func TestViewEndsWithItsCaller(t *testing.T) {
-	each(t, func(t *testing.T, s *store.Store) {
+func TestViewHonorsCancellation(t *testing.T) {
+	forEachStore(t, func(t *testing.T, s *store.Store) {
 		ctx, cancel := context.WithCancel(t.Context())
 		err := s.View(ctx, func(tx *store.Tx) error {
 			cancel()
-			var n int64 // of a query that nobody would wait for
+			var n int64 // the query would run for minutes unless canceled
 			return tx.QueryRow(`WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r WHERE n < 4000000000)
 				SELECT COUNT(*) FROM r`).Scan(&n)
 		})
 		if !errors.Is(err, context.Canceled) {
-			t.Errorf("want canceled, got %v", err)
+			t.Errorf("View() = %v, want context.Canceled", err)
 		}
 	})
 }
 
-func TestTransactionHasOneMomentAndGuards(t *testing.T) {
+func TestTxHelpers(t *testing.T) {
 	now := time.Date(2031, 2, 3, 4, 5, 6, 789_654_321, time.FixedZone("", 3600))
 	storetest.EachAt(t, func() time.Time { return now }, func(t *testing.T, s *store.Store) {
 		var ids []string
-		var told bool
+		var afterRan bool
 		err := s.Update(t.Context(), func(tx *store.Tx) error {
 			if !tx.Now.Equal(time.UnixMilli(now.UnixMilli())) || tx.Now.Location() != time.UTC {
-				t.Errorf("Now is %v, the clock says %v", tx.Now, now)
+				t.Errorf("Now = %v, want %v in UTC, truncated to milliseconds", tx.Now, now)
 			}
 			ids = append(ids, tx.NewID("cmd"), tx.NewID("cmd"))
-			tx.After(func() { told = true })
+			tx.After(func() { afterRan = true })
 			for _, want := range []bool{true, false} {
-				done, err := tx.Changed(`UPDATE migrations SET applied_at = $1 WHERE applied_at <> $1 AND name = '0001_init.sql'`, int64(1))
-				if err != nil || done != want {
-					t.Errorf("changed %v, want %v, %v", done, want, err)
+				changed, err := tx.Changed(`UPDATE migrations SET applied_at = $1 WHERE applied_at <> $1 AND name LIKE '0001%'`, int64(1))
+				if err != nil || changed != want {
+					t.Errorf("Changed() = %v, want %v (error: %v)", changed, want, err)
 				}
 			}
 			_, err := tx.Changed(`UPDATE nowhere SET a = 1`)
 			return err
 		})
-		if err == nil || told {
-			t.Errorf("told %v, %v", told, err)
+		if err == nil || afterRan {
+			t.Errorf("After ran = %v, Update() = %v; want false and an error", afterRan, err)
 		}
 		if len(ids) != 2 || !strings.HasPrefix(ids[0], "cmd_") || ids[0] >= ids[1] {
-			t.Errorf("ids %v do not rise", ids)
+			t.Errorf("IDs = %v, want two increasing IDs with prefix cmd_", ids)
 		}
 	})
 }
 
-func TestConflict(t *testing.T) {
-	each(t, func(t *testing.T, s *store.Store) {
+func TestIsUniqueViolation(t *testing.T) {
+	forEachStore(t, func(t *testing.T, s *store.Store) {
 		add := func(value any) error {
 			return s.Update(t.Context(), func(tx *store.Tx) error {
 				_, err := tx.Exec(`INSERT INTO t (a, b) VALUES (1, $1)`, value)
 				return err
 			})
 		}
-		first, again, null := add("x"), add("x"), add(nil)
-		if first != nil || !s.IsUniqueViolation(again) || s.IsUniqueViolation(nil) || s.IsUniqueViolation(null) || null == nil {
-			t.Errorf("%v, %v, %v", first, again, null)
+		first, duplicate, null := add("x"), add("x"), add(nil)
+		if first != nil || !s.IsUniqueViolation(duplicate) || s.IsUniqueViolation(nil) || s.IsUniqueViolation(null) || null == nil {
+			t.Errorf("insert errors = %v, %v, %v; want nil, a unique violation and another error", first, duplicate, null)
 		}
 	})
 }
 
 func TestCloseWaitsAndLeavesOneFile(t *testing.T) {
 	for name, call := range map[string]func(*store.Store, context.Context, func(*store.Tx) error) error{
-		"for an Update": (*store.Store).Update, "for a View": (*store.Store).View,
+		"Update": (*store.Store).Update, "View": (*store.Store).View,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			url := "sqlite:" + filepath.Join(dir, "state.db")
-			made := files(t, url, first)
+			fsys := migrationFS(t, url, schemaV1)
 			synctest.Test(t, func(t *testing.T) {
-				s, err := store.OpenFiles(t.Context(), url, made)
+				s, err := store.OpenFiles(t.Context(), url, fsys)
 				if err != nil {
 					t.Fatal(err)
 				}
 				closeDuring(t, s, call)
 			})
 			if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 {
-				t.Errorf("left behind: %v, %v", entries, err)
+				t.Errorf("ReadDir() = %v, %v; want only the database file", entries, err)
 			}
-			s := openFiles(t, url, first)
+			s := openWithMigrations(t, url, schemaV1)
 			defer closeStore(t, s)
-			if n := number(t, s, `SELECT COUNT(*) FROM t`); n != 1 {
-				t.Errorf("%d rows", n)
+			if n := queryInt(t, s, `SELECT COUNT(*) FROM t`); n != 1 {
+				t.Errorf("got %d rows, want 1", n)
 			}
 		})
 	}
 }
 
-// closeDuring closes s while call is under way, which must not be hurt.
+// closeDuring closes s while call is in progress and checks that call succeeds.
 func closeDuring(t *testing.T, s *store.Store, call func(*store.Store, context.Context, func(*store.Tx) error) error) {
 	mustExec(t, s, `INSERT INTO t (a) VALUES (1)`)
-	hold, called, closed := make(chan struct{}), make(chan error, 1), make(chan error, 1)
+	release, called, closed := make(chan struct{}), make(chan error, 1), make(chan error, 1)
 	go func() {
 		called <- call(s, t.Context(), func(tx *store.Tx) error {
 			var n int
-			<-hold
+			<-release
 			return tx.QueryRow(`SELECT COUNT(*) FROM t`).Scan(&n)
 		})
 	}()
@@ -277,18 +277,18 @@ func closeDuring(t *testing.T, s *store.Store, call func(*store.Store, context.C
 		s.View(t.Context(), func(*store.Tx) error { return nil }),
 	} {
 		if !errors.Is(err, store.ErrClosed) {
-			t.Errorf("want ErrClosed, got %v", err)
+			t.Errorf("operation after Close = %v, want ErrClosed", err)
 		}
 	}
-	close(hold)
+	close(release)
 	if err := errors.Join(<-called, <-closed, s.Close()); err != nil {
 		t.Error(err)
 	}
 }
 
-// What the DSN asks of SQLite must hold on the connections that write.
+// The pragmas in the DSN must take effect on the write connection.
 func TestSQLiteIsDurableAndStrict(t *testing.T) {
-	s := openFiles(t, "sqlite:"+filepath.Join(t.TempDir(), "state.db"), first)
+	s := openWithMigrations(t, "sqlite:"+filepath.Join(t.TempDir(), "state.db"), schemaV1)
 	defer closeStore(t, s)
 	got := map[string]string{}
 	err := s.Update(t.Context(), func(tx *store.Tx) error {
@@ -301,11 +301,11 @@ func TestSQLiteIsDurableAndStrict(t *testing.T) {
 		}
 		_, err := tx.Exec(`UPDATE t SET b = "text"`)
 		if err == nil {
-			t.Error("double quotes make a text, which PostgreSQL refuses")
+			t.Error("SQLite accepted a double-quoted string, which PostgreSQL rejects")
 		}
 		return nil
 	})
 	if err != nil || got["journal_mode"] != "wal" || got["synchronous"] != "2" || got["foreign_keys"] != "1" || got["busy_timeout"] != "10000" {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("pragmas = %v, %v; want WAL, full sync, foreign keys and a 10s timeout", got, err)
 	}
 }

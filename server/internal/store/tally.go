@@ -6,37 +6,37 @@ import (
 	"time"
 )
 
-// Stats is what this process has stored since it opened the database.
+// Stats describes the writes committed since the Store was opened.
 type Stats struct {
-	Updates  int            // that were committed
-	Duration time.Duration  // all of them, from the call until they were durable
-	Counters map[string]int // by the words of Tx.Count
+	Updates  int            // number of committed write transactions
+	Duration time.Duration  // their total latency, including time spent waiting
+	Counters map[string]int // totals by the name passed to Tx.Count
 }
 
-type tally struct {
+type statsRecorder struct {
 	mu sync.Mutex
 	Stats
 }
 
-// Stats is how things stand now.
+// Stats returns a copy of the current statistics.
 func (s *Store) Stats() Stats {
-	s.tally.mu.Lock()
-	defer s.tally.mu.Unlock()
-	now := s.tally.Stats
-	now.Counters = maps.Clone(now.Counters)
-	return now
+	s.stats.mu.Lock()
+	defer s.stats.mu.Unlock()
+	stats := s.stats.Stats
+	stats.Counters = maps.Clone(stats.Counters)
+	return stats
 }
 
-// add takes in an update that is durable.
-func (t *tally) add(tx *Tx, took time.Duration) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.Updates++
-	t.Duration += took
-	if t.Counters == nil {
-		t.Counters = map[string]int{}
+// add records a committed transaction.
+func (r *statsRecorder) add(tx *Tx, latency time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Updates++
+	r.Duration += latency
+	if r.Counters == nil {
+		r.Counters = map[string]int{}
 	}
-	for _, what := range tx.counted {
-		t.Counters[what]++
+	for _, name := range tx.counters {
+		r.Counters[name]++
 	}
 }

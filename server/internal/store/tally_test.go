@@ -8,10 +8,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// What is counted has happened, and once: also where many share a commit, and where one
-// is run again.
-func TestTally(t *testing.T) {
-	each(t, func(t *testing.T, s *store.Store) {
+// Each committed update counts once, even with group commit and retries.
+func TestStatsCountCommittedUpdates(t *testing.T) {
+	forEachStore(t, func(t *testing.T, s *store.Store) {
 		mustExec(t, s, `CREATE TABLE counter (n BIGINT)`)
 		mustExec(t, s, `INSERT INTO counter (n) VALUES (0)`)
 		before := s.Stats()
@@ -22,7 +21,7 @@ func TestTally(t *testing.T) {
 				err := s.Update(t.Context(), func(tx *store.Tx) error {
 					tx.Count("tried")
 					if i%2 == 0 {
-						return errors.New("not this one")
+						return errors.New("rejected")
 					}
 					_, err := tx.Exec(`UPDATE counter SET n = n + 1`)
 					return err
@@ -35,7 +34,7 @@ func TestTally(t *testing.T) {
 		wg.Wait()
 		after := s.Stats()
 		if after.Counters["tried"] != callers/2 || after.Updates-before.Updates != callers/2 || after.Duration <= before.Duration {
-			t.Errorf("got %+v, after %+v", after, before)
+			t.Errorf("Stats() went from %+v to %+v, want %d more updates", before, after, callers/2)
 		}
 	})
 }

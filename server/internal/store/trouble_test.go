@@ -19,41 +19,41 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-func TestFullAndBusyTellTroubleApart(t *testing.T) {
+func TestErrorClassification(t *testing.T) {
 	for name, c := range map[string]struct {
-		err                 error
-		full, busy, failing bool
+		err                        error
+		full, unavailable, ioError bool
 	}{
-		"nil":                  {},
-		"another":              {err: errors.New("another")},
-		"no space":             {err: fmt.Errorf("write file: %w", syscall.ENOSPC), full: true},
-		"quota":                {err: syscall.EDQUOT, full: true},
-		"postgres disk full":   {err: &pgconn.PgError{Code: "53100"}, full: true},
-		"postgres unique":      {err: &pgconn.PgError{Code: "23505"}},
-		"postgres shutdown":    {err: fmt.Errorf("x: %w", &pgconn.PgError{Code: "57P01"}), busy: true},
-		"postgres connections": {err: &pgconn.PgError{Code: "53300"}, busy: true},
-		"postgres link":        {err: &pgconn.PgError{Code: "08006"}, busy: true},
-		"closed":               {err: store.ErrClosed, busy: true},
-		"read-only disk":       {err: fmt.Errorf("write file: %w", syscall.EROFS), failing: true},
-		"bad disk":             {err: syscall.EIO, failing: true},
-		"postgres standby":     {err: &pgconn.PgError{Code: "25006"}, failing: true},
-		"postgres bad disk":    {err: &pgconn.PgError{Code: "58030"}, failing: true},
+		"nil":                       {},
+		"unrelated":                 {err: errors.New("unrelated")},
+		"no space":                  {err: fmt.Errorf("write file: %w", syscall.ENOSPC), full: true},
+		"quota":                     {err: syscall.EDQUOT, full: true},
+		"postgres disk full":        {err: &pgconn.PgError{Code: "53100"}, full: true},
+		"postgres unique":           {err: &pgconn.PgError{Code: "23505"}},
+		"postgres shutdown":         {err: fmt.Errorf("x: %w", &pgconn.PgError{Code: "57P01"}), unavailable: true},
+		"postgres connection limit": {err: &pgconn.PgError{Code: "53300"}, unavailable: true},
+		"postgres connection lost":  {err: &pgconn.PgError{Code: "08006"}, unavailable: true},
+		"closed":                    {err: store.ErrClosed, unavailable: true},
+		"read-only disk":            {err: fmt.Errorf("write file: %w", syscall.EROFS), ioError: true},
+		"bad disk":                  {err: syscall.EIO, ioError: true},
+		"postgres standby":          {err: &pgconn.PgError{Code: "25006"}, ioError: true},
+		"postgres bad disk":         {err: &pgconn.PgError{Code: "58030"}, ioError: true},
 	} {
-		if store.IsDiskFull(c.err) != c.full || store.IsUnavailable(c.err) != c.busy || store.IsIOError(c.err) != c.failing {
-			t.Errorf("%s: full %v, busy %v, failing %v", name, store.IsDiskFull(c.err), store.IsUnavailable(c.err), store.IsIOError(c.err))
+		if store.IsDiskFull(c.err) != c.full || store.IsUnavailable(c.err) != c.unavailable || store.IsIOError(c.err) != c.ioError {
+			t.Errorf("%s: IsDiskFull, IsUnavailable, IsIOError = %v, %v, %v; want %v, %v, %v", name,
+				store.IsDiskFull(c.err), store.IsUnavailable(c.err), store.IsIOError(c.err), c.full, c.unavailable, c.ioError)
 		}
 	}
 }
 
-// A full disk loses nothing that was acknowledged, and is over when there is
-// room again.
+// A full disk loses no committed writes, and writes resume once space is freed.
 func TestFullDisk(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 4<<20)
 	ballast := filepath.Join(dir, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := openFiles(t, "sqlite:"+filepath.Join(dir, "state.db"), first)
+	s := openWithMigrations(t, "sqlite:"+filepath.Join(dir, "state.db"), schemaV1)
 	defer closeStore(t, s)
 	add := func(a int, text string) error {
 		return s.Update(t.Context(), func(tx *store.Tx) error {
@@ -75,25 +75,25 @@ func TestFullDisk(t *testing.T) {
 			case store.IsDiskFull(err):
 				full++
 			default:
-				t.Errorf("want a full disk, got %v", err)
+				t.Errorf("Update() = %v, want nil or a disk full error", err)
 			}
 		})
 	}
 	wg.Wait()
-	if n := number(t, s, `SELECT COUNT(*) FROM t`); n != stored || stored == 0 || full == 0 {
-		t.Errorf("%d rows, %d were acknowledged, %d refused", n, stored, full)
+	if n := queryInt(t, s, `SELECT COUNT(*) FROM t`); n != stored || stored == 0 || full == 0 {
+		t.Errorf("got %d rows, %d successes and %d failures; want one row per success and some of each", n, stored, full)
 	}
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
 	if err := add(1000, "small"); err != nil {
-		t.Errorf("there is room again: %v", err)
+		t.Errorf("Update() after freeing space: %v", err)
 	}
 }
 
-func TestBusySQLite(t *testing.T) {
+func TestLockedSQLiteIsUnavailable(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.db")
-	s := openFiles(t, "sqlite:"+path, first)
+	s := openWithMigrations(t, "sqlite:"+path, schemaV1)
 	defer closeStore(t, s)
 	other, err := sql.Open("sqlite", "file:"+path+"?_pragma=busy_timeout(0)")
 	if err != nil {
@@ -105,25 +105,25 @@ func TestBusySQLite(t *testing.T) {
 		return err
 	})
 	if !store.IsUnavailable(err) || store.IsDiskFull(err) {
-		t.Errorf("want busy, got %v", err)
+		t.Errorf("write to a locked database = %v, want an unavailable error", err)
 	}
 }
 
-func TestBusyPostgres(t *testing.T) {
+func TestDisconnectedPostgresIsUnavailable(t *testing.T) {
 	if _, err := store.Open(t.Context(), "postgres://b@127.0.0.1:1/x?sslmode=disable", time.Now); !store.IsUnavailable(err) {
-		t.Errorf("nobody listens: want busy, got %v", err)
+		t.Errorf("Open() on a closed port = %v, want an unavailable error", err)
 	}
-	s := openFiles(t, storetest.Postgres(t), first)
+	s := openWithMigrations(t, storetest.Postgres(t), schemaV1)
 	defer closeStore(t, s)
 	kill := func(tx *store.Tx) error {
 		_, err := tx.Exec(`SELECT pg_terminate_backend(pg_backend_pid())`)
 		return err
 	}
 	if err := s.Update(t.Context(), kill); !store.IsUnavailable(err) || store.IsDiskFull(err) {
-		t.Errorf("the connection was cut: want busy, got %v", err)
+		t.Errorf("Update() on a terminated connection = %v, want an unavailable error", err)
 	}
 	if err := s.View(t.Context(), kill); !store.IsUnavailable(err) {
-		t.Errorf("the connection was cut: want busy, got %v", err)
+		t.Errorf("View() on a terminated connection = %v, want an unavailable error", err)
 	}
 	mustExec(t, s, `INSERT INTO t (a) VALUES (1)`)
 }

@@ -11,37 +11,37 @@ import (
 	"github.com/google/uuid"
 )
 
-// Tx is a transaction and the one moment at which all of it happens. It has no
-// Commit and its methods take no context: a group of callers shares it, so no
-// one of them may end or interrupt it. It is not used after do has returned.
+// Tx is a database transaction. It is valid only until the function that
+// received it returns. It has no Commit method and its methods take no context,
+// because group commit shares the underlying transaction between callers.
 type Tx struct {
-	Now   time.Time // UTC, in whole milliseconds: as it is stored
-	by    context.Context
-	ctx   context.Context
-	tx    *sql.Tx
-	rows  []*sql.Rows
-	after []func()
-	notes []string
+	Now       time.Time // start time in UTC, truncated to the stored precision of milliseconds
+	callerCtx context.Context
+	ctx       context.Context
+	tx        *sql.Tx
+	rows      []*sql.Rows
+	after     []func()
+	notes     []string
 
-	counted []string
+	counters []string
 }
 
-// newTx is a transaction for the caller by, which ends with ctx.
-func (s *Store) newTx(by, ctx context.Context, tx *sql.Tx) *Tx {
-	return &Tx{Now: s.clock().UTC().Truncate(time.Millisecond), by: by, ctx: ctx, tx: tx}
+// newTx wraps tx. Statements run with ctx; callerCtx only provides values.
+func (s *Store) newTx(callerCtx, ctx context.Context, tx *sql.Tx) *Tx {
+	return &Tx{Now: s.clock().UTC().Truncate(time.Millisecond), callerCtx: callerCtx, ctx: ctx, tx: tx}
 }
 
-// CallerContext is the context with which Update or View was called: for what it says of who
-// asks, not for its end.
-func (t *Tx) CallerContext() context.Context { return t.by }
+// CallerContext returns the context passed to View, Update or Mutate. Use it
+// for request values such as the caller's identity, not for cancellation.
+func (t *Tx) CallerContext() context.Context { return t.callerCtx }
 
-// Exec runs a statement that answers no rows.
+// Exec runs a statement that returns no rows.
 func (t *Tx) Exec(query string, args ...any) (sql.Result, error) {
 	return t.tx.ExecContext(t.ctx, query, args...)
 }
 
-// Query runs a statement that answers rows. The caller closes them; the end of
-// the transaction does as well.
+// Query runs a statement that returns rows. Rows that the caller leaves open
+// are closed when the transaction ends.
 func (t *Tx) Query(query string, args ...any) (*sql.Rows, error) {
 	rows, err := t.tx.QueryContext(t.ctx, query, args...)
 	if err == nil {
@@ -50,8 +50,8 @@ func (t *Tx) Query(query string, args ...any) (*sql.Rows, error) {
 	return rows, err
 }
 
-// closeRows closes what the caller left open: SQLite ends no savepoint while a
-// statement that writes still answers.
+// closeRows closes any rows left open. SQLite cannot release a savepoint while
+// a write statement is still returning rows.
 func (t *Tx) closeRows() (err error) {
 	for _, rows := range t.rows {
 		err = errors.Join(err, rows.Close())
@@ -59,13 +59,12 @@ func (t *Tx) closeRows() (err error) {
 	return err
 }
 
-// QueryRow runs a statement that answers one row, or sql.ErrNoRows.
+// QueryRow runs a statement that returns at most one row.
 func (t *Tx) QueryRow(query string, args ...any) *sql.Row {
 	return t.tx.QueryRowContext(t.ctx, query, args...)
 }
 
-// Changed runs a guarded statement and says whether its guard let any row
-// through.
+// Changed runs a statement and reports whether it affected any rows.
 func (t *Tx) Changed(query string, args ...any) (bool, error) {
 	result, err := t.Exec(query, args...)
 	if err != nil {
@@ -75,42 +74,42 @@ func (t *Tx) Changed(query string, args ...any) (bool, error) {
 	return n > 0, err
 }
 
-// NewID returns an id such as cmd_0192…: its noun, and a UUIDv7, so that ids
-// sort by the time they were made.
+// NewID returns an ID of the form <prefix>_<UUIDv7>. IDs with the same prefix
+// sort by creation time.
 func (t *Tx) NewID(prefix string) string { return prefix + "_" + uuid.Must(uuid.NewV7()).String() }
 
-// ClampMillis is when something was, by the word of whoever tells of it, in milliseconds. It
-// was not later than now, whatever he says, and is a time that JSON can show.
+// ClampMillis converts an untrusted timestamp of a past event to Unix
+// milliseconds, clamped between the epoch and t.Now.
 func (t *Tx) ClampMillis(at time.Time) int64 { return max(0, min(at.UnixMilli(), t.Now.UnixMilli())) }
 
-// After runs do once the transaction is durable, and never when it failed:
-// the place for nudges and woken waiters.
-func (t *Tx) After(do func()) { t.after = append(t.after, do) }
+// After schedules fn to run once the transaction is durable, for example to
+// nudge an agent. fn does not run if the transaction fails.
+func (t *Tx) After(fn func()) { t.after = append(t.after, fn) }
 
-// Count has the store's tally count what happened, by a word for it, once the transaction
-// is durable. There are few such words.
-func (t *Tx) Count(what string) { t.counted = append(t.counted, what) }
+// Count increments the named counter in [Stats] if the transaction commits.
+// Names must come from a small, fixed set.
+func (t *Tx) Count(name string) { t.counters = append(t.counters, name) }
 
-// Note says in words what the transaction does, for its coda.
+// Note adds a line describing the transaction's changes, for its audit entry.
 func (t *Tx) Note(text string) { t.notes = append(t.notes, text) }
 
-// Notes are the words so far.
+// Notes returns the lines added by [Tx.Note].
 func (t *Tx) Notes() []string { return t.notes }
 
-// safely makes an error of the panic of do, or of the end of its goroutine,
-// which is what a test's Fatal is: neither may take others' work along.
-func safely(do func(*Tx) error) func(*Tx) error {
+// withRecovery converts a panic or runtime.Goexit (as in t.Fatal) in fn into an
+// error, so that it cannot abort the other updates in a group commit.
+func withRecovery(fn func(*Tx) error) func(*Tx) error {
 	return func(tx *Tx) error {
 		done := make(chan error, 1)
 		go func() {
-			err := errors.New("the update ended its goroutine")
+			err := errors.New("transaction function called runtime.Goexit")
 			defer func() {
 				if p := recover(); p != nil {
-					err = fmt.Errorf("the update panicked: %v\n%s", p, debug.Stack())
+					err = fmt.Errorf("transaction function panicked: %v\n%s", p, debug.Stack())
 				}
 				done <- err
 			}()
-			err = do(tx)
+			err = fn(tx)
 		}()
 		return <-done
 	}

@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"database/sql"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -10,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/schema"
@@ -18,11 +18,11 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// kept is the copy that an upgrade leaves beside a database.
-const kept = ".before-upgrade"
+// backupSuffix names the copy that an upgrade saves next to the database.
+const backupSuffix = ".before-upgrade"
 
-// beside are the names of the files in the folder of path.
-func beside(t *testing.T, path string) (names []string) {
+// siblingFiles lists the directory that contains path.
+func siblingFiles(t *testing.T, path string) (names []string) {
 	t.Helper()
 	all, err := os.ReadDir(filepath.Dir(path))
 	if err != nil {
@@ -34,82 +34,80 @@ func beside(t *testing.T, path string) (names []string) {
 	return names
 }
 
-// Field case: an upgrade that goes wrong must not be the end of the data.
-func TestUpgradeKeepsACopy(t *testing.T) {
+func TestUpgradeSavesBackup(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.db")
 	url := "sqlite:" + path
-	s := openFiles(t, url, first)
+	s := openWithMigrations(t, url, schemaV1)
 	mustExec(t, s, `INSERT INTO t (a) VALUES (1)`)
 	closeStore(t, s)
-	if got := beside(t, path); len(got) != 1 {
-		t.Errorf("the first start left %v", got)
+	if got := siblingFiles(t, path); len(got) != 1 {
+		t.Errorf("files after the first Open = %v, want only the database", got)
 	}
 	for range 2 {
-		closeStore(t, openFiles(t, url, both()))
-		if got := beside(t, path); !slices.Equal(got, []string{"state.db", "state.db" + kept}) {
-			t.Errorf("the upgrade left %v", got)
+		closeStore(t, openWithMigrations(t, url, schemaV2()))
+		if got := siblingFiles(t, path); !slices.Equal(got, []string{"state.db", "state.db" + backupSuffix}) {
+			t.Errorf("files after the upgrade = %v, want the database and its backup", got)
 		}
-		if info, err := os.Stat(path + kept); err != nil || info.Mode() != 0o600 {
-			t.Errorf("the copy: %v, %v", info, err)
+		if info, err := os.Stat(path + backupSuffix); err != nil || info.Mode() != 0o600 {
+			t.Errorf("Stat(backup) = %v, %v; want mode 0600", info, err)
 		}
 	}
 
-	// The way back: the old version runs on the copy.
-	if err := os.Rename(path+kept, path); err != nil {
+	// Roll back by running the old version on the backup.
+	if err := os.Rename(path+backupSuffix, path); err != nil {
 		t.Fatal(err)
 	}
-	s = openFiles(t, url, first)
-	if n := number(t, s, `SELECT COUNT(*) FROM t`); n != 1 {
-		t.Errorf("the copy has %d rows", n)
+	s = openWithMigrations(t, url, schemaV1)
+	if n := queryInt(t, s, `SELECT COUNT(*) FROM t`); n != 1 {
+		t.Errorf("backup has %d rows, want 1", n)
 	}
 	mustExec(t, s, `INSERT INTO t (a) VALUES (2)`)
 	closeStore(t, s)
-	closeStore(t, openFiles(t, url, both())) // again, with a copy of what it is now
-	s = openFiles(t, "sqlite:"+path+kept, first)
-	if n := number(t, s, `SELECT COUNT(*) FROM t`); n != 2 {
-		t.Errorf("the newer copy has %d rows", n)
+	closeStore(t, openWithMigrations(t, url, schemaV2())) // upgrading again saves a new backup
+	s = openWithMigrations(t, "sqlite:"+path+backupSuffix, schemaV1)
+	if n := queryInt(t, s, `SELECT COUNT(*) FROM t`); n != 2 {
+		t.Errorf("second backup has %d rows, want 2", n)
 	}
 	closeStore(t, s)
 }
 
-// Without room for the copy nothing is upgraded; with room again it is.
-func TestUpgradeWithoutRoom(t *testing.T) {
+func TestUpgradeNeedsSpaceForBackup(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 2<<20)
 	path := filepath.Join(dir, "state.db")
 	url := "sqlite:" + path
-	s := openFiles(t, url, first)
+	s := openWithMigrations(t, url, schemaV1)
 	mustExec(t, s, `INSERT INTO t (a, b) VALUES (1, $1)`, strings.Repeat("x", 600<<10))
 	closeStore(t, s)
 	ballast := filepath.Join(dir, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := store.OpenFiles(t.Context(), url, files(t, url, both())); !store.IsDiskFull(err) || !strings.Contains(err.Error(), "keep a copy before the upgrade") {
+	if s, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, schemaV2())); !store.IsDiskFull(err) || !strings.Contains(err.Error(), "back up before upgrade") {
 		if err == nil {
 			s.Close()
 		}
-		t.Errorf("without room for a copy: %v", err)
+		t.Errorf("Open() = %v, want a disk full error from the backup", err)
 	}
-	if got := beside(t, path); !slices.Equal(got, []string{"ballast", "state.db"}) {
-		t.Errorf("it left %v", got)
+	if got := siblingFiles(t, path); !slices.Equal(got, []string{"ballast", "state.db"}) {
+		t.Errorf("files after the failed upgrade = %v, want no new ones", got)
 	}
-	closeStore(t, openFiles(t, url, first)) // it still is of the old version
+	closeStore(t, openWithMigrations(t, url, schemaV1)) // the old version can still open it
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	closeStore(t, openFiles(t, url, both()))
+	closeStore(t, openWithMigrations(t, url, schemaV2()))
 }
 
-// Field case: killed in the middle of an upgrade, a server never started again.
-// What is on disk after each statement is what a kill leaves there.
-func TestUpgradeThatWasCutOff(t *testing.T) {
-	for name, texts := range map[string]map[string]string{"two versions": both(), "ours": ours(t)} {
+// A server killed during an upgrade must be able to start again. Copying the
+// files after each statement captures what a kill at that point would leave.
+func TestOpenAfterInterruptedUpgrade(t *testing.T) {
+	for name, migrations := range map[string]map[string]string{"test schema": schemaV2(), "production schema": productionMigrations(t)} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "state.db")
 			url := "sqlite:" + path
-			names := slices.Sorted(maps.Keys(texts))
-			whole := files(t, url, texts)
-			closeStore(t, openFiles(t, url, map[string]string{names[0]: texts[names[0]]}))
+			names := slices.Sorted(maps.Keys(migrations))
+			valid := migrationFS(t, url, migrations)
+			closeStore(t, openWithMigrations(t, url, map[string]string{names[0]: migrations[names[0]]}))
 			db, err := sql.Open("sqlite", "file:"+path+"?_pragma=cache_spill(1)&_pragma=cache_size(1)")
 			if err != nil {
 				t.Fatal(err)
@@ -121,15 +119,15 @@ func TestUpgradeThatWasCutOff(t *testing.T) {
 			}
 			defer tx.Rollback()
 			for _, name := range names[1:] {
-				for _, statement := range statements(texts[name]) {
+				for _, statement := range splitStatements(migrations[name]) {
 					if _, err := tx.Exec(statement); err != nil {
 						t.Fatalf("%s: %v", statement, err)
 					}
-					left := filepath.Join(t.TempDir(), "state.db")
-					copyDatabase(t, path, left)
-					s, err := store.OpenFiles(t.Context(), "sqlite:"+left, whole)
+					crashCopy := filepath.Join(t.TempDir(), "state.db")
+					copyDatabase(t, path, crashCopy)
+					s, err := store.OpenFiles(t.Context(), "sqlite:"+crashCopy, valid)
 					if err != nil {
-						t.Fatalf("killed after %q it does not start: %v", statement, err)
+						t.Fatalf("Open() after a kill following %q: %v", statement, err)
 					}
 					closeStore(t, s)
 				}
@@ -138,36 +136,40 @@ func TestUpgradeThatWasCutOff(t *testing.T) {
 	}
 }
 
-// ours are the product's migrations.
-func ours(t *testing.T) map[string]string {
+// productionMigrations returns the real migrations followed by a synthetic one,
+// so that there is always an upgrade to test.
+func productionMigrations(t *testing.T) map[string]string {
 	t.Helper()
 	names, err := fs.Glob(schema.Files, "sql/*.sql")
 	if err != nil {
 		t.Fatal(err)
 	}
-	texts := map[string]string{}
+	migrations := map[string]string{}
 	for _, name := range names {
 		text, err := fs.ReadFile(schema.Files, name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		texts[filepath.Base(name)] = string(text)
+		migrations[filepath.Base(name)] = string(text)
 	}
-	return texts
+	migrations[fmt.Sprintf("%04d_test.sql", len(names)+1)] = `
+		ALTER TABLE nodes ADD COLUMN extra TEXT NOT NULL DEFAULT '';
+		CREATE INDEX nodes_extra_idx ON nodes (extra);`
+	return migrations
 }
 
 var comments = regexp.MustCompile(`--.*`)
 
-func statements(text string) (all []string) {
-	for one := range strings.SplitSeq(comments.ReplaceAllString(text, ""), ";") {
-		if strings.TrimSpace(one) != "" {
-			all = append(all, one)
+func splitStatements(text string) (all []string) {
+	for statement := range strings.SplitSeq(comments.ReplaceAllString(text, ""), ";") {
+		if strings.TrimSpace(statement) != "" {
+			all = append(all, statement)
 		}
 	}
 	return all
 }
 
-// copyDatabase copies a database that is in use, with its log.
+// copyDatabase copies an open SQLite database and its WAL.
 func copyDatabase(t *testing.T, from, to string) {
 	t.Helper()
 	for _, part := range []string{"", "-wal"} {
@@ -181,92 +183,53 @@ func copyDatabase(t *testing.T, from, to string) {
 	}
 }
 
-// A database as the first version made it comes through all upgrades with what
-// is in it.
-func TestUpgradeFromTheFirstVersion(t *testing.T) {
+// Rows written with the initial schema survive all later migrations.
+func TestUpgradePreservesRows(t *testing.T) {
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		const initial = "0001_init.sql"
-		s := openFiles(t, url, map[string]string{initial: ours(t)[initial]})
+		const initial = "0001_schema.sql"
+		s := openWithMigrations(t, url, map[string]string{initial: productionMigrations(t)[initial]})
 		tables := map[string]string{
-			"nodes":            `(id, name, status, labels, created_at) VALUES ('node_1', 'web-1', 'active', '{}', 1)`,
-			"join_tokens":      `(id, hash, node_id, created_at, expires_at) VALUES ('jtk_1', 'h', 'node_1', 1, 2)`,
-			"operator_tokens":  `(id, hash, created_at) VALUES ('opt_1', 'h', 1)`,
-			"commands":         `(id, node_id, seq, kind, payload, state, created_at, expires_at) VALUES ('cmd_1', 'node_1', 7, 'stop', '{}', 'acked', 1, 2)`,
-			"files":            `(id, sha256, size_bytes, created_at, needed_at) VALUES ('file_1', 's', 3, 1, 1)`,
-			"apps":             `(id, name, spec, placement, created_at, updated_at) VALUES ('app_1', 'web', '{}', '{}', 1, 1)`,
-			"deployments":      `(id, app_id, app, node_id, revision, spec, state, command_id, created_at, updated_at) VALUES ('dep_1', 'app_1', 'web', 'node_1', 1, '{}', 'running', 'cmd_1', 1, 1)`,
+			"nodes":           `(id, name, status, labels, created_at) VALUES ('node_1', 'web-1', 'active', '{}', 1)`,
+			"join_tokens":     `(id, hash, node_id, created_at, expires_at) VALUES ('jtk_1', 'h', 'node_1', 1, 2)`,
+			"operator_tokens": `(id, hash, created_at) VALUES ('opt_1', 'h', 1)`,
+			"commands": `(id, node_id, seq, kind, payload, state, created_at, expires_at)
+				VALUES ('cmd_1', 'node_1', 7, 'stop', '{}', 'acked', 1, 2)`,
+			"files": `(id, sha256, size_bytes, created_at, needed_at) VALUES ('file_1', 's', 3, 1, 1)`,
+			"apps":  `(id, name, spec, placement, created_at, updated_at) VALUES ('app_1', 'web', '{}', '{}', 1, 1)`,
+			"deployments": `(id, app_id, app, node_id, revision, spec, state, command_id, created_at, updated_at)
+				VALUES ('dep_1', 'app_1', 'web', 'node_1', 1, '{}', 'running', 'cmd_1', 1, 1)`,
 			"events":           `(id, at, kind) VALUES ('evt_1', 1, 'node_joined')`,
-			"idempotency_keys": `(scope, name, hash, created_at) VALUES ('s', 'n', 'h', 1)`,
+			"idempotency_keys": `(scope, idempotency_key, request_hash, created_at) VALUES ('s', 'n', 'h', 1)`,
 		}
 		for _, table := range []string{"nodes", "join_tokens", "operator_tokens", "commands", "files", "apps", "deployments", "events", "idempotency_keys"} {
 			mustExec(t, s, `INSERT INTO `+table+` `+tables[table])
 		}
 		closeStore(t, s)
-		s, err := store.Open(t.Context(), url, time.Now)
-		if err != nil {
-			t.Fatal(err)
-		}
+		s = openWithMigrations(t, url, productionMigrations(t))
 		defer closeStore(t, s)
 		for table := range tables {
-			if n := number(t, s, `SELECT COUNT(*) FROM `+table); n != 1 {
-				t.Errorf("%s has %d rows", table, n)
+			if n := queryInt(t, s, `SELECT COUNT(*) FROM `+table); n != 1 {
+				t.Errorf("%s has %d rows, want 1", table, n)
 			}
 		}
-		if n := number(t, s, `SELECT seq FROM commands WHERE id = 'cmd_1' AND state = 'acked'`); n != 7 {
-			t.Errorf("the command's seq is %d", n)
+		if n := queryInt(t, s, `SELECT seq FROM commands WHERE id = 'cmd_1' AND state = 'acked'`); n != 7 {
+			t.Errorf("command seq = %d, want 7", n)
 		}
 	})
 }
 
-// Secret sets and grants stay with the nodes that they name, once these stand in their
-// own rows.
-func TestUpgradeKeepsPlaces(t *testing.T) {
+func TestOpenSharedDoesNotUpgrade(t *testing.T) {
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		before := ours(t)
-		maps.DeleteFunc(before, func(name, _ string) bool { return name >= "0022" })
-		s := openFiles(t, url, before)
-		for _, row := range []string{
-			`nodes (id, name, status, labels, created_at) VALUES ('node_1', 'a', 'active', '{}', 1), ('node_2', 'b', 'active', '{}', 1)`,
-			`secrets (id, name, version, as_user, labels, created_at, updated_at) VALUES ('sec_1', 'named', 1, '', '{}', 0, 0), ('sec_2', 'not', 1, '', '{}', 0, 0)`,
-			`secret_nodes (secret_id, node_id) VALUES ('sec_1', 'node_1'), ('sec_1', 'node_2')`,
-			`grants (id, local_user, public_key, fingerprint, comment, options, labels, all_nodes, created_at, ends_at) VALUES ('grant_1', 'u', '', '', '', '[]', '{}', FALSE, 0, 0)`,
-			`grant_nodes (grant_id, node_id) VALUES ('grant_1', 'node_2')`,
-		} {
-			mustExec(t, s, `INSERT INTO `+row)
-		}
-		closeStore(t, s)
-		s, err := store.Open(t.Context(), url, time.Now)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer closeStore(t, s)
-		for query, want := range map[string][]string{
-			`SELECT nodes FROM secrets WHERE id = 'sec_1'`:  {"node_1", "node_2"},
-			`SELECT nodes FROM secrets WHERE id = 'sec_2'`:  {},
-			`SELECT nodes FROM grants WHERE id = 'grant_1'`: {"node_2"},
-		} {
-			var got []string
-			err := s.View(t.Context(), func(tx *store.Tx) error { return tx.QueryRow(query).Scan(store.JSON(&got)) })
-			if slices.Sort(got); err != nil || !slices.Equal(got, want) {
-				t.Errorf("%s: %v, %v, want %v", query, got, err, want)
-			}
-		}
-	})
-}
-
-// Whoever joins a server at its database does not upgrade it.
-func TestJoinLeavesAnOlderDatabaseAlone(t *testing.T) {
-	storetest.EachURL(t, func(t *testing.T, url string) {
-		closeStore(t, openFiles(t, url, first))
-		s, err := store.OpenSharedFiles(t.Context(), url, files(t, url, both()))
+		closeStore(t, openWithMigrations(t, url, schemaV1))
+		s, err := store.OpenSharedFiles(t.Context(), url, migrationFS(t, url, schemaV2()))
 		if err == nil {
 			s.Close()
 		}
-		if err == nil || !strings.Contains(err.Error(), "an older version uses it") {
-			t.Errorf("got %v", err)
+		if err == nil || !strings.Contains(err.Error(), "belongs to an older version") {
+			t.Errorf("OpenShared() = %v, want an error about the older schema", err)
 		}
-		closeStore(t, openFiles(t, url, first))
-		if s, err = store.OpenSharedFiles(t.Context(), url, files(t, url, first)); err != nil {
+		closeStore(t, openWithMigrations(t, url, schemaV1))
+		if s, err = store.OpenSharedFiles(t.Context(), url, migrationFS(t, url, schemaV1)); err != nil {
 			t.Fatal(err)
 		}
 		closeStore(t, s)

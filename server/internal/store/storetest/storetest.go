@@ -1,4 +1,4 @@
-// Package storetest gives tests a real, empty database of each kind.
+// Package storetest provides empty SQLite and PostgreSQL databases for tests.
 package storetest
 
 import (
@@ -15,15 +15,15 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Each runs do on SQLite and, where BECKON_TEST_POSTGRES says where one is, on
-// PostgreSQL in a schema of its own. In CI both must be there.
-func Each(t *testing.T, do func(*testing.T, *store.Store)) {
+// Each runs fn as a subtest on a new SQLite store and a new PostgreSQL store.
+// See [Postgres] for when the latter is skipped.
+func Each(t *testing.T, fn func(*testing.T, *store.Store)) {
 	t.Helper()
-	EachAt(t, time.Now, do)
+	EachAt(t, time.Now, fn)
 }
 
-// EachAt is Each by the test's own clock.
-func EachAt(t *testing.T, clock func() time.Time, do func(*testing.T, *store.Store)) {
+// EachAt is like [Each] with a custom clock.
+func EachAt(t *testing.T, clock func() time.Time, fn func(*testing.T, *store.Store)) {
 	t.Helper()
 	EachURL(t, func(t *testing.T, url string) {
 		s, err := store.Open(t.Context(), url, clock)
@@ -35,42 +35,44 @@ func EachAt(t *testing.T, clock func() time.Time, do func(*testing.T, *store.Sto
 				t.Error(err)
 			}
 		})
-		do(t, s)
+		fn(t, s)
 	})
 }
 
-// EachURL runs do with the address of an empty database of each kind, for
-// tests that open one themselves, or more than once.
-func EachURL(t *testing.T, do func(t *testing.T, url string)) {
+// EachURL is like [Each], but passes the URL of an empty database for the test
+// to open.
+func EachURL(t *testing.T, fn func(t *testing.T, url string)) {
 	t.Helper()
 	t.Run("sqlite", func(t *testing.T) {
-		do(t, "sqlite:"+filepath.Join(t.TempDir(), "state.db"))
+		fn(t, "sqlite:"+filepath.Join(t.TempDir(), "state.db"))
 	})
-	t.Run("postgres", func(t *testing.T) { do(t, Postgres(t)) })
+	t.Run("postgres", func(t *testing.T) { fn(t, Postgres(t)) })
 }
 
-// Postgres is the address of an empty schema on the PostgreSQL that
-// BECKON_TEST_POSTGRES names.
+// Postgres returns the URL of a new, empty schema on the server named by
+// BECKON_TEST_POSTGRES. It skips the test under -short and, except in CI, when
+// the variable is unset.
 func Postgres(t *testing.T) string {
 	t.Helper()
 	testenv.Integration(t)
-	server := os.Getenv("BECKON_TEST_POSTGRES")
-	if server == "" {
-		testenv.Missing(t, "BECKON_TEST_POSTGRES is not set: start a PostgreSQL and name it there, as in postgres://user@127.0.0.1/postgres?sslmode=disable")
+	serverURL := os.Getenv("BECKON_TEST_POSTGRES")
+	if serverURL == "" {
+		testenv.Missing(t, "set BECKON_TEST_POSTGRES to a PostgreSQL URL "+
+			"(example: postgres://user@127.0.0.1/postgres?sslmode=disable)")
 	}
-	address, err := url.Parse(server)
+	u, err := url.Parse(serverURL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	query := address.Query()
-	query.Set("search_path", ownSchema(t, server))
-	address.RawQuery = query.Encode()
-	return address.String()
+	query := u.Query()
+	query.Set("search_path", createSchema(t, serverURL))
+	u.RawQuery = query.Encode()
+	return u.String()
 }
 
-func ownSchema(t *testing.T, server string) (name string) {
+func createSchema(t *testing.T, serverURL string) (name string) {
 	t.Helper()
-	db, err := sql.Open("pgx", server)
+	db, err := sql.Open("pgx", serverURL)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,4 +89,37 @@ func ownSchema(t *testing.T, server string) (name string) {
 		}
 	})
 	return name
+}
+
+// LockSessionPID returns the process ID of the PostgreSQL session that holds
+// the [store.Lock] for url, or 0 if there is none.
+func LockSessionPID(t *testing.T, url string) (pid int) {
+	t.Helper()
+	queryPostgres(t, url, &pid, `
+		SELECT COALESCE(MAX(pid), 0) FROM pg_locks
+		WHERE locktype = 'advisory' AND granted AND objid = current_schema()::regnamespace::oid`)
+	return pid
+}
+
+// TerminateLockSession terminates the PostgreSQL session that holds the
+// [store.Lock] for url, as a database restart would.
+func TerminateLockSession(t *testing.T, url string) {
+	t.Helper()
+	var terminated bool
+	queryPostgres(t, url, &terminated, `SELECT pg_terminate_backend($1)`, LockSessionPID(t, url))
+	if !terminated {
+		t.Fatal("no session holds the database lock")
+	}
+}
+
+func queryPostgres(t *testing.T, url string, dest any, query string, args ...any) {
+	t.Helper()
+	db, err := sql.Open("pgx", url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if err := db.QueryRow(query, args...).Scan(dest); err != nil {
+		t.Fatal(err)
+	}
 }
