@@ -24,7 +24,7 @@ const pragmas = "?_dqs=0&_pragma=busy_timeout(10000)&_txlock=immediate&_pragma=j
 // the command, $2 the node, $3 the time, $4 the id of the event.
 var steps = [][]string{
 	{
-		`UPDATE nodes SET command_count = command_count + 1, command_seq = command_seq + 1 WHERE id = $2`,
+		`UPDATE nodes SET commands_cursor = commands_cursor + 1, command_seq = command_seq + 1 WHERE id = $2`,
 		`INSERT INTO commands (id, node_id, seq, kind, payload, app_id, state, created_at, expires_at, start_by)
 			SELECT $1, id, command_seq, 'stop', '{"app_id": "app_bench", "app": "bench"}', 'app_bench', 'queued', $3, $3 + 900000, 0 FROM nodes WHERE id = $2`,
 		insertEvent + `'command_queued', $2, 'app_bench', $1, 'stop')`,

@@ -33,7 +33,7 @@ func New(st *store.Store, hub *nudge.Hub, authority *pki.Authority, clock func()
 }
 
 const selectGrants = `
-	SELECT g.id, g.local_user, g.public_key, g.fingerprint, g.comment, g.options, g.nodes, g.labels, g.all_nodes, g.created_at, g.ends_at, g.revoked
+	SELECT g.id, g.local_user, g.public_key, g.fingerprint, g.comment, g.options, g.nodes, g.labels, g.all_nodes, g.created_at, g.expires_at, g.revoked
 	FROM grants g `
 
 // scan reads a grant, which names nodes by id.
@@ -78,7 +78,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 			return fmt.Errorf("read access cursor: %w", err)
 		}
 		all, err := list(tx, `
-			WHERE g.ends_at > $1 AND (g.all_nodes OR g.labels <> '{}' OR g.nodes LIKE '%' || $2 || '%')
+			WHERE g.expires_at > $1 AND (g.all_nodes OR g.labels <> '{}' OR g.nodes LIKE '%' || $2 || '%')
 			ORDER BY g.id`, now.UnixMilli(), n.ID)
 		for _, g := range all {
 			if n.Status == api.StatusActive && n.Matches(g.NodeSelector) { // else it was shut out in this moment
@@ -113,7 +113,7 @@ func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api
 			limit = math.MaxInt32 // its labels are compared below
 		}
 		some, err := list(tx, `
-			WHERE ($1 = '' OR g.id < $1) AND ($2 = '' OR g.local_user = $2) AND ($3 OR g.ends_at > $4) AND ($5 = '' OR g.all_nodes
+			WHERE ($1 = '' OR g.id < $1) AND ($2 = '' OR g.local_user = $2) AND ($3 OR g.expires_at > $4) AND ($5 = '' OR g.all_nodes
 				OR g.labels <> '{}' OR g.nodes LIKE '%' || $5 || '%')
 			ORDER BY g.id DESC LIMIT $6`, req.After, req.User, req.IncludeInactive, tx.Now.UnixMilli(), on.ID, limit)
 		if err != nil {

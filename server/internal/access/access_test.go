@@ -234,7 +234,7 @@ func TestTooManyGrants(t *testing.T) {
 	f.Join(t, "web")
 	other := f.Join(t, "other")
 	f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2500)
-		INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, nodes, labels, all_nodes, created_at, ends_at)
+		INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, nodes, labels, all_nodes, created_at, expires_at)
 		SELECT 'grant_' || i, 'u', 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA', '', '', '[]', '["' || $2 || '"]', '{}', FALSE, 1, $1 FROM n`,
 		f.Clock.Now().Add(time.Hour).UnixMilli(), other.ID)
 	grant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})

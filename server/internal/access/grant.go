@@ -31,7 +31,7 @@ func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (made 
 		}
 		id := tx.NewID("grant")
 		_, err = tx.Exec(`
-			INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, nodes, labels, all_nodes, created_at, ends_at)
+			INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, nodes, labels, all_nodes, created_at, expires_at)
 			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`, id, req.User, strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key))),
 			ssh.FingerprintSHA256(key), comment, store.JSON(req.Options), store.JSON(at.Nodes), store.JSON(at.Labels), at.AllNodes,
 			tx.Now.UnixMilli(), tx.Now.Add(life).UnixMilli())
@@ -79,7 +79,7 @@ func parseKey(text string) (ssh.PublicKey, string, error) {
 // fits refuses a grant by which a node would get more than there is room for in an
 // answer. What all grants take is room enough nearly always.
 func fits(tx *store.Tx, added api.Grant) error {
-	all, err := list(tx, `WHERE g.ends_at > $1`, tx.Now.UnixMilli())
+	all, err := list(tx, `WHERE g.expires_at > $1`, tx.Now.UnixMilli())
 	if err != nil || size(all, func(api.Grant) bool { return true }) <= api.MaxAccessBytes {
 		return err
 	}
@@ -149,7 +149,7 @@ func who(g api.Grant) string {
 // Revoke is api.RevokeGrant.
 func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res api.RevokeGrantResponse, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		const live = `WHERE (g.id = $1 OR g.local_user = $1) AND g.ends_at > $2 ORDER BY g.id`
+		const live = `WHERE (g.id = $1 OR g.local_user = $1) AND g.expires_at > $2 ORDER BY g.id`
 		all, err := list(tx, live, req.Grant, tx.Now.UnixMilli())
 		if err != nil {
 			return err
@@ -158,7 +158,7 @@ func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res a
 			return api.Errorf(api.NotFound, "nobody is let in by a grant %q, or as a user of that name", api.Truncate(req.Grant, 64))
 		}
 		for i := range all {
-			if _, err := tx.Exec(`UPDATE grants SET ends_at = $2, revoked = TRUE WHERE id = $1`, all[i].ID, tx.Now.UnixMilli()); err != nil {
+			if _, err := tx.Exec(`UPDATE grants SET expires_at = $2, revoked = TRUE WHERE id = $1`, all[i].ID, tx.Now.UnixMilli()); err != nil {
 				return fmt.Errorf("revoke grant: %w", err)
 			}
 			all[i].State, all[i].ExpiresAt = api.GrantRevoked, tx.Now

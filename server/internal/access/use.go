@@ -59,7 +59,7 @@ func keep(tx *store.Tx, n node.Row, g api.Grant, u api.AccessUse) error {
 		return fmt.Errorf("look for earlier uses: %w", err)
 	}
 	fresh, err := tx.Changed(`
-		INSERT INTO grant_uses (id, node_id, entry, grant_id, at, received_at) VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (node_id, entry) DO NOTHING`,
+		INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at) VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (node_id, entry_id) DO NOTHING`,
 		tx.NewID("use"), n.ID, u.ID, g.ID, tx.ClampMillis(u.At), tx.Now.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("store use: %w", err)
@@ -113,8 +113,8 @@ func (s *Service) Sweep(ctx context.Context) error {
 	return s.store.Update(ctx, func(tx *store.Tx) error {
 		old := tx.Now.Add(-keptFor).UnixMilli()
 		for _, part := range []string{
-			`DELETE FROM grant_uses WHERE received_at < $1 OR grant_id IN (SELECT id FROM grants WHERE ends_at < $1)`,
-			`DELETE FROM grants WHERE ends_at < $1`,
+			`DELETE FROM grant_uses WHERE received_at < $1 OR grant_id IN (SELECT id FROM grants WHERE expires_at < $1)`,
+			`DELETE FROM grants WHERE expires_at < $1`,
 		} {
 			if _, err := tx.Exec(part, old); err != nil {
 				return fmt.Errorf("forget grants: %w", err)

@@ -85,7 +85,7 @@ func (s *Service) append(tx *store.Tx, act Action, outcome, said string, times i
 	e.Seq++
 	e = s.authority.Signer().SignAudit(e)
 	_, err = tx.Exec(`
-		INSERT INTO audit (seq, at, actor_id, actor, address, call, target, outcome, summary, times, previous, hash, signature, key_id)
+		INSERT INTO audit (seq, at, actor_id, actor, address, operation, target, outcome, summary, request_count, previous_hash, hash, signature, key_id)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)`,
 		e.Seq, e.At.UnixMilli(), e.ActorID, e.Actor, e.Address, e.Operation, e.Target, e.Outcome, e.Summary, e.Count,
 		e.Previous, e.Hash, base64.StdEncoding.EncodeToString(e.Signature), e.Key)

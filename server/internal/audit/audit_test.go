@@ -67,7 +67,7 @@ func rehash(t *testing.T, f *servertest.Fleet, s *audit.Service, seq int64) {
 	for _, e := range page.Items {
 		e.Previous = previous
 		previous = seal.AuditHash(e)
-		f.Exec(t, `UPDATE audit SET previous = $2, hash = $3 WHERE seq = $1`, e.Seq, e.Previous, previous)
+		f.Exec(t, `UPDATE audit SET previous_hash = $2, hash = $3 WHERE seq = $1`, e.Seq, e.Previous, previous)
 	}
 }
 
@@ -79,8 +79,8 @@ func shift(t *testing.T, f *servertest.Fleet, from, by int) {
 }
 
 const insert = `
-	INSERT INTO audit (seq, at, actor_id, actor, address, call, target, outcome, summary, times, previous, hash, signature, key_id)
-	SELECT %d, at, actor_id, 'eve', address, call, target, outcome, summary, times, previous, hash, signature, key_id FROM audit WHERE seq = 4`
+	INSERT INTO audit (seq, at, actor_id, actor, address, operation, target, outcome, summary, request_count, previous_hash, hash, signature, key_id)
+	SELECT %d, at, actor_id, 'eve', address, operation, target, outcome, summary, request_count, previous_hash, hash, signature, key_id FROM audit WHERE seq = 4`
 
 // Whoever may write to the database is found out, and where.
 func TestTampering(t *testing.T) {
@@ -108,7 +108,7 @@ func TestTampering(t *testing.T) {
 			{"removed, closed and hashed", "entry 5 was not written by this server", func(s *audit.Service) {
 				f.Exec(t, `DELETE FROM audit WHERE seq = 5`)
 				shift(t, f, 6, -1)
-				f.Exec(t, `UPDATE audit SET previous = (SELECT hash FROM audit WHERE seq = 4) WHERE seq = 5`)
+				f.Exec(t, `UPDATE audit SET previous_hash = (SELECT hash FROM audit WHERE seq = 4) WHERE seq = 5`)
 				rehash(t, f, s, 5)
 			}},
 			{"inserted", "entry 5 does not follow entry 4", func(*audit.Service) {

@@ -39,7 +39,7 @@ func List(ctx context.Context, st *store.Store, req api.ListAuditRequest) (page 
 	}
 	err = st.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`
-			SELECT seq, at, actor_id, actor, address, call, target, outcome, summary, times, previous, hash, signature, key_id FROM audit
+			SELECT seq, at, actor_id, actor, address, operation, target, outcome, summary, request_count, previous_hash, hash, signature, key_id FROM audit
 			WHERE (seq `+direction+` $1 OR $1 = 0) AND ($2 = '' OR actor_id = $2 OR actor = $2) AND ($3 = '' OR outcome <> $3) AND at >= $4
 			ORDER BY seq `+order+` LIMIT $5`, after, req.Actor, map[bool]string{true: api.AuditOK}[req.Denied], since, req.PageLimit()+1)
 		if err != nil {

@@ -36,8 +36,8 @@ func (s *Service) CreateBatch(ctx context.Context, req api.CreateBatchRequest) (
 		id = tx.NewID("bat")
 		from := originOf(tx.CallerContext())
 		_, err := tx.Exec(`
-			INSERT INTO batches (id, kind, payload, labels, life_ms, max_parallel, max_failures, late_joiners, state, created_at,
-				asked_by, trace_above, trace_state)
+			INSERT INTO batches (id, kind, payload, labels, ttl_ms, max_parallel, max_failures, late_joiners, state, created_at,
+				requested_by, parent_trace, trace_state)
 			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, 'running', $9, $10, $11, $12)`,
 			id, req.Kind, string(req.Payload), store.JSON(req.Labels), life.Milliseconds(), req.MaxParallel, req.MaxFailures, req.LateJoiners, millis(tx.Now),
 			from.by, from.trace.Parent, from.trace.State)
@@ -149,7 +149,7 @@ func (s *Service) step(tx *store.Tx, id string) (more bool, err error) {
 	var from origin
 	err = tx.QueryRow(`
 		UPDATE batches SET state = state WHERE id = $1 AND state = 'running'
-		RETURNING forgiven, life_ms, asked_by, trace_above, trace_state`, id).Scan(&forgiven, &life, &from.by, &from.trace.Parent, &from.trace.State)
+		RETURNING ignored_failures, ttl_ms, requested_by, parent_trace, trace_state`, id).Scan(&forgiven, &life, &from.by, &from.trace.Parent, &from.trace.State)
 	if errors.Is(err, sql.ErrNoRows) {
 		return false, nil
 	}
@@ -267,7 +267,7 @@ func (s *Service) ListBatches(ctx context.Context, req api.ListBatchesRequest) (
 // ResumeBatch is api.ResumeBatch.
 func (s *Service) ResumeBatch(ctx context.Context, req api.ChangeBatchRequest) (b api.Batch, err error) {
 	err = s.changeBatch(ctx, req.ID, api.BatchRunning, func(tx *store.Tx, b api.Batch) error {
-		if _, err := tx.Exec(`UPDATE batches SET forgiven = $2 WHERE id = $1`, b.ID, b.Failures()); err != nil {
+		if _, err := tx.Exec(`UPDATE batches SET ignored_failures = $2 WHERE id = $1`, b.ID, b.Failures()); err != nil {
 			return fmt.Errorf("forgive failures: %w", err)
 		}
 		return s.turn(tx, b, api.BatchRunning)

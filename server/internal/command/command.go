@@ -111,7 +111,7 @@ const isOpen = `c.state IN ('queued', 'delivered', 'acked')`
 const selectCommands = `
 	SELECT c.id, c.node_id, n.name, c.kind, c.seq, c.payload, c.app_id, c.batch_id, c.state, c.reason, c.created_at, c.expires_at, c.start_by,
 		c.delivered_at, c.acked_at, c.acked_by, c.ended_at, c.result, c.late_result,
-		c.asked_by, c.trace, c.trace_above, c.trace_state
+		c.requested_by, c.trace, c.parent_trace, c.trace_state
 	FROM commands c JOIN nodes n ON n.id = c.node_id `
 
 func scan(row store.Scanner) (c Command, err error) {

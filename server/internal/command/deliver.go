@@ -72,7 +72,7 @@ func (s *Service) pending(tx *store.Tx, nodeID string, after int64, limit int) (
 	if err != nil {
 		return nil, res, err
 	}
-	if err := tx.QueryRow(`SELECT command_count FROM nodes WHERE id = $1`, nodeID).Scan(&res.Cursor); err != nil {
+	if err := tx.QueryRow(`SELECT commands_cursor FROM nodes WHERE id = $1`, nodeID).Scan(&res.Cursor); err != nil {
 		return nil, res, fmt.Errorf("read cursor: %w", err)
 	}
 	size := 0

@@ -101,7 +101,7 @@ func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.
 	}
 	_, err = tx.Exec(`
 		INSERT INTO commands (id, node_id, seq, kind, payload, app_id, batch_id, state, created_at, expires_at, start_by,
-			asked_by, trace, trace_above, trace_state)
+			requested_by, trace, parent_trace, trace_state)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)`,
 		c.ID, c.NodeID, c.Seq, c.Kind, c.Payload, app, o.Batch, c.State, c.CreatedAt, c.ExpiresAt, c.StartBy,
 		c.AskedBy, c.Trace.Parent, c.TraceAbove.Parent, c.Trace.State)
@@ -127,7 +127,7 @@ func appOf(payload json.RawMessage) string {
 // that were ever given out: the clock is. The row's lock puts writers in line.
 func nextSeq(tx *store.Tx, node string) (seq int64, err error) {
 	err = tx.QueryRow(`
-		UPDATE nodes SET command_count = command_count + 1,
+		UPDATE nodes SET commands_cursor = commands_cursor + 1,
 			command_seq = CASE WHEN command_seq >= $2 THEN command_seq + 1 ELSE $2 END
 		WHERE id = $1 RETURNING command_seq`, node, millis(tx.Now)).Scan(&seq)
 	if errors.Is(err, sql.ErrNoRows) {
@@ -142,7 +142,7 @@ func nextSeq(tx *store.Tx, node string) (seq int64, err error) {
 // changed moves the node's commands cursor and wakes it once that is durable.
 func (s *Service) changed(tx *store.Tx, node string) error {
 	tx.After(func() { s.hub.Nudge(node) })
-	_, err := tx.Exec(`UPDATE nodes SET command_count = command_count + 1 WHERE id = $1`, node)
+	_, err := tx.Exec(`UPDATE nodes SET commands_cursor = commands_cursor + 1 WHERE id = $1`, node)
 	if err != nil {
 		return fmt.Errorf("move commands cursor: %w", err)
 	}
@@ -152,7 +152,7 @@ func (s *Service) changed(tx *store.Tx, node string) error {
 // BumpCursorsAfterRestore moves the cursors of all nodes after a restore from a backup, to where
 // none has been: else one could come back to what an agent has seen, and not wake it.
 func BumpCursorsAfterRestore(tx *store.Tx) error {
-	if _, err := tx.Exec(`UPDATE nodes SET command_count = $1 WHERE command_count < $1`, millis(tx.Now)); err != nil {
+	if _, err := tx.Exec(`UPDATE nodes SET commands_cursor = $1 WHERE commands_cursor < $1`, millis(tx.Now)); err != nil {
 		return fmt.Errorf("move commands cursors: %w", err)
 	}
 	return nil

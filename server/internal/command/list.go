@@ -174,7 +174,7 @@ func MissingResults(tx *store.Tx, nodeID string, hello bool) ([]string, error) {
 	}
 	// A month of one node's queue is read at most, and nothing without a restore.
 	more, err := wanted(tx, `c.state IN ('queued', 'delivered', 'lost', 'abandoned') AND c.result = '' AND c.late_result = '' AND c.seq > $2
-		AND c.seq <= (SELECT COALESCE(MAX(began_at), 0) FROM timelines WHERE began_at > $3)`,
+		AND c.seq <= (SELECT COALESCE(MAX(started_at), 0) FROM timelines WHERE started_at > $3)`,
 		nodeID, millis(tx.Now.Add(-remembered-api.MaxCommandTTL)), millis(tx.Now.Add(-remembered)))
 	return append(ids, more...), err
 }

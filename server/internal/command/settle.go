@@ -156,7 +156,7 @@ const overtaken = 15 * time.Second
 func JournalReverted(tx *store.Tx, node, epoch string, applied int64) (forgotten bool, err error) {
 	err = tx.QueryRow(`
 		SELECT COUNT(*) > 0 FROM commands c JOIN nodes n ON n.id = c.node_id
-		WHERE c.node_id = $1 AND c.seq > $2 AND (c.acked_at > n.set_back_at OR c.state = 'acked') AND c.acked_by LIKE $3 AND `+beforeNow,
+		WHERE c.node_id = $1 AND c.seq > $2 AND (c.acked_at > n.state_reverted_at OR c.state = 'acked') AND c.acked_by LIKE $3 AND `+beforeNow,
 		node, applied, epoch+".%", millis(tx.Now.Add(-overtaken))).Scan(&forgotten)
 	if err != nil {
 		return false, fmt.Errorf("look for forgotten commands: %w", err)
@@ -166,7 +166,7 @@ func JournalReverted(tx *store.Tx, node, epoch string, applied int64) (forgotten
 
 // beforeNow leaves out what the process that holds the node has acked since $4:
 // its heartbeat may have been made before that.
-const beforeNow = `(c.acked_by <> n.holder OR c.acked_at <= $4)`
+const beforeNow = `(c.acked_by <> n.agent_session OR c.acked_at <= $4)`
 
 // NodeReverted ends what a node had acked and does not know any more: its journal ends
 // at a seq.

@@ -79,8 +79,8 @@ func (s *Service) countAttempt(ctx context.Context, ref string) (a approvalAttem
 		a = approvalAttempt{nodeID: n.ID, nodeName: n.Name}
 		var hash, key string
 		err = tx.QueryRow(`
-			UPDATE nodes SET approval_tries = approval_tries + 1 WHERE id = $1 AND approval_tries < $2
-			RETURNING $2 - approval_tries, approval_hash, approval_key`,
+			UPDATE nodes SET approval_attempts = approval_attempts + 1 WHERE id = $1 AND approval_attempts < $2
+			RETURNING $2 - approval_attempts, approval_hash, approval_key`,
 			n.ID, api.MaxApprovalAttempts).Scan(&a.remaining, &hash, &key)
 		if errors.Is(err, sql.ErrNoRows) {
 			return api.Errorf(api.ApprovalLocked,
@@ -100,7 +100,7 @@ func (s *Service) countAttempt(ctx context.Context, ref string) (a approvalAttem
 // assign.
 func checkApproverScope(tx *store.Tx, n node.Row, scope api.Scope) error {
 	var selfLabeled bool
-	if err := tx.QueryRow(`SELECT own_labels FROM nodes WHERE id = $1`, n.ID).Scan(&selfLabeled); err != nil {
+	if err := tx.QueryRow(`SELECT self_labeled FROM nodes WHERE id = $1`, n.ID).Scan(&selfLabeled); err != nil {
 		return fmt.Errorf("read label source: %w", err)
 	}
 	if selfLabeled && !scope.Includes(api.ScopeAdmin) {

@@ -164,7 +164,7 @@ func (j *joinAttempt) admit(tx *store.Tx) error {
 	updated, err := tx.Changed(`
 		UPDATE nodes SET name = $2, labels = $3, machine_id = $4, machine_lock = $5, hostname = $6,
 			os = $7, arch = $8, agent_version = $9, tier = $10, joined_at = $11, status = $12,
-			approval_hash = $13, approval_key = $14, ca_sha256 = $15, own_labels = $16
+			approval_hash = $13, approval_key = $14, ca_sha256 = $15, self_labeled = $16
 		WHERE id = $1`,
 		j.token.nodeID, name, store.JSON(labels), j.req.MachineID, uniqueMachineID, j.req.Hostname,
 		j.req.OS, j.req.Arch, j.req.AgentVersion, j.req.Tier, tx.Now.UnixMilli(), status,

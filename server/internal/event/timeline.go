@@ -20,7 +20,7 @@ func BeginTimeline(tx *store.Tx, snapshot time.Time) (id string, err error) {
 	if newest > began {
 		began = newest + 1
 	}
-	_, err = tx.Exec(`INSERT INTO timelines (id, began_at, snapshot_at) VALUES ($1, $2, $3)`, id, began, snapshot.UnixMilli())
+	_, err = tx.Exec(`INSERT INTO timelines (id, started_at, snapshot_at) VALUES ($1, $2, $3)`, id, began, snapshot.UnixMilli())
 	if err != nil {
 		return "", fmt.Errorf("begin a timeline: %w", err)
 	}
@@ -39,7 +39,7 @@ func HasTimeline(tx *store.Tx, id string) (has bool, err error) {
 // HistoryComplete reports whether all is known here of what was made at a moment: the server
 // was not restored from a backup since.
 func HistoryComplete(tx *store.Tx, since int64) (known bool, err error) {
-	err = tx.QueryRow(`SELECT COUNT(*) = 0 FROM timelines WHERE began_at > $1`, since).Scan(&known)
+	err = tx.QueryRow(`SELECT COUNT(*) = 0 FROM timelines WHERE started_at > $1`, since).Scan(&known)
 	if err != nil {
 		return false, fmt.Errorf("look for restores: %w", err)
 	}

@@ -60,13 +60,13 @@ func scan(row store.Scanner) (f api.File, err error) {
 // Acquire finds a file that something is going to need, and keeps it from being
 // removed until the caller's transaction ends.
 func Acquire(tx *store.Tx, id string) (api.File, error) {
-	f, err := scan(tx.QueryRow(`UPDATE files SET needed_at = $2 WHERE id = $1 RETURNING id, sha256, size_bytes, created_at`, id, tx.Now.UnixMilli()))
+	f, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE id = $1 RETURNING id, sha256, size_bytes, created_at`, id, tx.Now.UnixMilli()))
 	return f, explain(err, id)
 }
 
 // AcquireByDigest is Need for a file that is known by its content.
 func AcquireByDigest(tx *store.Tx, sha256 string) (api.File, error) {
-	f, err := scan(tx.QueryRow(`UPDATE files SET needed_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`, sha256, tx.Now.UnixMilli()))
+	f, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`, sha256, tx.Now.UnixMilli()))
 	return f, explain(err, sha256)
 }
 

@@ -117,7 +117,7 @@ func (s *Service) place(temp string, f api.File) error {
 // are an orphan, which Sweep removes.
 func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileResponse, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		known, err := scan(tx.QueryRow(`UPDATE files SET needed_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`,
+		known, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`,
 			f.SHA256, tx.Now.UnixMilli()))
 		if err == nil {
 			res = api.PutFileResponse{File: known}
@@ -128,7 +128,7 @@ func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileRespon
 		}
 		f.ID, f.CreatedAt = tx.NewID("file"), tx.Now
 		res = api.PutFileResponse{File: f, Created: true}
-		_, err = tx.Exec(`INSERT INTO files (id, sha256, size_bytes, created_at, needed_at) VALUES ($1, $2, $3, $4, $4)`,
+		_, err = tx.Exec(`INSERT INTO files (id, sha256, size_bytes, created_at, last_used_at) VALUES ($1, $2, $3, $4, $4)`,
 			f.ID, f.SHA256, f.SizeBytes, tx.Now.UnixMilli())
 		if err != nil {
 			return fmt.Errorf("store file: %w", err)

@@ -62,10 +62,10 @@ func (s *Service) keep(tx *store.Tx, f api.File) (bool, error) {
 		return false, err
 	}
 	if len(users) > 0 {
-		_, err := tx.Exec(`UPDATE files SET needed_at = $2 WHERE id = $1`, f.ID, tx.Now.UnixMilli())
+		_, err := tx.Exec(`UPDATE files SET last_used_at = $2 WHERE id = $1`, f.ID, tx.Now.UnixMilli())
 		return true, err
 	}
-	old, err := tx.Changed(`UPDATE files SET needed_at = needed_at WHERE id = $1 AND needed_at < $2`, f.ID, tx.Now.Add(-api.UnusedFileTTL).UnixMilli())
+	old, err := tx.Changed(`UPDATE files SET last_used_at = last_used_at WHERE id = $1 AND last_used_at < $2`, f.ID, tx.Now.Add(-api.UnusedFileTTL).UnixMilli())
 	if err != nil || !old {
 		return true, err
 	}

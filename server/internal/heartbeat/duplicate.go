@@ -31,7 +31,7 @@ func (s *Service) Sweep(ctx context.Context) error {
 func expiredDuplicates(tx *store.Tx) ([]string, error) {
 	rows, err := tx.Query(`
 		SELECT id FROM nodes
-		WHERE fork_at <> 0 AND (fork_at <= $1 OR fork_at >= $2)`,
+		WHERE duplicate_seen_at <> 0 AND (duplicate_seen_at <= $1 OR duplicate_seen_at >= $2)`,
 		tx.Now.Add(-api.DuplicateIdentityTTL).UnixMilli(), tx.Now.Add(api.DuplicateIdentityTTL).UnixMilli())
 	if err != nil {
 		return nil, fmt.Errorf("list duplicate agents: %w", err)

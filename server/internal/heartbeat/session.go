@@ -58,7 +58,7 @@ func (s *Service) loadLease(tx *store.Tx, nodeID string) (l sessionLease, err er
 	var holder string
 	var acquiredAt, seenAt int64
 	err = tx.QueryRow(`
-		SELECT id, name, holder, holder_at, seen_at, fork, fork_at
+		SELECT id, name, agent_session, agent_session_at, seen_at, duplicate_identity, duplicate_seen_at
 		FROM nodes WHERE id = $1`, nodeID).
 		Scan(&l.nodeID, &l.nodeName, &holder, &acquiredAt, &seenAt,
 			store.JSON(&l.duplicate), &l.duplicate.LastSeenMillis)
@@ -80,7 +80,7 @@ func (s *Service) loadLease(tx *store.Tx, nodeID string) (l sessionLease, err er
 
 func (l sessionLease) save(tx *store.Tx) error {
 	_, err := tx.Exec(`
-		UPDATE nodes SET holder = $2, holder_at = $3, fork = $4, fork_at = $5
+		UPDATE nodes SET agent_session = $2, agent_session_at = $3, duplicate_identity = $4, duplicate_seen_at = $5
 		WHERE id = $1`,
 		l.nodeID, l.holder.String(), l.acquiredAt.UnixMilli(), store.JSON(l.duplicate), l.duplicate.LastSeenMillis)
 	if err != nil {

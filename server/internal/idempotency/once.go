@@ -69,7 +69,7 @@ func (k *Service) End(ctx context.Context, r Request, a *Response) error {
 		return nil
 	}
 	return k.store.Update(store.WithoutHooks(context.WithoutCancel(ctx)), func(tx *store.Tx) error {
-		_, err := tx.Exec(`UPDATE idempotency_keys SET status = $3, answer = $4 WHERE scope = $1 AND name = $2`, r.Scope, r.Key, a.Status, a.Body)
+		_, err := tx.Exec(`UPDATE idempotency_keys SET status = $3, response = $4 WHERE scope = $1 AND idempotency_key = $2`, r.Scope, r.Key, a.Status, a.Body)
 		return err
 	})
 }
@@ -95,7 +95,7 @@ func (k *Service) look(ctx context.Context, r Request) (first *Response, err err
 	var hash string
 	var a Response
 	err = k.store.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`SELECT hash, status, answer FROM idempotency_keys WHERE scope = $1 AND name = $2`, r.Scope, r.Key).
+		return tx.QueryRow(`SELECT request_hash, status, response FROM idempotency_keys WHERE scope = $1 AND idempotency_key = $2`, r.Scope, r.Key).
 			Scan(&hash, &a.Status, &a.Body)
 	})
 	switch {
@@ -115,7 +115,7 @@ func (k *Service) look(ctx context.Context, r Request) (first *Response, err err
 func (k *Service) claim(r Request) func(*store.Tx) error {
 	return func(tx *store.Tx) error {
 		won, err := tx.Changed(`
-			INSERT INTO idempotency_keys (scope, name, hash, created_at) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
+			INSERT INTO idempotency_keys (scope, idempotency_key, request_hash, created_at) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
 			r.Scope, r.Key, r.Hash, tx.Now.UnixMilli())
 		if err != nil {
 			return fmt.Errorf("keep idempotency key: %w", err)

@@ -39,7 +39,7 @@ func (s *Service) CheckJoined(tx *store.Tx, id string) error {
 
 func (s *Service) loadCaller(tx *store.Tx, c *auth.Caller) error {
 	var status api.NodeStatus
-	err := tx.QueryRow(`SELECT status, holder FROM nodes WHERE id = $1`, c.Node).Scan(&status, &c.ActiveSession)
+	err := tx.QueryRow(`SELECT status, agent_session FROM nodes WHERE id = $1`, c.Node).Scan(&status, &c.ActiveSession)
 	c.AwaitingApproval = status == api.StatusAwaiting
 	switch {
 	case errors.Is(err, sql.ErrNoRows):

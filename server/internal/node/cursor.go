@@ -39,7 +39,7 @@ func StoredCursors(tx *store.Tx, id string) (c api.Cursors, err error) {
 	var settings layeredSettings
 	var secrets, access int64
 	err = tx.QueryRow(`
-		SELECT CASE WHEN status <> 'awaiting_approval' THEN command_count END,
+		SELECT CASE WHEN status <> 'awaiting_approval' THEN commands_cursor END,
 			secrets_cursor, access_cursor, `+settingsColumns+`
 		FROM nodes WHERE id = $1`, id).
 		Scan(&c.Commands, &secrets, &access, store.JSON(&settings.node), store.JSON(&settings.global))

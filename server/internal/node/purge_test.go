@@ -27,15 +27,15 @@ func TestTombstonesGo(t *testing.T) {
 		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)
 			INSERT INTO commands (id, node_id, seq, kind, payload, state, created_at, expires_at)
 			SELECT 'cmd_' || i, $1, i, 'stop', '{}', 'canceled', 0, 0 FROM n`, gone.ID) // more than two transactions take
-		f.Exec(t, `INSERT INTO batches (id, kind, payload, labels, life_ms, max_parallel, max_failures, late_joiners, state, created_at)
+		f.Exec(t, `INSERT INTO batches (id, kind, payload, labels, ttl_ms, max_parallel, max_failures, late_joiners, state, created_at)
 			VALUES ('bat_1', 'stop', '{}', '{}', 0, 0, 0, FALSE, 'done', 0)`)
 		f.Exec(t, `INSERT INTO batch_nodes (batch_id, node_id) VALUES ('bat_1', $1)`, gone.ID)
 		f.Exec(t, `INSERT INTO log_leases (id, node_id, app_id) VALUES ('log_1', $1, 'app_1')`, gone.ID)
 		f.Exec(t, `INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, refused, received_at)
 			VALUES ($1, 'e.1.r.1', 'db', 1, 'root', 'psql', 0, FALSE, 0)`, gone.ID)
-		f.Exec(t, `INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, labels, all_nodes, created_at, ends_at)
+		f.Exec(t, `INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, labels, all_nodes, created_at, expires_at)
 			VALUES ('grant_1', 'root', '', '', '', '[]', '{}', FALSE, 0, 0)`)
-		f.Exec(t, `INSERT INTO grant_uses (id, node_id, entry, grant_id, at, received_at) VALUES ('use_1', $1, 'e.1.r.1', 'grant_1', 0, 0)`, gone.ID)
+		f.Exec(t, `INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at) VALUES ('use_1', $1, 'e.1.r.1', 'grant_1', 0, 0)`, gone.ID)
 		f.Exec(t, `INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
 			VALUES ('dep_1', $1, 'app_1', 'web', 1, 'null', 'running', '', '', 0)`, gone.ID)
 		for _, a := range []*servertest.Agent{needed, gone} {

@@ -66,7 +66,7 @@ func (s set) size() int64 { return s.bytes + frame }
 
 const selectSets = `
 	SELECT s.id, s.name, s.as_user, s.version, s.nodes, s.labels, s.all_nodes, s.created_at, s.updated_at,
-		COALESCE((SELECT SUM(v.sent_bytes) FROM secret_values v WHERE v.secret_id = s.id), 0) FROM secrets s `
+		COALESCE((SELECT SUM(v.encoded_bytes) FROM secret_values v WHERE v.secret_id = s.id), 0) FROM secrets s `
 
 func scan(row store.Scanner) (s set, err error) {
 	return s, row.Scan(&s.id, &s.name, &s.asUser, &s.version, store.JSON(&s.places.Nodes), store.JSON(&s.places.Labels), &s.places.AllNodes,

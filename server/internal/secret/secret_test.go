@@ -209,7 +209,7 @@ func TestSecretsTooLarge(t *testing.T) {
 		_, err = f.Apps.Put(t.Context(), put)
 		refused("an app with a third", err)
 
-		f.Exec(t, `UPDATE secret_values SET sent_bytes = sent_bytes * 2`) // as if more had come with the labels of a join
+		f.Exec(t, `UPDATE secret_values SET encoded_bytes = encoded_bytes * 2`) // as if more had come with the labels of a join
 		_, err = f.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{})
 		refused("to fetch too much", err)
 		set(t, f, api.SetSecretRequest{Secret: "two", Unset: []string{"A"}}) // less is welcome, though it is too much still

@@ -109,9 +109,9 @@ func (s *Service) keep(tx *store.Tx, of set, version int64, values map[string]st
 			return err
 		}
 		_, err = tx.Exec(`
-			INSERT INTO secret_values (secret_id, name, version, size_bytes, sent_bytes, key_id, sealed) VALUES ($1, $2, $3, $4, $5, $6, $7)
+			INSERT INTO secret_values (secret_id, name, version, size_bytes, encoded_bytes, key_id, sealed) VALUES ($1, $2, $3, $4, $5, $6, $7)
 			ON CONFLICT (secret_id, name) DO UPDATE SET version = excluded.version, size_bytes = excluded.size_bytes,
-				sent_bytes = excluded.sent_bytes, key_id = excluded.key_id, sealed = excluded.sealed`,
+				encoded_bytes = excluded.encoded_bytes, key_id = excluded.key_id, sealed = excluded.sealed`,
 			of.id, name, version, len(value), len(sent), with.id, with.seal(place{of.id, name, version}, value))
 		if err != nil {
 			return fmt.Errorf("store value: %w", err)

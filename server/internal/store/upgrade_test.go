@@ -194,7 +194,7 @@ func TestUpgradePreservesRows(t *testing.T) {
 			"operator_tokens": `(id, hash, created_at) VALUES ('opt_1', 'h', 1)`,
 			"commands": `(id, node_id, seq, kind, payload, state, created_at, expires_at)
 				VALUES ('cmd_1', 'node_1', 7, 'stop', '{}', 'acked', 1, 2)`,
-			"files": `(id, sha256, size_bytes, created_at, needed_at) VALUES ('file_1', 's', 3, 1, 1)`,
+			"files": `(id, sha256, size_bytes, created_at, last_used_at) VALUES ('file_1', 's', 3, 1, 1)`,
 			"apps":  `(id, name, spec, placement, created_at, updated_at) VALUES ('app_1', 'web', '{}', '{}', 1, 1)`,
 			"deployments": `(id, app_id, app, node_id, revision, spec, state, command_id, created_at, updated_at)
 				VALUES ('dep_1', 'app_1', 'web', 'node_1', 1, '{}', 'running', 'cmd_1', 1, 1)`,
