@@ -170,7 +170,7 @@ func TestTransportPersistsAcrossRestart(t *testing.T) {
 		start := time.Now()
 		sc.StartAgent(cfg)
 		time.Sleep(50 * time.Second)
-		sc.ExpectTransport("web-1", "started again", "long_poll", "after restart")
+		sc.ExpectTransport("web-1", "after restart", "long_poll", "no byte of the stream came")
 		if n := faults.Requests(api.Stream, start); n > 0 {
 			t.Errorf("got %d stream attempts right after the restart, want 0", n)
 		}
