@@ -10,20 +10,21 @@ import (
 )
 
 const (
-	private = 0o700 // what a folder of ours may have
-	others  = 0o077 // what it may not
+	private = 0o700
+	others  = 0o077
 )
 
-// EnsurePrivateDir makes path a folder that this program can write and nobody else can
-// read, or says in a sentence why it is not one. Call it before anything is
-// spent that would be lost with an unwritable folder.
+// EnsurePrivateDir creates the directory if necessary and ensures that it is
+// owned by the current user, writable, and inaccessible to others. Call it
+// before an irreversible step whose result must be saved there.
 func EnsurePrivateDir(path string) error {
 	info, err := makeDir(path)
 	if err != nil {
 		return err
 	}
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok && int(stat.Uid) != os.Geteuid() {
-		return fmt.Errorf("the folder %s belongs to user %d and this program runs as user %d: run it as that user, or give it the folder with `chown -R %[3]d %[1]s`",
+		return fmt.Errorf("directory %s belongs to user %d, but this process runs as user %d: "+
+			"run as the owner or use `chown -R %[3]d %[1]s`",
 			path, stat.Uid, os.Geteuid())
 	}
 	if info.Mode()&others != 0 {
@@ -38,7 +39,7 @@ func makeDir(path string) (fs.FileInfo, error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := os.MkdirAll(path, private); err != nil {
-			return nil, fmt.Errorf("the folder %s cannot be made: %w", path, err)
+			return nil, fmt.Errorf("cannot create directory %s: %w", path, err)
 		}
 		if err := SyncDir(filepath.Dir(path)); err != nil {
 			return nil, err
@@ -46,34 +47,35 @@ func makeDir(path string) (fs.FileInfo, error) {
 		info, err = os.Stat(path)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the folder %s cannot be used: %w", path, err)
+		return nil, fmt.Errorf("cannot access directory %s: %w", path, err)
 	}
 	if !info.IsDir() {
-		return nil, fmt.Errorf("%s is not a folder: move it away, or name another folder", path)
+		return nil, fmt.Errorf("%s is not a directory: move it or choose another path", path)
 	}
 	return info, nil
 }
 
-// tighten looks again afterwards: some file systems take a chmod and keep
-// their own mode.
+// restrictMode makes a directory private and verifies the result, because some
+// file systems silently ignore chmod.
 func tighten(path string) error {
 	err := os.Chmod(path, private)
 	if info, statErr := os.Stat(path); statErr != nil || info.Mode()&others != 0 {
-		return fmt.Errorf("others may read or write the folder %s and that cannot be changed: use a folder on a file system with permissions, mode 0700: %w",
+		return fmt.Errorf("directory %s is accessible to other users and cannot be set to mode 0700: "+
+			"use a file system that supports permissions: %w",
 			path, errors.Join(err, statErr, fs.ErrPermission))
 	}
 	return nil
 }
 
-// probe writes a block for real: neither a full disk nor a read-only one is
-// told by the permissions.
+// checkWritable writes a test file, because permissions do not reveal a full or
+// read-only file system.
 func probe(path string) error {
 	temp, err := writeTemp(path, make([]byte, 4096), 0o600)
 	if err == nil {
 		err = os.Remove(temp)
 	}
 	if err != nil {
-		return fmt.Errorf("the folder %s cannot be written: %w", path, err)
+		return fmt.Errorf("directory %s is not writable: %w", path, err)
 	}
 	return nil
 }

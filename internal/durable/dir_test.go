@@ -18,24 +18,24 @@ func TestDirIsMadeOrTightened(t *testing.T) {
 	if err := os.Chmod(old, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	put(t, filepath.Join(old, "kept"), "")
+	put(t, filepath.Join(old, "existing"), "")
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(old, link); err != nil {
 		t.Fatal(err)
 	}
 	for name, path := range map[string]string{
-		"new": filepath.Join(t.TempDir(), "a", "b"), "old and open": old, "a link to a folder": link, "again": old,
+		"new": filepath.Join(t.TempDir(), "a", "b"), "world-readable": old, "symlink": link, "repeated": old,
 	} {
 		if err := durable.EnsurePrivateDir(path); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		info, err := os.Stat(path)
 		if err != nil || info.Mode().Perm() != 0o700 {
-			t.Errorf("%s: %v, %v", name, info, err)
+			t.Errorf("%s: Stat() = %v, %v; want mode 0700", name, info, err)
 		}
 	}
-	if got := names(t, old); len(got) != 1 || got[0] != "kept" {
-		t.Errorf("the probe was left, or more taken: %v", got)
+	if got := names(t, old); len(got) != 1 || got[0] != "existing" {
+		t.Errorf("files = %v, want [existing]", got)
 	}
 }
 
@@ -44,27 +44,27 @@ func TestDirSaysWhyNot(t *testing.T) {
 		prepare func(t *testing.T) (path string)
 		want    string
 	}{
-		"a file": {func(t *testing.T) string {
+		"file": {func(t *testing.T) string {
 			path := filepath.Join(t.TempDir(), "file")
-			put(t, path, "kept")
+			put(t, path, "existing")
 			return path
-		}, "is not a folder: move it away"},
-		"below a file": {func(t *testing.T) string {
+		}, "is not a directory: move it"},
+		"parent is a file": {func(t *testing.T) string {
 			path := filepath.Join(t.TempDir(), "file")
-			put(t, path, "kept")
+			put(t, path, "existing")
 			return filepath.Join(path, "dir")
-		}, "cannot be used"},
-		"somebody else's": {foreign, "belongs to user"},
-		"read-only":       {readOnly, "cannot be written"},
-		"open to others for good": {func(t *testing.T) string {
+		}, "cannot access"},
+		"wrong owner": {foreign, "belongs to user"},
+		"read-only":   {readOnly, "is not writable"},
+		"mode cannot be changed": {func(t *testing.T) string {
 			dir := durabletest.SmallDisk(t, 64<<10)
 			if err := os.Chmod(dir, 0o755); err != nil {
 				t.Fatal(err)
 			}
 			durabletest.ReadOnly(t, dir)
 			return dir
-		}, "others may read or write"},
-		"a full disk": {func(t *testing.T) string {
+		}, "accessible to other users"},
+		"full disk": {func(t *testing.T) string {
 			dir := durabletest.SmallDisk(t, 16<<10)
 			put(t, filepath.Join(dir, "big"), strings.Repeat("x", 16<<10))
 			return dir
@@ -74,13 +74,13 @@ func TestDirSaysWhyNot(t *testing.T) {
 			path := c.prepare(t)
 			err := durable.EnsurePrivateDir(path)
 			if err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), path) {
-				t.Errorf("want %q and the path, got %v", c.want, err)
+				t.Errorf("EnsurePrivateDir() = %v, want an error with the path and %q", err, c.want)
 			}
 		})
 	}
 }
 
-// foreign is a folder that belongs to another user, whoever runs the test.
+// otherUsersDir returns a directory that the current user does not own.
 func foreign(t *testing.T) string {
 	if os.Geteuid() != 0 {
 		return "/usr"
@@ -92,8 +92,8 @@ func foreign(t *testing.T) string {
 	return dir
 }
 
-// readOnly is a folder of ours that cannot be written. Permissions do not
-// hold root back, a read-only disk does.
+// readOnlyDir returns an unwritable directory owned by the current user. Root
+// ignores permissions, so it gets a read-only mount.
 func readOnly(t *testing.T) string {
 	if os.Geteuid() == 0 {
 		dir := durabletest.SmallDisk(t, 64<<10)

@@ -1,5 +1,5 @@
-// Package durable keeps small files whole: after a power cut each is there as
-// it was or as it was meant to be, never half of either.
+// Package durable writes small files atomically. After a power failure, a file
+// has either its old content or its new content.
 package durable
 
 import (
@@ -13,12 +13,11 @@ import (
 	"time"
 )
 
-// tempPrefix marks what Write had not finished when its process died.
+// tempPrefix starts the names of files that are still being written.
 const tempPrefix = ".tmp-"
 
-// Write puts data at path, in place of what was there; a folder is put aside as
-// by Quarantine. Once it returns, a power cut changes nothing; if it fails, the
-// old content is untouched.
+// Write atomically replaces the file at path and syncs it to disk. If the write
+// fails, the old content is untouched. A directory at path is quarantined.
 func Write(path string, data []byte, mode fs.FileMode) error {
 	temp, err := writeTemp(filepath.Dir(path), data, mode)
 	if err != nil {
@@ -30,8 +29,8 @@ func Write(path string, data []byte, mode fs.FileMode) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// Rename gives a file the name of another, which goes. A folder that has that
-// name is put aside: else nothing could ever be written there again.
+// Rename is like os.Rename, but quarantines a directory at path, which would
+// otherwise block every future write.
 func Rename(file, path string) error {
 	err := os.Rename(file, path)
 	if !errors.Is(err, fs.ErrExist) {
@@ -43,8 +42,8 @@ func Rename(file, path string) error {
 	return os.Rename(file, path)
 }
 
-// WriteWith is Write for what another program's code writes: fill gets the path
-// of an empty file to fill.
+// WriteWith is like [Write], but calls fill with the path of an empty temporary
+// file to produce the content.
 func WriteWith(path string, mode fs.FileMode, fill func(temp string) error) error {
 	temp, err := writeTemp(filepath.Dir(path), nil, mode)
 	if err != nil {
@@ -62,7 +61,8 @@ func WriteWith(path string, mode fs.FileMode, fill func(temp string) error) erro
 	return SyncDir(filepath.Dir(path))
 }
 
-// ReadPrivate reads a file, and takes others' right to read it away.
+// ReadPrivate reads a file and sets its mode to 0600 if other users have
+// access.
 func ReadPrivate(path string) ([]byte, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -86,7 +86,7 @@ func syncFile(path string) error {
 	return errors.Join(file.Sync(), file.Close())
 }
 
-// writeTemp makes a durable temporary file in dir, or none.
+// writeTemp writes and syncs a temporary file in dir, removing it on failure.
 func writeTemp(dir string, data []byte, mode fs.FileMode) (path string, err error) {
 	file, err := os.CreateTemp(dir, tempPrefix)
 	if err != nil {
@@ -105,26 +105,26 @@ func writeTemp(dir string, data []byte, mode fs.FileMode) (path string, err erro
 	return file.Name(), nil
 }
 
-// RemoveTempFiles removes from dir what died half-written. Call it while nobody writes
-// there: at the start, once the folder is locked.
+// RemoveTempFiles deletes the files that interrupted writes left in dir. It
+// must not run concurrently with writes; call it at startup after locking dir.
 func RemoveTempFiles(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return fmt.Errorf("sweep folder: %w", err)
+		return fmt.Errorf("remove temporary files: %w", err)
 	}
 	for _, entry := range entries {
 		if !strings.HasPrefix(entry.Name(), tempPrefix) || !entry.Type().IsRegular() {
 			continue
 		}
 		if err := os.Remove(filepath.Join(dir, entry.Name())); err != nil {
-			return fmt.Errorf("sweep folder: %w", err)
+			return fmt.Errorf("remove temporary files: %w", err)
 		}
 	}
 	return nil
 }
 
-// Quarantine moves a damaged file, or whatever stands in its place, to
-// <path>.corrupt-<unix> and returns that name. It overwrites no older one.
+// Quarantine renames a corrupt file or directory to <path>.corrupt-<unix time>
+// and returns the new path. It appends a counter if that name is taken.
 func Quarantine(path string, now time.Time) (moved string, err error) {
 	name := fmt.Sprintf("%s.corrupt-%d", path, now.Unix())
 	moved = name
@@ -142,17 +142,17 @@ func Quarantine(path string, now time.Time) (moved string, err error) {
 	return moved, SyncDir(filepath.Dir(path))
 }
 
-// SyncDir makes the names in a folder durable. Some network file systems know
-// no such request; there it is left to them.
+// SyncDir syncs a directory's entries to disk. It does nothing on file systems
+// that do not support this, such as some network file systems.
 func SyncDir(path string) error {
 	dir, err := os.Open(path)
 	if err != nil {
-		return fmt.Errorf("sync folder: %w", err)
+		return fmt.Errorf("sync directory: %w", err)
 	}
 	defer dir.Close()
 	err = dir.Sync()
 	if err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
-		return fmt.Errorf("sync folder: %w", err)
+		return fmt.Errorf("sync directory: %w", err)
 	}
 	return nil
 }

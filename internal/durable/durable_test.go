@@ -51,7 +51,7 @@ func TestWriteReplacesWhatWasThere(t *testing.T) {
 		}
 	}
 	if left := names(t, dir); len(left) != 1 {
-		t.Errorf("left behind: %v", left)
+		t.Errorf("files = %v, want only the target", left)
 	}
 }
 
@@ -65,10 +65,10 @@ func TestWriteInPlaceOfAFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "new" {
-		t.Errorf("it holds %q, %v", text, err)
+		t.Errorf("content = %q, %v; want new", text, err)
 	}
 	if aside, err := filepath.Glob(path + ".corrupt-*/old"); err != nil || len(aside) != 1 || len(names(t, dir)) != 2 {
-		t.Errorf("the folder is not kept: %v, %v", names(t, dir), err)
+		t.Errorf("files = %v, %v; want the target and the quarantined directory", names(t, dir), err)
 	}
 }
 
@@ -78,20 +78,20 @@ func TestWriteWith(t *testing.T) {
 	put(t, path, "old")
 	broken := errors.New("broken")
 	if err := durable.WriteWith(path, 0o600, func(temp string) error { put(t, temp, "half"); return broken }); !errors.Is(err, broken) {
-		t.Errorf("got %v", err)
+		t.Errorf("WriteWith() = %v, want the callback's error", err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "old" {
-		t.Errorf("a write that failed left %q, %v", text, err)
+		t.Errorf("content after a failed write = %q, %v; want old", text, err)
 	}
 	if err := durable.WriteWith(path, 0o640, func(temp string) error { put(t, temp, "new"); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	text, err := os.ReadFile(path)
 	if info, statErr := os.Stat(path); err != nil || statErr != nil || string(text) != "new" || info.Mode() != 0o640 {
-		t.Errorf("it holds %q, %v, %v", text, err, info)
+		t.Errorf("got %q, %v, %v; want new content with mode 0640", text, err, info)
 	}
 	if left := names(t, dir); len(left) != 1 {
-		t.Errorf("left behind: %v", left)
+		t.Errorf("files = %v, want only the target", left)
 	}
 }
 
@@ -100,18 +100,18 @@ func TestWriteThatFailsLeavesTheOldContent(t *testing.T) {
 		prepare func(t *testing.T) (path string)
 		want    error
 	}{
-		"no folder": {func(t *testing.T) string { return filepath.Join(t.TempDir(), "none", "file") }, fs.ErrNotExist},
-		"a folder that is a file": {func(t *testing.T) string {
+		"missing directory": {func(t *testing.T) string { return filepath.Join(t.TempDir(), "none", "file") }, fs.ErrNotExist},
+		"parent is a file": {func(t *testing.T) string {
 			path := filepath.Join(t.TempDir(), "file")
 			put(t, path, "old")
 			return filepath.Join(path, "file")
 		}, syscall.ENOTDIR},
-		"a full disk": {func(t *testing.T) string {
+		"full disk": {func(t *testing.T) string {
 			path := filepath.Join(durabletest.SmallDisk(t, 64<<10), "file")
 			put(t, path, "old")
 			return path
 		}, syscall.ENOSPC},
-		"a read-only disk": {func(t *testing.T) string {
+		"read-only disk": {func(t *testing.T) string {
 			dir := durabletest.SmallDisk(t, 64<<10)
 			put(t, filepath.Join(dir, "file"), "old")
 			durabletest.ReadOnly(t, dir)
@@ -123,14 +123,14 @@ func TestWriteThatFailsLeavesTheOldContent(t *testing.T) {
 			before, _ := os.ReadFile(path)
 			err := durable.Write(path, bytes.Repeat([]byte("x"), 1<<20), 0o600)
 			if !errors.Is(err, c.want) || !strings.Contains(err.Error(), path) {
-				t.Errorf("want %v that names the file, got %v", c.want, err)
+				t.Errorf("Write() = %v, want %v with the path", err, c.want)
 			}
 			after, _ := os.ReadFile(path)
 			if !bytes.Equal(before, after) {
-				t.Errorf("the old content is gone: %.10q", after)
+				t.Errorf("content = %.10q, want it unchanged", after)
 			}
 			if left, _ := filepath.Glob(filepath.Join(filepath.Dir(path), ".tmp-*")); len(left) != 0 {
-				t.Errorf("left behind: %v", left)
+				t.Errorf("leftover temporary files: %v", left)
 			}
 		})
 	}
@@ -141,17 +141,17 @@ func TestSweepTakesOnlyWhatIsHalfWritten(t *testing.T) {
 	for _, name := range []string{".tmp-123", ".tmp-", "file", "file.tmp", "x.tmp-1"} {
 		put(t, filepath.Join(dir, name), "")
 	}
-	if err := os.Mkdir(filepath.Join(dir, ".tmp-folder"), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(dir, ".tmp-dir"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := durable.RemoveTempFiles(dir); err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Join(names(t, dir), " "); got != ".tmp-folder file file.tmp x.tmp-1" {
-		t.Errorf("there is still: %s", got)
+	if got := strings.Join(names(t, dir), " "); got != ".tmp-dir file file.tmp x.tmp-1" {
+		t.Errorf("remaining files = %s, want all but the temporary files", got)
 	}
 	if err := durable.RemoveTempFiles(filepath.Join(dir, "none")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("want not exist, got %v", err)
+		t.Errorf("RemoveTempFiles(missing) = %v, want fs.ErrNotExist", err)
 	}
 }
 
@@ -159,7 +159,7 @@ func TestQuarantineKeepsEverything(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	now := time.Unix(1700000000, 5)
 	for i, want := range []string{".corrupt-1700000000", ".corrupt-1700000000-2", ".corrupt-1700000000-3"} {
-		if i == 1 { // a folder may stand in a file's place
+		if i == 1 { // directories can be quarantined too
 			if err := os.MkdirAll(filepath.Join(path, "inside"), 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -168,16 +168,16 @@ func TestQuarantineKeepsEverything(t *testing.T) {
 		}
 		moved, err := durable.Quarantine(path, now)
 		if err != nil || moved != path+want {
-			t.Fatalf("want %s, got %s, %v", path+want, moved, err)
+			t.Fatalf("Quarantine() = %s, %v; want %s", moved, err, path+want)
 		}
 		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("it is still there: %v", err)
+			t.Errorf("Lstat(original) = %v, want fs.ErrNotExist", err)
 		}
 	}
 	if got, err := os.ReadFile(path + ".corrupt-1700000000"); string(got) != ".corrupt-1700000000" {
-		t.Errorf("the first was overwritten: %q, %v", got, err)
+		t.Errorf("the first quarantined file was overwritten: %q, %v", got, err)
 	}
 	if _, err := durable.Quarantine(path, now); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("want not exist, got %v", err)
+		t.Errorf("Quarantine(missing) = %v, want fs.ErrNotExist", err)
 	}
 }

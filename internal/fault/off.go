@@ -1,9 +1,8 @@
 //go:build !faults
 
-// Package fault ends the process at a named point of a command's life, in
-// binaries that were built with -tags faults; in all others it does nothing.
-// The names are the steps in PROTOCOL.md's life of a command.
+// Package fault provides named crash points for tests. They are active only in
+// binaries built with -tags faults.
 package fault
 
-// At does nothing.
+// At does nothing without the faults build tag.
 func At(string) {}

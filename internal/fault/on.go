@@ -1,8 +1,7 @@
 //go:build faults
 
-// Package fault ends the process at a named point of a command's life, in
-// binaries that were built with -tags faults; in all others it does nothing.
-// The names are the steps in PROTOCOL.md's life of a command.
+// Package fault provides named crash points for tests. They are active only in
+// binaries built with -tags faults.
 package fault
 
 import (
@@ -10,15 +9,16 @@ import (
 	"syscall"
 )
 
-// At kills the process, as kill -9 does, when the file that BECKON_FAULT names
-// holds the point. The file goes before, so that the next process lives.
+// At kills the process with SIGKILL if the content of the file named by
+// BECKON_FAULT equals point. It removes the file first, so that the restarted
+// process does not crash again.
 func At(point string) {
-	trap := os.Getenv("BECKON_FAULT")
-	if set, err := os.ReadFile(trap); err != nil || string(set) != point || os.Remove(trap) != nil {
+	path := os.Getenv("BECKON_FAULT")
+	if data, err := os.ReadFile(path); err != nil || string(data) != point || os.Remove(path) != nil {
 		return
 	}
 	if err := syscall.Kill(os.Getpid(), syscall.SIGKILL); err != nil {
 		os.Exit(137)
 	}
-	select {} // the signal is on its way
+	select {} // wait for the signal
 }

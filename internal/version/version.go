@@ -1,4 +1,4 @@
-// Package version says which build of Beckon this is.
+// Package version reports the version of this Beckon build.
 package version
 
 import (
@@ -9,7 +9,7 @@ import (
 // version is set by the linker: -X github.com/beckon-fleet/beckon/internal/version.version=v1.2.3
 var version string
 
-// unset is the version of a build that was told none.
+// devVersion is used if the linker sets no version.
 const unset = "0.0.0-dev"
 
 var (
@@ -17,9 +17,8 @@ var (
 	foreign = regexp.MustCompile(`[^0-9A-Za-z.-]+`)
 )
 
-// String is the version in the words of semver.org, without a leading v. What
-// the linker was told and is no such version, as the bare hash of a commit,
-// stands behind the "+" of an unnumbered build.
+// String returns the semantic version without a leading "v". A value that is
+// not a semantic version, such as a commit hash, becomes "0.0.0-dev+<value>".
 func String() string { return clean(version) }
 
 func clean(told string) string {

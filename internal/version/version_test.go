@@ -18,10 +18,10 @@ func TestEveryBuildHasAVersionThatFitsAHeader(t *testing.T) {
 		"1.2.3\r\nX-Agent-Version: 9": "0.0.0-dev+1.2.3-X-Agent-Version-9",
 	} {
 		if got := clean(told); got != want {
-			t.Errorf("clean(%q) = %q, want %q", told, got, want)
+			t.Errorf("normalize(%q) = %q, want %q", told, got, want)
 		}
 	}
 	if got := String(); got != "0.0.0-dev" {
-		t.Errorf("String() of a test build = %q", got)
+		t.Errorf("String() = %q, want 0.0.0-dev", got)
 	}
 }

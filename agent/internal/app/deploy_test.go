@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 func TestDeploy(t *testing.T) {
@@ -91,7 +92,10 @@ func testDeployRules(t *testing.T, b bench) {
 
 // Whatever goes wrong with a new revision, the one before keeps its place and
 // the error says why.
-func TestDeployFails(t *testing.T) { onBoth(t, testDeployFails) }
+func TestDeployFails(t *testing.T) {
+	testenv.Full(t)
+	onBoth(t, testDeployFails)
+}
 
 func testDeployFails(t *testing.T, b bench) {
 	b.failsAndKeeps(t, "exit at once", time.Minute, func(n *node, p *api.DeployPayload) {
@@ -124,6 +128,7 @@ const tooLittle = 24 * time.Second
 
 // What only an image can do wrong.
 func TestDeployImageFails(t *testing.T) {
+	testenv.Full(t)
 	b := newBench(t)
 	b.failsAndKeeps(t, "out of memory", time.Minute, func(n *node, p *api.DeployPayload) {
 		p.Command, p.Resources.MemBytes = []string{"oom"}, 16<<20
@@ -165,7 +170,10 @@ func (b bench) failsAndKeeps(t *testing.T, name string, limit time.Duration, spo
 }
 
 // With a fixed publish two revisions cannot run side by side.
-func TestDeployFixedPublish(t *testing.T) { onBoth(t, testDeployFixedPublish) }
+func TestDeployFixedPublish(t *testing.T) {
+	testenv.Full(t)
+	onBoth(t, testDeployFixedPublish)
+}
 
 func testDeployFixedPublish(t *testing.T, b bench) {
 	t.Run("success, then failures that roll back", func(t *testing.T) {
@@ -215,7 +223,10 @@ func testDeployFixedPublish(t *testing.T, b bench) {
 }
 
 // A deploy that comes again goes on with what is there.
-func TestDeployAgain(t *testing.T) { onBoth(t, testDeployAgain) }
+func TestDeployAgain(t *testing.T) {
+	testenv.Full(t)
+	onBoth(t, testDeployAgain)
+}
 
 func testDeployAgain(t *testing.T, b bench) {
 	t.Run("after success", func(t *testing.T) {
@@ -265,6 +276,7 @@ func testDeployAgain(t *testing.T, b bench) {
 
 // What a crash leaves between two calls of an engine.
 func TestDeployAgainContainers(t *testing.T) {
+	testenv.Full(t)
 	b := newBench(t)
 
 	t.Run("after a crash between create and start", func(t *testing.T) {

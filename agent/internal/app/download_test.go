@@ -12,6 +12,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/app"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // parts is a far end that breaks off, and does worse.
@@ -40,6 +41,7 @@ type reset struct{}
 func (reset) Read([]byte) (int, error) { return 0, errors.New("connection reset") }
 
 func TestDownload(t *testing.T) {
+	testenv.Full(t)
 	b := bare(t)
 	for name, c := range map[string]struct {
 		source func(file archiveFile) *parts

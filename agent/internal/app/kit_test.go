@@ -20,6 +20,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // What the tests share.
@@ -58,12 +59,14 @@ type bench struct {
 
 // newBench has Docker.
 func newBench(t *testing.T) bench {
+	testenv.Integration(t)
 	t.Parallel()
 	return bench{runtime: api.RuntimeDocker, engine: dockertest.Engine(t), image: program.Image(t)}
 }
 
 // bare has no Docker.
 func bare(t *testing.T) bench {
+	testenv.Integration(t)
 	t.Parallel()
 	engine, err := docker.New("unix:///nowhere/docker.sock", nil)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 func (n *node) stop() {
@@ -103,7 +104,10 @@ func testRestart(t *testing.T, b bench) {
 	})
 }
 
-func TestRemove(t *testing.T) { onBoth(t, testRemove) }
+func TestRemove(t *testing.T) {
+	testenv.Full(t)
+	onBoth(t, testRemove)
+}
 
 func testRemove(t *testing.T, b bench) {
 	for name, steps := range map[string][]string{"one that ends": {"wait", "1h"}, "one that is deaf": {"ignore-term", "child", "wait", "1h"}} {
@@ -133,7 +137,10 @@ func testRemove(t *testing.T, b bench) {
 	}
 }
 
-func TestObserve(t *testing.T) { onBoth(t, testObserve) }
+func TestObserve(t *testing.T) {
+	testenv.Full(t)
+	onBoth(t, testObserve)
+}
 
 func testObserve(t *testing.T, b bench) {
 	t.Run("running", func(t *testing.T) {
@@ -211,8 +218,9 @@ func testObserve(t *testing.T, b bench) {
 }
 
 func TestWithoutEngine(t *testing.T) {
+	testenv.Integration(t)
 	service := func(t *testing.T, socket string) *app.Service {
-		engine, err := docker.New("unix://" + socket, nil)
+		engine, err := docker.New("unix://"+socket, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

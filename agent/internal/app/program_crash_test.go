@@ -14,12 +14,14 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/app"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
 // An agent that is killed just when it starts an instance leaves a supervisor
 // that has not begun yet. The next agent waits for that one and starts no other.
 func TestProgramWhoseAgentDiesAtItsStart(t *testing.T) {
+	testenv.Full(t)
 	b := bare(t)
 
 	t.Run("deploy", func(t *testing.T) {
@@ -123,6 +125,7 @@ func (n *node) begun(p api.DeployPayload, want int) {
 // Whatever becomes of a file of an instance: it hides neither the instance nor
 // others, and does not keep it from being removed.
 func TestDamagedInstanceFolder(t *testing.T) {
+	testenv.Full(t)
 	b := bare(t)
 	n := b.alone(t)
 	p, neighbour := n.next("wait", "1h"), n.next("wait", "1h")
@@ -157,6 +160,7 @@ func TestDamagedInstanceFolder(t *testing.T) {
 // A supervisor whose lock was emptied cannot be told to end, and ends all the
 // same.
 func TestProgramWithALostLock(t *testing.T) {
+	testenv.Full(t)
 	b := bare(t)
 	n := b.alone(t)
 	p := n.next("wait", "1h")

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
@@ -13,6 +14,7 @@ import (
 // filled it can be stopped, started again and removed, and all is well once there is
 // room again.
 func TestProgramOnAFullDisk(t *testing.T) {
+	testenv.Full(t)
 	n := bare(t).alone(t)
 	disk := durabletest.SmallDisk(t, 96<<20)
 	if err := os.Chmod(disk, 0o711); err != nil { // its user must pass

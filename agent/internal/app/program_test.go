@@ -17,6 +17,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/process"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 func TestProgram(t *testing.T) {
@@ -148,6 +149,7 @@ func belonging(t *testing.T, p api.DeployPayload) (n int) {
 
 // A log is bounded, whatever the program writes, and always text.
 func TestProgramLog(t *testing.T) {
+	testenv.Full(t)
 	b := bare(t)
 
 	t.Run("flood", func(t *testing.T) {
@@ -238,6 +240,7 @@ func TestProgramOutlivesTheAgent(t *testing.T) {
 }
 
 func TestProgramLosesItsSupervisor(t *testing.T) {
+	testenv.Full(t)
 	b := bare(t)
 	n := b.alone(t)
 	p := n.server("one")
@@ -272,6 +275,7 @@ func TestProgramLosesItsSupervisor(t *testing.T) {
 
 // After a restart of the machine nothing runs, and nothing has been told.
 func TestProgramAfterAReboot(t *testing.T) {
+	testenv.Full(t)
 	b := bare(t)
 	n := b.alone(t)
 	all := map[string]api.DeployPayload{}
@@ -325,6 +329,7 @@ func TestProgramAfterAReboot(t *testing.T) {
 
 // A damaged file never starts anything by itself, and a deploy mends it.
 func TestProgramWithDamagedFiles(t *testing.T) {
+	testenv.Full(t)
 	b := bare(t)
 	for _, name := range []string{"spec.json", "desired.json", "state.json"} {
 		for damage, content := range map[string]string{"empty": "", "half": `{"run": "x`, "zeros": "\x00\x00\x00"} {
@@ -371,6 +376,7 @@ func TestProgramLimits(t *testing.T) {
 
 // An app may change from a container to a process and back.
 func TestChangeOfRuntime(t *testing.T) {
+	testenv.Full(t)
 	b := newBench(t)
 	n := b.alone(t)
 	n.dir = processes(t)

@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // What an instance uses is known on both runtimes: its memory at the first
 // look, and how busy it was at the second.
 func TestUsage(t *testing.T) {
+	testenv.Full(t)
 	onBoth(t, func(t *testing.T, b bench) {
 		n := b.alone(t)
 		if all, omitted := n.Usage(n.ctx); all != nil || omitted != 0 {

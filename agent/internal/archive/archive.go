@@ -1,5 +1,5 @@
-// Package archive unpacks what operators upload. It trusts no archive: nothing
-// is written outside the folder, and nothing grows without a bound.
+// Package archive extracts untrusted tar and tar.gz archives. It never writes
+// outside the destination directory and limits the extracted size.
 package archive
 
 import (
@@ -13,34 +13,43 @@ import (
 	"os"
 )
 
-// Limits are what an archive may become. They are checked while it is
-// unpacked, since what it says of itself proves nothing.
+// Limits bound an archive's extracted size. They are enforced during extraction
+// because the sizes an archive declares cannot be trusted.
 type Limits struct {
-	Bytes   int64 // inflated, with the headers
+	Bytes   int64 // uncompressed size, including tar headers
 	Entries int
 }
 
-// Owner is to whom all that is unpacked belongs, whatever the archive says.
+// Owner is the user and group that own the extracted files. Ownership recorded
+// in the archive is ignored.
 type Owner struct{ UID, GID int }
 
-// Unpack writes the files of a tar or tar.gz into dir, which must be there and
-// empty, and which nobody else may write. The error names the entry that was
-// refused; dir is then of no use. owner may be nil: then it is the caller.
+// Unpack extracts a tar or tar.gz stream into dir, which must exist, be empty,
+// and be writable only by the caller. If owner is nil, the caller owns the
+// files.
+//
+// If an entry is rejected, the error names it. After any error the contents of
+// dir should be discarded.
 func Unpack(ctx context.Context, from io.Reader, dir string, limits Limits, owner *Owner) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return fmt.Errorf("open folder: %w", err)
+		return fmt.Errorf("open directory: %w", err)
 	}
 	defer root.Close()
 	plain, err := inflate(from)
 	if err != nil {
 		return err
 	}
-	u := unpacking{root: root, owner: owner, from: &bounded{ctx: ctx, from: plain, left: limits.Bytes, limit: limits.Bytes}}
+	u := unpacking{
+		root:  root,
+		owner: owner,
+		from:  &bounded{ctx: ctx, from: plain, left: limits.Bytes, limit: limits.Bytes},
+	}
 	return u.all(limits.Entries)
 }
 
-// inflate reads a gzip stream by its first bytes, and leaves all else as it is.
+// decompress returns a reader that decompresses src if it starts with the gzip
+// magic number and passes it through otherwise.
 func inflate(from io.Reader) (io.Reader, error) {
 	buffered := bufio.NewReaderSize(from, 64<<10)
 	magic, err := buffered.Peek(2)
@@ -52,17 +61,17 @@ func inflate(from io.Reader) (io.Reader, error) {
 	}
 	plain, err := gzip.NewReader(buffered)
 	if err != nil {
-		return nil, fmt.Errorf("read archive: it begins like a tar.gz and is none: %w", err)
+		return nil, fmt.Errorf("read archive: invalid gzip header: %w", err)
 	}
 	return plain, nil
 }
 
-// errTooLarge ends the reading of an archive that inflates beyond its limit.
-var errTooLarge = errors.New("it is too large unpacked")
+// errTooLarge is returned when an archive exceeds Limits.Bytes.
+var errTooLarge = errors.New("uncompressed archive is too large")
 
-// bounded reads no more than its limit, and no longer than its context lives.
+// limitedReader fails once it reaches its limit or its context is done.
 type bounded struct {
-	ctx         context.Context // of the one Unpack that it belongs to
+	ctx         context.Context // from the enclosing Unpack call
 	from        io.Reader
 	left, limit int64
 }
@@ -79,7 +88,7 @@ func (b *bounded) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// unpacking is one archive on its way into a folder.
+// extractor holds the state of one Unpack call.
 type unpacking struct {
 	root  *os.Root
 	owner *Owner
@@ -97,21 +106,21 @@ func (u unpacking) all(most int) error {
 			return broken(err)
 		}
 		if n == most {
-			return fmt.Errorf("the archive has more than %d entries", most)
+			return fmt.Errorf("archive has more than %d entries", most)
 		}
 		if err := u.entry(h, entries); errors.Is(err, io.ErrUnexpectedEOF) {
 			return broken(err)
 		} else if err != nil {
-			return fmt.Errorf("the archive's entry %.200q: %w", h.Name, err)
+			return fmt.Errorf("archive entry %.200q: %w", h.Name, err)
 		}
 	}
 }
 
-// whole reads what follows the last entry, so that a gzip checksum that does
-// not fit is seen. Nothing at all is no archive.
+// finish rejects an empty archive and drains the stream so that the gzip
+// checksum is verified.
 func (u unpacking) whole(entries int) error {
 	if entries == 0 {
-		return errors.New("the archive holds no file")
+		return errors.New("archive is empty")
 	}
 	if _, err := io.Copy(io.Discard, u.from); err != nil {
 		return broken(err)
@@ -119,13 +128,13 @@ func (u unpacking) whole(entries int) error {
 	return nil
 }
 
-// broken says what a failed read means.
+// readError adds the likely cause to an error from reading the archive.
 func broken(err error) error {
 	switch {
 	case errors.Is(err, tar.ErrHeader):
-		return fmt.Errorf("it is neither a tar nor a tar.gz archive, or it is damaged: %w", err)
+		return fmt.Errorf("not a valid tar or tar.gz archive: %w", err)
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return fmt.Errorf("the archive is cut short: %w", err)
+		return fmt.Errorf("archive is truncated: %w", err)
 	}
 	return fmt.Errorf("read archive: %w", err)
 }

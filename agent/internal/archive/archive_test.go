@@ -31,7 +31,7 @@ func link(name, to string) entry {
 
 func hard(name, to string) entry { return entry{Name: name, Typeflag: tar.TypeLink, Linkname: to} }
 
-// pack makes a tar. The content of a file is its Linkname.
+// pack builds a tar archive. For regular files, Linkname holds the content.
 func pack(t testing.TB, entries ...entry) []byte {
 	t.Helper()
 	var out bytes.Buffer
@@ -71,7 +71,7 @@ func limits() archive.Limits { return archive.Limits{Bytes: 1 << 20, Entries: 20
 
 func unpack(t testing.TB, data []byte) (dir string, err error) {
 	t.Helper()
-	dir = filepath.Join(t.TempDir(), "fresh")
+	dir = filepath.Join(t.TempDir(), "dest")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -98,19 +98,20 @@ func TestUnpack(t *testing.T) {
 			} {
 				info, err := os.Lstat(filepath.Join(dir, path))
 				if err != nil || info.Mode().String() != want || info.Sys().(*syscall.Stat_t).Uid != uint32(os.Geteuid()) {
-					t.Errorf("%s: %v, %v", path, info, err)
+					t.Errorf("Lstat(%s) = %v, %v; want mode %s, owned by the caller", path, info, err, want)
 				}
 			}
 			for path, want := range map[string]string{"a/up": "#!", "there/c.txt": "deep", "a/b/top/here/run": "#!"} {
 				if got, err := os.ReadFile(filepath.Join(dir, path)); err != nil || string(got) != want {
-					t.Errorf("%s: %q, %v", path, got, err)
+					t.Errorf("ReadFile(%s) = %q, %v; want %q", path, got, err, want)
 				}
 			}
 		})
 	}
 }
 
-// hostile are archives that must be refused, and a word of the reason.
+// invalidArchives returns archives that must be rejected, each with a substring
+// of the expected error.
 func hostile(t testing.TB) map[string]struct {
 	data []byte
 	want string
@@ -125,42 +126,42 @@ func hostile(t testing.TB) map[string]struct {
 		many = append(many, file("f"+string(rune('a'+i)), ""))
 	}
 	all := map[string]bad{
-		"absolute":             {pack(t, file("/etc/passwd", "x")), "absolute path"},
-		"parent":               {pack(t, file("../x", "x")), "(..)"},
-		"parent inside":        {pack(t, file("a/../../x", "x")), "(..)"},
-		"parent that is back":  {pack(t, file("a/../x", "x")), "(..)"},
-		"link out":             {pack(t, link("l", "../x")), "leads out"},
-		"link to root":         {pack(t, link("l", "/etc")), "leads out"},
-		"link out later":       {pack(t, link("a/l", "../../x")), "leads out"},
-		"link by a link":       {pack(t, dir("a/b"), link("a/b/up", "../.."), link("m", "a/b/up/../x")), "leads out"},
-		"link of nothing":      {pack(t, link("l", "")), "without a target"},
-		"through a link":       {pack(t, link("l", "."), file("l/x", "x")), "as a folder"},
-		"through a chain":      {pack(t, dir("d"), link("l", "d"), link("m", "l"), file("m/x", "x")), "as a folder"},
-		"link over a folder":   {pack(t, file("d/x", "x"), link("d", ".")), "twice"},
-		"folder over a link":   {pack(t, link("d", "."), dir("d")), "as a folder"},
-		"file twice":           {pack(t, file("x", "1"), file("x", "2")), "twice"},
-		"file over a link":     {pack(t, file("x", "1"), link("l", "x"), file("l", "2")), "twice"},
-		"below a file":         {pack(t, file("x", "1"), file("x/y", "2")), "as a folder"},
-		"hard link out":        {pack(t, hard("h", "../x")), "leads out"},
-		"hard link to root":    {pack(t, hard("h", "/etc/passwd")), "leads out"},
-		"hard link to nothing": {pack(t, hard("h", "x")), "no file before it"},
-		"hard link to a link":  {pack(t, file("x", "1"), link("l", "x"), hard("h", "l")), "no file before it"},
-		"hard link by a link":  {pack(t, file("d/x", "1"), link("l", "d"), hard("h", "l/x")), "no file before it"},
-		"device":               {pack(t, entry{Name: "null", Typeflag: tar.TypeChar, Devmajor: 1, Devminor: 3}), "of a kind"},
-		"disk":                 {pack(t, entry{Name: "sda", Typeflag: tar.TypeBlock, Devmajor: 8}), "of a kind"},
-		"fifo":                 {pack(t, entry{Name: "pipe", Typeflag: tar.TypeFifo}), "of a kind"},
-		"no name":              {pack(t, file(".", "x")), "no name"},
-		"too large":            {pack(t, big), "too large"},
-		"bomb":                 {squeeze(t, pack(t, big)), "too large"},
-		"many":                 {pack(t, many...), "more than 20 entries"},
-		"nothing":              {nil, "no file"},
-		"empty":                {pack(t), "no file"},
-		"text":                 {[]byte(strings.Repeat("hello", 200)), "neither a tar"},
-		"zip":                  {append([]byte("PK\x03\x04"), make([]byte, 600)...), "neither a tar"},
-		"no gzip":              {[]byte("\x1f\x8bxxxxxxxxxxxxxxxx"), "begins like a tar.gz"},
-		"cut":                  {squeeze(t, pack(t, file("x", strings.Repeat("x", 5000))))[:60], "cut short"},
-		"cut tar":              {pack(t, file("x", strings.Repeat("x", 5000)))[:2000], "cut short"},
-		"endless end":          {squeeze(t, append(pack(t, file("x", "x")), make([]byte, 2<<20)...)), "too large"},
+		"absolute":               {pack(t, file("/etc/passwd", "x")), "absolute path"},
+		"parent":                 {pack(t, file("../x", "x")), "(..)"},
+		"parent inside":          {pack(t, file("a/../../x", "x")), "(..)"},
+		"parent within root":     {pack(t, file("a/../x", "x")), "(..)"},
+		"symlink to parent":      {pack(t, link("l", "../x")), "escapes"},
+		"absolute symlink":       {pack(t, link("l", "/etc")), "escapes"},
+		"nested symlink escape":  {pack(t, link("a/l", "../../x")), "escapes"},
+		"escape via symlink":     {pack(t, dir("a/b"), link("a/b/up", "../.."), link("m", "a/b/up/../x")), "escapes"},
+		"empty symlink":          {pack(t, link("l", "")), "target is empty"},
+		"write via symlink":      {pack(t, link("l", "."), file("l/x", "x")), "is not a directory"},
+		"write via two symlinks": {pack(t, dir("d"), link("l", "d"), link("m", "l"), file("m/x", "x")), "is not a directory"},
+		"symlink replaces dir":   {pack(t, file("d/x", "x"), link("d", ".")), "duplicate"},
+		"dir replaces symlink":   {pack(t, link("d", "."), dir("d")), "is not a directory"},
+		"duplicate file":         {pack(t, file("x", "1"), file("x", "2")), "duplicate"},
+		"file replaces symlink":  {pack(t, file("x", "1"), link("l", "x"), file("l", "2")), "duplicate"},
+		"parent is a file":       {pack(t, file("x", "1"), file("x/y", "2")), "is not a directory"},
+		"hard link to parent":    {pack(t, hard("h", "../x")), "escapes"},
+		"absolute hard link":     {pack(t, hard("h", "/etc/passwd")), "escapes"},
+		"dangling hard link":     {pack(t, hard("h", "x")), "not a previously extracted"},
+		"hard link to symlink":   {pack(t, file("x", "1"), link("l", "x"), hard("h", "l")), "not a previously extracted"},
+		"hard link via symlink":  {pack(t, file("d/x", "1"), link("l", "d"), hard("h", "l/x")), "not a previously extracted"},
+		"character device":       {pack(t, entry{Name: "null", Typeflag: tar.TypeChar, Devmajor: 1, Devminor: 3}), "unsupported type"},
+		"block device":           {pack(t, entry{Name: "sda", Typeflag: tar.TypeBlock, Devmajor: 8}), "unsupported type"},
+		"fifo":                   {pack(t, entry{Name: "pipe", Typeflag: tar.TypeFifo}), "unsupported type"},
+		"no name":                {pack(t, file(".", "x")), "name is empty"},
+		"too large":              {pack(t, big), "too large"},
+		"gzip bomb":              {squeeze(t, pack(t, big)), "too large"},
+		"too many entries":       {pack(t, many...), "more than 20 entries"},
+		"zero bytes":             {nil, "is empty"},
+		"empty":                  {pack(t), "is empty"},
+		"text":                   {[]byte(strings.Repeat("hello", 200)), "not a valid tar"},
+		"zip":                    {append([]byte("PK\x03\x04"), make([]byte, 600)...), "not a valid tar"},
+		"invalid gzip":           {[]byte("\x1f\x8bxxxxxxxxxxxxxxxx"), "invalid gzip header"},
+		"truncated gzip":         {squeeze(t, pack(t, file("x", strings.Repeat("x", 5000))))[:60], "truncated"},
+		"truncated tar":          {pack(t, file("x", strings.Repeat("x", 5000)))[:2000], "truncated"},
+		"oversized padding":      {squeeze(t, append(pack(t, file("x", "x")), make([]byte, 2<<20)...)), "too large"},
 	}
 	wrong := squeeze(t, pack(t, file("x", "x")))
 	wrong[len(wrong)-6] ^= 1
@@ -173,20 +174,20 @@ func TestRefuses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir, err := unpack(t, c.data)
 			if err == nil || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("want %q, got %v", c.want, err)
+				t.Errorf("Unpack() = %v, want error containing %q", err, c.want)
 			}
 			alone(t, dir)
 		})
 	}
 }
 
-// alone checks that nothing was written beside the folder, and that nothing in
-// it leads out.
+// checkContained verifies that nothing was written next to dir and that dir
+// contains no special files or escaping symlinks.
 func alone(t testing.TB, dir string) {
 	t.Helper()
 	beside, err := os.ReadDir(filepath.Dir(dir))
 	if err != nil || len(beside) != 1 {
-		t.Fatalf("beside the folder there is %v, %v", beside, err)
+		t.Fatalf("parent directory contains %v, %v; want only the destination", beside, err)
 	}
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
@@ -197,11 +198,11 @@ func alone(t testing.TB, dir string) {
 			return err
 		}
 		if kind := info.Mode() &^ fs.ModePerm; kind != 0 && kind != fs.ModeDir && kind != fs.ModeSymlink {
-			t.Errorf("%s is %v", path, info.Mode())
+			t.Errorf("%s has unexpected mode %v", path, info.Mode())
 		}
 		to, err := filepath.EvalSymlinks(path)
 		if err == nil && to != dir && !strings.HasPrefix(to, dir+"/") {
-			t.Errorf("%s leads to %s", path, to)
+			t.Errorf("%s resolves to %s, outside the destination", path, to)
 		}
 		return nil
 	})
@@ -212,7 +213,7 @@ func alone(t testing.TB, dir string) {
 
 func TestOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Log("only root can give files away; here they belong to the caller, which TestUnpack checks")
+		t.Log("chown requires root; TestUnpack covers default ownership")
 		return
 	}
 	to := t.TempDir()
@@ -223,7 +224,7 @@ func TestOwner(t *testing.T) {
 	for _, name := range []string{"d", "d/x", "l", "h"} {
 		info, err := os.Lstat(filepath.Join(to, name))
 		if err != nil || info.Sys().(*syscall.Stat_t).Uid != 65534 || info.Sys().(*syscall.Stat_t).Gid != 65533 {
-			t.Errorf("%s: %+v, %v", name, info, err)
+			t.Errorf("Lstat(%s) = %+v, %v; want owner 65534:65533", name, info, err)
 		}
 	}
 }
@@ -232,7 +233,7 @@ func TestStops(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := archive.Unpack(ctx, bytes.NewReader(pack(t, file("x", "x"))), t.TempDir(), limits(), nil); !errors.Is(err, context.Canceled) {
-		t.Errorf("it went on: %v", err)
+		t.Errorf("Unpack() = %v, want context.Canceled", err)
 	}
 }
 
@@ -246,7 +247,7 @@ func FuzzUnpack(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		dir, err := unpack(t, data)
 		if err != nil && err.Error() == "" {
-			t.Error("an error without words")
+			t.Error("Unpack returned an empty error message")
 		}
 		alone(t, dir)
 	})

@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// entry writes one entry, or says why not.
+// extractEntry validates and writes one entry.
 func (u unpacking) entry(h *tar.Header, content io.Reader) error {
 	if h.Typeflag == tar.TypeXGlobalHeader {
-		return nil // remarks on the whole archive
+		return nil // metadata only
 	}
 	name, err := u.place(h)
 	if err != nil || name == "." {
@@ -30,10 +30,10 @@ func (u unpacking) entry(h *tar.Header, content io.Reader) error {
 	case tar.TypeLink:
 		err = u.hardlink(name, h.Linkname)
 	default:
-		return fmt.Errorf("it is of a kind that is not unpacked (%q): only files, folders and links are", h.Typeflag)
+		return fmt.Errorf("unsupported type %q: must be a file, directory or link", h.Typeflag)
 	}
 	if errors.Is(err, fs.ErrExist) {
-		return errors.New("it is in the archive twice")
+		return errors.New("duplicate entry")
 	}
 	if err != nil {
 		return err
@@ -41,20 +41,21 @@ func (u unpacking) entry(h *tar.Header, content io.Reader) error {
 	return u.own(name)
 }
 
-// place is where an entry goes. Its parents are made, and must be folders: one
-// that is a link would lead elsewhere.
+// preparePath validates an entry's name, creates its parent directories and
+// returns the cleaned name. Parents must not be symlinks, which could redirect
+// the write.
 func (u unpacking) place(h *tar.Header) (name string, err error) {
 	switch {
 	case strings.ContainsRune(h.Name, 0):
-		return "", errors.New("its name holds a NUL")
+		return "", errors.New("name contains a NUL byte")
 	case path.IsAbs(h.Name):
-		return "", errors.New("its name is an absolute path")
+		return "", errors.New("name is an absolute path")
 	case hasParent(h.Name):
-		return "", errors.New("its name leads out of the folder (..)")
+		return "", errors.New("name contains a parent directory reference (..)")
 	}
 	name = path.Clean(h.Name)
 	if name == "." && h.Typeflag != tar.TypeDir {
-		return "", errors.New("it has no name")
+		return "", errors.New("name is empty")
 	}
 	for i, c := range name {
 		if c != '/' {
@@ -67,7 +68,7 @@ func (u unpacking) place(h *tar.Header) (name string, err error) {
 	return name, nil
 }
 
-// hasParent reports whether a path goes up anywhere.
+// hasDotDot reports whether any element of name is "..".
 func hasParent(name string) bool {
 	for part := range strings.SplitSeq(name, "/") {
 		if part == ".." {
@@ -77,7 +78,7 @@ func hasParent(name string) bool {
 	return false
 }
 
-// folder makes a folder, or finds it made.
+// mkdir creates a directory if it does not already exist.
 func (u unpacking) folder(name string, mode fs.FileMode) error {
 	err := u.root.Mkdir(name, 0o700)
 	if errors.Is(err, fs.ErrExist) {
@@ -86,7 +87,7 @@ func (u unpacking) folder(name string, mode fs.FileMode) error {
 			return err
 		}
 		if !info.IsDir() {
-			return fmt.Errorf("%q is in the archive as a file or a link, and as a folder", name)
+			return fmt.Errorf("%q already exists and is not a directory", name)
 		}
 		return nil
 	}
@@ -99,8 +100,8 @@ func (u unpacking) folder(name string, mode fs.FileMode) error {
 	return u.own(name)
 }
 
-// file writes a file that must be new. Its mode keeps nothing but who may
-// read and run it.
+// writeFile creates a file that must not already exist. It drops the setuid,
+// setgid and sticky bits and write permission for group and others.
 func (u unpacking) file(name string, h *tar.Header, content io.Reader) error {
 	if h.Size > u.from.left {
 		return fmt.Errorf("%w: more than %d bytes", errTooLarge, u.from.limit)
@@ -116,9 +117,9 @@ func (u unpacking) file(name string, h *tar.Header, content io.Reader) error {
 	return errors.Join(err, file.Close())
 }
 
-// symlink makes a link that stays inside. Its target may go up from where it
-// stands and then down, but not up again: below a second link that would lead
-// elsewhere than it looks.
+// symlink creates a symlink whose target is inside the root. ".." is allowed
+// only at the start of the target: after an element that is itself a symlink,
+// it could resolve outside the root even though the cleaned path is inside.
 func (u unpacking) symlink(name, target string) error {
 	rest := target
 	for strings.HasPrefix(rest, "../") || strings.HasPrefix(rest, "./") {
@@ -128,17 +129,17 @@ func (u unpacking) symlink(name, target string) error {
 	inside := path.Join(path.Dir(name), target)
 	switch {
 	case target == "" || strings.ContainsRune(target, 0):
-		return errors.New("it is a link without a target")
+		return errors.New("link target is empty or invalid")
 	case path.IsAbs(target) || hasParent(inside) || rest != ".." && hasParent(rest):
-		return fmt.Errorf("it is a link that leads out of the folder, to %.200q", target)
+		return fmt.Errorf("link target %.200q escapes the destination directory", target)
 	}
 	return u.root.Symlink(target, name)
 }
 
-// hardlink gives a file that is unpacked already a second name.
+// hardlink creates a hard link to a previously extracted regular file.
 func (u unpacking) hardlink(name, target string) error {
 	if path.IsAbs(target) || hasParent(target) || strings.ContainsRune(target, 0) {
-		return fmt.Errorf("it is a link that leads out of the folder, to %.200q", target)
+		return fmt.Errorf("link target %.200q escapes the destination directory", target)
 	}
 	target = path.Clean(target)
 	for i, c := range target {
@@ -146,11 +147,11 @@ func (u unpacking) hardlink(name, target string) error {
 			continue
 		}
 		if info, err := u.root.Lstat(target[:i]); err != nil || !info.IsDir() {
-			return fmt.Errorf("it is a link to %.200q, which is no file before it in the archive", target)
+			return fmt.Errorf("link target %.200q is not a previously extracted file", target)
 		}
 	}
 	if info, err := u.root.Lstat(target); err != nil || !info.Mode().IsRegular() {
-		return fmt.Errorf("it is a link to %.200q, which is no file before it in the archive", target)
+		return fmt.Errorf("link target %.200q is not a previously extracted file", target)
 	}
 	return u.root.Link(target, name)
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// behind has a command wait for so long behind another one of its lane.
+// queueBehind queues cmd_2 behind a command that runs for the given duration.
+// If mutate is not nil, it modifies cmd_2 first.
 func (r *rig) behind(wait time.Duration, change func(*api.Command)) {
 	r.t.Helper()
 	r.handle = func(ctx context.Context, app string) ([]string, error) {
@@ -41,8 +42,8 @@ func (r *rig) asks(id string) (n int) {
 	return n
 }
 
-// A machine that was restored from a snapshot must not run what has run: a
-// permit is good for a minute.
+// An ack is valid for one minute, so that a machine restored from a snapshot
+// does not rerun commands.
 func TestOldPermitIsAskedAgain(t *testing.T) {
 	for wait, asks := range map[time.Duration]int{59 * time.Second: 1, time.Minute: 2, time.Hour: 2} {
 		bubble(t, func(r *rig) {
@@ -50,7 +51,7 @@ func TestOldPermitIsAskedAgain(t *testing.T) {
 			r.Wait()
 			r.saw("first", "second")
 			if r.asks("cmd_1") != 1 || r.asks("cmd_2") != asks {
-				t.Errorf("after %v it was asked for %d times", wait, r.asks("cmd_2"))
+				t.Errorf("after %v: acks = %v, want 1 for cmd_1 and %d for cmd_2", wait, r.asked, asks)
 			}
 		})
 	}
@@ -59,11 +60,11 @@ func TestOldPermitIsAskedAgain(t *testing.T) {
 func TestPermitOfAnEarlierProcessIsAskedAgain(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.behind(time.Second, nil)
-		r.restart() // at once
+		r.restart() // before the ack expires
 		r.Wait()
 		r.saw("first", "first", "second")
 		if r.asks("cmd_1") != 2 || r.asks("cmd_2") != 2 {
-			t.Errorf("asked was for %v", r.asked)
+			t.Errorf("acks = %v, want two per command", r.asked)
 		}
 	})
 }
@@ -73,7 +74,7 @@ func TestPermitThatIsTakenBack(t *testing.T) {
 		t.Run(string(code), func(t *testing.T) {
 			bubble(t, func(r *rig) {
 				r.behind(2*time.Minute, nil)
-				r.answers(func(string) error { return api.Errorf(code, "no more") })
+				r.answers(func(string) error { return api.Errorf(code, "refused") })
 				r.Wait()
 				r.restart()
 				r.take()
@@ -81,20 +82,19 @@ func TestPermitThatIsTakenBack(t *testing.T) {
 				r.saw("first")
 				r.at("cmd_2", journal.Refused)
 				if e := r.entry("cmd_2"); e.Reason != string(code) || e.Result != nil {
-					t.Errorf("got %+v", e)
+					t.Errorf("entry = %+v, want the refusal code and no result", e)
 				}
 			})
 		})
 	}
 }
 
-// The same for what had begun: it does not go on, and that is told.
 func TestPermitOfABegunCommandThatIsTakenBack(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.handle = r.slowly
 		r.take(r.stopOf("cmd_1", "a", "web"))
 		synctest.Wait()
-		r.answers(func(string) error { return api.Errorf(api.CommandLost, "given up") })
+		r.answers(func(string) error { return api.Errorf(api.CommandLost, "marked lost") })
 		r.restart()
 		r.Wait()
 		r.saw("web")
@@ -103,7 +103,6 @@ func TestPermitOfABegunCommandThatIsTakenBack(t *testing.T) {
 	})
 }
 
-// No answer is waiting, for as long as it takes.
 func TestUnreachableServerWhileAsking(t *testing.T) {
 	bubble(t, func(r *rig) {
 		back := time.Now().Add(5 * time.Hour)
@@ -118,7 +117,7 @@ func TestUnreachableServerWhileAsking(t *testing.T) {
 		r.saw("first", "second")
 		e := r.entry("cmd_2")
 		if e.StartedAt.Before(back) || e.StartedAt.After(back.Add(10*time.Minute)) || !e.AcceptedAt.Equal(e.StartedAt) {
-			t.Errorf("the server was back at %v, and it says %+v", back, e)
+			t.Errorf("want ack and start shortly after the server returned at %v, got %+v", back, e)
 		}
 		r.ended("cmd_2", api.OutcomeSucceeded, "")
 	})
@@ -144,17 +143,17 @@ func TestStartBy(t *testing.T) {
 		wait, startBy time.Duration
 		late          bool
 	}{
-		"long before":         {0, time.Minute, false},
-		"just in time":        {30 * time.Second, 30 * time.Second, false},
-		"a moment late":       {30*time.Second + 1, 30 * time.Second, true},
-		"passed when it came": {0, -time.Second, true},
-		"passed while asking": {2 * time.Minute, 2*time.Minute + 5*time.Second, true},
+		"well before deadline": {0, time.Minute, false},
+		"at deadline":          {30 * time.Second, 30 * time.Second, false},
+		"just after deadline":  {30*time.Second + 1, 30 * time.Second, true},
+		"expired on arrival":   {0, -time.Second, true},
+		"expires during ack":   {2 * time.Minute, 2*time.Minute + 5*time.Second, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(r *rig) {
 				until := time.Now().Add(c.startBy).UTC()
 				r.behind(c.wait, func(cmd *api.Command) { cmd.StartBy = &until })
-				if name == "passed while asking" {
+				if name == "expires during ack" {
 					back := until.Add(time.Second)
 					r.answers(func(string) error {
 						if time.Now().Before(back) {
@@ -170,7 +169,7 @@ func TestStartBy(t *testing.T) {
 				}
 				result := r.ended("cmd_2", api.OutcomeRejected, "start_deadline_exceeded")
 				if !strings.Contains(result.Error, until.Format(time.RFC3339)) || result.StartedAt != nil {
-					t.Errorf("it says %+v", result)
+					t.Errorf("result = %+v, want it to name the deadline and have no start time", result)
 				}
 				r.saw("first")
 			})
@@ -178,7 +177,7 @@ func TestStartBy(t *testing.T) {
 	}
 }
 
-// What has begun in time goes on after it.
+// A command that started before its deadline may resume after it.
 func TestStartByIsOfTheStart(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.handle = r.slowly
@@ -193,13 +192,14 @@ func TestStartByIsOfTheStart(t *testing.T) {
 	})
 }
 
-// The server alone judges expiry: what it has acked never expires here.
+// Only the server enforces expiry. The agent runs any command whose ack
+// succeeds.
 func TestAckedCommandDoesNotExpire(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.answers(func(string) error { return errNoAnswer })
 		item := r.stopOf("cmd_1", "a", "web")
 		if err := r.Receive(r.ctx, []json.RawMessage{item}); err == nil {
-			t.Error("nobody answered")
+			t.Error("Receive succeeded while the server was unreachable")
 		}
 		time.Sleep(30 * 24 * time.Hour)
 		r.answers(func(string) error { return nil })
@@ -207,7 +207,7 @@ func TestAckedCommandDoesNotExpire(t *testing.T) {
 		r.Wait()
 		r.ended("cmd_1", api.OutcomeSucceeded, "")
 		if !slices.Equal(r.asked, []string{"cmd_1", "cmd_1"}) {
-			t.Errorf("asked was for %v", r.asked)
+			t.Errorf("acks = %v, want cmd_1 twice", r.asked)
 		}
 	})
 }

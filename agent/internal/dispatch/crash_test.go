@@ -16,7 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
-// begin has a command run when the agent dies.
+// crashDuring stops the agent while a command of the given kind is running.
 func (r *rig) begin(kind string) {
 	r.t.Helper()
 	r.handle = r.slowly
@@ -36,18 +36,17 @@ func TestShutdownLeavesACommandBegun(t *testing.T) {
 		r.at("cmd_1", journal.Started)
 		r.at("cmd_2", journal.Accepted)
 		if r.results() != 0 {
-			t.Error("something was said of it")
+			t.Error("a result was reported for an interrupted command")
 		}
 		r.Wait()
 		r.saw("web", "web", "next")
 		if result := r.ended("cmd_1", api.OutcomeSucceeded, ""); result.Attempt != 2 {
-			t.Errorf("it says %+v", result)
+			t.Errorf("result = %+v, want attempt 2", result)
 		}
 		r.ended("cmd_2", api.OutcomeSucceeded, "")
 	})
 }
 
-// What a handler could finish while the agent was told to stop is finished.
 func TestShutdownKeepsASuccess(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.handle = func(ctx context.Context, _ string) ([]string, error) {
@@ -74,8 +73,8 @@ func TestRepeatableCommandHasThreeAttempts(t *testing.T) {
 		r.Wait()
 		r.saw("web", "web", "web", "next")
 		result := r.ended("cmd_1", api.OutcomeUnknown, "interrupted")
-		if result.Attempt != 3 || !strings.Contains(result.Error, "ended 3 times") || result.StartedAt == nil {
-			t.Errorf("it says %+v", result)
+		if result.Attempt != 3 || !strings.Contains(result.Error, "exited 3 times") || result.StartedAt == nil {
+			t.Errorf("result = %+v, want an interruption after 3 attempts", result)
 		}
 		r.ended("cmd_2", api.OutcomeSucceeded, "")
 	})
@@ -88,17 +87,19 @@ func TestProbedCommand(t *testing.T) {
 		status api.Outcome
 		words  string
 	}{
-		"has happened":     {look: func(context.Context) (bool, error) { return true, nil }, status: api.OutcomeSucceeded},
-		"has not happened": {look: func(context.Context) (bool, error) { return false, nil }, again: true, status: api.OutcomeSucceeded},
-		"cannot be seen": {
-			look: func(context.Context) (bool, error) { return false, errors.New("the engine is gone") }, status: api.OutcomeUnknown, words: "cannot be seen: the engine is gone",
+		"took effect": {look: func(context.Context) (bool, error) { return true, nil }, status: api.OutcomeSucceeded},
+		"no effect":   {look: func(context.Context) (bool, error) { return false, nil }, again: true, status: api.OutcomeSucceeded},
+		"probe fails": {
+			look:   func(context.Context) (bool, error) { return false, errors.New("engine unavailable") },
+			status: api.OutcomeUnknown, words: "whether it took effect: engine unavailable",
 		},
-		"panics": {
-			look: func(context.Context) (bool, error) { panic("oh") }, status: api.OutcomeUnknown, words: "a bug in restart: oh",
+		"probe panics": {
+			look:   func(context.Context) (bool, error) { panic("boom") },
+			status: api.OutcomeUnknown, words: "panicked in restart: boom",
 		},
-		"is stuck": {
+		"probe times out": {
 			look:   func(ctx context.Context) (bool, error) { <-ctx.Done(); return false, ctx.Err() },
-			status: api.OutcomeUnknown, words: "took longer than 5m0s",
+			status: api.OutcomeUnknown, words: "timed out after 5m0s",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -114,13 +115,13 @@ func TestProbedCommand(t *testing.T) {
 				}
 				result := r.ended("cmd_1", c.status, reason)
 				if !strings.Contains(result.Error, c.words) {
-					t.Errorf("it says %q", result.Error)
+					t.Errorf("error = %q, want it to contain %q", result.Error, c.words)
 				}
 				want := []string{"web"}
 				if c.again {
 					want = append(want, "web")
-				} else if c.status == api.OutcomeSucceeded && !strings.Contains(string(result.Output), "seen") {
-					t.Errorf("the output is %s", result.Output)
+				} else if c.status == api.OutcomeSucceeded && !strings.Contains(string(result.Output), "probed") {
+					t.Errorf("output = %s, want the probe's output", result.Output)
 				}
 				r.saw(append(want, "next")...)
 			})
@@ -128,15 +129,15 @@ func TestProbedCommand(t *testing.T) {
 	}
 }
 
-// What the attempt found is remembered, however often the agent dies while it looks:
-// else what has happened would happen again.
+// The original fingerprint must survive crashes during the probe. Otherwise a
+// command that already took effect would run again.
 func TestProbeKnowsWhatWasThere(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.begin("restart")
 		looks := 0
 		r.look = func(ctx context.Context) (bool, error) {
 			if looks++; looks < 3 {
-				<-ctx.Done() // the agent dies again
+				<-ctx.Done() // block until the next restart
 				return false, ctx.Err()
 			}
 			return true, nil
@@ -152,25 +153,24 @@ func TestProbeKnowsWhatWasThere(t *testing.T) {
 	})
 }
 
-// What cannot be looked at is not begun.
 func TestNothingBeginsBlindly(t *testing.T) {
 	bubble(t, func(r *rig) {
-		r.look = func(context.Context) (bool, error) { return false, errors.New("the engine is gone") }
+		r.look = func(context.Context) (bool, error) { return false, errors.New("engine unavailable") }
 		r.take(r.restartOf("cmd_1", "a", "web"))
 		r.Wait()
 		r.saw()
-		if result := r.ended("cmd_1", api.OutcomeFailed, ""); result.Error != "the engine is gone" || result.Attempt != 0 {
-			t.Errorf("it says %+v", result)
+		if result := r.ended("cmd_1", api.OutcomeFailed, ""); result.Error != "engine unavailable" || result.Attempt != 0 {
+			t.Errorf("result = %+v, want the probe's error and no attempts", result)
 		}
 	})
 }
 
-// The next process may be another version, or another install. What it may not
-// run has never run only if it never began.
+// After a restart the agent may have a different version or tier. A command it
+// can no longer run is reported as rejected only if it never started.
 func TestNextProcessMayNotRunIt(t *testing.T) {
 	for name, change := range map[string]func(r *rig){
-		"it has no such kind": func(r *rig) { r.without = "stop" },
-		"its tier is lower":   func(r *rig) { r.lowered(api.TierObserve) },
+		"unsupported kind": func(r *rig) { r.without = "stop" },
+		"lower tier":       func(r *rig) { r.lowered(api.TierObserve) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(r *rig) {
@@ -182,7 +182,7 @@ func TestNextProcessMayNotRunIt(t *testing.T) {
 				r.Wait()
 				r.saw("web")
 				if result := r.ended("cmd_1", api.OutcomeUnknown, "interrupted"); result.Attempt != 1 || result.StartedAt == nil {
-					t.Errorf("it says %+v", result)
+					t.Errorf("result = %+v, want attempt 1 and a start time", result)
 				}
 				reason := "invalid"
 				if r.tier != nil {
@@ -194,7 +194,7 @@ func TestNextProcessMayNotRunIt(t *testing.T) {
 	}
 }
 
-// filled is a disk with no room, until free is called.
+// fillDisk uses all free space on dir's file system until free is called.
 func filled(t *testing.T, dir string) (free func()) {
 	t.Helper()
 	path := filepath.Join(dir, "filler")
@@ -212,20 +212,20 @@ func filled(t *testing.T, dir string) (free func()) {
 	}
 }
 
-// results is how often the agent was told to send one.
+// resultCount returns the number of result notifications.
 func (r *rig) results() (n int) {
 	r.note(func() { n = r.done })
 	return n
 }
 
-// runs is how often a handler began.
+// runCount returns the number of handler calls.
 func (r *rig) runs() (n int) {
 	r.note(func() { n = len(r.ran) })
 	return n
 }
 
-// A disk that is full when a handler ends holds up the command, and does not
-// leave it to the next start.
+// If the disk is full when a handler returns, the command completes once space
+// is available, without an agent restart.
 func TestFullDiskIsWaitedFor(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 1<<20)
 	synctest.Test(t, func(t *testing.T) {
@@ -246,14 +246,14 @@ func TestFullDiskIsWaitedFor(t *testing.T) {
 		free()
 		r.Wait()
 		if result := r.ended("cmd_1", api.OutcomeSucceeded, ""); result.Attempt != 2 || len(result.Output) < 60_000 {
-			t.Errorf("it says %+v", result)
+			t.Errorf("result = %+v, want attempt 2 and the full output", result)
 		}
 		r.ended("cmd_2", api.OutcomeSucceeded, "")
 	})
 }
 
-// A deploy whose giving way cannot be journalled keeps its place: the newest
-// still ends up last.
+// A deploy that cannot be journaled as superseded keeps its place in the queue,
+// so the newest deploy still runs last.
 func TestFullDiskWhileGivingWay(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 2<<20)
 	synctest.Test(t, func(t *testing.T) {
@@ -261,7 +261,7 @@ func TestFullDiskWhileGivingWay(t *testing.T) {
 		r.start()
 		defer r.end()
 		r.handle = r.slowly
-		for i := range 20 { // so that the large one and the newest are apart in the file
+		for i := range 20 { // padding that puts cmd_a and cmd_z on different pages
 			id := fmt.Sprintf("cmd_m%d", i)
 			if _, err := r.journal.Receive(id, 1, `{}`); err != nil {
 				t.Fatal(err)
@@ -287,12 +287,12 @@ func TestFullDiskWhileGivingWay(t *testing.T) {
 	})
 }
 
-// exhaust fills what is free within the journal's file, but for small pieces.
+// fillJournal uses up the journal file's free pages, leaving only small gaps.
 func (r *rig) exhaust() {
 	n := 0
 	for size := 400_000; size > 20_000; {
 		n++
-		// They come after all others.
+		// The high sequence number sorts these entries last.
 		if _, err := r.journal.Receive(fmt.Sprintf("cmd_f%d", n), 1<<40, strings.Repeat(" ", size)); err != nil {
 			size = size * 3 / 4
 		}

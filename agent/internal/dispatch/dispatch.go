@@ -1,7 +1,7 @@
-// Package dispatch takes commands through their life on the node (PROTOCOL.md
-// section 6): verified, journalled, acked, run, their result kept. Those of one
-// lane run in order, lanes side by side, so that a slow deploy of one app never
-// holds up another's stop.
+// Package dispatch executes commands on a node. Each command is verified,
+// journaled, acked and run, and then its result is journaled. Commands in a
+// lane run in order and lanes run concurrently, so a slow deploy of one app
+// does not delay another app. See PROTOCOL.md, "Commands".
 package dispatch
 
 import (
@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	maxLanes = 8  // how many commands run side by side; the others wait
-	maxID    = 64 // characters of a command's id
+	maxLanes = 8  // maximum number of commands running at once
+	maxID    = 64 // maximum length of a command ID in bytes
 )
 
 // KeySource supplies the server's command signing keys, which can rotate.
@@ -82,18 +82,18 @@ type Dispatcher struct {
 	wg    sync.WaitGroup
 }
 
-// handler is a kind with what carries it out.
+// handler is a registered command kind.
 type handler struct {
 	api.AnyKind
-	// prepare checks a payload and says in which lane it runs, and how.
+	// prepare validates a payload and returns its lane and task.
 	prepare func(payload json.RawMessage) (lane string, do work, err error)
 }
 
-// work is a handler and a probe that have their payload.
+// task is a handler and optional probe bound to a payload.
 type work struct {
 	kind    api.AnyKind
-	resumed bool            // accepted or begun by an earlier process
-	given   []api.SecretSet // by the last ack
+	resumed bool            // accepted or started by a previous agent process
+	given   []api.SecretSet // from the most recent ack
 	run     func(context.Context, []api.SecretSet) (any, error)
 	probe   func(context.Context) (output any, sign string, err error) // nil for most kinds
 }
@@ -108,23 +108,31 @@ func New(c Config) *Dispatcher {
 	}
 }
 
-// A Probe looks at what a command changes. The sign is another one once that has
-// happened, and "" where it cannot have. So no clock has to be right.
+// A Probe inspects the state that a command modifies, to determine after a
+// crash whether the command took effect, without relying on clocks. The
+// fingerprint must change once the command takes effect. An empty fingerprint
+// means that it has not.
 type Probe[P api.Payload, R any] func(ctx context.Context, p P) (res R, sign string, err error)
 
-// Handle carries out commands of kind k with do. A kind that is probed after a
-// crash needs the probe.
-func Handle[P api.Payload, R any](d *Dispatcher, k api.Kind[P, R], do func(context.Context, P) (R, error), probe ...Probe[P, R]) {
+// Handle registers fn as the handler for commands of kind k. A kind with the
+// policy [api.RecoveryProbe] is registered only if a probe is given.
+func Handle[P api.Payload, R any](
+	d *Dispatcher, k api.Kind[P, R], do func(context.Context, P) (R, error), probe ...Probe[P, R],
+) {
 	HandleWithSecrets(d, k, func(ctx context.Context, p P, _ ...api.SecretSet) (R, error) { return do(ctx, p) }, probe...)
 }
 
-// HandleWithSecrets is On for a kind whose commands are given secrets: those of the last ack.
-func HandleWithSecrets[P api.Payload, R any](d *Dispatcher, k api.Kind[P, R], do func(context.Context, P, ...api.SecretSet) (R, error), probe ...Probe[P, R]) {
+// HandleWithSecrets is like [Handle], but also passes fn the secrets returned
+// by the command's most recent ack.
+func HandleWithSecrets[P api.Payload, R any](
+	d *Dispatcher, k api.Kind[P, R],
+	do func(context.Context, P, ...api.SecretSet) (R, error), probe ...Probe[P, R],
+) {
 	if k.RecoveryPolicy() == api.RecoveryProbe && len(probe) == 0 {
-		return // Missing names it
+		return // reported by UnhandledKinds
 	}
 	d.kinds[k.Name()] = handler{k, func(payload json.RawMessage) (string, work, error) {
-		p, err := k.Parse(payload) // again: the server is not trusted
+		p, err := k.Parse(payload) // do not rely on the server's validation
 		if err != nil {
 			return "", work{}, err
 		}
@@ -136,7 +144,7 @@ func HandleWithSecrets[P api.Payload, R any](d *Dispatcher, k api.Kind[P, R], do
 	}}
 }
 
-// UnhandledKinds names the kinds that nothing carries out.
+// UnhandledKinds returns the names of the command kinds that have no handler.
 func (d *Dispatcher) UnhandledKinds() (names []string) {
 	for _, k := range api.Kinds {
 		if d.kinds[k.Name()].prepare == nil {
@@ -146,16 +154,17 @@ func (d *Dispatcher) UnhandledKinds() (names []string) {
 	return names
 }
 
-// Receive journals items one by one, so that a bad one never blocks the next, and
-// then lets in what the server allows. An error means that the server could
-// not be asked; the rest is asked for with the next Take.
+// Receive verifies and journals fetched items, each a JSON [api.CommandItem],
+// and then acks and queues all pending commands. An invalid item does not block
+// the others. It returns an error if an ack or the journal fails; the next call
+// retries the remaining acks.
 func (d *Dispatcher) Receive(ctx context.Context, items []json.RawMessage) error {
 	for _, raw := range items {
 		id, item, err := d.open(raw)
 		if err != nil {
-			// It has no id that could be believed, so nothing is said of one: the
-			// real command, if there is one, ends by itself.
-			d.cfg.Log.Error("command not verified", "seq", item.Seq, "err", err)
+			// The ID cannot be trusted, so no result is sent. If a real command
+			// exists, it expires on the server.
+			d.cfg.Log.Error("command verification failed", "seq", item.Seq, "err", err)
 			d.cfg.Events.Record("command_not_verified", err.Error())
 			continue
 		}
@@ -174,12 +183,13 @@ func (d *Dispatcher) Receive(ctx context.Context, items []json.RawMessage) error
 	return d.admit(ctx)
 }
 
-// again is for a command that the journal has already. The server would not
-// send one that it knows to have ended, so it gets that one's result again.
+// handleDuplicate handles a command that is already journaled. The server
+// redelivers only commands it considers unfinished, so any result is resent.
 func (d *Dispatcher) again(known *journal.Entry, item api.CommandItem) error {
 	if known.Data != item.Data {
-		d.cfg.Log.Error("command came again with other content", "command", known.ID)
-		d.cfg.Events.Record("command_conflict", fmt.Sprintf("command %s came again with other content and was refused", known.ID))
+		d.cfg.Log.Error("command redelivered with different content", "command", known.ID)
+		d.cfg.Events.Record("command_conflict",
+			fmt.Sprintf("command %s was refused: redelivered with different content", known.ID))
 		return nil
 	}
 	wanted, err := d.cfg.Journal.RequeueResults([]string{known.ID})
@@ -192,11 +202,11 @@ func (d *Dispatcher) again(known *journal.Entry, item api.CommandItem) error {
 	return nil
 }
 
-// open verifies before it reads. Of what is verified the id is enough: whether
-// the rest makes sense is judged, and told, under that.
+// verify checks an item's signature and extracts the command ID. The remaining
+// fields are validated later, so that errors can be reported under that ID.
 func (d *Dispatcher) open(raw json.RawMessage) (id string, item api.CommandItem, err error) {
 	if err := api.Unmarshal(raw, &item); err != nil {
-		return "", item, fmt.Errorf("read item: %w", err)
+		return "", item, fmt.Errorf("decode command item: %w", err)
 	}
 	if err := seal.Verify(item.Envelope, seal.TagCommand, d.cfg.Node, d.cfg.Keys.SigningKeys()); err != nil {
 		return "", item, err
@@ -205,23 +215,23 @@ func (d *Dispatcher) open(raw json.RawMessage) (id string, item api.CommandItem,
 		ID string `json:"id"`
 	}
 	if err := api.Unmarshal([]byte(item.Data), &c); err != nil {
-		return "", item, fmt.Errorf("read command: %w", err)
+		return "", item, fmt.Errorf("decode command: %w", err)
 	}
 	if c.ID == "" || len(c.ID) > maxID {
-		return "", item, fmt.Errorf("read command: its id has %d characters, not 1 to %d", len(c.ID), maxID)
+		return "", item, fmt.Errorf("command ID has length %d, must be 1 to %d", len(c.ID), maxID)
 	}
 	return c.ID, item, nil
 }
 
 func parse(data string) (c api.Command, err error) {
 	if err := api.Unmarshal([]byte(data), &c); err != nil {
-		return c, api.Errorf(api.Invalid, "the command cannot be read: %v", err)
+		return c, api.Errorf(api.Invalid, "malformed command: %v", err)
 	}
 	return c, nil
 }
 
-// admit asks for what was received and lets it into its lane. A server that
-// fails at one command holds up that one's lane, and no other.
+// admit acks received commands and queues those that may run. An internal
+// server error for one command blocks only that command's lane.
 func (d *Dispatcher) admit(ctx context.Context) error {
 	waiting, err := d.cfg.Journal.List(journal.Received)
 	if err != nil {
@@ -253,7 +263,8 @@ func (d *Dispatcher) admit(ctx context.Context) error {
 	return errors.Join(slices.Collect(maps.Values(held))...)
 }
 
-// judge says whether the agent may run a command at all.
+// validate checks that the agent can run a command and returns its lane and
+// task.
 func (d *Dispatcher) judge(e journal.Entry) (lane string, w work, err error) {
 	c, err := parse(e.Data)
 	if err != nil {
@@ -262,11 +273,11 @@ func (d *Dispatcher) judge(e journal.Entry) (lane string, w work, err error) {
 	h, ok := d.kinds[c.Kind]
 	switch {
 	case !ok:
-		return "", w, api.Errorf(api.Invalid, "this agent has no kind %q", c.Kind)
+		return "", w, api.Errorf(api.Invalid, "unsupported command kind %q", c.Kind)
 	case c.ExpiresAt.IsZero():
-		return "", w, api.Errorf(api.Invalid, "the command says no expires_at")
+		return "", w, api.Errorf(api.Invalid, "command has no expires_at")
 	case len(c.Payload) > api.MaxDocument:
-		return "", w, api.Errorf(api.TooLarge, "the payload has %d bytes; %d is the most", len(c.Payload), api.MaxDocument)
+		return "", w, api.Errorf(api.TooLarge, "payload is %d bytes; the limit is %d", len(c.Payload), api.MaxDocument)
 	}
 	if err := d.mayDo(h); err != nil {
 		return "", w, err
@@ -276,17 +287,18 @@ func (d *Dispatcher) judge(e journal.Entry) (lane string, w work, err error) {
 	return lane, w, err
 }
 
-// mayDo holds a kind to the tier. It may be lowered at any time, so it is asked
-// again before a command starts.
+// checkTier returns [api.TierTooLow] if the node's tier does not allow k. The
+// tier can change at any time, so it is checked again before a command starts.
 func (d *Dispatcher) mayDo(k api.AnyKind) error {
 	if tier := d.cfg.Tier.Tier(); tier != nil && *tier < int(k.Tier()) {
-		return api.Errorf(api.TierTooLow, "this node allows tier %d, and %s needs %d", *tier, k.Name(), k.Tier())
+		return api.Errorf(api.TierTooLow, "%s requires tier %d, but this node allows tier %d",
+			k.Name(), k.Tier(), *tier)
 	}
 	return nil
 }
 
-// ask acks a command: the commit point. Refused is for good; an error means
-// that there was no answer of the server's.
+// ack acknowledges a command and journals the server's decision. This is the
+// commit point. A refusal is final; an error means the ack should be retried.
 func (d *Dispatcher) ask(ctx context.Context, id string) (given []api.SecretSet, allowed bool, err error) {
 	given, err = d.cfg.Acker.Ack(ctx, id)
 	if err == nil {
@@ -300,22 +312,22 @@ func (d *Dispatcher) ask(ctx context.Context, id string) (given []api.SecretSet,
 	if !ok || problem.NextAction() != api.ActionGiveUp {
 		return nil, false, err
 	}
-	d.cfg.Log.Info("command must not run", "command", id, "code", problem.Code)
+	d.cfg.Log.Info("server refused command ack", "command", id, "code", problem.Code)
 	return nil, false, d.cfg.Journal.Refuse(id, string(problem.Code))
 }
 
-// reject ends what the agent may not run. What an earlier process had begun is
-// not said to have never run.
+// reject finishes a command that the agent may not run. If the command had
+// already started, its outcome is reported as unknown rather than rejected.
 func (d *Dispatcher) reject(e journal.Entry, cause error) error {
 	problem := api.AsError(cause)
 	if e.Step == journal.Started {
-		return d.finish(e.ID, d.interrupted(&e, "the agent ended while it ran, and may not go on with it: "+problem.Detail))
+		return d.finish(e.ID, d.interrupted(&e, "agent exited during the command and cannot resume it: "+problem.Detail))
 	}
 	return d.finish(e.ID, api.Result{Status: api.OutcomeRejected, Reason: string(problem.Code), Error: problem.Detail})
 }
 
-// finish keeps a result, cut to what the server takes. What is no UTF-8 is
-// mended before: JSON would do so later, and make it longer.
+// finish journals a result, truncated to the server's limits. Invalid UTF-8 is
+// replaced first, because JSON encoding would otherwise lengthen it afterward.
 func (d *Dispatcher) finish(id string, r api.Result) error {
 	r.Error = api.Truncate(strings.ToValidUTF8(r.Error, "\uFFFD"), api.MaxMessage)
 	if len(r.Output) > api.MaxOutput {
@@ -329,7 +341,7 @@ func (d *Dispatcher) finish(id string, r api.Result) error {
 	return nil
 }
 
-// Resume takes up what an earlier process had accepted or begun.
+// Resume queues the commands that a previous agent process accepted or started.
 func (d *Dispatcher) Resume(ctx context.Context) error {
 	open, err := d.cfg.Journal.List(journal.Accepted, journal.Started)
 	if err != nil {
@@ -349,17 +361,17 @@ func (d *Dispatcher) Resume(ctx context.Context) error {
 	return nil
 }
 
-// Wait returns when all that was let in has ended.
+// Wait blocks until all lanes have finished or been canceled.
 func (d *Dispatcher) Wait() { d.wg.Wait() }
 
-// Busy reports whether something of a lane is running or waiting to run.
+// Busy reports whether the lane has a running or queued command.
 func (d *Dispatcher) Busy(lane string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.lanes[lane] != nil
 }
 
-// Idle reports whether nothing is running or waiting to run.
+// Idle reports whether no commands are running or queued.
 func (d *Dispatcher) Idle() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

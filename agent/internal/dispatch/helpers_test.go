@@ -20,8 +20,8 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// rig is a dispatcher on a real journal, with a server that answers and
-// handlers that do what a test wants.
+// fixture is a dispatcher with a real journal, a fake server and configurable
+// handlers.
 type rig struct {
 	*dispatch.Dispatcher
 	t       *testing.T
@@ -32,21 +32,21 @@ type rig struct {
 	signer  seal.Signer
 	seq     int64
 	tier    *int
-	without string // a kind that this agent does not have
+	without string // command kind to leave unregistered
 
-	answer func(id string) error                                   // to an ack; nil is yes
-	handle func(ctx context.Context, app string) ([]string, error) // app is the name in the payload
-	look   func(ctx context.Context) (bool, error)                 // the probe of restart: whether it has happened
+	answer func(id string) error                                   // the server's response to an ack
+	handle func(ctx context.Context, app string) ([]string, error) // app is the payload's app name
+	look   func(ctx context.Context) (bool, error)                 // reports whether a restart took effect
 
 	mu     sync.Mutex
-	asked  []string // ids
-	ran    []string // apps, in the order in which their handlers began
-	given  []int64  // versions of the secrets that deploys got
+	asked  []string // command IDs
+	ran    []string // app names, in handler start order
+	given  []int64  // secret versions passed to deploy handlers
 	events []string
 	done   int
 }
 
-// bubble runs do with a rig under fake time.
+// withFixture calls fn with a started fixture in a synctest bubble.
 func bubble(t *testing.T, do func(r *rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, filepath.Join(t.TempDir(), "journal.db"))
@@ -69,7 +69,8 @@ func newRig(t *testing.T, path string) *rig {
 	}
 }
 
-// start is a start of the agent, up to where it would fetch.
+// start opens the journal and resumes its commands, as the agent does at
+// startup.
 func (r *rig) start() {
 	r.t.Helper()
 	var err error
@@ -112,7 +113,7 @@ func (r *rig) handlers() {
 		return res, err
 	}, func(ctx context.Context, _ api.RestartPayload) (api.RestartResult, string, error) {
 		done, err := r.look(ctx)
-		return api.RestartResult{DeploymentID: "seen"}, fmt.Sprint("happened: ", done), err
+		return api.RestartResult{DeploymentID: "probed"}, fmt.Sprint("restarted: ", done), err
 	})
 	dispatch.Handle(d, api.Diagnostics, func(context.Context, api.DiagnosticsPayload) (res api.Diagnosis, err error) { return res, nil })
 	dispatch.Handle(d, api.Remove, func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
@@ -126,8 +127,8 @@ func (r *rig) run(ctx context.Context, app string) ([]string, error) {
 	return r.handle(ctx, app)
 }
 
-// canary is what every ack gives, as a new version each time.
-const canary = "canary-of-the-ack"
+// canary is the secret value returned by every ack, each time as a new version.
+const canary = "canary-secret"
 
 func (r *rig) Ack(_ context.Context, id string) (given []api.SecretSet, err error) {
 	var answer func(string) error
@@ -139,7 +140,6 @@ func (r *rig) Ack(_ context.Context, id string) (given []api.SecretSet, err erro
 	return given, answer(id)
 }
 
-// ceiling is the tier of now, which lowered changes.
 func (r *rig) Tier() (tier *int) {
 	r.note(func() { tier = r.tier })
 	return tier
@@ -150,7 +150,7 @@ func (r *rig) lowered(to api.Tier) {
 	r.note(func() { r.tier = &tier })
 }
 
-// answers has the server answer differently from now on.
+// setAckFunc changes how the fake server responds to acks.
 func (r *rig) answers(answer func(id string) error) { r.note(func() { r.answer = answer }) }
 
 func (r *rig) SigningKeys() seal.Keys {
@@ -162,14 +162,15 @@ func (r *rig) Notify() { r.note(func() { r.done++ }) }
 func (r *rig) Record(kind, message string) {
 	r.note(func() { r.events = append(r.events, kind+": "+message) })
 }
+
 func (r *rig) note(do func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	do()
 }
 
-// end is a shutdown: handlers are told, and their commands stay begun. A kill
-// leaves the same journal.
+// shutdown cancels running handlers and closes the journal. Their commands
+// remain in the Started step, as they would after a crash.
 func (r *rig) end() {
 	r.t.Helper()
 	r.stop()
@@ -185,8 +186,7 @@ func (r *rig) restart() {
 	r.start()
 }
 
-// take gives the dispatcher what was fetched, and expects that the server
-// could be asked.
+// receive passes items to the dispatcher and fails the test on error.
 func (r *rig) take(items ...json.RawMessage) {
 	r.t.Helper()
 	if err := r.Receive(r.ctx, items); err != nil {
@@ -194,7 +194,7 @@ func (r *rig) take(items ...json.RawMessage) {
 	}
 }
 
-// sign makes an item of a document for a node.
+// sign returns a command item containing document, signed for node.
 func (r *rig) sign(node, document string) json.RawMessage {
 	r.t.Helper()
 	r.seq++
@@ -205,7 +205,7 @@ func (r *rig) sign(node, document string) json.RawMessage {
 	return item
 }
 
-// command is a document.
+// command returns an unsigned command with the default TTL.
 func (r *rig) command(id, kind, payload string) api.Command {
 	return api.Command{
 		ID: id, Kind: kind, CreatedAt: time.Now(), ExpiresAt: time.Now().Add(api.DefaultCommandTTL), Payload: json.RawMessage(payload),
@@ -221,7 +221,7 @@ func (r *rig) item(c api.Command) json.RawMessage {
 	return r.sign("node_1", string(text))
 }
 
-// stopOf is an item: stop app in the lane.
+// stopItem returns a signed stop command for app in the given lane.
 func (r *rig) stopOf(id, lane, app string) json.RawMessage {
 	r.t.Helper()
 	return r.item(r.command(id, "stop", names(lane, app)))
@@ -252,7 +252,7 @@ func (r *rig) entry(id string) *journal.Entry {
 	return e
 }
 
-// ended wants a command to have this result, and returns it.
+// wantResult checks a command's status and reason and returns its result.
 func (r *rig) ended(id string, status api.Outcome, reason string) api.Result {
 	r.t.Helper()
 	e := r.entry(id)
@@ -261,55 +261,56 @@ func (r *rig) ended(id string, status api.Outcome, reason string) api.Result {
 		return api.Result{}
 	}
 	if err := (api.ResultRequest{ID: id, Result: *e.Result}).Validate(); err != nil {
-		r.t.Errorf("the server would refuse the result of %s: %v", id, err)
+		r.t.Errorf("result of %s is invalid: %v", id, err)
 	}
 	if e.Result.Status != status || e.Result.Reason != reason {
-		r.t.Errorf("%s ended as %s %q (%s), want %s %q", id, e.Result.Status, e.Result.Reason, e.Result.Error, status, reason)
+		r.t.Errorf("%s: result = %s %q (%s), want %s %q", id, e.Result.Status, e.Result.Reason, e.Result.Error, status, reason)
 	}
 	return *e.Result
 }
 
-// at wants a command to be at a step.
+// wantStep checks a command's journal step.
 func (r *rig) at(id string, want journal.Step) {
 	r.t.Helper()
 	if e := r.entry(id); e == nil || e.Step != want {
-		r.t.Errorf("%s is %.200s, want %s", id, fmt.Sprintf("%+v", e), want)
+		r.t.Errorf("%s: entry = %.200s, want step %s", id, fmt.Sprintf("%+v", e), want)
 	}
 }
 
-// saw wants exactly these apps to have been begun, in this order.
+// wantRuns checks that handlers started for exactly these apps, in order.
 func (r *rig) saw(want ...string) {
 	r.t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !slices.Equal(r.ran, want) {
-		r.t.Errorf("begun were %v, want %v", r.ran, want)
+		r.t.Errorf("handlers ran for %v, want %v", r.ran, want)
 	}
 }
 
-// noticed wants one event of this kind with these words, and forgets all.
+// wantEvent checks that exactly one event was recorded, with the given kind and
+// substrings, and then clears it.
 func (r *rig) noticed(kind string, words ...string) {
 	r.t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.events) != 1 || !strings.HasPrefix(r.events[0], kind+": ") {
-		r.t.Errorf("events are %q, want one %s", r.events, kind)
+		r.t.Errorf("events = %q, want one %s", r.events, kind)
 	} else {
 		for _, word := range words {
 			if !strings.Contains(r.events[0], word) {
-				r.t.Errorf("the event %q does not say %q", r.events[0], word)
+				r.t.Errorf("event %q does not contain %q", r.events[0], word)
 			}
 		}
 	}
 	r.events = nil
 }
 
-// slowly is a handler that takes a minute.
+// slowHandler takes one minute.
 func (r *rig) slowly(ctx context.Context, _ string) ([]string, error) {
 	return nil, sleep(ctx, time.Minute)
 }
 
-// sleep is a handler that takes so long, unless it is told to stop.
+// sleep waits until d elapses or ctx is done.
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():

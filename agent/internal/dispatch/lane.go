@@ -14,33 +14,34 @@ import (
 )
 
 const (
-	maxAttempts = 3                // how often a repeatable command is begun
-	patience    = 30 * time.Second // for a handler to end once its time is over
+	maxAttempts = 3                // maximum number of times a retryable command is started
+	patience    = 30 * time.Second // how long a handler may take to return after cancellation
 )
 
-// lane is a queue in front of one thing that commands change. It exists while
-// something is in it.
+// lane is a queue of commands that modify the same resource. It exists only
+// while it has a running or waiting job.
 type lane struct {
 	waiting []job
-	at      *turn // of what runs, or ran last
+	at      *turn // belongs to the running or most recent job
 }
 
 type job struct {
 	id string
 	work
 	*turn
-	stuck <-chan ending // of a handler that did not end in its time, and may yet
+	stuck <-chan ending // non-nil while a timed-out handler is still running
 }
 
-// ending is what a handler or a probe has said.
+// outcome is the return value of a handler or probe.
 type ending struct {
 	output any
-	sign   string // of a probe
+	sign   string // probes only
 	err    error
 }
 
-// enter puts a job at the end of its lane. One that supersedes takes the place
-// of those of its kind that have not begun: the newest intent is what counts.
+// enqueue appends j to the named lane. If j's kind supersedes, j replaces
+// queued jobs of the same kind that have not started, and asks the others to
+// yield (see [Preemptible]).
 func (d *Dispatcher) enter(ctx context.Context, name string, j job) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -65,24 +66,28 @@ func (d *Dispatcher) enter(ctx context.Context, name string, j job) {
 	l.waiting = append(l.waiting, j)
 }
 
-// begun reports whether a job of an earlier process had started: then giving
-// way would hide what it may have done.
+// mayHaveStarted reports whether a previous agent process may have started the
+// job. Marking such a job superseded would hide its effects.
 func (j job) begun(of *journal.Journal) bool {
 	e, err := of.Get(j.id)
 	return err != nil || e == nil || e.Step != journal.Accepted
 }
 
-// supersede reports whether the older one is out of the way: what cannot be
-// journalled stays in its place, before the newer one.
+// supersede records that old was superseded and reports whether that succeeded.
+// If the journal write fails, old must keep its place in the queue.
 func (d *Dispatcher) supersede(old, by job) bool {
-	err := d.finish(old.id, api.Result{Status: api.OutcomeSuperseded, Reason: newerCommand, Error: gaveWay(by.id) + beforeAll})
+	err := d.finish(old.id, api.Result{
+		Status: api.OutcomeSuperseded,
+		Reason: newerCommand,
+		Error:  gaveWay(by.id) + beforeAll,
+	})
 	if err != nil {
-		d.cfg.Log.Error("superseded command not journalled", "command", old.id, "err", err)
+		d.cfg.Log.Error("failed to journal superseded command", "command", old.id, "err", err)
 	}
 	return err == nil
 }
 
-// work runs a lane until it is empty.
+// runLane runs the lane's jobs in order until it is empty or ctx is done.
 func (d *Dispatcher) work(ctx context.Context, name string) {
 	for {
 		d.mu.Lock()
@@ -103,11 +108,13 @@ func (d *Dispatcher) work(ctx context.Context, name string) {
 			d.carryOn(ctx, &j)
 		}
 		<-d.slots
-		j.settle(ctx) // two handlers are never at one lane, and this one may take for ever
+		// A lane never runs two handlers at once. A stuck handler may never
+		// return, so wait for it without holding a slot.
+		j.settle(ctx)
 	}
 }
 
-// settle waits for a handler that is stuck.
+// waitIfStuck blocks until a timed-out handler returns or ctx is done.
 func (j *job) settle(ctx context.Context) {
 	if j.stuck == nil {
 		return
@@ -119,8 +126,8 @@ func (j *job) settle(ctx context.Context) {
 	}
 }
 
-// carryOn runs a job, and takes it up again as the next process would while
-// its steps cannot be journalled: a full disk is not for ever.
+// runWithRetry runs a job, retrying while the journal cannot be written, for
+// example because the disk is full. Retries follow the crash recovery rules.
 func (d *Dispatcher) carryOn(ctx context.Context, j *job) {
 	for failures := 1; ; failures++ {
 		j.settle(ctx)
@@ -128,7 +135,7 @@ func (d *Dispatcher) carryOn(ctx context.Context, j *job) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		d.cfg.Log.Error("command not carried on; trying again", "command", j.id, "err", err)
+		d.cfg.Log.Error("failed to process command; retrying", "command", j.id, "err", err)
 		select {
 		case <-ctx.Done():
 			return
@@ -137,8 +144,8 @@ func (d *Dispatcher) carryOn(ctx context.Context, j *job) {
 	}
 }
 
-// next takes the first job only when there is a slot for it, so that it can be
-// superseded until then.
+// next dequeues the lane's first job. Call it only while holding a slot, so
+// that a job can still be superseded while it waits for one.
 func (d *Dispatcher) next(l *lane) (j job, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -150,7 +157,7 @@ func (d *Dispatcher) next(l *lane) (j job, ok bool) {
 	return j, true
 }
 
-// run takes a job from its permit to its result.
+// run checks that a job may still run, executes it and journals the result.
 func (d *Dispatcher) run(ctx context.Context, j *job) error {
 	e, err := d.cfg.Journal.Get(j.id)
 	if err != nil || e == nil || e.Step != journal.Accepted && e.Step != journal.Started {
@@ -165,7 +172,11 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 		return err
 	}
 	if e.Step == journal.Accepted && c.StartBy != nil && d.cfg.Clock().After(*c.StartBy) {
-		return d.finish(j.id, api.Result{Status: api.OutcomeRejected, Reason: "start_deadline_exceeded", Error: "it was to start by " + c.StartBy.Format(time.RFC3339)})
+		return d.finish(j.id, api.Result{
+			Status: api.OutcomeRejected,
+			Reason: "start_deadline_exceeded",
+			Error:  "missed start deadline " + c.StartBy.Format(time.RFC3339),
+		})
 	}
 	if err := d.mayDo(j.kind); err != nil {
 		return d.reject(*e, err)
@@ -194,10 +205,10 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 	return d.conclude(ctx, j, d.handle(ctx, j), r)
 }
 
-// permit asks the ack again where it may no longer hold: this process has not
-// asked it itself, or it is old. A machine that was restored from a snapshot
-// must not run what has run (PROTOCOL.md section 6). The server not being
-// reachable is waiting, for as long as it takes.
+// ensureAck reports whether the job may run. It repeats the ack if the previous
+// one has expired or was sent by another agent process, so that a machine
+// restored from a snapshot does not rerun commands. It retries until the server
+// responds or ctx is done. See PROTOCOL.md, "Acknowledgement".
 func (d *Dispatcher) permit(ctx context.Context, j *job, e *journal.Entry) (bool, error) {
 	if !j.resumed && d.cfg.Journal.Age(e.AcceptedAt) < api.AckTTL {
 		return true, nil
@@ -207,7 +218,7 @@ func (d *Dispatcher) permit(ctx context.Context, j *job, e *journal.Entry) (bool
 		if err == nil {
 			return allowed, nil
 		}
-		d.cfg.Log.Warn("waiting to ask whether a command may still run", "command", j.id, "err", err)
+		d.cfg.Log.Warn("failed to renew command ack; retrying", "command", j.id, "err", err)
 		select {
 		case <-ctx.Done():
 			return false, ctx.Err()
@@ -216,38 +227,41 @@ func (d *Dispatcher) permit(ctx context.Context, j *job, e *journal.Entry) (bool
 	}
 }
 
-// askAgain is ask for what was accepted before. What has begun and may not go
-// on has no result anybody could tell.
+// renewAck repeats the ack of an accepted command. If the server refuses a
+// command that already started, there is no result to send, so it records an
+// event instead.
 func (d *Dispatcher) askAgain(ctx context.Context, j *job, e *journal.Entry) (allowed bool, err error) {
 	j.given, allowed, err = d.ask(ctx, j.id)
 	if err == nil && !allowed && e.Step == journal.Started {
-		d.cfg.Events.Record("command_interrupted", "command "+j.id+" had begun and may not go on")
+		d.cfg.Events.Record("command_interrupted", "command "+j.id+" was interrupted and may not resume")
 	}
 	return allowed, err
 }
 
-// afterCrash says what becomes of a command that was running when its agent
-// died: again reports that it is to be run once more.
+// afterCrash decides what to do with a command that was running when the agent
+// exited. It either sets retry or returns the final result.
 func (d *Dispatcher) afterCrash(ctx context.Context, j *job, e *journal.Entry) (r api.Result, again bool) {
 	if j.kind.RecoveryPolicy() == api.RecoveryProbe {
 		seen := d.look(ctx, j)
 		switch {
 		case seen.err != nil:
-			return d.interrupted(e, "the agent ended while it ran, and whether it took effect cannot be seen: "+seen.err.Error()), false
+			msg := "agent exited during the command and could not check whether it took effect: "
+			return d.interrupted(e, msg+seen.err.Error()), false
 		case seen.sign != "" && seen.sign != e.Fingerprint:
 			return d.succeeded(seen.output, e.StartedAt, e.Attempt), false
 		}
 	}
 	switch {
 	case j.kind.RecoveryPolicy() == api.RecoveryNone:
-		return d.interrupted(e, "the agent ended while it ran"), false
+		return d.interrupted(e, "agent exited during the command"), false
 	case e.Attempt >= maxAttempts:
-		return d.interrupted(e, fmt.Sprintf("the agent ended %d times while it ran", e.Attempt)), false
+		return d.interrupted(e, fmt.Sprintf("agent exited %d times during the command", e.Attempt)), false
 	}
 	return r, true
 }
 
-// interrupted is the result of what had begun and of which nobody can tell.
+// interrupted returns the result for a started command whose outcome is
+// unknown.
 func (d *Dispatcher) interrupted(e *journal.Entry, why string) api.Result {
 	return api.Result{
 		Status: api.OutcomeUnknown, Reason: "interrupted", Error: why,
@@ -255,8 +269,8 @@ func (d *Dispatcher) interrupted(e *journal.Entry, why string) api.Result {
 	}
 }
 
-// conclude makes a result of what the handler says. When the agent was told to stop
-// meanwhile, nothing is said of the command: the next process looks.
+// recordOutcome journals the result for a handler's outcome. A failure during
+// shutdown is not recorded; the next agent process recovers the command.
 func (d *Dispatcher) conclude(ctx context.Context, j *job, said ending, r api.Result) error {
 	switch {
 	case said.err == nil:
@@ -277,7 +291,7 @@ func (d *Dispatcher) conclude(ctx context.Context, j *job, said ending, r api.Re
 	return d.finish(j.id, r)
 }
 
-// handle runs the handler of a job.
+// runHandler runs the job's handler.
 func (d *Dispatcher) handle(ctx context.Context, j *job) ending {
 	return d.guard(ctx, j, func(ctx context.Context) (e ending) {
 		e.output, e.err = j.run(context.WithValue(ctx, turnKey{}, j.turn), j.given)
@@ -285,7 +299,7 @@ func (d *Dispatcher) handle(ctx context.Context, j *job) ending {
 	})
 }
 
-// look runs the probe of a job.
+// runProbe runs the job's probe.
 func (d *Dispatcher) look(ctx context.Context, j *job) ending {
 	return d.guard(ctx, j, func(ctx context.Context) (e ending) {
 		e.output, e.sign, e.err = j.probe(ctx)
@@ -293,8 +307,9 @@ func (d *Dispatcher) look(ctx context.Context, j *job) ending {
 	})
 }
 
-// guard bounds what a kind does. One that does not end when its time is over, on a
-// disk that hangs perhaps, is left to itself: the command ends all the same.
+// callWithTimeout calls fn with the timeout of the job's kind. If fn ignores
+// cancellation, for example because it is blocked on a hung disk, it is left
+// running and the job is marked stuck.
 func (d *Dispatcher) guard(ctx context.Context, j *job, do func(context.Context) ending) (e ending) {
 	bounded, cancel := context.WithTimeout(ctx, j.kind.Timeout())
 	defer cancel()
@@ -306,22 +321,22 @@ func (d *Dispatcher) guard(ctx context.Context, j *job, do func(context.Context)
 		select {
 		case e = <-ended:
 		case <-time.After(patience):
-			d.cfg.Log.Error("handler does not end", "command", j.id)
-			j.stuck, e.err = ended, errors.New("it has not ended yet, and nobody can tell what it does")
+			d.cfg.Log.Error("handler did not return after cancellation", "command", j.id)
+			j.stuck, e.err = ended, errors.New("handler is still running and its outcome is unknown")
 		}
 	}
 	if e.err != nil && ctx.Err() == nil && bounded.Err() != nil {
-		e.err = fmt.Errorf("it took longer than %v: %w", j.kind.Timeout(), e.err)
+		e.err = fmt.Errorf("timed out after %v: %w", j.kind.Timeout(), e.err)
 	}
 	return e
 }
 
-// safely keeps a panic from being the agent's end: it is this command's failure.
+// callWithRecover calls fn and converts a panic into a command failure.
 func (d *Dispatcher) safely(ctx context.Context, j *job, do func(context.Context) ending) (e ending) {
 	defer func() {
 		if p := recover(); p != nil {
 			d.cfg.Log.Error("handler panicked", "command", j.id, "panic", p, "stack", string(debug.Stack()))
-			e = ending{err: fmt.Errorf("the agent has a bug in %s: %v", j.kind.Name(), p)}
+			e = ending{err: fmt.Errorf("agent panicked in %s: %v", j.kind.Name(), p)}
 		}
 	}()
 	return do(ctx)
@@ -331,7 +346,7 @@ func (d *Dispatcher) succeeded(output any, started time.Time, attempt int) api.R
 	r := api.Result{Status: api.OutcomeSucceeded, StartedAt: &started, FinishedAt: d.moment(), Attempt: attempt}
 	text, err := json.Marshal(output)
 	if err != nil {
-		d.cfg.Log.Error("output not encoded", "err", err)
+		d.cfg.Log.Error("failed to encode command output", "err", err)
 		return r
 	}
 	r.Output = text

@@ -22,39 +22,38 @@ func TestLanesRunInOrderAndSideBySide(t *testing.T) {
 		r.handle = r.slowly
 		began := time.Now()
 		if !r.Idle() {
-			t.Error("it is busy before anything came")
+			t.Error("Idle() = false before any command")
 		}
 		r.take(r.stopOf("cmd_1", "a", "a-1"), r.restartOf("cmd_2", "a", "a-2"), r.deployOf("cmd_3", "a", "a-3"), r.stopOf("cmd_4", "b", "b-1"))
 		if r.Idle() {
-			t.Error("it is idle with four commands")
+			t.Error("Idle() = true with four commands pending")
 		}
 		r.Wait()
 		if took := time.Since(began); took != 3*time.Minute {
-			t.Errorf("three in one lane took %v", took)
+			t.Errorf("three commands in one lane took %v, want 3m", took)
 		}
 		inOrder(t, r.ran, "a-1", "a-2", "a-3")
 		if i := slices.Index(r.ran, "b-1"); i < 0 || i > 1 {
-			t.Errorf("the other lane waited: %v", r.ran)
+			t.Errorf("run order = %v, want b-1 to start immediately", r.ran)
 		}
 		if !r.Idle() {
-			t.Error("it is busy after all has ended")
+			t.Error("Idle() = false after all commands finished")
 		}
 	})
 }
 
-// A tier that is lowered counts at once: for what waits here too, and not for what
-// has begun.
+// Lowering the tier rejects queued commands but does not affect running ones.
 func TestTierIsLoweredMeanwhile(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.handle = r.slowly
-		r.take(r.deployOf("cmd_1", "a", "begun"))
-		time.Sleep(time.Second) // else it may give way to the other deploy
+		r.take(r.deployOf("cmd_1", "a", "running"))
+		time.Sleep(time.Second) // let it start so that it is not superseded
 		r.take(r.restartOf("cmd_2", "a", "operates"), r.deployOf("cmd_3", "a", "deploys"))
 		time.Sleep(10 * time.Second)
 		r.lowered(api.TierOperate)
 		r.take(r.deployOf("cmd_4", "b", "new"))
 		r.Wait()
-		r.saw("begun", "operates")
+		r.saw("running", "operates")
 		r.ended("cmd_1", api.OutcomeSucceeded, "")
 		r.ended("cmd_2", api.OutcomeSucceeded, "")
 		r.ended("cmd_3", api.OutcomeRejected, "tier_too_low")
@@ -62,12 +61,12 @@ func TestTierIsLoweredMeanwhile(t *testing.T) {
 	})
 }
 
-// inOrder wants these among those seen, in this order.
+// checkOrder verifies that the elements of want appear in seen, in order.
 func inOrder(t *testing.T, seen []string, want ...string) {
 	t.Helper()
 	got := slices.DeleteFunc(slices.Clone(seen), func(s string) bool { return !slices.Contains(want, s) })
 	if !slices.Equal(got, want) {
-		t.Errorf("in this order: %v, want %v", got, want)
+		t.Errorf("order = %v, want %v", got, want)
 	}
 }
 
@@ -89,20 +88,20 @@ func TestAtMostEightAtOnce(t *testing.T) {
 		r.take(items...)
 		r.Wait()
 		if most.Load() != 8 || time.Since(began) != 3*time.Minute {
-			t.Errorf("20 lanes ran %d at once, for %v", most.Load(), time.Since(began))
+			t.Errorf("peak concurrency = %d, duration = %v; want 8, 3m", most.Load(), time.Since(began))
 		}
 		if list, err := r.journal.List(journal.Finished); len(list) != 20 || err != nil {
-			t.Errorf("%d ended: %v", len(list), err)
+			t.Errorf("finished commands = %d, %v; want 20", len(list), err)
 		}
 	})
 }
 
-// Field case: an older deploy finishes last and wins.
+// An older deploy must never finish after a newer one and overwrite it.
 func TestQueuedDeployGivesWayToANewerOne(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.handle = r.slowly
 		r.take(r.deployOf("cmd_1", "a", "a-1"))
-		synctest.Wait() // it runs
+		synctest.Wait() // let it start
 		r.take(
 			r.restartOf("cmd_2", "a", "a-2"),
 			r.deployOf("cmd_3", "a", "a-3"),
@@ -113,12 +112,12 @@ func TestQueuedDeployGivesWayToANewerOne(t *testing.T) {
 		)
 		old := r.ended("cmd_3", api.OutcomeSuperseded, "newer_command")
 		if !strings.Contains(old.Error, "cmd_6") || old.StartedAt != nil || old.Attempt != 0 {
-			t.Errorf("it says %+v", old)
+			t.Errorf("result = %+v, want superseded by cmd_6 without starting", old)
 		}
 		r.Wait()
 		inOrder(t, r.ran, "a-1", "a-2", "a-5", "a-6", "a-7")
 		if slices.Contains(r.ran, "a-3") {
-			t.Error("what gave way has run")
+			t.Error("the superseded command ran")
 		}
 		for _, id := range []string{"cmd_1", "cmd_2", "cmd_4", "cmd_5", "cmd_6", "cmd_7"} {
 			r.ended(id, api.OutcomeSucceeded, "")
@@ -126,7 +125,7 @@ func TestQueuedDeployGivesWayToANewerOne(t *testing.T) {
 	})
 }
 
-// Giving way would hide what it may have done.
+// Marking a started deploy as superseded would hide its effects.
 func TestBegunDeployDoesNotGiveWay(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.handle = r.slowly
@@ -147,14 +146,14 @@ func TestPanicIsThisCommandsFailure(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.handle = func(_ context.Context, app string) ([]string, error) {
 			if app == "bug" {
-				panic(errors.New("oh"))
+				panic(errors.New("boom"))
 			}
 			return nil, nil
 		}
 		r.take(r.stopOf("cmd_1", "a", "bug"), r.stopOf("cmd_2", "a", "web"))
 		r.Wait()
-		if result := r.ended("cmd_1", api.OutcomeFailed, ""); !strings.Contains(result.Error, "a bug in stop: oh") || result.Attempt != 1 {
-			t.Errorf("it says %+v", result)
+		if result := r.ended("cmd_1", api.OutcomeFailed, ""); !strings.Contains(result.Error, "panicked in stop: boom") || result.Attempt != 1 {
+			t.Errorf("result = %+v, want the panic message and attempt 1", result)
 		}
 		r.ended("cmd_2", api.OutcomeSucceeded, "")
 	})
@@ -168,37 +167,37 @@ func TestDeadlineEndsAHandlerThatIsStuck(t *testing.T) {
 			case "stuck":
 				<-ctx.Done()
 				return nil, ctx.Err()
-			case "words":
+			case "custom-error":
 				<-ctx.Done()
-				return nil, errors.New("the engine did not answer")
+				return nil, errors.New("engine did not respond")
 			case "inner":
-				return nil, fmt.Errorf("ask registry: %w", context.DeadlineExceeded)
+				return nil, fmt.Errorf("query registry: %w", context.DeadlineExceeded)
 			}
 			return nil, nil
 		}
-		r.take(r.stopOf("cmd_1", "a", "stuck"), r.deployOf("cmd_2", "b", "words"), r.stopOf("cmd_3", "c", "inner"), r.stopOf("cmd_4", "a", "web"))
+		r.take(r.stopOf("cmd_1", "a", "stuck"), r.deployOf("cmd_2", "b", "custom-error"), r.stopOf("cmd_3", "c", "inner"), r.stopOf("cmd_4", "a", "web"))
 		r.Wait()
 		if took := time.Since(began); took != api.Deploy.Timeout() {
-			t.Errorf("it took %v", took)
+			t.Errorf("commands took %v, want the deploy timeout", took)
 		}
 		for id, want := range map[string]string{
-			"cmd_1": "it took longer than 5m0s: context deadline exceeded",
-			"cmd_2": "it took longer than 15m0s: the engine did not answer",
-			"cmd_3": "ask registry: context deadline exceeded",
+			"cmd_1": "timed out after 5m0s: context deadline exceeded",
+			"cmd_2": "timed out after 15m0s: engine did not respond",
+			"cmd_3": "query registry: context deadline exceeded",
 		} {
 			if result := r.ended(id, api.OutcomeFailed, ""); result.Error != want {
-				t.Errorf("%s says %q, want %q", id, result.Error, want)
+				t.Errorf("%s: error = %q, want %q", id, result.Error, want)
 			}
 		}
 		if e := r.entry("cmd_1"); e.EndedAt.Sub(began) != api.Stop.Timeout() {
-			t.Errorf("it ended after %v", e.EndedAt.Sub(began))
+			t.Errorf("cmd_1 finished after %v, want the stop timeout", e.EndedAt.Sub(began))
 		}
 		r.ended("cmd_4", api.OutcomeSucceeded, "")
 	})
 }
 
-// What does not even end when it is told to, on a disk that hangs perhaps, holds up
-// its own lane and nothing else, and that only while it lasts.
+// A handler that ignores cancellation blocks only its own lane, and only until
+// it returns.
 func TestHandlerThatIgnoresItsDeadline(t *testing.T) {
 	bubble(t, func(r *rig) {
 		hangs := make(chan struct{})
@@ -209,15 +208,15 @@ func TestHandlerThatIgnoresItsDeadline(t *testing.T) {
 			return nil, nil
 		}
 		var items []json.RawMessage
-		for i := range 8 { // as many as run at once
+		for i := range 8 { // occupy every slot
 			items = append(items, r.stopOf(fmt.Sprint("cmd_", i), fmt.Sprint("lane_", i), "stuck"))
 		}
 		r.take(append(items, r.stopOf("cmd_other", "other", "other"), r.stopOf("cmd_next", "lane_0", "next"))...)
 		time.Sleep(api.Stop.Timeout() + time.Minute)
 		for i := range 8 {
 			result := r.ended(fmt.Sprint("cmd_", i), api.OutcomeUnknown, "stuck")
-			if !strings.HasPrefix(result.Error, "it took longer than 5m0s: it has not ended yet") || result.StartedAt == nil {
-				t.Errorf("it says %+v", result)
+			if !strings.HasPrefix(result.Error, "timed out after 5m0s: handler is still running") || result.StartedAt == nil {
+				t.Errorf("result = %+v, want a timeout and a start time", result)
 			}
 		}
 		r.ended("cmd_other", api.OutcomeSucceeded, "")
@@ -226,12 +225,12 @@ func TestHandlerThatIgnoresItsDeadline(t *testing.T) {
 		r.Wait()
 		r.ended("cmd_next", api.OutcomeSucceeded, "")
 		if n := r.runs(); n != 10 {
-			t.Errorf("%d were begun", n)
+			t.Errorf("handler calls = %d, want 10", n)
 		}
 	})
 }
 
-// An agent that is told to end does not wait for what is stuck; the next one asks.
+// Shutdown abandons a stuck handler, and the next process recovers the command.
 func TestShutdownWhileAHandlerIsStuck(t *testing.T) {
 	bubble(t, func(r *rig) {
 		hangs := make(chan struct{})
@@ -247,7 +246,7 @@ func TestShutdownWhileAHandlerIsStuck(t *testing.T) {
 		told := time.Now()
 		r.restart()
 		if took := time.Since(told); took > time.Minute {
-			t.Errorf("it took %v", took)
+			t.Errorf("restart took %v, want at most 1m", took)
 		}
 		r.Wait()
 		r.ended("cmd_1", api.OutcomeSucceeded, "")
@@ -258,31 +257,31 @@ func TestFailuresKeepTheirCode(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.handle = func(_ context.Context, app string) ([]string, error) {
 			if app == "coded" {
-				return nil, fmt.Errorf("deploy: %w", api.Errorf(api.Conflict, "a newer revision runs"))
+				return nil, fmt.Errorf("deploy: %w", api.Errorf(api.Conflict, "a newer revision is running"))
 			}
-			return nil, errors.New("the image is not there")
+			return nil, errors.New("image not found")
 		}
 		r.take(r.stopOf("cmd_1", "a", "coded"), r.stopOf("cmd_2", "a", "plain"))
 		r.Wait()
-		if result := r.ended("cmd_1", api.OutcomeFailed, "conflict"); result.Error != "a newer revision runs" {
-			t.Errorf("it says %+v", result)
+		if result := r.ended("cmd_1", api.OutcomeFailed, "conflict"); result.Error != "a newer revision is running" {
+			t.Errorf("result = %+v, want the API error's detail", result)
 		}
-		if result := r.ended("cmd_2", api.OutcomeFailed, ""); result.Error != "the image is not there" || result.StartedAt == nil || result.FinishedAt == nil {
-			t.Errorf("it says %+v", result)
+		if result := r.ended("cmd_2", api.OutcomeFailed, ""); result.Error != "image not found" || result.StartedAt == nil || result.FinishedAt == nil {
+			t.Errorf("result = %+v, want the handler's error and both timestamps", result)
 		}
 	})
 }
 
-// What the server would refuse is cut here: its 400 would lose the result.
+// The server would reject an oversized result with a 400, losing it.
 func TestResultsAreCutToTheLimits(t *testing.T) {
 	for name, c := range map[string]struct{ text, begins, ends string }{
 		"short":           {"no", "no", "no"},
 		"exact":           {strings.Repeat("x", api.MaxMessage), "xxx", "xxx"},
-		"one more":        {strings.Repeat("x", api.MaxMessage+1), "xxx", "x …"},
-		"two bytes each":  {strings.Repeat("é", api.MaxMessage), "éé", "é …"},
-		"three bytes":     {"x" + strings.Repeat("€", api.MaxMessage), "x€", "€ …"},
-		"four bytes":      {"xyz" + strings.Repeat("😀", api.MaxMessage), "xyz😀", "😀 …"},
-		"no UTF-8":        {"x" + strings.Repeat("\xff€", 1000), "x\ufffd€", " …"},
+		"one byte over":   {strings.Repeat("x", api.MaxMessage+1), "xxx", "x …"},
+		"2-byte runes":    {strings.Repeat("é", api.MaxMessage), "éé", "é …"},
+		"3-byte runes":    {"x" + strings.Repeat("€", api.MaxMessage), "x€", "€ …"},
+		"4-byte runes":    {"xyz" + strings.Repeat("😀", api.MaxMessage), "xyz😀", "😀 …"},
+		"invalid UTF-8":   {"x" + strings.Repeat("\xff€", 1000), "x\ufffd€", " …"},
 		"NULs and quotes": {strings.Repeat("\x00\"\\<", 2000), "\x00\"", " …"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -292,10 +291,11 @@ func TestResultsAreCutToTheLimits(t *testing.T) {
 				r.Wait()
 				got := r.ended("cmd_1", api.OutcomeFailed, "").Error
 				if !utf8.ValidString(got) || len(got) > api.MaxMessage || len(got) < min(len(c.text), api.MaxMessage-8) {
-					t.Errorf("%d bytes became %d, valid: %v", len(c.text), len(got), utf8.ValidString(got))
+					t.Errorf("%d bytes truncated to %d (valid UTF-8: %v), want valid text that fills the limit", len(c.text), len(got), utf8.ValidString(got))
 				}
 				if !strings.HasPrefix(got, c.begins) || !strings.HasSuffix(got, c.ends) {
-					t.Errorf("it begins with %q and ends with %q", got[:min(len(got), 10)], got[max(len(got)-10, 0):])
+					t.Errorf("error = %q...%q, want %q...%q",
+						got[:min(len(got), 10)], got[max(len(got)-10, 0):], c.begins, c.ends)
 				}
 			})
 		})
@@ -311,11 +311,12 @@ func TestLargeOutputIsLeftOut(t *testing.T) {
 		r.take(r.stopOf("cmd_1", "a", "large"), r.stopOf("cmd_2", "a", "fits"))
 		r.Wait()
 		if result := r.ended("cmd_1", api.OutcomeSucceeded, ""); result.Output != nil {
-			t.Errorf("%d bytes of output were kept", len(result.Output))
+			t.Errorf("output has %d bytes, want none", len(result.Output))
 		}
 		var output api.StopResult
-		if err := json.Unmarshal(r.ended("cmd_2", api.OutcomeSucceeded, "").Output, &output); err != nil || len(output.DeploymentIDs) != 1 || len(output.DeploymentIDs[0]) != 10_000 {
-			t.Errorf("the output is %v, %v", output, err)
+		err := json.Unmarshal(r.ended("cmd_2", api.OutcomeSucceeded, "").Output, &output)
+		if err != nil || len(output.DeploymentIDs) != 1 || len(output.DeploymentIDs[0]) != 10_000 {
+			t.Errorf("output = %v, %v; want it intact", output, err)
 		}
 	})
 }

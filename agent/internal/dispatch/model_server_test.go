@@ -10,21 +10,21 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// world is a server that remembers everything, and the node's effects,
-// which outlive its agent.
+// model holds the state that survives agent crashes: the server's records and
+// the effects of commands on the node.
 type world struct {
-	*rig // signs
+	*rig // used to sign commands
 	plan plan
 	tick int
 
 	lock     sync.Mutex
 	commands []*sent
-	asked    int            // requests so far
-	begun    map[string]int // by lane: the last command that was begun
+	asked    int            // number of requests received
+	begun    map[string]int // per lane, the index of the last command started
 	wrong    error
 }
 
-// sent is a command, by its place in the plan.
+// sentCommand tracks a planned command after it is sent.
 type sent struct {
 	planned
 	n        int
@@ -40,7 +40,7 @@ func (w *world) fault(format string, args ...any) {
 	w.wrong = errors.Join(w.wrong, fmt.Errorf(format, args...))
 }
 
-// next is what becomes of the next request.
+// nextFault returns the fault to inject into the next request.
 func (w *world) next() (l loss) {
 	if w.asked < len(w.plan.losses) {
 		l = w.plan.losses[w.asked]
@@ -49,7 +49,7 @@ func (w *world) next() (l loss) {
 	return l
 }
 
-// advance sends what is due and cancels.
+// advance sends and cancels the commands planned for the current tick.
 func (w *world) advance() {
 	w.lock.Lock()
 	defer w.lock.Unlock()
@@ -61,7 +61,8 @@ func (w *world) advance() {
 		if p.kind.Name() == "deploy" {
 			payload = deployment(p.lane, fmt.Sprintf("app-%d", n))
 		}
-		w.commands = append(w.commands, &sent{planned: p, n: n, id: id, state: api.Queued, item: w.item(w.command(id, p.kind.Name(), payload))})
+		item := w.item(w.command(id, p.kind.Name(), payload))
+		w.commands = append(w.commands, &sent{planned: p, n: n, id: id, state: api.Queued, item: item})
 	}
 	if w.tick < len(w.plan.cancels) {
 		for _, c := range w.commands {
@@ -73,7 +74,8 @@ func (w *world) advance() {
 	w.tick++
 }
 
-// list is a fetch: what was never acked, and now and then all there is.
+// fetch returns the unacked commands. Every third tick it redelivers all
+// commands.
 func (w *world) list() (items []json.RawMessage) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
@@ -102,7 +104,7 @@ func (w *world) accept(id string) error {
 	case neverArrived:
 		return errNoAnswer
 	case serverFailed:
-		return api.Errorf(api.Internal, "once")
+		return api.Errorf(api.Internal, "injected failure")
 	}
 	switch c := w.named(id); c.state {
 	case api.Queued, api.Acked:
@@ -118,8 +120,8 @@ func (w *world) accept(id string) error {
 	return nil
 }
 
-// takeResult stores a result that is sent; it reports whether the agent learns that it
-// was stored.
+// postResult stores a result and reports whether the agent received the
+// response.
 func (w *world) takeResult(id string, r api.Result) bool {
 	w.lock.Lock()
 	defer w.lock.Unlock()
@@ -130,11 +132,11 @@ func (w *world) takeResult(id string, r api.Result) bool {
 	c := w.named(id)
 	switch {
 	case c.result == nil && c.state != api.Acked:
-		w.fault("%s has the result %s and is %s", id, r.Status, c.state)
+		w.fault("%s reported result %s in state %s", id, r.Status, c.state)
 	case c.result == nil:
 		c.state, c.result = r.Status.State(), &r
 	case c.result.Status != r.Status:
-		w.fault("%s ended as %s and then as %s", id, c.result.Status, r.Status)
+		w.fault("%s changed its result from %s to %s", id, c.result.Status, r.Status)
 	}
 	return l != answerLost
 }

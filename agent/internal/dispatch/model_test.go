@@ -15,67 +15,71 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"pgregory.net/rapid"
 )
 
-// A plan is a fleet's bad day: what an operator sends, when the agent dies, and
-// which answers get lost.
+// A plan is a fault scenario: which commands are sent, when the agent crashes
+// and which requests fail.
 type plan struct {
 	commands []planned
-	crashes  []int // after so many points of a life
+	crashes  []int // per agent process, the crash point at which it dies
 	losses   []loss
-	cancels  []int // a command, at each tick
+	cancels  []int // per tick, the index of the command to cancel
 }
 
 type planned struct {
 	kind api.AnyKind
 	lane string
 	tick int           // when it is sent
-	took time.Duration // by its handler
+	took time.Duration // how long its handler runs
 }
 
-// loss is what becomes of a request to the server.
+// requestFault is how a request to the server fails.
 type loss int
 
 const (
 	answered     loss = iota
-	neverArrived      // the server has not seen it
-	answerLost        // the server has, and the agent does not know
-	serverFailed      // it says 500 and has done nothing
+	neverArrived      // the server never receives the request
+	answerLost        // the server processes it but the response is lost
+	serverFailed      // the server returns 500 without processing it
 )
 
-// kinds are all that a life carries out.
+// kinds lists the command kinds that the model exercises.
 var kinds = []api.AnyKind{api.Deploy, api.Restart, api.Stop, api.Remove}
 
 func drawPlan(rt *rapid.T) plan {
 	command := rapid.Custom(func(t *rapid.T) planned {
 		return planned{
-			kind: rapid.SampledFrom(kinds).Draw(t, "kind"), lane: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "lane"),
-			tick: rapid.IntRange(0, 6).Draw(t, "tick"), took: time.Duration(rapid.IntRange(1, 90_000).Draw(t, "took_ms")) * time.Millisecond,
+			kind: rapid.SampledFrom(kinds).Draw(t, "kind"),
+			lane: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "lane"),
+			tick: rapid.IntRange(0, 6).Draw(t, "tick"),
+			took: time.Duration(rapid.IntRange(1, 90_000).Draw(t, "duration_ms")) * time.Millisecond,
 		}
 	})
 	return plan{
 		commands: rapid.SliceOfN(command, 1, 8).Draw(rt, "commands"),
 		crashes:  rapid.SliceOfN(rapid.IntRange(1, 12), 0, 6).Draw(rt, "crashes"),
-		losses:   rapid.SliceOfN(rapid.SampledFrom([]loss{answered, answered, neverArrived, answerLost, serverFailed}), 0, 12).Draw(rt, "losses"),
+		losses:   rapid.SliceOfN(rapid.SampledFrom([]loss{answered, answered, neverArrived, answerLost, serverFailed}), 0, 12).Draw(rt, "faults"),
 		cancels:  rapid.SliceOfN(rapid.IntRange(-1, 7), 0, 6).Draw(rt, "cancels"),
 	}
 }
 
-// life is one process of the agent. At a crash its journal is closed under it:
-// what it does from then on leaves no trace.
+// agentProcess simulates one run of the agent. A crash closes its journal, so
+// nothing it does afterward is persisted.
 type life struct {
 	*world
 	*dispatch.Dispatcher
 	journal *journal.Journal
 	ctx     context.Context
 	kill    context.CancelFunc
-	points  int // until it dies; below 0 it does not
+	points  int // crash points left; negative means it never crashes
 }
 
-var errDead = errors.New("this process is dead")
+var errDead = errors.New("process crashed")
 
-// point is a place where a process may die; it reports whether it has.
+// crashPoint crashes the process if the plan calls for it. It returns
+// errCrashed if the process has crashed, now or earlier.
 func (l *life) point() error {
 	l.lock.Lock()
 	l.points--
@@ -129,7 +133,7 @@ func (w *world) born(n int) (*life, error) {
 	return l, nil
 }
 
-// ack asks the server; the process may die before and after.
+// Ack sends the ack, with a crash point before and after.
 func (l *life) Ack(_ context.Context, id string) ([]api.SecretSet, error) {
 	if err := l.point(); err != nil {
 		return nil, err
@@ -138,21 +142,21 @@ func (l *life) Ack(_ context.Context, id string) ([]api.SecretSet, error) {
 	return nil, errors.Join(err, l.point())
 }
 
-// of is the command of an app: each has its own.
+// commandFor returns the command for app. Each command targets a different app.
 func (l *life) of(app string) *sent { return l.named("cmd_" + strings.TrimPrefix(app, "app-")) }
 
-// work is every handler: it takes its time, and has an effect unless its
-// process died before.
+// execute handles every command kind. It sleeps and then records an effect,
+// unless the process has crashed.
 func (l *life) work(ctx context.Context, app string) error {
 	l.lock.Lock()
 	c := l.of(app)
 	c.attempts++
 	if last, ok := l.begun[c.lane]; ok && last > l.order(c) {
-		l.fault("%s was begun after a later one of its lane", c.id)
+		l.fault("%s started after a later command in its lane", c.id)
 	}
 	l.begun[c.lane] = l.order(c)
 	if c.state != api.Acked {
-		l.fault("%s runs and is %s", c.id, c.state)
+		l.fault("%s ran in state %s", c.id, c.state)
 	}
 	l.lock.Unlock()
 	if err := errors.Join(l.point(), sleep(ctx, c.took)); err != nil {
@@ -166,7 +170,7 @@ func (l *life) work(ctx context.Context, app string) error {
 	return l.point()
 }
 
-// order is a command's place in the order of seq.
+// order returns the command's index in sequence order.
 func (l *life) order(c *sent) int {
 	for i, one := range l.commands {
 		if one == c {
@@ -185,7 +189,8 @@ func (l *life) look(_ context.Context, p api.RestartPayload) (res api.RestartRes
 	return res, fmt.Sprint(len(l.of(p.App).effects), " effects"), nil
 }
 
-// live is a process from its start to its death, or until all has ended.
+// runUntilCrash runs the process until it crashes or all commands have
+// finished.
 func (l *life) live() error {
 	defer l.Wait()
 	defer l.kill()
@@ -194,7 +199,7 @@ func (l *life) live() error {
 	}
 	for ticks := 0; !l.over() && l.dead() == nil; ticks++ {
 		if ticks > 1000 {
-			return errors.New("it does not end")
+			return errors.New("commands did not finish within 1000 ticks")
 		}
 		l.advance()
 		err := l.Receive(l.ctx, l.list())
@@ -211,7 +216,7 @@ func (l *life) live() error {
 	return nil
 }
 
-// send sends what has no answer yet.
+// sendResults sends all unconfirmed results.
 func (l *life) send() error {
 	unsent, err := l.journal.List(journal.Finished)
 	for _, e := range unsent {
@@ -222,24 +227,24 @@ func (l *life) send() error {
 	return errors.Join(err, l.journal.Prune())
 }
 
-// check is what must be true in the end.
+// check verifies the invariants on the final state.
 func (w *world) check() error {
 	for _, c := range w.commands {
 		never := c.state.NeverRan()
 		probed := c.kind.RecoveryPolicy() == api.RecoveryProbe
 		switch {
 		case never && (c.attempts > 0 || len(c.effects) > 0):
-			w.fault("%s has never run, and had %d attempts", c.id, c.attempts)
+			w.fault("%s is reported as never run but had %d attempts", c.id, c.attempts)
 		case c.attempts > 3:
-			w.fault("%s had %d attempts", c.id, c.attempts)
+			w.fault("%s had %d attempts, want at most 3", c.id, c.attempts)
 		case probed && len(c.effects) > 1:
 			w.fault("%s took effect %d times", c.id, len(c.effects))
 		case c.state == api.Succeeded && len(c.effects) == 0:
 			w.fault("%s succeeded without an effect", c.id)
 		case c.state == api.Lost && c.result.Attempt != 3:
-			w.fault("%s was given up after %d attempts", c.id, c.result.Attempt)
+			w.fault("%s was lost after %d attempts, want 3", c.id, c.result.Attempt)
 		case c.state == api.Superseded && !c.kind.Supersedes():
-			w.fault("%s gave way", c.id)
+			w.fault("%s was superseded but its kind does not allow that", c.id)
 		case c.state == api.Failed:
 			w.fault("%s failed: %s", c.id, c.result.Error)
 		}
@@ -247,10 +252,11 @@ func (w *world) check() error {
 	return w.wrong
 }
 
-// Whatever is sent, whenever the agent dies and whichever answers get lost:
-// what ran was acked, what takes effect once takes effect once, nothing is begun
-// more than three times, each lane keeps its order, and everything ends.
+// For any mix of commands, crashes and failed requests: only acked commands
+// run, probed commands take effect at most once, no command starts more than
+// three times, lanes preserve order, and every command finishes.
 func TestNothingIsLostOrRunsTwice(t *testing.T) {
+	testenv.Integration(t)
 	dir := t.TempDir()
 	rapid.Check(t, func(rt *rapid.T) {
 		p := drawPlan(rt)

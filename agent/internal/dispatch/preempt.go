@@ -6,39 +6,42 @@ import (
 	"sync"
 )
 
-// turn is how a command that runs learns of a newer one that is to take its place.
+// preemption notifies a running command that a newer one supersedes it.
 type turn struct {
-	of    string      // the kind of that which runs
-	newer chan string // holds the id of one
-	by    string      // to which it gave way
-	firm  bool        // it gives way no more
+	of    string      // kind of the running command
+	newer chan string // receives the ID of a superseding command
+	by    string      // ID of the command that this one yielded to
+	firm  bool        // the command can no longer be preempted
 }
 
-// turnKey is under what a handler's context has the turn.
+// preemptionKey is the context key for a handler's *preemption.
 type turnKey struct{}
 
 const (
 	newerCommand = "newer_command"
-	beforeAll    = " before it changed anything"
+	beforeAll    = " before making any changes"
 )
 
-func gaveWay(to string) string { return "it gave way to command " + to }
+func gaveWay(to string) string { return "superseded by command " + to }
 
-// overtake tells a command of a newer one, which counts where that is of its kind.
+// preempt asks the command to yield to a newer job, if both are of the same
+// kind.
 func (t *turn) overtake(by job) {
 	if t == nil || t.of != by.kind.Name() {
 		return
 	}
 	select {
 	case t.newer <- by.id:
-	default: // it knows of another
+	default: // a request is already pending
 	}
 }
 
-// Preemptible is for what a command does before it changes anything, as to fetch an image,
-// which may take minutes. It gives that up when a newer command is to take the place of
-// the one that ctx is of. An error must end the command. Once this was done, changes may
-// follow, so that a second call only does what it is told.
+// Preemptible runs fn, a slow preparation step without side effects, such as an
+// image pull. If a newer command supersedes the one that ctx belongs to,
+// Preemptible cancels fn and returns an error, which the handler must return.
+//
+// Only a handler's first call can be preempted, because the handler may make
+// changes after it. Later calls simply run fn.
 func Preemptible(ctx context.Context, do func(context.Context) error) error {
 	t, ok := ctx.Value(turnKey{}).(*turn)
 	if !ok || t.firm {

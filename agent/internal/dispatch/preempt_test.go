@@ -11,8 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Field case: a newer deploy waits for minutes, since the registry of the older one does
-// not answer. What has changed something goes on to its end.
+// A deploy stuck on an unresponsive registry must not delay a newer deploy.
+// Once a deploy starts making changes, it runs to completion.
 func TestFetchingGivesWayToANewerDeploy(t *testing.T) {
 	bubble(t, func(r *rig) {
 		idle := func(ctx context.Context) error {
@@ -27,21 +27,21 @@ func TestFetchingGivesWayToANewerDeploy(t *testing.T) {
 			if err := dispatch.Preemptible(ctx, idle); err != nil {
 				return nil, err
 			}
-			return nil, dispatch.Preemptible(ctx, idle) // to change something
+			return nil, dispatch.Preemptible(ctx, idle) // the second call cannot be preempted
 		}
 		r.take(r.deployOf("cmd_1", "a", "a-1"))
-		synctest.Wait() // it fetches
+		synctest.Wait() // cmd_1 is in its preemptible step
 		r.take(r.stopOf("cmd_2", "a", "a-2"), r.deployOf("cmd_3", "b", "b-3"))
 		time.Sleep(time.Second)
 		if d, err := r.journal.Get("cmd_1"); err != nil || d.Result != nil {
-			t.Errorf("it gave way to a stop, or to another app: %+v, %v", d, err)
+			t.Errorf("cmd_1 was preempted by a stop or by another app's deploy: %+v, %v", d, err)
 		}
 		r.take(r.deployOf("cmd_4", "a", "a-4"))
 		synctest.Wait()
 		if old := r.ended("cmd_1", api.OutcomeSuperseded, "newer_command"); !strings.Contains(old.Error, "cmd_4") {
-			t.Errorf("it says %+v", old)
+			t.Errorf("result = %+v, want it to name cmd_4", old)
 		}
-		time.Sleep(4 * time.Minute) // cmd_4 changes something
+		time.Sleep(4 * time.Minute) // cmd_4 is past its preemptible step
 		r.take(r.deployOf("cmd_5", "a", "a-5"))
 		r.Wait()
 		r.ended("cmd_4", api.OutcomeSucceeded, "")
@@ -49,8 +49,8 @@ func TestFetchingGivesWayToANewerDeploy(t *testing.T) {
 	})
 }
 
-// What an earlier process began may have changed something: it gives way, and is not
-// said to have never run.
+// A resumed deploy can be preempted, but its first attempt may have made
+// changes, so it is reported as failed rather than superseded.
 func TestFetchingAgainGivesWay(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.handle = func(ctx context.Context, app string) ([]string, error) {
@@ -68,8 +68,8 @@ func TestFetchingAgainGivesWay(t *testing.T) {
 		synctest.Wait()
 		r.take(r.deployOf("cmd_2", "a", "a-2"))
 		r.Wait()
-		if old := r.ended("cmd_1", api.OutcomeFailed, ""); !strings.Contains(old.Error, "it gave way to command cmd_2") {
-			t.Errorf("it says %+v", old)
+		if old := r.ended("cmd_1", api.OutcomeFailed, ""); !strings.Contains(old.Error, "superseded by command cmd_2") {
+			t.Errorf("result = %+v, want it to name cmd_2", old)
 		}
 		r.ended("cmd_2", api.OutcomeSucceeded, "")
 	})

@@ -14,51 +14,51 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Spec is a container to be made. Its log is kept in files of bounded size
-// and its processes gain no privileges.
+// Spec describes a container to create. Every container gets size-limited log
+// files and the no-new-privileges option.
 type Spec struct {
 	Name        string
 	Image       string
-	Command     []string // instead of the image's own
+	Command     []string // overrides the image's CMD
 	Env         []string // NAME=value
 	Labels      map[string]string
-	Port        int    // on which it listens (TCP), 0 for none
-	Publish     string // ADDR:PORT of the machine that leads to Port
+	Port        int    // container TCP port, or 0 for none
+	Publish     string // host ADDR:PORT mapped to Port
 	NanoCPUs    int64  // 0 for no limit
 	MemBytes    int64  // 0 for no limit
 	StopTimeout time.Duration
 }
 
-// RestartPolicy is an engine's restart policy.
+// RestartPolicy is a Docker restart policy.
 type RestartPolicy string
 
-// The restart policies.
+// Restart policies.
 const (
 	Never         RestartPolicy = "no"
 	OnFailure     RestartPolicy = "on-failure" // at most five times in a row
 	UnlessStopped RestartPolicy = "unless-stopped"
 )
 
-// Container is what the engine knows of one.
+// Container is a container's configuration and state as reported by the engine.
 type Container struct {
 	ID         string
 	Name       string
-	Image      string // the id of the image it was made from
+	Image      string // image ID
 	Labels     map[string]string
 	State      State
 	Restart    RestartPolicy
-	Restarts   int       // by the engine, since it was last started by hand
-	StartedAt  time.Time // zero when it never was
-	Exit       *Exit     // the last one; nil when there was none or nobody knows
+	Restarts   int       // automatic restarts since the last explicit start
+	StartedAt  time.Time // zero if never started
+	Exit       *Exit     // most recent exit; nil if none or unknown
 	StartError string    // why the engine could not start it
-	Unhealthy  bool      // by the health check of its image
+	Unhealthy  bool      // the image's health check is failing
 	MemLimit   int64     // bytes, 0 for none
 }
 
-// State is where a container stands.
+// State is a container's lifecycle state.
 type State string
 
-// The states. A paused container is a running one.
+// Container states. A paused container counts as Running.
 const (
 	Created    State = "created" // never started
 	Running    State = "running"
@@ -66,14 +66,15 @@ const (
 	Exited     State = "exited"
 )
 
-// Exit is the end of a container's main process.
+// Exit describes how a container's main process exited.
 type Exit struct {
 	Code int
-	OOM  bool // killed for using more memory than it may
+	OOM  bool // killed for exceeding its memory limit
 	At   time.Time
 }
 
-// Create makes a container that nothing restarts, and does not start it.
+// Create creates a stopped container with the restart policy [Never]. It
+// returns [NameInUse] if the name is taken.
 func (d *Driver) Create(ctx context.Context, s Spec) (id string, err error) {
 	seconds := int(s.StopTimeout.Seconds())
 	config := &container.Config{
@@ -103,7 +104,7 @@ func ports(port int, publish string) (network.PortSet, network.PortMap, error) {
 	own, ok := network.PortFrom(uint16(port), network.TCP)
 	addr, err := netip.ParseAddrPort(publish)
 	if err != nil || !ok {
-		return nil, nil, fmt.Errorf("publish port %d at %q: not an ADDR:PORT", port, publish)
+		return nil, nil, fmt.Errorf("cannot publish port %d on %q: expected ADDR:PORT", port, publish)
 	}
 	binding := network.PortBinding{HostIP: addr.Addr(), HostPort: strconv.Itoa(int(addr.Port()))}
 	return network.PortSet{own: {}}, network.PortMap{own: {binding}}, nil
@@ -126,7 +127,7 @@ func (d *Driver) SetRestartPolicy(ctx context.Context, id string, r RestartPolic
 	})
 }
 
-// Start starts a container; one that runs already is left alone.
+// Start starts a container. It does nothing if the container is running.
 func (d *Driver) Start(ctx context.Context, id string) error {
 	return d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
 		_, err := engine.ContainerStart(ctx, id, client.ContainerStartOptions{})
@@ -134,8 +135,8 @@ func (d *Driver) Start(ctx context.Context, id string) error {
 	})
 }
 
-// Stop asks a container to end and kills it after grace. One that does not
-// run is left alone.
+// Stop signals a container to exit and kills it after grace. It does nothing if
+// the container is not running.
 func (d *Driver) Stop(ctx context.Context, id string, grace time.Duration) error {
 	return d.call(ctx, grace+patience, func(ctx context.Context, engine *client.Client) error {
 		seconds := int(grace.Seconds())
@@ -158,7 +159,7 @@ func (d *Driver) Remove(ctx context.Context, id string) error {
 	return err
 }
 
-// List finds the containers that have all of labels, running or not.
+// List returns the containers, running or not, that have all the given labels.
 func (d *Driver) List(ctx context.Context, labels map[string]string) (found []Container, err error) {
 	filters := client.Filters{}
 	for name, value := range labels {
@@ -178,7 +179,7 @@ func (d *Driver) List(ctx context.Context, labels map[string]string) (found []Co
 	for _, id := range ids {
 		c, err := d.Inspect(ctx, id)
 		if errors.Is(err, NotFound) {
-			continue // went away meanwhile
+			continue // removed since it was listed
 		}
 		if err != nil {
 			return nil, err
@@ -188,7 +189,7 @@ func (d *Driver) List(ctx context.Context, labels map[string]string) (found []Co
 	return found, nil
 }
 
-// Inspect looks at one container, by id or name.
+// Inspect returns the container with the given ID or name, or [NotFound].
 func (d *Driver) Inspect(ctx context.Context, id string) (c Container, err error) {
 	err = d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
 		seen, err := engine.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
@@ -208,7 +209,7 @@ func (d *Driver) Inspect(ctx context.Context, id string) (c Container, err error
 
 func read(seen container.InspectResponse) (Container, error) {
 	if seen.State == nil || seen.Config == nil || seen.HostConfig == nil {
-		return Container{}, fmt.Errorf("read container %s: the engine's answer lacks its state", seen.ID)
+		return Container{}, fmt.Errorf("inspect container %s: incomplete response from Docker", seen.ID)
 	}
 	c := Container{
 		ID: seen.ID, Name: strings.TrimPrefix(seen.Name, "/"), Image: seen.Image, Labels: seen.Config.Labels,
@@ -230,9 +231,9 @@ func read(seen container.InspectResponse) (Container, error) {
 	return c, nil
 }
 
-// exitBefore finds in the engine's events how a container ended that it has
-// started again since; its state has forgotten. It is nil when the events
-// have, too.
+// lastExit finds a restarted container's previous exit in the engine's event
+// log, because a restart resets the exit code. It returns nil if the events are
+// no longer available.
 func exitBefore(ctx context.Context, engine *client.Client, id string, state *container.State) (last *Exit) {
 	ctx, cancel := context.WithTimeout(ctx, greeting)
 	defer cancel()
@@ -259,7 +260,8 @@ func exitBefore(ctx context.Context, engine *client.Client, id string, state *co
 	}
 }
 
-// moment reads a time of the engine's; its "never" is the zero time.
+// parseTime parses an engine timestamp. It returns the zero time if the
+// timestamp is unset or invalid.
 func moment(text string) time.Time {
 	at, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 )
 
-var program dockertest.Program // of the tests that run one
+var program dockertest.Program // compiled once and shared
 
 func TestContainer(t *testing.T) {
 	d := dockertest.Engine(t)
@@ -34,10 +34,10 @@ func TestContainer(t *testing.T) {
 	}
 
 	if here, err := d.HasImage(ctx, image); err != nil || !here {
-		t.Fatalf("the image is there: %t, %v", here, err)
+		t.Fatalf("HasImage() = %t, %v; want true", here, err)
 	}
 	if here, err := d.HasImage(ctx, "beckon-test/nothing:1"); err != nil || here {
-		t.Errorf("an image that nobody made is there: %t, %v", here, err)
+		t.Errorf("HasImage(missing) = %t, %v; want false", here, err)
 	}
 	spec := docker.Spec{
 		Name: "beckon-test-" + node, Image: image, Command: []string{"echo", "hello", "wait", "1h"},
@@ -46,12 +46,12 @@ func TestContainer(t *testing.T) {
 	id, err := d.Create(ctx, spec)
 	must(err)
 	if _, err := d.Create(ctx, spec); !errors.Is(err, docker.NameInUse) {
-		t.Errorf("the second of the name is %v", err)
+		t.Errorf("Create(duplicate name) = %v, want NameInUse", err)
 	}
 	c, err := d.Inspect(ctx, spec.Name)
 	must(err)
 	if c.ID != id || c.State != docker.Created || !c.StartedAt.IsZero() || c.Exit != nil || c.Restart != docker.Never {
-		t.Errorf("before its start it is %+v", c)
+		t.Errorf("Inspect() before Start = %+v, want a new container", c)
 	}
 	must(d.Start(ctx, id))
 	must(d.Start(ctx, id))
@@ -59,19 +59,19 @@ func TestContainer(t *testing.T) {
 	all, err := d.List(ctx, map[string]string{"beckon.node": node})
 	must(err)
 	if len(all) != 1 || all[0].State != docker.Running || all[0].Restart != docker.OnFailure || all[0].StartedAt.IsZero() || all[0].Labels["beckon.node"] != node {
-		t.Errorf("the list is %+v", all)
+		t.Errorf("List() = %+v, want one running container with policy on-failure", all)
 	}
 	must(d.Stop(ctx, id, time.Second))
 	must(d.Stop(ctx, id, time.Second))
 	c, err = d.Inspect(ctx, id)
 	must(err)
 	if c.State != docker.Exited || c.Exit == nil || c.Exit.OOM || c.Exit.At.Before(c.StartedAt) {
-		t.Errorf("after its stop it is %+v, %+v", c, c.Exit)
+		t.Errorf("Inspect() after Stop = %+v, exit %+v; want exited", c, c.Exit)
 	}
 	must(d.Remove(ctx, id))
 	must(d.Remove(ctx, id))
 	if _, err := d.Inspect(ctx, id); !errors.Is(err, docker.NotFound) {
-		t.Errorf("after its removal it is %v", err)
+		t.Errorf("Inspect() after Remove = %v, want NotFound", err)
 	}
 }
 
@@ -96,8 +96,8 @@ func TestRemoveRetainsVolumes(t *testing.T) {
 	}
 }
 
-// Registries that fail in their ways: Docker takes those on this machine
-// without TLS.
+// The fake registries use plain HTTP, which Docker allows on loopback
+// addresses.
 func TestPull(t *testing.T) {
 	d := dockertest.Engine(t)
 	registry := func(t *testing.T, status int, body string) string {
@@ -127,25 +127,25 @@ func TestPull(t *testing.T) {
 			image := registry(t, c.status, c.body)
 			err := d.Pull(t.Context(), image)
 			if !errors.Is(err, c.want) || !strings.Contains(err.Error(), image) {
-				t.Errorf("got %v, want %s", err, c.want)
+				t.Errorf("Pull() = %v, want %s", err, c.want)
 			}
 		})
 	}
 
-	t.Run("nobody there", func(t *testing.T) {
+	t.Run("connection refused", func(t *testing.T) {
 		if err := d.Pull(t.Context(), "127.0.0.1:1/web:1"); !errors.Is(err, docker.RegistryUnreachable) {
-			t.Errorf("got %v", err)
+			t.Errorf("Pull() = %v, want RegistryUnreachable", err)
 		}
 	})
 
-	t.Run("works", func(t *testing.T) {
+	t.Run("success", func(t *testing.T) {
 		image := serveImage(t, nil)
 		if err := d.Pull(t.Context(), image); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { dockertest.CLI(t, "image", "rm", image) })
 		if here, err := d.HasImage(t.Context(), image); err != nil || !here {
-			t.Errorf("the image is here: %t, %v", here, err)
+			t.Errorf("HasImage() = %t, %v; want true", here, err)
 		}
 	})
 
@@ -156,13 +156,13 @@ func TestPull(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := d.Pull(ctx, image); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v", err)
+			t.Errorf("Pull() = %v, want context.DeadlineExceeded", err)
 		}
 	})
 }
 
-// serveImage is a registry with one image of one layer. With a channel it
-// stops in the middle of the layer until the channel is closed.
+// serveImage starts a registry that serves a single-layer image. If release is
+// not nil, the layer download stalls halfway until release is closed.
 func serveImage(t *testing.T, release <-chan struct{}) (image string) {
 	layer := randomLayer(t)
 	digest := func(b []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(b)) }
@@ -194,7 +194,7 @@ func serveImage(t *testing.T, release <-chan struct{}) (image string) {
 	return strings.TrimPrefix(server.URL, "http://") + "/web:1"
 }
 
-// randomLayer holds one file that no engine has seen.
+// randomLayer returns a layer with random content, so that it is never cached.
 func randomLayer(t *testing.T) []byte {
 	t.Helper()
 	content := []byte(rand.Text())

@@ -1,6 +1,6 @@
-// Package docker speaks to the Docker engine of this machine, from 20.10 on.
-// It is a thin driver: it knows nothing of apps, its types are its own, every
-// call ends by itself, and what fails says why in words for a person.
+// Package docker is a thin driver for Docker Engine 20.10 and later. It
+// contains no deployment logic and exposes no Docker client types. Every
+// request has a timeout, and engine failures are returned as [*Error].
 package docker
 
 import (
@@ -19,37 +19,38 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// How long the engine may take. A pull is bounded by the silence in it.
+// Request timeouts.
 const (
-	greeting = 10 * time.Second // to answer at all
-	patience = time.Minute      // for any other call
-	quiet    = 2 * time.Minute  // in a pull without a sign of progress
-	longest  = time.Hour        // for a whole pull
+	greeting = 10 * time.Second // connecting and other quick requests
+	patience = time.Minute      // all other requests
+	quiet    = 2 * time.Minute  // a pull that makes no progress
+	longest  = time.Hour        // a whole pull or log stream
 )
 
 // DialFunc opens a network connection, like [net.Dialer.DialContext].
 type DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Driver is one engine. It connects when it is needed and again after the
-// engine was away, so that it may be made before there is an engine.
+// Driver is a client for one Docker engine. It connects on demand, so it can be
+// created before the engine is running and survives engine restarts.
 type Driver struct {
 	dialContext DialFunc
-	host        string // as a person writes it
+	host        string // as configured, for error messages
 	at          *url.URL
 	quiet       time.Duration
 
 	mu     sync.Mutex
-	engine *client.Client // nil until an engine has told its API version
+	engine *client.Client // nil until an API version is negotiated
 }
 
-// New drives the engine at host, as unix:///var/run/docker.sock. "" is what
-// DOCKER_HOST says, else the default socket. It fails only on settings that
-// cannot work, never because no engine answers.
+// New returns a driver for the engine at host, such as
+// unix:///var/run/docker.sock. An empty host means DOCKER_HOST or the default
+// socket, and a nil dial means a [net.Dialer]. New does not connect; it fails
+// only if the configuration is invalid.
 func New(host string, dial DialFunc) (*Driver, error) {
 	host = cmp.Or(host, os.Getenv(client.EnvOverrideHost), client.DefaultDockerHost)
 	at, err := client.ParseHostURL(host)
 	if err != nil || at.Scheme != "unix" && at.Scheme != "tcp" {
-		return nil, fmt.Errorf("the Docker engine %q cannot be used: write unix:///path/of/socket or tcp://host:port into DOCKER_HOST", host)
+		return nil, fmt.Errorf("invalid Docker host %q: set DOCKER_HOST to unix:///path or tcp://host:port", host)
 	}
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: greeting}).DialContext
@@ -57,12 +58,12 @@ func New(host string, dial DialFunc) (*Driver, error) {
 	d := &Driver{dialContext: dial, host: host, at: at, quiet: quiet}
 	engine, err := d.open()
 	if err != nil {
-		return nil, fmt.Errorf("set up the client of Docker (look at DOCKER_HOST, DOCKER_CERT_PATH and DOCKER_TLS_VERIFY): %w", err)
+		return nil, fmt.Errorf("create Docker client (check DOCKER_HOST, DOCKER_CERT_PATH and DOCKER_TLS_VERIFY): %w", err)
 	}
 	return d, engine.Close()
 }
 
-// Close lets go of idle connections.
+// Close closes idle connections.
 func (d *Driver) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -72,20 +73,19 @@ func (d *Driver) Close() error {
 	return d.engine.Close()
 }
 
-// Version is the engine's own, as 20.10.24; its error says why the engine
-// cannot be used.
+// Version returns the engine's version, such as "20.10.24".
 func (d *Driver) Version(ctx context.Context) (version string, err error) {
 	err = d.call(ctx, greeting, func(ctx context.Context, engine *client.Client) error {
 		v, err := engine.ServerVersion(ctx, client.ServerVersionOptions{})
-		version, _, _ = strings.Cut(v.Version, "+") // Debian appends its own
+		version, _, _ = strings.Cut(v.Version, "+") // drop distribution suffixes such as +dfsg1
 		return err
 	})
 	return version, err
 }
 
-// call runs do, bounds it and explains its error. An engine that was upgraded
-// under a running agent may refuse the API version agreed on with its
-// predecessor before it does anything; then they agree anew.
+// call runs fn with a timeout and translates its error. If an upgraded engine
+// rejects the negotiated API version, the request has had no effect, so call
+// renegotiates and retries once.
 func (d *Driver) call(ctx context.Context, limit time.Duration, do func(context.Context, *client.Client) error) error {
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -103,9 +103,9 @@ func (d *Driver) call(ctx context.Context, limit time.Duration, do func(context.
 	return d.explain(ctx, err)
 }
 
-// connect agrees with the engine on an API version, once. It is done here and
-// not by the client, which on a failure goes on with its newest version and
-// holds a lock that no context ends.
+// connect returns the client, negotiating the API version on first use. The
+// client's automatic negotiation is unsuitable: it falls back to the newest
+// version on failure and holds a lock that ignores context cancellation.
 func (d *Driver) connect(ctx context.Context) (*client.Client, error) {
 	d.mu.Lock()
 	engine := d.engine
@@ -143,7 +143,8 @@ func (d *Driver) open() (*client.Client, error) {
 	return client.New(client.FromEnv, client.WithHost(d.host), client.WithDialContext(d.dial))
 }
 
-// dial says in our words why nobody is there: the client drops the cause.
+// dial translates connection errors itself, because the client discards their
+// cause.
 func (d *Driver) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	if d.at.Scheme == "unix" {
 		network, addr = "unix", d.at.Host

@@ -18,7 +18,7 @@ import (
 func TestNewRefusesWhatCannotWork(t *testing.T) {
 	for _, host := range []string{"nonsense", "ssh://root@example.com", "unix://", "npipe:////./pipe/docker_engine"} {
 		if _, err := New(host, nil); err == nil || !strings.Contains(err.Error(), "DOCKER_HOST") {
-			t.Errorf("%s: %v", host, err)
+			t.Errorf("New(%q) = %v, want an error that mentions DOCKER_HOST", host, err)
 		}
 	}
 	t.Setenv("DOCKER_HOST", "unix:///nowhere/docker.sock")
@@ -27,26 +27,27 @@ func TestNewRefusesWhatCannotWork(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := d.Version(t.Context()); !errors.Is(err, Unavailable) || !strings.Contains(err.Error(), "/nowhere/docker.sock") {
-		t.Errorf("DOCKER_HOST was not heeded: %v", err)
+		t.Errorf("Version() = %v, want Unavailable for the socket in DOCKER_HOST", err)
 	}
 }
 
 func TestUnreachable(t *testing.T) {
 	d := &Driver{host: "unix:///x.sock"}
 	for cause, want := range map[error]Reason{
-		fs.ErrPermission:         Forbidden,
-		fs.ErrNotExist:           Unavailable,
-		syscall.ECONNREFUSED:     Unavailable,
-		errors.New("no such ho"): Unavailable,
+		fs.ErrPermission:           Forbidden,
+		fs.ErrNotExist:             Unavailable,
+		syscall.ECONNREFUSED:       Unavailable,
+		errors.New("no such host"): Unavailable,
 	} {
 		err := d.unreachable(&net.OpError{Op: "dial", Net: "unix", Err: cause})
 		if !errors.Is(err, want) || !strings.Contains(err.Error(), "unix:///x.sock") || !strings.Contains(err.Error(), ": ") {
-			t.Errorf("%v became %v (%s)", cause, err, err.Reason)
+			t.Errorf("dialError(%v) = %v (%s), want %s", cause, err, err.Reason, want)
 		}
 	}
 }
 
-// fake is an engine that shows faults which a real one cannot be made to show.
+// fakeEngine returns a driver connected to handler, for failures that cannot be
+// triggered in a real engine.
 func fake(t *testing.T, handler http.HandlerFunc) *Driver {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "docker.sock")
@@ -72,7 +73,7 @@ func fake(t *testing.T, handler http.HandlerFunc) *Driver {
 func TestEngineThatIsTooOld(t *testing.T) {
 	d := fake(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Api-Version", "1.24") })
 	if _, err := d.Version(t.Context()); !errors.Is(err, TooOld) {
-		t.Errorf("got %v", err)
+		t.Errorf("Version() = %v, want TooOld", err)
 	}
 }
 
@@ -84,12 +85,12 @@ func TestEngineThatBreaksOff(t *testing.T) {
 		}
 	})
 	if _, err := d.Version(t.Context()); !errors.Is(err, Unresponsive) {
-		t.Errorf("got %v", err)
+		t.Errorf("Version() = %v, want Unresponsive", err)
 	}
 }
 
-// The engine is upgraded while the agent runs, and takes the API version of
-// its predecessor no more.
+// An engine upgraded while the agent is running may reject the previously
+// negotiated API version.
 func TestEngineThatWasUpgraded(t *testing.T) {
 	var upgraded atomic.Bool
 	d := fake(t, func(w http.ResponseWriter, r *http.Request) {
@@ -105,18 +106,18 @@ func TestEngineThatWasUpgraded(t *testing.T) {
 			w.WriteHeader(http.StatusBadRequest)
 			fmt.Fprint(w, `{"message":"client version 1.41 is too old. Minimum supported API version is 1.44, please upgrade your client to a newer version"}`)
 		default:
-			fmt.Fprintf(w, `{"Version":"engine of %s"}`, version)
+			fmt.Fprintf(w, `{"Version":"engine %s"}`, version)
 		}
 	})
-	for _, want := range []string{"engine of 1.41", "engine of 1.50"} {
+	for _, want := range []string{"engine 1.41", "engine 1.50"} {
 		if got, err := d.Version(t.Context()); got != want {
-			t.Errorf("got %q, %v; want %q", got, err, want)
+			t.Errorf("Version() = %q, %v; want %q", got, err, want)
 		}
 		upgraded.Store(true)
 	}
 }
 
-// A caller whose time is over waits for no other.
+// A request to a hung engine must not keep other requests from timing out.
 func TestEngineThatHangs(t *testing.T) {
 	release := make(chan struct{})
 	d := fake(t, func(_ http.ResponseWriter, _ *http.Request) { <-release })
@@ -130,15 +131,14 @@ func TestEngineThatHangs(t *testing.T) {
 	short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if _, err := d.Version(short); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v", err)
+		t.Errorf("Version() = %v, want context.DeadlineExceeded", err)
 	}
 	end()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("Version() = %v, want context.Canceled", err)
 	}
 }
 
-// A registry that falls silent in the middle of a layer is given up.
 func TestPullThatStalls(t *testing.T) {
 	release := make(chan struct{})
 	d := fake(t, func(w http.ResponseWriter, r *http.Request) {
@@ -151,13 +151,12 @@ func TestPullThatStalls(t *testing.T) {
 	})
 	defer close(release)
 	d.quiet = 200 * time.Millisecond
-	if err := d.Pull(t.Context(), "web:1"); !errors.Is(err, RegistryUnreachable) || !strings.Contains(err.Error(), "has sent nothing for 200ms") {
-		t.Errorf("got %v", err)
+	if err := d.Pull(t.Context(), "web:1"); !errors.Is(err, RegistryUnreachable) || !strings.Contains(err.Error(), "no progress for 200ms") {
+		t.Errorf("Pull() = %v, want a stall error", err)
 	}
 }
 
-// The end of a follow is the end of the engine's request: else it would go on
-// reading the log for nobody.
+// Canceling Follow must close the request, or the engine would keep streaming.
 func TestFollowEndsTheRequest(t *testing.T) {
 	asked, ended := make(chan struct{}), make(chan struct{})
 	d := fake(t, func(w http.ResponseWriter, r *http.Request) {
@@ -175,7 +174,7 @@ func TestFollowEndsTheRequest(t *testing.T) {
 		cancel()
 	}()
 	if err := d.Follow(ctx, "x", time.Time{}, nil); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("Follow() = %v, want context.Canceled", err)
 	}
 	<-ended
 }
@@ -188,7 +187,7 @@ func TestPortTaken(t *testing.T) {
 	} {
 		d := &Driver{}
 		if err := d.explain(t.Context(), errors.New("Error response from daemon: "+text)); !errors.Is(err, PortInUse) || strings.HasPrefix(err.Error(), "Error response") {
-			t.Errorf("%s became %v", text, err)
+			t.Errorf("translateError(%q) = %v, want PortInUse without the daemon prefix", text, err)
 		}
 	}
 }
@@ -196,11 +195,11 @@ func TestPortTaken(t *testing.T) {
 func TestSaid(t *testing.T) {
 	got := said(errors.New("Error response from daemon: two\n  lines " + strings.Repeat("é", 1000)))
 	if !strings.HasPrefix(got, "two lines é") || len(got) > 610 {
-		t.Errorf("got %q", got)
+		t.Errorf("engineMessage() = %q, want one truncated line", got)
 	}
 }
 
-// What engines of several years said about registries.
+// The messages come from several Docker versions.
 func TestRegistryError(t *testing.T) {
 	for text, want := range map[string]Reason{
 		"manifest for x:nope not found: manifest unknown: manifest unknown": ImageUnknown,
@@ -221,7 +220,7 @@ func TestRegistryError(t *testing.T) {
 		"no matching manifest for linux/s390x": Refused,
 	} {
 		if err := registryError("x", text); err.Reason != want || !strings.Contains(err.Detail, text) {
-			t.Errorf("%s is %s, want %s", text, err.Reason, want)
+			t.Errorf("registryError(%q) = %s, want %s", text, err.Reason, want)
 		}
 	}
 }

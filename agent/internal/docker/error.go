@@ -12,49 +12,48 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Reason says why the engine did not do what it was asked to. It is a target
-// of errors.Is.
+// Reason classifies an [Error]. Test for one with errors.Is.
 type Reason string
 
-// The reasons.
+// Failure reasons.
 const (
-	Unavailable  Reason = "absent"       // no engine listens there
-	Forbidden    Reason = "forbidden"    // the agent may not use it
-	Unresponsive Reason = "unresponsive" // it does not answer, or broke off
-	TooOld       Reason = "too_old"      // it speaks no API version we do
+	Unavailable  Reason = "unavailable"  // cannot connect to the engine
+	Forbidden    Reason = "forbidden"    // no permission to use the engine
+	Unresponsive Reason = "unresponsive" // the engine timed out or closed the connection
+	TooOld       Reason = "too_old"      // the engine's API version is unsupported
 
-	NotFound  Reason = "not_found"  // there is no such container or image
-	NameInUse Reason = "name_taken" // another container has the name
-	PortInUse Reason = "port_taken" // something else listens on the port
+	NotFound  Reason = "not_found"   // there is no such container or image
+	NameInUse Reason = "name_in_use" // another container has the name
+	PortInUse Reason = "port_in_use" // the host port is already bound
 
-	LogsUnavailable Reason = "unreadable" // the container's log driver keeps nothing that could be read
+	LogsUnavailable Reason = "logs_unavailable" // the log driver does not support reading
 
 	ImageUnknown        Reason = "image_unknown"        // the registry has no such image
-	ImageDenied         Reason = "image_denied"         // the registry wants a login, or hides that it has none
-	RegistryBusy        Reason = "registry_busy"        // the registry cannot or will not serve for now
-	RegistryUnreachable Reason = "registry_unreachable" // no way from this machine to the registry
+	ImageDenied         Reason = "image_denied"         // login required, or the repository does not exist
+	RegistryBusy        Reason = "registry_busy"        // rate limit or server error
+	RegistryUnreachable Reason = "registry_unreachable" // network or TLS failure
 
-	Refused Reason = "refused" // all else: the engine's words say it
+	Refused Reason = "refused" // any other error; see Error.Detail
 )
 
-// Error makes a Reason the target of errors.Is.
+// Error implements error so that a Reason can be passed to errors.Is.
 func (r Reason) Error() string { return string(r) }
 
-// Error is a reason and a sentence for a person: what, and what to do. It
-// holds no cause: the client's errors stay in this package.
+// Error is a failure reason with a user-facing message. It does not wrap the
+// cause, so that Docker client error types stay inside this package.
 type Error struct {
 	Reason Reason
 	Detail string
 }
 
-// Error is the sentence.
+// Error returns e.Detail.
 func (e *Error) Error() string { return e.Detail }
 
-// Is makes errors.Is(err, docker.PortTaken) hold.
+// Is reports whether target is e.Reason.
 func (e *Error) Is(target error) bool { return target == e.Reason }
 
-// explain turns what the client says into an Error. The end of the caller's
-// own context stays what it is.
+// translateError converts a Docker client error to an *Error. If ctx is done,
+// it wraps ctx.Err() instead.
 func (d *Driver) explain(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
@@ -63,14 +62,16 @@ func (d *Driver) explain(ctx context.Context, err error) error {
 		return known
 	}
 	if ended := ctx.Err(); ended != nil {
-		return fmt.Errorf("no answer from the Docker engine at %s: %w", d.host, ended)
+		return fmt.Errorf("no response from the Docker engine at %s: %w", d.host, ended)
 	}
 	text := said(err)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return &Error{Unresponsive, fmt.Sprintf("the Docker engine at %s does not answer: look at its log, or restart it", d.host)}
+		return &Error{Unresponsive, fmt.Sprintf(
+			"the Docker engine at %s is not responding: check its logs or restart it", d.host)}
 	case client.IsErrConnectionFailed(err):
-		return &Error{Unresponsive, fmt.Sprintf("the Docker engine at %s broke off: look at its log (%s)", d.host, text)}
+		return &Error{Unresponsive, fmt.Sprintf(
+			"lost connection to the Docker engine at %s: check its logs (%s)", d.host, text)}
 	case errdefs.IsNotFound(err):
 		return &Error{NotFound, text}
 	case errdefs.IsConflict(err) && strings.Contains(text, "is already in use by container"):
@@ -78,25 +79,29 @@ func (d *Driver) explain(ctx context.Context, err error) error {
 	case portTaken(text):
 		return &Error{PortInUse, text}
 	case strings.Contains(text, "logging driver does not support reading"):
-		return &Error{LogsUnavailable, "its log cannot be read: Docker keeps none with the container's log driver (none, or one that sends it away)"}
+		return &Error{LogsUnavailable, "logs are unavailable: the container's log driver does not support reading"}
 	}
-	return &Error{Refused, "Docker refuses: " + text}
+	return &Error{Refused, "Docker error: " + text}
 }
 
-// unreachable explains why an engine cannot be dialled.
+// dialError converts a connection failure to an *Error with a remedy.
 func (d *Driver) unreachable(err error) *Error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		return &Error{Forbidden, fmt.Sprintf("the agent may not use the Docker engine at %s: run it as root, or add its user to the group of the socket", d.host)}
+		return &Error{Forbidden, fmt.Sprintf("permission denied for the Docker engine at %s: "+
+			"run the agent as root or add its user to the socket's group", d.host)}
 	case errors.Is(err, fs.ErrNotExist):
-		return &Error{Unavailable, fmt.Sprintf("there is no Docker engine at %s: install Docker and start it, or set DOCKER_HOST", d.host)}
+		return &Error{Unavailable, fmt.Sprintf(
+			"no Docker engine at %s: install and start Docker, or set DOCKER_HOST", d.host)}
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return &Error{Unavailable, fmt.Sprintf("the Docker engine at %s is not running: start it", d.host)}
+		return &Error{Unavailable, fmt.Sprintf(
+			"the Docker engine at %s is not running: start it", d.host)}
 	}
-	return &Error{Unavailable, fmt.Sprintf("the Docker engine at %s cannot be reached: look at DOCKER_HOST and the network (%v)", d.host, err)}
+	return &Error{Unavailable, fmt.Sprintf(
+		"cannot reach the Docker engine at %s: check DOCKER_HOST and the network (%v)", d.host, err)}
 }
 
-// said is what the engine said, in one line of bounded length.
+// engineMessage returns the engine's error message as one truncated line.
 func said(err error) string {
 	text := strings.TrimPrefix(err.Error(), "Error response from daemon: ")
 	text = strings.Join(strings.Fields(text), " ")
@@ -106,7 +111,7 @@ func said(err error) string {
 	return text
 }
 
-// portTaken knows how the engines of the years say it.
+// isPortInUse matches the port conflict messages of different Docker versions.
 func portTaken(text string) bool {
 	for _, words := range []string{"port is already allocated", "address already in use", "failed to bind host port"} {
 		if strings.Contains(text, words) {

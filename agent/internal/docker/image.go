@@ -11,10 +11,10 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// HasImage reports whether the engine has image, by name or id.
+// HasImage reports whether an image, given by name or ID, exists locally.
 func (d *Driver) HasImage(ctx context.Context, image string) (bool, error) {
 	if _, err := reference.ParseAnyReference(image); err != nil {
-		return false, &Error{Refused, fmt.Sprintf("%q is not the name of an image: write it as registry/name:tag", image)}
+		return false, &Error{Refused, fmt.Sprintf("invalid image reference %q (example: registry/name:tag)", image)}
 	}
 	err := d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
 		_, err := engine.ImageInspect(ctx, image)
@@ -26,8 +26,8 @@ func (d *Driver) HasImage(ctx context.Context, image string) (bool, error) {
 	return err == nil, err
 }
 
-// Pull fetches image from its registry. It lasts as long as ctx allows and
-// the registry sends something.
+// Pull downloads image from its registry. It fails after two minutes without
+// progress or one hour in total.
 func (d *Driver) Pull(ctx context.Context, image string) error {
 	return d.call(ctx, longest, func(ctx context.Context, engine *client.Client) error {
 		pulling, stop := context.WithCancel(ctx)
@@ -39,7 +39,8 @@ func (d *Driver) Pull(ctx context.Context, image string) error {
 		case err == nil || ctx.Err() != nil:
 			return err
 		case pulling.Err() != nil:
-			return &Error{RegistryUnreachable, fmt.Sprintf("the registry of image %s has sent nothing for %s: look at the network of this node", image, d.quiet)}
+			return &Error{RegistryUnreachable, fmt.Sprintf(
+				"pull of image %s made no progress for %s: check this node's network", image, d.quiet)}
 		case client.IsErrConnectionFailed(err):
 			return err
 		}
@@ -64,8 +65,8 @@ func pull(ctx context.Context, engine *client.Client, image string, progress fun
 	return nil
 }
 
-// registryError sorts what an engine says about a registry: it gives no code
-// that tells a missing tag from a missing login from a missing network.
+// registryError classifies a pull error by its text. Docker has no error codes
+// that distinguish a missing tag from an authentication or network failure.
 func registryError(image, text string) *Error {
 	low := strings.ToLower(text)
 	for _, rule := range []struct {
@@ -74,19 +75,19 @@ func registryError(image, text string) *Error {
 		words  []string
 	}{
 		{
-			RegistryBusy, "the registry does not serve image %s for now: try again later",
+			RegistryBusy, "registry for image %s is temporarily unavailable: try again later",
 			[]string{"toomanyrequests", "too many requests", "rate limit", "http status: 5"},
 		},
 		{
-			ImageDenied, "the registry does not let this node have image %s, or has no such repository: check the name and who may pull it",
+			ImageDenied, "access to image %s was denied or the repository does not exist: check the name and permissions",
 			[]string{"unauthorized", "denied", "authentication required", "no basic auth", "forbidden"},
 		},
 		{
-			ImageUnknown, "the registry has no image %s: check its name and tag",
+			ImageUnknown, "image %s not found in the registry: check the name and tag",
 			[]string{"manifest unknown", "name unknown", "not found"},
 		},
 		{
-			RegistryUnreachable, "the registry of image %s cannot be reached from this node: check its name, the network, the proxy and the certificate",
+			RegistryUnreachable, "cannot reach the registry for image %s: check the name, network, proxy and certificate",
 			[]string{
 				"no such host", "connection refused", "connection reset", "timeout", "timed out", "no route to host", "unreachable",
 				"server misbehaving", "x509", "tls:", "http response to https client", "eof",
@@ -95,9 +96,9 @@ func registryError(image, text string) *Error {
 	} {
 		for _, word := range rule.words {
 			if strings.Contains(low, word) {
-				return &Error{rule.reason, fmt.Sprintf(rule.says, image) + " (Docker says: " + text + ")"}
+				return &Error{rule.reason, fmt.Sprintf(rule.says, image) + " (Docker: " + text + ")"}
 			}
 		}
 	}
-	return &Error{Refused, fmt.Sprintf("image %s could not be pulled (Docker says: %s)", image, text)}
+	return &Error{Refused, fmt.Sprintf("failed to pull image %s (Docker: %s)", image, text)}
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Read gives put what a container wrote after a moment: all of it, or the last
-// most lines where most is not below 0. The error is Unreadable where the
-// container's log driver keeps nothing that could be read.
+// Read calls emit for each line a container logged after the given time. If
+// limit is not negative, only the last limit lines are read. It returns
+// [LogsUnavailable] if the container's log driver does not support reading.
 func (d *Driver) Read(ctx context.Context, id string, after time.Time, most int, put func(api.LogLine) error) error {
 	return d.log(ctx, id, after, client.ContainerLogsOptions{Tail: tail(most)}, put)
 }
 
-// Follow gives put what a container wrote after a moment, and then what it
-// writes, until ctx ends or the container does. An engine may end it earlier.
+// Follow calls emit for each line a container logs after the given time, until
+// ctx is done or the container exits. The engine may close the stream earlier.
 func (d *Driver) Follow(ctx context.Context, id string, after time.Time, put func(api.LogLine) error) error {
 	return d.log(ctx, id, after, client.ContainerLogsOptions{Follow: true}, put)
 }
@@ -36,7 +36,7 @@ func tail(most int) string {
 func (d *Driver) log(ctx context.Context, id string, after time.Time, o client.ContainerLogsOptions, put func(api.LogLine) error) error {
 	o.ShowStdout, o.ShowStderr, o.Timestamps = true, true, true
 	if !after.IsZero() {
-		o.Since = after.Format(time.RFC3339Nano) // that moment included
+		o.Since = after.Format(time.RFC3339Nano) // inclusive
 	}
 	return d.call(ctx, longest, func(ctx context.Context, engine *client.Client) error {
 		stream, err := engine.ContainerLogs(ctx, id, o)
@@ -53,17 +53,17 @@ func (d *Driver) log(ctx context.Context, id string, after time.Time, o client.C
 	})
 }
 
-// entries makes lines of what an engine has of one stream: of a long line
-// several pieces, each behind the line's time. The last line of a program may
-// have no end.
+// lineWriter reassembles the lines of one output stream. Docker splits a long
+// line into chunks that share a timestamp prefix, and the final line may lack a
+// newline.
 type entries struct {
 	stream string
 	put    func(api.LogLine) error
 	stamp  []byte
-	line   []byte // the pieces so far, as much as counts of them
+	line   []byte // the line so far, capped at 2*api.MaxLine bytes
 }
 
-// Write takes one piece.
+// Write consumes exactly one chunk.
 func (e *entries) Write(piece []byte) (int, error) {
 	stamp, text, _ := bytes.Cut(piece, []byte(" "))
 	if !bytes.Equal(stamp, e.stamp) {
@@ -90,8 +90,8 @@ func (e *entries) flush() error {
 	return e.put(line)
 }
 
-// told leaves out what an engine says again: the line that a new request begins
-// with, and the last ones of a file when its log turns.
+// deduplicator drops lines that Docker repeats: the first line of a resumed
+// request, and the last lines of a file after log rotation.
 type told struct {
 	after  time.Time
 	put    func(api.LogLine) error
@@ -99,7 +99,7 @@ type told struct {
 	recent []api.LogLine
 }
 
-// repeats is how far back an engine may begin again.
+// dedupWindow is the minimum number of recent lines checked for duplicates.
 const repeats = 64
 
 func (t *told) line(l api.LogLine) error {

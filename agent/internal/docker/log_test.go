@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/docker/dockertest"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 func TestLog(t *testing.T) {
@@ -22,19 +23,20 @@ func TestLog(t *testing.T) {
 	create := func(args ...string) string {
 		return dockertest.CLI(t, slices.Concat([]string{"create", label}, args)...)
 	}
-	t.Run("turns", func(t *testing.T) {
+	t.Run("rotation", func(t *testing.T) {
+		testenv.Full(t)
 		logThatTurns(t, d, create("--log-opt=max-size=8k", "--log-opt=max-file=3", image, "tick", "30ms", "150"))
 	})
-	t.Run("none", func(t *testing.T) { logThatIsNotKept(t, d, create("--log-driver=none", image, "echo", "x")) })
-	t.Run("lines", func(t *testing.T) {
+	t.Run("no log driver", func(t *testing.T) { logThatIsNotKept(t, d, create("--log-driver=none", image, "echo", "x")) })
+	t.Run("long and binary lines", func(t *testing.T) {
 		linesOfAnyKind(t, d, create(image, "echo", strings.Repeat("é", 20_000), "raw", "echo-stderr", "end"))
 	})
-	t.Run("end", func(t *testing.T) { followThatIsLeft(t, d, create(image, "echo", "one", "wait", "1h")) })
+	t.Run("cancel", func(t *testing.T) { followThatIsLeft(t, d, create(image, "echo", "one", "wait", "1h")) })
 }
 
-// A log that turns every two seconds is followed through its turns and a restart,
-// without a line that is missing or comes twice. (An engine that is late by more
-// than one turn leaves out what lies between.)
+// testLogRotation follows a log through rotations and a restart and checks that
+// no line is lost or repeated. The log rotates only every two seconds because
+// Docker itself drops lines if it falls more than one rotation behind.
 func logThatTurns(t *testing.T, d *docker.Driver, id string) {
 	var got []api.LogLine
 	keep := func(l api.LogLine) error {
@@ -52,7 +54,7 @@ func logThatTurns(t *testing.T, d *docker.Driver, id string) {
 		}
 	}
 	if len(got) != 300 {
-		t.Errorf("%d lines came of 300", len(got))
+		t.Errorf("got %d lines, want 300", len(got))
 	}
 	for i, l := range got {
 		if want := fmt.Sprintf("tick %d", i%150+1); l.Line != want || l.Stream != "stdout" {
@@ -62,10 +64,10 @@ func logThatTurns(t *testing.T, d *docker.Driver, id string) {
 	last := got[len(got)-1]
 	got = nil
 	if err := d.Read(t.Context(), id, time.Time{}, 1, keep); err != nil || !slices.Equal(got, []api.LogLine{last}) {
-		t.Errorf("the last line is %+v, %v", got, err)
+		t.Errorf("Read(limit 1) = %+v, %v; want the last line", got, err)
 	}
 	if err := d.Read(t.Context(), id, time.Time{}, 0, keep); err != nil || len(got) != 1 {
-		t.Errorf("of no lines %d came, %v", len(got)-1, err)
+		t.Errorf("Read(limit 0) returned %d lines, %v; want none", len(got)-1, err)
 	}
 }
 
@@ -76,12 +78,13 @@ func logThatIsNotKept(t *testing.T, d *docker.Driver, id string) {
 		"follow": d.Follow(t.Context(), id, time.Time{}, nil),
 	} {
 		if !errors.Is(err, docker.LogsUnavailable) || !strings.Contains(err.Error(), "log driver") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: error = %v, want LogsUnavailable", name, err)
 		}
 	}
 }
 
-// Lines of any length and content arrive as text.
+// testLogSanitizing checks that long lines are truncated and invalid UTF-8 is
+// replaced.
 func linesOfAnyKind(t *testing.T, d *docker.Driver, id string) {
 	dockertest.CLI(t, "start", id)
 	var got []string
@@ -89,17 +92,16 @@ func linesOfAnyKind(t *testing.T, d *docker.Driver, id string) {
 		got = append(got, l.Stream+" "+l.Line)
 		return nil
 	})
-	slices.Sort(got) // between the streams there is no order
+	slices.Sort(got) // stdout and stderr are not ordered relative to each other
 	want := []string{
 		"stderr end", "stdout \x1b[31mred\x1b[0m \abell\uFFFD \u202eend",
 		"stdout " + strings.Repeat("x", 1997) + "…", "stdout " + strings.Repeat("é", 998) + "…",
 	}
 	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %.100q, %v", got, err)
+		t.Errorf("Follow() = %.100q, %v; want %.100q", got, err, want)
 	}
 }
 
-// Who leaves a follow waits for nothing.
 func followThatIsLeft(t *testing.T, d *docker.Driver, id string) {
 	dockertest.CLI(t, "start", id)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -109,6 +111,6 @@ func followThatIsLeft(t *testing.T, d *docker.Driver, id string) {
 		return nil
 	})
 	if !errors.Is(err, context.Canceled) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("Follow() = %v, want context.Canceled", err)
 	}
 }

@@ -9,19 +9,19 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// glimpse is how long the engine may take to say what one container uses: it
-// is known to hang for one and to answer for the next.
+// statsTimeout is short because Docker can hang on one container's stats while
+// still serving the others.
 const glimpse = 2 * time.Second
 
-// Usage is what a container uses.
+// Usage is a container's resource usage.
 type Usage struct {
-	CPU      time.Duration // of all cores, since it was started
-	MemBytes int64         // without what the system keeps of files and could drop at once; 0 where nobody counts it
-	At       time.Time     // when that was so, by the engine's clock
+	CPU      time.Duration // total across all cores since the container started
+	MemBytes int64         // excludes inactive page cache; 0 without memory accounting
+	At       time.Time     // sample time, by the engine's clock
 }
 
-// stats is what we read of what the engine says. Cgroups of version 1 count
-// what is below them under another name.
+// stats is a subset of Docker's stats response. The inactive page cache field
+// has different names in cgroup v1 and v2.
 type stats struct {
 	Read time.Time `json:"read"`
 	CPU  struct {
@@ -38,7 +38,7 @@ type stats struct {
 	} `json:"memory_stats"`
 }
 
-// Usage asks what a running container uses.
+// Usage returns the resource usage of a running container.
 func (d *Driver) Usage(ctx context.Context, id string) (u Usage, err error) {
 	err = d.call(ctx, glimpse, func(ctx context.Context, engine *client.Client) error {
 		answer, err := engine.ContainerStats(ctx, id, client.ContainerStatsOptions{})
@@ -62,7 +62,7 @@ func (s stats) usage() (Usage, error) {
 		dropped = *s.Memory.Stats.V1
 	}
 	if s.Read.IsZero() || s.CPU.Usage.Total <= 0 {
-		return Usage{}, &Error{Refused, "the engine does not know what the container uses: it may have just ended"}
+		return Usage{}, &Error{Refused, "no usage data for the container: it may have just exited"}
 	}
 	return Usage{CPU: time.Duration(s.CPU.Usage.Total), MemBytes: max(0, s.Memory.Usage-dropped), At: s.Read}, nil
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Field case: cgroups of version 1 and 2 count the cache of files in other
-// places, and both name a limit where there is none. As engines answered.
+// Responses recorded from real engines. Cgroup v1 and v2 report the page cache
+// in different fields, and both report a limit even if none is set.
 const (
 	version1 = `{"read":"2026-12-17T06:07:13.750787661Z","cpu_stats":{"cpu_usage":{"total_usage":30933794,"percpu_usage":[9045338,21888456]},"online_cpus":2},
 		"memory_stats":{"usage":2269184,"max_usage":3567616,"stats":{"cache":1306624,"hierarchical_memory_limit":9223372036854772000,
@@ -22,30 +22,33 @@ const (
 )
 
 func TestUsage(t *testing.T) {
-	answer := map[string]string{"v1": version1, "v2": version2, "uncounted": uncounted, "ended": ended, "garbage": `<html>`, "half": version1[:80], "list": `[]`}
+	answer := map[string]string{
+		"v1": version1, "v2": version2, "no-accounting": uncounted, "exited": ended,
+		"garbage": `<html>`, "truncated": version1[:80], "list": `[]`,
+	}
 	d := fake(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Api-Version", "1.41")
 		w.Header().Set("Content-Type", "application/json")
 		if name, asked := strings.CutSuffix(strings.TrimPrefix(r.URL.Path, "/v1.41/containers/"), "/stats"); asked {
 			if r.FormValue("stream") != "false" || r.FormValue("one-shot") != "true" {
-				t.Errorf("asked for more than a glimpse: %s", r.URL)
+				t.Errorf("request = %s, want one-shot stats", r.URL)
 			}
 			fmt.Fprint(w, answer[name])
 		}
 	})
 	at := time.Date(2026, 12, 17, 6, 7, 13, 750787661, time.UTC)
 	for name, want := range map[string]Usage{
-		"v1":        {CPU: 30933794, MemBytes: 962560, At: at},
-		"v2":        {CPU: 31000000, MemBytes: 1242880, At: at},
-		"uncounted": {CPU: 7, At: at},
+		"v1":            {CPU: 30933794, MemBytes: 962560, At: at},
+		"v2":            {CPU: 31000000, MemBytes: 1242880, At: at},
+		"no-accounting": {CPU: 7, At: at},
 	} {
 		if got, err := d.Usage(t.Context(), name); err != nil || got != want {
-			t.Errorf("%s: %+v, %v; want %+v", name, got, err, want)
+			t.Errorf("Usage(%s) = %+v, %v; want %+v", name, got, err, want)
 		}
 	}
-	for _, name := range []string{"ended", "garbage", "half", "list"} {
+	for _, name := range []string{"exited", "garbage", "truncated", "list"} {
 		if got, err := d.Usage(t.Context(), name); err == nil || got != (Usage{}) || !errors.Is(err, Refused) {
-			t.Errorf("%s: %+v, %v", name, got, err)
+			t.Errorf("Usage(%s) = %+v, %v; want Refused", name, got, err)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package file downloads what the server keeps, from any byte on
-// (PROTOCOL.md section 12).
+// Package file implements resumable downloads from the server. See PROTOCOL.md,
+// "Files".
 package file
 
 import (
@@ -17,22 +17,23 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Source is the files of the server. It proves nothing of what it
-// reads: the digest of a signed command does.
+// Source downloads files from the server. It does not verify their content;
+// callers must check it against the digest in the signed command.
 type Source struct {
 	link *link.Link
 
 	mu   sync.Mutex
-	tags map[string]string // ETags of the files that are being read, by id
+	tags map[string]string // last ETag seen, by file ID
 }
 
-// New is the files at the far end of a link.
+// New returns a Source that downloads over l.
 func New(l *link.Link) *Source { return &Source{link: l, tags: map[string]string{}} }
 
-// Open reads a file from a byte on. It goes on only with what it began with at
-// byte 0: when that has become another file, the error is an api.NotFound. What
-// breaks off, is silent for a minute or does not come from our server is an
-// error that another try may mend.
+// Open returns the content of a file starting at the given byte offset.
+//
+// It returns [api.NotFound] if the file does not exist or has changed since the
+// download began. A dropped connection, a minute without data and a response
+// from an intermediary produce errors that may be retried.
 func (s *Source) Open(ctx context.Context, id string, offset int64) (io.ReadCloser, error) {
 	header, begun := http.Header{}, s.tag(id)
 	if offset > 0 {
@@ -52,27 +53,29 @@ func (s *Source) Open(ctx context.Context, id string, offset int64) (io.ReadClos
 	return r, nil
 }
 
-// check says how many bytes of the answer lie before offset.
+// check validates resp and returns the number of body bytes that precede
+// offset.
 func (s *Source) check(answer *http.Response, id string, offset int64, begun string) (skip int64, err error) {
 	tag := answer.Header.Get("ETag")
 	if !strings.HasPrefix(tag, `"sha256:`) {
-		return 0, fmt.Errorf("the file came without the ETag that each has (%q): a proxy may have answered", tag)
+		return 0, fmt.Errorf("missing or invalid ETag %q: the response may be from a proxy", tag)
 	}
 	if offset > 0 && begun != "" && tag != begun {
-		return 0, api.Errorf(api.NotFound, "file %s became another one while it was being downloaded: deploy again", id)
+		return 0, api.Errorf(api.NotFound, "file %s changed during the download: deploy again", id)
 	}
 	start, err := startOf(answer)
 	switch {
 	case err != nil:
 		return 0, err
 	case start > offset:
-		return 0, fmt.Errorf("the file came from byte %d on, and not from %d", start, offset)
+		return 0, fmt.Errorf("response starts at byte %d, expected %d", start, offset)
 	}
 	s.begin(id, tag)
 	return offset - start, nil
 }
 
-// startOf is the first byte of the answer.
+// responseOffset returns the file offset of the first byte of the response
+// body.
 func startOf(answer *http.Response) (int64, error) {
 	if answer.StatusCode == http.StatusOK {
 		return 0, nil
@@ -82,7 +85,7 @@ func startOf(answer *http.Response) (int64, error) {
 	first, _, dash := strings.Cut(spec, "-")
 	start, err := strconv.ParseInt(first, 10, 64)
 	if !ok || !dash || err != nil || start < 0 {
-		return 0, fmt.Errorf("a part of the file came and does not say which (%q)", said)
+		return 0, fmt.Errorf("partial response has invalid Content-Range %q", said)
 	}
 	return start, nil
 }
@@ -99,13 +102,12 @@ func (s *Source) begin(id, tag string) {
 	s.tags[id] = tag
 }
 
-// reader leaves out what the caller has.
+// skipReader discards the first skip bytes of a stream.
 type reader struct {
 	io.ReadCloser
 	skip int64
 }
 
-// Read skips first; what is skipped counts as nothing read.
 func (r *reader) Read(p []byte) (int, error) {
 	for r.skip > 0 {
 		n, err := r.ReadCloser.Read(p[:min(int64(len(p)), r.skip)])

@@ -18,7 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
-// from opens a file at a far end, in a bubble.
+// withSource calls fn in a synctest bubble with a Source served by handler.
 func from(t *testing.T, answer http.HandlerFunc, do func(context.Context, *Source)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -31,11 +31,11 @@ func from(t *testing.T, answer http.HandlerFunc, do func(context.Context, *Sourc
 		l := link.New(link.Config{Server: "http://server", Version: "1", Clock: time.Now, Dial: n.Dial}, nil)
 		do(t.Context(), New(l))
 		l.Close()
-		s.Close() // the bubble waits for who is at work still
+		s.Close() // synctest waits for any remaining handlers
 	})
 }
 
-// all reads a file as a caller does who goes on where it broke off.
+// download reads a file of the given size, resuming after errors.
 func all(ctx context.Context, s *Source, size int) (got []byte, tries int, err error) {
 	for ; len(got) < size && tries < 100; tries++ {
 		r, openErr := s.Open(ctx, "file_1", int64(len(got)))
@@ -56,7 +56,8 @@ var content = bytes.Repeat([]byte("0123456789"), 100_000)
 
 const tag = `"sha256:aa"`
 
-// send answers with content from start on, as a server of ours.
+// send writes body as the server would, as a range response if start is
+// positive.
 func send(w http.ResponseWriter, etag string, start int, body []byte) {
 	w.Header().Set("ETag", etag)
 	w.Header().Set("Content-Type", "application/octet-stream")
@@ -68,13 +69,13 @@ func send(w http.ResponseWriter, etag string, start int, body []byte) {
 	w.Write(body)
 }
 
-// startOfRange is where a request begins.
+// rangeStart returns the first offset in the request's Range header.
 func startOfRange(r *http.Request) (start int) {
 	fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &start)
 	return start
 }
 
-// cut lets through so many bytes of an answer.
+// sendTruncated sends content from start but aborts after limit bytes.
 func cut(w http.ResponseWriter, most int, etag string, start int) {
 	body := content[start:]
 	w.Header().Set("ETag", etag)
@@ -97,16 +98,16 @@ func TestGoesOnWhereItBrokeOff(t *testing.T) {
 		answer http.HandlerFunc
 		tries  int
 	}{
-		"in one": {func(w http.ResponseWriter, r *http.Request) { send(w, tag, 0, content) }, 1},
-		"cut every 100 KB": {func(w http.ResponseWriter, r *http.Request) {
+		"uninterrupted": {func(w http.ResponseWriter, r *http.Request) { send(w, tag, 0, content) }, 1},
+		"interrupted every 100 KB": {func(w http.ResponseWriter, r *http.Request) {
 			if start := startOfRange(r); start > 0 && r.Header.Get("If-Range") != tag {
 				http.Error(w, "no If-Range", http.StatusInternalServerError)
 			} else {
 				cut(w, 100_000, tag, start)
 			}
 		}, 10},
-		"the whole for a part": {func(w http.ResponseWriter, r *http.Request) { cut(w, 100_000+startOfRange(r), tag, 0) }, 10},
-		"a part that begins before": {func(w http.ResponseWriter, r *http.Request) {
+		"range ignored": {func(w http.ResponseWriter, r *http.Request) { cut(w, 100_000+startOfRange(r), tag, 0) }, 10},
+		"range starts early": {func(w http.ResponseWriter, r *http.Request) {
 			cut(w, 150_000, tag, max(0, startOfRange(r)-50_000))
 		}, 10},
 	} {
@@ -115,14 +116,13 @@ func TestGoesOnWhereItBrokeOff(t *testing.T) {
 			from(t, c.answer, func(ctx context.Context, s *Source) {
 				got, tries, err := all(ctx, s, len(content))
 				if !bytes.Equal(got, content) || tries != c.tries {
-					t.Errorf("%d bytes in %d tries, %v", len(got), tries, err)
+					t.Errorf("got %d bytes in %d attempts, %v; want the content in %d", len(got), tries, err, c.tries)
 				}
 			})
 		})
 	}
 }
 
-// A far end that answers otherwise gives no byte to whoever has some already.
 func TestHostileAnswers(t *testing.T) {
 	t.Parallel()
 	weather := func(err error) bool { _, ok := errors.AsType[*client.IntermediaryError](err); return ok }
@@ -144,19 +144,19 @@ func TestHostileAnswers(t *testing.T) {
 		answer http.HandlerFunc
 		want   func(error) bool
 	}{
-		"a page":                 {header(200, "Content-Type", "text/html"), weather},
-		"a redirect":             {header(302, "Location", "/login"), weather},
-		"nothing":                {header(204), weather},
-		"another's 404":          {header(404, "Content-Type", octets), weather},
-		"not ours":               {header(200, "Content-Type", octets, "ETag", tag, api.HeaderProtocolMax, ""), weather},
-		"encoded":                {header(200, "Content-Type", octets, "ETag", tag, "Content-Encoding", "gzip"), weather},
-		"no ETag":                {header(200, "Content-Type", octets), says("without the ETag")},
-		"another's ETag":         {header(200, "Content-Type", octets, "ETag", `"1"`), says("without the ETag")},
-		"a later part":           {header(206, "Content-Type", octets, "ETag", tag, "Content-Range", "bytes 6-9/10"), says("from byte 6 on, and not from 5")},
-		"a part without a place": {header(206, "Content-Type", octets, "ETag", tag), says("does not say which")},
-		"a part of rubbish":      {header(206, "Content-Type", octets, "ETag", tag, "Content-Range", "bytes x-9/10"), says("does not say which")},
-		"another file":           {header(200, "Content-Type", octets, "ETag", `"sha256:bb"`), is(api.NotFound)},
-		"another file's part":    {header(206, "Content-Type", octets, "ETag", `"sha256:bb"`, "Content-Range", "bytes 5-9/10"), is(api.NotFound)},
+		"HTML page":          {header(200, "Content-Type", "text/html"), weather},
+		"redirect":           {header(302, "Location", "/login"), weather},
+		"no content":         {header(204), weather},
+		"proxy 404":          {header(404, "Content-Type", octets), weather},
+		"no protocol header": {header(200, "Content-Type", octets, "ETag", tag, api.HeaderProtocolMax, ""), weather},
+		"encoded":            {header(200, "Content-Type", octets, "ETag", tag, "Content-Encoding", "gzip"), weather},
+		"no ETag":            {header(200, "Content-Type", octets), says("invalid ETag")},
+		"proxy ETag":         {header(200, "Content-Type", octets, "ETag", `"1"`), says("invalid ETag")},
+		"range starts late":  {header(206, "Content-Type", octets, "ETag", tag, "Content-Range", "bytes 6-9/10"), says("at byte 6, expected 5")},
+		"no Content-Range":   {header(206, "Content-Type", octets, "ETag", tag), says("invalid Content-Range")},
+		"bad Content-Range":  {header(206, "Content-Type", octets, "ETag", tag, "Content-Range", "bytes x-9/10"), says("invalid Content-Range")},
+		"changed file":       {header(200, "Content-Type", octets, "ETag", `"sha256:bb"`), is(api.NotFound)},
+		"changed file range": {header(206, "Content-Type", octets, "ETag", `"sha256:bb"`, "Content-Range", "bytes 5-9/10"), is(api.NotFound)},
 		"no such file": {func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/problem+json")
 			w.WriteHeader(404)
@@ -176,21 +176,21 @@ func TestHostileAnswers(t *testing.T) {
 			}
 			from(t, answer, func(ctx context.Context, s *Source) {
 				if got, _, err := all(ctx, s, 5); len(got) != 5 || err != nil {
-					t.Fatalf("%q, %v", got, err)
+					t.Fatalf("first download = %q, %v; want 5 bytes", got, err)
 				}
 				r, err := s.Open(ctx, "file_1", 5)
 				if err == nil {
 					r.Close()
 				}
 				if !c.want(err) {
-					t.Errorf("got %v", err)
+					t.Errorf("Open() returned unexpected error %v", err)
 				}
 			})
 		})
 	}
 }
 
-// What ends too soon, or falls silent, is an error and no end.
+// A truncated or stalled body must produce an error, not EOF.
 func TestBodiesThatBreakOff(t *testing.T) {
 	t.Parallel()
 	begin := func(w http.ResponseWriter) {
@@ -206,12 +206,12 @@ func TestBodiesThatBreakOff(t *testing.T) {
 		got    string
 		word   string
 	}{
-		"short": {func(w http.ResponseWriter, _ *http.Request) { begin(w) }, 0, "01234", "unexpected EOF"},
-		"silent": {func(w http.ResponseWriter, r *http.Request) {
+		"truncated": {func(w http.ResponseWriter, _ *http.Request) { begin(w) }, 0, "01234", "unexpected EOF"},
+		"stalled": {func(w http.ResponseWriter, r *http.Request) {
 			begin(w)
 			<-r.Context().Done()
 		}, time.Minute, "01234", "silent for 1m0s"},
-		"without an answer": {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, time.Minute, "", "within 1m0s"},
+		"no response": {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, time.Minute, "", "within 1m0s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -224,14 +224,14 @@ func TestBodiesThatBreakOff(t *testing.T) {
 					r.Close()
 				}
 				if string(got) != c.got || err == nil || !strings.Contains(err.Error(), c.word) || time.Since(start) != c.after {
-					t.Errorf("%q after %v: %v", got, time.Since(start), err)
+					t.Errorf("got %q, %v after %v; want %q, %q after %v",
+						got, err, time.Since(start), c.got, c.word, c.after)
 				}
 			})
 		})
 	}
 }
 
-// A slow body is alive as long as something comes.
 func TestSlowBody(t *testing.T) {
 	t.Parallel()
 	answer := func(w http.ResponseWriter, _ *http.Request) {
@@ -248,7 +248,7 @@ func TestSlowBody(t *testing.T) {
 	}
 	from(t, answer, func(ctx context.Context, s *Source) {
 		if got, tries, err := all(ctx, s, 10); string(got) != "0123456789" || tries != 1 || err != nil {
-			t.Errorf("%q in %d tries, %v", got, tries, err)
+			t.Errorf("got %q in %d attempts, %v; want all 10 bytes in one", got, tries, err)
 		}
 	})
 }

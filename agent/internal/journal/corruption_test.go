@@ -15,10 +15,11 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
-// specimen is a closed journal; the last thing that happened to it is a start.
+// snapshot is a copy of a journal file taken just after it was opened.
 type specimen struct {
 	epoch    string
 	file     []byte
@@ -43,15 +44,13 @@ func written(t *testing.T, commands int) specimen {
 	return specimen{b.Session().Epoch, file, commands}
 }
 
-// damaged is what may be left of a file.
+// corruptions returns corrupted variants of the file, by name.
 func (s specimen) damaged() map[string][]byte {
 	noise := make([]byte, len(s.file))
-	for i := range noise {
-		noise[i] = byte(rand.Uint32())
-	}
+	rand.NewChaCha8([32]byte{}).Read(noise)
 	cases := map[string][]byte{
 		"one byte":  s.file[:1],
-		"half":      s.file[:len(s.file)/2],
+		"truncated": s.file[:len(s.file)/2],
 		"NULs":      make([]byte, len(s.file)),
 		"noise":     noise,
 		"text":      []byte("{}\n"),
@@ -64,18 +63,19 @@ func (s specimen) damaged() map[string][]byte {
 			clear(data[n*page+from : n*page+to])
 			return data
 		}
-		cases[fmt.Sprintf("cut before page %d", n)] = s.file[:max(n*page, 1)]
-		cases[fmt.Sprintf("cut in page %d", n)] = s.file[:n*page+100]
-		cases[fmt.Sprintf("page %d of NULs", n)] = hole(0, page)
-		cases[fmt.Sprintf("page %d half NULs", n)] = hole(page/2, page)
-		cases[fmt.Sprintf("page %d but its head", n)] = hole(16, page)
+		cases[fmt.Sprintf("truncated before page %d", n)] = s.file[:max(n*page, 1)]
+		cases[fmt.Sprintf("truncated within page %d", n)] = s.file[:n*page+100]
+		cases[fmt.Sprintf("page %d zeroed", n)] = hole(0, page)
+		cases[fmt.Sprintf("page %d half zeroed", n)] = hole(page/2, page)
+		cases[fmt.Sprintf("page %d zeroed except header", n)] = hole(16, page)
 	}
 	return cases
 }
 
-// Field case: power was lost, or the disk is bad. Whatever is left of the file,
-// all of it is there again, or it is put aside and a new epoch says so.
+// After any corruption, the journal either opens with all its entries or is
+// quarantined and replaced by one with a new epoch.
 func TestDamagedJournalIsPutAside(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, s := range []specimen{written(t, 0), written(t, 12)} {
 		survived, cases := 0, s.damaged()
@@ -88,8 +88,8 @@ func TestDamagedJournalIsPutAside(t *testing.T) {
 				survived++
 			}
 		}
-		if survived < 2 || survived > len(cases)*2/3 { // pages that hold nothing
-			t.Errorf("%d of %d survived", survived, len(cases))
+		if survived < 2 || survived > len(cases)*2/3 { // corrupting an unused page is harmless
+			t.Errorf("%d of %d journals survived, want between two and two thirds", survived, len(cases))
 		}
 	}
 }
@@ -100,20 +100,20 @@ func TestWhatStandsInItsPlace(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(path, "not", "empty"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if wholeAgain(t, "a folder", path, s) {
-		t.Error("a folder was taken for a journal")
+	if wholeAgain(t, "directory", path, s) {
+		t.Error("a directory was accepted as a journal")
 	}
 	path = filepath.Join(t.TempDir(), "journal.db")
 	if err := errors.Join(os.WriteFile(path, s.file, 0o600), os.Chmod(path, 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	if !wholeAgain(t, "open to others", path, s) {
-		t.Error("one that others may read was taken for damaged")
+	if !wholeAgain(t, "world-readable", path, s) {
+		t.Error("a world-readable journal was treated as corrupt")
 	}
 }
 
-// wholeAgain opens what is left of a journal and reports whether all that was written is
-// there. Else nothing may be, and it must be said.
+// opensIntact opens the journal and reports whether it still has all its
+// entries. If not, it checks that the journal is empty and reports corruption.
 func wholeAgain(t *testing.T, name, path string, s specimen) bool {
 	t.Helper()
 	j, err := journal.Open(path, func() time.Time { return noon })
@@ -127,7 +127,7 @@ func wholeAgain(t *testing.T, name, path string, s specimen) bool {
 		t.Errorf("%s: %v", name, err)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%s: others may read it: %v, %v", name, info, err)
+		t.Errorf("%s: Stat() = %v, %v; want mode 0600", name, info, err)
 	}
 	aside, err := filepath.Glob(path + ".corrupt-*")
 	if err != nil {
@@ -135,15 +135,15 @@ func wholeAgain(t *testing.T, name, path string, s specimen) bool {
 	}
 	if damage == nil {
 		if now.Epoch != s.epoch || len(all) != s.commands || len(aside) != 0 {
-			t.Errorf("%s: silently %d commands in epoch %s are left, beside %v", name, len(all), now.Epoch, aside)
+			t.Errorf("%s: unreported data loss: %d commands, epoch %s, quarantined %v", name, len(all), now.Epoch, aside)
 		}
 		return true
 	}
 	if now.Epoch == s.epoch || now.Starts != 1 || len(all) != 0 || len(aside) != 1 || !strings.Contains(damage.Error(), aside[0]) {
-		t.Errorf("%s: %v; %d commands in epoch %s, beside %v", name, damage, len(all), now.Epoch, aside)
+		t.Errorf("%s: want a new journal after %v; got %d commands, epoch %s, quarantined %v", name, damage, len(all), now.Epoch, aside)
 	}
 	if j, err = journal.Open(path, time.Now); err != nil || j.Corruption() != nil || j.Session().Starts != 2 || j.Session().Epoch != now.Epoch {
-		t.Errorf("%s: the start after that: %v", name, err)
+		t.Errorf("%s: replacement journal did not reopen cleanly: %v", name, err)
 	}
 	if err == nil {
 		err = j.Close()
@@ -154,8 +154,8 @@ func wholeAgain(t *testing.T, name, path string, s specimen) bool {
 	return false
 }
 
-// An empty file is memory that was lost, or a first start that a power cut
-// ended: both are a new epoch, and nothing is there to be kept.
+// An empty file results from data loss or a power failure during the first
+// start. Either way it starts a new epoch, with nothing to quarantine.
 func TestEmptyJournalIsANewEpoch(t *testing.T) {
 	b := open(t)
 	b.receive("cmd_1", 7)
@@ -166,13 +166,14 @@ func TestEmptyJournalIsANewEpoch(t *testing.T) {
 	b.reopen()
 	seq, err := b.HighestSeq()
 	if now := b.Session(); now.Epoch == epoch || now.Starts != 1 || seq != 0 || err != nil || b.entry("cmd_1") != nil || b.Corruption() != nil {
-		t.Errorf("after %s came %s, seq %d: %v, %v", epoch, now, seq, err, b.Corruption())
+		t.Errorf("want an empty journal replacing epoch %s; got %s, seq %d, %v, %v", epoch, now, seq, err, b.Corruption())
 	}
 }
 
-// Several agents that are started on one damaged journal: one gets a new one,
-// none puts that aside, and one says what happened.
+// When several agents open the same corrupt journal, it is quarantined once,
+// one agent gets the replacement, and one reports the corruption.
 func TestDamagedJournalIsPutAsideOnce(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "journal.db")
 	if err := os.WriteFile(path, make([]byte, 32<<10), 0o600); err != nil {
@@ -187,8 +188,8 @@ func TestDamagedJournalIsPutAsideOnce(t *testing.T) {
 				opened.Add(1)
 				t.Cleanup(func() { j.Close() })
 				err = j.Corruption()
-			} else if !strings.Contains(err.Error(), "another agent uses") {
-				t.Errorf("got %v", err)
+			} else if !strings.Contains(err.Error(), "another agent is using") {
+				t.Errorf("Open() = %v, want success or a lock error", err)
 			}
 			if err != nil && strings.Contains(err.Error(), ".corrupt-") {
 				said.Add(1)
@@ -198,11 +199,10 @@ func TestDamagedJournalIsPutAsideOnce(t *testing.T) {
 	wg.Wait()
 	aside, err := filepath.Glob(path + ".corrupt-*")
 	if opened.Load() != 1 || said.Load() != 1 || len(aside) != 1 || err != nil {
-		t.Errorf("%d opened it, %d said why; put aside were %v, %v", opened.Load(), said.Load(), aside, err)
+		t.Errorf("opened = %d, reported = %d, quarantined = %v, %v; want one of each", opened.Load(), said.Load(), aside, err)
 	}
 }
 
-// What the system refuses now is no damage.
 func TestReadOnlyDiskIsNoDamage(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 4<<20)
 	path := filepath.Join(dir, "journal.db")
@@ -215,14 +215,15 @@ func TestReadOnlyDiskIsNoDamage(t *testing.T) {
 	}
 	durabletest.ReadOnly(t, dir)
 	if _, err := journal.Open(path, time.Now); err == nil || !strings.Contains(err.Error(), "read-only") {
-		t.Errorf("got %v", err)
+		t.Errorf("Open() = %v, want a read-only file system error", err)
 	}
 	if names, err := filepath.Glob(filepath.Join(dir, "*")); err != nil || len(names) != 1 {
-		t.Errorf("there are %v, %v", names, err)
+		t.Errorf("files = %v, %v; want only the journal", names, err)
 	}
 }
 
-// A full disk refuses a step, loses none, and is forgotten when there is room.
+// On a full disk writes fail without losing entries, and succeed again once
+// space is available.
 func TestFullDisk(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 1<<20)
 	b := &book{t: t, path: filepath.Join(dir, "journal.db"), now: noon}
@@ -246,16 +247,16 @@ func TestFullDisk(t *testing.T) {
 		received++
 	}
 	if err == nil || !strings.Contains(err.Error(), "no space") {
-		t.Fatalf("the disk took %d large commands: %v", received, err)
+		t.Fatalf("after %d large commands: error = %v, want ENOSPC", received, err)
 	}
 	if e := b.entry("cmd_1"); e == nil || len(strings.Fields(b.ids(journal.Received))) != received+1 {
-		t.Errorf("%d were taken, and there are %s", received+1, b.ids(journal.Received))
+		t.Errorf("want %d entries, got %s", received+1, b.ids(journal.Received))
 	}
 	b.must(os.Remove(filler))
 	b.must(file.Close())
 	b.receive("cmd_last", 200)
 	b.reopen()
 	if b.Corruption() != nil || b.entry("cmd_last") == nil || b.entry("cmd_1") == nil {
-		t.Errorf("with room again: %v, %s", b.Corruption(), b.ids(journal.Received))
+		t.Errorf("after freeing space: corruption = %v, entries = %s; want an intact journal", b.Corruption(), b.ids(journal.Received))
 	}
 }

@@ -1,7 +1,6 @@
-// Package journal is the agent's memory of commands: what it took, how far it
-// is with each, and what became of it (PROTOCOL.md section 6). Each step is on
-// disk before the next is made, so that a kill at any point loses nothing and
-// repeats nothing.
+// Package journal persists the commands an agent has received, their progress
+// and their results. Each step is synced to disk before the next begins, so a
+// crash neither loses nor repeats a command. See PROTOCOL.md, "Crash recovery".
 package journal
 
 import (
@@ -16,33 +15,33 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// keep is how long a confirmed result stays, to be sent again when wanted, and
-// how long after its expiry a command is remembered.
+// retention is how long an entry is kept after it has finished, been confirmed
+// and expired. During that time its result can be resent.
 const keep = 7 * 24 * time.Hour
 
 var (
 	metaBucket    = []byte("meta")
-	entriesBucket = []byte("entries") // by id
+	entriesBucket = []byte("entries") // keyed by command ID
 )
 
-// Step is how far the agent is with a command.
+// Step is a command's progress on the agent.
 type Step string
 
-// The steps, in order. Refused ends a command that the server did not let run.
+// Steps, in order. Refused is final and means the server refused the ack.
 const (
 	Received  Step = "received"
-	Accepted  Step = "accepted" // the server said yes to the ack
+	Accepted  Step = "accepted" // the ack succeeded
 	Started   Step = "started"
-	Finished  Step = "finished"  // the result is here
+	Finished  Step = "finished"  // the result is journaled
 	Confirmed Step = "confirmed" // the server has the result
 	Refused   Step = "refused"
 )
 
-// Entry is one command.
+// Entry is the journal's record of one command.
 type Entry struct {
 	ID          string      `json:"id"`
 	Seq         int64       `json:"seq"`
-	Data        string      `json:"data"` // the signed text
+	Data        string      `json:"data"` // the command JSON exactly as signed
 	Step        Step        `json:"step"`
 	Reason      string      `json:"reason,omitempty"` // why it was refused
 	ReceivedAt  time.Time   `json:"received_at"`
@@ -51,27 +50,27 @@ type Entry struct {
 	EndedAt     time.Time   `json:"ended_at,omitzero"`
 	ConfirmedAt time.Time   `json:"confirmed_at,omitzero"`
 	Attempt     int         `json:"attempt,omitempty"`
-	Fingerprint string      `json:"before,omitempty"` // what the last attempt found, by which its effect is known
+	Fingerprint string      `json:"fingerprint,omitempty"` // probed state before the last attempt
 	Result      *api.Result `json:"result,omitempty"`
 }
 
-// Close ends it.
+// Close closes the journal and releases its lock.
 func (j *Journal) Close() error { return j.db.Close() }
 
-// Session names this process on this journal.
+// Session returns the agent session created when the journal was opened.
 func (j *Journal) Session() api.AgentSession { return j.instance }
 
-// NewSession names this process anew: a machine that was copied while it ran has two
-// of one name.
+// NewSession returns a copy of [Journal.Session] with a new random component.
+// It distinguishes two agents after a running machine is cloned.
 func (j *Journal) NewSession() api.AgentSession {
 	return api.AgentSession{Epoch: j.instance.Epoch, Starts: j.instance.Starts, Random: random()}
 }
 
-// Corruption says what was wrong with the journal that stood here before this one,
-// and where it is now; nil where nothing was wrong.
+// Corruption returns an error if Open replaced a corrupt journal, and nil
+// otherwise. The error gives the cause and the quarantined file's path.
 func (j *Journal) Corruption() error { return j.damage }
 
-// HighestSeq is the highest ever received in this epoch.
+// HighestSeq returns the highest sequence number received in this epoch.
 func (j *Journal) HighestSeq() (seq int64, err error) {
 	err = j.db.View(func(tx *bbolt.Tx) error {
 		if kept := tx.Bucket(metaBucket).Get([]byte("highest")); len(kept) == 8 {
@@ -82,8 +81,8 @@ func (j *Journal) HighestSeq() (seq int64, err error) {
 	return seq, err
 }
 
-// Receive takes a command in, once. known is what the journal has of it
-// already; then nothing is written.
+// Receive records a new command. If the ID is already in the journal, it
+// changes nothing and returns the existing entry.
 func (j *Journal) Receive(id string, seq int64, data string) (known *Entry, err error) {
 	err = j.db.Update(func(tx *bbolt.Tx) error {
 		if known, err = read(tx, id); err != nil || known != nil {
@@ -100,8 +99,7 @@ func (j *Journal) Receive(id string, seq int64, data string) (known *Entry, err 
 	return known, err
 }
 
-// Accept keeps that the server let the command run. Asked again, the permit is
-// new again.
+// Accept records a successful ack. Repeated calls only update AcceptedAt.
 func (j *Journal) Accept(id string) error {
 	return j.change(id, func(e *Entry) {
 		if e.Step == Received {
@@ -111,7 +109,8 @@ func (j *Journal) Accept(id string) error {
 	})
 }
 
-// Start keeps that the command is about to run, and what it finds.
+// Start records that a command is about to run, along with its probe's
+// fingerprint, if any. It returns the attempt number, starting at 1.
 func (j *Journal) Start(id, before string) (attempt int, err error) {
 	err = j.change(id, func(e *Entry) {
 		e.Step, e.StartedAt, e.Fingerprint = Started, j.now(), before
@@ -121,21 +120,21 @@ func (j *Journal) Start(id, before string) (attempt int, err error) {
 	return attempt, err
 }
 
-// Finish keeps the result.
+// Finish records a command's result.
 func (j *Journal) Finish(id string, r api.Result) error {
 	return j.change(id, func(e *Entry) {
 		e.Step, e.Result, e.EndedAt = Finished, &r, j.now()
 	})
 }
 
-// Refuse keeps that the command must never run here.
+// Refuse records that a command must never run on this node.
 func (j *Journal) Refuse(id, reason string) error {
 	return j.change(id, func(e *Entry) {
 		e.Step, e.Reason, e.EndedAt = Refused, reason, j.now()
 	})
 }
 
-// Confirm keeps that the server has the result.
+// Confirm records that the server has stored a command's result.
 func (j *Journal) Confirm(id string) error {
 	return j.change(id, func(e *Entry) {
 		if e.Step == Finished {
@@ -144,26 +143,26 @@ func (j *Journal) Confirm(id string) error {
 	})
 }
 
-// RequeueResults makes confirmed results of these commands unconfirmed again, and
-// reports whether there are any.
-func (j *Journal) RequeueResults(ids []string) (any bool, err error) {
+// RequeueResults moves the given commands from Confirmed back to Finished so
+// that their results are sent again. It reports whether any were moved.
+func (j *Journal) RequeueResults(ids []string) (requeued bool, err error) {
 	for _, id := range ids {
 		e, err := j.Get(id)
 		if err != nil {
-			return any, err
+			return requeued, err
 		}
 		if e == nil || e.Step != Confirmed {
 			continue
 		}
 		if err := j.change(id, func(e *Entry) { e.Step = Finished }); err != nil {
-			return any, err
+			return requeued, err
 		}
-		any = true
+		requeued = true
 	}
-	return any, nil
+	return requeued, nil
 }
 
-// Get returns an entry, nil where there is none.
+// Get returns the entry with the given ID, or nil if there is none.
 func (j *Journal) Get(id string) (e *Entry, err error) {
 	err = j.db.View(func(tx *bbolt.Tx) error {
 		e, err = read(tx, id)
@@ -172,7 +171,8 @@ func (j *Journal) Get(id string) (e *Entry, err error) {
 	return e, err
 }
 
-// List lists the entries at any of the steps, in the order of seq.
+// List returns the entries at any of the given steps, ordered by sequence
+// number.
 func (j *Journal) List(steps ...Step) (list []Entry, err error) {
 	err = j.db.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(entriesBucket).ForEach(func(_, text []byte) error {
@@ -190,7 +190,8 @@ func (j *Journal) List(steps ...Step) (list []Entry, err error) {
 	return list, err
 }
 
-// Prune drops what nobody will ask about any more.
+// Prune deletes confirmed and refused entries that are past the retention
+// period.
 func (j *Journal) Prune() error {
 	done, err := j.List(Confirmed, Refused)
 	if err != nil {
@@ -202,7 +203,7 @@ func (j *Journal) Prune() error {
 		var c struct {
 			ExpiresAt time.Time `json:"expires_at"`
 		}
-		_ = api.Unmarshal([]byte(e.Data), &c) // what cannot be read was rejected, and has no end of its own
+		_ = api.Unmarshal([]byte(e.Data), &c) // a malformed command was rejected and has no expiry
 		if last := latest(e.EndedAt, e.ConfirmedAt, c.ExpiresAt); now.After(last.Add(keep)) {
 			old = append(old, e)
 		}
@@ -213,7 +214,7 @@ func (j *Journal) Prune() error {
 	return j.db.Update(func(tx *bbolt.Tx) error {
 		for _, e := range old {
 			if err := tx.Bucket(entriesBucket).Delete([]byte(e.ID)); err != nil {
-				return fmt.Errorf("drop entry: %w", err)
+				return fmt.Errorf("delete entry: %w", err)
 			}
 		}
 		return nil
@@ -222,8 +223,8 @@ func (j *Journal) Prune() error {
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// now has no monotonic part: what is kept is compared after suspends and
-// restarts.
+// now strips the monotonic reading, because journal timestamps are compared
+// across suspends and restarts.
 func (j *Journal) now() time.Time { return j.clock().Round(0).UTC() }
 
 func (j *Journal) change(id string, do func(*Entry)) error {
@@ -233,7 +234,7 @@ func (j *Journal) change(id string, do func(*Entry)) error {
 			return err
 		}
 		if e == nil {
-			return fmt.Errorf("the journal has no command %s", id)
+			return fmt.Errorf("command %s is not in the journal", id)
 		}
 		do(e)
 		return write(tx, e)
@@ -260,8 +261,8 @@ func write(tx *bbolt.Tx, e *Entry) error {
 	return tx.Bucket(entriesBucket).Put([]byte(e.ID), text)
 }
 
-// Age is how long ago t was by the wall clock; a clock that was set back makes
-// anything old.
+// Age returns the wall-clock time since t. If the clock has moved back past t,
+// it returns seven days so that callers treat t as stale.
 func (j *Journal) Age(t time.Time) time.Duration {
 	age := j.now().Sub(t)
 	if age < 0 {

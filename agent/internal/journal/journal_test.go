@@ -14,7 +14,7 @@ import (
 
 var noon = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
 
-// book is a journal on a disk with a clock that a test moves.
+// fixture is an on-disk journal with a manual clock.
 type book struct {
 	*journal.Journal
 	t    *testing.T
@@ -30,7 +30,7 @@ func open(t *testing.T) *book {
 	return b
 }
 
-// reopen is a restart of the agent.
+// reopen simulates an agent restart.
 func (b *book) reopen() {
 	b.t.Helper()
 	if b.Journal != nil {
@@ -52,7 +52,7 @@ func (b *book) receive(id string, seq int64) {
 	b.t.Helper()
 	known, err := b.Receive(id, seq, command(id, b.now.Add(time.Hour)))
 	if err != nil || known != nil {
-		b.t.Fatalf("receive %s: %v, %v", id, known, err)
+		b.t.Fatalf("Receive(%s) = %v, %v; want nil, nil", id, known, err)
 	}
 }
 
@@ -63,7 +63,7 @@ func (b *book) entry(id string) *journal.Entry {
 	return e
 }
 
-// ids are those of the entries at the steps, all in one string.
+// ids returns the space-separated IDs of the entries at the given steps.
 func (b *book) ids(steps ...journal.Step) string {
 	b.t.Helper()
 	list, err := b.List(steps...)
@@ -103,12 +103,12 @@ func TestEveryStepSurvivesARestart(t *testing.T) {
 		b.reopen()
 		after := b.entry("cmd_1")
 		if after.Step != step.want || text(t, before) != text(t, after) || after.Data != command("cmd_1", noon.Add(time.Hour)) || after.Seq != 41 {
-			t.Errorf("want %s, and the same again:\n%s\n%s", step.want, text(t, before), text(t, after))
+			t.Errorf("want an identical %s entry before and after reopening:\n%s\n%s", step.want, text(t, before), text(t, after))
 		}
 	}
 	e := b.entry("cmd_1")
 	if text(t, e.Result) != text(t, result) || e.Attempt != 1 {
-		t.Errorf("the result was changed: %s", text(t, e.Result))
+		t.Errorf("result = %s, want it unchanged", text(t, e.Result))
 	}
 	for i, at := range []time.Time{e.ReceivedAt, e.AcceptedAt, e.StartedAt, e.EndedAt, e.ConfirmedAt} {
 		if want := noon.Add(time.Duration(i+1) * time.Second); i > 0 && !at.Equal(want) {
@@ -130,20 +130,20 @@ func TestEpochStaysAndStartsCountUp(t *testing.T) {
 	b := open(t)
 	first := b.Session()
 	if _, err := api.ParseAgentSession(first.String()); err != nil || first.Starts != 1 {
-		t.Fatalf("%s: %v", first, err)
+		t.Fatalf("Session() = %s, %v; want a valid first session", first, err)
 	}
 	if first != b.Session() {
-		t.Error("one process has two names")
+		t.Error("Session() changed between calls")
 	}
 	for starts := int64(2); starts < 5; starts++ {
 		b.reopen()
 		next := b.Session()
 		if next.Epoch != first.Epoch || next.Starts != starts || next.Random == first.Random || !next.Inherits(first) {
-			t.Errorf("after %s came %s", first, next)
+			t.Errorf("session after %s = %s, want its successor", first, next)
 		}
 	}
 	if other := open(t).Session(); other.Epoch == first.Epoch {
-		t.Errorf("two journals have the epoch %s", first.Epoch)
+		t.Errorf("two journals share epoch %s", first.Epoch)
 	}
 }
 
@@ -153,16 +153,16 @@ func TestReceivesOnce(t *testing.T) {
 	b.must(b.Accept("cmd_1"))
 	known, err := b.Receive("cmd_1", 9, `{"id":"cmd_1","other":true}`)
 	if err != nil || known == nil || known.Seq != 7 || known.Step != journal.Accepted || known.Data != command("cmd_1", noon.Add(time.Hour)) {
-		t.Errorf("the second time: %+v, %v", known, err)
+		t.Errorf("second Receive() = %+v, %v; want the existing entry", known, err)
 	}
 	if e := b.entry("cmd_1"); text(t, e) != text(t, known) {
-		t.Errorf("it was written again: %+v", e)
+		t.Errorf("entry was overwritten: %+v", e)
 	}
 	if e := b.entry("cmd_2"); e != nil {
-		t.Errorf("nobody sent %+v", e)
+		t.Errorf("Get(unknown) = %+v, want nil", e)
 	}
 	if seq, err := b.HighestSeq(); err != nil || seq != 7 {
-		t.Errorf("what was refused raised the highest seq to %d: %v", seq, err)
+		t.Errorf("HighestSeq() = %d, %v; want 7", seq, err)
 	}
 }
 
@@ -172,8 +172,9 @@ func TestListsInTheOrderOfSeq(t *testing.T) {
 		b.receive(id, int64(i+1))
 	}
 	b.must(b.Accept("cmd_d"))
-	if got := b.ids(journal.Received) + ", " + b.ids(journal.Received, journal.Accepted) + ", " + b.ids(journal.Started); got != "cmd_c cmd_a cmd_b, cmd_c cmd_a cmd_d cmd_b, " {
-		t.Errorf("got %s", got)
+	got := b.ids(journal.Received) + ", " + b.ids(journal.Received, journal.Accepted) + ", " + b.ids(journal.Started)
+	if want := "cmd_c cmd_a cmd_b, cmd_c cmd_a cmd_d cmd_b, "; got != want {
+		t.Errorf("List() = %q, want %q", got, want)
 	}
 }
 
@@ -187,22 +188,22 @@ func TestStepsThatDoNotFit(t *testing.T) {
 		"confirm": func() error { return b.Confirm("cmd_0") },
 	} {
 		if err := do(); err == nil || !strings.Contains(err.Error(), "cmd_0") {
-			t.Errorf("%s of what never came: %v", name, err)
+			t.Errorf("%s of an unknown command = %v, want an error that names it", name, err)
 		}
 	}
 	b.receive("cmd_1", 1)
 	b.must(b.Confirm("cmd_1"))
 	if e := b.entry("cmd_1"); e.Step != journal.Received {
-		t.Errorf("a result that is not there was confirmed: %s", e.Step)
+		t.Errorf("step after Confirm without a result = %s, want received", e.Step)
 	}
 	b.must(b.Accept("cmd_1"))
 	if _, err := b.Start("cmd_1", ""); err != nil {
 		t.Fatal(err)
 	}
 	b.now = b.now.Add(time.Hour)
-	b.must(b.Accept("cmd_1")) // asked again after a restart
+	b.must(b.Accept("cmd_1")) // ack renewed after a restart
 	if e := b.entry("cmd_1"); e.Step != journal.Started || !e.AcceptedAt.Equal(b.now) || !e.StartedAt.Equal(noon) {
-		t.Errorf("a new permit undid the start: %+v", e)
+		t.Errorf("entry = %+v, want only AcceptedAt updated", e)
 	}
 }
 
@@ -216,46 +217,46 @@ func TestWantedResultsAreSentAgain(t *testing.T) {
 	b.must(b.Finish("cmd_confirmed", api.Result{Status: api.OutcomeSucceeded}))
 	b.must(b.Confirm("cmd_confirmed"))
 	if any, err := b.RequeueResults([]string{"cmd_unknown", "cmd_received", "cmd_refused", "cmd_finished"}); any || err != nil {
-		t.Errorf("there is nothing to send again: %v, %v", any, err)
+		t.Errorf("RequeueResults(unconfirmed) = %v, %v; want false", any, err)
 	}
 	if got := b.ids(journal.Finished); got != "cmd_finished" {
-		t.Errorf("unsent are %s", got)
+		t.Errorf("finished entries = %s, want cmd_finished", got)
 	}
 	if any, err := b.RequeueResults([]string{"cmd_unknown", "cmd_confirmed"}); !any || err != nil {
-		t.Errorf("one is wanted: %v, %v", any, err)
+		t.Errorf("RequeueResults(confirmed) = %v, %v; want true", any, err)
 	}
 	b.reopen()
 	if got := b.ids(journal.Finished); got != "cmd_finished cmd_confirmed" {
-		t.Errorf("unsent are %s", got)
+		t.Errorf("finished entries = %s, want cmd_finished cmd_confirmed", got)
 	}
 }
 
-// A server that was restored from a backup may want a result long after it had it.
+// A server restored from a backup may request a result it confirmed long ago.
 func TestResultCanBeSentAgainForAWeek(t *testing.T) {
 	b := open(t)
 	b.receive("cmd_1", 1)
-	b.must(b.Finish("cmd_1", api.Result{Status: api.OutcomeFailed, Error: "of last week"}))
+	b.must(b.Finish("cmd_1", api.Result{Status: api.OutcomeFailed, Error: "old failure"}))
 	b.must(b.Confirm("cmd_1"))
 	b.now = b.now.Add(7 * 24 * time.Hour)
 	b.must(b.Prune())
 	b.reopen()
 	if any, err := b.RequeueResults([]string{"cmd_1"}); !any || err != nil {
-		t.Errorf("it is wanted: %v, %v", any, err)
+		t.Errorf("RequeueResults() = %v, %v; want true", any, err)
 	}
-	if unsent, err := b.List(journal.Finished); err != nil || len(unsent) != 1 || unsent[0].Result.Error != "of last week" {
-		t.Errorf("to be sent are %+v, %v", unsent, err)
+	if unsent, err := b.List(journal.Finished); err != nil || len(unsent) != 1 || unsent[0].Result.Error != "old failure" {
+		t.Errorf("List(Finished) = %+v, %v; want the original result", unsent, err)
 	}
 }
 
 func TestSweepKeepsSevenDays(t *testing.T) {
 	week := 7 * 24 * time.Hour
 	for name, c := range map[string]struct {
-		expires, confirmed time.Duration // after the end
+		expires, confirmed time.Duration // relative to when the command finished
 		stays              time.Duration
 	}{
-		"as usual":            {expires: 15 * time.Minute, confirmed: time.Second, stays: week + 15*time.Minute},
-		"expired long ago":    {expires: -time.Hour, confirmed: time.Second, stays: week + time.Second},
-		"long life":           {expires: 30 * 24 * time.Hour, confirmed: time.Second, stays: week + 30*24*time.Hour},
+		"typical":             {expires: 15 * time.Minute, confirmed: time.Second, stays: week + 15*time.Minute},
+		"already expired":     {expires: -time.Hour, confirmed: time.Second, stays: week + time.Second},
+		"long TTL":            {expires: 30 * 24 * time.Hour, confirmed: time.Second, stays: week + 30*24*time.Hour},
 		"offline for a month": {expires: time.Hour, confirmed: 30 * 24 * time.Hour, stays: week + 30*24*time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -268,16 +269,16 @@ func TestSweepKeepsSevenDays(t *testing.T) {
 			b.now = noon.Add(c.stays)
 			b.must(b.Prune())
 			if b.entry("cmd_1") == nil {
-				t.Errorf("it was dropped after %v", c.stays)
+				t.Errorf("entry was pruned too early, after %v", c.stays)
 			}
 			b.now = b.now.Add(time.Second)
 			b.must(b.Prune())
 			if b.entry("cmd_1") != nil {
-				t.Errorf("it is still there after %v", c.stays+time.Second)
+				t.Errorf("entry was not pruned after %v", c.stays+time.Second)
 			}
 			b.reopen()
 			if seq, err := b.HighestSeq(); err != nil || seq != 7 || b.Corruption() != nil {
-				t.Errorf("the highest seq ever is forgotten: %d, %v", seq, err)
+				t.Errorf("HighestSeq() = %d, %v; want 7", seq, err)
 			}
 		})
 	}
@@ -296,11 +297,10 @@ func TestSweepDropsNothingUnfinished(t *testing.T) {
 	b.now = noon.AddDate(1, 0, 0)
 	b.must(b.Prune())
 	if got := b.ids(journal.Received, journal.Accepted, journal.Started, journal.Finished, journal.Refused); got != "cmd_1 cmd_2 cmd_3 cmd_4" {
-		t.Errorf("after a year there are %s", got)
+		t.Errorf("entries after a year = %s, want cmd_1 to cmd_4", got)
 	}
 }
 
-// Field case: the clock jumps, in both directions.
 func TestClockSetBack(t *testing.T) {
 	b := open(t)
 	b.receive("cmd_1", 1)
@@ -313,13 +313,13 @@ func TestClockSetBack(t *testing.T) {
 		{0, true},
 		{59 * time.Second, true},
 		{61 * time.Second, false},
-		{-time.Nanosecond, false}, // nobody can tell how old it is
+		{-time.Nanosecond, false}, // the age is unknown
 		{-2 * time.Hour, false},
 		{13 * time.Hour, false},
 	} {
 		b.now = noon.Add(c.moved)
 		if fresh := b.Age(at) < api.AckTTL; fresh != c.fresh {
-			t.Errorf("moved by %v a permit is %v old", c.moved, b.Age(at))
+			t.Errorf("clock moved by %v: Age() = %v, want fresh = %t", c.moved, b.Age(at), c.fresh)
 		}
 	}
 	b.now = noon.Add(-365 * 24 * time.Hour)
@@ -328,11 +328,11 @@ func TestClockSetBack(t *testing.T) {
 	b.must(b.Prune())
 	b.reopen()
 	if e := b.entry("cmd_1"); e == nil || e.Step != journal.Confirmed {
-		t.Errorf("in the past it became %+v", e)
+		t.Errorf("entry after setting the clock back = %+v, want confirmed", e)
 	}
 }
 
-// A clock with a monotonic part would go on counting what a suspend does not.
+// The monotonic clock stops during suspend, so Age must use the wall clock.
 func TestTimesHaveNoMonotonicPart(t *testing.T) {
 	j, err := journal.Open(filepath.Join(t.TempDir(), "journal.db"), time.Now)
 	if err != nil {
@@ -341,7 +341,7 @@ func TestTimesHaveNoMonotonicPart(t *testing.T) {
 	defer j.Close()
 	past := time.Now().Round(0).Add(-90 * time.Second)
 	if age, most := j.Age(past), time.Now().Round(0).Sub(past); age < 90*time.Second || age > most {
-		t.Errorf("its age is %v, and %v at most", age, most)
+		t.Errorf("Age() = %v, want between 90s and %v", age, most)
 	}
 }
 
@@ -351,18 +351,18 @@ func TestOneProcessAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		_, err := journal.Open(b.path, time.Now)
-		if err == nil || err.Error() != "another agent uses "+b.path+"; stop it first" {
-			t.Errorf("got %v", err)
+		if err == nil || err.Error() != "another agent is using "+b.path+"; stop it first" {
+			t.Errorf("second Open() = %v, want a lock error", err)
 		}
 		if took := time.Since(began); took > 2*time.Second {
-			t.Errorf("it waited for %v", took)
+			t.Errorf("second Open() took %v, want at most 2s", took)
 		}
 	})
 	if b.entry("cmd_1") == nil || b.Session().Starts != 1 {
-		t.Error("the second one changed something")
+		t.Error("the failed Open modified the journal")
 	}
 	b.reopen()
 	if b.Session().Starts != 2 {
-		t.Errorf("it was counted as start %d", b.Session().Starts)
+		t.Errorf("Starts = %d, want 2", b.Session().Starts)
 	}
 }

@@ -13,10 +13,12 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// victimEnv makes this test binary the process that is killed.
-const victimEnv = "BECKON_JOURNAL_VICTIM"
+// writerEnv holds a journal path. If set, the test binary runs
+// writeUntilKilled.
+const victimEnv = "BECKON_TEST_JOURNAL_WRITER"
 
 var order = []journal.Step{journal.Received, journal.Accepted, journal.Started, journal.Finished, journal.Confirmed}
 
@@ -30,8 +32,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// write takes commands through their steps, and says each when it is done,
-// until it is killed.
+// writeUntilKilled advances commands through every step and prints each step
+// once it is journaled.
 func write(path string) error {
 	j, err := journal.Open(path, time.Now)
 	if err != nil {
@@ -71,13 +73,20 @@ func take(j *journal.Journal, id string, seq int64, step journal.Step) (err erro
 	return err
 }
 
-// kill -9 between any two steps loses nothing that had returned.
+// Every write that returned must survive SIGKILL.
 func TestKilledProcessLosesNothing(t *testing.T) {
+	testenv.Integration(t)
+	seed := uint64(1)
+	if os.Getenv("BECKON_SOAK") != "" {
+		seed = rand.Uint64()
+	}
+	t.Logf("seed %d", seed)
+	rng := rand.New(rand.NewPCG(seed, 0))
 	path := filepath.Join(t.TempDir(), "journal.db")
 	said := map[string]journal.Step{}
 	const rounds = 8
 	for range rounds {
-		killed(t, path, rand.IntN(40), said)
+		killed(t, path, rng.IntN(40), said)
 	}
 	j, err := journal.Open(path, time.Now)
 	if err != nil {
@@ -85,7 +94,7 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 	}
 	defer j.Close()
 	if j.Corruption() != nil || j.Session().Starts != rounds+1 {
-		t.Errorf("%s: %v", j.Session(), j.Corruption())
+		t.Errorf("session = %s, corruption = %v; want an intact journal with every start counted", j.Session(), j.Corruption())
 	}
 	if len(said) < rounds {
 		t.Fatalf("only %d commands were written", len(said))
@@ -93,13 +102,13 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 	for id, step := range said {
 		e, err := j.Get(id)
 		if err != nil || e == nil || slices.Index(order, e.Step) < slices.Index(order, step) {
-			t.Errorf("%s was %s, and now is %+v, %v", id, step, e, err)
+			t.Errorf("%s reached step %s before the kill, but Get() = %+v, %v", id, step, e, err)
 		}
 	}
 }
 
-// killed runs a writer, kills it after so many lines, and collects all that it
-// had said by then.
+// runAndKill starts a writer process, kills it after the given number of output
+// lines, and records the steps it printed in reported.
 func killed(t *testing.T, path string, after int, said map[string]journal.Step) {
 	t.Helper()
 	victim := exec.CommandContext(t.Context(), os.Args[0])
@@ -127,6 +136,6 @@ func killed(t *testing.T, path string, after int, said map[string]journal.Step) 
 		}
 	}
 	if err := victim.Wait(); err == nil || victim.ProcessState.Exited() {
-		t.Fatalf("it was not killed: %v", victim.ProcessState)
+		t.Fatalf("writer state = %v, want killed", victim.ProcessState)
 	}
 }

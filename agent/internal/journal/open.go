@@ -21,7 +21,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 )
 
-// Journal is an open journal. Only one process has it open.
+// Journal is an open journal. Only one process can open a journal at a time.
 type Journal struct {
 	db       *bbolt.DB
 	clock    func() time.Time
@@ -29,16 +29,17 @@ type Journal struct {
 	damage   error
 }
 
-// damaged says that a journal is there and cannot be read, for reasons that
-// will not go away.
+// corruptError indicates that a journal file is permanently unreadable.
 type damaged struct{ cause error }
 
-func (d damaged) Error() string { return "it is damaged: " + d.cause.Error() }
+func (d damaged) Error() string { return "corrupt journal: " + d.cause.Error() }
 
-// Open opens the journal at path, or begins one: a new epoch. It counts the
-// start. Another process that has it open is an error that says so. A journal
-// that cannot be read is put aside and another begun: by the new epoch the
-// server knows that what was acked before is lost. Damage then says so here.
+// Open opens the journal at path and increments its start counter. If there is
+// no journal, it creates one with a new epoch. It fails if another process has
+// the journal open.
+//
+// A corrupt journal is quarantined and replaced, which [Journal.Corruption]
+// reports. The server sees the new epoch and marks acked commands as lost.
 func Open(path string, clock func() time.Time) (*Journal, error) {
 	j, err := open(path, clock)
 	if _, bad := errors.AsType[damaged](err); !bad {
@@ -49,17 +50,17 @@ func Open(path string, clock func() time.Time) (*Journal, error) {
 		return nil, err
 	}
 	defer unlock()
-	j, err = open(path, clock) // another process may have put it aside meanwhile
+	j, err = open(path, clock) // another process may have replaced it already
 	bad, still := errors.AsType[damaged](err)
 	if !still {
 		return j, err
 	}
 	moved, err := durable.Quarantine(path, clock())
 	if err != nil {
-		return nil, fmt.Errorf("put damaged journal %s aside: %w", path, err)
+		return nil, fmt.Errorf("quarantine corrupt journal %s: %w", path, err)
 	}
-	damage := fmt.Errorf("the journal %s could not be read and was put aside as %s; "+
-		"what the server had sent and this node not answered is reported as lost: %w", path, moved, bad.cause)
+	damage := fmt.Errorf("corrupt journal %s was moved to %s; "+
+		"commands without a delivered result will be reported as lost: %w", path, moved, bad.cause)
 	if j, err = open(path, clock); err != nil {
 		return nil, errors.Join(err, damage)
 	}
@@ -67,41 +68,40 @@ func Open(path string, clock func() time.Time) (*Journal, error) {
 	return j, nil
 }
 
-// lockFolder lets one process at a time put a journal aside, so that none
-// takes away the new one of another.
+// lockDir serializes quarantining across processes, so that one cannot move
+// away the new journal that another has just created.
 func lockFolder(path string) (unlock func(), err error) {
 	folder, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("lock folder: %w", err)
+		return nil, fmt.Errorf("lock directory: %w", err)
 	}
 	if err := syscall.Flock(int(folder.Fd()), syscall.LOCK_EX); err != nil {
 		folder.Close()
-		return nil, fmt.Errorf("lock folder %s: %w", path, err)
+		return nil, fmt.Errorf("lock directory %s: %w", path, err)
 	}
 	return func() { folder.Close() }, nil
 }
 
-// open is Open for a journal that is whole, or not there; else the error is
-// damaged.
+// open is like Open but returns a corruptError instead of recovering.
 func open(path string, clock func() time.Time) (*Journal, error) {
 	db, err := openWhole(path)
 	if errors.Is(err, berrors.ErrTimeout) {
-		return nil, fmt.Errorf("another agent uses %s; stop it first", path)
+		return nil, fmt.Errorf("another agent is using %s; stop it first", path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open journal %s: %w", path, err)
 	}
 	j := &Journal{db: db, clock: clock, instance: api.AgentSession{Random: random()}}
 	if err := db.Update(j.begin); err != nil {
-		return nil, fmt.Errorf("begin journal %s: %w", path, errors.Join(err, db.Close()))
+		return nil, fmt.Errorf("initialize journal %s: %w", path, errors.Join(err, db.Close()))
 	}
 	return j, nil
 }
 
 func random() string { return strings.ToLower(rand.Text()[:8]) }
 
-// openWhole opens a file and reads all of it. What a damaged one does to bbolt
-// is a panic, or a fault in the mapped file, which is made one.
+// openVerified opens the database and reads all of it. On a corrupt file bbolt
+// can panic or fault in its memory map; both are returned as a corruptError.
 func openWhole(path string) (db *bbolt.DB, err error) {
 	var file *os.File
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
@@ -129,13 +129,13 @@ func openWhole(path string) (db *bbolt.DB, err error) {
 	return db, nil
 }
 
-// release is for a file that bbolt has left open: what it mapped keeps the lock
-// even when the file is closed.
+// release unlocks and closes a file that bbolt left open. Closing alone is not
+// enough, because the memory map keeps the lock alive.
 func release(file *os.File) error {
 	return errors.Join(syscall.Flock(int(file.Fd()), syscall.LOCK_UN), file.Close())
 }
 
-// tighten keeps others from reading what was sent to this node.
+// restrictMode removes group and other access to the journal.
 func tighten(file *os.File) error {
 	info, err := file.Stat()
 	if err != nil || info.Mode().Perm()&0o077 == 0 {
@@ -144,8 +144,8 @@ func tighten(file *os.File) error {
 	return file.Chmod(0o600)
 }
 
-// classify tells a bad file from a bad moment: what the system refuses may go
-// well the next time, and a newer format is whole.
+// classify wraps err in a corruptError unless the file may be intact: system
+// errors and lock timeouts can be temporary, and a newer format is not corrupt.
 func classify(err error) error {
 	_, system := errors.AsType[syscall.Errno](err)
 	switch {
@@ -157,8 +157,8 @@ func classify(err error) error {
 	return damaged{err}
 }
 
-// check reads every page that holds something, first in this goroutine, where
-// a fault is no end, and then by bbolt's own rules.
+// check reads every page in use and then runs bbolt's consistency check. The
+// read comes first because a fault is recoverable only in this goroutine.
 func check(db *bbolt.DB, file *os.File) error {
 	info, err := file.Stat()
 	if err != nil {
@@ -166,13 +166,13 @@ func check(db *bbolt.DB, file *os.File) error {
 	}
 	return db.View(func(tx *bbolt.Tx) error {
 		if info.Size() < tx.Size() {
-			return fmt.Errorf("it has %d of %d bytes", info.Size(), tx.Size())
+			return fmt.Errorf("file is truncated to %d of %d bytes", info.Size(), tx.Size())
 		}
 		if err := tx.ForEach(readable); err != nil {
 			return err
 		}
 		var first error
-		for err := range tx.Check() { // to its end: it runs beside us
+		for err := range tx.Check() { // drain the channel so that the checker goroutine exits
 			if first == nil {
 				first = err
 			}
@@ -187,7 +187,7 @@ func readable(bucket []byte, b *bbolt.Bucket) error {
 		case bytes.Equal(bucket, entriesBucket):
 			return json.Unmarshal(text, new(Entry))
 		case bytes.HasPrefix(bucket, boxName("")) && (len(key) != 8 || !json.Valid(text)):
-			return fmt.Errorf("%s holds what is no note", bucket)
+			return fmt.Errorf("bucket %s contains an invalid record", bucket)
 		}
 		return nil
 	})
@@ -213,7 +213,7 @@ func (j *Journal) begin(tx *bbolt.Tx) error {
 	}
 	j.instance.Starts++
 	if _, err := api.ParseAgentSession(j.instance.String()); err != nil {
-		return damaged{err} // the server would refuse every call
+		return damaged{err} // the server would reject every request
 	}
 	return meta.Put([]byte("starts"), binary.BigEndian.AppendUint64(nil, uint64(j.instance.Starts)))
 }

@@ -8,9 +8,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Enqueue keeps what the server is to be told of something that has happened here,
-// however long it cannot be. The id that note gets is the process's with a number.
-// Of more than most notes in a box the oldest give way.
+// Enqueue stores a record in the named outbox until [Flush] delivers it. It
+// calls build with a unique ID of the form "<session>.<number>" and stores the
+// result as JSON. An outbox that exceeds limit records drops the oldest.
 func (j *Journal) Enqueue(box string, most int, note func(id string) any) error {
 	return j.db.Update(func(tx *bbolt.Tx) error {
 		b, err := tx.CreateBucketIfNotExists(boxName(box))
@@ -21,13 +21,13 @@ func (j *Journal) Enqueue(box string, most int, note func(id string) any) error 
 		if err != nil {
 			return err
 		}
-		count, err := tx.Bucket(metaBucket).NextSequence() // no two notes of any box have one id
+		count, err := tx.Bucket(metaBucket).NextSequence() // unique across all outboxes
 		if err != nil {
 			return err
 		}
 		text, err := json.Marshal(note(fmt.Sprintf("%s.%d", j.instance, count)))
 		if err != nil {
-			return fmt.Errorf("encode note: %w", err)
+			return fmt.Errorf("encode outbox record: %w", err)
 		}
 		if n > uint64(most) {
 			if err := drop(b, n-uint64(most)); err != nil {
@@ -38,8 +38,8 @@ func (j *Journal) Enqueue(box string, most int, note func(id string) any) error 
 	})
 }
 
-// Flush has tell pass on the oldest notes in a box, at most so many, and drops them once
-// it has. Where there are none, it is not called.
+// Flush passes up to limit of the oldest records in an outbox to send, and
+// deletes them if send succeeds. It does not call send if the outbox is empty.
 func Flush[T any](j *Journal, box string, most int, tell func([]T) error) error {
 	notes, last, err := j.notes(box, most)
 	if err != nil || len(notes) == 0 {
@@ -48,7 +48,7 @@ func Flush[T any](j *Journal, box string, most int, tell func([]T) error) error 
 	all := make([]T, len(notes))
 	for i, text := range notes {
 		if err := json.Unmarshal(text, &all[i]); err != nil {
-			return fmt.Errorf("read a note of %s: %w", box, err)
+			return fmt.Errorf("decode record in outbox %s: %w", box, err)
 		}
 	}
 	if err := tell(all); err != nil {
@@ -57,7 +57,8 @@ func Flush[T any](j *Journal, box string, most int, tell func([]T) error) error 
 	return j.told(box, last)
 }
 
-// notes are the oldest in a box, and the number of the last of them.
+// peek returns the oldest records in an outbox and the key of the last one
+// returned.
 func (j *Journal) notes(box string, most int) (notes []json.RawMessage, last uint64, err error) {
 	err = j.db.View(func(tx *bbolt.Tx) error {
 		b := tx.Bucket(boxName(box))
@@ -73,7 +74,7 @@ func (j *Journal) notes(box string, most int) (notes []json.RawMessage, last uin
 	return notes, last, err
 }
 
-// told drops the notes of a box up to that number: others may have come since.
+// removeSent deletes records up to and including last, keeping any added since.
 func (j *Journal) told(box string, last uint64) error {
 	return j.db.Update(func(tx *bbolt.Tx) error {
 		if b := tx.Bucket(boxName(box)); b != nil {
@@ -87,10 +88,10 @@ func drop(b *bbolt.Bucket, last uint64) error {
 	c := b.Cursor()
 	for key, _ := c.First(); key != nil && binary.BigEndian.Uint64(key) <= last; key, _ = c.First() {
 		if err := b.Delete(key); err != nil {
-			return fmt.Errorf("drop note: %w", err)
+			return fmt.Errorf("delete outbox record: %w", err)
 		}
 	}
 	return nil
 }
 
-func boxName(box string) []byte { return []byte("notes:" + box) }
+func boxName(box string) []byte { return []byte("outbox:" + box) }

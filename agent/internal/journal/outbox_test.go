@@ -10,8 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 )
 
-// What is to be told waits on the disk, in order and under ids of its own, and does
-// not grow for ever.
+// Outboxes are persistent, ordered and bounded, and assign unique IDs.
 func TestNotes(t *testing.T) {
 	t.Parallel()
 	b := open(t)
@@ -20,13 +19,13 @@ func TestNotes(t *testing.T) {
 		t.Helper()
 		b.must(b.Enqueue(box, 3, func(id string) any {
 			if ids[id] || !strings.HasPrefix(id, b.Session().String()+".") {
-				t.Errorf("a note of %s got the id %s", b.Session(), id)
+				t.Errorf("want a unique ID with prefix %s, got %s", b.Session(), id)
 			}
 			ids[id] = true
 			return text
 		}))
 	}
-	errAway := errors.New("the server is away")
+	errAway := errors.New("server unreachable")
 	tell := func(box string, most int, meanwhile func() error, want ...string) {
 		t.Helper()
 		var got []string
@@ -35,7 +34,7 @@ func TestNotes(t *testing.T) {
 			return meanwhile()
 		})
 		if err != nil && !errors.Is(err, errAway) || !slices.Equal(got, want) {
-			t.Errorf("%s has %v, not %v; %v", box, got, want, err)
+			t.Errorf("Flush(%s) sent %v, want %v; error: %v", box, got, want, err)
 		}
 	}
 	has := func(box string, most int, want ...string) {
@@ -52,7 +51,7 @@ func TestNotes(t *testing.T) {
 	b.reopen()
 	has("a", 2, "2", "3")
 	tell("a", 2, func() error {
-		note("a", "5") // which pushes one of the two out
+		note("a", "5") // evicts one of the records being sent
 		return nil
 	}, "2", "3")
 	has("a", 3, "4", "5")

@@ -15,22 +15,23 @@ import (
 	"time"
 )
 
-// usualPath is the PATH of a program whose app names none.
+// defaultPath is the PATH used if the spec does not set one.
 const usualPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// marker is the variable by which all that belongs to an instance is found.
+// instanceEnv is the environment variable that identifies an instance's
+// processes.
 const marker = "BECKON_INSTANCE"
 
-// life is one life of a program.
+// child is one run of an instance's command.
 type life struct {
 	cmd  *exec.Cmd
-	done chan struct{} // closed when the program itself has ended
-	at   time.Time     // when that was
+	done chan struct{} // closed when the main process exits
+	at   time.Time     // valid once done is closed
 	logs sync.WaitGroup
-	outs []*os.File // our ends of its pipes
+	outs []*os.File // read ends of the stdout and stderr pipes
 }
 
-// start starts the program. Its error is for a person.
+// start starts the instance's command. Its errors are shown to users.
 func (s *supervisor) start() (*life, error) {
 	cmd, err := s.command()
 	if err != nil {
@@ -43,7 +44,7 @@ func (s *supervisor) start() (*life, error) {
 		err = s.launch(cmd)
 	}
 	for _, f := range theirs {
-		_ = f.Close() // the program has its own
+		_ = f.Close() // the child has its own copy
 	}
 	if err != nil {
 		for _, f := range l.outs {
@@ -54,29 +55,29 @@ func (s *supervisor) start() (*life, error) {
 	for i, stream := range []string{"stdout", "stderr"} {
 		l.logs.Go(func() { s.book.copy(stream, l.outs[i]) })
 	}
-	go func() { // ends with the program, for which the caller waits
-		_ = cmd.Wait() // exit reads what became of it
+	go func() {
+		_ = cmd.Wait() // child.exit reads the status
 		l.at = time.Now().UTC()
 		close(l.done)
 	}()
 	return l, nil
 }
 
-// pipes makes one for each stream, and returns the program's ends.
+// pipes creates the stdout and stderr pipes and returns their write ends.
 func (l *life) pipes() (theirs []*os.File, err error) {
 	for range 2 {
 		r, w, err := os.Pipe()
 		if err != nil {
-			return theirs, fmt.Errorf("make pipe: %w", err)
+			return theirs, fmt.Errorf("create pipe: %w", err)
 		}
 		l.outs, theirs = append(l.outs, r), append(theirs, w)
 	}
 	return theirs, nil
 }
 
-// command is the program as the spec has it. It inherits the supervisor's own
-// folder, which is root: that also works where its user may not pass the
-// folders above.
+// command builds the child's command. The child inherits the supervisor's
+// working directory instead of setting Dir, which works even if its user cannot
+// traverse the parent directories.
 func (s *supervisor) command() (*exec.Cmd, error) {
 	root := s.at.path(rootDir)
 	env := append([]string{"HOME=" + root, "PATH=" + usualPath, marker + "=" + s.at.id()}, s.spec.Env...)
@@ -87,13 +88,13 @@ func (s *supervisor) command() (*exec.Cmd, error) {
 	attributes := &syscall.SysProcAttr{Setpgid: true}
 	dieWithParent(attributes)
 	if o := s.spec.Owner; o != nil {
-		attributes.Credential = &syscall.Credential{Uid: uint32(o.UID), Gid: uint32(o.GID)} // and no other groups
+		attributes.Credential = &syscall.Credential{Uid: uint32(o.UID), Gid: uint32(o.GID)} // no supplementary groups
 	}
 	return &exec.Cmd{Path: path, Args: s.spec.Command, Env: env, SysProcAttr: attributes}, nil
 }
 
-// program finds the file that the first word names: with a slash, from root;
-// else in PATH, as a shell does.
+// lookPath resolves the executable as a shell would: relative to root if its
+// name contains a slash, and in PATH otherwise.
 func (s *supervisor) program(root string, env []string) (string, error) {
 	name := s.spec.Command[0]
 	if filepath.IsAbs(name) {
@@ -109,12 +110,12 @@ func (s *supervisor) program(root string, env []string) (string, error) {
 		}
 	}
 	if _, err := os.Lstat(filepath.Join(root, name)); err == nil {
-		return "", fmt.Errorf("there is no program %s on this node; to run the file of the archive, write ./%[1]s", name)
+		return "", fmt.Errorf("executable %s not found in PATH; use ./%[1]s to run the file from the archive", name)
 	}
-	return "", fmt.Errorf("there is no program %s, neither on this node (in PATH) nor in the archive (that would be ./%[1]s)", name)
+	return "", fmt.Errorf("executable %s not found in PATH or in the archive (./%[1]s)", name)
 }
 
-// value is that of a variable; the last of a name counts.
+// lookupEnv returns the last value of the named variable in env.
 func value(env []string, name string) (v string) {
 	for _, pair := range env {
 		if n, val, _ := strings.Cut(pair, "="); n == name {
@@ -124,8 +125,8 @@ func value(env []string, name string) (v string) {
 	return v
 }
 
-// launch starts cmd within its limits. Where the system has the limits but
-// cannot start anything in them, the program runs without, and that is noted.
+// launch starts cmd in the instance's cgroup. If that fails, it starts cmd
+// without limits and records a warning.
 func (s *supervisor) launch(cmd *exec.Cmd) error {
 	limited := s.limit.apply(cmd.SysProcAttr)
 	err := cmd.Start()
@@ -137,12 +138,12 @@ func (s *supervisor) launch(cmd *exec.Cmd) error {
 	if withoutErr := again.Start(); withoutErr != nil {
 		return err
 	}
-	s.state.Warnings = []string{fmt.Sprintf("its limits are not enforced: it could not be started within them: %v", err)}
+	s.state.Warnings = []string{fmt.Sprintf("limits are not enforced: cannot start the process in its cgroup: %v", err)}
 	*cmd = *again
 	return nil
 }
 
-// inWords says why the program was not started.
+// startError adds the likely cause to an exec error.
 func (s *supervisor) inWords(err error) error {
 	cause := err
 	if pathError, ok := errors.AsType[*fs.PathError](err); ok {
@@ -151,25 +152,25 @@ func (s *supervisor) inWords(err error) error {
 	name := s.spec.Command[0]
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("start %s: no such file or directory; or it is a script or program whose interpreter is not on this node", name)
+		return fmt.Errorf("start %s: no such file or directory (the file or its interpreter is missing)", name)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("start %s: permission denied: is it a program, with mode +x?", name)
+		return fmt.Errorf("start %s: permission denied: check that it is executable (chmod +x)", name)
 	case errors.Is(err, syscall.ENOEXEC):
-		return fmt.Errorf("start %s: it is no program for this machine (%w)", name, cause)
+		return fmt.Errorf("start %s: not an executable for this platform (%w)", name, cause)
 	}
 	return fmt.Errorf("start %s: %w", name, cause)
 }
 
-// end asks the program and all of its group to end, and kills them after
-// patience.
+// terminate sends SIGTERM to the child's process group, and SIGKILL after
+// timeout.
 func (l *life) end(patience time.Duration) {
 	select {
 	case <-l.done:
-		return // its number may be another's by now
+		return // the PID may have been reused
 	default:
 	}
 	group := -l.cmd.Process.Pid
-	_ = syscall.Kill(group, syscall.SIGTERM) // it may be gone already
+	_ = syscall.Kill(group, syscall.SIGTERM) // it may have exited already
 	over := time.NewTimer(patience)
 	defer over.Stop()
 	select {
@@ -179,16 +180,16 @@ func (l *life) end(patience time.Duration) {
 	}
 }
 
-// clear ends what the program has left behind, and its log.
+// cleanup kills any processes the child left behind and drains its output.
 func (l *life) clear(id string, log *slog.Logger) {
-	_ = syscall.Kill(-l.cmd.Process.Pid, syscall.SIGKILL) // there may be nobody
+	_ = syscall.Kill(-l.cmd.Process.Pid, syscall.SIGKILL) // the group may be empty
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
 	if err := hunt(ctx, id); err != nil {
-		log.Error("what the program has started lives on", "err", err)
+		log.Error("failed to kill leftover processes", "err", err)
 	}
 	for _, out := range l.outs {
-		_ = out.SetReadDeadline(time.Now().Add(2 * time.Second)) // whoever else has the other end
+		_ = out.SetReadDeadline(time.Now().Add(2 * time.Second)) // another process may hold the write end
 	}
 	l.logs.Wait()
 	for _, out := range l.outs {
@@ -196,7 +197,7 @@ func (l *life) clear(id string, log *slog.Logger) {
 	}
 }
 
-// exit is how the program ended.
+// exit returns the child's exit status.
 func (l *life) exit(oom bool) *Exit {
 	e := &Exit{Code: l.cmd.ProcessState.ExitCode(), OOM: oom, At: l.at}
 	if status, ok := l.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {

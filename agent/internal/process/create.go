@@ -12,52 +12,54 @@ import (
 	"syscall"
 )
 
-// Spec is an instance to be made.
+// Spec describes an instance to create.
 type Spec struct {
 	App, ID string // letters, digits, - and _
 	Name    string
 	Labels  map[string]string
-	Command []string // run in the instance's folder
-	Env     []string // NAME=value, all that it gets but for HOME and PATH
-	Address string   // ADDR:PORT that must be free when it starts, "" for none
+	Command []string // runs in the instance's root directory
+	Env     []string // NAME=value; HOME, PATH and BECKON_INSTANCE are added
+	Address string   // optional ADDR:PORT that must be free at start
 	Limits  Limits
 }
 
-// Limits are what an instance may use; 0 is no limit.
+// Limits are an instance's resource limits. Zero means unlimited.
 type Limits struct {
 	CPUCores float64 `json:"cpu_cores,omitempty"`
 	MemBytes int64   `json:"mem_bytes,omitempty"`
 }
 
-// The beginnings of the names of folders that are not instances yet, or not
-// any more. No app has such a name.
+// Name prefixes of directories that are being created or deleted. They are not
+// valid in app names.
 const (
 	newPrefix  = ".new-"
-	gonePrefix = ".gone-"
+	gonePrefix = ".deleted-"
 )
 
-// Create makes an instance that is restarted by nobody, and does not start
-// it. fill puts its files into root, for owner where that is not nil; it has
-// workshop for whatever it needs meanwhile. When anything fails, nothing is
-// left.
-func (d *Driver) Create(ctx context.Context, s Spec, fill func(ctx context.Context, root, workshop string, owner *Owner) error) error {
+// Create creates a stopped instance with the restart policy [Never]. It calls
+// populate to write the instance's files to root, owned by owner if that is not
+// nil; tempDir is scratch space. On failure, Create leaves nothing behind.
+func (d *Driver) Create(
+	ctx context.Context, s Spec,
+	fill func(ctx context.Context, root, workshop string, owner *Owner) error,
+) error {
 	if !plain(s.App) || !plain(s.ID) {
-		return fmt.Errorf("make instance: %q of app %q is no name for a folder", s.ID, s.App)
+		return fmt.Errorf("create instance: invalid ID %q or app %q", s.ID, s.App)
 	}
 	as, err := d.account()
 	if err != nil {
 		return err
 	}
 	if err := os.MkdirAll(d.dir, d.mode(as)); err != nil {
-		return fmt.Errorf("make folder of instances: %w", err)
+		return fmt.Errorf("create instances directory: %w", err)
 	}
 	if err := os.Chmod(d.dir, d.mode(as)); err != nil {
-		return fmt.Errorf("make folder of instances: %w", err)
+		return fmt.Errorf("set mode of instances directory: %w", err)
 	}
 	workshop := filepath.Join(d.dir, newPrefix+rand.Text())
 	release, err := claim(workshop)
 	if err != nil {
-		return fmt.Errorf("make folder of instance: %w", err)
+		return fmt.Errorf("create instance directory: %w", err)
 	}
 	defer release()
 	made := folder(filepath.Join(workshop, s.ID))
@@ -65,16 +67,16 @@ func (d *Driver) Create(ctx context.Context, s Spec, fill func(ctx context.Conte
 		return err
 	}
 	if err := errors.Join(os.MkdirAll(filepath.Join(d.dir, s.App), d.mode(as)), settle(d.dir)); err != nil {
-		return fmt.Errorf("make folder of app: %w", err)
+		return fmt.Errorf("create app directory: %w", err)
 	}
 	if err := os.Rename(string(made), filepath.Join(d.dir, s.App, s.ID)); err != nil {
-		return fmt.Errorf("put instance in place: %w", err)
+		return fmt.Errorf("move instance into place: %w", err)
 	}
 	return settle(d.dir)
 }
 
-// mode is that of folders on the way to a program's own: where it runs as
-// another user, that may pass, and see nothing.
+// dirMode returns the mode for the parents of an instance's root directory. If
+// the instance runs as another user, that user can traverse but not list them.
 func (d *Driver) mode(as account) fs.FileMode {
 	if as.owner == nil {
 		return 0o700
@@ -82,8 +84,8 @@ func (d *Driver) mode(as account) fs.FileMode {
 	return 0o711
 }
 
-// claim makes a folder that is not swept while this process is at it. release
-// takes away what is left in it.
+// mkdirLocked creates a directory and locks it so that sweep skips it. The
+// release function deletes the directory.
 func claim(path string) (release func(), err error) {
 	if err := os.Mkdir(path, 0o700); err != nil {
 		return nil, err
@@ -96,7 +98,7 @@ func claim(path string) (release func(), err error) {
 		return nil, errors.Join(err, dir.Close())
 	}
 	return func() {
-		_ = clear(path) // what is left is swept later
+		_ = clear(path) // sweep removes any leftovers
 		_ = dir.Close()
 	}, nil
 }
@@ -109,17 +111,17 @@ func (d *Driver) build(ctx context.Context, made folder, s Spec, as account, fil
 		}
 	}
 	if err == nil {
-		err = os.Chmod(string(made), d.mode(as)) // whatever the umask is
+		err = os.Chmod(string(made), d.mode(as)) // override the umask
 	}
 	if err != nil {
-		return fmt.Errorf("make folder of instance: %w", err)
+		return fmt.Errorf("create instance directory: %w", err)
 	}
 	if err := fill(ctx, made.path(rootDir), filepath.Dir(string(made)), as.owner); err != nil {
 		return err
 	}
 	if as.owner != nil {
 		if err := os.Chown(made.path(rootDir), as.owner.UID, as.owner.GID); err != nil {
-			return fmt.Errorf("give folder to user %s: %w", as.name, err)
+			return fmt.Errorf("change directory owner to %s: %w", as.name, err)
 		}
 	}
 	err = save(made, specFile, spec{
@@ -132,14 +134,16 @@ func (d *Driver) build(ctx context.Context, made folder, s Spec, as account, fil
 	return err
 }
 
-// notes are what a person should know of how programs run here.
+// accountWarnings returns user-facing warnings about running instances as acct.
 func (d *Driver) notes(as account) []string {
 	if as.owner == nil {
-		return []string{fmt.Sprintf("it runs as %s, the agent's own user: run the agent as root to have it run as %s", as.name, d.user)}
+		return []string{fmt.Sprintf(
+			"running as the agent's user %s: run the agent as root to use %s instead", as.name, d.user)}
 	}
 	for dir := d.dir; ; dir = filepath.Dir(dir) {
 		if info, err := os.Stat(dir); err == nil && info.Mode()&0o001 == 0 {
-			return []string{fmt.Sprintf("its user %s may not pass the folder %s: it reaches its own files by relative paths only (chmod o+x %[2]s)", as.name, dir)}
+			return []string{fmt.Sprintf("user %s cannot traverse %s, so the app can only use "+
+				"relative paths to its files (fix: chmod o+x %[2]s)", as.name, dir)}
 		}
 		if dir == filepath.Dir(dir) {
 			return nil
@@ -147,15 +151,17 @@ func (d *Driver) notes(as account) []string {
 	}
 }
 
-// Remove takes an instance away with all its files, killing it where it runs.
-// One that is not there is removed already.
+// Remove kills an instance and deletes its files. Removing an instance that
+// does not exist is not an error.
 func (d *Driver) Remove(ctx context.Context, id string) error {
 	at, found, err := d.find(id)
 	if err != nil || !found {
 		return err
 	}
 	err = d.silence(ctx, at, syscall.SIGKILL)
-	if errors.Is(err, syscall.ENOSPC) { // nothing can start it anew on a full disk, which it may have filled itself
+	if errors.Is(err, syscall.ENOSPC) {
+		// The instance may be what filled the disk. Kill it without saving the
+		// desired state; it cannot be restarted while the disk is full.
 		err = d.quell(ctx, at, syscall.SIGKILL)
 	}
 	if err != nil {
@@ -168,15 +174,16 @@ func (d *Driver) Remove(ctx context.Context, id string) error {
 	if err := os.Rename(string(at), gone); err != nil {
 		return fmt.Errorf("remove instance: %w", err)
 	}
-	_ = os.Remove(filepath.Dir(string(at))) // the app's folder, after its last instance
+	_ = os.Remove(filepath.Dir(string(at))) // succeeds only if this was the app's last instance
 	if err := clear(gone); err != nil {
-		return fmt.Errorf("remove files of instance: %w", err)
+		return fmt.Errorf("remove instance files: %w", err)
 	}
 	return nil
 }
 
-// clear removes a folder, also what a program made unwritable in it. Root needs
-// no such help, and must not change modes where others can put links.
+// forceRemoveAll is like os.RemoveAll but also removes read-only directories.
+// It skips the chmod as root, where it is unnecessary and could follow a
+// symlink planted by another user.
 func clear(path string) error {
 	err := os.RemoveAll(path)
 	if err == nil || os.Geteuid() == 0 {
@@ -191,14 +198,14 @@ func clear(path string) error {
 	return errors.Join(err, os.RemoveAll(path))
 }
 
-// sweep removes what died half made or half removed.
+// sweep deletes directories left by an interrupted Create or Remove.
 func (d *Driver) sweep() error {
 	entries, err := os.ReadDir(d.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("sweep folder of instances: %w", err)
+		return fmt.Errorf("clean up instances directory: %w", err)
 	}
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), newPrefix) && !strings.HasPrefix(e.Name(), gonePrefix) {
@@ -214,7 +221,7 @@ func (d *Driver) sweep() error {
 			err = clear(path)
 		}
 		if err := errors.Join(err, dir.Close()); err != nil {
-			return fmt.Errorf("sweep folder of instances: %w", err)
+			return fmt.Errorf("clean up instances directory: %w", err)
 		}
 	}
 	return nil

@@ -23,12 +23,11 @@ const (
 	wishFile  = "desired.json"
 	stateFile = "state.json"
 	lockFile  = "lock"
-	// What a supervisor has to say that fits nowhere else: why it failed.
+	// supervisorLog receives the supervisor's own stdout and stderr.
 	lastWords = "supervisor.log"
 )
 
-// folder is that of one instance. Its name is the instance's id, and that of
-// its parent is the app's.
+// instanceDir is the path of an instance's directory, ending in <app>/<id>.
 type folder string
 
 func (f folder) id() string { return filepath.Base(string(f)) }
@@ -37,7 +36,7 @@ func (f folder) app() string { return filepath.Base(filepath.Dir(string(f))) }
 
 func (f folder) path(name string) string { return filepath.Join(string(f), name) }
 
-// spec is what to run. It is written once.
+// spec is the immutable content of spec.json.
 type spec struct {
 	Name     string            `json:"name"`
 	Labels   map[string]string `json:"labels"`
@@ -45,41 +44,41 @@ type spec struct {
 	Env      []string          `json:"env"`
 	Address  string            `json:"address,omitempty"`
 	Limits   Limits            `json:"limits,omitzero"`
-	Owner    *Owner            `json:"owner,omitempty"` // absent: as the agent itself
-	Warnings []string          `json:"notes,omitempty"`
+	Owner    *Owner            `json:"owner,omitempty"` // nil means the agent's user
+	Warnings []string          `json:"warnings,omitempty"`
 }
 
-// wish is what the agent wants of an instance. The supervisor reads it at its
-// start and whenever the program has ended.
+// desiredState is written by the agent. The supervisor reads it at startup and
+// each time the child exits.
 type wish struct {
-	Run     string        `json:"run,omitempty"`  // which supervisor is meant; a new one for each
-	Up      bool          `json:"up"`             // it should run
-	Stopped bool          `json:"held,omitempty"` // it was stopped on purpose
-	Again   bool          `json:"again,omitempty"`
+	Run     string        `json:"run_id,omitempty"`    // unique for each supervisor launch
+	Up      bool          `json:"up"`                  // the instance should be running
+	Stopped bool          `json:"stopped,omitempty"`   // stopped explicitly
+	Again   bool          `json:"recovered,omitempty"` // launched by Recover rather than Start
 	Restart RestartPolicy `json:"restart"`
 }
 
-// state is what a supervisor knows of its instance.
+// state is the observed state of an instance, written by its supervisor.
 type state struct {
-	Run        string     `json:"run"` // of the supervisor that wrote it
+	Run        string     `json:"run_id"` // identifies the supervisor that wrote it
 	Phase      phase      `json:"phase"`
 	PID        int        `json:"pid,omitempty"`
 	StartedAt  *time.Time `json:"started_at,omitempty"`
 	Restarts   int        `json:"restarts,omitempty"`
-	Streak     int        `json:"streak,omitempty"` // lives in a row that were short
+	Streak     int        `json:"consecutive_exits,omitempty"` // reset by a run of at least stableUptime
 	Exit       *Exit      `json:"exit,omitempty"`
-	StartError string     `json:"fault,omitempty"`
-	Warnings   []string   `json:"notes,omitempty"`
+	StartError string     `json:"start_error,omitempty"`
+	Warnings   []string   `json:"warnings,omitempty"`
 }
 
-// phase is where a supervisor stands.
+// phase is a supervisor's lifecycle state.
 type phase string
 
 const (
-	living  phase = "living"
-	resting phase = "resting" // before it starts the program again
-	ended   phase = "ended"   // the policy says that it stays so
-	stopped phase = "stopped" // the supervisor was told to stop
+	living  phase = "running"
+	resting phase = "backoff" // waiting to restart the child
+	ended   phase = "exited"  // the policy allows no further restart
+	stopped phase = "stopped" // the supervisor was asked to stop
 )
 
 func load[T any](f folder, name string) (v T, err error) {
@@ -108,11 +107,12 @@ func save[T any](f folder, name string, v T) error {
 	return err
 }
 
-// sector is what a disk writes as a whole, and the least that a file has of it.
+// sectorSize is the unit of atomic disk writes, and the minimum space allocated
+// to a non-empty file.
 const sector = 512
 
-// overwrite puts text into the room that a file has already: what fills a disk must be
-// stopped there.
+// overwrite rewrites a file within its allocated space, so that an instance can
+// be stopped even when the disk is full.
 func overwrite(path string, text []byte) error {
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
@@ -132,25 +132,25 @@ func overwrite(path string, text []byte) error {
 	return errors.Join(err, file.Sync())
 }
 
-// look puts together what the files say. A damaged one does not hide the
-// instance: without its spec it has no labels; without its wish or its state
-// nothing is wanted of it, or nobody knows how it ended, until the agent or the
-// supervisor writes the file anew.
+// inspect builds a Process from the instance's files. A corrupt file produces a
+// warning rather than an error, so that the instance stays visible. With a
+// corrupt spec it has no labels; corrupt desired or observed state is treated
+// as empty until it is rewritten.
 func (f folder) look() (Process, error) {
 	s, err := load[spec](f, specFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Process{}, err
 	}
 	if err != nil {
-		s = spec{Name: f.id(), Warnings: []string{"damaged: read what to run: " + err.Error() + ": deploy its app again"}}
+		s = spec{Name: f.id(), Warnings: []string{"corrupt: read spec: " + err.Error() + ": redeploy the app"}}
 	}
 	alive, err := f.alive()
 	if err != nil {
 		return Process{}, err
 	}
-	w, st, damage := f.intent() // after alive: what a supervisor wrote last
+	w, st, damage := f.intent() // read after the lock check to see the supervisor's final write
 	if damage != nil {
-		s.Warnings = append(s.Warnings, "damaged: "+damage.Error())
+		s.Warnings = append(s.Warnings, "corrupt: "+damage.Error())
 	}
 	p := Process{
 		ID: f.id(), App: f.app(), Name: s.Name, Labels: s.Labels, State: Exited, Restart: w.Restart, Restarts: st.Restarts,
@@ -159,7 +159,7 @@ func (f folder) look() (Process, error) {
 	if st.StartedAt != nil {
 		p.StartedAt = *st.StartedAt
 	}
-	if len(st.Warnings) == 0 { // they say which limits are not enforced
+	if len(st.Warnings) == 0 { // warnings mean a limit is not enforced
 		p.MemLimit = s.Limits.MemBytes
 	}
 	switch {
@@ -172,7 +172,7 @@ func (f folder) look() (Process, error) {
 	case st.StartedAt == nil && damage == nil:
 		p.State = Created
 	case wanted(w, st):
-		p.State = Restarting // for Keep
+		p.State = Restarting // Recover will restart it
 	}
 	if p.Lost = !alive && p.State != Created && st.Phase != ended && st.Phase != stopped; p.Lost && st.Phase != resting {
 		p.Exit = nil
@@ -181,24 +181,24 @@ func (f folder) look() (Process, error) {
 	return p, nil
 }
 
-// intent is what is wanted of an instance and what is known of it. What cannot
-// be read is as if nothing had ever been written; the error says so.
+// loadStates returns the desired and observed state. If a file is unreadable,
+// it returns a usable default for it along with the error.
 func (f folder) intent() (wish, state, error) {
 	w, err := load[wish](f, wishFile)
 	if err != nil {
-		w, err = wish{Restart: Never}, fmt.Errorf("read what is wanted: %w", err)
+		w, err = wish{Restart: Never}, fmt.Errorf("read desired state: %w", err)
 	}
 	s, stateErr := load[state](f, stateFile)
 	switch {
 	case errors.Is(stateErr, fs.ErrNotExist):
 		s = state{}
 	case stateErr != nil:
-		s, err = state{}, errors.Join(err, fmt.Errorf("read what is known: %w", stateErr))
+		s, err = state{}, errors.Join(err, fmt.Errorf("read observed state: %w", stateErr))
 	}
 	return w, s, err
 }
 
-// wanted reports whether the instance should have a supervisor.
+// shouldRun reports whether the instance should have a supervisor.
 func wanted(w wish, s state) bool {
 	switch {
 	case !w.Up:
@@ -209,22 +209,21 @@ func wanted(w wish, s state) bool {
 	return w.Restart != Never
 }
 
-// failed reports whether the last life was no success.
+// failed reports whether the last run did anything other than exit with code 0.
 func (s state) failed() bool { return s.StartError != "" || s.Exit == nil || s.Exit.Code != 0 }
 
-// over reports whether the supervisor that wrote the state has nothing left to do.
+// terminal reports whether the supervisor that wrote the state has finished.
 func (s state) over() bool { return s.Phase == ended || s.Phase == stopped }
 
-// alive reports whether the instance has a supervisor. Ids of processes prove
-// nothing, as they are used again; the lock goes with its holder, however
-// that ends.
+// alive reports whether the instance has a supervisor. It tests the lock, which
+// is released however the holder exits, rather than a PID, which can be reused.
 func (f folder) alive() (bool, error) {
 	file, err := os.OpenFile(f.path(lockFile), os.O_RDWR, 0)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EISDIR) { // a folder in its place is nobody's lock
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EISDIR) { // a directory is never a held lock
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("look at lock: %w", err)
+		return false, fmt.Errorf("check lock: %w", err)
 	}
 	defer file.Close()
 	err = syscall.Flock(int(file.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
@@ -232,15 +231,15 @@ func (f folder) alive() (bool, error) {
 		return true, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("look at lock %s: %w", file.Name(), err)
+		return false, fmt.Errorf("check lock %s: %w", file.Name(), err)
 	}
 	return false, nil
 }
 
-// hold takes the lock for a supervisor that is about to be started and gets the
-// open file as its standard input: so nobody takes the instance for one without
-// a supervisor while that begins, whatever becomes of the agent. Whoever only
-// looks holds the lock for a moment, so it tries for a while.
+// acquireLock locks the instance on behalf of a new supervisor, which inherits
+// the file as stdin. The instance therefore counts as supervised during
+// startup, even if the agent crashes. It retries until timeout because alive
+// holds the lock briefly.
 func (f folder) hold(patience time.Duration) (*os.File, error) {
 	file, err := os.OpenFile(f.path(lockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -253,26 +252,26 @@ func (f folder) hold(patience time.Duration) (*os.File, error) {
 		}
 	}
 	if err == nil {
-		err = file.Truncate(0) // who held it before is not to be signalled
+		err = file.Truncate(0) // clear the previous holder's PID
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("hold lock %s: %w", file.Name(), err), file.Close())
+		return nil, errors.Join(fmt.Errorf("acquire lock %s: %w", file.Name(), err), file.Close())
 	}
 	return file, nil
 }
 
-// take is the supervisor's side of hold: the lock is its own as long as it has
-// the file open. It writes down who that is, for signal.
+// adoptLock is called by the supervisor with the file from acquireLock. It
+// verifies the lock and writes the supervisor's PID to it for use by signal.
 func (f folder) take(lock *os.File) error {
 	want, err := os.Stat(f.path(lockFile))
 	if err != nil {
-		return fmt.Errorf("look at lock: %w", err)
+		return fmt.Errorf("check lock: %w", err)
 	}
 	if got, err := lock.Stat(); err != nil || !os.SameFile(want, got) {
-		return fmt.Errorf("%s is not the standard input: only the agent starts supervisors", f.path(lockFile))
+		return fmt.Errorf("stdin is not %s: only the agent starts supervisors", f.path(lockFile))
 	}
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return fmt.Errorf("take lock %s: %w", f.path(lockFile), err)
+		return fmt.Errorf("adopt lock %s: %w", f.path(lockFile), err)
 	}
 	if _, err := lock.WriteAt([]byte(strconv.Itoa(os.Getpid())), 0); err != nil {
 		return fmt.Errorf("write lock %s: %w", f.path(lockFile), err)
@@ -280,9 +279,9 @@ func (f folder) take(lock *os.File) error {
 	return nil
 }
 
-// signal reaches the supervisor and nobody else: the process is pinned before
-// the lock says that it still is the one that holds it. It reports whether there
-// was one to be reached: who has only just begun cannot be.
+// signal sends s to the supervisor and reports whether it succeeded. It fails
+// if the supervisor has not yet written its PID. To guard against PID reuse, it
+// opens a process handle before confirming that the lock is still held.
 func (f folder) signal(s syscall.Signal) bool {
 	text, err := os.ReadFile(f.path(lockFile))
 	if err != nil {

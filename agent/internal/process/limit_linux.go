@@ -14,27 +14,27 @@ import (
 	"syscall"
 )
 
-// ourGroup is the cgroup above those of all instances. It stands at the top of
-// the tree, as those of other software that starts containers by itself.
+// parentCgroup contains the cgroups of all instances. Like the cgroups of
+// container runtimes, it is directly below the root.
 const ourGroup = "beckon"
 
-// period is that of the CPU quota, in microseconds.
+// cpuPeriod is the CPU quota period in microseconds.
 const period = 100_000
 
-// limiter is the cgroup of one instance.
+// limiter manages the cgroup of one instance.
 type limiter struct {
-	path string // "" where there is none
+	path string // empty if the instance has no cgroup
 	dir  *os.File
-	ooms int64 // kills that were seen
+	ooms int64 // OOM kill count at the last check
 }
 
-// limit makes the cgroup of an instance, if it has limits. The notes say which
-// of them are not enforced, and why.
+// newLimiter creates a cgroup for an instance that has limits. It returns a
+// warning for each limit that cannot be enforced.
 func limit(id string, limits Limits) (*limiter, []string) {
 	return limitIn(unified("/proc/self/mountinfo"), id, limits)
 }
 
-// unified is where the cgroup v2 tree is mounted, "" where it is not.
+// cgroup2Mount returns the cgroup v2 mount point in a mountinfo file, or "".
 func unified(mounts string) string {
 	file, err := os.Open(mounts)
 	if err != nil {
@@ -56,7 +56,7 @@ func limitIn(top, id string, limits Limits) (l *limiter, notes []string) {
 		return l, nil
 	}
 	path := filepath.Join(top, ourGroup, id)
-	failed := errors.New("this machine has no cgroup v2")
+	failed := errors.New("cgroup v2 is unavailable")
 	if top != "" {
 		failed = os.MkdirAll(path, 0o755)
 	}
@@ -70,14 +70,14 @@ func limitIn(top, id string, limits Limits) (l *limiter, notes []string) {
 			err = os.WriteFile(filepath.Join(path, file), []byte(value), 0o644)
 		}
 		if err != nil {
-			notes = append(notes, fmt.Sprintf("its %s limit is not enforced: %v", name, err))
+			notes = append(notes, fmt.Sprintf("%s limit is not enforced: %v", name, err))
 		}
 		enforced = enforced || err == nil
 	}
 	if limits.MemBytes != 0 {
 		set("memory", "memory", "memory.max", strconv.FormatInt(limits.MemBytes, 10))
 		for file, value := range map[string]string{"memory.swap.max": "0", "memory.oom.group": "1"} {
-			_ = write(filepath.Join(path, file), value) // not every kernel has them
+			_ = write(filepath.Join(path, file), value) // not supported by all kernels
 		}
 	}
 	if limits.CPUCores != 0 {
@@ -87,33 +87,33 @@ func limitIn(top, id string, limits Limits) (l *limiter, notes []string) {
 	case enforced:
 		l.open(path)
 	case failed == nil:
-		_ = os.Remove(path) // it would be of no use
+		_ = os.Remove(path) // the cgroup enforces nothing
 	}
 	return l, notes
 }
 
-// enable hands a controller down to the cgroups of instances.
+// enableController makes a controller available to instance cgroups.
 func enable(top, controller string) error {
 	for _, dir := range []string{top, filepath.Join(top, ourGroup)} {
 		has, err := os.ReadFile(filepath.Join(dir, "cgroup.controllers"))
 		if err != nil {
-			return fmt.Errorf("read controllers of cgroup: %w", err)
+			return fmt.Errorf("read cgroup controllers: %w", err)
 		}
 		if !slices.Contains(strings.Fields(string(has)), controller) {
-			return fmt.Errorf("cgroup v2 has no controller %s here", controller)
+			return fmt.Errorf("cgroup v2 controller %s is unavailable", controller)
 		}
 		on, err := os.ReadFile(filepath.Join(dir, "cgroup.subtree_control"))
 		if err == nil && slices.Contains(strings.Fields(string(on)), controller) {
 			continue
 		}
 		if err := write(filepath.Join(dir, "cgroup.subtree_control"), "+"+controller); err != nil {
-			return fmt.Errorf("switch on controller %s of cgroup: %w", controller, err)
+			return fmt.Errorf("enable cgroup controller %s: %w", controller, err)
 		}
 	}
 	return nil
 }
 
-// write writes to a file that must be there.
+// writeExisting writes to a file without creating it.
 func write(path, value string) error {
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
@@ -131,7 +131,8 @@ func (l *limiter) open(path string) {
 	l.ooms = l.events()
 }
 
-// apply has a program start in the cgroup.
+// apply configures a process to start in the cgroup. It returns false if there
+// is no cgroup.
 func (l *limiter) apply(a *syscall.SysProcAttr) bool {
 	if l.dir == nil {
 		return false
@@ -143,8 +144,7 @@ func (l *limiter) apply(a *syscall.SysProcAttr) bool {
 // release undoes apply.
 func (l *limiter) release(a *syscall.SysProcAttr) { a.UseCgroupFD = false }
 
-// killed reports whether the system has killed for lack of memory since it
-// was last asked.
+// oomKilled reports whether an OOM kill has occurred since the last call.
 func (l *limiter) killed() bool {
 	before := l.ooms
 	l.ooms = l.events()

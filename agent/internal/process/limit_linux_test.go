@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// tree is a folder with what a cgroup v2 tree has at its top.
+// fakeCgroupRoot creates a directory that resembles a cgroup v2 mount.
 func tree(t *testing.T, controllers string) string {
 	t.Helper()
 	top := t.TempDir()
@@ -29,15 +29,16 @@ func TestLimitFiles(t *testing.T) {
 	top := tree(t, "cpuset cpu io memory pids\n")
 	l, notes := limitIn(top, "dep_1", Limits{CPUCores: 0.5, MemBytes: 32 << 20})
 	if len(notes) != 0 {
-		t.Errorf("the notes are %q", notes)
+		t.Errorf("warnings = %q, want none", notes)
 	}
 	for file, want := range map[string]string{
 		"beckon/dep_1/memory.max": "33554432", "beckon/dep_1/cpu.max": "50000 100000",
-		"cgroup.subtree_control": "+cpu", "beckon/cgroup.subtree_control": "+cpu", // written last; here it stays what was written
+		// Unlike cgroupfs, a regular file shows only the last write.
+		"cgroup.subtree_control": "+cpu", "beckon/cgroup.subtree_control": "+cpu",
 	} {
 		got, err := os.ReadFile(filepath.Join(top, file))
 		if err != nil || !strings.HasPrefix(string(got), want) {
-			t.Errorf("%s holds %q, %v; want %q", file, got, err, want)
+			t.Errorf("%s = %q, %v; want %q", file, got, err, want)
 		}
 	}
 	events := filepath.Join(l.path, "memory.events")
@@ -49,7 +50,7 @@ func TestLimitFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := l.killed(); got != c.want {
-			t.Errorf("%q: %t", c.text, got)
+			t.Errorf("oomKilled() with events %q = %t, want %t", c.text, got, c.want)
 		}
 	}
 }
@@ -60,16 +61,24 @@ func TestLimitsThatCannotBe(t *testing.T) {
 		top   string
 		notes []string
 	}{
-		"no cgroup v2":   {"", []string{"its memory limit is not enforced: this machine has no cgroup v2", "its cpu limit is not enforced: this machine has no cgroup v2"}},
-		"no controllers": {tree(t, "hugetlb"), []string{"its memory limit is not enforced: cgroup v2 has no controller memory here", "its cpu limit is not enforced: cgroup v2 has no controller cpu here"}},
-		"one of them":    {tree(t, "memory"), []string{"its cpu limit is not enforced: cgroup v2 has no controller cpu here"}},
+		"no cgroup v2": {"", []string{
+			"memory limit is not enforced: cgroup v2 is unavailable",
+			"cpu limit is not enforced: cgroup v2 is unavailable",
+		}},
+		"no controllers": {tree(t, "hugetlb"), []string{
+			"memory limit is not enforced: cgroup v2 controller memory is unavailable",
+			"cpu limit is not enforced: cgroup v2 controller cpu is unavailable",
+		}},
+		"memory controller only": {tree(t, "memory"), []string{
+			"cpu limit is not enforced: cgroup v2 controller cpu is unavailable",
+		}},
 	} {
 		if _, notes := limitIn(c.top, "dep_1", limits); !slices.Equal(notes, c.notes) {
-			t.Errorf("%s: %q", name, notes)
+			t.Errorf("%s: warnings = %q, want %q", name, notes, c.notes)
 		}
 	}
 	if l, notes := limitIn("", "dep_1", Limits{}); len(notes) != 0 || l.killed() || l.close() != nil {
-		t.Errorf("without limits: %q", notes)
+		t.Errorf("limiter without limits is not a no-op; warnings = %q", notes)
 	}
 }
 
@@ -81,9 +90,9 @@ func TestUnified(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := unified(path); got != "/sys/fs/cgroup/unified" {
-		t.Errorf("found %q", got)
+		t.Errorf("cgroup2Mount() = %q, want /sys/fs/cgroup/unified", got)
 	}
 	if got := unified(path + "x"); got != "" {
-		t.Errorf("found %q where there is nothing", got)
+		t.Errorf("cgroup2Mount(missing file) = %q, want empty", got)
 	}
 }

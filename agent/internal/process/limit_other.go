@@ -4,21 +4,21 @@ package process
 
 import "syscall"
 
-// limiter limits nothing: there are no cgroups here.
+// limiter is a no-op on systems without cgroups.
 type limiter struct{}
 
-// limit says which limits are not enforced: all.
-func limit(_ string, limits Limits) (*limiter, []string) {
+// newLimiter returns a warning if any limit is set.
+func newLimiter(_ string, limits Limits) (*limiter, []string) {
 	if limits == (Limits{}) {
 		return &limiter{}, nil
 	}
-	return &limiter{}, []string{"its limits are not enforced: this system has no cgroups"}
+	return &limiter{}, []string{"limits are not enforced: this system does not support cgroups"}
 }
 
 func (l *limiter) apply(*syscall.SysProcAttr) bool { return false }
 
 func (l *limiter) release(*syscall.SysProcAttr) {}
 
-func (l *limiter) killed() bool { return false }
+func (l *limiter) oomKilled() bool { return false }
 
 func (l *limiter) close() error { return nil }

@@ -16,27 +16,27 @@ import (
 )
 
 const (
-	logSize  = 1 << 20 // of one file of a log
+	logSize  = 1 << 20 // bytes per file before rotation
 	logFiles = 3
 	logName  = "log"
 )
 
-// Line is one line that a program wrote. A log is files of lines as JSON, one
-// a line: log is the newest, log.1 is before it, and so on.
+// Line is one line of an instance's output. Logs are stored as JSON Lines in
+// the files log (newest), log.1 and log.2.
 type Line struct {
-	Seq int64 `json:"n"` // one more than that of the line before
+	Seq int64 `json:"seq"` // increases by one per line
 	api.LogLine
 }
 
-// logbook writes the log of an instance. What cannot be written, on a full
-// disk for instance, is left out: a program never waits for its log.
+// logWriter writes an instance's rotating log. It drops lines it cannot write,
+// for example on a full disk, so that logging never blocks the instance.
 type logbook struct {
 	dir string
 
 	mu     sync.Mutex
 	file   *os.File // nil after a failure
 	size   int64
-	broken bool // the last line may be half a one
+	broken bool // the file may end in an incomplete line
 	n      int64
 }
 
@@ -57,7 +57,7 @@ func (l *logbook) close() error {
 	return l.file.Close()
 }
 
-// copy writes what a program writes to a stream, until that ends.
+// copy logs lines from r until EOF or a read error.
 func (l *logbook) copy(stream string, from io.Reader) {
 	in := bufio.NewReaderSize(from, 64<<10)
 	var batch []string
@@ -67,7 +67,7 @@ func (l *logbook) copy(stream string, from io.Reader) {
 		if len(line) > 0 {
 			batch = append(batch, api.SanitizeLogLine(line))
 		}
-		for errors.Is(err, bufio.ErrBufferFull) { // the rest of a line that is far too long
+		for errors.Is(err, bufio.ErrBufferFull) { // discard the rest of an oversized line
 			_, err = in.ReadSlice('\n')
 			whole = err == nil
 		}
@@ -81,7 +81,8 @@ func (l *logbook) copy(stream string, from io.Reader) {
 	}
 }
 
-// write gives each line a time of its own, by which it is found again.
+// write appends lines, giving each a distinct timestamp so that readers can
+// resume from it.
 func (l *logbook) write(stream string, lines []string) {
 	if len(lines) == 0 {
 		return
@@ -96,7 +97,7 @@ func (l *logbook) write(stream string, lines []string) {
 		l.n++
 		at := now.Add(time.Duration(i))
 		if err := enc.Encode(Line{l.n, api.LogLine{At: at, Stream: stream, Line: line}}); err != nil {
-			continue // a time or a text that is no JSON: there is none
+			continue // unreachable: a Line always encodes
 		}
 		if l.size+int64(out.Len()) >= logSize {
 			l.flush(&out)
@@ -105,7 +106,7 @@ func (l *logbook) write(stream string, lines []string) {
 	l.flush(&out)
 }
 
-// flush writes to the newest file, and begins another when that is full.
+// flush writes out to the current file and rotates the file if it is full.
 func (l *logbook) flush(out *bytes.Buffer) {
 	defer out.Reset()
 	if l.file == nil && l.open() != nil {
@@ -119,7 +120,7 @@ func (l *logbook) flush(out *bytes.Buffer) {
 	l.size += int64(n)
 	l.broken = err != nil
 	if err != nil || l.size >= logSize {
-		_ = l.file.Close() // the next line opens it anew
+		_ = l.file.Close() // the next flush reopens it
 		l.file = nil
 	}
 	if l.size >= logSize {
@@ -140,7 +141,7 @@ func (l *logbook) open() error {
 	return nil
 }
 
-// turn makes the newest file the second, and drops the oldest.
+// rotate shifts each log file back by one and drops the oldest.
 func (l *logbook) turn() {
 	for n := logFiles - 1; n > 0; n-- {
 		_ = os.Rename(logFile(l.dir, n-1), logFile(l.dir, n))
@@ -148,7 +149,7 @@ func (l *logbook) turn() {
 	l.size = 0
 }
 
-// logFile is a file of a log, 0 the newest.
+// logFile returns the path of the nth log file, where 0 is the newest.
 func logFile(dir string, n int) string {
 	if n == 0 {
 		return filepath.Join(dir, logName)
@@ -156,7 +157,7 @@ func logFile(dir string, n int) string {
 	return filepath.Join(dir, logName+"."+strconv.Itoa(n))
 }
 
-// Tail are the last that an instance wrote, the oldest first.
+// Tail returns the last limit lines of an instance's log, oldest first.
 func (d *Driver) Tail(id string, most int) ([]Line, error) {
 	at, err := d.mustFind(id)
 	if err != nil {

@@ -1,13 +1,16 @@
-// Package process runs programs as plain processes of this machine, where
-// there is no Docker. It is a thin driver: it knows nothing of apps. Each
-// instance is a folder with its files and its log, and a supervisor, which is
-// this same program in a session of its own: so that an instance runs on, and
-// is told of, whatever becomes of the agent.
+// Package process runs instances as ordinary host processes, for nodes without
+// Docker. It contains no deployment logic. Each instance has a supervisor: a
+// copy of the agent binary in its own session, which keeps the instance running
+// and records its state even while the agent is down.
 //
-// A folder holds root/ (the program's own files), spec.json (what to run,
-// never changed), desired.json (written by the agent: whether it should run),
-// state.json (written by the supervisor: what became of it), logs/ and lock,
-// on which there is an flock from before its supervisor begins until that ends.
+// An instance's directory contains:
+//
+//	root/         the app's files
+//	logs/         the app's output
+//	spec.json     what to run; immutable
+//	desired.json  desired state, written by the agent
+//	state.json    observed state, written by the supervisor
+//	lock          locked with flock for the supervisor's lifetime
 package process
 
 import (
@@ -24,22 +27,21 @@ import (
 	"time"
 )
 
-// Config is what a Driver needs to know.
+// Config configures a [Driver].
 type Config struct {
-	// Dir is the folder of all instances; it is made when the first is. Where
-	// the agent is root, programs run as another user and must be able to reach
-	// their files: its parents should let everybody pass (mode o+x).
+	// Dir contains all instances and is created on first use. If the agent is
+	// root, instances run as User, so the parents of Dir should have mode o+x.
 	Dir string
-	// User is as whom programs run where the agent is root; nobody unless said.
+	// User is the account that instances run as if the agent is root. The
+	// default is "nobody".
 	User string
-	// Supervisor is the command line that calls Supervise with the folder that
-	// is appended to it; this program and "supervise" unless said.
+	// Supervisor is a command that calls [Supervise]; the instance directory is
+	// appended to it. The default is this binary with the argument "supervise".
 	Supervisor []string
-	Log        *slog.Logger // nowhere unless said
+	Log        *slog.Logger // nil discards logs
 }
 
-// Driver makes, starts and finds instances. There must be one for a folder,
-// in one process at a time.
+// Driver manages instances. Only one Driver may use a directory at a time.
 type Driver struct {
 	dir        string
 	user       string
@@ -47,15 +49,15 @@ type Driver struct {
 	log        *slog.Logger
 
 	mu       sync.Mutex
-	children map[int]bool      // supervisors that this process started and has to reap
-	again    map[string]*pause // instances whose supervisors were lost
+	children map[int]bool      // PIDs of supervisors that this process must reap
+	again    map[string]*pause // by instance ID
 	swept    bool
 }
 
-// New makes a Driver. It touches nothing.
+// New returns a Driver. It does not create any files.
 func New(cfg Config) *Driver {
 	if whole, err := filepath.Abs(cfg.Dir); err == nil {
-		cfg.Dir = whole // supervisors work elsewhere
+		cfg.Dir = whole // supervisors have a different working directory
 	}
 	d := &Driver{
 		dir: cfg.Dir, user: cmp.Or(cfg.User, "nobody"), supervisor: cfg.Supervisor, log: cfg.Log,
@@ -67,9 +69,9 @@ func New(cfg Config) *Driver {
 	return d
 }
 
-// DefaultDir is where the instances of an agent are unless said: in its state
-// folder; and beside that where the agent is root, since the state folder lets
-// nobody else pass.
+// DefaultDir returns the default [Config.Dir] for an agent's state directory.
+// For root it is a sibling of the state directory, which other users cannot
+// traverse. Otherwise it is a subdirectory.
 func DefaultDir(state string) string {
 	if os.Geteuid() == 0 {
 		return filepath.Clean(state) + "-apps"
@@ -77,55 +79,56 @@ func DefaultDir(state string) string {
 	return filepath.Join(state, "apps")
 }
 
-// State is where an instance stands.
+// State is an instance's lifecycle state.
 type State string
 
-// The states.
+// Instance states.
 const (
-	Created    State = "made"     // never started
-	Starting   State = "starting" // its supervisor begins and has not told yet how the start went: Start waits for that
-	Running    State = "running"  // its program lives
-	Restarting State = "waiting"  // its program ended, and will be started again, by its supervisor or by Keep
-	Exited     State = "ended"    // nothing of it lives
+	Created    State = "created"    // never started
+	Starting   State = "starting"   // the supervisor has not yet reported the start's outcome
+	Running    State = "running"    // the process is running
+	Restarting State = "restarting" // exited; the supervisor or Recover will restart it
+	Exited     State = "exited"     // no processes remain
 )
 
-// RestartPolicy is the restart policy of an instance.
+// RestartPolicy determines whether an instance is restarted after it exits.
 type RestartPolicy string
 
-// The restart policies.
+// Restart policies.
 const (
 	Never     RestartPolicy = "never"
 	OnFailure RestartPolicy = "on_failure" // at most five times in a row
 	Always    RestartPolicy = "always"
 )
 
-// Exit is how a program ended. A signal shows as code 128 and its number, as
-// shells have it.
+// Exit describes how a process exited. As in shells, the code for a signal is
+// 128 plus the signal number.
 type Exit struct {
 	Code int       `json:"code"`
-	OOM  bool      `json:"oom,omitempty"` // killed for using more memory than it may
+	OOM  bool      `json:"oom,omitempty"` // killed for exceeding its memory limit
 	At   time.Time `json:"at"`
 }
 
-// Process is what is known of an instance.
+// Process is an instance's configuration and state.
 type Process struct {
 	ID, App    string
 	Name       string
-	Labels     map[string]string // nil where what to run is damaged
+	Labels     map[string]string // nil if the spec is corrupt
 	State      State
 	Restart    RestartPolicy
 	Stopped    bool      // stopped by Stop, and not started since
-	Lost       bool      // its supervisor ended before it: nobody knows how it did
-	Restarts   int       // since Start, by supervisors and by Keep
-	PID        int       // of the program, 0 while none runs
-	StartedAt  time.Time // the program; zero when it never was
-	Exit       *Exit     // the last; nil when there was none or nobody knows
-	StartError string    // why the program could not be started
-	Warnings   []string  // what a person should know: limits that are not enforced
-	MemLimit   int64     // bytes; 0 for none, or none that is known to be enforced
+	Lost       bool      // the supervisor died without recording a final state
+	Restarts   int       // automatic restarts since Start
+	PID        int       // 0 if not running
+	StartedAt  time.Time // zero if never started
+	Exit       *Exit     // most recent exit; nil if none or unknown
+	StartError string    // why the process failed to start
+	Warnings   []string  // user-facing, such as unenforced limits
+	MemLimit   int64     // bytes; 0 if unlimited or possibly unenforced
 }
 
-// Runtime says what runs programs here, and as whom.
+// Runtime describes the kernel and the account that instances run as, for
+// example "linux 6.1.0 as user nobody".
 func (d *Driver) Runtime() (string, error) {
 	account, err := d.account()
 	if err != nil {
@@ -134,7 +137,7 @@ func (d *Driver) Runtime() (string, error) {
 	return fmt.Sprintf("%s as user %s", kernel(), account.name), nil
 }
 
-// List finds the instances of an app, or of all apps when app is "".
+// List returns the instances of an app, or of all apps if app is empty.
 func (d *Driver) List(app string) (found []Process, err error) {
 	d.reap()
 	all, err := d.folders(app)
@@ -144,10 +147,10 @@ func (d *Driver) List(app string) (found []Process, err error) {
 	for _, at := range all {
 		p, err := at.look()
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // it went away meanwhile
+			continue // removed since it was listed
 		}
-		if err != nil { // one that is damaged does not hide the others
-			d.log.Error("an instance cannot be read; deploy its app again and remove the folder", "folder", string(at), "err", err)
+		if err != nil { // still list the other instances
+			d.log.Error("cannot read instance; redeploy its app and remove the directory", "dir", string(at), "err", err)
 			continue
 		}
 		found = append(found, p)
@@ -155,7 +158,8 @@ func (d *Driver) List(app string) (found []Process, err error) {
 	return found, nil
 }
 
-// folders are those of the instances of an app, or of all apps.
+// instanceDirs returns the directories of an app, or of all apps if app is
+// empty.
 func (d *Driver) folders(app string) (all []folder, err error) {
 	apps, err := names(d.dir)
 	if err != nil {
@@ -176,7 +180,8 @@ func (d *Driver) folders(app string) (all []folder, err error) {
 	return all, nil
 }
 
-// names are those of the folders in dir that may be an app's or an instance's.
+// subdirNames returns the subdirectories of dir with valid app or instance
+// names.
 func names(dir string) (all []string, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -190,7 +195,7 @@ func names(dir string) (all []string, err error) {
 	return all, err
 }
 
-// Inspect finds one instance.
+// Inspect returns the instance with the given ID.
 func (d *Driver) Inspect(id string) (p Process, found bool, err error) {
 	d.reap()
 	at, found, err := d.find(id)
@@ -202,12 +207,12 @@ func (d *Driver) Inspect(id string) (p Process, found bool, err error) {
 		return Process{}, false, nil
 	}
 	if err != nil {
-		return Process{}, false, fmt.Errorf("look at instance %s: %w", id, err)
+		return Process{}, false, fmt.Errorf("inspect instance %s: %w", id, err)
 	}
 	return p, true, nil
 }
 
-// find is the folder of an instance.
+// find returns the directory of an instance.
 func (d *Driver) find(id string) (at folder, found bool, err error) {
 	all, err := d.folders("")
 	if err != nil {
@@ -221,7 +226,7 @@ func (d *Driver) find(id string) (at folder, found bool, err error) {
 	return "", false, nil
 }
 
-// plain reports whether a name is one of a file and of nothing else.
+// validName reports whether name is safe to use as a single path element.
 func plain(name string) bool {
 	for _, c := range name {
 		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_') {
@@ -231,13 +236,13 @@ func plain(name string) bool {
 	return name != ""
 }
 
-// account is as whom programs run.
+// account is the user that instances run as.
 type account struct {
 	name  string
-	owner *Owner // nil: as the agent itself
+	owner *Owner // nil means the agent's user
 }
 
-// Owner is a user of this machine.
+// Owner identifies a local user and group.
 type Owner struct {
 	UID int `json:"uid"`
 	GID int `json:"gid"`
@@ -252,12 +257,12 @@ func (d *Driver) account() (account, error) {
 	}
 	other, err := user.Lookup(d.user)
 	if err != nil {
-		return account{}, fmt.Errorf("programs should run as user %s, which this machine does not have: make it (useradd --system %[1]s)", d.user)
+		return account{}, fmt.Errorf("user %s is required to run apps but does not exist (fix: useradd --system %[1]s)", d.user)
 	}
 	uid, uidErr := strconv.Atoi(other.Uid)
 	gid, gidErr := strconv.Atoi(other.Gid)
 	if err := errors.Join(uidErr, gidErr); err != nil {
-		return account{}, fmt.Errorf("read ids of user %s: %w", d.user, err)
+		return account{}, fmt.Errorf("parse UID and GID of user %s: %w", d.user, err)
 	}
 	return account{d.user, &Owner{uid, gid}}, nil
 }

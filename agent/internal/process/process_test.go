@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Lines of any length come through one pipe, and all are counted.
+// Lines of any length get consecutive sequence numbers across rotations.
 func TestLogTurnsAndGoesOn(t *testing.T) {
 	dir := t.TempDir()
 	var in strings.Builder
@@ -20,8 +20,8 @@ func TestLogTurnsAndGoesOn(t *testing.T) {
 	for i := range lines {
 		in.WriteString(strings.Repeat("y", i%300) + "\n")
 	}
-	in.WriteString(strings.Repeat("z", 1<<20) + "\nlast, without an end")
-	for range 2 { // the second supervisor goes on counting
+	in.WriteString(strings.Repeat("z", 1<<20) + "\nunterminated")
+	for range 2 { // a second supervisor continues the numbering
 		l := openLog(dir)
 		var both sync.WaitGroup
 		for _, stream := range []string{"stdout", "stderr"} {
@@ -33,34 +33,33 @@ func TestLogTurnsAndGoesOn(t *testing.T) {
 		}
 	}
 	got, err := readLines(dir, 1<<30)
-	if err != nil || got[len(got)-1].Seq != 4*(lines+2) || got[len(got)-1].Line != "last, without an end" {
-		t.Fatalf("the last is %+v, %v", got[len(got)-1], err)
+	if err != nil || got[len(got)-1].Seq != 4*(lines+2) || got[len(got)-1].Line != "unterminated" {
+		t.Fatalf("last line = %+v, %v; want the unterminated line, with all lines counted", got[len(got)-1], err)
 	}
 	for i := range got[1:] {
 		if got[i+1].Seq != got[i].Seq+1 {
-			t.Fatalf("%d comes after %d", got[i+1].Seq, got[i].Seq)
+			t.Fatalf("line %d follows line %d", got[i+1].Seq, got[i].Seq)
 		}
 	}
 	files, err := os.ReadDir(dir)
 	if err != nil || len(files) != logFiles {
-		t.Fatalf("%v, %v", files, err)
+		t.Fatalf("log files = %v, %v; want %d", files, err, logFiles)
 	}
 	for _, f := range files {
 		if info, err := f.Info(); err != nil || info.Size() > logSize+100_000 {
-			t.Errorf("%s has %d bytes, %v", f.Name(), info.Size(), err)
+			t.Errorf("%s has %d bytes, %v; want about logSize at most", f.Name(), info.Size(), err)
 		}
 	}
 	if tail, err := readLines(dir, 3); err != nil || !slices.Equal(tail, got[len(got)-3:]) {
-		t.Errorf("the last 3 are %+v, %v", tail, err)
+		t.Errorf("readLines(3) = %+v, %v; want the last three lines", tail, err)
 	}
 }
 
-// A log that was broken off costs one line.
 func TestLogAfterABreak(t *testing.T) {
 	dir := t.TempDir()
 	l := openLog(dir)
 	l.write("stdout", []string{"one"})
-	if _, err := l.file.WriteString(`{"n": 2, "line": "hal`); err != nil {
+	if _, err := l.file.WriteString(`{"seq": 2, "line": "hal`); err != nil {
 		t.Fatal(err)
 	}
 	l.broken = true
@@ -70,7 +69,7 @@ func TestLogAfterABreak(t *testing.T) {
 	}
 	got, err := readLines(dir, 10)
 	if err != nil || len(got) != 2 || got[1].Line != "three" {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("readLines() = %+v, %v; want lines one and three", got, err)
 	}
 }
 
@@ -86,15 +85,15 @@ func TestWanted(t *testing.T) {
 		{wish{Up: true, Restart: Never}, state{Phase: living}, false},
 		{wish{Up: true, Restart: Always}, state{Phase: living}, true},
 		{wish{Up: true, Restart: Always}, state{Phase: ended, Exit: ok}, true},
-		{wish{Up: true, Restart: Always}, state{Phase: stopped, Exit: ok}, true}, // by whoever shut the machine down
+		{wish{Up: true, Restart: Always}, state{Phase: stopped, Exit: ok}, true}, // stopped by a system shutdown
 		{wish{Up: true, Restart: OnFailure}, state{Phase: resting, Exit: bad}, true},
 		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, Exit: ok}, false},
 		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, Exit: bad, Streak: 1}, true},
 		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, Exit: bad, Streak: 6}, false},
-		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, StartError: "no program", Streak: 1}, true},
+		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, StartError: "not found", Streak: 1}, true},
 	} {
 		if got := wanted(c.w, c.s); got != c.want {
-			t.Errorf("%+v %+v: %t", c.w, c.s, got)
+			t.Errorf("shouldRun(%+v, %+v) = %t, want %t", c.w, c.s, got, c.want)
 		}
 	}
 }
@@ -109,7 +108,7 @@ func TestPolicy(t *testing.T) {
 		restart RestartPolicy
 		code    int
 		lived   time.Duration
-		lives   int // until it stays ended; 0 for never
+		lives   int // total runs; 0 means unlimited
 	}{
 		{Never, 0, time.Second, 1},
 		{Never, 1, time.Hour, 1},
@@ -128,7 +127,7 @@ func TestPolicy(t *testing.T) {
 		for ; lives < 20 && s.another(); lives++ {
 		}
 		if lives != c.lives && !(c.lives == 0 && lives == 20) {
-			t.Errorf("%s, code %d after %s: %d lives, want %d", c.restart, c.code, c.lived, lives, c.lives)
+			t.Errorf("%s, code %d after %s: %d runs, want %d", c.restart, c.code, c.lived, lives, c.lives)
 		}
 	}
 }
@@ -136,58 +135,58 @@ func TestPolicy(t *testing.T) {
 func TestDue(t *testing.T) {
 	d := New(Config{})
 	if !d.due("x") || d.due("x") || !d.due("y") {
-		t.Error("the first time is free, the second is not, and others do not matter")
+		t.Error("want exactly one immediate restart per instance")
 	}
 	for range 10 {
 		d.again["x"].next = time.Time{}
 		d.due("x")
 	}
 	if got := d.again["x"].delay; got != longestPause {
-		t.Errorf("the pause is %s", got)
+		t.Errorf("delay = %s, want maxBackoff", got)
 	}
 	d.rested("x", true, state{Phase: living})
 	if d.again["x"] == nil {
-		t.Error("one that lives is trusted at once")
+		t.Error("backoff was reset before the instance was stable")
 	}
 	long := time.Now().Add(-healthy - time.Second)
 	d.rested("x", true, state{Phase: living, StartedAt: &long})
 	if d.again["x"] != nil {
-		t.Error("one that lived long is not trusted")
+		t.Error("backoff was not reset for a stable instance")
 	}
 }
 
 func TestOneSupervisor(t *testing.T) {
 	at := folder(t.TempDir())
 	if alive, err := at.alive(); alive || err != nil {
-		t.Errorf("without a lock: %t, %v", alive, err)
+		t.Errorf("alive() without a lock = %t, %v; want false", alive, err)
 	}
 	lock, err := at.hold(time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if alive, err := at.alive(); !alive || err != nil {
-		t.Errorf("held: %t, %v", alive, err)
+		t.Errorf("alive() while locked = %t, %v; want true", alive, err)
 	}
 	if at.signal(syscall.SIGKILL) {
-		t.Error("somebody was signalled before there was a supervisor")
+		t.Error("signal() succeeded without a supervisor")
 	}
-	if _, err := at.hold(50 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "hold lock") {
-		t.Errorf("it was held twice: %v", err)
+	if _, err := at.hold(50 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "acquire lock") {
+		t.Errorf("second acquireLock() = %v, want a lock error", err)
 	}
 	if err := at.take(os.Stdin); err == nil || !strings.Contains(err.Error(), "only the agent starts supervisors") {
-		t.Errorf("started by hand: %v", err)
+		t.Errorf("adoptLock(wrong file) = %v, want it rejected", err)
 	}
 	if err := at.take(lock); err != nil {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(at.path(lockFile)); err != nil || string(text) != fmt.Sprint(os.Getpid()) {
-		t.Errorf("its holder is %q, %v", text, err)
+		t.Errorf("lock file = %q, %v; want this process's PID", text, err)
 	}
 	if err := lock.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if alive, err := at.alive(); alive || err != nil {
-		t.Errorf("let go: %t, %v", alive, err)
+		t.Errorf("alive() after unlocking = %t, %v; want false", alive, err)
 	}
 }
 
@@ -195,10 +194,10 @@ func TestNamesStayInside(t *testing.T) {
 	d := New(Config{Dir: t.TempDir()})
 	for _, s := range []Spec{{App: "..", ID: "x"}, {App: "a", ID: "../x"}, {App: "", ID: "x"}, {App: "a/b", ID: "x"}, {App: ".new-1", ID: "x"}} {
 		if err := d.Create(t.Context(), s, nil); err == nil {
-			t.Errorf("%+v was made", s)
+			t.Errorf("Create(%+v) succeeded, want an error", s)
 		}
 	}
 	if left, err := filepath.Glob(filepath.Join(d.dir, "*")); err != nil || len(left) != 0 {
-		t.Errorf("%q, %v", left, err)
+		t.Errorf("leftover files = %q, %v; want none", left, err)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// pause is how long Keep leaves an instance alone whose supervisor was lost.
+// backoff limits how often Recover restarts an instance.
 type pause struct {
 	next  time.Time
 	delay time.Duration
@@ -15,14 +15,13 @@ type pause struct {
 const (
 	firstPause   = time.Second
 	longestPause = time.Minute
-	healthy      = 5 * time.Minute // a life of this length ends a row of failures
-	mostInARow   = 5               // failures after which on_failure gives up
+	healthy      = 5 * time.Minute // running this long resets the backoff
+	mostInARow   = 5               // consecutive restarts allowed by OnFailure
 )
 
-// Recover starts the instances that should run and have no supervisor, as after
-// a restart of the machine, and returns their ids. It is to be called at the
-// start of the agent and again and again: one that is lost time after time is
-// started at most once a minute.
+// Recover starts instances that should be running but have no supervisor, for
+// example after a reboot, and returns their IDs. Call it at agent startup and
+// periodically. Repeated restarts of an instance back off to one per minute.
 func (d *Driver) Recover() (started []string, err error) {
 	d.reap()
 	if err := d.sweepOnce(); err != nil {
@@ -36,7 +35,7 @@ func (d *Driver) Recover() (started []string, err error) {
 	for _, at := range all {
 		done, err := d.keep(at)
 		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("start instance %s again: %w", at.id(), err))
+			failed = errors.Join(failed, fmt.Errorf("restart instance %s: %w", at.id(), err))
 		}
 		if done {
 			started = append(started, at.id())
@@ -55,7 +54,8 @@ func (d *Driver) sweepOnce() error {
 	return d.sweep()
 }
 
-// keep starts one instance if that is wanted, and due.
+// recoverInstance starts an instance if it needs a supervisor and its backoff
+// has elapsed.
 func (d *Driver) keep(at folder) (started bool, err error) {
 	alive, err := at.alive()
 	if err != nil {
@@ -80,8 +80,8 @@ func (d *Driver) keep(at folder) (started bool, err error) {
 	return started && err == nil, err
 }
 
-// rested forgets how often an instance was lost, once it is well or not
-// wanted any more.
+// maybeResetBackoff clears the backoff of an instance that is stable or is no
+// longer meant to run.
 func (d *Driver) rested(id string, alive bool, s state) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -90,8 +90,8 @@ func (d *Driver) rested(id string, alive bool, s state) {
 	}
 }
 
-// due reports whether an instance may be started again, and if so when it may
-// be the next time.
+// allowRestart reports whether an instance's backoff has elapsed and, if so,
+// starts the next, longer one.
 func (d *Driver) due(id string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

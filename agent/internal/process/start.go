@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	// grace is how long a program may take to end when it is asked to.
+	// stopTimeout is the time between SIGTERM and SIGKILL.
 	grace = 10 * time.Second
-	// glance is the time between two looks at what should change.
+	// pollInterval is how often pollUntil checks its condition.
 	glance = 20 * time.Millisecond
-	// begin is how long a supervisor may take to say how the start went.
+	// startTimeout is how long a supervisor has to report the start's outcome.
 	begin = 20 * time.Second
 )
 
-// ErrAddressInUse says that something else listens where the instance must.
-var ErrAddressInUse = errors.New("the address is in use")
+// ErrAddressInUse is returned by Start if [Spec.Address] is already bound.
+var ErrAddressInUse = errors.New("address is in use")
 
-// Start starts an instance and returns when its program runs, or with why it
-// does not. One whose supervisor is there already, begun by a process of the
-// agent that died perhaps, is left alone, and waited for where it just begins.
+// Start starts an instance and waits until its process is running or has failed
+// to start. If the instance already has a supervisor, possibly launched by a
+// previous agent process, Start waits for that one instead.
 func (d *Driver) Start(ctx context.Context, id string) error {
 	at, err := d.mustFind(id)
 	if err != nil {
@@ -45,14 +45,14 @@ func (d *Driver) Start(ctx context.Context, id string) error {
 		if damage == nil && w.Up && !(s.Run == w.Run && s.over()) {
 			return d.begun(ctx, at, w.Run)
 		}
-		// It is ending, or nobody knows what it does.
+		// The supervisor is exiting or its state is unreadable, so replace it.
 		if err := d.silence(ctx, at, syscall.SIGTERM); err != nil {
 			return err
 		}
 	}
 	s, err := load[spec](at, specFile)
 	if err != nil {
-		return fmt.Errorf("read what to run: %w", err)
+		return fmt.Errorf("read spec: %w", err)
 	}
 	if err := free(ctx, s.Address); err != nil {
 		return err
@@ -70,12 +70,12 @@ func (d *Driver) Start(ctx context.Context, id string) error {
 func (d *Driver) mustFind(id string) (folder, error) {
 	at, found, err := d.find(id)
 	if err == nil && !found {
-		err = fmt.Errorf("there is no instance %s", id)
+		err = fmt.Errorf("instance %s not found", id)
 	}
 	return at, err
 }
 
-// free reports whether a program can listen at an address.
+// checkAddress returns an error if address cannot be bound.
 func free(ctx context.Context, address string) error {
 	if address == "" {
 		return nil
@@ -87,20 +87,20 @@ func free(ctx context.Context, address string) error {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("listen on %s: %w", address, ErrAddressInUse)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return fmt.Errorf("nothing can listen on %s: the address is not one of this node", address)
+		return fmt.Errorf("cannot listen on %s: the address does not belong to this node", address)
 	}
 	return fmt.Errorf("listen on %s: %w", address, err)
 }
 
-// spawn changes what is wanted of an instance and starts a supervisor for it,
-// unless there is one or change says that none is wanted. run is that of the
-// supervisor that is there now, "" for none.
+// spawn applies update to the desired state and launches a supervisor, unless
+// one is running or update returns false. It returns the run ID of the current
+// supervisor, or "" if there is none.
 func (d *Driver) spawn(at folder, change func(*wish, state) bool) (run string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w, s, err := at.intent()
 	if err != nil {
-		d.log.Error("a file of an instance is damaged; it is written anew", "instance", at.id(), "err", err)
+		d.log.Error("instance state is corrupt; rewriting it", "instance", at.id(), "err", err)
 	}
 	if alive, err := at.alive(); err != nil || alive {
 		return w.Run, err
@@ -112,27 +112,27 @@ func (d *Driver) spawn(at folder, change func(*wish, state) bool) (run string, e
 	if err != nil {
 		return "", err
 	}
-	defer lock.Close() // the supervisor has its own
+	defer lock.Close() // the supervisor has its own copy
 	w.Run = rand.Text()
 	if err := save(at, wishFile, w); err != nil {
-		return "", fmt.Errorf("write what is wanted: %w", err)
+		return "", fmt.Errorf("write desired state: %w", err)
 	}
 	return w.Run, d.supervise(at, lock)
 }
 
-// supervise starts a supervisor and hands it the lock.
+// startSupervisor launches a supervisor with lock as its stdin.
 func (d *Driver) supervise(at folder, lock *os.File) error {
 	command := d.supervisor
 	if len(command) == 0 {
 		self, err := os.Executable()
 		if err != nil {
-			return fmt.Errorf("find this program: %w", err)
+			return fmt.Errorf("locate agent binary: %w", err)
 		}
 		command = []string{self, "supervise"}
 	}
 	words, err := os.OpenFile(at.path(lastWords), os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		return fmt.Errorf("open file for what the supervisor says: %w", err)
+		return fmt.Errorf("open supervisor log: %w", err)
 	}
 	defer words.Close()
 	cmd := exec.Command(command[0], append(append([]string(nil), command[1:]...), string(at))...)
@@ -146,13 +146,14 @@ func (d *Driver) supervise(at folder, lock *os.File) error {
 	return cmd.Process.Release()
 }
 
-// begun waits until a supervisor has said how the first start went.
+// waitForStart waits until the supervisor reports the outcome of its first
+// start.
 func (d *Driver) begun(ctx context.Context, at folder, run string) error {
 	ctx, cancel := context.WithTimeout(ctx, begin)
 	defer cancel()
 	s, told := state{}, false
 	err := until(ctx, func() bool {
-		alive, lockErr := at.alive() // before its word, which may be its last
+		alive, lockErr := at.alive() // check first, so that a final write is not missed
 		var err error
 		s, err = load[state](at, stateFile)
 		told = err == nil && s.Run == run && s.Phase != ""
@@ -160,8 +161,8 @@ func (d *Driver) begun(ctx context.Context, at folder, run string) error {
 	})
 	if !told {
 		words, _ := os.ReadFile(at.path(lastWords))
-		return fmt.Errorf("the supervisor of the instance has not told how the start went: %s: %w",
-			strings.TrimSpace(api.Truncate(string(words), 1000)), cmp.Or(err, errors.New("it has ended")))
+		return fmt.Errorf("supervisor did not report a start result: %s: %w",
+			strings.TrimSpace(api.Truncate(string(words), 1000)), cmp.Or(err, errors.New("supervisor exited")))
 	}
 	if s.StartError != "" {
 		return errors.New(s.StartError)
@@ -169,7 +170,7 @@ func (d *Driver) begun(ctx context.Context, at folder, run string) error {
 	return nil
 }
 
-// until looks again and again until done, or ctx ends.
+// pollUntil calls done until it returns true or ctx is done.
 func until(ctx context.Context, done func() bool) error {
 	tick := time.NewTicker(glance)
 	defer tick.Stop()
@@ -183,8 +184,8 @@ func until(ctx context.Context, done func() bool) error {
 	return nil
 }
 
-// Stop asks an instance to end, kills it when it does not, and has it stay so
-// until Start, whatever its policy.
+// Stop sends SIGTERM to an instance and kills it after 10 seconds. The instance
+// stays stopped until the next Start, regardless of its restart policy.
 func (d *Driver) Stop(ctx context.Context, id string) error {
 	at, err := d.mustFind(id)
 	if err != nil {
@@ -193,7 +194,7 @@ func (d *Driver) Stop(ctx context.Context, id string) error {
 	return d.silence(ctx, at, syscall.SIGTERM)
 }
 
-// silence has an instance stay down, and ends it.
+// stop marks an instance as stopped and terminates it.
 func (d *Driver) silence(ctx context.Context, at folder, by syscall.Signal) error {
 	if err := d.change(at, func(w *wish) { w.Up, w.Stopped = false, true }); err != nil {
 		return err
@@ -201,26 +202,27 @@ func (d *Driver) silence(ctx context.Context, at folder, by syscall.Signal) erro
 	return d.quell(ctx, at, by)
 }
 
-// quell ends an instance by a signal to its supervisor.
+// terminate stops an instance's supervisor with sig and kills leftover
+// processes.
 func (d *Driver) quell(ctx context.Context, at folder, by syscall.Signal) error {
 	patient, cancel := context.WithTimeout(ctx, grace+5*time.Second)
 	defer cancel()
 	err := d.end(patient, at, by)
-	if err != nil && ctx.Err() == nil { // the supervisor hangs, or its lock does not say any more who it is
-		_ = hunt(ctx, at.id()) // without its program it ends by itself
+	if err != nil && ctx.Err() == nil { // the supervisor is hung or the lock file has lost its PID
+		_ = hunt(ctx, at.id()) // the supervisor exits once its child does
 		err = d.end(ctx, at, syscall.SIGKILL)
 	}
 	if err != nil {
 		return err
 	}
 	if err := hunt(ctx, at.id()); err != nil {
-		return fmt.Errorf("end what the program started: %w", err)
+		return fmt.Errorf("kill leftover processes: %w", err)
 	}
 	return nil
 }
 
-// end signals a supervisor until it is gone: one that has only just begun cannot
-// be reached yet.
+// signalUntilExit signals a supervisor repeatedly until it exits. One attempt
+// is not enough, because a new supervisor may not have written its PID yet.
 func (d *Driver) end(ctx context.Context, at folder, by syscall.Signal) error {
 	told := 0
 	err := until(ctx, func() bool {
@@ -229,19 +231,19 @@ func (d *Driver) end(ctx context.Context, at folder, by syscall.Signal) error {
 		if err != nil || !alive {
 			return err == nil
 		}
-		if told%50 == 0 && !at.signal(by) { // once a second, in case it did not hear
+		if told%50 == 0 && !at.signal(by) { // resend once per second
 			return false
 		}
 		told++
 		return false
 	})
 	if err != nil {
-		return fmt.Errorf("wait for the end of instance %s: %w", at.id(), err)
+		return fmt.Errorf("wait for instance %s to exit: %w", at.id(), err)
 	}
 	return nil
 }
 
-// change rewrites what is wanted of an instance.
+// updateDesired applies update to an instance's desired state and saves it.
 func (d *Driver) change(at folder, how func(*wish)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -251,7 +253,7 @@ func (d *Driver) change(at folder, how func(*wish)) error {
 		return nil
 	}
 	if err := save(at, wishFile, w); err != nil {
-		return fmt.Errorf("write what is wanted: %w", err)
+		return fmt.Errorf("write desired state: %w", err)
 	}
 	return nil
 }
@@ -265,8 +267,8 @@ func (d *Driver) SetRestartPolicy(id string, r RestartPolicy) error {
 	return d.change(at, func(w *wish) { w.Restart = r })
 }
 
-// reap lets go of supervisors that have ended. Those of an earlier process of
-// the agent are init's.
+// reap collects exited supervisors. Those launched by a previous agent process
+// are reaped by init.
 func (d *Driver) reap() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

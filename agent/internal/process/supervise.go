@@ -13,19 +13,20 @@ import (
 	"time"
 )
 
-// Supervise runs the program of the instance in dir, and starts it again as
-// its policy says, until that says no more or the process gets SIGTERM. It
-// reports by the instance's files only, and writes to log what goes wrong with
-// these. The calling process is one that a Driver started, with the instance's
-// lock as its standard input, and should do nothing else: it gives up what it
-// inherited.
+// Supervise runs the instance in dir and restarts it according to its policy.
+// It returns when the policy allows no further restart or on SIGTERM. Status
+// goes to the instance's files; log receives the supervisor's own errors.
+//
+// The calling process must have been launched by a [Driver], with the
+// instance's lock as stdin. It should do nothing else, because Supervise
+// changes its working directory, privileges and file descriptors.
 func Supervise(dir string, log *slog.Logger) error {
-	runtime.LockOSThread() // a program dies with the thread that started it
+	runtime.LockOSThread() // Pdeathsig fires when the parent thread exits
 	told := make(chan os.Signal, 1)
-	signal.Notify(told, syscall.SIGTERM, syscall.SIGINT) // before anybody can send one
+	signal.Notify(told, syscall.SIGTERM, syscall.SIGINT) // before the PID is published
 	defer signal.Stop(told)
 	if err := seclude(); err != nil {
-		return fmt.Errorf("give up what was inherited: %w", err)
+		return fmt.Errorf("restrict child privileges: %w", err)
 	}
 	at := folder(dir)
 	if err := at.take(os.Stdin); err != nil {
@@ -37,54 +38,54 @@ func Supervise(dir string, log *slog.Logger) error {
 		return err
 	}
 	if !s.wish.Up {
-		return nil // that changed since this process was started
+		return nil // stopped since this supervisor was launched
 	}
 	return s.run()
 }
 
-// supervisor looks after one instance.
+// supervisor runs and monitors one instance.
 type supervisor struct {
 	at    folder
 	spec  spec
-	wish  wish // as at the start
+	wish  wish // as read at startup
 	state state
-	told  <-chan os.Signal // it must end
+	told  <-chan os.Signal
 	log   *slog.Logger
 	book  *logbook
 	limit *limiter
-	dirty bool // the state on disk is an older one
+	dirty bool // the last attempt to save state failed
 }
 
-// supervisor reads what there is.
+// newSupervisor loads the instance's files and changes to its root directory.
 func (f folder) supervisor(told <-chan os.Signal, log *slog.Logger) (*supervisor, error) {
 	s := &supervisor{at: f, told: told, log: log}
 	var err error
 	if s.spec, err = load[spec](f, specFile); err != nil {
-		return nil, fmt.Errorf("read what to run: %w", err)
+		return nil, fmt.Errorf("read spec: %w", err)
 	}
 	before := state{}
 	if s.wish, before, err = f.intent(); err != nil {
-		log.Error("a file of the instance is damaged", "err", err)
+		log.Error("instance state is corrupt", "err", err)
 	}
-	if err := os.Chdir(f.path(rootDir)); err != nil { // see command
-		return nil, fmt.Errorf("enter folder of program: %w", err)
+	if err := os.Chdir(f.path(rootDir)); err != nil { // see supervisor.command
+		return nil, fmt.Errorf("change to instance directory: %w", err)
 	}
 	s.state = state{Run: s.wish.Run, StartedAt: before.StartedAt}
 	if s.wish.Again {
 		s.state.Restarts, s.state.Streak, s.state.StartError = before.Restarts+1, before.Streak, before.StartError
-		if before.Phase != living { // else nobody knows how it ended
+		if before.Phase != living { // otherwise the last exit is unknown
 			s.state.Exit = before.Exit
 		}
 	}
 	return s, nil
 }
 
-// run is one life of the program after the other.
+// run is the restart loop.
 func (s *supervisor) run() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
 	if err := hunt(ctx, s.at.id()); err != nil {
-		return fmt.Errorf("end what is left of the program: %w", err)
+		return fmt.Errorf("kill leftover processes: %w", err)
 	}
 	s.book = openLog(s.at.path(logDir))
 	s.limit, s.state.Warnings = limit(s.at.id(), s.spec.Limits)
@@ -108,21 +109,22 @@ func (s *supervisor) run() (err error) {
 	}
 	s.save()
 	if s.dirty {
-		return errors.New("the last state could not be written")
+		return errors.New("failed to write final state")
 	}
 	return nil
 }
 
-// another reports whether the program is to be started again, and counts.
+// shouldRestart counts an exit and reports whether to restart the child.
 func (s *supervisor) another() bool {
-	lived := s.state.StartError == "" && s.state.StartedAt != nil && s.state.Exit != nil && s.state.Exit.At.Sub(*s.state.StartedAt) >= healthy
+	lived := s.state.StartError == "" && s.state.StartedAt != nil && s.state.Exit != nil &&
+		s.state.Exit.At.Sub(*s.state.StartedAt) >= healthy
 	if lived {
 		s.state.Streak = 0
 	}
 	s.state.Streak++
 	w, err := load[wish](s.at, wishFile)
 	if err != nil {
-		s.log.Error("what is wanted cannot be read; going on as before", "err", err)
+		s.log.Error("cannot read desired state; using the state from startup", "err", err)
 		w = s.wish
 	}
 	switch {
@@ -134,8 +136,8 @@ func (s *supervisor) another() bool {
 	return w.Restart == Always
 }
 
-// rest waits before the next life: longer after each that was short. It
-// reports whether the supervisor was told to stop.
+// waitBackoff sleeps before a restart, doubling the delay with each consecutive
+// exit. It reports whether a stop was requested.
 func (s *supervisor) rest() (told bool) {
 	delay := longestPause
 	if n := s.state.Streak - 1; n < 6 {
@@ -151,8 +153,8 @@ func (s *supervisor) rest() (told bool) {
 	}
 }
 
-// live is one life of the program. It reports whether it ended because the
-// supervisor was told to stop.
+// runOnce starts the child and waits for it to exit. It reports whether a stop
+// was requested.
 func (s *supervisor) live() (told bool) {
 	p, err := s.start()
 	if err != nil {
@@ -175,7 +177,7 @@ func (s *supervisor) live() (told bool) {
 			if s.gone() {
 				told = true
 				p.end(grace)
-			} else if s.dirty { // a disk that was full may have room again
+			} else if s.dirty { // disk space may have been freed
 				s.save()
 			}
 		}
@@ -185,19 +187,19 @@ func (s *supervisor) live() (told bool) {
 	return told
 }
 
-// gone reports whether somebody has taken the instance's files away: then
-// nobody would ever find it again.
+// removed reports whether the instance's files have been deleted, in which case
+// the agent could never find or stop it.
 func (s *supervisor) gone() bool {
 	_, err := os.Lstat(s.at.path(specFile))
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// save makes the state durable. A supervisor that cannot goes on: its program
-// matters more.
+// save persists the state. A failure is not fatal, because keeping the child
+// running matters more.
 func (s *supervisor) save() {
 	err := save(s.at, stateFile, s.state)
 	s.dirty = err != nil
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Error("state not written", "err", err)
+		s.log.Error("failed to write state", "err", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernel is what runs programs here.
+// kernel returns the kernel name and release.
 func kernel() string {
 	release, err := os.ReadFile("/proc/sys/kernel/osrelease")
 	if err != nil {
@@ -22,22 +22,22 @@ func kernel() string {
 	return "linux " + strings.TrimSpace(string(release))
 }
 
-// seclude keeps what this process inherited from the programs it starts:
-// descriptors, and ways to more privileges. It holds for the calling thread,
-// which must be the one that starts them.
+// restrictChildren prevents child processes from gaining privileges or
+// inheriting file descriptors. Call it on the thread that starts them.
 func seclude() error {
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("set no_new_privs: %w", err)
 	}
-	// Kernels before 5.11 cannot; there the agent's own care must do.
+	// This needs Linux 5.11. Older kernels rely on the agent's use of
+	// O_CLOEXEC.
 	_ = unix.CloseRange(3, ^uint(0), unix.CLOSE_RANGE_CLOEXEC)
 	return nil
 }
 
-// dieWithParent has a program die with the thread that starts it.
+// dieWithParent kills the child when the thread that started it exits.
 func dieWithParent(a *syscall.SysProcAttr) { a.Pdeathsig = syscall.SIGKILL }
 
-// settle makes all that was written on the disk of dir durable.
+// syncFS flushes the file system that contains dir.
 func settle(dir string) error {
 	file, err := os.Open(dir)
 	if err != nil {
@@ -45,18 +45,18 @@ func settle(dir string) error {
 	}
 	defer file.Close()
 	if err := unix.Syncfs(int(file.Fd())); err != nil {
-		return fmt.Errorf("sync disk of %s: %w", dir, err)
+		return fmt.Errorf("sync file system of %s: %w", dir, err)
 	}
 	return nil
 }
 
-// hunt kills all that belongs to an instance, wherever it went: what has left
-// its group or lost its supervisor shows by its environment.
+// killAll kills every process of an instance. It finds them by environment,
+// which includes those that left the process group or outlived the supervisor.
 func hunt(ctx context.Context, id string) error {
 	return until(ctx, func() bool {
 		prey := belonging(id)
 		for _, pid := range prey {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // it may be gone already
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited already
 		}
 		return len(prey) == 0
 	})
@@ -71,7 +71,7 @@ func belonging(id string) (pids []int) {
 	for _, path := range paths {
 		env, err := os.ReadFile(path)
 		if err != nil || !bytes.Contains(append([]byte{0}, env...), mark) {
-			continue // gone, or another user's
+			continue // exited, inaccessible or unrelated
 		}
 		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil {
 			pids = append(pids, pid)

@@ -8,18 +8,17 @@ import (
 	"syscall"
 )
 
-// kernel is what runs programs here.
+// kernel returns the operating system name.
 func kernel() string { return runtime.GOOS }
 
-// seclude does nothing: what this process inherited is closed in programs by
-// the way they are started.
-func seclude() error { return nil }
+// restrictChildren is a no-op. Descriptors are closed by close-on-exec.
+func restrictChildren() error { return nil }
 
-// dieWithParent does nothing where the system cannot do it.
+// dieWithParent is a no-op on systems without Pdeathsig.
 func dieWithParent(*syscall.SysProcAttr) {}
 
-// settle leaves it to the system when what was written becomes durable.
-func settle(string) error { return nil }
+// syncFS is a no-op on systems without syncfs.
+func syncFS(string) error { return nil }
 
-// hunt finds nobody: only the program's group is ended here.
-func hunt(context.Context, string) error { return nil }
+// killAll is a no-op. On these systems only the process group is killed.
+func killAll(context.Context, string) error { return nil }

@@ -14,11 +14,11 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// logPace is the time between two looks at a log that is followed.
+// followInterval is how often Follow polls the log.
 const logPace = 250 * time.Millisecond
 
-// Read gives put what an instance wrote after a moment: all of it, or the last
-// most lines where most is not below 0.
+// Read calls emit for each line an instance logged after the given time. If
+// limit is not negative, only the last limit lines are read.
 func (d *Driver) Read(_ context.Context, id string, after time.Time, most int, put func(api.LogLine) error) error {
 	at, err := d.mustFind(id)
 	if err != nil {
@@ -35,8 +35,8 @@ func (d *Driver) Read(_ context.Context, id string, after time.Time, most int, p
 	return each(lines, put)
 }
 
-// Follow gives put what an instance wrote after a moment, and then what it
-// writes, until ctx ends or the instance is removed, which is no error.
+// Follow calls emit for each line an instance logs after the given time, until
+// ctx is done. It returns nil if the instance is removed.
 func (d *Driver) Follow(ctx context.Context, id string, after time.Time, put func(api.LogLine) error) error {
 	at, err := d.mustFind(id)
 	if err != nil {
@@ -74,17 +74,16 @@ func each(lines []Line, put func(api.LogLine) error) error {
 	return nil
 }
 
-// trail reads a log on from where it last ended, also when its files have
-// turned since.
+// tailer reads a log incrementally, across rotations.
 type trail struct {
 	dir    string
-	n      int64       // of the last line
-	newest os.FileInfo // the file that was the newest; nil before there was one
-	offset int64       // in it
+	n      int64       // sequence number of the last line returned
+	newest os.FileInfo // newest file at the last read, or nil
+	offset int64       // read position in newest
 }
 
-// since is what was written after a moment. From then on lines are known by
-// their numbers alone: a clock may be set.
+// since returns the lines logged after the given time. Subsequent reads use
+// sequence numbers, which are not affected by clock changes.
 func (t *trail) since(after time.Time) ([]Line, error) {
 	lines, err := t.next(func(oldest Line, _ int) bool { return !oldest.At.After(after) })
 	for len(lines) > 0 && !lines[0].At.After(after) {
@@ -93,9 +92,9 @@ func (t *trail) since(after time.Time) ([]Line, error) {
 	return lines, err
 }
 
-// next is what was written since the last call. Where the newest file is
-// another one than then, it goes back through the older ones until enough,
-// which is asked of the oldest line and the number of lines that it has.
+// next returns the lines logged since the last call. On the first call or after
+// a rotation, it also reads older files until enough returns true for the
+// oldest line and the number of lines read so far.
 func (t *trail) next(enough func(oldest Line, have int) bool) (fresh []Line, err error) {
 	file, err := os.Open(logFile(t.dir, 0))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -121,11 +120,11 @@ func (t *trail) next(enough func(oldest Line, have int) bool) (fresh []Line, err
 			return nil, err
 		}
 		if !same && len(lines) > 0 && lines[0].Seq <= t.n {
-			t.n = lines[0].Seq - 1 // somebody has removed the log: it is counted anew
+			t.n = lines[0].Seq - 1 // the log was deleted and numbering restarted
 		}
 	}
-	// From the newer to the older: what turns meanwhile is read twice, and
-	// nothing is missed.
+	// Read from newest to oldest, so that a concurrent rotation produces
+	// duplicates, which are filtered below, rather than gaps.
 	for n := 1; !same && n < logFiles && (len(lines) == 0 || !enough(lines[0], len(lines))); n++ {
 		content, err := os.ReadFile(logFile(t.dir, n))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -142,8 +141,7 @@ func (t *trail) next(enough func(oldest Line, have int) bool) (fresh []Line, err
 	return fresh, nil
 }
 
-// rest reads the newest file to its end. A line that is being written is left
-// for the next time.
+// readNew returns the complete lines after t.offset and advances the offset.
 func (t *trail) rest(file *os.File) ([]Line, error) {
 	content, err := io.ReadAll(io.NewSectionReader(file, t.offset, 1<<62))
 	if err != nil {
@@ -154,7 +152,7 @@ func (t *trail) rest(file *os.File) ([]Line, error) {
 	return parse(content), nil
 }
 
-// parse leaves out what a full disk or the end of the machine broke off.
+// parse decodes log lines, skipping those truncated by a full disk or a crash.
 func parse(content []byte) (lines []Line) {
 	for raw := range bytes.Lines(content) {
 		var one Line

@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Who follows a log sees each line once, however often its files turn between
-// two looks, and goes on when somebody has removed them.
+// Follow emits each line once, even if the log rotates between polls, and
+// returns when the log directory is removed.
 func TestFollowThroughTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(Config{Dir: t.TempDir()})
@@ -44,7 +44,7 @@ func TestFollowThroughTurns(t *testing.T) {
 			synctest.Wait()
 			for i := range got[1:] {
 				if !got[i+1].At.After(got[i].At) {
-					t.Errorf("%s: %v comes after %v", what, got[i+1].At, got[i].At)
+					t.Errorf("%s: timestamp %v is not later than %v", what, got[i+1].At, got[i].At)
 				}
 			}
 			if len(got) != want {
@@ -52,22 +52,22 @@ func TestFollowThroughTurns(t *testing.T) {
 			}
 			got = got[:1]
 		}
-		expect("what was there", 4)
+		expect("existing lines", 4)
 		write(5, 10)
-		expect("more of the same file", 1+5)
-		write(1000, 1500) // the files turn once
-		expect("the next file", 1+1000)
+		expect("appended lines", 1+5)
+		write(1000, 1500) // causes one rotation
+		expect("after rotation", 1+1000)
 		lines := 0
-		for turned := false; !turned; turned = book.size == 0 { // so that there is no newest file
+		for turned := false; !turned; turned = book.size == 0 { // stop before the next file is created
 			write(1, 1900)
 			lines++
 		}
-		expect("a file that has just turned", 1+lines)
+		expect("no current file", 1+lines)
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-ended; err != nil {
-			t.Errorf("its instance was removed: %v", err)
+			t.Errorf("Follow() after removal = %v, want nil", err)
 		}
 	})
 }
@@ -83,7 +83,7 @@ func TestRead(t *testing.T) {
 	book.write("stderr", []string{"4", "5"})
 	all, err := d.Tail("dep_1", 10)
 	if err != nil || len(all) != 5 {
-		t.Fatalf("%+v, %v", all, err)
+		t.Fatalf("Tail() = %+v, %v; want 5 lines", all, err)
 	}
 	for _, c := range []struct {
 		after time.Time
@@ -104,25 +104,25 @@ func TestRead(t *testing.T) {
 			return nil
 		})
 		if err != nil || got != c.want {
-			t.Errorf("%d lines after %v: %q, %v; want %q", c.most, c.after, got, err, c.want)
+			t.Errorf("Read(limit %d, after %v) = %q, %v; want %q", c.most, c.after, got, err, c.want)
 		}
 	}
-	enough := errors.New("enough")
+	enough := errors.New("stop")
 	if err := d.Read(t.Context(), "dep_1", time.Time{}, -1, func(api.LogLine) error { return enough }); !errors.Is(err, enough) {
-		t.Errorf("it went on after %v", err)
+		t.Errorf("Read() = %v, want the callback's error", err)
 	}
 	if err := d.Read(t.Context(), "dep_2", time.Time{}, -1, nil); err == nil {
-		t.Error("an instance that is not there has a log")
+		t.Error("Read() of an unknown instance succeeded")
 	}
 }
 
-// Where somebody has emptied the folder, lines are counted anew.
+// Sequence numbers restart if the log files are deleted.
 func TestTrailOfARemovedLog(t *testing.T) {
 	dir := t.TempDir()
 	next := func(trail *trail, want int) {
 		t.Helper()
 		if lines, err := trail.next(func(oldest Line, _ int) bool { return oldest.Seq <= trail.n+1 }); err != nil || len(lines) != want {
-			t.Errorf("%+v, %v; want %d lines", lines, err, want)
+			t.Errorf("next() = %+v, %v; want %d lines", lines, err, want)
 		}
 	}
 	tr := &trail{dir: dir}

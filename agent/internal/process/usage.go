@@ -2,12 +2,11 @@ package process
 
 import "time"
 
-// Usage is what a program uses, with all that it has started.
+// Usage is the resource usage of a process and its descendants.
 type Usage struct {
-	CPU      time.Duration // of all cores, so far
-	MemBytes int64         // resident; what several of its processes share counts for each
+	CPU      time.Duration // cumulative, across all cores
+	MemBytes int64         // sum of RSS; shared pages count once per process
 }
 
-// Usage measures running programs, by their process ids. Those that it cannot
-// find are missing.
+// Usage returns resource usage by PID, omitting processes it cannot find.
 func (d *Driver) Usage(programs []int) map[int]Usage { return usage(programs) }

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// tick is the unit in which the kernel tells of time, on every machine.
+// clockTick is the unit of CPU times in /proc (1/USER_HZ).
 const tick = 10 * time.Millisecond
 
-// usage looks once at all processes of the machine. What a program has started
-// is in its session, whose first process is its supervisor.
+// usage scans /proc once and sums usage by session. An instance's processes
+// share a session; its leader is the supervisor, which is not counted.
 func usage(programs []int) map[int]Usage {
 	dir, err := os.Open("/proc")
 	if err != nil {
@@ -47,12 +47,11 @@ func usage(programs []int) map[int]Usage {
 	return found
 }
 
-// look reads what the kernel says of one process. The time of children that
-// have ended is their parent's.
+// readStat parses /proc/<pid>/stat. The CPU time includes reaped children.
 func look(pid int, buffer []byte) (session int, u Usage, ok bool) {
 	file, err := os.Open("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
-		return 0, u, false // gone
+		return 0, u, false // exited
 	}
 	defer file.Close()
 	n, err := file.Read(buffer)
@@ -60,16 +59,16 @@ func look(pid int, buffer []byte) (session int, u Usage, ok bool) {
 		return 0, u, false
 	}
 	line := buffer[:n]
-	line = line[bytes.LastIndexByte(line, ')')+1:] // the name before it may hold anything
+	line = line[bytes.LastIndexByte(line, ')')+1:] // skip the command name, which can contain any character
 	at := 0
 	for field := range bytes.FieldsSeq(line) {
-		value, _ := strconv.ParseInt(string(field), 10, 64) // the first is a letter
+		value, _ := strconv.ParseInt(string(field), 10, 64) // the first field, state, is not a number
 		switch at {
 		case 3:
 			session = int(value)
-		case 11, 12, 13, 14:
+		case 11, 12, 13, 14: // utime, stime, cutime, cstime
 			u.CPU += time.Duration(value) * tick
-		case 21:
+		case 21: // rss
 			u.MemBytes = value * int64(os.Getpagesize())
 		}
 		at++

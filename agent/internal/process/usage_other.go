@@ -2,5 +2,5 @@
 
 package process
 
-// usage knows nothing: how it is asked for is different on each system.
+// usage is implemented only on Linux.
 func usage([]int) map[int]Usage { return nil }

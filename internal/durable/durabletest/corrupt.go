@@ -7,23 +7,24 @@ import (
 	"testing"
 )
 
-// Corruptions are what power cuts, bad disks and helping hands make of a file, by
-// name. Those that change who may read it leave its content alone.
+// Corruptions maps names to functions that damage a file as a power failure,
+// bad disk or operator mistake might. Those that change the mode or owner
+// preserve the content.
 var Corruptions = map[string]func(t testing.TB, path string){
 	"empty": func(t testing.TB, path string) { change(t, path, func([]byte) []byte { return nil }) },
-	"half": func(t testing.TB, path string) {
+	"truncated": func(t testing.TB, path string) {
 		change(t, path, func(text []byte) []byte { return text[:len(text)/2] })
 	},
-	"NULs": func(t testing.TB, path string) {
+	"zeroed": func(t testing.TB, path string) {
 		change(t, path, func(text []byte) []byte { return make([]byte, len(text)) })
 	},
-	"a folder": func(t testing.TB, path string) {
+	"directory": func(t testing.TB, path string) {
 		must(t, os.Remove(path))
 		must(t, os.MkdirAll(filepath.Join(path, "not", "empty"), 0o700))
 	},
-	"open to others": func(t testing.TB, path string) { must(t, os.Chmod(path, 0o666)) },
-	"another's": func(t testing.TB, path string) {
-		if os.Geteuid() == 0 { // nobody else can give a file away
+	"world-writable": func(t testing.TB, path string) { must(t, os.Chmod(path, 0o666)) },
+	"wrong owner": func(t testing.TB, path string) {
+		if os.Geteuid() == 0 { // chown requires root
 			must(t, os.Chown(path, 12345, 12345))
 		}
 	},
@@ -43,8 +44,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// Files are the plain files below a folder, by their path from there, and what
-// they hold.
+// Files returns the contents of the regular files under dir, by relative path.
 func Files(t testing.TB, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -63,7 +63,7 @@ func Files(t testing.TB, dir string) map[string]string {
 	return all
 }
 
-// Copy copies a folder of files to one that is ours alone, and returns that.
+// Copy copies dir to a temporary directory with mode 0700 and returns its path.
 func Copy(t testing.TB, dir string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), filepath.Base(dir))

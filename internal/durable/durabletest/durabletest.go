@@ -1,4 +1,5 @@
-// Package durabletest gives tests disks that fail for real.
+// Package durabletest provides full disks, read-only disks and corrupt files
+// for tests.
 package durabletest
 
 import (
@@ -14,13 +15,15 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// SmallDisk mounts a disk of so many bytes, empty, until the test ends. The
-// test is skipped where that is not allowed.
+// SmallDisk mounts a tmpfs of the given size for the duration of the test and
+// marks t as an integration test. If mounting fails, it calls
+// [testenv.Missing].
 func SmallDisk(t *testing.T, bytes int) (dir string) {
 	t.Helper()
+	testenv.Integration(t)
 	dir = t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%d,mode=0700", bytes), "beckon-test", dir).CombinedOutput(); err != nil {
-		testenv.Missing(t, fmt.Sprintf("a small disk needs root and the right to mount: %v: %s", err, strings.TrimSpace(string(out))))
+		testenv.Missing(t, fmt.Sprintf("run as root with permission to mount tmpfs: %v: %s", err, strings.TrimSpace(string(out))))
 	}
 	t.Cleanup(func() {
 		if out, err := exec.Command("umount", dir).CombinedOutput(); err != nil {
@@ -30,7 +33,7 @@ func SmallDisk(t *testing.T, bytes int) (dir string) {
 	return dir
 }
 
-// ReadOnly makes a SmallDisk refuse every write, until mend is called.
+// ReadOnly remounts a [SmallDisk] read-only until restore is called.
 func ReadOnly(t *testing.T, dir string) (mend func()) {
 	t.Helper()
 	remount := func(how string) {
@@ -43,8 +46,7 @@ func ReadOnly(t *testing.T, dir string) (mend func()) {
 	return func() { t.Helper(); remount("rw") }
 }
 
-// Fill leaves no byte free on the disk of a folder, until the file that it
-// returns is removed.
+// Fill creates a file in dir that uses all free space and returns its path.
 func Fill(t *testing.T, dir string) (ballast string) {
 	t.Helper()
 	ballast = filepath.Join(dir, "ballast")

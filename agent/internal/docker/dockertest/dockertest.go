@@ -1,5 +1,5 @@
-// Package dockertest gives tests a real Docker engine, images without a
-// registry, and the docker command as a second opinion.
+// Package dockertest provides a real Docker engine for tests, builds images
+// without a registry, and runs the docker CLI to verify results independently.
 package dockertest
 
 import (
@@ -17,10 +17,11 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// Engine is the engine of this machine. Without one the test is skipped, or
-// fails where nothing may be skipped (BECKON_CI=1).
+// Engine returns a driver for the local Docker engine and marks t as an
+// integration test. If Docker is unavailable, it calls [testenv.Missing].
 func Engine(t testing.TB) *docker.Driver {
 	t.Helper()
+	testenv.Integration(t)
 	driver, err := docker.New("", nil)
 	if err == nil {
 		_, err = driver.Version(t.Context())
@@ -29,13 +30,13 @@ func Engine(t testing.TB) *docker.Driver {
 		_, err = exec.LookPath("docker")
 	}
 	if err != nil {
-		testenv.Missing(t, "this test needs Docker: install docker.io, start it, and run as a user who may use it: "+err.Error())
+		testenv.Missing(t, "install and start Docker (docker.io) and run as a user with access to it: "+err.Error())
 	}
 	t.Cleanup(func() { _ = driver.Close() })
 	return driver
 }
 
-// CLI runs the docker command and returns what it wrote.
+// CLI runs the docker command and returns its trimmed, combined output.
 func CLI(t testing.TB, args ...string) string {
 	t.Helper()
 	out, err := exec.Command("docker", args...).CombinedOutput()
@@ -45,15 +46,15 @@ func CLI(t testing.TB, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// Program is that of agent/internal/app/testdata/instance, whose arguments say what
-// it does. It is compiled at its first use.
+// Program is the test binary in agent/internal/app/testdata/instance. It is
+// compiled on first use.
 type Program struct {
 	once sync.Once
 	data []byte
 	err  error
 }
 
-// Data is what the program's file holds.
+// Data returns the compiled binary.
 func (p *Program) Data() ([]byte, error) {
 	p.once.Do(func() { p.data, p.err = compile() })
 	return p.data, p.err
@@ -62,7 +63,7 @@ func (p *Program) Data() ([]byte, error) {
 func compile() ([]byte, error) {
 	dir, err := os.MkdirTemp("", "beckon-program-")
 	if err != nil {
-		return nil, fmt.Errorf("make folder: %w", err)
+		return nil, fmt.Errorf("create temporary directory: %w", err)
 	}
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "program")
@@ -72,8 +73,8 @@ func compile() ([]byte, error) {
 	return os.ReadFile(path)
 }
 
-// Image makes an image of the program and nothing else, and removes it with the
-// test. Each of changes is a line of a Dockerfile.
+// Image creates an image containing only the binary and returns its name. Each
+// change is a Dockerfile instruction. The image is removed when the test ends.
 func (p *Program) Image(t testing.TB, changes ...string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -97,8 +98,8 @@ func (p *Program) Image(t testing.TB, changes ...string) string {
 	return image
 }
 
-// Node is the id of a node that nobody else has. What carries its label is
-// removed with the test.
+// Node returns a unique node ID. Containers labeled with it are removed when
+// the test ends.
 func Node(t testing.TB) string {
 	node := "node_" + strings.ToLower(rand.Text())
 	t.Cleanup(func() {

@@ -1,22 +1,22 @@
-// Instance is the software that the tests run. Its behaviour is its
-// arguments: each is a step, carried out one after the other.
+// Instance is a scriptable workload for tests. Its arguments are steps, which
+// it executes in order:
 //
-//	say TEXT    write a line to stdout
-//	cry TEXT    write a line to stderr
-//	wait D      let a duration pass
-//	deaf        ignore SIGTERM from here on
-//	eat         use memory until there is no more
-//	env         write the environment, a line a variable
-//	raw         write what a terminal would obey
-//	serve       answer requests on $PORT with $TEXT, until told to end
-//	beat D N    write "tick 1" to "tick N", a duration apart
-//	flood N     write N MiB of lines
-//	who         write the user, the groups and the folder
-//	child       start a process that ignores SIGTERM and its parent's end
-//	exit N      exit with code N
-//	told        wait until there is a file "resume" beside it
-//	first N     in the first life only: exit with code N once it is told
-//	later N     in all lives but the first: exit with code N
+//	echo TEXT          write a line to stdout
+//	echo-stderr TEXT   write a line to stderr
+//	wait D             sleep for duration D
+//	ignore-term        ignore SIGTERM
+//	oom                allocate memory until killed
+//	env                print the environment, one variable per line
+//	raw                print control characters, invalid UTF-8 and a long line
+//	serve              serve $TEXT over HTTP on $PORT until SIGTERM
+//	tick D N           print "tick 1" to "tick N" at interval D
+//	flood N            print N MiB of lines
+//	whoami             print the UID, GID, groups and working directory
+//	child              start a detached process that ignores SIGTERM
+//	exit N             exit with code N
+//	pause              wait until the file ./resume exists
+//	exit-first-run N   on the first run only, pause and then exit with code N
+//	exit-on-restart N  on every later run, exit with code N
 package main
 
 import (
@@ -46,7 +46,7 @@ func main() {
 	}
 }
 
-// step carries out one step and says how many arguments it took.
+// step executes one step and returns the number of arguments it consumed.
 func step(name string, args []string) (used int, err error) {
 	switch name {
 	case "echo":
@@ -87,7 +87,7 @@ func step(name string, args []string) (used int, err error) {
 	case "exit-on-restart":
 		return 1, later(args[0])
 	}
-	return 0, fmt.Errorf("no step %q", name)
+	return 0, fmt.Errorf("unknown step %q", name)
 }
 
 func exit(code string) error {
@@ -107,7 +107,7 @@ func eat() error {
 		}
 		all = append(all, more)
 		if len(all) > 4096 {
-			return errors.New("there is too much memory")
+			return errors.New("allocated 4 GiB without being killed")
 		}
 	}
 }
@@ -152,7 +152,7 @@ func child() error {
 	return cmd.Start()
 }
 
-// told lets the test say when to go on: no duration is right on every machine.
+// pause blocks until the test creates the resume file.
 func told() error {
 	for {
 		_, err := os.Stat("resume")
@@ -182,16 +182,16 @@ func later(code string) error {
 	return exit(code)
 }
 
-// livedBefore marks that the instance has lived.
+// startedBefore records this run and reports whether there was an earlier one.
 func livedBefore() (bool, error) {
-	err := os.Mkdir("started", 0o700) // a container begins in /
+	err := os.Mkdir("started", 0o700) // in a container the working directory is /
 	if errors.Is(err, fs.ErrExist) {
 		return true, nil
 	}
 	return false, err
 }
 
-// serve speaks just enough HTTP: net/http would take a minute to compile.
+// serve implements minimal HTTP by hand, because net/http is slow to compile.
 func serve() error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
