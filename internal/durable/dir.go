@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	private = 0o700
-	others  = 0o077
+	privateMode    = 0o700
+	groupOtherBits = 0o077
 )
 
 // EnsurePrivateDir creates the directory if necessary and ensures that it is
@@ -27,18 +27,18 @@ func EnsurePrivateDir(path string) error {
 			"run as the owner or use `chown -R %[3]d %[1]s`",
 			path, stat.Uid, os.Geteuid())
 	}
-	if info.Mode()&others != 0 {
-		if err := tighten(path); err != nil {
+	if info.Mode()&groupOtherBits != 0 {
+		if err := restrictMode(path); err != nil {
 			return err
 		}
 	}
-	return probe(path)
+	return checkWritable(path)
 }
 
 func makeDir(path string) (fs.FileInfo, error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := os.MkdirAll(path, private); err != nil {
+		if err := os.MkdirAll(path, privateMode); err != nil {
 			return nil, fmt.Errorf("cannot create directory %s: %w", path, err)
 		}
 		if err := SyncDir(filepath.Dir(path)); err != nil {
@@ -57,9 +57,9 @@ func makeDir(path string) (fs.FileInfo, error) {
 
 // restrictMode makes a directory private and verifies the result, because some
 // file systems silently ignore chmod.
-func tighten(path string) error {
-	err := os.Chmod(path, private)
-	if info, statErr := os.Stat(path); statErr != nil || info.Mode()&others != 0 {
+func restrictMode(path string) error {
+	err := os.Chmod(path, privateMode)
+	if info, statErr := os.Stat(path); statErr != nil || info.Mode()&groupOtherBits != 0 {
 		return fmt.Errorf("directory %s is accessible to other users and cannot be set to mode 0700: "+
 			"use a file system that supports permissions: %w",
 			path, errors.Join(err, statErr, fs.ErrPermission))
@@ -69,7 +69,7 @@ func tighten(path string) error {
 
 // checkWritable writes a test file, because permissions do not reveal a full or
 // read-only file system.
-func probe(path string) error {
+func checkWritable(path string) error {
 	temp, err := writeTemp(path, make([]byte, 4096), 0o600)
 	if err == nil {
 		err = os.Remove(temp)

@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
-func TestDirIsMadeOrTightened(t *testing.T) {
+func TestEnsurePrivateDir(t *testing.T) {
 	old := filepath.Join(t.TempDir(), "old")
 	if err := os.Mkdir(old, 0o700); err != nil {
 		t.Fatal(err)
@@ -18,7 +18,7 @@ func TestDirIsMadeOrTightened(t *testing.T) {
 	if err := os.Chmod(old, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	put(t, filepath.Join(old, "existing"), "")
+	writeFile(t, filepath.Join(old, "existing"), "")
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(old, link); err != nil {
 		t.Fatal(err)
@@ -34,28 +34,28 @@ func TestDirIsMadeOrTightened(t *testing.T) {
 			t.Errorf("%s: Stat() = %v, %v; want mode 0700", name, info, err)
 		}
 	}
-	if got := names(t, old); len(got) != 1 || got[0] != "existing" {
+	if got := listDir(t, old); len(got) != 1 || got[0] != "existing" {
 		t.Errorf("files = %v, want [existing]", got)
 	}
 }
 
-func TestDirSaysWhyNot(t *testing.T) {
+func TestEnsurePrivateDirErrors(t *testing.T) {
 	for name, c := range map[string]struct {
 		prepare func(t *testing.T) (path string)
 		want    string
 	}{
 		"file": {func(t *testing.T) string {
 			path := filepath.Join(t.TempDir(), "file")
-			put(t, path, "existing")
+			writeFile(t, path, "existing")
 			return path
 		}, "is not a directory: move it"},
 		"parent is a file": {func(t *testing.T) string {
 			path := filepath.Join(t.TempDir(), "file")
-			put(t, path, "existing")
+			writeFile(t, path, "existing")
 			return filepath.Join(path, "dir")
 		}, "cannot access"},
-		"wrong owner": {foreign, "belongs to user"},
-		"read-only":   {readOnly, "is not writable"},
+		"wrong owner": {otherUsersDir, "belongs to user"},
+		"read-only":   {readOnlyDir, "is not writable"},
 		"mode cannot be changed": {func(t *testing.T) string {
 			dir := durabletest.SmallDisk(t, 64<<10)
 			if err := os.Chmod(dir, 0o755); err != nil {
@@ -66,7 +66,7 @@ func TestDirSaysWhyNot(t *testing.T) {
 		}, "accessible to other users"},
 		"full disk": {func(t *testing.T) string {
 			dir := durabletest.SmallDisk(t, 16<<10)
-			put(t, filepath.Join(dir, "big"), strings.Repeat("x", 16<<10))
+			writeFile(t, filepath.Join(dir, "big"), strings.Repeat("x", 16<<10))
 			return dir
 		}, "no space left"},
 	} {
@@ -81,7 +81,7 @@ func TestDirSaysWhyNot(t *testing.T) {
 }
 
 // otherUsersDir returns a directory that the current user does not own.
-func foreign(t *testing.T) string {
+func otherUsersDir(t *testing.T) string {
 	if os.Geteuid() != 0 {
 		return "/usr"
 	}
@@ -94,7 +94,7 @@ func foreign(t *testing.T) string {
 
 // readOnlyDir returns an unwritable directory owned by the current user. Root
 // ignores permissions, so it gets a read-only mount.
-func readOnly(t *testing.T) string {
+func readOnlyDir(t *testing.T) string {
 	if os.Geteuid() == 0 {
 		dir := durabletest.SmallDisk(t, 64<<10)
 		durabletest.ReadOnly(t, dir)

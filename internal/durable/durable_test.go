@@ -15,7 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
-func names(t *testing.T, dir string) (names []string) {
+func listDir(t *testing.T, dir string) (names []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -27,14 +27,14 @@ func names(t *testing.T, dir string) (names []string) {
 	return names
 }
 
-func put(t *testing.T, path, text string) {
+func writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestWriteReplacesWhatWasThere(t *testing.T) {
+func TestWriteReplacesFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "file")
 	for _, w := range []struct {
@@ -50,12 +50,12 @@ func TestWriteReplacesWhatWasThere(t *testing.T) {
 			t.Errorf("%d bytes, %v; want %d, %v (%v)", len(got), info.Mode(), len(w.text), w.mode, errors.Join(err, statErr))
 		}
 	}
-	if left := names(t, dir); len(left) != 1 {
-		t.Errorf("files = %v, want only the target", left)
+	if files := listDir(t, dir); len(files) != 1 {
+		t.Errorf("files = %v, want only the target", files)
 	}
 }
 
-func TestWriteInPlaceOfAFolder(t *testing.T) {
+func TestWriteQuarantinesDirectory(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "file")
 	if err := os.MkdirAll(filepath.Join(path, "old"), 0o700); err != nil {
@@ -67,35 +67,35 @@ func TestWriteInPlaceOfAFolder(t *testing.T) {
 	if text, err := os.ReadFile(path); err != nil || string(text) != "new" {
 		t.Errorf("content = %q, %v; want new", text, err)
 	}
-	if aside, err := filepath.Glob(path + ".corrupt-*/old"); err != nil || len(aside) != 1 || len(names(t, dir)) != 2 {
-		t.Errorf("files = %v, %v; want the target and the quarantined directory", names(t, dir), err)
+	if quarantined, err := filepath.Glob(path + ".corrupt-*/old"); err != nil || len(quarantined) != 1 || len(listDir(t, dir)) != 2 {
+		t.Errorf("files = %v, %v; want the target and the quarantined directory", listDir(t, dir), err)
 	}
 }
 
 func TestWriteWith(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "file")
-	put(t, path, "old")
-	broken := errors.New("broken")
-	if err := durable.WriteWith(path, 0o600, func(temp string) error { put(t, temp, "half"); return broken }); !errors.Is(err, broken) {
+	writeFile(t, path, "old")
+	errFill := errors.New("broken")
+	if err := durable.WriteWith(path, 0o600, func(temp string) error { writeFile(t, temp, "half"); return errFill }); !errors.Is(err, errFill) {
 		t.Errorf("WriteWith() = %v, want the callback's error", err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "old" {
 		t.Errorf("content after a failed write = %q, %v; want old", text, err)
 	}
-	if err := durable.WriteWith(path, 0o640, func(temp string) error { put(t, temp, "new"); return nil }); err != nil {
+	if err := durable.WriteWith(path, 0o640, func(temp string) error { writeFile(t, temp, "new"); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	text, err := os.ReadFile(path)
 	if info, statErr := os.Stat(path); err != nil || statErr != nil || string(text) != "new" || info.Mode() != 0o640 {
 		t.Errorf("got %q, %v, %v; want new content with mode 0640", text, err, info)
 	}
-	if left := names(t, dir); len(left) != 1 {
-		t.Errorf("files = %v, want only the target", left)
+	if files := listDir(t, dir); len(files) != 1 {
+		t.Errorf("files = %v, want only the target", files)
 	}
 }
 
-func TestWriteThatFailsLeavesTheOldContent(t *testing.T) {
+func TestFailedWritePreservesContent(t *testing.T) {
 	for name, c := range map[string]struct {
 		prepare func(t *testing.T) (path string)
 		want    error
@@ -103,17 +103,17 @@ func TestWriteThatFailsLeavesTheOldContent(t *testing.T) {
 		"missing directory": {func(t *testing.T) string { return filepath.Join(t.TempDir(), "none", "file") }, fs.ErrNotExist},
 		"parent is a file": {func(t *testing.T) string {
 			path := filepath.Join(t.TempDir(), "file")
-			put(t, path, "old")
+			writeFile(t, path, "old")
 			return filepath.Join(path, "file")
 		}, syscall.ENOTDIR},
 		"full disk": {func(t *testing.T) string {
 			path := filepath.Join(durabletest.SmallDisk(t, 64<<10), "file")
-			put(t, path, "old")
+			writeFile(t, path, "old")
 			return path
 		}, syscall.ENOSPC},
 		"read-only disk": {func(t *testing.T) string {
 			dir := durabletest.SmallDisk(t, 64<<10)
-			put(t, filepath.Join(dir, "file"), "old")
+			writeFile(t, filepath.Join(dir, "file"), "old")
 			durabletest.ReadOnly(t, dir)
 			return filepath.Join(dir, "file")
 		}, syscall.EROFS},
@@ -129,17 +129,17 @@ func TestWriteThatFailsLeavesTheOldContent(t *testing.T) {
 			if !bytes.Equal(before, after) {
 				t.Errorf("content = %.10q, want it unchanged", after)
 			}
-			if left, _ := filepath.Glob(filepath.Join(filepath.Dir(path), ".tmp-*")); len(left) != 0 {
-				t.Errorf("leftover temporary files: %v", left)
+			if files, _ := filepath.Glob(filepath.Join(filepath.Dir(path), ".tmp-*")); len(files) != 0 {
+				t.Errorf("leftover temporary files: %v", files)
 			}
 		})
 	}
 }
 
-func TestSweepTakesOnlyWhatIsHalfWritten(t *testing.T) {
+func TestRemoveTempFiles(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{".tmp-123", ".tmp-", "file", "file.tmp", "x.tmp-1"} {
-		put(t, filepath.Join(dir, name), "")
+		writeFile(t, filepath.Join(dir, name), "")
 	}
 	if err := os.Mkdir(filepath.Join(dir, ".tmp-dir"), 0o700); err != nil {
 		t.Fatal(err)
@@ -147,7 +147,7 @@ func TestSweepTakesOnlyWhatIsHalfWritten(t *testing.T) {
 	if err := durable.RemoveTempFiles(dir); err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Join(names(t, dir), " "); got != ".tmp-dir file file.tmp x.tmp-1" {
+	if got := strings.Join(listDir(t, dir), " "); got != ".tmp-dir file file.tmp x.tmp-1" {
 		t.Errorf("remaining files = %s, want all but the temporary files", got)
 	}
 	if err := durable.RemoveTempFiles(filepath.Join(dir, "none")); !errors.Is(err, fs.ErrNotExist) {
@@ -155,7 +155,7 @@ func TestSweepTakesOnlyWhatIsHalfWritten(t *testing.T) {
 	}
 }
 
-func TestQuarantineKeepsEverything(t *testing.T) {
+func TestQuarantineNeverOverwrites(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	now := time.Unix(1700000000, 5)
 	for i, want := range []string{".corrupt-1700000000", ".corrupt-1700000000-2", ".corrupt-1700000000-3"} {
@@ -164,7 +164,7 @@ func TestQuarantineKeepsEverything(t *testing.T) {
 				t.Fatal(err)
 			}
 		} else {
-			put(t, path, want)
+			writeFile(t, path, want)
 		}
 		moved, err := durable.Quarantine(path, now)
 		if err != nil || moved != path+want {

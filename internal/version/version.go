@@ -10,25 +10,25 @@ import (
 var version string
 
 // devVersion is used if the linker sets no version.
-const unset = "0.0.0-dev"
+const devVersion = "0.0.0-dev"
 
 var (
-	semver  = regexp.MustCompile(`^\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?$`)
-	foreign = regexp.MustCompile(`[^0-9A-Za-z.-]+`)
+	semver       = regexp.MustCompile(`^\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?$`)
+	invalidChars = regexp.MustCompile(`[^0-9A-Za-z.-]+`)
 )
 
 // String returns the semantic version without a leading "v". A value that is
 // not a semantic version, such as a commit hash, becomes "0.0.0-dev+<value>".
-func String() string { return clean(version) }
+func String() string { return normalize(version) }
 
-func clean(told string) string {
-	text := strings.TrimPrefix(strings.TrimSpace(told), "v")
+func normalize(raw string) string {
+	text := strings.TrimPrefix(strings.TrimSpace(raw), "v")
 	if semver.MatchString(text) {
 		return text
 	}
-	build := strings.Trim(foreign.ReplaceAllString(text, "-"), "-.")
+	build := strings.Trim(invalidChars.ReplaceAllString(text, "-"), "-.")
 	if build == "" {
-		return unset
+		return devVersion
 	}
-	return unset + "+" + build
+	return devVersion + "+" + build
 }

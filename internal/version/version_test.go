@@ -2,8 +2,8 @@ package version
 
 import "testing"
 
-func TestEveryBuildHasAVersionThatFitsAHeader(t *testing.T) {
-	for told, want := range map[string]string{
+func TestNormalize(t *testing.T) {
+	for raw, want := range map[string]string{
 		"":                            "0.0.0-dev",
 		"  ":                          "0.0.0-dev",
 		"v":                           "0.0.0-dev",
@@ -17,8 +17,8 @@ func TestEveryBuildHasAVersionThatFitsAHeader(t *testing.T) {
 		"1.2":                         "0.0.0-dev+1.2",
 		"1.2.3\r\nX-Agent-Version: 9": "0.0.0-dev+1.2.3-X-Agent-Version-9",
 	} {
-		if got := clean(told); got != want {
-			t.Errorf("normalize(%q) = %q, want %q", told, got, want)
+		if got := normalize(raw); got != want {
+			t.Errorf("normalize(%q) = %q, want %q", raw, got, want)
 		}
 	}
 	if got := String(); got != "0.0.0-dev" {

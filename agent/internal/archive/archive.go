@@ -30,28 +30,28 @@ type Owner struct{ UID, GID int }
 //
 // If an entry is rejected, the error names it. After any error the contents of
 // dir should be discarded.
-func Unpack(ctx context.Context, from io.Reader, dir string, limits Limits, owner *Owner) error {
+func Unpack(ctx context.Context, src io.Reader, dir string, limits Limits, owner *Owner) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return fmt.Errorf("open directory: %w", err)
 	}
 	defer root.Close()
-	plain, err := inflate(from)
+	uncompressed, err := decompress(src)
 	if err != nil {
 		return err
 	}
-	u := unpacking{
+	x := extractor{
 		root:  root,
 		owner: owner,
-		from:  &bounded{ctx: ctx, from: plain, left: limits.Bytes, limit: limits.Bytes},
+		src:   &limitedReader{ctx: ctx, src: uncompressed, remaining: limits.Bytes, limit: limits.Bytes},
 	}
-	return u.all(limits.Entries)
+	return x.extractAll(limits.Entries)
 }
 
 // decompress returns a reader that decompresses src if it starts with the gzip
 // magic number and passes it through otherwise.
-func inflate(from io.Reader) (io.Reader, error) {
-	buffered := bufio.NewReaderSize(from, 64<<10)
+func decompress(src io.Reader) (io.Reader, error) {
+	buffered := bufio.NewReaderSize(src, 64<<10)
 	magic, err := buffered.Peek(2)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("read archive: %w", err)
@@ -59,57 +59,57 @@ func inflate(from io.Reader) (io.Reader, error) {
 	if len(magic) < 2 || magic[0] != 0x1f || magic[1] != 0x8b {
 		return buffered, nil
 	}
-	plain, err := gzip.NewReader(buffered)
+	uncompressed, err := gzip.NewReader(buffered)
 	if err != nil {
 		return nil, fmt.Errorf("read archive: invalid gzip header: %w", err)
 	}
-	return plain, nil
+	return uncompressed, nil
 }
 
 // errTooLarge is returned when an archive exceeds Limits.Bytes.
 var errTooLarge = errors.New("uncompressed archive is too large")
 
 // limitedReader fails once it reaches its limit or its context is done.
-type bounded struct {
-	ctx         context.Context // from the enclosing Unpack call
-	from        io.Reader
-	left, limit int64
+type limitedReader struct {
+	ctx              context.Context // from the enclosing Unpack call
+	src              io.Reader
+	remaining, limit int64
 }
 
-func (b *bounded) Read(p []byte) (n int, err error) {
+func (b *limitedReader) Read(p []byte) (n int, err error) {
 	if err := b.ctx.Err(); err != nil {
 		return 0, err
 	}
-	if b.left <= 0 {
+	if b.remaining <= 0 {
 		return 0, fmt.Errorf("%w: more than %d bytes", errTooLarge, b.limit)
 	}
-	n, err = b.from.Read(p[:min(int64(len(p)), b.left)])
-	b.left -= int64(n)
+	n, err = b.src.Read(p[:min(int64(len(p)), b.remaining)])
+	b.remaining -= int64(n)
 	return n, err
 }
 
 // extractor holds the state of one Unpack call.
-type unpacking struct {
+type extractor struct {
 	root  *os.Root
 	owner *Owner
-	from  *bounded
+	src   *limitedReader
 }
 
-func (u unpacking) all(most int) error {
-	entries := tar.NewReader(u.from)
+func (x extractor) extractAll(maxEntries int) error {
+	entries := tar.NewReader(x.src)
 	for n := 0; ; n++ {
 		h, err := entries.Next()
 		if errors.Is(err, io.EOF) {
-			return u.whole(n)
+			return x.finish(n)
 		}
 		if err != nil && !errors.Is(err, tar.ErrInsecurePath) {
-			return broken(err)
+			return readError(err)
 		}
-		if n == most {
-			return fmt.Errorf("archive has more than %d entries", most)
+		if n == maxEntries {
+			return fmt.Errorf("archive has more than %d entries", maxEntries)
 		}
-		if err := u.entry(h, entries); errors.Is(err, io.ErrUnexpectedEOF) {
-			return broken(err)
+		if err := x.extractEntry(h, entries); errors.Is(err, io.ErrUnexpectedEOF) {
+			return readError(err)
 		} else if err != nil {
 			return fmt.Errorf("archive entry %.200q: %w", h.Name, err)
 		}
@@ -118,18 +118,18 @@ func (u unpacking) all(most int) error {
 
 // finish rejects an empty archive and drains the stream so that the gzip
 // checksum is verified.
-func (u unpacking) whole(entries int) error {
+func (x extractor) finish(entries int) error {
 	if entries == 0 {
 		return errors.New("archive is empty")
 	}
-	if _, err := io.Copy(io.Discard, u.from); err != nil {
-		return broken(err)
+	if _, err := io.Copy(io.Discard, x.src); err != nil {
+		return readError(err)
 	}
 	return nil
 }
 
 // readError adds the likely cause to an error from reading the archive.
-func broken(err error) error {
+func readError(err error) error {
 	switch {
 	case errors.Is(err, tar.ErrHeader):
 		return fmt.Errorf("not a valid tar or tar.gz archive: %w", err)

@@ -25,11 +25,13 @@ func file(name, text string) entry {
 
 func dir(name string) entry { return entry{Name: name, Typeflag: tar.TypeDir, Mode: 0o755} }
 
-func link(name, to string) entry {
-	return entry{Name: name, Typeflag: tar.TypeSymlink, Linkname: to, Mode: 0o777}
+func symlink(name, target string) entry {
+	return entry{Name: name, Typeflag: tar.TypeSymlink, Linkname: target, Mode: 0o777}
 }
 
-func hard(name, to string) entry { return entry{Name: name, Typeflag: tar.TypeLink, Linkname: to} }
+func hardlink(name, target string) entry {
+	return entry{Name: name, Typeflag: tar.TypeLink, Linkname: target}
+}
 
 // pack builds a tar archive. For regular files, Linkname holds the content.
 func pack(t testing.TB, entries ...entry) []byte {
@@ -54,7 +56,7 @@ func pack(t testing.TB, entries ...entry) []byte {
 	return out.Bytes()
 }
 
-func squeeze(t testing.TB, data []byte) []byte {
+func gzipBytes(t testing.TB, data []byte) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	w := gzip.NewWriter(&out)
@@ -83,11 +85,11 @@ func TestUnpack(t *testing.T) {
 		dir("./"), entry{Typeflag: tar.TypeXGlobalHeader, PAXRecords: map[string]string{"comment": "x"}},
 		entry{Name: "run", Typeflag: tar.TypeReg, Mode: 0o6777, Linkname: "#!", Size: 2, Uid: 1234, Gid: 5, Uname: "root"},
 		file("a/b/c.txt", "deep"), entry{Name: "a/", Typeflag: tar.TypeDir, Mode: 0o1777},
-		link("a/up", "../run"), link("a/b/top", "../.."), link("here", "."), link("there", "./a/b"),
-		hard("a/again", "run"), entry{Name: "secret", Typeflag: tar.TypeReg, Mode: 0},
+		symlink("a/up", "../run"), symlink("a/b/top", "../.."), symlink("here", "."), symlink("there", "./a/b"),
+		hardlink("a/again", "run"), entry{Name: "secret", Typeflag: tar.TypeReg, Mode: 0},
 		file(strings.Repeat("long/", 40)+"name", "x"),
 	)
-	for name, data := range map[string][]byte{"tar": data, "tar.gz": squeeze(t, data)} {
+	for name, data := range map[string][]byte{"tar": data, "tar.gz": gzipBytes(t, data)} {
 		t.Run(name, func(t *testing.T) {
 			dir, err := unpack(t, data)
 			if err != nil {
@@ -112,11 +114,11 @@ func TestUnpack(t *testing.T) {
 
 // invalidArchives returns archives that must be rejected, each with a substring
 // of the expected error.
-func hostile(t testing.TB) map[string]struct {
+func invalidArchives(t testing.TB) map[string]struct {
 	data []byte
 	want string
 } {
-	type bad = struct {
+	type testCase = struct {
 		data []byte
 		want string
 	}
@@ -125,69 +127,69 @@ func hostile(t testing.TB) map[string]struct {
 	for i := range 25 {
 		many = append(many, file("f"+string(rune('a'+i)), ""))
 	}
-	all := map[string]bad{
+	cases := map[string]testCase{
 		"absolute":               {pack(t, file("/etc/passwd", "x")), "absolute path"},
 		"parent":                 {pack(t, file("../x", "x")), "(..)"},
 		"parent inside":          {pack(t, file("a/../../x", "x")), "(..)"},
 		"parent within root":     {pack(t, file("a/../x", "x")), "(..)"},
-		"symlink to parent":      {pack(t, link("l", "../x")), "escapes"},
-		"absolute symlink":       {pack(t, link("l", "/etc")), "escapes"},
-		"nested symlink escape":  {pack(t, link("a/l", "../../x")), "escapes"},
-		"escape via symlink":     {pack(t, dir("a/b"), link("a/b/up", "../.."), link("m", "a/b/up/../x")), "escapes"},
-		"empty symlink":          {pack(t, link("l", "")), "target is empty"},
-		"write via symlink":      {pack(t, link("l", "."), file("l/x", "x")), "is not a directory"},
-		"write via two symlinks": {pack(t, dir("d"), link("l", "d"), link("m", "l"), file("m/x", "x")), "is not a directory"},
-		"symlink replaces dir":   {pack(t, file("d/x", "x"), link("d", ".")), "duplicate"},
-		"dir replaces symlink":   {pack(t, link("d", "."), dir("d")), "is not a directory"},
+		"symlink to parent":      {pack(t, symlink("l", "../x")), "escapes"},
+		"absolute symlink":       {pack(t, symlink("l", "/etc")), "escapes"},
+		"nested symlink escape":  {pack(t, symlink("a/l", "../../x")), "escapes"},
+		"escape via symlink":     {pack(t, dir("a/b"), symlink("a/b/up", "../.."), symlink("m", "a/b/up/../x")), "escapes"},
+		"empty symlink":          {pack(t, symlink("l", "")), "target is empty"},
+		"write via symlink":      {pack(t, symlink("l", "."), file("l/x", "x")), "is not a directory"},
+		"write via two symlinks": {pack(t, dir("d"), symlink("l", "d"), symlink("m", "l"), file("m/x", "x")), "is not a directory"},
+		"symlink replaces dir":   {pack(t, file("d/x", "x"), symlink("d", ".")), "duplicate"},
+		"dir replaces symlink":   {pack(t, symlink("d", "."), dir("d")), "is not a directory"},
 		"duplicate file":         {pack(t, file("x", "1"), file("x", "2")), "duplicate"},
-		"file replaces symlink":  {pack(t, file("x", "1"), link("l", "x"), file("l", "2")), "duplicate"},
+		"file replaces symlink":  {pack(t, file("x", "1"), symlink("l", "x"), file("l", "2")), "duplicate"},
 		"parent is a file":       {pack(t, file("x", "1"), file("x/y", "2")), "is not a directory"},
-		"hard link to parent":    {pack(t, hard("h", "../x")), "escapes"},
-		"absolute hard link":     {pack(t, hard("h", "/etc/passwd")), "escapes"},
-		"dangling hard link":     {pack(t, hard("h", "x")), "not a previously extracted"},
-		"hard link to symlink":   {pack(t, file("x", "1"), link("l", "x"), hard("h", "l")), "not a previously extracted"},
-		"hard link via symlink":  {pack(t, file("d/x", "1"), link("l", "d"), hard("h", "l/x")), "not a previously extracted"},
+		"hard link to parent":    {pack(t, hardlink("h", "../x")), "escapes"},
+		"absolute hard link":     {pack(t, hardlink("h", "/etc/passwd")), "escapes"},
+		"dangling hard link":     {pack(t, hardlink("h", "x")), "not a previously extracted"},
+		"hard link to symlink":   {pack(t, file("x", "1"), symlink("l", "x"), hardlink("h", "l")), "not a previously extracted"},
+		"hard link via symlink":  {pack(t, file("d/x", "1"), symlink("l", "d"), hardlink("h", "l/x")), "not a previously extracted"},
 		"character device":       {pack(t, entry{Name: "null", Typeflag: tar.TypeChar, Devmajor: 1, Devminor: 3}), "unsupported type"},
 		"block device":           {pack(t, entry{Name: "sda", Typeflag: tar.TypeBlock, Devmajor: 8}), "unsupported type"},
 		"fifo":                   {pack(t, entry{Name: "pipe", Typeflag: tar.TypeFifo}), "unsupported type"},
 		"no name":                {pack(t, file(".", "x")), "name is empty"},
 		"too large":              {pack(t, big), "too large"},
-		"gzip bomb":              {squeeze(t, pack(t, big)), "too large"},
+		"gzip bomb":              {gzipBytes(t, pack(t, big)), "too large"},
 		"too many entries":       {pack(t, many...), "more than 20 entries"},
 		"zero bytes":             {nil, "is empty"},
 		"empty":                  {pack(t), "is empty"},
 		"text":                   {[]byte(strings.Repeat("hello", 200)), "not a valid tar"},
 		"zip":                    {append([]byte("PK\x03\x04"), make([]byte, 600)...), "not a valid tar"},
 		"invalid gzip":           {[]byte("\x1f\x8bxxxxxxxxxxxxxxxx"), "invalid gzip header"},
-		"truncated gzip":         {squeeze(t, pack(t, file("x", strings.Repeat("x", 5000))))[:60], "truncated"},
+		"truncated gzip":         {gzipBytes(t, pack(t, file("x", strings.Repeat("x", 5000))))[:60], "truncated"},
 		"truncated tar":          {pack(t, file("x", strings.Repeat("x", 5000)))[:2000], "truncated"},
-		"oversized padding":      {squeeze(t, append(pack(t, file("x", "x")), make([]byte, 2<<20)...)), "too large"},
+		"oversized padding":      {gzipBytes(t, append(pack(t, file("x", "x")), make([]byte, 2<<20)...)), "too large"},
 	}
-	wrong := squeeze(t, pack(t, file("x", "x")))
-	wrong[len(wrong)-6] ^= 1
-	all["wrong checksum"] = bad{wrong, "checksum"}
-	return all
+	corrupt := gzipBytes(t, pack(t, file("x", "x")))
+	corrupt[len(corrupt)-6] ^= 1
+	cases["wrong checksum"] = testCase{corrupt, "checksum"}
+	return cases
 }
 
-func TestRefuses(t *testing.T) {
-	for name, c := range hostile(t) {
+func TestUnpackRejectsInvalidArchives(t *testing.T) {
+	for name, c := range invalidArchives(t) {
 		t.Run(name, func(t *testing.T) {
 			dir, err := unpack(t, c.data)
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("Unpack() = %v, want error containing %q", err, c.want)
 			}
-			alone(t, dir)
+			checkContained(t, dir)
 		})
 	}
 }
 
 // checkContained verifies that nothing was written next to dir and that dir
 // contains no special files or escaping symlinks.
-func alone(t testing.TB, dir string) {
+func checkContained(t testing.TB, dir string) {
 	t.Helper()
-	beside, err := os.ReadDir(filepath.Dir(dir))
-	if err != nil || len(beside) != 1 {
-		t.Fatalf("parent directory contains %v, %v; want only the destination", beside, err)
+	siblings, err := os.ReadDir(filepath.Dir(dir))
+	if err != nil || len(siblings) != 1 {
+		t.Fatalf("parent directory contains %v, %v; want only the destination", siblings, err)
 	}
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
@@ -200,9 +202,9 @@ func alone(t testing.TB, dir string) {
 		if kind := info.Mode() &^ fs.ModePerm; kind != 0 && kind != fs.ModeDir && kind != fs.ModeSymlink {
 			t.Errorf("%s has unexpected mode %v", path, info.Mode())
 		}
-		to, err := filepath.EvalSymlinks(path)
-		if err == nil && to != dir && !strings.HasPrefix(to, dir+"/") {
-			t.Errorf("%s resolves to %s, outside the destination", path, to)
+		target, err := filepath.EvalSymlinks(path)
+		if err == nil && target != dir && !strings.HasPrefix(target, dir+"/") {
+			t.Errorf("%s resolves to %s, outside the destination", path, target)
 		}
 		return nil
 	})
@@ -211,25 +213,25 @@ func alone(t testing.TB, dir string) {
 	}
 }
 
-func TestOwner(t *testing.T) {
+func TestUnpackSetsOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Log("chown requires root; TestUnpack covers default ownership")
 		return
 	}
-	to := t.TempDir()
-	data := pack(t, file("d/x", "1"), link("l", "d"), hard("h", "d/x"))
-	if err := archive.Unpack(t.Context(), bytes.NewReader(data), to, limits(), &archive.Owner{UID: 65534, GID: 65533}); err != nil {
+	target := t.TempDir()
+	data := pack(t, file("d/x", "1"), symlink("l", "d"), hardlink("h", "d/x"))
+	if err := archive.Unpack(t.Context(), bytes.NewReader(data), target, limits(), &archive.Owner{UID: 65534, GID: 65533}); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"d", "d/x", "l", "h"} {
-		info, err := os.Lstat(filepath.Join(to, name))
+		info, err := os.Lstat(filepath.Join(target, name))
 		if err != nil || info.Sys().(*syscall.Stat_t).Uid != 65534 || info.Sys().(*syscall.Stat_t).Gid != 65533 {
 			t.Errorf("Lstat(%s) = %+v, %v; want owner 65534:65533", name, info, err)
 		}
 	}
 }
 
-func TestStops(t *testing.T) {
+func TestUnpackStopsOnCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := archive.Unpack(ctx, bytes.NewReader(pack(t, file("x", "x"))), t.TempDir(), limits(), nil); !errors.Is(err, context.Canceled) {
@@ -238,17 +240,17 @@ func TestStops(t *testing.T) {
 }
 
 func FuzzUnpack(f *testing.F) {
-	for _, c := range hostile(f) {
+	for _, c := range invalidArchives(f) {
 		if len(c.data) < 64<<10 {
 			f.Add(c.data)
 		}
 	}
-	f.Add(pack(f, file("a/b", "x"), link("a/l", "../a"), hard("h", "a/b")))
+	f.Add(pack(f, file("a/b", "x"), symlink("a/l", "../a"), hardlink("h", "a/b")))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		dir, err := unpack(t, data)
 		if err != nil && err.Error() == "" {
 			t.Error("Unpack returned an empty error message")
 		}
-		alone(t, dir)
+		checkContained(t, dir)
 	})
 }

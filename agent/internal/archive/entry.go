@@ -12,23 +12,23 @@ import (
 )
 
 // extractEntry validates and writes one entry.
-func (u unpacking) entry(h *tar.Header, content io.Reader) error {
+func (x extractor) extractEntry(h *tar.Header, content io.Reader) error {
 	if h.Typeflag == tar.TypeXGlobalHeader {
 		return nil // metadata only
 	}
-	name, err := u.place(h)
+	name, err := x.preparePath(h)
 	if err != nil || name == "." {
 		return err
 	}
 	switch h.Typeflag {
 	case tar.TypeDir:
-		return u.folder(name, h.FileInfo().Mode())
+		return x.mkdir(name, h.FileInfo().Mode())
 	case tar.TypeReg:
-		err = u.file(name, h, content)
+		err = x.writeFile(name, h, content)
 	case tar.TypeSymlink:
-		err = u.symlink(name, h.Linkname)
+		err = x.symlink(name, h.Linkname)
 	case tar.TypeLink:
-		err = u.hardlink(name, h.Linkname)
+		err = x.hardlink(name, h.Linkname)
 	default:
 		return fmt.Errorf("unsupported type %q: must be a file, directory or link", h.Typeflag)
 	}
@@ -38,19 +38,19 @@ func (u unpacking) entry(h *tar.Header, content io.Reader) error {
 	if err != nil {
 		return err
 	}
-	return u.own(name)
+	return x.chown(name)
 }
 
 // preparePath validates an entry's name, creates its parent directories and
 // returns the cleaned name. Parents must not be symlinks, which could redirect
 // the write.
-func (u unpacking) place(h *tar.Header) (name string, err error) {
+func (x extractor) preparePath(h *tar.Header) (name string, err error) {
 	switch {
 	case strings.ContainsRune(h.Name, 0):
 		return "", errors.New("name contains a NUL byte")
 	case path.IsAbs(h.Name):
 		return "", errors.New("name is an absolute path")
-	case hasParent(h.Name):
+	case hasDotDot(h.Name):
 		return "", errors.New("name contains a parent directory reference (..)")
 	}
 	name = path.Clean(h.Name)
@@ -61,7 +61,7 @@ func (u unpacking) place(h *tar.Header) (name string, err error) {
 		if c != '/' {
 			continue
 		}
-		if err := u.folder(name[:i], 0o755); err != nil {
+		if err := x.mkdir(name[:i], 0o755); err != nil {
 			return "", err
 		}
 	}
@@ -69,7 +69,7 @@ func (u unpacking) place(h *tar.Header) (name string, err error) {
 }
 
 // hasDotDot reports whether any element of name is "..".
-func hasParent(name string) bool {
+func hasDotDot(name string) bool {
 	for part := range strings.SplitSeq(name, "/") {
 		if part == ".." {
 			return true
@@ -79,10 +79,10 @@ func hasParent(name string) bool {
 }
 
 // mkdir creates a directory if it does not already exist.
-func (u unpacking) folder(name string, mode fs.FileMode) error {
-	err := u.root.Mkdir(name, 0o700)
+func (x extractor) mkdir(name string, mode fs.FileMode) error {
+	err := x.root.Mkdir(name, 0o700)
 	if errors.Is(err, fs.ErrExist) {
-		info, err := u.root.Lstat(name)
+		info, err := x.root.Lstat(name)
 		if err != nil {
 			return err
 		}
@@ -94,19 +94,19 @@ func (u unpacking) folder(name string, mode fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	if err := u.root.Chmod(name, mode&0o755|0o700); err != nil {
+	if err := x.root.Chmod(name, mode&0o755|0o700); err != nil {
 		return err
 	}
-	return u.own(name)
+	return x.chown(name)
 }
 
 // writeFile creates a file that must not already exist. It drops the setuid,
 // setgid and sticky bits and write permission for group and others.
-func (u unpacking) file(name string, h *tar.Header, content io.Reader) error {
-	if h.Size > u.from.left {
-		return fmt.Errorf("%w: more than %d bytes", errTooLarge, u.from.limit)
+func (x extractor) writeFile(name string, h *tar.Header, content io.Reader) error {
+	if h.Size > x.src.remaining {
+		return fmt.Errorf("%w: more than %d bytes", errTooLarge, x.src.limit)
 	}
-	file, err := u.root.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	file, err := x.root.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -120,25 +120,25 @@ func (u unpacking) file(name string, h *tar.Header, content io.Reader) error {
 // symlink creates a symlink whose target is inside the root. ".." is allowed
 // only at the start of the target: after an element that is itself a symlink,
 // it could resolve outside the root even though the cleaned path is inside.
-func (u unpacking) symlink(name, target string) error {
+func (x extractor) symlink(name, target string) error {
 	rest := target
 	for strings.HasPrefix(rest, "../") || strings.HasPrefix(rest, "./") {
 		_, rest, _ = strings.Cut(rest, "/")
 		rest = strings.TrimLeft(rest, "/")
 	}
-	inside := path.Join(path.Dir(name), target)
+	resolved := path.Join(path.Dir(name), target)
 	switch {
 	case target == "" || strings.ContainsRune(target, 0):
 		return errors.New("link target is empty or invalid")
-	case path.IsAbs(target) || hasParent(inside) || rest != ".." && hasParent(rest):
+	case path.IsAbs(target) || hasDotDot(resolved) || rest != ".." && hasDotDot(rest):
 		return fmt.Errorf("link target %.200q escapes the destination directory", target)
 	}
-	return u.root.Symlink(target, name)
+	return x.root.Symlink(target, name)
 }
 
 // hardlink creates a hard link to a previously extracted regular file.
-func (u unpacking) hardlink(name, target string) error {
-	if path.IsAbs(target) || hasParent(target) || strings.ContainsRune(target, 0) {
+func (x extractor) hardlink(name, target string) error {
+	if path.IsAbs(target) || hasDotDot(target) || strings.ContainsRune(target, 0) {
 		return fmt.Errorf("link target %.200q escapes the destination directory", target)
 	}
 	target = path.Clean(target)
@@ -146,19 +146,19 @@ func (u unpacking) hardlink(name, target string) error {
 		if c != '/' {
 			continue
 		}
-		if info, err := u.root.Lstat(target[:i]); err != nil || !info.IsDir() {
+		if info, err := x.root.Lstat(target[:i]); err != nil || !info.IsDir() {
 			return fmt.Errorf("link target %.200q is not a previously extracted file", target)
 		}
 	}
-	if info, err := u.root.Lstat(target); err != nil || !info.Mode().IsRegular() {
+	if info, err := x.root.Lstat(target); err != nil || !info.Mode().IsRegular() {
 		return fmt.Errorf("link target %.200q is not a previously extracted file", target)
 	}
-	return u.root.Link(target, name)
+	return x.root.Link(target, name)
 }
 
-func (u unpacking) own(name string) error {
-	if u.owner == nil {
+func (x extractor) chown(name string) error {
+	if x.owner == nil {
 		return nil
 	}
-	return u.root.Lchown(name, u.owner.UID, u.owner.GID)
+	return x.root.Lchown(name, x.owner.UID, x.owner.GID)
 }

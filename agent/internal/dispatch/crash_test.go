@@ -17,113 +17,113 @@ import (
 )
 
 // crashDuring stops the agent while a command of the given kind is running.
-func (r *rig) begin(kind string) {
-	r.t.Helper()
-	r.handle = r.slowly
-	r.take(r.item(r.command("cmd_1", kind, names("a", "web"))))
+func (f *fixture) crashDuring(kind string) {
+	f.t.Helper()
+	f.handle = f.slowHandler
+	f.receive(f.item(f.command("cmd_1", kind, appPayload("a", "web"))))
 	time.Sleep(10 * time.Second)
-	r.end()
-	r.handle = func(context.Context, string) ([]string, error) { return nil, nil }
+	f.shutdown()
+	f.handle = func(context.Context, string) ([]string, error) { return nil, nil }
 }
 
-func TestShutdownLeavesACommandBegun(t *testing.T) {
-	bubble(t, func(r *rig) {
-		r.handle = r.slowly
-		r.take(r.stopOf("cmd_1", "a", "web"), r.stopOf("cmd_2", "a", "next"))
+func TestInterruptedCommandResumesAfterRestart(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.handle = f.slowHandler
+		f.receive(f.stopItem("cmd_1", "a", "web"), f.stopItem("cmd_2", "a", "next"))
 		time.Sleep(10 * time.Second)
-		r.restart()
+		f.restart()
 		synctest.Wait()
-		r.at("cmd_1", journal.Started)
-		r.at("cmd_2", journal.Accepted)
-		if r.results() != 0 {
+		f.wantStep("cmd_1", journal.Started)
+		f.wantStep("cmd_2", journal.Accepted)
+		if f.resultCount() != 0 {
 			t.Error("a result was reported for an interrupted command")
 		}
-		r.Wait()
-		r.saw("web", "web", "next")
-		if result := r.ended("cmd_1", api.OutcomeSucceeded, ""); result.Attempt != 2 {
+		f.Wait()
+		f.wantRuns("web", "web", "next")
+		if result := f.wantResult("cmd_1", api.OutcomeSucceeded, ""); result.Attempt != 2 {
 			t.Errorf("result = %+v, want attempt 2", result)
 		}
-		r.ended("cmd_2", api.OutcomeSucceeded, "")
+		f.wantResult("cmd_2", api.OutcomeSucceeded, "")
 	})
 }
 
-func TestShutdownKeepsASuccess(t *testing.T) {
-	bubble(t, func(r *rig) {
-		r.handle = func(ctx context.Context, _ string) ([]string, error) {
+func TestSuccessDuringShutdownIsRecorded(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.handle = func(ctx context.Context, _ string) ([]string, error) {
 			<-ctx.Done()
 			return []string{"dep_1"}, nil
 		}
-		r.take(r.stopOf("cmd_1", "a", "web"))
+		f.receive(f.stopItem("cmd_1", "a", "web"))
 		synctest.Wait()
-		r.restart()
-		r.Wait()
-		r.saw("web")
-		r.ended("cmd_1", api.OutcomeSucceeded, "")
+		f.restart()
+		f.Wait()
+		f.wantRuns("web")
+		f.wantResult("cmd_1", api.OutcomeSucceeded, "")
 	})
 }
 
 func TestRepeatableCommandHasThreeAttempts(t *testing.T) {
-	bubble(t, func(r *rig) {
-		r.handle = r.slowly
-		r.take(r.stopOf("cmd_1", "a", "web"), r.stopOf("cmd_2", "a", "next"))
+	withFixture(t, func(f *fixture) {
+		f.handle = f.slowHandler
+		f.receive(f.stopItem("cmd_1", "a", "web"), f.stopItem("cmd_2", "a", "next"))
 		for range 3 {
 			time.Sleep(10 * time.Second)
-			r.restart()
+			f.restart()
 		}
-		r.Wait()
-		r.saw("web", "web", "web", "next")
-		result := r.ended("cmd_1", api.OutcomeUnknown, "interrupted")
+		f.Wait()
+		f.wantRuns("web", "web", "web", "next")
+		result := f.wantResult("cmd_1", api.OutcomeUnknown, "interrupted")
 		if result.Attempt != 3 || !strings.Contains(result.Error, "exited 3 times") || result.StartedAt == nil {
 			t.Errorf("result = %+v, want an interruption after 3 attempts", result)
 		}
-		r.ended("cmd_2", api.OutcomeSucceeded, "")
+		f.wantResult("cmd_2", api.OutcomeSucceeded, "")
 	})
 }
 
-func TestProbedCommand(t *testing.T) {
+func TestProbeDecidesCrashRecovery(t *testing.T) {
 	for name, c := range map[string]struct {
-		look   func(ctx context.Context) (bool, error)
-		again  bool
+		probe  func(ctx context.Context) (bool, error)
+		retry  bool
 		status api.Outcome
-		words  string
+		substr string
 	}{
-		"took effect": {look: func(context.Context) (bool, error) { return true, nil }, status: api.OutcomeSucceeded},
-		"no effect":   {look: func(context.Context) (bool, error) { return false, nil }, again: true, status: api.OutcomeSucceeded},
+		"took effect": {probe: func(context.Context) (bool, error) { return true, nil }, status: api.OutcomeSucceeded},
+		"no effect":   {probe: func(context.Context) (bool, error) { return false, nil }, retry: true, status: api.OutcomeSucceeded},
 		"probe fails": {
-			look:   func(context.Context) (bool, error) { return false, errors.New("engine unavailable") },
-			status: api.OutcomeUnknown, words: "whether it took effect: engine unavailable",
+			probe:  func(context.Context) (bool, error) { return false, errors.New("engine unavailable") },
+			status: api.OutcomeUnknown, substr: "whether it took effect: engine unavailable",
 		},
 		"probe panics": {
-			look:   func(context.Context) (bool, error) { panic("boom") },
-			status: api.OutcomeUnknown, words: "panicked in restart: boom",
+			probe:  func(context.Context) (bool, error) { panic("boom") },
+			status: api.OutcomeUnknown, substr: "panicked in restart: boom",
 		},
 		"probe times out": {
-			look:   func(ctx context.Context) (bool, error) { <-ctx.Done(); return false, ctx.Err() },
-			status: api.OutcomeUnknown, words: "timed out after 5m0s",
+			probe:  func(ctx context.Context) (bool, error) { <-ctx.Done(); return false, ctx.Err() },
+			status: api.OutcomeUnknown, substr: "timed out after 5m0s",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
-				r.begin("restart")
-				r.look = c.look
-				r.start()
-				r.take(r.stopOf("cmd_2", "a", "next"))
-				r.Wait()
+			withFixture(t, func(f *fixture) {
+				f.crashDuring("restart")
+				f.probe = c.probe
+				f.start()
+				f.receive(f.stopItem("cmd_2", "a", "next"))
+				f.Wait()
 				reason := ""
 				if c.status == api.OutcomeUnknown {
 					reason = "interrupted"
 				}
-				result := r.ended("cmd_1", c.status, reason)
-				if !strings.Contains(result.Error, c.words) {
-					t.Errorf("error = %q, want it to contain %q", result.Error, c.words)
+				result := f.wantResult("cmd_1", c.status, reason)
+				if !strings.Contains(result.Error, c.substr) {
+					t.Errorf("error = %q, want it to contain %q", result.Error, c.substr)
 				}
 				want := []string{"web"}
-				if c.again {
+				if c.retry {
 					want = append(want, "web")
 				} else if c.status == api.OutcomeSucceeded && !strings.Contains(string(result.Output), "probed") {
 					t.Errorf("output = %s, want the probe's output", result.Output)
 				}
-				r.saw(append(want, "next")...)
+				f.wantRuns(append(want, "next")...)
 			})
 		})
 	}
@@ -131,35 +131,35 @@ func TestProbedCommand(t *testing.T) {
 
 // The original fingerprint must survive crashes during the probe. Otherwise a
 // command that already took effect would run again.
-func TestProbeKnowsWhatWasThere(t *testing.T) {
-	bubble(t, func(r *rig) {
-		r.begin("restart")
-		looks := 0
-		r.look = func(ctx context.Context) (bool, error) {
-			if looks++; looks < 3 {
+func TestFingerprintSurvivesRepeatedCrashes(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.crashDuring("restart")
+		probes := 0
+		f.probe = func(ctx context.Context) (bool, error) {
+			if probes++; probes < 3 {
 				<-ctx.Done() // block until the next restart
 				return false, ctx.Err()
 			}
 			return true, nil
 		}
-		r.start()
+		f.start()
 		for range 2 {
 			time.Sleep(20 * time.Second)
-			r.restart()
+			f.restart()
 		}
-		r.Wait()
-		r.saw("web")
-		r.ended("cmd_1", api.OutcomeSucceeded, "")
+		f.Wait()
+		f.wantRuns("web")
+		f.wantResult("cmd_1", api.OutcomeSucceeded, "")
 	})
 }
 
-func TestNothingBeginsBlindly(t *testing.T) {
-	bubble(t, func(r *rig) {
-		r.look = func(context.Context) (bool, error) { return false, errors.New("engine unavailable") }
-		r.take(r.restartOf("cmd_1", "a", "web"))
-		r.Wait()
-		r.saw()
-		if result := r.ended("cmd_1", api.OutcomeFailed, ""); result.Error != "engine unavailable" || result.Attempt != 0 {
+func TestProbeFailurePreventsStart(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.probe = func(context.Context) (bool, error) { return false, errors.New("engine unavailable") }
+		f.receive(f.restartItem("cmd_1", "a", "web"))
+		f.Wait()
+		f.wantRuns()
+		if result := f.wantResult("cmd_1", api.OutcomeFailed, ""); result.Error != "engine unavailable" || result.Attempt != 0 {
 			t.Errorf("result = %+v, want the probe's error and no attempts", result)
 		}
 	})
@@ -167,35 +167,35 @@ func TestNothingBeginsBlindly(t *testing.T) {
 
 // After a restart the agent may have a different version or tier. A command it
 // can no longer run is reported as rejected only if it never started.
-func TestNextProcessMayNotRunIt(t *testing.T) {
-	for name, change := range map[string]func(r *rig){
-		"unsupported kind": func(r *rig) { r.without = "stop" },
-		"lower tier":       func(r *rig) { r.lowered(api.TierObserve) },
+func TestResumeRevalidatesCommands(t *testing.T) {
+	for name, mutate := range map[string]func(f *fixture){
+		"unsupported kind": func(f *fixture) { f.omitKind = "stop" },
+		"lower tier":       func(f *fixture) { f.setTier(api.TierObserve) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
-				r.handle = r.slowly
-				r.take(r.stopOf("cmd_1", "a", "web"), r.stopOf("cmd_2", "a", "next"))
+			withFixture(t, func(f *fixture) {
+				f.handle = f.slowHandler
+				f.receive(f.stopItem("cmd_1", "a", "web"), f.stopItem("cmd_2", "a", "next"))
 				time.Sleep(10 * time.Second)
-				change(r)
-				r.restart()
-				r.Wait()
-				r.saw("web")
-				if result := r.ended("cmd_1", api.OutcomeUnknown, "interrupted"); result.Attempt != 1 || result.StartedAt == nil {
+				mutate(f)
+				f.restart()
+				f.Wait()
+				f.wantRuns("web")
+				if result := f.wantResult("cmd_1", api.OutcomeUnknown, "interrupted"); result.Attempt != 1 || result.StartedAt == nil {
 					t.Errorf("result = %+v, want attempt 1 and a start time", result)
 				}
 				reason := "invalid"
-				if r.tier != nil {
+				if f.tier != nil {
 					reason = "tier_too_low"
 				}
-				r.ended("cmd_2", api.OutcomeRejected, reason)
+				f.wantResult("cmd_2", api.OutcomeRejected, reason)
 			})
 		})
 	}
 }
 
 // fillDisk uses all free space on dir's file system until free is called.
-func filled(t *testing.T, dir string) (free func()) {
+func fillDisk(t *testing.T, dir string) (free func()) {
 	t.Helper()
 	path := filepath.Join(dir, "filler")
 	file, err := os.Create(path)
@@ -213,87 +213,87 @@ func filled(t *testing.T, dir string) (free func()) {
 }
 
 // resultCount returns the number of result notifications.
-func (r *rig) results() (n int) {
-	r.note(func() { n = r.done })
+func (f *fixture) resultCount() (n int) {
+	f.locked(func() { n = f.notifications })
 	return n
 }
 
 // runCount returns the number of handler calls.
-func (r *rig) runs() (n int) {
-	r.note(func() { n = len(r.ran) })
+func (f *fixture) runCount() (n int) {
+	f.locked(func() { n = len(f.ran) })
 	return n
 }
 
 // If the disk is full when a handler returns, the command completes once space
 // is available, without an agent restart.
-func TestFullDiskIsWaitedFor(t *testing.T) {
+func TestCommandRetriesAfterFullDisk(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 1<<20)
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, filepath.Join(dir, "journal.db"))
-		r.start()
-		defer r.end()
+		f := newFixture(t, filepath.Join(dir, "journal.db"))
+		f.start()
+		defer f.shutdown()
 		free := func() {}
-		r.handle = func(ctx context.Context, app string) ([]string, error) {
-			if app == "web" && r.runs() == 1 {
-				free = filled(t, dir)
+		f.handle = func(ctx context.Context, app string) ([]string, error) {
+			if app == "web" && f.runCount() == 1 {
+				free = fillDisk(t, dir)
 			}
 			return []string{strings.Repeat("x", 60_000)}, nil
 		}
-		r.take(r.stopOf("cmd_1", "a", "web"), r.stopOf("cmd_2", "a", "next"))
+		f.receive(f.stopItem("cmd_1", "a", "web"), f.stopItem("cmd_2", "a", "next"))
 		time.Sleep(time.Second / 2)
 		synctest.Wait()
-		r.at("cmd_1", journal.Started)
+		f.wantStep("cmd_1", journal.Started)
 		free()
-		r.Wait()
-		if result := r.ended("cmd_1", api.OutcomeSucceeded, ""); result.Attempt != 2 || len(result.Output) < 60_000 {
+		f.Wait()
+		if result := f.wantResult("cmd_1", api.OutcomeSucceeded, ""); result.Attempt != 2 || len(result.Output) < 60_000 {
 			t.Errorf("result = %+v, want attempt 2 and the full output", result)
 		}
-		r.ended("cmd_2", api.OutcomeSucceeded, "")
+		f.wantResult("cmd_2", api.OutcomeSucceeded, "")
 	})
 }
 
 // A deploy that cannot be journaled as superseded keeps its place in the queue,
 // so the newest deploy still runs last.
-func TestFullDiskWhileGivingWay(t *testing.T) {
+func TestSupersedeOnFullDiskPreservesOrder(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 2<<20)
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, filepath.Join(dir, "journal.db"))
-		r.start()
-		defer r.end()
-		r.handle = r.slowly
+		f := newFixture(t, filepath.Join(dir, "journal.db"))
+		f.start()
+		defer f.shutdown()
+		f.handle = f.slowHandler
 		for i := range 20 { // padding that puts cmd_a and cmd_z on different pages
 			id := fmt.Sprintf("cmd_m%d", i)
-			if _, err := r.journal.Receive(id, 1, `{}`); err != nil {
+			if _, err := f.journal.Receive(id, 1, `{}`); err != nil {
 				t.Fatal(err)
 			}
-			if err := r.journal.Refuse(id, "not_found"); err != nil {
+			if err := f.journal.Refuse(id, "not_found"); err != nil {
 				t.Fatal(err)
 			}
 		}
-		r.take(r.stopOf("cmd_y", "a", "first"))
+		f.receive(f.stopItem("cmd_y", "a", "first"))
 		synctest.Wait()
-		large := strings.Replace(deployment("a", "older"), "{", fmt.Sprintf(`{"env": {"A": %q}, `, strings.Repeat("x", 200_000)), 1)
-		r.take(r.item(r.command("cmd_a", "deploy", large)))
-		newest := r.deployOf("cmd_z", "a", "newest")
-		free := filled(t, dir)
-		r.exhaust()
-		r.take(newest)
-		r.at("cmd_a", journal.Accepted)
-		r.at("cmd_z", journal.Accepted)
+		large := strings.Replace(deployPayload("a", "older"), "{", fmt.Sprintf(`{"env": {"A": %q}, `, strings.Repeat("x", 200_000)), 1)
+		f.receive(f.item(f.command("cmd_a", "deploy", large)))
+		newest := f.deployItem("cmd_z", "a", "newest")
+		free := fillDisk(t, dir)
+		f.fillJournal()
+		f.receive(newest)
+		f.wantStep("cmd_a", journal.Accepted)
+		f.wantStep("cmd_z", journal.Accepted)
 		free()
-		r.Wait()
-		r.saw("first", "older", "newest")
-		r.ended("cmd_a", api.OutcomeSucceeded, "")
+		f.Wait()
+		f.wantRuns("first", "older", "newest")
+		f.wantResult("cmd_a", api.OutcomeSucceeded, "")
 	})
 }
 
 // fillJournal uses up the journal file's free pages, leaving only small gaps.
-func (r *rig) exhaust() {
+func (f *fixture) fillJournal() {
 	n := 0
 	for size := 400_000; size > 20_000; {
 		n++
 		// The high sequence number sorts these entries last.
-		if _, err := r.journal.Receive(fmt.Sprintf("cmd_f%d", n), 1<<40, strings.Repeat(" ", size)); err != nil {
+		if _, err := f.journal.Receive(fmt.Sprintf("cmd_f%d", n), 1<<40, strings.Repeat(" ", size)); err != nil {
 			size = size * 3 / 4
 		}
 	}

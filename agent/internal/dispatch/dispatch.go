@@ -24,7 +24,7 @@ import (
 
 const (
 	maxLanes = 8  // maximum number of commands running at once
-	maxID    = 64 // maximum length of a command ID in bytes
+	maxIDLen = 64 // maximum length of a command ID in bytes
 )
 
 // KeySource supplies the server's command signing keys, which can rotate.
@@ -86,16 +86,16 @@ type Dispatcher struct {
 type handler struct {
 	api.AnyKind
 	// prepare validates a payload and returns its lane and task.
-	prepare func(payload json.RawMessage) (lane string, do work, err error)
+	prepare func(payload json.RawMessage) (lane string, fn task, err error)
 }
 
 // task is a handler and optional probe bound to a payload.
-type work struct {
+type task struct {
 	kind    api.AnyKind
 	resumed bool            // accepted or started by a previous agent process
-	given   []api.SecretSet // from the most recent ack
+	secrets []api.SecretSet // from the most recent ack
 	run     func(context.Context, []api.SecretSet) (any, error)
-	probe   func(context.Context) (output any, sign string, err error) // nil for most kinds
+	probe   func(context.Context) (output any, fingerprint string, err error) // nil for most kinds
 }
 
 // New returns a dispatcher without handlers.
@@ -112,46 +112,46 @@ func New(c Config) *Dispatcher {
 // crash whether the command took effect, without relying on clocks. The
 // fingerprint must change once the command takes effect. An empty fingerprint
 // means that it has not.
-type Probe[P api.Payload, R any] func(ctx context.Context, p P) (res R, sign string, err error)
+type Probe[P api.Payload, R any] func(ctx context.Context, p P) (res R, fingerprint string, err error)
 
 // Handle registers fn as the handler for commands of kind k. A kind with the
 // policy [api.RecoveryProbe] is registered only if a probe is given.
 func Handle[P api.Payload, R any](
-	d *Dispatcher, k api.Kind[P, R], do func(context.Context, P) (R, error), probe ...Probe[P, R],
+	d *Dispatcher, k api.Kind[P, R], fn func(context.Context, P) (R, error), probe ...Probe[P, R],
 ) {
-	HandleWithSecrets(d, k, func(ctx context.Context, p P, _ ...api.SecretSet) (R, error) { return do(ctx, p) }, probe...)
+	HandleWithSecrets(d, k, func(ctx context.Context, p P, _ ...api.SecretSet) (R, error) { return fn(ctx, p) }, probe...)
 }
 
 // HandleWithSecrets is like [Handle], but also passes fn the secrets returned
 // by the command's most recent ack.
 func HandleWithSecrets[P api.Payload, R any](
 	d *Dispatcher, k api.Kind[P, R],
-	do func(context.Context, P, ...api.SecretSet) (R, error), probe ...Probe[P, R],
+	fn func(context.Context, P, ...api.SecretSet) (R, error), probe ...Probe[P, R],
 ) {
 	if k.RecoveryPolicy() == api.RecoveryProbe && len(probe) == 0 {
 		return // reported by UnhandledKinds
 	}
-	d.kinds[k.Name()] = handler{k, func(payload json.RawMessage) (string, work, error) {
+	d.kinds[k.Name()] = handler{k, func(payload json.RawMessage) (string, task, error) {
 		p, err := k.Parse(payload) // do not rely on the server's validation
 		if err != nil {
-			return "", work{}, err
+			return "", task{}, err
 		}
-		w := work{run: func(ctx context.Context, given []api.SecretSet) (any, error) { return do(ctx, p, given...) }}
+		t := task{run: func(ctx context.Context, secrets []api.SecretSet) (any, error) { return fn(ctx, p, secrets...) }}
 		if len(probe) > 0 {
-			w.probe = func(ctx context.Context) (any, string, error) { return probe[0](ctx, p) }
+			t.probe = func(ctx context.Context) (any, string, error) { return probe[0](ctx, p) }
 		}
-		return k.Lane(p), w, nil
+		return k.Lane(p), t, nil
 	}}
 }
 
 // UnhandledKinds returns the names of the command kinds that have no handler.
-func (d *Dispatcher) UnhandledKinds() (names []string) {
+func (d *Dispatcher) UnhandledKinds() (appPayload []string) {
 	for _, k := range api.Kinds {
 		if d.kinds[k.Name()].prepare == nil {
-			names = append(names, k.Name())
+			appPayload = append(appPayload, k.Name())
 		}
 	}
-	return names
+	return appPayload
 }
 
 // Receive verifies and journals fetched items, each a JSON [api.CommandItem],
@@ -160,7 +160,7 @@ func (d *Dispatcher) UnhandledKinds() (names []string) {
 // retries the remaining acks.
 func (d *Dispatcher) Receive(ctx context.Context, items []json.RawMessage) error {
 	for _, raw := range items {
-		id, item, err := d.open(raw)
+		id, item, err := d.verify(raw)
 		if err != nil {
 			// The ID cannot be trusted, so no result is sent. If a real command
 			// exists, it expires on the server.
@@ -168,15 +168,15 @@ func (d *Dispatcher) Receive(ctx context.Context, items []json.RawMessage) error
 			d.cfg.Events.Record("command_not_verified", err.Error())
 			continue
 		}
-		known, err := d.cfg.Journal.Receive(id, item.Seq, item.Data)
+		existing, err := d.cfg.Journal.Receive(id, item.Seq, item.Data)
 		if err != nil {
 			return fmt.Errorf("journal command: %w", err)
 		}
-		if known == nil {
+		if existing == nil {
 			fault.At("journaled")
 			continue
 		}
-		if err := d.again(known, item); err != nil {
+		if err := d.handleDuplicate(existing, item); err != nil {
 			return err
 		}
 	}
@@ -185,18 +185,18 @@ func (d *Dispatcher) Receive(ctx context.Context, items []json.RawMessage) error
 
 // handleDuplicate handles a command that is already journaled. The server
 // redelivers only commands it considers unfinished, so any result is resent.
-func (d *Dispatcher) again(known *journal.Entry, item api.CommandItem) error {
-	if known.Data != item.Data {
-		d.cfg.Log.Error("command redelivered with different content", "command", known.ID)
+func (d *Dispatcher) handleDuplicate(existing *journal.Entry, item api.CommandItem) error {
+	if existing.Data != item.Data {
+		d.cfg.Log.Error("command redelivered with different content", "command", existing.ID)
 		d.cfg.Events.Record("command_conflict",
-			fmt.Sprintf("command %s was refused: redelivered with different content", known.ID))
+			fmt.Sprintf("command %s was refused: redelivered with different content", existing.ID))
 		return nil
 	}
-	wanted, err := d.cfg.Journal.RequeueResults([]string{known.ID})
+	requeued, err := d.cfg.Journal.RequeueResults([]string{existing.ID})
 	if err != nil {
 		return fmt.Errorf("journal command: %w", err)
 	}
-	if wanted {
+	if requeued {
 		d.cfg.Results.Notify()
 	}
 	return nil
@@ -204,7 +204,7 @@ func (d *Dispatcher) again(known *journal.Entry, item api.CommandItem) error {
 
 // verify checks an item's signature and extracts the command ID. The remaining
 // fields are validated later, so that errors can be reported under that ID.
-func (d *Dispatcher) open(raw json.RawMessage) (id string, item api.CommandItem, err error) {
+func (d *Dispatcher) verify(raw json.RawMessage) (id string, item api.CommandItem, err error) {
 	if err := api.Unmarshal(raw, &item); err != nil {
 		return "", item, fmt.Errorf("decode command item: %w", err)
 	}
@@ -217,8 +217,8 @@ func (d *Dispatcher) open(raw json.RawMessage) (id string, item api.CommandItem,
 	if err := api.Unmarshal([]byte(item.Data), &c); err != nil {
 		return "", item, fmt.Errorf("decode command: %w", err)
 	}
-	if c.ID == "" || len(c.ID) > maxID {
-		return "", item, fmt.Errorf("command ID has length %d, must be 1 to %d", len(c.ID), maxID)
+	if c.ID == "" || len(c.ID) > maxIDLen {
+		return "", item, fmt.Errorf("command ID has length %d, must be 1 to %d", len(c.ID), maxIDLen)
 	}
 	return c.ID, item, nil
 }
@@ -237,59 +237,59 @@ func (d *Dispatcher) admit(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read journal: %w", err)
 	}
-	held := map[string]error{}
+	blocked := map[string]error{}
 	for _, e := range waiting {
-		name, w, err := d.judge(e)
+		name, t, err := d.validate(e)
 		if err != nil {
 			if err := d.reject(e, err); err != nil {
 				return err
 			}
 			continue
 		}
-		if held[name] != nil {
+		if blocked[name] != nil {
 			continue
 		}
 		var allowed bool
-		w.given, allowed, err = d.ask(ctx, e.ID)
+		t.secrets, allowed, err = d.ack(ctx, e.ID)
 		switch {
 		case errors.Is(err, api.Internal):
-			held[name] = err
+			blocked[name] = err
 		case err != nil:
 			return err
 		case allowed:
-			d.enter(ctx, name, job{id: e.ID, work: w})
+			d.enqueue(ctx, name, job{id: e.ID, task: t})
 		}
 	}
-	return errors.Join(slices.Collect(maps.Values(held))...)
+	return errors.Join(slices.Collect(maps.Values(blocked))...)
 }
 
 // validate checks that the agent can run a command and returns its lane and
 // task.
-func (d *Dispatcher) judge(e journal.Entry) (lane string, w work, err error) {
+func (d *Dispatcher) validate(e journal.Entry) (lane string, t task, err error) {
 	c, err := parse(e.Data)
 	if err != nil {
-		return "", w, err
+		return "", t, err
 	}
 	h, ok := d.kinds[c.Kind]
 	switch {
 	case !ok:
-		return "", w, api.Errorf(api.Invalid, "unsupported command kind %q", c.Kind)
+		return "", t, api.Errorf(api.Invalid, "unsupported command kind %q", c.Kind)
 	case c.ExpiresAt.IsZero():
-		return "", w, api.Errorf(api.Invalid, "command has no expires_at")
+		return "", t, api.Errorf(api.Invalid, "command has no expires_at")
 	case len(c.Payload) > api.MaxDocument:
-		return "", w, api.Errorf(api.TooLarge, "payload is %d bytes; the limit is %d", len(c.Payload), api.MaxDocument)
+		return "", t, api.Errorf(api.TooLarge, "payload is %d bytes; the limit is %d", len(c.Payload), api.MaxDocument)
 	}
-	if err := d.mayDo(h); err != nil {
-		return "", w, err
+	if err := d.checkTier(h); err != nil {
+		return "", t, err
 	}
-	lane, w, err = h.prepare(c.Payload)
-	w.kind = h.AnyKind
-	return lane, w, err
+	lane, t, err = h.prepare(c.Payload)
+	t.kind = h.AnyKind
+	return lane, t, err
 }
 
 // checkTier returns [api.TierTooLow] if the node's tier does not allow k. The
 // tier can change at any time, so it is checked again before a command starts.
-func (d *Dispatcher) mayDo(k api.AnyKind) error {
+func (d *Dispatcher) checkTier(k api.AnyKind) error {
 	if tier := d.cfg.Tier.Tier(); tier != nil && *tier < int(k.Tier()) {
 		return api.Errorf(api.TierTooLow, "%s requires tier %d, but this node allows tier %d",
 			k.Name(), k.Tier(), *tier)
@@ -299,31 +299,31 @@ func (d *Dispatcher) mayDo(k api.AnyKind) error {
 
 // ack acknowledges a command and journals the server's decision. This is the
 // commit point. A refusal is final; an error means the ack should be retried.
-func (d *Dispatcher) ask(ctx context.Context, id string) (given []api.SecretSet, allowed bool, err error) {
-	given, err = d.cfg.Acker.Ack(ctx, id)
+func (d *Dispatcher) ack(ctx context.Context, id string) (secrets []api.SecretSet, allowed bool, err error) {
+	secrets, err = d.cfg.Acker.Ack(ctx, id)
 	if err == nil {
 		if err := d.cfg.Journal.Accept(id); err != nil {
 			return nil, false, fmt.Errorf("journal ack: %w", err)
 		}
 		fault.At("acked")
-		return given, true, nil
+		return secrets, true, nil
 	}
-	problem, ok := errors.AsType[*api.Error](err)
-	if !ok || problem.NextAction() != api.ActionGiveUp {
+	apiErr, ok := errors.AsType[*api.Error](err)
+	if !ok || apiErr.NextAction() != api.ActionGiveUp {
 		return nil, false, err
 	}
-	d.cfg.Log.Info("server refused command ack", "command", id, "code", problem.Code)
-	return nil, false, d.cfg.Journal.Refuse(id, string(problem.Code))
+	d.cfg.Log.Info("server refused command ack", "command", id, "code", apiErr.Code)
+	return nil, false, d.cfg.Journal.Refuse(id, string(apiErr.Code))
 }
 
 // reject finishes a command that the agent may not run. If the command had
 // already started, its outcome is reported as unknown rather than rejected.
 func (d *Dispatcher) reject(e journal.Entry, cause error) error {
-	problem := api.AsError(cause)
+	apiErr := api.AsError(cause)
 	if e.Step == journal.Started {
-		return d.finish(e.ID, d.interrupted(&e, "agent exited during the command and cannot resume it: "+problem.Detail))
+		return d.finish(e.ID, d.interrupted(&e, "agent exited during the command and cannot resume it: "+apiErr.Detail))
 	}
-	return d.finish(e.ID, api.Result{Status: api.OutcomeRejected, Reason: string(problem.Code), Error: problem.Detail})
+	return d.finish(e.ID, api.Result{Status: api.OutcomeRejected, Reason: string(apiErr.Code), Error: apiErr.Detail})
 }
 
 // finish journals a result, truncated to the server's limits. Invalid UTF-8 is
@@ -343,20 +343,20 @@ func (d *Dispatcher) finish(id string, r api.Result) error {
 
 // Resume queues the commands that a previous agent process accepted or started.
 func (d *Dispatcher) Resume(ctx context.Context) error {
-	open, err := d.cfg.Journal.List(journal.Accepted, journal.Started)
+	unfinished, err := d.cfg.Journal.List(journal.Accepted, journal.Started)
 	if err != nil {
 		return fmt.Errorf("read journal: %w", err)
 	}
-	for _, e := range open {
-		name, w, err := d.judge(e)
+	for _, e := range unfinished {
+		name, t, err := d.validate(e)
 		if err != nil {
 			if err := d.reject(e, err); err != nil {
 				return err
 			}
 			continue
 		}
-		w.resumed = true
-		d.enter(ctx, name, job{id: e.ID, work: w})
+		t.resumed = true
+		d.enqueue(ctx, name, job{id: e.ID, task: t})
 	}
 	return nil
 }

@@ -15,71 +15,71 @@ import (
 
 const (
 	maxAttempts = 3                // maximum number of times a retryable command is started
-	patience    = 30 * time.Second // how long a handler may take to return after cancellation
+	cancelGrace = 30 * time.Second // how long a handler may take to return after cancellation
 )
 
 // lane is a queue of commands that modify the same resource. It exists only
 // while it has a running or waiting job.
 type lane struct {
 	waiting []job
-	at      *turn // belongs to the running or most recent job
+	current *preemption // belongs to the running or most recent job
 }
 
 type job struct {
 	id string
-	work
-	*turn
-	stuck <-chan ending // non-nil while a timed-out handler is still running
+	task
+	*preemption
+	stuck <-chan outcome // non-nil while a timed-out handler is still running
 }
 
 // outcome is the return value of a handler or probe.
-type ending struct {
-	output any
-	sign   string // probes only
-	err    error
+type outcome struct {
+	output      any
+	fingerprint string // probes only
+	err         error
 }
 
 // enqueue appends j to the named lane. If j's kind supersedes, j replaces
 // queued jobs of the same kind that have not started, and asks the others to
 // yield (see [Preemptible]).
-func (d *Dispatcher) enter(ctx context.Context, name string, j job) {
+func (d *Dispatcher) enqueue(ctx context.Context, name string, j job) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	l := d.lanes[name]
 	if l == nil {
 		l = &lane{}
 		d.lanes[name] = l
-		d.wg.Go(func() { d.work(ctx, name) })
+		d.wg.Go(func() { d.runLane(ctx, name) })
 	}
-	j.turn = &turn{of: j.kind.Name(), newer: make(chan string, 1)}
+	j.preemption = &preemption{kindName: j.kind.Name(), newer: make(chan string, 1)}
 	if j.kind.Supersedes() {
-		l.at.overtake(j)
-		kept := l.waiting[:0]
+		l.current.preempt(j)
+		remaining := l.waiting[:0]
 		for _, old := range l.waiting {
-			if old.kind.Name() != j.kind.Name() || old.begun(d.cfg.Journal) || !d.supersede(old, j) {
-				old.overtake(j)
-				kept = append(kept, old)
+			if old.kind.Name() != j.kind.Name() || old.mayHaveStarted(d.cfg.Journal) || !d.supersede(old, j) {
+				old.preempt(j)
+				remaining = append(remaining, old)
 			}
 		}
-		l.waiting = kept
+		l.waiting = remaining
 	}
 	l.waiting = append(l.waiting, j)
 }
 
 // mayHaveStarted reports whether a previous agent process may have started the
 // job. Marking such a job superseded would hide its effects.
-func (j job) begun(of *journal.Journal) bool {
-	e, err := of.Get(j.id)
+func (j job) mayHaveStarted(jrnl *journal.Journal) bool {
+	e, err := jrnl.Get(j.id)
 	return err != nil || e == nil || e.Step != journal.Accepted
 }
 
 // supersede records that old was superseded and reports whether that succeeded.
 // If the journal write fails, old must keep its place in the queue.
-func (d *Dispatcher) supersede(old, by job) bool {
+func (d *Dispatcher) supersede(old, newer job) bool {
 	err := d.finish(old.id, api.Result{
 		Status: api.OutcomeSuperseded,
-		Reason: newerCommand,
-		Error:  gaveWay(by.id) + beforeAll,
+		Reason: reasonNewerCommand,
+		Error:  supersededMessage(newer.id) + noChangesSuffix,
 	})
 	if err != nil {
 		d.cfg.Log.Error("failed to journal superseded command", "command", old.id, "err", err)
@@ -88,7 +88,7 @@ func (d *Dispatcher) supersede(old, by job) bool {
 }
 
 // runLane runs the lane's jobs in order until it is empty or ctx is done.
-func (d *Dispatcher) work(ctx context.Context, name string) {
+func (d *Dispatcher) runLane(ctx context.Context, name string) {
 	for {
 		d.mu.Lock()
 		l := d.lanes[name]
@@ -105,17 +105,17 @@ func (d *Dispatcher) work(ctx context.Context, name string) {
 		}
 		j, ok := d.next(l)
 		if ok {
-			d.carryOn(ctx, &j)
+			d.runWithRetry(ctx, &j)
 		}
 		<-d.slots
 		// A lane never runs two handlers at once. A stuck handler may never
 		// return, so wait for it without holding a slot.
-		j.settle(ctx)
+		j.waitIfStuck(ctx)
 	}
 }
 
 // waitIfStuck blocks until a timed-out handler returns or ctx is done.
-func (j *job) settle(ctx context.Context) {
+func (j *job) waitIfStuck(ctx context.Context) {
 	if j.stuck == nil {
 		return
 	}
@@ -128,9 +128,9 @@ func (j *job) settle(ctx context.Context) {
 
 // runWithRetry runs a job, retrying while the journal cannot be written, for
 // example because the disk is full. Retries follow the crash recovery rules.
-func (d *Dispatcher) carryOn(ctx context.Context, j *job) {
+func (d *Dispatcher) runWithRetry(ctx context.Context, j *job) {
 	for failures := 1; ; failures++ {
-		j.settle(ctx)
+		j.waitIfStuck(ctx)
 		err := d.run(ctx, j)
 		if err == nil || ctx.Err() != nil {
 			return
@@ -153,7 +153,7 @@ func (d *Dispatcher) next(l *lane) (j job, ok bool) {
 		return j, false
 	}
 	j, l.waiting = l.waiting[0], l.waiting[1:]
-	l.at = j.turn
+	l.current = j.preemption
 	return j, true
 }
 
@@ -167,7 +167,7 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 	if err != nil {
 		return err
 	}
-	allowed, err := d.permit(ctx, j, e)
+	allowed, err := d.ensureAck(ctx, j, e)
 	if err != nil || !allowed {
 		return err
 	}
@@ -178,43 +178,43 @@ func (d *Dispatcher) run(ctx context.Context, j *job) error {
 			Error:  "missed start deadline " + c.StartBy.Format(time.RFC3339),
 		})
 	}
-	if err := d.mayDo(j.kind); err != nil {
+	if err := d.checkTier(j.kind); err != nil {
 		return d.reject(*e, err)
 	}
 	if e.Step == journal.Started {
-		r, again := d.afterCrash(ctx, j, e)
+		r, retry := d.afterCrash(ctx, j, e)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if !again {
+		if !retry {
 			return d.finish(j.id, r)
 		}
 	}
-	var found ending
+	var before outcome
 	if j.probe != nil {
-		if found = d.look(ctx, j); found.err != nil {
-			return d.conclude(ctx, j, found, api.Result{Attempt: e.Attempt})
+		if before = d.runProbe(ctx, j); before.err != nil {
+			return d.recordOutcome(ctx, j, before, api.Result{Attempt: e.Attempt})
 		}
 	}
-	attempt, err := d.cfg.Journal.Start(j.id, found.sign)
+	attempt, err := d.cfg.Journal.Start(j.id, before.fingerprint)
 	if err != nil {
 		return fmt.Errorf("journal start: %w", err)
 	}
 	fault.At("started")
-	r := api.Result{StartedAt: d.moment(), Attempt: attempt}
-	return d.conclude(ctx, j, d.handle(ctx, j), r)
+	r := api.Result{StartedAt: d.timestamp(), Attempt: attempt}
+	return d.recordOutcome(ctx, j, d.runHandler(ctx, j), r)
 }
 
 // ensureAck reports whether the job may run. It repeats the ack if the previous
 // one has expired or was sent by another agent process, so that a machine
 // restored from a snapshot does not rerun commands. It retries until the server
 // responds or ctx is done. See PROTOCOL.md, "Acknowledgement".
-func (d *Dispatcher) permit(ctx context.Context, j *job, e *journal.Entry) (bool, error) {
+func (d *Dispatcher) ensureAck(ctx context.Context, j *job, e *journal.Entry) (bool, error) {
 	if !j.resumed && d.cfg.Journal.Age(e.AcceptedAt) < api.AckTTL {
 		return true, nil
 	}
 	for failures := 1; ; failures++ {
-		allowed, err := d.askAgain(ctx, j, e)
+		allowed, err := d.renewAck(ctx, j, e)
 		if err == nil {
 			return allowed, nil
 		}
@@ -230,8 +230,8 @@ func (d *Dispatcher) permit(ctx context.Context, j *job, e *journal.Entry) (bool
 // renewAck repeats the ack of an accepted command. If the server refuses a
 // command that already started, there is no result to send, so it records an
 // event instead.
-func (d *Dispatcher) askAgain(ctx context.Context, j *job, e *journal.Entry) (allowed bool, err error) {
-	j.given, allowed, err = d.ask(ctx, j.id)
+func (d *Dispatcher) renewAck(ctx context.Context, j *job, e *journal.Entry) (allowed bool, err error) {
+	j.secrets, allowed, err = d.ack(ctx, j.id)
 	if err == nil && !allowed && e.Step == journal.Started {
 		d.cfg.Events.Record("command_interrupted", "command "+j.id+" was interrupted and may not resume")
 	}
@@ -240,15 +240,15 @@ func (d *Dispatcher) askAgain(ctx context.Context, j *job, e *journal.Entry) (al
 
 // afterCrash decides what to do with a command that was running when the agent
 // exited. It either sets retry or returns the final result.
-func (d *Dispatcher) afterCrash(ctx context.Context, j *job, e *journal.Entry) (r api.Result, again bool) {
+func (d *Dispatcher) afterCrash(ctx context.Context, j *job, e *journal.Entry) (r api.Result, retry bool) {
 	if j.kind.RecoveryPolicy() == api.RecoveryProbe {
-		seen := d.look(ctx, j)
+		probed := d.runProbe(ctx, j)
 		switch {
-		case seen.err != nil:
+		case probed.err != nil:
 			msg := "agent exited during the command and could not check whether it took effect: "
-			return d.interrupted(e, msg+seen.err.Error()), false
-		case seen.sign != "" && seen.sign != e.Fingerprint:
-			return d.succeeded(seen.output, e.StartedAt, e.Attempt), false
+			return d.interrupted(e, msg+probed.err.Error()), false
+		case probed.fingerprint != "" && probed.fingerprint != e.Fingerprint:
+			return d.succeeded(probed.output, e.StartedAt, e.Attempt), false
 		}
 	}
 	switch {
@@ -262,47 +262,47 @@ func (d *Dispatcher) afterCrash(ctx context.Context, j *job, e *journal.Entry) (
 
 // interrupted returns the result for a started command whose outcome is
 // unknown.
-func (d *Dispatcher) interrupted(e *journal.Entry, why string) api.Result {
+func (d *Dispatcher) interrupted(e *journal.Entry, message string) api.Result {
 	return api.Result{
-		Status: api.OutcomeUnknown, Reason: "interrupted", Error: why,
-		StartedAt: &e.StartedAt, FinishedAt: d.moment(), Attempt: e.Attempt,
+		Status: api.OutcomeUnknown, Reason: "interrupted", Error: message,
+		StartedAt: &e.StartedAt, FinishedAt: d.timestamp(), Attempt: e.Attempt,
 	}
 }
 
 // recordOutcome journals the result for a handler's outcome. A failure during
 // shutdown is not recorded; the next agent process recovers the command.
-func (d *Dispatcher) conclude(ctx context.Context, j *job, said ending, r api.Result) error {
+func (d *Dispatcher) recordOutcome(ctx context.Context, j *job, out outcome, r api.Result) error {
 	switch {
-	case said.err == nil:
-		return d.finish(j.id, d.succeeded(said.output, *r.StartedAt, r.Attempt))
+	case out.err == nil:
+		return d.finish(j.id, d.succeeded(out.output, *r.StartedAt, r.Attempt))
 	case ctx.Err() != nil:
 		return ctx.Err()
 	}
-	r.Status, r.Error, r.FinishedAt = api.OutcomeFailed, said.err.Error(), d.moment()
-	if problem, ok := errors.AsType[*api.Error](said.err); ok {
-		r.Reason, r.Error = string(problem.Code), problem.Detail
+	r.Status, r.Error, r.FinishedAt = api.OutcomeFailed, out.err.Error(), d.timestamp()
+	if apiErr, ok := errors.AsType[*api.Error](out.err); ok {
+		r.Reason, r.Error = string(apiErr.Code), apiErr.Detail
 	}
 	switch {
 	case j.stuck != nil:
 		r.Status, r.Reason = api.OutcomeUnknown, "stuck"
-	case j.by != "" && r.Attempt == 1: // an earlier attempt may have changed something
-		r.Status, r.Reason, r.Error = api.OutcomeSuperseded, newerCommand, gaveWay(j.by)+beforeAll
+	case j.supersededBy != "" && r.Attempt == 1: // an earlier attempt may have changed something
+		r.Status, r.Reason, r.Error = api.OutcomeSuperseded, reasonNewerCommand, supersededMessage(j.supersededBy)+noChangesSuffix
 	}
 	return d.finish(j.id, r)
 }
 
 // runHandler runs the job's handler.
-func (d *Dispatcher) handle(ctx context.Context, j *job) ending {
-	return d.guard(ctx, j, func(ctx context.Context) (e ending) {
-		e.output, e.err = j.run(context.WithValue(ctx, turnKey{}, j.turn), j.given)
+func (d *Dispatcher) runHandler(ctx context.Context, j *job) outcome {
+	return d.callWithTimeout(ctx, j, func(ctx context.Context) (e outcome) {
+		e.output, e.err = j.run(context.WithValue(ctx, preemptionKey{}, j.preemption), j.secrets)
 		return e
 	})
 }
 
 // runProbe runs the job's probe.
-func (d *Dispatcher) look(ctx context.Context, j *job) ending {
-	return d.guard(ctx, j, func(ctx context.Context) (e ending) {
-		e.output, e.sign, e.err = j.probe(ctx)
+func (d *Dispatcher) runProbe(ctx context.Context, j *job) outcome {
+	return d.callWithTimeout(ctx, j, func(ctx context.Context) (e outcome) {
+		e.output, e.fingerprint, e.err = j.probe(ctx)
 		return e
 	})
 }
@@ -310,40 +310,40 @@ func (d *Dispatcher) look(ctx context.Context, j *job) ending {
 // callWithTimeout calls fn with the timeout of the job's kind. If fn ignores
 // cancellation, for example because it is blocked on a hung disk, it is left
 // running and the job is marked stuck.
-func (d *Dispatcher) guard(ctx context.Context, j *job, do func(context.Context) ending) (e ending) {
-	bounded, cancel := context.WithTimeout(ctx, j.kind.Timeout())
+func (d *Dispatcher) callWithTimeout(ctx context.Context, j *job, fn func(context.Context) outcome) (e outcome) {
+	callCtx, cancel := context.WithTimeout(ctx, j.kind.Timeout())
 	defer cancel()
-	ended := make(chan ending, 1)
-	go func() { ended <- d.safely(bounded, j, do) }()
+	done := make(chan outcome, 1)
+	go func() { done <- d.callWithRecover(callCtx, j, fn) }()
 	select {
-	case e = <-ended:
-	case <-bounded.Done():
+	case e = <-done:
+	case <-callCtx.Done():
 		select {
-		case e = <-ended:
-		case <-time.After(patience):
+		case e = <-done:
+		case <-time.After(cancelGrace):
 			d.cfg.Log.Error("handler did not return after cancellation", "command", j.id)
-			j.stuck, e.err = ended, errors.New("handler is still running and its outcome is unknown")
+			j.stuck, e.err = done, errors.New("handler is still running and its outcome is unknown")
 		}
 	}
-	if e.err != nil && ctx.Err() == nil && bounded.Err() != nil {
+	if e.err != nil && ctx.Err() == nil && callCtx.Err() != nil {
 		e.err = fmt.Errorf("timed out after %v: %w", j.kind.Timeout(), e.err)
 	}
 	return e
 }
 
 // callWithRecover calls fn and converts a panic into a command failure.
-func (d *Dispatcher) safely(ctx context.Context, j *job, do func(context.Context) ending) (e ending) {
+func (d *Dispatcher) callWithRecover(ctx context.Context, j *job, fn func(context.Context) outcome) (e outcome) {
 	defer func() {
 		if p := recover(); p != nil {
 			d.cfg.Log.Error("handler panicked", "command", j.id, "panic", p, "stack", string(debug.Stack()))
-			e = ending{err: fmt.Errorf("agent panicked in %s: %v", j.kind.Name(), p)}
+			e = outcome{err: fmt.Errorf("agent panicked in %s: %v", j.kind.Name(), p)}
 		}
 	}()
-	return do(ctx)
+	return fn(ctx)
 }
 
 func (d *Dispatcher) succeeded(output any, started time.Time, attempt int) api.Result {
-	r := api.Result{Status: api.OutcomeSucceeded, StartedAt: &started, FinishedAt: d.moment(), Attempt: attempt}
+	r := api.Result{Status: api.OutcomeSucceeded, StartedAt: &started, FinishedAt: d.timestamp(), Attempt: attempt}
 	text, err := json.Marshal(output)
 	if err != nil {
 		d.cfg.Log.Error("failed to encode command output", "err", err)
@@ -353,7 +353,7 @@ func (d *Dispatcher) succeeded(output any, started time.Time, attempt int) api.R
 	return r
 }
 
-func (d *Dispatcher) moment() *time.Time {
+func (d *Dispatcher) timestamp() *time.Time {
 	now := d.cfg.Clock().Round(0).UTC()
 	return &now
 }

@@ -12,21 +12,21 @@ import (
 
 // model holds the state that survives agent crashes: the server's records and
 // the effects of commands on the node.
-type world struct {
-	*rig // used to sign commands
-	plan plan
-	tick int
+type model struct {
+	*fixture // used to sign commands
+	plan     plan
+	tick     int
 
-	lock     sync.Mutex
-	commands []*sent
-	asked    int            // number of requests received
-	begun    map[string]int // per lane, the index of the last command started
-	wrong    error
+	lock        sync.Mutex
+	commands    []*sentCommand
+	requests    int            // number of requests received
+	lastStarted map[string]int // per lane, the index of the last command started
+	violations  error
 }
 
 // sentCommand tracks a planned command after it is sent.
-type sent struct {
-	planned
+type sentCommand struct {
+	plannedCommand
 	n        int
 	id       string
 	item     json.RawMessage
@@ -36,59 +36,59 @@ type sent struct {
 	effects  []time.Time
 }
 
-func (w *world) fault(format string, args ...any) {
-	w.wrong = errors.Join(w.wrong, fmt.Errorf(format, args...))
+func (m *model) errorf(format string, args ...any) {
+	m.violations = errors.Join(m.violations, fmt.Errorf(format, args...))
 }
 
 // nextFault returns the fault to inject into the next request.
-func (w *world) next() (l loss) {
-	if w.asked < len(w.plan.losses) {
-		l = w.plan.losses[w.asked]
+func (m *model) nextFault() (fault requestFault) {
+	if m.requests < len(m.plan.faults) {
+		fault = m.plan.faults[m.requests]
 	}
-	w.asked++
-	return l
+	m.requests++
+	return fault
 }
 
 // advance sends and cancels the commands planned for the current tick.
-func (w *world) advance() {
-	w.lock.Lock()
-	defer w.lock.Unlock()
-	for n, p := range w.plan.commands {
-		if p.tick != w.tick {
+func (m *model) advance() {
+	m.lock.Lock()
+	defer m.lock.Unlock()
+	for n, p := range m.plan.commands {
+		if p.tick != m.tick {
 			continue
 		}
-		id, payload := fmt.Sprintf("cmd_%d", n), names(p.lane, fmt.Sprintf("app-%d", n))
+		id, payload := fmt.Sprintf("cmd_%d", n), appPayload(p.lane, fmt.Sprintf("app-%d", n))
 		if p.kind.Name() == "deploy" {
-			payload = deployment(p.lane, fmt.Sprintf("app-%d", n))
+			payload = deployPayload(p.lane, fmt.Sprintf("app-%d", n))
 		}
-		item := w.item(w.command(id, p.kind.Name(), payload))
-		w.commands = append(w.commands, &sent{planned: p, n: n, id: id, state: api.Queued, item: item})
+		item := m.item(m.command(id, p.kind.Name(), payload))
+		m.commands = append(m.commands, &sentCommand{plannedCommand: p, n: n, id: id, state: api.Queued, item: item})
 	}
-	if w.tick < len(w.plan.cancels) {
-		for _, c := range w.commands {
-			if c.n == w.plan.cancels[w.tick] && c.state == api.Queued {
+	if m.tick < len(m.plan.cancels) {
+		for _, c := range m.commands {
+			if c.n == m.plan.cancels[m.tick] && c.state == api.Queued {
 				c.state = api.Canceled
 			}
 		}
 	}
-	w.tick++
+	m.tick++
 }
 
 // fetch returns the unacked commands. Every third tick it redelivers all
 // commands.
-func (w *world) list() (items []json.RawMessage) {
-	w.lock.Lock()
-	defer w.lock.Unlock()
-	for _, c := range w.commands {
-		if c.state == api.Queued || w.tick%3 == 0 {
+func (m *model) fetch() (items []json.RawMessage) {
+	m.lock.Lock()
+	defer m.lock.Unlock()
+	for _, c := range m.commands {
+		if c.state == api.Queued || m.tick%3 == 0 {
 			items = append(items, c.item)
 		}
 	}
 	return items
 }
 
-func (w *world) named(id string) *sent {
-	for _, c := range w.commands {
+func (m *model) byID(id string) *sentCommand {
+	for _, c := range m.commands {
 		if c.id == id {
 			return c
 		}
@@ -96,17 +96,17 @@ func (w *world) named(id string) *sent {
 	return nil
 }
 
-func (w *world) accept(id string) error {
-	w.lock.Lock()
-	defer w.lock.Unlock()
-	l := w.next()
-	switch l {
-	case neverArrived:
-		return errNoAnswer
-	case serverFailed:
+func (m *model) accept(id string) error {
+	m.lock.Lock()
+	defer m.lock.Unlock()
+	fault := m.nextFault()
+	switch fault {
+	case requestLost:
+		return errNetwork
+	case serverError:
 		return api.Errorf(api.Internal, "injected failure")
 	}
-	switch c := w.named(id); c.state {
+	switch c := m.byID(id); c.state {
 	case api.Queued, api.Acked:
 		c.state = api.Acked
 	case api.Canceled:
@@ -114,40 +114,40 @@ func (w *world) accept(id string) error {
 	default:
 		return api.Errorf(api.CommandFinished, "finished")
 	}
-	if l == answerLost {
-		return errNoAnswer
+	if fault == responseLost {
+		return errNetwork
 	}
 	return nil
 }
 
 // postResult stores a result and reports whether the agent received the
 // response.
-func (w *world) takeResult(id string, r api.Result) bool {
-	w.lock.Lock()
-	defer w.lock.Unlock()
-	l := w.next()
-	if l == neverArrived || l == serverFailed {
+func (m *model) postResult(id string, r api.Result) bool {
+	m.lock.Lock()
+	defer m.lock.Unlock()
+	fault := m.nextFault()
+	if fault == requestLost || fault == serverError {
 		return false
 	}
-	c := w.named(id)
+	c := m.byID(id)
 	switch {
 	case c.result == nil && c.state != api.Acked:
-		w.fault("%s reported result %s in state %s", id, r.Status, c.state)
+		m.errorf("%s reported result %s in state %s", id, r.Status, c.state)
 	case c.result == nil:
 		c.state, c.result = r.Status.State(), &r
 	case c.result.Status != r.Status:
-		w.fault("%s changed its result from %s to %s", id, c.result.Status, r.Status)
+		m.errorf("%s changed its result from %s to %s", id, c.result.Status, r.Status)
 	}
-	return l != answerLost
+	return fault != responseLost
 }
 
-func (w *world) over() bool {
-	w.lock.Lock()
-	defer w.lock.Unlock()
-	for _, c := range w.commands {
+func (m *model) allFinished() bool {
+	m.lock.Lock()
+	defer m.lock.Unlock()
+	for _, c := range m.commands {
 		if !c.state.Terminal() {
 			return false
 		}
 	}
-	return len(w.commands) == len(w.plan.commands)
+	return len(m.commands) == len(m.plan.commands)
 }

@@ -7,31 +7,31 @@ import (
 )
 
 // preemption notifies a running command that a newer one supersedes it.
-type turn struct {
-	of    string      // kind of the running command
-	newer chan string // receives the ID of a superseding command
-	by    string      // ID of the command that this one yielded to
-	firm  bool        // the command can no longer be preempted
+type preemption struct {
+	kindName     string      // kind of the running command
+	newer        chan string // receives the ID of a superseding command
+	supersededBy string      // ID of the command that this one yielded to
+	committed    bool        // the command can no longer be preempted
 }
 
 // preemptionKey is the context key for a handler's *preemption.
-type turnKey struct{}
+type preemptionKey struct{}
 
 const (
-	newerCommand = "newer_command"
-	beforeAll    = " before making any changes"
+	reasonNewerCommand = "newer_command"
+	noChangesSuffix    = " before making any changes"
 )
 
-func gaveWay(to string) string { return "superseded by command " + to }
+func supersededMessage(id string) string { return "superseded by command " + id }
 
 // preempt asks the command to yield to a newer job, if both are of the same
 // kind.
-func (t *turn) overtake(by job) {
-	if t == nil || t.of != by.kind.Name() {
+func (t *preemption) preempt(newer job) {
+	if t == nil || t.kindName != newer.kind.Name() {
 		return
 	}
 	select {
-	case t.newer <- by.id:
+	case t.newer <- newer.id:
 	default: // a request is already pending
 	}
 }
@@ -42,27 +42,27 @@ func (t *turn) overtake(by job) {
 //
 // Only a handler's first call can be preempted, because the handler may make
 // changes after it. Later calls simply run fn.
-func Preemptible(ctx context.Context, do func(context.Context) error) error {
-	t, ok := ctx.Value(turnKey{}).(*turn)
-	if !ok || t.firm {
-		return do(ctx)
+func Preemptible(ctx context.Context, fn func(context.Context) error) error {
+	t, ok := ctx.Value(preemptionKey{}).(*preemption)
+	if !ok || t.committed {
+		return fn(ctx)
 	}
-	doing, cancel := context.WithCancel(ctx)
+	fnCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var watch sync.WaitGroup
-	watch.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		select {
-		case t.by = <-t.newer:
+		case t.supersededBy = <-t.newer:
 			cancel()
-		case <-doing.Done():
+		case <-fnCtx.Done():
 		}
 	})
-	err := do(doing)
+	err := fn(fnCtx)
 	cancel()
-	watch.Wait()
-	t.firm = true
-	if t.by != "" {
-		return errors.New(gaveWay(t.by))
+	wg.Wait()
+	t.committed = true
+	if t.supersededBy != "" {
+		return errors.New(supersededMessage(t.supersededBy))
 	}
 	return err
 }

@@ -17,33 +17,33 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-var errNoAnswer = &net.OpError{Op: "read", Err: errors.New("connection reset by peer")}
+var errNetwork = &net.OpError{Op: "read", Err: errors.New("connection reset by peer")}
 
 // An unverifiable item has no trustworthy ID, so it is neither acked nor
 // rejected. It produces an event and does not block later commands.
-func TestWhatCannotBeBelievedIsAnEvent(t *testing.T) {
+func TestUnverifiableItemRecordsEvent(t *testing.T) {
 	nested := strings.Repeat("[", 10_000) + strings.Repeat("]", 10_000)
-	change := func(do func(*api.CommandItem)) func(r *rig) json.RawMessage {
-		return func(r *rig) json.RawMessage {
+	mutate := func(fn func(*api.CommandItem)) func(f *fixture) json.RawMessage {
+		return func(f *fixture) json.RawMessage {
 			var item api.CommandItem
-			if err := json.Unmarshal(r.stopOf("cmd_bad", "a", "bad"), &item); err != nil {
-				r.t.Fatal(err)
+			if err := json.Unmarshal(f.stopItem("cmd_bad", "a", "bad"), &item); err != nil {
+				f.t.Fatal(err)
 			}
-			do(&item)
+			fn(&item)
 			text, err := json.Marshal(item)
 			if err != nil {
-				r.t.Fatal(err)
+				f.t.Fatal(err)
 			}
 			return text
 		}
 	}
-	signed := func(document string) func(r *rig) json.RawMessage {
-		return func(r *rig) json.RawMessage { return r.sign("node_1", document) }
+	signed := func(document string) func(f *fixture) json.RawMessage {
+		return func(f *fixture) json.RawMessage { return f.sign("node_1", document) }
 	}
-	raw := func(text string) func(r *rig) json.RawMessage {
-		return func(*rig) json.RawMessage { return json.RawMessage(text) }
+	raw := func(text string) func(f *fixture) json.RawMessage {
+		return func(*fixture) json.RawMessage { return json.RawMessage(text) }
 	}
-	for name, item := range map[string]func(r *rig) json.RawMessage{
+	for name, item := range map[string]func(f *fixture) json.RawMessage{
 		"number":        raw(`7`),
 		"null":          raw(`null`),
 		"empty":         raw(``),
@@ -52,24 +52,24 @@ func TestWhatCannotBeBelievedIsAnEvent(t *testing.T) {
 		"HTML":          raw(`<html>`),
 		"deeply nested": raw(nested),
 		"wrong types":   raw(`{"data": {}, "seq": "1", "signature": 7, "key": []}`),
-		"forged seq":    change(func(i *api.CommandItem) { i.Seq++ }),
-		"forged data":   change(func(i *api.CommandItem) { i.Data = strings.Replace(i.Data, "bad", "web", 1) }),
-		"unknown key":   change(func(i *api.CommandItem) { i.Key = "k" }),
-		"no signature":  change(func(i *api.CommandItem) { i.Signature = nil }),
-		"seq 0":         change(func(i *api.CommandItem) { i.Seq = 0 }),
-		"replaced data": change(func(i *api.CommandItem) { i.Data = `{}` }),
-		"wrong node": func(r *rig) json.RawMessage {
-			return r.sign("node_2", `{"id": "cmd_bad", "kind": "stop", "expires_at": "2100-01-01T00:00:00Z"}`)
+		"forged seq":    mutate(func(i *api.CommandItem) { i.Seq++ }),
+		"forged data":   mutate(func(i *api.CommandItem) { i.Data = strings.Replace(i.Data, "bad", "web", 1) }),
+		"unknown key":   mutate(func(i *api.CommandItem) { i.Key = "k" }),
+		"no signature":  mutate(func(i *api.CommandItem) { i.Signature = nil }),
+		"seq 0":         mutate(func(i *api.CommandItem) { i.Seq = 0 }),
+		"replaced data": mutate(func(i *api.CommandItem) { i.Data = `{}` }),
+		"wrong node": func(f *fixture) json.RawMessage {
+			return f.sign("node_2", `{"id": "cmd_bad", "kind": "stop", "expires_at": "2100-01-01T00:00:00Z"}`)
 		},
-		"wrong envelope tag": func(r *rig) json.RawMessage {
-			text, err := json.Marshal(r.signer.Sign(seal.TagTrust, "node_1", 7, []byte(`{"id": "cmd_bad"}`)))
+		"wrong envelope tag": func(f *fixture) json.RawMessage {
+			text, err := json.Marshal(f.signer.Sign(seal.TagTrust, "node_1", 7, []byte(`{"id": "cmd_bad"}`)))
 			if err != nil {
-				r.t.Fatal(err)
+				f.t.Fatal(err)
 			}
 			return text
 		},
-		"wrong signer": func(r *rig) json.RawMessage {
-			return newRig(r.t, "").stopOf("cmd_bad", "a", "bad")
+		"wrong signer": func(f *fixture) json.RawMessage {
+			return newFixture(f.t, "").stopItem("cmd_bad", "a", "bad")
 		},
 		"signed, not JSON":   signed(`stop`),
 		"signed, null":       signed(`null`),
@@ -79,63 +79,63 @@ func TestWhatCannotBeBelievedIsAnEvent(t *testing.T) {
 		"signed, nested":     signed(`{"kind": "stop", "id": "cmd_bad", "expires_at": "2100-01-01T00:00:00Z", "payload": ` + nested + `}`),
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
-				bad := item(r)
-				r.take(r.stopOf("cmd_1", "a", "before"), bad, r.stopOf("cmd_2", "a", "after"))
-				r.Wait()
-				r.saw("before", "after")
-				r.noticed("command_not_verified")
-				if e := r.entry("cmd_bad"); e != nil || !slices.Equal(r.asked, []string{"cmd_1", "cmd_2"}) {
-					t.Errorf("entry = %+v, acks = %v; want the bad item ignored", e, r.asked)
+			withFixture(t, func(f *fixture) {
+				bad := item(f)
+				f.receive(f.stopItem("cmd_1", "a", "before"), bad, f.stopItem("cmd_2", "a", "after"))
+				f.Wait()
+				f.wantRuns("before", "after")
+				f.wantEvent("command_not_verified")
+				if e := f.entry("cmd_bad"); e != nil || !slices.Equal(f.acks, []string{"cmd_1", "cmd_2"}) {
+					t.Errorf("entry = %+v, acks = %v; want the bad item ignored", e, f.acks)
 				}
 			})
 		})
 	}
 }
 
-func TestWhatMayNotRunIsRejectedWithoutAnAck(t *testing.T) {
+func TestInvalidCommandIsRejectedWithoutAck(t *testing.T) {
 	operate := int(api.TierOperate)
-	stop := names("a", "bad")
+	stop := appPayload("a", "bad")
 	for name, c := range map[string]struct {
-		kind, payload string
-		tier          *int
-		change        func(*api.Command)
-		reason, words string
+		kind, payload  string
+		tier           *int
+		mutate         func(*api.Command)
+		reason, substr string
 	}{
-		"unknown kind":  {kind: "shell", payload: stop, reason: "invalid", words: `unsupported command kind "shell"`},
+		"unknown kind":  {kind: "shell", payload: stop, reason: "invalid", substr: `unsupported command kind "shell"`},
 		"no kind":       {payload: stop, reason: "invalid"},
-		"missing field": {kind: "stop", payload: `{}`, reason: "invalid", words: "app_id"},
-		"empty payload": {kind: "stop", payload: `null`, reason: "invalid", words: "app_id"},
-		"array payload": {kind: "stop", payload: `[]`, reason: "invalid", words: "not one of stop"},
-		"wrong type":    {kind: "stop", payload: `{"app_id": 7, "app": "bad"}`, reason: "invalid", words: "not one of stop"},
-		"invalid field": {kind: "deploy", payload: strings.Replace(deployment("a", "bad"), `"x"`, `"a b"`, 1), reason: "invalid", words: "image"},
-		"wrong payload": {kind: "deploy", payload: stop, reason: "invalid", words: "deployment_id"},
-		"tier too low":  {kind: "deploy", payload: deployment("a", "bad"), tier: &operate, reason: "tier_too_low", words: "deploy requires tier 2, but this node allows tier 1"},
-		"no expires_at": {kind: "stop", payload: stop, change: func(c *api.Command) { c.ExpiresAt = time.Time{} }, reason: "invalid", words: "expires_at"},
-		"300 KB":        {kind: "stop", payload: `{"app_id": "a", "app": "bad", "more": "` + strings.Repeat("x", 300_000) + `"}`, reason: "too_large", words: "262144"},
+		"missing field": {kind: "stop", payload: `{}`, reason: "invalid", substr: "app_id"},
+		"empty payload": {kind: "stop", payload: `null`, reason: "invalid", substr: "app_id"},
+		"array payload": {kind: "stop", payload: `[]`, reason: "invalid", substr: "not one of stop"},
+		"wrong type":    {kind: "stop", payload: `{"app_id": 7, "app": "bad"}`, reason: "invalid", substr: "not one of stop"},
+		"invalid field": {kind: "deploy", payload: strings.Replace(deployPayload("a", "bad"), `"x"`, `"a b"`, 1), reason: "invalid", substr: "image"},
+		"wrong payload": {kind: "deploy", payload: stop, reason: "invalid", substr: "deployment_id"},
+		"tier too low":  {kind: "deploy", payload: deployPayload("a", "bad"), tier: &operate, reason: "tier_too_low", substr: "deploy requires tier 2, but this node allows tier 1"},
+		"no expires_at": {kind: "stop", payload: stop, mutate: func(c *api.Command) { c.ExpiresAt = time.Time{} }, reason: "invalid", substr: "expires_at"},
+		"300 KB":        {kind: "stop", payload: `{"app_id": "a", "app": "bad", "more": "` + strings.Repeat("x", 300_000) + `"}`, reason: "too_large", substr: "262144"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
-				r.tier = c.tier
-				r.restart()
-				bad := r.command("cmd_bad", c.kind, c.payload)
-				if c.change != nil {
-					c.change(&bad)
+			withFixture(t, func(f *fixture) {
+				f.tier = c.tier
+				f.restart()
+				bad := f.command("cmd_bad", c.kind, c.payload)
+				if c.mutate != nil {
+					c.mutate(&bad)
 				}
-				r.take(r.item(bad), r.stopOf("cmd_2", "a", "after"))
-				r.Wait()
-				r.saw("after")
-				result := r.ended("cmd_bad", api.OutcomeRejected, c.reason)
-				if !strings.Contains(result.Error, c.words) || result.StartedAt != nil || result.Attempt != 0 {
-					t.Errorf("result = %+v, want no attempts and an error containing %q", result, c.words)
+				f.receive(f.item(bad), f.stopItem("cmd_2", "a", "after"))
+				f.Wait()
+				f.wantRuns("after")
+				result := f.wantResult("cmd_bad", api.OutcomeRejected, c.reason)
+				if !strings.Contains(result.Error, c.substr) || result.StartedAt != nil || result.Attempt != 0 {
+					t.Errorf("result = %+v, want no attempts and an error containing %q", result, c.substr)
 				}
-				if !slices.Equal(r.asked, []string{"cmd_2"}) || r.done != 2 || len(r.events) != 0 {
-					t.Errorf("acks = %v, results = %d, events = %v; want [cmd_2], 2, none", r.asked, r.done, r.events)
+				if !slices.Equal(f.acks, []string{"cmd_2"}) || f.notifications != 2 || len(f.events) != 0 {
+					t.Errorf("acks = %v, results = %d, events = %v; want [cmd_2], 2, none", f.acks, f.notifications, f.events)
 				}
-				r.restart()
-				r.take()
-				r.Wait()
-				r.saw("after")
+				f.restart()
+				f.receive()
+				f.Wait()
+				f.wantRuns("after")
 			})
 		})
 	}
@@ -143,19 +143,19 @@ func TestWhatMayNotRunIsRejectedWithoutAnAck(t *testing.T) {
 
 // A malformed expires_at or start_by must not be treated as "no deadline". The
 // command is rejected and later pruned like any other.
-func TestExpiryThatCannotBeRead(t *testing.T) {
-	const good = `"expires_at": "2000-01-01T01:00:00Z", ` // one hour after synctest's start time
+func TestMalformedDeadlineIsRejected(t *testing.T) {
+	const validExpiry = `"expires_at": "2000-01-01T01:00:00Z", ` // one hour after synctest's start time
 	for _, times := range []string{
 		`"expires_at": ""`, `"expires_at": "soon"`, `"expires_at": 0`, `"expires_at": -1`, `"expires_at": null`, `"expires_at": {}`,
-		`"expires_at": "2100-01-01"`, `"expires_at": "2100-13-01T00:00:00Z"`, good + `"start_by": ""`, good + `"start_by": "soon"`, good + `"start_by": 0`,
+		`"expires_at": "2100-01-01"`, `"expires_at": "2100-13-01T00:00:00Z"`, validExpiry + `"start_by": ""`, validExpiry + `"start_by": "soon"`, validExpiry + `"start_by": 0`,
 	} {
 		t.Run(times, func(t *testing.T) {
-			bubble(t, func(r *rig) {
-				r.take(r.sign("node_1", `{"kind": "stop", "id": "cmd_bad", "payload": `+names("a", "bad")+`, `+times+`}`), r.stopOf("cmd_2", "a", "after"))
-				r.Wait()
-				r.saw("after")
-				r.ended("cmd_bad", api.OutcomeRejected, "invalid")
-				if err := errors.Join(r.journal.Confirm("cmd_bad"), sleep(r.ctx, 8*24*time.Hour), r.journal.Prune()); err != nil || r.entry("cmd_bad") != nil {
+			withFixture(t, func(f *fixture) {
+				f.receive(f.sign("node_1", `{"kind": "stop", "id": "cmd_bad", "payload": `+appPayload("a", "bad")+`, `+times+`}`), f.stopItem("cmd_2", "a", "after"))
+				f.Wait()
+				f.wantRuns("after")
+				f.wantResult("cmd_bad", api.OutcomeRejected, "invalid")
+				if err := errors.Join(f.journal.Confirm("cmd_bad"), sleep(f.ctx, 8*24*time.Hour), f.journal.Prune()); err != nil || f.entry("cmd_bad") != nil {
 					t.Errorf("entry was not pruned after a week: %v", err)
 				}
 			})
@@ -163,37 +163,37 @@ func TestExpiryThatCannotBeRead(t *testing.T) {
 	}
 }
 
-func TestDeepMembersThatNobodyKnowsAreIgnored(t *testing.T) {
-	bubble(t, func(r *rig) {
+func TestDeeplyNestedUnknownFieldIsIgnored(t *testing.T) {
+	withFixture(t, func(f *fixture) {
 		nested := strings.Repeat("[", 9_000) + strings.Repeat("]", 9_000)
-		r.take(r.item(r.command("cmd_1", "stop", `{"app_id": "a", "app": "web", "future_field": `+nested+`}`)))
-		r.Wait()
-		r.ended("cmd_1", api.OutcomeSucceeded, "")
+		f.receive(f.item(f.command("cmd_1", "stop", `{"app_id": "a", "app": "web", "future_field": `+nested+`}`)))
+		f.Wait()
+		f.wantResult("cmd_1", api.OutcomeSucceeded, "")
 	})
 }
 
 func TestRefusedAckNeverRuns(t *testing.T) {
 	for _, code := range []api.Code{api.CommandExpired, api.CommandCanceled, api.CommandFinished, api.CommandLost, api.AckedElsewhere, api.NotFound} {
 		t.Run(string(code), func(t *testing.T) {
-			bubble(t, func(r *rig) {
-				r.answers(func(id string) error {
+			withFixture(t, func(f *fixture) {
+				f.setAckFunc(func(id string) error {
 					if id == "cmd_1" {
 						return api.Errorf(code, "no")
 					}
 					return nil
 				})
-				first := r.stopOf("cmd_1", "a", "refused")
-				r.take(first, r.stopOf("cmd_2", "a", "after"))
-				r.Wait()
-				r.answers(func(string) error { return nil })
-				r.take(first) // redelivered; an ack would now succeed
-				r.restart()
-				r.take(first)
-				r.Wait()
-				r.saw("after")
-				r.at("cmd_1", journal.Refused)
-				if e := r.entry("cmd_1"); e.Reason != string(code) || e.Result != nil || !slices.Equal(r.asked, []string{"cmd_1", "cmd_2"}) {
-					t.Errorf("entry = %+v, acks = %v; want a refusal without a result and one ack each", e, r.asked)
+				first := f.stopItem("cmd_1", "a", "refused")
+				f.receive(first, f.stopItem("cmd_2", "a", "after"))
+				f.Wait()
+				f.setAckFunc(func(string) error { return nil })
+				f.receive(first) // redelivered; an ack would now succeed
+				f.restart()
+				f.receive(first)
+				f.Wait()
+				f.wantRuns("after")
+				f.wantStep("cmd_1", journal.Refused)
+				if e := f.entry("cmd_1"); e.Reason != string(code) || e.Result != nil || !slices.Equal(f.acks, []string{"cmd_1", "cmd_2"}) {
+					t.Errorf("entry = %+v, acks = %v; want a refusal without a result and one ack each", e, f.acks)
 				}
 			})
 		})
@@ -202,9 +202,9 @@ func TestRefusedAckNeverRuns(t *testing.T) {
 
 // Only a definitive error from the server refuses a command. After any other
 // error, the command and those behind it wait for a retry.
-func TestUnansweredAckIsAskedAgain(t *testing.T) {
+func TestFailedAckIsRetried(t *testing.T) {
 	for name, failure := range map[string]error{
-		"network":      errNoAnswer,
+		"network":      errNetwork,
 		"intermediary": &client.IntermediaryError{Status: 403},
 		"unavailable":  api.Errorf(api.Unavailable, "later"),
 		"unknown node": api.Errorf(api.NodeUnknown, "unknown node"),
@@ -212,121 +212,121 @@ func TestUnansweredAckIsAskedAgain(t *testing.T) {
 		"unknown code": api.Errorf("future_code", "from a newer server"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(r *rig) {
-				r.answers(func(string) error { return failure })
-				items := []json.RawMessage{r.stopOf("cmd_1", "a", "one"), r.stopOf("cmd_2", "b", "two")}
-				if err := r.Receive(r.ctx, items); !errors.Is(err, failure) {
+			withFixture(t, func(f *fixture) {
+				f.setAckFunc(func(string) error { return failure })
+				items := []json.RawMessage{f.stopItem("cmd_1", "a", "one"), f.stopItem("cmd_2", "b", "two")}
+				if err := f.Receive(f.ctx, items); !errors.Is(err, failure) {
 					t.Errorf("Receive() = %v, want %v", err, failure)
 				}
-				r.restart()
-				r.Wait()
-				r.saw()
-				r.at("cmd_1", journal.Received)
-				r.at("cmd_2", journal.Received)
-				if !slices.Equal(r.asked, []string{"cmd_1"}) {
-					t.Errorf("acks = %v, want [cmd_1]", r.asked)
+				f.restart()
+				f.Wait()
+				f.wantRuns()
+				f.wantStep("cmd_1", journal.Received)
+				f.wantStep("cmd_2", journal.Received)
+				if !slices.Equal(f.acks, []string{"cmd_1"}) {
+					t.Errorf("acks = %v, want [cmd_1]", f.acks)
 				}
-				r.answers(func(string) error { return nil })
-				r.take() // the server may not redeliver, so the retry must come from the journal
-				r.Wait()
-				r.ended("cmd_1", api.OutcomeSucceeded, "")
-				r.ended("cmd_2", api.OutcomeSucceeded, "")
+				f.setAckFunc(func(string) error { return nil })
+				f.receive() // the server may not redeliver, so the retry must come from the journal
+				f.Wait()
+				f.wantResult("cmd_1", api.OutcomeSucceeded, "")
+				f.wantResult("cmd_2", api.OutcomeSucceeded, "")
 			})
 		})
 	}
 }
 
-func TestServerThatFailsAtOneCommand(t *testing.T) {
-	bubble(t, func(r *rig) {
-		r.answers(func(id string) error {
+func TestServerErrorBlocksOnlyOneLane(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.setAckFunc(func(id string) error {
 			if id == "cmd_1" {
 				return api.Errorf(api.Internal, "injected failure")
 			}
 			return nil
 		})
-		err := r.Receive(r.ctx, []json.RawMessage{
-			r.stopOf("cmd_1", "a", "first"), r.stopOf("cmd_2", "b", "other"), r.stopOf("cmd_3", "a", "second"),
+		err := f.Receive(f.ctx, []json.RawMessage{
+			f.stopItem("cmd_1", "a", "first"), f.stopItem("cmd_2", "b", "other"), f.stopItem("cmd_3", "a", "second"),
 		})
 		if !errors.Is(err, api.Internal) {
 			t.Errorf("Receive() = %v, want api.Internal so that the caller retries", err)
 		}
-		r.Wait()
-		r.saw("other")
-		r.answers(func(string) error { return nil })
-		r.take()
-		r.Wait()
-		r.saw("other", "first", "second")
+		f.Wait()
+		f.wantRuns("other")
+		f.setAckFunc(func(string) error { return nil })
+		f.receive()
+		f.Wait()
+		f.wantRuns("other", "first", "second")
 	})
 }
 
 func TestRedeliveredCommandDoesNotRunAgain(t *testing.T) {
-	bubble(t, func(r *rig) {
-		item := r.stopOf("cmd_1", "a", "web")
-		r.take(item, item)
-		r.take(item)
-		r.Wait()
-		r.take(item)
-		r.restart()
-		r.take(item, item)
-		r.Wait()
-		r.saw("web")
-		r.ended("cmd_1", api.OutcomeSucceeded, "")
-		if r.done != 1 || len(r.events) != 0 {
-			t.Errorf("results = %d, events = %v; want 1, none", r.done, r.events)
+	withFixture(t, func(f *fixture) {
+		item := f.stopItem("cmd_1", "a", "web")
+		f.receive(item, item)
+		f.receive(item)
+		f.Wait()
+		f.receive(item)
+		f.restart()
+		f.receive(item, item)
+		f.Wait()
+		f.wantRuns("web")
+		f.wantResult("cmd_1", api.OutcomeSucceeded, "")
+		if f.notifications != 1 || len(f.events) != 0 {
+			t.Errorf("results = %d, events = %v; want 1, none", f.notifications, f.events)
 		}
 		// A server restored from a backup redelivers finished commands. The
 		// agent resends their results.
-		if err := r.journal.Confirm("cmd_1"); err != nil {
+		if err := f.journal.Confirm("cmd_1"); err != nil {
 			t.Fatal(err)
 		}
-		r.take(item)
-		r.Wait()
-		r.saw("web")
-		r.at("cmd_1", journal.Finished)
-		if r.done != 2 {
+		f.receive(item)
+		f.Wait()
+		f.wantRuns("web")
+		f.wantStep("cmd_1", journal.Finished)
+		if f.notifications != 2 {
 			t.Errorf("no notification to resend the result")
 		}
 	})
 }
 
-func TestSameIDWithOtherContentIsRefused(t *testing.T) {
+func TestConflictingDuplicateIsRefused(t *testing.T) {
 	for _, step := range []string{"running", "finished", "confirmed"} {
 		t.Run(step, func(t *testing.T) {
-			bubble(t, func(r *rig) {
+			withFixture(t, func(f *fixture) {
 				if step == "running" {
-					r.handle = r.slowly
+					f.handle = f.slowHandler
 				}
-				r.take(r.stopOf("cmd_1", "a", "web"))
+				f.receive(f.stopItem("cmd_1", "a", "web"))
 				synctest.Wait() // let it start
 				if step != "running" {
-					r.Wait()
+					f.Wait()
 				}
 				if step == "confirmed" {
-					if err := r.journal.Confirm("cmd_1"); err != nil {
+					if err := f.journal.Confirm("cmd_1"); err != nil {
 						t.Fatal(err)
 					}
 				}
-				before := r.entry("cmd_1").Step
-				r.take(r.stopOf("cmd_1", "a", "other"), r.stopOf("cmd_2", "b", "good"))
-				r.noticed("command_conflict", "cmd_1", "was refused")
+				before := f.entry("cmd_1").Step
+				f.receive(f.stopItem("cmd_1", "a", "other"), f.stopItem("cmd_2", "b", "good"))
+				f.wantEvent("command_conflict", "cmd_1", "was refused")
 				if step != "running" {
-					r.at("cmd_1", before)
+					f.wantStep("cmd_1", before)
 				}
-				r.Wait()
-				r.saw("web", "good")
+				f.Wait()
+				f.wantRuns("web", "good")
 			})
 		})
 	}
 }
 
-func TestMissingKindsAreNamed(t *testing.T) {
-	bubble(t, func(r *rig) {
-		if missing := r.UnhandledKinds(); len(missing) != 0 {
+func TestUnhandledKinds(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		if missing := f.UnhandledKinds(); len(missing) != 0 {
 			t.Errorf("UnhandledKinds() = %v, want none", missing)
 		}
-		r.without = "stop"
-		r.restart()
-		if missing := r.UnhandledKinds(); fmt.Sprint(missing) != "[stop]" {
+		f.omitKind = "stop"
+		f.restart()
+		if missing := f.UnhandledKinds(); fmt.Sprint(missing) != "[stop]" {
 			t.Errorf("UnhandledKinds() = %v, want [stop]", missing)
 		}
 	})

@@ -87,27 +87,27 @@ func (d *Driver) Create(ctx context.Context, s Spec) (id string, err error) {
 		Resources:     container.Resources{NanoCPUs: s.NanoCPUs, Memory: s.MemBytes},
 	}
 	if s.Port != 0 {
-		config.ExposedPorts, host.PortBindings, err = ports(s.Port, s.Publish)
+		config.ExposedPorts, host.PortBindings, err = portBindings(s.Port, s.Publish)
 		if err != nil {
 			return "", err
 		}
 	}
-	err = d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
-		made, err := engine.ContainerCreate(ctx, client.ContainerCreateOptions{Name: s.Name, Config: config, HostConfig: host})
-		id = made.ID
+	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
+		resp, err := engine.ContainerCreate(ctx, client.ContainerCreateOptions{Name: s.Name, Config: config, HostConfig: host})
+		id = resp.ID
 		return err
 	})
 	return id, err
 }
 
-func ports(port int, publish string) (network.PortSet, network.PortMap, error) {
-	own, ok := network.PortFrom(uint16(port), network.TCP)
+func portBindings(port int, publish string) (network.PortSet, network.PortMap, error) {
+	containerPort, ok := network.PortFrom(uint16(port), network.TCP)
 	addr, err := netip.ParseAddrPort(publish)
 	if err != nil || !ok {
 		return nil, nil, fmt.Errorf("cannot publish port %d on %q: expected ADDR:PORT", port, publish)
 	}
 	binding := network.PortBinding{HostIP: addr.Addr(), HostPort: strconv.Itoa(int(addr.Port()))}
-	return network.PortSet{own: {}}, network.PortMap{own: {binding}}, nil
+	return network.PortSet{containerPort: {}}, network.PortMap{containerPort: {binding}}, nil
 }
 
 func policy(r RestartPolicy) container.RestartPolicy {
@@ -120,7 +120,7 @@ func policy(r RestartPolicy) container.RestartPolicy {
 
 // SetRestartPolicy changes the restart policy of a container, which may be running.
 func (d *Driver) SetRestartPolicy(ctx context.Context, id string, r RestartPolicy) error {
-	return d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
+	return d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
 		p := policy(r)
 		_, err := engine.ContainerUpdate(ctx, id, client.ContainerUpdateOptions{RestartPolicy: &p})
 		return err
@@ -129,7 +129,7 @@ func (d *Driver) SetRestartPolicy(ctx context.Context, id string, r RestartPolic
 
 // Start starts a container. It does nothing if the container is running.
 func (d *Driver) Start(ctx context.Context, id string) error {
-	return d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
+	return d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
 		_, err := engine.ContainerStart(ctx, id, client.ContainerStartOptions{})
 		return err
 	})
@@ -138,7 +138,7 @@ func (d *Driver) Start(ctx context.Context, id string) error {
 // Stop signals a container to exit and kills it after grace. It does nothing if
 // the container is not running.
 func (d *Driver) Stop(ctx context.Context, id string, grace time.Duration) error {
-	return d.call(ctx, grace+patience, func(ctx context.Context, engine *client.Client) error {
+	return d.call(ctx, grace+requestTimeout, func(ctx context.Context, engine *client.Client) error {
 		seconds := int(grace.Seconds())
 		_, err := engine.ContainerStop(ctx, id, client.ContainerStopOptions{Timeout: &seconds})
 		return err
@@ -149,7 +149,7 @@ func (d *Driver) Stop(ctx context.Context, id string, grace time.Duration) error
 // container's volumes, including anonymous ones, are retained. Removing a
 // container that does not exist is not an error.
 func (d *Driver) Remove(ctx context.Context, id string) error {
-	err := d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
+	err := d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
 		_, err := engine.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true})
 		return err
 	})
@@ -166,7 +166,7 @@ func (d *Driver) List(ctx context.Context, labels map[string]string) (found []Co
 		filters.Add("label", name+"="+value)
 	}
 	var ids []string
-	err = d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
+	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
 		list, err := engine.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: filters})
 		for _, c := range list.Items {
 			ids = append(ids, c.ID)
@@ -191,55 +191,55 @@ func (d *Driver) List(ctx context.Context, labels map[string]string) (found []Co
 
 // Inspect returns the container with the given ID or name, or [NotFound].
 func (d *Driver) Inspect(ctx context.Context, id string) (c Container, err error) {
-	err = d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
-		seen, err := engine.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
+		resp, err := engine.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
 		if err != nil {
 			return err
 		}
-		if c, err = read(seen.Container); err != nil {
+		if c, err = fromInspect(resp.Container); err != nil {
 			return err
 		}
 		if c.State == Running && c.Restarts > 0 {
-			c.Exit = exitBefore(ctx, engine, c.ID, seen.Container.State)
+			c.Exit = lastExit(ctx, engine, c.ID, resp.Container.State)
 		}
 		return nil
 	})
 	return c, err
 }
 
-func read(seen container.InspectResponse) (Container, error) {
-	if seen.State == nil || seen.Config == nil || seen.HostConfig == nil {
-		return Container{}, fmt.Errorf("inspect container %s: incomplete response from Docker", seen.ID)
+func fromInspect(resp container.InspectResponse) (Container, error) {
+	if resp.State == nil || resp.Config == nil || resp.HostConfig == nil {
+		return Container{}, fmt.Errorf("inspect container %s: incomplete response from Docker", resp.ID)
 	}
 	c := Container{
-		ID: seen.ID, Name: strings.TrimPrefix(seen.Name, "/"), Image: seen.Image, Labels: seen.Config.Labels,
-		State: Exited, Restart: RestartPolicy(seen.HostConfig.RestartPolicy.Name), Restarts: seen.RestartCount,
-		StartedAt: moment(seen.State.StartedAt), StartError: seen.State.Error, MemLimit: seen.HostConfig.Memory,
+		ID: resp.ID, Name: strings.TrimPrefix(resp.Name, "/"), Image: resp.Image, Labels: resp.Config.Labels,
+		State: Exited, Restart: RestartPolicy(resp.HostConfig.RestartPolicy.Name), Restarts: resp.RestartCount,
+		StartedAt: parseTime(resp.State.StartedAt), StartError: resp.State.Error, MemLimit: resp.HostConfig.Memory,
 	}
 	switch {
-	case seen.State.Restarting:
+	case resp.State.Restarting:
 		c.State = Restarting
-	case seen.State.Running:
+	case resp.State.Running:
 		c.State = Running
 	case c.StartedAt.IsZero():
 		c.State = Created
 	}
-	if ended := moment(seen.State.FinishedAt); c.State != Running && !ended.IsZero() {
-		c.Exit = &Exit{Code: seen.State.ExitCode, OOM: seen.State.OOMKilled, At: ended}
+	if finishedAt := parseTime(resp.State.FinishedAt); c.State != Running && !finishedAt.IsZero() {
+		c.Exit = &Exit{Code: resp.State.ExitCode, OOM: resp.State.OOMKilled, At: finishedAt}
 	}
-	c.Unhealthy = seen.State.Health != nil && seen.State.Health.Status == container.Unhealthy
+	c.Unhealthy = resp.State.Health != nil && resp.State.Health.Status == container.Unhealthy
 	return c, nil
 }
 
 // lastExit finds a restarted container's previous exit in the engine's event
 // log, because a restart resets the exit code. It returns nil if the events are
 // no longer available.
-func exitBefore(ctx context.Context, engine *client.Client, id string, state *container.State) (last *Exit) {
-	ctx, cancel := context.WithTimeout(ctx, greeting)
+func lastExit(ctx context.Context, engine *client.Client, id string, state *container.State) (last *Exit) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	ended := moment(state.FinishedAt)
+	finishedAt := parseTime(state.FinishedAt)
 	events := engine.Events(ctx, client.EventsListOptions{
-		Since:   ended.Add(-time.Second).Format(time.RFC3339Nano),
+		Since:   finishedAt.Add(-time.Second).Format(time.RFC3339Nano),
 		Until:   state.StartedAt,
 		Filters: client.Filters{}.Add("container", id).Add("event", "die", "oom"),
 	})
@@ -252,7 +252,7 @@ func exitBefore(ctx context.Context, engine *client.Client, id string, state *co
 				continue
 			}
 			if code, err := strconv.Atoi(e.Actor.Attributes["exitCode"]); err == nil {
-				last = &Exit{Code: code, OOM: oom, At: ended}
+				last = &Exit{Code: code, OOM: oom, At: finishedAt}
 			}
 		case <-events.Err:
 			return last
@@ -262,7 +262,7 @@ func exitBefore(ctx context.Context, engine *client.Client, id string, state *co
 
 // parseTime parses an engine timestamp. It returns the zero time if the
 // timestamp is unset or invalid.
-func moment(text string) time.Time {
+func parseTime(text string) time.Time {
 	at, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil {
 		return time.Time{}

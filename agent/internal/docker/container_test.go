@@ -21,7 +21,7 @@ import (
 
 var program dockertest.Program // compiled once and shared
 
-func TestContainer(t *testing.T) {
+func TestContainerLifecycle(t *testing.T) {
 	d := dockertest.Engine(t)
 	image := program.Image(t)
 	node := dockertest.Node(t)
@@ -33,11 +33,11 @@ func TestContainer(t *testing.T) {
 		}
 	}
 
-	if here, err := d.HasImage(ctx, image); err != nil || !here {
-		t.Fatalf("HasImage() = %t, %v; want true", here, err)
+	if exists, err := d.HasImage(ctx, image); err != nil || !exists {
+		t.Fatalf("HasImage() = %t, %v; want true", exists, err)
 	}
-	if here, err := d.HasImage(ctx, "beckon-test/nothing:1"); err != nil || here {
-		t.Errorf("HasImage(missing) = %t, %v; want false", here, err)
+	if exists, err := d.HasImage(ctx, "beckon-test/nothing:1"); err != nil || exists {
+		t.Errorf("HasImage(missing) = %t, %v; want false", exists, err)
 	}
 	spec := docker.Spec{
 		Name: "beckon-test-" + node, Image: image, Command: []string{"echo", "hello", "wait", "1h"},
@@ -144,8 +144,8 @@ func TestPull(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { dockertest.CLI(t, "image", "rm", image) })
-		if here, err := d.HasImage(t.Context(), image); err != nil || !here {
-			t.Errorf("HasImage() = %t, %v; want true", here, err)
+		if exists, err := d.HasImage(t.Context(), image); err != nil || !exists {
+			t.Errorf("HasImage() = %t, %v; want true", exists, err)
 		}
 	})
 

@@ -21,10 +21,10 @@ import (
 
 // Request timeouts.
 const (
-	greeting = 10 * time.Second // connecting and other quick requests
-	patience = time.Minute      // all other requests
-	quiet    = 2 * time.Minute  // a pull that makes no progress
-	longest  = time.Hour        // a whole pull or log stream
+	connectTimeout      = 10 * time.Second // connecting and other quick requests
+	requestTimeout      = time.Minute      // all other requests
+	defaultStallTimeout = 2 * time.Minute  // a pull that makes no progress
+	streamTimeout       = time.Hour        // a whole pull or log stream
 )
 
 // DialFunc opens a network connection, like [net.Dialer.DialContext].
@@ -33,10 +33,10 @@ type DialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 // Driver is a client for one Docker engine. It connects on demand, so it can be
 // created before the engine is running and survives engine restarts.
 type Driver struct {
-	dialContext DialFunc
-	host        string // as configured, for error messages
-	at          *url.URL
-	quiet       time.Duration
+	dialContext  DialFunc
+	host         string // as configured, for error messages
+	hostURL      *url.URL
+	stallTimeout time.Duration
 
 	mu     sync.Mutex
 	engine *client.Client // nil until an API version is negotiated
@@ -48,15 +48,15 @@ type Driver struct {
 // only if the configuration is invalid.
 func New(host string, dial DialFunc) (*Driver, error) {
 	host = cmp.Or(host, os.Getenv(client.EnvOverrideHost), client.DefaultDockerHost)
-	at, err := client.ParseHostURL(host)
-	if err != nil || at.Scheme != "unix" && at.Scheme != "tcp" {
+	hostURL, err := client.ParseHostURL(host)
+	if err != nil || hostURL.Scheme != "unix" && hostURL.Scheme != "tcp" {
 		return nil, fmt.Errorf("invalid Docker host %q: set DOCKER_HOST to unix:///path or tcp://host:port", host)
 	}
 	if dial == nil {
-		dial = (&net.Dialer{Timeout: greeting}).DialContext
+		dial = (&net.Dialer{Timeout: connectTimeout}).DialContext
 	}
-	d := &Driver{dialContext: dial, host: host, at: at, quiet: quiet}
-	engine, err := d.open()
+	d := &Driver{dialContext: dial, host: host, hostURL: hostURL, stallTimeout: defaultStallTimeout}
+	engine, err := d.newClient()
 	if err != nil {
 		return nil, fmt.Errorf("create Docker client (check DOCKER_HOST, DOCKER_CERT_PATH and DOCKER_TLS_VERIFY): %w", err)
 	}
@@ -75,7 +75,7 @@ func (d *Driver) Close() error {
 
 // Version returns the engine's version, such as "20.10.24".
 func (d *Driver) Version(ctx context.Context) (version string, err error) {
-	err = d.call(ctx, greeting, func(ctx context.Context, engine *client.Client) error {
+	err = d.call(ctx, connectTimeout, func(ctx context.Context, engine *client.Client) error {
 		v, err := engine.ServerVersion(ctx, client.ServerVersionOptions{})
 		version, _, _ = strings.Cut(v.Version, "+") // drop distribution suffixes such as +dfsg1
 		return err
@@ -86,21 +86,21 @@ func (d *Driver) Version(ctx context.Context) (version string, err error) {
 // call runs fn with a timeout and translates its error. If an upgraded engine
 // rejects the negotiated API version, the request has had no effect, so call
 // renegotiates and retries once.
-func (d *Driver) call(ctx context.Context, limit time.Duration, do func(context.Context, *client.Client) error) error {
-	bounded, cancel := context.WithTimeout(ctx, limit)
+func (d *Driver) call(ctx context.Context, timeout time.Duration, fn func(context.Context, *client.Client) error) error {
+	callCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	engine, err := d.connect(bounded)
+	engine, err := d.connect(callCtx)
 	if err != nil {
-		return d.explain(ctx, err)
+		return d.translateError(ctx, err)
 	}
-	err = do(bounded, engine)
+	err = fn(callCtx, engine)
 	if err != nil && strings.Contains(err.Error(), "client version ") {
-		d.forget(engine)
-		if engine, err = d.connect(bounded); err == nil {
-			err = do(bounded, engine)
+		d.dropClient(engine)
+		if engine, err = d.connect(callCtx); err == nil {
+			err = fn(callCtx, engine)
 		}
 	}
-	return d.explain(ctx, err)
+	return d.translateError(ctx, err)
 }
 
 // connect returns the client, negotiating the API version on first use. The
@@ -113,11 +113,11 @@ func (d *Driver) connect(ctx context.Context) (*client.Client, error) {
 	if engine != nil {
 		return engine, nil
 	}
-	engine, err := d.open()
+	engine, err := d.newClient()
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, greeting)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if _, err := engine.Ping(ctx, client.PingOptions{NegotiateAPIVersion: true}); err != nil {
 		if errdefs.IsInvalidArgument(err) {
@@ -131,7 +131,7 @@ func (d *Driver) connect(ctx context.Context) (*client.Client, error) {
 	return engine, nil
 }
 
-func (d *Driver) forget(engine *client.Client) {
+func (d *Driver) dropClient(engine *client.Client) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.engine == engine {
@@ -139,19 +139,19 @@ func (d *Driver) forget(engine *client.Client) {
 	}
 }
 
-func (d *Driver) open() (*client.Client, error) {
+func (d *Driver) newClient() (*client.Client, error) {
 	return client.New(client.FromEnv, client.WithHost(d.host), client.WithDialContext(d.dial))
 }
 
 // dial translates connection errors itself, because the client discards their
 // cause.
 func (d *Driver) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	if d.at.Scheme == "unix" {
-		network, addr = "unix", d.at.Host
+	if d.hostURL.Scheme == "unix" {
+		network, addr = "unix", d.hostURL.Host
 	}
 	conn, err := d.dialContext(ctx, network, addr)
 	if err == nil || ctx.Err() != nil {
 		return conn, err
 	}
-	return nil, d.unreachable(err)
+	return nil, d.dialError(err)
 }

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-func TestNewRefusesWhatCannotWork(t *testing.T) {
+func TestNewValidatesHost(t *testing.T) {
 	for _, host := range []string{"nonsense", "ssh://root@example.com", "unix://", "npipe:////./pipe/docker_engine"} {
 		if _, err := New(host, nil); err == nil || !strings.Contains(err.Error(), "DOCKER_HOST") {
 			t.Errorf("New(%q) = %v, want an error that mentions DOCKER_HOST", host, err)
@@ -31,7 +31,7 @@ func TestNewRefusesWhatCannotWork(t *testing.T) {
 	}
 }
 
-func TestUnreachable(t *testing.T) {
+func TestDialError(t *testing.T) {
 	d := &Driver{host: "unix:///x.sock"}
 	for cause, want := range map[error]Reason{
 		fs.ErrPermission:           Forbidden,
@@ -39,7 +39,7 @@ func TestUnreachable(t *testing.T) {
 		syscall.ECONNREFUSED:       Unavailable,
 		errors.New("no such host"): Unavailable,
 	} {
-		err := d.unreachable(&net.OpError{Op: "dial", Net: "unix", Err: cause})
+		err := d.dialError(&net.OpError{Op: "dial", Net: "unix", Err: cause})
 		if !errors.Is(err, want) || !strings.Contains(err.Error(), "unix:///x.sock") || !strings.Contains(err.Error(), ": ") {
 			t.Errorf("dialError(%v) = %v (%s), want %s", cause, err, err.Reason, want)
 		}
@@ -48,7 +48,7 @@ func TestUnreachable(t *testing.T) {
 
 // fakeEngine returns a driver connected to handler, for failures that cannot be
 // triggered in a real engine.
-func fake(t *testing.T, handler http.HandlerFunc) *Driver {
+func fakeEngine(t *testing.T, handler http.HandlerFunc) *Driver {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "docker.sock")
 	l, err := net.Listen("unix", socket)
@@ -70,15 +70,15 @@ func fake(t *testing.T, handler http.HandlerFunc) *Driver {
 	return d
 }
 
-func TestEngineThatIsTooOld(t *testing.T) {
-	d := fake(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Api-Version", "1.24") })
+func TestOldEngineIsRejected(t *testing.T) {
+	d := fakeEngine(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Api-Version", "1.24") })
 	if _, err := d.Version(t.Context()); !errors.Is(err, TooOld) {
 		t.Errorf("Version() = %v, want TooOld", err)
 	}
 }
 
-func TestEngineThatBreaksOff(t *testing.T) {
-	d := fake(t, func(w http.ResponseWriter, r *http.Request) {
+func TestDroppedConnectionIsUnresponsive(t *testing.T) {
+	d := fakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Api-Version", "1.41")
 		if !strings.HasSuffix(r.URL.Path, "/_ping") {
 			panic(http.ErrAbortHandler)
@@ -91,9 +91,9 @@ func TestEngineThatBreaksOff(t *testing.T) {
 
 // An engine upgraded while the agent is running may reject the previously
 // negotiated API version.
-func TestEngineThatWasUpgraded(t *testing.T) {
+func TestRenegotiatesAfterEngineUpgrade(t *testing.T) {
 	var upgraded atomic.Bool
-	d := fake(t, func(w http.ResponseWriter, r *http.Request) {
+	d := fakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
 		version := "1.41"
 		if upgraded.Load() {
 			version = "1.50"
@@ -118,30 +118,30 @@ func TestEngineThatWasUpgraded(t *testing.T) {
 }
 
 // A request to a hung engine must not keep other requests from timing out.
-func TestEngineThatHangs(t *testing.T) {
+func TestHungEngineHonorsContext(t *testing.T) {
 	release := make(chan struct{})
-	d := fake(t, func(_ http.ResponseWriter, _ *http.Request) { <-release })
+	d := fakeEngine(t, func(_ http.ResponseWriter, _ *http.Request) { <-release })
 	defer close(release)
-	long, end := context.WithCancel(t.Context())
-	ended := make(chan error)
+	longCtx, cancelLong := context.WithCancel(t.Context())
+	done := make(chan error)
 	go func() {
-		_, err := d.Version(long)
-		ended <- err
+		_, err := d.Version(longCtx)
+		done <- err
 	}()
-	short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	shortCtx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
-	if _, err := d.Version(short); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := d.Version(shortCtx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Version() = %v, want context.DeadlineExceeded", err)
 	}
-	end()
-	if err := <-ended; !errors.Is(err, context.Canceled) {
+	cancelLong()
+	if err := <-done; !errors.Is(err, context.Canceled) {
 		t.Errorf("Version() = %v, want context.Canceled", err)
 	}
 }
 
-func TestPullThatStalls(t *testing.T) {
+func TestStalledPullTimesOut(t *testing.T) {
 	release := make(chan struct{})
-	d := fake(t, func(w http.ResponseWriter, r *http.Request) {
+	d := fakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Api-Version", "1.41")
 		if strings.HasSuffix(r.URL.Path, "/images/create") {
 			fmt.Fprintln(w, `{"status":"Downloading","id":"1"}`)
@@ -150,50 +150,50 @@ func TestPullThatStalls(t *testing.T) {
 		}
 	})
 	defer close(release)
-	d.quiet = 200 * time.Millisecond
+	d.stallTimeout = 200 * time.Millisecond
 	if err := d.Pull(t.Context(), "web:1"); !errors.Is(err, RegistryUnreachable) || !strings.Contains(err.Error(), "no progress for 200ms") {
 		t.Errorf("Pull() = %v, want a stall error", err)
 	}
 }
 
 // Canceling Follow must close the request, or the engine would keep streaming.
-func TestFollowEndsTheRequest(t *testing.T) {
-	asked, ended := make(chan struct{}), make(chan struct{})
-	d := fake(t, func(w http.ResponseWriter, r *http.Request) {
+func TestFollowCancelClosesRequest(t *testing.T) {
+	started, done := make(chan struct{}), make(chan struct{})
+	d := fakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Api-Version", "1.41")
 		if strings.HasSuffix(r.URL.Path, "/logs") {
 			_ = http.NewResponseController(w).Flush()
-			close(asked)
+			close(started)
 			<-r.Context().Done()
-			close(ended)
+			close(done)
 		}
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		<-asked
+		<-started
 		cancel()
 	}()
 	if err := d.Follow(ctx, "x", time.Time{}, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("Follow() = %v, want context.Canceled", err)
 	}
-	<-ended
+	<-done
 }
 
-func TestPortTaken(t *testing.T) {
+func TestPortInUse(t *testing.T) {
 	for _, text := range []string{
 		"driver failed programming external connectivity on endpoint x: Bind for 0.0.0.0:80 failed: port is already allocated",
 		"driver failed programming external connectivity on endpoint x: Error starting userland proxy: listen tcp4 0.0.0.0:80: bind: address already in use",
 		"failed to set up container networking: driver failed programming external connectivity on endpoint x: failed to bind host port 0.0.0.0:80/tcp",
 	} {
 		d := &Driver{}
-		if err := d.explain(t.Context(), errors.New("Error response from daemon: "+text)); !errors.Is(err, PortInUse) || strings.HasPrefix(err.Error(), "Error response") {
+		if err := d.translateError(t.Context(), errors.New("Error response from daemon: "+text)); !errors.Is(err, PortInUse) || strings.HasPrefix(err.Error(), "Error response") {
 			t.Errorf("translateError(%q) = %v, want PortInUse without the daemon prefix", text, err)
 		}
 	}
 }
 
-func TestSaid(t *testing.T) {
-	got := said(errors.New("Error response from daemon: two\n  lines " + strings.Repeat("é", 1000)))
+func TestEngineMessage(t *testing.T) {
+	got := engineMessage(errors.New("Error response from daemon: two\n  lines " + strings.Repeat("é", 1000)))
 	if !strings.HasPrefix(got, "two lines é") || len(got) > 610 {
 		t.Errorf("engineMessage() = %q, want one truncated line", got)
 	}

@@ -54,17 +54,17 @@ func (e *Error) Is(target error) bool { return target == e.Reason }
 
 // translateError converts a Docker client error to an *Error. If ctx is done,
 // it wraps ctx.Err() instead.
-func (d *Driver) explain(ctx context.Context, err error) error {
+func (d *Driver) translateError(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	if known, ok := errors.AsType[*Error](err); ok {
-		return known
+	if driverErr, ok := errors.AsType[*Error](err); ok {
+		return driverErr
 	}
-	if ended := ctx.Err(); ended != nil {
-		return fmt.Errorf("no response from the Docker engine at %s: %w", d.host, ended)
+	if ctxErr := ctx.Err(); ctxErr != nil {
+		return fmt.Errorf("no response from the Docker engine at %s: %w", d.host, ctxErr)
 	}
-	text := said(err)
+	text := engineMessage(err)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return &Error{Unresponsive, fmt.Sprintf(
@@ -76,7 +76,7 @@ func (d *Driver) explain(ctx context.Context, err error) error {
 		return &Error{NotFound, text}
 	case errdefs.IsConflict(err) && strings.Contains(text, "is already in use by container"):
 		return &Error{NameInUse, text}
-	case portTaken(text):
+	case isPortInUse(text):
 		return &Error{PortInUse, text}
 	case strings.Contains(text, "logging driver does not support reading"):
 		return &Error{LogsUnavailable, "logs are unavailable: the container's log driver does not support reading"}
@@ -85,7 +85,7 @@ func (d *Driver) explain(ctx context.Context, err error) error {
 }
 
 // dialError converts a connection failure to an *Error with a remedy.
-func (d *Driver) unreachable(err error) *Error {
+func (d *Driver) dialError(err error) *Error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return &Error{Forbidden, fmt.Sprintf("permission denied for the Docker engine at %s: "+
@@ -102,7 +102,7 @@ func (d *Driver) unreachable(err error) *Error {
 }
 
 // engineMessage returns the engine's error message as one truncated line.
-func said(err error) string {
+func engineMessage(err error) string {
 	text := strings.TrimPrefix(err.Error(), "Error response from daemon: ")
 	text = strings.Join(strings.Fields(text), " ")
 	if len(text) > 600 {
@@ -112,9 +112,9 @@ func said(err error) string {
 }
 
 // isPortInUse matches the port conflict messages of different Docker versions.
-func portTaken(text string) bool {
-	for _, words := range []string{"port is already allocated", "address already in use", "failed to bind host port"} {
-		if strings.Contains(text, words) {
+func isPortInUse(text string) bool {
+	for _, pattern := range []string{"port is already allocated", "address already in use", "failed to bind host port"} {
+		if strings.Contains(text, pattern) {
 			return true
 		}
 	}

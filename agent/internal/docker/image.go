@@ -16,7 +16,7 @@ func (d *Driver) HasImage(ctx context.Context, image string) (bool, error) {
 	if _, err := reference.ParseAnyReference(image); err != nil {
 		return false, &Error{Refused, fmt.Sprintf("invalid image reference %q (example: registry/name:tag)", image)}
 	}
-	err := d.call(ctx, patience, func(ctx context.Context, engine *client.Client) error {
+	err := d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
 		_, err := engine.ImageInspect(ctx, image)
 		return err
 	})
@@ -29,22 +29,22 @@ func (d *Driver) HasImage(ctx context.Context, image string) (bool, error) {
 // Pull downloads image from its registry. It fails after two minutes without
 // progress or one hour in total.
 func (d *Driver) Pull(ctx context.Context, image string) error {
-	return d.call(ctx, longest, func(ctx context.Context, engine *client.Client) error {
-		pulling, stop := context.WithCancel(ctx)
+	return d.call(ctx, streamTimeout, func(ctx context.Context, engine *client.Client) error {
+		pullCtx, stop := context.WithCancel(ctx)
 		defer stop()
-		silence := time.AfterFunc(d.quiet, stop)
-		defer silence.Stop()
-		err := pull(pulling, engine, image, func() { silence.Reset(d.quiet) })
+		stallTimer := time.AfterFunc(d.stallTimeout, stop)
+		defer stallTimer.Stop()
+		err := pull(pullCtx, engine, image, func() { stallTimer.Reset(d.stallTimeout) })
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return err
-		case pulling.Err() != nil:
+		case pullCtx.Err() != nil:
 			return &Error{RegistryUnreachable, fmt.Sprintf(
-				"pull of image %s made no progress for %s: check this node's network", image, d.quiet)}
+				"pull of image %s made no progress for %s: check this node's network", image, d.stallTimeout)}
 		case client.IsErrConnectionFailed(err):
 			return err
 		}
-		return registryError(image, said(err))
+		return registryError(image, engineMessage(err))
 	})
 }
 
@@ -68,11 +68,11 @@ func pull(ctx context.Context, engine *client.Client, image string, progress fun
 // registryError classifies a pull error by its text. Docker has no error codes
 // that distinguish a missing tag from an authentication or network failure.
 func registryError(image, text string) *Error {
-	low := strings.ToLower(text)
+	lower := strings.ToLower(text)
 	for _, rule := range []struct {
-		reason Reason
-		says   string
-		words  []string
+		reason   Reason
+		format   string
+		patterns []string
 	}{
 		{
 			RegistryBusy, "registry for image %s is temporarily unavailable: try again later",
@@ -94,9 +94,9 @@ func registryError(image, text string) *Error {
 			},
 		},
 	} {
-		for _, word := range rule.words {
-			if strings.Contains(low, word) {
-				return &Error{rule.reason, fmt.Sprintf(rule.says, image) + " (Docker: " + text + ")"}
+		for _, pattern := range rule.patterns {
+			if strings.Contains(lower, pattern) {
+				return &Error{rule.reason, fmt.Sprintf(rule.format, image) + " (Docker: " + text + ")"}
 			}
 		}
 	}

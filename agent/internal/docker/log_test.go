@@ -25,31 +25,31 @@ func TestLog(t *testing.T) {
 	}
 	t.Run("rotation", func(t *testing.T) {
 		testenv.Full(t)
-		logThatTurns(t, d, create("--log-opt=max-size=8k", "--log-opt=max-file=3", image, "tick", "30ms", "150"))
+		testLogRotation(t, d, create("--log-opt=max-size=8k", "--log-opt=max-file=3", image, "tick", "30ms", "150"))
 	})
-	t.Run("no log driver", func(t *testing.T) { logThatIsNotKept(t, d, create("--log-driver=none", image, "echo", "x")) })
+	t.Run("no log driver", func(t *testing.T) { testLogsUnavailable(t, d, create("--log-driver=none", image, "echo", "x")) })
 	t.Run("long and binary lines", func(t *testing.T) {
-		linesOfAnyKind(t, d, create(image, "echo", strings.Repeat("é", 20_000), "raw", "echo-stderr", "end"))
+		testLogSanitizing(t, d, create(image, "echo", strings.Repeat("é", 20_000), "raw", "echo-stderr", "end"))
 	})
-	t.Run("cancel", func(t *testing.T) { followThatIsLeft(t, d, create(image, "echo", "one", "wait", "1h")) })
+	t.Run("cancel", func(t *testing.T) { testFollowCancel(t, d, create(image, "echo", "one", "wait", "1h")) })
 }
 
 // testLogRotation follows a log through rotations and a restart and checks that
 // no line is lost or repeated. The log rotates only every two seconds because
 // Docker itself drops lines if it falls more than one rotation behind.
-func logThatTurns(t *testing.T, d *docker.Driver, id string) {
+func testLogRotation(t *testing.T, d *docker.Driver, id string) {
 	var got []api.LogLine
-	keep := func(l api.LogLine) error {
+	collect := func(l api.LogLine) error {
 		got = append(got, l)
 		return nil
 	}
-	for life := range 2 {
+	for run := range 2 {
 		dockertest.CLI(t, "start", id)
 		after := time.Time{}
-		if life > 0 {
+		if run > 0 {
 			after = got[len(got)-1].At
 		}
-		if err := d.Follow(t.Context(), id, after, keep); err != nil {
+		if err := d.Follow(t.Context(), id, after, collect); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -63,15 +63,15 @@ func logThatTurns(t *testing.T, d *docker.Driver, id string) {
 	}
 	last := got[len(got)-1]
 	got = nil
-	if err := d.Read(t.Context(), id, time.Time{}, 1, keep); err != nil || !slices.Equal(got, []api.LogLine{last}) {
+	if err := d.Read(t.Context(), id, time.Time{}, 1, collect); err != nil || !slices.Equal(got, []api.LogLine{last}) {
 		t.Errorf("Read(limit 1) = %+v, %v; want the last line", got, err)
 	}
-	if err := d.Read(t.Context(), id, time.Time{}, 0, keep); err != nil || len(got) != 1 {
+	if err := d.Read(t.Context(), id, time.Time{}, 0, collect); err != nil || len(got) != 1 {
 		t.Errorf("Read(limit 0) returned %d lines, %v; want none", len(got)-1, err)
 	}
 }
 
-func logThatIsNotKept(t *testing.T, d *docker.Driver, id string) {
+func testLogsUnavailable(t *testing.T, d *docker.Driver, id string) {
 	dockertest.CLI(t, "start", id)
 	for name, err := range map[string]error{
 		"read":   d.Read(t.Context(), id, time.Time{}, -1, nil),
@@ -85,7 +85,7 @@ func logThatIsNotKept(t *testing.T, d *docker.Driver, id string) {
 
 // testLogSanitizing checks that long lines are truncated and invalid UTF-8 is
 // replaced.
-func linesOfAnyKind(t *testing.T, d *docker.Driver, id string) {
+func testLogSanitizing(t *testing.T, d *docker.Driver, id string) {
 	dockertest.CLI(t, "start", id)
 	var got []string
 	err := d.Follow(t.Context(), id, time.Time{}, func(l api.LogLine) error {
@@ -102,7 +102,7 @@ func linesOfAnyKind(t *testing.T, d *docker.Driver, id string) {
 	}
 }
 
-func followThatIsLeft(t *testing.T, d *docker.Driver, id string) {
+func testFollowCancel(t *testing.T, d *docker.Driver, id string) {
 	dockertest.CLI(t, "start", id)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -11,7 +11,7 @@ import (
 
 // statsTimeout is short because Docker can hang on one container's stats while
 // still serving the others.
-const glimpse = 2 * time.Second
+const statsTimeout = 2 * time.Second
 
 // Usage is a container's resource usage.
 type Usage struct {
@@ -40,14 +40,14 @@ type stats struct {
 
 // Usage returns the resource usage of a running container.
 func (d *Driver) Usage(ctx context.Context, id string) (u Usage, err error) {
-	err = d.call(ctx, glimpse, func(ctx context.Context, engine *client.Client) error {
-		answer, err := engine.ContainerStats(ctx, id, client.ContainerStatsOptions{})
+	err = d.call(ctx, statsTimeout, func(ctx context.Context, engine *client.Client) error {
+		resp, err := engine.ContainerStats(ctx, id, client.ContainerStatsOptions{})
 		if err != nil {
 			return err
 		}
-		defer answer.Body.Close()
+		defer resp.Body.Close()
 		var s stats
-		if err := json.NewDecoder(answer.Body).Decode(&s); err != nil {
+		if err := json.NewDecoder(resp.Body).Decode(&s); err != nil {
 			return fmt.Errorf("read usage of container %s: %w", id, err)
 		}
 		u, err = s.usage()
@@ -57,12 +57,12 @@ func (d *Driver) Usage(ctx context.Context, id string) (u Usage, err error) {
 }
 
 func (s stats) usage() (Usage, error) {
-	dropped := s.Memory.Stats.V2
+	cache := s.Memory.Stats.V2
 	if s.Memory.Stats.V1 != nil {
-		dropped = *s.Memory.Stats.V1
+		cache = *s.Memory.Stats.V1
 	}
 	if s.Read.IsZero() || s.CPU.Usage.Total <= 0 {
 		return Usage{}, &Error{Refused, "no usage data for the container: it may have just exited"}
 	}
-	return Usage{CPU: time.Duration(s.CPU.Usage.Total), MemBytes: max(0, s.Memory.Usage-dropped), At: s.Read}, nil
+	return Usage{CPU: time.Duration(s.CPU.Usage.Total), MemBytes: max(0, s.Memory.Usage-cache), At: s.Read}, nil
 }

@@ -20,32 +20,32 @@ import (
 )
 
 // snapshot is a copy of a journal file taken just after it was opened.
-type specimen struct {
+type snapshot struct {
 	epoch    string
 	file     []byte
 	commands int
 }
 
-func written(t *testing.T, commands int) specimen {
+func newSnapshot(t *testing.T, commands int) snapshot {
 	t.Helper()
-	b := open(t)
+	f := newFixture(t)
 	for i := range commands {
 		id := fmt.Sprintf("cmd_%03d", i)
-		_, err := b.Receive(id, int64(i+1), strings.Replace(command(id, noon), "{}", `{"env":"`+strings.Repeat("x", i*500)+`"}`, 1))
-		b.must(err)
+		_, err := f.Receive(id, int64(i+1), strings.Replace(command(id, noon), "{}", `{"env":"`+strings.Repeat("x", i*500)+`"}`, 1))
+		f.must(err)
 		if i%2 == 0 {
-			b.must(b.Finish(id, api.Result{Status: api.OutcomeSucceeded}))
+			f.must(f.Finish(id, api.Result{Status: api.OutcomeSucceeded}))
 		}
 	}
-	b.reopen()
-	b.reopen()
-	file, err := os.ReadFile(b.path)
-	b.must(err)
-	return specimen{b.Session().Epoch, file, commands}
+	f.reopen()
+	f.reopen()
+	file, err := os.ReadFile(f.path)
+	f.must(err)
+	return snapshot{f.Session().Epoch, file, commands}
 }
 
 // corruptions returns corrupted variants of the file, by name.
-func (s specimen) damaged() map[string][]byte {
+func (s snapshot) corruptions() map[string][]byte {
 	noise := make([]byte, len(s.file))
 	rand.NewChaCha8([32]byte{}).Read(noise)
 	cases := map[string][]byte{
@@ -74,17 +74,17 @@ func (s specimen) damaged() map[string][]byte {
 
 // After any corruption, the journal either opens with all its entries or is
 // quarantined and replaced by one with a new epoch.
-func TestDamagedJournalIsPutAside(t *testing.T) {
+func TestCorruptJournalIsQuarantined(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	for _, s := range []specimen{written(t, 0), written(t, 12)} {
-		survived, cases := 0, s.damaged()
+	for _, s := range []snapshot{newSnapshot(t, 0), newSnapshot(t, 12)} {
+		survived, cases := 0, s.corruptions()
 		for name, data := range cases {
 			path := filepath.Join(t.TempDir(), "journal.db")
 			if err := os.WriteFile(path, data, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if wholeAgain(t, name, path, s) {
+			if opensIntact(t, name, path, s) {
 				survived++
 			}
 		}
@@ -94,27 +94,27 @@ func TestDamagedJournalIsPutAside(t *testing.T) {
 	}
 }
 
-func TestWhatStandsInItsPlace(t *testing.T) {
-	s := written(t, 3)
+func TestOpenHandlesWrongFileTypeAndMode(t *testing.T) {
+	s := newSnapshot(t, 3)
 	path := filepath.Join(t.TempDir(), "journal.db")
 	if err := os.MkdirAll(filepath.Join(path, "not", "empty"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if wholeAgain(t, "directory", path, s) {
+	if opensIntact(t, "directory", path, s) {
 		t.Error("a directory was accepted as a journal")
 	}
 	path = filepath.Join(t.TempDir(), "journal.db")
 	if err := errors.Join(os.WriteFile(path, s.file, 0o600), os.Chmod(path, 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	if !wholeAgain(t, "world-readable", path, s) {
+	if !opensIntact(t, "world-readable", path, s) {
 		t.Error("a world-readable journal was treated as corrupt")
 	}
 }
 
 // opensIntact opens the journal and reports whether it still has all its
 // entries. If not, it checks that the journal is empty and reports corruption.
-func wholeAgain(t *testing.T, name, path string, s specimen) bool {
+func opensIntact(t *testing.T, name, path string, s snapshot) bool {
 	t.Helper()
 	j, err := journal.Open(path, func() time.Time { return noon })
 	if err != nil {
@@ -122,27 +122,27 @@ func wholeAgain(t *testing.T, name, path string, s specimen) bool {
 		return false
 	}
 	all, err := j.List(journal.Received, journal.Finished)
-	damage, now := j.Corruption(), j.Session()
+	corruption, session := j.Corruption(), j.Session()
 	if err := errors.Join(err, j.Close()); err != nil {
 		t.Errorf("%s: %v", name, err)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%s: Stat() = %v, %v; want mode 0600", name, info, err)
 	}
-	aside, err := filepath.Glob(path + ".corrupt-*")
+	quarantined, err := filepath.Glob(path + ".corrupt-*")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if damage == nil {
-		if now.Epoch != s.epoch || len(all) != s.commands || len(aside) != 0 {
-			t.Errorf("%s: unreported data loss: %d commands, epoch %s, quarantined %v", name, len(all), now.Epoch, aside)
+	if corruption == nil {
+		if session.Epoch != s.epoch || len(all) != s.commands || len(quarantined) != 0 {
+			t.Errorf("%s: unreported data loss: %d commands, epoch %s, quarantined %v", name, len(all), session.Epoch, quarantined)
 		}
 		return true
 	}
-	if now.Epoch == s.epoch || now.Starts != 1 || len(all) != 0 || len(aside) != 1 || !strings.Contains(damage.Error(), aside[0]) {
-		t.Errorf("%s: want a new journal after %v; got %d commands, epoch %s, quarantined %v", name, damage, len(all), now.Epoch, aside)
+	if session.Epoch == s.epoch || session.Starts != 1 || len(all) != 0 || len(quarantined) != 1 || !strings.Contains(corruption.Error(), quarantined[0]) {
+		t.Errorf("%s: want a new journal after %v; got %d commands, epoch %s, quarantined %v", name, corruption, len(all), session.Epoch, quarantined)
 	}
-	if j, err = journal.Open(path, time.Now); err != nil || j.Corruption() != nil || j.Session().Starts != 2 || j.Session().Epoch != now.Epoch {
+	if j, err = journal.Open(path, time.Now); err != nil || j.Corruption() != nil || j.Session().Starts != 2 || j.Session().Epoch != session.Epoch {
 		t.Errorf("%s: replacement journal did not reopen cleanly: %v", name, err)
 	}
 	if err == nil {
@@ -157,22 +157,22 @@ func wholeAgain(t *testing.T, name, path string, s specimen) bool {
 // An empty file results from data loss or a power failure during the first
 // start. Either way it starts a new epoch, with nothing to quarantine.
 func TestEmptyJournalIsANewEpoch(t *testing.T) {
-	b := open(t)
-	b.receive("cmd_1", 7)
-	epoch := b.Session().Epoch
-	b.must(b.Close())
-	b.must(os.Truncate(b.path, 0))
-	b.Journal = nil
-	b.reopen()
-	seq, err := b.HighestSeq()
-	if now := b.Session(); now.Epoch == epoch || now.Starts != 1 || seq != 0 || err != nil || b.entry("cmd_1") != nil || b.Corruption() != nil {
-		t.Errorf("want an empty journal replacing epoch %s; got %s, seq %d, %v, %v", epoch, now, seq, err, b.Corruption())
+	f := newFixture(t)
+	f.receive("cmd_1", 7)
+	epoch := f.Session().Epoch
+	f.must(f.Close())
+	f.must(os.Truncate(f.path, 0))
+	f.Journal = nil
+	f.reopen()
+	seq, err := f.HighestSeq()
+	if session := f.Session(); session.Epoch == epoch || session.Starts != 1 || seq != 0 || err != nil || f.entry("cmd_1") != nil || f.Corruption() != nil {
+		t.Errorf("want an empty journal replacing epoch %s; got %s, seq %d, %v, %v", epoch, session, seq, err, f.Corruption())
 	}
 }
 
 // When several agents open the same corrupt journal, it is quarantined once,
 // one agent gets the replacement, and one reports the corruption.
-func TestDamagedJournalIsPutAsideOnce(t *testing.T) {
+func TestConcurrentOpenQuarantinesOnce(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "journal.db")
@@ -180,7 +180,7 @@ func TestDamagedJournalIsPutAsideOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
-	var opened, said atomic.Int32
+	var opened, reported atomic.Int32
 	for range 4 {
 		wg.Go(func() {
 			j, err := journal.Open(path, time.Now)
@@ -192,18 +192,18 @@ func TestDamagedJournalIsPutAsideOnce(t *testing.T) {
 				t.Errorf("Open() = %v, want success or a lock error", err)
 			}
 			if err != nil && strings.Contains(err.Error(), ".corrupt-") {
-				said.Add(1)
+				reported.Add(1)
 			}
 		})
 	}
 	wg.Wait()
-	aside, err := filepath.Glob(path + ".corrupt-*")
-	if opened.Load() != 1 || said.Load() != 1 || len(aside) != 1 || err != nil {
-		t.Errorf("opened = %d, reported = %d, quarantined = %v, %v; want one of each", opened.Load(), said.Load(), aside, err)
+	quarantined, err := filepath.Glob(path + ".corrupt-*")
+	if opened.Load() != 1 || reported.Load() != 1 || len(quarantined) != 1 || err != nil {
+		t.Errorf("opened = %d, reported = %d, quarantined = %v, %v; want one of each", opened.Load(), reported.Load(), quarantined, err)
 	}
 }
 
-func TestReadOnlyDiskIsNoDamage(t *testing.T) {
+func TestReadOnlyDiskIsNotCorruption(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 4<<20)
 	path := filepath.Join(dir, "journal.db")
 	j, err := journal.Open(path, time.Now)
@@ -226,13 +226,13 @@ func TestReadOnlyDiskIsNoDamage(t *testing.T) {
 // space is available.
 func TestFullDisk(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 1<<20)
-	b := &book{t: t, path: filepath.Join(dir, "journal.db"), now: noon}
-	b.reopen()
-	defer func() { b.must(b.Close()) }()
-	b.receive("cmd_1", 1)
+	f := &fixture{t: t, path: filepath.Join(dir, "journal.db"), now: noon}
+	f.reopen()
+	defer func() { f.must(f.Close()) }()
+	f.receive("cmd_1", 1)
 	filler := filepath.Join(dir, "filler")
 	file, err := os.Create(filler)
-	b.must(err)
+	f.must(err)
 	defer file.Close()
 	for err == nil {
 		_, err = file.Write(make([]byte, 4096))
@@ -240,7 +240,7 @@ func TestFullDisk(t *testing.T) {
 	received := 0
 	for i := range 100 {
 		id := fmt.Sprintf("cmd_big_%d", i)
-		_, err = b.Receive(id, int64(i+2), command(id, noon)+strings.Repeat(" ", 10<<10))
+		_, err = f.Receive(id, int64(i+2), command(id, noon)+strings.Repeat(" ", 10<<10))
 		if err != nil {
 			break
 		}
@@ -249,14 +249,14 @@ func TestFullDisk(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "no space") {
 		t.Fatalf("after %d large commands: error = %v, want ENOSPC", received, err)
 	}
-	if e := b.entry("cmd_1"); e == nil || len(strings.Fields(b.ids(journal.Received))) != received+1 {
-		t.Errorf("want %d entries, got %s", received+1, b.ids(journal.Received))
+	if e := f.entry("cmd_1"); e == nil || len(strings.Fields(f.ids(journal.Received))) != received+1 {
+		t.Errorf("want %d entries, got %s", received+1, f.ids(journal.Received))
 	}
-	b.must(os.Remove(filler))
-	b.must(file.Close())
-	b.receive("cmd_last", 200)
-	b.reopen()
-	if b.Corruption() != nil || b.entry("cmd_last") == nil || b.entry("cmd_1") == nil {
-		t.Errorf("after freeing space: corruption = %v, entries = %s; want an intact journal", b.Corruption(), b.ids(journal.Received))
+	f.must(os.Remove(filler))
+	f.must(file.Close())
+	f.receive("cmd_last", 200)
+	f.reopen()
+	if f.Corruption() != nil || f.entry("cmd_last") == nil || f.entry("cmd_1") == nil {
+		t.Errorf("after freeing space: corruption = %v, entries = %s; want an intact journal", f.Corruption(), f.ids(journal.Received))
 	}
 }

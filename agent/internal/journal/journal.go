@@ -17,7 +17,7 @@ import (
 
 // retention is how long an entry is kept after it has finished, been confirmed
 // and expired. During that time its result can be resent.
-const keep = 7 * 24 * time.Hour
+const retention = 7 * 24 * time.Hour
 
 var (
 	metaBucket    = []byte("meta")
@@ -58,23 +58,23 @@ type Entry struct {
 func (j *Journal) Close() error { return j.db.Close() }
 
 // Session returns the agent session created when the journal was opened.
-func (j *Journal) Session() api.AgentSession { return j.instance }
+func (j *Journal) Session() api.AgentSession { return j.session }
 
 // NewSession returns a copy of [Journal.Session] with a new random component.
 // It distinguishes two agents after a running machine is cloned.
 func (j *Journal) NewSession() api.AgentSession {
-	return api.AgentSession{Epoch: j.instance.Epoch, Starts: j.instance.Starts, Random: random()}
+	return api.AgentSession{Epoch: j.session.Epoch, Starts: j.session.Starts, Random: random()}
 }
 
 // Corruption returns an error if Open replaced a corrupt journal, and nil
 // otherwise. The error gives the cause and the quarantined file's path.
-func (j *Journal) Corruption() error { return j.damage }
+func (j *Journal) Corruption() error { return j.corruption }
 
 // HighestSeq returns the highest sequence number received in this epoch.
 func (j *Journal) HighestSeq() (seq int64, err error) {
 	err = j.db.View(func(tx *bbolt.Tx) error {
-		if kept := tx.Bucket(metaBucket).Get([]byte("highest")); len(kept) == 8 {
-			seq = int64(binary.BigEndian.Uint64(kept))
+		if raw := tx.Bucket(metaBucket).Get([]byte("highest")); len(raw) == 8 {
+			seq = int64(binary.BigEndian.Uint64(raw))
 		}
 		return nil
 	})
@@ -83,25 +83,25 @@ func (j *Journal) HighestSeq() (seq int64, err error) {
 
 // Receive records a new command. If the ID is already in the journal, it
 // changes nothing and returns the existing entry.
-func (j *Journal) Receive(id string, seq int64, data string) (known *Entry, err error) {
+func (j *Journal) Receive(id string, seq int64, data string) (existing *Entry, err error) {
 	err = j.db.Update(func(tx *bbolt.Tx) error {
-		if known, err = read(tx, id); err != nil || known != nil {
+		if existing, err = read(tx, id); err != nil || existing != nil {
 			return err
 		}
 		meta := tx.Bucket(metaBucket)
-		if kept := meta.Get([]byte("highest")); len(kept) != 8 || int64(binary.BigEndian.Uint64(kept)) < seq {
+		if raw := meta.Get([]byte("highest")); len(raw) != 8 || int64(binary.BigEndian.Uint64(raw)) < seq {
 			if err := meta.Put([]byte("highest"), binary.BigEndian.AppendUint64(nil, uint64(seq))); err != nil {
 				return err
 			}
 		}
 		return write(tx, &Entry{ID: id, Seq: seq, Data: data, Step: Received, ReceivedAt: j.now()})
 	})
-	return known, err
+	return existing, err
 }
 
 // Accept records a successful ack. Repeated calls only update AcceptedAt.
 func (j *Journal) Accept(id string) error {
-	return j.change(id, func(e *Entry) {
+	return j.update(id, func(e *Entry) {
 		if e.Step == Received {
 			e.Step = Accepted
 		}
@@ -111,9 +111,9 @@ func (j *Journal) Accept(id string) error {
 
 // Start records that a command is about to run, along with its probe's
 // fingerprint, if any. It returns the attempt number, starting at 1.
-func (j *Journal) Start(id, before string) (attempt int, err error) {
-	err = j.change(id, func(e *Entry) {
-		e.Step, e.StartedAt, e.Fingerprint = Started, j.now(), before
+func (j *Journal) Start(id, fingerprint string) (attempt int, err error) {
+	err = j.update(id, func(e *Entry) {
+		e.Step, e.StartedAt, e.Fingerprint = Started, j.now(), fingerprint
 		e.Attempt++
 		attempt = e.Attempt
 	})
@@ -122,21 +122,21 @@ func (j *Journal) Start(id, before string) (attempt int, err error) {
 
 // Finish records a command's result.
 func (j *Journal) Finish(id string, r api.Result) error {
-	return j.change(id, func(e *Entry) {
+	return j.update(id, func(e *Entry) {
 		e.Step, e.Result, e.EndedAt = Finished, &r, j.now()
 	})
 }
 
 // Refuse records that a command must never run on this node.
 func (j *Journal) Refuse(id, reason string) error {
-	return j.change(id, func(e *Entry) {
+	return j.update(id, func(e *Entry) {
 		e.Step, e.Reason, e.EndedAt = Refused, reason, j.now()
 	})
 }
 
 // Confirm records that the server has stored a command's result.
 func (j *Journal) Confirm(id string) error {
-	return j.change(id, func(e *Entry) {
+	return j.update(id, func(e *Entry) {
 		if e.Step == Finished {
 			e.Step, e.ConfirmedAt = Confirmed, j.now()
 		}
@@ -154,7 +154,7 @@ func (j *Journal) RequeueResults(ids []string) (requeued bool, err error) {
 		if e == nil || e.Step != Confirmed {
 			continue
 		}
-		if err := j.change(id, func(e *Entry) { e.Step = Finished }); err != nil {
+		if err := j.update(id, func(e *Entry) { e.Step = Finished }); err != nil {
 			return requeued, err
 		}
 		requeued = true
@@ -204,7 +204,7 @@ func (j *Journal) Prune() error {
 			ExpiresAt time.Time `json:"expires_at"`
 		}
 		_ = api.Unmarshal([]byte(e.Data), &c) // a malformed command was rejected and has no expiry
-		if last := latest(e.EndedAt, e.ConfirmedAt, c.ExpiresAt); now.After(last.Add(keep)) {
+		if last := latest(e.EndedAt, e.ConfirmedAt, c.ExpiresAt); now.After(last.Add(retention)) {
 			old = append(old, e)
 		}
 	}
@@ -227,7 +227,7 @@ func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Ti
 // across suspends and restarts.
 func (j *Journal) now() time.Time { return j.clock().Round(0).UTC() }
 
-func (j *Journal) change(id string, do func(*Entry)) error {
+func (j *Journal) update(id string, fn func(*Entry)) error {
 	return j.db.Update(func(tx *bbolt.Tx) error {
 		e, err := read(tx, id)
 		if err != nil {
@@ -236,7 +236,7 @@ func (j *Journal) change(id string, do func(*Entry)) error {
 		if e == nil {
 			return fmt.Errorf("command %s is not in the journal", id)
 		}
-		do(e)
+		fn(e)
 		return write(tx, e)
 	})
 }
@@ -266,7 +266,7 @@ func write(tx *bbolt.Tx, e *Entry) error {
 func (j *Journal) Age(t time.Time) time.Duration {
 	age := j.now().Sub(t)
 	if age < 0 {
-		return keep
+		return retention
 	}
 	return age
 }

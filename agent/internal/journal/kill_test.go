@@ -18,13 +18,13 @@ import (
 
 // writerEnv holds a journal path. If set, the test binary runs
 // writeUntilKilled.
-const victimEnv = "BECKON_TEST_JOURNAL_WRITER"
+const writerEnv = "BECKON_TEST_JOURNAL_WRITER"
 
-var order = []journal.Step{journal.Received, journal.Accepted, journal.Started, journal.Finished, journal.Confirmed}
+var stepOrder = []journal.Step{journal.Received, journal.Accepted, journal.Started, journal.Finished, journal.Confirmed}
 
 func TestMain(m *testing.M) {
-	if path := os.Getenv(victimEnv); path != "" {
-		if err := write(path); err != nil {
+	if path := os.Getenv(writerEnv); path != "" {
+		if err := writeUntilKilled(path); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 
 // writeUntilKilled advances commands through every step and prints each step
 // once it is journaled.
-func write(path string) error {
+func writeUntilKilled(path string) error {
 	j, err := journal.Open(path, time.Now)
 	if err != nil {
 		return err
@@ -48,8 +48,8 @@ func write(path string) error {
 	}
 	for seq := base + 1; ; seq++ {
 		id := fmt.Sprintf("cmd_%d", seq)
-		for _, step := range order {
-			if err := take(j, id, seq, step); err != nil {
+		for _, step := range stepOrder {
+			if err := applyStep(j, id, seq, step); err != nil {
 				return err
 			}
 			fmt.Println(id, step)
@@ -57,7 +57,7 @@ func write(path string) error {
 	}
 }
 
-func take(j *journal.Journal, id string, seq int64, step journal.Step) (err error) {
+func applyStep(j *journal.Journal, id string, seq int64, step journal.Step) (err error) {
 	switch step {
 	case journal.Received:
 		_, err = j.Receive(id, seq, command(id, noon))
@@ -83,10 +83,10 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	path := filepath.Join(t.TempDir(), "journal.db")
-	said := map[string]journal.Step{}
+	reported := map[string]journal.Step{}
 	const rounds = 8
 	for range rounds {
-		killed(t, path, rng.IntN(40), said)
+		runAndKill(t, path, rng.IntN(40), reported)
 	}
 	j, err := journal.Open(path, time.Now)
 	if err != nil {
@@ -96,12 +96,12 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 	if j.Corruption() != nil || j.Session().Starts != rounds+1 {
 		t.Errorf("session = %s, corruption = %v; want an intact journal with every start counted", j.Session(), j.Corruption())
 	}
-	if len(said) < rounds {
-		t.Fatalf("only %d commands were written", len(said))
+	if len(reported) < rounds {
+		t.Fatalf("only %d commands were written", len(reported))
 	}
-	for id, step := range said {
+	for id, step := range reported {
 		e, err := j.Get(id)
-		if err != nil || e == nil || slices.Index(order, e.Step) < slices.Index(order, step) {
+		if err != nil || e == nil || slices.Index(stepOrder, e.Step) < slices.Index(stepOrder, step) {
 			t.Errorf("%s reached step %s before the kill, but Get() = %+v, %v", id, step, e, err)
 		}
 	}
@@ -109,16 +109,16 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 
 // runAndKill starts a writer process, kills it after the given number of output
 // lines, and records the steps it printed in reported.
-func killed(t *testing.T, path string, after int, said map[string]journal.Step) {
+func runAndKill(t *testing.T, path string, after int, reported map[string]journal.Step) {
 	t.Helper()
-	victim := exec.CommandContext(t.Context(), os.Args[0])
-	victim.Env = append(os.Environ(), victimEnv+"="+path)
-	victim.Stderr = os.Stderr
-	out, err := victim.StdoutPipe()
+	cmd := exec.CommandContext(t.Context(), os.Args[0])
+	cmd.Env = append(os.Environ(), writerEnv+"="+path)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := victim.Start(); err != nil {
+	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	lines := bufio.NewScanner(out)
@@ -128,14 +128,14 @@ func killed(t *testing.T, path string, after int, said map[string]journal.Step) 
 		if _, err := fmt.Sscan(lines.Text(), &id, &step); err != nil {
 			t.Errorf("%q: %v", lines.Text(), err)
 		}
-		said[id] = step
+		reported[id] = step
 		if n == after {
-			if err := victim.Process.Kill(); err != nil {
+			if err := cmd.Process.Kill(); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	if err := victim.Wait(); err == nil || victim.ProcessState.Exited() {
-		t.Fatalf("writer state = %v, want killed", victim.ProcessState)
+	if err := cmd.Wait(); err == nil || cmd.ProcessState.Exited() {
+		t.Fatalf("writer state = %v, want killed", cmd.ProcessState)
 	}
 }

@@ -23,16 +23,16 @@ import (
 
 // Journal is an open journal. Only one process can open a journal at a time.
 type Journal struct {
-	db       *bbolt.DB
-	clock    func() time.Time
-	instance api.AgentSession
-	damage   error
+	db         *bbolt.DB
+	clock      func() time.Time
+	session    api.AgentSession
+	corruption error
 }
 
 // corruptError indicates that a journal file is permanently unreadable.
-type damaged struct{ cause error }
+type corruptError struct{ cause error }
 
-func (d damaged) Error() string { return "corrupt journal: " + d.cause.Error() }
+func (d corruptError) Error() string { return "corrupt journal: " + d.cause.Error() }
 
 // Open opens the journal at path and increments its start counter. If there is
 // no journal, it creates one with a new epoch. It fails if another process has
@@ -42,57 +42,57 @@ func (d damaged) Error() string { return "corrupt journal: " + d.cause.Error() }
 // reports. The server sees the new epoch and marks acked commands as lost.
 func Open(path string, clock func() time.Time) (*Journal, error) {
 	j, err := open(path, clock)
-	if _, bad := errors.AsType[damaged](err); !bad {
+	if _, corrupt := errors.AsType[corruptError](err); !corrupt {
 		return j, err
 	}
-	unlock, err := lockFolder(filepath.Dir(path))
+	unlock, err := lockDir(filepath.Dir(path))
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
 	j, err = open(path, clock) // another process may have replaced it already
-	bad, still := errors.AsType[damaged](err)
-	if !still {
+	corrupt, ok := errors.AsType[corruptError](err)
+	if !ok {
 		return j, err
 	}
 	moved, err := durable.Quarantine(path, clock())
 	if err != nil {
 		return nil, fmt.Errorf("quarantine corrupt journal %s: %w", path, err)
 	}
-	damage := fmt.Errorf("corrupt journal %s was moved to %s; "+
-		"commands without a delivered result will be reported as lost: %w", path, moved, bad.cause)
+	corruption := fmt.Errorf("corrupt journal %s was moved to %s; "+
+		"commands without a delivered result will be reported as lost: %w", path, moved, corrupt.cause)
 	if j, err = open(path, clock); err != nil {
-		return nil, errors.Join(err, damage)
+		return nil, errors.Join(err, corruption)
 	}
-	j.damage = damage
+	j.corruption = corruption
 	return j, nil
 }
 
 // lockDir serializes quarantining across processes, so that one cannot move
 // away the new journal that another has just created.
-func lockFolder(path string) (unlock func(), err error) {
-	folder, err := os.Open(path)
+func lockDir(path string) (unlock func(), err error) {
+	dir, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("lock directory: %w", err)
 	}
-	if err := syscall.Flock(int(folder.Fd()), syscall.LOCK_EX); err != nil {
-		folder.Close()
+	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX); err != nil {
+		dir.Close()
 		return nil, fmt.Errorf("lock directory %s: %w", path, err)
 	}
-	return func() { folder.Close() }, nil
+	return func() { dir.Close() }, nil
 }
 
 // open is like Open but returns a corruptError instead of recovering.
 func open(path string, clock func() time.Time) (*Journal, error) {
-	db, err := openWhole(path)
+	db, err := openVerified(path)
 	if errors.Is(err, berrors.ErrTimeout) {
 		return nil, fmt.Errorf("another agent is using %s; stop it first", path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open journal %s: %w", path, err)
 	}
-	j := &Journal{db: db, clock: clock, instance: api.AgentSession{Random: random()}}
-	if err := db.Update(j.begin); err != nil {
+	j := &Journal{db: db, clock: clock, session: api.AgentSession{Random: random()}}
+	if err := db.Update(j.initialize); err != nil {
 		return nil, fmt.Errorf("initialize journal %s: %w", path, errors.Join(err, db.Close()))
 	}
 	return j, nil
@@ -102,12 +102,12 @@ func random() string { return strings.ToLower(rand.Text()[:8]) }
 
 // openVerified opens the database and reads all of it. On a corrupt file bbolt
 // can panic or fault in its memory map; both are returned as a corruptError.
-func openWhole(path string) (db *bbolt.DB, err error) {
+func openVerified(path string) (db *bbolt.DB, err error) {
 	var file *os.File
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			db, err = nil, errors.Join(damaged{fmt.Errorf("%v", p)}, release(file))
+			db, err = nil, errors.Join(corruptError{fmt.Errorf("%v", p)}, release(file))
 		}
 	}()
 	db, err = bbolt.Open(path, 0o600, &bbolt.Options{
@@ -121,9 +121,9 @@ func openWhole(path string) (db *bbolt.DB, err error) {
 		return nil, classify(err)
 	}
 	if err := check(db, file); err != nil {
-		return nil, errors.Join(damaged{err}, db.Close())
+		return nil, errors.Join(corruptError{err}, db.Close())
 	}
-	if err := tighten(file); err != nil {
+	if err := restrictMode(file); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	return db, nil
@@ -136,7 +136,7 @@ func release(file *os.File) error {
 }
 
 // restrictMode removes group and other access to the journal.
-func tighten(file *os.File) error {
+func restrictMode(file *os.File) error {
 	info, err := file.Stat()
 	if err != nil || info.Mode().Perm()&0o077 == 0 {
 		return err
@@ -147,14 +147,14 @@ func tighten(file *os.File) error {
 // classify wraps err in a corruptError unless the file may be intact: system
 // errors and lock timeouts can be temporary, and a newer format is not corrupt.
 func classify(err error) error {
-	_, system := errors.AsType[syscall.Errno](err)
+	_, isErrno := errors.AsType[syscall.Errno](err)
 	switch {
 	case errors.Is(err, syscall.EISDIR):
-		return damaged{err}
-	case system, errors.Is(err, berrors.ErrTimeout), errors.Is(err, berrors.ErrVersionMismatch):
+		return corruptError{err}
+	case isErrno, errors.Is(err, berrors.ErrTimeout), errors.Is(err, berrors.ErrVersionMismatch):
 		return err
 	}
-	return damaged{err}
+	return corruptError{err}
 }
 
 // check reads every page in use and then runs bbolt's consistency check. The
@@ -168,7 +168,7 @@ func check(db *bbolt.DB, file *os.File) error {
 		if info.Size() < tx.Size() {
 			return fmt.Errorf("file is truncated to %d of %d bytes", info.Size(), tx.Size())
 		}
-		if err := tx.ForEach(readable); err != nil {
+		if err := tx.ForEach(checkBucket); err != nil {
 			return err
 		}
 		var first error
@@ -181,19 +181,19 @@ func check(db *bbolt.DB, file *os.File) error {
 	})
 }
 
-func readable(bucket []byte, b *bbolt.Bucket) error {
+func checkBucket(bucket []byte, b *bbolt.Bucket) error {
 	return b.ForEach(func(key, text []byte) error {
 		switch {
 		case bytes.Equal(bucket, entriesBucket):
 			return json.Unmarshal(text, new(Entry))
-		case bytes.HasPrefix(bucket, boxName("")) && (len(key) != 8 || !json.Valid(text)):
+		case bytes.HasPrefix(bucket, outboxBucket("")) && (len(key) != 8 || !json.Valid(text)):
 			return fmt.Errorf("bucket %s contains an invalid record", bucket)
 		}
 		return nil
 	})
 }
 
-func (j *Journal) begin(tx *bbolt.Tx) error {
+func (j *Journal) initialize(tx *bbolt.Tx) error {
 	if _, err := tx.CreateBucketIfNotExists(entriesBucket); err != nil {
 		return err
 	}
@@ -201,19 +201,19 @@ func (j *Journal) begin(tx *bbolt.Tx) error {
 	if err != nil {
 		return err
 	}
-	j.instance.Epoch = string(meta.Get([]byte("epoch")))
-	if j.instance.Epoch == "" {
-		j.instance.Epoch = strings.ToLower(rand.Text())
-		if err := meta.Put([]byte("epoch"), []byte(j.instance.Epoch)); err != nil {
+	j.session.Epoch = string(meta.Get([]byte("epoch")))
+	if j.session.Epoch == "" {
+		j.session.Epoch = strings.ToLower(rand.Text())
+		if err := meta.Put([]byte("epoch"), []byte(j.session.Epoch)); err != nil {
 			return err
 		}
 	}
-	if counted := meta.Get([]byte("starts")); len(counted) == 8 {
-		j.instance.Starts = int64(binary.BigEndian.Uint64(counted))
+	if raw := meta.Get([]byte("starts")); len(raw) == 8 {
+		j.session.Starts = int64(binary.BigEndian.Uint64(raw))
 	}
-	j.instance.Starts++
-	if _, err := api.ParseAgentSession(j.instance.String()); err != nil {
-		return damaged{err} // the server would reject every request
+	j.session.Starts++
+	if _, err := api.ParseAgentSession(j.session.String()); err != nil {
+		return corruptError{err} // the server would reject every request
 	}
-	return meta.Put([]byte("starts"), binary.BigEndian.AppendUint64(nil, uint64(j.instance.Starts)))
+	return meta.Put([]byte("starts"), binary.BigEndian.AppendUint64(nil, uint64(j.session.Starts)))
 }

@@ -11,9 +11,9 @@ import (
 // Enqueue stores a record in the named outbox until [Flush] delivers it. It
 // calls build with a unique ID of the form "<session>.<number>" and stores the
 // result as JSON. An outbox that exceeds limit records drops the oldest.
-func (j *Journal) Enqueue(box string, most int, note func(id string) any) error {
+func (j *Journal) Enqueue(outbox string, limit int, build func(id string) any) error {
 	return j.db.Update(func(tx *bbolt.Tx) error {
-		b, err := tx.CreateBucketIfNotExists(boxName(box))
+		b, err := tx.CreateBucketIfNotExists(outboxBucket(outbox))
 		if err != nil {
 			return err
 		}
@@ -25,12 +25,12 @@ func (j *Journal) Enqueue(box string, most int, note func(id string) any) error 
 		if err != nil {
 			return err
 		}
-		text, err := json.Marshal(note(fmt.Sprintf("%s.%d", j.instance, count)))
+		text, err := json.Marshal(build(fmt.Sprintf("%s.%d", j.session, count)))
 		if err != nil {
 			return fmt.Errorf("encode outbox record: %w", err)
 		}
-		if n > uint64(most) {
-			if err := drop(b, n-uint64(most)); err != nil {
+		if n > uint64(limit) {
+			if err := deleteThrough(b, n-uint64(limit)); err != nil {
 				return err
 			}
 		}
@@ -40,51 +40,51 @@ func (j *Journal) Enqueue(box string, most int, note func(id string) any) error 
 
 // Flush passes up to limit of the oldest records in an outbox to send, and
 // deletes them if send succeeds. It does not call send if the outbox is empty.
-func Flush[T any](j *Journal, box string, most int, tell func([]T) error) error {
-	notes, last, err := j.notes(box, most)
-	if err != nil || len(notes) == 0 {
+func Flush[T any](j *Journal, outbox string, limit int, send func([]T) error) error {
+	records, last, err := j.peek(outbox, limit)
+	if err != nil || len(records) == 0 {
 		return err
 	}
-	all := make([]T, len(notes))
-	for i, text := range notes {
+	all := make([]T, len(records))
+	for i, text := range records {
 		if err := json.Unmarshal(text, &all[i]); err != nil {
-			return fmt.Errorf("decode record in outbox %s: %w", box, err)
+			return fmt.Errorf("decode record in outbox %s: %w", outbox, err)
 		}
 	}
-	if err := tell(all); err != nil {
+	if err := send(all); err != nil {
 		return err
 	}
-	return j.told(box, last)
+	return j.removeSent(outbox, last)
 }
 
 // peek returns the oldest records in an outbox and the key of the last one
 // returned.
-func (j *Journal) notes(box string, most int) (notes []json.RawMessage, last uint64, err error) {
+func (j *Journal) peek(outbox string, limit int) (records []json.RawMessage, last uint64, err error) {
 	err = j.db.View(func(tx *bbolt.Tx) error {
-		b := tx.Bucket(boxName(box))
+		b := tx.Bucket(outboxBucket(outbox))
 		if b == nil {
 			return nil
 		}
 		c := b.Cursor()
-		for key, text := c.First(); key != nil && len(notes) < most; key, text = c.Next() {
-			notes, last = append(notes, append(json.RawMessage(nil), text...)), binary.BigEndian.Uint64(key)
+		for key, text := c.First(); key != nil && len(records) < limit; key, text = c.Next() {
+			records, last = append(records, append(json.RawMessage(nil), text...)), binary.BigEndian.Uint64(key)
 		}
 		return nil
 	})
-	return notes, last, err
+	return records, last, err
 }
 
 // removeSent deletes records up to and including last, keeping any added since.
-func (j *Journal) told(box string, last uint64) error {
+func (j *Journal) removeSent(outbox string, last uint64) error {
 	return j.db.Update(func(tx *bbolt.Tx) error {
-		if b := tx.Bucket(boxName(box)); b != nil {
-			return drop(b, last)
+		if b := tx.Bucket(outboxBucket(outbox)); b != nil {
+			return deleteThrough(b, last)
 		}
 		return nil
 	})
 }
 
-func drop(b *bbolt.Bucket, last uint64) error {
+func deleteThrough(b *bbolt.Bucket, last uint64) error {
 	c := b.Cursor()
 	for key, _ := c.First(); key != nil && binary.BigEndian.Uint64(key) <= last; key, _ = c.First() {
 		if err := b.Delete(key); err != nil {
@@ -94,4 +94,4 @@ func drop(b *bbolt.Bucket, last uint64) error {
 	return nil
 }
 
-func boxName(box string) []byte { return []byte("outbox:" + box) }
+func outboxBucket(outbox string) []byte { return []byte("outbox:" + outbox) }

@@ -11,53 +11,53 @@ import (
 )
 
 // Outboxes are persistent, ordered and bounded, and assign unique IDs.
-func TestNotes(t *testing.T) {
+func TestOutbox(t *testing.T) {
 	t.Parallel()
-	b := open(t)
+	f := newFixture(t)
 	ids := map[string]bool{}
-	note := func(box, text string) {
+	enqueue := func(outbox, text string) {
 		t.Helper()
-		b.must(b.Enqueue(box, 3, func(id string) any {
-			if ids[id] || !strings.HasPrefix(id, b.Session().String()+".") {
-				t.Errorf("want a unique ID with prefix %s, got %s", b.Session(), id)
+		f.must(f.Enqueue(outbox, 3, func(id string) any {
+			if ids[id] || !strings.HasPrefix(id, f.Session().String()+".") {
+				t.Errorf("want a unique ID with prefix %s, got %s", f.Session(), id)
 			}
 			ids[id] = true
 			return text
 		}))
 	}
-	errAway := errors.New("server unreachable")
-	tell := func(box string, most int, meanwhile func() error, want ...string) {
+	errUnreachable := errors.New("server unreachable")
+	flush := func(outbox string, limit int, onSend func() error, want ...string) {
 		t.Helper()
 		var got []string
-		err := journal.Flush(b.Journal, box, most, func(texts []string) error {
+		err := journal.Flush(f.Journal, outbox, limit, func(texts []string) error {
 			got = texts
-			return meanwhile()
+			return onSend()
 		})
-		if err != nil && !errors.Is(err, errAway) || !slices.Equal(got, want) {
-			t.Errorf("Flush(%s) sent %v, want %v; error: %v", box, got, want, err)
+		if err != nil && !errors.Is(err, errUnreachable) || !slices.Equal(got, want) {
+			t.Errorf("Flush(%s) sent %v, want %v; error: %v", outbox, got, want, err)
 		}
 	}
-	has := func(box string, most int, want ...string) {
+	wantQueued := func(outbox string, limit int, want ...string) {
 		t.Helper()
-		tell(box, most, func() error { return errAway }, want...)
+		flush(outbox, limit, func() error { return errUnreachable }, want...)
 	}
-	told := func() error { return nil }
-	has("a", 3)
+	succeed := func() error { return nil }
+	wantQueued("a", 3)
 	for n := range 5 {
-		note("a", fmt.Sprint(n))
-		note("b", "other")
+		enqueue("a", fmt.Sprint(n))
+		enqueue("b", "other")
 	}
-	has("a", 3, "2", "3", "4")
-	b.reopen()
-	has("a", 2, "2", "3")
-	tell("a", 2, func() error {
-		note("a", "5") // evicts one of the records being sent
+	wantQueued("a", 3, "2", "3", "4")
+	f.reopen()
+	wantQueued("a", 2, "2", "3")
+	flush("a", 2, func() error {
+		enqueue("a", "5") // evicts one of the records being sent
 		return nil
 	}, "2", "3")
-	has("a", 3, "4", "5")
-	has("b", 9, "other", "other", "other")
-	tell("b", 9, told, "other", "other", "other")
-	has("b", 9)
-	note("b", "again")
-	has("b", 9, "again")
+	wantQueued("a", 3, "4", "5")
+	wantQueued("b", 9, "other", "other", "other")
+	flush("b", 9, succeed, "other", "other", "other")
+	wantQueued("b", 9)
+	enqueue("b", "again")
+	wantQueued("b", 9, "again")
 }

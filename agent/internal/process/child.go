@@ -16,72 +16,72 @@ import (
 )
 
 // defaultPath is the PATH used if the spec does not set one.
-const usualPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // instanceEnv is the environment variable that identifies an instance's
 // processes.
-const marker = "BECKON_INSTANCE"
+const instanceEnv = "BECKON_INSTANCE"
 
 // child is one run of an instance's command.
-type life struct {
-	cmd  *exec.Cmd
-	done chan struct{} // closed when the main process exits
-	at   time.Time     // valid once done is closed
-	logs sync.WaitGroup
-	outs []*os.File // read ends of the stdout and stderr pipes
+type child struct {
+	cmd      *exec.Cmd
+	done     chan struct{} // closed when the main process exits
+	exitedAt time.Time     // valid once done is closed
+	logs     sync.WaitGroup
+	readers  []*os.File // read ends of the stdout and stderr pipes
 }
 
 // start starts the instance's command. Its errors are shown to users.
-func (s *supervisor) start() (*life, error) {
+func (s *supervisor) start() (*child, error) {
 	cmd, err := s.command()
 	if err != nil {
 		return nil, err
 	}
-	l := &life{cmd: cmd, done: make(chan struct{})}
-	theirs, err := l.pipes()
+	c := &child{cmd: cmd, done: make(chan struct{})}
+	writers, err := c.pipes()
 	if err == nil {
-		cmd.Stdout, cmd.Stderr = theirs[0], theirs[1]
+		cmd.Stdout, cmd.Stderr = writers[0], writers[1]
 		err = s.launch(cmd)
 	}
-	for _, f := range theirs {
+	for _, f := range writers {
 		_ = f.Close() // the child has its own copy
 	}
 	if err != nil {
-		for _, f := range l.outs {
+		for _, f := range c.readers {
 			_ = f.Close()
 		}
-		return nil, s.inWords(err)
+		return nil, s.startError(err)
 	}
 	for i, stream := range []string{"stdout", "stderr"} {
-		l.logs.Go(func() { s.book.copy(stream, l.outs[i]) })
+		c.logs.Go(func() { s.output.copy(stream, c.readers[i]) })
 	}
 	go func() {
 		_ = cmd.Wait() // child.exit reads the status
-		l.at = time.Now().UTC()
-		close(l.done)
+		c.exitedAt = time.Now().UTC()
+		close(c.done)
 	}()
-	return l, nil
+	return c, nil
 }
 
 // pipes creates the stdout and stderr pipes and returns their write ends.
-func (l *life) pipes() (theirs []*os.File, err error) {
+func (c *child) pipes() (writers []*os.File, err error) {
 	for range 2 {
 		r, w, err := os.Pipe()
 		if err != nil {
-			return theirs, fmt.Errorf("create pipe: %w", err)
+			return writers, fmt.Errorf("create pipe: %w", err)
 		}
-		l.outs, theirs = append(l.outs, r), append(theirs, w)
+		c.readers, writers = append(c.readers, r), append(writers, w)
 	}
-	return theirs, nil
+	return writers, nil
 }
 
 // command builds the child's command. The child inherits the supervisor's
 // working directory instead of setting Dir, which works even if its user cannot
 // traverse the parent directories.
 func (s *supervisor) command() (*exec.Cmd, error) {
-	root := s.at.path(rootDir)
-	env := append([]string{"HOME=" + root, "PATH=" + usualPath, marker + "=" + s.at.id()}, s.spec.Env...)
-	path, err := s.program(root, env)
+	root := s.inst.path(rootDir)
+	env := append([]string{"HOME=" + root, "PATH=" + defaultPath, instanceEnv + "=" + s.inst.id()}, s.spec.Env...)
+	path, err := s.lookPath(root, env)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (s *supervisor) command() (*exec.Cmd, error) {
 
 // lookPath resolves the executable as a shell would: relative to root if its
 // name contains a slash, and in PATH otherwise.
-func (s *supervisor) program(root string, env []string) (string, error) {
+func (s *supervisor) lookPath(root string, env []string) (string, error) {
 	name := s.spec.Command[0]
 	if filepath.IsAbs(name) {
 		return name, nil
@@ -103,7 +103,7 @@ func (s *supervisor) program(root string, env []string) (string, error) {
 	if strings.Contains(name, "/") {
 		return "./" + filepath.Clean(name), nil
 	}
-	for _, dir := range filepath.SplitList(value(env, "PATH")) {
+	for _, dir := range filepath.SplitList(lookupEnv(env, "PATH")) {
 		path := filepath.Join(dir, name)
 		if info, err := os.Stat(path); err == nil && filepath.IsAbs(path) && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
 			return path, nil
@@ -116,7 +116,7 @@ func (s *supervisor) program(root string, env []string) (string, error) {
 }
 
 // lookupEnv returns the last value of the named variable in env.
-func value(env []string, name string) (v string) {
+func lookupEnv(env []string, name string) (v string) {
 	for _, pair := range env {
 		if n, val, _ := strings.Cut(pair, "="); n == name {
 			v = val
@@ -128,23 +128,23 @@ func value(env []string, name string) (v string) {
 // launch starts cmd in the instance's cgroup. If that fails, it starts cmd
 // without limits and records a warning.
 func (s *supervisor) launch(cmd *exec.Cmd) error {
-	limited := s.limit.apply(cmd.SysProcAttr)
+	limited := s.limiter.apply(cmd.SysProcAttr)
 	err := cmd.Start()
 	if err == nil || !limited || errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	again := &exec.Cmd{Path: cmd.Path, Args: cmd.Args, Env: cmd.Env, Stdout: cmd.Stdout, Stderr: cmd.Stderr, SysProcAttr: cmd.SysProcAttr}
-	s.limit.release(again.SysProcAttr)
-	if withoutErr := again.Start(); withoutErr != nil {
+	retry := &exec.Cmd{Path: cmd.Path, Args: cmd.Args, Env: cmd.Env, Stdout: cmd.Stdout, Stderr: cmd.Stderr, SysProcAttr: cmd.SysProcAttr}
+	s.limiter.release(retry.SysProcAttr)
+	if retryErr := retry.Start(); retryErr != nil {
 		return err
 	}
 	s.state.Warnings = []string{fmt.Sprintf("limits are not enforced: cannot start the process in its cgroup: %v", err)}
-	*cmd = *again
+	*cmd = *retry
 	return nil
 }
 
 // startError adds the likely cause to an exec error.
-func (s *supervisor) inWords(err error) error {
+func (s *supervisor) startError(err error) error {
 	cause := err
 	if pathError, ok := errors.AsType[*fs.PathError](err); ok {
 		cause = pathError.Err
@@ -163,44 +163,44 @@ func (s *supervisor) inWords(err error) error {
 
 // terminate sends SIGTERM to the child's process group, and SIGKILL after
 // timeout.
-func (l *life) end(patience time.Duration) {
+func (c *child) terminate(timeout time.Duration) {
 	select {
-	case <-l.done:
+	case <-c.done:
 		return // the PID may have been reused
 	default:
 	}
-	group := -l.cmd.Process.Pid
+	group := -c.cmd.Process.Pid
 	_ = syscall.Kill(group, syscall.SIGTERM) // it may have exited already
-	over := time.NewTimer(patience)
-	defer over.Stop()
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
 	select {
-	case <-l.done:
-	case <-over.C:
+	case <-c.done:
+	case <-timer.C:
 		_ = syscall.Kill(group, syscall.SIGKILL)
 	}
 }
 
 // cleanup kills any processes the child left behind and drains its output.
-func (l *life) clear(id string, log *slog.Logger) {
-	_ = syscall.Kill(-l.cmd.Process.Pid, syscall.SIGKILL) // the group may be empty
-	ctx, cancel := context.WithTimeout(context.Background(), grace)
+func (c *child) cleanup(id string, log *slog.Logger) {
+	_ = syscall.Kill(-c.cmd.Process.Pid, syscall.SIGKILL) // the group may be empty
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
-	if err := hunt(ctx, id); err != nil {
+	if err := killAll(ctx, id); err != nil {
 		log.Error("failed to kill leftover processes", "err", err)
 	}
-	for _, out := range l.outs {
+	for _, out := range c.readers {
 		_ = out.SetReadDeadline(time.Now().Add(2 * time.Second)) // another process may hold the write end
 	}
-	l.logs.Wait()
-	for _, out := range l.outs {
+	c.logs.Wait()
+	for _, out := range c.readers {
 		_ = out.Close()
 	}
 }
 
 // exit returns the child's exit status.
-func (l *life) exit(oom bool) *Exit {
-	e := &Exit{Code: l.cmd.ProcessState.ExitCode(), OOM: oom, At: l.at}
-	if status, ok := l.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+func (c *child) exit(oom bool) *Exit {
+	e := &Exit{Code: c.cmd.ProcessState.ExitCode(), OOM: oom, At: c.exitedAt}
+	if status, ok := c.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		e.Code = 128 + int(status.Signal())
 	}
 	return e

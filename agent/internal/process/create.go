@@ -32,8 +32,8 @@ type Limits struct {
 // Name prefixes of directories that are being created or deleted. They are not
 // valid in app names.
 const (
-	newPrefix  = ".new-"
-	gonePrefix = ".deleted-"
+	newPrefix     = ".new-"
+	deletedPrefix = ".deleted-"
 )
 
 // Create creates a stopped instance with the restart policy [Never]. It calls
@@ -41,44 +41,44 @@ const (
 // nil; tempDir is scratch space. On failure, Create leaves nothing behind.
 func (d *Driver) Create(
 	ctx context.Context, s Spec,
-	fill func(ctx context.Context, root, workshop string, owner *Owner) error,
+	populate func(ctx context.Context, root, tempDir string, owner *Owner) error,
 ) error {
-	if !plain(s.App) || !plain(s.ID) {
+	if !validName(s.App) || !validName(s.ID) {
 		return fmt.Errorf("create instance: invalid ID %q or app %q", s.ID, s.App)
 	}
-	as, err := d.account()
+	acct, err := d.account()
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(d.dir, d.mode(as)); err != nil {
+	if err := os.MkdirAll(d.dir, d.dirMode(acct)); err != nil {
 		return fmt.Errorf("create instances directory: %w", err)
 	}
-	if err := os.Chmod(d.dir, d.mode(as)); err != nil {
+	if err := os.Chmod(d.dir, d.dirMode(acct)); err != nil {
 		return fmt.Errorf("set mode of instances directory: %w", err)
 	}
-	workshop := filepath.Join(d.dir, newPrefix+rand.Text())
-	release, err := claim(workshop)
+	tempDir := filepath.Join(d.dir, newPrefix+rand.Text())
+	release, err := mkdirLocked(tempDir)
 	if err != nil {
 		return fmt.Errorf("create instance directory: %w", err)
 	}
 	defer release()
-	made := folder(filepath.Join(workshop, s.ID))
-	if err := d.build(ctx, made, s, as, fill); err != nil {
+	staged := instanceDir(filepath.Join(tempDir, s.ID))
+	if err := d.build(ctx, staged, s, acct, populate); err != nil {
 		return err
 	}
-	if err := errors.Join(os.MkdirAll(filepath.Join(d.dir, s.App), d.mode(as)), settle(d.dir)); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Join(d.dir, s.App), d.dirMode(acct)), syncFS(d.dir)); err != nil {
 		return fmt.Errorf("create app directory: %w", err)
 	}
-	if err := os.Rename(string(made), filepath.Join(d.dir, s.App, s.ID)); err != nil {
+	if err := os.Rename(string(staged), filepath.Join(d.dir, s.App, s.ID)); err != nil {
 		return fmt.Errorf("move instance into place: %w", err)
 	}
-	return settle(d.dir)
+	return syncFS(d.dir)
 }
 
 // dirMode returns the mode for the parents of an instance's root directory. If
 // the instance runs as another user, that user can traverse but not list them.
-func (d *Driver) mode(as account) fs.FileMode {
-	if as.owner == nil {
+func (d *Driver) dirMode(acct account) fs.FileMode {
+	if acct.owner == nil {
 		return 0o700
 	}
 	return 0o711
@@ -86,7 +86,7 @@ func (d *Driver) mode(as account) fs.FileMode {
 
 // mkdirLocked creates a directory and locks it so that sweep skips it. The
 // release function deletes the directory.
-func claim(path string) (release func(), err error) {
+func mkdirLocked(path string) (release func(), err error) {
 	if err := os.Mkdir(path, 0o700); err != nil {
 		return nil, err
 	}
@@ -98,52 +98,52 @@ func claim(path string) (release func(), err error) {
 		return nil, errors.Join(err, dir.Close())
 	}
 	return func() {
-		_ = clear(path) // sweep removes any leftovers
+		_ = forceRemoveAll(path) // sweep removes any leftovers
 		_ = dir.Close()
 	}, nil
 }
 
-func (d *Driver) build(ctx context.Context, made folder, s Spec, as account, fill func(context.Context, string, string, *Owner) error) error {
-	err := os.Mkdir(string(made), d.mode(as))
+func (d *Driver) build(ctx context.Context, staged instanceDir, s Spec, acct account, populate func(context.Context, string, string, *Owner) error) error {
+	err := os.Mkdir(string(staged), d.dirMode(acct))
 	for _, dir := range []string{rootDir, logDir} {
 		if err == nil {
-			err = os.Mkdir(made.path(dir), 0o700)
+			err = os.Mkdir(staged.path(dir), 0o700)
 		}
 	}
 	if err == nil {
-		err = os.Chmod(string(made), d.mode(as)) // override the umask
+		err = os.Chmod(string(staged), d.dirMode(acct)) // override the umask
 	}
 	if err != nil {
 		return fmt.Errorf("create instance directory: %w", err)
 	}
-	if err := fill(ctx, made.path(rootDir), filepath.Dir(string(made)), as.owner); err != nil {
+	if err := populate(ctx, staged.path(rootDir), filepath.Dir(string(staged)), acct.owner); err != nil {
 		return err
 	}
-	if as.owner != nil {
-		if err := os.Chown(made.path(rootDir), as.owner.UID, as.owner.GID); err != nil {
-			return fmt.Errorf("change directory owner to %s: %w", as.name, err)
+	if acct.owner != nil {
+		if err := os.Chown(staged.path(rootDir), acct.owner.UID, acct.owner.GID); err != nil {
+			return fmt.Errorf("change directory owner to %s: %w", acct.name, err)
 		}
 	}
-	err = save(made, specFile, spec{
+	err = save(staged, specFile, spec{
 		Name: s.Name, Labels: s.Labels, Command: s.Command, Env: s.Env, Address: s.Address, Limits: s.Limits,
-		Owner: as.owner, Warnings: d.notes(as),
+		Owner: acct.owner, Warnings: d.accountWarnings(acct),
 	})
 	if err == nil {
-		err = save(made, wishFile, wish{Restart: Never})
+		err = save(staged, desiredFile, desiredState{Restart: Never})
 	}
 	return err
 }
 
 // accountWarnings returns user-facing warnings about running instances as acct.
-func (d *Driver) notes(as account) []string {
-	if as.owner == nil {
+func (d *Driver) accountWarnings(acct account) []string {
+	if acct.owner == nil {
 		return []string{fmt.Sprintf(
-			"running as the agent's user %s: run the agent as root to use %s instead", as.name, d.user)}
+			"running as the agent's user %s: run the agent as root to use %s instead", acct.name, d.user)}
 	}
 	for dir := d.dir; ; dir = filepath.Dir(dir) {
 		if info, err := os.Stat(dir); err == nil && info.Mode()&0o001 == 0 {
 			return []string{fmt.Sprintf("user %s cannot traverse %s, so the app can only use "+
-				"relative paths to its files (fix: chmod o+x %[2]s)", as.name, dir)}
+				"relative paths to its files (fix: chmod o+x %[2]s)", acct.name, dir)}
 		}
 		if dir == filepath.Dir(dir) {
 			return nil
@@ -154,28 +154,28 @@ func (d *Driver) notes(as account) []string {
 // Remove kills an instance and deletes its files. Removing an instance that
 // does not exist is not an error.
 func (d *Driver) Remove(ctx context.Context, id string) error {
-	at, found, err := d.find(id)
+	inst, found, err := d.find(id)
 	if err != nil || !found {
 		return err
 	}
-	err = d.silence(ctx, at, syscall.SIGKILL)
+	err = d.stop(ctx, inst, syscall.SIGKILL)
 	if errors.Is(err, syscall.ENOSPC) {
 		// The instance may be what filled the disk. Kill it without saving the
 		// desired state; it cannot be restarted while the disk is full.
-		err = d.quell(ctx, at, syscall.SIGKILL)
+		err = d.terminate(ctx, inst, syscall.SIGKILL)
 	}
 	if err != nil {
 		return err
 	}
 	d.mu.Lock()
-	delete(d.again, id)
+	delete(d.backoffs, id)
 	d.mu.Unlock()
-	gone := filepath.Join(d.dir, gonePrefix+rand.Text())
-	if err := os.Rename(string(at), gone); err != nil {
+	trash := filepath.Join(d.dir, deletedPrefix+rand.Text())
+	if err := os.Rename(string(inst), trash); err != nil {
 		return fmt.Errorf("remove instance: %w", err)
 	}
-	_ = os.Remove(filepath.Dir(string(at))) // succeeds only if this was the app's last instance
-	if err := clear(gone); err != nil {
+	_ = os.Remove(filepath.Dir(string(inst))) // succeeds only if this was the app's last instance
+	if err := forceRemoveAll(trash); err != nil {
 		return fmt.Errorf("remove instance files: %w", err)
 	}
 	return nil
@@ -184,7 +184,7 @@ func (d *Driver) Remove(ctx context.Context, id string) error {
 // forceRemoveAll is like os.RemoveAll but also removes read-only directories.
 // It skips the chmod as root, where it is unnecessary and could follow a
 // symlink planted by another user.
-func clear(path string) error {
+func forceRemoveAll(path string) error {
 	err := os.RemoveAll(path)
 	if err == nil || os.Geteuid() == 0 {
 		return err
@@ -208,7 +208,7 @@ func (d *Driver) sweep() error {
 		return fmt.Errorf("clean up instances directory: %w", err)
 	}
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), newPrefix) && !strings.HasPrefix(e.Name(), gonePrefix) {
+		if !strings.HasPrefix(e.Name(), newPrefix) && !strings.HasPrefix(e.Name(), deletedPrefix) {
 			continue
 		}
 		path := filepath.Join(d.dir, e.Name())
@@ -216,9 +216,9 @@ func (d *Driver) sweep() error {
 		if err != nil {
 			continue // it is being removed
 		}
-		free := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil
-		if free {
-			err = clear(path)
+		unlocked := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil
+		if unlocked {
+			err = forceRemoveAll(path)
 		}
 		if err := errors.Join(err, dir.Close()); err != nil {
 			return fmt.Errorf("clean up instances directory: %w", err)

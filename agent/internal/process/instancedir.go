@@ -17,24 +17,24 @@ import (
 )
 
 const (
-	rootDir   = "root"
-	logDir    = "logs"
-	specFile  = "spec.json"
-	wishFile  = "desired.json"
-	stateFile = "state.json"
-	lockFile  = "lock"
+	rootDir     = "root"
+	logDir      = "logs"
+	specFile    = "spec.json"
+	desiredFile = "desired.json"
+	stateFile   = "state.json"
+	lockFile    = "lock"
 	// supervisorLog receives the supervisor's own stdout and stderr.
-	lastWords = "supervisor.log"
+	supervisorLog = "supervisor.log"
 )
 
 // instanceDir is the path of an instance's directory, ending in <app>/<id>.
-type folder string
+type instanceDir string
 
-func (f folder) id() string { return filepath.Base(string(f)) }
+func (dir instanceDir) id() string { return filepath.Base(string(dir)) }
 
-func (f folder) app() string { return filepath.Base(filepath.Dir(string(f))) }
+func (dir instanceDir) app() string { return filepath.Base(filepath.Dir(string(dir))) }
 
-func (f folder) path(name string) string { return filepath.Join(string(f), name) }
+func (dir instanceDir) path(name string) string { return filepath.Join(string(dir), name) }
 
 // spec is the immutable content of spec.json.
 type spec struct {
@@ -50,57 +50,57 @@ type spec struct {
 
 // desiredState is written by the agent. The supervisor reads it at startup and
 // each time the child exits.
-type wish struct {
-	Run     string        `json:"run_id,omitempty"`    // unique for each supervisor launch
-	Up      bool          `json:"up"`                  // the instance should be running
-	Stopped bool          `json:"stopped,omitempty"`   // stopped explicitly
-	Again   bool          `json:"recovered,omitempty"` // launched by Recover rather than Start
-	Restart RestartPolicy `json:"restart"`
+type desiredState struct {
+	RunID     string        `json:"run_id,omitempty"`    // unique for each supervisor launch
+	Up        bool          `json:"up"`                  // the instance should be running
+	Stopped   bool          `json:"stopped,omitempty"`   // stopped explicitly
+	Recovered bool          `json:"recovered,omitempty"` // launched by Recover rather than Start
+	Restart   RestartPolicy `json:"restart"`
 }
 
 // state is the observed state of an instance, written by its supervisor.
 type state struct {
-	Run        string     `json:"run_id"` // identifies the supervisor that wrote it
-	Phase      phase      `json:"phase"`
-	PID        int        `json:"pid,omitempty"`
-	StartedAt  *time.Time `json:"started_at,omitempty"`
-	Restarts   int        `json:"restarts,omitempty"`
-	Streak     int        `json:"consecutive_exits,omitempty"` // reset by a run of at least stableUptime
-	Exit       *Exit      `json:"exit,omitempty"`
-	StartError string     `json:"start_error,omitempty"`
-	Warnings   []string   `json:"warnings,omitempty"`
+	RunID            string     `json:"run_id"` // identifies the supervisor that wrote it
+	Phase            phase      `json:"phase"`
+	PID              int        `json:"pid,omitempty"`
+	StartedAt        *time.Time `json:"started_at,omitempty"`
+	Restarts         int        `json:"restarts,omitempty"`
+	ConsecutiveExits int        `json:"consecutive_exits,omitempty"` // reset by a run of at least stableUptime
+	Exit             *Exit      `json:"exit,omitempty"`
+	StartError       string     `json:"start_error,omitempty"`
+	Warnings         []string   `json:"warnings,omitempty"`
 }
 
 // phase is a supervisor's lifecycle state.
 type phase string
 
 const (
-	living  phase = "running"
-	resting phase = "backoff" // waiting to restart the child
-	ended   phase = "exited"  // the policy allows no further restart
-	stopped phase = "stopped" // the supervisor was asked to stop
+	phaseRunning phase = "running"
+	phaseBackoff phase = "backoff" // waiting to restart the child
+	phaseExited  phase = "exited"  // the policy allows no further restart
+	phaseStopped phase = "stopped" // the supervisor was asked to stop
 )
 
-func load[T any](f folder, name string) (v T, err error) {
-	text, err := os.ReadFile(f.path(name))
+func load[T any](dir instanceDir, name string) (v T, err error) {
+	text, err := os.ReadFile(dir.path(name))
 	if err != nil {
 		return v, err
 	}
 	if err := json.Unmarshal(text, &v); err != nil {
-		return v, fmt.Errorf("read %s: %w", f.path(name), err)
+		return v, fmt.Errorf("read %s: %w", dir.path(name), err)
 	}
 	return v, nil
 }
 
-func save[T any](f folder, name string, v T) error {
+func save[T any](dir instanceDir, name string, v T) error {
 	text, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", name, err)
 	}
 	text = append(text, '\n')
-	err = durable.Write(f.path(name), text, 0o600)
+	err = durable.Write(dir.path(name), text, 0o600)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		if overwrite(f.path(name), text) == nil {
+		if overwrite(dir.path(name), text) == nil {
 			return nil
 		}
 	}
@@ -109,7 +109,7 @@ func save[T any](f folder, name string, v T) error {
 
 // sectorSize is the unit of atomic disk writes, and the minimum space allocated
 // to a non-empty file.
-const sector = 512
+const sectorSize = 512
 
 // overwrite rewrites a file within its allocated space, so that an instance can
 // be stopped even when the disk is full.
@@ -124,7 +124,7 @@ func overwrite(path string, text []byte) error {
 		return err
 	}
 	size := int(info.Size())
-	if size == 0 || len(text) > max(size, sector) {
+	if size == 0 || len(text) > max(size, sectorSize) {
 		return syscall.ENOSPC
 	}
 	text = append(text, bytes.Repeat([]byte(" "), max(size-len(text), 0))...)
@@ -136,24 +136,24 @@ func overwrite(path string, text []byte) error {
 // warning rather than an error, so that the instance stays visible. With a
 // corrupt spec it has no labels; corrupt desired or observed state is treated
 // as empty until it is rewritten.
-func (f folder) look() (Process, error) {
-	s, err := load[spec](f, specFile)
+func (dir instanceDir) inspect() (Process, error) {
+	s, err := load[spec](dir, specFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Process{}, err
 	}
 	if err != nil {
-		s = spec{Name: f.id(), Warnings: []string{"corrupt: read spec: " + err.Error() + ": redeploy the app"}}
+		s = spec{Name: dir.id(), Warnings: []string{"corrupt: read spec: " + err.Error() + ": redeploy the app"}}
 	}
-	alive, err := f.alive()
+	alive, err := dir.alive()
 	if err != nil {
 		return Process{}, err
 	}
-	w, st, damage := f.intent() // read after the lock check to see the supervisor's final write
-	if damage != nil {
-		s.Warnings = append(s.Warnings, "corrupt: "+damage.Error())
+	desired, st, stateErr := dir.loadStates() // read after the lock check to see the supervisor's final write
+	if stateErr != nil {
+		s.Warnings = append(s.Warnings, "corrupt: "+stateErr.Error())
 	}
 	p := Process{
-		ID: f.id(), App: f.app(), Name: s.Name, Labels: s.Labels, State: Exited, Restart: w.Restart, Restarts: st.Restarts,
+		ID: dir.id(), App: dir.app(), Name: s.Name, Labels: s.Labels, State: Exited, Restart: desired.Restart, Restarts: st.Restarts,
 		Exit: st.Exit, StartError: st.StartError, Warnings: append(s.Warnings, st.Warnings...),
 	}
 	if st.StartedAt != nil {
@@ -163,62 +163,62 @@ func (f folder) look() (Process, error) {
 		p.MemLimit = s.Limits.MemBytes
 	}
 	switch {
-	case alive && st.Run == w.Run && st.Phase == living:
+	case alive && st.RunID == desired.RunID && st.Phase == phaseRunning:
 		p.State, p.PID = Running, st.PID
-	case alive && w.Up && st.Run != w.Run && damage == nil:
+	case alive && desired.Up && st.RunID != desired.RunID && stateErr == nil:
 		p.State = Starting
 	case alive:
 		p.State = Restarting
-	case st.StartedAt == nil && damage == nil:
+	case st.StartedAt == nil && stateErr == nil:
 		p.State = Created
-	case wanted(w, st):
+	case shouldRun(desired, st):
 		p.State = Restarting // Recover will restart it
 	}
-	if p.Lost = !alive && p.State != Created && st.Phase != ended && st.Phase != stopped; p.Lost && st.Phase != resting {
+	if p.Lost = !alive && p.State != Created && st.Phase != phaseExited && st.Phase != phaseStopped; p.Lost && st.Phase != phaseBackoff {
 		p.Exit = nil
 	}
-	p.Stopped = p.State == Exited && w.Stopped
+	p.Stopped = p.State == Exited && desired.Stopped
 	return p, nil
 }
 
 // loadStates returns the desired and observed state. If a file is unreadable,
 // it returns a usable default for it along with the error.
-func (f folder) intent() (wish, state, error) {
-	w, err := load[wish](f, wishFile)
+func (dir instanceDir) loadStates() (desiredState, state, error) {
+	desired, err := load[desiredState](dir, desiredFile)
 	if err != nil {
-		w, err = wish{Restart: Never}, fmt.Errorf("read desired state: %w", err)
+		desired, err = desiredState{Restart: Never}, fmt.Errorf("read desired state: %w", err)
 	}
-	s, stateErr := load[state](f, stateFile)
+	s, stateErr := load[state](dir, stateFile)
 	switch {
 	case errors.Is(stateErr, fs.ErrNotExist):
 		s = state{}
 	case stateErr != nil:
 		s, err = state{}, errors.Join(err, fmt.Errorf("read observed state: %w", stateErr))
 	}
-	return w, s, err
+	return desired, s, err
 }
 
 // shouldRun reports whether the instance should have a supervisor.
-func wanted(w wish, s state) bool {
+func shouldRun(desired desiredState, s state) bool {
 	switch {
-	case !w.Up:
+	case !desired.Up:
 		return false
-	case w.Restart == OnFailure && s.Phase == ended:
-		return s.failed() && s.Streak <= mostInARow
+	case desired.Restart == OnFailure && s.Phase == phaseExited:
+		return s.failed() && s.ConsecutiveExits <= maxFailureRestarts
 	}
-	return w.Restart != Never
+	return desired.Restart != Never
 }
 
 // failed reports whether the last run did anything other than exit with code 0.
 func (s state) failed() bool { return s.StartError != "" || s.Exit == nil || s.Exit.Code != 0 }
 
 // terminal reports whether the supervisor that wrote the state has finished.
-func (s state) over() bool { return s.Phase == ended || s.Phase == stopped }
+func (s state) terminal() bool { return s.Phase == phaseExited || s.Phase == phaseStopped }
 
 // alive reports whether the instance has a supervisor. It tests the lock, which
 // is released however the holder exits, rather than a PID, which can be reused.
-func (f folder) alive() (bool, error) {
-	file, err := os.OpenFile(f.path(lockFile), os.O_RDWR, 0)
+func (dir instanceDir) alive() (bool, error) {
+	file, err := os.OpenFile(dir.path(lockFile), os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EISDIR) { // a directory is never a held lock
 		return false, nil
 	}
@@ -240,14 +240,14 @@ func (f folder) alive() (bool, error) {
 // the file as stdin. The instance therefore counts as supervised during
 // startup, even if the agent crashes. It retries until timeout because alive
 // holds the lock briefly.
-func (f folder) hold(patience time.Duration) (*os.File, error) {
-	file, err := os.OpenFile(f.path(lockFile), os.O_RDWR|os.O_CREATE, 0o600)
+func (dir instanceDir) acquireLock(timeout time.Duration) (*os.File, error) {
+	file, err := os.OpenFile(dir.path(lockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock: %w", err)
 	}
-	for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(10 * time.Millisecond) {
 		err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-		if err == nil || !errors.Is(err, syscall.EWOULDBLOCK) || time.Now().After(end) {
+		if err == nil || !errors.Is(err, syscall.EWOULDBLOCK) || time.Now().After(deadline) {
 			break
 		}
 	}
@@ -262,19 +262,19 @@ func (f folder) hold(patience time.Duration) (*os.File, error) {
 
 // adoptLock is called by the supervisor with the file from acquireLock. It
 // verifies the lock and writes the supervisor's PID to it for use by signal.
-func (f folder) take(lock *os.File) error {
-	want, err := os.Stat(f.path(lockFile))
+func (dir instanceDir) adoptLock(lock *os.File) error {
+	want, err := os.Stat(dir.path(lockFile))
 	if err != nil {
 		return fmt.Errorf("check lock: %w", err)
 	}
 	if got, err := lock.Stat(); err != nil || !os.SameFile(want, got) {
-		return fmt.Errorf("stdin is not %s: only the agent starts supervisors", f.path(lockFile))
+		return fmt.Errorf("stdin is not %s: only the agent starts supervisors", dir.path(lockFile))
 	}
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return fmt.Errorf("adopt lock %s: %w", f.path(lockFile), err)
+		return fmt.Errorf("adopt lock %s: %w", dir.path(lockFile), err)
 	}
 	if _, err := lock.WriteAt([]byte(strconv.Itoa(os.Getpid())), 0); err != nil {
-		return fmt.Errorf("write lock %s: %w", f.path(lockFile), err)
+		return fmt.Errorf("write lock %s: %w", dir.path(lockFile), err)
 	}
 	return nil
 }
@@ -282,8 +282,8 @@ func (f folder) take(lock *os.File) error {
 // signal sends s to the supervisor and reports whether it succeeded. It fails
 // if the supervisor has not yet written its PID. To guard against PID reuse, it
 // opens a process handle before confirming that the lock is still held.
-func (f folder) signal(s syscall.Signal) bool {
-	text, err := os.ReadFile(f.path(lockFile))
+func (dir instanceDir) signal(s syscall.Signal) bool {
+	text, err := os.ReadFile(dir.path(lockFile))
 	if err != nil {
 		return false
 	}
@@ -291,13 +291,13 @@ func (f folder) signal(s syscall.Signal) bool {
 	if err != nil {
 		return false
 	}
-	pinned, err := os.FindProcess(pid)
+	proc, err := os.FindProcess(pid)
 	if err != nil {
 		return false
 	}
-	defer pinned.Release()
-	if alive, err := f.alive(); err != nil || !alive {
+	defer proc.Release()
+	if alive, err := dir.alive(); err != nil || !alive {
 		return false
 	}
-	return pinned.Signal(s) == nil
+	return proc.Signal(s) == nil
 }

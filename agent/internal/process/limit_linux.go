@@ -16,26 +16,26 @@ import (
 
 // parentCgroup contains the cgroups of all instances. Like the cgroups of
 // container runtimes, it is directly below the root.
-const ourGroup = "beckon"
+const parentCgroup = "beckon"
 
 // cpuPeriod is the CPU quota period in microseconds.
-const period = 100_000
+const cpuPeriod = 100_000
 
 // limiter manages the cgroup of one instance.
 type limiter struct {
-	path string // empty if the instance has no cgroup
-	dir  *os.File
-	ooms int64 // OOM kill count at the last check
+	path     string // empty if the instance has no cgroup
+	dir      *os.File
+	oomKills int64 // OOM kill count at the last check
 }
 
 // newLimiter creates a cgroup for an instance that has limits. It returns a
 // warning for each limit that cannot be enforced.
-func limit(id string, limits Limits) (*limiter, []string) {
-	return limitIn(unified("/proc/self/mountinfo"), id, limits)
+func newLimiter(id string, limits Limits) (*limiter, []string) {
+	return newLimiterAt(cgroup2Mount("/proc/self/mountinfo"), id, limits)
 }
 
 // cgroup2Mount returns the cgroup v2 mount point in a mountinfo file, or "".
-func unified(mounts string) string {
+func cgroup2Mount(mounts string) string {
 	file, err := os.Open(mounts)
 	if err != nil {
 		return ""
@@ -50,63 +50,63 @@ func unified(mounts string) string {
 	return ""
 }
 
-func limitIn(top, id string, limits Limits) (l *limiter, notes []string) {
+func newLimiterAt(root, id string, limits Limits) (l *limiter, warnings []string) {
 	l = &limiter{}
 	if limits == (Limits{}) {
 		return l, nil
 	}
-	path := filepath.Join(top, ourGroup, id)
-	failed := errors.New("cgroup v2 is unavailable")
-	if top != "" {
-		failed = os.MkdirAll(path, 0o755)
+	path := filepath.Join(root, parentCgroup, id)
+	setupErr := errors.New("cgroup v2 is unavailable")
+	if root != "" {
+		setupErr = os.MkdirAll(path, 0o755)
 	}
 	enforced := false
 	set := func(name, controller, file, value string) {
-		err := failed
+		err := setupErr
 		if err == nil {
-			err = enable(top, controller)
+			err = enableController(root, controller)
 		}
 		if err == nil {
 			err = os.WriteFile(filepath.Join(path, file), []byte(value), 0o644)
 		}
 		if err != nil {
-			notes = append(notes, fmt.Sprintf("%s limit is not enforced: %v", name, err))
+			warnings = append(warnings, fmt.Sprintf("%s limit is not enforced: %v", name, err))
 		}
 		enforced = enforced || err == nil
 	}
 	if limits.MemBytes != 0 {
 		set("memory", "memory", "memory.max", strconv.FormatInt(limits.MemBytes, 10))
 		for file, value := range map[string]string{"memory.swap.max": "0", "memory.oom.group": "1"} {
-			_ = write(filepath.Join(path, file), value) // not supported by all kernels
+			_ = writeExisting(filepath.Join(path, file), value) // not supported by all kernels
 		}
 	}
 	if limits.CPUCores != 0 {
-		set("cpu", "cpu", "cpu.max", fmt.Sprintf("%d %d", max(1000, int64(limits.CPUCores*period)), period))
+		set("cpu", "cpu", "cpu.max", fmt.Sprintf("%d %d", max(1000, int64(limits.CPUCores*cpuPeriod)), cpuPeriod))
 	}
 	switch {
 	case enforced:
 		l.open(path)
-	case failed == nil:
+	case setupErr == nil:
 		_ = os.Remove(path) // the cgroup enforces nothing
 	}
-	return l, notes
+	return l, warnings
 }
 
 // enableController makes a controller available to instance cgroups.
-func enable(top, controller string) error {
-	for _, dir := range []string{top, filepath.Join(top, ourGroup)} {
-		has, err := os.ReadFile(filepath.Join(dir, "cgroup.controllers"))
+func enableController(root, controller string) error {
+	for _, dir := range []string{root, filepath.Join(root, parentCgroup)} {
+		available, err := os.ReadFile(filepath.Join(dir, "cgroup.controllers"))
 		if err != nil {
 			return fmt.Errorf("read cgroup controllers: %w", err)
 		}
-		if !slices.Contains(strings.Fields(string(has)), controller) {
+		if !slices.Contains(strings.Fields(string(available)), controller) {
 			return fmt.Errorf("cgroup v2 controller %s is unavailable", controller)
 		}
-		on, err := os.ReadFile(filepath.Join(dir, "cgroup.subtree_control"))
-		if err == nil && slices.Contains(strings.Fields(string(on)), controller) {
+		enabled, err := os.ReadFile(filepath.Join(dir, "cgroup.subtree_control"))
+		if err == nil && slices.Contains(strings.Fields(string(enabled)), controller) {
 			continue
 		}
-		if err := write(filepath.Join(dir, "cgroup.subtree_control"), "+"+controller); err != nil {
+		if err := writeExisting(filepath.Join(dir, "cgroup.subtree_control"), "+"+controller); err != nil {
 			return fmt.Errorf("enable cgroup controller %s: %w", controller, err)
 		}
 	}
@@ -114,7 +114,7 @@ func enable(top, controller string) error {
 }
 
 // writeExisting writes to a file without creating it.
-func write(path, value string) error {
+func writeExisting(path, value string) error {
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
@@ -128,7 +128,7 @@ func (l *limiter) open(path string) {
 	if dir, err := os.Open(path); err == nil {
 		l.dir = dir
 	}
-	l.ooms = l.events()
+	l.oomKills = l.oomKillCount()
 }
 
 // apply configures a process to start in the cgroup. It returns false if there
@@ -145,13 +145,13 @@ func (l *limiter) apply(a *syscall.SysProcAttr) bool {
 func (l *limiter) release(a *syscall.SysProcAttr) { a.UseCgroupFD = false }
 
 // oomKilled reports whether an OOM kill has occurred since the last call.
-func (l *limiter) killed() bool {
-	before := l.ooms
-	l.ooms = l.events()
-	return l.ooms > before
+func (l *limiter) oomKilled() bool {
+	before := l.oomKills
+	l.oomKills = l.oomKillCount()
+	return l.oomKills > before
 }
 
-func (l *limiter) events() int64 {
+func (l *limiter) oomKillCount() int64 {
 	if l.path == "" {
 		return 0
 	}
@@ -177,8 +177,8 @@ func (l *limiter) close() error {
 	if l.dir != nil {
 		err = l.dir.Close()
 	}
-	if gone := os.Remove(l.path); gone != nil && !errors.Is(gone, fs.ErrNotExist) {
-		err = errors.Join(err, fmt.Errorf("remove cgroup: %w", gone))
+	if removeErr := os.Remove(l.path); removeErr != nil && !errors.Is(removeErr, fs.ErrNotExist) {
+		err = errors.Join(err, fmt.Errorf("remove cgroup: %w", removeErr))
 	}
 	return err
 }

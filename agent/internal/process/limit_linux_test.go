@@ -9,10 +9,10 @@ import (
 )
 
 // fakeCgroupRoot creates a directory that resembles a cgroup v2 mount.
-func tree(t *testing.T, controllers string) string {
+func fakeCgroupRoot(t *testing.T, controllers string) string {
 	t.Helper()
-	top := t.TempDir()
-	for _, dir := range []string{top, filepath.Join(top, ourGroup)} {
+	root := t.TempDir()
+	for _, dir := range []string{root, filepath.Join(root, parentCgroup)} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -22,21 +22,21 @@ func tree(t *testing.T, controllers string) string {
 			}
 		}
 	}
-	return top
+	return root
 }
 
 func TestLimitFiles(t *testing.T) {
-	top := tree(t, "cpuset cpu io memory pids\n")
-	l, notes := limitIn(top, "dep_1", Limits{CPUCores: 0.5, MemBytes: 32 << 20})
-	if len(notes) != 0 {
-		t.Errorf("warnings = %q, want none", notes)
+	root := fakeCgroupRoot(t, "cpuset cpu io memory pids\n")
+	l, warnings := newLimiterAt(root, "dep_1", Limits{CPUCores: 0.5, MemBytes: 32 << 20})
+	if len(warnings) != 0 {
+		t.Errorf("warnings = %q, want none", warnings)
 	}
 	for file, want := range map[string]string{
 		"beckon/dep_1/memory.max": "33554432", "beckon/dep_1/cpu.max": "50000 100000",
 		// Unlike cgroupfs, a regular file shows only the last write.
 		"cgroup.subtree_control": "+cpu", "beckon/cgroup.subtree_control": "+cpu",
 	} {
-		got, err := os.ReadFile(filepath.Join(top, file))
+		got, err := os.ReadFile(filepath.Join(root, file))
 		if err != nil || !strings.HasPrefix(string(got), want) {
 			t.Errorf("%s = %q, %v; want %q", file, got, err, want)
 		}
@@ -49,50 +49,50 @@ func TestLimitFiles(t *testing.T) {
 		if err := os.WriteFile(events, []byte(c.text), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if got := l.killed(); got != c.want {
+		if got := l.oomKilled(); got != c.want {
 			t.Errorf("oomKilled() with events %q = %t, want %t", c.text, got, c.want)
 		}
 	}
 }
 
-func TestLimitsThatCannotBe(t *testing.T) {
+func TestUnenforceableLimitsWarn(t *testing.T) {
 	limits := Limits{CPUCores: 1, MemBytes: 32 << 20}
 	for name, c := range map[string]struct {
-		top   string
-		notes []string
+		root     string
+		warnings []string
 	}{
 		"no cgroup v2": {"", []string{
 			"memory limit is not enforced: cgroup v2 is unavailable",
 			"cpu limit is not enforced: cgroup v2 is unavailable",
 		}},
-		"no controllers": {tree(t, "hugetlb"), []string{
+		"no controllers": {fakeCgroupRoot(t, "hugetlb"), []string{
 			"memory limit is not enforced: cgroup v2 controller memory is unavailable",
 			"cpu limit is not enforced: cgroup v2 controller cpu is unavailable",
 		}},
-		"memory controller only": {tree(t, "memory"), []string{
+		"memory controller only": {fakeCgroupRoot(t, "memory"), []string{
 			"cpu limit is not enforced: cgroup v2 controller cpu is unavailable",
 		}},
 	} {
-		if _, notes := limitIn(c.top, "dep_1", limits); !slices.Equal(notes, c.notes) {
-			t.Errorf("%s: warnings = %q, want %q", name, notes, c.notes)
+		if _, warnings := newLimiterAt(c.root, "dep_1", limits); !slices.Equal(warnings, c.warnings) {
+			t.Errorf("%s: warnings = %q, want %q", name, warnings, c.warnings)
 		}
 	}
-	if l, notes := limitIn("", "dep_1", Limits{}); len(notes) != 0 || l.killed() || l.close() != nil {
-		t.Errorf("limiter without limits is not a no-op; warnings = %q", notes)
+	if l, warnings := newLimiterAt("", "dep_1", Limits{}); len(warnings) != 0 || l.oomKilled() || l.close() != nil {
+		t.Errorf("limiter without limits is not a no-op; warnings = %q", warnings)
 	}
 }
 
-func TestUnified(t *testing.T) {
+func TestCgroup2Mount(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "mountinfo")
 	text := "25 30 0:23 / /proc rw - proc proc rw\n35 25 0:30 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n" +
 		"42 32 0:28 / /sys/fs/cgroup/unified rw,relatime shared:9 - cgroup2 cgroup2 rw\n"
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := unified(path); got != "/sys/fs/cgroup/unified" {
+	if got := cgroup2Mount(path); got != "/sys/fs/cgroup/unified" {
 		t.Errorf("cgroup2Mount() = %q, want /sys/fs/cgroup/unified", got)
 	}
-	if got := unified(path + "x"); got != "" {
+	if got := cgroup2Mount(path + "x"); got != "" {
 		t.Errorf("cgroup2Mount(missing file) = %q, want empty", got)
 	}
 }

@@ -30,25 +30,25 @@ type Line struct {
 
 // logWriter writes an instance's rotating log. It drops lines it cannot write,
 // for example on a full disk, so that logging never blocks the instance.
-type logbook struct {
+type logWriter struct {
 	dir string
 
-	mu     sync.Mutex
-	file   *os.File // nil after a failure
-	size   int64
-	broken bool // the file may end in an incomplete line
-	n      int64
+	mu          sync.Mutex
+	file        *os.File // nil after a failure
+	size        int64
+	partialLine bool // the file may end in an incomplete line
+	seq         int64
 }
 
-func openLog(dir string) *logbook {
-	l := &logbook{dir: dir}
+func openLog(dir string) *logWriter {
+	l := &logWriter{dir: dir}
 	if lines, err := readLines(dir, 1); err == nil && len(lines) > 0 {
-		l.n = lines[0].Seq
+		l.seq = lines[0].Seq
 	}
 	return l
 }
 
-func (l *logbook) close() error {
+func (l *logWriter) close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.file == nil {
@@ -58,24 +58,24 @@ func (l *logbook) close() error {
 }
 
 // copy logs lines from r until EOF or a read error.
-func (l *logbook) copy(stream string, from io.Reader) {
-	in := bufio.NewReaderSize(from, 64<<10)
+func (l *logWriter) copy(stream string, r io.Reader) {
+	in := bufio.NewReaderSize(r, 64<<10)
 	var batch []string
 	for {
 		line, err := in.ReadSlice('\n')
-		whole := err == nil
+		complete := err == nil
 		if len(line) > 0 {
 			batch = append(batch, api.SanitizeLogLine(line))
 		}
 		for errors.Is(err, bufio.ErrBufferFull) { // discard the rest of an oversized line
 			_, err = in.ReadSlice('\n')
-			whole = err == nil
+			complete = err == nil
 		}
-		if in.Buffered() == 0 || len(batch) >= 1000 || !whole {
+		if in.Buffered() == 0 || len(batch) >= 1000 || !complete {
 			l.write(stream, batch)
 			batch = batch[:0]
 		}
-		if !whole {
+		if !complete {
 			return
 		}
 	}
@@ -83,7 +83,7 @@ func (l *logbook) copy(stream string, from io.Reader) {
 
 // write appends lines, giving each a distinct timestamp so that readers can
 // resume from it.
-func (l *logbook) write(stream string, lines []string) {
+func (l *logWriter) write(stream string, lines []string) {
 	if len(lines) == 0 {
 		return
 	}
@@ -94,9 +94,9 @@ func (l *logbook) write(stream string, lines []string) {
 	enc := json.NewEncoder(&out)
 	enc.SetEscapeHTML(false)
 	for i, line := range lines {
-		l.n++
-		at := now.Add(time.Duration(i))
-		if err := enc.Encode(Line{l.n, api.LogLine{At: at, Stream: stream, Line: line}}); err != nil {
+		l.seq++
+		ts := now.Add(time.Duration(i))
+		if err := enc.Encode(Line{l.seq, api.LogLine{At: ts, Stream: stream, Line: line}}); err != nil {
 			continue // unreachable: a Line always encodes
 		}
 		if l.size+int64(out.Len()) >= logSize {
@@ -107,28 +107,28 @@ func (l *logbook) write(stream string, lines []string) {
 }
 
 // flush writes out to the current file and rotates the file if it is full.
-func (l *logbook) flush(out *bytes.Buffer) {
+func (l *logWriter) flush(out *bytes.Buffer) {
 	defer out.Reset()
 	if l.file == nil && l.open() != nil {
 		return
 	}
 	data := out.Bytes()
-	if l.broken {
+	if l.partialLine {
 		data = append([]byte("\n"), data...)
 	}
 	n, err := l.file.Write(data)
 	l.size += int64(n)
-	l.broken = err != nil
+	l.partialLine = err != nil
 	if err != nil || l.size >= logSize {
 		_ = l.file.Close() // the next flush reopens it
 		l.file = nil
 	}
 	if l.size >= logSize {
-		l.turn()
+		l.rotate()
 	}
 }
 
-func (l *logbook) open() error {
+func (l *logWriter) open() error {
 	file, err := os.OpenFile(filepath.Join(l.dir, logName), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func (l *logbook) open() error {
 }
 
 // rotate shifts each log file back by one and drops the oldest.
-func (l *logbook) turn() {
+func (l *logWriter) rotate() {
 	for n := logFiles - 1; n > 0; n-- {
 		_ = os.Rename(logFile(l.dir, n-1), logFile(l.dir, n))
 	}
@@ -158,16 +158,16 @@ func logFile(dir string, n int) string {
 }
 
 // Tail returns the last limit lines of an instance's log, oldest first.
-func (d *Driver) Tail(id string, most int) ([]Line, error) {
-	at, err := d.mustFind(id)
+func (d *Driver) Tail(id string, limit int) ([]Line, error) {
+	inst, err := d.mustFind(id)
 	if err != nil {
 		return nil, err
 	}
-	return readLines(at.path(logDir), most)
+	return readLines(inst.path(logDir), limit)
 }
 
-func readLines(dir string, most int) ([]Line, error) {
-	t := trail{dir: dir}
-	lines, err := t.next(func(_ Line, have int) bool { return have >= most })
-	return lines[max(0, len(lines)-most):], err
+func readLines(dir string, limit int) ([]Line, error) {
+	t := tailer{dir: dir}
+	lines, err := t.next(func(_ Line, count int) bool { return count >= limit })
+	return lines[max(0, len(lines)-limit):], err
 }

@@ -49,19 +49,19 @@ type Driver struct {
 	log        *slog.Logger
 
 	mu       sync.Mutex
-	children map[int]bool      // PIDs of supervisors that this process must reap
-	again    map[string]*pause // by instance ID
+	children map[int]bool        // PIDs of supervisors that this process must reap
+	backoffs map[string]*backoff // by instance ID
 	swept    bool
 }
 
 // New returns a Driver. It does not create any files.
 func New(cfg Config) *Driver {
-	if whole, err := filepath.Abs(cfg.Dir); err == nil {
-		cfg.Dir = whole // supervisors have a different working directory
+	if abs, err := filepath.Abs(cfg.Dir); err == nil {
+		cfg.Dir = abs // supervisors have a different working directory
 	}
 	d := &Driver{
 		dir: cfg.Dir, user: cmp.Or(cfg.User, "nobody"), supervisor: cfg.Supervisor, log: cfg.Log,
-		children: map[int]bool{}, again: map[string]*pause{},
+		children: map[int]bool{}, backoffs: map[string]*backoff{},
 	}
 	if d.log == nil {
 		d.log = slog.New(slog.DiscardHandler)
@@ -140,17 +140,17 @@ func (d *Driver) Runtime() (string, error) {
 // List returns the instances of an app, or of all apps if app is empty.
 func (d *Driver) List(app string) (found []Process, err error) {
 	d.reap()
-	all, err := d.folders(app)
+	all, err := d.instanceDirs(app)
 	if err != nil {
 		return nil, fmt.Errorf("list instances: %w", err)
 	}
-	for _, at := range all {
-		p, err := at.look()
+	for _, inst := range all {
+		p, err := inst.inspect()
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // removed since it was listed
 		}
 		if err != nil { // still list the other instances
-			d.log.Error("cannot read instance; redeploy its app and remove the directory", "dir", string(at), "err", err)
+			d.log.Error("cannot read instance; redeploy its app and remove the directory", "dir", string(inst), "err", err)
 			continue
 		}
 		found = append(found, p)
@@ -160,8 +160,8 @@ func (d *Driver) List(app string) (found []Process, err error) {
 
 // instanceDirs returns the directories of an app, or of all apps if app is
 // empty.
-func (d *Driver) folders(app string) (all []folder, err error) {
-	apps, err := names(d.dir)
+func (d *Driver) instanceDirs(app string) (all []instanceDir, err error) {
+	apps, err := subdirNames(d.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -169,12 +169,12 @@ func (d *Driver) folders(app string) (all []folder, err error) {
 		if app != "" && app != name {
 			continue
 		}
-		ids, err := names(filepath.Join(d.dir, name))
+		ids, err := subdirNames(filepath.Join(d.dir, name))
 		if err != nil {
 			return nil, err
 		}
 		for _, id := range ids {
-			all = append(all, folder(filepath.Join(d.dir, name, id)))
+			all = append(all, instanceDir(filepath.Join(d.dir, name, id)))
 		}
 	}
 	return all, nil
@@ -182,13 +182,13 @@ func (d *Driver) folders(app string) (all []folder, err error) {
 
 // subdirNames returns the subdirectories of dir with valid app or instance
 // names.
-func names(dir string) (all []string, err error) {
+func subdirNames(dir string) (all []string, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	for _, e := range entries {
-		if e.IsDir() && plain(e.Name()) {
+		if e.IsDir() && validName(e.Name()) {
 			all = append(all, e.Name())
 		}
 	}
@@ -198,11 +198,11 @@ func names(dir string) (all []string, err error) {
 // Inspect returns the instance with the given ID.
 func (d *Driver) Inspect(id string) (p Process, found bool, err error) {
 	d.reap()
-	at, found, err := d.find(id)
+	inst, found, err := d.find(id)
 	if err != nil || !found {
 		return Process{}, false, err
 	}
-	p, err = at.look()
+	p, err = inst.inspect()
 	if errors.Is(err, fs.ErrNotExist) {
 		return Process{}, false, nil
 	}
@@ -213,21 +213,21 @@ func (d *Driver) Inspect(id string) (p Process, found bool, err error) {
 }
 
 // find returns the directory of an instance.
-func (d *Driver) find(id string) (at folder, found bool, err error) {
-	all, err := d.folders("")
+func (d *Driver) find(id string) (inst instanceDir, found bool, err error) {
+	all, err := d.instanceDirs("")
 	if err != nil {
 		return "", false, fmt.Errorf("find instance: %w", err)
 	}
-	for _, at := range all {
-		if at.id() == id {
-			return at, true, nil
+	for _, inst := range all {
+		if inst.id() == id {
+			return inst, true, nil
 		}
 	}
 	return "", false, nil
 }
 
 // validName reports whether name is safe to use as a single path element.
-func plain(name string) bool {
+func validName(name string) bool {
 	for _, c := range name {
 		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_') {
 			return false
@@ -255,12 +255,12 @@ func (d *Driver) account() (account, error) {
 		}
 		return account{name: strconv.Itoa(os.Geteuid())}, nil
 	}
-	other, err := user.Lookup(d.user)
+	u, err := user.Lookup(d.user)
 	if err != nil {
 		return account{}, fmt.Errorf("user %s is required to run apps but does not exist (fix: useradd --system %[1]s)", d.user)
 	}
-	uid, uidErr := strconv.Atoi(other.Uid)
-	gid, gidErr := strconv.Atoi(other.Gid)
+	uid, uidErr := strconv.Atoi(u.Uid)
+	gid, gidErr := strconv.Atoi(u.Gid)
 	if err := errors.Join(uidErr, gidErr); err != nil {
 		return account{}, fmt.Errorf("parse UID and GID of user %s: %w", d.user, err)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // Lines of any length get consecutive sequence numbers across rotations.
-func TestLogTurnsAndGoesOn(t *testing.T) {
+func TestLogRotation(t *testing.T) {
 	dir := t.TempDir()
 	var in strings.Builder
 	const lines = 30_000
@@ -23,11 +23,11 @@ func TestLogTurnsAndGoesOn(t *testing.T) {
 	in.WriteString(strings.Repeat("z", 1<<20) + "\nunterminated")
 	for range 2 { // a second supervisor continues the numbering
 		l := openLog(dir)
-		var both sync.WaitGroup
+		var wg sync.WaitGroup
 		for _, stream := range []string{"stdout", "stderr"} {
-			both.Go(func() { l.copy(stream, strings.NewReader(in.String())) })
+			wg.Go(func() { l.copy(stream, strings.NewReader(in.String())) })
 		}
-		both.Wait()
+		wg.Wait()
 		if err := l.close(); err != nil {
 			t.Fatal(err)
 		}
@@ -55,14 +55,14 @@ func TestLogTurnsAndGoesOn(t *testing.T) {
 	}
 }
 
-func TestLogAfterABreak(t *testing.T) {
+func TestPartialWriteLosesOneLine(t *testing.T) {
 	dir := t.TempDir()
 	l := openLog(dir)
 	l.write("stdout", []string{"one"})
 	if _, err := l.file.WriteString(`{"seq": 2, "line": "hal`); err != nil {
 		t.Fatal(err)
 	}
-	l.broken = true
+	l.partialLine = true
 	l.write("stdout", []string{"three"})
 	if err := l.close(); err != nil {
 		t.Fatal(err)
@@ -73,124 +73,124 @@ func TestLogAfterABreak(t *testing.T) {
 	}
 }
 
-func TestWanted(t *testing.T) {
+func TestShouldRun(t *testing.T) {
 	ok, bad := &Exit{}, &Exit{Code: 1}
 	for _, c := range []struct {
-		w    wish
+		w    desiredState
 		s    state
 		want bool
 	}{
-		{wish{}, state{Phase: living}, false},
-		{wish{Stopped: true, Restart: Always}, state{Phase: stopped}, false},
-		{wish{Up: true, Restart: Never}, state{Phase: living}, false},
-		{wish{Up: true, Restart: Always}, state{Phase: living}, true},
-		{wish{Up: true, Restart: Always}, state{Phase: ended, Exit: ok}, true},
-		{wish{Up: true, Restart: Always}, state{Phase: stopped, Exit: ok}, true}, // stopped by a system shutdown
-		{wish{Up: true, Restart: OnFailure}, state{Phase: resting, Exit: bad}, true},
-		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, Exit: ok}, false},
-		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, Exit: bad, Streak: 1}, true},
-		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, Exit: bad, Streak: 6}, false},
-		{wish{Up: true, Restart: OnFailure}, state{Phase: ended, StartError: "not found", Streak: 1}, true},
+		{desiredState{}, state{Phase: phaseRunning}, false},
+		{desiredState{Stopped: true, Restart: Always}, state{Phase: phaseStopped}, false},
+		{desiredState{Up: true, Restart: Never}, state{Phase: phaseRunning}, false},
+		{desiredState{Up: true, Restart: Always}, state{Phase: phaseRunning}, true},
+		{desiredState{Up: true, Restart: Always}, state{Phase: phaseExited, Exit: ok}, true},
+		{desiredState{Up: true, Restart: Always}, state{Phase: phaseStopped, Exit: ok}, true}, // stopped by a system shutdown
+		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseBackoff, Exit: bad}, true},
+		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: ok}, false},
+		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: bad, ConsecutiveExits: 1}, true},
+		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: bad, ConsecutiveExits: 6}, false},
+		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, StartError: "not found", ConsecutiveExits: 1}, true},
 	} {
-		if got := wanted(c.w, c.s); got != c.want {
+		if got := shouldRun(c.w, c.s); got != c.want {
 			t.Errorf("shouldRun(%+v, %+v) = %t, want %t", c.w, c.s, got, c.want)
 		}
 	}
 }
 
-func TestPolicy(t *testing.T) {
-	at := folder(t.TempDir())
-	if err := save(at, specFile, spec{}); err != nil {
+func TestRestartPolicy(t *testing.T) {
+	inst := instanceDir(t.TempDir())
+	if err := save(inst, specFile, spec{}); err != nil {
 		t.Fatal(err)
 	}
 	start := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for _, c := range []struct {
 		restart RestartPolicy
 		code    int
-		lived   time.Duration
-		lives   int // total runs; 0 means unlimited
+		uptime  time.Duration
+		runs    int // total runs; 0 means unlimited
 	}{
 		{Never, 0, time.Second, 1},
 		{Never, 1, time.Hour, 1},
 		{OnFailure, 0, time.Second, 1},
 		{OnFailure, 1, time.Second, 6},
-		{OnFailure, 1, healthy, 0},
+		{OnFailure, 1, stableUptime, 0},
 		{Always, 0, time.Second, 0},
 		{Always, 1, time.Second, 0},
 	} {
-		if err := save(at, wishFile, wish{Up: true, Restart: c.restart}); err != nil {
+		if err := save(inst, desiredFile, desiredState{Up: true, Restart: c.restart}); err != nil {
 			t.Fatal(err)
 		}
-		s := &supervisor{at: at}
-		s.state.StartedAt, s.state.Exit = &start, &Exit{Code: c.code, At: start.Add(c.lived)}
-		lives := 1
-		for ; lives < 20 && s.another(); lives++ {
+		s := &supervisor{inst: inst}
+		s.state.StartedAt, s.state.Exit = &start, &Exit{Code: c.code, At: start.Add(c.uptime)}
+		runs := 1
+		for ; runs < 20 && s.shouldRestart(); runs++ {
 		}
-		if lives != c.lives && !(c.lives == 0 && lives == 20) {
-			t.Errorf("%s, code %d after %s: %d runs, want %d", c.restart, c.code, c.lived, lives, c.lives)
+		if runs != c.runs && !(c.runs == 0 && runs == 20) {
+			t.Errorf("%s, code %d after %s: %d runs, want %d", c.restart, c.code, c.uptime, runs, c.runs)
 		}
 	}
 }
 
-func TestDue(t *testing.T) {
+func TestRecoverBackoff(t *testing.T) {
 	d := New(Config{})
-	if !d.due("x") || d.due("x") || !d.due("y") {
+	if !d.allowRestart("x") || d.allowRestart("x") || !d.allowRestart("y") {
 		t.Error("want exactly one immediate restart per instance")
 	}
 	for range 10 {
-		d.again["x"].next = time.Time{}
-		d.due("x")
+		d.backoffs["x"].next = time.Time{}
+		d.allowRestart("x")
 	}
-	if got := d.again["x"].delay; got != longestPause {
+	if got := d.backoffs["x"].delay; got != maxBackoff {
 		t.Errorf("delay = %s, want maxBackoff", got)
 	}
-	d.rested("x", true, state{Phase: living})
-	if d.again["x"] == nil {
+	d.maybeResetBackoff("x", true, state{Phase: phaseRunning})
+	if d.backoffs["x"] == nil {
 		t.Error("backoff was reset before the instance was stable")
 	}
-	long := time.Now().Add(-healthy - time.Second)
-	d.rested("x", true, state{Phase: living, StartedAt: &long})
-	if d.again["x"] != nil {
+	startedAt := time.Now().Add(-stableUptime - time.Second)
+	d.maybeResetBackoff("x", true, state{Phase: phaseRunning, StartedAt: &startedAt})
+	if d.backoffs["x"] != nil {
 		t.Error("backoff was not reset for a stable instance")
 	}
 }
 
-func TestOneSupervisor(t *testing.T) {
-	at := folder(t.TempDir())
-	if alive, err := at.alive(); alive || err != nil {
+func TestSupervisorLockIsExclusive(t *testing.T) {
+	inst := instanceDir(t.TempDir())
+	if alive, err := inst.alive(); alive || err != nil {
 		t.Errorf("alive() without a lock = %t, %v; want false", alive, err)
 	}
-	lock, err := at.hold(time.Second)
+	lock, err := inst.acquireLock(time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if alive, err := at.alive(); !alive || err != nil {
+	if alive, err := inst.alive(); !alive || err != nil {
 		t.Errorf("alive() while locked = %t, %v; want true", alive, err)
 	}
-	if at.signal(syscall.SIGKILL) {
+	if inst.signal(syscall.SIGKILL) {
 		t.Error("signal() succeeded without a supervisor")
 	}
-	if _, err := at.hold(50 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "acquire lock") {
+	if _, err := inst.acquireLock(50 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "acquire lock") {
 		t.Errorf("second acquireLock() = %v, want a lock error", err)
 	}
-	if err := at.take(os.Stdin); err == nil || !strings.Contains(err.Error(), "only the agent starts supervisors") {
+	if err := inst.adoptLock(os.Stdin); err == nil || !strings.Contains(err.Error(), "only the agent starts supervisors") {
 		t.Errorf("adoptLock(wrong file) = %v, want it rejected", err)
 	}
-	if err := at.take(lock); err != nil {
+	if err := inst.adoptLock(lock); err != nil {
 		t.Error(err)
 	}
-	if text, err := os.ReadFile(at.path(lockFile)); err != nil || string(text) != fmt.Sprint(os.Getpid()) {
+	if text, err := os.ReadFile(inst.path(lockFile)); err != nil || string(text) != fmt.Sprint(os.Getpid()) {
 		t.Errorf("lock file = %q, %v; want this process's PID", text, err)
 	}
 	if err := lock.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if alive, err := at.alive(); alive || err != nil {
+	if alive, err := inst.alive(); alive || err != nil {
 		t.Errorf("alive() after unlocking = %t, %v; want false", alive, err)
 	}
 }
 
-func TestNamesStayInside(t *testing.T) {
+func TestCreateRejectsUnsafeNames(t *testing.T) {
 	d := New(Config{Dir: t.TempDir()})
 	for _, s := range []Spec{{App: "..", ID: "x"}, {App: "a", ID: "../x"}, {App: "", ID: "x"}, {App: "a/b", ID: "x"}, {App: ".new-1", ID: "x"}} {
 		if err := d.Create(t.Context(), s, nil); err == nil {

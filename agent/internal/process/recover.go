@@ -7,16 +7,16 @@ import (
 )
 
 // backoff limits how often Recover restarts an instance.
-type pause struct {
+type backoff struct {
 	next  time.Time
 	delay time.Duration
 }
 
 const (
-	firstPause   = time.Second
-	longestPause = time.Minute
-	healthy      = 5 * time.Minute // running this long resets the backoff
-	mostInARow   = 5               // consecutive restarts allowed by OnFailure
+	minBackoff         = time.Second
+	maxBackoff         = time.Minute
+	stableUptime       = 5 * time.Minute // running this long resets the backoff
+	maxFailureRestarts = 5               // consecutive restarts allowed by OnFailure
 )
 
 // Recover starts instances that should be running but have no supervisor, for
@@ -27,21 +27,21 @@ func (d *Driver) Recover() (started []string, err error) {
 	if err := d.sweepOnce(); err != nil {
 		return nil, err
 	}
-	all, err := d.folders("")
+	all, err := d.instanceDirs("")
 	if err != nil {
 		return nil, fmt.Errorf("list instances: %w", err)
 	}
-	var failed error
-	for _, at := range all {
-		done, err := d.keep(at)
+	var errs error
+	for _, inst := range all {
+		restarted, err := d.recoverInstance(inst)
 		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("restart instance %s: %w", at.id(), err))
+			errs = errors.Join(errs, fmt.Errorf("restart instance %s: %w", inst.id(), err))
 		}
-		if done {
-			started = append(started, at.id())
+		if restarted {
+			started = append(started, inst.id())
 		}
 	}
-	return started, failed
+	return started, errs
 }
 
 func (d *Driver) sweepOnce() error {
@@ -56,25 +56,25 @@ func (d *Driver) sweepOnce() error {
 
 // recoverInstance starts an instance if it needs a supervisor and its backoff
 // has elapsed.
-func (d *Driver) keep(at folder) (started bool, err error) {
-	alive, err := at.alive()
+func (d *Driver) recoverInstance(inst instanceDir) (started bool, err error) {
+	alive, err := inst.alive()
 	if err != nil {
 		return false, err
 	}
-	w, s, err := at.intent()
+	desired, s, err := inst.loadStates()
 	if err != nil {
 		return false, err
 	}
-	if alive || !wanted(w, s) {
-		d.rested(at.id(), alive, s)
+	if alive || !shouldRun(desired, s) {
+		d.maybeResetBackoff(inst.id(), alive, s)
 		return false, nil
 	}
-	if !d.due(at.id()) {
+	if !d.allowRestart(inst.id()) {
 		return false, nil
 	}
-	_, err = d.spawn(at, func(w *wish, s state) bool {
-		started = wanted(*w, s)
-		w.Again = true
+	_, err = d.spawn(inst, func(desired *desiredState, s state) bool {
+		started = shouldRun(*desired, s)
+		desired.Recovered = true
 		return started
 	})
 	return started && err == nil, err
@@ -82,29 +82,29 @@ func (d *Driver) keep(at folder) (started bool, err error) {
 
 // maybeResetBackoff clears the backoff of an instance that is stable or is no
 // longer meant to run.
-func (d *Driver) rested(id string, alive bool, s state) {
+func (d *Driver) maybeResetBackoff(id string, alive bool, s state) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !alive || s.Phase == living && s.StartedAt != nil && time.Since(*s.StartedAt) > healthy {
-		delete(d.again, id)
+	if !alive || s.Phase == phaseRunning && s.StartedAt != nil && time.Since(*s.StartedAt) > stableUptime {
+		delete(d.backoffs, id)
 	}
 }
 
 // allowRestart reports whether an instance's backoff has elapsed and, if so,
 // starts the next, longer one.
-func (d *Driver) due(id string) bool {
+func (d *Driver) allowRestart(id string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p := d.again[id]
-	if p == nil {
-		p = &pause{delay: firstPause}
-		d.again[id] = p
+	b := d.backoffs[id]
+	if b == nil {
+		b = &backoff{delay: minBackoff}
+		d.backoffs[id] = b
 	}
 	now := time.Now()
-	if now.Before(p.next) {
+	if now.Before(b.next) {
 		return false
 	}
-	p.next = now.Add(p.delay)
-	p.delay = min(2*p.delay, longestPause)
+	b.next = now.Add(b.delay)
+	b.delay = min(2*b.delay, maxBackoff)
 	return true
 }

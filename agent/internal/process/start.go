@@ -18,11 +18,11 @@ import (
 
 const (
 	// stopTimeout is the time between SIGTERM and SIGKILL.
-	grace = 10 * time.Second
+	stopTimeout = 10 * time.Second
 	// pollInterval is how often pollUntil checks its condition.
-	glance = 20 * time.Millisecond
+	pollInterval = 20 * time.Millisecond
 	// startTimeout is how long a supervisor has to report the start's outcome.
-	begin = 20 * time.Second
+	startTimeout = 20 * time.Second
 )
 
 // ErrAddressInUse is returned by Start if [Spec.Address] is already bound.
@@ -32,51 +32,51 @@ var ErrAddressInUse = errors.New("address is in use")
 // to start. If the instance already has a supervisor, possibly launched by a
 // previous agent process, Start waits for that one instead.
 func (d *Driver) Start(ctx context.Context, id string) error {
-	at, err := d.mustFind(id)
+	inst, err := d.mustFind(id)
 	if err != nil {
 		return err
 	}
-	alive, err := at.alive()
+	alive, err := inst.alive()
 	if err != nil {
 		return err
 	}
 	if alive {
-		w, s, damage := at.intent()
-		if damage == nil && w.Up && !(s.Run == w.Run && s.over()) {
-			return d.begun(ctx, at, w.Run)
+		desired, s, stateErr := inst.loadStates()
+		if stateErr == nil && desired.Up && !(s.RunID == desired.RunID && s.terminal()) {
+			return d.waitForStart(ctx, inst, desired.RunID)
 		}
 		// The supervisor is exiting or its state is unreadable, so replace it.
-		if err := d.silence(ctx, at, syscall.SIGTERM); err != nil {
+		if err := d.stop(ctx, inst, syscall.SIGTERM); err != nil {
 			return err
 		}
 	}
-	s, err := load[spec](at, specFile)
+	s, err := load[spec](inst, specFile)
 	if err != nil {
 		return fmt.Errorf("read spec: %w", err)
 	}
-	if err := free(ctx, s.Address); err != nil {
+	if err := checkAddress(ctx, s.Address); err != nil {
 		return err
 	}
-	run, err := d.spawn(at, func(w *wish, _ state) bool {
-		w.Up, w.Stopped, w.Again = true, false, false
+	runID, err := d.spawn(inst, func(desired *desiredState, _ state) bool {
+		desired.Up, desired.Stopped, desired.Recovered = true, false, false
 		return true
 	})
 	if err != nil {
 		return err
 	}
-	return d.begun(ctx, at, run)
+	return d.waitForStart(ctx, inst, runID)
 }
 
-func (d *Driver) mustFind(id string) (folder, error) {
-	at, found, err := d.find(id)
+func (d *Driver) mustFind(id string) (instanceDir, error) {
+	inst, found, err := d.find(id)
 	if err == nil && !found {
 		err = fmt.Errorf("instance %s not found", id)
 	}
-	return at, err
+	return inst, err
 }
 
 // checkAddress returns an error if address cannot be bound.
-func free(ctx context.Context, address string) error {
+func checkAddress(ctx context.Context, address string) error {
 	if address == "" {
 		return nil
 	}
@@ -95,33 +95,33 @@ func free(ctx context.Context, address string) error {
 // spawn applies update to the desired state and launches a supervisor, unless
 // one is running or update returns false. It returns the run ID of the current
 // supervisor, or "" if there is none.
-func (d *Driver) spawn(at folder, change func(*wish, state) bool) (run string, err error) {
+func (d *Driver) spawn(inst instanceDir, update func(*desiredState, state) bool) (runID string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	w, s, err := at.intent()
+	desired, s, err := inst.loadStates()
 	if err != nil {
-		d.log.Error("instance state is corrupt; rewriting it", "instance", at.id(), "err", err)
+		d.log.Error("instance state is corrupt; rewriting it", "instance", inst.id(), "err", err)
 	}
-	if alive, err := at.alive(); err != nil || alive {
-		return w.Run, err
+	if alive, err := inst.alive(); err != nil || alive {
+		return desired.RunID, err
 	}
-	if !change(&w, s) {
+	if !update(&desired, s) {
 		return "", nil
 	}
-	lock, err := at.hold(5 * time.Second)
+	lock, err := inst.acquireLock(5 * time.Second)
 	if err != nil {
 		return "", err
 	}
 	defer lock.Close() // the supervisor has its own copy
-	w.Run = rand.Text()
-	if err := save(at, wishFile, w); err != nil {
+	desired.RunID = rand.Text()
+	if err := save(inst, desiredFile, desired); err != nil {
 		return "", fmt.Errorf("write desired state: %w", err)
 	}
-	return w.Run, d.supervise(at, lock)
+	return desired.RunID, d.startSupervisor(inst, lock)
 }
 
 // startSupervisor launches a supervisor with lock as its stdin.
-func (d *Driver) supervise(at folder, lock *os.File) error {
+func (d *Driver) startSupervisor(inst instanceDir, lock *os.File) error {
 	command := d.supervisor
 	if len(command) == 0 {
 		self, err := os.Executable()
@@ -130,14 +130,14 @@ func (d *Driver) supervise(at folder, lock *os.File) error {
 		}
 		command = []string{self, "supervise"}
 	}
-	words, err := os.OpenFile(at.path(lastWords), os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
+	output, err := os.OpenFile(inst.path(supervisorLog), os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return fmt.Errorf("open supervisor log: %w", err)
 	}
-	defer words.Close()
-	cmd := exec.Command(command[0], append(append([]string(nil), command[1:]...), string(at))...)
-	cmd.Dir, cmd.Env = "/", []string{"PATH=" + usualPath}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = lock, words, words
+	defer output.Close()
+	cmd := exec.Command(command[0], append(append([]string(nil), command[1:]...), string(inst))...)
+	cmd.Dir, cmd.Env = "/", []string{"PATH=" + defaultPath}
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = lock, output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start supervisor: %w", err)
@@ -148,21 +148,21 @@ func (d *Driver) supervise(at folder, lock *os.File) error {
 
 // waitForStart waits until the supervisor reports the outcome of its first
 // start.
-func (d *Driver) begun(ctx context.Context, at folder, run string) error {
-	ctx, cancel := context.WithTimeout(ctx, begin)
+func (d *Driver) waitForStart(ctx context.Context, inst instanceDir, runID string) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	s, told := state{}, false
-	err := until(ctx, func() bool {
-		alive, lockErr := at.alive() // check first, so that a final write is not missed
+	s, reported := state{}, false
+	err := pollUntil(ctx, func() bool {
+		alive, lockErr := inst.alive() // check first, so that a final write is not missed
 		var err error
-		s, err = load[state](at, stateFile)
-		told = err == nil && s.Run == run && s.Phase != ""
-		return told || lockErr == nil && !alive
+		s, err = load[state](inst, stateFile)
+		reported = err == nil && s.RunID == runID && s.Phase != ""
+		return reported || lockErr == nil && !alive
 	})
-	if !told {
-		words, _ := os.ReadFile(at.path(lastWords))
+	if !reported {
+		output, _ := os.ReadFile(inst.path(supervisorLog))
 		return fmt.Errorf("supervisor did not report a start result: %s: %w",
-			strings.TrimSpace(api.Truncate(string(words), 1000)), cmp.Or(err, errors.New("supervisor exited")))
+			strings.TrimSpace(api.Truncate(string(output), 1000)), cmp.Or(err, errors.New("supervisor exited")))
 	}
 	if s.StartError != "" {
 		return errors.New(s.StartError)
@@ -171,8 +171,8 @@ func (d *Driver) begun(ctx context.Context, at folder, run string) error {
 }
 
 // pollUntil calls done until it returns true or ctx is done.
-func until(ctx context.Context, done func() bool) error {
-	tick := time.NewTicker(glance)
+func pollUntil(ctx context.Context, done func() bool) error {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for !done() {
 		select {
@@ -187,35 +187,35 @@ func until(ctx context.Context, done func() bool) error {
 // Stop sends SIGTERM to an instance and kills it after 10 seconds. The instance
 // stays stopped until the next Start, regardless of its restart policy.
 func (d *Driver) Stop(ctx context.Context, id string) error {
-	at, err := d.mustFind(id)
+	inst, err := d.mustFind(id)
 	if err != nil {
 		return err
 	}
-	return d.silence(ctx, at, syscall.SIGTERM)
+	return d.stop(ctx, inst, syscall.SIGTERM)
 }
 
 // stop marks an instance as stopped and terminates it.
-func (d *Driver) silence(ctx context.Context, at folder, by syscall.Signal) error {
-	if err := d.change(at, func(w *wish) { w.Up, w.Stopped = false, true }); err != nil {
+func (d *Driver) stop(ctx context.Context, inst instanceDir, sig syscall.Signal) error {
+	if err := d.updateDesired(inst, func(desired *desiredState) { desired.Up, desired.Stopped = false, true }); err != nil {
 		return err
 	}
-	return d.quell(ctx, at, by)
+	return d.terminate(ctx, inst, sig)
 }
 
 // terminate stops an instance's supervisor with sig and kills leftover
 // processes.
-func (d *Driver) quell(ctx context.Context, at folder, by syscall.Signal) error {
-	patient, cancel := context.WithTimeout(ctx, grace+5*time.Second)
+func (d *Driver) terminate(ctx context.Context, inst instanceDir, sig syscall.Signal) error {
+	stopCtx, cancel := context.WithTimeout(ctx, stopTimeout+5*time.Second)
 	defer cancel()
-	err := d.end(patient, at, by)
+	err := d.signalUntilExit(stopCtx, inst, sig)
 	if err != nil && ctx.Err() == nil { // the supervisor is hung or the lock file has lost its PID
-		_ = hunt(ctx, at.id()) // the supervisor exits once its child does
-		err = d.end(ctx, at, syscall.SIGKILL)
+		_ = killAll(ctx, inst.id()) // the supervisor exits once its child does
+		err = d.signalUntilExit(ctx, inst, syscall.SIGKILL)
 	}
 	if err != nil {
 		return err
 	}
-	if err := hunt(ctx, at.id()); err != nil {
+	if err := killAll(ctx, inst.id()); err != nil {
 		return fmt.Errorf("kill leftover processes: %w", err)
 	}
 	return nil
@@ -223,36 +223,36 @@ func (d *Driver) quell(ctx context.Context, at folder, by syscall.Signal) error 
 
 // signalUntilExit signals a supervisor repeatedly until it exits. One attempt
 // is not enough, because a new supervisor may not have written its PID yet.
-func (d *Driver) end(ctx context.Context, at folder, by syscall.Signal) error {
-	told := 0
-	err := until(ctx, func() bool {
+func (d *Driver) signalUntilExit(ctx context.Context, inst instanceDir, sig syscall.Signal) error {
+	polls := 0
+	err := pollUntil(ctx, func() bool {
 		d.reap()
-		alive, err := at.alive()
+		alive, err := inst.alive()
 		if err != nil || !alive {
 			return err == nil
 		}
-		if told%50 == 0 && !at.signal(by) { // resend once per second
+		if polls%50 == 0 && !inst.signal(sig) { // resend once per second
 			return false
 		}
-		told++
+		polls++
 		return false
 	})
 	if err != nil {
-		return fmt.Errorf("wait for instance %s to exit: %w", at.id(), err)
+		return fmt.Errorf("wait for instance %s to exit: %w", inst.id(), err)
 	}
 	return nil
 }
 
 // updateDesired applies update to an instance's desired state and saves it.
-func (d *Driver) change(at folder, how func(*wish)) error {
+func (d *Driver) updateDesired(inst instanceDir, update func(*desiredState)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	w, _, err := at.intent()
-	before := w
-	if how(&w); w == before && err == nil {
+	desired, _, err := inst.loadStates()
+	before := desired
+	if update(&desired); desired == before && err == nil {
 		return nil
 	}
-	if err := save(at, wishFile, w); err != nil {
+	if err := save(inst, desiredFile, desired); err != nil {
 		return fmt.Errorf("write desired state: %w", err)
 	}
 	return nil
@@ -260,11 +260,11 @@ func (d *Driver) change(at folder, how func(*wish)) error {
 
 // SetRestartPolicy changes the restart policy of an instance, which may be running.
 func (d *Driver) SetRestartPolicy(id string, r RestartPolicy) error {
-	at, err := d.mustFind(id)
+	inst, err := d.mustFind(id)
 	if err != nil {
 		return err
 	}
-	return d.change(at, func(w *wish) { w.Restart = r })
+	return d.updateDesired(inst, func(desired *desiredState) { desired.Restart = r })
 }
 
 // reap collects exited supervisors. Those launched by a previous agent process

@@ -22,22 +22,22 @@ import (
 // changes its working directory, privileges and file descriptors.
 func Supervise(dir string, log *slog.Logger) error {
 	runtime.LockOSThread() // Pdeathsig fires when the parent thread exits
-	told := make(chan os.Signal, 1)
-	signal.Notify(told, syscall.SIGTERM, syscall.SIGINT) // before the PID is published
-	defer signal.Stop(told)
-	if err := seclude(); err != nil {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT) // before the PID is published
+	defer signal.Stop(signals)
+	if err := restrictChildren(); err != nil {
 		return fmt.Errorf("restrict child privileges: %w", err)
 	}
-	at := folder(dir)
-	if err := at.take(os.Stdin); err != nil {
+	inst := instanceDir(dir)
+	if err := inst.adoptLock(os.Stdin); err != nil {
 		return err
 	}
 	defer os.Stdin.Close()
-	s, err := at.supervisor(told, log)
+	s, err := inst.newSupervisor(signals, log)
 	if err != nil {
 		return err
 	}
-	if !s.wish.Up {
+	if !s.desired.Up {
 		return nil // stopped since this supervisor was launched
 	}
 	return s.run()
@@ -45,35 +45,35 @@ func Supervise(dir string, log *slog.Logger) error {
 
 // supervisor runs and monitors one instance.
 type supervisor struct {
-	at    folder
-	spec  spec
-	wish  wish // as read at startup
-	state state
-	told  <-chan os.Signal
-	log   *slog.Logger
-	book  *logbook
-	limit *limiter
-	dirty bool // the last attempt to save state failed
+	inst    instanceDir
+	spec    spec
+	desired desiredState // as read at startup
+	state   state
+	signals <-chan os.Signal
+	log     *slog.Logger
+	output  *logWriter
+	limiter *limiter
+	dirty   bool // the last attempt to save state failed
 }
 
 // newSupervisor loads the instance's files and changes to its root directory.
-func (f folder) supervisor(told <-chan os.Signal, log *slog.Logger) (*supervisor, error) {
-	s := &supervisor{at: f, told: told, log: log}
+func (dir instanceDir) newSupervisor(signals <-chan os.Signal, log *slog.Logger) (*supervisor, error) {
+	s := &supervisor{inst: dir, signals: signals, log: log}
 	var err error
-	if s.spec, err = load[spec](f, specFile); err != nil {
+	if s.spec, err = load[spec](dir, specFile); err != nil {
 		return nil, fmt.Errorf("read spec: %w", err)
 	}
 	before := state{}
-	if s.wish, before, err = f.intent(); err != nil {
+	if s.desired, before, err = dir.loadStates(); err != nil {
 		log.Error("instance state is corrupt", "err", err)
 	}
-	if err := os.Chdir(f.path(rootDir)); err != nil { // see supervisor.command
+	if err := os.Chdir(dir.path(rootDir)); err != nil { // see supervisor.command
 		return nil, fmt.Errorf("change to instance directory: %w", err)
 	}
-	s.state = state{Run: s.wish.Run, StartedAt: before.StartedAt}
-	if s.wish.Again {
-		s.state.Restarts, s.state.Streak, s.state.StartError = before.Restarts+1, before.Streak, before.StartError
-		if before.Phase != living { // otherwise the last exit is unknown
+	s.state = state{RunID: s.desired.RunID, StartedAt: before.StartedAt}
+	if s.desired.Recovered {
+		s.state.Restarts, s.state.ConsecutiveExits, s.state.StartError = before.Restarts+1, before.ConsecutiveExits, before.StartError
+		if before.Phase != phaseRunning { // otherwise the last exit is unknown
 			s.state.Exit = before.Exit
 		}
 	}
@@ -82,27 +82,27 @@ func (f folder) supervisor(told <-chan os.Signal, log *slog.Logger) (*supervisor
 
 // run is the restart loop.
 func (s *supervisor) run() (err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), grace)
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
-	if err := hunt(ctx, s.at.id()); err != nil {
+	if err := killAll(ctx, s.inst.id()); err != nil {
 		return fmt.Errorf("kill leftover processes: %w", err)
 	}
-	s.book = openLog(s.at.path(logDir))
-	s.limit, s.state.Warnings = limit(s.at.id(), s.spec.Limits)
-	defer func() { err = errors.Join(err, s.book.close(), s.limit.close()) }()
+	s.output = openLog(s.inst.path(logDir))
+	s.limiter, s.state.Warnings = newLimiter(s.inst.id(), s.spec.Limits)
+	defer func() { err = errors.Join(err, s.output.close(), s.limiter.close()) }()
 	for {
-		if s.live() {
-			s.state.Phase = stopped
+		if s.runOnce() {
+			s.state.Phase = phaseStopped
 			break
 		}
-		if !s.another() {
-			s.state.Phase = ended
+		if !s.shouldRestart() {
+			s.state.Phase = phaseExited
 			break
 		}
-		s.state.Phase = resting
+		s.state.Phase = phaseBackoff
 		s.save()
-		if s.rest() {
-			s.state.Phase = stopped
+		if s.waitBackoff() {
+			s.state.Phase = phaseStopped
 			break
 		}
 		s.state.Restarts++
@@ -115,89 +115,89 @@ func (s *supervisor) run() (err error) {
 }
 
 // shouldRestart counts an exit and reports whether to restart the child.
-func (s *supervisor) another() bool {
-	lived := s.state.StartError == "" && s.state.StartedAt != nil && s.state.Exit != nil &&
-		s.state.Exit.At.Sub(*s.state.StartedAt) >= healthy
-	if lived {
-		s.state.Streak = 0
+func (s *supervisor) shouldRestart() bool {
+	stable := s.state.StartError == "" && s.state.StartedAt != nil && s.state.Exit != nil &&
+		s.state.Exit.At.Sub(*s.state.StartedAt) >= stableUptime
+	if stable {
+		s.state.ConsecutiveExits = 0
 	}
-	s.state.Streak++
-	w, err := load[wish](s.at, wishFile)
+	s.state.ConsecutiveExits++
+	desired, err := load[desiredState](s.inst, desiredFile)
 	if err != nil {
 		s.log.Error("cannot read desired state; using the state from startup", "err", err)
-		w = s.wish
+		desired = s.desired
 	}
 	switch {
-	case !w.Up || s.gone():
+	case !desired.Up || s.removed():
 		return false
-	case w.Restart == OnFailure:
-		return s.state.failed() && s.state.Streak <= mostInARow
+	case desired.Restart == OnFailure:
+		return s.state.failed() && s.state.ConsecutiveExits <= maxFailureRestarts
 	}
-	return w.Restart == Always
+	return desired.Restart == Always
 }
 
 // waitBackoff sleeps before a restart, doubling the delay with each consecutive
 // exit. It reports whether a stop was requested.
-func (s *supervisor) rest() (told bool) {
-	delay := longestPause
-	if n := s.state.Streak - 1; n < 6 {
-		delay = min(longestPause, time.Second<<n)
+func (s *supervisor) waitBackoff() (stopRequested bool) {
+	delay := maxBackoff
+	if n := s.state.ConsecutiveExits - 1; n < 6 {
+		delay = min(maxBackoff, time.Second<<n)
 	}
-	over := time.NewTimer(delay)
-	defer over.Stop()
+	timer := time.NewTimer(delay)
+	defer timer.Stop()
 	select {
-	case <-over.C:
+	case <-timer.C:
 		return false
-	case <-s.told:
+	case <-s.signals:
 		return true
 	}
 }
 
 // runOnce starts the child and waits for it to exit. It reports whether a stop
 // was requested.
-func (s *supervisor) live() (told bool) {
+func (s *supervisor) runOnce() (stopRequested bool) {
 	p, err := s.start()
 	if err != nil {
 		s.state.StartError, s.state.Exit, s.state.PID = err.Error(), nil, 0
 		return false
 	}
 	now := time.Now().UTC()
-	s.state.Phase, s.state.PID, s.state.StartedAt, s.state.StartError = living, p.cmd.Process.Pid, &now, ""
+	s.state.Phase, s.state.PID, s.state.StartedAt, s.state.StartError = phaseRunning, p.cmd.Process.Pid, &now, ""
 	s.save()
-	look := time.NewTicker(10 * time.Second)
-	defer look.Stop()
-	for ended := false; !ended; {
+	ticker := time.NewTicker(10 * time.Second)
+	defer ticker.Stop()
+	for done := false; !done; {
 		select {
 		case <-p.done:
-			ended = true
-		case <-s.told:
-			told = true
-			p.end(grace)
-		case <-look.C:
-			if s.gone() {
-				told = true
-				p.end(grace)
+			done = true
+		case <-s.signals:
+			stopRequested = true
+			p.terminate(stopTimeout)
+		case <-ticker.C:
+			if s.removed() {
+				stopRequested = true
+				p.terminate(stopTimeout)
 			} else if s.dirty { // disk space may have been freed
 				s.save()
 			}
 		}
 	}
-	p.clear(s.at.id(), s.log)
-	s.state.Exit, s.state.PID = p.exit(s.limit.killed()), 0
-	return told
+	p.cleanup(s.inst.id(), s.log)
+	s.state.Exit, s.state.PID = p.exit(s.limiter.oomKilled()), 0
+	return stopRequested
 }
 
 // removed reports whether the instance's files have been deleted, in which case
 // the agent could never find or stop it.
-func (s *supervisor) gone() bool {
-	_, err := os.Lstat(s.at.path(specFile))
+func (s *supervisor) removed() bool {
+	_, err := os.Lstat(s.inst.path(specFile))
 	return errors.Is(err, fs.ErrNotExist)
 }
 
 // save persists the state. A failure is not fatal, because keeping the child
 // running matters more.
 func (s *supervisor) save() {
-	err := save(s.at, stateFile, s.state)
+	err := save(s.inst, stateFile, s.state)
 	s.dirty = err != nil
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Error("failed to write state", "err", err)

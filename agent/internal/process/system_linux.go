@@ -24,7 +24,7 @@ func kernel() string {
 
 // restrictChildren prevents child processes from gaining privileges or
 // inheriting file descriptors. Call it on the thread that starts them.
-func seclude() error {
+func restrictChildren() error {
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("set no_new_privs: %w", err)
 	}
@@ -38,7 +38,7 @@ func seclude() error {
 func dieWithParent(a *syscall.SysProcAttr) { a.Pdeathsig = syscall.SIGKILL }
 
 // syncFS flushes the file system that contains dir.
-func settle(dir string) error {
+func syncFS(dir string) error {
 	file, err := os.Open(dir)
 	if err != nil {
 		return err
@@ -52,25 +52,25 @@ func settle(dir string) error {
 
 // killAll kills every process of an instance. It finds them by environment,
 // which includes those that left the process group or outlived the supervisor.
-func hunt(ctx context.Context, id string) error {
-	return until(ctx, func() bool {
-		prey := belonging(id)
-		for _, pid := range prey {
+func killAll(ctx context.Context, id string) error {
+	return pollUntil(ctx, func() bool {
+		pids := instancePIDs(id)
+		for _, pid := range pids {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited already
 		}
-		return len(prey) == 0
+		return len(pids) == 0
 	})
 }
 
-func belonging(id string) (pids []int) {
+func instancePIDs(id string) (pids []int) {
 	paths, err := filepath.Glob("/proc/[0-9]*/environ")
 	if err != nil {
 		return nil
 	}
-	mark := []byte("\x00" + marker + "=" + id + "\x00")
+	needle := []byte("\x00" + instanceEnv + "=" + id + "\x00")
 	for _, path := range paths {
 		env, err := os.ReadFile(path)
-		if err != nil || !bytes.Contains(append([]byte{0}, env...), mark) {
+		if err != nil || !bytes.Contains(append([]byte{0}, env...), needle) {
 			continue // exited, inaccessible or unrelated
 		}
 		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil {

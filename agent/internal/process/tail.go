@@ -15,40 +15,40 @@ import (
 )
 
 // followInterval is how often Follow polls the log.
-const logPace = 250 * time.Millisecond
+const followInterval = 250 * time.Millisecond
 
 // Read calls emit for each line an instance logged after the given time. If
 // limit is not negative, only the last limit lines are read.
-func (d *Driver) Read(_ context.Context, id string, after time.Time, most int, put func(api.LogLine) error) error {
-	at, err := d.mustFind(id)
+func (d *Driver) Read(_ context.Context, id string, after time.Time, limit int, emit func(api.LogLine) error) error {
+	inst, err := d.mustFind(id)
 	if err != nil {
 		return err
 	}
-	t := trail{dir: at.path(logDir)}
+	t := tailer{dir: inst.path(logDir)}
 	lines, err := t.since(after)
 	if err != nil {
 		return err
 	}
-	if most >= 0 {
-		lines = lines[max(0, len(lines)-most):]
+	if limit >= 0 {
+		lines = lines[max(0, len(lines)-limit):]
 	}
-	return each(lines, put)
+	return emitAll(lines, emit)
 }
 
 // Follow calls emit for each line an instance logs after the given time, until
 // ctx is done. It returns nil if the instance is removed.
-func (d *Driver) Follow(ctx context.Context, id string, after time.Time, put func(api.LogLine) error) error {
-	at, err := d.mustFind(id)
+func (d *Driver) Follow(ctx context.Context, id string, after time.Time, emit func(api.LogLine) error) error {
+	inst, err := d.mustFind(id)
 	if err != nil {
 		return err
 	}
-	t := trail{dir: at.path(logDir)}
+	t := tailer{dir: inst.path(logDir)}
 	lines, err := t.since(after)
-	tick := time.NewTicker(logPace)
+	tick := time.NewTicker(followInterval)
 	defer tick.Stop()
 	for {
 		if err == nil {
-			err = each(lines, put)
+			err = emitAll(lines, emit)
 		}
 		if err != nil {
 			return err
@@ -58,16 +58,16 @@ func (d *Driver) Follow(ctx context.Context, id string, after time.Time, put fun
 			return ctx.Err()
 		case <-tick.C:
 		}
-		if _, gone := os.Stat(t.dir); errors.Is(gone, fs.ErrNotExist) {
+		if _, statErr := os.Stat(t.dir); errors.Is(statErr, fs.ErrNotExist) {
 			return nil
 		}
-		lines, err = t.next(func(oldest Line, _ int) bool { return oldest.Seq <= t.n+1 })
+		lines, err = t.next(func(oldest Line, _ int) bool { return oldest.Seq <= t.seq+1 })
 	}
 }
 
-func each(lines []Line, put func(api.LogLine) error) error {
+func emitAll(lines []Line, emit func(api.LogLine) error) error {
 	for _, l := range lines {
-		if err := put(l.LogLine); err != nil {
+		if err := emit(l.LogLine); err != nil {
 			return err
 		}
 	}
@@ -75,16 +75,16 @@ func each(lines []Line, put func(api.LogLine) error) error {
 }
 
 // tailer reads a log incrementally, across rotations.
-type trail struct {
+type tailer struct {
 	dir    string
-	n      int64       // sequence number of the last line returned
+	seq    int64       // sequence number of the last line returned
 	newest os.FileInfo // newest file at the last read, or nil
 	offset int64       // read position in newest
 }
 
 // since returns the lines logged after the given time. Subsequent reads use
 // sequence numbers, which are not affected by clock changes.
-func (t *trail) since(after time.Time) ([]Line, error) {
+func (t *tailer) since(after time.Time) ([]Line, error) {
 	lines, err := t.next(func(oldest Line, _ int) bool { return !oldest.At.After(after) })
 	for len(lines) > 0 && !lines[0].At.After(after) {
 		lines = lines[1:]
@@ -95,7 +95,7 @@ func (t *trail) since(after time.Time) ([]Line, error) {
 // next returns the lines logged since the last call. On the first call or after
 // a rotation, it also reads older files until enough returns true for the
 // oldest line and the number of lines read so far.
-func (t *trail) next(enough func(oldest Line, have int) bool) (fresh []Line, err error) {
+func (t *tailer) next(enough func(oldest Line, count int) bool) (unread []Line, err error) {
 	file, err := os.Open(logFile(t.dir, 0))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read log: %w", err)
@@ -108,7 +108,7 @@ func (t *trail) next(enough func(oldest Line, have int) bool) (fresh []Line, err
 		}
 	}
 	same := t.newest != nil && info != nil && os.SameFile(t.newest, info)
-	if same && info.Size() == t.offset || t.newest == nil && info == nil && t.n > 0 {
+	if same && info.Size() == t.offset || t.newest == nil && info == nil && t.seq > 0 {
 		return nil, nil
 	}
 	if !same {
@@ -116,11 +116,11 @@ func (t *trail) next(enough func(oldest Line, have int) bool) (fresh []Line, err
 	}
 	var lines []Line
 	if info != nil {
-		if lines, err = t.rest(file); err != nil {
+		if lines, err = t.readNew(file); err != nil {
 			return nil, err
 		}
-		if !same && len(lines) > 0 && lines[0].Seq <= t.n {
-			t.n = lines[0].Seq - 1 // the log was deleted and numbering restarted
+		if !same && len(lines) > 0 && lines[0].Seq <= t.seq {
+			t.seq = lines[0].Seq - 1 // the log was deleted and numbering restarted
 		}
 	}
 	// Read from newest to oldest, so that a concurrent rotation produces
@@ -133,16 +133,16 @@ func (t *trail) next(enough func(oldest Line, have int) bool) (fresh []Line, err
 		lines = append(parse(content), lines...)
 	}
 	for _, l := range lines {
-		if l.Seq > t.n {
-			t.n = l.Seq
-			fresh = append(fresh, l)
+		if l.Seq > t.seq {
+			t.seq = l.Seq
+			unread = append(unread, l)
 		}
 	}
-	return fresh, nil
+	return unread, nil
 }
 
 // readNew returns the complete lines after t.offset and advances the offset.
-func (t *trail) rest(file *os.File) ([]Line, error) {
+func (t *tailer) readNew(file *os.File) ([]Line, error) {
 	content, err := io.ReadAll(io.NewSectionReader(file, t.offset, 1<<62))
 	if err != nil {
 		return nil, fmt.Errorf("read log: %w", err)
@@ -155,9 +155,9 @@ func (t *trail) rest(file *os.File) ([]Line, error) {
 // parse decodes log lines, skipping those truncated by a full disk or a crash.
 func parse(content []byte) (lines []Line) {
 	for raw := range bytes.Lines(content) {
-		var one Line
-		if json.Unmarshal(raw, &one) == nil {
-			lines = append(lines, one)
+		var line Line
+		if json.Unmarshal(raw, &line) == nil {
+			lines = append(lines, line)
 		}
 	}
 	return lines

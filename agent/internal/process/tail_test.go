@@ -14,26 +14,26 @@ import (
 
 // Follow emits each line once, even if the log rotates between polls, and
 // returns when the log directory is removed.
-func TestFollowThroughTurns(t *testing.T) {
+func TestFollowAcrossRotations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(Config{Dir: t.TempDir()})
 		dir := filepath.Join(d.dir, "app_1", "dep_1", logDir)
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		book := openLog(dir)
+		output := openLog(dir)
 		write := func(lines, size int) {
 			for range lines {
 				time.Sleep(time.Microsecond)
-				book.write("stdout", []string{strings.Repeat("x", size)})
+				output.write("stdout", []string{strings.Repeat("x", size)})
 			}
 		}
 		write(10, 10)
 		var got []api.LogLine
-		ended := make(chan error)
+		done := make(chan error)
 		go func() {
 			after := time.Now().Add(-3500 * time.Nanosecond)
-			ended <- d.Follow(t.Context(), "dep_1", after, func(l api.LogLine) error {
+			done <- d.Follow(t.Context(), "dep_1", after, func(l api.LogLine) error {
 				got = append(got, l)
 				return nil
 			})
@@ -58,7 +58,7 @@ func TestFollowThroughTurns(t *testing.T) {
 		write(1000, 1500) // causes one rotation
 		expect("after rotation", 1+1000)
 		lines := 0
-		for turned := false; !turned; turned = book.size == 0 { // stop before the next file is created
+		for turned := false; !turned; turned = output.size == 0 { // stop before the next file is created
 			write(1, 1900)
 			lines++
 		}
@@ -66,7 +66,7 @@ func TestFollowThroughTurns(t *testing.T) {
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
 		}
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Errorf("Follow() after removal = %v, want nil", err)
 		}
 	})
@@ -78,16 +78,16 @@ func TestRead(t *testing.T) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	book := openLog(dir)
-	book.write("stdout", []string{"1", "2", "3"})
-	book.write("stderr", []string{"4", "5"})
+	output := openLog(dir)
+	output.write("stdout", []string{"1", "2", "3"})
+	output.write("stderr", []string{"4", "5"})
 	all, err := d.Tail("dep_1", 10)
 	if err != nil || len(all) != 5 {
 		t.Fatalf("Tail() = %+v, %v; want 5 lines", all, err)
 	}
 	for _, c := range []struct {
 		after time.Time
-		most  int
+		limit int
 		want  string
 	}{
 		{time.Time{}, -1, "12345"},
@@ -99,16 +99,16 @@ func TestRead(t *testing.T) {
 		{all[4].At, -1, ""},
 	} {
 		got := ""
-		err := d.Read(t.Context(), "dep_1", c.after, c.most, func(l api.LogLine) error {
+		err := d.Read(t.Context(), "dep_1", c.after, c.limit, func(l api.LogLine) error {
 			got += l.Line
 			return nil
 		})
 		if err != nil || got != c.want {
-			t.Errorf("Read(limit %d, after %v) = %q, %v; want %q", c.most, c.after, got, err, c.want)
+			t.Errorf("Read(limit %d, after %v) = %q, %v; want %q", c.limit, c.after, got, err, c.want)
 		}
 	}
-	enough := errors.New("stop")
-	if err := d.Read(t.Context(), "dep_1", time.Time{}, -1, func(api.LogLine) error { return enough }); !errors.Is(err, enough) {
+	errStop := errors.New("stop")
+	if err := d.Read(t.Context(), "dep_1", time.Time{}, -1, func(api.LogLine) error { return errStop }); !errors.Is(err, errStop) {
 		t.Errorf("Read() = %v, want the callback's error", err)
 	}
 	if err := d.Read(t.Context(), "dep_2", time.Time{}, -1, nil); err == nil {
@@ -117,15 +117,15 @@ func TestRead(t *testing.T) {
 }
 
 // Sequence numbers restart if the log files are deleted.
-func TestTrailOfARemovedLog(t *testing.T) {
+func TestTailerHandlesDeletedLog(t *testing.T) {
 	dir := t.TempDir()
-	next := func(trail *trail, want int) {
+	next := func(tr *tailer, want int) {
 		t.Helper()
-		if lines, err := trail.next(func(oldest Line, _ int) bool { return oldest.Seq <= trail.n+1 }); err != nil || len(lines) != want {
+		if lines, err := tr.next(func(oldest Line, _ int) bool { return oldest.Seq <= tr.seq+1 }); err != nil || len(lines) != want {
 			t.Errorf("next() = %+v, %v; want %d lines", lines, err, want)
 		}
 	}
-	tr := &trail{dir: dir}
+	tr := &tailer{dir: dir}
 	next(tr, 0)
 	openLog(dir).write("stdout", []string{"1", "2", "3"})
 	next(tr, 3)

@@ -9,4 +9,4 @@ type Usage struct {
 }
 
 // Usage returns resource usage by PID, omitting processes it cannot find.
-func (d *Driver) Usage(programs []int) map[int]Usage { return usage(programs) }
+func (d *Driver) Usage(pids []int) map[int]Usage { return usage(pids) }

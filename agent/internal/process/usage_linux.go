@@ -8,11 +8,11 @@ import (
 )
 
 // clockTick is the unit of CPU times in /proc (1/USER_HZ).
-const tick = 10 * time.Millisecond
+const clockTick = 10 * time.Millisecond
 
 // usage scans /proc once and sums usage by session. An instance's processes
 // share a session; its leader is the supervisor, which is not counted.
-func usage(programs []int) map[int]Usage {
+func usage(pids []int) map[int]Usage {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil
@@ -29,7 +29,7 @@ func usage(programs []int) map[int]Usage {
 		if err != nil {
 			continue
 		}
-		session, used, ok := look(pid, buffer)
+		session, used, ok := readStat(pid, buffer)
 		if !ok || session == pid {
 			continue
 		}
@@ -39,8 +39,8 @@ func usage(programs []int) map[int]Usage {
 		all[session] = used
 	}
 	found := map[int]Usage{}
-	for _, pid := range programs {
-		if session, runs := sessions[pid]; runs {
+	for _, pid := range pids {
+		if session, ok := sessions[pid]; ok {
 			found[pid] = all[session]
 		}
 	}
@@ -48,7 +48,7 @@ func usage(programs []int) map[int]Usage {
 }
 
 // readStat parses /proc/<pid>/stat. The CPU time includes reaped children.
-func look(pid int, buffer []byte) (session int, u Usage, ok bool) {
+func readStat(pid int, buffer []byte) (session int, u Usage, ok bool) {
 	file, err := os.Open("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return 0, u, false // exited
@@ -60,18 +60,18 @@ func look(pid int, buffer []byte) (session int, u Usage, ok bool) {
 	}
 	line := buffer[:n]
 	line = line[bytes.LastIndexByte(line, ')')+1:] // skip the command name, which can contain any character
-	at := 0
+	index := 0
 	for field := range bytes.FieldsSeq(line) {
 		value, _ := strconv.ParseInt(string(field), 10, 64) // the first field, state, is not a number
-		switch at {
+		switch index {
 		case 3:
 			session = int(value)
 		case 11, 12, 13, 14: // utime, stime, cutime, cstime
-			u.CPU += time.Duration(value) * tick
+			u.CPU += time.Duration(value) * clockTick
 		case 21: // rss
 			u.MemBytes = value * int64(os.Getpagesize())
 		}
-		at++
+		index++
 	}
-	return session, u, at > 21
+	return session, u, index > 21
 }

@@ -11,12 +11,12 @@ import (
 // bad disk or operator mistake might. Those that change the mode or owner
 // preserve the content.
 var Corruptions = map[string]func(t testing.TB, path string){
-	"empty": func(t testing.TB, path string) { change(t, path, func([]byte) []byte { return nil }) },
+	"empty": func(t testing.TB, path string) { rewrite(t, path, func([]byte) []byte { return nil }) },
 	"truncated": func(t testing.TB, path string) {
-		change(t, path, func(text []byte) []byte { return text[:len(text)/2] })
+		rewrite(t, path, func(text []byte) []byte { return text[:len(text)/2] })
 	},
 	"zeroed": func(t testing.TB, path string) {
-		change(t, path, func(text []byte) []byte { return make([]byte, len(text)) })
+		rewrite(t, path, func(text []byte) []byte { return make([]byte, len(text)) })
 	},
 	"directory": func(t testing.TB, path string) {
 		must(t, os.Remove(path))
@@ -30,11 +30,11 @@ var Corruptions = map[string]func(t testing.TB, path string){
 	},
 }
 
-func change(t testing.TB, path string, to func([]byte) []byte) {
+func rewrite(t testing.TB, path string, transform func([]byte) []byte) {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	must(t, err)
-	must(t, os.WriteFile(path, to(text), 0o600))
+	must(t, os.WriteFile(path, transform(text), 0o600))
 }
 
 func must(t testing.TB, err error) {
@@ -66,8 +66,8 @@ func Files(t testing.TB, dir string) map[string]string {
 // Copy copies dir to a temporary directory with mode 0700 and returns its path.
 func Copy(t testing.TB, dir string) string {
 	t.Helper()
-	to := filepath.Join(t.TempDir(), filepath.Base(dir))
-	must(t, os.CopyFS(to, os.DirFS(dir)))
-	must(t, os.Chmod(to, 0o700))
-	return to
+	dst := filepath.Join(t.TempDir(), filepath.Base(dir))
+	must(t, os.CopyFS(dst, os.DirFS(dir)))
+	must(t, os.Chmod(dst, 0o700))
+	return dst
 }

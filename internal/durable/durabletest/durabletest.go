@@ -34,11 +34,11 @@ func SmallDisk(t *testing.T, bytes int) (dir string) {
 }
 
 // ReadOnly remounts a [SmallDisk] read-only until restore is called.
-func ReadOnly(t *testing.T, dir string) (mend func()) {
+func ReadOnly(t *testing.T, dir string) (restore func()) {
 	t.Helper()
-	remount := func(how string) {
+	remount := func(mode string) {
 		t.Helper()
-		if out, err := exec.Command("mount", "-o", "remount,"+how, dir).CombinedOutput(); err != nil {
+		if out, err := exec.Command("mount", "-o", "remount,"+mode, dir).CombinedOutput(); err != nil {
 			t.Fatalf("remount %s: %v: %s", dir, err, out)
 		}
 	}
@@ -47,10 +47,10 @@ func ReadOnly(t *testing.T, dir string) (mend func()) {
 }
 
 // Fill creates a file in dir that uses all free space and returns its path.
-func Fill(t *testing.T, dir string) (ballast string) {
+func Fill(t *testing.T, dir string) (filler string) {
 	t.Helper()
-	ballast = filepath.Join(dir, "ballast")
-	f, err := os.Create(ballast)
+	filler = filepath.Join(dir, "ballast")
+	f, err := os.Create(filler)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,5 +61,5 @@ func Fill(t *testing.T, dir string) (ballast string) {
 	if !errors.Is(err, syscall.ENOSPC) {
 		t.Fatal(err)
 	}
-	return ballast
+	return filler
 }

@@ -61,7 +61,7 @@ func step(name string, args []string) (used int, err error) {
 		signal.Ignore(syscall.SIGTERM)
 		return 0, nil
 	case "oom":
-		return 0, eat()
+		return 0, exhaustMemory()
 	case "env":
 		_, err = fmt.Println(strings.Join(os.Environ(), "\n"))
 		return 0, err
@@ -71,21 +71,21 @@ func step(name string, args []string) (used int, err error) {
 	case "serve":
 		return 0, serve()
 	case "tick":
-		return 2, beat(args[0], args[1])
+		return 2, tick(args[0], args[1])
 	case "flood":
 		return 1, flood(args[0])
 	case "whoami":
-		return 0, who()
+		return 0, whoami()
 	case "child":
 		return 0, child()
 	case "exit":
 		return 1, exit(args[0])
 	case "pause":
-		return 0, told()
+		return 0, pause()
 	case "exit-first-run":
-		return 1, first(args[0])
+		return 1, exitFirstRun(args[0])
 	case "exit-on-restart":
-		return 1, later(args[0])
+		return 1, exitOnRestart(args[0])
 	}
 	return 0, fmt.Errorf("unknown step %q", name)
 }
@@ -98,7 +98,7 @@ func exit(code string) error {
 	return err
 }
 
-func eat() error {
+func exhaustMemory() error {
 	var all [][]byte
 	for {
 		more := make([]byte, 1<<20)
@@ -118,7 +118,7 @@ func wait(duration string) error {
 	return err
 }
 
-func beat(duration, times string) error {
+func tick(duration, times string) error {
 	n, err := strconv.Atoi(times)
 	for i := 1; i <= n && err == nil; i++ {
 		fmt.Println("tick", i)
@@ -136,7 +136,7 @@ func flood(size string) error {
 	return errors.Join(err, out.Flush())
 }
 
-func who() error {
+func whoami() error {
 	groups, err := os.Getgroups()
 	if err != nil {
 		return err
@@ -153,7 +153,7 @@ func child() error {
 }
 
 // pause blocks until the test creates the resume file.
-func told() error {
+func pause() error {
 	for {
 		_, err := os.Stat("resume")
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -163,27 +163,27 @@ func told() error {
 	}
 }
 
-func first(code string) error {
-	lived, err := livedBefore()
-	if err != nil || lived {
+func exitFirstRun(code string) error {
+	restarted, err := startedBefore()
+	if err != nil || restarted {
 		return err
 	}
-	if err := told(); err != nil {
+	if err := pause(); err != nil {
 		return err
 	}
 	return exit(code)
 }
 
-func later(code string) error {
-	lived, err := livedBefore()
-	if err != nil || !lived {
+func exitOnRestart(code string) error {
+	restarted, err := startedBefore()
+	if err != nil || !restarted {
 		return err
 	}
 	return exit(code)
 }
 
 // startedBefore records this run and reports whether there was an earlier one.
-func livedBefore() (bool, error) {
+func startedBefore() (bool, error) {
 	err := os.Mkdir("started", 0o700) // in a container the working directory is /
 	if errors.Is(err, fs.ErrExist) {
 		return true, nil
@@ -208,11 +208,11 @@ func serve() error {
 		if err != nil {
 			return err
 		}
-		go answer(conn)
+		go respond(conn)
 	}
 }
 
-func answer(conn net.Conn) {
+func respond(conn net.Conn) {
 	defer conn.Close()
 	_, _ = conn.Read(make([]byte, 4096))
 	text := os.Getenv("TEXT")
