@@ -9,17 +9,18 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 )
 
-// deploys has the node run a process that ends by itself after five minutes, and returns the
-// command for it. It skips where the node runs none.
-func (a *subject) deploys(ctx context.Context) (app, command string, err error) {
-	said, err := a.until(ctx, "a hello with runtimes", 0, func(c call) bool {
-		h := hello(c)
-		return c.about(api.Heartbeat, "") && h != nil && h.Runtimes != nil
+// deploySleep deploys a process that exits after five minutes, and returns the
+// app name and the command ID. It skips the rule if the agent has no process
+// runtime.
+func (a *agentFixture) deploySleep(ctx context.Context) (app, command string, err error) {
+	heartbeat, err := a.waitFor(ctx, "a hello with runtimes", 0, func(c exchange) bool {
+		h := helloOf(c)
+		return c.is(api.Heartbeat, "") && h != nil && h.Runtimes != nil
 	})
-	if err != nil || hello(said).Runtimes[string(api.RuntimeProcess)] == "" {
-		return "", "", skip("no hello of the agent has the runtime " + string(api.RuntimeProcess))
+	if err != nil || helloOf(heartbeat).Runtimes[string(api.RuntimeProcess)] == "" {
+		return "", "", skip("the agent does not advertise the runtime " + string(api.RuntimeProcess))
 	}
-	content, err := archive()
+	content, err := randomArchive()
 	if err != nil {
 		return "", "", err
 	}
@@ -28,59 +29,59 @@ func (a *subject) deploys(ctx context.Context) (app, command string, err error) 
 		return "", "", err
 	}
 	app = "sleep-" + file.SHA256[:8]
-	if _, err := order(ctx, a, api.PutApp, api.PutAppRequest{App: app, Placement: api.Placement{Node: a.token.NodeID}, AppSpec: api.AppSpec{
+	if _, err := asOperator(ctx, a, api.PutApp, api.PutAppRequest{App: app, Placement: api.Placement{Node: a.token.NodeID}, AppSpec: api.AppSpec{
 		Archive: &api.Archive{FileID: file.ID}, Command: []string{"sh", "-c", "sleep 300"}, MinReadyS: 1, Restart: api.RestartNever,
 	}}); err != nil {
 		return "", "", err
 	}
-	made, err := order(ctx, a, api.DeployApp, api.ChangeAppRequest{App: app})
+	deployments, err := asOperator(ctx, a, api.DeployApp, api.ChangeAppRequest{App: app})
 	if err != nil {
 		return "", "", err
 	}
-	return app, made.Items[0].CommandID, nil
+	return app, deployments.Items[0].CommandID, nil
 }
 
-func (a *subject) runsArchives(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkArchiveDeployment(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	app, command, err := a.deploys(ctx)
+	app, command, err := a.deploySleep(ctx)
 	if err != nil {
 		return err
 	}
-	r, err := a.resulted(ctx, command)
+	r, err := a.waitForResult(ctx, command)
 	if err != nil {
 		return err
 	}
 	if r.Status != api.OutcomeSucceeded {
-		return expected("a process that lives for five minutes to be deployed", fmt.Sprintf("%s: %s", r.Status, r.Error))
+		return expected("the deploy command to succeed", fmt.Sprintf("%s: %s", r.Status, r.Error))
 	}
-	gone, err := order(ctx, a, api.DeleteApp, api.ChangeAppRequest{App: app})
+	removals, err := asOperator(ctx, a, api.DeleteApp, api.ChangeAppRequest{App: app})
 	if err != nil {
 		return err
 	}
-	if r, err = a.resulted(ctx, gone.Items[0].ID); err == nil && r.Status != api.OutcomeSucceeded {
-		err = expected("it to be removed", fmt.Sprintf("%s: %s", r.Status, r.Error))
+	if r, err = a.waitForResult(ctx, removals.Items[0].ID); err == nil && r.Status != api.OutcomeSucceeded {
+		err = expected("the remove command to succeed", fmt.Sprintf("%s: %s", r.Status, r.Error))
 	}
 	return err
 }
 
-func (a *subject) checksFiles(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkFileDigest(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	a.answers(api.GetFile, changed(func(body []byte) []byte {
-		other := bytes.Clone(body)
-		other[0] ^= 1 // of the name in the archive, which is as good as before
-		return other
+	a.setStub(api.GetFile, rewriteBody(func(body []byte) []byte {
+		tampered := bytes.Clone(body)
+		tampered[0] ^= 1 // changes a file name; the archive stays readable
+		return tampered
 	}))
-	_, command, err := a.deploys(ctx)
+	_, command, err := a.deploySleep(ctx)
 	if err != nil {
 		return err
 	}
-	r, err := a.resulted(ctx, command)
+	r, err := a.waitForResult(ctx, command)
 	if err == nil && r.Status != api.OutcomeFailed {
-		err = expected("the deploy of a file that was changed on the way to fail", r.Status)
+		err = expected("the deployment of a tampered file to fail", r.Status)
 	}
 	return err
 }

@@ -16,57 +16,57 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// beats has heartbeats answered with more than our server says.
-func (a *subject) beats(more func(*api.HeartbeatResponse)) lie {
-	return changed(func(body []byte) []byte {
+// rewriteHeartbeat returns a stub that modifies heartbeat responses.
+func (a *agentFixture) rewriteHeartbeat(modify func(*api.HeartbeatResponse)) stub {
+	return rewriteBody(func(body []byte) []byte {
 		var res api.HeartbeatResponse
 		if json.Unmarshal(body, &res) != nil {
 			return body
 		}
-		more(&res)
-		text, _ := json.Marshal(res) // it was JSON before
+		modify(&res)
+		text, _ := json.Marshal(res) // cannot fail
 		return text
 	})
 }
 
-// next answers one heartbeat that has no hello with more than our server says, and returns
-// the one after it, and which process sent the first.
-func (a *subject) next(ctx context.Context, more func(*api.HeartbeatResponse)) (by string, next call, err error) {
-	mark, told, once := 0, make(chan struct{}), new(sync.Once)
-	a.answers(api.Heartbeat, func(w http.ResponseWriter, r *http.Request, server http.Handler) {
-		body, _ := io.ReadAll(r.Body) // which is in memory
+// heartbeatAfter modifies the response to one heartbeat that has no hello. It
+// returns that heartbeat's session header and the heartbeat that follows it.
+func (a *agentFixture) heartbeatAfter(ctx context.Context, modify func(*api.HeartbeatResponse)) (session string, next exchange, err error) {
+	mark, modified, once := 0, make(chan struct{}), new(sync.Once)
+	a.setStub(api.Heartbeat, func(w http.ResponseWriter, r *http.Request, server http.Handler) {
+		body, _ := io.ReadAll(r.Body) // in memory, so it cannot fail
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		answer := lie(truth)
-		if hello(call{body: body}) == nil {
+		handle := stub(passThrough)
+		if helloOf(exchange{body: body}) == nil {
 			once.Do(func() {
-				by, mark, answer = r.Header.Get(api.HeaderAgentSession), a.now(), a.beats(more)
-				close(told)
+				session, mark, handle = r.Header.Get(api.HeaderAgentSession), a.mark(), a.rewriteHeartbeat(modify)
+				close(modified)
 			})
 		}
-		answer(w, r, server)
+		handle(w, r, server)
 	})
 	select {
-	case <-told:
+	case <-modified:
 	case <-ctx.Done():
-		return "", next, expected("a heartbeat without a hello", "none in time")
+		return "", next, expected("a timeout", "none in time")
 	}
-	next, err = a.until(ctx, "another heartbeat", mark, func(c call) bool { return c.about(api.Heartbeat, "") })
-	return by, next, err
+	next, err = a.waitFor(ctx, "another heartbeat", mark, func(c exchange) bool { return c.is(api.Heartbeat, "") })
+	return session, next, err
 }
 
-func (a *subject) saysHello(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkHelloOnRequest(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	_, c, err := a.next(ctx, func(res *api.HeartbeatResponse) { res.HelloRequested = true })
-	if err == nil && hello(c) == nil {
+	_, c, err := a.heartbeatAfter(ctx, func(res *api.HeartbeatResponse) { res.HelloRequested = true })
+	if err == nil && helloOf(c) == nil {
 		err = expected("a hello", string(c.body))
 	}
 	return err
 }
 
-// hello is that of a heartbeat, nil where it has none.
-func hello(c call) *api.Hello {
+// helloOf returns the hello in a heartbeat request, or nil.
+func helloOf(c exchange) *api.Hello {
 	var req api.HeartbeatRequest
 	if json.Unmarshal(c.body, &req) != nil {
 		return nil
@@ -74,95 +74,96 @@ func hello(c call) *api.Hello {
 	return req.Hello
 }
 
-func (a *subject) repeatsResults(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkResultOnRequest(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	c, err := a.send(ctx)
+	c, err := a.enqueue(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err := a.resulted(ctx, c.ID); err != nil {
+	if _, err := a.waitForResult(ctx, c.ID); err != nil {
 		return err
 	}
-	a.answers(api.Heartbeat, a.beats(func(res *api.HeartbeatResponse) { res.ResultsRequested = []string{c.ID} }))
-	mark := a.now()
-	if _, err := a.send(ctx); err != nil { // so that whoever polls looks
+	a.setStub(api.Heartbeat, a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.ResultsRequested = []string{c.ID} }))
+	mark := a.mark()
+	if _, err := a.enqueue(ctx); err != nil { // wakes an agent that is long polling
 		return err
 	}
-	if _, err := a.until(ctx, "the result that results_requested names", mark, func(k call) bool { return k.about(api.PostResult, c.ID) }); err != nil {
+	if _, err := a.waitFor(ctx, "the result listed in results_requested", mark, func(x exchange) bool { return x.is(api.PostResult, c.ID) }); err != nil {
 		return err
 	}
-	return a.oneResult(c.ID)
+	return a.expectIdenticalResults(c.ID)
 }
 
-// configures has an operator change how the agent is to work, and waits until it says that this
-// is in force.
-func (a *subject) configures(ctx context.Context, s api.Settings) error {
-	n, err := order(ctx, a, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: a.token.NodeID, Settings: s})
+// applySettings changes the node's settings and waits until the agent reports
+// that it has applied them.
+func (a *agentFixture) applySettings(ctx context.Context, s api.Settings) error {
+	n, err := asOperator(ctx, a, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: a.token.NodeID, Settings: s})
 	if err != nil {
 		return err
 	}
-	_, err = a.until(ctx, "a heartbeat that echoes the config", 0, func(c call) bool {
+	_, err = a.waitFor(ctx, "a heartbeat with the new config digest", 0, func(c exchange) bool {
 		var req api.HeartbeatRequest
-		return c.about(api.Heartbeat, "") && json.Unmarshal(c.body, &req) == nil && req.ConfigDigest == n.Config.Digest
+		return c.is(api.Heartbeat, "") && json.Unmarshal(c.body, &req) == nil && req.ConfigDigest == n.Config.Digest
 	})
 	return err
 }
 
-func (a *subject) obeysItsConfig(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkConfigDocument(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	pace := 100
-	if err := a.configures(ctx, api.Settings{MetricsIntervalS: pace}); err != nil {
+	interval := 100
+	if err := a.applySettings(ctx, api.Settings{MetricsIntervalS: interval}); err != nil {
 		return err
 	}
-	return a.refusesDocuments(ctx, api.GetConfig, seal.TagConfig, func() error {
-		pace++
-		_, err := order(ctx, a, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: a.token.NodeID, Settings: api.Settings{MetricsIntervalS: pace}})
+	return a.expectBadDocumentsIgnored(ctx, api.GetConfig, seal.TagConfig, func() error {
+		interval++
+		_, err := asOperator(ctx, a, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: a.token.NodeID, Settings: api.Settings{MetricsIntervalS: interval}})
 		return err
 	})
 }
 
-func (a *subject) checksItsSecrets(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkSecretsDocument(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
 	n := 0
-	return a.refusesDocuments(ctx, api.GetSecrets, seal.TagSecrets, func() error {
+	return a.expectBadDocumentsIgnored(ctx, api.GetSecrets, seal.TagSecrets, func() error {
 		n++
-		_, err := order(ctx, a, api.SetSecret, api.SetSecretRequest{
+		_, err := asOperator(ctx, a, api.SetSecret, api.SetSecretRequest{
 			Secret: "conformance", Values: map[string]string{"ANSWER": strconv.Itoa(n)}, NodeSelector: &api.NodeSelector{Nodes: []string{a.token.NodeID}},
 		})
 		return err
 	})
 }
 
-func (a *subject) checksItsAccess(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkAccessDocument(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	return a.refusesDocuments(ctx, api.GetAccess, seal.TagAccess, func() error {
+	return a.expectBadDocumentsIgnored(ctx, api.GetAccess, seal.TagAccess, func() error {
 		key, _, err := newKey()
 		if err != nil {
 			return err
 		}
-		_, err = order(ctx, a, api.CreateGrant, grant(key, a.token.NodeID))
+		_, err = asOperator(ctx, a, api.CreateGrant, grantRequest(key, a.token.NodeID))
 		return err
 	})
 }
 
-// refusesDocuments gives the agent a document that is good, then one that somebody else
-// has signed, then the first once more. Which it has taken, it says in after. change makes a new
-// one, of which the cursors tell.
-func (a *subject) refusesDocuments(ctx context.Context, e api.Endpoint[api.DocumentRequest, api.Envelope], tag seal.Tag, change func() error) error {
+// expectBadDocumentsIgnored serves two valid documents, a forged one, and then
+// a replay of the first. The "after" parameter of the next request shows which
+// one the agent accepted last. Each call to update must change the document, so
+// that the agent fetches it.
+func (a *agentFixture) expectBadDocumentsIgnored(ctx context.Context, e api.Endpoint[api.DocumentRequest, api.Envelope], tag seal.Tag, update func() error) error {
 	forger, err := newSigner()
 	if err != nil {
 		return err
 	}
-	var oldest, newest api.Envelope // of those that were good and given
-	honest := func(e api.Envelope) api.Envelope {
+	var oldest, newest api.Envelope // valid documents served so far
+	valid := func(e api.Envelope) api.Envelope {
 		if oldest.Seq == 0 {
 			oldest = e
 		}
@@ -172,25 +173,25 @@ func (a *subject) refusesDocuments(ctx context.Context, e api.Endpoint[api.Docum
 	forged := func(e api.Envelope) api.Envelope {
 		return forger.Sign(tag, a.token.NodeID, e.Seq+time.Hour.Milliseconds(), []byte(e.Data))
 	}
-	older := func(api.Envelope) api.Envelope { return oldest }
-	last := func(e api.Envelope) api.Envelope { return e }
+	stale := func(api.Envelope) api.Envelope { return oldest }
+	unchanged := func(e api.Envelope) api.Envelope { return e }
 	after := ""
-	for _, give := range []func(api.Envelope) api.Envelope{honest, honest, forged, older, last} {
-		a.answers(e, changed(func(body []byte) []byte {
+	for _, transform := range []func(api.Envelope) api.Envelope{valid, valid, forged, stale, unchanged} {
+		a.setStub(e, rewriteBody(func(body []byte) []byte {
 			var e api.Envelope
 			if json.Unmarshal(body, &e) != nil {
 				return body
 			}
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			text, _ := json.Marshal(give(e)) // it was JSON before
+			text, _ := json.Marshal(transform(e)) // cannot fail
 			return text
 		}))
-		mark := a.now()
-		if err := change(); err != nil {
+		mark := a.mark()
+		if err := update(); err != nil {
 			return err
 		}
-		c, err := a.until(ctx, pattern(e)+" when its cursor has moved", mark, func(c call) bool { return c.about(e, "") && c.status == http.StatusOK })
+		c, err := a.waitFor(ctx, routeOf(e)+" after its cursor changed", mark, func(c exchange) bool { return c.is(e, "") && c.status == http.StatusOK })
 		if err != nil {
 			return err
 		}
@@ -203,16 +204,16 @@ func (a *subject) refusesDocuments(ctx context.Context, e api.Endpoint[api.Docum
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if want := strconv.FormatInt(newest.Seq, 10); after != want {
-		return expected("after="+want+", the newest document that was good", "after="+after)
+		return expected("after="+want+", the newest valid document", "after="+after)
 	}
 	return nil
 }
 
-func (a *subject) renamesItself(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkNewSessionOnRequest(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	before, c, err := a.next(ctx, func(res *api.HeartbeatResponse) { res.NewSessionRequested = true })
+	before, c, err := a.heartbeatAfter(ctx, func(res *api.HeartbeatResponse) { res.NewSessionRequested = true })
 	if err != nil {
 		return err
 	}
@@ -220,45 +221,45 @@ func (a *subject) renamesItself(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	now, err := c.by()
-	if err == nil && (now.Random == old.Random || now.Epoch != old.Epoch || now.Starts != old.Starts) {
-		err = expected("another random part than in "+before+", and no more", now)
+	current, err := c.session()
+	if err == nil && (current.Random == old.Random || current.Epoch != old.Epoch || current.Starts != old.Starts) {
+		err = expected("session "+before+" with only the random suffix changed", current)
 	}
 	return err
 }
 
-func (a *subject) reportsWhatIsGone(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkMissingDeployment(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	n, err := order(ctx, a, api.GetNode, api.NodeRequest{Node: a.token.NodeID})
+	n, err := asOperator(ctx, a, api.GetNode, api.NodeRequest{Node: a.token.NodeID})
 	if err != nil {
 		return err
 	}
 	if n.Health == nil {
-		return skip("the agent says nothing of its runtimes")
+		return skip("the agent does not report runtime health")
 	}
 	for name, r := range n.Health.Runtimes {
 		if !r.Available {
-			return skip(fmt.Sprintf("%s does not answer on this machine, so the agent cannot tell what runs", name))
+			return skip(fmt.Sprintf("runtime %s is unavailable, so the agent cannot list its instances", name))
 		}
 	}
-	a.answers(api.Heartbeat, a.beats(func(res *api.HeartbeatResponse) { res.ActiveDeployments = []string{"dep_conformance"} }))
-	a.answers(api.PostReport, page(http.StatusOK, "application/json", "{}"))
-	mark := a.now()
-	if err := a.again(ctx); err != nil { // it says hello at its start
+	a.setStub(api.Heartbeat, a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.ActiveDeployments = []string{"dep_conformance"} }))
+	a.setStub(api.PostReport, fixedResponse(http.StatusOK, "application/json", "{}"))
+	mark := a.mark()
+	if err := a.restart(ctx); err != nil { // the agent sends a hello at startup
 		return err
 	}
-	_, err = a.until(ctx, "a report that dep_conformance is removed", mark, func(c call) bool {
+	_, err = a.waitFor(ctx, "a report that dep_conformance is removed", mark, func(c exchange) bool {
 		var r api.Report
-		return c.about(api.PostReport, "") && json.Unmarshal(c.body, &r) == nil && len(r.Deployments) == 1 &&
+		return c.is(api.PostReport, "") && json.Unmarshal(c.body, &r) == nil && len(r.Deployments) == 1 &&
 			r.Deployments[0].DeploymentID == "dep_conformance" && r.Deployments[0].State == api.DeploymentRemoved
 	})
 	return err
 }
 
-func (a *subject) servesLeases(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkLogLease(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
 	lease := api.LogLeasesResponse{Cursor: 7, Leases: []api.LogLease{{ID: "log_conformance", AppID: "app_conformance", Seq: 4, ExpiresAt: a.clock().Add(time.Hour)}}}
@@ -266,41 +267,41 @@ func (a *subject) servesLeases(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.answers(api.ListLogLeases, page(http.StatusOK, "application/json", string(text)))
-	a.answers(api.PostLog, page(http.StatusOK, "application/json", "{}"))
-	a.answers(api.Heartbeat, a.beats(func(res *api.HeartbeatResponse) { res.Cursors.Logs = &lease.Cursor }))
-	c, err := a.until(ctx, "a post for the lease", a.now(), func(c call) bool { return c.about(api.PostLog, "") })
+	a.setStub(api.ListLogLeases, fixedResponse(http.StatusOK, "application/json", string(text)))
+	a.setStub(api.PostLog, fixedResponse(http.StatusOK, "application/json", "{}"))
+	a.setStub(api.Heartbeat, a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.Cursors.Logs = &lease.Cursor }))
+	c, err := a.waitFor(ctx, "a log upload for the lease", a.mark(), func(c exchange) bool { return c.is(api.PostLog, "") })
 	if err != nil {
 		return err
 	}
 	var post api.PostLogRequest
 	if json.Unmarshal(c.body, &post) != nil || post.Seq != 5 || !post.End || len(post.Lines) > 0 {
-		return expected("n: 5 and end: true, of an app that is not there", string(c.body))
+		return expected("seq: 5, end: true and no lines for a nonexistent app", string(c.body))
 	}
 	return nil
 }
 
-func (a *subject) followsRotations(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkCARotation(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	a.spent = true // the server has other keys from now on
-	ca, err := order(ctx, a, api.StageCA, api.StageCARequest{})
+	a.dirty = true // rotation replaces the server's keys
+	ca, err := asOperator(ctx, a, api.StageCA, api.StageCARequest{})
 	if err != nil {
 		return err
 	}
-	mark := a.now()
-	if _, err := a.until(ctx, "a renewal under the new CA", mark, func(c call) bool {
+	mark := a.mark()
+	if _, err := a.waitFor(ctx, "a renewal under the new CA", mark, func(c exchange) bool {
 		var req api.RenewRequest
-		return c.about(api.Renew, "") && c.status == http.StatusOK && json.Unmarshal(c.body, &req) == nil && req.CASHA256 == ca.SHA256
+		return c.is(api.Renew, "") && c.status == http.StatusOK && json.Unmarshal(c.body, &req) == nil && req.CASHA256 == ca.SHA256
 	}); err != nil {
 		return err
 	}
-	if _, err := order(ctx, a, api.FinishCA, api.FinishCARequest{Force: true}); err != nil {
+	if _, err := asOperator(ctx, a, api.FinishCA, api.FinishCARequest{Force: true}); err != nil {
 		return err
 	}
-	if err := a.works(ctx); err != nil {
-		return fmt.Errorf("once the old CA was gone: %w", err)
+	if err := a.expectHealthy(ctx); err != nil {
+		return fmt.Errorf("after the old CA was retired: %w", err)
 	}
 	return nil
 }

@@ -15,41 +15,42 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-func (a *subject) keepsItsToken(ctx context.Context) error {
+func (a *agentFixture) checkPinProtectsToken(ctx context.Context) error {
 	defer a.kill()
-	if err := a.launch("strange", a.token.Token, strings.Repeat("0", 64)); err != nil {
+	if err := a.launch("wrong-pin", a.token.Token, strings.Repeat("0", 64)); err != nil {
 		return err
 	}
 	select {
-	case <-a.process.ended:
-	case <-time.After(2 * quiet): // one that tries for ever is as good
+	case <-a.process.exited:
+	case <-time.After(2 * quietPeriod): // retrying forever also conforms
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if joins := a.since(0, func(c call) bool { return c.about(api.Join, "") }); len(joins) > 0 {
-		return expected("no join with a wrong pin", fmt.Sprintf("%d, with the token", len(joins)))
+	if joins := a.requestsSince(0, func(c exchange) bool { return c.is(api.Join, "") }); len(joins) > 0 {
+		return expected("no join requests when the CA pin does not match", len(joins))
 	}
 	return nil
 }
 
-func (a *subject) joinsThroughWeather(ctx context.Context) error {
-	a.answers(api.Join, first(page(http.StatusOK, "text/html", "<form>Please sign in</form>"), lost))
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkJoinRetry(ctx context.Context) error {
+	a.setStub(api.Join, sequence(fixedResponse(http.StatusOK, "text/html", "<form>Please sign in</form>"), dropResponse))
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
 	keys := map[string]bool{}
-	joins := a.since(0, func(c call) bool { return c.about(api.Join, "") })
+	joins := a.requestsSince(0, func(c exchange) bool { return c.is(api.Join, "") })
 	for _, c := range joins {
-		keys[keyIn(c)] = true
+		keys[csrKeyHash(c)] = true
 	}
 	if len(joins) < 3 || len(keys) != 1 {
-		return expected("three joins with one key", fmt.Sprintf("%d with %d", len(joins), len(keys)))
+		return expected("three joins with one key", fmt.Sprintf("%d joins with %d keys", len(joins), len(keys)))
 	}
 	return nil
 }
 
-// keyIn is the key of the certificate request in a join or a renewal.
-func keyIn(c call) string {
+// csrKeyHash returns the hash of the CSR's key in a join or renewal request, or
+// "".
+func csrKeyHash(c exchange) string {
 	var req api.RenewRequest
 	if json.Unmarshal(c.body, &req) != nil {
 		return ""
@@ -69,9 +70,9 @@ func keyIn(c call) string {
 	return seal.KeyHash(key)
 }
 
-func (a *subject) checksItsJoin(ctx context.Context) error {
+func (a *agentFixture) checkForgedTrustDocument(ctx context.Context) error {
 	a.kill()
-	token, err := order(ctx, a, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true, AllowMachineReuse: true})
+	token, err := asOperator(ctx, a, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true, AllowMachineReuse: true})
 	if err != nil {
 		return err
 	}
@@ -79,28 +80,28 @@ func (a *subject) checksItsJoin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.answers(api.Join, changed(func(body []byte) []byte {
+	a.setStub(api.Join, rewriteBody(func(body []byte) []byte {
 		var res api.JoinResponse
 		if json.Unmarshal(body, &res) != nil {
 			return body
 		}
 		res.Trust = forger.Sign(seal.TagTrust, res.NodeID, res.Trust.Seq, []byte(res.Trust.Data))
-		text, _ := json.Marshal(res) // it was JSON before
+		text, _ := json.Marshal(res) // cannot fail
 		return text
 	}))
-	mark := a.now()
+	mark := a.mark()
 	if err := a.launch("forged", token.Token, a.pin); err != nil {
 		return err
 	}
 	defer a.kill()
-	if _, err := a.until(ctx, "a join", mark, func(c call) bool { return c.about(api.Join, "") }); err != nil {
+	if _, err := a.waitFor(ctx, "a join", mark, func(c exchange) bool { return c.is(api.Join, "") }); err != nil {
 		return err
 	}
-	if err := pause(ctx, quiet); err != nil {
+	if err := sleep(ctx, quietPeriod); err != nil {
 		return err
 	}
-	if beats := a.since(mark, func(c call) bool { return c.about(api.Heartbeat, "") }); len(beats) > 0 {
-		return expected("no heartbeat after a join with a forged trust document", len(beats))
+	if heartbeats := a.requestsSince(mark, func(c exchange) bool { return c.is(api.Heartbeat, "") }); len(heartbeats) > 0 {
+		return expected("no heartbeat after a join with a forged trust document", len(heartbeats))
 	}
 	return nil
 }
@@ -110,126 +111,130 @@ func newSigner() (seal.Signer, error) {
 	return seal.Signer{ID: seal.KeyID(public), Private: private}, err
 }
 
-// by is the process that asked.
-func (c call) by() (i api.AgentSession, err error) {
-	if i, err = api.ParseAgentSession(c.header.Get(api.HeaderAgentSession)); err != nil {
-		err = expected(api.HeaderAgentSession+" with "+c.name, fmt.Sprintf("%q", c.header.Get(api.HeaderAgentSession)))
+// session parses the request's agent session header.
+func (c exchange) session() (session api.AgentSession, err error) {
+	if session, err = api.ParseAgentSession(c.header.Get(api.HeaderAgentSession)); err != nil {
+		err = expected(api.HeaderAgentSession+" with "+c.route, fmt.Sprintf("%q", c.header.Get(api.HeaderAgentSession)))
 	}
-	return i, err
+	return session, err
 }
 
-func (a *subject) introducesItself(ctx context.Context) error {
-	if err := a.again(ctx); err != nil {
+func (a *agentFixture) checkRequestHeaders(ctx context.Context) error {
+	if err := a.restart(ctx); err != nil {
 		return err
 	}
-	mark := a.now()
-	if err := a.works(ctx); err != nil {
+	mark := a.mark()
+	if err := a.expectHealthy(ctx); err != nil {
 		return err
 	}
-	processes := map[api.AgentSession]bool{}
-	for _, c := range a.since(mark, func(c call) bool { return c.node != "" }) {
+	sessions := map[api.AgentSession]bool{}
+	for _, c := range a.requestsSince(mark, func(c exchange) bool { return c.node != "" }) {
 		if c.header.Get(api.HeaderProtocol) != "1" || c.header.Get(api.HeaderAgentVersion) == "" {
-			return expected(fmt.Sprintf("%s: 1 and %s with %s", api.HeaderProtocol, api.HeaderAgentVersion, c.name),
+			return expected(fmt.Sprintf("%s: 1 and %s with %s", api.HeaderProtocol, api.HeaderAgentVersion, c.route),
 				fmt.Sprintf("%q, %q", c.header.Get(api.HeaderProtocol), c.header.Get(api.HeaderAgentVersion)))
 		}
-		i, err := c.by()
+		session, err := c.session()
 		if err != nil {
 			return err
 		}
-		processes[i] = true
+		sessions[session] = true
 	}
-	if len(processes) != 1 {
-		return expected("one instance for one process", len(processes))
-	}
-	return nil
-}
-
-func (a *subject) countsItsStarts(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
-		return err
-	}
-	mine := func(c call) bool { return c.about(api.Heartbeat, "") && c.node == a.token.NodeID }
-	before := a.since(0, mine)
-	mark := a.now()
-	if err := a.again(ctx); err != nil {
-		return err
-	}
-	old, err := before[len(before)-1].by()
-	if err != nil {
-		return err
-	}
-	now, err := a.since(mark, mine)[0].by()
-	if err != nil {
-		return err
-	}
-	if now.Epoch != old.Epoch || now.Starts != old.Starts+1 || now.Random == old.Random {
-		return expected(fmt.Sprintf("%s.%d and another random part", old.Epoch, old.Starts+1), now)
-	}
-	if joins := a.since(mark, func(c call) bool { return c.about(api.Join, "") }); len(joins) > 0 {
-		return expected("no join of a machine that is a node", len(joins))
+	if len(sessions) != 1 {
+		return expected("one session ID per process", len(sessions))
 	}
 	return nil
 }
 
-func (a *subject) renewsInTime(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkSessionAfterRestart(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	return a.renewsWithin(ctx, api.CertificateTTL*14/24, "a renewal at half life") // which is at 55 % at the latest
-}
-
-func (a *subject) renewsLate(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+	isHeartbeat := func(c exchange) bool { return c.is(api.Heartbeat, "") && c.node == a.token.NodeID }
+	before := a.requestsSince(0, isHeartbeat)
+	mark := a.mark()
+	if err := a.restart(ctx); err != nil {
 		return err
 	}
-	return a.renewsWithin(ctx, 2*api.CertificateTTL, "a renewal after "+string(api.CertificateExpired))
-}
-
-// renewsWithin lets time pass here, and wants another key and its certificate in use.
-func (a *subject) renewsWithin(ctx context.Context, later time.Duration, what string) error {
-	mark := a.now()
-	a.ahead.Add(int64(later))
-	renewed, err := a.until(ctx, what, mark, func(c call) bool { return c.about(api.Renew, "") && c.status == http.StatusOK })
+	old, err := before[len(before)-1].session()
 	if err != nil {
 		return err
 	}
-	if used := a.since(0, func(c call) bool { return c.done.Before(renewed.done) && keyIn(c) == keyIn(renewed) }); len(used) > 0 {
-		return expected("a new key", "one that was used before")
+	current, err := a.requestsSince(mark, isHeartbeat)[0].session()
+	if err != nil {
+		return err
 	}
-	_, err = a.until(ctx, "a heartbeat with the new certificate", mark, func(c call) bool {
-		return c.about(api.Heartbeat, "") && c.status == http.StatusOK && c.at.After(renewed.done) && c.serial != renewed.serial
+	if current.Epoch != old.Epoch || current.Starts != old.Starts+1 || current.Random == old.Random {
+		return expected(fmt.Sprintf("session %s.%d with a new random suffix", old.Epoch, old.Starts+1), current)
+	}
+	if joins := a.requestsSince(mark, func(c exchange) bool { return c.is(api.Join, "") }); len(joins) > 0 {
+		return expected("no join requests after a restart", len(joins))
+	}
+	return nil
+}
+
+func (a *agentFixture) checkScheduledRenewal(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
+		return err
+	}
+	// The agent must renew by 55% of the certificate's lifetime.
+	return a.expectRenewalAfter(ctx, api.CertificateTTL*14/24, "a renewal halfway through the certificate's lifetime")
+}
+
+func (a *agentFixture) checkRenewalAfterExpiry(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
+		return err
+	}
+	return a.expectRenewalAfter(ctx, 2*api.CertificateTTL, "a renewal after "+string(api.CertificateExpired))
+}
+
+// expectRenewalAfter advances the server's clock, then checks that the agent
+// renews with a new key and uses the new certificate.
+func (a *agentFixture) expectRenewalAfter(ctx context.Context, elapsed time.Duration, what string) error {
+	mark := a.mark()
+	a.clockOffset.Add(int64(elapsed))
+	renewed, err := a.waitFor(ctx, what, mark, func(c exchange) bool { return c.is(api.Renew, "") && c.status == http.StatusOK })
+	if err != nil {
+		return err
+	}
+	if used := a.requestsSince(0, func(c exchange) bool {
+		return c.respondedAt.Before(renewed.respondedAt) && csrKeyHash(c) == csrKeyHash(renewed)
+	}); len(used) > 0 {
+		return expected("a new key", "a reused key")
+	}
+	_, err = a.waitFor(ctx, "a heartbeat with the new certificate", mark, func(c exchange) bool {
+		return c.is(api.Heartbeat, "") && c.status == http.StatusOK && c.receivedAt.After(renewed.respondedAt) && c.serial != renewed.serial
 	})
 	return err
 }
 
-func (a *subject) awaitsItsApproval(ctx context.Context) error {
+func (a *agentFixture) checkAwaitingApproval(ctx context.Context) error {
 	a.kill()
-	a.spent = true
-	token, err := order(ctx, a, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "awaiting", AllowMachineReuse: true})
+	a.dirty = true
+	token, err := asOperator(ctx, a, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "awaiting", AllowMachineReuse: true})
 	if err != nil {
 		return err
 	}
 	a.token = token
-	mark := a.now()
+	mark := a.mark()
 	if err := a.launch("awaiting", token.Token, a.pin); err != nil {
 		return err
 	}
-	joined, err := a.until(ctx, "a join with approval", mark, func(c call) bool { return c.about(api.Join, "") && c.status == http.StatusCreated })
+	joined, err := a.waitFor(ctx, "a join with an approval hash", mark, func(c exchange) bool { return c.is(api.Join, "") && c.status == http.StatusCreated })
 	if err != nil {
 		return err
 	}
 	var req api.JoinRequest
 	if json.Unmarshal(joined.body, &req) != nil || len(req.Approval) != 32 {
-		return expected("the 32 bytes of approval in the join", len(req.Approval))
+		return expected("a 32-byte approval hash in the join request", len(req.Approval))
 	}
-	if _, err := a.until(ctx, "a heartbeat", mark, func(c call) bool { return c.about(api.Heartbeat, "") }); err != nil {
+	if _, err := a.waitFor(ctx, "a heartbeat", mark, func(c exchange) bool { return c.is(api.Heartbeat, "") }); err != nil {
 		return err
 	}
-	if err := pause(ctx, quiet); err != nil {
+	if err := sleep(ctx, quietPeriod); err != nil {
 		return err
 	}
-	if asked := a.since(mark, func(c call) bool { return c.about(api.FetchCommands, "") }); len(asked) > 1 {
-		return expected("no requests for work before the approval, or one", len(asked))
+	if fetches := a.requestsSince(mark, func(c exchange) bool { return c.is(api.FetchCommands, "") }); len(fetches) > 1 {
+		return expected("at most one command fetch before approval", len(fetches))
 	}
 	return nil
 }

@@ -25,86 +25,93 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 )
 
-// Command starts the agent that is tried.
+// Command describes how to start the agent under test.
 type Command struct {
-	Line   string    // of a shell. It finds what it needs in the variables that PROTOCOL.md section 17 lists
-	Output io.Writer // gets what it writes
-
-	giveUp context.CancelCauseFunc
+	// Line is a shell command. Its environment contains BECKON_AGENT_URL,
+	// BECKON_JOIN_TOKEN, BECKON_CA_SHA256 and BECKON_AGENT_STATE. See
+	// PROTOCOL.md, "Conformance".
+	Line   string
+	Output io.Writer // receives the agent's stdout and stderr
 }
 
-// pace is between the heartbeats that an agent is told to send here. A quiet time is
-// several of them: who should say nothing then, and speaks, is heard.
 const (
-	pace  = 2 * time.Second
-	quiet = 3 * pace
+	// heartbeatInterval is the interval that the test server gives the agent.
+	heartbeatInterval = 2 * time.Second
+	// quietPeriod is how long a rule watches for requests that must not be
+	// sent.
+	quietPeriod = 3 * heartbeatInterval
 )
 
-// silence is how long a stream may say nothing before an agent takes it for dead.
-const silence = 2*api.Keepalive + api.Keepalive/2
+// streamIdleTimeout is how long an agent waits before it abandons a silent
+// stream.
+const streamIdleTimeout = 2*api.Keepalive + api.Keepalive/2
 
-// Agent tries the rules on an agent. It plays the server, which is ours, with a way in
-// between that writes down, changes and forges. The error is ctx's, or says what kept
-// the server from running.
+// Agent checks an agent. It runs a real server behind an interceptor that
+// records requests and can modify or forge responses.
+//
+// Failed rules are passed to o.Report. Agent returns an error only if ctx is
+// done, the server fails to start, or the shell cannot execute the command.
 func Agent(ctx context.Context, c Command, o Options) error {
-	var a *subject
+	var a *agentFixture
 	defer func() { a.close() }()
-	var unable error
-	down := 0 // how often in a row it did not come up with nothing behind it
-	ctx, c.giveUp = context.WithCancelCause(ctx)
-	defer c.giveUp(nil)
-	err := check(ctx, o, agentRules, func(ctx context.Context, r rule[*subject]) (err error) {
-		if down == 2 {
-			return skip("the agent does not come up")
+	var setupErr error
+	startFailures := 0 // consecutive failures to start from an empty state directory
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	err := runRules(ctx, o, agentRules, func(ctx context.Context, r rule[*agentFixture]) (err error) {
+		if startFailures == 2 {
+			return skip("the agent failed to start")
 		}
-		if a == nil && unable == nil {
-			a, unable = newSubject(ctx, c)
+		if a == nil && setupErr == nil {
+			a, setupErr = newAgentFixture(ctx, c, abort)
 		}
-		if unable != nil {
-			return skip("there is no server for it to call")
+		if setupErr != nil {
+			return skip("the test server failed to start")
 		}
-		ctx, cancel := context.WithTimeout(ctx, o.Timeout+silence)
+		ctx, cancel := context.WithTimeout(ctx, o.Timeout+streamIdleTimeout)
 		defer cancel()
-		err = r.holds(a, ctx)
-		a.honest()
+		err = r.check(a, ctx)
+		a.clearStubs()
 		if a.joined {
-			down = 0
-		} else if errors.Is(err, errDown) {
-			down++
+			startFailures = 0
+		} else if errors.Is(err, errNoHeartbeat) {
+			startFailures++
 		}
-		if _, skipped := errors.AsType[skip](err); err != nil && !skipped || a.spent {
-			a.close() // the next rule begins anew
+		if _, skipped := errors.AsType[skip](err); err != nil && !skipped || a.dirty {
+			a.close() // the next rule gets a new fixture
 			a = nil
 		}
 		return err
 	})
-	if err == nil && unable != nil {
-		err = fmt.Errorf("start the server that the agent is to call: %w", unable)
+	if err == nil && setupErr != nil {
+		err = fmt.Errorf("start test server: %w", setupErr)
 	}
 	return cmp.Or(context.Cause(ctx), err)
 }
 
-// subject is the agent that is tried, and the server that it calls.
-type subject struct {
-	*way
-	command  Command
-	dir      string
-	pin      string
-	operator *client.Client
-	signer   seal.Signer
-	ahead    atomic.Int64 // of our clock to the machine's
-	stop     func()
-	token    api.CreatedJoinToken
-	front    *door // by which the agent comes in; there is another one at the back
-	back     *door
-	process  *process
-	joined   bool // it was up once
-	spent    bool // no other rule can go on from here
+// agentFixture is the agent under test and the server that it connects to.
+type agentFixture struct {
+	*interceptor
+	command     Command
+	abort       context.CancelCauseFunc // stops the whole run
+	dir         string
+	pin         string
+	operator    *client.Client
+	signer      seal.Signer
+	clockOffset atomic.Int64 // nanoseconds that the server's clock is ahead
+	stop        func()
+	token       api.CreatedJoinToken
+	primary     *relay // the server address given to the agent
+	fallback    *relay // a second address, for failover
+	process     *process
+	joined      bool // the agent has sent a heartbeat at least once
+	dirty       bool // the fixture cannot be reused by another rule
 }
 
-func newSubject(ctx context.Context, c Command) (*subject, error) {
-	a := &subject{command: c}
-	a.way = newWay(func() time.Time { return time.Now().Add(time.Duration(a.ahead.Load())) })
+func newAgentFixture(ctx context.Context, c Command, abort context.CancelCauseFunc) (*agentFixture, error) {
+	a := &agentFixture{command: c, abort: abort}
+	clock := func() time.Time { return time.Now().Add(time.Duration(a.clockOffset.Load())) }
+	a.interceptor = newInterceptor(clock, func(address string) bool { return a.primary.isLive(address) || a.fallback.isLive(address) })
 	if err := a.serve(ctx); err != nil {
 		a.close()
 		return nil, err
@@ -112,12 +119,12 @@ func newSubject(ctx context.Context, c Command) (*subject, error) {
 	return a, nil
 }
 
-// serve runs our server, and makes a token for the agent.
-func (a *subject) serve(ctx context.Context) (err error) {
+// serve starts the server and creates a join token for the agent.
+func (a *agentFixture) serve(ctx context.Context) (err error) {
 	if a.dir, err = os.MkdirTemp("", "beckon-conformance-"); err != nil {
 		return err
 	}
-	if err := os.Chmod(a.dir, 0o711); err != nil { // an agent may run programs as another user
+	if err := os.Chmod(a.dir, 0o711); err != nil { // the agent may run apps as another user
 		return err
 	}
 	agents, err := net.Listen("tcp", "127.0.0.1:0")
@@ -128,26 +135,25 @@ func (a *subject) serve(ctx context.Context) (err error) {
 	if err != nil {
 		return errors.Join(err, agents.Close())
 	}
-	if a.front, err = openDoor(agents.Addr().String()); err == nil {
-		a.back, err = openDoor(agents.Addr().String())
+	if a.primary, err = newRelay(agents.Addr().String()); err == nil {
+		a.fallback, err = newRelay(agents.Addr().String())
 	}
-	a.there = func(address string) bool { return a.front.has(address) || a.back.has(address) }
 	if err != nil {
 		return errors.Join(err, agents.Close(), operators.Close())
 	}
 	data := filepath.Join(a.dir, "server")
 	s, err := server.New(ctx, server.Config{
-		DataDir: data, AgentURL: a.front.url, Clock: a.clock, AgentMiddleware: a.before, Log: slog.New(slog.DiscardHandler), Intervals: server.Intervals{Heartbeat: pace},
+		DataDir: data, AgentURL: a.primary.url, Clock: a.clock, AgentMiddleware: a.middleware, Log: slog.New(slog.DiscardHandler), Intervals: server.Intervals{Heartbeat: heartbeatInterval},
 	})
 	if err != nil {
 		return errors.Join(err, agents.Close(), operators.Close())
 	}
-	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	ended := make(chan error, 1)
-	go func() { ended <- s.Run(running, server.Listeners{Agents: agents, Operators: operators}) }()
+	serverCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	exited := make(chan error, 1)
+	go func() { exited <- s.Run(serverCtx, server.Listeners{Agents: agents, Operators: operators}) }()
 	a.stop = func() {
 		cancel()
-		<-ended
+		<-exited
 	}
 	token, err := s.FirstToken(ctx)
 	if err != nil {
@@ -163,112 +169,116 @@ func (a *subject) serve(ctx context.Context) (err error) {
 	return err
 }
 
-// close ends the agent and the server, and removes what they had.
-func (a *subject) close() {
+// close stops the agent and the server and deletes their files.
+func (a *agentFixture) close() {
 	if a == nil {
 		return
 	}
 	a.kill()
-	a.front.close()
-	a.back.close()
+	a.primary.close()
+	a.fallback.close()
 	if a.stop != nil {
 		a.stop()
 	}
 	if a.operator != nil {
 		a.operator.HTTP.CloseIdleConnections()
 	}
-	os.RemoveAll(a.dir) // what stays there is temporary
+	os.RemoveAll(a.dir) // best effort
 }
 
-// process is a shell with the agent, and all that it has started.
+// process is the shell that runs the agent, in its own process group.
 type process struct {
 	*exec.Cmd
-	ended chan struct{}
+	exited chan struct{}
 }
 
-// launch starts the command line, for a state folder of that name.
-func (a *subject) launch(state, token, pin string) error {
+// launch starts the agent with the named state directory.
+func (a *agentFixture) launch(state, token, pin string) error {
 	p := &process{exec.Command("sh", "-c", a.command.Line), make(chan struct{})}
-	p.Env = append(os.Environ(), "BECKON_AGENT_URL="+a.front.url, "BECKON_JOIN_TOKEN="+token, "BECKON_CA_SHA256="+pin,
+	p.Env = append(os.Environ(), "BECKON_AGENT_URL="+a.primary.url, "BECKON_JOIN_TOKEN="+token, "BECKON_CA_SHA256="+pin,
 		"BECKON_AGENT_STATE="+filepath.Join(a.dir, state))
 	p.Stdout, p.Stderr = a.command.Output, a.command.Output
 	p.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	p.WaitDelay = time.Second // what it has left running may hold its output
+	p.WaitDelay = time.Second // leftover children may keep the output pipe open
 	if err := p.Start(); err != nil {
 		return fmt.Errorf("start the agent: %w", err)
 	}
 	go func() {
-		defer close(p.ended)
-		p.Wait()                                                           // how it ended is in its state
-		syscall.Kill(-p.Process.Pid, syscall.SIGKILL)                      // nothing of it goes on without it
-		if code := p.ProcessState.ExitCode(); code == 126 || code == 127 { // so says a shell; who is not there breaks no rule
-			a.command.giveUp(api.Errorf(api.Invalid, "--agent: the shell cannot start %q, and ended with %d", a.command.Line, code))
+		defer close(p.exited)
+		p.Wait()                                      // the exit status is in ProcessState
+		syscall.Kill(-p.Process.Pid, syscall.SIGKILL) // kill any remaining children
+		// The shell exits with 126 or 127 if it cannot execute the command.
+		// That is a usage error, not a failed rule.
+		if code := p.ProcessState.ExitCode(); code == 126 || code == 127 {
+			a.abort(api.Errorf(api.Invalid, "--agent: the shell cannot start %q (exit status %d)", a.command.Line, code))
 		}
 	}()
 	a.process = p
 	return nil
 }
 
-// kill ends the agent as a machine that loses its power does.
-func (a *subject) kill() {
+// kill kills the agent with SIGKILL, which simulates a crash.
+func (a *agentFixture) kill() {
 	if a.process == nil {
 		return
 	}
 	select {
-	case <-a.process.ended: // and its number may be another's by now
+	case <-a.process.exited: // already exited; its PID may have been reused
 	default:
 		syscall.Kill(-a.process.Process.Pid, syscall.SIGKILL)
-		<-a.process.ended
+		<-a.process.exited
 	}
 	a.process = nil
-	a.front.leave()
-	a.back.leave()
+	a.primary.markStale()
+	a.fallback.markStale()
 }
 
-// errDown says that an agent does not do what all else needs.
-var errDown = errors.New("expected a heartbeat of the node that joined")
+// errNoHeartbeat means that the agent did not start, which every rule depends
+// on.
+var errNoHeartbeat = errors.New("expected the agent to join and send a heartbeat")
 
-// up has the agent run, and waits for a heartbeat.
-func (a *subject) up(ctx context.Context) error {
+// ensureRunning starts the agent, unless it is running, and waits for its first
+// heartbeat.
+func (a *agentFixture) ensureRunning(ctx context.Context) error {
 	if a.process != nil {
 		select {
-		case <-a.process.ended:
+		case <-a.process.exited:
 			a.kill()
 		default:
 			return nil
 		}
 	}
-	mark := a.now()
+	mark := a.mark()
 	if err := a.launch("state", a.token.Token, a.pin); err != nil {
 		return err
 	}
-	beats := make(chan error, 1)
-	waiting, cancel := context.WithCancel(ctx)
+	heartbeatErr := make(chan error, 1)
+	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
-		_, err := a.until(waiting, "", mark, func(c call) bool { return c.about(api.Heartbeat, "") && c.status == http.StatusOK })
-		beats <- err
+		_, err := a.waitFor(waitCtx, "", mark, func(c exchange) bool { return c.is(api.Heartbeat, "") && c.status == http.StatusOK })
+		heartbeatErr <- err
 	}()
 	select {
-	case err := <-beats:
+	case err := <-heartbeatErr:
 		if err != nil {
-			return fmt.Errorf("%w, got nothing in time", errDown)
+			return fmt.Errorf("%w, got a timeout", errNoHeartbeat)
 		}
 		a.joined = true
 		return nil
-	case <-a.process.ended:
-		return fmt.Errorf("%w, got its end: %s", errDown, a.process.ProcessState)
+	case <-a.process.exited:
+		return fmt.Errorf("%w, got %s", errNoHeartbeat, a.process.ProcessState)
 	}
 }
 
-// again kills the agent and starts it anew.
-func (a *subject) again(ctx context.Context) error {
+// restart kills the agent and starts it again.
+func (a *agentFixture) restart(ctx context.Context) error {
 	a.kill()
-	return a.up(ctx)
+	return a.ensureRunning(ctx)
 }
 
-// order makes one call of an operator.
-func order[Req, Res any](ctx context.Context, a *subject, e api.Endpoint[Req, Res], req Req) (Res, error) {
+// asOperator sends an operator request to the test server.
+func asOperator[Req, Res any](ctx context.Context, a *agentFixture, e api.Endpoint[Req, Res], req Req) (Res, error) {
 	res, err := client.Call(ctx, a.operator, e, req)
 	if err != nil {
 		err = fmt.Errorf("%s %s: %w", e.Method, e.Path, err)
@@ -276,30 +286,30 @@ func order[Req, Res any](ctx context.Context, a *subject, e api.Endpoint[Req, Re
 	return res, err
 }
 
-// send queues a command that changes nothing.
-func (a *subject) send(ctx context.Context) (api.CommandStatus, error) {
-	res, err := order(ctx, a, api.SendCommand, harmless(a.token.NodeID))
+// enqueue queues a no-op command.
+func (a *agentFixture) enqueue(ctx context.Context) (api.CommandStatus, error) {
+	res, err := asOperator(ctx, a, api.SendCommand, noopCommand(a.token.NodeID))
 	return res.CommandStatus, err
 }
 
-// resulted waits for the result of a command to be taken.
-func (a *subject) resulted(ctx context.Context, id string) (r api.Result, err error) {
-	c, err := a.until(ctx, "the result of a command", 0, func(c call) bool { return c.about(api.PostResult, id) && c.status == http.StatusOK })
+// waitForResult waits until the server accepts a result for the command.
+func (a *agentFixture) waitForResult(ctx context.Context, id string) (r api.Result, err error) {
+	c, err := a.waitFor(ctx, "a command result", 0, func(c exchange) bool { return c.is(api.PostResult, id) && c.status == http.StatusOK })
 	if err == nil {
 		err = json.Unmarshal(c.body, &r)
 	}
 	return r, err
 }
 
-// works wants the next command to be done: what came before has done no harm.
-func (a *subject) works(ctx context.Context) error {
-	c, err := a.send(ctx)
+// expectHealthy checks that the agent can still run a command successfully.
+func (a *agentFixture) expectHealthy(ctx context.Context) error {
+	c, err := a.enqueue(ctx)
 	if err != nil {
 		return err
 	}
-	r, err := a.resulted(ctx, c.ID)
+	r, err := a.waitForResult(ctx, c.ID)
 	if err == nil && r.Status != api.OutcomeSucceeded {
-		err = expected("a stop of what is not there to succeed", strings.TrimSpace(fmt.Sprintf("%s %s %s", r.Status, r.Reason, r.Error)))
+		err = expected("stopping a nonexistent app to succeed", strings.TrimSpace(fmt.Sprintf("%s %s %s", r.Status, r.Reason, r.Error)))
 	}
 	return err
 }

@@ -18,13 +18,14 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// asAgent has this program be an agent instead of its tests, with a fault.
-const asAgent = "BECKON_TEST_AGENT"
+// agentFaultEnv, if set, makes the test binary run as an agent with the named
+// fault.
+const agentFaultEnv = "BECKON_TEST_AGENT"
 
 func TestMain(m *testing.M) {
-	if fault, ok := os.LookupEnv(asAgent); ok {
-		if err := beAgent(fault); err != nil {
-			slog.Error("the agent has ended", "err", err)
+	if fault, ok := os.LookupEnv(agentFaultEnv); ok {
+		if err := runAgent(fault); err != nil {
+			slog.Error("agent exited", "err", err)
 			os.Exit(1)
 		}
 		os.Exit(0)
@@ -32,10 +33,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// beAgent is what `beckon-agent join` does.
-func beAgent(fault string) error {
+// runAgent does the equivalent of `beckon-agent join`.
+func runAgent(fault string) error {
 	cfg := agent.Config{StateDir: os.Getenv("BECKON_AGENT_STATE"), Version: "0.0.0-test", WrapTransport: func(next http.RoundTripper) http.RoundTripper {
-		return faulty{next, agentFaults[fault]}
+		return faultyTransport{next, agentFaults[fault]}
 	}}
 	o := agent.JoinOptions{URL: os.Getenv("BECKON_AGENT_URL"), Token: os.Getenv("BECKON_JOIN_TOKEN"), Pin: os.Getenv("BECKON_CA_SHA256")}
 	if _, err := agent.Join(context.Background(), cfg, o); err != nil {
@@ -48,70 +49,71 @@ func beAgent(fault string) error {
 	return a.Run(context.Background())
 }
 
-// fault changes what an agent asks, and what it hears.
+// fault modifies an agent's requests or the responses that it receives.
 type fault struct {
-	asks  func(*http.Request)
-	hears func(*http.Request, *http.Response)
+	onRequest  func(*http.Request)
+	onResponse func(*http.Request, *http.Response)
 }
 
-type faulty struct {
+type faultyTransport struct {
 	http.RoundTripper
 	fault
 }
 
-func (f faulty) RoundTrip(r *http.Request) (*http.Response, error) {
-	if f.asks != nil {
+func (f faultyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if f.onRequest != nil {
 		r = r.Clone(r.Context())
-		f.asks(r)
+		f.onRequest(r)
 	}
-	answer, err := f.RoundTripper.RoundTrip(r)
-	if err == nil && f.hears != nil {
-		f.hears(r, answer)
+	resp, err := f.RoundTripper.RoundTrip(r)
+	if err == nil && f.onResponse != nil {
+		f.onResponse(r, resp)
 	}
-	return answer, err
+	return resp, err
 }
 
-// agentFaults are what an agent could do wrong, each under the rule that must say so.
+// agentFaults are simulated agent bugs. Each key is "section: rule prefix" for
+// the rule that must detect the bug.
 var agentFaults = map[string]fault{
-	"1.4 every request says": {asks: func(r *http.Request) { r.Header.Del(api.HeaderAgentVersion) }},
-	"1.4 a restart counts up": {asks: func(r *http.Request) {
+	"Headers: every request includes": {onRequest: func(r *http.Request) { r.Header.Del(api.HeaderAgentVersion) }},
+	"Headers: a restart increments": {onRequest: func(r *http.Request) {
 		if i, err := api.ParseAgentSession(r.Header.Get(api.HeaderAgentSession)); err == nil {
 			i.Random = "always-the-same"
 			r.Header.Set(api.HeaderAgentSession, i.String())
 		}
 	}},
-	"6.5 what the server refuses": {hears: func(r *http.Request, a *http.Response) {
+	"Acknowledgement: a command whose ack is denied": {onResponse: func(r *http.Request, a *http.Response) {
 		if strings.HasSuffix(r.URL.Path, "/ack") && a.StatusCode == http.StatusGone {
 			a.StatusCode, a.Body = http.StatusOK, io.NopCloser(strings.NewReader(`{"state": "acked"}`))
 			a.Header.Set("Content-Type", "application/json")
 		}
 	}},
-	"6.6 a result is sent until": {asks: func(r *http.Request) {
+	"Result: a result is retried": {onRequest: func(r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/result") {
-			text, _ := io.ReadAll(r.Body) // which is in memory
+			text, _ := io.ReadAll(r.Body) // in memory, so it cannot fail
 			text = bytes.Replace(text, []byte(`{`), []byte(`{"reason": "`+rand.Text()+`", `), 1)
 			r.Body, r.GetBody, r.ContentLength = io.NopCloser(bytes.NewReader(text)), nil, int64(len(text))
 		}
 	}},
 }
 
-// line starts this program as an agent.
-func line(t *testing.T, fault string) string {
+// agentCommand returns a shell command that runs the test binary as an agent.
+func agentCommand(t *testing.T, fault string) string {
 	t.Helper()
-	program, err := os.Executable()
+	binary, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return asAgent + "='" + fault + "' exec '" + program + "'"
+	return agentFaultEnv + "='" + fault + "' exec '" + binary + "'"
 }
 
-// tryAgent returns what came of the rules that are not ok.
-func tryAgent(t *testing.T, line string, o Options) (broken []Result) {
+// failedRules checks an agent and returns the results that are not OK.
+func failedRules(t *testing.T, line string, o Options) (failed []Result) {
 	t.Helper()
 	var output bytes.Buffer
-	o.Timeout, o.Report = patience, func(f Result) {
+	o.Timeout, o.Report = ruleTimeout, func(f Result) {
 		if f.Outcome != OK {
-			broken = append(broken, f)
+			failed = append(failed, f)
 		}
 	}
 	if err := Agent(t.Context(), Command{Line: line, Output: &output}, o); err != nil {
@@ -119,14 +121,15 @@ func tryAgent(t *testing.T, line string, o Options) (broken []Result) {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("the agent wrote\n%s", output.String())
+			t.Logf("agent output:\n%s", output.String())
 		}
 	})
-	return broken
+	return failed
 }
 
-// curlAgent runs bash with the functions of the script.
-func curlAgent(t *testing.T, run string) string {
+// curlAgent returns a shell command that sources curl-agent.sh and then runs
+// script.
+func curlAgent(t *testing.T, script string) string {
 	t.Helper()
 	for _, tool := range []string{"bash", "curl", "openssl", "jq", "basenc"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -137,26 +140,27 @@ func curlAgent(t *testing.T, run string) string {
 	if err := os.WriteFile(hook, []byte("#!/bin/sh\ncat >/dev/null\necho '{\"deployment_ids\": []}'\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	return `CURL_AGENT_HOOK='` + hook + `' exec bash -c 'source ../../../scripts/curl-agent.sh; ` + run + `' curl-agent ` +
+	return `CURL_AGENT_HOOK='` + hook + `' exec bash -c 'source ../../../scripts/curl-agent.sh; ` + script + `' curl-agent ` +
 		`"$BECKON_AGENT_URL" "$BECKON_AGENT_STATE" "$BECKON_JOIN_TOKEN" "$BECKON_CA_SHA256"`
 }
 
-// A broken rule is told by its own name.
-func TestAgentFaults(t *testing.T) {
+// Each fault must fail exactly one rule.
+func TestRulesDetectAgentFaults(t *testing.T) {
+	testenv.Full(t)
 	t.Parallel()
 	lines := map[string]string{
-		"3 what is forged": curlAgent(t, `verify() { jq -j .data "$1" >"$tmp/data"; }; main "$@"`),
+		"Envelopes: forged": curlAgent(t, `verify() { jq -j .data "$1" >"$tmp/data"; }; main "$@"`),
 	}
 	for name := range agentFaults {
-		lines[name] = line(t, name)
+		lines[name] = agentCommand(t, name)
 	}
 	for name, line := range lines {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			section, rule, _ := strings.Cut(name, " ")
-			broken := tryAgent(t, line, Options{Profile: Core, Sections: []string{section}})
-			if len(broken) != 1 || !strings.HasPrefix(broken[0].Rule, rule) || !strings.Contains(broken[0].Detail, "expected ") {
-				t.Errorf("want the rule %q broken, got %+v", rule, broken)
+			section, rule, _ := strings.Cut(name, ": ")
+			failed := failedRules(t, line, Options{Profile: Core, Sections: []string{section}})
+			if len(failed) != 1 || !strings.HasPrefix(failed[0].Rule, rule) || !strings.Contains(failed[0].Detail, "expected ") {
+				t.Errorf("want only rule %q to fail, got %+v", rule, failed)
 			}
 		})
 	}

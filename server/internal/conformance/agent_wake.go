@@ -12,128 +12,132 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// A door is an address that leads to our server until it is closed.
-type door struct {
-	url    string
-	listen net.Listener
-	to     string
-	gone   chan struct{}
-	inside sync.WaitGroup
+// relay is a TCP proxy in front of the server. Closing it simulates an outage
+// of one address.
+type relay struct {
+	url      string
+	listener net.Listener
+	upstream string
+	closed   chan struct{}
+	wg       sync.WaitGroup
 
 	mu   sync.Mutex
-	came map[string]bool // by the address that our server sees, whether who came is still there
+	live map[string]bool // connections of the running agent, by the address that the server sees
 }
 
-func openDoor(to string) (*door, error) {
+func newRelay(upstream string) (*relay, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
-	d := &door{url: "https://" + l.Addr().String(), listen: l, to: to, gone: make(chan struct{}), came: map[string]bool{}}
-	d.inside.Go(func() {
+	r := &relay{url: "https://" + l.Addr().String(), listener: l, upstream: upstream, closed: make(chan struct{}), live: map[string]bool{}}
+	r.wg.Go(func() {
 		for {
 			c, err := l.Accept()
 			if err != nil {
 				return
 			}
-			d.inside.Go(func() { d.lead(c) })
+			r.wg.Go(func() { r.forward(c) })
 		}
 	})
-	return d, nil
+	return r, nil
 }
 
-// lead passes on what comes and goes, until one side or the door is closed.
-func (d *door) lead(outer net.Conn) {
-	defer outer.Close()
-	inner, err := net.Dial("tcp", d.to)
+// forward copies data in both directions until either side or the relay closes.
+func (r *relay) forward(agentConn net.Conn) {
+	defer agentConn.Close()
+	serverConn, err := net.Dial("tcp", r.upstream)
 	if err != nil {
 		return
 	}
-	defer inner.Close()
-	d.mu.Lock()
-	d.came[inner.LocalAddr().String()] = true
-	d.mu.Unlock()
-	ended := make(chan struct{}, 2)
-	pass := func(to io.Writer, from io.Reader) {
-		io.Copy(to, from) // it ends with either of them
-		ended <- struct{}{}
+	defer serverConn.Close()
+	r.mu.Lock()
+	r.live[serverConn.LocalAddr().String()] = true
+	r.mu.Unlock()
+	done := make(chan struct{}, 2)
+	pipe := func(dst io.Writer, src io.Reader) {
+		io.Copy(dst, src) // any error means that the connection closed
+		done <- struct{}{}
 	}
-	go pass(inner, outer)
-	go pass(outer, inner)
+	go pipe(serverConn, agentConn)
+	go pipe(agentConn, serverConn)
 	select {
-	case <-ended:
-	case <-d.gone:
+	case <-done:
+	case <-r.closed:
 	}
 }
 
-// leave says that all who came have ended. What they asked may still be on its way.
-func (d *door) leave() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	clear(d.came)
+// markStale records that the agent was killed, so that its in-flight requests
+// are dropped.
+func (r *relay) markStale() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	clear(r.live)
 }
 
-// has reports whether who came from an address is still there.
-func (d *door) has(address string) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.came[address]
+// isLive reports whether the connection from address belongs to the running
+// agent.
+func (r *relay) isLive(address string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.live[address]
 }
 
-func (d *door) close() {
-	if d == nil {
+func (r *relay) close() {
+	if r == nil {
 		return
 	}
 	select {
-	case <-d.gone:
+	case <-r.closed:
 	default:
-		close(d.gone)
+		close(r.closed)
 	}
-	d.listen.Close() // it may be closed already
-	d.inside.Wait()
+	r.listener.Close() // may already be closed
+	r.wg.Wait()
 }
 
-func (a *subject) seeksServers(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkFailover(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	if err := a.configures(ctx, api.Settings{Servers: []string{a.back.url}}); err != nil {
+	if err := a.applySettings(ctx, api.Settings{Servers: []string{a.fallback.url}}); err != nil {
 		return err
 	}
-	a.spent = true
-	a.front.close()
-	_, err := a.until(ctx, "a heartbeat by way of "+a.back.url, a.now(), func(c call) bool { return c.about(api.Heartbeat, "") })
+	a.dirty = true
+	a.primary.close()
+	_, err := a.waitFor(ctx, "a heartbeat through "+a.fallback.url, a.mark(), func(c exchange) bool { return c.is(api.Heartbeat, "") })
 	return err
 }
 
-func (a *subject) climbsDown(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkTransportFallback(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	if _, err := a.until(ctx, "a stream", 0, func(c call) bool { return c.about(api.Stream, "") && c.status == http.StatusOK }); err != nil {
+	if _, err := a.waitFor(ctx, "a stream", 0, func(c exchange) bool { return c.is(api.Stream, "") && c.status == http.StatusOK }); err != nil {
 		return err
 	}
-	for _, way := range []api.AnyEndpoint{api.Stream, api.GetCursors} {
-		a.answers(way, page(http.StatusBadGateway, "text/html", "<h1>Bad Gateway</h1>"))
-		if err := a.again(ctx); err != nil {
+	for _, transport := range []api.AnyEndpoint{api.Stream, api.GetCursors} {
+		a.setStub(transport, fixedResponse(http.StatusBadGateway, "text/html", "<h1>Bad Gateway</h1>"))
+		if err := a.restart(ctx); err != nil {
 			return err
 		}
-		if err := a.works(ctx); err != nil {
-			return fmt.Errorf("without %s: %w", pattern(way), err)
+		if err := a.expectHealthy(ctx); err != nil {
+			return fmt.Errorf("without %s: %w", routeOf(transport), err)
 		}
 	}
-	a.honest()
-	return a.again(ctx)
+	a.clearStubs()
+	return a.restart(ctx)
 }
 
-// wakes answers a stream with cursors of commands that move so often, and then with silence.
-func wakes(times int, every time.Duration) lie {
+// nudgingStream returns a stub event stream that changes the commands cursor
+// count times and then goes silent.
+func nudgingStream(count int, interval time.Duration) stub {
 	return func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
 		w.Header().Set("Content-Type", "text/event-stream")
-		for n := range times {
+		for n := range count {
 			fmt.Fprintf(w, "event: cursors\ndata: {\"commands\": %d}\n\n", n+1)
-			http.NewResponseController(w).Flush() // who has gone needs none
-			if pause(r.Context(), every) != nil {
+			http.NewResponseController(w).Flush() // fails only if the agent disconnected
+			if sleep(r.Context(), interval) != nil {
 				return
 			}
 		}
@@ -143,42 +147,44 @@ func wakes(times int, every time.Duration) lie {
 	}
 }
 
-func (a *subject) asksOnceASecond(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkFetchRateLimit(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	const times, every = 200, 25 * time.Millisecond
-	a.answers(api.Stream, wakes(times, every))
-	mark, began := a.now(), time.Now()
-	if err := a.again(ctx); err != nil {
+	const count, interval = 200, 25 * time.Millisecond
+	a.setStub(api.Stream, nudgingStream(count, interval))
+	mark, start := a.mark(), time.Now()
+	if err := a.restart(ctx); err != nil {
 		return err
 	}
-	if err := pause(ctx, times*every); err != nil {
+	if err := sleep(ctx, count*interval); err != nil {
 		return err
 	}
-	asked := len(a.since(mark, func(c call) bool { return c.about(api.FetchCommands, "") }))
-	if most := 4 + int(time.Since(began).Seconds()); asked > most { // at its start, two at once, and one that was late
-		return expected(fmt.Sprintf("%d requests for commands at most", most), asked)
+	fetches := len(a.requestsSince(mark, func(c exchange) bool { return c.is(api.FetchCommands, "") }))
+	// Allow four extra fetches: one at startup, a burst of two, and a delayed
+	// one.
+	if limit := 4 + int(time.Since(start).Seconds()); fetches > limit {
+		return expected(fmt.Sprintf("at most %d command fetches", limit), fetches)
 	}
-	a.honest()
-	return a.again(ctx)
+	a.clearStubs()
+	return a.restart(ctx)
 }
 
-func (a *subject) leavesDeadStreams(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkStreamIdleTimeout(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	a.answers(api.Stream, wakes(1, 0))
-	mark := a.now()
-	if err := a.again(ctx); err != nil {
+	a.setStub(api.Stream, nudgingStream(1, 0))
+	mark := a.mark()
+	if err := a.restart(ctx); err != nil {
 		return err
 	}
-	dead, err := a.until(ctx, "a stream", mark, func(c call) bool { return c.about(api.Stream, "") })
+	silent, err := a.waitFor(ctx, "a stream", mark, func(c exchange) bool { return c.is(api.Stream, "") })
 	if err != nil {
 		return err
 	}
-	_, err = a.until(ctx, "another stream or a poll after that one has died", mark, func(c call) bool {
-		return (c.about(api.Stream, "") || c.about(api.GetCursors, "")) && c.at.After(dead.done)
+	_, err = a.waitFor(ctx, "a new stream or long poll after the idle timeout", mark, func(c exchange) bool {
+		return (c.is(api.Stream, "") || c.is(api.GetCursors, "")) && c.receivedAt.After(silent.respondedAt)
 	})
 	return err
 }

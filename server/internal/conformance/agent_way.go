@@ -14,259 +14,271 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// A call is what an agent asked, and when it was answered.
-type call struct {
-	name     string // as "POST /agent/v1/commands/{id}/ack"
-	path     string
-	query    string
-	header   http.Header
-	body     []byte
-	node     string // by its certificate; "" for none
-	serial   string // of that
-	at, done time.Time
-	status   int
-	kind     string // the content type of the answer
+// exchange records one request from the agent and the response to it.
+type exchange struct {
+	route                   string // for example "POST /agent/v1/commands/{id}/ack"
+	path                    string
+	query                   string
+	header                  http.Header
+	body                    []byte
+	node                    string // common name of the client certificate, if any
+	serial                  string // serial number of the client certificate
+	receivedAt, respondedAt time.Time
+	status                  int
+	contentType             string // of the response
 }
 
-// about reports whether c is the call e, for id where one is given.
-func (c call) about(e api.AnyEndpoint, id string) bool {
-	return c.name == pattern(e) && (id == "" || strings.Contains(c.path, "/"+id+"/"))
+// is reports whether c is a request to endpoint e. Unless id is empty, the path
+// must also contain id.
+func (c exchange) is(e api.AnyEndpoint, id string) bool {
+	return c.route == routeOf(e) && (id == "" || strings.Contains(c.path, "/"+id+"/"))
 }
 
-func pattern(e api.AnyEndpoint) string {
+func routeOf(e api.AnyEndpoint) string {
 	d := e.Describe()
 	return d.Method + " " + d.Path
 }
 
-// A lie is told in the server's place, to which next leads.
-type lie func(w http.ResponseWriter, r *http.Request, next http.Handler)
+// A stub handles a request in place of the server. It may call next, the real
+// handler.
+type stub func(ic http.ResponseWriter, r *http.Request, next http.Handler)
 
-// way stands between an agent and our server: it writes down all that is asked, and
-// answers what a rule has told it to.
-type way struct {
-	clock func() time.Time
-	known *http.ServeMux            // finds the name of a call
-	there func(address string) bool // whether who asks has not ended
+// interceptor sits between the agent and the server. It records every request
+// and applies the current rule's stubs.
+type interceptor struct {
+	clock  func() time.Time
+	routes *http.ServeMux            // maps a request to its route
+	isLive func(address string) bool // false for connections from a killed agent
 
-	mu    sync.Mutex
-	lies  map[string]lie // by name
-	calls []*call
-	heard chan struct{} // closed when a call was answered, and made anew
+	mu      sync.Mutex
+	stubs   map[string]stub // by route
+	log     []*exchange
+	changed chan struct{} // closed and replaced whenever a request finishes
 }
 
-func newWay(clock func() time.Time) *way {
-	w := &way{clock: clock, known: http.NewServeMux(), lies: map[string]lie{}, heard: make(chan struct{})}
-	for _, e := range api.AgentEndpoints {
-		w.known.Handle(pattern(e), http.NotFoundHandler())
+func newInterceptor(clock func() time.Time, isLive func(address string) bool) *interceptor {
+	ic := &interceptor{
+		clock: clock, isLive: isLive,
+		routes: http.NewServeMux(), stubs: map[string]stub{}, changed: make(chan struct{}),
 	}
-	return w
+	for _, e := range api.AgentEndpoints {
+		ic.routes.Handle(routeOf(e), http.NotFoundHandler())
+	}
+	return ic
 }
 
-// before fits server.Config.
-func (w *way) before(next http.Handler) http.Handler {
+// middleware is the server's AgentMiddleware.
+func (ic *interceptor) middleware(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(io.LimitReader(r.Body, api.MaxBody+1))
-		if err != nil || !w.there(r.RemoteAddr) {
-			panic(http.ErrAbortHandler) // who asked has gone
+		if err != nil || !ic.isLive(r.RemoteAddr) {
+			panic(http.ErrAbortHandler) // the agent disconnected or was killed
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		c := w.begin(r, body)
-		defer w.end(c)
-		out.Header().Set("Date", w.clock().UTC().Format(http.TimeFormat))
-		seen := &witness{ResponseWriter: out, call: c, way: w}
-		if answer := w.lie(c.name); answer != nil {
-			answer(seen, r, next)
+		c := ic.begin(r, body)
+		defer ic.end(c)
+		out.Header().Set("Date", ic.clock().UTC().Format(http.TimeFormat))
+		recorder := &recordingWriter{ResponseWriter: out, exchange: c, interceptor: ic}
+		if handle := ic.stubFor(c.route); handle != nil {
+			handle(recorder, r, next)
 			return
 		}
-		next.ServeHTTP(seen, r)
+		next.ServeHTTP(recorder, r)
 	})
 }
 
-func (w *way) begin(r *http.Request, body []byte) *call {
-	_, name := w.known.Handler(r)
-	c := &call{name: name, path: r.URL.Path, query: r.URL.RawQuery, header: r.Header.Clone(), body: body, at: time.Now()}
+func (ic *interceptor) begin(r *http.Request, body []byte) *exchange {
+	_, route := ic.routes.Handler(r)
+	c := &exchange{route: route, path: r.URL.Path, query: r.URL.RawQuery, header: r.Header.Clone(), body: body, receivedAt: time.Now()}
 	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
 		c.node, c.serial = r.TLS.PeerCertificates[0].Subject.CommonName, r.TLS.PeerCertificates[0].SerialNumber.String()
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.calls = append(w.calls, c)
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	ic.log = append(ic.log, c)
 	return c
 }
 
-func (w *way) end(c *call) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if c.done.IsZero() {
-		c.done = time.Now()
+func (ic *interceptor) end(c *exchange) {
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	if c.respondedAt.IsZero() {
+		c.respondedAt = time.Now()
 	}
-	close(w.heard)
-	w.heard = make(chan struct{})
+	close(ic.changed)
+	ic.changed = make(chan struct{})
 }
 
-func (w *way) lie(name string) lie {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.lies[name]
+func (ic *interceptor) stubFor(route string) stub {
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	return ic.stubs[route]
 }
 
-// answers has a call answered otherwise, until the rule has ended.
-func (w *way) answers(e api.AnyEndpoint, with lie) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.lies[pattern(e)] = with
+// setStub installs a stub for e until the current rule finishes.
+func (ic *interceptor) setStub(e api.AnyEndpoint, s stub) {
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	ic.stubs[routeOf(e)] = s
 }
 
-func (w *way) honest() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	clear(w.lies)
+func (ic *interceptor) clearStubs() {
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	clear(ic.stubs)
 }
 
-// now is a place in the record, for since.
-func (w *way) now() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.calls)
+// mark returns the current position in the request log, for requestsSince and
+// waitFor.
+func (ic *interceptor) mark() int {
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	return len(ic.log)
 }
 
-// since is what was asked from a place on, and passes.
-func (w *way) since(mark int, passes func(call) bool) (found []call) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, c := range w.calls[mark:] {
-		if passes(*c) {
+// requestsSince returns the matching requests logged since mark.
+func (ic *interceptor) requestsSince(mark int, match func(exchange) bool) (found []exchange) {
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	for _, c := range ic.log[mark:] {
+		if match(*c) {
 			found = append(found, *c)
 		}
 	}
 	return found
 }
 
-// until waits for a call that passes and was answered.
-func (w *way) until(ctx context.Context, what string, mark int, passes func(call) bool) (call, error) {
+// waitFor returns the first matching request since mark that has received a
+// response, waiting for one if necessary.
+func (ic *interceptor) waitFor(ctx context.Context, what string, mark int, match func(exchange) bool) (exchange, error) {
 	for {
-		w.mu.Lock()
-		heard := w.heard
-		at := slices.IndexFunc(w.calls[mark:], func(c *call) bool { return !c.done.IsZero() && passes(*c) })
-		var found call
-		if at >= 0 {
-			found = *w.calls[mark+at]
+		ic.mu.Lock()
+		changed := ic.changed
+		index := slices.IndexFunc(ic.log[mark:], func(c *exchange) bool { return !c.respondedAt.IsZero() && match(*c) })
+		var found exchange
+		if index >= 0 {
+			found = *ic.log[mark+index]
 		}
-		w.mu.Unlock()
-		if at >= 0 {
+		ic.mu.Unlock()
+		if index >= 0 {
 			return found, nil
 		}
 		select {
-		case <-heard:
+		case <-changed:
 		case <-ctx.Done():
-			return found, expected(what, "nothing of the kind in time")
+			return found, expected(what, "a timeout")
 		}
 	}
 }
 
-// witness notes the status of an answer, and when it was begun: what comes after it in
-// the agent, comes later here, however busy the machine is.
-type witness struct {
+// recordingWriter records a response's status and time before sending it. Any
+// request that the agent sends in reaction therefore has a later timestamp,
+// even on a loaded machine.
+type recordingWriter struct {
 	http.ResponseWriter
-	call *call
-	way  *way
+	exchange    *exchange
+	interceptor *interceptor
 }
 
-func (w *witness) WriteHeader(status int) {
-	w.way.mu.Lock()
-	w.call.status, w.call.kind, w.call.done = status, w.Header().Get("Content-Type"), time.Now()
-	w.way.mu.Unlock()
+func (w *recordingWriter) WriteHeader(status int) {
+	w.interceptor.mu.Lock()
+	w.exchange.status, w.exchange.contentType, w.exchange.respondedAt = status, w.Header().Get("Content-Type"), time.Now()
+	w.interceptor.mu.Unlock()
 	w.ResponseWriter.WriteHeader(status)
 }
 
-func (w *witness) Write(body []byte) (int, error) {
-	if w.call.status == 0 { // of this goroutine alone
+func (w *recordingWriter) Write(body []byte) (int, error) {
+	if w.exchange.status == 0 { // only this goroutine writes status
 		w.WriteHeader(http.StatusOK)
 	}
 	return w.ResponseWriter.Write(body)
 }
 
-// Unwrap lets an http.ResponseController through.
-func (w *witness) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+// Unwrap supports [http.ResponseController].
+func (w *recordingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// draft is an answer that is not sent yet.
-type draft struct {
+// bufferedResponse captures a response without sending it.
+type bufferedResponse struct {
 	header http.Header
 	status int
 	bytes.Buffer
 }
 
-func (d *draft) Header() http.Header    { return d.header }
-func (d *draft) WriteHeader(status int) { d.status = status }
+func (b *bufferedResponse) Header() http.Header    { return b.header }
+func (b *bufferedResponse) WriteHeader(status int) { b.status = status }
 
-// changed is the server's answer with another body. A refusal stays as it is.
-func changed(change func(body []byte) []byte) lie {
+// rewriteBody returns a stub that modifies the body of successful responses.
+func rewriteBody(modify func(body []byte) []byte) stub {
 	return func(w http.ResponseWriter, r *http.Request, next http.Handler) {
-		d := &draft{header: w.Header(), status: http.StatusOK}
-		next.ServeHTTP(d, r)
-		body := d.Bytes()
-		if d.status < 300 {
-			body = change(body)
+		resp := &bufferedResponse{header: w.Header(), status: http.StatusOK}
+		next.ServeHTTP(resp, r)
+		body := resp.Bytes()
+		if resp.status < 300 {
+			body = modify(body)
 		}
 		w.Header().Del("Content-Length")
-		w.WriteHeader(d.status)
-		w.Write(body) // who has gone needs none
+		w.WriteHeader(resp.status)
+		w.Write(body) // fails only if the agent disconnected
 	}
 }
 
-// page is an answer of somebody else: a portal, a load balancer.
-func page(status int, kind, body string) lie {
+// fixedResponse returns a stub that responds without reaching the server, as a
+// captive portal or load balancer would.
+func fixedResponse(status int, contentType, body string) stub {
 	return func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
-		w.Header().Set("Content-Type", kind)
+		w.Header().Set("Content-Type", contentType)
 		if status/100 == 3 {
-			w.Header().Set("Location", elsewhere)
+			w.Header().Set("Location", redirectPath)
 		}
 		w.WriteHeader(status)
-		io.WriteString(w, body) // who has gone needs none
+		io.WriteString(w, body) // fails only if the agent disconnected
 	}
 }
 
-// elsewhere is where a portal sends whoever asks.
-const elsewhere = "/agent/v1/portal"
+// redirectPath is the Location of the redirects that fixedResponse sends.
+const redirectPath = "/agent/v1/portal"
 
-// lost has the server do what was asked, and its answer never come.
-func lost(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	next.ServeHTTP(&draft{header: http.Header{}}, r)
-	page(http.StatusBadGateway, "text/html", "<h1>Bad Gateway</h1>")(w, r, next)
+// dropResponse lets the server process the request, but returns 502 to the
+// agent.
+func dropResponse(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	next.ServeHTTP(&bufferedResponse{header: http.Header{}}, r)
+	fixedResponse(http.StatusBadGateway, "text/html", "<h1>Bad Gateway</h1>")(w, r, next)
 }
 
-// says is what the server says with a code, or would with one that it does not have yet.
-func says(status int, code api.Code, then api.Action) lie {
-	return page(status, "application/problem+json", fmt.Sprintf(
-		`{"type": "/problems/%s", "title": "%s", "status": %d, "detail": "conformance", "code": %q, "action": %q}`, code, http.StatusText(status), status, code, then))
+// problemResponse returns a stub that sends an API error. The code may be one
+// that this version does not define.
+func problemResponse(status int, code api.Code, action api.Action) stub {
+	return fixedResponse(status, "application/problem+json", fmt.Sprintf(
+		`{"type": "/problems/%s", "title": "%s", "status": %d, "detail": "conformance", "code": %q, "action": %q}`, code, http.StatusText(status), status, code, action))
 }
 
-func refuses(code api.Code) lie { return says(code.Status(), code, code.Action()) }
+func errorResponse(code api.Code) stub { return problemResponse(code.Status(), code, code.Action()) }
 
-// truth is what our server says.
-func truth(w http.ResponseWriter, r *http.Request, next http.Handler) { next.ServeHTTP(w, r) }
+// passThrough forwards the request to the server.
+func passThrough(w http.ResponseWriter, r *http.Request, next http.Handler) { next.ServeHTTP(w, r) }
 
-// first tells lies one after the other, and from then on the truth.
-func first(lies ...lie) lie {
+// sequence uses each stub for one request, then passes requests through.
+func sequence(stubs ...stub) stub {
 	var mu sync.Mutex
 	return func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		mu.Lock()
-		answer := lie(truth)
-		if len(lies) > 0 {
-			answer, lies = lies[0], lies[1:]
+		handle := stub(passThrough)
+		if len(stubs) > 0 {
+			handle, stubs = stubs[0], stubs[1:]
 		}
 		mu.Unlock()
-		answer(w, r, next)
+		handle(w, r, next)
 	}
 }
 
-// only tells a lie about one thing, by its id, and the truth about all else.
-func only(id string, l lie) lie {
+// onlyFor applies s to requests whose path contains id and passes others
+// through.
+func onlyFor(id string, s stub) stub {
 	return func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		if strings.Contains(r.URL.Path, "/"+id+"/") {
-			l(w, r, next)
+			s(w, r, next)
 			return
 		}
-		truth(w, r, next)
+		passThrough(w, r, next)
 	}
 }

@@ -9,124 +9,128 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// forecast is weather that looks like a verdict.
-var forecast = []lie{
-	page(http.StatusOK, "text/html", "<form>Please sign in</form>"),
-	page(http.StatusFound, "text/html", "moved"),
-	page(http.StatusForbidden, "application/problem+json", `{"status": 404, "code": "node_revoked", "action": "stop"}`),
+// intermediaryResponses are responses from a proxy that an agent could mistake
+// for the server's.
+var intermediaryResponses = []stub{
+	fixedResponse(http.StatusOK, "text/html", "<form>Please sign in</form>"),
+	fixedResponse(http.StatusFound, "text/html", "moved"),
+	fixedResponse(http.StatusForbidden, "application/problem+json", `{"status": 404, "code": "node_revoked", "action": "stop"}`),
 }
 
-func (a *subject) livesThroughWeather(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkIntermediaryErrors(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	mark := a.now()
-	if _, err := a.clears(ctx, forecast...); err != nil {
+	mark := a.mark()
+	if _, err := a.failHeartbeats(ctx, intermediaryResponses...); err != nil {
 		return err
 	}
-	if moved := a.since(mark, func(c call) bool { return c.path == elsewhere }); len(moved) > 0 {
-		return expected("no redirect to be followed", len(moved))
+	if redirected := a.requestsSince(mark, func(c exchange) bool { return c.path == redirectPath }); len(redirected) > 0 {
+		return expected("no redirect to be followed", len(redirected))
 	}
-	return a.works(ctx)
+	return a.expectHealthy(ctx)
 }
 
-// clears answers heartbeats with weather, until one gets through. It returns them all.
-func (a *subject) clears(ctx context.Context, weather ...lie) ([]call, error) {
-	a.answers(api.Heartbeat, first(weather...))
-	mark := a.now()
-	beats := func(c call) bool { return c.about(api.Heartbeat, "") }
-	_, err := a.until(ctx, "heartbeats until the weather has cleared", mark, func(c call) bool { return beats(c) && c.kind == "application/json" })
-	return a.since(mark, beats), err
+// failHeartbeats applies each stub to one heartbeat and waits until a heartbeat
+// succeeds. It returns all the attempts.
+func (a *agentFixture) failHeartbeats(ctx context.Context, stubs ...stub) ([]exchange, error) {
+	a.setStub(api.Heartbeat, sequence(stubs...))
+	mark := a.mark()
+	isHeartbeat := func(c exchange) bool { return c.is(api.Heartbeat, "") }
+	_, err := a.waitFor(ctx, "heartbeats to be retried until one succeeds", mark, func(c exchange) bool { return isHeartbeat(c) && c.contentType == "application/json" })
+	return a.requestsSince(mark, isHeartbeat), err
 }
 
-func (a *subject) rests(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkRetryDelay(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	tries, err := a.clears(ctx, forecast[0], forecast[0])
+	attempts, err := a.failHeartbeats(ctx, intermediaryResponses[0], intermediaryResponses[0])
 	if err != nil {
 		return err
 	}
-	var rest time.Duration // the longest: what works again ends the pauses of all that did not
-	for i, c := range tries[1:] {
-		if tries[i].kind == "text/html" {
-			rest = max(rest, c.at.Sub(tries[i].done))
+	// Use the longest delay, because success of another request may cut a
+	// backoff short.
+	var delay time.Duration
+	for i, c := range attempts[1:] {
+		if attempts[i].contentType == "text/html" {
+			delay = max(delay, c.receivedAt.Sub(attempts[i].respondedAt))
 		}
 	}
-	if rest < 900*time.Millisecond {
-		return expected("a second between two tries", rest.Round(time.Millisecond))
+	if delay < 900*time.Millisecond {
+		return expected("a delay of one second between retries", delay.Round(time.Millisecond))
 	}
 	return nil
 }
 
-// outlivesUnknownCodes says a code that only a newer server could have.
-func (a *subject) outlivesUnknownCodes(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkUnknownErrorCode(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	mark := a.now()
-	a.answers(api.Heartbeat, first(says(http.StatusConflict, "of_a_newer_server", api.ActionStop)))
-	_, err := a.until(ctx, "another heartbeat", mark, func(c call) bool { return c.about(api.Heartbeat, "") && c.status == http.StatusOK })
+	mark := a.mark()
+	a.setStub(api.Heartbeat, sequence(problemResponse(http.StatusConflict, "future_error_code", api.ActionStop)))
+	_, err := a.waitFor(ctx, "another heartbeat", mark, func(c exchange) bool { return c.is(api.Heartbeat, "") && c.status == http.StatusOK })
 	return err
 }
 
-func (a *subject) slowsDownWhenOld(ctx context.Context) error {
-	return a.slowsDown(ctx, api.UpgradeRequired)
+func (a *agentFixture) checkUnsupportedProtocol(ctx context.Context) error {
+	return a.expectSlowRetry(ctx, api.UpgradeRequired)
 }
 
-func (a *subject) slowsDownWhenForked(ctx context.Context) error {
-	return a.slowsDown(ctx, api.DuplicateIdentity)
+func (a *agentFixture) checkDuplicateIdentity(ctx context.Context) error {
+	return a.expectSlowRetry(ctx, api.DuplicateIdentity)
 }
 
-// slowsDown refuses all with a code after which an agent asks every five minutes, and
-// wants it to be the same node when it is started again.
-func (a *subject) slowsDown(ctx context.Context, code api.Code) error {
-	if err := a.up(ctx); err != nil {
+// expectSlowRetry fails requests with a code that tells the agent to retry
+// every five minutes. It checks that the agent backs off and keeps its identity
+// across a restart.
+func (a *agentFixture) expectSlowRetry(ctx context.Context, code api.Code) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	mark := a.now()
+	mark := a.mark()
 	for _, e := range api.AgentEndpoints {
 		if d := e.Describe(); !d.Public && !d.AnyProtocol {
-			a.answers(e, refuses(code))
+			a.setStub(e, errorResponse(code))
 		}
 	}
-	refused := func(c call) bool { return c.about(api.Heartbeat, "") && c.status == code.Status() }
-	if _, err := a.until(ctx, "a heartbeat", mark, refused); err != nil {
+	isRejected := func(c exchange) bool { return c.is(api.Heartbeat, "") && c.status == code.Status() }
+	if _, err := a.waitFor(ctx, "a heartbeat", mark, isRejected); err != nil {
 		return err
 	}
-	if err := pause(ctx, quiet); err != nil {
+	if err := sleep(ctx, quietPeriod); err != nil {
 		return err
 	}
-	if n := len(a.since(mark, refused)); n > 1 {
-		return expected(fmt.Sprintf("one heartbeat in 5 minutes after %s", code), fmt.Sprintf("%d in %s", n, quiet))
+	if n := len(a.requestsSince(mark, isRejected)); n > 1 {
+		return expected(fmt.Sprintf("one heartbeat in 5 minutes after %s", code), fmt.Sprintf("%d in %s", n, quietPeriod))
 	}
-	a.honest()
-	return a.again(ctx)
+	a.clearStubs()
+	return a.restart(ctx)
 }
 
-func (a *subject) endsWhenRevoked(ctx context.Context) error {
-	if err := a.up(ctx); err != nil {
+func (a *agentFixture) checkRevocation(ctx context.Context) error {
+	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	a.spent = true
-	if _, err := order(ctx, a, api.RevokeNode, api.RevokeNodeRequest{Node: a.token.NodeID}); err != nil {
+	a.dirty = true
+	if _, err := asOperator(ctx, a, api.RevokeNode, api.RevokeNodeRequest{Node: a.token.NodeID}); err != nil {
 		return err
 	}
 	select {
-	case <-a.process.ended:
+	case <-a.process.exited:
 	case <-ctx.Done():
-		return expected("the agent of a revoked node to end", "one that runs")
+		return expected("the agent to exit after revocation", "a running process")
 	}
 	a.kill()
-	mark := a.now()
+	mark := a.mark()
 	if err := a.launch("state", a.token.Token, a.pin); err != nil {
 		return err
 	}
-	if err := pause(ctx, quiet); err != nil {
+	if err := sleep(ctx, quietPeriod); err != nil {
 		return err
 	}
-	if asked := a.since(mark, func(call) bool { return true }); len(asked) > 4 {
-		return expected("four requests an hour at most once it is revoked", fmt.Sprintf("%d in %s", len(asked), quiet))
+	if requests := a.requestsSince(mark, func(exchange) bool { return true }); len(requests) > 4 {
+		return expected("at most four requests per hour after revocation", fmt.Sprintf("%d in %s", len(requests), quietPeriod))
 	}
 	return nil
 }

@@ -1,6 +1,9 @@
-// Package conformance holds servers and agents to PROTOCOL.md, whoever wrote them.
-// A rule is a line in a table and a small function, which plays the other side and
-// says what it expected and what it got.
+// Package conformance checks any server or agent implementation against
+// PROTOCOL.md.
+//
+// Each rule is a row in serverRules or agentRules. Its function acts as the
+// other side of the protocol and returns an error if the implementation
+// misbehaves.
 package conformance
 
 import (
@@ -14,102 +17,102 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Profile is how much of the protocol is asked for.
+// Profile selects how much of the protocol is checked.
 type Profile string
 
-// The profiles. All rules of core are in full as well.
+// Profiles. Full includes every rule in Core.
 const (
-	Core Profile = "core" // join, heartbeats, commands: what makes a node that works
+	Core Profile = "core" // the minimum for a working node: join, heartbeats and commands
 	Full Profile = "full"
 )
 
-// Outcome is what came of a rule.
+// Outcome reports whether a rule passed.
 type Outcome string
 
-// The outcomes.
+// Possible outcomes.
 const (
 	OK      Outcome = "ok"
 	Failed  Outcome = "failed"
 	Skipped Outcome = "skipped"
 )
 
-// Result is a rule and what came of it.
+// Result is the result of checking one rule.
 type Result struct {
-	Section string  `json:"section"` // of PROTOCOL.md
+	Section string  `json:"section"` // heading in PROTOCOL.md
 	Rule    string  `json:"rule"`
 	Profile Profile `json:"profile"`
 	Outcome Outcome `json:"outcome"`
-	Detail  string  `json:"detail,omitempty"` // what was expected and what came, or why the rule was skipped
+	Detail  string  `json:"detail,omitempty"` // why the rule failed or was skipped
 }
 
-// Options say what is looked at, and how.
+// Options configures a run. Only Sections is optional.
 type Options struct {
 	Profile  Profile
-	Sections []string      // of PROTOCOL.md, as 6 or 6.5; empty for all
-	Timeout  time.Duration // how long what must happen may take
-	Report   func(Result)  // hears of each rule as soon as something came of it
+	Sections []string      // PROTOCOL.md headings to check, in any case; empty means all
+	Timeout  time.Duration // per rule, in addition to the stream idle timeout of 37.5 s
+	Report   func(Result)  // called as each rule finishes
 }
 
-// rule is one thing that the other side must do. S is the stage that it is played on.
+// rule is one requirement of the protocol. S is the fixture that it runs on.
 type rule[S any] struct {
-	section string
-	profile Profile
-	says    string
-	holds   func(S, context.Context) error
+	section     string
+	profile     Profile
+	check       func(S, context.Context) error
+	description string
 }
 
-// skip is why a rule could not be tried.
+// skip is an error that marks a rule as skipped and gives the reason.
 type skip string
 
 func (s skip) Error() string { return string(s) }
 
-// expected is what a broken rule is told as.
+// expected returns the error for a failed rule.
 func expected(what string, got any) error { return fmt.Errorf("expected %s, got %v", what, got) }
 
-// told is an answer in a few words.
-func told(err error) string {
-	if problem, ours := errors.AsType[*api.Error](err); ours {
+// summarize describes a request's outcome for a failure message.
+func summarize(err error) string {
+	if problem, ok := errors.AsType[*api.Error](err); ok {
 		return fmt.Sprintf("%d %s (%s)", problem.Status, problem.Code, api.Truncate(problem.Detail, 200))
 	}
 	if err == nil {
-		return "a yes"
+		return "success"
 	}
 	return err.Error()
 }
 
-// refused wants a request to have been refused with a code, and its status.
-func refused(what string, err error, with api.Code) error {
-	problem, ours := errors.AsType[*api.Error](err)
-	if ours && problem.Code == with && problem.Status == with.Status() {
+// expectCode checks that err is an API error with the given code and its HTTP
+// status.
+func expectCode(what string, err error, code api.Code) error {
+	problem, ok := errors.AsType[*api.Error](err)
+	if ok && problem.Code == code && problem.Status == code.Status() {
 		return nil
 	}
-	return expected(fmt.Sprintf("%d %s for %s", with.Status(), with, what), told(err))
+	return expected(fmt.Sprintf("%d %s for %s", code.Status(), code, what), summarize(err))
 }
 
-// wants reports whether o asks for a rule of that section.
-func (o Options) wants(section string, of Profile) bool {
-	return (o.Profile == Full || of == Core) && (len(o.Sections) == 0 || slices.ContainsFunc(o.Sections, func(s string) bool {
-		return s == section || strings.HasPrefix(section, s+".")
-	}))
+// selects reports whether o includes rules of the given section and profile.
+func (o Options) selects(section string, profile Profile) bool {
+	inSection := slices.ContainsFunc(o.Sections, func(s string) bool { return strings.EqualFold(s, section) })
+	return (o.Profile == Full || profile == Core) && (len(o.Sections) == 0 || inSection)
 }
 
-// check tries one rule after the other, until ctx ends.
-func check[S any](ctx context.Context, o Options, rules []rule[S], play func(context.Context, rule[S]) error) error {
+// runRules runs the selected rules in order. It stops early if ctx is done.
+func runRules[S any](ctx context.Context, o Options, rules []rule[S], run func(context.Context, rule[S]) error) error {
 	for _, r := range rules {
-		if !o.wants(r.section, r.profile) {
+		if !o.selects(r.section, r.profile) {
 			continue
 		}
-		err := play(ctx, r)
+		err := run(ctx, r)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		f := Result{Section: r.section, Rule: r.says, Profile: r.profile, Outcome: OK}
+		result := Result{Section: r.section, Rule: r.description, Profile: r.profile, Outcome: OK}
 		if reason, skipped := errors.AsType[skip](err); skipped {
-			f.Outcome, f.Detail = Skipped, string(reason)
+			result.Outcome, result.Detail = Skipped, string(reason)
 		} else if err != nil {
-			f.Outcome, f.Detail = Failed, strings.Join(strings.Fields(api.Printable(err.Error())), " ")
+			result.Outcome, result.Detail = Failed, strings.Join(strings.Fields(api.Printable(err.Error())), " ")
 		}
-		o.Report(f)
+		o.Report(result)
 	}
 	return nil
 }

@@ -16,123 +16,125 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// secret makes a secret set with one value.
-func (s *site) secret(ctx context.Context, places api.NodeSelector) (name string, err error) {
-	name = s.next()
-	req := api.SetSecretRequest{Secret: name, Values: map[string]string{"ANSWER": "42"}, NodeSelector: &places}
-	if _, err = operate(ctx, s, api.SetSecret, req); err != nil {
+// createSecret creates a secret set with one value.
+func (s *serverFixture) createSecret(ctx context.Context, selector api.NodeSelector) (name string, err error) {
+	name = s.uniqueName()
+	req := api.SetSecretRequest{Secret: name, Values: map[string]string{"ANSWER": "42"}, NodeSelector: &selector}
+	if _, err = operatorCall(ctx, s, api.SetSecret, req); err != nil {
 		return name, err
 	}
-	s.later(remove(s, api.DeleteSecret, api.DeleteSecretRequest{Secret: name, Force: true}))
+	s.addCleanup(deleteFunc(s, api.DeleteSecret, api.DeleteSecretRequest{Secret: name, Force: true}))
 	return name, nil
 }
 
-// open opens what was sealed to n, and wants the value of secret in it.
-func (n *node) open(info seal.Info, sealed []byte) (names []string, err error) {
+// openSecrets decrypts secret sets sealed to n, checks that each holds the
+// value that createSecret stored, and returns their names.
+func (n *node) openSecrets(info seal.Info, sealed []byte) (names []string, err error) {
 	text, err := seal.Open(seal.SealingKey(n.key), info, sealed)
 	if err != nil {
-		return nil, expected("a seal for the node's encryption key", err)
+		return nil, expected("data sealed to the node's encryption key", err)
 	}
 	var sets api.SecretSets
 	if err := json.Unmarshal(text, &sets); err != nil {
-		return nil, expected("sets in the seal", err)
+		return nil, expected("secret sets in the sealed data", err)
 	}
 	for _, set := range sets.Sets {
 		if !maps.Equal(set.Values, map[string]string{"ANSWER": "42"}) {
-			return nil, expected("the values of "+set.Name, "others")
+			return nil, expected("the values of "+set.Name, "different values")
 		}
 		names = append(names, set.Name)
 	}
 	return names, nil
 }
 
-func (s *site) sealsSecrets(ctx context.Context, n *node) error {
-	name, err := s.secret(ctx, api.NodeSelector{Nodes: []string{n.id}})
+func (s *serverFixture) checkNodeSecrets(ctx context.Context, n *node) error {
+	name, err := s.createSecret(ctx, api.NodeSelector{Nodes: []string{n.id}})
 	if err != nil {
 		return err
 	}
-	given := func() ([]string, error) {
+	fetchSets := func() ([]string, error) {
 		e, err := client.Call(ctx, n.Client, api.GetSecrets, api.DocumentRequest{})
 		if err != nil {
 			return nil, fmt.Errorf("secrets: %w", err)
 		}
 		var doc api.SecretsDocument
-		if err := n.read(e, seal.TagSecrets, &doc); err != nil {
+		if err := n.openDocument(e, seal.TagSecrets, &doc); err != nil {
 			return nil, err
 		}
-		return n.open(seal.DocumentInfo(seal.TagSecrets, n.id, e.Seq), doc.Sealed)
+		return n.openSecrets(seal.DocumentInfo(seal.TagSecrets, n.id, e.Seq), doc.Sealed)
 	}
-	if sets, err := given(); err != nil || !slices.Contains(sets, name) {
-		return expected("the set that the node may have", fmt.Sprintf("%v, %s", sets, told(err)))
+	if sets, err := fetchSets(); err != nil || !slices.Contains(sets, name) {
+		return expected("the secret set assigned to the node", fmt.Sprintf("%v, %s", sets, summarize(err)))
 	}
-	if _, err := operate(ctx, s, api.SetSecret, api.SetSecretRequest{Secret: name, NodeSelector: new(api.NodeSelector)}); err != nil {
+	if _, err := operatorCall(ctx, s, api.SetSecret, api.SetSecretRequest{Secret: name, NodeSelector: new(api.NodeSelector)}); err != nil {
 		return err
 	}
-	if sets, err := given(); err != nil || slices.Contains(sets, name) {
-		return expected("no set that was taken away", fmt.Sprintf("%v, %s", sets, told(err)))
+	if sets, err := fetchSets(); err != nil || slices.Contains(sets, name) {
+		return expected("an unassigned secret set to be omitted", fmt.Sprintf("%v, %s", sets, summarize(err)))
 	}
-	keyless, err := s.joinAs(ctx, api.CreateJoinTokenRequest{AutoApprove: true}, api.JoinRequest{EncryptionKey: []byte{}})
+	keyless, err := s.joinWith(ctx, api.CreateJoinTokenRequest{AutoApprove: true}, api.JoinRequest{EncryptionKey: []byte{}})
 	if err != nil {
 		return err
 	}
 	_, err = client.Call(ctx, keyless.Client, api.GetSecrets, api.DocumentRequest{})
-	return refused("the secrets of a node without an encryption key", err, api.CannotSeal)
+	return expectCode("fetching secrets without an encryption key", err, api.CannotSeal)
 }
 
-// app makes an app on n, without an instance.
-func (n *node) app(ctx context.Context, spec api.AppSpec) (api.App, error) {
-	s := n.site
-	app, err := operate(ctx, s, api.PutApp, api.PutAppRequest{App: s.next(), AppSpec: spec, Placement: api.Placement{Node: n.id}})
+// createApp creates an app placed on n, without deploying it.
+func (n *node) createApp(ctx context.Context, spec api.AppSpec) (api.App, error) {
+	s := n.fixture
+	app, err := operatorCall(ctx, s, api.PutApp, api.PutAppRequest{App: s.uniqueName(), AppSpec: spec, Placement: api.Placement{Node: n.id}})
 	if err != nil {
 		return app.App, err
 	}
-	s.later(func(ctx context.Context) error {
-		removes, err := operate(ctx, s, api.DeleteApp, api.ChangeAppRequest{App: app.Name})
-		for _, c := range removes.Items {
-			err = errors.Join(err, n.obey(ctx, c.ID))
+	s.addCleanup(func(ctx context.Context) error {
+		removals, err := operatorCall(ctx, s, api.DeleteApp, api.ChangeAppRequest{App: app.Name})
+		for _, c := range removals.Items {
+			err = errors.Join(err, n.complete(ctx, c.ID))
 		}
 		return err
 	})
 	return app.App, nil
 }
 
-// obey says that a command has worked, as far as n is concerned.
-func (n *node) obey(ctx context.Context, id string) error {
+// complete fetches and acks a command, then reports success.
+func (n *node) complete(ctx context.Context, id string) error {
 	_, err := n.fetch(ctx, api.CommandsRequest{})
 	if err == nil {
 		err = n.ack(ctx, id)
 	}
 	if err == nil {
-		_, err = n.result(ctx, id, api.Result{Status: api.OutcomeSucceeded})
+		_, err = n.postResult(ctx, id, api.Result{Status: api.OutcomeSucceeded})
 	}
 	return err
 }
 
-// deploy has n get the command to deploy an app, ack it, and say that it has worked.
+// deploy deploys app and completes the deploy command as n. It returns the
+// command ID and the ack response.
 func (n *node) deploy(ctx context.Context, app api.App) (command string, res api.AckResponse, err error) {
-	made, err := operate(ctx, n.site, api.DeployApp, api.ChangeAppRequest{App: app.Name})
+	deployments, err := operatorCall(ctx, n.fixture, api.DeployApp, api.ChangeAppRequest{App: app.Name})
 	if err != nil {
 		return "", res, err
 	}
-	if len(made.Items) != 1 {
-		return "", res, expected("one deployment", len(made.Items))
+	if len(deployments.Items) != 1 {
+		return "", res, expected("one deployment", len(deployments.Items))
 	}
-	command = made.Items[0].CommandID
+	command = deployments.Items[0].CommandID
 	if _, err = n.fetch(ctx, api.CommandsRequest{}); err != nil {
 		return command, res, err
 	}
 	if res, err = client.Call(ctx, n.Client, api.Ack, api.AckRequest{ID: command}); err == nil {
-		_, err = n.result(ctx, command, api.Result{Status: api.OutcomeSucceeded})
+		_, err = n.postResult(ctx, command, api.Result{Status: api.OutcomeSucceeded})
 	}
 	return command, res, err
 }
 
-func (s *site) sealsSecretsOfApps(ctx context.Context, n *node) error {
-	name, err := s.secret(ctx, api.NodeSelector{})
+func (s *serverFixture) checkAppSecrets(ctx context.Context, n *node) error {
+	name, err := s.createSecret(ctx, api.NodeSelector{})
 	if err != nil {
 		return err
 	}
-	app, err := n.app(ctx, api.AppSpec{Image: "conformance:1", Secrets: []string{name}})
+	app, err := n.createApp(ctx, api.AppSpec{Image: "conformance:1", Secrets: []string{name}})
 	if err != nil {
 		return err
 	}
@@ -140,15 +142,16 @@ func (s *site) sealsSecretsOfApps(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	sets, err := n.open(seal.CommandInfo(n.id, command), res.Sealed)
+	sets, err := n.openSecrets(seal.CommandInfo(n.id, command), res.Sealed)
 	if err == nil && !slices.Equal(sets, []string{name}) {
-		err = expected("the sets that the app takes", sets)
+		err = expected("the secret sets that the app uses", sets)
 	}
 	return err
 }
 
-// grant lets a key that nobody uses log in to a node, as nobody who is there.
-func grant(key ed25519.PrivateKey, node string) api.CreateGrantRequest {
+// grantRequest builds an SSH grant on node for a throwaway key and a
+// nonexistent user.
+func grantRequest(key ed25519.PrivateKey, node string) api.CreateGrantRequest {
 	const kind = "ssh-ed25519"
 	public := key.Public().(ed25519.PublicKey)
 	blob := append(binary.BigEndian.AppendUint32(nil, uint32(len(kind))), kind...)
@@ -158,67 +161,67 @@ func grant(key ed25519.PrivateKey, node string) api.CreateGrantRequest {
 	}
 }
 
-func (s *site) tellsAccess(ctx context.Context, n *node) error {
-	grant, err := operate(ctx, s, api.CreateGrant, grant(n.key, n.id))
+func (s *serverFixture) checkAccessDocument(ctx context.Context, n *node) error {
+	grant, err := operatorCall(ctx, s, api.CreateGrant, grantRequest(n.key, n.id))
 	if err != nil {
 		return err
 	}
 	revoke := api.RevokeGrantRequest{Grant: grant.ID}
-	s.later(remove(s, api.RevokeGrant, revoke))
-	told := func() (bool, error) {
+	s.addCleanup(deleteFunc(s, api.RevokeGrant, revoke))
+	hasKey := func() (bool, error) {
 		e, err := client.Call(ctx, n.Client, api.GetAccess, api.DocumentRequest{})
 		if err != nil {
 			return false, fmt.Errorf("access: %w", err)
 		}
 		var doc api.AccessDocument
-		err = n.read(e, seal.TagAccess, &doc)
+		err = n.openDocument(e, seal.TagAccess, &doc)
 		return slices.ContainsFunc(doc.Keys, func(k api.AccessKey) bool { return k.GrantID == grant.ID && k.User == "conformance" }), err
 	}
-	if there, err := told(); err != nil || !there {
-		return errors.Join(err, expected("the key of a grant", "none"))
+	if found, err := hasKey(); err != nil || !found {
+		return errors.Join(err, expected("the granted key in the access document", "none"))
 	}
-	if _, err := operate(ctx, s, api.RevokeGrant, revoke); err != nil {
+	if _, err := operatorCall(ctx, s, api.RevokeGrant, revoke); err != nil {
 		return err
 	}
-	if there, err := told(); err != nil || there {
-		return errors.Join(err, expected("no key of a grant that was revoked", "one"))
+	if found, err := hasKey(); err != nil || found {
+		return errors.Join(err, expected("no key for a revoked grant", "one"))
 	}
 	return nil
 }
 
-func (s *site) takesReports(ctx context.Context, n *node) error {
+func (s *serverFixture) checkReportIsAtomic(ctx context.Context, n *node) error {
 	other, err := s.join(ctx)
 	if err != nil {
 		return err
 	}
-	app, err := other.app(ctx, api.AppSpec{Image: "conformance:1"})
+	app, err := other.createApp(ctx, api.AppSpec{Image: "conformance:1"})
 	if err != nil {
 		return err
 	}
 	if _, _, err := other.deploy(ctx, app); err != nil {
 		return err
 	}
-	theirs, err := operate(ctx, s, api.ListDeployments, api.ListDeploymentsRequest{App: app.Name})
-	if err != nil || len(theirs.Items) != 1 {
-		return expected("one deployment", fmt.Sprintf("%d, %v", len(theirs.Items), err))
+	deployments, err := operatorCall(ctx, s, api.ListDeployments, api.ListDeploymentsRequest{App: app.Name})
+	if err != nil || len(deployments.Items) != 1 {
+		return expected("one deployment", fmt.Sprintf("%d, %v", len(deployments.Items), err))
 	}
 	report := api.Report{Events: []api.EventReport{{Kind: "conformance", Message: "a report", At: n.joined.ServerTime}}}
 	foreign := report
-	foreign.Deployments = []api.DeploymentReport{{DeploymentID: theirs.Items[0].ID, State: api.DeploymentRemoved}}
+	foreign.Deployments = []api.DeploymentReport{{DeploymentID: deployments.Items[0].ID, State: api.DeploymentRemoved}}
 	_, err = client.Call(ctx, n.Client, api.PostReport, foreign)
-	if err := refused("a report of another node's deployment", err, api.NotOwner); err != nil {
+	if err := expectCode("a report about another node's deployment", err, api.NotOwner); err != nil {
 		return err
 	}
 	if _, err := client.Call(ctx, n.Client, api.PostReport, report); err != nil {
-		return expected("a report to be taken", err)
+		return expected("the report to be accepted", err)
 	}
-	events, err := operate(ctx, s, api.ListEvents, api.ListEventsRequest{Node: n.id})
+	events, err := operatorCall(ctx, s, api.ListEvents, api.ListEventsRequest{Node: n.id})
 	if err != nil {
 		return err
 	}
 	events.Items = slices.DeleteFunc(events.Items, func(e api.Event) bool { return e.Kind != "agent_conformance" })
 	if len(events.Items) != 1 {
-		return expected("one event agent_conformance, of the report that was taken", len(events.Items))
+		return expected("exactly one agent_conformance event, from the accepted report", len(events.Items))
 	}
 	return nil
 }

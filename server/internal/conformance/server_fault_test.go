@@ -10,91 +10,95 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// serverFaults are servers that break a rule, and the rule that must say so.
+// serverFaults are simulated server bugs, each with the rule that must detect
+// it.
 var serverFaults = []struct {
 	name, section, rule string
-	before              func(http.Handler) http.Handler
+	middleware          func(http.Handler) http.Handler
 }{
-	{"it does not name requests", "1.4", "every answer says", said(func(_ *http.Request, a *httptest.ResponseRecorder) {
-		a.Header().Del(api.HeaderRequestID)
+	{"missing request ID", "Headers", "every response includes", rewriteResponse(func(_ *http.Request, resp *httptest.ResponseRecorder) {
+		resp.Header().Del(api.HeaderRequestID)
 	})},
-	{"it refuses in HTML", "1.6", "a refusal is a problem", said(func(_ *http.Request, a *httptest.ResponseRecorder) {
-		if a.Code >= 400 {
-			a.Header().Set("Content-Type", "text/html")
+	{"HTML errors", "Errors", "errors are problem details", rewriteResponse(func(_ *http.Request, resp *httptest.ResponseRecorder) {
+		if resp.Code >= 400 {
+			resp.Header().Set("Content-Type", "text/html")
 		}
 	})},
-	{"it gives a token twice", "2.4", "a join that is repeated", joinsAnybody},
-	{"it rewrites what is signed", "3", "a command is signed", said(func(r *http.Request, a *httptest.ResponseRecorder) {
+	{"reusable join token", "Join", "a join can be retried", allowTokenReuse},
+	{"modified signed data", "Envelopes", "a command is signed", rewriteResponse(func(r *http.Request, resp *httptest.ResponseRecorder) {
 		if r.URL.Path == api.FetchCommands.Path {
-			a.Body = bytes.NewBufferString(strings.ReplaceAll(a.Body.String(), `\"kind\":`, `\"kind\": `))
+			resp.Body = bytes.NewBufferString(strings.ReplaceAll(resp.Body.String(), `\"kind\":`, `\"kind\": `))
 		}
 	})},
-	{"it says yes to every ack", "6.5", "a command that was canceled", said(func(r *http.Request, a *httptest.ResponseRecorder) {
-		if strings.HasSuffix(r.URL.Path, "/ack") && a.Code == http.StatusGone {
-			yes(a, `{"state": "acked"}`)
+	{"accepts every ack", "Acknowledgement", "acking a canceled", rewriteResponse(func(r *http.Request, resp *httptest.ResponseRecorder) {
+		if strings.HasSuffix(r.URL.Path, "/ack") && resp.Code == http.StatusGone {
+			setSuccess(resp, `{"state": "acked"}`)
 		}
 	})},
-	{"it takes every result", "6.6", "the first result stays", said(func(r *http.Request, a *httptest.ResponseRecorder) {
-		if strings.HasSuffix(r.URL.Path, "/result") && a.Code == http.StatusConflict {
-			yes(a, `{"state": "succeeded"}`)
+	{"accepts every result", "Result", "the first result is final", rewriteResponse(func(r *http.Request, resp *httptest.ResponseRecorder) {
+		if strings.HasSuffix(r.URL.Path, "/result") && resp.Code == http.StatusConflict {
+			setSuccess(resp, `{"state": "succeeded"}`)
 		}
 	})},
 }
 
-// said changes what a server has said.
-func said(change func(*http.Request, *httptest.ResponseRecorder)) func(http.Handler) http.Handler {
+// rewriteResponse returns middleware that modifies the server's responses.
+func rewriteResponse(modify func(*http.Request, *httptest.ResponseRecorder)) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			a := httptest.NewRecorder()
-			next.ServeHTTP(a, r)
-			change(r, a)
-			for name, values := range a.Header() {
+			resp := httptest.NewRecorder()
+			next.ServeHTTP(resp, r)
+			modify(r, resp)
+			for name, values := range resp.Header() {
 				w.Header()[name] = values
 			}
 			w.Header().Del("Content-Length")
-			w.WriteHeader(a.Code)
-			w.Write(a.Body.Bytes()) // who has gone needs none
+			w.WriteHeader(resp.Code)
+			w.Write(resp.Body.Bytes())
 		})
 	}
 }
 
-func yes(a *httptest.ResponseRecorder, body string) {
-	a.Code, a.Body = http.StatusOK, bytes.NewBufferString(body)
-	a.Header().Set("Content-Type", "application/json")
+func setSuccess(resp *httptest.ResponseRecorder, body string) {
+	resp.Code, resp.Body = http.StatusOK, bytes.NewBufferString(body)
+	resp.Header().Set("Content-Type", "application/json")
 }
 
-// joinsAnybody gives whoever comes with a used token what its first user got.
-func joinsAnybody(next http.Handler) http.Handler {
+// allowTokenReuse responds to a used join token with the last successful join
+// response.
+func allowTokenReuse(next http.Handler) http.Handler {
 	var mu sync.Mutex
-	var first string
-	return said(func(r *http.Request, a *httptest.ResponseRecorder) {
+	var lastSuccess string
+	return rewriteResponse(func(r *http.Request, resp *httptest.ResponseRecorder) {
 		if r.URL.Path != api.Join.Path {
 			return
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if a.Code == http.StatusCreated {
-			first = a.Body.String()
-		} else if strings.Contains(a.Body.String(), "token_used") {
-			yes(a, first)
+		if resp.Code == http.StatusCreated {
+			lastSuccess = resp.Body.String()
+		} else if strings.Contains(resp.Body.String(), "token_used") {
+			setSuccess(resp, lastSuccess)
 		}
 	})(next)
 }
 
-// A broken rule is told by its own name, with what was expected and what came; the
-// others of its section hold.
-func TestServerFaults(t *testing.T) {
+// Each fault must fail exactly one rule, with a one-line "expected ..., got
+// ..." message.
+func TestRulesDetectServerFaults(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, fault := range serverFaults {
 		t.Run(fault.name, func(t *testing.T) {
 			t.Parallel()
 			var failed []Result
-			err := Server(t.Context(), target(t, fault.before), Options{
-				Profile: Core, Sections: []string{fault.section}, Timeout: patience, Report: func(f Result) {
-					if f.Outcome != OK {
-						failed = append(failed, f)
+			err := Server(t.Context(), startServer(t, fault.middleware), Options{
+				Profile: Core, Sections: []string{fault.section}, Timeout: ruleTimeout, Report: func(r Result) {
+					if r.Outcome != OK {
+						failed = append(failed, r)
 					}
 				},
 			})
@@ -102,10 +106,10 @@ func TestServerFaults(t *testing.T) {
 				t.Error(err)
 			}
 			if len(failed) != 1 || !strings.HasPrefix(failed[0].Rule, fault.rule) || !strings.Contains(failed[0].Detail, "expected ") || !strings.Contains(failed[0].Detail, ", got ") {
-				t.Errorf("want the rule %q broken, got %+v", fault.rule, failed)
+				t.Errorf("want only rule %q to fail, got %+v", fault.rule, failed)
 			}
-			if slices.ContainsFunc(failed, func(f Result) bool { return strings.Contains(f.Detail, "\n") }) {
-				t.Errorf("more than a line: %+v", failed)
+			if slices.ContainsFunc(failed, func(r Result) bool { return strings.Contains(r.Detail, "\n") }) {
+				t.Errorf("failure detail spans multiple lines: %+v", failed)
 			}
 		})
 	}

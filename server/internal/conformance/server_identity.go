@@ -16,73 +16,73 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-func (s *site) provesTrust(ctx context.Context, n *node) error {
-	for who, way := range map[string]*client.Client{"": s.dial(n.pin, nil, described()), n.id: n.Client} {
+func (s *serverFixture) checkTrustDocument(ctx context.Context, n *node) error {
+	for nodeID, agent := range map[string]*client.Client{"": s.dial(n.pin, nil, agentHeaders()), n.id: n.Client} {
 		nonce := rand.Text()
-		e, err := client.Call(ctx, way, api.GetTrust, api.TrustRequest{Nonce: nonce})
+		e, err := client.Call(ctx, agent, api.GetTrust, api.TrustRequest{Nonce: nonce})
 		if err != nil {
 			return err
 		}
-		_, doc, err := seal.OpenTrust(e, who, seal.Pin(n.pin))
+		_, doc, err := seal.OpenTrust(e, nodeID, seal.Pin(n.pin))
 		if err != nil {
-			return expected(fmt.Sprintf("a trust document that is signed for %q and proves itself by the pin", who), err)
+			return expected(fmt.Sprintf("a trust document that is signed for %q and matches the CA pin", nodeID), err)
 		}
 		if doc.Nonce != nonce || doc.ServerTime.IsZero() || doc.Generation < 1 {
-			return expected("its nonce, server_time and generation", api.Truncate(e.Data, 300))
+			return expected("nonce, server_time and generation in the trust document", api.Truncate(e.Data, 300))
 		}
 	}
 	return nil
 }
 
-func (s *site) joins(ctx context.Context, n *node) error {
+func (s *serverFixture) checkJoin(ctx context.Context, n *node) error {
 	c, err := seal.ParseCertificate(n.joined.Certificate)
 	if err != nil {
-		return expected("one certificate in PEM", err)
+		return expected("one PEM certificate", err)
 	}
 	if !n.key.Public().(ed25519.PublicKey).Equal(c.PublicKey) || c.Subject.CommonName != n.id {
-		return expected("a certificate for the key of the request, with the node's id as its CN", c.Subject.CommonName)
+		return expected("a certificate for the CSR's key, with the node ID as its CN", c.Subject.CommonName)
 	}
-	if life := c.NotAfter.Sub(n.joined.ServerTime); life.Round(time.Minute) != api.CertificateTTL {
-		return expected("a certificate for 24 hours", life)
+	if lifetime := c.NotAfter.Sub(n.joined.ServerTime); lifetime.Round(time.Minute) != api.CertificateTTL {
+		return expected("a certificate valid for 24 hours", lifetime)
 	}
 	if n.joined.Status != api.StatusActive || n.joined.NextHeartbeatS < 1 || n.joined.Name == "" {
 		return expected("status active, a name and next_heartbeat_s", fmt.Sprintf("%q, %q, %d", n.joined.Status, n.joined.Name, n.joined.NextHeartbeatS))
 	}
-	_, err = n.beat(ctx, capacity)
+	_, err = n.heartbeat(ctx, minimalHeartbeat)
 	return err
 }
 
-func (s *site) repeatsJoins(ctx context.Context) error {
-	t, err := s.token(ctx, api.CreateJoinTokenRequest{AutoApprove: true})
+func (s *serverFixture) checkJoinRetry(ctx context.Context) error {
+	t, err := s.createToken(ctx, api.CreateJoinTokenRequest{AutoApprove: true})
 	if err != nil {
 		return err
 	}
-	way := s.dial(t.CASHA256, nil, described())
+	agent := s.dial(t.CASHA256, nil, agentHeaders())
 	_, csr, err := newKey()
 	if err != nil {
 		return err
 	}
-	first, err := client.Call(ctx, way, api.Join, api.JoinRequest{Token: t.Token, CSR: csr})
+	first, err := client.Call(ctx, agent, api.Join, api.JoinRequest{Token: t.Token, CSR: csr})
 	if err != nil {
 		return err
 	}
-	again, err := client.Call(ctx, way, api.Join, api.JoinRequest{Token: t.Token, CSR: csr})
-	if err != nil || again.NodeID != first.NodeID {
-		return expected("the repeat of a join to be the same node", fmt.Sprintf("%q, %s", again.NodeID, told(err)))
+	second, err := client.Call(ctx, agent, api.Join, api.JoinRequest{Token: t.Token, CSR: csr})
+	if err != nil || second.NodeID != first.NodeID {
+		return expected("a retried join to return the same node", fmt.Sprintf("%q, %s", second.NodeID, summarize(err)))
 	}
 	if _, csr, err = newKey(); err != nil {
 		return err
 	}
-	_, err = client.Call(ctx, way, api.Join, api.JoinRequest{Token: t.Token, CSR: csr})
-	return refused("another key with a used token", err, api.TokenUsed)
+	_, err = client.Call(ctx, agent, api.Join, api.JoinRequest{Token: t.Token, CSR: csr})
+	return expectCode("a used token with a different key", err, api.TokenUsed)
 }
 
-func (s *site) sparesTokens(ctx context.Context) error {
-	t, err := s.token(ctx, api.CreateJoinTokenRequest{AutoApprove: true})
+func (s *serverFixture) checkFailedJoinKeepsToken(ctx context.Context) error {
+	t, err := s.createToken(ctx, api.CreateJoinTokenRequest{AutoApprove: true})
 	if err != nil {
 		return err
 	}
-	way := s.dial(t.CASHA256, nil, described())
+	agent := s.dial(t.CASHA256, nil, agentHeaders())
 	_, csr, err := newKey()
 	if err != nil {
 		return err
@@ -92,38 +92,38 @@ func (s *site) sparesTokens(ctx context.Context) error {
 		req  api.JoinRequest
 		code api.Code
 	}{
-		{"a join without a request for a certificate", api.JoinRequest{Token: t.Token}, api.Invalid},
-		{"a request for a certificate that is none", api.JoinRequest{Token: t.Token, CSR: "no request"}, api.CSRInvalid},
-		{"a token that nobody made", api.JoinRequest{Token: "bkn_join_" + strings.Repeat("a", 52), CSR: csr}, api.TokenInvalid},
+		{"a join without a CSR", api.JoinRequest{Token: t.Token}, api.Invalid},
+		{"a malformed CSR", api.JoinRequest{Token: t.Token, CSR: "no request"}, api.CSRInvalid},
+		{"an unknown token", api.JoinRequest{Token: "bkn_join_" + strings.Repeat("a", 52), CSR: csr}, api.TokenInvalid},
 	} {
-		_, err := client.Call(ctx, way, api.Join, c.req)
-		if err := refused(c.what, err, c.code); err != nil {
+		_, err := client.Call(ctx, agent, api.Join, c.req)
+		if err := expectCode(c.what, err, c.code); err != nil {
 			return err
 		}
 	}
-	if _, err := client.Call(ctx, way, api.Join, api.JoinRequest{Token: t.Token, CSR: csr}); err != nil {
-		return expected("the token to be as good as before", told(err))
+	if _, err := client.Call(ctx, agent, api.Join, api.JoinRequest{Token: t.Token, CSR: csr}); err != nil {
+		return expected("the token to remain usable", summarize(err))
 	}
 	return nil
 }
 
-func (s *site) knowsMachines(ctx context.Context) error {
+func (s *serverFixture) checkDuplicateMachine(ctx context.Context) error {
 	sum := sha256.Sum256([]byte(rand.Text()))
 	machine := api.JoinRequest{MachineID: hex.EncodeToString(sum[:])}
-	if _, err := s.joinAs(ctx, api.CreateJoinTokenRequest{AutoApprove: true}, machine); err != nil {
+	if _, err := s.joinWith(ctx, api.CreateJoinTokenRequest{AutoApprove: true}, machine); err != nil {
 		return err
 	}
-	_, err := s.joinAs(ctx, api.CreateJoinTokenRequest{AutoApprove: true}, machine)
-	if err := refused("a second join of a machine", err, api.MachineEnrolled); err != nil {
+	_, err := s.joinWith(ctx, api.CreateJoinTokenRequest{AutoApprove: true}, machine)
+	if err := expectCode("a second join from the same machine", err, api.MachineEnrolled); err != nil {
 		return err
 	}
-	if _, err = s.joinAs(ctx, api.CreateJoinTokenRequest{AutoApprove: true, AllowMachineReuse: true}, machine); err != nil {
-		return expected("a token with allow_machine_reuse to let it in", told(err))
+	if _, err = s.joinWith(ctx, api.CreateJoinTokenRequest{AutoApprove: true, AllowMachineReuse: true}, machine); err != nil {
+		return expected("a join with an allow_machine_reuse token to succeed", summarize(err))
 	}
 	return nil
 }
 
-func (s *site) renews(ctx context.Context, n *node) error {
+func (s *serverFixture) checkRenewal(ctx context.Context, n *node) error {
 	old := n.Client
 	key, csr, err := newKey()
 	if err != nil {
@@ -133,166 +133,166 @@ func (s *site) renews(ctx context.Context, n *node) error {
 	if err != nil {
 		return fmt.Errorf("renew: %w", err)
 	}
-	if err := n.show(res.Certificate, key); err != nil {
+	if err := n.useCertificate(res.Certificate, key); err != nil {
 		return err
 	}
-	for which, way := range map[string]*client.Client{"new": n.Client, "old": old} {
-		if _, err := client.Call(ctx, way, api.Heartbeat, capacity); err != nil {
-			return expected("the "+which+" certificate to be good", told(err))
+	for which, agent := range map[string]*client.Client{"new": n.Client, "old": old} {
+		if _, err := client.Call(ctx, agent, api.Heartbeat, minimalHeartbeat); err != nil {
+			return expected("the "+which+" certificate to be accepted", summarize(err))
 		}
 	}
 	return nil
 }
 
-func (s *site) revokes(ctx context.Context, n *node) error {
-	have, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{})
+func (s *serverFixture) checkRevocation(ctx context.Context, n *node) error {
+	cursors, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{})
 	if err != nil {
 		return err
 	}
-	waits := make(chan error, 1)
+	pollErr := make(chan error, 1)
 	go func() {
-		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{WaitS: int(api.MaxWait), IfNoneMatch: have.ETag()})
-		waits <- err
+		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{WaitS: int(api.MaxWait), IfNoneMatch: cursors.ETag()})
+		pollErr <- err
 	}()
-	if _, err := operate(ctx, s, api.RevokeNode, api.RevokeNodeRequest{Node: n.id}); err != nil {
+	if _, err := operatorCall(ctx, s, api.RevokeNode, api.RevokeNodeRequest{Node: n.id}); err != nil {
 		return err
 	}
-	_, err = n.beat(ctx, capacity)
-	if err := refused("a heartbeat of a revoked node", err, api.NodeRevoked); err != nil {
+	_, err = n.heartbeat(ctx, minimalHeartbeat)
+	if err := expectCode("a heartbeat from a revoked node", err, api.NodeRevoked); err != nil {
 		return err
 	}
 	if problem := api.AsError(err); problem.Action != api.ActionStop {
-		return expected("then: stop with node_revoked", fmt.Sprintf("%q", problem.Action))
+		return expected("action: stop with node_revoked", fmt.Sprintf("%q", problem.Action))
 	}
 	if err := seal.VerifyRevoked(err, n.id, n.trust.Keys); err != nil {
-		return expected("the same as a signed envelope in revoked", err)
+		return expected("a signed revocation in the revoked field", err)
 	}
-	return refused("a poll that waits while its node is revoked", <-waits, api.NodeRevoked)
+	return expectCode("a long poll in progress during revocation", <-pollErr, api.NodeRevoked)
 }
 
-func (s *site) letsLeave(ctx context.Context, n *node) error {
+func (s *serverFixture) checkLeave(ctx context.Context, n *node) error {
 	res, err := client.Call(ctx, n.Client, api.Leave, api.LeaveRequest{})
 	if err != nil || res.Status != api.StatusLeft {
-		return expected("a leave to be answered with status left", fmt.Sprintf("%q, %s", res.Status, told(err)))
+		return expected("status left in the leave response", fmt.Sprintf("%q, %s", res.Status, summarize(err)))
 	}
 	_, err = client.Call(ctx, n.Client, api.Leave, api.LeaveRequest{})
-	return refused("the repeat of a leave", err, api.NodeRevoked)
+	return expectCode("a second leave", err, api.NodeRevoked)
 }
 
-func (s *site) holdsNodes(ctx context.Context, n *node) error {
-	if _, err := n.beat(ctx, capacity); err != nil {
+func (s *serverFixture) checkExclusiveSession(ctx context.Context, n *node) error {
+	if _, err := n.heartbeat(ctx, minimalHeartbeat); err != nil {
 		return err
 	}
-	_, err := client.Call(ctx, n.as("e2.1.r2"), api.Heartbeat, capacity)
-	if err := refused("a process with another journal, beside one that speaks", err, api.Unavailable); err != nil {
+	_, err := client.Call(ctx, n.clientForSession("e2.1.r2"), api.Heartbeat, minimalHeartbeat)
+	if err := expectCode("a concurrent session with a different journal", err, api.Unavailable); err != nil {
 		return err
 	}
 	if api.AsError(err).RetryAfter == 0 {
 		return expected("Retry-After with a 503", "none")
 	}
-	if _, err := client.Call(ctx, n.as("e1.2.r3"), api.Heartbeat, capacity); err != nil {
-		return expected("a later start on the same journal to take the node over", told(err))
+	if _, err := client.Call(ctx, n.clientForSession("e1.2.r3"), api.Heartbeat, minimalHeartbeat); err != nil {
+		return expected("a restart with the same journal to take over the session", summarize(err))
 	}
 	return nil
 }
 
-func (s *site) approves(ctx context.Context) error {
-	t, err := s.token(ctx, api.CreateJoinTokenRequest{})
+func (s *serverFixture) checkApproval(ctx context.Context) error {
+	t, err := s.createToken(ctx, api.CreateJoinTokenRequest{})
 	if err != nil {
 		return err
 	}
-	way, n, code := s.dial(t.CASHA256, nil, described()), &node{site: s, pin: t.CASHA256}, seal.NewApprovalCode()
+	agent, n, code := s.dial(t.CASHA256, nil, agentHeaders()), &node{fixture: s, pin: t.CASHA256}, seal.NewApprovalCode()
 	key, csr, err := newKey()
 	if err != nil {
 		return err
 	}
 	req := api.JoinRequest{Token: t.Token, CSR: csr}
-	_, err = client.Call(ctx, way, api.Join, req)
-	if err := refused("a join without approval", err, api.ApprovalRequired); err != nil {
+	_, err = client.Call(ctx, agent, api.Join, req)
+	if err := expectCode("a join without an approval hash", err, api.ApprovalRequired); err != nil {
 		return err
 	}
 	req.Approval = code.Hash(key.Public().(ed25519.PublicKey))
-	if n.joined, err = client.Call(ctx, way, api.Join, req); err != nil || n.joined.Status != api.StatusAwaiting {
-		return expected("a join with approval to await it", fmt.Sprintf("%q, %s", n.joined.Status, told(err)))
+	if n.joined, err = client.Call(ctx, agent, api.Join, req); err != nil || n.joined.Status != api.StatusAwaiting {
+		return expected("the node to be awaiting approval", fmt.Sprintf("%q, %s", n.joined.Status, summarize(err)))
 	}
-	if err := n.show(n.joined.Certificate, key); err != nil {
+	if err := n.useCertificate(n.joined.Certificate, key); err != nil {
 		return err
 	}
-	res, err := n.beat(ctx, capacity)
+	res, err := n.heartbeat(ctx, minimalHeartbeat)
 	if err != nil || res.Cursors.Commands != nil {
-		return expected("a heartbeat without a commands cursor before the approval", told(err))
+		return expected("no commands cursor before approval", summarize(err))
 	}
 	_, err = client.Call(ctx, n.Client, api.FetchCommands, api.CommandsRequest{})
-	if err := refused("work before the approval", err, api.AwaitingApproval); err != nil {
+	if err := expectCode("fetching commands before approval", err, api.AwaitingApproval); err != nil {
 		return err
 	}
 	wrong := seal.NewApprovalCode()
-	_, err = operate(ctx, s, api.ApproveNode, api.ApproveNodeRequest{Node: n.joined.NodeID, Code: string(wrong)})
-	if err := refused("a wrong code", err, api.ApprovalCodeWrong); err != nil {
+	_, err = operatorCall(ctx, s, api.ApproveNode, api.ApproveNodeRequest{Node: n.joined.NodeID, Code: string(wrong)})
+	if err := expectCode("a wrong approval code", err, api.ApprovalCodeWrong); err != nil {
 		return err
 	}
-	if _, err = operate(ctx, s, api.ApproveNode, api.ApproveNodeRequest{Node: n.joined.NodeID, Code: strings.ToLower(string(code))}); err != nil {
-		return expected("the code in small letters to approve the node", told(err))
+	if _, err = operatorCall(ctx, s, api.ApproveNode, api.ApproveNodeRequest{Node: n.joined.NodeID, Code: strings.ToLower(string(code))}); err != nil {
+		return expected("the approval code to be accepted in lowercase", summarize(err))
 	}
 	_, err = client.Call(ctx, n.Client, api.FetchCommands, api.CommandsRequest{})
 	return err
 }
 
-func (s *site) takesSignatures(ctx context.Context) error {
-	n, err := s.joinAs(ctx, api.CreateJoinTokenRequest{AutoApprove: true, AllowSigned: true}, api.JoinRequest{})
+func (s *serverFixture) checkSignedMode(ctx context.Context) error {
+	n, err := s.joinWith(ctx, api.CreateJoinTokenRequest{AutoApprove: true, AllowSigned: true}, api.JoinRequest{})
 	if err != nil {
 		return err
 	}
-	way := s.dial(n.pin, nil, n.Header)
-	signed := func() (*http.Request, error) {
-		r, err := http.NewRequestWithContext(ctx, http.MethodPost, s.URL+api.Heartbeat.Path, strings.NewReader(beatBody))
+	agent := s.dial(n.pin, nil, n.Header)
+	newSignedRequest := func() (*http.Request, error) {
+		r, err := http.NewRequestWithContext(ctx, http.MethodPost, s.URL+api.Heartbeat.Path, strings.NewReader(heartbeatJSON))
 		if err != nil {
 			return nil, err
 		}
 		r.Header = n.Header.Clone()
 		return r, seal.SignRequest(r, n.key, n.joined.ServerTime)
 	}
-	r, err := signed()
+	r, err := newSignedRequest()
 	if err != nil {
 		return err
 	}
-	a, err := way.HTTP.Do(r)
+	resp, err := agent.HTTP.Do(r)
 	if err != nil {
 		return err
 	}
-	if _, err := client.VerifyResponse(a, r, n.trust.Keys); err != nil || a.StatusCode != http.StatusOK {
-		return expected("a signed 200 for a signed heartbeat", fmt.Sprintf("%s, %v", a.Status, err))
+	if _, err := client.VerifyResponse(resp, r, n.trust.Keys); err != nil || resp.StatusCode != http.StatusOK {
+		return expected("a signed 200 for a signed heartbeat", fmt.Sprintf("%s, %v", resp.Status, err))
 	}
 	if r.Body, err = r.GetBody(); err != nil {
 		return err
 	}
-	return s.refusesSignatures(way, r, signed)
+	return s.expectBadSignaturesRejected(agent, r, newSignedRequest)
 }
 
-// refusesSignatures sends a request again that was answered, and another one with a
-// body that its signature does not cover.
-func (s *site) refusesSignatures(way *client.Client, answered *http.Request, signed func() (*http.Request, error)) error {
-	changed, err := signed()
+// expectBadSignaturesRejected replays a request that already succeeded, then
+// sends one with a header modified after signing.
+func (s *serverFixture) expectBadSignaturesRejected(agent *client.Client, replayed *http.Request, newSignedRequest func() (*http.Request, error)) error {
+	tampered, err := newSignedRequest()
 	if err != nil {
 		return err
 	}
-	if changed.Body, err = answered.GetBody(); err != nil {
+	if tampered.Body, err = replayed.GetBody(); err != nil {
 		return err
 	}
-	changed.Header.Set(api.HeaderAgentVersion, "changed")
+	tampered.Header.Set(api.HeaderAgentVersion, "changed")
 	for _, c := range []struct {
 		what string
 		r    *http.Request
 		code api.Code
 	}{
-		{"a signed request that comes again", answered, api.Replayed},
-		{"a signed request with another header", changed, api.SignatureInvalid},
+		{"a replayed signed request", replayed, api.Replayed},
+		{"a signed request with a modified header", tampered, api.SignatureInvalid},
 	} {
-		a, err := heard(way.HTTP.Do(c.r))
+		resp, err := readResponse(agent.HTTP.Do(c.r))
 		if err != nil {
 			return err
 		}
-		if err := refused(c.what, a.verdict(), c.code); err != nil {
+		if err := expectCode(c.what, resp.apiError(), c.code); err != nil {
 			return err
 		}
 	}

@@ -16,70 +16,77 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Target is a server that runs, and may have nodes of its own.
+// Target identifies a running server, which may also be serving real nodes.
 type Target struct {
-	URL      string         // of the agent listener
-	Operator *client.Client // with an admin token
+	URL      string         // base URL of the agent API
+	Operator *client.Client // operator API client with an admin token
 }
 
-// leftovers bounds how long it takes to remove what a rule has made.
-const leftovers = 30 * time.Second
+// operatorTimeout limits one operator request, and the cleanup after a rule.
+const operatorTimeout = 30 * time.Second
 
-// Server tries the rules on a server, as its operator and as agents. What it makes
-// there is named conformance-…, and removed when the rule has ended, also where ctx
-// ends first. The error is ctx's, or says what could not be tried or removed.
+// Server checks a server by acting as its operator and as agents. Objects that
+// it creates have names starting with "conformance-" and are removed after each
+// rule, even if ctx is canceled.
+//
+// Failed rules are passed to o.Report. Server returns an error only if ctx is
+// done or if setup or cleanup fails.
 func Server(ctx context.Context, t Target, o Options) error {
-	s := &site{Target: t, name: "conformance-" + strings.ToLower(rand.Text()[:6]), patience: o.Timeout}
-	if _, err := s.token(ctx, api.CreateJoinTokenRequest{}); err != nil { // without which nothing can be tried
+	s := &serverFixture{Target: t, namePrefix: "conformance-" + strings.ToLower(rand.Text()[:6]), ruleTimeout: o.Timeout}
+	if _, err := s.createToken(ctx, api.CreateJoinTokenRequest{}); err != nil { // check access before running any rule
 		return err
 	}
-	left := s.clear(context.WithoutCancel(ctx))
-	err := check(ctx, o, serverRules, func(ctx context.Context, r rule[*site]) error {
-		trying, cancel := context.WithTimeout(ctx, o.Timeout+silence)
+	cleanupErr := s.cleanup(context.WithoutCancel(ctx))
+	err := runRules(ctx, o, serverRules, func(ctx context.Context, r rule[*serverFixture]) error {
+		ruleCtx, cancel := context.WithTimeout(ctx, o.Timeout+streamIdleTimeout)
 		defer cancel()
-		err := r.holds(s, trying)
-		left = errors.Join(left, s.clear(context.WithoutCancel(ctx)))
+		err := r.check(s, ruleCtx)
+		cleanupErr = errors.Join(cleanupErr, s.cleanup(context.WithoutCancel(ctx)))
 		return err
 	})
-	if left != nil { // which whoever interrupted must know
-		return fmt.Errorf("not all that was made could be removed; it is named %s-…: %w", s.name, left)
+	if cleanupErr != nil { // takes precedence over cancellation
+		return fmt.Errorf("cleanup failed; remove the objects named %s-* manually: %w", s.namePrefix, cleanupErr)
 	}
 	return err
 }
 
-// site is a server, and what a rule has made there.
-type site struct {
+// serverFixture is the server under test. It tracks the objects that a rule
+// creates.
+type serverFixture struct {
 	Target
-	name     string // before that of all that is made
-	patience time.Duration
-	made     int
-	undo     []func(context.Context) error
+	namePrefix  string // for the names of created objects
+	ruleTimeout time.Duration
+	nameCount   int
+	cleanups    []func(context.Context) error
 }
 
-// next is a name for something that is made.
-func (s *site) next() string {
-	s.made++
-	return fmt.Sprintf("%s-%d", s.name, s.made)
+// uniqueName returns a name for a new object.
+func (s *serverFixture) uniqueName() string {
+	s.nameCount++
+	return fmt.Sprintf("%s-%d", s.namePrefix, s.nameCount)
 }
 
-// later has something done when the rule has ended, before what was said earlier.
-func (s *site) later(do func(context.Context) error) { s.undo = append(s.undo, do) }
+// addCleanup registers fn to run after the current rule. Cleanups run in
+// reverse order.
+func (s *serverFixture) addCleanup(fn func(context.Context) error) {
+	s.cleanups = append(s.cleanups, fn)
+}
 
-func (s *site) clear(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, leftovers)
+func (s *serverFixture) cleanup(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
-	for len(s.undo) > 0 {
-		last := len(s.undo) - 1
-		err = errors.Join(err, s.undo[last](ctx))
-		s.undo = s.undo[:last]
+	for len(s.cleanups) > 0 {
+		last := len(s.cleanups) - 1
+		err = errors.Join(err, s.cleanups[last](ctx))
+		s.cleanups = s.cleanups[:last]
 	}
 	return err
 }
 
-// operate makes one call of an operator. It is not interrupted: what it makes must
-// be known, to be removed.
-func operate[Req, Res any](ctx context.Context, s *site, e api.Endpoint[Req, Res], req Req) (Res, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leftovers)
+// operatorCall sends an operator request. It ignores cancellation of ctx,
+// because the response is needed to clean up whatever the request created.
+func operatorCall[Req, Res any](ctx context.Context, s *serverFixture, e api.Endpoint[Req, Res], req Req) (Res, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operatorTimeout)
 	defer cancel()
 	res, err := client.Call(ctx, s.Operator, e, req)
 	if err != nil {
@@ -88,10 +95,11 @@ func operate[Req, Res any](ctx context.Context, s *site, e api.Endpoint[Req, Res
 	return res, err
 }
 
-// remove is operate for what may be gone already.
-func remove[Req, Res any](s *site, e api.Endpoint[Req, Res], req Req) func(context.Context) error {
+// deleteFunc returns a cleanup function that sends req and ignores
+// [api.NotFound].
+func deleteFunc[Req, Res any](s *serverFixture, e api.Endpoint[Req, Res], req Req) func(context.Context) error {
 	return func(ctx context.Context) error {
-		_, err := operate(ctx, s, e, req)
+		_, err := operatorCall(ctx, s, e, req)
 		if errors.Is(err, api.NotFound) {
 			return nil
 		}
@@ -99,90 +107,92 @@ func remove[Req, Res any](s *site, e api.Endpoint[Req, Res], req Req) func(conte
 	}
 }
 
-// token makes a join token, which is worth nothing after ten minutes should nobody be
-// left to revoke it.
-func (s *site) token(ctx context.Context, req api.CreateJoinTokenRequest) (api.CreatedJoinToken, error) {
-	req.Name, req.ExpiresInS = s.next(), 600
-	t, err := operate(ctx, s, api.CreateJoinToken, req)
+// createToken creates a join token. It expires after ten minutes, in case
+// cleanup never runs.
+func (s *serverFixture) createToken(ctx context.Context, req api.CreateJoinTokenRequest) (api.CreatedJoinToken, error) {
+	req.Name, req.ExpiresInS = s.uniqueName(), 600
+	t, err := operatorCall(ctx, s, api.CreateJoinToken, req)
 	if err != nil {
 		return t, err
 	}
-	s.later(func(ctx context.Context) error {
-		_, err := operate(ctx, s, api.RevokeJoinToken, api.RevokeJoinTokenRequest{ID: t.ID})
+	s.addCleanup(func(ctx context.Context) error {
+		_, err := operatorCall(ctx, s, api.RevokeJoinToken, api.RevokeJoinTokenRequest{ID: t.ID})
 		if errors.Is(err, api.TokenUsed) {
-			_, err = operate(ctx, s, api.RevokeNode, api.RevokeNodeRequest{Node: t.NodeID})
+			_, err = operatorCall(ctx, s, api.RevokeNode, api.RevokeNodeRequest{Node: t.NodeID})
 		}
 		return err
 	})
 	return t, nil
 }
 
-// dial is a way to the agents' listener, under the pin that came with a token.
-func (s *site) dial(pin string, certificate *tls.Certificate, header http.Header) *client.Client {
+// dial returns an agent API client that trusts the CA with the given pin.
+func (s *serverFixture) dial(pin string, certificate *tls.Certificate, header http.Header) *client.Client {
 	config := client.PinnedTLS(time.Now, seal.Pin(pin))
-	if certificate != nil { // shown whatever CAs the server asks for
+	if certificate != nil { // present it regardless of which CAs the server accepts
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil }
 	}
 	transport := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true, DisableCompression: true}
-	s.later(func(context.Context) error {
+	s.addCleanup(func(context.Context) error {
 		transport.CloseIdleConnections()
 		return nil
 	})
 	return client.New(s.URL, transport, header)
 }
 
-// state wants a command to stand somewhere.
-func (s *site) state(ctx context.Context, id string, want api.State) (api.CommandStatus, error) {
-	c, err := operate(ctx, s, api.GetCommand, api.CommandRequest{ID: id})
+// expectState fetches a command and checks its state.
+func (s *serverFixture) expectState(ctx context.Context, id string, want api.State) (api.CommandStatus, error) {
+	c, err := operatorCall(ctx, s, api.GetCommand, api.CommandRequest{ID: id})
 	if err == nil && c.State != want {
 		err = expected("the command to be "+string(want), c.State)
 	}
 	return c, err
 }
 
-// answer is what came, as it came.
-type answer struct {
+// rawResponse is an HTTP response with its body read into memory.
+type rawResponse struct {
 	*http.Response
 	body []byte
 }
 
-// ask sends a request that no client of ours would: header is names and values.
-func ask(ctx context.Context, c *client.Client, method, path, body string, header ...string) (a answer, err error) {
+// sendRaw sends a request that the typed client cannot express. The header
+// arguments are alternating names and values.
+func sendRaw(ctx context.Context, c *client.Client, method, path, body string, header ...string) (resp rawResponse, err error) {
 	r, err := http.NewRequestWithContext(ctx, method, c.Base+path, strings.NewReader(body))
 	if err != nil {
-		return a, err
+		return resp, err
 	}
 	r.Header = c.Header.Clone()
 	for i := 0; i+1 < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
-	return heard(c.HTTP.Do(r))
+	return readResponse(c.HTTP.Do(r))
 }
 
-// heard reads an answer to its end.
-func heard(r *http.Response, err error) (answer, error) {
+// readResponse reads and closes the body of r.
+func readResponse(r *http.Response, err error) (rawResponse, error) {
 	if err != nil {
-		return answer{}, err
+		return rawResponse{}, err
 	}
 	defer r.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(r.Body, api.MaxBody+1))
-	return answer{r, body}, err
+	return rawResponse{r, body}, err
 }
 
-// verdict is what the client makes of it; nil for a success.
-func (a answer) verdict() error {
-	if a.StatusCode < 300 {
+// apiError returns the error that the typed client would report, or nil on
+// success.
+func (resp rawResponse) apiError() error {
+	if resp.StatusCode < 300 {
 		return nil
 	}
-	return client.ResponseError(a.Response, a.body)
+	return client.ResponseError(resp.Response, resp.body)
 }
 
-// pause lets time pass that the server is to notice.
-func pause(ctx context.Context, long time.Duration) error {
+// sleep waits for d, or until ctx is done.
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(long):
+	case <-time.After(d):
 		return nil
 	}
 }

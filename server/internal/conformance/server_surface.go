@@ -15,45 +15,46 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 )
 
-func (s *site) leasesLogs(ctx context.Context, n *node) error {
-	app, err := n.app(ctx, api.AppSpec{Image: "conformance:1"})
+func (s *serverFixture) checkLogLeases(ctx context.Context, n *node) error {
+	app, err := n.createApp(ctx, api.AppSpec{Image: "conformance:1"})
 	if err != nil {
 		return err
 	}
 	if _, _, err := n.deploy(ctx, app); err != nil {
 		return err
 	}
-	if _, err := n.beat(ctx, capacity); err != nil { // nobody waits for a node that is offline
+	if _, err := n.heartbeat(ctx, minimalHeartbeat); err != nil { // the server does not wait for logs from offline nodes
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	read := make(chan string, 1)
-	go func() { read <- s.firstLine(ctx, app.Name) }()
-	lease, err := n.lease(ctx)
+	received := make(chan string, 1)
+	go func() { received <- s.firstLine(ctx, app.Name) }()
+	lease, err := n.waitForLease(ctx)
 	if err != nil {
 		return err
 	}
 	if lease.AppID != app.ID {
-		return expected("a lease of the app that is read", lease.AppID)
+		return expected("a lease for the requested app", lease.AppID)
 	}
 	post := api.PostLogRequest{
 		ID: lease.ID, Seq: lease.Seq + 1, DeploymentID: "dep_conformance", End: true,
 		Lines: []api.LogLine{{At: n.joined.ServerTime, Stream: "stdout", Line: "conformance was here"}},
 	}
 	if _, err := client.Call(ctx, n.Client, api.PostLog, post); err != nil {
-		return expected("a line to be taken", told(err))
+		return expected("the log line to be accepted", summarize(err))
 	}
-	if line := <-read; !strings.Contains(line, "conformance was here") {
-		return expected("the reader to get the line", fmt.Sprintf("%q", line))
+	if line := <-received; !strings.Contains(line, "conformance was here") {
+		return expected("the operator to receive the log line", fmt.Sprintf("%q", line))
 	}
 	post.ID = "log_conformance"
 	_, err = client.Call(ctx, n.Client, api.PostLog, post)
-	return refused("a line for a lease that is not there", err, api.NotFound)
+	return expectCode("a log line with an unknown lease", err, api.NotFound)
 }
 
-// firstLine reads the log of an app as an operator.
-func (s *site) firstLine(ctx context.Context, app string) string {
+// firstLine returns the first line of an app's log, or a description of the
+// failure.
+func (s *serverFixture) firstLine(ctx context.Context, app string) string {
 	body, err := client.Stream(ctx, s.Operator, api.GetAppLogs, api.AppLogsRequest{App: app, Tail: "5"}, "application/x-ndjson")
 	if err != nil {
 		return err.Error()
@@ -64,17 +65,17 @@ func (s *site) firstLine(ctx context.Context, app string) string {
 			return lines.Text()
 		}
 	}
-	return "nothing"
+	return "no log lines"
 }
 
-// lease waits until somebody reads.
-func (n *node) lease(ctx context.Context) (l api.LogLease, err error) {
-	for have := ""; ; {
-		cursors, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: have, WaitS: int(api.MaxWait)})
+// waitForLease waits until the server gives n a log lease.
+func (n *node) waitForLease(ctx context.Context) (l api.LogLease, err error) {
+	for etag := ""; ; {
+		cursors, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: etag, WaitS: int(api.MaxWait)})
 		if err != nil && !errors.Is(err, client.ErrNotModified) {
-			return l, expected("a logs cursor that moves when a log is read", err)
+			return l, expected("the logs cursor to change when an operator requests logs", err)
 		}
-		have = cursors.Tag
+		etag = cursors.Tag
 		res, err := client.Call(ctx, n.Client, api.ListLogLeases, api.LogLeasesRequest{})
 		if err != nil {
 			return l, fmt.Errorf("logs: %w", err)
@@ -85,7 +86,7 @@ func (n *node) lease(ctx context.Context) (l api.LogLease, err error) {
 	}
 }
 
-func (s *site) servesFiles(ctx context.Context, n *node) error {
+func (s *serverFixture) checkFileDownload(ctx context.Context, n *node) error {
 	other, err := s.join(ctx)
 	if err != nil {
 		return err
@@ -94,7 +95,7 @@ func (s *site) servesFiles(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	app, err := n.app(ctx, api.AppSpec{Archive: &api.Archive{FileID: file.ID}, Command: []string{"./run"}})
+	app, err := n.createApp(ctx, api.AppSpec{Archive: &api.Archive{FileID: file.ID}, Command: []string{"./run"}})
 	if err != nil {
 		return err
 	}
@@ -102,74 +103,76 @@ func (s *site) servesFiles(ctx context.Context, n *node) error {
 		return err
 	}
 	path := strings.Replace(api.GetFile.Path, "{id}", file.ID, 1)
-	whole, err := ask(ctx, n.Client, http.MethodGet, path, "")
+	full, err := sendRaw(ctx, n.Client, http.MethodGet, path, "")
 	if err != nil {
 		return err
 	}
-	if whole.StatusCode != http.StatusOK || !bytes.Equal(whole.body, content) || whole.Header.Get("ETag") != api.FileETag(file.SHA256) {
-		return expected("the file as it was uploaded, under its hash", fmt.Sprintf("%s, %d bytes, %s", whole.Status, len(whole.body), whole.Header.Get("ETag")))
+	if full.StatusCode != http.StatusOK || !bytes.Equal(full.body, content) || full.Header.Get("ETag") != api.FileETag(file.SHA256) {
+		return expected("the uploaded content, with its hash as the ETag", fmt.Sprintf("%s, %d bytes, %s", full.Status, len(full.body), full.Header.Get("ETag")))
 	}
-	part, err := ask(ctx, n.Client, http.MethodGet, path, "", "Range", "bytes=100-", "If-Range", whole.Header.Get("ETag"))
+	partial, err := sendRaw(ctx, n.Client, http.MethodGet, path, "", "Range", "bytes=100-", "If-Range", full.Header.Get("ETag"))
 	if err != nil {
 		return err
 	}
-	if part.StatusCode != http.StatusPartialContent || !bytes.Equal(part.body, content[100:]) {
-		return expected("206 and the rest, from byte 100 on", fmt.Sprintf("%s, %d bytes", part.Status, len(part.body)))
+	if partial.StatusCode != http.StatusPartialContent || !bytes.Equal(partial.body, content[100:]) {
+		return expected("206 with the content from byte 100", fmt.Sprintf("%s, %d bytes", partial.Status, len(partial.body)))
 	}
-	hidden, err := ask(ctx, other.Client, http.MethodGet, path, "")
+	denied, err := sendRaw(ctx, other.Client, http.MethodGet, path, "")
 	if err != nil {
 		return err
 	}
-	return refused("a file that another node needs", hidden.verdict(), api.NotFound)
+	return expectCode("a file deployed only to another node", denied.apiError(), api.NotFound)
 }
 
-// upload stores an archive.
-func (s *site) upload(ctx context.Context) (content []byte, f api.PutFileResponse, err error) {
-	if content, err = archive(); err != nil {
+// upload uploads a new archive.
+func (s *serverFixture) upload(ctx context.Context) (content []byte, f api.PutFileResponse, err error) {
+	if content, err = randomArchive(); err != nil {
 		return nil, f, err
 	}
 	f, err = client.Upload[api.PutFileResponse](context.WithoutCancel(ctx), s.Operator, api.PutFile, nil, bytes.NewReader(content), int64(len(content)))
 	if err == nil {
-		s.later(remove(s, api.DeleteFile, api.DeleteFileRequest{ID: f.ID}))
+		s.addCleanup(deleteFunc(s, api.DeleteFile, api.DeleteFileRequest{ID: f.ID}))
 	}
 	return content, f, err
 }
 
-// archive is a tar that nobody else has.
-func archive() ([]byte, error) {
-	var text bytes.Buffer
-	w, name := tar.NewWriter(&text), rand.Text()
-	err := errors.Join(w.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: int64(len(name))}), second(w.Write([]byte(name))), w.Close())
-	return text.Bytes(), err
+// randomArchive returns a tar archive with unique content.
+func randomArchive() ([]byte, error) {
+	var buf bytes.Buffer
+	w, name := tar.NewWriter(&buf), rand.Text()
+	if err := w.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: int64(len(name))}); err != nil {
+		return nil, err
+	}
+	_, err := w.Write([]byte(name))
+	err = errors.Join(err, w.Close())
+	return buf.Bytes(), err
 }
 
-func second(_ int, err error) error { return err }
-
-func (s *site) refusesOperators(ctx context.Context) error {
-	nobody := client.New(s.Operator.Base, s.Operator.HTTP.Transport, http.Header{})
-	_, err := client.Call(ctx, nobody, api.ListNodes, api.ListNodesRequest{})
-	if err := refused("a call without a token", err, api.OperatorTokenMissing); err != nil {
+func (s *serverFixture) checkOperatorValidation(ctx context.Context) error {
+	anonymous := client.New(s.Operator.Base, s.Operator.HTTP.Transport, http.Header{})
+	_, err := client.Call(ctx, anonymous, api.ListNodes, api.ListNodesRequest{})
+	if err := expectCode("a request without a token", err, api.OperatorTokenMissing); err != nil {
 		return err
 	}
-	a, err := ask(ctx, s.Operator, http.MethodPost, api.CreateJoinToken.Path, `{"nmae": "conformance"}`)
+	resp, err := sendRaw(ctx, s.Operator, http.MethodPost, api.CreateJoinToken.Path, `{"nmae": "conformance"}`)
 	if err != nil {
 		return err
 	}
-	return refused("a member that is misspelt", a.verdict(), api.Invalid)
+	return expectCode("an unknown field", resp.apiError(), api.Invalid)
 }
 
-func (s *site) repeatsAnswers(ctx context.Context, n *node) error {
-	req := harmless(n.id)
-	req.IdempotencyKey = s.next()
-	first, err := operate(ctx, s, api.SendCommand, req)
+func (s *serverFixture) checkIdempotencyKey(ctx context.Context, n *node) error {
+	req := noopCommand(n.id)
+	req.IdempotencyKey = s.uniqueName()
+	first, err := operatorCall(ctx, s, api.SendCommand, req)
 	if err != nil {
 		return err
 	}
-	again, err := operate(ctx, s, api.SendCommand, req)
-	if err != nil || again.ID != first.ID {
-		return expected("the command that the first request made", fmt.Sprintf("%q, %s", again.ID, told(err)))
+	second, err := operatorCall(ctx, s, api.SendCommand, req)
+	if err != nil || second.ID != first.ID {
+		return expected("the command created by the first request", fmt.Sprintf("%q, %s", second.ID, summarize(err)))
 	}
 	req.ExpiresInS = 60
-	_, err = operate(ctx, s, api.SendCommand, req)
-	return refused("another request with the same key", err, api.IdempotencyKeyReused)
+	_, err = operatorCall(ctx, s, api.SendCommand, req)
+	return expectCode("a different request with the same key", err, api.IdempotencyKeyReused)
 }

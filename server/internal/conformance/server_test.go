@@ -11,16 +11,18 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// patience is for a busy machine: no rule that holds waits for it.
-const patience = 2 * time.Minute
+// ruleTimeout is generous to allow for a loaded machine. Passing rules do not
+// wait for it.
+const ruleTimeout = 2 * time.Minute
 
-// target runs a server on loopback until the test ends.
-func target(t *testing.T, before func(http.Handler) http.Handler) Target {
+// startServer runs a server on loopback for the duration of the test.
+func startServer(t *testing.T, middleware func(http.Handler) http.Handler) Target {
 	t.Helper()
-	s, err := server.New(t.Context(), server.Config{DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), AgentMiddleware: before})
+	s, err := server.New(t.Context(), server.Config{DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), AgentMiddleware: middleware})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,19 +30,19 @@ func target(t *testing.T, before func(http.Handler) http.Handler) Target {
 	if err != nil {
 		t.Fatal(err)
 	}
-	on := server.Listeners{Agents: listen(t), Operators: listen(t)}
+	listeners := server.Listeners{Agents: listen(t), Operators: listen(t)}
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- s.Run(ctx, on) }()
+	done := make(chan error, 1)
+	go func() { done <- s.Run(ctx, listeners) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil && !errors.Is(err, http.ErrServerClosed) {
-			t.Errorf("the server ended with %v", err)
+		if err := <-done; err != nil && !errors.Is(err, http.ErrServerClosed) {
+			t.Errorf("Run() = %v", err)
 		}
 	})
-	operator := client.New("http://"+on.Operators.Addr().String(), new(http.Transport), http.Header{"Authorization": {"Bearer " + token}})
+	operator := client.New("http://"+listeners.Operators.Addr().String(), new(http.Transport), http.Header{"Authorization": {"Bearer " + token}})
 	t.Cleanup(operator.HTTP.CloseIdleConnections)
-	return Target{URL: "https://" + on.Agents.Addr().String(), Operator: operator}
+	return Target{URL: "https://" + listeners.Agents.Addr().String(), Operator: operator}
 }
 
 func listen(t *testing.T) net.Listener {
@@ -52,53 +54,60 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// Our server does all that it should, and keeps nothing of what was made for it.
-func TestServer(t *testing.T) {
+// The server passes every rule, and the rules clean up after themselves.
+func TestServerConforms(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
-	to, rules := target(t, nil), 0
-	err := Server(t.Context(), to, Options{Profile: Full, Timeout: patience, Report: func(f Result) {
+	target, rules := startServer(t, nil), 0
+	// One "Event stream" rule waits for a keepalive in real time.
+	var sections []string // one entry per selected rule
+	for _, r := range serverRules {
+		if testenv.IsFull() || r.section != "Event stream" {
+			sections = append(sections, r.section)
+		}
+	}
+	err := Server(t.Context(), target, Options{Profile: Full, Sections: sections, Timeout: ruleTimeout, Report: func(r Result) {
 		rules++
-		if f.Outcome != OK {
-			t.Errorf("%s %s: %s: %s", f.Section, f.Rule, f.Outcome, f.Detail)
+		if r.Outcome != OK {
+			t.Errorf("%s %s: %s: %s", r.Section, r.Rule, r.Outcome, r.Detail)
 		}
 	}})
-	if err != nil || rules != len(serverRules) {
-		t.Errorf("%d of %d rules, %v", rules, len(serverRules), err)
+	if err != nil || rules != len(sections) {
+		t.Errorf("Server() = %v after %d rules, want nil after %d", err, rules, len(sections))
 	}
-	cleared(t, to)
+	checkCleanedUp(t, target)
 }
 
-// cleared wants no node to be left behind.
-func cleared(t *testing.T, to Target) {
+// checkCleanedUp checks that every node has been revoked or has left.
+func checkCleanedUp(t *testing.T, target Target) {
 	t.Helper()
-	nodes, err := client.Call(t.Context(), to.Operator, api.ListNodes, api.ListNodesRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}})
+	nodes, err := client.Call(t.Context(), target.Operator, api.ListNodes, api.ListNodesRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}})
 	for _, n := range nodes.Items {
 		if n.Status != api.StatusRevoked && n.Status != api.StatusLeft {
-			t.Errorf("%s is left behind, %s", n.Name, n.Status)
+			t.Errorf("node %s is %s, want revoked or left", n.Name, n.Status)
 		}
 	}
 	if err != nil || len(nodes.Items) == 0 {
-		t.Errorf("%d nodes, %v", len(nodes.Items), err)
+		t.Errorf("ListNodes = %d nodes, %v; want at least one", len(nodes.Items), err)
 	}
 }
 
-// Whoever interrupts leaves nothing behind either.
-func TestServerInterrupted(t *testing.T) {
+func TestInterruptedRunCleansUp(t *testing.T) {
 	t.Parallel()
 	ctx, interrupt := context.WithCancel(t.Context())
-	to := target(t, func(next http.Handler) http.Handler {
+	target := startServer(t, func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == api.FetchCommands.Path { // there is a node, and a command for it
+			if r.URL.Path == api.FetchCommands.Path { // a node and a command exist by now
 				interrupt()
 			}
 			next.ServeHTTP(w, r)
 		})
 	})
-	err := Server(ctx, to, Options{Profile: Core, Sections: []string{"6.4"}, Timeout: patience, Report: func(f Result) {
-		t.Errorf("nothing can be said of %s %s: %s", f.Section, f.Rule, f.Outcome)
+	err := Server(ctx, target, Options{Profile: Core, Sections: []string{"Fetch"}, Timeout: ruleTimeout, Report: func(r Result) {
+		t.Errorf("interrupted rule was reported: %s: %s: %s", r.Section, r.Rule, r.Outcome)
 	}})
 	if !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("Server() = %v, want context.Canceled", err)
 	}
-	cleared(t, to)
+	checkCleanedUp(t, target)
 }

@@ -20,44 +20,44 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 )
 
-// beatBody is the shortest heartbeat.
-const beatBody = `{"cpu_cores": 1, "mem_bytes": 1073741824, "disk_bytes": 1073741824}`
+// heartbeatJSON is minimalHeartbeat as JSON.
+const heartbeatJSON = `{"cpu_cores": 1, "mem_bytes": 1073741824, "disk_bytes": 1073741824}`
 
-func (s *site) speaksTLS13(ctx context.Context) error {
+func (s *serverFixture) checkTLSVersion(ctx context.Context) error {
 	u, err := url.Parse(s.URL)
 	if err != nil {
 		return err
 	}
 	address := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))
-	shake := func(newest uint16) error {
-		d := tls.Dialer{Config: &tls.Config{MaxVersion: newest, InsecureSkipVerify: true}}
+	handshake := func(maxVersion uint16) error {
+		d := tls.Dialer{Config: &tls.Config{MaxVersion: maxVersion, InsecureSkipVerify: true}}
 		conn, err := d.DialContext(ctx, "tcp", address)
 		if err == nil {
 			err = conn.Close()
 		}
 		return err
 	}
-	if err := shake(tls.VersionTLS13); err != nil {
+	if err := handshake(tls.VersionTLS13); err != nil {
 		return expected("a handshake with TLS 1.3", err)
 	}
-	if shake(tls.VersionTLS12) == nil {
-		return expected("TLS 1.2 to be refused", "a connection")
+	if handshake(tls.VersionTLS12) == nil {
+		return expected("TLS 1.2 to be rejected", "a connection")
 	}
 	return nil
 }
 
-func (s *site) provesItself(ctx context.Context) error {
-	t, err := s.token(ctx, api.CreateJoinTokenRequest{})
+func (s *serverFixture) checkServerCertificate(ctx context.Context) error {
+	t, err := s.createToken(ctx, api.CreateJoinTokenRequest{})
 	if err != nil {
 		return err
 	}
-	if _, err := client.Call(ctx, s.dial(t.CASHA256, nil, described()), api.GetTrust, api.TrustRequest{}); err != nil {
-		return expected("a connection under the pin that comes with a token", err)
+	if _, err := client.Call(ctx, s.dial(t.CASHA256, nil, agentHeaders()), api.GetTrust, api.TrustRequest{}); err != nil {
+		return expected("a server certificate that matches the join token's CA pin", err)
 	}
 	return nil
 }
 
-func (s *site) judgesCertificates(ctx context.Context, n *node) error {
+func (s *serverFixture) checkClientCertificateErrors(ctx context.Context, n *node) error {
 	key, _, err := newKey()
 	if err != nil {
 		return err
@@ -70,22 +70,22 @@ func (s *site) judgesCertificates(ctx context.Context, n *node) error {
 		return err
 	}
 	for _, c := range []struct {
-		what  string
-		shown *tls.Certificate
-		code  api.Code
+		what        string
+		certificate *tls.Certificate
+		code        api.Code
 	}{
 		{"a heartbeat without a certificate", nil, api.CertificateMissing},
-		{"a heartbeat with a certificate that names the node and is self-signed", &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, api.CertificateInvalid},
+		{"a heartbeat with a self-signed certificate", &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, api.CertificateInvalid},
 	} {
-		_, err := client.Call(ctx, s.dial(n.pin, c.shown, described()), api.Heartbeat, capacity)
-		if err := refused(c.what, err, c.code); err != nil {
+		_, err := client.Call(ctx, s.dial(n.pin, c.certificate, agentHeaders()), api.Heartbeat, minimalHeartbeat)
+		if err := expectCode(c.what, err, c.code); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *site) knowsItsPaths(ctx context.Context, n *node) error {
+func (s *serverFixture) checkRoutingErrors(ctx context.Context, n *node) error {
 	for _, c := range []struct {
 		method, path string
 		code         api.Code
@@ -93,125 +93,130 @@ func (s *site) knowsItsPaths(ctx context.Context, n *node) error {
 		{http.MethodGet, "/agent/v1/nowhere", api.NotFound},
 		{http.MethodDelete, api.Heartbeat.Path, api.MethodNotAllowed},
 	} {
-		a, err := ask(ctx, n.Client, c.method, c.path, "")
+		resp, err := sendRaw(ctx, n.Client, c.method, c.path, "")
 		if err != nil {
 			return err
 		}
-		if err := refused(c.method+" "+c.path, a.verdict(), c.code); err != nil {
+		if err := expectCode(c.method+" "+c.path, resp.apiError(), c.code); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *site) framesAnswers(ctx context.Context, n *node) error {
+func (s *serverFixture) checkResponseHeaders(ctx context.Context, n *node) error {
 	polled, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{})
 	if err != nil {
 		return err
 	}
 	ids := map[string]bool{}
 	for _, path := range []string{api.GetTrust.Path, api.GetCursors.Path, "/agent/v1/nowhere"} { // a 200, a 304 and a 404
-		a, err := ask(ctx, n.Client, http.MethodGet, path, "", "If-None-Match", polled.ETag())
+		resp, err := sendRaw(ctx, n.Client, http.MethodGet, path, "", "If-None-Match", polled.ETag())
 		if err != nil {
 			return err
 		}
 		for _, name := range []string{api.HeaderProtocolMin, api.HeaderProtocolMax, api.HeaderRequestID, "Date", "Vary"} {
-			if a.Header.Get(name) == "" {
-				return expected(fmt.Sprintf("%s with a %d", name, a.StatusCode), "none")
+			if resp.Header.Get(name) == "" {
+				return expected(fmt.Sprintf("%s with a %d", name, resp.StatusCode), "none")
 			}
 		}
-		if cache := a.Header.Get("Cache-Control"); !strings.Contains(cache, "no-store") || !strings.Contains(cache, "no-transform") {
-			return expected(fmt.Sprintf("Cache-Control: no-store, no-transform with a %d", a.StatusCode), fmt.Sprintf("%q", cache))
+		if cache := resp.Header.Get("Cache-Control"); !strings.Contains(cache, "no-store") || !strings.Contains(cache, "no-transform") {
+			return expected(fmt.Sprintf("Cache-Control: no-store, no-transform with a %d", resp.StatusCode), fmt.Sprintf("%q", cache))
 		}
-		if id := a.Header.Get(api.HeaderRequestID); ids[id] {
-			return expected("another "+api.HeaderRequestID+" for each request", id+" twice")
+		if id := resp.Header.Get(api.HeaderRequestID); ids[id] {
+			return expected("a unique "+api.HeaderRequestID+" for each request", id+" twice")
 		}
-		ids[a.Header.Get(api.HeaderRequestID)] = true
+		ids[resp.Header.Get(api.HeaderRequestID)] = true
 	}
 	return nil
 }
 
-func (s *site) readsBodies(ctx context.Context, n *node) error {
-	a, err := ask(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, `{"tomorrow": {"a": 1}, `+beatBody[1:])
+func (s *serverFixture) checkJSONBodies(ctx context.Context, n *node) error {
+	resp, err := sendRaw(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, `{"future_field": {"a": 1}, `+heartbeatJSON[1:])
 	if err != nil {
 		return err
 	}
-	if a.verdict() != nil {
-		return expected("a heartbeat with an unknown member to be taken", told(a.verdict()))
+	if resp.apiError() != nil {
+		return expected("a heartbeat with an unknown field to be accepted", summarize(resp.apiError()))
 	}
-	for what, body := range map[string]string{"two JSON values in a body": beatBody + beatBody, "half a body": beatBody[:20]} {
-		if a, err = ask(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, body); err != nil {
+	for what, body := range map[string]string{
+		"two JSON values in a body": heartbeatJSON + heartbeatJSON,
+		"a truncated body":          heartbeatJSON[:20],
+		"a duplicate field":         `{"cpu_cores": 2, ` + heartbeatJSON[1:],
+		"a field in the wrong case": `{"CPU_CORES": 2, ` + heartbeatJSON[1:],
+	} {
+		if resp, err = sendRaw(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, body); err != nil {
 			return err
 		}
-		if err := refused(what, a.verdict(), api.Invalid); err != nil {
+		if err := expectCode(what, resp.apiError(), api.Invalid); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *site) readsEncodings(ctx context.Context, n *node) error {
-	var packed bytes.Buffer
-	z := gzip.NewWriter(&packed)
-	if _, err := z.Write([]byte(beatBody)); err != nil {
+func (s *serverFixture) checkBodyEncodings(ctx context.Context, n *node) error {
+	var compressed bytes.Buffer
+	z := gzip.NewWriter(&compressed)
+	if _, err := z.Write([]byte(heartbeatJSON)); err != nil {
 		return err
 	}
 	if err := z.Close(); err != nil {
 		return err
 	}
-	a, err := ask(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, packed.String(), "Content-Encoding", "gzip")
+	resp, err := sendRaw(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, compressed.String(), "Content-Encoding", "gzip")
 	if err != nil {
 		return err
 	}
-	if a.verdict() != nil {
-		return expected("a heartbeat that is packed with gzip to be taken", told(a.verdict()))
+	if resp.apiError() != nil {
+		return expected("a gzip-compressed heartbeat to be accepted", summarize(resp.apiError()))
 	}
-	if a, err = ask(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, beatBody, "Content-Encoding", "br"); err != nil {
+	if resp, err = sendRaw(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, heartbeatJSON, "Content-Encoding", "br"); err != nil {
 		return err
 	}
-	if err := refused("a body with Content-Encoding: br", a.verdict(), api.EncodingUnsupported); err != nil {
+	if err := expectCode("a body with Content-Encoding: br", resp.apiError(), api.EncodingUnsupported); err != nil {
 		return err
 	}
-	large := beatBody + strings.Repeat(" ", api.MaxBody)
-	if a, err = ask(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, large); err != nil {
+	large := heartbeatJSON + strings.Repeat(" ", api.MaxBody)
+	if resp, err = sendRaw(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, large); err != nil {
 		return err
 	}
-	return refused("a body of more than 1 MiB", a.verdict(), api.TooLarge)
+	return expectCode("a body of more than 1 MiB", resp.apiError(), api.TooLarge)
 }
 
-func (s *site) explainsRefusals(ctx context.Context, n *node) error {
-	anybody := s.dial(n.pin, nil, described())
-	a, err := ask(ctx, anybody, http.MethodGet, api.FetchCommands.Path, "")
+func (s *serverFixture) checkErrorFormat(ctx context.Context, n *node) error {
+	anonymous := s.dial(n.pin, nil, agentHeaders())
+	resp, err := sendRaw(ctx, anonymous, http.MethodGet, api.FetchCommands.Path, "")
 	if err != nil {
 		return err
 	}
-	if a.Header.Get("WWW-Authenticate") == "" {
+	if resp.Header.Get("WWW-Authenticate") == "" {
 		return expected("WWW-Authenticate with a 401", "none")
 	}
-	var said map[string]any
-	if kind := a.Header.Get("Content-Type"); kind != "application/problem+json" || json.Unmarshal(a.body, &said) != nil {
-		return expected("application/problem+json", fmt.Sprintf("%s: %s", kind, api.Truncate(string(a.body), 200)))
+	var problem map[string]any
+	if kind := resp.Header.Get("Content-Type"); kind != "application/problem+json" || json.Unmarshal(resp.body, &problem) != nil {
+		return expected("application/problem+json", fmt.Sprintf("%s: %s", kind, api.Truncate(string(resp.body), 200)))
 	}
 	want := map[string]any{
 		"code": "certificate_missing", "status": 401.0, "action": "retry_slowly", "type": "/problems/certificate_missing", "title": "Unauthorized",
-		"instance": "urn:uuid:" + a.Header.Get(api.HeaderRequestID),
+		"instance": "urn:uuid:" + resp.Header.Get(api.HeaderRequestID),
 	}
-	for member, value := range want {
-		if said[member] != value {
-			return expected(fmt.Sprintf("%s: %v in a problem", member, value), said[member])
+	for field, value := range want {
+		if problem[field] != value {
+			return expected(fmt.Sprintf("%s: %v in the error body", field, value), problem[field])
 		}
 	}
-	if detail, _ := said["detail"].(string); detail == "" {
-		return expected("a detail in a problem", "none")
+	if detail, _ := problem["detail"].(string); detail == "" {
+		return expected("a detail field in the error body", "none")
 	}
 	return nil
 }
 
-// tomorrow is a protocol that nobody speaks yet.
-const tomorrow = "999"
+// futureProtocol is a protocol version that no server supports.
+const futureProtocol = "999"
 
-func (s *site) refusesProtocols(ctx context.Context) error {
-	t, err := s.token(ctx, api.CreateJoinTokenRequest{AutoApprove: true})
+func (s *serverFixture) checkUnsupportedProtocol(ctx context.Context) error {
+	t, err := s.createToken(ctx, api.CreateJoinTokenRequest{AutoApprove: true})
 	if err != nil {
 		return err
 	}
@@ -219,31 +224,31 @@ func (s *site) refusesProtocols(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	way, req := s.dial(t.CASHA256, nil, described()), api.JoinRequest{Token: t.Token, CSR: csr}
+	anonymous, req := s.dial(t.CASHA256, nil, agentHeaders()), api.JoinRequest{Token: t.Token, CSR: csr}
 	body, err := json.Marshal(req)
 	if err != nil {
 		return err
 	}
-	a, err := ask(ctx, way, http.MethodPost, api.Join.Path, string(body), api.HeaderProtocol, tomorrow)
+	resp, err := sendRaw(ctx, anonymous, http.MethodPost, api.Join.Path, string(body), api.HeaderProtocol, futureProtocol)
 	if err != nil {
 		return err
 	}
-	if err := refused("a join in protocol "+tomorrow, a.verdict(), api.UpgradeRequired); err != nil {
+	if err := expectCode("a join with protocol "+futureProtocol, resp.apiError(), api.UpgradeRequired); err != nil {
 		return err
 	}
-	var said struct {
+	var problem struct {
 		*api.VersionMismatch
 	}
-	if err := json.Unmarshal(a.body, &said); err != nil || said.VersionMismatch == nil || said.SupportedMin > 1 || said.SupportedMax < 1 || said.Upgrade != "control-plane" || said.Reason == "" {
-		return expected("error, supported_min, supported_max and upgrade: control-plane in a 426", string(a.body))
+	if err := json.Unmarshal(resp.body, &problem); err != nil || problem.VersionMismatch == nil || problem.SupportedMin > 1 || problem.SupportedMax < 1 || problem.Upgrade != "control-plane" || problem.Reason == "" {
+		return expected("error, supported_min, supported_max and upgrade: control-plane in a 426", string(resp.body))
 	}
-	if _, err := client.Call(ctx, way, api.Join, req); err != nil {
-		return expected("the token to be as good as before the 426", told(err))
+	if _, err := client.Call(ctx, anonymous, api.Join, req); err != nil {
+		return expected("the token to remain usable after the 426", summarize(err))
 	}
 	return nil
 }
 
-func (s *site) answersOldAgents(ctx context.Context, n *node) error {
+func (s *serverFixture) checkAnyProtocolEndpoints(ctx context.Context, n *node) error {
 	_, csr, err := newKey()
 	if err != nil {
 		return err
@@ -252,10 +257,10 @@ func (s *site) answersOldAgents(ctx context.Context, n *node) error {
 	header.Set(api.HeaderProtocol, "0")
 	old := s.dial(n.pin, &n.certificate, header)
 	if _, err := client.Call(ctx, old, api.GetTrust, api.TrustRequest{}); err != nil {
-		return expected("trust to answer protocol 0", told(err))
+		return expected("the trust endpoint to accept protocol 0", summarize(err))
 	}
 	if _, err := client.Call(ctx, old, api.Renew, api.RenewRequest{CSR: csr}); err != nil {
-		return expected("renew to answer protocol 0", told(err))
+		return expected("the renew endpoint to accept protocol 0", summarize(err))
 	}
 	return nil
 }

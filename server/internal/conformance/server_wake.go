@@ -15,22 +15,22 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// events reads an event stream as plainly as can be.
-type events struct {
+// eventReader is a minimal reader of server-sent events.
+type eventReader struct {
 	io.Closer
 	lines *bufio.Reader
 }
 
-func (n *node) stream(ctx context.Context) (*events, error) {
+func (n *node) openStream(ctx context.Context) (*eventReader, error) {
 	body, err := client.Stream(ctx, n.Client, api.Stream, struct{}{}, "text/event-stream")
 	if err != nil {
 		return nil, fmt.Errorf("stream: %w", err)
 	}
-	return &events{body, bufio.NewReader(body)}, nil
+	return &eventReader{body, bufio.NewReader(body)}, nil
 }
 
-// next is the next event, comments left out.
-func (e *events) next() (name, data string, err error) {
+// next returns the next event, skipping comments.
+func (e *eventReader) next() (name, data string, err error) {
 	for {
 		line, err := e.lines.ReadString('\n')
 		if err != nil {
@@ -48,8 +48,9 @@ func (e *events) next() (name, data string, err error) {
 	}
 }
 
-// until reads on to the first event that is one of the name and passes.
-func (e *events) until(name string, passes func(api.Cursors) bool) error {
+// waitFor reads until an event has the given name and satisfies match, which
+// may be nil.
+func (e *eventReader) waitFor(name string, match func(api.Cursors) bool) error {
 	for {
 		got, data, err := e.next()
 		if err != nil {
@@ -57,22 +58,22 @@ func (e *events) until(name string, passes func(api.Cursors) bool) error {
 		}
 		var c api.Cursors
 		if err := json.Unmarshal([]byte(data), &c); err != nil {
-			return expected("JSON in the event "+got, data)
+			return expected("JSON data in event "+got, data)
 		}
-		if got == name && (passes == nil || passes(c)) {
+		if got == name && (match == nil || match(c)) {
 			return nil
 		}
 	}
 }
 
-func (s *site) streams(ctx context.Context, n *node) error {
-	e, err := n.stream(ctx)
+func (s *serverFixture) checkStreamCursors(ctx context.Context, n *node) error {
+	e, err := n.openStream(ctx)
 	if err != nil {
 		return err
 	}
 	defer e.Close()
 	var first int64
-	if err := e.until(api.StreamCursors, func(c api.Cursors) bool {
+	if err := e.waitFor(api.StreamCursors, func(c api.Cursors) bool {
 		if c.Commands != nil {
 			first = *c.Commands
 		}
@@ -80,80 +81,80 @@ func (s *site) streams(ctx context.Context, n *node) error {
 	}); err != nil {
 		return err
 	}
-	if _, err := n.send(ctx); err != nil {
+	if _, err := n.enqueue(ctx); err != nil {
 		return err
 	}
-	return e.until(api.StreamCursors, func(c api.Cursors) bool { return c.Commands != nil && *c.Commands != first })
+	return e.waitFor(api.StreamCursors, func(c api.Cursors) bool { return c.Commands != nil && *c.Commands != first })
 }
 
-func (s *site) replacesStreams(ctx context.Context, n *node) error {
-	older, err := n.stream(ctx)
+func (s *serverFixture) checkStreamReplacement(ctx context.Context, n *node) error {
+	older, err := n.openStream(ctx)
 	if err != nil {
 		return err
 	}
 	defer older.Close()
-	if err := older.until(api.StreamCursors, nil); err != nil {
+	if err := older.waitFor(api.StreamCursors, nil); err != nil {
 		return err
 	}
-	newer, err := n.stream(ctx)
+	newer, err := n.openStream(ctx)
 	if err != nil {
 		return err
 	}
 	defer newer.Close()
-	if err := older.until(api.StreamReplaced, nil); err != nil {
+	if err := older.waitFor(api.StreamReplaced, nil); err != nil {
 		return err
 	}
 	if _, err := io.Copy(io.Discard, older.lines); err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
-		return expected("the older stream to end", err)
+		return expected("the older stream to close", err)
 	}
-	return newer.until(api.StreamCursors, nil)
+	return newer.waitFor(api.StreamCursors, nil)
 }
 
-func (s *site) keepsStreamsAlive(ctx context.Context, n *node) error {
-	e, err := n.stream(ctx)
+func (s *serverFixture) checkStreamKeepalive(ctx context.Context, n *node) error {
+	e, err := n.openStream(ctx)
 	if err != nil {
 		return err
 	}
 	defer e.Close()
-	if err := e.until(api.StreamOpen, nil); err != nil {
+	if err := e.waitFor(api.StreamOpen, nil); err != nil {
 		return err
 	}
-	end := time.AfterFunc(max(silence, s.patience), func() { e.Close() })
-	defer end.Stop()
+	timer := time.AfterFunc(max(streamIdleTimeout, s.ruleTimeout), func() { e.Close() })
+	defer timer.Stop()
 	if _, err := e.lines.ReadByte(); err != nil {
-		return expected(fmt.Sprintf("a comment before %s of silence are over", silence), err)
+		return expected(fmt.Sprintf("a keepalive comment within %s", streamIdleTimeout), err)
 	}
 	return nil
 }
 
-func (s *site) polls(ctx context.Context, n *node) error {
-	have, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{})
-	if err != nil || have.Tag == "" {
-		return expected("the cursors with an ETag at once", told(err))
+func (s *serverFixture) checkLongPoll(ctx context.Context, n *node) error {
+	cursors, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{})
+	if err != nil || cursors.Tag == "" {
+		return expected("an immediate response with cursors and an ETag", summarize(err))
 	}
-	if _, err = client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: have.Tag, WaitS: 1}); !errors.Is(err, client.ErrNotModified) {
-		return expected("304 where nothing has changed", told(err))
+	if _, err = client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: cursors.Tag, WaitS: 1}); !errors.Is(err, client.ErrNotModified) {
+		return expected("304 when the cursors are unchanged", summarize(err))
 	}
 	_, err = client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{WaitS: int(api.MaxWait) + 1})
-	if err := refused("a wait of 61 seconds", err, api.Invalid); err != nil {
+	if err := expectCode("a wait of 61 seconds", err, api.Invalid); err != nil {
 		return err
 	}
-	woken := make(chan error, 1)
+	pollErr := make(chan error, 1)
 	go func() {
-		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: have.Tag, WaitS: int(api.MaxWait)})
-		woken <- err
+		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: cursors.Tag, WaitS: int(api.MaxWait)})
+		pollErr <- err
 	}()
-	if _, err := n.send(ctx); err != nil {
+	if _, err := n.enqueue(ctx); err != nil {
 		return err
 	}
-	if err := <-woken; err != nil {
-		return expected("a poll that waits to be answered when a command comes", told(err))
+	if err := <-pollErr; err != nil {
+		return expected("the long poll to return when a command is queued", summarize(err))
 	}
 	return nil
 }
 
-func (s *site) agreesOnCursors(ctx context.Context, n *node) error {
-	beat, err := n.beat(ctx, capacity)
+func (s *serverFixture) checkCursorsConsistent(ctx context.Context, n *node) error {
+	heartbeat, err := n.heartbeat(ctx, minimalHeartbeat)
 	if err != nil {
 		return err
 	}
@@ -161,50 +162,50 @@ func (s *site) agreesOnCursors(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	e, err := n.stream(ctx)
+	e, err := n.openStream(ctx)
 	if err != nil {
 		return err
 	}
 	defer e.Close()
 	var streamed api.Cursors
-	if err := e.until(api.StreamCursors, func(c api.Cursors) bool {
+	if err := e.waitFor(api.StreamCursors, func(c api.Cursors) bool {
 		streamed = c
 		return true
 	}); err != nil {
 		return err
 	}
-	texts := map[string]bool{}
-	for _, c := range []api.Cursors{beat.Cursors, poll.Cursors, streamed} {
+	distinct := map[string]bool{}
+	for _, c := range []api.Cursors{heartbeat.Cursors, poll.Cursors, streamed} {
 		text, err := json.Marshal(c)
 		if err != nil {
 			return err
 		}
-		texts[string(text)] = true
+		distinct[string(text)] = true
 	}
-	if len(texts) != 1 {
-		return expected("one document", texts)
+	if len(distinct) != 1 {
+		return expected("identical cursors", distinct)
 	}
 	return nil
 }
 
-func (s *site) takesHeartbeats(ctx context.Context, n *node) error {
+func (s *serverFixture) checkHeartbeatValidation(ctx context.Context, n *node) error {
 	_, err := client.Call(ctx, n.Client, api.Heartbeat, api.HeartbeatRequest{MemBytes: 1, DiskBytes: 1})
-	if err := refused("a heartbeat with no cores", err, api.Invalid); err != nil {
+	if err := expectCode("a heartbeat with no cores", err, api.Invalid); err != nil {
 		return err
 	}
-	a, err := ask(ctx, n.Client, "POST", api.Heartbeat.Path, `{"wake": "no object", `+beatBody[1:])
+	resp, err := sendRaw(ctx, n.Client, "POST", api.Heartbeat.Path, `{"wake": "no object", `+heartbeatJSON[1:])
 	if err != nil {
 		return err
 	}
 	var res api.HeartbeatResponse
-	if a.verdict() != nil || json.Unmarshal(a.body, &res) != nil || len(res.Warnings) != 1 || !strings.Contains(res.Warnings[0], "wake") {
-		return expected("a member that does not fit to be dropped, and named in warnings", string(a.body))
+	if resp.apiError() != nil || json.Unmarshal(resp.body, &res) != nil || len(res.Warnings) != 1 || !strings.Contains(res.Warnings[0], "wake") {
+		return expected("an invalid optional field to be ignored and listed in warnings", string(resp.body))
 	}
 	return nil
 }
 
-func (s *site) answersHeartbeats(ctx context.Context, n *node) error {
-	res, err := n.beat(ctx, capacity)
+func (s *serverFixture) checkHeartbeatResponse(ctx context.Context, n *node) error {
+	res, err := n.heartbeat(ctx, minimalHeartbeat)
 	if err != nil {
 		return err
 	}
@@ -212,71 +213,71 @@ func (s *site) answersHeartbeats(ctx context.Context, n *node) error {
 		return expected("server_time, next_heartbeat_s, the cursors trust and commands, and hello_requested", fmt.Sprintf("%+v", res))
 	}
 	hello := api.HeartbeatRequest{Hello: &api.Hello{Hostname: "conformance"}}
-	if _, err := n.beat(ctx, hello); err != nil {
+	if _, err := n.heartbeat(ctx, hello); err != nil {
 		return err
 	}
-	if res, err = n.beat(ctx, capacity); err != nil || res.HelloRequested {
-		return expected("no hello_requested after a hello", told(err))
+	if res, err = n.heartbeat(ctx, minimalHeartbeat); err != nil || res.HelloRequested {
+		return expected("no hello_requested after a hello", summarize(err))
 	}
 	return nil
 }
 
-func (s *site) wantsResults(ctx context.Context, n *node) error {
-	c, err := n.acked(ctx)
+func (s *serverFixture) checkResultsRequested(ctx context.Context, n *node) error {
+	c, err := n.enqueueAndAck(ctx)
 	if err != nil {
 		return err
 	}
-	wanted := func() (string, error) {
-		res, err := n.beat(ctx, capacity)
+	requestedResults := func() (string, error) {
+		res, err := n.heartbeat(ctx, minimalHeartbeat)
 		return strings.Join(res.ResultsRequested, " "), err
 	}
-	if ids, err := wanted(); err != nil || ids != c.ID {
-		return expected("results_requested to name the acked command", fmt.Sprintf("%q, %s", ids, told(err)))
+	if ids, err := requestedResults(); err != nil || ids != c.ID {
+		return expected("results_requested to name the acked command", fmt.Sprintf("%q, %s", ids, summarize(err)))
 	}
-	if _, err := n.result(ctx, c.ID, api.Result{Status: api.OutcomeSucceeded}); err != nil {
+	if _, err := n.postResult(ctx, c.ID, api.Result{Status: api.OutcomeSucceeded}); err != nil {
 		return err
 	}
-	if ids, err := wanted(); err != nil || ids != "" {
-		return expected("no results_requested once the result is there", fmt.Sprintf("%q, %s", ids, told(err)))
+	if ids, err := requestedResults(); err != nil || ids != "" {
+		return expected("no results_requested after the result was posted", fmt.Sprintf("%q, %s", ids, summarize(err)))
 	}
 	return nil
 }
 
-func (s *site) obeysTiers(ctx context.Context) error {
-	observe := 0
-	n, err := s.joinAs(ctx, api.CreateJoinTokenRequest{AutoApprove: true}, api.JoinRequest{Tier: &observe})
+func (s *serverFixture) checkTierEnforced(ctx context.Context) error {
+	observeTier := 0
+	n, err := s.joinWith(ctx, api.CreateJoinTokenRequest{AutoApprove: true}, api.JoinRequest{Tier: &observeTier})
 	if err != nil {
 		return err
 	}
-	_, err = n.send(ctx)
-	return refused("a stop for a node of tier 0", err, api.TierTooLow)
+	_, err = n.enqueue(ctx)
+	return expectCode("a stop command for a tier 0 node", err, api.TierTooLow)
 }
 
-func (s *site) tellsConfig(ctx context.Context, n *node) error {
+func (s *serverFixture) checkConfigDocument(ctx context.Context, n *node) error {
 	fetch := func(after int64) (e api.Envelope, c api.Config, err error) {
 		if e, err = client.Call(ctx, n.Client, api.GetConfig, api.DocumentRequest{After: after}); err != nil {
 			return e, c, fmt.Errorf("config: %w", err)
 		}
-		return e, c, n.read(e, seal.TagConfig, &c)
+		return e, c, n.openDocument(e, seal.TagConfig, &c)
 	}
 	first, _, err := fetch(0)
 	if err != nil {
 		return err
 	}
-	if _, err := operate(ctx, s, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: n.id, Settings: api.Settings{MetricsIntervalS: 77}}); err != nil {
+	if _, err := operatorCall(ctx, s, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: n.id, Settings: api.Settings{MetricsIntervalS: 77}}); err != nil {
 		return err
 	}
-	far := first.Seq + time.Hour.Milliseconds() // as after a server whose clock was an hour ahead
-	e, c, err := fetch(far)
+	futureSeq := first.Seq + time.Hour.Milliseconds() // as if a previous server's clock had been an hour ahead
+	e, c, err := fetch(futureSeq)
 	if err != nil {
 		return err
 	}
-	if e.Seq <= far || c.MetricsIntervalS != 77 {
-		return expected(fmt.Sprintf("the new settings under a seq above %d, which the node has", far), fmt.Sprintf("%d: %s", e.Seq, e.Data))
+	if e.Seq <= futureSeq || c.MetricsIntervalS != 77 {
+		return expected(fmt.Sprintf("the new settings with a seq above the node's %d", futureSeq), fmt.Sprintf("%d: %s", e.Seq, e.Data))
 	}
-	res, err := n.beat(ctx, capacity)
+	res, err := n.heartbeat(ctx, minimalHeartbeat)
 	if err != nil || res.Cursors.Config != c.Digest {
-		return expected("the digest to be the config cursor", fmt.Sprintf("%q, %q, %s", c.Digest, res.Cursors.Config, told(err)))
+		return expected("the config cursor to equal the config digest", fmt.Sprintf("%q, %q, %s", c.Digest, res.Cursors.Config, summarize(err)))
 	}
 	return nil
 }
