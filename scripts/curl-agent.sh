@@ -96,7 +96,7 @@ obey() { # ENVELOPE (6). What is to be told, should this process die in the next
 		{ record rejected invalid "this agent cannot do that: $kind $start_by" && tell "$id"; return; } # (6.3)
 	record unknown asking "the agent ended before it began" || return
 	ask "commands/$id/ack" '{}' || { record rejected "$code" "$detail"; return; } # (6.5)
-	record unknown interrupted "the agent ended while it ran" || return
+	record unknown interrupted "agent exited during the command" || return
 	timeout 300 "$CURL_AGENT_HOOK" "$kind" < <(jq .payload "$tmp/data") >"$tmp/output" 2>"$tmp/complaint" &
 	if wait $! && jq -es 'length == 1' "$tmp/output" &>/dev/null; then
 		jq '{status: "succeeded", output: (if (tojson | utf8bytelength) > 65536 then null else . end)}' "$tmp/output" |

@@ -386,7 +386,7 @@ func TestCheckFinds(t *testing.T) {
 	}{
 		"keys.json": {"keys", CheckFailure}, "beckon.db": {"database", CheckFailure}, "secret.key": {"secrets", CheckFailure}, archiveFile: {"files", CheckWarning},
 	} {
-		for _, damage := range []string{"half", "NULs"} {
+		for _, damage := range []string{"truncated", "zeroed"} {
 			dir := durabletest.Copy(t, whole)
 			durabletest.Corruptions[damage](t, filepath.Join(dir, name))
 			all, err := Check(t.Context(), Config{DataDir: dir})

@@ -77,7 +77,7 @@ func TestDamagedFolder(t *testing.T) {
 			path := filepath.Join(dir, name)
 			do(t, path)
 			said := refusal
-			if damage == "open to others" || damage == "another's" { // the folder is still closed to them
+			if damage == "world-writable" || damage == "wrong owner" { // the folder is still closed to them
 				said = ""
 			}
 			if said += unless[what]; said != "" {

@@ -121,7 +121,7 @@ func (s *faultFixture) expectLogged(bad faultnet.BadResponse) {
 	s.T.Helper()
 	// TestBadReportResponses provokes the ignored warning on purpose.
 	lines := slices.DeleteFunc(s.log.TakeWarnings(), func(line string) bool {
-		return strings.Contains(line, "command not verified")
+		return strings.Contains(line, "command verification failed")
 	})
 	found := false
 	for _, line := range lines {

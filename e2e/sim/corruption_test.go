@@ -45,7 +45,7 @@ func TestAgentHandlesCorruptStateFiles(t *testing.T) {
 				corrupted.StateDir = durabletest.Copy(t, cfg.StateDir)
 				path := filepath.Join(corrupted.StateDir, name)
 				corrupt(t, path)
-				if wantErr != "" && corruption != "open to others" && (corruption != "another's" || os.Geteuid() == 0) {
+				if wantErr != "" && corruption != "world-writable" && (corruption != "wrong owner" || os.Geteuid() == 0) {
 					for range 2 { // on the second start the file is already quarantined
 						if _, err := agent.New(corrupted); err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), wantErr) {
 							t.Errorf("%s: New() = %v, want an error with the path and %q", label, err, wantErr)

@@ -36,7 +36,7 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 			t.Errorf("disk full: command is %s and node is %s, want delivered and online", c.State, n.Presence)
 		}
 		p.Stop()
-		if _, err := agent.New(cfg); err == nil || !strings.Contains(err.Error(), cfg.StateDir+" cannot be written") || !errors.Is(err, syscall.ENOSPC) {
+		if _, err := agent.New(cfg); err == nil || !strings.Contains(err.Error(), cfg.StateDir+" is not writable") || !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("New() = %v, want ENOSPC naming the state directory", err)
 		}
 
@@ -68,7 +68,7 @@ func TestReadOnlyDiskPreventsStartup(t *testing.T) {
 		_, agentErr := agent.New(cfg)
 		_, serverErr := server.New(t.Context(), server.Config{DataDir: sc.DataDir, Log: sc.Log})
 		for dir, err := range map[string]error{cfg.StateDir: agentErr, sc.DataDir: serverErr} {
-			if !errors.Is(err, syscall.EROFS) || !strings.Contains(err.Error(), dir+" cannot be written") {
+			if !errors.Is(err, syscall.EROFS) || !strings.Contains(err.Error(), dir+" is not writable") {
 				t.Errorf("New() = %v, want EROFS naming %s", err, dir)
 			}
 		}

@@ -63,8 +63,8 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 			state   api.State
 			wantErr string
 		}{
-			first.CommandID:  {api.Superseded, "it gave way to command " + second.CommandID},
-			second.CommandID: {api.Superseded, "it gave way to command " + latest.CommandID},
+			first.CommandID:  {api.Superseded, "superseded by command " + second.CommandID},
+			second.CommandID: {api.Superseded, "superseded by command " + latest.CommandID},
 			latest.CommandID: {api.Succeeded, ""},
 		} {
 			c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id})
@@ -127,7 +127,7 @@ func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
 		}
 		expectHeartbeats(sc, 5*time.Minute)
 		for kind, id := range commandIDs {
-			if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id}); c.State != api.Failed || !strings.Contains(c.Result.Error, "does not answer") {
+			if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id}); c.State != api.Failed || !strings.Contains(c.Result.Error, "is not responding") {
 				t.Errorf("%s is %s: %+v, want it to fail because Docker is unresponsive", kind, c.State, c.Result)
 			}
 		}

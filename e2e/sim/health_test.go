@@ -63,14 +63,14 @@ func TestDockerConditionTracksDaemonState(t *testing.T) {
 			reason, message string
 		}{
 			{fakedocker.Healthy, "Available", ""},
-			{fakedocker.Hanging, "Unresponsive", "does not answer"},
+			{fakedocker.Hanging, "Unresponsive", "is not responding"},
 			{fakedocker.Healthy, "Available", ""},
 			{fakedocker.Absent, "Absent", "install Docker"},
-			{fakedocker.Forbidden, "PermissionDenied", "run it as root"},
-			{fakedocker.Aborting, "Unresponsive", "look at its log"},
+			{fakedocker.Forbidden, "PermissionDenied", "run the agent as root"},
+			{fakedocker.Aborting, "Unresponsive", "check its logs"},
 			{fakedocker.Stopped, "Absent", "start it"},
 			{fakedocker.TooOld, "TooOld", "upgrade it to 20.10"},
-			{fakedocker.Hanging, "Unresponsive", "does not answer"},
+			{fakedocker.Hanging, "Unresponsive", "is not responding"},
 			{fakedocker.Healthy, "Available", ""},
 		} {
 			sc.Docker.SetMode(step.mode)

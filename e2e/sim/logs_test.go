@@ -66,7 +66,7 @@ func (l *instanceLog) write(lines int) {
 	for range lines {
 		l.n++
 		at := time.Now().Add(time.Duration(l.n)).UTC().Format(time.RFC3339Nano)
-		fmt.Fprintf(file, `{"n": %d, "at": %q, "stream": "stdout", "line": "%d"}`+"\n", l.n, at, l.n)
+		fmt.Fprintf(file, `{"seq": %d, "at": %q, "stream": "stdout", "line": "%d"}`+"\n", l.n, at, l.n)
 	}
 }
 

@@ -92,7 +92,7 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 		after := sc.Server.Pin()
 		sc.StopServer()
 		corruptDir := durabletest.Copy(t, sc.DataDir)
-		durabletest.Corruptions["half"](t, filepath.Join(corruptDir, "keys.json"))
+		durabletest.Corruptions["truncated"](t, filepath.Join(corruptDir, "keys.json"))
 		for dir, want := range map[string]string{sc.DataDir: "kept", corruptDir: "lost"} {
 			res, err := server.Restore(t.Context(), server.Config{DataDir: dir, Clock: sc.Now, Log: sc.Log}, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
 			if string(res.Keys) != want || err != nil {

@@ -142,10 +142,10 @@ func TestDeployImageFails(t *testing.T) {
 	}, "health check", "revision 1 runs on")
 	b.failsAndKeeps(t, "a registry that is not there", 8*time.Second, func(n *node, p *api.DeployPayload) {
 		p.Image = "127.0.0.1:1/nothing:1"
-	}, "the registry of image 127.0.0.1:1/nothing:1 cannot be reached", "revision 1 runs on")
+	}, "cannot reach the registry for image 127.0.0.1:1/nothing:1", "revision 1 runs on")
 	b.failsAndKeeps(t, "what is no image", time.Minute, func(n *node, p *api.DeployPayload) {
 		p.Image = "../containers/json"
-	}, "is not the name of an image", "revision 1 runs on")
+	}, "invalid image reference", "revision 1 runs on")
 }
 
 // failsAndKeeps deploys a revision that runs and then one that is spoilt.

@@ -104,7 +104,7 @@ func TestUnsafeArchive(t *testing.T) {
 	b := bare(t)
 	for name, file := range map[string]archiveFile{
 		"(..)":          pack(t, map[string]string{"../out": "x"}),
-		"neither a tar": archiveFile(strings.Repeat("hello", 300)),
+		"not a valid tar": archiveFile(strings.Repeat("hello", 300)),
 	} {
 		b.archive = file
 		n := b.alone(t)

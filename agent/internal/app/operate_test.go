@@ -232,7 +232,7 @@ func TestWithoutEngine(t *testing.T) {
 		socket := filepath.Join(t.TempDir(), "docker.sock")
 		s := service(t, socket)
 		_, err := s.Deploy(t.Context(), payload)
-		hasWords(t, err, "deploy revision 1 of web", "there is no Docker engine at unix://"+socket, "install Docker")
+		hasWords(t, err, "deploy revision 1 of web", "no Docker engine at unix://"+socket, "install Docker")
 		if _, silent := s.Observe(t.Context()); silent[api.RuntimeDocker] == nil || len(silent) != 1 {
 			t.Errorf("without an engine silent are %v", silent)
 		}

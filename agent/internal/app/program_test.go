@@ -91,10 +91,10 @@ func TestProgram(t *testing.T) {
 		n := b.node(t)
 		for program, words := range map[string]string{
 			"./nothing":        "start ./nothing: no such file",
-			"nothing":          "there is no program nothing",
-			"program":          "to run the file of the archive, write ./program",
+			"nothing":          "executable nothing not found",
+			"program":          "use ./program to run the file from the archive",
 			"./page":           "permission denied",
-			"./page/hello.txt": "it is no program for this machine",
+			"./page/hello.txt": "not an executable for this platform",
 			"../../lock":       "no such file",
 		} {
 			p := n.next()
@@ -341,7 +341,7 @@ func TestProgramWithDamagedFiles(t *testing.T) {
 					t.Fatal(err)
 				}
 				all, silent := n.Observe(n.ctx)
-				if len(silent) != 0 || len(all) != 1 || !strings.Contains(strings.Join(all[0].Instance.Notes, " "), "damaged") {
+				if len(silent) != 0 || len(all) != 1 || !strings.Contains(strings.Join(all[0].Instance.Notes, " "), "corrupt") {
 					t.Errorf("it sees %+v, %v", all, silent)
 				}
 				next := n.server("two")

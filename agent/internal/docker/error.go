@@ -92,7 +92,7 @@ func (d *Driver) dialError(err error) *Error {
 			"run the agent as root or add its user to the socket's group", d.host)}
 	case errors.Is(err, fs.ErrNotExist):
 		return &Error{Unavailable, fmt.Sprintf(
-			"no Docker engine at %s: install and start Docker, or set DOCKER_HOST", d.host)}
+			"no Docker engine at %s: install Docker and start it, or set DOCKER_HOST", d.host)}
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return &Error{Unavailable, fmt.Sprintf(
 			"the Docker engine at %s is not running: start it", d.host)}

@@ -277,7 +277,7 @@ func TestUnwritableFolder(t *testing.T) {
 		_, err = filler.Write(make([]byte, 4096))
 	}
 	p.must(filler.Close())
-	if _, err := state.Open(dir, clock, nil); err == nil || !strings.Contains(err.Error(), "cannot be written") {
+	if _, err := state.Open(dir, clock, nil); err == nil || !strings.Contains(err.Error(), "is not writable") {
 		t.Errorf("on a full disk: %v", err)
 	}
 	for name, do := range map[string]func() error{
@@ -293,7 +293,7 @@ func TestUnwritableFolder(t *testing.T) {
 	p.is(id)
 	p.must(os.Remove(p.Path("filler")))
 	durabletest.ReadOnly(t, dir)
-	if _, err := state.Open(dir, clock, nil); err == nil || !strings.Contains(err.Error(), "cannot be written") {
+	if _, err := state.Open(dir, clock, nil); err == nil || !strings.Contains(err.Error(), "is not writable") {
 		t.Errorf("on a read-only disk: %v", err)
 	}
 	if got, err := state.OpenReadOnly(dir, clock, nil).Identity(); err != nil || got.Certificate != id.Certificate {
