@@ -204,12 +204,12 @@ func TestSendCommand(t *testing.T) {
 	} {
 		f.requests = nil
 		code, out, errOut := f.run(line + args)
-		if code != 0 || errOut != "" || !strings.Contains(out, "state:          queued\n") || f.requests[0] != "POST /api/v1/commands "+want {
+		if code != 0 || errOut != "" || !strings.Contains(out, "state:         queued\n") || f.requests[0] != "POST /api/v1/commands "+want {
 			t.Errorf("%s: exit %d, sent %s\n%s%s", args, code, f.requests, out, errOut)
 		}
 	}
 	code, out, errOut := f.run(line + "{} --wait 30s")
-	if code != 1 || !strings.Contains(out, "state:          failed\n") || !strings.HasSuffix(errOut, "beckon: command "+idCmd2+" did not succeed on web-2 (failed)\n") {
+	if code != 1 || !strings.Contains(out, "state:         failed\n") || !strings.HasSuffix(errOut, "beckon: command "+idCmd2+" did not succeed on web-2 (failed)\n") {
 		t.Errorf("failed: exit %d\n%s%s", code, out, errOut)
 	}
 	code, _, errOut = f.run(line + "{} --wait 300ms")

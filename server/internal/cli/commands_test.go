@@ -74,7 +74,7 @@ func TestNodes(t *testing.T) {
 		"NODE                                       STATUS   PRESENCE  LAST SEEN  CPU  MEMORY  DISK  AGENT  PLATFORM     LABELS",
 		"web-1                                      active   online    4s ago     12%  26%     25%   0.1.0  linux/amd64  role=web, zone=a",
 		"web-2                                      active   offline   3m ago     -    -       -     -      -            -",
-		"node_019ad5a0-0000-7000-8000-000000000009  pending  -             -       -    -       -     -      -            -"), "")
+		"node_019ad5a0-0000-7000-8000-000000000009  pending  -         -          -    -       -     -      -            -"), "")
 	if want := "GET /api/v1/nodes?limit=100&status=active"; f.requests[0] != want {
 		t.Errorf("sent %s, want %s", f.requests[0], want)
 	}
@@ -103,8 +103,8 @@ func TestNodes(t *testing.T) {
 		"created:              2026-11-28 10:00:00 UTC (2d ago)",
 		"joined:               2026-11-28 11:00:00 UTC (2d ago)",
 		"",
-		"CONDITION           STATUS   REASON       SINCE   MESSAGE",
-		"Connected           True     Polling      1m ago  stream blocked by proxy",
+		"CONDITION          STATUS   REASON       SINCE   MESSAGE",
+		"Connected          True     Polling      1m ago  stream blocked by proxy",
 		"ClockSynchronized  Unknown  NotReported  -       -",
 		"",
 		"INSTANCE                                                        CPU CORES  MEMORY   LIMIT    RESTARTS  STARTED",
@@ -137,10 +137,10 @@ func TestApproval(t *testing.T) {
 	stub(f, api.GetStatus, api.Status{Awaiting: 2})
 
 	for _, want := range []string{
-		"status:                awaiting_approval; read the code on the machine, then run: beckon node approve web-1 --code CODE\n",
-		"status:                awaiting_approval, locked after too many incorrect codes; revoke the node and join again with a new token\n",
+		"status:               awaiting_approval; read the code on the machine, then run: beckon node approve web-1 --code CODE\n",
+		"status:               awaiting_approval, locked after too many incorrect codes; revoke the node and join again with a new token\n",
 	} {
-		if code, out, errOut := f.run("node show web-1"); code != 0 || !strings.Contains(out, want) || !strings.Contains(out, "presence:              online") {
+		if code, out, errOut := f.run("node show web-1"); code != 0 || !strings.Contains(out, want) || !strings.Contains(out, "presence:             online") {
 			t.Errorf("want %s, got exit %d\n%s%s", want, code, out, errOut)
 		}
 	}
