@@ -11,17 +11,19 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// crowd is nodes with one label.
-func crowd(t *testing.T, f *servertest.Fleet, n int) (all []*servertest.Agent) {
+// joinWebNodes joins and returns n nodes labeled role=web. It also joins one
+// unlabeled node.
+func joinWebNodes(t *testing.T, f *servertest.Fleet, n int) (agents []*servertest.Agent) {
 	for i := range n {
-		all = append(all, f.JoinWith(t, api.CreateJoinTokenRequest{Name: fmt.Sprintf("web-%02d", i), Labels: api.Labels{"role": "web"}}, api.JoinRequest{}))
+		agents = append(agents, f.JoinWith(t, api.CreateJoinTokenRequest{Name: fmt.Sprintf("web-%02d", i), Labels: api.Labels{"role": "web"}}, api.JoinRequest{}))
 	}
 	f.Join(t, "other")
-	return all
+	return agents
 }
 
-// stopAll is a batch for a crowd.
-func stopAll(t *testing.T, f *servertest.Fleet, req api.CreateBatchRequest) api.Batch {
+// createStopBatch creates a batch of stop commands for the nodes labeled
+// role=web.
+func createStopBatch(t *testing.T, f *servertest.Fleet, req api.CreateBatchRequest) api.Batch {
 	t.Helper()
 	req.Labels, req.Kind, req.Payload = api.Labels{"role": "web"}, "stop", json.RawMessage(`{"app_id": "app_1", "app": "web"}`)
 	b, err := f.Commands.CreateBatch(t.Context(), req)
@@ -31,8 +33,8 @@ func stopAll(t *testing.T, f *servertest.Fleet, req api.CreateBatchRequest) api.
 	return b.Batch
 }
 
-// delivered is the commands that an agent finds.
-func delivered(t *testing.T, a *servertest.Agent) []api.CommandStatus {
+// fetchDelivered fetches the agent's commands and returns their statuses.
+func fetchDelivered(t *testing.T, a *servertest.Agent) []api.CommandStatus {
 	t.Helper()
 	a.Fetch(t)
 	page, err := a.Commands.List(t.Context(), api.ListCommandsRequest{Node: a.ID, State: api.Delivered})
@@ -42,17 +44,18 @@ func delivered(t *testing.T, a *servertest.Agent) []api.CommandStatus {
 	return page.Items
 }
 
-// work has an agent carry out what it finds, and counts it.
-func work(t *testing.T, a *servertest.Agent, status api.Outcome) int {
+// runPending runs the agent's pending commands with the given outcome and
+// returns how many there were.
+func runPending(t *testing.T, a *servertest.Agent, status api.Outcome) int {
 	t.Helper()
-	found := delivered(t, a)
-	for _, c := range found {
+	commands := fetchDelivered(t, a)
+	for _, c := range commands {
 		a.Run(t, c.ID, api.Result{Status: status})
 	}
-	return len(found)
+	return len(commands)
 }
 
-func batch(t *testing.T, f *servertest.Fleet, id string) api.Batch {
+func getBatch(t *testing.T, f *servertest.Fleet, id string) api.Batch {
 	t.Helper()
 	b, err := f.Commands.GetBatch(t.Context(), api.BatchRequest{ID: id})
 	if err != nil {
@@ -64,45 +67,44 @@ func batch(t *testing.T, f *servertest.Fleet, id string) api.Batch {
 func wantBatch(t *testing.T, b api.Batch, state api.BatchState, waiting int, commands map[api.State]int) {
 	t.Helper()
 	if b.State != state || b.Waiting != waiting || fmt.Sprint(b.Commands) != fmt.Sprint(commands) || (b.EndedAt != nil) != state.Terminal() {
-		t.Errorf("the batch is %s with %d nodes waiting, commands %v, ended %v; want %s, %d, %v", b.State, b.Waiting, b.Commands, b.EndedAt, state, waiting, commands)
+		t.Errorf("batch = %s, %d waiting, commands %v, ended at %v; want %s, %d, %v", b.State, b.Waiting, b.Commands, b.EndedAt, state, waiting, commands)
 	}
 }
 
-// No more commands are open than the batch allows, and each node gets one.
-func TestBatchGoesInSteps(t *testing.T) {
+func TestBatchRespectsMaxParallel(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		all := crowd(t, f, 5)
-		b := stopAll(t, f, api.CreateBatchRequest{MaxParallel: 2})
+		agents := joinWebNodes(t, f, 5)
+		b := createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 2})
 		wantBatch(t, b, api.BatchRunning, 3, map[api.State]int{api.Queued: 2})
-		for done := 0; done < len(all); {
-			for _, a := range all {
-				done += work(t, a, api.OutcomeSucceeded)
-				now := batch(t, f, b.ID)
-				if open := now.Nodes - now.Waiting - now.Commands[api.Succeeded]; open > 2 || now.Nodes != 5 {
-					t.Fatalf("%d commands of %d are open", open, now.Nodes)
+		for done := 0; done < len(agents); {
+			for _, a := range agents {
+				done += runPending(t, a, api.OutcomeSucceeded)
+				current := getBatch(t, f, b.ID)
+				if open := current.Nodes - current.Waiting - current.Commands[api.Succeeded]; open > 2 || current.Nodes != 5 {
+					t.Fatalf("got %d open commands and %d nodes, want at most 2 and exactly 5", open, current.Nodes)
 				}
 			}
 		}
-		wantBatch(t, batch(t, f, b.ID), api.BatchDone, 0, map[api.State]int{api.Succeeded: 5})
+		wantBatch(t, getBatch(t, f, b.ID), api.BatchDone, 0, map[api.State]int{api.Succeeded: 5})
 		page, err := f.Commands.List(t.Context(), api.ListCommandsRequest{Batch: b.ID})
 		if err != nil || len(page.Items) != 5 || page.Items[0].BatchID != b.ID {
-			t.Errorf("its commands are %+v, %v", page.Items, err)
+			t.Errorf("List() = %+v, %v; want the batch's 5 commands", page.Items, err)
 		}
 		_, err = f.Commands.CancelBatch(t.Context(), api.ChangeBatchRequest{ID: b.ID})
-		servertest.WantCode(t, "a cancel after its end", err, api.BatchFinished)
+		servertest.WantCode(t, "canceling a finished batch", err, api.BatchFinished)
 	})
 }
 
-// Failures pause it; what failed before it was resumed does not pause it again.
-func TestBatchPauses(t *testing.T) {
+// Failures from before a batch was resumed do not count toward the next pause.
+func TestBatchPausesAtMaxFailures(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		all := crowd(t, f, 6)
-		b := stopAll(t, f, api.CreateBatchRequest{MaxParallel: 1, MaxFailures: 2})
-		work(t, all[0], api.OutcomeFailed)
-		work(t, all[1], api.OutcomeRejected)
-		wantBatch(t, batch(t, f, b.ID), api.BatchPaused, 4, map[api.State]int{api.Failed: 1, api.Rejected: 1})
-		if n := work(t, all[2], api.OutcomeSucceeded); n != 0 {
-			t.Errorf("a paused batch sent %d commands", n)
+		agents := joinWebNodes(t, f, 6)
+		b := createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1, MaxFailures: 2})
+		runPending(t, agents[0], api.OutcomeFailed)
+		runPending(t, agents[1], api.OutcomeRejected)
+		wantBatch(t, getBatch(t, f, b.ID), api.BatchPaused, 4, map[api.State]int{api.Failed: 1, api.Rejected: 1})
+		if n := runPending(t, agents[2], api.OutcomeSucceeded); n != 0 {
+			t.Errorf("paused batch sent %d commands, want 0", n)
 		}
 		for range 2 {
 			b, err := f.Commands.ResumeBatch(t.Context(), api.ChangeBatchRequest{ID: b.ID})
@@ -111,26 +113,27 @@ func TestBatchPauses(t *testing.T) {
 			}
 			wantBatch(t, b, api.BatchRunning, 3, map[api.State]int{api.Failed: 1, api.Rejected: 1, api.Queued: 1})
 		}
-		work(t, all[2], api.OutcomeFailed)
-		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: all[4].ID}); err != nil {
+		runPending(t, agents[2], api.OutcomeFailed)
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: agents[4].ID}); err != nil {
 			t.Fatal(err)
 		}
-		work(t, all[3], api.OutcomeSucceeded) // after it comes the one that was revoked
-		wantBatch(t, batch(t, f, b.ID), api.BatchRunning, 1, map[api.State]int{api.Failed: 2, api.Rejected: 2, api.Succeeded: 1})
+		runPending(t, agents[3], api.OutcomeSucceeded) // the revoked node is next
+		wantBatch(t, getBatch(t, f, b.ID), api.BatchRunning, 1, map[api.State]int{api.Failed: 2, api.Rejected: 2, api.Succeeded: 1})
 		if err := f.Commands.Advance(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		wantBatch(t, batch(t, f, b.ID), api.BatchPaused, 1, map[api.State]int{api.Failed: 2, api.Rejected: 2, api.Succeeded: 1})
+		wantBatch(t, getBatch(t, f, b.ID), api.BatchPaused, 1, map[api.State]int{api.Failed: 2, api.Rejected: 2, api.Succeeded: 1})
 	})
 }
 
-// A cancel ends what no agent has taken; the rest says how it went.
-func TestBatchIsCanceled(t *testing.T) {
+// Canceling a batch cancels its unacked commands. Acked ones still report
+// results.
+func TestCancelBatch(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		all := crowd(t, f, 4)
-		b := stopAll(t, f, api.CreateBatchRequest{MaxParallel: 3})
-		taken := delivered(t, all[0])[0].ID
-		if err := all[0].Ack(t, taken); err != nil {
+		agents := joinWebNodes(t, f, 4)
+		b := createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 3})
+		acked := fetchDelivered(t, agents[0])[0].ID
+		if err := agents[0].Ack(t, acked); err != nil {
 			t.Fatal(err)
 		}
 		for range 2 {
@@ -140,72 +143,69 @@ func TestBatchIsCanceled(t *testing.T) {
 			}
 			wantBatch(t, b, api.BatchCanceled, 1, map[api.State]int{api.Acked: 1, api.Canceled: 2})
 		}
-		all[0].Run(t, taken, api.Result{Status: api.OutcomeSucceeded})
-		wantBatch(t, batch(t, f, b.ID), api.BatchCanceled, 1, map[api.State]int{api.Succeeded: 1, api.Canceled: 2})
+		agents[0].Run(t, acked, api.Result{Status: api.OutcomeSucceeded})
+		wantBatch(t, getBatch(t, f, b.ID), api.BatchCanceled, 1, map[api.State]int{api.Succeeded: 1, api.Canceled: 2})
 	})
 }
 
-// Nodes that come while it runs have the command too, where that was asked for; and a
-// server that ended in the middle goes on.
-func TestBatchForLateJoiners(t *testing.T) {
+// With LateJoiners, nodes that join during a batch get the command too, even
+// after a server restart.
+func TestBatchIncludesLateJoiners(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		crowd(t, f, 2)
-		with, without := stopAll(t, f, api.CreateBatchRequest{LateJoiners: true}), stopAll(t, f, api.CreateBatchRequest{})
+		joinWebNodes(t, f, 2)
+		with, without := createStopBatch(t, f, api.CreateBatchRequest{LateJoiners: true}), createStopBatch(t, f, api.CreateBatchRequest{})
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "late", Labels: api.Labels{"role": "web", "zone": "a"}}, api.JoinRequest{})
 		for range 2 {
 			if err := f.Restarted().Commands.Advance(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		wantBatch(t, batch(t, f, with.ID), api.BatchRunning, 0, map[api.State]int{api.Queued: 3})
-		wantBatch(t, batch(t, f, without.ID), api.BatchRunning, 0, map[api.State]int{api.Queued: 2})
+		wantBatch(t, getBatch(t, f, with.ID), api.BatchRunning, 0, map[api.State]int{api.Queued: 3})
+		wantBatch(t, getBatch(t, f, without.ID), api.BatchRunning, 0, map[api.State]int{api.Queued: 2})
 		_, err := f.Commands.CreateBatch(t.Context(), api.CreateBatchRequest{
 			Labels: api.Labels{"role": "none"}, Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
 		})
-		servertest.WantCode(t, "for nobody", err, api.NoNodeMatches)
+		servertest.WantCode(t, "no matching nodes", err, api.NoNodeMatches)
 		page, err := f.Commands.ListBatches(t.Context(), api.ListBatchesRequest{PageRequest: api.PageRequest{Limit: 1}})
 		if err != nil || len(page.Items) != 1 || page.Items[0].ID != without.ID || page.Next != without.ID {
-			t.Errorf("the newest is %+v, %v", page, err)
+			t.Errorf("ListBatches() = %+v, %v; want the newest batch and a cursor", page, err)
 		}
 	})
 }
 
-// A batch that ends while somebody looks for nodes that came late takes none of them: its
-// command would never be sent.
-func TestBatchEndsBeforeLateJoiners(t *testing.T) {
+// A batch that finishes while Advance is running must not gain nodes, because
+// their commands would never be sent.
+func TestFinishedBatchIgnoresLateJoiners(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		a := crowd(t, f, 1)[0]
-		b := stopAll(t, f, api.CreateBatchRequest{LateJoiners: true})
+		a := joinWebNodes(t, f, 1)[0]
+		b := createStopBatch(t, f, api.CreateBatchRequest{LateJoiners: true})
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "late", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
-		work(t, a, api.OutcomeSucceeded)
-		if err := f.Commands.InviteLate(t.Context(), b); err != nil {
+		runPending(t, a, api.OutcomeSucceeded)
+		if err := f.Commands.AddLateJoiners(t.Context(), b); err != nil {
 			t.Fatal(err)
 		}
-		wantBatch(t, batch(t, f, b.ID), api.BatchDone, 0, map[api.State]int{api.Succeeded: 1})
+		wantBatch(t, getBatch(t, f, b.ID), api.BatchDone, 0, map[api.State]int{api.Succeeded: 1})
 	})
 }
 
-// A batch that cannot go on, as of a kind that this version does not know, holds up no
-// other.
-func TestBatchThatIsStuck(t *testing.T) {
+func TestFailingBatchDoesNotBlockOthers(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		crowd(t, f, 2)
-		stuck, well := stopAll(t, f, api.CreateBatchRequest{MaxParallel: 1}), stopAll(t, f, api.CreateBatchRequest{MaxParallel: 1})
+		joinWebNodes(t, f, 2)
+		stuck, healthy := createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1}), createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1})
 		f.Exec(t, `UPDATE batches SET max_parallel = 0`)
-		f.Exec(t, `UPDATE batches SET kind = 'bygone' WHERE id = $1`, stuck.ID)
+		f.Exec(t, `UPDATE batches SET kind = 'unsupported' WHERE id = $1`, stuck.ID)
 		if err := f.Commands.Advance(t.Context()); err == nil {
-			t.Error("nobody is told")
+			t.Error("Advance() = nil, want an error for the unsupported kind")
 		}
-		wantBatch(t, batch(t, f, well.ID), api.BatchRunning, 0, map[api.State]int{api.Queued: 2})
+		wantBatch(t, getBatch(t, f, healthy.ID), api.BatchRunning, 0, map[api.State]int{api.Queued: 2})
 	})
 }
 
-// Who waits is answered when the last command has ended.
-func TestBatchIsAwaited(t *testing.T) {
+func TestCreateBatchWaitsForCompletion(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
-		a := crowd(t, f, 1)[0]
+		a := joinWebNodes(t, f, 1)[0]
 		done := make(chan api.CreateBatchResponse)
-		began := time.Now()
+		start := time.Now()
 		go func() {
 			res, err := f.Commands.CreateBatch(t.Context(), api.CreateBatchRequest{
 				WriteOptions: api.WriteOptions{Wait: 30}, Labels: api.Labels{"role": "web"}, Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
@@ -217,10 +217,10 @@ func TestBatchIsAwaited(t *testing.T) {
 		}()
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		work(t, a, api.OutcomeSucceeded)
+		runPending(t, a, api.OutcomeSucceeded)
 		res := <-done
-		if res.HTTPStatus() != 200 || time.Since(began) != 10*time.Second {
-			t.Errorf("after %s it is %d: %+v", time.Since(began), res.HTTPStatus(), res.Batch)
+		if res.HTTPStatus() != 200 || time.Since(start) != 10*time.Second {
+			t.Errorf("CreateBatch() returned after %s with status %d, want 10s and 200: %+v", time.Since(start), res.HTTPStatus(), res.Batch)
 		}
 	})
 }

@@ -1,5 +1,6 @@
-// Package command is the queue: what was asked of a node, and what is known of
-// the answer (PROTOCOL.md section 6).
+// Package command implements the per-node command queues and batches. It tracks
+// each command through delivery, acknowledgement and result. See PROTOCOL.md,
+// "Commands".
 package command
 
 import (
@@ -86,7 +87,8 @@ func New(cfg Config) (*Service, error) {
 	}, nil
 }
 
-// Command is a row of the queue.
+// Command is a row of the commands table. Times are Unix milliseconds, or 0 if
+// unset. Payload, Result and LateResult are JSON.
 type Command struct {
 	ID, NodeID, Node, Kind string
 	Seq                    int64
@@ -100,12 +102,14 @@ type Command struct {
 	AckedBy                string
 	EndedAt                int64
 	Result, LateResult     string
-	AskedBy                string
-	Trace, TraceAbove      trace.Context
+	RequestedBy            string
+	Trace, ParentTrace     trace.Context
 }
 
-// isOpen is a command that has not ended. In these very words SQLite finds the index of
-// those: what asks for some of them says so beside it, or reads all that a node ever had.
+// isOpen matches commands that are not in a terminal state. SQLite uses the
+// partial index of open commands only if a query contains this exact
+// expression, so narrower queries must include it too or they scan the node's
+// whole history.
 const isOpen = `c.state IN ('queued', 'delivered', 'acked')`
 
 const selectCommands = `
@@ -117,14 +121,14 @@ const selectCommands = `
 func scan(row store.Scanner) (c Command, err error) {
 	err = row.Scan(&c.ID, &c.NodeID, &c.Node, &c.Kind, &c.Seq, &c.Payload, &c.AppID, &c.BatchID, &c.State, &c.Reason, &c.CreatedAt, &c.ExpiresAt,
 		&c.StartBy, &c.DeliveredAt, &c.AckedAt, &c.AckedBy, &c.EndedAt, &c.Result, &c.LateResult,
-		&c.AskedBy, &c.Trace.Parent, &c.TraceAbove.Parent, &c.Trace.State)
+		&c.RequestedBy, &c.Trace.Parent, &c.ParentTrace.Parent, &c.Trace.State)
 	return c, err
 }
 
 func get(tx *store.Tx, id string) (Command, error) {
 	c, err := scan(tx.QueryRow(selectCommands+`WHERE c.id = $1`, id))
 	if errors.Is(err, sql.ErrNoRows) {
-		return c, api.Errorf(api.NotFound, "there is no command %q", id)
+		return c, api.Errorf(api.NotFound, "command %q not found", id)
 	}
 	if err != nil {
 		return c, fmt.Errorf("read command: %w", err)
@@ -132,17 +136,17 @@ func get(tx *store.Tx, id string) (Command, error) {
 	return c, nil
 }
 
-// ofNode is get for an agent: a command of another node is none.
-func ofNode(tx *store.Tx, id, node string) (Command, error) {
+// getForNode is like get but treats another node's command as not found.
+func getForNode(tx *store.Tx, id, nodeID string) (Command, error) {
 	c, err := get(tx, id)
-	if err == nil && c.NodeID != node {
-		return c, api.Errorf(api.NotFound, "there is no command %q", id)
+	if err == nil && c.NodeID != nodeID {
+		return c, api.Errorf(api.NotFound, "command %q not found", id)
 	}
 	return c, err
 }
 
-// document is the signed text. It is made anew for each delivery, of what the
-// row holds, and is the same each time.
+// document returns the JSON that is signed and sent to the agent. It is
+// identical for every delivery.
 func (c Command) document() ([]byte, error) {
 	return json.Marshal(api.Command{
 		ID:        c.ID,
@@ -154,17 +158,17 @@ func (c Command) document() ([]byte, error) {
 	})
 }
 
-// status is what operators see of c.
+// status returns c as shown in the operator API.
 func (s *Service) status(tx *store.Tx, c Command) (api.CommandStatus, error) {
 	status := api.CommandStatus{
 		ID: c.ID, NodeID: c.NodeID, Node: c.Node, Seq: c.Seq, BatchID: c.BatchID, Kind: c.Kind, Payload: json.RawMessage(c.Payload),
 		State: c.State, Reason: c.Reason, NeverRan: c.State.NeverRan(),
-		RequestedBy: c.AskedBy, TraceParent: c.Trace.Parent, CreatedAt: *store.Time(c.CreatedAt), ExpiresAt: *store.Time(c.ExpiresAt),
+		RequestedBy: c.RequestedBy, TraceParent: c.Trace.Parent, CreatedAt: *store.Time(c.CreatedAt), ExpiresAt: *store.Time(c.ExpiresAt),
 		DeliveredAt: store.Time(c.DeliveredAt), AckedAt: store.Time(c.AckedAt), EndedAt: store.Time(c.EndedAt),
 	}
 	var err error
 	if c.State.Terminal() {
-		if text := c.Result + c.LateResult; text != "" { // never both
+		if text := c.Result + c.LateResult; text != "" { // at most one is set
 			err = json.Unmarshal([]byte(text), &status.Result)
 		}
 		return status, err
@@ -174,7 +178,7 @@ func (s *Service) status(tx *store.Tx, c Command) (api.CommandStatus, error) {
 	}
 	err = tx.QueryRow(`SELECT COUNT(*) FROM commands c WHERE c.node_id = $1 AND `+isOpen+` AND c.state <> 'acked' AND c.seq <= $2`, c.NodeID, c.Seq).Scan(&status.Position)
 	if err != nil {
-		return status, fmt.Errorf("find place in queue: %w", err)
+		return status, fmt.Errorf("read queue position: %w", err)
 	}
 	return status, nil
 }

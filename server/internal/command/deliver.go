@@ -16,41 +16,41 @@ import (
 )
 
 const (
-	maxFetch  = 50                   // commands in one answer
-	maxAnswer = api.MaxBody - 4<<10  // bytes of them; the rest is the frame
-	maxItem   = api.MaxBody - 64<<10 // bytes of one: escaping can make much of little
+	maxFetch         = 50                   // commands per response
+	maxResponseBytes = api.MaxBody - 4<<10  // total size of commands; leaves room for the other fields
+	maxItemBytes     = api.MaxBody - 64<<10 // size of one command after JSON escaping
 )
 
-// Fetch is api.Commands. What it returns is delivered, and that is durable
-// before the answer goes out.
+// Fetch implements [api.FetchCommands]. It durably marks the commands as
+// delivered before returning them. See PROTOCOL.md, "Fetch".
 func (s *Service) Fetch(ctx context.Context, req api.CommandsRequest) (res api.CommandsResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	limit := req.Limit
 	if limit <= 0 || limit > maxFetch {
 		limit = maxFetch
 	}
-	var some []Command
+	var commands []Command
 	read := func(tx *store.Tx) error {
-		some, res, err = s.pending(tx, caller.Node, req.After, limit)
+		commands, res, err = s.pendingPage(tx, caller.Node, req.After, limit)
 		return err
 	}
-	// An empty queue is the usual answer, and costs no write.
-	if err := s.store.View(ctx, read); err != nil || !slices.ContainsFunc(some, queued) {
+	// Avoid a write transaction in the common case that nothing new is queued.
+	if err := s.store.View(ctx, read); err != nil || !slices.ContainsFunc(commands, isQueued) {
 		return res, err
 	}
 	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		if err := read(tx); err != nil {
 			return err
 		}
-		for i, c := range some {
-			if !queued(c) {
+		for i, c := range commands {
+			if !isQueued(c) {
 				continue
 			}
-			if err := s.move(tx, c, api.Delivered, change{}); err != nil {
+			if err := s.transition(tx, c, api.Delivered, transitionData{}); err != nil {
 				return err
 			}
 			c.State = api.Delivered
-			if res.Commands[i], err = s.item(c); err != nil {
+			if res.Commands[i], err = s.encodeItem(c); err != nil {
 				return err
 			}
 		}
@@ -63,10 +63,11 @@ func (s *Service) Fetch(ctx context.Context, req api.CommandsRequest) (res api.C
 	return res, nil
 }
 
-func queued(c Command) bool { return c.State == api.Queued }
+func isQueued(c Command) bool { return c.State == api.Queued }
 
-// pending is the answer as things stand: as much as fits into one.
-func (s *Service) pending(tx *store.Tx, nodeID string, after int64, limit int) (some []Command, res api.CommandsResponse, err error) {
+// pendingPage returns as many pending commands as fit in one response, and that
+// response.
+func (s *Service) pendingPage(tx *store.Tx, nodeID string, after int64, limit int) (commands []Command, res api.CommandsResponse, err error) {
 	res.Commands = []json.RawMessage{}
 	list, err := s.listPending(tx, nodeID, after, limit+1)
 	if err != nil {
@@ -77,11 +78,11 @@ func (s *Service) pending(tx *store.Tx, nodeID string, after int64, limit int) (
 	}
 	size := 0
 	for i, c := range list {
-		item, err := s.item(c)
+		item, err := s.encodeItem(c)
 		if err != nil {
 			return nil, res, err
 		}
-		if size += len(item) + 1; i == limit || size > maxAnswer {
+		if size += len(item) + 1; i == limit || size > maxResponseBytes {
 			res.More = true
 			return list[:i], res, nil
 		}
@@ -102,37 +103,42 @@ func (s *Service) listPending(tx *store.Tx, nodeID string, after int64, limit in
 	return store.Collect(rows, scan)
 }
 
-func (s *Service) item(c Command) (json.RawMessage, error) {
-	text, err := c.document()
+func (s *Service) encodeItem(c Command) (json.RawMessage, error) {
+	encoded, err := c.document()
 	if err != nil {
 		return nil, fmt.Errorf("encode command: %w", err)
 	}
-	item := api.CommandItem{Envelope: s.authority.Signer().Sign(seal.TagCommand, c.NodeID, c.Seq, text), State: c.State}
+	item := api.CommandItem{Envelope: s.authority.Signer().Sign(seal.TagCommand, c.NodeID, c.Seq, encoded), State: c.State}
 	if c.Trace.Parent != "" {
 		item.Trace = &api.Trace{Parent: c.Trace.Parent, State: c.Trace.State}
 	}
 	return json.Marshal(item)
 }
 
-// Ack is api.Ack, the commit point: expiry is judged here, once, and after a
-// yes the server neither expires nor cancels the command any more.
+// Ack records that the calling agent has journaled the command and permits it
+// to run. After that, the command can no longer expire or be canceled. Ack is
+// idempotent for the same agent process and for restarts that keep its journal.
+//
+// It returns [api.CommandExpired], [api.CommandCanceled], [api.CommandLost],
+// [api.CommandFinished] or [api.AckedElsewhere] if the command must not run.
+// See PROTOCOL.md, "Acknowledgement".
 func (s *Service) Ack(ctx context.Context, req api.AckRequest) (res api.AckResponse, err error) {
-	caller, err := instance(ctx)
+	caller, err := requireSession(ctx)
 	if err != nil {
 		return res, err
 	}
-	var refused error // not returned inside: what is expired must be stored
+	var rejection error // returned after the commit, so that an expiry is stored
 	err = s.store.Update(ctx, func(tx *store.Tx) error {
-		refused = nil
-		c, err := ofNode(tx, req.ID, caller.Node)
+		rejection = nil
+		c, err := getForNode(tx, req.ID, caller.Node)
 		if err != nil {
 			return err
 		}
-		res.Sealed, refused, err = s.ack(tx, c, caller)
+		res.Sealed, rejection, err = s.ack(tx, c, caller)
 		return err
 	})
 	if err == nil {
-		err = refused
+		err = rejection
 	}
 	if err != nil {
 		return api.AckResponse{}, err
@@ -142,34 +148,34 @@ func (s *Service) Ack(ctx context.Context, req api.AckRequest) (res api.AckRespo
 	return res, nil
 }
 
-// instance is the caller, who must say which process of its node it is: of two
-// only one may run a command.
-func instance(ctx context.Context) (auth.Caller, error) {
+// requireSession returns the caller, or an error if it sent no session ID. The
+// ID ensures that only one of a node's agent processes runs a command.
+func requireSession(ctx context.Context) (auth.Caller, error) {
 	caller := auth.CallerFrom(ctx)
 	if caller.Session == (api.AgentSession{}) {
-		return caller, api.Errorf(api.Invalid, "this call needs %s: <epoch>.<starts>.<random>", api.HeaderAgentSession)
+		return caller, api.Errorf(api.Invalid, "missing header %s (format: <epoch>.<starts>.<random>)", api.HeaderAgentSession)
 	}
 	return caller, nil
 }
 
-func (s *Service) ack(tx *store.Tx, c Command, caller auth.Caller) (sealed []byte, refused, err error) {
+func (s *Service) ack(tx *store.Tx, c Command, caller auth.Caller) (sealed []byte, rejection, err error) {
 	switch c.State {
 	case api.Acked:
-		if refused, err = s.ackAgain(tx, c, caller.Session); refused != nil || err != nil {
-			return nil, refused, err
+		if rejection, err = s.ackAgain(tx, c, caller.Session); rejection != nil || err != nil {
+			return nil, rejection, err
 		}
 	case api.Queued, api.Delivered:
 		if millis(tx.Now) >= c.ExpiresAt {
-			ended, err := s.callOff(tx, c, api.Expired, "not_delivered")
-			return nil, gone(ended, c), err
+			state, err := s.abortUnacked(tx, c, api.Expired, "not_delivered")
+			return nil, terminalAckError(state, c), err
 		}
 	default:
-		return nil, gone(c.State, c), nil
+		return nil, terminalAckError(c.State, c), nil
 	}
 	sealed, err = s.secrets.SealSecrets(tx, c, caller)
-	if lack, ok := errors.AsType[*api.Error](err); ok && lack.NextAction() == api.ActionGiveUp { // else it is asked again
-		refused, err = s.withhold(tx, c, lack)
-		return nil, refused, err
+	if cause, ok := errors.AsType[*api.Error](err); ok && cause.NextAction() == api.ActionGiveUp { // the agent retries other errors
+		rejection, err = s.abortForSecrets(tx, c, cause)
+		return nil, rejection, err
 	}
 	if err == nil && c.State != api.Acked {
 		err = s.catchUp(tx, &c, api.Succeeded, caller.Session)
@@ -177,71 +183,75 @@ func (s *Service) ack(tx *store.Tx, c Command, caller auth.Caller) (sealed []byt
 	return sealed, nil, err
 }
 
-// withhold ends a command that cannot have the secrets it needs. One that was not
-// acked before has never run.
-func (s *Service) withhold(tx *store.Tx, c Command, lack *api.Error) (refused, err error) {
+// abortForSecrets terminates a command whose secrets are unavailable. It is
+// canceled if it was never acked, and lost otherwise.
+func (s *Service) abortForSecrets(tx *store.Tx, c Command, cause *api.Error) (rejection, err error) {
 	if c.State != api.Acked {
-		ended, err := s.callOff(tx, c, api.Canceled, string(lack.Code))
-		return gone(ended, c), err
+		state, err := s.abortUnacked(tx, c, api.Canceled, string(cause.Code))
+		return terminalAckError(state, c), err
 	}
-	if err := s.changed(tx, c.NodeID); err != nil {
+	if err := s.bumpCursor(tx, c.NodeID); err != nil {
 		return nil, err
 	}
-	return gone(api.Lost, c), s.move(tx, c, api.Lost, change{reason: string(lack.Code)})
+	return terminalAckError(api.Lost, c), s.transition(tx, c, api.Lost, transitionData{reason: string(cause.Code)})
 }
 
-// ackAgain tells the same instance, or a later start on the same journal, yes
-// again; another one never.
-func (s *Service) ackAgain(tx *store.Tx, c Command, by api.AgentSession) (refused, err error) {
-	held, err := api.ParseAgentSession(c.AckedBy)
+// ackAgain handles the ack of a command that is already acked. It accepts only
+// the same session or a later start on the same journal.
+func (s *Service) ackAgain(tx *store.Tx, c Command, session api.AgentSession) (rejection, err error) {
+	ackedBy, err := api.ParseAgentSession(c.AckedBy)
 	if err != nil {
-		return nil, fmt.Errorf("read acking instance: %w", err)
+		return nil, fmt.Errorf("parse acking session: %w", err)
 	}
-	if !by.Inherits(held) {
-		return api.Errorf(api.AckedElsewhere, "command %s was acked by another process of this node; it must not run here", c.ID), nil
+	if !session.Inherits(ackedBy) {
+		return api.Errorf(api.AckedElsewhere, "command %s was acked by another agent process; it must not run here", c.ID), nil
 	}
-	if by != held {
-		_, err = tx.Exec(`UPDATE commands SET acked_by = $2 WHERE id = $1 AND state = 'acked'`, c.ID, by.String())
+	if session != ackedBy {
+		_, err = tx.Exec(`UPDATE commands SET acked_by = $2 WHERE id = $1 AND state = 'acked'`, c.ID, session.String())
 	}
 	return nil, err
 }
 
-func gone(s api.State, c Command) error {
+// terminalAckError returns the error for an ack of a command in terminal state
+// s.
+func terminalAckError(s api.State, c Command) error {
 	switch s {
 	case api.Expired:
 		return api.Errorf(api.CommandExpired, "command %s expired before it was acked; it must not run", c.ID)
 	case api.Canceled:
 		return api.Errorf(api.CommandCanceled, "command %s was canceled; it must not run", c.ID)
 	case api.Lost, api.Abandoned:
-		return api.Errorf(api.CommandLost, "command %s was given up as %s; it must not run any more", c.ID, s)
+		return api.Errorf(api.CommandLost, "command %s was marked %s; it must not run", c.ID, s)
 	}
-	return api.Errorf(api.CommandFinished, "command %s has ended as %s; it must not run again", c.ID, s)
+	return api.Errorf(api.CommandFinished, "command %s has already finished (%s); it must not run again", c.ID, s)
 }
 
-// Result is api.PostResult. The first result stays; a command nobody can tell
-// of takes one late result, beside its state.
+// Result implements [api.PostResult]. The first result is final: resending it
+// succeeds, and a different one returns [api.ResultConflict]. A lost or
+// abandoned command accepts one late result without changing state. See
+// PROTOCOL.md, "Result".
 func (s *Service) Result(ctx context.Context, req api.ResultRequest) (res api.ResultResponse, err error) {
-	caller, err := instance(ctx)
+	caller, err := requireSession(ctx)
 	if err != nil {
 		return res, err
 	}
-	text, err := json.Marshal(req.Result)
+	encoded, err := json.Marshal(req.Result)
 	if err != nil {
 		return res, fmt.Errorf("encode result: %w", err)
 	}
 	err = s.store.Update(ctx, func(tx *store.Tx) error {
-		c, err := ofNode(tx, req.ID, caller.Node)
+		c, err := getForNode(tx, req.ID, caller.Node)
 		if api.AsError(err).Code == api.NotFound {
 			res.State = ""
 			return event.RecordFromAgent(tx, api.Event{
 				Kind: "result_for_unknown_command", NodeID: caller.Node, Subject: req.ID,
-				Message: fmt.Sprintf("a result (%s) came for a command that is not known here", req.Status),
+				Message: fmt.Sprintf("received a result (%s) for an unknown command", req.Status),
 			})
 		}
 		if err != nil {
 			return err
 		}
-		res.State, err = s.takeResult(tx, c, caller.Session, req.Result, string(text))
+		res.State, err = s.applyResult(tx, c, caller.Session, req.Result, string(encoded))
 		return err
 	})
 	if err == nil {
@@ -250,31 +260,32 @@ func (s *Service) Result(ctx context.Context, req api.ResultRequest) (res api.Re
 	return res, err
 }
 
-func (s *Service) takeResult(tx *store.Tx, c Command, by api.AgentSession, r api.Result, text string) (api.State, error) {
+func (s *Service) applyResult(tx *store.Tx, c Command, session api.AgentSession, r api.Result, encoded string) (api.State, error) {
 	to := r.Status.State()
-	if err := s.catchUp(tx, &c, to, by); err != nil {
+	if err := s.catchUp(tx, &c, to, session); err != nil {
 		return "", err
 	}
 	switch {
 	case c.State.CanTransitionTo(to):
-		return to, s.move(tx, c, to, change{reason: r.Reason, result: &r, text: text})
-	case same(c.Result, text), same(c.LateResult, text):
+		return to, s.transition(tx, c, to, transitionData{reason: r.Reason, result: &r, resultJSON: encoded})
+	case sameResult(c.Result, encoded), sameResult(c.LateResult, encoded):
 		return c.State, nil
 	case (c.State == api.Lost || c.State == api.Abandoned) && c.Result == "" && c.LateResult == "":
-		return c.State, s.keepLate(tx, c, r, text)
+		return c.State, s.saveLateResult(tx, c, r, encoded)
 	}
-	return "", api.Errorf(api.ResultConflict, "command %s has ended as %s; its first result stays", c.ID, c.State)
+	return "", api.Errorf(api.ResultConflict, "command %s has already finished (%s); its result cannot be changed", c.ID, c.State)
 }
 
-// catchUp makes the steps that a database restored from a backup has
-// forgotten: an agent acks before it runs, so its result says that it did, also
-// where it can say no more.
-func (s *Service) catchUp(tx *store.Tx, c *Command, to api.State, by api.AgentSession) error {
+// catchUp moves c through the delivered and acked states as far as is needed to
+// reach to. A database restored from a backup may lack those transitions.
+// Agents ack before they run a command, so even an "unknown" result implies an
+// ack.
+func (s *Service) catchUp(tx *store.Tx, c *Command, to api.State, session api.AgentSession) error {
 	for _, step := range []api.State{api.Delivered, api.Acked} {
 		if to != api.Lost && c.State.CanTransitionTo(to) || !c.State.CanTransitionTo(step) {
 			continue
 		}
-		if err := s.move(tx, *c, step, change{by: by.String()}); err != nil {
+		if err := s.transition(tx, *c, step, transitionData{ackedBy: session.String()}); err != nil {
 			return err
 		}
 		c.State = step
@@ -282,13 +293,13 @@ func (s *Service) catchUp(tx *store.Tx, c *Command, to api.State, by api.AgentSe
 	return nil
 }
 
-func same(kept, sent string) bool { return kept != "" && kept == sent }
+func sameResult(stored, received string) bool { return stored != "" && stored == received }
 
-// keepLate records what a lost command turned out to have done. Its state
-// stays: what was said of it was true when it was said.
-func (s *Service) keepLate(tx *store.Tx, c Command, r api.Result, text string) error {
-	if _, err := tx.Exec(`UPDATE commands SET late_result = $2 WHERE id = $1 AND late_result = ''`, c.ID, text); err != nil {
-		return fmt.Errorf("keep late result: %w", err)
+// saveLateResult stores the result of a lost or abandoned command. The state
+// does not change, because terminal states are final.
+func (s *Service) saveLateResult(tx *store.Tx, c Command, r api.Result, encoded string) error {
+	if _, err := tx.Exec(`UPDATE commands SET late_result = $2 WHERE id = $1 AND late_result = ''`, c.ID, encoded); err != nil {
+		return fmt.Errorf("store late result: %w", err)
 	}
 	err := event.Record(tx, api.Event{
 		Kind: "command_late_result", NodeID: c.NodeID, AppID: c.AppID, Subject: c.ID, Message: string(r.Status),

@@ -16,15 +16,16 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Options of a command; the zero value is usual.
-type Options struct {
-	Life    time.Duration // until it expires without an ack; api.CommandLife unless said
-	StartBy *time.Time
-	Batch   string // that it is part of
-	from    origin // of that; else it is the caller's
+// options holds the optional parameters of a new command.
+type options struct {
+	ttl     time.Duration // time allowed for the ack; 0 means api.DefaultCommandTTL
+	startBy *time.Time
+	batchID string
+	origin  origin // defaults to the current request
 }
 
-// Send is api.SendCommand: a command of a kind that is known by name only.
+// Send implements [api.SendCommand]. It queues a command and waits up to
+// req.Wait for it to finish.
 func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api.SendCommandResponse, err error) {
 	k, err := api.LookupKind(req.Kind)
 	if err != nil {
@@ -36,7 +37,7 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 		if err != nil {
 			return err
 		}
-		id, err = s.enqueue(tx, n, k, req.Payload, Options{Life: time.Duration(req.ExpiresInS) * time.Second, StartBy: req.StartBy})
+		id, err = s.enqueue(tx, n, k, req.Payload, options{ttl: time.Duration(req.ExpiresInS) * time.Second, startBy: req.StartBy})
 		return err
 	})
 	if err != nil {
@@ -50,29 +51,31 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 	return api.SendCommandResponse{CommandStatus: statuses[0], WaitApplied: req.Wait > 0}, nil
 }
 
-// Enqueue adds a command in the caller's transaction: the row that it is about
-// and the command stand or fall together.
+// Enqueue queues a command in tx, so that it commits together with the caller's
+// other changes, and returns its ID. It returns [api.NodeInactive] or
+// [api.TierTooLow] if the node cannot accept the command, and [api.Invalid] or
+// [api.TooLarge] for a bad payload.
 func Enqueue[P api.Payload, R any](tx *store.Tx, s *Service, n node.Row, k api.Kind[P, R], p P) (id string, err error) {
 	payload, err := json.Marshal(p)
 	if err != nil {
 		return "", fmt.Errorf("encode payload: %w", err)
 	}
-	return s.enqueue(tx, n, k, payload, Options{})
+	return s.enqueue(tx, n, k, payload, options{})
 }
 
-// enqueue is where both end.
-func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.RawMessage, o Options) (id string, err error) {
+// enqueue validates and stores a command, and nudges the node once tx commits.
+func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.RawMessage, o options) (id string, err error) {
 	if len(payload) > api.MaxDocument {
-		return "", api.Errorf(api.TooLarge, "the payload has %d bytes; %d is the most", len(payload), api.MaxDocument)
+		return "", api.Errorf(api.TooLarge, "payload is %d bytes; the limit is %d", len(payload), api.MaxDocument)
 	}
 	if err := k.Check(payload); err != nil {
 		return "", err
 	}
 	if n.Status == api.StatusAwaiting {
-		return "", api.Errorf(api.NodeInactive, "node %s is %s; commands go to active nodes only, so approve it first", n.Name, n.Status)
+		return "", api.Errorf(api.NodeInactive, "node %s has status %s; only active nodes accept commands, so approve it first", n.Name, n.Status)
 	}
 	if n.Status != api.StatusActive {
-		return "", api.Errorf(api.NodeInactive, "node %s is %s; commands go to active nodes only", n.Name, n.Status)
+		return "", api.Errorf(api.NodeInactive, "node %s has status %s; only active nodes accept commands", n.Name, n.Status)
 	}
 	if err := n.CheckTier(k); err != nil {
 		return "", err
@@ -81,79 +84,83 @@ func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.
 	if err != nil {
 		return "", err
 	}
-	if o.Life == 0 {
-		o.Life = api.DefaultCommandTTL
+	if o.ttl == 0 {
+		o.ttl = api.DefaultCommandTTL
 	}
 	id = tx.NewID("cmd")
-	app := appOf(payload)
+	appID := payloadAppID(payload)
 	c := Command{
 		ID: id, NodeID: n.ID, Seq: seq, Kind: k.Name(), Payload: string(payload), State: api.Queued,
-		CreatedAt: millis(tx.Now), ExpiresAt: millis(tx.Now.Add(o.Life)), StartBy: store.Millis(o.StartBy),
+		CreatedAt: millis(tx.Now), ExpiresAt: millis(tx.Now.Add(o.ttl)), StartBy: store.Millis(o.startBy),
 	}
-	from := cmp.Or(o.from, originOf(tx.CallerContext()))
-	c.AskedBy, c.TraceAbove, c.Trace = from.by, from.trace, s.tracer.NewSpanContext(from.trace)
-	item, err := s.item(c)
+	source := cmp.Or(o.origin, originFrom(tx.CallerContext()))
+	c.RequestedBy, c.ParentTrace, c.Trace = source.operator, source.trace, s.tracer.NewSpanContext(source.trace)
+	item, err := s.encodeItem(c)
 	if err != nil {
 		return "", err
 	}
-	if len(item) > maxItem {
-		return "", api.Errorf(api.TooLarge, "the command has %d bytes once it is written down for the node; %d is the most", len(item), maxItem)
+	if len(item) > maxItemBytes {
+		return "", api.Errorf(api.TooLarge, "encoded command is %d bytes; the limit is %d", len(item), maxItemBytes)
 	}
 	_, err = tx.Exec(`
 		INSERT INTO commands (id, node_id, seq, kind, payload, app_id, batch_id, state, created_at, expires_at, start_by,
 			requested_by, trace, parent_trace, trace_state)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)`,
-		c.ID, c.NodeID, c.Seq, c.Kind, c.Payload, app, o.Batch, c.State, c.CreatedAt, c.ExpiresAt, c.StartBy,
-		c.AskedBy, c.Trace.Parent, c.TraceAbove.Parent, c.Trace.State)
+		c.ID, c.NodeID, c.Seq, c.Kind, c.Payload, appID, o.batchID, c.State, c.CreatedAt, c.ExpiresAt, c.StartBy,
+		c.RequestedBy, c.Trace.Parent, c.ParentTrace.Parent, c.Trace.State)
 	if err != nil {
 		return "", fmt.Errorf("store command: %w", err)
 	}
 	tx.After(func() { s.hub.Nudge(n.ID) })
-	return id, event.Record(tx, api.Event{Kind: "command_queued", NodeID: n.ID, AppID: app, Subject: id, Message: k.Name()})
+	return id, event.Record(tx, api.Event{Kind: "command_queued", NodeID: n.ID, AppID: appID, Subject: id, Message: k.Name()})
 }
 
-// appOf finds the app a payload is about, so that its commands can be listed.
-func appOf(payload json.RawMessage) string {
-	var about struct {
+// payloadAppID returns the payload's app_id, if any, for listing commands by
+// app.
+func payloadAppID(payload json.RawMessage) string {
+	var fields struct {
 		AppID string `json:"app_id"`
 	}
-	if api.Unmarshal(payload, &about) != nil {
+	if api.Unmarshal(payload, &fields) != nil {
 		return ""
 	}
-	return about.AppID
+	return fields.AppID
 }
 
-// nextSeq is above the last one, and after a restore from a backup above all
-// that were ever given out: the clock is. The row's lock puts writers in line.
-func nextSeq(tx *store.Tx, node string) (seq int64, err error) {
+// nextSeq allocates the node's next sequence number and advances its cursor.
+// The number is at least the current Unix time in milliseconds, so it still
+// increases after a restore from a backup. The row lock serializes concurrent
+// callers.
+func nextSeq(tx *store.Tx, nodeID string) (seq int64, err error) {
 	err = tx.QueryRow(`
 		UPDATE nodes SET commands_cursor = commands_cursor + 1,
 			command_seq = CASE WHEN command_seq >= $2 THEN command_seq + 1 ELSE $2 END
-		WHERE id = $1 RETURNING command_seq`, node, millis(tx.Now)).Scan(&seq)
+		WHERE id = $1 RETURNING command_seq`, nodeID, millis(tx.Now)).Scan(&seq)
 	if errors.Is(err, sql.ErrNoRows) {
-		return 0, api.Errorf(api.NotFound, "there is no node %q", node)
+		return 0, api.Errorf(api.NotFound, "node %q not found", nodeID)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("number command: %w", err)
+		return 0, fmt.Errorf("allocate command sequence number: %w", err)
 	}
 	return seq, nil
 }
 
-// changed moves the node's commands cursor and wakes it once that is durable.
-func (s *Service) changed(tx *store.Tx, node string) error {
-	tx.After(func() { s.hub.Nudge(node) })
-	_, err := tx.Exec(`UPDATE nodes SET commands_cursor = commands_cursor + 1 WHERE id = $1`, node)
+// bumpCursor advances the node's commands cursor and nudges it once tx commits.
+func (s *Service) bumpCursor(tx *store.Tx, nodeID string) error {
+	tx.After(func() { s.hub.Nudge(nodeID) })
+	_, err := tx.Exec(`UPDATE nodes SET commands_cursor = commands_cursor + 1 WHERE id = $1`, nodeID)
 	if err != nil {
-		return fmt.Errorf("move commands cursor: %w", err)
+		return fmt.Errorf("advance commands cursor: %w", err)
 	}
 	return nil
 }
 
-// BumpCursorsAfterRestore moves the cursors of all nodes after a restore from a backup, to where
-// none has been: else one could come back to what an agent has seen, and not wake it.
+// BumpCursorsAfterRestore advances every commands cursor to a value that has
+// never been used. Otherwise a restored cursor could reach a value that an
+// agent has already seen, and the agent would miss the change.
 func BumpCursorsAfterRestore(tx *store.Tx) error {
 	if _, err := tx.Exec(`UPDATE nodes SET commands_cursor = $1 WHERE commands_cursor < $1`, millis(tx.Now)); err != nil {
-		return fmt.Errorf("move commands cursors: %w", err)
+		return fmt.Errorf("advance commands cursors: %w", err)
 	}
 	return nil
 }

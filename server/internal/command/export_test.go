@@ -6,5 +6,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// InviteLate is the part of Advance that follows its look at the batches.
-func (s *Service) InviteLate(ctx context.Context, b api.Batch) error { return s.inviteLate(ctx, b) }
+// AddLateJoiners exposes the step of Advance that runs after the batches are
+// read.
+func (s *Service) AddLateJoiners(ctx context.Context, b api.Batch) error {
+	return s.addLateJoiners(ctx, b)
+}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,329 +15,339 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// call is what somebody does to one command.
-type call struct {
+// operation is a request that affects one command.
+type operation struct {
 	verb    string
-	who     string      // the agent's process
-	outcome api.Outcome // of a result
-	due     bool        // the command's expiry has come
+	session string
+	outcome api.Outcome // for "result"
+	expired bool        // the command's expiry time has passed
 }
 
-// answer is what they are told: a state, or why not.
-type answer struct {
+// response is the state or the error code that an operation returned.
+type response struct {
 	state api.State
 	code  api.Code
 }
 
-// life is a command as one register, which every call reads and changes at one
-// moment: that is what the queue promises, however many call at once.
-type life struct {
+// register is the sequential model of one command. The queue guarantees that
+// every operation reads and updates it atomically.
+type register struct {
 	state       api.State
-	by          string
+	ackedBy     string
 	first, late api.Outcome
 }
 
-// does is what a call answers, and what it leaves. Only the table in package api says
-// where a command may go.
-func (l life) does(c call) (answer, life) {
-	switch c.verb {
+// apply returns the expected response and the next state. Valid transitions
+// come from [api.State.CanTransitionTo].
+func (r register) apply(op operation) (response, register) {
+	switch op.verb {
 	case "enqueue":
-		l.state = api.Queued
-		return answer{}, l
+		r.state = api.Queued
+		return response{}, r
 	case "get":
-		return answer{state: l.state}, l
+		return response{state: r.state}, r
 	case "fetch":
-		if !l.waits() || c.due {
-			return answer{}, l
+		if !r.cancelable() || op.expired {
+			return response{}, r
 		}
-		l.state = api.Delivered
-		return answer{state: l.state}, l
+		r.state = api.Delivered
+		return response{state: r.state}, r
 	case "expire":
-		if l.waits() && c.due {
-			l.state = api.Expired
+		if r.cancelable() && op.expired {
+			r.state = api.Expired
 		}
-		return answer{}, l
+		return response{}, r
 	case "ack":
-		return l.ack(c)
+		return r.ack(op)
 	case "result":
-		return l.result(c)
+		return r.result(op)
 	case "cancel":
-		return l.end(api.Canceled, map[api.State]api.Code{api.Acked: api.CommandAcked})
+		return r.terminate(api.Canceled, map[api.State]api.Code{api.Acked: api.CommandAcked})
 	case "abandon":
-		return l.end(api.Abandoned, map[api.State]api.Code{api.Queued: api.CommandNotAcked, api.Delivered: api.CommandNotAcked})
+		return r.terminate(api.Abandoned, map[api.State]api.Code{api.Queued: api.CommandNotAcked, api.Delivered: api.CommandNotAcked})
 	}
-	panic(c.verb)
+	panic(op.verb)
 }
 
-// waits reports whether a command may still be called off.
-func (l life) waits() bool { return l.state.CanTransitionTo(api.Canceled) }
+// cancelable reports whether the command is still waiting for an ack.
+func (r register) cancelable() bool { return r.state.CanTransitionTo(api.Canceled) }
 
-func (l life) ack(c call) (answer, life) {
+func (r register) ack(op operation) (response, register) {
 	switch {
-	case l.waits() && c.due:
-		l.state = api.Expired
-	case l.waits():
-		l.state, l.by = api.Acked, c.who
+	case r.cancelable() && op.expired:
+		r.state = api.Expired
+	case r.cancelable():
+		r.state, r.ackedBy = api.Acked, op.session
 	}
-	switch l.state {
+	switch r.state {
 	case api.Acked:
-		if l.by != c.who {
-			return answer{code: api.AckedElsewhere}, l
+		if r.ackedBy != op.session {
+			return response{code: api.AckedElsewhere}, r
 		}
-		return answer{state: api.Acked}, l
+		return response{state: api.Acked}, r
 	case api.Expired:
-		return answer{code: api.CommandExpired}, l
+		return response{code: api.CommandExpired}, r
 	case api.Canceled:
-		return answer{code: api.CommandCanceled}, l
+		return response{code: api.CommandCanceled}, r
 	case api.Lost, api.Abandoned:
-		return answer{code: api.CommandLost}, l
+		return response{code: api.CommandLost}, r
 	}
-	return answer{code: api.CommandFinished}, l
+	return response{code: api.CommandFinished}, r
 }
 
-func (l life) result(c call) (answer, life) {
-	switch to := c.outcome.State(); {
-	case l.state.CanTransitionTo(to):
-		l.state, l.first = to, c.outcome
-	case c.outcome == l.first || c.outcome == l.late: // the same again
-	case (l.state == api.Lost || l.state == api.Abandoned) && l.first+l.late == "":
-		l.late = c.outcome
+func (r register) result(op operation) (response, register) {
+	switch to := op.outcome.State(); {
+	case r.state.CanTransitionTo(to):
+		r.state, r.first = to, op.outcome
+	case op.outcome == r.first || op.outcome == r.late: // a retry
+	case (r.state == api.Lost || r.state == api.Abandoned) && r.first+r.late == "":
+		r.late = op.outcome
 	default:
-		return answer{code: api.ResultConflict}, l
+		return response{code: api.ResultConflict}, r
 	}
-	return answer{state: l.state}, l
+	return response{state: r.state}, r
 }
 
-// end is an operator's. What is so already is no fault.
-func (l life) end(to api.State, refused map[api.State]api.Code) (answer, life) {
+// terminate models cancel and abandon, which are idempotent.
+func (r register) terminate(to api.State, errorByState map[api.State]api.Code) (response, register) {
 	switch {
-	case l.state.CanTransitionTo(to):
-		l.state = to
-	case l.state == to:
-	case l.state.Terminal():
-		return answer{code: api.CommandFinished}, l
+	case r.state.CanTransitionTo(to):
+		r.state = to
+	case r.state == to:
+	case r.state.Terminal():
+		return response{code: api.CommandFinished}, r
 	default:
-		return answer{code: refused[l.state]}, l
+		return response{code: errorByState[r.state]}, r
 	}
-	return answer{state: l.state}, l
+	return response{state: r.state}, r
 }
 
-// linearizable reports whether what was told of one command could have been told had
-// all calls come one after the other, none before it was made or after its answer.
-func linearizable(told []porcupine.Operation) bool {
+// linearizable reports whether the history of one command matches some
+// sequential order in which each operation takes effect between its request and
+// its response.
+func linearizable(ops []porcupine.Operation) bool {
 	return porcupine.CheckOperations(porcupine.Model{
-		Init: func() any { return life{} },
-		Step: func(before, did, got any) (bool, any) {
-			want, after := before.(life).does(did.(call))
+		Init: func() any { return register{} },
+		Step: func(before, op, got any) (bool, any) {
+			want, after := before.(register).apply(op.(operation))
 			return got == want, after
 		},
-	}, told)
+	}, ops)
 }
 
-func inWords(told []porcupine.Operation) (text string) {
-	for _, o := range told {
+func formatHistory(ops []porcupine.Operation) (text string) {
+	for _, o := range ops {
 		text += fmt.Sprintf("\n%d to %d: %+v got %+v", o.Call, o.Return, o.Input, o.Output)
 	}
 	return text
 }
 
-// The check itself is held to account: it must see what a broken queue would tell.
-func TestLinearizabilityIsSeen(t *testing.T) {
-	yes := answer{state: api.Acked}
-	ack := func(who string) call { return call{verb: "ack", who: who} }
-	get, cancel, late := call{verb: "get"}, call{verb: "cancel"}, call{verb: "ack", who: "a", due: true}
+func TestLinearizabilityCheckerDetectsViolations(t *testing.T) {
+	acked := response{state: api.Acked}
+	ack := func(session string) operation { return operation{verb: "ack", session: session} }
+	get, cancel, late := operation{verb: "get"}, operation{verb: "cancel"}, operation{verb: "ack", session: "a", expired: true}
 	type step struct {
-		call
-		answer
+		operation
+		response
 	}
 	for name, c := range map[string]struct {
-		steps    []step
-		together bool // the last two were under way at once
-		sound    bool
+		steps      []step
+		concurrent bool // the last two steps overlap
+		want       bool
 	}{
-		"as it should be": {sound: true, steps: []step{
-			{ack("a"), yes}, {get, yes}, {ack("b"), answer{code: api.AckedElsewhere}}, {cancel, answer{code: api.CommandAcked}},
+		"valid history": {want: true, steps: []step{
+			{ack("a"), acked}, {get, acked}, {ack("b"), response{code: api.AckedElsewhere}}, {cancel, response{code: api.CommandAcked}},
 		}},
-		"a stale read":         {steps: []step{{ack("a"), yes}, {get, answer{state: api.Queued}}}},
-		"a read beside an ack": {steps: []step{{ack("a"), yes}, {get, answer{state: api.Queued}}}, together: true, sound: true},
-		"two acks":             {steps: []step{{ack("a"), yes}, {ack("b"), yes}}, together: true},
-		"a cancel and an ack":  {steps: []step{{cancel, answer{state: api.Canceled}}, {ack("a"), yes}}, together: true},
-		"an ack after the end": {steps: []step{{late, yes}}},
-		"a cancel that is lost": {steps: []step{
-			{cancel, answer{state: api.Canceled}}, {call{verb: "fetch"}, answer{state: api.Delivered}},
+		"stale read":                  {steps: []step{{ack("a"), acked}, {get, response{state: api.Queued}}}},
+		"read concurrent with ack":    {steps: []step{{ack("a"), acked}, {get, response{state: api.Queued}}}, concurrent: true, want: true},
+		"two acks":                    {steps: []step{{ack("a"), acked}, {ack("b"), acked}}, concurrent: true},
+		"cancel and ack both succeed": {steps: []step{{cancel, response{state: api.Canceled}}, {ack("a"), acked}}, concurrent: true},
+		"ack after expiry":            {steps: []step{{late, acked}}},
+		"fetch after cancel": {steps: []step{
+			{cancel, response{state: api.Canceled}}, {operation{verb: "fetch"}, response{state: api.Delivered}},
 		}},
 		"two results": {steps: []step{
-			{ack("a"), yes},
-			{call{verb: "result", outcome: api.OutcomeFailed}, answer{state: api.Failed}},
-			{call{verb: "result", outcome: api.OutcomeSucceeded}, answer{state: api.Succeeded}},
+			{ack("a"), acked},
+			{operation{verb: "result", outcome: api.OutcomeFailed}, response{state: api.Failed}},
+			{operation{verb: "result", outcome: api.OutcomeSucceeded}, response{state: api.Succeeded}},
 		}},
 	} {
-		told := []porcupine.Operation{{Input: call{verb: "enqueue"}, Output: answer{}, Return: 1}}
+		ops := []porcupine.Operation{{Input: operation{verb: "enqueue"}, Output: response{}, Return: 1}}
 		for i, s := range c.steps {
-			told = append(told, porcupine.Operation{Input: s.call, Output: s.answer, Call: int64(2*i + 2), Return: int64(2*i + 3)})
+			ops = append(ops, porcupine.Operation{Input: s.operation, Output: s.response, Call: int64(2*i + 2), Return: int64(2*i + 3)})
 		}
-		if c.together {
-			told[len(told)-1].Call = told[len(told)-2].Call
+		if c.concurrent {
+			ops[len(ops)-1].Call = ops[len(ops)-2].Call
 		}
-		if got := linearizable(told); got != c.sound {
-			t.Errorf("%s: taken for sound: %v", name, got)
+		if got := linearizable(ops); got != c.want {
+			t.Errorf("%s: linearizable() = %v, want %v", name, got, c.want)
 		}
 	}
 }
 
-// rush is who calls at once, and what they were told.
-type rush struct {
+// recorder runs concurrent clients and records their operations.
+type recorder struct {
 	*servertest.Fleet
 	node  *servertest.Agent
-	ticks atomic.Int64 // orders calls and answers as no clock could
+	ticks atomic.Int64 // logical clock that orders requests and responses
 
 	mu       sync.Mutex
-	commands []api.CommandStatus // as they were queued
-	told     map[string][]porcupine.Operation
-	lists    []list
+	commands []api.CommandStatus // as returned by Send
+	ops      map[string][]porcupine.Operation
+	bulkOps  []bulkOperation
 }
 
-// list is what was told of all commands at once: a fetch, or a sweep of what has expired.
-type list struct {
+// bulkOperation is a fetch or an expiry sweep, which affects all commands.
+type bulkOperation struct {
 	verb       string
 	now        time.Time
-	begin, end int64
-	named      map[string]bool
+	start, end int64
+	returned   map[string]bool
 }
 
-// Eight operators and four processes of one node call at once, over several moments
-// of the clock. As far as any of them can tell, each command is one register.
+// Eight operators and four agent processes of one node send concurrent requests
+// while the clock advances. The history of every command must be linearizable.
 func TestQueueIsLinearizable(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		c := &rush{Fleet: f, node: f.Join(t, "web"), told: map[string][]porcupine.Operation{}}
-		for range 6 { // 48 commands: one fetch has room for all
-			var all sync.WaitGroup
+		r := &recorder{Fleet: f, node: f.Join(t, "web"), ops: map[string][]porcupine.Operation{}}
+		seed := uint64(1)
+		if os.Getenv("BECKON_SOAK") != "" {
+			seed = rand.Uint64()
+		}
+		t.Logf("seed: %d", seed)
+		seeds := rand.NewPCG(seed, 0)
+		for range 6 { // 48 commands in total, which fit in one fetch
+			var wg sync.WaitGroup
 			for range 8 {
-				all.Go(func() { c.operate(t) })
+				rng := rand.New(rand.NewPCG(seeds.Uint64(), 0))
+				wg.Go(func() { r.runOperator(t, rng) })
 			}
 			for i := range 4 {
-				all.Go(func() { c.carryOut(t, c.node.WithSession("e1", 1, fmt.Sprint("r", i))) })
+				rng := rand.New(rand.NewPCG(seeds.Uint64(), 0))
+				wg.Go(func() { r.runAgent(t, rng, r.node.WithSession("e1", 1, fmt.Sprint("r", i))) })
 			}
-			all.Go(func() {
-				c.list(t, "expire", func() (map[string]bool, error) { return nil, f.Commands.Expire(t.Context()) })
+			wg.Go(func() {
+				r.invokeBulk(t, "expire", func() (map[string]bool, error) { return nil, f.Commands.Expire(t.Context()) })
 			})
-			all.Wait()
+			wg.Wait()
 			f.Clock.Advance(time.Second)
 		}
-		ends := map[api.State]int{}
-		for _, cmd := range c.commands {
-			ends[f.CommandStatus(t, cmd.ID).State]++
-			if told := c.history(cmd); !linearizable(told) {
-				t.Errorf("this cannot have been told of one command:%s", inWords(told))
+		finalStates := map[api.State]int{}
+		for _, cmd := range r.commands {
+			finalStates[f.CommandStatus(t, cmd.ID).State]++
+			if ops := r.history(cmd); !linearizable(ops) {
+				t.Errorf("history is not linearizable:%s", formatHistory(ops))
 			}
 		}
-		t.Log(ends)
+		t.Log(finalStates)
 	})
 }
 
-// operate queues a command, now and then for a second only, and then meddles with any.
-func (c *rush) operate(t *testing.T) {
-	begin := c.ticks.Add(1)
-	queued := c.node.Send(t, api.SendCommandRequest{
-		Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`), ExpiresInS: rand.IntN(2),
+// runOperator queues a command, sometimes with a one-second TTL, and then
+// reads, cancels or abandons random commands.
+func (r *recorder) runOperator(t *testing.T, rng *rand.Rand) {
+	start := r.ticks.Add(1)
+	queued := r.node.Send(t, api.SendCommandRequest{
+		Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`), ExpiresInS: rng.IntN(2),
 	}).CommandStatus
-	c.mu.Lock()
-	c.commands = append(c.commands, queued)
-	c.note(queued.ID, call{verb: "enqueue"}, answer{}, begin)
-	c.note(queued.ID, call{verb: "get"}, answer{state: queued.State}, begin) // what it answers was read after the commit
-	c.mu.Unlock()
+	r.mu.Lock()
+	r.commands = append(r.commands, queued)
+	r.record(queued.ID, operation{verb: "enqueue"}, response{}, start)
+	r.record(queued.ID, operation{verb: "get"}, response{state: queued.State}, start) // Send reads the status after it commits
+	r.mu.Unlock()
 	verbs := map[string]func(id string) (api.CommandStatus, error){
 		"get": func(id string) (api.CommandStatus, error) {
-			return c.Commands.Get(t.Context(), api.CommandRequest{ID: id})
+			return r.Commands.Get(t.Context(), api.CommandRequest{ID: id})
 		},
 		"cancel": func(id string) (api.CommandStatus, error) {
-			return c.Commands.Cancel(t.Context(), api.CancelCommandRequest{ID: id})
+			return r.Commands.Cancel(t.Context(), api.CancelCommandRequest{ID: id})
 		},
 		"abandon": func(id string) (api.CommandStatus, error) {
-			return c.Commands.Abandon(t.Context(), api.AbandonCommandRequest{ID: id, Reason: "tired"})
+			return r.Commands.Abandon(t.Context(), api.AbandonCommandRequest{ID: id, Reason: "test"})
 		},
 	}
-	for _, verb := range []string{"abandon", "get", pick("cancel", "abandon", "get"), "get"} {
-		c.mu.Lock()
-		some := pick(c.commands...)
-		c.mu.Unlock()
-		c.ask(some, call{verb: verb}, func() (api.State, error) {
-			status, err := verbs[verb](some.ID)
+	for _, verb := range []string{"abandon", "get", pick(rng, "cancel", "abandon", "get"), "get"} {
+		r.mu.Lock()
+		target := pick(rng, r.commands...)
+		r.mu.Unlock()
+		r.invoke(target, operation{verb: verb}, func() (api.State, error) {
+			status, err := verbs[verb](target.ID)
 			return status.State, err
 		})
 	}
 }
 
-// carryOut is an agent that takes what it is given, as its twins do.
-func (c *rush) carryOut(t *testing.T, a *servertest.Agent) {
-	var given []api.Command
-	c.list(t, "fetch", func() (map[string]bool, error) {
-		named := map[string]bool{}
-		_, given = read(t, a, a.Fetch(t))
-		for _, one := range given {
-			named[one.ID] = true
+// runAgent fetches commands, acks a random half of them and reports results.
+func (r *recorder) runAgent(t *testing.T, rng *rand.Rand, a *servertest.Agent) {
+	var fetched []api.Command
+	r.invokeBulk(t, "fetch", func() (map[string]bool, error) {
+		returned := map[string]bool{}
+		_, fetched = decodeCommands(t, a, a.Fetch(t))
+		for _, cmd := range fetched {
+			returned[cmd.ID] = true
 		}
-		return named, nil
+		return returned, nil
 	})
-	for _, i := range rand.Perm(len(given))[:len(given)/2] {
-		cmd := api.CommandStatus{ID: given[i].ID, ExpiresAt: given[i].ExpiresAt}
-		took := c.ask(cmd, call{verb: "ack", who: a.Session.Random}, func() (api.State, error) { return api.Acked, a.Ack(t, cmd.ID) })
-		for range rand.IntN(3) {
-			if took.code != "" {
+	for _, i := range rng.Perm(len(fetched))[:len(fetched)/2] {
+		cmd := api.CommandStatus{ID: fetched[i].ID, ExpiresAt: fetched[i].ExpiresAt}
+		ack := r.invoke(cmd, operation{verb: "ack", session: a.Session.Random}, func() (api.State, error) { return api.Acked, a.Ack(t, cmd.ID) })
+		for range rng.IntN(3) {
+			if ack.code != "" {
 				break
 			}
-			outcome := pick(api.OutcomeSucceeded, api.OutcomeFailed, api.OutcomeRejected, api.OutcomeUnknown)
-			c.ask(cmd, call{verb: "result", outcome: outcome}, func() (api.State, error) { return a.Result(t, cmd.ID, api.Result{Status: outcome}) })
+			outcome := pick(rng, api.OutcomeSucceeded, api.OutcomeFailed, api.OutcomeRejected, api.OutcomeUnknown)
+			r.invoke(cmd, operation{verb: "result", outcome: outcome}, func() (api.State, error) { return a.Result(t, cmd.ID, api.Result{Status: outcome}) })
 		}
 	}
 }
 
-func pick[T any](from ...T) T { return from[rand.IntN(len(from))] }
+func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
 
-// ask notes what a call about one command answers.
-func (c *rush) ask(cmd api.CommandStatus, did call, do func() (api.State, error)) (got answer) {
-	did.due = !c.Clock.Now().Before(cmd.ExpiresAt)
-	begin := c.ticks.Add(1)
-	state, err := do()
+// invoke runs and records an operation on one command.
+func (r *recorder) invoke(cmd api.CommandStatus, op operation, fn func() (api.State, error)) (got response) {
+	op.expired = !r.Clock.Now().Before(cmd.ExpiresAt)
+	start := r.ticks.Add(1)
+	state, err := fn()
 	if got.state = state; err != nil {
-		got = answer{code: api.AsError(err).Code}
+		got = response{code: api.AsError(err).Code}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.note(cmd.ID, did, got, begin)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.record(cmd.ID, op, got, start)
 	return got
 }
 
-// note keeps what was told just now. The caller holds the lock.
-func (c *rush) note(id string, did call, got answer, begin int64) {
-	c.told[id] = append(c.told[id], porcupine.Operation{Input: did, Output: got, Call: begin, Return: c.ticks.Add(1)})
+// record adds an operation that has just returned. The caller must hold the
+// lock.
+func (r *recorder) record(id string, op operation, got response, start int64) {
+	r.ops[id] = append(r.ops[id], porcupine.Operation{Input: op, Output: got, Call: start, Return: r.ticks.Add(1)})
 }
 
-// list notes what a call about all commands answers.
-func (c *rush) list(t *testing.T, verb string, do func() (map[string]bool, error)) {
-	l := list{verb: verb, now: c.Clock.Now(), begin: c.ticks.Add(1)}
+// invokeBulk runs and records an operation on all commands.
+func (r *recorder) invokeBulk(t *testing.T, verb string, fn func() (map[string]bool, error)) {
+	bulk := bulkOperation{verb: verb, now: r.Clock.Now(), start: r.ticks.Add(1)}
 	var err error
-	if l.named, err = do(); err != nil {
+	if bulk.returned, err = fn(); err != nil {
 		t.Error(err)
 	}
-	l.end = c.ticks.Add(1)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.lists = append(c.lists, l)
+	bulk.end = r.ticks.Add(1)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.bulkOps = append(r.bulkOps, bulk)
 }
 
-// history is all that was ever told of a command. A list that leaves it out says
-// something of it too.
-func (c *rush) history(cmd api.CommandStatus) []porcupine.Operation {
-	told := c.told[cmd.ID]
-	for _, l := range c.lists {
-		var got answer
-		if l.named[cmd.ID] {
+// history returns all operations on a command. It includes every bulk
+// operation, since a fetch that omits the command also constrains its state.
+func (r *recorder) history(cmd api.CommandStatus) []porcupine.Operation {
+	ops := r.ops[cmd.ID]
+	for _, bulk := range r.bulkOps {
+		var got response
+		if bulk.returned[cmd.ID] {
 			got.state = api.Delivered
 		}
-		told = append(told, porcupine.Operation{
-			Input: call{verb: l.verb, due: !l.now.Before(cmd.ExpiresAt)}, Output: got, Call: l.begin, Return: l.end,
+		ops = append(ops, porcupine.Operation{
+			Input: operation{verb: bulk.verb, expired: !bulk.now.Before(cmd.ExpiresAt)}, Output: got, Call: bulk.start, Return: bulk.end,
 		})
 	}
-	return told
+	return ops
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Get is api.GetCommand.
+// Get implements [api.GetCommand].
 func (s *Service) Get(ctx context.Context, req api.CommandRequest) (status api.CommandStatus, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		c, err := get(tx, req.ID)
@@ -25,7 +25,7 @@ func (s *Service) Get(ctx context.Context, req api.CommandRequest) (status api.C
 	return status, err
 }
 
-// List is api.ListCommands.
+// List implements [api.ListCommands].
 func (s *Service) List(ctx context.Context, req api.ListCommandsRequest) (page api.Page[api.CommandStatus], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		nodeID := ""
@@ -64,7 +64,8 @@ func (s *Service) statusPage(tx *store.Tx, raw api.Page[Command]) (page api.Page
 	return page, nil
 }
 
-// Statuses is how the commands stand, in the order of ids.
+// Statuses returns the status of each command in the order of ids, or
+// [api.NotFound].
 func (s *Service) Statuses(tx *store.Tx, ids []string) ([]api.CommandStatus, error) {
 	list := make([]api.CommandStatus, len(ids))
 	for i, id := range ids {
@@ -79,15 +80,14 @@ func (s *Service) Statuses(tx *store.Tx, ids []string) ([]api.CommandStatus, err
 	return list, nil
 }
 
-// anyOpen reports whether one of the commands has not ended: what a waiter asks
-// each time it is woken.
+// anyOpen reports whether any of the commands is not in a terminal state.
 func anyOpen(tx *store.Tx, ids []string) (bool, error) {
 	for _, id := range ids {
 		var state api.State
 		err := tx.QueryRow(`SELECT state FROM commands WHERE id = $1`, id).Scan(&state)
 		switch {
 		case errors.Is(err, sql.ErrNoRows):
-			return false, nil // as Statuses will say
+			return false, nil // Statuses reports the missing command
 		case err != nil:
 			return false, fmt.Errorf("read state: %w", err)
 		case !state.Terminal():
@@ -97,12 +97,12 @@ func anyOpen(tx *store.Tx, ids []string) (bool, error) {
 	return false, nil
 }
 
-// Await returns how the commands stand when all of them have ended, after the
-// wait, or when the caller has gone: what was asked is done all the same, and
-// the answer may be kept for a repeat.
+// Await waits until all the commands have finished, wait has elapsed or ctx is
+// done, and returns their statuses. Cancellation is not an error: the commands
+// remain queued, and the response may be stored for an idempotent retry.
 func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (list []api.CommandStatus, err error) {
 	if wait > 0 {
-		err = s.until(ctx, wait, ids, func(tx *store.Tx) (bool, error) { return anyOpen(tx, ids) })
+		err = s.waitWhile(ctx, wait, ids, func(tx *store.Tx) (bool, error) { return anyOpen(tx, ids) })
 	}
 	if err != nil {
 		return nil, err
@@ -114,35 +114,35 @@ func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (
 	return list, err
 }
 
-// until looks, again when one of the names is nudged, until nothing is open, the wait
-// is over or the caller has gone.
-func (s *Service) until(ctx context.Context, wait time.Duration, names []string, look func(*store.Tx) (open bool, err error)) error {
-	waiter := s.hub.Wait(names...)
+// waitWhile calls check immediately and after each nudge of topics, until it
+// returns false, wait elapses, ctx is done or the server shuts down.
+func (s *Service) waitWhile(ctx context.Context, wait time.Duration, topics []string, check func(*store.Tx) (open bool, err error)) error {
+	waiter := s.hub.Wait(topics...)
 	defer waiter.Done()
-	end := time.NewTimer(wait)
-	defer end.Stop()
-	view := context.WithoutCancel(ctx) // what was asked is done, whether its caller is there or not
+	timeout := time.NewTimer(wait)
+	defer timeout.Stop()
+	readCtx := context.WithoutCancel(ctx) // the final check runs even if the client has disconnected
 	for waiting := wait > 0; ; {
 		var open bool
-		err := s.store.View(view, func(tx *store.Tx) (err error) {
-			open, err = look(tx)
+		err := s.store.View(readCtx, func(tx *store.Tx) (err error) {
+			open, err = check(tx)
 			return err
 		})
 		if err != nil || !open || !waiting {
 			return err
 		}
 		select {
-		case <-end.C:
+		case <-timeout.C:
 			waiting = false
 		case <-ctx.Done():
 			waiting = false
-		case _, waiting = <-waiter.C(): // closed, it says that the server stops
+		case _, waiting = <-waiter.C(): // closed at shutdown
 		}
 	}
 }
 
-// Counts counts the commands that have not ended, by state, and says since when the
-// first of them is in it.
+// Counts returns, for each non-terminal state, the number of commands in it and
+// the earliest time at which one of them entered it.
 func Counts(tx *store.Tx) (counts map[api.State]int, since map[api.State]time.Time, err error) {
 	rows, err := tx.Query(`
 		SELECT state, COUNT(*), MIN(CASE state WHEN 'acked' THEN acked_at WHEN 'delivered' THEN delivered_at ELSE created_at END)
@@ -161,28 +161,31 @@ func Counts(tx *store.Tx) (counts map[api.State]int, since map[api.State]time.Ti
 	return counts, since, err
 }
 
-// remembered is how long agents keep results.
-const remembered = 7 * 24 * time.Hour
+// agentResultRetention is how long agents retain results.
+const agentResultRetention = 7 * 24 * time.Hour
 
-// MissingResults lists the ids of commands whose results are missing, oldest first: the node's
-// acked ones. A node that says hello is asked for all others as well that are older than a
-// restore of the server and have none: it may have sent them to the server of then.
+// MissingResults returns the IDs of the commands whose results the agent should
+// send: up to 50 acked commands, oldest first.
+//
+// If hello is true, it adds up to 50 commands that predate a recent server
+// restore and have no result, since the restore may have discarded it.
 func MissingResults(tx *store.Tx, nodeID string, hello bool) ([]string, error) {
-	ids, err := wanted(tx, isOpen+` AND c.state = 'acked'`, nodeID)
+	ids, err := queryIDs(tx, isOpen+` AND c.state = 'acked'`, nodeID)
 	if err != nil || !hello {
 		return ids, err
 	}
-	// A month of one node's queue is read at most, and nothing without a restore.
-	more, err := wanted(tx, `c.state IN ('queued', 'delivered', 'lost', 'abandoned') AND c.result = '' AND c.late_result = '' AND c.seq > $2
+	// The seq bounds limit the scan to about a month of one node's commands,
+	// and to none if there was no recent restore.
+	more, err := queryIDs(tx, `c.state IN ('queued', 'delivered', 'lost', 'abandoned') AND c.result = '' AND c.late_result = '' AND c.seq > $2
 		AND c.seq <= (SELECT COALESCE(MAX(started_at), 0) FROM timelines WHERE started_at > $3)`,
-		nodeID, millis(tx.Now.Add(-remembered-api.MaxCommandTTL)), millis(tx.Now.Add(-remembered)))
+		nodeID, millis(tx.Now.Add(-agentResultRetention-api.MaxCommandTTL)), millis(tx.Now.Add(-agentResultRetention)))
 	return append(ids, more...), err
 }
 
-func wanted(tx *store.Tx, which string, args ...any) ([]string, error) {
-	rows, err := tx.Query(`SELECT c.id FROM commands c WHERE c.node_id = $1 AND `+which+` ORDER BY c.seq LIMIT 50`, args...)
+func queryIDs(tx *store.Tx, condition string, args ...any) ([]string, error) {
+	rows, err := tx.Query(`SELECT c.id FROM commands c WHERE c.node_id = $1 AND `+condition+` ORDER BY c.seq LIMIT 50`, args...)
 	if err != nil {
-		return nil, fmt.Errorf("list wanted results: %w", err)
+		return nil, fmt.Errorf("list missing results: %w", err)
 	}
 	return store.Collect(rows, store.ScanText)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// read verifies what a fetch answered, as an agent does.
-func read(t *testing.T, a *servertest.Agent, res api.CommandsResponse) (items []api.CommandItem, commands []api.Command) {
+// decodeCommands verifies and decodes a fetch response as an agent would.
+func decodeCommands(t *testing.T, a *servertest.Agent, res api.CommandsResponse) (items []api.CommandItem, commands []api.Command) {
 	t.Helper()
 	for _, raw := range res.Commands {
 		var item api.CommandItem
@@ -29,8 +29,9 @@ func read(t *testing.T, a *servertest.Agent, res api.CommandsResponse) (items []
 	return items, commands
 }
 
-// padded is the payload of a deploy that is about size bytes long.
-func padded(with string, size int) json.RawMessage {
+// deployPayload returns a deploy payload padded with filler to about size
+// bytes.
+func deployPayload(filler string, size int) json.RawMessage {
 	text, err := json.Marshal(api.DeployPayload{
 		DeploymentID: "dep_1", AppID: "app_1", App: "web", Revision: 1,
 		AppSpec: api.AppSpec{Image: "web:1", Env: map[string]string{"PAD": strings.Repeat("x", 10)}},
@@ -38,7 +39,7 @@ func padded(with string, size int) json.RawMessage {
 	if err != nil {
 		panic(err)
 	}
-	return json.RawMessage(strings.Replace(string(text), strings.Repeat("x", 10), strings.Repeat(with, max(size-len(text)+10, 0)/len(with)), 1))
+	return json.RawMessage(strings.Replace(string(text), strings.Repeat("x", 10), strings.Repeat(filler, max(size-len(text)+10, 0)/len(filler)), 1))
 }
 
 func TestFetchDeliversInOrder(t *testing.T) {
@@ -50,50 +51,50 @@ func TestFetchDeliversInOrder(t *testing.T) {
 			other.SendStop(t)
 		}
 		startBy := f.Clock.Now().Add(time.Hour)
-		last := a.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: padded("x", 0), ExpiresInS: 60, StartBy: &startBy})
+		last := a.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: deployPayload("x", 0), ExpiresInS: 60, StartBy: &startBy})
 		want = append(want, last.ID)
-		for range 2 { // a redelivery is the same, to the byte
+		for range 2 { // the second fetch redelivers the same commands
 			res := a.Fetch(t)
-			items, commands := read(t, a, res)
+			items, commands := decodeCommands(t, a, res)
 			var got []string
 			for i, c := range commands {
 				got = append(got, c.ID)
 				if items[i].State != api.Delivered || i > 0 && items[i].Seq <= items[i-1].Seq {
-					t.Errorf("%d: %s, seq %d", i, items[i].State, items[i].Seq)
+					t.Errorf("item %d: state %s, seq %d; want delivered with increasing seq", i, items[i].State, items[i].Seq)
 				}
 			}
 			if !slices.Equal(got, want) || res.More {
-				t.Fatalf("want %v, got %v, more %v", want, got, res.More)
+				t.Fatalf("Fetch() = %v, more = %v; want %v, false", got, res.More, want)
 			}
 			c := commands[3]
 			if !c.ExpiresAt.Equal(f.Clock.Now().Add(time.Minute)) || !c.StartBy.Equal(startBy) || !c.CreatedAt.Equal(f.Clock.Now()) {
-				t.Errorf("its times are %v, %v, %v", c.CreatedAt, c.ExpiresAt, c.StartBy)
+				t.Errorf("CreatedAt, ExpiresAt, StartBy = %v, %v, %v; want now, +1m, +1h", c.CreatedAt, c.ExpiresAt, c.StartBy)
 			}
 			if !commands[0].ExpiresAt.Equal(f.Clock.Now().Add(api.DefaultCommandTTL)) || commands[0].StartBy != nil {
-				t.Errorf("without words: %v, %v", commands[0].ExpiresAt, commands[0].StartBy)
+				t.Errorf("ExpiresAt, StartBy = %v, %v; want the default TTL and nil", commands[0].ExpiresAt, commands[0].StartBy)
 			}
 		}
-		for _, id := range want { // durable: another server sees it too
+		for _, id := range want { // the state survives a restart
 			if s := f.Restarted().CommandStatus(t, id); s.State != api.Delivered || s.DeliveredAt == nil {
-				t.Errorf("%s is %s", id, s.State)
+				t.Errorf("state of %s = %s, want delivered", id, s.State)
 			}
 		}
 		if n := f.Count(t, `FROM events WHERE kind = 'command_delivered'`); n != 4 {
-			t.Errorf("%d deliveries were recorded", n)
+			t.Errorf("got %d command_delivered events, want 4", n)
 		}
 	})
 }
 
-func TestFetchedAgainIsTheSameToTheByte(t *testing.T) {
+func TestRedeliveryIsByteIdentical(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	a.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: json.RawMessage(` { "app" : "web",  "app_id":"app_1", "deployment_id": "dep_1",
 		"revision": 1, "image": "web:1", "env": {"x": "<&>\u2028"} , "resources": {"cpu_cores": 1.50} } `)})
-	first, _ := read(t, a, a.Fetch(t))
+	first, _ := decodeCommands(t, a, a.Fetch(t))
 	f.Clock.Advance(time.Minute)
-	again, _ := read(t, a.WithServer(f.Restarted()), a.WithServer(f.Restarted()).Fetch(t))
+	again, _ := decodeCommands(t, a.WithServer(f.Restarted()), a.WithServer(f.Restarted()).Fetch(t))
 	if first[0].Data != again[0].Data || first[0].Seq != again[0].Seq {
-		t.Errorf("first %s, then %s", first[0].Data, again[0].Data)
+		t.Errorf("deliveries differ:\n%s\n%s", first[0].Data, again[0].Data)
 	}
 }
 
@@ -108,9 +109,9 @@ func TestFetchPages(t *testing.T) {
 		after := int64(0)
 		for page, want := range []int{50, 10, 0} {
 			res, err := f.Commands.Fetch(a.Context(t.Context()), api.CommandsRequest{After: after, Limit: 1000})
-			items, commands := read(t, a, res)
+			items, commands := decodeCommands(t, a, res)
 			if err != nil || len(items) != want || res.More != (page == 0) {
-				t.Fatalf("page %d: %d commands, more %v, %v", page, len(items), res.More, err)
+				t.Fatalf("page %d: got %d commands, more = %v, %v; want %d", page, len(items), res.More, err, want)
 			}
 			for _, c := range commands {
 				got = append(got, c.ID)
@@ -119,33 +120,33 @@ func TestFetchPages(t *testing.T) {
 				after = items[want-1].Seq
 			}
 			if n := f.Count(t, `FROM commands WHERE state = 'delivered'`); n != len(got) {
-				t.Errorf("page %d: %d are delivered, %d were returned", page, n, len(got))
+				t.Errorf("page %d: %d commands are marked delivered, want %d", page, n, len(got))
 			}
 		}
 		if !slices.Equal(got, all) {
-			t.Errorf("want %v, got %v", all, got)
+			t.Errorf("fetched %v, want %v", got, all)
 		}
 		res, err := f.Commands.Fetch(a.Context(t.Context()), api.CommandsRequest{Limit: 1})
 		if err != nil || len(res.Commands) != 1 || !res.More {
-			t.Errorf("limit 1: %d, more %v, %v", len(res.Commands), res.More, err)
+			t.Errorf("Fetch(limit 1) = %d commands, more = %v, %v; want 1, true", len(res.Commands), res.More, err)
 		}
 	})
 }
 
-// An answer stays within what an agent reads, whatever is in the queue, and
-// nothing in the queue can block what is behind it.
-func TestFetchStaysWithinOneAnswer(t *testing.T) {
+// Responses stay within the agent's size limit, and a large command cannot
+// block the ones behind it.
+func TestFetchLimitsResponseSize(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		sent := 0
-		for with, size := range map[string]int{
+		for filler, size := range map[string]int{
 			"x": api.MaxDocument, "<": api.MaxDocument, `\"`: api.MaxDocument, "\u2028": 200_000,
 		} {
-			_, err := f.Commands.Send(t.Context(), api.SendCommandRequest{Node: a.ID, Kind: "deploy", Payload: padded(with, size)})
+			_, err := f.Commands.Send(t.Context(), api.SendCommandRequest{Node: a.ID, Kind: "deploy", Payload: deployPayload(filler, size)})
 			if err == nil {
 				sent++
-			} else if !errors.Is(err, api.TooLarge) || with == "x" {
-				t.Errorf("%d bytes of %q: %v", size, with, err)
+			} else if !errors.Is(err, api.TooLarge) || filler == "x" {
+				t.Errorf("Send() with %d bytes of %q: %v", size, filler, err)
 			}
 		}
 		got := 0
@@ -156,115 +157,115 @@ func TestFetchStaysWithinOneAnswer(t *testing.T) {
 			}
 			body, err := json.Marshal(res)
 			if err != nil || len(body) >= api.MaxBody {
-				t.Fatalf("an answer of %d bytes, %v", len(body), err)
+				t.Fatalf("response is %d bytes, %v; want less than MaxBody", len(body), err)
 			}
-			items, _ := read(t, a, res)
+			items, _ := decodeCommands(t, a, res)
 			if len(items) == 0 {
 				break
 			}
 			got, after = got+len(items), items[len(items)-1].Seq
 			if n := f.Count(t, `FROM commands WHERE state = 'delivered'`); n != got {
-				t.Errorf("%d are delivered, %d were returned", n, got)
+				t.Errorf("%d commands are marked delivered, want %d", n, got)
 			}
 		}
 		if got != sent || sent < 3 {
-			t.Errorf("%d of %d arrived", got, sent)
+			t.Errorf("fetched %d of %d commands, want all and at least 3", got, sent)
 		}
 	})
 }
 
-func TestFetchLeavesOutWhatHasExpired(t *testing.T) {
+func TestFetchOmitsExpiredCommands(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		a.SendStop(t)
 		f.Clock.Advance(api.DefaultCommandTTL - time.Millisecond)
 		later := a.SendStop(t)
 		if n := len(a.Fetch(t).Commands); n != 2 {
-			t.Errorf("%d before the end", n)
+			t.Errorf("fetched %d commands before expiry, want 2", n)
 		}
 		f.Clock.Advance(time.Millisecond)
-		if _, commands := read(t, a, a.Fetch(t)); len(commands) != 1 || commands[0].ID != later.ID {
-			t.Errorf("at the end: %v", commands)
+		if _, commands := decodeCommands(t, a, a.Fetch(t)); len(commands) != 1 || commands[0].ID != later.ID {
+			t.Errorf("Fetch() at expiry = %v, want only the later command", commands)
 		}
 	})
 }
 
-func TestSeqRises(t *testing.T) {
+func TestSeqAlwaysIncreases(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		last := int64(0)
-		rises := func(what string) {
+		wantIncrease := func(desc string) {
 			t.Helper()
 			seq := a.SendStop(t).Seq
 			if seq <= last || seq < f.Clock.Now().UnixMilli() {
-				t.Errorf("%s: %d after %d at %d", what, seq, last, f.Clock.Now().UnixMilli())
+				t.Errorf("%s: seq = %d, want more than %d and at least %d", desc, seq, last, f.Clock.Now().UnixMilli())
 			}
 			last = seq
 		}
 		for range 20 {
-			rises("in one millisecond")
+			wantIncrease("in one millisecond")
 		}
 		f.Clock.Advance(-time.Hour)
-		rises("after the clock went back")
+		wantIncrease("after the clock went back")
 		f.Clock.Advance(2 * time.Hour)
-		rises("later")
+		wantIncrease("later")
 		if last != f.Clock.Now().UnixMilli() {
-			t.Errorf("a number is the time where it can be: %d", last)
+			t.Errorf("seq = %d, want the current time in milliseconds", last)
 		}
-		// A restored database knows fewer numbers than it gave out.
+		// Simulate a restore from a backup, which rewinds the counter.
 		f.Exec(t, `UPDATE nodes SET command_seq = 0`)
 		f.Clock.Advance(time.Millisecond)
-		rises("after a restore")
+		wantIncrease("after a restore")
 	})
 }
 
-func TestCommandsThatAreRefused(t *testing.T) {
+func TestSendRejectsInvalidCommands(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		operate, none := int(api.TierOperate), int(api.TierObserve)
+		operate, observe := int(api.TierOperate), int(api.TierObserve)
 		a := f.Join(t, "web")
 		low := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "low"}, api.JoinRequest{Tier: &operate})
-		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "none"}, api.JoinRequest{Tier: &none})
-		gone := f.Join(t, "gone")
-		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "gone"}); err != nil {
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "none"}, api.JoinRequest{Tier: &observe})
+		revoked := f.Join(t, "revoked")
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "revoked"}); err != nil {
 			t.Fatal(err)
 		}
 		f.Token(t, api.CreateJoinTokenRequest{Name: "pending"})
 		stop := json.RawMessage(`{"app_id": "app_1", "app": "web"}`)
 		for _, c := range []struct {
-			what, node, kind string
+			desc, node, kind string
 			payload          json.RawMessage
 			want             api.Code
 		}{
 			{"no such kind", a.ID, "shell", json.RawMessage(`{}`), api.Invalid},
 			{"no payload", a.ID, "stop", nil, api.Invalid},
 			{"null", a.ID, "stop", json.RawMessage(`null`), api.Invalid},
-			{"an incomplete payload", a.ID, "stop", json.RawMessage(`{"app": "web"}`), api.Invalid},
-			{"a member of a wrong type", a.ID, "stop", json.RawMessage(`{"app_id": 7, "app": "web"}`), api.Invalid},
-			{"a payload that is too deep", a.ID, "stop", json.RawMessage(`{"app_id": "a", "app": "web", "x": ` +
+			{"incomplete payload", a.ID, "stop", json.RawMessage(`{"app": "web"}`), api.Invalid},
+			{"wrong field type", a.ID, "stop", json.RawMessage(`{"app_id": 7, "app": "web"}`), api.Invalid},
+			{"payload nested too deeply", a.ID, "stop", json.RawMessage(`{"app_id": "a", "app": "web", "x": ` +
 				strings.Repeat("[", 10_000) + strings.Repeat("]", 10_000) + `}`), api.Invalid},
-			{"a payload that is too large", a.ID, "deploy", padded("x", api.MaxDocument+1), api.TooLarge},
-			{"no such node", "nobody", "stop", stop, api.NotFound},
-			{"a revoked node", gone.ID, "stop", stop, api.NodeInactive},
-			{"a revoked node's name", "gone", "stop", stop, api.NodeInactive},
-			{"a pending node", "pending", "stop", stop, api.NodeInactive},
-			{"a tier too low", "low", "deploy", padded("x", 0), api.TierTooLow},
-			{"no tier", "none", "stop", stop, api.TierTooLow},
+			{"payload too large", a.ID, "deploy", deployPayload("x", api.MaxDocument+1), api.TooLarge},
+			{"no such node", "unknown", "stop", stop, api.NotFound},
+			{"revoked node", revoked.ID, "stop", stop, api.NodeInactive},
+			{"revoked node by name", "revoked", "stop", stop, api.NodeInactive},
+			{"pending node", "pending", "stop", stop, api.NodeInactive},
+			{"tier too low", "low", "deploy", deployPayload("x", 0), api.TierTooLow},
+			{"observe-only tier", "none", "stop", stop, api.TierTooLow},
 		} {
 			_, err := f.Commands.Send(t.Context(), api.SendCommandRequest{Node: c.node, Kind: c.kind, Payload: c.payload})
-			servertest.WantCode(t, c.what, err, c.want)
+			servertest.WantCode(t, c.desc, err, c.want)
 		}
 		if n := f.Count(t, `FROM commands`) + f.Count(t, `FROM events WHERE kind = 'command_queued'`); n != 0 {
-			t.Errorf("%d traces of refused commands", n)
+			t.Errorf("rejected commands left %d rows, want 0", n)
 		}
 		low.SendStop(t)
-		f.Commands.Send(t.Context(), api.SendCommandRequest{Node: "web", Kind: "deploy", Payload: padded("x", 0)})
+		f.Commands.Send(t.Context(), api.SendCommandRequest{Node: "web", Kind: "deploy", Payload: deployPayload("x", 0)})
 		if n := f.Count(t, `FROM commands`); n != 2 {
-			t.Errorf("%d of 2 good ones are there", n)
+			t.Errorf("stored %d valid commands, want 2", n)
 		}
 	})
 }
 
-func TestLists(t *testing.T) {
+func TestListFiltersAndPages(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, b := f.Join(t, "a"), f.Join(t, "b")
 		first, second, third := a.SendStop(t), b.SendStop(t), a.SendStop(t)
@@ -288,25 +289,24 @@ func TestLists(t *testing.T) {
 				got = append(got, item.ID)
 			}
 			if err != nil || !slices.Equal(got, c.want) || (page.Next != "") != (c.req.Limit == 2 && c.req.After == "") {
-				t.Errorf("%+v: want %v, got %v, next %q, %v", c.req, c.want, got, page.Next, err)
+				t.Errorf("List(%+v) = %v, next %q, %v; want %v", c.req, got, page.Next, err, c.want)
 			}
 		}
-		if _, err := f.Commands.List(t.Context(), api.ListCommandsRequest{Node: "nobody"}); !errors.Is(err, api.NotFound) {
-			t.Errorf("the list of no node: %v", err)
+		if _, err := f.Commands.List(t.Context(), api.ListCommandsRequest{Node: "unknown"}); !errors.Is(err, api.NotFound) {
+			t.Errorf("List() for an unknown node = %v, want not_found", err)
 		}
 		if s := f.CommandStatus(t, first.ID); string(s.Result.Output) != `{"deployment_ids":[]}` || s.Result.Status != api.OutcomeSucceeded {
-			t.Errorf("the result is shown as %+v", s.Result)
+			t.Errorf("Result = %+v, want the reported status and output", s.Result)
 		}
 	})
 }
 
-// Nothing that a list or a command shows may pass what one answer holds.
-func TestListsStayWithinOneAnswer(t *testing.T) {
+func TestListLimitsResponseSize(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	want := 12
 	for i := range want {
-		payload := strings.Replace(string(padded("x", 200_000)), "dep_1", fmt.Sprintf("dep_%d", i), 1)
+		payload := strings.Replace(string(deployPayload("x", 200_000)), "dep_1", fmt.Sprintf("dep_%d", i), 1)
 		a.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: json.RawMessage(payload)})
 	}
 	got, after := 0, ""
@@ -316,7 +316,7 @@ func TestListsStayWithinOneAnswer(t *testing.T) {
 			t.Fatal(err)
 		}
 		if body, err := json.Marshal(page); err != nil || len(body) > api.MaxBody {
-			t.Errorf("an answer of %d bytes, %v", len(body), err)
+			t.Errorf("response is %d bytes, %v; want at most MaxBody", len(body), err)
 		}
 		got, after = got+len(page.Items), page.Next
 		if after == "" {
@@ -324,31 +324,31 @@ func TestListsStayWithinOneAnswer(t *testing.T) {
 		}
 	}
 	if got != want {
-		t.Errorf("%d of %d were listed", got, want)
+		t.Errorf("listed %d commands, want %d", got, want)
 	}
 }
 
-// Who waits sees how many are before him; what an agent has is in no queue.
-func TestPlaceInTheQueue(t *testing.T) {
+// Positions count only the node's own unacked commands.
+func TestQueuePosition(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
 		other.SendStop(t)
 		ids := []string{a.SendStop(t).ID, a.SendStop(t).ID, a.SendStop(t).ID}
-		places := func() (all []int) {
+		positions := func() (all []int) {
 			for _, id := range ids {
 				all = append(all, f.CommandStatus(t, id).Position)
 			}
 			return all
 		}
-		if got := places(); !slices.Equal(got, []int{1, 2, 3}) {
-			t.Errorf("they are at %v", got)
+		if got := positions(); !slices.Equal(got, []int{1, 2, 3}) {
+			t.Errorf("positions = %v, want [1 2 3]", got)
 		}
 		a.Fetch(t)
 		if err := a.Ack(t, ids[0]); err != nil {
 			t.Fatal(err)
 		}
-		if got := places(); !slices.Equal(got, []int{0, 1, 2}) {
-			t.Errorf("after an ack they are at %v", got)
+		if got := positions(); !slices.Equal(got, []int{0, 1, 2}) {
+			t.Errorf("positions after an ack = %v, want [0 1 2]", got)
 		}
 	})
 }

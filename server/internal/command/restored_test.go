@@ -13,9 +13,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Of what is older than a restore from a backup nobody can say that it has never
-// run; of what is newer one can.
-func TestCommandsOfBeforeARestore(t *testing.T) {
+// A command that predates a restore may have run, so it becomes lost instead of
+// canceled or expired. Commands created after the restore behave normally.
+func TestUnackedCommandsAreLostAfterRestore(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		cancel := func(_ *servertest.Agent, id string) error {
 			_, err := f.Commands.Cancel(t.Context(), api.CancelCommandRequest{ID: id})
@@ -28,7 +28,7 @@ func TestCommandsOfBeforeARestore(t *testing.T) {
 		ack := func(a *servertest.Agent, id string) error {
 			f.Clock.Advance(api.DefaultCommandTTL)
 			if err := a.Ack(t, id); !errors.Is(err, api.CommandLost) && !errors.Is(err, api.CommandExpired) {
-				return errors.Join(errors.New("it was let run"), err)
+				return errors.Join(errors.New("ack was not rejected as lost or expired"), err)
 			}
 			return nil
 		}
@@ -37,53 +37,53 @@ func TestCommandsOfBeforeARestore(t *testing.T) {
 			return err
 		}
 		for name, c := range map[string]struct {
-			end       func(*servertest.Agent, string) error
-			otherwise api.State
+			terminate   func(*servertest.Agent, string) error
+			normalState api.State
 		}{"cancel": {cancel, api.Canceled}, "expire": {expire, api.Expired}, "ack": {ack, api.Expired}, "revoke": {revoke, api.Canceled}} {
 			a := f.Join(t, name)
 			old := a.SendStop(t).ID
 			f.Clock.Advance(time.Second)
 			cursor := a.Fetch(t).Cursor
 			restore(t, f)
-			if now := a.Fetch(t).Cursor; now <= cursor+1000 {
-				t.Errorf("%s: the cursor went from %d to %d", name, cursor, now)
+			if got := a.Fetch(t).Cursor; got <= cursor+1000 {
+				t.Errorf("%s: cursor moved from %d to %d, want a large jump", name, cursor, got)
 			}
 			hello := api.HeartbeatRequest{Hello: &api.Hello{}}
-			if asked := a.Heartbeat(t, hello).ResultsRequested; !slices.Equal(asked, []string{old}) { // it may expire before the next
-				t.Errorf("%s: before its end the node is asked for %v", name, asked)
+			if requested := a.Heartbeat(t, hello).ResultsRequested; !slices.Equal(requested, []string{old}) { // requested now, since it may expire before the next hello
+				t.Errorf("%s: ResultsRequested = %v, want the open command", name, requested)
 			}
-			if err := c.end(a, old); err != nil {
+			if err := c.terminate(a, old); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 			if got := f.CommandStatus(t, old); got.State != api.Lost || got.Reason != "server_restored" || got.NeverRan {
-				t.Errorf("%s: the old one is %s (%s)", name, got.State, got.Reason)
+				t.Errorf("%s: old command = %s (%s), want lost (server_restored)", name, got.State, got.Reason)
 			}
 			if name == "revoke" {
 				continue
 			}
-			if asked := a.Heartbeat(t, hello).ResultsRequested; !slices.Equal(asked, []string{old}) {
-				t.Errorf("%s: the node is asked for %v", name, asked)
+			if requested := a.Heartbeat(t, hello).ResultsRequested; !slices.Equal(requested, []string{old}) {
+				t.Errorf("%s: ResultsRequested = %v, want the lost command", name, requested)
 			}
 			if state, err := a.Result(t, old, api.Result{Status: api.OutcomeSucceeded}); state != api.Lost || err != nil {
-				t.Errorf("%s: a late result: %s, %v", name, state, err)
+				t.Errorf("%s: late Result() = %s, %v; want lost", name, state, err)
 			}
-			if asked := a.Heartbeat(t, hello).ResultsRequested; len(asked) != 0 {
-				t.Errorf("%s: the node is asked again for %v", name, asked)
+			if requested := a.Heartbeat(t, hello).ResultsRequested; len(requested) != 0 {
+				t.Errorf("%s: ResultsRequested = %v after the result, want none", name, requested)
 			}
 			newer := a.SendStop(t).ID
 			a.Fetch(t)
-			if err := c.end(a, newer); err != nil {
+			if err := c.terminate(a, newer); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
-			if got := f.CommandStatus(t, newer); got.State != c.otherwise || !got.NeverRan {
-				t.Errorf("%s: the newer one is %s (%s)", name, got.State, got.Reason)
+			if got := f.CommandStatus(t, newer); got.State != c.normalState || !got.NeverRan {
+				t.Errorf("%s: new command = %s (%s), want %s", name, got.State, got.Reason, c.normalState)
 			}
 		}
 	})
 }
 
-// A clock that was set back before the restore makes nothing newer than it is.
-func TestCommandOfBeforeARestoreAndAWrongClock(t *testing.T) {
+// A command still predates a restore if the clock moved backward in between.
+func TestRestoreAfterClockMovedBackward(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web-1")
 		old := a.SendStop(t).ID
@@ -94,7 +94,7 @@ func TestCommandOfBeforeARestoreAndAWrongClock(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := f.CommandStatus(t, old); got.State != api.Lost || got.NeverRan {
-			t.Errorf("it is %s (%s)", got.State, got.Reason)
+			t.Errorf("state = %s (%s), want lost", got.State, got.Reason)
 		}
 	})
 }

@@ -17,7 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Of two that race for a command one wins, and both are told which.
+// Exactly one of a concurrent cancel and ack succeeds, and the other's error
+// says why it failed.
 func TestCancelRacesAck(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
@@ -36,10 +37,10 @@ func TestCancelRacesAck(t *testing.T) {
 			case state == api.Acked && acked == nil && errors.Is(canceled, api.CommandAcked):
 			case state == api.Canceled && canceled == nil && errors.Is(acked, api.CommandCanceled):
 			default:
-				t.Errorf("it is %s; the ack got %v, the cancel %v", state, acked, canceled)
+				t.Errorf("inconsistent outcome: state = %s, Ack() = %v, Cancel() = %v", state, acked, canceled)
 			}
 			if n := len(f.EventKinds(t, id)); n != 3 {
-				t.Errorf("%d events", n)
+				t.Errorf("got %d events, want 3", n)
 			}
 		}
 		t.Log(wins)
@@ -51,7 +52,7 @@ func TestTwoProcessesRaceForAnAck(t *testing.T) {
 		a := f.Join(t, "web")
 		id := a.SendStop(t).ID
 		var mu sync.Mutex
-		var told []api.Code
+		var codes []api.Code
 		var wg sync.WaitGroup
 		for _, random := range []string{"r1", "r2", "r3", "r4", "r5", "r6"} {
 			wg.Go(func() {
@@ -61,19 +62,19 @@ func TestTwoProcessesRaceForAnAck(t *testing.T) {
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				told = append(told, code)
+				codes = append(codes, code)
 			})
 		}
 		wg.Wait()
-		slices.Sort(told)
+		slices.Sort(codes)
 		want := slices.Concat([]api.Code{""}, slices.Repeat([]api.Code{api.AckedElsewhere}, 5))
-		if !slices.Equal(told, want) {
-			t.Errorf("they were told %v", told)
+		if !slices.Equal(codes, want) {
+			t.Errorf("error codes = %v, want %v", codes, want)
 		}
 	})
 }
 
-// An ack passes on to a later start on the same journal, and never back.
+// A later start on the same journal inherits an ack. An earlier one does not.
 func TestAckIsInherited(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
@@ -91,84 +92,84 @@ func TestAckIsInherited(t *testing.T) {
 			{"e1", 1, "r1", api.AckedElsewhere},
 			{"e2", 3, "r3", api.AckedElsewhere},
 			{"e1", 3, "r3", ""},
-			{"e1", 2, "r2", api.AckedElsewhere}, // it is not the last one any more
+			{"e1", 2, "r2", api.AckedElsewhere}, // superseded by start 3
 			{"e1", 3, "r3", ""},
 			{"", 0, "", api.Invalid},
 		} {
 			var code api.Code
-			by := a.WithSession(c.epoch, c.starts, c.random)
-			if err := by.Ack(t, id); err != nil {
+			agent := a.WithSession(c.epoch, c.starts, c.random)
+			if err := agent.Ack(t, id); err != nil {
 				code = api.AsError(err).Code
 			}
 			if code != c.want {
-				t.Errorf("%s: want %q, got %q", by.Session, c.want, code)
+				t.Errorf("Ack() by %s = %q, want %q", agent.Session, code, c.want)
 			}
 		}
 		if n := len(f.EventKinds(t, id)); n != 3 {
-			t.Errorf("%d events: an ack again is none", n)
+			t.Errorf("got %d events, want 3; repeated acks should record none", n)
 		}
 	})
 }
 
-// Expiry is judged when the ack is asked for, and is stored though the ack is
-// refused. A job that ends the same command at the same time changes nothing.
-func TestExpiryIsJudgedAtTheAck(t *testing.T) {
+// Ack checks expiry itself and stores it even though the request fails. The
+// expiry job does not expire that command a second time.
+func TestAckChecksExpiry(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		kept, late, swept := a.SendStop(t).ID, a.SendStop(t).ID, a.SendStop(t).ID
+		onTime, late, swept := a.SendStop(t).ID, a.SendStop(t).ID, a.SendStop(t).ID
 		a.Fetch(t)
 		f.Clock.Advance(api.DefaultCommandTTL - time.Millisecond)
-		if err := a.Ack(t, kept); err != nil {
-			t.Errorf("a millisecond before its end: %v", err)
+		if err := a.Ack(t, onTime); err != nil {
+			t.Errorf("Ack() just before expiry = %v, want nil", err)
 		}
 		f.Clock.Advance(time.Millisecond)
-		servertest.WantCode(t, "at its end", a.Ack(t, late), api.CommandExpired)
+		servertest.WantCode(t, "ack at expiry", a.Ack(t, late), api.CommandExpired)
 		if s := f.CommandStatus(t, late); s.State != api.Expired || !s.NeverRan || s.Reason != "not_delivered" {
-			t.Errorf("it is %+v", s)
+			t.Errorf("status = %+v, want expired with reason not_delivered", s)
 		}
 		for range 2 {
 			if err := f.Commands.Expire(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		for id, want := range map[string]api.State{kept: api.Acked, late: api.Expired, swept: api.Expired} {
+		for id, want := range map[string]api.State{onTime: api.Acked, late: api.Expired, swept: api.Expired} {
 			if s := f.CommandStatus(t, id); s.State != want {
-				t.Errorf("want %s, got %s", want, s.State)
+				t.Errorf("state = %s, want %s", s.State, want)
 			}
 		}
 		if n := f.Count(t, `FROM events WHERE kind = 'command_expired'`); n != 2 {
-			t.Errorf("%d expiries were recorded", n)
+			t.Errorf("got %d command_expired events, want 2", n)
 		}
 		if n := len(a.Fetch(t).Commands); n != 0 {
-			t.Errorf("%d are delivered still", n)
+			t.Errorf("fetched %d commands, want 0", n)
 		}
 	})
 }
 
-func TestResultOfACommandThatIsNotKnown(t *testing.T) {
+func TestResultForUnknownCommand(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
 		id := other.SendStop(t).ID
 		other.Fetch(t)
-		for _, id := range []string{"cmd_forgotten", id, ""} {
+		for _, id := range []string{"cmd_unknown", id, ""} {
 			state, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded})
 			if err != nil || state != "" {
-				t.Errorf("%q: %q, %v", id, state, err)
+				t.Errorf("Result(%q) = %q, %v; want no state and no error", id, state, err)
 			}
 		}
-		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: a.ID, Subject: "cmd_forgotten"})
+		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: a.ID, Subject: "cmd_unknown"})
 		if err != nil || len(page.Items) != 1 || page.Items[0].Kind != "result_for_unknown_command" || !strings.Contains(page.Items[0].Message, "succeeded") {
-			t.Errorf("the event: %+v, %v", page.Items, err)
+			t.Errorf("events = %+v, %v; want one result_for_unknown_command", page.Items, err)
 		}
 		if s := f.CommandStatus(t, id); s.State != api.Delivered || s.Result != nil {
-			t.Errorf("the other node's command is %+v", s)
+			t.Errorf("other node's command = %+v, want it unchanged", s)
 		}
-		servertest.WantCode(t, "an ack of another node's", a.Ack(t, id), api.NotFound)
-		servertest.WantCode(t, "an ack of none", a.Ack(t, "cmd_forgotten"), api.NotFound)
+		servertest.WantCode(t, "ack of another node's command", a.Ack(t, id), api.NotFound)
+		servertest.WantCode(t, "ack of an unknown command", a.Ack(t, "cmd_unknown"), api.NotFound)
 	})
 }
 
-func TestLateResultStandsBesideLost(t *testing.T) {
+func TestLostCommandAcceptsOneLateResult(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		a.Heartbeat(t, api.HeartbeatRequest{})
@@ -183,27 +184,27 @@ func TestLateResultStandsBesideLost(t *testing.T) {
 		late := api.Result{Status: api.OutcomeFailed, Error: "late", Attempt: 1, Output: json.RawMessage(`{"x": [1, 2]}`)}
 		for range 2 {
 			if state, err := a.Result(t, id, late); err != nil || state != api.Lost {
-				t.Errorf("the late result: %s, %v", state, err)
+				t.Errorf("late Result() = %s, %v; want lost", state, err)
 			}
 		}
 		_, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded})
-		servertest.WantCode(t, "a second one", err, api.ResultConflict)
+		servertest.WantCode(t, "different late result", err, api.ResultConflict)
 		s := f.CommandStatus(t, id)
 		if s.State != api.Lost || s.Result == nil || s.Result.Error != "late" || !s.EndedAt.Equal(*ended) || s.NeverRan {
-			t.Errorf("it is %+v with %+v", s, s.Result)
+			t.Errorf("status = %+v, result = %+v; want lost with the late result", s, s.Result)
 		}
 		if n := f.Count(t, `FROM events WHERE kind = 'command_late_result'`); n != 1 {
-			t.Errorf("%d late results were recorded", n)
+			t.Errorf("got %d command_late_result events, want 1", n)
 		}
 	})
 }
 
-// What an operator gives up on stays unknown, and takes one late result.
+// An abandoned command accepts a late result but stays abandoned.
 func TestAbandon(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		abandon := func(id string) (api.CommandStatus, error) {
-			return f.Commands.Abandon(t.Context(), api.AbandonCommandRequest{ID: id, Reason: "the machine burned"})
+			return f.Commands.Abandon(t.Context(), api.AbandonCommandRequest{ID: id, Reason: "hardware failure"})
 		}
 		id := a.SendStop(t).ID
 		_, err := abandon(id)
@@ -214,37 +215,37 @@ func TestAbandon(t *testing.T) {
 		}
 		for range 2 {
 			s, err := abandon(id)
-			if err != nil || s.State != api.Abandoned || s.Reason != "the machine burned" || s.NeverRan || s.EndedAt == nil {
-				t.Errorf("it is %+v, %v", s, err)
+			if err != nil || s.State != api.Abandoned || s.Reason != "hardware failure" || s.NeverRan || s.EndedAt == nil {
+				t.Errorf("Abandon() = %+v, %v; want abandoned with the given reason", s, err)
 			}
 		}
-		servertest.WantCode(t, "the permit of a late start", a.Ack(t, id), api.CommandLost)
+		servertest.WantCode(t, "ack after abandon", a.Ack(t, id), api.CommandLost)
 		if state, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded}); err != nil || state != api.Abandoned {
-			t.Errorf("the late result: %s, %v", state, err)
+			t.Errorf("late Result() = %s, %v; want abandoned", state, err)
 		}
 		if s := f.CommandStatus(t, id); s.State != api.Abandoned || s.Result == nil || s.Result.Status != api.OutcomeSucceeded {
-			t.Errorf("after the late result it is %+v", s)
+			t.Errorf("status = %+v, want abandoned with the late result", s)
 		}
 		done := a.SendStop(t).ID
 		a.Run(t, done, api.Result{Status: api.OutcomeSucceeded})
 		_, err = abandon(done)
-		servertest.WantCode(t, "after its end", err, api.CommandFinished)
+		servertest.WantCode(t, "abandoning a finished command", err, api.CommandFinished)
 	})
 }
 
 func TestAwait(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		type end struct {
-			list  []api.CommandStatus
-			err   error
-			after time.Duration
+		type awaitResult struct {
+			list    []api.CommandStatus
+			err     error
+			elapsed time.Duration
 		}
-		await := func(ctx context.Context, ids ...string) <-chan end {
-			done, start := make(chan end, 1), time.Now()
+		await := func(ctx context.Context, ids ...string) <-chan awaitResult {
+			done, start := make(chan awaitResult, 1), time.Now()
 			go func() {
 				list, err := f.Commands.Await(ctx, ids, 30*time.Second)
-				done <- end{list, err, time.Since(start)}
+				done <- awaitResult{list, err, time.Since(start)}
 			}()
 			synctest.Wait()
 			return done
@@ -256,44 +257,44 @@ func TestAwait(t *testing.T) {
 		for _, id := range []string{first, second} {
 			select {
 			case got := <-both:
-				t.Errorf("it ended before both had: %+v", got)
+				t.Errorf("Await() returned before both commands finished: %+v", got)
 			default:
 			}
 			a.Run(t, id, api.Result{Status: api.OutcomeSucceeded})
 			synctest.Wait()
 		}
-		if got := <-both; got.err != nil || got.after != 0 || got.list[0].ID != second || got.list[1].State != api.Succeeded {
-			t.Errorf("both ended: %+v", got)
+		if got := <-both; got.err != nil || got.elapsed != 0 || got.list[0].ID != second || got.list[1].State != api.Succeeded {
+			t.Errorf("Await() = %+v, want both statuses immediately, in argument order", got)
 		}
 
 		third := a.SendStop(t).ID
-		if got := <-await(t.Context(), third); got.err != nil || got.after != 30*time.Second || got.list[0].State != api.Queued {
-			t.Errorf("after the wait: %+v", got)
+		if got := <-await(t.Context(), third); got.err != nil || got.elapsed != 30*time.Second || got.list[0].State != api.Queued {
+			t.Errorf("Await() = %+v, want queued after 30s", got)
 		}
 		canceled := await(t.Context(), third)
 		if _, err := f.Commands.Cancel(t.Context(), api.CancelCommandRequest{ID: third}); err != nil {
 			t.Fatal(err)
 		}
-		if got := <-canceled; got.err != nil || got.after != 0 || got.list[0].State != api.Canceled {
-			t.Errorf("after a cancel: %+v", got)
+		if got := <-canceled; got.err != nil || got.elapsed != 0 || got.list[0].State != api.Canceled {
+			t.Errorf("Await() = %+v, want canceled immediately", got)
 		}
 		if got := <-await(t.Context(), "cmd_none"); !errors.Is(got.err, api.NotFound) {
-			t.Errorf("of none: %+v", got)
+			t.Errorf("Await() for an unknown command = %+v, want not_found", got)
 		}
 
 		fourth := a.SendStop(t).ID
 		ctx, cancel := context.WithCancel(t.Context())
-		left, stays := await(ctx, fourth), await(t.Context(), fourth)
+		disconnected, waiting := await(ctx, fourth), await(t.Context(), fourth)
 		cancel()
-		if got := <-left; got.err != nil || got.after != 0 || len(got.list) != 1 { // to be kept for a repeat
-			t.Errorf("the caller left: %+v", got)
+		if got := <-disconnected; got.err != nil || got.elapsed != 0 || len(got.list) != 1 { // needed for idempotent retries
+			t.Errorf("Await() canceled while waiting = %+v, want the status immediately", got)
 		}
-		if got := <-await(ctx, fourth); got.err != nil || got.after != 0 || len(got.list) != 1 {
-			t.Errorf("the caller had left before: %+v", got)
+		if got := <-await(ctx, fourth); got.err != nil || got.elapsed != 0 || len(got.list) != 1 {
+			t.Errorf("Await() with a canceled context = %+v, want the status immediately", got)
 		}
 		f.Hub.Close()
-		if got := <-stays; got.err != nil || got.after != 0 || got.list[0].State != api.Queued {
-			t.Errorf("the server stops: %+v", got)
+		if got := <-waiting; got.err != nil || got.elapsed != 0 || got.list[0].State != api.Queued {
+			t.Errorf("Await() at shutdown = %+v, want queued immediately", got)
 		}
 	})
 }
@@ -303,21 +304,21 @@ func TestSendWaitsForTheOutcome(t *testing.T) {
 		a := f.Join(t, "web")
 		request := api.SendCommandRequest{Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`)}
 		if res := a.Send(t, request); res.HTTPStatus() != 201 {
-			t.Errorf("without a wait: %d", res.HTTPStatus())
+			t.Errorf("Send() without waiting = %d, want 201", res.HTTPStatus())
 		}
 		request.Wait = 5
 		if res := a.Send(t, request); res.HTTPStatus() != 202 || res.State != api.Queued || res.Location() != "/api/v1/commands/"+res.ID {
-			t.Errorf("after a wait in vain: %d, %+v", res.HTTPStatus(), res)
+			t.Errorf("Send() after the wait timed out = %d, %+v; want 202 and queued", res.HTTPStatus(), res)
 		}
 		go func() {
-			synctest.Wait() // until the sender waits
+			synctest.Wait() // until Send blocks
 			for _, raw := range a.Fetch(t).Commands {
-				_, commands := read(t, a, api.CommandsResponse{Commands: []json.RawMessage{raw}})
+				_, commands := decodeCommands(t, a, api.CommandsResponse{Commands: []json.RawMessage{raw}})
 				a.Run(t, commands[0].ID, api.Result{Status: api.OutcomeFailed, Error: "no such app"})
 			}
 		}()
 		if res := a.Send(t, request); res.HTTPStatus() != 200 || res.State != api.Failed || res.Result.Error != "no such app" {
-			t.Errorf("with an outcome: %d, %+v", res.HTTPStatus(), res)
+			t.Errorf("Send() = %d, %+v; want 200 with the result", res.HTTPStatus(), res)
 		}
 	})
 }
@@ -340,6 +341,6 @@ func TestCounts(t *testing.T) {
 		return err
 	})
 	if err != nil || counts[api.Acked] != 1 || counts[api.Delivered] != 1 || counts[api.Queued] != 2 {
-		t.Errorf("got %v, %v", counts, err)
+		t.Errorf("Counts() = %v, %v; want 1 acked, 1 delivered, 2 queued", counts, err)
 	}
 }

@@ -7,39 +7,39 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// step is what would bring a command into a state.
-type step struct {
-	to  api.State
-	do  func(id string) error
-	say api.Outcome // of a result
+// action attempts to move a command to a state.
+type action struct {
+	to      api.State
+	run     func(id string) error
+	outcome api.Outcome // set if the action reports a result
 }
 
-// steps are all that agents and operators may do to a command.
-func steps(t *testing.T, f *servertest.Fleet, a *servertest.Agent) (all []step) {
-	all = []step{
-		{to: api.Delivered, do: func(string) error { a.Fetch(t); return nil }},
-		{to: api.Acked, do: func(id string) error { return a.Ack(t, id) }},
-		{to: api.Canceled, do: func(id string) error {
+// allActions returns everything that can be done to a command.
+func allActions(t *testing.T, f *servertest.Fleet, a *servertest.Agent) (actions []action) {
+	actions = []action{
+		{to: api.Delivered, run: func(string) error { a.Fetch(t); return nil }},
+		{to: api.Acked, run: func(id string) error { return a.Ack(t, id) }},
+		{to: api.Canceled, run: func(id string) error {
 			_, err := f.Commands.Cancel(t.Context(), api.CancelCommandRequest{ID: id})
 			return err
 		}},
-		{to: api.Abandoned, do: func(id string) error {
-			_, err := f.Commands.Abandon(t.Context(), api.AbandonCommandRequest{ID: id, Reason: "why not"})
+		{to: api.Abandoned, run: func(id string) error {
+			_, err := f.Commands.Abandon(t.Context(), api.AbandonCommandRequest{ID: id, Reason: "test"})
 			return err
 		}},
-		{to: api.Expired, do: func(string) error { f.Clock.Advance(api.DefaultCommandTTL); return f.Commands.Expire(t.Context()) }},
+		{to: api.Expired, run: func(string) error { f.Clock.Advance(api.DefaultCommandTTL); return f.Commands.Expire(t.Context()) }},
 	}
 	for _, outcome := range []api.Outcome{api.OutcomeSucceeded, api.OutcomeFailed, api.OutcomeRejected, api.OutcomeSuperseded, api.OutcomeUnknown} {
-		all = append(all, step{to: outcome.State(), say: outcome, do: func(id string) error {
+		actions = append(actions, action{to: outcome.State(), outcome: outcome, run: func(id string) error {
 			_, err := a.Result(t, id, api.Result{Status: outcome})
 			return err
 		}})
 	}
-	return all
+	return actions
 }
 
-// ways lead to each state along the table.
-var ways = map[api.State][]api.State{
+// pathTo lists the transitions that lead from queued to each state.
+var pathTo = map[api.State][]api.State{
 	api.Queued:     {},
 	api.Delivered:  {api.Delivered},
 	api.Canceled:   {api.Canceled},
@@ -53,37 +53,37 @@ var ways = map[api.State][]api.State{
 	api.Lost:       {api.Delivered, api.Acked, api.Lost},
 }
 
-// Whatever somebody does to a command in whatever state: it goes along the table, or
-// stays where it is and whoever asked is told no.
-func TestOnlyTransitionsOfTheTable(t *testing.T) {
+// Every action in every state either makes a valid transition or is rejected
+// and leaves the state unchanged.
+func TestOnlyValidTransitionsOccur(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		all := steps(t, f, a)
+		actions := allActions(t, f, a)
 		for _, from := range api.States {
-			for _, s := range all {
+			for _, act := range actions {
 				id := a.SendStop(t).ID
-				for _, to := range ways[from] {
-					for _, one := range all {
-						if one.to == to && one.do(id) != nil {
-							t.Fatalf("there is no way to %s", from)
+				for _, to := range pathTo[from] {
+					for _, setup := range actions {
+						if setup.to == to && setup.run(id) != nil {
+							t.Fatalf("cannot reach state %s", from)
 						}
 					}
 				}
-				if now := f.CommandStatus(t, id).State; now != from {
-					t.Fatalf("the way to %s leads to %s", from, now)
+				if got := f.CommandStatus(t, id).State; got != from {
+					t.Fatalf("path to %s ended in %s", from, got)
 				}
-				err, now := s.do(id), f.CommandStatus(t, id).State
-				// An agent acks before it runs: what it says makes the steps before it.
-				caughtUp := !from.Terminal() && (s.say != "" || s.to == api.Acked)
-				silent := s.to == api.Delivered || s.to == api.Expired // these do what they may, and are no answer to anybody
-				late := from == api.Abandoned && s.say != ""           // is kept beside the state
+				err, got := act.run(id), f.CommandStatus(t, id).State
+				// An ack or a result implies the transitions before it.
+				implied := !from.Terminal() && (act.outcome != "" || act.to == api.Acked)
+				silent := act.to == api.Delivered || act.to == api.Expired // fetch and expire skip commands without an error
+				late := from == api.Abandoned && act.outcome != ""         // stored without a state change
 				switch {
-				case from.CanTransitionTo(s.to), caughtUp:
-					if now != s.to || err != nil {
-						t.Errorf("%s to %s: it is %s, %v", from, s.to, now, err)
+				case from.CanTransitionTo(act.to), implied:
+					if got != act.to || err != nil {
+						t.Errorf("valid transition %s to %s: state = %s, error = %v", from, act.to, got, err)
 					}
-				case now != from, (err == nil) != (from == s.to || silent || late):
-					t.Errorf("%s to %s is not in the table: it is %s, %v", from, s.to, now, err)
+				case got != from, (err == nil) != (from == act.to || silent || late):
+					t.Errorf("invalid transition %s to %s: state = %s, error = %v", from, act.to, got, err)
 				}
 			}
 		}

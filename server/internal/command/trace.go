@@ -11,39 +11,39 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/trace"
 )
 
-// origin is who asked for something, and where in which trace.
+// origin identifies the operator and the trace that requested a command.
 type origin struct {
-	by    string
-	trace trace.Context
+	operator string
+	trace    trace.Context
 }
 
-func originOf(ctx context.Context) origin {
+func originFrom(ctx context.Context) origin {
 	operator := auth.OperatorFrom(ctx)
 	return origin{cmp.Or(operator.Name, operator.ID), trace.FromContext(ctx)}
 }
 
-// life is what a trace tells of a command that ended: how long it waited for its node,
-// for the agent's ack, how long it ran there, and until the result had come.
-func life(c Command, to api.State, ch change, ended time.Time) trace.Span {
-	w := trace.Span{
-		Context: c.Trace, Parent: c.TraceAbove,
-		Step: trace.Step{Name: "command " + c.Kind, Start: *store.Time(c.CreatedAt), End: ended},
+// commandSpan builds the span of a finished command. It has a child for each
+// state that the command passed through, and one for its execution on the node.
+func commandSpan(c Command, to api.State, data transitionData, end time.Time) trace.Span {
+	span := trace.Span{
+		Context: c.Trace, Parent: c.ParentTrace,
+		Step: trace.Step{Name: "command " + c.Kind, Start: *store.Time(c.CreatedAt), End: end},
 		Attributes: map[string]string{
 			"beckon.command.id": c.ID, "beckon.command.state": string(to), "beckon.node.id": c.NodeID, "beckon.node.name": c.Node,
 		},
 	}
 	if to.Failure() {
-		w.Failure = cmp.Or(ch.reason, string(to))
+		span.Failure = cmp.Or(data.reason, string(to))
 	}
-	steps := []trace.Step{{Name: "queued", Start: w.Start}, {Name: "delivered"}, {Name: "acked"}}
+	steps := []trace.Step{{Name: "queued", Start: span.Start}, {Name: "delivered"}, {Name: "acked"}}
 	for i, at := range []*time.Time{store.Time(c.DeliveredAt), store.Time(c.AckedAt)} {
 		if at != nil {
 			steps[i].End, steps[i+1].Start = *at, *at
 		}
 	}
-	if r := ch.result; r != nil {
+	if r := data.result; r != nil {
 		if r.Error != "" && to.Failure() {
-			w.Failure = r.Error
+			span.Failure = r.Error
 		}
 		if r.StartedAt != nil && r.FinishedAt != nil {
 			steps = append(steps, trace.Step{Name: "run on " + c.Node, Start: *r.StartedAt, End: *r.FinishedAt})
@@ -53,8 +53,8 @@ func life(c Command, to api.State, ch change, ended time.Time) trace.Span {
 		if s.Start.IsZero() {
 			continue
 		}
-		s.End = cmp.Or(s.End, ended)
-		w.Steps = append(w.Steps, s)
+		s.End = cmp.Or(s.End, end)
+		span.Steps = append(span.Steps, s)
 	}
-	return w
+	return span
 }

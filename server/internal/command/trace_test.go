@@ -15,14 +15,14 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
-// One trace leads from whoever asked over the queue to what ran on the node.
-func TestCommandInATrace(t *testing.T) {
+// One trace covers the operator's request, the queue and execution on the node.
+func TestCommandTracing(t *testing.T) {
 	type span struct {
 		TraceID, SpanID, ParentSpanID, TraceState, Name, StartTimeUnixNano, EndTimeUnixNano string
 		Status                                                                              struct{ Message string }
 	}
 	var spans []span
-	far := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var body struct {
 			ResourceSpans []struct{ ScopeSpans []struct{ Spans []span } }
 		}
@@ -32,17 +32,17 @@ func TestCommandInATrace(t *testing.T) {
 		}
 		spans = append(spans, body.ResourceSpans[0].ScopeSpans[0].Spans...)
 	}))
-	defer far.Close()
+	defer collector.Close()
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
-	f.Reconfigure(func(cfg *wiring.Config) { cfg.Tracer = trace.New(far.URL, "1", slog.New(slog.DiscardHandler)) })
+	f.Reconfigure(func(cfg *wiring.Config) { cfg.Tracer = trace.New(collector.URL, "1", slog.New(slog.DiscardHandler)) })
 
-	const theirs, above = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
+	const traceID, parentSpanID = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 	r := httptest.NewRequestWithContext(auth.WithOperator(t.Context(), auth.Operator{ID: "opt_1", Name: "ci"}), http.MethodPost, "/", nil)
-	r.Header.Set("Traceparent", "00-"+theirs+"-"+above+"-01")
+	r.Header.Set("Traceparent", "00-"+traceID+"-"+parentSpanID+"-01")
 	r.Header.Set("Tracestate", "vendor=1")
 	payload := json.RawMessage(`{"app_id": "app_1", "app": "web"}`)
-	one, err := f.Commands.Send(trace.Extract(r), api.SendCommandRequest{Node: "web", Kind: "stop", Payload: payload})
+	sent, err := f.Commands.Send(trace.Extract(r), api.SendCommandRequest{Node: "web", Kind: "stop", Payload: payload})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,28 +53,28 @@ func TestCommandInATrace(t *testing.T) {
 	f.Clock.Advance(time.Second)
 	for i, raw := range a.Fetch(t).Commands {
 		var item api.CommandItem
-		if err := json.Unmarshal(raw, &item); err != nil || item.Trace == nil || item.Trace.State != "vendor=1" || item.Trace.Parent[3:35] != theirs {
-			t.Errorf("item %d is in the trace %+v, %v", i, item.Trace, err)
+		if err := json.Unmarshal(raw, &item); err != nil || item.Trace == nil || item.Trace.State != "vendor=1" || item.Trace.Parent[3:35] != traceID {
+			t.Errorf("item %d: trace = %+v, %v; want the request's trace", i, item.Trace, err)
 		}
 	}
-	began, finished := f.Clock.Now(), f.Clock.Now().Add(time.Second)
+	started, finished := f.Clock.Now(), f.Clock.Now().Add(time.Second)
 	f.Clock.Advance(2 * time.Second)
-	a.Run(t, one.ID, api.Result{Status: api.OutcomeFailed, Error: "no such app", StartedAt: &began, FinishedAt: &finished})
+	a.Run(t, sent.ID, api.Result{Status: api.OutcomeFailed, Error: "no such app", StartedAt: &started, FinishedAt: &finished})
 	f.Config.Tracer.Close()
 
-	status := f.CommandStatus(t, one.ID)
+	status := f.CommandStatus(t, sent.ID)
 	names := ""
 	for _, s := range spans {
 		names += s.Name + ", "
-		if s.TraceID != theirs || s.Name != "command stop" && s.ParentSpanID != spans[0].SpanID || s.StartTimeUnixNano > s.EndTimeUnixNano {
-			t.Errorf("the span %+v is not in place", s)
+		if s.TraceID != traceID || s.Name != "command stop" && s.ParentSpanID != spans[0].SpanID || s.StartTimeUnixNano > s.EndTimeUnixNano {
+			t.Errorf("span %+v has the wrong trace, parent or times", s)
 		}
 	}
 	if names != "command stop, queued, delivered, acked, run on web, " {
-		t.Fatalf("the spans are %s", names)
+		t.Fatalf("unexpected span names: %s", names)
 	}
-	if s := spans[0]; s.ParentSpanID != above || s.TraceState != "vendor=1" || s.Status.Message != "no such app" ||
-		status.TraceParent != "00-"+theirs+"-"+s.SpanID+"-01" || status.RequestedBy != "ci" {
-		t.Errorf("the command's span is %+v, and the command %+v", s, status)
+	if s := spans[0]; s.ParentSpanID != parentSpanID || s.TraceState != "vendor=1" || s.Status.Message != "no such app" ||
+		status.TraceParent != "00-"+traceID+"-"+s.SpanID+"-01" || status.RequestedBy != "ci" {
+		t.Errorf("span %+v and status %+v do not match the request and result", s, status)
 	}
 }

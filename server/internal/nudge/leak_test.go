@@ -12,8 +12,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// Nothing is left of 200 streams on a real network, however they end.
-func TestNothingIsLeft(t *testing.T) {
+// Streams over real TCP leak no goroutines, however they are closed.
+func TestStreamsDoNotLeakGoroutines(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	f := &fixture{Hub: nudge.NewHub(0)}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -37,44 +37,43 @@ func TestNothingIsLeft(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer, err := f.client.Do(r)
+		resp, err := f.client.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		events := read(answer.Body)
+		events := readEvents(resp.Body)
 		if first := <-events; first != "cursors 0" {
-			t.Fatalf("stream %d began with %q", i, first)
+			t.Fatalf("first event of stream %d = %q, want cursors 0", i, first)
 		}
 		switch i % 4 {
 		case 0:
 			f.Revoke("/web-" + strconv.Itoa(i%3))
 		case 1:
-			answer.Body.Close()
-		} // else the next one replaces it, or the end of the server ends it
+			resp.Body.Close()
+		} // other streams are replaced, or closed at shutdown
 	}
 	stop()
 	<-done
 }
 
-// Nothing is kept of events that have gone out, not even for a stream that goes on.
-func TestEventsAreNotKept(t *testing.T) {
-	each(t, func(t *testing.T, f *fixture) {
-		events, hangUp := f.stream(t, greedy)
-		defer hangUp()
+func TestSentEventsAreNotRetained(t *testing.T) {
+	eachProtocol(t, func(t *testing.T, f *fixture) {
+		events, disconnect := f.stream(t, largeNode)
+		defer disconnect()
 		drain(events)
-		before := held()
+		before := heapAlloc()
 		for range 100 { // 20 MB
 			f.version.Add(1)
-			f.Nudge(greedy)
+			f.Nudge(largeNode)
 			drain(events)
 		}
-		if grown := held() - before; grown > 5<<20 {
-			t.Errorf("%d bytes are held", grown)
+		if growth := heapAlloc() - before; growth > 5<<20 {
+			t.Errorf("heap grew by %d bytes, want at most 5 MiB", growth)
 		}
 	})
 }
 
-func held() int64 {
+func heapAlloc() int64 {
 	var m runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&m)

@@ -1,6 +1,9 @@
-// Package nudge tells whoever waits that something changed. A lost nudge costs
-// latency, never work: every waiter looks at the state itself, and again after
-// a while. A topic is the id of what changed: a node, a command, a deployment.
+// Package nudge notifies goroutines and connected agents that something
+// changed. A topic is the ID of the changed object, such as a node or a
+// command.
+//
+// A nudge carries no work. Receivers read the current state themselves and also
+// poll it, so a lost nudge only adds latency.
 package nudge
 
 import (
@@ -8,7 +11,7 @@ import (
 	"time"
 )
 
-// Hub knows who waits for what.
+// Hub delivers nudges within one server process. It is safe for concurrent use.
 type Hub struct {
 	Streams *Streams
 
@@ -17,22 +20,23 @@ type Hub struct {
 	closed bool
 }
 
-// NewHub returns a hub for whose streams somebody must Run.
+// NewHub returns a hub whose event streams last at most streamMaxAge, or
+// indefinitely if it is 0. The caller must run [Streams.Run].
 func NewHub(streamMaxAge time.Duration) *Hub { return &Hub{Streams: newStreams(streamMaxAge)} }
 
-// Waiter is somebody who waits.
+// A Waiter is a subscription to one or more topics.
 type Waiter struct {
 	hub    *Hub
 	topics []string
 	c      chan struct{}
 }
 
-// C receives after a nudge, once for any number of them, and is closed when the
-// hub closes.
+// C returns the channel on which nudges arrive. Pending nudges are coalesced.
+// The channel is closed when the hub closes.
 func (w *Waiter) C() <-chan struct{} { return w.c }
 
-// Wait begins to wait for nudges of the topics. Look at the state after Wait,
-// not before: what comes between is then not missed. Call Done.
+// Wait subscribes to topics. To avoid missing a change, read the state after
+// calling Wait. Call [Waiter.Done] when finished.
 func (h *Hub) Wait(topics ...string) *Waiter {
 	w := &Waiter{hub: h, topics: topics, c: make(chan struct{}, 1)}
 	h.mu.Lock()
@@ -53,14 +57,14 @@ func (h *Hub) Wait(topics ...string) *Waiter {
 	return w
 }
 
-// Done ends the wait.
+// Done cancels the subscription.
 func (w *Waiter) Done() {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
-	w.hub.forget(w)
+	w.hub.removeLocked(w)
 }
 
-func (h *Hub) forget(w *Waiter) {
+func (h *Hub) removeLocked(w *Waiter) {
 	for _, topic := range w.topics {
 		delete(h.topics[topic], w)
 		if len(h.topics[topic]) == 0 {
@@ -69,27 +73,27 @@ func (h *Hub) forget(w *Waiter) {
 	}
 }
 
-// Nudge wakes whoever waits for the topic, and has the stream of the node that
-// it names carry its newest document. It waits for nobody.
+// Nudge wakes the topic's waiters. If topic is a node ID, it also sends the
+// latest cursors on the node's stream. It never blocks on a receiver.
 func (h *Hub) Nudge(topic string) {
 	h.mu.Lock()
 	for w := range h.topics[topic] {
 		select {
 		case w.c <- struct{}{}:
-		default: // one is under way
+		default: // a nudge is already pending
 		}
 	}
 	h.mu.Unlock()
 	h.Streams.Nudge(topic)
 }
 
-// Revoke wakes whoever waits for the node and ends its stream.
+// Revoke wakes the node's waiters and closes its stream.
 func (h *Hub) Revoke(node string) {
 	h.Nudge(node)
 	h.Streams.Revoke(node)
 }
 
-// Close wakes everybody for good, so that a server can stop.
+// Close closes the channels of all current and future waiters, for shutdown.
 func (h *Hub) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

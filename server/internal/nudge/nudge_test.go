@@ -7,8 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 )
 
-// woken reports whether w was nudged, and whether its hub is open.
-func woken(w *nudge.Waiter) (yes, open bool) {
+// tryReceive does a non-blocking receive on w's channel.
+func tryReceive(w *nudge.Waiter) (woken, open bool) {
 	select {
 	case _, open := <-w.C():
 		return true, open
@@ -23,54 +23,53 @@ func TestNudge(t *testing.T) {
 	for range 3 {
 		h.Nudge("a")
 	}
-	h.Nudge("nobody")
+	h.Nudge("unwatched")
 	for name, c := range map[string]struct {
 		w    *nudge.Waiter
 		want bool
 	}{"a": {a, true}, "both": {both, true}, "b": {b, false}} {
-		if yes, open := woken(c.w); yes != c.want || !open {
-			t.Errorf("%s: woken %v, open %v", name, yes, open)
+		if woken, open := tryReceive(c.w); woken != c.want || !open {
+			t.Errorf("%s: woken = %v, open = %v; want %v, true", name, woken, open, c.want)
 		}
-		if yes, _ := woken(c.w); yes {
-			t.Errorf("%s: many nudges are more than one", name)
+		if woken, _ := tryReceive(c.w); woken {
+			t.Errorf("%s: nudges were not coalesced", name)
 		}
 	}
 	both.Done()
 	h.Nudge("b")
-	if yes, _ := woken(both); yes {
-		t.Error("woken after Done")
+	if woken, _ := tryReceive(both); woken {
+		t.Error("waiter was woken after Done")
 	}
-	if yes, _ := woken(b); !yes {
-		t.Error("another's Done took the nudge along")
+	if woken, _ := tryReceive(b); !woken {
+		t.Error("Done unsubscribed a different waiter")
 	}
 }
 
-func TestNudgeBeforeTheWaitIsNotKept(t *testing.T) {
+func TestNudgeBeforeWaitIsDropped(t *testing.T) {
 	h := nudge.NewHub(0)
 	h.Nudge("a")
-	if yes, _ := woken(h.Wait("a")); yes {
-		t.Error("who waits looks at the state itself; an old nudge is nothing to it")
+	if woken, _ := tryReceive(h.Wait("a")); woken {
+		t.Error("waiter received a nudge sent before Wait")
 	}
 }
 
-func TestCloseWakesForGood(t *testing.T) {
+func TestCloseClosesAllWaiters(t *testing.T) {
 	h := nudge.NewHub(0)
 	a, both := h.Wait("a"), h.Wait("a", "b")
 	h.Close()
-	h.Nudge("a") // must not reach what is closed
+	h.Nudge("a") // must not send on a closed channel
 	late := h.Wait("a")
 	for name, w := range map[string]*nudge.Waiter{"a": a, "both": both, "late": late} {
 		for range 2 {
-			if yes, open := woken(w); !yes || open {
-				t.Errorf("%s: woken %v, open %v", name, yes, open)
+			if woken, open := tryReceive(w); !woken || open {
+				t.Errorf("%s: woken = %v, open = %v; want true, false", name, woken, open)
 			}
 		}
 		w.Done()
 	}
 }
 
-// Whoever waits, leaves, nudges and closes at once meets no race and no panic.
-func TestManyAtOnce(t *testing.T) {
+func TestHubConcurrentUse(t *testing.T) {
 	h := nudge.NewHub(0)
 	var wg sync.WaitGroup
 	for range 8 {

@@ -16,11 +16,11 @@ import (
 
 const writeTimeout = 5 * time.Second
 
-// Streams holds the nodes' event streams, at most one for each node
-// (PROTOCOL.md section 4).
+// Streams manages the agents' event streams, at most one per node. See
+// PROTOCOL.md, "Event stream".
 type Streams struct {
-	// maxAge is how long a stream lives at most, so that no proxy ends it in the middle;
-	// the last quarter is spread over the fleet. 0 is for ever.
+	// maxAge limits a stream's lifetime so that the server closes it before a
+	// proxy does. Up to 25% is subtracted as jitter. 0 means no limit.
 	maxAge time.Duration
 
 	events *sse.Server
@@ -30,71 +30,74 @@ type Streams struct {
 	closed bool
 }
 
-// NewStreams wraps r3labs/sse so that its defects are not met: it has one
-// stream for each connection, and none is removed while somebody reads it.
+// newStreams configures r3labs/sse. To avoid races in that library, each
+// connection gets its own sse stream, which is removed only after its
+// subscriber has gone.
 func newStreams(maxAge time.Duration) *Streams {
 	s := sse.New()
-	s.AutoReplay = false // it would keep every event for ever
-	s.AutoStream = false // it loses reconnects to a race
-	s.BufferSize = 1     // of 1024 pointers by default, for each stream
+	s.AutoReplay = false // replay retains every event forever
+	s.AutoStream = false // automatic removal races with reconnects
+	s.BufferSize = 1     // the default is 1024 per stream
 	s.Headers = map[string]string{"Cache-Control": "no-store, no-transform", "X-Accel-Buffering": "no"}
 	return &Streams{maxAge: maxAge, events: s, conns: map[string]*conn{}}
 }
 
-// Serve is a node's stream until it goes, is replaced or r's context ends.
-// document returns what the node should have, or nil when that cannot be read
-// now. The error is an answer still to be given.
-func (s *Streams) Serve(w http.ResponseWriter, r *http.Request, node string, document func() []byte) error {
+// Serve serves a node's event stream until the client disconnects, the stream
+// is replaced or closed, or r's context is done. loadCursors returns the node's
+// encoded cursors, or nil if they are temporarily unavailable.
+//
+// If Serve returns an error, it has not written a response.
+func (s *Streams) Serve(w http.ResponseWriter, r *http.Request, node string, loadCursors func() []byte) error {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	c := &conn{events: s.events, stream: rand.Text(), cancel: cancel, document: document, dirty: true}
+	c := &conn{events: s.events, streamID: rand.Text(), cancel: cancel, loadCursors: loadCursors, dirty: true}
 	if !s.add(node, c) {
 		return api.Errorf(api.Unavailable, "the server is shutting down")
 	}
 	if s.maxAge > 0 {
-		defer time.AfterFunc(s.maxAge-mathrand.N(s.maxAge/4+1), func() { cancel(farewell(api.StreamReconnect)) }).Stop()
+		defer time.AfterFunc(s.maxAge-mathrand.N(s.maxAge/4+1), func() { cancel(finalEvent(api.StreamReconnect)) }).Stop()
 	}
-	s.events.CreateStream(c.stream)
+	s.events.CreateStream(c.streamID)
 	defer func() {
 		s.remove(node, c)
-		s.events.RemoveStream(c.stream) // only now: nobody reads it any more
+		s.events.RemoveStream(c.streamID) // safe now that it has no subscriber
 	}()
 
 	r = r.Clone(ctx)
-	r.URL = &url.URL{Path: r.URL.Path, RawQuery: "stream=" + c.stream} // the caller has no say in it
+	r.URL = &url.URL{Path: r.URL.Path, RawQuery: "stream=" + c.streamID} // clients must not choose the stream
 	r.Header.Del("Last-Event-ID")
-	out := &writer{w, http.NewResponseController(w), c.push}
+	out := &deadlineWriter{w, http.NewResponseController(w), c.onFlush}
 	s.events.ServeHTTP(out, r)
-	if last, ok := context.Cause(ctx).(farewell); ok {
+	if last, ok := context.Cause(ctx).(finalEvent); ok {
 		fmt.Fprintf(out, "event: %s\ndata: {}\n\n", last)
 		out.Flush()
 	}
 	return nil
 }
 
-// Open reports whether the node has a stream.
+// Open reports whether the node has an open stream.
 func (s *Streams) Open(node string) bool { return s.conn(node) != nil }
 
-// Count is how many streams there are.
+// Count returns the number of open streams.
 func (s *Streams) Count() int { return len(s.all()) }
 
-// Nudge has the node's stream carry its newest document. It never waits for
-// the reader.
+// Nudge sends the latest cursors on the node's stream, if it has one. It never
+// blocks on the client.
 func (s *Streams) Nudge(node string) {
 	if c := s.conn(node); c != nil {
 		c.nudge()
 	}
 }
 
-// Revoke ends the node's stream with an event that says why: a hint, since the
-// node believes only the answer to its next call.
+// Revoke closes the node's stream with a "revoked" event. The agent treats the
+// event as a hint and confirms it with a request.
 func (s *Streams) Revoke(node string) {
 	if c := s.conn(node); c != nil {
-		c.cancel(farewell(api.StreamRevoked))
+		c.cancel(finalEvent(api.StreamRevoked))
 	}
 }
 
-// Run keeps the streams alive until ctx ends, and then ends them.
+// Run sends keepalives until ctx is done, then closes all streams.
 func (s *Streams) Run(ctx context.Context) {
 	tick := time.NewTicker(api.Keepalive - api.StreamQuietPeriod)
 	defer tick.Stop()
@@ -120,8 +123,8 @@ func (s *Streams) close() {
 	}
 }
 
-// add lets the newest stream win: a half-open old one must not lock out the
-// agent that has come back.
+// add registers c, or returns false after shutdown. It replaces any existing
+// stream, so that a half-open connection cannot block a reconnecting agent.
 func (s *Streams) add(node string, c *conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,7 +132,7 @@ func (s *Streams) add(node string, c *conn) bool {
 		return false
 	}
 	if old := s.conns[node]; old != nil {
-		old.cancel(farewell(api.StreamReplaced))
+		old.cancel(finalEvent(api.StreamReplaced))
 	}
 	s.conns[node] = c
 	return true

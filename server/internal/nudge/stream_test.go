@@ -20,27 +20,27 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/nudge"
 )
 
-// fixture is a hub behind a real HTTP server, in a bubble, which fails when a
-// goroutine is left in it. The node is the path's.
+// fixture serves a hub over HTTP. The request path is the node ID.
 type fixture struct {
 	*nudge.Hub
-	client  *http.Client
-	version atomic.Int64  // the newest document; below 0 it cannot be read
-	slow    time.Duration // what each flush takes
-	serving sync.WaitGroup
-	stop    context.CancelFunc
+	client     *http.Client
+	version    atomic.Int64 // served as the cursors; negative simulates a read error
+	flushDelay time.Duration
+	serving    sync.WaitGroup
+	stop       context.CancelFunc
 }
 
-// greedy is a node whose documents are so large that a few fill all buffers on
-// the way to a reader who does not read.
-const greedy = "/greedy"
+// largeNode is a node whose events are so large that a few of them fill all
+// buffers if the client does not read.
+const largeNode = "/large"
 
-// each runs do over HTTP/1.1 and HTTP/2, which treat deadlines differently.
-func each(t *testing.T, do func(*testing.T, *fixture)) {
-	eachProtocolWithMaxAge(t, 0, do)
+// eachProtocol runs fn over HTTP/1.1 and HTTP/2, which treat deadlines
+// differently. It uses synctest, so a leaked goroutine fails the test.
+func eachProtocol(t *testing.T, fn func(*testing.T, *fixture)) {
+	eachProtocolWithMaxAge(t, 0, fn)
 }
 
-func eachProtocolWithMaxAge(t *testing.T, maxAge time.Duration, do func(*testing.T, *fixture)) {
+func eachProtocolWithMaxAge(t *testing.T, maxAge time.Duration, fn func(*testing.T, *fixture)) {
 	for _, name := range []string{"http1", "http2"} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -52,65 +52,65 @@ func eachProtocolWithMaxAge(t *testing.T, maxAge time.Duration, do func(*testing
 				f := &fixture{Hub: nudge.NewHub(maxAge), client: &http.Client{Transport: transport}}
 				s := &http.Server{Protocols: &protocols, Handler: http.HandlerFunc(f.serve)}
 				go s.Serve(n)
-				defer time.Sleep(time.Minute) // of fake time, in which all that is at work ends
+				defer time.Sleep(time.Minute) // fake time; lets the remaining goroutines exit
 				defer s.Close()
 				defer transport.CloseIdleConnections()
 				var ctx context.Context
 				ctx, f.stop = context.WithCancel(t.Context())
 				defer f.stop()
 				go f.Streams.Run(ctx)
-				do(t, f)
+				fn(t, f)
 			})
 		})
 	}
 }
 
 func (f *fixture) serve(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Path == "/heartbeat" { // which nudges, as what a call changes may
-		f.Nudge(greedy)
+	if r.URL.Path == "/heartbeat" { // an ordinary request that sends a nudge
+		f.Nudge(largeNode)
 		return
 	}
-	document := func() []byte {
+	loadCursors := func() []byte {
 		text := strconv.AppendInt(nil, f.version.Load(), 10)
 		switch {
 		case text[0] == '-':
 			return nil
-		case r.URL.Path == greedy:
+		case r.URL.Path == largeNode:
 			text = append(text, bytes.Repeat([]byte{' '}, 200<<10)...)
 		}
 		return text
 	}
 	f.serving.Add(1)
 	defer f.serving.Done()
-	w = early{w, func() { f.Nudge(r.URL.Path) }, f.slow}
-	if err := f.Streams.Serve(w, r, r.URL.Path, document); err != nil {
+	w = earlyNudgeWriter{w, func() { f.Nudge(r.URL.Path) }, f.flushDelay}
+	if err := f.Streams.Serve(w, r, r.URL.Path, loadCursors); err != nil {
 		http.Error(w, err.Error(), api.AsError(err).Status)
 	}
 }
 
-// early nudges when the library sets headers, which is before it has
-// registered the reader: what is published then reaches nobody. With slow,
-// each flush takes a while.
-type early struct {
+// earlyNudgeWriter sends a nudge when the sse library sets headers. The client
+// is not subscribed yet, so an event published then would be lost. It also
+// delays each flush by flushDelay.
+type earlyNudgeWriter struct {
 	http.ResponseWriter
-	nudge func()
-	slow  time.Duration
+	nudge      func()
+	flushDelay time.Duration
 }
 
-func (e early) Header() http.Header {
+func (e earlyNudgeWriter) Header() http.Header {
 	e.nudge()
 	return e.ResponseWriter.Header()
 }
 
-func (e early) FlushError() error {
-	time.Sleep(e.slow)
+func (e earlyNudgeWriter) FlushError() error {
+	time.Sleep(e.flushDelay)
 	return http.NewResponseController(e.ResponseWriter).Flush()
 }
 
-func (e early) Unwrap() http.ResponseWriter { return e.ResponseWriter }
+func (e earlyNudgeWriter) Unwrap() http.ResponseWriter { return e.ResponseWriter }
 
-// open asks for the stream of a node.
-func (f *fixture) open(t *testing.T, target string, header http.Header) (answer *http.Response, hangUp func()) {
+// open sends a GET request for target.
+func (f *fixture) open(t *testing.T, target string, header http.Header) (resp *http.Response, disconnect func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	r, err := http.NewRequestWithContext(ctx, "GET", "http://server"+target, nil)
@@ -118,22 +118,22 @@ func (f *fixture) open(t *testing.T, target string, header http.Header) (answer 
 		t.Fatal(err)
 	}
 	r.Header = header
-	answer, err = f.client.Do(r)
+	resp, err = f.client.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answer, cancel
+	return resp, cancel
 }
 
-// stream opens a stream and returns its events as "name data", without those that prove
-// the way; the channel is closed when the stream ends.
-func (f *fixture) stream(t *testing.T, target string) (events chan string, hangUp func()) {
+// stream opens a stream and returns its events as "name data", omitting the
+// "opening" and "open" events. The channel is closed when the stream ends.
+func (f *fixture) stream(t *testing.T, target string) (events chan string, disconnect func()) {
 	t.Helper()
-	answer, hangUp := f.open(t, target, http.Header{})
-	return read(answer.Body), hangUp
+	resp, disconnect := f.open(t, target, http.Header{})
+	return readEvents(resp.Body), disconnect
 }
 
-func read(body io.ReadCloser) (events chan string) {
+func readEvents(body io.ReadCloser) (events chan string) {
 	events = make(chan string, 1000)
 	go func() {
 		defer close(events)
@@ -159,7 +159,8 @@ func read(body io.ReadCloser) (events chan string) {
 	return events
 }
 
-// drain returns what has arrived once nothing moves any more.
+// drain waits until all goroutines are blocked and returns the events received,
+// followed by "end" if the stream has closed.
 func drain(events chan string) (all []string) {
 	synctest.Wait()
 	for {
@@ -175,54 +176,54 @@ func drain(events chan string) (all []string) {
 	}
 }
 
-// expect is drain for a test that knows what is to come.
-func expect(t *testing.T, what string, events chan string, want string) {
+// wantEvents drains events and compares them with a comma-separated list.
+func wantEvents(t *testing.T, desc string, events chan string, want string) {
 	t.Helper()
 	if got := strings.Join(drain(events), ", "); got != want {
-		t.Errorf("%s: got %q, want %q", what, got, want)
+		t.Errorf("%s: got %q, want %q", desc, got, want)
 	}
 }
 
-func TestEveryConnectGetsTheDocumentFirst(t *testing.T) {
-	each(t, func(t *testing.T, f *fixture) {
+func TestStreamSendsCursorsOnConnect(t *testing.T) {
+	eachProtocol(t, func(t *testing.T, f *fixture) {
 		for i := range 100 {
-			events, hangUp := f.stream(t, "/web-1")
-			expect(t, "connect "+strconv.Itoa(i), events, "cursors 0")
-			hangUp()
+			events, disconnect := f.stream(t, "/web-1")
+			wantEvents(t, "connect "+strconv.Itoa(i), events, "cursors 0")
+			disconnect()
 			synctest.Wait()
 		}
 	})
 }
 
-// The first events come one by one, the first of them with padding, so that a node sees
-// who holds them back. After its life a stream is to be opened anew.
-func TestHowAStreamBeginsAndEnds(t *testing.T) {
+// A stream starts with three events, the first padded, that let the agent
+// detect buffering proxies. At its maximum age it asks the agent to reconnect.
+func TestStreamOpeningAndMaxAge(t *testing.T) {
 	eachProtocolWithMaxAge(t, 5*time.Minute, func(t *testing.T, f *fixture) {
-		began := time.Now()
-		answer, hangUp := f.open(t, "/web-1", http.Header{})
-		defer hangUp()
-		defer answer.Body.Close()
-		text, err := io.ReadAll(answer.Body)
+		start := time.Now()
+		resp, disconnect := f.open(t, "/web-1", http.Header{})
+		defer disconnect()
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took < 3*time.Minute+45*time.Second || took > 5*time.Minute {
-			t.Errorf("it lived for %v", took)
+		if elapsed := time.Since(start); elapsed < 3*time.Minute+45*time.Second || elapsed > 5*time.Minute {
+			t.Errorf("stream lasted %v, want 3m45s to 5m", elapsed)
 		}
 		names := regexp.MustCompile(`(?m)^event: (\w+)$`).FindAllString(string(text), -1)
 		if got := strings.Join(names, ", "); got != "event: opening, event: cursors, event: open, event: reconnect" {
-			t.Errorf("it had %s", got)
+			t.Errorf("got %s; want opening, cursors, open, reconnect", got)
 		}
 		if first, _, _ := bytes.Cut(text, []byte("\n\n")); len(first) < 2<<10 {
-			t.Errorf("the first event has %d bytes", len(first))
+			t.Errorf("first event has %d bytes, want at least 2 KiB", len(first))
 		}
 	})
 }
 
-func TestNewestOfABurstArrives(t *testing.T) {
-	each(t, func(t *testing.T, f *fixture) {
-		events, hangUp := f.stream(t, "/web-1")
-		defer hangUp()
+func TestLastUpdateOfBurstIsDelivered(t *testing.T) {
+	eachProtocol(t, func(t *testing.T, f *fixture) {
+		events, disconnect := f.stream(t, "/web-1")
+		defer disconnect()
 		drain(events)
 		for range 100 {
 			for range 10 {
@@ -231,18 +232,18 @@ func TestNewestOfABurstArrives(t *testing.T) {
 			}
 			got := drain(events)
 			if want := "cursors " + strconv.FormatInt(f.version.Load(), 10); len(got) == 0 || got[len(got)-1] != want {
-				t.Fatalf("want %q last, got %q", want, got)
+				t.Fatalf("events = %q, want %q last", got, want)
 			}
 		}
 	})
 }
 
-// However many nudges come while one event is on its way, one more follows it.
-func TestManyNudgesAreFewEvents(t *testing.T) {
-	each(t, func(t *testing.T, f *fixture) {
-		f.slow = time.Second
-		events, hangUp := f.stream(t, "/web-1")
-		defer hangUp()
+// Any number of nudges during one write produce a single further event.
+func TestStreamCoalescesNudges(t *testing.T) {
+	eachProtocol(t, func(t *testing.T, f *fixture) {
+		f.flushDelay = time.Second
+		events, disconnect := f.stream(t, "/web-1")
+		defer disconnect()
 		time.Sleep(5 * time.Second)
 		drain(events)
 		for range 1000 {
@@ -250,137 +251,135 @@ func TestManyNudgesAreFewEvents(t *testing.T) {
 			f.Nudge("/web-1")
 		}
 		time.Sleep(5 * time.Second)
-		expect(t, "1,000 nudges", events, "cursors 1, cursors 1000")
+		wantEvents(t, "1,000 nudges", events, "cursors 1, cursors 1000")
 		for range 1000 {
 			f.Nudge("/web-1")
 		}
 		time.Sleep(5 * time.Second)
-		expect(t, "1,000 nudges of no news", events, "")
+		wantEvents(t, "1,000 nudges without a change", events, "")
 	})
 }
 
-func TestIdleStreamLivesOn(t *testing.T) {
-	each(t, func(t *testing.T, f *fixture) {
-		events, hangUp := f.stream(t, "/web-1")
-		defer hangUp()
+func TestIdleStreamStaysOpen(t *testing.T) {
+	eachProtocol(t, func(t *testing.T, f *fixture) {
+		events, disconnect := f.stream(t, "/web-1")
+		defer disconnect()
 		time.Sleep(time.Hour)
 		f.version.Add(1)
 		f.Nudge("/web-1")
-		expect(t, "after an idle hour", events, "cursors 0, cursors 1")
+		wantEvents(t, "after an idle hour", events, "cursors 0, cursors 1")
 	})
 }
 
-// A document that cannot be read now comes with the next keepalive.
-func TestUnreadableDocument(t *testing.T) {
-	each(t, func(t *testing.T, f *fixture) {
+func TestKeepaliveRetriesFailedCursorRead(t *testing.T) {
+	eachProtocol(t, func(t *testing.T, f *fixture) {
 		f.version.Store(-1)
-		answer, hangUp := f.open(t, "/web-1", http.Header{})
-		defer hangUp()
-		events := read(answer.Body)
-		expect(t, "at first", events, "")
+		resp, disconnect := f.open(t, "/web-1", http.Header{})
+		defer disconnect()
+		events := readEvents(resp.Body)
+		wantEvents(t, "while unreadable", events, "")
 		f.version.Store(7)
 		time.Sleep(15 * time.Second)
-		expect(t, "with the next keepalive", events, "cursors 7")
-		if got := answer.Header; got.Get("X-Accel-Buffering") != "no" || got.Get("Cache-Control") != "no-store, no-transform" ||
+		wantEvents(t, "with the next keepalive", events, "cursors 7")
+		if got := resp.Header; got.Get("X-Accel-Buffering") != "no" || got.Get("Cache-Control") != "no-store, no-transform" ||
 			got.Get("Content-Type") != "text/event-stream" {
-			t.Errorf("headers: %v", got)
+			t.Errorf("headers = %v, want an uncached, unbuffered event stream", got)
 		}
 	})
 }
 
-func TestStreamsSayWhyTheyEnd(t *testing.T) {
-	each(t, func(t *testing.T, f *fixture) {
+func TestStreamSendsCloseReason(t *testing.T) {
+	eachProtocol(t, func(t *testing.T, f *fixture) {
 		first, _ := f.stream(t, "/web-1")
-		other, hangUp := f.stream(t, "/web-2")
-		defer hangUp()
+		other, disconnect := f.stream(t, "/web-2")
+		defer disconnect()
 		drain(first)
 		second, _ := f.stream(t, "/web-1")
-		expect(t, "the older stream", first, "replaced {}, end")
+		wantEvents(t, "the older stream", first, "replaced {}, end")
 		f.Revoke("/web-1")
-		expect(t, "the revoked stream", second, "cursors 0, revoked {}, end")
-		expect(t, "another node's stream", other, "cursors 0")
+		wantEvents(t, "the revoked stream", second, "cursors 0, revoked {}, end")
+		wantEvents(t, "another node's stream", other, "cursors 0")
 		f.stop()
-		expect(t, "a stopping server", other, "end")
-		answer, _ := f.open(t, "/web-1", http.Header{})
-		body, err := io.ReadAll(answer.Body)
-		answer.Body.Close()
-		if err != nil || answer.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(body), "shutting down") {
-			t.Errorf("a closed hub: %d, %s", answer.StatusCode, body)
+		wantEvents(t, "at shutdown", other, "end")
+		resp, _ := f.open(t, "/web-1", http.Header{})
+		body, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if err != nil || resp.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(body), "shutting down") {
+			t.Errorf("response after shutdown = %d, %s; want 503", resp.StatusCode, body)
 		}
 	})
 }
 
-// What the caller asks for besides its stream has no say in which it gets, and
-// none in what is repeated.
+// Clients cannot select another stream or request a replay.
 func TestStreamIsChosenByTheServer(t *testing.T) {
-	each(t, func(t *testing.T, f *fixture) {
-		other, hangUp := f.stream(t, "/web-2")
-		defer hangUp()
+	eachProtocol(t, func(t *testing.T, f *fixture) {
+		other, disconnect := f.stream(t, "/web-2")
+		defer disconnect()
 		drain(other)
 		for _, query := range []string{"?stream=%2Fweb-2", "?stream=", "?stream=nobody&stream=%2Fweb-2"} {
 			for _, last := range []string{"", "7", "-1", "nonsense", "99999999999999999999"} {
-				answer, hangUp := f.open(t, "/web-1"+query, http.Header{"Last-Event-Id": {last}})
-				events := read(answer.Body)
-				expect(t, query+" after "+last, events, "cursors 0")
+				resp, disconnect := f.open(t, "/web-1"+query, http.Header{"Last-Event-Id": {last}})
+				events := readEvents(resp.Body)
+				wantEvents(t, query+" after "+last, events, "cursors 0")
 				f.Nudge("/web-2")
-				expect(t, query+" after another's nudge", events, "")
-				hangUp()
+				wantEvents(t, query+" after nudging another node", events, "")
+				disconnect()
 				synctest.Wait()
 			}
 		}
-		expect(t, "the other stream", other, "")
+		wantEvents(t, "the other stream", other, "")
 	})
 }
 
-// stall opens a stream that nobody reads, and fills it.
+// stall opens a stream and fills its buffers without reading from it.
 func (f *fixture) stall(t *testing.T) *http.Response {
 	t.Helper()
-	answer, hangUp := f.open(t, greedy, http.Header{})
-	t.Cleanup(hangUp)
+	resp, disconnect := f.open(t, largeNode, http.Header{})
+	t.Cleanup(disconnect)
 	for range 100 {
 		f.version.Add(1)
-		f.Nudge(greedy)
+		f.Nudge(largeNode)
 		synctest.Wait()
 	}
-	return answer
+	return resp
 }
 
-// Who does not read is cut, and nobody else notices.
-func TestStalledReaderDelaysNobody(t *testing.T) {
-	each(t, func(t *testing.T, f *fixture) {
-		other, hangUp := f.stream(t, "/web-2")
-		defer hangUp()
+// A client that stops reading is disconnected without delaying others.
+func TestStalledReaderIsDisconnected(t *testing.T) {
+	eachProtocol(t, func(t *testing.T, f *fixture) {
+		other, disconnect := f.stream(t, "/web-2")
+		defer disconnect()
 		drain(other)
 		start := time.Now()
 		stalled := f.stall(t)
 		f.Nudge("/web-2")
-		expect(t, "another node's stream", other, "cursors 100")
-		answer, _ := f.open(t, "/heartbeat", http.Header{})
-		answer.Body.Close()
-		if took := time.Since(start); took != 0 {
-			t.Errorf("the nudges and the call took %v", took)
+		wantEvents(t, "another node's stream", other, "cursors 100")
+		resp, _ := f.open(t, "/heartbeat", http.Header{})
+		resp.Body.Close()
+		if elapsed := time.Since(start); elapsed != 0 {
+			t.Errorf("nudges and request took %v, want no delay", elapsed)
 		}
 		time.Sleep(6 * time.Second)
 		if _, err := io.Copy(io.Discard, stalled.Body); err == nil {
-			t.Error("a stream that nobody reads was not cut")
+			t.Error("stalled stream was not disconnected")
 		}
 		stalled.Body.Close()
-		again, hangUpAgain := f.stream(t, greedy)
-		defer hangUpAgain()
-		expect(t, "the node's next stream", again, "cursors 100")
+		next, disconnectNext := f.stream(t, largeNode)
+		defer disconnectNext()
+		wantEvents(t, "the node's next stream", next, "cursors 100")
 	})
 }
 
-// A server that stops waits for who does not read as long as for one write.
+// A stalled client delays shutdown by at most one write timeout.
 func TestStopWithStalledReaders(t *testing.T) {
-	each(t, func(t *testing.T, f *fixture) {
+	eachProtocol(t, func(t *testing.T, f *fixture) {
 		f.stall(t)
 		start := time.Now()
-		f.Revoke(greedy)
+		f.Revoke(largeNode)
 		f.stop()
 		f.serving.Wait()
-		if took := time.Since(start); took > 5*time.Second {
-			t.Errorf("it took %v", took)
+		if elapsed := time.Since(start); elapsed > 5*time.Second {
+			t.Errorf("shutdown took %v, want at most 5s", elapsed)
 		}
 	})
 }
