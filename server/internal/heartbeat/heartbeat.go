@@ -57,6 +57,10 @@ func New(cfg Config) *Service {
 	}
 }
 
+// faultActiveRead is the crash point after the active deployments are read. It is
+// a constant because the command crash matrix collects literal crash points only.
+const faultActiveRead = "active read"
+
 // Heartbeat implements [api.Heartbeat]. It writes to the database only if the
 // agent's journal was rolled back; [presence.Tracker.Flush] stores the rest later.
 func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
@@ -84,7 +88,7 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 	}
 	s.presence.RefreshConditions(caller.Node)
 	if err == nil && req.Hello != nil {
-		fault.At("active read")
+		fault.At(faultActiveRead)
 	}
 	return res, err
 }

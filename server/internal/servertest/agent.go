@@ -16,15 +16,15 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 )
 
-// Agent speaks for a node that has joined.
+// Agent calls the services as one agent process of a joined node.
 type Agent struct {
 	*Fleet
 	ID, Name string
 	Session  api.AgentSession
-	Key      ed25519.PrivateKey // its identity; what is sealed to the node is for seal.SealingKey of it
+	Key      ed25519.PrivateKey // identity key; seal.SealingKey derives the encryption key from it
 }
 
-// CSR is a certificate request of key.
+// CSR returns a PEM-encoded certificate signing request for key.
 func CSR(t testing.TB, key crypto.Signer) string {
 	t.Helper()
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
@@ -34,7 +34,7 @@ func CSR(t testing.TB, key crypto.Signer) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))
 }
 
-// Key is a new identity key.
+// Key generates an identity key.
 func Key(t testing.TB) ed25519.PrivateKey {
 	t.Helper()
 	_, key, err := ed25519.GenerateKey(nil)
@@ -44,7 +44,7 @@ func Key(t testing.TB) ed25519.PrivateKey {
 	return key
 }
 
-// Token makes a join token. Its node needs no approval.
+// Token creates a join token with automatic approval.
 func (f *Fleet) Token(t testing.TB, req api.CreateJoinTokenRequest) api.CreatedJoinToken {
 	t.Helper()
 	req.AutoApprove = true
@@ -55,18 +55,19 @@ func (f *Fleet) Token(t testing.TB, req api.CreateJoinTokenRequest) api.CreatedJ
 	return token
 }
 
-// Join makes an active node.
+// Join creates an active node with the given name.
 func (f *Fleet) Join(t testing.TB, name string) *Agent {
 	t.Helper()
 	return f.JoinWith(t, api.CreateJoinTokenRequest{Name: name}, api.JoinRequest{})
 }
 
-// JoinWith is Join by a token and with words of the machine's own.
+// JoinWith creates an active node from the given requests. It fills in the
+// token and keys of req.
 func (f *Fleet) JoinWith(t testing.TB, token api.CreateJoinTokenRequest, req api.JoinRequest) *Agent {
 	t.Helper()
 	key := Key(t)
 	req.Token, req.CSR = f.Token(t, token).Token, CSR(t, key)
-	if req.EncryptionKey == nil { // an empty one is none
+	if req.EncryptionKey == nil { // an empty, non-nil key joins without one
 		req.EncryptionKey = seal.SealingKey(key).PublicKey().Bytes()
 	}
 	res, err := f.Enroll.Join(t.Context(), req)
@@ -76,61 +77,61 @@ func (f *Fleet) JoinWith(t testing.TB, token api.CreateJoinTokenRequest, req api
 	return &Agent{f, res.NodeID, res.Name, api.AgentSession{Epoch: "e1", Starts: 1, Random: "r1"}, key}
 }
 
-// code is what the agents that Await makes show. They join with a key of zeros,
-// for which this is its hash: to work it out each time would take long.
+// The approval code of every node created by JoinUnapproved, and its hash for
+// the all-zero key seed. The hash is precomputed because it is expensive.
 const (
-	code     = "K7QF-2M9X"
-	approval = "l+y8XVpcMO/qoyyT0FjQ8nvvrUmtWKICghR0BxhAdvw="
+	approvalCode = "K7QF-2M9X"
+	approvalHash = "l+y8XVpcMO/qoyyT0FjQ8nvvrUmtWKICghR0BxhAdvw="
 )
 
-// JoinUnapproved makes a node that awaits approval. Approve has the code.
+// JoinUnapproved creates a node that is awaiting [Agent.Approve].
 func (f *Fleet) JoinUnapproved(t testing.TB, token api.CreateJoinTokenRequest, req api.JoinRequest) *Agent {
 	t.Helper()
-	made, err := f.Enroll.CreateToken(t.Context(), token)
+	created, err := f.Enroll.CreateToken(t.Context(), token)
 	if err != nil {
 		t.Fatal(err)
 	}
-	hash, err := base64.StdEncoding.DecodeString(approval)
+	hash, err := base64.StdEncoding.DecodeString(approvalHash)
 	if err != nil {
 		t.Fatal(err)
 	}
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
-	req.Token, req.CSR, req.Approval = made.Token, CSR(t, key), hash
+	req.Token, req.CSR, req.Approval = created.Token, CSR(t, key), hash
 	res, err := f.Enroll.Join(t.Context(), req)
 	if err != nil || res.Status != api.StatusAwaiting {
-		t.Fatalf("the node is %s, %v", res.Status, err)
+		t.Fatalf("Join() = %s, %v; want awaiting_approval", res.Status, err)
 	}
 	return &Agent{f, res.NodeID, res.Name, api.AgentSession{Epoch: "e1", Starts: 1, Random: "r1"}, key}
 }
 
-// Approve approves a node that Await made.
+// Approve approves a node created by [Fleet.JoinUnapproved], as an admin.
 func (a *Agent) Approve(t testing.TB) (api.Node, error) {
 	t.Helper()
 	return a.ApproveAs(t, api.ScopeAdmin)
 }
 
-// ApproveAs is Approve by an operator of a scope.
+// ApproveAs is like Approve, for an operator with the given scope.
 func (a *Agent) ApproveAs(t testing.TB, scope api.Scope) (api.Node, error) {
 	t.Helper()
-	return a.Enroll.Approve(auth.WithOperator(t.Context(), auth.Operator{Scope: scope}), api.ApproveNodeRequest{Node: a.ID, Code: code})
+	return a.Enroll.Approve(auth.WithOperator(t.Context(), auth.Operator{Scope: scope}), api.ApproveNodeRequest{Node: a.ID, Code: approvalCode})
 }
 
-// Authorize says whether a node may call.
+// Authorize returns nil if the node may use the agent API.
 func (f *Fleet) Authorize(t testing.TB, node string) error {
 	t.Helper()
 	_, err := f.Nodes.Authorize(t.Context(), auth.Caller{Node: node})
 	return err
 }
 
-// WithSession is the same node, spoken for by another process.
+// WithSession returns another agent process of the same node.
 func (a *Agent) WithSession(epoch string, starts int64, random string) *Agent {
 	return &Agent{a.Fleet, a.ID, a.Name, api.AgentSession{Epoch: epoch, Starts: starts, Random: random}, a.Key}
 }
 
-// WithServer is the same agent, calling another server.
+// WithServer returns the same agent process, connected to f.
 func (a *Agent) WithServer(f *Fleet) *Agent { return &Agent{f, a.ID, a.Name, a.Session, a.Key} }
 
-// Context is that of a call by the agent.
+// Context returns ctx with the agent as the authenticated caller.
 func (a *Agent) Context(ctx context.Context) context.Context {
 	return auth.WithCaller(ctx, auth.Caller{
 		Node: a.ID, Protocol: api.Protocol, Version: "1.2.3", Session: a.Session, Address: "192.0.2.7",
@@ -138,28 +139,28 @@ func (a *Agent) Context(ctx context.Context) context.Context {
 	})
 }
 
-// Heartbeat sends a heartbeat; what says more than that the node is there.
-func (a *Agent) Heartbeat(t testing.TB, what api.HeartbeatRequest) api.HeartbeatResponse {
+// Heartbeat sends req with a fixed capacity, and fails the test on error.
+func (a *Agent) Heartbeat(t testing.TB, req api.HeartbeatRequest) api.HeartbeatResponse {
 	t.Helper()
-	res, err := a.TryHeartbeat(t, what)
+	res, err := a.TryHeartbeat(t, req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return res
 }
 
-// TryHeartbeat is Beat for a process that may be kept out.
-func (a *Agent) TryHeartbeat(t testing.TB, what api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
+// TryHeartbeat is like Heartbeat but returns the error.
+func (a *Agent) TryHeartbeat(t testing.TB, req api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
 	t.Helper()
-	what.CPUCores, what.MemBytes, what.DiskBytes = 8, 32<<30, 512<<30
+	req.CPUCores, req.MemBytes, req.DiskBytes = 8, 32<<30, 512<<30
 	if err := a.Heartbeats.AcquireSession(a.Context(t.Context())); err != nil {
 		return res, err
 	}
-	return a.Heartbeats.Heartbeat(a.Context(t.Context()), what)
+	return a.Heartbeats.Heartbeat(a.Context(t.Context()), req)
 }
 
-// LoseJournal is the next process of the node, which begins a journal. It is let
-// in once the earlier one was silent for long enough.
+// LoseJournal simulates a restart with an empty journal. It advances the clock
+// until the new process can take over, and returns that process.
 func (a *Agent) LoseJournal(t testing.TB) *Agent {
 	t.Helper()
 	a.Clock.Advance(api.OfflineAfter(api.HeartbeatInterval))
@@ -168,7 +169,7 @@ func (a *Agent) LoseJournal(t testing.TB) *Agent {
 	return next
 }
 
-// SendStop queues a command of the kind that needs least.
+// SendStop queues a stop command, for tests in which the kind does not matter.
 func (a *Agent) SendStop(t testing.TB) api.SendCommandResponse {
 	t.Helper()
 	return a.Send(t, api.SendCommandRequest{Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`)})
@@ -185,24 +186,24 @@ func (a *Agent) Send(t testing.TB, req api.SendCommandRequest) api.SendCommandRe
 	return res
 }
 
-// SigningKeys are those by which nodes know the server.
+// SigningKeys returns the public keys that agents use to verify envelopes.
 func (f *Fleet) SigningKeys() seal.Keys {
 	signer := f.Authority.Signer()
 	return seal.Keys{signer.ID: signer.Private.Public().(ed25519.PublicKey)}
 }
 
-// OpenEnvelope verifies an envelope as the agent does, and reads what it says.
-func (a *Agent) OpenEnvelope(t testing.TB, tag seal.Tag, e api.Envelope, into any) {
+// OpenEnvelope verifies e as an agent would and decodes its data into dst.
+func (a *Agent) OpenEnvelope(t testing.TB, tag seal.Tag, e api.Envelope, dst any) {
 	t.Helper()
 	if err := seal.Verify(e, tag, a.ID, a.SigningKeys()); err != nil {
 		t.Fatal(err)
 	}
-	if err := api.Unmarshal([]byte(e.Data), into); err != nil {
+	if err := api.Unmarshal([]byte(e.Data), dst); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// Fetch is what the agent's queue answers.
+// Fetch fetches the node's pending commands.
 func (a *Agent) Fetch(t testing.TB) api.CommandsResponse {
 	t.Helper()
 	res, err := a.Commands.Fetch(a.Context(t.Context()), api.CommandsRequest{})
@@ -212,21 +213,21 @@ func (a *Agent) Fetch(t testing.TB) api.CommandsResponse {
 	return res
 }
 
-// Ack acks a command.
+// Ack acknowledges a command.
 func (a *Agent) Ack(t testing.TB, id string) error {
 	t.Helper()
 	_, err := a.Commands.Ack(a.Context(t.Context()), api.AckRequest{ID: id})
 	return err
 }
 
-// Result says what became of a command.
+// Result reports a command's result and returns its new state.
 func (a *Agent) Result(t testing.TB, id string, r api.Result) (api.State, error) {
 	t.Helper()
 	res, err := a.Commands.Result(a.Context(t.Context()), api.ResultRequest{ID: id, Result: r})
 	return res.State, err
 }
 
-// Run acks a command and says what became of it.
+// Run fetches and acknowledges a command, then reports the result r.
 func (a *Agent) Run(t testing.TB, id string, r api.Result) {
 	t.Helper()
 	a.Fetch(t)
@@ -238,7 +239,7 @@ func (a *Agent) Run(t testing.TB, id string, r api.Result) {
 	}
 }
 
-// CommandStatus is where a command stands.
+// CommandStatus returns a command as operators see it.
 func (f *Fleet) CommandStatus(t testing.TB, id string) api.CommandStatus {
 	t.Helper()
 	status, err := f.Commands.Get(t.Context(), api.CommandRequest{ID: id})

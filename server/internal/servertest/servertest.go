@@ -1,6 +1,5 @@
-// Package servertest builds a server's services on a real database
-// and with real keys, wired as package server wires them, for tests of their
-// rules. Time stands still until the test moves it.
+// Package servertest builds the server's services for tests, with a real
+// database, real keys and a fake clock, but without HTTP.
 package servertest
 
 import (
@@ -21,27 +20,27 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
-// Clock stands still until it is moved.
+// Clock is a fake clock that changes only when it is advanced.
 type Clock struct {
 	mu  sync.Mutex
 	now time.Time
 }
 
-// Now fits what takes a clock.
+// Now returns the current fake time.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now
 }
 
-// Advance moves the clock, back where by is below 0.
-func (c *Clock) Advance(by time.Duration) {
+// Advance moves the clock by d, which may be negative.
+func (c *Clock) Advance(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.now = c.now.Add(by)
+	c.now = c.now.Add(d)
 }
 
-// Fleet is the services of one server.
+// Fleet holds the services of one test server and the resources they use.
 type Fleet struct {
 	Clock     *Clock
 	Store     *store.Store
@@ -50,25 +49,25 @@ type Fleet struct {
 	*wiring.Services
 }
 
-// EachDB runs do with a fleet on an empty database of each kind, beside other
-// tests.
-func EachDB(t *testing.T, do func(*testing.T, *Fleet)) {
+// EachDB marks t as parallel and runs fn with a new fleet on SQLite and on
+// PostgreSQL.
+func EachDB(t *testing.T, fn func(*testing.T, *Fleet)) {
 	t.Helper()
 	t.Parallel()
-	storetest.EachURL(t, func(t *testing.T, url string) { do(t, New(t, url)) })
+	storetest.EachURL(t, func(t *testing.T, url string) { fn(t, New(t, url)) })
 }
 
-// EachDBSynctest is Each in a bubble of package synctest: what waits is told from
-// what is still under way.
-func EachDBSynctest(t *testing.T, do func(*testing.T, *Fleet)) {
+// EachDBSynctest is like [EachDB] but runs fn under [synctest.Test], so that it
+// can wait for goroutines to block.
+func EachDBSynctest(t *testing.T, fn func(*testing.T, *Fleet)) {
 	t.Helper()
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		synctest.Test(t, func(t *testing.T) { do(t, New(t, url)) })
+		synctest.Test(t, func(t *testing.T) { fn(t, New(t, url)) })
 	})
 }
 
-// New opens the database and builds a fleet on it.
+// New returns a fleet that uses the database at url.
 func New(t *testing.T, url string) *Fleet {
 	t.Helper()
 	clock := &Clock{now: time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)}
@@ -133,21 +132,22 @@ func (f *Fleet) start() {
 	f.Services = services
 }
 
-// WantCode wants what was refused to have been refused with a code.
-func WantCode(t testing.TB, what string, err error, code api.Code) {
+// WantCode reports a test error, prefixed with desc, unless err has the given
+// code.
+func WantCode(t testing.TB, desc string, err error, code api.Code) {
 	t.Helper()
 	if !errors.Is(err, code) {
-		t.Errorf("%s: want %s, got %v", what, code, err)
+		t.Errorf("%s: error = %v, want %s", desc, err, code)
 	}
 }
 
-// EventKinds lists the kinds of the events about a command, a deployment, a node
-// or an app, the oldest first.
-func (f *Fleet) EventKinds(t testing.TB, about string) (kinds []string) {
+// EventKinds returns the kinds of the events for a command, deployment, node or
+// app ID, oldest first.
+func (f *Fleet) EventKinds(t testing.TB, id string) (kinds []string) {
 	t.Helper()
 	err := f.Store.View(t.Context(), func(tx *store.Tx) error {
 		rows, err := tx.Query(`
-			SELECT kind FROM events WHERE subject = $1 OR subject = '' AND (node_id = $1 OR app_id = $1) ORDER BY id`, about)
+			SELECT kind FROM events WHERE subject = $1 OR subject = '' AND (node_id = $1 OR app_id = $1) ORDER BY id`, id)
 		if err != nil {
 			return err
 		}
@@ -160,7 +160,7 @@ func (f *Fleet) EventKinds(t testing.TB, about string) (kinds []string) {
 	return kinds
 }
 
-// Count answers SELECT COUNT(*) with what follows it.
+// Count returns the result of the query "SELECT COUNT(*) " + from.
 func (f *Fleet) Count(t testing.TB, from string, args ...any) (n int) {
 	t.Helper()
 	err := f.Store.View(t.Context(), func(tx *store.Tx) error {
@@ -172,7 +172,7 @@ func (f *Fleet) Count(t testing.TB, from string, args ...any) (n int) {
 	return n
 }
 
-// Exec runs SQL that stands for what no call does, as another server's work.
+// Exec runs an SQL statement, to set up state that the API cannot produce.
 func (f *Fleet) Exec(t testing.TB, statement string, args ...any) {
 	t.Helper()
 	err := f.Store.Update(t.Context(), func(tx *store.Tx) error {
@@ -184,7 +184,7 @@ func (f *Fleet) Exec(t testing.TB, statement string, args ...any) {
 	}
 }
 
-// SQLite is the address of a new SQLite database, where one kind will do.
+// SQLite returns the URL of a new SQLite database.
 func SQLite(t testing.TB) string {
 	return "sqlite:" + filepath.Join(t.TempDir(), "state.db")
 }

@@ -1,4 +1,4 @@
-package node_test
+package enroll_test
 
 import (
 	"crypto/ed25519"
@@ -22,52 +22,52 @@ func join(t *testing.T, f *servertest.Fleet, token string, key ed25519.PrivateKe
 	return f.Enroll.Join(t.Context(), api.JoinRequest{Token: token, CSR: servertest.CSR(t, key), Hostname: "host"})
 }
 
-// wantCode fails where err is not the verdict code.
-// race runs do n times at once and counts how each ended, "" for well.
-func race(n int, do func(i int) error) map[api.Code]int {
-	ends := map[api.Code]int{}
+// runConcurrently makes n concurrent calls and counts the results by error
+// code. Successes are counted under "".
+func runConcurrently(n int, fn func(i int) error) map[api.Code]int {
+	counts := map[api.Code]int{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	start := make(chan struct{})
 	for i := range n {
 		wg.Go(func() {
 			<-start
-			err := do(i)
+			err := fn(i)
 			var code api.Code
 			if err != nil {
 				code = api.AsError(err).Code
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			ends[code]++
+			counts[code]++
 		})
 	}
 	close(start)
 	wg.Wait()
-	return ends
+	return counts
 }
 
-func TestOneOfManyJoinsWinsAToken(t *testing.T) {
+func TestConcurrentJoinsUseTokenOnce(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token := f.Token(t, api.CreateJoinTokenRequest{}).Token
 		requests := make([]api.JoinRequest, 50)
 		for i := range requests {
 			requests[i] = api.JoinRequest{Token: token, CSR: servertest.CSR(t, servertest.Key(t))}
 		}
-		ends := race(len(requests), func(i int) error {
+		counts := runConcurrently(len(requests), func(i int) error {
 			_, err := f.Enroll.Join(t.Context(), requests[i])
 			return err
 		})
-		if want := (map[api.Code]int{"": 1, api.TokenUsed: 49}); !maps.Equal(ends, want) {
-			t.Errorf("want %v, got %v", want, ends)
+		if want := (map[api.Code]int{"": 1, api.TokenUsed: 49}); !maps.Equal(counts, want) {
+			t.Errorf("error counts = %v, want %v", counts, want)
 		}
 		if n := f.Count(t, `FROM nodes WHERE status = 'active'`); n != 1 {
-			t.Errorf("%d nodes are active", n)
+			t.Errorf("got %d active nodes, want 1", n)
 		}
 	})
 }
 
-func TestOneOfManyTokensWinsAMachine(t *testing.T) {
+func TestConcurrentJoinsEnrollMachineOnce(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		requests := make([]api.JoinRequest, 50)
 		for i := range requests {
@@ -76,24 +76,25 @@ func TestOneOfManyTokensWinsAMachine(t *testing.T) {
 				MachineID: strings.Repeat("a", 64), Hostname: "clone",
 			}
 		}
-		ends := race(len(requests), func(i int) error {
+		counts := runConcurrently(len(requests), func(i int) error {
 			_, err := f.Enroll.Join(t.Context(), requests[i])
 			if err != nil && !strings.Contains(err.Error(), "clone") {
-				t.Errorf("this does not name the node: %v", err)
+				t.Errorf("Join() = %v, want the conflicting node's name", err)
 			}
 			return err
 		})
-		if want := (map[api.Code]int{"": 1, api.MachineEnrolled: 49}); !maps.Equal(ends, want) {
-			t.Errorf("want %v, got %v", want, ends)
+		if want := (map[api.Code]int{"": 1, api.MachineEnrolled: 49}); !maps.Equal(counts, want) {
+			t.Errorf("error counts = %v, want %v", counts, want)
 		}
 		if unused := f.Count(t, `FROM join_tokens WHERE used_at = 0`); unused != 49 {
-			t.Errorf("%d tokens are left, want 49", unused)
+			t.Errorf("got %d unused tokens, want 49", unused)
 		}
 	})
 }
 
-// Machines out of one image have one hostname. That is no reason to refuse any.
-func TestManyMachinesOfOneHostname(t *testing.T) {
+// Machines created from one image share a hostname, and must all be able to
+// join.
+func TestSameHostnameGetsUniqueNames(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		requests := make([]api.JoinRequest, 30)
 		for i := range requests {
@@ -104,20 +105,20 @@ func TestManyMachinesOfOneHostname(t *testing.T) {
 		}
 		var mu sync.Mutex
 		names := map[string]bool{}
-		ends := race(len(requests), func(i int) error {
+		counts := runConcurrently(len(requests), func(i int) error {
 			res, err := f.Enroll.Join(t.Context(), requests[i])
 			mu.Lock()
 			defer mu.Unlock()
 			names[res.Name] = true
 			return err
 		})
-		if ends[""] != len(requests) || len(names) != len(requests) || !names["localhost"] {
-			t.Errorf("got %v and the names %v", ends, slices.Collect(maps.Keys(names)))
+		if counts[""] != len(requests) || len(names) != len(requests) || !names["localhost"] {
+			t.Errorf("error counts = %v, names = %v; want no errors and unique names", counts, slices.Collect(maps.Keys(names)))
 		}
 	})
 }
 
-func TestRepeatedJoin(t *testing.T) {
+func TestJoinRetry(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token, key := f.Token(t, api.CreateJoinTokenRequest{}).Token, servertest.Key(t)
 		first, err := join(t, f, token, key)
@@ -125,29 +126,29 @@ func TestRepeatedJoin(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.Clock.Advance(api.JoinRetryWindow)
-		again, err := join(t, f, token, key)
-		if err != nil || again.NodeID != first.NodeID || again.Name != first.Name {
-			t.Fatalf("the repeat: %+v, %v", again, err)
+		retried, err := join(t, f, token, key)
+		if err != nil || retried.NodeID != first.NodeID || retried.Name != first.Name {
+			t.Fatalf("retried Join() = %+v, %v; want the same node", retried, err)
 		}
-		c, err := seal.ParseCertificate(again.Certificate)
+		c, err := seal.ParseCertificate(retried.Certificate)
 		if err != nil || !key.Public().(ed25519.PublicKey).Equal(c.PublicKey) || c.Subject.CommonName != first.NodeID {
-			t.Errorf("the certificate is for %v, %v", c.Subject, err)
+			t.Errorf("certificate subject = %v, %v; want the node's ID and key", c.Subject, err)
 		}
-		if _, _, err := seal.OpenTrust(again.Trust, first.NodeID, f.Authority.Pin()); err != nil {
-			t.Errorf("the trust document: %v", err)
+		if _, _, err := seal.OpenTrust(retried.Trust, first.NodeID, f.Authority.Pin()); err != nil {
+			t.Errorf("OpenTrust() = %v, want nil", err)
 		}
 		_, err = join(t, f, token, servertest.Key(t))
 		servertest.WantCode(t, "another key", err, api.TokenUsed)
 		f.Clock.Advance(time.Millisecond)
 		_, err = join(t, f, token, key)
-		servertest.WantCode(t, "the same key after ten minutes", err, api.TokenUsed)
+		servertest.WantCode(t, "same key after the retry servertest.OfflineAfter", err, api.TokenUsed)
 		if got := f.EventKinds(t, first.NodeID); !slices.Equal(got, []string{"node_joined", "node_join_retried"}) {
-			t.Errorf("events %v", got)
+			t.Errorf("events = %v, want node_joined and node_join_retried", got)
 		}
 	})
 }
 
-func TestRepeatOfAJoinByARevokedNode(t *testing.T) {
+func TestJoinRetryFailsAfterRevocation(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token, key := f.Token(t, api.CreateJoinTokenRequest{Name: "web"}).Token, servertest.Key(t)
 		if _, err := join(t, f, token, key); err != nil {
@@ -157,11 +158,11 @@ func TestRepeatOfAJoinByARevokedNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := join(t, f, token, key)
-		servertest.WantCode(t, "a repeat after the revocation", err, api.NodeRevoked)
+		servertest.WantCode(t, "retry after revocation", err, api.NodeRevoked)
 	})
 }
 
-func TestRefusedJoinSpendsNothing(t *testing.T) {
+func TestRejectedJoinDoesNotConsumeToken(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 		if err != nil {
@@ -170,49 +171,49 @@ func TestRefusedJoinSpendsNothing(t *testing.T) {
 		machine := strings.Repeat("b", 64)
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "first"}, api.JoinRequest{MachineID: machine})
 		token := f.Token(t, api.CreateJoinTokenRequest{Name: "second"})
-		good := servertest.CSR(t, servertest.Key(t))
-		cut := good[:len(good)/2]
+		valid := servertest.CSR(t, servertest.Key(t))
+		truncated := valid[:len(valid)/2]
 		for name, c := range map[string]struct {
 			req  api.JoinRequest
 			want api.Code
 		}{
-			"no PEM":      {api.JoinRequest{CSR: "x"}, api.CSRInvalid},
-			"half a PEM":  {api.JoinRequest{CSR: cut}, api.CSRInvalid},
-			"two":         {api.JoinRequest{CSR: good + good}, api.CSRInvalid},
-			"RSA":         {api.JoinRequest{CSR: servertest.CSR(t, rsaKey)}, api.CSRInvalid},
-			"a duplicate": {api.JoinRequest{CSR: good, MachineID: machine}, api.MachineEnrolled},
+			"not PEM":           {api.JoinRequest{CSR: "x"}, api.CSRInvalid},
+			"truncated PEM":     {api.JoinRequest{CSR: truncated}, api.CSRInvalid},
+			"two CSRs":          {api.JoinRequest{CSR: valid + valid}, api.CSRInvalid},
+			"RSA":               {api.JoinRequest{CSR: servertest.CSR(t, rsaKey)}, api.CSRInvalid},
+			"duplicate machine": {api.JoinRequest{CSR: valid, MachineID: machine}, api.MachineEnrolled},
 		} {
 			c.req.Token = token.Token
 			_, err := f.Enroll.Join(t.Context(), c.req)
 			servertest.WantCode(t, name, err, c.want)
 		}
-		res, err := f.Enroll.Join(t.Context(), api.JoinRequest{Token: token.Token, CSR: good, MachineID: strings.Repeat("c", 64)})
+		res, err := f.Enroll.Join(t.Context(), api.JoinRequest{Token: token.Token, CSR: valid, MachineID: strings.Repeat("c", 64)})
 		if err != nil || res.NodeID != token.NodeID || res.Name != "second" || res.Status != api.StatusActive {
-			t.Errorf("a good join after the refusals: %+v, %v", res, err)
+			t.Errorf("valid Join() after rejections = %+v, %v; want the token's node active", res, err)
 		}
 	})
 }
 
-func TestDuplicateMachineIsNamed(t *testing.T) {
+func TestDuplicateMachineErrorNamesNode(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		machine := strings.Repeat("d", 64)
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "original"}, api.JoinRequest{MachineID: machine})
 		token := f.Token(t, api.CreateJoinTokenRequest{Name: "clone"})
 		req := api.JoinRequest{Token: token.Token, CSR: servertest.CSR(t, servertest.Key(t)), MachineID: machine}
 		_, err := f.Enroll.Join(t.Context(), req)
-		servertest.WantCode(t, "a clone", err, api.MachineEnrolled)
+		servertest.WantCode(t, "cloned machine", err, api.MachineEnrolled)
 		if err == nil || !strings.Contains(err.Error(), "original") || !strings.Contains(err.Error(), "beckon node revoke original") {
-			t.Errorf("the joiner is not told what to do: %v", err)
+			t.Errorf("Join() = %v, want a suggestion to revoke the original", err)
 		}
 		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: token.NodeID})
 		if err != nil || len(page.Items) != 2 || page.Items[1].Kind != "machine_already_enrolled" || !strings.Contains(page.Items[1].Message, "original") {
-			t.Errorf("operators see %+v, %v", page.Items, err)
+			t.Errorf("events = %+v, %v; want machine_already_enrolled naming the original", page.Items, err)
 		}
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "original"}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := f.Enroll.Join(t.Context(), req); err != nil {
-			t.Errorf("after the advice was followed: %v", err)
+			t.Errorf("Join() after revoking the original = %v, want nil", err)
 		}
 	})
 }
@@ -227,45 +228,45 @@ func TestMachineReuse(t *testing.T) {
 		_, err := f.Enroll.Join(t.Context(), api.JoinRequest{
 			Token: f.Token(t, api.CreateJoinTokenRequest{}).Token, CSR: servertest.CSR(t, servertest.Key(t)), MachineID: machine,
 		})
-		servertest.WantCode(t, "a token that does not allow it", err, api.MachineEnrolled)
+		servertest.WantCode(t, "token without AllowMachineReuse", err, api.MachineEnrolled)
 	})
 }
 
-func TestReplaces(t *testing.T) {
+func TestJoinReplacesNode(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		machine := strings.Repeat("f", 64)
 		old := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{MachineID: machine})
-		waiting, taken := old.SendStop(t), old.SendStop(t)
+		unacked, acked := old.SendStop(t), old.SendStop(t)
 		old.Fetch(t)
-		if err := old.Ack(t, taken.ID); err != nil {
+		if err := old.Ack(t, acked.ID); err != nil {
 			t.Fatal(err)
 		}
 		token := f.Token(t, api.CreateJoinTokenRequest{Replaces: "web-1"})
 		if got := old.Heartbeat(t, api.HeartbeatRequest{}); got.NextHeartbeatS == 0 {
-			t.Errorf("the token alone must change nothing: %+v", got)
+			t.Errorf("old node's Heartbeat() = %+v, want it unaffected by an unused token", got)
 		}
 		res, err := f.Enroll.Join(t.Context(), api.JoinRequest{
 			Token: token.Token, CSR: servertest.CSR(t, servertest.Key(t)), MachineID: machine, Hostname: "reimaged",
 		})
 		if err != nil || res.Name != "web-1" || res.NodeID == old.ID {
-			t.Fatalf("the join: %+v, %v", res, err)
+			t.Fatalf("Join() = %+v, %v; want a new node named web-1", res, err)
 		}
-		servertest.WantCode(t, "the old node", f.Authorize(t, old.ID), api.NodeRevoked)
-		if a, b := f.CommandStatus(t, waiting.ID), f.CommandStatus(t, taken.ID); a.State != api.Canceled || !a.NeverRan || b.State != api.Lost || b.NeverRan {
-			t.Errorf("its commands are %s and %s", a.State, b.State)
+		servertest.WantCode(t, "replaced node", f.Authorize(t, old.ID), api.NodeRevoked)
+		if a, b := f.CommandStatus(t, unacked.ID), f.CommandStatus(t, acked.ID); a.State != api.Canceled || !a.NeverRan || b.State != api.Lost || b.NeverRan {
+			t.Errorf("replaced node's commands = %s, %s; want canceled, lost", a.State, b.State)
 		}
 		if n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"}); err != nil || n.ID != res.NodeID {
-			t.Errorf("web-1 is %s, %v", n.ID, err)
+			t.Errorf("Get(web-1) = %s, %v; want the new node", n.ID, err)
 		}
 		_, err = f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{Replaces: old.ID})
-		servertest.WantCode(t, "to replace what is revoked", err, api.NodeInactive)
-		_, err = f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{Replaces: "nobody"})
-		servertest.WantCode(t, "to replace nobody", err, api.NotFound)
+		servertest.WantCode(t, "replacing a revoked node", err, api.NodeInactive)
+		_, err = f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{Replaces: "unknown"})
+		servertest.WantCode(t, "replacing an unknown node", err, api.NotFound)
 	})
 }
 
-// A refused join must not revoke the node that it would have replaced.
-func TestRefusedReplacementRevokesNothing(t *testing.T) {
+// A rejected join must not revoke the node that it would have replaced.
+func TestRejectedJoinDoesNotReplaceNode(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		old := f.Join(t, "web-1")
 		machine := strings.Repeat("9", 64)
@@ -273,23 +274,23 @@ func TestRefusedReplacementRevokesNothing(t *testing.T) {
 		_, err := f.Enroll.Join(t.Context(), api.JoinRequest{
 			Token: f.Token(t, api.CreateJoinTokenRequest{Replaces: "web-1"}).Token, CSR: servertest.CSR(t, servertest.Key(t)), MachineID: machine,
 		})
-		servertest.WantCode(t, "the machine of another node", err, api.MachineEnrolled)
+		servertest.WantCode(t, "machine already enrolled", err, api.MachineEnrolled)
 		if err := f.Authorize(t, old.ID); err != nil {
-			t.Errorf("web-1: %v", err)
+			t.Errorf("Authorize(web-1) = %v, want nil", err)
 		}
 	})
 }
 
-func TestPriorNodeStandsForAMachineWithoutID(t *testing.T) {
+func TestPriorNodeIdentifiesMachineWithoutID(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		live := f.Join(t, "live")
 		req := api.JoinRequest{CSR: servertest.CSR(t, servertest.Key(t)), PriorNodeID: live.ID}
 		req.Token = f.Token(t, api.CreateJoinTokenRequest{}).Token
 		_, err := f.Enroll.Join(t.Context(), req)
-		servertest.WantCode(t, "no machine id, a live prior node", err, api.MachineEnrolled)
+		servertest.WantCode(t, "no machine ID and an active prior node", err, api.MachineEnrolled)
 		req.MachineID = strings.Repeat("8", 64)
 		if _, err := f.Enroll.Join(t.Context(), req); err != nil {
-			t.Errorf("with a machine id of its own: %v", err)
+			t.Errorf("Join() with a machine ID = %v, want nil", err)
 		}
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: live.ID}); err != nil {
 			t.Fatal(err)

@@ -1,4 +1,4 @@
-package node_test
+package enroll_test
 
 import (
 	"maps"
@@ -15,121 +15,120 @@ func TestNodeAwaitsApproval(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token, err := f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{})
 		if err != nil || token.AutoApprove {
-			t.Fatalf("a token approves unless it is told not to: %+v, %v", token.JoinToken, err)
+			t.Fatalf("CreateToken() = %+v, %v; want AutoApprove false by default", token.JoinToken, err)
 		}
 		_, err = join(t, f, token.Token, servertest.Key(t))
-		servertest.WantCode(t, "a join without a hash", err, api.ApprovalRequired)
+		servertest.WantCode(t, "join without an approval hash", err, api.ApprovalRequired)
 		if unused := f.Count(t, `FROM join_tokens WHERE used_at = 0`); unused != 1 {
-			t.Error("the token was spent")
+			t.Error("rejected join consumed the token")
 		}
 
 		a := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "web-1", Labels: api.Labels{"env": "prod"}}, api.JoinRequest{})
 		if err := f.Authorize(t, a.ID); err != nil {
-			t.Errorf("it may not call: %v", err)
+			t.Errorf("Authorize() before approval = %v, want nil", err)
 		}
-		beat := a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}})
-		if beat.Cursors.Commands != nil || beat.Cursors.Trust == nil || beat.Name != "web-1" {
-			t.Errorf("its heartbeat is answered with %+v", beat)
+		res := a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}})
+		if res.Cursors.Commands != nil || res.Cursors.Trust == nil || res.Name != "web-1" {
+			t.Errorf("Heartbeat() = %+v, want the name and trust cursor but no commands cursor", res)
 		}
 		n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"})
 		if err != nil || n.Status != api.StatusAwaiting || n.Presence != api.Online || *n.ApprovalAttemptsLeft != 5 {
-			t.Errorf("operators see %+v, %v", n, err)
+			t.Errorf("Get() = %+v, %v; want online and awaiting approval with 5 attempts left", n, err)
 		}
 		_, err = f.Commands.Send(t.Context(), api.SendCommandRequest{Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`)})
-		servertest.WantCode(t, "a command", err, api.NodeInactive)
+		servertest.WantCode(t, "command before approval", err, api.NodeInactive)
 		put := api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Labels: api.Labels{"env": "prod"}}}
 		if _, err := f.Apps.Put(t.Context(), put); err != nil {
 			t.Fatal(err)
 		}
 		_, err = f.Apps.Deploy(t.Context(), api.ChangeAppRequest{App: "shop"})
-		servertest.WantCode(t, "a deploy by label", err, api.NoNodeMatches)
+		servertest.WantCode(t, "deploy by label before approval", err, api.NoNodeMatches)
 
 		for _, malformed := range []string{"K7QF-2M9", "K7QF-2M9XX", "K7QF-2M9!"} {
 			_, err = f.Enroll.Approve(t.Context(), api.ApproveNodeRequest{Node: "web-1", Code: malformed})
 			servertest.WantCode(t, malformed, err, api.Invalid)
 		}
 		_, err = f.Enroll.Approve(t.Context(), api.ApproveNodeRequest{Node: "web-1", Code: "0000-0000"})
-		servertest.WantCode(t, "a wrong code", err, api.ApprovalCodeWrong)
+		servertest.WantCode(t, "wrong code", err, api.ApprovalCodeWrong)
 		if n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"}); err != nil || *n.ApprovalAttemptsLeft != 4 {
-			t.Errorf("%d tries are left, %v", *n.ApprovalAttemptsLeft, err)
+			t.Errorf("attempts left = %d, %v; want 4", *n.ApprovalAttemptsLeft, err)
 		}
 
 		f.Clock.Advance(3 * 24 * time.Hour)
 		waiter := f.Hub.Wait(a.ID)
 		defer waiter.Done()
 		if n, err = a.Approve(t); err != nil || n.Status != api.StatusActive || n.ApprovalAttemptsLeft != nil {
-			t.Errorf("approved: %+v, %v", n, err)
+			t.Errorf("Approve() = %+v, %v; want an active node", n, err)
 		}
 		select {
 		case <-waiter.C():
 		default:
-			t.Error("the node is not woken")
+			t.Error("approval did not nudge the node")
 		}
-		if beat := a.Heartbeat(t, api.HeartbeatRequest{}); beat.Cursors.Commands == nil {
-			t.Error("its cursors do not say that it is approved")
+		if res := a.Heartbeat(t, api.HeartbeatRequest{}); res.Cursors.Commands == nil {
+			t.Error("commands cursor is missing after approval")
 		}
 		a.SendStop(t)
 		_, err = a.Approve(t)
-		servertest.WantCode(t, "once more", err, api.NotAwaitingApproval)
+		servertest.WantCode(t, "second approval", err, api.NotAwaitingApproval)
 		want := []string{"node_joined", "node_approval_failed", "node_approved"}
 		if kinds := f.EventKinds(t, a.ID); !slices.Equal(kinds, want) {
-			t.Errorf("events %v, want %v", kinds, want)
+			t.Errorf("events = %v, want %v", kinds, want)
 		}
 	})
 }
 
-// Codes that are tried at once, on two servers, are no more than five.
-func TestWrongCodesLock(t *testing.T) {
+// The attempt limit also holds for concurrent requests to two servers.
+func TestApprovalLocksAfterWrongCodes(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{})
 		servers := []*servertest.Fleet{f, f.Restarted()}
-		ends := race(20, func(i int) error {
+		counts := runConcurrently(20, func(i int) error {
 			_, err := servers[i%2].Enroll.Approve(t.Context(), api.ApproveNodeRequest{Node: "web-1", Code: "0000-0000"})
 			return err
 		})
-		if want := (map[api.Code]int{api.ApprovalCodeWrong: 5, api.ApprovalLocked: 15}); !maps.Equal(ends, want) {
-			t.Errorf("want %v, got %v", want, ends)
+		if want := (map[api.Code]int{api.ApprovalCodeWrong: 5, api.ApprovalLocked: 15}); !maps.Equal(counts, want) {
+			t.Errorf("error counts = %v, want %v", counts, want)
 		}
 		_, err := a.Approve(t)
-		servertest.WantCode(t, "the right code, too late", err, api.ApprovalLocked)
+		servertest.WantCode(t, "correct code after lockout", err, api.ApprovalLocked)
 	})
 }
 
-// What a join with approval changes for others, its approval does.
-func TestApprovalReplaces(t *testing.T) {
+func TestReplacedNodeIsRevokedOnApproval(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		machine := strings.Repeat("7", 64)
 		old := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{MachineID: machine})
 		next := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Replaces: "web-1"}, api.JoinRequest{MachineID: machine, Hostname: "reimaged"})
 		if err := f.Authorize(t, old.ID); err != nil || next.Name == "web-1" {
-			t.Errorf("before the approval web-1 is %s, %v", next.Name, err)
+			t.Errorf("before approval: new node is named %s, old node's Authorize() = %v; want another name and nil", next.Name, err)
 		}
 		if n, err := next.Approve(t); err != nil || n.Name != "web-1" {
-			t.Errorf("approved as %s, %v", n.Name, err)
+			t.Errorf("Approve() = %s, %v; want web-1", n.Name, err)
 		}
-		servertest.WantCode(t, "the old node", f.Authorize(t, old.ID), api.NodeRevoked)
+		servertest.WantCode(t, "replaced node", f.Authorize(t, old.ID), api.NodeRevoked)
 	})
 }
 
-// Whoever awaits approval keeps no machine out, and is itself kept out by who
-// was approved first.
-func TestAwaitingNodesReserveNoMachine(t *testing.T) {
+// An unapproved node does not reserve its machine ID, and cannot be approved
+// while an active node has that ID.
+func TestUnapprovedNodeDoesNotReserveMachine(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		req := api.JoinRequest{MachineID: strings.Repeat("6", 64), Hostname: "db"}
 		first := f.JoinUnapproved(t, api.CreateJoinTokenRequest{}, req)
-		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "faster"}, req)
-		for range api.MaxApprovalAttempts + 1 { // none of these is a wrong code
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "enrolled"}, req)
+		for range api.MaxApprovalAttempts + 1 { // these failures must not count as attempts
 			_, err := first.Approve(t)
-			servertest.WantCode(t, "the machine of another node", err, api.MachineEnrolled)
-			if err != nil && !strings.Contains(err.Error(), "faster") {
-				t.Errorf("it does not name the node: %v", err)
+			servertest.WantCode(t, "machine already enrolled", err, api.MachineEnrolled)
+			if err != nil && !strings.Contains(err.Error(), "enrolled") {
+				t.Errorf("Approve() = %v, want the conflicting node's name", err)
 			}
 		}
-		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "faster"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "enrolled"}); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := first.Approve(t); err != nil || n.Name != "db" {
-			t.Errorf("approved as %s, %v", n.Name, err)
+			t.Errorf("Approve() = %s, %v; want db", n.Name, err)
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package node_test
+package enroll_test
 
 import (
 	"slices"
@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-func TestTombstonesGo(t *testing.T) {
+func TestPurgeDeletesRemovedNodes(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		deploy := func(app string, a *servertest.Agent) {
 			put := api.PutAppRequest{App: app, AppSpec: api.AppSpec{Image: "x:1"}, Placement: api.Placement{Node: a.Name}}
@@ -21,24 +21,24 @@ func TestTombstonesGo(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		live, needed, gone := f.Join(t, "live"), f.Join(t, "needed"), f.Join(t, "gone")
+		live, needed, purged := f.Join(t, "live"), f.Join(t, "needed"), f.Join(t, "purged")
 		deploy("kept", needed)
-		deploy("removed", gone)
+		deploy("removed", purged)
 		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)
 			INSERT INTO commands (id, node_id, seq, kind, payload, state, created_at, expires_at)
-			SELECT 'cmd_' || i, $1, i, 'stop', '{}', 'canceled', 0, 0 FROM n`, gone.ID) // more than two transactions take
+			SELECT 'cmd_' || i, $1, i, 'stop', '{}', 'canceled', 0, 0 FROM n`, purged.ID) // needs three purge batches
 		f.Exec(t, `INSERT INTO batches (id, kind, payload, labels, ttl_ms, max_parallel, max_failures, late_joiners, state, created_at)
 			VALUES ('bat_1', 'stop', '{}', '{}', 0, 0, 0, FALSE, 'done', 0)`)
-		f.Exec(t, `INSERT INTO batch_nodes (batch_id, node_id) VALUES ('bat_1', $1)`, gone.ID)
-		f.Exec(t, `INSERT INTO log_leases (id, node_id, app_id) VALUES ('log_1', $1, 'app_1')`, gone.ID)
+		f.Exec(t, `INSERT INTO batch_nodes (batch_id, node_id) VALUES ('bat_1', $1)`, purged.ID)
+		f.Exec(t, `INSERT INTO log_leases (id, node_id, app_id) VALUES ('log_1', $1, 'app_1')`, purged.ID)
 		f.Exec(t, `INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, refused, received_at)
-			VALUES ($1, 'e.1.r.1', 'db', 1, 'root', 'psql', 0, FALSE, 0)`, gone.ID)
+			VALUES ($1, 'e.1.r.1', 'db', 1, 'root', 'psql', 0, FALSE, 0)`, purged.ID)
 		f.Exec(t, `INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, labels, all_nodes, created_at, expires_at)
 			VALUES ('grant_1', 'root', '', '', '', '[]', '{}', FALSE, 0, 0)`)
-		f.Exec(t, `INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at) VALUES ('use_1', $1, 'e.1.r.1', 'grant_1', 0, 0)`, gone.ID)
+		f.Exec(t, `INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at) VALUES ('use_1', $1, 'e.1.r.1', 'grant_1', 0, 0)`, purged.ID)
 		f.Exec(t, `INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
-			VALUES ('dep_1', $1, 'app_1', 'web', 1, 'null', 'running', '', '', 0)`, gone.ID)
-		for _, a := range []*servertest.Agent{needed, gone} {
+			VALUES ('dep_1', $1, 'app_1', 'web', 1, 'null', 'running', '', '', 0)`, purged.ID)
+		for _, a := range []*servertest.Agent{needed, purged} {
 			if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 				t.Fatal(err)
 			}
@@ -54,24 +54,25 @@ func TestTombstonesGo(t *testing.T) {
 		}
 
 		purge(api.TombstoneTTL - time.Second)
-		servertest.WantCode(t, "as long as a certificate may come back", f.Authorize(t, gone.ID), api.NodeRevoked)
+		servertest.WantCode(t, "before the tombstone expires", f.Authorize(t, purged.ID), api.NodeRevoked)
 		purge(time.Second)
-		servertest.WantCode(t, "after that", f.Authorize(t, gone.ID), api.NodeUnknown)
-		servertest.WantCode(t, "one that a rollback may need", f.Authorize(t, needed.ID), api.NodeRevoked)
+		servertest.WantCode(t, "after the tombstone expires", f.Authorize(t, purged.ID), api.NodeUnknown)
+		servertest.WantCode(t, "node needed for a rollback", f.Authorize(t, needed.ID), api.NodeRevoked)
 		if err := f.Authorize(t, live.ID); err != nil {
-			t.Errorf("a live node: %v", err)
+			t.Errorf("Authorize() for an active node = %v, want nil", err)
 		}
-		purge(api.DefaultJoinTokenTTL) // the last of its token
+		purge(api.DefaultJoinTokenTTL) // a token's retention period starts when it expires
 		for _, table := range []string{"batch_nodes", "commands", "deployments", "events", "grant_uses", "join_tokens", "log_leases", "node_keys", "orphans", "secret_reads"} {
-			if n := f.Count(t, `FROM `+table+` WHERE node_id = $1`, gone.ID); (n > 0) != (table == "events") {
-				t.Errorf("%s has %d rows of a node that is forgotten", table, n)
+			if n := f.Count(t, `FROM `+table+` WHERE node_id = $1`, purged.ID); (n > 0) != (table == "events") {
+				t.Errorf("table %s has %d rows for the purged node; only events should remain", table, n)
 			}
 		}
 	})
 }
 
-// A table whose rows are about a node is to be purged with it.
-func TestEveryTableOfNodesIsPurged(t *testing.T) {
+// This test fails when a table with a node_id column is added, as a reminder to
+// purge it.
+func TestPurgeCoversAllNodeTables(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
 	var tables []string
@@ -85,6 +86,6 @@ func TestEveryTableOfNodesIsPurged(t *testing.T) {
 		return err
 	})
 	if want := []string{"batch_nodes", "commands", "deployments", "events", "grant_uses", "join_tokens", "log_leases", "node_keys", "orphans", "secret_reads"}; err != nil || !slices.Equal(tables, want) {
-		t.Errorf("the tables with a node_id are %v, want %v (%v): have Purge empty a new one, and TestTombstonesGo look", tables, want, err)
+		t.Errorf("tables with node_id = %v, want %v (%v); add new ones to purgeStep and TestPurgeDeletesRemovedNodes", tables, want, err)
 	}
 }
