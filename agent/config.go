@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"errors"
 	"log/slog"
 	"net"
@@ -11,67 +10,81 @@ import (
 	"slices"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/doctor"
+	"github.com/beckon-fleet/beckon/agent/internal/enroll"
 	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/netconf"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/wake"
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Config is what an agent is made of. The zero value of each field but State is
-// usable.
+// Config configures an agent. Only StateDir is required.
 type Config struct {
-	StateDir string // the folder of all that must not be lost
-	Version  string
-	Tier     *int   // the ceiling of this install, 0 to 3; nil is not stated
-	Docker   string // the engine's socket, as unix:///var/run/docker.sock; "" is the usual one
-	// ProxyCA is a PEM file with the CAs of proxies that may open TLS between agent
-	// and server, or "system" for those that the machine trusts anyway; "" lets none.
-	// Behind such a proxy requests are signed (PROTOCOL.md section 3.4).
+	// StateDir holds the node's identity and command journal.
+	StateDir string
+	// Version is the agent version reported to the server.
+	Version string
+	// Tier is the highest command tier allowed, 0 to 3. It is fixed at join time.
+	// Nil means no limit.
+	Tier *int
+	// Docker is the Docker socket URL, such as unix:///var/run/docker.sock.
+	Docker string
+
+	// Proxy is the URL of a forward proxy, or "none". It defaults to HTTPS_PROXY and
+	// then to the value used to join.
+	Proxy string
+	// NoProxy lists hosts that bypass the proxy. It defaults to NO_PROXY.
+	NoProxy string
+	// ProxyCredentials is the path of a file containing USER:PASSWORD.
+	ProxyCredentials string
+	// ProxyCA is the path of a PEM file with the CAs of proxies allowed to intercept
+	// TLS, or "system" for the system roots. See PROTOCOL.md, "Signed mode".
 	ProxyCA string
-	// Proxy is the URL of the proxy that leads to the server, or "none"; NoProxy is a
-	// list like NO_PROXY, and ProxyCredentials a file with USER:PASSWORD. What is ""
-	// is as the environment says, and then as it was at the join.
-	Proxy, NoProxy, ProxyCredentials string
+	// Transport is "auto", or one of "stream", "long_poll" and "interval" to force
+	// that transport. It defaults to the value used to join and then to "auto".
+	Wake string
 
 	Intervals Intervals
-	// Wake is the rung of the ladder to stay on: stream, long_poll or interval; or
-	// "auto", the best one that works. "" is as at the join.
-	Wake string
-	// DisableLocalAPI has the agent answer no other program of its machine.
+	// JitterSeed makes the agent's random delays reproducible. Zero selects a random
+	// seed. Agents with the same seed retry in lockstep, so each needs its own.
+	JitterSeed uint64
+	// DisableLocalAPI turns off the Unix socket that serves secrets and SSH keys.
 	DisableLocalAPI bool
-	Clock           func() time.Time // every stored, compared or shown time; timers are the real ones
-	Log             *slog.Logger
-	Level           *slog.LevelVar // of Log, which the server may change; nil where it may not
-	// Dial replaces the network, for tests: the way to the server and to Docker.
+	// Clock supplies timestamps and defaults to time.Now. It does not affect timers.
+	Clock func() time.Time
+	// Log defaults to slog.Default().
+	Log *slog.Logger
+	// Level, if not nil, lets the server change the level of Log.
+	Level *slog.LevelVar
+
+	// Dial replaces the dialer for the server and Docker, for tests.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// WrapTransport stands between the agent and the network, so that tests and tracing
-	// see every request and its answer, before a join as well.
+	// WrapTransport intercepts every request to the server, for tests and tracing.
 	WrapTransport func(http.RoundTripper) http.RoundTripper
-
-	proxies *x509.CertPool // of ProxyCA
-	detour  *link.ProxyConfig
 }
 
-// Intervals is how often things are done, where the server does not say it.
+// Intervals sets the periods of the agent's loops. Zero fields use the defaults.
 type Intervals struct {
-	Refetch time.Duration // of every document, cursors or not
-	Observe time.Duration // of what really runs
-	Metrics time.Duration // of what the node and its instances use
-	Poll    time.Duration // how long the server is asked to hold a poll
+	Refetch time.Duration // between fetches while cursors are unchanged (default 10m)
+	Observe time.Duration // between checks of the running instances (default 30s)
+	Metrics time.Duration // between usage samples, unless the server sets it
+	Poll    time.Duration // how long the server holds a long poll (default 25s)
 }
-
-var standardPace = Intervals{Refetch: api.RefetchInterval, Observe: 30 * time.Second, Metrics: api.MetricsInterval, Poll: 25 * time.Second}
 
 func (c Config) withDefaults() (Config, error) {
 	if c.StateDir == "" {
-		return c, errors.New("the agent needs a state folder")
+		return c, errors.New("a state directory is required")
 	}
-	if !slices.Contains([]string{"", wakeAuto, rungStream, rungLongPoll, rungInterval}, c.Wake) {
+	if !slices.Contains([]string{"", wake.Auto, wake.Stream, wake.LongPoll, wake.Interval}, c.Wake) {
 		return c, api.Errorf(api.Invalid, "--transport must be auto, stream, long_poll or interval, not %q", c.Wake)
 	}
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
-	c.Intervals.Refetch = cmp.Or(c.Intervals.Refetch, standardPace.Refetch)
-	c.Intervals.Observe = cmp.Or(c.Intervals.Observe, standardPace.Observe)
-	c.Intervals.Metrics = cmp.Or(c.Intervals.Metrics, standardPace.Metrics)
-	c.Intervals.Poll = cmp.Or(c.Intervals.Poll, standardPace.Poll)
+	c.Intervals.Refetch = cmp.Or(c.Intervals.Refetch, api.RefetchInterval)
+	c.Intervals.Observe = cmp.Or(c.Intervals.Observe, 30*time.Second)
+	c.Intervals.Metrics = cmp.Or(c.Intervals.Metrics, api.MetricsInterval)
+	c.Intervals.Poll = cmp.Or(c.Intervals.Poll, 25*time.Second)
 	if c.Clock == nil {
 		c.Clock = time.Now
 	}
@@ -79,4 +92,28 @@ func (c Config) withDefaults() (Config, error) {
 		c.Log = slog.Default()
 	}
 	return c, nil
+}
+
+func (c Config) networkOptions() netconf.Options {
+	return netconf.Options{
+		Flags: state.NetworkSettings{
+			Proxy: c.Proxy, NoProxy: c.NoProxy, CredentialsFile: c.ProxyCredentials,
+			ProxyCA: c.ProxyCA, Transport: c.Wake,
+		},
+		Link: link.Config{Version: c.Version, Clock: c.Clock, Dial: c.Dial, WrapTransport: c.WrapTransport},
+		Log:  c.Log,
+	}
+}
+
+func (c Config) enrollConfig() enroll.Config {
+	return enroll.Config{
+		StateDir: c.StateDir, Version: c.Version, Tier: c.Tier, Network: c.networkOptions(),
+		Jitter: retry.NewJitter(c.JitterSeed).Fork("join"), Clock: c.Clock, Log: c.Log,
+	}
+}
+
+func (c Config) doctorConfig() doctor.Config {
+	return doctor.Config{
+		StateDir: c.StateDir, Docker: c.Docker, Network: c.networkOptions(), Clock: c.Clock, Log: c.Log,
+	}
 }

@@ -1,5 +1,5 @@
-// Package access answers this machine's sshd: which keys may log in as a user,
-// whether the server can be reached or not (PROTOCOL.md section 7.4).
+// Package access tells sshd which keys may log in as a local user, even while the
+// server is unreachable. See PROTOCOL.md, "SSH access".
 package access
 
 import (
@@ -14,126 +14,152 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
+	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// KeysEndpoint is how a program of this machine asks its agent who may log in.
+// KeysEndpoint is the local API endpoint that returns a user's authorized keys.
 var KeysEndpoint = api.Endpoint[Request, Response]{Method: http.MethodPost, Path: "/authorized-keys"}
 
-// Request is about a local user; and about one key, where that is known.
+// Request selects a local user and, optionally, one key.
 type Request struct {
 	User string `json:"user"`
-	Key  string `json:"key,omitempty"` // its fingerprint, or itself in base64: sshd's %f or %k
+	Key  string `json:"key,omitempty"` // fingerprint or base64 key: sshd's %f or %k
 }
 
-// Response is lines for sshd, as in a file authorized_keys.
+// Response lists the matching keys.
 type Response struct {
-	Lines      []string `json:"lines"`
-	DenyReason string   `json:"why,omitempty"` // nobody is let in at all
+	Lines      []string `json:"lines"`                 // in authorized_keys format
+	DenyReason string   `json:"deny_reason,omitempty"` // set if all logins are denied
 }
 
-// usesBox is where uses wait in the journal.
-const usesBox = "access-uses"
+const (
+	usesOutbox = "access-uses"
 
-// Service knows who may log in. Fill the exported fields, and Load it.
-type Service struct {
-	Node    string
-	Folder  localapi.PublicDir
+	// dedupWindow is how long further uses of a grant go unrecorded. sshd looks up a
+	// key twice per login, and anyone who knows a public key can trigger lookups.
+	dedupWindow = time.Minute
+)
+
+// Config holds the dependencies of a Service.
+type Config struct {
+	NodeID  string
+	Dir     localapi.PublicDir
 	Journal *journal.Journal
-	Trusted func() seal.Keys // that sign for the server
-	Clock   func() time.Time // this machine's
+	Keys    link.KeySource
+	Clock   func() time.Time // local clock
 	Log     *slog.Logger
-	Used    func() // there is a use to tell
-
-	mu     sync.Mutex
-	known  *snapshot            // nil before there is any
-	lately map[string]time.Time // when the use of a grant was noted
-	unkept bool                 // the last copy could not be written
 }
 
-// Load takes up what the agent knew when it ended, and returns the cursor of that.
-func (s *Service) Load() (cursor string) {
-	there, err := read(s.Folder)
-	if err == nil && there.NodeID != s.Node {
-		err = errors.New("it is of another node")
+// Service holds the node's SSH access list. It is safe for concurrent use.
+type Service struct {
+	cfg      Config
+	recorded loop.Signal // notified when a use is journaled
+
+	mu         sync.Mutex
+	current    *snapshot            // nil until a document is loaded or applied
+	lastUse    map[string]time.Time // by grant ID
+	saveFailed bool
+}
+
+// New returns a Service initialized from the snapshot on disk, if that is valid.
+func New(cfg Config) *Service {
+	s := &Service{cfg: cfg, recorded: loop.NewSignal(), lastUse: map[string]time.Time{}}
+	if err := s.load(); err != nil {
+		cfg.Log.Debug("no saved access list; waiting for the server", "err", err)
 	}
-	if err == nil {
-		there.Keys = s.Trusted()
-		err = there.verify()
-	}
+	return s
+}
+
+func (s *Service) load() error {
+	saved, err := readSnapshot(s.cfg.Dir)
 	if err != nil {
-		s.Log.Debug("who may log in is not known here before the server says it", "err", err)
+		return err
+	}
+	if saved.NodeID != s.cfg.NodeID {
+		return errors.New("the access list belongs to another node")
+	}
+	saved.Keys = s.cfg.Keys.SigningKeys()
+	if err := saved.verify(); err != nil {
+		return err
+	}
+	s.current = saved
+	return nil
+}
+
+// Cursor returns the cursor of the current access list, or "" if there is none.
+func (s *Service) Cursor() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current == nil {
 		return ""
 	}
-	s.known = there
-	return there.cursor()
+	return s.current.cursor()
 }
 
-// Apply has a verified document take the place of what was known. It holds at once,
-// also where the disk takes no copy: then the old one goes, which might let in
-// somebody who is no longer to be.
+// Apply verifies an access document, makes it current and returns its cursor. It
+// takes effect even if it cannot be saved. In that case the old snapshot is
+// removed, because it may contain revoked keys.
 func (s *Service) Apply(e api.Envelope) (cursor string, err error) {
-	next := &snapshot{NodeID: s.Node, Keys: s.Trusted(), Envelope: e}
+	next := &snapshot{NodeID: s.cfg.NodeID, Keys: s.cfg.Keys.SigningKeys(), Envelope: e}
 	if err := next.verify(); err != nil {
 		return "", err
 	}
-	next.Noted = note(next.document.ServerTime, s.Clock())
-	text, err := json.Marshal(next)
+	next.Anchor = newTimeAnchor(next.document.ServerTime, s.cfg.Clock())
+	data, err := json.Marshal(next)
 	if err != nil {
-		return "", fmt.Errorf("encode access: %w", err)
+		return "", fmt.Errorf("encode access list: %w", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.known = next
-	err = s.Folder.Write(copyName, text)
-	if err != nil { // each time: a write may fail though there is a copy then
-		err = errors.Join(err, s.Folder.Remove(copyName))
+	s.current = next
+	if err = s.cfg.Dir.Write(snapshotFile, data); err != nil {
+		// Remove it after every failure: even a failed write can leave a file.
+		err = errors.Join(err, s.cfg.Dir.Remove(snapshotFile))
+		if !s.saveFailed {
+			s.cfg.Log.Warn("failed to save the access list; SSH logins will fail if the agent stops", "err", err)
+		}
 	}
-	if err != nil && !s.unkept {
-		s.Log.Warn("nobody could log in while the agent does not run: what it knows of that cannot be written", "err", err)
-	}
-	s.unkept = err != nil
+	s.saveFailed = err != nil
 	return next.cursor(), nil
 }
 
-// Answer is for sshd.
-func (s *Service) Lookup(_ context.Context, q Request) (a Response, err error) {
+// Lookup implements [KeysEndpoint]. A match for a specific key is recorded as a use
+// of its grant.
+func (s *Service) Lookup(_ context.Context, req Request) (Response, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.known == nil {
-		return Response{DenyReason: "this node was not told yet who may log in"}, nil
+	if s.current == nil {
+		return Response{DenyReason: "the access list has not been received from the server yet"}, nil
 	}
-	a, first := s.known.answer(q, s.Clock())
-	if first != nil && q.Key != "" {
-		s.note(first.GrantID)
+	res, first := s.current.lookup(req, s.cfg.Clock())
+	if first != nil && req.Key != "" {
+		s.recordUse(first.GrantID)
 	}
-	return a, nil
+	return res, nil
 }
 
-// again is how long the same grant is not noted once more: sshd asks twice for one
-// login, and who only knows a public key may offer it as often as he likes.
-const again = time.Minute
-
-func (s *Service) note(grant string) {
-	now := s.known.Noted.now(s.Clock())
-	maps.DeleteFunc(s.lately, func(_ string, at time.Time) bool { return now.Sub(at).Abs() >= again })
-	if _, told := s.lately[grant]; told {
+// recordUse journals a use of grant. The caller must hold s.mu.
+func (s *Service) recordUse(grant string) {
+	now := s.current.Anchor.now(s.cfg.Clock())
+	maps.DeleteFunc(s.lastUse, func(_ string, at time.Time) bool { return now.Sub(at).Abs() >= dedupWindow })
+	if _, recent := s.lastUse[grant]; recent {
 		return
 	}
-	if s.lately == nil {
-		s.lately = map[string]time.Time{}
+	s.lastUse[grant] = now
+	err := s.cfg.Journal.Enqueue(usesOutbox, api.MaxAccessUses, func(id string) any {
+		return api.AccessUse{ID: id, GrantID: grant, At: now.UTC()}
+	})
+	if err != nil { // allow the login anyway: it may be needed to fix a full disk
+		s.cfg.Log.Warn("failed to record the use of a grant", "grant", grant, "err", err)
 	}
-	s.lately[grant] = now
-	err := s.Journal.Enqueue(usesBox, api.MaxAccessUses, func(id string) any { return api.AccessUse{ID: id, GrantID: grant, At: now.UTC()} })
-	if err != nil { // as with a full disk, on which one may have to log in
-		s.Log.Warn("the use of a grant was not noted", "grant", grant, "err", err)
-	}
-	s.Used()
+	s.recorded.Notify()
 }
 
-// Tell tells of all uses that were not told yet, the oldest first.
-func (s *Service) Tell(tell func([]api.AccessUse) error) error {
-	return journal.Flush(s.Journal, usesBox, api.MaxAccessUses, tell)
+// Flush passes the unreported uses to send, oldest first, and deletes them if it
+// succeeds.
+func (s *Service) Flush(send func([]api.AccessUse) error) error {
+	return journal.Flush(s.cfg.Journal, usesOutbox, api.MaxAccessUses, send)
 }

@@ -23,8 +23,8 @@ const (
 	fingerprint = "SHA256:+1JB6rfCceGcU5K1C7491MxbSW/4iNWf0NdCbvVsqbU"
 )
 
-// node is the service of a node, and who signs for its server.
-func node(t *testing.T) (*Service, seal.Signer) {
+// newService returns a service and the signer of its server.
+func newService(t *testing.T) (*Service, seal.Signer) {
 	t.Helper()
 	_, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -37,13 +37,17 @@ func node(t *testing.T) (*Service, seal.Signer) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { j.Close() })
-	return &Service{
-		Node: "node_1", Folder: localapi.PublicDirFor(filepath.Join(dir, "state")), Journal: j, Clock: time.Now, Used: func() {},
-		Trusted: func() seal.Keys { return seal.Keys{"k": private.Public().(ed25519.PublicKey)} }, Log: slog.New(slog.DiscardHandler),
-	}, signer
+	return New(Config{
+		NodeID: "node_1", Dir: localapi.PublicDirFor(filepath.Join(dir, "state")), Journal: j, Clock: time.Now,
+		Keys: staticKeys{"k": private.Public().(ed25519.PublicKey)}, Log: slog.New(slog.DiscardHandler),
+	}), signer
 }
 
-func signed(t *testing.T, by seal.Signer, keys ...api.AccessKey) api.Envelope {
+type staticKeys seal.Keys
+
+func (k staticKeys) SigningKeys() seal.Keys { return seal.Keys(k) }
+
+func signed(t *testing.T, signer seal.Signer, keys ...api.AccessKey) api.Envelope {
 	t.Helper()
 	now := time.Now()
 	for i := range keys {
@@ -53,23 +57,23 @@ func signed(t *testing.T, by seal.Signer, keys ...api.AccessKey) api.Envelope {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return by.Sign(seal.TagAccess, "node_1", now.UnixMilli(), text)
+	return signer.Sign(seal.TagAccess, "node_1", now.UnixMilli(), text)
 }
 
-func ask(t *testing.T, s *Service, q Request) []string {
+func lookupLines(t *testing.T, s *Service, req Request) []string {
 	t.Helper()
-	a, err := s.Lookup(t.Context(), q)
+	res, err := s.Lookup(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return a.Lines
+	return res.Lines
 }
 
-// What sshd gets is one line for a key, whatever an option holds; and nothing of a key
-// that would be more than that.
-func TestLines(t *testing.T) {
+// Each key yields exactly one line with its options escaped. Keys that could
+// inject anything else are dropped.
+func TestAuthorizedKeysLines(t *testing.T) {
 	t.Parallel()
-	s, signer := node(t)
+	s, signer := newService(t)
 	cursor, err := s.Apply(signed(
 		t, signer,
 		api.AccessKey{User: "root"}, api.AccessKey{User: "a", Options: []string{"no-pty", `command=say "a, b" \"c"`}},
@@ -77,70 +81,70 @@ func TestLines(t *testing.T) {
 		api.AccessKey{User: "a\nb"},
 	))
 	if err != nil || cursor != "7" {
-		t.Fatalf("taken as %q, %v", cursor, err)
+		t.Fatalf("Apply() = %q, %v; want cursor 7", cursor, err)
 	}
 	for user, want := range map[string][]string{"root": {key}, "a": {`no-pty,command="say \"a, b\" \\"c\"" ` + key}, "b": nil, "": nil} {
-		for _, about := range []string{"", fingerprint, strings.Fields(key)[1]} {
-			if got := ask(t, s, Request{user, about}); !slices.Equal(got, want) {
-				t.Errorf("%q, %q: got %q, want %q", user, about, got, want)
+		for _, filter := range []string{"", fingerprint, strings.Fields(key)[1]} {
+			if got := lookupLines(t, s, Request{user, filter}); !slices.Equal(got, want) {
+				t.Errorf("%q, %q: got %q, want %q", user, filter, got, want)
 			}
 		}
-		if got := ask(t, s, Request{user, "SHA256:other"}); len(got) > 0 {
+		if got := lookupLines(t, s, Request{user, "SHA256:other"}); len(got) > 0 {
 			t.Errorf("%q, another key: got %q", user, got)
 		}
 	}
 }
 
-// Who is let in is known after a restart, and from the copy alone; but not from one
-// that was changed, or is another node's. A disk that takes no copy keeps no old one.
-func TestCopy(t *testing.T) {
+// The snapshot survives a restart, is rejected if it was modified or belongs to
+// another node, and is removed if it cannot be updated.
+func TestSnapshot(t *testing.T) {
 	t.Parallel()
-	s, signer := node(t)
+	s, signer := newService(t)
 	if _, err := s.Apply(signed(t, signer, api.AccessKey{User: "root"})); err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(string(s.Folder), copyName)
-	whole, err := os.ReadFile(path)
+	path := filepath.Join(string(s.cfg.Dir), snapshotFile)
+	original, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	restarted := func(node string) *Service {
-		next := &Service{Node: node, Folder: s.Folder, Journal: s.Journal, Trusted: s.Trusted, Clock: time.Now, Log: s.Log, Used: s.Used}
-		next.Load()
-		return next
+		cfg := s.cfg
+		cfg.NodeID = node
+		return New(cfg)
 	}
-	asked := Request{User: "root"}
-	if got := ask(t, restarted("node_1"), asked); len(got) != 1 {
-		t.Errorf("after a restart: %q", got)
+	req := Request{User: "root"}
+	if got := lookupLines(t, restarted("node_1"), req); len(got) != 1 {
+		t.Errorf("after a restart: got %q, want one key", got)
 	}
-	if got := ask(t, restarted("node_2"), asked); len(got) != 0 {
-		t.Errorf("as another node: %q", got)
+	if got := lookupLines(t, restarted("node_2"), req); len(got) != 0 {
+		t.Errorf("as another node: got %q, want no keys", got)
 	}
 	for name, text := range map[string]string{
-		"changed": strings.Replace(string(whole), `\"root\"`, `\"toor\"`, 1), "cut off": string(whole[:len(whole)/2]), "empty": "",
+		"changed": strings.Replace(string(original), `\"root\"`, `\"toor\"`, 1), "truncated": string(original[:len(original)/2]), "empty": "",
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		for _, user := range []string{"root", "toor"} {
-			if a := LookupOffline(s.Folder, Request{User: user}, time.Now()); len(a.Lines) > 0 || a.DenyReason == "" || len(ask(t, restarted("node_1"), asked)) > 0 {
-				t.Errorf("%s: %+v", name, a)
+			if res := LookupOffline(s.cfg.Dir, Request{User: user}, time.Now()); len(res.Lines) > 0 || res.DenyReason == "" || len(lookupLines(t, restarted("node_1"), req)) > 0 {
+				t.Errorf("%s: %+v", name, res)
 			}
 		}
 	}
 
-	if err := os.RemoveAll(string(s.Folder)); err != nil {
+	if err := os.RemoveAll(string(s.cfg.Dir)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(string(s.Folder), nil, 0o600); err != nil { // no folder can be made there
+	if err := os.WriteFile(string(s.cfg.Dir), nil, 0o600); err != nil { // prevents creating the directory
 		t.Fatal(err)
 	}
-	if _, err := s.Apply(signed(t, signer, api.AccessKey{User: "next"})); err != nil || len(ask(t, s, Request{User: "next"})) != 1 {
-		t.Errorf("without a copy nobody is let in: %v", err)
+	if _, err := s.Apply(signed(t, signer, api.AccessKey{User: "next"})); err != nil || len(lookupLines(t, s, Request{User: "next"})) != 1 {
+		t.Errorf("document was not applied when the snapshot was unwritable: %v", err)
 	}
-	// An old copy that cannot be replaced goes, also where one could not be written before.
-	elsewhere := t.TempDir()
-	err = errors.Join(os.Remove(string(s.Folder)), os.Symlink(elsewhere, string(s.Folder)), os.WriteFile(path, whole, 0o644))
+	// A stale snapshot is removed even if the previous write also failed.
+	target := t.TempDir()
+	err = errors.Join(os.Remove(string(s.cfg.Dir)), os.Symlink(target, string(s.cfg.Dir)), os.WriteFile(path, original, 0o644))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,57 +152,56 @@ func TestCopy(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("an old copy stays: %v", err)
+		t.Errorf("Stat(stale snapshot) = %v, want ErrNotExist", err)
 	}
 }
 
-// sshd asks more than once for a login.
-func TestUsesAreToldOnce(t *testing.T) {
+// sshd looks up a key more than once per login.
+func TestUsesAreReportedOnce(t *testing.T) {
 	t.Parallel()
-	s, signer := node(t)
+	s, signer := newService(t)
 	e := signed(t, signer, api.AccessKey{User: "root", GrantID: "grant_1"}, api.AccessKey{User: "deploy", GrantID: "grant_2"})
 	for range 3 {
 		if _, err := s.Apply(e); err != nil {
 			t.Fatal(err)
 		}
-		ask(t, s, Request{"root", fingerprint})
-		ask(t, s, Request{"deploy", fingerprint})
-		ask(t, s, Request{"deploy", ""})
+		lookupLines(t, s, Request{"root", fingerprint})
+		lookupLines(t, s, Request{"deploy", fingerprint})
+		lookupLines(t, s, Request{"deploy", ""})
 	}
-	var told []string
-	tell := func(uses []api.AccessUse) error {
+	var sent []string
+	send := func(uses []api.AccessUse) error {
 		for _, u := range uses {
-			told = append(told, u.GrantID)
+			sent = append(sent, u.GrantID)
 		}
 		return api.AccessLogRequest{Uses: uses}.Validate()
 	}
-	if err := s.Tell(func([]api.AccessUse) error { return os.ErrDeadlineExceeded }); err == nil {
-		t.Error("it was told to nobody")
+	if err := s.Flush(func([]api.AccessUse) error { return os.ErrDeadlineExceeded }); err == nil {
+		t.Error("Flush did not return the send error")
 	}
-	if err := s.Tell(tell); err != nil {
+	if err := s.Flush(send); err != nil {
 		t.Error(err)
 	}
-	if err := s.Tell(tell); err != nil || !slices.Equal(told, []string{"grant_1", "grant_2"}) {
-		t.Errorf("told was %v, %v", told, err)
+	if err := s.Flush(send); err != nil || !slices.Equal(sent, []string{"grant_1", "grant_2"}) {
+		t.Errorf("sent %v, %v; want each grant once", sent, err)
 	}
 }
 
-// A clock that goes on shows the time, one that was set back shows no earlier one.
-func TestMoment(t *testing.T) {
+func TestTimeAnchorNeverGoesBackward(t *testing.T) {
 	t.Parallel()
-	clock := time.Now()
-	server := clock.Add(time.Hour) // this clock is behind
-	m := note(server, clock)
-	for by, want := range map[time.Duration]time.Duration{0: 0, time.Minute: time.Minute, -48 * time.Hour: 0} {
-		if got := m.now(clock.Add(by)).Sub(server); got < want || got > want+time.Minute {
-			t.Errorf("%v later it is %v later", by, got)
+	localTime := time.Now()
+	server := localTime.Add(time.Hour) // the local clock is behind
+	anchor := newTimeAnchor(server, localTime)
+	for delta, want := range map[time.Duration]time.Duration{0: 0, time.Minute: time.Minute, -48 * time.Hour: 0} {
+		if got := anchor.now(localTime.Add(delta)).Sub(server); got < want || got > want+time.Minute {
+			t.Errorf("local clock moved by %v, server time moved by %v", delta, got)
 		}
 	}
-	if m.Boot == "" {
-		t.Skip("this system does not say how long it runs: use Linux")
+	if anchor.Boot == "" {
+		t.Skip("uptime is available only on Linux")
 	}
-	m.UptimeMS -= time.Hour.Milliseconds()
-	if got := m.now(clock.Add(-48 * time.Hour)).Sub(server); got < time.Hour {
-		t.Errorf("after an hour, with a clock that was set back, it is %v later", got)
+	anchor.UptimeMS -= time.Hour.Milliseconds()
+	if got := anchor.now(localTime.Add(-48 * time.Hour)).Sub(server); got < time.Hour {
+		t.Errorf("server time advanced by %v after an hour of uptime, want at least 1h", got)
 	}
 }

@@ -19,14 +19,19 @@ import (
 
 // Config is what a Service needs to know.
 type Config struct {
-	Node    string                // the id of this node: only its instances are ours
-	Docker  *docker.Driver        // what runs images
-	Trace   string                // a file that this package makes with the first container; optional
-	Process *process.Driver       // what runs archives
-	Source  Source                // of archives
-	Awaited func(app string) bool // whether a command waits to be carried out at an app; optional
-	Clock   func() time.Time      // time.Now unless said
-	Log     *slog.Logger          // nowhere unless said
+	Node     string           // the id of this node: only its instances are ours
+	Docker   *docker.Driver   // what runs images
+	Trace    string           // a file that this package makes with the first container; optional
+	Process  *process.Driver  // what runs archives
+	Source   Source           // of archives
+	Commands CommandQueue     // optional
+	Clock    func() time.Time // time.Now unless said
+	Log      *slog.Logger     // nowhere unless said
+}
+
+// CommandQueue reports whether a lane has a queued or running command.
+type CommandQueue interface {
+	Busy(lane string) bool
 }
 
 // Source is where archives come from.
@@ -45,7 +50,7 @@ type Service struct {
 	docker   runtime
 	process  runtime
 	programs *process.Driver
-	awaited  func(app string) bool
+	commands CommandQueue
 	clock    func() time.Time
 	log      *slog.Logger
 
@@ -63,10 +68,7 @@ func New(cfg Config) *Service {
 	s := &Service{
 		node: cfg.Node, docker: containers{cfg.Docker, cfg.Node, cfg.Trace},
 		process: programs{cfg.Process, cfg.Source, cfg.Node}, programs: cfg.Process,
-		awaited: cfg.Awaited, clock: cfg.Clock, log: cfg.Log, busy: map[string]int{},
-	}
-	if s.awaited == nil {
-		s.awaited = func(string) bool { return false }
+		commands: cfg.Commands, clock: cfg.Clock, log: cfg.Log, busy: map[string]int{},
 	}
 	if s.clock == nil {
 		s.clock = time.Now

@@ -26,7 +26,7 @@ func (s *Service) Observe(ctx context.Context) (seen []api.UnexpectedInstance, s
 				up = append(up, i)
 			}
 			f := i.found()
-			if state, words := s.judge(i); state != "" && before[i.app] == 0 && !s.awaited(i.app) {
+			if state, words := s.judge(i); state != "" && before[i.app] == 0 && !s.hasPendingCommand(i.app) {
 				if state == api.DeploymentFailed {
 					words = message(words, s.lastLines(ctx, i))
 				}
@@ -91,4 +91,9 @@ func (s *Service) judgeRunning(i instance) (state api.DeploymentState, words str
 		return api.DeploymentRunning, "the health check of its image fails"
 	}
 	return api.DeploymentRunning, ""
+}
+
+// hasPendingCommand reports whether a command for app is queued or running.
+func (s *Service) hasPendingCommand(app string) bool {
+	return s.commands != nil && s.commands.Busy(api.Stop.Lane(api.StopPayload{AppID: app}))
 }

@@ -1,4 +1,4 @@
-package probe
+package hostinfo
 
 import "golang.org/x/sys/unix"
 

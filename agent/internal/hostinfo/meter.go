@@ -9,16 +9,16 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Meter measures what is used of a machine. Its looks are compared with each
-// other, so that a first one knows less.
+// Meter measures a machine's resource usage. CPU usage is computed between
+// readings, so the first reading omits it.
 type Meter struct {
-	Root string // the machine's; "" is this one
-	Dir  string // on the disk that counts
+	Root string // prefix for /proc paths; empty except in tests
+	Dir  string // a directory on the file system to measure
 
-	busy, all int64 // ticks of all cores until the last look
+	busyTicks, totalTicks int64 // summed over all cores at the previous reading
 }
 
-// Read looks at the machine. What it does not tell is absent.
+// Read returns the current usage. Values that cannot be measured are nil.
 func (m *Meter) Read() *api.NodeMetrics {
 	used := &api.NodeMetrics{CPUPct: m.cpu()}
 	total, free := memory(m.Root)
@@ -32,44 +32,46 @@ func (m *Meter) Read() *api.NodeMetrics {
 	return used
 }
 
-// cpu is how busy all cores were since the last look, in percent.
+// cpu returns the utilization of all cores since the previous reading, in
+// percent.
 func (m *Meter) cpu() *float64 {
-	// user nice system idle iowait irq softirq steal; what follows is in these.
+	// The columns are user, nice, system, idle, iowait, irq, softirq and steal.
+	// The guest columns that follow are already included in these.
 	var ticks [8]int64
-	head, err := beginning(m.Root + "/proc/stat")
+	head, err := readHead(m.Root + "/proc/stat")
 	line, found := bytes.CutPrefix(head, []byte("cpu "))
 	if err != nil || !found {
 		return nil
 	}
 	line, _, _ = bytes.Cut(line, []byte("\n"))
-	all, at := int64(0), 0
+	total, column := int64(0), 0
 	for field := range bytes.FieldsSeq(line) {
-		if at < len(ticks) {
-			ticks[at] = number(field)
-			all += ticks[at]
+		if column < len(ticks) {
+			ticks[column] = parseInt(field)
+			total += ticks[column]
 		}
-		at++
+		column++
 	}
-	busy := all - ticks[3] - ticks[4]
-	moreBusy, more, first := busy-m.busy, all-m.all, m.all == 0
-	m.busy, m.all = busy, all
-	if first || more <= 0 || moreBusy < 0 || moreBusy > more { // a waiting core's ticks may count back
+	busy := total - ticks[3] - ticks[4]
+	busyDelta, totalDelta, first := busy-m.busyTicks, total-m.totalTicks, m.totalTicks == 0
+	m.busyTicks, m.totalTicks = busy, total
+	if first || totalDelta <= 0 || busyDelta < 0 || busyDelta > totalDelta { // iowait can decrease
 		return nil
 	}
-	return new(float64(1000*moreBusy/more) / 10)
+	return new(float64(1000*busyDelta/totalDelta) / 10)
 }
 
-// memory is how much there is, and how much of it could be had now; below 0 is
-// not known.
+// memory returns the total and available memory in bytes. Negative values mean
+// unknown.
 func memory(root string) (total, available int64) {
 	total, available = -1, -1
-	head, err := beginning(root + "/proc/meminfo")
+	head, err := readHead(root + "/proc/meminfo")
 	if err != nil {
 		return total, available
 	}
 	for line := range bytes.Lines(head) {
 		name, value, _ := bytes.Cut(line, []byte(":"))
-		kib := number(bytes.TrimSuffix(bytes.TrimSpace(value), []byte(" kB")))
+		kib := parseInt(bytes.TrimSuffix(bytes.TrimSpace(value), []byte(" kB")))
 		switch string(name) {
 		case "MemTotal":
 			total = kib << 10
@@ -80,8 +82,8 @@ func memory(root string) (total, available int64) {
 	return total, available
 }
 
-// number is -1 where there is none.
-func number(text []byte) int64 {
+// parseInt returns -1 if text is not a number.
+func parseInt(text []byte) int64 {
 	n, err := strconv.ParseInt(string(text), 10, 64)
 	if err != nil {
 		return -1
@@ -89,9 +91,9 @@ func number(text []byte) int64 {
 	return n
 }
 
-// beginning is that of a file of the kernel's, which is much longer on a large
-// machine.
-func beginning(path string) ([]byte, error) {
+// readHead reads the first 256 bytes of a /proc file, which can be very long on
+// a large machine.
+func readHead(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err

@@ -10,8 +10,8 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
 )
 
-// Field case: what cannot be measured is absent, and never 0, NaN or more than
-// there is.
+// A value that cannot be measured is omitted. It is never reported as 0, NaN or
+// more than the capacity.
 func TestMeter(t *testing.T) {
 	root := t.TempDir()
 	if err := os.Mkdir(filepath.Join(root, "proc"), 0o700); err != nil {
@@ -19,39 +19,39 @@ func TestMeter(t *testing.T) {
 	}
 	meter := hostinfo.Meter{Root: root, Dir: filepath.Join(root, "none")}
 	long := "\ncpu0 1 2 3 4\nintr " + strings.Repeat("0 ", 5000)
-	for _, look := range []struct{ what, stat, meminfo, want string }{
-		{"nothing to read", "", "", `{}`},
-		{"a first look", "cpu  100 0 100 700 100 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemFree: 1 kB\nMemAvailable: 400 kB\n", `{"mem_used":614400}`},
-		{"a quarter busy", "cpu  110 5 105 740 120 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemAvailable: 0 kB\n", `{"cpu_pct":25,"mem_used":1024000}`},
-		{"no time between", "cpu  110 5 105 740 120 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemFree: 1 kB\n", `{}`},
-		{"all busy", "cpu  200 5 115 740 120 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemAvailable: 2000 kB\n", `{"cpu_pct":100}`},
+	for _, tt := range []struct{ name, stat, meminfo, want string }{
+		{"empty files", "", "", `{}`},
+		{"first reading", "cpu  100 0 100 700 100 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemFree: 1 kB\nMemAvailable: 400 kB\n", `{"mem_used":614400}`},
+		{"25% busy", "cpu  110 5 105 740 120 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemAvailable: 0 kB\n", `{"cpu_pct":25,"mem_used":1024000}`},
+		{"no elapsed ticks", "cpu  110 5 105 740 120 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemFree: 1 kB\n", `{}`},
+		{"100% busy", "cpu  200 5 115 740 120 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemAvailable: 2000 kB\n", `{"cpu_pct":100}`},
 		{"idle", "cpu  200 5 115 840 120 0 0 0 50 0", "MemAvailable: 2000 kB\n", `{"cpu_pct":0}`},
-		{"a third", "cpu  210 5 115 850 130 0 0 0 50 0", "MemTotal: ? kB\nMemAvailable: 7 kB\n", `{"cpu_pct":33.3}`},
-		{"ticks that count back", "cpu  220 5 115 800 130 0 0 0 50 0", "x", `{}`},
-		{"half busy after that", "cpu  230 5 115 810 130 0 0 0 50 0", "x", `{"cpu_pct":50}`},
-		{"something else", "btime 7", "x", `{}`},
+		{"33% busy", "cpu  210 5 115 850 130 0 0 0 50 0", "MemTotal: ? kB\nMemAvailable: 7 kB\n", `{"cpu_pct":33.3}`},
+		{"decreasing ticks", "cpu  220 5 115 800 130 0 0 0 50 0", "x", `{}`},
+		{"50% busy after a decrease", "cpu  230 5 115 810 130 0 0 0 50 0", "x", `{"cpu_pct":50}`},
+		{"unknown format", "btime 7", "x", `{}`},
 	} {
-		for name, text := range map[string]string{"stat": look.stat, "meminfo": look.meminfo} {
+		for name, text := range map[string]string{"stat": tt.stat, "meminfo": tt.meminfo} {
 			if err := os.WriteFile(filepath.Join(root, "proc", name), []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if got, err := json.Marshal(meter.Read()); err != nil || string(got) != look.want {
-			t.Errorf("%s: %s, want %s (%v)", look.what, got, look.want, err)
+		if got, err := json.Marshal(meter.Read()); err != nil || string(got) != tt.want {
+			t.Errorf("%s: %s, want %s (%v)", tt.name, got, tt.want, err)
 		}
 	}
 }
 
-func TestMeterOfThisMachine(t *testing.T) {
-	has, err := hostinfo.Capacity(t.TempDir())
+func TestMeterOnHost(t *testing.T) {
+	capacity, err := hostinfo.Capacity(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	used := (&hostinfo.Meter{Dir: t.TempDir()}).Read()
-	if used.CPUPct != nil || used.DiskUsed == nil || *used.DiskUsed <= 0 || *used.DiskUsed > has.DiskBytes {
-		t.Errorf("got %+v of %+v", used, has)
+	if used.CPUPct != nil || used.DiskUsed == nil || *used.DiskUsed <= 0 || *used.DiskUsed > capacity.DiskBytes {
+		t.Errorf("implausible usage %+v for capacity %+v", used, capacity)
 	}
-	if used.MemUsed != nil && (*used.MemUsed <= 0 || *used.MemUsed >= has.MemBytes) {
-		t.Errorf("%d of %d bytes of memory are used", *used.MemUsed, has.MemBytes)
+	if used.MemUsed != nil && (*used.MemUsed <= 0 || *used.MemUsed >= capacity.MemBytes) {
+		t.Errorf("MemUsed = %d, want between 0 and %d", *used.MemUsed, capacity.MemBytes)
 	}
 }

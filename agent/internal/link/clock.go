@@ -8,52 +8,55 @@ import (
 	"time"
 )
 
-// untimely finds a server, or a proxy on the way, that only the clock speaks
-// against: ours may be wrong.
-func untimely(err error) bool {
+// isCertTimeError reports whether the certificate of the server or a proxy was
+// rejected as expired or not yet valid, which may mean that the local clock is
+// wrong.
+func isCertTimeError(err error) bool {
 	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
 	return ok && invalid.Reason == x509.Expired
 }
 
-// askTime learns the server's time where our clock is too wrong to judge its
-// certificate. The answer proves itself by the pin and is not older than its
-// nonce, whatever the connection is (PROTOCOL.md section 2.3).
-func (l *Link) askTime(ctx context.Context) error {
-	seen, err := l.Probe(ctx)
+// fetchServerTime learns the server's time when the local clock is too far off
+// to validate its certificate. The connection need not be trusted: the CA pin
+// authenticates the response and a nonce proves that it is fresh. See
+// PROTOCOL.md, "Trust document".
+func (l *Link) fetchServerTime(ctx context.Context) error {
+	probe, err := l.Probe(ctx)
 	if err != nil {
-		return fmt.Errorf("ask for the time: %w", err)
+		return fmt.Errorf("fetch server time: %w", err)
 	}
-	if seen.ServerTime.IsZero() {
-		return errors.New("ask for the time: the answer does not prove itself")
+	if probe.ServerTime.IsZero() {
+		return errors.New("fetch server time: response could not be authenticated")
 	}
-	l.SyncClock(seen.ServerTime, seen.SentAt)
+	l.SyncClock(probe.ServerTime, probe.SentAt)
 	return nil
 }
 
-// SyncClock takes the server's time from an authenticated answer to a request that
-// was sent at sent, and returns how far our clock is behind it.
+// SyncClock updates the clock offset from the server time in an authenticated
+// response. sent is the local time at which the request was sent. It returns
+// how far the local clock is behind the server's.
 func (l *Link) SyncClock(server, sent time.Time) time.Duration {
 	now := l.cfg.Clock()
 	middle := sent.Add(now.Sub(sent) / 2)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.offset, l.learned = server.Sub(middle), true
+	l.offset, l.offsetKnown = server.Sub(middle), true
 	return l.offset
 }
 
-// Skew is how many seconds the agent's own clock is ahead of the server's, nil
-// before that is known.
+// Skew returns the number of seconds that the local clock is ahead of the
+// server's, or nil if that is not yet known.
 func (l *Link) Skew() *int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.learned {
+	if !l.offsetKnown {
 		return nil
 	}
 	return new(int64((-l.offset).Round(time.Second) / time.Second))
 }
 
-// Now is the server's time, as well as it is known here. It has no monotonic
-// part: suspends and set clocks count.
+// Now returns the best estimate of the server's time. The result has no
+// monotonic reading, so it reflects suspends and clock adjustments.
 func (l *Link) Now() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -12,119 +12,122 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 )
 
-type dial = func(ctx context.Context, network, address string) (net.Conn, error)
+type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// conns are the connections of a transport, which itself ends only those that
-// nobody uses: a stream that has just ended may still count as somebody.
-type conns struct {
-	dial dial
+// connTracker dials and tracks a transport's connections so that they can be
+// closed by force. http.Transport closes only idle connections, and one whose
+// stream has just ended may still count as busy.
+type connTracker struct {
+	dial dialFunc
 
-	mu     sync.Mutex
-	open   map[*conn]struct{}
-	closed bool
-	tried  int       // connections since the last answer
-	since  time.Time // the first of them
-	why    error     // there was no answer to the last call
+	mu          sync.Mutex
+	open        map[*trackedConn]struct{}
+	closed      bool
+	dials       int       // dials since the last response from the server
+	firstDialAt time.Time // time of the first of those dials
+	lastErr     error     // why the last request got no response
 }
 
-// often is how many connections are dialled at most in the first minute in which nobody
-// answers: each loop has its own pace, and all of them together must not be a storm.
-// Later the paces are long; and who is held back then comes back late.
-const often = 10
+// maxOutageDials limits dials during the first minute of an outage, when the
+// retries of all loops together would cause a connection storm. After that the
+// backoff delays are long, and suppressing a dial would delay recovery.
+const maxOutageDials = 10
 
-// try notes another connection, or says why there is to be none now.
-func (c *conns) try() error {
+// allowDial counts a dial, or returns the last error if the limit has been
+// reached.
+func (c *connTracker) allowDial() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.tried == 0 {
-		c.since = time.Now()
+	if c.dials == 0 {
+		c.firstDialAt = time.Now()
 	}
-	if c.tried >= often && c.why != nil && time.Since(c.since) < time.Minute {
-		return c.why
+	if c.dials >= maxOutageDials && c.lastErr != nil && time.Since(c.firstDialAt) < time.Minute {
+		return c.lastErr
 	}
-	c.tried++
+	c.dials++
 	return nil
 }
 
-// ended notes what became of a call.
-func (c *conns) ended(err error) {
+// recordResult records the outcome of a request.
+func (c *connTracker) recordResult(err error) {
 	if errors.Is(err, context.Canceled) {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, ours := errors.AsType[*api.Error](err); err == nil || ours || errors.Is(err, client.ErrNotModified) {
-		c.tried, err = 0, nil
+	if _, fromServer := errors.AsType[*api.Error](err); err == nil || fromServer || errors.Is(err, client.ErrNotModified) {
+		c.dials, err = 0, nil
 	}
-	if c.why == nil || !errors.Is(err, c.why) { // else it is what try said, in more words
-		c.why = err
+	if c.lastErr == nil || !errors.Is(err, c.lastErr) { // do not nest the error returned by allowDial
+		c.lastErr = err
 	}
 }
 
-// Dial fits http.Transport.
-func (c *conns) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if err := c.try(); err != nil {
+// Dial implements http.Transport.DialContext.
+func (c *connTracker) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if err := c.allowDial(); err != nil {
 		return nil, err
 	}
-	plain, err := c.dial(ctx, network, address)
+	raw, err := c.dial(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
-	kept := &conn{Conn: plain, of: c}
-	kept.heard.Store(time.Now().UnixNano())
+	conn := &trackedConn{Conn: raw, tracker: c}
+	conn.lastRead.Store(time.Now().UnixNano())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
-		return nil, errors.Join(net.ErrClosed, plain.Close())
+		return nil, errors.Join(net.ErrClosed, raw.Close())
 	}
-	c.open[kept] = struct{}{}
-	return kept, nil
+	c.open[conn] = struct{}{}
+	return conn, nil
 }
 
-// close ends them all, and those that are being dialled.
-func (c *conns) close() {
+// close closes all connections, including those still being dialed.
+func (c *connTracker) close() {
 	c.mu.Lock()
 	open := c.open
 	c.open, c.closed = nil, true
 	c.mu.Unlock()
-	for kept := range open {
-		kept.Conn.Close()
+	for conn := range open {
+		conn.Conn.Close()
 	}
 }
 
-// drop ends those on which nothing came since a moment. A transport would go on using
-// one that a stream is on, for all that it has died.
-func (c *conns) drop(since time.Time) {
+// closeSilent closes connections that have received nothing since the given
+// time. The transport would keep using a dead connection as long as a stream is
+// open on it.
+func (c *connTracker) closeSilent(since time.Time) {
 	c.mu.Lock()
-	var dead []*conn
-	for kept := range c.open {
-		if kept.heard.Load() < since.UnixNano() {
-			dead = append(dead, kept)
+	var dead []*trackedConn
+	for conn := range c.open {
+		if conn.lastRead.Load() < since.UnixNano() {
+			dead = append(dead, conn)
 		}
 	}
 	c.mu.Unlock()
-	for _, kept := range dead {
-		kept.Close()
+	for _, conn := range dead {
+		conn.Close()
 	}
 }
 
-type conn struct {
+type trackedConn struct {
 	net.Conn
-	of    *conns
-	heard atomic.Int64 // when something came last
+	tracker  *connTracker
+	lastRead atomic.Int64 // Unix nanoseconds
 }
 
-func (c *conn) Read(p []byte) (int, error) {
+func (c *trackedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 {
-		c.heard.Store(time.Now().UnixNano())
+		c.lastRead.Store(time.Now().UnixNano())
 	}
 	return n, err
 }
 
-func (c *conn) Close() error {
-	c.of.mu.Lock()
-	delete(c.of.open, c)
-	c.of.mu.Unlock()
+func (c *trackedConn) Close() error {
+	c.tracker.mu.Lock()
+	delete(c.tracker.open, c)
+	c.tracker.mu.Unlock()
 	return c.Conn.Close()
 }

@@ -15,53 +15,54 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
-	"go.uber.org/goleak"
 )
 
-// attempt is what came of one.
+// attempt is the outcome of one call to Listen.
 type attempt struct {
-	events []string
-	opened bool
-	took   time.Duration
-	err    error
+	events  []string
+	opened  bool
+	elapsed time.Duration
+	err     error
 }
 
-// listen makes one attempt at a far end, in a bubble, which fails when a
-// goroutine is left in it.
-func listen(t *testing.T, answer http.HandlerFunc) (a attempt) {
+// listen calls Listen against handler under synctest, which also detects leaked
+// goroutines.
+func listen(t *testing.T, handler http.HandlerFunc) (a attempt) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
-		defer serve(n, answer)()
+		defer serve(n, handler)()
 		transport := &http.Transport{DialContext: n.Dial}
 		defer transport.CloseIdleConnections()
-		a = once(t.Context(), transport)
+		a = listenOnce(t.Context(), transport)
 	})
 	return a
 }
 
-// serve is the far end, until stop is called.
-func serve(n *memnet.Net, answer http.HandlerFunc) (stop func()) {
-	s := &http.Server{Handler: answer}
+// serve serves handler on n until stop is called.
+func serve(n *memnet.Net, handler http.HandlerFunc) (stop func()) {
+	s := &http.Server{Handler: handler}
 	go s.Serve(n)
 	return func() {
 		s.Close()
-		time.Sleep(time.Minute) // of fake time, in which all that is at work ends
+		time.Sleep(time.Minute) // fake time; lets handlers finish
 	}
 }
 
-func once(ctx context.Context, transport http.RoundTripper) (a attempt) {
+func listenOnce(ctx context.Context, transport http.RoundTripper) (a attempt) {
 	start := time.Now()
 	l := Listener{URL: "http://server/", Transport: transport, OpenTimeout: 10 * time.Second, IdleTimeout: 40 * time.Second}
 	a.opened, a.err = l.Listen(ctx, func(event string, data []byte) { a.events = append(a.events, event+" "+string(data)) })
-	a.took = time.Since(start)
+	a.elapsed = time.Since(start)
 	return a
 }
 
-const document = "event: cursors\ndata: {}\n\n"
+const cursorsEvent = "event: cursors\ndata: {}\n\n"
 
 func stream(w http.ResponseWriter, parts ...string) {
 	w.Header().Set("Content-Type", "text/event-stream")
@@ -71,122 +72,122 @@ func stream(w http.ResponseWriter, parts ...string) {
 	http.NewResponseController(w).Flush()
 }
 
-// drip writes text again and again until the reader has gone.
-func drip(w http.ResponseWriter, r *http.Request, pace time.Duration, text string) {
+// drip writes text at every interval until the client disconnects.
+func drip(w http.ResponseWriter, r *http.Request, interval time.Duration, text string) {
 	for r.Context().Err() == nil {
 		io.WriteString(w, text)
 		http.NewResponseController(w).Flush()
 		select {
-		case <-time.After(pace):
+		case <-time.After(interval):
 		case <-r.Context().Done():
 		}
 	}
 }
 
-// drops is a page that never ends.
-func drops(pace time.Duration, kind, text string) http.HandlerFunc {
+// endlessPage returns a handler that repeats text forever.
+func endlessPage(interval time.Duration, mediaType, text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", kind)
-		drip(w, r, pace, text)
+		w.Header().Set("Content-Type", mediaType)
+		drip(w, r, interval, text)
 	}
 }
 
-func TestEventsUntilSilence(t *testing.T) {
+func TestKeepalivesResetIdleTimeout(t *testing.T) {
 	t.Parallel()
 	a := listen(t, func(w http.ResponseWriter, r *http.Request) {
-		stream(w, document)
+		stream(w, cursorsEvent)
 		ctx, cancel := context.WithTimeout(r.Context(), 1505*time.Second)
 		defer cancel()
-		drip(w, r.WithContext(ctx), 15*time.Second, ": keepalive\n\n") // comments are life too
+		drip(w, r.WithContext(ctx), 15*time.Second, ": keepalive\n\n") // comments reset the idle timer
 		<-r.Context().Done()
 	})
-	if !a.opened || strings.Join(a.events, ", ") != "cursors {}" || a.took != 1540*time.Second || !strings.Contains(a.err.Error(), "silent for 40s") {
-		t.Errorf("%+v", a)
+	if !a.opened || strings.Join(a.events, ", ") != "cursors {}" || a.elapsed != 1540*time.Second || !strings.Contains(a.err.Error(), "silent for 40s") {
+		t.Errorf("got %+v, want one event and an idle timeout after 1540s", a)
 	}
 }
 
-func TestHowStreamsEnd(t *testing.T) {
+func TestStreamTermination(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		answer http.HandlerFunc
-		events string
-		took   time.Duration
-		says   string
+		handler http.HandlerFunc
+		events  string
+		elapsed time.Duration
+		message string
 	}{
-		"in good order": {func(w http.ResponseWriter, _ *http.Request) { stream(w, document) }, "cursors {}", 0, "EOF"},
-		"at once":       {func(w http.ResponseWriter, _ *http.Request) { stream(w) }, "", 0, "EOF"},
-		"cut": {func(w http.ResponseWriter, _ *http.Request) {
-			stream(w, document, "event: cursors\ndata: {\"comm")
+		"clean close":     {func(w http.ResponseWriter, _ *http.Request) { stream(w, cursorsEvent) }, "cursors {}", 0, "EOF"},
+		"immediate close": {func(w http.ResponseWriter, _ *http.Request) { stream(w) }, "", 0, "EOF"},
+		"aborted": {func(w http.ResponseWriter, _ *http.Request) {
+			stream(w, cursorsEvent, "event: cursors\ndata: {\"comm")
 			panic(http.ErrAbortHandler)
 		}, `cursors {}, cursors {"comm`, 0, "unexpected EOF"},
-		"without an answer":            {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "", 10 * time.Second, "no byte of the stream came within 10s"},
-		"without a byte":               {func(w http.ResponseWriter, r *http.Request) { stream(w); <-r.Context().Done() }, "", 10 * time.Second, "no byte of the stream came within 10s"},
-		"with bytes that are no event": {drops(5*time.Second, "text/event-stream", "\x1f\x8b\x08\n\n"), "", 40 * time.Second, "silent for 40s"},
-		"with comments only":           {drops(15*time.Second, "text/event-stream", ": keepalive\n\n"), "", 40 * time.Second, "silent for 40s"},
-		"with a line without an end":   {drops(0, "text/event-stream", "data: x"), "", 0, "token too long"},
-		"with an event without an end": {drops(0, "text/event-stream", "data: x\n"), "", 0, "token too long"},
+		"no response":   {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "", 10 * time.Second, "no data received within 10s"},
+		"empty body":    {func(w http.ResponseWriter, r *http.Request) { stream(w); <-r.Context().Done() }, "", 10 * time.Second, "no data received within 10s"},
+		"garbage":       {endlessPage(5*time.Second, "text/event-stream", "\x1f\x8b\x08\n\n"), "", 40 * time.Second, "silent for 40s"},
+		"only comments": {endlessPage(15*time.Second, "text/event-stream", ": keepalive\n\n"), "", 40 * time.Second, "silent for 40s"},
+		"endless line":  {endlessPage(0, "text/event-stream", "data: x"), "", 0, "token too long"},
+		"endless event": {endlessPage(0, "text/event-stream", "data: x\n"), "", 0, "token too long"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a := listen(t, c.answer)
-			if strings.Join(a.events, ", ") != c.events || a.took != c.took || a.err == nil || !strings.Contains(a.err.Error(), c.says) {
-				t.Errorf("got %+v, want %q after %v and %q", a, c.events, c.took, c.says)
+			a := listen(t, c.handler)
+			if strings.Join(a.events, ", ") != c.events || a.elapsed != c.elapsed || a.err == nil || !strings.Contains(a.err.Error(), c.message) {
+				t.Errorf("got %+v, want %q after %v and %q", a, c.events, c.elapsed, c.message)
 			}
 		})
 	}
 }
 
-// page is an answer that is no stream.
-func page(status int, kind, body string, header ...string) http.HandlerFunc {
+// page returns a handler that sends a fixed response.
+func page(status int, mediaType, body string, header ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		for i := 0; i < len(header); i += 2 {
 			w.Header().Set(header[i], header[i+1])
 		}
-		w.Header().Set("Content-Type", kind)
+		w.Header().Set("Content-Type", mediaType)
 		w.WriteHeader(status)
 		io.WriteString(w, body)
 	}
 }
 
-func TestWeather(t *testing.T) {
+func TestIntermediaryResponses(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		answer http.HandlerFunc
-		says   string
-		after  time.Duration
+		handler    http.HandlerFunc
+		message    string
+		retryAfter time.Duration
 	}{
 		"page":            {page(200, "text/html", "<html>\nsign in"), `status 200, text/html, beginning with "<html> sign in"`, 0},
-		"page with event": {page(200, "text/html", document), "status 200, text/html", 0},
+		"page with event": {page(200, "text/html", cursorsEvent), "status 200, text/html", 0},
 		"redirect":        {page(302, "text/html", "", "Location", "https://login.example/"), "a redirect to https://login.example/", 0},
 		"gateway":         {page(502, "text/html", "<h1>Bad Gateway</h1>"), "status 502", 0},
 		"no content":      {page(204, "text/event-stream", ""), "status 204", 0},
 		"proxy's 407":     {page(407, "text/html", "", "Proxy-Authenticate", "Basic"), "status 407", 0},
 		"overloaded":      {page(503, "text/html", "later", "Retry-After", "7"), "status 503", 7 * time.Second},
 		"other type":      {page(200, "application/json", `{"commands": 1}`), "status 200, application/json", 0},
-		"malformed type":  {page(200, "text/event-stream; charset", document), "status 200, text/event-stream; charset", 0},
-		"a problem of somebody else": {
+		"malformed type":  {page(200, "text/event-stream; charset", cursorsEvent), "status 200, text/event-stream; charset", 0},
+		"third-party problem document": {
 			page(403, "application/problem+json", `{"title": "Forbidden", "status": 403}`), "status 403", 0,
 		},
-		"a problem of another status": {
+		"problem document with mismatched status": {
 			page(403, "application/problem+json", `{"code": "node_revoked", "status": 200}`), "status 403", 0,
 		},
-		"half a problem":   {page(403, "application/problem+json", `{"code": "node_rev`), "status 403", 0},
-		"brotli":           {page(200, "text/event-stream", "\x0b\x02\x80", "Content-Encoding", "br"), "status 200, text/event-stream", 0},
-		"page in drops":    {drops(time.Second, "text/html", "<p>"), "status 200, text/html", 0},
-		"page without end": {drops(0, "text/html", "<p>"), "status 200, text/html", 0},
+		"truncated problem document": {page(403, "application/problem+json", `{"code": "node_rev`), "status 403", 0},
+		"brotli":                     {page(200, "text/event-stream", "\x0b\x02\x80", "Content-Encoding", "br"), "status 200, text/event-stream", 0},
+		"slow page":                  {endlessPage(time.Second, "text/html", "<p>"), "status 200, text/html", 0},
+		"endless page":               {endlessPage(0, "text/html", "<p>"), "status 200, text/html", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a := listen(t, c.answer)
+			a := listen(t, c.handler)
 			w, ok := errors.AsType[*client.IntermediaryError](a.err)
-			if a.opened || !ok || len(a.events) != 0 || w.RetryAfter != c.after || !strings.Contains(w.Error(), c.says) || a.took > time.Minute {
-				t.Errorf("got %+v, want weather that says %q", a, c.says)
+			if a.opened || !ok || len(a.events) != 0 || w.RetryAfter != c.retryAfter || !strings.Contains(w.Error(), c.message) || a.elapsed > time.Minute {
+				t.Errorf("got %+v, want an IntermediaryError containing %q", a, c.message)
 			}
 		})
 	}
 }
 
-func TestOurOwnRefusals(t *testing.T) {
+func TestServerErrors(t *testing.T) {
 	t.Parallel()
 	for _, code := range []api.Code{api.UpgradeRequired, api.NodeRevoked, api.CertificateExpired, api.Unavailable} {
 		body := fmt.Sprintf(`{"code": %q, "status": %d, "detail": "no"}`, code, code.Status())
@@ -198,30 +199,29 @@ func TestOurOwnRefusals(t *testing.T) {
 	}
 }
 
-// A proxy that packs a stream does no harm as long as it lets it through.
+// A compressing proxy is harmless as long as it flushes each event.
 func TestGzip(t *testing.T) {
 	t.Parallel()
 	a := listen(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
-		packed := gzip.NewWriter(w)
+		gz := gzip.NewWriter(w)
 		for i := range 3 {
 			var text bytes.Buffer
 			fmt.Fprintf(&text, "event: cursors\ndata: {\"commands\": %d}\n\n", i)
 			w.Header().Set("Content-Type", "text/event-stream")
-			packed.Write(text.Bytes())
-			packed.Flush()
+			gz.Write(text.Bytes())
+			gz.Flush()
 			http.NewResponseController(w).Flush()
 			time.Sleep(30 * time.Second)
 		}
-		packed.Close()
+		gz.Close()
 	})
 	want := `cursors {"commands": 0}, cursors {"commands": 1}, cursors {"commands": 2}`
-	if got := strings.Join(a.events, ", "); !a.opened || got != want || a.err != io.EOF || a.took != 90*time.Second {
-		t.Errorf("%+v", a)
+	if got := strings.Join(a.events, ", "); !a.opened || got != want || a.err != io.EOF || a.elapsed != 90*time.Second {
+		t.Errorf("got %+v, want three events and EOF after 90s", a)
 	}
 }
 
-// An endless event costs a buffer and no more.
 func TestEndlessEventIsBounded(t *testing.T) {
 	before := allocated()
 	a := listen(t, func(w http.ResponseWriter, r *http.Request) {
@@ -231,7 +231,7 @@ func TestEndlessEventIsBounded(t *testing.T) {
 		}
 	})
 	if grown := allocated() - before; a.err == nil || grown > 8<<20 {
-		t.Errorf("it took %d bytes: %v", grown, a.err)
+		t.Errorf("allocated %d bytes, err = %v; want at most 8 MiB and an error", grown, a.err)
 	}
 }
 
@@ -241,28 +241,28 @@ func allocated() uint64 {
 	return m.TotalAlloc
 }
 
-// Whatever it is at, an attempt ends with its context.
+// Listen returns when its context is done, at any stage of the request.
 func TestCancel(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		answer http.HandlerFunc
-		dial   func(context.Context, string, string) (net.Conn, error) // nil is the far end
+		handler http.HandlerFunc
+		dial    func(context.Context, string, string) (net.Conn, error) // nil dials the handler
 	}{
-		"dialling": {dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		"dialing": {dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}},
-		"headers":    {answer: func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }},
-		"first byte": {answer: func(w http.ResponseWriter, r *http.Request) { stream(w); <-r.Context().Done() }},
-		"an event":   {answer: func(w http.ResponseWriter, r *http.Request) { stream(w, document); <-r.Context().Done() }},
-		"half of it": {answer: func(w http.ResponseWriter, r *http.Request) { stream(w, document, "data: "); <-r.Context().Done() }},
-		"a page":     {answer: drops(time.Minute, "text/html", "<p>")},
+		"headers":         {handler: func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }},
+		"first byte":      {handler: func(w http.ResponseWriter, r *http.Request) { stream(w); <-r.Context().Done() }},
+		"after an event":  {handler: func(w http.ResponseWriter, r *http.Request) { stream(w, cursorsEvent); <-r.Context().Done() }},
+		"within an event": {handler: func(w http.ResponseWriter, r *http.Request) { stream(w, cursorsEvent, "data: "); <-r.Context().Done() }},
+		"error page":      {handler: endlessPage(time.Minute, "text/html", "<p>")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				n := memnet.New()
-				defer serve(n, c.answer)()
+				defer serve(n, c.handler)()
 				transport := &http.Transport{DialContext: n.Dial}
 				if c.dial != nil {
 					transport.DialContext = c.dial
@@ -270,29 +270,29 @@ func TestCancel(t *testing.T) {
 				defer transport.CloseIdleConnections()
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 				defer cancel()
-				if a := once(ctx, transport); a.err == nil || a.took != 5*time.Second {
-					t.Errorf("%+v", a)
+				if a := listenOnce(ctx, transport); a.err == nil || a.elapsed != 5*time.Second {
+					t.Errorf("got %+v, want an error after 5s", a)
 				}
 			})
 		})
 	}
 }
 
-// Nothing is left of 200 attempts on a real network, however they end.
-func TestNothingIsLeft(t *testing.T) {
+// Uses real sockets and streams that end in several different ways.
+func TestListenDoesNotLeakGoroutines(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	answers := []http.HandlerFunc{
-		func(w http.ResponseWriter, _ *http.Request) { stream(w, document) },
-		func(w http.ResponseWriter, r *http.Request) { stream(w, document); <-r.Context().Done() },
+	handlers := []http.HandlerFunc{
+		func(w http.ResponseWriter, _ *http.Request) { stream(w, cursorsEvent) },
+		func(w http.ResponseWriter, r *http.Request) { stream(w, cursorsEvent); <-r.Context().Done() },
 		page(403, "text/html", "<p>"),
-		func(w http.ResponseWriter, _ *http.Request) { stream(w, document); panic(http.ErrAbortHandler) },
+		func(w http.ResponseWriter, _ *http.Request) { stream(w, cursorsEvent); panic(http.ErrAbortHandler) },
 	}
 	next := 0
-	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { answers[next%len(answers)](w, r) })}
+	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handlers[next%len(handlers)](w, r) })}
 	go s.Serve(listener)
 	defer s.Close()
 	transport := &http.Transport{}
@@ -301,7 +301,7 @@ func TestNothingIsLeft(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		l := Listener{URL: "http://" + listener.Addr().String(), Transport: transport, OpenTimeout: time.Minute, IdleTimeout: time.Minute}
 		if _, err := l.Listen(ctx, func(string, []byte) { cancel() }); err == nil {
-			t.Error("an attempt ended without a word")
+			t.Error("Listen() = nil, want an error")
 		}
 		cancel()
 	}

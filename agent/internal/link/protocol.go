@@ -7,38 +7,40 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// protocols are the ways over the newest HTTP that both sides speak, and over HTTP/1.1.
-type protocols struct {
-	link     *Link
-	now, old http.RoundTripper
+// protocolSwitch selects between a transport that negotiates the HTTP version
+// and one restricted to HTTP/1.1.
+type protocolSwitch struct {
+	link              *Link
+	negotiated, http1 http.RoundTripper
 }
 
-// RoundTrip goes the way that Old has said.
-func (p protocols) RoundTrip(r *http.Request) (*http.Response, error) {
-	return p.over(p.link.old.Load()).RoundTrip(r)
+// RoundTrip uses the transport selected by [Link.ForceHTTP1].
+func (p protocolSwitch) RoundTrip(r *http.Request) (*http.Response, error) {
+	return p.pick(p.link.http1.Load()).RoundTrip(r)
 }
 
-func (p protocols) over(old bool) http.RoundTripper {
-	if old {
-		return p.old
+func (p protocolSwitch) pick(http1 bool) http.RoundTripper {
+	if http1 {
+		return p.http1
 	}
-	return p.now
+	return p.negotiated
 }
 
-// ForceHTTP1 has the following calls made over HTTP/1.1 only, or no longer: some who stand on
-// the way bear no HTTP/2.
-func (l *Link) ForceHTTP1(old bool) { l.old.Store(old) }
+// ForceHTTP1 sets whether later requests are restricted to HTTP/1.1. Some
+// intermediaries break HTTP/2.
+func (l *Link) ForceHTTP1(http1 bool) { l.http1.Store(http1) }
 
-// HTTP1Forced reports whether calls are made over HTTP/1.1 only.
-func (l *Link) HTTP1Forced() bool { return l.old.Load() }
+// HTTP1Forced reports whether requests are restricted to HTTP/1.1.
+func (l *Link) HTTP1Forced() bool { return l.http1.Load() }
 
-// way is that of one certificate, over HTTP/1.1 only where old says so.
-func (l *Link) way(conns *conns, config *tls.Config, certificate *tls.Certificate, pins []seal.Pin, old bool) (http.RoundTripper, transports) {
-	transport := l.cfg.transport(conns, config.Clone(), old) // net/http writes into it
-	way := l.wrap(transport)
+// newRoundTripper builds the transport stack for one certificate and HTTP
+// version. It also returns the underlying transports.
+func (l *Link) newRoundTripper(conns *connTracker, config *tls.Config, certificate *tls.Certificate, pins []seal.Pin, http1 bool) (http.RoundTripper, transports) {
+	transport := l.cfg.transport(conns, config.Clone(), http1) // net/http modifies the config
+	rt := l.wrap(transport)
 	if l.cfg.ProxyCAs == nil {
-		return way, transports{transport}
+		return rt, transports{transport}
 	}
-	second := l.cfg.transport(conns, &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: l.cfg.ProxyCAs, Time: l.Now}, old)
-	return &hop{l, met{way, l, false}, l.opened(met{l.wrap(second), l, true}, certificate, pins)}, transports{transport, second}
+	second := l.cfg.transport(conns, &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: l.cfg.ProxyCAs, Time: l.Now}, http1)
+	return &modeSelector{l, peerRecorder{rt, l, false}, l.signedMode(peerRecorder{l.wrap(second), l, true}, certificate, pins)}, transports{transport, second}
 }

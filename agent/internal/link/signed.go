@@ -21,9 +21,10 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// signing signs each request anew, and takes for weather what the server
-// has not signed.
-type signing struct {
+// signingTransport signs requests and verifies responses. A response that the
+// server did not sign is an intermediary error. See PROTOCOL.md, "Signed
+// requests".
+type signingTransport struct {
 	http.RoundTripper
 	link *Link
 	key  ed25519.PrivateKey
@@ -31,29 +32,29 @@ type signing struct {
 
 // RoundTrip tries once more where the server knows the signature already, as after
 // a repeat of the transport's own, or knows another time, which its answer tells.
-func (s signing) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s signingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
-	r.Header.Set("Accept-Encoding", "identity") // a transport that inflates hides what was signed
-	for again := true; ; again = false {
+	r.Header.Set("Accept-Encoding", "identity") // transparent decompression would hide the signed bytes
+	for retryReq := true; ; retryReq = false {
 		sent := s.link.cfg.Clock()
 		if err := seal.SignRequest(r, s.key, s.link.Now()); err != nil {
 			return nil, err
 		}
-		answer, err := s.RoundTripper.RoundTrip(r)
+		resp, err := s.RoundTripper.RoundTrip(r)
 		if err != nil {
 			return nil, err
 		}
-		unpack(answer)
-		if isHint(r.URL.Path, answer) {
-			return answer, nil
+		decompress(resp)
+		if isSignatureExempt(r.URL.Path, resp) {
+			return resp, nil
 		}
-		signed, err := client.VerifyResponse(answer, r, s.link.cfg.Keys())
+		signed, err := client.VerifyResponse(resp, r, s.link.cfg.Keys.SigningKeys())
 		if err != nil {
 			return nil, err
 		}
-		s.link.bound(signed, sent)
-		if !again || !signAgain(answer) {
-			return answer, nil
+		s.link.clampOffset(signed, sent)
+		if !retryReq || !needsNewSignature(resp) {
+			return resp, nil
 		}
 		if r.GetBody != nil {
 			if r.Body, err = r.GetBody(); err != nil {
@@ -63,72 +64,76 @@ func (s signing) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// unpack takes back what a proxy did that packs answers though nobody asked for it:
-// the signature is of what the server sent.
-func unpack(answer *http.Response) {
-	if answer.Header.Get("Content-Encoding") == "gzip" {
-		answer.Header.Del("Content-Encoding")
-		answer.Body, answer.ContentLength = &packed{ReadCloser: answer.Body}, -1
+// decompress undoes gzip compression that a proxy applied unasked. The
+// signature covers the bytes that the server sent.
+func decompress(resp *http.Response) {
+	if resp.Header.Get("Content-Encoding") == "gzip" {
+		resp.Header.Del("Content-Encoding")
+		resp.Body, resp.ContentLength = &lazyGzipReader{ReadCloser: resp.Body}, -1
 	}
 }
 
-// packed reads what is in a gzip stream, which it opens only when it is read: the
-// first byte may take long.
-type packed struct {
+// lazyGzipReader defers reading the gzip header until the first Read, because
+// the first byte may take a long time to arrive.
+type lazyGzipReader struct {
 	io.ReadCloser
-	plain *gzip.Reader
+	gz *gzip.Reader
 }
 
-func (p *packed) Read(b []byte) (n int, err error) {
-	if p.plain == nil {
-		if p.plain, err = gzip.NewReader(p.ReadCloser); err != nil {
+func (p *lazyGzipReader) Read(b []byte) (n int, err error) {
+	if p.gz == nil {
+		if p.gz, err = gzip.NewReader(p.ReadCloser); err != nil {
 			return 0, err
 		}
 	}
-	return p.plain.Read(b)
+	return p.gz.Read(b)
 }
 
-// isHint finds what nobody signs: events only wake, and what a file must be was
-// said by the command that needs it.
-func isHint(path string, answer *http.Response) bool {
-	kind, _, err := mime.ParseMediaType(answer.Header.Get("Content-Type"))
+// isSignatureExempt reports whether resp is an event stream or a file, which
+// the server does not sign. Events only trigger fetches, and files are checked
+// against the digest in a signed command.
+func isSignatureExempt(path string, resp *http.Response) bool {
+	mediaType, _, err := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	files, _, _ := strings.Cut(api.GetFile.Path, "{")
-	return err == nil && answer.StatusCode < 300 &&
-		(kind == api.Stream.ContentType && (strings.HasSuffix(path, api.Stream.Path) || strings.HasSuffix(path, api.ProbeStream.Path)) || kind == api.GetFile.ContentType && strings.Contains(path, files))
+	return err == nil && resp.StatusCode < 300 &&
+		(mediaType == api.Stream.ContentType && (strings.HasSuffix(path, api.Stream.Path) || strings.HasSuffix(path, api.ProbeStream.Path)) || mediaType == api.GetFile.ContentType && strings.Contains(path, files))
 }
 
-// signAgain reports whether a new signature may do.
-func signAgain(answer *http.Response) bool {
-	if answer.StatusCode != http.StatusUnauthorized {
+// needsNewSignature reports whether the request may succeed if it is signed
+// again.
+func needsNewSignature(resp *http.Response) bool {
+	if resp.StatusCode != http.StatusUnauthorized {
 		return false
 	}
-	body, _ := io.ReadAll(answer.Body) // it is in memory
-	answer.Body = io.NopCloser(bytes.NewReader(body))
-	err := client.ResponseError(answer, body)
+	body, _ := io.ReadAll(resp.Body) // already buffered
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	err := client.ResponseError(resp, body)
 	return errors.Is(err, api.Replayed) || errors.Is(err, api.StaleSignature) || errors.Is(err, api.ClockSkew)
 }
 
-// bound corrects the server's time by an answer that it signed, to a second, after
-// sent and before now. Where what is known lies between, it is the better word: an
-// answer may have waited for long.
-func (l *Link) bound(signed, sent time.Time) {
+// clampOffset corrects the clock offset using a response's signature time,
+// which has one-second resolution and lies between sent and now. An offset
+// within that range is retained, because the range is wide for a long poll.
+func (l *Link) clampOffset(signed, sent time.Time) {
 	now := l.cfg.Clock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.offset, l.learned = min(max(l.offset, signed.Sub(now)), signed.Add(time.Second).Sub(sent)), true
+	l.offset, l.offsetKnown = min(max(l.offset, signed.Sub(now)), signed.Add(time.Second).Sub(sent)), true
 }
 
-// sealing seals a join to the server, so that nobody on the way can read
-// the token, or join with it in this machine's place.
-type sealing struct {
+// sealingTransport encrypts a join request to the server so that a
+// TLS-intercepting proxy can neither read nor use the token. See PROTOCOL.md,
+// "Sealed data".
+type sealingTransport struct {
 	http.RoundTripper
 	link *Link
 	pin  seal.Pin
 }
 
-// RoundTrip asks anew each time what to seal to: it may have changed.
-func (s sealing) RoundTrip(r *http.Request) (*http.Response, error) {
-	trusted, doc, err := s.trust(r.Context())
+// RoundTrip fetches the sealing key on every attempt, because it may have been
+// rotated.
+func (s sealingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	trusted, doc, err := s.fetchTrust(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -140,21 +145,21 @@ func (s sealing) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := s.seal(r, doc, join); err != nil {
 		return nil, err
 	}
-	answer, err := s.RoundTripper.RoundTrip(r)
+	resp, err := s.RoundTripper.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
-	unpack(answer)
-	if _, err := client.VerifyResponse(answer, r, trusted.Keys); err != nil {
+	decompress(resp)
+	if _, err := client.VerifyResponse(resp, r, trusted.Keys); err != nil {
 		return nil, err
 	}
-	return answer, nil
+	return resp, nil
 }
 
-// seal makes r's body one that the server alone can read.
-func (s sealing) seal(r *http.Request, doc api.TrustDocument, join []byte) error {
+// seal sets r's body to the encrypted join request.
+func (s sealingTransport) seal(r *http.Request, doc api.TrustDocument, join []byte) error {
 	if len(doc.SealingKeys) == 0 {
-		return errors.New("the server has no key to seal a join to")
+		return errors.New("the server has no sealing key for join requests")
 	}
 	recipient, err := seal.ParseRecipient(doc.SealingKeys[0])
 	if err != nil {
@@ -177,22 +182,22 @@ func (s sealing) seal(r *http.Request, doc api.TrustDocument, join []byte) error
 	return err
 }
 
-// trust asks for the document that proves itself by the pin, whoever hands it on.
-// What else comes is nobody's word.
-func (s sealing) trust(ctx context.Context) (t seal.TrustStore, doc api.TrustDocument, err error) {
+// fetchTrust fetches the trust document and verifies it against the CA pin.
+// Error responses are unauthenticated, so they are deliberately not wrapped.
+func (s sealingTransport) fetchTrust(ctx context.Context) (t seal.TrustStore, doc api.TrustDocument, err error) {
 	nonce := rand.Text()
 	e, err := client.Call(ctx, client.New(s.link.cfg.Server, s.RoundTripper, s.link.cfg.header()), api.GetTrust, api.TrustRequest{Nonce: nonce})
-	if stranger(err) {
+	if isUntrustedCert(err) {
 		return t, doc, err
 	}
 	if err == nil {
 		t, doc, err = seal.OpenTrust(e, "", s.pin)
 	}
 	if err == nil && doc.Nonce != nonce {
-		err = errors.New("it is an old one")
+		err = errors.New("stale document: nonce does not match")
 	}
 	if err != nil {
-		return t, doc, fmt.Errorf("the trust document, which comes before a sealed join, was not to be had: %v", err)
+		return t, doc, fmt.Errorf("fetch trust document for sealed join: %v", err)
 	}
 	return t, doc, nil
 }

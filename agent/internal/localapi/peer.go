@@ -5,13 +5,13 @@ import (
 	"net"
 )
 
-// peer is the user at the other end, as the kernel says.
-func peer(c *net.UnixConn) (user int, err error) {
+// peerUID returns the user ID of the process at the other end of c.
+func peerUID(c *net.UnixConn) (uid int, err error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return 0, err
 	}
-	var failed error
-	err = raw.Control(func(fd uintptr) { user, failed = userAt(int(fd)) })
-	return user, errors.Join(err, failed)
+	var credErr error
+	err = raw.Control(func(fd uintptr) { uid, credErr = socketPeerUID(int(fd)) })
+	return uid, errors.Join(err, credErr)
 }

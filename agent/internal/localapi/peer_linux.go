@@ -2,10 +2,10 @@ package localapi
 
 import "syscall"
 
-func userAt(socket int) (int, error) {
-	who, err := syscall.GetsockoptUcred(socket, syscall.SOL_SOCKET, syscall.SO_PEERCRED)
+func socketPeerUID(socket int) (int, error) {
+	cred, err := syscall.GetsockoptUcred(socket, syscall.SOL_SOCKET, syscall.SO_PEERCRED)
 	if err != nil {
 		return 0, err
 	}
-	return int(who.Uid), nil
+	return int(cred.Uid), nil
 }

@@ -82,17 +82,17 @@ func (s *Server) Run(ctx context.Context) error {
 			continue
 		}
 		failures = 0
-		user, err := peer(c)
-		if err != nil || !s.enter(user) {
+		uid, err := peerUID(c)
+		if err != nil || !s.enter(uid) {
 			c.Close()
 			continue
 		}
 		calls.Go(func() {
-			defer s.leave(user)
+			defer s.leave(uid)
 			defer c.Close()
 			c.SetReadDeadline(time.Now().Add(patience))
 			defer context.AfterFunc(ctx, func() { c.SetReadDeadline(time.Now()) })()
-			s.answer(context.WithValue(ctx, userKey{}, user), c)
+			s.answer(context.WithValue(ctx, userKey{}, uid), c)
 		})
 	}
 }
@@ -124,23 +124,23 @@ func (s *Server) listen() (*net.UnixListener, error) {
 
 // enter counts a connection. There are so many and no more: any user may make
 // them, and the agent has work to do.
-func (s *Server) enter(user int) bool {
+func (s *Server) enter(uid int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.open[user] >= mostOf || s.all >= mostAll {
+	if s.open[uid] >= mostOf || s.all >= mostAll {
 		return false
 	}
-	s.open[user]++
+	s.open[uid]++
 	s.all++
 	return true
 }
 
-func (s *Server) leave(user int) {
+func (s *Server) leave(uid int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.all--
-	if s.open[user]--; s.open[user] == 0 {
-		delete(s.open, user)
+	if s.open[uid]--; s.open[uid] == 0 {
+		delete(s.open, uid)
 	}
 }
 

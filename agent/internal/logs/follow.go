@@ -7,68 +7,70 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// look is the time between two looks at which instances there are.
-const look = 2 * time.Second
+// pollInterval is how often a follow lease checks for new or restarted
+// instances.
+const pollInterval = 2 * time.Second
 
-// trail is how far a lease is with the log of one instance.
-type trail struct {
-	after   time.Time
-	started time.Time // the life of the instance that was read last
-	ended   chan struct{}
-	err     error  // with which that ended
-	said    string // the last note about it
+// tailer tracks a lease's position in the log of one instance.
+type tailer struct {
+	after    time.Time
+	started  time.Time // start time of the instance when its log was last opened
+	done     chan struct{}
+	err      error  // result of the last read; valid once done is closed
+	lastNote string // last note sent for this instance
 }
 
-// follow sends what the instances of an app write, also of those that come
-// while it is at it, and of one that is started again.
+// follow streams the logs of an app's instances, including ones that are
+// created or restarted later.
 func (l *lease) follow(ctx context.Context) error {
-	trails, said := map[string]*trail{}, ""
+	tailers, lastNote := map[string]*tailer{}, ""
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for ctx.Err() == nil {
-		found, err := l.instances(ctx)
-		l.note(ctx, &said, err)
-		for _, one := range found {
-			t := trails[one.DeploymentID]
+		instances, err := l.instances(ctx)
+		l.reportError(ctx, &lastNote, err)
+		for _, inst := range instances {
+			t := tailers[inst.DeploymentID]
 			if t == nil {
-				t = &trail{after: l.from(one.DeploymentID)}
-				trails[one.DeploymentID] = t
+				t = &tailer{after: l.startTime(inst.DeploymentID)}
+				tailers[inst.DeploymentID] = t
 			}
-			if !t.due(one) {
+			if !t.shouldOpen(inst) {
 				continue
 			}
-			t.ended = make(chan struct{})
+			t.done = make(chan struct{})
 			wg.Go(func() {
-				defer close(t.ended)
-				t.after, t.err = l.pump(ctx, one.DeploymentID, t.after, func(put func(api.LogLine) error) error {
-					return l.source(one).Follow(ctx, one.Instance.ID, t.after, put)
+				defer close(t.done)
+				t.after, t.err = l.pump(ctx, inst.DeploymentID, t.after, func(emit func(api.LogLine) error) error {
+					return l.source(inst).Follow(ctx, inst.Instance.ID, t.after, emit)
 				})
-				l.note(ctx, &t.said, t.err)
+				l.reportError(ctx, &t.lastNote, t.err)
 			})
 		}
-		rest(ctx, look)
+		retry.Sleep(ctx, pollInterval)
 	}
 	return ctx.Err()
 }
 
-// due reports whether the log of an instance is to be opened, for the first time
-// or again: one that runs may write more, and one that was started since has
-// written something.
-func (t *trail) due(now api.DeploymentReport) bool {
+// shouldOpen reports whether the instance's log needs to be opened. It is
+// reopened if the instance is still running or has restarted since the last
+// read.
+func (t *tailer) shouldOpen(inst api.DeploymentReport) bool {
 	var started time.Time
-	if now.Instance.StartedAt != nil {
-		started = *now.Instance.StartedAt
+	if inst.Instance.StartedAt != nil {
+		started = *inst.Instance.StartedAt
 	}
-	if t.ended != nil {
+	if t.done != nil {
 		select {
-		case <-t.ended:
+		case <-t.done:
 		default:
 			return false
 		}
-		if errors.Is(t.err, docker.LogsUnavailable) || now.State != api.DeploymentRunning && started.Equal(t.started) {
+		if errors.Is(t.err, docker.LogsUnavailable) || inst.State != api.DeploymentRunning && started.Equal(t.started) {
 			return false
 		}
 	}
@@ -76,15 +78,16 @@ func (t *trail) due(now api.DeploymentReport) bool {
 	return true
 }
 
-// note says why there are no lines, once for as long as that is the reason.
-func (l *lease) note(ctx context.Context, said *string, err error) {
+// reportError sends err to the reader as a note, unless it repeats the last
+// one.
+func (l *lease) reportError(ctx context.Context, lastNote *string, err error) {
 	text := ""
 	if err != nil {
 		text = api.Truncate(err.Error(), api.MaxMessage)
 	}
-	news := text != "" && text != *said
-	*said = text
-	if news && ctx.Err() == nil {
-		_ = l.post(ctx, api.PostLogRequest{Note: text}) // if the lease has ended, ctx has too
+	changed := text != "" && text != *lastNote
+	*lastNote = text
+	if changed && ctx.Err() == nil {
+		_ = l.post(ctx, api.PostLogRequest{Note: text}) // post cancels ctx if the lease has ended
 	}
 }

@@ -6,31 +6,54 @@ import (
 	"errors"
 	"time"
 
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/api"
 )
 
 const (
-	// gather is how long the next lines are waited for after a post that had
-	// room for more: who writes now and then is read at once, who writes all the
-	// time in few posts.
-	gather = 100 * time.Millisecond
-	// enough is the size of a post to which a line of any content can be added. There
-	// are proxies that let no body of more than 100 KB through, and say nothing.
-	enough = 80 << 10
+	// batchDelay is the pause after sending a partial batch. Occasional lines are
+	// sent immediately, while continuous output is combined into few requests.
+	batchDelay = 100 * time.Millisecond
+	// maxBatchBytes is the encoded size at which a batch is full. The last line may
+	// exceed it, but the body stays under 100 KB, above which some proxies silently
+	// drop requests.
+	maxBatchBytes = 80 << 10
+	// minBatchBytes keeps a spurious HTTP 413 from disabling batching altogether.
+	minBatchBytes = 4 << 10
 )
 
-// pump posts what read gives to put, and returns the time of the last line that
-// was taken. read waits for the server, so that little is held here.
-func (l *lease) pump(ctx context.Context, deployment string, last time.Time, read func(put func(api.LogLine) error) error) (time.Time, error) {
-	lines, over := make(chan api.LogLine, api.MaxLines), make(chan struct{})
-	ended := make(chan error, 1)
+// Notes sent to the reader after an HTTP 413.
+const (
+	noteBatchTooLarge = "a proxy rejected log lines with HTTP 413, so they are sent in smaller batches; " +
+		"raise its request body limit to 1 MB"
+	noteLineTooLarge = "skipped a line that a proxy rejected with HTTP 413"
+)
+
+// LinkServer implements [Server] over a link.
+type LinkServer struct{ *link.Link }
+
+// PostLog calls [api.PostLog].
+func (s LinkServer) PostLog(ctx context.Context, req api.PostLogRequest) error {
+	_, err := link.Call(ctx, s.Link, api.PostLog, req, 0)
+	return err
+}
+
+// pump sends the lines that read emits. It returns the time of the last line sent,
+// or last if there was none. emit blocks when the server falls behind, which
+// bounds memory use.
+func (l *lease) pump(
+	ctx context.Context, deployment string, last time.Time, read func(emit func(api.LogLine) error) error,
+) (time.Time, error) {
+	lines, abort := make(chan api.LogLine, api.MaxLines), make(chan struct{})
+	readErr := make(chan error, 1)
 	go func() {
 		defer close(lines)
-		ended <- read(func(line api.LogLine) error {
+		readErr <- read(func(line api.LogLine) error {
 			select {
 			case lines <- line:
 				return nil
-			case <-over:
+			case <-abort:
 				return context.Canceled
 			case <-ctx.Done():
 				return ctx.Err()
@@ -38,66 +61,87 @@ func (l *lease) pump(ctx context.Context, deployment string, last time.Time, rea
 		})
 	}()
 	for {
-		some, full := take(lines)
-		if len(some) == 0 {
-			return last, <-ended
+		batch, full := nextBatch(lines, l.batchLimit.Load())
+		if len(batch) == 0 {
+			return last, <-readErr
 		}
-		if err := l.post(ctx, api.PostLogRequest{DeploymentID: deployment, Lines: some}); err != nil {
-			close(over)
-			<-ended
+		if err := l.sendLines(ctx, deployment, batch); err != nil {
+			close(abort)
+			<-readErr
 			return last, err
 		}
-		last = some[len(some)-1].At
+		last = batch[len(batch)-1].At
 		if !full {
-			rest(ctx, gather)
+			retry.Sleep(ctx, batchDelay)
 		}
 	}
 }
 
-// take waits for a line, and takes with it those that are there already. None
-// is the end.
-func take(lines <-chan api.LogLine) (some []api.LogLine, full bool) {
-	size := 0
+// nextBatch waits for one line and adds any others that are already queued. The
+// batch is empty once lines is closed and drained.
+func nextBatch(lines <-chan api.LogLine, limit int64) (batch []api.LogLine, full bool) {
+	var size int64
 	for line := range lines {
-		some = append(some, line)
-		text, _ := json.Marshal(line) // there is nothing in it that JSON cannot say
-		size += len(text) + 1
-		if len(some) == api.MaxLines || size > enough {
-			return some, true
+		batch = append(batch, line)
+		size += encodedSize(line)
+		if len(batch) == api.MaxLines || size > limit {
+			return batch, true
 		}
 		if len(lines) == 0 {
 			break
 		}
 	}
-	return some, false
+	return batch, false
 }
 
-// post sends one post, again and again until the server has it.
-func (l *lease) post(ctx context.Context, p api.PostLogRequest) error {
+func encodedSize(lines ...api.LogLine) int64 {
+	data, _ := json.Marshal(lines) // log lines are always encodable
+	return int64(len(data))
+}
+
+// sendLines sends a batch. On HTTP 413 it notifies the reader, halves this and
+// future batches, and skips any line that is too large on its own.
+func (l *lease) sendLines(ctx context.Context, deployment string, lines []api.LogLine) error {
+	return retry.SendBatch(lines, func(batch []api.LogLine) error {
+		err := l.post(ctx, api.PostLogRequest{DeploymentID: deployment, Lines: batch})
+		if !retry.IsTooLarge(err) {
+			return err
+		}
+		if len(batch) == 1 {
+			return l.post(ctx, api.PostLogRequest{Note: noteLineTooLarge})
+		}
+		previous := l.batchLimit.Swap(max(encodedSize(batch...)/2, minBatchBytes))
+		if previous == maxBatchBytes { // first 413 of this lease
+			l.cfg.Log.Warn(noteBatchTooLarge, "lease", l.ID, "err", err)
+			if err := l.post(ctx, api.PostLogRequest{Note: noteBatchTooLarge}); err != nil {
+				return err
+			}
+		}
+		return err
+	})
+}
+
+// post sends req with the next sequence number. It retries until the server
+// accepts or rejects it, its lines cause an HTTP 413, or ctx is done.
+func (l *lease) post(ctx context.Context, req api.PostLogRequest) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.n++
-	p.ID, p.Seq = l.ID, l.n
+	req.ID, req.Seq = l.ID, l.seq+1
 	for failures := 1; ; failures++ {
-		err := l.cfg.Post(ctx, p)
-		if errors.Is(err, api.NotFound) {
-			l.stop() // nobody reads any more
+		err := l.cfg.Server.PostLog(ctx, req)
+		if retry.IsTooLarge(err) && len(req.Lines) > 0 {
+			return err // not delivered, so the sequence number is still free
 		}
-		problem, ours := errors.AsType[*api.Error](err)
-		if err == nil || ctx.Err() != nil || ours && problem.NextAction() == api.ActionGiveUp {
+		if errors.Is(err, api.NotFound) {
+			l.stop() // the lease has no readers left
+		}
+		if err == nil || ctx.Err() != nil || retry.IsRejected(err) {
+			l.seq++
 			return err
 		}
 		if failures == 1 {
-			l.cfg.Log.Warn("lines not taken; sending them again and again", "lease", l.ID, "err", err)
+			l.cfg.Log.Warn("failed to send log lines; retrying", "lease", l.ID, "err", err)
 		}
-		rest(ctx, l.cfg.Backoff(err, failures))
-	}
-}
-
-// rest waits, at most until ctx ends.
-func rest(ctx context.Context, pause time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(pause):
+		retry.Sleep(ctx, l.cfg.Retry.Backoff(err, failures))
 	}
 }

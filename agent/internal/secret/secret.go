@@ -1,11 +1,12 @@
-// Package secret hands the secret sets of this node to its programs, and remembers
-// who has read them (PROTOCOL.md section 7).
+// Package secret serves the node's secret sets to local processes and reports
+// each read to the server. See PROTOCOL.md, "Secrets".
 package secret
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/user"
@@ -17,76 +18,87 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// ReadEndpoint is how a program of this machine asks its agent for secret sets: it gets all
-// of them or none.
+// ReadEndpoint is the local API endpoint that returns secret sets. The caller
+// receives all requested sets or none.
 var ReadEndpoint = api.Endpoint[ReadRequest, api.SecretSets]{Method: http.MethodPost, Path: "/secrets"}
 
-// ReadRequest names the sets, and the program that they are for.
+// ReadRequest names the secret sets and the command that will use them.
 type ReadRequest struct {
 	Sets    []string `json:"sets"`
-	Command string   `json:"command"` // its name alone
+	Command string   `json:"command"` // base name, without arguments
 }
 
-// most is how many sets there may be in one request.
-const most = 20
+// maxSets is the maximum number of sets in one request.
+const maxSets = 20
 
-// Validate names the first set that cannot be one.
+// Validate returns [api.Invalid] if there are too many sets or a name is
+// invalid or repeated.
 func (r ReadRequest) Validate() error {
-	if len(r.Sets) > most {
-		return api.Errorf(api.Invalid, "there are %d secret sets, and %d is the most for one program", len(r.Sets), most)
+	if len(r.Sets) > maxSets {
+		return api.Errorf(api.Invalid, "too many secret sets: %d (maximum %d)", len(r.Sets), maxSets)
 	}
 	for i, name := range r.Sets {
 		if !api.ValidName(name) {
-			return api.Errorf(api.Invalid, "%q is no name of a secret set: that is 1 to 40 lower-case letters, digits and -", name)
+			return api.Errorf(api.Invalid, "invalid secret set name %q: use 1 to 40 lowercase letters, digits and hyphens", name)
 		}
 		if slices.Contains(r.Sets[:i], name) {
-			return api.Errorf(api.Invalid, "the secret set %s is asked for twice", name)
+			return api.Errorf(api.Invalid, "secret set %s is requested twice", name)
 		}
 	}
 	return nil
 }
 
-// Reads are noted in two boxes of the journal, so that a user who is refused again and
-// again cannot push out who was not.
+// Allowed and denied reads use separate outboxes, so that a flood of denials
+// cannot evict the record of a successful read.
 const (
-	granted = "secret-reads"
-	refused = "secret-refusals"
+	readsOutbox   = "secret-reads"
+	denialsOutbox = "secret-denials"
 )
 
-// Service answers for the sets that are in the state folder.
-type Service struct {
-	Node    string
-	Folder  *state.Dir
+// Config holds the dependencies of a Service.
+type Config struct {
+	NodeID  string
+	Dir     *state.Dir
 	Journal *journal.Journal
-	Clock   func() time.Time // the server's time, as well as it is known
-	Noted   func()           // there is a read to tell
-
-	giving sync.Mutex
+	Clock   func() time.Time // best estimate of the server's time
+	Log     *slog.Logger
 }
 
-// Read gives a user what he may have: root and the agent's own user any set, another
-// one those that are for him. Nothing is given that could not be noted. It is one at a
-// time: any user may ask, and each time all sets are read and the journal is written.
+// Service serves the secret sets stored in the state directory.
+type Service struct {
+	cfg      Config
+	recorded loop.Signal // notified when a read is journaled
+	mu       sync.Mutex  // serializes Read
+}
+
+// New returns a Service.
+func New(cfg Config) *Service { return &Service{cfg: cfg, recorded: loop.NewSignal()} }
+
+// Read implements [ReadEndpoint]. Root and the agent's user may read any set;
+// other users may read only sets assigned to them. Nothing is returned unless
+// the read was journaled. Requests are serialized because any user can make
+// them and each one reads all sets and writes to the journal.
 func (s *Service) Read(ctx context.Context, req ReadRequest) (res api.SecretSets, err error) {
-	s.giving.Lock()
-	defer s.giving.Unlock()
-	there, err := s.Folder.Secrets(s.Node)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	stored, err := s.cfg.Dir.Secrets(s.cfg.NodeID)
 	if err != nil {
-		return res, api.Errorf(api.Unavailable, "the secret sets of this node cannot be read; its agent gets them anew within 10 minutes, or at its next start").WithCause(err)
+		return res, api.Errorf(api.Unavailable, "cannot read the node's secret sets; the agent refetches them within 10 minutes or on restart").WithCause(err)
 	}
-	if there.Seq == 0 {
-		return res, api.Errorf(api.Unavailable, "this node was not given its secret sets yet: its agent has not reached the server since it joined")
+	if stored.Seq == 0 {
+		return res, api.Errorf(api.Unavailable, "secret sets are not available yet: the agent has not reached the server since joining")
 	}
-	defer s.Noted()
-	by := localapi.CallerUID(ctx)
+	defer s.recorded.Notify()
+	uid := localapi.CallerUID(ctx)
 	for _, name := range req.Sets {
-		set, no := pick(there.Sets, name, by)
-		if no != nil {
-			err = errors.Join(err, no, s.note(refused, api.SecretRead{Set: name, Denied: true}, by, req.Command))
+		set, denied := findSet(stored.Sets, name, uid)
+		if denied != nil {
+			err = errors.Join(err, denied, s.record(denialsOutbox, api.SecretRead{Set: name, Denied: true}, uid, req.Command))
 		}
 		res.Sets = append(res.Sets, set)
 	}
@@ -94,60 +106,61 @@ func (s *Service) Read(ctx context.Context, req ReadRequest) (res api.SecretSets
 		return api.SecretSets{}, err
 	}
 	for _, set := range res.Sets {
-		if err := s.note(granted, api.SecretRead{Set: set.Name, Version: set.Version}, by, req.Command); err != nil {
+		if err := s.record(readsOutbox, api.SecretRead{Set: set.Name, Version: set.Version}, uid, req.Command); err != nil {
 			return api.SecretSets{}, err
 		}
 	}
 	return res, nil
 }
 
-// pick is the set of that name, if the user may have it.
-func pick(from []api.SecretSet, name string, by int) (api.SecretSet, error) {
-	at := slices.IndexFunc(from, func(set api.SecretSet) bool { return set.Name == name })
-	if at < 0 {
-		return api.SecretSet{}, api.Errorf(api.NotFound, "this node has no secret set %s; `beckon secret show %[1]s` says which nodes have it", name)
+// findSet returns the named set if the user is allowed to read it.
+func findSet(sets []api.SecretSet, name string, uid int) (api.SecretSet, error) {
+	i := slices.IndexFunc(sets, func(set api.SecretSet) bool { return set.Name == name })
+	if i < 0 {
+		return api.SecretSet{}, api.Errorf(api.NotFound, "this node has no secret set %s; `beckon secret show %[1]s` lists the nodes that do", name)
 	}
-	if by == 0 || by == os.Geteuid() || isFor(from[at].AsUser, by) {
-		return from[at], nil
+	if uid == 0 || uid == os.Geteuid() || isUser(sets[i].AsUser, uid) {
+		return sets[i], nil
 	}
-	whose := "root alone"
-	if from[at].AsUser != "" {
-		whose = "root and " + from[at].AsUser
+	allowed := "root"
+	if sets[i].AsUser != "" {
+		allowed = "root and " + sets[i].AsUser
 	}
-	return api.SecretSet{}, api.Errorf(api.NotOwner, "the secret set %s is for %s, and not for %s", name, whose, called(by))
+	return api.SecretSet{}, api.Errorf(api.NotOwner, "secret set %s is restricted to %s; access denied for %s", name, allowed, userName(uid))
 }
 
-// isFor reports whether a user is the one that a set names, by name or by number.
-func isFor(name string, id int) bool {
-	if known, err := user.Lookup(name); err == nil {
-		name = known.Uid
+// isUser reports whether name, a user name or numeric ID, refers to uid.
+func isUser(name string, uid int) bool {
+	if u, err := user.Lookup(name); err == nil {
+		name = u.Uid
 	}
-	return name == strconv.Itoa(id)
+	return name == strconv.Itoa(uid)
 }
 
-func called(id int) string {
-	if known, err := user.LookupId(strconv.Itoa(id)); err == nil {
-		return known.Username
+func userName(uid int) string {
+	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil {
+		return u.Username
 	}
-	return strconv.Itoa(id)
+	return strconv.Itoa(uid)
 }
 
-func (s *Service) note(box string, read api.SecretRead, by int, command string) error {
-	read.User, read.Command, read.At = api.Truncate(called(by), 255), api.Truncate(strings.ToValidUTF8(command, ""), 255), s.Clock().UTC()
-	err := s.Journal.Enqueue(box, api.MaxSecretReads, func(id string) any {
+func (s *Service) record(outbox string, read api.SecretRead, uid int, command string) error {
+	read.User, read.Command, read.At = api.Truncate(userName(uid), 255), api.Truncate(strings.ToValidUTF8(command, ""), 255), s.cfg.Clock().UTC()
+	err := s.cfg.Journal.Enqueue(outbox, api.MaxSecretReads, func(id string) any {
 		read.ID = id
 		return read
 	})
 	if err != nil {
-		return fmt.Errorf("note who reads a secret set: %w", err)
+		return fmt.Errorf("record secret read: %w", err)
 	}
 	return nil
 }
 
-// Tell tells of all reads that were not told yet, the oldest first.
-func (s *Service) Tell(tell func([]api.SecretRead) error) error {
-	for _, box := range []string{granted, refused} {
-		if err := journal.Flush(s.Journal, box, api.MaxSecretReads, tell); err != nil {
+// Flush passes the unreported reads to send, oldest first, and deletes them if
+// it succeeds.
+func (s *Service) Flush(send func([]api.SecretRead) error) error {
+	for _, outbox := range []string{readsOutbox, denialsOutbox} {
+		if err := journal.Flush(s.cfg.Journal, outbox, api.MaxSecretReads, send); err != nil {
 			return err
 		}
 	}

@@ -1,4 +1,4 @@
-package secret_test
+package secret
 
 import (
 	"context"
@@ -14,38 +14,37 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
-	"github.com/beckon-fleet/beckon/agent/internal/secret"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// node is an agent as far as programs that want secrets see it.
-func node(t *testing.T) (*secret.Service, localapi.PublicDir) {
+// startService serves a Service on a local API socket.
+func startService(t *testing.T) (*Service, localapi.PublicDir) {
 	t.Helper()
 	dir, log := filepath.Join(t.TempDir(), "state"), slog.New(slog.DiscardHandler)
-	folder, err := state.Open(dir, time.Now, log)
+	stateDir, err := state.Open(dir, time.Now, log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	j, err := journal.Open(folder.Path("journal.db"), time.Now)
+	j, err := journal.Open(stateDir.Path("journal.db"), time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &secret.Service{Node: "node_1", Folder: folder, Journal: j, Clock: time.Now, Noted: func() {}}
+	s := New(Config{NodeID: "node_1", Dir: stateDir, Journal: j, Clock: time.Now, Log: log})
 	server := localapi.NewServer(localapi.PublicDirFor(dir), log)
-	localapi.Handle(server, secret.ReadEndpoint, s.Read)
+	localapi.Handle(server, ReadEndpoint, s.Read)
 	ctx, stop := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- server.Run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- server.Run(ctx) }()
 	t.Cleanup(func() {
 		stop()
-		if err := errors.Join(<-ended, j.Close()); err != nil {
+		if err := errors.Join(<-done, j.Close()); err != nil {
 			t.Error(err)
 		}
 	})
 	wait.For(t, "the agent", func() error {
-		_, err := localapi.Call(t.Context(), localapi.PublicDirFor(dir), secret.ReadEndpoint, secret.ReadRequest{})
+		_, err := localapi.Call(t.Context(), localapi.PublicDirFor(dir), ReadEndpoint, ReadRequest{})
 		if errors.Is(err, localapi.ErrAgentUnavailable) {
 			return err
 		}
@@ -54,88 +53,87 @@ func node(t *testing.T) (*secret.Service, localapi.PublicDir) {
 	return s, localapi.PublicDirFor(dir)
 }
 
-// All sets or none; and who read them is told once, with what was refused.
-func TestGive(t *testing.T) {
+// A request returns all sets or none. Each read and denial is reported once.
+func TestRead(t *testing.T) {
 	t.Parallel()
-	s, here := node(t)
-	take := func(code api.Code, sets ...string) api.SecretSets {
+	s, public := startService(t)
+	read := func(code api.Code, sets ...string) api.SecretSets {
 		t.Helper()
-		got, err := localapi.Call(t.Context(), here, secret.ReadEndpoint, secret.ReadRequest{Sets: sets, Command: "psql"})
+		got, err := localapi.Call(t.Context(), public, ReadEndpoint, ReadRequest{Sets: sets, Command: "psql"})
 		if code == "" && err != nil || code != "" && !errors.Is(err, code) || err != nil && len(got.Sets) > 0 {
 			t.Errorf("%v: %+v, %v", sets, got, err)
 		}
 		return got
 	}
-	take(api.Unavailable, "db")
-	keep := func(node string, sets ...api.SecretSet) {
+	read(api.Unavailable, "db")
+	save := func(node string, sets ...api.SecretSet) {
 		t.Helper()
-		if err := s.Folder.SaveSecrets(state.Secrets{NodeID: node, Seq: 1, Sets: sets}); err != nil {
+		if err := s.cfg.Dir.SaveSecrets(state.Secrets{NodeID: node, Seq: 1, Sets: sets}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	db := api.SecretSet{Name: "db", Version: 3, Values: map[string]string{"PASSWORD": "p"}}
-	keep("node_0", db)
-	take(api.Unavailable, "db") // the machine was another node then
-	keep("node_1", db, api.SecretSet{Name: "mail", Version: 1})
-	take(api.Invalid, "no name")
-	take(api.Invalid, "db", "db")
-	take(api.NotFound, "db", "gone")
-	if got := take("", "mail", "db"); len(got.Sets) != 2 || got.Sets[1].Values["PASSWORD"] != "p" {
+	save("node_0", db)
+	read(api.Unavailable, "db") // the stored sets belong to another node
+	save("node_1", db, api.SecretSet{Name: "mail", Version: 1})
+	read(api.Invalid, "no name")
+	read(api.Invalid, "db", "db")
+	read(api.NotFound, "db", "gone")
+	if got := read("", "mail", "db"); len(got.Sets) != 2 || got.Sets[1].Values["PASSWORD"] != "p" {
 		t.Errorf("got %+v", got)
 	}
-	if err := os.WriteFile(s.Folder.Path("secrets.json"), []byte("{"), 0o600); err != nil {
+	if err := os.WriteFile(s.cfg.Dir.Path("secrets.json"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	take(api.Unavailable, "db")
+	read(api.Unavailable, "db")
 
-	var told []api.SecretRead
-	tell := func(reads []api.SecretRead) error {
+	var sent []api.SecretRead
+	send := func(reads []api.SecretRead) error {
 		if err := (api.SecretReadsRequest{Reads: reads}).Validate(); err != nil {
 			t.Error(err)
 		}
-		told = append(told, reads...)
+		sent = append(sent, reads...)
 		return nil
 	}
-	if err := s.Tell(func([]api.SecretRead) error { return errors.New("offline") }); err == nil {
-		t.Error("it was told to nobody")
+	if err := s.Flush(func([]api.SecretRead) error { return errors.New("offline") }); err == nil {
+		t.Error("Flush did not return the send error")
 	}
-	if err := errors.Join(s.Tell(tell), s.Tell(tell)); err != nil {
+	if err := errors.Join(s.Flush(send), s.Flush(send)); err != nil {
 		t.Error(err)
 	}
-	if len(told) != 3 || told[0].Set != "mail" || told[1].Version != 3 || told[1].Command != "psql" || told[1].User == "" || told[2].Set != "gone" || !told[2].Denied {
-		t.Errorf("told was %+v", told)
+	if len(sent) != 3 || sent[0].Set != "mail" || sent[1].Version != 3 || sent[1].Command != "psql" || sent[1].User == "" || sent[2].Set != "gone" || !sent[2].Denied {
+		t.Errorf("sent %+v, want reads of mail and db and one denial", sent)
 	}
 }
 
-// Whoever asks again and again has the agent do one thing for him, and not many.
-func TestGivesOneByOne(t *testing.T) {
+func TestReadsAreSerialized(t *testing.T) {
 	t.Parallel()
-	s, here := node(t)
-	if err := s.Folder.SaveSecrets(state.Secrets{NodeID: "node_1", Seq: 1}); err != nil {
+	s, public := startService(t)
+	if err := s.cfg.Dir.SaveSecrets(state.Secrets{NodeID: "node_1", Seq: 1}); err != nil {
 		t.Fatal(err)
 	}
-	var inside, most atomic.Int64
-	s.Clock = func() time.Time { // of the note of each refusal
-		if n := inside.Add(1); n > 1 {
-			most.Store(n)
+	var inFlight, peak atomic.Int64
+	s.cfg.Clock = func() time.Time { // called for each denial
+		if n := inFlight.Add(1); n > 1 {
+			peak.Store(n)
 		}
-		defer inside.Add(-1)
+		defer inFlight.Add(-1)
 		for range 1000 {
-			runtime.Gosched() // to others, if there are any
+			runtime.Gosched() // give concurrent requests a chance to run
 		}
 		return time.Now()
 	}
-	var askers sync.WaitGroup
+	var wg sync.WaitGroup
 	for range 16 {
-		askers.Go(func() {
-			_, err := localapi.Call(t.Context(), here, secret.ReadEndpoint, secret.ReadRequest{Sets: []string{"a", "b"}})
+		wg.Go(func() {
+			_, err := localapi.Call(t.Context(), public, ReadEndpoint, ReadRequest{Sets: []string{"a", "b"}})
 			if !errors.Is(err, api.NotFound) {
 				t.Error(err)
 			}
 		})
 	}
-	askers.Wait()
-	if n := most.Load(); n > 0 {
-		t.Errorf("%d were served at a time", n)
+	wg.Wait()
+	if n := peak.Load(); n > 0 {
+		t.Errorf("%d requests ran concurrently, want 1", n)
 	}
 }

@@ -18,42 +18,45 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Identity is one generation of who the node is: key and certificate in one
-// file, so that they cannot come apart.
+// Identity is one generation of the node's credentials. The key and certificate
+// are stored in one file so that they are replaced atomically.
 type Identity struct {
 	NodeID              string          `json:"node_id"`
 	Name                string          `json:"name"`
-	Server              string          `json:"server"`            // https://host:port
-	Key                 string          `json:"key"`               // PEM, PKCS #8, Ed25519
-	PreviousKey         string          `json:"old_key,omitempty"` // of the generation before, for what was sealed to it
+	Server              string          `json:"server"`                 // https://host:port
+	Key                 string          `json:"key"`                    // PEM, PKCS #8, Ed25519
+	PreviousKey         string          `json:"previous_key,omitempty"` // decrypts data sealed before the last renewal
 	Certificate         string          `json:"certificate"`
-	CAs                 []string        `json:"cas"` // the newest first
+	CAs                 []string        `json:"cas"` // newest first
 	SigningCertificates []string        `json:"signing_certificates"`
-	TrustGeneration     int64           `json:"generation"` // of trust
+	TrustGeneration     int64           `json:"trust_generation"`
 	Tier                *int            `json:"tier,omitempty"`
-	Network             NetworkSettings `json:"way,omitzero"`
+	Network             NetworkSettings `json:"network,omitzero"`
 
-	ApprovalCode seal.ApprovalCode `json:"approval_code,omitempty"` // until an operator has approved the node
+	ApprovalCode seal.ApprovalCode `json:"approval_code,omitempty"` // empty once the node is approved
 
-	leaf *x509.Certificate
-	pair tls.Certificate
+	leaf  *x509.Certificate
+	pair  tls.Certificate
+	trust seal.TrustStore
 }
 
-// Way is how the machine reached its server when it joined. A shell knows more
-// of that than a service does.
+// NetworkSettings describes how to reach the server. The settings used to join
+// are saved because a service does not inherit the environment of the shell
+// that ran the join.
 type NetworkSettings struct {
-	Proxy           string `json:"proxy,omitempty"` // its URL, with what it asks for
-	ProxySource     string `json:"from,omitempty"`  // where that was said
+	Proxy           string `json:"proxy,omitempty"`        // URL, including any credentials
+	ProxySource     string `json:"proxy_source,omitempty"` // flag or variable that set Proxy
 	NoProxy         string `json:"no_proxy,omitempty"`
-	CredentialsFile string `json:"credentials,omitempty"` // a file
-	ProxyCA         string `json:"proxy_ca,omitempty"`    // a file, or "system"
-	Wake            string `json:"wake,omitempty"`        // the rung to stay on
+	CredentialsFile string `json:"credentials_file,omitempty"`
+	ProxyCA         string `json:"proxy_ca,omitempty"` // path, or "system"
+	Transport       string `json:"wake,omitempty"`     // forced wake transport
 }
 
-// check proves that the parts belong together.
-func (id *Identity) check() (err error) {
+// validate parses the identity and verifies that its key, certificate and CAs
+// match.
+func (id *Identity) validate() (err error) {
 	if id.NodeID == "" || id.Server == "" || len(id.CAs) == 0 {
-		return errors.New("it lacks the node, the server or the CA")
+		return errors.New("node ID, server or CA is missing")
 	}
 	if id.pair, err = tls.X509KeyPair([]byte(id.Certificate), []byte(id.Key)); err != nil {
 		return fmt.Errorf("key and certificate: %w", err)
@@ -62,34 +65,41 @@ func (id *Identity) check() (err error) {
 		return fmt.Errorf("certificate: %w", err)
 	}
 	if id.leaf.Subject.CommonName != id.NodeID {
-		return fmt.Errorf("the certificate is of %s, not of %s", id.leaf.Subject.CommonName, id.NodeID)
+		return fmt.Errorf("certificate was issued to %s, not %s", id.leaf.Subject.CommonName, id.NodeID)
 	}
-	trusted, err := id.Trusted()
+	trusted, err := id.TrustStore()
 	if err != nil {
 		return err
 	}
 	if !slices.ContainsFunc(trusted.CAs, func(ca *x509.Certificate) bool { return id.leaf.CheckSignatureFrom(ca) == nil }) {
-		return errors.New("the certificate is not of the pinned CA, or of one that it vouches for")
+		return errors.New("certificate was not issued by a trusted CA")
 	}
+	id.trust = trusted
 	return nil
 }
 
-// WithCertificate is id with another key and its certificate; it is refused
-// unless the certificate is for that key and this node, from the pinned CA.
+// WithCertificate returns a copy of id with a new key and PEM certificate. It
+// fails unless a trusted CA issued the certificate for that key and this node.
 func (id *Identity) WithCertificate(key Key, certificate string) (*Identity, error) {
 	next := *id
 	next.Key, next.PreviousKey, next.Certificate = key.PEM, id.Key, certificate
-	if err := next.check(); err != nil {
-		return nil, fmt.Errorf("the certificate was refused: %w", err)
+	if err := next.validate(); err != nil {
+		return nil, fmt.Errorf("invalid certificate: %w", err)
 	}
 	return &next, nil
 }
 
-// TLS is the pair for the handshake.
+// TLS returns the client certificate and its key.
 func (id *Identity) TLS() tls.Certificate { return id.pair }
 
-// Open opens what was sealed to this node, also to the key that it had before:
-// what was sealed then may be read only now. The error is api.Invalid.
+// SigningKeys returns the keys that verify the server's signatures.
+func (id *Identity) SigningKeys() seal.Keys { return id.trust.Keys }
+
+// Pins returns the pins of the trusted CAs, newest first.
+func (id *Identity) Pins() []seal.Pin { return id.trust.Pins() }
+
+// Open decrypts data sealed to the node's current or previous key, since data
+// may arrive after a renewal. It returns [api.Invalid] if neither key works.
 func (id *Identity) Open(info seal.Info, sealed []byte) ([]byte, error) {
 	plaintext, err := open(id.Key, info, sealed)
 	if err != nil && id.PreviousKey != "" {
@@ -106,32 +116,33 @@ func open(key string, info seal.Info, sealed []byte) ([]byte, error) {
 	return seal.Open(seal.SealingKey(private), info, sealed)
 }
 
-// ValidUntil is the end of the certificate.
+// ValidUntil returns the certificate's expiry time.
 func (id *Identity) ValidUntil() time.Time { return id.leaf.NotAfter }
 
-// RenewAt is half of the certificate's life after its issue, give or take a
-// tenth of that half, so that a fleet that joined together does not renew
-// together. It is the same each time it is asked.
+// RenewAt returns when to renew the certificate: after 45% to 55% of its
+// lifetime, so that nodes that joined together do not renew together. The
+// result is fixed for a given certificate. backdate is how long NotBefore
+// precedes the time of issue.
 func (id *Identity) RenewAt(backdate time.Duration) time.Time {
 	issued := id.leaf.NotBefore.Add(backdate)
-	life := id.leaf.NotAfter.Sub(issued)
-	spread := sha256.Sum256(id.leaf.Raw)
-	part := float64(spread[0])/255*0.1 - 0.05
-	return issued.Add(time.Duration((0.5 + part) * float64(life)))
+	lifetime := id.leaf.NotAfter.Sub(issued)
+	hash := sha256.Sum256(id.leaf.Raw)
+	offset := float64(hash[0])/255*0.1 - 0.05
+	return issued.Add(time.Duration((0.5 + offset) * float64(lifetime)))
 }
 
-// Key is an identity key that was made here.
+// Key is a locally generated identity key.
 type Key struct {
 	PEM     string            `json:"key"`
-	Code    seal.ApprovalCode `json:"approval_code,omitempty"` // of a join, should it be asked for
+	Code    seal.ApprovalCode `json:"approval_code,omitempty"` // set only for join keys
 	private ed25519.PrivateKey
 }
 
-// NewKey makes one.
+// NewKey generates an Ed25519 key.
 func NewKey() (Key, error) {
 	_, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return Key{}, fmt.Errorf("make key: %w", err)
+		return Key{}, fmt.Errorf("generate key: %w", err)
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(private)
 	if err != nil {
@@ -140,19 +151,21 @@ func NewKey() (Key, error) {
 	return Key{PEM: string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})), private: private}, nil
 }
 
-// CSR asks for a certificate. It holds the public key and nothing else of use.
+// CSR returns a PEM certificate signing request that contains only the public
+// key.
 func (k Key) CSR() (string, error) {
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, k.private)
 	if err != nil {
-		return "", fmt.Errorf("make certificate request: %w", err)
+		return "", fmt.Errorf("create certificate request: %w", err)
 	}
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})), nil
 }
 
-// ApprovalHash is what the server may know of the code: its hash, bound to the key.
+// ApprovalHash returns the hash of the approval code, bound to the key. It is
+// sent to the server in place of the code.
 func (k Key) ApprovalHash() []byte { return k.Code.Hash(k.private.Public().(ed25519.PublicKey)) }
 
-// EncryptionKey is what others seal to the node with, as it travels.
+// EncryptionKey returns the encoded public key used to seal data to the node.
 func (k Key) EncryptionKey() []byte { return seal.SealingKey(k.private).PublicKey().Bytes() }
 
 func (k *Key) parse() (err error) {
@@ -179,27 +192,27 @@ func parseKey(text string) (ed25519.PrivateKey, error) {
 	return private, nil
 }
 
-// joining is a join under way: its key, kept so that the repeat after a lost
-// answer or a crash is recognised as the same join.
-type joining struct {
+// pendingJoin stores the key of a join in progress, so that the server
+// recognizes a retry after a lost response or a crash.
+type pendingJoin struct {
 	Key
 	TokenSHA256 string `json:"token_sha256"`
 }
 
-// JoinKey returns the key for a join with the token: the one of an earlier try
-// with the same token, else a new one, which is on disk before it is used.
-func (f *Dir) JoinKey(token string) (Key, error) {
+// JoinKey returns the key to use for joining with token. It reuses the key of
+// an earlier attempt with the same token, or generates and saves a new one.
+func (d *Dir) JoinKey(token string) (Key, error) {
 	sum := sha256.Sum256([]byte(token))
 	hash := hex.EncodeToString(sum[:])
-	var j joining
-	err := f.load(joiningFile, &j)
+	var j pendingJoin
+	err := d.load(pendingJoinFile, &j)
 	switch {
 	case err == nil && j.TokenSHA256 == hash && j.parse() == nil:
 		return j.Key, nil
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		// A half-written key was never used with success, so nothing hangs on it.
-		f.log.Warn("an unfinished join cannot be read and is begun anew", "err", err)
-		if err := f.quarantine(joiningFile, err); err != nil {
+		// No join has completed with this key, so it is safe to replace.
+		d.log.Warn("cannot read the pending join; starting over", "err", err)
+		if err := d.quarantine(pendingJoinFile, err); err != nil {
 			return Key{}, err
 		}
 	}
@@ -208,20 +221,21 @@ func (f *Dir) JoinKey(token string) (Key, error) {
 		return Key{}, err
 	}
 	key.Code = seal.NewApprovalCode()
-	return key, f.write(joiningFile, joining{key, hash})
+	return key, d.write(pendingJoinFile, pendingJoin{key, hash})
 }
 
-// CompleteJoin keeps a first identity, and drops what stood in its way.
-func (f *Dir) CompleteJoin(id *Identity) error {
-	if err := id.check(); err != nil {
-		return fmt.Errorf("the identity was refused: %w", err)
+// CompleteJoin saves the node's first identity and removes the pending join and
+// any revocation marker.
+func (d *Dir) CompleteJoin(id *Identity) error {
+	if err := id.validate(); err != nil {
+		return fmt.Errorf("invalid identity: %w", err)
 	}
-	if err := f.SaveIdentity(id); err != nil {
+	if err := d.SaveIdentity(id); err != nil {
 		return err
 	}
-	// In this order: while the mark stands the join must be repeatable.
-	for _, name := range []string{revokedFile, joiningFile} {
-		if err := os.Remove(f.Path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	// Order matters: the join must remain retryable while the marker exists.
+	for _, name := range []string{revokedFile, pendingJoinFile} {
+		if err := os.Remove(d.Path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("clear %s: %w", name, err)
 		}
 	}

@@ -8,18 +8,18 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Secrets are the secret sets that the node was given last, all of them.
+// Secrets holds all secret sets assigned to the node.
 type Secrets struct {
 	NodeID string          `json:"node_id"`
-	Seq    int64           `json:"seq"` // an older document is not taken
+	Seq    int64           `json:"seq"` // older documents are rejected
 	Cursor int64           `json:"cursor"`
 	Sets   []api.SecretSet `json:"sets"`
 }
 
-// Secrets reads them from the disk, which alone keeps them; nothing, where the
-// machine was another node then.
-func (f *Dir) Secrets(node string) (s Secrets, err error) {
-	err = f.load(secretsFile, &s)
+// Secrets reads the secret sets from disk; they are not cached in memory. The
+// result is empty if the file is missing or belongs to another node.
+func (d *Dir) Secrets(node string) (s Secrets, err error) {
+	err = d.load(secretsFile, &s)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
@@ -29,9 +29,9 @@ func (f *Dir) Secrets(node string) (s Secrets, err error) {
 	return s, err
 }
 
-// SaveSecrets puts s in place of what was there.
-func (f *Dir) SaveSecrets(s Secrets) error { return f.write(secretsFile, s) }
+// SaveSecrets replaces the stored secret sets.
+func (d *Dir) SaveSecrets(s Secrets) error { return d.write(secretsFile, s) }
 
-// DeleteSecrets leaves none: neither what was withdrawn nor what is damaged is put
-// aside.
-func (f *Dir) DeleteSecrets() error { return os.RemoveAll(f.Path(secretsFile)) }
+// DeleteSecrets removes the stored secret sets. They are never quarantined,
+// because that would leave a copy behind.
+func (d *Dir) DeleteSecrets() error { return os.RemoveAll(d.Path(secretsFile)) }

@@ -1,6 +1,6 @@
-// Package state is the agent's folder: who it is, and nothing it could make
-// anew by itself. Every file is whole or quarantined; none is ever replaced by
-// a default.
+// Package state manages the agent's state directory, which holds the node's
+// identity, secrets and cached configuration. Files are written atomically. A
+// corrupt identity is quarantined and never replaced automatically.
 package state
 
 import (
@@ -22,135 +22,137 @@ import (
 )
 
 const (
-	identityPrefix = "identity-"
-	joiningFile    = "joining.json"
-	revokedFile    = "revoked.json"
-	memoFile       = "memo.json"
-	secretsFile    = "secrets.json"
+	identityPrefix  = "identity-"
+	pendingJoinFile = "pending-join.json"
+	revokedFile     = "revoked.json"
+	cacheFile       = "cache.json"
+	secretsFile     = "secrets.json"
 )
 
-// ErrCorrupt says that there was an identity and none of its files is good any
-// more. The agent must not join anew by itself: the node is still somebody.
-var ErrCorrupt = errors.New("the identity of this node is damaged")
+// ErrCorrupt is returned when every identity file is corrupt. The agent must
+// not rejoin automatically, because the node still exists on the server.
+var ErrCorrupt = errors.New("node identity is corrupt")
 
-// Dir is the agent's state folder.
+// Dir is the agent's state directory.
 type Dir struct {
-	path   string
-	clock  func() time.Time
-	log    *slog.Logger
-	reader bool
+	path     string
+	clock    func() time.Time
+	log      *slog.Logger
+	readOnly bool
 }
 
-// Open makes the folder, 0700, and proves that it can be written: before a
-// token is spent for what could then not be kept.
+// Open creates the directory with mode 0700 if necessary. It verifies that the
+// directory is writable, so that a join token is not spent on an identity that
+// cannot be saved.
 func Open(path string, clock func() time.Time, log *slog.Logger) (*Dir, error) {
 	if err := durable.EnsurePrivateDir(path); err != nil {
-		return nil, fmt.Errorf("state folder: %w", err)
+		return nil, fmt.Errorf("state directory: %w", err)
 	}
 	return &Dir{path: path, clock: clock, log: log}, nil
 }
 
-// OpenReadOnly is Open for a reader beside a running agent: it changes nothing.
+// OpenReadOnly opens the directory for inspection while an agent may be
+// running. Reads do not quarantine files or fix permissions.
 func OpenReadOnly(path string, clock func() time.Time, log *slog.Logger) *Dir {
-	return &Dir{path: path, clock: clock, log: log, reader: true}
+	return &Dir{path: path, clock: clock, log: log, readOnly: true}
 }
 
-// RemoveTempFiles removes what an earlier process left half-written. Call it once no
-// other process can be writing.
-func (f *Dir) RemoveTempFiles() error {
-	if err := durable.RemoveTempFiles(f.path); err != nil {
-		return fmt.Errorf("state folder: %w", err)
+// RemoveTempFiles removes partial writes left by an earlier process. No other
+// process may be writing to the directory.
+func (d *Dir) RemoveTempFiles() error {
+	if err := durable.RemoveTempFiles(d.path); err != nil {
+		return fmt.Errorf("state directory: %w", err)
 	}
 	return nil
 }
 
-// Path is where name is, or would be.
-func (f *Dir) Path(name string) string { return filepath.Join(f.path, name) }
+// Path returns the path of the named file in the directory.
+func (d *Dir) Path(name string) string { return filepath.Join(d.path, name) }
 
-// Identity returns the newest good generation, nil where the node never
-// joined. Damaged ones are put aside; when none is left, the error is
-// ErrDamaged.
-func (f *Dir) Identity() (*Identity, error) {
-	names, err := f.generations()
+// Identity returns the newest valid identity, or nil if the node has not
+// joined. It quarantines corrupt generations and returns [ErrCorrupt] if no
+// valid one remains.
+func (d *Dir) Identity() (*Identity, error) {
+	names, err := d.generations()
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range slices.Backward(names) {
-		id, err := f.read(name)
+		id, err := d.read(name)
 		if err == nil {
 			return id, nil
 		}
-		if err := f.quarantine(name, err); err != nil {
+		if err := d.quarantine(name, err); err != nil {
 			return nil, err
 		}
 	}
-	damaged, err := f.list(func(name string) bool {
-		original, _, aside := strings.Cut(name, ".corrupt-")
-		return generation(original) > 0 && (aside || f.reader) // a reader has put nothing aside
+	corrupt, err := d.list(func(name string) bool {
+		original, _, quarantined := strings.Cut(name, ".corrupt-")
+		return generation(original) > 0 && (quarantined || d.readOnly) // read-only mode leaves corrupt files in place
 	})
-	if err != nil || len(damaged) == 0 {
+	if err != nil || len(corrupt) == 0 {
 		return nil, err
 	}
-	return nil, fmt.Errorf("%w: %s; put a good copy back under its own name, or join again with "+
-		"`beckon-agent join` and a new token (made with --replaces and this node's name)", ErrCorrupt, f.Path(damaged[len(damaged)-1]))
+	return nil, fmt.Errorf("%w: %s; restore a valid copy under its original name, or join again with "+
+		"`beckon-agent join` and a new token (created with --replaces and this node's name)", ErrCorrupt, d.Path(corrupt[len(corrupt)-1]))
 }
 
 // generations lists the names of identity files, oldest first.
-func (f *Dir) generations() (names []string, err error) {
-	names, err = f.list(func(name string) bool { return generation(name) > 0 })
+func (d *Dir) generations() (names []string, err error) {
+	names, err = d.list(func(name string) bool { return generation(name) > 0 })
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(generation(a), generation(b)) })
 	return names, err
 }
 
-// generation is the number in an identity file's name; 0 for any other file, a
-// copy that somebody made beside it included.
+// generation returns the number in an identity file's name, or 0 for any other
+// file, such as a backup copy.
 func generation(name string) int {
-	text, ours := strings.CutPrefix(name, identityPrefix)
-	text, whole := strings.CutSuffix(text, ".json")
+	text, hasPrefix := strings.CutPrefix(name, identityPrefix)
+	text, hasSuffix := strings.CutSuffix(text, ".json")
 	n, err := strconv.Atoi(text)
-	if !ours || !whole || err != nil {
+	if !hasPrefix || !hasSuffix || err != nil {
 		return 0
 	}
 	return max(n, 0)
 }
 
-func (f *Dir) list(wanted func(name string) bool) (names []string, err error) {
-	entries, err := os.ReadDir(f.path) // sorted
+func (d *Dir) list(match func(name string) bool) (names []string, err error) {
+	entries, err := os.ReadDir(d.path) // sorted
 	if err != nil {
-		return nil, fmt.Errorf("read state folder: %w", err)
+		return nil, fmt.Errorf("read state directory: %w", err)
 	}
 	for _, e := range entries {
-		if wanted(e.Name()) {
+		if match(e.Name()) {
 			names = append(names, e.Name())
 		}
 	}
 	return names, nil
 }
 
-func (f *Dir) read(name string) (*Identity, error) {
+func (d *Dir) read(name string) (*Identity, error) {
 	id := new(Identity)
-	if err := f.load(name, id); err != nil {
+	if err := d.load(name, id); err != nil {
 		return nil, err
 	}
-	return id, id.check()
+	return id, id.validate()
 }
 
-// load reads a file that must be ours alone. One that others may read is
-// tightened; another user's is refused, but shown to a reader.
-func (f *Dir) load(name string, into any) error {
-	path := f.Path(name)
+// load decodes a private JSON file. Unless the directory is read-only, it
+// rejects a file owned by another user and tightens loose permissions.
+func (d *Dir) load(name string, v any) error {
+	path := d.Path(name)
 	info, err := os.Lstat(path)
 	if err != nil {
 		return err
 	}
 	if !info.Mode().IsRegular() {
-		return fmt.Errorf("%s is not a plain file", path)
+		return fmt.Errorf("%s is not a regular file", path)
 	}
-	if stat, ok := info.Sys().(*syscall.Stat_t); ok && int(stat.Uid) != os.Geteuid() && !f.reader {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && int(stat.Uid) != os.Geteuid() && !d.readOnly {
 		return fmt.Errorf("%s belongs to user %d and this agent runs as %d", path, stat.Uid, os.Geteuid())
 	}
-	if info.Mode().Perm()&0o077 != 0 && !f.reader {
-		f.log.Warn("file was open to others; tightened to 0600", "path", path, "mode", info.Mode().Perm().String())
+	if info.Mode().Perm()&0o077 != 0 && !d.readOnly {
+		d.log.Warn("file was accessible to other users; tightened to 0600", "path", path, "mode", info.Mode().Perm().String())
 		if err := os.Chmod(path, 0o600); err != nil {
 			return fmt.Errorf("tighten %s: %w", path, err)
 		}
@@ -159,28 +161,29 @@ func (f *Dir) load(name string, into any) error {
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal(data, into); err != nil {
+	if err := json.Unmarshal(data, v); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
 	return nil
 }
 
-func (f *Dir) quarantine(name string, cause error) error {
-	if f.reader {
-		f.log.Error("damaged file", "path", f.Path(name), "err", cause)
+func (d *Dir) quarantine(name string, cause error) error {
+	if d.readOnly {
+		d.log.Error("corrupt state file", "path", d.Path(name), "err", cause)
 		return nil
 	}
-	moved, err := durable.Quarantine(f.Path(name), f.clock())
+	moved, err := durable.Quarantine(d.Path(name), d.clock())
 	if err != nil {
-		return fmt.Errorf("put damaged %s aside: %w", f.Path(name), err)
+		return fmt.Errorf("quarantine %s: %w", d.Path(name), err)
 	}
-	f.log.Error("damaged file put aside", "path", f.Path(name), "as", moved, "err", cause)
+	d.log.Error("quarantined corrupt state file", "path", d.Path(name), "moved_to", moved, "err", cause)
 	return nil
 }
 
-// SaveIdentity writes a new generation. The older ones stay until Settle.
-func (f *Dir) SaveIdentity(id *Identity) error {
-	names, err := f.generations()
+// SaveIdentity writes a new generation. Older ones remain until
+// [Dir.PruneIdentities].
+func (d *Dir) SaveIdentity(id *Identity) error {
+	names, err := d.generations()
 	if err != nil {
 		return err
 	}
@@ -188,35 +191,36 @@ func (f *Dir) SaveIdentity(id *Identity) error {
 	if len(names) > 0 {
 		next += generation(names[len(names)-1])
 	}
-	return f.write(fmt.Sprintf("%s%06d.json", identityPrefix, next), id)
+	return d.write(fmt.Sprintf("%s%06d.json", identityPrefix, next), id)
 }
 
-// PruneIdentities removes the older generations, once the newest has worked.
-func (f *Dir) PruneIdentities() error {
-	names, err := f.generations()
+// PruneIdentities removes all but the newest generation. Call it after the
+// server has accepted that generation.
+func (d *Dir) PruneIdentities() error {
+	names, err := d.generations()
 	if err != nil {
 		return err
 	}
 	for _, name := range names[:max(len(names)-1, 0)] {
-		if err := os.Remove(f.Path(name)); err != nil {
+		if err := os.Remove(d.Path(name)); err != nil {
 			return fmt.Errorf("remove old identity: %w", err)
 		}
 	}
 	return nil
 }
 
-func (f *Dir) write(name string, v any) error {
+func (d *Dir) write(name string, v any) error {
 	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", name, err)
 	}
-	if err := durable.Write(f.Path(name), append(data, '\n'), 0o600); err != nil {
-		return fmt.Errorf("write %s: %w", f.Path(name), err)
+	if err := durable.Write(d.Path(name), append(data, '\n'), 0o600); err != nil {
+		return fmt.Errorf("write %s: %w", d.Path(name), err)
 	}
 	return nil
 }
 
-// Revocation marks a node that was shut out.
+// Revocation is the marker that records that the node was revoked.
 type Revocation struct {
 	NodeID string    `json:"node_id"`
 	Name   string    `json:"name,omitempty"`
@@ -224,68 +228,71 @@ type Revocation struct {
 	At     time.Time `json:"at"`
 }
 
-// AppliesTo reports whether the mark is of this identity. A process that was shut
-// out may leave its mark after another join of the machine: that one is good.
+// AppliesTo reports whether the marker revokes id. A revoked agent may write
+// its marker after the machine has joined again, which does not affect the new
+// identity. A nil marker revokes nothing.
 func (r *Revocation) AppliesTo(id *Identity) bool {
 	return r != nil && (id == nil || r.NodeID == "" || r.NodeID == id.NodeID)
 }
 
-// Revoke keeps that the node was shut out, so that a restart does not ask
-// again; and its id, for a later join of this machine. Its keys go, and with
-// them what only they could open. A machine that has left is nobody, and stays so.
-func (f *Dir) Revoke(node string) error {
-	if err := f.DeleteSecrets(); err != nil {
-		return fmt.Errorf("forget secrets: %w", err)
+// Revoke deletes the node's keys and secrets and writes a marker. The marker
+// stops a restarted agent from contacting the server and supplies the prior
+// node ID to a later join. No marker is written if the machine has left the
+// cluster.
+func (d *Dir) Revoke(node string) error {
+	if err := d.DeleteSecrets(); err != nil {
+		return fmt.Errorf("delete secrets: %w", err)
 	}
-	id, err := f.Identity()
+	id, err := d.Identity()
 	if err == nil && id == nil {
 		return nil
 	}
-	mark := Revocation{NodeID: node, At: f.clock().UTC()}
-	ours := err == nil && id.NodeID == node // it may be somebody else by now
-	if ours {
-		mark.Name, mark.Server = id.Name, id.Server
+	marker := Revocation{NodeID: node, At: d.clock().UTC()}
+	sameNode := err == nil && id.NodeID == node // the machine may have joined again
+	if sameNode {
+		marker.Name, marker.Server = id.Name, id.Server
 	}
-	if err := f.write(revokedFile, mark); err != nil || !ours {
+	if err := d.write(revokedFile, marker); err != nil || !sameNode {
 		return err
 	}
-	if id, err := f.Identity(); err == nil && id == nil { // it has left in this moment
-		return f.Reset()
+	if id, err := d.Identity(); err == nil && id == nil { // raced with a leave
+		return d.Reset()
 	}
-	return f.dropIdentity()
+	return d.removeIdentities()
 }
 
-// Revocation returns the mark, or nil. A damaged one still is one.
-func (f *Dir) Revocation() (*Revocation, error) {
+// Revocation returns the revocation marker, or nil if there is none. A corrupt
+// marker still counts as a revocation.
+func (d *Dir) Revocation() (*Revocation, error) {
 	r := new(Revocation)
-	err := f.load(revokedFile, r)
+	err := d.load(revokedFile, r)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
-		f.log.Warn("the revoked mark cannot be read", "path", f.Path(revokedFile), "err", err)
+		d.log.Warn("cannot read revocation marker", "path", d.Path(revokedFile), "err", err)
 	}
 	return r, nil
 }
 
-// Reset takes away what belonged to a node that was shut out, what was put
-// aside included, but for the journal, whose epoch is the machine's.
-func (f *Dir) Reset() error {
-	return f.dropIdentity(revokedFile, joiningFile, memoFile, secretsFile)
+// Reset removes the node's state, including quarantined identities. It retains
+// the journal, whose epoch belongs to the machine.
+func (d *Dir) Reset() error {
+	return d.removeIdentities(revokedFile, pendingJoinFile, cacheFile, secretsFile)
 }
 
-// dropIdentity removes every generation, and more.
-func (f *Dir) dropIdentity(more ...string) error {
-	names, err := f.list(func(name string) bool {
+// removeIdentities removes every identity generation and the extra files.
+func (d *Dir) removeIdentities(extra ...string) error {
+	names, err := d.list(func(name string) bool {
 		original, _, _ := strings.Cut(name, ".corrupt-")
 		return generation(original) > 0
 	})
 	if err != nil {
 		return err
 	}
-	for _, name := range append(names, more...) {
-		if err := os.RemoveAll(f.Path(name)); err != nil {
-			return fmt.Errorf("forget old identity: %w", err)
+	for _, name := range append(names, extra...) {
+		if err := os.RemoveAll(d.Path(name)); err != nil {
+			return fmt.Errorf("remove identity: %w", err)
 		}
 	}
 	return nil

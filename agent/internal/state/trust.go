@@ -7,8 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Trusted is what the node holds against all that claims to come from its server.
-func (id *Identity) Trusted() (t seal.TrustStore, err error) {
+// TrustStore returns the CAs and signing keys that authenticate the server.
+func (id *Identity) TrustStore() (t seal.TrustStore, err error) {
 	t.Generation = id.TrustGeneration
 	for _, text := range id.CAs {
 		ca, err := seal.ParseCertificate(text)
@@ -21,25 +21,28 @@ func (id *Identity) Trusted() (t seal.TrustStore, err error) {
 	return t, err
 }
 
-// HasCurrentTrust reports whether the node trusts what that trust document says, and has a
-// certificate of its newest CA.
+// HasCurrentTrust reports whether the identity is at the given trust generation
+// and has a certificate from the newest CA.
 func (id *Identity) HasCurrentTrust(generation int64) bool {
-	t, err := id.Trusted()
+	t, err := id.TrustStore()
 	return err == nil && id.TrustGeneration == generation && id.leaf.CheckSignatureFrom(t.CAs[0]) == nil
 }
 
-// SetTrust has the node trust what a verified trust document says.
+// SetTrust adopts the CAs and signing certificates of a verified trust
+// document.
 func (id *Identity) SetTrust(t seal.TrustStore, doc api.TrustDocument) {
+	id.trust = t
 	id.TrustGeneration, id.CAs, id.SigningCertificates = t.Generation, nil, doc.SigningCertificates
 	for _, ca := range t.CAs {
 		id.CAs = append(id.CAs, seal.EncodeCertificate(ca))
 	}
 }
 
-// WithTrust is id with what a trust document says that its own keys vouch for. Its
-// certificate may be of a CA that is trusted no more: give it another one.
+// WithTrust verifies a trust document with id's current keys and returns a copy
+// of id that adopts it. The certificate's CA may no longer be trusted, so the
+// caller must follow up with [Identity.WithCertificate].
 func (id *Identity) WithTrust(e api.Envelope) (*Identity, error) {
-	t, err := id.Trusted()
+	t, err := id.TrustStore()
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,42 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/beckon-fleet/beckon/agent/internal/enroll"
+)
+
+// JoinOptions holds the server URL, token, CA pin and labels for [Join].
+type JoinOptions = enroll.JoinOptions
+
+// JoinResult describes the node after [Join].
+type JoinResult = enroll.JoinResult
+
+// Join registers the machine as a node. If it has already joined and Rejoin is not
+// set, Join neither contacts the server nor spends the token.
+//
+// It returns an *api.Error if the server rejects the join and a *client.PinError if
+// the server's CA does not match the pin. Transient errors are retried until ctx is
+// done. See PROTOCOL.md, "Join".
+func Join(ctx context.Context, cfg Config, opts JoinOptions) (JoinResult, error) {
+	cfg, err := cfg.withDefaults()
+	if err != nil {
+		return JoinResult{}, err
+	}
+	return enroll.Join(ctx, cfg.enrollConfig(), opts)
+}
+
+// ApproveCommand returns the command that an operator runs to approve a node.
+func ApproveCommand(node, code string) string { return enroll.ApproveCommand(node, code) }
+
+// Leave removes the node from the cluster, deletes its identity and returns its
+// name. A running agent stops at its next request.
+//
+// Unless force is set, Leave returns api.WorkloadsRunning while instances are
+// running. Nothing is deleted if the server is unreachable. See PROTOCOL.md, "Leave".
+func Leave(ctx context.Context, cfg Config, force bool) (name string, err error) {
+	if cfg, err = cfg.withDefaults(); err != nil {
+		return "", err
+	}
+	return enroll.Leave(ctx, cfg.enrollConfig(), force)
+}

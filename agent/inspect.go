@@ -1,0 +1,36 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/beckon-fleet/beckon/agent/internal/doctor"
+	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// Status describes a node and its agent.
+type Status = status.Status
+
+// ReadStatus returns the node's status, whether or not its agent is running. It
+// returns [ErrNotJoined] if there is no identity.
+func ReadStatus(cfg Config) (Status, error) {
+	cfg, err := cfg.withDefaults()
+	if err != nil {
+		return Status{}, err
+	}
+	return status.Read(cfg.StateDir, cfg.Log)
+}
+
+// DoctorOptions overrides the server URL, CA pin and stream duration for [Diagnose].
+type DoctorOptions = doctor.Options
+
+// Diagnose checks the machine and its network path to the server, and uploads the
+// findings if it can. It changes no local state and may run alongside the agent.
+// A failed check is a finding; an error means that the arguments are invalid.
+func Diagnose(ctx context.Context, cfg Config, opts DoctorOptions) (api.Diagnosis, error) {
+	cfg, err := cfg.withDefaults()
+	if err != nil {
+		return api.Diagnosis{}, err
+	}
+	return doctor.Diagnose(ctx, cfg.doctorConfig(), opts)
+}

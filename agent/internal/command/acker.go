@@ -1,0 +1,44 @@
+package command
+
+import (
+	"context"
+
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
+)
+
+// Acker acknowledges commands for the dispatcher. See PROTOCOL.md, "Acknowledgement".
+type Acker struct {
+	node *state.Node
+	link *link.Link
+}
+
+// NewAcker returns an Acker.
+func NewAcker(node *state.Node, l *link.Link) *Acker { return &Acker{node: node, link: l} }
+
+// Ack requests permission to run a command and returns its decrypted secrets. If
+// they cannot be decrypted it returns [api.Internal], so that the ack is retried.
+//
+// Ack blocks until the node is approved, because the journal may hold commands
+// from the machine's previous identity.
+func (a *Acker) Ack(ctx context.Context, commandID string) ([]api.SecretSet, error) {
+	if err := a.node.WaitApproved(ctx); err != nil {
+		return nil, err
+	}
+	res, err := link.Call(ctx, a.link, api.Ack, api.AckRequest{ID: commandID}, 0)
+	if err != nil || len(res.Sealed) == 0 {
+		return nil, err
+	}
+	id := a.node.Identity()
+	plaintext, err := id.Open(seal.CommandInfo(id.NodeID, commandID), res.Sealed)
+	if err != nil {
+		return nil, api.Errorf(api.Internal, "cannot decrypt the command's secrets").WithCause(err)
+	}
+	var secrets api.SecretSets
+	if api.Unmarshal(plaintext, &secrets) != nil { // the error could quote a secret
+		return nil, api.Errorf(api.Internal, "the command's secrets are malformed")
+	}
+	return secrets.Sets, nil
+}

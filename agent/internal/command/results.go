@@ -1,0 +1,82 @@
+package command
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/journal"
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/report"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/fault"
+)
+
+// ResultSenderConfig holds the dependencies of a ResultSender.
+type ResultSenderConfig struct {
+	Interval  time.Duration // check the journal this often even without a wakeup
+	Wakeup    loop.Signal   // notified when the journal has a result to send
+	Journal   *journal.Journal
+	Events    *report.Events
+	Heartbeat *status.HeartbeatTrigger
+	Link      *link.Link
+	Runner    *loop.Runner
+	Log       *slog.Logger
+}
+
+// ResultSender delivers journaled results in order, including those left by an
+// earlier process. See PROTOCOL.md, "Result".
+type ResultSender struct {
+	cfg ResultSenderConfig
+}
+
+// NewResultSender returns a ResultSender.
+func NewResultSender(cfg ResultSenderConfig) *ResultSender { return &ResultSender{cfg: cfg} }
+
+// Run sends results until ctx is done or the node is revoked.
+func (s *ResultSender) Run(ctx context.Context) error {
+	return s.cfg.Runner.Run(ctx, "results", s.cfg.Wakeup, s.step)
+}
+
+// Resend sends the results of the given commands again, if they are journaled.
+func (s *ResultSender) Resend(commandIDs []string) error {
+	found, err := s.cfg.Journal.RequeueResults(commandIDs)
+	if found {
+		s.cfg.Wakeup.Notify()
+	}
+	return err
+}
+
+func (s *ResultSender) step(ctx context.Context) (time.Duration, error) {
+	unsent, err := s.cfg.Journal.List(journal.Finished)
+	if err != nil {
+		return 0, err
+	}
+	for _, e := range unsent {
+		_, err := link.Call(ctx, s.cfg.Link, api.PostResult, api.ResultRequest{ID: e.ID, Result: *e.Result}, 0)
+		switch {
+		case err == nil:
+			fault.At("result sent")
+		case retry.IsRejected(err): // for example, the server already has a different result
+			s.cfg.Log.Error("the server rejected a result", "command", e.ID, "status", e.Result.Status, "err", err)
+		case retry.IsTooLarge(err):
+			// A result cannot be split, and an unauthenticated response must not
+			// cause any of it to be discarded.
+			s.cfg.Events.RecordTooLarge("the result of command " + e.ID)
+			return 0, err
+		default:
+			return 0, err
+		}
+		if err := s.cfg.Journal.Confirm(e.ID); err != nil {
+			return 0, err
+		}
+		fault.At("result confirmed")
+	}
+	if len(unsent) > 0 {
+		s.cfg.Heartbeat.RequestHello() // results change the list of active deployments
+	}
+	return s.cfg.Interval, nil
+}

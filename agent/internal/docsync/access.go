@@ -1,0 +1,31 @@
+package docsync
+
+import (
+	"github.com/beckon-fleet/beckon/agent/internal/access"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
+)
+
+// NewAccessSyncer returns the Syncer that supplies service with the SSH access
+// list. See PROTOCOL.md, "SSH access".
+func NewAccessSyncer(cfg Config, service *access.Service) *Syncer {
+	s := &accessStore{node: cfg.Node, service: service}
+	return newSyncer(cfg, "access", api.GetAccess, seal.TagAccess, s)
+}
+
+type accessStore struct {
+	node    *state.Node
+	service *access.Service
+}
+
+func (s *accessStore) load() (seq int64, cursor string) {
+	return s.node.Cached().AccessSeq, s.service.Cursor()
+}
+
+func (s *accessStore) apply(e api.Envelope) (cursor string, err error) {
+	if cursor, err = s.service.Apply(e); err == nil {
+		s.node.UpdateCached(func(c *state.CachedState) { c.AccessSeq = e.Seq })
+	}
+	return cursor, err
+}

@@ -1,0 +1,66 @@
+package docsync
+
+import (
+	"log/slog"
+
+	"github.com/beckon-fleet/beckon/agent/internal/metrics"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
+)
+
+// NewConfigSyncer returns the Syncer for the node's configuration. If level is not
+// nil, it is set to the configured log level, starting with the cached one. See
+// PROTOCOL.md, "Configuration".
+func NewConfigSyncer(
+	cfg Config, level *slog.LevelVar, trigger *status.HeartbeatTrigger, sampler *metrics.Sampler,
+) *Syncer {
+	s := &configStore{node: cfg.Node, log: cfg.Log, level: level, heartbeat: trigger, sampler: sampler}
+	s.setLogLevel(cfg.Node.Cached().Config.LogLevel)
+	return newSyncer(cfg, "config", api.GetConfig, seal.TagConfig, s)
+}
+
+type configStore struct {
+	node      *state.Node
+	log       *slog.Logger
+	level     *slog.LevelVar
+	heartbeat *status.HeartbeatTrigger
+	sampler   *metrics.Sampler
+}
+
+func (s *configStore) load() (seq int64, cursor string) {
+	cached := s.node.Cached()
+	return cached.ConfigSeq, cached.Config.Digest
+}
+
+func (s *configStore) apply(e api.Envelope) (cursor string, err error) {
+	var next api.Config
+	if err := api.Unmarshal([]byte(e.Data), &next); err != nil {
+		return "", api.Errorf(api.Invalid, "invalid config document: %v", err)
+	}
+	if len(next.Dropped) > 0 {
+		s.log.Warn("ignoring unsupported config fields", "fields", next.Dropped)
+	}
+	prev := s.node.Cached().Config
+	s.node.UpdateCached(func(c *state.CachedState) { c.ConfigSeq, c.Config = e.Seq, next })
+	if next.Digest != prev.Digest {
+		s.log.Info("configuration updated", "config", e.Data)
+		s.setLogLevel(next.LogLevel)
+		s.heartbeat.Wakeup.Notify() // report the new digest
+	}
+	if next.MetricsIntervalS != prev.MetricsIntervalS {
+		s.sampler.Reschedule()
+	}
+	return next.Digest, nil
+}
+
+func (s *configStore) setLogLevel(level api.LogLevel) {
+	if s.level == nil {
+		return
+	}
+	levels := map[api.LogLevel]slog.Level{
+		api.LogDebug: slog.LevelDebug, api.LogWarn: slog.LevelWarn, api.LogError: slog.LevelError,
+	}
+	s.level.Set(levels[level]) // the zero value is slog.LevelInfo
+}

@@ -1,0 +1,152 @@
+// Package docsync keeps the node's copies of three signed documents up to date:
+// its configuration, its secret sets and its SSH access list. See PROTOCOL.md,
+// "Envelopes" and "Cursors".
+package docsync
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/report"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
+)
+
+// Config holds the dependencies common to all Syncers.
+type Config struct {
+	Interval time.Duration // refetch this often even if the cursor is unchanged
+	Node     *state.Node
+	Events   *report.Events
+	Link     *link.Link
+	Runner   *loop.Runner
+	Log      *slog.Logger
+}
+
+// A store holds the local copy of one document.
+type store interface {
+	// load returns the sequence number and cursor of the saved copy, if any.
+	load() (seq int64, cursor string)
+	// apply stores a verified document and returns its cursor. An *api.Error means
+	// that the document is invalid; any other error is retried.
+	apply(api.Envelope) (cursor string, err error)
+}
+
+type endpoint = api.Endpoint[api.DocumentRequest, api.Envelope]
+
+// Syncer fetches one document periodically and whenever its cursor changes. One
+// goroutine drives it, by calling either Run or Sync.
+type Syncer struct {
+	cfg      Config
+	name     string
+	endpoint endpoint
+	tag      seal.Tag
+	store    store
+	wakeup   loop.Signal
+
+	seq       int64 // of the newest document applied
+	fetchedAt time.Time
+	throttle  loop.Throttle
+
+	mu      sync.Mutex
+	cursor  string // of the last fetch
+	pending string // a different cursor observed since, or ""
+}
+
+func newSyncer(cfg Config, name string, e endpoint, tag seal.Tag, store store) *Syncer {
+	s := &Syncer{cfg: cfg, name: name, endpoint: e, tag: tag, store: store, wakeup: loop.NewSignal()}
+	s.seq, s.cursor = store.load()
+	return s
+}
+
+// Run syncs the document until ctx is done or the node is revoked.
+func (s *Syncer) Run(ctx context.Context) error {
+	return s.cfg.Runner.Run(ctx, s.name, s.wakeup, s.step)
+}
+
+func (s *Syncer) step(ctx context.Context) (time.Duration, error) {
+	if err := s.Sync(ctx); err != nil {
+		return 0, err
+	}
+	s.throttle.Wait(ctx)
+	return s.cfg.Interval, nil
+}
+
+// ObserveCursor marks the document as stale if cursor differs from the last one
+// fetched, and reports whether it did. It is safe for concurrent use.
+func (s *Syncer) ObserveCursor(cursor string) (stale bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if cursor == "" || cursor == s.cursor {
+		return false
+	}
+	s.pending = cursor
+	s.wakeup.Notify()
+	return true
+}
+
+// Sync fetches the document if it is stale or the refetch interval has passed.
+// An invalid document is reported as a node event, not as an error.
+func (s *Syncer) Sync(ctx context.Context) error {
+	s.mu.Lock()
+	pending := s.pending
+	s.mu.Unlock()
+	if pending == "" && time.Since(s.fetchedAt) < s.cfg.Interval {
+		return nil
+	}
+	cursor, err := s.fetch(ctx)
+	if err != nil {
+		return err
+	}
+	s.fetchedAt = time.Now()
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cursor = cmp.Or(cursor, pending, s.cursor)
+	if s.pending == pending || s.pending == s.cursor { // otherwise it changed during the fetch
+		s.pending = ""
+	}
+	return nil
+}
+
+// fetch downloads and applies the document. The cursor is empty if the document
+// is unavailable or invalid.
+func (s *Syncer) fetch(ctx context.Context) (cursor string, err error) {
+	envelope, err := link.Call(ctx, s.cfg.Link, s.endpoint, api.DocumentRequest{After: s.seq}, 0)
+	if retry.IsRejected(err) { // for example, by an older server
+		s.cfg.Log.Debug("the server does not provide this document", "document", s.name, "err", err)
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	cursor, err = s.verifyAndApply(envelope)
+	if _, invalid := errors.AsType[*api.Error](err); invalid {
+		s.cfg.Log.Error(s.name+" document rejected", "seq", envelope.Seq, "err", err)
+		s.cfg.Events.Record(s.name+"_refused", err.Error())
+		return "", nil
+	}
+	return cursor, err
+}
+
+// verifyAndApply rejects documents that are forged, replayed or for another node.
+func (s *Syncer) verifyAndApply(e api.Envelope) (cursor string, err error) {
+	if err := seal.Verify(e, s.tag, s.cfg.Node.ID(), s.cfg.Node.SigningKeys()); err != nil {
+		return "", err
+	}
+	if e.Seq <= s.seq {
+		return "", api.Errorf(api.SignatureInvalid,
+			"replayed %s document: sequence number %d is not newer than %d", s.name, e.Seq, s.seq)
+	}
+	if cursor, err = s.store.apply(e); err == nil {
+		s.seq = e.Seq
+	}
+	return cursor, err
+}

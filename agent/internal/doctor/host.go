@@ -1,0 +1,68 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+
+	"github.com/beckon-fleet/beckon/agent/internal/docker"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+)
+
+// checkStateDir loads the identity, which supplies the default server and pins, and
+// checks that the directory is writable. It returns the saved network settings.
+func (c *checker) checkStateDir() state.NetworkSettings {
+	const check = "state directory"
+	_, err := os.Stat(c.cfg.StateDir)
+	if errors.Is(err, fs.ErrNotExist) {
+		c.warn(check, c.cfg.StateDir+" does not exist", "join the cluster, or specify the directory with --state")
+		return state.NetworkSettings{}
+	}
+	dir := state.OpenReadOnly(c.cfg.StateDir, c.cfg.Clock, c.cfg.Log)
+	if err == nil {
+		c.id, err = dir.Identity()
+	}
+	if err != nil {
+		c.fail(check, err, "run this command as the agent's user")
+		return state.NetworkSettings{}
+	}
+	if c.id == nil {
+		c.warn(check, c.cfg.StateDir+" contains no identity", "join the cluster")
+		return state.NetworkSettings{}
+	}
+	if len(c.pins) == 0 {
+		c.pins = c.id.Pins()
+	}
+	cached, err := dir.LoadCachedState(c.id.NodeID)
+	c.server = cmp.Or(c.server, cached.Server, c.id.Server)
+	c.passOrFail(check, errors.Join(err, probeWrite(c.cfg.StateDir)), "node "+c.id.Name+" ("+c.id.NodeID+")",
+		"free some disk space, or run this command as the agent's user")
+	return c.id.Network
+}
+
+// probeWrite writes and removes a file in dir. The file needs content, because an
+// empty one can be created on a full disk.
+func probeWrite(dir string) error {
+	f, err := os.CreateTemp(dir, ".tmp-doctor-")
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(make([]byte, 4096))
+	return errors.Join(err, f.Close(), os.RemoveAll(f.Name()))
+}
+
+func (c *checker) checkDocker(ctx context.Context) {
+	var version string
+	engine, err := docker.New(c.cfg.Docker, c.network.Link.Dial)
+	if err == nil {
+		version, err = engine.Version(ctx)
+		err = errors.Join(err, engine.Close())
+	}
+	if err != nil {
+		c.warn("docker", "apps can run only as processes: "+err.Error(), "")
+		return
+	}
+	c.pass("docker", "version "+version)
+}

@@ -1,0 +1,54 @@
+package enroll
+
+import (
+	"context"
+	"errors"
+	"os"
+
+	"github.com/beckon-fleet/beckon/agent/internal/access"
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// Leave removes the node from the cluster, deletes its identity and returns its
+// name. See PROTOCOL.md, "Leave".
+func Leave(ctx context.Context, cfg Config, force bool) (name string, err error) {
+	dir, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)
+	if err != nil {
+		return "", err
+	}
+	id, err := dir.Identity()
+	if err != nil {
+		return "", err
+	}
+	if id == nil {
+		return resetRevoked(dir)
+	}
+	node, err := state.LoadNode(dir, id)
+	if err != nil {
+		return "", err
+	}
+	network, err := cfg.Network.Resolve(id.Network, os.Getenv)
+	if err != nil {
+		return "", err
+	}
+	l := network.TemporaryLink(node.Server(), id, id.Pins())
+	defer l.Close()
+	_, err = link.Call(ctx, l, api.Leave, api.LeaveRequest{Force: force}, 0)
+	// The node is already revoked if the response to an earlier attempt was lost.
+	if err != nil && !errors.Is(err, api.NodeRevoked) {
+		return "", err
+	}
+	return id.Name, errors.Join(dir.Reset(), access.RemoveSnapshot(localapi.PublicDirFor(cfg.StateDir)))
+}
+
+// resetRevoked clears the state of a node that the server has already revoked.
+func resetRevoked(dir *state.Dir) (name string, err error) {
+	revoked, err := dir.Revocation()
+	if err != nil || revoked == nil {
+		return "", errors.Join(err, state.ErrNotJoined)
+	}
+	return revoked.Name, dir.Reset()
+}

@@ -1,0 +1,143 @@
+package enroll
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// rotationSpread is the period over which a fleet renews after a CA rotation.
+const rotationSpread = 30 * time.Second
+
+// Renewer renews the node's certificate and adopts new CAs. See PROTOCOL.md,
+// "Certificate renewal" and "CA rotation".
+//
+// It has no timer, because a long timer does not advance while the machine is
+// suspended. The heartbeat loop calls it instead. Only ObserveCursor may be
+// called from other goroutines.
+type Renewer struct {
+	node   *state.Node
+	link   *link.Link
+	runner *loop.Runner
+	jitter *retry.Jitter
+	log    *slog.Logger
+
+	failures int // consecutive
+	retryAt  time.Time
+
+	mu       sync.Mutex
+	cursor   int64     // last trust cursor observed
+	rotateAt time.Time // when to adopt that trust generation; zero if up to date
+}
+
+// NewRenewer returns a Renewer that installs new certificates in node and l.
+func NewRenewer(node *state.Node, l *link.Link, runner *loop.Runner, jitter *retry.Jitter, log *slog.Logger) *Renewer {
+	return &Renewer{node: node, link: l, runner: runner, jitter: jitter, log: log}
+}
+
+// ObserveCursor schedules an early renewal if the trust generation has changed.
+// It does so once per change, so that a rejected document is not fetched forever.
+func (r *Renewer) ObserveCursor(cursor int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if cursor == r.cursor {
+		return
+	}
+	justStarted := r.cursor == 0
+	r.cursor = cursor
+	switch {
+	case r.node.Identity().HasCurrentTrust(cursor):
+	case justStarted:
+		r.rotateAt = time.Now()
+	default:
+		r.rotateAt = time.Now().Add(r.jitter.UpTo(rotationSpread))
+	}
+}
+
+// RenewIfDue renews the certificate if half its lifetime has passed or the CA was
+// rotated. A failure is logged and retried, with backoff, by a later call.
+func (r *Renewer) RenewIfDue(ctx context.Context) {
+	if !r.due() || time.Now().Before(r.retryAt) {
+		return
+	}
+	err := r.Renew(ctx)
+	if err == nil || ctx.Err() != nil {
+		r.failures = 0
+		return
+	}
+	r.failures++
+	delay := r.jitter.Backoff(err, r.failures)
+	r.retryAt = time.Now().Add(delay)
+	if r.failures == 1 || r.failures%10 == 0 {
+		r.log.Warn("certificate renewal failed; retrying",
+			"failures", r.failures, "retry_in", delay.Round(time.Second).String(),
+			"valid_until", r.node.Identity().ValidUntil(), "err", err)
+	}
+}
+
+func (r *Renewer) due() bool {
+	if !r.link.Now().Before(r.node.Identity().RenewAt(api.Backdate)) {
+		return true
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.rotateAt.IsZero() && !time.Now().Before(r.rotateAt)
+}
+
+// Renew obtains a certificate for a new key from the newest trusted CA. The CAs,
+// key and certificate are saved together as one identity generation.
+func (r *Renewer) Renew(ctx context.Context) error {
+	id, err := r.fetchTrust(ctx)
+	if err != nil {
+		return err
+	}
+	key, err := state.NewKey()
+	if err != nil {
+		return err
+	}
+	csr, err := key.CSR()
+	if err != nil {
+		return err
+	}
+	req := api.RenewRequest{CSR: csr, EncryptionKey: key.EncryptionKey(), CASHA256: string(id.Pins()[0])}
+	res, err := link.Call(ctx, r.link, api.Renew, req, 0)
+	if err != nil {
+		return err
+	}
+	if id, err = id.WithCertificate(key, res.Certificate); err != nil {
+		return err
+	}
+	if err := r.node.ReplaceIdentity(id); err != nil {
+		return err
+	}
+	r.mu.Lock()
+	r.rotateAt = time.Time{}
+	r.mu.Unlock()
+	r.link.SetCertificate(new(id.TLS()), id.Pins()...)
+	r.runner.RetrySoon() // other loops may have failed because of the old certificate
+	r.log.Info("certificate renewed", "valid_until", id.ValidUntil(), "trust_generation", id.TrustGeneration)
+	return nil
+}
+
+// fetchTrust returns the identity updated with the server's trust document, or
+// unchanged if the document is outdated or fails verification.
+func (r *Renewer) fetchTrust(ctx context.Context) (*state.Identity, error) {
+	id := r.node.Identity()
+	envelope, err := link.Call(ctx, r.link, api.GetTrust, api.TrustRequest{}, 0)
+	if err != nil {
+		return nil, err
+	}
+	next, err := id.WithTrust(envelope)
+	if err != nil {
+		r.log.Error("trust document rejected; keeping the current CAs", "err", err)
+		return id, nil
+	}
+	return next, nil
+}

@@ -1,0 +1,196 @@
+// Package heartbeat reports the node's presence and health to the server and acts
+// on the responses. See PROTOCOL.md, "Heartbeat".
+package heartbeat
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/command"
+	"github.com/beckon-fleet/beckon/agent/internal/enroll"
+	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
+	"github.com/beckon-fleet/beckon/agent/internal/journal"
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/metrics"
+	"github.com/beckon-fleet/beckon/agent/internal/report"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/agent/internal/wake"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+const (
+	// requestTimeout leaves time for a retry on a new connection before the server
+	// marks the node offline.
+	requestTimeout    = 12 * time.Second
+	maxUnackedResults = 100
+)
+
+// Config holds the dependencies of a Sender.
+type Config struct {
+	Node     *state.Node
+	Journal  *journal.Journal
+	Status   *status.Tracker
+	Trigger  *status.HeartbeatTrigger
+	Metrics  *metrics.Sampler
+	Renewer  *enroll.Renewer
+	Results  *command.ResultSender
+	Reporter *report.Reporter
+	Router   wake.Router
+	Link     *link.Link
+	Runner   *loop.Runner
+	Jitter   *retry.Jitter
+	Clock    func() time.Time // local clock
+	Log      *slog.Logger
+}
+
+// Sender sends heartbeats. It is the only loop that changes the node's identity
+// or switches servers.
+type Sender struct {
+	cfg      Config
+	failover failover
+
+	seq          int64
+	nextAt       time.Time     // next scheduled heartbeat; zero at startup and after a failure
+	loggedOffset time.Duration // last clock offset logged
+}
+
+// NewSender returns a Sender.
+func NewSender(cfg Config) *Sender {
+	return &Sender{cfg: cfg, failover: failover{node: cfg.Node, link: cfg.Link, log: cfg.Log}}
+}
+
+// Run sends heartbeats until ctx is done or the node is revoked.
+func (s *Sender) Run(ctx context.Context) error {
+	return s.cfg.Runner.RunPrimary(ctx, "heartbeat", s.cfg.Trigger.Wakeup, s.step)
+}
+
+func (s *Sender) step(ctx context.Context) (time.Duration, error) {
+	usedHTTP1 := s.cfg.Link.HTTP1Forced()
+	interval, err := s.send(ctx)
+	if err != nil {
+		s.nextAt = time.Time{}
+		s.cfg.Trigger.RequestHello() // the server may have been restarted or replaced
+		s.failover.recordFailure(err, usedHTTP1)
+		return 0, err
+	}
+	if interval == 0 {
+		return 0, nil
+	}
+	return s.schedule(interval), nil
+}
+
+// schedule returns the delay until the next regular heartbeat. The schedule starts
+// at a random offset, so that agents that connect together do not stay in step.
+// Extra heartbeats do not shift it.
+func (s *Sender) schedule(interval time.Duration) time.Duration {
+	now := time.Now()
+	switch {
+	case s.nextAt.IsZero():
+		s.nextAt = now.Add(s.cfg.Jitter.UpTo(interval))
+	case !now.Before(s.nextAt), s.nextAt.Sub(now) > interval:
+		s.nextAt = now.Add(interval)
+	}
+	return s.nextAt.Sub(now)
+}
+
+// send sends one heartbeat. It returns the interval requested by the server, or 0
+// if another heartbeat is needed immediately.
+func (s *Sender) send(ctx context.Context) (time.Duration, error) {
+	s.cfg.Renewer.RenewIfDue(ctx)
+	req, err := s.buildRequest()
+	if err != nil {
+		return 0, err
+	}
+	sentAt := s.cfg.Clock()
+	callCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	res, err := link.Call(callCtx, s.cfg.Link, api.Heartbeat, req, 0)
+	if retry.NeedsRenewal(err) { // a wrong clock can hide that renewal was due
+		s.cfg.Trigger.RequestHello() // the rejected request may have carried one
+		return 0, s.cfg.Renewer.Renew(ctx)
+	}
+	if err != nil {
+		return 0, err
+	}
+	s.logClockOffset(s.cfg.Link.SyncClock(res.ServerTime, sentAt))
+	s.cfg.Node.ConfirmIdentity()
+	s.failover.recordSuccess()
+	s.cfg.Status.RecordHeartbeat()
+	return s.handleResponse(res, req.Hello != nil)
+}
+
+func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
+	highest, err := s.cfg.Journal.HighestSeq()
+	if err != nil {
+		return api.HeartbeatRequest{}, err
+	}
+	unsent, err := s.cfg.Journal.List(journal.Finished)
+	if err != nil {
+		return api.HeartbeatRequest{}, err
+	}
+	s.seq++
+	req := s.cfg.Metrics.Take()
+	req.Seq = s.seq
+	req.Process = hostinfo.ProcessStats()
+	req.Wake = new(s.cfg.Status.Transport())
+	req.Proxy = s.cfg.Link.InterceptingProxy()
+	req.ClockSkewS = s.cfg.Link.Skew()
+	req.Applied = &api.Applied{Commands: highest}
+	req.ConfigDigest = s.cfg.Node.Cached().Config.Digest
+	for _, e := range unsent[:min(len(unsent), maxUnackedResults)] {
+		req.UnackedResults = append(req.UnackedResults, e.ID)
+	}
+	if s.cfg.Trigger.TakeHello() {
+		req.Hello = hostinfo.Hello()
+		req.Hello.Tier = s.cfg.Node.Identity().Tier
+		req.Hello.Runtimes = s.cfg.Status.Runtimes().Versions
+		req.Hello.Capabilities = []string{api.CapabilityConfigDigest}
+	}
+	if health := s.cfg.Status.Runtimes().Health; len(health) > 0 {
+		req.Health = &api.Health{Runtimes: health}
+	}
+	return req, nil
+}
+
+func (s *Sender) handleResponse(res api.HeartbeatResponse, sentHello bool) (time.Duration, error) {
+	for _, warning := range res.Warnings {
+		s.cfg.Log.Warn("the server ignored part of the heartbeat", "warning", warning)
+	}
+	if err := s.cfg.Results.Resend(res.ResultsRequested); err != nil {
+		return 0, err
+	}
+	if sentHello {
+		approved := res.Cursors.Commands != nil
+		s.cfg.Node.UpdateRegistration(res.Name, approved)
+	}
+	s.cfg.Router.Route(res.Cursors)
+	if res.NewSessionRequested {
+		s.cfg.Log.Error("another process is using this agent session: the machine was cloned while running")
+		s.cfg.Link.SetSession(s.cfg.Journal.NewSession().String())
+	}
+	if sentHello {
+		s.cfg.Reporter.Resync(res.ActiveDeployments, res.ServerTime)
+	} else if res.HelloRequested {
+		s.cfg.Trigger.RequestHello()
+		return 0, nil
+	}
+	return max(time.Duration(res.NextHeartbeatS)*time.Second, time.Second), nil
+}
+
+// logClockOffset logs significant changes in clock skew. The agent compensates for
+// skew, but other software on the machine may not.
+func (s *Sender) logClockOffset(behind time.Duration) {
+	if (behind - s.loggedOffset).Abs() < api.MaxSkew {
+		return
+	}
+	s.loggedOffset = behind
+	if behind.Abs() < api.MaxSkew {
+		s.cfg.Log.Info("the local clock is synchronized again")
+		return
+	}
+	s.cfg.Log.Warn("the local clock is wrong; using the server's time", "behind", behind.Round(time.Second).String())
+}

@@ -1,0 +1,23 @@
+package link
+
+import (
+	"errors"
+	"net"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/client"
+)
+
+// IsNoResponse reports whether a connection was apparently established but no HTTP
+// response arrived. This is the symptom of a network that blocks HTTP/2.
+func IsNoResponse(err error) bool {
+	_, fromIntermediary := errors.AsType[*client.IntermediaryError](err)
+	_, fromServer := errors.AsType[*api.Error](err)
+	_, pinMismatch := errors.AsType[*client.PinError](err)
+	_, proxyRefused := errors.AsType[*ProxyError](err)
+	if fromIntermediary || fromServer || pinMismatch || proxyRefused || errors.Is(err, net.ErrClosed) {
+		return false
+	}
+	opErr, ok := errors.AsType[*net.OpError](err)
+	return !ok || opErr.Op == "read" || opErr.Op == "write"
+}

@@ -1,0 +1,65 @@
+package link
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/client"
+	"github.com/beckon-fleet/beckon/api/seal"
+)
+
+// ProbeResult describes the peer at the server's address. Only ServerTime is
+// authenticated.
+type ProbeResult struct {
+	Response   *http.Response // body already closed; nil if there was no response
+	SentAt     time.Time      // local time
+	ServerTime time.Time      // zero unless verified against a CA pin
+}
+
+// Probe requests the trust document without verifying the peer's TLS
+// certificate.
+func (l *Link) Probe(ctx context.Context) (s ProbeResult, err error) {
+	l.mu.Lock()
+	conns, pins, server := l.conns, l.pins, l.cfg.Server
+	l.mu.Unlock()
+	transport := l.cfg.transport(conns, &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}, l.http1.Load())
+	defer transport.CloseIdleConnections()
+	rt := responseRecorder{l.wrap(transport), &s}
+	nonce := rand.Text()
+	s.SentAt = l.cfg.Clock()
+	e, err := client.Call(ctx, client.New(server, rt, l.cfg.header()), api.GetTrust, api.TrustRequest{Nonce: nonce})
+	if err != nil {
+		return s, err
+	}
+	for _, pin := range pins {
+		if _, doc, err := seal.OpenTrust(e, "", pin); err == nil && doc.Nonce == nonce {
+			s.ServerTime = doc.ServerTime
+		}
+	}
+	return s, nil
+}
+
+// responseRecorder stores the response in a ProbeResult.
+type responseRecorder struct {
+	http.RoundTripper
+	result *ProbeResult
+}
+
+func (w responseRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := w.RoundTripper.RoundTrip(r)
+	w.result.Response = resp
+	return resp, err
+}
+
+// ProbeStream opens a diagnostic event stream that starts after delay and lasts
+// for duration. See PROTOCOL.md, "Network diagnostics".
+func (l *Link) ProbeStream(ctx context.Context, http1 bool, delay, duration time.Duration, onEvent func(event string, data []byte)) error {
+	target := fmt.Sprintf("%s?delay_s=%d&duration_s=%d", api.ProbeStream.Path, int(delay.Seconds()), int(duration.Seconds()))
+	_, err := l.listen(ctx, http1, target, delay+openTimeout, onEvent)
+	return err
+}

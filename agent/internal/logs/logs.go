@@ -1,0 +1,179 @@
+// Package logs streams app logs to the server while it holds a lease for them.
+// It runs independently of commands. See PROTOCOL.md, "Logs".
+package logs
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// Config holds the dependencies of a Service.
+type Config struct {
+	Apps    Apps
+	Sources map[api.Runtime]Source
+	Server  Server
+	Retry   RetryPolicy
+	Clock   func() time.Time // local clock, which timestamps log lines
+	Log     *slog.Logger
+}
+
+// Apps lists the instances on this node.
+type Apps interface {
+	// Instances returns the instances of an app, oldest first.
+	Instances(ctx context.Context, app string) ([]api.DeploymentReport, error)
+}
+
+// Server receives log lines.
+type Server interface {
+	// PostLog sends one request without retrying.
+	PostLog(context.Context, api.PostLogRequest) error
+	// Now returns the server's time.
+	Now() time.Time
+}
+
+// RetryPolicy computes the delay before a failed request is retried.
+type RetryPolicy interface {
+	Backoff(err error, failures int) time.Duration
+}
+
+// Source reads the logs of one runtime's instances. Both methods stop if emit
+// returns an error.
+type Source interface {
+	// Read emits the lines written after the given time. If tail is not
+	// negative, it emits only the last tail lines.
+	Read(ctx context.Context, id string, after time.Time, tail int, emit func(api.LogLine) error) error
+	// Follow emits lines as they are written, until ctx is done or the log
+	// ends.
+	Follow(ctx context.Context, id string, after time.Time, emit func(api.LogLine) error) error
+}
+
+// Service serves the node's log leases.
+type Service struct {
+	cfg Config
+
+	wg     sync.WaitGroup
+	mu     sync.Mutex
+	leases map[string]*lease // by ID; completed leases remain while the server lists them
+}
+
+// New returns a Service with no leases.
+func New(cfg Config) *Service { return &Service{cfg: cfg, leases: map[string]*lease{}} }
+
+// lease is a log lease being served.
+type lease struct {
+	api.LogLease
+	*Service
+	startedAt time.Time // local time
+	stop      context.CancelFunc
+	expiry    *time.Timer // stops the lease unless the server extends it
+
+	batchLimit atomic.Int64 // bytes; lowered after an HTTP 413
+
+	mu  sync.Mutex // held while posting, to keep requests in order
+	seq int64
+}
+
+// SetLeases starts or extends the listed leases and stops all others. Leases
+// also stop when ctx is done.
+func (s *Service) SetLeases(ctx context.Context, listed []api.LogLease) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old, now := s.leases, s.cfg.Clock()
+	s.leases = map[string]*lease{}
+	for _, spec := range listed {
+		ttl := spec.ExpiresAt.Sub(s.cfg.Server.Now())
+		l := old[spec.ID]
+		if l == nil || !l.expiry.Reset(ttl) {
+			l = s.start(ctx, spec, now, ttl)
+		}
+		s.leases[spec.ID] = l
+	}
+	for id, l := range old {
+		if s.leases[id] != l {
+			l.expiry.Stop()
+			l.stop()
+		}
+	}
+}
+
+func (s *Service) start(ctx context.Context, spec api.LogLease, now time.Time, ttl time.Duration) *lease {
+	ctx, stop := context.WithCancel(ctx)
+	l := &lease{LogLease: spec, Service: s, startedAt: now, stop: stop, expiry: time.AfterFunc(ttl, stop), seq: spec.Seq}
+	l.batchLimit.Store(maxBatchBytes)
+	s.wg.Go(func() {
+		defer stop()
+		err := l.serve(ctx)
+		if err != nil && ctx.Err() == nil && !errors.Is(err, api.NotFound) {
+			s.cfg.Log.Warn("failed to send logs", "lease", l.ID, "app", l.AppID, "err", err)
+		}
+	})
+	return l
+}
+
+// Wait blocks until all leases have stopped. Cancel the context passed to
+// SetLeases first.
+func (s *Service) Wait() { s.wg.Wait() }
+
+func (l *lease) serve(ctx context.Context) error {
+	if l.Follow {
+		return l.follow(ctx)
+	}
+	instances, err := l.instances(ctx)
+	if err == nil && len(instances) == 0 {
+		err = errors.New("the app has no instances on this node")
+	}
+	for _, inst := range instances {
+		after := l.startTime(inst.DeploymentID)
+		_, readErr := l.pump(ctx, inst.DeploymentID, after, func(emit func(api.LogLine) error) error {
+			return l.source(inst).Read(ctx, inst.Instance.ID, after, l.tailLines(), emit)
+		})
+		err = errors.Join(err, readErr)
+	}
+	end := api.PostLogRequest{End: true}
+	if err != nil {
+		end.Note = api.Truncate(err.Error(), api.MaxMessage)
+	}
+	return l.post(ctx, end)
+}
+
+// listTimeout bounds the time a runtime may take to list instances.
+const listTimeout = 10 * time.Second
+
+func (l *lease) instances(ctx context.Context) ([]api.DeploymentReport, error) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	return l.cfg.Apps.Instances(ctx, l.AppID)
+}
+
+func (l *lease) source(inst api.DeploymentReport) Source { return l.cfg.Sources[inst.Instance.Runtime] }
+
+// tailLines returns the tail argument for Source.Read.
+func (l *lease) tailLines() int {
+	if l.Tail == nil {
+		return -1
+	}
+	return *l.Tail
+}
+
+// startTime returns the local time after which the deployment's lines are
+// wanted. The result is capped at the start of the lease, so that clock skew
+// cannot cause new lines to be skipped.
+func (l *lease) startTime(deployment string) time.Time {
+	if last, ok := l.After[deployment]; ok {
+		return last
+	}
+	if l.Since == nil {
+		return time.Time{}
+	}
+	since := l.Since.Add(l.cfg.Clock().Sub(l.cfg.Server.Now()))
+	if since.After(l.startedAt) {
+		since = l.startedAt
+	}
+	return since.Add(-time.Nanosecond) // make the bound inclusive
+}

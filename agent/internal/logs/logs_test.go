@@ -1,0 +1,311 @@
+package logs_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/docker"
+	"github.com/beckon-fleet/beckon/agent/internal/logs"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/client"
+)
+
+// fixture is a Service with a fake runtime and a fake server.
+type fixture struct {
+	*logs.Service
+	t         *testing.T
+	startedAt time.Time
+	skew      time.Duration // how far the node's clock is ahead
+
+	mu        sync.Mutex
+	instances []api.DeploymentReport
+	lines     []api.LogLine
+	readErr   error // returned by Read and Follow
+	follows   int   // Follow calls in progress
+	opened    int   // total Follow calls
+	live      chan api.LogLine
+	postErr   error // returned by PostLog
+	bodyLimit int   // if positive, larger requests get an HTTP 413
+	oversized int   // number of such requests
+	posts     []api.PostLogRequest
+}
+
+func newFixture(t *testing.T) *fixture {
+	started := time.Now()
+	f := &fixture{t: t, startedAt: started, live: make(chan api.LogLine)}
+	f.instances = []api.DeploymentReport{{
+		DeploymentID: "dep_1", State: api.DeploymentRunning, Instance: &api.RunningInstance{ID: "c1", Runtime: api.RuntimeDocker, StartedAt: &started},
+	}}
+	f.Service = logs.New(logs.Config{
+		Apps:    f,
+		Sources: map[api.Runtime]logs.Source{api.RuntimeDocker: f},
+		Server:  f, Retry: f,
+		Clock: func() time.Time { return time.Now().Add(f.skew) }, Log: slog.New(slog.DiscardHandler),
+	})
+	return f
+}
+
+func (f *fixture) Instances(context.Context, string) ([]api.DeploymentReport, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.instances), nil
+}
+
+func (f *fixture) Now() time.Time { return time.Now() }
+
+func (f *fixture) Backoff(error, int) time.Duration { return time.Second }
+
+// locked calls fn with the mutex held.
+func (f *fixture) locked(fn func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	fn()
+}
+
+// followCounts returns the number of open and total Follow calls.
+func (f *fixture) followCounts() (open, total int) {
+	synctest.Wait()
+	f.locked(func() { open, total = f.follows, f.opened })
+	return open, total
+}
+
+func (f *fixture) Read(_ context.Context, _ string, after time.Time, _ int, emit func(api.LogLine) error) error {
+	for _, l := range f.lines {
+		if l.At.After(after) {
+			if err := emit(l); err != nil {
+				return err
+			}
+		}
+	}
+	return f.readErr
+}
+
+func (f *fixture) Follow(ctx context.Context, _ string, after time.Time, emit func(api.LogLine) error) error {
+	var live chan api.LogLine
+	var readErr error
+	f.locked(func() {
+		f.opened++
+		f.follows++
+		live, readErr = f.live, f.readErr
+	})
+	defer f.locked(func() { f.follows-- })
+	if readErr != nil {
+		return readErr
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case l, ok := <-live:
+			if !ok {
+				return nil
+			}
+			if !l.At.After(after) {
+				f.t.Errorf("Follow(after = %v) would skip a line", after)
+			}
+			if err := emit(l); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (f *fixture) PostLog(_ context.Context, p api.PostLogRequest) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.postErr != nil {
+		return f.postErr
+	}
+	body, err := json.Marshal(p)
+	if err == nil {
+		err = p.Validate()
+	}
+	if err != nil || len(body) > 100_000 { // see maxBatchBytes
+		f.t.Errorf("invalid or oversized request of %d bytes: %v", len(body), err)
+	}
+	if f.bodyLimit > 0 && len(body) > f.bodyLimit {
+		f.oversized++
+		return &client.IntermediaryError{Status: http.StatusRequestEntityTooLarge}
+	}
+	f.posts = append(f.posts, p)
+	return nil
+}
+
+// received returns the lines, notes and end markers posted since the last call.
+func (f *fixture) received() string {
+	synctest.Wait()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var all []string
+	for _, p := range f.posts {
+		for _, l := range p.Lines {
+			all = append(all, l.Line)
+		}
+		if p.Note != "" {
+			all = append(all, "note "+p.Note)
+		}
+		if p.End {
+			all = append(all, "end")
+		}
+	}
+	f.posts = nil
+	return strings.Join(all, ", ")
+}
+
+func (f *fixture) expect(name, want string) {
+	f.t.Helper()
+	if got := f.received(); got != want {
+		f.t.Errorf("%s: got %q, want %q", name, got, want)
+	}
+}
+
+func (f *fixture) write(text string) { f.live <- api.LogLine{At: time.Now().Add(f.skew), Line: text} }
+
+func (seq *fixture) lease(id string, follow bool) api.LogLease {
+	since := seq.startedAt
+	return api.LogLease{ID: id, AppID: "app_1", Follow: follow, Since: &since, ExpiresAt: time.Now().Add(time.Minute)}
+}
+
+func withFixture(t *testing.T, fn func(context.Context, *fixture)) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		f := newFixture(t)
+		fn(ctx, f)
+		cancel()
+		f.Wait()
+		if open, _ := f.followCounts(); open != 0 {
+			t.Errorf("%d Follow calls still open, want 0", open)
+		}
+	})
+}
+
+// A log is followed while its lease is listed. If the server is unreachable,
+// the lease expires on its own.
+func TestLeaseLifetime(t *testing.T) {
+	withFixture(t, func(ctx context.Context, f *fixture) {
+		f.skew = -time.Hour
+		for range 3 {
+			f.SetLeases(ctx, []api.LogLease{f.lease("log_1", true)})
+			time.Sleep(50 * time.Second)
+		}
+		f.write("one")
+		f.expect("listed lease", "one")
+		f.SetLeases(ctx, nil)
+		if open, total := f.followCounts(); open != 0 || total != 1 {
+			t.Errorf("unlisted lease: %d open and %d total Follow calls, want 0 and 1", open, total)
+		}
+		f.SetLeases(ctx, []api.LogLease{f.lease("log_2", true)})
+		time.Sleep(61 * time.Second)
+		if open, _ := f.followCounts(); open != 0 {
+			t.Error("expired lease is still served")
+		}
+		f.SetLeases(ctx, []api.LogLease{f.lease("log_2", true)})
+		synctest.Wait()
+		f.write("two")
+		f.expect("relisted lease", "two")
+		f.locked(func() { f.postErr = api.Errorf(api.NotFound, "ended") })
+		f.write("three")
+		time.Sleep(time.Second)
+		if open, _ := f.followCounts(); open != 0 {
+			t.Error("lease is still served after the server returned not_found")
+		}
+	})
+}
+
+func TestLinesAreResentInOrder(t *testing.T) {
+	withFixture(t, func(ctx context.Context, f *fixture) {
+		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", true)})
+		synctest.Wait()
+		f.locked(func() { f.postErr = errors.New("no route") })
+		for i := range 10 {
+			f.write(fmt.Sprint(i))
+		}
+		time.Sleep(10 * time.Second)
+		f.locked(func() { f.postErr = nil })
+		time.Sleep(2 * time.Second)
+		f.expect("after an outage", "0, 1, 2, 3, 4, 5, 6, 7, 8, 9")
+	})
+}
+
+// Batches stay within the size limit even if JSON escaping expands every byte.
+func TestHistoryIsBatched(t *testing.T) {
+	withFixture(t, func(ctx context.Context, f *fixture) {
+		for i := range 1200 {
+			f.lines = append(f.lines, api.LogLine{At: f.startedAt.Add(time.Duration(i)), Line: strings.Repeat("\x01", 1+i%api.MaxLine)})
+		}
+		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", false)})
+		time.Sleep(10 * time.Second)
+		synctest.Wait()
+		posts, lines := len(f.posts), 0
+		for i, p := range f.posts {
+			if lines += len(p.Lines); p.Seq != int64(i+1) || p.ID != "log_1" {
+				t.Errorf("request %d has unexpected ID %s or sequence number %d", i, p.ID, p.Seq)
+			}
+		}
+		if lines != 1200 || posts > 60 || !f.posts[posts-1].End {
+			t.Errorf("got %d lines in %d requests, want 1200 in at most 60 and an end marker", lines, posts)
+		}
+		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", false)})
+		f.received()
+		time.Sleep(time.Second)
+		f.expect("completed lease", "")
+		f.locked(func() { f.instances = nil })
+		f.SetLeases(ctx, []api.LogLease{f.lease("log_2", false)})
+		f.expect("missing app", "note the app has no instances on this node, end")
+	})
+}
+
+// The log of a stopped instance is reopened after its last line when the
+// instance restarts. An unreadable log is tried only once.
+func TestFollowAcrossRestarts(t *testing.T) {
+	withFixture(t, func(ctx context.Context, f *fixture) {
+		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", true)})
+		synctest.Wait()
+		f.write("one")
+		close(f.live)
+		f.locked(func() {
+			f.live = make(chan api.LogLine)
+			f.instances[0].State = api.DeploymentStopped
+		})
+		time.Sleep(20 * time.Second)
+		if _, total := f.followCounts(); total != 1 {
+			t.Errorf("log of a stopped instance was opened %d times, want 1", total)
+		}
+		restartedAt := time.Now()
+		f.locked(func() {
+			f.instances[0].Instance = &api.RunningInstance{ID: "c1", Runtime: api.RuntimeDocker, StartedAt: &restartedAt}
+		})
+		time.Sleep(3 * time.Second)
+		f.write("two")
+		f.expect("across a restart", "one, two")
+		f.locked(func() { f.instances[0].State = api.DeploymentRunning })
+		for _, c := range []struct {
+			readErr error
+			note    string
+			once    bool
+		}{
+			{fmt.Errorf("read: %w", docker.LogsUnavailable), "note read: unreadable", true},
+			{errors.New("engine unavailable"), "note engine unavailable", false},
+		} {
+			f.SetLeases(ctx, nil)
+			f.followCounts()
+			f.locked(func() { f.opened, f.readErr = 0, c.readErr })
+			f.SetLeases(ctx, []api.LogLease{f.lease("log_"+c.readErr.Error(), true)})
+			time.Sleep(40 * time.Second)
+			f.expect(c.note, c.note)
+			if _, total := f.followCounts(); (total == 1) != c.once {
+				t.Errorf("%v: unexpected number of attempts: %d", c.readErr, total)
+			}
+		}
+	})
+}

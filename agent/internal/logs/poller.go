@@ -1,0 +1,63 @@
+package logs
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// LeasePoller fetches the node's log leases and passes them to a Service.
+type LeasePoller struct {
+	service  *Service
+	link     *link.Link
+	runner   *loop.Runner
+	interval time.Duration
+	wakeup   loop.Signal
+
+	throttle loop.Throttle // applies to fetches that find no change
+	cursor   atomic.Int64  // of the last fetch
+}
+
+// NewLeasePoller returns a LeasePoller that fetches at least once per interval.
+func NewLeasePoller(service *Service, l *link.Link, runner *loop.Runner, interval time.Duration) *LeasePoller {
+	return &LeasePoller{service: service, link: l, runner: runner, interval: interval, wakeup: loop.NewSignal()}
+}
+
+// Run polls until ctx is done or the node is revoked, then stops all leases.
+func (p *LeasePoller) Run(ctx context.Context) error {
+	defer p.service.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	return p.runner.Run(ctx, "logs", p.wakeup, p.step)
+}
+
+// ObserveCursor triggers a fetch if the logs cursor has changed. It is safe for
+// concurrent use.
+func (p *LeasePoller) ObserveCursor(cursor int64) {
+	if cursor != p.cursor.Load() {
+		p.wakeup.Notify()
+	}
+}
+
+func (p *LeasePoller) step(ctx context.Context) (time.Duration, error) {
+	res, err := link.Call(ctx, p.link, api.ListLogLeases, api.LogLeasesRequest{}, 0)
+	if errors.Is(err, api.NotFound) {
+		return p.interval, nil // the server does not support logs
+	}
+	if err != nil {
+		return 0, err
+	}
+	p.service.SetLeases(ctx, res.Leases)
+	if p.cursor.Swap(res.Cursor) == res.Cursor {
+		p.throttle.Wait(ctx)
+	}
+	if len(res.Leases) == 0 {
+		return p.interval, nil
+	}
+	return api.LogLeaseTTL / 3, nil // extend the leases well before they expire
+}

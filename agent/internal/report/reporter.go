@@ -1,0 +1,166 @@
+// Package report sends node events and changes in instance state to the server.
+// See PROTOCOL.md, "Reports".
+package report
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/app"
+	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
+	"github.com/beckon-fleet/beckon/agent/internal/journal"
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/fault"
+)
+
+const (
+	observeTimeout = 20 * time.Second
+	// maxRejections bounds the rejected requests in one iteration.
+	maxRejections = 50
+)
+
+// Config holds the dependencies of a Reporter.
+type Config struct {
+	Interval   time.Duration // between observations
+	Apps       *app.Service
+	Dispatcher *dispatch.Dispatcher
+	Journal    *journal.Journal
+	Events     *Events
+	Status     *status.Tracker
+	Heartbeat  *status.HeartbeatTrigger
+	Link       *link.Link
+	Runner     *loop.Runner
+	Log        *slog.Logger
+}
+
+// Reporter observes the node's runtimes and instances and reports how they differ
+// from the server's view.
+type Reporter struct {
+	cfg    Config
+	wakeup loop.Signal
+	view   serverView
+}
+
+// NewReporter returns a Reporter that drains cfg.Events.
+func NewReporter(cfg Config) *Reporter {
+	return &Reporter{cfg: cfg, wakeup: cfg.Events.wakeup}
+}
+
+// Run reports until ctx is done or the node is revoked.
+func (r *Reporter) Run(ctx context.Context) error {
+	return r.cfg.Runner.Run(ctx, "report", r.wakeup, r.step)
+}
+
+// Resync records the deployments that the server considered active at serverTime
+// and reports every instance again. The server may have been replaced or restored
+// from a backup.
+func (r *Reporter) Resync(active []string, serverTime time.Time) {
+	r.view.reset(active, serverTime)
+	r.wakeup.Notify()
+}
+
+func (r *Reporter) step(ctx context.Context) (time.Duration, error) {
+	observeCtx, cancel := context.WithTimeout(ctx, observeTimeout)
+	defer cancel()
+	versions, health := r.cfg.Apps.Runtimes(observeCtx)
+	if ctx.Err() != nil {
+		return 0, ctx.Err() // do not mistake shutdown for a runtime failure
+	}
+	r.updateRuntimes(status.Runtimes{Versions: versions, Health: health})
+
+	asOf := r.view.timestamp()
+	observed, unavailable := r.cfg.Apps.Observe(observeCtx)
+	for name, err := range unavailable {
+		r.cfg.Log.Debug("failed to list instances", "runtime", name, "err", err)
+	}
+	// Check for running commands first: one that finishes in between then shows
+	// up as an unsent result.
+	idle := r.cfg.Dispatcher.Idle()
+	var report api.Report
+	if r.viewIsCurrent() {
+		report = r.view.diff(asOf, observed, unavailable, idle)
+	}
+	report.Events = r.cfg.Events.take()
+	if truncate(&report) {
+		r.wakeup.Notify()
+	}
+	if itemCount(report) == 0 {
+		return r.cfg.Interval, nil
+	}
+	fault.At("instances seen")
+	return r.cfg.Interval, r.send(ctx, report)
+}
+
+// viewIsCurrent reports whether no unsent result or pending hello is about to
+// change the server's view.
+func (r *Reporter) viewIsCurrent() bool {
+	unsent, err := r.cfg.Journal.List(journal.Finished)
+	return err == nil && len(unsent) == 0 && !r.cfg.Heartbeat.HelloPending()
+}
+
+// updateRuntimes triggers a heartbeat if a runtime's version or health changed.
+func (r *Reporter) updateRuntimes(next status.Runtimes) {
+	prev := r.cfg.Status.Runtimes()
+	r.cfg.Status.SetRuntimes(next)
+	versionsChanged := !maps.Equal(prev.Versions, next.Versions)
+	if versionsChanged {
+		r.cfg.Heartbeat.RequestHello()
+	}
+	if versionsChanged || !maps.Equal(prev.Health, next.Health) {
+		r.cfg.Heartbeat.Wakeup.Notify()
+	}
+	for name, health := range next.Health {
+		switch old, known := prev.Health[name]; {
+		case health.Available && known && !old.Available:
+			r.cfg.Log.Info("runtime is available again", "runtime", name)
+		case !health.Available && health != old:
+			r.cfg.Log.Warn("runtime is unavailable; will keep checking", "runtime", name, "err", health.Message)
+		}
+	}
+}
+
+// send posts a report. If it is rejected or too large, send bisects it so that one
+// bad item does not block the rest. An item that the server rejects is dropped;
+// one that a proxy blocks is retried later.
+func (r *Reporter) send(ctx context.Context, report api.Report) (sendErr error) {
+	pending := []api.Report{report}
+	var blocked []api.Report
+	for rejections := 0; len(pending) > 0 && rejections < maxRejections; {
+		part := pending[0]
+		_, err := link.Call(ctx, r.cfg.Link, api.PostReport, part, 0)
+		if err != nil && !retry.IsRejected(err) && !retry.IsTooLarge(err) {
+			sendErr = err
+			break
+		}
+		pending = pending[1:]
+		if err == nil {
+			fault.At("report sent")
+			r.view.markReported(part)
+			continue
+		}
+		rejections++
+		switch {
+		case itemCount(part) > 1:
+			pending = append(split(part), pending...)
+		case retry.IsRejected(err):
+			r.cfg.Log.Error("dropping a report item that the server rejected", "err", err, "events", part.Events,
+				"deployments", part.Deployments, "unexpected_instances", part.UnexpectedInstances)
+			r.cfg.Heartbeat.RequestHello() // refresh the list of active deployments
+			r.view.markReported(part)
+		default:
+			r.cfg.Events.RecordTooLarge("a report")
+			blocked, sendErr = append(blocked, part), err
+		}
+	}
+	for _, part := range slices.Backward(append(blocked, pending...)) {
+		r.cfg.Events.requeue(part.Events)
+	}
+	return sendErr
+}

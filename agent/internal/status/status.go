@@ -1,0 +1,132 @@
+// Package status tracks the running agent's health and publishes it in a file
+// for `beckon-agent status`.
+package status
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/internal/durable"
+)
+
+// fileName is the status file in the state directory. It is informational, so it
+// is written without fsync and can be deleted safely.
+const fileName = "status.json"
+
+// Status describes a node and its agent.
+type Status struct {
+	NodeID string `json:"node_id"`
+	Name   string `json:"name"`
+	Server string `json:"server"`
+	// CertificateExpiresAt is zero once the node is revoked.
+	CertificateExpiresAt time.Time `json:"certificate_expires_at,omitzero"`
+	// Agent is "running", "stopped" or "revoked".
+	Agent string `json:"agent"`
+	// ApprovalCode is set while the node awaits an operator's approval.
+	ApprovalCode string `json:"approval_code,omitempty"`
+	// LastHeartbeatAt is the time of the last successful heartbeat.
+	LastHeartbeatAt *time.Time `json:"last_heartbeat_at,omitempty"`
+	// LastFailure is the most recent error since that heartbeat.
+	LastFailure string `json:"last_failure,omitempty"`
+
+	// The remaining fields are set only while the agent is running.
+
+	PID int `json:"pid,omitempty"`
+	// Transport is "stream", "long_poll" or "interval".
+	Transport string `json:"transport,omitempty"`
+	// TransportReason explains why a better transport is not in use.
+	TransportReason string     `json:"transport_reason,omitempty"`
+	TransportSince  *time.Time `json:"transport_since,omitempty"`
+	// ClockSkewS is the local time minus the server's time, in seconds.
+	ClockSkewS *int64 `json:"clock_skew_s,omitempty"`
+	// ProxyRoute describes the forward proxy in use, or why there is none.
+	ProxyRoute string `json:"proxy_route,omitempty"`
+	// Proxy identifies the proxy that intercepts TLS, if any.
+	Proxy *api.Proxy `json:"proxy,omitempty"`
+	// Runtimes is the health of each runtime, by name.
+	Runtimes map[string]api.RuntimeHealth `json:"runtimes,omitempty"`
+}
+
+// Read returns the status of the node in stateDir, whether or not its agent is
+// running. It returns [state.ErrNotJoined] if there is no identity.
+func Read(stateDir string, log *slog.Logger) (s Status, err error) {
+	if _, err := os.Stat(stateDir); errors.Is(err, fs.ErrNotExist) {
+		return s, state.ErrNotJoined
+	}
+	dir := state.OpenReadOnly(stateDir, time.Now, log)
+	id, err := dir.Identity()
+	if err != nil {
+		return s, err
+	}
+	revoked, err := dir.Revocation()
+	switch {
+	case err != nil:
+		return s, err
+	case revoked.AppliesTo(id) && revoked.Name != "": // the identity has been deleted
+		return Status{NodeID: revoked.NodeID, Name: revoked.Name, Server: revoked.Server, Agent: "revoked"}, nil
+	case id == nil:
+		return s, state.ErrNotJoined
+	}
+	if data, err := os.ReadFile(dir.Path(fileName)); err == nil {
+		if err := json.Unmarshal(data, &s); err != nil {
+			log.Warn("cannot parse the status file", "err", err)
+		}
+	}
+	switch {
+	case revoked.AppliesTo(id):
+		s = Status{Agent: "revoked"}
+	case !processExists(s.PID):
+		s = Status{Agent: "stopped", LastHeartbeatAt: s.LastHeartbeatAt, LastFailure: s.LastFailure}
+	default:
+		s.Agent = "running"
+	}
+	s.NodeID, s.Name = id.NodeID, id.Name
+	s.CertificateExpiresAt, s.ApprovalCode = id.ValidUntil(), string(id.ApprovalCode)
+	cached, err := dir.LoadCachedState(id.NodeID)
+	s.Server = cmp.Or(cached.Server, id.Server)
+	return s, err
+}
+
+// processExists reports whether pid is running as any user.
+func processExists(pid int) bool {
+	return pid > 0 && syscall.Kill(pid, 0) != syscall.ESRCH
+}
+
+// write atomically replaces the status file.
+func write(dir *state.Dir, s Status) error {
+	data, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	path := dir.Path(fileName)
+	temp, err := os.CreateTemp(filepath.Dir(path), ".tmp-status-")
+	if err != nil {
+		return err
+	}
+	_, err = temp.Write(data)
+	if err = errors.Join(err, temp.Close()); err == nil {
+		err = durable.Rename(temp.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(temp.Name()))
+	}
+	return nil
+}
+
+// FormatError formats err for display, putting a server error's code last.
+func FormatError(err error) string {
+	if apiErr, ok := errors.AsType[*api.Error](err); ok {
+		return fmt.Sprintf("%s (%s)", apiErr.Detail, apiErr.Code)
+	}
+	return err.Error()
+}

@@ -1,0 +1,124 @@
+package status
+
+import (
+	"log/slog"
+	"maps"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// rewriteInterval is how often the status file is rewritten when only the
+// heartbeat time has changed.
+const rewriteInterval = time.Minute
+
+// Tracker collects the health observed by the agent's loops, for heartbeats and
+// the status file. It is safe for concurrent use.
+type Tracker struct {
+	dir  *state.Dir
+	link *link.Link
+	log  *slog.Logger
+
+	mu        sync.Mutex
+	transport api.WakeStatus
+	runtimes  Runtimes
+
+	writeMu sync.Mutex // held while writing the file
+	written Status
+}
+
+// Runtimes describes the node's runtimes by name. The maps are nil before the
+// first check and must not be modified.
+type Runtimes struct {
+	Versions map[string]string
+	Health   map[string]api.RuntimeHealth
+}
+
+// NewTracker returns a Tracker that writes its status file to dir.
+func NewTracker(dir *state.Dir, l *link.Link, log *slog.Logger) *Tracker {
+	return &Tracker{dir: dir, link: l, log: log}
+}
+
+// Transport returns the current wake transport.
+func (t *Tracker) Transport() api.WakeStatus {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.transport
+}
+
+// SetTransport records the wake transport and why a better one is not in use.
+func (t *Tracker) SetTransport(transport, reason string) {
+	now := t.link.Now().UTC()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.transport.Transport != transport {
+		t.transport = api.WakeStatus{Transport: transport, Since: &now}
+	}
+	t.transport.Reason = api.Truncate(reason, 255)
+}
+
+// Runtimes returns the result of the last runtime check.
+func (t *Tracker) Runtimes() Runtimes {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.runtimes
+}
+
+// SetRuntimes records the result of a runtime check.
+func (t *Tracker) SetRuntimes(r Runtimes) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.runtimes = r
+}
+
+// RecordHeartbeat updates the status file after a successful heartbeat.
+func (t *Tracker) RecordHeartbeat() { t.writeStatus(nil) }
+
+// RecordFailure updates the status file after a loop has failed.
+func (t *Tracker) RecordFailure(err error) { t.writeStatus(err) }
+
+func (t *Tracker) writeStatus(failure error) {
+	t.writeMu.Lock()
+	defer t.writeMu.Unlock()
+	transport := t.Transport()
+	next := Status{
+		PID:             os.Getpid(),
+		LastHeartbeatAt: new(t.link.Now().UTC()),
+		Transport:       transport.Transport,
+		TransportReason: transport.Reason,
+		TransportSince:  transport.Since,
+		ClockSkewS:      t.link.Skew(),
+		ProxyRoute:      t.link.ProxyRoute(),
+		Proxy:           t.link.InterceptingProxy(),
+		Runtimes:        t.Runtimes().Health,
+	}
+	if failure != nil {
+		next.LastHeartbeatAt, next.LastFailure = t.written.LastHeartbeatAt, FormatError(failure)
+	}
+	if !needsRewrite(t.written, next) {
+		return
+	}
+	t.written = next
+	if err := write(t.dir, next); err != nil {
+		t.log.Debug("failed to write the status file", "err", err)
+	}
+}
+
+func needsRewrite(prev, next Status) bool {
+	switch {
+	case prev.Transport != next.Transport,
+		prev.TransportReason != next.TransportReason,
+		prev.ProxyRoute != next.ProxyRoute,
+		prev.LastFailure != next.LastFailure,
+		(prev.Proxy == nil) != (next.Proxy == nil),
+		!maps.Equal(prev.Runtimes, next.Runtimes):
+		return true
+	case prev.LastHeartbeatAt == nil:
+		return next.LastHeartbeatAt != nil
+	}
+	return next.LastHeartbeatAt.Sub(*prev.LastHeartbeatAt).Abs() >= rewriteInterval
+}

@@ -1,0 +1,156 @@
+package agent
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/beckon-fleet/beckon/agent/internal/access"
+	"github.com/beckon-fleet/beckon/agent/internal/app"
+	"github.com/beckon-fleet/beckon/agent/internal/command"
+	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
+	"github.com/beckon-fleet/beckon/agent/internal/docker"
+	"github.com/beckon-fleet/beckon/agent/internal/docsync"
+	"github.com/beckon-fleet/beckon/agent/internal/doctor"
+	"github.com/beckon-fleet/beckon/agent/internal/enroll"
+	"github.com/beckon-fleet/beckon/agent/internal/file"
+	"github.com/beckon-fleet/beckon/agent/internal/heartbeat"
+	"github.com/beckon-fleet/beckon/agent/internal/journal"
+	"github.com/beckon-fleet/beckon/agent/internal/localapi"
+	"github.com/beckon-fleet/beckon/agent/internal/logs"
+	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/metrics"
+	"github.com/beckon-fleet/beckon/agent/internal/netconf"
+	"github.com/beckon-fleet/beckon/agent/internal/process"
+	"github.com/beckon-fleet/beckon/agent/internal/report"
+	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/secret"
+	"github.com/beckon-fleet/beckon/agent/internal/state"
+	"github.com/beckon-fleet/beckon/agent/internal/status"
+	"github.com/beckon-fleet/beckon/agent/internal/wake"
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// wire constructs the agent's services and loops. Each depends only on those
+// constructed before it.
+func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identity, j *journal.Journal) (*Agent, error) {
+	log, refetch := cfg.Log, cfg.Intervals.Refetch
+	public := localapi.PublicDirFor(cfg.StateDir)
+
+	// Shared state and the connection to the server.
+	node, err := state.LoadNode(dir, id)
+	if err != nil {
+		return nil, err
+	}
+	l := network.AgentLink(node, j.Session())
+	jitter := retry.NewJitter(cfg.JitterSeed)
+	tracker := status.NewTracker(dir, l, log)
+	trigger := status.NewHeartbeatTrigger()
+	runner := loop.NewRunner(jitter.Fork("runner"), tracker, log)
+	resultReady := loop.NewSignal()
+	events := report.NewEvents(cfg.Clock)
+	if err := j.Corruption(); err != nil { // the server detects the loss from the new epoch
+		log.Error("quarantined a corrupt journal; its command history is lost", "err", err)
+		events.Record("journal_corrupt", err.Error())
+	}
+
+	// Command execution.
+	dispatcher := dispatch.New(dispatch.Config{
+		Node: id.NodeID, Keys: node, Tier: node, Journal: j,
+		Acker: command.NewAcker(node, l), Results: resultReady, Events: events,
+		Backoff: jitter.Fork("dispatch").Backoff, Clock: l.Now, Log: log,
+	})
+	engine, err := docker.New(cfg.Docker, cfg.Dial)
+	if err != nil {
+		return nil, err
+	}
+	processes := process.New(process.Config{Dir: process.DefaultDir(cfg.StateDir), Log: log})
+	apps := app.New(app.Config{
+		Node: id.NodeID, Docker: engine, Process: processes, Source: file.New(l),
+		Trace: dir.Path("containers"), Commands: dispatcher, Clock: cfg.Clock, Log: log,
+	})
+	diagnostics := doctor.NewHandler(cfg.doctorConfig(), network, node, l)
+	if err := registerHandlers(dispatcher, apps, diagnostics); err != nil {
+		return nil, err
+	}
+
+	// Services.
+	secrets := secret.New(secret.Config{NodeID: id.NodeID, Dir: dir, Journal: j, Clock: l.Now, Log: log})
+	ssh := access.New(access.Config{
+		NodeID: id.NodeID, Dir: public, Journal: j, Keys: node, Clock: cfg.Clock, Log: log,
+	})
+	appLogs := logs.New(logs.Config{
+		Sources: map[api.Runtime]logs.Source{api.RuntimeDocker: engine, api.RuntimeProcess: processes},
+		Apps:    apps, Server: logs.LinkServer{Link: l}, Retry: jitter.Fork("logs"), Clock: cfg.Clock, Log: log,
+	})
+
+	// Loops that send local state to the server.
+	sampler, err := metrics.NewSampler(metrics.Config{
+		StateDir: cfg.StateDir, Interval: cfg.Intervals.Metrics, Node: node, Apps: apps, Clock: cfg.Clock,
+	})
+	if err != nil {
+		return nil, err
+	}
+	reporter := report.NewReporter(report.Config{
+		Interval: cfg.Intervals.Observe, Apps: apps, Dispatcher: dispatcher, Journal: j,
+		Events: events, Status: tracker, Heartbeat: trigger, Link: l, Runner: runner, Log: log,
+	})
+	results := command.NewResultSender(command.ResultSenderConfig{
+		Interval: refetch, Wakeup: resultReady, Journal: j,
+		Events: events, Heartbeat: trigger, Link: l, Runner: runner, Log: log,
+	})
+
+	// Loops that fetch from the server when a cursor changes.
+	docs := docsync.Config{Interval: refetch, Node: node, Events: events, Link: l, Runner: runner, Log: log}
+	fetcher := command.NewFetcher(command.FetcherConfig{
+		NodeConfig: docsync.NewConfigSyncer(docs, cfg.Level, trigger, sampler),
+		Interval:   refetch, Node: node, Dispatcher: dispatcher, Journal: j, Link: l, Runner: runner,
+	})
+	secretsSyncer := docsync.NewSecretsSyncer(docs, dir)
+	accessSyncer := docsync.NewAccessSyncer(docs, ssh)
+	leases := logs.NewLeasePoller(appLogs, l, runner, refetch)
+	renewer := enroll.NewRenewer(node, l, runner, jitter.Fork("renew"), log)
+
+	// Loops that receive cursors.
+	router := wake.Router{
+		Node: node, Heartbeat: trigger, Commands: fetcher,
+		Secrets: secretsSyncer, Access: accessSyncer, Logs: leases, Trust: renewer,
+	}
+	watcher := wake.NewWatcher(wake.Config{
+		Transport: cmp.Or(network.Settings.Transport, wake.Auto), PollWait: cfg.Intervals.Poll,
+		Node: node, Router: router, Status: tracker, Heartbeat: trigger,
+		Link: l, Runner: runner, Jitter: jitter.Fork("wake"), Log: log,
+	})
+	heartbeats := heartbeat.NewSender(heartbeat.Config{
+		Node: node, Journal: j, Status: tracker, Trigger: trigger, Metrics: sampler,
+		Renewer: renewer, Results: results, Reporter: reporter, Router: router,
+		Link: l, Runner: runner, Jitter: jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
+	})
+
+	a := &Agent{
+		dir: dir, public: public, node: node, journal: j, link: l, dispatcher: dispatcher,
+		tasks: []task{
+			heartbeats, watcher, fetcher, sampler, processWatchdog{apps}, enroll.NewApprovalReminder(node, log),
+		},
+		approvedTasks: []task{
+			results, reporter, leases, secretsSyncer, accessSyncer,
+			secret.NewUploader(secrets, l, runner, refetch), access.NewUploader(ssh, l, runner, refetch),
+		},
+	}
+	if !cfg.DisableLocalAPI {
+		a.tasks = append(a.tasks, newLocalAPI(public, secrets, ssh, log))
+	}
+	return a, nil
+}
+
+// registerHandlers registers a handler for every command kind.
+func registerHandlers(d *dispatch.Dispatcher, apps *app.Service, diagnostics *doctor.Handler) error {
+	dispatch.HandleWithSecrets(d, api.Deploy, apps.Deploy)
+	dispatch.Handle(d, api.Restart, apps.Restart, apps.Restarted)
+	dispatch.Handle(d, api.Stop, apps.Stop)
+	dispatch.Handle(d, api.Remove, apps.Remove)
+	dispatch.Handle(d, api.Diagnostics, diagnostics.Diagnose)
+	if missing := d.UnhandledKinds(); len(missing) > 0 {
+		return fmt.Errorf("no handler registered for command kinds %v", missing)
+	}
+	return nil
+}
