@@ -44,7 +44,7 @@ type Config struct {
 	ProxyCA string
 	// Transport is "auto", or one of "stream", "long_poll" and "interval" to force
 	// that transport. It defaults to the value used to join and then to "auto".
-	Wake string
+	Transport string
 
 	Intervals Intervals
 	// JitterSeed makes the agent's random delays reproducible. Zero selects a random
@@ -77,8 +77,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.StateDir == "" {
 		return c, errors.New("a state directory is required")
 	}
-	if !slices.Contains([]string{"", wake.Auto, wake.Stream, wake.LongPoll, wake.Interval}, c.Wake) {
-		return c, api.Errorf(api.Invalid, "--transport must be auto, stream, long_poll or interval, not %q", c.Wake)
+	if !slices.Contains([]string{"", wake.Auto, wake.Stream, wake.LongPoll, wake.Interval}, c.Transport) {
+		return c, api.Errorf(api.Invalid, "--transport must be auto, stream, long_poll or interval, not %q", c.Transport)
 	}
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
 	c.Intervals.Refetch = cmp.Or(c.Intervals.Refetch, api.RefetchInterval)
@@ -98,7 +98,7 @@ func (c Config) networkOptions() netconf.Options {
 	return netconf.Options{
 		Flags: state.NetworkSettings{
 			Proxy: c.Proxy, NoProxy: c.NoProxy, CredentialsFile: c.ProxyCredentials,
-			ProxyCA: c.ProxyCA, Transport: c.Wake,
+			ProxyCA: c.ProxyCA, Transport: c.Transport,
 		},
 		Link: link.Config{Version: c.Version, Clock: c.Clock, Dial: c.Dial, WrapTransport: c.WrapTransport},
 		Log:  c.Log,

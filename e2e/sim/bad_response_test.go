@@ -204,7 +204,7 @@ func TestBadHeartbeatResponses(t *testing.T) {
 
 // When long polls fail, the agent learns of commands from heartbeats.
 func TestBadLongPollResponses(t *testing.T) {
-	testBadResponses(t, api.GetCursors, agent.Config{Wake: "long_poll"}, func(s *faultFixture) faultHooks {
+	testBadResponses(t, api.GetCursors, agent.Config{Transport: "long_poll"}, func(s *faultFixture) faultHooks {
 		return faultHooks{
 			extraDelay: time.Minute, // one full long poll plus a heartbeat
 			trigger:    func() { time.Sleep(40 * time.Second) },

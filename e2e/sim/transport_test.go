@@ -24,7 +24,7 @@ func TestCommandLatencyByTransport(t *testing.T) {
 		start := time.Now()
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		sc.StartAgent(cfg)
-		pollCfg, _ := sc.Join("web-2", agent.Config{Wake: "long_poll"})
+		pollCfg, _ := sc.Join("web-2", agent.Config{Transport: "long_poll"})
 		sc.StartAgent(pollCfg)
 		time.Sleep(5 * time.Minute)
 		sc.ExpectTransport("web-2", "long polling", "long_poll", "switched off")
@@ -59,7 +59,7 @@ func TestCommandRightAfterStartupIsNotDelayed(t *testing.T) {
 func TestForgedCursorsAreRateLimited(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{Wake: "long_poll"})
+		cfg, _ := sc.Join("web-1", agent.Config{Transport: "long_poll"})
 		cfg, faults := sc.InjectFaults(cfg)
 		faults.Inject(api.GetCursors, faultnet.Respond(200, "application/json", `{"commands": 999999}`))
 		sc.StartAgent(cfg)
@@ -214,7 +214,7 @@ func TestBrokenLongPollFallsBackToHeartbeat(t *testing.T) {
 			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 				cfg, _ := sc.Join("web-1", agent.Config{})
 				if !c.stream {
-					cfg.Wake = "long_poll"
+					cfg.Transport = "long_poll"
 				}
 				cfg, faults := sc.InjectFaults(cfg)
 				faults.Inject(api.GetCursors, c.handler)
@@ -288,7 +288,7 @@ func TestBlackholedConnectionIsReplaced(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{Wake: wake})
+				cfg, _ := sc.Join("web-1", agent.Config{Transport: wake})
 				faults := &faultnet.Blackhole{Next: cfg.Dial}
 				cfg.Dial = faults.Dial
 				sc.StartAgent(cfg)

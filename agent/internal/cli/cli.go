@@ -89,7 +89,7 @@ func agentConfig(c *urfave.Context) agent.Config {
 	return agent.Config{
 		StateDir:         c.String("state"),
 		Docker:           c.String("docker"),
-		Wake:             c.String("transport"),
+		Transport:        c.String("transport"),
 		Version:          version.String(),
 		Proxy:            c.String("proxy"),
 		NoProxy:          c.String("no-proxy"),
