@@ -365,7 +365,7 @@ func TestProgramLimits(t *testing.T) {
 		n.does(&p, "wait", "1h")
 		p.MinReadyS = 1
 		i := n.deploy(p)
-		if notes := strings.Join(i.Notes, "\n"); !strings.Contains(notes, "its memory limit is not enforced: ") || !strings.Contains(notes, "its cpu limit is not enforced: ") {
+		if notes := strings.Join(i.Notes, "\n"); !strings.Contains(notes, "memory limit is not enforced: ") || !strings.Contains(notes, "cpu limit is not enforced: ") {
 			t.Errorf("without cgroups its notes are %q", i.Notes)
 		}
 		t.Logf("no cgroup v2 with memory here, and it says so: %q", i.Notes)

@@ -27,7 +27,7 @@ func TestNewValidatesHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := d.Version(t.Context()); !errors.Is(err, Unavailable) || !strings.Contains(err.Error(), "/nowhere/docker.sock") {
-		t.Errorf("Version() = %v, want Unavailable for the socket in DOCKER_HOST", err)
+		t.Errorf("Version() = %v, want Absent for the socket in DOCKER_HOST", err)
 	}
 }
 

@@ -17,7 +17,7 @@ type Reason string
 
 // Failure reasons.
 const (
-	Unavailable  Reason = "unavailable"  // cannot connect to the engine
+	Unavailable  Reason = "absent"       // cannot connect to the engine
 	Forbidden    Reason = "forbidden"    // no permission to use the engine
 	Unresponsive Reason = "unresponsive" // the engine timed out or closed the connection
 	TooOld       Reason = "too_old"      // the engine's API version is unsupported

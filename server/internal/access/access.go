@@ -1,5 +1,5 @@
-// Package access says who may log in to nodes: grants, which the nodes get signed
-// and as a whole (PROTOCOL.md section 7.4).
+// Package access manages SSH grants. Each node receives all of its grants in
+// one signed document. See PROTOCOL.md, "SSH access".
 package access
 
 import (
@@ -19,7 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Service is the grants. Fill its fields, then use it.
+// Service stores SSH grants and their usage log.
 type Service struct {
 	store     *store.Store
 	hub       *nudge.Hub
@@ -36,7 +36,8 @@ const selectGrants = `
 	SELECT g.id, g.local_user, g.public_key, g.fingerprint, g.comment, g.options, g.nodes, g.labels, g.all_nodes, g.created_at, g.expires_at, g.revoked
 	FROM grants g `
 
-// scan reads a grant, which names nodes by id.
+// scan returns a function that scans a grant and derives its state at now. The
+// grant's selector contains node IDs.
 func scan(now time.Time) func(store.Scanner) (api.Grant, error) {
 	return func(row store.Scanner) (g api.Grant, err error) {
 		var created, ends int64
@@ -64,8 +65,9 @@ func list(tx *store.Tx, where string, args ...any) ([]api.Grant, error) {
 	return store.Collect(rows, scan(tx.Now))
 }
 
-// Fetch is api.GetAccess. Its number is that of a config: a server that was set
-// back to an old backup is believed.
+// Fetch handles [api.GetAccess]. It returns the calling node's signed
+// [api.AccessDocument]. The sequence number always exceeds req.After, so agents
+// accept the document even after the server is restored from a backup.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
 	caller, now := auth.CallerFrom(ctx).Node, s.clock().UTC()
 	document := api.AccessDocument{ServerTime: now, ValidUntil: now.Add(api.AccessDocumentTTL), Keys: []api.AccessKey{}}
@@ -81,7 +83,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 			WHERE g.expires_at > $1 AND (g.all_nodes OR g.labels <> '{}' OR g.nodes LIKE '%' || $2 || '%')
 			ORDER BY g.id`, now.UnixMilli(), n.ID)
 		for _, g := range all {
-			if n.Status == api.StatusActive && n.Matches(g.NodeSelector) { // else it was shut out in this moment
+			if n.Status == api.StatusActive && n.Matches(g.NodeSelector) { // it may have just been revoked
 				document.Keys = append(document.Keys, forNode(g))
 			}
 		}
@@ -92,7 +94,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	}
 	text, err := json.Marshal(document)
 	if err != nil {
-		return e, fmt.Errorf("encode access: %w", err)
+		return e, fmt.Errorf("encode access document: %w", err)
 	}
 	return s.authority.Signer().Sign(seal.TagAccess, caller, max(now.UnixMilli(), req.After+1), text), nil
 }
@@ -101,7 +103,7 @@ func forNode(g api.Grant) api.AccessKey {
 	return api.AccessKey{GrantID: g.ID, User: g.User, Key: g.Key, Options: g.Options, ExpiresAt: g.ExpiresAt}
 }
 
-// List is api.ListGrants.
+// List handles [api.ListGrants]. It returns grants newest first.
 func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api.Page[api.Grant], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		var on node.Row
@@ -110,7 +112,7 @@ func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api
 			if on, err = node.Find(tx, req.Node); err != nil {
 				return err
 			}
-			limit = math.MaxInt32 // its labels are compared below
+			limit = math.MaxInt32 // labels are matched below, not in SQL
 		}
 		some, err := list(tx, `
 			WHERE ($1 = '' OR g.id < $1) AND ($2 = '' OR g.local_user = $2) AND ($3 OR g.expires_at > $4) AND ($5 = '' OR g.all_nodes
@@ -132,10 +134,10 @@ func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api
 	return page, err
 }
 
-// shownNodes is how many names of nodes a grant comes with.
+// maxAssignedNodes is the maximum length of Grant.AssignedNodes.
 const shownNodes = 20
 
-// show is what operators see of grants.
+// withDetails returns copies of grants with node names and last use filled in.
 func show(tx *store.Tx, all []api.Grant) ([]api.Grant, error) {
 	active, err := node.ListActive(tx)
 	if err != nil {

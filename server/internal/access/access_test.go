@@ -20,7 +20,8 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// newKey is the text of a new public key, with the comment of its owner.
+// newKey generates a public key in authorized_keys format, with owner as its
+// comment.
 func newKey(t testing.TB, owner string) string {
 	t.Helper()
 	key, err := ssh.NewPublicKey(servertest.Key(t).Public())
@@ -45,7 +46,7 @@ func grant(t testing.TB, f *servertest.Fleet, req api.CreateGrantRequest) api.Gr
 	return g
 }
 
-// fetch is what the node of an agent is told that has a document of the given seq.
+// fetch returns the agent's verified access document and its sequence number.
 func fetch(t testing.TB, a *servertest.Agent, after int64) (d api.AccessDocument, seq int64) {
 	t.Helper()
 	e, err := a.Access.Fetch(a.Context(t.Context()), api.DocumentRequest{After: after})
@@ -55,7 +56,7 @@ func fetch(t testing.TB, a *servertest.Agent, after int64) (d api.AccessDocument
 	a.OpenEnvelope(t, seal.TagAccess, e, &d)
 	for _, k := range d.Keys {
 		if err := k.Validate(); err != nil {
-			t.Errorf("%+v: %v", k, err)
+			t.Errorf("invalid key %+v: %v", k, err)
 		}
 	}
 	return d, e.Seq
@@ -80,96 +81,111 @@ func cursor(t testing.TB, a *servertest.Agent) int64 {
 	return *c
 }
 
-// A grant goes to the nodes that it names, to those with its labels, or to all, and
-// to nobody else; and it goes from all of them.
+// A grant reaches exactly the nodes it selects, until it expires or is revoked.
 func TestGrants(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
 		db := f.Join(t, "db")
 		before := cursor(t, db)
 		byName := grant(t, f, api.CreateGrantRequest{User: "named", NodeSelector: api.NodeSelector{Nodes: []string{"db", db.ID}}})
-		byLabel := grant(t, f, api.CreateGrantRequest{User: "labelled", NodeSelector: api.NodeSelector{Labels: api.Labels{"role": "web"}}})
+		byLabel := grant(t, f, api.CreateGrantRequest{User: "labeled", NodeSelector: api.NodeSelector{Labels: api.Labels{"role": "web"}}})
 		everywhere := grant(t, f, api.CreateGrantRequest{
 			User: "all", Key: newKey(t, "alice@laptop"), Options: []string{"no-pty", "command=/usr/bin/backup --all"}, ExpiresInS: 60,
 			NodeSelector: api.NodeSelector{AllNodes: true},
 		})
 		if after := cursor(t, db); after == before {
-			t.Error("the cursor has not moved")
+			t.Error("access cursor did not change")
 		}
 		for _, want := range []struct {
 			on    *servertest.Agent
 			users []string
-		}{{web, []string{"all", "labelled"}}, {db, []string{"all", "named"}}, {f.Join(t, "late"), []string{"all"}}} {
+		}{{web, []string{"all", "labeled"}}, {db, []string{"all", "named"}}, {f.Join(t, "late"), []string{"all"}}} {
 			if got := users(t, want.on); !slices.Equal(got, want.users) {
-				t.Errorf("%s lets in %v, want %v", want.on.Name, got, want.users)
+				t.Errorf("users on %s = %v, want %v", want.on.Name, got, want.users)
 			}
 		}
-		if !slices.Equal(byName.AssignedNodes, []string{"db"}) || !slices.Equal(byName.Nodes, []string{"db"}) || !slices.Equal(byLabel.AssignedNodes, []string{"web"}) {
-			t.Errorf("they are shown as %+v and %+v", byName, byLabel)
+		if !slices.Equal(byName.AssignedNodes, []string{"db"}) || !slices.Equal(byName.Nodes, []string{"db"}) ||
+			!slices.Equal(byLabel.AssignedNodes, []string{"web"}) {
+			t.Errorf("grants = %+v and %+v, want them assigned to db and web", byName, byLabel)
 		}
 		if everywhere.Comment != "alice@laptop" || !strings.HasPrefix(everywhere.Fingerprint, "SHA256:") || everywhere.AssignedCount != 2 ||
 			!everywhere.ExpiresAt.Equal(f.Clock.Now().Add(time.Minute)) || !byName.ExpiresAt.Equal(f.Clock.Now().Add(api.DefaultGrantTTL)) {
-			t.Errorf("it is shown as %+v", everywhere)
+			t.Errorf("wrong comment, fingerprint, node count or expiry: %+v", everywhere)
 		}
 		listed, err := f.Access.List(t.Context(), api.ListGrantsRequest{Node: "db"})
 		if err != nil || len(listed.Items) != 2 || listed.Items[1].ID != byName.ID {
-			t.Errorf("the grants of db are %+v, %v", listed, err)
+			t.Errorf("List(db) = %+v, %v; want two grants", listed, err)
 		}
 
 		f.Clock.Advance(time.Minute)
 		if got := users(t, db); !slices.Equal(got, []string{"named"}) {
-			t.Errorf("once a grant has ended, db lets in %v", got)
+			t.Errorf("users on db after expiry = %v, want [named]", got)
 		}
 		moved, untouched := cursor(t, db), cursor(t, web)
 		revoked, err := f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: "named"})
 		if err != nil || len(revoked.Revoked) != 1 || revoked.Revoked[0].State != api.GrantRevoked {
-			t.Errorf("revoked: %+v, %v", revoked, err)
+			t.Errorf("Revoke() = %+v, %v; want one revoked grant", revoked, err)
 		}
 		if got := users(t, db); len(got) > 0 || cursor(t, db) == moved || cursor(t, web) != untouched {
-			t.Errorf("once the last one is revoked, db lets in %v", got)
+			t.Errorf("users on db after Revoke = %v, want none and only db's cursor changed", got)
 		}
 		if _, err := f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: byName.ID}); !errors.Is(err, api.NotFound) {
-			t.Errorf("revoked again: %v", err)
+			t.Errorf("second Revoke() = %v, want NotFound", err)
 		}
 		if all, err := f.Access.List(t.Context(), api.ListGrantsRequest{IncludeInactive: true}); err != nil || len(all.Items) != 3 {
-			t.Errorf("with those that have ended there are %+v, %v", all, err)
+			t.Errorf("List(IncludeInactive) = %+v, %v; want three grants", all, err)
 		}
 		f.Clock.Advance(31 * 24 * time.Hour)
 		if err := f.Access.Sweep(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if n := f.Count(t, `FROM grants`); n != 0 {
-			t.Errorf("%d rows are left of grants that ended long ago", n)
+			t.Errorf("grants after Sweep = %d, want 0", n)
 		}
 	})
 }
 
-// Whatever becomes of the server's clock and database, a document is newer than what
-// the node has, and a cursor is one that it has not seen.
+// Sequence numbers and cursors increase even if the server's clock is set back.
 func TestDocumentsAreNewer(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web := f.Join(t, "web")
 		d, first := fetch(t, web, 0)
 		if first != f.Clock.Now().UnixMilli() || !d.ValidUntil.Equal(f.Clock.Now().Add(api.AccessDocumentTTL)) {
-			t.Errorf("it has the number %d and is valid until %v", first, d.ValidUntil)
+			t.Errorf("seq = %d, valid until %v; want both derived from the current time", first, d.ValidUntil)
 		}
 		f.Clock.Advance(-24 * time.Hour)
 		if _, next := fetch(t, web, first); next <= first {
-			t.Errorf("with a clock that was set back, %d follows %d", next, first)
+			t.Errorf("seq after setting the clock back = %d, want more than %d", next, first)
 		}
 		grant(t, f, api.CreateGrantRequest{User: "a", NodeSelector: api.NodeSelector{AllNodes: true}})
 		one := cursor(t, web)
 		grant(t, f, api.CreateGrantRequest{User: "b", NodeSelector: api.NodeSelector{AllNodes: true}})
 		if two := cursor(t, web); two <= one {
-			t.Errorf("the cursor %d follows %d", two, one)
+			t.Errorf("cursor = %d, want more than %d", two, one)
 		}
 	})
+}
+
+func TestCreateRollsBackIfEventFails(t *testing.T) {
+	t.Parallel()
+	f := servertest.New(t, servertest.SQLite(t))
+	f.Exec(t, `DROP TABLE events`)
+	_, err := f.Access.Create(t.Context(), api.CreateGrantRequest{
+		User: "deploy", Key: newKey(t, ""), NodeSelector: api.NodeSelector{AllNodes: true},
+	})
+	if err == nil || !strings.Contains(err.Error(), "no such table") {
+		t.Errorf("Create() = %v, want the database error", err)
+	}
+	if n := f.Count(t, `FROM grants`); n != 0 {
+		t.Errorf("grants = %d, want 0", n)
+	}
 }
 
 func TestGrantsThatAreRefused(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
-	out := f.Join(t, "out")
+	f.Join(t, "web")
+	out := f.Join(t, "revoked")
 	if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: out.ID}); err != nil {
 		t.Fatal(err)
 	}
@@ -191,24 +207,24 @@ func TestGrantsThatAreRefused(t *testing.T) {
 	}
 	good := newKey(t, "me")
 	for name, change := range map[string]func(*api.CreateGrantRequest){
-		"a private key":          func(r *api.CreateGrantRequest) { r.Key = string(pem.EncodeToMemory(block)) },
-		"no key":                 func(r *api.CreateGrantRequest) { r.Key = "hunter2" },
-		"two keys":               func(r *api.CreateGrantRequest) { r.Key = good + good },
-		"a key with options":     func(r *api.CreateGrantRequest) { r.Key = "cert-authority " + good },
-		"half a key":             func(r *api.CreateGrantRequest) { r.Key = good[:40] },
-		"a weak key":             func(r *api.CreateGrantRequest) { r.Key = string(ssh.MarshalAuthorizedKey(weakKey)) },
-		"no user":                func(r *api.CreateGrantRequest) { r.User = "" },
-		"a user of two lines":    func(r *api.CreateGrantRequest) { r.User = "a\nb" },
-		"a user like an option":  func(r *api.CreateGrantRequest) { r.User = "-oProxyCommand" },
-		"an authority":           func(r *api.CreateGrantRequest) { r.Options = []string{"cert-authority"} },
-		"an option of two":       func(r *api.CreateGrantRequest) { r.Options = []string{"no-pty,permitopen"} },
-		"an option that ends it": func(r *api.CreateGrantRequest) { r.Options = []string{`command=true\`} },
-		"a line in an option":    func(r *api.CreateGrantRequest) { r.Options = []string{"command=true\nssh-rsa"} },
-		"nowhere":                func(r *api.CreateGrantRequest) { r.Nodes = nil },
-		"somewhere and anywhere": func(r *api.CreateGrantRequest) { r.AllNodes = true },
-		"for ever":               func(r *api.CreateGrantRequest) { r.ExpiresInS = 1 << 30 },
-		"an unknown node":        func(r *api.CreateGrantRequest) { r.Nodes = []string{"nobody"} },
-		"a node that is out":     func(r *api.CreateGrantRequest) { r.Nodes = []string{out.ID} },
+		"private key":         func(r *api.CreateGrantRequest) { r.Key = string(pem.EncodeToMemory(block)) },
+		"not a key":           func(r *api.CreateGrantRequest) { r.Key = "hunter2" },
+		"two keys":            func(r *api.CreateGrantRequest) { r.Key = good + good },
+		"key with options":    func(r *api.CreateGrantRequest) { r.Key = "cert-authority " + good },
+		"truncated key":       func(r *api.CreateGrantRequest) { r.Key = good[:40] },
+		"weak key":            func(r *api.CreateGrantRequest) { r.Key = string(ssh.MarshalAuthorizedKey(weakKey)) },
+		"no user":             func(r *api.CreateGrantRequest) { r.User = "" },
+		"newline in user":     func(r *api.CreateGrantRequest) { r.User = "a\nb" },
+		"dash before user":    func(r *api.CreateGrantRequest) { r.User = "-oProxyCommand" },
+		"cert-authority":      func(r *api.CreateGrantRequest) { r.Options = []string{"cert-authority"} },
+		"comma in option":     func(r *api.CreateGrantRequest) { r.Options = []string{"no-pty,permitopen"} },
+		"trailing backslash":  func(r *api.CreateGrantRequest) { r.Options = []string{`command=true\`} },
+		"newline in option":   func(r *api.CreateGrantRequest) { r.Options = []string{"command=true\nssh-rsa"} },
+		"no nodes":            func(r *api.CreateGrantRequest) { r.Nodes = nil },
+		"nodes and all_nodes": func(r *api.CreateGrantRequest) { r.AllNodes = true },
+		"TTL too long":        func(r *api.CreateGrantRequest) { r.ExpiresInS = 1 << 30 },
+		"unknown node":        func(r *api.CreateGrantRequest) { r.Nodes = []string{"nobody"} },
+		"revoked node":        func(r *api.CreateGrantRequest) { r.Nodes = []string{out.ID} },
 	} {
 		req := api.CreateGrantRequest{User: "deploy", Key: good, NodeSelector: api.NodeSelector{Nodes: []string{"web"}}}
 		change(&req)
@@ -217,17 +233,17 @@ func TestGrantsThatAreRefused(t *testing.T) {
 			_, err = f.Access.Create(t.Context(), req)
 		}
 		if code := api.AsError(err).Code; code != api.Invalid && code != api.NotFound && code != api.NodeInactive {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: error = %v, want the request rejected", name, err)
 		} else if strings.Contains(err.Error(), "BEGIN") || strings.Contains(err.Error(), "hunter2") || len(err.Error()) > 500 {
-			t.Errorf("%s is repeated: %v", name, err)
+			t.Errorf("%s: error echoes the input: %v", name, err)
 		}
 	}
 	if n := f.Count(t, `FROM grants`); n != 0 {
-		t.Errorf("%d grants were stored", n)
+		t.Errorf("grants = %d, want 0", n)
 	}
 }
 
-// What a node could not be sent is refused to whoever makes it grow.
+// A grant is rejected if it would make any node's access document too large.
 func TestTooManyGrants(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
@@ -240,18 +256,19 @@ func TestTooManyGrants(t *testing.T) {
 	grant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
 	req := api.CreateGrantRequest{User: "deploy", Key: newKey(t, ""), NodeSelector: api.NodeSelector{AllNodes: true}}
 	if _, err := f.Access.Create(t.Context(), req); !errors.Is(err, api.TooLarge) {
-		t.Errorf("got %v, want %s", err, api.TooLarge)
+		t.Errorf("Create() = %v, want %s", err, api.TooLarge)
 	}
 	e, err := other.Access.Fetch(other.Context(t.Context()), api.DocumentRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if text, err := json.Marshal(e); err != nil || len(text) > api.MaxBody {
-		t.Errorf("what fits has %d bytes in an answer, %v", len(text), err)
+		t.Errorf("access document has %d bytes, %v; want at most api.MaxBody", len(text), err)
 	}
 }
 
-// Uses are told once, by the node that has the grant, and few of them by an event.
+// Uses are deduplicated and accepted only from nodes that have the grant. Their
+// events are rate-limited.
 func TestUses(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web, db := f.Join(t, "web"), f.Join(t, "db")
@@ -273,24 +290,28 @@ func TestUses(t *testing.T) {
 		tell(db, one)
 		log, err := f.Access.ListUses(t.Context(), api.ListAccessLogRequest{})
 		if err != nil || len(log.Items) != 2 {
-			t.Fatalf("the log has %+v, %v", log, err)
+			t.Fatalf("ListUses() = %+v, %v; want two uses", log, err)
 		}
-		want := api.GrantUse{ID: log.Items[0].ID, At: at, GrantID: g.ID, User: "deploy", Fingerprint: g.Fingerprint, Comment: "somebody", NodeID: web.ID, Node: "web"}
+		want := api.GrantUse{
+			ID: log.Items[0].ID, At: at, GrantID: g.ID, User: "deploy",
+			Fingerprint: g.Fingerprint, Comment: "somebody", NodeID: web.ID, Node: "web",
+		}
 		if !reflect.DeepEqual(log.Items[0], want) {
 			t.Errorf("got %+v, want %+v", log.Items[0], want)
 		}
 		listed, err := f.Access.List(t.Context(), api.ListGrantsRequest{User: "deploy"})
 		if err != nil || len(listed.Items) != 1 || listed.Items[0].LastUsedNode != "web" || !listed.Items[0].LastUsedAt.Equal(at) {
-			t.Errorf("it is listed as %+v, %v", listed, err)
+			t.Errorf("List() = %+v, %v; want the last use on web", listed, err)
 		}
 		if n := f.Count(t, `FROM events WHERE kind = 'access_used'`); n != 1 {
-			t.Errorf("%d events tell of it", n)
+			t.Errorf("access_used events = %d, want 1", n)
 		}
 		f.Clock.Advance(time.Minute)
-		tell(web, api.AccessUse{ID: "e.1.r.4", GrantID: g.ID, At: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)}) // which no JSON can show
+		// Year 10000 cannot be encoded in JSON.
+		tell(web, api.AccessUse{ID: "e.1.r.4", GrantID: g.ID, At: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)})
 		listed, err = f.Access.List(t.Context(), api.ListGrantsRequest{User: "deploy"})
 		if err != nil || !listed.Items[0].LastUsedAt.Equal(f.Clock.Now()) {
-			t.Errorf("a use in times to come is listed as %+v, %v", listed, err)
+			t.Errorf("List() = %+v, %v; want the future timestamp clamped to now", listed, err)
 		}
 		var many []api.AccessUse
 		for i := range api.MaxAccessUses {
@@ -302,7 +323,7 @@ func TestUses(t *testing.T) {
 		}
 		tell(web, many...)
 		if n := f.Count(t, `FROM grant_uses`); n != 1000 {
-			t.Errorf("%d uses are kept", n)
+			t.Errorf("stored uses = %d, want 1000", n)
 		}
 	})
 }

@@ -17,7 +17,9 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// Create is api.CreateGrant.
+// Create handles [api.CreateGrant]. It returns [api.Invalid] for a malformed or
+// weak key, and [api.TooLarge] if a node's grants would exceed
+// [api.MaxAccessBytes].
 func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (made api.Grant, err error) {
 	key, comment, err := parseKey(req.Key)
 	if err != nil {
@@ -46,26 +48,31 @@ func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (made 
 			return err
 		}
 		shown, err := s.changed(tx, "access_granted", all)
+		if err != nil {
+			return err
+		}
 		made = shown[0]
-		return err
+		return nil
 	})
 	return made, err
 }
 
-// parseKey reads a public key, and the comment beside it.
+// parseKey parses an authorized_keys line into a key and a sanitized comment.
 func parseKey(text string) (ssh.PublicKey, string, error) {
 	key, comment, _, _, err := ssh.ParseAuthorizedKey([]byte(text))
 	if err != nil {
-		return nil, "", api.Errorf(api.Invalid, "key: %v; give one public key, from a file that ends with .pub", err)
+		return nil, "", api.Errorf(api.Invalid, "key: %v; provide a single public key (a .pub file)", err)
 	}
 	switch key.Type() {
 	case ssh.KeyAlgoED25519, ssh.KeyAlgoSKED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521, ssh.KeyAlgoSKECDSA256:
 	case ssh.KeyAlgoRSA:
 		if long, ok := key.(ssh.CryptoPublicKey).CryptoPublicKey().(*rsa.PublicKey); !ok || long.N.BitLen() < 2048 {
-			return nil, "", api.Errorf(api.Invalid, "key: an RSA key must have 2048 bits at least; make a better one with `ssh-keygen -t ed25519`")
+			return nil, "", api.Errorf(api.Invalid,
+				"key: RSA keys must be at least 2048 bits; generate a new key with `ssh-keygen -t ed25519`")
 		}
 	default:
-		return nil, "", api.Errorf(api.Invalid, "key: a %s is not taken; make a key with `ssh-keygen -t ed25519`", key.Type())
+		return nil, "", api.Errorf(api.Invalid,
+			"key: unsupported type %s; generate a new key with `ssh-keygen -t ed25519`", key.Type())
 	}
 	comment = strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
@@ -76,8 +83,8 @@ func parseKey(text string) (ssh.PublicKey, string, error) {
 	return key, api.Truncate(comment, 255), nil
 }
 
-// fits refuses a grant by which a node would get more than there is room for in an
-// answer. What all grants take is room enough nearly always.
+// checkSize rejects a grant that would make a node's access document too large.
+// It skips the per-node check in the common case that all grants together fit.
 func fits(tx *store.Tx, added api.Grant) error {
 	all, err := list(tx, `WHERE g.expires_at > $1`, tx.Now.UnixMilli())
 	if err != nil || size(all, func(api.Grant) bool { return true }) <= api.MaxAccessBytes {
@@ -92,16 +99,21 @@ func fits(tx *store.Tx, added api.Grant) error {
 			continue
 		}
 		if bytes := size(all, func(g api.Grant) bool { return n.Matches(g.NodeSelector) }); bytes > api.MaxAccessBytes {
-			return api.Errorf(api.TooLarge, "the grants of node %s would have %d bytes, and %d is the most that fit into one answer; revoke some", n.Name, bytes, api.MaxAccessBytes)
+			return api.Errorf(api.TooLarge,
+				"grants for node %s would total %d bytes; the limit is %d, so revoke some first",
+				n.Name, bytes, api.MaxAccessBytes)
 		}
 	}
 	return nil
 }
 
-// frame bounds what a grant takes in an answer beside its key and options, of which
-// each byte may take six.
+// grantOverhead is an upper bound on a grant's encoded size in bytes, excluding
+// its user, key and options.
 const frame = 250
 
+// encodedSize returns an upper bound on the size of the included grants.
+// Escaping can expand each option byte to six, and the five-byte separator
+// allows for the quotes and comma between options.
 func size(all []api.Grant, counts func(api.Grant) bool) (bytes int) {
 	for _, g := range all {
 		if counts(g) {
@@ -111,7 +123,8 @@ func size(all []api.Grant, counts func(api.Grant) bool) (bytes int) {
 	return bytes
 }
 
-// changed tells the nodes that have or had the grants, and records what happened.
+// publishChange notifies the nodes that the grants select and records an event
+// for each grant. It returns the grants with their details filled in.
 func (s *Service) changed(tx *store.Tx, kind string, all []api.Grant) ([]api.Grant, error) {
 	nodes, err := node.ListActive(tx)
 	if err != nil {
@@ -137,16 +150,17 @@ func (s *Service) changed(tx *store.Tx, kind string, all []api.Grant) ([]api.Gra
 	return shown, nil
 }
 
-// who is a grant in words.
+// describe summarizes a grant for an event message.
 func who(g api.Grant) string {
-	said := g.User + " with the key " + g.Fingerprint
+	said := g.User + " with key " + g.Fingerprint
 	if g.Comment != "" {
 		said += " (" + g.Comment + ")"
 	}
 	return said
 }
 
-// Revoke is api.RevokeGrant.
+// Revoke handles [api.RevokeGrant]. It revokes the grant with the given ID, or
+// all grants of the given user. It returns [api.NotFound] if none is active.
 func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res api.RevokeGrantResponse, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		const live = `WHERE (g.id = $1 OR g.local_user = $1) AND g.expires_at > $2 ORDER BY g.id`
@@ -155,7 +169,7 @@ func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res a
 			return err
 		}
 		if len(all) == 0 {
-			return api.Errorf(api.NotFound, "nobody is let in by a grant %q, or as a user of that name", api.Truncate(req.Grant, 64))
+			return api.Errorf(api.NotFound, "no active grant with ID or user %q", api.Truncate(req.Grant, 64))
 		}
 		for i := range all {
 			if _, err := tx.Exec(`UPDATE grants SET expires_at = $2, revoked = TRUE WHERE id = $1`, all[i].ID, tx.Now.UnixMilli()); err != nil {

@@ -14,17 +14,19 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// What is kept of uses and of grants that have ended: for so long, and of each node
-// so many uses.
+// Uses and expired grants are kept for the retention period, with at most
+// maxUses uses per node.
 const (
 	keptFor = 30 * 24 * time.Hour
 	maxUses = 1000
 )
 
-// quiet is how long no further event tells of a grant that is used again on a node.
+// eventCooldown is how long a grant must be unused on a node before its next
+// use there produces an event.
 const quiet = time.Hour
 
-// RecordUses is api.PostAccessLog. What a node says of a grant that it never had is no news.
+// RecordUses handles [api.PostAccessLog]. It ignores duplicate entries and
+// those for grants that do not select the calling node.
 func (s *Service) RecordUses(ctx context.Context, req api.AccessLogRequest) (res api.AccessLogResponse, err error) {
 	caller := auth.CallerFrom(ctx).Node
 	return res, s.store.Update(ctx, func(tx *store.Tx) error {
@@ -56,13 +58,13 @@ func keep(tx *store.Tx, n node.Row, g api.Grant, u api.AccessUse) error {
 	err := tx.QueryRow(`SELECT COUNT(*) > 0 FROM grant_uses WHERE node_id = $1 AND grant_id = $2 AND received_at > $3`,
 		n.ID, g.ID, tx.Now.Add(-quiet).UnixMilli()).Scan(&told)
 	if err != nil {
-		return fmt.Errorf("look for earlier uses: %w", err)
+		return fmt.Errorf("check recent grant uses: %w", err)
 	}
 	fresh, err := tx.Changed(`
 		INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at) VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (node_id, entry_id) DO NOTHING`,
 		tx.NewID("use"), n.ID, u.ID, g.ID, tx.ClampMillis(u.At), tx.Now.UnixMilli())
 	if err != nil {
-		return fmt.Errorf("store use: %w", err)
+		return fmt.Errorf("store grant use: %w", err)
 	}
 	if told || !fresh {
 		return nil
@@ -70,7 +72,7 @@ func keep(tx *store.Tx, n node.Row, g api.Grant, u api.AccessUse) error {
 	return event.Record(tx, api.Event{Kind: "access_used", NodeID: n.ID, Subject: g.ID, Message: who(g)})
 }
 
-// lastUse fills in when and where a grant was used last.
+// loadLastUse sets g.LastUsedAt and g.LastUsedNode.
 func lastUse(tx *store.Tx, g *api.Grant) error {
 	var at int64
 	err := tx.QueryRow(`
@@ -80,13 +82,13 @@ func lastUse(tx *store.Tx, g *api.Grant) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look for the last use: %w", err)
+		return fmt.Errorf("read last grant use: %w", err)
 	}
 	g.LastUsedAt = store.Time(at)
 	return nil
 }
 
-// ListUses is api.ListAccessLog.
+// ListUses handles [api.ListAccessLog]. It returns uses newest first.
 func (s *Service) ListUses(ctx context.Context, req api.ListAccessLogRequest) (page api.Page[api.GrantUse], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`
@@ -108,7 +110,7 @@ func (s *Service) ListUses(ctx context.Context, req api.ListAccessLogRequest) (p
 	return page, err
 }
 
-// Sweep forgets what is long over. Any server may run it.
+// Sweep prunes uses and expired grants older than 30 days.
 func (s *Service) Sweep(ctx context.Context) error {
 	return s.store.Update(ctx, func(tx *store.Tx) error {
 		old := tx.Now.Add(-keptFor).UnixMilli()
@@ -117,7 +119,7 @@ func (s *Service) Sweep(ctx context.Context) error {
 			`DELETE FROM grants WHERE expires_at < $1`,
 		} {
 			if _, err := tx.Exec(part, old); err != nil {
-				return fmt.Errorf("forget grants: %w", err)
+				return fmt.Errorf("prune grants: %w", err)
 			}
 		}
 		return nil

@@ -1,6 +1,6 @@
-// Package file keeps the archives that operators upload and nodes download. The
-// database says which there are; their bytes lie in a folder beside it, each
-// under the name of its hash.
+// Package file stores the archives that operators upload and nodes download.
+// Metadata is in the database; each file's content is on disk, named by its
+// SHA-256 digest.
 package file
 
 import (
@@ -20,15 +20,15 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Service is the files.
+// Service stores uploaded files.
 type Service struct {
 	store     *store.Store
-	dir       string // of their bytes, and of nothing else
+	dir       string // used only for file content
 	log       *slog.Logger
-	maxSize   int64 // bytes of a file; api.MaxFile unless said
+	maxSize   int64 // bytes; 0 means api.MaxFile
 	consumers Consumers
 
-	naming sync.Mutex // what is on disk and what the database says change together
+	naming sync.Mutex // keeps the directory and the database consistent
 }
 
 // Consumers finds the apps and nodes that use a file.
@@ -57,14 +57,14 @@ func scan(row store.Scanner) (f api.File, err error) {
 	return f, err
 }
 
-// Acquire finds a file that something is going to need, and keeps it from being
-// removed until the caller's transaction ends.
+// Acquire returns a file, marks it as used, and prevents its deletion until tx
+// ends. It returns [api.NotFound] if there is no such file.
 func Acquire(tx *store.Tx, id string) (api.File, error) {
 	f, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE id = $1 RETURNING id, sha256, size_bytes, created_at`, id, tx.Now.UnixMilli()))
 	return f, explain(err, id)
 }
 
-// AcquireByDigest is Need for a file that is known by its content.
+// AcquireByDigest is like [Acquire] but takes a hex SHA-256 digest.
 func AcquireByDigest(tx *store.Tx, sha256 string) (api.File, error) {
 	f, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`, sha256, tx.Now.UnixMilli()))
 	return f, explain(err, sha256)
@@ -72,7 +72,7 @@ func AcquireByDigest(tx *store.Tx, sha256 string) (api.File, error) {
 
 func explain(err error, id string) error {
 	if errors.Is(err, sql.ErrNoRows) {
-		return api.Errorf(api.NotFound, "there is no file %q; upload it again, and use the id that the answer says", id)
+		return api.Errorf(api.NotFound, "file %q not found; upload it again and use the returned ID", id)
 	}
 	if err != nil {
 		return fmt.Errorf("find file: %w", err)
@@ -80,7 +80,7 @@ func explain(err error, id string) error {
 	return nil
 }
 
-// List is api.ListFiles.
+// List handles [api.ListFiles]. It returns files newest first.
 func (s *Service) List(ctx context.Context, req api.ListFilesRequest) (page api.Page[api.File], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectFiles+`WHERE $1 = '' OR id < $1 ORDER BY id DESC LIMIT $2`, req.After, req.PageLimit()+1)
@@ -93,12 +93,13 @@ func (s *Service) List(ctx context.Context, req api.ListFilesRequest) (page api.
 	return page, err
 }
 
-// Delete is api.DeleteFile.
+// Delete handles [api.DeleteFile]. It returns [api.FileInUse] if an app needs
+// the file.
 func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.File, err error) {
 	s.naming.Lock()
 	defer s.naming.Unlock()
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		if f, err = Acquire(tx, req.ID); err != nil { // who is about to need it waits, and then finds none
+		if f, err = Acquire(tx, req.ID); err != nil { // blocks concurrent Acquire calls
 			return err
 		}
 		users, err := s.consumers.FileConsumers(tx, f.ID)
@@ -106,7 +107,8 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.
 			return err
 		}
 		if len(users) > 0 {
-			return api.Errorf(api.FileInUse, "the file is needed by %s: it is the app's archive, or one of its last %d revisions', or one that still runs",
+			return api.Errorf(api.FileInUse,
+				"file is needed by %s: it belongs to the current spec, a running deployment or the last %d revisions",
 				strings.Join(users, ", "), api.RetainedRevisions)
 		}
 		return DeleteRecord(tx, f.ID)
@@ -117,7 +119,8 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.
 	return f, err
 }
 
-// DeleteRecord forgets a file whose bytes are gone, or go next.
+// DeleteRecord deletes a file's database row and records an event. It does not
+// remove the content from disk.
 func DeleteRecord(tx *store.Tx, id string) error {
 	if _, err := tx.Exec(`DELETE FROM files WHERE id = $1`, id); err != nil {
 		return fmt.Errorf("remove file: %w", err)
@@ -125,18 +128,18 @@ func DeleteRecord(tx *store.Tx, id string) error {
 	return event.Record(tx, api.Event{Kind: "file_removed", Subject: id})
 }
 
-// forget removes bytes that no file has any more. What cannot be removed now is
-// an orphan, which Sweep removes.
+// removeContent deletes a file's content. If that fails, Sweep retries later.
 func (s *Service) forget(f api.File) {
 	if err := os.Remove(s.path(f)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Warn("bytes of a removed file are still on disk", "file", f.ID, "err", err)
+		s.log.Warn("failed to remove content of deleted file", "file", f.ID, "err", err)
 	}
 }
 
 func (s *Service) path(f api.File) string { return filepath.Join(s.dir, f.SHA256) }
 
-// Open is the content of a file, for a node that it serves. For others there is
-// none.
+// Open opens a file for a node to download. The caller must close content. It
+// returns [api.NotFound] if the file is missing or corrupt, or if the node does
+// not need it.
 func (s *Service) Open(ctx context.Context, node, id string) (f api.File, content *os.File, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		serves, err := s.consumers.NodeNeedsFile(tx, node, id)
@@ -154,16 +157,18 @@ func (s *Service) Open(ctx context.Context, node, id string) (f api.File, conten
 	}
 	content, err = os.Open(s.path(f))
 	if err == nil && !s.whole(f) {
-		err = errors.Join(fmt.Errorf("%s is not as long as it was", s.path(f)), content.Close())
+		err = errors.Join(fmt.Errorf("%s has the wrong size", s.path(f)), content.Close())
 	}
 	if err != nil {
-		s.log.Error("a file is damaged: upload it again", "file", f.ID, "err", err)
-		return f, nil, api.Errorf(api.NotFound, "file %s is damaged on the server: upload the same archive again, which mends it", f.ID).WithCause(err)
+		s.log.Error("stored file is corrupt; upload it again", "file", f.ID, "err", err)
+		return f, nil, api.Errorf(api.NotFound,
+			"file %s is corrupt on the server; upload the same archive again to repair it", f.ID).WithCause(err)
 	}
 	return f, content, nil
 }
 
-// whole reports whether all bytes of f seem to be there.
+// sizeMatches reports whether f's content is a regular file of the recorded
+// size.
 func (s *Service) whole(f api.File) bool {
 	info, err := os.Stat(s.path(f))
 	return err == nil && info.Mode().IsRegular() && info.Size() == f.SizeBytes

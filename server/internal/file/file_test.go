@@ -35,7 +35,7 @@ func put(t *testing.T, f *servertest.Fleet, text string) api.PutFileResponse {
 	return res
 }
 
-// onDisk is the names of what is kept.
+// onDisk lists the files directory.
 func onDisk(t *testing.T, f *servertest.Fleet) (names []string) {
 	t.Helper()
 	entries, err := os.ReadDir(f.Config.FilesDir)
@@ -51,11 +51,11 @@ func onDisk(t *testing.T, f *servertest.Fleet) (names []string) {
 func refused(t *testing.T, what string, err error, code api.Code, word string) {
 	t.Helper()
 	if !errors.Is(err, code) || !strings.Contains(err.Error(), word) {
-		t.Errorf("%s: want %s with %q, got %v", what, code, word, err)
+		t.Errorf("%s: error = %v, want %s containing %q", what, err, code, word)
 	}
 }
 
-// wish makes the app web of a file, on the one node.
+// putApp stores the app "web" with the given archive, placed on node-1.
 func wish(f *servertest.Fleet, ctx context.Context, archive api.Archive) error {
 	_, err := f.Apps.Put(ctx, api.PutAppRequest{
 		App: "web", AppSpec: api.AppSpec{Archive: &archive, Command: []string{"./run"}}, Placement: api.Placement{Node: "node-1"},
@@ -80,24 +80,23 @@ func TestPutKeepsContentOnce(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		first := put(t, f, "one")
 		if !first.Created || first.SHA256 != hash("one") || first.SizeBytes != 3 || !strings.HasPrefix(first.ID, "file_") {
-			t.Errorf("stored %+v", first)
+			t.Errorf("Put() = %+v, want a new 3-byte file", first)
 		}
 		again := put(t, f, "one")
 		if again.Created || again.ID != first.ID || !again.CreatedAt.Equal(first.CreatedAt) {
-			t.Errorf("again %+v", again)
+			t.Errorf("second Put() = %+v, want the existing file", again)
 		}
 		other := put(t, f, "two")
 		page, err := f.Files.List(t.Context(), api.ListFilesRequest{})
 		if err != nil || len(page.Items) != 2 || page.Items[0] != other.File || page.Items[1] != first.File {
-			t.Errorf("listed %+v, %v", page, err)
+			t.Errorf("List() = %+v, %v; want both files, newest first", page, err)
 		}
 		if got := f.EventKinds(t, first.ID); !slices.Equal(got, []string{"file_stored"}) {
-			t.Errorf("events %v", got)
+			t.Errorf("events = %v, want [file_stored]", got)
 		}
 	})
 }
 
-// What is refused leaves nothing behind.
 func TestPutRefuses(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Reconfigure(func(cfg *wiring.Config) { cfg.MaxFileSize = 10 })
@@ -109,17 +108,17 @@ func TestPutRefuses(t *testing.T) {
 		}{
 			"empty":        {strings.NewReader(""), "", api.Invalid, "empty"},
 			"too large":    {strings.NewReader("12345678901"), "", api.TooLarge, "larger than 10 bytes"},
-			"other digest": {strings.NewReader("one"), hash("two"), api.Invalid, hash("one")},
-			"broken off":   {io.MultiReader(strings.NewReader("one"), iotest.ErrReader(io.ErrUnexpectedEOF)), "", api.Invalid, "send it again"},
+			"wrong digest": {strings.NewReader("one"), hash("two"), api.Invalid, hash("one")},
+			"truncated":    {io.MultiReader(strings.NewReader("one"), iotest.ErrReader(io.ErrUnexpectedEOF)), "", api.Invalid, "retry the upload"},
 		} {
 			_, err := f.Files.Put(t.Context(), c.body, c.want)
 			refused(t, name, err, c.code, c.word)
 		}
 		if _, err := f.Files.Put(t.Context(), strings.NewReader("1234567890"), hash("1234567890")); err != nil {
-			t.Errorf("the largest: %v", err)
+			t.Errorf("Put() at the size limit: %v", err)
 		}
 		if got := onDisk(t, f); len(got) != 1 || f.Count(t, `FROM files`) != 1 {
-			t.Errorf("left: %v", got)
+			t.Errorf("files on disk = %v, want only the valid upload", got)
 		}
 	})
 }
@@ -131,7 +130,7 @@ func TestFullDisk(t *testing.T) {
 	_, err := f.Files.Put(t.Context(), strings.NewReader(strings.Repeat("x", 1<<20)), "")
 	refused(t, "a file larger than the disk", err, api.StorageFull, "disk is full")
 	if got := onDisk(t, f); len(got) != 0 {
-		t.Errorf("left: %v", got)
+		t.Errorf("files on disk = %v, want none", got)
 	}
 	put(t, f, "small")
 }
@@ -141,25 +140,25 @@ func TestAppNamesAFile(t *testing.T) {
 		f.Join(t, "node-1")
 		file := put(t, f, "one")
 		refused(t, "no file", wish(f, t.Context(), api.Archive{FileID: "file_1"}), api.NotFound, `"file_1"`)
-		refused(t, "another hash", wish(f, t.Context(), api.Archive{FileID: file.ID, SHA256: hash("two")}), api.Invalid, hash("one"))
-		refused(t, "another size", wish(f, t.Context(), api.Archive{FileID: file.ID, SizeBytes: 4}), api.Invalid, "3 bytes")
+		refused(t, "wrong digest", wish(f, t.Context(), api.Archive{FileID: file.ID, SHA256: hash("two")}), api.Invalid, hash("one"))
+		refused(t, "wrong size", wish(f, t.Context(), api.Archive{FileID: file.ID, SizeBytes: 4}), api.Invalid, "3 bytes")
 		if err := wish(f, t.Context(), api.Archive{FileID: file.ID}); err != nil {
 			t.Fatal(err)
 		}
 		a, err := f.Apps.Get(t.Context(), api.AppRequest{App: "web"})
 		if err != nil || *a.Spec.Archive != (api.Archive{FileID: file.ID, SHA256: hash("one"), SizeBytes: 3}) {
-			t.Errorf("spec %+v, %v", a.Spec.Archive, err)
+			t.Errorf("archive = %+v, %v; want digest and size filled in", a.Spec.Archive, err)
 		}
 		var sent api.DeployPayload
 		d := deploy(t, f)
 		payload(t, f, d.CommandID, &sent)
 		if *sent.Archive != *a.Spec.Archive {
-			t.Errorf("sent %+v", sent.Archive)
+			t.Errorf("payload archive = %+v, want %+v", sent.Archive, a.Spec.Archive)
 		}
 	})
 }
 
-// A node gets what it is to run or may run, and learns nothing of all else.
+// A node can download only the files it needs. All others appear not to exist.
 func TestWhoGetsAFile(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "node-1"), f.Join(t, "node-2")
@@ -171,30 +170,30 @@ func TestWhoGetsAFile(t *testing.T) {
 				content.Close()
 			}
 			if want != (err == nil) || !want && !errors.Is(err, api.NotFound) {
-				t.Errorf("%s: %v", when, err)
+				t.Errorf("%s: Open() = %v, want allowed = %t", when, err, want)
 			}
 		}
 		may("before any deploy", a.ID, one.ID, false)
 		if err := wish(f, t.Context(), api.Archive{FileID: one.ID}); err != nil {
 			t.Fatal(err)
 		}
-		may("only wished for", a.ID, one.ID, false)
+		may("in the spec but not deployed", a.ID, one.ID, false)
 		first := deploy(t, f)
 		may("queued", a.ID, one.ID, true)
 		may("another node", other.ID, one.ID, false)
 		may("another file", a.ID, two.ID, false)
 		may("no file", a.ID, "file_1", false)
 		a.Run(t, first.CommandID, ran())
-		may("runs", a.ID, one.ID, true)
+		may("running", a.ID, one.ID, true)
 		if err := wish(f, t.Context(), api.Archive{FileID: two.ID}); err != nil {
 			t.Fatal(err)
 		}
 		a.Run(t, deploy(t, f).CommandID, ran())
 		may("replaced", a.ID, one.ID, false)
-		may("its replacement", a.ID, two.ID, true)
+		may("replacement", a.ID, two.ID, true)
 		a.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: []byte(`{"deployment_id": "dep_x", "app_id": "app_x", "app": "x", "revision": 1,
 			"archive": {"file_id": "` + one.ID + `", "sha256": "` + one.SHA256 + `", "size_bytes": 3}, "command": ["x"]}`)})
-		may("sent by hand", a.ID, one.ID, true)
+		may("raw deploy command", a.ID, one.ID, true)
 	})
 }
 
@@ -208,22 +207,22 @@ func TestDamagedFileIsMended(t *testing.T) {
 		deploy(t, f)
 		path := filepath.Join(f.Config.FilesDir, file.SHA256)
 		for what, damage := range map[string]func() error{
-			"cut":    func() error { return os.Truncate(path, 1) },
-			"gone":   func() error { return os.Remove(path) },
-			"folder": func() error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700), os.Remove(path)) },
+			"truncated": func() error { return os.Truncate(path, 1) },
+			"missing":   func() error { return os.Remove(path) },
+			"directory": func() error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700), os.Remove(path)) },
 		} {
 			if err := damage(); err != nil {
 				t.Fatal(err)
 			}
 			_, _, err := f.Files.Open(t.Context(), a.ID, file.ID)
-			refused(t, what, err, api.NotFound, "damaged on the server")
+			refused(t, what, err, api.NotFound, "corrupt on the server")
 			put(t, f, "one")
 			_, content, err := f.Files.Open(t.Context(), a.ID, file.ID)
 			if err != nil {
-				t.Fatalf("%s: not mended: %v", what, err)
+				t.Fatalf("%s: Open() after uploading again: %v", what, err)
 			}
 			if text, err := io.ReadAll(content); string(text) != "one" || err != nil {
-				t.Errorf("%s: %q, %v", what, text, err)
+				t.Errorf("%s: content = %q, %v; want one", what, text, err)
 			}
 			content.Close()
 		}
@@ -238,28 +237,28 @@ func TestDelete(t *testing.T) {
 			_, err := f.Files.Delete(t.Context(), api.DeleteFileRequest{ID: id})
 			return err
 		}
-		refused(t, "none", remove("file_1"), api.NotFound, "file_1")
+		refused(t, "unknown file", remove("file_1"), api.NotFound, "file_1")
 		if err := wish(f, t.Context(), api.Archive{FileID: one.ID}); err != nil {
 			t.Fatal(err)
 		}
-		refused(t, "of an app", remove(one.ID), api.FileInUse, "needed by web:")
+		refused(t, "current spec", remove(one.ID), api.FileInUse, "needed by web:")
 		a.Run(t, deploy(t, f).CommandID, ran())
 		if err := wish(f, t.Context(), api.Archive{FileID: two.ID}); err != nil {
 			t.Fatal(err)
 		}
 		for range api.RetainedRevisions {
-			refused(t, "of a revision that may come back", remove(one.ID), api.FileInUse, "web")
+			refused(t, "retained revision", remove(one.ID), api.FileInUse, "web")
 			a.Run(t, deploy(t, f).CommandID, ran())
 		}
 		if err := remove(one.ID); err != nil {
-			t.Errorf("of an old revision: %v", err)
+			t.Errorf("Delete() of an old revision's file: %v", err)
 		}
-		refused(t, "again", remove(one.ID), api.NotFound, one.ID)
+		refused(t, "already deleted", remove(one.ID), api.NotFound, one.ID)
 		if got := onDisk(t, f); !slices.Equal(got, []string{two.SHA256}) {
-			t.Errorf("on disk: %v", got)
+			t.Errorf("files on disk = %v, want only the second", got)
 		}
 		if got := f.EventKinds(t, one.ID); !slices.Equal(got, []string{"file_stored", "file_removed"}) {
-			t.Errorf("events %v", got)
+			t.Errorf("events = %v, want [file_stored file_removed]", got)
 		}
 	})
 }
@@ -283,7 +282,7 @@ func TestSweep(t *testing.T) {
 			}
 			slices.Sort(want)
 			if got := onDisk(t, f); !slices.Equal(got, want) {
-				t.Errorf("on disk %v, want %v", got, want)
+				t.Errorf("files on disk = %v, want %v", got, want)
 			}
 		}
 		f.Clock.Advance(api.UnusedFileTTL)
@@ -292,7 +291,7 @@ func TestSweep(t *testing.T) {
 		sweep("1.tmp", needed.SHA256)
 		sweep("1.tmp", needed.SHA256)
 		if f.Count(t, `FROM files`) != 1 || f.EventKinds(t, idle.ID)[1] != "file_removed" {
-			t.Errorf("events %v", f.EventKinds(t, idle.ID))
+			t.Errorf("events = %v, want the unused file removed", f.EventKinds(t, idle.ID))
 		}
 		if err := f.Files.Start(); err != nil {
 			t.Fatal(err)
@@ -306,7 +305,7 @@ func TestSweep(t *testing.T) {
 	})
 }
 
-// payload is what a command carries.
+// decodePayload decodes a deploy command's payload.
 func payload(t *testing.T, f *servertest.Fleet, command string, into *api.DeployPayload) {
 	t.Helper()
 	if err := json.Unmarshal(f.CommandStatus(t, command).Payload, into); err != nil {

@@ -19,21 +19,21 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-const unfinished = ".tmp" // the end of the names of uploads under way
+const unfinished = ".tmp" // marks uploads in progress
 
-// MaxSize is how many bytes a file may have.
+// MaxSize returns the maximum file size in bytes.
 func (s *Service) MaxSize() int64 { return cmp.Or(s.maxSize, api.MaxFile) }
 
-// Put is api.PutFile: it keeps what body holds, whose hash must be want unless
-// that is "". What fails leaves nothing behind. The same content again is the
-// same file, and mends one that was damaged.
+// Put handles [api.PutFile]. If wantSHA256 is not empty, it must be the hex
+// digest of body. Uploading existing content returns the existing file and
+// repairs it if it was corrupt. A rejected upload leaves nothing on disk.
 func (s *Service) Put(ctx context.Context, body io.Reader, want string) (res api.PutFileResponse, err error) {
 	temp, err := os.CreateTemp(s.dir, "*"+unfinished)
 	if err != nil {
-		return res, full(fmt.Errorf("make file: %w", err))
+		return res, full(fmt.Errorf("create temporary file: %w", err))
 	}
 	defer func() {
-		temp.Close() // it is closed already where it matters
+		temp.Close() // on success, receive has already closed it
 		os.Remove(temp.Name())
 	}()
 	f, err := s.receive(temp, body)
@@ -41,7 +41,9 @@ func (s *Service) Put(ctx context.Context, body io.Reader, want string) (res api
 		return res, err
 	}
 	if want != "" && want != f.SHA256 {
-		return res, api.Errorf(api.Invalid, "what came is not what was sent: its sha256 is %s and %s says %s; send it again", f.SHA256, api.HeaderDigest, want)
+		return res, api.Errorf(api.Invalid,
+			"digest mismatch: the body's sha256 is %s but %s is %s; retry the upload",
+			f.SHA256, api.HeaderDigest, want)
 	}
 	s.naming.Lock()
 	defer s.naming.Unlock()
@@ -51,7 +53,8 @@ func (s *Service) Put(ctx context.Context, body io.Reader, want string) (res api
 	return s.record(context.WithoutCancel(ctx), f)
 }
 
-// receive writes body to temp, and makes it durable.
+// receive copies body to temp, syncs and closes it, and returns the size and
+// digest.
 func (s *Service) receive(temp *os.File, body io.Reader) (f api.File, err error) {
 	sum := sha256.New()
 	disk := &disk{to: temp}
@@ -63,9 +66,9 @@ func (s *Service) receive(temp *os.File, body io.Reader) (f api.File, err error)
 	case tooLarge || f.SizeBytes > s.MaxSize():
 		return f, api.Errorf(api.TooLarge, "the file is larger than %d bytes", s.MaxSize())
 	case err != nil:
-		return f, api.Errorf(api.Invalid, "the body could not be read to its end; send it again").WithCause(err)
+		return f, api.Errorf(api.Invalid, "request body is incomplete; retry the upload").WithCause(err)
 	case f.SizeBytes == 0:
-		return f, api.Errorf(api.Invalid, "the body is empty; send the bytes of a tar.gz or a tar")
+		return f, api.Errorf(api.Invalid, "request body is empty; send a tar or tar.gz archive")
 	}
 	if err := errors.Join(temp.Sync(), temp.Close()); err != nil {
 		return f, full(fmt.Errorf("write file: %w", err))
@@ -74,7 +77,8 @@ func (s *Service) receive(temp *os.File, body io.Reader) (f api.File, err error)
 	return f, nil
 }
 
-// disk keeps the failure of a write apart from those of a read.
+// errWriter records write errors so that they can be distinguished from read
+// errors after io.Copy.
 type disk struct {
 	to  io.Writer
 	err error
@@ -86,35 +90,37 @@ func (d *disk) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// full says of a disk in trouble what its caller may be told.
+// storageError converts a disk failure to an API error.
 func full(err error) error {
 	switch {
 	case store.IsDiskFull(err):
-		return api.Errorf(api.StorageFull, "the server's disk is full: the file was not kept, and no other can be until there is space again").WithCause(err)
+		return api.Errorf(api.StorageFull,
+			"the server's disk is full; free some space and retry the upload").WithCause(err)
 	case store.IsIOError(err):
-		return api.Errorf(api.Unavailable, "the server's disk is read-only or fails: the file was not kept; send it again once that is mended").WithCause(err)
+		return api.Errorf(api.Unavailable,
+			"the server's disk is read-only or failing; fix it and retry the upload").WithCause(err)
 	}
 	return err
 }
 
-// place gives the bytes their name.
+// moveIntoPlace durably renames an upload to its final path.
 func (s *Service) place(temp string, f api.File) error {
 	if err := durable.Rename(temp, s.path(f)); err != nil {
-		return fmt.Errorf("name file: %w", err)
+		return fmt.Errorf("rename upload: %w", err)
 	}
 	dir, err := os.Open(s.dir)
 	if err != nil {
-		return fmt.Errorf("sync folder: %w", err)
+		return fmt.Errorf("sync directory: %w", err)
 	}
 	defer dir.Close()
 	if err := dir.Sync(); err != nil {
-		return fmt.Errorf("sync folder: %w", err)
+		return fmt.Errorf("sync directory: %w", err)
 	}
 	return nil
 }
 
-// record has the database know the file. Bytes that it does not come to know
-// are an orphan, which Sweep removes.
+// record adds the file to the database unless its digest is already there. If
+// that fails, Sweep later removes the orphaned content.
 func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileResponse, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		known, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`,
@@ -138,12 +144,11 @@ func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileRespon
 	return res, err
 }
 
-// Start makes the folder ready: uploads that an earlier process had not
-// finished go.
+// Start removes uploads that a previous server process left unfinished.
 func (s *Service) Start() error {
 	left, err := filepath.Glob(filepath.Join(s.dir, "*"+unfinished))
 	if err != nil {
-		return fmt.Errorf("look for unfinished uploads: %w", err)
+		return fmt.Errorf("list unfinished uploads: %w", err)
 	}
 	for _, path := range left {
 		if err := os.Remove(path); err != nil {

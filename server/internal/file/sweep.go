@@ -12,15 +12,15 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Sweep removes the files that nothing has needed for api.FileLife, and bytes
-// on disk that no file has.
+// Sweep deletes files that have been unused for [api.UnusedFileTTL], and
+// content on disk that has no database row.
 func (s *Service) Sweep(ctx context.Context) error {
 	s.naming.Lock()
 	defer s.naming.Unlock()
 	var gone []api.File
 	known := map[string]bool{}
 	err := s.store.Update(ctx, func(tx *store.Tx) error {
-		gone = nil // it may run twice
+		gone = nil // the transaction may be retried
 		clear(known)
 		all, err := All(tx)
 		if err != nil {
@@ -46,7 +46,7 @@ func (s *Service) Sweep(ctx context.Context) error {
 	return s.removeOrphans(known)
 }
 
-// All is every file that there is.
+// All returns every file, ordered by ID.
 func All(tx *store.Tx) ([]api.File, error) {
 	rows, err := tx.Query(selectFiles + `ORDER BY id`)
 	if err != nil {
@@ -55,7 +55,8 @@ func All(tx *store.Tx) ([]api.File, error) {
 	return store.Collect(rows, scan)
 }
 
-// keep says of a needed file that it is, and removes one that was not for long.
+// refreshOrExpire updates the last-used time of a file that is needed, or
+// deletes the row of one that has expired. It reports whether the file remains.
 func (s *Service) keep(tx *store.Tx, f api.File) (bool, error) {
 	users, err := s.consumers.FileConsumers(tx, f.ID)
 	if err != nil {
@@ -75,7 +76,7 @@ func (s *Service) keep(tx *store.Tx, f api.File) (bool, error) {
 func (s *Service) removeOrphans(known map[string]bool) (err error) {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
-		return fmt.Errorf("list folder: %w", err)
+		return fmt.Errorf("list files directory: %w", err)
 	}
 	for _, e := range entries {
 		if name := e.Name(); !known[name] && !strings.HasSuffix(name, unfinished) {

@@ -9,15 +9,14 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// form is how lines are written.
+// format is an output encoding for log lines.
 type form struct {
 	contentType string
-	life        string // written in long silences
+	life        string // written while the stream is idle
 	put         func(to io.Writer, l api.AppLogLine, several bool) error
 }
 
-// formOf is the one that a caller accepts; text unless said, as curl says
-// nothing.
+// negotiateFormat chooses a format from an Accept header. The default is text.
 func formOf(accept string) form {
 	for _, f := range []form{{"application/x-ndjson", "\n", putJSON}, {"text/event-stream", ": keepalive\n\n", putEvent}} {
 		if strings.Contains(accept, f.contentType) {
@@ -27,8 +26,8 @@ func formOf(accept string) form {
 	return form{"text/plain; charset=utf-8", "", putText}
 }
 
-// putText writes for people: the line alone, and its node where there may be
-// several. What a terminal would obey is left out.
+// writeText writes a line as plain text without terminal control sequences,
+// prefixed with its node if multiNode is set.
 func putText(to io.Writer, l api.AppLogLine, several bool) error {
 	text := "beckon: " + l.Note
 	switch {

@@ -16,7 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// desk is where operators read logs: the call, bound as package server binds it.
+// fixture serves the app logs endpoint over an in-memory network.
 type desk struct {
 	*servertest.Fleet
 	t      *testing.T
@@ -38,12 +38,12 @@ func newDesk(t *testing.T, f *servertest.Fleet) *desk {
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()
 		web.Close()
-		time.Sleep(time.Minute) // of fake time, in which all that is at work ends
+		time.Sleep(time.Minute) // fake time; lets remaining handlers finish
 	})
 	return &desk{f, t, &http.Client{Transport: transport}}
 }
 
-// app is deployed on nodes that are online.
+// deployTo brings the nodes online and deploys an app to each.
 func (d *desk) app(name string, nodes ...*servertest.Agent) {
 	d.t.Helper()
 	for _, n := range nodes {
@@ -59,19 +59,19 @@ func (d *desk) app(name string, nodes ...*servertest.Agent) {
 }
 
 const (
-	text   = "*/*" // as curl
+	text   = "*/*" // curl's default
 	ndjson = "application/x-ndjson"
 	sse    = "text/event-stream"
 )
 
-// answer is what an operator reads.
+// logStream is the client side of a log response.
 type answer struct {
 	t     *testing.T
 	lines chan string
 	leave func()
 }
 
-// open asks for a log, and returns the answer and what ends it.
+// open requests a log and returns the response and a function that disconnects.
 func (d *desk) open(accept, target string, header ...string) (*http.Response, func()) {
 	d.t.Helper()
 	ctx, cancel := context.WithCancel(d.t.Context())
@@ -97,12 +97,12 @@ func (d *desk) read(accept, target string, header ...string) *answer {
 	d.t.Helper()
 	res, leave := d.open(accept, target, header...)
 	if res.StatusCode != http.StatusOK {
-		d.t.Fatalf("%s: %s", target, res.Status)
+		d.t.Fatalf("GET %s: status = %s, want 200", target, res.Status)
 	}
 	return d.scan(res, leave)
 }
 
-// scan begins to read an answer.
+// scan reads a response's lines in the background.
 func (d *desk) scan(res *http.Response, leave func()) *answer {
 	a := &answer{t: d.t, lines: make(chan string, 100_000), leave: leave}
 	go func() {
@@ -115,7 +115,8 @@ func (d *desk) scan(res *http.Response, leave func()) *answer {
 	return a
 }
 
-// all is what came once nothing moves any more, with "end" at its end.
+// drain waits until all goroutines are blocked and returns the new lines,
+// followed by "end" if the response is complete.
 func (a *answer) all() (lines []string) {
 	synctest.Wait()
 	for {
@@ -138,7 +139,7 @@ func (a *answer) expect(what, want string) {
 	}
 }
 
-// work is a node that is asked for logs.
+// fakeNode is an agent that serves log leases.
 type work struct {
 	*servertest.Agent
 	t *testing.T
@@ -147,8 +148,7 @@ type work struct {
 
 func (d *desk) node(name string) *work { return &work{d.Join(d.t, name), d.t, map[string]int64{}} }
 
-// asked is what the node is asked for: first what it is to look up, then what to
-// follow.
+// leases returns the node's history and follow leases.
 func (w *work) asked() (past, follow []api.LogLease) {
 	w.t.Helper()
 	synctest.Wait()
@@ -157,7 +157,7 @@ func (w *work) asked() (past, follow []api.LogLease) {
 		w.t.Fatal(err)
 	}
 	if res.Cursor != w.Logs.Cursor(w.ID) || (res.Cursor == 0) != (len(res.Leases) == 0) {
-		w.t.Errorf("cursor %d of %d leases, and %d in the cursors", res.Cursor, len(res.Leases), w.Logs.Cursor(w.ID))
+		w.t.Errorf("inconsistent cursor: Leases() returned %d with %d leases, Cursor() = %d", res.Cursor, len(res.Leases), w.Logs.Cursor(w.ID))
 	}
 	for _, l := range res.Leases {
 		if l.Follow {
@@ -169,7 +169,7 @@ func (w *work) asked() (past, follow []api.LogLease) {
 	return past, follow
 }
 
-// line is one that was written so many seconds after a certain moment.
+// line returns a log line timestamped the given seconds after a fixed time.
 func line(at int, text string) api.LogLine {
 	return api.LogLine{At: time.Date(2026, 11, 30, 12, 0, at, 0, time.UTC), Stream: "stdout", Line: text}
 }
@@ -181,7 +181,8 @@ func series(from, to int) (lines []api.LogLine) {
 	return lines
 }
 
-// post brings lines of deployment dep_1.
+// post sends p for a lease. Seq defaults to the next number and DeploymentID to
+// dep_1.
 func (w *work) post(lease api.LogLease, p api.PostLogRequest) error {
 	w.t.Helper()
 	if p.Seq == 0 {
@@ -205,7 +206,7 @@ func (w *work) must(lease api.LogLease, p api.PostLogRequest) {
 	}
 }
 
-// tell answers all that is asked of the past with lines.
+// sendHistory completes each of the node's history leases with lines.
 func (w *work) tell(lines ...api.LogLine) {
 	w.t.Helper()
 	past, _ := w.asked()

@@ -1,6 +1,7 @@
-// Package logs hands what apps write from their nodes to whoever reads it. A node
-// is asked by leases (PROTOCOL.md section 8.1): one for each app that is
-// followed there, however many follow it, and one for each look at the past.
+// Package logs relays app logs from nodes to operators. The server requests
+// logs with leases: a history lease fetches existing lines for one reader, and
+// a follow lease streams new lines and is shared by all readers of an app on a
+// node. See PROTOCOL.md, "Logs".
 package logs
 
 import (
@@ -20,22 +21,21 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Service is the leases and those who read. Fill the exported fields, then
-// Start it.
+// Service tracks log leases and their readers.
 type Service struct {
 	store    *store.Store
 	hub      *nudge.Hub
 	nodes    *node.Service
 	clock    func() time.Time
 	log      *slog.Logger
-	stopping <-chan struct{} // closed when streams are to end
+	stopping <-chan struct{} // closed on shutdown
 
 	mu      sync.Mutex
 	leases  map[string]*lease // by id
 	readers int
-	cursor  int64            // the last one given out
-	cursors map[string]int64 // by node; none for a node without leases
-	gone    []string         // ids of leases that are stored and have ended
+	cursor  int64            // most recently issued cursor
+	cursors map[string]int64 // by node ID; absent if the node has no leases
+	gone    []string         // IDs of ended leases still in the database
 }
 
 // New returns a Service whose streams end when stopping is closed. Call
@@ -47,26 +47,27 @@ func New(
 	return &Service{store: st, hub: hub, nodes: nodes, clock: clock, log: log, stopping: stopping}
 }
 
-// lease is what a node is asked for, and how far it is with that.
+// lease is a request for a node's logs, along with its progress.
 type lease struct {
 	api.LogLease
 	node   string
-	parts  map[*part]bool // who reads; of a lease without follow it is one
-	idle   time.Time      // since when nobody does
+	parts  map[*part]bool // exactly one for a history lease
+	idle   time.Time      // when the last reader left
 	stored bool
 }
 
-// mostDeployments bounds what is remembered of one lease.
+// maxDeployments limits the number of positions stored per lease.
 const mostDeployments = 50
 
-// Cursor changes when a node's leases do, and is 0 when it has none.
+// Cursor returns a value that changes whenever a node's leases change, or 0 if
+// the node has none.
 func (s *Service) Cursor(node string) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.cursors[node]
 }
 
-// Leases is api.LogLeases.
+// Leases handles [api.LogLeases]. It returns the calling node's leases.
 func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.LogLeasesResponse, err error) {
 	caller, until := auth.CallerFrom(ctx), s.clock().UTC().Add(api.LogLeaseTTL)
 	res.Leases = []api.LogLease{}
@@ -84,8 +85,10 @@ func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.L
 	return res, nil
 }
 
-// Post is api.PostLog. A look at the past goes on at the pace of its reader: its
-// next post has to wait. Who follows delays nobody.
+// Post handles [api.PostLog]. For a history lease it applies backpressure,
+// blocking for up to 15 seconds while the reader's buffer is full. For a follow
+// lease it never blocks. It returns [api.NotFound] if the lease has ended or
+// belongs to another node.
 func (s *Service) Post(ctx context.Context, req api.PostLogRequest) (res api.PostLogResponse, err error) {
 	node := auth.CallerFrom(ctx).Node
 	over, err := s.receive(ctx, node, req)
@@ -95,16 +98,17 @@ func (s *Service) Post(ctx context.Context, req api.PostLogRequest) (res api.Pos
 	return res, err
 }
 
-// receive says whether it has changed the leases.
+// receive passes a post to the lease's subscribers and reports whether it
+// completed the lease.
 func (s *Service) receive(ctx context.Context, node string, req api.PostLogRequest) (over bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.leases[req.ID]
 	if l == nil || l.node != node {
-		return false, api.Errorf(api.NotFound, "the lease %q has ended: nobody reads these lines", req.ID)
+		return false, api.Errorf(api.NotFound, "log lease %q has ended", req.ID)
 	}
 	if req.Seq <= l.Seq {
-		return false, nil // a repeat
+		return false, nil // duplicate
 	}
 	l.Seq = req.Seq
 	l.remember(req)
@@ -119,8 +123,8 @@ func (s *Service) receive(ctx context.Context, node string, req api.PostLogReque
 	return over, nil
 }
 
-// remember keeps where the newest line of a deployment stands, so that an agent
-// that starts anew goes on behind it.
+// recordPosition saves the timestamp of a deployment's latest line, so that a
+// restarted agent can resume after it.
 func (l *lease) remember(req api.PostLogRequest) {
 	if len(req.Lines) == 0 {
 		return
@@ -135,8 +139,8 @@ func (l *lease) remember(req api.PostLogRequest) {
 	}
 }
 
-// add makes a lease. The caller holds mu, and calls nudge when it does not any
-// more.
+// addLease creates a lease. The caller must hold s.mu, and nudge the node after
+// releasing it.
 func (s *Service) add(node string, ask api.LogLease) *lease {
 	ask.ID = "log_" + strings.ToLower(rand.Text())
 	l := &lease{LogLease: ask, node: node, parts: map[*part]bool{}}
@@ -145,7 +149,7 @@ func (s *Service) add(node string, ask api.LogLease) *lease {
 	return l
 }
 
-// end is the other end of add.
+// endLease removes a lease. It has the same requirements as addLease.
 func (s *Service) end(l *lease) {
 	delete(s.leases, l.ID)
 	if l.stored {
@@ -154,7 +158,7 @@ func (s *Service) end(l *lease) {
 	s.changed(l.node)
 }
 
-// changed gives the leases of a node a cursor that they never had.
+// bumpCursor gives a node a new cursor, or clears it if the node has no leases.
 func (s *Service) changed(node string) {
 	delete(s.cursors, node)
 	for _, l := range s.leases {

@@ -10,35 +10,35 @@ import (
 )
 
 const (
-	// room is the text that waits for one reader of one node, and a post at most
-	// on top.
+	// bufferLimit is the size of a buffer in bytes. It can be exceeded by one
+	// post.
 	room = 256 << 10
-	// hold is how long a post waits for a slow reader. It is below what an agent
-	// waits for its answer.
+	// maxPostWait is how long a post blocks for a slow reader. It must be less
+	// than the agent's request timeout.
 	hold = 15 * time.Second
 )
 
-// part is a node's share of what somebody reads: what was written before, and
-// then what is being written. Service.mu guards it.
+// subscription is one reader's log from one node: first history, then live
+// lines. It is guarded by Service.mu.
 type part struct {
 	node  node.Row
 	began time.Time     // by the server's clock
 	news  chan struct{} // wakes the reader
-	taken chan struct{} // wakes who waits for room
+	taken chan struct{} // wakes a post that is waiting for buffer space
 
-	past   *lease               // nil once all of it is here
-	follow *lease               // nil without follow
-	ready  buffer               // for the reader
-	held   buffer               // of follow, until the past is over
-	spilt  bool                 // held had no room for all: what is missing there is past by now
-	known  map[string]time.Time // by deployment, where the past ended: follow may say some of it again
-	missed int                  // lines that the reader was too slow for
-	said   string               // the last note
-	heard  time.Time            // when the node last sent something
-	looked time.Time            // when the reader last asked how it is
+	past   *lease               // nil once history is complete
+	follow *lease               // nil unless following
+	ready  buffer               // lines for the reader
+	held   buffer               // live lines held until history is complete
+	spilt  bool                 // held overflowed; refetch its lines as history
+	known  map[string]time.Time // last history timestamp by deployment, for deduplication
+	missed int                  // lines dropped since the last read
+	said   string
+	heard  time.Time // when the node last sent something
+	looked time.Time // when the node's status was last checked
 }
 
-// buffer is lines that wait.
+// buffer is a queue of lines with an approximate size in bytes.
 type buffer struct {
 	lines []api.AppLogLine
 	size  int
@@ -56,7 +56,7 @@ func (b *buffer) add(lines ...api.AppLogLine) {
 	b.lines = append(b.lines, lines...)
 }
 
-// receive takes in a post of one of the part's leases.
+// receive buffers a post from one of the subscription's leases.
 func (p *part) receive(from *lease, post api.PostLogRequest) {
 	p.heard = time.Now()
 	lines := make([]api.AppLogLine, len(post.Lines))
@@ -81,8 +81,9 @@ func (p *part) receive(from *lease, post api.PostLogRequest) {
 	p.wake()
 }
 
-// unknown leaves out what the past held already. The first line behind it ends
-// the search, so that a clock that is set back hides nothing for long.
+// dedupe drops live lines that history already delivered. It stops filtering a
+// deployment at its first newer line, so that a later clock change hides
+// nothing.
 func (p *part) unknown(lines []api.AppLogLine) (rest []api.AppLogLine) {
 	for _, l := range lines {
 		if last, ok := p.known[l.DeploymentID]; ok && !l.At.After(last) {
@@ -94,7 +95,7 @@ func (p *part) unknown(lines []api.AppLogLine) (rest []api.AppLogLine) {
 	return rest
 }
 
-// note tells the reader something, but not the same twice in a row.
+// note queues a status message for the reader, unless it repeats the last one.
 func (p *part) note(text string) {
 	if text != p.said {
 		p.said = text
@@ -109,16 +110,16 @@ func (p *part) wake() {
 	}
 }
 
-// take is what there is for the reader.
+// drain removes and returns the lines that are ready for the reader.
 func (p *part) take() []api.AppLogLine {
 	if p.missed > 0 {
 		p.ready.add(api.AppLogLine{Node: p.node.Name, Note: fmt.Sprintf(
-			"%s: %d lines are left out here: they came faster than they were read", p.node.Name, p.missed)})
+			"%s: %d lines dropped because the client is reading too slowly", p.node.Name, p.missed)})
 		p.missed = 0
 	}
 	lines := p.ready.lines
 	if len(lines) > 0 {
-		p.ready, p.heard = buffer{}, time.Now() // a node that had to wait was not silent
+		p.ready, p.heard = buffer{}, time.Now() // backpressure must not count toward nodeTimeout
 		select {
 		case p.taken <- struct{}{}:
 		default:
@@ -127,8 +128,8 @@ func (p *part) take() []api.AppLogLine {
 	return lines
 }
 
-// pastOver goes on with what is being written. Where too much of that came
-// meanwhile, it has become past, and is read as such.
+// finishHistory switches a subscription to live lines. If those overflowed in
+// the meantime, it first requests them as history.
 func (s *Service) pastOver(p *part) {
 	past := p.past
 	s.end(past)
@@ -143,14 +144,14 @@ func (s *Service) pastOver(p *part) {
 	p.held = buffer{}
 }
 
-// look asks the node of a part for the past.
+// requestHistory creates a history lease for a subscription.
 func (s *Service) look(p *part, ask api.LogLease) {
 	p.past, p.heard = s.add(p.node.ID, ask), time.Now()
 	p.past.parts[p] = true
 }
 
-// awaitRoom holds a post of the past back until its reader has taken what came
-// before. It lets go of mu meanwhile.
+// waitForSpace blocks a history post until the reader drains its buffer or
+// maxPostWait elapses. It releases s.mu while waiting.
 func (s *Service) awaitRoom(ctx context.Context, p *part, l *lease) {
 	end := time.NewTimer(hold)
 	defer end.Stop()

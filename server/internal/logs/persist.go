@@ -9,12 +9,11 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// grace is how long a node goes on with an app that nobody follows any more, so
-// that who comes back finds it at work.
+// idleTimeout is how long a follow lease outlives its last reader, so that a
+// reconnecting reader can reuse it.
 const grace = 30 * time.Second
 
-// Start takes up the leases by which apps were followed when the server ended.
-// Their readers come back, or the leases end.
+// Start loads the stored follow leases. They expire unless a reader reconnects.
 func (s *Service) Start(ctx context.Context) error {
 	s.leases, s.cursors = map[string]*lease{}, map[string]int64{}
 	now := s.clock().UTC()
@@ -36,9 +35,9 @@ func (s *Service) Start(ctx context.Context) error {
 	})
 }
 
-// Sweep ends leases that nobody came back to, and stores what has changed. A
-// lease is followed before it is stored: a full disk keeps nobody from reading
-// a log.
+// Sweep ends idle follow leases and writes lease changes to the database.
+// Leases take effect before they are stored, so logs remain readable on a full
+// disk.
 func (s *Service) Sweep(ctx context.Context) error {
 	for _, node := range s.endIdle() {
 		s.hub.Nudge(node)
@@ -56,7 +55,7 @@ func (s *Service) Sweep(ctx context.Context) error {
 		}
 		for _, id := range gone {
 			if _, err := tx.Exec(`DELETE FROM log_leases WHERE id = $1`, id); err != nil {
-				return fmt.Errorf("forget log lease: %w", err)
+				return fmt.Errorf("delete log lease: %w", err)
 			}
 		}
 		return nil
@@ -67,7 +66,7 @@ func (s *Service) Sweep(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range fresh {
-		if l.stored = true; s.leases[l.ID] == nil { // it has ended meanwhile
+		if l.stored = true; s.leases[l.ID] == nil { // ended during the transaction
 			s.gone = append(s.gone, l.ID)
 		}
 	}
@@ -75,7 +74,7 @@ func (s *Service) Sweep(ctx context.Context) error {
 	return nil
 }
 
-// endIdle returns the nodes whose leases it has changed.
+// endIdle ends idle follow leases and returns the affected node IDs.
 func (s *Service) endIdle() (nodes []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

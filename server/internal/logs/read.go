@@ -16,19 +16,19 @@ import (
 )
 
 const (
-	// patience is how long a node may be silent that is online: longer than its
-	// agent takes when it learns of a lease by the next heartbeat only.
+	// nodeTimeout is how long to wait for history from an online node. It
+	// allows for an agent that only discovers the lease at its next heartbeat.
 	patience = 20 * time.Second
-	// around is the time between looks for nodes that are silent or new.
+	// checkInterval is how often a reader checks for new or unresponsive nodes.
 	around = 2 * time.Second
-	// calm is the same for a node that has told all of the past: there may be
-	// thousands.
+	// followCheckInterval is how often it checks a node that has sent its
+	// history. It is longer because there may be thousands.
 	calm = 15 * time.Second
-	// mostReaders bounds what all of them hold.
+	// maxReaders limits concurrent readers, and with them total buffer memory.
 	mostReaders = 200
 )
 
-// reader is one call of an operator.
+// reader is the state of one operator's log request.
 type reader struct {
 	*Service
 	req   api.AppLogsRequest
@@ -40,7 +40,10 @@ type reader struct {
 	form  form
 }
 
-// Read is api.GetAppLogs. An error comes before the answer has begun.
+// Read handles [api.GetAppLogs], streaming text, NDJSON or server-sent events
+// according to the Accept header. It returns an error only before the response
+// has started: [api.NotFound] for an unknown app or node, [api.NodeInactive],
+// or [api.Unavailable] if there are too many readers.
 func (s *Service) Read(w http.ResponseWriter, q *http.Request, req api.AppLogsRequest) error {
 	r := &reader{Service: s, req: req, began: s.clock().UTC(), news: make(chan struct{}, 1), form: formOf(q.Header.Get("Accept"))}
 	if err := s.enter(); err != nil {
@@ -51,20 +54,20 @@ func (s *Service) Read(w http.ResponseWriter, q *http.Request, req api.AppLogsRe
 		return err
 	}
 	if len(r.parts) == 0 {
-		r.notes = append(r.notes, api.AppLogLine{Note: r.app.Name + " is deployed nowhere"})
+		r.notes = append(r.notes, api.AppLogLine{Note: r.app.Name + " is not deployed on any node"})
 	}
 	if err := r.run(q.Context(), stream.Start(w, r.form.contentType)); err != nil {
-		s.log.Debug("log not read to its end", "app", r.app.Name, "err", err) // too late to say so
+		s.log.Debug("log stream ended early", "app", r.app.Name, "err", err) // headers are already sent
 	}
 	return nil
 }
 
-// enter counts a reader in.
+// addReader reserves a reader slot.
 func (s *Service) enter() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.readers >= mostReaders {
-		return api.Errorf(api.Unavailable, "%d readers of logs are connected already", s.readers)
+		return api.Errorf(api.Unavailable, "too many log readers (%d connected)", s.readers)
 	}
 	s.readers++
 	return nil
@@ -104,7 +107,8 @@ func (r *reader) run(ctx context.Context, out *stream.Writer) error {
 	}
 }
 
-// open has the nodes asked on which the app may be and that were not asked yet.
+// subscribeAll subscribes to any of the app's nodes that have no subscription
+// yet.
 func (r *reader) open(ctx context.Context) error {
 	nodes, err := r.places(ctx)
 	if err != nil {
@@ -136,8 +140,8 @@ func (r *reader) places(ctx context.Context) (nodes []node.Row, err error) {
 	return nodes, err
 }
 
-// ask begins to listen, and only then looks at the past: so nothing is missed in
-// between.
+// subscribe requests a node's logs. It starts following before it requests
+// history, so that no line falls between the two.
 func (r *reader) ask(n node.Row) error {
 	past := api.LogLease{AppID: r.app.ID}
 	var err error
@@ -162,7 +166,8 @@ func (r *reader) ask(n node.Row) error {
 	return nil
 }
 
-// following is the one lease by which an app is followed on a node.
+// followLease returns the shared follow lease for an app on a node, creating it
+// if necessary.
 func (s *Service) following(node, app string) *lease {
 	for _, l := range s.leases {
 		if l.Follow && l.node == node && l.AppID == app {
@@ -173,8 +178,8 @@ func (s *Service) following(node, app string) *lease {
 	return s.add(node, api.LogLease{AppID: app, Follow: true, Since: &now})
 }
 
-// close leaves the leases. One by which an app is followed outlives its last
-// reader a little: who lost the connection comes back.
+// close ends the reader's history leases and leaves its follow leases, which
+// expire after idleTimeout if unused.
 func (r *reader) close() {
 	r.mu.Lock()
 	r.readers--
@@ -196,8 +201,8 @@ func (r *reader) close() {
 	}
 }
 
-// write writes what there is. It is over when no node has more of the past, and
-// nobody waits for what comes.
+// write sends all buffered lines. It reports done once every node has sent its
+// history, unless the reader is following.
 func (r *reader) write(out *stream.Writer) (over bool, err error) {
 	r.mu.Lock()
 	lines := r.notes
@@ -216,8 +221,8 @@ func (r *reader) write(out *stream.Writer) (over bool, err error) {
 	return over, nil
 }
 
-// chase says of nodes that send nothing why that is. For what they wrote before
-// nobody waits who does not follow.
+// checkNodes adds a note for each node that is not sending logs. Unless the
+// reader is following, it also stops waiting for that node's history.
 func (r *reader) chase(ctx context.Context) {
 	for _, p := range r.parts {
 		r.mu.Lock()
@@ -229,7 +234,7 @@ func (r *reader) chase(ctx context.Context) {
 		p.looked = time.Now()
 		n, err := r.nodes.Get(ctx, api.NodeRequest{Node: p.node.ID})
 		if err != nil {
-			return // the next look may say more
+			return // retry at the next check
 		}
 		r.mu.Lock()
 		gaveUp := false
@@ -247,18 +252,18 @@ func (r *reader) chase(ctx context.Context) {
 	}
 }
 
-// absence is why a node sends nothing, "" for no reason. overdue says that it
-// should have.
+// unavailableReason explains why a node is not sending logs, or returns "" if
+// nothing is wrong. overdue means that nodeTimeout has elapsed.
 func absence(n api.Node, overdue bool) string {
 	switch {
 	case n.Status != api.StatusActive:
-		return fmt.Sprintf("%s is %s: nothing more comes from it", n.Name, n.Status)
+		return fmt.Sprintf("%s is %s and will send no more logs", n.Name, n.Status)
 	case n.Presence == api.Offline:
-		return fmt.Sprintf("%s is offline since %s", n.Name, n.LastSeenAt.UTC().Format("2006-01-02 15:04:05 UTC"))
+		return fmt.Sprintf("%s has been offline since %s", n.Name, n.LastSeenAt.UTC().Format("2006-01-02 15:04:05 UTC"))
 	case overdue && n.Presence == api.Online:
-		return fmt.Sprintf("%s is online, but has not sent its lines within %s", n.Name, patience)
+		return fmt.Sprintf("%s is online but sent no logs within %s", n.Name, patience)
 	case overdue:
-		return n.Name + " has not called yet"
+		return n.Name + " has not connected yet"
 	}
 	return ""
 }

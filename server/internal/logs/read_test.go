@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// fleetwide is an app on two nodes, by labels.
+// deployToTwoNodes joins two nodes and deploys an app to both by label.
 func (d *desk) fleetwide(name string) (one, two *work) {
 	d.t.Helper()
 	join := func(name string) *work {
@@ -59,8 +59,8 @@ func TestForms(t *testing.T) {
 	})
 }
 
-// Of each node that does not answer the reader learns why, and does not wait for
-// one that is away.
+// The reader gets a note for each unavailable node and does not wait for
+// offline ones.
 func TestSilentNodes(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
@@ -68,32 +68,32 @@ func TestSilentNodes(t *testing.T) {
 		f.Clock.Advance(time.Minute)
 		one.Heartbeat(t, api.HeartbeatRequest{})
 		past, following := d.read(text, "shop/logs"), d.read(text, "shop/logs?follow=true")
-		past.expect("at once", "beckon: web-2 is offline since 2026-11-30 12:00:00 UTC")
+		past.expect("immediately", "beckon: web-2 has been offline since 2026-11-30 12:00:00 UTC")
 		one.tell(line(1, "here"))
-		past.expect("when the other has answered", "web-1 | here, end")
-		following.expect("who follows", "beckon: web-2 is offline since 2026-11-30 12:00:00 UTC, web-1 | here")
+		past.expect("after web-1 responds", "web-1 | here, end")
+		following.expect("follower", "beckon: web-2 has been offline since 2026-11-30 12:00:00 UTC, web-1 | here")
 
 		two.Heartbeat(t, api.HeartbeatRequest{})
 		two.tell(line(2, "back"))
-		following.expect("when it is back", "web-2 | back")
+		following.expect("after web-2 returns", "web-2 | back")
 
 		past = d.read(text, "shop/logs?node=web-1")
 		time.Sleep(19 * time.Second)
-		past.expect("a node that takes its time", "")
+		past.expect("before the timeout", "")
 		time.Sleep(5 * time.Second)
-		past.expect("a node that hangs", "beckon: web-1 is online, but has not sent its lines within 20s, end")
+		past.expect("after the timeout", "beckon: web-1 is online but sent no logs within 20s, end")
 		if old, _ := one.asked(); len(old) != 0 {
-			t.Errorf("it is asked for %+v, which nobody reads", old)
+			t.Errorf("history leases after the timeout = %+v, want none", old)
 		}
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "web-1"}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(20 * time.Second)
-		following.expect("a revoked node", "beckon: web-1 is revoked: nothing more comes from it")
+		following.expect("a revoked node", "beckon: web-1 is revoked and will send no more logs")
 	})
 }
 
-// Who follows an app follows it to new nodes, and to its end.
+// Following picks up new nodes and ends when the app is removed.
 func TestFollowWherever(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
@@ -102,7 +102,7 @@ func TestFollowWherever(t *testing.T) {
 		if _, err := f.Apps.Put(t.Context(), req); err != nil {
 			t.Fatal(err)
 		}
-		d.read(text, "shop/logs").expect("before the first deploy", "beckon: shop is deployed nowhere, end")
+		d.read(text, "shop/logs").expect("before the first deploy", "beckon: shop is not deployed on any node, end")
 		reader := d.read(text, "shop/logs?follow=true")
 		d.app("shop", web.Agent)
 		time.Sleep(3 * time.Second)
@@ -110,14 +110,14 @@ func TestFollowWherever(t *testing.T) {
 		d.app("shop", other.Agent)
 		time.Sleep(3 * time.Second)
 		other.tell(line(2, "two"))
-		reader.expect("wherever it is", "beckon: shop is deployed nowhere, one, web-2 | two")
+		reader.expect("after moving", "beckon: shop is not deployed on any node, one, web-2 | two")
 		f.Exec(t, "DELETE FROM apps")
 		time.Sleep(3 * time.Second)
-		reader.expect("its end", "beckon: shop was removed, end")
+		reader.expect("after removal", "beckon: shop was removed, end")
 	})
 }
 
-// A quiet log is kept alive where its form has a way to do so.
+// Idle streams get keepalives in the formats that support them.
 func TestKeepalive(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		d := newDesk(t, f)
@@ -134,7 +134,7 @@ func TestKeepalive(t *testing.T) {
 		all[sse].expect("SSE", ": keepalive, , : keepalive, ")
 		_, follow := web.asked()
 		web.must(follow[0], api.PostLogRequest{Lines: series(1, 1)})
-		all[text].expect("text after silence", "1")
+		all[text].expect("text after idling", "1")
 	})
 }
 
@@ -145,7 +145,7 @@ func TestRefusals(t *testing.T) {
 		d.app("shop", web.Agent)
 		for target, want := range map[string]int{"nothing/logs": http.StatusNotFound, "shop/logs?node=nobody": http.StatusNotFound} {
 			if res, leave := d.open(text, target); res.StatusCode != want {
-				t.Errorf("%s: %s", target, res.Status)
+				t.Errorf("GET %s: status = %s, want %d", target, res.Status, want)
 			} else {
 				leave()
 			}
@@ -158,12 +158,12 @@ func TestRefusals(t *testing.T) {
 		res, leave := d.open(text, "shop/logs")
 		defer leave()
 		if res.StatusCode != http.StatusServiceUnavailable {
-			t.Errorf("one reader too many: %s", res.Status)
+			t.Errorf("status over the reader limit = %s, want 503", res.Status)
 		}
 		leaves[0]()
 		again := d.read(text, "shop/logs")
 		web.tell(line(1, strings.Repeat("x", 10)))
-		again.expect("after one has left", "xxxxxxxxxx, end")
+		again.expect("after a reader disconnects", "xxxxxxxxxx, end")
 		for _, leave := range leaves {
 			leave()
 		}

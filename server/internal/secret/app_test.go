@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// putShop stores an app that takes secret sets.
+// putShop stores the app "shop" with the given secret sets.
 func putShop(t *testing.T, f *servertest.Fleet, node string, sets ...string) error {
 	t.Helper()
 	_, err := f.Apps.Put(t.Context(), api.PutAppRequest{
@@ -39,12 +39,12 @@ func deployment(t *testing.T, f *servertest.Fleet, id string) api.Deployment {
 	return d
 }
 
-// ack is what comes with the yes to an ack.
+// ack acknowledges a command and returns the decrypted secrets in the response.
 func ack(t *testing.T, a *servertest.Agent, command string) (values []map[string]string) {
 	t.Helper()
 	res, err := a.Commands.Ack(a.Context(t.Context()), api.AckRequest{ID: command})
 	if err != nil || res.State != api.Acked {
-		t.Fatalf("the ack is answered %+v, %v", res, err)
+		t.Fatalf("Ack() = %+v, %v; want acked", res, err)
 	}
 	if len(res.Sealed) == 0 {
 		return nil
@@ -55,45 +55,46 @@ func ack(t *testing.T, a *servertest.Agent, command string) (values []map[string
 	return values
 }
 
-// An app's secrets come with the yes to its ack and nowhere else, with the values
-// of that moment; and the deployment says which these are.
+// An app's secrets are delivered only in the ack response, with their values at
+// that time. The deployment records the delivered versions.
 func TestSecretsOfApps(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		servertest.WantCode(t, "an app with a set that is not there", putShop(t, f, "web", "db"), api.SecretMissing)
+		servertest.WantCode(t, "app with a missing set", putShop(t, f, "web", "db"), api.SecretMissing)
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "old"}})
-		set(t, f, api.SetSecretRequest{Secret: "mail", Values: map[string]string{"PASSWORD": "post"}})
+		set(t, f, api.SetSecretRequest{Secret: "mail", Values: map[string]string{"PASSWORD": "smtp"}})
 		if err := putShop(t, f, "web", "mail", "db"); err != nil {
 			t.Fatal(err)
 		}
 		d := deployShop(t, f)
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "new"}})
-		if fetched, err := json.Marshal(a.Fetch(t)); err != nil || strings.Contains(string(fetched), "PASSWORD") || !strings.Contains(string(fetched), "mail") {
-			t.Errorf("the command is %s, %v", fetched, err)
+		fetched, err := json.Marshal(a.Fetch(t))
+		if err != nil || strings.Contains(string(fetched), "PASSWORD") || !strings.Contains(string(fetched), "mail") {
+			t.Errorf("command = %s, %v; want set names but no values", fetched, err)
 		}
 		is := func(what string, wantValue string, want map[string]int64) {
 			t.Helper()
-			if got := ack(t, a, d.CommandID); len(got) != 2 || got[0]["PASSWORD"] != "post" || got[1]["PASSWORD"] != wantValue {
-				t.Errorf("%s: it gets %v", what, got)
+			if got := ack(t, a, d.CommandID); len(got) != 2 || got[0]["PASSWORD"] != "smtp" || got[1]["PASSWORD"] != wantValue {
+				t.Errorf("%s: secrets = %v, want passwords smtp and %s", what, got, wantValue)
 			}
 			if got := deployment(t, f, d.ID).Secrets; !maps.Equal(got, want) {
-				t.Errorf("%s: the deployment says %v, want %v", what, got, want)
+				t.Errorf("%s: deployment secret versions = %v, want %v", what, got, want)
 			}
 		}
-		is("the first ack", "new", map[string]int64{"mail": 1, "db": 2})
+		is("first ack", "new", map[string]int64{"mail": 1, "db": 2})
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "newer"}})
-		is("asked again before a late start", "newer", map[string]int64{"mail": 1, "db": 3})
+		is("renewed ack", "newer", map[string]int64{"mail": 1, "db": 3})
 
 		stop := a.SendStop(t)
 		a.Fetch(t)
 		if got := ack(t, a, stop.ID); got != nil {
-			t.Errorf("a stop comes with %v", got)
+			t.Errorf("secrets for a stop command = %v, want none", got)
 		}
 	})
 }
 
-// What an app takes is not taken away by oversight; and where it was, its deploy has
-// provably not run and says why.
+// Deleting a set that an app uses requires force. Afterward, pending deploys
+// are refused, and those that were never acked are reported as never run.
 func TestSecretsThatAppsTake(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
@@ -108,9 +109,9 @@ func TestSecretsThatAppsTake(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := f.Secrets.Delete(t.Context(), api.DeleteSecretRequest{Secret: "db"})
-		servertest.WantCode(t, "while a deployment waits for it", err, api.SecretInUse)
+		servertest.WantCode(t, "delete with a pending deployment", err, api.SecretInUse)
 		if use, err := f.Secrets.Get(t.Context(), api.SecretRequest{Secret: "db"}); err != nil || !slices.Equal(use.Apps, []string{"shop"}) {
-			t.Errorf("its use is %+v, %v", use, err)
+			t.Errorf("Get() = %+v, %v; want it used by shop", use, err)
 		}
 		if err := putShop(t, f, "web", "db"); err != nil {
 			t.Fatal(err)
@@ -119,36 +120,35 @@ func TestSecretsThatAppsTake(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		servertest.WantCode(t, "not acked before", a.Ack(t, second.CommandID), api.CommandCanceled)
+		servertest.WantCode(t, "first ack", a.Ack(t, second.CommandID), api.CommandCanceled)
 		if c := f.CommandStatus(t, second.CommandID); c.State != api.Canceled || c.Reason != "secret_missing" || !c.NeverRan {
-			t.Errorf("the command is %+v", c)
+			t.Errorf("command = %+v, want canceled with reason secret_missing", c)
 		}
 		if d := deployment(t, f, second.ID); d.State != api.DeploymentFailed || !strings.Contains(d.Message, "secret set") {
-			t.Errorf("the deployment is %s: %s", d.State, d.Message)
+			t.Errorf("deployment = %s (%s), want failed because of the secret set", d.State, d.Message)
 		}
-		servertest.WantCode(t, "acked before", a.Ack(t, first.CommandID), api.CommandLost)
+		servertest.WantCode(t, "renewed ack", a.Ack(t, first.CommandID), api.CommandLost)
 		if d := deployment(t, f, first.ID); d.State != api.DeploymentUnknown {
-			t.Errorf("the deployment is %s: %s", d.State, d.Message)
+			t.Errorf("deployment = %s (%s), want unknown", d.State, d.Message)
 		}
 		_, err = f.Apps.Deploy(t.Context(), api.ChangeAppRequest{App: "shop"})
 		servertest.WantCode(t, "a new deploy", err, api.SecretMissing)
 	})
 }
 
-// A node that nothing can be sealed to gets no app that takes secrets.
 func TestSecretsOfAppsNeedAKey(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
-	f.JoinWith(t, api.CreateJoinTokenRequest{Name: "mute"}, api.JoinRequest{EncryptionKey: []byte{}})
+	f.JoinWith(t, api.CreateJoinTokenRequest{Name: "keyless"}, api.JoinRequest{EncryptionKey: []byte{}})
 	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
-	if err := putShop(t, f, "mute", "db"); err != nil {
+	if err := putShop(t, f, "keyless", "db"); err != nil {
 		t.Fatal(err)
 	}
 	_, err := f.Apps.Deploy(t.Context(), api.ChangeAppRequest{App: "shop"})
 	servertest.WantCode(t, "a deploy", err, api.CannotSeal)
-	if err := putShop(t, f, "mute"); err != nil {
+	if err := putShop(t, f, "keyless"); err != nil {
 		t.Fatal(err)
 	}
 	if d := deployShop(t, f); d.Revision != 1 {
-		t.Errorf("a refused deploy has counted: %+v", d)
+		t.Errorf("deployment = %+v, want revision 1", d)
 	}
 }

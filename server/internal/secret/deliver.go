@@ -14,7 +14,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Fetch is api.GetSecrets. A node that is out by now has no sets.
+// Fetch handles [api.GetSecrets]. It returns a signed [api.SecretsDocument]
+// with the calling node's sets sealed to its key. An inactive node gets no
+// sets.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
 	caller := auth.CallerFrom(ctx)
 	seq := max(s.clock().UnixMilli(), req.After+1)
@@ -47,9 +49,12 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	return s.authority.Signer().Sign(seal.TagSecrets, caller.Node, seq, text), nil
 }
 
-// SealForCommand seals sets to the node that is to run a command, and says which
-// versions they are. The errors are those of Need, and api.CannotSeal.
-func (s *Service) SealForCommand(tx *store.Tx, caller auth.Caller, command string, names []string) (sealed []byte, versions map[string]int64, err error) {
+// SealForCommand seals the named sets to the calling node for one command and
+// returns their versions by name. It returns the errors of [Service.CheckSets],
+// or [api.CannotSeal] if the node has no encryption key.
+func (s *Service) SealForCommand(
+	tx *store.Tx, caller auth.Caller, command string, names []string,
+) (sealed []byte, versions map[string]int64, err error) {
 	sets, err := s.need(tx, names)
 	if err != nil {
 		return nil, nil, err
@@ -62,10 +67,11 @@ func (s *Service) SealForCommand(tx *store.Tx, caller auth.Caller, command strin
 	return sealed, versions, err
 }
 
-// CheckSets says whether an app can have these sets: api.SecretMissing where one is not
-// there, api.SecretsTooLarge where they are too much together.
+// CheckSets checks that an app can use the named sets. It returns
+// [api.SecretMissing] if one does not exist, and [api.SecretsTooLarge] if
+// together they exceed the size limit.
 func (s *Service) CheckSets(tx *store.Tx, names []string) error {
-	if len(names) == 0 { // as most do
+	if len(names) == 0 { // skip the query in the common case
 		return nil
 	}
 	_, err := s.need(tx, names)
@@ -80,13 +86,14 @@ func (s *Service) need(tx *store.Tx, names []string) ([]set, error) {
 	sets := called(all, names)
 	for _, name := range names {
 		if !slices.ContainsFunc(sets, func(one set) bool { return one.name == name }) {
-			return nil, api.Errorf(api.SecretMissing, "there is no secret set %q; make it with `beckon secret set %[1]s`, or leave it out", name)
+			return nil, api.Errorf(api.SecretMissing,
+				"secret set %q not found; create it with `beckon secret set %[1]s` or remove it from the app", name)
 		}
 	}
 	return sets, room("the app", sets)
 }
 
-// seal encrypts sets for the caller alone.
+// seal encrypts sets to the caller's key. consumer is used in error messages.
 func (s *Service) seal(tx *store.Tx, to auth.Caller, whose string, sets []set, info seal.Info) ([]byte, error) {
 	recipient, err := node.EncryptionKey(tx, to.Node, to.Key)
 	if err != nil {
@@ -114,8 +121,7 @@ func (s *Service) seal(tx *store.Tx, to auth.Caller, whose string, sets []set, i
 	return seal.Seal(recipient, info, text)
 }
 
-// encode writes JSON without the escapes that browsers need: they would make
-// much of little.
+// encode marshals v without HTML escaping, which would inflate its size.
 func encode(v any) ([]byte, error) {
 	var text bytes.Buffer
 	to := json.NewEncoder(&text)
@@ -126,13 +132,13 @@ func encode(v any) ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// value is one in the clear.
+// value is a decrypted secret value.
 type value struct {
 	place
 	text string
 }
 
-// values decrypts those that the clause selects.
+// values returns the decrypted values that match the WHERE clause.
 func (s *Service) values(tx *store.Tx, where string, args ...any) ([]value, error) {
 	rows, err := tx.Query(`SELECT secret_id, name, version, key_id, sealed FROM secret_values `+where, args...)
 	if err != nil {

@@ -18,7 +18,7 @@ func set(t *testing.T, f *servertest.Fleet, req api.SetSecretRequest) api.SetSec
 	return res
 }
 
-// got is what the agent of a node finds, verified and opened as an agent does it.
+// fetch fetches, verifies and decrypts a node's secrets as the agent would.
 func got(t *testing.T, a *servertest.Agent, after int64) (sets map[string]api.SecretSet, cursor, seq int64) {
 	t.Helper()
 	e, err := a.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{After: after})
@@ -46,13 +46,14 @@ func open(t *testing.T, a *servertest.Agent, info seal.Info, sealed []byte) (all
 	return all
 }
 
-// cursor is what the heartbeat says.
+// cursor returns the secrets cursor from a heartbeat response.
 func cursor(t *testing.T, a *servertest.Agent) int64 {
 	t.Helper()
 	return *a.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Secrets
 }
 
-// renew is the agent after a renewal, with its new key.
+// renew renews the agent's certificate and returns a copy that uses the new
+// key.
 func renew(t *testing.T, a *servertest.Agent) *servertest.Agent {
 	t.Helper()
 	next := *a

@@ -21,15 +21,16 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Keys encrypt the values in the database. They lie in a file outside of it, a line
-// for each: 32 bytes in base64, as `openssl rand -base64 32` makes them. The first
-// one is in use; there are more only while values are being encrypted anew.
+// Keys holds the keys that encrypt secret values in the database. They are
+// stored in a separate file, one per line, as 32 base64-encoded bytes (the
+// output of `openssl rand -base64 32`). The first key is the current one;
+// others are present only during a rotation.
 type Keys struct {
 	path string
 
 	mu      sync.RWMutex
 	kept    []key // in the file
-	dropped []key // from it: a transaction that has begun may still see what they encrypted
+	dropped []key // removed from the file, but open transactions may still need them
 }
 
 type key struct {
@@ -38,8 +39,8 @@ type key struct {
 	aead cipher.AEAD
 }
 
-// OpenKeys reads the file, or makes it where no value is stored yet. It refuses one
-// that lacks a key which the database needs.
+// OpenKeys loads the key file at path. It creates a missing file only if the
+// database has no secret values, and fails if a key that they need is missing.
 func OpenKeys(ctx context.Context, st *store.Store, path string) (*Keys, error) {
 	needed, err := keysInUse(ctx, st)
 	if err != nil {
@@ -54,7 +55,8 @@ func OpenKeys(ctx context.Context, st *store.Store, path string) (*Keys, error) 
 		k.kept, err = parseKeys(text)
 	}
 	if err != nil && len(needed) == 0 && !errors.Is(err, fs.ErrPermission) {
-		return nil, fmt.Errorf("%s cannot be used: %w: no secret needs it yet, so remove it, and a new one is made", path, err)
+		return nil, fmt.Errorf(
+			"cannot use %s: %w; no secrets depend on it, so remove it to generate a new key", path, err)
 	}
 	if err != nil {
 		return nil, refuse(path, err)
@@ -67,9 +69,9 @@ func OpenKeys(ctx context.Context, st *store.Store, path string) (*Keys, error) 
 	return k, nil
 }
 
-// VerifyKeys opens every value in a database with the keys of a file, and says how many
-// there are. text is the file's, or nothing where it is no good and no value needs
-// it. Nothing is changed.
+// VerifyKeys checks that the key file at path decrypts every value in the
+// database. It returns the file's content and the number of values. If the file
+// is unusable but there are no values, it returns nil content and no error.
 func VerifyKeys(tx *store.Tx, path string) (text []byte, values int, err error) {
 	k := &Keys{path: path}
 	text, bad := os.ReadFile(path)
@@ -105,7 +107,7 @@ func keysInUse(ctx context.Context, st *store.Store) (ids []string, err error) {
 	err = st.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`SELECT DISTINCT key_id FROM secret_values ORDER BY key_id`)
 		if err != nil {
-			return fmt.Errorf("look for keys in use: %w", err)
+			return fmt.Errorf("list keys in use: %w", err)
 		}
 		ids, err = store.Collect(rows, store.ScanText)
 		return err
@@ -113,23 +115,25 @@ func keysInUse(ctx context.Context, st *store.Store) (ids []string, err error) {
 	return ids, err
 }
 
-// refuse says what is wrong with a file that is never made anew.
+// keyFileError adds a remedy to an error about a key file that must not be
+// regenerated.
 func refuse(path string, why error) error {
 	switch {
 	case errors.Is(why, fs.ErrPermission):
-		return fmt.Errorf("%s cannot be used by user %d: %w: give it to the user that the server runs as", path, os.Geteuid(), why)
+		return fmt.Errorf("cannot use %s as user %d: %w; change its owner to the server's user", path, os.Geteuid(), why)
 	case errors.Is(why, fs.ErrNotExist):
-		why = errors.New("it is missing")
+		why = errors.New("file is missing")
 	}
-	return fmt.Errorf("%s cannot be used: %w: restore it from a backup; nothing else can read the secrets in the database", path, why)
+	return fmt.Errorf(
+		"cannot use %s: %w; restore it from a backup, or the stored secrets cannot be decrypted", path, why)
 }
 
 func newKey() key {
 	raw := make([]byte, 32)
-	rand.Read(raw) // it never fails
+	rand.Read(raw) // never fails
 	k, err := parseKey(base64.StdEncoding.EncodeToString(raw))
 	if err != nil {
-		panic(err) // any 32 bytes are a key
+		panic(err) // unreachable: any 32 bytes are a valid key
 	}
 	return k
 }
@@ -143,7 +147,7 @@ func parseKeys(text []byte) (all []key, err error) {
 		all = append(all, k)
 	}
 	if len(all) == 0 {
-		return nil, errors.New("it is damaged: it is empty")
+		return nil, errors.New("file is empty")
 	}
 	return all, nil
 }
@@ -151,7 +155,7 @@ func parseKeys(text []byte) (all []key, err error) {
 func parseKey(text string) (k key, err error) {
 	raw, err := base64.StdEncoding.Strict().DecodeString(text)
 	if err != nil || len(raw) != 32 {
-		return k, errors.New("it is damaged: a line is not 32 bytes in base64")
+		return k, errors.New("file is corrupt: each line must be 32 bytes in base64")
 	}
 	block, err := aes.NewCipher(raw)
 	if err == nil {
@@ -162,7 +166,7 @@ func parseKey(text string) (k key, err error) {
 	return k, err
 }
 
-// write has these keys in the file, and then in use. Who calls it holds mu.
+// write saves keys to the file and then starts using them. k.mu must be held.
 func (k *Keys) write(all ...key) error {
 	var text strings.Builder
 	for _, one := range all {
@@ -175,7 +179,7 @@ func (k *Keys) write(all ...key) error {
 	return nil
 }
 
-// current is the key in use.
+// current returns the key used to encrypt new values.
 func (k *Keys) current() key {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
@@ -190,24 +194,24 @@ func (k *Keys) find(id string) (key, error) {
 			return one, nil
 		}
 	}
-	return key{}, fmt.Errorf("it lacks the key %s, with which secrets in the database are encrypted", id)
+	return key{}, fmt.Errorf("key %s, which encrypts stored secrets, is not in the file", id)
 }
 
-// change has a new key in use, beside those with which values are encrypted.
+// rotate generates a new current key and keeps the old ones for decryption.
 func (k *Keys) change() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.write(append([]key{newKey()}, k.kept...)...)
 }
 
-// alone reports whether the key in use is the only one.
+// hasSingleKey reports whether the file contains only the current key.
 func (k *Keys) alone() bool {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return len(k.kept) == 1
 }
 
-// drop takes all but the one in use out of the file.
+// retireOld removes all but the current key from the file.
 func (k *Keys) drop() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -219,9 +223,10 @@ func (k *Keys) drop() error {
 	return nil
 }
 
-// place is where a value belongs. Encrypted, it is worth nothing in another one.
+// valueRef identifies a value. It is the AEAD's additional data, so a
+// ciphertext copied to another row fails to decrypt.
 type place struct {
-	set     string // its id
+	set     string // set ID
 	name    string
 	version int64
 }
@@ -234,7 +239,7 @@ func (k key) seal(p place, value string) []byte {
 	return k.aead.Seal(nil, nil, []byte(value), p.bytes())
 }
 
-// open decrypts what seal has made of a value, with whichever key.
+// open decrypts a value using the key with the given ID.
 func (k *Keys) open(id string, p place, sealed []byte) (string, error) {
 	with, err := k.find(id)
 	if err != nil {
@@ -242,7 +247,7 @@ func (k *Keys) open(id string, p place, sealed []byte) (string, error) {
 	}
 	value, err := with.aead.Open(nil, nil, sealed, p.bytes())
 	if err != nil {
-		return "", fmt.Errorf("decrypt %s of secret set %s: it was changed in the database: %w", p.name, p.set, err)
+		return "", fmt.Errorf("decrypt %s in secret set %s: stored value was modified: %w", p.name, p.set, err)
 	}
 	return string(value), nil
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
-// keyed has the key of a fleet's secrets in a file that the test can see.
+// useKeyFile switches the fleet to a new key file and returns its path.
 func keyed(t *testing.T, f *servertest.Fleet) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "secret.key")
@@ -25,7 +25,7 @@ func keyed(t *testing.T, f *servertest.Fleet) (path string) {
 	return path
 }
 
-// reopen is a restart of the server.
+// reopen reloads the key file as a server restart would.
 func reopen(t *testing.T, f *servertest.Fleet, path string) {
 	t.Helper()
 	keys, err := secret.OpenKeys(t.Context(), f.Store, path)
@@ -38,7 +38,7 @@ func reopen(t *testing.T, f *servertest.Fleet, path string) {
 	}
 }
 
-// inFile are the keys in a file.
+// readKeys returns the keys in a key file.
 func inFile(t *testing.T, path string) []string {
 	t.Helper()
 	text, err := os.ReadFile(path)
@@ -48,15 +48,14 @@ func inFile(t *testing.T, path string) []string {
 	return strings.Fields(string(text))
 }
 
-// A change of keys leaves nothing that the old one reads, while sets are being
-// stored.
+// Rekey re-encrypts every value, including those written concurrently.
 func TestRekey(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		path := keyed(t, f)
 		a := f.Join(t, "web")
 		here := &api.NodeSelector{Nodes: []string{"web"}}
 		old := map[string]string{}
-		for i := range 30 { // more than one transaction takes
+		for i := range 30 { // more than one batch
 			old[fmt.Sprint("V", i)] = fmt.Sprint(i)
 		}
 		set(t, f, api.SetSecretRequest{Secret: "old", Values: old, NodeSelector: here})
@@ -78,7 +77,7 @@ func TestRekey(t *testing.T) {
 		}
 		wg.Wait()
 		if after := inFile(t, path); len(before) != 1 || len(after) != 1 || before[0] == after[0] {
-			t.Errorf("the file went from %d keys to %d", len(before), len(after))
+			t.Errorf("key file had %d keys and now has %d, want a single key replaced", len(before), len(after))
 		}
 		if n := f.Count(t, `FROM secret_values WHERE key_id <> $1`, key.ID); n != 0 {
 			t.Errorf("%d values are encrypted with an old key", n)
@@ -86,12 +85,11 @@ func TestRekey(t *testing.T) {
 		reopen(t, f, path)
 		sets, _, _ := got(t, a, 0)
 		if len(sets) != 4 || !maps.Equal(sets["old"].Values, old) || sets["new-2"].Values["V"] != "2" {
-			t.Errorf("afterwards there are %v", sets)
+			t.Errorf("sets after Rekey = %v, want all four intact", sets)
 		}
 	})
 }
 
-// Whenever a change of keys is cut off, the next start finishes it.
 func TestRekeyIsCutOff(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
@@ -113,59 +111,58 @@ func TestRekeyIsCutOff(t *testing.T) {
 		t.Helper()
 		reopen(t, f, path)
 		if sets, _, _ := got(t, a, 0); len(sets["db"].Values) != 2 || sets["db"].Values["A"] != "1" || sets["db"].Values["B"] != "2" {
-			t.Errorf("%s: there is %v", what, sets)
+			t.Errorf("%s: sets = %v, want db intact", what, sets)
 		}
 		if left := inFile(t, path); !slices.Equal(left, []string{key}) {
-			t.Errorf("%s: the file has %d keys, or not the newer one", what, len(left))
+			t.Errorf("%s: key file has %d keys, want only the newest", what, len(left))
 		}
 	}
 	with(next, old)
-	finishes("after the last value, before the old key went", next)
+	finishes("interrupted before removing the old key", next)
 
-	with(old, next) // as if that were the newer one, and one of two values encrypted with it
+	with(old, next) // simulate a rotation to old that stops after one of two values
 	keys, err := secret.OpenKeys(t.Context(), f.Store, path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.Reconfigure(func(cfg *wiring.Config) { cfg.SecretKeys = keys })
 	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"B": "2"}})
-	finishes("in between", old)
+	finishes("interrupted during re-encryption", old)
 
-	for what, text := range map[string]string{"another key": next, "no key": "", "text": "hello"} {
+	for what, text := range map[string]string{"wrong key": next, "no key": "", "text": "hello"} {
 		with(text)
 		_, err := secret.OpenKeys(t.Context(), f.Store, path)
 		if err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "restore it from a backup") {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: OpenKeys() = %v, want an error with the path and a remedy", what, err)
 		}
 	}
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := secret.OpenKeys(t.Context(), f.Store, path); err == nil || !strings.Contains(err.Error(), "is missing") {
-		t.Errorf("no file: %v", err)
+		t.Errorf("OpenKeys(missing file) = %v, want it reported as missing", err)
 	}
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a key was made beside secrets that it cannot read: %v", err)
+		t.Errorf("Stat() = %v, want no key file created while secrets exist", err)
 	}
 }
 
-// A value that somebody moves within the database opens nowhere.
 func TestValuesStayWhereTheyAre(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "one", "B": "two"}, NodeSelector: &api.NodeSelector{Nodes: []string{"web"}}})
 	for what, damage := range map[string]string{
-		"another's place": `UPDATE secret_values SET sealed = (SELECT sealed FROM secret_values WHERE name = 'A') WHERE name = 'B'`,
-		"another version": `UPDATE secret_values SET version = 7 WHERE name = 'A'`,
+		"copied ciphertext": `UPDATE secret_values SET sealed = (SELECT sealed FROM secret_values WHERE name = 'A') WHERE name = 'B'`,
+		"changed version":   `UPDATE secret_values SET version = 7 WHERE name = 'A'`,
 	} {
 		f.Exec(t, damage)
 		if _, err := a.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{}); err == nil || strings.Contains(err.Error(), "one") {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: Fetch() = %v, want an error that does not leak the value", what, err)
 		}
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "one", "B": "two"}})
 	}
 	if sets, _, _ := got(t, a, 0); sets["db"].Values["B"] != "two" {
-		t.Errorf("stored anew there is %v", sets)
+		t.Errorf("sets after rewriting the values = %v, want B=two", sets)
 	}
 }

@@ -11,22 +11,22 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// What is kept of reads: for so long, and of each node so many that got something
-// and as many that were refused, so that who is refused cannot push out the others.
+// Retention of the read log. maxReads applies per node, and separately to
+// successful and denied reads so that denials cannot evict successes.
 const (
 	readLife = 30 * 24 * time.Hour
 	maxReads = 1000
 )
 
-// quiet is how long nothing more is told of one who goes on being refused, and of a
-// node where mostRefused were: who asks for sets that he invents would else push all
-// other events out.
+// Rate limits that keep denied reads from flooding the event log. A denial
+// produces no event if, within eventCooldown, the node reported the same user
+// and set, or maxDeniedPairs different ones.
 const (
 	quiet       = time.Hour
 	mostRefused = 20
 )
 
-// RecordReads is api.PostSecretReads.
+// RecordReads handles [api.PostSecretReads]. It ignores duplicate entries.
 func (s *Service) RecordReads(ctx context.Context, req api.SecretReadsRequest) (res api.SecretReadsResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	return res, s.store.Update(ctx, func(tx *store.Tx) error {
@@ -51,14 +51,14 @@ func (s *Service) RecordReads(ctx context.Context, req api.SecretReadsRequest) (
 				SELECT id FROM (SELECT id, ROW_NUMBER() OVER (PARTITION BY refused ORDER BY received_at DESC, at DESC, id DESC) AS n
 					FROM secret_reads WHERE node_id = $1) AS kept WHERE n > $2)`, caller.Node, maxReads)
 		if err != nil {
-			return fmt.Errorf("forget reads: %w", err)
+			return fmt.Errorf("prune secret reads: %w", err)
 		}
 		return nil
 	})
 }
 
-// tellOfRefusal records an event, unless there was one of the same user and set
-// lately: anybody on the node can ask as often as he likes.
+// recordDenial records an event for a denied read. It is rate-limited because
+// any local user can trigger denials.
 func tellOfRefusal(tx *store.Tx, node string, r api.SecretRead) error {
 	var told bool
 	err := tx.QueryRow(`
@@ -66,17 +66,18 @@ func tellOfRefusal(tx *store.Tx, node string, r api.SecretRead) error {
 		FROM secret_reads WHERE node_id = $1 AND (id = $2 OR refused AND received_at > $5)`,
 		node, r.ID, r.Set, r.User, tx.Now.Add(-quiet).UnixMilli(), mostRefused).Scan(&told)
 	if err != nil {
-		return fmt.Errorf("look for earlier refusals: %w", err)
+		return fmt.Errorf("check recent denials: %w", err)
 	}
 	if told {
 		return nil
 	}
 	return event.Record(tx, api.Event{
-		Kind: "secret_read_denied", NodeID: node, Message: fmt.Sprintf("user %q was refused the secret set %s, for %q", r.User, r.Set, r.Command),
+		Kind: "secret_read_denied", NodeID: node,
+		Message: fmt.Sprintf("user %q was denied access to secret set %s (command %q)", r.User, r.Set, r.Command),
 	})
 }
 
-// reads are the newest of a set.
+// recentReads returns the 50 most recent reads of a set.
 func reads(tx *store.Tx, s set) ([]api.NodeSecretRead, error) {
 	rows, err := tx.Query(`
 		SELECT r.node_id, n.name, r.id, r.secret, r.version, r.local_user, r.command, r.at, r.refused
@@ -93,7 +94,7 @@ func reads(tx *store.Tx, s set) ([]api.NodeSecretRead, error) {
 	})
 }
 
-// Sweep forgets old reads. Any server may run it.
+// Sweep prunes reads older than 30 days.
 func (s *Service) Sweep(ctx context.Context) error {
 	return s.store.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Exec(`DELETE FROM secret_reads WHERE received_at < $1`, tx.Now.Add(-readLife).UnixMilli())

@@ -9,8 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// Who has read a set is shown, each read once; refusals are told, and cannot be used
-// to fill the database or to hide the others.
+// Reads are deduplicated. Denials produce rate-limited events and can neither
+// fill the database nor evict successful reads.
 func TestReads(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
@@ -23,7 +23,7 @@ func TestReads(t *testing.T) {
 		}
 		read := api.SecretRead{ID: "e1.1.r1.1", Set: "db", Version: 1, User: "postgres", Command: "psql", At: f.Clock.Now().Add(-time.Second)}
 		post(a, read)
-		post(a, read) // its answer was lost
+		post(a, read) // retry after a lost response
 		post(other, read)
 		shown := func() []api.NodeSecretRead {
 			t.Helper()
@@ -34,19 +34,19 @@ func TestReads(t *testing.T) {
 			return use.Reads
 		}
 		if got := shown(); len(got) != 2 || got[0].SecretRead != read || got[0].Node == got[1].Node {
-			t.Errorf("shown are %+v", got)
+			t.Errorf("reads = %+v, want one per node", got)
 		}
 		later := read
-		later.ID, later.At = "e1.1.r1.0", time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC) // which no JSON can show
+		later.ID, later.At = "e1.1.r1.0", time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC) // not encodable in JSON
 		post(other, later)
 		if got := shown(); len(got) != 3 || !got[0].At.Equal(f.Clock.Now()) {
-			t.Errorf("with a read in times to come, shown are %+v", got)
+			t.Errorf("reads = %+v, want the future timestamp clamped to now", got)
 		}
 
 		told := func(want int) {
 			t.Helper()
 			if n := f.Count(t, `FROM events WHERE kind = 'secret_read_denied' AND node_id = $1`, a.ID); n != want {
-				t.Errorf("%d events tell of refusals, want %d", n, want)
+				t.Errorf("denial events = %d, want %d", n, want)
 			}
 		}
 		refusal := func(id string) api.SecretRead {
@@ -60,13 +60,13 @@ func TestReads(t *testing.T) {
 		post(a, refusal("e1.1.r1.4"))
 		told(1)
 		if n := f.Count(t, `FROM secret_reads WHERE node_id = $1 AND refused`, a.ID); n != 1000 {
-			t.Errorf("%d refusals are kept", n)
+			t.Errorf("stored denials = %d, want 1000", n)
 		}
 		if n := f.Count(t, `FROM secret_reads WHERE NOT refused`); n != 3 {
-			t.Errorf("%d reads are left beside them", n)
+			t.Errorf("stored successful reads = %d, want 3", n)
 		}
 		if got := shown(); len(got) != 50 || !got[0].Denied {
-			t.Errorf("shown are %d", len(got))
+			t.Errorf("got %d reads, want 50 starting with a denial", len(got))
 		}
 		f.Clock.Advance(time.Hour)
 		post(a, refusal("e1.1.r1.5"))
@@ -86,7 +86,7 @@ func TestReads(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := shown(); len(got) != 1 {
-			t.Errorf("after a month %d are shown", len(got))
+			t.Errorf("reads after Sweep = %d, want 1", len(got))
 		}
 	})
 }

@@ -9,18 +9,19 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Rekey is api.RekeySecrets. Both keys are in the file until the last value is
-// encrypted with the new one: whenever it is interrupted, the next start goes on.
+// Rekey handles [api.RekeySecrets]. It re-encrypts all values with a new key.
+// The old key stays in the file until that finishes, so [Service.Start] can
+// resume after an interruption.
 func (s *Service) Rekey(ctx context.Context, _ api.RekeySecretsRequest) (res api.SecretKey, err error) {
-	ctx = context.WithoutCancel(ctx) // it is better finished, whether its caller is there or not
+	ctx = context.WithoutCancel(ctx) // finish even if the client disconnects
 	s.rekeying.Lock()
 	defer s.rekeying.Unlock()
 	if err := s.changeKey(); err != nil {
-		return res, fmt.Errorf("make a new key: %w", err)
+		return res, fmt.Errorf("generate key: %w", err)
 	}
 	res.ID = s.keys.current().id
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		return event.Record(tx, api.Event{Kind: "secrets_rekeyed", Message: "the key is " + res.ID})
+		return event.Record(tx, api.Event{Kind: "secrets_rekeyed", Message: "new key " + res.ID})
 	})
 	if err != nil {
 		return res, err
@@ -28,15 +29,15 @@ func (s *Service) Rekey(ctx context.Context, _ api.RekeySecretsRequest) (res api
 	return res, s.encryptAnew(ctx)
 }
 
-// changeKey waits for those who store values: afterwards nobody does with the old
-// key.
+// rotateKey waits for in-flight writes before switching keys, so that nothing
+// is encrypted with the old key afterward.
 func (s *Service) changeKey() error {
 	s.storing.Lock()
 	defer s.storing.Unlock()
 	return s.keys.change()
 }
 
-// Start finishes a change of keys that was interrupted.
+// Start completes an interrupted key rotation, if there is one.
 func (s *Service) Start(ctx context.Context) error {
 	s.rekeying.Lock()
 	defer s.rekeying.Unlock()
@@ -46,8 +47,8 @@ func (s *Service) Start(ctx context.Context) error {
 	return s.encryptAnew(ctx)
 }
 
-// encryptAnew encrypts with the key in use what others have encrypted, some at a
-// time so that nobody waits long, and then drops these.
+// reencrypt moves all values to the current key and then retires the old keys.
+// It uses small transactions to avoid blocking other writers.
 func (s *Service) encryptAnew(ctx context.Context) error {
 	for more := true; more; {
 		err := s.store.Update(ctx, func(tx *store.Tx) error {
@@ -67,11 +68,11 @@ func (s *Service) encryptAnew(ctx context.Context) error {
 			return nil
 		})
 		if err != nil {
-			return fmt.Errorf("encrypt secrets anew: %w", err)
+			return fmt.Errorf("re-encrypt secrets: %w", err)
 		}
 	}
 	if err := s.keys.drop(); err != nil {
-		return fmt.Errorf("drop the old key: %w", err)
+		return fmt.Errorf("retire old keys: %w", err)
 	}
 	return nil
 }

@@ -1,6 +1,5 @@
-// Package secret keeps what only some may know: secret sets, whose values are
-// encrypted in the database and sealed to the nodes that get them (PROTOCOL.md
-// section 7).
+// Package secret manages secret sets. Values are encrypted in the database and
+// sealed to each node that receives them. See PROTOCOL.md, "Secrets".
 package secret
 
 import (
@@ -18,7 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Service is the secret sets. Fill the exported fields, then use it.
+// Service stores secret sets and delivers them to nodes.
 type Service struct {
 	store     *store.Store
 	hub       *nudge.Hub
@@ -27,8 +26,8 @@ type Service struct {
 	clock     func() time.Time
 	consumers Consumers
 
-	rekeying sync.Mutex   // one change of keys at a time
-	storing  sync.RWMutex // held by those who store values with the key in use
+	rekeying sync.Mutex   // serializes key rotations
+	storing  sync.RWMutex // read-locked while writing values with the current key
 }
 
 // Consumers finds the apps that use a secret set.
@@ -54,12 +53,13 @@ func New(
 type set struct {
 	id, name, asUser string
 	version          int64
-	places           api.NodeSelector // whose nodes may have it by themselves
+	places           api.NodeSelector // nodes that receive the set independently of any app
 	created, updated int64
-	bytes            int64 // that its values take in an answer
+	bytes            int64 // encoded size of the values
 }
 
-// frame bounds what a set takes in an answer beside its values.
+// setOverhead is an upper bound on a set's encoded size in bytes, excluding its
+// values.
 const frame = 200
 
 func (s set) size() int64 { return s.bytes + frame }
@@ -81,11 +81,11 @@ func list(tx *store.Tx, where string, args ...any) ([]set, error) {
 	return store.Collect(rows, scan)
 }
 
-// find resolves an id or a name.
+// find returns the set with the given ID or name.
 func find(tx *store.Tx, ref string) (set, error) {
 	all, err := list(tx, `WHERE s.id = $1 OR s.name = $1`, ref)
 	if err == nil && len(all) == 0 {
-		err = api.Errorf(api.NotFound, "there is no secret set %q; make it with `beckon secret set`", api.Truncate(ref, 40))
+		err = api.Errorf(api.NotFound, "secret set %q not found; create it with `beckon secret set`", api.Truncate(ref, 40))
 	}
 	if err != nil {
 		return set{}, err
@@ -93,7 +93,7 @@ func find(tx *store.Tx, ref string) (set, error) {
 	return all[0], nil
 }
 
-// show is what operators see of a set.
+// toAPI returns the set's metadata, without plaintext values.
 func (s set) show(tx *store.Tx) (shown api.Secret, err error) {
 	shown = api.Secret{
 		ID: s.id, Name: s.name, Version: s.version, AsUser: s.asUser,
@@ -113,7 +113,7 @@ func (s set) show(tx *store.Tx) (shown api.Secret, err error) {
 	return shown, err
 }
 
-// List is api.ListSecrets.
+// List handles [api.ListSecrets]. It returns sets in name order.
 func (s *Service) List(ctx context.Context, req api.ListSecretsRequest) (page api.Page[api.Secret], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		some, err := list(tx, `WHERE s.name > $1 ORDER BY s.name LIMIT $2`, req.After, req.PageLimit()+1)
@@ -132,7 +132,8 @@ func (s *Service) List(ctx context.Context, req api.ListSecretsRequest) (page ap
 	return page, err
 }
 
-// Get is api.GetSecret.
+// Get handles [api.GetSecret]. It returns a set's metadata, consumers and
+// recent reads, or [api.NotFound].
 func (s *Service) Get(ctx context.Context, req api.SecretRequest) (use api.SecretDetails, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		one, err := find(tx, req.Secret)

@@ -13,10 +13,13 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// maxValues is how many values a set may have.
+// maxValues is the maximum number of values in a set.
 const maxValues = 200
 
-// Set is api.SetSecret.
+// Set handles [api.SetSecret]. It creates or updates a set and notifies the
+// affected nodes. It returns [api.SecretsTooLarge] if a node or app would
+// exceed the size limit, and [api.CannotSeal] if a named node has no encryption
+// key.
 func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.SetSecretResponse, err error) {
 	s.storing.RLock()
 	defer s.storing.RUnlock()
@@ -54,19 +57,20 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 	return res, err
 }
 
-// begin finds the set, or makes it without values and for nobody.
+// findOrCreate returns the requested set, creating an empty one if necessary.
 func begin(tx *store.Tx, req api.SetSecretRequest) (s set, created bool, err error) {
 	created, err = tx.Changed(`
 		INSERT INTO secrets (id, name, version, as_user, labels, created_at, updated_at) VALUES ($1, $2, 0, '', '{}', $3, $3)
 		ON CONFLICT (name) DO NOTHING`, tx.NewID("sec"), req.Secret, tx.Now.UnixMilli())
 	if err != nil {
-		return s, false, fmt.Errorf("make secret set: %w", err)
+		return s, false, fmt.Errorf("create secret set: %w", err)
 	}
 	s, err = find(tx, req.Secret)
 	return s, created, err
 }
 
-// change writes what the request names. A set begins with version 1.
+// update applies req to a set. The version starts at 1 and increases whenever
+// values are set or unset.
 func (s *Service) change(tx *store.Tx, of set, req api.SetSecretRequest) error {
 	version := of.version
 	if len(req.Values) > 0 || len(req.Unset) > 0 || version == 0 {
@@ -85,12 +89,12 @@ func (s *Service) change(tx *store.Tx, of set, req api.SetSecretRequest) error {
 	_, err := tx.Exec(`UPDATE secrets SET version = $2, as_user = $3, nodes = $4, labels = $5, all_nodes = $6, updated_at = $7 WHERE id = $1`,
 		of.id, version, asUser, store.JSON(places.Nodes), store.JSON(places.Labels), places.AllNodes, tx.Now.UnixMilli())
 	if err != nil {
-		return fmt.Errorf("change secret set: %w", err)
+		return fmt.Errorf("update secret set: %w", err)
 	}
 	for _, name := range req.Unset {
 		there, err := tx.Changed(`DELETE FROM secret_values WHERE secret_id = $1 AND name = $2`, of.id, name)
 		if err != nil {
-			return fmt.Errorf("take value away: %w", err)
+			return fmt.Errorf("unset value: %w", err)
 		}
 		if !there {
 			return api.Errorf(api.Invalid, "unset: secret set %s has no value %q; nothing was changed", of.name, api.Truncate(name, 128))
@@ -99,7 +103,7 @@ func (s *Service) change(tx *store.Tx, of set, req api.SetSecretRequest) error {
 	return s.keep(tx, of, version, req.Values)
 }
 
-// keep stores values, encrypted.
+// storeValues encrypts and stores values.
 func (s *Service) keep(tx *store.Tx, of set, version int64, values map[string]string) error {
 	with := s.keys.current()
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -122,12 +126,13 @@ func (s *Service) keep(tx *store.Tx, of set, version int64, values map[string]st
 		return fmt.Errorf("count values: %w", err)
 	}
 	if n > maxValues {
-		return api.Errorf(api.Invalid, "values: secret set %s would have %d, and %d is the most", of.name, n, maxValues)
+		return api.Errorf(api.Invalid, "values: secret set %s would have %d values; the limit is %d", of.name, n, maxValues)
 	}
 	return nil
 }
 
-// reachable refuses to name a node for which nothing can be sealed.
+// checkEncryptionKeys rejects a new selector that names a node without an
+// encryption key.
 func reachable(tx *store.Tx, nodes []node.Row, asked *api.NodeSelector, after set) error {
 	if asked == nil {
 		return nil
@@ -143,7 +148,8 @@ func reachable(tx *store.Tx, nodes []node.Row, asked *api.NodeSelector, after se
 	return nil
 }
 
-// Delete is api.DeleteSecret.
+// Delete handles [api.DeleteSecret]. It returns [api.SecretInUse] if an app
+// uses the set, unless req.Force is set.
 func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (gone api.Secret, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		one, err := find(tx, req.Secret)
@@ -155,7 +161,8 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (gone
 			return err
 		}
 		if len(takers) > 0 && !req.Force {
-			return api.Errorf(api.SecretInUse, "the secret set %s is taken by %s; put them without it, or force it: then they cannot be deployed as they are",
+			return api.Errorf(api.SecretInUse, "secret set %s is used by %s; "+
+				"remove it from those apps, or force the deletion (their deploys will then fail)",
 				one.name, strings.Join(slices.Sorted(maps.Keys(takers)), ", "))
 		}
 		if gone, err = one.show(tx); err != nil {
@@ -180,8 +187,8 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (gone
 	return gone, err
 }
 
-// tell moves the cursor of each node that may have the set, or might before, and
-// wakes it.
+// notifyNodes bumps the secrets cursor of every node selected before or after a
+// change.
 func (s *Service) tell(tx *store.Tx, nodes []node.Row, before, after set) error {
 	for _, n := range nodes {
 		if !n.Matches(before.places) && !n.Matches(after.places) {
@@ -194,8 +201,8 @@ func (s *Service) tell(tx *store.Tx, nodes []node.Row, before, after set) error 
 	return nil
 }
 
-// fits refuses a change by which a node or an app would get more than there is
-// room for in an answer.
+// checkGrowth rejects a change that adds to a node's or app's secrets and
+// leaves them over the size limit.
 func (s *Service) fits(tx *store.Tx, nodes []node.Row, before, after set) error {
 	grown := after.size() > before.size()
 	all, err := list(tx, ``)
@@ -234,7 +241,7 @@ func given(all []set, n node.Row) (some []set) {
 	return some
 }
 
-// called are the sets with these names, in their order.
+// setsByName returns the named sets in the order given, skipping unknown names.
 func called(all []set, names []string) (some []set) {
 	for _, name := range names {
 		if at := slices.IndexFunc(all, func(one set) bool { return one.name == name }); at >= 0 {
@@ -244,14 +251,15 @@ func called(all []set, names []string) (some []set) {
 	return some
 }
 
-// room refuses sets that do not fit into one answer.
+// checkSize returns [api.SecretsTooLarge] if sets do not fit in one response.
 func room(whose string, sets []set) error {
 	size := int64(0)
 	for _, one := range sets {
 		size += one.size()
 	}
 	if size > api.MaxSecretSetsBytes {
-		return api.Errorf(api.SecretsTooLarge, "the secret sets of %s would have %d bytes, and %d is the most that fit into one answer", whose, size, api.MaxSecretSetsBytes)
+		return api.Errorf(api.SecretsTooLarge, "secret sets for %s would total %d bytes; the limit is %d",
+			whose, size, api.MaxSecretSetsBytes)
 	}
 	return nil
 }
