@@ -13,24 +13,25 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 )
 
-// Each verb that the programs' own help names has a transcript.
+// Every command listed by --help must appear in a transcript.
 func TestEveryCommandHasTranscript(t *testing.T) {
 	t.Parallel()
 	transcripts := repofile.Read(t, "e2e/cli/testdata/*.txtar")
 	for _, binary := range []string{"beckon", "beckon-agent"} {
 		all := listCommands(t, binary)
 		if len(all) < 3 {
-			t.Errorf("%s seems to have the verbs %v only: this test no longer understands its help", binary, all)
+			t.Errorf("found too few commands in the help of %s (%v): update listCommands", binary, all)
 		}
 		for _, command := range all {
 			if !regexp.MustCompile(`(?m)\b` + command + `( |$)`).MatchString(transcripts) {
-				t.Errorf("%s has no transcript in e2e/testdata", command)
+				t.Errorf("%s has no transcript in e2e/cli/testdata", command)
 			}
 		}
 	}
 }
 
-// listCommands are the command lines that do something.
+// listCommands returns the runnable commands at and below argv by parsing
+// --help.
 func listCommands(t *testing.T, argv ...string) (all []string) {
 	t.Helper()
 	help := exec.Command(filepath.Join(suite.BinDir(t), argv[0]), append(slices.Clone(argv[1:]), "--help")...)

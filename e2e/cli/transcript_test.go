@@ -22,22 +22,23 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// A command line is tested by its transcript: testdata/*.txtar, run with the
-// built programs. Beside testscript's own commands they know
+// TestTranscripts runs testdata/*.txtar with testscript and the compiled
+// binaries. Scripts can use these additional commands:
 //
-//	exits CODE PROGRAM ARG...   run a program that ends with this exit code
-//	start NAME PROGRAM ARG...   run one beside the script; it writes NAME.out and NAME.err
-//	signal NAME INT|TERM|KILL   send it a signal
-//	end NAME CODE               wait until it has ended by itself, with this exit code
+//	exits CODE PROGRAM ARG...   run a program and check its exit code
+//	start NAME PROGRAM ARG...   start a background process that writes NAME.out and NAME.err
+//	signal NAME INT|TERM|KILL   signal a background process
+//	end NAME CODE               wait for a background process and check its exit code
 //	until REGEXP FILE           wait until a file matches
-//	becomes REGEXP PROGRAM ...  run a program until its stdout matches
-//	take NAME REGEXP FILE       set a variable to what the parentheses match
-//	up                          start the server in folder srv, as an operator of it
-//	node NAME                   join this machine as a node and start its agent as NAME
-//	docker VAR                  need an engine; set a variable to the name of an image
-//	proxy                       have mitmproxy open TLS at PROXY, before the agents' listener; it keeps mitm.flows
+//	becomes REGEXP PROGRAM ...  rerun a program until its stdout matches
+//	take NAME REGEXP FILE       set a variable to the first capture group
+//	up                          start a server with --data srv and set BECKON_TOKEN
+//	node NAME [FLAG...]         join a node and start its agent as the process NAME
+//	docker VAR                  require Docker and set VAR to the test image
+//	proxy                       start mitmproxy, recording to mitm.flows (full tier only)
 //
-// and the variables AGENTS and OPERATORS, two addresses to listen on, and PROXY, a third.
+// $AGENTS, $OPERATORS and $PROXY are free listen addresses for the agent API,
+// the operator API and mitmproxy.
 func TestTranscripts(t *testing.T) {
 	testenv.Tools(t, "bash", "curl", "jq", "openssl")
 	dir := suite.BinDir(t)
@@ -52,7 +53,7 @@ func TestTranscripts(t *testing.T) {
 	})
 }
 
-// scriptState is the processes beside one script.
+// scriptState tracks the background processes of one script.
 type scriptState struct {
 	t         testing.TB
 	processes map[string]*proc.Process
@@ -61,10 +62,10 @@ type scriptState struct {
 func setup(e *testscript.Env, binDir string) error {
 	t, ok := e.T().(testing.TB)
 	if !ok {
-		return errors.New("the transcripts need testing.T")
+		return errors.New("testscript.Env.T() does not implement testing.TB")
 	}
 	s := &scriptState{t, map[string]*proc.Process{}}
-	e.Values["stage"] = s
+	e.Values["state"] = s
 	e.Setenv("PATH", binDir+string(os.PathListSeparator)+os.Getenv("PATH"))
 	e.Setenv("HOME", e.WorkDir)
 	e.Setenv("GORACE", proc.RaceOptions)
@@ -80,12 +81,12 @@ func setup(e *testscript.Env, binDir string) error {
 	return nil
 }
 
-// cleanup ends what the script left running, and removes its containers.
+// cleanup kills the script's background processes and removes its containers.
 func (s *scriptState) cleanup(dir string) {
 	for _, p := range s.processes {
 		p.Kill()
 		if strings.Contains(p.Stderr(), "DATA RACE") {
-			s.t.Errorf("the race detector found something:\n%s", p.Stderr())
+			s.t.Errorf("data race in a background process:\n%s", p.Stderr())
 		}
 	}
 	logs, err := filepath.Glob(filepath.Join(dir, "*.err"))
@@ -108,9 +109,10 @@ func (s *scriptState) cleanup(dir string) {
 	}
 }
 
-func stateOf(ts *testscript.TestScript) *scriptState { return ts.Value("stage").(*scriptState) }
+func stateOf(ts *testscript.TestScript) *scriptState { return ts.Value("state").(*scriptState) }
 
-// checkArgs wants at least so many, and no "!".
+// checkArgs fails the script if the command is negated or has too few
+// arguments.
 func checkArgs(ts *testscript.TestScript, neg bool, args []string, minArgs int, usage string) {
 	if neg || len(args) < minArgs {
 		ts.Fatalf("usage: %s", usage)
@@ -142,7 +144,7 @@ func cmdStart(ts *testscript.TestScript, neg bool, args []string) {
 func launch(ts *testscript.TestScript, name, binary string, args ...string) *proc.Process {
 	s := stateOf(ts)
 	if p := s.processes[name]; p != nil && p.Running() {
-		ts.Fatalf("%s runs already", name)
+		ts.Fatalf("process %s is already running", name)
 	}
 	var env []string
 	for _, key := range []string{"PATH", "GORACE", "HOME", "TMPDIR", "DOCKER_HOST", "BECKON_URL", "BECKON_TOKEN", "BECKON_AGENT_STATE"} {
@@ -163,7 +165,7 @@ func launch(ts *testscript.TestScript, name, binary string, args ...string) *pro
 func lookupProcess(ts *testscript.TestScript, name string) *proc.Process {
 	p := stateOf(ts).processes[name]
 	if p == nil {
-		ts.Fatalf("nothing was started as %s", name)
+		ts.Fatalf("unknown process %s", name)
 	}
 	return p
 }
@@ -172,7 +174,7 @@ func cmdSignal(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 2, "signal NAME INT|TERM|KILL")
 	s, ok := map[string]syscall.Signal{"INT": syscall.SIGINT, "TERM": syscall.SIGTERM, "KILL": syscall.SIGKILL}[args[1]]
 	if !ok {
-		ts.Fatalf("there is no signal %s", args[1])
+		ts.Fatalf("unknown signal %s", args[1])
 	}
 	ts.Check(lookupProcess(ts, args[0]).Signal(s))
 }
@@ -233,7 +235,7 @@ func cmdUp(ts *testscript.TestScript, neg bool, args []string) {
 
 func cmdNode(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 1, "node NAME [FLAG...]")
-	// All nodes of a script are one machine.
+	// All nodes of a script run on the same machine.
 	ts.Check(ts.Exec("beckon", append([]string{"token", "create", "--name", args[0], "--allow-machine-reuse", "--auto-approve"}, args[1:]...)...))
 	argv := strings.Fields(ts.ReadFile("stdout"))
 	launch(ts, args[0], argv[0], append(argv[1:], "--state", args[0]+".state")...)
@@ -247,9 +249,8 @@ func cmdDocker(ts *testscript.TestScript, neg bool, args []string) {
 
 func cmdProxy(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 0, "proxy")
-	if _, err := exec.LookPath("mitmdump"); err != nil {
-		testenv.Missing(stateOf(ts).t, "this test needs mitmproxy: install it")
-	}
+	testenv.Full(stateOf(ts).t)
+	testenv.Tools(stateOf(ts).t, "mitmdump")
 	host, port, err := net.SplitHostPort(ts.Getenv("PROXY"))
 	ts.Check(err)
 	launch(ts, "proxy", "mitmdump", "--mode", "reverse:https://"+ts.Getenv("AGENTS"), "--ssl-insecure", "--listen-host", host, "--listen-port", port,

@@ -11,14 +11,18 @@ import (
 
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// Whoever builds an agent is told by `beckon-conformance` whether it is one. Ours is, and so
-// are the 150 lines of bash. Most of the time they wait, so that they do it side by side.
+// Both beckon-agent and the curl agent must pass beckon-conformance. The checks
+// mostly wait in real time, so they are split into parallel shards.
 func TestConformance(t *testing.T) {
+	testenv.Full(t)
 	t.Parallel()
 	const (
-		goAgent   = `exec beckon-agent join --url "$BECKON_AGENT_URL" --ca-sha256 "$BECKON_CA_SHA256"` // the rest it finds by itself
+		// beckon-agent reads its token and state directory from the
+		// environment.
+		goAgent   = `exec beckon-agent join --url "$BECKON_AGENT_URL" --ca-sha256 "$BECKON_CA_SHA256"`
 		bashAgent = `exec ` + curlAgent + ` "$BECKON_AGENT_URL" "$BECKON_AGENT_STATE" "$BECKON_JOIN_TOKEN" "$BECKON_CA_SHA256"`
 	)
 	for name, args := range map[string][]string{
@@ -51,7 +55,7 @@ func runConformance(t *testing.T, agent string, args ...string) {
 		Rules    []struct{ Section, Rule, Outcome, Detail string }
 	}
 	if err != nil || json.Unmarshal(out, &report) != nil || !report.Conforms || len(report.Rules) == 0 {
-		t.Errorf("%v: %s", err, &stderr)
+		t.Errorf("beckon-conformance did not report success (error: %v): %s", err, &stderr)
 	}
 	for _, r := range report.Rules {
 		if r.Outcome != "ok" {
@@ -60,6 +64,6 @@ func runConformance(t *testing.T, agent string, args ...string) {
 	}
 	text, err := os.ReadFile(log)
 	if err != nil || strings.Contains(string(text), "DATA RACE") || t.Failed() {
-		t.Errorf("%v, the agent wrote\n%s", err, text)
+		t.Errorf("agent log (read error: %v):\n%s", err, text)
 	}
 }

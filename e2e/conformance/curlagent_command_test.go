@@ -16,10 +16,10 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// stubServer is a server that says yes to every call but one.
+// stubServer accepts all requests except those to one endpoint.
 type stubServer struct {
 	*httptest.Server
-	reject string // last part of the call's path
+	reject string // last path segment of the endpoint to reject
 
 	mu       sync.Mutex
 	requests []string
@@ -55,8 +55,8 @@ func (r *stubServer) requestLog() string {
 	return strings.Join(r.requests, " ")
 }
 
-// A command runs if it verifies, the agent can do it and the server lets it,
-// and then once, however often it comes and whatever is refused.
+// A command runs only if its signature is valid, the agent supports it and the
+// server accepts the ack. Redelivery never runs it again.
 func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 	t.Parallel()
 	const stop = `"kind": "stop", "expires_at": "2026-11-30T09:27:56Z"`
@@ -64,22 +64,22 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 		document    string
 		forged      bool
 		noHook      bool
-		priorResult string // what the last process has left of it
+		priorResult string // status and reason left on disk by a previous process
 		reject      string
-		requests    string // of obeying it twice
-		status      string // at the end
-		hook        int
+		requests    string // requests expected when the command is delivered twice
+		status      string // expected final status and reason
+		hook        int    // expected number of hook runs
 	}{
-		"good":            {document: stop, requests: "ack result result", status: "succeeded", hook: 1},
-		"told in vain":    {document: stop, reject: "result", requests: "ack result result", status: "succeeded", hook: 1},
-		"forged":          {document: stop, forged: true},
-		"canceled":        {document: stop, reject: "ack", requests: "ack result", status: "rejected command_canceled"},
-		"no hook":         {document: stop, noHook: true, requests: "result result", status: "rejected invalid"},
-		"another kind":    {document: strings.Replace(stop, "stop", "sh", 1), requests: "result result", status: "rejected invalid"},
-		"without an end":  {document: `"kind": "stop"`, requests: "result result", status: "rejected invalid"},
-		"by a time":       {document: stop + `, "start_by": "2126-11-30T00:00:00.5Z"`, requests: "result result", status: "rejected invalid"},
-		"died asking":     {document: stop, priorResult: "unknown asking", requests: "ack result result", status: "succeeded", hook: 1},
-		"died while busy": {document: stop, priorResult: "unknown interrupted", requests: "result result", status: "unknown interrupted"},
+		"valid":                 {document: stop, requests: "ack result result", status: "succeeded", hook: 1},
+		"result rejected":       {document: stop, reject: "result", requests: "ack result result", status: "succeeded", hook: 1},
+		"forged":                {document: stop, forged: true},
+		"canceled":              {document: stop, reject: "ack", requests: "ack result", status: "rejected command_canceled"},
+		"no hook":               {document: stop, noHook: true, requests: "result result", status: "rejected invalid"},
+		"unsupported kind":      {document: strings.Replace(stop, "stop", "sh", 1), requests: "result result", status: "rejected invalid"},
+		"missing expiry":        {document: `"kind": "stop"`, requests: "result result", status: "rejected invalid"},
+		"unsupported start_by":  {document: stop + `, "start_by": "2126-11-30T00:00:00.5Z"`, requests: "result result", status: "rejected invalid"},
+		"crashed during ack":    {document: stop, priorResult: "unknown asking", requests: "ack result result", status: "succeeded", hook: 1},
+		"crashed while running": {document: stop, priorResult: "unknown interrupted", requests: "result result", status: "unknown interrupted"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -114,11 +114,12 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 			log, _ := os.ReadFile(filepath.Join(dir, "log"))
 			var got api.Result
 			if text, err := os.ReadFile(result); err == nil && json.Unmarshal(text, &got) != nil {
-				t.Errorf("the result is %q", text)
+				t.Errorf("stored result is not valid JSON: %q", text)
 			}
 			status := strings.TrimSpace(string(got.Status) + " " + got.Reason)
 			if n := strings.Count(string(log), "\n"); server.requestLog() != c.requests || status != c.status || n != c.hook {
-				t.Errorf("calls %q, status %q, %d times run", server.requestLog(), status, n)
+				t.Errorf("got requests %q, status %q, %d hook runs; want %q, %q, %d",
+					server.requestLog(), status, n, c.requests, c.status, c.hook)
 			}
 		})
 	}

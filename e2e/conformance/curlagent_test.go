@@ -26,8 +26,8 @@ const (
 	curlAgentHook = "testdata/curlagent/hook.sh"
 )
 
-// A protocol that takes more than this in bash has become too hard. Every line
-// counts.
+// maxCurlAgentLines guards the simplicity of the protocol: a minimal agent must
+// fit in this many lines of Bash, including comments.
 const maxCurlAgentLines = 150
 
 func TestCurlAgentIsShort(t *testing.T) {
@@ -36,23 +36,23 @@ func TestCurlAgentIsShort(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := bytes.Count(text, []byte("\n")); n > maxCurlAgentLines {
-		t.Errorf("%s has %d lines, more than %d", curlAgent, n, maxCurlAgentLines)
+		t.Errorf("%s has %d lines, want at most %d", curlAgent, n, maxCurlAgentLines)
 	}
 	for n, line := range bytes.Split(text, []byte("\n")) {
 		if len(line) > 120 {
-			t.Errorf("line %d of %s has %d columns", n+1, curlAgent, len(line))
+			t.Errorf("line %d of %s has %d columns, want at most 120", n+1, curlAgent, len(line))
 		}
 	}
 }
 
-// curlNode is a node whose agent is the script.
+// curlNode is a node whose agent is curl-agent.sh.
 type curlNode struct {
 	t       *testing.T
 	cluster *cluster.Cluster
-	node    string // its id
+	node    string // node ID
 	token   api.CreatedJoinToken
 	state   string
-	hookLog string // of the hook
+	hookLog string // file to which the hook logs its invocations
 	process *proc.Process
 	starts  int
 }
@@ -70,14 +70,11 @@ func newCurlNode(t *testing.T) *curlNode {
 
 func requireCurlAgentTools(t *testing.T) {
 	t.Helper()
-	for _, tool := range []string{"bash", "curl", "openssl", "jq", "basenc"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			testenv.Missing(t, tool+" is missing: install bash, curl, openssl, jq and coreutils")
-		}
-	}
+	testenv.Tools(t, "bash", "curl", "openssl", "jq", "basenc")
 }
 
-// run starts the script, or, where more is given, bash with it.
+// run starts the agent. If snippet is not empty, it sources the script and runs
+// snippet instead.
 func (s *curlNode) run(snippet string, args ...string) *proc.Process {
 	s.t.Helper()
 	s.starts++
@@ -97,28 +94,28 @@ func (s *curlNode) run(snippet string, args ...string) *proc.Process {
 	return p
 }
 
-// kill ends the script and what it runs beside itself, like a machine that
-// loses its power.
+// kill kills the agent and its background processes.
 func (s *curlNode) kill() {
 	s.process.Kill()
 	for _, pid := range s.findProcesses() {
-		_ = syscall.Kill(pid, syscall.SIGKILL) // it may be gone already
+		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited already
 	}
 	s.waitForProcessesToExit()
 }
 
-// waitForProcessesToExit waits until nothing of the script runs any more.
+// waitForProcessesToExit waits until all of the agent's processes have exited.
 func (s *curlNode) waitForProcessesToExit() {
 	s.t.Helper()
-	wait.For(s.t, "the end of what ran beside the script", func() error {
+	wait.For(s.t, "the agent's background processes to exit", func() error {
 		if pids := s.findProcesses(); len(pids) > 0 {
-			return fmt.Errorf("these still run: %v", pids)
+			return fmt.Errorf("still running: %v", pids)
 		}
 		return nil
 	})
 }
 
-// left is the processes with the state folder in their command line.
+// findProcesses returns the processes whose command line names the state
+// directory.
 func (s *curlNode) findProcesses() (pids []int) {
 	s.t.Helper()
 	all, err := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -126,7 +123,7 @@ func (s *curlNode) findProcesses() (pids []int) {
 		s.t.Fatal(err)
 	}
 	for _, path := range all {
-		text, _ := os.ReadFile(path) // it may have ended meanwhile
+		text, _ := os.ReadFile(path) // the process may have exited
 		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil && bytes.Contains(text, []byte(s.state)) {
 			pids = append(pids, pid)
 		}
@@ -134,17 +131,17 @@ func (s *curlNode) findProcesses() (pids []int) {
 	return pids
 }
 
-// start starts the script and waits for a heartbeat.
+// start calls run and waits for a heartbeat.
 func (s *curlNode) start(snippet string, args ...string) {
 	s.t.Helper()
 	start := time.Now()
 	p := s.run(snippet, args...)
-	wait.For(s.t, "the script", func() error {
+	wait.For(s.t, "the first heartbeat", func() error {
 		if !p.Running() {
-			s.t.Fatalf("it has ended:\n%s", p.Stderr())
+			s.t.Fatalf("agent exited:\n%s", p.Stderr())
 		}
 		if n := s.getNode(); n.Presence != api.Online || n.Hello == nil || n.LastSeenAt.Before(start) {
-			return fmt.Errorf("it is %s: %s", n.Presence, p.Stderr())
+			return fmt.Errorf("node is %s: %s", n.Presence, p.Stderr())
 		}
 		return nil
 	})
@@ -155,7 +152,7 @@ func (s *curlNode) getNode() api.Node {
 	return cluster.Must(s.cluster, api.GetNode, api.NodeRequest{Node: s.node})
 }
 
-// send sends a command and waits for its end, or for a moment only.
+// send queues a command and waits up to seconds for it to finish.
 func (s *curlNode) send(kind string, seconds api.Wait) api.CommandStatus {
 	s.t.Helper()
 	return cluster.Must(s.cluster, api.SendCommand, api.SendCommandRequest{
@@ -163,7 +160,7 @@ func (s *curlNode) send(kind string, seconds api.Wait) api.CommandStatus {
 	}).CommandStatus
 }
 
-// hookCalls is what the hook was asked so far, and the process of the last time.
+// hookCalls returns the command kind of each hook run and the PID of the last.
 func (s *curlNode) hookCalls() (kinds []string, pid int) {
 	s.t.Helper()
 	text, err := os.ReadFile(s.hookLog)
@@ -173,41 +170,40 @@ func (s *curlNode) hookCalls() (kinds []string, pid int) {
 	for line := range strings.Lines(string(text)) {
 		var kind, payload string
 		if _, err := fmt.Sscan(line, &kind, &pid, &payload); err != nil || payload != `{"app_id":"app_1","app":"shop"}` {
-			s.t.Errorf("the hook was asked %q (%v)", line, err)
+			s.t.Errorf("unexpected hook log line %q (error: %v)", line, err)
 		}
 		kinds = append(kinds, kind)
 	}
 	return kinds, pid
 }
 
-// An agent can be written in bash: it joins, works, dies, comes back as the
-// same node, and leaves.
+// The agent joins, runs commands, keeps its identity across a crash and leaves.
 func TestCurlAgentLifecycle(t *testing.T) {
 	t.Parallel()
 	s := newCurlNode(t)
 	address := s.token.URL
 	wrongPin := strings.Repeat("0", 64)
 	if code, err := s.run("", address, s.state, s.token.Token, wrongPin).Wait(wait.Timeout); code != 1 || !strings.Contains(s.process.Stderr(), "token was not sent") {
-		t.Fatalf("with a wrong pin: exit code %d, %v\n%s", code, err, s.process.Stderr())
+		t.Fatalf("exit code with a wrong pin = %d (error: %v), want 1\n%s", code, err, s.process.Stderr())
 	}
 	if token := cluster.Must(s.cluster, api.ListJoinTokens, api.ListJoinTokensRequest{}).Items[0]; token.State != api.TokenStateUnused {
-		t.Fatalf("after the wrong pin the token is %s", token.State)
+		t.Fatalf("token state after a wrong pin = %s, want unused", token.State)
 	}
 
 	s.start("", address, s.state, s.token.Token, "SHA256 Fingerprint="+strings.ToUpper(s.token.CASHA256))
 	if n := s.getNode(); n.Wake == nil || n.Wake.Transport != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
-		t.Errorf("joined: %+v", n)
+		t.Errorf("node = %+v, want long polling and host resources", n)
 	}
 	c := s.send("stop", 60)
 	if c.State != api.Succeeded || string(c.Result.Output) != `{"deployment_ids":[]}` {
-		t.Errorf("stop is %s: %+v", c.State, c.Result)
+		t.Errorf("stop is %s: %+v, want succeeded with the hook's output", c.State, c.Result)
 	}
-	if c := s.send("remove", 60); c.State != api.Failed || !strings.Contains(c.Result.Error, "there is no remove here") {
-		t.Errorf("remove is %s: %+v", c.State, c.Result)
+	if c := s.send("remove", 60); c.State != api.Failed || !strings.Contains(c.Result.Error, "unsupported command: remove") {
+		t.Errorf("remove is %s: %+v, want failed with the hook's error", c.State, c.Result)
 	}
 	s.crashDuringCommand(address)
 	if kinds, _ := s.hookCalls(); strings.Join(kinds, " ") != "stop remove restart" {
-		t.Errorf("the hook was asked %v", kinds)
+		t.Errorf("hook calls = %v, want [stop remove restart]", kinds)
 	}
 	s.expectPrivateState()
 
@@ -215,56 +211,56 @@ func TestCurlAgentLifecycle(t *testing.T) {
 		t.Fatalf("leave: exit code %d, %v\n%s", code, err, s.process.Stderr())
 	}
 	if n := s.getNode(); n.Status != api.StatusLeft {
-		t.Errorf("after it left it is %s", n.Status)
+		t.Errorf("node status = %s, want left", n.Status)
 	}
 	if _, err := os.Stat(filepath.Join(s.state, "node.pem")); err == nil {
-		t.Error("it has left, and keeps its identity")
+		t.Error("node.pem still exists after leaving")
 	}
 }
 
-// crashDuringCommand kills the script while the hook works, and starts it again: the
-// same node, which says that it cannot tell what came of the command.
+// crashDuringCommand kills the agent while its hook runs. After a restart, the
+// agent must be the same node and report the command as interrupted.
 func (s *curlNode) crashDuringCommand(address string) {
 	t := s.t
 	t.Helper()
 	sent := s.send("restart", 0)
 	wait.For(t, "the hook", func() error {
 		if kinds, _ := s.hookCalls(); kinds[len(kinds)-1] != "restart" {
-			return fmt.Errorf("it was asked %v", kinds)
+			return fmt.Errorf("hook calls = %v", kinds)
 		}
 		return nil
 	})
 	s.process.Kill()
 	_, pid := s.hookCalls()
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
-		t.Errorf("end the hook: %v", err)
+		t.Errorf("kill hook: %v", err)
 	}
-	s.waitForProcessesToExit() // the heart does not beat on
+	s.waitForProcessesToExit() // the heartbeat loop must exit with its parent
 	s.start("", "--leave", address, s.state)
 	if stderr := s.process.Stderr(); !strings.Contains(stderr, "this is "+s.node+"\n") {
-		t.Errorf("started again, it says\n%s", stderr)
+		t.Errorf("restarted agent did not log the same node ID:\n%s", stderr)
 	}
-	wait.For(t, "the restart's end", func() error {
+	wait.For(t, "the command to finish", func() error {
 		c := cluster.Must(s.cluster, api.GetCommand, api.CommandRequest{ID: sent.ID})
 		if !c.State.Terminal() {
-			return fmt.Errorf("it is %s", c.State)
+			return fmt.Errorf("command is %s", c.State)
 		}
 		if c.State != api.Lost || c.Result == nil || c.Result.Reason != "interrupted" {
-			t.Fatalf("the restart is %s: %+v", c.State, c.Result)
+			t.Fatalf("restart is %s: %+v, want lost because it was interrupted", c.State, c.Result)
 		}
 		return nil
 	})
 }
 
-// expectPrivateState wants all of the state folder to be readable by its owner alone.
+// expectPrivateState verifies that only the owner can access the state files.
 func (s *curlNode) expectPrivateState() {
 	s.t.Helper()
 	err := filepath.WalkDir(s.state, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
-			return nil // what was temporary may be gone
+			return nil // temporary files may disappear
 		}
 		if info, err := e.Info(); err == nil && info.Mode().Perm()&0o77 != 0 {
-			s.t.Errorf("%s has the mode %v", path, info.Mode())
+			s.t.Errorf("%s has mode %v, want no group or other access", path, info.Mode())
 		}
 		return nil
 	})
@@ -273,31 +269,32 @@ func (s *curlNode) expectPrivateState() {
 	}
 }
 
-// A key is replaced while the node stays online, and a revoked node ends with
-// 77 at once and at each start, until it joins anew.
+// The agent renews its key without going offline. Once revoked, it exits with
+// code 77, and does so at every start until it joins again.
 func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
+	testenv.Full(t)
 	t.Parallel()
 	s := newCurlNode(t)
-	// Each look at the certificate says that half of its life is over.
+	// Stub openssl so that the certificate is always due for renewal.
 	alwaysRenew := `openssl() { if [[ $* == *-checkend* ]]; then return 1; fi; command openssl "$@"; }; main "$@"`
 	s.start(alwaysRenew, s.token.URL, s.state, s.token.Token, s.token.CASHA256)
 	first := s.identity()
-	wait.For(t, "another key", func() error {
+	wait.For(t, "a renewal", func() error {
 		if s.identity() == first {
-			return fmt.Errorf("it is the same:\n%s", s.process.Stderr())
+			return fmt.Errorf("identity is unchanged:\n%s", s.process.Stderr())
 		}
 		return nil
 	})
 	if c := s.send("stop", 60); c.State != api.Succeeded {
-		t.Errorf("with the new key: stop is %s: %+v", c.State, c.Result)
+		t.Errorf("stop after renewal is %s: %+v, want succeeded", c.State, c.Result)
 	}
 
 	cluster.Must(s.cluster, api.RevokeNode, api.RevokeNodeRequest{Node: s.node})
 	if code, err := s.process.Wait(wait.Timeout); code != 77 {
-		t.Fatalf("revoked: exit code %d, %v\n%s", code, err, s.process.Stderr())
+		t.Fatalf("exit code after revocation = %d (error: %v), want 77\n%s", code, err, s.process.Stderr())
 	}
 	if code, err := s.run("", s.token.URL, s.state).Wait(wait.Timeout); code != 77 {
-		t.Errorf("started again: exit code %d, %v\n%s", code, err, s.process.Stderr())
+		t.Errorf("exit code after restart = %d (error: %v), want 77\n%s", code, err, s.process.Stderr())
 	}
 	s.token = cluster.Must(s.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "bash-2", AutoApprove: true})
 	s.node = s.token.NodeID
@@ -313,7 +310,8 @@ func (s *curlNode) identity() string {
 	return string(text)
 }
 
-// runSourced runs a few lines of bash with the functions of the script.
+// runSourced sources the agent script, runs lines in the same shell and returns
+// the output lines.
 func runSourced(t *testing.T, lines string, args ...string) (out []string) {
 	t.Helper()
 	requireCurlAgentTools(t)

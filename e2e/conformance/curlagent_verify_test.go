@@ -43,15 +43,15 @@ func writeJSON(t *testing.T, path string, v any) string {
 
 func newSigner(t *testing.T) (seal.Signer, ed25519.PublicKey) {
 	t.Helper()
-	public, expectPrivateState, err := ed25519.GenerateKey(nil)
+	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return seal.Signer{ID: seal.KeyID(public), Private: expectPrivateState}, public
+	return seal.Signer{ID: seal.KeyID(public), Private: private}, public
 }
 
-// trustedSigner puts its key into a folder, where the script keeps those that
-// it trusts.
+// trustedSigner creates a signer and adds its key to the agent's trust
+// directory.
 func trustedSigner(t *testing.T, dir string) seal.Signer {
 	t.Helper()
 	signer, public := newSigner(t)
@@ -65,7 +65,6 @@ func trustedSigner(t *testing.T, dir string) seal.Signer {
 	return signer
 }
 
-// What was doctored on the way is not taken for the server's.
 func TestCurlAgentRejectsTamperedEnvelopes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -79,34 +78,34 @@ func TestCurlAgentRejectsTamperedEnvelopes(t *testing.T) {
 	var files []string
 	add := func(name string, v any) { files = append(files, writeJSON(t, filepath.Join(dir, name), v)) }
 	for name, tamper := range map[string]func(e *api.Envelope){
-		"data":         func(e *api.Envelope) { e.Data = "[" + e.Data[1:] },
-		"more data":    func(e *api.Envelope) { e.Data += " " },
-		"seq":          func(e *api.Envelope) { e.Seq++ },
-		"key":          func(e *api.Envelope) { e.Key = "0123456789abcdef" },
-		"path":         func(e *api.Envelope) { e.Key = "../trust/" + e.Key },
-		"signature":    func(e *api.Envelope) { e.Signature = slices.Concat([]byte{e.Signature[0] ^ 1}, e.Signature[1:]) },
-		"no signature": func(e *api.Envelope) { e.Signature = nil },
-		"node":         func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_2", e.Seq, []byte(e.Data)) },
-		"tag":          func(e *api.Envelope) { *e = signer.Sign(seal.TagTrust, "node_1", e.Seq, []byte(e.Data)) },
-		"seq 0":        func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_1", 0, []byte(e.Data)) },
+		"data":          func(e *api.Envelope) { e.Data = "[" + e.Data[1:] },
+		"appended data": func(e *api.Envelope) { e.Data += " " },
+		"seq":           func(e *api.Envelope) { e.Seq++ },
+		"key":           func(e *api.Envelope) { e.Key = "0123456789abcdef" },
+		"path":          func(e *api.Envelope) { e.Key = "../trust/" + e.Key },
+		"signature":     func(e *api.Envelope) { e.Signature = slices.Concat([]byte{e.Signature[0] ^ 1}, e.Signature[1:]) },
+		"no signature":  func(e *api.Envelope) { e.Signature = nil },
+		"node":          func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_2", e.Seq, []byte(e.Data)) },
+		"tag":           func(e *api.Envelope) { *e = signer.Sign(seal.TagTrust, "node_1", e.Seq, []byte(e.Data)) },
+		"seq 0":         func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_1", 0, []byte(e.Data)) },
 	} {
 		e := valid
 		tamper(&e)
 		add(name, e)
 	}
 	add("text", "text")
-	add("nothing", nil)
-	add("good", valid)
+	add("null", nil)
+	add("valid", valid)
 	verify := `tmp=$1 state=$1 node=node_1 && shift && for f in "$@"; do if verify "$f"; then echo "${f##*/}"; fi; done`
-	if got := runSourced(t, verify, append([]string{dir}, files...)...); !slices.Equal(got, []string{"good"}) {
-		t.Errorf("these verify: %q", got)
+	if got := runSourced(t, verify, append([]string{dir}, files...)...); !slices.Equal(got, []string{"valid"}) {
+		t.Errorf("accepted envelopes = %q, want only the valid one", got)
 	}
 	if data, err := os.ReadFile(filepath.Join(dir, "data")); string(data) != document {
-		t.Errorf("the data is %q, %v", data, err)
+		t.Errorf("extracted data = %q (error: %v), want %q", data, err, document)
 	}
 }
 
-// testCA is a CA that may be of the pin, or not.
+// testCA is a self-signed certificate authority.
 type testCA struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -138,8 +137,8 @@ func (a testCA) issue(t *testing.T, template *x509.Certificate, public any) stri
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
-// startServer is a server with a certificate of a's. It has cas in its trust
-// document, and refuses each join.
+// startServer starts a server with a certificate issued by a. It lists cas in
+// its trust document, and counts and rejects join requests.
 func (a testCA) startServer(t *testing.T, cas []string) (address string, joins *atomic.Int32) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -165,7 +164,7 @@ func (a testCA) startServer(t *testing.T, cas []string) (address string, joins *
 			t.Error(err)
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(signer.Sign(seal.TagTrust, "", 7, data)) // who does not want it has gone
+		_ = json.NewEncoder(w).Encode(signer.Sign(seal.TagTrust, "", 7, data)) // fails only if the client disconnected
 	}))
 	server.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{block.Bytes, a.cert.Raw}, PrivateKey: key}}}
 	server.StartTLS()
@@ -173,8 +172,8 @@ func (a testCA) startServer(t *testing.T, cas []string) (address string, joins *
 	return server.Listener.Addr().String(), joins
 }
 
-// Only a server that holds a key of the pinned CA's sees the token, whatever a
-// trust document says.
+// The server's certificate must chain to the pinned CA. Listing that CA in the
+// trust document is not enough.
 func TestCurlAgentSendsTokenOnlyToPinnedServer(t *testing.T) {
 	t.Parallel()
 	pinned, attacker := newTestCA(t), newTestCA(t)
@@ -185,16 +184,16 @@ func TestCurlAgentSendsTokenOnlyToPinnedServer(t *testing.T) {
 		cas    []string
 		want   string
 	}{
-		"good":                     {pinned, []string{ca}, "token_used"},
-		"good, of two CAs":         {pinned, []string{other, ca, other}, "token_used"},
-		"good, with more behind":   {pinned, []string{ca + other}, "token_used"},
-		"no CA":                    {attacker, nil, pinMismatch},
-		"no certificate":           {attacker, []string{"", "text"}, pinMismatch},
-		"another CA":               {attacker, []string{other}, pinMismatch},
-		"another CA before":        {attacker, []string{other + ca}, pinMismatch},
-		"replayed":                 {attacker, []string{ca}, retries},
-		"replayed, with another":   {attacker, []string{other, ca, other}, retries},
-		"replayed, another behind": {attacker, []string{ca + other}, retries},
+		"pinned CA":                 {pinned, []string{ca}, "token_used"},
+		"pinned CA among others":    {pinned, []string{other, ca, other}, "token_used"},
+		"pinned CA first in bundle": {pinned, []string{ca + other}, "token_used"},
+		"no CA":                     {attacker, nil, pinMismatch},
+		"no certificate":            {attacker, []string{"", "text"}, pinMismatch},
+		"wrong CA":                  {attacker, []string{other}, pinMismatch},
+		"wrong CA first in bundle":  {attacker, []string{other + ca}, pinMismatch},
+		"copied CA":                 {attacker, []string{ca}, retries},
+		"copied CA among others":    {attacker, []string{other, ca, other}, retries},
+		"copied CA first in bundle": {attacker, []string{ca + other}, retries},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -204,13 +203,14 @@ func TestCurlAgentSendsTokenOnlyToPinnedServer(t *testing.T) {
 				nap() { echo nap && exit; }
 				(join token) || true`, dir, address, string(seal.PinOf(pinned.cert))), "\n")
 			if sent := joins.Load() > 0; !strings.Contains(out, c.want) || sent != (c.want == "token_used") {
-				t.Errorf("want %q, got the token sent: %t\n%s", c.want, sent, out)
+				t.Errorf("want output containing %q (token sent: %t), got:\n%s", c.want, sent, out)
 			}
 		})
 	}
 }
 
-// Only our server's own words are a verdict; each has its own consequence.
+// The agent acts only on well-formed problem responses, according to their code
+// and action. It retries anything else.
 func TestCurlAgentHandlesErrorCodes(t *testing.T) {
 	t.Parallel()
 	const problem = "application/problem+json"
@@ -239,13 +239,13 @@ func TestCurlAgentHandlesErrorCodes(t *testing.T) {
 		{426, problem, problemBody(426, "upgrade_required", "retry_slowly"), "nap 300"},
 		{404, problem, problemBody(404, "not_found", "give_up"), "no not_found"},
 		{409, problem, problemBody(409, "acked_elsewhere", "give_up"), "no acked_elsewhere"},
-		{409, problem, problemBody(409, "of_a_newer_server", ""), "nap [12]"},
-		{409, problem, problemBody(409, "of_a_newer_server", "retry"), "nap [12]"},
-		{409, problem, problemBody(409, "of_a_newer_server", "wait_for_it"), "nap [12]"},
-		{409, problem, problemBody(409, "of_a_newer_server", "stop"), "nap [12]"},
-		{409, problem, problemBody(409, "of_a_newer_server", "retry_slowly"), "nap 300"},
-		{409, problem, problemBody(409, "of_a_newer_server", "give_up"), "no of_a_newer_server"},
-		{409, problem, `{"status": 409, "code": "of_an_older_server"}`, "nap [12]"},
+		{409, problem, problemBody(409, "future_code", ""), "nap [12]"},
+		{409, problem, problemBody(409, "future_code", "retry"), "nap [12]"},
+		{409, problem, problemBody(409, "future_code", "future_action"), "nap [12]"},
+		{409, problem, problemBody(409, "future_code", "stop"), "nap [12]"},
+		{409, problem, problemBody(409, "future_code", "retry_slowly"), "nap 300"},
+		{409, problem, problemBody(409, "future_code", "give_up"), "no future_code"},
+		{409, problem, `{"status": 409, "code": "code_without_action"}`, "nap [12]"},
 		{409, problem, `{"status": 409, "action": "give_up"}`, "nap [12]"},
 		{410, problem, problemBody(410, "command_canceled", "give_up"), "no command_canceled"},
 		{503, problem, problemBody(503, "unavailable", "retry"), "nap [12]"},

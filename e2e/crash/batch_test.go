@@ -14,8 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// batchCrashPoints is where in the life of a batch its server is killed, besides where
-// it is in the lives of the commands.
+// batchCrashPoints are the crash points specific to batches. Every batch
+// reaches the first two.
 var batchCrashPoints = []crashPoint{
 	{"server", "batch stored"},
 	{"server", "batch advanced"},
@@ -23,7 +23,7 @@ var batchCrashPoints = []crashPoint{
 	{"server", "batch changed"},
 }
 
-// batchFixture is an app on two nodes, and batches for them.
+// batchFixture runs batches against an app on two nodes.
 type batchFixture struct {
 	fixture
 	nodes   []*cluster.Node
@@ -31,9 +31,9 @@ type batchFixture struct {
 	table   *resultTable
 }
 
-// testBatchCrashes has one batch after the other go on over a death: each node gets its
-// command once, and one at a time. Another batch, which failures have paused, stays so
-// all the while.
+// testBatchCrashes runs one batch per crash point. Each node must get its
+// command exactly once and in turn, and a paused batch must stay paused
+// throughout.
 func testBatchCrashes(t *testing.T, table *resultTable) {
 	f := batchFixture{table: table, fixture: fixture{variant: "batch", newRuntime: newProcessRuntime}}
 	f.start(t)
@@ -43,17 +43,17 @@ func testBatchCrashes(t *testing.T, table *resultTable) {
 
 	paused := f.testPauseOnFailure()
 	for _, d := range slices.Concat(commandCrashPoints, batchCrashPoints[:2]) {
-		if d.name != "stored" { // by "batch stored"
+		if d.name != "stored" { // batches reach "batch stored" instead
 			f.testRestart(d)
 		}
 	}
-	f.waitForBatch("a batch that was paused before all that", paused, api.BatchPaused, 1, map[api.State]int{api.Failed: 1})
+	f.waitForBatch("the paused batch", paused, api.BatchPaused, 1, map[api.State]int{api.Failed: 1})
 	f.testResume(paused)
 	f.testCancel()
 	expectEvents(t, "batches", f.cluster, api.ListEventsRequest{App: f.app.ID}, f.wantEvents)
 }
 
-// deploy has the app run on both nodes.
+// deploy deploys the app to both nodes and waits until it runs.
 func (f *batchFixture) deploy() {
 	f.wantEvents = map[string][]string{"": {"app_stored"}}
 	f.app = cluster.Must(f.cluster, api.PutApp, api.PutAppRequest{
@@ -71,7 +71,7 @@ func (f *batchFixture) deploy() {
 	})
 }
 
-// restartBatch is a batch that restarts an app, one node at a time.
+// restartBatch returns a request to restart an app on one node at a time.
 func restartBatch(app string) api.CreateBatchRequest {
 	return api.CreateBatchRequest{
 		WriteOptions: api.WriteOptions{IdempotencyKey: rand.Text()}, Labels: cluster.Labels, MaxParallel: 1,
@@ -79,7 +79,8 @@ func restartBatch(app string) api.CreateBatchRequest {
 	}
 }
 
-// create has a program die of a new batch.
+// create creates a batch with a crash at point, and verifies that the retry
+// does not create a second one.
 func (f *batchFixture) create(point crashPoint, req api.CreateBatchRequest) (id string) {
 	f.t.Helper()
 	f.crash, f.batches = point, f.batches+1
@@ -89,27 +90,29 @@ func (f *batchFixture) create(point crashPoint, req api.CreateBatchRequest) (id 
 	})
 	all := cluster.Must(f.cluster, api.ListBatches, api.ListBatchesRequest{}).Items
 	if len(all) != f.batches {
-		f.t.Fatalf("%s: there are %d batches, want %d", f.label(), len(all), f.batches)
+		f.t.Fatalf("%s: got %d batches, want %d", f.label(), len(all), f.batches)
 	}
 	return all[0].ID
 }
 
-// crashAndRetry has what do does be a death, and does it again.
+// crashAndRetry sends request, waits for the crash at f.crash, restarts all
+// exited processes and sends the request again.
 func (f *batchFixture) crashAndRetry(request func() error) {
 	f.t.Helper()
 	first := triggerCrash(f.t, f.crash, f.cluster, f.node, request)
 	restartExited(f.cluster, f.nodes...)
 	if err := request(); err != nil && !errors.Is(err, api.Conflict) {
-		f.t.Errorf("%s: the repeat: %v (first: %v)", f.label(), err, first)
+		f.t.Errorf("%s: retry failed: %v (first attempt: %v)", f.label(), err, first)
 	}
 }
 
-// waitForBatch waits for a batch to come into a state.
+// waitForBatch waits until a batch has the given state and counts. It then
+// checks the batch's events, if any are given.
 func (f *batchFixture) waitForBatch(what, id string, state api.BatchState, waiting int, commands map[api.State]int, wantEvents ...string) {
 	f.t.Helper()
 	wait.For(f.t, what, func() error {
 		if b := cluster.Must(f.cluster, api.GetBatch, api.BatchRequest{ID: id}); b.State != state || b.Waiting != waiting || !maps.Equal(b.Commands, commands) {
-			return fmt.Errorf("%s: it is %+v", f.label(), b)
+			return fmt.Errorf("%s: batch is %+v", f.label(), b)
 		}
 		return nil
 	})
@@ -118,14 +121,14 @@ func (f *batchFixture) waitForBatch(what, id string, state api.BatchState, waiti
 	}
 }
 
-// testRestart kills a program while a batch restarts the app on both nodes.
+// testRestart crashes at point while a batch restarts the app on both nodes.
 func (f *batchFixture) testRestart(point crashPoint) {
 	start, before := time.Now(), f.runtime.eventCounts()
 	id := f.create(point, restartBatch(f.app.ID))
-	f.waitForBatch("the end of the batch", id, api.BatchDone, 0, map[api.State]int{api.Succeeded: 2}, "batch_created", "batch_done")
+	f.waitForBatch("the batch to finish", id, api.BatchDone, 0, map[api.State]int{api.Succeeded: 2}, "batch_created", "batch_done")
 	commands := cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{Batch: id}).Items
 	if second, first := commands[0], commands[1]; second.NodeID == first.NodeID || second.CreatedAt.Before(*first.EndedAt) {
-		f.t.Errorf("%s: the second command is of %s and from %v; the first of %s, until %v",
+		f.t.Errorf("%s: command for %s created at %v, want it on another node than %s and after %v",
 			f.label(), second.Node, second.CreatedAt, first.Node, first.EndedAt)
 	}
 	for _, c := range commands {
@@ -141,19 +144,19 @@ func (f *batchFixture) addRow(start time.Time, what string, state api.BatchState
 	})
 }
 
-// testPauseOnFailure makes a batch whose first command fails, which pauses it: the server is killed
-// at that moment.
+// testPauseOnFailure kills the server as a failed command pauses its batch. It
+// returns the batch ID.
 func (f *batchFixture) testPauseOnFailure() (id string) {
 	start, req := time.Now(), restartBatch("app_none")
 	req.MaxFailures, req.LateJoiners = 1, true
 	id = f.create(crashPoint{"server", "result stored"}, req)
 	f.waitForBatch("the pause", id, api.BatchPaused, 1, map[api.State]int{api.Failed: 1}, "batch_created", "batch_paused")
-	f.addRow(start, "a failure", api.BatchPaused, "")
+	f.addRow(start, "pause on failure", api.BatchPaused, "")
 	return id
 }
 
-// testResume goes on with that batch, to which a third node comes. Nobody else takes a
-// command meanwhile, or it could end before that.
+// testResume resumes the paused batch after a third node has joined. The agents
+// are stopped first, so that the batch cannot finish before it adds that node.
 func (f *batchFixture) testResume(id string) {
 	resume := api.ChangeBatchRequest{WriteOptions: api.WriteOptions{IdempotencyKey: rand.Text()}, ID: id}
 	sendResume := func() error {
@@ -168,16 +171,16 @@ func (f *batchFixture) testResume(id string) {
 	f.nodes, f.crash = append(f.nodes, late), crashPoint{"server", "batch joined"}
 	f.crashAndRetry(sendResume)
 	f.waitForBatch("the second pause", id, api.BatchPaused, 1, map[api.State]int{api.Failed: 2}, "batch_created", "batch_paused", "batch_running", "batch_paused")
-	f.addRow(start, "a late node", api.BatchPaused, "")
+	f.addRow(start, "late joiner", api.BatchPaused, "")
 
 	start, resume.IdempotencyKey, f.crash = time.Now(), rand.Text(), crashPoint{"server", "batch changed"}
 	f.crashAndRetry(sendResume)
-	f.waitForBatch("the end of the batch", id, api.BatchDone, 0, map[api.State]int{api.Failed: 3},
+	f.waitForBatch("the batch to finish", id, api.BatchDone, 0, map[api.State]int{api.Failed: 3},
 		"batch_created", "batch_paused", "batch_running", "batch_paused", "batch_running", "batch_done")
-	f.addRow(start, "a resume", api.BatchDone, "")
+	f.addRow(start, "resume", api.BatchDone, "")
 }
 
-// testCancel ends a batch of which no agent has taken a command.
+// testCancel cancels a batch before any agent has fetched its command.
 func (f *batchFixture) testCancel() {
 	start := time.Now()
 	for _, n := range f.nodes {
@@ -188,9 +191,9 @@ func (f *batchFixture) testCancel() {
 		_, err := cluster.Call(f.cluster, api.CancelBatch, api.ChangeBatchRequest{ID: b.ID})
 		return err
 	})
-	f.waitForBatch("the cancel", b.ID, api.BatchCanceled, 2, map[api.State]int{api.Canceled: 1}, "batch_created", "batch_canceled")
+	f.waitForBatch("the batch to be canceled", b.ID, api.BatchCanceled, 2, map[api.State]int{api.Canceled: 1}, "batch_created", "batch_canceled")
 	for _, c := range cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{Batch: b.ID}).Items {
 		f.wantEvents[c.ID] = []string{"command_queued", "command_canceled"}
 	}
-	f.addRow(start, "a cancel", api.BatchCanceled, "")
+	f.addRow(start, "cancel", api.BatchCanceled, "")
 }

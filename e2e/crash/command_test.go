@@ -15,11 +15,12 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// commandCrashPoints is where in a command's life a program is killed. Each is tried with
-// every command of victims.
+// commandCrashPoints are the steps of a command's lifecycle at which a process
+// is killed. Each is tested with every operation.
 var commandCrashPoints = []crashPoint{
 	{"server", "stored"},
 	{"server", "delivered"},
@@ -34,11 +35,11 @@ var commandCrashPoints = []crashPoint{
 	{"agent", "result confirmed"},
 }
 
+// crashPoint identifies a fault injection call in the "server" or "agent"
+// process.
 type crashPoint struct{ process, name string }
 
-// operations are the commands that are under way when a program dies, in the order
-// in which they are sent, what each does to instances, once, and how that leaves
-// the deployment.
+// operations are applied to one app in this order.
 var operations = []operation{
 	{"deploy", send(api.DeployApp), map[string]int{"create": 1, "start": 1}, api.DeploymentRunning},
 	{"restart", send(api.RestartApp), map[string]int{"start": 1, "die": 1}, api.DeploymentRunning},
@@ -47,6 +48,8 @@ var operations = []operation{
 	{"remove", send(api.DeleteApp), map[string]int{"destroy": 1}, api.DeploymentRemoved},
 }
 
+// operation is an operator request with the instance events it must cause and
+// the deployment state it must leave.
 type operation struct {
 	name        string
 	send        func(c *cluster.Cluster, w api.WriteOptions, app string) error
@@ -66,20 +69,21 @@ func rollBack(c *cluster.Cluster, w api.WriteOptions, app string) error {
 	return err
 }
 
-// variants are what an app is made of, and whether both programs die: what one makes of
-// the other's death does not depend on the app.
+// variants covers both runtimes, and both single and simultaneous crashes. The
+// two choices are independent, so two combinations suffice.
 var variants = []fixture{
 	{variant: "docker", newRuntime: newDockerRuntime},
-	{variant: "process, both sides", newRuntime: newProcessRuntime, killBoth: true},
+	{variant: "process, kill both", newRuntime: newProcessRuntime, killBoth: true},
 }
 
-// Whoever is killed, and wherever, alone or with the other side: the command
-// ends as it would have, what it does is done once, each step of it is told
-// once, though the operator sends it again, and what the server says is so.
+// After a crash at any point, and an operator retry, the command succeeds and
+// takes effect exactly once. Each event is recorded once, and the server's view
+// matches the node.
 func TestCommandsSurviveCrashes(t *testing.T) {
+	testenv.Full(t)
 	t.Parallel()
 	var table resultTable
-	t.Run("side by side", func(t *testing.T) {
+	t.Run("matrix", func(t *testing.T) {
 		t.Run("batches", func(t *testing.T) {
 			t.Parallel()
 			testBatchCrashes(t, &table)
@@ -90,7 +94,7 @@ func TestCommandsSurviveCrashes(t *testing.T) {
 				pending <- d
 			}
 			close(pending)
-			for range 2 { // each cluster is several processes
+			for range 2 { // only two workers, because each runs its own cluster
 				t.Run(f.variant, func(t *testing.T) {
 					t.Parallel()
 					f := f
@@ -105,30 +109,30 @@ func TestCommandsSurviveCrashes(t *testing.T) {
 	t.Log(table.String())
 }
 
-// fixture is a cluster in which a program dies, again and again. Each death has an app of
-// its own.
+// fixture is a one-node cluster that is crashed repeatedly. It uses a new app
+// for each crash point.
 type fixture struct {
-	variant    string // in words
-	killBoth   bool   // the other program dies with it
+	variant    string // name in the result table
+	killBoth   bool   // also kill the process that did not crash
 	newRuntime func(*testing.T, *fixture) appRuntime
 
 	t       *testing.T
 	cluster *cluster.Cluster
 	node    *cluster.Node
 	runtime appRuntime
-	spec    api.AppSpec // of the apps
+	spec    api.AppSpec // set by newRuntime
 
 	crash      crashPoint
 	app        api.App
-	sent       int                 // commands about the app
-	wantEvents map[string][]string // what events must have said, by what they are about
+	sent       int                 // number of commands sent for app
+	wantEvents map[string][]string // expected event kinds by subject
 }
 
-// body is what an app is made of, and where its effects are counted.
+// appRuntime observes a node's instances independently of the agent.
 type appRuntime interface {
-	// eventCounts is how often what has happened to the node's instances.
+	// eventCounts counts the create, start, die and destroy events so far.
 	eventCounts() map[string]int
-	// instances are the ids of all of the node's, and of those that run.
+	// instances returns the IDs of the existing and the running instances.
 	instances() (all, running []string)
 }
 
@@ -146,7 +150,8 @@ func (f *fixture) start(t *testing.T) {
 	f.runtime = f.newRuntime(t, f)
 }
 
-// runOperations plays all victims with an app whose every command is the death of a program.
+// runOperations applies every operation to a new app, crashing at point each
+// time.
 func (f *fixture) runOperations(point crashPoint, table *resultTable) {
 	f.crash, f.sent, f.wantEvents = point, 0, map[string][]string{}
 	f.putApp(f.spec)
@@ -162,7 +167,7 @@ func (f *fixture) runOperations(point crashPoint, table *resultTable) {
 	expectEvents(f.t, f.label(), f.cluster, api.ListEventsRequest{App: f.app.ID}, f.wantEvents)
 }
 
-// putApp stores the app of a death.
+// putApp creates or updates the app for the current crash point.
 func (f *fixture) putApp(spec api.AppSpec) {
 	f.t.Helper()
 	f.app = cluster.Must(f.cluster, api.PutApp, api.PutAppRequest{
@@ -172,19 +177,19 @@ func (f *fixture) putApp(spec api.AppSpec) {
 
 func (f *fixture) label() string { return f.crash.process + " " + f.crash.name }
 
-// runOperation sends a command, sees the program die of it, starts it again and looks
-// at what has become of the command.
+// runOperation runs op across a crash, verifies the outcome and returns a row
+// for the result table.
 func (f *fixture) runOperation(op operation) []string {
 	start := time.Now()
 	before := f.runtime.eventCounts()
 	write := api.WriteOptions{IdempotencyKey: rand.Text()}
 	firstErr := f.sendAndCrash(op, write)
 	if err := op.send(f.cluster, write, f.app.Name); err != nil && !errors.Is(err, api.Conflict) {
-		f.t.Errorf("%s: %s: the repeat: %v (first: %v)", f.label(), op.name, err, firstErr)
+		f.t.Errorf("%s: %s: retry failed: %v (first attempt: %v)", f.label(), op.name, err, firstErr)
 	}
 	c := f.waitForCommand(op)
 	if c.State != api.Succeeded {
-		f.t.Errorf("%s: %s: the command is %s (%s): %+v", f.label(), op.name, c.State, c.Reason, c.Result)
+		f.t.Errorf("%s: %s: command is %s (%s): %+v, want succeeded", f.label(), op.name, c.State, c.Reason, c.Result)
 	}
 	effects := f.expectEffects(op, before)
 	f.expectDeploymentState(op)
@@ -194,7 +199,7 @@ func (f *fixture) runOperation(op operation) []string {
 	}
 }
 
-// sendAndCrash has the command be the death of a program, and starts it again.
+// sendAndCrash sends op, waits for the crash and restarts the exited processes.
 func (f *fixture) sendAndCrash(op operation, w api.WriteOptions) (sendErr error) {
 	f.t.Helper()
 	sendErr = triggerCrash(f.t, f.crash, f.cluster, f.node, func() error { return op.send(f.cluster, w, f.app.Name) })
@@ -206,7 +211,8 @@ func (f *fixture) sendAndCrash(op operation, w api.WriteOptions) (sendErr error)
 	return sendErr
 }
 
-// triggerCrash has what do does be the death of a program.
+// triggerCrash enables point, calls trigger and waits for the process to be
+// killed.
 func triggerCrash(t *testing.T, point crashPoint, c *cluster.Cluster, n *cluster.Node, trigger func() error) (triggerErr error) {
 	t.Helper()
 	target, crashAt := n.Process, n.CrashAt
@@ -216,12 +222,12 @@ func triggerCrash(t *testing.T, point crashPoint, c *cluster.Cluster, n *cluster
 	crashAt(point.name)
 	triggerErr = trigger()
 	if code, err := target.Wait(wait.Timeout); err != nil || code != 137 {
-		t.Fatalf("the %s was to die at %s: exit code %d, %v (%v)", point.process, point.name, code, err, triggerErr)
+		t.Fatalf("%s did not crash at %s: exit code %d (wait error: %v, request error: %v)", point.process, point.name, code, err, triggerErr)
 	}
 	return triggerErr
 }
 
-// restartExited starts whoever is dead.
+// restartExited starts the server and agents that are not running.
 func restartExited(c *cluster.Cluster, nodes ...*cluster.Node) {
 	if !c.Process.Running() {
 		c.Start("")
@@ -233,18 +239,18 @@ func restartExited(c *cluster.Cluster, nodes ...*cluster.Node) {
 	}
 }
 
-// waitForCommand is the command that was sent last, once it has ended. There is one more than
-// before.
+// waitForCommand verifies that op created exactly one command and waits for it
+// to finish.
 func (f *fixture) waitForCommand(op operation) (c api.CommandStatus) {
 	f.t.Helper()
 	f.sent++
-	wait.For(f.t, "the end of the "+op.name, func() error {
+	wait.For(f.t, op.name+" to finish", func() error {
 		all := cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{App: f.app.ID}).Items
 		if len(all) != f.sent {
-			f.t.Fatalf("%s: %s: there are %d commands, want %d: %+v", f.label(), op.name, len(all), f.sent, all)
+			f.t.Fatalf("%s: %s: got %d commands, want %d: %+v", f.label(), op.name, len(all), f.sent, all)
 		}
 		if c = all[0]; !c.State.Terminal() {
-			return fmt.Errorf("it is %s, waiting on %s", c.State, c.WaitingOn)
+			return fmt.Errorf("command is %s, waiting on %s", c.State, c.WaitingOn)
 		}
 		return nil
 	})
@@ -252,7 +258,8 @@ func (f *fixture) waitForCommand(op operation) (c api.CommandStatus) {
 	return c
 }
 
-// expectEffects wants what the command does to have happened once, and says it.
+// expectEffects verifies that exactly op.wantEffects have occurred since
+// before, and returns a summary.
 func (f *fixture) expectEffects(op operation, before map[string]int) (effects string) {
 	f.t.Helper()
 	var all []string
@@ -260,7 +267,7 @@ func (f *fixture) expectEffects(op operation, before map[string]int) (effects st
 		want, n := op.wantEffects[action], 0
 		wait.For(f.t, op.name+"'s "+action, func() error {
 			if n = f.runtime.eventCounts()[action] - before[action]; n < want {
-				return fmt.Errorf("%d times, want %d", n, want)
+				return fmt.Errorf("got %d events, want %d", n, want)
 			}
 			return nil
 		})
@@ -274,7 +281,8 @@ func (f *fixture) expectEffects(op operation, before map[string]int) (effects st
 	return strings.Join(all, ", ")
 }
 
-// expectDeploymentState holds the server's word against what is there.
+// expectDeploymentState verifies that the latest deployment has the expected
+// state and matches the node's actual instances.
 func (f *fixture) expectDeploymentState(op operation) {
 	f.t.Helper()
 	deployments := cluster.Must(f.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: f.app.ID}).Items
@@ -295,21 +303,22 @@ func (f *fixture) expectDeploymentState(op operation) {
 	if op.wantState != api.DeploymentRemoved {
 		all = append(all, latest.Instance.ID)
 		if app := cluster.Must(f.cluster, api.GetApp, api.AppRequest{App: f.app.ID}); !reflect.DeepEqual(app.Spec, latest.Spec) {
-			f.t.Errorf("%s: %s: the app is %+v, and what runs is %+v", f.label(), op.name, app.Spec, latest.Spec)
+			f.t.Errorf("%s: %s: app spec %+v differs from deployed spec %+v", f.label(), op.name, app.Spec, latest.Spec)
 		}
 	}
 	if op.wantState == api.DeploymentRunning {
 		running = all
 	}
 	if gotAll, gotRunning := f.runtime.instances(); !slices.Equal(all, gotAll) || !slices.Equal(running, gotRunning) {
-		f.t.Errorf("%s: %s: the node has the instances %v, of which %v run; the server says %v and %v", f.label(), op.name, gotAll, gotRunning, all, running)
+		f.t.Errorf("%s: %s: node has instances %v (running: %v), server reports %v (running: %v)", f.label(), op.name, gotAll, gotRunning, all, running)
 	}
 }
 
-// successEvents is what events say of a command that succeeds.
+// successEvents are the event kinds of a successful command.
 var successEvents = []string{"command_queued", "command_delivered", "command_acked", "command_succeeded"}
 
-// expectEvents holds the events to each step of all that they are about.
+// expectEvents compares the event kinds that match filter, grouped by subject,
+// with want.
 func expectEvents(t *testing.T, label string, c *cluster.Cluster, filter api.ListEventsRequest, want map[string][]string) {
 	t.Helper()
 	filter.Limit = 200
@@ -318,11 +327,11 @@ func expectEvents(t *testing.T, label string, c *cluster.Cluster, filter api.Lis
 		got[e.Subject] = append(got[e.Subject], e.Kind)
 	}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("%s: the events are %v, want %v", label, got, want)
+		t.Errorf("%s: events = %v, want %v", label, got, want)
 	}
 }
 
-// resultTable is the table of what was tried and what became of it.
+// resultTable collects one row per case for the test log.
 type resultTable struct {
 	mu   sync.Mutex
 	rows [][]string
@@ -340,7 +349,7 @@ func (r *resultTable) String() string {
 	slices.SortFunc(r.rows, slices.Compare)
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "\nSTAGE\tKILLED\tAT\tCOMMAND\tBECAME\tATTEMPTS\tEFFECT\tDEPLOYMENT\tTOOK")
+	fmt.Fprintln(w, "\nVARIANT\tPROCESS\tCRASH POINT\tCOMMAND\tSTATE\tATTEMPTS\tEFFECTS\tDEPLOYMENT\tDURATION")
 	for _, row := range r.rows {
 		fmt.Fprintln(w, strings.Join(row, "\t"))
 	}

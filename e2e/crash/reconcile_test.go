@@ -15,8 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// reconcileCrashPoints is where a program is killed while the two hold what the server
-// believes against what the node runs.
+// reconcileCrashPoints are reached while the server's deployments are compared
+// with the node's instances.
 var reconcileCrashPoints = []crashPoint{
 	{"server", "active read"},
 	{"agent", "instances seen"},
@@ -24,8 +24,8 @@ var reconcileCrashPoints = []crashPoint{
 	{"agent", "report sent"},
 }
 
-// Whoever is killed while they reconcile: in the end the server says what is so, each
-// difference was told once, and nothing was started, stopped or removed for it.
+// After a crash during reconciliation, the server still converges on the node's
+// actual state. It records each difference once and modifies no instance.
 func TestReconcileSurvivesCrashes(t *testing.T) {
 	t.Parallel()
 	f := &fixture{newRuntime: newProcessRuntime}
@@ -38,7 +38,7 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 		wait.For(t, "the deploy", func() error {
 			got := cluster.Must(f.cluster, api.GetDeployment, api.DeploymentRequest{ID: d.ID})
 			if got.State != api.DeploymentRunning {
-				return fmt.Errorf("it is %s: %s", got.State, got.Message)
+				return fmt.Errorf("deployment is %s: %s", got.State, got.Message)
 			}
 			return nil
 		})
@@ -62,12 +62,13 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 		f.crashDuringReconcile(d)
 		f.expectReconciled(d, known, orphan)
 		if got := f.runtime.eventCounts(); !maps.Equal(got, before) {
-			t.Errorf("%v: what has happened to instances was %v, and is %v", d, before, got)
+			t.Errorf("%v: instance event counts changed from %v to %v", d, before, got)
 		}
 	}
 }
 
-// crashDuringReconcile has a program die of the agent's next hello, and starts it again.
+// crashDuringReconcile starts the agent, whose hello triggers the crash, and
+// then restarts the crashed process.
 func (f *fixture) crashDuringReconcile(point crashPoint) {
 	f.t.Helper()
 	crashAt, start := f.node.CrashAt, f.node.Start
@@ -78,20 +79,20 @@ func (f *fixture) crashDuringReconcile(point crashPoint) {
 	f.node.StartNoWait()
 	target := map[string]*proc.Process{"server": f.cluster.Process, "agent": f.node.Process}[point.process]
 	if code, err := target.Wait(wait.Timeout); err != nil || code != 137 {
-		f.t.Fatalf("the %s was to die at %s: exit code %d, %v", point.process, point.name, code, err)
+		f.t.Fatalf("%s did not crash at %s: exit code %d (error: %v)", point.process, point.name, code, err)
 	}
 	start("")
 }
 
-// expectReconciled waits until the server knows that one deployment is gone and another one,
-// which it has forgotten, runs. Both were told once.
+// expectReconciled waits until the server reports one deployment as removed and
+// the other as a running orphan, with one event each.
 func (f *fixture) expectReconciled(point crashPoint, removed, orphan string) {
 	f.t.Helper()
-	wait.For(f.t, fmt.Sprintf("the truth after %v", point), func() error {
+	wait.For(f.t, fmt.Sprintf("reconciliation after a crash at %v", point), func() error {
 		orphans := cluster.Must(f.cluster, api.ListOrphans, api.ListOrphansRequest{}).Items
 		deployment := cluster.Must(f.cluster, api.GetDeployment, api.DeploymentRequest{ID: removed})
 		if len(orphans) != 1 || orphans[0].ID != orphan || orphans[0].State != api.DeploymentRunning || deployment.State != api.DeploymentRemoved {
-			return fmt.Errorf("the deployment is %s, and the orphans are %+v", deployment.State, orphans)
+			return fmt.Errorf("deployment state = %s, orphans = %+v", deployment.State, orphans)
 		}
 		return nil
 	})
@@ -103,7 +104,7 @@ func (f *fixture) expectReconciled(point crashPoint, removed, orphan string) {
 			got = append(got, e.Kind)
 		}
 		if !slices.Equal(got, want) {
-			f.t.Errorf("%v: the events of %s are %v, want %v", point, id, got, want)
+			f.t.Errorf("%v: events of %s = %v, want %v", point, id, got, want)
 		}
 	}
 }

@@ -20,44 +20,43 @@ import (
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// restoreCrashPoints is where a restore is killed, whether the new counts then, and
-// whether it happens with SQLite (false) and with PostgreSQL (true).
+// restoreCrashPoints are the steps at which beckon restore is killed.
 var restoreCrashPoints = []struct {
 	point    string
-	restored bool
-	postgres []bool
+	restored bool     // the restore has committed by this point
+	backends []string // databases for which the point is reached
 }{
-	{"restore unpacked", false, []bool{false, true}},
-	{"restore waits", false, []bool{true}},
-	{"restore filled", true, []bool{true}},
-	{"restore decided", true, []bool{false}},
-	{"restore moving away", true, []bool{false, true}},
-	{"restore moving in", true, []bool{false, true}},
+	{"restore unpacked", false, []string{"sqlite", "postgres"}},
+	{"restore waits", false, []string{"postgres"}},
+	{"restore filled", true, []string{"postgres"}},
+	{"restore decided", true, []string{"sqlite"}},
+	{"restore moving away", true, []string{"sqlite", "postgres"}},
+	{"restore moving in", true, []string{"sqlite", "postgres"}},
 }
 
-// Wherever a backup is killed there is no half one; wherever a restore is, the
-// server that starts next is the old or the new one, whole.
+// A killed backup leaves no partial file. After a killed restore, the server
+// starts with either all of the old data or all of the restored data.
 func TestBackupAndRestoreAreAtomic(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	r := crashRunner{t, filepath.Join(suite.BinDir(t), "beckon"), filepath.Join(dir, "trap"), ""}
+	r := crashRunner{t, filepath.Join(suite.BinDir(t), "beckon"), filepath.Join(dir, "fault"), ""}
 	old, backup := server.Config{DataDir: filepath.Join(dir, "old")}, filepath.Join(dir, "backup")
 	r.countTokens(old)
 	for _, point := range []string{"backup copied", "backup finished"} {
 		r.run(point, "backup", backup, "--data", old.DataDir)
 		if _, err := os.Stat(backup); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("killed at %q, it left something: %v", point, err)
+			t.Errorf("crash at %q: Stat(backup) = %v, want ErrNotExist", point, err)
 		}
 	}
-	r.run("", "backup", backup, "--data", old.DataDir) // of one token
+	r.run("", "backup", backup, "--data", old.DataDir) // contains one token
 	if _, err := server.MintToken(t.Context(), old); err != nil {
 		t.Fatal(err)
 	}
 	if n := r.countTokens(old); n != 2 {
-		t.Fatalf("there are %d tokens", n)
+		t.Fatalf("got %d tokens, want 2", n)
 	}
 	if leftovers, err := filepath.Glob(filepath.Join(old.DataDir, ".tmp-*")); len(leftovers) > 0 || err != nil {
-		t.Errorf("killed backups left %v, %v", leftovers, err)
+		t.Errorf("leftover temporary files: %v (error: %v)", leftovers, err)
 	}
 	latest := filepath.Join(dir, "latest")
 	r.run("", "backup", latest, "--data", old.DataDir)
@@ -65,12 +64,16 @@ func TestBackupAndRestoreAreAtomic(t *testing.T) {
 	t.Run("postgres", func(t *testing.T) { r.testRestore(t, newPostgresDatabase(t), old.DataDir, backup, latest) })
 }
 
-// testRestore kills one at each point, and wants what is then there to be backup or
-// latest, of which the first has one token and the other two.
+// testRestore restores backup (one token) over the data of latest (two tokens),
+// crashing at each point. The token count shows which data survived.
 func (r crashRunner) testRestore(t *testing.T, database, data, backup, latest string) {
 	r.t = t
+	backend := "sqlite"
+	if database != "" {
+		backend = "postgres"
+	}
 	for _, d := range restoreCrashPoints {
-		if !slices.Contains(d.postgres, database != "") {
+		if !slices.Contains(d.backends, backend) {
 			continue
 		}
 		cfg := server.Config{DataDir: durabletest.Copy(t, data), Database: database}
@@ -81,22 +84,23 @@ func (r crashRunner) testRestore(t *testing.T, database, data, backup, latest st
 		}
 		r.run(d.point, append([]string{"restore", backup}, flags...)...)
 		if n, want := r.countTokens(cfg), map[bool]int64{true: 1, false: 2}[d.restored]; n != want {
-			t.Errorf("killed at %q with %q, the next server has %d tokens, want %d", d.point, database, n, want)
+			t.Errorf("crash at %q: got %d tokens, want %d", d.point, n, want)
 		}
 		if leftovers, err := filepath.Glob(filepath.Join(cfg.DataDir, ".restore-*")); len(leftovers) > 0 || err != nil {
-			t.Errorf("killed at %q, %v is left, %v", d.point, leftovers, err)
+			t.Errorf("crash at %q: leftover files: %v (error: %v)", d.point, leftovers, err)
 		}
 	}
 }
 
-// crashRunner runs a program that dies where it is told to.
+// crashRunner runs beckon subcommands with a crash point enabled.
 type crashRunner struct {
 	t                 *testing.T
 	beckon, faultFile string
-	database          string // "" is SQLite
+	database          string // PostgreSQL URL, or empty for SQLite
 }
 
-// run wants it killed at a point; with "" it ends well.
+// run runs beckon, which must be killed at point or, if point is empty,
+// succeed.
 func (r crashRunner) run(point string, args ...string) {
 	r.t.Helper()
 	if err := os.WriteFile(r.faultFile, []byte(point), 0o600); err != nil {
@@ -106,25 +110,25 @@ func (r crashRunner) run(point string, args ...string) {
 	cmd.Env = proc.Environ("BECKON_FAULT="+r.faultFile, "BECKON_DATABASE="+r.database)
 	out, err := cmd.CombinedOutput()
 	if killed := cmd.ProcessState.ExitCode() == -1; killed != (point != "") || !killed && err != nil {
-		r.t.Fatalf("%v, to be killed at %q: %v\n%s", args, point, err, out)
+		r.t.Fatalf("beckon %v with crash point %q: unexpected result %v\n%s", args, point, err, out)
 	}
 }
 
-// countTokens starts a server, and says how many operator tokens it has. All that it
-// keeps is as it should be.
+// countTokens opens the server, verifies the integrity of its data and returns
+// the number of operator tokens.
 func (r crashRunner) countTokens(cfg server.Config) int64 {
 	r.t.Helper()
 	cfg.Log = slog.New(slog.DiscardHandler)
-	f, err := server.New(r.t.Context(), cfg)
+	srv, err := server.New(r.t.Context(), cfg)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	_, err = f.FirstToken(r.t.Context())
-	f.Close()
+	_, err = srv.FirstToken(r.t.Context())
+	srv.Close()
 	findings, checkErr := server.Check(r.t.Context(), cfg)
 	for _, f := range findings {
 		if f.Status != server.CheckOK {
-			r.t.Errorf("%+v", f)
+			r.t.Errorf("integrity check failed: %+v", f)
 		}
 	}
 	m, backupErr := server.Backup(r.t.Context(), cfg, io.Discard, "")
@@ -134,7 +138,8 @@ func (r crashRunner) countTokens(cfg server.Config) int64 {
 	return m.Rows["operator_tokens"]
 }
 
-// newPostgresDatabase is a database of its own on the PostgreSQL that there is for tests.
+// newPostgresDatabase creates a temporary database on $BECKON_TEST_POSTGRES and
+// returns its URL.
 func newPostgresDatabase(t *testing.T) string {
 	t.Helper()
 	address := os.Getenv("BECKON_TEST_POSTGRES")

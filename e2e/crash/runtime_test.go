@@ -16,7 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 )
 
-// dockerRuntime is an app of an image. The engine itself is asked what happens.
+// dockerRuntime observes container instances through the Docker daemon.
 type dockerRuntime struct {
 	t       *testing.T
 	node    string
@@ -24,7 +24,6 @@ type dockerRuntime struct {
 }
 
 func newDockerRuntime(t *testing.T, f *fixture) appRuntime {
-	dockerenv.Require(t)
 	name := suite.Image(t)
 	t.Cleanup(func() {
 		f.node.Process.Kill()
@@ -56,29 +55,30 @@ func (c dockerRuntime) instances() (all, running []string) {
 	return all, running
 }
 
-// processRuntime are an app that runs among them. Each life of it writes down that it began.
+// processRuntime observes process instances through a log that the app appends
+// to at each start.
 type processRuntime struct {
 	t        *testing.T
-	dir      string // of the instances
+	dir      string // the agent's instance directory
 	startLog string
 }
 
-// appScript is what they do: it notes the instance, the process and when that began, since
-// process ids come again.
+// appScript logs its instance ID, PID and start time. The start time guards
+// against PID reuse.
 const appScript = `#!/bin/sh
 read -r stat </proc/$$/stat
 set -- $stat
-echo "$BECKON_INSTANCE $$ ${22}" >>"$NOTES"
+echo "$BECKON_INSTANCE $$ ${22}" >>"$START_LOG"
 exec sleep 3600
 `
 
 func newProcessRuntime(t *testing.T, f *fixture) appRuntime {
-	dir, err := os.MkdirTemp("", "beckon-notes-")
+	dir, err := os.MkdirTemp("", "beckon-starts-")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	p := processRuntime{t: t, dir: f.node.State + "-apps", startLog: filepath.Join(dir, "notes")}
+	p := processRuntime{t: t, dir: f.node.State + "-apps", startLog: filepath.Join(dir, "starts")}
 	if os.Geteuid() != 0 {
 		p.dir = filepath.Join(f.node.State, "apps")
 	}
@@ -90,13 +90,13 @@ func newProcessRuntime(t *testing.T, f *fixture) appRuntime {
 			t.Fatal(err)
 		}
 	}
-	for path, mode := range map[string]os.FileMode{dir: 0o711, p.startLog: 0o666} { // another user writes them
+	for path, mode := range map[string]os.FileMode{dir: 0o711, p.startLog: 0o666} { // the app runs as another user
 		if err := os.Chmod(path, mode); err != nil {
 			t.Fatal(err)
 		}
 	}
 	push := exec.CommandContext(t.Context(), filepath.Join(f.cluster.BinDir, "beckon"), "app", "push", "pushed", appDir,
-		"--command", "./run.sh", "--node", f.node.ID, "--min-ready", "1s", "--env", "NOTES="+p.startLog)
+		"--command", "./run.sh", "--node", f.node.ID, "--min-ready", "1s", "--env", "START_LOG="+p.startLog)
 	push.Env = proc.Environ("BECKON_URL="+f.cluster.URL, "BECKON_TOKEN="+f.cluster.Token)
 	if out, err := push.CombinedOutput(); err != nil {
 		t.Fatalf("push: %v\n%s", err, out)
@@ -105,7 +105,8 @@ func newProcessRuntime(t *testing.T, f *fixture) appRuntime {
 	return p
 }
 
-// starts are the processes that there ever were, by instance.
+// starts returns the instance ID of every process ever started, and of those
+// still running.
 func (p processRuntime) starts() (all []string, running []string) {
 	p.t.Helper()
 	text, err := os.ReadFile(p.startLog)

@@ -7,31 +7,39 @@ import (
 	"go/token"
 	"net/http"
 	"path/filepath"
-	"reflect"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 )
 
-// apiSource is what the source of package api says, where its values alone
-// cannot tell all there is.
+// apiSource holds declarations, mostly of package api, that cannot be
+// enumerated at run time.
 type apiSource struct {
-	types     map[string]ast.Expr
-	endpoints map[string]string   // "POST /agent/v1/join" and the status of its success
-	fields    map[string]string   // "JoinRequest.token" and its type
-	values    map[string][]string // of each type of strings
-	limits    map[string]string   // numbers and durations
+	endpoints map[string]string   // success status by "METHOD /path"
+	values    map[string][]string // string constants by type name
+	limits    map[string]string   // numeric and duration constants by name
+
+	crashPoints map[string][]string // by process, "server" or "agent"
 }
 
 func parseAPI(t *testing.T) apiSource {
 	t.Helper()
-	s := apiSource{map[string]ast.Expr{}, map[string]string{}, map[string]string{}, map[string][]string{}, map[string]string{}}
+	s := apiSource{
+		endpoints: map[string]string{},
+		values:    map[string][]string{},
+		limits:    map[string]string{},
+		crashPoints: map[string][]string{
+			"server": repofile.CrashPoints(t, "server"),
+			"agent":  repofile.CrashPoints(t, "agent"),
+		},
+	}
 	paths, err := filepath.Glob("../../api/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var files []*ast.File
 	for _, path := range paths {
 		if strings.HasSuffix(path, "_test.go") {
 			continue
@@ -40,19 +48,8 @@ func parseAPI(t *testing.T) apiSource {
 		if err != nil {
 			t.Fatal(err)
 		}
-		files = append(files, file)
-		ast.Inspect(file, func(n ast.Node) bool {
-			if spec, ok := n.(*ast.TypeSpec); ok {
-				s.types[spec.Name.Name] = spec.Type
-			}
-			return true
-		})
-	}
-	for _, file := range files {
 		ast.Inspect(file, func(n ast.Node) bool {
 			switch n := n.(type) {
-			case *ast.TypeSpec:
-				s.readType(n)
 			case *ast.ValueSpec:
 				s.readConst(n)
 			case *ast.CompositeLit:
@@ -64,7 +61,7 @@ func parseAPI(t *testing.T) apiSource {
 	return s
 }
 
-// readEndpoint takes an Endpoint[…]{…} or a Raw{…} apart.
+// readEndpoint records literal if it is an Endpoint or RawEndpoint.
 func (s apiSource) readEndpoint(t *testing.T, literal *ast.CompositeLit) {
 	kind := literal.Type
 	if generic, ok := kind.(*ast.IndexListExpr); ok {
@@ -83,76 +80,12 @@ func (s apiSource) readEndpoint(t *testing.T, literal *ast.CompositeLit) {
 			path = unquoted(pair.Value)
 		case "Status":
 			if name := pair.Value.(*ast.SelectorExpr).Sel.Name; name != "StatusCreated" {
-				t.Fatalf("%s %s: this test does not know http.%s", method, path, name)
+				t.Fatalf("%s %s: readEndpoint does not support http.%s", method, path, name)
 			}
 			status = http.StatusCreated
 		}
 	}
 	s.endpoints[method+" "+path] = strconv.Itoa(status)
-}
-
-// readType collects the members of a struct that travel outside of the path.
-func (s apiSource) readType(spec *ast.TypeSpec) {
-	structType, ok := spec.Type.(*ast.StructType)
-	if !ok {
-		return
-	}
-	for _, field := range structType.Fields.List {
-		if field.Tag == nil {
-			continue
-		}
-		tag := reflect.StructTag(unquoted(field.Tag))
-		name, options, _ := strings.Cut(tag.Get("json"), ",")
-		_, pointer := field.Type.(*ast.StarExpr)
-		description, optional := s.typeName(field.Type), options != "" || pointer
-		for _, location := range []string{"query", "header"} {
-			if paramName, ok := tag.Lookup(location); ok {
-				name, optional = paramName, true
-				description = map[string]string{"query": description, "header": "string"}[location] + ", " + location
-			}
-		}
-		if name == "-" {
-			continue
-		}
-		if optional {
-			description += ", may be absent"
-		}
-		s.fields[spec.Name.Name+"."+name] = description
-	}
-}
-
-// typeName is a type in the words of the document.
-func (s apiSource) typeName(e ast.Expr) string {
-	words := map[string]string{
-		"string": "string", "bool": "boolean", "int": "integer", "int64": "integer", "float64": "number",
-		"Time": "time", "RawMessage": "any",
-	}
-	switch e := e.(type) {
-	case *ast.Ident:
-		if word, ok := words[e.Name]; ok {
-			return word
-		}
-		if underlying, ok := s.types[e.Name].(*ast.Ident); ok {
-			return words[underlying.Name]
-		}
-		return e.Name
-	case *ast.SelectorExpr:
-		return words[e.Sel.Name]
-	case *ast.StarExpr:
-		return s.typeName(e.X)
-	case *ast.MapType:
-		return "object of " + s.typeName(e.Value)
-	case *ast.ArrayType:
-		switch element := s.typeName(e.Elt); element {
-		case "byte":
-			return "base64"
-		case "any":
-			return "list of CommandItem" // the only items that are decoded one by one
-		default:
-			return "list of " + element
-		}
-	}
-	return "a type that this test does not know"
 }
 
 func (s apiSource) readConst(spec *ast.ValueSpec) {
@@ -181,7 +114,7 @@ func (s apiSource) readConst(spec *ast.ValueSpec) {
 
 var durations = map[string]time.Duration{"Second": time.Second, "Minute": time.Minute, "Hour": time.Hour}
 
-// evaluate works out a constant of numbers and durations.
+// evaluate computes a constant expression of numbers and time units.
 func evaluate(e ast.Expr) (value constant.Value, isDuration bool) {
 	switch e := e.(type) {
 	case *ast.BasicLit:

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -14,39 +13,35 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// What the documents tell a reader to type works as it stands there: each line
-// of a block under <!-- test: curl --> is run, in order, against a server with
-// an active node web-1 and an engine. A comment may name in parentheses, as in
-// (instance.publish), what the answer of the next line holds; a block of json
-// that follows is the shape of the last answer.
+// TestCurlExamples runs each line of every code block marked <!-- test: curl
+// -->. Each document gets its own server, with Docker and an active node named
+// web-1.
+//
+// A shell comment may name a field in parentheses, such as (instance.publish),
+// that the next command's response must contain. A JSON block right after the
+// example shows the shape of the last response.
 func TestCurlExamples(t *testing.T) {
 	testenv.Tools(t, "bash", "curl")
-	dockerenv.Require(t)
-	root, err := build.Root()
-	if err != nil {
-		t.Fatal(err)
+	if len(parseExamples(repofile.Read(t, "README.md"))) == 0 {
+		t.Error("README.md has no runnable example")
 	}
 	name := suite.Image(t)
-	for _, document := range []string{"README.md", "PROTOCOL.md"} {
+	for _, document := range repofile.Docs(t) {
+		blocks := parseExamples(repofile.Read(t, document))
+		if len(blocks) == 0 {
+			continue
+		}
 		t.Run(document, func(t *testing.T) {
 			t.Parallel()
-			text, err := os.ReadFile(filepath.Join(root, document))
-			if err != nil {
-				t.Fatal(err)
-			}
-			blocks := parseExamples(string(text))
-			if len(blocks) == 0 {
-				t.Fatalf("%s has no block to run", document)
-			}
 			c := suite.NewCluster(t)
 			c.Start("")
 			n := c.Join("web-1")
@@ -58,8 +53,8 @@ func TestCurlExamples(t *testing.T) {
 			})
 			n.Start("")
 			for _, b := range blocks {
-				// The demo's image has another name here, which a demo on the
-				// same machine does not use.
+				// Use the test image, so that a demo on this machine is not
+				// affected.
 				b.script = strings.ReplaceAll(b.script, `"beckon-demo"`, `"`+name+`"`)
 				b.run(t, c)
 			}
@@ -67,21 +62,19 @@ func TestCurlExamples(t *testing.T) {
 	}
 }
 
-// What README.md says of backups works as it stands there, but for where things are.
+// This runs the blocks marked "test: backup" and "test: restore" with temporary
+// paths.
 func TestBackupExample(t *testing.T) {
 	t.Parallel()
 	testenv.Tools(t, "bash", "openssl")
-	text, err := os.ReadFile("../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := repofile.Read(t, repofile.Docs(t)...)
 	c := suite.NewCluster(t)
 	c.Start("")
 	localPaths := strings.NewReplacer("/var/lib/beckon", c.DataDir, "/etc", t.TempDir(), "/var/backups", t.TempDir(), "$(date +%F)", "today")
 	for _, name := range []string{"backup", "restore"} {
 		script := markdown.Document(text).Block("test: " + name)
 		if script == "" {
-			t.Fatalf("README.md does not say how to %s", name)
+			t.Fatalf("no document has a block marked <!-- test: %s -->", name)
 		}
 		cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", localPaths.Replace(script))
 		cmd.Env = proc.Environ("PATH=" + c.BinDir + ":" + os.Getenv("PATH"))
@@ -90,14 +83,14 @@ func TestBackupExample(t *testing.T) {
 		}
 		c.Stop()
 	}
-	c.Start("") // with the operator's token of before
+	c.Start("") // the original admin token must still work
 	cluster.Must(c, api.GetStatus, api.StatusRequest{})
 }
 
-// example is a runnable block of a document.
+// example is a runnable code block.
 type example struct {
 	script string
-	shape  string // of the last answer; "" is not said
+	shape  string // sample JSON of the last response, if any
 }
 
 var examplePattern = regexp.MustCompile("(?m)^<!-- test: curl -->\n```sh\n((?s:.*?))^```\n(?:\n*```json\n((?s:.*?))^```\n)?")
@@ -111,7 +104,7 @@ func parseExamples(text string) (all []example) {
 
 var fieldPattern = regexp.MustCompile(`\(([a-z_]+(?:\.[a-z_]+)*)\)`)
 
-// run runs a block line by line: a comment is about the line that follows it.
+// run executes the example line by line and checks the responses.
 func (b example) run(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	var fields []string
@@ -127,7 +120,7 @@ func (b example) run(t *testing.T, c *cluster.Cluster) {
 		resp = runLine(t, c, line)
 		for _, field := range fields {
 			if !hasField(resp, strings.Split(field, ".")) {
-				t.Errorf("%s\nthe answer holds no %s: %v", line, field, resp)
+				t.Errorf("%s\nresponse has no field %s: %v", line, field, resp)
 			}
 		}
 		fields = nil
@@ -137,14 +130,15 @@ func (b example) run(t *testing.T, c *cluster.Cluster) {
 	}
 	var shape any
 	if err := json.Unmarshal([]byte(b.shape), &shape); err != nil {
-		t.Fatalf("the answer shown is no JSON: %v\n%s", err, b.shape)
+		t.Fatalf("sample response is not valid JSON: %v\n%s", err, b.shape)
 	}
-	for _, mismatch := range shapeMismatches("answer", shape, resp) {
+	for _, mismatch := range shapeMismatches("response", shape, resp) {
 		t.Error(mismatch)
 	}
 }
 
-// runLine runs one line and returns the JSON that it wrote, or nil for text.
+// runLine runs a shell command and returns its decoded JSON output, or nil if
+// the output is plain text.
 func runLine(t *testing.T, c *cluster.Cluster, line string) (resp any) {
 	t.Helper()
 	cmd := exec.Command("bash", "-c", line)
@@ -155,16 +149,16 @@ func runLine(t *testing.T, c *cluster.Cluster, line string) (resp any) {
 		t.Errorf("%s\n%v: %s", line, err, out)
 	}
 	if len(bytes.TrimSpace(out)) == 0 {
-		t.Errorf("%s\nit wrote nothing", line)
+		t.Errorf("%s\nno output", line)
 	}
 	if !bytes.HasPrefix(out, []byte("{")) {
 		return nil
 	}
-	var all []any // a document, or a line for each of a list
+	var all []any // more than one for NDJSON
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
 		resp = nil
 		if err := d.Decode(&resp); err != nil {
-			t.Fatalf("%s\nthe answer is no JSON: %v: %s", line, err, out)
+			t.Fatalf("%s\nresponse is not valid JSON: %v: %s", line, err, out)
 		}
 		all = append(all, resp)
 	}
@@ -172,12 +166,12 @@ func runLine(t *testing.T, c *cluster.Cluster, line string) (resp any) {
 		return all
 	}
 	if problem, ok := resp.(map[string]any); ok && problem["code"] != nil && problem["detail"] != nil {
-		t.Errorf("%s\nit was refused: %v", line, problem["detail"])
+		t.Errorf("%s\nrequest failed: %v", line, problem["detail"])
 	}
 	return resp
 }
 
-// hasField reports whether v holds a member with this path, at any depth.
+// hasField reports whether v contains the field path at any depth.
 func hasField(v any, path []string) bool {
 	switch v := v.(type) {
 	case []any:
@@ -195,33 +189,33 @@ func hasField(v any, path []string) bool {
 	return false
 }
 
-// shapeMismatches says where got has not the shape of want: each member that is shown
-// is there and of the same type. More members, and other values, are fine.
+// shapeMismatches lists the fields of want that are missing from got or have a
+// different type. It ignores values and additional fields.
 func shapeMismatches(path string, want, got any) (mismatches []string) {
 	switch want := want.(type) {
 	case map[string]any:
 		object, ok := got.(map[string]any)
 		if !ok {
-			return []string{path + " is no object"}
+			return []string{path + " is not an object"}
 		}
 		for name, field := range want {
 			if found, ok := object[name]; ok {
 				mismatches = append(mismatches, shapeMismatches(path+"."+name, field, found)...)
 			} else {
-				mismatches = append(mismatches, path+"."+name+" is not there")
+				mismatches = append(mismatches, path+"."+name+" is missing")
 			}
 		}
 	case []any:
 		list, ok := got.([]any)
 		if !ok || len(list) == 0 && len(want) > 0 {
-			return []string{path + " is no list, or an empty one"}
+			return []string{path + " is empty or not an array"}
 		}
 		for i := range min(len(want), 1) {
 			mismatches = append(mismatches, shapeMismatches(fmt.Sprintf("%s[%d]", path, i), want[i], list[i])...)
 		}
 	default:
 		if reflect.TypeOf(want) != reflect.TypeOf(got) {
-			return []string{fmt.Sprintf("%s is %T, and %T is shown", path, got, want)}
+			return []string{fmt.Sprintf("%s has type %T, want %T", path, got, want)}
 		}
 	}
 	return mismatches
@@ -243,15 +237,15 @@ func TestExampleParsingAndMatching(t *testing.T) {
 		if err := json.Unmarshal([]byte(`{"a": 2, "b": {"c": ["y", "z"]}, "more": null}`), &got); err != nil {
 			t.Fatal(err)
 		}
-		if mismatches := shapeMismatches("it", shape, got); (len(mismatches) > 0) != wantMismatch {
-			t.Errorf("%s: %v", want, mismatches)
+		if mismatches := shapeMismatches("response", shape, got); (len(mismatches) > 0) != wantMismatch {
+			t.Errorf("shapeMismatches(%s) = %v, want mismatch: %v", want, mismatches, wantMismatch)
 		}
 		if !hasField(got, []string{"b", "c"}) || hasField(got, []string{"a", "c"}) {
-			t.Error("holds finds what is not there, or not what is")
+			t.Error("hasField() must find b.c and must not find a.c")
 		}
 	}
 	blocks := parseExamples("<!-- test: curl -->\n```sh\ncurl x\n```\n\n```json\n{}\n```\n<!-- test: curl -->\n```sh\ncurl y\n```\ntext\n")
 	if want := []example{{"curl x\n", "{}\n"}, {"curl y\n", ""}}; !slices.Equal(blocks, want) {
-		t.Errorf("found %+v", blocks)
+		t.Errorf("parseExamples() = %+v, want %+v", blocks, want)
 	}
 }

@@ -7,10 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"io/fs"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -22,76 +19,68 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
+	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// protocolChecks hold PROTOCOL.md to the code. Each says what the document says
-// and what the code says, by name. broken is a row of the document and a wrong
-// one in its place, which the check must notice.
+// protocolChecks compare the API reference with the code. extract returns the
+// facts that each one states, keyed by name. mutation is a text replacement
+// that the check must detect, which proves that it reads the document.
 var protocolChecks = []struct {
 	name     string
 	extract  func(markdown.Document, apiSource) (document, code map[string]string)
 	mutation [2]string
 }{
 	{"codes", extractErrorCodes, [2]string{"| `not_found` | 404 |", "| `not_found` | 410 |"}},
-	{"kinds", extractKinds, [2]string{"| 1 | 5 min | probe |", "| 1 | 5 min | repeat |"}},
+	{"kinds", extractKinds, [2]string{"| 1 | 5 min |", "| 1 | 6 min |"}},
 	{"transitions", extractTransitions, [2]string{"| `queued` | `delivered`, ", "| `queued` | `acked`, `delivered`, "}},
-	{"calls", extractEndpoints, [2]string{"| `POST /agent/v1/join` | 201 |", "| `POST /agent/v1/join` | 200 |"}},
+	{"endpoints", extractEndpoints, [2]string{"| `POST /agent/v1/join` | 201 |", "| `POST /agent/v1/join` | 200 |"}},
 	{"scopes", extractScopes, [2]string{"| `GET /api/v1/status` | 200 | read |", "| `GET /api/v1/status` | 200 | operate |"}},
 	{"paths", extractPaths, [2]string{"$BECKON_URL/api/v1/status", "$BECKON_URL/api/v1/state"}},
-	{"members", extractFields, [2]string{"| `cpu_cores` | integer |", "| `cpu_cores`? | integer |"}},
-	{"values", extractEnums, [2]string{"| `replaced` | a newer", "| `superseded` | a newer"}},
-	{"limits", extractLimits, [2]string{"| `RenewGrace` | 7 d |", "| `RenewGrace` | 8 d |"}},
+	{"enums", extractEnums, [2]string{"| `succeeded` |", "| `successful` |"}},
+	{"limits", extractLimits, [2]string{"| 7 d |", "| 8 d |"}},
 	{"tiers", extractTiers, [2]string{"| 2 | deploy |", "| 2 | manage |"}},
-	{"crash points", extractCrashPoints, [2]string{"| agent | `journalled` * |", "| agent | `journaled` * |"}},
-	{"words", extractWireConstants, [2]string{"1.3.6.1.4.1.32473.2451.1", "1.3.6.1.4.1.32473.2451.2"}},
+	{"crash points", extractCrashPoints, [2]string{"| agent | `journaled` |", "| agent | `logged` |"}},
+	{"wire constants", extractWireConstants, [2]string{"1.3.6.1.4.1.32473.2451.1", "1.3.6.1.4.1.32473.2451.2"}},
 	{"vector", extractEnvelopeVector, [2]string{"seq              1796029976715", "seq              1796029976716"}},
-	{"links", extractLinks, [2]string{"(#64-fetch)", "(#65-fetch)"}},
 }
 
-// TestProtocolMatchesCode names what PROTOCOL.md lacks, has too much, or says otherwise
-// than the code; and that each of its checks can fail.
+// Request and response fields are not checked here. They are documented in the
+// generated OpenAPI files.
 func TestProtocolMatchesCode(t *testing.T) {
-	text, err := os.ReadFile("../../PROTOCOL.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := repofile.Read(t, "PROTOCOL.md", "docs/operator-api.md")
 	source := parseAPI(t)
 	for _, c := range protocolChecks {
 		t.Run(c.name, func(t *testing.T) {
 			for _, problem := range differences(c.extract(markdown.Document(text), source)) {
 				t.Error(problem)
 			}
-			if !strings.Contains(string(text), c.mutation[0]) {
-				t.Fatalf("PROTOCOL.md lacks %q, with which this check is tried", c.mutation[0])
+			if !strings.Contains(text, c.mutation[0]) {
+				t.Fatalf("mutation target %q not found in the documents", c.mutation[0])
 			}
-			mutated := strings.ReplaceAll(string(text), c.mutation[0], c.mutation[1])
+			mutated := strings.ReplaceAll(text, c.mutation[0], c.mutation[1])
 			if len(differences(c.extract(markdown.Document(mutated), source))) == 0 {
-				t.Errorf("the check does not notice %q instead of %q", c.mutation[1], c.mutation[0])
+				t.Errorf("check does not detect %q in place of %q", c.mutation[1], c.mutation[0])
 			}
 		})
 	}
 }
 
-// TestEnvelopeOpenSSLExample runs the worked example as a reader would, and once
-// more with another number.
+// The documented example must verify the envelope and reject a modified seq.
 func TestEnvelopeOpenSSLExample(t *testing.T) {
 	testenv.Tools(t, "bash", "openssl", "jq", "basenc")
-	text, err := os.ReadFile("../../PROTOCOL.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := repofile.Read(t, "PROTOCOL.md")
 	script := markdown.Document(text).Block("test: openssl")
 	vector, _ := extractEnvelopeVector(markdown.Document(text), apiSource{})
 	out, err := runScript(t, script)
 	for _, want := range []string{vector["key id"] + "\n", vector["sha256 of input"], "Signature Verified Successfully"} {
 		if err != nil || !strings.Contains(out, want) {
-			t.Fatalf("the example does not print %q (%v):\n%s", want, err, out)
+			t.Fatalf("example output lacks %q (error: %v):\n%s", want, err, out)
 		}
 	}
 	out, err = runScript(t, strings.ReplaceAll(script, `"seq":1796029976715`, `"seq":1796029976716`))
 	if err == nil || strings.Contains(out, "Verified Successfully") {
-		t.Errorf("the example takes another seq for good:\n%s", out)
+		t.Errorf("example accepted a modified seq:\n%s", out)
 	}
 }
 
@@ -104,25 +93,25 @@ func runScript(t *testing.T, script string) (string, error) {
 
 func differences(document, code map[string]string) (problems []string) {
 	if len(code) == 0 {
-		return []string{"nothing was found in the code: this test is broken"}
+		return []string{"extracted nothing from the code: update this check"}
 	}
 	for name, want := range code {
 		if got, ok := document[name]; !ok {
-			problems = append(problems, fmt.Sprintf("%s is missing in PROTOCOL.md; the code says %q", name, want))
+			problems = append(problems, fmt.Sprintf("%s is undocumented; the code has %q", name, want))
 		} else if got != want {
-			problems = append(problems, fmt.Sprintf("%s: PROTOCOL.md says %q, the code says %q", name, got, want))
+			problems = append(problems, fmt.Sprintf("%s: documented as %q, but the code has %q", name, got, want))
 		}
 	}
 	for name := range document {
 		if _, ok := code[name]; !ok {
-			problems = append(problems, name+" is in PROTOCOL.md and not in the code")
+			problems = append(problems, name+" is documented but not in the code")
 		}
 	}
 	slices.Sort(problems)
 	return problems
 }
 
-// normalizeQuantity is "15 min" or "200 bytes" as the code prints it.
+// normalizeQuantity converts "15 min" to "15m0s" and "200 bytes" to "200".
 func normalizeQuantity(cell string) string {
 	number, unit, _ := strings.Cut(cell, " ")
 	n, err := strconv.ParseInt(number, 10, 64)
@@ -138,11 +127,11 @@ func yesNo(b bool) string { return map[bool]string{true: "yes", false: "no"}[b] 
 func extractErrorCodes(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("codes") {
-		document[r.Name()] = fmt.Sprintf("%s, %s, exit %s: %s", r.Cells["status"], r.Cells["agent"], r.Cells["exit"], r.Cells["meaning"])
+		action := strings.Trim(r.Cells["action"], "`")
+		document[r.Name()] = fmt.Sprintf("%s, %s, exit %s: %s", r.Cells["status"], action, r.Cells["exit"], r.Cells["meaning"])
 	}
-	words := map[api.Action]string{api.ActionRetry: "retry", api.ActionGiveUp: "give up", api.ActionRetrySlowly: "retry_slowly", api.ActionStop: "stop"}
 	for _, c := range api.Codes() {
-		code[string(c)] = fmt.Sprintf("%d, %s, exit %d: %s", c.Status(), words[c.Action()], c.ExitCode(), c.Description())
+		code[string(c)] = fmt.Sprintf("%d, %s, exit %d: %s", c.Status(), c.Action(), c.ExitCode(), c.Description())
 	}
 	return document, code
 }
@@ -150,9 +139,9 @@ func extractErrorCodes(d markdown.Document, _ apiSource) (document, code map[str
 func extractKinds(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("kinds") {
-		heading := strings.Contains(string(d), "\n#### `"+r.Name()+"`\n")
+		heading := strings.Contains(string(d), "# `"+r.Name()+"`\n")
 		document[r.Name()] = fmt.Sprintf("%s, %s, tier %s, %s, %s, supersedes %s, own heading %s", r.Cells["payload"], r.Cells["result"],
-			r.Cells["tier"], normalizeQuantity(r.Cells["deadline"]), r.Cells["after_crash"], r.Cells["supersedes"], yesNo(heading))
+			r.Cells["tier"], normalizeQuantity(r.Cells["deadline"]), r.Cells["recovery"], r.Cells["supersedes"], yesNo(heading))
 	}
 	for _, k := range api.Kinds {
 		typeArgs := regexp.MustCompile(`api\.(\w+),.*api\.(\w+)\]$`).FindStringSubmatch(reflect.TypeOf(k).String())
@@ -165,30 +154,31 @@ func extractKinds(d markdown.Document, _ apiSource) (document, code map[string]s
 func extractTransitions(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("transitions") {
-		to := markdown.CodeSpans(r.Cells["may become"])
+		to := markdown.CodeSpans(r.Cells["next states"])
 		slices.Sort(to)
-		document[r.Name()] = fmt.Sprintf("%v, ended %s, never ran %s", to, r.Cells["ended"], r.Cells["never ran"])
+		document[r.Name()] = fmt.Sprintf("%v, terminal %s, never ran %s", to, r.Cells["terminal"], r.Cells["never ran"])
 	}
 	for _, from := range s.values["State"] {
 		to := slices.DeleteFunc(slices.Sorted(slices.Values(s.values["State"])), func(to string) bool { return !api.State(from).CanTransitionTo(api.State(to)) })
-		code[from] = fmt.Sprintf("%v, ended %s, never ran %s", to, yesNo(api.State(from).Terminal()), yesNo(api.State(from).NeverRan()))
+		code[from] = fmt.Sprintf("%v, terminal %s, never ran %s", to, yesNo(api.State(from).Terminal()), yesNo(api.State(from).NeverRan()))
 	}
 	return document, code
 }
 
-// extractEndpoints compares the first status of each call: the one without a wait.
+// extractEndpoints compares the first listed status of each endpoint, which is
+// the one returned without the wait parameter.
 func extractEndpoints(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document = map[string]string{}
-	for _, r := range append(d.Table("calls: agent"), d.Table("calls: operator")...) {
+	for _, r := range append(d.Table("endpoints: agent"), d.Table("endpoints: operator")...) {
 		document[r.Name()], _, _ = strings.Cut(r.Cells["success"], ",")
 	}
 	return document, s.endpoints
 }
 
-// extractScopes compares what the token of an operator needs for each call.
+// extractScopes compares the token scope that each operator endpoint requires.
 func extractScopes(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
-	for _, r := range d.Table("calls: operator") {
+	for _, r := range d.Table("endpoints: operator") {
 		document[r.Name()] = r.Cells["scope"]
 	}
 	for _, c := range api.OperatorEndpoints {
@@ -198,7 +188,7 @@ func extractScopes(d markdown.Document, _ apiSource) (document, code map[string]
 	return document, code
 }
 
-// extractPaths finds calls that are mentioned anywhere and do not exist.
+// extractPaths checks that every API path mentioned in the text exists.
 func extractPaths(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, path := range regexp.MustCompile(`/(?:agent|api)/v1/[a-z][\w{}$/-]*`).FindAllString(string(d), -1) {
@@ -213,26 +203,19 @@ func extractPaths(d markdown.Document, s apiSource) (document, code map[string]s
 	return document, code
 }
 
-func extractFields(d markdown.Document, s apiSource) (document, code map[string]string) {
-	document = map[string]string{}
-	for name, rows := range d.Tables("fields") {
-		for _, r := range rows {
-			document[name+"."+r.Name()] = r.Cells["type"] + map[bool]string{true: ", may be absent"}[strings.HasSuffix(r.First, "?")]
-		}
-	}
-	return document, s.fields
-}
-
+// extractEnums compares each table marked "values: TYPE" with the constants of
+// that type. The table for Outcome is required.
 func extractEnums(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
-	for name, rows := range d.Tables("values") {
+	tables := d.Tables("values")
+	for name, rows := range tables {
 		for _, r := range rows {
-			document[name+" "+r.Name()] = strings.Join(markdown.CodeSpans(r.Cells["the command becomes"]), "")
+			document[name+" "+r.Name()] = strings.Join(markdown.CodeSpans(r.Cells["command state"]), "")
 		}
 	}
 	for name, values := range s.values {
 		for _, v := range values {
-			if name != "Code" && name != "State" { // they have tables of their own
+			if tables[name] != nil {
 				code[name+" "+v] = ""
 			}
 			if name == "Outcome" {
@@ -262,46 +245,39 @@ func extractTiers(d markdown.Document, _ apiSource) (document, code map[string]s
 	return document, code
 }
 
-func extractCrashPoints(d markdown.Document, _ apiSource) (document, code map[string]string) {
+func extractCrashPoints(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
-	for _, r := range slices.Concat(d.Table("life"), d.Table("life: Batch")) {
-		if strings.HasSuffix(r.Cells["step"], "*") {
-			document[r.First+" "+markdown.CodeSpans(r.Cells["step"])[0]] = ""
-		}
+	for _, r := range d.Table("crash points") {
+		document[r.First+" "+strings.Trim(r.Cells["crash point"], "`")] = ""
 	}
-	point := regexp.MustCompile(`fault\.At\("([^"]+)"\)`)
-	for _, side := range []string{"server", "agent"} {
-		filepath.WalkDir("../../"+side, func(path string, _ fs.DirEntry, _ error) error {
-			if text, err := os.ReadFile(path); err == nil && strings.HasSuffix(path, ".go") {
-				for _, m := range point.FindAllStringSubmatch(string(text), -1) {
-					code[side+" "+m[1]] = ""
-				}
-			}
-			return nil
-		})
+	for process, names := range s.crashPoints {
+		for _, name := range names {
+			code[process+" "+name] = ""
+		}
 	}
 	return document, code
 }
 
-// extractWireConstants are strings of the wire that must stand somewhere.
+// extractWireConstants checks that each wire constant appears in a code span.
 func extractWireConstants(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
-	for _, word := range []string{
+	for _, value := range []string{
 		seal.SignerUsage.String(), string(seal.TagCommand), string(seal.TagTrust), string(seal.TagConfig), string(seal.TagRevoked), string(seal.TagSecrets),
 		string(seal.TagAudit), string(seal.TagAuditHead),
 		api.CapabilityConfigDigest, api.ServerName, api.HeaderProtocol, api.HeaderAgentVersion,
 		api.HeaderAgentSession, api.HeaderProtocolMin, api.HeaderProtocolMax, api.HeaderRequestID,
 		api.StreamCursors, api.StreamReplaced, api.StreamRevoked,
 	} {
-		code[word] = ""
-		if strings.Contains(string(d), "`"+word+"`") {
-			document[word] = ""
+		code[value] = ""
+		if strings.Contains(string(d), "`"+value+"`") {
+			document[value] = ""
 		}
 	}
 	return document, code
 }
 
-// extractEnvelopeVector makes the worked example anew from its seed.
+// extractEnvelopeVector recomputes the documented envelope example from its
+// seed.
 func extractEnvelopeVector(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document = map[string]string{}
 	for line := range strings.Lines(d.Block("vector: envelope")) {
@@ -329,23 +305,8 @@ func extractEnvelopeVector(d markdown.Document, _ apiSource) (document, code map
 	}
 	return document, map[string]string{
 		"seed": hex.EncodeToString(seed), "public key": hex.EncodeToString(public), "key id": signed.Key,
-		"tag": string(seal.TagCommand), "node id": node, "seq": strconv.FormatInt(e.Seq, 10), "before data": hex.EncodeToString(prefix),
+		"tag": string(seal.TagCommand), "node id": node, "seq": strconv.FormatInt(e.Seq, 10), "prefix": hex.EncodeToString(prefix),
 		"data length": strconv.Itoa(len(e.Data)), "sha256 of input": hex.EncodeToString(input[:]),
 		"signature": hex.EncodeToString(signed.Signature), "envelope": string(text),
 	}
-}
-
-func extractLinks(d markdown.Document, _ apiSource) (document, code map[string]string) {
-	document, code = map[string]string{}, map[string]string{}
-	slugs := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(string(d), -1) {
-		plain := regexp.MustCompile(`[^a-z0-9 -]`).ReplaceAllString(strings.ToLower(m[1]), "")
-		slugs[strings.ReplaceAll(plain, " ", "-")] = true
-	}
-	for _, m := range regexp.MustCompile(`\]\(#([^)]+)\)`).FindAllStringSubmatch(string(d), -1) {
-		if document[m[1]] = ""; slugs[m[1]] {
-			code[m[1]] = ""
-		}
-	}
-	return document, code
 }

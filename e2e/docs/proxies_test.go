@@ -2,32 +2,33 @@ package docs
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// What is set and does something else is said at once, as PROXIES.md says.
+// For each row of the settings table in docs/proxies.md, an agent started with
+// those environment variables must print the quoted message.
 func TestProxyMisconfigurationMessages(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../PROXIES.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows, want := markdown.Document(text).Table("proxies: settings"), ""
+	testenv.Integration(t)
+	rows := markdown.Document(repofile.Read(t, "docs/proxies.md")).Table("proxies: settings")
 	if len(rows) == 0 {
-		t.Fatal("there is no table of settings")
+		t.Fatal("docs/proxies.md has no settings table")
 	}
 	for _, row := range rows {
-		if words := markdown.CodeSpans(row.Cells["what you see"]); len(words) > 0 {
-			want = words[0]
-		} // else it is the same as before
+		messages := markdown.CodeSpans(row.Cells["what you see"])
+		if len(messages) == 0 {
+			t.Fatalf("row %s quotes no message", row.First)
+		}
+		want := messages[0]
 		env := []string{"HTTP_PROXY=", "http_proxy=", "HTTPS_PROXY=", "https_proxy=", "NO_PROXY=", "no_proxy="}
 		p, err := proc.Start(proc.Spec{
 			Name: "agent", LogDir: t.TempDir(), Path: filepath.Join(suite.BinDir(t), "beckon-agent"), Env: proc.Environ(append(env, markdown.CodeSpans(row.First)...)...),
@@ -41,7 +42,7 @@ func TestProxyMisconfigurationMessages(t *testing.T) {
 		t.Cleanup(p.Kill)
 		wait.For(t, row.First, func() error {
 			if !strings.Contains(p.Stderr(), want) {
-				return fmt.Errorf("it says %s, want %s", p.Stderr(), want)
+				return fmt.Errorf("agent output = %s, want it to contain %s", p.Stderr(), want)
 			}
 			return nil
 		})

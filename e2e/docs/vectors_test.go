@@ -10,21 +10,23 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
+	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 const vectorDir = "../../schema/vectors"
 
-// The vectors are what PROTOCOL.md says to a program that has no line of ours,
-// and it notices when one of them is not.
+// An independent Python implementation of the protocol must accept the test
+// vectors and reject corrupted copies.
 func TestVectorsWithPython(t *testing.T) {
+	testenv.Full(t)
 	testenv.Tools(t, "/usr/bin/python3")
 	if out, err := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", "import argon2, cryptography").CombinedOutput(); err != nil {
-		testenv.Missing(t, "run scripts/setup.sh test: "+string(out))
+		testenv.Missing(t, "install python3-argon2 and python3-cryptography: "+string(out))
 	}
 	check := filepath.Join(vectorDir, "check.py")
 	if out, err := exec.CommandContext(t.Context(), check).CombinedOutput(); err != nil {
-		t.Errorf("%v:\n%s", err, out)
+		t.Errorf("check.py: %v\n%s", err, out)
 	}
 	files, err := filepath.Glob(vectorDir + "/*.json")
 	if err != nil || len(files) == 0 {
@@ -46,18 +48,16 @@ func TestVectorsWithPython(t *testing.T) {
 	for _, file := range files {
 		name := strings.TrimSuffix(filepath.Base(file), ".json")
 		if err == nil || !regexp.MustCompile(`(?m)^`+name+`: .*, not None$`).Match(out) {
-			t.Errorf("%s: the check does not notice other bytes (%v):\n%s", name, err, out)
+			t.Errorf("check.py did not reject the corrupted %s vector (error: %v):\n%s", name, err, out)
 		}
 	}
 }
 
-// A request is signed with openssl and a shell, as PROTOCOL.md shows it.
+// The documented openssl commands must reproduce the request vector's
+// signature.
 func TestSignedRequestOpenSSLExample(t *testing.T) {
 	testenv.Tools(t, "bash", "openssl", "basenc", "base64")
-	text, err := os.ReadFile("../../PROTOCOL.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := repofile.Read(t, "PROTOCOL.md")
 	file, err := os.ReadFile(vectorDir + "/request.json")
 	if err != nil {
 		t.Fatal(err)
@@ -71,11 +71,11 @@ func TestSignedRequestOpenSSLExample(t *testing.T) {
 	out, err := runScript(t, markdown.Document(text).Block("test: openssl request"))
 	headers := vectors[0].Request.Headers
 	if err != nil || out == "" || headers["signature"] != "beckon=:"+out+":" {
-		t.Errorf("the example prints %q and not %s (%v)", out, headers["signature"], err)
+		t.Errorf("example printed %q, want the signature in %s (error: %v)", out, headers["signature"], err)
 	}
 	for _, name := range []string{"content-digest", "signature-input", "signature"} {
-		if !strings.Contains(string(text), ": "+headers[name]+"\n") {
-			t.Errorf("section 3.4 shows another %s than %s", name, headers[name])
+		if !strings.Contains(text, ": "+headers[name]+"\n") {
+			t.Errorf("PROTOCOL.md does not show the header %s: %s", name, headers[name])
 		}
 	}
 }

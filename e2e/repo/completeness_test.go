@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"go/ast"
 	"go/token"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,18 +13,18 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 )
 
-// What must be complete is checked by a test that names what is missing.
-
-// apiDecl is a variable of package api that says a call or a kind.
+// apiDecl is a variable in package api that declares an endpoint or command
+// kind.
 type apiDecl struct {
-	name        string // of the variable
-	typeName    string // Endpoint, Raw or Kind
-	requestType string // the type of its request or payload
-	path        string // of a call
-	kind        string // of a command
+	name        string // variable name
+	typeName    string // Endpoint, RawEndpoint or Kind
+	requestType string // request or payload type
+	path        string // endpoints only
+	kind        string // command kinds only
 }
 
-// apiDecls finds them by the source: a list could forget one.
+// apiDecls parses the declarations from source, so that it also finds those
+// missing from the package's own lists.
 func apiDecls(t *testing.T) (all []apiDecl) {
 	t.Helper()
 	for _, s := range findPackage(t, "api").nonTestFiles() {
@@ -43,7 +42,7 @@ func apiDecls(t *testing.T) (all []apiDecl) {
 		}
 	}
 	if len(all) < 30 {
-		t.Fatalf("package api seems to declare %d calls and kinds: this test no longer understands it", len(all))
+		t.Fatalf("found only %d endpoints and kinds in package api: update parseAPIDecl", len(all))
 	}
 	return all
 }
@@ -87,19 +86,16 @@ func findPackage(t *testing.T, path string) pkg {
 			return p
 		}
 	}
-	t.Fatalf("there is no package %s", path)
+	t.Fatalf("package %s not found", path)
 	return pkg{}
 }
 
-// boundVariables lists the variables of package api that a file hands to a function of
-// another package: rest.Bind(r, api.Join, …) binds Join.
+// boundVariables returns the api variables that the package at path passes to
+// any of functions. For example, rest.Bind(r, api.Join, ...) binds Join.
 func boundVariables(t *testing.T, path string, functions ...string) map[string]bool {
 	t.Helper()
 	found := map[string]bool{}
-	for _, s := range findPackage(t, filepath.Dir(path)).files {
-		if s.path != path {
-			continue
-		}
+	for _, s := range findPackage(t, path).nonTestFiles() {
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			call, ok := n.(*ast.CallExpr)
 			if !ok || !slices.Contains(functions, qualifiedName(call.Fun)) {
@@ -116,7 +112,8 @@ func boundVariables(t *testing.T, path string, functions ...string) map[string]b
 	return found
 }
 
-// qualifiedName is "x.y" of such an expression, also where it is a generic one.
+// qualifiedName returns "x.y" for the expressions x.y and x.y[T], and ""
+// otherwise.
 func qualifiedName(e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.IndexExpr:
@@ -129,14 +126,13 @@ func qualifiedName(e ast.Expr) string {
 	return ""
 }
 
-// A call has a route, a place in the list of its surface, and a test; a kind
-// has a handler, a place in the list of kinds, and a test; PROTOCOL.md knows
-// both.
+// Every endpoint and command kind must be listed, implemented and tested. The
+// docs suite checks that it is documented.
 func TestEndpointsAndKindsAreComplete(t *testing.T) {
-	routes := boundVariables(t, "server/routes.go", "rest.Bind", "rest.Raw")
-	handlers := boundVariables(t, "agent/handlers.go", "dispatch.On", "dispatch.OnGiven")
+	routes := boundVariables(t, "server/internal/httpapi", "rest.Bind", "rest.Raw")
+	handlers := boundVariables(t, "agent", "dispatch.On", "dispatch.OnGiven")
 	listed := listedPaths()
-	protocol, tests, transcripts := repofile.Read(t, "PROTOCOL.md"), testSources(t), repofile.Read(t, "e2e/cli/testdata/*.txtar")
+	tests, transcripts := testSources(t), repofile.Read(t, "e2e/cli/testdata/*.txtar")
 	for _, d := range apiDecls(t) {
 		require := func(found bool, missing string) {
 			if !found {
@@ -146,26 +142,25 @@ func TestEndpointsAndKindsAreComplete(t *testing.T) {
 		require(mentioned(tests, d), "test that mentions it")
 		if d.typeName == "Kind" {
 			_, err := api.LookupKind(d.kind)
-			require(err == nil, "place in api.Kinds")
-			require(handlers[d.name], "handler in agent/handlers.go")
-			require(strings.Contains(protocol, "`"+d.kind+"`"), "row in PROTOCOL.md")
-			require(strings.Contains(transcripts, "--kind "+d.kind) || cliCommandForKind[d.kind] != "" && strings.Contains(transcripts, cliCommandForKind[d.kind]), "transcript in e2e/testdata")
+			require(err == nil, "entry in api.Kinds")
+			require(handlers[d.name], "handler in package agent")
+			command := cmp.Or(cliCommandForKind[d.kind], "--kind "+d.kind)
+			require(strings.Contains(transcripts, command), "transcript in e2e/cli/testdata")
 			continue
 		}
-		require(routes[d.name], "route in server/routes.go")
-		require(listed[d.path], "place in api.AgentSurface or api.OperatorSurface")
-		require(strings.Contains(protocol, d.path), "mention in PROTOCOL.md")
+		require(routes[d.name], "route in package httpapi")
+		require(listed[d.path], "entry in api.AgentEndpoints or api.OperatorEndpoints")
 	}
 }
 
-// mentioned reports whether a test names a call or kind: the variable, the
-// type of its request, or its path.
+// mentioned reports whether tests refers to d's variable, request type or path.
 func mentioned(tests string, d apiDecl) bool {
 	names := regexp.MustCompile(`\bapi\.(` + d.name + `|` + cmp.Or(d.requestType, d.name) + `)\b`)
 	return names.MatchString(tests) || d.path != "" && strings.Contains(tests, d.path)
 }
 
-// cliCommandForKind is how an operator causes a kind of command without naming it.
+// cliCommandForKind maps a command kind to the dedicated CLI command that sends
+// it.
 var cliCommandForKind = map[string]string{
 	"deploy":  "exec beckon deploy ",
 	"restart": "exec beckon app restart ",
@@ -183,7 +178,7 @@ func listedPaths() map[string]bool {
 	return paths
 }
 
-// testSources is all tests and transcripts.
+// testSources returns the text of all tests and transcripts.
 func testSources(t *testing.T) string {
 	t.Helper()
 	files := []string{"e2e/cli/testdata/*.txtar"}

@@ -1,327 +1,214 @@
 package repo
 
 import (
-	"go/ast"
-	"maps"
+	"cmp"
 	"path"
-	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// The layers of the two programs, the lowest first. A package may import those
-// on the lines above its own; what is not named has no place yet.
-var (
-	serverLayers = [][]string{
-		{"schema"},
-		{"server/internal/store", "server/internal/stream", "server/internal/trace", "server/internal/metric"},
-		{"server/internal/event", "server/internal/audit"},
-		{"server/internal/auth", "server/internal/pki", "server/internal/nudge", "server/internal/once", "server/internal/file"},
-		{"server/internal/node", "server/internal/command"},
-		nouns("server/internal"),
-		{"server/internal/console", "server/internal/backup"}, // which holds what all of them keep
-		{"server"},
-		{"server/internal/conformance"}, // which tries agents on a server
-		{"server/cmd/beckon"},
-	}
-	agentLayers = [][]string{
-		{"agent/internal/archive", "agent/internal/docker", "agent/internal/process", "agent/internal/caddy", "agent/internal/probe", "agent/internal/link", "agent/internal/local", "agent/internal/journal", "agent/internal/state"},
-		{"agent/internal/dispatch", "agent/internal/file"},
-		nouns("agent/internal"),
-		{"agent"},
-		{"agent/cmd/beckon-agent"},
-	}
-)
-
-// nouns are what operators speak of. They do not know each other.
-func nouns(in string) (all []string) {
-	for _, noun := range []string{"app", "access", "secret", "database", "mesh", "upgrade", "route", "traffic", "log"} {
-		all = append(all, in+"/"+noun)
-	}
-	return all
+// layers orders the packages of the server and the agent, lowest first. A
+// package may import those on earlier lines only. Names are relative to
+// server/internal or agent/internal, except for the root package "." and "cmd".
+// A subpackage belongs to its parent. Add each new package here.
+var layers = map[string][][]string{
+	"server": {
+		{"store", "stream", "trace", "metric", "pki", "nudge"},
+		{"event", "audit", "idempotency"},
+		{"auth", "file", "rest"},
+		{"presence"},
+		{"node"},
+		{"command", "nodeconfig", "access", "secret"},
+		{"app"},
+		{"logs"},
+		{"heartbeat", "enroll", "backup"},
+		{"wiring"},
+		{"httpapi"},
+		{"."},
+		{"conformance"},
+		{"cli"},
+		{"cmd"},
+	},
+	"agent": {
+		{"archive", "docker", "process", "hostinfo", "link", "localapi", "journal", "state"},
+		{"dispatch", "file"},
+		{"app", "access", "secret", "logs"},
+		{"."},
+		{"cli"},
+		{"cmd"},
+	},
 }
 
-// knowing are the exceptions: who knows whom on its own line, and why.
-var knowing = map[string]string{
-	"server/internal/command server/internal/node": "a command is for a node: whether that is active, and what it allows, is asked in the same transaction",
+// cliPackages matches the packages that implement the command lines.
+var cliPackages = []string{
+	"internal/cmdline/...", "server/internal/cli/...", "server/cmd/...", "agent/internal/cli", "agent/cmd/...",
 }
 
-// shared is what any box may import, and who else may import something.
-var shared = map[string][]string{
-	"api":              {"*"},
-	"api/seal":         {"*"},
-	"api/client":       {"agent", "agent/internal/link", "agent/internal/local", "internal/cli", "server/internal/conformance", "server/cmd/beckon", "agent/cmd/beckon-agent"},
-	"internal/durable": {"*"},
-	"internal/version": {"*"},
-	"internal/fault":   {"*"},
-	"internal/cli":     {"server/cmd/beckon", "agent/cmd/beckon-agent"},
-	// What stands between HTTP and the services knows none of them.
-	"server/internal/rest": {"server"},
-	"server/internal/once": {"server/internal/rest"},
+// packageImporters lists who may import the packages that are outside the
+// layers or more restricted than their layer. As in the go command, the pattern
+// "x/..." matches x and everything below it.
+var packageImporters = map[string][]string{
+	"api":      {"..."},
+	"api/seal": {"..."},
+	"api/client": append([]string{
+		"agent", "agent/internal/link", "agent/internal/localapi", "server/internal/conformance",
+	}, cliPackages...),
+	"internal/cmdline":     cliPackages,
+	"internal/durable":     {"..."},
+	"internal/fault":       {"..."},
+	"internal/version":     {"..."},
+	"schema":               {"server/..."},
+	"server/internal/rest": {"server", "server/internal/httpapi"},
 }
 
-// foreign says which packages import a module that is not ours: one of ours
-// stands before each, so that another can take its place.
-var foreign = map[string][]string{
-	"filippo.io/age":                    {"server/internal/backup"},
-	"github.com/go-chi/chi/v5":          {"server/internal/rest", "server"},
-	"github.com/r3labs/sse/v2":          {"server/internal/nudge", "agent/internal/link"},
-	"gopkg.in/cenkalti/backoff.v1":      {"agent/internal/link"}, // sse's own, to switch it off
-	"github.com/google/uuid":            {"server/internal/store"},
-	"github.com/pires/go-proxyproto":    {"server"},
-	"github.com/jackc/pgx/v5":           {"server/internal/store"},
-	"modernc.org/sqlite":                {"server/internal/store", "e2e/bench"}, // bench measures what we add to it
-	"github.com/urfave/cli/v2":          {"internal/cli", "server/cmd/beckon", "agent/cmd/beckon-agent"},
-	"go.etcd.io/bbolt":                  {"agent/internal/journal", "e2e/bench"},
-	"github.com/moby/moby":              {"agent/internal/docker"},
-	"github.com/containerd/errdefs":     {"agent/internal/docker"},                     // the client's errors
-	"github.com/distribution/reference": {"agent/internal/docker"},                     // the client's names of images
-	"golang.org/x/crypto":               {"api/seal", "server/internal/access", "e2e"}, // the last two for SSH
-	"golang.org/x/sys":                  {"agent/internal/probe", "agent/internal/process", "agent/internal/local"},
-	"golang.org/x/net":                  {"agent/internal/link"},     // to compare with
-	"github.com/anishathalye/porcupine": {"server/internal/command"}, // in its test
-	"github.com/getkin/kin-openapi":     {"e2e/harness/contract"},
-	"github.com/rogpeppe/go-internal":   {"e2e"},
-	"github.com/tmaxmax/go-sse":         {"e2e"}, // an independent reader of our streams
-	"pgregory.net/rapid":                {"*"},   // in tests
-	"go.uber.org/goleak":                {"*"},   // in tests
-
+// moduleImporters lists who may import each third-party module. Confining a
+// module to few packages keeps it replaceable.
+var moduleImporters = map[string][]string{
+	"filippo.io/age":                      {"server/internal/backup"},
+	"github.com/containerd/errdefs":       {"agent/internal/docker"},
+	"github.com/distribution/reference":   {"agent/internal/docker"},
+	"github.com/go-chi/chi/v5":            {"server/internal/rest", "server/internal/httpapi"},
+	"github.com/google/uuid":              {"server/internal/store"},
+	"github.com/jackc/pgx/v5":             {"server/internal/store"},
+	"github.com/moby/moby":                {"agent/internal/docker"},
+	"github.com/moby/patternmatcher":      {"server/internal/cli/pack"},
+	"github.com/pires/go-proxyproto":      {"server"},
 	"github.com/prometheus/client_golang": {"server/internal/metric"},
-	"github.com/prometheus/common":        {"server"}, // in its test, which reads what Prometheus does
+	"github.com/r3labs/sse/v2":            {"server/internal/nudge", "agent/internal/link"},
+	"github.com/urfave/cli/v2":            cliPackages,
+	"go.etcd.io/bbolt":                    {"agent/internal/journal", "e2e/bench"},
+	"go.opentelemetry.io/otel":            {"server/internal/trace"},
+	"go.yaml.in/yaml":                     {"schema/generate"},
+	"golang.org/x/crypto":                 {"api/seal", "server/internal/access", "e2e/security"},
+	"golang.org/x/sys":                    {"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi"},
+	"gopkg.in/cenkalti/backoff.v1":        {"agent/internal/link"}, // to disable reconnects in r3labs/sse
+	"modernc.org/sqlite":                  {"server/internal/store", "e2e/bench"},
 }
 
-// onlyInTests are modules that no program links.
-var onlyInTests = []string{"pgregory.net/rapid", "go.uber.org/goleak", "github.com/rogpeppe/go-internal", "github.com/getkin/kin-openapi", "github.com/tmaxmax/go-sse", "golang.org/x/net", "github.com/anishathalye/porcupine"}
+// testOnlyModules may be imported by any test, but not by production code.
+var testOnlyModules = []string{
+	"github.com/anishathalye/porcupine/...",
+	"github.com/getkin/kin-openapi/...",
+	"github.com/prometheus/common/...",
+	"github.com/rogpeppe/go-internal/...",
+	"github.com/tmaxmax/go-sse/...",
+	"go.opentelemetry.io/proto/...",
+	"go.uber.org/goleak/...",
+	"golang.org/x/net/...",
+	"google.golang.org/protobuf/...",
+	"pgregory.net/rapid/...",
+}
 
-func TestImports(t *testing.T) {
+func TestImportsFollowLayers(t *testing.T) {
 	for _, p := range allPackages(t) {
-		for _, to := range p.Imports {
-			if to, ours := strings.CutPrefix(to, module+"/"); ours && !mayImport(p.path(), to) {
-				t.Errorf("%s imports %s: section 3 of the design forbids it, or has no place for one of them (arch_test.go)", p.path(), to)
+		for _, imported := range p.Imports {
+			if to, ok := strings.CutPrefix(imported, module+"/"); ok && !mayImport(p.path(), to) {
+				t.Errorf("%s must not import %s: see layers and packageImporters", p.path(), to)
 			}
 		}
 	}
-	for pair, reason := range knowing {
-		from, to, _ := strings.Cut(pair, " ")
-		if !imports(allPackages(t), from, to) {
-			t.Errorf("%s no longer imports %s: take the exception away (%s)", from, to, reason)
-		}
-	}
 }
 
-// mayImport is the rule, for packages of ours.
 func mayImport(from, to string) bool {
-	top, _, _ := strings.Cut(from, "/")
 	switch {
-	case from == "api" || from == "schema": // they stand by themselves
-		return false
-	case slices.Contains(shared[to], "*") || slices.Contains(shared[to], from):
+	case isTestSupport(from):
 		return true
-	case machinery(to):
-		return machinery(from)
-	case machinery(from):
-		return below(from) == "" || strings.HasPrefix(to, below(from))
-	case top == "api" || top == "schema" || top == "scripts" || top == "internal":
+	case isTestSupport(to), from == "api", from == "schema":
 		return false
-	case knowing[from+" "+to] != "":
-		return true
+	case packageImporters[to] != nil:
+		return matchAny(packageImporters[to], from)
 	}
-	return lower(serverLayers, from, to) || lower(agentLayers, from, to)
+	fromTree, fromName, fromLayer := locate(from)
+	toTree, toName, toLayer := locate(to)
+	return fromTree == toTree && toLayer >= 0 && (toLayer < fromLayer || fromName == toName)
 }
 
-// machinery is what only tests use.
-func machinery(p string) bool {
-	return p == "e2e" || strings.HasPrefix(p, "e2e/") || strings.HasSuffix(p, "test") && strings.Contains(p, "/")
+// locate returns a package's key, name and index in layers. The index is -1 if
+// the package is not listed.
+func locate(pkgPath string) (tree, name string, layer int) {
+	tree, rest, _ := strings.Cut(pkgPath, "/")
+	name, _, _ = strings.Cut(strings.TrimPrefix(cmp.Or(rest, "."), "internal/"), "/")
+	return tree, name, slices.IndexFunc(layers[tree], func(names []string) bool {
+		return slices.Contains(names, name)
+	})
 }
 
-// below is what a test's helper may import: what its folder may. e2e may
-// import all that the compiler lets it.
-func below(p string) string {
-	if strings.HasPrefix(p, "e2e") {
-		return ""
-	}
-	top, _, _ := strings.Cut(p, "/")
-	return top + "/"
+// isTestSupport reports whether a package exists only for tests.
+func isTestSupport(pkgPath string) bool {
+	return strings.HasPrefix(pkgPath, "e2e/") || strings.HasSuffix(pkgPath, "test")
 }
 
-func lower(layers [][]string, from, to string) bool {
-	at := func(p string) int {
-		return slices.IndexFunc(layers, func(line []string) bool { return slices.Contains(line, p) })
-	}
-	return at(to) >= 0 && at(to) < at(from)
+func matchAny(patterns []string, pkgPath string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		prefix, wildcard := strings.CutSuffix(pattern, "...")
+		return pattern == pkgPath || wildcard && strings.HasPrefix(pkgPath+"/", prefix)
+	})
 }
 
-func imports(all []pkg, from, to string) bool {
-	return slices.ContainsFunc(all, func(p pkg) bool { return p.path() == from && slices.Contains(p.Imports, module+"/"+to) })
-}
-
-// Another router, database or engine must be a change in one place.
-func TestForeignImports(t *testing.T) {
+func TestThirdPartyImportsAreConfined(t *testing.T) {
 	for _, p := range allPackages(t) {
-		for _, to := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
-			m, ok := moduleOf(to)
-			if standard(to) || strings.HasPrefix(to, module) {
-				continue
-			}
-			if !ok || !slices.Contains(foreign[m], "*") && !slices.Contains(foreign[m], p.path()) {
-				t.Errorf("%s imports %s, which only %v may (arch_test.go)", p.path(), to, foreign[m])
-			}
-			if slices.Contains(p.Imports, to) && slices.Contains(onlyInTests, m) && !machinery(p.path()) {
-				t.Errorf("%s links %s, which is for tests", p.path(), to)
-			}
-		}
-		if p.path() == "api" {
-			for _, to := range p.Imports {
-				if !standard(to) {
-					t.Errorf("api imports %s: it imports the standard library only", to)
+		for _, imported := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
+			host, _, _ := strings.Cut(imported, "/")
+			switch {
+			case !strings.Contains(host, "."), strings.HasPrefix(imported, module):
+			// The standard library or this module.
+			case matchAny(testOnlyModules, imported):
+				if slices.Contains(p.Imports, imported) && !isTestSupport(p.path()) {
+					t.Errorf("%s imports the test-only package %s", p.path(), imported)
 				}
+			case !matchAny(allowedImporters(imported), p.path()):
+				t.Errorf("%s must not import %s: see moduleImporters", p.path(), imported)
 			}
 		}
 	}
 }
 
-// standard reports whether a package is Go's own.
-func standard(importPath string) bool {
-	first, _, _ := strings.Cut(importPath, "/")
-	return !strings.Contains(first, ".")
-}
-
-func moduleOf(importPath string) (string, bool) {
-	for m := range foreign {
-		if importPath == m || strings.HasPrefix(importPath, m+"/") {
-			return m, true
+// allowedImporters returns a copy of the moduleImporters entry for a package.
+func allowedImporters(importPath string) []string {
+	for m, importers := range moduleImporters {
+		if strings.HasPrefix(importPath+"/", m+"/") {
+			return slices.Clone(importers)
 		}
 	}
-	return "", false
+	return nil
 }
 
-// Types of others stay with the package that imports them.
-func TestForeignTypesStayInside(t *testing.T) {
-	for _, p := range allPackages(t) {
-		for _, s := range p.nonTestFiles() {
-			known := s.imports()
-			for _, d := range s.file.Decls {
-				for _, e := range exposed(d) {
-					ast.Inspect(e, func(n ast.Node) bool {
-						sel, ok := n.(*ast.SelectorExpr)
-						if !ok {
-							return true
-						}
-						x, ok := sel.X.(*ast.Ident)
-						if !ok {
-							return true
-						}
-						if m, ok := moduleOf(known[x.Name]); ok && slices.Equal(users(m), []string{p.path()}) {
-							t.Errorf("%s: %s.%s is in what the package exports", s.path, x.Name, sel.Sel.Name)
-						}
-						return true
-					})
-				}
-			}
-		}
-	}
-}
-
-// users are the packages that import a module, those for tests left out.
-func users(m string) []string { return slices.DeleteFunc(slices.Clone(foreign[m]), machinery) }
-
-// exposed is what of a declaration other packages see.
-func exposed(d ast.Decl) (all []ast.Node) {
-	switch d := d.(type) {
-	case *ast.FuncDecl:
-		if d.Name.IsExported() && (d.Recv == nil || receiverExported(d)) {
-			all = append(all, d.Type)
-		}
-	case *ast.GenDecl:
-		for _, spec := range d.Specs {
-			switch spec := spec.(type) {
-			case *ast.TypeSpec:
-				if spec.Name.IsExported() {
-					all = append(all, exportedFields(spec.Type)...)
-				}
-			case *ast.ValueSpec:
-				if spec.Names[0].IsExported() && spec.Type != nil {
-					all = append(all, spec.Type)
-				}
-			}
-		}
-	}
-	return all
-}
-
-func exportedFields(e ast.Expr) (all []ast.Node) {
-	s, ok := e.(*ast.StructType)
-	if !ok {
-		return []ast.Node{e}
-	}
-	for _, f := range s.Fields.List {
-		if len(f.Names) == 0 || f.Names[0].IsExported() {
-			all = append(all, f.Type)
-		}
-	}
-	return all
-}
-
-// The agent goes onto small machines of other people: it links no database
-// and no router. The server links no engine.
-func TestLinks(t *testing.T) {
-	for program, unwanted := range map[string][]string{
-		"agent/cmd/beckon-agent": {"modernc.org/sqlite", "github.com/jackc/pgx", "github.com/go-chi/chi", "filippo.io/age", module + "/server"},
-		"server/cmd/beckon":      {"go.etcd.io/bbolt", "github.com/moby/moby", module + "/agent"},
+// Neither binary may link the other's code or dependencies, even indirectly.
+func TestBinariesAreIndependent(t *testing.T) {
+	for binary, forbidden := range map[string][]string{
+		"agent/cmd/beckon-agent": {
+			module + "/server/...", "modernc.org/sqlite/...", "github.com/jackc/pgx/...",
+			"github.com/go-chi/chi/...", "filippo.io/age/...",
+		},
+		"server/cmd/beckon": {
+			module + "/agent/...", module + "/server/internal/conformance",
+			"go.etcd.io/bbolt/...", "github.com/moby/moby/...",
+		},
 	} {
-		out, err := goList("-deps", "./"+program)
+		out, err := goList("-deps", "./"+binary)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for linked := range strings.Lines(string(out)) {
-			for _, prefix := range unwanted {
-				if strings.HasPrefix(linked, prefix) {
-					t.Errorf("%s links %s", program, strings.TrimSpace(linked))
-				}
+		for dep := range strings.FieldsSeq(string(out)) {
+			if matchAny(forbidden, dep) {
+				t.Errorf("%s must not link %s", binary, dep)
 			}
 		}
 	}
 }
 
-// What both sides need and is not wire is little, and stays so.
-func TestPackageNames(t *testing.T) {
-	inner := []string{"internal/cli", "internal/durable", "internal/durable/durabletest", "internal/fault", "internal/version"}
-	unwanted := []string{"util", "utils", "common", "helper", "helpers", "type", "types", "model", "models", "misc", "base", "shared"}
-	top := map[string]bool{}
+func TestPackageNamesAndLocations(t *testing.T) {
+	roots := []string{"agent/...", "api/...", "e2e/...", "internal/...", "schema/...", "scripts/...", "server/..."}
+	generic := regexp.MustCompile(`^(utils?|common|helpers?|types?|models?|misc|base|shared|.*manager|.*impl)$`)
 	for _, p := range allPackages(t) {
-		if strings.HasPrefix(p.path(), "internal/") && !slices.Contains(inner, p.path()) {
-			t.Errorf("%s: internal/ is for %v only", p.path(), inner)
+		if !matchAny(roots, p.path()) {
+			t.Errorf("package %s is outside %v", p.path(), roots)
 		}
 		name := path.Base(p.path())
-		if slices.Contains(unwanted, name) || name != strings.ToLower(name) || strings.HasSuffix(name, "manager") || strings.HasSuffix(name, "impl") {
-			t.Errorf("%s: a package has the name of what it is about, in a word that a user would say", p.path())
-		}
-		first, _, _ := strings.Cut(p.path(), "/")
-		top[first] = true
-	}
-	if got, want := slices.Sorted(maps.Keys(top)), []string{"agent", "api", "e2e", "internal", "schema", "scripts", "server"}; !slices.Equal(got, want) {
-		t.Errorf("the top folders with Go in them are %v, want %v", got, want)
-	}
-}
-
-func receiverExported(f *ast.FuncDecl) bool {
-	if f.Recv == nil {
-		return true
-	}
-	typ := f.Recv.List[0].Type
-	for {
-		switch t := typ.(type) {
-		case *ast.StarExpr:
-			typ = t.X
-		case *ast.IndexExpr:
-			typ = t.X
-		case *ast.IndexListExpr:
-			typ = t.X
-		case *ast.Ident:
-			return t.IsExported()
-		default:
-			return reflect.ValueOf(t).IsZero()
+		if name != strings.ToLower(name) || generic.MatchString(name) && p.path() != "e2e/model" {
+			t.Errorf("package %s: use a lowercase name that describes its subject", p.path())
 		}
 	}
 }

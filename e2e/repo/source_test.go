@@ -20,7 +20,7 @@ import (
 
 const module = "github.com/beckon-fleet/beckon"
 
-// pkg is a package of this repository, as the go command and the parser see it.
+// pkg is the go list output for a package, plus its parsed files.
 type pkg struct {
 	ImportPath, Name, Dir                              string
 	GoFiles, TestGoFiles, XTestGoFiles, IgnoredGoFiles []string
@@ -28,23 +28,21 @@ type pkg struct {
 	files                                              []sourceFile
 }
 
-// sourceFile is one Go file.
+// sourceFile is a parsed Go file.
 type sourceFile struct {
-	path string // below the top folder
+	path string // relative to the repository root
 	test bool
 	file *ast.File
 	fset *token.FileSet
 }
 
-// path is the package's path below the top folder.
+// path returns the package's directory relative to the repository root.
 func (p pkg) path() string { return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/") }
 
-// nonTestFiles is what is built of the package, without its tests.
 func (p pkg) nonTestFiles() []sourceFile {
 	return slices.DeleteFunc(slices.Clone(p.files), func(s sourceFile) bool { return s.test })
 }
 
-// cachedPackages is all of them, read once for all tests that ask.
 var cachedPackages = sync.OnceValues(readPackages)
 
 func allPackages(t *testing.T) []pkg {
@@ -93,7 +91,7 @@ func goList(args ...string) ([]byte, error) {
 	return out, err
 }
 
-// imports maps the names by which the file knows packages to their paths.
+// imports maps the file's local package names to import paths.
 func (s sourceFile) imports() map[string]string {
 	names := map[string]string{}
 	for _, spec := range s.file.Imports {

@@ -29,34 +29,34 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// canaryFixture is a vault and all the secrets that anybody there is told.
+// canaryFixture tracks every secret in a cluster and collects output to scan.
 type canaryFixture struct {
 	*secretsFixture
 	canaries canaries
-	log      *logbuf.Buffer // of agents in this process
+	log      *logbuf.Buffer // output of in-process joins
 
 	mu     sync.Mutex
-	stream []byte // what came by it
-	errors []byte // the bodies of refusals
+	stream []byte // event stream data
+	errors []byte // error responses and CLI error output
 }
 
-// newCanary makes a secret.
+// newCanary generates and registers a secret value.
 func (fx *canaryFixture) newCanary(name string) string {
 	fx.canaries[name] = "canary" + rand.Text()
 	return fx.canaries[name]
 }
 
-// addKeyCanaries takes those for canaries that are kept in files.
+// addKeyCanaries registers the node's and the server's private keys.
 func (fx *canaryFixture) addKeyCanaries() {
 	fx.t.Helper()
 	for name, path := range map[string]string{
-		"the node's key": filepath.Join(fx.node.State, "identity-000001.json"), "the CA's key": filepath.Join(fx.cluster.DataDir, "keys.json"),
+		"node key": filepath.Join(fx.node.State, "identity-000001.json"), "CA key": filepath.Join(fx.cluster.DataDir, "keys.json"),
 	} {
 		text, err := os.ReadFile(path)
 		_, after, found := strings.Cut(string(text), `-----BEGIN PRIVATE KEY-----\n`)
 		key, _, terminated := strings.Cut(after, `\n`)
 		if err != nil || !found || !terminated {
-			fx.t.Fatalf("%s holds no key, %v", path, err)
+			fx.t.Fatalf("no private key found in %s (error: %v)", path, err)
 		}
 		fx.canaries[name] = key
 	}
@@ -64,21 +64,22 @@ func (fx *canaryFixture) addKeyCanaries() {
 	if err != nil {
 		fx.t.Fatal(err)
 	}
-	fx.canaries["the key of the secrets"] = strings.TrimSpace(string(text))
+	fx.canaries["secret encryption key"] = strings.TrimSpace(string(text))
 }
 
-// joinStreamReader makes a second node, by a token and a code that are canaries too, and reads
-// its stream.
+// joinStreamReader joins a second node, registers its join token and approval
+// code as canaries, and records its event stream. It returns the state
+// directory.
 func (fx *canaryFixture) joinStreamReader() (state string) {
 	fx.t.Helper()
-	token := cluster.Must(fx.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "watch", AllowMachineReuse: true})
-	cfg := agent.Config{StateDir: filepath.Join(fx.t.TempDir(), "watch"), Log: slog.New(slog.NewTextHandler(fx.log, nil))}
+	token := cluster.Must(fx.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "reader", AllowMachineReuse: true})
+	cfg := agent.Config{StateDir: filepath.Join(fx.t.TempDir(), "reader"), Log: slog.New(slog.NewTextHandler(fx.log, nil))}
 	joined, err := agent.Join(fx.t.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
 	if err != nil {
 		fx.t.Fatal(err)
 	}
-	fx.canaries["a join token"], fx.canaries["an approval code"] = token.Token, string(joined.ApprovalCode)
-	cluster.Must(fx.cluster, api.ApproveNode, api.ApproveNodeRequest{Node: "watch", Code: joined.ApprovalCode})
+	fx.canaries["join token"], fx.canaries["approval code"] = token.Token, string(joined.ApprovalCode)
+	cluster.Must(fx.cluster, api.ApproveNode, api.ApproveNodeRequest{Node: "reader", Code: joined.ApprovalCode})
 	transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(fx.t, cfg.StateDir), ForceAttemptHTTP2: true}
 	events, cancel := agentconn.ReadStream(fx.t, transport, agentconn.ReadIdentity(fx.t, cfg.StateDir).Server)
 	done := make(chan struct{})
@@ -98,23 +99,23 @@ func (fx *canaryFixture) joinStreamReader() (state string) {
 	return cfg.StateDir
 }
 
-// provokeErrors sends secrets where they do not belong, or as they must not be.
+// provokeErrors puts secrets in invalid requests and collects the error output.
 func (fx *canaryFixture) provokeErrors() {
 	fx.t.Helper()
-	secret := fx.newCanary("a mistyped secret")
+	secret := fx.newCanary("secret in invalid request")
 	for _, body := range []string{
 		`{"values": {"A": "%s\u0000"}}`, `{"values": {"1A": "%s"}}`, `{"values": {"A": ["%s"]}}`, `{"values": "%s"}`,
 		`{"values": {"A": "%s`, `{"value": "%s"}`, `{"values": {"A": "%s"}, "as_user": "/"}`, `"%s"`, `%s`,
 	} {
 		status, text := cluster.RawCall(fx.t, fx.cluster, fx.cluster.Token, http.MethodPost, "/api/v1/secrets/db", "application/json", fmt.Sprintf(body, secret))
 		if status != http.StatusBadRequest {
-			fx.t.Errorf("%s: %d %s", body, status, text)
+			fx.t.Errorf("body %s: status = %d, want 400: %s", body, status, text)
 		}
 		fx.errors = append(fx.errors, text...)
 	}
 	_, text := cluster.RawCall(fx.t, fx.cluster, "bkn_op_"+secret, http.MethodGet, "/api/v1/secrets", "application/json", "")
 	fx.errors = append(fx.errors, text...)
-	password := fx.newCanary("a proxy's password")
+	password := fx.newCanary("proxy password")
 	join := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon-agent"), "join", "--no-run", "--state", filepath.Join(fx.t.TempDir(), "none"),
 		"--url", "https://beckon.invalid", "--token", "bkn_join_"+secret, "--ca-sha256", strings.Repeat("0", 64))
 	join.Env = proc.Environ("HTTPS_PROXY=http://user:" + password + "@127.0.0.1:1")
@@ -123,7 +124,7 @@ func (fx *canaryFixture) provokeErrors() {
 	if err := join.Start(); err != nil {
 		fx.t.Fatal(err)
 	}
-	wait.For(fx.t, "a join to miss its proxy", func() error { // it tries on and on
+	wait.For(fx.t, "a proxy connection error", func() error { // join retries indefinitely
 		if !strings.Contains(output.String(), "refused") {
 			return errors.New(output.String())
 		}
@@ -134,7 +135,7 @@ func (fx *canaryFixture) provokeErrors() {
 	fx.errors = append(fx.errors, output.String()...)
 }
 
-// backup is what one that is not encrypted holds.
+// backup returns the decompressed contents of an unencrypted backup.
 func (fx *canaryFixture) backup() []byte {
 	fx.t.Helper()
 	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon"), "backup", "-", "--data", fx.cluster.DataDir)
@@ -149,12 +150,12 @@ func (fx *canaryFixture) backup() []byte {
 	}
 	text, err := io.ReadAll(zr)
 	if err != nil || !bytes.Contains(text, []byte("SQLite format 3")) {
-		fx.t.Fatalf("the backup has %d bytes and no database, %v", len(text), err)
+		fx.t.Fatalf("backup of %d bytes contains no database (error: %v)", len(text), err)
 	}
 	return text
 }
 
-// scanAll looks for the canaries wherever somebody might who should not know them.
+// scanAll searches files, logs, processes, API responses and a backup.
 func (fx *canaryFixture) scanAll(readerState string, pidNames map[int]string) *scanner {
 	fx.t.Helper()
 	s := fx.canaries.newScanner(fx.t)
@@ -162,41 +163,41 @@ func (fx *canaryFixture) scanAll(readerState string, pidNames map[int]string) *s
 	s.scanDir("agent", fx.node.State)
 	s.scanDir("agent", fx.node.State+"-public")
 	s.scanDir("apps", fx.node.State+"-apps")
-	s.scanDir("watch", readerState)
+	s.scanDir("reader", readerState)
 	s.scanBytes("logs", []byte(fx.cluster.Logs()))
 	s.scanProcesses(pidNames)
-	s.scanAPI(fx.cluster, strings.NewReplacer("{node}", "web-1", "{app}", "box", "{secret}", "shop"))
+	s.scanAPI(fx.cluster, strings.NewReplacer("{node}", "web-1", "{app}", "docker-app", "{secret}", "shop"))
 	fx.mu.Lock()
 	defer fx.mu.Unlock()
 	if len(fx.stream) == 0 {
-		fx.t.Error("nothing came by the stream")
+		fx.t.Error("no stream events received")
 	}
 	s.scanBytes("stream", fx.stream)
 	s.scanBytes("errors", fx.errors)
 	s.scanBytes("backup", fx.backup())
-	s.scanBytes("log of a join", []byte(fx.log.String()))
+	s.scanBytes("join log", []byte(fx.log.String()))
 	return s
 }
 
-// deploy runs both apps, with the version of their secrets that there is, and says
-// which processes they are.
+// deploy deploys both apps, verifies the version of their secret set and
+// returns their names by PID.
 func (fx *canaryFixture) deploy(version int64) map[int]string {
 	fx.t.Helper()
 	pidNames := map[int]string{}
 	write := api.WriteOptions{Wait: 45}
-	for _, app := range []string{"box", "tool"} {
+	for _, app := range []string{"docker-app", "process-app"} {
 		var res api.DeployAppResponse
-		if app == "tool" && version > 1 { // to the spec of before, with the secrets of now
+		if app == "process-app" && version > 1 { // a rollback must use the current secrets
 			res = cluster.Must(fx.cluster, api.RollbackApp, api.RollbackAppRequest{WriteOptions: write, App: app, Revision: 1})
 		} else {
 			res = cluster.Must(fx.cluster, api.DeployApp, api.ChangeAppRequest{WriteOptions: write, App: app})
 		}
 		d := res.Items[0]
 		if d.State != api.DeploymentRunning || !maps.Equal(d.Secrets, map[string]int64{"shop": version}) {
-			fx.t.Fatalf("%s is %s with %v: %s", app, d.State, d.Secrets, d.Message)
+			fx.t.Fatalf("deployment of %s is %s with secret versions %v: %s", app, d.State, d.Secrets, d.Message)
 		}
 		pid := 0
-		if app == "box" {
+		if app == "docker-app" {
 			out, err := dockerenv.Docker("inspect", "--format", "{{.State.Pid}}", d.Instance.ID)
 			if _, scanErr := fmt.Sscan(out, &pid); err != nil || scanErr != nil {
 				fx.t.Fatal(out, err, scanErr)
@@ -204,7 +205,7 @@ func (fx *canaryFixture) deploy(version int64) map[int]string {
 		} else {
 			text, err := os.ReadFile(filepath.Join(fx.node.State+"-apps", d.AppID, d.ID, "state.json"))
 			if _, after, ok := strings.Cut(string(text), `"pid": `); err != nil || !ok {
-				fx.t.Fatalf("%s, %v", text, err)
+				fx.t.Fatalf("no pid in state.json: %s (error: %v)", text, err)
 			} else if _, err := fmt.Sscanf(after, "%d", &pid); err != nil {
 				fx.t.Fatal(err)
 			}
@@ -214,12 +215,13 @@ func (fx *canaryFixture) deploy(version int64) map[int]string {
 	return pidNames
 }
 
-// Every kind of secret is where it is needed, and in no file, log, answer or process
-// besides. What is rotated or withdrawn is gone.
+// Each secret appears only where it is needed, and disappears once it is
+// rotated or deleted.
 func TestSecretsDoNotLeak(t *testing.T) {
+	testenv.Full(t)
 	dockerenv.Require(t)
 	if os.Geteuid() != 0 {
-		testenv.Missing(t, "only root can look at the processes of all users: run the tests with sudo")
+		testenv.Missing(t, "inspecting other users' processes requires root")
 	}
 	t.Parallel()
 	fx := &canaryFixture{secretsFixture: newSecretsFixture(t), canaries: canaries{}, log: &logbuf.Buffer{}}
@@ -229,21 +231,21 @@ func TestSecretsDoNotLeak(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	fx.canaries["the operator's token"] = fx.cluster.Token
+	fx.canaries["operator token"] = fx.cluster.Token
 	fx.addKeyCanaries()
 	readerState := fx.joinStreamReader()
 	name := suite.Image(t)
-	fx.setSecret("db", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("a node's secret")}, NodeSelector: &api.NodeSelector{Nodes: []string{"web-1", "watch"}}})
-	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("an app's secret")}})
+	fx.setSecret("db", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("node secret")}, NodeSelector: &api.NodeSelector{Nodes: []string{"web-1", "reader"}}})
+	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("app secret")}})
 	for app, spec := range map[string]api.AppSpec{
-		"box": {Image: name, Command: []string{"wait", "1h"}}, "tool": {Archive: suite.UploadArchive(t, fx.cluster), Command: []string{"./program", "wait", "1h"}},
+		"docker-app": {Image: name, Command: []string{"wait", "1h"}}, "process-app": {Archive: suite.UploadArchive(t, fx.cluster), Command: []string{"./program", "wait", "1h"}},
 	} {
 		spec.Secrets, spec.MinReadyS = []string{"shop"}, 1
 		cluster.Must(fx.cluster, api.PutApp, api.PutAppRequest{App: app, AppSpec: spec, Placement: api.Placement{Node: "web-1"}})
 	}
-	t.Cleanup(func() { fx.removeApps() }) // programs outlive their agents
+	t.Cleanup(func() { fx.removeApps() }) // app processes outlive the agent
 	pidNames := fx.deploy(1)
-	fx.expectEnv(map[string]string{"A": fx.canaries["a node's secret"]}, "--set", "db")
+	fx.expectEnv(map[string]string{"A": fx.canaries["node secret"]}, "--set", "db")
 	job := fx.agentRun("--set", "db", "--", "sleep", "3600")
 	if err := job.Start(); err != nil {
 		t.Fatal(err)
@@ -252,52 +254,52 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	wait.For(t, "the job", func() error {
 		output, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", job.Process.Pid))
 		if string(output) != "sleep\n" {
-			return fmt.Errorf("it is %q, %v", output, err)
+			return fmt.Errorf("process name = %q (error: %v), want sleep", output, err)
 		}
 		return nil
 	})
 	fx.provokeErrors()
 	cluster.Must(fx.cluster, api.SendCommand, api.SendCommandRequest{Node: "web-1", Kind: api.Diagnostics.Name(), Payload: []byte(`{"stream_duration_s": 1}`)})
-	wait.For(t, "the node to look at itself", func() error {
+	wait.For(t, "diagnostics to finish", func() error {
 		_, err := cluster.Call(fx.cluster, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
 		return err
 	})
 	want := map[string][]string{
-		"a node's secret":        {"agent: secrets.json", "environ of job"},
-		"an app's secret":        {"apps: spec.json", "environ of box", "environ of tool"},
-		"an approval code":       {"watch: identity-000001.json"},
-		"the node's key":         {"agent: identity-000001.json"},
-		"the CA's key":           {"server: keys.json", "backup"},
-		"the key of the secrets": {"server: secret.key", "backup"},
+		"node secret":           {"agent: secrets.json", "environ of job"},
+		"app secret":            {"apps: spec.json", "environ of docker-app", "environ of process-app"},
+		"approval code":         {"reader: identity-000001.json"},
+		"node key":              {"agent: identity-000001.json"},
+		"CA key":                {"server: keys.json", "backup"},
+		"secret encryption key": {"server: secret.key", "backup"},
 	}
-	fx.scanAll(readerState, pidNames).expectOnly("while all is in use", want)
+	fx.scanAll(readerState, pidNames).expectOnly("secrets in use", want)
 
 	job.Process.Kill()
 	job.Wait()
-	old := fx.canaries["an app's secret"]
-	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("an app's secret")}})
-	fx.canaries["an app's old secret"] = old
+	old := fx.canaries["app secret"]
+	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("app secret")}})
+	fx.canaries["old app secret"] = old
 	cluster.Must(fx.cluster, api.DeleteSecret, api.DeleteSecretRequest{Secret: "db"})
 	pidNames = fx.deploy(2)
-	wait.For(t, "the withdrawn set to go", func() error {
+	wait.For(t, "the node to erase the deleted secret", func() error {
 		text, err := os.ReadFile(filepath.Join(fx.node.State, "secrets.json"))
-		if strings.Contains(string(text), fx.canaries["a node's secret"]) {
-			return errors.New("it is there")
+		if strings.Contains(string(text), fx.canaries["node secret"]) {
+			return errors.New("secret is still on disk")
 		}
 		return err
 	})
-	delete(want, "a node's secret")
-	fx.scanAll(readerState, pidNames).expectOnly("rotated and withdrawn", want)
+	delete(want, "node secret")
+	fx.scanAll(readerState, pidNames).expectOnly("after rotation and deletion", want)
 	fx.removeApps()
 	s := fx.canaries.newScanner(t)
 	s.scanDir("apps", fx.node.State+"-apps")
 	s.scanProcesses(nil)
-	s.expectOnly("removed", nil)
+	s.expectOnly("after removing the apps", nil)
 }
 
 func (fx *canaryFixture) removeApps() {
 	fx.t.Helper()
-	for _, app := range []string{"box", "tool"} {
+	for _, app := range []string{"docker-app", "process-app"} {
 		_, err := cluster.Call(fx.cluster, api.DeleteApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 45}, App: app})
 		if err != nil && !errors.Is(err, api.NotFound) {
 			fx.t.Error(err)

@@ -19,24 +19,24 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 )
 
-// canaries are secrets by what they are: each is a text that is nowhere else.
+// canaries maps a description to a unique secret value to search for.
 type canaries map[string]string
 
-// encodings are the ways in which a text may be written down.
+// encodings returns text in plain, hexadecimal, unhyphenated and base64 form.
 func encodings(text string) [][]byte {
 	all := [][]byte{[]byte(text), []byte(hex.EncodeToString([]byte(text))), []byte(strings.ReplaceAll(text, "-", ""))}
-	for offset := range 3 { // base64 depends on where in its input the text begins
+	for offset := range 3 { // base64 output depends on the alignment of the input
 		encoded := base64.StdEncoding.EncodeToString(append(make([]byte, offset), text...))
 		all = append(all, []byte(encoded[4:len(encoded)-4]))
 	}
 	return all
 }
 
-// scanner are the places where canaries were seen.
+// scanner records where canaries are found.
 type scanner struct {
 	t         *testing.T
 	encodings map[string][][]byte
-	found     map[string]map[string]bool // by canary
+	found     map[string]map[string]bool // set of locations by canary name
 }
 
 func (c canaries) newScanner(t *testing.T) *scanner {
@@ -55,7 +55,7 @@ func (s *scanner) scanBytes(location string, text []byte) {
 	}
 }
 
-// scanDir looks into all files, which may change meanwhile.
+// scanDir scans all files under dir, tolerating concurrent deletion.
 func (s *scanner) scanDir(location, dir string) {
 	s.t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -78,13 +78,13 @@ func ignoreNotExist(err error) error {
 	return err
 }
 
-// scanProcesses looks at all of the machine that may be looked at. known are those that
-// have a name in this test.
+// scanProcesses scans the command line and environment of every readable
+// process. pidNames overrides the process names used in locations.
 func (s *scanner) scanProcesses(pidNames map[int]string) {
 	s.t.Helper()
 	paths, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil || len(paths) == 0 {
-		s.t.Skip("there is no /proc here to look at processes in")
+		s.t.Skip("scanning processes requires /proc")
 	}
 	for _, path := range paths {
 		pid, err := strconv.Atoi(filepath.Base(path))
@@ -93,7 +93,7 @@ func (s *scanner) scanProcesses(pidNames map[int]string) {
 		}
 		name := pidNames[pid]
 		if name == "" {
-			output, _ := os.ReadFile(filepath.Join(path, "comm")) // it may be gone, here and below
+			output, _ := os.ReadFile(filepath.Join(path, "comm")) // the process may exit at any time
 			name = strings.TrimSpace(string(output))
 		}
 		for _, part := range []string{"cmdline", "environ"} {
@@ -103,34 +103,35 @@ func (s *scanner) scanProcesses(pidNames map[int]string) {
 	}
 }
 
-// scanAPI asks for all that operators can read.
+// scanAPI scans the responses of the operator API's GET endpoints. names fills
+// in path parameters.
 func (s *scanner) scanAPI(c *cluster.Cluster, names *strings.Replacer) {
 	s.t.Helper()
 	for _, endpoint := range api.OperatorEndpoints {
 		d := endpoint.Describe()
 		path := names.Replace(d.Path)
-		if d.Method != http.MethodGet || strings.Contains(path, "{") { // those by id are in the lists
+		if d.Method != http.MethodGet || strings.Contains(path, "{") { // lists cover objects addressed by ID
 			continue
 		}
-		for _, accept := range append([]string{d.ContentType, "application/x-ndjson"}, d.AltContentTypes...) { // the second has no pages
+		for _, accept := range append([]string{d.ContentType, "application/x-ndjson"}, d.AltContentTypes...) { // NDJSON is not paginated
 			status, text := cluster.RawCall(s.t, c, c.Token, http.MethodGet, path, accept, "")
 			if status != http.StatusOK {
-				s.t.Errorf("GET %s: %d, %s", path, status, text)
+				s.t.Errorf("GET %s: status = %d, want 200: %s", path, status, text)
 			}
 			s.scanBytes("GET "+d.Path, text)
 		}
 	}
 }
 
-// expectOnly wants each canary in the places where it is meant to be, and in no other. That
-// it is there shows that the search finds it.
+// expectOnly verifies that each canary was found in exactly the wanted
+// locations. Requiring those also proves that the scan works.
 func (s *scanner) expectOnly(when string, want map[string][]string) {
 	s.t.Helper()
 	for name, locations := range s.found {
 		got := slices.Sorted(maps.Keys(locations))
 		slices.Sort(want[name])
 		if !slices.Equal(got, want[name]) {
-			s.t.Errorf("%s, %s is in\n%q, and should be in\n%q", when, name, got, want[name])
+			s.t.Errorf("%s: locations of %s:\ngot  %q\nwant %q", when, name, got, want[name])
 		}
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// secretsFixture is a server with a node whose programs want secrets.
+// secretsFixture is a running server and agent.
 type secretsFixture struct {
 	t       *testing.T
 	cluster *cluster.Cluster
@@ -31,7 +31,7 @@ func newSecretsFixture(t *testing.T) *secretsFixture {
 	fx := &secretsFixture{t: t, cluster: suite.NewCluster(t)}
 	fx.cluster.Start("")
 	fx.node = fx.cluster.Join("web-1")
-	if err := os.Chmod(filepath.Dir(filepath.Dir(fx.node.State)), 0o711); err != nil { // other users ask its agent
+	if err := os.Chmod(filepath.Dir(filepath.Dir(fx.node.State)), 0o711); err != nil { // lets other users reach the agent's socket
 		t.Fatal(err)
 	}
 	fx.node.Start("")
@@ -44,17 +44,18 @@ func (fx *secretsFixture) setSecret(name string, req api.SetSecretRequest) {
 	cluster.Must(fx.cluster, api.SetSecret, req)
 }
 
-// agentRun is `beckon-agent run` on the node.
+// agentRun returns a beckon-agent run command for the node.
 func (fx *secretsFixture) agentRun(args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon-agent"), append([]string{"run", "--state", fx.node.State}, args...)...)
-	cmd.Env = proc.Environ("OWN=own", "PASSWORD=own")
+	cmd.Env = proc.Environ("INHERITED=parent", "PASSWORD=parent")
 	return cmd
 }
 
-// expectEnv wants a program to find values in its environment, once the node has them.
+// expectEnv waits until a command started by agentRun has want in its
+// environment.
 func (fx *secretsFixture) expectEnv(want map[string]string, args ...string) {
 	fx.t.Helper()
-	wait.For(fx.t, fmt.Sprint("a program with ", args), func() error {
+	wait.For(fx.t, fmt.Sprint("the environment of run ", args), func() error {
 		out, err := fx.agentRun(append(args, "--", "env", "-0")...).Output()
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			return fmt.Errorf("%w: %s", err, exit.Stderr)
@@ -66,14 +67,14 @@ func (fx *secretsFixture) expectEnv(want map[string]string, args ...string) {
 		}
 		for name, value := range want {
 			if got[name] != value {
-				return fmt.Errorf("%s has %d bytes, not those %d", name, len(got[name]), len(value))
+				return fmt.Errorf("%s has the wrong value (%d bytes, want %d)", name, len(got[name]), len(value))
 			}
 		}
 		return err
 	})
 }
 
-// expectExit wants a program not to be run, for a reason.
+// expectExit verifies the exit code and output of beckon-agent run.
 func (fx *secretsFixture) expectExit(code int, wantOutput string, args ...string) {
 	fx.t.Helper()
 	cmd := fx.agentRun(args...)
@@ -83,8 +84,8 @@ func (fx *secretsFixture) expectExit(code int, wantOutput string, args ...string
 	}
 }
 
-// What an operator sets, a program on the node finds in its environment, whatever is
-// in it; and each user what is for him. Who asked, and for what, is told.
+// beckon-agent run passes arbitrary secret values to a command unchanged,
+// enforces the user that each set allows, and reports every read to the server.
 func TestRunWithSecrets(t *testing.T) {
 	t.Parallel()
 	fx := newSecretsFixture(t)
@@ -95,20 +96,20 @@ func TestRunWithSecrets(t *testing.T) {
 	rand.Read(binary)
 	values := map[string]string{
 		"PASSWORD": "a\nb\n'\"$HOME `x` \\ %s ü=", "EMPTY": "", "LARGE": strings.Repeat("0123456789abcde\n", api.MaxSecretValueBytes/16),
-		"BINARY": base64.StdEncoding.EncodeToString(binary), "OWN": "own",
+		"BINARY": base64.StdEncoding.EncodeToString(binary), "INHERITED": "parent",
 	}
 	fx.setSecret("db", api.SetSecretRequest{Values: values, NodeSelector: selector})
 	fx.setSecret("mail", api.SetSecretRequest{Values: map[string]string{"PASSWORD": "for mail"}, NodeSelector: selector, AsUser: &nobody})
 	fx.expectEnv(values, "--set", "mail", "--set", "db")
-	fx.expectEnv(map[string]string{"PASSWORD": "for mail", "OWN": "own"}, "--set", "db", "--set", "mail")
+	fx.expectEnv(map[string]string{"PASSWORD": "for mail", "INHERITED": "parent"}, "--set", "db", "--set", "mail")
 	fx.expectExit(4, "no secret set gone", "--set", "gone", "--", "env")
 	fx.expectExit(7, "", "--set", "db", "--", "sh", "-c", "exit 7")
 	signaled := fx.agentRun("--set", "db", "--", "sh", "-c", "kill -TERM $$")
-	_ = signaled.Run() // how it ended is what counts
+	_ = signaled.Run() // the wait status is checked below
 	if status, ok := signaled.ProcessState.Sys().(syscall.WaitStatus); !ok || status.Signal() != syscall.SIGTERM {
-		t.Errorf("a program that was told to end: %v", signaled.ProcessState)
+		t.Errorf("process state = %v, want terminated by SIGTERM", signaled.ProcessState)
 	}
-	fx.expectExit(1, "there-is-none", "--set", "db", "--", "there-is-none")
+	fx.expectExit(1, "no-such-command", "--set", "db", "--", "no-such-command")
 	if os.Geteuid() == 0 {
 		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "nobody")
 		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "65534")
@@ -116,20 +117,20 @@ func TestRunWithSecrets(t *testing.T) {
 		fx.expectExit(3, "for root and nobody, and not for daemon", "--set", "mail", "--as", "daemon", "--", "env")
 	}
 	fx.expectExit(1, "no user nobody-here", "--set", "db", "--as", "nobody-here", "--", "env")
-	wait.For(t, "the reads", func() error {
+	wait.For(t, "the secret reads to be reported", func() error {
 		secret := cluster.Must(fx.cluster, api.GetSecret, api.SecretRequest{Secret: "db"})
-		has := func(command string, refused bool) bool {
+		has := func(command string, denied bool) bool {
 			return slices.ContainsFunc(secret.Reads, func(r api.NodeSecretRead) bool {
-				return r.Command == command && r.Denied == refused && r.Node == "web-1" && (refused || r.Version == 1)
+				return r.Command == command && r.Denied == denied && r.Node == "web-1" && (denied || r.Version == 1)
 			})
 		}
 		if !has("env", false) || !has("sh", false) || has("env", true) != (os.Geteuid() == 0) {
-			return fmt.Errorf("%+v", secret.Reads)
+			return fmt.Errorf("reads = %+v", secret.Reads)
 		}
 		return nil
 	})
 
-	fx.cluster.Stop() // what follows needs no server
+	fx.cluster.Stop()
 	fx.node.Process.Kill()
 	fx.expectExit(1, "does not answer", "--set", "db", "--", "env")
 }

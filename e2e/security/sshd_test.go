@@ -23,7 +23,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// sshHost is a machine that is a node, and whose sshd asks the agent.
+// sshHost is a node whose sshd gets its authorized keys from the agent.
 type sshHost struct {
 	*cluster.Node
 	t       *testing.T
@@ -32,8 +32,8 @@ type sshHost struct {
 	sshd    *proc.Process
 }
 
-// The path to a command must be root's alone, which a temporary folder is not:
-// thence env.
+// sshd rejects an AuthorizedKeysCommand below a world-writable directory such
+// as /tmp, so the agent is run through env.
 const sshdConfig = `
 ListenAddress %[1]s
 HostKey %[2]s/host_key
@@ -48,13 +48,13 @@ AuthorizedKeysCommand /usr/bin/env %[2]s/beckon-agent authorized-keys --state %[
 AuthorizedKeysCommandUser root
 `
 
-// newSSHHost makes a node in a folder into which any user can look, as into /var/lib, and
-// runs an sshd on it.
+// newSSHHost joins a node under a world-readable directory, like /var/lib, and
+// starts sshd.
 func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 	t.Helper()
 	const sshd = "/usr/sbin/sshd"
 	if _, err := os.Stat(sshd); err != nil || os.Geteuid() != 0 {
-		testenv.Missing(t, "this test needs sshd, and root to run it: install openssh-server")
+		testenv.Missing(t, "this test requires root and openssh-server")
 	}
 	dir, err := os.MkdirTemp("/tmp", "beckon-sshd-")
 	if err != nil {
@@ -80,7 +80,7 @@ func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 		t.Fatal(err)
 	}
 	args := []string{"-D", "-e", "-f", h.path("sshd_config")}
-	// Newer ones shut out whoever is refused as often as this test.
+	// Recent versions block clients that fail as often as this test does.
 	if lenient := []string{"-o", "PerSourcePenalties=no"}; exec.Command(sshd, append([]string{"-t", "-f", h.path("sshd_config")}, lenient...)...).Run() == nil {
 		args = append(args, lenient...)
 	}
@@ -93,8 +93,8 @@ func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 
 func (h *sshHost) path(name string) string { return filepath.Join(h.dir, name) }
 
-// login runs a command as a user of the host. errRefused says that sshd did not let
-// the key in.
+// login runs "echo hello" over SSH. It returns errRefused if authentication
+// fails.
 func (h *sshHost) login(user string, key ssh.Signer) (output string, err error) {
 	c, err := ssh.Dial("tcp", h.address, &ssh.ClientConfig{
 		User: user, Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: ssh.InsecureIgnoreHostKey(), Timeout: wait.Timeout,
@@ -115,22 +115,21 @@ func (h *sshHost) login(user string, key ssh.Signer) (output string, err error) 
 	return strings.TrimSpace(string(text)), err
 }
 
-var errRefused = errors.New("sshd refuses the key")
+var errRefused = errors.New("sshd rejected the key")
 
-// expectLogin waits until a login ends as wanted: what is to happen on another machine takes
-// a moment.
+// expectLogin waits until a login succeeds or, if want is false, is rejected.
 func (h *sshHost) expectLogin(when, user string, key ssh.Signer, want bool) {
 	h.t.Helper()
 	err := wait.Until(wait.Timeout, func() error {
 		output, err := h.login(user, key)
 		if want && err == nil && output != "hello" {
-			return fmt.Errorf("it says %q", output)
+			return fmt.Errorf("output = %q, want hello", output)
 		}
 		if !want && errors.Is(err, errRefused) {
 			return nil
 		}
 		if !want && err == nil {
-			return errors.New("sshd lets the key in")
+			return errors.New("sshd accepted the key")
 		}
 		return err
 	})
@@ -139,7 +138,8 @@ func (h *sshHost) expectLogin(when, user string, key ssh.Signer, want bool) {
 	}
 }
 
-// ageAccessCache has the agent, which does not run, have left its copy so much earlier.
+// ageAccessCache backdates the cached access document to simulate elapsed time.
+// The agent must be stopped.
 func (h *sshHost) ageAccessCache(by time.Duration) {
 	h.t.Helper()
 	path := h.State + "-public/access.json"
@@ -178,9 +178,10 @@ func newSSHKey(t *testing.T) (ssh.Signer, string) {
 	return key, string(ssh.MarshalAuthorizedKey(key.PublicKey()))
 }
 
-// A real sshd lets in whom operators have granted it, and nobody else: by user and by
-// key, until the grant ends, whether agent and server can be reached or not.
+// A real sshd accepts only the granted user and key, and only until the grant
+// expires, even while the agent or server is down.
 func TestSSHDEnforcesGrants(t *testing.T) {
+	testenv.Full(t)
 	t.Parallel()
 	s, h := newSSHHost(t)
 	h.Start("")
@@ -193,7 +194,7 @@ func TestSSHDEnforcesGrants(t *testing.T) {
 		req.Labels = cluster.Labels
 		return cluster.Must(s, api.CreateGrant, req)
 	}
-	h.expectLogin("before there is a grant", "root", short, false)
+	h.expectLogin("no grant", "root", short, false)
 	grant(api.CreateGrantRequest{User: "root", Key: shortKey})
 	grant(api.CreateGrantRequest{User: "root", Key: longKey, ExpiresInS: 30 * 24 * 3600})
 	revoked := grant(api.CreateGrantRequest{User: "root", Key: restrictedKey, Options: []string{`command=printf '%s' "hello" # \"`, "no-pty", "from=127.0.0.1"}})
@@ -202,48 +203,48 @@ func TestSSHDEnforcesGrants(t *testing.T) {
 	}
 	h.expectLogin("as another user", "nobody", short, false)
 	h.expectLogin("with another key", "root", unknown, false)
-	wait.For(t, "the uses", func() error {
+	wait.For(t, "the access log", func() error {
 		log, err := cluster.Call(s, api.ListAccessLog, api.ListAccessLogRequest{Node: "web-1"})
 		used := map[string]bool{}
 		for _, u := range log.Items {
 			used[u.GrantID] = true
 		}
 		if err == nil && len(used) != 3 {
-			err = fmt.Errorf("the log has %+v", log.Items)
+			err = fmt.Errorf("access log = %+v, want entries for 3 grants", log.Items)
 		}
 		return err
 	})
 	cluster.Must(s, api.RevokeGrant, api.RevokeGrantRequest{Grant: revoked.ID})
-	h.expectLogin("once its grant is revoked", "root", restricted, false)
+	h.expectLogin("grant revoked", "root", restricted, false)
 
 	s.Stop()
-	h.expectLogin("without a server", "root", short, true)
+	h.expectLogin("server down", "root", short, true)
 	h.Process.Kill()
-	h.expectLogin("with the agent killed", "root", short, true)
-	h.expectLogin("with the agent killed, once its grant is revoked", "root", restricted, false)
+	h.expectLogin("agent down", "root", short, true)
+	h.expectLogin("agent down, grant revoked", "root", restricted, false)
 	h.ageAccessCache(48 * time.Hour)
-	h.expectLogin("two days later, after its end", "root", short, false)
+	h.expectLogin("two days later, grant expired", "root", short, false)
 	h.expectLogin("two days later", "root", long, true)
 	h.StartNoWait()
-	h.expectLogin("two days later, by an agent without a server", "root", long, true)
-	h.expectLogin("two days later, after its end, by an agent without a server", "root", short, false)
+	h.expectLogin("two days later, agent restarted", "root", long, true)
+	h.expectLogin("two days later, agent restarted, grant expired", "root", short, false)
 	h.Process.Kill()
 	h.ageAccessCache(api.AccessDocumentTTL)
-	h.expectLogin("after all that the node knows has ended", "root", long, false)
+	h.expectLogin("access document expired", "root", long, false)
 	output, err := exec.Command(h.path("beckon-agent"), "authorized-keys", "--state", h.State, "root").CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(output), "all SSH access denied: what this node knows") {
-		t.Errorf("it says %q, %v", output, err)
+		t.Errorf("authorized-keys output = %q (error: %v), want an expiry message", output, err)
 	}
 
 	s.Start("")
 	h.Start("")
-	h.expectLogin("once the server is back", "root", long, true)
+	h.expectLogin("server restarted", "root", long, true)
 	cluster.Must(s, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
-	h.expectLogin("once the node is revoked", "root", long, false)
+	h.expectLogin("node revoked", "root", long, false)
 	if _, err := h.Process.Wait(wait.Timeout); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(h.State + "-public/access.json"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a node that is revoked keeps who may log in: %v", err)
+		t.Errorf("Stat(access.json) after revocation = %v, want ErrNotExist", err)
 	}
 }

@@ -12,14 +12,16 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// ignoredFindings is what a scanner made for web sites holds against a private CA.
+// ignoredFindings lists the testssl checks that do not apply to a private CA.
 var ignoredFindings = map[string]string{
-	"cert_chain_of_trust": "agents know the CA by its fingerprint, and no public one",
-	"cert_revocation":     "an agent takes what is under its CA; a new CA withdraws it (PROTOCOL.md section 2.3)",
+	"cert_chain_of_trust": "agents pin the CA instead of using public roots",
+	"cert_revocation":     `rotation replaces revocation; see PROTOCOL.md, "CA rotation"`,
 }
 
-// A scanner that knows the flaws of TLS finds none where agents come in.
+// testssl must report nothing of medium or higher severity for the agent
+// listener.
 func TestTLSScanFindsNoVulnerabilities(t *testing.T) {
+	testenv.Full(t)
 	testenv.Tools(t, "testssl")
 	t.Parallel()
 	c := suite.NewCluster(t)
@@ -27,10 +29,10 @@ func TestTLSScanFindsNoVulnerabilities(t *testing.T) {
 	report := filepath.Join(t.TempDir(), "report.json")
 	scan := exec.CommandContext(t.Context(), "testssl", "--quiet", "--warnings", "off", "--color", "0", "--jsonfile", report,
 		"--protocols", "--std", "--fs", "--server-defaults", "--vulnerable", c.AgentAddr)
-	output, err := scan.CombinedOutput() // its exit code counts what it found
+	output, err := scan.CombinedOutput() // exits nonzero for ignored findings too
 	text, readErr := os.ReadFile(report)
 	if readErr != nil {
-		t.Fatalf("no report: %v, %v\n%s", readErr, err, output)
+		t.Fatalf("read report: %v (testssl: %v)\n%s", readErr, err, output)
 	}
 	var found []struct{ ID, Severity, Finding string }
 	if err := json.Unmarshal(text, &found); err != nil {
@@ -45,7 +47,7 @@ func TestTLSScanFindsNoVulnerabilities(t *testing.T) {
 	}
 	for _, id := range []string{"TLS1", "TLS1_3", "cert_chain_of_trust", "heartbleed"} {
 		if !checked[id] {
-			t.Errorf("it did not look at %s:\n%s", id, output)
+			t.Errorf("testssl did not check %s:\n%s", id, output)
 		}
 	}
 }

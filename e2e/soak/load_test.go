@@ -16,16 +16,18 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 const (
-	agentCount = 50 // agents that work side by side
-	rounds     = 5  // of each
+	agentCount = 50
+	rounds     = 5 // commands per agent
 )
 
-// Many agents at once cost time, and nothing else: each request is answered
-// with what it asked for, and each command ends. It has the machine for itself.
+// Under concurrent load every request succeeds and every command finishes. The
+// test is not parallel, so that it does not compete for CPU.
 func TestConcurrentAgents(t *testing.T) {
+	testenv.Full(t)
 	c := suite.NewCluster(t)
 	c.Start("")
 	l := &loadTest{t: t, cluster: c, responses: map[string]int{}}
@@ -42,31 +44,31 @@ func TestConcurrentAgents(t *testing.T) {
 	l.report()
 	for state, n := range cluster.Must(c, api.GetStatus, api.StatusRequest{}).Commands {
 		if n != 0 {
-			t.Errorf("%d commands are left over, %s", n, state)
+			t.Errorf("%d commands are still %s", n, state)
 		}
 	}
 	for line := range strings.Lines(c.Logs()) {
 		for _, bad := range []string{"database is locked", "level=ERROR", "panic", "DATA RACE"} {
 			if strings.Contains(line, bad) {
-				t.Errorf("in the server's log: %s", line)
+				t.Errorf("unexpected server log line: %s", line)
 			}
 		}
 	}
 }
 
-// loadTest is what a crowd does to a server, and what came back.
+// loadTest generates load and collects the results.
 type loadTest struct {
 	t        *testing.T
 	cluster  *cluster.Cluster
 	operator *client.Client
 
 	mu        sync.Mutex
-	responses map[string]int // answers, by call and status
+	responses map[string]int // counts by status and route
 	errs      []error
 }
 
-// runAgent joins, and then does what an agent does, without a pause: it beats, asks
-// what is new, and carries out what an operator sends. Meanwhile another machine joins.
+// runAgent joins a node and runs rounds of heartbeat, cursor poll and command
+// without pausing. Halfway through, it joins another node.
 func (l *loadTest) runAgent(ctx context.Context) error {
 	p, err := l.join(ctx)
 	if err != nil {
@@ -74,7 +76,7 @@ func (l *loadTest) runAgent(ctx context.Context) error {
 	}
 	defer p.Close()
 	for n := range int64(rounds) {
-		heartbeat := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1 << 30, Seq: n + 1, Hello: &api.Hello{Hostname: "crowd"}}
+		heartbeat := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1 << 30, Seq: n + 1, Hello: &api.Hello{Hostname: "load-test"}}
 		if _, err := cluster.PeerCall(ctx, p, api.Heartbeat, heartbeat); err != nil {
 			return fmt.Errorf("heartbeat: %w", err)
 		}
@@ -98,12 +100,12 @@ func (l *loadTest) runAgent(ctx context.Context) error {
 func (l *loadTest) join(ctx context.Context) (*cluster.Peer, error) {
 	token, err := client.Call(ctx, l.operator, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
 	if err != nil {
-		return nil, fmt.Errorf("make join token: %w", err)
+		return nil, fmt.Errorf("create join token: %w", err)
 	}
 	return cluster.JoinPeer(ctx, token, l.countResponses)
 }
 
-// runCommand sends one to the agent, which takes it to its end.
+// runCommand queues a command, then fetches, acks and completes it as p.
 func (l *loadTest) runCommand(ctx context.Context, p *cluster.Peer) error {
 	_, err := client.Call(ctx, l.operator, api.SendCommand, api.SendCommandRequest{
 		Node: p.ID, Kind: api.Stop.Name(), Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
@@ -113,7 +115,7 @@ func (l *loadTest) runCommand(ctx context.Context, p *cluster.Peer) error {
 	}
 	page, err := cluster.PeerCall(ctx, p, api.FetchCommands, api.CommandsRequest{})
 	if err != nil || len(page.Commands) != 1 {
-		return fmt.Errorf("fetched %d commands, want the one: %w", len(page.Commands), errors.Join(err, ctx.Err()))
+		return fmt.Errorf("fetched %d commands, want 1: %w", len(page.Commands), errors.Join(err, ctx.Err()))
 	}
 	var item api.CommandItem
 	var c api.Command
@@ -135,7 +137,7 @@ func (l *loadTest) fail(err error) {
 	l.errs = append(l.errs, err)
 }
 
-// countResponses counts what comes back on a way to the server.
+// countResponses returns a transport that records responses in l.responses.
 func (l *loadTest) countResponses(next http.RoundTripper) http.RoundTripper {
 	return roundTripper(func(r *http.Request) (*http.Response, error) {
 		resp, err := next.RoundTrip(r)
@@ -150,10 +152,9 @@ func (l *loadTest) countResponses(next http.RoundTripper) http.RoundTripper {
 
 type roundTripper func(*http.Request) (*http.Response, error)
 
-// RoundTrip makes a function a way to a server.
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// routeOf is a path without what names one command.
+// routeOf replaces command IDs in path with a placeholder.
 func routeOf(path string) string {
 	parts := strings.Split(path, "/")
 	for i, part := range parts {
@@ -169,11 +170,11 @@ func (l *loadTest) report() {
 	for what, n := range l.responses {
 		lines = append(lines, fmt.Sprintf("%s: %d", what, n))
 		if !strings.HasPrefix(what, "2") {
-			l.t.Errorf("%d answers were %s", n, what)
+			l.t.Errorf("got %d failed responses: %s", n, what)
 		}
 	}
 	slices.Sort(lines)
-	l.t.Logf("what came back:\n%s", strings.Join(lines, "\n"))
+	l.t.Logf("responses:\n%s", strings.Join(lines, "\n"))
 	for i, err := range l.errs {
 		if i == 5 {
 			l.t.Errorf("and %d more", len(l.errs)-i)
@@ -183,9 +184,10 @@ func (l *loadTest) report() {
 	}
 }
 
-// Whoever hangs up loses nothing of anybody else's: what was confirmed is
-// there, whoever shared its transaction.
+// The server commits concurrent writes in one transaction. A canceled request
+// must not roll back the acknowledged writes that share it.
 func TestCanceledRequestsDoNotLoseOtherWrites(t *testing.T) {
+	testenv.Full(t)
 	t.Parallel()
 	c := suite.NewCluster(t)
 	c.Start("")
@@ -208,7 +210,7 @@ func TestCanceledRequestsDoNotLoseOtherWrites(t *testing.T) {
 				if err == nil {
 					committed[token.ID] = true
 				} else if caller%2 == 0 {
-					t.Errorf("a patient caller: %v", err)
+					t.Errorf("request that was not canceled failed: %v", err)
 				}
 				mu.Unlock()
 			}
@@ -219,8 +221,8 @@ func TestCanceledRequestsDoNotLoseOtherWrites(t *testing.T) {
 	found := cluster.JoinTokenIDs(c)
 	for id := range committed {
 		if !found[id] {
-			t.Errorf("token %s was confirmed and is not there", id)
+			t.Errorf("acknowledged token %s was not stored", id)
 		}
 	}
-	t.Logf("%d confirmed, %d there", len(committed), len(found))
+	t.Logf("%d tokens acknowledged, %d stored", len(committed), len(found))
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
-// A server whose disk is full refuses what needs writing, in words, and goes on
-// answering the rest. When there is room again it goes on by itself, with all
-// that it has confirmed and nothing that it has refused.
+// With a full disk the server rejects writes and keeps serving reads. It
+// recovers without a restart, with every acknowledged write and no rejected
+// one.
 func TestServerRecoversFromFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 24<<20)
@@ -35,42 +35,42 @@ func TestServerRecoversFromFullDisk(t *testing.T) {
 	filler := durabletest.Fill(t, disk)
 	writeErr := writeUntilError(t, c, committed)
 	if !errors.Is(writeErr, api.StorageFull) && !errors.Is(writeErr, api.Unavailable) {
-		t.Errorf("a write on a full disk: %v, want storage_full or unavailable", writeErr)
+		t.Errorf("write error = %v, want storage_full or unavailable", writeErr)
 	}
 	if _, err := cluster.Call(c, api.Healthz, api.HealthRequest{}); err != nil {
 		t.Errorf("healthz on a full disk: %v", err)
 	}
-	wait.For(t, "readyz to see the full disk", func() error { // it looks once a second
+	wait.For(t, "readyz to see the full disk", func() error { // checked once per second
 		_, err := cluster.Call(c, api.Readyz, api.HealthRequest{})
 		if errors.Is(err, api.StorageFull) || errors.Is(err, api.Unavailable) {
 			return nil
 		}
-		return fmt.Errorf("readyz says %v, want storage_full or unavailable", err)
+		return fmt.Errorf("readyz = %v, want storage_full or unavailable", err)
 	})
 	if got := cluster.JoinTokenIDs(c); !maps.Equal(got, committed) {
-		t.Errorf("on a full disk there are %d tokens, want the %d that were confirmed", len(got), len(committed))
+		t.Errorf("disk full: got %d tokens, want the %d committed", len(got), len(committed))
 	}
 
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
-	wait.For(t, "the server to go on", func() error { return createToken(c, committed) })
-	wait.For(t, "readyz with room again", func() error {
+	wait.For(t, "writes to succeed", func() error { return createToken(c, committed) })
+	wait.For(t, "readyz to recover", func() error {
 		_, err := cluster.Call(c, api.Readyz, api.HealthRequest{})
 		return err
 	})
 	if got := cluster.JoinTokenIDs(c); !maps.Equal(got, committed) {
-		t.Errorf("with room again there are %d tokens, want the %d that were confirmed", len(got), len(committed))
+		t.Errorf("after freeing space: got %d tokens, want the %d committed", len(got), len(committed))
 	}
 	c.Stop()
 	c.Start("")
 	if got := cluster.JoinTokenIDs(c); !maps.Equal(got, committed) {
-		t.Errorf("after a restart there are %d tokens, want the %d that were confirmed", len(got), len(committed))
+		t.Errorf("after restart: got %d tokens, want the %d committed", len(got), len(committed))
 	}
 }
 
-// A disk that fails is no full one, and no fault of the server's: it is told so,
-// with a time to come back, and the server goes on when the disk does.
+// An I/O error is reported as "unavailable" with Retry-After, not as a full
+// disk or an internal error. The server recovers when the disk does.
 func TestServerRecoversFromWriteErrors(t *testing.T) {
 	t.Parallel()
 	c := suite.NewCluster(t)
@@ -84,23 +84,23 @@ func TestServerRecoversFromWriteErrors(t *testing.T) {
 	for range 3 {
 		err := createToken(c, committed)
 		if problem, ok := errors.AsType[*api.Error](err); !ok || problem.Code != api.Unavailable || problem.RetryAfter == 0 || !strings.Contains(problem.Detail, "disk") {
-			t.Errorf("a write on a failing disk: %v", err)
+			t.Errorf("write error = %v, want unavailable with Retry-After and a mention of the disk", err)
 		}
 	}
 	if got := cluster.JoinTokenIDs(c); !maps.Equal(got, committed) {
-		t.Errorf("on a failing disk there are %d tokens, want the %d that were confirmed", len(got), len(committed))
+		t.Errorf("disk failing: got %d tokens, want the %d committed", len(got), len(committed))
 	}
 
 	setFileSizeLimit(t, c.Process.PID(), "unlimited")
-	wait.For(t, "the server to go on", func() error { return createToken(c, committed) })
+	wait.For(t, "writes to succeed", func() error { return createToken(c, committed) })
 	c.Stop()
 	c.Start("")
 	if got := cluster.JoinTokenIDs(c); !maps.Equal(got, committed) {
-		t.Errorf("after a restart there are %d tokens, want the %d that were confirmed", len(got), len(committed))
+		t.Errorf("after restart: got %d tokens, want the %d committed", len(got), len(committed))
 	}
 }
 
-// setFileSizeLimit bounds how long a file may become by what a process writes.
+// setFileSizeLimit sets the soft RLIMIT_FSIZE of a running process.
 func setFileSizeLimit(t *testing.T, pid int, size string) {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "prlimit", fmt.Sprint("--pid=", pid), "--fsize="+size+":").CombinedOutput()
@@ -112,7 +112,7 @@ func setFileSizeLimit(t *testing.T, pid int, size string) {
 	}
 }
 
-// A server does not start on a full disk, and says so; its data are as they were.
+// The failed start must name the cause and leave the data intact.
 func TestServerRefusesToStartOnFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 24<<20)
@@ -126,18 +126,18 @@ func TestServerRefusesToStartOnFullDisk(t *testing.T) {
 	c.Stop()
 	filler := durabletest.Fill(t, disk)
 	if code, stderr := c.RunUntilExit(); code != 1 || !strings.Contains(stderr, "no space left") {
-		t.Errorf("on a full disk it ended with %d, and said %q", code, stderr)
+		t.Errorf("exit code = %d, stderr = %q; want 1 and a disk space error", code, stderr)
 	}
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
 	c.Start("")
 	if got := cluster.JoinTokenIDs(c); !maps.Equal(got, committed) {
-		t.Errorf("there are %d tokens, want the %d that were confirmed", len(got), len(committed))
+		t.Errorf("got %d tokens, want the %d committed", len(got), len(committed))
 	}
 }
 
-// createToken has the server store something, and remembers what it confirmed.
+// createToken creates a join token and, on success, adds its ID to committed.
 func createToken(c *cluster.Cluster, committed map[string]bool) error {
 	token, err := cluster.Call(c, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
 	if err == nil {
@@ -146,7 +146,8 @@ func createToken(c *cluster.Cluster, committed map[string]bool) error {
 	return err
 }
 
-// writeUntilError stores until that fails: the database has room within its files.
+// writeUntilError returns the first write error. Writes succeed on a full disk
+// until the free space inside the database files is used up.
 func writeUntilError(t *testing.T, c *cluster.Cluster, committed map[string]bool) error {
 	t.Helper()
 	for range 10_000 {
@@ -154,6 +155,6 @@ func writeUntilError(t *testing.T, c *cluster.Cluster, committed map[string]bool
 			return err
 		}
 	}
-	t.Fatal("10,000 writes on a full disk were confirmed")
+	t.Fatal("10,000 writes succeeded on a full disk")
 	return nil
 }

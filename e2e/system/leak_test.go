@@ -18,11 +18,12 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentconn"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/server"
 )
 
-// resourceUsage is what a process holds.
+// resourceUsage is a snapshot of the test process's resources.
 type resourceUsage struct {
 	goroutines, files int
 	heap              uint64
@@ -32,30 +33,31 @@ func measure(t testing.TB) (f resourceUsage) {
 	t.Helper()
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
-		t.Skip("there is no /proc/self/fd here to count open files in")
+		t.Skip("counting open files requires /proc/self/fd")
 	}
 	runtime.GC()
-	runtime.GC() // finalizers have run
+	runtime.GC() // collects objects released by finalizers
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return resourceUsage{runtime.NumGoroutine(), len(entries), m.HeapAlloc}
 }
 
-// expectNoLeak waits until the process holds no more than before, but for what comes
-// and goes by itself (the database opens up to eight readers, of three files
-// each) and for slack bytes. A hundred leaks are more.
+// expectNoLeak waits for usage to return to the snapshot. It allows slack bytes
+// of heap and normal fluctuation, such as eight database readers with three
+// files each. The margins are too small to hide a leak in each of 100
+// iterations.
 func (f resourceUsage) expectNoLeak(t testing.TB, slack uint64) {
 	t.Helper()
-	wait.For(t, "goroutines, files and memory to be given back", func() error {
+	wait.For(t, "resources to be released", func() error {
 		now := measure(t)
 		if now.goroutines > f.goroutines+10 || now.files > f.files+24 || now.heap > f.heap+slack {
-			return fmt.Errorf("%+v before, %+v now", f, now)
+			return fmt.Errorf("usage grew from %+v to %+v", f, now)
 		}
 		return nil
 	})
 }
 
-// testServer is a server in this process, on real sockets.
+// testServer is an in-process server on loopback sockets.
 type testServer struct {
 	server     *server.Server
 	url, token string
@@ -64,6 +66,7 @@ type testServer struct {
 
 func newTestServer(t *testing.T) *testServer {
 	t.Helper()
+	testenv.Integration(t)
 	agents, operators := loopback(t), loopback(t)
 	s, err := server.New(t.Context(), server.Config{
 		DataDir: filepath.Join(t.TempDir(), "server"), AgentURL: "https://" + agents.Addr().String(), Log: slog.New(slog.DiscardHandler),
@@ -82,7 +85,7 @@ func newTestServer(t *testing.T) *testServer {
 		p.operators.CloseIdleConnections()
 		cancel()
 		if err := <-done; err != nil && !errors.Is(err, http.ErrServerClosed) {
-			t.Errorf("the server ended with %v", err)
+			t.Errorf("Server.Run() = %v", err)
 		}
 	})
 	return p
@@ -101,7 +104,7 @@ func (p *testServer) operator() *client.Client {
 	return client.New(p.url, p.operators, http.Header{"Authorization": {"Bearer " + p.token}})
 }
 
-// revoke revokes a node, whose stream ends with that.
+// revoke revokes a node and verifies that its open stream closes.
 func (p *testServer) revoke(t *testing.T, cfg agent.Config) {
 	t.Helper()
 	transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), IdleConnTimeout: time.Second}
@@ -116,11 +119,11 @@ func (p *testServer) revoke(t *testing.T, cfg agent.Config) {
 		t.Fatal(err)
 	}
 	for last := range events {
-		t.Errorf("after it was revoked its stream says %s", last)
+		t.Errorf("unexpected stream data after revocation: %s", last)
 	}
 }
 
-// join makes a node, whose requests wrap sees.
+// join joins a node. If wrap is not nil, it wraps the agent's transport.
 func (p *testServer) join(t *testing.T, wrap func(http.RoundTripper) http.RoundTripper) agent.Config {
 	t.Helper()
 	token, err := client.Call(t.Context(), p.operator(), api.CreateJoinToken, api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true})
@@ -137,7 +140,7 @@ func (p *testServer) join(t *testing.T, wrap func(http.RoundTripper) http.RoundT
 	return cfg
 }
 
-// Nothing is left of 200 streams, over HTTP/1.1 and HTTP/2, on either side.
+// Opening and closing 200 streams over HTTP/1.1 and HTTP/2 leaks nothing.
 func TestStreamsDoNotLeak(t *testing.T) {
 	p := newTestServer(t)
 	cfg := p.join(t, nil)
@@ -145,7 +148,7 @@ func TestStreamsDoNotLeak(t *testing.T) {
 		transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), ForceAttemptHTTP2: http2, IdleConnTimeout: time.Second}
 		events, closeStream := agentconn.ReadStream(t, transport, agentconn.ReadIdentity(t, cfg.StateDir).Server)
 		if first := <-events; !strings.Contains(first, "commands") {
-			t.Fatalf("the stream began with %q", first)
+			t.Fatalf("first event = %q, want cursors", first)
 		}
 		closeStream()
 	}
@@ -161,8 +164,8 @@ func TestStreamsDoNotLeak(t *testing.T) {
 	before.expectNoLeak(t, 2<<20)
 }
 
-// Nothing is left of 100 machines that joined and left or were revoked, on either side,
-// nor of the agents that some of them ran.
+// Neither side leaks when 100 nodes join, sometimes run an agent, and then
+// leave or are revoked.
 func TestJoinAndLeaveDoNotLeak(t *testing.T) {
 	p := newTestServer(t)
 	cycle := func(i int) {
@@ -186,10 +189,10 @@ func TestJoinAndLeaveDoNotLeak(t *testing.T) {
 	for i := range 100 {
 		cycle(i)
 	}
-	before.expectNoLeak(t, 12<<20) // the timers of a dead HTTP/2 connection keep its 80 KiB for half a minute
+	before.expectNoLeak(t, 12<<20) // timers retain about 80 KiB per closed HTTP/2 connection for 30s
 }
 
-// runUntilHeartbeat runs an agent until something is heard.
+// runUntilHeartbeat runs an agent until its first heartbeat completes.
 func runUntilHeartbeat(t *testing.T, cfg agent.Config, heartbeats <-chan struct{}) {
 	t.Helper()
 	a, err := agent.New(cfg)
@@ -202,7 +205,7 @@ func runUntilHeartbeat(t *testing.T, cfg agent.Config, heartbeats <-chan struct{
 	select {
 	case <-heartbeats:
 	case <-time.After(wait.Timeout):
-		t.Error("the agent does not beat")
+		t.Error("timed out waiting for a heartbeat")
 	}
 	cancel()
 	if err := <-done; err != nil {
@@ -210,7 +213,7 @@ func runUntilHeartbeat(t *testing.T, cfg agent.Config, heartbeats <-chan struct{
 	}
 }
 
-// heartbeatNotifier tells of each answered heartbeat.
+// heartbeatNotifier is a transport that signals each completed heartbeat.
 type heartbeatNotifier struct {
 	next       http.RoundTripper
 	heartbeats chan struct{}

@@ -1,6 +1,7 @@
 package system
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,10 +14,12 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// expectAppResponse wants an app to answer with a text.
+// expectAppResponse waits until the app at address serves a body containing
+// text.
 func expectAppResponse(t *testing.T, address, text string) {
 	t.Helper()
 	wait.For(t, address, func() error {
@@ -27,21 +30,21 @@ func expectAppResponse(t *testing.T, address, text string) {
 		defer resp.Body.Close()
 		got, err := io.ReadAll(resp.Body)
 		if err == nil && !strings.Contains(string(got), text) {
-			err = fmt.Errorf("it says %q, not %q", got, text)
+			err = fmt.Errorf("body = %q, want it to contain %q", got, text)
 		}
 		return err
 	})
 }
 
-// multiNodeFixture is a server outside of a private network, and the machines in it.
+// multiNodeFixture is a server whose nodes are containers on a private network.
 type multiNodeFixture struct {
 	t       *testing.T
 	cluster *cluster.Cluster
 	archive *api.Archive
-	ports   map[string]string // where each machine's app is reached
+	ports   map[string]string // published app address by node name
 }
 
-// deploy deploys a revision whose instances answer with text.
+// deploy deploys a revision that serves text.
 func (s *multiNodeFixture) deploy(text string) {
 	s.t.Helper()
 	cluster.Must(s.cluster, api.PutApp, api.PutAppRequest{
@@ -53,7 +56,8 @@ func (s *multiNodeFixture) deploy(text string) {
 	cluster.Must(s.cluster, api.DeployApp, api.ChangeAppRequest{App: "web"})
 }
 
-// waitForDeployment waits until a revision is in a state on a node.
+// waitForDeployment waits until a node's deployment of revision has the given
+// state and its message contains message.
 func (s *multiNodeFixture) waitForDeployment(node string, revision int64, state api.DeploymentState, message string) {
 	s.t.Helper()
 	wait.For(s.t, node+"'s deployment", func() error {
@@ -62,11 +66,11 @@ func (s *multiNodeFixture) waitForDeployment(node string, revision int64, state 
 				continue
 			}
 			if d.State != state || !strings.Contains(d.Message, message) {
-				return fmt.Errorf("it is %s: %s", d.State, d.Message)
+				return fmt.Errorf("deployment is %s: %s", d.State, d.Message)
 			}
 			return nil
 		}
-		return fmt.Errorf("there is none")
+		return errors.New("deployment not found")
 	})
 }
 
@@ -74,16 +78,17 @@ func (s *multiNodeFixture) waitForPresence(node string, want api.Presence) {
 	s.t.Helper()
 	wait.For(s.t, node, func() error {
 		if n := cluster.Must(s.cluster, api.GetNode, api.NodeRequest{Node: node}); n.Presence != want {
-			return fmt.Errorf("it is %s", n.Presence)
+			return fmt.Errorf("node is %s", n.Presence)
 		}
 		return nil
 	})
 }
 
-// Three machines in a private network, of which one is cut off, one loses its
-// power, and one is set back to an older state: what is said of each is true all
-// along, and in the end all three do what they should.
+// One node is partitioned, one loses power and one is restored from a snapshot.
+// The server reports each accurately, and all three end up on the latest
+// revision.
 func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
+	testenv.Full(t)
 	dockerenv.Require(t)
 	t.Parallel()
 	network := dockerenv.NewNetwork(t)
@@ -93,7 +98,7 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 	c.Start("")
 	s := &multiNodeFixture{t: t, cluster: c, archive: suite.UploadArchive(t, c), ports: map[string]string{}}
 	machines := map[string]*dockerenv.Machine{}
-	for _, name := range []string{"cut", "killed", "restored"} {
+	for _, name := range []string{"partitioned", "killed", "restored"} {
 		token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"site": "lab"}, AutoApprove: true})
 		s.ports[name] = proc.FreeAddr(t)
 		machines[name] = network.StartMachine(name, s.ports[name], "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256)
@@ -110,14 +115,14 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 	machines["killed"].Kill()
 	snapshot := filepath.Join(t.TempDir(), "disk")
 	machines["restored"].Snapshot(snapshot)
-	machines["cut"].Disconnect()
+	machines["partitioned"].Disconnect()
 	s.deploy("second")
 	s.waitForDeployment("restored", 2, api.DeploymentRunning, "")
 	expectAppResponse(t, s.ports["restored"], "second")
-	s.waitForDeployment("cut", 2, api.DeploymentWaiting, "")
-	machines["cut"].Reconnect()
-	s.waitForDeployment("cut", 2, api.DeploymentRunning, "")
-	expectAppResponse(t, s.ports["cut"], "second")
+	s.waitForDeployment("partitioned", 2, api.DeploymentWaiting, "")
+	machines["partitioned"].Reconnect()
+	s.waitForDeployment("partitioned", 2, api.DeploymentRunning, "")
+	expectAppResponse(t, s.ports["partitioned"], "second")
 	machines["restored"].Restore(snapshot)
 	s.waitForDeployment("restored", 2, api.DeploymentRemoved, "")
 	s.waitForDeployment("restored", 1, api.DeploymentRunning, "")
@@ -134,9 +139,10 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 	}
 }
 
-// Two agents on one machine run the same two apps side by side, one of each
-// runtime. What happens to the one, or is asked of it, is nothing to the other.
+// Two agents on one machine run the same container app and process app. Killing
+// one agent and removing its apps must not affect the other.
 func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
+	testenv.Full(t)
 	dockerenv.Require(t)
 	t.Parallel()
 	c := suite.NewCluster(t)
@@ -158,7 +164,7 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 		"tool": {Archive: suite.UploadArchive(t, c), Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": "hello"}, Port: 8080, MinReadyS: 1},
 	} {
 		apps[app] = cluster.Must(c, api.PutApp, api.PutAppRequest{App: app, AppSpec: spec, Placement: api.Placement{Labels: cluster.Labels}}).App
-		t.Cleanup(func() { // programs outlive their agents
+		t.Cleanup(func() { // app processes outlive the agent
 			if _, err := cluster.Call(c, api.DeleteApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: api.MaxWait}, App: app}); err != nil {
 				t.Error(err)
 			}
@@ -166,7 +172,7 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 		cluster.Must(c, api.DeployApp, api.ChangeAppRequest{App: app})
 	}
 	s := &sharedMachine{t, c}
-	s.waitForDeployments("at first", map[string]api.DeploymentState{"left": api.DeploymentRunning, "right": api.DeploymentRunning})
+	s.waitForDeployments("the initial deployments", map[string]api.DeploymentState{"left": api.DeploymentRunning, "right": api.DeploymentRunning})
 
 	watcher := dockerenv.Watch(t, right.ID)
 	left.Process.Kill()
@@ -176,9 +182,9 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 			Node: left.ID, Kind: api.Remove.Name(), Payload: fmt.Appendf(nil, `{"app_id": %q, "app": %q}`, a.ID, app),
 		})
 	}
-	s.waitForDeployments("after a removal", map[string]api.DeploymentState{"left": api.DeploymentRemoved, "right": api.DeploymentRunning})
+	s.waitForDeployments("removal from the left node", map[string]api.DeploymentState{"left": api.DeploymentRemoved, "right": api.DeploymentRunning})
 	if n := watcher.Count("die"); n != 0 {
-		t.Errorf("a container of the other agent ended %d times", n)
+		t.Errorf("the other agent's container exited %d times, want 0", n)
 	}
 }
 
@@ -187,8 +193,8 @@ type sharedMachine struct {
 	cluster *cluster.Cluster
 }
 
-// waitForDeployments waits until the instances of each node are in a state, and wants those
-// that run to answer.
+// waitForDeployments waits until each node's deployments are in the wanted
+// state, and verifies that the running ones serve HTTP.
 func (s *sharedMachine) waitForDeployments(when string, want map[string]api.DeploymentState) {
 	s.t.Helper()
 	var all []api.Deployment

@@ -28,21 +28,23 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// queueCommand queues a command, which every stream of the node tells of.
+// queueCommand queues a no-op command, which advances the node's commands
+// cursor.
 func queueCommand(c *cluster.Cluster, node string) {
 	cluster.Must(c, api.SendCommand, api.SendCommandRequest{
 		Node: node, Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
 	})
 }
 
-// streamReader is a program or a library that reads a node's stream.
+// streamReader is a third-party client of a node's event stream.
 type streamReader interface {
-	// read returns what was read so far, an event a line, and whether the
-	// stream has ended.
+	// read returns the events so far, one per line, and whether the stream has
+	// ended.
 	read() (events string, ended bool)
 }
 
-// expectStreamEvents holds a peer against what a stream says in its life.
+// expectStreamEvents verifies that p receives the initial cursors, an update
+// and the final revoked event.
 func expectStreamEvents(t *testing.T, c *cluster.Cluster, node string, p streamReader) {
 	t.Helper()
 	expect := func(what, last string, end bool) {
@@ -51,19 +53,19 @@ func expectStreamEvents(t *testing.T, c *cluster.Cluster, node string, p streamR
 		wait.For(t, what, func() error {
 			events, ended := p.read()
 			if !pattern.MatchString(events) || ended != end {
-				return fmt.Errorf("it has read %q, ended %v; want %s at the end", events, ended, last)
+				return fmt.Errorf("events = %q (ended: %v), want the last to match %s", events, ended, last)
 			}
 			return nil
 		})
 	}
 	expect("the first event", `cursors {"trust":1,.*"commands":0\b.*}`, false)
 	queueCommand(c, node)
-	expect("the event of a command", `cursors {"trust":1,.*"commands":1\b.*}`, false)
+	expect("the cursor update", `cursors {"trust":1,.*"commands":1\b.*}`, false)
 	cluster.Must(c, api.RevokeNode, api.RevokeNodeRequest{Node: node})
-	expect("the end", `revoked {}`, true)
+	expect("the revoked event", `revoked {}`, true)
 }
 
-// curlReader reads a stream as a person would.
+// curlReader parses the output of a curl process.
 type curlReader struct{ *proc.Process }
 
 func (p curlReader) read() (events string, ended bool) {
@@ -118,12 +120,12 @@ func TestStreamWorksWithCurl(t *testing.T) {
 		t.Cleanup(p.Kill)
 		expectStreamEvents(t, c, node.Name, curlReader{p})
 		if code, err := p.Wait(wait.Timeout); code != 0 || err != nil {
-			t.Errorf("curl %s ended with %d, %v: %s", version, code, err, p.Stderr())
+			t.Errorf("curl %s: exit code = %d (error: %v), want 0: %s", version, code, err, p.Stderr())
 		}
 	}
 }
 
-// sseReader reads a stream with a client that shares no code with ours.
+// sseReader uses an SSE library that shares no code with the server.
 type sseReader struct {
 	events chan string
 	ended  chan error
@@ -173,7 +175,6 @@ func TestStreamWorksWithIndependentSSEClient(t *testing.T) {
 	}
 }
 
-// A server that is told to end does so in order, however many streams are open.
 func TestGracefulShutdownWithOpenStreams(t *testing.T) {
 	t.Parallel()
 	c := suite.NewCluster(t)
@@ -202,14 +203,14 @@ func TestGracefulShutdownWithOpenStreams(t *testing.T) {
 		return
 	}
 	if code, err := c.Process.Stop(); code != 0 || err != nil {
-		t.Errorf("with %d streams it ended with %d, %v: %s", len(streams), code, err, c.Process.Stderr())
+		t.Errorf("exit code with %d open streams = %d (error: %v), want 0: %s", len(streams), code, err, c.Process.Stderr())
 	}
 	if walFiles, err := filepath.Glob(filepath.Join(c.DataDir, "*-wal")); err != nil || len(walFiles) > 0 {
-		t.Errorf("its database was not closed: there are %v, %v", walFiles, err)
+		t.Errorf("database was not closed cleanly: found %v (error: %v)", walFiles, err)
 	}
 	for _, s := range streams {
 		for data := range s {
-			t.Errorf("a stream ended with %s", data)
+			t.Errorf("stream did not close cleanly: %s", data)
 		}
 	}
 }
