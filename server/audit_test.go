@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// export is the audit as an operator exports it.
+// exportAudit downloads the audit log as NDJSON.
 func (c *control) export() string {
 	c.t.Helper()
 	got := c.send(http.DefaultClient, "GET", c.operators+"/api/v1/audit", "", http.Header{
@@ -24,7 +24,8 @@ func (c *control) export() string {
 	return string(got.body)
 }
 
-// entries are those of an export behind seq.
+// parseAudit returns the entries of an export with a sequence number above
+// after.
 func entries(t *testing.T, export string, after int64) (all []api.AuditEntry) {
 	t.Helper()
 	lines := bufio.NewScanner(strings.NewReader(export))
@@ -52,7 +53,7 @@ func TestAuditSaysWhoDidWhat(t *testing.T) {
 		export := c.export()
 		report, err := seal.VerifyAudit(strings.NewReader(export), c.Pin())
 		if err != nil || len(report.Problems) > 0 {
-			t.Errorf("%+v, %v", report, err)
+			t.Errorf("VerifyAudit() = %+v, %v; want no problems", report, err)
 		}
 		var said []string
 		for _, e := range entries(t, export, 0) {
@@ -64,10 +65,10 @@ func TestAuditSaysWhoDidWhat(t *testing.T) {
 			"POST /api/v1/nodes/{node}/revoke|bkn_op_…|not_found", "GET /api/v1/nodes||operator_token_invalid",
 		}
 		if strings.Join(said, "\n") != strings.Join(want, "\n") || !strings.Contains(export, "node_revoked "+id) {
-			t.Errorf("the audit says\n%s", strings.Join(said, "\n"))
+			t.Errorf("audit entries = %q, want %q with a node_revoked summary", said, want)
 		}
 		if strings.Contains(export, strings.TrimPrefix(c.token, "bkn_op_")) {
-			t.Error("a token is in it")
+			t.Error("audit export contains the operator token")
 		}
 	})
 }

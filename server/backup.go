@@ -13,8 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Backup writes all that a server is to w: database, keys and uploaded files. The
-// server may be running, and goes on. With a passphrase the backup is encrypted.
+// Backup writes the database, keys and uploaded files to w. The server may be
+// running. The backup is encrypted unless passphrase is empty.
 func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m backup.Manifest, err error) {
 	st, cfg, err := join(ctx, cfg)
 	if err != nil {
@@ -25,17 +25,20 @@ func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m 
 	return m, errors.Join(err, st.Close())
 }
 
-// RestoreOptions say how to restore. The zero value is a plain backup into an empty
-// folder.
+// RestoreOptions configures [Restore]. The zero value restores an unencrypted
+// backup into an empty directory.
 type RestoreOptions struct {
 	Passphrase string
-	Replace    bool   // put aside what is there
-	AuditFile  string // a file: an export of the audit as the server had it last
+	Replace    bool   // move existing data aside instead of failing
+	AuditFile  string // path of a recent audit export, used to list changes made since the backup
 }
 
-// Restore makes a data folder, and its database, what a backup holds. It refuses a
-// folder that a server uses, and one that has something in it unless Replace is set:
-// then that is kept aside. A crash leaves the old or the new.
+// Restore restores the data directory and database from the backup in r. It is
+// atomic: a crash leaves either the old state or the new one.
+//
+// It fails if a server is running. It returns [api.Conflict] if data exists and
+// o.Replace is not set, and [api.Invalid] if the backup is corrupt or the
+// passphrase is wrong.
 func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (res backup.RestoreResult, err error) {
 	cfg, err = cfg.withDefaults()
 	if err != nil {
@@ -45,7 +48,7 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (re
 	if path, ours := strings.CutPrefix(cfg.Database, "sqlite:"); !ours {
 		to.Postgres = cfg.Database
 	} else if path != filepath.Join(cfg.DataDir, backup.DatabaseFile) {
-		return res, api.Errorf(api.Invalid, "a SQLite database is restored into the data folder, and not to %s", path)
+		return res, api.Errorf(api.Invalid, "cannot restore to %s: a SQLite database must be in the data directory", path)
 	}
 	if err := durable.EnsurePrivateDir(cfg.DataDir); err != nil {
 		return res, err

@@ -17,16 +17,17 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// passphrase is what the tests encrypt with.
+// passphrase encrypts the test backups.
 const passphrase = "correct horse battery"
 
-// backedUp is a backup of what a data folder belongs to.
+// createBackup returns a backup of the server that cfg describes.
 func backedUp(t *testing.T, cfg Config, passphrase string) []byte {
 	t.Helper()
 	var out bytes.Buffer
@@ -36,9 +37,10 @@ func backedUp(t *testing.T, cfg Config, passphrase string) []byte {
 	return out.Bytes()
 }
 
-// Field case: a copy of a database that is written meanwhile is damaged, or lacks
-// what had been confirmed. Ours opens, and has all that was acknowledged before.
+// A backup taken during concurrent writes must be consistent and contain every
+// write that was acknowledged before it started.
 func TestBackupUnderLoad(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := run(t, Config{})
 	ctx, stop := context.WithCancel(t.Context())
@@ -55,7 +57,7 @@ func TestBackupUnderLoad(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				if n%2 == 0 { // some go while a backup is under way
+				if n%2 == 0 { // delete some files while a backup is running
 					if _, err := c.svc.Files.Delete(t.Context(), api.DeleteFileRequest{ID: stored.ID}); err != nil {
 						t.Error(err)
 					}
@@ -74,7 +76,7 @@ func TestBackupUnderLoad(t *testing.T) {
 		there := contents(t, backedUp(t, c.cfg, ""))
 		for id, want := range before {
 			if there[id] != want {
-				t.Errorf("%s was acknowledged; whether the backup has it: %v, want %v", id, there[id], want)
+				t.Errorf("backup contains %s = %v, want %v", id, there[id], want)
 			}
 		}
 	}
@@ -82,8 +84,8 @@ func TestBackupUnderLoad(t *testing.T) {
 	wg.Wait()
 }
 
-// contents restores a backup, checks it, and lists the ids of its join tokens and of
-// the files that are whole.
+// restoredIDs restores a backup, verifies its files, and returns the IDs of its
+// join tokens and files.
 func contents(t *testing.T, from []byte) map[string]bool {
 	t.Helper()
 	cfg := Config{DataDir: filepath.Join(t.TempDir(), "data")}
@@ -96,7 +98,7 @@ func contents(t *testing.T, from []byte) map[string]bool {
 	}
 	defer st.Close()
 	if f := checkFiles(t.Context(), cfg, st); f.Status != CheckOK {
-		t.Errorf("%+v", f)
+		t.Errorf("checkFiles() = %+v, want ok", f)
 	}
 	all := map[string]bool{}
 	err = st.View(t.Context(), func(tx *store.Tx) error {
@@ -116,38 +118,38 @@ func contents(t *testing.T, from []byte) map[string]bool {
 	return all
 }
 
-// sound wants a check to find nothing.
+// wantHealthy checks that Check reports no problems.
 func sound(t *testing.T, what string, cfg Config) {
 	t.Helper()
 	all, err := Check(t.Context(), cfg)
 	if err != nil || len(all) < 3 {
-		t.Errorf("%s: the check says %v, %v", what, all, err)
+		t.Errorf("%s: Check() = %v, %v; want at least 3 results", what, all, err)
 	}
 	for _, f := range all {
 		if f.Status != CheckOK {
-			t.Errorf("%s: %+v", what, f)
+			t.Errorf("%s: Check() reported %+v, want ok", what, f)
 		}
 	}
 }
 
-// A server outgrows its machine: what was in SQLite goes on in PostgreSQL, and back.
+// Backup and restore migrate a server from SQLite to PostgreSQL and back.
 func TestBackupMovesBetweenDatabases(t *testing.T) {
 	t.Parallel()
 	postgres := storetest.Postgres(t)
 	dir := durabletest.Copy(t, used(t))
 	cfg := Config{DataDir: dir}
-	pin := starts(t, "at first", dir)
+	pin := starts(t, "original", dir)
 	for _, to := range []string{postgres, "", postgres} {
 		from := backedUp(t, cfg, "")
 		next := Config{DataDir: filepath.Join(t.TempDir(), "data"), Database: to, Log: slog.New(slog.DiscardHandler)}
 		_, err := Restore(t.Context(), next, bytes.NewReader(from), RestoreOptions{})
-		if to == postgres && cfg.DataDir != dir { // it has been there before
+		if to == postgres && cfg.DataDir != dir { // the second restore into this database
 			if !errors.Is(err, api.Conflict) {
-				t.Errorf("over a database in use: %v", err)
+				t.Errorf("Restore() into a non-empty database = %v, want conflict", err)
 			}
 			var res backup.RestoreResult
 			if res, err = Restore(t.Context(), next, bytes.NewReader(from), RestoreOptions{Replace: true}); res.PreviousSchema == "" || res.PreviousDir != "" {
-				t.Errorf("put aside: %+v", res)
+				t.Errorf("Restore() = %+v, want a previous schema and no previous directory", res)
 			}
 			defer drop(t, postgres, res.PreviousSchema)
 		}
@@ -160,7 +162,7 @@ func TestBackupMovesBetweenDatabases(t *testing.T) {
 			t.Fatal(err)
 		}
 		if token, err := s.FirstToken(t.Context()); token != "" || err != nil || string(s.Pin())+s.authority.Signer().ID != pin {
-			t.Errorf("it has become another, %v", err)
+			t.Errorf("restored server lost its tokens or keys (error: %v)", err)
 		}
 		s.Close()
 		cfg = next
@@ -182,8 +184,9 @@ func drop(t *testing.T, url, schema string) {
 	}
 }
 
-// What is no whole backup of ours changes nothing, and says in a sentence why.
+// An invalid backup fails with a one-line error and leaves only the lock file.
 func TestRestoreRefuses(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	source := Config{DataDir: used(t), SecretKeyFile: filepath.Join(t.TempDir(), "elsewhere")}
 	if err := os.Rename(filepath.Join(source.DataDir, "secret.key"), source.SecretKeyFile); err != nil {
@@ -200,20 +203,20 @@ func TestRestoreRefuses(t *testing.T) {
 		passphrase string
 		want       string
 	}{
-		"nothing":              {nil, "", "no backup of Beckon"},
-		"text":                 {[]byte("this is something else entirely"), "", "no backup of Beckon"},
-		"another tar.gz":       {gzipped(t, "etc/passwd"), "", `"etc/passwd"`},
-		"one that climbs":      {gzipped(t, "../../keys.json"), "", `"../../keys.json"`},
-		"its beginning":        {plain[:64], "", "damaged or was cut off"},
-		"half":                 {plain[:len(plain)/2], "", "damaged or was cut off"},
-		"all but the end":      {plain[:len(plain)-1], "", "damaged or was cut off"},
-		"more than all":        {append(bytes.Clone(plain), 'x'), "", "damaged or was cut off"},
-		"a bit that turned":    {flipped(plain, len(plain)-6), "", "damaged or was cut off"}, // of the sum: another may copy the same zeros from elsewhere
-		"no passphrase":        {sealed, "", "--passphrase-file"},
-		"a wrong passphrase":   {sealed, "another one of these", "not the one"},
-		"sealed, half":         {sealed[:len(sealed)/2], passphrase, "damaged or was cut off"},
-		"sealed, a bit":        {flipped(sealed, len(sealed)/2), passphrase, "damaged or was cut off"},
-		"plain where it isn't": {plain, passphrase, "anybody may have written it"},
+		"empty":                  {nil, "", "no backup of Beckon"},
+		"text":                   {[]byte("this is something else entirely"), "", "no backup of Beckon"},
+		"unrelated archive":      {gzipped(t, "etc/passwd"), "", `"etc/passwd"`},
+		"path traversal":         {gzipped(t, "../../keys.json"), "", `"../../keys.json"`},
+		"header only":            {plain[:64], "", "damaged or was cut off"},
+		"truncated":              {plain[:len(plain)/2], "", "damaged or was cut off"},
+		"last byte missing":      {plain[:len(plain)-1], "", "damaged or was cut off"},
+		"trailing data":          {append(bytes.Clone(plain), 'x'), "", "damaged or was cut off"},
+		"flipped checksum bit":   {flipped(plain, len(plain)-6), "", "damaged or was cut off"}, // a flip in the compressed data might not change the output
+		"no passphrase":          {sealed, "", "--passphrase-file"},
+		"wrong passphrase":       {sealed, "another one of these", "not the one"},
+		"encrypted, truncated":   {sealed[:len(sealed)/2], passphrase, "damaged or was cut off"},
+		"encrypted, flipped bit": {flipped(sealed, len(sealed)/2), passphrase, "damaged or was cut off"},
+		"unexpected plaintext":   {plain, passphrase, "anybody may have written it"},
 	} {
 		cfg := Config{DataDir: filepath.Join(t.TempDir(), "data")}
 		_, err := Restore(t.Context(), cfg, bytes.NewReader(c.from), RestoreOptions{Passphrase: c.passphrase})
@@ -221,19 +224,18 @@ func TestRestoreRefuses(t *testing.T) {
 			t.Errorf("%s: want %q, got %v", name, c.want, err)
 		}
 		if left := durabletest.Files(t, cfg.DataDir); len(left) != 1 {
-			t.Errorf("%s: it left %v", name, maps.Keys(left))
+			t.Errorf("%s: data directory contains %v, want only the lock file", name, maps.Keys(left))
 		}
 	}
 	whole := Config{DataDir: filepath.Join(t.TempDir(), "data")}
 	if _, err := Restore(t.Context(), whole, bytes.NewReader(sealed), RestoreOptions{Passphrase: passphrase}); err != nil {
-		t.Errorf("with the right one: %v", err)
+		t.Errorf("Restore() with the correct passphrase = %v", err)
 	}
-	sound(t, "with the right one", whole) // the key of the secrets has come along
+	sound(t, "correct passphrase", whole) // shows that the backup included the external secret key
 }
 
-// A backup of a newer version is refused before anything is touched; where there is no
-// room for one, nothing is.
 func TestRestoreCannot(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	dir := used(t)
 	old := backedUp(t, Config{DataDir: dir}, "")
@@ -254,18 +256,18 @@ func TestRestoreCannot(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, &newer, RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "run the newer version") {
-		t.Errorf("of a newer version: %v", err)
+		t.Errorf("Restore() of a newer schema = %v, want a version error", err)
 	}
 	small := durabletest.SmallDisk(t, 256<<10)
 	if _, err := Restore(t.Context(), Config{DataDir: small}, bytes.NewReader(old), RestoreOptions{}); !errors.Is(err, api.StorageFull) {
-		t.Errorf("without room: %v", err)
+		t.Errorf("Restore() on a full disk = %v, want storage_full", err)
 	}
 	if left := durabletest.Files(t, small); len(left) != 1 {
-		t.Errorf("without room it left %v", maps.Keys(left))
+		t.Errorf("data directory contains %v, want only the lock file", maps.Keys(left))
 	}
 }
 
-// gzipped is an archive with one file.
+// tarGzip returns a tar.gz archive that contains one file.
 func gzipped(t *testing.T, name string) []byte {
 	t.Helper()
 	var out bytes.Buffer
@@ -281,8 +283,8 @@ func gzipped(t *testing.T, name string) []byte {
 	return out.Bytes()
 }
 
-// Field case: an old log was left beside the database that came from the backup. All
-// that was there goes aside, as it is, and nothing of it is mixed in.
+// Replace moves all existing data aside unchanged. In particular, a stale
+// write-ahead log must not be applied to the restored database.
 func TestRestoreReplaces(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
@@ -291,32 +293,32 @@ func TestRestoreReplaces(t *testing.T) {
 	}
 	backup := backedUp(t, c.cfg, "")
 	if _, err := Restore(t.Context(), c.cfg, bytes.NewReader(backup), RestoreOptions{Replace: true}); err == nil || !strings.Contains(err.Error(), "another server") {
-		t.Errorf("while it runs: %v", err)
+		t.Errorf("Restore() while the server is running = %v, want a lock error", err)
 	}
 	var later api.CreatedJoinToken
 	c.operate("POST", "/api/v1/join-tokens", `{}`).into(t, 201, &later)
-	killed := Config{DataDir: durabletest.Copy(t, c.cfg.DataDir)} // with the log of a server that was killed
+	killed := Config{DataDir: durabletest.Copy(t, c.cfg.DataDir)} // includes the write-ahead log, as after a crash
 	before := durabletest.Files(t, killed.DataDir)
 	if before["beckon.db-wal"] == "" {
-		t.Fatal("there is no log")
+		t.Fatal("copy has no write-ahead log")
 	}
 	if _, err := Restore(t.Context(), killed, bytes.NewReader(backup), RestoreOptions{}); !errors.Is(err, api.Conflict) || !strings.Contains(err.Error(), "--replace") {
-		t.Errorf("over what is there: %v", err)
+		t.Errorf("Restore() over existing data = %v, want a conflict that suggests --replace", err)
 	}
 	res, err := Restore(t.Context(), killed, bytes.NewReader(backup), RestoreOptions{Replace: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	aside := durabletest.Files(t, res.PreviousDir)
-	for _, name := range []string{"lock", "beckon.db", "beckon.db-wal", "beckon.db-shm"} { // it was asked what came after the backup
+	for _, name := range []string{"lock", "beckon.db", "beckon.db-wal", "beckon.db-shm"} { // Restore opens these to find lost changes
 		delete(before, name)
 		delete(aside, name)
 	}
 	if !maps.Equal(aside, before) {
-		t.Errorf("aside are %d files of %d, or others", len(aside), len(before))
+		t.Errorf("previous directory differs from the original: got %d files, want %d", len(aside), len(before))
 	}
 	if len(res.AccessChanges) != 1 || res.AccessChanges[0].Operation != "POST /api/v1/join-tokens" || !strings.Contains(res.AccessChanges[0].Summary, later.ID) || res.IncompleteReason != "" || res.Keys != "" {
-		t.Errorf("to be done again is %+v", res.LostChanges)
+		t.Errorf("lost changes = %+v, want only the later join token", res.LostChanges)
 	}
 	sound(t, "restored", killed)
 	if st, _, err := join(t.Context(), killed); err != nil {
@@ -327,14 +329,14 @@ func TestRestoreReplaces(t *testing.T) {
 			return tx.QueryRow(`SELECT COUNT(*) FROM join_tokens WHERE id = $1`, later.ID).Scan(&n)
 		})
 		if n != 0 || errors.Join(err, st.Close()) != nil {
-			t.Errorf("it has what came after the backup: %d, %v", n, err)
+			t.Errorf("tokens created after the backup = %d, %v; want 0", n, err)
 		}
 	}
 	starts(t, "restored", killed.DataDir)
 }
 
-// On a new machine an export of the audit says what to do again, and whether it can be
-// believed.
+// On a new machine, Restore uses an audit export to list the changes to
+// reapply, and reports if that list may be incomplete.
 func TestRestoreWithAnAudit(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
@@ -351,9 +353,9 @@ func TestRestoreWithAnAudit(t *testing.T) {
 		redo  int
 		doubt string
 	}{
-		"as it is":     {export.String(), 1, ""},
-		"edited":       {strings.Replace(export.String(), "node_revoked", "node_praised", 1), 1, "somebody has changed"},
-		"another file": {"{}", 0, "no export of the audit"},
+		"unmodified":    {export.String(), 1, ""},
+		"edited":        {strings.Replace(export.String(), "node_revoked", "node_praised", 1), 1, "somebody has changed"},
+		"not an export": {"{}", 0, "no export of the audit"},
 	} {
 		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)
@@ -363,19 +365,18 @@ func TestRestoreWithAnAudit(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(res.AccessChanges) != c.redo || !strings.Contains(res.IncompleteReason, c.doubt) || (res.IncompleteReason == "") != (c.doubt == "") {
-			t.Errorf("%s: %+v", what, res.LostChanges)
+			t.Errorf("%s: lost changes = %+v, want %d with reason %q", what, res.LostChanges, c.redo, c.doubt)
 		}
 		if c.redo > 0 && (res.AccessChanges[0].Target != "web-1" || !strings.Contains(res.AccessChanges[0].Summary, id)) {
-			t.Errorf("%s: to be done again is %+v", what, res.AccessChanges[0])
+			t.Errorf("%s: lost change = %+v, want the revocation of web-1", what, res.AccessChanges[0])
 		}
 	}
 	res, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(backup), RestoreOptions{})
 	if err != nil || res.IncompleteReason == "" {
-		t.Errorf("without one nothing is in doubt: %+v, %v", res.LostChanges, err)
+		t.Errorf("Restore() without an export = %+v, %v; want the list marked incomplete", res.LostChanges, err)
 	}
 }
 
-// What a check finds is said part by part, with what to do.
 func TestCheckFinds(t *testing.T) {
 	t.Parallel()
 	whole := used(t)
@@ -394,15 +395,15 @@ func TestCheckFinds(t *testing.T) {
 			for _, f := range all {
 				found = found || f.Component == c.part && f.Status == c.want && f.Detail != ""
 				if f.Component != c.part && f.Status != CheckOK {
-					t.Errorf("%s %s: %+v", name, damage, f)
+					t.Errorf("%s %s: unaffected component reported %+v", name, damage, f)
 				}
 			}
 			if !found || err != nil {
-				t.Errorf("%s %s: it finds %+v, %v", name, damage, all, err)
+				t.Errorf("%s %s: Check() = %+v, %v; want %s for %s", name, damage, all, err, c.want, c.part)
 			}
 		}
 	}
 	if all, err := Check(t.Context(), Config{DataDir: t.TempDir()}); err != nil || len(all) == 0 || all[0].Status != CheckFailure {
-		t.Errorf("no server at all: %+v, %v", all, err)
+		t.Errorf("Check() of an empty directory = %+v, %v; want a failure", all, err)
 	}
 }

@@ -17,29 +17,30 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// CheckStatus is how a part of a server is.
+// CheckStatus is the outcome of checking one component.
 type CheckStatus string
 
-// The verdicts. With a warning the server works; what failed keeps it from that, or
-// will.
+// Check outcomes. The server still works after a warning, but not after a
+// failure.
 const (
 	CheckOK      CheckStatus = "ok"
 	CheckWarning CheckStatus = "warning"
 	CheckFailure CheckStatus = "failure"
 )
 
-// CheckResult is what Check says of one part of a server.
+// CheckResult reports the state of one component: keys, database, secrets,
+// files or audit.
 type CheckResult struct {
 	Component string      `json:"component"`
 	Status    CheckStatus `json:"status"`
-	Detail    string      `json:"detail"` // what was found, and what to do where that is not right
+	Detail    string      `json:"detail"` // includes a remedy unless the status is ok
 }
 
 func failed(part string, err error) CheckResult { return CheckResult{part, CheckFailure, err.Error()} }
 
-// Check reads all that a server keeps, and says of each part how it is. It changes
-// nothing, and the server may be running. The error is that of a cfg which no server
-// can have.
+// Check verifies the integrity of the server's stored data. It is read-only,
+// and the server may be running. Problems are reported in the results; an error
+// means that cfg is invalid.
 func Check(ctx context.Context, cfg Config) (all []CheckResult, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return nil, err
@@ -48,7 +49,8 @@ func Check(ctx context.Context, cfg Config) (all []CheckResult, err error) {
 	if keysErr != nil {
 		all = append(all, failed("keys", keysErr))
 	} else {
-		all = append(all, CheckResult{"keys", CheckOK, fmt.Sprintf("they belong together; the CA is good until %s", authority.CAs()[0].NotAfter.Format("2006-01-02"))})
+		expiry := authority.CAs()[0].NotAfter.Format("2006-01-02")
+		all = append(all, CheckResult{"keys", CheckOK, "keys match their certificates; CA expires " + expiry})
 	}
 	st, cfg, err := join(ctx, cfg)
 	if err != nil {
@@ -58,7 +60,7 @@ func Check(ctx context.Context, cfg Config) (all []CheckResult, err error) {
 	if err := st.Check(ctx); err != nil {
 		return append(all, failed("database", fmt.Errorf("%w: restore a backup", err))), nil
 	}
-	all = append(all, CheckResult{"database", CheckOK, "all of it can be read, and it is of this version"})
+	all = append(all, CheckResult{"database", CheckOK, "integrity check passed; schema is current"})
 	all = append(all, checkSecrets(ctx, cfg, st), checkFiles(ctx, cfg, st))
 	if keysErr == nil {
 		all = append(all, checkAudit(ctx, cfg, st, authority))
@@ -66,16 +68,16 @@ func Check(ctx context.Context, cfg Config) (all []CheckResult, err error) {
 	return all, nil
 }
 
-// checkAudit looks for entries that somebody has touched.
+// checkAudit checks the audit log for tampering.
 func checkAudit(ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority) CheckResult {
 	report, err := lookThrough(ctx, cfg, st, authority)
 	switch {
 	case err != nil:
 		return failed("audit", err)
 	case len(report.Problems) > 0:
-		return CheckResult{"audit", CheckWarning, fmt.Sprintf("it is not as it was written; `beckon audit verify` says all there is: %s", report.Problems[0])}
+		return CheckResult{"audit", CheckWarning, fmt.Sprintf("verification failed (run `beckon audit verify` for details): %s", report.Problems[0])}
 	}
-	return CheckResult{"audit", CheckOK, fmt.Sprintf("%d entries, each as it was written", report.Entries)}
+	return CheckResult{"audit", CheckOK, fmt.Sprintf("%d entries verified", report.Entries)}
 }
 
 func lookThrough(ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority) (report seal.AuditReport, err error) {
@@ -86,12 +88,12 @@ func lookThrough(ctx context.Context, cfg Config, st *store.Store, authority *pk
 	export, to := io.Pipe()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer export.Close() // which ends the export
+	defer export.Close() // stops the export goroutine
 	wg.Go(func() { to.CloseWithError(log.Export(ctx, to)) })
 	return seal.VerifyAudit(export, authority.Pin())
 }
 
-// checkSecrets opens every value.
+// checkSecrets checks that every secret value can be decrypted.
 func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult {
 	values := 0
 	err := st.View(ctx, func(tx *store.Tx) (err error) {
@@ -101,17 +103,17 @@ func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult 
 	if err != nil {
 		return failed("secrets", err)
 	}
-	return CheckResult{"secrets", CheckOK, fmt.Sprintf("%d values, which their key opens", values)}
+	return CheckResult{"secrets", CheckOK, fmt.Sprintf("%d values decrypted", values)}
 }
 
-// checkFiles reads the archives that operators have uploaded.
+// checkFiles verifies the checksums of uploaded archives.
 func checkFiles(ctx context.Context, cfg Config, st *store.Store) CheckResult {
 	whole, damaged, err := backup.Source{Store: st, Dir: cfg.DataDir}.VerifyUploads(ctx)
 	switch {
 	case err != nil:
 		return failed("files", err)
 	case len(damaged) > 0:
-		return CheckResult{"files", CheckWarning, fmt.Sprintf("%d of %d are damaged: upload the same archives again, which mends them: %v", len(damaged), whole+len(damaged), damaged)}
+		return CheckResult{"files", CheckWarning, fmt.Sprintf("%d of %d uploads are corrupt; upload the same archives again to repair them: %v", len(damaged), whole+len(damaged), damaged)}
 	}
-	return CheckResult{"files", CheckOK, fmt.Sprintf("%d uploaded, each as it was", whole)}
+	return CheckResult{"files", CheckOK, fmt.Sprintf("%d uploads verified", whole)}
 }

@@ -13,48 +13,66 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/backup"
 )
 
-// Config is what a server is made of. The zero value of each field but Data
-// is usable.
+// Config configures a [Server]. Only DataDir is required.
 type Config struct {
-	DataDir  string // folder of all that must not be lost
-	Database string // "postgres://…"; else one SQLite file in Data
-	// SecretKeyFile holds the key of the secrets in the database; else a file in Data.
+	// DataDir is the directory that holds the server's persistent state.
+	DataDir string
+	// Database is a "postgres://" URL. The default is a SQLite file in DataDir.
+	Database string
+	// SecretKeyFile is the path of the key that encrypts secrets in the
+	// database. The default is a file in DataDir.
 	SecretKeyFile string
-	AgentURL      string // https://host:port of the agent listener, as nodes reach it
-	TLSNames      []string
-	Version       string
-	// AllowSigned lets every node sign its requests instead of showing its
-	// certificate, which a proxy that opens TLS keeps back.
+
+	// AgentURL is the URL at which nodes reach the agent API. The default is
+	// https://localhost:8443.
+	AgentURL string
+	// TLSNames are extra host names and IP addresses for the server certificate.
+	TLSNames []string
+	// AllowSigned lets every node authenticate by signing its requests, for
+	// networks where a TLS-intercepting proxy drops client certificates.
 	AllowSigned bool
-	// TrustedProxies are the addresses of reverse proxies that say for whom they call.
+	// TrustedProxies are the reverse proxies whose X-Forwarded-For and PROXY
+	// protocol headers are trusted.
 	TrustedProxies []netip.Prefix
-	OTLPEndpoint   string // URL of an OTLP endpoint that takes traces, as http://localhost:4318; "" for none
-	// How much is kept of ended commands, ended deployments and events: for how many
-	// days, 90 unless said, and at most how many of each, a million unless said.
-	RetentionDays, RetentionRows int
-	Protocol                     api.ProtocolRange
-	Intervals                    Intervals
-	Clock                        func() time.Time // every stored, signed, compared or shown time
-	Log                          *slog.Logger
-	// AgentMiddleware stands before each call of an agent, and may answer in the server's place:
-	// package conformance is so what an agent has to live through. Nil for nobody.
+	// OTLPEndpoint is the base URL of an OTLP/HTTP collector, such as
+	// http://localhost:4318. If it is empty, traces are not exported.
+	OTLPEndpoint string
+
+	// RetentionDays is how long finished commands, finished deployments and
+	// events are retained. The default is 90.
+	RetentionDays int
+	// RetentionRows limits how many of each are retained. The default is 1,000,000.
+	RetentionRows int
+
+	Version   string            // reported in status, metrics and backups
+	Protocol  api.ProtocolRange // default: api.Supported
+	Intervals Intervals
+	Clock     func() time.Time // source of all timestamps; default: time.Now
+	Log       *slog.Logger     // default: slog.Default()
+
+	// AgentMiddleware, if set, wraps the agent API. The conformance checks use
+	// it to record requests and inject faults.
 	AgentMiddleware func(http.Handler) http.Handler
 }
 
-// Intervals is how often things are done.
+// Intervals configures periodic work. A zero field selects the default.
 type Intervals struct {
-	Heartbeat    time.Duration // what agents are told
-	Flush        time.Duration // of heartbeats into the database
-	Sweep        time.Duration // for silent nodes and expired commands
-	StreamMaxAge time.Duration // at most, until a node opens its stream anew
+	Heartbeat    time.Duration // between an agent's heartbeats
+	Flush        time.Duration // between writes of buffered heartbeats to the database
+	Sweep        time.Duration // between checks for offline nodes and expired commands
+	StreamMaxAge time.Duration // before an agent must reopen its event stream
 }
 
-// defaultIntervals is the pace of a server in service.
-var defaultIntervals = Intervals{Heartbeat: api.HeartbeatInterval, Flush: 2 * time.Second, Sweep: 5 * time.Second, StreamMaxAge: 5 * time.Minute}
+var defaultIntervals = Intervals{
+	Heartbeat:    api.HeartbeatInterval,
+	Flush:        2 * time.Second,
+	Sweep:        5 * time.Second,
+	StreamMaxAge: 5 * time.Minute,
+}
 
 func (c Config) withDefaults() (Config, error) {
 	if c.DataDir == "" {
-		return c, fmt.Errorf("the server needs a data folder")
+		return c, fmt.Errorf("a data directory is required")
 	}
 	c.Database = cmp.Or(c.Database, "sqlite:"+filepath.Join(c.DataDir, backup.DatabaseFile))
 	c.SecretKeyFile = cmp.Or(c.SecretKeyFile, filepath.Join(c.DataDir, backup.SecretKeyFile))

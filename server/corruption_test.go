@@ -24,9 +24,9 @@ const (
 	archiveFile = "files/9e691d5adacf0e102f203100842ffaba4e2a7dfe3dbd536827d3c0db8c7e88f1"
 )
 
-// kept is every file that a used server leaves in its folder, and what is said
-// when its content is damaged; one of which nothing is said is made anew, or
-// mended by a repeat of what made it.
+// corruptionErrors maps each file in the data directory to the startup error
+// expected when it is corrupt. An empty string means that the server starts,
+// and the file is regenerated or repaired by uploading it again.
 var kept = map[string]string{
 	"keys.json":  "restore it from a backup",
 	"secret.key": "restore it from a backup",
@@ -38,10 +38,11 @@ var kept = map[string]string{
 	archiveFile:  "",
 }
 
-// unless are the exceptions.
+// extraErrors lists the expected errors for specific "file corruption" pairs.
 var unless = map[string]string{"lock a folder": "move that away"}
 
-// used is the folder of a server that has been in use and has ended.
+// populatedDataDir returns the data directory of a stopped server that has a
+// token, an upload and a secret.
 func used(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "data")
@@ -59,17 +60,18 @@ func used(t *testing.T) string {
 	return dir
 }
 
-// Field case: power was lost, a disk is bad, or somebody helped. A server goes
-// on as who it was, or says in a sentence what is wrong and changes nothing; and
-// it goes on when the file is back.
+// With any file corrupted, the server either starts with its identity intact,
+// or fails with a one-line error, changes nothing, and starts once the file is
+// restored.
 func TestDamagedFolder(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	whole := used(t)
 	pin := starts(t, "undamaged", durabletest.Copy(t, whole))
 	for name := range durabletest.Files(t, whole) {
 		refusal, known := kept[name]
 		if !known {
-			t.Errorf("nobody has said what becomes of a damaged %s", name)
+			t.Errorf("corruptionErrors has no entry for %s", name)
 		}
 		for damage, do := range durabletest.Corruptions {
 			what := name + " " + damage
@@ -77,7 +79,7 @@ func TestDamagedFolder(t *testing.T) {
 			path := filepath.Join(dir, name)
 			do(t, path)
 			said := refusal
-			if damage == "world-writable" || damage == "wrong owner" { // the folder is still closed to them
+			if damage == "world-writable" || damage == "wrong owner" { // harmless, because the directory is still private
 				said = ""
 			}
 			if said += unless[what]; said != "" {
@@ -87,57 +89,57 @@ func TestDamagedFolder(t *testing.T) {
 				}
 			}
 			if now := starts(t, what, dir); now != pin {
-				t.Errorf("%s: the server has become another", what)
+				t.Errorf("%s: server identity changed", what)
 			}
 			if info, err := os.Stat(path); err != nil || (name == "keys.json" || name == "server.pem" || name == "secret.key") && info.Mode() != 0o600 {
-				t.Errorf("%s: afterwards it is %v, %v", what, info, err)
+				t.Errorf("%s: Stat() = %v, %v; want the file to exist, with mode 0600 for keys", what, info, err)
 			}
 		}
 	}
 }
 
-// starts starts the server of a folder that has been in use, and says who it is.
+// wantStarts checks that a server starts from a populated data directory. It
+// returns the server's identity: its CA pin and signing key ID.
 func starts(t *testing.T, what, dir string) (pin string) {
 	t.Helper()
 	s, err := New(t.Context(), Config{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
-		t.Errorf("%s: it does not start: %v", what, err)
+		t.Errorf("%s: New() = %v", what, err)
 		return ""
 	}
 	defer s.Close()
 	if token, err := s.FirstToken(t.Context()); token != "" || err != nil {
-		t.Errorf("%s: it has forgotten its operators: %v", what, err)
+		t.Errorf("%s: operator tokens were lost (error: %v)", what, err)
 	}
 	again, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), "")
 	if text, readErr := os.ReadFile(filepath.Join(dir, archiveFile)); again.Created || string(text) != archive || errors.Join(err, readErr) != nil {
-		t.Errorf("%s: sent again, the archive is %+v, %q, %v", what, again, text, errors.Join(err, readErr))
+		t.Errorf("%s: repeated upload = %+v, %q, %v; want the existing file intact", what, again, text, errors.Join(err, readErr))
 	}
 	return string(s.Pin()) + s.authority.Signer().ID
 }
 
-// refuses wants a sentence about path that has some words, and nothing changed.
+// wantStartError checks that New leaves dir unchanged and fails with a one-line
+// error that contains path and want.
 func refuses(t *testing.T, what, dir, path, words string) {
 	t.Helper()
 	before := durabletest.Files(t, dir)
 	s, err := New(t.Context(), Config{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
 	if err == nil {
 		s.Close()
-		t.Errorf("%s: it starts all the same", what)
+		t.Errorf("%s: New() succeeded, want an error", what)
 		return
 	}
 	if text := err.Error(); !strings.Contains(text, path) || !strings.Contains(text, words) || strings.Contains(text, "\n") {
-		t.Errorf("%s: it says %q", what, text)
+		t.Errorf("%s: New() = %q, want one line containing %q and %q", what, text, path, words)
 	}
 	after := durabletest.Files(t, dir)
-	delete(before, "lock") // it says who had it last
+	delete(before, "lock") // records its last holder
 	delete(after, "lock")
 	if !maps.Equal(before, after) {
-		t.Errorf("%s: it has changed the folder", what)
+		t.Errorf("%s: New() modified the data directory", what)
 	}
 }
 
-// What was lost as a whole is missed, too: neither half is begun anew beside the
-// other.
 func TestLostHalf(t *testing.T) {
 	t.Parallel()
 	whole := used(t)
@@ -148,7 +150,7 @@ func TestLostHalf(t *testing.T) {
 	}
 	refuses(t, "no database", dir, database, "is missing: restore it from a backup")
 	if _, err := MintToken(t.Context(), Config{DataDir: dir}); err == nil || !strings.Contains(err.Error(), "is missing") {
-		t.Errorf("a token for no database: %v", err)
+		t.Errorf("MintToken() = %v, want a missing database error", err)
 	}
 
 	dir = durabletest.Copy(t, whole)
@@ -164,10 +166,9 @@ func TestLostHalf(t *testing.T) {
 	if err := os.Remove(key); err != nil {
 		t.Fatal(err)
 	}
-	refuses(t, "no key of the secrets", dir, key, "it is missing: restore it from a backup")
+	refuses(t, "no secret key", dir, key, "it is missing: restore it from a backup")
 }
 
-// What died half-written goes with the next start.
 func TestLeftovers(t *testing.T) {
 	t.Parallel()
 	dir := durabletest.Copy(t, used(t))
@@ -180,16 +181,17 @@ func TestLeftovers(t *testing.T) {
 	starts(t, "leftovers", dir)
 	for _, name := range left {
 		if _, err := os.Stat(filepath.Join(dir, name)); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%s is still there: %v", name, err)
+			t.Errorf("Stat(%s) = %v, want it not to exist", name, err)
 		}
 	}
 }
 
-// humble names the folder that TestFilesOfAnotherUser starts a server in.
-const humble = "BECKON_TEST_HUMBLE"
+// unprivilegedDirEnv passes the data directory to the child process of the test
+// below.
+const humble = "BECKON_TEST_UNPRIVILEGED_DIR"
 
-// A server that is not root may not read what root has put back: it says whose
-// the file has to be. The test starts itself as another user.
+// If root restores a file, an unprivileged server cannot read it. The error
+// must say how to fix the ownership. The test reruns itself as another user.
 func TestFilesOfAnotherUser(t *testing.T) {
 	const nobody = 65534
 	if dir := os.Getenv(humble); dir != "" {
@@ -197,15 +199,16 @@ func TestFilesOfAnotherUser(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := New(t.Context(), Config{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
-		fmt.Println("it says", err)
+		fmt.Println("New:", err)
 		return
 	}
+	testenv.Integration(t)
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		testenv.Missing(t, "to give files away needs root: run the tests with sudo")
+		testenv.Missing(t, "changing file ownership requires root: run the tests with sudo")
 	}
 	whole := used(t)
-	if err := os.Chmod(filepath.Dir(filepath.Dir(whole)), 0o711); err != nil { // the test's own
+	if err := os.Chmod(filepath.Dir(filepath.Dir(whole)), 0o711); err != nil { // the test's temporary root
 		t.Fatal(err)
 	}
 	for _, name := range []string{"keys.json", "beckon.db", "secret.key"} {
@@ -219,12 +222,12 @@ func TestFilesOfAnotherUser(t *testing.T) {
 		if err := errors.Join(os.Chown(path, 0, 0), os.Chmod(path, 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFilesOfAnotherUser$")
+		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestUnreadableFileErrorSuggestsChown$")
 		child.Env = append(os.Environ(), humble+"="+dir)
 		out, err := child.CombinedOutput()
 		said, _, _ := strings.Cut(string(out), "\n")
 		if err != nil || !strings.Contains(said, path) || !strings.Contains(said, "permission denied") || !strings.Contains(said, "give it to the user that the server runs as") {
-			t.Errorf("%s: it says %q, %v", name, out, err)
+			t.Errorf("%s: output = %q, %v; want a permission error with the path and a remedy", name, out, err)
 		}
 	}
 }

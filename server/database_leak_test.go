@@ -12,18 +12,18 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// Who has read the database can neither call as an operator, nor join, nor speak
-// as a node or as the server, and knows no secret: neither one of now nor one
-// of before.
+// A stolen database reveals no tokens, no private keys, and no current or past
+// secret values.
 func TestStolenDatabase(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
 	id, _ := c.join("web-1")
 	var unused api.CreatedJoinToken
 	c.operate("POST", "/api/v1/join-tokens", `{"name": "web-2"}`).into(t, 201, &unused)
-	const old, current, taken = "canary-of-before", "canary-of-now", "canary-taken-away"
+	const old, current, taken = "canary-old", "canary-current", "canary-deleted"
 	first, second := `{"values": {"PASSWORD": "`+old+`", "PIN": "`+taken+`"}}`, `{"values": {"PASSWORD": "`+current+`"}, "unset": ["PIN"]}`
 	c.named("k1", "POST", "/api/v1/secrets/db", first).into(t, 201, &api.Secret{})
 	c.named("k2", "POST", "/api/v1/secrets/db", second).into(t, 200, &api.Secret{})
@@ -40,12 +40,12 @@ func TestStolenDatabase(t *testing.T) {
 		all = append(all, text...)
 	}
 	if !bytes.Contains(all, []byte(id)) || !bytes.Contains(all, []byte(unused.ID)) {
-		t.Fatal("this is not what the server has stored")
+		t.Fatal("database files do not contain the test data")
 	}
 	for what, secret := range map[string]string{
 		"the operator's token": strings.TrimPrefix(c.token, "bkn_op_"), "an unused join token": strings.TrimPrefix(unused.Token, "bkn_join_"),
-		"a private key": "PRIVATE KEY", "a secret of before": old, "a secret": current, "a secret that was taken away": taken,
-		// From this one could guess the rest of a short secret.
+		"a private key": "PRIVATE KEY", "an old secret": old, "a current secret": current, "a deleted secret": taken,
+		// A plain hash would allow brute-forcing a short secret.
 		"the hash of a request with a secret": hashOf("POST /api/v1/secrets/db\n" + second),
 	} {
 		if bytes.Contains(all, []byte(secret)) || bytes.Contains(all, []byte(base64.StdEncoding.EncodeToString([]byte(secret)))) {
@@ -54,9 +54,10 @@ func TestStolenDatabase(t *testing.T) {
 	}
 }
 
-// Who has a backup is the server, unless it is encrypted: then he has
-// nothing.
+// An unencrypted backup is enough to impersonate the server. An encrypted one
+// reveals nothing.
 func TestStolenBackup(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := run(t, Config{})
 	id, _ := c.join("web-1")
@@ -71,17 +72,17 @@ func TestStolenBackup(t *testing.T) {
 	}
 	defer thief.Close()
 	if thief.Pin() != c.Pin() || thief.authority.Signer().ID != c.authority.Signer().ID {
-		t.Error("a plain backup makes no server")
+		t.Error("server restored from an unencrypted backup has a different identity")
 	}
 	for what, secret := range map[string]string{
-		"a node": id, "a key": "PRIVATE KEY", "a name of a part": "keys.json", "a name of the database": "beckon.db",
+		"a node ID": id, "a key": "PRIVATE KEY", "the key file name": "keys.json", "the database file name": "beckon.db",
 	} {
 		if bytes.Contains(sealed, []byte(secret)) {
-			t.Errorf("%s is in the encrypted one", what)
+			t.Errorf("encrypted backup contains %s", what)
 		}
 	}
 	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(sealed), RestoreOptions{}); !errors.Is(err, api.Invalid) {
-		t.Errorf("without its passphrase: %v", err)
+		t.Errorf("Restore() without a passphrase = %v, want invalid", err)
 	}
 }
 
@@ -90,8 +91,8 @@ func hashOf(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// No answer quotes a secret: not the one to who has sent it, and not the one to who
-// has made a mistake with it.
+// No response echoes a secret value, not even the error for a malformed
+// request.
 func TestSecretsAreNotQuoted(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
@@ -99,20 +100,21 @@ func TestSecretsAreNotQuoted(t *testing.T) {
 	quiet := func(what string, r reply, status int) {
 		t.Helper()
 		if r.StatusCode != status || bytes.Contains(r.body, []byte(canary)) || bytes.Contains(r.body, []byte("7731")) {
-			t.Errorf("%s: %d %s", what, r.StatusCode, r.body)
+			t.Errorf("%s: got %d %s, want %d without the secret", what, r.StatusCode, r.body, status)
 		}
 	}
 	quiet("stored", c.named("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
-	quiet("told again", c.named("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
+	quiet("replayed", c.named("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
 	for what, body := range map[string]string{
-		"a NUL":            `{"values": {"A": "\u0000` + canary + `"}}`,
-		"a number":         `{"values": {"A": 7731}}`,
-		"a list":           `{"values": {"A": ["` + canary + `"]}}`,
-		"half a body":      `{"values": {"A": "` + canary,
-		"text":             canary,
-		"something behind": `{"values": {"A": "1"}} "` + canary + `"`,
-		"an odd name":      `{"values": {"A B": "` + canary + `"}}`,
-		"too long":         `{"values": {"A": "` + canary + strings.Repeat("x", api.MaxSecretValueBytes) + `"}}`,
+		"a NUL":             `{"values": {"A": "\u0000` + canary + `"}}`,
+		"a number":          `{"values": {"A": 7731}}`,
+		"a list":            `{"values": {"A": ["` + canary + `"]}}`,
+		"a truncated body":  `{"values": {"A": "` + canary,
+		"text":              canary,
+		"trailing data":     `{"values": {"A": "1"}} "` + canary + `"`,
+		"an invalid name":   `{"values": {"A B": "` + canary + `"}}`,
+		"an invalid escape": `{"values": {"A": "\ud800\u7731"}}`,
+		"too long":          `{"values": {"A": "` + canary + strings.Repeat("x", api.MaxSecretValueBytes) + `"}}`,
 	} {
 		quiet(what, c.operate("POST", "/api/v1/secrets/db", body), 400)
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/contract"
 )
 
-// upload puts a file over the wire.
+// upload uploads a file through the operator API.
 func (c *control) upload(body string, header http.Header) reply {
 	c.t.Helper()
 	all := http.Header{"Authorization": {"Bearer " + c.token}, "Content-Type": {"application/gzip"}}
@@ -36,7 +36,7 @@ func TestUpload(t *testing.T) {
 	c.upload("content", digest("sha-512=:AAAA:, "+api.Digest(sum[:]))).into(t, 201, &first)
 	c.upload("content", nil).into(t, 200, &again)
 	if first != again || first.SHA256 != hex.EncodeToString(sum[:]) || first.SizeBytes != 7 {
-		t.Errorf("stored %+v and %+v", first, again)
+		t.Errorf("uploads = %+v and %+v, want the same 7-byte file", first, again)
 	}
 	for value, word := range map[string]string{
 		"sha-256=:AAAA:": "32 bytes", "sha-256=" + hex.EncodeToString(sum[:]): "32 bytes", api.Digest(make([]byte, 32)): "not what was sent",
@@ -44,28 +44,28 @@ func TestUpload(t *testing.T) {
 		got := c.upload("content", digest(value))
 		got.refused(t, value, api.Invalid)
 		if !strings.Contains(string(got.body), word) {
-			t.Errorf("%s: %s", value, got.body)
+			t.Errorf("Content-Digest %s: got %s, want an error containing %q", value, got.body, word)
 		}
 	}
 	c.upload("", nil).refused(t, "an empty body", api.Invalid)
 	c.upload("x", http.Header{"Content-Encoding": {"gzip"}}).refused(t, "an encoded body", api.Invalid)
-	c.upload("x", http.Header{"Content-Range": {"bytes 0-0/2"}}).refused(t, "a part", api.Invalid)
-	c.operate("PUT", "/api/v1/files?name=x", "x").refused(t, "a parameter", api.Invalid)
-	c.operate("PUT", "/api/v1/apps/web", `{"archive": {"file_id": "file_1"}, "command": ["x"], "node": "n"}`).refused(t, "an app of no file", api.NotFound)
+	c.upload("x", http.Header{"Content-Range": {"bytes 0-0/2"}}).refused(t, "a partial upload", api.Invalid)
+	c.operate("PUT", "/api/v1/files?name=x", "x").refused(t, "an unknown parameter", api.Invalid)
+	c.operate("PUT", "/api/v1/apps/web", `{"archive": {"file_id": "file_1"}, "command": ["x"], "node": "n"}`).refused(t, "an app with an unknown file", api.NotFound)
 	var page api.Page[api.File]
 	c.operate("GET", "/api/v1/files", "").into(t, 200, &page)
 	if len(page.Items) != 1 || page.Items[0] != first {
-		t.Errorf("listed %+v", page)
+		t.Errorf("files = %+v, want only the uploaded file", page)
 	}
 	c.operate("DELETE", "/api/v1/files/"+first.ID, "").into(t, 200, &again)
 	c.operate("DELETE", "/api/v1/files/"+first.ID, "").refused(t, "a second removal", api.NotFound)
 	if left, err := os.ReadDir(filepath.Join(c.cfg.DataDir, "files")); err != nil || len(left) != 0 {
-		t.Errorf("left: %v, %v", left, err)
+		t.Errorf("upload directory = %v, %v; want empty", left, err)
 	}
 }
 
-// A body is refused by the length that it says, before it is sent; and one that
-// breaks off leaves nothing.
+// An oversized upload is rejected before its body is sent, and a truncated
+// upload leaves no file behind.
 func TestUploadOnTheWire(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
@@ -86,21 +86,22 @@ func TestUploadOnTheWire(t *testing.T) {
 		return string(answer)
 	}
 	if got := talk(fmt.Sprintf("Content-Length: %d\r\nExpect: 100-continue", api.MaxFile+1), ""); !strings.HasPrefix(got, "HTTP/1.1 413 ") || !strings.Contains(got, "too_large") {
-		t.Errorf("too large: %s", got)
+		t.Errorf("oversized upload: got %s, want 413", got)
 	}
 	talk("Content-Length: 10", "123")
 	if got := talk("Transfer-Encoding: chunked", "3\r\nabc\r\n0\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 201 ") {
-		t.Errorf("in chunks: %s", got)
+		t.Errorf("chunked upload: got %s, want 201", got)
 	}
 	if left, err := os.ReadDir(filepath.Join(c.cfg.DataDir, "files")); err != nil || len(left) != 1 {
-		t.Errorf("kept: %v, %v", left, err)
+		t.Errorf("upload directory = %v, %v; want one file", left, err)
 	}
 }
 
-// at is the path of a call about one thing.
+// pathWithID returns the path of e with its {id} parameter filled in.
 func at(e api.RawEndpoint, id string) string { return strings.Replace(e.Path, "{id}", id, 1) }
 
-// served is a file on a node that is to deploy it, and a way to ask for it.
+// deployFile uploads content and deploys it to a new node. It returns a
+// function that requests the file as that node, and the file's ETag.
 func served(t *testing.T, c *control, content string) (ask func(method string, header ...string) reply, etag string) {
 	t.Helper()
 	var file api.File
@@ -116,7 +117,7 @@ func served(t *testing.T, c *control, content string) (ask func(method string, h
 	plain := c.client(true, certificate)
 	return func(method string, header ...string) reply {
 		by := node
-		if method == "POST" { // which is no call of the documents
+		if method == "POST" { // not in the OpenAPI document, so skip contract validation
 			by = plain
 		}
 		all := http.Header{}
@@ -127,7 +128,7 @@ func served(t *testing.T, c *control, content string) (ask func(method string, h
 	}, api.FileETag(file.SHA256)
 }
 
-// Parts are what RFC 9110 says (field case B74).
+// Range and conditional requests follow RFC 9110.
 func TestDownload(t *testing.T) {
 	t.Parallel()
 	ask, etag := served(t, run(t, Config{}), "0123456789")
@@ -136,7 +137,7 @@ func TestDownload(t *testing.T) {
 		header []string
 		status int
 		body   string
-		part   string // the Content-Range
+		part   string
 	}{
 		{nil, 200, "0123456789", ""},
 		{[]string{"Range", "bytes=0-"}, 206, "0123456789", "bytes 0-9/10"},
@@ -172,38 +173,37 @@ func TestDownload(t *testing.T) {
 	} {
 		got := ask("GET", c.header...)
 		if got.StatusCode != c.status || got.Header.Get("Content-Range") != c.part || got.Header.Get("Content-Encoding") != "" {
-			t.Errorf("%q: %d, %v", c.header, got.StatusCode, got.Header)
+			t.Errorf("GET with %q = %d, %v; want %d, Content-Range %q", c.header, got.StatusCode, got.Header, c.status, c.part)
 		}
 		if c.status == 416 {
 			got.refused(t, c.header[1], api.RangeUnsatisfiable)
 		} else if string(got.body) != c.body || got.Header.Get("ETag") != etag || got.Header.Get("Accept-Ranges") != "bytes" {
-			t.Errorf("%q: %q, %v", c.header, got.body, got.Header)
+			t.Errorf("GET with %q = %q, %v; want %q with ETag and Accept-Ranges", c.header, got.body, got.Header, c.body)
 		}
 	}
 	for _, header := range [][]string{nil, {"Range", "bytes=4-"}, {"Range", "bytes=99-"}} {
 		got := ask("HEAD", header...)
 		if got.StatusCode != 200 || len(got.body) != 0 || got.ContentLength != 10 || got.Header.Get("ETag") != etag {
-			t.Errorf("HEAD %q: %d, %v", header, got.StatusCode, got.Header)
+			t.Errorf("HEAD with %q = %d, %v; want 200 and the full length", header, got.StatusCode, got.Header)
 		}
 	}
 	if got := ask("HEAD", "If-None-Match", etag); got.StatusCode != 304 {
-		t.Errorf("HEAD of what is there: %d", got.StatusCode)
+		t.Errorf("HEAD with a matching ETag = %d, want 304", got.StatusCode)
 	}
 	got := ask("POST")
 	if got.refused(t, "another method", api.MethodNotAllowed); got.Header.Get("Allow") != "GET, HEAD" {
-		t.Errorf("allowed: %v", got.Header)
+		t.Errorf("headers = %v, want Allow: GET, HEAD", got.Header)
 	}
 }
 
-// A large file comes as it is, in one piece or in parts.
 func TestLargeFile(t *testing.T) {
 	t.Parallel()
 	content := string(bytes.Repeat([]byte("0123456789abcdef"), 1<<18))
 	ask, _ := served(t, run(t, Config{}), content)
 	if got := ask("GET"); string(got.body) != content {
-		t.Errorf("%d bytes of %d came", len(got.body), len(content))
+		t.Errorf("content mismatch: got %d bytes, want %d", len(got.body), len(content))
 	}
 	if got := ask("GET", "Range", "bytes=4000000-"); string(got.body) != content[4000000:] {
-		t.Errorf("%d bytes came", len(got.body))
+		t.Errorf("range content mismatch: got %d bytes", len(got.body))
 	}
 }

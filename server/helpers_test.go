@@ -20,7 +20,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// control is a running server and the ways to it.
+// testServer is a running server with helpers for calling its APIs.
 type control struct {
 	*Server
 	t         *testing.T
@@ -29,7 +29,7 @@ type control struct {
 	token     string
 }
 
-// run starts a server on loopback until the test ends.
+// startServer runs a server on loopback for the duration of the test.
 func run(t *testing.T, cfg Config) *control {
 	t.Helper()
 	return runOn(t, cfg, Listeners{Agents: listen(t), Operators: listen(t)})
@@ -52,7 +52,7 @@ func runOn(t *testing.T, cfg Config, on Listeners) *control {
 	t.Cleanup(func() {
 		cancel()
 		if err := <-ended; err != nil && !errors.Is(err, http.ErrServerClosed) {
-			t.Errorf("the server ended with %v", err)
+			t.Errorf("Run() = %v", err)
 		}
 	})
 	return &control{s, t, "https://" + on.Agents.Addr().String(), "http://" + on.Operators.Addr().String(), token}
@@ -67,7 +67,8 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// client speaks HTTP/1.1 or HTTP/2, with certificate or without.
+// client returns an HTTP/1.1 or HTTP/2 client for the agent API. The
+// certificate may be nil.
 func (c *control) client(http2 bool, certificate *tls.Certificate) *http.Client {
 	c.t.Helper()
 	roots := x509.NewCertPool()
@@ -81,18 +82,19 @@ func (c *control) client(http2 bool, certificate *tls.Certificate) *http.Client 
 	return &http.Client{Transport: transport}
 }
 
-// join makes a node over the wire, and returns its id and certificate.
+// join enrolls a node through the API and returns its ID and certificate.
 func (c *control) join(name string) (id string, certificate *tls.Certificate) {
 	c.t.Helper()
 	var token api.CreatedJoinToken
 	c.operate("POST", "/api/v1/join-tokens", `{"name": "`+name+`", "auto_approve": true}`).into(c.t, 201, &token)
 	if id, certificate = c.joinBy(token.Token); certificate == nil {
-		c.t.Fatal("a new token is no good")
+		c.t.Fatal("join with a new token was rejected")
 	}
 	return id, certificate
 }
 
-// joinBy joins by a token; one that is no good gives nothing.
+// joinWithToken enrolls a node. It returns zero values if the token is
+// rejected.
 func (c *control) joinBy(token string) (id string, certificate *tls.Certificate) {
 	c.t.Helper()
 	key := servertest.Key(c.t)
@@ -110,19 +112,19 @@ func (c *control) joinBy(token string) (id string, certificate *tls.Certificate)
 	return joined.NodeID, &tls.Certificate{Certificate: [][]byte{block.Bytes}, PrivateKey: key}
 }
 
-// reply is an answer that was read to its end.
+// response is an HTTP response with its body read into memory.
 type reply struct {
 	*http.Response
 	body []byte
 }
 
-// operate calls the operator surface.
+// asAdmin sends an operator API request with the admin token.
 func (c *control) operate(method, target, body string) reply {
 	c.t.Helper()
 	return c.send(http.DefaultClient, method, c.operators+target, body, http.Header{"Authorization": {"Bearer " + c.token}})
 }
 
-// send calls and holds the answer to what every answer has.
+// send sends a request and applies checkResponse to the result.
 func (c *control) send(by *http.Client, method, url, body string, header http.Header) reply {
 	c.t.Helper()
 	r, err := http.NewRequestWithContext(c.t.Context(), method, url, strings.NewReader(body))
@@ -146,7 +148,7 @@ func (c *control) send(by *http.Client, method, url, body string, header http.He
 	return got
 }
 
-// frames fails where an answer lacks what every answer has.
+// checkResponse checks the headers and error format that all responses share.
 func (c *control) frames(r reply) {
 	c.t.Helper()
 	h, what := r.Header, r.Request.Method+" "+r.Request.URL.Path
@@ -156,17 +158,17 @@ func (c *control) frames(r reply) {
 	}
 	if h.Get("Cache-Control") != cached || h.Get("Vary") != "Accept-Encoding" || h.Get("Date") == "" ||
 		h.Get(api.HeaderProtocolMin) == "" || h.Get(api.HeaderProtocolMax) == "" || len(h.Get(api.HeaderRequestID)) != 36 {
-		c.t.Errorf("%s: %d lacks a header: %v", what, r.StatusCode, h)
+		c.t.Errorf("%s: %d response is missing a common header: %v", what, r.StatusCode, h)
 	}
 	switch kind := h.Get("Content-Type"); {
 	case r.StatusCode == http.StatusNotModified:
 		if len(r.body) > 0 || h.Get("ETag") == "" {
-			c.t.Errorf("%s: a 304 with body %q and ETag %q", what, r.body, h.Get("ETag"))
+			c.t.Errorf("%s: 304 has body %q and ETag %q, want an ETag and no body", what, r.body, h.Get("ETag"))
 		}
 	case r.StatusCode >= 400:
 		p := r.problem(c.t)
 		if kind != "application/problem+json" || p.Instance != "urn:uuid:"+h.Get(api.HeaderRequestID) || p.Status != r.StatusCode || p.Code.Description() == "" {
-			c.t.Errorf("%s: %d is not a problem of ours: %s, %s", what, r.StatusCode, kind, r.body)
+			c.t.Errorf("%s = %d, %s, %s; want problem details", what, r.StatusCode, kind, r.body)
 		}
 	}
 }
@@ -174,12 +176,12 @@ func (c *control) frames(r reply) {
 func (r reply) problem(t *testing.T) (p api.Error) {
 	t.Helper()
 	if err := json.Unmarshal(r.body, &p); err != nil {
-		t.Errorf("%d, %v: %s", r.StatusCode, err, r.body)
+		t.Errorf("decode %d response: %v: %s", r.StatusCode, err, r.body)
 	}
 	return p
 }
 
-// into decodes an answer that must have a status.
+// decode checks the response status and decodes the body into v.
 func (r reply) into(t *testing.T, status int, v any) {
 	t.Helper()
 	if r.StatusCode != status {
@@ -190,7 +192,7 @@ func (r reply) into(t *testing.T, status int, v any) {
 	}
 }
 
-// refused fails where an answer is not the verdict code.
+// wantError checks that the response is an API error with the given code.
 func (r reply) refused(t *testing.T, what string, code api.Code) {
 	t.Helper()
 	if p := r.problem(t); r.StatusCode != code.Status() || p.Code != code {

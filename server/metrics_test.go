@@ -17,18 +17,19 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// series are the values of an answer, as `name{label="word"}`, and the labels of each name.
+// scrapeResult holds sample values, keyed by `name{label="value"}`, and the
+// label names of each metric.
 type series struct {
 	values map[string]float64
 	labels map[string][]string
 }
 
-// scrape reads the metrics as Prometheus does.
+// scrape fetches and parses /metrics.
 func (c *control) scrape() series {
 	c.t.Helper()
 	got := c.operate("GET", "/metrics", "")
 	if kind := got.Header.Get("Content-Type"); got.StatusCode != 200 || !strings.HasPrefix(kind, "text/plain; version=0.0.4") {
-		c.t.Fatalf("%d, %s: %s", got.StatusCode, kind, got.body)
+		c.t.Fatalf("GET /metrics = %d, %s: %s; want the text format", got.StatusCode, kind, got.body)
 	}
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(string(got.body)))
@@ -38,7 +39,7 @@ func (c *control) scrape() series {
 	all := series{map[string]float64{}, map[string][]string{}}
 	for name, family := range families {
 		if family.GetHelp() == "" {
-			c.t.Errorf("%s does not say what it is", name)
+			c.t.Errorf("%s has no help text", name)
 		}
 		all.labels[name] = nil
 		for _, m := range family.GetMetric() {
@@ -59,7 +60,9 @@ func (c *control) scrape() series {
 	return all
 }
 
-// fleet has a node that is well, with an app, one that is not, and one that awaits approval.
+// populateFleet creates a node that runs an app, a node that reports an unknown
+// transport, and a pending node. Values that contain "canary" must not become
+// labels.
 func (c *control) fleet() {
 	c.t.Helper()
 	do := func(method, target, body string, status int) reply {
@@ -84,14 +87,14 @@ func (c *control) fleet() {
 			c.t.Fatalf("%s", got.body)
 		}
 	}
-	beat(c.client(false, certificate), `, "wake": {"transport": "long_poll", "reason": "canary-of-a-reason", "since": "2026-12-17T09:00:00Z"}, "clock_skew_s": 60,
+	beat(c.client(false, certificate), `, "wake": {"transport": "long_poll", "reason": "canary-reason", "since": "2026-12-17T09:00:00Z"}, "clock_skew_s": 60,
 		"metrics": {"node": {"cpu_pct": 25, "mem_used": 400, "disk_used": 500},
 			"instances": [{"deployment_id": "`+deployed.Items[0].ID+`", "cpu_cores": 0.5, "mem_bytes": 300, "restarts": 4}]}`)
 	_, odd := c.join("odd")
-	beat(c.client(false, odd), `, "wake": {"transport": "canary-of-a-rung"}`)
+	beat(c.client(false, odd), `, "wake": {"transport": "canary-transport"}`)
 	do("POST", "/api/v1/join-tokens", `{"name": "new"}`, 201)
-	c.send(http.DefaultClient, "GET", c.operators+"/canary-of-a-path", "", nil)
-	c.send(http.DefaultClient, "canary-of-a-method", c.operators+"/healthz", "", nil)
+	c.send(http.DefaultClient, "GET", c.operators+"/canary-path", "", nil)
+	c.send(http.DefaultClient, "canary-method", c.operators+"/healthz", "", nil)
 }
 
 func (c *control) sql(statement string, args ...any) {
@@ -144,29 +147,31 @@ func TestMetrics(t *testing.T) {
 			`beckon_http_requests_total{route="unmatched",status="405"}`:                           1,
 		} {
 			if got, there := all.values[name]; !there || got != want {
-				t.Errorf("%s: want %v, got %v, %v", name, want, got, there)
+				t.Errorf("%s: want %v, got %v (present: %v)", name, want, got, there)
 			}
 		}
 		if since := all.values[`beckon_oldest_command_timestamp_seconds{state="queued"}`]; since < float64(c.startedAt().Unix()) {
-			t.Errorf("the first command waits since %v", since)
+			t.Errorf("oldest queued command time = %v, want after the server started", since)
 		}
 		for name := range all.values {
 			if strings.Contains(name, "canary") || strings.Contains(name, "_condition") && strings.Contains(name, "DockerAvailable") {
-				t.Errorf("%s is anybody's word, or not known", name)
+				t.Errorf("unexpected series %s: it has a client-controlled label or an unknown condition", name)
 			}
 		}
 		if got := all.labels["beckon_node_info"]; !slices.Contains(got, "label_site") || !slices.Contains(got, "label_a_b") {
-			t.Errorf("a node has the labels %v", got)
+			t.Errorf("beckon_node_info labels = %v, want label_site and label_a_b", got)
 		}
-		documented(t, all)
 	})
 }
 
-// documented fails where PROTOCOL.md lists other metrics or labels than there are, or
-// README.md speaks of one that there is not.
-func documented(t *testing.T, all series) {
-	t.Helper()
-	protocol, err := os.ReadFile("../PROTOCOL.md")
+// The tables in docs/monitoring.md must list exactly the exported metrics and
+// labels, and examples there and in the README must use only metrics that exist.
+func TestMetricsAreDocumented(t *testing.T) {
+	t.Parallel()
+	c := run(t, Config{})
+	c.fleet()
+	all := c.scrape()
+	protocol, err := os.ReadFile("../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,9 +180,11 @@ func documented(t *testing.T, all series) {
 		t.Fatal(err)
 	}
 	rows := map[string]bool{}
+	examples := string(readme) + string(protocol)
 	quoted := regexp.MustCompile("`([^`]+)`")
 	for _, table := range strings.Split(string(protocol), "<!-- metrics -->\n")[1:] {
 		table, _, _ = strings.Cut(table, "\n\n")
+		examples = strings.Replace(examples, table, "", 1)
 		for _, row := range strings.Split(table, "\n")[2:] {
 			cells := strings.Split(row, "|")
 			var labels []string
@@ -190,33 +197,32 @@ func documented(t *testing.T, all series) {
 				got := slices.DeleteFunc(slices.Clone(all.labels[name[1]]), func(l string) bool { return strings.HasPrefix(l, "label_") })
 				slices.Sort(got)
 				if want := slices.DeleteFunc(labels, func(l string) bool { return l == "label_…" }); !slices.Equal(got, want) {
-					t.Errorf("PROTOCOL.md: %s has the labels %v, and not %v", name[1], got, want)
+					t.Errorf("%s has labels %v, but docs/monitoring.md lists %v", name[1], got, want)
 				}
 			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(all.labels)) {
 		if strings.HasPrefix(name, "beckon_") && !rows[name] {
-			t.Errorf("PROTOCOL.md does not list %s", name)
+			t.Errorf("docs/monitoring.md does not list %s", name)
 		}
 	}
 	for name := range rows {
 		if _, there := all.labels[name]; !there {
-			t.Errorf("PROTOCOL.md lists %s, and there is none", name)
+			t.Errorf("docs/monitoring.md lists unknown metric %s", name)
 		}
 	}
-	named := regexp.MustCompile(`\bbeckon_[a-z_]+`).FindAllString(string(readme), -1)
+	named := regexp.MustCompile(`\bbeckon_[a-z_]+`).FindAllString(examples, -1)
 	for _, name := range named {
 		if !rows[name] {
-			t.Errorf("README.md speaks of %s", name)
+			t.Errorf("an example uses unknown metric %s", name)
 		}
 	}
 	if len(named) < 5 {
-		t.Errorf("README.md speaks of %v only", named)
+		t.Errorf("examples use metrics %v, want at least 5", named)
 	}
 }
 
-// Other forms are there for who asks for them.
 func TestMetricsInOtherForms(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
@@ -227,10 +233,10 @@ func TestMetricsInOtherForms(t *testing.T) {
 	} {
 		got := c.send(http.DefaultClient, "GET", c.operators+"/metrics", "", http.Header{"Authorization": {"Bearer " + c.token}, "Accept": {accept}})
 		if kind := got.Header.Get("Content-Type"); got.StatusCode != 200 || !strings.HasPrefix(kind, want) || len(got.body) == 0 {
-			t.Errorf("%s: %d, %s", accept, got.StatusCode, kind)
+			t.Errorf("Accept %s: got %d, %s; want 200, %s", accept, got.StatusCode, kind, want)
 		}
 		if strings.HasPrefix(want, "application/open") && !strings.HasSuffix(string(got.body), "# EOF\n") {
-			t.Errorf("OpenMetrics without its end")
+			t.Errorf("OpenMetrics response does not end with # EOF")
 		}
 	}
 }

@@ -17,8 +17,8 @@ import (
 
 const beat = `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1}`
 
-// Every answer has the same headers, whatever it is and whatever it came over;
-// the client of these tests looks at each.
+// The common headers, which testServer.send checks, are present for every
+// status and HTTP version.
 func TestEveryAnswerIsFramed(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
@@ -57,7 +57,7 @@ func TestEveryAnswerIsFramed(t *testing.T) {
 				t.Errorf("%s %s: want %d, got %d over %s: %s", q.method, q.path, q.want, got.StatusCode, got.Proto, got.body)
 			}
 			if challenge := got.Header.Get("WWW-Authenticate"); (challenge != "") != (q.want == 401) {
-				t.Errorf("%s %s: WWW-Authenticate %q", q.method, q.path, challenge)
+				t.Errorf("%s %s: WWW-Authenticate = %q, want it only with 401", q.method, q.path, challenge)
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func TestOperatorSurfaceIsFramed(t *testing.T) {
 	}
 }
 
-// A panic is a 500 like every other failure, and ends one request only.
+// A panic fails only its own request, with an ordinary 500 error.
 func TestPanicIsAProblem(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
@@ -102,14 +102,14 @@ func TestPanicIsAProblem(t *testing.T) {
 	for range 2 {
 		got := c.send(web.Client(), "GET", web.URL, "", nil)
 		if got.refused(t, "a panic", api.Internal); strings.Contains(string(got.body), "secret") {
-			t.Errorf("it tells what is none of the caller's business: %s", got.body)
+			t.Errorf("response leaks the panic value: %s", got.body)
 		}
 	}
 	gone := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })))
 	defer gone.Close()
 	if answer, err := gone.Client().Get(gone.URL); err == nil {
 		answer.Body.Close()
-		t.Errorf("an aborted answer arrived: %d", answer.StatusCode)
+		t.Errorf("aborted handler returned status %d, want a connection error", answer.StatusCode)
 	}
 }
 
@@ -136,26 +136,27 @@ func TestUpgradeRequired(t *testing.T) {
 			}
 			if body["agent_version"] != "0.9.1" || body["agent_protocol"] != float64(asked) || body["supported_min"] != 2.0 ||
 				body["supported_max"] != 3.0 || body["upgrade"] != side || body["error"] == "" || body["error"] != body["detail"] {
-				t.Errorf("protocol %q: %s", protocol, got.body)
+				t.Errorf("protocol %q: wrong version details in %s", protocol, got.body)
 			}
-			// Over HTTP/2 these two are a protocol error.
+			// HTTP/2 forbids both headers.
 			upgrade, connection := got.Header.Get("Upgrade"), got.Header.Get("Connection")
 			if http2 && upgrade+connection != "" || !http2 && (upgrade != "beckon/3" || connection != "Upgrade") {
-				t.Errorf("over %s: Upgrade %q, Connection %q", got.Proto, upgrade, connection)
+				t.Errorf("%s: Upgrade = %q, Connection = %q; want them only with HTTP/1.1", got.Proto, upgrade, connection)
 			}
 			if got.Header.Get(api.HeaderProtocolMin) != "2" || got.Header.Get(api.HeaderProtocolMax) != "3" {
-				t.Errorf("the range is %v", got.Header)
+				t.Errorf("headers = %v, want protocol range 2 to 3", got.Header)
 			}
 		}
 	}
 	var tokens api.Page[api.JoinToken]
 	if c.operate("GET", "/api/v1/join-tokens", "").into(t, 200, &tokens); tokens.Items[0].State != api.TokenStateUnused {
-		t.Errorf("the token is %s", tokens.Items[0].State)
+		t.Errorf("token state = %s, want unused", tokens.Items[0].State)
 	}
 }
 
-// Trust and renew answer agents of every age, so that an old one can be
-// brought up to date; and who calls comes before what it speaks.
+// The trust and renew endpoints accept any protocol version, so that an
+// outdated agent keeps its identity until it is upgraded. Other endpoints check
+// identity, then protocol, then the body.
 func TestFrozenCallsAndTheOrderOfChecks(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
@@ -164,24 +165,25 @@ func TestFrozenCallsAndTheOrderOfChecks(t *testing.T) {
 	speaks := func(protocol string) http.Header { return http.Header{"X-Protocol": {protocol}} }
 	for _, protocol := range []string{"0", "1", "99", "2147483647"} {
 		if got := c.send(nobody, "GET", c.agents+"/agent/v1/trust?nonce=n", "", speaks(protocol)); got.StatusCode != 200 {
-			t.Errorf("trust, protocol %s: %d", protocol, got.StatusCode)
+			t.Errorf("trust with protocol %s = %d, want 200", protocol, got.StatusCode)
 		}
 		c.send(node, "POST", c.agents+"/agent/v1/renew", `{"csr": "x"}`, speaks(protocol)).refused(t, "renew, protocol "+protocol, api.CSRInvalid)
-		c.send(nobody, "POST", c.agents+"/agent/v1/renew", `{"csr": "x"}`, speaks(protocol)).refused(t, "nobody's renew", api.CertificateMissing)
+		c.send(nobody, "POST", c.agents+"/agent/v1/renew", `{"csr": "x"}`, speaks(protocol)).refused(t, "anonymous renewal", api.CertificateMissing)
 	}
 	heartbeat := c.agents + "/agent/v1/heartbeat"
-	c.send(nobody, "POST", heartbeat, `rubbish`, speaks("99")).refused(t, "identity first", api.CertificateMissing)
-	c.send(node, "POST", heartbeat, `rubbish`, speaks("99")).refused(t, "then the protocol", api.UpgradeRequired)
-	c.send(node, "POST", heartbeat, `rubbish`, speaks("1")).refused(t, "then the call", api.Invalid)
+	c.send(nobody, "POST", heartbeat, `not JSON`, speaks("99")).refused(t, "identity first", api.CertificateMissing)
+	c.send(node, "POST", heartbeat, `not JSON`, speaks("99")).refused(t, "then the protocol", api.UpgradeRequired)
+	c.send(node, "POST", heartbeat, `not JSON`, speaks("1")).refused(t, "then the body", api.Invalid)
 	c.operate("POST", "/api/v1/nodes/"+id+"/revoke", "{}")
-	c.send(node, "POST", heartbeat, `rubbish`, speaks("99")).refused(t, "a revoked node", api.NodeRevoked)
-	c.send(node, "POST", c.agents+"/agent/v1/renew", `{"csr": "x"}`, speaks("99")).refused(t, "a revoked node's renew", api.NodeRevoked)
+	c.send(node, "POST", heartbeat, `not JSON`, speaks("99")).refused(t, "a revoked node", api.NodeRevoked)
+	c.send(node, "POST", c.agents+"/agent/v1/renew", `{"csr": "x"}`, speaks("99")).refused(t, "renewal by a revoked node", api.NodeRevoked)
 	if got := c.send(node, "GET", c.agents+"/agent/v1/trust", "", nil); got.StatusCode != 200 {
-		t.Errorf("trust is for everybody: %d", got.StatusCode)
+		t.Errorf("trust for a revoked node = %d, want 200", got.StatusCode)
 	}
 }
 
-// Before its approval a node keeps its certificate, is woken, and may leave.
+// Before approval, a node can only renew, report its status, wait for changes
+// and leave.
 func TestNodeThatAwaitsApprovalGetsNoWork(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
@@ -191,27 +193,29 @@ func TestNodeThatAwaitsApprovalGetsNoWork(t *testing.T) {
 	node, early := c.client(true, certificate), 0
 	for _, call := range api.AgentEndpoints {
 		d := call.Describe()
-		if d.Public || d.Method == "HEAD" || d.Path == api.Stream.Path || d.Path == api.Leave.Path { // no words, no end, the end
+		// HEAD has no error body, the stream never returns, and Leave is tested
+		// last.
+		if d.Public || d.Method == "HEAD" || d.Path == api.Stream.Path || d.Path == api.Leave.Path {
 			continue
 		}
 		got := c.send(node, d.Method, c.agents+strings.ReplaceAll(d.Path, "{id}", "x"), "{}", nil)
 		if refused := got.StatusCode == api.AwaitingApproval.Status(); refused == d.AllowUnapproved {
-			t.Errorf("%s %s: %d, %s", d.Method, d.Path, got.StatusCode, got.body)
+			t.Errorf("%s %s = %d, %s; want allowed: %v", d.Method, d.Path, got.StatusCode, got.body, d.AllowUnapproved)
 		}
 		if d.AllowUnapproved {
 			early++
 		}
 	}
 	if early != 6 {
-		t.Errorf("%d calls answer it, want renew, heartbeat, cursors, config, probe and diagnosis", early)
+		t.Errorf("%d endpoints allow unapproved nodes, want renew, heartbeat, cursors, config, probe and diagnosis", early)
 	}
 	commands := c.agents + "/agent/v1/commands"
 	c.send(node, "GET", commands, "", http.Header{"X-Protocol": {"99"}}).refused(t, "the protocol comes first", api.UpgradeRequired)
 	c.send(node, "GET", commands+"?after=x", "", nil).refused(t, "then the approval", api.AwaitingApproval)
 	if got := c.send(node, "POST", c.agents+"/agent/v1/leave", "", nil); got.StatusCode != 200 {
-		t.Errorf("leave: %d, %s", got.StatusCode, got.body)
+		t.Errorf("leave = %d, %s; want 200", got.StatusCode, got.body)
 	}
-	c.send(node, "GET", commands, "", nil).refused(t, "it has left", api.NodeRevoked)
+	c.send(node, "GET", commands, "", nil).refused(t, "after leaving", api.NodeRevoked)
 }
 
 func TestWhatAnAgentSaysOfItself(t *testing.T) {
@@ -227,7 +231,7 @@ func TestWhatAnAgentSaysOfItself(t *testing.T) {
 		for _, value := range values {
 			got := c.send(node, "POST", c.agents+"/agent/v1/heartbeat", beat, http.Header{name: {value}})
 			if got.refused(t, name+" "+value, api.Invalid); !strings.Contains(string(got.body), name) {
-				t.Errorf("%s %q: the answer does not name it: %s", name, value, got.body)
+				t.Errorf("%s %q: error does not name the header: %s", name, value, got.body)
 			}
 		}
 	}
@@ -235,10 +239,10 @@ func TestWhatAnAgentSaysOfItself(t *testing.T) {
 		"X-Protocol": "", "X-Agent-Version": "1.2.3-rc.1+build.5", "X-Agent-Session": "e-1.12.r_2", "X-Forwarded-Client-Cert": "Subject=CN=evil",
 	} {
 		if got := c.send(node, "POST", c.agents+"/agent/v1/heartbeat", beat, http.Header{name: {value}}); got.StatusCode != 200 {
-			t.Errorf("%s %q: %d, %s", name, value, got.StatusCode, got.body)
+			t.Errorf("%s %q: got %d, %s; want 200", name, value, got.StatusCode, got.body)
 		}
 	}
-	// Only the connection says who calls.
+	// Certificates forwarded in headers must not authenticate a node.
 	nobody := c.client(true, nil)
 	for _, name := range []string{"X-Forwarded-Client-Cert", "X-Ssl-Cert", "Client-Cert"} {
 		header := http.Header{name: {":" + "MIIB" + ":"}}
@@ -246,7 +250,8 @@ func TestWhatAnAgentSaysOfItself(t *testing.T) {
 	}
 }
 
-// A connection outlives its certificate: each request is judged by itself.
+// A connection can outlast its certificate, so validity is checked on each
+// request.
 func TestCertificateEndsOnALiveConnection(t *testing.T) {
 	t.Parallel()
 	var skew atomic.Int64
@@ -256,17 +261,17 @@ func TestCertificateEndsOnALiveConnection(t *testing.T) {
 	heartbeat := func() reply { return c.send(node, "POST", c.agents+"/agent/v1/heartbeat", beat, nil) }
 	renew := func() reply { return c.send(node, "POST", c.agents+"/agent/v1/renew", `{"csr": "x"}`, nil) }
 	if got := heartbeat(); got.StatusCode != 200 {
-		t.Fatalf("at first: %d, %s", got.StatusCode, got.body)
+		t.Fatalf("initial heartbeat = %d, %s; want 200", got.StatusCode, got.body)
 	}
 	skew.Store(int64(api.CertificateTTL + time.Minute))
-	heartbeat().refused(t, "after its end", api.CertificateExpired)
-	renew().refused(t, "renew within the grace gets to the call", api.CSRInvalid)
+	heartbeat().refused(t, "after expiry", api.CertificateExpired)
+	renew().refused(t, "renewal within the grace period reaches the handler", api.CSRInvalid)
 	skew.Store(int64(api.CertificateTTL + api.RenewGrace + time.Minute))
-	renew().refused(t, "renew after the grace", api.CertificateExpired)
+	renew().refused(t, "renewal after the grace period", api.CertificateExpired)
 	skew.Store(-int64(time.Hour))
-	heartbeat().refused(t, "before its beginning", api.ClockSkew)
+	heartbeat().refused(t, "before the certificate is valid", api.ClockSkew)
 	skew.Store(0)
 	if got := heartbeat(); got.StatusCode != 200 {
-		t.Errorf("at last: %d, %s", got.StatusCode, got.body)
+		t.Errorf("heartbeat after resetting the clock = %d, %s; want 200", got.StatusCode, got.body)
 	}
 }

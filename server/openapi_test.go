@@ -14,7 +14,7 @@ const (
 	operatorDocument = "openapi/operator.yaml"
 )
 
-// Anybody may read the documents, on either listener.
+// Both APIs serve the OpenAPI documents without authentication.
 func TestDocumentsAreServed(t *testing.T) {
 	s, err := New(t.Context(), Config{DataDir: t.TempDir()})
 	if err != nil {
@@ -39,7 +39,7 @@ func TestDocumentsAreServed(t *testing.T) {
 			c.routes.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 			h := w.Header()
 			if w.Code != http.StatusOK || w.Body.String() != string(want) || h.Get("Content-Type") != "application/yaml" || h.Get(api.HeaderRequestID) == "" {
-				t.Errorf("%s, %s: %d, %v, %d bytes", listener, path, w.Code, h, w.Body.Len())
+				t.Errorf("%s: GET %s = %d, %v, %d bytes; want the YAML document", listener, path, w.Code, h, w.Body.Len())
 			}
 		}
 	}

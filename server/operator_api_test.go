@@ -14,11 +14,12 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// state is a hash of all that the server stores, but for the audit, the names of
-// requests, and when a token was used.
+// databaseHash hashes the database contents, excluding the audit log,
+// idempotency keys, log leases and token usage times.
 func (c *control) state() string {
 	c.t.Helper()
 	sum := sha256.New()
@@ -67,7 +68,7 @@ func (c *control) state() string {
 	return string(sum.Sum(nil))
 }
 
-// since are the entries of the audit behind seq.
+// auditAfter returns the audit entries that follow seq.
 func (c *control) since(seq int64) []api.AuditEntry {
 	c.t.Helper()
 	page, err := c.svc.Audit.List(c.t.Context(), api.ListAuditRequest{PageRequest: api.PageRequest{After: fmt.Sprint(seq)}})
@@ -77,7 +78,8 @@ func (c *control) since(seq int64) []api.AuditEntry {
 	return page.Items
 }
 
-// bodies are what calls are asked; for one that is not here an empty object will do.
+// sampleBodies holds valid and invalid request bodies by route. Other routes
+// use {}.
 var bodies = map[string][]string{
 	"POST /api/v1/join-tokens":               {`{"name": "web"}`, `{"name": "db", "auto_approve": true}`, `{"labels": {"a": "b"}}`, `{"nam": "x"}`},
 	"POST /api/v1/nodes/{node}/approve":      {`{"code": "0000-0000"}`, `{}`},
@@ -86,19 +88,20 @@ var bodies = map[string][]string{
 	"PUT /api/v1/apps/{app}":                 {`{"image": "shop:1", "node": "web"}`, `{"image": ""}`, `{`},
 	"POST /api/v1/commands":                  {strings.Replace(stopWeb, `"web"`, `"joined"`, 1), stopWeb},
 	"POST /api/v1/operator-tokens":           {`{"name": "ci", "scope": "read"}`, `{"name": "ops", "scope": "admin", "expires_in_s": 60}`, `{"name": "ci"}`},
-	"POST /api/v1/secrets/{secret}":          {`{"values": {"PASSWORD": "canary-of-a-secret"}}`, `{"values": {"": "canary-of-a-secret"}}`},
+	"POST /api/v1/secrets/{secret}":          {`{"values": {"PASSWORD": "canary-secret"}}`, `{"values": {"": "canary-secret"}}`},
 	"PUT /api/v1/files":                      {"an archive", ""},
-	"POST /api/v1/apps/{app}/deployments":    {`{}`, `{"x": "canary-of-a-secret"}`},
+	"POST /api/v1/apps/{app}/deployments":    {`{}`, `{"x": "canary-secret"}`},
 	"POST /api/v1/nodes/{node}/allow-signed": {`{"allow": true}`},
 }
 
-// Whatever operators ask, in whatever order: each change and each refusal is in the
-// audit exactly once, and nothing else is.
+// For a random sequence of operator requests, the audit log records each change
+// and each rejection exactly once, and nothing else.
 func TestEachCallIsInTheAuditOnce(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := run(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
 	c.join("joined")
-	dice := rand.New(rand.NewPCG(6, 1)) // the same calls each time; any other seed does as well
+	dice := rand.New(rand.NewPCG(6, 1)) // fixed for reproducibility; any seed should pass
 	names := []string{"web", "db", "joined", "shop", "ci", "ops", "nobody"}
 	seen := int64(len(c.since(0)))
 	before := c.state()
@@ -115,14 +118,14 @@ func TestEachCallIsInTheAuditOnce(t *testing.T) {
 		if got.StatusCode >= 400 {
 			refusals++
 			outcome = string(got.problem(t).Code)
-			changed = changed && outcome != string(api.ApprovalCodeWrong) // which counts tries
+			changed = changed && outcome != string(api.ApprovalCodeWrong) // a wrong code updates the attempt count
 		}
 		switch {
 		case got.StatusCode >= 500, got.StatusCode >= 400 && changed, method == "GET" && changed:
-			t.Errorf("%s: it answers %d, and changed: %v: %s", what, got.StatusCode, changed, got.body)
+			t.Errorf("%s: server error or unexpected write: status %d, changed %v: %s", what, got.StatusCode, changed, got.body)
 		case len(fresh) > 1, len(fresh) == 0 && (changed || got.StatusCode >= 400), len(fresh) == 1 && fresh[0].Outcome != outcome,
 			len(fresh) == 1 && !changed && got.StatusCode < 400 && (method == "GET" || got.Header.Get(api.HeaderReplayed) != ""):
-			t.Errorf("%s: %d, changed: %v, and in the audit is %+v", what, got.StatusCode, changed, fresh)
+			t.Errorf("%s: status %d, changed %v, but new audit entries are %+v", what, got.StatusCode, changed, fresh)
 		}
 	}
 	for i := range 300 {
@@ -145,27 +148,25 @@ func TestEachCallIsInTheAuditOnce(t *testing.T) {
 			ask(name+", first", call.Method, target, body, header.Clone())
 		}
 		ask(name, call.Method, target, body, header)
-		if i%20 == 0 { // a minute later
+		if i%20 == 0 { // simulate the periodic flush
 			if err := c.svc.Audit.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	if changes < 10 || refusals < 10 {
-		t.Errorf("there were %d changes and %d refusals only", changes, refusals)
+		t.Errorf("got %d changes and %d rejections, want at least 10 of each", changes, refusals)
 	}
 	export := c.export()
 	report, err := seal.VerifyAudit(strings.NewReader(export), c.Pin())
 	if err != nil || len(report.Problems) > 0 || report.Entries != seen {
-		t.Errorf("%+v, %v; %d were seen", report, err, seen)
+		t.Errorf("VerifyAudit() = %+v, %v; want %d entries and no problems", report, err, seen)
 	}
 	if strings.Contains(export, "canary") {
-		t.Error("a secret is in the audit")
+		t.Error("audit export contains a secret")
 	}
 }
 
-// A token of scope read asks for everything there is: nothing changes, and no secret
-// is in any answer.
 func TestReadTokenIsHarmless(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
@@ -183,11 +184,11 @@ func TestReadTokenIsHarmless(t *testing.T) {
 		"commands": made("POST", "/api/v1/commands", stopWeb).ID, "files": made("PUT", "/api/v1/files", "an archive").ID,
 	}
 	made("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`)
-	made("PUT", "/api/v1/apps/busy", `{"image": "shop:1", "node": "web"}`) // its logs would be waited for
+	made("PUT", "/api/v1/apps/busy", `{"image": "shop:1", "node": "web"}`) // a separate app, because reading its logs would block
 	var deployed api.DeployAppResponse
 	c.operate("POST", "/api/v1/apps/busy/deployments", `{}`).into(t, 201, &deployed)
 	ids["deployments"] = deployed.Items[0].ID
-	c.operate("POST", "/api/v1/secrets/db", `{"values": {"PASSWORD": "canary-of-a-secret"}}`)
+	c.operate("POST", "/api/v1/secrets/db", `{"values": {"PASSWORD": "canary-secret"}}`)
 	secrets := []string{"canary", join.Token, other.Token, reader.Token, c.token, "PRIVATE KEY"}
 
 	before, seen := c.state(), 0
@@ -204,19 +205,19 @@ func TestReadTokenIsHarmless(t *testing.T) {
 			}
 			may := call.Public || call.Scope == api.ScopeRead
 			if may != (got.StatusCode != 403) || may && there && got.StatusCode != 200 {
-				t.Errorf("%s %s: %d %s", call.Method, target, got.StatusCode, got.body)
+				t.Errorf("%s %s = %d, %s; want allowed: %v", call.Method, target, got.StatusCode, got.body, may)
 			}
 			for _, secret := range secrets {
 				if strings.Contains(string(got.body), secret) {
-					t.Errorf("%s %s: a secret is in the answer", call.Method, target)
+					t.Errorf("%s %s: response contains a secret", call.Method, target)
 				}
 			}
 		}
 	}
 	if seen < 15 || c.state() != before {
-		t.Errorf("it saw %d answers, and changed something: %v", seen, c.state() != before)
+		t.Errorf("%d requests succeeded, database changed: %v; want at least 15 and no change", seen, c.state() != before)
 	}
 	if text, err := json.Marshal(entries(t, c.export(), 0)); err != nil || slices.ContainsFunc(secrets, func(s string) bool { return strings.Contains(string(text), s) }) {
-		t.Errorf("a secret is in the audit, or %v", err)
+		t.Errorf("audit log contains a secret or cannot be encoded (error: %v)", err)
 	}
 }

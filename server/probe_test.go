@@ -10,22 +10,21 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/command"
 )
 
-// What an agent finds on its way is kept, and a probe takes nothing from anybody.
 func TestDiagnosis(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
 	id, certificate := c.join("web-1")
 	node := c.client(true, certificate)
-	c.operate("GET", "/api/v1/nodes/"+id+"/diagnosis", "").refused(t, "before the first", api.NotFound)
+	c.operate("GET", "/api/v1/nodes/"+id+"/diagnosis", "").refused(t, "no diagnosis yet", api.NotFound)
 	at := c.agents + "/agent/v1/diagnosis"
 	for _, body := range []string{
 		`{"findings": [{"check": "", "status": "ok"}]}`, `{"findings": [{"check": "dns", "status": "good"}]}`,
 		`{"findings": [` + strings.Repeat(`{"check": "dns", "status": "ok"},`, 50) + `{"check": "dns", "status": "ok"}]}`,
-		`{"findings": [], "server": "` + strings.Repeat("x", api.MaxOutput) + `"}`, // it is written anew with each heartbeat
+		`{"findings": [], "server": "` + strings.Repeat("x", api.MaxOutput) + `"}`, // over the size limit
 	} {
 		c.send(node, "POST", at, body, nil).refused(t, body[:30], api.Invalid)
 	}
-	for _, output := range []string{`{"findings": [{"check": "dns", "status": "\u001b[2J"}]}`, `[]`} { // there is no tx: nothing is written
+	for _, output := range []string{`{"findings": [{"check": "dns", "status": "\u001b[2J"}]}`, `[]`} { // invalid output must not use the nil transaction
 		if err := (command.DiagnosticsObserver{}).CommandChanged(nil, command.Command{NodeID: id}, api.Succeeded, &api.Result{Output: json.RawMessage(output)}); err != nil {
 			t.Error(err)
 		}
@@ -36,12 +35,12 @@ func TestDiagnosis(t *testing.T) {
 	var last api.Diagnosis
 	c.operate("GET", "/api/v1/nodes/"+id+"/diagnosis", "").into(t, 200, &last)
 	if len(last.Findings) != 1 || last.Findings[0].Message != "no such host" || last.Server != "https://cp" {
-		t.Errorf("it is %+v", last)
+		t.Errorf("diagnosis = %+v, want the one that was posted", last)
 	}
 	probe := c.agents + api.ProbeStream.Path
 	got := c.send(node, "GET", probe+"?duration_s=1", "", nil)
 	if want := "event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: reconnect\ndata: {}\n\n"; got.StatusCode != http.StatusOK || string(got.body) != want {
-		t.Errorf("the probe says %d, %q", got.StatusCode, got.body)
+		t.Errorf("probe = %d, %q; want 200, %q", got.StatusCode, got.body, want)
 	}
 	c.send(node, "GET", probe+"?delay_s=61", "", nil).refused(t, "too long", api.Invalid)
 	c.send(node, "GET", probe+"?duration_s=-1", "", nil).refused(t, "too short", api.Invalid)

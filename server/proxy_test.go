@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Who calls is whom a trusted proxy names, and nobody else's word counts.
+// X-Forwarded-For is honored only from trusted proxies.
 func TestWhomProxiesCallFor(t *testing.T) {
 	t.Parallel()
 	here, elsewhere := netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("192.0.2.0/24")
@@ -21,34 +21,34 @@ func TestWhomProxiesCallFor(t *testing.T) {
 		said    []string
 		want    string
 	}{
-		"nobody is trusted":       {nil, []string{"203.0.113.9"}, "127.0.0.1"},
-		"another one is":          {[]netip.Prefix{elsewhere}, []string{"203.0.113.9"}, "127.0.0.1"},
-		"the proxy":               {[]netip.Prefix{here}, []string{"203.0.113.9"}, "203.0.113.9"},
-		"it says nothing":         {[]netip.Prefix{here}, nil, "127.0.0.1"},
-		"it says nonsense":        {[]netip.Prefix{here}, []string{"203.0.113.9, unknown"}, "127.0.0.1"},
-		"with a port":             {[]netip.Prefix{here}, []string{"[2001:db8::9]:4711"}, "2001:db8::9"},
-		"forged before the proxy": {[]netip.Prefix{here}, []string{"10.1.1.1", "203.0.113.9"}, "203.0.113.9"},
-		"two proxies":             {[]netip.Prefix{here, elsewhere}, []string{"10.1.1.1, 203.0.113.9,192.0.2.7"}, "203.0.113.9"},
-		"the second is not":       {[]netip.Prefix{here}, []string{"203.0.113.9, 192.0.2.7"}, "192.0.2.7"},
-		"of this network":         {[]netip.Prefix{here, netip.MustParsePrefix("fe80::/10")}, []string{"203.0.113.9, fe80::7%eth0"}, "203.0.113.9"},
-		"written as IPv6":         {[]netip.Prefix{here, elsewhere}, []string{"203.0.113.9, ::ffff:192.0.2.7"}, "203.0.113.9"},
+		"no trusted proxies":     {nil, []string{"203.0.113.9"}, "127.0.0.1"},
+		"untrusted peer":         {[]netip.Prefix{elsewhere}, []string{"203.0.113.9"}, "127.0.0.1"},
+		"trusted peer":           {[]netip.Prefix{here}, []string{"203.0.113.9"}, "203.0.113.9"},
+		"no header":              {[]netip.Prefix{here}, nil, "127.0.0.1"},
+		"malformed header":       {[]netip.Prefix{here}, []string{"203.0.113.9, unknown"}, "127.0.0.1"},
+		"with a port":            {[]netip.Prefix{here}, []string{"[2001:db8::9]:4711"}, "2001:db8::9"},
+		"forged first entry":     {[]netip.Prefix{here}, []string{"10.1.1.1", "203.0.113.9"}, "203.0.113.9"},
+		"two proxies":            {[]netip.Prefix{here, elsewhere}, []string{"10.1.1.1, 203.0.113.9,192.0.2.7"}, "203.0.113.9"},
+		"untrusted second proxy": {[]netip.Prefix{here}, []string{"203.0.113.9, 192.0.2.7"}, "192.0.2.7"},
+		"IPv6 zone":              {[]netip.Prefix{here, netip.MustParsePrefix("fe80::/10")}, []string{"203.0.113.9, fe80::7%eth0"}, "203.0.113.9"},
+		"IPv4-mapped address":    {[]netip.Prefix{here, elsewhere}, []string{"203.0.113.9, ::ffff:192.0.2.7"}, "203.0.113.9"},
 	} {
 		s := &Server{cfg: Config{TrustedProxies: c.trusted}}
 		r := &http.Request{RemoteAddr: "127.0.0.1:4711", Header: http.Header{"X-Forwarded-For": c.said}}
 		s.realIP(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			if got, _, err := net.SplitHostPort(r.RemoteAddr); got != c.want || err != nil {
-				t.Errorf("%s: %s, %v; want %s", name, got, err, c.want)
+				t.Errorf("%s: client address = %s, %v; want %s", name, got, err, c.want)
 			}
 		})).ServeHTTP(nil, r)
 	}
 }
 
-// What the audit says of a join is the address of the machine, by whatever way the
-// proxy tells it.
+// The audit log records the client address from either the PROXY protocol or
+// X-Forwarded-For.
 func TestAuditBehindProxies(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}})
-	passed := c.client(true, nil) // a proxy that passes TLS on says it before
+	passed := c.client(true, nil) // a TLS passthrough proxy sends a PROXY header first
 	passed.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		if err == nil {
@@ -72,12 +72,12 @@ func TestAuditBehindProxies(t *testing.T) {
 		}
 	}
 	if len(found) != 3 || !found["203.0.113.7"] || !found["203.0.113.8"] || !found["127.0.0.1"] {
-		t.Errorf("the audit has joins from %v", found)
+		t.Errorf("audited join addresses = %v, want 203.0.113.7, 203.0.113.8 and 127.0.0.1", found)
 	}
 }
 
-// At one address the name tells agents from operators, and neither gets at what is
-// the other's.
+// On a shared listener, a connection reaches only the API that its TLS server
+// name selects.
 func TestOneAddress(t *testing.T) {
 	t.Parallel()
 	l := listen(t)
@@ -124,10 +124,10 @@ func TestOneAddress(t *testing.T) {
 		}
 		answer.Body.Close()
 		if answer.StatusCode != w.status || answer.Header.Get(api.HeaderProtocolMax) == "" || answer.ProtoMajor != 2 {
-			t.Errorf("%s of %s: %s %d, want %d", w.path, w.host, answer.Proto, answer.StatusCode, w.status)
+			t.Errorf("GET %s with Host %s = %s %d, want HTTP/2.0 %d", w.path, w.host, answer.Proto, answer.StatusCode, w.status)
 		}
 	}
 	if !asked["agents.example.com"] || !asked[api.ServerName] || asked["beckon.example.com"] {
-		t.Errorf("a client certificate was asked for by %v", asked)
+		t.Errorf("client certificate requested for %v, want only the agent names", asked)
 	}
 }

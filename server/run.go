@@ -15,23 +15,26 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Listeners are where the server is reached.
+// Listeners holds the network listeners of the two APIs.
 type Listeners struct {
 	Agents       net.Listener
-	Operators    net.Listener // may be that of agents, who are then told apart by the name in AgentURL
-	OperatorsTLS bool         // with the cluster's certificate, which BECKON_CA_SHA256 pins
+	Operators    net.Listener // if equal to Agents, the TLS server name selects the API
+	OperatorsTLS bool         // serve the operator API over TLS with the cluster's certificate
 }
 
-// grace is how long requests that are under way may take at the end. Connections
-// on which nothing was ever asked would hold net/http for five seconds.
+// shutdownTimeout is how long in-flight requests may take at shutdown. It is
+// below the five seconds that net/http would wait for a connection that never
+// sent a request.
 const grace = 3 * time.Second
 
 // maxInitialJobDelay bounds the wait before a job's first run, so that history
 // is pruned even on a server that restarts often.
 const maxInitialJobDelay = 30 * time.Second
 
-// Run answers agents and operators until ctx ends, and waits for all it began.
-// Waiting calls are answered at once with what they have.
+// Run serves both APIs and runs the background jobs until ctx is done, a
+// listener fails or the database lock is lost. At shutdown, long polls and
+// other waiting requests return immediately. Run then waits for its goroutines
+// and closes the server.
 func (s *Server) Run(ctx context.Context, on Listeners) error {
 	defer s.Close()
 	ctx, cancel := context.WithCancel(ctx)
@@ -66,13 +69,19 @@ func (s *Server) Run(ctx context.Context, on Listeners) error {
 		err = errors.Join(err, stop(closing, one.Server))
 	}
 	wg.Wait()
-	if flushErr := errors.Join(s.svc.Presence.Flush(closing), s.svc.Logs.Sweep(closing), s.svc.Audit.Flush(closing), s.svc.Operators.Flush(closing)); flushErr != nil {
-		s.cfg.Log.Warn("last heartbeats, log leases, refusals and uses of tokens not stored", "err", flushErr)
+	flushErr := errors.Join(
+		s.svc.Presence.Flush(closing),
+		s.svc.Logs.Sweep(closing),
+		s.svc.Audit.Flush(closing),
+		s.svc.Operators.Flush(closing),
+	)
+	if flushErr != nil {
+		s.cfg.Log.Warn("failed to flush buffered state at shutdown", "err", flushErr)
 	}
 	return err
 }
 
-// surface is a web server and where it listens.
+// boundServer is an HTTP server and its listener.
 type surface struct {
 	*http.Server
 	on net.Listener
@@ -88,12 +97,13 @@ func (s *Server) surfaces(on Listeners) []surface {
 		forOperators = s.tls(tls.NoClientCert)
 	}
 	return []surface{
-		{s.http(agents, s.tls(tls.RequestClientCert)), s.withProxyProtocol(on.Agents)}, // judged in identify
+		// Package httpapi verifies the client certificate on each request.
+		{s.http(agents, s.tls(tls.RequestClientCert)), s.withProxyProtocol(on.Agents)},
 		{s.http(operators, forOperators), s.withProxyProtocol(on.Operators)},
 	}
 }
 
-// stop ends a web server: politely, then not.
+// shutdown stops srv gracefully, or forcibly once ctx expires.
 func stop(ctx context.Context, w *http.Server) error {
 	err := w.Shutdown(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -102,8 +112,8 @@ func stop(ctx context.Context, w *http.Server) error {
 	return err
 }
 
-// jobs are what is done from time to time. Each is idempotent; a failure is
-// logged and tried again.
+// startJobs starts the periodic background jobs. They are idempotent, so a
+// failed run is logged and retried at the next interval.
 func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 	for _, job := range []struct {
 		name string
@@ -117,15 +127,15 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"expire commands", s.cfg.Intervals.Sweep, s.svc.Commands.Expire},
 		{"advance batches", s.cfg.Intervals.Sweep, s.svc.Commands.Advance},
 		{"sweep log leases", s.cfg.Intervals.Sweep, s.svc.Logs.Sweep},
-		{"mark the audit", time.Second, s.svc.Audit.Checkpoint},
-		{"count refusals", time.Minute, s.svc.Audit.Flush},
-		{"store the use of operator tokens", time.Minute, s.svc.Operators.Flush},
-		{"forget idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
-		{"sweep files", time.Hour, s.svc.Files.Sweep},
-		{"forget reads of secrets", time.Hour, s.svc.Secrets.Sweep},
-		{"forget grants", time.Hour, s.svc.Access.Sweep},
-		{"forget nodes", time.Hour, s.svc.Enroll.Purge},
-		{"forget history", time.Hour, s.forget},
+		{"checkpoint audit log", time.Second, s.svc.Audit.Checkpoint},
+		{"flush audit rejection counts", time.Minute, s.svc.Audit.Flush},
+		{"flush operator token usage", time.Minute, s.svc.Operators.Flush},
+		{"prune idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
+		{"prune unused files", time.Hour, s.svc.Files.Sweep},
+		{"prune secret reads", time.Hour, s.svc.Secrets.Sweep},
+		{"prune SSH grants", time.Hour, s.svc.Access.Sweep},
+		{"purge removed nodes", time.Hour, s.svc.Enroll.Purge},
+		{"prune history", time.Hour, s.forget},
 	} {
 		wg.Go(func() {
 			tick := time.NewTicker(min(job.pace, maxInitialJobDelay))
@@ -138,15 +148,15 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 				}
 				tick.Reset(job.pace)
 				if err := job.do(ctx); err != nil && ctx.Err() == nil {
-					s.cfg.Log.Error("job failed; it is tried again", "job", job.name, "err", err)
+					s.cfg.Log.Error("background job failed; will retry", "job", job.name, "err", err)
 				}
 			}
 		})
 	}
 }
 
-// forget deletes what was over long ago. Commands come first: a deployment shows the
-// one that made it.
+// pruneHistory applies the retention limits. Commands are pruned first because
+// deployments refer to them.
 func (s *Server) forget(ctx context.Context) error {
 	h := store.Retention{Age: time.Duration(s.cfg.RetentionDays) * 24 * time.Hour, Rows: s.cfg.RetentionRows}
 	return errors.Join(s.svc.Commands.Prune(ctx, h), s.svc.Apps.Forget(ctx, h), s.svc.Events.Prune(ctx, h))
@@ -156,7 +166,7 @@ func (s *Server) http(h http.Handler, config *tls.Config) *http.Server {
 	w := &http.Server{
 		Handler:           s.realIP(h),
 		TLSConfig:         config,
-		ReadHeaderTimeout: 10 * time.Second, // the rest has a deadline for each body and answer, in rest
+		ReadHeaderTimeout: 10 * time.Second, // package rest sets the body deadlines
 		IdleTimeout:       120 * time.Second,
 		MaxHeaderBytes:    32 << 10,
 		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return auth.WithCertificateCache(ctx) },
@@ -167,7 +177,7 @@ func (s *Server) http(h http.Handler, config *tls.Config) *http.Server {
 		w.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){}
 		w.Protocols = new(http.Protocols)
 		w.Protocols.SetHTTP1(true)
-		s.cfg.Log.Warn("HTTP/2 is off: this binary was built with a Go whose HTTP/2 server can be crashed from outside", "go", runtime.Version())
+		s.cfg.Log.Warn("HTTP/2 disabled: this Go version is vulnerable to GO-2026-6617", "go", runtime.Version())
 	}
 	return w
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// scoped is a token of a scope.
+// tokenWithScope inserts an operator token directly, so the scope need not be
+// valid.
 func (c *control) scoped(scope api.Scope) string {
 	c.t.Helper()
 	token, hash := auth.NewToken(auth.OperatorPrefix)
@@ -28,8 +29,8 @@ func (c *control) scoped(scope api.Scope) string {
 	return token
 }
 
-// Each call of the operator surface asks for the scope that it declares, and
-// refuses a smaller one before it has looked at anything else.
+// Every operator endpoint enforces its declared scope before it validates the
+// request.
 func TestScopes(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
@@ -44,19 +45,18 @@ func TestScopes(t *testing.T) {
 			what := string(scope) + ": " + call.Method + " " + call.Path
 			if scope.Includes(call.Scope) {
 				if got.StatusCode == http.StatusForbidden {
-					t.Errorf("%s: %s", what, got.body)
+					t.Errorf("%s: unexpected 403: %s", what, got.body)
 				}
 				continue
 			}
 			got.refused(t, what, api.InsufficientScope)
 			if detail := got.problem(t).Detail; !strings.Contains(detail, "scope "+string(call.Scope)) || !strings.Contains(detail, "has "+string(scope)) {
-				t.Errorf("%s: it does not say what is needed, and what is there: %s", what, detail)
+				t.Errorf("%s: error %q does not name the required and actual scopes", what, detail)
 			}
 		}
 	}
 }
 
-// Who follows what happens hears no more of it once his token is revoked.
 func TestStreamsEndWithTheirToken(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{Intervals: Intervals{Sweep: 50 * time.Millisecond}})
@@ -76,12 +76,12 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 	defer answer.Body.Close()
 	c.operate("DELETE", "/api/v1/operator-tokens/watcher", "").into(t, 200, &made.OperatorToken)
 	if _, err := io.Copy(io.Discard, answer.Body); err != nil || answer.StatusCode != http.StatusOK {
-		t.Errorf("after %s it goes on: %v", answer.Status, err)
+		t.Errorf("stream = %s, %v; want 200 and a clean close after revocation", answer.Status, err)
 	}
 }
 
-// A token that is no good says nothing of why, neither by the answer nor by what is
-// done for it.
+// Revoked, expired and unknown tokens produce identical responses and audit
+// entries.
 func TestBadTokensAreAllAlike(t *testing.T) {
 	t.Parallel()
 	c := run(t, Config{})
@@ -108,6 +108,6 @@ func TestBadTokensAreAllAlike(t *testing.T) {
 		}
 	}
 	if len(told) != 1 || len(done) != 1 {
-		t.Errorf("they are told %v, and in the audit is %v", told, done)
+		t.Errorf("distinct responses = %v, audit entries = %v; want one of each", told, done)
 	}
 }

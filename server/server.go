@@ -26,7 +26,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
-// Server is one, with all that it has.
+// Server is a Beckon server. Create one with [New].
 type Server struct {
 	cfg       Config
 	lock      *store.Lock
@@ -38,10 +38,12 @@ type Server struct {
 	stopping  chan struct{}
 }
 
-// New opens the data folder, and makes at the first start what is missing in
-// it: database, keys, certificates. It refuses a folder that another server
-// uses, keys or a database that are damaged or were lost, and a database of a
-// newer version. Run or Close ends it.
+// New opens and locks the data directory. On first start it creates the
+// database, keys and certificates. The caller must call either [Server.Run] or
+// [Server.Close].
+//
+// It fails if another server is using the directory or database, if the keys or
+// database are corrupt or missing, or if the schema version is unsupported.
 func New(ctx context.Context, cfg Config) (*Server, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -52,7 +54,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, err
 	}
 	if err := durable.EnsurePrivateDir(cfg.DataDir); err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	lock, err := store.AcquireLock(ctx, cfg.DataDir, cfg.Database)
 	if err != nil {
@@ -70,8 +72,8 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// tidy ends what a process that was killed had begun in the folder, a restore above
-// all.
+// recoverDataDir cleans up after a crash: it removes temporary files and
+// completes or rolls back an interrupted restore.
 func tidy(ctx context.Context, cfg Config) error {
 	return errors.Join(durable.RemoveTempFiles(cfg.DataDir), backup.Recover(cfg.DataDir, backup.TimelineChecker(ctx, cfg.Database)))
 }
@@ -126,9 +128,12 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// openKept opens the database and the keys, or makes both at the first start. The
-// database comes first: so keys without one mean that it was lost, and one that
-// is in use without keys that they were. Neither is ever begun anew by itself.
+// openStoreAndKeys opens the database and the CA keys, creating both on first
+// start.
+//
+// The database is created first. Keys without a database, or a used database
+// without keys, therefore indicate data loss. That is an error: the missing
+// part is never recreated automatically.
 func openKept(ctx context.Context, cfg Config) (st *store.Store, authority *pki.Authority, err error) {
 	if pki.Exists(cfg.DataDir) {
 		if err := store.CheckExists(cfg.Database); err != nil {
@@ -151,22 +156,22 @@ func openKept(ctx context.Context, cfg Config) (st *store.Store, authority *pki.
 	return st, authority, nil
 }
 
-// Close ends a server that is not to Run.
+// Close releases the server's resources. Call it only if Run is not called.
 func (s *Server) Close() {
 	s.tracer.Close()
 	if err := s.svc.Audit.Checkpoint(context.Background()); err != nil {
-		s.cfg.Log.Warn("the mark of the audit is an older one", "err", err)
+		s.cfg.Log.Warn("failed to write the final audit checkpoint", "err", err)
 	}
 	s.store.Close()
 	s.lock.Release()
 }
 
-// Pin is the fingerprint of the cluster's CA, which agents and remote command
-// lines hold against what they are shown.
+// Pin returns the fingerprint of the cluster CA, which agents and the CLI use
+// to verify the server.
 func (s *Server) Pin() seal.Pin { return s.authority.Pin() }
 
-// FirstToken mints an operator token when there is none yet, which is at the
-// first start; else it returns "".
+// FirstToken creates and returns an admin token if no operator token exists
+// yet. Otherwise it returns "".
 func (s *Server) FirstToken(ctx context.Context) (string, error) {
 	any, err := s.svc.Operators.HasTokens(ctx)
 	if err != nil || any {
@@ -175,8 +180,9 @@ func (s *Server) FirstToken(ctx context.Context) (string, error) {
 	return s.svc.Operators.CreateAdminToken(s.svc.Audit.WithAction(ctx, audit.Action{Call: "beckon server"}))
 }
 
-// MintToken mints an operator token in the data folder of a server that may be
-// running: the way back in for whoever owns the machine.
+// MintToken creates an admin token directly in the database, so that anyone
+// with access to the data directory can recover from a lost token. The server
+// may be running.
 func MintToken(ctx context.Context, cfg Config) (string, error) {
 	st, cfg, err := join(ctx, cfg)
 	if err != nil {
@@ -191,17 +197,18 @@ func MintToken(ctx context.Context, cfg Config) (string, error) {
 	return auth.NewOperators(st).CreateAdminToken(log.WithAction(ctx, audit.Action{Call: "beckon server token"}))
 }
 
-// join opens the database of a server that may be running.
+// openShared opens the database without locking it, so the server may be
+// running. It also returns cfg with defaults applied.
 func join(ctx context.Context, cfg Config) (*store.Store, Config, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, cfg, err
 	}
 	if cut, err := backup.Interrupted(cfg.DataDir); cut || err != nil {
-		return nil, cfg, errors.Join(err, api.Errorf(api.Conflict, "a restore of %s was cut off: start the server, which finishes it", cfg.DataDir))
+		return nil, cfg, errors.Join(err, api.Errorf(api.Conflict, "a restore of %s was interrupted; start the server to complete it", cfg.DataDir))
 	}
 	if !pki.Exists(cfg.DataDir) {
-		return nil, cfg, api.Errorf(api.NotFound, "there is no server in %s; start one with `beckon server --data %s`", cfg.DataDir, cfg.DataDir)
+		return nil, cfg, api.Errorf(api.NotFound, "no server data in %s; create it with `beckon server --data %s`", cfg.DataDir, cfg.DataDir)
 	}
 	if err := store.CheckExists(cfg.Database); err != nil {
 		return nil, cfg, err

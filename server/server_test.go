@@ -10,11 +10,12 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// The services know each other: what one is told, all of them act upon.
+// Changes to nodes and commands must propagate to deployments.
 func TestServicesAreWired(t *testing.T) {
 	t.Parallel()
 	var later atomic.Int64
@@ -48,27 +49,27 @@ func TestServicesAreWired(t *testing.T) {
 	}
 
 	if res := heartbeat(agent, `, "hello": {"tier": "two", "os": "linux"}`); !slices.Equal(res.Warnings, []string{"hello.tier does not fit and was ignored"}) {
-		t.Errorf("warnings %q", res.Warnings)
+		t.Errorf("warnings = %q, want one about hello.tier", res.Warnings)
 	}
 	c.operate("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`).into(t, 201, &api.App{})
 	first := deploy()
 	take(first)
 	if res := heartbeat(agent, ""); !slices.Equal(res.ResultsRequested, []string{first.CommandID}) || len(res.ActiveDeployments) != 0 {
-		t.Errorf("results wanted %v, active %v", res.ResultsRequested, res.ActiveDeployments)
+		t.Errorf("after ack: results requested = %v, active = %v; want the command and no deployments", res.ResultsRequested, res.ActiveDeployments)
 	}
 	agent("POST", "/commands/"+first.CommandID+"/result", `{"status": "succeeded", "output": {"instance": {"id": "c1", "runtime": "docker"}}}`).
 		into(t, 200, &api.ResultResponse{})
 	if res := heartbeat(agent, `, "hello": {}`); !slices.Equal(res.ActiveDeployments, []string{first.ID}) || state(first) != api.DeploymentRunning {
-		t.Errorf("active %v, %s", res.ActiveDeployments, state(first))
+		t.Errorf("after result: active = %v, state = %s; want the deployment running", res.ActiveDeployments, state(first))
 	}
 	agent("POST", "/report", `{"deployments": [{"deployment_id": "`+first.ID+`", "state": "failed", "message": "a\u0000b"}]}`).into(t, 200, &struct{}{})
 	if state(first) != api.DeploymentFailed {
-		t.Errorf("after a report: %s", state(first))
+		t.Errorf("state after failure report = %s, want failed", state(first))
 	}
 	second := deploy()
 	take(second)
 	as("e2.1.r2")("POST", "/heartbeat", beat).refused(t, "another process", api.Unavailable)
-	for range 2 { // one step of all would look like a clock that was set
+	for range 2 { // a single large step would be treated as a clock jump
 		later.Add(int64(api.OfflineAfter(api.HeartbeatInterval)) * 2 / 3)
 		if err := c.svc.Presence.Sweep(t.Context()); err != nil {
 			t.Fatal(err)
@@ -77,32 +78,33 @@ func TestServicesAreWired(t *testing.T) {
 	agent = as("e2.1.r2")
 	heartbeat(agent, "")
 	if state(second) != api.DeploymentUnknown {
-		t.Errorf("after the journal was lost: %s", state(second))
+		t.Errorf("state after journal loss = %s, want unknown", state(second))
 	}
 	third := deploy()
 	var status api.Status
 	c.operate("GET", "/api/v1/status", "").into(t, 200, &status)
 	if status.Nodes[api.Online] != 1 || status.Commands[api.Queued] != 1 || status.Deployments[api.DeploymentWaiting] != 1 {
-		t.Errorf("status %+v", status)
+		t.Errorf("status = %+v, want one online node, one queued command and one waiting deployment", status)
 	}
 	c.operate("POST", "/api/v1/nodes/web/revoke", `{}`).into(t, 200, &api.Node{})
 	if state(third) != api.DeploymentFailed {
-		t.Errorf("after the revocation: %s", state(third))
+		t.Errorf("state after revocation = %s, want failed", state(third))
 	}
 	agent("POST", "/heartbeat", beat).refused(t, "a revoked node", api.NodeRevoked)
 	if !strings.HasPrefix(id, "node_") {
-		t.Errorf("id %q", id)
+		t.Errorf("node ID = %q, want prefix node_", id)
 	}
 }
 
-// odd is what hostile or careless callers put where an id or a word belongs.
+// malformedParams are hostile or malformed values for path and query
+// parameters.
 var odd = []string{
 	"%00", "a%00b", "%ff%fe", "%c3", "..%2f..", "%2e%2e", "%27%20OR%201=1--", "%25", "%", "%zz", "*", "日本", "%F0%9F%92%A9",
 	"null", "-1", strings.Repeat("x", 8<<10), strings.Repeat("%41", 2000), "a%20b", "a%0d%0ab", "%7B%7D", "\\", "..;",
 }
 
-// Bad input gets a 4xx and never a 5xx, on either database, and changes nothing.
 func TestOddInputIsNeverOurFault(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		c := run(t, Config{Database: url})
@@ -112,7 +114,7 @@ func TestOddInputIsNeverOurFault(t *testing.T) {
 		harmless := func(what string, got reply) {
 			t.Helper()
 			if got.StatusCode >= 500 {
-				t.Errorf("%s: %d, %s", what, got.StatusCode, got.body)
+				t.Errorf("%s = %d, %s; want a status below 500", what, got.StatusCode, got.body)
 			}
 		}
 		for _, word := range odd {
@@ -128,7 +130,7 @@ func TestOddInputIsNeverOurFault(t *testing.T) {
 				i := strings.LastIndex(target, "?")
 				target = target[:i] + word + target[i+1:]
 				if r, err := http.NewRequest(method, c.operators+target, nil); err != nil || r.URL.Path == "" {
-					continue // it cannot be sent
+					continue // not a valid URL
 				}
 				harmless(method+" "+target, c.operate(method, target, ""))
 			}
@@ -169,13 +171,13 @@ func TestOddInputIsNeverOurFault(t *testing.T) {
 		var nodes api.Page[api.Node]
 		c.operate("GET", "/api/v1/nodes?status=active&limit=200", "").into(t, 200, &nodes)
 		if err := c.svc.Presence.Flush(t.Context()); err != nil {
-			t.Errorf("what was taken cannot be stored: %v", err)
+			t.Errorf("flush accepted heartbeats: %v", err)
 		}
 		c.operate("GET", "/readyz", "").into(t, 200, &api.HealthResponse{})
 	})
 }
 
-// joinAs joins a machine that says text of itself wherever it may.
+// joinWithText sends a join request with text in every free-form field.
 func (c *control) joinAs(t *testing.T, text string) reply {
 	t.Helper()
 	var token api.CreatedJoinToken

@@ -18,13 +18,14 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// letter is a request as somebody on the way has it.
+// capturedRequest is a request that a test can modify or replay, as a proxy
+// could.
 type letter struct {
 	method, target, body string
 	header               http.Header
 }
 
-// sign writes and signs a request by the key of a node's certificate.
+// sign builds a request signed with the key of a node's certificate.
 func (c *control) sign(by *tls.Certificate, method, target, body string, header ...string) letter {
 	c.t.Helper()
 	r, err := http.NewRequestWithContext(c.t.Context(), method, c.agents+target, strings.NewReader(body))
@@ -41,7 +42,8 @@ func (c *control) sign(by *tls.Certificate, method, target, body string, header 
 	return letter{method, target, body, r.Header}
 }
 
-// post sends a letter without a certificate, and says whether the answer is signed.
+// sendCaptured sends a request and reports whether the response has a valid
+// signature.
 func (c *control) post(by *http.Client, l letter) (got reply, signed bool) {
 	c.t.Helper()
 	got = c.send(by, l.method, c.agents+l.target, l.body, l.header.Clone())
@@ -49,16 +51,18 @@ func (c *control) post(by *http.Client, l letter) (got reply, signed bool) {
 	got.Body = io.NopCloser(bytes.NewReader(got.body))
 	_, err := seal.VerifyResponse(got.Response, got.Request, seal.Keys{signer.ID: signer.Private.Public().(ed25519.PublicKey)})
 	if err != nil && got.Header.Get(api.HeaderSignature) != "" {
-		c.t.Errorf("%s %s: the answer is signed, and wrongly: %v", l.method, l.target, err)
+		c.t.Errorf("%s %s: invalid response signature: %v", l.method, l.target, err)
 	}
 	return got, err == nil
 }
 
-// A signature stands for a certificate, and every answer to it is signed, whatever
-// it says. What is not signed by a node has no such answer.
+// A signature replaces the client certificate. The response, even an error, is
+// signed exactly when the request's signature is authentic.
 func TestSignedRequests(t *testing.T) {
 	c := run(t, Config{AllowSigned: true})
-	c.svc.ReplayCache = auth.NewReplayCache(c.startedAt().Truncate(time.Second)) // the test begins within that second, and signatures tell no more
+	// Signatures have one-second resolution. Round the start time down, or
+	// requests signed during the first second would appear to predate it.
+	c.svc.ReplayCache = auth.NewReplayCache(c.startedAt().Truncate(time.Second))
 	id, by := c.join("one")
 	far := c.client(true, nil)
 	expect := func(what string, l letter, status int, code api.Code, want bool) reply {
@@ -74,20 +78,20 @@ func TestSignedRequests(t *testing.T) {
 	}
 	first := c.sign(by, "POST", "/agent/v1/heartbeat", beat)
 	expect("a heartbeat", first, 200, "", true)
-	expect("the same again", first, 401, api.Replayed, true)
+	expect("a replay", first, 401, api.Replayed, true)
 	tag := expect("cursors", c.sign(by, "GET", "/agent/v1/cursors", ""), 200, "", true).Header.Get("ETag")
-	expect("the same cursors", c.sign(by, "GET", "/agent/v1/cursors", "", "If-None-Match", tag), 304, "", true)
-	expect("a new path", c.sign(by, "GET", "/agent/v1/new", ""), 404, api.NotFound, true)
+	expect("unchanged cursors", c.sign(by, "GET", "/agent/v1/cursors", "", "If-None-Match", tag), 304, "", true)
+	expect("an unknown path", c.sign(by, "GET", "/agent/v1/new", ""), 404, api.NotFound, true)
 	expect("another method", c.sign(by, "PUT", "/agent/v1/cursors", ""), 405, api.MethodNotAllowed, true)
-	expect("a bad member", c.sign(by, "POST", "/agent/v1/heartbeat", "{}"), 400, api.Invalid, true)
-	expect("another protocol", c.sign(by, "GET", "/agent/v1/commands", "", api.HeaderProtocol, "1"), 200, "", true)
+	expect("an invalid body", c.sign(by, "POST", "/agent/v1/heartbeat", "{}"), 400, api.Invalid, true)
+	expect("an explicit protocol", c.sign(by, "GET", "/agent/v1/commands", "", api.HeaderProtocol, "1"), 200, "", true)
 	trust := expect("trust", c.sign(by, "GET", "/agent/v1/trust", ""), 200, "", true)
 	var e api.Envelope
 	if err := json.Unmarshal(trust.body, &e); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := seal.OpenTrust(e, id, c.Pin()); err != nil {
-		t.Errorf("the trust document is not for the node that signed: %v", err)
+		t.Errorf("trust document is not addressed to the signing node: %v", err)
 	}
 
 	changed := c.sign(by, "POST", "/agent/v1/heartbeat", beat)
@@ -96,20 +100,20 @@ func TestSignedRequests(t *testing.T) {
 	changed = c.sign(by, "POST", "/agent/v1/heartbeat", beat)
 	changed.header.Set(api.HeaderProtocol, "9")
 	expect("a changed header", changed, 401, api.SignatureInvalid, false)
-	expect("a changed header, of an open call", letter{"GET", "/agent/v1/trust", "", changed.header}, 401, api.SignatureInvalid, false)
+	expect("a changed header on a public endpoint", letter{"GET", "/agent/v1/trust", "", changed.header}, 401, api.SignatureInvalid, false)
 	stranger := &tls.Certificate{PrivateKey: servertest.Key(t)}
-	expect("another key", c.sign(stranger, "GET", "/agent/v1/cursors", ""), 401, api.NodeUnknown, false)
+	expect("an unknown key", c.sign(stranger, "GET", "/agent/v1/cursors", ""), 401, api.NodeUnknown, false)
 
 	near := c.client(true, by)
 	if got := c.send(near, "GET", c.agents+"/agent/v1/cursors", "", nil); got.StatusCode != 200 || got.Header.Get(api.HeaderSignature) != "" {
-		t.Errorf("with a certificate: %d, %v", got.StatusCode, got.Header)
+		t.Errorf("with a client certificate: got %d, %v; want an unsigned 200", got.StatusCode, got.Header)
 	}
 	c.operate("POST", "/api/v1/nodes/one/revoke", "")
 	expect("a revoked node", c.sign(by, "GET", "/agent/v1/cursors", ""), 403, api.NodeRevoked, true)
 }
 
-// What is said of a sealed join is signed where it follows from what was sealed:
-// all else could be what somebody on the way made of it.
+// The response to a sealed join is signed only if it depends on the sealed
+// content alone. An intermediary could have caused any earlier error.
 func TestSealedJoins(t *testing.T) {
 	c := run(t, Config{AllowSigned: true})
 	far := c.client(true, nil)
@@ -149,14 +153,14 @@ func TestSealedJoins(t *testing.T) {
 		status int
 		signed bool
 	}{
-		{"another protocol", with(api.HeaderProtocol, "99", join(c.Pin(), good)), 426, false},
-		{"another digest", with(api.HeaderDigest, api.Digest(make([]byte, 32)), join(c.Pin(), good)), 401, false},
+		{"unsupported protocol", with(api.HeaderProtocol, "99", join(c.Pin(), good)), 426, false},
+		{"wrong digest", with(api.HeaderDigest, api.Digest(make([]byte, 32)), join(c.Pin(), good)), 401, false},
 		{"no digest", bare, 400, false},
-		{"for another cluster", join("00", good), 400, false},
-		{"a seal in a seal", join(c.Pin(), api.JoinRequest{Sealed: []byte("x")}), 400, true},
+		{"wrong cluster", join("00", good), 400, false},
+		{"nested sealed data", join(c.Pin(), api.JoinRequest{Sealed: []byte("x")}), 400, true},
 		{"a bad token", join(c.Pin(), api.JoinRequest{Token: "bkn_join_x", CSR: good.CSR}), 401, true},
-		{"all in order, with a coding that somebody added", with("Content-Encoding", "gzip", join(c.Pin(), good)), 201, true},
-		{"again, for its answer was lost", join(c.Pin(), good), 201, true},
+		{"valid, with an injected Content-Encoding", with("Content-Encoding", "gzip", join(c.Pin(), good)), 201, true},
+		{"retry after a lost response", join(c.Pin(), good), 201, true},
 	} {
 		if got, signed := c.post(far, one.l); got.StatusCode != one.status || signed != one.signed {
 			t.Errorf("%s: want %d, signed %v; got %d, %v: %s", one.what, one.status, one.signed, got.StatusCode, signed, got.body)

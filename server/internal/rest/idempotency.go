@@ -15,14 +15,15 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/idempotency"
 )
 
-// serveOnce is serve for a request that has a name.
+// serveIdempotent serves a request that has an Idempotency-Key.
 func (b *binding[Req, Res]) serveOnce(w http.ResponseWriter, q *http.Request, name string, req Req, body []byte) {
 	if len(name) > 255 || !isStorable(name) {
-		WriteError(w, q, api.Errorf(api.Invalid, "%s is longer than 255 bytes, or not UTF-8", api.HeaderIdempotencyKey))
+		WriteError(w, q, api.Errorf(api.Invalid, "%s must be valid UTF-8 and at most 255 bytes", api.HeaderIdempotencyKey))
 		return
 	}
-	// Keyed with the token, of which the database knows a hash only: from a plain hash
-	// of the body one could guess a short secret in it.
+	// Use an HMAC keyed with the operator token, which the database does not
+	// store. A plain hash would let an attacker brute-force a short secret in
+	// the body.
 	hash := hmac.New(sha256.New, []byte(q.Header.Get("Authorization")))
 	fmt.Fprintf(hash, "%s %s\n%s", q.Method, q.URL.RequestURI(), body)
 	named := idempotency.Request{
@@ -39,7 +40,7 @@ func (b *binding[Req, Res]) serveOnce(w http.ResponseWriter, q *http.Request, na
 	}
 }
 
-// first does what is asked, and keeps the answer.
+// executeAndStore calls the handler and stores its response for replay.
 func (b *binding[Req, Res]) first(ctx context.Context, w http.ResponseWriter, q *http.Request, named idempotency.Request, req Req) {
 	var kept *idempotency.Response
 	ended := false
@@ -49,7 +50,7 @@ func (b *binding[Req, Res]) first(ctx context.Context, w http.ResponseWriter, q 
 		}
 		ended = true
 		if err := b.router.keeper.End(ctx, named, kept); err != nil {
-			slog.ErrorContext(ctx, "answer not kept; a repeat will be told so", "key", named.Key, "err", err)
+			slog.ErrorContext(ctx, "failed to store response; retries with this idempotency key will fail", "key", named.Key, "err", err)
 		}
 	}
 	defer end() // a panic must not leave the key in use
@@ -58,7 +59,7 @@ func (b *binding[Req, Res]) first(ctx context.Context, w http.ResponseWriter, q 
 	if err == nil {
 		kept, err = keepable(status, res)
 	}
-	end() // before the answer: a caller who has it may repeat at once
+	end() // before responding, because the client may retry immediately
 	if err != nil {
 		WriteError(w, q, err)
 		return
@@ -66,19 +67,20 @@ func (b *binding[Req, Res]) first(ctx context.Context, w http.ResponseWriter, q 
 	WriteResponse(w, q, status, res)
 }
 
-// keepable is the answer without its secret.
+// storableResponse encodes res with any secret removed.
 func keepable(status int, res any) (*idempotency.Response, error) {
 	if s, ok := res.(interface{ WithoutSecret() any }); ok {
 		res = s.WithoutSecret()
 	}
 	text, err := json.Marshal(res)
 	if err != nil {
-		return nil, fmt.Errorf("encode answer: %w", err)
+		return nil, fmt.Errorf("encode response: %w", err)
 	}
 	return &idempotency.Response{Status: status, Body: string(text)}, nil
 }
 
-// replay gives the first answer again; where it held a secret, a new one.
+// replay sends a stored response. If the original contained a secret, it issues
+// a new one.
 func (b *binding[Req, Res]) replay(w http.ResponseWriter, q *http.Request, first idempotency.Response) {
 	var res Res
 	err := json.Unmarshal([]byte(first.Body), &res)

@@ -144,6 +144,7 @@ func (t *fieldTree) lookup(name string) (child *fieldTree, declaredName string) 
 }
 
 // jsonError converts a decoding error to an API error that names the field.
+// It omits the original message, which could quote part of a secret.
 func jsonError(err error) error {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e
@@ -153,9 +154,9 @@ func jsonError(err error) error {
 		case errors.Is(e, jsontext.ErrDuplicateName):
 			return api.Errorf(api.Invalid, "duplicate field %q", field)
 		case field != "":
-			return api.Errorf(api.Invalid, "invalid JSON in field %q: %v", field, e.Err)
+			return api.Errorf(api.Invalid, "field %q: invalid UTF-8 or JSON syntax", field)
 		}
-		return api.Errorf(api.Invalid, "invalid JSON at byte %d: %v", e.ByteOffset, e.Err)
+		return api.Errorf(api.Invalid, "invalid UTF-8 or JSON syntax at byte %d", e.ByteOffset)
 	}
 	if e, ok := errors.AsType[*json.SemanticError](err); ok {
 		switch field := fieldPath(e.JSONPointer); {
