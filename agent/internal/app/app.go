@@ -151,7 +151,7 @@ func (s *Service) instances(ctx context.Context, app string, asked api.Runtime) 
 	switch {
 	case err != nil && needed:
 		return nil, err
-	case errors.Is(err, docker.Unavailable):
+	case errors.Is(err, docker.Absent):
 	case err != nil:
 		s.log.Warn("nobody knows whether the app has containers, too", "app", app, "error", err)
 	}

@@ -42,7 +42,7 @@ func (c containers) instances(ctx context.Context, app string) (ours []instance,
 		having[labelApp] = app
 	}
 	all, err := c.engine.List(ctx, having)
-	if errors.Is(err, docker.Unavailable) && c.never() {
+	if errors.Is(err, docker.Absent) && c.never() {
 		return nil, nil
 	}
 	if err != nil {

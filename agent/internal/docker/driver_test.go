@@ -26,7 +26,7 @@ func TestNewValidatesHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.Version(t.Context()); !errors.Is(err, Unavailable) || !strings.Contains(err.Error(), "/nowhere/docker.sock") {
+	if _, err := d.Version(t.Context()); !errors.Is(err, Absent) || !strings.Contains(err.Error(), "/nowhere/docker.sock") {
 		t.Errorf("Version() = %v, want Absent for the socket in DOCKER_HOST", err)
 	}
 }
@@ -35,9 +35,9 @@ func TestDialError(t *testing.T) {
 	d := &Driver{host: "unix:///x.sock"}
 	for cause, want := range map[error]Reason{
 		fs.ErrPermission:           Forbidden,
-		fs.ErrNotExist:             Unavailable,
-		syscall.ECONNREFUSED:       Unavailable,
-		errors.New("no such host"): Unavailable,
+		fs.ErrNotExist:             Absent,
+		syscall.ECONNREFUSED:       Absent,
+		errors.New("no such host"): Absent,
 	} {
 		err := d.dialError(&net.OpError{Op: "dial", Net: "unix", Err: cause})
 		if !errors.Is(err, want) || !strings.Contains(err.Error(), "unix:///x.sock") || !strings.Contains(err.Error(), ": ") {

@@ -17,7 +17,7 @@ type Reason string
 
 // Failure reasons.
 const (
-	Unavailable  Reason = "absent"       // cannot connect to the engine
+	Absent       Reason = "absent"       // cannot connect to the engine
 	Forbidden    Reason = "forbidden"    // no permission to use the engine
 	Unresponsive Reason = "unresponsive" // the engine timed out or closed the connection
 	TooOld       Reason = "too_old"      // the engine's API version is unsupported
@@ -91,13 +91,13 @@ func (d *Driver) dialError(err error) *Error {
 		return &Error{Forbidden, fmt.Sprintf("permission denied for the Docker engine at %s: "+
 			"run the agent as root or add its user to the socket's group", d.host)}
 	case errors.Is(err, fs.ErrNotExist):
-		return &Error{Unavailable, fmt.Sprintf(
+		return &Error{Absent, fmt.Sprintf(
 			"no Docker engine at %s: install Docker and start it, or set DOCKER_HOST", d.host)}
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return &Error{Unavailable, fmt.Sprintf(
+		return &Error{Absent, fmt.Sprintf(
 			"the Docker engine at %s is not running: start it", d.host)}
 	}
-	return &Error{Unavailable, fmt.Sprintf(
+	return &Error{Absent, fmt.Sprintf(
 		"cannot reach the Docker engine at %s: check DOCKER_HOST and the network (%v)", d.host, err)}
 }
 

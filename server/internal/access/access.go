@@ -40,11 +40,11 @@ const selectGrants = `
 // grant's selector contains node IDs.
 func scan(now time.Time) func(store.Scanner) (api.Grant, error) {
 	return func(row store.Scanner) (g api.Grant, err error) {
-		var created, ends int64
+		var created, expires int64
 		var revoked bool
 		err = row.Scan(&g.ID, &g.User, &g.Key, &g.Fingerprint, &g.Comment, store.JSON(&g.Options), store.JSON(&g.Nodes), store.JSON(&g.Labels),
-			&g.AllNodes, &created, &ends, &revoked)
-		g.CreatedAt, g.ExpiresAt = time.UnixMilli(created).UTC(), time.UnixMilli(ends).UTC()
+			&g.AllNodes, &created, &expires, &revoked)
+		g.CreatedAt, g.ExpiresAt = time.UnixMilli(created).UTC(), time.UnixMilli(expires).UTC()
 		switch {
 		case revoked:
 			g.State = api.GrantRevoked
@@ -79,12 +79,12 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 		if err := tx.QueryRow(`SELECT access_cursor FROM nodes WHERE id = $1`, n.ID).Scan(&document.Cursor); err != nil {
 			return fmt.Errorf("read access cursor: %w", err)
 		}
-		all, err := list(tx, `
+		grants, err := list(tx, `
 			WHERE g.expires_at > $1 AND (g.all_nodes OR g.labels <> '{}' OR g.nodes LIKE '%' || $2 || '%')
 			ORDER BY g.id`, now.UnixMilli(), n.ID)
-		for _, g := range all {
+		for _, g := range grants {
 			if n.Status == api.StatusActive && n.Matches(g.NodeSelector) { // it may have just been revoked
-				document.Keys = append(document.Keys, forNode(g))
+				document.Keys = append(document.Keys, toAccessKey(g))
 			}
 		}
 		return err
@@ -99,68 +99,68 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	return s.authority.Signer().Sign(seal.TagAccess, caller, max(now.UnixMilli(), req.After+1), text), nil
 }
 
-func forNode(g api.Grant) api.AccessKey {
+func toAccessKey(g api.Grant) api.AccessKey {
 	return api.AccessKey{GrantID: g.ID, User: g.User, Key: g.Key, Options: g.Options, ExpiresAt: g.ExpiresAt}
 }
 
 // List handles [api.ListGrants]. It returns grants newest first.
 func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api.Page[api.Grant], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		var on node.Row
+		var target node.Row
 		limit := req.PageLimit() + 1
 		if req.Node != "" {
-			if on, err = node.Find(tx, req.Node); err != nil {
+			if target, err = node.Find(tx, req.Node); err != nil {
 				return err
 			}
 			limit = math.MaxInt32 // labels are matched below, not in SQL
 		}
-		some, err := list(tx, `
+		grants, err := list(tx, `
 			WHERE ($1 = '' OR g.id < $1) AND ($2 = '' OR g.local_user = $2) AND ($3 OR g.expires_at > $4) AND ($5 = '' OR g.all_nodes
 				OR g.labels <> '{}' OR g.nodes LIKE '%' || $5 || '%')
-			ORDER BY g.id DESC LIMIT $6`, req.After, req.User, req.IncludeInactive, tx.Now.UnixMilli(), on.ID, limit)
+			ORDER BY g.id DESC LIMIT $6`, req.After, req.User, req.IncludeInactive, tx.Now.UnixMilli(), target.ID, limit)
 		if err != nil {
 			return err
 		}
 		if req.Node != "" {
-			some = slices.DeleteFunc(some, func(g api.Grant) bool { return !on.Matches(g.NodeSelector) })
+			grants = slices.DeleteFunc(grants, func(g api.Grant) bool { return !target.Matches(g.NodeSelector) })
 		}
-		shown, err := show(tx, some[:min(len(some), req.PageLimit()+1)])
+		detailed, err := withDetails(tx, grants[:min(len(grants), req.PageLimit()+1)])
 		if err != nil {
 			return err
 		}
-		page, err = store.Paginate(shown, req.PageLimit(), func(g api.Grant) string { return g.ID })
+		page, err = store.Paginate(detailed, req.PageLimit(), func(g api.Grant) string { return g.ID })
 		return err
 	})
 	return page, err
 }
 
 // maxAssignedNodes is the maximum length of Grant.AssignedNodes.
-const shownNodes = 20
+const maxAssignedNodes = 20
 
 // withDetails returns copies of grants with node names and last use filled in.
-func show(tx *store.Tx, all []api.Grant) ([]api.Grant, error) {
+func withDetails(tx *store.Tx, grants []api.Grant) ([]api.Grant, error) {
 	active, err := node.ListActive(tx)
 	if err != nil {
 		return nil, err
 	}
-	shown := make([]api.Grant, len(all))
-	for i, g := range all {
+	detailed := make([]api.Grant, len(grants))
+	for i, g := range grants {
 		g.AssignedNodes = []string{}
 		for _, n := range active {
 			if g.State != api.GrantActive || !n.Matches(g.NodeSelector) {
 				continue
 			}
-			if g.AssignedCount++; g.AssignedCount <= shownNodes {
+			if g.AssignedCount++; g.AssignedCount <= maxAssignedNodes {
 				g.AssignedNodes = append(g.AssignedNodes, n.Name)
 			}
 		}
 		if g.NodeSelector, err = node.SelectorWithNames(tx, g.NodeSelector); err != nil {
 			return nil, err
 		}
-		if err := lastUse(tx, &g); err != nil {
+		if err := loadLastUse(tx, &g); err != nil {
 			return nil, err
 		}
-		shown[i] = g
+		detailed[i] = g
 	}
-	return shown, nil
+	return detailed, nil
 }

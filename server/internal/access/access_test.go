@@ -62,14 +62,14 @@ func fetch(t testing.TB, a *servertest.Agent, after int64) (d api.AccessDocument
 	return d, e.Seq
 }
 
-func users(t testing.TB, a *servertest.Agent) (all []string) {
+func users(t testing.TB, a *servertest.Agent) (names []string) {
 	t.Helper()
 	d, _ := fetch(t, a, 0)
 	for _, k := range d.Keys {
-		all = append(all, k.User)
+		names = append(names, k.User)
 	}
-	slices.Sort(all)
-	return all
+	slices.Sort(names)
+	return names
 }
 
 func cursor(t testing.TB, a *servertest.Agent) int64 {
@@ -82,14 +82,14 @@ func cursor(t testing.TB, a *servertest.Agent) int64 {
 }
 
 // A grant reaches exactly the nodes it selects, until it expires or is revoked.
-func TestGrants(t *testing.T) {
+func TestGrantLifecycle(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
 		db := f.Join(t, "db")
 		before := cursor(t, db)
 		byName := grant(t, f, api.CreateGrantRequest{User: "named", NodeSelector: api.NodeSelector{Nodes: []string{"db", db.ID}}})
 		byLabel := grant(t, f, api.CreateGrantRequest{User: "labeled", NodeSelector: api.NodeSelector{Labels: api.Labels{"role": "web"}}})
-		everywhere := grant(t, f, api.CreateGrantRequest{
+		allNodes := grant(t, f, api.CreateGrantRequest{
 			User: "all", Key: newKey(t, "alice@laptop"), Options: []string{"no-pty", "command=/usr/bin/backup --all"}, ExpiresInS: 60,
 			NodeSelector: api.NodeSelector{AllNodes: true},
 		})
@@ -97,20 +97,20 @@ func TestGrants(t *testing.T) {
 			t.Error("access cursor did not change")
 		}
 		for _, want := range []struct {
-			on    *servertest.Agent
+			agent *servertest.Agent
 			users []string
 		}{{web, []string{"all", "labeled"}}, {db, []string{"all", "named"}}, {f.Join(t, "late"), []string{"all"}}} {
-			if got := users(t, want.on); !slices.Equal(got, want.users) {
-				t.Errorf("users on %s = %v, want %v", want.on.Name, got, want.users)
+			if got := users(t, want.agent); !slices.Equal(got, want.users) {
+				t.Errorf("users on %s = %v, want %v", want.agent.Name, got, want.users)
 			}
 		}
 		if !slices.Equal(byName.AssignedNodes, []string{"db"}) || !slices.Equal(byName.Nodes, []string{"db"}) ||
 			!slices.Equal(byLabel.AssignedNodes, []string{"web"}) {
 			t.Errorf("grants = %+v and %+v, want them assigned to db and web", byName, byLabel)
 		}
-		if everywhere.Comment != "alice@laptop" || !strings.HasPrefix(everywhere.Fingerprint, "SHA256:") || everywhere.AssignedCount != 2 ||
-			!everywhere.ExpiresAt.Equal(f.Clock.Now().Add(time.Minute)) || !byName.ExpiresAt.Equal(f.Clock.Now().Add(api.DefaultGrantTTL)) {
-			t.Errorf("wrong comment, fingerprint, node count or expiry: %+v", everywhere)
+		if allNodes.Comment != "alice@laptop" || !strings.HasPrefix(allNodes.Fingerprint, "SHA256:") || allNodes.AssignedCount != 2 ||
+			!allNodes.ExpiresAt.Equal(f.Clock.Now().Add(time.Minute)) || !byName.ExpiresAt.Equal(f.Clock.Now().Add(api.DefaultGrantTTL)) {
+			t.Errorf("wrong comment, fingerprint, node count or expiry: %+v", allNodes)
 		}
 		listed, err := f.Access.List(t.Context(), api.ListGrantsRequest{Node: "db"})
 		if err != nil || len(listed.Items) != 2 || listed.Items[1].ID != byName.ID {
@@ -121,19 +121,19 @@ func TestGrants(t *testing.T) {
 		if got := users(t, db); !slices.Equal(got, []string{"named"}) {
 			t.Errorf("users on db after expiry = %v, want [named]", got)
 		}
-		moved, untouched := cursor(t, db), cursor(t, web)
+		dbCursor, webCursor := cursor(t, db), cursor(t, web)
 		revoked, err := f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: "named"})
 		if err != nil || len(revoked.Revoked) != 1 || revoked.Revoked[0].State != api.GrantRevoked {
 			t.Errorf("Revoke() = %+v, %v; want one revoked grant", revoked, err)
 		}
-		if got := users(t, db); len(got) > 0 || cursor(t, db) == moved || cursor(t, web) != untouched {
+		if got := users(t, db); len(got) > 0 || cursor(t, db) == dbCursor || cursor(t, web) != webCursor {
 			t.Errorf("users on db after Revoke = %v, want none and only db's cursor changed", got)
 		}
 		if _, err := f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: byName.ID}); !errors.Is(err, api.NotFound) {
 			t.Errorf("second Revoke() = %v, want NotFound", err)
 		}
-		if all, err := f.Access.List(t.Context(), api.ListGrantsRequest{IncludeInactive: true}); err != nil || len(all.Items) != 3 {
-			t.Errorf("List(IncludeInactive) = %+v, %v; want three grants", all, err)
+		if grants, err := f.Access.List(t.Context(), api.ListGrantsRequest{IncludeInactive: true}); err != nil || len(grants.Items) != 3 {
+			t.Errorf("List(IncludeInactive) = %+v, %v; want three grants", grants, err)
 		}
 		f.Clock.Advance(31 * 24 * time.Hour)
 		if err := f.Access.Sweep(t.Context()); err != nil {
@@ -146,7 +146,7 @@ func TestGrants(t *testing.T) {
 }
 
 // Sequence numbers and cursors increase even if the server's clock is set back.
-func TestDocumentsAreNewer(t *testing.T) {
+func TestSeqAndCursorAreMonotonic(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web := f.Join(t, "web")
 		d, first := fetch(t, web, 0)
@@ -158,10 +158,10 @@ func TestDocumentsAreNewer(t *testing.T) {
 			t.Errorf("seq after setting the clock back = %d, want more than %d", next, first)
 		}
 		grant(t, f, api.CreateGrantRequest{User: "a", NodeSelector: api.NodeSelector{AllNodes: true}})
-		one := cursor(t, web)
+		before := cursor(t, web)
 		grant(t, f, api.CreateGrantRequest{User: "b", NodeSelector: api.NodeSelector{AllNodes: true}})
-		if two := cursor(t, web); two <= one {
-			t.Errorf("cursor = %d, want more than %d", two, one)
+		if after := cursor(t, web); after <= before {
+			t.Errorf("cursor = %d, want more than %d", after, before)
 		}
 	})
 }
@@ -181,12 +181,12 @@ func TestCreateRollsBackIfEventFails(t *testing.T) {
 	}
 }
 
-func TestGrantsThatAreRefused(t *testing.T) {
+func TestCreateRejectsInvalidGrants(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
 	f.Join(t, "web")
-	out := f.Join(t, "revoked")
-	if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: out.ID}); err != nil {
+	revoked := f.Join(t, "revoked")
+	if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: revoked.ID}); err != nil {
 		t.Fatal(err)
 	}
 	_, private, err := ed25519.GenerateKey(nil)
@@ -205,13 +205,13 @@ func TestGrantsThatAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	good := newKey(t, "me")
-	for name, change := range map[string]func(*api.CreateGrantRequest){
+	validKey := newKey(t, "me")
+	for name, mutate := range map[string]func(*api.CreateGrantRequest){
 		"private key":         func(r *api.CreateGrantRequest) { r.Key = string(pem.EncodeToMemory(block)) },
 		"not a key":           func(r *api.CreateGrantRequest) { r.Key = "hunter2" },
-		"two keys":            func(r *api.CreateGrantRequest) { r.Key = good + good },
-		"key with options":    func(r *api.CreateGrantRequest) { r.Key = "cert-authority " + good },
-		"truncated key":       func(r *api.CreateGrantRequest) { r.Key = good[:40] },
+		"two keys":            func(r *api.CreateGrantRequest) { r.Key = validKey + validKey },
+		"key with options":    func(r *api.CreateGrantRequest) { r.Key = "cert-authority " + validKey },
+		"truncated key":       func(r *api.CreateGrantRequest) { r.Key = validKey[:40] },
 		"weak key":            func(r *api.CreateGrantRequest) { r.Key = string(ssh.MarshalAuthorizedKey(weakKey)) },
 		"no user":             func(r *api.CreateGrantRequest) { r.User = "" },
 		"newline in user":     func(r *api.CreateGrantRequest) { r.User = "a\nb" },
@@ -224,10 +224,10 @@ func TestGrantsThatAreRefused(t *testing.T) {
 		"nodes and all_nodes": func(r *api.CreateGrantRequest) { r.AllNodes = true },
 		"TTL too long":        func(r *api.CreateGrantRequest) { r.ExpiresInS = 1 << 30 },
 		"unknown node":        func(r *api.CreateGrantRequest) { r.Nodes = []string{"nobody"} },
-		"revoked node":        func(r *api.CreateGrantRequest) { r.Nodes = []string{out.ID} },
+		"revoked node":        func(r *api.CreateGrantRequest) { r.Nodes = []string{revoked.ID} },
 	} {
-		req := api.CreateGrantRequest{User: "deploy", Key: good, NodeSelector: api.NodeSelector{Nodes: []string{"web"}}}
-		change(&req)
+		req := api.CreateGrantRequest{User: "deploy", Key: validKey, NodeSelector: api.NodeSelector{Nodes: []string{"web"}}}
+		mutate(&req)
 		err := req.Validate()
 		if err == nil {
 			_, err = f.Access.Create(t.Context(), req)
@@ -269,11 +269,11 @@ func TestTooManyGrants(t *testing.T) {
 
 // Uses are deduplicated and accepted only from nodes that have the grant. Their
 // events are rate-limited.
-func TestUses(t *testing.T) {
+func TestRecordUses(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web, db := f.Join(t, "web"), f.Join(t, "db")
 		g := grant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
-		tell := func(a *servertest.Agent, uses ...api.AccessUse) {
+		report := func(a *servertest.Agent, uses ...api.AccessUse) {
 			t.Helper()
 			req := api.AccessLogRequest{Uses: uses}
 			if err := req.Validate(); err != nil {
@@ -285,9 +285,9 @@ func TestUses(t *testing.T) {
 		}
 		at := f.Clock.Now()
 		one, two := api.AccessUse{ID: "e.1.r.1", GrantID: g.ID, At: at.Add(-time.Minute)}, api.AccessUse{ID: "e.1.r.2", GrantID: g.ID, At: at}
-		tell(web, one, two, api.AccessUse{ID: "e.1.r.3", GrantID: "grant_other", At: at})
-		tell(web, one, two)
-		tell(db, one)
+		report(web, one, two, api.AccessUse{ID: "e.1.r.3", GrantID: "grant_other", At: at})
+		report(web, one, two)
+		report(db, one)
 		log, err := f.Access.ListUses(t.Context(), api.ListAccessLogRequest{})
 		if err != nil || len(log.Items) != 2 {
 			t.Fatalf("ListUses() = %+v, %v; want two uses", log, err)
@@ -308,7 +308,7 @@ func TestUses(t *testing.T) {
 		}
 		f.Clock.Advance(time.Minute)
 		// Year 10000 cannot be encoded in JSON.
-		tell(web, api.AccessUse{ID: "e.1.r.4", GrantID: g.ID, At: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)})
+		report(web, api.AccessUse{ID: "e.1.r.4", GrantID: g.ID, At: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)})
 		listed, err = f.Access.List(t.Context(), api.ListGrantsRequest{User: "deploy"})
 		if err != nil || !listed.Items[0].LastUsedAt.Equal(f.Clock.Now()) {
 			t.Errorf("List() = %+v, %v; want the future timestamp clamped to now", listed, err)
@@ -317,11 +317,11 @@ func TestUses(t *testing.T) {
 		for i := range api.MaxAccessUses {
 			many = append(many, api.AccessUse{ID: fmt.Sprintf("e.2.r.%d", i), GrantID: g.ID, At: at})
 		}
-		tell(web, many...)
+		report(web, many...)
 		for i := range many {
 			many[i].ID += "x"
 		}
-		tell(web, many...)
+		report(web, many...)
 		if n := f.Count(t, `FROM grant_uses`); n != 1000 {
 			t.Errorf("stored uses = %d, want 1000", n)
 		}

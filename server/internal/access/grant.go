@@ -20,14 +20,14 @@ import (
 // Create handles [api.CreateGrant]. It returns [api.Invalid] for a malformed or
 // weak key, and [api.TooLarge] if a node's grants would exceed
 // [api.MaxAccessBytes].
-func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (made api.Grant, err error) {
+func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (created api.Grant, err error) {
 	key, comment, err := parseKey(req.Key)
 	if err != nil {
-		return made, err
+		return created, err
 	}
-	life := cmp.Or(time.Duration(req.ExpiresInS)*time.Second, api.DefaultGrantTTL)
+	ttl := cmp.Or(time.Duration(req.ExpiresInS)*time.Second, api.DefaultGrantTTL)
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		at, err := node.ResolveSelector(tx, req.NodeSelector)
+		selector, err := node.ResolveSelector(tx, req.NodeSelector)
 		if err != nil {
 			return err
 		}
@@ -35,26 +35,26 @@ func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (made 
 		_, err = tx.Exec(`
 			INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, nodes, labels, all_nodes, created_at, expires_at)
 			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`, id, req.User, strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key))),
-			ssh.FingerprintSHA256(key), comment, store.JSON(req.Options), store.JSON(at.Nodes), store.JSON(at.Labels), at.AllNodes,
-			tx.Now.UnixMilli(), tx.Now.Add(life).UnixMilli())
+			ssh.FingerprintSHA256(key), comment, store.JSON(req.Options), store.JSON(selector.Nodes), store.JSON(selector.Labels), selector.AllNodes,
+			tx.Now.UnixMilli(), tx.Now.Add(ttl).UnixMilli())
 		if err != nil {
 			return fmt.Errorf("store grant: %w", err)
 		}
-		all, err := list(tx, `WHERE g.id = $1`, id)
+		grants, err := list(tx, `WHERE g.id = $1`, id)
 		if err != nil {
 			return err
 		}
-		if err := fits(tx, all[0]); err != nil {
+		if err := checkSize(tx, grants[0]); err != nil {
 			return err
 		}
-		shown, err := s.changed(tx, "access_granted", all)
+		detailed, err := s.publishChange(tx, "access_granted", grants)
 		if err != nil {
 			return err
 		}
-		made = shown[0]
+		created = detailed[0]
 		return nil
 	})
-	return made, err
+	return created, err
 }
 
 // parseKey parses an authorized_keys line into a key and a sanitized comment.
@@ -66,7 +66,7 @@ func parseKey(text string) (ssh.PublicKey, string, error) {
 	switch key.Type() {
 	case ssh.KeyAlgoED25519, ssh.KeyAlgoSKED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521, ssh.KeyAlgoSKECDSA256:
 	case ssh.KeyAlgoRSA:
-		if long, ok := key.(ssh.CryptoPublicKey).CryptoPublicKey().(*rsa.PublicKey); !ok || long.N.BitLen() < 2048 {
+		if rsaKey, ok := key.(ssh.CryptoPublicKey).CryptoPublicKey().(*rsa.PublicKey); !ok || rsaKey.N.BitLen() < 2048 {
 			return nil, "", api.Errorf(api.Invalid,
 				"key: RSA keys must be at least 2048 bits; generate a new key with `ssh-keygen -t ed25519`")
 		}
@@ -85,9 +85,9 @@ func parseKey(text string) (ssh.PublicKey, string, error) {
 
 // checkSize rejects a grant that would make a node's access document too large.
 // It skips the per-node check in the common case that all grants together fit.
-func fits(tx *store.Tx, added api.Grant) error {
-	all, err := list(tx, `WHERE g.expires_at > $1`, tx.Now.UnixMilli())
-	if err != nil || size(all, func(api.Grant) bool { return true }) <= api.MaxAccessBytes {
+func checkSize(tx *store.Tx, added api.Grant) error {
+	grants, err := list(tx, `WHERE g.expires_at > $1`, tx.Now.UnixMilli())
+	if err != nil || encodedSize(grants, func(api.Grant) bool { return true }) <= api.MaxAccessBytes {
 		return err
 	}
 	nodes, err := node.ListActive(tx)
@@ -98,7 +98,7 @@ func fits(tx *store.Tx, added api.Grant) error {
 		if !n.Matches(added.NodeSelector) {
 			continue
 		}
-		if bytes := size(all, func(g api.Grant) bool { return n.Matches(g.NodeSelector) }); bytes > api.MaxAccessBytes {
+		if bytes := encodedSize(grants, func(g api.Grant) bool { return n.Matches(g.NodeSelector) }); bytes > api.MaxAccessBytes {
 			return api.Errorf(api.TooLarge,
 				"grants for node %s would total %d bytes; the limit is %d, so revoke some first",
 				n.Name, bytes, api.MaxAccessBytes)
@@ -109,15 +109,15 @@ func fits(tx *store.Tx, added api.Grant) error {
 
 // grantOverhead is an upper bound on a grant's encoded size in bytes, excluding
 // its user, key and options.
-const frame = 250
+const grantOverhead = 250
 
 // encodedSize returns an upper bound on the size of the included grants.
 // Escaping can expand each option byte to six, and the five-byte separator
 // allows for the quotes and comma between options.
-func size(all []api.Grant, counts func(api.Grant) bool) (bytes int) {
-	for _, g := range all {
-		if counts(g) {
-			bytes += frame + len(g.User) + len(g.Key) + 6*len(strings.Join(g.Options, "12345"))
+func encodedSize(grants []api.Grant, include func(api.Grant) bool) (bytes int) {
+	for _, g := range grants {
+		if include(g) {
+			bytes += grantOverhead + len(g.User) + len(g.Key) + 6*len(strings.Join(g.Options, "12345"))
 		}
 	}
 	return bytes
@@ -125,59 +125,59 @@ func size(all []api.Grant, counts func(api.Grant) bool) (bytes int) {
 
 // publishChange notifies the nodes that the grants select and records an event
 // for each grant. It returns the grants with their details filled in.
-func (s *Service) changed(tx *store.Tx, kind string, all []api.Grant) ([]api.Grant, error) {
+func (s *Service) publishChange(tx *store.Tx, kind string, grants []api.Grant) ([]api.Grant, error) {
 	nodes, err := node.ListActive(tx)
 	if err != nil {
 		return nil, err
 	}
 	for _, n := range nodes {
-		if !slices.ContainsFunc(all, func(g api.Grant) bool { return n.Matches(g.NodeSelector) }) {
+		if !slices.ContainsFunc(grants, func(g api.Grant) bool { return n.Matches(g.NodeSelector) }) {
 			continue
 		}
 		if err := node.Access.BumpCursor(tx, s.hub, n.ID); err != nil {
 			return nil, err
 		}
 	}
-	shown, err := show(tx, all)
+	detailed, err := withDetails(tx, grants)
 	if err != nil {
 		return nil, err
 	}
-	for _, g := range shown {
-		if err := event.Record(tx, api.Event{Kind: kind, Subject: g.ID, Message: who(g)}); err != nil {
+	for _, g := range detailed {
+		if err := event.Record(tx, api.Event{Kind: kind, Subject: g.ID, Message: describe(g)}); err != nil {
 			return nil, err
 		}
 	}
-	return shown, nil
+	return detailed, nil
 }
 
 // describe summarizes a grant for an event message.
-func who(g api.Grant) string {
-	said := g.User + " with key " + g.Fingerprint
+func describe(g api.Grant) string {
+	desc := g.User + " with key " + g.Fingerprint
 	if g.Comment != "" {
-		said += " (" + g.Comment + ")"
+		desc += " (" + g.Comment + ")"
 	}
-	return said
+	return desc
 }
 
 // Revoke handles [api.RevokeGrant]. It revokes the grant with the given ID, or
 // all grants of the given user. It returns [api.NotFound] if none is active.
 func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res api.RevokeGrantResponse, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		const live = `WHERE (g.id = $1 OR g.local_user = $1) AND g.expires_at > $2 ORDER BY g.id`
-		all, err := list(tx, live, req.Grant, tx.Now.UnixMilli())
+		const where = `WHERE (g.id = $1 OR g.local_user = $1) AND g.expires_at > $2 ORDER BY g.id`
+		grants, err := list(tx, where, req.Grant, tx.Now.UnixMilli())
 		if err != nil {
 			return err
 		}
-		if len(all) == 0 {
+		if len(grants) == 0 {
 			return api.Errorf(api.NotFound, "no active grant with ID or user %q", api.Truncate(req.Grant, 64))
 		}
-		for i := range all {
-			if _, err := tx.Exec(`UPDATE grants SET expires_at = $2, revoked = TRUE WHERE id = $1`, all[i].ID, tx.Now.UnixMilli()); err != nil {
+		for i := range grants {
+			if _, err := tx.Exec(`UPDATE grants SET expires_at = $2, revoked = TRUE WHERE id = $1`, grants[i].ID, tx.Now.UnixMilli()); err != nil {
 				return fmt.Errorf("revoke grant: %w", err)
 			}
-			all[i].State, all[i].ExpiresAt = api.GrantRevoked, tx.Now
+			grants[i].State, grants[i].ExpiresAt = api.GrantRevoked, tx.Now
 		}
-		res.Revoked, err = s.changed(tx, "access_revoked", all)
+		res.Revoked, err = s.publishChange(tx, "access_revoked", grants)
 		return err
 	})
 	return res, err

@@ -17,13 +17,13 @@ import (
 // Uses and expired grants are kept for the retention period, with at most
 // maxUses uses per node.
 const (
-	keptFor = 30 * 24 * time.Hour
-	maxUses = 1000
+	retention = 30 * 24 * time.Hour
+	maxUses   = 1000
 )
 
 // eventCooldown is how long a grant must be unused on a node before its next
 // use there produces an event.
-const quiet = time.Hour
+const eventCooldown = time.Hour
 
 // RecordUses handles [api.PostAccessLog]. It ignores duplicate entries and
 // those for grants that do not select the calling node.
@@ -35,14 +35,14 @@ func (s *Service) RecordUses(ctx context.Context, req api.AccessLogRequest) (res
 			return err
 		}
 		for _, u := range req.Uses {
-			all, err := list(tx, `WHERE g.id = $1`, u.GrantID)
+			grants, err := list(tx, `WHERE g.id = $1`, u.GrantID)
 			if err != nil {
 				return err
 			}
-			if len(all) == 0 || !n.Matches(all[0].NodeSelector) {
+			if len(grants) == 0 || !n.Matches(grants[0].NodeSelector) {
 				continue
 			}
-			if err := keep(tx, n, all[0], u); err != nil {
+			if err := recordUse(tx, n, grants[0], u); err != nil {
 				return err
 			}
 		}
@@ -53,27 +53,27 @@ func (s *Service) RecordUses(ctx context.Context, req api.AccessLogRequest) (res
 	})
 }
 
-func keep(tx *store.Tx, n node.Row, g api.Grant, u api.AccessUse) error {
-	var told bool
+func recordUse(tx *store.Tx, n node.Row, g api.Grant, u api.AccessUse) error {
+	var usedRecently bool
 	err := tx.QueryRow(`SELECT COUNT(*) > 0 FROM grant_uses WHERE node_id = $1 AND grant_id = $2 AND received_at > $3`,
-		n.ID, g.ID, tx.Now.Add(-quiet).UnixMilli()).Scan(&told)
+		n.ID, g.ID, tx.Now.Add(-eventCooldown).UnixMilli()).Scan(&usedRecently)
 	if err != nil {
 		return fmt.Errorf("check recent grant uses: %w", err)
 	}
-	fresh, err := tx.Changed(`
+	inserted, err := tx.Changed(`
 		INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at) VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (node_id, entry_id) DO NOTHING`,
 		tx.NewID("use"), n.ID, u.ID, g.ID, tx.ClampMillis(u.At), tx.Now.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("store grant use: %w", err)
 	}
-	if told || !fresh {
+	if usedRecently || !inserted {
 		return nil
 	}
-	return event.Record(tx, api.Event{Kind: "access_used", NodeID: n.ID, Subject: g.ID, Message: who(g)})
+	return event.Record(tx, api.Event{Kind: "access_used", NodeID: n.ID, Subject: g.ID, Message: describe(g)})
 }
 
 // loadLastUse sets g.LastUsedAt and g.LastUsedNode.
-func lastUse(tx *store.Tx, g *api.Grant) error {
+func loadLastUse(tx *store.Tx, g *api.Grant) error {
 	var at int64
 	err := tx.QueryRow(`
 		SELECT u.at, n.name FROM grant_uses u JOIN nodes n ON n.id = u.node_id WHERE u.grant_id = $1 ORDER BY u.at DESC, u.id DESC LIMIT 1`, g.ID).
@@ -113,12 +113,12 @@ func (s *Service) ListUses(ctx context.Context, req api.ListAccessLogRequest) (p
 // Sweep prunes uses and expired grants older than 30 days.
 func (s *Service) Sweep(ctx context.Context) error {
 	return s.store.Update(ctx, func(tx *store.Tx) error {
-		old := tx.Now.Add(-keptFor).UnixMilli()
-		for _, part := range []string{
+		cutoff := tx.Now.Add(-retention).UnixMilli()
+		for _, query := range []string{
 			`DELETE FROM grant_uses WHERE received_at < $1 OR grant_id IN (SELECT id FROM grants WHERE expires_at < $1)`,
 			`DELETE FROM grants WHERE expires_at < $1`,
 		} {
-			if _, err := tx.Exec(part, old); err != nil {
+			if _, err := tx.Exec(query, cutoff); err != nil {
 				return fmt.Errorf("prune grants: %w", err)
 			}
 		}

@@ -28,7 +28,7 @@ type Service struct {
 	maxSize   int64 // bytes; 0 means api.MaxFile
 	consumers Consumers
 
-	naming sync.Mutex // keeps the directory and the database consistent
+	mu sync.Mutex // keeps the directory and the database consistent
 }
 
 // Consumers finds the apps and nodes that use a file.
@@ -61,16 +61,16 @@ func scan(row store.Scanner) (f api.File, err error) {
 // ends. It returns [api.NotFound] if there is no such file.
 func Acquire(tx *store.Tx, id string) (api.File, error) {
 	f, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE id = $1 RETURNING id, sha256, size_bytes, created_at`, id, tx.Now.UnixMilli()))
-	return f, explain(err, id)
+	return f, lookupError(err, id)
 }
 
 // AcquireByDigest is like [Acquire] but takes a hex SHA-256 digest.
 func AcquireByDigest(tx *store.Tx, sha256 string) (api.File, error) {
 	f, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`, sha256, tx.Now.UnixMilli()))
-	return f, explain(err, sha256)
+	return f, lookupError(err, sha256)
 }
 
-func explain(err error, id string) error {
+func lookupError(err error, id string) error {
 	if errors.Is(err, sql.ErrNoRows) {
 		return api.Errorf(api.NotFound, "file %q not found; upload it again and use the returned ID", id)
 	}
@@ -96,25 +96,25 @@ func (s *Service) List(ctx context.Context, req api.ListFilesRequest) (page api.
 // Delete handles [api.DeleteFile]. It returns [api.FileInUse] if an app needs
 // the file.
 func (s *Service) Delete(ctx context.Context, req api.DeleteFileRequest) (f api.File, err error) {
-	s.naming.Lock()
-	defer s.naming.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		if f, err = Acquire(tx, req.ID); err != nil { // blocks concurrent Acquire calls
 			return err
 		}
-		users, err := s.consumers.FileConsumers(tx, f.ID)
+		apps, err := s.consumers.FileConsumers(tx, f.ID)
 		if err != nil {
 			return err
 		}
-		if len(users) > 0 {
+		if len(apps) > 0 {
 			return api.Errorf(api.FileInUse,
 				"file is needed by %s: it belongs to the current spec, a running deployment or the last %d revisions",
-				strings.Join(users, ", "), api.RetainedRevisions)
+				strings.Join(apps, ", "), api.RetainedRevisions)
 		}
 		return DeleteRecord(tx, f.ID)
 	})
 	if err == nil {
-		s.forget(f)
+		s.removeContent(f)
 	}
 	return f, err
 }
@@ -129,7 +129,7 @@ func DeleteRecord(tx *store.Tx, id string) error {
 }
 
 // removeContent deletes a file's content. If that fails, Sweep retries later.
-func (s *Service) forget(f api.File) {
+func (s *Service) removeContent(f api.File) {
 	if err := os.Remove(s.path(f)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("failed to remove content of deleted file", "file", f.ID, "err", err)
 	}
@@ -142,21 +142,21 @@ func (s *Service) path(f api.File) string { return filepath.Join(s.dir, f.SHA256
 // not need it.
 func (s *Service) Open(ctx context.Context, node, id string) (f api.File, content *os.File, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		serves, err := s.consumers.NodeNeedsFile(tx, node, id)
+		needed, err := s.consumers.NodeNeedsFile(tx, node, id)
 		if err != nil {
 			return err
 		}
-		if !serves {
-			return explain(sql.ErrNoRows, id)
+		if !needed {
+			return lookupError(sql.ErrNoRows, id)
 		}
 		f, err = scan(tx.QueryRow(selectFiles+`WHERE id = $1`, id))
-		return explain(err, id)
+		return lookupError(err, id)
 	})
 	if err != nil {
 		return f, nil, err
 	}
 	content, err = os.Open(s.path(f))
-	if err == nil && !s.whole(f) {
+	if err == nil && !s.sizeMatches(f) {
 		err = errors.Join(fmt.Errorf("%s has the wrong size", s.path(f)), content.Close())
 	}
 	if err != nil {
@@ -169,7 +169,7 @@ func (s *Service) Open(ctx context.Context, node, id string) (f api.File, conten
 
 // sizeMatches reports whether f's content is a regular file of the recorded
 // size.
-func (s *Service) whole(f api.File) bool {
+func (s *Service) sizeMatches(f api.File) bool {
 	info, err := os.Stat(s.path(f))
 	return err == nil && info.Mode().IsRegular() && info.Size() == f.SizeBytes
 }

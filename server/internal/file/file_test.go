@@ -48,15 +48,15 @@ func onDisk(t *testing.T, f *servertest.Fleet) (names []string) {
 	return names
 }
 
-func refused(t *testing.T, what string, err error, code api.Code, word string) {
+func wantError(t *testing.T, desc string, err error, code api.Code, substr string) {
 	t.Helper()
-	if !errors.Is(err, code) || !strings.Contains(err.Error(), word) {
-		t.Errorf("%s: error = %v, want %s containing %q", what, err, code, word)
+	if !errors.Is(err, code) || !strings.Contains(err.Error(), substr) {
+		t.Errorf("%s: error = %v, want %s containing %q", desc, err, code, substr)
 	}
 }
 
 // putApp stores the app "web" with the given archive, placed on node-1.
-func wish(f *servertest.Fleet, ctx context.Context, archive api.Archive) error {
+func putApp(f *servertest.Fleet, ctx context.Context, archive api.Archive) error {
 	_, err := f.Apps.Put(ctx, api.PutAppRequest{
 		App: "web", AppSpec: api.AppSpec{Archive: &archive, Command: []string{"./run"}}, Placement: api.Placement{Node: "node-1"},
 	})
@@ -72,11 +72,11 @@ func deploy(t *testing.T, f *servertest.Fleet) api.Deployment {
 	return res.Items[0]
 }
 
-func ran() api.Result {
+func successResult() api.Result {
 	return api.Result{Status: api.OutcomeSucceeded, Output: []byte(`{"instance": {"id": "i1", "runtime": "process"}}`)}
 }
 
-func TestPutKeepsContentOnce(t *testing.T) {
+func TestPutDeduplicates(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		first := put(t, f, "one")
 		if !first.Created || first.SHA256 != hash("one") || first.SizeBytes != 3 || !strings.HasPrefix(first.ID, "file_") {
@@ -97,22 +97,22 @@ func TestPutKeepsContentOnce(t *testing.T) {
 	})
 }
 
-func TestPutRefuses(t *testing.T) {
+func TestRejectedUploadLeavesNoFiles(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Reconfigure(func(cfg *wiring.Config) { cfg.MaxFileSize = 10 })
 		for name, c := range map[string]struct {
-			body io.Reader
-			want string
-			code api.Code
-			word string
+			body   io.Reader
+			digest string
+			code   api.Code
+			substr string
 		}{
 			"empty":        {strings.NewReader(""), "", api.Invalid, "empty"},
 			"too large":    {strings.NewReader("12345678901"), "", api.TooLarge, "larger than 10 bytes"},
 			"wrong digest": {strings.NewReader("one"), hash("two"), api.Invalid, hash("one")},
 			"truncated":    {io.MultiReader(strings.NewReader("one"), iotest.ErrReader(io.ErrUnexpectedEOF)), "", api.Invalid, "retry the upload"},
 		} {
-			_, err := f.Files.Put(t.Context(), c.body, c.want)
-			refused(t, name, err, c.code, c.word)
+			_, err := f.Files.Put(t.Context(), c.body, c.digest)
+			wantError(t, name, err, c.code, c.substr)
 		}
 		if _, err := f.Files.Put(t.Context(), strings.NewReader("1234567890"), hash("1234567890")); err != nil {
 			t.Errorf("Put() at the size limit: %v", err)
@@ -128,21 +128,21 @@ func TestFullDisk(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	f.Reconfigure(func(cfg *wiring.Config) { cfg.FilesDir = durabletest.SmallDisk(t, 64<<10) })
 	_, err := f.Files.Put(t.Context(), strings.NewReader(strings.Repeat("x", 1<<20)), "")
-	refused(t, "a file larger than the disk", err, api.StorageFull, "disk is full")
+	wantError(t, "a file larger than the disk", err, api.StorageFull, "disk is full")
 	if got := onDisk(t, f); len(got) != 0 {
 		t.Errorf("files on disk = %v, want none", got)
 	}
 	put(t, f, "small")
 }
 
-func TestAppNamesAFile(t *testing.T) {
+func TestAppArchiveIsResolved(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Join(t, "node-1")
 		file := put(t, f, "one")
-		refused(t, "no file", wish(f, t.Context(), api.Archive{FileID: "file_1"}), api.NotFound, `"file_1"`)
-		refused(t, "wrong digest", wish(f, t.Context(), api.Archive{FileID: file.ID, SHA256: hash("two")}), api.Invalid, hash("one"))
-		refused(t, "wrong size", wish(f, t.Context(), api.Archive{FileID: file.ID, SizeBytes: 4}), api.Invalid, "3 bytes")
-		if err := wish(f, t.Context(), api.Archive{FileID: file.ID}); err != nil {
+		wantError(t, "no file", putApp(f, t.Context(), api.Archive{FileID: "file_1"}), api.NotFound, `"file_1"`)
+		wantError(t, "wrong digest", putApp(f, t.Context(), api.Archive{FileID: file.ID, SHA256: hash("two")}), api.Invalid, hash("one"))
+		wantError(t, "wrong size", putApp(f, t.Context(), api.Archive{FileID: file.ID, SizeBytes: 4}), api.Invalid, "3 bytes")
+		if err := putApp(f, t.Context(), api.Archive{FileID: file.ID}); err != nil {
 			t.Fatal(err)
 		}
 		a, err := f.Apps.Get(t.Context(), api.AppRequest{App: "web"})
@@ -151,7 +151,7 @@ func TestAppNamesAFile(t *testing.T) {
 		}
 		var sent api.DeployPayload
 		d := deploy(t, f)
-		payload(t, f, d.CommandID, &sent)
+		decodePayload(t, f, d.CommandID, &sent)
 		if *sent.Archive != *a.Spec.Archive {
 			t.Errorf("payload archive = %+v, want %+v", sent.Archive, a.Spec.Archive)
 		}
@@ -159,70 +159,70 @@ func TestAppNamesAFile(t *testing.T) {
 }
 
 // A node can download only the files it needs. All others appear not to exist.
-func TestWhoGetsAFile(t *testing.T) {
+func TestOpenAuthorizesByNode(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "node-1"), f.Join(t, "node-2")
 		one, two := put(t, f, "one"), put(t, f, "two")
-		may := func(when string, node, id string, want bool) {
+		checkAccess := func(desc string, node, id string, want bool) {
 			t.Helper()
 			_, content, err := f.Files.Open(t.Context(), node, id)
 			if err == nil {
 				content.Close()
 			}
 			if want != (err == nil) || !want && !errors.Is(err, api.NotFound) {
-				t.Errorf("%s: Open() = %v, want allowed = %t", when, err, want)
+				t.Errorf("%s: Open() = %v, want allowed = %t", desc, err, want)
 			}
 		}
-		may("before any deploy", a.ID, one.ID, false)
-		if err := wish(f, t.Context(), api.Archive{FileID: one.ID}); err != nil {
+		checkAccess("before any deploy", a.ID, one.ID, false)
+		if err := putApp(f, t.Context(), api.Archive{FileID: one.ID}); err != nil {
 			t.Fatal(err)
 		}
-		may("in the spec but not deployed", a.ID, one.ID, false)
+		checkAccess("in the spec but not deployed", a.ID, one.ID, false)
 		first := deploy(t, f)
-		may("queued", a.ID, one.ID, true)
-		may("another node", other.ID, one.ID, false)
-		may("another file", a.ID, two.ID, false)
-		may("no file", a.ID, "file_1", false)
-		a.Run(t, first.CommandID, ran())
-		may("running", a.ID, one.ID, true)
-		if err := wish(f, t.Context(), api.Archive{FileID: two.ID}); err != nil {
+		checkAccess("queued", a.ID, one.ID, true)
+		checkAccess("another node", other.ID, one.ID, false)
+		checkAccess("another file", a.ID, two.ID, false)
+		checkAccess("no file", a.ID, "file_1", false)
+		a.Run(t, first.CommandID, successResult())
+		checkAccess("running", a.ID, one.ID, true)
+		if err := putApp(f, t.Context(), api.Archive{FileID: two.ID}); err != nil {
 			t.Fatal(err)
 		}
-		a.Run(t, deploy(t, f).CommandID, ran())
-		may("replaced", a.ID, one.ID, false)
-		may("replacement", a.ID, two.ID, true)
+		a.Run(t, deploy(t, f).CommandID, successResult())
+		checkAccess("replaced", a.ID, one.ID, false)
+		checkAccess("replacement", a.ID, two.ID, true)
 		a.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: []byte(`{"deployment_id": "dep_x", "app_id": "app_x", "app": "x", "revision": 1,
 			"archive": {"file_id": "` + one.ID + `", "sha256": "` + one.SHA256 + `", "size_bytes": 3}, "command": ["x"]}`)})
-		may("raw deploy command", a.ID, one.ID, true)
+		checkAccess("raw deploy command", a.ID, one.ID, true)
 	})
 }
 
-func TestDamagedFileIsMended(t *testing.T) {
+func TestUploadRepairsCorruptFile(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "node-1")
 		file := put(t, f, "one")
-		if err := wish(f, t.Context(), api.Archive{FileID: file.ID}); err != nil {
+		if err := putApp(f, t.Context(), api.Archive{FileID: file.ID}); err != nil {
 			t.Fatal(err)
 		}
 		deploy(t, f)
 		path := filepath.Join(f.Config.FilesDir, file.SHA256)
-		for what, damage := range map[string]func() error{
+		for desc, corrupt := range map[string]func() error{
 			"truncated": func() error { return os.Truncate(path, 1) },
 			"missing":   func() error { return os.Remove(path) },
 			"directory": func() error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700), os.Remove(path)) },
 		} {
-			if err := damage(); err != nil {
+			if err := corrupt(); err != nil {
 				t.Fatal(err)
 			}
 			_, _, err := f.Files.Open(t.Context(), a.ID, file.ID)
-			refused(t, what, err, api.NotFound, "corrupt on the server")
+			wantError(t, desc, err, api.NotFound, "corrupt on the server")
 			put(t, f, "one")
 			_, content, err := f.Files.Open(t.Context(), a.ID, file.ID)
 			if err != nil {
-				t.Fatalf("%s: Open() after uploading again: %v", what, err)
+				t.Fatalf("%s: Open() after uploading again: %v", desc, err)
 			}
 			if text, err := io.ReadAll(content); string(text) != "one" || err != nil {
-				t.Errorf("%s: content = %q, %v; want one", what, text, err)
+				t.Errorf("%s: content = %q, %v; want one", desc, text, err)
 			}
 			content.Close()
 		}
@@ -237,23 +237,23 @@ func TestDelete(t *testing.T) {
 			_, err := f.Files.Delete(t.Context(), api.DeleteFileRequest{ID: id})
 			return err
 		}
-		refused(t, "unknown file", remove("file_1"), api.NotFound, "file_1")
-		if err := wish(f, t.Context(), api.Archive{FileID: one.ID}); err != nil {
+		wantError(t, "unknown file", remove("file_1"), api.NotFound, "file_1")
+		if err := putApp(f, t.Context(), api.Archive{FileID: one.ID}); err != nil {
 			t.Fatal(err)
 		}
-		refused(t, "current spec", remove(one.ID), api.FileInUse, "needed by web:")
-		a.Run(t, deploy(t, f).CommandID, ran())
-		if err := wish(f, t.Context(), api.Archive{FileID: two.ID}); err != nil {
+		wantError(t, "current spec", remove(one.ID), api.FileInUse, "needed by web:")
+		a.Run(t, deploy(t, f).CommandID, successResult())
+		if err := putApp(f, t.Context(), api.Archive{FileID: two.ID}); err != nil {
 			t.Fatal(err)
 		}
 		for range api.RetainedRevisions {
-			refused(t, "retained revision", remove(one.ID), api.FileInUse, "web")
-			a.Run(t, deploy(t, f).CommandID, ran())
+			wantError(t, "retained revision", remove(one.ID), api.FileInUse, "web")
+			a.Run(t, deploy(t, f).CommandID, successResult())
 		}
 		if err := remove(one.ID); err != nil {
 			t.Errorf("Delete() of an old revision's file: %v", err)
 		}
-		refused(t, "already deleted", remove(one.ID), api.NotFound, one.ID)
+		wantError(t, "already deleted", remove(one.ID), api.NotFound, one.ID)
 		if got := onDisk(t, f); !slices.Equal(got, []string{two.SHA256}) {
 			t.Errorf("files on disk = %v, want only the second", got)
 		}
@@ -267,7 +267,7 @@ func TestSweep(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Join(t, "node-1")
 		needed, idle := put(t, f, "needed"), put(t, f, "idle")
-		if err := wish(f, t.Context(), api.Archive{FileID: needed.ID}); err != nil {
+		if err := putApp(f, t.Context(), api.Archive{FileID: needed.ID}); err != nil {
 			t.Fatal(err)
 		}
 		for name, text := range map[string]string{"orphan": "x", "1.tmp": "x"} {
@@ -306,7 +306,7 @@ func TestSweep(t *testing.T) {
 }
 
 // decodePayload decodes a deploy command's payload.
-func payload(t *testing.T, f *servertest.Fleet, command string, into *api.DeployPayload) {
+func decodePayload(t *testing.T, f *servertest.Fleet, command string, into *api.DeployPayload) {
 	t.Helper()
 	if err := json.Unmarshal(f.CommandStatus(t, command).Payload, into); err != nil {
 		t.Fatal(err)

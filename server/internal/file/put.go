@@ -19,7 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-const unfinished = ".tmp" // marks uploads in progress
+const tempSuffix = ".tmp" // marks uploads in progress
 
 // MaxSize returns the maximum file size in bytes.
 func (s *Service) MaxSize() int64 { return cmp.Or(s.maxSize, api.MaxFile) }
@@ -27,10 +27,10 @@ func (s *Service) MaxSize() int64 { return cmp.Or(s.maxSize, api.MaxFile) }
 // Put handles [api.PutFile]. If wantSHA256 is not empty, it must be the hex
 // digest of body. Uploading existing content returns the existing file and
 // repairs it if it was corrupt. A rejected upload leaves nothing on disk.
-func (s *Service) Put(ctx context.Context, body io.Reader, want string) (res api.PutFileResponse, err error) {
-	temp, err := os.CreateTemp(s.dir, "*"+unfinished)
+func (s *Service) Put(ctx context.Context, body io.Reader, wantSHA256 string) (res api.PutFileResponse, err error) {
+	temp, err := os.CreateTemp(s.dir, "*"+tempSuffix)
 	if err != nil {
-		return res, full(fmt.Errorf("create temporary file: %w", err))
+		return res, storageError(fmt.Errorf("create temporary file: %w", err))
 	}
 	defer func() {
 		temp.Close() // on success, receive has already closed it
@@ -40,15 +40,15 @@ func (s *Service) Put(ctx context.Context, body io.Reader, want string) (res api
 	if err != nil {
 		return res, err
 	}
-	if want != "" && want != f.SHA256 {
+	if wantSHA256 != "" && wantSHA256 != f.SHA256 {
 		return res, api.Errorf(api.Invalid,
 			"digest mismatch: the body's sha256 is %s but %s is %s; retry the upload",
-			f.SHA256, api.HeaderDigest, want)
+			f.SHA256, api.HeaderDigest, wantSHA256)
 	}
-	s.naming.Lock()
-	defer s.naming.Unlock()
-	if err := s.place(temp.Name(), f); err != nil {
-		return res, full(err)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.moveIntoPlace(temp.Name(), f); err != nil {
+		return res, storageError(err)
 	}
 	return s.record(context.WithoutCancel(ctx), f)
 }
@@ -57,12 +57,12 @@ func (s *Service) Put(ctx context.Context, body io.Reader, want string) (res api
 // digest.
 func (s *Service) receive(temp *os.File, body io.Reader) (f api.File, err error) {
 	sum := sha256.New()
-	disk := &disk{to: temp}
-	f.SizeBytes, err = io.Copy(io.MultiWriter(disk, sum), io.LimitReader(body, s.MaxSize()+1))
+	out := &errWriter{w: temp}
+	f.SizeBytes, err = io.Copy(io.MultiWriter(out, sum), io.LimitReader(body, s.MaxSize()+1))
 	_, tooLarge := errors.AsType[*http.MaxBytesError](err)
 	switch {
-	case disk.err != nil:
-		return f, full(fmt.Errorf("write file: %w", disk.err))
+	case out.err != nil:
+		return f, storageError(fmt.Errorf("write file: %w", out.err))
 	case tooLarge || f.SizeBytes > s.MaxSize():
 		return f, api.Errorf(api.TooLarge, "the file is larger than %d bytes", s.MaxSize())
 	case err != nil:
@@ -71,7 +71,7 @@ func (s *Service) receive(temp *os.File, body io.Reader) (f api.File, err error)
 		return f, api.Errorf(api.Invalid, "request body is empty; send a tar or tar.gz archive")
 	}
 	if err := errors.Join(temp.Sync(), temp.Close()); err != nil {
-		return f, full(fmt.Errorf("write file: %w", err))
+		return f, storageError(fmt.Errorf("write file: %w", err))
 	}
 	f.SHA256 = hex.EncodeToString(sum.Sum(nil))
 	return f, nil
@@ -79,19 +79,19 @@ func (s *Service) receive(temp *os.File, body io.Reader) (f api.File, err error)
 
 // errWriter records write errors so that they can be distinguished from read
 // errors after io.Copy.
-type disk struct {
-	to  io.Writer
+type errWriter struct {
+	w   io.Writer
 	err error
 }
 
-func (d *disk) Write(p []byte) (int, error) {
-	n, err := d.to.Write(p)
+func (d *errWriter) Write(p []byte) (int, error) {
+	n, err := d.w.Write(p)
 	d.err = err
 	return n, err
 }
 
 // storageError converts a disk failure to an API error.
-func full(err error) error {
+func storageError(err error) error {
 	switch {
 	case store.IsDiskFull(err):
 		return api.Errorf(api.StorageFull,
@@ -104,7 +104,7 @@ func full(err error) error {
 }
 
 // moveIntoPlace durably renames an upload to its final path.
-func (s *Service) place(temp string, f api.File) error {
+func (s *Service) moveIntoPlace(temp string, f api.File) error {
 	if err := durable.Rename(temp, s.path(f)); err != nil {
 		return fmt.Errorf("rename upload: %w", err)
 	}
@@ -123,10 +123,10 @@ func (s *Service) place(temp string, f api.File) error {
 // that fails, Sweep later removes the orphaned content.
 func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileResponse, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		known, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`,
+		existing, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`,
 			f.SHA256, tx.Now.UnixMilli()))
 		if err == nil {
-			res = api.PutFileResponse{File: known}
+			res = api.PutFileResponse{File: existing}
 			return nil
 		}
 		if !errors.Is(err, sql.ErrNoRows) {
@@ -146,11 +146,11 @@ func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileRespon
 
 // Start removes uploads that a previous server process left unfinished.
 func (s *Service) Start() error {
-	left, err := filepath.Glob(filepath.Join(s.dir, "*"+unfinished))
+	leftovers, err := filepath.Glob(filepath.Join(s.dir, "*"+tempSuffix))
 	if err != nil {
 		return fmt.Errorf("list unfinished uploads: %w", err)
 	}
-	for _, path := range left {
+	for _, path := range leftovers {
 		if err := os.Remove(path); err != nil {
 			return fmt.Errorf("remove unfinished upload: %w", err)
 		}

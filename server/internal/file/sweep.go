@@ -15,24 +15,24 @@ import (
 // Sweep deletes files that have been unused for [api.UnusedFileTTL], and
 // content on disk that has no database row.
 func (s *Service) Sweep(ctx context.Context) error {
-	s.naming.Lock()
-	defer s.naming.Unlock()
-	var gone []api.File
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var expired []api.File
 	known := map[string]bool{}
 	err := s.store.Update(ctx, func(tx *store.Tx) error {
-		gone = nil // the transaction may be retried
+		expired = nil // the transaction may be retried
 		clear(known)
 		all, err := All(tx)
 		if err != nil {
 			return err
 		}
 		for _, f := range all {
-			kept, err := s.keep(tx, f)
+			kept, err := s.refreshOrExpire(tx, f)
 			if err != nil {
 				return err
 			}
 			if known[f.SHA256] = kept; !kept {
-				gone = append(gone, f)
+				expired = append(expired, f)
 			}
 		}
 		return nil
@@ -40,8 +40,8 @@ func (s *Service) Sweep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, f := range gone {
-		s.forget(f)
+	for _, f := range expired {
+		s.removeContent(f)
 	}
 	return s.removeOrphans(known)
 }
@@ -57,17 +57,17 @@ func All(tx *store.Tx) ([]api.File, error) {
 
 // refreshOrExpire updates the last-used time of a file that is needed, or
 // deletes the row of one that has expired. It reports whether the file remains.
-func (s *Service) keep(tx *store.Tx, f api.File) (bool, error) {
-	users, err := s.consumers.FileConsumers(tx, f.ID)
+func (s *Service) refreshOrExpire(tx *store.Tx, f api.File) (bool, error) {
+	apps, err := s.consumers.FileConsumers(tx, f.ID)
 	if err != nil {
 		return false, err
 	}
-	if len(users) > 0 {
+	if len(apps) > 0 {
 		_, err := tx.Exec(`UPDATE files SET last_used_at = $2 WHERE id = $1`, f.ID, tx.Now.UnixMilli())
 		return true, err
 	}
-	old, err := tx.Changed(`UPDATE files SET last_used_at = last_used_at WHERE id = $1 AND last_used_at < $2`, f.ID, tx.Now.Add(-api.UnusedFileTTL).UnixMilli())
-	if err != nil || !old {
+	expired, err := tx.Changed(`UPDATE files SET last_used_at = last_used_at WHERE id = $1 AND last_used_at < $2`, f.ID, tx.Now.Add(-api.UnusedFileTTL).UnixMilli())
+	if err != nil || !expired {
 		return true, err
 	}
 	return false, DeleteRecord(tx, f.ID)
@@ -79,7 +79,7 @@ func (s *Service) removeOrphans(known map[string]bool) (err error) {
 		return fmt.Errorf("list files directory: %w", err)
 	}
 	for _, e := range entries {
-		if name := e.Name(); !known[name] && !strings.HasSuffix(name, unfinished) {
+		if name := e.Name(); !known[name] && !strings.HasSuffix(name, tempSuffix) {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, name)))
 		}
 	}

@@ -17,94 +17,94 @@ import (
 )
 
 // fixture serves the app logs endpoint over an in-memory network.
-type desk struct {
+type fixture struct {
 	*servertest.Fleet
 	t      *testing.T
 	client *http.Client
 }
 
-func newDesk(t *testing.T, f *servertest.Fleet) *desk {
+func newFixture(t *testing.T, f *servertest.Fleet) *fixture {
 	n, r := memnet.New(), rest.NewRouter(true)
-	rest.BindRaw(r, api.GetAppLogs, func(w http.ResponseWriter, q *http.Request) error {
+	rest.BindRaw(r, api.GetAppLogs, func(w http.ResponseWriter, httpReq *http.Request) error {
 		var req api.AppLogsRequest
-		if err := rest.DecodeParams(q, &req); err != nil {
+		if err := rest.DecodeParams(httpReq, &req); err != nil {
 			return err
 		}
-		return f.Logs.Read(w, q, req)
+		return f.Logs.Read(w, httpReq, req)
 	})
-	web := &http.Server{Handler: r}
-	go web.Serve(n)
+	srv := &http.Server{Handler: r}
+	go srv.Serve(n)
 	transport := &http.Transport{DialContext: n.Dial}
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()
-		web.Close()
+		srv.Close()
 		time.Sleep(time.Minute) // fake time; lets remaining handlers finish
 	})
-	return &desk{f, t, &http.Client{Transport: transport}}
+	return &fixture{f, t, &http.Client{Transport: transport}}
 }
 
 // deployTo brings the nodes online and deploys an app to each.
-func (d *desk) app(name string, nodes ...*servertest.Agent) {
-	d.t.Helper()
+func (fx *fixture) deployTo(name string, nodes ...*servertest.Agent) {
+	fx.t.Helper()
 	for _, n := range nodes {
-		n.Heartbeat(d.t, api.HeartbeatRequest{})
+		n.Heartbeat(fx.t, api.HeartbeatRequest{})
 		req := api.PutAppRequest{App: name, AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Node: n.ID}}
-		if _, err := d.Apps.Put(d.t.Context(), req); err != nil {
-			d.t.Fatal(err)
+		if _, err := fx.Apps.Put(fx.t.Context(), req); err != nil {
+			fx.t.Fatal(err)
 		}
-		if _, err := d.Apps.Deploy(d.t.Context(), api.ChangeAppRequest{App: name}); err != nil {
-			d.t.Fatal(err)
+		if _, err := fx.Apps.Deploy(fx.t.Context(), api.ChangeAppRequest{App: name}); err != nil {
+			fx.t.Fatal(err)
 		}
 	}
 }
 
 const (
-	text   = "*/*" // curl's default
-	ndjson = "application/x-ndjson"
-	sse    = "text/event-stream"
+	acceptText   = "*/*" // curl's default
+	acceptNDJSON = "application/x-ndjson"
+	acceptSSE    = "text/event-stream"
 )
 
 // logStream is the client side of a log response.
-type answer struct {
-	t     *testing.T
-	lines chan string
-	leave func()
+type logStream struct {
+	t          *testing.T
+	lines      chan string
+	disconnect func()
 }
 
 // open requests a log and returns the response and a function that disconnects.
-func (d *desk) open(accept, target string, header ...string) (*http.Response, func()) {
-	d.t.Helper()
-	ctx, cancel := context.WithCancel(d.t.Context())
+func (fx *fixture) open(accept, target string, header ...string) (*http.Response, func()) {
+	fx.t.Helper()
+	ctx, cancel := context.WithCancel(fx.t.Context())
 	r, err := http.NewRequestWithContext(ctx, "GET", "http://server/api/v1/apps/"+target, nil)
 	if err != nil {
-		d.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	r.Header.Set("Accept", accept)
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
-	a, err := d.client.Do(r)
+	res, err := fx.client.Do(r)
 	if err != nil {
-		d.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
-	return a, func() {
+	return res, func() {
 		cancel()
 		synctest.Wait()
 	}
 }
 
-func (d *desk) read(accept, target string, header ...string) *answer {
-	d.t.Helper()
-	res, leave := d.open(accept, target, header...)
+func (fx *fixture) read(accept, target string, header ...string) *logStream {
+	fx.t.Helper()
+	res, disconnect := fx.open(accept, target, header...)
 	if res.StatusCode != http.StatusOK {
-		d.t.Fatalf("GET %s: status = %s, want 200", target, res.Status)
+		fx.t.Fatalf("GET %s: status = %s, want 200", target, res.Status)
 	}
-	return d.scan(res, leave)
+	return fx.scan(res, disconnect)
 }
 
 // scan reads a response's lines in the background.
-func (d *desk) scan(res *http.Response, leave func()) *answer {
-	a := &answer{t: d.t, lines: make(chan string, 100_000), leave: leave}
+func (fx *fixture) scan(res *http.Response, disconnect func()) *logStream {
+	a := &logStream{t: fx.t, lines: make(chan string, 100_000), disconnect: disconnect}
 	go func() {
 		defer close(a.lines)
 		defer res.Body.Close()
@@ -117,7 +117,7 @@ func (d *desk) scan(res *http.Response, leave func()) *answer {
 
 // drain waits until all goroutines are blocked and returns the new lines,
 // followed by "end" if the response is complete.
-func (a *answer) all() (lines []string) {
+func (a *logStream) drain() (lines []string) {
 	synctest.Wait()
 	for {
 		select {
@@ -132,24 +132,26 @@ func (a *answer) all() (lines []string) {
 	}
 }
 
-func (a *answer) expect(what, want string) {
+func (a *logStream) expect(desc, want string) {
 	a.t.Helper()
-	if got := strings.Join(a.all(), ", "); got != want {
-		a.t.Errorf("%s: got %q, want %q", what, got, want)
+	if got := strings.Join(a.drain(), ", "); got != want {
+		a.t.Errorf("%s: got %q, want %q", desc, got, want)
 	}
 }
 
 // fakeNode is an agent that serves log leases.
-type work struct {
+type fakeNode struct {
 	*servertest.Agent
-	t *testing.T
-	n map[string]int64
+	t    *testing.T
+	seqs map[string]int64
 }
 
-func (d *desk) node(name string) *work { return &work{d.Join(d.t, name), d.t, map[string]int64{}} }
+func (fx *fixture) node(name string) *fakeNode {
+	return &fakeNode{fx.Join(fx.t, name), fx.t, map[string]int64{}}
+}
 
 // leases returns the node's history and follow leases.
-func (w *work) asked() (past, follow []api.LogLease) {
+func (w *fakeNode) leases() (history, follow []api.LogLease) {
 	w.t.Helper()
 	synctest.Wait()
 	res, err := w.Logs.Leases(w.Context(w.t.Context()), api.LogLeasesRequest{})
@@ -163,19 +165,19 @@ func (w *work) asked() (past, follow []api.LogLease) {
 		if l.Follow {
 			follow = append(follow, l)
 		} else {
-			past = append(past, l)
+			history = append(history, l)
 		}
 	}
-	return past, follow
+	return history, follow
 }
 
 // line returns a log line timestamped the given seconds after a fixed time.
-func line(at int, text string) api.LogLine {
-	return api.LogLine{At: time.Date(2026, 11, 30, 12, 0, at, 0, time.UTC), Stream: "stdout", Line: text}
+func line(seconds int, text string) api.LogLine {
+	return api.LogLine{At: time.Date(2026, 11, 30, 12, 0, seconds, 0, time.UTC), Stream: "stdout", Line: text}
 }
 
-func series(from, to int) (lines []api.LogLine) {
-	for i := from; i <= to; i++ {
+func series(first, last int) (lines []api.LogLine) {
+	for i := first; i <= last; i++ {
 		lines = append(lines, line(i, fmt.Sprint(i)))
 	}
 	return lines
@@ -183,12 +185,12 @@ func series(from, to int) (lines []api.LogLine) {
 
 // post sends p for a lease. Seq defaults to the next number and DeploymentID to
 // dep_1.
-func (w *work) post(lease api.LogLease, p api.PostLogRequest) error {
+func (w *fakeNode) post(lease api.LogLease, p api.PostLogRequest) error {
 	w.t.Helper()
 	if p.Seq == 0 {
-		p.Seq = w.n[lease.ID] + 1
+		p.Seq = w.seqs[lease.ID] + 1
 	}
-	p.ID, w.n[lease.ID] = lease.ID, max(p.Seq, w.n[lease.ID])
+	p.ID, w.seqs[lease.ID] = lease.ID, max(p.Seq, w.seqs[lease.ID])
 	if len(p.Lines) > 0 && p.DeploymentID == "" {
 		p.DeploymentID = "dep_1"
 	}
@@ -199,7 +201,7 @@ func (w *work) post(lease api.LogLease, p api.PostLogRequest) error {
 	return err
 }
 
-func (w *work) must(lease api.LogLease, p api.PostLogRequest) {
+func (w *fakeNode) mustPost(lease api.LogLease, p api.PostLogRequest) {
 	w.t.Helper()
 	if err := w.post(lease, p); err != nil {
 		w.t.Fatal(err)
@@ -207,10 +209,10 @@ func (w *work) must(lease api.LogLease, p api.PostLogRequest) {
 }
 
 // sendHistory completes each of the node's history leases with lines.
-func (w *work) tell(lines ...api.LogLine) {
+func (w *fakeNode) sendHistory(lines ...api.LogLine) {
 	w.t.Helper()
-	past, _ := w.asked()
-	for _, l := range past {
-		w.must(l, api.PostLogRequest{Lines: lines, End: true})
+	history, _ := w.leases()
+	for _, l := range history {
+		w.mustPost(l, api.PostLogRequest{Lines: lines, End: true})
 	}
 }

@@ -30,12 +30,12 @@ type Service struct {
 	log      *slog.Logger
 	stopping <-chan struct{} // closed on shutdown
 
-	mu      sync.Mutex
-	leases  map[string]*lease // by id
-	readers int
-	cursor  int64            // most recently issued cursor
-	cursors map[string]int64 // by node ID; absent if the node has no leases
-	gone    []string         // IDs of ended leases still in the database
+	mu             sync.Mutex
+	leases         map[string]*lease // by id
+	readers        int
+	cursor         int64            // most recently issued cursor
+	cursors        map[string]int64 // by node ID; absent if the node has no leases
+	pendingDeletes []string         // IDs of ended leases still in the database
 }
 
 // New returns a Service whose streams end when stopping is closed. Call
@@ -50,14 +50,14 @@ func New(
 // lease is a request for a node's logs, along with its progress.
 type lease struct {
 	api.LogLease
-	node   string
-	parts  map[*part]bool // exactly one for a history lease
-	idle   time.Time      // when the last reader left
-	stored bool
+	node      string
+	subs      map[*subscription]bool // exactly one for a history lease
+	idleSince time.Time              // when the last reader left
+	stored    bool
 }
 
 // maxDeployments limits the number of positions stored per lease.
-const mostDeployments = 50
+const maxDeployments = 50
 
 // Cursor returns a value that changes whenever a node's leases change, or 0 if
 // the node has none.
@@ -69,15 +69,15 @@ func (s *Service) Cursor(node string) int64 {
 
 // Leases handles [api.LogLeases]. It returns the calling node's leases.
 func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.LogLeasesResponse, err error) {
-	caller, until := auth.CallerFrom(ctx), s.clock().UTC().Add(api.LogLeaseTTL)
+	caller, expires := auth.CallerFrom(ctx), s.clock().UTC().Add(api.LogLeaseTTL)
 	res.Leases = []api.LogLease{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.leases {
 		if l.node == caller.Node {
-			one := l.LogLease
-			one.After, one.ExpiresAt = maps.Clone(l.After), until
-			res.Leases = append(res.Leases, one)
+			snapshot := l.LogLease
+			snapshot.After, snapshot.ExpiresAt = maps.Clone(l.After), expires
+			res.Leases = append(res.Leases, snapshot)
 		}
 	}
 	slices.SortFunc(res.Leases, func(a, b api.LogLease) int { return strings.Compare(a.ID, b.ID) })
@@ -91,8 +91,8 @@ func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.L
 // belongs to another node.
 func (s *Service) Post(ctx context.Context, req api.PostLogRequest) (res api.PostLogResponse, err error) {
 	node := auth.CallerFrom(ctx).Node
-	over, err := s.receive(ctx, node, req)
-	if over {
+	done, err := s.receive(ctx, node, req)
+	if done {
 		s.hub.Nudge(node)
 	}
 	return res, err
@@ -100,7 +100,7 @@ func (s *Service) Post(ctx context.Context, req api.PostLogRequest) (res api.Pos
 
 // receive passes a post to the lease's subscribers and reports whether it
 // completed the lease.
-func (s *Service) receive(ctx context.Context, node string, req api.PostLogRequest) (over bool, err error) {
+func (s *Service) receive(ctx context.Context, node string, req api.PostLogRequest) (done bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.leases[req.ID]
@@ -111,21 +111,21 @@ func (s *Service) receive(ctx context.Context, node string, req api.PostLogReque
 		return false, nil // duplicate
 	}
 	l.Seq = req.Seq
-	l.remember(req)
-	over = req.End && !l.Follow
-	for _, p := range slices.Collect(maps.Keys(l.parts)) {
-		p.receive(l, req)
-		if over {
-			s.pastOver(p)
+	l.recordPosition(req)
+	done = req.End && !l.Follow
+	for _, sub := range slices.Collect(maps.Keys(l.subs)) {
+		sub.receive(l, req)
+		if done {
+			s.finishHistory(sub)
 		}
-		s.awaitRoom(ctx, p, l)
+		s.waitForSpace(ctx, sub, l)
 	}
-	return over, nil
+	return done, nil
 }
 
 // recordPosition saves the timestamp of a deployment's latest line, so that a
 // restarted agent can resume after it.
-func (l *lease) remember(req api.PostLogRequest) {
+func (l *lease) recordPosition(req api.PostLogRequest) {
 	if len(req.Lines) == 0 {
 		return
 	}
@@ -133,7 +133,7 @@ func (l *lease) remember(req api.PostLogRequest) {
 		l.After = map[string]time.Time{}
 	}
 	l.After[req.DeploymentID] = req.Lines[len(req.Lines)-1].At
-	if len(l.After) > mostDeployments {
+	if len(l.After) > maxDeployments {
 		oldest := slices.MinFunc(slices.Collect(maps.Keys(l.After)), func(a, b string) int { return l.After[a].Compare(l.After[b]) })
 		delete(l.After, oldest)
 	}
@@ -141,25 +141,25 @@ func (l *lease) remember(req api.PostLogRequest) {
 
 // addLease creates a lease. The caller must hold s.mu, and nudge the node after
 // releasing it.
-func (s *Service) add(node string, ask api.LogLease) *lease {
-	ask.ID = "log_" + strings.ToLower(rand.Text())
-	l := &lease{LogLease: ask, node: node, parts: map[*part]bool{}}
+func (s *Service) addLease(node string, spec api.LogLease) *lease {
+	spec.ID = "log_" + strings.ToLower(rand.Text())
+	l := &lease{LogLease: spec, node: node, subs: map[*subscription]bool{}}
 	s.leases[l.ID] = l
-	s.changed(node)
+	s.bumpCursor(node)
 	return l
 }
 
 // endLease removes a lease. It has the same requirements as addLease.
-func (s *Service) end(l *lease) {
+func (s *Service) endLease(l *lease) {
 	delete(s.leases, l.ID)
 	if l.stored {
-		s.gone = append(s.gone, l.ID)
+		s.pendingDeletes = append(s.pendingDeletes, l.ID)
 	}
-	s.changed(l.node)
+	s.bumpCursor(l.node)
 }
 
 // bumpCursor gives a node a new cursor, or clears it if the node has no leases.
-func (s *Service) changed(node string) {
+func (s *Service) bumpCursor(node string) {
 	delete(s.cursors, node)
 	for _, l := range s.leases {
 		if l.node == node {

@@ -12,30 +12,30 @@ import (
 const (
 	// bufferLimit is the size of a buffer in bytes. It can be exceeded by one
 	// post.
-	room = 256 << 10
+	bufferLimit = 256 << 10
 	// maxPostWait is how long a post blocks for a slow reader. It must be less
 	// than the agent's request timeout.
-	hold = 15 * time.Second
+	maxPostWait = 15 * time.Second
 )
 
 // subscription is one reader's log from one node: first history, then live
 // lines. It is guarded by Service.mu.
-type part struct {
-	node  node.Row
-	began time.Time     // by the server's clock
-	news  chan struct{} // wakes the reader
-	taken chan struct{} // wakes a post that is waiting for buffer space
+type subscription struct {
+	node      node.Row
+	startedAt time.Time     // by the server's clock
+	notify    chan struct{} // wakes the reader
+	drained   chan struct{} // wakes a post that is waiting for buffer space
 
-	past   *lease               // nil once history is complete
-	follow *lease               // nil unless following
-	ready  buffer               // lines for the reader
-	held   buffer               // live lines held until history is complete
-	spilt  bool                 // held overflowed; refetch its lines as history
-	known  map[string]time.Time // last history timestamp by deployment, for deduplication
-	missed int                  // lines dropped since the last read
-	said   string
-	heard  time.Time // when the node last sent something
-	looked time.Time // when the node's status was last checked
+	history      *lease               // nil once history is complete
+	follow       *lease               // nil unless following
+	ready        buffer               // lines for the reader
+	held         buffer               // live lines held until history is complete
+	overflowed   bool                 // held overflowed; refetch its lines as history
+	historyEnd   map[string]time.Time // last history timestamp by deployment, for deduplication
+	dropped      int                  // lines dropped since the last read
+	lastNote     string
+	lastActivity time.Time // when the node last sent something
+	lastChecked  time.Time // when the node's status was last checked
 }
 
 // buffer is a queue of lines with an approximate size in bytes.
@@ -44,7 +44,7 @@ type buffer struct {
 	size  int
 }
 
-func (b *buffer) full() bool { return b.size >= room }
+func (b *buffer) full() bool { return b.size >= bufferLimit }
 
 func (b *buffer) add(lines ...api.AppLogLine) {
 	for _, l := range lines {
@@ -57,71 +57,71 @@ func (b *buffer) add(lines ...api.AppLogLine) {
 }
 
 // receive buffers a post from one of the subscription's leases.
-func (p *part) receive(from *lease, post api.PostLogRequest) {
-	p.heard = time.Now()
+func (sub *subscription) receive(from *lease, post api.PostLogRequest) {
+	sub.lastActivity = time.Now()
 	lines := make([]api.AppLogLine, len(post.Lines))
 	for i := range post.Lines {
-		lines[i] = api.AppLogLine{Node: p.node.Name, DeploymentID: post.DeploymentID, LogLine: &post.Lines[i]}
+		lines[i] = api.AppLogLine{Node: sub.node.Name, DeploymentID: post.DeploymentID, LogLine: &post.Lines[i]}
 	}
 	switch {
-	case from == p.past:
-		p.ready.add(lines...)
-	case p.past != nil && p.held.full():
-		p.held, p.spilt = buffer{}, true
-	case p.past != nil:
-		p.held.add(lines...)
-	case p.ready.full():
-		p.missed += len(lines)
+	case from == sub.history:
+		sub.ready.add(lines...)
+	case sub.history != nil && sub.held.full():
+		sub.held, sub.overflowed = buffer{}, true
+	case sub.history != nil:
+		sub.held.add(lines...)
+	case sub.ready.full():
+		sub.dropped += len(lines)
 	default:
-		p.ready.add(p.unknown(lines)...)
+		sub.ready.add(sub.dedupe(lines)...)
 	}
 	if post.Note != "" {
-		p.note(p.node.Name + ": " + post.Note)
+		sub.note(sub.node.Name + ": " + post.Note)
 	}
-	p.wake()
+	sub.wake()
 }
 
 // dedupe drops live lines that history already delivered. It stops filtering a
 // deployment at its first newer line, so that a later clock change hides
 // nothing.
-func (p *part) unknown(lines []api.AppLogLine) (rest []api.AppLogLine) {
+func (sub *subscription) dedupe(lines []api.AppLogLine) (rest []api.AppLogLine) {
 	for _, l := range lines {
-		if last, ok := p.known[l.DeploymentID]; ok && !l.At.After(last) {
+		if last, ok := sub.historyEnd[l.DeploymentID]; ok && !l.At.After(last) {
 			continue
 		}
-		delete(p.known, l.DeploymentID)
+		delete(sub.historyEnd, l.DeploymentID)
 		rest = append(rest, l)
 	}
 	return rest
 }
 
 // note queues a status message for the reader, unless it repeats the last one.
-func (p *part) note(text string) {
-	if text != p.said {
-		p.said = text
-		p.ready.add(api.AppLogLine{Node: p.node.Name, Note: text})
+func (sub *subscription) note(text string) {
+	if text != sub.lastNote {
+		sub.lastNote = text
+		sub.ready.add(api.AppLogLine{Node: sub.node.Name, Note: text})
 	}
 }
 
-func (p *part) wake() {
+func (sub *subscription) wake() {
 	select {
-	case p.news <- struct{}{}:
+	case sub.notify <- struct{}{}:
 	default:
 	}
 }
 
 // drain removes and returns the lines that are ready for the reader.
-func (p *part) take() []api.AppLogLine {
-	if p.missed > 0 {
-		p.ready.add(api.AppLogLine{Node: p.node.Name, Note: fmt.Sprintf(
-			"%s: %d lines dropped because the client is reading too slowly", p.node.Name, p.missed)})
-		p.missed = 0
+func (sub *subscription) drain() []api.AppLogLine {
+	if sub.dropped > 0 {
+		sub.ready.add(api.AppLogLine{Node: sub.node.Name, Note: fmt.Sprintf(
+			"%s: %d lines dropped because the client is reading too slowly", sub.node.Name, sub.dropped)})
+		sub.dropped = 0
 	}
-	lines := p.ready.lines
+	lines := sub.ready.lines
 	if len(lines) > 0 {
-		p.ready, p.heard = buffer{}, time.Now() // backpressure must not count toward nodeTimeout
+		sub.ready, sub.lastActivity = buffer{}, time.Now() // backpressure must not count toward nodeTimeout
 		select {
-		case p.taken <- struct{}{}:
+		case sub.drained <- struct{}{}:
 		default:
 		}
 	}
@@ -130,36 +130,36 @@ func (p *part) take() []api.AppLogLine {
 
 // finishHistory switches a subscription to live lines. If those overflowed in
 // the meantime, it first requests them as history.
-func (s *Service) pastOver(p *part) {
-	past := p.past
-	s.end(past)
-	p.past = nil
-	if p.spilt {
-		p.held, p.spilt = buffer{}, false
-		s.look(p, api.LogLease{AppID: past.AppID, Since: &p.began, After: past.After})
+func (s *Service) finishHistory(sub *subscription) {
+	history := sub.history
+	s.endLease(history)
+	sub.history = nil
+	if sub.overflowed {
+		sub.held, sub.overflowed = buffer{}, false
+		s.requestHistory(sub, api.LogLease{AppID: history.AppID, Since: &sub.startedAt, After: history.After})
 		return
 	}
-	p.known = past.After
-	p.ready.add(p.unknown(p.held.lines)...)
-	p.held = buffer{}
+	sub.historyEnd = history.After
+	sub.ready.add(sub.dedupe(sub.held.lines)...)
+	sub.held = buffer{}
 }
 
 // requestHistory creates a history lease for a subscription.
-func (s *Service) look(p *part, ask api.LogLease) {
-	p.past, p.heard = s.add(p.node.ID, ask), time.Now()
-	p.past.parts[p] = true
+func (s *Service) requestHistory(sub *subscription, spec api.LogLease) {
+	sub.history, sub.lastActivity = s.addLease(sub.node.ID, spec), time.Now()
+	sub.history.subs[sub] = true
 }
 
 // waitForSpace blocks a history post until the reader drains its buffer or
 // maxPostWait elapses. It releases s.mu while waiting.
-func (s *Service) awaitRoom(ctx context.Context, p *part, l *lease) {
-	end := time.NewTimer(hold)
-	defer end.Stop()
-	for waiting := true; waiting && p.past == l && p.ready.full(); {
+func (s *Service) waitForSpace(ctx context.Context, sub *subscription, l *lease) {
+	timer := time.NewTimer(maxPostWait)
+	defer timer.Stop()
+	for waiting := true; waiting && sub.history == l && sub.ready.full(); {
 		s.mu.Unlock()
 		select {
-		case <-p.taken:
-		case <-end.C:
+		case <-sub.drained:
+		case <-timer.C:
 			waiting = false
 		case <-ctx.Done():
 			waiting = false

@@ -11,7 +11,7 @@ import (
 
 // idleTimeout is how long a follow lease outlives its last reader, so that a
 // reconnecting reader can reuse it.
-const grace = 30 * time.Second
+const idleTimeout = 30 * time.Second
 
 // Start loads the stored follow leases. They expire unless a reader reconnects.
 func (s *Service) Start(ctx context.Context) error {
@@ -23,12 +23,12 @@ func (s *Service) Start(ctx context.Context) error {
 			return fmt.Errorf("read log leases: %w", err)
 		}
 		_, err = store.Collect(rows, func(row store.Scanner) (l *lease, err error) {
-			l = &lease{LogLease: api.LogLease{Follow: true, Since: &now}, parts: map[*part]bool{}, idle: now, stored: true}
+			l = &lease{LogLease: api.LogLease{Follow: true, Since: &now}, subs: map[*subscription]bool{}, idleSince: now, stored: true}
 			if err := row.Scan(&l.ID, &l.node, &l.AppID); err != nil {
 				return nil, err
 			}
 			s.leases[l.ID] = l
-			s.changed(l.node)
+			s.bumpCursor(l.node)
 			return l, nil
 		})
 		return err
@@ -42,18 +42,18 @@ func (s *Service) Sweep(ctx context.Context) error {
 	for _, node := range s.endIdle() {
 		s.hub.Nudge(node)
 	}
-	fresh, gone := s.unstored()
-	if len(fresh)+len(gone) == 0 {
+	added, ended := s.pendingChanges()
+	if len(added)+len(ended) == 0 {
 		return nil
 	}
 	err := s.store.Update(ctx, func(tx *store.Tx) error {
-		for _, l := range fresh {
+		for _, l := range added {
 			_, err := tx.Exec(`INSERT INTO log_leases (id, node_id, app_id) VALUES ($1, $2, $3) ON CONFLICT (id) DO NOTHING`, l.ID, l.node, l.AppID)
 			if err != nil {
 				return fmt.Errorf("store log lease: %w", err)
 			}
 		}
-		for _, id := range gone {
+		for _, id := range ended {
 			if _, err := tx.Exec(`DELETE FROM log_leases WHERE id = $1`, id); err != nil {
 				return fmt.Errorf("delete log lease: %w", err)
 			}
@@ -65,12 +65,12 @@ func (s *Service) Sweep(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, l := range fresh {
+	for _, l := range added {
 		if l.stored = true; s.leases[l.ID] == nil { // ended during the transaction
-			s.gone = append(s.gone, l.ID)
+			s.pendingDeletes = append(s.pendingDeletes, l.ID)
 		}
 	}
-	s.gone = s.gone[len(gone):]
+	s.pendingDeletes = s.pendingDeletes[len(ended):]
 	return nil
 }
 
@@ -79,21 +79,21 @@ func (s *Service) endIdle() (nodes []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.leases {
-		if l.Follow && len(l.parts) == 0 && s.clock().Sub(l.idle).Abs() >= grace {
-			s.end(l)
+		if l.Follow && len(l.subs) == 0 && s.clock().Sub(l.idleSince).Abs() >= idleTimeout {
+			s.endLease(l)
 			nodes = append(nodes, l.node)
 		}
 	}
 	return nodes
 }
 
-func (s *Service) unstored() (fresh []*lease, gone []string) {
+func (s *Service) pendingChanges() (added []*lease, ended []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.leases {
 		if l.Follow && !l.stored {
-			fresh = append(fresh, l)
+			added = append(added, l)
 		}
 	}
-	return fresh, s.gone[:len(s.gone):len(s.gone)]
+	return added, s.pendingDeletes[:len(s.pendingDeletes):len(s.pendingDeletes)]
 }

@@ -18,55 +18,55 @@ import (
 const (
 	// nodeTimeout is how long to wait for history from an online node. It
 	// allows for an agent that only discovers the lease at its next heartbeat.
-	patience = 20 * time.Second
+	nodeTimeout = 20 * time.Second
 	// checkInterval is how often a reader checks for new or unresponsive nodes.
-	around = 2 * time.Second
+	checkInterval = 2 * time.Second
 	// followCheckInterval is how often it checks a node that has sent its
 	// history. It is longer because there may be thousands.
-	calm = 15 * time.Second
+	followCheckInterval = 15 * time.Second
 	// maxReaders limits concurrent readers, and with them total buffer memory.
-	mostReaders = 200
+	maxReaders = 200
 )
 
 // reader is the state of one operator's log request.
 type reader struct {
 	*Service
-	req   api.AppLogsRequest
-	began time.Time // by the server's clock
-	app   api.App
-	parts []*part // one for each node
-	notes []api.AppLogLine
-	news  chan struct{}
-	form  form
+	req       api.AppLogsRequest
+	startedAt time.Time // by the server's clock
+	app       api.App
+	subs      []*subscription // one for each node
+	notes     []api.AppLogLine
+	notify    chan struct{}
+	format    format
 }
 
 // Read handles [api.GetAppLogs], streaming text, NDJSON or server-sent events
 // according to the Accept header. It returns an error only before the response
 // has started: [api.NotFound] for an unknown app or node, [api.NodeInactive],
 // or [api.Unavailable] if there are too many readers.
-func (s *Service) Read(w http.ResponseWriter, q *http.Request, req api.AppLogsRequest) error {
-	r := &reader{Service: s, req: req, began: s.clock().UTC(), news: make(chan struct{}, 1), form: formOf(q.Header.Get("Accept"))}
-	if err := s.enter(); err != nil {
+func (s *Service) Read(w http.ResponseWriter, httpReq *http.Request, req api.AppLogsRequest) error {
+	r := &reader{Service: s, req: req, startedAt: s.clock().UTC(), notify: make(chan struct{}, 1), format: negotiateFormat(httpReq.Header.Get("Accept"))}
+	if err := s.addReader(); err != nil {
 		return err
 	}
 	defer r.close()
-	if err := r.open(q.Context()); err != nil {
+	if err := r.subscribeAll(httpReq.Context()); err != nil {
 		return err
 	}
-	if len(r.parts) == 0 {
+	if len(r.subs) == 0 {
 		r.notes = append(r.notes, api.AppLogLine{Note: r.app.Name + " is not deployed on any node"})
 	}
-	if err := r.run(q.Context(), stream.Start(w, r.form.contentType)); err != nil {
+	if err := r.run(httpReq.Context(), stream.Start(w, r.format.contentType)); err != nil {
 		s.log.Debug("log stream ended early", "app", r.app.Name, "err", err) // headers are already sent
 	}
 	return nil
 }
 
 // addReader reserves a reader slot.
-func (s *Service) enter() error {
+func (s *Service) addReader() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.readers >= mostReaders {
+	if s.readers >= maxReaders {
 		return api.Errorf(api.Unavailable, "too many log readers (%d connected)", s.readers)
 	}
 	s.readers++
@@ -74,16 +74,16 @@ func (s *Service) enter() error {
 }
 
 func (r *reader) run(ctx context.Context, out *stream.Writer) error {
-	tick := time.NewTicker(around)
+	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	for {
-		r.chase(ctx)
+		r.checkNodes(ctx)
 		for waiting := true; waiting; {
-			over, err := r.write(out)
-			if err != nil || over {
+			done, err := r.write(out)
+			if err != nil || done {
 				return errors.Join(err, out.Flush())
 			}
-			if err := out.FlushWithKeepalive(r.form.life); err != nil {
+			if err := out.FlushWithKeepalive(r.format.keepalive); err != nil {
 				return err
 			}
 			select {
@@ -91,7 +91,7 @@ func (r *reader) run(ctx context.Context, out *stream.Writer) error {
 				return ctx.Err()
 			case <-r.stopping:
 				return nil
-			case <-r.news:
+			case <-r.notify:
 			case <-tick.C:
 				waiting = false
 			}
@@ -99,7 +99,7 @@ func (r *reader) run(ctx context.Context, out *stream.Writer) error {
 		if !r.req.Follow {
 			continue
 		}
-		if err := r.open(ctx); errors.Is(err, api.NotFound) {
+		if err := r.subscribeAll(ctx); errors.Is(err, api.NotFound) {
 			r.notes = append(r.notes, api.AppLogLine{Note: r.req.App + " was removed"})
 			_, err := r.write(out)
 			return errors.Join(err, out.Flush())
@@ -109,14 +109,14 @@ func (r *reader) run(ctx context.Context, out *stream.Writer) error {
 
 // subscribeAll subscribes to any of the app's nodes that have no subscription
 // yet.
-func (r *reader) open(ctx context.Context) error {
-	nodes, err := r.places(ctx)
+func (r *reader) subscribeAll(ctx context.Context) error {
+	nodes, err := r.sourceNodes(ctx)
 	if err != nil {
 		return err
 	}
 	for _, n := range nodes {
-		if !slices.ContainsFunc(r.parts, func(p *part) bool { return p.node.ID == n.ID }) {
-			if err := r.ask(n); err != nil {
+		if !slices.ContainsFunc(r.subs, func(sub *subscription) bool { return sub.node.ID == n.ID }) {
+			if err := r.subscribe(n); err != nil {
 				return err
 			}
 			r.hub.Nudge(n.ID)
@@ -125,7 +125,7 @@ func (r *reader) open(ctx context.Context) error {
 	return nil
 }
 
-func (r *reader) places(ctx context.Context) (nodes []node.Row, err error) {
+func (r *reader) sourceNodes(ctx context.Context) (nodes []node.Row, err error) {
 	err = r.store.View(ctx, func(tx *store.Tx) error {
 		if r.app, nodes, err = app.LogSources(tx, r.req.App); err != nil || r.req.Node == "" {
 			return err
@@ -142,40 +142,40 @@ func (r *reader) places(ctx context.Context) (nodes []node.Row, err error) {
 
 // subscribe requests a node's logs. It starts following before it requests
 // history, so that no line falls between the two.
-func (r *reader) ask(n node.Row) error {
-	past := api.LogLease{AppID: r.app.ID}
+func (r *reader) subscribe(n node.Row) error {
+	history := api.LogLease{AppID: r.app.ID}
 	var err error
-	if past.Tail, err = r.req.TailLines(); err != nil {
+	if history.Tail, err = r.req.TailLines(); err != nil {
 		return err
 	}
-	if past.After, err = r.req.Positions(); err != nil {
+	if history.After, err = r.req.Positions(); err != nil {
 		return err
 	}
 	if since := r.req.Since; !since.IsZero() {
-		past.Since = &since
+		history.Since = &since
 	}
-	p := &part{node: n, began: r.began, news: r.news, taken: make(chan struct{}, 1)}
-	r.parts = append(r.parts, p)
+	sub := &subscription{node: n, startedAt: r.startedAt, notify: r.notify, drained: make(chan struct{}, 1)}
+	r.subs = append(r.subs, sub)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.req.Follow {
-		p.follow = r.following(n.ID, r.app.ID)
-		p.follow.parts[p] = true
+		sub.follow = r.followLease(n.ID, r.app.ID)
+		sub.follow.subs[sub] = true
 	}
-	r.look(p, past)
+	r.requestHistory(sub, history)
 	return nil
 }
 
 // followLease returns the shared follow lease for an app on a node, creating it
 // if necessary.
-func (s *Service) following(node, app string) *lease {
+func (s *Service) followLease(node, app string) *lease {
 	for _, l := range s.leases {
 		if l.Follow && l.node == node && l.AppID == app {
 			return l
 		}
 	}
 	now := s.clock().UTC()
-	return s.add(node, api.LogLease{AppID: app, Follow: true, Since: &now})
+	return s.addLease(node, api.LogLease{AppID: app, Follow: true, Since: &now})
 }
 
 // close ends the reader's history leases and leaves its follow leases, which
@@ -184,15 +184,15 @@ func (r *reader) close() {
 	r.mu.Lock()
 	r.readers--
 	var changed []string
-	for _, p := range r.parts {
-		if p.past != nil {
-			r.end(p.past)
-			p.past = nil
-			changed = append(changed, p.node.ID)
+	for _, sub := range r.subs {
+		if sub.history != nil {
+			r.endLease(sub.history)
+			sub.history = nil
+			changed = append(changed, sub.node.ID)
 		}
-		if p.follow != nil {
-			delete(p.follow.parts, p)
-			p.follow.idle = r.clock()
+		if sub.follow != nil {
+			delete(sub.follow.subs, sub)
+			sub.follow.idleSince = r.clock()
 		}
 	}
 	r.mu.Unlock()
@@ -203,46 +203,46 @@ func (r *reader) close() {
 
 // write sends all buffered lines. It reports done once every node has sent its
 // history, unless the reader is following.
-func (r *reader) write(out *stream.Writer) (over bool, err error) {
+func (r *reader) write(out *stream.Writer) (done bool, err error) {
 	r.mu.Lock()
 	lines := r.notes
-	r.notes, over = nil, !r.req.Follow
-	for _, p := range r.parts {
-		over = over && p.past == nil
-		lines = append(lines, p.take()...)
+	r.notes, done = nil, !r.req.Follow
+	for _, sub := range r.subs {
+		done = done && sub.history == nil
+		lines = append(lines, sub.drain()...)
 	}
 	r.mu.Unlock()
-	several := r.req.Node == "" && (r.app.Placement.Node == "" || len(r.parts) > 1)
+	multiNode := r.req.Node == "" && (r.app.Placement.Node == "" || len(r.subs) > 1)
 	for _, l := range lines {
-		if err := r.form.put(out, l, several); err != nil {
-			return over, err
+		if err := r.format.write(out, l, multiNode); err != nil {
+			return done, err
 		}
 	}
-	return over, nil
+	return done, nil
 }
 
 // checkNodes adds a note for each node that is not sending logs. Unless the
 // reader is following, it also stops waiting for that node's history.
-func (r *reader) chase(ctx context.Context) {
-	for _, p := range r.parts {
+func (r *reader) checkNodes(ctx context.Context) {
+	for _, sub := range r.subs {
 		r.mu.Lock()
-		due := p.past != nil || time.Since(p.looked) >= calm
+		due := sub.history != nil || time.Since(sub.lastChecked) >= followCheckInterval
 		r.mu.Unlock()
 		if !due {
 			continue
 		}
-		p.looked = time.Now()
-		n, err := r.nodes.Get(ctx, api.NodeRequest{Node: p.node.ID})
+		sub.lastChecked = time.Now()
+		n, err := r.nodes.Get(ctx, api.NodeRequest{Node: sub.node.ID})
 		if err != nil {
 			return // retry at the next check
 		}
 		r.mu.Lock()
 		gaveUp := false
-		if words := absence(n, p.past != nil && time.Since(p.heard) > patience); words != "" {
-			p.note(words)
-			if gaveUp = p.past != nil && !r.req.Follow; gaveUp {
-				r.end(p.past)
-				p.past = nil
+		if reason := unavailableReason(n, sub.history != nil && time.Since(sub.lastActivity) > nodeTimeout); reason != "" {
+			sub.note(reason)
+			if gaveUp = sub.history != nil && !r.req.Follow; gaveUp {
+				r.endLease(sub.history)
+				sub.history = nil
 			}
 		}
 		r.mu.Unlock()
@@ -254,14 +254,14 @@ func (r *reader) chase(ctx context.Context) {
 
 // unavailableReason explains why a node is not sending logs, or returns "" if
 // nothing is wrong. overdue means that nodeTimeout has elapsed.
-func absence(n api.Node, overdue bool) string {
+func unavailableReason(n api.Node, overdue bool) string {
 	switch {
 	case n.Status != api.StatusActive:
 		return fmt.Sprintf("%s is %s and will send no more logs", n.Name, n.Status)
 	case n.Presence == api.Offline:
 		return fmt.Sprintf("%s has been offline since %s", n.Name, n.LastSeenAt.UTC().Format("2006-01-02 15:04:05 UTC"))
 	case overdue && n.Presence == api.Online:
-		return fmt.Sprintf("%s is online but sent no logs within %s", n.Name, patience)
+		return fmt.Sprintf("%s is online but sent no logs within %s", n.Name, nodeTimeout)
 	case overdue:
 		return n.Name + " has not connected yet"
 	}

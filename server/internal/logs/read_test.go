@@ -11,48 +11,48 @@ import (
 )
 
 // deployToTwoNodes joins two nodes and deploys an app to both by label.
-func (d *desk) fleetwide(name string) (one, two *work) {
-	d.t.Helper()
-	join := func(name string) *work {
-		n := d.JoinWith(d.t, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
-		n.Heartbeat(d.t, api.HeartbeatRequest{})
-		return &work{n, d.t, map[string]int64{}}
+func (fx *fixture) deployToTwoNodes(name string) (web1, web2 *fakeNode) {
+	fx.t.Helper()
+	join := func(name string) *fakeNode {
+		n := fx.JoinWith(fx.t, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
+		n.Heartbeat(fx.t, api.HeartbeatRequest{})
+		return &fakeNode{n, fx.t, map[string]int64{}}
 	}
-	one, two = join("web-1"), join("web-2")
+	web1, web2 = join("web-1"), join("web-2")
 	req := api.PutAppRequest{App: name, AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Labels: api.Labels{"role": "web"}}}
-	if _, err := d.Apps.Put(d.t.Context(), req); err != nil {
-		d.t.Fatal(err)
+	if _, err := fx.Apps.Put(fx.t.Context(), req); err != nil {
+		fx.t.Fatal(err)
 	}
-	d.deploy(name)
-	return one, two
+	fx.deploy(name)
+	return web1, web2
 }
 
-func (d *desk) deploy(name string) {
-	d.t.Helper()
-	if _, err := d.Apps.Deploy(d.t.Context(), api.ChangeAppRequest{App: name}); err != nil {
-		d.t.Fatal(err)
+func (fx *fixture) deploy(name string) {
+	fx.t.Helper()
+	if _, err := fx.Apps.Deploy(fx.t.Context(), api.ChangeAppRequest{App: name}); err != nil {
+		fx.t.Fatal(err)
 	}
 }
 
-func TestForms(t *testing.T) {
+func TestFormats(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
-		d := newDesk(t, f)
-		one, two := d.fleetwide("shop")
-		wild := line(1, "\x1b[31m<red>\x1b[0m\x07")
+		fx := newFixture(t, f)
+		web1, web2 := fx.deployToTwoNodes("shop")
+		colored := line(1, "\x1b[31m<red>\x1b[0m\x07")
 		for _, c := range []struct{ accept, query, want string }{
-			{text, "", "web-1 | <red>, beckon: web-2: no log, end"},
-			{text, "?node=web-1", "<red>, end"},
-			{ndjson, "", `{"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z","stream":"stdout","line":"\u001b[31m<red>\u001b[0m\u0007"}, ` +
+			{acceptText, "", "web-1 | <red>, beckon: web-2: no log, end"},
+			{acceptText, "?node=web-1", "<red>, end"},
+			{acceptNDJSON, "", `{"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z","stream":"stdout","line":"\u001b[31m<red>\u001b[0m\u0007"}, ` +
 				`{"node":"web-2","note":"web-2: no log"}, end`},
-			{sse, "?node=web-1", `id: dep_1@2026-11-30T12:00:01Z, event: line, ` +
+			{acceptSSE, "?node=web-1", `id: dep_1@2026-11-30T12:00:01Z, event: line, ` +
 				`data: {"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z","stream":"stdout","line":"\u001b[31m\u003cred\u003e\u001b[0m\u0007"}, , end`},
-			{sse, "?node=web-2", `event: note, data: {"node":"web-2","note":"web-2: no log"}, , end`},
+			{acceptSSE, "?node=web-2", `event: note, data: {"node":"web-2","note":"web-2: no log"}, , end`},
 		} {
-			reader := d.read(c.accept, "shop/logs"+c.query)
-			one.tell(wild)
-			past, _ := two.asked()
-			for _, l := range past {
-				two.must(l, api.PostLogRequest{Note: "no log", End: true})
+			reader := fx.read(c.accept, "shop/logs"+c.query)
+			web1.sendHistory(colored)
+			history, _ := web2.leases()
+			for _, l := range history {
+				web2.mustPost(l, api.PostLogRequest{Note: "no log", End: true})
 			}
 			reader.expect(c.accept+c.query, c.want)
 		}
@@ -61,28 +61,28 @@ func TestForms(t *testing.T) {
 
 // The reader gets a note for each unavailable node and does not wait for
 // offline ones.
-func TestSilentNodes(t *testing.T) {
+func TestUnavailableNodes(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
-		d := newDesk(t, f)
-		one, two := d.fleetwide("shop")
+		fx := newFixture(t, f)
+		web1, web2 := fx.deployToTwoNodes("shop")
 		f.Clock.Advance(time.Minute)
-		one.Heartbeat(t, api.HeartbeatRequest{})
-		past, following := d.read(text, "shop/logs"), d.read(text, "shop/logs?follow=true")
-		past.expect("immediately", "beckon: web-2 has been offline since 2026-11-30 12:00:00 UTC")
-		one.tell(line(1, "here"))
-		past.expect("after web-1 responds", "web-1 | here, end")
+		web1.Heartbeat(t, api.HeartbeatRequest{})
+		history, following := fx.read(acceptText, "shop/logs"), fx.read(acceptText, "shop/logs?follow=true")
+		history.expect("immediately", "beckon: web-2 has been offline since 2026-11-30 12:00:00 UTC")
+		web1.sendHistory(line(1, "here"))
+		history.expect("after web-1 responds", "web-1 | here, end")
 		following.expect("follower", "beckon: web-2 has been offline since 2026-11-30 12:00:00 UTC, web-1 | here")
 
-		two.Heartbeat(t, api.HeartbeatRequest{})
-		two.tell(line(2, "back"))
+		web2.Heartbeat(t, api.HeartbeatRequest{})
+		web2.sendHistory(line(2, "back"))
 		following.expect("after web-2 returns", "web-2 | back")
 
-		past = d.read(text, "shop/logs?node=web-1")
+		history = fx.read(acceptText, "shop/logs?node=web-1")
 		time.Sleep(19 * time.Second)
-		past.expect("before the timeout", "")
+		history.expect("before the timeout", "")
 		time.Sleep(5 * time.Second)
-		past.expect("after the timeout", "beckon: web-1 is online but sent no logs within 20s, end")
-		if old, _ := one.asked(); len(old) != 0 {
+		history.expect("after the timeout", "beckon: web-1 is online but sent no logs within 20s, end")
+		if old, _ := web1.leases(); len(old) != 0 {
 			t.Errorf("history leases after the timeout = %+v, want none", old)
 		}
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "web-1"}); err != nil {
@@ -94,22 +94,22 @@ func TestSilentNodes(t *testing.T) {
 }
 
 // Following picks up new nodes and ends when the app is removed.
-func TestFollowWherever(t *testing.T) {
+func TestFollowTracksPlacement(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
-		d := newDesk(t, f)
-		web, other := d.node("web-1"), d.node("web-2")
+		fx := newFixture(t, f)
+		web, other := fx.node("web-1"), fx.node("web-2")
 		req := api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Node: "web-1"}}
 		if _, err := f.Apps.Put(t.Context(), req); err != nil {
 			t.Fatal(err)
 		}
-		d.read(text, "shop/logs").expect("before the first deploy", "beckon: shop is not deployed on any node, end")
-		reader := d.read(text, "shop/logs?follow=true")
-		d.app("shop", web.Agent)
+		fx.read(acceptText, "shop/logs").expect("before the first deploy", "beckon: shop is not deployed on any node, end")
+		reader := fx.read(acceptText, "shop/logs?follow=true")
+		fx.deployTo("shop", web.Agent)
 		time.Sleep(3 * time.Second)
-		web.tell(line(1, "one"))
-		d.app("shop", other.Agent)
+		web.sendHistory(line(1, "one"))
+		fx.deployTo("shop", other.Agent)
 		time.Sleep(3 * time.Second)
-		other.tell(line(2, "two"))
+		other.sendHistory(line(2, "two"))
 		reader.expect("after moving", "beckon: shop is not deployed on any node, one, web-2 | two")
 		f.Exec(t, "DELETE FROM apps")
 		time.Sleep(3 * time.Second)
@@ -120,52 +120,52 @@ func TestFollowWherever(t *testing.T) {
 // Idle streams get keepalives in the formats that support them.
 func TestKeepalive(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
-		d := newDesk(t, f)
-		web := d.node("web-1")
-		d.app("shop", web.Agent)
-		all := map[string]*answer{}
-		for _, accept := range []string{text, ndjson, sse} {
-			all[accept] = d.read(accept, "shop/logs?follow=true")
+		fx := newFixture(t, f)
+		web := fx.node("web-1")
+		fx.deployTo("shop", web.Agent)
+		all := map[string]*logStream{}
+		for _, accept := range []string{acceptText, acceptNDJSON, acceptSSE} {
+			all[accept] = fx.read(accept, "shop/logs?follow=true")
 		}
-		web.tell()
+		web.sendHistory()
 		time.Sleep(35 * time.Second)
-		all[text].expect("text", "")
-		all[ndjson].expect("NDJSON", ", ")
-		all[sse].expect("SSE", ": keepalive, , : keepalive, ")
-		_, follow := web.asked()
-		web.must(follow[0], api.PostLogRequest{Lines: series(1, 1)})
-		all[text].expect("text after idling", "1")
+		all[acceptText].expect("text", "")
+		all[acceptNDJSON].expect("NDJSON", ", ")
+		all[acceptSSE].expect("SSE", ": keepalive, , : keepalive, ")
+		_, follow := web.leases()
+		web.mustPost(follow[0], api.PostLogRequest{Lines: series(1, 1)})
+		all[acceptText].expect("text after idling", "1")
 	})
 }
 
-func TestRefusals(t *testing.T) {
+func TestReadErrors(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
-		d := newDesk(t, f)
-		web := d.node("web-1")
-		d.app("shop", web.Agent)
+		fx := newFixture(t, f)
+		web := fx.node("web-1")
+		fx.deployTo("shop", web.Agent)
 		for target, want := range map[string]int{"nothing/logs": http.StatusNotFound, "shop/logs?node=nobody": http.StatusNotFound} {
-			if res, leave := d.open(text, target); res.StatusCode != want {
+			if res, disconnect := fx.open(acceptText, target); res.StatusCode != want {
 				t.Errorf("GET %s: status = %s, want %d", target, res.Status, want)
 			} else {
-				leave()
+				disconnect()
 			}
 		}
-		var leaves []func()
+		var disconnects []func()
 		for range 200 {
-			_, leave := d.open(text, "shop/logs?follow=true")
-			leaves = append(leaves, leave)
+			_, disconnect := fx.open(acceptText, "shop/logs?follow=true")
+			disconnects = append(disconnects, disconnect)
 		}
-		res, leave := d.open(text, "shop/logs")
-		defer leave()
+		res, disconnect := fx.open(acceptText, "shop/logs")
+		defer disconnect()
 		if res.StatusCode != http.StatusServiceUnavailable {
 			t.Errorf("status over the reader limit = %s, want 503", res.Status)
 		}
-		leaves[0]()
-		again := d.read(text, "shop/logs")
-		web.tell(line(1, strings.Repeat("x", 10)))
-		again.expect("after a reader disconnects", "xxxxxxxxxx, end")
-		for _, leave := range leaves {
-			leave()
+		disconnects[0]()
+		next := fx.read(acceptText, "shop/logs")
+		web.sendHistory(line(1, strings.Repeat("x", 10)))
+		next.expect("after a reader disconnects", "xxxxxxxxxx, end")
+		for _, disconnect := range disconnects {
+			disconnect()
 		}
 	})
 }

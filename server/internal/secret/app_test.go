@@ -49,15 +49,15 @@ func ack(t *testing.T, a *servertest.Agent, command string) (values []map[string
 	if len(res.Sealed) == 0 {
 		return nil
 	}
-	for _, one := range open(t, a, seal.CommandInfo(a.ID, command), res.Sealed).Sets {
-		values = append(values, one.Values)
+	for _, item := range open(t, a, seal.CommandInfo(a.ID, command), res.Sealed).Sets {
+		values = append(values, item.Values)
 	}
 	return values
 }
 
 // An app's secrets are delivered only in the ack response, with their values at
 // that time. The deployment records the delivered versions.
-func TestSecretsOfApps(t *testing.T) {
+func TestAppSecretsAreDeliveredWithAck(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		servertest.WantCode(t, "app with a missing set", putShop(t, f, "web", "db"), api.SecretMissing)
@@ -72,18 +72,18 @@ func TestSecretsOfApps(t *testing.T) {
 		if err != nil || strings.Contains(string(fetched), "PASSWORD") || !strings.Contains(string(fetched), "mail") {
 			t.Errorf("command = %s, %v; want set names but no values", fetched, err)
 		}
-		is := func(what string, wantValue string, want map[string]int64) {
+		checkAck := func(desc string, wantValue string, want map[string]int64) {
 			t.Helper()
 			if got := ack(t, a, d.CommandID); len(got) != 2 || got[0]["PASSWORD"] != "smtp" || got[1]["PASSWORD"] != wantValue {
-				t.Errorf("%s: secrets = %v, want passwords smtp and %s", what, got, wantValue)
+				t.Errorf("%s: secrets = %v, want passwords smtp and %s", desc, got, wantValue)
 			}
 			if got := deployment(t, f, d.ID).Secrets; !maps.Equal(got, want) {
-				t.Errorf("%s: deployment secret versions = %v, want %v", what, got, want)
+				t.Errorf("%s: deployment secret versions = %v, want %v", desc, got, want)
 			}
 		}
-		is("first ack", "new", map[string]int64{"mail": 1, "db": 2})
+		checkAck("first ack", "new", map[string]int64{"mail": 1, "db": 2})
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "newer"}})
-		is("renewed ack", "newer", map[string]int64{"mail": 1, "db": 3})
+		checkAck("renewed ack", "newer", map[string]int64{"mail": 1, "db": 3})
 
 		stop := a.SendStop(t)
 		a.Fetch(t)
@@ -95,7 +95,7 @@ func TestSecretsOfApps(t *testing.T) {
 
 // Deleting a set that an app uses requires force. Afterward, pending deploys
 // are refused, and those that were never acked are reported as never run.
-func TestSecretsThatAppsTake(t *testing.T) {
+func TestDeleteSetInUse(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
@@ -110,8 +110,8 @@ func TestSecretsThatAppsTake(t *testing.T) {
 		}
 		_, err := f.Secrets.Delete(t.Context(), api.DeleteSecretRequest{Secret: "db"})
 		servertest.WantCode(t, "delete with a pending deployment", err, api.SecretInUse)
-		if use, err := f.Secrets.Get(t.Context(), api.SecretRequest{Secret: "db"}); err != nil || !slices.Equal(use.Apps, []string{"shop"}) {
-			t.Errorf("Get() = %+v, %v; want it used by shop", use, err)
+		if details, err := f.Secrets.Get(t.Context(), api.SecretRequest{Secret: "db"}); err != nil || !slices.Equal(details.Apps, []string{"shop"}) {
+			t.Errorf("Get() = %+v, %v; want it used by shop", details, err)
 		}
 		if err := putShop(t, f, "web", "db"); err != nil {
 			t.Fatal(err)
@@ -136,7 +136,7 @@ func TestSecretsThatAppsTake(t *testing.T) {
 	})
 }
 
-func TestSecretsOfAppsNeedAKey(t *testing.T) {
+func TestDeployWithSecretsRequiresEncryptionKey(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	f.JoinWith(t, api.CreateJoinTokenRequest{Name: "keyless"}, api.JoinRequest{EncryptionKey: []byte{}})
 	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})

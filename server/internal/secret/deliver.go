@@ -31,7 +31,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 			if sets, err = list(tx, `ORDER BY s.name`); err != nil {
 				return err
 			}
-			sets = given(sets, n)
+			sets = setsForNode(sets, n)
 		}
 		if err := tx.QueryRow(`SELECT secrets_cursor FROM nodes WHERE id = $1`, n.ID).Scan(&document.Cursor); err != nil {
 			return fmt.Errorf("read secrets cursor: %w", err)
@@ -55,13 +55,13 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 func (s *Service) SealForCommand(
 	tx *store.Tx, caller auth.Caller, command string, names []string,
 ) (sealed []byte, versions map[string]int64, err error) {
-	sets, err := s.need(tx, names)
+	sets, err := s.resolve(tx, names)
 	if err != nil {
 		return nil, nil, err
 	}
 	versions = map[string]int64{}
-	for _, one := range sets {
-		versions[one.name] = one.version
+	for _, item := range sets {
+		versions[item.name] = item.version
 	}
 	sealed, err = s.seal(tx, caller, "the app", sets, seal.CommandInfo(caller.Node, command))
 	return sealed, versions, err
@@ -74,45 +74,45 @@ func (s *Service) CheckSets(tx *store.Tx, names []string) error {
 	if len(names) == 0 { // skip the query in the common case
 		return nil
 	}
-	_, err := s.need(tx, names)
+	_, err := s.resolve(tx, names)
 	return err
 }
 
-func (s *Service) need(tx *store.Tx, names []string) ([]set, error) {
+func (s *Service) resolve(tx *store.Tx, names []string) ([]set, error) {
 	all, err := list(tx, ``)
 	if err != nil {
 		return nil, err
 	}
-	sets := called(all, names)
+	sets := setsByName(all, names)
 	for _, name := range names {
-		if !slices.ContainsFunc(sets, func(one set) bool { return one.name == name }) {
+		if !slices.ContainsFunc(sets, func(item set) bool { return item.name == name }) {
 			return nil, api.Errorf(api.SecretMissing,
 				"secret set %q not found; create it with `beckon secret set %[1]s` or remove it from the app", name)
 		}
 	}
-	return sets, room("the app", sets)
+	return sets, checkSize("the app", sets)
 }
 
 // seal encrypts sets to the caller's key. consumer is used in error messages.
-func (s *Service) seal(tx *store.Tx, to auth.Caller, whose string, sets []set, info seal.Info) ([]byte, error) {
-	recipient, err := node.EncryptionKey(tx, to.Node, to.Key)
+func (s *Service) seal(tx *store.Tx, caller auth.Caller, consumer string, sets []set, info seal.Info) ([]byte, error) {
+	recipient, err := node.EncryptionKey(tx, caller.Node, caller.Key)
 	if err != nil {
 		return nil, err
 	}
-	if err := room(whose, sets); err != nil {
+	if err := checkSize(consumer, sets); err != nil {
 		return nil, err
 	}
 	all := api.SecretSets{Sets: []api.SecretSet{}}
-	for _, one := range sets {
-		values, err := s.values(tx, `WHERE secret_id = $1`, one.id)
+	for _, item := range sets {
+		values, err := s.values(tx, `WHERE secret_id = $1`, item.id)
 		if err != nil {
 			return nil, err
 		}
-		open := api.SecretSet{Name: one.name, Version: one.version, AsUser: one.asUser, Values: map[string]string{}}
+		plain := api.SecretSet{Name: item.name, Version: item.version, AsUser: item.asUser, Values: map[string]string{}}
 		for _, v := range values {
-			open.Values[v.name] = v.text
+			plain.Values[v.name] = v.text
 		}
-		all.Sets = append(all.Sets, open)
+		all.Sets = append(all.Sets, plain)
 	}
 	text, err := encode(all)
 	if err != nil {
@@ -124,9 +124,9 @@ func (s *Service) seal(tx *store.Tx, to auth.Caller, whose string, sets []set, i
 // encode marshals v without HTML escaping, which would inflate its size.
 func encode(v any) ([]byte, error) {
 	var text bytes.Buffer
-	to := json.NewEncoder(&text)
-	to.SetEscapeHTML(false)
-	if err := to.Encode(v); err != nil {
+	enc := json.NewEncoder(&text)
+	enc.SetEscapeHTML(false)
+	if err := enc.Encode(v); err != nil {
 		return nil, fmt.Errorf("encode secrets: %w", err)
 	}
 	return text.Bytes(), nil
@@ -134,7 +134,7 @@ func encode(v any) ([]byte, error) {
 
 // value is a decrypted secret value.
 type value struct {
-	place
+	valueRef
 	text string
 }
 
@@ -150,7 +150,7 @@ func (s *Service) values(tx *store.Tx, where string, args ...any) ([]value, erro
 		if err := row.Scan(&v.set, &v.name, &v.version, &key, &sealed); err != nil {
 			return v, err
 		}
-		v.text, err = s.keys.open(key, v.place, sealed)
+		v.text, err = s.keys.open(key, v.valueRef, sealed)
 		return v, err
 	})
 }

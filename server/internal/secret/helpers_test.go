@@ -19,7 +19,7 @@ func set(t *testing.T, f *servertest.Fleet, req api.SetSecretRequest) api.SetSec
 }
 
 // fetch fetches, verifies and decrypts a node's secrets as the agent would.
-func got(t *testing.T, a *servertest.Agent, after int64) (sets map[string]api.SecretSet, cursor, seq int64) {
+func fetch(t *testing.T, a *servertest.Agent, after int64) (sets map[string]api.SecretSet, cursor, seq int64) {
 	t.Helper()
 	e, err := a.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{After: after})
 	if err != nil {
@@ -28,8 +28,8 @@ func got(t *testing.T, a *servertest.Agent, after int64) (sets map[string]api.Se
 	var d api.SecretsDocument
 	a.OpenEnvelope(t, seal.TagSecrets, e, &d)
 	sets = map[string]api.SecretSet{}
-	for _, one := range open(t, a, seal.DocumentInfo(seal.TagSecrets, a.ID, e.Seq), d.Sealed).Sets {
-		sets[one.Name] = one
+	for _, item := range open(t, a, seal.DocumentInfo(seal.TagSecrets, a.ID, e.Seq), d.Sealed).Sets {
+		sets[item.Name] = item
 	}
 	return sets, d.Cursor, e.Seq
 }

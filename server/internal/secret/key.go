@@ -29,8 +29,8 @@ type Keys struct {
 	path string
 
 	mu      sync.RWMutex
-	kept    []key // in the file
-	dropped []key // removed from the file, but open transactions may still need them
+	active  []key // in the file
+	retired []key // removed from the file, but open transactions may still need them
 }
 
 type key struct {
@@ -52,18 +52,18 @@ func OpenKeys(ctx context.Context, st *store.Store, path string) (*Keys, error) 
 		return k, k.write(newKey())
 	}
 	if err == nil {
-		k.kept, err = parseKeys(text)
+		k.active, err = parseKeys(text)
 	}
 	if err != nil && len(needed) == 0 && !errors.Is(err, fs.ErrPermission) {
 		return nil, fmt.Errorf(
 			"cannot use %s: %w; no secrets depend on it, so remove it to generate a new key", path, err)
 	}
 	if err != nil {
-		return nil, refuse(path, err)
+		return nil, keyFileError(path, err)
 	}
 	for _, id := range needed {
 		if _, err := k.find(id); err != nil {
-			return nil, refuse(path, err)
+			return nil, keyFileError(path, err)
 		}
 	}
 	return k, nil
@@ -74,9 +74,9 @@ func OpenKeys(ctx context.Context, st *store.Store, path string) (*Keys, error) 
 // is unusable but there are no values, it returns nil content and no error.
 func VerifyKeys(tx *store.Tx, path string) (text []byte, values int, err error) {
 	k := &Keys{path: path}
-	text, bad := os.ReadFile(path)
-	if bad == nil {
-		k.kept, bad = parseKeys(text)
+	text, fileErr := os.ReadFile(path)
+	if fileErr == nil {
+		k.active, fileErr = parseKeys(text)
 	}
 	rows, err := tx.Query(`SELECT secret_id, name, version, key_id, sealed FROM secret_values`)
 	if err != nil {
@@ -84,10 +84,10 @@ func VerifyKeys(tx *store.Tx, path string) (text []byte, values int, err error) 
 	}
 	defer rows.Close()
 	for ; rows.Next(); values++ {
-		if bad != nil {
-			return nil, values, refuse(path, bad)
+		if fileErr != nil {
+			return nil, values, keyFileError(path, fileErr)
 		}
-		var p place
+		var p valueRef
 		var id string
 		var sealed []byte
 		if err := rows.Scan(&p.set, &p.name, &p.version, &id, &sealed); err != nil {
@@ -97,7 +97,7 @@ func VerifyKeys(tx *store.Tx, path string) (text []byte, values int, err error) 
 			return nil, values, err
 		}
 	}
-	if bad != nil {
+	if fileErr != nil {
 		text = nil
 	}
 	return text, values, rows.Err()
@@ -117,15 +117,15 @@ func keysInUse(ctx context.Context, st *store.Store) (ids []string, err error) {
 
 // keyFileError adds a remedy to an error about a key file that must not be
 // regenerated.
-func refuse(path string, why error) error {
+func keyFileError(path string, cause error) error {
 	switch {
-	case errors.Is(why, fs.ErrPermission):
-		return fmt.Errorf("cannot use %s as user %d: %w; change its owner to the server's user", path, os.Geteuid(), why)
-	case errors.Is(why, fs.ErrNotExist):
-		why = errors.New("file is missing")
+	case errors.Is(cause, fs.ErrPermission):
+		return fmt.Errorf("cannot use %s as user %d: %w; change its owner to the server's user", path, os.Geteuid(), cause)
+	case errors.Is(cause, fs.ErrNotExist):
+		cause = errors.New("file is missing")
 	}
 	return fmt.Errorf(
-		"cannot use %s: %w; restore it from a backup, or the stored secrets cannot be decrypted", path, why)
+		"cannot use %s: %w; restore it from a backup, or the stored secrets cannot be decrypted", path, cause)
 }
 
 func newKey() key {
@@ -138,18 +138,18 @@ func newKey() key {
 	return k
 }
 
-func parseKeys(text []byte) (all []key, err error) {
+func parseKeys(text []byte) (keys []key, err error) {
 	for line := range bytes.Lines(text) {
 		k, err := parseKey(strings.TrimSpace(string(line)))
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, k)
+		keys = append(keys, k)
 	}
-	if len(all) == 0 {
+	if len(keys) == 0 {
 		return nil, errors.New("file is empty")
 	}
-	return all, nil
+	return keys, nil
 }
 
 func parseKey(text string) (k key, err error) {
@@ -167,15 +167,15 @@ func parseKey(text string) (k key, err error) {
 }
 
 // write saves keys to the file and then starts using them. k.mu must be held.
-func (k *Keys) write(all ...key) error {
+func (k *Keys) write(keys ...key) error {
 	var text strings.Builder
-	for _, one := range all {
-		text.WriteString(one.text + "\n")
+	for _, item := range keys {
+		text.WriteString(item.text + "\n")
 	}
 	if err := durable.Write(k.path, []byte(text.String()), 0o600); err != nil {
 		return err
 	}
-	k.kept = all
+	k.active = keys
 	return nil
 }
 
@@ -183,69 +183,69 @@ func (k *Keys) write(all ...key) error {
 func (k *Keys) current() key {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	return k.kept[0]
+	return k.active[0]
 }
 
 func (k *Keys) find(id string) (key, error) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	for _, one := range slices.Concat(k.kept, k.dropped) {
-		if one.id == id {
-			return one, nil
+	for _, item := range slices.Concat(k.active, k.retired) {
+		if item.id == id {
+			return item, nil
 		}
 	}
 	return key{}, fmt.Errorf("key %s, which encrypts stored secrets, is not in the file", id)
 }
 
 // rotate generates a new current key and keeps the old ones for decryption.
-func (k *Keys) change() error {
+func (k *Keys) rotate() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.write(append([]key{newKey()}, k.kept...)...)
+	return k.write(append([]key{newKey()}, k.active...)...)
 }
 
 // hasSingleKey reports whether the file contains only the current key.
-func (k *Keys) alone() bool {
+func (k *Keys) hasSingleKey() bool {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	return len(k.kept) == 1
+	return len(k.active) == 1
 }
 
 // retireOld removes all but the current key from the file.
-func (k *Keys) drop() error {
+func (k *Keys) retireOld() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	old := k.kept[1:]
-	if err := k.write(k.kept[0]); err != nil {
+	old := k.active[1:]
+	if err := k.write(k.active[0]); err != nil {
 		return err
 	}
-	k.dropped = append(k.dropped, old...)
+	k.retired = append(k.retired, old...)
 	return nil
 }
 
 // valueRef identifies a value. It is the AEAD's additional data, so a
 // ciphertext copied to another row fails to decrypt.
-type place struct {
+type valueRef struct {
 	set     string // set ID
 	name    string
 	version int64
 }
 
-func (p place) bytes() []byte {
+func (p valueRef) additionalData() []byte {
 	return fmt.Appendf(nil, "beckon-secret:v1\x00%s\x00%s\x00%d", p.set, p.name, p.version)
 }
 
-func (k key) seal(p place, value string) []byte {
-	return k.aead.Seal(nil, nil, []byte(value), p.bytes())
+func (k key) seal(p valueRef, value string) []byte {
+	return k.aead.Seal(nil, nil, []byte(value), p.additionalData())
 }
 
 // open decrypts a value using the key with the given ID.
-func (k *Keys) open(id string, p place, sealed []byte) (string, error) {
-	with, err := k.find(id)
+func (k *Keys) open(id string, p valueRef, sealed []byte) (string, error) {
+	dataKey, err := k.find(id)
 	if err != nil {
-		return "", refuse(k.path, err)
+		return "", keyFileError(k.path, err)
 	}
-	value, err := with.aead.Open(nil, nil, sealed, p.bytes())
+	value, err := dataKey.aead.Open(nil, nil, sealed, p.additionalData())
 	if err != nil {
 		return "", fmt.Errorf("decrypt %s in secret set %s: stored value was modified: %w", p.name, p.set, err)
 	}

@@ -14,27 +14,27 @@ import (
 // Retention of the read log. maxReads applies per node, and separately to
 // successful and denied reads so that denials cannot evict successes.
 const (
-	readLife = 30 * 24 * time.Hour
-	maxReads = 1000
+	readRetention = 30 * 24 * time.Hour
+	maxReads      = 1000
 )
 
 // Rate limits that keep denied reads from flooding the event log. A denial
 // produces no event if, within eventCooldown, the node reported the same user
 // and set, or maxDeniedPairs different ones.
 const (
-	quiet       = time.Hour
-	mostRefused = 20
+	eventCooldown  = time.Hour
+	maxDeniedPairs = 20
 )
 
 // RecordReads handles [api.PostSecretReads]. It ignores duplicate entries.
 func (s *Service) RecordReads(ctx context.Context, req api.SecretReadsRequest) (res api.SecretReadsResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	return res, s.store.Update(ctx, func(tx *store.Tx) error {
-		told := map[[2]string]bool{}
+		seen := map[[2]string]bool{}
 		for _, r := range req.Reads {
-			if who := [2]string{r.Set, r.User}; r.Denied && !told[who] {
-				told[who] = true
-				if err := tellOfRefusal(tx, caller.Node, r); err != nil {
+			if pair := [2]string{r.Set, r.User}; r.Denied && !seen[pair] {
+				seen[pair] = true
+				if err := recordDenial(tx, caller.Node, r); err != nil {
 					return err
 				}
 			}
@@ -59,16 +59,16 @@ func (s *Service) RecordReads(ctx context.Context, req api.SecretReadsRequest) (
 
 // recordDenial records an event for a denied read. It is rate-limited because
 // any local user can trigger denials.
-func tellOfRefusal(tx *store.Tx, node string, r api.SecretRead) error {
-	var told bool
+func recordDenial(tx *store.Tx, node string, r api.SecretRead) error {
+	var suppress bool
 	err := tx.QueryRow(`
 		SELECT COUNT(DISTINCT secret || ' ' || local_user) >= $6 OR COUNT(CASE WHEN id = $2 OR secret = $3 AND local_user = $4 THEN 1 END) > 0
 		FROM secret_reads WHERE node_id = $1 AND (id = $2 OR refused AND received_at > $5)`,
-		node, r.ID, r.Set, r.User, tx.Now.Add(-quiet).UnixMilli(), mostRefused).Scan(&told)
+		node, r.ID, r.Set, r.User, tx.Now.Add(-eventCooldown).UnixMilli(), maxDeniedPairs).Scan(&suppress)
 	if err != nil {
 		return fmt.Errorf("check recent denials: %w", err)
 	}
-	if told {
+	if suppress {
 		return nil
 	}
 	return event.Record(tx, api.Event{
@@ -78,7 +78,7 @@ func tellOfRefusal(tx *store.Tx, node string, r api.SecretRead) error {
 }
 
 // recentReads returns the 50 most recent reads of a set.
-func reads(tx *store.Tx, s set) ([]api.NodeSecretRead, error) {
+func recentReads(tx *store.Tx, s set) ([]api.NodeSecretRead, error) {
 	rows, err := tx.Query(`
 		SELECT r.node_id, n.name, r.id, r.secret, r.version, r.local_user, r.command, r.at, r.refused
 		FROM secret_reads r JOIN nodes n ON n.id = r.node_id
@@ -97,7 +97,7 @@ func reads(tx *store.Tx, s set) ([]api.NodeSecretRead, error) {
 // Sweep prunes reads older than 30 days.
 func (s *Service) Sweep(ctx context.Context) error {
 	return s.store.Update(ctx, func(tx *store.Tx) error {
-		_, err := tx.Exec(`DELETE FROM secret_reads WHERE received_at < $1`, tx.Now.Add(-readLife).UnixMilli())
+		_, err := tx.Exec(`DELETE FROM secret_reads WHERE received_at < $1`, tx.Now.Add(-readRetention).UnixMilli())
 		return err
 	})
 }

@@ -11,13 +11,13 @@ import (
 
 // Reads are deduplicated. Denials produce rate-limited events and can neither
 // fill the database nor evict successful reads.
-func TestReads(t *testing.T) {
+func TestRecordReads(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
-		post := func(by *servertest.Agent, reads ...api.SecretRead) {
+		post := func(agent *servertest.Agent, reads ...api.SecretRead) {
 			t.Helper()
-			if _, err := by.Secrets.RecordReads(by.Context(t.Context()), api.SecretReadsRequest{Reads: reads}); err != nil {
+			if _, err := agent.Secrets.RecordReads(agent.Context(t.Context()), api.SecretReadsRequest{Reads: reads}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -25,67 +25,67 @@ func TestReads(t *testing.T) {
 		post(a, read)
 		post(a, read) // retry after a lost response
 		post(other, read)
-		shown := func() []api.NodeSecretRead {
+		listReads := func() []api.NodeSecretRead {
 			t.Helper()
-			use, err := f.Secrets.Get(t.Context(), api.SecretRequest{Secret: "db"})
+			details, err := f.Secrets.Get(t.Context(), api.SecretRequest{Secret: "db"})
 			if err != nil {
 				t.Fatal(err)
 			}
-			return use.Reads
+			return details.Reads
 		}
-		if got := shown(); len(got) != 2 || got[0].SecretRead != read || got[0].Node == got[1].Node {
+		if got := listReads(); len(got) != 2 || got[0].SecretRead != read || got[0].Node == got[1].Node {
 			t.Errorf("reads = %+v, want one per node", got)
 		}
-		later := read
-		later.ID, later.At = "e1.1.r1.0", time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC) // not encodable in JSON
-		post(other, later)
-		if got := shown(); len(got) != 3 || !got[0].At.Equal(f.Clock.Now()) {
+		future := read
+		future.ID, future.At = "e1.1.r1.0", time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC) // not encodable in JSON
+		post(other, future)
+		if got := listReads(); len(got) != 3 || !got[0].At.Equal(f.Clock.Now()) {
 			t.Errorf("reads = %+v, want the future timestamp clamped to now", got)
 		}
 
-		told := func(want int) {
+		wantEvents := func(want int) {
 			t.Helper()
 			if n := f.Count(t, `FROM events WHERE kind = 'secret_read_denied' AND node_id = $1`, a.ID); n != want {
 				t.Errorf("denial events = %d, want %d", n, want)
 			}
 		}
-		refusal := func(id string) api.SecretRead {
+		denial := func(id string) api.SecretRead {
 			return api.SecretRead{ID: id, Set: "db", User: "www", Command: "sh", At: f.Clock.Now(), Denied: true}
 		}
-		post(a, refusal("e1.1.r1.2"), refusal("e1.1.r1.3"))
-		told(1)
+		post(a, denial("e1.1.r1.2"), denial("e1.1.r1.3"))
+		wantEvents(1)
 		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000)
 			INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, refused, received_at)
 			SELECT $1, 'e1.1.r2.' || i, 'db', 0, 'www', 'sh', 0, TRUE, $2 FROM n`, a.ID, f.Clock.Now().UnixMilli())
-		post(a, refusal("e1.1.r1.4"))
-		told(1)
+		post(a, denial("e1.1.r1.4"))
+		wantEvents(1)
 		if n := f.Count(t, `FROM secret_reads WHERE node_id = $1 AND refused`, a.ID); n != 1000 {
 			t.Errorf("stored denials = %d, want 1000", n)
 		}
 		if n := f.Count(t, `FROM secret_reads WHERE NOT refused`); n != 3 {
 			t.Errorf("stored successful reads = %d, want 3", n)
 		}
-		if got := shown(); len(got) != 50 || !got[0].Denied {
+		if got := listReads(); len(got) != 50 || !got[0].Denied {
 			t.Errorf("got %d reads, want 50 starting with a denial", len(got))
 		}
 		f.Clock.Advance(time.Hour)
-		post(a, refusal("e1.1.r1.5"))
-		told(2)
+		post(a, denial("e1.1.r1.5"))
+		wantEvents(2)
 
 		f.Clock.Advance(time.Hour)
-		var invented []api.SecretRead
+		var flood []api.SecretRead
 		for i := range 100 {
-			invented = append(invented, refusal(fmt.Sprintf("e1.1.r3.%d", i)))
-			invented[i].Set = fmt.Sprintf("x%d", i)
+			flood = append(flood, denial(fmt.Sprintf("e1.1.r3.%d", i)))
+			flood[i].Set = fmt.Sprintf("x%d", i)
 		}
-		post(a, append(invented, refusal("e1.1.r1.6"))...)
-		told(22)
+		post(a, append(flood, denial("e1.1.r1.6"))...)
+		wantEvents(22)
 
 		f.Clock.Advance(30 * 24 * time.Hour)
 		if err := f.Secrets.Sweep(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got := shown(); len(got) != 1 {
+		if got := listReads(); len(got) != 1 {
 			t.Errorf("reads after Sweep = %d, want 1", len(got))
 		}
 	})

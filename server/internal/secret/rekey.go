@@ -14,9 +14,9 @@ import (
 // resume after an interruption.
 func (s *Service) Rekey(ctx context.Context, _ api.RekeySecretsRequest) (res api.SecretKey, err error) {
 	ctx = context.WithoutCancel(ctx) // finish even if the client disconnects
-	s.rekeying.Lock()
-	defer s.rekeying.Unlock()
-	if err := s.changeKey(); err != nil {
+	s.rekeyMu.Lock()
+	defer s.rekeyMu.Unlock()
+	if err := s.rotateKey(); err != nil {
 		return res, fmt.Errorf("generate key: %w", err)
 	}
 	res.ID = s.keys.current().id
@@ -26,52 +26,52 @@ func (s *Service) Rekey(ctx context.Context, _ api.RekeySecretsRequest) (res api
 	if err != nil {
 		return res, err
 	}
-	return res, s.encryptAnew(ctx)
+	return res, s.reencrypt(ctx)
 }
 
 // rotateKey waits for in-flight writes before switching keys, so that nothing
 // is encrypted with the old key afterward.
-func (s *Service) changeKey() error {
-	s.storing.Lock()
-	defer s.storing.Unlock()
-	return s.keys.change()
+func (s *Service) rotateKey() error {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	return s.keys.rotate()
 }
 
 // Start completes an interrupted key rotation, if there is one.
 func (s *Service) Start(ctx context.Context) error {
-	s.rekeying.Lock()
-	defer s.rekeying.Unlock()
-	if s.keys.alone() {
+	s.rekeyMu.Lock()
+	defer s.rekeyMu.Unlock()
+	if s.keys.hasSingleKey() {
 		return nil
 	}
-	return s.encryptAnew(ctx)
+	return s.reencrypt(ctx)
 }
 
 // reencrypt moves all values to the current key and then retires the old keys.
 // It uses small transactions to avoid blocking other writers.
-func (s *Service) encryptAnew(ctx context.Context) error {
+func (s *Service) reencrypt(ctx context.Context) error {
 	for more := true; more; {
 		err := s.store.Update(ctx, func(tx *store.Tx) error {
-			with := s.keys.current()
-			some, err := s.values(tx, `WHERE key_id <> $1 ORDER BY secret_id, name LIMIT 20`, with.id)
+			dataKey := s.keys.current()
+			batch, err := s.values(tx, `WHERE key_id <> $1 ORDER BY secret_id, name LIMIT 20`, dataKey.id)
 			if err != nil {
 				return err
 			}
-			for _, v := range some {
+			for _, v := range batch {
 				_, err := tx.Exec(`UPDATE secret_values SET key_id = $3, sealed = $4 WHERE secret_id = $1 AND name = $2`,
-					v.set, v.name, with.id, with.seal(v.place, v.text))
+					v.set, v.name, dataKey.id, dataKey.seal(v.valueRef, v.text))
 				if err != nil {
 					return err
 				}
 			}
-			more = len(some) > 0
+			more = len(batch) > 0
 			return nil
 		})
 		if err != nil {
 			return fmt.Errorf("re-encrypt secrets: %w", err)
 		}
 	}
-	if err := s.keys.drop(); err != nil {
+	if err := s.keys.retireOld(); err != nil {
 		return fmt.Errorf("retire old keys: %w", err)
 	}
 	return nil

@@ -26,8 +26,8 @@ type Service struct {
 	clock     func() time.Time
 	consumers Consumers
 
-	rekeying sync.Mutex   // serializes key rotations
-	storing  sync.RWMutex // read-locked while writing values with the current key
+	rekeyMu sync.Mutex   // serializes key rotations
+	writeMu sync.RWMutex // read-locked while writing values with the current key
 }
 
 // Consumers finds the apps that use a secret set.
@@ -53,23 +53,23 @@ func New(
 type set struct {
 	id, name, asUser string
 	version          int64
-	places           api.NodeSelector // nodes that receive the set independently of any app
+	selector         api.NodeSelector // nodes that receive the set independently of any app
 	created, updated int64
 	bytes            int64 // encoded size of the values
 }
 
 // setOverhead is an upper bound on a set's encoded size in bytes, excluding its
 // values.
-const frame = 200
+const setOverhead = 200
 
-func (s set) size() int64 { return s.bytes + frame }
+func (s set) size() int64 { return s.bytes + setOverhead }
 
 const selectSets = `
 	SELECT s.id, s.name, s.as_user, s.version, s.nodes, s.labels, s.all_nodes, s.created_at, s.updated_at,
 		COALESCE((SELECT SUM(v.encoded_bytes) FROM secret_values v WHERE v.secret_id = s.id), 0) FROM secrets s `
 
 func scan(row store.Scanner) (s set, err error) {
-	return s, row.Scan(&s.id, &s.name, &s.asUser, &s.version, store.JSON(&s.places.Nodes), store.JSON(&s.places.Labels), &s.places.AllNodes,
+	return s, row.Scan(&s.id, &s.name, &s.asUser, &s.version, store.JSON(&s.selector.Nodes), store.JSON(&s.selector.Labels), &s.selector.AllNodes,
 		&s.created, &s.updated, &s.bytes)
 }
 
@@ -94,39 +94,39 @@ func find(tx *store.Tx, ref string) (set, error) {
 }
 
 // toAPI returns the set's metadata, without plaintext values.
-func (s set) show(tx *store.Tx) (shown api.Secret, err error) {
-	shown = api.Secret{
+func (s set) toAPI(tx *store.Tx) (out api.Secret, err error) {
+	out = api.Secret{
 		ID: s.id, Name: s.name, Version: s.version, AsUser: s.asUser,
 		CreatedAt: *store.Time(s.created), UpdatedAt: *store.Time(s.updated),
 	}
-	if shown.NodeSelector, err = node.SelectorWithNames(tx, s.places); err != nil {
-		return shown, err
+	if out.NodeSelector, err = node.SelectorWithNames(tx, s.selector); err != nil {
+		return out, err
 	}
 	rows, err := tx.Query(`SELECT name, version, size_bytes FROM secret_values WHERE secret_id = $1 ORDER BY name`, s.id)
 	if err != nil {
-		return shown, fmt.Errorf("list values: %w", err)
+		return out, fmt.Errorf("list values: %w", err)
 	}
-	shown.Values, err = store.Collect(rows, func(row store.Scanner) (v api.SecretValue, err error) {
+	out.Values, err = store.Collect(rows, func(row store.Scanner) (v api.SecretValue, err error) {
 		err = row.Scan(&v.Name, &v.Version, &v.SizeBytes)
 		return v, err
 	})
-	return shown, err
+	return out, err
 }
 
 // List handles [api.ListSecrets]. It returns sets in name order.
 func (s *Service) List(ctx context.Context, req api.ListSecretsRequest) (page api.Page[api.Secret], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		some, err := list(tx, `WHERE s.name > $1 ORDER BY s.name LIMIT $2`, req.After, req.PageLimit()+1)
+		sets, err := list(tx, `WHERE s.name > $1 ORDER BY s.name LIMIT $2`, req.After, req.PageLimit()+1)
 		if err != nil {
 			return err
 		}
-		shown := make([]api.Secret, len(some))
-		for i, one := range some {
-			if shown[i], err = one.show(tx); err != nil {
+		out := make([]api.Secret, len(sets))
+		for i, item := range sets {
+			if out[i], err = item.toAPI(tx); err != nil {
 				return err
 			}
 		}
-		page, err = store.Paginate(shown, req.PageLimit(), func(one api.Secret) string { return one.Name })
+		page, err = store.Paginate(out, req.PageLimit(), func(item api.Secret) string { return item.Name })
 		return err
 	})
 	return page, err
@@ -134,14 +134,14 @@ func (s *Service) List(ctx context.Context, req api.ListSecretsRequest) (page ap
 
 // Get handles [api.GetSecret]. It returns a set's metadata, consumers and
 // recent reads, or [api.NotFound].
-func (s *Service) Get(ctx context.Context, req api.SecretRequest) (use api.SecretDetails, err error) {
+func (s *Service) Get(ctx context.Context, req api.SecretRequest) (details api.SecretDetails, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		one, err := find(tx, req.Secret)
+		item, err := find(tx, req.Secret)
 		if err != nil {
 			return err
 		}
-		use = api.SecretDetails{AssignedNodes: []string{}, Apps: []string{}}
-		if use.Secret, err = one.show(tx); err != nil {
+		details = api.SecretDetails{AssignedNodes: []string{}, Apps: []string{}}
+		if details.Secret, err = item.toAPI(tx); err != nil {
 			return err
 		}
 		nodes, err := node.ListActive(tx)
@@ -149,21 +149,21 @@ func (s *Service) Get(ctx context.Context, req api.SecretRequest) (use api.Secre
 			return err
 		}
 		for _, n := range nodes {
-			if !n.Matches(one.places) {
+			if !n.Matches(item.selector) {
 				continue
 			}
-			if use.AssignedCount++; use.AssignedCount <= api.MaxPage {
-				use.AssignedNodes = append(use.AssignedNodes, n.Name)
+			if details.AssignedCount++; details.AssignedCount <= api.MaxPage {
+				details.AssignedNodes = append(details.AssignedNodes, n.Name)
 			}
 		}
-		takers, err := s.consumers.SecretConsumers(tx, one.name)
+		consumers, err := s.consumers.SecretConsumers(tx, item.name)
 		if err != nil {
 			return err
 		}
-		use.Apps = slices.AppendSeq(use.Apps, maps.Keys(takers))
-		slices.Sort(use.Apps)
-		use.Reads, err = reads(tx, one)
+		details.Apps = slices.AppendSeq(details.Apps, maps.Keys(consumers))
+		slices.Sort(details.Apps)
+		details.Reads, err = recentReads(tx, item)
 		return err
 	})
-	return use, err
+	return details, err
 }

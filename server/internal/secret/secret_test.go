@@ -24,72 +24,72 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 		all := []*servertest.Agent{lab, named, other}
 		// checkNotified runs fn and checks that exactly the given agents are
 		// notified.
-		changes := func(what string, do func(), reached ...*servertest.Agent) {
+		checkNotified := func(desc string, fn func(), notified ...*servertest.Agent) {
 			t.Helper()
 			before := map[*servertest.Agent]int64{}
-			woken := map[*servertest.Agent]<-chan struct{}{}
+			nudges := map[*servertest.Agent]<-chan struct{}{}
 			for _, a := range all {
 				before[a] = cursor(t, a)
 				w := f.Hub.Wait(a.ID)
 				defer w.Done()
-				woken[a] = w.C()
+				nudges[a] = w.C()
 			}
-			do()
+			fn()
 			for _, a := range all {
-				nudged := len(woken[a]) > 0
-				moved := cursor(t, a) != before[a]
-				if want := slices.Contains(reached, a); nudged != want || moved != want {
-					t.Errorf("%s: %s: nudged = %v, cursor changed = %v, want both %v", what, a.Name, nudged, moved, want)
+				nudged := len(nudges[a]) > 0
+				changed := cursor(t, a) != before[a]
+				if want := slices.Contains(notified, a); nudged != want || changed != want {
+					t.Errorf("%s: %s: nudged = %v, cursor changed = %v, want both %v", desc, a.Name, nudged, changed, want)
 				}
-				if _, at, _ := got(t, a, 0); at != cursor(t, a) {
-					t.Errorf("%s: document cursor = %d, want %d", what, at, cursor(t, a))
+				if _, docCursor, _ := fetch(t, a, 0); docCursor != cursor(t, a) {
+					t.Errorf("%s: document cursor = %d, want %d", desc, docCursor, cursor(t, a))
 				}
 			}
 		}
-		has := func(a *servertest.Agent, want map[string]string) {
+		wantValues := func(a *servertest.Agent, want map[string]string) {
 			t.Helper()
-			sets, _, _ := got(t, a, 0)
-			if one := sets["db"]; !maps.Equal(one.Values, want) || len(sets) > 1 {
+			sets, _, _ := fetch(t, a, 0)
+			if item := sets["db"]; !maps.Equal(item.Values, want) || len(sets) > 1 {
 				t.Errorf("%s has %+v, want %v", a.Name, sets, want)
 			}
 		}
 
-		hard := "two\nlines, \"quotes\", <tags> & a ü\t" + strings.Repeat("x", api.MaxSecretValueBytes-40)
-		changes("create", func() {
+		tricky := "two\nlines, \"quotes\", <tags> & a ü\t" + strings.Repeat("x", api.MaxSecretValueBytes-40)
+		checkNotified("create", func() {
 			res := set(t, f, api.SetSecretRequest{
-				Secret: "db", Values: map[string]string{"USER": "shop", "KEY": hard},
+				Secret: "db", Values: map[string]string{"USER": "shop", "KEY": tricky},
 				NodeSelector: &api.NodeSelector{Nodes: []string{"named"}, Labels: api.Labels{"site": "lab"}},
 			})
 			if !res.Created || res.Version != 1 || !reflect.DeepEqual(res.Nodes, []string{"named"}) || len(res.Values) != 2 {
 				t.Errorf("Set() = %+v, want a new set with two values", res)
 			}
 		}, lab, named)
-		has(lab, map[string]string{"USER": "shop", "KEY": hard})
-		has(named, map[string]string{"USER": "shop", "KEY": hard})
-		has(other, nil)
+		wantValues(lab, map[string]string{"USER": "shop", "KEY": tricky})
+		wantValues(named, map[string]string{"USER": "shop", "KEY": tricky})
+		wantValues(other, nil)
 
-		changes("update and unset", func() {
+		checkNotified("update and unset", func() {
 			res := set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"USER": "admin"}, Unset: []string{"KEY"}, AsUser: new("postgres")})
 			if res.Created || res.Version != 2 || !reflect.DeepEqual(res.Values, []api.SecretValue{{Name: "USER", Version: 2, SizeBytes: 4}}) {
 				t.Errorf("Set() = %+v, want version 2 with only USER", res)
 			}
 		}, lab, named)
-		has(lab, map[string]string{"USER": "admin"})
-		if sets, _, _ := got(t, lab, 0); sets["db"].Version != 2 || sets["db"].AsUser != "postgres" {
+		wantValues(lab, map[string]string{"USER": "admin"})
+		if sets, _, _ := fetch(t, lab, 0); sets["db"].Version != 2 || sets["db"].AsUser != "postgres" {
 			t.Errorf("set = %+v, want version 2 for user postgres", sets["db"])
 		}
-		changes("change selector", func() {
+		checkNotified("change selector", func() {
 			set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: &api.NodeSelector{Nodes: []string{other.ID, "named"}}})
 		}, lab, named, other)
-		has(lab, nil)
-		has(other, map[string]string{"USER": "admin"})
-		changes("delete", func() {
+		wantValues(lab, nil)
+		wantValues(other, map[string]string{"USER": "admin"})
+		checkNotified("delete", func() {
 			if _, err := f.Secrets.Delete(t.Context(), api.DeleteSecretRequest{Secret: "db"}); err != nil {
 				t.Fatal(err)
 			}
 		}, named, other)
-		has(named, nil)
-		changes("create without selector", func() { set(t, f, api.SetSecretRequest{Secret: "app", Values: map[string]string{"A": "1"}}) })
+		wantValues(named, nil)
+		checkNotified("create without selector", func() { set(t, f, api.SetSecretRequest{Secret: "app", Values: map[string]string{"A": "1"}}) })
 	})
 }
 
@@ -98,42 +98,42 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 func TestSecretsAfterARestore(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	here := &api.NodeSelector{Nodes: []string{"web"}}
-	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: here})
+	selector := &api.NodeSelector{Nodes: []string{"web"}}
+	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: selector})
 	f.Clock.Advance(time.Second)
-	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: here})
-	_, seen, seq := got(t, a, 0)
+	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: selector})
+	_, seen, seq := fetch(t, a, 0)
 	f.Exec(t, `UPDATE nodes SET secrets_cursor = 0`) // simulate a restore
 	f.Clock.Advance(time.Second)
-	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: here})
+	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: selector})
 	if now := cursor(t, a); now <= seen {
 		t.Errorf("cursor = %d, want more than %d", now, seen)
 	}
 	f.Clock.Advance(-365 * 24 * time.Hour)
-	if _, _, next := got(t, a, seq); next <= seq {
+	if _, _, next := fetch(t, a, seq); next <= seq {
 		t.Errorf("seq = %d, want more than %d", next, seq)
 	}
 }
 
-func TestSecretsAreKeptFromOthers(t *testing.T) {
+func TestRevokedAndKeylessNodesGetNoSecrets(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		gone := f.Join(t, "revoked")
-		mute := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "keyless", Labels: api.Labels{"a": "b"}},
+		revoked := f.Join(t, "revoked")
+		keyless := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "keyless", Labels: api.Labels{"a": "b"}},
 			api.JoinRequest{EncryptionKey: []byte{}})
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}, NodeSelector: &api.NodeSelector{Nodes: []string{"revoked"}, Labels: api.Labels{"a": "b"}}})
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "revoked"}); err != nil {
 			t.Fatal(err)
 		}
-		if sets, _, _ := got(t, gone, 0); len(sets) > 0 { // as if authenticated just before revocation
+		if sets, _, _ := fetch(t, revoked, 0); len(sets) > 0 { // as if authenticated just before revocation
 			t.Errorf("sets for a revoked node = %v, want none", sets)
 		}
 		next := f.Join(t, "revoked")
-		if sets, _, _ := got(t, next, 0); len(sets) > 0 {
+		if sets, _, _ := fetch(t, next, 0); len(sets) > 0 {
 			t.Errorf("sets for a new node with the same name = %v, want none", sets)
 		}
-		_, err := f.Secrets.Fetch(mute.Context(t.Context()), api.DocumentRequest{})
+		_, err := f.Secrets.Fetch(keyless.Context(t.Context()), api.DocumentRequest{})
 		servertest.WantCode(t, "node without an encryption key", err, api.CannotSeal)
-		for name, code := range map[string]api.Code{"keyless": api.CannotSeal, gone.ID: api.NodeInactive, "nobody": api.NotFound} {
+		for name, code := range map[string]api.Code{"keyless": api.CannotSeal, revoked.ID: api.NodeInactive, "nobody": api.NotFound} {
 			_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "x", NodeSelector: &api.NodeSelector{Nodes: []string{name}}})
 			servertest.WantCode(t, "a set for "+name, err, code)
 		}
@@ -150,9 +150,9 @@ func TestSealedToTheKeyInUse(t *testing.T) {
 	a := f.Join(t, "web")
 	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}, NodeSelector: &api.NodeSelector{Nodes: []string{"web"}}})
 	renewed := renew(t, a)
-	for what, agent := range map[string]*servertest.Agent{"old": a, "new": renewed} {
-		if sets, _, _ := got(t, agent, 0); sets["db"].Values["A"] != "1" {
-			t.Errorf("sets with the %s key = %v, want A=1", what, sets)
+	for desc, agent := range map[string]*servertest.Agent{"old": a, "new": renewed} {
+		if sets, _, _ := fetch(t, agent, 0); sets["db"].Values["A"] != "1" {
+			t.Errorf("sets with the %s key = %v, want A=1", desc, sets)
 		}
 	}
 
@@ -174,27 +174,27 @@ func TestSealedToTheKeyInUse(t *testing.T) {
 func TestSecretsTooLarge(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		here := &api.NodeSelector{Nodes: []string{"web"}}
+		selector := &api.NodeSelector{Nodes: []string{"web"}}
 		half := map[string]string{}
 		for _, name := range strings.Split("ABCDEF", "") {
 			half[name] = base64.StdEncoding.EncodeToString(make([]byte, 45<<10))
 		}
-		set(t, f, api.SetSecretRequest{Secret: "one", Values: half, NodeSelector: here})
+		set(t, f, api.SetSecretRequest{Secret: "one", Values: half, NodeSelector: selector})
 		set(t, f, api.SetSecretRequest{Secret: "two", Values: half})
-		refused := func(what string, err error) {
+		wantTooLarge := func(desc string, err error) {
 			t.Helper()
-			servertest.WantCode(t, what, err, api.SecretsTooLarge)
+			servertest.WantCode(t, desc, err, api.SecretsTooLarge)
 			if err != nil && !strings.Contains(err.Error(), "768000") {
-				t.Errorf("%s: error %q does not state the limit", what, err)
+				t.Errorf("%s: error %q does not state the limit", desc, err)
 			}
 		}
-		_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "two", NodeSelector: here})
+		_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "two", NodeSelector: selector})
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "three", Values: half, NodeSelector: here})
-		refused("third set on the node", err)
-		if sets, _, _ := got(t, a, 0); len(sets) != 2 || !maps.Equal(sets["two"].Values, half) {
+		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "three", Values: half, NodeSelector: selector})
+		wantTooLarge("third set on the node", err)
+		if sets, _, _ := fetch(t, a, 0); len(sets) != 2 || !maps.Equal(sets["two"].Values, half) {
 			t.Errorf("node has %d sets, want 2 intact", len(sets))
 		}
 		set(t, f, api.SetSecretRequest{Secret: "three", Values: half})
@@ -207,16 +207,16 @@ func TestSecretsTooLarge(t *testing.T) {
 			more["MORE_"+name] = value
 		}
 		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "two", Values: more, NodeSelector: &api.NodeSelector{}})
-		refused("growing a set that an app uses", err)
+		wantTooLarge("growing a set that an app uses", err)
 		put.Secrets = append(put.Secrets, "three")
 		_, err = f.Apps.Put(t.Context(), put)
-		refused("third set in the app", err)
+		wantTooLarge("third set in the app", err)
 
 		// A node can exceed the limit by joining with labels that match many
 		// sets.
 		f.Exec(t, `UPDATE secret_values SET encoded_bytes = encoded_bytes * 2`)
 		_, err = f.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{})
-		refused("fetch over the limit", err)
+		wantTooLarge("fetch over the limit", err)
 		set(t, f, api.SetSecretRequest{Secret: "two", Unset: []string{"A"}}) // shrinking is always allowed
 	})
 }

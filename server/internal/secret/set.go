@@ -21,14 +21,14 @@ const maxValues = 200
 // exceed the size limit, and [api.CannotSeal] if a named node has no encryption
 // key.
 func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.SetSecretResponse, err error) {
-	s.storing.RLock()
-	defer s.storing.RUnlock()
+	s.writeMu.RLock()
+	defer s.writeMu.RUnlock()
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		before, created, err := begin(tx, req)
+		before, created, err := findOrCreate(tx, req)
 		if err != nil {
 			return err
 		}
-		if err := s.change(tx, before, req); err != nil {
+		if err := s.update(tx, before, req); err != nil {
 			return err
 		}
 		after, err := find(tx, before.id)
@@ -39,17 +39,17 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 		if err != nil {
 			return err
 		}
-		if err := reachable(tx, nodes, req.NodeSelector, after); err != nil {
+		if err := checkEncryptionKeys(tx, nodes, req.NodeSelector, after); err != nil {
 			return err
 		}
-		if err := s.fits(tx, nodes, before, after); err != nil {
+		if err := s.checkGrowth(tx, nodes, before, after); err != nil {
 			return err
 		}
-		if err := s.tell(tx, nodes, before, after); err != nil {
+		if err := s.notifyNodes(tx, nodes, before, after); err != nil {
 			return err
 		}
 		res.Created = created
-		if res.Secret, err = after.show(tx); err != nil {
+		if res.Secret, err = after.toAPI(tx); err != nil {
 			return err
 		}
 		return event.Record(tx, api.Event{Kind: "secret_stored", Subject: after.id, Message: fmt.Sprintf("%s, version %d", after.name, after.version)})
@@ -58,7 +58,7 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 }
 
 // findOrCreate returns the requested set, creating an empty one if necessary.
-func begin(tx *store.Tx, req api.SetSecretRequest) (s set, created bool, err error) {
+func findOrCreate(tx *store.Tx, req api.SetSecretRequest) (s set, created bool, err error) {
 	created, err = tx.Changed(`
 		INSERT INTO secrets (id, name, version, as_user, labels, created_at, updated_at) VALUES ($1, $2, 0, '', '{}', $3, $3)
 		ON CONFLICT (name) DO NOTHING`, tx.NewID("sec"), req.Secret, tx.Now.UnixMilli())
@@ -71,44 +71,44 @@ func begin(tx *store.Tx, req api.SetSecretRequest) (s set, created bool, err err
 
 // update applies req to a set. The version starts at 1 and increases whenever
 // values are set or unset.
-func (s *Service) change(tx *store.Tx, of set, req api.SetSecretRequest) error {
-	version := of.version
+func (s *Service) update(tx *store.Tx, current set, req api.SetSecretRequest) error {
+	version := current.version
 	if len(req.Values) > 0 || len(req.Unset) > 0 || version == 0 {
 		version++
 	}
-	asUser, places := of.asUser, of.places
+	asUser, selector := current.asUser, current.selector
 	if req.AsUser != nil {
 		asUser = *req.AsUser
 	}
 	if req.NodeSelector != nil {
 		var err error
-		if places, err = node.ResolveSelector(tx, *req.NodeSelector); err != nil {
+		if selector, err = node.ResolveSelector(tx, *req.NodeSelector); err != nil {
 			return err
 		}
 	}
 	_, err := tx.Exec(`UPDATE secrets SET version = $2, as_user = $3, nodes = $4, labels = $5, all_nodes = $6, updated_at = $7 WHERE id = $1`,
-		of.id, version, asUser, store.JSON(places.Nodes), store.JSON(places.Labels), places.AllNodes, tx.Now.UnixMilli())
+		current.id, version, asUser, store.JSON(selector.Nodes), store.JSON(selector.Labels), selector.AllNodes, tx.Now.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("update secret set: %w", err)
 	}
 	for _, name := range req.Unset {
-		there, err := tx.Changed(`DELETE FROM secret_values WHERE secret_id = $1 AND name = $2`, of.id, name)
+		existed, err := tx.Changed(`DELETE FROM secret_values WHERE secret_id = $1 AND name = $2`, current.id, name)
 		if err != nil {
 			return fmt.Errorf("unset value: %w", err)
 		}
-		if !there {
-			return api.Errorf(api.Invalid, "unset: secret set %s has no value %q; nothing was changed", of.name, api.Truncate(name, 128))
+		if !existed {
+			return api.Errorf(api.Invalid, "unset: secret set %s has no value %q; nothing was changed", current.name, api.Truncate(name, 128))
 		}
 	}
-	return s.keep(tx, of, version, req.Values)
+	return s.storeValues(tx, current, version, req.Values)
 }
 
 // storeValues encrypts and stores values.
-func (s *Service) keep(tx *store.Tx, of set, version int64, values map[string]string) error {
-	with := s.keys.current()
+func (s *Service) storeValues(tx *store.Tx, current set, version int64, values map[string]string) error {
+	dataKey := s.keys.current()
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		value := values[name]
-		sent, err := encode(map[string]string{name: value})
+		encoded, err := encode(map[string]string{name: value})
 		if err != nil {
 			return err
 		}
@@ -116,29 +116,29 @@ func (s *Service) keep(tx *store.Tx, of set, version int64, values map[string]st
 			INSERT INTO secret_values (secret_id, name, version, size_bytes, encoded_bytes, key_id, sealed) VALUES ($1, $2, $3, $4, $5, $6, $7)
 			ON CONFLICT (secret_id, name) DO UPDATE SET version = excluded.version, size_bytes = excluded.size_bytes,
 				encoded_bytes = excluded.encoded_bytes, key_id = excluded.key_id, sealed = excluded.sealed`,
-			of.id, name, version, len(value), len(sent), with.id, with.seal(place{of.id, name, version}, value))
+			current.id, name, version, len(value), len(encoded), dataKey.id, dataKey.seal(valueRef{current.id, name, version}, value))
 		if err != nil {
 			return fmt.Errorf("store value: %w", err)
 		}
 	}
 	n := 0
-	if err := tx.QueryRow(`SELECT COUNT(*) FROM secret_values WHERE secret_id = $1`, of.id).Scan(&n); err != nil {
+	if err := tx.QueryRow(`SELECT COUNT(*) FROM secret_values WHERE secret_id = $1`, current.id).Scan(&n); err != nil {
 		return fmt.Errorf("count values: %w", err)
 	}
 	if n > maxValues {
-		return api.Errorf(api.Invalid, "values: secret set %s would have %d values; the limit is %d", of.name, n, maxValues)
+		return api.Errorf(api.Invalid, "values: secret set %s would have %d values; the limit is %d", current.name, n, maxValues)
 	}
 	return nil
 }
 
 // checkEncryptionKeys rejects a new selector that names a node without an
 // encryption key.
-func reachable(tx *store.Tx, nodes []node.Row, asked *api.NodeSelector, after set) error {
-	if asked == nil {
+func checkEncryptionKeys(tx *store.Tx, nodes []node.Row, requested *api.NodeSelector, after set) error {
+	if requested == nil {
 		return nil
 	}
 	for _, n := range nodes {
-		if !slices.Contains(after.places.Nodes, n.ID) {
+		if !slices.Contains(after.selector.Nodes, n.ID) {
 			continue
 		}
 		if _, err := node.EncryptionKey(tx, n.ID, ""); err != nil {
@@ -150,48 +150,48 @@ func reachable(tx *store.Tx, nodes []node.Row, asked *api.NodeSelector, after se
 
 // Delete handles [api.DeleteSecret]. It returns [api.SecretInUse] if an app
 // uses the set, unless req.Force is set.
-func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (gone api.Secret, err error) {
+func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (deleted api.Secret, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		one, err := find(tx, req.Secret)
+		item, err := find(tx, req.Secret)
 		if err != nil {
 			return err
 		}
-		takers, err := s.consumers.SecretConsumers(tx, one.name)
+		consumers, err := s.consumers.SecretConsumers(tx, item.name)
 		if err != nil {
 			return err
 		}
-		if len(takers) > 0 && !req.Force {
+		if len(consumers) > 0 && !req.Force {
 			return api.Errorf(api.SecretInUse, "secret set %s is used by %s; "+
 				"remove it from those apps, or force the deletion (their deploys will then fail)",
-				one.name, strings.Join(slices.Sorted(maps.Keys(takers)), ", "))
+				item.name, strings.Join(slices.Sorted(maps.Keys(consumers)), ", "))
 		}
-		if gone, err = one.show(tx); err != nil {
+		if deleted, err = item.toAPI(tx); err != nil {
 			return err
 		}
 		nodes, err := node.ListActive(tx)
 		if err != nil {
 			return err
 		}
-		if err := s.tell(tx, nodes, one, set{}); err != nil {
+		if err := s.notifyNodes(tx, nodes, item, set{}); err != nil {
 			return err
 		}
-		for _, part := range []string{
+		for _, query := range []string{
 			`DELETE FROM secret_values WHERE secret_id = $1`, `DELETE FROM secrets WHERE id = $1`,
 		} {
-			if _, err := tx.Exec(part, one.id); err != nil {
+			if _, err := tx.Exec(query, item.id); err != nil {
 				return fmt.Errorf("remove secret set: %w", err)
 			}
 		}
-		return event.Record(tx, api.Event{Kind: "secret_removed", Subject: one.id, Message: one.name})
+		return event.Record(tx, api.Event{Kind: "secret_removed", Subject: item.id, Message: item.name})
 	})
-	return gone, err
+	return deleted, err
 }
 
 // notifyNodes bumps the secrets cursor of every node selected before or after a
 // change.
-func (s *Service) tell(tx *store.Tx, nodes []node.Row, before, after set) error {
+func (s *Service) notifyNodes(tx *store.Tx, nodes []node.Row, before, after set) error {
 	for _, n := range nodes {
-		if !n.Matches(before.places) && !n.Matches(after.places) {
+		if !n.Matches(before.selector) && !n.Matches(after.selector) {
 			continue
 		}
 		if err := node.Secrets.BumpCursor(tx, s.hub, n.ID); err != nil {
@@ -203,63 +203,63 @@ func (s *Service) tell(tx *store.Tx, nodes []node.Row, before, after set) error 
 
 // checkGrowth rejects a change that adds to a node's or app's secrets and
 // leaves them over the size limit.
-func (s *Service) fits(tx *store.Tx, nodes []node.Row, before, after set) error {
+func (s *Service) checkGrowth(tx *store.Tx, nodes []node.Row, before, after set) error {
 	grown := after.size() > before.size()
 	all, err := list(tx, ``)
 	if err != nil {
 		return err
 	}
 	for _, n := range nodes {
-		if !n.Matches(after.places) || !grown && n.Matches(before.places) {
+		if !n.Matches(after.selector) || !grown && n.Matches(before.selector) {
 			continue
 		}
-		if err := room("node "+n.Name, given(all, n)); err != nil {
+		if err := checkSize("node "+n.Name, setsForNode(all, n)); err != nil {
 			return err
 		}
 	}
 	if !grown {
 		return nil
 	}
-	takers, err := s.consumers.SecretConsumers(tx, after.name)
+	consumers, err := s.consumers.SecretConsumers(tx, after.name)
 	if err != nil {
 		return err
 	}
-	for app, names := range takers {
-		if err := room("app "+app, called(all, names)); err != nil {
+	for app, names := range consumers {
+		if err := checkSize("app "+app, setsByName(all, names)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func given(all []set, n node.Row) (some []set) {
-	for _, one := range all {
-		if n.Matches(one.places) {
-			some = append(some, one)
+func setsForNode(all []set, n node.Row) (sets []set) {
+	for _, item := range all {
+		if n.Matches(item.selector) {
+			sets = append(sets, item)
 		}
 	}
-	return some
+	return sets
 }
 
 // setsByName returns the named sets in the order given, skipping unknown names.
-func called(all []set, names []string) (some []set) {
+func setsByName(all []set, names []string) (sets []set) {
 	for _, name := range names {
-		if at := slices.IndexFunc(all, func(one set) bool { return one.name == name }); at >= 0 {
-			some = append(some, all[at])
+		if i := slices.IndexFunc(all, func(item set) bool { return item.name == name }); i >= 0 {
+			sets = append(sets, all[i])
 		}
 	}
-	return some
+	return sets
 }
 
 // checkSize returns [api.SecretsTooLarge] if sets do not fit in one response.
-func room(whose string, sets []set) error {
+func checkSize(consumer string, sets []set) error {
 	size := int64(0)
-	for _, one := range sets {
-		size += one.size()
+	for _, item := range sets {
+		size += item.size()
 	}
 	if size > api.MaxSecretSetsBytes {
 		return api.Errorf(api.SecretsTooLarge, "secret sets for %s would total %d bytes; the limit is %d",
-			whose, size, api.MaxSecretSetsBytes)
+			consumer, size, api.MaxSecretSetsBytes)
 	}
 	return nil
 }
