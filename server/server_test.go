@@ -48,7 +48,7 @@ func TestServicesAreWired(t *testing.T) {
 		return now.State
 	}
 
-	if res := heartbeat(agent, `, "hello": {"tier": "two", "os": "linux"}`); !slices.Equal(res.Warnings, []string{"hello.tier does not fit and was ignored"}) {
+	if res := heartbeat(agent, `, "hello": {"tier": "two", "os": "linux"}`); !slices.Equal(res.Warnings, []string{"hello.tier is invalid and was ignored"}) {
 		t.Errorf("warnings = %q, want one about hello.tier", res.Warnings)
 	}
 	c.operate("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`).into(t, 201, &api.App{})

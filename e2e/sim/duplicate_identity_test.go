@@ -31,7 +31,7 @@ func cloneState(t *testing.T, cfg agent.Config) agent.Config {
 }
 
 // duplicateRemedy appears in the status of an agent rejected as a duplicate.
-const duplicateRemedy = "On the copy, stop the agent, remove its state folder and join with a new token"
+const duplicateRemedy = "On the copy, stop the agent, remove its state directory and join with a new token"
 
 // expectSessionHolder verifies that holder has the session of web-1, and that
 // both the other agent and the server report the duplicate.

@@ -138,7 +138,7 @@ func TestAppThatIsNowhere(t *testing.T) {
 func TestPutOnNoNode(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		_, err := f.Apps.Put(t.Context(), api.PutAppRequest{App: "web", AppSpec: api.AppSpec{Image: "web:1"}, Placement: api.Placement{Node: "nobody"}})
-		if !errors.Is(err, api.NotFound) || !strings.Contains(err.Error(), `there is no node "nobody"`) {
+		if !errors.Is(err, api.NotFound) || !strings.Contains(err.Error(), `node "nobody" not found`) {
 			t.Errorf("got %v", err)
 		}
 		if n := f.Count(t, `FROM apps`); n != 0 {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -94,6 +95,7 @@ func TestOrphans(t *testing.T) {
 
 // Whoever is root on a node can say much, of that node alone.
 func TestOrphansOfAHostileNode(t *testing.T) {
+	testenv.Integration(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)

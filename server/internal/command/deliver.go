@@ -91,8 +91,8 @@ func (s *Service) pendingPage(tx *store.Tx, nodeID string, after int64, limit in
 	return list, res, nil
 }
 
-// listPending is the node's queued and delivered commands that have not
-// expired, in the order of seq.
+// listPending returns the node's queued and delivered commands that have not
+// expired, ordered by seq.
 func (s *Service) listPending(tx *store.Tx, nodeID string, after int64, limit int) ([]Command, error) {
 	rows, err := tx.Query(selectCommands+`
 		WHERE c.node_id = $1 AND `+isOpen+` AND c.state <> 'acked' AND c.seq > $2 AND c.expires_at > $3 ORDER BY c.seq LIMIT $4`,

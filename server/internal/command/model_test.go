@@ -7,10 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"pgregory.net/rapid"
+
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
-	"pgregory.net/rapid"
 )
 
 // model is an independent reference implementation of one node's queue.
@@ -51,6 +53,7 @@ func agentProcesses(a, other *servertest.Agent) []*servertest.Agent {
 }
 
 func TestQueueMatchesModel(t *testing.T) {
+	testenv.Integration(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		other := f.Join(t, "other")
 		rapid.Check(t, func(rt *rapid.T) {

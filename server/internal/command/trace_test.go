@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,7 +31,12 @@ func TestCommandTracing(t *testing.T) {
 			t.Errorf("%s: %v", r.URL, err)
 			return
 		}
-		spans = append(spans, body.ResourceSpans[0].ScopeSpans[0].Spans...)
+		for _, s := range body.ResourceSpans[0].ScopeSpans[0].Spans {
+			// Hex IDs are case-insensitive in OTLP JSON.
+			s.TraceID, s.SpanID = strings.ToLower(s.TraceID), strings.ToLower(s.SpanID)
+			s.ParentSpanID = strings.ToLower(s.ParentSpanID)
+			spans = append(spans, s)
+		}
 	}))
 	defer collector.Close()
 	f := servertest.New(t, servertest.SQLite(t))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
@@ -80,6 +81,7 @@ func TestNodeAwaitsApproval(t *testing.T) {
 
 // The attempt limit also holds for concurrent requests to two servers.
 func TestApprovalLocksAfterWrongCodes(t *testing.T) {
+	testenv.Integration(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{})
 		servers := []*servertest.Fleet{f, f.Restarted()}

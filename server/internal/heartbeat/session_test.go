@@ -8,14 +8,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"pgregory.net/rapid"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
 // A restarted agent is never rejected or reported as a duplicate, even with
 // delayed requests from its earlier processes, two servers and server restarts.
 func TestRestartIsNotADuplicate(t *testing.T) {
+	testenv.Integration(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		rapid.Check(t, func(rt *rapid.T) {
 			servers := []*servertest.Fleet{f.Restarted(), f.Restarted()}
@@ -141,7 +144,7 @@ func TestDuplicateIdentity(t *testing.T) {
 				if n := f.Node(t, node.ID); n.DuplicateAgent != nil || servertest.Condition(t, n, api.ConditionDuplicateIdentity).Status != api.ConditionFalse || survivor.lastErr != nil || n.Presence != api.Online {
 					t.Errorf("after one process exited: error = %v, presence = %s, duplicate = %+v; want nil, online, nil", survivor.lastErr, n.Presence, n.DuplicateAgent)
 				}
-				events := slices.DeleteFunc(f.EventKinds(t, node.ID), func(kind string) bool { return !strings.HasPrefix(kind, "identity_") })
+				events := slices.DeleteFunc(f.EventKinds(t, node.ID), func(kind string) bool { return !strings.HasPrefix(kind, "duplicate_identity") })
 				if !slices.Equal(events, []string{"duplicate_identity", "duplicate_identity_resolved"}) {
 					t.Errorf("events = %v, want the duplicate detected and then resolved", events)
 				}
@@ -153,6 +156,7 @@ func TestDuplicateIdentity(t *testing.T) {
 // A confirmed duplicate cannot take the lease by restarting. The holder regains
 // it after a restart, with a short delay.
 func TestDuplicateCannotTakeOverByRestarting(t *testing.T) {
+	testenv.Integration(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		node := f.Join(t, "web")
 		holder, other := &agentProcess{Agent: node.WithSession("e1", 5, "a")}, &agentProcess{Agent: node.WithSession("e1", 5, "b")}

@@ -8,8 +8,10 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/server/internal/nudge"
 	"go.uber.org/goleak"
+
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/server/internal/nudge"
 )
 
 // Streams over real TCP leak no goroutines, however they are closed.
@@ -57,6 +59,7 @@ func TestStreamsDoNotLeakGoroutines(t *testing.T) {
 }
 
 func TestSentEventsAreNotRetained(t *testing.T) {
+	testenv.Integration(t)
 	eachProtocol(t, func(t *testing.T, f *fixture) {
 		events, disconnect := f.stream(t, largeNode)
 		defer disconnect()
