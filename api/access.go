@@ -11,39 +11,49 @@ import (
 	"unicode"
 )
 
-// GetAccess is who may log in to the calling node: an envelope whose data is an
-// AccessDocument (PROTOCOL.md section 7.4). It is signed anew for each answer, so
-// that an old one is known by its seq.
+// GetAccess returns the SSH keys authorized on the calling node. The response
+// is an envelope containing an [AccessDocument]. Each response is signed with a
+// higher seq, so the agent can detect replays. See PROTOCOL.md, "SSH access".
 var GetAccess = Endpoint[DocumentRequest, Envelope]{Method: http.MethodGet, Path: "/agent/v1/access"}
 
-// AccessDocument takes the place of the one before. A key that is not in it opens
-// nothing any more.
+// AccessDocument is the complete list of SSH keys authorized on a node. It
+// replaces the previous document, so any key it omits is revoked.
 type AccessDocument struct {
-	Cursor     int64       `json:"cursor"` // the access cursor that this is of
-	ServerTime time.Time   `json:"server_time"`
-	ValidUntil time.Time   `json:"valid_until"` // from then on it lets nobody in
+	// Value of the access cursor that this document reflects.
+	Cursor int64 `json:"cursor"`
+	// Time the document was signed.
+	ServerTime time.Time `json:"server_time"`
+	// Time after which the node must deny all keys: 7 days after signing.
+	ValidUntil time.Time   `json:"valid_until"`
 	Keys       []AccessKey `json:"keys"`
 }
 
-// AccessKey lets whoever has a key log in as a local user, until it expires.
+// AccessKey authorizes an SSH public key to log in as a local user until it
+// expires.
 type AccessKey struct {
-	GrantID   string    `json:"grant_id"`
-	User      string    `json:"user" limit:"1..64"`
-	Key       string    `json:"key"`                            // type and key, as in a file that ssh-keygen makes, without comment
-	Options   []string  `json:"options,omitempty" limit:"..20"` // of sshd's authorized_keys, as no-pty or command=/usr/bin/backup
+	GrantID string `json:"grant_id"`
+	// Local user name: letters, digits, "-", "_", "." and "@", starting with a
+	// letter, digit or "_".
+	User string `json:"user" limit:"1..64"`
+	// Public key in OpenSSH format ("type base64"), without a comment.
+	Key string `json:"key"`
+	// Options for authorized_keys, such as no-pty or command=/usr/bin/backup.
+	// Values are unquoted; the agent quotes and escapes them for sshd.
+	Options   []string  `json:"options,omitempty" limit:"..20"`
 	ExpiresAt time.Time `json:"expires_at"`
 }
 
-// Validate keeps a key from being more, in a line for sshd, than what it says.
+// Validate checks that k can be written as an authorized_keys line without
+// injecting additional keys or options.
 func (k AccessKey) Validate() error {
-	if !isLogin(k.User) {
-		return Errorf(Invalid, "user must be the name of a local user: 1 to 64 letters, digits, -, _, . and @, the first of them a letter, a digit or _")
+	if !isLoginName(k.User) {
+		return Errorf(Invalid, "user must be a local user name: 1 to 64 letters, digits, -, _, . or @, starting with a letter, digit or _")
 	}
 	if KeyBlob(k.Key) == nil {
-		return Errorf(Invalid, "key must be one public key, as ssh-keygen writes it into a file that ends with .pub")
+		return Errorf(Invalid, "key must be one public key in OpenSSH format (the contents of a .pub file)")
 	}
 	if len(k.Options) > 20 {
-		return Errorf(Invalid, "options has %d items, and 20 is the most", len(k.Options))
+		return Errorf(Invalid, "options has %d items (maximum: 20)", len(k.Options))
 	}
 	for _, option := range k.Options {
 		if err := checkOption(option); err != nil {
@@ -53,29 +63,30 @@ func (k AccessKey) Validate() error {
 	return nil
 }
 
-func isLogin(s string) bool {
-	return nameOf(strings.NewReplacer(".", "", "@", "").Replace(s), 64) && len(s) <= 64 && !strings.ContainsRune("-.@", rune(s[0]))
+func isLoginName(s string) bool {
+	return isIdentifier(strings.NewReplacer(".", "", "@", "").Replace(s), 64) && len(s) <= 64 && !strings.ContainsRune("-.@", rune(s[0]))
 }
 
-// KeyBlob is the key itself of a public key without comment, as sshd's %k and a
-// fingerprint are made of it; nil where it is none.
+// KeyBlob decodes a public key of the form "type base64" to the SSH wire
+// format, from which fingerprints and sshd's %k token are derived. It returns
+// nil if the key is malformed.
 func KeyBlob(text string) []byte {
-	kind, encoded, _ := strings.Cut(text, " ")
+	keyType, encoded, _ := strings.Cut(text, " ")
 	blob, err := base64.StdEncoding.Strict().DecodeString(encoded)
-	if err != nil || strings.ContainsAny(encoded, "\r\n") || kind == "" || len(blob) > MaxSSHKeyBytes {
+	if err != nil || strings.ContainsAny(encoded, "\r\n") || keyType == "" || len(blob) > MaxSSHKeyBytes {
 		return nil
 	}
-	if !bytes.HasPrefix(blob, append(binary.BigEndian.AppendUint32(nil, uint32(len(kind))), kind...)) {
-		return nil // it names its own type
+	if !bytes.HasPrefix(blob, append(binary.BigEndian.AppendUint32(nil, uint32(len(keyType))), keyType...)) {
+		return nil // the type embedded in the blob must match the prefix
 	}
 	return blob
 }
 
-// The options that a grant may have: those of sshd that say less or more of what
-// a session may do, without a value and with one. What makes a key vouch for others
-// is none of them.
+// The authorized_keys options allowed in a grant. They only control what a
+// session may do. Options such as cert-authority, which let a key authorize
+// other keys, are deliberately excluded.
 var (
-	plainOptions = []string{
+	flagOptions = []string{
 		"X11-forwarding", "agent-forwarding", "no-X11-forwarding", "no-agent-forwarding", "no-port-forwarding", "no-pty",
 		"no-touch-required", "no-user-rc", "port-forwarding", "pty", "restrict", "user-rc", "verify-required",
 	}
@@ -83,50 +94,54 @@ var (
 )
 
 func checkOption(option string) error {
-	name, value, has := strings.Cut(option, "=")
+	name, value, hasValue := strings.Cut(option, "=")
 	switch {
-	case !has && slices.Contains(plainOptions, name):
+	case !hasValue && slices.Contains(flagOptions, name):
 		return nil
-	case !has || !slices.Contains(valueOptions, name):
-		return Errorf(Invalid, "options: %q is none of %s, and %s=VALUE", Truncate(name, 40), strings.Join(plainOptions, ", "), strings.Join(valueOptions, "=VALUE, "))
+	case !hasValue || !slices.Contains(valueOptions, name):
+		return Errorf(Invalid, "options: unsupported option %q (supported: %s, %s=VALUE)", Truncate(name, 40), strings.Join(flagOptions, ", "), strings.Join(valueOptions, "=VALUE, "))
 	case value == "" || len(value) > 1000 || strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return Errorf(Invalid, "options: the value of %s must have 1 to 1000 bytes, and no line breaks", name)
+		return Errorf(Invalid, "options: the value of %s must be 1 to 1000 bytes of printable text without line breaks", name)
 	case value[0] == '"':
-		return Errorf(Invalid, "options: write the value of %s without quotes around it", name)
+		return Errorf(Invalid, "options: specify the value of %s without quotes", name)
 	case strings.HasSuffix(value, `\`):
-		return Errorf(Invalid, `options: the value of %s must not end with \, which sshd takes for a part of what follows`, name)
+		return Errorf(Invalid, `options: the value of %s must not end with \, which would escape the closing quote`, name)
 	}
 	return nil
 }
 
-// PostAccessLog tells which keys sshd was given. What was told before is dropped, by
-// its id.
+// PostAccessLog reports the keys that the agent authorized for sshd. The server
+// ignores records with a known ID and records for grants not assigned to the
+// node.
 var PostAccessLog = Endpoint[AccessLogRequest, AccessLogResponse]{Method: http.MethodPost, Path: "/agent/v1/access-log"}
 
-// AccessLogRequest is at most MaxUses of them.
+// AccessLogRequest is a batch of SSH key authorizations.
 type AccessLogRequest struct {
 	Uses []AccessUse `json:"uses" limit:"..500"`
 }
 
-// AccessLogResponse says that they are stored.
+// AccessLogResponse is an empty object confirming that the records were stored.
 type AccessLogResponse struct{}
 
-// AccessUse is a key for which sshd asked, and which may log in. Whether it came to
-// that, the node's own log says.
+// AccessUse records that sshd looked up a key and the agent authorized it. The
+// lookup precedes proof of the private key, so only the sshd log shows whether
+// the login succeeded.
 type AccessUse struct {
-	ID      string    `json:"id" limit:"1..255"` // one for each use on a node, as "<instance>.<counter>"
-	GrantID string    `json:"grant_id"`
-	At      time.Time `json:"at"` // by the server's clock, as the node knows it
+	// Deduplication ID, unique per node, such as `<session>.<counter>`.
+	ID      string `json:"id" limit:"1..255"`
+	GrantID string `json:"grant_id"`
+	// Time of the lookup, by the node's estimate of the server clock.
+	At time.Time `json:"at"`
 }
 
-// Validate names the first member that breaks its rule.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r AccessLogRequest) Validate() error {
 	if len(r.Uses) > MaxAccessUses {
-		return Errorf(Invalid, "uses has %d items, and %d is the most", len(r.Uses), MaxAccessUses)
+		return Errorf(Invalid, "uses has %d items (maximum: %d)", len(r.Uses), MaxAccessUses)
 	}
 	for i, u := range r.Uses {
 		if u.ID == "" || len(u.ID) > 255 || u.At.IsZero() {
-			return Errorf(Invalid, "uses[%d]: id must be 1 to 255 bytes, and at a time", i)
+			return Errorf(Invalid, "uses[%d]: id (1 to 255 bytes) and at are required", i)
 		}
 	}
 	return nil

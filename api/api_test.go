@@ -18,7 +18,7 @@ func TestValidName(t *testing.T) {
 		"web 1": false, "web/1": false, "wéb": false, "web\n": false, "web\x00": false, "ｗｅｂ": false, "..": false, "{app}": false,
 	} {
 		if got := api.ValidName(name); got != want {
-			t.Errorf("%q: %v", name, got)
+			t.Errorf("ValidName(%q) = %v, want %v", name, got, want)
 		}
 	}
 }
@@ -31,10 +31,10 @@ func TestLabels(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		labels api.Labels
-		good   bool
+		valid  bool
 	}{
 		"none":             {nil, true},
-		"usual":            {api.Labels{"role": "web", "example.com/zone": "eu-1", "Rack_7": "a b: ü"}, true},
+		"typical":          {api.Labels{"role": "web", "example.com/zone": "eu-1", "Rack_7": "a b: ü"}, true},
 		"longest":          {api.Labels{long: long}, true},
 		"empty value":      {api.Labels{"a": ""}, true},
 		"too many":         {many, false},
@@ -42,7 +42,7 @@ func TestLabels(t *testing.T) {
 		"long key":         {api.Labels{long + "x": ""}, false},
 		"long key of dots": {api.Labels{"a" + strings.Repeat(".", 1000): ""}, false},
 		"only dots":        {api.Labels{"../": ""}, false},
-		"blank in the key": {api.Labels{"a b": ""}, false},
+		"space in key":     {api.Labels{"a b": ""}, false},
 		"= in the key":     {api.Labels{"a=b": ""}, false},
 		"long value":       {api.Labels{"a": long + "x"}, false},
 		"comma":            {api.Labels{"a": "b,c"}, false},
@@ -51,13 +51,13 @@ func TestLabels(t *testing.T) {
 		"NUL":              {api.Labels{"a": "\x00"}, false},
 	} {
 		err := c.labels.Validate()
-		if c.good != (err == nil) || err != nil && !errors.Is(err, api.Invalid) {
-			t.Errorf("%s: %v", name, err)
+		if c.valid != (err == nil) || err != nil && !errors.Is(err, api.Invalid) {
+			t.Errorf("%s: Validate() = %v, want valid = %v", name, err, c.valid)
 		}
 	}
 }
 
-func TestInstance(t *testing.T) {
+func TestParseAgentSession(t *testing.T) {
 	long := strings.Repeat("e", 64)
 	for text, want := range map[string]api.AgentSession{
 		"abc.1.def":                   {Epoch: "abc", Starts: 1, Random: "def"},
@@ -67,7 +67,7 @@ func TestInstance(t *testing.T) {
 	} {
 		got, err := api.ParseAgentSession(text)
 		if err != nil || got != want || got.String() != text {
-			t.Errorf("%s: %+v, %v", text, got, err)
+			t.Errorf("ParseAgentSession(%q) = %+v, %v; want %+v", text, got, err, want)
 		}
 	}
 	for _, text := range []string{
@@ -75,29 +75,29 @@ func TestInstance(t *testing.T) {
 		"a b.1.c", "a.1.ü", long + "e.1.b", "a.1." + long + "e", "a.1.5.b", "a,1,b",
 	} {
 		if got, err := api.ParseAgentSession(text); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), api.HeaderAgentSession) {
-			t.Errorf("%q: %+v, %v", text, got, err)
+			t.Errorf("ParseAgentSession(%q) = %+v, %v; want an Invalid error naming the header", text, got, err)
 		}
 	}
 }
 
-// Field case: cloned machines. Two processes at one count, or an older one
-// after a newer, are a fork.
-func TestInherits(t *testing.T) {
-	held := api.AgentSession{Epoch: "e1", Starts: 5, Random: "a"}
+// A different process with the same or a lower start count indicates a cloned
+// machine, and must not inherit acks.
+func TestAgentSessionInherits(t *testing.T) {
+	holder := api.AgentSession{Epoch: "e1", Starts: 5, Random: "a"}
 	for name, c := range map[string]struct {
-		by   api.AgentSession
-		want bool
+		session api.AgentSession
+		want    bool
 	}{
-		"itself":                    {held, true},
-		"the next start":            {api.AgentSession{Epoch: "e1", Starts: 6, Random: "b"}, true},
-		"a much later start":        {api.AgentSession{Epoch: "e1", Starts: 500, Random: "a"}, true},
-		"another at the same count": {api.AgentSession{Epoch: "e1", Starts: 5, Random: "b"}, false},
-		"an earlier start":          {api.AgentSession{Epoch: "e1", Starts: 4, Random: "a"}, false},
-		"another journal":           {api.AgentSession{Epoch: "e2", Starts: 6, Random: "a"}, false},
-		"nobody":                    {api.AgentSession{}, false},
+		"same session":                    {holder, true},
+		"the next start":                  {api.AgentSession{Epoch: "e1", Starts: 6, Random: "b"}, true},
+		"a much later start":              {api.AgentSession{Epoch: "e1", Starts: 500, Random: "a"}, true},
+		"clone with the same start count": {api.AgentSession{Epoch: "e1", Starts: 5, Random: "b"}, false},
+		"an earlier start":                {api.AgentSession{Epoch: "e1", Starts: 4, Random: "a"}, false},
+		"another journal":                 {api.AgentSession{Epoch: "e2", Starts: 6, Random: "a"}, false},
+		"zero session":                    {api.AgentSession{}, false},
 	} {
-		if got := c.by.Inherits(held); got != c.want {
-			t.Errorf("%s: %v", name, got)
+		if got := c.session.Inherits(holder); got != c.want {
+			t.Errorf("%s: Inherits() = %v, want %v", name, got, c.want)
 		}
 	}
 }
@@ -109,41 +109,41 @@ func TestWait(t *testing.T) {
 	} {
 		var got api.Wait
 		if err := got.UnmarshalText([]byte(text)); err != nil || got != want {
-			t.Errorf("%q: %d, %v", text, got, err)
+			t.Errorf("UnmarshalText(%q) = %d, %v; want %d", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"wait=", "wait=-1", "wait=soon", "wait=1.5", "wait=+5", "wait=99999999999999999999", "wait=5;x"} {
 		if err := new(api.Wait).UnmarshalText([]byte(text)); err == nil {
-			t.Errorf("%q was accepted", text)
+			t.Errorf("UnmarshalText(%q) succeeded, want error", text)
 		}
 	}
 	text, err := api.Wait(30).MarshalText()
 	if err != nil || string(text) != "wait=30" || api.Wait(30).Duration() != 30*time.Second {
-		t.Errorf("it is written %s: %v", text, err)
+		t.Errorf("MarshalText() = %s, %v; want wait=30 and a duration of 30s", text, err)
 	}
 }
 
-func TestCutIsBetweenCharacters(t *testing.T) {
+func TestTruncatePreservesRunes(t *testing.T) {
 	for _, s := range []string{"", "short", strings.Repeat("x", 300), strings.Repeat("é", 300), "x" + strings.Repeat("€", 300), "xyz" + strings.Repeat("😀", 300)} {
-		for most := 4; most < 64; most++ {
-			got := api.Truncate(s, most)
-			whole := strings.TrimSuffix(got, " …")
+		for limit := 4; limit < 64; limit++ {
+			got := api.Truncate(s, limit)
+			prefix := strings.TrimSuffix(got, " …")
 			switch {
-			case len(got) > most || !utf8.ValidString(got) || !strings.HasPrefix(s, whole):
-				t.Errorf("%.10q in %d bytes became %q", s, most, got)
-			case len(s) > most && (got == whole || len(got) < most-3):
-				t.Errorf("%.10q in %d bytes is unmarked, or shorter than it need be: %q", s, most, got)
-			case len(s) <= most && got != s:
-				t.Errorf("%q was cut to %q", s, got)
+			case len(got) > limit || !utf8.ValidString(got) || !strings.HasPrefix(s, prefix):
+				t.Errorf("Truncate(%.10q, %d) = %q, want a valid UTF-8 prefix within the limit", s, limit, got)
+			case len(s) > limit && (got == prefix || len(got) < limit-3):
+				t.Errorf("Truncate(%.10q, %d) = %q, want the longest prefix plus an ellipsis", s, limit, got)
+			case len(s) <= limit && got != s:
+				t.Errorf("Truncate(%q) = %q, want it unchanged", s, got)
 			}
 		}
 	}
 }
 
 func TestOfflineAfter(t *testing.T) {
-	for pace, want := range map[time.Duration]time.Duration{0: 30 * time.Second, 10 * time.Second: 30 * time.Second, time.Minute: 3 * time.Minute} {
-		if got := api.OfflineAfter(pace); got != want {
-			t.Errorf("at %v: %v", pace, got)
+	for interval, want := range map[time.Duration]time.Duration{0: 30 * time.Second, 10 * time.Second: 30 * time.Second, time.Minute: 3 * time.Minute} {
+		if got := api.OfflineAfter(interval); got != want {
+			t.Errorf("OfflineAfter(%v) = %v, want %v", interval, got, want)
 		}
 	}
 }
@@ -151,12 +151,12 @@ func TestOfflineAfter(t *testing.T) {
 func TestPageLimit(t *testing.T) {
 	for limit, want := range map[int]int{-1: 50, 0: 50, 1: 1, 200: 200, 201: 200, 1 << 40: 200} {
 		if got := (api.PageRequest{Limit: limit}).PageLimit(); got != want {
-			t.Errorf("%d: %d", limit, got)
+			t.Errorf("PageLimit() with limit %d = %d, want %d", limit, got, want)
 		}
 	}
 }
 
-func TestNothingFollowsAnEndAndNothingExpiresAfterAnAck(t *testing.T) {
+func TestStateTransitions(t *testing.T) {
 	all := []api.State{
 		api.Queued, api.Delivered, api.Acked, api.Succeeded, api.Failed, api.Rejected, api.Superseded, api.Expired, api.Canceled, api.Lost, api.Abandoned,
 	}
@@ -166,23 +166,23 @@ func TestNothingFollowsAnEndAndNothingExpiresAfterAnAck(t *testing.T) {
 		api.Delivered: {api.Acked, api.Rejected, api.Canceled, api.Expired, api.Lost},
 		api.Acked:     {api.Succeeded, api.Failed, api.Rejected, api.Superseded, api.Lost, api.Abandoned},
 	} {
-		for _, one := range to {
-			legal[string(from+" "+one)] = true
+		for _, target := range to {
+			legal[string(from+" "+target)] = true
 		}
 	}
-	open := 0
+	nonTerminal := 0
 	for _, from := range all {
 		for _, to := range all {
-			if from.CanTransitionTo(to) != legal[string(from+" "+to)] {
-				t.Errorf("%s to %s: %v", from, to, from.CanTransitionTo(to))
+			if got, want := from.CanTransitionTo(to), legal[string(from+" "+to)]; got != want {
+				t.Errorf("%s.CanTransitionTo(%s) = %v, want %v", from, to, got, want)
 			}
 		}
 		if !from.Terminal() {
-			open++
+			nonTerminal++
 		}
 	}
-	if open != 3 || !api.State("of_a_newer_server").Terminal() {
-		t.Errorf("%d states are no end", open)
+	if nonTerminal != 3 || !api.State("future_name").Terminal() {
+		t.Errorf("got %d non-terminal states, want 3 and unknown states to be terminal", nonTerminal)
 	}
 }
 
@@ -192,7 +192,7 @@ func TestNeverRan(t *testing.T) {
 		api.Queued: false, api.Delivered: false, api.Acked: false, api.Succeeded: false, api.Failed: false, api.Lost: false, api.Abandoned: false, "newer": false,
 	} {
 		if got := state.NeverRan(); got != want {
-			t.Errorf("%s: %v", state, got)
+			t.Errorf("%s.NeverRan() = %v, want %v", state, got, want)
 		}
 	}
 	for outcome, want := range map[api.Outcome]api.State{
@@ -200,7 +200,7 @@ func TestNeverRan(t *testing.T) {
 		api.OutcomeSuperseded: api.Superseded, api.OutcomeUnknown: api.Lost, "newer": "",
 	} {
 		if got := outcome.State(); got != want || want != "" && !api.Acked.CanTransitionTo(got) {
-			t.Errorf("%s ends as %q", outcome, got)
+			t.Errorf("%s.State() = %q, want %q, reachable from acked", outcome, got, want)
 		}
 	}
 }
@@ -210,39 +210,39 @@ func TestKinds(t *testing.T) {
 	for _, k := range api.Kinds {
 		known := k.RecoveryPolicy() == api.RecoveryRerun || k.RecoveryPolicy() == api.RecoveryProbe || k.RecoveryPolicy() == api.RecoveryNone
 		if names[k.Name()] || k.Timeout() <= 0 || !known || k.Tier() < api.TierObserve || k.Tier() > api.TierManage {
-			t.Errorf("%s: its name is taken, or it lacks a deadline, after_crash or a tier", k.Name())
+			t.Errorf("%s: duplicate name, or invalid timeout, recovery policy or tier", k.Name())
 		}
 		names[k.Name()] = true
 		if found, err := api.LookupKind(k.Name()); err != nil || found.Name() != k.Name() {
-			t.Errorf("%s is not found: %v", k.Name(), err)
+			t.Errorf("LookupKind(%s) did not return the kind: %v", k.Name(), err)
 		}
 		for _, payload := range []string{"", "null", "{}", "[]", "7", `"x"`, `{"app_id": 7}`, `{"app_id": "../x", "app": "web"}`, `{"app_id": "app_1", "app": "W E B"}`, "\x00", "{"} {
-			needsNothing := k.Name() == api.Diagnostics.Name() && (payload == "{}" || payload == "null")
-			if err := k.Check(json.RawMessage(payload)); errors.Is(err, api.Invalid) == needsNothing {
-				t.Errorf("%s takes %q: %v", k.Name(), payload, err)
+			wantValid := k.Name() == api.Diagnostics.Name() && (payload == "{}" || payload == "null")
+			if err := k.Check(json.RawMessage(payload)); errors.Is(err, api.Invalid) == wantValid {
+				t.Errorf("%s.Check(%q) = %v, want valid = %v", k.Name(), payload, err, wantValid)
 			}
 		}
 	}
 	if _, err := api.LookupKind("shell"); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), `"shell"`) {
-		t.Errorf("got %v", err)
+		t.Errorf("LookupKind(shell) = %v, want an Invalid error naming the kind", err)
 	}
-	// The server refuses a misspelt member by name; an agent reads on.
-	newer := json.RawMessage(`{"app_id": "app_1", "app": "web-1", "of_a_newer_server": {"a": [1]}}`)
+	// Check, used by the server, rejects unknown fields. Parse, used by the
+	// agent, ignores them.
+	newer := json.RawMessage(`{"app_id": "app_1", "app": "web-1", "future_name": {"a": [1]}}`)
 	for _, k := range []api.AnyKind{api.Restart, api.Stop, api.Remove} {
-		if err := k.Check(newer); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), "of_a_newer_server") {
-			t.Errorf("%s: %v", k.Name(), err)
+		if err := k.Check(newer); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), "future_name") {
+			t.Errorf("%s.Check() = %v, want an Invalid error naming the unknown field", k.Name(), err)
 		}
 		if err := k.Check(json.RawMessage(`{"app_id": "app_1", "app": "web-1"}`)); err != nil {
-			t.Errorf("%s: %v", k.Name(), err)
+			t.Errorf("%s.Check() = %v, want nil", k.Name(), err)
 		}
 	}
 	if _, err := api.Restart.Parse(newer); err != nil {
-		t.Errorf("an agent reads of a newer server: %v", err)
+		t.Errorf("Parse() with an unknown field = %v, want nil", err)
 	}
 }
 
-// Commands of one app share a lane, whatever they do; those of two never do.
-func TestLanes(t *testing.T) {
+func TestEachAppHasOneLane(t *testing.T) {
 	deploy := api.DeployPayload{AppID: "app_1"}
 	lanes := []string{
 		api.Deploy.Lane(deploy), api.Restart.Lane(api.RestartPayload{AppID: "app_1"}), api.Stop.Lane(api.StopPayload{AppID: "app_1"}),
@@ -250,7 +250,7 @@ func TestLanes(t *testing.T) {
 	}
 	for _, lane := range lanes {
 		if lane != lanes[0] || lane == api.Deploy.Lane(api.DeployPayload{AppID: "app_2"}) {
-			t.Errorf("the lanes are %v", lanes)
+			t.Errorf("lanes = %v, want a single lane that differs from another app's", lanes)
 		}
 	}
 }

@@ -7,77 +7,105 @@ import (
 	"time"
 )
 
-// AuditEntry is a change that somebody made, or something that was refused
-// (PROTOCOL.md section 13.17). Each holds the hash of the one before it.
+// AuditEntry records a change or a denied request. Entries form a hash chain.
 type AuditEntry struct {
-	Seq       int64     `json:"seq"` // counts up from 1, and leaves nothing out
-	At        time.Time `json:"at"`
-	ActorID   string    `json:"actor_id"`  // of the operator token, or of the node; empty where it was neither
-	Actor     string    `json:"actor"`     // name of the token
-	Address   string    `json:"address"`   // from which the call came, as the server sees it
-	Operation string    `json:"operation"` // as POST /api/v1/nodes/{node}/revoke, or the command on the server's machine
-	Target    string    `json:"target"`    // what stood for the names in braces
-	Outcome   string    `json:"outcome"`   // ok, the code of the refusal, or many: refusals of several codes
-	Summary   string    `json:"summary"`   // the events of the change, or why it was refused
-	Count     int64     `json:"count"`     // 1; more where refusals came too often to have an entry each
-	Previous  string    `json:"previous"`  // hash of the entry before; empty in the first
-	Hash      string    `json:"hash"`      // SHA-256 over all of the above
-	Signature []byte    `json:"signature"` // of the hash
-	Key       string    `json:"key"`       // id of the signing key
+	// Sequence number, starting at 1 with no gaps.
+	Seq int64     `json:"seq"`
+	At  time.Time `json:"at"`
+	// ID of the operator token or node. Empty if the actor was neither.
+	ActorID string `json:"actor_id"`
+	// Name of the operator token.
+	Actor string `json:"actor"`
+	// Client address as seen by the server.
+	Address string `json:"address"`
+	// Route, such as "POST /api/v1/nodes/{node}/revoke", or the CLI command
+	// that was run on the server host.
+	Operation string `json:"operation"`
+	// Values of the route's path parameters.
+	Target string `json:"target"`
+	// "ok", the error code of a denied request, or "aggregated" for an entry
+	// that summarizes rate-limited denials.
+	Outcome string `json:"outcome"`
+	// Events caused by the change, or the reason for the denial. Never contains
+	// secrets.
+	Summary string `json:"summary"`
+	// Number of requests represented: 1 unless the entry is aggregated.
+	Count int64 `json:"count"`
+	// Hash of the previous entry. Empty for the first entry.
+	Previous string `json:"previous"`
+	// Hex SHA-256 of the fields seq through previous, in order, each formatted
+	// as text and followed by a NUL byte.
+	Hash string `json:"hash"`
+	// Envelope signature over the hash, with the tag beckon-audit:v1 and an
+	// empty node ID.
+	Signature []byte `json:"signature"`
+	// ID of the signing key.
+	Key string `json:"key"`
 }
 
-// The outcomes that are no code.
+// Audit outcomes other than error codes.
 const (
-	AuditOK         = "ok"         // a change
-	AuditAggregated = "aggregated" // refusals that came too often to have an entry each
+	AuditOK         = "ok"         // a successful change
+	AuditAggregated = "aggregated" // a summary of rate-limited denials
 )
 
-// AuditCheckpoint is a place in the audit. Who notes the newest one finds out later
-// whether anything up to there was changed or cut off.
+// AuditCheckpoint identifies an audit log entry. A saved checkpoint makes it
+// possible to detect later modification or truncation of the log up to that
+// entry.
 type AuditCheckpoint struct {
-	Seq  int64     `json:"seq"`
-	Hash string    `json:"hash"`
-	At   time.Time `json:"at"` // when it was the newest
+	Seq  int64  `json:"seq"`
+	Hash string `json:"hash"`
+	// Time at which the entry was the latest one.
+	At time.Time `json:"at"`
 }
 
-// String is what a person notes.
+// String formats the checkpoint as "seq:hash".
 func (m AuditCheckpoint) String() string { return strconv.FormatInt(m.Seq, 10) + ":" + m.Hash }
 
-// ParseAuditCheckpoint reads what String wrote.
+// ParseAuditCheckpoint parses a checkpoint of the form "seq:hash".
 func ParseAuditCheckpoint(text string) (m AuditCheckpoint, err error) {
 	seq, hash, _ := strings.Cut(text, ":")
 	m.Hash = hash
 	if m.Seq, err = strconv.ParseInt(seq, 10, 64); err != nil || m.Seq < 1 || len(hash) != 64 {
-		return m, Errorf(Invalid, "%q is not a place in the audit, like 120:9f86d081…", text)
+		return m, Errorf(Invalid, "invalid audit checkpoint %q (example: 120:9f86d081…)", text)
 	}
 	return m, nil
 }
 
-// AuditHead is the first line of an export: what proves the entries behind it to
-// who has the pin.
+// AuditHead is the first line of an audit export. It allows the entries that
+// follow to be verified with only the CA pin.
 type AuditHead struct {
-	Head  Envelope `json:"head"`  // an AuditMark
-	Trust Envelope `json:"trust"` // as GET /agent/v1/trust answers it
+	// [AuditCheckpoint] of the latest entry, signed with the tag
+	// beckon-audit-head:v1.
+	Head Envelope `json:"head"`
+	// Trust document, as returned by GET /agent/v1/trust.
+	Trust Envelope `json:"trust"`
 }
 
-// ListAudit lists who changed what, and who was refused what, the oldest first
-// unless the newest are asked for; after is the seq of the last one that is known.
-// Who accepts application/x-ndjson gets an export of all of it, an object a line:
-// an AuditHead, and behind it each AuditEntry.
+// ListAudit lists audit entries, oldest first by default. The log covers
+// changes by operators, operator requests denied with a 4xx status, joins and
+// leaves. The after parameter is the seq of the last entry seen.
+//
+// With "Accept: application/x-ndjson" and no query parameters, it exports the
+// whole log: an [AuditHead] followed by one [AuditEntry] per line.
 var ListAudit = Endpoint[ListAuditRequest, Page[AuditEntry]]{
 	Method: http.MethodGet, Path: "/api/v1/audit", Scope: ScopeAdmin, AltContentTypes: []string{"application/x-ndjson"},
 }
 
-// ListAuditRequest may name who did it.
+// ListAuditRequest holds the parameters of [ListAudit].
 type ListAuditRequest struct {
 	PageRequest
-	Actor       string    `query:"actor" json:"-"`        // id or name of an operator token, or id of a node
-	Denied      bool      `query:"denied" json:"-"`       // only what was refused
-	Since       time.Time `query:"since" json:"-"`        // not before; RFC 3339
-	NewestFirst bool      `query:"newest_first" json:"-"` // the newest first
+	// Filter by operator token ID or name, or by node ID.
+	Actor string `query:"actor" json:"-"`
+	// Return only denied requests.
+	Denied bool `query:"denied" json:"-"`
+	// Return only entries at or after this RFC 3339 time.
+	Since time.Time `query:"since" json:"-"`
+	// Sort from newest to oldest.
+	NewestFirst bool `query:"newest_first" json:"-"`
 }
 
-// Validate refuses an after that is no number.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r ListAuditRequest) Validate() error {
 	if _, err := strconv.ParseInt(r.After, 10, 64); r.After != "" && err != nil {
 		return Errorf(Invalid, "after must be the seq of an entry, not %q", r.After)

@@ -6,35 +6,46 @@ import (
 	"time"
 )
 
-// CreateBatch sends a command to every active node that has all of the labels: one a
-// node, as many at a time as it says (PROTOCOL.md section 13.8). With "Prefer: wait=N"
-// the answer is 200 when the batch has ended, or 202 after N seconds.
+// CreateBatch sends a command to every active node that matches a set of
+// labels. Each node gets its own command, online nodes first. It returns 201,
+// or fails with no_node_matches. With "Prefer: wait=N", it returns 200 once the
+// batch has finished, or 202 after N seconds.
 var CreateBatch = Endpoint[CreateBatchRequest, CreateBatchResponse]{
 	Method: http.MethodPost, Path: "/api/v1/batches", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted}, Errors: []Code{NoNodeMatches},
 }
 
-// CreateBatchRequest names the nodes by labels, and a kind with its payload.
+// CreateBatchRequest describes a command and the nodes to run it on.
 type CreateBatchRequest struct {
 	WriteOptions
-	Labels      Labels          `json:"labels" limit:"1..32"`
-	Kind        string          `json:"kind" limit:"1.."`                          // PROTOCOL.md section 6 lists them
-	Payload     json.RawMessage `json:"payload"`                                   // of the kind
-	ExpiresInS  int             `json:"expires_in_s,omitempty" limit:"0..2592000"` // of each command, from when it is queued: 900 unless said
-	MaxParallel int             `json:"max_parallel,omitempty" limit:"0.."`        // commands that may be open at a time; all unless said
-	MaxFailures int             `json:"max_failures,omitempty" limit:"0.."`        // when so many have failed, the batch pauses; never unless said
-	LateJoiners bool            `json:"late_joiners,omitempty"`                    // also nodes that become active, or get the labels, while it runs
+	// Selects every active node that has all of these labels.
+	Labels Labels `json:"labels" limit:"1..32"`
+	// Command kind. See PROTOCOL.md, "Command kinds".
+	Kind string `json:"kind" limit:"1.."`
+	// Kind-specific payload, at most 256 KiB, shared by all nodes.
+	Payload json.RawMessage `json:"payload"`
+	// Seconds from queuing until each command expires if not acked. Default:
+	// 900.
+	ExpiresInS int `json:"expires_in_s,omitempty" limit:"0..2592000"`
+	// Maximum number of unfinished commands at a time. Default: unlimited.
+	MaxParallel int `json:"max_parallel,omitempty" limit:"0.."`
+	// Pause after this many commands finish in a state other than succeeded,
+	// superseded or canceled. Default: never pause.
+	MaxFailures int `json:"max_failures,omitempty" limit:"0.."`
+	// Also include nodes that become active or gain the labels while the batch
+	// runs.
+	LateJoiners bool `json:"late_joiners,omitempty"`
 }
 
-// Validate wants labels and a kind, and bounds the numbers.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r CreateBatchRequest) Validate() error {
 	switch {
 	case len(r.Labels) == 0:
-		return Errorf(Invalid, "labels are required: the nodes that have all of them get the command")
+		return Errorf(Invalid, "labels are required to select the target nodes")
 	case r.MaxParallel < 0:
-		return Errorf(Invalid, "max_parallel must not be below 0; 0 is all at a time")
+		return Errorf(Invalid, "max_parallel must not be negative (0 means unlimited)")
 	case r.MaxFailures < 0:
-		return Errorf(Invalid, "max_failures must not be below 0; 0 is never to pause")
+		return Errorf(Invalid, "max_failures must not be negative (0 means never pause)")
 	}
 	if err := r.Labels.Validate(); err != nil {
 		return err
@@ -42,7 +53,7 @@ func (r CreateBatchRequest) Validate() error {
 	return SendCommandRequest{Node: "-", Kind: r.Kind, ExpiresInS: r.ExpiresInS}.Validate()
 }
 
-// Batch is one command for many nodes.
+// Batch is a command sent to multiple nodes, with its progress.
 type Batch struct {
 	ID          string          `json:"id"`
 	Kind        string          `json:"kind"`
@@ -52,79 +63,89 @@ type Batch struct {
 	MaxFailures int             `json:"max_failures,omitempty"`
 	LateJoiners bool            `json:"late_joiners,omitempty"`
 	State       BatchState      `json:"state"`
-	Nodes       int             `json:"nodes"`    // that it is for
-	Waiting     int             `json:"waiting"`  // those whose command is not queued yet
-	Commands    map[State]int   `json:"commands"` // of the others, how many are in a state; a state without any is absent
-	CreatedAt   time.Time       `json:"created_at"`
-	EndedAt     *time.Time      `json:"ended_at,omitempty"`
+	// Number of target nodes.
+	Nodes int `json:"nodes"`
+	// Number of nodes whose command has not been queued yet.
+	Waiting int `json:"waiting"`
+	// Number of commands by state. Zero counts are omitted.
+	Commands  map[State]int `json:"commands"`
+	CreatedAt time.Time     `json:"created_at"`
+	EndedAt   *time.Time    `json:"ended_at,omitempty"`
 }
 
-// Failures is how many of its commands did not do what they were to.
+// Failures returns the number of commands for which [State.Failure] is true.
 func (b Batch) Failures() (n int) {
-	for state, some := range b.Commands {
+	for state, count := range b.Commands {
 		if state.Failure() {
-			n += some
+			n += count
 		}
 	}
 	return n
 }
 
-// BatchState is where a batch stands.
+// BatchState is the lifecycle state of a batch.
 type BatchState string
 
-// The states of a batch. A paused one queues nothing more until it is resumed; what
-// is open goes on.
+// Batch states.
 const (
-	BatchRunning  BatchState = "running"
-	BatchPaused   BatchState = "paused"
-	BatchDone     BatchState = "done"     // every command has ended, well or not
-	BatchCanceled BatchState = "canceled" // by an operator
+	// Commands are being queued or are running.
+	BatchRunning BatchState = "running"
+	// The failure limit was reached. Existing commands continue, but no more
+	// are queued until the batch is resumed.
+	BatchPaused BatchState = "paused"
+	// Every command has finished, successfully or not.
+	BatchDone BatchState = "done"
+	// An operator canceled the batch. Acked commands continue.
+	BatchCanceled BatchState = "canceled"
 )
 
-// Terminal reports whether nothing can follow s.
+// Terminal reports whether s is a final state.
 func (s BatchState) Terminal() bool { return s == BatchDone || s == BatchCanceled }
 
-// CreateBatchResponse is the batch as it stands.
+// CreateBatchResponse is the current state of the new batch.
 type CreateBatchResponse struct {
 	Batch
-	WaitApplied bool `json:"-"` // the caller waited for the end, in vain or not
+	// Whether the server waited for completion, even if the wait timed out.
+	WaitApplied bool `json:"-"`
 }
 
-// HTTPStatus is 201; for a caller who waited it is 200 when the batch has ended, else
-// 202.
+// HTTPStatus returns 201 if the caller did not wait. Otherwise it returns 200
+// if the batch has finished and 202 if not.
 func (r CreateBatchResponse) HTTPStatus() int { return waitStatus(r.WaitApplied, r.State.Terminal()) }
 
-// Waited reports whether the caller's wish to wait was followed.
+// Waited reports whether the server honored "Prefer: wait".
 func (r CreateBatchResponse) Waited() bool { return r.WaitApplied }
 
-// Location is where the batch can be looked at.
+// Location returns the URL path of the batch.
 func (r CreateBatchResponse) Location() string { return "/api/v1/batches/" + r.ID }
 
-// ListBatches lists batches, the newest first.
+// ListBatches lists batches, newest first.
 var ListBatches = Endpoint[ListBatchesRequest, Page[Batch]]{Method: http.MethodGet, Path: "/api/v1/batches", Scope: ScopeRead}
 
-// ListBatchesRequest pages.
+// ListBatchesRequest holds the parameters of [ListBatches].
 type ListBatchesRequest struct{ PageRequest }
 
-// GetBatch shows one batch. ListCommands shows its commands.
+// GetBatch returns a batch. Use [ListCommands] to list its commands.
 var GetBatch = Endpoint[BatchRequest, Batch]{Method: http.MethodGet, Path: "/api/v1/batches/{id}", Scope: ScopeRead, Errors: []Code{NotFound}}
 
-// BatchRequest names a batch.
+// BatchRequest identifies a batch.
 type BatchRequest struct {
 	ID string `path:"id" json:"-"`
 }
 
-// ResumeBatch lets a paused batch go on. Failures of before do not pause it again.
+// ResumeBatch resumes a paused batch. Earlier failures no longer count toward
+// max_failures. It fails with batch_finished if the batch is done or canceled.
 var ResumeBatch = Endpoint[ChangeBatchRequest, Batch]{
 	Method: http.MethodPost, Path: "/api/v1/batches/{id}/resume", Scope: ScopeDeploy, Errors: []Code{NotFound, BatchFinished},
 }
 
-// CancelBatch ends a batch: what no agent has acked is canceled, and no more is queued.
+// CancelBatch cancels a batch's unacked commands and stops queuing new ones. It
+// fails with batch_finished if the batch has already finished.
 var CancelBatch = Endpoint[ChangeBatchRequest, Batch]{
 	Method: http.MethodPost, Path: "/api/v1/batches/{id}/cancel", Scope: ScopeOperate, Errors: []Code{NotFound, BatchFinished},
 }
 
-// ChangeBatchRequest names the batch.
+// ChangeBatchRequest identifies the batch to act on.
 type ChangeBatchRequest struct {
 	WriteOptions
 	ID string `path:"id" json:"-"`

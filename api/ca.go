@@ -5,49 +5,64 @@ import (
 	"time"
 )
 
-// GetCA says how the keys stand that the fleet trusts, and how far a rotation of
-// them is (PROTOCOL.md section 2).
+// GetCA returns the cluster CA and the progress of any rotation. See
+// PROTOCOL.md, "CA rotation".
 var GetCA = Endpoint[CARequest, CA]{Method: http.MethodGet, Path: "/api/v1/ca", Scope: ScopeRead}
 
 // CARequest is empty.
 type CARequest struct{}
 
-// CA is the cluster's CA, and with it its signing and sealing keys: they change
-// together.
+// CA is the status of the cluster's certificate authority. The signing and
+// sealing keys are rotated together with it.
 type CA struct {
-	SHA256       string        `json:"ca_sha256"`               // the fingerprint, which new nodes get as their pin
-	OldSHA256    string        `json:"old_ca_sha256,omitempty"` // of the CA before, which is still good; only in a rotation
-	Generation   int64         `json:"generation"`              // counts the changes of trust; the trust cursor
-	ChangedAt    time.Time     `json:"changed_at"`              // when the generation began
-	ExpiresAt    time.Time     `json:"expires_at"`              // the end of the CA
-	PendingNodes []PendingNode `json:"pending_nodes"`           // nodes that do not trust it yet and may still call, by name; at most 200
-	PendingCount int           `json:"pending_count"`           // all of them
+	// Hex SHA-256 fingerprint of the CA certificate, which new nodes pin.
+	SHA256 string `json:"ca_sha256"`
+	// Fingerprint of the previous CA, which is still trusted. Set only during a
+	// rotation.
+	OldSHA256 string `json:"old_ca_sha256,omitempty"`
+	// Increases whenever the trusted keys change. Equal to the trust cursor.
+	Generation int64 `json:"generation"`
+	// Start time of the current generation.
+	ChangedAt time.Time `json:"changed_at"`
+	// Expiry time of the CA certificate.
+	ExpiresAt time.Time `json:"expires_at"`
+	// Up to 200 nodes that can still connect but do not trust the new CA yet,
+	// sorted by name.
+	PendingNodes []PendingNode `json:"pending_nodes"`
+	// Total number of pending nodes.
+	PendingCount int `json:"pending_count"`
 }
 
-// PendingNode is a node that the end of a rotation would shut out.
+// PendingNode is a node that would be locked out if the CA rotation finished
+// now.
 type PendingNode struct {
-	NodeID               string     `json:"node_id"`
-	Node                 string     `json:"node"` // its name
-	Presence             Presence   `json:"presence"`
-	LastSeenAt           *time.Time `json:"last_seen_at,omitempty"`
-	CertificateExpiresAt *time.Time `json:"certificate_expires_at,omitempty"` // RenewGrace later it cannot come back anyway
+	NodeID string `json:"node_id"`
+	// Node name.
+	Node       string     `json:"node"`
+	Presence   Presence   `json:"presence"`
+	LastSeenAt *time.Time `json:"last_seen_at,omitempty"`
+	// Expiry time of the node's certificate. Seven days later the node can no
+	// longer renew and stops blocking the rotation.
+	CertificateExpiresAt *time.Time `json:"certificate_expires_at,omitempty"`
 }
 
-// StageCA makes the next CA, signing and sealing key, and has the nodes learn to
-// trust them. The old ones go on working. While keys are staged it changes nothing.
+// StageCA starts a CA rotation. It generates a new CA, signing key and sealing
+// key and publishes the public keys to nodes. The old keys remain valid. It has
+// no effect if a rotation is in progress.
 var StageCA = Endpoint[StageCARequest, CA]{Method: http.MethodPost, Path: "/api/v1/ca/stage", Scope: ScopeAdmin}
 
 // StageCARequest is empty.
 type StageCARequest struct{ WriteOptions }
 
-// FinishCA drops the old keys of a rotation. It is refused while a node that may
-// still call does not trust the new ones, unless it is forced: then these nodes
-// have to join again, and the answer names them. Without a rotation it changes
-// nothing.
+// FinishCA completes a CA rotation by deleting the old keys. Unless forced, it
+// fails with ca_rotation_incomplete while any node is pending. It has no effect
+// if no rotation is in progress.
 var FinishCA = Endpoint[FinishCARequest, CA]{Method: http.MethodPost, Path: "/api/v1/ca/finish", Scope: ScopeAdmin, Errors: []Code{CARotationIncomplete}}
 
-// FinishCARequest may give nodes up.
+// FinishCARequest holds the options for completing a CA rotation.
 type FinishCARequest struct {
 	WriteOptions
-	Force bool `json:"force,omitempty"` // shut out the nodes that do not trust the new CA
+	// Lock out nodes that do not trust the new CA. They are listed in the
+	// response's pending_nodes and must rejoin.
+	Force bool `json:"force,omitempty"`
 }

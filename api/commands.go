@@ -7,14 +7,16 @@ import (
 	"time"
 )
 
-// FetchCommands fetches the calling node's queued and delivered commands in the
-// order of seq (PROTOCOL.md section 6); those it returns are delivered.
+// FetchCommands returns the calling node's unexpired, unacked commands in seq
+// order. It marks the returned commands as delivered. See PROTOCOL.md, "Fetch".
 var FetchCommands = Endpoint[CommandsRequest, CommandsResponse]{Method: http.MethodGet, Path: "/agent/v1/commands"}
 
-// CommandsRequest pages through the queue: after is a seq, limit at most 50.
+// CommandsRequest selects a page of the command queue.
 type CommandsRequest struct {
-	After int64 `query:"after" json:"-"` // a seq; those above it
-	Limit int   `query:"limit" json:"-"` // at most 50, which is what it is unless said
+	// Return only commands with a higher seq. Default: 0.
+	After int64 `query:"after" json:"-"`
+	// Page size, 1 to 50. Any other value means 50.
+	Limit int `query:"limit" json:"-"`
 }
 
 // Validate rejects a negative After or Limit.
@@ -25,86 +27,105 @@ func (r CommandsRequest) Validate() error {
 	return nil
 }
 
-// CommandsResponse holds its items raw: each is decoded by itself, so that one
-// which an agent cannot read never hides the next. Cursor is the commands
-// cursor this answer is of.
+// CommandsResponse is a page of the command queue.
 type CommandsResponse struct {
-	Commands []json.RawMessage `json:"commands"` // each a CommandItem
-	More     bool              `json:"more"`
-	Cursor   int64             `json:"cursor"`
+	// [CommandItem] values. Agents decode each one separately so that a
+	// malformed item does not block the rest.
+	Commands []json.RawMessage `json:"commands"`
+	// Whether the page was truncated by limit or at 1 MiB. If so, fetch again
+	// with after set to the last seq.
+	More bool `json:"more"`
+	// Value of the commands cursor that this response reflects.
+	Cursor int64 `json:"cursor"`
 }
 
-// CommandItem is one of them: an envelope over a Command, and its state.
+// CommandItem is an envelope containing a [Command], plus unsigned metadata.
 type CommandItem struct {
 	Envelope
-	State State  `json:"state"`
-	Trace *Trace `json:"trace,omitempty"` // of whoever asked for it, where he has one
+	// Either queued or delivered. Informational only.
+	State State `json:"state"`
+	// Trace context of the request that created the command, if any.
+	Trace *Trace `json:"trace,omitempty"`
 }
 
-// Trace is a place in a trace (W3C Trace Context). It is not signed: it changes
-// nothing that a node does.
+// Trace is a W3C Trace Context. It is unsigned because it does not affect what
+// a node does.
 type Trace struct {
 	Parent string `json:"traceparent"`
 	State  string `json:"tracestate,omitempty"`
 }
 
-// Command is the signed document.
+// Command is the signed document that instructs a node to do something. Its
+// envelope tag is beckon-command:v1.
 type Command struct {
-	ID        string          `json:"id"`
-	Kind      string          `json:"kind"`
-	CreatedAt time.Time       `json:"created_at"`
-	ExpiresAt time.Time       `json:"expires_at"`
-	StartBy   *time.Time      `json:"start_by,omitempty"` // checked by the agent just before starting
-	Payload   json.RawMessage `json:"payload"`
+	ID        string    `json:"id"`
+	Kind      string    `json:"kind"`
+	CreatedAt time.Time `json:"created_at"`
+	// Time at which the server expires the command unless it has been acked.
+	ExpiresAt time.Time `json:"expires_at"`
+	// Latest start time. After it, the agent rejects the command with reason
+	// start_deadline_exceeded.
+	StartBy *time.Time `json:"start_by,omitempty"`
+	// Kind-specific payload. See PROTOCOL.md, "Command kinds".
+	Payload json.RawMessage `json:"payload"`
 }
 
-// Ack asks whether a command may run (PROTOCOL.md section 6). 200 means yes,
-// and that the server will neither expire nor cancel it any more; after any
-// other answer it must not run.
+// Ack requests permission to run a command that the agent has journaled. A 200
+// response grants it for one minute, and the command can no longer expire or be
+// canceled. After any other response the command must not run. Ack is
+// idempotent for the same agent session and for later sessions on the same
+// journal. See PROTOCOL.md, "Acknowledgement".
 var Ack = Endpoint[AckRequest, AckResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/commands/{id}/ack",
 	Errors: []Code{NotFound, AckedElsewhere, CommandExpired, CommandCanceled, CommandFinished, CommandLost},
 }
 
-// AckRequest names the command.
+// AckRequest identifies the command to acknowledge.
 type AckRequest struct {
 	ID string `path:"id" json:"-"`
 }
 
-// AckResponse says that the command is acked, by the calling instance.
+// AckResponse is the confirmation that the calling session holds the ack.
 type AckResponse struct {
 	State State `json:"state"`
 
-	// Of a deploy whose app takes secrets: a SecretSets in the order of the app's,
-	// sealed to the node for this command. It is made anew for each ack, with the
-	// values of then; an agent uses that of the last one, and keeps none.
+	// For a deploy that uses secrets, a [SecretSets] in the app's order, sealed
+	// to the node and bound to this command. Each ack carries the current
+	// values. The agent must use those from the latest ack and must not journal
+	// them.
 	Sealed []byte `json:"sealed,omitempty"`
 }
 
-// PostResult says what became of a command. The same again is 200 as well; a
-// different one is result_conflict, and the first stays.
+// PostResult reports the result of a command. Resending the same result
+// succeeds. A different result fails with result_conflict, and the first one is
+// retained. See PROTOCOL.md, "Result".
 var PostResult = Endpoint[ResultRequest, ResultResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/commands/{id}/result", Errors: []Code{ResultConflict},
 }
 
-// ResultRequest names the command and holds its result.
+// ResultRequest carries the result of a command.
 type ResultRequest struct {
 	ID string `path:"id" json:"-"`
 	Result
 }
 
-// Result is what became of a command on the node.
+// Result is the outcome of a command as reported by the agent.
 type Result struct {
-	Status     Outcome         `json:"status"`
-	Reason     string          `json:"reason,omitempty" limit:"..40"`  // one word for a program, as "start_deadline_exceeded"
-	Error      string          `json:"error,omitempty" limit:"..4096"` // for a person; at most 4 KiB
-	Output     json.RawMessage `json:"output,omitempty"`               // of the kind's result type; at most 64 KiB
+	Status Outcome `json:"status"`
+	// Machine-readable reason, such as start_deadline_exceeded, newer_command,
+	// interrupted, stuck, or an error code.
+	Reason string `json:"reason,omitempty" limit:"..40"`
+	// Human-readable error message, at most 4 KiB.
+	Error string `json:"error,omitempty" limit:"..4096"`
+	// Kind-specific output, at most 64 KiB.
+	Output     json.RawMessage `json:"output,omitempty"`
 	StartedAt  *time.Time      `json:"started_at,omitempty"`
 	FinishedAt *time.Time      `json:"finished_at,omitempty"`
-	Attempt    int             `json:"attempt,omitempty" limit:"0.."` // how often it was started
+	// Number of times the command was started.
+	Attempt int `json:"attempt,omitempty" limit:"0.."`
 }
 
-// Validate names what breaks a rule.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r ResultRequest) Validate() error {
 	switch {
 	case !r.Status.known():
@@ -116,137 +137,166 @@ func (r ResultRequest) Validate() error {
 	case len(r.Reason) > 40:
 		return Errorf(Invalid, "reason is longer than 40 bytes")
 	case r.Attempt < 0:
-		return Errorf(Invalid, "attempt must not be below 0")
+		return Errorf(Invalid, "attempt must not be negative")
 	}
 	return nil
 }
 
-// ResultResponse confirms that the result is stored.
+// ResultResponse is the confirmation that the result was stored.
 type ResultResponse struct {
-	State State `json:"state"` // of the command; empty where no such command is known
+	// State of the command. Empty if the server does not know the command.
+	State State `json:"state"`
 }
 
-// SendCommand puts a command of any kind into the queue of a node. With
-// "Prefer: wait=N" the answer is 200 and the outcome, or 202 after N seconds.
+// SendCommand queues a command for an active node. It returns 201. With
+// "Prefer: wait=N", it returns 200 once the command has finished, or 202 after
+// N seconds. The traceparent and tracestate headers are propagated to the node.
 var SendCommand = Endpoint[SendCommandRequest, SendCommandResponse]{
 	Method: http.MethodPost, Path: "/api/v1/commands", Scope: ScopeDeploy, Status: http.StatusCreated, AltStatuses: []int{http.StatusOK, http.StatusAccepted},
 	Errors: []Code{NotFound, NodeInactive, TierTooLow},
 }
 
-// SendCommandRequest names a node by id or name, and a kind with its payload.
+// SendCommandRequest describes a command and its target node.
 type SendCommandRequest struct {
 	WriteOptions
-	Node       string          `json:"node" limit:"1.."`                          // id or name
-	Kind       string          `json:"kind" limit:"1.."`                          // PROTOCOL.md section 6 lists them
-	Payload    json.RawMessage `json:"payload"`                                   // of the kind
-	ExpiresInS int             `json:"expires_in_s,omitempty" limit:"0..2592000"` // 900 unless said, at most 30 days
-	StartBy    *time.Time      `json:"start_by,omitempty"`
+	// Node ID or name.
+	Node string `json:"node" limit:"1.."`
+	// Command kind. See PROTOCOL.md, "Command kinds".
+	Kind string `json:"kind" limit:"1.."`
+	// Kind-specific payload, at most 256 KiB. Unknown fields are rejected.
+	Payload json.RawMessage `json:"payload"`
+	// Seconds until the command expires if not acked. Default: 900. Maximum: 30
+	// days.
+	ExpiresInS int `json:"expires_in_s,omitempty" limit:"0..2592000"`
+	// Latest time at which the agent may start the command. Default: no
+	// deadline.
+	StartBy *time.Time `json:"start_by,omitempty"`
 }
 
-// Validate wants a node and a kind, and bounds the expiry.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r SendCommandRequest) Validate() error {
 	if r.Node == "" || r.Kind == "" {
 		return Errorf(Invalid, "node and kind are required")
 	}
 	if r.ExpiresInS < 0 || time.Duration(r.ExpiresInS)*time.Second > MaxCommandTTL {
-		return Errorf(Invalid, "expires_in_s must be 0 (900 s) to %d", int(MaxCommandTTL.Seconds()))
+		return Errorf(Invalid, "expires_in_s must be 1 to %d, or 0 for the default (900)", int(MaxCommandTTL.Seconds()))
 	}
 	return nil
 }
 
-// CommandStatus is what is known of a command.
+// CommandStatus is a command with its current state and result.
 type CommandStatus struct {
-	ID          string          `json:"id"`
-	NodeID      string          `json:"node_id"`
-	Node        string          `json:"node"` // its name
-	Seq         int64           `json:"seq"`
-	BatchID     string          `json:"batch_id,omitempty"` // that it is part of
-	Kind        string          `json:"kind"`
-	Payload     json.RawMessage `json:"payload"`
-	State       State           `json:"state"`
-	Reason      string          `json:"reason,omitempty"`         // why it is in this state, one word; of an abandoned one the operator's own
-	NeverRan    bool            `json:"never_ran"`                // true only where that is proved
-	WaitingOn   string          `json:"waiting_on,omitempty"`     // for a person
-	Position    int             `json:"queue_position,omitempty"` // among the commands of its node that no agent has acked, from 1; 0 afterwards
-	RequestedBy string          `json:"requested_by,omitempty"`   // the operator token's name, else its id
-	TraceParent string          `json:"traceparent,omitempty"`    // where it stands in the trace of whoever asked for it
-	CreatedAt   time.Time       `json:"created_at"`
-	ExpiresAt   time.Time       `json:"expires_at"`
-	DeliveredAt *time.Time      `json:"delivered_at,omitempty"`
-	AckedAt     *time.Time      `json:"acked_at,omitempty"`
-	EndedAt     *time.Time      `json:"ended_at,omitempty"`
-	Result      *Result         `json:"result,omitempty"`
+	ID     string `json:"id"`
+	NodeID string `json:"node_id"`
+	// Node name.
+	Node string `json:"node"`
+	// Sequence number of the command's envelope. Increases per node.
+	Seq int64 `json:"seq"`
+	// ID of the batch that created the command, if any.
+	BatchID string          `json:"batch_id,omitempty"`
+	Kind    string          `json:"kind"`
+	Payload json.RawMessage `json:"payload"`
+	State   State           `json:"state"`
+	// Machine-readable reason for the state. For an abandoned command, the text
+	// supplied by the operator.
+	Reason string `json:"reason,omitempty"`
+	// True only if the command is guaranteed not to have run.
+	NeverRan bool `json:"never_ran"`
+	// Human-readable description of what an unfinished command is waiting for.
+	WaitingOn string `json:"waiting_on,omitempty"`
+	// Position among the node's unacked commands, starting at 1. Omitted once
+	// acked.
+	Position int `json:"queue_position,omitempty"`
+	// Name of the requesting operator token, or its ID if it has no name.
+	RequestedBy string `json:"requested_by,omitempty"`
+	// W3C traceparent of the command's span.
+	TraceParent string     `json:"traceparent,omitempty"`
+	CreatedAt   time.Time  `json:"created_at"`
+	ExpiresAt   time.Time  `json:"expires_at"`
+	DeliveredAt *time.Time `json:"delivered_at,omitempty"`
+	AckedAt     *time.Time `json:"acked_at,omitempty"`
+	EndedAt     *time.Time `json:"ended_at,omitempty"`
+	// Result reported by the agent. A lost or abandoned command may have a late
+	// result.
+	Result *Result `json:"result,omitempty"`
 }
 
-// SendCommandResponse is the command as it stands.
+// SendCommandResponse is the current state of the new command.
 type SendCommandResponse struct {
 	CommandStatus
-	WaitApplied bool `json:"-"` // the caller waited for the outcome, in vain or not
+	// Whether the server waited for completion, even if the wait timed out.
+	WaitApplied bool `json:"-"`
 }
 
-// HTTPStatus is 201; for a caller who waited it is 200 when the command has
-// ended, else 202.
+// HTTPStatus returns 201 if the caller did not wait. Otherwise it returns 200
+// if the command has finished and 202 if not.
 func (r SendCommandResponse) HTTPStatus() int { return waitStatus(r.WaitApplied, r.State.Terminal()) }
 
-// Waited reports whether the caller's wish to wait was followed.
+// Waited reports whether the server honored "Prefer: wait".
 func (r SendCommandResponse) Waited() bool { return r.WaitApplied }
 
-// Location is where the command can be looked at.
+// Location returns the URL path of the command.
 func (r SendCommandResponse) Location() string { return "/api/v1/commands/" + r.ID }
 
-// ListCommands lists commands, the newest first.
+// ListCommands lists commands, newest first.
 var ListCommands = Endpoint[ListCommandsRequest, Page[CommandStatus]]{Method: http.MethodGet, Path: "/api/v1/commands", Scope: ScopeRead, Errors: []Code{NotFound}}
 
-// ListCommandsRequest may name a node, an app by its name, or a state.
+// ListCommandsRequest holds the parameters of [ListCommands].
 type ListCommandsRequest struct {
 	PageRequest
-	Node  string `query:"node" json:"-"`  // id or name
-	App   string `query:"app" json:"-"`   // id or name
-	Batch string `query:"batch" json:"-"` // id
+	// Filter by node ID or name.
+	Node string `query:"node" json:"-"`
+	// Filter by app ID or name.
+	App string `query:"app" json:"-"`
+	// Filter by batch ID.
+	Batch string `query:"batch" json:"-"`
 	State State  `query:"state" json:"-"`
 }
 
-// Validate refuses a state that there is not.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r ListCommandsRequest) Validate() error { return oneOf("state", r.State, States...) }
 
-// GetCommand shows one command.
+// GetCommand returns a command.
 var GetCommand = Endpoint[CommandRequest, CommandStatus]{Method: http.MethodGet, Path: "/api/v1/commands/{id}", Scope: ScopeRead, Errors: []Code{NotFound}}
 
-// CommandRequest names a command.
+// CommandRequest identifies a command.
 type CommandRequest struct {
 	ID string `path:"id" json:"-"`
 }
 
-// CancelCommand cancels a command that no agent has acked. Afterwards it has
-// provably never run.
+// CancelCommand cancels an unacked command, guaranteeing that it never runs. It
+// fails with command_acked after the ack, and with command_finished if the
+// command has already finished in another state.
 var CancelCommand = Endpoint[CancelCommandRequest, CommandStatus]{
 	Method: http.MethodPost, Path: "/api/v1/commands/{id}/cancel", Scope: ScopeOperate, Errors: []Code{NotFound, CommandAcked, CommandFinished},
 }
 
-// CancelCommandRequest names the command.
+// CancelCommandRequest identifies the command to cancel.
 type CancelCommandRequest struct {
 	WriteOptions
 	ID string `path:"id" json:"-"`
 }
 
-// AbandonCommand stops waiting for a command that an agent has acked, as when its
-// machine will not come back. What it did stays unknown: it is marked as such, and a
-// result that comes late is still kept.
+// AbandonCommand stops waiting for the result of an acked command. Use it when
+// a node will not come back. The outcome remains unknown, and a late result is
+// still recorded. It fails with command_not_acked or command_finished in other
+// states.
 var AbandonCommand = Endpoint[AbandonCommandRequest, CommandStatus]{
 	Method: http.MethodPost, Path: "/api/v1/commands/{id}/abandon", Scope: ScopeOperate, Errors: []Code{NotFound, CommandNotAcked, CommandFinished},
 }
 
-// AbandonCommandRequest names the command and says why.
+// AbandonCommandRequest identifies the command to abandon.
 type AbandonCommandRequest struct {
 	WriteOptions
-	ID     string `path:"id" json:"-"`
-	Reason string `json:"reason" limit:"1..255"` // for whoever looks at it later
+	ID string `path:"id" json:"-"`
+	// Explanation to store with the command.
+	Reason string `json:"reason" limit:"1..255"`
 }
 
-// Validate wants a reason.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r AbandonCommandRequest) Validate() error {
 	if strings.TrimSpace(r.Reason) == "" || len(r.Reason) > 255 {
-		return Errorf(Invalid, "reason is required, at most 255 bytes: why nobody waits for the command any more")
+		return Errorf(Invalid, "reason is required and must be at most 255 bytes")
 	}
 	return nil
 }

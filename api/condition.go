@@ -2,36 +2,53 @@ package api
 
 import "time"
 
-// Condition is one thing that is so, is not so, or that nobody can tell of a
-// node (PROTOCOL.md section 5.6). The server works it out from what it has
-// seen; none is stored.
+// Condition describes one aspect of a node's status. Conditions are computed on
+// demand and never block work. Their status is Unknown, with reason
+// NotSeenSinceStart or NotReported, if the server has no recent report from the
+// node. See PROTOCOL.md, "Conditions".
 type Condition struct {
-	Type    ConditionType   `json:"type"`
-	Status  ConditionStatus `json:"status"`
-	Reason  string          `json:"reason"`            // one word for a program; the set is open
-	Message string          `json:"message,omitempty"` // for a person: what it means, and what to do
-	Since   *time.Time      `json:"since,omitempty"`   // by the server's clock, as far as this server has seen it
+	Type   ConditionType   `json:"type"`
+	Status ConditionStatus `json:"status"`
+	// Machine-readable reason. New values may be added.
+	Reason string `json:"reason"`
+	// Human-readable explanation and remedy.
+	Message string `json:"message,omitempty"`
+	// Time at which this server process first observed the current status and
+	// reason.
+	Since *time.Time `json:"since,omitempty"`
 }
 
-// ConditionStatus says whether it is so.
+// ConditionStatus indicates whether a condition holds.
 type ConditionStatus string
 
-// The statuses of a condition.
+// Condition statuses.
 const (
 	ConditionTrue    ConditionStatus = "True"
 	ConditionFalse   ConditionStatus = "False"
 	ConditionUnknown ConditionStatus = "Unknown"
 )
 
-// ConditionType names what a condition is about.
+// ConditionType identifies a node condition.
 type ConditionType string
 
-// The conditions of a node.
+// Condition types.
 const (
-	ConditionConnected         ConditionType = "Connected"         // the server can wake the agent at once
-	ConditionConfig            ConditionType = "ConfigInForce"     // the agent works as it was told last
-	ConditionCompatible        ConditionType = "Compatible"        // the agent speaks a protocol that this server serves
-	ConditionDocker            ConditionType = "DockerAvailable"   // the node can run images
-	ConditionClock             ConditionType = "ClockSynchronized" // the node's clock is within 5 s of the server's
-	ConditionDuplicateIdentity ConditionType = "DuplicateIdentity" // a second process speaks with the node's identity
+	// The server can nudge the agent immediately. Reasons: Open, Polling,
+	// NoStream.
+	ConditionConnected ConditionType = "Connected"
+	// The agent has applied the latest configuration. Reasons: Echoed,
+	// NotEchoed, AgentDoesNotEcho, NotConnected.
+	ConditionConfig ConditionType = "ConfigInForce"
+	// The server supports the agent's protocol version. Reasons: Current,
+	// LegacyAgent, ProtocolTooNew, ProtocolTooOld.
+	ConditionCompatible ConditionType = "Compatible"
+	// The node can run containers. Reasons: Available, Absent,
+	// PermissionDenied, Unresponsive, TooOld, Unusable.
+	ConditionDocker ConditionType = "DockerAvailable"
+	// The node's clock is within 5 seconds of the server's. Reasons:
+	// Synchronized, Ahead, Behind.
+	ConditionClock ConditionType = "ClockSynchronized"
+	// A second agent is using the node's identity. Reasons: MultipleAgents,
+	// SingleAgent.
+	ConditionDuplicateIdentity ConditionType = "DuplicateIdentity"
 )

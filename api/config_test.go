@@ -10,9 +10,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// What cannot be obeyed is left out by itself: no word of a server keeps an agent
-// from obeying the rest, or from being told better.
-func TestConfigTakesWhatFits(t *testing.T) {
+// An invalid setting must not stop the agent from applying the others or from
+// receiving a correction.
+func TestConfigDropsInvalidFields(t *testing.T) {
 	full := api.Settings{Tier: new(1), LogLevel: api.LogDebug, MetricsIntervalS: 60, Servers: []string{"https://a", "https://b:8443/base"}}
 	for text, want := range map[string]struct {
 		settings api.Settings
@@ -20,7 +20,7 @@ func TestConfigTakesWhatFits(t *testing.T) {
 	}{
 		`{"tier": 1, "log_level": "debug", "metrics_interval_s": 60, "servers": ["https://a", "https://b:8443/base"]}`: {full, nil},
 		`{}`:                                       {api.Settings{}, nil},
-		`{"of_a_newer_server": [1], "tier": 0}`:    {api.Settings{Tier: new(0)}, nil},
+		`{"future_name": [1], "tier": 0}`:          {api.Settings{Tier: new(0)}, nil},
 		`{"tier": 4, "metrics_interval_s": 60}`:    {api.Settings{MetricsIntervalS: 60}, []string{"tier"}},
 		`{"tier": -1}`:                             {api.Settings{}, []string{"tier"}},
 		`{"tier": "none", "log_level": "debug"}`:   {api.Settings{LogLevel: api.LogDebug}, []string{"tier"}},
@@ -34,25 +34,25 @@ func TestConfigTakesWhatFits(t *testing.T) {
 	} {
 		var c api.Config
 		if err := json.Unmarshal([]byte(text), &c); err != nil {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("Unmarshal(%s): %v", text, err)
 		}
 		if len(c.Servers) == 0 {
 			c.Servers = nil
 		}
 		if !reflect.DeepEqual(c.Settings, want.settings) || !slices.Equal(c.Dropped, want.dropped) {
-			t.Errorf("%s: it took %+v, and dropped %q", text, c.Settings, c.Dropped)
+			t.Errorf("Unmarshal(%s) = %+v, dropped %q; want %+v", text, c.Settings, c.Dropped, want)
 		}
 	}
 	var c api.Config
 	many := `{"digest": "` + strings.Repeat("d", 1000) + `", "servers": [` + strings.Repeat(`"https://a",`, 1000) + `"https://b"]}`
 	if err := json.Unmarshal([]byte(many), &c); err != nil || len(c.Digest) > 64 || c.Settings.Validate() != nil {
-		t.Errorf("of too much it took %d bytes and %d servers, %v", len(c.Digest), len(c.Servers), err)
+		t.Errorf("oversized config: got %d digest bytes, %d servers, error %v; want truncation", len(c.Digest), len(c.Servers), err)
 	}
 }
 
-func TestCeiling(t *testing.T) {
+func TestEffectiveTier(t *testing.T) {
 	none := (*int)(nil)
-	for _, c := range []struct{ install, told, want *int }{
+	for _, c := range []struct{ install, configured, want *int }{
 		{none, none, none},
 		{new(2), none, new(2)},
 		{none, new(1), new(1)},
@@ -60,8 +60,8 @@ func TestCeiling(t *testing.T) {
 		{new(1), new(3), new(1)},
 		{new(0), new(0), new(0)},
 	} {
-		if got := (api.Settings{Tier: c.told}).EffectiveTier(c.install); !reflect.DeepEqual(got, c.want) {
-			t.Errorf("installed with %v and told %v: %v", c.install, c.told, got)
+		if got := (api.Settings{Tier: c.configured}).EffectiveTier(c.install); !reflect.DeepEqual(got, c.want) {
+			t.Errorf("EffectiveTier(%v) with tier %v = %v, want %v", c.install, c.configured, got, c.want)
 		}
 	}
 }

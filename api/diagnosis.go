@@ -6,22 +6,23 @@ import (
 	"time"
 )
 
-// Diagnostics has a node look at its way to the server, and at itself. It changes
-// nothing there.
+// Diagnostics runs read-only checks of a node and its network path to the
+// server. See PROTOCOL.md, "Network diagnostics".
 var Diagnostics = Kind[DiagnosticsPayload, Diagnosis]{
-	name:       "diagnostics",
-	tier:       TierObserve,
-	deadline:   5 * time.Minute,
-	afterCrash: RecoveryRerun,
-	lane:       func(DiagnosticsPayload) string { return "diagnostics" },
+	name:     "diagnostics",
+	tier:     TierObserve,
+	timeout:  5 * time.Minute,
+	recovery: RecoveryRerun,
+	lane:     func(DiagnosticsPayload) string { return "diagnostics" },
 }
 
-// DiagnosticsPayload says how thorough to be.
+// DiagnosticsPayload is the payload of a diagnostics command.
 type DiagnosticsPayload struct {
-	StreamDurationS int `json:"stream_duration_s,omitempty" limit:"0..60"` // for how long a stream is watched: 20 s unless said, at most 60
+	// Seconds to hold the test stream open. Default: 20.
+	StreamDurationS int `json:"stream_duration_s,omitempty" limit:"0..60"`
 }
 
-// Validate bounds the time that it takes.
+// Validate returns an [Invalid] error for the first invalid field.
 func (p DiagnosticsPayload) Validate() error {
 	if p.StreamDurationS < 0 || p.StreamDurationS > int(MaxWait) {
 		return Errorf(Invalid, "stream_duration_s must be 0 to %d", MaxWait)
@@ -29,67 +30,78 @@ func (p DiagnosticsPayload) Validate() error {
 	return nil
 }
 
-// Diagnosis is what was found, in the order in which a call meets it.
+// Diagnosis is the result of a node's diagnostic checks. It is limited to 64
+// KiB of JSON.
 type Diagnosis struct {
-	TakenAt  time.Time `json:"taken_at"`
-	Server   string    `json:"server"` // that was looked for
+	TakenAt time.Time `json:"taken_at"`
+	// URL of the server that was tested.
+	Server string `json:"server"`
+	// Check results, ordered by the stages of establishing a connection.
 	Findings []Finding `json:"findings" limit:"..50"`
 }
 
-// Finding is what became of one check.
+// Finding is the result of one diagnostic check.
 type Finding struct {
+	// Name of the check, such as dns.
 	Check   string        `json:"check" limit:"1..40"`
 	Status  FindingStatus `json:"status"`
 	Message string        `json:"message" limit:"..4096"`
-	Advice  string        `json:"advice,omitempty" limit:"..4096"` // what to do about it
+	// Suggested remedy.
+	Advice string `json:"advice,omitempty" limit:"..4096"`
 }
 
-// FindingStatus says how bad it is.
+// FindingStatus is the severity of a finding.
 type FindingStatus string
 
-// What a check can find.
+// Finding statuses.
 const (
 	FindingOK      FindingStatus = "ok"
-	FindingWarning FindingStatus = "warning" // it works, but worse than it could
+	FindingWarning FindingStatus = "warning" // working, but degraded
 	FindingFailure FindingStatus = "failure"
 )
 
-// ProbeStream is a stream that says nothing: it begins after a while, and ends after
-// another. With it an agent sees what is done to streams and long answers on its way.
+// ProbeStream returns a test event stream with a chosen delay and duration.
+// Agents use it to detect proxies that buffer streams or time out slow
+// responses. See PROTOCOL.md, "Network diagnostics".
 var ProbeStream = RawEndpoint{
 	Method: http.MethodGet, Path: "/agent/v1/probe", Params: ProbeRequest{}, ContentType: "text/event-stream", AllowUnapproved: true, Errors: []Code{Invalid},
 }
 
-// ProbeRequest says how long.
+// ProbeRequest sets the timing of a test stream.
 type ProbeRequest struct {
-	DelayS    int `query:"delay_s" json:"-" limit:"0..60"`    // seconds until it begins
-	DurationS int `query:"duration_s" json:"-" limit:"0..60"` // and from then on until it ends
+	// Seconds to wait before starting the response. Default: 0.
+	DelayS int `query:"delay_s" json:"-" limit:"0..60"`
+	// Seconds to hold the stream open once started. Default: 0.
+	DurationS int `query:"duration_s" json:"-" limit:"0..60"`
 }
 
-// Validate bounds both.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r ProbeRequest) Validate() error {
 	if r.DelayS < 0 || r.DelayS > int(MaxWait) || r.DurationS < 0 || r.DurationS > int(MaxWait) {
-		return Errorf(Invalid, "after and hold must be 0 to %d seconds", MaxWait)
+		return Errorf(Invalid, "delay_s and duration_s must be 0 to %d seconds", MaxWait)
 	}
 	return nil
 }
 
-// PostDiagnosis keeps what an agent has found. Of each node there is the last one.
+// PostDiagnosis stores the calling node's diagnosis, replacing the previous
+// one.
 var PostDiagnosis = Endpoint[DiagnosisRequest, DiagnosisResponse]{Method: http.MethodPost, Path: "/agent/v1/diagnosis", AllowUnapproved: true}
 
-// DiagnosisRequest is that, and what makes it large: some on the way take small bodies only.
+// DiagnosisRequest carries a diagnosis.
 type DiagnosisRequest struct {
 	Diagnosis
+	// Ignored filler, used to detect proxies that limit the request body size.
 	Padding string `json:"padding,omitempty"`
 }
 
-// DiagnosisResponse says that it is kept.
+// DiagnosisResponse is an empty object confirming that the diagnosis was
+// stored.
 type DiagnosisResponse struct{}
 
-// Validate names the first member that breaks its rule.
+// Validate returns an [Invalid] error for the first invalid field.
 func (d Diagnosis) Validate() error {
 	if len(d.Findings) > 50 {
-		return Errorf(Invalid, "findings has %d items, and 50 is the most", len(d.Findings))
+		return Errorf(Invalid, "findings has %d items (maximum: 50)", len(d.Findings))
 	}
 	for i, f := range d.Findings {
 		if f.Check == "" || len(f.Check) > 40 || len(f.Message) > MaxMessage || len(f.Advice) > MaxMessage {
@@ -100,12 +112,13 @@ func (d Diagnosis) Validate() error {
 		}
 	}
 	if text, err := json.Marshal(d); err != nil || len(text) > MaxOutput {
-		return Errorf(Invalid, "a diagnosis has at most %d bytes without its padding", MaxOutput)
+		return Errorf(Invalid, "diagnosis must be at most %d bytes, excluding padding", MaxOutput)
 	}
 	return nil
 }
 
-// GetDiagnosis is what the agent of a node has found last.
+// GetDiagnosis returns the latest diagnosis reported by a node. It fails with
+// not_found if there is none.
 var GetDiagnosis = Endpoint[NodeRequest, Diagnosis]{
 	Method: http.MethodGet, Path: "/api/v1/nodes/{node}/diagnosis", Scope: ScopeRead, Errors: []Code{NotFound},
 }

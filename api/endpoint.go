@@ -1,9 +1,10 @@
-// Package api is the contract: every type, path, header and code that crosses
-// the wire, and nothing else. It imports the standard library only.
+// Package api defines Beckon's wire protocol: endpoints, request and response
+// types, headers and error codes. It imports only the standard library.
 //
-// The OpenAPI documents are made from it (`make generate`): from the types, the
-// comments, and tags like limit:"1..32", which bound a number or the length of
-// what has one. Validate holds what a tag says.
+// `make generate` derives the OpenAPI documents from the types, doc comments
+// and struct tags in this package. A tag such as limit:"1..32" documents the
+// range of a number or the length of a string, slice or map. The type's
+// Validate method enforces it.
 package api
 
 import (
@@ -20,57 +21,64 @@ import (
 	"time"
 )
 
-// An Endpoint is a call the server answers. The server binds it to a method,
-// every client calls it; neither spells the path.
+// An Endpoint describes a JSON API operation. The server registers its handler
+// and clients build their requests from the same value.
 type Endpoint[Req, Res any] struct {
 	Method          string
 	Path            string   // "{id}" is filled from the field of Req tagged `path:"id"`
-	Status          int      // of success; 0 is 200. An answer with HTTPStatus overrides it,
-	AltStatuses     []int    // with one of these
-	AltContentTypes []string // content types that a caller may accept instead of JSON
-	Scope           Scope    // that the token of an operator needs
-	Public          bool     // needs no credentials
-	AnyProtocol     bool     // answers agents of every protocol
-	AllowUnapproved bool     // answers nodes that still await approval
-	Errors          []Code   // beside what every such call may answer, see Description.Codes
+	Status          int      // success status (default: 200)
+	AltStatuses     []int    // other statuses that Res.HTTPStatus may return
+	AltContentTypes []string // response types available besides JSON
+	Scope           Scope    // required operator token scope
+	Public          bool     // requires no credentials
+	AnyProtocol     bool     // exempt from protocol version negotiation
+	AllowUnapproved bool     // available to nodes awaiting approval
+	Errors          []Code   // endpoint-specific codes; see [EndpointInfo.Codes]
 }
 
-// A Raw is a call whose body or answer is no JSON document: a stream, a file.
+// A RawEndpoint describes an operation whose request or response body is not
+// JSON, such as a stream or a file.
 type RawEndpoint struct {
 	Method             string
 	Path               string
-	Status             int      // of success; 0 is 200
-	AltStatuses        []int    // the other statuses of success
-	Params             any      // zero value of the struct that holds its parameters; nil for those of its path alone
-	RequestContentType string   // content type of the request's body; "" for none
-	ContentType        string   // of success
-	AltContentTypes    []string // content types that a caller may accept instead
-	Response           any      // zero value of what success holds, where that is JSON
-	Ranges             bool     // serves parts of what it answers (RFC 9110): 206, 304 and 416
-	Scope              Scope    // that the token of an operator needs
-	Public             bool     // needs no credentials
-	AllowUnapproved    bool     // answers nodes that still await approval
-	Errors             []Code   // beside what every such call may answer
+	Status             int      // success status (default: 200)
+	AltStatuses        []int    // other success statuses
+	Params             any      // zero value of the parameter struct, or nil
+	RequestContentType string   // empty if the request has no body
+	ContentType        string   // default type of a successful response
+	AltContentTypes    []string // other available response types
+	Response           any      // zero value of the response type, if it is JSON
+	Ranges             bool     // supports range and conditional requests (RFC 9110)
+	Scope              Scope    // required operator token scope
+	Public             bool     // requires no credentials
+	AllowUnapproved    bool     // available to nodes awaiting approval
+	Errors             []Code   // endpoint-specific codes; see [EndpointInfo.Codes]
 }
 
-// HasBody reports whether a request of this method carries one.
+// HasBody reports whether requests to e have a body.
 func (e Endpoint[Req, Res]) HasBody() bool {
 	return e.Method != http.MethodGet && e.Method != http.MethodDelete
 }
 
-// PageRequest is what the request of every list embeds.
+// PageRequest holds the pagination parameters embedded in every list request.
 type PageRequest struct {
-	Limit int    `query:"limit" json:"-"` // items of a page: 50 unless said, at most 200
-	After string `query:"after" json:"-"` // the next of the page before
+	// Maximum number of items. Default: 50. Values above 200 are treated as
+	// 200.
+	Limit int `query:"limit" json:"-"`
+	// Opaque cursor from the next field of the previous page.
+	After string `query:"after" json:"-"`
 }
 
-// Page is the answer of every list.
+// Page is one page of a list. It may hold fewer items than the limit even when
+// more follow.
 type Page[T any] struct {
-	Items []T    `json:"items"`
-	Next  string `json:"next,omitempty"` // what to ask for next; absent on the last page
+	Items []T `json:"items"`
+	// Cursor to pass as the after parameter. Omitted on the last page.
+	Next string `json:"next,omitempty"`
 }
 
-// PageLimit is the limit that a request asked for, bounded; 50 unless said.
+// PageLimit returns the requested page size, defaulting to 50 and capped at
+// [MaxPage].
 func (c PageRequest) PageLimit() int {
 	if c.Limit <= 0 {
 		return 50
@@ -78,27 +86,37 @@ func (c PageRequest) PageLimit() int {
 	return min(c.Limit, MaxPage)
 }
 
-// WriteOptions is what every request of an operator that changes something embeds. A
-// repeat with the same Key and body within 24 h gets the first one's answer.
+// WriteOptions holds the headers common to operator requests that change state.
 type WriteOptions struct {
-	IdempotencyKey string `header:"Idempotency-Key" json:"-" limit:"..255"` // a name for the request
-	Wait           Wait   `header:"Prefer" json:"-"`                        // as wait=30: seconds to wait for the outcome, at most 60
+	// Client-chosen key that makes the request safe to retry. It is scoped to
+	// the operator token and endpoint for 24 hours. An identical retry gets the
+	// original response with "Idempotent-Replayed: true". A different request
+	// fails with idempotency_key_reused and a concurrent one with
+	// idempotency_key_in_use. If the change was applied but the response was
+	// lost in a crash, the retry fails with conflict. Failed requests do not
+	// consume the key.
+	IdempotencyKey string `header:"Idempotency-Key" json:"-" limit:"..255"`
+	// Seconds to wait for completion, in the form wait=30 (RFC 7240). Values
+	// above 60 are treated as 60. Default: do not wait.
+	Wait Wait `header:"Prefer" json:"-"`
 }
 
-// Duration is the wait.
+// Duration converts w to a [time.Duration].
 func (w Wait) Duration() time.Duration { return time.Duration(w) * time.Second }
 
-// Wait is how many seconds a caller would wait for the outcome. It travels as
-// "Prefer: wait=30"; preferences we do not know are ignored (RFC 7240).
+// Wait is the number of seconds a client is willing to wait for an operation to
+// finish. It is sent as "Prefer: wait=30" (RFC 7240).
 type Wait int
 
-// MaxWait bounds a Wait: proxies close connections that are silent for longer.
+// MaxWait is the longest allowed [Wait]. Proxies tend to close connections that
+// are idle for longer.
 const MaxWait Wait = 60
 
-// MarshalText writes the preference.
+// MarshalText formats w as a Prefer header value.
 func (w Wait) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "wait=%d", w), nil }
 
-// UnmarshalText reads the header, and bounds the wait.
+// UnmarshalText parses a Prefer header value, capping the wait at [MaxWait]. It
+// ignores other preferences.
 func (w *Wait) UnmarshalText(text []byte) error {
 	for preference := range strings.SplitSeq(string(text), ",") {
 		value, ok := strings.CutPrefix(strings.TrimSpace(preference), "wait=")
@@ -107,20 +125,19 @@ func (w *Wait) UnmarshalText(text []byte) error {
 		}
 		seconds, err := strconv.ParseUint(value, 10, 31)
 		if err != nil {
-			return fmt.Errorf("read wait: %w", err)
+			return fmt.Errorf("parse wait: %w", err)
 		}
 		*w = min(Wait(seconds), MaxWait)
 	}
 	return nil
 }
 
-// Encode returns what of req travels outside the body: its place in the path,
-// the query and the headers.
+// Encode returns the request target (path and query) and headers for req.
 func (e Endpoint[Req, Res]) Encode(req Req) (target string, header http.Header) {
 	return encode(e.Path, reflect.ValueOf(&req).Elem())
 }
 
-// Encode is that of an Endpoint; params is one of r's Params.
+// Encode is like [Endpoint.Encode]. params must have the same type as r.Params.
 func (r RawEndpoint) Encode(params any) (target string, header http.Header) {
 	return encode(r.Path, reflect.ValueOf(params))
 }
@@ -131,7 +148,7 @@ func encode(path string, req reflect.Value) (target string, header http.Header) 
 		switch {
 		case in == "path":
 			path = strings.Replace(path, "{"+name+"}", url.PathEscape(format(field)), 1)
-		case field.IsZero(): // absent and zero are the same in a query
+		case field.IsZero(): // zero values are omitted
 		case in == "query":
 			query.Set(name, format(field))
 		case in == "header":
@@ -145,8 +162,9 @@ func encode(path string, req reflect.Value) (target string, header http.Header) 
 	return path, header
 }
 
-// Decode fills the fields of req that travel outside the body from get, which
-// is given "path", "query" or "header" and a name.
+// Decode populates the parameter fields of req. It calls get with each
+// parameter's location ("path", "query" or "header") and name, and returns an
+// [Invalid] error for a malformed value.
 func Decode(req any, get func(in, name string) (string, error)) error {
 	return eachParam(reflect.ValueOf(req).Elem(), func(in, name string, field reflect.Value) error {
 		s, err := get(in, name)
@@ -157,8 +175,8 @@ func Decode(req any, get func(in, name string) (string, error)) error {
 	})
 }
 
-// CheckParams panics when a parameter of e has a type that cannot travel, so
-// that the mistake shows at start and not at the first request.
+// CheckParams panics if a parameter of e has an unsupported type, so that the
+// mistake surfaces at startup rather than on the first request.
 func (e Endpoint[Req, Res]) CheckParams() {
 	eachParam(reflect.New(reflect.TypeFor[Req]()).Elem(), func(in, name string, field reflect.Value) error {
 		if _, ok := field.Addr().Interface().(encoding.TextUnmarshaler); ok {
@@ -168,16 +186,17 @@ func (e Endpoint[Req, Res]) CheckParams() {
 		case reflect.String, reflect.Bool, reflect.Int, reflect.Int64:
 			return nil
 		}
-		panic(fmt.Sprintf("api: %s %s: the %s parameter %q is a %s", e.Method, e.Path, in, name, field.Type()))
+		panic(fmt.Sprintf("api: %s %s: %s parameter %q has unsupported type %s", e.Method, e.Path, in, name, field.Type()))
 	})
 }
 
-// eachParam visits the tagged fields of a struct, embedded ones included.
-func eachParam(v reflect.Value, do func(in, name string, field reflect.Value) error) error {
+// eachParam calls visit for each parameter field of the struct v, including
+// those of embedded structs.
+func eachParam(v reflect.Value, visit func(in, name string, field reflect.Value) error) error {
 	for i := range v.NumField() {
 		field, decl := v.Field(i), v.Type().Field(i)
 		if decl.Anonymous && field.Kind() == reflect.Struct {
-			if err := eachParam(field, do); err != nil {
+			if err := eachParam(field, visit); err != nil {
 				return err
 			}
 			continue
@@ -187,7 +206,7 @@ func eachParam(v reflect.Value, do func(in, name string, field reflect.Value) er
 			if !ok {
 				continue
 			}
-			if err := do(in, name, field); err != nil {
+			if err := visit(in, name, field); err != nil {
 				return err
 			}
 		}
@@ -199,7 +218,7 @@ func format(field reflect.Value) string {
 	if m, ok := field.Interface().(encoding.TextMarshaler); ok {
 		text, err := m.MarshalText()
 		if err != nil {
-			return "" // the server then says which parameter is missing
+			return "" // the server will report the missing parameter
 		}
 		return string(text)
 	}
@@ -224,20 +243,20 @@ func parse(field reflect.Value, s string) error {
 	return nil
 }
 
-// etag is a strong ETag of the content of v.
+// etag returns a strong ETag for the JSON encoding of v.
 func etag(v any) string {
 	text, err := json.Marshal(v)
 	if err != nil {
-		return "" // no document of ours holds what JSON cannot
+		return "" // unreachable: all API types can be marshaled
 	}
 	sum := sha256.Sum256(text)
 	return fmt.Sprintf(`"%x"`, sum[:8])
 }
 
-// QueryParams names the query parameters of e.
+// QueryParams returns the names of e's query parameters.
 func (e Endpoint[Req, Res]) QueryParams() []string { return queryParams(reflect.TypeFor[Req]()) }
 
-// QueryParams names the query parameters of r.
+// QueryParams returns the names of r's query parameters.
 func (r RawEndpoint) QueryParams() []string {
 	if r.Params == nil {
 		return nil
@@ -245,8 +264,8 @@ func (r RawEndpoint) QueryParams() []string {
 	return queryParams(reflect.TypeOf(r.Params))
 }
 
-func queryParams(of reflect.Type) (names []string) {
-	eachParam(reflect.New(of).Elem(), func(in, name string, _ reflect.Value) error {
+func queryParams(t reflect.Type) (names []string) {
+	eachParam(reflect.New(t).Elem(), func(in, name string, _ reflect.Value) error {
 		if in == "query" {
 			names = append(names, name)
 		}
@@ -255,14 +274,14 @@ func queryParams(of reflect.Type) (names []string) {
 	return names
 }
 
-// oneOf refuses a word that is none of the known ones; none at all is fine.
-func oneOf[S ~string](name string, word S, known ...S) error {
-	if word == "" || slices.Contains(known, word) {
+// oneOf returns an error unless value is empty or one of the allowed values.
+func oneOf[S ~string](name string, value S, allowed ...S) error {
+	if value == "" || slices.Contains(allowed, value) {
 		return nil
 	}
-	words := make([]string, len(known))
-	for i, k := range known {
-		words[i] = string(k)
+	names := make([]string, len(allowed))
+	for i, k := range allowed {
+		names[i] = string(k)
 	}
-	return Errorf(Invalid, "%s must be one of %s, not %q", name, strings.Join(words, ", "), word)
+	return Errorf(Invalid, "%s must be one of %s, not %q", name, strings.Join(names, ", "), value)
 }

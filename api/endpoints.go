@@ -8,29 +8,30 @@ import (
 	"strings"
 )
 
-// A Call is an Endpoint or a Raw whose types are known at run time only: what
-// documents, routes and completeness tests walk.
+// AnyEndpoint is implemented by [Endpoint] and [RawEndpoint], for code that
+// iterates over endpoints, such as the OpenAPI generator.
 type AnyEndpoint interface{ Describe() EndpointInfo }
 
-// EndpointInfo is what a Call is. Request is nil for a Raw, and Answer too where
-// it is no JSON; Params are what a Raw reads beside its body, or nil.
+// EndpointInfo is the run-time description of an endpoint. Its fields mirror
+// those of [Endpoint] and [RawEndpoint]. Request and Response are nil for
+// bodies that are not JSON, and Params is set only for raw endpoints.
 type EndpointInfo struct {
 	Method, Path        string
-	Status              int   // of success
-	AltStatuses         []int // the other statuses of success
+	Status              int
+	AltStatuses         []int
 	Request, Response   reflect.Type
 	Params              reflect.Type
 	Ranges              bool
-	RequestContentType  string   // content type of the request's body; "" for none
-	ContentType         string   // of success
-	AltContentTypes     []string // what a caller may accept instead
-	Scope               Scope    // that the token of an operator needs
+	RequestContentType  string
+	ContentType         string
+	AltContentTypes     []string
+	Scope               Scope
 	Public, AnyProtocol bool
 	AllowUnapproved     bool
-	Errors              []Code // what the call declares; Codes says all
+	Errors              []Code
 }
 
-// Describe says what e is.
+// Describe implements [AnyEndpoint].
 func (e Endpoint[Req, Res]) Describe() EndpointInfo {
 	d := EndpointInfo{
 		Method: e.Method, Path: e.Path, Status: cmp.Or(e.Status, http.StatusOK), AltStatuses: e.AltStatuses,
@@ -43,7 +44,7 @@ func (e Endpoint[Req, Res]) Describe() EndpointInfo {
 	return d
 }
 
-// Describe says what r is.
+// Describe implements [AnyEndpoint].
 func (r RawEndpoint) Describe() EndpointInfo {
 	return EndpointInfo{
 		Method: r.Method, Path: r.Path, Status: cmp.Or(r.Status, http.StatusOK), AltStatuses: r.AltStatuses, Response: reflect.TypeOf(r.Response),
@@ -52,22 +53,22 @@ func (r RawEndpoint) Describe() EndpointInfo {
 	}
 }
 
-// Codes is every code that may answer the call, in the order of statuses: what
-// it declares, and what comes with the way it is called. The latter is said
-// here and nowhere else.
+// Codes returns every error code that the endpoint may return, sorted by HTTP
+// status. It combines the endpoint-specific codes with those implied by its
+// authentication, parameters and body.
 func (d EndpointInfo) Codes() []Code {
 	agent := strings.HasPrefix(d.Path, "/agent/")
 	codes := append([]Code{Internal}, d.Errors...)
-	if agent || d.Request != nil || d.Params != nil { // a header or a member
+	if agent || d.Request != nil || d.Params != nil { // there is input to validate
 		codes = append(codes, Invalid)
 	}
-	if d.Ranges && d.Method == http.MethodGet { // for others RFC 9110 knows no ranges
+	if d.Ranges && d.Method == http.MethodGet { // RFC 9110 defines ranges only for GET
 		codes = append(codes, RangeUnsatisfiable)
 	}
-	if d.RequestContentType == "application/json" { // a body that is read as a whole
+	if d.RequestContentType == "application/json" { // JSON bodies are buffered
 		codes = append(codes, TooLarge, EncodingUnsupported)
 	}
-	if !d.Public { // who calls is looked up in the database
+	if !d.Public { // authentication queries the database
 		codes = append(codes, Unavailable, StorageFull)
 	}
 	switch {
@@ -78,7 +79,7 @@ func (d EndpointInfo) Codes() []Code {
 	default:
 		codes = append(codes, OperatorTokenMissing, OperatorTokenInvalid)
 	}
-	if d.Scope != "" && d.Scope != ScopeRead { // which every token has
+	if d.Scope != "" && d.Scope != ScopeRead { // every token has read scope
 		codes = append(codes, InsufficientScope)
 	}
 	if agent && !d.AnyProtocol {
@@ -90,26 +91,27 @@ func (d EndpointInfo) Codes() []Code {
 	if agent && !d.Public && !d.AllowUnapproved {
 		codes = append(codes, AwaitingApproval)
 	}
-	if d.takesKey() {
+	if d.acceptsIdempotencyKey() {
 		codes = append(codes, IdempotencyKeyReused, IdempotencyKeyInUse, Conflict)
 	}
 	slices.SortFunc(codes, func(a, b Code) int { return cmp.Or(cmp.Compare(a.Status(), b.Status()), cmp.Compare(a, b)) })
 	return slices.Compact(codes)
 }
 
-// takesKey reports whether a request may carry an Idempotency-Key.
-func (d EndpointInfo) takesKey() (takes bool) {
+// acceptsIdempotencyKey reports whether requests may carry an Idempotency-Key
+// header.
+func (d EndpointInfo) acceptsIdempotencyKey() (accepts bool) {
 	if d.Request == nil {
 		return false
 	}
 	eachParam(reflect.New(d.Request).Elem(), func(_, name string, _ reflect.Value) error {
-		takes = takes || name == HeaderIdempotencyKey
+		accepts = accepts || name == HeaderIdempotencyKey
 		return nil
 	})
-	return takes
+	return accepts
 }
 
-// AgentEndpoints is every call an agent may make.
+// AgentEndpoints lists the endpoints of the agent API.
 var AgentEndpoints = []AnyEndpoint{
 	GetTrust, Join, Renew, Leave,
 	Heartbeat, GetCursors, Stream,
@@ -121,7 +123,7 @@ var AgentEndpoints = []AnyEndpoint{
 	GetFile, HeadFile,
 }
 
-// OperatorEndpoints is every call an operator may make.
+// OperatorEndpoints lists the endpoints of the operator API.
 var OperatorEndpoints = []AnyEndpoint{
 	Healthz, Readyz, GetStatus, GetMetrics,
 	GetCA, StageCA, FinishCA,

@@ -1,12 +1,15 @@
 package api
 
-// Envelope carries whatever changes a node (PROTOCOL.md section 3). Data is
-// the text of a JSON document, as a string: a JSON member has no "bytes exactly
-// as sent", every hop may rewrite it. `jq -j .data` yields what is signed;
-// package seal signs and verifies.
+// Envelope is a JSON document signed by the server. Every message that changes
+// a node's state is sent in one. See PROTOCOL.md, "Envelopes".
 type Envelope struct {
-	Data      string `json:"data"`      // the text of a JSON document
-	Seq       int64  `json:"seq"`       // rises for each node and type; above 0
-	Signature []byte `json:"signature"` // Ed25519, 64 bytes, base64 in JSON
-	Key       string `json:"key"`       // id of the signing key
+	// The signed document. It is embedded as a string so that its exact bytes
+	// survive re-encoding of the envelope; `jq -j .data` extracts them.
+	Data string `json:"data"`
+	// Positive sequence number that increases per node and document type.
+	Seq int64 `json:"seq"`
+	// Ed25519 signature, 64 bytes.
+	Signature []byte `json:"signature"`
+	// ID of the signing key.
+	Key string `json:"key"`
 }

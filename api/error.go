@@ -10,11 +10,12 @@ import (
 	"time"
 )
 
-// A Code names a reason, with its noun: one code has one status, for ever.
-// The words beside it may change.
+// A Code is a stable, machine-readable error identifier. Its HTTP status never
+// changes, but the accompanying message may.
 type Code string
 
-// The codes (PROTOCOL.md section 14).
+// Error codes. [Code.Description] explains each one. See PROTOCOL.md,
+// "Error codes".
 const (
 	Invalid              Code = "invalid"
 	CSRInvalid           Code = "csr_invalid"
@@ -81,94 +82,100 @@ const (
 	SecretsTooLarge      Code = "secrets_too_large"
 )
 
-// Action says what an agent does next. It goes with every problem, so that an
-// agent need not know the code.
+// Action is how an agent should react to an error. Every error response
+// includes one, so agents can handle codes they do not recognize.
 type Action string
 
-// What a code may ask for.
+// Agent actions.
 const (
-	ActionRetry       Action = "retry"        // with backoff; also what an unknown code without one means
-	ActionGiveUp      Action = "give_up"      // this request is wrong: a repeat gets the same answer
-	ActionRetrySlowly Action = "retry_slowly" // every five minutes, until a person has mended something
-	ActionStop        Action = "stop"         // the agent purges what it holds and exits
+	// Retry with backoff. This is the default for unknown codes.
+	ActionRetry Action = "retry"
+	// Do not retry; the same request would fail again.
+	ActionGiveUp Action = "give_up"
+	// Retry every five minutes until an operator fixes the cause.
+	ActionRetrySlowly Action = "retry_slowly"
+	// Purge local state and exit.
+	ActionStop Action = "stop"
 )
 
-type verdict struct {
-	status int
-	then   Action
-	exit   int    // of an operator's command line
-	means  string // what /problems/<code> says
+type codeInfo struct {
+	status      int
+	action      Action
+	exit        int    // CLI exit code
+	description string // served at /problems/<code>
 }
 
-// codes is the one table behind the server's status, the client's error, the
-// agent's next move and the CLI's exit code. PROTOCOL.md's is checked against it.
-var codes = map[Code]verdict{
-	Invalid:              {http.StatusBadRequest, ActionGiveUp, 2, "The request breaks a rule; the detail names the member and the rule. Nothing was changed."},
-	CSRInvalid:           {http.StatusBadRequest, ActionGiveUp, 2, "The certificate request is not one of an Ed25519 key, or its own signature is wrong. Nothing was changed."},
-	NotFound:             {http.StatusNotFound, ActionGiveUp, 4, "What the request names is not there."},
-	MethodNotAllowed:     {http.StatusMethodNotAllowed, ActionGiveUp, 2, "There is something at that path, but it does not take this method."},
-	EncodingUnsupported:  {http.StatusUnsupportedMediaType, ActionGiveUp, 2, "The Content-Encoding is not known; send gzip or none."},
-	Misdirected:          {http.StatusMisdirectedRequest, ActionRetrySlowly, 2, "Agents and operators come in at one address, each by names of their own, and the request came by a name of the others."},
-	TooLarge:             {http.StatusRequestEntityTooLarge, ActionGiveUp, 2, "The body, as sent or inflated, or a document in it is larger than the limit in the detail."},
-	Conflict:             {http.StatusConflict, ActionRetry, 5, "What the request builds on has changed meanwhile; look again."},
-	NameTaken:            {http.StatusConflict, ActionGiveUp, 5, "The name belongs to something else; choose another one."},
-	IdempotencyKeyReused: {http.StatusUnprocessableEntity, ActionGiveUp, 5, "The Idempotency-Key was used with another body; make a new key for a new request."},
-	IdempotencyKeyInUse:  {http.StatusConflict, ActionRetry, 5, "The first request with this Idempotency-Key is still running; ask again."},
-	Unavailable:          {http.StatusServiceUnavailable, ActionRetry, 6, "The server cannot do it now; wait as long as Retry-After says."},
-	StorageFull:          {http.StatusInsufficientStorage, ActionRetrySlowly, 6, "The server's disk is full: what needs writing is refused until there is space, and nothing stored is lost."},
-	Internal:             {http.StatusInternalServerError, ActionRetry, 1, "The server failed; its log says why, under the request id in instance."},
-	UpgradeRequired:      {http.StatusUpgradeRequired, ActionRetrySlowly, 7, "The two sides speak no common protocol; upgrade says which side is to be upgraded. Nothing was changed."},
-	OperatorTokenMissing: {http.StatusUnauthorized, ActionGiveUp, 3, "The call needs an operator token as Authorization: Bearer bkn_op_…."},
-	OperatorTokenInvalid: {http.StatusUnauthorized, ActionGiveUp, 3, "The operator token is not known, was revoked, or has run out; mint one with `beckon server token --data DIR` on the server's machine."},
-	InsufficientScope:    {http.StatusForbidden, ActionGiveUp, 3, "The operator token is not made for that; the detail names the scope that the call needs, and the one that the token has."},
-	LastAdminToken:       {http.StatusConflict, ActionGiveUp, 5, "It is the last admin token that has no end, and would be missed: make another one first."},
-	CertificateMissing:   {http.StatusUnauthorized, ActionRetrySlowly, 3, "The call needs the node's client certificate, and the connection shows none."},
-	CertificateInvalid:   {http.StatusUnauthorized, ActionRetrySlowly, 3, "The client certificate is not one that this cluster gave to a node."},
-	CertificateExpired:   {http.StatusUnauthorized, ActionRetrySlowly, 3, "The client certificate has expired. Until 7 days after its end renew still takes it; later the machine must join again."}, // renew is tried first
-	SignatureInvalid:     {http.StatusUnauthorized, ActionRetrySlowly, 3, "A signature does not verify."},
-	StaleSignature:       {http.StatusUnauthorized, ActionRetry, 3, "The request was signed too long ago; sign it anew, by the server's clock."},
-	Replayed:             {http.StatusUnauthorized, ActionRetry, 3, "The request's signature has come before, and each is good for one request; sign it anew."},
-	SigningNotAllowed:    {http.StatusForbidden, ActionRetrySlowly, 3, "A proxy opens TLS on the way, so the node signs its requests; no operator has allowed that: `beckon node allow-signed`, or `beckon server --allow-signed` for all."},
-	ClockSkew:            {http.StatusUnauthorized, ActionRetrySlowly, 3, "The certificate is not valid yet, or the request was signed in the future, by the server's clock: one of the two clocks is wrong."},
-	NodeUnknown:          {http.StatusUnauthorized, ActionRetrySlowly, 3, "The certificate is sound, but the node is not known here: the server may have been restored from an older backup."}, // the server may be an old backup: keep the identity
-	NodeRevoked:          {http.StatusForbidden, ActionStop, 77, "This node was shut out by an operator, or left. It stays out; the machine can join again with a new token."},                 // the only code that ends an identity
-	DuplicateIdentity:    {http.StatusConflict, ActionRetrySlowly, 5, "Another process speaks with the identity of this node and holds it: a state folder or a whole machine was copied. One of the two must join anew."},
-	AwaitingApproval:     {http.StatusForbidden, ActionRetrySlowly, 3, "The node has joined, and gets no work until an operator has approved it: `beckon node approve` with the code that its agent shows."},
-	ApprovalRequired:     {http.StatusForbidden, ActionGiveUp, 3, "The join token makes a node that an operator approves: the join must bring approval, the hash of a code. The token was not used up."},
-	ApprovalCodeWrong:    {http.StatusForbidden, ActionGiveUp, 3, "That is not the code that the node's agent shows. The try was counted; after five the node cannot be approved any more."},
-	ApprovalLocked:       {http.StatusConflict, ActionGiveUp, 5, "Five wrong approval codes were given for the node. Revoke it, and join the machine again with a new token."},
-	NotAwaitingApproval:  {http.StatusConflict, ActionGiveUp, 5, "The node awaits no approval: it has it already, has not joined yet, or is out."},
-	NotOwner:             {http.StatusForbidden, ActionGiveUp, 3, "The request names something of another node. All of it was refused."},
-	WorkloadsRunning:     {http.StatusConflict, ActionGiveUp, 5, "Deployments may have instances on the node; workloads lists them. Remove them, or leave with force."},
-	FileInUse:            {http.StatusConflict, ActionGiveUp, 5, "The file is needed: by an app, by a deployment, or by one of the last revisions of an app. The detail names the apps."},
-	FileMissing:          {http.StatusConflict, ActionGiveUp, 5, "The file that the app runs from is not there any more; upload it again and put the app anew."},
-	NoEarlierRevision:    {http.StatusConflict, ActionGiveUp, 5, "No such revision of the app has ever run, so there is nothing to go back to."},
-	SpecUnknown:          {http.StatusConflict, ActionGiveUp, 5, "The node cannot say any more how the instance was deployed, so it cannot be adopted. Remove it, and put and deploy its app anew."},
-	RangeUnsatisfiable:   {http.StatusRequestedRangeNotSatisfiable, ActionGiveUp, 2, "The Range begins behind the end of the file; Content-Range says how long it is."},
-	MachineEnrolled:      {http.StatusConflict, ActionGiveUp, 5, "The machine is an active node already, which the detail names. The token was not used up."},
-	TokenInvalid:         {http.StatusUnauthorized, ActionGiveUp, 3, "The join token is not known, or was revoked."},
-	TokenExpired:         {http.StatusUnauthorized, ActionGiveUp, 3, "The join token was not used in time."},
-	TokenUsed:            {http.StatusConflict, ActionGiveUp, 5, "The join token was used; each is good for one join."},
-	NodeInactive:         {http.StatusConflict, ActionGiveUp, 5, "The node is not active, so it takes no commands."},
+// codes defines the HTTP status, agent action, CLI exit code and description of
+// every error code.
+var codes = map[Code]codeInfo{
+	Invalid:              {http.StatusBadRequest, ActionGiveUp, 2, "The request is invalid; the detail identifies the field and constraint. Nothing was changed."},
+	CSRInvalid:           {http.StatusBadRequest, ActionGiveUp, 2, "The CSR does not contain an Ed25519 key or has an invalid signature. Nothing was changed."},
+	NotFound:             {http.StatusNotFound, ActionGiveUp, 4, "The requested resource does not exist."},
+	MethodNotAllowed:     {http.StatusMethodNotAllowed, ActionGiveUp, 2, "The resource does not support this HTTP method."},
+	EncodingUnsupported:  {http.StatusUnsupportedMediaType, ActionGiveUp, 2, "The Content-Encoding is not supported. Use gzip or no encoding."},
+	Misdirected:          {http.StatusMisdirectedRequest, ActionRetrySlowly, 2, "The agent and operator APIs share an address but use different host names, and the request used the other API's name."},
+	TooLarge:             {http.StatusRequestEntityTooLarge, ActionGiveUp, 2, "The body (compressed or decompressed) or a document in it exceeds the limit given in the detail."},
+	Conflict:             {http.StatusConflict, ActionRetry, 5, "The request conflicts with a concurrent change. Check the current state before retrying."},
+	NameTaken:            {http.StatusConflict, ActionGiveUp, 5, "The name is already in use. Choose a different one."},
+	IdempotencyKeyReused: {http.StatusUnprocessableEntity, ActionGiveUp, 5, "The Idempotency-Key was already used for a different request. Use a new key."},
+	IdempotencyKeyInUse:  {http.StatusConflict, ActionRetry, 5, "A request with this Idempotency-Key is still in progress. Retry later."},
+	Unavailable:          {http.StatusServiceUnavailable, ActionRetry, 6, "The server is temporarily unavailable. Retry after the delay in Retry-After."},
+	StorageFull:          {http.StatusInsufficientStorage, ActionRetrySlowly, 6, "The server's disk is full. Writes fail until space is freed; stored data is intact."},
+	Internal:             {http.StatusInternalServerError, ActionRetry, 1, "An internal error occurred. Search the server log for the request ID in the instance field."},
+	UpgradeRequired:      {http.StatusUpgradeRequired, ActionRetrySlowly, 7, "The agent and server have no protocol version in common; the upgrade field indicates which to upgrade. Nothing was changed."},
+	OperatorTokenMissing: {http.StatusUnauthorized, ActionGiveUp, 3, "The request requires an operator token (Authorization: Bearer bkn_op_…)."},
+	OperatorTokenInvalid: {http.StatusUnauthorized, ActionGiveUp, 3, "The operator token is unknown, revoked or expired. Create one with `beckon server token --data DIR` on the server host."},
+	InsufficientScope:    {http.StatusForbidden, ActionGiveUp, 3, "The operator token's scope does not allow this request; the detail gives the required and actual scopes."},
+	LastAdminToken:       {http.StatusConflict, ActionGiveUp, 5, "The last non-expiring admin token cannot be revoked. Create another one first."},
+	CertificateMissing:   {http.StatusUnauthorized, ActionRetrySlowly, 3, "The request requires a node client certificate, but none was presented."},
+	CertificateInvalid:   {http.StatusUnauthorized, ActionRetrySlowly, 3, "The client certificate is not a node certificate issued by this cluster."},
+	// The agent attempts a renewal before slowing down.
+	CertificateExpired: {http.StatusUnauthorized, ActionRetrySlowly, 3, "The client certificate has expired. It can be renewed for 7 days after expiry; after that the node must rejoin."},
+	SignatureInvalid:   {http.StatusUnauthorized, ActionRetrySlowly, 3, "Signature verification failed."},
+	StaleSignature:     {http.StatusUnauthorized, ActionRetry, 3, "The request signature is too old. Sign the request again using the server's time."},
+	Replayed:           {http.StatusUnauthorized, ActionRetry, 3, "The request signature was already used. Sign each attempt separately."},
+	SigningNotAllowed:  {http.StatusForbidden, ActionRetrySlowly, 3, "Signed mode, used behind TLS-intercepting proxies, is not enabled for this node. Run `beckon node allow-signed`, or `beckon server --allow-signed` for all nodes."},
+	ClockSkew:          {http.StatusUnauthorized, ActionRetrySlowly, 3, "The certificate is not yet valid or the signature time is in the future. Check the node and server clocks."},
+	NodeUnknown:        {http.StatusUnauthorized, ActionRetrySlowly, 3, "The certificate is valid, but the node is unknown. The server may have been restored from an older backup."},
+	// This is the only code that makes an agent discard its identity.
+	NodeRevoked:          {http.StatusForbidden, ActionStop, 77, "The node was revoked or has left the cluster. The machine can rejoin with a new token."},
+	DuplicateIdentity:    {http.StatusConflict, ActionRetrySlowly, 5, "Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin."},
+	AwaitingApproval:     {http.StatusForbidden, ActionRetrySlowly, 3, "The node receives no work until it is approved. Run `beckon node approve` with the code displayed by its agent."},
+	ApprovalRequired:     {http.StatusForbidden, ActionGiveUp, 3, "The join token requires approval, so the request must include an approval code hash. The token was not consumed."},
+	ApprovalCodeWrong:    {http.StatusForbidden, ActionGiveUp, 3, "The approval code is incorrect. After five failed attempts the node can no longer be approved."},
+	ApprovalLocked:       {http.StatusConflict, ActionGiveUp, 5, "Approval is locked after five incorrect codes. Revoke the node and rejoin with a new token."},
+	NotAwaitingApproval:  {http.StatusConflict, ActionGiveUp, 5, "The node is not awaiting approval: it is already active, has not joined, has left or was revoked."},
+	NotOwner:             {http.StatusForbidden, ActionGiveUp, 3, "The request refers to a resource owned by another node. Nothing was changed."},
+	WorkloadsRunning:     {http.StatusConflict, ActionGiveUp, 5, "The deployments listed in workloads may still have instances on the node. Remove them or force the leave."},
+	FileInUse:            {http.StatusConflict, ActionGiveUp, 5, "The file is used by an app, a deployment or a recent revision; the detail lists the apps."},
+	FileMissing:          {http.StatusConflict, ActionGiveUp, 5, "The app's archive no longer exists. Upload it again and update the app."},
+	NoEarlierRevision:    {http.StatusConflict, ActionGiveUp, 5, "There is no matching revision that ran successfully, so the app cannot be rolled back."},
+	SpecUnknown:          {http.StatusConflict, ActionGiveUp, 5, "The orphan cannot be adopted because its spec is unknown. Remove it, then recreate and deploy the app."},
+	RangeUnsatisfiable:   {http.StatusRequestedRangeNotSatisfiable, ActionGiveUp, 2, "The requested range starts past the end of the file; Content-Range gives the file size."},
+	MachineEnrolled:      {http.StatusConflict, ActionGiveUp, 5, "The machine is already enrolled as the active node given in the detail. The token was not consumed."},
+	TokenInvalid:         {http.StatusUnauthorized, ActionGiveUp, 3, "The join token is unknown or revoked."},
+	TokenExpired:         {http.StatusUnauthorized, ActionGiveUp, 3, "The join token has expired."},
+	TokenUsed:            {http.StatusConflict, ActionGiveUp, 5, "The join token has already been used. Join tokens are single-use."},
+	NodeInactive:         {http.StatusConflict, ActionGiveUp, 5, "The node is not active and cannot receive commands."},
 	NoNodeMatches:        {http.StatusConflict, ActionGiveUp, 5, "No active node has all of the labels."},
-	TierTooLow:           {http.StatusConflict, ActionGiveUp, 5, "The node allows less than that: by its install, or because an operator has lowered it."},
-	CARotationIncomplete: {http.StatusConflict, ActionGiveUp, 5, "Nodes that may still call do not trust the new CA yet, and would be shut out; the detail names them. Nothing was changed."},
-	AckedElsewhere:       {http.StatusConflict, ActionGiveUp, 5, "Another process of this node acked the command; here it must not run."},
-	ResultConflict:       {http.StatusConflict, ActionGiveUp, 5, "The command has another result already, which stays."},
-	BatchFinished:        {http.StatusConflict, ActionGiveUp, 5, "The batch has ended; make another one."},
-	CommandNotAcked:      {http.StatusConflict, ActionGiveUp, 5, "No agent has taken the command yet. Cancel it: then it has provably never run."},
-	CommandAcked:         {http.StatusConflict, ActionGiveUp, 5, "The node's agent has taken the command; it can no longer be canceled."},
-	CommandExpired:       {http.StatusGone, ActionGiveUp, 5, "The command was not acked in time; it has never run and must not run."},
-	CommandCanceled:      {http.StatusGone, ActionGiveUp, 5, "The command was canceled before it was acked; it has never run and must not run."},
-	CommandFinished:      {http.StatusGone, ActionGiveUp, 5, "The command has ended; it must not run again."},
-	CommandLost:          {http.StatusGone, ActionGiveUp, 5, "The command was given up as lost or abandoned; it must not run any more."},
-	CannotSeal:           {http.StatusUnprocessableEntity, ActionGiveUp, 5, "The node has no encryption key, so nothing secret can be sent to it; its agent must make one when it joins or renews."},
-	SecretInUse:          {http.StatusConflict, ActionGiveUp, 5, "Apps take the secret set; the detail names them. Put them without it, or force it."},
-	SecretMissing:        {http.StatusConflict, ActionGiveUp, 5, "The app takes a secret set that is not there; make it, or put the app without it."},
-	SecretsTooLarge:      {http.StatusUnprocessableEntity, ActionGiveUp, 5, "The secret sets that one node or one app would get do not fit into one answer; the detail says how much does. Nothing was changed."},
+	TierTooLow:           {http.StatusConflict, ActionGiveUp, 5, "The operation exceeds the node's tier, which was set at install time or lowered by an operator."},
+	CARotationIncomplete: {http.StatusConflict, ActionGiveUp, 5, "The nodes listed in the detail do not trust the new CA yet and would be locked out. Nothing was changed."},
+	AckedElsewhere:       {http.StatusConflict, ActionGiveUp, 5, "Another agent session acked the command. This session must not run it."},
+	ResultConflict:       {http.StatusConflict, ActionGiveUp, 5, "A different result is already recorded for the command."},
+	BatchFinished:        {http.StatusConflict, ActionGiveUp, 5, "The batch has already finished. Create a new one."},
+	CommandNotAcked:      {http.StatusConflict, ActionGiveUp, 5, "The command has not been acked. Cancel it instead, which guarantees that it never runs."},
+	CommandAcked:         {http.StatusConflict, ActionGiveUp, 5, "The command has been acked and can no longer be canceled."},
+	CommandExpired:       {http.StatusGone, ActionGiveUp, 5, "The command expired before it was acked. It has not run and must not run."},
+	CommandCanceled:      {http.StatusGone, ActionGiveUp, 5, "The command was canceled before it was acked. It has not run and must not run."},
+	CommandFinished:      {http.StatusGone, ActionGiveUp, 5, "The command has already finished and must not run again."},
+	CommandLost:          {http.StatusGone, ActionGiveUp, 5, "The command was marked as lost or abandoned and must not run."},
+	CannotSeal:           {http.StatusUnprocessableEntity, ActionGiveUp, 5, "The node cannot receive secrets because it has no encryption key. Its agent must supply one when joining or renewing."},
+	SecretInUse:          {http.StatusConflict, ActionGiveUp, 5, "The secret set is used by the apps listed in the detail. Remove it from them or force the deletion."},
+	SecretMissing:        {http.StatusConflict, ActionGiveUp, 5, "The app refers to a secret set that does not exist. Create the set or remove it from the app."},
+	SecretsTooLarge:      {http.StatusUnprocessableEntity, ActionGiveUp, 5, "The combined secret sets of a node or app would exceed the limit given in the detail. Nothing was changed."},
 }
 
-// Status is the HTTP status that carries c.
+// Status returns the HTTP status for c, or 500 if c is unknown.
 func (c Code) Status() int {
 	if v, ok := codes[c]; ok {
 		return v.status
@@ -176,61 +183,75 @@ func (c Code) Status() int {
 	return http.StatusInternalServerError
 }
 
-// Action is what an agent does after c.
-func (c Code) Action() Action { return cmp.Or(codes[c].then, ActionRetry) }
+// Action returns the agent action for c, or [ActionRetry] if c is unknown.
+func (c Code) Action() Action { return cmp.Or(codes[c].action, ActionRetry) }
 
-// ExitCode is the exit code of a command line that ends with c.
+// ExitCode returns the CLI exit code for c, or 1 if c is unknown.
 func (c Code) ExitCode() int { return max(codes[c].exit, 1) }
 
-// Description is what c means, in a sentence or two; "" for a code of a newer server.
-func (c Code) Description() string { return codes[c].means }
+// Description returns a short explanation of c, or "" if c is unknown.
+func (c Code) Description() string { return codes[c].description }
 
-// Error makes a Code the target of errors.Is.
+// Error implements error so that a Code can be the target of [errors.Is].
 func (c Code) Error() string { return string(c) }
 
-// Error is the body of every answer that is not a success, as RFC 9457 has
-// it. Both sides hold the same value: errors.Is(err, api.NodeRevoked) holds
-// across the wire.
+// Error is the RFC 9457 problem document returned with every error response.
+// See PROTOCOL.md, "Errors".
 type Error struct {
-	Type             string    `json:"type"`
-	Title            string    `json:"title"`
-	Status           int       `json:"status"`
-	Detail           string    `json:"detail"` // for the person: what, and what to do
-	Code             Code      `json:"code"`
-	Action           Action    `json:"action,omitempty"`   // what an agent does next
-	Instance         string    `json:"instance,omitempty"` // urn:uuid of the request
-	*VersionMismatch           // of upgrade_required only
-	Workloads        []string  `json:"workloads,omitempty"` // of workloads_running only: ids of deployments
-	Revoked          *Envelope `json:"revoked,omitempty"`   // of node_revoked only: the same, signed for the node
+	// Relative URL of a page that explains the code.
+	Type string `json:"type"`
+	// HTTP status text.
+	Title string `json:"title"`
+	// HTTP status code.
+	Status int `json:"status"`
+	// Human-readable explanation and remedy.
+	Detail string `json:"detail"`
+	Code   Code   `json:"code"`
+	// How an agent should react.
+	Action Action `json:"action,omitempty"`
+	// Request ID, as a urn:uuid URI.
+	Instance string `json:"instance,omitempty"`
+	// Set only for upgrade_required.
+	*VersionMismatch
+	// IDs of the blocking deployments. Set only for workloads_running.
+	Workloads []string `json:"workloads,omitempty"`
+	// Signed proof of revocation. Set only for node_revoked.
+	Revoked *Envelope `json:"revoked,omitempty"`
 
-	RetryAfter time.Duration `json:"-"` // of the header; 0 when it was not said
+	// Value of the Retry-After header, or 0 if it is absent.
+	RetryAfter time.Duration `json:"-"`
 
-	cause error // for the log of the side that made it; never on the wire
+	cause error // for local logging; never sent
 }
 
-// VersionMismatch says which side of an UpgradeRequired is too old. Reason repeats
-// the detail under the name that agents of any age read.
+// VersionMismatch holds the details of an [UpgradeRequired] error. Its JSON
+// field names are the same in every protocol version.
 type VersionMismatch struct {
+	// Copy of the detail, under a name that every agent version reads.
 	Reason        string `json:"error"`
 	AgentVersion  string `json:"agent_version"`
 	AgentProtocol int    `json:"agent_protocol"`
-	SupportedMin  int    `json:"supported_min"`
-	SupportedMax  int    `json:"supported_max"`
-	Upgrade       string `json:"upgrade"` // "agent" or "control-plane"
+	// Lowest protocol version that the server supports.
+	SupportedMin int `json:"supported_min"`
+	// Highest protocol version that the server supports.
+	SupportedMax int `json:"supported_max"`
+	// Component to upgrade: "agent" or "control-plane".
+	Upgrade string `json:"upgrade"`
 }
 
-// Error is the code and the detail.
+// Error returns "code: detail".
 func (e *Error) Error() string { return string(e.Code) + ": " + e.Detail }
 
-// Unwrap is the cause, which stays on the side that made it.
+// Unwrap returns the cause set by [Error.WithCause].
 func (e *Error) Unwrap() error { return e.cause }
 
-// Is makes errors.Is(err, code) hold, here and across the wire.
+// Is reports whether target is e's [Code]. This makes errors.Is(err,
+// api.NodeRevoked) work on both the server and the client.
 func (e *Error) Is(target error) bool { return target == e.Code }
 
-// NextAction is what an agent does after e. Of a code that it does not know it
-// believes what the problem says, but for stop: only node_revoked ends an
-// identity.
+// NextAction returns how an agent should react to e. For an unknown code it
+// follows e.Action, unless that is [ActionStop]: only [NodeRevoked] may make an
+// agent discard its identity.
 func (e *Error) NextAction() Action {
 	if _, known := codes[e.Code]; known || e.Action == ActionStop {
 		return e.Code.Action()
@@ -238,13 +259,14 @@ func (e *Error) NextAction() Action {
 	return cmp.Or(e.Action, ActionRetry)
 }
 
-// WithCause keeps err as the cause, for the log.
+// WithCause attaches err for logging and returns e. The cause is not sent to
+// clients.
 func (e *Error) WithCause(err error) *Error {
 	e.cause = err
 	return e
 }
 
-// Errorf makes an Error whose detail is the formatted text.
+// Errorf returns an [Error] with the given code and a formatted detail.
 func Errorf(c Code, format string, args ...any) *Error {
 	return &Error{
 		Type:   "/problems/" + string(c),
@@ -256,14 +278,15 @@ func Errorf(c Code, format string, args ...any) *Error {
 	}
 }
 
-// AsError finds the Error in err. What has none is Internal and says no more:
-// its words may hold what the caller should not read.
+// AsError returns the [Error] in err's chain. If there is none, it returns a
+// generic [Internal] error, because err's message may contain sensitive
+// information.
 func AsError(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
-	return Errorf(Internal, "the server failed; its log says why").WithCause(err)
+	return Errorf(Internal, "internal server error; see the server log for details").WithCause(err)
 }
 
-// Codes lists every code there is, with its verdict, in the order of the table.
+// Codes returns all error codes in alphabetical order.
 func Codes() []Code { return slices.Sorted(maps.Keys(codes)) }

@@ -8,30 +8,34 @@ import (
 	"time"
 )
 
-// File is an archive that was uploaded. It never changes: other content is
-// another file.
+// File is an uploaded archive. Files are immutable.
 type File struct {
-	ID        string    `json:"id"`
-	SHA256    string    `json:"sha256"` // of its bytes, hex
+	ID string `json:"id"`
+	// SHA-256 of the content, in lowercase hex.
+	SHA256    string    `json:"sha256"`
 	SizeBytes int64     `json:"size_bytes"`
 	CreatedAt time.Time `json:"created_at"`
 }
 
-// PutFile stores an archive, a tar.gz or a tar, as it is sent. 201 when it is
-// new; content that is there already answers with the file that has it. An
-// upload that broke off leaves nothing, and is sent again as a whole.
+// PutFile uploads a tar or tar.gz archive. The body must be non-empty and at
+// most 1 GiB; Content-Encoding and Content-Range are rejected. It returns 201
+// for new content. For known content it returns 200 with the existing file,
+// repairing it if it was corrupt. An interrupted upload is discarded and must
+// be restarted.
 var PutFile = RawEndpoint{
 	Method: http.MethodPut, Path: "/api/v1/files", Scope: ScopeDeploy, RequestContentType: "application/octet-stream", ContentType: "application/json",
 	Status: http.StatusCreated, AltStatuses: []int{http.StatusOK}, Params: PutFileRequest{}, Response: PutFileResponse{}, Errors: []Code{TooLarge},
 }
 
-// PutFileRequest may say what the body holds.
+// PutFileRequest holds the headers of an upload.
 type PutFileRequest struct {
-	Digest string `header:"Content-Digest" json:"-"` // of the body, as sha-256=:BASE64: (RFC 9530); an upload that differs is refused
+	// Expected digest of the body, as sha-256=:BASE64: (RFC 9530). A mismatch
+	// fails with invalid. Other algorithms are ignored.
+	Digest string `header:"Content-Digest" json:"-"`
 }
 
-// SHA256 is the hex of the digest that the header says, "" where it says none.
-// Algorithms other than sha-256 are for others.
+// SHA256 returns the sha-256 digest from the header in hex, or "" if there is
+// none.
 func (r PutFileRequest) SHA256() (string, error) {
 	for part := range strings.SplitSeq(r.Digest, ",") {
 		value, ok := strings.CutPrefix(strings.TrimSpace(part), "sha-256=")
@@ -40,73 +44,78 @@ func (r PutFileRequest) SHA256() (string, error) {
 		}
 		sum, err := base64.StdEncoding.DecodeString(strings.Trim(value, ":"))
 		if err != nil || len(sum) != 32 || value != ":"+strings.Trim(value, ":")+":" {
-			return "", Errorf(Invalid, "%s: sha-256 is 32 bytes in base64 between colons, as sha-256=:…:", HeaderDigest)
+			return "", Errorf(Invalid, "%s: sha-256 must be 32 base64-encoded bytes between colons (sha-256=:…:)", HeaderDigest)
 		}
 		return hex.EncodeToString(sum), nil
 	}
 	return "", nil
 }
 
-// Digest is what a Content-Digest says of a body with this hash.
+// Digest formats a SHA-256 hash as a Content-Digest header value.
 func Digest(sha256 []byte) string {
 	return "sha-256=:" + base64.StdEncoding.EncodeToString(sha256) + ":"
 }
 
-// PutFileResponse is the file that holds what was sent.
+// PutFileResponse is the stored file.
 type PutFileResponse struct {
 	File
 	Created bool `json:"-"`
 }
 
-// HTTPStatus is 201 when the file is new.
+// HTTPStatus returns 201 if the file was created and 200 otherwise.
 func (r PutFileResponse) HTTPStatus() int { return putStatus(r.Created) }
 
-// ListFiles lists the files, the newest first.
+// ListFiles lists uploaded files, newest first.
 var ListFiles = Endpoint[ListFilesRequest, Page[File]]{Method: http.MethodGet, Path: "/api/v1/files", Scope: ScopeRead}
 
-// ListFilesRequest pages.
+// ListFilesRequest holds the parameters of [ListFiles].
 type ListFilesRequest struct{ PageRequest }
 
-// DeleteFile removes a file that no app needs any more. One that nothing needs
-// for a day goes by itself.
+// DeleteFile deletes an uploaded file. It fails with file_in_use if an app, a
+// live deployment or one of an app's last 10 revisions uses it. Unused files
+// are deleted automatically after 24 hours.
 var DeleteFile = Endpoint[DeleteFileRequest, File]{
 	Method: http.MethodDelete, Path: "/api/v1/files/{id}", Scope: ScopeDeploy, Errors: []Code{NotFound, FileInUse},
 }
 
-// DeleteFileRequest names a file by its id.
+// DeleteFileRequest identifies the file to delete.
 type DeleteFileRequest struct {
 	WriteOptions
 	ID string `path:"id" json:"-"`
 }
 
-// GetFile is the content of a file, for a node that is to deploy it or has it
-// deployed; for all others there is no such file. What broke off goes on with
-// Range and If-Range. Its ETag is "sha256:" and the hash; what is checked is
-// that of the signed command.
+// GetFile downloads a file that the calling node is deploying or has deployed.
+// Other nodes get not_found. Interrupted downloads can be resumed with Range
+// and If-Range. The ETag is `"sha256:<hex>"`, but agents must verify the
+// content against the hash in the signed command. See PROTOCOL.md, "Files".
 var GetFile = RawEndpoint{
 	Method: http.MethodGet, Path: "/agent/v1/files/{id}", ContentType: "application/octet-stream",
 	Params: GetFileRequest{}, Ranges: true, Errors: []Code{NotFound},
 }
 
-// HeadFile tells of a file what GetFile would, without its content.
+// HeadFile returns the headers of a file download without the content.
 var HeadFile = RawEndpoint{
 	Method: http.MethodHead, Path: "/agent/v1/files/{id}", ContentType: "application/octet-stream",
 	Params: HeadFileRequest{}, Ranges: true, Errors: []Code{NotFound},
 }
 
-// GetFileRequest names a file, and may ask for a part of it.
+// GetFileRequest identifies a file and, optionally, a byte range.
 type GetFileRequest struct {
-	ID          string `path:"id" json:"-"`
-	Range       string `header:"Range" json:"-"`         // as bytes=100-; several parts are answered with the whole
-	IfRange     string `header:"If-Range" json:"-"`      // the ETag of the part that is there: another file is answered with the whole
-	IfNoneMatch string `header:"If-None-Match" json:"-"` // the ETag of what is there: 304 when it is still the same
+	ID string `path:"id" json:"-"`
+	// Single byte range, such as bytes=100-.
+	Range string `header:"Range" json:"-"`
+	// ETag of the partial download. On a mismatch, the whole file is returned.
+	IfRange string `header:"If-Range" json:"-"`
+	// ETag of the cached copy. On a match, the response is 304.
+	IfNoneMatch string `header:"If-None-Match" json:"-"`
 }
 
-// HeadFileRequest names a file.
+// HeadFileRequest identifies a file.
 type HeadFileRequest struct {
-	ID          string `path:"id" json:"-"`
-	IfNoneMatch string `header:"If-None-Match" json:"-"` // the ETag of what is there: 304 when it is still the same
+	ID string `path:"id" json:"-"`
+	// ETag of the cached copy. On a match, the response is 304.
+	IfNoneMatch string `header:"If-None-Match" json:"-"`
 }
 
-// FileETag is the ETag of a file with this hash.
+// FileETag returns the ETag of the file with the given hex hash.
 func FileETag(sha256 string) string { return `"sha256:` + sha256 + `"` }

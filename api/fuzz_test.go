@@ -27,18 +27,18 @@ func FuzzDecodePin(f *testing.F) {
 		pin, err := seal.ParsePin(text)
 		if err != nil {
 			if pin != "" || !errors.Is(err, api.Invalid) {
-				t.Errorf("%q: %q, %v", text, pin, err)
+				t.Errorf("ParsePin(%q) = %q, %v; want an empty pin and Invalid", text, pin, err)
 			}
 			return
 		}
-		again, err := seal.ParsePin(string(pin))
-		if !hexPin.MatchString(string(pin)) || err != nil || again != pin {
-			t.Errorf("%q is %q, and then %q, %v", text, pin, again, err)
+		reparsed, err := seal.ParsePin(string(pin))
+		if !hexPin.MatchString(string(pin)) || err != nil || reparsed != pin {
+			t.Errorf("ParsePin(%q) = %q, which reparses as %q, %v", text, pin, reparsed, err)
 		}
 	})
 }
 
-func FuzzDecodeInstance(f *testing.F) {
+func FuzzDecodeAgentSession(f *testing.F) {
 	for _, seed := range []string{"", "e.1.r", "e.0.r", "e.+1.r", "e.01.r", "e.1.r.x", "é.1.r", "e.9223372036854775808.r", "e.1.\r\n", strings.Repeat("e", 65) + ".1.r"} {
 		f.Add(seed)
 	}
@@ -46,13 +46,13 @@ func FuzzDecodeInstance(f *testing.F) {
 		i, err := api.ParseAgentSession(text)
 		if err != nil {
 			if i != (api.AgentSession{}) || !errors.Is(err, api.Invalid) {
-				t.Errorf("%q: %+v, %v", text, i, err)
+				t.Errorf("ParseAgentSession(%q) = %+v, %v; want a zero session and Invalid", text, i, err)
 			}
 			return
 		}
-		again, err := api.ParseAgentSession(i.String())
-		if err != nil || again != i || !i.Inherits(again) || i.Starts < 1 || len(i.String()) > 160 {
-			t.Errorf("%q is %s, and then %s, %v", text, i, again, err)
+		reparsed, err := api.ParseAgentSession(i.String())
+		if err != nil || reparsed != i || !i.Inherits(reparsed) || i.Starts < 1 || len(i.String()) > 160 {
+			t.Errorf("ParseAgentSession(%q) = %s, which reparses as %s, %v", text, i, reparsed, err)
 		}
 	})
 }
@@ -69,24 +69,24 @@ func FuzzDecodeHeartbeat(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		var req, again api.HeartbeatRequest
+		var req, reparsed api.HeartbeatRequest
 		if json.Unmarshal(data, &req) != nil || req.Validate() != nil {
 			return
 		}
 		if h := req.Hello; h != nil {
 			if len(h.Hostname) > 255 || !utf8.ValidString(h.Hostname) || len(h.Capabilities) > 32 || len(h.Runtimes) > 8 {
-				t.Errorf("the limits of hello: %+v", h)
+				t.Errorf("hello exceeds its limits: %+v", h)
 			}
 		}
 		text, err := json.Marshal(req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := json.Unmarshal(text, &again); err != nil || len(again.Dropped) != 0 {
-			t.Fatalf("%s cannot be read again: %v, %v", text, again.Dropped, err)
+		if err := json.Unmarshal(text, &reparsed); err != nil || len(reparsed.Dropped) != 0 {
+			t.Fatalf("decoding re-encoded %s: dropped %v, error %v", text, reparsed.Dropped, err)
 		}
-		if twice, err := json.Marshal(again); err != nil || string(twice) != string(text) {
-			t.Errorf("%s became %s, %v", text, twice, err)
+		if reencoded, err := json.Marshal(reparsed); err != nil || string(reencoded) != string(text) {
+			t.Errorf("round trip of %s = %s, %v", text, reencoded, err)
 		}
 	})
 }
@@ -96,8 +96,8 @@ func FuzzDecodeCommandItem(f *testing.F) {
 	public := private.Public().(ed25519.PublicKey)
 	signer := seal.Signer{ID: seal.KeyID(public), Private: private}
 	keys := seal.Keys{signer.ID: public}
-	good := signer.Sign(seal.TagCommand, "node_1", 7, []byte(`{"id": "cmd_1", "kind": "stop", "expires_at": "2026-11-30T12:00:00Z", "payload": {"app_id": "a", "app": "web"}}`))
-	text, err := json.Marshal(api.CommandItem{Envelope: good, State: api.Delivered})
+	valid := signer.Sign(seal.TagCommand, "node_1", 7, []byte(`{"id": "cmd_1", "kind": "stop", "expires_at": "2026-11-30T12:00:00Z", "payload": {"app_id": "a", "app": "web"}}`))
+	text, err := json.Marshal(api.CommandItem{Envelope: valid, State: api.Delivered})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -113,9 +113,9 @@ func FuzzDecodeCommandItem(f *testing.F) {
 		if json.Unmarshal(data, &item) != nil {
 			return
 		}
-		// Whatever hops have made of it: what verifies is what was signed.
-		if seal.Verify(item.Envelope, seal.TagCommand, "node_1", keys) == nil && (item.Data != good.Data || item.Seq != good.Seq) {
-			t.Errorf("nobody signed %q", item.Data)
+		// Only the original data and seq may verify.
+		if seal.Verify(item.Envelope, seal.TagCommand, "node_1", keys) == nil && (item.Data != valid.Data || item.Seq != valid.Seq) {
+			t.Errorf("Verify() accepted unsigned data %q", item.Data)
 		}
 		var c api.Command
 		if json.Unmarshal([]byte(item.Data), &c) != nil {
@@ -123,7 +123,7 @@ func FuzzDecodeCommandItem(f *testing.F) {
 		}
 		if k, err := api.LookupKind(c.Kind); err == nil {
 			if err := k.Check(c.Payload); err != nil && !errors.Is(err, api.Invalid) {
-				t.Errorf("%s: %v", c.Payload, err)
+				t.Errorf("Check(%s) = %v, want nil or Invalid", c.Payload, err)
 			}
 		}
 	})

@@ -6,54 +6,75 @@ import (
 	"time"
 )
 
-// Grant lets whoever has a key log in to nodes as a local user, until it ends.
+// Grant is a time-limited authorization for an SSH key to log in to nodes as a
+// local user.
 type Grant struct {
-	ID          string `json:"id"`
-	User        string `json:"user"`
-	Key         string `json:"key"`               // type and key
-	Fingerprint string `json:"fingerprint"`       // as ssh-keygen -l shows it
-	Comment     string `json:"comment,omitempty"` // that came with the key: often whose it is
+	ID   string `json:"id"`
+	User string `json:"user"`
+	// Public key in OpenSSH format ("type base64").
+	Key string `json:"key"`
+	// SHA256 fingerprint, as printed by ssh-keygen -l.
+	Fingerprint string `json:"fingerprint"`
+	// Comment from the public key, which usually identifies its owner.
+	Comment string `json:"comment,omitempty"`
 	NodeSelector
-	Options       []string   `json:"options,omitempty"`
-	State         GrantState `json:"state"`
-	CreatedAt     time.Time  `json:"created_at"`
-	ExpiresAt     time.Time  `json:"expires_at"`               // when it ends by itself, or was revoked
-	AssignedNodes []string   `json:"assigned_nodes"`           // names of active nodes that have it, at most 20
-	AssignedCount int        `json:"assigned_count"`           // how many there are
-	LastUsedAt    *time.Time `json:"last_used_at,omitempty"`   // absent where no use is known
-	LastUsedNode  string     `json:"last_used_node,omitempty"` // the name of that node
+	Options   []string   `json:"options,omitempty"`
+	State     GrantState `json:"state"`
+	CreatedAt time.Time  `json:"created_at"`
+	// Expiry time or, for a revoked grant, revocation time.
+	ExpiresAt time.Time `json:"expires_at"`
+	// Names of up to 20 active nodes that the grant applies to.
+	AssignedNodes []string `json:"assigned_nodes"`
+	// Total number of assigned nodes.
+	AssignedCount int `json:"assigned_count"`
+	// Time of the last reported use, if any.
+	LastUsedAt *time.Time `json:"last_used_at,omitempty"`
+	// Name of the node that reported the last use.
+	LastUsedNode string `json:"last_used_node,omitempty"`
 }
 
-// GrantState is how a grant stands.
+// GrantState is the lifecycle state of a grant.
 type GrantState string
 
-// The states of a grant.
+// Grant states.
 const (
 	GrantActive  GrantState = "active"
 	GrantExpired GrantState = "expired"
 	GrantRevoked GrantState = "revoked"
 )
 
-// CreateGrant lets a key log in. The nodes learn it at once. It ends by itself.
+// CreateGrant grants temporary SSH access to the selected nodes. They are
+// notified immediately. It fails with too_large if a node's grants would exceed
+// 750 KiB.
 var CreateGrant = Endpoint[CreateGrantRequest, Grant]{
 	Method: http.MethodPost, Path: "/api/v1/access", Scope: ScopeAdmin, Status: http.StatusCreated, Errors: []Code{NotFound, NodeInactive},
 }
 
-// CreateGrantRequest says who, where and for how long.
+// CreateGrantRequest describes a new grant. At least one of nodes, labels and
+// all_nodes is required.
 type CreateGrantRequest struct {
 	WriteOptions
-	User    string   `json:"user" limit:"1..64"`             // the local user to log in as, who must be there
-	Key     string   `json:"key"`                            // one public key, as in a file that ssh-keygen makes
-	Options []string `json:"options,omitempty" limit:"..20"` // of sshd's authorized_keys, as no-pty or command=/usr/bin/backup
+	// Local user to log in as. The user must already exist on the nodes.
+	User string `json:"user" limit:"1..64"`
+	// One OpenSSH public key: Ed25519, ECDSA, their security-key variants, or
+	// RSA with at least 2048 bits. Private keys are rejected.
+	Key string `json:"key"`
+	// Options for authorized_keys: restrict, no-touch-required and
+	// verify-required; pty, agent-forwarding, port-forwarding, X11-forwarding
+	// and user-rc, each optionally prefixed with "no-"; and command=, from=,
+	// permitopen= and permitlisten= with an unquoted value of up to 1000 bytes.
+	Options []string `json:"options,omitempty" limit:"..20"`
 	NodeSelector
-	ExpiresInS int `json:"expires_in_s,omitempty" limit:"0..31536000"` // 8 hours unless said
+	// Lifetime in seconds. Default: 8 hours. Maximum: 365 days.
+	ExpiresInS int `json:"expires_in_s,omitempty" limit:"0..31536000"`
 }
 
-// Validate names the first member that breaks its rule. It is to be called before
-// the request leaves, too: a private key then stays where it is. It quotes no key.
+// Validate returns an [Invalid] error for the first invalid field, never
+// quoting the key. Clients should call it before sending, so that a private key
+// passed by mistake is not transmitted.
 func (r CreateGrantRequest) Validate() error {
 	if strings.Contains(r.Key, "PRIVATE KEY") {
-		return Errorf(Invalid, "key is a private key, which nobody else should ever have; give the public one, from the file beside it that ends with .pub")
+		return Errorf(Invalid, "key is a private key and must not be shared; use the matching .pub file instead")
 	}
 	kind, rest, _ := strings.Cut(strings.TrimSpace(r.Key), " ")
 	key, _, _ := strings.Cut(rest, " ")
@@ -61,56 +82,63 @@ func (r CreateGrantRequest) Validate() error {
 	case err != nil:
 		return err
 	case len(r.Key) > 2*MaxSSHKeyBytes || strings.ContainsAny(strings.TrimSpace(r.Key), "\r\n"):
-		return Errorf(Invalid, "key must be one public key; make a grant for each")
+		return Errorf(Invalid, "key must be one public key; create a separate grant for each key")
 	case r.ExpiresInS < 0 || r.ExpiresInS > int(MaxGrantTTL.Seconds()):
-		return Errorf(Invalid, "expires_in_s must be 1 to %d seconds, or absent for %v", int(MaxGrantTTL.Seconds()), DefaultGrantTTL)
+		return Errorf(Invalid, "expires_in_s must be 1 to %d seconds, or omitted for the default (%v)", int(MaxGrantTTL.Seconds()), DefaultGrantTTL)
 	case r.IsEmpty():
-		return Errorf(Invalid, "say where: nodes or labels, or all_nodes alone")
+		return Errorf(Invalid, "no nodes selected: specify nodes, labels or all_nodes")
 	}
 	return r.NodeSelector.Validate()
 }
 
-// ListGrants lists grants, the newest first.
+// ListGrants lists grants, newest first.
 var ListGrants = Endpoint[ListGrantsRequest, Page[Grant]]{Method: http.MethodGet, Path: "/api/v1/access", Scope: ScopeRead}
 
-// ListGrantsRequest pages and filters.
+// ListGrantsRequest holds the parameters of [ListGrants].
 type ListGrantsRequest struct {
 	PageRequest
-	User            string `query:"user" json:"-"`
-	Node            string `query:"node" json:"-"`             // id or name: those that this node has
-	IncludeInactive bool   `query:"include_inactive" json:"-"` // those as well that have ended in the last 30 days
+	// Filter by local user name.
+	User string `query:"user" json:"-"`
+	// Return only grants that apply to this node (ID or name).
+	Node string `query:"node" json:"-"`
+	// Include grants that expired or were revoked in the last 30 days.
+	IncludeInactive bool `query:"include_inactive" json:"-"`
 }
 
-// RevokeGrant ends a grant, or all of a local user. The nodes learn it at once, and
-// those that are offline when they come back, or when what they have is no longer
-// valid.
+// RevokeGrant revokes one grant, or all grants for a local user. Online nodes
+// are notified immediately. An offline node honors the grant until it
+// reconnects, the grant expires, or its access document is 7 days old.
 var RevokeGrant = Endpoint[RevokeGrantRequest, RevokeGrantResponse]{
 	Method: http.MethodDelete, Path: "/api/v1/access/{grant}", Scope: ScopeAdmin, Errors: []Code{NotFound},
 }
 
-// RevokeGrantRequest names them.
+// RevokeGrantRequest identifies the grants to revoke.
 type RevokeGrantRequest struct {
 	WriteOptions
-	Grant string `path:"grant" json:"-"` // its id, or the name of a local user
+	// Grant ID or local user name.
+	Grant string `path:"grant" json:"-"`
 }
 
-// RevokeGrantResponse is what has ended.
+// RevokeGrantResponse is the list of revoked grants.
 type RevokeGrantResponse struct {
 	Revoked []Grant `json:"revoked"`
 }
 
-// ListAccessLog lists the uses of grants, the newest first. They are kept for 30 days,
-// and 1000 of each node.
+// ListAccessLog lists SSH key authorizations, newest first. Records are
+// retained for 30 days, up to 1000 per node.
 var ListAccessLog = Endpoint[ListAccessLogRequest, Page[GrantUse]]{Method: http.MethodGet, Path: "/api/v1/access-log", Scope: ScopeRead}
 
-// ListAccessLogRequest pages and filters.
+// ListAccessLogRequest holds the parameters of [ListAccessLog].
 type ListAccessLogRequest struct {
 	PageRequest
+	// Filter by local user name.
 	User string `query:"user" json:"-"`
-	Node string `query:"node" json:"-"` // id or name
+	// Filter by node ID or name.
+	Node string `query:"node" json:"-"`
 }
 
-// GrantUse is a key for which a node's sshd asked, and which may log in there.
+// GrantUse records that a node authorized a key for sshd. It does not prove
+// that the login succeeded.
 type GrantUse struct {
 	ID          string    `json:"id"`
 	At          time.Time `json:"at"`
@@ -119,5 +147,6 @@ type GrantUse struct {
 	Fingerprint string    `json:"fingerprint"`
 	Comment     string    `json:"comment,omitempty"`
 	NodeID      string    `json:"node_id"`
-	Node        string    `json:"node"` // its name
+	// Node name.
+	Node string `json:"node"`
 }

@@ -1,22 +1,30 @@
 package api
 
-// Health is how well a node can do its work now (PROTOCOL.md section 5.5). Not
-// said for max(60 s, 6 × pace), it is not known any more.
+// Health describes a node's current ability to run workloads. A report expires
+// after six heartbeat intervals or 60 seconds, whichever is longer. See
+// PROTOCOL.md, "Health".
 type Health struct {
-	Runtimes map[string]RuntimeHealth `json:"runtimes,omitempty"` // at most 8, by the names of Runtime
-	Features []string                 `json:"features,omitempty"` // what the node offers now; as capabilities
+	// Health of up to 8 runtimes, by runtime name.
+	Runtimes map[string]RuntimeHealth `json:"runtimes,omitempty"`
+	// Optional features that the node currently offers. The same limits apply
+	// as for capabilities.
+	Features []string `json:"features,omitempty"`
 
 	dropped []string
 }
 
-// RuntimeHealth says whether a runtime can run instances now, and if not, why.
+// RuntimeHealth describes whether a runtime can currently run instances.
 type RuntimeHealth struct {
-	Available bool   `json:"available"`
-	Reason    string `json:"reason,omitempty"`  // one word for a program: absent, forbidden, silent, too_old, refused
-	Message   string `json:"message,omitempty"` // for a person: what, and what to do
+	Available bool `json:"available"`
+	// Machine-readable reason for being unavailable: absent, forbidden,
+	// unresponsive, too_old, or refused (any other error). Truncated to 40
+	// bytes.
+	Reason string `json:"reason,omitempty"`
+	// Human-readable explanation and remedy. Truncated to 4 KiB.
+	Message string `json:"message,omitempty"`
 }
 
-// UnmarshalJSON takes what fits.
+// UnmarshalJSON drops invalid fields and truncates long strings.
 func (h *Health) UnmarshalJSON(data []byte) error {
 	type plain Health
 	dropped, err := unmarshalLenient(data, (*plain)(h))
@@ -29,6 +37,6 @@ func (h *Health) UnmarshalJSON(data []byte) error {
 	for name, r := range h.Runtimes {
 		h.Runtimes[name] = RuntimeHealth{r.Available, Truncate(r.Reason, 40), Truncate(r.Message, MaxMessage)}
 	}
-	h.Features, h.dropped = capabilities(h.Features), dropped
+	h.Features, h.dropped = sanitizeCapabilities(h.Features), dropped
 	return nil
 }

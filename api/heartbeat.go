@@ -6,114 +6,171 @@ import (
 	"time"
 )
 
-// Heartbeat says that a node is alive and what it has (PROTOCOL.md section 5).
-// Only the capacity can make it a 400: every other member that does not fit is
-// dropped and named in the answer's warnings.
+// Heartbeat reports a node's liveness, capacity and status. Malformed JSON,
+// duplicate names or invalid capacity fields cause a 400. Any other invalid
+// field is dropped and listed in the response's warnings. See PROTOCOL.md,
+// "Heartbeat".
 var Heartbeat = Endpoint[HeartbeatRequest, HeartbeatResponse]{Method: http.MethodPost, Path: "/agent/v1/heartbeat", AllowUnapproved: true}
 
-// HeartbeatRequest is one heartbeat. An absent member is not known, never zero.
+// HeartbeatRequest is a node's periodic status report. An omitted field means
+// unknown, not zero.
 type HeartbeatRequest struct {
-	CPUCores  int   `json:"cpu_cores" limit:"1.."`
-	MemBytes  int64 `json:"mem_bytes" limit:"1.."`
+	// Number of CPU cores.
+	CPUCores int `json:"cpu_cores" limit:"1.."`
+	// Total memory in bytes.
+	MemBytes int64 `json:"mem_bytes" limit:"1.."`
+	// Size in bytes of the file system that holds the state directory.
 	DiskBytes int64 `json:"disk_bytes" limit:"1.."`
 
-	Seq            int64         `json:"seq,omitempty"`             // counts up in one instance; a lower one came late
-	Hello          *Hello        `json:"hello,omitempty"`           // first, on change, and when wanted
-	Process        *ProcessStats `json:"process,omitempty"`         // the agent process
-	Wake           *WakeStatus   `json:"wake,omitempty"`            // how the agent learns of work
-	Proxy          *Proxy        `json:"proxy,omitempty"`           // who opens TLS on the way, where the request is signed
-	Applied        *Applied      `json:"applied,omitempty"`         // how far the agent is
-	UnackedResults []string      `json:"unacked_results,omitempty"` // command ids whose result has no answer yet
-	Health         *Health       `json:"health,omitempty"`          // how well the node can work now
-	Metrics        *Metrics      `json:"metrics,omitempty"`         // once in MetricsPace
-	ClockSkewS     *int64        `json:"clock_skew_s,omitempty"`    // seconds that the node's clock is ahead of the server's; below 0 it is behind
-	ConfigDigest   string        `json:"config_digest,omitempty"`   // of the config in force
+	// Counter that starts at 1 in each agent session. An out-of-order heartbeat
+	// counts toward presence, but its contents are ignored.
+	Seq int64 `json:"seq,omitempty"`
+	// Sent in a session's first heartbeat, when it changes, when the server
+	// requests it, and after results are confirmed.
+	Hello *Hello `json:"hello,omitempty"`
+	// Resource usage of the agent process.
+	Process *ProcessStats `json:"process,omitempty"`
+	// How the agent currently receives nudges.
+	Wake *WakeStatus `json:"wake,omitempty"`
+	// TLS-intercepting proxy in use. Ignored unless the request is signed.
+	Proxy *Proxy `json:"proxy,omitempty"`
+	// Journal progress, which lets the server detect a rollback of the node's
+	// state.
+	Applied *Applied `json:"applied,omitempty"`
+	// IDs of commands whose results the server has not confirmed. Informational
+	// only.
+	UnackedResults []string `json:"unacked_results,omitempty"`
+	// Current runtime health.
+	Health *Health `json:"health,omitempty"`
+	// Latest usage sample. Each sample is sent once.
+	Metrics *Metrics `json:"metrics,omitempty"`
+	// Node clock minus server clock, in seconds.
+	ClockSkewS *int64 `json:"clock_skew_s,omitempty"`
+	// Digest of the applied configuration.
+	ConfigDigest string `json:"config_digest,omitempty"`
 
-	Dropped []string `json:"-"` // members that did not fit
+	// Paths of invalid fields that were dropped during decoding.
+	Dropped []string `json:"-"`
 }
 
-// Hello is what changes rarely.
+// Hello holds node information that rarely changes. Strings are truncated to
+// 255 bytes.
 type Hello struct {
-	BootID       string            `json:"boot_id,omitempty"`
-	Hostname     string            `json:"hostname,omitempty"`
-	OS           string            `json:"os,omitempty"`
-	Arch         string            `json:"arch,omitempty"`
-	Kernel       string            `json:"kernel,omitempty"`
-	Capabilities []string          `json:"capabilities,omitempty"` // at most 32 of at most 40 characters
-	Tier         *int              `json:"tier,omitempty"`
-	Release      *Release          `json:"release,omitempty"`
-	Runtimes     map[string]string `json:"runtimes,omitempty"` // what can run instances, and its version
+	BootID   string `json:"boot_id,omitempty"`
+	Hostname string `json:"hostname,omitempty"`
+	OS       string `json:"os,omitempty"`
+	Arch     string `json:"arch,omitempty"`
+	Kernel   string `json:"kernel,omitempty"`
+	// Protocol extensions that the agent supports, such as config-digest. The
+	// server retains the first 32 distinct names of 1 to 40 letters, digits,
+	// "-" or "_".
+	Capabilities []string `json:"capabilities,omitempty"`
+	// Tier set at install time, 0 to 3.
+	Tier    *int     `json:"tier,omitempty"`
+	Release *Release `json:"release,omitempty"`
+	// Versions of up to 8 available runtimes, by runtime name.
+	Runtimes map[string]string `json:"runtimes,omitempty"`
 
 	dropped []string
 }
 
-// CapabilityConfigDigest is that of an agent that obeys a Config, and echoes its
-// digest.
+// CapabilityConfigDigest is advertised by agents that apply a [Config] and echo
+// its digest.
 const CapabilityConfigDigest = "config-digest"
 
-// Release says how the agent was installed.
+// Release describes how the agent was installed.
 type Release struct {
-	Kind string `json:"kind"` // systemd, container, manual
+	// One of systemd, container or manual.
+	Kind string `json:"kind"`
 }
 
-// Self is the agent process.
+// ProcessStats is the resource usage of the agent process.
 type ProcessStats struct {
-	RSSBytes   int64 `json:"rss_bytes,omitempty"`
-	Goroutines int   `json:"goroutines,omitempty"`
+	// Resident memory in bytes.
+	RSSBytes int64 `json:"rss_bytes,omitempty"`
+	// Number of goroutines, or threads for agents not written in Go.
+	Goroutines int `json:"goroutines,omitempty"`
 }
 
-// Transports are those of the ladder, the best first (PROTOCOL.md section 4.1).
+// Transports lists the nudge transports in order of preference. See
+// PROTOCOL.md, "Transport fallback".
 var Transports = []string{"stream", "long_poll", "interval"}
 
-// WakeStatus is how the agent learns of work: its rung of the ladder, why it is on no
-// better one, and since when.
+// WakeStatus describes how an agent receives nudges.
 type WakeStatus struct {
-	Transport string     `json:"transport"` // stream, long_poll, interval
-	Reason    string     `json:"reason,omitempty"`
-	Since     *time.Time `json:"since,omitempty"`
+	// One of stream, long_poll or interval.
+	Transport string `json:"transport"`
+	// Human-readable reason for falling back from a preferred transport.
+	Reason string `json:"reason,omitempty"`
+	// Time at which the agent switched to this transport.
+	Since *time.Time `json:"since,omitempty"`
 }
 
-// Applied is how far the agent is with each cursor.
+// Applied describes the progress of the agent's journal.
 type Applied struct {
-	Commands int64 `json:"commands"` // highest seq ever journalled in this epoch
+	// Highest command seq recorded in the current journal epoch.
+	Commands int64 `json:"commands"`
 }
 
-// HeartbeatResponse sets the pace and says what the node should have.
+// HeartbeatResponse is the node's current cursors and the next heartbeat
+// interval.
 type HeartbeatResponse struct {
-	ServerTime          time.Time `json:"server_time"`
-	NextHeartbeatS      int       `json:"next_heartbeat_s"` // seconds until the next heartbeat
-	HelloRequested      bool      `json:"hello_requested"`  // this server holds none of the sender's instance
-	Cursors             Cursors   `json:"cursors"`
-	NewSessionRequested bool      `json:"new_session_requested,omitempty"` // two processes say they are this one: make another random part
-	ResultsRequested    []string  `json:"results_requested,omitempty"`     // acked commands of which no result is known
-	ActiveDeployments   []string  `json:"active_deployments,omitempty"`    // deployments believed active, when a hello came
-	Name                string    `json:"name,omitempty"`                  // of the node, when a hello came
-	Warnings            []string  `json:"warnings,omitempty"`
+	// Current server time, from which the agent computes its clock offset.
+	ServerTime time.Time `json:"server_time"`
+	// Seconds until the next heartbeat. Values below 1 are treated as 1.
+	NextHeartbeatS int `json:"next_heartbeat_s"`
+	// The server has no hello for this session. The agent should send one
+	// immediately.
+	HelloRequested bool    `json:"hello_requested"`
+	Cursors        Cursors `json:"cursors"`
+	// Two processes are using this session ID. The agent should regenerate its
+	// random part.
+	NewSessionRequested bool `json:"new_session_requested,omitempty"`
+	// IDs of up to 50 acked commands with no recorded result, oldest first.
+	// After a server restore, the response to a hello adds up to 50 commands of
+	// unknown outcome.
+	ResultsRequested []string `json:"results_requested,omitempty"`
+	// IDs of the deployments and orphans that the server expects on the node.
+	// Set only in response to a hello.
+	ActiveDeployments []string `json:"active_deployments,omitempty"`
+	// Current node name. Set only in response to a hello.
+	Name string `json:"name,omitempty"`
+	// Descriptions of request fields that were ignored.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Cursors says what the node should have (PROTOCOL.md section 4). They are
-// compared for equality only; an absent one is not known.
+// Cursors identifies the current version of each resource that a node syncs.
+// Agents compare them for equality only; an omitted cursor is unknown. A node
+// awaiting approval receives only trust and config. See PROTOCOL.md, "Cursors".
 type Cursors struct {
-	Trust    *int64 `json:"trust,omitempty"`
-	Config   string `json:"config,omitempty"`   // the digest of what the node is told about itself
-	Commands *int64 `json:"commands,omitempty"` // absent while the node awaits approval
-	Logs     *int64 `json:"logs,omitempty"`     // 0 while nobody reads any; absent likewise
-	Secrets  *int64 `json:"secrets,omitempty"`  // changes with the secret sets that the node may have; absent likewise
-	Access   *int64 `json:"access,omitempty"`   // changes with who may log in to the node; absent likewise
+	// Generation of the trust document.
+	Trust *int64 `json:"trust,omitempty"`
+	// Digest of the node's configuration.
+	Config string `json:"config,omitempty"`
+	// Changes when a command is queued.
+	Commands *int64 `json:"commands,omitempty"`
+	// Changes with the node's log leases. Zero if there are none.
+	Logs *int64 `json:"logs,omitempty"`
+	// Changes with the secret sets assigned to the node.
+	Secrets *int64 `json:"secrets,omitempty"`
+	// Changes with the SSH grants assigned to the node.
+	Access *int64 `json:"access,omitempty"`
 }
 
-// GetCursors answers as soon as the cursors differ from what the caller has
-// (If-None-Match), or with 304 after wait seconds.
+// GetCursors long-polls for cursor changes. It responds as soon as the ETag
+// differs from If-None-Match, or with 304 when the wait times out. See
+// PROTOCOL.md, "Long polling".
 var GetCursors = Endpoint[CursorsRequest, CursorsResponse]{Method: http.MethodGet, Path: "/agent/v1/cursors", AllowUnapproved: true}
 
-// CursorsRequest says how long to wait, in seconds up to MaxWait, and what the
-// caller has.
+// CursorsRequest holds the parameters of a long poll.
 type CursorsRequest struct {
-	WaitS       int    `query:"wait" json:"-" limit:"0..60"` // seconds
-	IfNoneMatch string `header:"If-None-Match" json:"-"`     // the ETag of what the caller has
+	// Seconds to wait for a change. Default: 0.
+	WaitS int `query:"wait" json:"-" limit:"0..60"`
+	// ETag of the last response.
+	IfNoneMatch string `header:"If-None-Match" json:"-"`
 }
 
-// Validate bounds the wait.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r CursorsRequest) Validate() error {
 	if r.WaitS < 0 || r.WaitS > int(MaxWait) {
 		return Errorf(Invalid, "wait must be 0 to %d seconds", MaxWait)
@@ -121,15 +178,16 @@ func (r CursorsRequest) Validate() error {
 	return nil
 }
 
-// CursorsResponse is the cursors document. Its ETag is of its content; a
-// caller keeps the one that came with the answer, since a newer server may say
-// more than the caller knows.
+// CursorsResponse is the node's current cursors. Clients must reuse the ETag
+// header rather than compute it, because a newer server may include cursors
+// they do not recognize.
 type CursorsResponse struct {
 	Cursors
 	Tag string `json:"-"`
 }
 
-// ETag names the content.
+// ETag returns the ETag received from the server, or else one computed from the
+// content.
 func (r CursorsResponse) ETag() string {
 	if r.Tag != "" {
 		return r.Tag
@@ -137,36 +195,37 @@ func (r CursorsResponse) ETag() string {
 	return etag(r)
 }
 
-// SetETag takes the ETag of an answer.
+// SetETag records the ETag header of the response.
 func (r *CursorsResponse) SetETag(tag string) { r.Tag = tag }
 
-// Validate refuses a node without capacity.
+// Validate checks that the capacity fields are positive.
 func (r HeartbeatRequest) Validate() error {
 	if r.CPUCores <= 0 || r.MemBytes <= 0 || r.DiskBytes <= 0 {
-		return Errorf(Invalid, "cpu_cores, mem_bytes and disk_bytes must be above 0")
+		return Errorf(Invalid, "cpu_cores, mem_bytes and disk_bytes must be positive")
 	}
 	return nil
 }
 
-// UnmarshalJSON takes what fits; only the capacity can make it fail.
+// UnmarshalJSON drops invalid fields and lists them in Dropped. Duplicate names
+// and undecodable capacity fields are errors.
 func (r *HeartbeatRequest) UnmarshalJSON(data []byte) error {
 	type plain HeartbeatRequest
 	dropped, err := unmarshalLenient(data, (*plain)(r), "cpu_cores", "mem_bytes", "disk_bytes")
 	if r.Hello != nil {
-		dropped = append(dropped, within("hello", r.Hello.dropped)...)
+		dropped = append(dropped, prefixFields("hello", r.Hello.dropped)...)
 	}
 	if r.Health != nil {
-		dropped = append(dropped, within("health", r.Health.dropped)...)
+		dropped = append(dropped, prefixFields("health", r.Health.dropped)...)
 	}
 	if r.Metrics != nil {
-		r.Metrics.fits(r.MemBytes, r.DiskBytes)
-		dropped = append(dropped, within("metrics", r.Metrics.dropped)...)
+		r.Metrics.dropOverCapacity(r.MemBytes, r.DiskBytes)
+		dropped = append(dropped, prefixFields("metrics", r.Metrics.dropped)...)
 	}
 	r.Dropped = dropped
 	return err
 }
 
-// UnmarshalJSON takes what fits.
+// UnmarshalJSON drops invalid fields and truncates long strings.
 func (h *Hello) UnmarshalJSON(data []byte) error {
 	type plain Hello
 	dropped, err := unmarshalLenient(data, (*plain)(h))
@@ -182,16 +241,16 @@ func (h *Hello) UnmarshalJSON(data []byte) error {
 	for _, text := range []*string{&h.BootID, &h.Hostname, &h.OS, &h.Arch, &h.Kernel} {
 		*text = Truncate(*text, 255)
 	}
-	h.Capabilities = capabilities(h.Capabilities)
+	h.Capabilities = sanitizeCapabilities(h.Capabilities)
 	return nil
 }
 
-// capabilities keeps the first 32 well-formed names, each once.
-func capabilities(names []string) (kept []string) {
+// sanitizeCapabilities returns the first 32 distinct, well-formed names.
+func sanitizeCapabilities(names []string) (valid []string) {
 	for _, name := range names {
-		if len(kept) < 32 && nameOf(name, 40) && !slices.Contains(kept, name) {
-			kept = append(kept, name)
+		if len(valid) < 32 && isIdentifier(name, 40) && !slices.Contains(valid, name) {
+			valid = append(valid, name)
 		}
 	}
-	return kept
+	return valid
 }

@@ -14,26 +14,28 @@ import (
 
 const capacity = `"cpu_cores": 8, "mem_bytes": 33554432000, "disk_bytes": 512000000000`
 
-func beat(t *testing.T, members string) api.HeartbeatRequest {
+// decodeHeartbeat decodes a heartbeat with valid capacity and the given extra
+// JSON fields.
+func decodeHeartbeat(t *testing.T, fields string) api.HeartbeatRequest {
 	t.Helper()
 	var req api.HeartbeatRequest
-	if err := json.Unmarshal([]byte(`{`+capacity+`, `+members+`}`), &req); err != nil {
-		t.Fatalf("%.100s: %v", members, err)
+	if err := json.Unmarshal([]byte(`{`+capacity+`, `+fields+`}`), &req); err != nil {
+		t.Fatalf("Unmarshal(%.100s): %v", fields, err)
 	}
 	if err := req.Validate(); err != nil || req.CPUCores != 8 {
-		t.Errorf("%.100s: the capacity is %+v: %v", members, req, err)
+		t.Errorf("%.100s: got %+v, %v; want the capacity intact", fields, req, err)
 	}
 	return req
 }
 
-// Field case: one bad sample kills the whole report. Only the capacity can; of
-// anything else that does not fit nothing is taken, and it is named.
-func TestHeartbeatTakesWhatFits(t *testing.T) {
-	whole := `"seq": 7, "process": {"rss_bytes": 5, "goroutines": 3}, "wake": {"transport": "stream"}, "applied": {"commands": 41}, "unacked_results": ["cmd_1"]`
-	if req := beat(t, whole); req.Dropped != nil || req.Seq != 7 || req.Process.Goroutines != 3 || req.Applied.Commands != 41 || req.Wake.Transport != "stream" || len(req.UnackedResults) != 1 {
-		t.Errorf("got %+v", req)
+// An invalid optional field is dropped entirely and reported, without failing
+// the heartbeat.
+func TestHeartbeatDropsInvalidFields(t *testing.T) {
+	validFields := `"seq": 7, "process": {"rss_bytes": 5, "goroutines": 3}, "wake": {"transport": "stream"}, "applied": {"commands": 41}, "unacked_results": ["cmd_1"]`
+	if req := decodeHeartbeat(t, validFields); req.Dropped != nil || req.Seq != 7 || req.Process.Goroutines != 3 || req.Applied.Commands != 41 || req.Wake.Transport != "stream" || len(req.UnackedResults) != 1 {
+		t.Errorf("valid heartbeat decoded as %+v, want all fields retained", req)
 	}
-	for members, dropped := range map[string]string{
+	for fields, dropped := range map[string]string{
 		`"seq": "7"`:                  "seq",
 		`"seq": 1.5`:                  "seq",
 		`"seq": 1e999`:                "seq",
@@ -53,48 +55,48 @@ func TestHeartbeatTakesWhatFits(t *testing.T) {
 		`"hello": {"tier": "2", "os": "linux", "boot_id": 7}`:         "hello.boot_id hello.tier",
 		`"hello": {"release": {"kind": 7}}`:                           "hello.release",
 		`"hello": {"runtimes": {"docker": 28}}`:                       "hello.runtimes",
-		`"hello": {"runtimes": ` + object(9) + `}`:                    "hello.runtimes",
+		`"hello": {"runtimes": ` + runtimesJSON(9) + `}`:              "hello.runtimes",
 		`"hello": {"capabilities": "config-digest"}`:                  "hello.capabilities",
 		`"hello": {"capabilities": ["config-digest", {}]}`:            "hello.capabilities",
 		`"seq": [], "process": [], "wake": [], "hello": {"tier": []}`: "process seq wake hello.tier",
 		`"clock_skew_s": "fast"`:                                      "clock_skew_s",
-		`"of_a_newer_agent": {"a": [[[]]]}`:                           "",
+		`"future_name": {"a": [[[]]]}`:                                "",
 		`"seq": null, "hello": null, "process": null`:                 "",
 	} {
-		req := beat(t, members)
+		req := decodeHeartbeat(t, fields)
 		if got := strings.Join(req.Dropped, " "); got != dropped {
-			t.Errorf("%s: dropped are %q, want %q", members, got, dropped)
+			t.Errorf("%s: Dropped = %q, want %q", fields, got, dropped)
 		}
 		hello := req.Hello
 		req.Dropped, req.Hello = nil, nil
 		if text, err := json.Marshal(req); err != nil || string(text) != `{`+strings.ReplaceAll(capacity, " ", "")+`}` {
-			t.Errorf("%s: of what does not fit something was taken: %s, %v", members, text, err)
+			t.Errorf("%s: invalid field was partially decoded: %s, %v", fields, text, err)
 		}
 		if hello != nil && (hello.Tier != nil || hello.Runtimes != nil || hello.Release != nil || hello.Capabilities != nil || hello.BootID != "") {
-			t.Errorf("%s: of what does not fit something was taken: %+v", members, hello)
+			t.Errorf("%s: invalid hello field was partially decoded: %+v", fields, hello)
 		}
 	}
 }
 
-func object(n int) string {
-	var members []string
+func runtimesJSON(n int) string {
+	var fields []string
 	for i := range n {
-		members = append(members, fmt.Sprintf(`"r%d": "1"`, i))
+		fields = append(fields, fmt.Sprintf(`"r%d": "1"`, i))
 	}
-	return "{" + strings.Join(members, ", ") + "}"
+	return "{" + strings.Join(fields, ", ") + "}"
 }
 
-func TestOnlyTheCapacityCanRefuseAHeartbeat(t *testing.T) {
+func TestHeartbeatRejectsInvalidCapacity(t *testing.T) {
 	for text, want := range map[string]string{
-		`{"cpu_cores": "8", "mem_bytes": 1, "disk_bytes": 1}`:   "cpu_cores does not fit",
-		`{"cpu_cores": 8, "mem_bytes": 1e999, "disk_bytes": 1}`: "mem_bytes does not fit",
-		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1.5}`:   "disk_bytes does not fit",
-		`{"cpu_cores": 0, "mem_bytes": 1, "disk_bytes": 1}`:     "must be above 0",
-		`{"cpu_cores": 8, "mem_bytes": -1, "disk_bytes": 1}`:    "must be above 0",
-		`{"cpu_cores": 8, "mem_bytes": 1}`:                      "must be above 0",
-		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": null}`:  "must be above 0",
-		`{}`:   "must be above 0",
-		`null`: "must be above 0",
+		`{"cpu_cores": "8", "mem_bytes": 1, "disk_bytes": 1}`:   "cpu_cores has an invalid value",
+		`{"cpu_cores": 8, "mem_bytes": 1e999, "disk_bytes": 1}`: "mem_bytes has an invalid value",
+		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1.5}`:   "disk_bytes has an invalid value",
+		`{"cpu_cores": 0, "mem_bytes": 1, "disk_bytes": 1}`:     "must be positive",
+		`{"cpu_cores": 8, "mem_bytes": -1, "disk_bytes": 1}`:    "must be positive",
+		`{"cpu_cores": 8, "mem_bytes": 1}`:                      "must be positive",
+		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": null}`:  "must be positive",
+		`{}`:   "must be positive",
+		`null`: "must be positive",
 	} {
 		var req api.HeartbeatRequest
 		err := json.Unmarshal([]byte(text), &req)
@@ -102,25 +104,25 @@ func TestOnlyTheCapacityCanRefuseAHeartbeat(t *testing.T) {
 			err = req.Validate()
 		}
 		if !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("%s: error = %v, want an Invalid error containing %q", text, err, want)
 		}
 	}
 	for _, text := range []string{``, `[]`, `7`, `"x"`, `{"cpu_cores": NaN}`, `{"cpu_cores": 8`} {
 		if err := json.Unmarshal([]byte(text), new(api.HeartbeatRequest)); err == nil {
-			t.Errorf("%s was taken", text)
+			t.Errorf("Unmarshal(%s) succeeded, want error", text)
 		}
 	}
 }
 
-func TestHelloIsCutToItsLimits(t *testing.T) {
+func TestHelloTruncatesStrings(t *testing.T) {
 	for name, text := range map[string]string{
 		"short": "web-1", "exact": strings.Repeat("x", 255), "long": strings.Repeat("x", 10_000),
-		"two bytes": strings.Repeat("é", 200), "three": "xy" + strings.Repeat("€", 200), "four": strings.Repeat("😀", 200),
+		"two-byte runes": strings.Repeat("é", 200), "three-byte runes": "xy" + strings.Repeat("€", 200), "four-byte runes": strings.Repeat("😀", 200),
 	} {
-		h := beat(t, fmt.Sprintf(`"hello": {"boot_id": %[1]q, "hostname": %[1]q, "os": %[1]q, "arch": %[1]q, "kernel": %[1]q}`, text)).Hello
+		h := decodeHeartbeat(t, fmt.Sprintf(`"hello": {"boot_id": %[1]q, "hostname": %[1]q, "os": %[1]q, "arch": %[1]q, "kernel": %[1]q}`, text)).Hello
 		for _, got := range []string{h.BootID, h.Hostname, h.OS, h.Arch, h.Kernel} {
 			if len(got) > 255 || !utf8.ValidString(got) || len(text) <= 255 && got != text || len(got) < min(len(text), 250) {
-				t.Errorf("%s: %d bytes became %d: %q", name, len(text), len(got), got)
+				t.Errorf("%s: %d bytes truncated to %d (%q), want valid UTF-8 up to the 255-byte limit", name, len(text), len(got), got)
 			}
 		}
 	}
@@ -129,14 +131,14 @@ func TestHelloIsCutToItsLimits(t *testing.T) {
 func TestCapabilities(t *testing.T) {
 	var names []string
 	for i := range 40 {
-		names = append(names, fmt.Sprintf(`"c%d"`, i), fmt.Sprintf(`"c%d"`, i), `"no good"`, `""`, `"`+strings.Repeat("x", 41)+`"`)
+		names = append(names, fmt.Sprintf(`"c%d"`, i), fmt.Sprintf(`"c%d"`, i), `"has space"`, `""`, `"`+strings.Repeat("x", 41)+`"`)
 	}
-	got := beat(t, `"hello": {"capabilities": [`+strings.Join(names, ", ")+`]}`)
-	kept := got.Hello.Capabilities
-	if len(kept) != 32 || kept[0] != "c0" || kept[31] != "c31" || len(slices.Compact(slices.Clone(kept))) != 32 || got.Dropped != nil {
-		t.Errorf("kept are %v, dropped %v", kept, got.Dropped)
+	got := decodeHeartbeat(t, `"hello": {"capabilities": [`+strings.Join(names, ", ")+`]}`)
+	capabilities := got.Hello.Capabilities
+	if len(capabilities) != 32 || capabilities[0] != "c0" || capabilities[31] != "c31" || len(slices.Compact(slices.Clone(capabilities))) != 32 || got.Dropped != nil {
+		t.Errorf("Capabilities = %v, Dropped = %v; want c0 to c31 and nothing dropped", capabilities, got.Dropped)
 	}
-	if got := beat(t, `"hello": {"capabilities": ["`+strings.Repeat("x", 40)+`"], "tier": 0, "runtimes": `+object(8)+`}`).Hello; len(got.Capabilities) != 1 || *got.Tier != 0 || len(got.Runtimes) != 8 {
-		t.Errorf("got %+v", got)
+	if got := decodeHeartbeat(t, `"hello": {"capabilities": ["`+strings.Repeat("x", 40)+`"], "tier": 0, "runtimes": `+runtimesJSON(8)+`}`).Hello; len(got.Capabilities) != 1 || *got.Tier != 0 || len(got.Runtimes) != 8 {
+		t.Errorf("hello at its limits decoded as %+v, want all fields retained", got)
 	}
 }

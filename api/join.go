@@ -6,62 +6,70 @@ import (
 	"time"
 )
 
-// Join makes a node of a machine (PROTOCOL.md section 2). It needs no client
-// certificate: the token is the credential, and is spent in the transaction
-// that makes the node.
+// Join enrolls a machine as a node. It is authenticated by the join token
+// rather than a client certificate. The token is consumed atomically with the
+// enrollment. See PROTOCOL.md, "Join".
 var Join = Endpoint[JoinRequest, JoinResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/join", Status: http.StatusCreated, Public: true,
 	Errors: []Code{
 		CSRInvalid, TokenInvalid, TokenExpired, TokenUsed, ApprovalRequired, MachineEnrolled,
-		NodeUnknown, NodeRevoked, // of the repeat of a join
-		SigningNotAllowed, // of a sealed one
+		NodeUnknown, NodeRevoked, // when a join is retried
+		SigningNotAllowed, // when a join is sealed
 		Unavailable, StorageFull,
 	},
 }
 
-// JoinRequest is what a machine says of itself. The server takes the public
-// key from the CSR and nothing else.
+// JoinRequest describes the machine that is joining.
 type JoinRequest struct {
-	Token        string `json:"token,omitempty" limit:"1.."`           // bkn_join_…; required, as csr, in all but a sealed join
-	CSR          string `json:"csr,omitempty" limit:"1..8192"`         // PEM, PKCS #10, of an Ed25519 key made on the node
-	Hostname     string `json:"hostname,omitempty" limit:"..255"`      // at most 255 bytes
-	MachineID    string `json:"machine_id,omitempty" limit:"..64"`     // 64 hex digits; empty where the machine has none
-	PriorNodeID  string `json:"prior_node_id,omitempty" limit:"..255"` // what this state folder was before
+	// Join token (`bkn_join_…`). Required unless sealed is set.
+	Token string `json:"token,omitempty" limit:"1.."`
+	// PEM-encoded PKCS #10 request for an Ed25519 key generated on the node.
+	// The server uses only its public key. Required unless sealed is set.
+	CSR string `json:"csr,omitempty" limit:"1..8192"`
+	// Host name, from which the node name is derived if the token sets none.
+	Hostname string `json:"hostname,omitempty" limit:"..255"`
+	// Stable machine identifier, 64 lowercase hex digits. Omitted if
+	// unavailable.
+	MachineID string `json:"machine_id,omitempty" limit:"..64"`
+	// ID of the node that previously used this state directory.
+	PriorNodeID  string `json:"prior_node_id,omitempty" limit:"..255"`
 	OS           string `json:"os,omitempty" limit:"..255"`
 	Arch         string `json:"arch,omitempty" limit:"..255"`
 	AgentVersion string `json:"agent_version,omitempty" limit:"..255"`
-	Tier         *int   `json:"tier,omitempty" limit:"0..3"` // the ceiling the install sets, 0 to 3; absent is not stated
-	Labels       Labels `json:"labels,omitempty"`
+	// Highest tier that this installation allows. Default: unrestricted.
+	Tier   *int   `json:"tier,omitempty" limit:"0..3"`
+	Labels Labels `json:"labels,omitempty"`
 
-	// Approval is the hash of the code that an operator will type in, 32 bytes
-	// of Argon2id (seal.ApprovalCode). It is needed where the answer without it
-	// was approval_required.
+	// Argon2id hash of the approval code, 32 bytes. Required if the server
+	// responded with approval_required. See PROTOCOL.md, "Approval code".
 	Approval []byte `json:"approval,omitempty"`
 
-	EncryptionKey []byte `json:"encryption_key,omitempty"` // X25519, 32 bytes, made with the key of the CSR; without it nothing can be sealed to the node
+	// X25519 public key, 32 bytes, generated along with the CSR's key. Without
+	// it the node cannot receive secrets.
+	EncryptionKey []byte `json:"encryption_key,omitempty"`
 
-	// Sealed is the whole join as JSON, sealed to the server, for a way on
-	// which somebody opens TLS (PROTOCOL.md section 2.4). Then there is no other
-	// member but the id of the sealing key.
-	Sealed       []byte `json:"sealed,omitempty"`
+	// A complete JSON join request, sealed to the server to protect it from a
+	// TLS-intercepting proxy. If set, the only other field is sealing_key_id.
+	Sealed []byte `json:"sealed,omitempty"`
+	// ID of the server key that the request was sealed to.
 	SealingKeyID string `json:"sealing_key_id,omitempty"`
 }
 
-// Validate names the first field that breaks its rule.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r JoinRequest) Validate() error {
 	switch {
 	case len(r.Sealed) > 0:
-		return Errorf(Invalid, "sealed: a sealed join says its Content-Digest, and holds no other seal")
+		return Errorf(Invalid, "sealed: a sealed join requires a Content-Digest header and must not be nested")
 	case r.Token == "":
 		return Errorf(Invalid, "token is required")
 	case r.CSR == "" || len(r.CSR) > 8<<10:
-		return Errorf(Invalid, "csr is required, PEM of at most 8 KiB")
+		return Errorf(Invalid, "csr is required and must be at most 8 KiB of PEM")
 	case r.MachineID != "" && !isHash(r.MachineID):
 		return Errorf(Invalid, "machine_id must be 64 hex digits or empty")
 	case r.Tier != nil && (*r.Tier < 0 || *r.Tier > int(TierManage)):
-		return Errorf(Invalid, "tier must be 0 to 3 or absent")
+		return Errorf(Invalid, "tier must be 0 to 3, or omitted")
 	case len(r.Approval) != 0 && len(r.Approval) != 32:
-		return Errorf(Invalid, "approval must be 32 bytes in base64, or absent")
+		return Errorf(Invalid, "approval must be 32 bytes in base64, or omitted")
 	}
 	if err := checkEncryptionKey(r.EncryptionKey); err != nil {
 		return err
@@ -76,58 +84,68 @@ func (r JoinRequest) Validate() error {
 	return r.Labels.Validate()
 }
 
-// isHash reports whether s is 64 lower-case hex digits.
+// isHash reports whether s is 64 lowercase hex digits.
 func isHash(s string) bool {
 	return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == ""
 }
 
-// checkEncryptionKey wants the length of an X25519 key, or none.
+// checkEncryptionKey checks that key is empty or has the length of an X25519
+// key.
 func checkEncryptionKey(key []byte) error {
 	if len(key) != 0 && len(key) != 32 {
-		return Errorf(Invalid, "encryption_key must be the 32 bytes of an X25519 public key in base64, or absent")
+		return Errorf(Invalid, "encryption_key must be a 32-byte X25519 public key in base64, or omitted")
 	}
 	return nil
 }
 
-// JoinResponse is a node's identity. The agent takes the certificate only for
-// its own key and from the pinned CA.
+// JoinResponse is the identity of the new node. The agent must verify that the
+// certificate matches its key and was issued by the pinned CA.
 type JoinResponse struct {
-	NodeID         string     `json:"node_id"`
-	Name           string     `json:"name"`
-	Status         NodeStatus `json:"status"`      // active, or awaiting_approval
-	Certificate    string     `json:"certificate"` // PEM
-	Trust          Envelope   `json:"trust"`       // signed for node_id
-	ServerTime     time.Time  `json:"server_time"`
-	NextHeartbeatS int        `json:"next_heartbeat_s"`
+	NodeID string `json:"node_id"`
+	Name   string `json:"name"`
+	// Either active or awaiting_approval.
+	Status NodeStatus `json:"status"`
+	// PEM-encoded client certificate, valid for 24 hours.
+	Certificate string `json:"certificate"`
+	// Trust document, signed for this node.
+	Trust      Envelope  `json:"trust"`
+	ServerTime time.Time `json:"server_time"`
+	// Seconds until the next heartbeat.
+	NextHeartbeatS int `json:"next_heartbeat_s"`
 }
 
-// Renew gives a node a certificate for a new key (PROTOCOL.md section 2). It
-// takes an expired certificate up to RenewGrace after its end, answers every
-// protocol integer, and is the only call that does both.
+// Renew issues a node certificate for a new key. It is the only endpoint that
+// accepts an expired certificate, for up to 7 days after expiry. It is
+// available in every protocol version. See PROTOCOL.md, "Certificate renewal".
 var Renew = Endpoint[RenewRequest, RenewResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/renew", AnyProtocol: true, AllowUnapproved: true, Errors: []Code{CSRInvalid},
 }
 
-// RenewRequest carries the new keys: both are made anew.
+// RenewRequest carries a node's newly generated public keys.
 type RenewRequest struct {
-	CSR           string `json:"csr" limit:"1..8192"`              // PEM, as for a join
-	EncryptionKey []byte `json:"encryption_key,omitempty"`         // X25519, 32 bytes, as for a join
-	CASHA256      string `json:"ca_sha256,omitempty" limit:"..64"` // fingerprint of the newest CA that the node trusts: the certificate is of that one
+	// PEM-encoded PKCS #10 request for an Ed25519 key.
+	CSR string `json:"csr" limit:"1..8192"`
+	// X25519 public key, 32 bytes.
+	EncryptionKey []byte `json:"encryption_key,omitempty"`
+	// Hex fingerprint of the newest CA that the node trusts. That CA issues the
+	// certificate.
+	CASHA256 string `json:"ca_sha256,omitempty" limit:"..64"`
 }
 
-// Validate wants a CSR, and keys that can be some.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r RenewRequest) Validate() error {
 	if r.CSR == "" || len(r.CSR) > 8<<10 {
-		return Errorf(Invalid, "csr is required, PEM of at most 8 KiB")
+		return Errorf(Invalid, "csr is required and must be at most 8 KiB of PEM")
 	}
 	if r.CASHA256 != "" && !isHash(r.CASHA256) {
-		return Errorf(Invalid, "ca_sha256 must be 64 hex digits in lower case, or absent")
+		return Errorf(Invalid, "ca_sha256 must be 64 lowercase hex digits, or omitted")
 	}
 	return checkEncryptionKey(r.EncryptionKey)
 }
 
-// RenewResponse holds the new certificate.
+// RenewResponse is the new certificate.
 type RenewResponse struct {
-	Certificate string    `json:"certificate"` // PEM
+	// PEM-encoded client certificate, valid for 24 hours.
+	Certificate string    `json:"certificate"`
 	ServerTime  time.Time `json:"server_time"`
 }

@@ -5,55 +5,58 @@ import (
 	"time"
 )
 
-// A Kind is a command an agent carries out: the mirror of an Endpoint. Its
-// fields are unexported, so only this package makes one: the set is closed.
+// A Kind describes a type of command with payload P and result R. Its fields
+// are unexported so that only this package can define kinds.
 type Kind[P Payload, R any] struct {
 	name       string
-	tier       Tier // the least a node must allow
-	deadline   time.Duration
-	afterCrash RecoveryPolicy
-	lane       func(P) string // commands of one lane run in order, lanes side by side
-	supersedes bool           // one that waits in its lane gives way to a newer one
+	tier       Tier
+	timeout    time.Duration
+	recovery   RecoveryPolicy
+	lane       func(P) string
+	supersedes bool
 }
 
-// A Payload checks itself, on both sides: neither trusts the other.
+// A Payload is the input of a command. The server and the agent each validate
+// it, because neither trusts the other.
 type Payload interface{ Validate() error }
 
-// A Tier is how much a node lets the server do.
+// A Tier limits what the server may do on a node. Each tier includes the lower
+// ones.
 type Tier int
 
-// The tiers (PROTOCOL.md section 5).
+// Tiers, in increasing order of privilege. See PROTOCOL.md, "Tiers".
 const (
-	TierObserve Tier = iota
-	TierOperate
-	TierDeploy
-	TierManage
+	TierObserve Tier = iota // read-only access
+	TierOperate             // restart and stop apps
+	TierDeploy              // deploy and remove apps
+	TierManage              // manage the node itself
 )
 
-// RecoveryPolicy says what becomes of a command whose agent died while it ran.
+// RecoveryPolicy determines how an agent handles a command that was interrupted
+// by a crash.
 type RecoveryPolicy string
 
-// What may become of it.
+// Recovery policies. See PROTOCOL.md, "Crash recovery".
 const (
-	RecoveryRerun RecoveryPolicy = "rerun" // running it again does no harm
-	RecoveryProbe RecoveryPolicy = "probe" // look whether its effect is there
-	RecoveryNone  RecoveryPolicy = "none"  // nobody can tell: the result is unknown
+	RecoveryRerun RecoveryPolicy = "rerun" // the command is idempotent; run it again
+	RecoveryProbe RecoveryPolicy = "probe" // check whether it took effect before rerunning
+	RecoveryNone  RecoveryPolicy = "none"  // report the outcome as unknown
 )
 
-// AnyKind is a Kind whose payload is known by name only: what a route that
-// takes {kind, payload}, a table or a batch works with.
+// AnyKind is a [Kind] without its type parameters, for code that selects a kind
+// at run time.
 type AnyKind interface {
 	Name() string
 	Tier() Tier
 	Timeout() time.Duration
 	RecoveryPolicy() RecoveryPolicy
 	Supersedes() bool
-	// Check says whether payload is one of this kind, and a valid one.
+	// Check validates an operator-supplied payload. See [Kind.Check].
 	Check(payload json.RawMessage) error
 	sealed()
 }
 
-// Kinds is every command there is.
+// Kinds lists all command kinds.
 var Kinds = []AnyKind{
 	Deploy,
 	Restart,
@@ -62,52 +65,56 @@ var Kinds = []AnyKind{
 	Diagnostics,
 }
 
-// LookupKind finds a kind.
+// LookupKind returns the kind with the given name, or an [Invalid] error.
 func LookupKind(name string) (AnyKind, error) {
 	for _, k := range Kinds {
 		if k.Name() == name {
 			return k, nil
 		}
 	}
-	return nil, Errorf(Invalid, "there is no kind %q; see PROTOCOL.md section 6", name)
+	return nil, Errorf(Invalid, `unknown command kind %q; see PROTOCOL.md, "Command kinds"`, name)
 }
 
-// Name is how the kind is called on the wire.
+// Name returns the kind's wire name.
 func (k Kind[P, R]) Name() string { return k.name }
 
-// Tier is the least a node must allow.
+// Tier returns the minimum tier that a node must allow to run the command.
 func (k Kind[P, R]) Tier() Tier { return k.tier }
 
-// Timeout is how long a handler may take.
-func (k Kind[P, R]) Timeout() time.Duration { return k.deadline }
+// Timeout returns the maximum execution time.
+func (k Kind[P, R]) Timeout() time.Duration { return k.timeout }
 
-// RecoveryPolicy says what becomes of it when the agent died while it ran.
-func (k Kind[P, R]) RecoveryPolicy() RecoveryPolicy { return k.afterCrash }
+// RecoveryPolicy returns how the command is handled after an agent crash.
+func (k Kind[P, R]) RecoveryPolicy() RecoveryPolicy { return k.recovery }
 
-// Supersedes reports whether a waiting one gives way to a newer one.
+// Supersedes reports whether a new command replaces older ones of the same kind
+// that are waiting in its lane.
 func (k Kind[P, R]) Supersedes() bool { return k.supersedes }
 
-// Lane is the lane in which p runs.
+// Lane returns the lane for a command with payload p. Commands in a lane run
+// sequentially; different lanes run concurrently.
 func (k Kind[P, R]) Lane(p P) string { return k.lane(p) }
 
 func (k Kind[P, R]) sealed() {}
 
-// Check says whether payload is one of this kind, and a valid one.
+// Check validates an operator-supplied payload. Unlike [Kind.Parse], it rejects
+// unknown fields in order to catch typos.
 func (k Kind[P, R]) Check(payload json.RawMessage) error {
 	p, err := k.Parse(payload)
 	if err != nil {
 		return err
 	}
 	if err := unmarshalStrict(payload, &p); err != nil {
-		return Errorf(Invalid, "the payload is not one of %s: %v", k.name, err)
+		return Errorf(Invalid, "invalid %s payload: %v", k.name, err)
 	}
 	return nil
 }
 
-// Parse reads a payload of this kind and validates it.
+// Parse decodes a payload with [Unmarshal] and validates it. It ignores unknown
+// fields, which a newer server may send. Errors have the code [Invalid].
 func (k Kind[P, R]) Parse(payload json.RawMessage) (p P, err error) {
 	if err := Unmarshal(payload, &p); err != nil {
-		return p, Errorf(Invalid, "the payload is not one of %s: %v", k.name, err)
+		return p, Errorf(Invalid, "invalid %s payload: %v", k.name, err)
 	}
 	err = p.Validate()
 	return p, err

@@ -2,17 +2,18 @@ package api
 
 import "net/http"
 
-// Leave takes the calling node out of the cluster for good (PROTOCOL.md
-// section 2). While deployments may have instances on it, it is refused with
-// workloads_running and their list, unless forced: then they become failed.
+// Leave permanently removes the calling node from the cluster. Unless forced,
+// it fails with workloads_running while deployments may have instances on the
+// node. See PROTOCOL.md, "Leave".
 var Leave = Endpoint[LeaveRequest, LeaveResponse]{Method: http.MethodPost, Path: "/agent/v1/leave", AllowUnapproved: true, Errors: []Code{WorkloadsRunning}}
 
-// LeaveRequest may force it.
+// LeaveRequest holds the options for leaving the cluster.
 type LeaveRequest struct {
-	Force bool `query:"force" json:"-"` // though deployments may have instances here
+	// Leave even if deployments remain. They are marked as failed.
+	Force bool `query:"force" json:"-"`
 }
 
-// LeaveResponse says what the node is now.
+// LeaveResponse is the node's new status.
 type LeaveResponse struct {
 	Status NodeStatus `json:"status"`
 }

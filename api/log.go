@@ -9,121 +9,156 @@ import (
 	"unicode/utf8"
 )
 
-// ListLogLeases lists what the server wants to read of the node's apps now
-// (PROTOCOL.md section 8). It is state and no command: who finds a lease reads,
-// and who no longer finds it stops.
+// ListLogLeases lists the app logs that the server currently wants from the
+// calling node. Leases are desired state rather than commands: the agent sends
+// logs for as long as a lease is listed. See PROTOCOL.md, "Logs".
 var ListLogLeases = Endpoint[LogLeasesRequest, LogLeasesResponse]{Method: http.MethodGet, Path: "/agent/v1/logs"}
 
-// LogLeasesRequest is empty: the certificate says which node asks.
+// LogLeasesRequest is empty. The node is identified by its credentials.
 type LogLeasesRequest struct{}
 
-// LogLeasesResponse is all leases of the node.
+// LogLeasesResponse is the complete list of a node's log leases.
 type LogLeasesResponse struct {
 	Leases []LogLease `json:"leases"`
-	Cursor int64      `json:"cursor"` // the logs cursor that this answer is of
+	// Value of the logs cursor that this response reflects.
+	Cursor int64 `json:"cursor"`
 }
 
-// LogLease asks for what the instances of an app write: of each what it wrote
-// after a moment, and with follow what it will write. The agent ends it by
-// itself at until, which is later each time that the lease is listed.
+// LogLease requests the output of all instances of an app on a node.
 type LogLease struct {
-	ID        string               `json:"id"`
-	AppID     string               `json:"app_id"`
-	Follow    bool                 `json:"follow"`          // go on with what comes
-	Since     *time.Time           `json:"since,omitempty"` // not before, by the server's clock
-	After     map[string]time.Time `json:"after,omitempty"` // by deployment, the newest line that the server has, by the node's clock; it counts instead of since
-	Tail      *int                 `json:"tail,omitempty"`  // at most so many lines of each instance, the last ones; absent is all
-	Seq       int64                `json:"seq"`             // of the last post that the server took
-	ExpiresAt time.Time            `json:"expires_at"`      // by the server's clock
+	ID    string `json:"id"`
+	AppID string `json:"app_id"`
+	// Continue sending new lines as they are written.
+	Follow bool `json:"follow"`
+	// Send only lines at or after this time (server clock).
+	Since *time.Time `json:"since,omitempty"`
+	// Timestamp (node clock) of the last line received, by deployment ID.
+	// Overrides since for those deployments.
+	After map[string]time.Time `json:"after,omitempty"`
+	// Send only this many of each instance's most recent lines. Default: all.
+	Tail *int `json:"tail,omitempty"`
+	// Seq of the last batch that the server accepted.
+	Seq int64 `json:"seq"`
+	// Time (server clock) at which the agent must stop. Each listing extends it
+	// to one minute from then.
+	ExpiresAt time.Time `json:"expires_at"`
 }
 
-// PostLog brings lines of a lease. A repeat, known by its n, is answered like
-// the first. not_found says that the lease has ended: nobody listens any more.
+// PostLog uploads a batch of lines for a log lease. A batch whose seq was
+// already accepted succeeds with no effect. It fails with not_found once the
+// lease has been released, and the agent must then stop sending.
 var PostLog = Endpoint[PostLogRequest, PostLogResponse]{Method: http.MethodPost, Path: "/agent/v1/logs/{id}", Errors: []Code{NotFound}}
 
-// PostLogRequest is lines of one deployment, or a word about why there are none.
+// PostLogRequest carries log lines from one deployment, or a note about missing
+// lines.
 type PostLogRequest struct {
-	ID           string    `path:"id" json:"-"`
-	Seq          int64     `json:"seq" limit:"1.."`                      // one more than that of the post before it
-	DeploymentID string    `json:"deployment_id,omitempty" limit:"..64"` // whose lines they are
-	Lines        []LogLine `json:"lines,omitempty" limit:"..500"`        // in the order in which they were written
-	Note         string    `json:"note,omitempty" limit:"..4096"`        // for a person: why lines are missing
-	End          bool      `json:"end,omitempty"`                        // of a lease without follow: this was all
+	// Lease ID.
+	ID string `path:"id" json:"-"`
+	// Batch number: one more than that of the previous batch.
+	Seq int64 `json:"seq" limit:"1.."`
+	// Deployment that wrote the lines. Required if there are any.
+	DeploymentID string `json:"deployment_id,omitempty" limit:"..64"`
+	// Lines in the order they were written.
+	Lines []LogLine `json:"lines,omitempty" limit:"..500"`
+	// Human-readable explanation of missing lines.
+	Note string `json:"note,omitempty" limit:"..4096"`
+	// Marks the final batch of a lease without follow.
+	End bool `json:"end,omitempty"`
 }
 
 // PostLogResponse is empty.
 type PostLogResponse struct{}
 
-// LogLine is one line that a program wrote. No two lines of a deployment have
-// the same time, unless the node's clock cannot tell them apart.
+// LogLine is one line of an instance's output.
 type LogLine struct {
-	At     time.Time `json:"at"`                  // by the node's clock
-	Stream string    `json:"stream"`              // stdout or stderr
-	Line   string    `json:"line" limit:"..2000"` // without its end
+	// Timestamp (node clock). It identifies the line within its deployment, up
+	// to the clock's resolution.
+	At time.Time `json:"at"`
+	// Either stdout or stderr.
+	Stream string `json:"stream"`
+	// Text without the line terminator. The agent truncates lines to 2000
+	// bytes, ending in "…", and replaces invalid UTF-8.
+	Line string `json:"line" limit:"..2000"`
 }
 
-// Validate bounds the post and names what is malformed.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r PostLogRequest) Validate() error {
 	switch {
 	case r.Seq < 1:
-		return Errorf(Invalid, "n counts the posts of a lease, from 1")
+		return Errorf(Invalid, "seq must be at least 1")
 	case len(r.Lines) > MaxLines:
-		return Errorf(Invalid, "lines: there are %d, and %d is the most", len(r.Lines), MaxLines)
-	case r.DeploymentID != "" && !nameOf(r.DeploymentID, 64), r.DeploymentID == "" && len(r.Lines) > 0:
-		return Errorf(Invalid, "deployment_id must be 1 to 64 letters, digits, - and _ where there are lines")
+		return Errorf(Invalid, "lines has %d items (maximum: %d)", len(r.Lines), MaxLines)
+	case r.DeploymentID != "" && !isIdentifier(r.DeploymentID, 64), r.DeploymentID == "" && len(r.Lines) > 0:
+		return Errorf(Invalid, "deployment_id is required with lines and must be 1 to 64 letters, digits, - or _")
 	case len(r.Note) > MaxMessage:
 		return Errorf(Invalid, "note is longer than %d bytes", MaxMessage)
 	}
 	for _, l := range r.Lines {
 		if len(l.Line) > MaxLine {
-			return Errorf(Invalid, "lines: one is longer than %d bytes; an agent cuts it", MaxLine)
+			return Errorf(Invalid, "lines: a line is longer than %d bytes and must be truncated", MaxLine)
 		}
 	}
 	return nil
 }
 
-// SanitizeLogLine makes a line of what a program wrote: without its end, valid UTF-8,
-// and cut and marked where it is longer than MaxLine.
+// SanitizeLogLine strips the line terminator from raw, replaces invalid UTF-8
+// and truncates the result to [MaxLine] bytes, marking truncation with an
+// ellipsis.
 func SanitizeLogLine(raw []byte) string {
-	const mark = "…"
+	const ellipsis = "…"
 	raw = bytes.TrimSuffix(bytes.TrimSuffix(raw, []byte("\n")), []byte("\r"))
-	long := len(raw) > MaxLine
+	truncated := len(raw) > MaxLine
 	line := strings.ToValidUTF8(string(raw[:min(len(raw), MaxLine+utf8.UTFMax)]), "\uFFFD")
-	if !long && len(line) <= MaxLine {
+	if !truncated && len(line) <= MaxLine {
 		return line
 	}
-	end := MaxLine - len(mark)
+	end := MaxLine - len(ellipsis)
 	if len(line) <= end {
-		return line + mark
+		return line + ellipsis
 	}
 	for !utf8.RuneStart(line[end]) {
 		end--
 	}
-	return line[:end] + mark
+	return line[:end] + ellipsis
 }
 
-// GetAppLogs is what the instances of an app wrote, on all nodes where they may
-// be, and with follow what they will write (PROTOCOL.md section 13). It is text
-// for people; who accepts application/x-ndjson or text/event-stream gets an
-// AppLogLine for each line. A node that does not answer is named in words.
+// GetAppLogs streams an app's logs from the nodes that run it. The server does
+// not store logs, so those of removed instances are unavailable.
+//
+// The default format is plain text without terminal escapes. With
+// application/x-ndjson or text/event-stream, each record is an [AppLogLine] and
+// a keepalive is sent at least every 15 seconds. SSE events are named line or
+// note, and a line's id is its position.
+//
+// A note reports nodes that are offline or do not respond within 20 seconds,
+// and lines dropped for a slow client. A client that stops reading for 10
+// seconds is disconnected and can resume with after.
 var GetAppLogs = RawEndpoint{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", Scope: ScopeRead, ContentType: "text/plain", AltContentTypes: []string{"application/x-ndjson", "text/event-stream"},
 	Params: AppLogsRequest{}, Errors: []Code{NotFound, NodeInactive},
 }
 
-// AppLogsRequest says of which lines. Without since and after it begins with
-// the last 100 of each instance.
+// AppLogsRequest selects the log lines to return.
 type AppLogsRequest struct {
-	App         string    `path:"app" json:"-"`             // id or name
-	Node        string    `query:"node" json:"-"`           // id or name; every node of the app unless said
-	Tail        string    `query:"tail" json:"-"`           // at most so many lines of each instance, the last ones: a number, or all
-	Since       time.Time `query:"since" json:"-"`          // not before; RFC 3339, by the server's clock
-	After       string    `query:"after" json:"-"`          // go on behind these lines: the place of the last one of each deployment, with commas in between
-	Follow      bool      `query:"follow" json:"-"`         // go on with those to come
-	LastEventID string    `header:"Last-Event-ID" json:"-"` // of an event stream that ended: as after, unless that is said
+	// App ID or name.
+	App string `path:"app" json:"-"`
+	// ID or name of an active node. Default: all of the app's nodes.
+	Node string `query:"node" json:"-"`
+	// Number of recent lines per instance, or "all". Default: 100, or all if
+	// since or after is set.
+	Tail string `query:"tail" json:"-"`
+	// Return only lines at or after this RFC 3339 time (server clock).
+	Since time.Time `query:"since" json:"-"`
+	// Resume after these comma-separated DEPLOYMENT@TIME positions. The since
+	// and tail parameters apply only to deployments not listed.
+	After string `query:"after" json:"-"`
+	// Continue streaming new lines, including from later deployments.
+	Follow bool `query:"follow" json:"-"`
+	// Resume position of an event stream. Ignored if after is set.
+	LastEventID string `header:"Last-Event-ID" json:"-"`
 }
 
-// Validate refuses a tail and places that are none.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r AppLogsRequest) Validate() error {
 	if _, err := r.TailLines(); err != nil {
 		return err
@@ -132,24 +167,24 @@ func (r AppLogsRequest) Validate() error {
 	return err
 }
 
-// TailLines is how many of the last lines are asked for; nil is all.
+// TailLines returns the number of recent lines requested, or nil for all.
 func (r AppLogsRequest) TailLines() (*int, error) {
-	usual := 100
+	defaultTail := 100
 	switch {
 	case r.Tail == "all", r.Tail == "" && (!r.Since.IsZero() || r.After != "" || r.LastEventID != ""):
 		return nil, nil
 	case r.Tail == "":
-		return &usual, nil
+		return &defaultTail, nil
 	}
 	n, err := strconv.ParseUint(r.Tail, 10, 31)
 	if err != nil {
 		return nil, Errorf(Invalid, "tail must be a number of lines, or all, not %q", r.Tail)
 	}
-	most := int(n)
-	return &most, nil
+	lines := int(n)
+	return &lines, nil
 }
 
-// Positions are the lines behind which to go on: their times, by deployment.
+// Positions returns the timestamps to resume after, by deployment ID.
 func (r AppLogsRequest) Positions() (map[string]time.Time, error) {
 	text := r.After
 	if text == "" {
@@ -158,29 +193,32 @@ func (r AppLogsRequest) Positions() (map[string]time.Time, error) {
 	if text == "" {
 		return nil, nil
 	}
-	places := map[string]time.Time{}
-	for place := range strings.SplitSeq(text, ",") {
-		deployment, moment, _ := strings.Cut(place, "@")
-		at, err := time.Parse(time.RFC3339Nano, moment)
-		if err != nil || !nameOf(deployment, 64) {
-			return nil, Errorf(Invalid, "after must be places of lines, as dep_…@2026-12-17T09:00:00.123456789Z, not %q", place)
+	positions := map[string]time.Time{}
+	for position := range strings.SplitSeq(text, ",") {
+		deployment, timestamp, _ := strings.Cut(position, "@")
+		at, err := time.Parse(time.RFC3339Nano, timestamp)
+		if err != nil || !isIdentifier(deployment, 64) {
+			return nil, Errorf(Invalid, "after: invalid log position %q (example: dep_…@2026-12-17T09:00:00.123456789Z)", position)
 		}
-		places[deployment] = at
+		positions[deployment] = at
 	}
-	return places, nil
+	return positions, nil
 }
 
-// AppLogLine is a line of an app as operators get it; or, without one, a note:
-// what a person should know of lines that are missing.
+// AppLogLine is a record in an app's log stream: either a line or a note about
+// missing lines.
 type AppLogLine struct {
-	Node         string `json:"node,omitempty"`          // its name
-	DeploymentID string `json:"deployment_id,omitempty"` // that wrote the line
+	// Node name.
+	Node string `json:"node,omitempty"`
+	// Deployment that wrote the line.
+	DeploymentID string `json:"deployment_id,omitempty"`
 	*LogLine
+	// Human-readable explanation of missing lines.
 	Note string `json:"note,omitempty"`
 }
 
-// Position is where the line stands, for the after of a later request; "" for a
-// note.
+// Position returns the value for [AppLogsRequest.After] that resumes after this
+// line, or "" for a note.
 func (l AppLogLine) Position() string {
 	if l.LogLine == nil {
 		return ""

@@ -5,50 +5,70 @@ import (
 	"time"
 )
 
-// Metrics is one sample of what a node and its instances use (PROTOCOL.md
-// section 5.5). What could not be measured is absent. A value that cannot be is
-// dropped alone, and named in the answer's warnings.
+// Metrics is a sample of the resource usage of a node and its instances. Values
+// that could not be measured are omitted. Out-of-range values are dropped
+// individually and listed in the heartbeat's warnings. See PROTOCOL.md,
+// "Metrics".
 type Metrics struct {
-	IntervalS int               `json:"interval_s,omitempty"` // seconds until the next sample, 1 to 3600; 30 unless said
-	Node      *NodeMetrics      `json:"node,omitempty"`
-	Instances []InstanceMetrics `json:"instances,omitzero"` // that run: at most MaxInstances, those with the most memory
-	Omitted   int               `json:"omitted,omitempty"`  // that run as well and are not listed
+	// Seconds until the next sample, 1 to 3600. Default: 30.
+	IntervalS int          `json:"interval_s,omitempty"`
+	Node      *NodeMetrics `json:"node,omitempty"`
+	// Up to 100 running instances, highest memory usage first. Omitted if
+	// instances were not measured.
+	Instances []InstanceMetrics `json:"instances,omitzero"`
+	// Number of running instances that are not listed.
+	Omitted int `json:"omitted,omitempty"`
 
 	dropped []string
 }
 
-// NodeMetrics is what all that runs on a node uses of it.
+// NodeMetrics is the resource usage of a whole node.
 type NodeMetrics struct {
-	CPUPct   *float64 `json:"cpu_pct,omitempty"`   // of all cores, 0 to 100, since the sample before
-	MemUsed  *int64   `json:"mem_used,omitempty"`  // bytes that nobody else could have
-	DiskUsed *int64   `json:"disk_used,omitempty"` // bytes of the disk with the state folder
+	// Utilization of all cores since the previous sample, 0 to 100. Omitted in
+	// the first sample.
+	CPUPct *float64 `json:"cpu_pct,omitempty"`
+	// Memory in use, in bytes. On Linux, MemTotal minus MemAvailable.
+	MemUsed *int64 `json:"mem_used,omitempty"`
+	// Bytes used on the file system that holds the state directory.
+	DiskUsed *int64 `json:"disk_used,omitempty"`
 
 	dropped []string
 }
 
-// InstanceMetrics is what one instance uses.
+// InstanceMetrics is the resource usage of one instance.
 type InstanceMetrics struct {
-	DeploymentID string     `json:"deployment_id"`
-	Name         string     `json:"name,omitempty"`       // the runtime's
-	CPUCores     *float64   `json:"cpu_cores,omitempty"`  // cores kept busy since the sample before; may pass 1
-	MemBytes     *int64     `json:"mem_bytes,omitempty"`  // without what the system could drop at once
-	MemLimit     *int64     `json:"mem_limit,omitempty"`  // bytes; absent where there is none
-	Restarts     *int       `json:"restarts,omitempty"`   // by the runtime, since the instance was made
-	StartedAt    *time.Time `json:"started_at,omitempty"` // its present life
+	DeploymentID string `json:"deployment_id"`
+	// Name of the instance in the runtime. Truncated to 255 bytes.
+	Name string `json:"name,omitempty"`
+	// Average number of cores used since the previous sample, such as 0.25 or
+	// 3.
+	CPUCores *float64 `json:"cpu_cores,omitempty"`
+	// Memory in use, in bytes, excluding reclaimable page cache.
+	MemBytes *int64 `json:"mem_bytes,omitempty"`
+	// Memory limit in bytes. Omitted if none is enforced.
+	MemLimit *int64 `json:"mem_limit,omitempty"`
+	// Number of automatic restarts since the instance was created.
+	Restarts *int `json:"restarts,omitempty"`
+	// Time of the most recent start.
+	StartedAt *time.Time `json:"started_at,omitempty"`
 
 	dropped []string
 }
 
-// Sample is the newest Metrics of a node, as operators are shown it.
+// Sample is the latest [Metrics] received from a node.
 type Sample struct {
-	TakenAt   time.Time         `json:"taken_at"` // when it came, by the server's clock
-	Current   bool              `json:"current"`  // no: it is older than twice its interval
-	Node      *NodeMetrics      `json:"node,omitempty"`
-	Instances []InstanceMetrics `json:"instances,omitzero"` // not in lists of nodes
-	Omitted   int               `json:"omitted,omitempty"`
+	// Time at which the server received the sample.
+	TakenAt time.Time `json:"taken_at"`
+	// False if the sample is older than twice its interval.
+	Current bool         `json:"current"`
+	Node    *NodeMetrics `json:"node,omitempty"`
+	// Per-instance usage. Omitted in node lists.
+	Instances []InstanceMetrics `json:"instances,omitzero"`
+	// Number of running instances that are not listed.
+	Omitted int `json:"omitted,omitempty"`
 }
 
-// UnmarshalJSON takes what fits and can be.
+// UnmarshalJSON drops fields that are malformed or out of range.
 func (m *Metrics) UnmarshalJSON(data []byte) error {
 	type plain Metrics
 	dropped, err := unmarshalLenient(data, (*plain)(m))
@@ -62,77 +82,77 @@ func (m *Metrics) UnmarshalJSON(data []byte) error {
 		m.Omitted, dropped = 0, append(dropped, "omitted")
 	}
 	if m.Node != nil {
-		dropped = append(dropped, within("node", m.Node.dropped)...)
+		dropped = append(dropped, prefixFields("node", m.Node.dropped)...)
 	}
-	kept := m.Instances[:0]
-	for i, one := range m.Instances {
-		dropped = append(dropped, within(fmt.Sprintf("instances[%d]", i), one.dropped)...)
-		if nameOf(one.DeploymentID, 64) {
-			kept = append(kept, one)
+	valid := m.Instances[:0]
+	for i, instance := range m.Instances {
+		dropped = append(dropped, prefixFields(fmt.Sprintf("instances[%d]", i), instance.dropped)...)
+		if isIdentifier(instance.DeploymentID, 64) {
+			valid = append(valid, instance)
 		}
 	}
-	if more := len(kept) - MaxInstances; more > 0 {
-		kept, m.Omitted = kept[:MaxInstances], m.Omitted+more
+	if excess := len(valid) - MaxInstances; excess > 0 {
+		valid, m.Omitted = valid[:MaxInstances], m.Omitted+excess
 	}
-	m.Instances, m.dropped = kept, dropped
+	m.Instances, m.dropped = valid, dropped
 	return nil
 }
 
-// UnmarshalJSON takes what fits and can be.
+// UnmarshalJSON drops fields that are malformed or out of range.
 func (m *NodeMetrics) UnmarshalJSON(data []byte) error {
 	type plain NodeMetrics
 	dropped, err := unmarshalLenient(data, (*plain)(m))
-	possible(&dropped, "cpu_pct", &m.CPUPct, 0, 100)
-	possible(&dropped, "mem_used", &m.MemUsed, 0, 1<<53)
-	possible(&dropped, "disk_used", &m.DiskUsed, 0, 1<<53)
+	dropOutOfRange(&dropped, "cpu_pct", &m.CPUPct, 0, 100)
+	dropOutOfRange(&dropped, "mem_used", &m.MemUsed, 0, 1<<53)
+	dropOutOfRange(&dropped, "disk_used", &m.DiskUsed, 0, 1<<53)
 	m.dropped = dropped
 	return err
 }
 
-// UnmarshalJSON takes what fits and can be, and fails never: one instance that
-// cannot be read hides no other. One that does not say whose it is has no
-// deployment_id.
+// UnmarshalJSON drops fields that are malformed or out of range. It never
+// fails, so that one bad instance does not discard the others. [Metrics]
+// removes entries that are left without a valid deployment ID.
 func (m *InstanceMetrics) UnmarshalJSON(data []byte) error {
 	type plain InstanceMetrics
 	dropped, err := unmarshalLenient(data, (*plain)(m))
-	possible(&dropped, "cpu_cores", &m.CPUCores, 0, 1<<20)
-	possible(&dropped, "mem_bytes", &m.MemBytes, 0, 1<<53)
-	possible(&dropped, "mem_limit", &m.MemLimit, 1, 1<<53)
-	possible(&dropped, "restarts", &m.Restarts, 0, 1<<30)
-	if err != nil || !nameOf(m.DeploymentID, 64) {
+	dropOutOfRange(&dropped, "cpu_cores", &m.CPUCores, 0, 1<<20)
+	dropOutOfRange(&dropped, "mem_bytes", &m.MemBytes, 0, 1<<53)
+	dropOutOfRange(&dropped, "mem_limit", &m.MemLimit, 1, 1<<53)
+	dropOutOfRange(&dropped, "restarts", &m.Restarts, 0, 1<<30)
+	if err != nil || !isIdentifier(m.DeploymentID, 64) {
 		dropped = []string{""}
 	}
 	m.Name, m.dropped = Truncate(m.Name, 255), dropped
 	return nil
 }
 
-// fits drops what is more than the node has.
-func (m *Metrics) fits(memory, disk int64) {
+// dropOverCapacity drops usage figures that exceed the node's capacity.
+func (m *Metrics) dropOverCapacity(memory, disk int64) {
 	if m.Node == nil {
 		return
 	}
 	var dropped []string
-	possible(&dropped, "mem_used", &m.Node.MemUsed, 0, memory)
-	possible(&dropped, "disk_used", &m.Node.DiskUsed, 0, disk)
-	m.dropped = append(m.dropped, within("node", dropped)...)
+	dropOutOfRange(&dropped, "mem_used", &m.Node.MemUsed, 0, memory)
+	dropOutOfRange(&dropped, "disk_used", &m.Node.DiskUsed, 0, disk)
+	m.dropped = append(m.dropped, prefixFields("node", dropped)...)
 }
 
-// possible drops a number that is outside of its range, and adds its name to
-// dropped.
-func possible[Seq int | int64 | float64](dropped *[]string, name string, n **Seq, least, most Seq) {
-	if *n != nil && (**n < least || **n > most) {
+// dropOutOfRange sets *n to nil and appends name to dropped if the value is not
+// between lo and hi.
+func dropOutOfRange[Seq int | int64 | float64](dropped *[]string, name string, n **Seq, lo, hi Seq) {
+	if *n != nil && (**n < lo || **n > hi) {
 		*n, *dropped = nil, append(*dropped, name)
 	}
 }
 
-// within are names as seen from outside of the member that they are in; "" is
-// the member itself.
-func within(member string, names []string) (all []string) {
+// prefixFields qualifies each name with its parent field. An empty name refers
+// to the parent itself.
+func prefixFields(parent string, names []string) (paths []string) {
 	for _, name := range names {
 		if name != "" {
 			name = "." + name
 		}
-		all = append(all, member+name)
+		paths = append(paths, parent+name)
 	}
-	return all
+	return paths
 }

@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// Field case: one sample that is not a number, or cannot be, costs itself alone.
-// 33554432000 bytes of memory and 512000000000 of disk are what the node has.
-func TestMetricsTakeWhatCanBe(t *testing.T) {
-	for members, want := range map[string]struct{ dropped, kept string }{
+// Malformed and out-of-range values are dropped individually. The test node has
+// 33554432000 bytes of memory and 512000000000 bytes of disk.
+func TestMetricsDropInvalidValues(t *testing.T) {
+	for fields, want := range map[string]struct{ dropped, decoded string }{
 		`{"node": {"cpu_pct": 12.5, "mem_used": 8589934592, "disk_used": 0}}`:      {"", `{"node":{"cpu_pct":12.5,"mem_used":8589934592,"disk_used":0}}`},
 		`{"node": {"cpu_pct": 1e999, "mem_used": 5}}`:                              {"metrics.node.cpu_pct", `{"node":{"mem_used":5}}`},
 		`{"node": {"cpu_pct": 250, "mem_used": -5, "disk_used": "7"}}`:             {"metrics.node.disk_used metrics.node.cpu_pct metrics.node.mem_used", `{"node":{}}`},
@@ -26,10 +26,10 @@ func TestMetricsTakeWhatCanBe(t *testing.T) {
 		},
 		`[]`: {"metrics", "null"},
 	} {
-		req := beat(t, `"metrics": `+members)
-		kept, err := json.Marshal(req.Metrics)
-		if got := strings.Join(req.Dropped, " "); got != want.dropped || string(kept) != want.kept || err != nil {
-			t.Errorf("%s:\n dropped %q, want %q\n kept %s, want %s (%v)", members, got, want.dropped, kept, want.kept, err)
+		req := decodeHeartbeat(t, `"metrics": `+fields)
+		decoded, err := json.Marshal(req.Metrics)
+		if got := strings.Join(req.Dropped, " "); got != want.dropped || string(decoded) != want.decoded || err != nil {
+			t.Errorf("%s:\n dropped %q, want %q\n decoded %s, want %s (%v)", fields, got, want.dropped, decoded, want.decoded, err)
 		}
 	}
 }
@@ -39,30 +39,32 @@ func TestMetricsAreBounded(t *testing.T) {
 	for i := range 130 {
 		all = append(all, fmt.Sprintf(`{"deployment_id": "d%d"}`, i))
 	}
-	m := beat(t, `"metrics": {"omitted": 4, "instances": [`+strings.Join(all, ",")+`]}`).Metrics
+	m := decodeHeartbeat(t, `"metrics": {"omitted": 4, "instances": [`+strings.Join(all, ",")+`]}`).Metrics
 	if len(m.Instances) != 100 || m.Instances[99].DeploymentID != "d99" || m.Omitted != 34 {
-		t.Errorf("%d are kept and %d omitted", len(m.Instances), m.Omitted)
+		t.Errorf("got %d instances and %d omitted, want the first 100 and 34", len(m.Instances), m.Omitted)
 	}
 }
 
-func TestHealthTakesWhatFits(t *testing.T) {
-	req := beat(t, `"health": {"features": ["a", "a", "no good"], "runtimes": {"docker": {"available": false, "reason": "absent", "message": "`+
+func TestHealthDropsInvalidFields(t *testing.T) {
+	req := decodeHeartbeat(t, `"health": {"features": ["a", "a", "has space"], "runtimes": {"docker": {"available": false, "reason": "absent", "message": "`+
 		strings.Repeat("x", 5000)+`"}, "process": {"available": true}}}`)
 	h := req.Health
 	if d := h.Runtimes["docker"]; req.Dropped != nil || d.Available || d.Reason != "absent" || len(d.Message) > 4096 || len(d.Message) < 4000 ||
 		!h.Runtimes["process"].Available || !slices.Equal(h.Features, []string{"a"}) {
-		t.Errorf("got %+v, dropped %v", h, req.Dropped)
+		t.Errorf("Health = %+v, Dropped = %v; want sanitized values and nothing dropped", h, req.Dropped)
 	}
-	for members, dropped := range map[string]string{
+	for fields, dropped := range map[string]string{
 		`{"runtimes": {"docker": true}, "features": ["a"]}`: "health.runtimes",
-		`{"features": [7]}`:                "health.features",
-		`{"runtimes": ` + healths(9) + `}`: "health.runtimes",
-		`"well"`:                           "health",
+		`{"features": [7]}`:                          "health.features",
+		`{"runtimes": ` + runtimeHealthJSON(9) + `}`: "health.runtimes",
+		`"well"`: "health",
 	} {
-		if req := beat(t, `"health": `+members); strings.Join(req.Dropped, " ") != dropped {
-			t.Errorf("%s: dropped are %v, want %s", members, req.Dropped, dropped)
+		if req := decodeHeartbeat(t, `"health": `+fields); strings.Join(req.Dropped, " ") != dropped {
+			t.Errorf("%s: Dropped = %v, want %s", fields, req.Dropped, dropped)
 		}
 	}
 }
 
-func healths(n int) string { return strings.ReplaceAll(object(n), `"1"`, `{"available": true}`) }
+func runtimeHealthJSON(n int) string {
+	return strings.ReplaceAll(runtimesJSON(n), `"1"`, `{"available": true}`)
+}

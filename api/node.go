@@ -5,140 +5,176 @@ import (
 	"time"
 )
 
-// NodeStatus is where a node stands with the cluster.
+// NodeStatus is the state of a node's cluster membership.
 type NodeStatus string
 
-// The statuses of a node (PROTOCOL.md section 13).
+// Node statuses.
 const (
-	StatusPending  NodeStatus = "pending"           // its token is not used yet
-	StatusAwaiting NodeStatus = "awaiting_approval" // it has joined, and gets no work yet
-	StatusActive   NodeStatus = "active"
-	StatusLeft     NodeStatus = "left" // by itself
-	StatusRevoked  NodeStatus = "revoked"
+	// The node's join token has not been used yet.
+	StatusPending NodeStatus = "pending"
+	// The node has joined but receives no work until it is approved.
+	StatusAwaiting NodeStatus = "awaiting_approval"
+	// The node can receive work.
+	StatusActive NodeStatus = "active"
+	// The node removed itself from the cluster.
+	StatusLeft NodeStatus = "left"
+	// The node's identity was revoked.
+	StatusRevoked NodeStatus = "revoked"
 )
 
-// Joined reports whether a node of this status may call: it has joined, and is
-// not out again.
+// Joined reports whether a node with this status is a cluster member and may
+// call the agent API.
 func (s NodeStatus) Joined() bool { return s == StatusActive || s == StatusAwaiting }
 
-// Presence says whether a node is there now. Unknown is an answer: the server
-// has just started, or the node has never called.
+// Presence indicates whether a node is sending heartbeats. See PROTOCOL.md,
+// "Presence".
 type Presence string
 
-// The presences of a node.
+// Presence values.
 const (
-	Online          Presence = "online"
-	Offline         Presence = "offline"
+	// A heartbeat arrived within three intervals or 30 seconds, whichever is
+	// longer.
+	Online Presence = "online"
+	// The node's heartbeats are overdue.
+	Offline Presence = "offline"
+	// The node has never connected or is not a member, or the server has just
+	// started.
 	PresenceUnknown Presence = "unknown"
 )
 
-// Node is a machine with an agent, as far as it is known.
+// Node is a machine that runs an agent. Live status such as protocol, hello,
+// process and wake is held in memory, and is omitted after a server restart
+// until the agent reports it again.
 type Node struct {
-	ID       string     `json:"id"`
+	ID string `json:"id"`
+	// Unique name. It can be reused after the node leaves or is revoked.
 	Name     string     `json:"name"`
 	Status   NodeStatus `json:"status"`
 	Presence Presence   `json:"presence"`
 	Labels   Labels     `json:"labels"`
 
-	LastSeenAt           *time.Time `json:"last_seen_at,omitempty"` // by the server's clock
-	CreatedAt            time.Time  `json:"created_at"`
-	JoinedAt             *time.Time `json:"joined_at,omitempty"`
-	RevokedAt            *time.Time `json:"revoked_at,omitempty"` // or left
+	// Time of the last heartbeat (server clock).
+	LastSeenAt *time.Time `json:"last_seen_at,omitempty"`
+	CreatedAt  time.Time  `json:"created_at"`
+	JoinedAt   *time.Time `json:"joined_at,omitempty"`
+	// Time at which the node was revoked or left.
+	RevokedAt *time.Time `json:"revoked_at,omitempty"`
+	// Expiry time of the node's newest certificate.
 	CertificateExpiresAt *time.Time `json:"certificate_expires_at,omitempty"`
 
-	ApprovalAttemptsLeft *int `json:"approval_attempts_left,omitempty"` // while it awaits approval; at 0 it cannot be approved any more
+	// Set while the node awaits approval. At 0 it can no longer be approved.
+	ApprovalAttemptsLeft *int `json:"approval_attempts_left,omitempty"`
 
 	Hostname     string `json:"hostname,omitempty"`
 	OS           string `json:"os,omitempty"`
 	Arch         string `json:"arch,omitempty"`
 	AgentVersion string `json:"agent_version,omitempty"`
-	Tier         *int   `json:"tier,omitempty"` // absent is not stated
-	CPUCores     int    `json:"cpu_cores,omitempty"`
-	MemBytes     int64  `json:"mem_bytes,omitempty"`
-	DiskBytes    int64  `json:"disk_bytes,omitempty"`
+	// Tier set at install time, 0 to 3. Omitted if unrestricted.
+	Tier      *int  `json:"tier,omitempty"`
+	CPUCores  int   `json:"cpu_cores,omitempty"`
+	MemBytes  int64 `json:"mem_bytes,omitempty"`
+	DiskBytes int64 `json:"disk_bytes,omitempty"`
 
-	Settings Settings `json:"settings,omitzero"` // that operators gave this node
-	Config   *Config  `json:"config,omitempty"`  // what it is told: these, and those of all nodes
+	// Per-node overrides of the cluster-wide settings.
+	Settings Settings `json:"settings,omitzero"`
+	// Effective configuration: the overrides merged with the cluster-wide
+	// settings.
+	Config *Config `json:"config,omitempty"`
 
-	// What a running agent says of itself; unknown since a start of the server
-	// until it is said again.
+	// Protocol version of the running agent.
 	Protocol int           `json:"protocol,omitempty"`
 	Hello    *Hello        `json:"hello,omitempty"`
 	Process  *ProcessStats `json:"process,omitempty"`
 	Wake     *WakeStatus   `json:"wake,omitempty"`
 
-	AllowSigned bool   `json:"allow_signed"`    // it may sign its requests, as behind a proxy that opens TLS
-	Proxy       *Proxy `json:"proxy,omitempty"` // who opens TLS on its way, so that it signs; absent where it shows its certificate
+	// Whether the node may use signed mode.
+	AllowSigned bool `json:"allow_signed"`
+	// TLS-intercepting proxy in use. Omitted if the node uses mutual TLS.
+	Proxy *Proxy `json:"proxy,omitempty"`
 
-	ClockSkewS     *int64          `json:"clock_skew_s,omitempty"` // seconds that its clock is ahead of the server's; below 0 it is behind
-	Health         *Health         `json:"health,omitempty"`       // absent once it is too old to count
-	Metrics        *Sample         `json:"metrics,omitempty"`
-	Conditions     []Condition     `json:"conditions,omitempty"`      // of active nodes
-	DuplicateAgent *DuplicateAgent `json:"duplicate_agent,omitempty"` // absent while one process speaks for the node
+	// Node clock minus server clock, in seconds.
+	ClockSkewS *int64 `json:"clock_skew_s,omitempty"`
+	// Latest health report. Omitted once it has expired.
+	Health  *Health `json:"health,omitempty"`
+	Metrics *Sample `json:"metrics,omitempty"`
+	// Set for active nodes only.
+	Conditions []Condition `json:"conditions,omitempty"`
+	// Set while a second agent is using the node's identity.
+	DuplicateAgent *DuplicateAgent `json:"duplicate_agent,omitempty"`
 }
 
-// DuplicateAgent says that a second process speaks with the identity of a node, as after a
-// copy of its state folder or of its machine (PROTOCOL.md section 2). That one
-// is refused: it gets no commands, and its reports are not taken.
+// DuplicateAgent describes a second agent using a node's identity, typically
+// after a state directory or machine was cloned. It receives no commands, and
+// its reports are rejected. See PROTOCOL.md, "Agent sessions".
 type DuplicateAgent struct {
-	Since      time.Time `json:"since"`             // when it was certain
-	LastSeenAt time.Time `json:"last_seen_at"`      // of the one that is refused
-	Address    string    `json:"address,omitempty"` // from which that one called, as the server sees it
+	// Time at which the duplicate was confirmed.
+	Since time.Time `json:"since"`
+	// Time of the duplicate's last request.
+	LastSeenAt time.Time `json:"last_seen_at"`
+	// Address of the duplicate as seen by the server.
+	Address string `json:"address,omitempty"`
 }
 
-// ListNodes lists the nodes by name.
+// ListNodes lists nodes, sorted by name.
 var ListNodes = Endpoint[ListNodesRequest, Page[Node]]{Method: http.MethodGet, Path: "/api/v1/nodes", Scope: ScopeRead}
 
-// ListNodesRequest may ask for one status.
+// ListNodesRequest holds the parameters of [ListNodes].
 type ListNodesRequest struct {
 	PageRequest
 	Status NodeStatus `query:"status" json:"-"`
 }
 
-// Validate refuses a status that there is not: an empty list would say that
-// no node has it.
+// Validate rejects an unknown status, for which an empty list would be
+// misleading.
 func (r ListNodesRequest) Validate() error {
 	return oneOf("status", r.Status, StatusPending, StatusAwaiting, StatusActive, StatusLeft, StatusRevoked)
 }
 
-// GetNode shows one node.
+// GetNode returns a node.
 var GetNode = Endpoint[NodeRequest, Node]{Method: http.MethodGet, Path: "/api/v1/nodes/{node}", Scope: ScopeRead, Errors: []Code{NotFound}}
 
-// NodeRequest names a node by id or name.
+// NodeRequest identifies a node.
 type NodeRequest struct {
-	Node string `path:"node" json:"-"` // id or name
+	// Node ID or name.
+	Node string `path:"node" json:"-"`
 }
 
-// ApproveNode lets a node have work that joined with a token which asks for that
-// (PROTOCOL.md section 2). Who approves has read the code on the machine itself:
-// that is the proof that nobody else has used the token. A wrong code counts,
-// and after ApprovalTries of them the node cannot be approved any more.
+// ApproveNode activates a node that is awaiting approval. The code is displayed
+// only on the joining machine, so it proves that no one else used the token. An
+// incorrect code fails with approval_code_wrong, and after five the node is
+// locked (approval_locked). A malformed code does not count as an attempt. See
+// PROTOCOL.md, "Approval".
 var ApproveNode = Endpoint[ApproveNodeRequest, Node]{
 	Method: http.MethodPost, Path: "/api/v1/nodes/{node}/approve", Scope: ScopeOperate,
 	Errors: []Code{NotFound, ApprovalCodeWrong, ApprovalLocked, NotAwaitingApproval, MachineEnrolled},
 }
 
-// ApproveNodeRequest names a node by id or name, and holds its code.
+// ApproveNodeRequest carries a node's approval code.
 type ApproveNodeRequest struct {
 	WriteOptions
-	Node string `path:"node" json:"-"`      // id or name
-	Code string `json:"code" limit:"1..64"` // as the node's agent shows it, K7QF-2M9X; case, spaces and dashes do not matter
+	// Node ID or name.
+	Node string `path:"node" json:"-"`
+	// Code displayed by the agent, such as K7QF-2M9X. Case, spaces and dashes
+	// are ignored; O is read as 0, I and L as 1, and U as V.
+	Code string `json:"code" limit:"1..64"`
 }
 
-// Validate wants a code.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r ApproveNodeRequest) Validate() error {
 	if r.Code == "" || len(r.Code) > 64 {
-		return Errorf(Invalid, "code is required: 8 letters and digits, like K7QF-2M9X, which the agent shows on its machine")
+		return Errorf(Invalid, "code is required: the 8 letters and digits displayed by the agent (example: K7QF-2M9X)")
 	}
 	return nil
 }
 
-// RevokeNode shuts a node out at once and for good (PROTOCOL.md section 2).
-// Commands it has not acked are canceled, acked ones lost.
+// RevokeNode immediately and permanently revokes a node's identity. Its unacked
+// commands are canceled, and its acked commands are marked as lost. See
+// PROTOCOL.md, "Revocation".
 var RevokeNode = Endpoint[RevokeNodeRequest, Node]{Method: http.MethodPost, Path: "/api/v1/nodes/{node}/revoke", Scope: ScopeAdmin, Errors: []Code{NotFound}}
 
-// RevokeNodeRequest names a node by id or name.
+// RevokeNodeRequest identifies the node to revoke.
 type RevokeNodeRequest struct {
 	WriteOptions
-	Node string `path:"node" json:"-"` // id or name
+	// Node ID or name.
+	Node string `path:"node" json:"-"`
 }

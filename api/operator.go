@@ -6,107 +6,119 @@ import (
 	"time"
 )
 
-// Scope is what an operator token is good for. Each includes those before it.
+// Scope is the permission level of an operator token. Each scope includes the
+// preceding ones.
 type Scope string
 
-// The scopes.
+// Scopes, in increasing order of privilege.
 const (
-	ScopeRead    Scope = "read"    // see everything but secrets
-	ScopeOperate Scope = "operate" // restart, stop, cancel, approve
-	ScopeDeploy  Scope = "deploy"  // apps, deployments, files, and commands of any kind
-	ScopeAdmin   Scope = "admin"   // who and what may come in, and how all of it works
+	ScopeRead    Scope = "read"    // view resources, but not secret values
+	ScopeOperate Scope = "operate" // restart and stop apps, cancel commands, approve nodes
+	ScopeDeploy  Scope = "deploy"  // manage apps and files, send any command
+	ScopeAdmin   Scope = "admin"   // manage tokens, secrets, SSH access, settings and the CA
 )
 
-// scopes are all of them, the widest last.
+// scopes lists all scopes in increasing order of privilege.
 var scopes = []Scope{ScopeRead, ScopeOperate, ScopeDeploy, ScopeAdmin}
 
-// Includes reports whether a token of scope s may do what needs another one. What
-// is no scope includes nothing, and nothing includes it.
-func (s Scope) Includes(needed Scope) bool {
-	return slices.Contains(scopes, needed) && slices.Index(scopes, s) >= slices.Index(scopes, needed)
+// Includes reports whether s grants the required scope. It returns false if
+// either scope is unknown.
+func (s Scope) Includes(required Scope) bool {
+	return slices.Contains(scopes, required) && slices.Index(scopes, s) >= slices.Index(scopes, required)
 }
 
-// MaxOperatorTokenTTL bounds the life of an operator token that has an end.
+// MaxOperatorTokenTTL is the maximum lifetime of an expiring operator token.
 const MaxOperatorTokenTTL = 10 * 365 * 24 * time.Hour
 
-// CreateOperatorToken makes a token for a person or a program. It is shown in this
-// answer only.
+// CreateOperatorToken creates an API token. The secret is returned only in this
+// response. An idempotent retry replaces the secret under the same ID, or fails
+// with conflict if the token has been used or revoked.
 var CreateOperatorToken = Endpoint[CreateOperatorTokenRequest, CreatedOperatorToken]{
 	Method: http.MethodPost, Path: "/api/v1/operator-tokens", Scope: ScopeAdmin, Status: http.StatusCreated, Errors: []Code{NameTaken},
 }
 
-// CreateOperatorTokenRequest says who will have the token, and what for.
+// CreateOperatorTokenRequest describes a new operator token.
 type CreateOperatorTokenRequest struct {
 	WriteOptions
-	Name       string `json:"name" limit:"1..40"`                          // of who will use it; it stands in the audit
-	Scope      Scope  `json:"scope"`                                       // read, operate, deploy or admin
-	ExpiresInS int    `json:"expires_in_s,omitempty" limit:"0..315360000"` // no end unless said, at most 10 years
+	// Name shown in the audit log: lowercase letters, digits and "-". Must be
+	// unique among active tokens.
+	Name string `json:"name" limit:"1..40"`
+	// One of read, operate, deploy or admin.
+	Scope Scope `json:"scope"`
+	// Lifetime in seconds. Default: no expiry. Maximum: 10 years.
+	ExpiresInS int `json:"expires_in_s,omitempty" limit:"0..315360000"`
 }
 
-// Validate names what breaks a rule.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r CreateOperatorTokenRequest) Validate() error {
 	if !ValidName(r.Name) {
-		return Errorf(Invalid, "name: the name of an operator token is 1 to 40 lower-case letters, digits and -, as ci-web")
+		return Errorf(Invalid, "name must be 1 to 40 lowercase letters, digits or hyphens (example: ci-web)")
 	}
 	if r.Scope == "" {
 		return Errorf(Invalid, "scope is required: read, operate, deploy or admin")
 	}
 	if r.ExpiresInS < 0 || r.ExpiresInS > int(MaxOperatorTokenTTL.Seconds()) {
-		return Errorf(Invalid, "expires_in_s must be 0 (no end) to %d", int(MaxOperatorTokenTTL.Seconds()))
+		return Errorf(Invalid, "expires_in_s must be 1 to %d, or 0 for no expiry", int(MaxOperatorTokenTTL.Seconds()))
 	}
 	return oneOf("scope", r.Scope, scopes...)
 }
 
-// OperatorToken is what may be shown of a token at any time.
+// OperatorToken is the metadata of an operator token, without its secret.
 type OperatorToken struct {
-	ID         string             `json:"id"`
-	Name       string             `json:"name,omitempty"` // absent where the machine's owner made it
-	Scope      Scope              `json:"scope"`
-	State      OperatorTokenState `json:"state"`
-	CreatedAt  time.Time          `json:"created_at"`
-	ExpiresAt  *time.Time         `json:"expires_at,omitempty"`   // absent where it has no end
-	LastUsedAt *time.Time         `json:"last_used_at,omitempty"` // last, to a minute
+	ID string `json:"id"`
+	// Omitted for tokens created locally on the server host.
+	Name      string             `json:"name,omitempty"`
+	Scope     Scope              `json:"scope"`
+	State     OperatorTokenState `json:"state"`
+	CreatedAt time.Time          `json:"created_at"`
+	// Omitted if the token does not expire.
+	ExpiresAt *time.Time `json:"expires_at,omitempty"`
+	// Time of the last use, accurate to one minute.
+	LastUsedAt *time.Time `json:"last_used_at,omitempty"`
 }
 
-// OperatorTokenState is where a token stands.
+// OperatorTokenState is the lifecycle state of an operator token.
 type OperatorTokenState string
 
-// The states of a token.
+// Operator token states.
 const (
 	OperatorTokenActive  OperatorTokenState = "active"
 	OperatorTokenExpired OperatorTokenState = "expired"
 	OperatorTokenRevoked OperatorTokenState = "revoked"
 )
 
-// CreatedOperatorToken is a token with its secret.
+// CreatedOperatorToken is a new operator token, including its secret.
 type CreatedOperatorToken struct {
 	OperatorToken
+	// Bearer token (`bkn_op_…`). It cannot be retrieved later.
 	Token string `json:"token"`
 }
 
-// WithoutSecret is what may be kept of the answer: a repeat of the request
-// replaces the secret under the same id.
+// WithoutSecret returns a copy that is safe to store for idempotent replay. A
+// retry generates a new secret for the same token ID.
 func (t CreatedOperatorToken) WithoutSecret() any {
 	t.Token = ""
 	return t
 }
 
-// ListOperatorTokens lists the tokens, the newest first.
+// ListOperatorTokens lists operator tokens, newest first.
 var ListOperatorTokens = Endpoint[ListOperatorTokensRequest, Page[OperatorToken]]{
 	Method: http.MethodGet, Path: "/api/v1/operator-tokens", Scope: ScopeAdmin,
 }
 
-// ListOperatorTokensRequest pages.
+// ListOperatorTokensRequest holds the parameters of [ListOperatorTokens].
 type ListOperatorTokensRequest struct{ PageRequest }
 
-// RevokeOperatorToken makes a token useless with the next request. The last admin
-// token that has no end stays, so that nobody is locked out.
+// RevokeOperatorToken revokes an operator token. New requests fail immediately,
+// and open streams close within seconds. To prevent a lockout, it fails with
+// last_admin_token for the last non-expiring admin token.
 var RevokeOperatorToken = Endpoint[RevokeOperatorTokenRequest, OperatorToken]{
 	Method: http.MethodDelete, Path: "/api/v1/operator-tokens/{token}", Scope: ScopeAdmin, Errors: []Code{NotFound, LastAdminToken},
 }
 
-// RevokeOperatorTokenRequest names a token.
+// RevokeOperatorTokenRequest identifies the token to revoke.
 type RevokeOperatorTokenRequest struct {
 	WriteOptions
-	Token string `path:"token" json:"-"` // its id or name, never the token itself
+	// Token ID or name, not the secret.
+	Token string `path:"token" json:"-"`
 }

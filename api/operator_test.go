@@ -6,31 +6,31 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// A call that says no scope would be nobody's; it is named here first.
-func TestEachOperatorCallHasAScope(t *testing.T) {
+// No token could call a non-public operator endpoint that lacks a scope.
+func TestEndpointScopes(t *testing.T) {
 	for _, c := range api.OperatorEndpoints {
-		if call := c.Describe(); call.Public == api.ScopeAdmin.Includes(call.Scope) {
-			t.Errorf("%s %s: give it a Scope of package api, not %q", call.Method, call.Path, call.Scope)
+		if info := c.Describe(); info.Public == api.ScopeAdmin.Includes(info.Scope) {
+			t.Errorf("%s %s: Scope = %q, want either a known scope or Public", info.Method, info.Path, info.Scope)
 		}
 	}
 	for _, c := range api.AgentEndpoints {
-		if call := c.Describe(); call.Scope != "" {
-			t.Errorf("%s %s: agents have no operator token, and it needs %s", call.Method, call.Path, call.Scope)
+		if info := c.Describe(); info.Scope != "" {
+			t.Errorf("%s %s: Scope = %s, want none on an agent endpoint", info.Method, info.Path, info.Scope)
 		}
 	}
 }
 
-func TestScopesIncludeThoseBefore(t *testing.T) {
+func TestScopeIncludes(t *testing.T) {
 	all := []api.Scope{api.ScopeRead, api.ScopeOperate, api.ScopeDeploy, api.ScopeAdmin}
-	for i, has := range all {
-		for j, needs := range all {
-			if has.Includes(needs) != (i >= j) {
-				t.Errorf("%s for what needs %s: %v", has, needs, has.Includes(needs))
+	for i, granted := range all {
+		for j, required := range all {
+			if granted.Includes(required) != (i >= j) {
+				t.Errorf("%s.Includes(%s) = %v, want %v", granted, required, granted.Includes(required), i >= j)
 			}
 		}
-		for _, none := range []api.Scope{"", "root", "Read"} {
-			if has.Includes(none) || none.Includes(has) || none.Includes(none) {
-				t.Errorf("%q counts for something beside %s", none, has)
+		for _, unknown := range []api.Scope{"", "root", "Read"} {
+			if granted.Includes(unknown) || unknown.Includes(granted) || unknown.Includes(unknown) {
+				t.Errorf("Includes() is true for unknown scope %q (compared with %s)", unknown, granted)
 			}
 		}
 	}

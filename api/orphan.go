@@ -6,29 +6,34 @@ import (
 	"time"
 )
 
-// UnexpectedInstance is what an agent tells of an instance of its node that the server
-// does not know to be there: all that is needed to take it over.
+// UnexpectedInstance describes an instance that exists on a node but is not in
+// the server's active_deployments. It includes everything needed to adopt it.
+// See PROTOCOL.md, "Orphans".
 type UnexpectedInstance struct {
 	DeploymentReport
-	AppID    string   `json:"app_id"`
-	App      string   `json:"app"` // its name
-	Revision int64    `json:"revision" limit:"1..1000000000"`
-	Spec     *AppSpec `json:"spec,omitempty"` // as it was deployed, without the values of secret sets; absent where nobody knows it any more
+	AppID string `json:"app_id"`
+	// App name.
+	App      string `json:"app"`
+	Revision int64  `json:"revision" limit:"1..1000000000"`
+	// Deployed spec, without secret values, at most 256 KiB. Omitted if
+	// unknown.
+	Spec *AppSpec `json:"spec,omitempty"`
 }
 
-// MaxOrphans bounds what is kept of one node, whoever is root there.
+// MaxOrphans limits the orphans stored per node, so that a compromised node
+// cannot fill the database.
 const MaxOrphans = 100
 
-// Validate names what is missing or malformed.
+// Validate returns an [Invalid] error for the first invalid field.
 func (f UnexpectedInstance) Validate() error {
 	if err := f.DeploymentReport.Validate(); err != nil {
 		return err
 	}
-	if !nameOf(f.DeploymentID, 64) {
+	if !isIdentifier(f.DeploymentID, 64) {
 		return Errorf(Invalid, "deployment_id is required")
 	}
 	if ValidName(f.AppID) {
-		return Errorf(Invalid, "app_id is an id, and no name")
+		return Errorf(Invalid, "app_id must be an ID, not a name")
 	}
 	if f.Revision < 1 || f.Revision > 1e9 {
 		return Errorf(Invalid, "revision must be 1 to 1000000000")
@@ -42,60 +47,77 @@ func (f UnexpectedInstance) Validate() error {
 	return f.Spec.Validate()
 }
 
-// Orphan is an instance on a node that no deployment here stands for, as after the
-// server was restored from a backup that is older. All but its node and FoundAt is
-// what the node says.
+// Orphan is an instance with no matching deployment on the server, for example
+// after a restore from an older backup. Apart from the node and found_at, its
+// fields are reported by the node and are not verified.
 type Orphan struct {
-	ID       string           `json:"id"` // of its deployment
-	AppID    string           `json:"app_id"`
-	App      string           `json:"app"` // its name
-	NodeID   string           `json:"node_id"`
-	Node     string           `json:"node"` // its name
-	Revision int64            `json:"revision"`
-	Spec     *AppSpec         `json:"spec,omitempty"` // absent where nobody knows it any more: then it cannot be adopted
-	State    DeploymentState  `json:"state"`
-	Message  string           `json:"message,omitempty"` // for a person: why it is so
+	// Deployment ID of the instance.
+	ID    string `json:"id"`
+	AppID string `json:"app_id"`
+	// App name.
+	App    string `json:"app"`
+	NodeID string `json:"node_id"`
+	// Node name.
+	Node     string `json:"node"`
+	Revision int64  `json:"revision"`
+	// Deployed spec, without secret values. If it is omitted, the orphan cannot
+	// be adopted.
+	Spec *AppSpec `json:"spec,omitempty"`
+	// One of running, stopped or failed.
+	State DeploymentState `json:"state"`
+	// Human-readable explanation of the state.
+	Message  string           `json:"message,omitempty"`
 	Instance *RunningInstance `json:"instance,omitempty"`
-	FoundAt  time.Time        `json:"found_at"`
+	// Time at which the server first learned of the orphan.
+	FoundAt time.Time `json:"found_at"`
 }
 
-// ListOrphans lists orphans, the newest deployment first.
+// ListOrphans lists orphans, newest deployment first.
 var ListOrphans = Endpoint[ListOrphansRequest, Page[Orphan]]{Method: http.MethodGet, Path: "/api/v1/orphans", Scope: ScopeRead}
 
-// ListOrphansRequest may name an app or a node.
+// ListOrphansRequest holds the parameters of [ListOrphans].
 type ListOrphansRequest struct {
 	PageRequest
-	App  string `query:"app" json:"-"`  // id or name, as the node says it
-	Node string `query:"node" json:"-"` // id or name
+	// Filter by app ID or name, as reported by the node.
+	App string `query:"app" json:"-"`
+	// Filter by node ID or name.
+	Node string `query:"node" json:"-"`
 }
 
-// AdoptOrphan makes an orphan a deployment, of the app that it is of, which is made
-// where it is not there. Nothing is restarted.
+// AdoptOrphan turns an orphan into a deployment without restarting it. If its
+// app does not exist, it is created from the orphan's spec and node. Review the
+// spec first, because a later rollback can deploy it to all of the app's nodes.
+// It fails with name_taken if another app has the name, and with spec_unknown
+// if the orphan has no spec.
 var AdoptOrphan = Endpoint[AdoptOrphanRequest, Deployment]{
 	Method: http.MethodPost, Path: "/api/v1/orphans/{id}/adopt", Scope: ScopeDeploy, Errors: []Code{NotFound, NameTaken, SpecUnknown},
 }
 
-// AdoptOrphanRequest names the orphan, and may name the app.
+// AdoptOrphanRequest identifies the orphan to adopt.
 type AdoptOrphanRequest struct {
 	WriteOptions
-	ID   string `path:"id" json:"-"`
-	Name string `json:"name,omitempty" limit:"..40"` // of an app that is not there; the one it had unless said
+	ID string `path:"id" json:"-"`
+	// Name for the app if it must be created. Default: the name reported by the
+	// node.
+	Name string `json:"name,omitempty" limit:"..40"`
 }
 
-// Validate wants a name that an app can have.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r AdoptOrphanRequest) Validate() error {
 	if r.Name != "" && !ValidName(r.Name) {
-		return Errorf(Invalid, "name: the name of an app is 1 to 40 lower-case letters, digits and -, as web-1")
+		return Errorf(Invalid, "name must be 1 to 40 lowercase letters, digits or hyphens (example: web-1)")
 	}
 	return nil
 }
 
-// RemoveOrphan has the node stop an orphan and remove it, by a command like any other.
+// RemoveOrphan queues a remove command for an orphan. The orphan remains listed
+// until the command succeeds. It returns 200 if the command has finished and
+// 202 otherwise.
 var RemoveOrphan = Endpoint[RemoveOrphanRequest, AppCommands]{
 	Method: http.MethodDelete, Path: "/api/v1/orphans/{id}", Scope: ScopeDeploy, AltStatuses: []int{http.StatusAccepted}, Errors: []Code{NotFound, TierTooLow},
 }
 
-// RemoveOrphanRequest names the orphan.
+// RemoveOrphanRequest identifies the orphan to remove.
 type RemoveOrphanRequest struct {
 	WriteOptions
 	ID string `path:"id" json:"-"`

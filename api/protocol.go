@@ -11,20 +11,21 @@ import (
 	"unicode"
 )
 
-// Protocol is the newest protocol this code speaks. It rises only when a
-// field, a route or a flow changes its meaning or goes (PROTOCOL.md section 0).
+// Protocol is the latest protocol version that this package implements. It is
+// incremented only when a field, route or flow is removed or changes meaning.
+// See PROTOCOL.md, "Compatibility".
 //
-//	1  2026-11-30  the first one
+//	1  2026-11-30  initial version
 const Protocol = 1
 
-// Supported is the range of protocols a server of this code serves.
+// Supported is the range of protocol versions that the server accepts.
 var Supported = ProtocolRange{Min: 1, Max: Protocol}
 
-// ProtocolRange is a closed range of protocols.
+// ProtocolRange is an inclusive range of protocol versions.
 type ProtocolRange struct{ Min, Max int }
 
-// The headers of the protocol (PROTOCOL.md section 1). The first three travel
-// with every agent request, the others with every answer.
+// HTTP headers. The first three are sent with every agent request, and the next
+// three with every response. See PROTOCOL.md, "Headers".
 const (
 	HeaderProtocol     = "X-Protocol"
 	HeaderAgentVersion = "X-Agent-Version"
@@ -33,122 +34,157 @@ const (
 	HeaderProtocolMax  = "X-Protocol-Max"
 	HeaderRequestID    = "X-Request-Id"
 
-	HeaderDigest         = "Content-Digest"      // of an upload, and of a signed message (RFC 9530)
-	HeaderSignature      = "Signature"           // of a message (RFC 9421)
-	HeaderSignatureInput = "Signature-Input"     // what it covers
-	HeaderIdempotencyKey = "Idempotency-Key"     // of an operator's request, at most 255 bytes
-	HeaderReplayed       = "Idempotent-Replayed" // "true" on an answer that was given before
+	HeaderDigest         = "Content-Digest"      // body digest of an upload or signed message (RFC 9530)
+	HeaderSignature      = "Signature"           // message signature (RFC 9421)
+	HeaderSignatureInput = "Signature-Input"     // components and parameters of the signature
+	HeaderIdempotencyKey = "Idempotency-Key"     // see [WriteOptions]
+	HeaderReplayed       = "Idempotent-Replayed" // "true" on a replayed response
 )
 
-// ServerName is the extra name in every server certificate. Agents verify it
-// under the pinned CA instead of the name they dialled, so that a move or a
-// NAT name needs no new certificate (PROTOCOL.md section 1).
+// ServerName is a DNS name included in every server certificate. Agents verify
+// it instead of the dialed name, so moving the server or reaching it through
+// NAT does not require a new certificate. See PROTOCOL.md, "Transport".
 const ServerName = "control-plane.beckon.internal"
 
-// Limits of the wire (PROTOCOL.md section 1).
+// Size limits. See PROTOCOL.md, "Limits".
 const (
-	MaxBody             = 1 << 20   // bytes of a request or an answer, as sent and inflated
-	MaxDocument         = 256 << 10 // bytes of a command's payload, checked at enqueue
-	MaxOutput           = 64 << 10  // bytes of a result's output; an agent cuts it before sending
-	MaxMessage          = 4 << 10   // bytes of an error or a message; longer ones are cut
-	MaxPage             = 200       // items of one page of a list
-	MaxFile             = 1 << 30   // bytes of an uploaded file
-	MaxLines            = 500       // lines of a log in one post
-	MaxLine             = 2000      // bytes of such a line; longer ones are cut
-	MaxSecretValueBytes = 64 << 10  // bytes of a value of a secret set
-	MaxSecretSetsBytes  = 750 << 10 // bytes of the secret sets of one node, or of one app, as JSON: they travel in one answer
-	MaxSecretReads      = 500       // reads of secrets in one post
-	MaxSSHKeyBytes      = 4 << 10   // bytes of a public key that may log in
-	MaxAccessBytes      = 750 << 10 // bytes of the grants of one node, as JSON: they travel in one answer
-	MaxAccessUses       = 500       // uses of grants in one post
+	MaxBody             = 1 << 20   // bytes per request or response, compressed or not
+	MaxDocument         = 256 << 10 // bytes per command payload
+	MaxOutput           = 64 << 10  // bytes of output per command result
+	MaxMessage          = 4 << 10   // bytes per error or status message
+	MaxPage             = 200       // items per page
+	MaxFile             = 1 << 30   // bytes per uploaded file
+	MaxLines            = 500       // log lines per batch
+	MaxLine             = 2000      // bytes per log line
+	MaxSecretValueBytes = 64 << 10  // per value in a secret set
+	MaxSecretSetsBytes  = 750 << 10 // JSON size of all sets of a node or app; fits one response
+	MaxSecretReads      = 500       // secret read records per request
+	MaxSSHKeyBytes      = 4 << 10   // per decoded SSH public key
+	MaxAccessBytes      = 750 << 10 // JSON size of all grants of a node; fits one response
+	MaxAccessUses       = 500       // SSH access records per request
 
-	MaxApprovalAttempts = 5   // wrong approval codes after which a node cannot be approved
-	MaxInstances        = 100 // in one sample of metrics; the rest is counted
+	MaxApprovalAttempts = 5   // incorrect codes before approval is locked
+	MaxInstances        = 100 // instances per metrics sample
 )
 
-// Lifetimes and paces (PROTOCOL.md sections 2, 4, 5 and 6).
+// Lifetimes and intervals.
 const (
-	DefaultJoinTokenTTL  = time.Hour            // of a join token, unless it says otherwise
-	MaxJoinTokenTTL      = 30 * 24 * time.Hour  // of any join token
-	JoinRetryWindow      = 10 * time.Minute     // how long the repeat of a join is answered like the first
-	CertificateTTL       = 24 * time.Hour       // of a node's certificate
-	Backdate             = 5 * time.Minute      // how far NotBefore lies before the issue
-	RenewGrace           = 7 * 24 * time.Hour   // after NotAfter in which renew alone still answers
-	TombstoneTTL         = 30 * 24 * time.Hour  // of what is known of a node that was revoked or has left
-	DefaultCommandTTL    = 15 * time.Minute     // until a command nobody acked expires
-	MaxCommandTTL        = 30 * 24 * time.Hour  // of any command
-	HeartbeatInterval    = 10 * time.Second     // unless next_heartbeat_s says otherwise
-	MetricsInterval      = 30 * time.Second     // between samples of what a node uses
-	SlowRetryInterval    = 5 * time.Minute      // of an agent that was told to upgrade or is not known
-	RefetchInterval      = 10 * time.Minute     // every document is fetched as often, cursors or not
-	AckTTL               = time.Minute          // an ack older than this is asked again before starting
-	DuplicateIdentityTTL = 15 * time.Minute     // of silence after which one of two processes with one identity counts as gone
-	SignatureTTL         = 30 * time.Second     // of a signed request, and how far its time may be ahead
-	LogLeaseTTL          = time.Minute          // of a log lease, from each time that it is listed
-	MaxSkew              = 5 * time.Second      // between the clocks of a node and the server, before somebody is told
-	UnusedFileTTL        = 24 * time.Hour       // of a file that nothing needs
-	DefaultGrantTTL      = 8 * time.Hour        // of a grant, unless it says otherwise
-	MaxGrantTTL          = 365 * 24 * time.Hour // of any grant
-	AccessDocumentTTL    = 7 * 24 * time.Hour   // of what a node knows of grants, from each time that it fetches it
-	RetainedRevisions    = 10                   // of an app whose files are kept, so that a rollback finds them
+	// DefaultJoinTokenTTL and MaxJoinTokenTTL govern the lifetime of a join
+	// token.
+	DefaultJoinTokenTTL = time.Hour
+	MaxJoinTokenTTL     = 30 * 24 * time.Hour
+	// JoinRetryWindow is how long a completed join can be retried idempotently.
+	JoinRetryWindow = 10 * time.Minute
+	// CertificateTTL is the lifetime of a node certificate.
+	CertificateTTL = 24 * time.Hour
+	// Backdate is how far a certificate's NotBefore precedes its issue time.
+	Backdate = 5 * time.Minute
+	// RenewGrace is how long after expiry a certificate can still be renewed.
+	RenewGrace = 7 * 24 * time.Hour
+	// TombstoneTTL is how long a node's record is retained after it leaves or
+	// is revoked.
+	TombstoneTTL = 30 * 24 * time.Hour
+	// DefaultCommandTTL and MaxCommandTTL govern when an unacked command
+	// expires.
+	DefaultCommandTTL = 15 * time.Minute
+	MaxCommandTTL     = 30 * 24 * time.Hour
+	// HeartbeatInterval is the default time between heartbeats.
+	HeartbeatInterval = 10 * time.Second
+	// MetricsInterval is the default time between metrics samples.
+	MetricsInterval = 30 * time.Second
+	// SlowRetryInterval is the retry delay for [ActionRetrySlowly].
+	SlowRetryInterval = 5 * time.Minute
+	// RefetchInterval is how often an agent fetches documents whose cursors
+	// have not changed.
+	RefetchInterval = 10 * time.Minute
+	// AckTTL is how long an ack permits a command to start. After that the
+	// agent must ack again.
+	AckTTL = time.Minute
+	// DuplicateIdentityTTL is how long one of two agents sharing an identity
+	// must be inactive to be considered gone.
+	DuplicateIdentityTTL = 15 * time.Minute
+	// SignatureTTL is the maximum difference between a request's signing time
+	// and the server's clock.
+	SignatureTTL = 30 * time.Second
+	// LogLeaseTTL is how long a log lease remains valid after it is listed.
+	LogLeaseTTL = time.Minute
+	// MaxSkew is the largest node clock offset that is considered synchronized.
+	MaxSkew = 5 * time.Second
+	// UnusedFileTTL is how long an unreferenced file is retained.
+	UnusedFileTTL = 24 * time.Hour
+	// DefaultGrantTTL and MaxGrantTTL govern the lifetime of an SSH grant.
+	DefaultGrantTTL = 8 * time.Hour
+	MaxGrantTTL     = 365 * 24 * time.Hour
+	// AccessDocumentTTL is how long an [AccessDocument] remains valid after it
+	// is fetched.
+	AccessDocumentTTL = 7 * 24 * time.Hour
+	// RetainedRevisions is the number of revisions per app whose files are
+	// retained for rollback.
+	RetainedRevisions = 10
 )
 
-// OfflineAfter is the silence after which a node is offline, given the pace it
-// was told: three heartbeats, and at least 30 s.
-func OfflineAfter(pace time.Duration) time.Duration { return max(30*time.Second, 3*pace) }
+// OfflineAfter returns how long a node may go without a heartbeat before it is
+// offline: three heartbeat intervals, but at least 30 seconds.
+func OfflineAfter(interval time.Duration) time.Duration { return max(30*time.Second, 3*interval) }
 
-// HealthTTL is how long a node's health counts after it was said, given the
-// pace it was told: six heartbeats, and at least 60 s.
-func HealthTTL(pace time.Duration) time.Duration { return max(time.Minute, 6*pace) }
+// HealthTTL returns how long a health report remains valid: six heartbeat
+// intervals, but at least 60 seconds.
+func HealthTTL(interval time.Duration) time.Duration { return max(time.Minute, 6*interval) }
 
-// AgentSession says which process of which node speaks: the epoch of its journal,
-// how often it was started on that journal, and a random part. It travels as
-// "<epoch>.<starts>.<random>" (PROTOCOL.md section 1).
+// AgentSession identifies one agent process by its journal's epoch, the number
+// of times an agent has started on that journal, and a random string. Its wire
+// format is "<epoch>.<starts>.<random>". See PROTOCOL.md, "Agent sessions".
 type AgentSession struct {
 	Epoch  string
 	Starts int64
 	Random string
 }
 
-func (i AgentSession) String() string { return fmt.Sprintf("%s.%d.%s", i.Epoch, i.Starts, i.Random) }
+// String returns the session in wire format.
+func (session AgentSession) String() string {
+	return fmt.Sprintf("%s.%d.%s", session.Epoch, session.Starts, session.Random)
+}
 
-// ParseAgentSession reads what String wrote. The parts are 1 to 64 characters.
-func ParseAgentSession(s string) (i AgentSession, err error) {
+// ParseAgentSession parses a session in wire format. The epoch and random parts
+// must be 1 to 64 letters, digits, "-" or "_". Errors have the code [Invalid].
+func ParseAgentSession(s string) (session AgentSession, err error) {
 	parts := strings.Split(s, ".")
-	if len(parts) != 3 || !nameOf(parts[0], 64) || !nameOf(parts[2], 64) {
-		return i, Errorf(Invalid, "%s must be <epoch>.<starts>.<random>", HeaderAgentSession)
+	if len(parts) != 3 || !isIdentifier(parts[0], 64) || !isIdentifier(parts[2], 64) {
+		return session, Errorf(Invalid, "%s must be <epoch>.<starts>.<random>", HeaderAgentSession)
 	}
 	starts, err := strconv.ParseInt(parts[1], 10, 64)
 	if err != nil || starts < 1 {
-		return i, Errorf(Invalid, "%s: the count of starts must be a whole number above 0", HeaderAgentSession)
+		return session, Errorf(Invalid, "%s: the start count must be a positive integer", HeaderAgentSession)
 	}
 	return AgentSession{parts[0], starts, parts[2]}, nil
 }
 
-// Inherits reports whether i may go on with what held acked: the same process,
-// or a later start on the same journal (PROTOCOL.md section 6).
-func (i AgentSession) Inherits(held AgentSession) bool {
-	return i == held || i.Epoch == held.Epoch && i.Starts > held.Starts
+// Inherits reports whether the session may take over commands acked by holder.
+// It must be the same session or a later one on the same journal. See
+// PROTOCOL.md, "Acknowledgement".
+func (session AgentSession) Inherits(holder AgentSession) bool {
+	return session == holder || session.Epoch == holder.Epoch && session.Starts > holder.Starts
 }
 
-// Truncate is s in at most most bytes, cut between characters and marked where it
-// was.
-func Truncate(s string, most int) string {
-	if len(s) <= most {
+// Truncate shortens s to at most limit bytes without splitting a rune. A
+// truncated result ends with an ellipsis.
+func Truncate(s string, limit int) string {
+	if len(s) <= limit {
 		return s
 	}
-	const mark = " …"
-	return strings.ToValidUTF8(s[:max(most-len(mark), 0)], "") + mark
+	const ellipsis = " …"
+	return strings.ToValidUTF8(s[:max(limit-len(ellipsis), 0)], "") + ellipsis
 }
 
-// escape is what a terminal obeys and does not show: colours, titles, links.
-var escape = regexp.MustCompile("\x1b(\\[[0-?]*[ -/]*[@-~]|\\][^\x07\x1b]*(\x07|\x1b\\\\)?)")
+// escapeSequence matches ANSI CSI and OSC sequences, such as colors, titles and
+// links.
+var escapeSequence = regexp.MustCompile("\x1b(\\[[0-?]*[ -/]*[@-~]|\\][^\x07\x1b]*(\x07|\x1b\\\\)?)")
 
-// Printable takes out of text what could play with a terminal: escape
-// sequences, and all else that shows nothing. Line breaks and tabs stay.
+// Printable makes text safe to write to a terminal by removing escape sequences
+// and all unprintable characters except newlines and tabs.
 func Printable(text string) string {
 	if strings.IndexByte(text, '\x1b') >= 0 {
-		text = escape.ReplaceAllString(text, "")
+		text = escapeSequence.ReplaceAllString(text, "")
 	}
 	return strings.Map(func(r rune) rune {
 		if r == '\n' || r == '\t' || unicode.IsPrint(r) {
@@ -158,9 +194,10 @@ func Printable(text string) string {
 	}, text)
 }
 
-// nameOf reports whether s is 1 to most letters, digits, "-" or "_".
-func nameOf(s string, most int) bool {
-	if s == "" || len(s) > most {
+// isIdentifier reports whether s consists of 1 to limit ASCII letters, digits,
+// "-" or "_".
+func isIdentifier(s string, limit int) bool {
+	if s == "" || len(s) > limit {
 		return false
 	}
 	for _, c := range s {
@@ -171,34 +208,36 @@ func nameOf(s string, most int) bool {
 	return true
 }
 
-// ValidName reports whether s can name a node or an app: 1 to 40 lower-case
-// letters, digits and "-", none of the last at an end.
+// ValidName reports whether s is a valid node or app name: 1 to 40 lowercase
+// letters, digits or hyphens, with no hyphen at either end.
 func ValidName(s string) bool {
-	return nameOf(s, 40) && strings.ToLower(s) == s && !strings.ContainsRune(s, '_') &&
+	return isIdentifier(s, 40) && strings.ToLower(s) == s && !strings.ContainsRune(s, '_') &&
 		!strings.HasPrefix(s, "-") && !strings.HasSuffix(s, "-")
 }
 
-// Labels are an operator's words about a node: at most 32, keys and values of
-// at most 63 characters.
+// Labels are up to 32 key-value pairs used to select nodes. A key is 1 to 63
+// letters, digits, "-", "_", "." or "/". A value is at most 63 bytes and must
+// not contain ",", "=", NUL or line breaks.
 type Labels map[string]string
 
-// String is how labels are written on a command line.
+// String formats the labels as comma-separated key=value pairs, sorted by key.
 func (l Labels) String() string {
-	words := make([]string, 0, len(l))
+	pairs := make([]string, 0, len(l))
 	for _, key := range slices.Sorted(maps.Keys(l)) {
-		words = append(words, key+"="+l[key])
+		pairs = append(pairs, key+"="+l[key])
 	}
-	return strings.Join(words, ",")
+	return strings.Join(pairs, ",")
 }
 
-// Validate says which label breaks the rule.
+// Validate returns an [Invalid] error if there are too many labels or one is
+// malformed.
 func (l Labels) Validate() error {
 	if len(l) > 32 {
-		return Errorf(Invalid, "labels: there are %d, and 32 is the most", len(l))
+		return Errorf(Invalid, "labels has %d items (maximum: 32)", len(l))
 	}
 	for key, value := range l {
-		if len(key) > 63 || !nameOf(strings.NewReplacer(".", "", "/", "").Replace(key), 63) || len(value) > 63 || strings.ContainsAny(value, "\x00\n\r,=") {
-			return Errorf(Invalid, "labels: %q=%q: a key is 1 to 63 letters, digits, -_./ and a value at most 63 characters without , = or line breaks", key, value)
+		if len(key) > 63 || !isIdentifier(strings.NewReplacer(".", "", "/", "").Replace(key), 63) || len(value) > 63 || strings.ContainsAny(value, "\x00\n\r,=") {
+			return Errorf(Invalid, "labels: invalid label %q=%q: keys must be 1 to 63 letters, digits or -_./ and values at most 63 characters without commas, = or line breaks", key, value)
 		}
 	}
 	return nil

@@ -2,27 +2,29 @@ package api
 
 import "time"
 
-// Remove takes all instances of an app off a node, or one. What is not there is
-// removed already. Containers without our label are never touched.
+// Remove deletes an app's instances from a node. It succeeds if there are none,
+// and never touches containers that the agent did not create.
 var Remove = Kind[RemovePayload, RemoveResult]{
-	name:       "remove",
-	tier:       TierDeploy,
-	deadline:   5 * time.Minute,
-	afterCrash: RecoveryRerun,
-	lane:       func(p RemovePayload) string { return laneOf(p.AppID) },
+	name:     "remove",
+	tier:     TierDeploy,
+	timeout:  5 * time.Minute,
+	recovery: RecoveryRerun,
+	lane:     func(p RemovePayload) string { return appLane(p.AppID) },
 }
 
-// RemovePayload names the app, and may name one deployment of it.
+// RemovePayload is the payload of a remove command.
 type RemovePayload struct {
-	AppID        string `json:"app_id"`
-	App          string `json:"app"`
-	DeploymentID string `json:"deployment_id,omitempty"` // whose instance alone is meant
+	AppID string `json:"app_id"`
+	App   string `json:"app"`
+	// Remove only this deployment's instance. Default: all of the app's
+	// instances.
+	DeploymentID string `json:"deployment_id,omitempty"`
 }
 
-// RemoveResult names the deployments whose instances are gone.
+// RemoveResult lists the deployments whose instances were removed.
 type RemoveResult struct {
 	DeploymentIDs []string `json:"deployment_ids"`
 }
 
-// Validate wants both names of the app.
+// Validate returns an [Invalid] error for the first invalid field.
 func (p RemovePayload) Validate() error { return validateApp(p.AppID, p.App) }

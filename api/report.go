@@ -6,39 +6,53 @@ import (
 	"time"
 )
 
-// PostReport says what really runs on a node, and what it noticed (PROTOCOL.md
-// section 8). It is idempotent. A report that names another node's deployment
-// is refused whole with not_owner.
+// PostReport reports the observed state of a node's instances, along with agent
+// events. It is atomic and idempotent. If it mentions another node's
+// deployment, the whole report fails with not_owner. See PROTOCOL.md,
+// "Reports".
 var PostReport = Endpoint[Report, ReportResponse]{Method: http.MethodPost, Path: "/agent/v1/report", Errors: []Code{NotOwner}}
 
-// Report is at most 500 deployments, 100 instances that were found and 100 events.
+// Report is the state that an agent observed on its node.
 type Report struct {
-	AsOf                *time.Time           `json:"as_of,omitempty"`                              // server_time of the answer to the last hello before the agent looked
-	Deployments         []DeploymentReport   `json:"deployments,omitempty" limit:"..500"`          // of those that are active as that answer says
-	UnexpectedInstances []UnexpectedInstance `json:"unexpected_instances,omitempty" limit:"..100"` // of others
+	// The server_time of the last hello response received before the agent
+	// inspected its instances. The server ignores apps that have a newer
+	// command result.
+	AsOf *time.Time `json:"as_of,omitempty"`
+	// Instances listed in that response's active_deployments.
+	Deployments []DeploymentReport `json:"deployments,omitempty" limit:"..500"`
+	// Instances not listed in active_deployments.
+	UnexpectedInstances []UnexpectedInstance `json:"unexpected_instances,omitempty" limit:"..100"`
 	Events              []EventReport        `json:"events,omitempty" limit:"..100"`
 }
 
-// DeploymentReport is what an agent sees of one deployment: running, stopped,
-// failed or removed.
+// DeploymentReport is the observed state of one deployment.
 type DeploymentReport struct {
-	DeploymentID string           `json:"deployment_id"`
-	State        DeploymentState  `json:"state"`
-	Message      string           `json:"message,omitempty" limit:"..4096"`
-	Instance     *RunningInstance `json:"instance,omitempty"`
+	DeploymentID string `json:"deployment_id"`
+	// One of running, stopped, failed or removed.
+	State DeploymentState `json:"state"`
+	// Human-readable explanation of the state.
+	Message string `json:"message,omitempty" limit:"..4096"`
+	// Instance details, at most 64 KiB. If omitted, the previous details are
+	// retained.
+	Instance *RunningInstance `json:"instance,omitempty"`
 }
 
-// EventReport is what an agent noticed, as a command that does not verify.
+// EventReport is an event raised by an agent, such as a command failing
+// signature verification.
 type EventReport struct {
-	Kind    string    `json:"kind" limit:"1..40"` // a name of at most 40 characters
-	Message string    `json:"message" limit:"..4096"`
-	At      time.Time `json:"at"`
+	// Event type: letters, digits, "-" and "_". The server adds the prefix
+	// `agent_`.
+	Kind    string `json:"kind" limit:"1..40"`
+	Message string `json:"message" limit:"..4096"`
+	// Time of the event (node clock). The stored event has the time of receipt.
+	At time.Time `json:"at"`
 }
 
-// Validate bounds the report and names what is malformed.
+// Validate returns a [TooLarge] error if the report has too many items, or an
+// [Invalid] error for the first invalid item.
 func (r Report) Validate() error {
 	if len(r.Deployments) > 500 || len(r.UnexpectedInstances) > 100 || len(r.Events) > 100 {
-		return Errorf(TooLarge, "a report has at most 500 deployments, 100 instances that were found and 100 events")
+		return Errorf(TooLarge, "a report may contain at most 500 deployments, 100 unexpected instances and 100 events")
 	}
 	for _, d := range r.Deployments {
 		if err := d.Validate(); err != nil {
@@ -51,14 +65,14 @@ func (r Report) Validate() error {
 		}
 	}
 	for _, e := range r.Events {
-		if !nameOf(e.Kind, 40) || len(e.Message) > MaxMessage {
-			return Errorf(Invalid, "events: kind is a name of at most 40 characters and message at most %d bytes", MaxMessage)
+		if !isIdentifier(e.Kind, 40) || len(e.Message) > MaxMessage {
+			return Errorf(Invalid, "events: kind must be 1 to 40 letters, digits, - or _, and message at most %d bytes", MaxMessage)
 		}
 	}
 	return nil
 }
 
-// Validate bounds what is said of one deployment.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r DeploymentReport) Validate() error {
 	switch r.State {
 	case DeploymentRunning, DeploymentStopped, DeploymentFailed, DeploymentRemoved:

@@ -8,138 +8,171 @@ import (
 	"unicode/utf8"
 )
 
-// GetSecrets is every secret set that the calling node may have: an envelope
-// whose data is a SecretsDocument (PROTOCOL.md section 7). It is signed and sealed
-// anew for each answer, so that an old one is known by its seq.
+// GetSecrets returns the secret sets assigned to the calling node. The response
+// is an envelope containing a [SecretsDocument]. Each response is sealed and
+// signed with a higher seq, so the agent can detect replays. See PROTOCOL.md,
+// "Secrets".
 var GetSecrets = Endpoint[DocumentRequest, Envelope]{
 	Method: http.MethodGet, Path: "/agent/v1/secrets", Errors: []Code{CannotSeal, SecretsTooLarge},
 }
 
-// SecretsDocument takes the place of the one before: a set that is not in it any
-// more is to be gone from the node.
+// SecretsDocument holds all secret sets assigned to a node. It replaces the
+// previous document, so the agent must delete any set it omits.
 type SecretsDocument struct {
-	Cursor int64  `json:"cursor"` // the secrets cursor that this is of
-	Sealed []byte `json:"sealed"` // a SecretSets, sealed to the node as a part of this envelope's data
+	// Value of the secrets cursor that this document reflects.
+	Cursor int64 `json:"cursor"`
+	// JSON-encoded [SecretSets], sealed to the node and bound to the enclosing
+	// envelope.
+	Sealed []byte `json:"sealed"`
 }
 
-// SecretSets is what is sealed, as JSON.
+// SecretSets is the plaintext of sealed secrets.
 type SecretSets struct {
 	Sets []SecretSet `json:"sets"`
 }
 
-// SecretSet is a secret set with its values.
+// SecretSet is a named group of secret values.
 type SecretSet struct {
-	Name    string            `json:"name"`
-	Version int64             `json:"version"`           // counts up with each change of values
-	AsUser  string            `json:"as_user,omitempty"` // the local user who may have it, beside root
-	Values  map[string]string `json:"values"`            // by the name of an environment variable; without NUL, at most 64 KiB each
+	Name string `json:"name"`
+	// Incremented whenever the values change.
+	Version int64 `json:"version"`
+	// Local user allowed to read the set, in addition to root.
+	AsUser string `json:"as_user,omitempty"`
+	// Values by environment variable name. Each is at most 64 KiB and contains
+	// no NUL.
+	Values map[string]string `json:"values"`
 }
 
-// PostSecretReads tells who has read a set on the node, or was refused it. One
-// that was told before is dropped, by its id.
+// PostSecretReads reports local attempts to read secret sets, whether allowed
+// or denied. The server ignores records with a known ID.
 var PostSecretReads = Endpoint[SecretReadsRequest, SecretReadsResponse]{Method: http.MethodPost, Path: "/agent/v1/secret-reads"}
 
-// SecretReadsRequest is at most MaxReads of them.
+// SecretReadsRequest is a batch of secret read records.
 type SecretReadsRequest struct {
 	Reads []SecretRead `json:"reads" limit:"..500"`
 }
 
-// SecretReadsResponse says that they are stored.
+// SecretReadsResponse is an empty object confirming that the records were
+// stored.
 type SecretReadsResponse struct{}
 
-// SecretRead is a process on a node that asked for a set.
+// SecretRead records that a process on a node requested a secret set.
 type SecretRead struct {
-	ID      string    `json:"id" limit:"1..255"` // one for each read of a node, as "<instance>.<counter>"
-	Set     string    `json:"set" limit:"1..40"`
-	Version int64     `json:"version,omitempty"`               // that it got
-	User    string    `json:"user,omitempty" limit:"..255"`    // the local user that it runs as
-	Command string    `json:"command,omitempty" limit:"..255"` // the program's name; never its arguments
-	At      time.Time `json:"at"`                              // by the server's clock, as the node knows it
-	Denied  bool      `json:"denied,omitempty"`                // it got nothing
+	// Deduplication ID, unique per node, such as `<session>.<counter>`.
+	ID string `json:"id" limit:"1..255"`
+	// Secret set name.
+	Set string `json:"set" limit:"1..40"`
+	// Version of the set that was returned.
+	Version int64 `json:"version,omitempty"`
+	// Local user that the process ran as.
+	User string `json:"user,omitempty" limit:"..255"`
+	// Executable name, without arguments.
+	Command string `json:"command,omitempty" limit:"..255"`
+	// Time of the request, by the node's estimate of the server clock.
+	At time.Time `json:"at"`
+	// Whether the request was denied.
+	Denied bool `json:"denied,omitempty"`
 }
 
-// Validate names the first member that breaks its rule.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r SecretReadsRequest) Validate() error {
 	if len(r.Reads) > MaxSecretReads {
-		return Errorf(Invalid, "reads has %d items, and %d is the most", len(r.Reads), MaxSecretReads)
+		return Errorf(Invalid, "reads has %d items (maximum: %d)", len(r.Reads), MaxSecretReads)
 	}
-	for i, read := range r.Reads {
+	for i, record := range r.Reads {
 		switch {
-		case read.ID == "" || len(read.ID) > 255:
+		case record.ID == "" || len(record.ID) > 255:
 			return Errorf(Invalid, "reads[%d].id must be 1 to 255 bytes", i)
-		case !ValidName(read.Set):
-			return Errorf(Invalid, "reads[%d].set is no name of a secret set", i)
-		case len(read.User) > 255 || len(read.Command) > 255:
+		case !ValidName(record.Set):
+			return Errorf(Invalid, "reads[%d].set is not a valid secret set name", i)
+		case len(record.User) > 255 || len(record.Command) > 255:
 			return Errorf(Invalid, "reads[%d]: user and command must be at most 255 bytes", i)
-		case read.At.IsZero():
+		case record.At.IsZero():
 			return Errorf(Invalid, "reads[%d].at is required", i)
 		}
 	}
 	return nil
 }
 
-// Secret is what is known of a secret set. Its values are never shown again.
+// Secret is the metadata of a secret set. Values cannot be read back.
 type Secret struct {
-	ID           string        `json:"id"`
-	Name         string        `json:"name"`
-	Version      int64         `json:"version"` // counts up with each change of values
-	AsUser       string        `json:"as_user,omitempty"`
-	NodeSelector               // that may have it by themselves, for `beckon-agent run`; apps take it wherever they run
-	Values       []SecretValue `json:"values"` // by name
-	CreatedAt    time.Time     `json:"created_at"`
-	UpdatedAt    time.Time     `json:"updated_at"`
+	ID   string `json:"id"`
+	Name string `json:"name"`
+	// Incremented whenever the values change.
+	Version int64 `json:"version"`
+	// Local user allowed to read the set, in addition to root.
+	AsUser string `json:"as_user,omitempty"`
+	// Nodes that receive the set for `beckon-agent run`. Apps that use the set
+	// receive it regardless of this selector.
+	NodeSelector
+	// Metadata of each value, sorted by name.
+	Values    []SecretValue `json:"values"`
+	CreatedAt time.Time     `json:"created_at"`
+	UpdatedAt time.Time     `json:"updated_at"`
 }
 
-// SecretValue is a value of which only this is shown.
+// SecretValue is the metadata of one value in a secret set.
 type SecretValue struct {
-	Name      string `json:"name"`
-	Version   int64  `json:"version"` // of the set, since when it is this value
-	SizeBytes int64  `json:"size_bytes"`
+	Name string `json:"name"`
+	// Version of the set in which this value last changed.
+	Version   int64 `json:"version"`
+	SizeBytes int64 `json:"size_bytes"`
 }
 
-// SetSecret makes a set, or changes what the request names and leaves the rest:
-// values cannot be read back, so nobody could send them all again. The nodes that
-// have the set learn it at once, apps with their next deploy. 201 when it is new.
+// SetSecret creates or partially updates a secret set. Assigned nodes are
+// notified immediately; apps receive new values on their next deploy. It
+// returns 201 if the set was created. It fails with secrets_too_large if the
+// sets of any node or app would exceed 750 KiB.
 var SetSecret = Endpoint[SetSecretRequest, SetSecretResponse]{
 	Method: http.MethodPost, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin, AltStatuses: []int{http.StatusCreated},
 	Errors: []Code{NotFound, NodeInactive, CannotSeal, SecretsTooLarge},
 }
 
-// SetSecretRequest names what is to change.
+// SetSecretRequest describes changes to a secret set. Omitted fields and values
+// are left unchanged, because clients cannot read values back to resend them.
 type SetSecretRequest struct {
 	WriteOptions
-	Secret       string            `path:"secret" json:"-" limit:"1..40"`  // its name: lower-case letters, digits and -
-	Values       map[string]string `json:"values,omitempty" limit:"..200"` // to set, by the name of an environment variable; at most 65536 bytes each
-	Unset        []string          `json:"unset,omitempty"`                // names of values to take away
-	NodeSelector *NodeSelector     `json:"node_selector,omitempty"`        // as a whole; an empty one leaves the set to apps
-	AsUser       *string           `json:"as_user,omitempty"`              // "" leaves it to root
+	// Secret set name: lowercase letters, digits and "-".
+	Secret string `path:"secret" json:"-" limit:"1..40"`
+	// Values to set, by environment variable name. Each must be at most 64 KiB
+	// of UTF-8 without NUL. A set holds up to 200.
+	Values map[string]string `json:"values,omitempty" limit:"..200"`
+	// Names of values to delete.
+	Unset []string `json:"unset,omitempty"`
+	// Replaces the nodes that receive the set for `beckon-agent run`. An empty
+	// selector makes the set available to apps only.
+	NodeSelector *NodeSelector `json:"node_selector,omitempty"`
+	// Local user allowed to read the set, in addition to root. An empty string
+	// restricts it to root.
+	AsUser *string `json:"as_user,omitempty"`
 }
 
-// Validate names the first member that breaks its rule. It quotes no value.
+// Validate returns an [Invalid] error for the first invalid field, never
+// quoting a secret value.
 func (r SetSecretRequest) Validate() error {
 	switch {
 	case !ValidName(r.Secret):
-		return Errorf(Invalid, "the name of a secret set is 1 to 40 lower-case letters, digits and -, as db-main")
+		return Errorf(Invalid, "secret set name must be 1 to 40 lowercase letters, digits or hyphens (example: db-main)")
 	case len(r.Values) == 0 && len(r.Unset) == 0 && r.NodeSelector == nil && r.AsUser == nil:
-		return Errorf(Invalid, "there is nothing to change: values, unset, places and as_user are all absent")
-	case r.AsUser != nil && *r.AsUser != "" && !isUser(*r.AsUser):
-		return Errorf(Invalid, "as_user must be the name of a local user, at most 32 letters, digits, -, _ and .")
+		return Errorf(Invalid, "nothing to change: specify values, unset, node_selector or as_user")
+	case r.AsUser != nil && *r.AsUser != "" && !isUserName(*r.AsUser):
+		return Errorf(Invalid, "as_user must be a local user name of at most 32 letters, digits, -, _ or .")
 	case len(r.Values) > 200:
-		return Errorf(Invalid, "values has %d items, and 200 is the most", len(r.Values))
+		return Errorf(Invalid, "values has %d items (maximum: 200)", len(r.Values))
 	}
 	for name, value := range r.Values {
 		switch {
-		case !isVariable(name):
-			return Errorf(Invalid, "values: %q cannot name an environment variable: 1 to 128 letters, digits and _, and no digit first", Truncate(name, 128))
+		case !isEnvName(name):
+			return Errorf(Invalid, "values: invalid environment variable name %q: use 1 to 128 letters, digits or _, not starting with a digit", Truncate(name, 128))
 		case len(value) > MaxSecretValueBytes:
-			return Errorf(Invalid, "values: %s has %d bytes, and %d is the most", name, len(value), MaxSecretValueBytes)
+			return Errorf(Invalid, "values: %s has %d bytes (maximum: %d)", name, len(value), MaxSecretValueBytes)
 		case strings.ContainsRune(value, 0) || !utf8.ValidString(value):
-			return Errorf(Invalid, "values: %s is not UTF-8 or holds a NUL, which no environment takes; send it as base64", name)
+			return Errorf(Invalid, "values: %s must be UTF-8 without NUL; encode binary data as base64", name)
 		}
 	}
 	for _, name := range r.Unset {
-		if _, both := r.Values[name]; both {
-			return Errorf(Invalid, "unset: %s is in values as well", name)
+		if _, alsoSet := r.Values[name]; alsoSet {
+			return Errorf(Invalid, "unset: %s also appears in values", name)
 		}
 	}
 	if r.NodeSelector != nil {
@@ -148,90 +181,100 @@ func (r SetSecretRequest) Validate() error {
 	return nil
 }
 
-// validateSets checks the secret sets that an app takes.
+// validateSets validates the secret set names in an app spec.
 func validateSets(names []string) error {
 	if len(names) > 20 {
-		return Errorf(Invalid, "secrets names %d sets, and 20 is the most", len(names))
+		return Errorf(Invalid, "secrets has %d items (maximum: 20)", len(names))
 	}
 	for i, name := range names {
 		if !ValidName(name) || slices.Contains(names[:i], name) {
-			return Errorf(Invalid, "secrets: %q is no name of a secret set, or is there twice", Truncate(name, 40))
+			return Errorf(Invalid, "secrets: invalid or duplicate secret set name %q", Truncate(name, 40))
 		}
 	}
 	return nil
 }
 
-// isVariable reports whether every shell can use an environment variable of that
-// name.
-func isVariable(s string) bool {
-	return nameOf(s, 128) && !strings.ContainsRune(s, '-') && (s[0] < '0' || s[0] > '9')
+// isEnvName reports whether s is a portable environment variable name.
+func isEnvName(s string) bool {
+	return isIdentifier(s, 128) && !strings.ContainsRune(s, '-') && (s[0] < '0' || s[0] > '9')
 }
 
-func isUser(s string) bool {
-	return nameOf(strings.ReplaceAll(s, ".", ""), 32) && len(s) <= 32 && s[0] != '-'
+func isUserName(s string) bool {
+	return isIdentifier(strings.ReplaceAll(s, ".", ""), 32) && len(s) <= 32 && s[0] != '-'
 }
 
-// SetSecretResponse is the set as stored.
+// SetSecretResponse is the metadata of the stored secret set.
 type SetSecretResponse struct {
 	Secret
 	Created bool `json:"-"`
 }
 
-// HTTPStatus is 201 when the set is new.
+// HTTPStatus returns 201 if the set was created and 200 otherwise.
 func (r SetSecretResponse) HTTPStatus() int { return putStatus(r.Created) }
 
-// ListSecrets lists the secret sets by name.
+// ListSecrets lists secret sets without their values, sorted by name.
 var ListSecrets = Endpoint[ListSecretsRequest, Page[Secret]]{Method: http.MethodGet, Path: "/api/v1/secrets", Scope: ScopeRead}
 
-// ListSecretsRequest pages.
+// ListSecretsRequest holds the parameters of [ListSecrets].
 type ListSecretsRequest struct{ PageRequest }
 
-// GetSecret shows a secret set, who has it and who has read it.
+// GetSecret returns a secret set's metadata, consumers and recent reads.
 var GetSecret = Endpoint[SecretRequest, SecretDetails]{Method: http.MethodGet, Path: "/api/v1/secrets/{secret}", Scope: ScopeRead, Errors: []Code{NotFound}}
 
-// SecretRequest names a secret set by id or name.
+// SecretRequest identifies a secret set.
 type SecretRequest struct {
-	Secret string `path:"secret" json:"-"` // id or name
+	// Secret set ID or name.
+	Secret string `path:"secret" json:"-"`
 }
 
-// SecretDetails is a secret set and its use.
+// SecretDetails is a secret set's metadata and usage.
 type SecretDetails struct {
 	Secret
-	AssignedNodes []string         `json:"assigned_nodes"` // names of the active nodes that may have it by itself; at most 200
-	AssignedCount int              `json:"assigned_count"` // all of them
-	Apps          []string         `json:"apps"`           // that take it, by name
-	Reads         []NodeSecretRead `json:"reads"`          // the newest first, at most 50
+	// Names of up to 200 active nodes that match the node selector.
+	AssignedNodes []string `json:"assigned_nodes"`
+	// Total number of assigned nodes.
+	AssignedCount int `json:"assigned_count"`
+	// Names of the apps that use the set or are being deployed with it.
+	Apps []string `json:"apps"`
+	// The 50 most recent reads, newest first. Reads are retained for 30 days,
+	// up to 1000 per node.
+	Reads []NodeSecretRead `json:"reads"`
 }
 
-// NodeSecretRead is a read, and where.
+// NodeSecretRead is a [SecretRead] with the node that reported it.
 type NodeSecretRead struct {
 	NodeID string `json:"node_id"`
-	Node   string `json:"node"` // its name
+	// Node name.
+	Node string `json:"node"`
 	SecretRead
 }
 
-// DeleteSecret takes a set away from everybody: the nodes that have it learn it
-// at once. While apps take it, it is refused unless forced; then they cannot be
-// deployed any more as they are.
+// DeleteSecret deletes a secret set and notifies its nodes immediately. Unless
+// forced, it fails with secret_in_use while apps use the set.
 var DeleteSecret = Endpoint[DeleteSecretRequest, Secret]{
 	Method: http.MethodDelete, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin, Errors: []Code{NotFound, SecretInUse},
 }
 
-// DeleteSecretRequest names a secret set, and may force it.
+// DeleteSecretRequest identifies the secret set to delete.
 type DeleteSecretRequest struct {
 	WriteOptions
-	Secret string `path:"secret" json:"-"` // id or name
-	Force  bool   `query:"force" json:"-"` // though apps take it
+	// Secret set ID or name.
+	Secret string `path:"secret" json:"-"`
+	// Delete even if apps use the set. They keep running but cannot be deployed
+	// until updated.
+	Force bool `query:"force" json:"-"`
 }
 
-// RekeySecrets makes a new key, outside of the database, and encrypts all values
-// with it. Where that was interrupted, it goes on by itself at the next start.
+// RekeySecrets re-encrypts all secret values with a new key. The key is stored
+// outside the database. An interrupted rekey resumes when the server next
+// starts.
 var RekeySecrets = Endpoint[RekeySecretsRequest, SecretKey]{Method: http.MethodPost, Path: "/api/v1/secret-key", Scope: ScopeAdmin}
 
 // RekeySecretsRequest is empty.
 type RekeySecretsRequest struct{ WriteOptions }
 
-// SecretKey is the key with which values are encrypted in the database.
+// SecretKey is the identifier of the key that encrypts secrets at rest.
 type SecretKey struct {
-	ID string `json:"id"` // which tells it from others, and nothing else
+	// Opaque ID that reveals nothing about the key.
+	ID string `json:"id"`
 }

@@ -1,23 +1,29 @@
 package api
 
-// NodeSelector are the nodes that something is for, as a secret set or a grant: each that is
-// named, and each that has all of the labels. Without a member they are none.
+// NodeSelector selects the nodes that a secret set or grant applies to: the
+// listed nodes plus those matching the labels. An empty selector matches no
+// nodes.
 type NodeSelector struct {
-	Nodes    []string `json:"nodes,omitempty" limit:"..200"` // ids or names; names in answers
-	Labels   Labels   `json:"labels,omitempty"`
-	AllNodes bool     `json:"all_nodes,omitempty"` // those to come included, in place of both
+	// Node IDs or names; responses use names. Names are resolved when the
+	// selector is stored, so a later node with the same name does not match.
+	Nodes []string `json:"nodes,omitempty" limit:"..200"`
+	// Selects every active node that has all of these labels.
+	Labels Labels `json:"labels,omitempty"`
+	// Selects all current and future nodes. Cannot be combined with nodes or
+	// labels.
+	AllNodes bool `json:"all_nodes,omitempty"`
 }
 
-// IsEmpty reports whether they are no nodes at all.
+// IsEmpty reports whether no selection criteria are set.
 func (p NodeSelector) IsEmpty() bool { return !p.AllNodes && len(p.Nodes) == 0 && len(p.Labels) == 0 }
 
-// Validate names the first member that breaks its rule.
+// Validate returns an [Invalid] error for the first invalid field.
 func (p NodeSelector) Validate() error {
 	switch {
 	case p.AllNodes && (len(p.Nodes) > 0 || len(p.Labels) > 0):
-		return Errorf(Invalid, "all_nodes stands alone, without nodes and labels")
+		return Errorf(Invalid, "all_nodes cannot be combined with nodes or labels")
 	case len(p.Nodes) > 200:
-		return Errorf(Invalid, "nodes has %d nodes, and 200 is the most; name them by labels", len(p.Nodes))
+		return Errorf(Invalid, "nodes has %d items (maximum: 200); use labels instead", len(p.Nodes))
 	}
 	return p.Labels.Validate()
 }

@@ -2,24 +2,29 @@ package api
 
 import "net/http"
 
-// AllowSigned says whether a node may sign its requests instead of showing its
-// certificate, which does not get through a proxy that opens TLS (PROTOCOL.md
-// section 3.4). Unless it is allowed, for the node or for all, they are refused.
+// AllowSigned enables or disables signed mode for a node. In signed mode the
+// node signs its requests, because a client certificate cannot pass through a
+// TLS-intercepting proxy. Signed requests are rejected unless allowed for the
+// node or for the whole server. See PROTOCOL.md, "Signed mode".
 var AllowSigned = Endpoint[AllowSignedRequest, Node]{
 	Method: http.MethodPost, Path: "/api/v1/nodes/{node}/allow-signed", Scope: ScopeAdmin, Errors: []Code{NotFound},
 }
 
-// AllowSignedRequest names a node by id or name.
+// AllowSignedRequest sets whether a node may use signed mode.
 type AllowSignedRequest struct {
 	WriteOptions
-	Node  string `path:"node" json:"-"` // id or name
-	Allow bool   `json:"allow"`         // false takes it back
+	// Node ID or name.
+	Node string `path:"node" json:"-"`
+	// True to allow signed mode, false to disallow it.
+	Allow bool `json:"allow"`
 }
 
-// Proxy is who opens TLS between a node and its server, by the certificate
-// that the agent was shown. It can hold messages back, and neither change nor
-// forge them.
+// Proxy identifies a TLS-intercepting proxy by the certificate it presented to
+// the agent. Such a proxy can delay or drop messages but cannot modify or forge
+// them.
 type Proxy struct {
-	Issuer string `json:"issuer,omitempty"` // who issued the certificate
-	SHA256 string `json:"sha256,omitempty"` // its fingerprint, 64 hex digits
+	// Issuer of the certificate.
+	Issuer string `json:"issuer,omitempty"`
+	// Hex SHA-256 fingerprint of the certificate.
+	SHA256 string `json:"sha256,omitempty"`
 }

@@ -2,65 +2,66 @@ package api
 
 import "slices"
 
-// A State is where a command stands. The set is open: a reader that meets an
-// unknown one shows it, and the database holds no CHECK on it.
+// State is the lifecycle state of a command. New states may be added, so
+// clients and the database schema must tolerate unknown values.
 type State string
 
-// The states of a command (PROTOCOL.md section 6).
+// Command states. See PROTOCOL.md, "Command states".
 const (
-	Queued     State = "queued"
-	Delivered  State = "delivered"
-	Acked      State = "acked"
-	Succeeded  State = "succeeded"
-	Failed     State = "failed"
-	Rejected   State = "rejected"
-	Superseded State = "superseded"
-	Expired    State = "expired"  // provably never ran
-	Canceled   State = "canceled" // provably never ran
-	Lost       State = "lost"     // nobody can tell
-	Abandoned  State = "abandoned"
+	Queued     State = "queued"     // waiting to be fetched
+	Delivered  State = "delivered"  // fetched but not acked
+	Acked      State = "acked"      // permitted to run
+	Succeeded  State = "succeeded"  // ran successfully
+	Failed     State = "failed"     // ran and failed
+	Rejected   State = "rejected"   // refused by the agent; never ran
+	Superseded State = "superseded" // replaced by a newer command; had no effect
+	Expired    State = "expired"    // not acked in time; never ran
+	Canceled   State = "canceled"   // canceled before the ack; never ran
+	Lost       State = "lost"       // the outcome cannot be determined
+	Abandoned  State = "abandoned"  // an operator stopped waiting for the result
 )
 
-// States is every state of a command, in the order of its life.
+// States lists all command states in lifecycle order.
 var States = []State{Queued, Delivered, Acked, Succeeded, Failed, Rejected, Superseded, Expired, Canceled, Lost, Abandoned}
 
-// next is the life of a command. Ack is the commit point: nothing before it
-// has run, and nothing after it times out into a guess. What a server finds in a
-// backup may have been acked since then, and is lost where others expire.
-var next = map[State][]State{
+// transitions is the command state machine. The ack is the commit point: a
+// command cannot run before it and never times out after it. An unacked command
+// restored from a backup may have been acked since, so it becomes Lost instead
+// of Expired.
+var transitions = map[State][]State{
 	Queued:    {Delivered, Canceled, Expired, Lost},
 	Delivered: {Acked, Rejected, Canceled, Expired, Lost},
 	Acked:     {Succeeded, Failed, Rejected, Superseded, Lost, Abandoned},
 }
 
-// CanTransitionTo reports whether a command in state s may go to state to.
-func (s State) CanTransitionTo(to State) bool { return slices.Contains(next[s], to) }
+// CanTransitionTo reports whether a command may move from s to the given state.
+func (s State) CanTransitionTo(to State) bool { return slices.Contains(transitions[s], to) }
 
-// Terminal reports whether nothing can follow s.
-func (s State) Terminal() bool { return len(next[s]) == 0 }
+// Terminal reports whether s is a final state.
+func (s State) Terminal() bool { return len(transitions[s]) == 0 }
 
-// NeverRan reports whether a command that ended in state s has provably not
-// run: the server never accepted an ack for it, or its agent refused it.
+// NeverRan reports whether s guarantees that the command did not run, because
+// it was never acked or the agent declined to start it.
 func (s State) NeverRan() bool {
 	return s == Expired || s == Canceled || s == Rejected || s == Superseded
 }
 
-// Failure reports whether a command that ended in state s did not do what it was to,
-// or nobody can tell.
+// Failure reports whether s is a terminal state other than succeeded,
+// superseded or canceled. Unknown outcomes count as failures.
 func (s State) Failure() bool {
 	return s.Terminal() && s != Succeeded && s != Superseded && s != Canceled
 }
 
-// An Outcome is what an agent says became of a command.
+// An Outcome is the status that an agent reports for a command.
 type Outcome string
 
-// The outcomes.
+// Command outcomes.
 const (
 	OutcomeSucceeded  Outcome = "succeeded"
 	OutcomeFailed     Outcome = "failed"
-	OutcomeRejected   Outcome = "rejected"   // verified, refused, never started
-	OutcomeSuperseded Outcome = "superseded" // gave way to a newer one, changed nothing
-	OutcomeUnknown    Outcome = "unknown"    // started, and nobody can tell
+	OutcomeRejected   Outcome = "rejected"   // refused by the agent before starting
+	OutcomeSuperseded Outcome = "superseded" // replaced by a newer command; had no effect
+	OutcomeUnknown    Outcome = "unknown"    // started, but the effect cannot be determined
 )
 
 var outcomes = map[Outcome]State{
@@ -73,5 +74,5 @@ var outcomes = map[Outcome]State{
 
 func (o Outcome) known() bool { return outcomes[o] != "" }
 
-// State is where a command with this outcome ends.
+// State returns the terminal command state that corresponds to o.
 func (o Outcome) State() State { return outcomes[o] }

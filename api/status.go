@@ -5,40 +5,50 @@ import (
 	"time"
 )
 
-// GetStatus is the first thing to ask: what the server is and how the fleet is.
+// GetStatus returns server information and a summary of the fleet.
 var GetStatus = Endpoint[StatusRequest, Status]{Method: http.MethodGet, Path: "/api/v1/status", Scope: ScopeRead}
 
 // StatusRequest is empty.
 type StatusRequest struct{}
 
-// Status counts nodes by presence and deployments by state.
+// Status is a summary of the server and the fleet.
 type Status struct {
-	Version     string                  `json:"version"`
-	ProtocolMin int                     `json:"protocol_min"`
-	ProtocolMax int                     `json:"protocol_max"`
-	StartedAt   time.Time               `json:"started_at"`
-	ServerTime  time.Time               `json:"server_time"`
-	AgentURL    string                  `json:"agent_url"`
-	CASHA256    string                  `json:"ca_sha256"`
-	Nodes       map[Presence]int        `json:"nodes"`             // active ones
-	ByTransport map[string]int          `json:"by_transport"`      // of those online, by rung
-	Awaiting    int                     `json:"awaiting_approval"` // nodes that wait for an operator
+	// Server version.
+	Version     string    `json:"version"`
+	ProtocolMin int       `json:"protocol_min"`
+	ProtocolMax int       `json:"protocol_max"`
+	StartedAt   time.Time `json:"started_at"`
+	ServerTime  time.Time `json:"server_time"`
+	// Advertised URL of the agent listener.
+	AgentURL string `json:"agent_url"`
+	// CA pin, in hex.
+	CASHA256 string `json:"ca_sha256"`
+	// Number of active nodes by presence.
+	Nodes map[Presence]int `json:"nodes"`
+	// Number of online nodes by nudge transport.
+	ByTransport map[string]int `json:"by_transport"`
+	// Number of nodes awaiting approval.
+	Awaiting int `json:"awaiting_approval"`
+	// Number of current deployments by state.
 	Deployments map[DeploymentState]int `json:"deployments"`
-	Orphans     int                     `json:"orphans"`
-	Commands    map[State]int           `json:"commands"` // that have not ended
+	// Number of orphaned instances.
+	Orphans int `json:"orphans"`
+	// Number of unfinished commands by state.
+	Commands map[State]int `json:"commands"`
 }
 
-// GetMetrics is the server and the fleet as Prometheus reads them: as its text, or as
-// OpenMetrics (PROTOCOL.md section 13.19).
+// GetMetrics returns server and fleet metrics in Prometheus or OpenMetrics
+// format. See docs/monitoring.md.
 var GetMetrics = RawEndpoint{
 	Method: http.MethodGet, Path: "/metrics", Scope: ScopeRead, ContentType: "text/plain",
 	AltContentTypes: []string{"application/openmetrics-text", "application/vnd.google.protobuf"},
 }
 
-// Healthz answers while the process can. It needs no credentials.
+// Healthz is the liveness check. It requires no credentials.
 var Healthz = Endpoint[HealthRequest, HealthResponse]{Method: http.MethodGet, Path: "/healthz", Public: true}
 
-// Readyz answers while the process can also store. It needs no credentials.
+// Readyz is the readiness check. It succeeds if the database accepts writes,
+// and requires no credentials.
 var Readyz = Endpoint[HealthRequest, HealthResponse]{
 	Method: http.MethodGet, Path: "/readyz", Public: true, Errors: []Code{Unavailable, StorageFull},
 }
@@ -46,7 +56,8 @@ var Readyz = Endpoint[HealthRequest, HealthResponse]{
 // HealthRequest is empty.
 type HealthRequest struct{}
 
-// HealthResponse says ok; what is not ok is an Error.
+// HealthResponse is the result of a successful health check.
 type HealthResponse struct {
+	// Always "ok".
 	Status string `json:"status"`
 }

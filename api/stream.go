@@ -5,25 +5,26 @@ import (
 	"time"
 )
 
-// Stream is the event stream that wakes a node (PROTOCOL.md section 4). Its
-// events only wake, with comments in between. It never carries work, nor secrets; a
-// lost event costs latency only.
+// Stream opens the server-sent event stream that nudges a node. Events never
+// carry commands or secrets, so a lost event only adds latency. See
+// PROTOCOL.md, "Event stream".
 var Stream = RawEndpoint{Method: http.MethodGet, Path: "/agent/v1/stream", ContentType: "text/event-stream", AllowUnapproved: true}
 
-// The events of the stream. The data of cursors is a Cursors document, of the
-// others an empty object.
+// Stream event names. The data of a cursors event is a [Cursors] document; the
+// others carry an empty object.
 const (
-	StreamOpening   = "opening"   // the first: there is more to come at once
-	StreamCursors   = "cursors"   // on connect, and when they change
-	StreamOpen      = "open"      // after the first cursors: nothing on the way holds events back
-	StreamReconnect = "reconnect" // the stream has lived for long enough, and another one is to be opened at once
-	StreamReplaced  = "replaced"  // a newer stream of the node took over
-	StreamRevoked   = "revoked"   // a hint: the answer to the next call says so
+	StreamOpening   = "opening"   // first event; more follow immediately
+	StreamCursors   = "cursors"   // sent on connect and whenever the cursors change
+	StreamOpen      = "open"      // follows the first cursors; shows that nothing is buffering
+	StreamReconnect = "reconnect" // maximum stream age reached; reconnect immediately
+	StreamReplaced  = "replaced"  // the node opened a newer stream
+	StreamRevoked   = "revoked"   // hint only; the next request confirms the revocation
 )
 
-// Keepalive is the longest silence of a healthy stream: a comment comes at
-// least as often.
+// Keepalive is the longest that a healthy stream goes without an event or
+// comment.
 const Keepalive = 15 * time.Second
 
-// StreamQuietPeriod is for how long nothing follows an event, if there is nothing to say.
+// StreamQuietPeriod is how long the server waits after an event before it sends
+// a keepalive comment.
 const StreamQuietPeriod = 10 * time.Second

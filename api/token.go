@@ -5,53 +5,65 @@ import (
 	"time"
 )
 
-// CreateJoinToken makes a token with which one machine may join, and the node
-// it will be (PROTOCOL.md section 2). The token is shown in this answer only.
+// CreateJoinToken creates a single-use join token and its pending node. The
+// secret is returned only in this response. An idempotent retry replaces the
+// secret under the same ID, or fails with token_used if the token has been used
+// or revoked. See PROTOCOL.md, "Join tokens".
 var CreateJoinToken = Endpoint[CreateJoinTokenRequest, CreatedJoinToken]{
 	Method: http.MethodPost, Path: "/api/v1/join-tokens", Scope: ScopeAdmin, Status: http.StatusCreated,
-	Errors: []Code{NotFound, NameTaken, NodeInactive, TokenUsed}, // the last of a repeat
+	Errors: []Code{NotFound, NameTaken, NodeInactive, TokenUsed},
 }
 
-// CreateJoinTokenRequest says what the node will be.
+// CreateJoinTokenRequest configures a join token and the node it enrolls.
 type CreateJoinTokenRequest struct {
 	WriteOptions
-	Name              string `json:"name,omitempty" limit:"..40"` // of the node; else after its hostname
-	Labels            Labels `json:"labels,omitempty"`
-	ExpiresInS        int    `json:"expires_in_s,omitempty" limit:"0..2592000"` // 3600 unless said, at most 30 days
-	Replaces          string `json:"replaces,omitempty"`                        // a node, id or name, that the join revokes
-	AllowMachineReuse bool   `json:"allow_machine_reuse,omitempty"`             // though an active node has the machine's id
-	AutoApprove       bool   `json:"auto_approve,omitempty"`                    // whoever has the token needs nobody's approval
-	AllowSigned       bool   `json:"allow_signed,omitempty"`                    // the node may be behind a proxy that opens TLS
+	// Unique node name: lowercase letters, digits and "-". Default: derived
+	// from the host name.
+	Name string `json:"name,omitempty" limit:"..40"`
+	// Labels to assign to the node.
+	Labels Labels `json:"labels,omitempty"`
+	// Lifetime in seconds. Default: 3600. Maximum: 30 days.
+	ExpiresInS int `json:"expires_in_s,omitempty" limit:"0..2592000"`
+	// ID or name of an active node to revoke when the new one joins.
+	Replaces string `json:"replaces,omitempty"`
+	// Allow the join even if an active node has the same machine ID.
+	AllowMachineReuse bool `json:"allow_machine_reuse,omitempty"`
+	// Activate the node without operator approval.
+	AutoApprove bool `json:"auto_approve,omitempty"`
+	// Allow signed mode, for a node behind a TLS-intercepting proxy.
+	AllowSigned bool `json:"allow_signed,omitempty"`
 }
 
-// Validate names what breaks a rule.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r CreateJoinTokenRequest) Validate() error {
 	if r.Name != "" && !ValidName(r.Name) {
-		return Errorf(Invalid, "name: the name of a node is 1 to 40 lower-case letters, digits and -, as web-1")
+		return Errorf(Invalid, "name must be 1 to 40 lowercase letters, digits or hyphens (example: web-1)")
 	}
 	if r.ExpiresInS < 0 || time.Duration(r.ExpiresInS)*time.Second > MaxJoinTokenTTL {
-		return Errorf(Invalid, "expires_in_s must be 0 (3600 s) to %d", int(MaxJoinTokenTTL.Seconds()))
+		return Errorf(Invalid, "expires_in_s must be 1 to %d, or 0 for the default (3600)", int(MaxJoinTokenTTL.Seconds()))
 	}
 	return r.Labels.Validate()
 }
 
-// JoinToken is what may be shown of a token at any time.
+// JoinToken is the metadata of a join token, without its secret.
 type JoinToken struct {
-	ID        string         `json:"id"`
-	NodeID    string         `json:"node_id"`
-	Node      string         `json:"node"` // its name
+	ID     string `json:"id"`
+	NodeID string `json:"node_id"`
+	// Node name. An unnamed node has a "pending-" placeholder until it joins.
+	Node      string         `json:"node"`
 	State     JoinTokenState `json:"state"`
 	CreatedAt time.Time      `json:"created_at"`
 	ExpiresAt time.Time      `json:"expires_at"`
 	UsedAt    *time.Time     `json:"used_at,omitempty"`
 
-	AutoApprove bool `json:"auto_approve"` // its node needs nobody's approval
+	// Whether the node is activated without operator approval.
+	AutoApprove bool `json:"auto_approve"`
 }
 
-// JoinTokenState is where a token stands.
+// JoinTokenState is the lifecycle state of a join token.
 type JoinTokenState string
 
-// The states of a token.
+// Join token states.
 const (
 	TokenStateUnused  JoinTokenState = "unused"
 	TokenStateUsed    JoinTokenState = "used"
@@ -59,34 +71,39 @@ const (
 	TokenStateRevoked JoinTokenState = "revoked"
 )
 
-// CreatedJoinToken is a token and all that is needed to use it.
+// CreatedJoinToken is a new join token with everything needed to use it.
 type CreatedJoinToken struct {
 	JoinToken
-	Token    string `json:"token"`
-	CASHA256 string `json:"ca_sha256"` // the pin
-	URL      string `json:"url"`       // of the agent listener
-	Command  string `json:"command"`   // to run on the machine
+	// Secret (`bkn_join_…`). It cannot be retrieved later.
+	Token string `json:"token"`
+	// CA pin, in hex.
+	CASHA256 string `json:"ca_sha256"`
+	// URL of the agent listener.
+	URL string `json:"url"`
+	// Shell command that joins a machine with this token.
+	Command string `json:"command"`
 }
 
-// WithoutSecret is what may be kept of the answer: a repeat of the request
-// replaces the secret under the same id.
+// WithoutSecret returns a copy that is safe to store for idempotent replay. A
+// retry generates a new secret for the same token ID.
 func (t CreatedJoinToken) WithoutSecret() any {
 	t.Token, t.Command = "", ""
 	return t
 }
 
-// ListJoinTokens lists the tokens, the newest first.
+// ListJoinTokens lists join tokens, newest first.
 var ListJoinTokens = Endpoint[ListJoinTokensRequest, Page[JoinToken]]{Method: http.MethodGet, Path: "/api/v1/join-tokens", Scope: ScopeRead}
 
-// ListJoinTokensRequest pages.
+// ListJoinTokensRequest holds the parameters of [ListJoinTokens].
 type ListJoinTokensRequest struct{ PageRequest }
 
-// RevokeJoinToken makes an unused token useless, and its pending node goes.
+// RevokeJoinToken revokes an unused join token and its pending node. It fails
+// with token_used if a node has already joined with it.
 var RevokeJoinToken = Endpoint[RevokeJoinTokenRequest, JoinToken]{
 	Method: http.MethodDelete, Path: "/api/v1/join-tokens/{id}", Scope: ScopeAdmin, Errors: []Code{NotFound, TokenUsed},
 }
 
-// RevokeJoinTokenRequest names a token by its id.
+// RevokeJoinTokenRequest identifies the token to revoke.
 type RevokeJoinTokenRequest struct {
 	WriteOptions
 	ID string `path:"id" json:"-"`

@@ -5,35 +5,48 @@ import (
 	"time"
 )
 
-// GetTrust fetches the cluster's CAs, its signing keys and what to seal to it with
-// (PROTOCOL.md section 2). It needs no credentials: the envelope verifies with
-// the pin alone.
+// GetTrust returns the cluster's CAs, signing keys and sealing keys. The
+// response is an envelope containing a [TrustDocument]. It requires no
+// credentials and can be verified with only the CA pin. See PROTOCOL.md,
+// "Trust document".
 var GetTrust = Endpoint[TrustRequest, Envelope]{
 	Method: http.MethodGet, Path: "/agent/v1/trust", Public: true, AnyProtocol: true,
-	Errors: []Code{SignatureInvalid, StaleSignature, Replayed, ClockSkew, NodeUnknown, TooLarge, Unavailable}, // of a signed request
+	// These apply only to signed requests.
+	Errors: []Code{SignatureInvalid, StaleSignature, Replayed, ClockSkew, NodeUnknown, TooLarge, Unavailable},
 }
 
-// TrustRequest may carry a nonce of at most 64 letters, digits, "-" or "_"; the
-// answer holds it, which proves that the answer is new.
+// TrustRequest holds the parameters of [GetTrust].
 type TrustRequest struct {
+	// Random letters, digits, "-" or "_". The signed document echoes the nonce
+	// to prove that it is fresh.
 	Nonce string `query:"nonce" json:"-" limit:"..64"`
 }
 
-// Validate refuses a nonce that is too long or not plain.
+// Validate returns an [Invalid] error for the first invalid field.
 func (r TrustRequest) Validate() error {
-	if r.Nonce != "" && !nameOf(r.Nonce, 64) {
-		return Errorf(Invalid, "nonce: at most 64 letters, digits, - or _")
+	if r.Nonce != "" && !isIdentifier(r.Nonce, 64) {
+		return Errorf(Invalid, "nonce must be at most 64 letters, digits, - or _")
 	}
 	return nil
 }
 
-// TrustDocument is the data of the trust envelope.
+// TrustDocument lists the cluster's public keys. Its envelope tag is
+// beckon-trust:v1.
 type TrustDocument struct {
-	Generation          int64     `json:"generation"`                   // rises with each CA; the trust cursor
-	CAs                 []string  `json:"cas"`                          // PEM, the newest first
-	SigningCertificates []string  `json:"signing_certificates"`         // PEM, each under one of the CAs
-	SealingKeys         [][]byte  `json:"sealing_keys"`                 // X25519, 32 bytes each: to seal to the server, the one in use first
-	CrossCertificates   []string  `json:"cross_certificates,omitempty"` // PEM: a newer CA's key, certified by the one before; in a rotation
-	Nonce               string    `json:"nonce,omitempty"`
-	ServerTime          time.Time `json:"server_time"`
+	// Increases whenever the trusted keys change. Equal to the trust cursor.
+	Generation int64 `json:"generation"`
+	// PEM-encoded CA certificates, newest first.
+	CAs []string `json:"cas"`
+	// PEM-encoded certificates of the signing keys, each issued by one of the
+	// CAs.
+	SigningCertificates []string `json:"signing_certificates"`
+	// X25519 public keys (32 bytes each) for sealing data to the server,
+	// current key first.
+	SealingKeys [][]byte `json:"sealing_keys"`
+	// PEM-encoded certificates in which the previous CA certifies the new CA's
+	// key. Set only during a rotation.
+	CrossCertificates []string `json:"cross_certificates,omitempty"`
+	// Nonce from the request.
+	Nonce      string    `json:"nonce,omitempty"`
+	ServerTime time.Time `json:"server_time"`
 }

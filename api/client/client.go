@@ -1,4 +1,4 @@
-// Package client calls the endpoints of package api.
+// Package client is an HTTP client for the endpoints defined in package api.
 package client
 
 import (
@@ -17,18 +17,19 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// ErrNotModified says that the document is still the one whose ETag was sent.
+// ErrNotModified is returned when the resource still matches the ETag sent in
+// If-None-Match.
 var ErrNotModified = errors.New("not modified")
 
-// Client is a way to one server.
+// Client sends requests to one server.
 type Client struct {
 	Base   string // https://host:port
 	HTTP   *http.Client
-	Header http.Header // goes with every request
+	Header http.Header // added to every request
 }
 
-// New returns a client that never follows a redirect: our server has none, so
-// it is a proxy's.
+// New returns a client for the server at the URL base. It does not follow
+// redirects: the server never sends one, so a redirect must come from a proxy.
 func New(base string, transport http.RoundTripper, header http.Header) *Client {
 	return &Client{Base: base, Header: header, HTTP: &http.Client{
 		Transport:     transport,
@@ -36,58 +37,59 @@ func New(base string, transport http.RoundTripper, header http.Header) *Client {
 	}}
 }
 
-// Call sends req to e and returns its answer. The error is an *api.Error when
-// our server said no, ErrNotModified, a *Weather, or the network's.
-func Call[Req, Res any](ctx context.Context, c *Client, e api.Endpoint[Req, Res], req Req) (res Res, err error) {
-	r, err := request(ctx, c, e, req)
+// Call sends req to e and returns the decoded response. The error is an
+// [*api.Error] if the server rejected the request, an [*IntermediaryError] if
+// something else responded, [ErrNotModified], or a network error.
+func Call[Req, Res any](ctx context.Context, c *Client, e api.Endpoint[Req, Res], req Req) (result Res, err error) {
+	r, err := newRequest(ctx, c, e, req)
 	if err != nil {
-		return res, err
+		return result, err
 	}
-	answer, err := c.HTTP.Do(r)
+	resp, err := c.HTTP.Do(r)
 	if err != nil {
-		return res, err
+		return result, err
 	}
-	defer answer.Body.Close()
-	if answer.StatusCode == http.StatusSwitchingProtocols { // its body is the connection, which ctx does not end
-		return res, weather(answer, nil)
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusSwitchingProtocols { // reading a 101 body would ignore ctx
+		return result, newIntermediaryError(resp, nil)
 	}
-	body, err := io.ReadAll(io.LimitReader(answer.Body, api.MaxBody+1))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody+1))
 	if err != nil {
-		return res, fmt.Errorf("read answer: %w", err)
+		return result, fmt.Errorf("read response: %w", err)
 	}
 	if len(body) > api.MaxBody {
-		return res, weather(answer, body)
+		return result, newIntermediaryError(resp, body)
 	}
-	return res, read(answer, body, &res)
+	return result, decodeResponse(resp, body, &result)
 }
 
-// Upload sends size bytes of body to e, and decodes its answer. The error is as
-// of Call. A body that is an io.Closer is closed.
-func Upload[Res any](ctx context.Context, c *Client, e api.RawEndpoint, header http.Header, body io.Reader, size int64) (res Res, err error) {
+// Upload sends size bytes from body to e and returns the decoded response. It
+// closes body if it is an [io.Closer]. Errors are the same as for [Call].
+func Upload[Res any](ctx context.Context, c *Client, e api.RawEndpoint, header http.Header, body io.Reader, size int64) (result Res, err error) {
 	r, err := http.NewRequestWithContext(ctx, e.Method, c.Base+e.Path, body)
 	if err != nil {
-		return res, err
+		return result, err
 	}
 	r.ContentLength = size
-	for _, all := range []http.Header{header, c.Header} {
-		for name, values := range all {
+	for _, headers := range []http.Header{header, c.Header} {
+		for name, values := range headers {
 			r.Header[name] = values
 		}
 	}
 	r.Header.Set("Content-Type", e.RequestContentType)
-	answer, err := c.HTTP.Do(r)
+	resp, err := c.HTTP.Do(r)
 	if err != nil {
-		return res, err
+		return result, err
 	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(answer.Body, api.MaxBody))
+	defer resp.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody))
 	if err != nil {
-		return res, fmt.Errorf("read answer: %w", err)
+		return result, fmt.Errorf("read response: %w", err)
 	}
-	return res, read(answer, text, &res)
+	return result, decodeResponse(resp, text, &result)
 }
 
-func request[Req, Res any](ctx context.Context, c *Client, e api.Endpoint[Req, Res], req Req) (*http.Request, error) {
+func newRequest[Req, Res any](ctx context.Context, c *Client, e api.Endpoint[Req, Res], req Req) (*http.Request, error) {
 	target, header := e.Encode(req)
 	for name, values := range c.Header {
 		header[name] = values
@@ -110,55 +112,59 @@ func request[Req, Res any](ctx context.Context, c *Client, e api.Endpoint[Req, R
 	return r, nil
 }
 
-// read tells our own answers from weather. Only our own JSON is a verdict: a
-// page with status 200 is not one, nor is half a document.
-func read(answer *http.Response, body []byte, res any) error {
-	status := answer.StatusCode
+// decodeResponse decodes a successful response into result. Only well-formed
+// JSON is attributed to the server: an HTML page or truncated document is an
+// intermediary error even with status 200.
+func decodeResponse(resp *http.Response, body []byte, result any) error {
+	status := resp.StatusCode
 	switch {
-	case status == http.StatusNotModified && answer.Header.Get(api.HeaderProtocolMax) != "":
+	case status == http.StatusNotModified && resp.Header.Get(api.HeaderProtocolMax) != "":
 		return ErrNotModified
 	case status == http.StatusOK, status == http.StatusCreated, status == http.StatusAccepted:
-		if contentType(answer) == "application/json" && !isNull(body) && json.Unmarshal(body, res) == nil {
-			if t, ok := res.(interface{ SetETag(string) }); ok {
-				t.SetETag(answer.Header.Get("ETag"))
+		if contentType(resp) == "application/json" && !isNull(body) && json.Unmarshal(body, result) == nil {
+			if t, ok := result.(interface{ SetETag(string) }); ok {
+				t.SetETag(resp.Header.Get("ETag"))
 			}
 			return nil
 		}
-		reflect.ValueOf(res).Elem().SetZero() // half a document is none
-		return weather(answer, body)
+		reflect.ValueOf(result).Elem().SetZero() // discard partially decoded data
+		return newIntermediaryError(resp, body)
 	}
-	return ResponseError(answer, body)
+	return ResponseError(resp, body)
 }
 
-// isNull finds the one text that decodes into anything and says nothing.
+// isNull reports whether body is JSON null, which would decode into any type
+// without error.
 func isNull(body []byte) bool { return string(bytes.TrimSpace(body)) == "null" }
 
-// ResponseError says what an answer that is no success means: an *api.Error when our
-// server gave it, a *Weather otherwise.
-func ResponseError(answer *http.Response, body []byte) error {
+// ResponseError converts an unsuccessful response to an [*api.Error] if it is a
+// well-formed problem document, and to an [*IntermediaryError] otherwise.
+func ResponseError(resp *http.Response, body []byte) error {
 	problem := new(api.Error)
-	if answer.StatusCode >= 400 && contentType(answer) == "application/problem+json" &&
-		json.Unmarshal(body, problem) == nil && problem.Code != "" && problem.Status == answer.StatusCode {
-		problem.RetryAfter = retryAfter(answer)
+	if resp.StatusCode >= 400 && contentType(resp) == "application/problem+json" &&
+		json.Unmarshal(body, problem) == nil && problem.Code != "" && problem.Status == resp.StatusCode {
+		problem.RetryAfter = retryAfter(resp)
 		return problem
 	}
-	return weather(answer, body)
+	return newIntermediaryError(resp, body)
 }
 
-func contentType(answer *http.Response) string {
-	kind, _, err := mime.ParseMediaType(answer.Header.Get("Content-Type"))
+func contentType(resp *http.Response) string {
+	mediaType, _, err := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	if err != nil {
 		return ""
 	}
-	return kind
+	return mediaType
 }
 
-// maxRetryAfter keeps a pace from overflowing; who obeys it has a lower bound.
+// maxRetryAfter caps Retry-After to prevent overflow in backoff calculations.
+// Callers apply their own, stricter limit.
 const maxRetryAfter = 24 * time.Hour
 
-// retryAfter reads the header's seconds; a date is no pace of ours.
-func retryAfter(answer *http.Response) time.Duration {
-	seconds, err := strconv.ParseUint(answer.Header.Get("Retry-After"), 10, 32)
+// retryAfter returns the Retry-After delay, or 0 if there is none. It ignores
+// the HTTP-date form, which the server never sends.
+func retryAfter(resp *http.Response) time.Duration {
+	seconds, err := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 32)
 	if err != nil {
 		return 0
 	}

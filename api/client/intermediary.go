@@ -10,50 +10,51 @@ import (
 	"unicode"
 )
 
-// IntermediaryError is an answer that did not come from our server: a proxy's page, a
-// load balancer's 403. It is never a verdict on the caller; ask again.
+// IntermediaryError describes a response that did not come from the server,
+// such as a proxy's login page or a load balancer's 403. It does not mean that
+// the server rejected the request, so callers should retry.
 type IntermediaryError struct {
 	Status      int
 	ContentType string
-	Location    string        // of a redirect, which is not followed
-	BodyPrefix  string        // its first printable characters, for the log
-	Product     string        // who answered, as the headers say it; "" where they do not
-	RetryAfter  time.Duration // 0 when it was not said
+	Location    string        // redirect target, which is not followed
+	BodyPrefix  string        // start of the body, sanitized for logging
+	Product     string        // proxy software, if the headers identify it
+	RetryAfter  time.Duration // 0 if the header is absent
 }
 
-// Error says in one line what came instead of an answer.
-func (w *IntermediaryError) Error() string {
-	text := fmt.Sprintf("not an answer of the server: status %d, %s", w.Status, w.ContentType)
-	if w.ContentType == "" {
-		text = fmt.Sprintf("not an answer of the server: status %d, no content type", w.Status)
+// Error returns a one-line description of the response.
+func (e *IntermediaryError) Error() string {
+	text := fmt.Sprintf("response is not from the server: status %d, %s", e.Status, e.ContentType)
+	if e.ContentType == "" {
+		text = fmt.Sprintf("response is not from the server: status %d, no content type", e.Status)
 	}
-	if w.Location != "" {
-		text += ", a redirect to " + w.Location
+	if e.Location != "" {
+		text += ", redirect to " + e.Location
 	}
-	if w.BodyPrefix != "" {
-		text += fmt.Sprintf(", beginning with %q", w.BodyPrefix)
+	if e.BodyPrefix != "" {
+		text += fmt.Sprintf(", body starts with %q", e.BodyPrefix)
 	}
-	if w.Product != "" {
-		return text + "; " + w.Product + " answered"
+	if e.Product != "" {
+		return text + "; sent by " + e.Product
 	}
-	return text + "; did a proxy answer?"
+	return text + "; possibly sent by a proxy"
 }
 
-func weather(answer *http.Response, body []byte) error {
+func newIntermediaryError(resp *http.Response, body []byte) error {
 	return &IntermediaryError{
-		Status:      answer.StatusCode,
-		ContentType: printable(answer.Header.Get("Content-Type"), 100),
-		Location:    printable(answer.Header.Get("Location"), 200),
+		Status:      resp.StatusCode,
+		ContentType: printable(resp.Header.Get("Content-Type"), 100),
+		Location:    printable(resp.Header.Get("Location"), 200),
 		BodyPrefix:  printable(string(body[:min(len(body), 800)]), 200),
-		Product:     answeredBy(answer.Header),
-		RetryAfter:  retryAfter(answer),
+		Product:     detectProduct(resp.Header),
+		RetryAfter:  retryAfter(resp),
 	}
 }
 
-// answeredBy knows who stands between agents and servers by what they call themselves:
-// in Server, in headers that only they have, and else in Via, which may be of one who
-// only passed the answer on.
-func answeredBy(h http.Header) string {
+// detectProduct identifies well-known proxy software from the Server header,
+// vendor-specific header names, or Via. Via is checked last because it may name
+// a proxy that only forwarded the response.
+func detectProduct(h http.Header) string {
 	known := [][2]string{
 		{"squid", "squid"},
 		{"zscaler", "Zscaler"},
@@ -68,18 +69,19 @@ func answeredBy(h http.Header) string {
 		{"apache", "Apache"},
 	}
 	names := strings.Join(slices.Collect(maps.Keys(h)), " ")
-	for _, said := range []string{h.Get("Server"), names, strings.Join(h.Values("Via"), " ")} {
-		for _, who := range known {
-			if strings.Contains(strings.ToLower(said), who[0]) {
-				return who[1]
+	for _, hint := range []string{h.Get("Server"), names, strings.Join(h.Values("Via"), " ")} {
+		for _, product := range known {
+			if strings.Contains(strings.ToLower(hint), product[0]) {
+				return product[1]
 			}
 		}
 	}
 	return ""
 }
 
-// printable keeps a page from writing to the terminal of whoever reads a log.
-func printable(body string, most int) string {
+// printable collapses whitespace, removes control characters and truncates the
+// result to limit runes, making untrusted text safe to log.
+func printable(body string, limit int) string {
 	text := strings.Map(func(r rune) rune {
 		if unicode.IsSpace(r) {
 			return ' '
@@ -90,5 +92,5 @@ func printable(body string, most int) string {
 		return r
 	}, body)
 	runes := []rune(strings.Join(strings.Fields(text), " "))
-	return string(runes[:min(len(runes), most)])
+	return string(runes[:min(len(runes), limit)])
 }

@@ -11,21 +11,23 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// VerifyResponse proves that the server gave this answer to r, a request that is
-// signed or a join that is sealed, and says when that was by the server's clock, in
-// whole seconds. The answer can be read afterwards. The error is a *Weather
-// whatever the answer claims to be, since anybody on the way can have written it
-// (PROTOCOL.md section 3.5), or the network's.
-func VerifyResponse(answer *http.Response, r *http.Request, keys seal.Keys) (signed time.Time, err error) {
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, api.MaxBody+1))
+// VerifyResponse verifies that the server signed resp in reply to r, which must
+// be a signed request or a sealed join. It returns the server's signing time in
+// whole seconds and leaves the body readable.
+//
+// Any intermediary could have forged an unverified response, so a verification
+// failure is an [*IntermediaryError] regardless of the content. Other errors
+// come from reading the body. See PROTOCOL.md, "Signed responses".
+func VerifyResponse(resp *http.Response, r *http.Request, keys seal.Keys) (signedAt time.Time, err error) {
+	defer resp.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody+1))
 	if err != nil {
-		return signed, fmt.Errorf("read answer: %w", err)
+		return signedAt, fmt.Errorf("read response: %w", err)
 	}
-	answer.Body = io.NopCloser(bytes.NewReader(body))
-	if signed, err = seal.VerifyResponse(answer, r, keys); err != nil {
-		answer.Header.Del("Retry-After") // nor may that one say when to ask again
-		return signed, weather(answer, body)
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	if signedAt, err = seal.VerifyResponse(resp, r, keys); err != nil {
+		resp.Header.Del("Retry-After") // an unverified response must not delay retries
+		return signedAt, newIntermediaryError(resp, body)
 	}
-	return signed, nil
+	return signedAt, nil
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Stream asks for an answer of the content type kind that may go on for ever;
-// params is one of e's Params. The caller reads it and closes it. The error is as
-// of Call.
-func Stream(ctx context.Context, c *Client, e api.RawEndpoint, params any, kind string) (io.ReadCloser, error) {
+// Stream opens a streaming response of the given media type. params must have
+// the same type as e.Params. The caller must close the returned reader. Errors
+// are the same as for [Call].
+func Stream(ctx context.Context, c *Client, e api.RawEndpoint, params any, mediaType string) (io.ReadCloser, error) {
 	target, header := e.Encode(params)
 	r, err := http.NewRequestWithContext(ctx, e.Method, c.Base+target, nil)
 	if err != nil {
@@ -20,19 +20,19 @@ func Stream(ctx context.Context, c *Client, e api.RawEndpoint, params any, kind 
 	for name, values := range c.Header {
 		header[name] = values
 	}
-	header.Set("Accept", kind)
+	header.Set("Accept", mediaType)
 	r.Header = header
-	answer, err := c.HTTP.Do(r)
+	resp, err := c.HTTP.Do(r)
 	if err != nil {
 		return nil, err
 	}
-	if answer.StatusCode == http.StatusOK && contentType(answer) == kind {
-		return answer.Body, nil
+	if resp.StatusCode == http.StatusOK && contentType(resp) == mediaType {
+		return resp.Body, nil
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, 64<<10))
+	defer resp.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	if err != nil {
 		return nil, err
 	}
-	return nil, ResponseError(answer, body)
+	return nil, ResponseError(resp, body)
 }

@@ -14,98 +14,101 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// PinnedTLS accepts a server whose chain holds a CA with one of the pins and
-// whose certificate that CA made for the server, or another CA for which
-// it vouches in the chain, under the name api.ServerName instead of the dialled
-// one. Neither the system's roots nor the dialled name widen or narrow that
-// (PROTOCOL.md section 1).
+// PinnedTLS returns a TLS configuration that trusts only the pinned CAs. The
+// server must present a pinned CA and a server certificate for [api.ServerName]
+// that chains to it, directly or through a cross-signed CA. System roots and
+// the dialed host name play no part in verification. See PROTOCOL.md, "CA pin".
 func PinnedTLS(now func() time.Time, pins ...seal.Pin) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, // only to see who is there: old proxies speak no other
+		MinVersion: tls.VersionTLS12, // to identify old proxies; 1.3 is enforced below
 		Time:       now,
-		// The name dialled goes out as SNI, so that what routes by it still
-		// works; VerifyConnection does the whole verification, on resumed
-		// connections too.
+		// The dialed name is still sent as SNI, so SNI routing works.
+		// VerifyConnection performs all verification, including on resumed
+		// connections.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
 			err := verifyServer(state.PeerCertificates, now(), pins)
 			if err == nil && state.Version < tls.VersionTLS13 {
-				return errors.New("the server speaks TLS 1.3, and was made to speak an older one")
+				return errors.New("connection was downgraded: the server requires TLS 1.3")
 			}
 			return err
 		},
 	}
 }
 
-// PinError says that the server shown is not of the pinned cluster.
+// PinError reports that the peer's certificate chain does not verify against
+// the pinned CA.
 type PinError struct {
-	Presented seal.Pin // of the last certificate of the chain shown
-	Issuer    string
-	pinned    string // what of the chain shown has the pin instead of the CA; "" for nothing
-	cause     error
+	Presented  seal.Pin // fingerprint of the last certificate in the chain
+	Issuer     string
+	pinMatches string // what the pin matches instead of the CA, if anything
+	cause      error
 }
 
-// OutsideValidity reports whether it is of the pinned cluster, and only the time speaks
-// against its certificate: the caller's clock may be wrong.
+// OutsideValidity reports whether the chain includes the pinned CA but a
+// certificate is expired or not yet valid, which suggests that the local clock
+// is wrong.
 func (e *PinError) OutsideValidity() bool {
 	invalid, ok := errors.AsType[x509.CertificateInvalidError](e.cause)
 	return ok && invalid.Reason == x509.Expired
 }
 
-// Error says who was there instead, and what that may mean.
+// Error describes the presented certificate and the likely causes.
 func (e *PinError) Error() string {
 	if e.OutsideValidity() {
-		return "the server's certificate is not valid at the time that this machine's clock shows; set the clock: " + e.cause.Error()
+		return "the server's certificate is not valid at the current local time; set the clock: " + e.cause.Error()
 	}
-	text := fmt.Sprintf("this is not the pinned server: its chain ends with %s, issued by %q", e.Presented, e.Issuer)
+	text := fmt.Sprintf("server does not match the CA pin: its chain ends with %s, issued by %q", e.Presented, e.Issuer)
 	if e.cause != nil {
 		text += ": " + e.cause.Error()
 	}
-	if e.pinned != "" {
-		return text + "; the pin that was given is of " + e.pinned + ", and has to be of the CA's certificate"
+	if e.pinMatches != "" {
+		return text + "; the pin matches " + e.pinMatches + " but must be the CA certificate's fingerprint"
 	}
-	return text + "; either the pin is of another server, or a proxy opens TLS on the way (let it pass this address untouched, or have the agent trust it with --proxy-ca), " +
-		"or the server has another CA by now (join again with a new token, and --rejoin)"
+	return text + "; the pin belongs to another server, " +
+		"a proxy intercepts TLS (exempt this address or trust the proxy with --proxy-ca), " +
+		"or the CA was rotated (join with a new token and --rejoin)"
 }
 
-// Unwrap is what the verification said.
+// Unwrap returns the underlying verification error, if any.
 func (e *PinError) Unwrap() error { return e.cause }
 
 func verifyServer(chain []*x509.Certificate, now time.Time, pins []seal.Pin) error {
 	if len(chain) == 0 {
-		return &PinError{cause: fmt.Errorf("it showed no certificate")}
+		return &PinError{cause: fmt.Errorf("no certificate presented")}
 	}
 	last := chain[len(chain)-1]
-	refused := &PinError{Presented: seal.PinOf(last), Issuer: last.Issuer.CommonName}
-	roots, between := x509.NewCertPool(), x509.NewCertPool()
+	pinErr := &PinError{Presented: seal.PinOf(last), Issuer: last.Issuer.CommonName}
+	roots, intermediates := x509.NewCertPool(), x509.NewCertPool()
 	found := false
 	for _, c := range chain {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 		if c.IsCA && slices.Contains(pins, seal.PinOf(c)) {
 			roots.AddCert(c)
 			found = true
 		}
 	}
 	if !found {
-		refused.pinned = mistaken(chain, pins)
-		return refused
+		pinErr.pinMatches = diagnosePin(chain, pins)
+		return pinErr
 	}
 	_, err := chain[0].Verify(x509.VerifyOptions{
 		DNSName:       api.ServerName,
 		Roots:         roots,
-		Intermediates: between,
+		Intermediates: intermediates,
 		CurrentTime:   now,
 		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	})
 	if err != nil {
-		refused.cause = err
-		return refused
+		pinErr.cause = err
+		return pinErr
 	}
 	return nil
 }
 
-// mistaken finds what a pin was taken of that is not of the CA's certificate.
-func mistaken(chain []*x509.Certificate, pins []seal.Pin) string {
+// diagnosePin detects pins computed from the wrong object. It describes what
+// the pin matches, or returns "" if it matches nothing in the chain.
+func diagnosePin(chain []*x509.Certificate, pins []seal.Pin) string {
 	for i, c := range chain {
 		key := sha256.Sum256(c.RawSubjectPublicKeyInfo)
 		switch {

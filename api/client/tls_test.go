@@ -24,29 +24,29 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-var noon = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
+var testTime = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
 
-// issuer is a CA, or whatever else signs certificates.
-type issuer struct {
+// keyPair is a certificate and its private key.
+type keyPair struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-func (i issuer) pin() seal.Pin { return seal.PinOf(i.cert) }
+func (i keyPair) pin() seal.Pin { return seal.PinOf(i.cert) }
 
-func newCA(t *testing.T, name string) issuer {
+func newCA(t *testing.T, name string) keyPair {
 	t.Helper()
-	return issuer{}.issue(t, func(c *x509.Certificate) {
+	return keyPair{}.issue(t, func(c *x509.Certificate) {
 		*c = x509.Certificate{
-			Subject: pkix.Name{CommonName: name}, NotBefore: noon.AddDate(-1, 0, 0), NotAfter: noon.AddDate(20, 0, 0),
+			Subject: pkix.Name{CommonName: name}, NotBefore: testTime.AddDate(-1, 0, 0), NotAfter: testTime.AddDate(20, 0, 0),
 			IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 		}
 	})
 }
 
-// issue makes a server's certificate as the server does, but for what
-// change changes. No issuer signs itself.
-func (i issuer) issue(t *testing.T, change func(*x509.Certificate)) issuer {
+// issue signs a valid server certificate, after applying mutate if it is not
+// nil. The zero keyPair issues a self-signed certificate.
+func (i keyPair) issue(t *testing.T, mutate func(*x509.Certificate)) keyPair {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -54,11 +54,11 @@ func (i issuer) issue(t *testing.T, change func(*x509.Certificate)) issuer {
 	}
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "Beckon server"}, DNSNames: []string{api.ServerName}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: noon.Add(-time.Hour), NotAfter: noon.Add(24 * time.Hour), KeyUsage: x509.KeyUsageDigitalSignature,
+		NotBefore: testTime.Add(-time.Hour), NotAfter: testTime.Add(24 * time.Hour), KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, BasicConstraintsValid: true,
 	}
-	if change != nil {
-		change(template)
+	if mutate != nil {
+		mutate(template)
 	}
 	template.SerialNumber = big.NewInt(time.Now().UnixNano())
 	parent, signer := i.cert, i.key
@@ -73,17 +73,17 @@ func (i issuer) issue(t *testing.T, change func(*x509.Certificate)) issuer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return issuer{cert, key}
+	return keyPair{cert, key}
 }
 
-// serve shows a chain to whoever dials.
-func serve(t *testing.T, leaf issuer, chain ...issuer) (address string) {
+// serve starts an HTTPS server that presents the given chain.
+func serve(t *testing.T, leaf keyPair, chain ...keyPair) (address string) {
 	t.Helper()
-	shown := tls.Certificate{PrivateKey: leaf.key, Certificate: [][]byte{leaf.cert.Raw}}
+	presented := tls.Certificate{PrivateKey: leaf.key, Certificate: [][]byte{leaf.cert.Raw}}
 	for _, c := range chain {
-		shown.Certificate = append(shown.Certificate, c.cert.Raw)
+		presented.Certificate = append(presented.Certificate, c.cert.Raw)
 	}
-	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{shown}, NextProtos: []string{"http/1.1"}})
+	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{presented}, NextProtos: []string{"http/1.1"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,102 +92,105 @@ func serve(t *testing.T, leaf issuer, chain ...issuer) (address string) {
 			w.Header().Set("Content-Type", "application/json")
 			io.WriteString(w, `{"state": "acked"}`)
 		}),
-		ErrorLog: log.New(io.Discard, "", 0), // refused handshakes
+		ErrorLog: log.New(io.Discard, "", 0), // handshake failures are expected
 	}
 	go server.Serve(listener)
 	t.Cleanup(func() { server.Close() })
 	return listener.Addr().String()
 }
 
-// keyPin is of the key alone, as some programs print it.
-func (i issuer) keyPin() seal.Pin {
+// keyPin returns the public key fingerprint, which some tools print instead of
+// the certificate fingerprint.
+func (i keyPair) keyPin() seal.Pin {
 	sum := sha256.Sum256(i.cert.RawSubjectPublicKeyInfo)
 	return seal.Pin(hex.EncodeToString(sum[:]))
 }
 
 func TestPinnedTLS(t *testing.T) {
 	ca, other := newCA(t, "Beckon CA 1"), newCA(t, "Beckon CA 2")
-	below := func(c *x509.Certificate) { c.IsCA, c.KeyUsage, c.ExtKeyUsage = true, x509.KeyUsageCertSign, nil }
-	vouched, foreign, node := ca.issue(t, below), other.issue(t, below), ca.issue(t, nil)
-	self := issuer{}.issue(t, nil)
-	good := ca.issue(t, nil)
-	as := func(change func(*x509.Certificate)) issuer { return ca.issue(t, change) }
+	asIntermediate := func(c *x509.Certificate) { c.IsCA, c.KeyUsage, c.ExtKeyUsage = true, x509.KeyUsageCertSign, nil }
+	intermediate, untrustedCA, node := ca.issue(t, asIntermediate), other.issue(t, asIntermediate), ca.issue(t, nil)
+	selfSigned := keyPair{}.issue(t, nil)
+	valid := ca.issue(t, nil)
+	issueWith := func(mutate func(*x509.Certificate)) keyPair { return ca.issue(t, mutate) }
 	for name, c := range map[string]struct {
-		leaf  issuer
-		chain []issuer
-		pins  []seal.Pin
-		words string // of the refusal; "" for a good one
+		leaf    keyPair
+		chain   []keyPair
+		pins    []seal.Pin
+		wantErr string // error substring; empty for success
 	}{
-		"right":                      {good, []issuer{ca}, []seal.Pin{ca.pin()}, ""},
-		"one of two pins":            {good, []issuer{ca}, []seal.Pin{other.pin(), ca.pin()}, ""},
-		"another CA behind it":       {good, []issuer{ca, other}, []seal.Pin{ca.pin()}, ""},
-		"another CA between":         {good, []issuer{other, ca}, []seal.Pin{ca.pin()}, ""},
-		"wrong pin":                  {good, []issuer{ca}, []seal.Pin{other.pin()}, "its chain ends with " + string(ca.pin()) + `, issued by "Beckon CA 1"`},
-		"no pin":                     {good, []issuer{ca}, nil, "not the pinned server"},
-		"empty pin":                  {good, []issuer{ca}, []seal.Pin{""}, "not the pinned server"},
-		"CA not shown":               {good, nil, []seal.Pin{ca.pin()}, `issued by "Beckon CA 1"`},
-		"pin of the leaf":            {good, []issuer{ca}, []seal.Pin{good.pin()}, "the pin that was given is of the server's own certificate"},
-		"pin of the CA's key":        {good, []issuer{ca}, []seal.Pin{ca.keyPin()}, "the pin that was given is of a public key"},
-		"pin of the leaf's key":      {good, []issuer{ca}, []seal.Pin{good.keyPin()}, "the pin that was given is of a public key"},
-		"self-signed":                {self, nil, []seal.Pin{self.pin()}, "the pin that was given is of the server's own certificate"},
-		"the CA itself":              {ca, nil, []seal.Pin{ca.pin()}, "not valid for any names"},
-		"of another cluster":         {other.issue(t, nil), []issuer{other}, []seal.Pin{ca.pin()}, "not the pinned server"},
-		"other's, with our CA shown": {other.issue(t, nil), []issuer{other, ca}, []seal.Pin{ca.pin()}, "unknown authority"},
-		"other's, our CA alone":      {other.issue(t, nil), []issuer{ca}, []seal.Pin{ca.pin()}, "unknown authority"},
-		"self-signed, our CA shown":  {self, []issuer{ca}, []seal.Pin{ca.pin()}, "unknown authority"},
-		"below a CA of ours":         {vouched.issue(t, nil), []issuer{vouched, ca}, []seal.Pin{ca.pin()}, ""},
-		"below a CA of another":      {foreign.issue(t, nil), []issuer{foreign, ca}, []seal.Pin{ca.pin()}, "unknown authority"},
-		"below a node":               {node.issue(t, nil), []issuer{node, ca}, []seal.Pin{ca.pin()}, "unknown authority"},
-		"a node's": {as(func(c *x509.Certificate) {
+		"valid":                         {valid, []keyPair{ca}, []seal.Pin{ca.pin()}, ""},
+		"one of two pins":               {valid, []keyPair{ca}, []seal.Pin{other.pin(), ca.pin()}, ""},
+		"unrelated CA last":             {valid, []keyPair{ca, other}, []seal.Pin{ca.pin()}, ""},
+		"unrelated CA first":            {valid, []keyPair{other, ca}, []seal.Pin{ca.pin()}, ""},
+		"wrong pin":                     {valid, []keyPair{ca}, []seal.Pin{other.pin()}, "its chain ends with " + string(ca.pin()) + `, issued by "Beckon CA 1"`},
+		"no pin":                        {valid, []keyPair{ca}, nil, "does not match the CA pin"},
+		"empty pin":                     {valid, []keyPair{ca}, []seal.Pin{""}, "does not match the CA pin"},
+		"CA not presented":              {valid, nil, []seal.Pin{ca.pin()}, `issued by "Beckon CA 1"`},
+		"pin of the leaf":               {valid, []keyPair{ca}, []seal.Pin{valid.pin()}, "the pin matches the server's own certificate"},
+		"pin of the CA's key":           {valid, []keyPair{ca}, []seal.Pin{ca.keyPin()}, "the pin matches a public key"},
+		"pin of the leaf's key":         {valid, []keyPair{ca}, []seal.Pin{valid.keyPin()}, "the pin matches a public key"},
+		"self-signed":                   {selfSigned, nil, []seal.Pin{selfSigned.pin()}, "the pin matches the server's own certificate"},
+		"CA as leaf":                    {ca, nil, []seal.Pin{ca.pin()}, "not valid for any names"},
+		"other cluster":                 {other.issue(t, nil), []keyPair{other}, []seal.Pin{ca.pin()}, "does not match the CA pin"},
+		"other cluster, both CAs":       {other.issue(t, nil), []keyPair{other, ca}, []seal.Pin{ca.pin()}, "unknown authority"},
+		"other cluster, pinned CA only": {other.issue(t, nil), []keyPair{ca}, []seal.Pin{ca.pin()}, "unknown authority"},
+		"self-signed with pinned CA":    {selfSigned, []keyPair{ca}, []seal.Pin{ca.pin()}, "unknown authority"},
+		"trusted intermediate":          {intermediate.issue(t, nil), []keyPair{intermediate, ca}, []seal.Pin{ca.pin()}, ""},
+		"untrusted intermediate":        {untrustedCA.issue(t, nil), []keyPair{untrustedCA, ca}, []seal.Pin{ca.pin()}, "unknown authority"},
+		"issued by a leaf":              {node.issue(t, nil), []keyPair{node, ca}, []seal.Pin{ca.pin()}, "unknown authority"},
+		"node certificate": {issueWith(func(c *x509.Certificate) {
 			c.Subject.CommonName, c.DNSNames, c.ExtKeyUsage = "node_1", nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
-		}), []issuer{ca}, []seal.Pin{ca.pin()}, "not valid for any names"},
-		"a node's with the name": {as(func(c *x509.Certificate) {
+		}), []keyPair{ca}, []seal.Pin{ca.pin()}, "not valid for any names"},
+		"node certificate with server name": {issueWith(func(c *x509.Certificate) {
 			c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
-		}), []issuer{ca}, []seal.Pin{ca.pin()}, "incompatible key usage"},
-		"the signer's": {as(func(c *x509.Certificate) {
+		}), []keyPair{ca}, []seal.Pin{ca.pin()}, "incompatible key usage"},
+		"signing certificate": {issueWith(func(c *x509.Certificate) {
 			c.ExtKeyUsage, c.UnknownExtKeyUsage = nil, append(c.UnknownExtKeyUsage, seal.SignerUsage)
-		}), []issuer{ca}, []seal.Pin{ca.pin()}, "incompatible key usage"},
-		"without the name": {as(func(c *x509.Certificate) { c.DNSNames = nil }), []issuer{ca}, []seal.Pin{ca.pin()}, "not valid for any names"},
-		"of the dialled name": {as(func(c *x509.Certificate) {
+		}), []keyPair{ca}, []seal.Pin{ca.pin()}, "incompatible key usage"},
+		"no DNS names": {issueWith(func(c *x509.Certificate) { c.DNSNames = nil }), []keyPair{ca}, []seal.Pin{ca.pin()}, "not valid for any names"},
+		"dialed name only": {issueWith(func(c *x509.Certificate) {
 			c.DNSNames = []string{"127.0.0.1", "control.example"}
-		}), []issuer{ca}, []seal.Pin{ca.pin()}, "not " + api.ServerName},
-		"a wildcard":    {as(func(c *x509.Certificate) { c.DNSNames = []string{"*.beckon.internal"} }), []issuer{ca}, []seal.Pin{ca.pin()}, ""},
-		"expired":       {as(func(c *x509.Certificate) { c.NotAfter = noon.Add(-time.Second) }), []issuer{ca}, []seal.Pin{ca.pin()}, "set the clock: "},
-		"not valid yet": {as(func(c *x509.Certificate) { c.NotBefore = noon.Add(time.Second) }), []issuer{ca}, []seal.Pin{ca.pin()}, "set the clock: "},
+		}), []keyPair{ca}, []seal.Pin{ca.pin()}, "not " + api.ServerName},
+		"a wildcard":    {issueWith(func(c *x509.Certificate) { c.DNSNames = []string{"*.beckon.internal"} }), []keyPair{ca}, []seal.Pin{ca.pin()}, ""},
+		"expired":       {issueWith(func(c *x509.Certificate) { c.NotAfter = testTime.Add(-time.Second) }), []keyPair{ca}, []seal.Pin{ca.pin()}, "set the clock: "},
+		"not valid yet": {issueWith(func(c *x509.Certificate) { c.NotBefore = testTime.Add(time.Second) }), []keyPair{ca}, []seal.Pin{ca.pin()}, "set the clock: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			address := serve(t, c.leaf, c.chain...)
-			transport := &http.Transport{TLSClientConfig: client.PinnedTLS(func() time.Time { return noon }, c.pins...), ForceAttemptHTTP2: true}
+			transport := &http.Transport{TLSClientConfig: client.PinnedTLS(func() time.Time { return testTime }, c.pins...), ForceAttemptHTTP2: true}
 			defer transport.CloseIdleConnections()
-			res, err := ask(t, client.New("https://"+address, transport, nil))
-			if c.words == "" {
-				if err != nil || res.State != api.Acked {
-					t.Errorf("got %+v, %v", res, err)
+			result, err := callAck(t, client.New("https://"+address, transport, nil))
+			if c.wantErr == "" {
+				if err != nil || result.State != api.Acked {
+					t.Errorf("Call() = %+v, %v; want state acked", result, err)
 				}
 				return
 			}
-			refused, ok := errors.AsType[*client.PinError](err)
-			advice := map[bool]string{false: "either the pin is of another server, or a proxy opens TLS"}
-			if !ok || !strings.Contains(err.Error(), c.words) || !strings.Contains(err.Error(), advice[strings.HasPrefix(c.words, "the pin") || refused.OutsideValidity()]) {
-				t.Fatalf("want %q: %v", c.words, err)
+			pinErr, ok := errors.AsType[*client.PinError](err)
+			if !ok || !strings.Contains(err.Error(), c.wantErr) {
+				t.Fatalf("Call() error = %v, want a PinError containing %q", err, c.wantErr)
 			}
-			last := append([]issuer{c.leaf}, c.chain...)[len(c.chain)]
-			if refused.Presented != last.pin() || refused.Issuer != last.cert.Issuer.CommonName {
-				t.Errorf("it says that %s, %q was shown", refused.Presented, refused.Issuer)
+			const advice = "the pin belongs to another server, a proxy intercepts TLS"
+			causeKnown := strings.HasPrefix(c.wantErr, "the pin") || pinErr.OutsideValidity()
+			if !causeKnown && !strings.Contains(err.Error(), advice) {
+				t.Errorf("error %q does not contain %q", err, advice)
+			}
+			last := append([]keyPair{c.leaf}, c.chain...)[len(c.chain)]
+			if pinErr.Presented != last.pin() || pinErr.Issuer != last.cert.Issuer.CommonName {
+				t.Errorf("Presented, Issuer = %s, %q; want those of the last certificate", pinErr.Presented, pinErr.Issuer)
 			}
 		})
 	}
 }
 
-// The dialled name goes out, so that what routes by it still works, and widens
-// nothing.
-func TestDialledNameIsSentAndNotVerified(t *testing.T) {
+func TestDialedNameIsSentAsSNIButNotVerified(t *testing.T) {
 	ca := newCA(t, "Beckon CA 1")
 	leaf := ca.issue(t, nil)
-	asked := make(chan string, 1)
+	sni := make(chan string, 1)
 	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-		asked <- hello.ServerName
+		sni <- hello.ServerName
 		return &tls.Certificate{PrivateKey: leaf.key, Certificate: [][]byte{leaf.cert.Raw, ca.cert.Raw}}, nil
 	}})
 	if err != nil {
@@ -195,20 +198,20 @@ func TestDialledNameIsSentAndNotVerified(t *testing.T) {
 	}
 	defer listener.Close()
 	go accept(listener)
-	config := client.PinnedTLS(func() time.Time { return noon }, ca.pin())
+	config := client.PinnedTLS(func() time.Time { return testTime }, ca.pin())
 	config.ServerName = "control.example"
 	conn, err := tls.Dial("tcp", listener.Addr().String(), config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if name := <-asked; name != "control.example" || conn.ConnectionState().Version != tls.VersionTLS13 {
-		t.Errorf("asked was for %q, in TLS %x", name, conn.ConnectionState().Version)
+	if name := <-sni; name != "control.example" || conn.ConnectionState().Version != tls.VersionTLS13 {
+		t.Errorf("SNI = %q, version = %x; want control.example and TLS 1.3", name, conn.ConnectionState().Version)
 	}
 }
 
-// accept answers each connection with a byte, so that its session ticket is
-// read too.
+// accept writes one byte to each connection. Reading it makes the client
+// process its session ticket.
 func accept(listener net.Listener) {
 	for {
 		conn, err := listener.Accept()
@@ -224,7 +227,7 @@ func accept(listener net.Listener) {
 	}
 }
 
-func TestOldTLSIsRefused(t *testing.T) {
+func TestTLS12IsRejected(t *testing.T) {
 	ca := newCA(t, "Beckon CA 1")
 	leaf := ca.issue(t, nil)
 	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{
@@ -235,15 +238,15 @@ func TestOldTLSIsRefused(t *testing.T) {
 	}
 	defer listener.Close()
 	go accept(listener)
-	conn, err := tls.Dial("tcp", listener.Addr().String(), client.PinnedTLS(func() time.Time { return noon }, ca.pin()))
+	conn, err := tls.Dial("tcp", listener.Addr().String(), client.PinnedTLS(func() time.Time { return testTime }, ca.pin()))
 	if err == nil {
 		conn.Close()
-		t.Error("TLS 1.2 was taken")
+		t.Error("TLS 1.2 handshake succeeded, want error")
 	}
 }
 
-// A resumed connection shows no certificate again, and is verified all the
-// same: time goes on, and pins change.
+// A resumed session presents no certificate but must be verified again, because
+// certificates expire and pins change.
 func TestResumedConnectionIsVerified(t *testing.T) {
 	ca, other := newCA(t, "Beckon CA 1"), newCA(t, "Beckon CA 2")
 	leaf := ca.issue(t, nil)
@@ -253,7 +256,7 @@ func TestResumedConnectionIsVerified(t *testing.T) {
 	}
 	defer listener.Close()
 	go accept(listener)
-	now := noon
+	now := testTime
 	cache := tls.NewLRUClientSessionCache(10)
 	dial := func(pin seal.Pin) (resumed bool, err error) {
 		config := client.PinnedTLS(func() time.Time { return now }, pin)
@@ -273,26 +276,26 @@ func TestResumedConnectionIsVerified(t *testing.T) {
 	}
 	for i, want := range []bool{false, true, true} {
 		if resumed, err := dial(ca.pin()); resumed != want || err != nil {
-			t.Fatalf("connection %d, resumed %v: %v", i, resumed, err)
+			t.Fatalf("dial %d: resumed = %v, err = %v; want %v, nil", i, resumed, err, want)
 		}
 	}
 	resumed, err := dial(other.pin())
-	if _, refused := errors.AsType[*client.PinError](err); !resumed || !refused {
-		t.Errorf("with another pin, resumed %v: %v", resumed, err)
+	if _, ok := errors.AsType[*client.PinError](err); !resumed || !ok {
+		t.Errorf("dial with another pin: resumed = %v, err = %v; want true and a PinError", resumed, err)
 	}
-	if _, err := dial(ca.pin()); err != nil { // for a new ticket
+	if _, err := dial(ca.pin()); err != nil { // obtain a new ticket
 		t.Fatal(err)
 	}
 	now = leaf.cert.NotAfter.Add(time.Second)
 	_, err = dial(ca.pin())
-	if _, refused := errors.AsType[*client.PinError](err); !refused || !strings.Contains(err.Error(), "expired") {
-		t.Errorf("after its end: %v", err)
+	if _, ok := errors.AsType[*client.PinError](err); !ok || !strings.Contains(err.Error(), "expired") {
+		t.Errorf("dial after expiry = %v, want a PinError mentioning expiry", err)
 	}
 }
 
-func TestNoCertificateIsRefused(t *testing.T) {
+func TestEmptyChainIsRejected(t *testing.T) {
 	config := client.PinnedTLS(time.Now, "x")
 	if err := config.VerifyConnection(tls.ConnectionState{}); err == nil || !strings.Contains(err.Error(), "no certificate") {
-		t.Errorf("got %v", err)
+		t.Errorf("VerifyConnection() = %v, want a missing certificate error", err)
 	}
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// ApprovalCode proves to an operator that the node which asks to be let in is
-// the machine in front of them: the agent shows it on that machine only, and
-// the operator types it into approve (PROTOCOL.md section 3.3). It is eight
-// symbols as they are shown, K7QF-2M9X. Only its hash leaves the machine.
+// ApprovalCode lets an operator confirm that a joining node is the intended
+// machine. The agent displays the code locally and sends only its hash; the
+// operator enters the code to approve the node. The canonical form is
+// K7QF-2M9X. See PROTOCOL.md, "Approval code".
 type ApprovalCode string
 
-// approvalSymbols are 32 without I, L, O and U: what people misread is one of
-// them, and so has one reading.
+// approvalSymbols is Crockford's base32 alphabet, which omits the easily
+// confused letters I, L, O and U.
 const approvalSymbols = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 
-// The hash's parameters. They are fixed: another set is another protocol.
+// Argon2id parameters. Changing them requires a new protocol version.
 const (
 	approvalTag     = "beckon-approval:v1"
 	approvalPasses  = 1
@@ -32,7 +32,7 @@ const (
 	approvalBytes   = 32
 )
 
-// NewApprovalCode makes a code of 40 random bits.
+// NewApprovalCode generates a code with 40 bits of entropy.
 func NewApprovalCode() ApprovalCode {
 	code := make([]byte, 8)
 	rand.Read(code)
@@ -42,10 +42,12 @@ func NewApprovalCode() ApprovalCode {
 	return ApprovalCode(code[:4]) + "-" + ApprovalCode(code[4:])
 }
 
-// ParseApprovalCode reads what a person typed: case, spaces and dashes do not
-// matter, O is 0, I and L are 1, U is V. The error is api.Invalid and does not
-// repeat what was typed. It is no wrong try: no node can have such a code.
-func ParseApprovalCode(typed string) (ApprovalCode, error) {
+// ParseApprovalCode normalizes user input. It ignores case, spaces and dashes,
+// and reads O as 0, I and L as 1, and U as V.
+//
+// Malformed input yields an [api.Invalid] error that does not quote the input.
+// Such input cannot match any node, so it should not count as a failed attempt.
+func ParseApprovalCode(input string) (ApprovalCode, error) {
 	code := strings.Map(func(r rune) rune {
 		switch r = unicode.ToUpper(r); {
 		case unicode.IsSpace(r) || unicode.Is(unicode.Dash, r):
@@ -58,23 +60,23 @@ func ParseApprovalCode(typed string) (ApprovalCode, error) {
 			return 'V'
 		}
 		return r
-	}, typed)
+	}, input)
 	if len(code) != 8 || strings.Trim(code, approvalSymbols) != "" {
-		return "", api.Errorf(api.Invalid, "an approval code is 8 letters and digits, like K7QF-2M9X; the agent shows it on its machine")
+		return "", api.Errorf(api.Invalid, "approval code must be the 8 letters and digits displayed by the agent (example: K7QF-2M9X)")
 	}
 	return ApprovalCode(code[:4] + "-" + code[4:]), nil
 }
 
-// Hash is what the server may know of the code: 32 bytes of Argon2id, bound to
-// the identity key that the node joins with, so that nobody else can join with
-// them. It takes 64 MiB for some 50 ms: let few run at once.
+// Hash returns the 32-byte Argon2id hash of c. It is salted with the node's
+// identity key so that another machine cannot reuse it. Each call takes about
+// 50 ms and 64 MiB, so callers should limit concurrency.
 func (c ApprovalCode) Hash(identity ed25519.PublicKey) []byte {
 	salt := sha256.Sum256(append([]byte(approvalTag), spki(identity)...))
 	return argon2.IDKey([]byte(c), salt[:], approvalPasses, approvalKiB, approvalThreads, approvalBytes)
 }
 
-// Matches reports whether hash is that of c and identity. It takes as long as
-// Hash, and equally long whatever is wrong.
+// Matches reports whether hash equals c.Hash(identity), using a constant-time
+// comparison.
 func (c ApprovalCode) Matches(identity ed25519.PublicKey, hash []byte) bool {
 	return subtle.ConstantTimeCompare(c.Hash(identity), hash) == 1
 }

@@ -1,7 +1,7 @@
-// Package seal signs, verifies and seals what must hold end to end, whoever opens
-// the TLS on the way: envelopes, the trust document, certificates and the pin;
-// requests, answers and secrets (PROTOCOL.md sections 2 and 3). Both sides and
-// third parties need it.
+// Package seal implements Beckon's end-to-end cryptography: signed envelopes,
+// trust documents, CA pins, HTTP message signatures and sealed secrets. Its
+// guarantees hold even if a proxy intercepts TLS. It is shared by the server,
+// the agent and third-party implementations.
 package seal
 
 import (
@@ -12,10 +12,11 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// A Tag keeps a signature for one type of document from passing for another.
+// A Tag provides domain separation: a signature for one document type is not
+// valid for another.
 type Tag string
 
-// The tags.
+// Envelope tags.
 const (
 	TagCommand   Tag = "beckon-command:v1"
 	TagTrust     Tag = "beckon-trust:v1"
@@ -27,14 +28,15 @@ const (
 	TagAccess    Tag = "beckon-access:v1"
 )
 
-// Signer signs for the server.
+// Signer holds one of the server's signing keys.
 type Signer struct {
-	ID      string // KeyID of the public half
+	ID      string // KeyID of the public key
 	Private ed25519.PrivateKey
 }
 
-// Sign makes an envelope for one node: it means nothing to another. node is
-// empty for a trust document that is asked for without an identity.
+// Sign returns an envelope that is valid only for the given tag and node ID.
+// node is empty for documents not addressed to a node, such as an anonymously
+// requested trust document. See PROTOCOL.md, "Envelopes".
 func (s Signer) Sign(tag Tag, node string, seq int64, data []byte) api.Envelope {
 	return api.Envelope{
 		Data:      string(data),
@@ -44,15 +46,15 @@ func (s Signer) Sign(tag Tag, node string, seq int64, data []byte) api.Envelope 
 	}
 }
 
-// Keys are the signing keys that a node trusts, by their ids.
+// Keys maps key IDs to trusted signing keys.
 type Keys map[string]ed25519.PublicKey
 
-// Verify comes before anything else is done with e. The error is
-// api.SignatureBad.
+// Verify checks e's signature and returns [api.SignatureInvalid] on failure. It
+// must succeed before any part of e is used.
 func Verify(e api.Envelope, tag Tag, node string, keys Keys) error {
 	key, ok := keys[e.Key]
 	if !ok {
-		return api.Errorf(api.SignatureInvalid, "no signing key has the id %q", e.Key)
+		return api.Errorf(api.SignatureInvalid, "unknown signing key %q", e.Key)
 	}
 	if len(node) > math.MaxUint16 || e.Seq <= 0 || !ed25519.Verify(key, signingInput(tag, node, e.Seq, []byte(e.Data)), e.Signature) {
 		return api.Errorf(api.SignatureInvalid, "the signature of %s %d does not verify", tag, e.Seq)
@@ -60,13 +62,13 @@ func Verify(e api.Envelope, tag Tag, node string, keys Keys) error {
 	return nil
 }
 
-// signingInput is tag ‖ len16(node) ‖ node ‖ seq(8, big endian) ‖ data. The
-// length keeps a node's name from running into what follows it.
+// signingInput returns tag ‖ len16(node) ‖ node ‖ seq ‖ data, where seq is 8
+// bytes, big-endian. The length prefix makes the encoding unambiguous.
 func signingInput(tag Tag, node string, seq int64, data []byte) []byte {
-	return append(binary.BigEndian.AppendUint64(addressed(tag, node), uint64(seq)), data...)
+	return append(binary.BigEndian.AppendUint64(signingPrefix(tag, node), uint64(seq)), data...)
 }
 
-// addressed is tag ‖ len16(node) ‖ node.
-func addressed(tag Tag, node string) []byte {
+// signingPrefix returns tag ‖ len16(node) ‖ node.
+func signingPrefix(tag Tag, node string) []byte {
 	return append(binary.BigEndian.AppendUint16([]byte(tag), uint16(len(node))), node...)
 }

@@ -17,34 +17,35 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Requests and answers are signed as RFC 9421 has it, in one spelling (PROTOCOL.md
-// section 3.4): what is covered and in which order follows from the message. So
-// whoever verifies writes Signature-Input anew and compares, and takes no foreign
-// list apart.
+// Requests and responses are signed with a fixed profile of RFC 9421 in which
+// the message determines the covered components and their order. A verifier
+// therefore rebuilds Signature-Input and compares it, instead of parsing an
+// untrusted component list. See PROTOCOL.md, "Signed requests".
 
-// label names our one signature in the headers.
-const label = "beckon="
+// signatureLabel prefixes the values of the signature headers.
+const signatureLabel = "beckon="
 
-// The tags keep a signature of one direction from passing for the other's.
+// Signature tags prevent a request signature from being used for a response,
+// and vice versa.
 const (
 	tagAgent  = "beckon-agent"
 	tagServer = "beckon-server"
 )
 
-// A component is a line of what is signed: its identifier as Signature-Input has
-// it, and its value.
+// A component is one line of the signature base. id is quoted as it appears in
+// Signature-Input.
 type component struct{ id, value string }
 
-// parameters are what a signature says of itself.
-type parameters struct {
+// signatureParams holds the signature parameters of RFC 9421, section 2.3.
+type signatureParams struct {
 	created int64
-	nonce   string // of a request only
+	nonce   string // requests only
 	key     string
 	tag     string
 }
 
-// input is Signature-Input without its label.
-func (p parameters) input(covered []component) string {
+// input returns the Signature-Input value without its label.
+func (p signatureParams) input(covered []component) string {
 	ids := make([]string, len(covered))
 	for i, c := range covered {
 		ids[i] = c.id
@@ -56,8 +57,8 @@ func (p parameters) input(covered []component) string {
 	return fmt.Sprintf(`(%s);created=%d%s;keyid="%s";alg="ed25519";tag="%s"`, strings.Join(ids, " "), p.created, nonce, p.key, p.tag)
 }
 
-// base is what is signed (RFC 9421 section 2.5).
-func base(covered []component, input string) []byte {
+// signatureBase returns the bytes to sign (RFC 9421, section 2.5).
+func signatureBase(covered []component, input string) []byte {
 	var b bytes.Buffer
 	for _, c := range covered {
 		fmt.Fprintf(&b, "%s: %s\n", c.id, c.value)
@@ -66,108 +67,111 @@ func base(covered []component, input string) []byte {
 	return b.Bytes()
 }
 
-// sign writes the two headers of a signature.
-func (p parameters) sign(h http.Header, covered []component, key ed25519.PrivateKey) {
+// sign sets the Signature-Input and Signature headers.
+func (p signatureParams) sign(h http.Header, covered []component, key ed25519.PrivateKey) {
 	input := p.input(covered)
-	signature := ed25519.Sign(key, base(covered, input))
-	h.Set(api.HeaderSignatureInput, label+input)
-	h.Set(api.HeaderSignature, label+":"+base64.StdEncoding.EncodeToString(signature)+":")
+	signature := ed25519.Sign(key, signatureBase(covered, input))
+	h.Set(api.HeaderSignatureInput, signatureLabel+input)
+	h.Set(api.HeaderSignature, signatureLabel+":"+base64.StdEncoding.EncodeToString(signature)+":")
 }
 
-var said = regexp.MustCompile(`;created=(\d{1,12})(?:;nonce="([A-Za-z0-9_-]{16,64})")?;keyid="([0-9a-f]{16,64})";`)
+var signatureParamsPattern = regexp.MustCompile(`;created=(\d{1,12})(?:;nonce="([A-Za-z0-9_-]{16,64})")?;keyid="([0-9a-f]{16,64})";`)
 
-// read takes the two headers apart that sign wrote for a message of that tag.
-func read(h http.Header, covered []component, tag string) (p parameters, signature []byte, err error) {
-	text, err := single(h, api.HeaderSignatureInput)
+// parseSignature parses the signature headers and checks that they specify
+// exactly the given components and tag.
+func parseSignature(h http.Header, covered []component, tag string) (p signatureParams, signature []byte, err error) {
+	text, err := singleHeader(h, api.HeaderSignatureInput)
 	if err != nil {
 		return p, nil, err
 	}
-	found := said.FindStringSubmatch(text)
-	if found == nil {
-		return p, nil, api.Errorf(api.SignatureInvalid, "%s lacks created, nonce or keyid, or has them in another order or form", api.HeaderSignatureInput)
+	match := signatureParamsPattern.FindStringSubmatch(text)
+	if match == nil {
+		return p, nil, api.Errorf(api.SignatureInvalid, "%s: created, nonce or keyid is missing, malformed or out of order", api.HeaderSignatureInput)
 	}
-	p = parameters{nonce: found[2], key: found[3], tag: tag}
-	if p.created, err = strconv.ParseInt(found[1], 10, 64); err != nil || text != label+p.input(covered) {
-		return p, nil, api.Errorf(api.SignatureInvalid, "%s of this message must be %s", api.HeaderSignatureInput, label+p.input(covered))
+	p = signatureParams{nonce: match[2], key: match[3], tag: tag}
+	if p.created, err = strconv.ParseInt(match[1], 10, 64); err != nil || text != signatureLabel+p.input(covered) {
+		return p, nil, api.Errorf(api.SignatureInvalid, "%s for this message must be %s", api.HeaderSignatureInput, signatureLabel+p.input(covered))
 	}
-	if text, err = single(h, api.HeaderSignature); err != nil {
+	if text, err = singleHeader(h, api.HeaderSignature); err != nil {
 		return p, nil, err
 	}
-	text, labelled := strings.CutPrefix(text, label+":")
-	text, closed := strings.CutSuffix(text, ":")
+	text, hasLabel := strings.CutPrefix(text, signatureLabel+":")
+	text, hasSuffix := strings.CutSuffix(text, ":")
 	signature, err = base64.StdEncoding.Strict().DecodeString(text)
-	if !labelled || !closed || err != nil {
-		return p, nil, api.Errorf(api.SignatureInvalid, "%s must be %s:…: with 64 bytes in base64, and nothing else", api.HeaderSignature, label)
+	if !hasLabel || !hasSuffix || err != nil {
+		return p, nil, api.Errorf(api.SignatureInvalid, "%s must be exactly %s:…: enclosing 64 base64-encoded bytes", api.HeaderSignature, signatureLabel)
 	}
 	return p, signature, nil
 }
 
-// verifies reports whether the signature is that of key.
-func (p parameters) verifies(covered []component, signature []byte, key ed25519.PublicKey) bool {
-	return ed25519.Verify(key, base(covered, p.input(covered)), signature)
+// verify reports whether signature is valid for key.
+func (p signatureParams) verify(covered []component, signature []byte, key ed25519.PublicKey) bool {
+	return ed25519.Verify(key, signatureBase(covered, p.input(covered)), signature)
 }
 
-// at is when the signature was made, by the clock of who made it.
-func (p parameters) at() time.Time { return time.Unix(p.created, 0).UTC() }
+// createdAt returns the signing time claimed by the signer.
+func (p signatureParams) createdAt() time.Time { return time.Unix(p.created, 0).UTC() }
 
-// single is the one value of a header. What is absent, stands there twice or
-// could be read in two ways is api.SignatureBad.
-func single(h http.Header, name string) (string, error) {
+// singleHeader returns the value of a header. It returns [api.SignatureInvalid]
+// if the header is missing, repeated or could be normalized to a different
+// value.
+func singleHeader(h http.Header, name string) (string, error) {
 	values := h.Values(name)
 	if len(values) != 1 || values[0] == "" {
-		return "", api.Errorf(api.SignatureInvalid, "%s must be there once in a signed message", name)
+		return "", api.Errorf(api.SignatureInvalid, "%s must appear exactly once in a signed message", name)
 	}
 	value := values[0]
 	if strings.Trim(value, " ") != value || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return "", api.Errorf(api.SignatureInvalid, "%s must be printable ASCII without blanks around it", name)
+		return "", api.Errorf(api.SignatureInvalid, "%s must be printable ASCII without surrounding whitespace", name)
 	}
 	return value, nil
 }
 
-// agentPaths is how the path of each agent's call begins. What stands before it
-// belongs to a proxy, which strips it, and is not signed.
-const agentPaths = "/agent/v1/"
+// agentPathPrefix starts every agent API path. Anything before it is a base
+// path that a reverse proxy strips, so it is not signed.
+const agentPathPrefix = "/agent/v1/"
 
 func signedPath(r *http.Request) string {
 	path := r.URL.EscapedPath()
-	return path[max(strings.Index(path, agentPaths), 0):]
+	return path[max(strings.Index(path, agentPathPrefix), 0):]
 }
 
 func method(r *http.Request) string { return cmp.Or(r.Method, http.MethodGet) }
 
-// digest is the Content-Digest of a body as it is sent.
+// digest returns the Content-Digest header value for body.
 func digest(body []byte) string {
 	sum := sha256.Sum256(body)
 	return api.Digest(sum[:])
 }
 
-// buffer reads a body of at most api.MaxBody, and leaves it to be read again.
-func buffer(body *io.ReadCloser) ([]byte, error) {
+// bufferBody reads up to [api.MaxBody] bytes from *body and replaces it with a
+// reader over the same bytes.
+func bufferBody(body *io.ReadCloser) ([]byte, error) {
 	if *body == nil {
 		return nil, nil
 	}
 	defer (*body).Close()
 	text, err := io.ReadAll(io.LimitReader(*body, api.MaxBody+1))
 	if err != nil {
-		return nil, api.Errorf(api.Invalid, "the body could not be read to its end").WithCause(err)
+		return nil, api.Errorf(api.Invalid, "failed to read the body").WithCause(err)
 	}
 	if len(text) > api.MaxBody {
 		return nil, api.Errorf(api.TooLarge, "the body is larger than %d bytes", api.MaxBody)
 	}
-	if *body = http.NoBody; len(text) > 0 { // any other body of no bytes is sent in chunks
+	if *body = http.NoBody; len(text) > 0 { // NoBody avoids chunked encoding
 		*body = io.NopCloser(bytes.NewReader(text))
 	}
 	return text, nil
 }
 
-// checkBody buffers a body and holds it to its Content-Digest.
+// checkBody buffers the body and verifies it against the Content-Digest header.
 func checkBody(h http.Header, body *io.ReadCloser) error {
-	text, err := buffer(body)
+	text, err := bufferBody(body)
 	if err != nil {
 		return err
 	}
-	if want, err := single(h, api.HeaderDigest); err != nil || want != digest(text) {
-		return api.Errorf(api.SignatureInvalid, "%s must be %s for the body that came", api.HeaderDigest, digest(text))
+	if want, err := singleHeader(h, api.HeaderDigest); err != nil || want != digest(text) {
+		return api.Errorf(api.SignatureInvalid, "%s does not match the received body, whose digest is %s", api.HeaderDigest, digest(text))
 	}
 	return nil
 }

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// The example of RFC 9421, appendix B.2.6, with its test-key-ed25519.
-func TestBaseIsThatOfTheRFC(t *testing.T) {
+// This is the example in RFC 9421, appendix B.2.6, with the key
+// test-key-ed25519.
+func TestSignatureBaseMatchesRFC(t *testing.T) {
 	decode := func(text string) []byte {
 		raw, err := base64.StdEncoding.DecodeString(text)
 		if err != nil {
@@ -20,7 +21,7 @@ func TestBaseIsThatOfTheRFC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	signed := base([]component{
+	signed := signatureBase([]component{
 		{`"date"`, "Tue, 20 Apr 2021 02:07:55 GMT"},
 		{`"@method"`, "POST"},
 		{`"@path"`, "/foo"},
@@ -30,6 +31,6 @@ func TestBaseIsThatOfTheRFC(t *testing.T) {
 	}, `("date" "@method" "@path" "@authority" "content-type" "content-length");created=1618884473;keyid="test-key-ed25519"`)
 	signature := decode("wqcAqbmYJ2ji2glfAMaRy4gruYYnx2nEFN2HN6jrnDnQCK1u02Gb04v9EDgwUPiu4A0w6vuQv5lIp5WPpBKRCw==")
 	if !ed25519.Verify(key.(ed25519.PublicKey), signed, signature) {
-		t.Errorf("the signature of the RFC is not of:\n%s", signed)
+		t.Errorf("the RFC's signature does not verify against this base:\n%s", signed)
 	}
 }

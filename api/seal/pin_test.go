@@ -21,7 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// newCA is a certificate whose pin a test can take.
+// newCA generates a self-signed CA certificate.
 func newCA(t *testing.T) *x509.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -43,8 +43,8 @@ func newCA(t *testing.T) *x509.Certificate {
 	return c
 }
 
-// between puts s between every two of text's pairs of digits.
-func between(text, s string) string {
+// joinPairs inserts s between each pair of hex digits in text.
+func joinPairs(text, s string) string {
 	var pairs []string
 	for i := 0; i < len(text); i += 2 {
 		pairs = append(pairs, text[i:i+2])
@@ -52,66 +52,66 @@ func between(text, s string) string {
 	return strings.Join(pairs, s)
 }
 
-// Field case: a pin is copied from openssl, a browser, a mail or a script.
-func TestPinInEverySpelling(t *testing.T) {
+// Users copy pins from openssl, browsers, email and scripts, in different
+// formats.
+func TestParsePinAcceptsCommonFormats(t *testing.T) {
 	want := seal.PinOf(newCA(t))
 	lower := string(want)
 	upper := strings.ToUpper(lower)
 	for name, text := range map[string]string{
-		"lower":               lower,
-		"upper":               upper,
-		"colons":              between(lower, ":"),
-		"upper and colons":    between(upper, ":"),
-		"spaces":              between(upper, " "),
-		"tabs":                between(lower, "\t"),
-		"two lines":           lower[:32] + "\n" + lower[32:],
-		"prefix":              "sha256:" + lower,
-		"upper prefix":        "SHA256:" + upper,
-		"prefix with dash":    "SHA-256: " + between(upper, ":"),
-		"openssl":             "SHA256 Fingerprint=" + between(upper, ":"),
-		"newer openssl":       "sha256 Fingerprint=" + between(upper, ":") + "\n",
-		"line break":          lower + "\n",
-		"Windows' line break": lower + "\r\n",
-		"blanks around":       "  " + lower + " \t",
+		"lower":              lower,
+		"upper":              upper,
+		"colons":             joinPairs(lower, ":"),
+		"upper and colons":   joinPairs(upper, ":"),
+		"spaces":             joinPairs(upper, " "),
+		"tabs":               joinPairs(lower, "\t"),
+		"two lines":          lower[:32] + "\n" + lower[32:],
+		"prefix":             "sha256:" + lower,
+		"upper prefix":       "SHA256:" + upper,
+		"prefix with dash":   "SHA-256: " + joinPairs(upper, ":"),
+		"openssl":            "SHA256 Fingerprint=" + joinPairs(upper, ":"),
+		"newer openssl":      "sha256 Fingerprint=" + joinPairs(upper, ":") + "\n",
+		"line break":         lower + "\n",
+		"CRLF":               lower + "\r\n",
+		"surrounding spaces": "  " + lower + " \t",
 	} {
 		if got, err := seal.ParsePin(text); err != nil || got != want {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("%s: ParsePin() = %q, %v; want %q", name, got, err, want)
 		}
 	}
 }
 
-func TestPinThatCanNeverMatchIsRefused(t *testing.T) {
+func TestParsePinRejectsMalformedInput(t *testing.T) {
 	ca := newCA(t)
-	good := string(seal.PinOf(ca))
+	valid := string(seal.PinOf(ca))
 	sum := sha256.Sum256(ca.Raw)
 	for name, text := range map[string]string{
 		"empty":         "",
 		"blank":         " \r\n",
 		"prefix alone":  "sha256:",
-		"SHA-1":         good[:40],
-		"MD5":           good[:32],
-		"one short":     good[:63],
-		"one long":      good + "0",
-		"a pair long":   good + "00",
-		"twice":         good + good,
+		"SHA-1":         valid[:40],
+		"MD5":           valid[:32],
+		"63 digits":     valid[:63],
+		"65 digits":     valid + "0",
+		"66 digits":     valid + "00",
+		"twice":         valid + valid,
 		"base64":        base64.StdEncoding.EncodeToString(sum[:]),
 		"base64 prefix": "sha256/" + base64.StdEncoding.EncodeToString(sum[:]),
-		"not hex":       "g" + good[1:],
-		"0x":            "0x" + good,
-		"SHA-1 prefix":  "sha1:" + good[:40],
-		"wrong prefix":  "sha1:" + good,
-		"dashes":        between(good, "-"),
+		"not hex":       "g" + valid[1:],
+		"0x":            "0x" + valid,
+		"SHA-1 prefix":  "sha1:" + valid[:40],
+		"wrong prefix":  "sha1:" + valid,
+		"dashes":        joinPairs(valid, "-"),
 		"a certificate": seal.EncodeCertificate(ca),
 	} {
 		got, err := seal.ParsePin(text)
 		if !errors.Is(err, api.Invalid) || got != "" || !strings.Contains(err.Error(), "64 hex digits") {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("%s: ParsePin() = %q, %v; want an Invalid error describing the format", name, got, err)
 		}
 	}
 }
 
-// The pin of the certificate is wanted, not that of its key.
-func TestPinIsOfTheWholeCertificate(t *testing.T) {
+func TestOpenTrustRejectsWrongPinOrMalformedDocument(t *testing.T) {
 	ca := newCA(t)
 	signer, _ := newSigner(t)
 	data, err := json.Marshal(api.TrustDocument{Generation: 1, CAs: []string{seal.EncodeCertificate(ca)}})
@@ -120,23 +120,23 @@ func TestPinIsOfTheWholeCertificate(t *testing.T) {
 	}
 	key := sha256.Sum256(ca.RawSubjectPublicKeyInfo)
 	for name, pin := range map[string]seal.Pin{
-		"of the key": seal.Pin(hex.EncodeToString(key[:])), "of another CA": seal.PinOf(newCA(t)), "none": "",
+		"public key pin": seal.Pin(hex.EncodeToString(key[:])), "other CA": seal.PinOf(newCA(t)), "none": "",
 	} {
 		_, _, err := seal.OpenTrust(signer.Sign(seal.TagTrust, "", 1, data), "", pin)
 		if !errors.Is(err, api.SignatureInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: OpenTrust() = %v, want SignatureInvalid", name, err)
 		}
 	}
 	for _, text := range []string{"", "{", "[]", `{"cas": 7}`} {
 		_, _, err := seal.OpenTrust(signer.Sign(seal.TagTrust, "", 1, []byte(text)), "", seal.PinOf(ca))
 		if !errors.Is(err, api.SignatureInvalid) {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("OpenTrust(%q) = %v, want SignatureInvalid", text, err)
 		}
 	}
 }
 
-// What openssl prints is what ParsePin reads.
-func TestPinIsAsOpenSSLPrintsIt(t *testing.T) {
+func TestPinMatchesOpenSSL(t *testing.T) {
+	testenv.Integration(t)
 	ca := newCA(t)
 	cmd := exec.CommandContext(t.Context(), "openssl", "x509", "-noout", "-fingerprint", "-sha256")
 	cmd.Stdin = strings.NewReader(seal.EncodeCertificate(ca))
@@ -145,21 +145,21 @@ func TestPinIsAsOpenSSLPrintsIt(t *testing.T) {
 		testenv.Missing(t, "install openssl: "+err.Error())
 	}
 	if got, err := seal.ParsePin(string(out)); err != nil || got != seal.PinOf(ca) {
-		t.Errorf("%s: %q, %v", out, got, err)
+		t.Errorf("ParsePin(%q) = %q, %v; want %q", out, got, err, seal.PinOf(ca))
 	}
 }
 
-func TestParseCertificateTakesOne(t *testing.T) {
+func TestParseCertificateRequiresExactlyOne(t *testing.T) {
 	text := seal.EncodeCertificate(newCA(t))
 	if _, err := seal.ParseCertificate(text + "\n"); err != nil {
 		t.Error(err)
 	}
 	for name, bad := range map[string]string{
-		"empty": "", "two": text + text, "something behind": text + "x", "half": text[:len(text)/2],
-		"another block": strings.ReplaceAll(text, "CERTIFICATE", "PUBLIC KEY"),
+		"empty": "", "two": text + text, "trailing data": text + "x", "truncated": text[:len(text)/2],
+		"wrong block type": strings.ReplaceAll(text, "CERTIFICATE", "PUBLIC KEY"),
 	} {
 		if _, err := seal.ParseCertificate(bad); err == nil {
-			t.Errorf("%s was taken", name)
+			t.Errorf("%s: ParseCertificate() succeeded, want error", name)
 		}
 	}
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// SignRequest signs r with the node's identity key, as the last step before it
-// is sent: all headers that say something must be there. The body is read and
-// put back. now is the server's time, as well as the node knows it. Each try
-// needs a signature of its own: the server takes none twice.
+// SignRequest signs r with the node's identity key. Call it after all other
+// headers are set. It buffers the body and leaves it readable. now is the
+// node's estimate of the server's time. Each attempt must be signed separately,
+// because the server rejects replays. See PROTOCOL.md, "Signed requests".
 func SignRequest(r *http.Request, key ed25519.PrivateKey, now time.Time) error {
-	body, err := buffer(&r.Body)
+	body, err := bufferBody(&r.Body)
 	if err != nil {
 		return err
 	}
@@ -25,66 +25,68 @@ func SignRequest(r *http.Request, key ed25519.PrivateKey, now time.Time) error {
 		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
 	}
 	r.Header.Set(api.HeaderDigest, digest(body))
-	covered, err := coveredByRequest(r)
+	covered, err := requestComponents(r)
 	if err != nil {
 		return err
 	}
-	p := parameters{created: now.Unix(), nonce: rand.Text(), key: KeyHash(key.Public().(ed25519.PublicKey)), tag: tagAgent}
+	p := signatureParams{created: now.Unix(), nonce: rand.Text(), key: KeyHash(key.Public().(ed25519.PublicKey)), tag: tagAgent}
 	p.sign(r.Header, covered, key)
 	return nil
 }
 
-// SignedRequest is what a verified signature says.
+// SignedRequest holds the parameters of a verified request signature.
 type SignedRequest struct {
-	Key     string    // KeyHash of the identity key that signed
-	Nonce   string    // 16 to 64 letters, digits, "-" or "_"; good for one request of this key
-	Created time.Time // in whole seconds; after Created + api.SignatureLife nobody need remember the nonce
+	Key     string    // KeyHash of the signer's identity key
+	Nonce   string    // 16 to 64 letters, digits, "-" or "_"; single-use per key
+	Created time.Time // whole seconds; the nonce can be evicted api.SignatureTTL later
 }
 
-// VerifyRequest verifies the signature of r, and only then reads its body, which
-// can be read again afterwards. key finds the identity key that has a KeyHash; its
-// error is handed on. now is the server's time.
+// VerifyRequest verifies r's signature and then its body, which remains
+// readable. lookupKey returns the identity key with a given [KeyHash]; its
+// errors are returned unchanged. now is the server's time. The caller must
+// check the nonce for replays.
 //
-// The other errors are api.SignatureBad; api.StaleSignature for a request that was
-// signed longer than api.SignatureLife ago, and api.ClockSkew for one as far in the
-// future; api.TooLarge, and api.Invalid for a body that breaks off. Whether the
-// nonce is new, the caller finds out.
-func VerifyRequest(r *http.Request, now time.Time, key func(hash string) (ed25519.PublicKey, error)) (s SignedRequest, err error) {
-	covered, err := coveredByRequest(r)
+// It returns [api.SignatureInvalid] for a bad signature or digest,
+// [api.StaleSignature] or [api.ClockSkew] if the signing time is more than
+// [api.SignatureTTL] in the past or future, [api.TooLarge] for an oversized
+// body, and [api.Invalid] for a truncated one.
+func VerifyRequest(r *http.Request, now time.Time, lookupKey func(hash string) (ed25519.PublicKey, error)) (s SignedRequest, err error) {
+	covered, err := requestComponents(r)
 	if err != nil {
 		return s, err
 	}
-	p, signature, err := read(r.Header, covered, tagAgent)
+	p, signature, err := parseSignature(r.Header, covered, tagAgent)
 	if err != nil {
 		return s, err
 	}
-	public, err := key(p.key)
+	public, err := lookupKey(p.key)
 	if err != nil {
 		return s, err
 	}
-	if !p.verifies(covered, signature, public) {
+	if !p.verify(covered, signature, public) {
 		return s, api.Errorf(api.SignatureInvalid, "the request's signature does not verify")
 	}
-	switch age := now.Sub(p.at()); {
+	switch age := now.Sub(p.createdAt()); {
 	case age > api.SignatureTTL:
-		return s, api.Errorf(api.StaleSignature, "the request was signed at %s and it is %s: sign it anew, by the server's clock", p.at(), now.UTC())
+		return s, api.Errorf(api.StaleSignature, "request signature has expired (signed at %s, server time %s); sign it again using the server's time", p.createdAt(), now.UTC())
 	case age < -api.SignatureTTL:
-		return s, api.Errorf(api.ClockSkew, "the request was signed at %s and it is only %s: sign it anew, by the server's clock", p.at(), now.UTC())
+		return s, api.Errorf(api.ClockSkew, "request signature is in the future (signed at %s, server time %s); sign it again using the server's time", p.createdAt(), now.UTC())
 	}
 	if err := VerifyBody(r); err != nil {
 		return s, err
 	}
-	return SignedRequest{Key: p.key, Nonce: p.nonce, Created: p.at()}, nil
+	return SignedRequest{Key: p.key, Nonce: p.nonce, Created: p.createdAt()}, nil
 }
 
-// VerifyBody holds the body of r to its Content-Digest, and leaves it to be read
-// again. A join, which nobody can sign yet, needs this before its answer is
-// signed. The errors are those of VerifyRequest.
+// VerifyBody verifies r's body against its Content-Digest and leaves it
+// readable. Joins are unsigned, so the server must call it before signing a
+// join response. Errors are the same as for [VerifyRequest].
 func VerifyBody(r *http.Request) error { return checkBody(r.Header, &r.Body) }
 
-// coveredByRequest is what the signature of r covers. The host is left out, since
-// reverse proxies rewrite it: the key was made for one cluster only.
-func coveredByRequest(r *http.Request) ([]component, error) {
+// requestComponents returns the components covered by a request signature. The
+// host is excluded because reverse proxies rewrite it. That is safe because an
+// identity key is valid in only one cluster.
+func requestComponents(r *http.Request) ([]component, error) {
 	covered := []component{
 		{`"@method"`, method(r)}, {`"@path"`, signedPath(r)}, {`"@query"`, "?" + r.URL.RawQuery},
 	}
@@ -104,7 +106,7 @@ func coveredByRequest(r *http.Request) ([]component, error) {
 		if header.optional && len(r.Header.Values(header.name)) == 0 {
 			continue
 		}
-		value, err := single(r.Header, header.name)
+		value, err := singleHeader(r.Header, header.name)
 		if err != nil {
 			return nil, err
 		}

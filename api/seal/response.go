@@ -9,54 +9,57 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// SignResponse signs the answer to r: its status, its body as it is sent, and which
-// request it answers. It writes to h, the answer's headers. now is the server's
-// time, which the node learns from it. The error is api.SignatureBad where r has
-// neither a signature nor a Content-Digest, so that no answer can be bound to it.
+// SignResponse adds signature headers to h, the headers of the response to r.
+// The signature covers the status, the body as transmitted and the request. now
+// is the server's time, from which the node computes its clock offset.
+//
+// It returns [api.SignatureInvalid] if r has neither a signature nor a
+// Content-Digest to bind the response to. See PROTOCOL.md, "Signed responses".
 func (s Signer) SignResponse(h http.Header, r *http.Request, status int, body []byte, now time.Time) error {
 	if r.Method == http.MethodHead {
-		body = nil // net/http does not send what a handler writes
+		body = nil // net/http discards the body of a HEAD response
 	}
 	h.Set(api.HeaderDigest, digest(body))
-	covered, err := coveredByAnswer(h, r, status)
+	covered, err := responseComponents(h, r, status)
 	if err != nil {
 		return err
 	}
-	parameters{created: now.Unix(), key: s.ID, tag: tagServer}.sign(h, covered, s.Private)
+	signatureParams{created: now.Unix(), key: s.ID, tag: tagServer}.sign(h, covered, s.Private)
 	return nil
 }
 
-// VerifyResponse verifies that answer is the server's, and to r as r was
-// sent. The body can be read again afterwards. signed is when, by the server's
-// clock, in whole seconds. After an error nothing of the answer may be believed:
-// it is weather, so the error has no code that could pass for the server's.
-func VerifyResponse(answer *http.Response, r *http.Request, keys Keys) (signed time.Time, err error) {
-	if signed, err = verifyAnswer(answer, r, keys); err != nil {
-		return time.Time{}, fmt.Errorf("the answer is not what the server signed: %v", err)
+// VerifyResponse verifies that the server signed resp in reply to r. It returns
+// the server's signing time in whole seconds and leaves the body readable.
+//
+// On error, no part of resp may be trusted. The error deliberately wraps no
+// [api.Code], so it cannot be mistaken for an error from the server.
+func VerifyResponse(resp *http.Response, r *http.Request, keys Keys) (signedAt time.Time, err error) {
+	if signedAt, err = verifyResponse(resp, r, keys); err != nil {
+		return time.Time{}, fmt.Errorf("response is not signed by the server: %v", err)
 	}
-	return signed, nil
+	return signedAt, nil
 }
 
-func verifyAnswer(answer *http.Response, r *http.Request, keys Keys) (signed time.Time, err error) {
-	covered, err := coveredByAnswer(answer.Header, r, answer.StatusCode)
+func verifyResponse(resp *http.Response, r *http.Request, keys Keys) (signedAt time.Time, err error) {
+	covered, err := responseComponents(resp.Header, r, resp.StatusCode)
 	if err != nil {
-		return signed, err
+		return signedAt, err
 	}
-	p, signature, err := read(answer.Header, covered, tagServer)
+	p, signature, err := parseSignature(resp.Header, covered, tagServer)
 	if err != nil {
-		return signed, err
+		return signedAt, err
 	}
-	if key, known := keys[p.key]; !known || !p.verifies(covered, signature, key) {
-		return signed, api.Errorf(api.SignatureInvalid, "the signature does not verify")
+	if key, known := keys[p.key]; !known || !p.verify(covered, signature, key) {
+		return signedAt, api.Errorf(api.SignatureInvalid, "signature verification failed")
 	}
-	return p.at(), checkBody(answer.Header, &answer.Body)
+	return p.createdAt(), checkBody(resp.Header, &resp.Body)
 }
 
-// coveredByAnswer is what the signature of an answer to r covers. The signature
-// of a request is like no other. A join has none: there it is the digest of the
-// body, which is sealed, and so never the same twice.
-func coveredByAnswer(h http.Header, r *http.Request, status int) ([]component, error) {
-	body, err := single(h, api.HeaderDigest)
+// responseComponents returns the components covered by a response signature.
+// The response is bound to r by r's signature, which is unique. A join is
+// unsigned, so its body digest is used instead; sealing makes that unique too.
+func responseComponents(h http.Header, r *http.Request, status int) ([]component, error) {
+	body, err := singleHeader(h, api.HeaderDigest)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +67,7 @@ func coveredByAnswer(h http.Header, r *http.Request, status int) ([]component, e
 	if len(r.Header.Values(name)) == 0 {
 		id, name = `"content-digest";req`, api.HeaderDigest
 	}
-	asked, err := single(r.Header, name)
+	binding, err := singleHeader(r.Header, name)
 	if err != nil {
 		return nil, err
 	}
@@ -73,6 +76,6 @@ func coveredByAnswer(h http.Header, r *http.Request, status int) ([]component, e
 		{`"content-digest"`, body},
 		{`"@method";req`, method(r)},
 		{`"@path";req`, signedPath(r)},
-		{id, asked},
+		{id, binding},
 	}, nil
 }

@@ -16,22 +16,24 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// SignerUsage is the extended key usage of signing certificates, critical and
-// the only one they have, so that no node's or server's certificate passes for
-// the signer. The arc is the one that RFC 5612 keeps free: it means something
-// under a cluster's own CA only, and has no part above 2^31, which Go and
-// others do not read.
+// SignerUsage is the extended key usage of signing certificates. It is critical
+// and must be their only usage, so that a node or server certificate cannot act
+// as a signer.
+//
+// The OID is under the example enterprise number of RFC 5612 and is meaningful
+// only under a cluster's own CA. Its components are below 2^31, the limit of
+// Go's and other parsers.
 var SignerUsage = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 32473, 2451, 1}
 
-// TrustStore is what a node holds against all that claims to come from its
+// TrustStore holds the CAs and signing keys with which a node authenticates its
 // server.
 type TrustStore struct {
 	Generation int64
-	CAs        []*x509.Certificate // the newest first
+	CAs        []*x509.Certificate // newest first
 	Keys       Keys
 }
 
-// Pool holds the CAs, the only roots of each verification.
+// Pool returns the trusted CAs as a root pool.
 func (t TrustStore) Pool() *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, ca := range t.CAs {
@@ -40,7 +42,7 @@ func (t TrustStore) Pool() *x509.CertPool {
 	return pool
 }
 
-// Pins are the fingerprints of the CAs, in their order.
+// Pins returns the fingerprints of the trusted CAs, newest first.
 func (t TrustStore) Pins() (pins []Pin) {
 	for _, ca := range t.CAs {
 		pins = append(pins, PinOf(ca))
@@ -48,44 +50,44 @@ func (t TrustStore) Pins() (pins []Pin) {
 	return pins
 }
 
-// KeyID names a signing key, and one to seal to: the first 16 hex digits of its
-// KeyHash.
+// KeyID returns the ID of a signing or sealing key: the first 16 hex digits of
+// its [KeyHash].
 func KeyID[K PublicKey](key K) string { return KeyHash(key)[:16] }
 
-// KeyHash names a node's identity key: the SHA-256 of its SubjectPublicKeyInfo,
-// 64 hex digits.
+// KeyHash returns the hex SHA-256 of key's SubjectPublicKeyInfo. It identifies
+// a node's identity key.
 func KeyHash[K PublicKey](key K) string {
 	sum := sha256.Sum256(spki(key))
 	return hex.EncodeToString(sum[:])
 }
 
-// PublicKey is one of the two kinds that package seal works with: Ed25519 to
-// sign, X25519 to seal.
+// PublicKey is an Ed25519 signing key or an X25519 sealing key.
 type PublicKey interface {
 	ed25519.PublicKey | *ecdh.PublicKey
 }
 
-// spki is the SubjectPublicKeyInfo of a key, in DER: what ids and salts are made
-// of, so that a key of one kind never stands for one of the other.
+// spki returns key's DER-encoded SubjectPublicKeyInfo. It includes the
+// algorithm, so IDs and salts derived from it differ between key types.
 func spki[K PublicKey](key K) []byte {
 	der, err := x509.MarshalPKIXPublicKey(key)
 	if err != nil {
-		panic(err) // no key of those kinds fails
+		panic(err) // unreachable: both key types are supported
 	}
 	return der
 }
 
-// OpenTrust verifies a trust envelope with the pin alone and reads it. The
-// pinned CA must be among its CAs, and the key that signed it certified by that
-// CA. Another CA counts only where the pinned one vouches for it. The error is
-// api.SignatureBad.
+// OpenTrust verifies and decodes a trust envelope using only the CA pin. The
+// document must list the pinned CA and be signed by a key that this CA
+// certified. Other CAs are trusted only if the pinned CA cross-signed them.
+// Errors have the code [api.SignatureInvalid]. See PROTOCOL.md,
+// "Trust document".
 func OpenTrust(e api.Envelope, node string, pin Pin) (t TrustStore, doc api.TrustDocument, err error) {
-	// The document names the key that signed it, so it is read before it is
-	// verified; nothing of it is kept until it is.
-	if doc, err = readTrust(e); err != nil {
+	// The document contains its own signing certificate, so it must be parsed
+	// before it can be verified.
+	if doc, err = parseTrust(e); err != nil {
 		return t, doc, err
 	}
-	ca, err := pinned(doc.CAs, pin)
+	ca, err := findPinnedCA(doc.CAs, pin)
 	if err != nil {
 		return t, doc, err
 	}
@@ -96,46 +98,47 @@ func OpenTrust(e api.Envelope, node string, pin Pin) (t TrustStore, doc api.Trus
 	if err := Verify(e, TagTrust, node, t.Keys); err != nil {
 		return t, doc, err
 	}
-	t, err = t.follow(doc)
+	t, err = t.apply(doc)
 	return t, doc, err
 }
 
-// Update is what a node trusts after another trust document, which those keys must
-// have signed that it trusts now. The error is api.SignatureBad, also for a document
-// that is older than what is in force: nobody can set a node back.
+// Update returns the trust store that results from applying a new trust
+// envelope, which must be signed by a currently trusted key. To prevent
+// rollback, it rejects an older generation. Errors have the code
+// [api.SignatureInvalid].
 func (t TrustStore) Update(e api.Envelope, node string) (next TrustStore, doc api.TrustDocument, err error) {
 	if err := Verify(e, TagTrust, node, t.Keys); err != nil {
 		return t, doc, err
 	}
-	if doc, err = readTrust(e); err != nil {
+	if doc, err = parseTrust(e); err != nil {
 		return t, doc, err
 	}
 	if doc.Generation < t.Generation {
-		return t, doc, api.Errorf(api.SignatureInvalid, "the trust document is of generation %d, and %d is in force", doc.Generation, t.Generation)
+		return t, doc, api.Errorf(api.SignatureInvalid, "trust document generation %d is older than the current generation %d", doc.Generation, t.Generation)
 	}
-	next, err = t.follow(doc)
+	next, err = t.apply(doc)
 	return next, doc, err
 }
 
-func readTrust(e api.Envelope) (doc api.TrustDocument, err error) {
+func parseTrust(e api.Envelope) (doc api.TrustDocument, err error) {
 	if err := api.Unmarshal([]byte(e.Data), &doc); err != nil {
-		return doc, api.Errorf(api.SignatureInvalid, "the trust document cannot be read").WithCause(err)
+		return doc, api.Errorf(api.SignatureInvalid, "malformed trust document").WithCause(err)
 	}
 	return doc, nil
 }
 
-// follow takes from a verified document the CAs that are trusted already, those
-// that one of these vouches for, and the signing keys of both. A document alone
-// brings no CA: the key that signed it may be in other hands than the CA's.
-func (t TrustStore) follow(doc api.TrustDocument) (next TrustStore, err error) {
+// apply builds a trust store from a verified document. It accepts only CAs that
+// are already trusted or cross-signed by a trusted CA, along with their signing
+// keys. A stolen signing key therefore cannot introduce a new CA.
+func (t TrustStore) apply(doc api.TrustDocument) (next TrustStore, err error) {
 	next.Generation = doc.Generation
 	for _, text := range doc.CAs {
-		if ca, err := ParseCertificate(text); err == nil && ca.IsCA && t.vouchesFor(ca, doc.CrossCertificates) {
+		if ca, err := ParseCertificate(text); err == nil && ca.IsCA && t.trustsCA(ca, doc.CrossCertificates) {
 			next.CAs = append(next.CAs, ca)
 		}
 	}
 	if len(next.CAs) == 0 {
-		return t, api.Errorf(api.SignatureInvalid, "the trust document has no CA that is trusted here, or that such a one vouches for")
+		return t, api.Errorf(api.SignatureInvalid, "trust document contains no trusted or cross-signed CA")
 	}
 	if next.Keys, err = SigningKeys(doc.SigningCertificates, next.Pool()); err != nil {
 		return t, err
@@ -143,7 +146,9 @@ func (t TrustStore) follow(doc api.TrustDocument) (next TrustStore, err error) {
 	return next, nil
 }
 
-func (t TrustStore) vouchesFor(ca *x509.Certificate, cross []string) bool {
+// trustsCA reports whether ca is already trusted or is cross-signed by a
+// trusted CA.
+func (t TrustStore) trustsCA(ca *x509.Certificate, cross []string) bool {
 	if slices.ContainsFunc(t.CAs, ca.Equal) {
 		return true
 	}
@@ -152,32 +157,32 @@ func (t TrustStore) vouchesFor(ca *x509.Certificate, cross []string) bool {
 		if err != nil || !c.IsCA || !bytes.Equal(c.RawSubjectPublicKeyInfo, ca.RawSubjectPublicKeyInfo) || !bytes.Equal(c.RawSubject, ca.RawSubject) {
 			continue
 		}
-		if slices.ContainsFunc(t.CAs, func(by *x509.Certificate) bool { return c.CheckSignatureFrom(by) == nil }) {
+		if slices.ContainsFunc(t.CAs, func(root *x509.Certificate) bool { return c.CheckSignatureFrom(root) == nil }) {
 			return true
 		}
 	}
 	return false
 }
 
-// SigningKeys reads PEM certificates of signing keys and takes those that roots
-// certified for signing. Where there is none, the error is api.SignatureBad.
+// SigningKeys returns the keys of those PEM certificates that chain to roots
+// and have [SignerUsage]. It returns [api.SignatureInvalid] if there are none.
 func SigningKeys(certificates []string, roots *x509.CertPool) (Keys, error) {
-	keys, refused := Keys{}, errors.New("there is none")
+	keys, lastErr := Keys{}, errors.New("no certificates")
 	for _, text := range certificates {
 		key, err := signingKey(text, roots)
 		if err != nil {
-			refused = err // in a rotation there are those of another CA, too
+			lastErr = err // expected for the other CA's certificates during a rotation
 			continue
 		}
 		keys[KeyID(key)] = key
 	}
 	if len(keys) == 0 {
-		return nil, api.Errorf(api.SignatureInvalid, "no signing certificate is one of this cluster's: %v", refused)
+		return nil, api.Errorf(api.SignatureInvalid, "no valid signing certificate for this cluster: %v", lastErr)
 	}
 	return keys, nil
 }
 
-func pinned(cas []string, pin Pin) (*x509.Certificate, error) {
+func findPinnedCA(cas []string, pin Pin) (*x509.Certificate, error) {
 	for _, text := range cas {
 		ca, err := ParseCertificate(text)
 		if err == nil && ca.IsCA && PinOf(ca) == pin {
@@ -187,39 +192,39 @@ func pinned(cas []string, pin Pin) (*x509.Certificate, error) {
 	return nil, api.Errorf(api.SignatureInvalid, "none of the trust document's CAs has the pinned fingerprint %s", pin)
 }
 
-// signingKey takes a certificate for a signer's only when the signer's usage
-// is all that it has.
+// signingKey returns the key of a PEM certificate that chains to roots and has
+// [SignerUsage] as its only extended key usage.
 func signingKey(text string, roots *x509.CertPool) (ed25519.PublicKey, error) {
 	c, err := ParseCertificate(text)
 	if err != nil {
 		return nil, err
 	}
 	if len(c.ExtKeyUsage) != 0 || len(c.UnknownExtKeyUsage) != 1 || !c.UnknownExtKeyUsage[0].Equal(SignerUsage) {
-		return nil, errors.New("it lacks the signer's key usage, or has others")
+		return nil, errors.New("certificate must have the signer key usage and no other")
 	}
-	// Time is left out: a signer outlives no CA, and is withdrawn by the trust
-	// document, not by a clock that may be wrong.
+	// Skip the expiry check, because the local clock may be wrong. A signing
+	// key never outlives its CA and is retired through the trust document.
 	options := x509.VerifyOptions{Roots: roots, CurrentTime: c.NotBefore, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 	if _, err := c.Verify(options); err != nil {
 		return nil, err
 	}
 	key, ok := c.PublicKey.(ed25519.PublicKey)
 	if !ok {
-		return nil, errors.New("its key is not Ed25519")
+		return nil, errors.New("certificate key is not Ed25519")
 	}
 	return key, nil
 }
 
-// ParseCertificate reads one PEM certificate.
+// ParseCertificate parses exactly one PEM-encoded certificate.
 func ParseCertificate(text string) (*x509.Certificate, error) {
 	block, rest := pem.Decode([]byte(text))
 	if block == nil || block.Type != "CERTIFICATE" || len(bytes.TrimSpace(rest)) > 0 {
-		return nil, fmt.Errorf("not one PEM certificate")
+		return nil, fmt.Errorf("expected exactly one PEM certificate")
 	}
 	return x509.ParseCertificate(block.Bytes)
 }
 
-// EncodeCertificate writes one PEM certificate.
+// EncodeCertificate returns the PEM encoding of c.
 func EncodeCertificate(c *x509.Certificate) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}))
 }
