@@ -12,26 +12,30 @@ type logs struct {
 	Line string `json:"line"`
 }
 
-// source of calls that package api does not have.
-func sourceOf(calls ...string) *source {
-	s := &source{map[string]named{}, map[string]string{}, map[string]string{}, map[string][]value{}}
-	for _, c := range calls {
-		s.calls[c] = named{"Try", "Try tries it. It may fail."}
+// fakeSource returns documentation for routes that package api does not define.
+func fakeSource(endpoints ...string) *source {
+	s := &source{map[string]endpointDoc{}, map[string]string{}, map[string]string{}, map[string][]enumValue{}}
+	for _, c := range endpoints {
+		s.endpoints[c] = endpointDoc{"Try", "Try is a test endpoint. It may fail."}
 	}
 	return s
 }
 
-func TestCallsThatAreNoJSON(t *testing.T) {
-	s := surfaces()[1]
-	s.calls = []api.AnyEndpoint{
+func TestNonJSONEndpoints(t *testing.T) {
+	s := apiSpecs()[1]
+	s.endpoints = []api.AnyEndpoint{
 		api.RawEndpoint{Method: http.MethodPut, Path: "/api/v1/files/{id}", RequestContentType: "application/gzip", ContentType: "application/json", Response: logs{}},
 		api.Endpoint[api.AppRequest, api.Page[logs]]{Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", AltContentTypes: []string{"text/event-stream"}},
 	}
-	document, err := s.document(sourceOf("PUT /api/v1/files/{id}", "GET /api/v1/apps/{app}/logs"))
+	document, err := s.document(fakeSource("PUT /api/v1/files/{id}", "GET /api/v1/apps/{app}/logs"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := string(document.yaml())
+	data, err := marshalYAML(document)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := string(data)
 	for _, want := range []string{
 		`
       parameters:
@@ -49,46 +53,46 @@ func TestCallsThatAreNoJSON(t *testing.T) {
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/logs"
+                $ref: '#/components/schemas/logs'
 `, `
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/logsPage"
+                $ref: '#/components/schemas/logsPage'
             text/event-stream:
               schema:
                 type: string
 `,
 	} {
 		if !strings.Contains(text, want) {
-			t.Errorf("it does not hold %s\nbut is\n%s", want, text)
+			t.Errorf("document does not contain%s\ngot:\n%s", want, text)
 		}
 	}
 }
 
-type unsound struct {
+type invalidResponse struct {
 	Maybe *int        `json:"maybe"`
 	Hook  func()      `json:"hook"`
 	Short string      `json:"short" limit:"few"`
 	Other chan string `json:"other,omitempty" limit:"1..2"`
 }
 
-// HTTPStatus may be any.
-func (unsound) HTTPStatus() int { return http.StatusOK }
+// HTTPStatus makes AltStatuses mandatory for endpoints that return this type.
+func (invalidResponse) HTTPStatus() int { return http.StatusOK }
 
-// What cannot be described is named, all of it.
-func TestWhatCannotBeDescribed(t *testing.T) {
-	s := surfaces()[1]
-	s.calls = []api.AnyEndpoint{api.Endpoint[struct{}, unsound]{Method: http.MethodGet, Path: "/api/v1/try"}}
-	_, err := s.document(sourceOf())
+func TestDocumentReportsAllErrors(t *testing.T) {
+	s := apiSpecs()[1]
+	s.endpoints = []api.AnyEndpoint{api.Endpoint[struct{}, invalidResponse]{Method: http.MethodGet, Path: "/api/v1/try"}}
+	_, err := s.document(fakeSource())
 	if err == nil {
-		t.Fatal("it was described")
+		t.Fatal("document() succeeded, want error")
 	}
 	for _, want := range []string{
-		"GET /api/v1/try: no commented variable", "Also must list", "unsound.Maybe", "func(): no schema", `unsound.Short: the limit "few"`, "unsound.Other",
+		"GET /api/v1/try: no documented variable", "AltStatuses must list", "invalidResponse.Maybe",
+		"func(): unsupported type", `invalidResponse.Short: limit "few"`, "invalidResponse.Other",
 	} {
 		if !strings.Contains(err.Error(), want) {
-			t.Errorf("no word of %q in: %v", want, err)
+			t.Errorf("error does not contain %q: %v", want, err)
 		}
 	}
 }

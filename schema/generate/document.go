@@ -11,72 +11,77 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// surface is what one listener serves.
-type surface struct {
-	name, title, text string
-	calls             []api.AnyEndpoint
-	server            object
-	scheme            member // how a caller proves who it is
-	strict            bool   // unknown members are refused
-	headers           []string
+// apiSpec holds the input for one OpenAPI document.
+type apiSpec struct {
+	name, title, description string
+	endpoints                []api.AnyEndpoint
+	server                   object
+	scheme                   entry // security scheme
+	strict                   bool  // unknown request fields are rejected
+	headers                  []string
 }
 
-func surfaces() []surface {
-	return []surface{
+func apiSpecs() []apiSpec {
+	return []apiSpec{
 		{
-			name: "agent", title: "Beckon, agent surface", calls: api.AgentEndpoints,
-			text: "What an agent asks of its server, on the agent listener: TLS 1.3 under the cluster's own CA. " +
-				"PROTOCOL.md is the whole contract; this document holds its routes and types.\n\n" +
-				"A server may send members that are not described here, and ignores those that it does not know. " +
-				shared,
-			server: object{{"url", "https://{host}"}, {"description", "the agent listener"}, {"variables", object{
-				{"host", object{{"default", "beckon.example.com:8443"}, {"description", "where the cluster's nodes reach it"}}},
+			name: "agent", title: "Beckon Agent API", endpoints: api.AgentEndpoints,
+			description: "The API that agents call, served over TLS 1.3 with a certificate from the cluster CA. " +
+				"This document defines the routes and types; PROTOCOL.md specifies the behavior.\n\n" +
+				"The server ignores unknown request fields. " +
+				conventions,
+			server: object{{"url", "https://{host}"}, {"description", "Agent listener"}, {"variables", object{
+				{"host", object{{"default", "beckon.example.com:8443"}, {"description", "Address at which nodes reach the server."}}},
 			}}},
-			scheme: member{"nodeCertificate", object{
+			scheme: entry{"nodeCertificate", object{
 				{"type", "mutualTLS"},
-				{"description", "The node's certificate, which the join gave. It is judged with each request, not in the handshake."},
+				{"description", "The client certificate issued on join. It is verified per request, not in the handshake."},
 			}},
 			headers: []string{api.HeaderProtocol, api.HeaderAgentVersion, api.HeaderAgentSession},
 		},
 		{
-			name: "operator", title: "Beckon, operator surface", calls: api.OperatorEndpoints, strict: true,
-			text: "What people and scripts ask of a server, on the operator listener. PROTOCOL.md section 13 says more.\n\n" +
-				"Members and query parameters that a call does not know are refused by name. A server may answer with " +
-				"members that are not described here. " + shared,
-			server: object{{"url", "http://127.0.0.1:8080"}, {"description", "the operator listener, unless said otherwise"}},
-			scheme: member{"operatorToken", object{
+			name: "operator", title: "Beckon Operator API", endpoints: api.OperatorEndpoints, strict: true,
+			description: "The API for managing a cluster. See docs/operator-api.md for a guide.\n\n" +
+				"The server rejects unknown request fields and query parameters. " + conventions,
+			server: object{{"url", "http://127.0.0.1:8080"}, {"description", "Default operator listener"}},
+			scheme: entry{"operatorToken", object{
 				{"type", "http"},
 				{"scheme", "bearer"},
-				{"description", "An operator token, `bkn_op_…`. `beckon server token --data DIR` mints one on the server's machine. " +
-					"Each operation names the scope that it needs: read, operate, deploy or admin, of which each includes those before it."},
+				{"description", "An operator token (`bkn_op_…`). " +
+					"Create one with `beckon server token --data DIR` on the server host. " +
+					"Each operation lists its required scope: read, operate, deploy or admin. " +
+					"A scope includes the preceding ones."},
 			}},
 		},
 	}
 }
 
-const shared = "Enums hold the words of this version; a newer server may have more. " +
-	"What is absent is not known; it is never null. Bodies are at most 1 MiB, and requests may be sent " +
-	"with `Content-Encoding: gzip`. Every refusal is a problem (RFC 9457) with a `code`, whose `type` is a page on the same " +
-	"listener. An answer that is no JSON of this document came from something on the way, and is no verdict."
+// conventions is the part of the description that both APIs share.
+const conventions = "Field names are case-sensitive, and duplicates are rejected. " +
+	"Newer servers may add response fields and enum values. " +
+	"Unknown values are omitted, never null. String length limits are in bytes. " +
+	"JSON bodies are limited to 1 MiB, and requests may use `Content-Encoding: gzip`.\n\n" +
+	"Errors are RFC 9457 problem documents with a `code`; `type` links to an explanation. " +
+	"A response in any other format comes from an intermediary, such as a proxy, " +
+	"and does not mean that the server rejected the request."
 
-// document describes the surface.
-func (s surface) document(source *source) (object, error) {
-	d := &describer{
-		surface: s, source: source, schemas: newSchemas(source),
-		parameters: map[string]object{}, problems: map[string]object{},
+// document builds the OpenAPI document.
+func (s apiSpec) document(source *source) (object, error) {
+	d := &docBuilder{
+		apiSpec: s, source: source, schemas: newSchemaBuilder(source),
+		parameters: map[string]object{}, responses: map[string]object{},
 	}
 	paths := d.paths()
 	headers := d.headers()
-	if err := errors.Join(d.schemas.problems...); err != nil {
+	if err := errors.Join(d.schemas.errs...); err != nil {
 		return nil, err
 	}
 	return object{
 		{"openapi", "3.1.0"},
 		{"info", object{
 			{"title", s.title},
-			{"version", strconv.Itoa(api.Protocol)}, // the protocol's, so that no build changes it
-			{"summary", "Made by `make generate` from package api"},
-			{"description", s.text},
+			{"version", strconv.Itoa(api.Protocol)}, // independent of the build version
+			{"summary", "Generated from package api by `make generate`. Do not edit."},
+			{"description", s.description},
 			{"license", object{{"name", "Apache 2.0"}, {"identifier", "Apache-2.0"}}},
 		}},
 		{"servers", list{s.server}},
@@ -86,90 +91,92 @@ func (s surface) document(source *source) (object, error) {
 			{"securitySchemes", object{s.scheme}},
 			{"parameters", sorted(d.parameters)},
 			{"headers", headers},
-			{"responses", sorted(d.problems)},
+			{"responses", sorted(d.responses)},
 			{"schemas", d.schemas.components()},
 		}},
 	}, nil
 }
 
-// paths are all operations, in the order of the surface.
-func (d *describer) paths() (paths object) {
-	at := map[string]int{}
-	for _, c := range d.calls {
-		call := c.Describe()
-		i, ok := at[call.Path]
+// paths returns the operations grouped by path, in declaration order.
+func (d *docBuilder) paths() (paths object) {
+	indexByPath := map[string]int{}
+	for _, c := range d.endpoints {
+		endpoint := c.Describe()
+		i, ok := indexByPath[endpoint.Path]
 		if !ok {
 			i = len(paths)
-			at[call.Path] = i
-			paths.add(call.Path, object{})
+			indexByPath[endpoint.Path] = i
+			paths.add(endpoint.Path, object{})
 		}
-		operation := member{strings.ToLower(call.Method), d.operation(call)}
+		operation := entry{strings.ToLower(endpoint.Method), d.operation(endpoint)}
 		paths[i].value = append(paths[i].value.(object), operation)
 	}
 	return paths
 }
 
-func sorted(m map[string]object) (all object) {
+func sorted(m map[string]object) (out object) {
 	for _, name := range slices.Sorted(maps.Keys(m)) {
-		all.add(name, m[name])
+		out.add(name, m[name])
 	}
-	return all
+	return out
 }
 
-// headers are those of answers.
-func (d *describer) headers() (all object) {
+// headers returns the response header components.
+func (d *docBuilder) headers() (out object) {
 	text := object{{"type", "string"}}
 	number := object{{"type", "integer"}}
 	for _, h := range []struct {
 		name, text string
 		schema     object
-		always     bool // in each answer that refers to it
+		required   bool // required in every response that references it
 	}{
-		{api.HeaderProtocolMin, "the lowest protocol that the server serves", number, true},
-		{api.HeaderProtocolMax, "the highest protocol that the server serves", number, true},
-		{api.HeaderRequestID, "names the request in the server's log", object{{"type", "string"}, {"format", "uuid"}}, true},
-		{"ETag", "of the content, for If-None-Match", text, true},
-		{"Accept-Ranges", "bytes: a part can be asked for", text, true},
-		{"Content-Length", "how long the body is", number, true},
-		{"Content-Range", "which part it is, as `bytes 0-9/10`; where there is none, `bytes */10`", text, true},
-		{"Location", "where what was made can be looked at", text, true},
-		{"Preference-Applied", "the wait that was followed", text, false},
-		{api.HeaderReplayed, "true where the request is a repeat and the answer the first one's", object{{"type", "string"}, {"const", "true"}}, false},
-		{"Retry-After", "seconds", number, true},
-		{"WWW-Authenticate", "the credentials that are missing or wrong", text, true},
-		{"Accept-Encoding", "the encoding to send instead", text, true},
-		{"Upgrade", "over HTTP/1.1 only: `beckon/` and the highest protocol served", text, false},
+		{api.HeaderProtocolMin, "Lowest supported protocol version.", number, true},
+		{api.HeaderProtocolMax, "Highest supported protocol version.", number, true},
+		{api.HeaderRequestID, "ID of the request in the server log.", object{{"type", "string"}, {"format", "uuid"}}, true},
+		{"ETag", "Entity tag, for use in If-None-Match.", text, true},
+		{"Accept-Ranges", "Always `bytes`.", text, true},
+		{"Content-Length", "Size of the body in bytes.", number, true},
+		{"Content-Range", "Range returned, such as `bytes 0-9/10`, or `bytes */10` if unsatisfiable.", text, true},
+		{"Location", "Path of the created resource.", text, true},
+		{"Preference-Applied", "Wait preference that was honored.", text, false},
+		{api.HeaderReplayed, "Set on the replayed response to an idempotent retry.", object{{"type", "string"}, {"const", "true"}}, false},
+		{"Retry-After", "Seconds to wait before retrying.", number, true},
+		{"WWW-Authenticate", "Authentication scheme required.", text, true},
+		{"Accept-Encoding", "Supported request encoding.", text, true},
+		{"Upgrade", "`beckon/` followed by the highest supported protocol version. HTTP/1.1 only.", text, false},
 	} {
 		header := object{{"description", h.text}}
-		if h.always {
+		if h.required {
 			header.add("required", true)
 		}
-		all.add(h.name, append(header, member{"schema", h.schema}))
+		out.add(h.name, append(header, entry{"schema", h.schema}))
 	}
-	return all
+	return out
 }
 
-// headersOf refers to headers of answers, beside those that each has.
-func headersOf(names ...string) (all object) {
+// headerRefs returns references to the named response headers and to those sent
+// with every response.
+func headerRefs(names ...string) (out object) {
 	for _, name := range append([]string{api.HeaderProtocolMin, api.HeaderProtocolMax, api.HeaderRequestID}, names...) {
-		all.add(name, object{{"$ref", "#/components/headers/" + name}})
+		out.add(name, object{{"$ref", "#/components/headers/" + name}})
 	}
-	return all
+	return out
 }
 
-// headersOfProblem are those that come with a status (PROTOCOL.md section 1).
-func headersOfProblem(status int) object {
+// errorHeaders returns the headers of an error response with the given status.
+// See PROTOCOL.md, "Errors".
+func errorHeaders(status int) object {
 	switch status {
 	case http.StatusRequestedRangeNotSatisfiable:
-		return headersOf("Content-Range")
+		return headerRefs("Content-Range")
 	case http.StatusUnauthorized:
-		return headersOf("WWW-Authenticate")
+		return headerRefs("WWW-Authenticate")
 	case http.StatusUnsupportedMediaType:
-		return headersOf("Accept-Encoding")
+		return headerRefs("Accept-Encoding")
 	case http.StatusUpgradeRequired:
-		return headersOf("Upgrade")
+		return headerRefs("Upgrade")
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusInsufficientStorage:
-		return headersOf("Retry-After")
+		return headerRefs("Retry-After")
 	}
-	return headersOf()
+	return headerRefs()
 }

@@ -10,67 +10,48 @@ import (
 
 const root = "../.."
 
-// The documents are what package api says now, and the same each time.
-func TestDocumentsAreFresh(t *testing.T) {
-	fresh, err := documents(root)
+func TestDocumentsAreUpToDate(t *testing.T) {
+	generated, err := documents(root)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range fresh {
-		kept, err := os.ReadFile(filepath.Join(root, folder, name))
-		if err != nil || !bytes.Equal(kept, text) {
-			t.Errorf("%s/%s is not what package api says; run make generate (%v)", folder, name, err)
+	for name, text := range generated {
+		committed, err := os.ReadFile(filepath.Join(root, outputDir, name))
+		if err != nil || !bytes.Equal(committed, text) {
+			t.Errorf("%s/%s is out of date; run make generate (read error: %v)", outputDir, name, err)
 		}
 	}
-	again, err := documents(root)
+	second, err := documents(root)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name := range fresh {
-		if !bytes.Equal(fresh[name], again[name]) {
-			t.Errorf("%s changes from one run to the next", name)
+	for name := range generated {
+		if !bytes.Equal(generated[name], second[name]) {
+			t.Errorf("%s is not generated deterministically", name)
 		}
 	}
 }
 
-func TestGenerateSaysWhereToRunIt(t *testing.T) {
+func TestGenerateFailsOutsideRepository(t *testing.T) {
 	if err := generate(t.TempDir()); err == nil || !strings.Contains(err.Error(), "root of the repository") {
-		t.Errorf("got %v", err)
+		t.Errorf("generate() = %v, want an error mentioning the repository root", err)
 	}
 }
 
-func TestYAML(t *testing.T) {
-	for text, want := range map[string]string{
-		"plain words, as here": "plain words, as here",
-		"/api/v1/apps/{app}":   "/api/v1/apps/{app}",
-		"":                     `""`,
-		"1":                    `"1"`,
-		"1.5":                  `"1.5"`,
-		"yes":                  `"yes"`,
-		"True":                 `"True"`,
-		"null":                 `"null"`,
-		"n":                    `"n"`,
-		"~":                    `"~"`,
-		"a: b":                 `"a: b"`,
-		"a #b":                 `"a #b"`,
-		"- a":                  `"- a"`,
-		"a ":                   `"a "`,
-		"<a> & \"b\"":          `"<a> & \"b\""`,
-		"größer":               `"größer"`,
-	} {
-		if got := scalar(text); got != want {
-			t.Errorf("%q is written as %s, and not as %s", text, got, want)
-		}
-	}
+func TestMarshalYAMLPreservesOrderAndTypes(t *testing.T) {
 	o := object{
 		{"none", object{}},
 		{"empty", list{}},
+		{"200", "1"},
+		{"const", "true"},
 		{"number", 1},
 		{"lines", "one\n\ntwo: 2"},
 		{"list", list{"a", object{{"b", 1}, {"c", list{object{{"d", true}}}}}, list{"e"}}},
 	}
 	const want = `none: {}
 empty: []
+"200": "1"
+const: "true"
 number: 1
 lines: |-
   one
@@ -81,23 +62,22 @@ list:
   - b: 1
     c:
       - d: true
-  -
-    - e
+  - - e
 `
-	if got := string(o.yaml()); got != want {
-		t.Errorf("got\n%s", got)
+	if got, err := marshalYAML(o); err != nil || string(got) != want {
+		t.Errorf("marshalYAML() =\n%s\nwant\n%s\nerror: %v", got, want, err)
 	}
 }
 
-func TestSentence(t *testing.T) {
+func TestSummary(t *testing.T) {
 	for text, want := range map[string]string{
-		"Join makes a node (PROTOCOL.md section 2). It needs no credentials.": "Makes a node",
-		"Join is the first thing to ask: what it is.":                         "The first thing to ask: what it is",
-		"A Join is where a node begins":                                       "Where a node begins",
-		"":                                                                    "",
+		"Join enrolls a node. It needs no credentials.": "Enrolls a node",
+		"Join is the first request: enrollment.":        "The first request: enrollment",
+		"A Join is an enrollment":                       "An enrollment",
+		"":                                              "",
 	} {
-		if got := sentence("Join", text); got != want {
-			t.Errorf("%q makes %q", text, got)
+		if got := summary("Join", text); got != want {
+			t.Errorf("summary(%q) = %q, want %q", text, got, want)
 		}
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// valid is a request of each type that has limits, with one item in each list
-// whose items have some.
-func valid() []any {
+// validRequests returns a valid example of every request type that has limit
+// tags. Slices whose elements have limits contain one element.
+func validRequests() []any {
 	tier := 2
 	return []any{
 		&api.TrustRequest{Nonce: "n"},
@@ -56,16 +56,16 @@ func valid() []any {
 	}
 }
 
-// What a limit tag says, Validate holds: no more and no less.
-func TestLimitsAreHeld(t *testing.T) {
+// Validate must enforce exactly the bounds that the limit tags document.
+func TestValidateEnforcesLimitTags(t *testing.T) {
 	examples := map[reflect.Type]bool{}
-	for _, request := range valid() {
+	for _, request := range validRequests() {
 		v := reflect.ValueOf(request)
 		examples[v.Type().Elem()] = true
 		if err := validate(v); err != nil {
 			t.Errorf("%s: the example is not valid: %v", v.Type().Elem(), err)
 		}
-		eachLimit(v.Elem(), "", func(name, tag string, field reflect.Value) { tryLimit(t, v, name, tag, field) })
+		eachLimit(v.Elem(), "", func(name, tag string, field reflect.Value) { checkLimit(t, v, name, tag, field) })
 	}
 	for _, c := range slices.Concat(api.AgentEndpoints, api.OperatorEndpoints) {
 		request := c.Describe().Request
@@ -85,54 +85,55 @@ func validate(request reflect.Value) error {
 	return nil
 }
 
-// eachLimit visits the fields with limits, but those of api.Write: package rest
-// holds them.
-func eachLimit(v reflect.Value, path string, do func(name, tag string, field reflect.Value)) {
+// eachLimit calls visit for each field with a limit tag. It skips
+// api.WriteOptions, whose limits package rest enforces.
+func eachLimit(v reflect.Value, path string, visit func(name, tag string, field reflect.Value)) {
 	for i := range v.NumField() {
 		decl, field := v.Type().Field(i), v.Field(i)
 		name := path + "." + decl.Name
 		if tag := decl.Tag.Get("limit"); tag != "" {
-			do(name, tag, field)
+			visit(name, tag, field)
 		}
 		switch {
 		case !decl.IsExported() || field.Type() == reflect.TypeFor[api.WriteOptions]() || field.Type() == reflect.TypeFor[time.Time]():
 		case field.Kind() == reflect.Struct:
-			eachLimit(field, name, do)
+			eachLimit(field, name, visit)
 		case field.Kind() == reflect.Slice && field.Len() > 0 && field.Type().Elem().Kind() == reflect.Struct:
-			eachLimit(field.Index(0), name, do)
+			eachLimit(field.Index(0), name, visit)
 		}
 	}
 }
 
-// tryLimit sets the field at each bound, and beyond it.
-func tryLimit(t *testing.T, request reflect.Value, name, tag string, field reflect.Value) {
-	was := reflect.ValueOf(field.Interface())
-	defer field.Set(was)
-	least, most, _ := strings.Cut(tag, "..")
+// checkLimit validates the request with the field at, and just past, each
+// bound.
+func checkLimit(t *testing.T, request reflect.Value, name, tag string, field reflect.Value) {
+	original := reflect.ValueOf(field.Interface())
+	defer field.Set(original)
+	lo, hi, _ := strings.Cut(tag, "..")
 	for _, bound := range []struct {
-		text   string
-		beyond int
-	}{{least, -1}, {most, 1}} {
+		text string
+		step int
+	}{{lo, -1}, {hi, 1}} {
 		n, err := strconv.Atoi(bound.text)
 		if err != nil {
 			continue
 		}
-		sized(field, was, n)
+		setSize(field, original, n)
 		if err := validate(request); err != nil {
-			t.Errorf("%s%s: %d is within the limit %q, and refused: %v", request.Type().Elem(), name, n, tag, err)
+			t.Errorf("%s%s: %d is within limit %q but was rejected: %v", request.Type().Elem(), name, n, tag, err)
 		}
-		if k := field.Kind(); n+bound.beyond < 0 && (k == reflect.String || k == reflect.Slice || k == reflect.Map) {
-			continue // there is no such length
+		if k := field.Kind(); n+bound.step < 0 && (k == reflect.String || k == reflect.Slice || k == reflect.Map) {
+			continue // lengths cannot be negative
 		}
-		sized(field, was, n+bound.beyond)
+		setSize(field, original, n+bound.step)
 		if validate(request) == nil {
-			t.Errorf("%s%s: %d is outside of the limit %q, and taken", request.Type().Elem(), name, n+bound.beyond, tag)
+			t.Errorf("%s%s: %d is outside limit %q but was accepted", request.Type().Elem(), name, n+bound.step, tag)
 		}
 	}
 }
 
-// sized sets a number, or something as long.
-func sized(field, was reflect.Value, n int) {
+// setSize sets a numeric field to n, or any other field to a value of length n.
+func setSize(field, original reflect.Value, n int) {
 	switch field.Kind() {
 	case reflect.Pointer:
 		field.Set(reflect.New(field.Type().Elem()))
@@ -151,8 +152,8 @@ func sized(field, was reflect.Value, n int) {
 	case reflect.Slice:
 		field.Set(reflect.MakeSlice(field.Type(), n, n))
 		for i := range n {
-			if was.Len() > 0 {
-				field.Index(i).Set(was.Index(0))
+			if original.Len() > 0 {
+				field.Index(i).Set(original.Index(0))
 			}
 		}
 	}

@@ -1,6 +1,7 @@
-// Command generate writes the OpenAPI documents of both surfaces from package
-// api: calls, types and tags by reflection, words from its comments. It runs in
-// the root of the repository, as `make generate` does.
+// Command generate writes the OpenAPI documents for the agent and operator
+// APIs. It reads the endpoints and types of package api by reflection, and
+// their descriptions from its doc comments. Run it from the repository root
+// with `make generate`.
 package main
 
 import (
@@ -16,8 +17,8 @@ func main() {
 	}
 }
 
-// folder is where the documents are kept.
-const folder = "schema/openapi"
+// outputDir is the location of the documents, relative to the repository root.
+const outputDir = "schema/openapi"
 
 func generate(root string) error {
 	documents, err := documents(root)
@@ -25,26 +26,28 @@ func generate(root string) error {
 		return err
 	}
 	for name, text := range documents {
-		if err := os.WriteFile(filepath.Join(root, folder, name), text, 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(root, outputDir, name), text, 0o644); err != nil {
 			return fmt.Errorf("write document: %w", err)
 		}
 	}
 	return nil
 }
 
-// documents is the text of each document by the name of its file.
+// documents returns the generated documents by file name.
 func documents(root string) (map[string][]byte, error) {
 	source, err := readSource(filepath.Join(root, "api"))
 	if err != nil {
 		return nil, err
 	}
-	all := map[string][]byte{}
-	for _, s := range surfaces() {
+	out := map[string][]byte{}
+	for _, s := range apiSpecs() {
 		document, err := s.document(source)
 		if err != nil {
-			return nil, fmt.Errorf("describe the %s surface: %w", s.name, err)
+			return nil, fmt.Errorf("generate %s API document: %w", s.name, err)
 		}
-		all[s.name+".yaml"] = document.yaml()
+		if out[s.name+".yaml"], err = marshalYAML(document); err != nil {
+			return nil, fmt.Errorf("encode %s API document: %w", s.name, err)
+		}
 	}
-	return all, nil
+	return out, nil
 }

@@ -13,111 +13,116 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// describer makes the operations of one surface, and what they share.
-type describer struct {
-	surface
+// docBuilder builds the operations of one API and collects their shared
+// components.
+type docBuilder struct {
+	apiSpec
 	source     *source
-	schemas    *schemas
+	schemas    *schemaBuilder
 	parameters map[string]object
-	problems   map[string]object // answers that refuse, by status and codes
+	responses  map[string]object // by component name
 }
 
-func (d *describer) operation(call api.EndpointInfo) object {
-	v, ok := d.source.calls[call.Method+" "+call.Path]
+func (d *docBuilder) operation(endpoint api.EndpointInfo) object {
+	v, ok := d.source.endpoints[endpoint.Method+" "+endpoint.Path]
 	if !ok || v.comment == "" {
-		d.schemas.problem("%s %s: no commented variable of package api declares it", call.Method, call.Path)
+		d.schemas.errorf("%s %s: no documented variable in package api declares this endpoint", endpoint.Method, endpoint.Path)
 	}
 	o := object{
 		{"operationId", v.name},
-		{"tags", list{tag(call.Path)}},
-		{"summary", sentence(v.name, v.comment)},
+		{"tags", list{tag(endpoint.Path)}},
+		{"summary", summary(v.name, v.comment)},
 	}
-	if strings.Contains(v.comment, ". ") || reference.MatchString(v.comment) { // more than the summary says
+	if strings.Contains(v.comment, ". ") || strings.Contains(v.comment, "\n") { // multiple sentences
 		o.add("description", v.comment)
 	}
 	switch {
-	case call.Public:
+	case endpoint.Public:
 		o.add("security", list{})
-	case call.Scope != "":
-		o.add("security", list{object{{d.scheme.key, list{string(call.Scope)}}}})
+	case endpoint.Scope != "":
+		o.add("security", list{object{{d.scheme.key, list{string(endpoint.Scope)}}}})
 	}
-	if p := d.parametersOf(call); len(p) > 0 {
+	if p := d.parametersOf(endpoint); len(p) > 0 {
 		o.add("parameters", p)
 	}
-	if call.RequestContentType != "" {
-		o.add("requestBody", d.body(call))
+	if endpoint.RequestContentType != "" {
+		o.add("requestBody", d.body(endpoint))
 	}
-	return append(o, member{"responses", append(d.successes(call), d.refusals(call)...)})
+	return append(o, entry{"responses", append(d.successResponses(endpoint), d.errorResponses(endpoint)...)})
 }
 
-// tag is the noun of a path: the first word after /api/v1.
+// tag returns the OpenAPI tag for a path: the first segment after the version
+// prefix.
 func tag(path string) string {
-	words := strings.Split(strings.TrimPrefix(path, "/"), "/")
-	return words[min(2, len(words)-1)]
+	segments := strings.Split(strings.TrimPrefix(path, "/"), "/")
+	return segments[min(2, len(segments)-1)]
 }
 
-func (d *describer) body(call api.EndpointInfo) object {
-	if call.Request == nil {
-		return object{{"required", true}, {"content", content(call.RequestContentType, object{})}}
+func (d *docBuilder) body(endpoint api.EndpointInfo) object {
+	if endpoint.Request == nil {
+		return object{{"required", true}, {"content", content(endpoint.RequestContentType, object{})}}
 	}
-	d.schemas.strict[nameOf(call.Request)] = d.strict
-	_, required := d.schemas.members(call.Request, false)
+	d.schemas.strict[componentName(endpoint.Request)] = d.strict
+	_, required := d.schemas.structProperties(endpoint.Request, false)
 	body := object{}
 	if len(required) > 0 {
 		body.add("required", true)
 	}
-	return append(body, member{"content", content(call.RequestContentType, d.schemas.of(call.Request))})
+	return append(body, entry{"content", content(endpoint.RequestContentType, d.schemas.schemaFor(endpoint.Request))})
 }
 
-func content(kind string, schema object) object { return object{{kind, object{{"schema", schema}}}} }
+func content(mediaType string, schema object) object {
+	return object{{mediaType, object{{"schema", schema}}}}
+}
 
-// texts are contents that no schema describes.
-func texts(kinds []string) (all object) {
-	for _, kind := range kinds {
-		all = append(all, content(kind, object{{"type", "string"}})...)
+// stringContents returns content entries for media types that have no JSON
+// schema.
+func stringContents(mediaTypes []string) (out object) {
+	for _, mediaType := range mediaTypes {
+		out = append(out, content(mediaType, object{{"type", "string"}})...)
 	}
-	return all
+	return out
 }
 
 var placeholder = regexp.MustCompile(`\{(\w+)\}`)
 
-func (d *describer) parametersOf(call api.EndpointInfo) (all list) {
-	for _, name := range d.surface.headers {
-		all = append(all, d.sharedParameter(name, d.agentHeader(name)))
+func (d *docBuilder) parametersOf(endpoint api.EndpointInfo) (out list) {
+	for _, name := range d.apiSpec.headers {
+		out = append(out, d.sharedParameter(name, d.agentHeader(name)))
 	}
-	for _, t := range []reflect.Type{call.Request, call.Params} {
+	for _, t := range []reflect.Type{endpoint.Request, endpoint.Params} {
 		if t != nil {
-			return append(all, d.tagged(t, "")...)
+			return append(out, d.structParameters(t, "")...)
 		}
 	}
-	for _, m := range placeholder.FindAllStringSubmatch(call.Path, -1) {
-		all = append(all, parameter("path", m[1], object{{"type", "string"}}))
+	for _, m := range placeholder.FindAllStringSubmatch(endpoint.Path, -1) {
+		out = append(out, parameter("path", m[1], object{{"type", "string"}}))
 	}
-	return all
+	return out
 }
 
-// agentHeader describes what an agent says of itself with every request.
-func (d *describer) agentHeader(name string) object {
+// agentHeader describes a header that agents send with every request.
+func (d *docBuilder) agentHeader(name string) object {
 	schema := map[string]object{
-		api.HeaderProtocol: {{"type", "integer"}, {"minimum", 0}, {"description", "the protocol that the agent speaks; 1 unless said"}},
+		api.HeaderProtocol: {{"type", "integer"}, {"minimum", 0}, {"description", "Protocol version of the agent. Default: 1."}},
 		api.HeaderAgentVersion: {
-			{"type", "string"}, {"maxLength", 64}, {"description", "the version of the agent, for people"},
+			{"type", "string"}, {"maxLength", 64}, {"description", "Software version of the agent. Informational only."},
 		},
 		api.HeaderAgentSession: {
 			{"type", "string"},
 			{"pattern", `^[A-Za-z0-9_-]{1,64}\.[0-9]+\.[A-Za-z0-9_-]{1,64}$`},
-			{"description", "which process of which node speaks, as epoch.starts.random (PROTOCOL.md section 1)"},
+			{"description", `Agent process, as epoch.starts.random. See PROTOCOL.md, "Agent sessions".`},
 		},
 	}
 	return parameter("header", name, schema[name])
 }
 
-// tagged are the parameters of a request, those of embedded structs under a
-// name of their own.
-func (d *describer) tagged(t reflect.Type, embedded string) (all list) {
-	for field := range fields(t) {
+// structParameters returns the parameters declared by t's field tags. Those of
+// embedded structs become shared components.
+func (d *docBuilder) structParameters(t reflect.Type, embedded string) (out list) {
+	for field := range t.Fields() {
 		if field.Anonymous && field.Type.Kind() == reflect.Struct {
-			all = append(all, d.tagged(field.Type, field.Name)...)
+			out = append(out, d.structParameters(field.Type, field.Name)...)
 			continue
 		}
 		for _, in := range []string{"path", "query", "header"} {
@@ -127,98 +132,100 @@ func (d *describer) tagged(t reflect.Type, embedded string) (all list) {
 			}
 			p := parameter(in, name, d.schemas.field(t, field))
 			if embedded == "" {
-				all = append(all, p)
+				out = append(out, p)
 			} else {
-				all = append(all, d.sharedParameter(embedded+"."+field.Name, p))
+				out = append(out, d.sharedParameter(embedded+"."+field.Name, p))
 			}
 		}
 	}
-	return all
+	return out
 }
 
-// parameter moves the description from the schema to where readers look.
+// parameter builds a parameter object, moving the description from the schema
+// to the parameter itself.
 func parameter(in, name string, schema object) object {
 	p := object{{"name", name}, {"in", in}}
-	if i := slices.IndexFunc(schema, func(m member) bool { return m.key == "description" }); i >= 0 {
+	if i := slices.IndexFunc(schema, func(m entry) bool { return m.key == "description" }); i >= 0 {
 		p = append(p, schema[i])
 		schema = slices.Delete(slices.Clone(schema), i, i+1)
 	}
 	if in == "path" {
 		p.add("required", true)
 	}
-	return append(p, member{"schema", schema})
+	return append(p, entry{"schema", schema})
 }
 
-func (d *describer) sharedParameter(name string, p object) object {
+func (d *docBuilder) sharedParameter(name string, p object) object {
 	d.parameters[name] = p
 	return object{{"$ref", "#/components/parameters/" + name}}
 }
 
-// successes are the answers that are none of the problems.
-func (d *describer) successes(call api.EndpointInfo) (all object) {
-	if call.Response == nil {
-		return d.contents(call)
+// successResponses returns an endpoint's non-error responses.
+func (d *docBuilder) successResponses(endpoint api.EndpointInfo) (out object) {
+	if endpoint.Response == nil {
+		return d.rawResponses(endpoint)
 	}
-	if implements[interface{ HTTPStatus() int }](call.Response) != (len(call.AltStatuses) > 0) {
-		d.schemas.problem("%s %s: Also must list the statuses that HTTPStatus of its answer may return beside Status", call.Method, call.Path)
+	if implements[interface{ HTTPStatus() int }](endpoint.Response) != (len(endpoint.AltStatuses) > 0) {
+		d.schemas.errorf("%s %s: AltStatuses must list the other statuses that the response's HTTPStatus returns", endpoint.Method, endpoint.Path)
 	}
-	for _, status := range slices.Sorted(slices.Values(append([]int{call.Status}, call.AltStatuses...))) {
+	for _, status := range slices.Sorted(slices.Values(append([]int{endpoint.Status}, endpoint.AltStatuses...))) {
 		text := http.StatusText(status)
-		if about := phrase(base(call.Response), d.source.types[base(call.Response)]); about != "" {
-			text += ": " + about
+		if doc := phrase(declaredName(endpoint.Response), d.source.types[declaredName(endpoint.Response)]); doc != "" {
+			text += ": " + doc
 		}
 		if status == http.StatusAccepted {
-			text += ". What was asked still goes on"
+			text += ". The operation is still in progress"
 		}
-		answer := append(content(call.ContentType, d.schemas.of(call.Response)), texts(call.AltContentTypes)...)
-		all.add(strconv.Itoa(status), object{{"description", text}, {"headers", headersOf(headersOfSuccess(call, status)...)}, {"content", answer}})
+		response := append(content(endpoint.ContentType, d.schemas.schemaFor(endpoint.Response)), stringContents(endpoint.AltContentTypes)...)
+		out.add(strconv.Itoa(status), object{{"description", text}, {"headers", headerRefs(successHeaders(endpoint, status)...)}, {"content", response}})
 	}
-	if implements[interface{ ETag() string }](call.Response) {
-		all.add("304", notModified())
+	if implements[interface{ ETag() string }](endpoint.Response) {
+		out.add("304", notModified())
 	}
-	return all
+	return out
 }
 
-// contents are the answers that hold no JSON, but a file or a stream.
-func (d *describer) contents(call api.EndpointInfo) (all object) {
-	headers := map[int]object{call.Status: headersOf()}
-	for _, status := range call.AltStatuses {
-		headers[status] = headersOf()
+// rawResponses returns the non-error responses of an endpoint that serves a
+// file or stream.
+func (d *docBuilder) rawResponses(endpoint api.EndpointInfo) (out object) {
+	headers := map[int]object{endpoint.Status: headerRefs()}
+	for _, status := range endpoint.AltStatuses {
+		headers[status] = headerRefs()
 	}
-	if call.Ranges {
-		headers[call.Status] = headersOf("ETag", "Accept-Ranges", "Content-Length")
+	if endpoint.Ranges {
+		headers[endpoint.Status] = headerRefs("ETag", "Accept-Ranges", "Content-Length")
 	}
-	if call.Ranges && call.Method == http.MethodGet {
-		headers[http.StatusPartialContent] = headersOf("ETag", "Accept-Ranges", "Content-Length", "Content-Range")
+	if endpoint.Ranges && endpoint.Method == http.MethodGet {
+		headers[http.StatusPartialContent] = headerRefs("ETag", "Accept-Ranges", "Content-Length", "Content-Range")
 	}
 	for _, status := range slices.Sorted(maps.Keys(headers)) {
-		answer := object{{"description", http.StatusText(status)}, {"headers", headers[status]}}
-		if call.Method != http.MethodHead {
-			answer.add("content", texts(append([]string{call.ContentType}, call.AltContentTypes...)))
+		response := object{{"description", http.StatusText(status)}, {"headers", headers[status]}}
+		if endpoint.Method != http.MethodHead {
+			response.add("content", stringContents(append([]string{endpoint.ContentType}, endpoint.AltContentTypes...)))
 		}
-		all.add(strconv.Itoa(status), answer)
+		out.add(strconv.Itoa(status), response)
 	}
-	if call.Ranges {
-		all.add("304", notModified())
+	if endpoint.Ranges {
+		out.add("304", notModified())
 	}
-	return all
+	return out
 }
 
 func notModified() object {
-	return object{{"description", "Not Modified: it is still what the caller has"}, {"headers", headersOf("ETag")}}
+	return object{{"description", "Not Modified: the ETag still matches"}, {"headers", headerRefs("ETag")}}
 }
 
-func headersOfSuccess(call api.EndpointInfo, status int) (names []string) {
-	if implements[interface{ ETag() string }](call.Response) {
+func successHeaders(endpoint api.EndpointInfo, status int) (names []string) {
+	if implements[interface{ ETag() string }](endpoint.Response) {
 		names = append(names, "ETag")
 	}
-	if status != http.StatusOK && implements[interface{ Location() string }](call.Response) {
+	if status != http.StatusOK && implements[interface{ Location() string }](endpoint.Response) {
 		names = append(names, "Location")
 	}
-	if implements[interface{ Waited() bool }](call.Response) {
+	if implements[interface{ Waited() bool }](endpoint.Response) {
 		names = append(names, "Preference-Applied")
 	}
-	if slices.Contains(call.Codes(), api.IdempotencyKeyReused) {
+	if slices.Contains(endpoint.Codes(), api.IdempotencyKeyReused) {
 		names = append(names, api.HeaderReplayed)
 	}
 	return names
@@ -226,38 +233,39 @@ func headersOfSuccess(call api.EndpointInfo, status int) (names []string) {
 
 func implements[I any](t reflect.Type) bool { return t.Implements(reflect.TypeFor[I]()) }
 
-// refusals are the problems that may answer, by status.
-func (d *describer) refusals(call api.EndpointInfo) (all object) {
-	codes := call.Codes() // in the order of their statuses
+// errorResponses returns an endpoint's error responses, grouped by status.
+func (d *docBuilder) errorResponses(endpoint api.EndpointInfo) (out object) {
+	codes := endpoint.Codes() // sorted by status
 	for len(codes) > 0 {
 		status, n := codes[0].Status(), 1
 		for n < len(codes) && codes[n].Status() == status {
 			n++
 		}
-		all.add(strconv.Itoa(status), d.refusal(status, codes[:n]))
+		out.add(strconv.Itoa(status), d.errorResponse(status, codes[:n]))
 		codes = codes[n:]
 	}
-	return all
+	return out
 }
 
-// refusal is the problem of one status. Its name says its codes, so that who
-// reads an operation sees them.
-func (d *describer) refusal(status int, codes []api.Code) object {
-	name, text, words := fmt.Sprintf("Problem%d", status), http.StatusText(status), list{}
+// errorResponse registers the response for one status and returns a reference
+// to it. The component name lists the codes so that they are visible in the
+// operation.
+func (d *docBuilder) errorResponse(status int, codes []api.Code) object {
+	name, text, values := fmt.Sprintf("Problem%d", status), http.StatusText(status), list{}
 	for i, c := range codes {
 		name += "." + string(c)
-		words = append(words, string(c))
+		values = append(values, string(c))
 		if i == 0 {
 			text += "\n"
 		}
 		text += fmt.Sprintf("\n* `%s`: %s", c, c.Description())
 	}
-	d.problems[name] = object{
+	d.responses[name] = object{
 		{"description", text},
-		{"headers", headersOfProblem(status)},
+		{"headers", errorHeaders(status)},
 		{"content", content("application/problem+json", object{{"allOf", list{
-			d.schemas.of(reflect.TypeFor[api.Error]()),
-			object{{"properties", object{{"code", object{{"enum", words}}}}}},
+			d.schemas.schemaFor(reflect.TypeFor[api.Error]()),
+			object{{"properties", object{{"code", object{{"enum", values}}}}}},
 		}}})},
 	}
 	return object{{"$ref", "#/components/responses/" + name}}

@@ -11,25 +11,26 @@ import (
 	"strings"
 )
 
-// source is what only the text of package api says: names and comments.
+// source holds the names and comments of package api, which reflection cannot
+// provide.
 type source struct {
-	calls  map[string]named   // by "POST /agent/v1/join"
-	types  map[string]string  // comments, by the type's name
-	fields map[string]string  // comments, by "Type.Field"
-	values map[string][]value // of each type of strings, in order
+	endpoints map[string]endpointDoc // by route, such as "POST /agent/v1/join"
+	types     map[string]string      // comments, by type name
+	fields    map[string]string      // comments, by "Type.Field"
+	values    map[string][]enumValue // string constants in source order, by type name
 }
 
-// named is a variable and its comment.
-type named struct{ name, comment string }
+// endpointDoc is the name and doc comment of an endpoint variable.
+type endpointDoc struct{ name, comment string }
 
-// value is a constant of a closed set.
-type value struct{ text, comment string }
+// enumValue is the value and comment of a string constant.
+type enumValue struct{ text, comment string }
 
-func readSource(folder string) (*source, error) {
-	s := &source{map[string]named{}, map[string]string{}, map[string]string{}, map[string][]value{}}
-	paths, err := filepath.Glob(filepath.Join(folder, "*.go"))
+func readSource(dir string) (*source, error) {
+	s := &source{map[string]endpointDoc{}, map[string]string{}, map[string]string{}, map[string][]enumValue{}}
+	paths, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	if err != nil || len(paths) == 0 {
-		return nil, fmt.Errorf("no Go files in %s; run it in the root of the repository", folder)
+		return nil, fmt.Errorf("no Go files in %s; run from the root of the repository", dir)
 	}
 	for _, path := range paths {
 		if strings.HasSuffix(path, "_test.go") {
@@ -55,7 +56,7 @@ func (s *source) readDeclaration(g *ast.GenDecl) {
 			s.readType(spec, comment(spec.Doc, g.Doc))
 		case *ast.ValueSpec:
 			if g.Tok == token.VAR {
-				s.readCall(spec, comment(spec.Doc, g.Doc))
+				s.readEndpoint(spec, comment(spec.Doc, g.Doc))
 			} else {
 				s.readValue(spec)
 			}
@@ -65,19 +66,20 @@ func (s *source) readDeclaration(g *ast.GenDecl) {
 
 func (s *source) readType(spec *ast.TypeSpec, text string) {
 	s.types[spec.Name.Name] = text
-	structure, ok := spec.Type.(*ast.StructType)
+	structType, ok := spec.Type.(*ast.StructType)
 	if !ok {
 		return
 	}
-	for _, f := range structure.Fields.List {
+	for _, f := range structType.Fields.List {
 		for _, name := range f.Names {
 			s.fields[spec.Name.Name+"."+name.Name] = comment(f.Comment, f.Doc)
 		}
 	}
 }
 
-// readCall takes `var Join = Endpoint[…]{Method: http.MethodPost, Path: "…"}`.
-func (s *source) readCall(spec *ast.ValueSpec, text string) {
+// readEndpoint records a declaration such as `var Join = Endpoint[…]{Method:
+// http.MethodPost, Path: "…"}`.
+func (s *source) readEndpoint(spec *ast.ValueSpec, text string) {
 	for i, v := range spec.Values {
 		literal, ok := v.(*ast.CompositeLit)
 		if !ok {
@@ -97,11 +99,11 @@ func (s *source) readCall(spec *ast.ValueSpec, text string) {
 				path = unquote(pair.Value)
 			}
 		}
-		s.calls[method+" "+path] = named{spec.Names[i].Name, text}
+		s.endpoints[method+" "+path] = endpointDoc{spec.Names[i].Name, text}
 	}
 }
 
-// methodOf is POST for http.MethodPost.
+// methodOf evaluates a method expression, returning "POST" for http.MethodPost.
 func methodOf(e ast.Expr) string {
 	if selector, ok := e.(*ast.SelectorExpr); ok {
 		return strings.ToUpper(strings.TrimPrefix(selector.Sel.Name, "Method"))
@@ -109,14 +111,15 @@ func methodOf(e ast.Expr) string {
 	return unquote(e)
 }
 
-// readValue takes `StatusActive NodeStatus = "active" // comment`.
+// readValue records a declaration such as `StatusActive NodeStatus = "active"
+// // comment`.
 func (s *source) readValue(spec *ast.ValueSpec) {
 	kind, ok := spec.Type.(*ast.Ident)
 	if !ok || len(spec.Values) != 1 {
 		return
 	}
 	if text := unquote(spec.Values[0]); text != "" {
-		s.values[kind.Name] = append(s.values[kind.Name], value{text, comment(spec.Comment, spec.Doc)})
+		s.values[kind.Name] = append(s.values[kind.Name], enumValue{text, comment(spec.Comment, spec.Doc)})
 	}
 }
 
@@ -132,7 +135,8 @@ func unquote(e ast.Expr) string {
 	return text
 }
 
-// comment is the text of the first group there is, a line for each paragraph.
+// comment returns the first non-empty comment, with one line per paragraph and
+// without doc link brackets.
 func comment(groups ...*ast.CommentGroup) string {
 	for _, g := range groups {
 		if text := strings.TrimSpace(g.Text()); text != "" {
@@ -140,28 +144,27 @@ func comment(groups ...*ast.CommentGroup) string {
 			for i, p := range paragraphs {
 				paragraphs[i] = strings.Join(strings.Fields(p), " ")
 			}
-			return strings.Join(paragraphs, "\n\n")
+			return docLink.ReplaceAllString(strings.Join(paragraphs, "\n\n"), "$1")
 		}
 	}
 	return ""
 }
 
-var reference = regexp.MustCompile(` \(PROTOCOL\.md [^)]*\)`)
+var docLink = regexp.MustCompile(`\[([A-Z][\w.]*)\]`)
 
-// sentence is the first sentence of a comment, without the name it begins with:
-// "Join makes a node of a machine (PROTOCOL.md section 2)." makes
-// "Makes a node of a machine".
-func sentence(name, text string) string {
+// summary returns the first sentence of a doc comment without its subject. For
+// example, "Join enrolls a node." becomes "Enrolls a node".
+func summary(name, text string) string {
 	first := phrase(name, text)
 	return strings.ToUpper(first[:min(1, len(first))]) + first[min(1, len(first)):]
 }
 
-// phrase is a sentence to be used within another one.
+// phrase is like summary but does not capitalize the result.
 func phrase(name, text string) string {
-	first, _, _ := strings.Cut(reference.ReplaceAllString(text, "")+" ", ". ")
+	first, _, _ := strings.Cut(text+" ", ". ")
 	first = strings.TrimSuffix(strings.TrimSpace(strings.Split(first, "\n")[0]), ".")
-	for _, lead := range []string{"A ", "An ", name + " ", "is ", "are "} {
-		first = strings.TrimPrefix(first, lead)
+	for _, prefix := range []string{"A ", "An ", name + " ", "is ", "are "} {
+		first = strings.TrimPrefix(first, prefix)
 	}
 	return first
 }

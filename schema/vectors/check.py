@@ -1,8 +1,10 @@
 #!/usr/bin/python3
-"""Checks the vectors in this folder from PROTOCOL.md alone: no line of it is shared with the server or the agent.
+"""Verifies the test vectors in this directory.
 
-It needs Debian's python3-cryptography and python3-argon2, or the packages of these names from elsewhere. Whoever
-writes an agent in another language finds here each form of section 3 in a few lines.
+This is an independent implementation of the formats in PROTOCOL.md. It shares no code with the
+server or agent, and doubles as a compact example for agents written in other languages.
+
+Requires cryptography and argon2-cffi (on Debian: python3-cryptography and python3-argon2).
 """
 
 import base64
@@ -24,13 +26,13 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 SIGNER_USAGE = "1.3.6.1.4.1.32473.2451.1"
 
 
-class Refused(Exception):
-    """Says why a message is not to be believed. Its first argument is the code."""
+class VerificationError(Exception):
+    """A message failed verification. The argument is the error code."""
 
 
-def need(condition, code="signature_invalid"):
+def require(condition, code="signature_invalid"):
     if not condition:
-        raise Refused(code)
+        raise VerificationError(code)
 
 
 # Keys
@@ -56,18 +58,18 @@ def verify(public, signature, message):
     try:
         public.verify(signature, message)
     except InvalidSignature:
-        raise Refused("signature_invalid") from None
+        raise VerificationError("signature_invalid") from None
 
 
-# 3. Envelope
+# Envelopes
 
 
 def signing_input(tag, node, seq, data):
     return tag.encode() + len(node).to_bytes(2, "big") + node.encode() + seq.to_bytes(8, "big") + data.encode()
 
 
-def open_envelope(envelope, tag, node, keys):
-    need(envelope["key"] in keys and envelope["seq"] > 0)
+def verify_envelope(envelope, tag, node, keys):
+    require(envelope["key"] in keys and envelope["seq"] > 0)
     message = signing_input(tag, node, envelope["seq"], envelope["data"])
     verify(keys[envelope["key"]], base64.b64decode(envelope["signature"]), message)
     return message
@@ -75,17 +77,17 @@ def open_envelope(envelope, tag, node, keys):
 
 def check_envelope(case):
     public = ed25519.Ed25519PublicKey.from_public_bytes(bytes.fromhex(case["public_key"]))
-    message = open_envelope(case["envelope"], case["tag"], case["node_id"], {key_id(public): public})
+    message = verify_envelope(case["envelope"], case["tag"], case["node_id"], {key_id(public): public})
     assert message.hex() == case["input"]
     private = ed25519.Ed25519PrivateKey.from_private_bytes(bytes.fromhex(case["seed"]))
     assert private.sign(message) == base64.b64decode(case["envelope"]["signature"])
 
 
-# 2.3 Trust
+# Trust document
 
 
-def certificates(document, member):
-    return [x509.load_pem_x509_certificate(text.encode()) for text in document.get(member, [])]
+def certificates(document, field):
+    return [x509.load_pem_x509_certificate(text.encode()) for text in document.get(field, [])]
 
 
 def fingerprint(certificate):
@@ -103,23 +105,23 @@ def signed_by(certificate, ca):
 
 def is_signer(certificate):
     usage = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage)
-    return [one.dotted_string for one in usage.value] == [SIGNER_USAGE]
+    return [oid.dotted_string for oid in usage.value] == [SIGNER_USAGE]
 
 
 def check_trust(case):
     document = json.loads(case["envelope"]["data"])
     pinned = [ca for ca in certificates(document, "cas") if fingerprint(ca) == case["pin"]]
-    need(pinned)
+    require(pinned)
     signers = certificates(document, "signing_certificates")
     keys = {key_id(s.public_key()): s.public_key() for s in signers if signed_by(s, pinned[0]) and is_signer(s)}
-    open_envelope(case["envelope"], "beckon-trust:v1", case["node_id"], keys)
-    # 2.12: another CA counts where the pinned one has certified its key.
-    vouched = [spki(c.public_key()) for c in certificates(document, "cross_certificates") if signed_by(c, pinned[0])]
-    trusts = [ca for ca in certificates(document, "cas") if ca == pinned[0] or spki(ca.public_key()) in vouched]
-    assert [fingerprint(ca) for ca in trusts] == case["trusts"]
+    verify_envelope(case["envelope"], "beckon-trust:v1", case["node_id"], keys)
+    # Another CA is trusted only if the pinned CA has cross-signed its key.
+    cross_signed = [spki(c.public_key()) for c in certificates(document, "cross_certificates") if signed_by(c, pinned[0])]
+    trusted = [ca for ca in certificates(document, "cas") if ca == pinned[0] or spki(ca.public_key()) in cross_signed]
+    assert [fingerprint(ca) for ca in trusted] == case["trusted_pins"]
 
 
-# 3.2 Seals: RFC 9180 in base mode, with DHKEM(X25519, HKDF-SHA256), HKDF-SHA256 and AES-256-GCM
+# Sealed data: RFC 9180 in base mode, with DHKEM(X25519, HKDF-SHA256), HKDF-SHA256 and AES-256-GCM
 
 KEM = b"KEM" + (0x0020).to_bytes(2, "big")
 SUITE = b"HPKE" + (0x0020).to_bytes(2, "big") + (0x0001).to_bytes(2, "big") + (0x0002).to_bytes(2, "big")
@@ -137,28 +139,28 @@ def expand(suite, key, label, info, length):
     return out[:length]
 
 
-def aead(shared, sent, recipient, info):
-    """The cipher and its nonce for what is sealed with the shared point and the ephemeral public key that is sent."""
-    secret = expand(KEM, extract(KEM, b"", b"eae_prk", shared), b"shared_secret", sent + recipient, 32)
+def aead(shared, enc, recipient, info):
+    """Derives the cipher and nonce from the shared secret and the encapsulated key, enc."""
+    secret = expand(KEM, extract(KEM, b"", b"eae_prk", shared), b"shared_secret", enc + recipient, 32)
     context = b"\0" + extract(SUITE, b"", b"psk_id_hash", b"") + extract(SUITE, b"", b"info_hash", info)
     secret = extract(SUITE, secret, b"secret", b"")
     return AESGCM(expand(SUITE, secret, b"key", context, 32)), expand(SUITE, secret, b"base_nonce", context, 12)
 
 
 def seal(recipient, info, plaintext, ephemeral):
-    sent = raw(ephemeral.public_key())
-    cipher, nonce = aead(ephemeral.exchange(recipient), sent, raw(recipient), info)
-    return sent + cipher.encrypt(nonce, plaintext, b"")
+    enc = raw(ephemeral.public_key())
+    cipher, nonce = aead(ephemeral.exchange(recipient), enc, raw(recipient), info)
+    return enc + cipher.encrypt(nonce, plaintext, b"")
 
 
 def unseal(private, info, sealed):
-    need(len(sealed) >= 48, "invalid")
+    require(len(sealed) >= 48, "invalid")
     shared = private.exchange(x25519.X25519PublicKey.from_public_bytes(sealed[:32]))
     cipher, nonce = aead(shared, sealed[:32], raw(private.public_key()), info)
     try:
         return cipher.decrypt(nonce, sealed[32:], b"")
     except InvalidTag:
-        raise Refused("invalid") from None
+        raise VerificationError("invalid") from None
 
 
 def check_seal(case):
@@ -179,12 +181,12 @@ def check_seal(case):
     assert seal(public, info, case["plaintext"].encode(), ephemeral) == sealed
 
 
-# 3.3 Approval codes
+# Approval code
 
 
 def check_approval(case):
-    code = re.sub(r"[\s\u2010-\u2015\u2212-]", "", case["typed"]).upper().translate(str.maketrans("OILU", "011V"))
-    need(re.fullmatch("[0-9A-HJKMNP-TV-Z]{8}", code), "invalid")
+    code = re.sub(r"[\s\u2010-\u2015\u2212-]", "", case["input"]).upper().translate(str.maketrans("OILU", "011V"))
+    require(re.fullmatch("[0-9A-HJKMNP-TV-Z]{8}", code), "invalid")
     code = code[:4] + "-" + code[4:]
     public = ed25519.Ed25519PublicKey.from_public_bytes(bytes.fromhex(case["public_key"]))
     salt = hashlib.sha256(b"beckon-approval:v1" + spki(public)).digest()
@@ -194,22 +196,22 @@ def check_approval(case):
     assert (code, salt.hex(), digest.hex()) == (case["code"], case["salt"], case["hash"])
 
 
-# 3.4 Signed requests, and 3.5 signed answers
+# Signed requests and responses
 
 
 def content_digest(body):
     return "sha-256=:" + base64.b64encode(hashlib.sha256(body).digest()).decode() + ":"
 
 
-def open_message(message, covered, parameters, public):
-    """Verifies a message that covers these lines and has these parameters, and returns what was signed."""
-    written = "(" + " ".join(name for name, _ in covered) + ")" + parameters
-    need(message["headers"].get("signature-input") == "beckon=" + written)
+def verify_message(message, covered, parameters, public):
+    """Verifies a message against the expected components and returns its signature base."""
+    signature_input = "(" + " ".join(name for name, _ in covered) + ")" + parameters
+    require(message["headers"].get("signature-input") == "beckon=" + signature_input)
     signature = re.fullmatch("beckon=:(.*):", message["headers"].get("signature", ""))
-    need(signature)
-    base = "".join(f"{name}: {value}\n" for name, value in covered) + '"@signature-params": ' + written
+    require(signature)
+    base = "".join(f"{name}: {value}\n" for name, value in covered) + '"@signature-params": ' + signature_input
     verify(public, base64.b64decode(signature[1]), base.encode())
-    need(message["headers"]["content-digest"] == content_digest(base64.b64decode(message["body"] or "")))
+    require(message["headers"]["content-digest"] == content_digest(base64.b64decode(message["body"] or "")))
     return base
 
 
@@ -219,71 +221,71 @@ def check_request(case):
     path, _, query = request["target"].partition("?")
     covered = [('"@method"', request["method"]), ('"@path"', path), ('"@query"', "?" + query)]
     for name in ["content-digest", "x-protocol", "x-agent-version", "x-agent-session"]:
-        need(name in headers)
+        require(name in headers)
         covered.append((f'"{name}"', headers[name]))
     for name in ["content-type", "content-encoding", "if-none-match", "range"]:
         if name in headers:
             covered.append((f'"{name}"', headers[name]))
-    said = re.search(r';created=(\d+);nonce="([\w-]{16,64})";', headers.get("signature-input", ""), re.ASCII)
-    need(said)
-    parameters = f';created={said[1]};nonce="{said[2]}";keyid="{key_hash(public)}";alg="ed25519";tag="beckon-agent"'
-    base = open_message(request, covered, parameters, public)
-    need(case["now"] - int(said[1]) <= 30, "stale_signature")
-    need(int(said[1]) - case["now"] <= 30, "clock_skew")
+    match = re.search(r';created=(\d+);nonce="([\w-]{16,64})";', headers.get("signature-input", ""), re.ASCII)
+    require(match)
+    parameters = f';created={match[1]};nonce="{match[2]}";keyid="{key_hash(public)}";alg="ed25519";tag="beckon-agent"'
+    base = verify_message(request, covered, parameters, public)
+    require(case["now"] - int(match[1]) <= 30, "stale_signature")
+    require(int(match[1]) - case["now"] <= 30, "clock_skew")
     assert base == case["base"]
 
 
-def check_answer(case):
+def check_response(case):
     try:
-        open_answer(case)
-    except Refused:
-        raise Refused("weather") from None
+        verify_response(case)
+    except VerificationError:
+        raise VerificationError("intermediary") from None
 
 
-def open_answer(case):
+def verify_response(case):
     public = ed25519.Ed25519PublicKey.from_public_bytes(bytes.fromhex(case["public_key"]))
-    request, answer = case["request"], case["answer"]
-    asked = "signature" if "signature" in request["headers"] else "content-digest"
+    request, response = case["request"], case["response"]
+    binding = "signature" if "signature" in request["headers"] else "content-digest"
     covered = [
-        ('"@status"', answer["status"]),
-        ('"content-digest"', answer["headers"].get("content-digest")),
+        ('"@status"', response["status"]),
+        ('"content-digest"', response["headers"].get("content-digest")),
         ('"@method";req', request["method"]),
         ('"@path";req', request["target"].partition("?")[0]),
-        (f'"{asked}";req', request["headers"][asked]),
+        (f'"{binding}";req', request["headers"][binding]),
     ]
-    said = re.search(r";created=(\d+);", answer["headers"].get("signature-input", ""), re.ASCII)
-    need(said)
-    parameters = f';created={said[1]};keyid="{key_id(public)}";alg="ed25519";tag="beckon-server"'
-    assert open_message(answer, covered, parameters, public) == case["base"]
+    match = re.search(r";created=(\d+);", response["headers"].get("signature-input", ""), re.ASCII)
+    require(match)
+    parameters = f';created={match[1]};keyid="{key_id(public)}";alg="ed25519";tag="beckon-server"'
+    assert verify_message(response, covered, parameters, public) == case["base"]
 
 
-def main(folder):
-    forms = {
+def main(directory):
+    checks = {
         "envelope": check_envelope,
         "trust": check_trust,
         "seal": check_seal,
         "approval": check_approval,
         "request": check_request,
-        "answer": check_answer,
+        "response": check_response,
     }
     failed = 0
-    for name, check in forms.items():
-        cases = json.loads((folder / f"{name}.json").read_text())
+    for name, check in checks.items():
+        cases = json.loads((directory / f"{name}.json").read_text())
         for case in cases:
-            refused = None
+            error = None
             try:
                 check(case)
-            except Refused as why:
-                refused = str(why)
+            except VerificationError as exc:
+                error = str(exc)
             except AssertionError:
-                refused = "other bytes than the vector's"
-            if refused != case.get("refused"):
+                error = "output mismatch"
+            if error != case.get("error"):
                 failed += 1
-                print(f"{name}: {case.get('name', case.get('typed'))}: {refused}, not {case.get('refused')}")
+                print(f"{name}: {case.get('name', case.get('input'))}: got {error}, want {case.get('error')}")
         print(f"{name}: {len(cases)} vectors")
     return failed
 
 
 if __name__ == "__main__":
-    where = pathlib.Path(sys.argv[1]) if len(sys.argv) > 1 else pathlib.Path(__file__).parent
-    sys.exit(1 if main(where) else 0)
+    vector_dir = pathlib.Path(sys.argv[1]) if len(sys.argv) > 1 else pathlib.Path(__file__).parent
+    sys.exit(1 if main(vector_dir) else 0)
