@@ -1,397 +1,418 @@
-openapi: "3.1.0"
+openapi: 3.1.0
 info:
-  title: Beckon, agent surface
+  title: Beckon Agent API
   version: "1"
-  summary: "Made by `make generate` from package api"
+  summary: Generated from package api by `make generate`. Do not edit.
   description: |-
-    What an agent asks of its server, on the agent listener: TLS 1.3 under the cluster's own CA. PROTOCOL.md is the whole contract; this document holds its routes and types.
+    The API that agents call, served over TLS 1.3 with a certificate from the cluster CA. This document defines the routes and types; PROTOCOL.md specifies the behavior.
 
-    A server may send members that are not described here, and ignores those that it does not know. Enums hold the words of this version; a newer server may have more. What is absent is not known; it is never null. Bodies are at most 1 MiB, and requests may be sent with `Content-Encoding: gzip`. Every refusal is a problem (RFC 9457) with a `code`, whose `type` is a page on the same listener. An answer that is no JSON of this document came from something on the way, and is no verdict.
+    The server ignores unknown request fields. Field names are case-sensitive, and duplicates are rejected. Newer servers may add response fields and enum values. Unknown values are omitted, never null. String length limits are in bytes. JSON bodies are limited to 1 MiB, and requests may use `Content-Encoding: gzip`.
+
+    Errors are RFC 9457 problem documents with a `code`; `type` links to an explanation. A response in any other format comes from an intermediary, such as a proxy, and does not mean that the server rejected the request.
   license:
     name: Apache 2.0
     identifier: Apache-2.0
 servers:
-  - url: "https://{host}"
-    description: the agent listener
+  - url: https://{host}
+    description: Agent listener
     variables:
       host:
-        default: "beckon.example.com:8443"
-        description: where the cluster's nodes reach it
+        default: beckon.example.com:8443
+        description: Address at which nodes reach the server.
 security:
   - nodeCertificate: []
 paths:
   /agent/v1/trust:
     get:
-      operationId: Trust
+      operationId: GetTrust
       tags:
         - trust
-      summary: Fetches the cluster's CAs, its signing keys and what to seal to it with
-      description: "Trust fetches the cluster's CAs, its signing keys and what to seal to it with (PROTOCOL.md section 2). It needs no credentials: the envelope verifies with the pin alone."
+      summary: Returns the cluster's CAs, signing keys and sealing keys
+      description: GetTrust returns the cluster's CAs, signing keys and sealing keys.
+        The response is an envelope containing a TrustDocument. It requires no credentials
+        and can be verified with only the CA pin. See PROTOCOL.md, "Trust document".
       security: []
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: nonce
           in: query
+          description: Random letters, digits, "-" or "_". The signed document echoes
+            the nonce to prove that it is fresh.
           schema:
             type: string
             maxLength: 64
       responses:
         "200":
-          description: "OK: carries whatever changes a node"
+          description: 'OK: a JSON document signed by the server'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Envelope"
+                $ref: '#/components/schemas/Envelope'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
   /agent/v1/join:
     post:
       operationId: Join
       tags:
         - join
-      summary: Makes a node of a machine
-      description: "Join makes a node of a machine (PROTOCOL.md section 2). It needs no client certificate: the token is the credential, and is spent in the transaction that makes the node."
+      summary: Enrolls a machine as a node
+      description: Join enrolls a machine as a node. It is authenticated by the join
+        token rather than a client certificate. The token is consumed atomically with
+        the enrollment. See PROTOCOL.md, "Join".
       security: []
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
       requestBody:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/JoinRequest"
+              $ref: '#/components/schemas/JoinRequest'
       responses:
         "201":
-          description: "Created: a node's identity"
+          description: 'Created: the identity of the new node'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/JoinResponse"
+                $ref: '#/components/schemas/JoinResponse'
         "400":
-          $ref: "#/components/responses/Problem400.csr_invalid.invalid"
+          $ref: '#/components/responses/Problem400.csr_invalid.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.node_unknown.token_expired.token_invalid"
+          $ref: '#/components/responses/Problem401.node_unknown.token_expired.token_invalid'
         "403":
-          $ref: "#/components/responses/Problem403.approval_required.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.approval_required.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.machine_already_enrolled.token_used"
+          $ref: '#/components/responses/Problem409.machine_already_enrolled.token_used'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/renew:
     post:
       operationId: Renew
       tags:
         - renew
-      summary: Gives a node a certificate for a new key
-      description: Renew gives a node a certificate for a new key (PROTOCOL.md section 2). It takes an expired certificate up to RenewGrace after its end, answers every protocol integer, and is the only call that does both.
+      summary: Issues a node certificate for a new key
+      description: Renew issues a node certificate for a new key. It is the only endpoint
+        that accepts an expired certificate, for up to 7 days after expiry. It is
+        available in every protocol version. See PROTOCOL.md, "Certificate renewal".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
       requestBody:
         required: true
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/RenewRequest"
+              $ref: '#/components/schemas/RenewRequest'
       responses:
         "200":
-          description: "OK: holds the new certificate"
+          description: 'OK: the new certificate'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/RenewResponse"
+                $ref: '#/components/schemas/RenewResponse'
         "400":
-          $ref: "#/components/responses/Problem400.csr_invalid.invalid"
+          $ref: '#/components/responses/Problem400.csr_invalid.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.node_revoked.signing_not_allowed'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/leave:
     post:
       operationId: Leave
       tags:
         - leave
-      summary: Takes the calling node out of the cluster for good
-      description: "Leave takes the calling node out of the cluster for good (PROTOCOL.md section 2). While deployments may have instances on it, it is refused with workloads_running and their list, unless forced: then they become failed."
+      summary: Permanently removes the calling node from the cluster
+      description: Leave permanently removes the calling node from the cluster. Unless
+        forced, it fails with workloads_running while deployments may have instances
+        on the node. See PROTOCOL.md, "Leave".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: force
           in: query
-          description: though deployments may have instances here
+          description: Leave even if deployments remain. They are marked as failed.
           schema:
             type: boolean
       requestBody:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/LeaveRequest"
+              $ref: '#/components/schemas/LeaveRequest'
       responses:
         "200":
-          description: "OK: says what the node is now"
+          description: 'OK: the node''s new status'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/LeaveResponse"
+                $ref: '#/components/schemas/LeaveResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked.workloads_running"
+          $ref: '#/components/responses/Problem409.duplicate_identity.workloads_running'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/heartbeat:
     post:
       operationId: Heartbeat
       tags:
         - heartbeat
-      summary: Says that a node is alive and what it has
-      description: "Heartbeat says that a node is alive and what it has (PROTOCOL.md section 5). Only the capacity can make it a 400: every other member that does not fit is dropped and named in the answer's warnings."
+      summary: Reports a node's liveness, capacity and status
+      description: Heartbeat reports a node's liveness, capacity and status. Malformed
+        JSON, duplicate names or invalid capacity fields cause a 400. Any other invalid
+        field is dropped and listed in the response's warnings. See PROTOCOL.md, "Heartbeat".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
       requestBody:
         required: true
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/HeartbeatRequest"
+              $ref: '#/components/schemas/HeartbeatRequest'
       responses:
         "200":
-          description: "OK: sets the pace and says what the node should have"
+          description: 'OK: the node''s current cursors and the next heartbeat interval'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/HeartbeatResponse"
+                $ref: '#/components/schemas/HeartbeatResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/cursors:
     get:
       operationId: GetCursors
       tags:
         - cursors
-      summary: Answers as soon as the cursors differ from what the caller has (If-None-Match), or with 304 after wait seconds
+      summary: Long-polls for cursor changes
+      description: GetCursors long-polls for cursor changes. It responds as soon as
+        the ETag differs from If-None-Match, or with 304 when the wait times out.
+        See PROTOCOL.md, "Long polling".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: wait
           in: query
-          description: seconds
+          description: 'Seconds to wait for a change. Default: 0.'
           schema:
             type: integer
             minimum: 0
             maximum: 60
         - name: If-None-Match
           in: header
-          description: the ETag of what the caller has
+          description: ETag of the last response.
           schema:
             type: string
       responses:
         "200":
-          description: "OK: the cursors document"
+          description: 'OK: the node''s current cursors'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             ETag:
-              $ref: "#/components/headers/ETag"
+              $ref: '#/components/headers/ETag'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CursorsResponse"
+                $ref: '#/components/schemas/CursorsResponse'
         "304":
-          description: "Not Modified: it is still what the caller has"
+          description: 'Not Modified: the ETag still matches'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             ETag:
-              $ref: "#/components/headers/ETag"
+              $ref: '#/components/headers/ETag'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/stream:
     get:
       operationId: Stream
       tags:
         - stream
-      summary: The event stream that wakes a node
-      description: Stream is the event stream that wakes a node (PROTOCOL.md section 4). Its events only wake, with comments in between. It never carries work, nor secrets; a lost event costs latency only.
+      summary: Opens the server-sent event stream that nudges a node
+      description: Stream opens the server-sent event stream that nudges a node. Events
+        never carry commands or secrets, so a lost event only adds latency. See PROTOCOL.md,
+        "Event stream".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
       responses:
         "200":
           description: OK
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             text/event-stream:
               schema:
                 type: string
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/probe:
     get:
       operationId: ProbeStream
       tags:
         - probe
-      summary: "A stream that says nothing: it begins after a while, and ends after another"
-      description: "ProbeStream is a stream that says nothing: it begins after a while, and ends after another. With it an agent sees what is done to streams and long answers on its way."
+      summary: Returns a test event stream with a chosen delay and duration
+      description: ProbeStream returns a test event stream with a chosen delay and
+        duration. Agents use it to detect proxies that buffer streams or time out
+        slow responses. See PROTOCOL.md, "Network diagnostics".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
-        - name: after
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
+        - name: delay_s
           in: query
-          description: seconds until it begins
+          description: 'Seconds to wait before starting the response. Default: 0.'
           schema:
             type: integer
             minimum: 0
             maximum: 60
-        - name: hold
+        - name: duration_s
           in: query
-          description: and from then on until it ends
+          description: 'Seconds to hold the stream open once started. Default: 0.'
           schema:
             type: integer
             minimum: 0
@@ -401,96 +422,99 @@ paths:
           description: OK
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             text/event-stream:
               schema:
                 type: string
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/diagnosis:
     post:
       operationId: PostDiagnosis
       tags:
         - diagnosis
-      summary: Keeps what an agent has found
-      description: PostDiagnosis keeps what an agent has found. Of each node there is the last one.
+      summary: Stores the calling node's diagnosis, replacing the previous one
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
       requestBody:
         required: true
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/DiagnosisRequest"
+              $ref: '#/components/schemas/DiagnosisRequest'
       responses:
         "200":
-          description: "OK: says that it is kept"
+          description: 'OK: an empty object confirming that the diagnosis was stored'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/DiagnosisResponse"
+                $ref: '#/components/schemas/DiagnosisResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/config:
     get:
       operationId: GetConfig
       tags:
         - config
-      summary: "What the server tells a node about itself: an envelope whose data is a Config"
-      description: "GetConfig is what the server tells a node about itself: an envelope whose data is a Config (PROTOCOL.md section 5.8). It is signed anew for each answer, so that an old one is known by its seq. It comes before the approval, too: a node that waits for that must not lose a server that moves."
+      summary: Returns the calling node's configuration
+      description: GetConfig returns the calling node's configuration. The response
+        is an envelope containing a Config. Each response is signed with a higher
+        seq, so the agent can detect replays. It is available before approval so that
+        waiting nodes learn of new server addresses. See PROTOCOL.md, "Configuration".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: after
           in: query
-          description: seq of the newest document that it took; whatever the server's clock says, that of the answer is higher
+          description: Seq of the last document of this type that the agent accepted.
+            The response has a higher seq even if the server's clock has moved backward.
           schema:
             type: integer
             format: int64
@@ -498,97 +522,103 @@ paths:
             maximum: 9007199254740990
       responses:
         "200":
-          description: "OK: carries whatever changes a node"
+          description: 'OK: a JSON document signed by the server'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Envelope"
+                $ref: '#/components/schemas/Envelope'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/commands:
     get:
-      operationId: Commands
+      operationId: FetchCommands
       tags:
         - commands
-      summary: Fetches the calling node's queued and delivered commands in the order of seq; those it returns are delivered
-      description: Commands fetches the calling node's queued and delivered commands in the order of seq (PROTOCOL.md section 6); those it returns are delivered.
+      summary: Returns the calling node's unexpired, unacked commands in seq order
+      description: FetchCommands returns the calling node's unexpired, unacked commands
+        in seq order. It marks the returned commands as delivered. See PROTOCOL.md,
+        "Fetch".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: after
           in: query
-          description: a seq; those above it
+          description: 'Return only commands with a higher seq. Default: 0.'
           schema:
             type: integer
             format: int64
         - name: limit
           in: query
-          description: at most 50, which is what it is unless said
+          description: Page size, 1 to 50. Any other value means 50.
           schema:
             type: integer
       responses:
         "200":
-          description: "OK: holds its items raw: each is decoded by itself, so that one which an agent cannot read never hides the next"
+          description: 'OK: a page of the command queue'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CommandsResponse"
+                $ref: '#/components/schemas/CommandsResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/commands/{id}/ack:
     post:
       operationId: Ack
       tags:
         - commands
-      summary: Asks whether a command may run
-      description: Ack asks whether a command may run (PROTOCOL.md section 6). 200 means yes, and that the server will neither expire nor cancel it any more; after any other answer it must not run.
+      summary: Requests permission to run a command that the agent has journaled
+      description: Ack requests permission to run a command that the agent has journaled.
+        A 200 response grants it for one minute, and the command can no longer expire
+        or be canceled. After any other response the command must not run. Ack is
+        idempotent for the same agent session and for later sessions on the same journal.
+        See PROTOCOL.md, "Acknowledgement".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: id
           in: path
           required: true
@@ -598,56 +628,58 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/AckRequest"
+              $ref: '#/components/schemas/AckRequest'
       responses:
         "200":
-          description: "OK: says that the command is acked, by the calling instance"
+          description: 'OK: the confirmation that the calling session holds the ack'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AckResponse"
+                $ref: '#/components/schemas/AckResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.acked_elsewhere.identity_forked"
+          $ref: '#/components/responses/Problem409.acked_elsewhere.duplicate_identity'
         "410":
-          $ref: "#/components/responses/Problem410.command_canceled.command_expired.command_finished.command_lost"
+          $ref: '#/components/responses/Problem410.command_canceled.command_expired.command_finished.command_lost'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/commands/{id}/result:
     post:
       operationId: PostResult
       tags:
         - commands
-      summary: Says what became of a command
-      description: PostResult says what became of a command. The same again is 200 as well; a different one is result_differs, and the first stays.
+      summary: Reports the result of a command
+      description: PostResult reports the result of a command. Resending the same
+        result succeeds. A different result fails with result_conflict, and the first
+        one is retained. See PROTOCOL.md, "Result".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: id
           in: path
           required: true
@@ -658,105 +690,112 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/ResultRequest"
+              $ref: '#/components/schemas/ResultRequest'
       responses:
         "200":
-          description: "OK: confirms that the result is stored"
+          description: 'OK: the confirmation that the result was stored'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/ResultResponse"
+                $ref: '#/components/schemas/ResultResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked.result_differs"
+          $ref: '#/components/responses/Problem409.duplicate_identity.result_conflict'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/report:
     post:
       operationId: PostReport
       tags:
         - report
-      summary: Says what really runs on a node, and what it noticed
-      description: PostReport says what really runs on a node, and what it noticed (PROTOCOL.md section 8). It is idempotent. A report that names another node's deployment is refused whole with object_foreign.
+      summary: Reports the observed state of a node's instances, along with agent
+        events
+      description: PostReport reports the observed state of a node's instances, along
+        with agent events. It is atomic and idempotent. If it mentions another node's
+        deployment, the whole report fails with not_owner. See PROTOCOL.md, "Reports".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
       requestBody:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/Report"
+              $ref: '#/components/schemas/Report'
       responses:
         "200":
-          description: "OK: empty"
+          description: 'OK: empty'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/ReportResponse"
+                $ref: '#/components/schemas/ReportResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.object_foreign.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.not_owner.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/secrets:
     get:
       operationId: GetSecrets
       tags:
         - secrets
-      summary: "Every secret set that the calling node may have: an envelope whose data is a SecretsDocument"
-      description: "GetSecrets is every secret set that the calling node may have: an envelope whose data is a SecretsDocument (PROTOCOL.md section 7). It is signed and sealed anew for each answer, so that an old one is known by its seq."
+      summary: Returns the secret sets assigned to the calling node
+      description: GetSecrets returns the secret sets assigned to the calling node.
+        The response is an envelope containing a SecretsDocument. Each response is
+        sealed and signed with a higher seq, so the agent can detect replays. See
+        PROTOCOL.md, "Secrets".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: after
           in: query
-          description: seq of the newest document that it took; whatever the server's clock says, that of the answer is higher
+          description: Seq of the last document of this type that the agent accepted.
+            The response has a higher seq even if the server's clock has moved backward.
           schema:
             type: integer
             format: int64
@@ -764,101 +803,106 @@ paths:
             maximum: 9007199254740990
       responses:
         "200":
-          description: "OK: carries whatever changes a node"
+          description: 'OK: a JSON document signed by the server'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Envelope"
+                $ref: '#/components/schemas/Envelope'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "422":
-          $ref: "#/components/responses/Problem422.cannot_seal.secrets_too_large"
+          $ref: '#/components/responses/Problem422.cannot_seal.secrets_too_large'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/secret-reads:
     post:
       operationId: PostSecretReads
       tags:
         - secret-reads
-      summary: Tells who has read a set on the node, or was refused it
-      description: PostSecretReads tells who has read a set on the node, or was refused it. One that was told before is dropped, by its id.
+      summary: Reports local attempts to read secret sets, whether allowed or denied
+      description: PostSecretReads reports local attempts to read secret sets, whether
+        allowed or denied. The server ignores records with a known ID.
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
       requestBody:
         required: true
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/SecretReadsRequest"
+              $ref: '#/components/schemas/SecretReadsRequest'
       responses:
         "200":
-          description: "OK: says that they are stored"
+          description: 'OK: an empty object confirming that the records were stored'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/SecretReadsResponse"
+                $ref: '#/components/schemas/SecretReadsResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/access:
     get:
       operationId: GetAccess
       tags:
         - access
-      summary: "Who may log in to the calling node: an envelope whose data is an AccessDocument"
-      description: "GetAccess is who may log in to the calling node: an envelope whose data is an AccessDocument (PROTOCOL.md section 7.4). It is signed anew for each answer, so that an old one is known by its seq."
+      summary: Returns the SSH keys authorized on the calling node
+      description: GetAccess returns the SSH keys authorized on the calling node.
+        The response is an envelope containing an AccessDocument. Each response is
+        signed with a higher seq, so the agent can detect replays. See PROTOCOL.md,
+        "SSH access".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: after
           in: query
-          description: seq of the newest document that it took; whatever the server's clock says, that of the answer is higher
+          description: Seq of the last document of this type that the agent accepted.
+            The response has a higher seq even if the server's clock has moved backward.
           schema:
             type: integer
             format: int64
@@ -866,139 +910,147 @@ paths:
             maximum: 9007199254740990
       responses:
         "200":
-          description: "OK: carries whatever changes a node"
+          description: 'OK: a JSON document signed by the server'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Envelope"
+                $ref: '#/components/schemas/Envelope'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/access-log:
     post:
       operationId: PostAccessLog
       tags:
         - access-log
-      summary: Tells which keys sshd was given
-      description: PostAccessLog tells which keys sshd was given. What was told before is dropped, by its id.
+      summary: Reports the keys that the agent authorized for sshd
+      description: PostAccessLog reports the keys that the agent authorized for sshd.
+        The server ignores records with a known ID and records for grants not assigned
+        to the node.
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
       requestBody:
         required: true
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/AccessLogRequest"
+              $ref: '#/components/schemas/AccessLogRequest'
       responses:
         "200":
-          description: "OK: says that they are stored"
+          description: 'OK: an empty object confirming that the records were stored'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AccessLogResponse"
+                $ref: '#/components/schemas/AccessLogResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/logs:
     get:
-      operationId: LogLeases
+      operationId: ListLogLeases
       tags:
         - logs
-      summary: Lists what the server wants to read of the node's apps now
-      description: "LogLeases lists what the server wants to read of the node's apps now (PROTOCOL.md section 8). It is state and no command: who finds a lease reads, and who no longer finds it stops."
+      summary: Lists the app logs that the server currently wants from the calling
+        node
+      description: 'ListLogLeases lists the app logs that the server currently wants
+        from the calling node. Leases are desired state rather than commands: the
+        agent sends logs for as long as a lease is listed. See PROTOCOL.md, "Logs".'
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
       responses:
         "200":
-          description: "OK: all leases of the node"
+          description: 'OK: the complete list of a node''s log leases'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/LogLeasesResponse"
+                $ref: '#/components/schemas/LogLeasesResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/logs/{id}:
     post:
       operationId: PostLog
       tags:
         - logs
-      summary: Brings lines of a lease
-      description: "PostLog brings lines of a lease. A repeat, known by its n, is answered like the first. not_found says that the lease has ended: nobody listens any more."
+      summary: Uploads a batch of lines for a log lease
+      description: PostLog uploads a batch of lines for a log lease. A batch whose
+        seq was already accepted succeeds with no effect. It fails with not_found
+        once the lease has been released, and the agent must then stop sending.
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: id
           in: path
+          description: Lease ID.
           required: true
           schema:
             type: string
@@ -1007,54 +1059,57 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/PostLogRequest"
+              $ref: '#/components/schemas/PostLogRequest'
       responses:
         "200":
-          description: "OK: empty"
+          description: 'OK: empty'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/PostLogResponse"
+                $ref: '#/components/schemas/PostLogResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /agent/v1/files/{id}:
     get:
       operationId: GetFile
       tags:
         - files
-      summary: The content of a file, for a node that is to deploy it or has it deployed; for all others there is no such file
-      description: "GetFile is the content of a file, for a node that is to deploy it or has it deployed; for all others there is no such file. What broke off goes on with Range and If-Range. Its ETag is \"sha256:\" and the hash; what is checked is that of the signed command."
+      summary: Downloads a file that the calling node is deploying or has deployed
+      description: GetFile downloads a file that the calling node is deploying or
+        has deployed. Other nodes get not_found. Interrupted downloads can be resumed
+        with Range and If-Range. The ETag is `"sha256:<hex>"`, but agents must verify
+        the content against the hash in the signed command. See PROTOCOL.md, "Files".
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: id
           in: path
           required: true
@@ -1062,17 +1117,18 @@ paths:
             type: string
         - name: Range
           in: header
-          description: "as bytes=100-; several parts are answered with the whole"
+          description: Single byte range, such as bytes=100-.
           schema:
             type: string
         - name: If-Range
           in: header
-          description: "the ETag of the part that is there: another file is answered with the whole"
+          description: ETag of the partial download. On a mismatch, the whole file
+            is returned.
           schema:
             type: string
         - name: If-None-Match
           in: header
-          description: "the ETag of what is there: 304 when it is still the same"
+          description: ETag of the cached copy. On a match, the response is 304.
           schema:
             type: string
       responses:
@@ -1080,17 +1136,17 @@ paths:
           description: OK
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             ETag:
-              $ref: "#/components/headers/ETag"
+              $ref: '#/components/headers/ETag'
             Accept-Ranges:
-              $ref: "#/components/headers/Accept-Ranges"
+              $ref: '#/components/headers/Accept-Ranges'
             Content-Length:
-              $ref: "#/components/headers/Content-Length"
+              $ref: '#/components/headers/Content-Length'
           content:
             application/octet-stream:
               schema:
@@ -1099,63 +1155,63 @@ paths:
           description: Partial Content
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             ETag:
-              $ref: "#/components/headers/ETag"
+              $ref: '#/components/headers/ETag'
             Accept-Ranges:
-              $ref: "#/components/headers/Accept-Ranges"
+              $ref: '#/components/headers/Accept-Ranges'
             Content-Length:
-              $ref: "#/components/headers/Content-Length"
+              $ref: '#/components/headers/Content-Length'
             Content-Range:
-              $ref: "#/components/headers/Content-Range"
+              $ref: '#/components/headers/Content-Range'
           content:
             application/octet-stream:
               schema:
                 type: string
         "304":
-          description: "Not Modified: it is still what the caller has"
+          description: 'Not Modified: the ETag still matches'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             ETag:
-              $ref: "#/components/headers/ETag"
+              $ref: '#/components/headers/ETag'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "416":
-          $ref: "#/components/responses/Problem416.range_unsatisfiable"
+          $ref: '#/components/responses/Problem416.range_unsatisfiable'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     head:
       operationId: HeadFile
       tags:
         - files
-      summary: Tells of a file what GetFile would, without its content
+      summary: Returns the headers of a file download without the content
       parameters:
-        - $ref: "#/components/parameters/X-Protocol"
-        - $ref: "#/components/parameters/X-Agent-Version"
-        - $ref: "#/components/parameters/X-Agent-Instance"
+        - $ref: '#/components/parameters/X-Protocol'
+        - $ref: '#/components/parameters/X-Agent-Version'
+        - $ref: '#/components/parameters/X-Agent-Session'
         - name: id
           in: path
           required: true
@@ -1163,7 +1219,7 @@ paths:
             type: string
         - name: If-None-Match
           in: header
-          description: "the ETag of what is there: 304 when it is still the same"
+          description: ETag of the cached copy. On a match, the response is 304.
           schema:
             type: string
       responses:
@@ -1171,141 +1227,144 @@ paths:
           description: OK
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             ETag:
-              $ref: "#/components/headers/ETag"
+              $ref: '#/components/headers/ETag'
             Accept-Ranges:
-              $ref: "#/components/headers/Accept-Ranges"
+              $ref: '#/components/headers/Accept-Ranges'
             Content-Length:
-              $ref: "#/components/headers/Content-Length"
+              $ref: '#/components/headers/Content-Length'
         "304":
-          description: "Not Modified: it is still what the caller has"
+          description: 'Not Modified: the ETag still matches'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             ETag:
-              $ref: "#/components/headers/ETag"
+              $ref: '#/components/headers/ETag'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature"
+          $ref: '#/components/responses/Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature'
         "403":
-          $ref: "#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed"
+          $ref: '#/components/responses/Problem403.awaiting_approval.node_revoked.signing_not_allowed'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.identity_forked"
+          $ref: '#/components/responses/Problem409.duplicate_identity'
         "426":
-          $ref: "#/components/responses/Problem426.upgrade_required"
+          $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
 components:
   securitySchemes:
     nodeCertificate:
       type: mutualTLS
-      description: The node's certificate, which the join gave. It is judged with each request, not in the handshake.
+      description: The client certificate issued on join. It is verified per request,
+        not in the handshake.
   parameters:
-    X-Agent-Instance:
-      name: X-Agent-Instance
+    X-Agent-Session:
+      name: X-Agent-Session
       in: header
-      description: which process of which node speaks, as epoch.starts.random (PROTOCOL.md section 1)
+      description: Agent process, as epoch.starts.random. See PROTOCOL.md, "Agent
+        sessions".
       schema:
         type: string
-        pattern: "^[A-Za-z0-9_-]{1,64}\\.[0-9]+\\.[A-Za-z0-9_-]{1,64}$"
+        pattern: ^[A-Za-z0-9_-]{1,64}\.[0-9]+\.[A-Za-z0-9_-]{1,64}$
     X-Agent-Version:
       name: X-Agent-Version
       in: header
-      description: the version of the agent, for people
+      description: Software version of the agent. Informational only.
       schema:
         type: string
         maxLength: 64
     X-Protocol:
       name: X-Protocol
       in: header
-      description: the protocol that the agent speaks; 1 unless said
+      description: 'Protocol version of the agent. Default: 1.'
       schema:
         type: integer
         minimum: 0
   headers:
     X-Protocol-Min:
-      description: the lowest protocol that the server serves
+      description: Lowest supported protocol version.
       required: true
       schema:
         type: integer
     X-Protocol-Max:
-      description: the highest protocol that the server serves
+      description: Highest supported protocol version.
       required: true
       schema:
         type: integer
     X-Request-Id:
-      description: names the request in the server's log
+      description: ID of the request in the server log.
       required: true
       schema:
         type: string
         format: uuid
     ETag:
-      description: of the content, for If-None-Match
+      description: Entity tag, for use in If-None-Match.
       required: true
       schema:
         type: string
     Accept-Ranges:
-      description: "bytes: a part can be asked for"
+      description: Always `bytes`.
       required: true
       schema:
         type: string
     Content-Length:
-      description: how long the body is
+      description: Size of the body in bytes.
       required: true
       schema:
         type: integer
     Content-Range:
-      description: "which part it is, as `bytes 0-9/10`; where there is none, `bytes */10`"
+      description: Range returned, such as `bytes 0-9/10`, or `bytes */10` if unsatisfiable.
       required: true
       schema:
         type: string
     Location:
-      description: where what was made can be looked at
+      description: Path of the created resource.
       required: true
       schema:
         type: string
     Preference-Applied:
-      description: the wait that was followed
+      description: Wait preference that was honored.
       schema:
         type: string
     Idempotent-Replayed:
-      description: true where the request is a repeat and the answer the first one's
+      description: Set on the replayed response to an idempotent retry.
       schema:
         type: string
         const: "true"
     Retry-After:
-      description: seconds
+      description: Seconds to wait before retrying.
       required: true
       schema:
         type: integer
     WWW-Authenticate:
-      description: the credentials that are missing or wrong
+      description: Authentication scheme required.
       required: true
       schema:
         type: string
     Accept-Encoding:
-      description: the encoding to send instead
+      description: Supported request encoding.
       required: true
       schema:
         type: string
     Upgrade:
-      description: "over HTTP/1.1 only: `beckon/` and the highest protocol served"
+      description: '`beckon/` followed by the highest supported protocol version.
+        HTTP/1.1 only.'
       schema:
         type: string
   responses:
@@ -1313,20 +1372,20 @@ components:
       description: |-
         Bad Request
 
-        * `csr_invalid`: The certificate request is not one of an Ed25519 key, or its own signature is wrong. Nothing was changed.
-        * `invalid`: The request breaks a rule; the detail names the member and the rule. Nothing was changed.
+        * `csr_invalid`: The CSR does not contain an Ed25519 key or has an invalid signature. Nothing was changed.
+        * `invalid`: The request is invalid; the detail identifies the field and constraint. Nothing was changed.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1336,49 +1395,49 @@ components:
       description: |-
         Bad Request
 
-        * `invalid`: The request breaks a rule; the detail names the member and the rule. Nothing was changed.
+        * `invalid`: The request is invalid; the detail identifies the field and constraint. Nothing was changed.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - invalid
-    Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_bad.stale_signature:
-      description: |-
+    ? Problem401.certificate_expired.certificate_invalid.certificate_missing.clock_skew.node_unknown.replayed.signature_invalid.stale_signature
+    : description: |-
         Unauthorized
 
-        * `certificate_expired`: The client certificate has expired. Until 7 days after its end renew still takes it; later the machine must join again.
-        * `certificate_invalid`: The client certificate is not one that this cluster gave to a node.
-        * `certificate_missing`: The call needs the node's client certificate, and the connection shows none.
-        * `clock_skew`: The certificate is not valid yet, or the request was signed in the future, by the server's clock: one of the two clocks is wrong.
-        * `node_unknown`: The certificate is sound, but the node is not known here: the server may have been restored from an older backup.
-        * `replayed`: The request's signature has come before, and each is good for one request; sign it anew.
-        * `signature_bad`: A signature does not verify.
-        * `stale_signature`: The request was signed too long ago; sign it anew, by the server's clock.
+        * `certificate_expired`: The client certificate has expired. It can be renewed for 7 days after expiry; after that the node must rejoin.
+        * `certificate_invalid`: The client certificate is not a node certificate issued by this cluster.
+        * `certificate_missing`: The request requires a node client certificate, but none was presented.
+        * `clock_skew`: The certificate is not yet valid or the signature time is in the future. Check the node and server clocks.
+        * `node_unknown`: The certificate is valid, but the node is unknown. The server may have been restored from an older backup.
+        * `replayed`: The request signature was already used. Sign each attempt separately.
+        * `signature_invalid`: Signature verification failed.
+        * `stale_signature`: The request signature is too old. Sign the request again using the server's time.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         WWW-Authenticate:
-          $ref: "#/components/headers/WWW-Authenticate"
+          $ref: '#/components/headers/WWW-Authenticate'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1388,60 +1447,60 @@ components:
                       - clock_skew
                       - node_unknown
                       - replayed
-                      - signature_bad
+                      - signature_invalid
                       - stale_signature
-    Problem401.clock_skew.node_unknown.replayed.signature_bad.stale_signature:
+    Problem401.clock_skew.node_unknown.replayed.signature_invalid.stale_signature:
       description: |-
         Unauthorized
 
-        * `clock_skew`: The certificate is not valid yet, or the request was signed in the future, by the server's clock: one of the two clocks is wrong.
-        * `node_unknown`: The certificate is sound, but the node is not known here: the server may have been restored from an older backup.
-        * `replayed`: The request's signature has come before, and each is good for one request; sign it anew.
-        * `signature_bad`: A signature does not verify.
-        * `stale_signature`: The request was signed too long ago; sign it anew, by the server's clock.
+        * `clock_skew`: The certificate is not yet valid or the signature time is in the future. Check the node and server clocks.
+        * `node_unknown`: The certificate is valid, but the node is unknown. The server may have been restored from an older backup.
+        * `replayed`: The request signature was already used. Sign each attempt separately.
+        * `signature_invalid`: Signature verification failed.
+        * `stale_signature`: The request signature is too old. Sign the request again using the server's time.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         WWW-Authenticate:
-          $ref: "#/components/headers/WWW-Authenticate"
+          $ref: '#/components/headers/WWW-Authenticate'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - clock_skew
                       - node_unknown
                       - replayed
-                      - signature_bad
+                      - signature_invalid
                       - stale_signature
     Problem401.node_unknown.token_expired.token_invalid:
       description: |-
         Unauthorized
 
-        * `node_unknown`: The certificate is sound, but the node is not known here: the server may have been restored from an older backup.
-        * `token_expired`: The join token was not used in time.
-        * `token_invalid`: The join token is not known, or was revoked.
+        * `node_unknown`: The certificate is valid, but the node is unknown. The server may have been restored from an older backup.
+        * `token_expired`: The join token has expired.
+        * `token_invalid`: The join token is unknown or revoked.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         WWW-Authenticate:
-          $ref: "#/components/headers/WWW-Authenticate"
+          $ref: '#/components/headers/WWW-Authenticate'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1452,73 +1511,73 @@ components:
       description: |-
         Forbidden
 
-        * `approval_required`: The join token makes a node that an operator approves: the join must bring approval, the hash of a code. The token was not used up.
-        * `node_revoked`: This node was shut out by an operator, or left. It stays out; the machine can join again with a new token.
-        * `signing_not_allowed`: A proxy opens TLS on the way, so the node signs its requests; no operator has allowed that: `beckon node allow-signed`, or `beckon server --allow-signed` for all.
+        * `approval_required`: The join token requires approval, so the request must include an approval code hash. The token was not consumed.
+        * `node_revoked`: The node was revoked or has left the cluster. The machine can rejoin with a new token.
+        * `signing_not_allowed`: Signed mode, used behind TLS-intercepting proxies, is not enabled for this node. Run `beckon node allow-signed`, or `beckon server --allow-signed` for all nodes.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - approval_required
                       - node_revoked
                       - signing_not_allowed
-    Problem403.awaiting_approval.node_revoked.object_foreign.signing_not_allowed:
+    Problem403.awaiting_approval.node_revoked.not_owner.signing_not_allowed:
       description: |-
         Forbidden
 
-        * `awaiting_approval`: The node has joined, and gets no work until an operator has approved it: `beckon node approve` with the code that its agent shows.
-        * `node_revoked`: This node was shut out by an operator, or left. It stays out; the machine can join again with a new token.
-        * `object_foreign`: The request names something of another node. All of it was refused.
-        * `signing_not_allowed`: A proxy opens TLS on the way, so the node signs its requests; no operator has allowed that: `beckon node allow-signed`, or `beckon server --allow-signed` for all.
+        * `awaiting_approval`: The node receives no work until it is approved. Run `beckon node approve` with the code displayed by its agent.
+        * `node_revoked`: The node was revoked or has left the cluster. The machine can rejoin with a new token.
+        * `not_owner`: The request refers to a resource owned by another node. Nothing was changed.
+        * `signing_not_allowed`: Signed mode, used behind TLS-intercepting proxies, is not enabled for this node. Run `beckon node allow-signed`, or `beckon server --allow-signed` for all nodes.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - awaiting_approval
                       - node_revoked
-                      - object_foreign
+                      - not_owner
                       - signing_not_allowed
     Problem403.awaiting_approval.node_revoked.signing_not_allowed:
       description: |-
         Forbidden
 
-        * `awaiting_approval`: The node has joined, and gets no work until an operator has approved it: `beckon node approve` with the code that its agent shows.
-        * `node_revoked`: This node was shut out by an operator, or left. It stays out; the machine can join again with a new token.
-        * `signing_not_allowed`: A proxy opens TLS on the way, so the node signs its requests; no operator has allowed that: `beckon node allow-signed`, or `beckon server --allow-signed` for all.
+        * `awaiting_approval`: The node receives no work until it is approved. Run `beckon node approve` with the code displayed by its agent.
+        * `node_revoked`: The node was revoked or has left the cluster. The machine can rejoin with a new token.
+        * `signing_not_allowed`: Signed mode, used behind TLS-intercepting proxies, is not enabled for this node. Run `beckon node allow-signed`, or `beckon server --allow-signed` for all nodes.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1529,20 +1588,20 @@ components:
       description: |-
         Forbidden
 
-        * `node_revoked`: This node was shut out by an operator, or left. It stays out; the machine can join again with a new token.
-        * `signing_not_allowed`: A proxy opens TLS on the way, so the node signs its requests; no operator has allowed that: `beckon node allow-signed`, or `beckon server --allow-signed` for all.
+        * `node_revoked`: The node was revoked or has left the cluster. The machine can rejoin with a new token.
+        * `signing_not_allowed`: Signed mode, used behind TLS-intercepting proxies, is not enabled for this node. Run `beckon node allow-signed`, or `beckon server --allow-signed` for all nodes.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1552,131 +1611,131 @@ components:
       description: |-
         Not Found
 
-        * `not_found`: What the request names is not there.
+        * `not_found`: The requested resource does not exist.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - not_found
-    Problem409.acked_elsewhere.identity_forked:
+    Problem409.acked_elsewhere.duplicate_identity:
       description: |-
         Conflict
 
-        * `acked_elsewhere`: Another process of this node acked the command; here it must not run.
-        * `identity_forked`: Another process speaks with the identity of this node and holds it: a state folder or a whole machine was copied. One of the two must join anew.
+        * `acked_elsewhere`: Another agent session acked the command. This session must not run it.
+        * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - acked_elsewhere
-                      - identity_forked
-    Problem409.identity_forked:
+                      - duplicate_identity
+    Problem409.duplicate_identity:
       description: |-
         Conflict
 
-        * `identity_forked`: Another process speaks with the identity of this node and holds it: a state folder or a whole machine was copied. One of the two must join anew.
+        * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
-                      - identity_forked
-    Problem409.identity_forked.result_differs:
+                      - duplicate_identity
+    Problem409.duplicate_identity.result_conflict:
       description: |-
         Conflict
 
-        * `identity_forked`: Another process speaks with the identity of this node and holds it: a state folder or a whole machine was copied. One of the two must join anew.
-        * `result_differs`: The command has another result already, which stays.
+        * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
+        * `result_conflict`: A different result is already recorded for the command.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
-                      - identity_forked
-                      - result_differs
-    Problem409.identity_forked.workloads_running:
+                      - duplicate_identity
+                      - result_conflict
+    Problem409.duplicate_identity.workloads_running:
       description: |-
         Conflict
 
-        * `identity_forked`: Another process speaks with the identity of this node and holds it: a state folder or a whole machine was copied. One of the two must join anew.
-        * `workloads_running`: Deployments may have instances on the node; workloads lists them. Remove them, or leave with force.
+        * `duplicate_identity`: Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin.
+        * `workloads_running`: The deployments listed in workloads may still have instances on the node. Remove them or force the leave.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
-                      - identity_forked
+                      - duplicate_identity
                       - workloads_running
     Problem409.machine_already_enrolled.token_used:
       description: |-
         Conflict
 
-        * `machine_already_enrolled`: The machine is an active node already, which the detail names. The token was not used up.
-        * `token_used`: The join token was used; each is good for one join.
+        * `machine_already_enrolled`: The machine is already enrolled as the active node given in the detail. The token was not consumed.
+        * `token_used`: The join token has already been used. Join tokens are single-use.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1686,22 +1745,22 @@ components:
       description: |-
         Gone
 
-        * `command_canceled`: The command was canceled before it was acked; it has never run and must not run.
-        * `command_expired`: The command was not acked in time; it has never run and must not run.
-        * `command_finished`: The command has ended; it must not run again.
-        * `command_lost`: The command was given up as lost or abandoned; it must not run any more.
+        * `command_canceled`: The command was canceled before it was acked. It has not run and must not run.
+        * `command_expired`: The command expired before it was acked. It has not run and must not run.
+        * `command_finished`: The command has already finished and must not run again.
+        * `command_lost`: The command was marked as lost or abandoned and must not run.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1713,19 +1772,19 @@ components:
       description: |-
         Request Entity Too Large
 
-        * `too_large`: The body, as sent or inflated, or a document in it is larger than the limit in the detail.
+        * `too_large`: The body (compressed or decompressed) or a document in it exceeds the limit given in the detail.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1734,21 +1793,21 @@ components:
       description: |-
         Unsupported Media Type
 
-        * `encoding_unsupported`: The Content-Encoding is not known; send gzip or none.
+        * `encoding_unsupported`: The Content-Encoding is not supported. Use gzip or no encoding.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         Accept-Encoding:
-          $ref: "#/components/headers/Accept-Encoding"
+          $ref: '#/components/headers/Accept-Encoding'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1757,21 +1816,21 @@ components:
       description: |-
         Requested Range Not Satisfiable
 
-        * `range_unsatisfiable`: The Range begins behind the end of the file; Content-Range says how long it is.
+        * `range_unsatisfiable`: The requested range starts past the end of the file; Content-Range gives the file size.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         Content-Range:
-          $ref: "#/components/headers/Content-Range"
+          $ref: '#/components/headers/Content-Range'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1780,20 +1839,20 @@ components:
       description: |-
         Unprocessable Entity
 
-        * `cannot_seal`: The node has no encryption key, so nothing secret can be sent to it; its agent must make one when it joins or renews.
-        * `secrets_too_large`: The secret sets that one node or one app would get do not fit into one answer; the detail says how much does. Nothing was changed.
+        * `cannot_seal`: The node cannot receive secrets because it has no encryption key. Its agent must supply one when joining or renewing.
+        * `secrets_too_large`: The combined secret sets of a node or app would exceed the limit given in the detail. Nothing was changed.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1803,21 +1862,21 @@ components:
       description: |-
         Upgrade Required
 
-        * `upgrade_required`: The two sides speak no common protocol; upgrade says which side is to be upgraded. Nothing was changed.
+        * `upgrade_required`: The agent and server have no protocol version in common; the upgrade field indicates which to upgrade. Nothing was changed.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         Upgrade:
-          $ref: "#/components/headers/Upgrade"
+          $ref: '#/components/headers/Upgrade'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1826,19 +1885,19 @@ components:
       description: |-
         Internal Server Error
 
-        * `internal`: The server failed; its log says why, under the request id in instance.
+        * `internal`: An internal error occurred. Search the server log for the request ID in the instance field.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1847,21 +1906,21 @@ components:
       description: |-
         Service Unavailable
 
-        * `unavailable`: The server cannot do it now; wait as long as Retry-After says.
+        * `unavailable`: The server is temporarily unavailable. Retry after the delay in Retry-After.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         Retry-After:
-          $ref: "#/components/headers/Retry-After"
+          $ref: '#/components/headers/Retry-After'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -1870,28 +1929,28 @@ components:
       description: |-
         Insufficient Storage
 
-        * `storage_full`: The server's disk is full: what needs writing is refused until there is space, and nothing stored is lost.
+        * `storage_full`: The server's disk is full. Writes fail until space is freed; stored data is intact.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         Retry-After:
-          $ref: "#/components/headers/Retry-After"
+          $ref: '#/components/headers/Retry-After'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - storage_full
   schemas:
     AccessLogRequest:
-      description: AccessLogRequest is at most MaxUses of them.
+      description: AccessLogRequest is a batch of SSH key authorizations.
       type: object
       required:
         - uses
@@ -1899,13 +1958,16 @@ components:
         uses:
           type: array
           items:
-            $ref: "#/components/schemas/AccessUse"
+            $ref: '#/components/schemas/AccessUse'
           maxItems: 500
     AccessLogResponse:
-      description: AccessLogResponse says that they are stored.
+      description: AccessLogResponse is an empty object confirming that the records
+        were stored.
       type: object
     AccessUse:
-      description: AccessUse is a key for which sshd asked, and which may log in. Whether it came to that, the node's own log says.
+      description: AccessUse records that sshd looked up a key and the agent authorized
+        it. The lookup precedes proof of the private key, so only the sshd log shows
+        whether the login succeeded.
       type: object
       required:
         - id
@@ -1916,81 +1978,107 @@ components:
           type: string
           minLength: 1
           maxLength: 255
-          description: "one for each use on a node, as \"<instance>.<counter>\""
+          description: Deduplication ID, unique per node, such as `<session>.<counter>`.
         grant_id:
           type: string
         at:
           type: string
           format: date-time
-          description: by the server's clock, as the node knows it
+          description: Time of the lookup, by the node's estimate of the server clock.
     AckRequest:
-      description: AckRequest names the command.
+      description: AckRequest identifies the command to acknowledge.
       type: object
     AckResponse:
-      description: AckResponse says that the command is acked, by the calling instance.
+      description: AckResponse is the confirmation that the calling session holds
+        the ack.
       type: object
       required:
         - state
       properties:
         state:
-          $ref: "#/components/schemas/State"
+          $ref: '#/components/schemas/State'
         sealed:
           type: string
           contentEncoding: base64
-          description: "Of a deploy whose app takes secrets: a SecretSets in the order of the app's, sealed to the node for this command. It is made anew for each ack, with the values of then; an agent uses that of the last one, and keeps none."
+          description: For a deploy that uses secrets, a SecretSets in the app's order,
+            sealed to the node and bound to this command. Each ack carries the current
+            values. The agent must use those from the latest ack and must not journal
+            them.
+    Action:
+      description: |-
+        Action is how an agent should react to an error. Every error response includes one, so agents can handle codes they do not recognize.
+
+        * `retry`: Retry with backoff. This is the default for unknown codes.
+        * `give_up`: Do not retry; the same request would fail again.
+        * `retry_slowly`: Retry every five minutes until an operator fixes the cause.
+        * `stop`: Purge local state and exit.
+      type: string
+      enum:
+        - retry
+        - give_up
+        - retry_slowly
+        - stop
     AppSpec:
-      description: AppSpec is how an instance of an app runs. Both sides check it.
+      description: AppSpec describes how to run an instance of an app. Exactly one
+        of image and archive must be set. Both the server and the agent validate it.
       type: object
       properties:
         image:
           type: string
           minLength: 1
           maxLength: 255
-          description: "what a container is made of, as registry/name:tag; or"
+          description: Container image reference, such as registry/name:tag.
         archive:
-          $ref: "#/components/schemas/Archive"
-          description: what a process is run in
+          $ref: '#/components/schemas/Archive'
+          description: Uploaded archive to run as a process.
         runtime:
-          $ref: "#/components/schemas/Runtime"
-          description: docker for an image and process for an archive, which is all there is
+          $ref: '#/components/schemas/Runtime'
+          description: Inferred if omitted. Must be docker for an image and process
+            for an archive.
         command:
           type: array
           items:
             type: string
           maxItems: 100
-          description: instead of the image's own
+          description: Executable and arguments. Overrides an image's default command;
+            required with an archive.
         env:
           type: object
           additionalProperties:
             type: string
           maxProperties: 200
-          description: visible to proxies on the way; not for secrets
+          description: Environment variables. They are visible to TLS-intercepting
+            proxies, so use secrets for sensitive values.
         port:
           type: integer
           minimum: 0
           maximum: 65535
-          description: on which the instance listens, 0 for none
+          description: Port the instance listens on, or 0 for none. A process must
+            listen on the address given in its HOST and PORT environment variables.
         publish:
           type: string
-          description: "\"ADDR:PORT\" on the node; else a free port of 127.0.0.1"
+          description: 'Node address at which to publish the port, as IP:PORT. Requires
+            port. Default: a free port on 127.0.0.1.'
         resources:
-          $ref: "#/components/schemas/Resources"
-          description: limits
+          $ref: '#/components/schemas/Resources'
+          description: 'CPU and memory limits. Default: unlimited.'
         restart:
-          $ref: "#/components/schemas/RestartPolicy"
-          description: always unless said
-        observe_s:
+          $ref: '#/components/schemas/RestartPolicy'
+          description: 'Restart policy. Default: always.'
+        min_ready_s:
           type: integer
           minimum: 0
           maximum: 240
-          description: seconds without a restart until it counts as running; 10 unless said
+          description: 'Seconds a new instance must run without exiting or restarting
+            for the deployment to succeed. Default (also for 0): 10.'
         secrets:
           type: array
           items:
             type: string
-          description: at most 20 secret sets whose values it finds beside env; a later one counts before an earlier, and all before env
+          description: Names of up to 20 secret sets to inject as environment variables.
+            Later sets override earlier ones, and all of them override env.
     Applied:
-      description: Applied is how far the agent is with each cursor.
+      description: Applied describes the progress of the agent's journal.
       type: object
       required:
         - commands
@@ -1998,23 +2086,27 @@ components:
         commands:
           type: integer
           format: int64
-          description: highest seq ever journalled in this epoch
+          description: Highest command seq recorded in the current journal epoch.
     Archive:
-      description: Archive is an uploaded tar.gz whose files a process finds in its working directory. An operator names the file; the server fills in what it holds, and the signed command tells it to the node.
+      description: Archive refers to an uploaded tar or tar.gz file that is extracted
+        into the working directory of a process. The operator supplies the file ID.
+        The server adds the hash and size, which reach the node in the signed command.
       type: object
       required:
         - file_id
       properties:
         file_id:
           type: string
+          description: ID returned by the upload.
         sha256:
           type: string
-          description: of the bytes as they were uploaded, hex
+          description: SHA-256 of the uploaded file, in lowercase hex.
         size_bytes:
           type: integer
           format: int64
     Code:
-      description: "A Code names a reason, with its noun: one code has one status, for ever. The words beside it may change."
+      description: A Code is a stable, machine-readable error identifier. Its HTTP
+        status never changes, but the accompanying message may.
       type: string
       enum:
         - invalid
@@ -2034,25 +2126,25 @@ components:
         - upgrade_required
         - operator_token_missing
         - operator_token_invalid
-        - scope_too_low
+        - insufficient_scope
         - last_admin_token
         - certificate_missing
         - certificate_invalid
         - certificate_expired
-        - signature_bad
+        - signature_invalid
         - stale_signature
         - replayed
         - signing_not_allowed
         - clock_skew
         - node_unknown
         - node_revoked
-        - identity_forked
+        - duplicate_identity
         - awaiting_approval
         - approval_required
         - approval_code_wrong
         - approval_locked
-        - approval_not_awaited
-        - object_foreign
+        - not_awaiting_approval
+        - not_owner
         - workloads_running
         - file_in_use
         - file_missing
@@ -2066,9 +2158,9 @@ components:
         - node_inactive
         - no_node_matches
         - tier_too_low
-        - nodes_lack_ca
+        - ca_rotation_incomplete
         - acked_elsewhere
-        - result_differs
+        - result_conflict
         - batch_finished
         - command_not_acked
         - command_acked
@@ -2081,7 +2173,8 @@ components:
         - secret_missing
         - secrets_too_large
     CommandItem:
-      description: "CommandItem is one of them: an envelope over a Command, and its state."
+      description: CommandItem is an envelope containing a Command, plus unsigned
+        metadata.
       type: object
       required:
         - data
@@ -2092,25 +2185,29 @@ components:
       properties:
         data:
           type: string
-          description: the text of a JSON document
+          description: The signed document. It is embedded as a string so that its
+            exact bytes survive re-encoding of the envelope; `jq -j .data` extracts
+            them.
         seq:
           type: integer
           format: int64
-          description: rises for each node and type; above 0
+          description: Positive sequence number that increases per node and document
+            type.
         signature:
           type: string
           contentEncoding: base64
-          description: Ed25519, 64 bytes, base64 in JSON
+          description: Ed25519 signature, 64 bytes.
         key:
           type: string
-          description: id of the signing key
+          description: ID of the signing key.
         state:
-          $ref: "#/components/schemas/State"
+          $ref: '#/components/schemas/State'
+          description: Either queued or delivered. Informational only.
         trace:
-          $ref: "#/components/schemas/Trace"
-          description: of whoever asked for it, where he has one
+          $ref: '#/components/schemas/Trace'
+          description: Trace context of the request that created the command, if any.
     CommandsResponse:
-      description: "CommandsResponse holds its items raw: each is decoded by itself, so that one which an agent cannot read never hides the next. Cursor is the commands cursor this answer is of."
+      description: CommandsResponse is a page of the command queue.
       type: object
       required:
         - commands
@@ -2120,67 +2217,78 @@ components:
         commands:
           type: array
           items:
-            $ref: "#/components/schemas/CommandItem"
-          description: each a CommandItem
+            $ref: '#/components/schemas/CommandItem'
+          description: CommandItem values. Agents decode each one separately so that
+            a malformed item does not block the rest.
         more:
           type: boolean
+          description: Whether the page was truncated by limit or at 1 MiB. If so,
+            fetch again with after set to the last seq.
         cursor:
           type: integer
           format: int64
+          description: Value of the commands cursor that this response reflects.
     Cursors:
-      description: Cursors says what the node should have (PROTOCOL.md section 4). They are compared for equality only; an absent one is not known.
+      description: Cursors identifies the current version of each resource that a
+        node syncs. Agents compare them for equality only; an omitted cursor is unknown.
+        A node awaiting approval receives only trust and config. See PROTOCOL.md,
+        "Cursors".
       type: object
       properties:
         trust:
           type: integer
           format: int64
+          description: Generation of the trust document.
         config:
           type: string
-          description: the digest of what the node is told about itself
+          description: Digest of the node's configuration.
         commands:
           type: integer
           format: int64
-          description: absent while the node awaits approval
+          description: Changes when a command is queued.
         logs:
           type: integer
           format: int64
-          description: "0 while nobody reads any; absent likewise"
+          description: Changes with the node's log leases. Zero if there are none.
         secrets:
           type: integer
           format: int64
-          description: changes with the secret sets that the node may have; absent likewise
+          description: Changes with the secret sets assigned to the node.
         access:
           type: integer
           format: int64
-          description: changes with who may log in to the node; absent likewise
+          description: Changes with the SSH grants assigned to the node.
     CursorsResponse:
-      description: CursorsResponse is the cursors document. Its ETag is of its content; a caller keeps the one that came with the answer, since a newer server may say more than the caller knows.
+      description: CursorsResponse is the node's current cursors. Clients must reuse
+        the ETag header rather than compute it, because a newer server may include
+        cursors they do not recognize.
       type: object
       properties:
         trust:
           type: integer
           format: int64
+          description: Generation of the trust document.
         config:
           type: string
-          description: the digest of what the node is told about itself
+          description: Digest of the node's configuration.
         commands:
           type: integer
           format: int64
-          description: absent while the node awaits approval
+          description: Changes when a command is queued.
         logs:
           type: integer
           format: int64
-          description: "0 while nobody reads any; absent likewise"
+          description: Changes with the node's log leases. Zero if there are none.
         secrets:
           type: integer
           format: int64
-          description: changes with the secret sets that the node may have; absent likewise
+          description: Changes with the secret sets assigned to the node.
         access:
           type: integer
           format: int64
-          description: changes with who may log in to the node; absent likewise
+          description: Changes with the SSH grants assigned to the node.
     DeploymentReport:
-      description: "DeploymentReport is what an agent sees of one deployment: running, stopped, failed or removed."
+      description: DeploymentReport is the observed state of one deployment.
       type: object
       required:
         - deployment_id
@@ -2189,20 +2297,28 @@ components:
         deployment_id:
           type: string
         state:
-          $ref: "#/components/schemas/DeploymentState"
+          $ref: '#/components/schemas/DeploymentState'
+          description: One of running, stopped, failed or removed.
         message:
           type: string
           maxLength: 4096
+          description: Human-readable explanation of the state.
         instance:
-          $ref: "#/components/schemas/RunningInstance"
+          $ref: '#/components/schemas/RunningInstance'
+          description: Instance details, at most 64 KiB. If omitted, the previous
+            details are retained.
     DeploymentState:
       description: |-
-        DeploymentState is where a deployment stands.
+        DeploymentState is the lifecycle state of a deployment.
 
-        * `waiting`: its command is not acked yet
-        * `starting`: acked; the agent is at it, or away
-        * `replaced`: by a newer revision
-        * `unknown`: nobody can tell
+        * `waiting`: The deploy command has not been acked.
+        * `starting`: The deploy command was acked and has no result yet.
+        * `running`: The deploy succeeded, or the agent reports the instance as running.
+        * `stopped`: The instance is stopped and can be restarted.
+        * `failed`: The command failed, was rejected, expired or was canceled; the instance failed; or the node left the cluster.
+        * `replaced`: A newer revision replaced this one.
+        * `removed`: The instance was removed from the node.
+        * `unknown`: The state cannot be determined, for example because the command was lost or the node was revoked.
       type: string
       enum:
         - waiting
@@ -2214,7 +2330,7 @@ components:
         - removed
         - unknown
     DiagnosisRequest:
-      description: "DiagnosisRequest is that, and what makes it large: some on the way take small bodies only."
+      description: DiagnosisRequest carries a diagnosis.
       type: object
       required:
         - taken_at
@@ -2226,19 +2342,24 @@ components:
           format: date-time
         server:
           type: string
-          description: that was looked for
+          description: URL of the server that was tested.
         findings:
           type: array
           items:
-            $ref: "#/components/schemas/Finding"
+            $ref: '#/components/schemas/Finding'
           maxItems: 50
+          description: Check results, ordered by the stages of establishing a connection.
         padding:
           type: string
+          description: Ignored filler, used to detect proxies that limit the request
+            body size.
     DiagnosisResponse:
-      description: DiagnosisResponse says that it is kept.
+      description: DiagnosisResponse is an empty object confirming that the diagnosis
+        was stored.
       type: object
     Envelope:
-      description: "Envelope carries whatever changes a node (PROTOCOL.md section 3). Data is the text of a JSON document, as a string: a JSON member has no \"bytes exactly as sent\", every hop may rewrite it. `jq -j .data` yields what is signed; package seal signs and verifies."
+      description: Envelope is a JSON document signed by the server. Every message
+        that changes a node's state is sent in one. See PROTOCOL.md, "Envelopes".
       type: object
       required:
         - data
@@ -2248,20 +2369,24 @@ components:
       properties:
         data:
           type: string
-          description: the text of a JSON document
+          description: The signed document. It is embedded as a string so that its
+            exact bytes survive re-encoding of the envelope; `jq -j .data` extracts
+            them.
         seq:
           type: integer
           format: int64
-          description: rises for each node and type; above 0
+          description: Positive sequence number that increases per node and document
+            type.
         signature:
           type: string
           contentEncoding: base64
-          description: Ed25519, 64 bytes, base64 in JSON
+          description: Ed25519 signature, 64 bytes.
         key:
           type: string
-          description: id of the signing key
+          description: ID of the signing key.
     Error:
-      description: "Error is the body of every answer that is not a success, as RFC 9457 has it. Both sides hold the same value: errors.Is(err, api.NodeRevoked) holds across the wire."
+      description: Error is the RFC 9457 problem document returned with every error
+        response. See PROTOCOL.md, "Errors".
       type: object
       required:
         - type
@@ -2272,44 +2397,51 @@ components:
       properties:
         type:
           type: string
+          description: Relative URL of a page that explains the code.
         title:
           type: string
+          description: HTTP status text.
         status:
           type: integer
+          description: HTTP status code.
         detail:
           type: string
-          description: "for the person: what, and what to do"
+          description: Human-readable explanation and remedy.
         code:
-          $ref: "#/components/schemas/Code"
-        then:
-          $ref: "#/components/schemas/Then"
-          description: what an agent does next
+          $ref: '#/components/schemas/Code'
+        action:
+          $ref: '#/components/schemas/Action'
+          description: How an agent should react.
         instance:
           type: string
-          description: "urn:uuid of the request"
+          description: Request ID, as a urn:uuid URI.
         error:
           type: string
+          description: Copy of the detail, under a name that every agent version reads.
         agent_version:
           type: string
         agent_protocol:
           type: integer
         supported_min:
           type: integer
+          description: Lowest protocol version that the server supports.
         supported_max:
           type: integer
+          description: Highest protocol version that the server supports.
         upgrade:
           type: string
-          description: "\"agent\" or \"control-plane\""
+          description: 'Component to upgrade: "agent" or "control-plane".'
         workloads:
           type: array
           items:
             type: string
-          description: "of workloads_running only: ids of deployments"
+          description: IDs of the blocking deployments. Set only for workloads_running.
         revoked:
-          $ref: "#/components/schemas/Envelope"
-          description: "of node_revoked only: the same, signed for the node"
+          $ref: '#/components/schemas/Envelope'
+          description: Signed proof of revocation. Set only for node_revoked.
     EventReport:
-      description: EventReport is what an agent noticed, as a command that does not verify.
+      description: EventReport is an event raised by an agent, such as a command failing
+        signature verification.
       type: object
       required:
         - kind
@@ -2320,15 +2452,18 @@ components:
           type: string
           minLength: 1
           maxLength: 40
-          description: a name of at most 40 characters
+          description: 'Event type: letters, digits, "-" and "_". The server adds
+            the prefix `agent_`.'
         message:
           type: string
           maxLength: 4096
         at:
           type: string
           format: date-time
+          description: Time of the event (node clock). The stored event has the time
+            of receipt.
     Finding:
-      description: Finding is what became of one check.
+      description: Finding is the result of one diagnostic check.
       type: object
       required:
         - check
@@ -2339,73 +2474,46 @@ components:
           type: string
           minLength: 1
           maxLength: 40
+          description: Name of the check, such as dns.
         status:
-          $ref: "#/components/schemas/FindingStatus"
+          $ref: '#/components/schemas/FindingStatus'
         message:
           type: string
           maxLength: 4096
         advice:
           type: string
           maxLength: 4096
-          description: what to do about it
+          description: Suggested remedy.
     FindingStatus:
       description: |-
-        FindingStatus says how bad it is.
+        FindingStatus is the severity of a finding.
 
-        * `warning`: it works, but worse than it could
+        * `warning`: working, but degraded
       type: string
       enum:
         - ok
         - warning
         - failure
-    FoundInstance:
-      description: "FoundInstance is what an agent tells of an instance of its node that the server does not know to be there: all that is needed to take it over."
-      type: object
-      required:
-        - deployment_id
-        - state
-        - app_id
-        - app
-        - revision
-      properties:
-        deployment_id:
-          type: string
-        state:
-          $ref: "#/components/schemas/DeploymentState"
-        message:
-          type: string
-          maxLength: 4096
-        instance:
-          $ref: "#/components/schemas/RunningInstance"
-        app_id:
-          type: string
-        app:
-          type: string
-          description: its name
-        revision:
-          type: integer
-          format: int64
-          minimum: 1
-          maximum: 1000000000
-        spec:
-          $ref: "#/components/schemas/AppSpec"
-          description: as it was deployed, without the values of secret sets; absent where nobody knows it any more
     Health:
-      description: "Health is how well a node can do its work now (PROTOCOL.md section 5.5). Not said for max(60 s, 6 × pace), it is not known any more."
+      description: Health describes a node's current ability to run workloads. A report
+        expires after six heartbeat intervals or 60 seconds, whichever is longer.
+        See PROTOCOL.md, "Health".
       type: object
       properties:
         runtimes:
           type: object
           additionalProperties:
-            $ref: "#/components/schemas/RuntimeHealth"
-          description: at most 8, by the names of Runtime
+            $ref: '#/components/schemas/RuntimeHealth'
+          description: Health of up to 8 runtimes, by runtime name.
         features:
           type: array
           items:
             type: string
-          description: what the node offers now; as capabilities
+          description: Optional features that the node currently offers. The same
+            limits apply as for capabilities.
     HeartbeatRequest:
-      description: HeartbeatRequest is one heartbeat. An absent member is not known, never zero.
+      description: HeartbeatRequest is a node's periodic status report. An omitted
+        field means unknown, not zero.
       type: object
       required:
         - cpu_cores
@@ -2415,93 +2523,112 @@ components:
         cpu_cores:
           type: integer
           minimum: 1
+          description: Number of CPU cores.
         mem_bytes:
           type: integer
           format: int64
           minimum: 1
+          description: Total memory in bytes.
         disk_bytes:
           type: integer
           format: int64
           minimum: 1
-        "n":
+          description: Size in bytes of the file system that holds the state directory.
+        seq:
           type: integer
           format: int64
-          description: counts up in one instance; a lower one came late
+          description: Counter that starts at 1 in each agent session. An out-of-order
+            heartbeat counts toward presence, but its contents are ignored.
         hello:
-          $ref: "#/components/schemas/Hello"
-          description: first, on change, and when wanted
-        self:
-          $ref: "#/components/schemas/Self"
-          description: the agent process
+          $ref: '#/components/schemas/Hello'
+          description: Sent in a session's first heartbeat, when it changes, when
+            the server requests it, and after results are confirmed.
+        process:
+          $ref: '#/components/schemas/ProcessStats'
+          description: Resource usage of the agent process.
         wake:
-          $ref: "#/components/schemas/Wake"
-          description: how the agent learns of work
+          $ref: '#/components/schemas/WakeStatus'
+          description: How the agent currently receives nudges.
         proxy:
-          $ref: "#/components/schemas/Proxy"
-          description: who opens TLS on the way, where the request is signed
+          $ref: '#/components/schemas/Proxy'
+          description: TLS-intercepting proxy in use. Ignored unless the request is
+            signed.
         applied:
-          $ref: "#/components/schemas/Applied"
-          description: how far the agent is
+          $ref: '#/components/schemas/Applied'
+          description: Journal progress, which lets the server detect a rollback of
+            the node's state.
         unacked_results:
           type: array
           items:
             type: string
-          description: command ids whose result has no answer yet
+          description: IDs of commands whose results the server has not confirmed.
+            Informational only.
         health:
-          $ref: "#/components/schemas/Health"
-          description: how well the node can work now
+          $ref: '#/components/schemas/Health'
+          description: Current runtime health.
         metrics:
-          $ref: "#/components/schemas/Metrics"
-          description: once in MetricsPace
+          $ref: '#/components/schemas/Metrics'
+          description: Latest usage sample. Each sample is sent once.
         clock_skew_s:
           type: integer
           format: int64
-          description: seconds that the node's clock is ahead of the server's; below 0 it is behind
+          description: Node clock minus server clock, in seconds.
         config_digest:
           type: string
-          description: of the config in force
+          description: Digest of the applied configuration.
     HeartbeatResponse:
-      description: HeartbeatResponse sets the pace and says what the node should have.
+      description: HeartbeatResponse is the node's current cursors and the next heartbeat
+        interval.
       type: object
       required:
         - server_time
-        - next_s
-        - hello_wanted
+        - next_heartbeat_s
+        - hello_requested
         - cursors
       properties:
         server_time:
           type: string
           format: date-time
-        next_s:
+          description: Current server time, from which the agent computes its clock
+            offset.
+        next_heartbeat_s:
           type: integer
-          description: seconds until the next heartbeat
-        hello_wanted:
+          description: Seconds until the next heartbeat. Values below 1 are treated
+            as 1.
+        hello_requested:
           type: boolean
-          description: this server holds none of the sender's instance
+          description: The server has no hello for this session. The agent should
+            send one immediately.
         cursors:
-          $ref: "#/components/schemas/Cursors"
-        instance_wanted:
+          $ref: '#/components/schemas/Cursors'
+        new_session_requested:
           type: boolean
-          description: "two processes say they are this one: make another random part"
-        results_wanted:
+          description: Two processes are using this session ID. The agent should regenerate
+            its random part.
+        results_requested:
           type: array
           items:
             type: string
-          description: acked commands of which no result is known
-        active:
+          description: IDs of up to 50 acked commands with no recorded result, oldest
+            first. After a server restore, the response to a hello adds up to 50 commands
+            of unknown outcome.
+        active_deployments:
           type: array
           items:
             type: string
-          description: deployments believed active, when a hello came
+          description: IDs of the deployments and orphans that the server expects
+            on the node. Set only in response to a hello.
         name:
           type: string
-          description: of the node, when a hello came
+          description: Current node name. Set only in response to a hello.
         warnings:
           type: array
           items:
             type: string
+          description: Descriptions of request fields that were ignored.
     Hello:
-      description: Hello is what changes rarely.
+      description: Hello holds node information that rarely changes. Strings are truncated
+        to 255 bytes.
       type: object
       properties:
         boot_id:
@@ -2518,18 +2645,21 @@ components:
           type: array
           items:
             type: string
-          description: at most 32 of at most 40 characters
+          description: Protocol extensions that the agent supports, such as config-digest.
+            The server retains the first 32 distinct names of 1 to 40 letters, digits,
+            "-" or "_".
         tier:
           type: integer
+          description: Tier set at install time, 0 to 3.
         release:
-          $ref: "#/components/schemas/Release"
+          $ref: '#/components/schemas/Release'
         runtimes:
           type: object
           additionalProperties:
             type: string
-          description: what can run instances, and its version
+          description: Versions of up to 8 available runtimes, by runtime name.
     InstanceMetrics:
-      description: InstanceMetrics is what one instance uses.
+      description: InstanceMetrics is the resource usage of one instance.
       type: object
       required:
         - deployment_id
@@ -2538,51 +2668,56 @@ components:
           type: string
         name:
           type: string
-          description: the runtime's
+          description: Name of the instance in the runtime. Truncated to 255 bytes.
         cpu_cores:
           type: number
           format: double
-          description: cores kept busy since the sample before; may pass 1
+          description: Average number of cores used since the previous sample, such
+            as 0.25 or 3.
         mem_bytes:
           type: integer
           format: int64
-          description: without what the system could drop at once
+          description: Memory in use, in bytes, excluding reclaimable page cache.
         mem_limit:
           type: integer
           format: int64
-          description: bytes; absent where there is none
+          description: Memory limit in bytes. Omitted if none is enforced.
         restarts:
           type: integer
-          description: by the runtime, since the instance was made
+          description: Number of automatic restarts since the instance was created.
         started_at:
           type: string
           format: date-time
-          description: its present life
+          description: Time of the most recent start.
     JoinRequest:
-      description: JoinRequest is what a machine says of itself. The server takes the public key from the CSR and nothing else.
+      description: JoinRequest describes the machine that is joining.
       type: object
       properties:
         token:
           type: string
           minLength: 1
-          description: "bkn_join_…; required, as csr, in all but a sealed join"
+          description: Join token (`bkn_join_…`). Required unless sealed is set.
         csr:
           type: string
           minLength: 1
           maxLength: 8192
-          description: "PEM, PKCS #10, of an Ed25519 key made on the node"
+          description: 'PEM-encoded PKCS #10 request for an Ed25519 key generated
+            on the node. The server uses only its public key. Required unless sealed
+            is set.'
         hostname:
           type: string
           maxLength: 255
-          description: at most 255 bytes
+          description: Host name, from which the node name is derived if the token
+            sets none.
         machine_id:
           type: string
           maxLength: 64
-          description: "64 hex digits; empty where the machine has none"
+          description: Stable machine identifier, 64 lowercase hex digits. Omitted
+            if unavailable.
         prior_node_id:
           type: string
           maxLength: 255
-          description: what this state folder was before
+          description: ID of the node that previously used this state directory.
         os:
           type: string
           maxLength: 255
@@ -2596,25 +2731,30 @@ components:
           type: integer
           minimum: 0
           maximum: 3
-          description: the ceiling the install sets, 0 to 3; absent is not stated
+          description: 'Highest tier that this installation allows. Default: unrestricted.'
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
         approval:
           type: string
           contentEncoding: base64
-          description: Approval is the hash of the code that an operator will type in, 32 bytes of Argon2id (seal.ApprovalCode). It is needed where the answer without it was approval_required.
+          description: Argon2id hash of the approval code, 32 bytes. Required if the
+            server responded with approval_required. See PROTOCOL.md, "Approval code".
         encryption_key:
           type: string
           contentEncoding: base64
-          description: X25519, 32 bytes, made with the key of the CSR; without it nothing can be sealed to the node
+          description: X25519 public key, 32 bytes, generated along with the CSR's
+            key. Without it the node cannot receive secrets.
         sealed:
           type: string
           contentEncoding: base64
-          description: Sealed is the whole join as JSON, sealed to the server, for a way on which somebody opens TLS (PROTOCOL.md section 2.4). Then there is no other member but the id of the sealing key.
+          description: A complete JSON join request, sealed to the server to protect
+            it from a TLS-intercepting proxy. If set, the only other field is sealing_key_id.
         sealing_key_id:
           type: string
+          description: ID of the server key that the request was sealed to.
     JoinResponse:
-      description: JoinResponse is a node's identity. The agent takes the certificate only for its own key and from the pinned CA.
+      description: JoinResponse is the identity of the new node. The agent must verify
+        that the certificate matches its key and was issued by the pinned CA.
       type: object
       required:
         - node_id
@@ -2623,51 +2763,54 @@ components:
         - certificate
         - trust
         - server_time
-        - next_s
+        - next_heartbeat_s
       properties:
         node_id:
           type: string
         name:
           type: string
         status:
-          $ref: "#/components/schemas/NodeStatus"
-          description: active, or awaiting_approval
+          $ref: '#/components/schemas/NodeStatus'
+          description: Either active or awaiting_approval.
         certificate:
           type: string
-          description: PEM
+          description: PEM-encoded client certificate, valid for 24 hours.
         trust:
-          $ref: "#/components/schemas/Envelope"
-          description: signed for node_id
+          $ref: '#/components/schemas/Envelope'
+          description: Trust document, signed for this node.
         server_time:
           type: string
           format: date-time
-        next_s:
+        next_heartbeat_s:
           type: integer
+          description: Seconds until the next heartbeat.
     Labels:
-      description: "Labels are an operator's words about a node: at most 32, keys and values of at most 63 characters."
+      description: Labels are up to 32 key-value pairs used to select nodes. A key
+        is 1 to 63 letters, digits, "-", "_", "." or "/". A value is at most 63 bytes
+        and must not contain ",", "=", NUL or line breaks.
       type: object
       additionalProperties:
         type: string
     LeaveRequest:
-      description: LeaveRequest may force it.
+      description: LeaveRequest holds the options for leaving the cluster.
       type: object
     LeaveResponse:
-      description: LeaveResponse says what the node is now.
+      description: LeaveResponse is the node's new status.
       type: object
       required:
         - status
       properties:
         status:
-          $ref: "#/components/schemas/NodeStatus"
+          $ref: '#/components/schemas/NodeStatus'
     LogLease:
-      description: "LogLease asks for what the instances of an app write: of each what it wrote after a moment, and with follow what it will write. The agent ends it by itself at until, which is later each time that the lease is listed."
+      description: LogLease requests the output of all instances of an app on a node.
       type: object
       required:
         - id
         - app_id
         - follow
-        - "n"
-        - until
+        - seq
+        - expires_at
       properties:
         id:
           type: string
@@ -2675,30 +2818,33 @@ components:
           type: string
         follow:
           type: boolean
-          description: go on with what comes
+          description: Continue sending new lines as they are written.
         since:
           type: string
           format: date-time
-          description: not before, by the server's clock
+          description: Send only lines at or after this time (server clock).
         after:
           type: object
           additionalProperties:
             type: string
             format: date-time
-          description: by deployment, the newest line that the server has, by the node's clock; it counts instead of since
+          description: Timestamp (node clock) of the last line received, by deployment
+            ID. Overrides since for those deployments.
         tail:
           type: integer
-          description: at most so many lines of each instance, the last ones; absent is all
-        "n":
+          description: 'Send only this many of each instance''s most recent lines.
+            Default: all.'
+        seq:
           type: integer
           format: int64
-          description: of the last post that the server took
-        until:
+          description: Seq of the last batch that the server accepted.
+        expires_at:
           type: string
           format: date-time
-          description: by the server's clock
+          description: Time (server clock) at which the agent must stop. Each listing
+            extends it to one minute from then.
     LogLeasesResponse:
-      description: LogLeasesResponse is all leases of the node.
+      description: LogLeasesResponse is the complete list of a node's log leases.
       type: object
       required:
         - leases
@@ -2707,13 +2853,13 @@ components:
         leases:
           type: array
           items:
-            $ref: "#/components/schemas/LogLease"
+            $ref: '#/components/schemas/LogLease'
         cursor:
           type: integer
           format: int64
-          description: the logs cursor that this answer is of
+          description: Value of the logs cursor that this response reflects.
     LogLine:
-      description: LogLine is one line that a program wrote. No two lines of a deployment have the same time, unless the node's clock cannot tell them apart.
+      description: LogLine is one line of an instance's output.
       type: object
       required:
         - at
@@ -2723,54 +2869,62 @@ components:
         at:
           type: string
           format: date-time
-          description: by the node's clock
+          description: Timestamp (node clock). It identifies the line within its deployment,
+            up to the clock's resolution.
         stream:
           type: string
-          description: stdout or stderr
+          description: Either stdout or stderr.
         line:
           type: string
           maxLength: 2000
-          description: without its end
+          description: Text without the line terminator. The agent truncates lines
+            to 2000 bytes, ending in "…", and replaces invalid UTF-8.
     Metrics:
-      description: Metrics is one sample of what a node and its instances use (PROTOCOL.md section 5.5). What could not be measured is absent. A value that cannot be is dropped alone, and named in the answer's warnings.
+      description: Metrics is a sample of the resource usage of a node and its instances.
+        Values that could not be measured are omitted. Out-of-range values are dropped
+        individually and listed in the heartbeat's warnings. See PROTOCOL.md, "Metrics".
       type: object
       properties:
         interval_s:
           type: integer
-          description: seconds until the next sample, 1 to 3600; 30 unless said
+          description: 'Seconds until the next sample, 1 to 3600. Default: 30.'
         node:
-          $ref: "#/components/schemas/NodeMetrics"
+          $ref: '#/components/schemas/NodeMetrics'
         instances:
           type: array
           items:
-            $ref: "#/components/schemas/InstanceMetrics"
-          description: "that run: at most MaxInstances, those with the most memory"
+            $ref: '#/components/schemas/InstanceMetrics'
+          description: Up to 100 running instances, highest memory usage first. Omitted
+            if instances were not measured.
         omitted:
           type: integer
-          description: that run as well and are not listed
+          description: Number of running instances that are not listed.
     NodeMetrics:
-      description: NodeMetrics is what all that runs on a node uses of it.
+      description: NodeMetrics is the resource usage of a whole node.
       type: object
       properties:
         cpu_pct:
           type: number
           format: double
-          description: of all cores, 0 to 100, since the sample before
+          description: Utilization of all cores since the previous sample, 0 to 100.
+            Omitted in the first sample.
         mem_used:
           type: integer
           format: int64
-          description: bytes that nobody else could have
+          description: Memory in use, in bytes. On Linux, MemTotal minus MemAvailable.
         disk_used:
           type: integer
           format: int64
-          description: bytes of the disk with the state folder
+          description: Bytes used on the file system that holds the state directory.
     NodeStatus:
       description: |-
-        NodeStatus is where a node stands with the cluster.
+        NodeStatus is the state of a node's cluster membership.
 
-        * `pending`: its token is not used yet
-        * `awaiting_approval`: it has joined, and gets no work yet
-        * `left`: by itself
+        * `pending`: The node's join token has not been used yet.
+        * `awaiting_approval`: The node has joined but receives no work until it is approved.
+        * `active`: The node can receive work.
+        * `left`: The node removed itself from the cluster.
+        * `revoked`: The node's identity was revoked.
       type: string
       enum:
         - pending
@@ -2780,11 +2934,11 @@ components:
         - revoked
     Outcome:
       description: |-
-        An Outcome is what an agent says became of a command.
+        An Outcome is the status that an agent reports for a command.
 
-        * `rejected`: verified, refused, never started
-        * `superseded`: gave way to a newer one, changed nothing
-        * `unknown`: started, and nobody can tell
+        * `rejected`: refused by the agent before starting
+        * `superseded`: replaced by a newer command; had no effect
+        * `unknown`: started, but the effect cannot be determined
       type: string
       enum:
         - succeeded
@@ -2793,57 +2947,72 @@ components:
         - superseded
         - unknown
     PostLogRequest:
-      description: PostLogRequest is lines of one deployment, or a word about why there are none.
+      description: PostLogRequest carries log lines from one deployment, or a note
+        about missing lines.
       type: object
       required:
-        - "n"
+        - seq
       properties:
-        "n":
+        seq:
           type: integer
           format: int64
           minimum: 1
-          description: one more than that of the post before it
+          description: 'Batch number: one more than that of the previous batch.'
         deployment_id:
           type: string
           maxLength: 64
-          description: whose lines they are
+          description: Deployment that wrote the lines. Required if there are any.
         lines:
           type: array
           items:
-            $ref: "#/components/schemas/LogLine"
+            $ref: '#/components/schemas/LogLine'
           maxItems: 500
-          description: in the order in which they were written
+          description: Lines in the order they were written.
         note:
           type: string
           maxLength: 4096
-          description: "for a person: why lines are missing"
+          description: Human-readable explanation of missing lines.
         end:
           type: boolean
-          description: "of a lease without follow: this was all"
+          description: Marks the final batch of a lease without follow.
     PostLogResponse:
       description: PostLogResponse is empty.
       type: object
+    ProcessStats:
+      description: ProcessStats is the resource usage of the agent process.
+      type: object
+      properties:
+        rss_bytes:
+          type: integer
+          format: int64
+          description: Resident memory in bytes.
+        goroutines:
+          type: integer
+          description: Number of goroutines, or threads for agents not written in
+            Go.
     Proxy:
-      description: Proxy is who opens TLS between a node and its server, by the certificate that the agent was shown. It can hold messages back, and neither change nor forge them.
+      description: Proxy identifies a TLS-intercepting proxy by the certificate it
+        presented to the agent. Such a proxy can delay or drop messages but cannot
+        modify or forge them.
       type: object
       properties:
         issuer:
           type: string
-          description: who issued the certificate
+          description: Issuer of the certificate.
         sha256:
           type: string
-          description: its fingerprint, 64 hex digits
+          description: Hex SHA-256 fingerprint of the certificate.
     Release:
-      description: Release says how the agent was installed.
+      description: Release describes how the agent was installed.
       type: object
       required:
         - kind
       properties:
         kind:
           type: string
-          description: systemd, container, manual
+          description: One of systemd, container or manual.
     RenewRequest:
-      description: "RenewRequest carries the new keys: both are made anew."
+      description: RenewRequest carries a node's newly generated public keys.
       type: object
       required:
         - csr
@@ -2852,17 +3021,18 @@ components:
           type: string
           minLength: 1
           maxLength: 8192
-          description: PEM, as for a join
+          description: 'PEM-encoded PKCS #10 request for an Ed25519 key.'
         encryption_key:
           type: string
           contentEncoding: base64
-          description: X25519, 32 bytes, as for a join
+          description: X25519 public key, 32 bytes.
         ca_sha256:
           type: string
           maxLength: 64
-          description: "fingerprint of the newest CA that the node trusts: the certificate is of that one"
+          description: Hex fingerprint of the newest CA that the node trusts. That
+            CA issues the certificate.
     RenewResponse:
-      description: RenewResponse holds the new certificate.
+      description: RenewResponse is the new certificate.
       type: object
       required:
         - certificate
@@ -2870,40 +3040,42 @@ components:
       properties:
         certificate:
           type: string
-          description: PEM
+          description: PEM-encoded client certificate, valid for 24 hours.
         server_time:
           type: string
           format: date-time
     Report:
-      description: Report is at most 500 deployments, 100 instances that were found and 100 events.
+      description: Report is the state that an agent observed on its node.
       type: object
       properties:
         as_of:
           type: string
           format: date-time
-          description: server_time of the answer to the last hello before the agent looked
+          description: The server_time of the last hello response received before
+            the agent inspected its instances. The server ignores apps that have a
+            newer command result.
         deployments:
           type: array
           items:
-            $ref: "#/components/schemas/DeploymentReport"
+            $ref: '#/components/schemas/DeploymentReport'
           maxItems: 500
-          description: of those that are active as that answer says
-        found:
+          description: Instances listed in that response's active_deployments.
+        unexpected_instances:
           type: array
           items:
-            $ref: "#/components/schemas/FoundInstance"
+            $ref: '#/components/schemas/UnexpectedInstance'
           maxItems: 100
-          description: of others
+          description: Instances not listed in active_deployments.
         events:
           type: array
           items:
-            $ref: "#/components/schemas/EventReport"
+            $ref: '#/components/schemas/EventReport'
           maxItems: 100
     ReportResponse:
       description: ReportResponse is empty.
       type: object
     Resources:
-      description: Resources are limits of an instance; 0 is none.
+      description: Resources holds the resource limits of an instance.
       type: object
       properties:
         cpu_cores:
@@ -2911,39 +3083,42 @@ components:
           format: double
           minimum: 0
           maximum: 1024
-          description: of a core, as 0.5
+          description: CPU limit in cores, such as 0.5. Zero means unlimited.
         mem_bytes:
           type: integer
           format: int64
-          description: at least 6 MiB
+          description: Memory limit in bytes, at least 6 MiB. Zero means unlimited.
     RestartPolicy:
       description: |-
-        RestartPolicy says when an instance that ended is started again.
+        RestartPolicy determines whether an instance is restarted after it exits.
 
-        * `on_failure`: at most five times in a row
+        * `always`: Restart unless explicitly stopped.
+        * `on_failure`: Restart after a failure, up to five consecutive times.
+        * `never`: Do not restart.
       type: string
       enum:
         - always
         - on_failure
         - never
     ResultRequest:
-      description: ResultRequest names the command and holds its result.
+      description: ResultRequest carries the result of a command.
       type: object
       required:
         - status
       properties:
         status:
-          $ref: "#/components/schemas/Outcome"
+          $ref: '#/components/schemas/Outcome'
         reason:
           type: string
           maxLength: 40
-          description: "one word for a program, as \"too_late\""
+          description: Machine-readable reason, such as start_deadline_exceeded, newer_command,
+            interrupted, stuck, or an error code.
         error:
           type: string
           maxLength: 4096
-          description: for a person; at most 4 KiB
+          description: Human-readable error message, at most 4 KiB.
         output:
-          description: of the kind's result type; at most 64 KiB
+          description: Kind-specific output, at most 64 KiB.
         started_at:
           type: string
           format: date-time
@@ -2953,22 +3128,23 @@ components:
         attempt:
           type: integer
           minimum: 0
-          description: how often it was started
+          description: Number of times the command was started.
     ResultResponse:
-      description: ResultResponse confirms that the result is stored.
+      description: ResultResponse is the confirmation that the result was stored.
       type: object
       required:
         - state
       properties:
         state:
           anyOf:
-            - $ref: "#/components/schemas/State"
+            - $ref: '#/components/schemas/State'
             - type: string
               enum:
                 - ""
-          description: of the command; empty where no such command is known
+          description: State of the command. Empty if the server does not know the
+            command.
     RunningInstance:
-      description: RunningInstance is a container or process of a deployment.
+      description: RunningInstance describes the container or process of a deployment.
       type: object
       required:
         - id
@@ -2976,24 +3152,24 @@ components:
       properties:
         id:
           type: string
-          description: the runtime's, as a container id
+          description: ID assigned by the runtime, such as a container ID.
         name:
           type: string
-          description: the runtime's
+          description: Name of the instance in the runtime.
         runtime:
-          $ref: "#/components/schemas/Runtime"
+          $ref: '#/components/schemas/Runtime'
         port:
           type: integer
-          description: its own
+          description: Port the instance listens on.
         publish:
           type: string
-          description: "ADDR:PORT on the node that leads to it"
+          description: Node address at which the port is published, as IP:PORT.
         image:
           type: string
-          description: the id of the image it runs
+          description: ID of the container image.
         restarts:
           type: integer
-          description: by the runtime, since it was made
+          description: Number of automatic restarts since the instance was created.
         started_at:
           type: string
           format: date-time
@@ -3001,15 +3177,20 @@ components:
           type: array
           items:
             type: string
-          description: "for a person: limits that are not enforced, and such"
+          description: Human-readable warnings, such as resource limits that are not
+            enforced.
     Runtime:
-      description: Runtime is what runs instances.
+      description: |-
+        Runtime identifies the driver that runs instances.
+
+        * `docker`: Runs an image as a container.
+        * `process`: Runs a command from an archive as a process on the node.
       type: string
       enum:
         - docker
         - process
     RuntimeHealth:
-      description: RuntimeHealth says whether a runtime can run instances now, and if not, why.
+      description: RuntimeHealth describes whether a runtime can currently run instances.
       type: object
       required:
         - available
@@ -3018,12 +3199,14 @@ components:
           type: boolean
         reason:
           type: string
-          description: "one word for a program: absent, forbidden, silent, too_old, refused"
+          description: 'Machine-readable reason for being unavailable: absent, forbidden,
+            unresponsive, too_old, or refused (any other error). Truncated to 40 bytes.'
         message:
           type: string
-          description: "for a person: what, and what to do"
+          description: Human-readable explanation and remedy. Truncated to 4 KiB.
     SecretRead:
-      description: SecretRead is a process on a node that asked for a set.
+      description: SecretRead records that a process on a node requested a secret
+        set.
       type: object
       required:
         - id
@@ -3034,32 +3217,33 @@ components:
           type: string
           minLength: 1
           maxLength: 255
-          description: "one for each read of a node, as \"<instance>.<counter>\""
+          description: Deduplication ID, unique per node, such as `<session>.<counter>`.
         set:
           type: string
           minLength: 1
           maxLength: 40
+          description: Secret set name.
         version:
           type: integer
           format: int64
-          description: that it got
+          description: Version of the set that was returned.
         user:
           type: string
           maxLength: 255
-          description: the local user that it runs as
+          description: Local user that the process ran as.
         command:
           type: string
           maxLength: 255
-          description: the program's name; never its arguments
+          description: Executable name, without arguments.
         at:
           type: string
           format: date-time
-          description: by the server's clock, as the node knows it
-        refused:
+          description: Time of the request, by the node's estimate of the server clock.
+        denied:
           type: boolean
-          description: it got nothing
+          description: Whether the request was denied.
     SecretReadsRequest:
-      description: SecretReadsRequest is at most MaxReads of them.
+      description: SecretReadsRequest is a batch of secret read records.
       type: object
       required:
         - reads
@@ -3067,27 +3251,27 @@ components:
         reads:
           type: array
           items:
-            $ref: "#/components/schemas/SecretRead"
+            $ref: '#/components/schemas/SecretRead'
           maxItems: 500
     SecretReadsResponse:
-      description: SecretReadsResponse says that they are stored.
+      description: SecretReadsResponse is an empty object confirming that the records
+        were stored.
       type: object
-    Self:
-      description: Self is the agent process.
-      type: object
-      properties:
-        rss_bytes:
-          type: integer
-          format: int64
-        goroutines:
-          type: integer
     State:
       description: |-
-        A State is where a command stands. The set is open: a reader that meets an unknown one shows it, and the database holds no CHECK on it.
+        State is the lifecycle state of a command. New states may be added, so clients and the database schema must tolerate unknown values.
 
-        * `expired`: provably never ran
-        * `canceled`: provably never ran
-        * `lost`: nobody can tell
+        * `queued`: waiting to be fetched
+        * `delivered`: fetched but not acked
+        * `acked`: permitted to run
+        * `succeeded`: ran successfully
+        * `failed`: ran and failed
+        * `rejected`: refused by the agent; never ran
+        * `superseded`: replaced by a newer command; had no effect
+        * `expired`: not acked in time; never ran
+        * `canceled`: canceled before the ack; never ran
+        * `lost`: the outcome cannot be determined
+        * `abandoned`: an operator stopped waiting for the result
       type: string
       enum:
         - queued
@@ -3101,22 +3285,9 @@ components:
         - canceled
         - lost
         - abandoned
-    Then:
-      description: |-
-        Then says what an agent does next. It goes with every problem, so that an agent need not know the code.
-
-        * `retry`: with backoff; also what an unknown code without one means
-        * `give_up`: this request is wrong: a repeat gets the same answer
-        * `slow`: every five minutes, until a person has mended something
-        * `stop`: the agent purges what it holds and exits
-      type: string
-      enum:
-        - retry
-        - give_up
-        - slow
-        - stop
     Trace:
-      description: "Trace is a place in a trace (W3C Trace Context). It is not signed: it changes nothing that a node does."
+      description: Trace is a W3C Trace Context. It is unsigned because it does not
+        affect what a node does.
       type: object
       required:
         - traceparent
@@ -3125,17 +3296,58 @@ components:
           type: string
         tracestate:
           type: string
-    Wake:
-      description: "Wake is how the agent learns of work: its rung of the ladder, why it is on no better one, and since when."
+    UnexpectedInstance:
+      description: UnexpectedInstance describes an instance that exists on a node
+        but is not in the server's active_deployments. It includes everything needed
+        to adopt it. See PROTOCOL.md, "Orphans".
       type: object
       required:
-        - rung
+        - deployment_id
+        - state
+        - app_id
+        - app
+        - revision
       properties:
-        rung:
+        deployment_id:
           type: string
-          description: stream, long_poll, interval
+        state:
+          $ref: '#/components/schemas/DeploymentState'
+          description: One of running, stopped, failed or removed.
+        message:
+          type: string
+          maxLength: 4096
+          description: Human-readable explanation of the state.
+        instance:
+          $ref: '#/components/schemas/RunningInstance'
+          description: Instance details, at most 64 KiB. If omitted, the previous
+            details are retained.
+        app_id:
+          type: string
+        app:
+          type: string
+          description: App name.
+        revision:
+          type: integer
+          format: int64
+          minimum: 1
+          maximum: 1000000000
+        spec:
+          $ref: '#/components/schemas/AppSpec'
+          description: Deployed spec, without secret values, at most 256 KiB. Omitted
+            if unknown.
+    WakeStatus:
+      description: WakeStatus describes how an agent receives nudges.
+      type: object
+      required:
+        - transport
+      properties:
+        transport:
+          type: string
+          description: One of stream, long_poll or interval.
         reason:
           type: string
+          description: Human-readable reason for falling back from a preferred transport.
         since:
           type: string
           format: date-time
+          description: Time at which the agent switched to this transport.

@@ -1,18 +1,20 @@
-openapi: "3.1.0"
+openapi: 3.1.0
 info:
-  title: Beckon, operator surface
+  title: Beckon Operator API
   version: "1"
-  summary: "Made by `make generate` from package api"
+  summary: Generated from package api by `make generate`. Do not edit.
   description: |-
-    What people and scripts ask of a server, on the operator listener. PROTOCOL.md section 13 says more.
+    The API for managing a cluster. See docs/operator-api.md for a guide.
 
-    Members and query parameters that a call does not know are refused by name. A server may answer with members that are not described here. Enums hold the words of this version; a newer server may have more. What is absent is not known; it is never null. Bodies are at most 1 MiB, and requests may be sent with `Content-Encoding: gzip`. Every refusal is a problem (RFC 9457) with a `code`, whose `type` is a page on the same listener. An answer that is no JSON of this document came from something on the way, and is no verdict.
+    The server rejects unknown request fields and query parameters. Field names are case-sensitive, and duplicates are rejected. Newer servers may add response fields and enum values. Unknown values are omitted, never null. String length limits are in bytes. JSON bodies are limited to 1 MiB, and requests may use `Content-Encoding: gzip`.
+
+    Errors are RFC 9457 problem documents with a `code`; `type` links to an explanation. A response in any other format comes from an intermediary, such as a proxy, and does not mean that the server rejected the request.
   license:
     name: Apache 2.0
     identifier: Apache-2.0
 servers:
-  - url: "http://127.0.0.1:8080"
-    description: the operator listener, unless said otherwise
+  - url: http://127.0.0.1:8080
+    description: Default operator listener
 security:
   - operatorToken: []
 paths:
@@ -21,97 +23,99 @@ paths:
       operationId: Healthz
       tags:
         - healthz
-      summary: Answers while the process can
-      description: Healthz answers while the process can. It needs no credentials.
+      summary: The liveness check
+      description: Healthz is the liveness check. It requires no credentials.
       security: []
       responses:
         "200":
-          description: "OK: says ok; what is not ok is an Error"
+          description: 'OK: the result of a successful health check'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/HealthResponse"
+                $ref: '#/components/schemas/HealthResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
   /readyz:
     get:
       operationId: Readyz
       tags:
         - readyz
-      summary: Answers while the process can also store
-      description: Readyz answers while the process can also store. It needs no credentials.
+      summary: The readiness check
+      description: Readyz is the readiness check. It succeeds if the database accepts
+        writes, and requires no credentials.
       security: []
       responses:
         "200":
-          description: "OK: says ok; what is not ok is an Error"
+          description: 'OK: the result of a successful health check'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/HealthResponse"
+                $ref: '#/components/schemas/HealthResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/status:
     get:
       operationId: GetStatus
       tags:
         - status
-      summary: "The first thing to ask: what the server is and how the fleet is"
+      summary: Returns server information and a summary of the fleet
       security:
         - operatorToken:
             - read
       responses:
         "200":
-          description: "OK: counts nodes by presence and deployments by state"
+          description: 'OK: a summary of the server and the fleet'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Status"
+                $ref: '#/components/schemas/Status'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /metrics:
     get:
       operationId: GetMetrics
       tags:
         - metrics
-      summary: "The server and the fleet as Prometheus reads them: as its text, or as OpenMetrics"
-      description: "GetMetrics is the server and the fleet as Prometheus reads them: as its text, or as OpenMetrics (PROTOCOL.md section 13.19)."
+      summary: Returns server and fleet metrics in Prometheus or OpenMetrics format
+      description: GetMetrics returns server and fleet metrics in Prometheus or OpenMetrics
+        format. See docs/monitoring.md.
       security:
         - operatorToken:
             - read
@@ -120,11 +124,11 @@ paths:
           description: OK
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             text/plain:
               schema:
@@ -136,258 +140,268 @@ paths:
               schema:
                 type: string
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/ca:
     get:
       operationId: GetCA
       tags:
         - ca
-      summary: Says how the keys stand that the fleet trusts, and how far a rotation of them is
-      description: GetCA says how the keys stand that the fleet trusts, and how far a rotation of them is (PROTOCOL.md section 2).
+      summary: Returns the cluster CA and the progress of any rotation
+      description: GetCA returns the cluster CA and the progress of any rotation.
+        See PROTOCOL.md, "CA rotation".
       security:
         - operatorToken:
             - read
       responses:
         "200":
-          description: "OK: the cluster's CA, and with it its signing and sealing keys: they change together"
+          description: 'OK: the status of the cluster''s certificate authority'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CA"
+                $ref: '#/components/schemas/CA'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/ca/stage:
     post:
       operationId: StageCA
       tags:
         - ca
-      summary: Makes the next CA, signing and sealing key, and has the nodes learn to trust them
-      description: StageCA makes the next CA, signing and sealing key, and has the nodes learn to trust them. The old ones go on working. While keys are staged it changes nothing.
+      summary: Starts a CA rotation
+      description: StageCA starts a CA rotation. It generates a new CA, signing key
+        and sealing key and publishes the public keys to nodes. The old keys remain
+        valid. It has no effect if a rotation is in progress.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
       requestBody:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/StageCARequest"
+              $ref: '#/components/schemas/StageCARequest'
       responses:
         "200":
-          description: "OK: the cluster's CA, and with it its signing and sealing keys: they change together"
+          description: 'OK: the status of the cluster''s certificate authority'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CA"
+                $ref: '#/components/schemas/CA'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/ca/finish:
     post:
       operationId: FinishCA
       tags:
         - ca
-      summary: Drops the old keys of a rotation
-      description: "FinishCA drops the old keys of a rotation. It is refused while a node that may still call does not trust the new ones, unless it is forced: then these nodes have to join again, and the answer names them. Without a rotation it changes nothing."
+      summary: Completes a CA rotation by deleting the old keys
+      description: FinishCA completes a CA rotation by deleting the old keys. Unless
+        forced, it fails with ca_rotation_incomplete while any node is pending. It
+        has no effect if no rotation is in progress.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
       requestBody:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/FinishCARequest"
+              $ref: '#/components/schemas/FinishCARequest'
       responses:
         "200":
-          description: "OK: the cluster's CA, and with it its signing and sealing keys: they change together"
+          description: 'OK: the status of the cluster''s certificate authority'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CA"
+                $ref: '#/components/schemas/CA'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.nodes_lack_ca"
+          $ref: '#/components/responses/Problem409.ca_rotation_incomplete.conflict.idempotency_key_in_use'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/join-tokens:
     post:
       operationId: CreateJoinToken
       tags:
         - join-tokens
-      summary: Makes a token with which one machine may join, and the node it will be
-      description: CreateJoinToken makes a token with which one machine may join, and the node it will be (PROTOCOL.md section 2). The token is shown in this answer only.
+      summary: Creates a single-use join token and its pending node
+      description: CreateJoinToken creates a single-use join token and its pending
+        node. The secret is returned only in this response. An idempotent retry replaces
+        the secret under the same ID, or fails with token_used if the token has been
+        used or revoked. See PROTOCOL.md, "Join tokens".
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
       requestBody:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/CreateJoinTokenRequest"
+              $ref: '#/components/schemas/CreateJoinTokenRequest'
       responses:
         "201":
-          description: "Created: a token and all that is needed to use it"
+          description: 'Created: a new join token with everything needed to use it'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CreatedJoinToken"
+                $ref: '#/components/schemas/CreatedJoinToken'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive.token_used"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken.node_inactive.token_used'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     get:
       operationId: ListJoinTokens
       tags:
         - join-tokens
-      summary: Lists the tokens, the newest first
+      summary: Lists join tokens, newest first
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/JoinTokenPage"
+                $ref: '#/components/schemas/JoinTokenPage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/join-tokens/{id}:
     delete:
       operationId: RevokeJoinToken
       tags:
         - join-tokens
-      summary: Makes an unused token useless, and its pending node goes
+      summary: Revokes an unused join token and its pending node
+      description: RevokeJoinToken revokes an unused join token and its pending node.
+        It fails with token_used if a node has already joined with it.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: id
           in: path
           required: true
@@ -395,178 +409,184 @@ paths:
             type: string
       responses:
         "200":
-          description: "OK: what may be shown of a token at any time"
+          description: 'OK: the metadata of a join token, without its secret'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/JoinToken"
+                $ref: '#/components/schemas/JoinToken'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.token_used"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.token_used'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes:
     get:
       operationId: ListNodes
       tags:
         - nodes
-      summary: Lists the nodes by name
+      summary: Lists nodes, sorted by name
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
         - name: status
           in: query
           schema:
-            $ref: "#/components/schemas/NodeStatus"
+            $ref: '#/components/schemas/NodeStatus'
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/NodePage"
+                $ref: '#/components/schemas/NodePage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}:
     get:
       operationId: GetNode
       tags:
         - nodes
-      summary: Shows one node
+      summary: Returns a node
       security:
         - operatorToken:
             - read
       parameters:
         - name: node
           in: path
-          description: id or name
+          description: Node ID or name.
           required: true
           schema:
             type: string
       responses:
         "200":
-          description: "OK: a machine with an agent, as far as it is known"
+          description: 'OK: a machine that runs an agent'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Node"
+                $ref: '#/components/schemas/Node'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/diagnosis:
     get:
       operationId: GetDiagnosis
       tags:
         - nodes
-      summary: What the agent of a node has found last
+      summary: Returns the latest diagnosis reported by a node
+      description: GetDiagnosis returns the latest diagnosis reported by a node. It
+        fails with not_found if there is none.
       security:
         - operatorToken:
             - read
       parameters:
         - name: node
           in: path
-          description: id or name
+          description: Node ID or name.
           required: true
           schema:
             type: string
       responses:
         "200":
-          description: "OK: what was found, in the order in which a call meets it"
+          description: 'OK: the result of a node''s diagnostic checks'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Diagnosis"
+                $ref: '#/components/schemas/Diagnosis'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/approve:
     post:
       operationId: ApproveNode
       tags:
         - nodes
-      summary: Lets a node have work that joined with a token which asks for that
-      description: "ApproveNode lets a node have work that joined with a token which asks for that (PROTOCOL.md section 2). Who approves has read the code on the machine itself: that is the proof that nobody else has used the token. A wrong code counts, and after ApprovalTries of them the node cannot be approved any more."
+      summary: Activates a node that is awaiting approval
+      description: ApproveNode activates a node that is awaiting approval. The code
+        is displayed only on the joining machine, so it proves that no one else used
+        the token. An incorrect code fails with approval_code_wrong, and after five
+        the node is locked (approval_locked). A malformed code does not count as an
+        attempt. See PROTOCOL.md, "Approval".
       security:
         - operatorToken:
             - operate
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: node
           in: path
-          description: id or name
+          description: Node ID or name.
           required: true
           schema:
             type: string
@@ -575,61 +595,64 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/ApproveNodeRequest"
+              $ref: '#/components/schemas/ApproveNodeRequest'
       responses:
         "200":
-          description: "OK: a machine with an agent, as far as it is known"
+          description: 'OK: a machine that runs an agent'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Node"
+                $ref: '#/components/schemas/Node'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.approval_code_wrong.scope_too_low"
+          $ref: '#/components/responses/Problem403.approval_code_wrong.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.approval_locked.approval_not_awaited.conflict.idempotency_key_in_use.machine_already_enrolled"
+          $ref: '#/components/responses/Problem409.approval_locked.conflict.idempotency_key_in_use.machine_already_enrolled.not_awaiting_approval'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/allow-signed:
     post:
       operationId: AllowSigned
       tags:
         - nodes
-      summary: Says whether a node may sign its requests instead of showing its certificate, which does not get through a proxy that opens TLS
-      description: AllowSigned says whether a node may sign its requests instead of showing its certificate, which does not get through a proxy that opens TLS (PROTOCOL.md section 3.4). Unless it is allowed, for the node or for all, they are refused.
+      summary: Enables or disables signed mode for a node
+      description: AllowSigned enables or disables signed mode for a node. In signed
+        mode the node signs its requests, because a client certificate cannot pass
+        through a TLS-intercepting proxy. Signed requests are rejected unless allowed
+        for the node or for the whole server. See PROTOCOL.md, "Signed mode".
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: node
           in: path
-          description: id or name
+          description: Node ID or name.
           required: true
           schema:
             type: string
@@ -638,61 +661,63 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/AllowSignedRequest"
+              $ref: '#/components/schemas/AllowSignedRequest'
       responses:
         "200":
-          description: "OK: a machine with an agent, as far as it is known"
+          description: 'OK: a machine that runs an agent'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Node"
+                $ref: '#/components/schemas/Node'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/revoke:
     post:
       operationId: RevokeNode
       tags:
         - nodes
-      summary: Shuts a node out at once and for good
-      description: RevokeNode shuts a node out at once and for good (PROTOCOL.md section 2). Commands it has not acked are canceled, acked ones lost.
+      summary: Immediately and permanently revokes a node's identity
+      description: RevokeNode immediately and permanently revokes a node's identity.
+        Its unacked commands are canceled, and its acked commands are marked as lost.
+        See PROTOCOL.md, "Revocation".
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: node
           in: path
-          description: id or name
+          description: Node ID or name.
           required: true
           schema:
             type: string
@@ -700,61 +725,63 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/RevokeNodeRequest"
+              $ref: '#/components/schemas/RevokeNodeRequest'
       responses:
         "200":
-          description: "OK: a machine with an agent, as far as it is known"
+          description: 'OK: a machine that runs an agent'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Node"
+                $ref: '#/components/schemas/Node'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/nodes/{node}/settings:
     put:
       operationId: PutNodeSettings
       tags:
         - nodes
-      summary: "Stores what one node is told instead: what is absent is as for all nodes"
-      description: "PutNodeSettings stores what one node is told instead: what is absent is as for all nodes. A tier above that of the install is refused."
+      summary: Replaces a node's settings and notifies the node immediately
+      description: PutNodeSettings replaces a node's settings and notifies the node
+        immediately. The ConfigInForce condition shows when they have been applied.
+        It fails with tier_too_low if the tier exceeds the one set at install time.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: node
           in: path
-          description: id or name
+          description: Node ID or name.
           required: true
           schema:
             type: string
@@ -762,146 +789,151 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/PutNodeSettingsRequest"
+              $ref: '#/components/schemas/PutNodeSettingsRequest'
       responses:
         "200":
-          description: "OK: a machine with an agent, as far as it is known"
+          description: 'OK: a machine that runs an agent'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Node"
+                $ref: '#/components/schemas/Node'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive.tier_too_low"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/settings:
     get:
       operationId: GetSettings
       tags:
         - settings
-      summary: Shows what holds for every node that is not told something else
+      summary: Returns the cluster-wide agent settings
       security:
         - operatorToken:
             - read
       responses:
         "200":
-          description: "OK: what operators decide about how agents work: of one node, or of all that say nothing else"
+          description: 'OK: the agent options that operators control'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Settings"
+                $ref: '#/components/schemas/Settings'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     put:
       operationId: PutSettings
       tags:
         - settings
-      summary: "Stores all of them: what is absent is unset"
+      summary: Replaces the cluster-wide agent settings
+      description: PutSettings replaces the cluster-wide agent settings. Nodes pick
+        up the change with their next heartbeat.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
       requestBody:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/PutSettingsRequest"
+              $ref: '#/components/schemas/PutSettingsRequest'
       responses:
         "200":
-          description: "OK: what operators decide about how agents work: of one node, or of all that say nothing else"
+          description: 'OK: the agent options that operators control'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Settings"
+                $ref: '#/components/schemas/Settings'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}:
     put:
       operationId: PutApp
       tags:
         - apps
-      summary: Stores the wish; nothing is deployed by it
-      description: PutApp stores the wish; nothing is deployed by it. 201 when it is new.
+      summary: Creates or replaces an app without deploying it
+      description: PutApp creates or replaces an app without deploying it. It returns
+        201 if the app was created. It fails with not_found if the node or file does
+        not exist, and with secret_missing if a secret set does not.
       security:
         - operatorToken:
             - deploy
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: app
           in: path
-          description: "its name: lower-case letters, digits and -"
+          description: 'App name: lowercase letters, digits and "-", with no "-" at
+            either end.'
           required: true
           schema:
             type: string
@@ -911,223 +943,231 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/PutAppRequest"
+              $ref: '#/components/schemas/PutAppRequest'
       responses:
         "200":
-          description: "OK: the app as stored"
+          description: 'OK: the stored app'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/PutAppResponse"
+                $ref: '#/components/schemas/PutAppResponse'
         "201":
-          description: "Created: the app as stored"
+          description: 'Created: the stored app'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/PutAppResponse"
+                $ref: '#/components/schemas/PutAppResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.secret_missing"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.secret_missing'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused.secrets_too_large"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.secrets_too_large'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     get:
       operationId: GetApp
       tags:
         - apps
-      summary: Shows one app
+      summary: Returns an app
       security:
         - operatorToken:
             - read
       parameters:
         - name: app
           in: path
-          description: id or name
+          description: App ID or name.
           required: true
           schema:
             type: string
       responses:
         "200":
-          description: "OK: what an operator wants to run, and where"
+          description: 'OK: the desired state of an application: what to run and on
+            which nodes'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/App"
+                $ref: '#/components/schemas/App'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     delete:
       operationId: DeleteApp
       tags:
         - apps
-      summary: Removes the instances of an app from its nodes; the app itself goes with the last of them
-      description: DeleteApp removes the instances of an app from its nodes; the app itself goes with the last of them. 200 with the commands that were queued for it.
+      summary: Removes an app and its instances
+      description: DeleteApp removes an app and its instances. It queues a remove
+        command for each active node that may have an instance, and deletes the app
+        once the last instance is gone. It returns 200 if all commands have finished
+        and 202 otherwise.
       security:
         - operatorToken:
             - deploy
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: app
           in: path
-          description: id or name
+          description: App ID or name.
           required: true
           schema:
             type: string
       responses:
         "200":
-          description: "OK: the commands that an action on an app queued, one a node"
+          description: 'OK: the list of commands queued by an app operation, one per
+            node'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AppCommands"
+                $ref: '#/components/schemas/AppCommands'
         "202":
-          description: "Accepted: the commands that an action on an app queued, one a node. What was asked still goes on"
+          description: 'Accepted: the list of commands queued by an app operation,
+            one per node. The operation is still in progress'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AppCommands"
+                $ref: '#/components/schemas/AppCommands'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.tier_too_low"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.tier_too_low'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps:
     get:
       operationId: ListApps
       tags:
         - apps
-      summary: Lists the apps by name
+      summary: Lists apps, sorted by name
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AppPage"
+                $ref: '#/components/schemas/AppPage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/restart:
     post:
       operationId: RestartApp
       tags:
         - apps
-      summary: Restarts the instances of an app on its nodes
+      summary: Restarts an app's instances, including stopped ones
+      description: RestartApp restarts an app's instances, including stopped ones.
+        It returns 200 if all restart commands have finished and 202 otherwise.
       security:
         - operatorToken:
             - operate
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: app
           in: path
-          description: id or name
+          description: App ID or name.
           required: true
           schema:
             type: string
@@ -1135,79 +1175,84 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/ChangeAppRequest"
+              $ref: '#/components/schemas/ChangeAppRequest'
       responses:
         "200":
-          description: "OK: the commands that an action on an app queued, one a node"
+          description: 'OK: the list of commands queued by an app operation, one per
+            node'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AppCommands"
+                $ref: '#/components/schemas/AppCommands'
         "202":
-          description: "Accepted: the commands that an action on an app queued, one a node. What was asked still goes on"
+          description: 'Accepted: the list of commands queued by an app operation,
+            one per node. The operation is still in progress'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AppCommands"
+                $ref: '#/components/schemas/AppCommands'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.tier_too_low"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.tier_too_low'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/stop:
     post:
       operationId: StopApp
       tags:
         - apps
-      summary: Stops the instances of an app on its nodes; restart starts them again
+      summary: Stops an app's instances without removing them
+      description: StopApp stops an app's instances without removing them. RestartApp
+        starts them again. It returns 200 if all stop commands have finished and 202
+        otherwise.
       security:
         - operatorToken:
             - operate
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: app
           in: path
-          description: id or name
+          description: App ID or name.
           required: true
           schema:
             type: string
@@ -1215,79 +1260,85 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/ChangeAppRequest"
+              $ref: '#/components/schemas/ChangeAppRequest'
       responses:
         "200":
-          description: "OK: the commands that an action on an app queued, one a node"
+          description: 'OK: the list of commands queued by an app operation, one per
+            node'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AppCommands"
+                $ref: '#/components/schemas/AppCommands'
         "202":
-          description: "Accepted: the commands that an action on an app queued, one a node. What was asked still goes on"
+          description: 'Accepted: the list of commands queued by an app operation,
+            one per node. The operation is still in progress'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AppCommands"
+                $ref: '#/components/schemas/AppCommands'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.tier_too_low"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.tier_too_low'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/deployments:
     post:
       operationId: DeployApp
       tags:
         - apps
-      summary: "Makes a new revision of an app: a deployment on each of its nodes"
+      summary: Deploys an app's current spec as a new revision
+      description: 'DeployApp deploys an app''s current spec as a new revision. It
+        atomically creates a deployment and a command for each selected node, and
+        returns 201. With "Prefer: wait=N", it returns 200 once every deploy has finished,
+        successfully or not, or 202 after N seconds.'
       security:
         - operatorToken:
             - deploy
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: app
           in: path
-          description: id or name
+          description: App ID or name.
           required: true
           schema:
             type: string
@@ -1295,96 +1346,101 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/ChangeAppRequest"
+              $ref: '#/components/schemas/ChangeAppRequest'
       responses:
         "200":
-          description: "OK: the new revision"
+          description: 'OK: the new revision and its deployments, one per node'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/DeployAppResponse"
+                $ref: '#/components/schemas/DeployAppResponse'
         "201":
-          description: "Created: the new revision"
+          description: 'Created: the new revision and its deployments, one per node'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/DeployAppResponse"
+                $ref: '#/components/schemas/DeployAppResponse'
         "202":
-          description: "Accepted: the new revision. What was asked still goes on"
+          description: 'Accepted: the new revision and its deployments, one per node.
+            The operation is still in progress'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/DeployAppResponse"
+                $ref: '#/components/schemas/DeployAppResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.secret_missing.tier_too_low"
+          $ref: '#/components/responses/Problem409.conflict.file_missing.idempotency_key_in_use.no_node_matches.node_inactive.secret_missing.tier_too_low'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.cannot_seal.idempotency_key_reused.secrets_too_large"
+          $ref: '#/components/responses/Problem422.cannot_seal.idempotency_key_reused.secrets_too_large'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/rollback:
     post:
       operationId: RollbackApp
       tags:
         - apps
-      summary: "Goes back to an earlier revision that has run: its spec becomes the app's, and is deployed as a new revision where the app belongs now"
+      summary: Redeploys the spec of an earlier revision
+      description: RollbackApp redeploys the spec of an earlier revision. That spec
+        replaces the app's and is deployed as a new revision with the current placement,
+        so a second rollback undoes the first. Statuses are the same as for DeployApp.
+        It fails with no_earlier_revision if the revision never ran.
       security:
         - operatorToken:
             - deploy
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: app
           in: path
-          description: id or name
+          description: App ID or name.
           required: true
           schema:
             type: string
@@ -1392,127 +1448,135 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/RollbackAppRequest"
+              $ref: '#/components/schemas/RollbackAppRequest'
       responses:
         "200":
-          description: "OK: the new revision"
+          description: 'OK: the new revision and its deployments, one per node'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/DeployAppResponse"
+                $ref: '#/components/schemas/DeployAppResponse'
         "201":
-          description: "Created: the new revision"
+          description: 'Created: the new revision and its deployments, one per node'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/DeployAppResponse"
+                $ref: '#/components/schemas/DeployAppResponse'
         "202":
-          description: "Accepted: the new revision. What was asked still goes on"
+          description: 'Accepted: the new revision and its deployments, one per node.
+            The operation is still in progress'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/DeployAppResponse"
+                $ref: '#/components/schemas/DeployAppResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low"
+          $ref: '#/components/responses/Problem409.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.cannot_seal.idempotency_key_reused.secrets_too_large"
+          $ref: '#/components/responses/Problem422.cannot_seal.idempotency_key_reused.secrets_too_large'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/apps/{app}/logs:
     get:
       operationId: GetAppLogs
       tags:
         - apps
-      summary: What the instances of an app wrote, on all nodes where they may be, and with follow what they will write
-      description: GetAppLogs is what the instances of an app wrote, on all nodes where they may be, and with follow what they will write (PROTOCOL.md section 13). It is text for people; who accepts application/x-ndjson or text/event-stream gets an AppLogLine for each line. A node that does not answer is named in words.
+      summary: Streams an app's logs from the nodes that run it
+      description: |-
+        GetAppLogs streams an app's logs from the nodes that run it. The server does not store logs, so those of removed instances are unavailable.
+
+        The default format is plain text without terminal escapes. With application/x-ndjson or text/event-stream, each record is an AppLogLine and a keepalive is sent at least every 15 seconds. SSE events are named line or note, and a line's id is its position.
+
+        A note reports nodes that are offline or do not respond within 20 seconds, and lines dropped for a slow client. A client that stops reading for 10 seconds is disconnected and can resume with after.
       security:
         - operatorToken:
             - read
       parameters:
         - name: app
           in: path
-          description: id or name
+          description: App ID or name.
           required: true
           schema:
             type: string
         - name: node
           in: query
-          description: id or name; every node of the app unless said
+          description: 'ID or name of an active node. Default: all of the app''s nodes.'
           schema:
             type: string
         - name: tail
           in: query
-          description: "at most so many lines of each instance, the last ones: a number, or all"
+          description: 'Number of recent lines per instance, or "all". Default: 100,
+            or all if since or after is set.'
           schema:
             type: string
         - name: since
           in: query
-          description: not before; RFC 3339, by the server's clock
+          description: Return only lines at or after this RFC 3339 time (server clock).
           schema:
             type: string
             format: date-time
         - name: after
           in: query
-          description: "go on behind these lines: the place of the last one of each deployment, with commas in between"
+          description: Resume after these comma-separated DEPLOYMENT@TIME positions.
+            The since and tail parameters apply only to deployments not listed.
           schema:
             type: string
         - name: follow
           in: query
-          description: go on with those to come
+          description: Continue streaming new lines, including from later deployments.
           schema:
             type: boolean
         - name: Last-Event-ID
           in: header
-          description: "of an event stream that ended: as after, unless that is said"
+          description: Resume position of an event stream. Ignored if after is set.
           schema:
             type: string
       responses:
@@ -1520,11 +1584,11 @@ paths:
           description: OK
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             text/plain:
               schema:
@@ -1536,33 +1600,38 @@ paths:
               schema:
                 type: string
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.node_inactive"
+          $ref: '#/components/responses/Problem409.node_inactive'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/files:
     put:
       operationId: PutFile
       tags:
         - files
-      summary: Stores an archive, a tar.gz or a tar, as it is sent
-      description: PutFile stores an archive, a tar.gz or a tar, as it is sent. 201 when it is new; content that is there already answers with the file that has it. An upload that broke off leaves nothing, and is sent again as a whole.
+      summary: Uploads a tar or tar.gz archive
+      description: PutFile uploads a tar or tar.gz archive. The body must be non-empty
+        and at most 1 GiB; Content-Encoding and Content-Range are rejected. It returns
+        201 for new content. For known content it returns 200 with the existing file,
+        repairing it if it was corrupt. An interrupted upload is discarded and must
+        be restarted.
       security:
         - operatorToken:
             - deploy
       parameters:
         - name: Content-Digest
           in: header
-          description: "of the body, as sha-256=:BASE64: (RFC 9530); an upload that differs is refused"
+          description: 'Expected digest of the body, as sha-256=:BASE64: (RFC 9530).
+            A mismatch fails with invalid. Other algorithms are ignored.'
           schema:
             type: string
       requestBody:
@@ -1572,93 +1641,95 @@ paths:
             schema: {}
       responses:
         "200":
-          description: "OK: the file that holds what was sent"
+          description: 'OK: the stored file'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/PutFileResponse"
+                $ref: '#/components/schemas/PutFileResponse'
         "201":
-          description: "Created: the file that holds what was sent"
+          description: 'Created: the stored file'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/PutFileResponse"
+                $ref: '#/components/schemas/PutFileResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     get:
       operationId: ListFiles
       tags:
         - files
-      summary: Lists the files, the newest first
+      summary: Lists uploaded files, newest first
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/FilePage"
+                $ref: '#/components/schemas/FilePage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/files/{id}:
     delete:
       operationId: DeleteFile
       tags:
         - files
-      summary: Removes a file that no app needs any more
-      description: DeleteFile removes a file that no app needs any more. One that nothing needs for a day goes by itself.
+      summary: Deletes an uploaded file
+      description: DeleteFile deletes an uploaded file. It fails with file_in_use
+        if an app, a live deployment or one of an app's last 10 revisions uses it.
+        Unused files are deleted automatically after 24 hours.
       security:
         - operatorToken:
             - deploy
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: id
           in: path
           required: true
@@ -1666,54 +1737,57 @@ paths:
             type: string
       responses:
         "200":
-          description: "OK: an archive that was uploaded"
+          description: 'OK: an uploaded archive'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/File"
+                $ref: '#/components/schemas/File'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.file_in_use.idempotency_key_in_use"
+          $ref: '#/components/responses/Problem409.conflict.file_in_use.idempotency_key_in_use'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/secrets/{secret}:
     post:
       operationId: SetSecret
       tags:
         - secrets
-      summary: "Makes a set, or changes what the request names and leaves the rest: values cannot be read back, so nobody could send them all again"
-      description: "SetSecret makes a set, or changes what the request names and leaves the rest: values cannot be read back, so nobody could send them all again. The nodes that have the set learn it at once, apps with their next deploy. 201 when it is new."
+      summary: Creates or partially updates a secret set
+      description: SetSecret creates or partially updates a secret set. Assigned nodes
+        are notified immediately; apps receive new values on their next deploy. It
+        returns 201 if the set was created. It fails with secrets_too_large if the
+        sets of any node or app would exceed 750 KiB.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: secret
           in: path
-          description: "its name: lower-case letters, digits and -"
+          description: 'Secret set name: lowercase letters, digits and "-".'
           required: true
           schema:
             type: string
@@ -1723,509 +1797,522 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/SetSecretRequest"
+              $ref: '#/components/schemas/SetSecretRequest'
       responses:
         "200":
-          description: "OK: the set as stored"
+          description: 'OK: the metadata of the stored secret set'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/SetSecretResponse"
+                $ref: '#/components/schemas/SetSecretResponse'
         "201":
-          description: "Created: the set as stored"
+          description: 'Created: the metadata of the stored secret set'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/SetSecretResponse"
+                $ref: '#/components/schemas/SetSecretResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.cannot_seal.idempotency_key_reused.secrets_too_large"
+          $ref: '#/components/responses/Problem422.cannot_seal.idempotency_key_reused.secrets_too_large'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     get:
       operationId: GetSecret
       tags:
         - secrets
-      summary: Shows a secret set, who has it and who has read it
+      summary: Returns a secret set's metadata, consumers and recent reads
       security:
         - operatorToken:
             - read
       parameters:
         - name: secret
           in: path
-          description: id or name
+          description: Secret set ID or name.
           required: true
           schema:
             type: string
       responses:
         "200":
-          description: "OK: a secret set and its use"
+          description: 'OK: a secret set''s metadata and usage'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/SecretUse"
+                $ref: '#/components/schemas/SecretDetails'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     delete:
       operationId: DeleteSecret
       tags:
         - secrets
-      summary: "Takes a set away from everybody: the nodes that have it learn it at once"
-      description: "DeleteSecret takes a set away from everybody: the nodes that have it learn it at once. While apps take it, it is refused unless forced; then they cannot be deployed any more as they are."
+      summary: Deletes a secret set and notifies its nodes immediately
+      description: DeleteSecret deletes a secret set and notifies its nodes immediately.
+        Unless forced, it fails with secret_in_use while apps use the set.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: secret
           in: path
-          description: id or name
+          description: Secret set ID or name.
           required: true
           schema:
             type: string
         - name: force
           in: query
-          description: though apps take it
+          description: Delete even if apps use the set. They keep running but cannot
+            be deployed until updated.
           schema:
             type: boolean
       responses:
         "200":
-          description: "OK: what is known of a secret set"
+          description: 'OK: the metadata of a secret set'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Secret"
+                $ref: '#/components/schemas/Secret'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.secret_in_use"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.secret_in_use'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/secrets:
     get:
       operationId: ListSecrets
       tags:
         - secrets
-      summary: Lists the secret sets by name
+      summary: Lists secret sets without their values, sorted by name
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/SecretPage"
+                $ref: '#/components/schemas/SecretPage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/secret-key:
     post:
       operationId: RekeySecrets
       tags:
         - secret-key
-      summary: Makes a new key, outside of the database, and encrypts all values with it
-      description: RekeySecrets makes a new key, outside of the database, and encrypts all values with it. Where that was interrupted, it goes on by itself at the next start.
+      summary: Re-encrypts all secret values with a new key
+      description: RekeySecrets re-encrypts all secret values with a new key. The
+        key is stored outside the database. An interrupted rekey resumes when the
+        server next starts.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
       requestBody:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/RekeySecretsRequest"
+              $ref: '#/components/schemas/RekeySecretsRequest'
       responses:
         "200":
-          description: "OK: the key with which values are encrypted in the database"
+          description: 'OK: the identifier of the key that encrypts secrets at rest'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/SecretKey"
+                $ref: '#/components/schemas/SecretKey'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/access:
     post:
       operationId: CreateGrant
       tags:
         - access
-      summary: Lets a key log in
-      description: CreateGrant lets a key log in. The nodes learn it at once. It ends by itself.
+      summary: Grants temporary SSH access to the selected nodes
+      description: CreateGrant grants temporary SSH access to the selected nodes.
+        They are notified immediately. It fails with too_large if a node's grants
+        would exceed 750 KiB.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
       requestBody:
         required: true
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/CreateGrantRequest"
+              $ref: '#/components/schemas/CreateGrantRequest'
       responses:
         "201":
-          description: "Created: lets whoever has a key log in to nodes as a local user, until it ends"
+          description: 'Created: a time-limited authorization for an SSH key to log
+            in to nodes as a local user'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Grant"
+                $ref: '#/components/schemas/Grant'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     get:
       operationId: ListGrants
       tags:
         - access
-      summary: Lists grants, the newest first
+      summary: Lists grants, newest first
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
         - name: user
           in: query
+          description: Filter by local user name.
           schema:
             type: string
         - name: node
           in: query
-          description: "id or name: those that this node has"
+          description: Return only grants that apply to this node (ID or name).
           schema:
             type: string
-        - name: ended
+        - name: include_inactive
           in: query
-          description: those as well that have ended in the last 30 days
+          description: Include grants that expired or were revoked in the last 30
+            days.
           schema:
             type: boolean
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/GrantPage"
+                $ref: '#/components/schemas/GrantPage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/access/{grant}:
     delete:
       operationId: RevokeGrant
       tags:
         - access
-      summary: Ends a grant, or all of a local user
-      description: RevokeGrant ends a grant, or all of a local user. The nodes learn it at once, and those that are offline when they come back, or when what they have is no longer valid.
+      summary: Revokes one grant, or all grants for a local user
+      description: RevokeGrant revokes one grant, or all grants for a local user.
+        Online nodes are notified immediately. An offline node honors the grant until
+        it reconnects, the grant expires, or its access document is 7 days old.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: grant
           in: path
-          description: its id, or the name of a local user
+          description: Grant ID or local user name.
           required: true
           schema:
             type: string
       responses:
         "200":
-          description: "OK: what has ended"
+          description: 'OK: the list of revoked grants'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/RevokeGrantResponse"
+                $ref: '#/components/schemas/RevokeGrantResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/access-log:
     get:
       operationId: ListAccessLog
       tags:
         - access-log
-      summary: Lists the uses of grants, the newest first
-      description: ListAccessLog lists the uses of grants, the newest first. They are kept for 30 days, and 1000 of each node.
+      summary: Lists SSH key authorizations, newest first
+      description: ListAccessLog lists SSH key authorizations, newest first. Records
+        are retained for 30 days, up to 1000 per node.
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
         - name: user
           in: query
+          description: Filter by local user name.
           schema:
             type: string
         - name: node
           in: query
-          description: id or name
+          description: Filter by node ID or name.
           schema:
             type: string
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/GrantUsePage"
+                $ref: '#/components/schemas/GrantUsePage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/deployments:
     get:
       operationId: ListDeployments
       tags:
         - deployments
-      summary: Lists deployments, the newest first
+      summary: Lists deployments, newest first
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
         - name: app
           in: query
-          description: id or name
+          description: Filter by app ID or name.
           schema:
             type: string
         - name: node
           in: query
-          description: id or name
+          description: Filter by node ID or name.
           schema:
             type: string
         - name: state
           in: query
           schema:
-            $ref: "#/components/schemas/DeploymentState"
+            $ref: '#/components/schemas/DeploymentState'
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/DeploymentPage"
+                $ref: '#/components/schemas/DeploymentPage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/deployments/{id}:
     get:
       operationId: GetDeployment
       tags:
         - deployments
-      summary: Shows one deployment
+      summary: Returns a deployment
       security:
         - operatorToken:
             - read
@@ -2237,89 +2324,93 @@ paths:
             type: string
       responses:
         "200":
-          description: "OK: one revision of an app on one node"
+          description: 'OK: one revision of an app on one node'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Deployment"
+                $ref: '#/components/schemas/Deployment'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/orphans:
     get:
       operationId: ListOrphans
       tags:
         - orphans
-      summary: Lists orphans, the newest deployment first
+      summary: Lists orphans, newest deployment first
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
         - name: app
           in: query
-          description: id or name, as the node says it
+          description: Filter by app ID or name, as reported by the node.
           schema:
             type: string
         - name: node
           in: query
-          description: id or name
+          description: Filter by node ID or name.
           schema:
             type: string
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/OrphanPage"
+                $ref: '#/components/schemas/OrphanPage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/orphans/{id}/adopt:
     post:
       operationId: AdoptOrphan
       tags:
         - orphans
-      summary: Makes an orphan a deployment, of the app that it is of, which is made where it is not there
-      description: AdoptOrphan makes an orphan a deployment, of the app that it is of, which is made where it is not there. Nothing is restarted.
+      summary: Turns an orphan into a deployment without restarting it
+      description: AdoptOrphan turns an orphan into a deployment without restarting
+        it. If its app does not exist, it is created from the orphan's spec and node.
+        Review the spec first, because a later rollback can deploy it to all of the
+        app's nodes. It fails with name_taken if another app has the name, and with
+        spec_unknown if the orphan has no spec.
       security:
         - operatorToken:
             - deploy
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: id
           in: path
           required: true
@@ -2329,57 +2420,60 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/AdoptOrphanRequest"
+              $ref: '#/components/schemas/AdoptOrphanRequest'
       responses:
         "200":
-          description: "OK: one revision of an app on one node"
+          description: 'OK: one revision of an app on one node'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Deployment"
+                $ref: '#/components/schemas/Deployment'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken.spec_unknown"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken.spec_unknown'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/orphans/{id}:
     delete:
       operationId: RemoveOrphan
       tags:
         - orphans
-      summary: Has the node stop an orphan and remove it, by a command like any other
+      summary: Queues a remove command for an orphan
+      description: RemoveOrphan queues a remove command for an orphan. The orphan
+        remains listed until the command succeeds. It returns 200 if the command has
+        finished and 202 otherwise.
       security:
         - operatorToken:
             - deploy
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: id
           in: path
           required: true
@@ -2387,216 +2481,222 @@ paths:
             type: string
       responses:
         "200":
-          description: "OK: the commands that an action on an app queued, one a node"
+          description: 'OK: the list of commands queued by an app operation, one per
+            node'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AppCommands"
+                $ref: '#/components/schemas/AppCommands'
         "202":
-          description: "Accepted: the commands that an action on an app queued, one a node. What was asked still goes on"
+          description: 'Accepted: the list of commands queued by an app operation,
+            one per node. The operation is still in progress'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AppCommands"
+                $ref: '#/components/schemas/AppCommands'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.tier_too_low"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.tier_too_low'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/commands:
     post:
       operationId: SendCommand
       tags:
         - commands
-      summary: Puts a command of any kind into the queue of a node
-      description: "SendCommand puts a command of any kind into the queue of a node. With \"Prefer: wait=N\" the answer is 200 and the outcome, or 202 after N seconds."
+      summary: Queues a command for an active node
+      description: 'SendCommand queues a command for an active node. It returns 201.
+        With "Prefer: wait=N", it returns 200 once the command has finished, or 202
+        after N seconds. The traceparent and tracestate headers are propagated to
+        the node.'
       security:
         - operatorToken:
             - deploy
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
       requestBody:
         required: true
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/SendCommandRequest"
+              $ref: '#/components/schemas/SendCommandRequest'
       responses:
         "200":
-          description: "OK: the command as it stands"
+          description: 'OK: the current state of the new command'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/SendCommandResponse"
+                $ref: '#/components/schemas/SendCommandResponse'
         "201":
-          description: "Created: the command as it stands"
+          description: 'Created: the current state of the new command'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Location:
-              $ref: "#/components/headers/Location"
+              $ref: '#/components/headers/Location'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/SendCommandResponse"
+                $ref: '#/components/schemas/SendCommandResponse'
         "202":
-          description: "Accepted: the command as it stands. What was asked still goes on"
+          description: 'Accepted: the current state of the new command. The operation
+            is still in progress'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Location:
-              $ref: "#/components/headers/Location"
+              $ref: '#/components/headers/Location'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/SendCommandResponse"
+                $ref: '#/components/schemas/SendCommandResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive.tier_too_low"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.node_inactive.tier_too_low'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     get:
       operationId: ListCommands
       tags:
         - commands
-      summary: Lists commands, the newest first
+      summary: Lists commands, newest first
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
         - name: node
           in: query
-          description: id or name
+          description: Filter by node ID or name.
           schema:
             type: string
         - name: app
           in: query
-          description: id or name
+          description: Filter by app ID or name.
           schema:
             type: string
         - name: batch
           in: query
-          description: id
+          description: Filter by batch ID.
           schema:
             type: string
         - name: state
           in: query
           schema:
-            $ref: "#/components/schemas/State"
+            $ref: '#/components/schemas/State'
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CommandStatusPage"
+                $ref: '#/components/schemas/CommandStatusPage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/commands/{id}:
     get:
       operationId: GetCommand
       tags:
         - commands
-      summary: Shows one command
+      summary: Returns a command
       security:
         - operatorToken:
             - read
@@ -2608,43 +2708,45 @@ paths:
             type: string
       responses:
         "200":
-          description: "OK: what is known of a command"
+          description: 'OK: a command with its current state and result'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CommandStatus"
+                $ref: '#/components/schemas/CommandStatus'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/commands/{id}/cancel:
     post:
       operationId: CancelCommand
       tags:
         - commands
-      summary: Cancels a command that no agent has acked
-      description: CancelCommand cancels a command that no agent has acked. Afterwards it has provably never run.
+      summary: Cancels an unacked command, guaranteeing that it never runs
+      description: CancelCommand cancels an unacked command, guaranteeing that it
+        never runs. It fails with command_acked after the ack, and with command_finished
+        if the command has already finished in another state.
       security:
         - operatorToken:
             - operate
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: id
           in: path
           required: true
@@ -2654,60 +2756,63 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/CancelCommandRequest"
+              $ref: '#/components/schemas/CancelCommandRequest'
       responses:
         "200":
-          description: "OK: what is known of a command"
+          description: 'OK: a command with its current state and result'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CommandStatus"
+                $ref: '#/components/schemas/CommandStatus'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.command_acked.conflict.idempotency_key_in_use"
+          $ref: '#/components/responses/Problem409.command_acked.conflict.idempotency_key_in_use'
         "410":
-          $ref: "#/components/responses/Problem410.command_finished"
+          $ref: '#/components/responses/Problem410.command_finished'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/commands/{id}/abandon:
     post:
       operationId: AbandonCommand
       tags:
         - commands
-      summary: Stops waiting for a command that an agent has acked, as when its machine will not come back
-      description: "AbandonCommand stops waiting for a command that an agent has acked, as when its machine will not come back. What it did stays unknown: it is marked as such, and a result that comes late is still kept."
+      summary: Stops waiting for the result of an acked command
+      description: AbandonCommand stops waiting for the result of an acked command.
+        Use it when a node will not come back. The outcome remains unknown, and a
+        late result is still recorded. It fails with command_not_acked or command_finished
+        in other states.
       security:
         - operatorToken:
             - operate
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: id
           in: path
           required: true
@@ -2718,184 +2823,188 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/AbandonCommandRequest"
+              $ref: '#/components/schemas/AbandonCommandRequest'
       responses:
         "200":
-          description: "OK: what is known of a command"
+          description: 'OK: a command with its current state and result'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CommandStatus"
+                $ref: '#/components/schemas/CommandStatus'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.command_not_acked.conflict.idempotency_key_in_use"
+          $ref: '#/components/responses/Problem409.command_not_acked.conflict.idempotency_key_in_use'
         "410":
-          $ref: "#/components/responses/Problem410.command_finished"
+          $ref: '#/components/responses/Problem410.command_finished'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/batches:
     post:
       operationId: CreateBatch
       tags:
         - batches
-      summary: "Sends a command to every active node that has all of the labels: one a node, as many at a time as it says"
-      description: "CreateBatch sends a command to every active node that has all of the labels: one a node, as many at a time as it says (PROTOCOL.md section 13.8). With \"Prefer: wait=N\" the answer is 200 when the batch has ended, or 202 after N seconds."
+      summary: Sends a command to every active node that matches a set of labels
+      description: 'CreateBatch sends a command to every active node that matches
+        a set of labels. Each node gets its own command, online nodes first. It returns
+        201, or fails with no_node_matches. With "Prefer: wait=N", it returns 200
+        once the batch has finished, or 202 after N seconds.'
       security:
         - operatorToken:
             - deploy
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
       requestBody:
         required: true
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/CreateBatchRequest"
+              $ref: '#/components/schemas/CreateBatchRequest'
       responses:
         "200":
-          description: "OK: the batch as it stands"
+          description: 'OK: the current state of the new batch'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CreateBatchResponse"
+                $ref: '#/components/schemas/CreateBatchResponse'
         "201":
-          description: "Created: the batch as it stands"
+          description: 'Created: the current state of the new batch'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Location:
-              $ref: "#/components/headers/Location"
+              $ref: '#/components/headers/Location'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CreateBatchResponse"
+                $ref: '#/components/schemas/CreateBatchResponse'
         "202":
-          description: "Accepted: the batch as it stands. What was asked still goes on"
+          description: 'Accepted: the current state of the new batch. The operation
+            is still in progress'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Location:
-              $ref: "#/components/headers/Location"
+              $ref: '#/components/headers/Location'
             Preference-Applied:
-              $ref: "#/components/headers/Preference-Applied"
+              $ref: '#/components/headers/Preference-Applied'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CreateBatchResponse"
+                $ref: '#/components/schemas/CreateBatchResponse'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.no_node_matches"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.no_node_matches'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     get:
       operationId: ListBatches
       tags:
         - batches
-      summary: Lists batches, the newest first
+      summary: Lists batches, newest first
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/BatchPage"
+                $ref: '#/components/schemas/BatchPage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/batches/{id}:
     get:
       operationId: GetBatch
       tags:
         - batches
-      summary: Shows one batch
-      description: GetBatch shows one batch. ListCommands shows its commands.
+      summary: Returns a batch
+      description: GetBatch returns a batch. Use ListCommands to list its commands.
       security:
         - operatorToken:
             - read
@@ -2907,43 +3016,45 @@ paths:
             type: string
       responses:
         "200":
-          description: "OK: one command for many nodes"
+          description: 'OK: a command sent to multiple nodes, with its progress'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Batch"
+                $ref: '#/components/schemas/Batch'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/batches/{id}/resume:
     post:
       operationId: ResumeBatch
       tags:
         - batches
-      summary: Lets a paused batch go on
-      description: ResumeBatch lets a paused batch go on. Failures of before do not pause it again.
+      summary: Resumes a paused batch
+      description: ResumeBatch resumes a paused batch. Earlier failures no longer
+        count toward max_failures. It fails with batch_finished if the batch is done
+        or canceled.
       security:
         - operatorToken:
             - deploy
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: id
           in: path
           required: true
@@ -2953,57 +3064,59 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/ChangeBatchRequest"
+              $ref: '#/components/schemas/ChangeBatchRequest'
       responses:
         "200":
-          description: "OK: one command for many nodes"
+          description: 'OK: a command sent to multiple nodes, with its progress'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Batch"
+                $ref: '#/components/schemas/Batch'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.batch_finished.conflict.idempotency_key_in_use"
+          $ref: '#/components/responses/Problem409.batch_finished.conflict.idempotency_key_in_use'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/batches/{id}/cancel:
     post:
       operationId: CancelBatch
       tags:
         - batches
-      summary: "Ends a batch: what no agent has acked is canceled, and no more is queued"
+      summary: Cancels a batch's unacked commands and stops queuing new ones
+      description: CancelBatch cancels a batch's unacked commands and stops queuing
+        new ones. It fails with batch_finished if the batch has already finished.
       security:
         - operatorToken:
             - operate
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: id
           in: path
           required: true
@@ -3013,420 +3126,443 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/ChangeBatchRequest"
+              $ref: '#/components/schemas/ChangeBatchRequest'
       responses:
         "200":
-          description: "OK: one command for many nodes"
+          description: 'OK: a command sent to multiple nodes, with its progress'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Batch"
+                $ref: '#/components/schemas/Batch'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.batch_finished.conflict.idempotency_key_in_use"
+          $ref: '#/components/responses/Problem409.batch_finished.conflict.idempotency_key_in_use'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/events:
     get:
       operationId: ListEvents
       tags:
         - events
-      summary: Lists events, the oldest first unless the newest are asked for; after is the id of the last one that is known
-      description: ListEvents lists events, the oldest first unless the newest are asked for; after is the id of the last one that is known. Who accepts application/x-ndjson gets all of them, an object a line, and with follow those to come; who accepts text/event-stream gets a stream that goes on. What goes on begins now, unless after or since says where.
+      summary: Lists or streams events, oldest first by default
+      description: |-
+        ListEvents lists or streams events, oldest first by default. The after parameter is the ID of the last event seen.
+
+        With "Accept: application/x-ndjson", it returns one event per line without pagination. With "Accept: text/event-stream", it streams events with their ID as the SSE id and their kind as the SSE event, and honors Last-Event-ID. Live streams start at the current time unless after or since is set, and send a keepalive at least every 15 seconds.
+
+        On PostgreSQL an event can become visible up to 2 seconds after later ones. Streams compensate for this; polling clients should overlap their queries using since.
       security:
         - operatorToken:
             - read
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
         - name: node
           in: query
-          description: id or name
+          description: Filter by node ID or name.
           schema:
             type: string
         - name: app
           in: query
-          description: id or name
+          description: Filter by app ID or name.
           schema:
             type: string
         - name: subject
           in: query
+          description: Filter by the ID of a command, deployment or token.
           schema:
             type: string
-        - name: newest
+        - name: newest_first
           in: query
-          description: the newest first
+          description: Sort from newest to oldest. Not supported for streams.
           schema:
             type: boolean
         - name: since
           in: query
-          description: not before; RFC 3339
+          description: Return only events at or after this RFC 3339 time.
           schema:
             type: string
             format: date-time
         - name: follow
           in: query
-          description: "with NDJSON: go on with those to come"
+          description: With NDJSON, continue streaming new events.
           schema:
             type: boolean
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/EventPage"
+                $ref: '#/components/schemas/EventPage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/audit:
     get:
       operationId: ListAudit
       tags:
         - audit
-      summary: Lists who changed what, and who was refused what, the oldest first unless the newest are asked for; after is the seq of the last one that is known
-      description: "ListAudit lists who changed what, and who was refused what, the oldest first unless the newest are asked for; after is the seq of the last one that is known. Who accepts application/x-ndjson gets an export of all of it, an object a line: an AuditHead, and behind it each AuditEntry."
+      summary: Lists audit entries, oldest first by default
+      description: |-
+        ListAudit lists audit entries, oldest first by default. The log covers changes by operators, operator requests denied with a 4xx status, joins and leaves. The after parameter is the seq of the last entry seen.
+
+        With "Accept: application/x-ndjson" and no query parameters, it exports the whole log: an AuditHead followed by one AuditEntry per line.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
         - name: actor
           in: query
-          description: id or name of an operator token, or id of a node
+          description: Filter by operator token ID or name, or by node ID.
           schema:
             type: string
-        - name: refused
+        - name: denied
           in: query
-          description: only what was refused
+          description: Return only denied requests.
           schema:
             type: boolean
         - name: since
           in: query
-          description: not before; RFC 3339
+          description: Return only entries at or after this RFC 3339 time.
           schema:
             type: string
             format: date-time
-        - name: newest
+        - name: newest_first
           in: query
-          description: the newest first
+          description: Sort from newest to oldest.
           schema:
             type: boolean
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/AuditEntryPage"
+                $ref: '#/components/schemas/AuditEntryPage'
             application/x-ndjson:
               schema:
                 type: string
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/operator-tokens:
     post:
       operationId: CreateOperatorToken
       tags:
         - operator-tokens
-      summary: Makes a token for a person or a program
-      description: CreateOperatorToken makes a token for a person or a program. It is shown in this answer only.
+      summary: Creates an API token
+      description: CreateOperatorToken creates an API token. The secret is returned
+        only in this response. An idempotent retry replaces the secret under the same
+        ID, or fails with conflict if the token has been used or revoked.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
       requestBody:
         required: true
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/CreateOperatorTokenRequest"
+              $ref: '#/components/schemas/CreateOperatorTokenRequest'
       responses:
         "201":
-          description: "Created: a token with its secret"
+          description: 'Created: a new operator token, including its secret'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/CreatedOperatorToken"
+                $ref: '#/components/schemas/CreatedOperatorToken'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.name_taken'
         "413":
-          $ref: "#/components/responses/Problem413.too_large"
+          $ref: '#/components/responses/Problem413.too_large'
         "415":
-          $ref: "#/components/responses/Problem415.encoding_unsupported"
+          $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
     get:
       operationId: ListOperatorTokens
       tags:
         - operator-tokens
-      summary: Lists the tokens, the newest first
+      summary: Lists operator tokens, newest first
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Cursor.Limit"
-        - $ref: "#/components/parameters/Cursor.After"
+        - $ref: '#/components/parameters/PageRequest.Limit'
+        - $ref: '#/components/parameters/PageRequest.After'
       responses:
         "200":
-          description: "OK: the answer of every list"
+          description: 'OK: one page of a list'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/OperatorTokenPage"
+                $ref: '#/components/schemas/OperatorTokenPage'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
   /api/v1/operator-tokens/{token}:
     delete:
       operationId: RevokeOperatorToken
       tags:
         - operator-tokens
-      summary: Makes a token useless with the next request
-      description: RevokeOperatorToken makes a token useless with the next request. The last admin token that has no end stays, so that nobody is locked out.
+      summary: Revokes an operator token
+      description: RevokeOperatorToken revokes an operator token. New requests fail
+        immediately, and open streams close within seconds. To prevent a lockout,
+        it fails with last_admin_token for the last non-expiring admin token.
       security:
         - operatorToken:
             - admin
       parameters:
-        - $ref: "#/components/parameters/Write.Key"
-        - $ref: "#/components/parameters/Write.Wait"
+        - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
+        - $ref: '#/components/parameters/WriteOptions.Wait'
         - name: token
           in: path
-          description: its id or name, never the token itself
+          description: Token ID or name, not the secret.
           required: true
           schema:
             type: string
       responses:
         "200":
-          description: "OK: what may be shown of a token at any time"
+          description: 'OK: the metadata of an operator token, without its secret'
           headers:
             X-Protocol-Min:
-              $ref: "#/components/headers/X-Protocol-Min"
+              $ref: '#/components/headers/X-Protocol-Min'
             X-Protocol-Max:
-              $ref: "#/components/headers/X-Protocol-Max"
+              $ref: '#/components/headers/X-Protocol-Max'
             X-Request-Id:
-              $ref: "#/components/headers/X-Request-Id"
+              $ref: '#/components/headers/X-Request-Id'
             Idempotent-Replayed:
-              $ref: "#/components/headers/Idempotent-Replayed"
+              $ref: '#/components/headers/Idempotent-Replayed'
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/OperatorToken"
+                $ref: '#/components/schemas/OperatorToken'
         "400":
-          $ref: "#/components/responses/Problem400.invalid"
+          $ref: '#/components/responses/Problem400.invalid'
         "401":
-          $ref: "#/components/responses/Problem401.operator_token_invalid.operator_token_missing"
+          $ref: '#/components/responses/Problem401.operator_token_invalid.operator_token_missing'
         "403":
-          $ref: "#/components/responses/Problem403.scope_too_low"
+          $ref: '#/components/responses/Problem403.insufficient_scope'
         "404":
-          $ref: "#/components/responses/Problem404.not_found"
+          $ref: '#/components/responses/Problem404.not_found'
         "409":
-          $ref: "#/components/responses/Problem409.conflict.idempotency_key_in_use.last_admin_token"
+          $ref: '#/components/responses/Problem409.conflict.idempotency_key_in_use.last_admin_token'
         "422":
-          $ref: "#/components/responses/Problem422.idempotency_key_reused"
+          $ref: '#/components/responses/Problem422.idempotency_key_reused'
         "500":
-          $ref: "#/components/responses/Problem500.internal"
+          $ref: '#/components/responses/Problem500.internal'
         "503":
-          $ref: "#/components/responses/Problem503.unavailable"
+          $ref: '#/components/responses/Problem503.unavailable'
         "507":
-          $ref: "#/components/responses/Problem507.storage_full"
+          $ref: '#/components/responses/Problem507.storage_full'
 components:
   securitySchemes:
     operatorToken:
       type: http
       scheme: bearer
-      description: "An operator token, `bkn_op_…`. `beckon server token --data DIR` mints one on the server's machine. Each operation names the scope that it needs: read, operate, deploy or admin, of which each includes those before it."
+      description: 'An operator token (`bkn_op_…`). Create one with `beckon server
+        token --data DIR` on the server host. Each operation lists its required scope:
+        read, operate, deploy or admin. A scope includes the preceding ones.'
   parameters:
-    Cursor.After:
+    PageRequest.After:
       name: after
       in: query
-      description: the next of the page before
+      description: Opaque cursor from the next field of the previous page.
       schema:
         type: string
-    Cursor.Limit:
+    PageRequest.Limit:
       name: limit
       in: query
-      description: "items of a page: 50 unless said, at most 200"
+      description: 'Maximum number of items. Default: 50. Values above 200 are treated
+        as 200.'
       schema:
         type: integer
-    Write.Key:
+    WriteOptions.IdempotencyKey:
       name: Idempotency-Key
       in: header
-      description: a name for the request
+      description: 'Client-chosen key that makes the request safe to retry. It is
+        scoped to the operator token and endpoint for 24 hours. An identical retry
+        gets the original response with "Idempotent-Replayed: true". A different request
+        fails with idempotency_key_reused and a concurrent one with idempotency_key_in_use.
+        If the change was applied but the response was lost in a crash, the retry
+        fails with conflict. Failed requests do not consume the key.'
       schema:
         type: string
         maxLength: 255
-    Write.Wait:
+    WriteOptions.Wait:
       name: Prefer
       in: header
-      description: "as wait=30: seconds to wait for the outcome, at most 60"
+      description: 'Seconds to wait for completion, in the form wait=30 (RFC 7240).
+        Values above 60 are treated as 60. Default: do not wait.'
       schema:
         type: string
   headers:
     X-Protocol-Min:
-      description: the lowest protocol that the server serves
+      description: Lowest supported protocol version.
       required: true
       schema:
         type: integer
     X-Protocol-Max:
-      description: the highest protocol that the server serves
+      description: Highest supported protocol version.
       required: true
       schema:
         type: integer
     X-Request-Id:
-      description: names the request in the server's log
+      description: ID of the request in the server log.
       required: true
       schema:
         type: string
         format: uuid
     ETag:
-      description: of the content, for If-None-Match
+      description: Entity tag, for use in If-None-Match.
       required: true
       schema:
         type: string
     Accept-Ranges:
-      description: "bytes: a part can be asked for"
+      description: Always `bytes`.
       required: true
       schema:
         type: string
     Content-Length:
-      description: how long the body is
+      description: Size of the body in bytes.
       required: true
       schema:
         type: integer
     Content-Range:
-      description: "which part it is, as `bytes 0-9/10`; where there is none, `bytes */10`"
+      description: Range returned, such as `bytes 0-9/10`, or `bytes */10` if unsatisfiable.
       required: true
       schema:
         type: string
     Location:
-      description: where what was made can be looked at
+      description: Path of the created resource.
       required: true
       schema:
         type: string
     Preference-Applied:
-      description: the wait that was followed
+      description: Wait preference that was honored.
       schema:
         type: string
     Idempotent-Replayed:
-      description: true where the request is a repeat and the answer the first one's
+      description: Set on the replayed response to an idempotent retry.
       schema:
         type: string
         const: "true"
     Retry-After:
-      description: seconds
+      description: Seconds to wait before retrying.
       required: true
       schema:
         type: integer
     WWW-Authenticate:
-      description: the credentials that are missing or wrong
+      description: Authentication scheme required.
       required: true
       schema:
         type: string
     Accept-Encoding:
-      description: the encoding to send instead
+      description: Supported request encoding.
       required: true
       schema:
         type: string
     Upgrade:
-      description: "over HTTP/1.1 only: `beckon/` and the highest protocol served"
+      description: '`beckon/` followed by the highest supported protocol version.
+        HTTP/1.1 only.'
       schema:
         type: string
   responses:
@@ -3434,19 +3570,19 @@ components:
       description: |-
         Bad Request
 
-        * `invalid`: The request breaks a rule; the detail names the member and the rule. Nothing was changed.
+        * `invalid`: The request is invalid; the detail identifies the field and constraint. Nothing was changed.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3455,165 +3591,190 @@ components:
       description: |-
         Unauthorized
 
-        * `operator_token_invalid`: The operator token is not known, was revoked, or has run out; mint one with `beckon server token --data DIR` on the server's machine.
-        * `operator_token_missing`: The call needs an operator token as Authorization: Bearer bkn_op_….
+        * `operator_token_invalid`: The operator token is unknown, revoked or expired. Create one with `beckon server token --data DIR` on the server host.
+        * `operator_token_missing`: The request requires an operator token (Authorization: Bearer bkn_op_…).
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         WWW-Authenticate:
-          $ref: "#/components/headers/WWW-Authenticate"
+          $ref: '#/components/headers/WWW-Authenticate'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - operator_token_invalid
                       - operator_token_missing
-    Problem403.approval_code_wrong.scope_too_low:
+    Problem403.approval_code_wrong.insufficient_scope:
       description: |-
         Forbidden
 
-        * `approval_code_wrong`: That is not the code that the node's agent shows. The try was counted; after five the node cannot be approved any more.
-        * `scope_too_low`: The operator token is not made for that; the detail names the scope that the call needs, and the one that the token has.
+        * `approval_code_wrong`: The approval code is incorrect. After five failed attempts the node can no longer be approved.
+        * `insufficient_scope`: The operator token's scope does not allow this request; the detail gives the required and actual scopes.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - approval_code_wrong
-                      - scope_too_low
-    Problem403.scope_too_low:
+                      - insufficient_scope
+    Problem403.insufficient_scope:
       description: |-
         Forbidden
 
-        * `scope_too_low`: The operator token is not made for that; the detail names the scope that the call needs, and the one that the token has.
+        * `insufficient_scope`: The operator token's scope does not allow this request; the detail gives the required and actual scopes.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
-                      - scope_too_low
+                      - insufficient_scope
     Problem404.not_found:
       description: |-
         Not Found
 
-        * `not_found`: What the request names is not there.
+        * `not_found`: The requested resource does not exist.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - not_found
-    Problem409.approval_locked.approval_not_awaited.conflict.idempotency_key_in_use.machine_already_enrolled:
+    Problem409.approval_locked.conflict.idempotency_key_in_use.machine_already_enrolled.not_awaiting_approval:
       description: |-
         Conflict
 
-        * `approval_locked`: Five wrong approval codes were given for the node. Revoke it, and join the machine again with a new token.
-        * `approval_not_awaited`: The node awaits no approval: it has it already, has not joined yet, or is out.
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `machine_already_enrolled`: The machine is an active node already, which the detail names. The token was not used up.
+        * `approval_locked`: Approval is locked after five incorrect codes. Revoke the node and rejoin with a new token.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `machine_already_enrolled`: The machine is already enrolled as the active node given in the detail. The token was not consumed.
+        * `not_awaiting_approval`: The node is not awaiting approval: it is already active, has not joined, has left or was revoked.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - approval_locked
-                      - approval_not_awaited
                       - conflict
                       - idempotency_key_in_use
                       - machine_already_enrolled
+                      - not_awaiting_approval
     Problem409.batch_finished.conflict.idempotency_key_in_use:
       description: |-
         Conflict
 
-        * `batch_finished`: The batch has ended; make another one.
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
+        * `batch_finished`: The batch has already finished. Create a new one.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - batch_finished
                       - conflict
                       - idempotency_key_in_use
-    Problem409.command_acked.conflict.idempotency_key_in_use:
+    Problem409.ca_rotation_incomplete.conflict.idempotency_key_in_use:
       description: |-
         Conflict
 
-        * `command_acked`: The node's agent has taken the command; it can no longer be canceled.
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
+        * `ca_rotation_incomplete`: The nodes listed in the detail do not trust the new CA yet and would be locked out. Nothing was changed.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - ca_rotation_incomplete
+                      - conflict
+                      - idempotency_key_in_use
+    Problem409.command_acked.conflict.idempotency_key_in_use:
+      description: |-
+        Conflict
+
+        * `command_acked`: The command has been acked and can no longer be canceled.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3624,21 +3785,21 @@ components:
       description: |-
         Conflict
 
-        * `command_not_acked`: No agent has taken the command yet. Cancel it: then it has provably never run.
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
+        * `command_not_acked`: The command has not been acked. Cancel it instead, which guarantees that it never runs.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3649,51 +3810,51 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `file_in_use`: The file is needed: by an app, by a deployment, or by one of the last revisions of an app. The detail names the apps.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `file_in_use`: The file is used by an app, a deployment or a recent revision; the detail lists the apps.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - conflict
                       - file_in_use
                       - idempotency_key_in_use
-    Problem409.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low:
-      description: |-
+    ? Problem409.conflict.file_missing.idempotency_key_in_use.no_earlier_revision.no_node_matches.node_inactive.secret_missing.tier_too_low
+    : description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `file_missing`: The file that the app runs from is not there any more; upload it again and put the app anew.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `no_earlier_revision`: No such revision of the app has ever run, so there is nothing to go back to.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `file_missing`: The app's archive no longer exists. Upload it again and update the app.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `no_earlier_revision`: There is no matching revision that ran successfully, so the app cannot be rolled back.
         * `no_node_matches`: No active node has all of the labels.
-        * `node_inactive`: The node is not active, so it takes no commands.
-        * `secret_missing`: The app takes a secret set that is not there; make it, or put the app without it.
-        * `tier_too_low`: The node allows less than that: by its install, or because an operator has lowered it.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
+        * `tier_too_low`: The operation exceeds the node's tier, which was set at install time or lowered by an operator.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3709,25 +3870,25 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `file_missing`: The file that the app runs from is not there any more; upload it again and put the app anew.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `file_missing`: The app's archive no longer exists. Upload it again and update the app.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
         * `no_node_matches`: No active node has all of the labels.
-        * `node_inactive`: The node is not active, so it takes no commands.
-        * `secret_missing`: The app takes a secret set that is not there; make it, or put the app without it.
-        * `tier_too_low`: The node allows less than that: by its install, or because an operator has lowered it.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
+        * `tier_too_low`: The operation exceeds the node's tier, which was set at install time or lowered by an operator.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3742,20 +3903,20 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3765,21 +3926,21 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `last_admin_token`: It is the last admin token that has no end, and would be missed: make another one first.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `last_admin_token`: The last non-expiring admin token cannot be revoked. Create another one first.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3790,21 +3951,21 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `name_taken`: The name belongs to something else; choose another one.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `name_taken`: The name is already in use. Choose a different one.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3815,23 +3976,23 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `name_taken`: The name belongs to something else; choose another one.
-        * `node_inactive`: The node is not active, so it takes no commands.
-        * `token_used`: The join token was used; each is good for one join.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `name_taken`: The name is already in use. Choose a different one.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `token_used`: The join token has already been used. Join tokens are single-use.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3844,22 +4005,22 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `name_taken`: The name belongs to something else; choose another one.
-        * `spec_unknown`: The node cannot say any more how the instance was deployed, so it cannot be adopted. Remove it, and put and deploy its app anew.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `name_taken`: The name is already in use. Choose a different one.
+        * `spec_unknown`: The orphan cannot be adopted because its spec is unknown. Remove it, then recreate and deploy the app.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3871,21 +4032,21 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
         * `no_node_matches`: No active node has all of the labels.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3896,21 +4057,21 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `node_inactive`: The node is not active, so it takes no commands.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `node_inactive`: The node is not active and cannot receive commands.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3921,22 +4082,22 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `node_inactive`: The node is not active, so it takes no commands.
-        * `tier_too_low`: The node allows less than that: by its install, or because an operator has lowered it.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `node_inactive`: The node is not active and cannot receive commands.
+        * `tier_too_low`: The operation exceeds the node's tier, which was set at install time or lowered by an operator.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3944,50 +4105,25 @@ components:
                       - idempotency_key_in_use
                       - node_inactive
                       - tier_too_low
-    Problem409.conflict.idempotency_key_in_use.nodes_lack_ca:
-      description: |-
-        Conflict
-
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `nodes_lack_ca`: Nodes that may still call do not trust the new CA yet, and would be shut out; the detail names them. Nothing was changed.
-      headers:
-        X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
-        X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
-        X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
-      content:
-        application/problem+json:
-          schema:
-            allOf:
-              - $ref: "#/components/schemas/Error"
-              - properties:
-                  code:
-                    enum:
-                      - conflict
-                      - idempotency_key_in_use
-                      - nodes_lack_ca
     Problem409.conflict.idempotency_key_in_use.secret_in_use:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `secret_in_use`: Apps take the secret set; the detail names them. Put them without it, or force it.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `secret_in_use`: The secret set is used by the apps listed in the detail. Remove it from them or force the deletion.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -3998,21 +4134,21 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `secret_missing`: The app takes a secret set that is not there; make it, or put the app without it.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4023,21 +4159,21 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `tier_too_low`: The node allows less than that: by its install, or because an operator has lowered it.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `tier_too_low`: The operation exceeds the node's tier, which was set at install time or lowered by an operator.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4048,21 +4184,21 @@ components:
       description: |-
         Conflict
 
-        * `conflict`: What the request builds on has changed meanwhile; look again.
-        * `idempotency_key_in_use`: The first request with this Idempotency-Key is still running; ask again.
-        * `token_used`: The join token was used; each is good for one join.
+        * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
+        * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
+        * `token_used`: The join token has already been used. Join tokens are single-use.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4073,19 +4209,19 @@ components:
       description: |-
         Conflict
 
-        * `node_inactive`: The node is not active, so it takes no commands.
+        * `node_inactive`: The node is not active and cannot receive commands.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4094,19 +4230,19 @@ components:
       description: |-
         Gone
 
-        * `command_finished`: The command has ended; it must not run again.
+        * `command_finished`: The command has already finished and must not run again.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4115,19 +4251,19 @@ components:
       description: |-
         Request Entity Too Large
 
-        * `too_large`: The body, as sent or inflated, or a document in it is larger than the limit in the detail.
+        * `too_large`: The body (compressed or decompressed) or a document in it exceeds the limit given in the detail.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4136,21 +4272,21 @@ components:
       description: |-
         Unsupported Media Type
 
-        * `encoding_unsupported`: The Content-Encoding is not known; send gzip or none.
+        * `encoding_unsupported`: The Content-Encoding is not supported. Use gzip or no encoding.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         Accept-Encoding:
-          $ref: "#/components/headers/Accept-Encoding"
+          $ref: '#/components/headers/Accept-Encoding'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4159,21 +4295,21 @@ components:
       description: |-
         Unprocessable Entity
 
-        * `cannot_seal`: The node has no encryption key, so nothing secret can be sent to it; its agent must make one when it joins or renews.
-        * `idempotency_key_reused`: The Idempotency-Key was used with another body; make a new key for a new request.
-        * `secrets_too_large`: The secret sets that one node or one app would get do not fit into one answer; the detail says how much does. Nothing was changed.
+        * `cannot_seal`: The node cannot receive secrets because it has no encryption key. Its agent must supply one when joining or renewing.
+        * `idempotency_key_reused`: The Idempotency-Key was already used for a different request. Use a new key.
+        * `secrets_too_large`: The combined secret sets of a node or app would exceed the limit given in the detail. Nothing was changed.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4184,19 +4320,19 @@ components:
       description: |-
         Unprocessable Entity
 
-        * `idempotency_key_reused`: The Idempotency-Key was used with another body; make a new key for a new request.
+        * `idempotency_key_reused`: The Idempotency-Key was already used for a different request. Use a new key.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4205,20 +4341,20 @@ components:
       description: |-
         Unprocessable Entity
 
-        * `idempotency_key_reused`: The Idempotency-Key was used with another body; make a new key for a new request.
-        * `secrets_too_large`: The secret sets that one node or one app would get do not fit into one answer; the detail says how much does. Nothing was changed.
+        * `idempotency_key_reused`: The Idempotency-Key was already used for a different request. Use a new key.
+        * `secrets_too_large`: The combined secret sets of a node or app would exceed the limit given in the detail. Nothing was changed.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4228,19 +4364,19 @@ components:
       description: |-
         Internal Server Error
 
-        * `internal`: The server failed; its log says why, under the request id in instance.
+        * `internal`: An internal error occurred. Search the server log for the request ID in the instance field.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4249,21 +4385,21 @@ components:
       description: |-
         Service Unavailable
 
-        * `unavailable`: The server cannot do it now; wait as long as Retry-After says.
+        * `unavailable`: The server is temporarily unavailable. Retry after the delay in Retry-After.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         Retry-After:
-          $ref: "#/components/headers/Retry-After"
+          $ref: '#/components/headers/Retry-After'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
@@ -4272,28 +4408,28 @@ components:
       description: |-
         Insufficient Storage
 
-        * `storage_full`: The server's disk is full: what needs writing is refused until there is space, and nothing stored is lost.
+        * `storage_full`: The server's disk is full. Writes fail until space is freed; stored data is intact.
       headers:
         X-Protocol-Min:
-          $ref: "#/components/headers/X-Protocol-Min"
+          $ref: '#/components/headers/X-Protocol-Min'
         X-Protocol-Max:
-          $ref: "#/components/headers/X-Protocol-Max"
+          $ref: '#/components/headers/X-Protocol-Max'
         X-Request-Id:
-          $ref: "#/components/headers/X-Request-Id"
+          $ref: '#/components/headers/X-Request-Id'
         Retry-After:
-          $ref: "#/components/headers/Retry-After"
+          $ref: '#/components/headers/Retry-After'
       content:
         application/problem+json:
           schema:
             allOf:
-              - $ref: "#/components/schemas/Error"
+              - $ref: '#/components/schemas/Error'
               - properties:
                   code:
                     enum:
                       - storage_full
   schemas:
     AbandonCommandRequest:
-      description: AbandonCommandRequest names the command and says why.
+      description: AbandonCommandRequest identifies the command to abandon.
       type: object
       required:
         - reason
@@ -4302,29 +4438,45 @@ components:
           type: string
           minLength: 1
           maxLength: 255
-          description: for whoever looks at it later
+          description: Explanation to store with the command.
       additionalProperties: false
+    Action:
+      description: |-
+        Action is how an agent should react to an error. Every error response includes one, so agents can handle codes they do not recognize.
+
+        * `retry`: Retry with backoff. This is the default for unknown codes.
+        * `give_up`: Do not retry; the same request would fail again.
+        * `retry_slowly`: Retry every five minutes until an operator fixes the cause.
+        * `stop`: Purge local state and exit.
+      type: string
+      enum:
+        - retry
+        - give_up
+        - retry_slowly
+        - stop
     AdoptOrphanRequest:
-      description: AdoptOrphanRequest names the orphan, and may name the app.
+      description: AdoptOrphanRequest identifies the orphan to adopt.
       type: object
       properties:
         name:
           type: string
           maxLength: 40
-          description: of an app that is not there; the one it had unless said
+          description: 'Name for the app if it must be created. Default: the name
+            reported by the node.'
       additionalProperties: false
     AllowSignedRequest:
-      description: AllowSignedRequest names a node by id or name.
+      description: AllowSignedRequest sets whether a node may use signed mode.
       type: object
       required:
         - allow
       properties:
         allow:
           type: boolean
-          description: false takes it back
+          description: True to allow signed mode, false to disallow it.
       additionalProperties: false
     App:
-      description: App is what an operator wants to run, and where.
+      description: 'App is the desired state of an application: what to run and on
+        which nodes.'
       type: object
       required:
         - id
@@ -4340,13 +4492,13 @@ components:
         name:
           type: string
         spec:
-          $ref: "#/components/schemas/AppSpec"
+          $ref: '#/components/schemas/AppSpec'
         placement:
-          $ref: "#/components/schemas/Placement"
+          $ref: '#/components/schemas/Placement'
         revision:
           type: integer
           format: int64
-          description: of its newest deployment, 0 before the first
+          description: Latest deployed revision, or 0 if the app has never been deployed.
         created_at:
           type: string
           format: date-time
@@ -4354,7 +4506,8 @@ components:
           type: string
           format: date-time
     AppCommands:
-      description: AppCommands are the commands that an action on an app queued, one a node.
+      description: AppCommands is the list of commands queued by an app operation,
+        one per node.
       type: object
       required:
         - items
@@ -4362,9 +4515,10 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/CommandStatus"
+            $ref: '#/components/schemas/CommandStatus'
     AppPage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -4372,63 +4526,72 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/App"
+            $ref: '#/components/schemas/App'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     AppSpec:
-      description: AppSpec is how an instance of an app runs. Both sides check it.
+      description: AppSpec describes how to run an instance of an app. Exactly one
+        of image and archive must be set. Both the server and the agent validate it.
       type: object
       properties:
         image:
           type: string
           minLength: 1
           maxLength: 255
-          description: "what a container is made of, as registry/name:tag; or"
+          description: Container image reference, such as registry/name:tag.
         archive:
-          $ref: "#/components/schemas/Archive"
-          description: what a process is run in
+          $ref: '#/components/schemas/Archive'
+          description: Uploaded archive to run as a process.
         runtime:
-          $ref: "#/components/schemas/Runtime"
-          description: docker for an image and process for an archive, which is all there is
+          $ref: '#/components/schemas/Runtime'
+          description: Inferred if omitted. Must be docker for an image and process
+            for an archive.
         command:
           type: array
           items:
             type: string
           maxItems: 100
-          description: instead of the image's own
+          description: Executable and arguments. Overrides an image's default command;
+            required with an archive.
         env:
           type: object
           additionalProperties:
             type: string
           maxProperties: 200
-          description: visible to proxies on the way; not for secrets
+          description: Environment variables. They are visible to TLS-intercepting
+            proxies, so use secrets for sensitive values.
         port:
           type: integer
           minimum: 0
           maximum: 65535
-          description: on which the instance listens, 0 for none
+          description: Port the instance listens on, or 0 for none. A process must
+            listen on the address given in its HOST and PORT environment variables.
         publish:
           type: string
-          description: "\"ADDR:PORT\" on the node; else a free port of 127.0.0.1"
+          description: 'Node address at which to publish the port, as IP:PORT. Requires
+            port. Default: a free port on 127.0.0.1.'
         resources:
-          $ref: "#/components/schemas/Resources"
-          description: limits
+          $ref: '#/components/schemas/Resources'
+          description: 'CPU and memory limits. Default: unlimited.'
         restart:
-          $ref: "#/components/schemas/RestartPolicy"
-          description: always unless said
-        observe_s:
+          $ref: '#/components/schemas/RestartPolicy'
+          description: 'Restart policy. Default: always.'
+        min_ready_s:
           type: integer
           minimum: 0
           maximum: 240
-          description: seconds without a restart until it counts as running; 10 unless said
+          description: 'Seconds a new instance must run without exiting or restarting
+            for the deployment to succeed. Default (also for 0): 10.'
         secrets:
           type: array
           items:
             type: string
-          description: at most 20 secret sets whose values it finds beside env; a later one counts before an earlier, and all before env
+          description: Names of up to 20 secret sets to inject as environment variables.
+            Later sets override earlier ones, and all of them override env.
     ApproveNodeRequest:
-      description: ApproveNodeRequest names a node by id or name, and holds its code.
+      description: ApproveNodeRequest carries a node's approval code.
       type: object
       required:
         - code
@@ -4437,24 +4600,29 @@ components:
           type: string
           minLength: 1
           maxLength: 64
-          description: as the node's agent shows it, K7QF-2M9X; case, spaces and dashes do not matter
+          description: Code displayed by the agent, such as K7QF-2M9X. Case, spaces
+            and dashes are ignored; O is read as 0, I and L as 1, and U as V.
       additionalProperties: false
     Archive:
-      description: Archive is an uploaded tar.gz whose files a process finds in its working directory. An operator names the file; the server fills in what it holds, and the signed command tells it to the node.
+      description: Archive refers to an uploaded tar or tar.gz file that is extracted
+        into the working directory of a process. The operator supplies the file ID.
+        The server adds the hash and size, which reach the node in the signed command.
       type: object
       required:
         - file_id
       properties:
         file_id:
           type: string
+          description: ID returned by the upload.
         sha256:
           type: string
-          description: of the bytes as they were uploaded, hex
+          description: SHA-256 of the uploaded file, in lowercase hex.
         size_bytes:
           type: integer
           format: int64
     AuditEntry:
-      description: AuditEntry is a change that somebody made, or something that was refused (PROTOCOL.md section 13.17). Each holds the hash of the one before it.
+      description: AuditEntry records a change or a denied request. Entries form a
+        hash chain.
       type: object
       required:
         - seq
@@ -4462,11 +4630,11 @@ components:
         - actor_id
         - actor
         - address
-        - call
+        - operation
         - target
         - outcome
         - summary
-        - times
+        - count
         - previous
         - hash
         - signature
@@ -4475,50 +4643,56 @@ components:
         seq:
           type: integer
           format: int64
-          description: counts up from 1, and leaves nothing out
+          description: Sequence number, starting at 1 with no gaps.
         at:
           type: string
           format: date-time
         actor_id:
           type: string
-          description: of the operator token, or of the node; empty where it was neither
+          description: ID of the operator token or node. Empty if the actor was neither.
         actor:
           type: string
-          description: name of the token
+          description: Name of the operator token.
         address:
           type: string
-          description: from which the call came, as the server sees it
-        call:
+          description: Client address as seen by the server.
+        operation:
           type: string
-          description: as POST /api/v1/nodes/{node}/revoke, or the command on the server's machine
+          description: Route, such as "POST /api/v1/nodes/{node}/revoke", or the CLI
+            command that was run on the server host.
         target:
           type: string
-          description: what stood for the names in braces
+          description: Values of the route's path parameters.
         outcome:
           type: string
-          description: "ok, the code of the refusal, or many: refusals of several codes"
+          description: '"ok", the error code of a denied request, or "aggregated"
+            for an entry that summarizes rate-limited denials.'
         summary:
           type: string
-          description: the events of the change, or why it was refused
-        times:
+          description: Events caused by the change, or the reason for the denial.
+            Never contains secrets.
+        count:
           type: integer
           format: int64
-          description: "1; more where refusals came too often to have an entry each"
+          description: 'Number of requests represented: 1 unless the entry is aggregated.'
         previous:
           type: string
-          description: hash of the entry before; empty in the first
+          description: Hash of the previous entry. Empty for the first entry.
         hash:
           type: string
-          description: SHA-256 over all of the above
+          description: Hex SHA-256 of the fields seq through previous, in order, each
+            formatted as text and followed by a NUL byte.
         signature:
           type: string
           contentEncoding: base64
-          description: of the hash
+          description: Envelope signature over the hash, with the tag beckon-audit:v1
+            and an empty node ID.
         key:
           type: string
-          description: id of the signing key
+          description: ID of the signing key.
     AuditEntryPage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -4526,12 +4700,13 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/AuditEntry"
+            $ref: '#/components/schemas/AuditEntry'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     Batch:
-      description: Batch is one command for many nodes.
+      description: Batch is a command sent to multiple nodes, with its progress.
       type: object
       required:
         - id
@@ -4550,7 +4725,7 @@ components:
           type: string
         payload: {}
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
         max_parallel:
           type: integer
         max_failures:
@@ -4558,20 +4733,20 @@ components:
         late_joiners:
           type: boolean
         state:
-          $ref: "#/components/schemas/BatchState"
+          $ref: '#/components/schemas/BatchState'
         nodes:
           type: integer
-          description: that it is for
+          description: Number of target nodes.
         waiting:
           type: integer
-          description: those whose command is not queued yet
+          description: Number of nodes whose command has not been queued yet.
         commands:
           type: object
           propertyNames:
-            $ref: "#/components/schemas/State"
+            $ref: '#/components/schemas/State'
           additionalProperties:
             type: integer
-          description: of the others, how many are in a state; a state without any is absent
+          description: Number of commands by state. Zero counts are omitted.
         created_at:
           type: string
           format: date-time
@@ -4579,7 +4754,8 @@ components:
           type: string
           format: date-time
     BatchPage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -4587,16 +4763,19 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/Batch"
+            $ref: '#/components/schemas/Batch'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     BatchState:
       description: |-
-        BatchState is where a batch stands.
+        BatchState is the lifecycle state of a batch.
 
-        * `done`: every command has ended, well or not
-        * `canceled`: by an operator
+        * `running`: Commands are being queued or are running.
+        * `paused`: The failure limit was reached. Existing commands continue, but no more are queued until the batch is resumed.
+        * `done`: Every command has finished, successfully or not.
+        * `canceled`: An operator canceled the batch. Acked commands continue.
       type: string
       enum:
         - running
@@ -4604,56 +4783,62 @@ components:
         - done
         - canceled
     CA:
-      description: "CA is the cluster's CA, and with it its signing and sealing keys: they change together."
+      description: CA is the status of the cluster's certificate authority. The signing
+        and sealing keys are rotated together with it.
       type: object
       required:
         - ca_sha256
         - generation
         - changed_at
         - expires_at
-        - lacking
-        - lack_count
+        - pending_nodes
+        - pending_count
       properties:
         ca_sha256:
           type: string
-          description: the fingerprint, which new nodes get as their pin
+          description: Hex SHA-256 fingerprint of the CA certificate, which new nodes
+            pin.
         old_ca_sha256:
           type: string
-          description: of the CA before, which is still good; only in a rotation
+          description: Fingerprint of the previous CA, which is still trusted. Set
+            only during a rotation.
         generation:
           type: integer
           format: int64
-          description: counts the changes of trust; the trust cursor
+          description: Increases whenever the trusted keys change. Equal to the trust
+            cursor.
         changed_at:
           type: string
           format: date-time
-          description: when the generation began
+          description: Start time of the current generation.
         expires_at:
           type: string
           format: date-time
-          description: the end of the CA
-        lacking:
+          description: Expiry time of the CA certificate.
+        pending_nodes:
           type: array
           items:
-            $ref: "#/components/schemas/LackingNode"
-          description: nodes that do not trust it yet and may still call, by name; at most 200
-        lack_count:
+            $ref: '#/components/schemas/PendingNode'
+          description: Up to 200 nodes that can still connect but do not trust the
+            new CA yet, sorted by name.
+        pending_count:
           type: integer
-          description: all of them
+          description: Total number of pending nodes.
     CancelCommandRequest:
-      description: CancelCommandRequest names the command.
+      description: CancelCommandRequest identifies the command to cancel.
       type: object
       additionalProperties: false
     ChangeAppRequest:
-      description: ChangeAppRequest names the app.
+      description: ChangeAppRequest identifies the app to act on.
       type: object
       additionalProperties: false
     ChangeBatchRequest:
-      description: ChangeBatchRequest names the batch.
+      description: ChangeBatchRequest identifies the batch to act on.
       type: object
       additionalProperties: false
     Code:
-      description: "A Code names a reason, with its noun: one code has one status, for ever. The words beside it may change."
+      description: A Code is a stable, machine-readable error identifier. Its HTTP
+        status never changes, but the accompanying message may.
       type: string
       enum:
         - invalid
@@ -4673,25 +4858,25 @@ components:
         - upgrade_required
         - operator_token_missing
         - operator_token_invalid
-        - scope_too_low
+        - insufficient_scope
         - last_admin_token
         - certificate_missing
         - certificate_invalid
         - certificate_expired
-        - signature_bad
+        - signature_invalid
         - stale_signature
         - replayed
         - signing_not_allowed
         - clock_skew
         - node_unknown
         - node_revoked
-        - identity_forked
+        - duplicate_identity
         - awaiting_approval
         - approval_required
         - approval_code_wrong
         - approval_locked
-        - approval_not_awaited
-        - object_foreign
+        - not_awaiting_approval
+        - not_owner
         - workloads_running
         - file_in_use
         - file_missing
@@ -4705,9 +4890,9 @@ components:
         - node_inactive
         - no_node_matches
         - tier_too_low
-        - nodes_lack_ca
+        - ca_rotation_incomplete
         - acked_elsewhere
-        - result_differs
+        - result_conflict
         - batch_finished
         - command_not_acked
         - command_acked
@@ -4720,7 +4905,7 @@ components:
         - secret_missing
         - secrets_too_large
     CommandStatus:
-      description: CommandStatus is what is known of a command.
+      description: CommandStatus is a command with its current state and result.
       type: object
       required:
         - id
@@ -4740,36 +4925,41 @@ components:
           type: string
         node:
           type: string
-          description: its name
+          description: Node name.
         seq:
           type: integer
           format: int64
+          description: Sequence number of the command's envelope. Increases per node.
         batch_id:
           type: string
-          description: that it is part of
+          description: ID of the batch that created the command, if any.
         kind:
           type: string
         payload: {}
         state:
-          $ref: "#/components/schemas/State"
+          $ref: '#/components/schemas/State'
         reason:
           type: string
-          description: why it is in this state, one word; of an abandoned one the operator's own
+          description: Machine-readable reason for the state. For an abandoned command,
+            the text supplied by the operator.
         never_ran:
           type: boolean
-          description: true only where that is proved
+          description: True only if the command is guaranteed not to have run.
         waiting_on:
           type: string
-          description: for a person
+          description: Human-readable description of what an unfinished command is
+            waiting for.
         queue_position:
           type: integer
-          description: among the commands of its node that no agent has acked, from 1; 0 afterwards
-        asked_by:
+          description: Position among the node's unacked commands, starting at 1.
+            Omitted once acked.
+        requested_by:
           type: string
-          description: the operator token's name, else its id
+          description: Name of the requesting operator token, or its ID if it has
+            no name.
         traceparent:
           type: string
-          description: where it stands in the trace of whoever asked for it
+          description: W3C traceparent of the command's span.
         created_at:
           type: string
           format: date-time
@@ -4786,9 +4976,12 @@ components:
           type: string
           format: date-time
         result:
-          $ref: "#/components/schemas/Result"
+          $ref: '#/components/schemas/Result'
+          description: Result reported by the agent. A lost or abandoned command may
+            have a late result.
     CommandStatusPage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -4796,12 +4989,16 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/CommandStatus"
+            $ref: '#/components/schemas/CommandStatus'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     Condition:
-      description: Condition is one thing that is so, is not so, or that nobody can tell of a node (PROTOCOL.md section 5.6). The server works it out from what it has seen; none is stored.
+      description: Condition describes one aspect of a node's status. Conditions are
+        computed on demand and never block work. Their status is Unknown, with reason
+        NotSeenSinceStart or NotReported, if the server has no recent report from
+        the node. See PROTOCOL.md, "Conditions".
       type: object
       required:
         - type
@@ -4809,21 +5006,22 @@ components:
         - reason
       properties:
         type:
-          $ref: "#/components/schemas/ConditionType"
+          $ref: '#/components/schemas/ConditionType'
         status:
-          $ref: "#/components/schemas/ConditionStatus"
+          $ref: '#/components/schemas/ConditionStatus'
         reason:
           type: string
-          description: one word for a program; the set is open
+          description: Machine-readable reason. New values may be added.
         message:
           type: string
-          description: "for a person: what it means, and what to do"
+          description: Human-readable explanation and remedy.
         since:
           type: string
           format: date-time
-          description: by the server's clock, as far as this server has seen it
+          description: Time at which this server process first observed the current
+            status and reason.
     ConditionStatus:
-      description: ConditionStatus says whether it is so.
+      description: ConditionStatus indicates whether a condition holds.
       type: string
       enum:
         - "True"
@@ -4831,52 +5029,58 @@ components:
         - Unknown
     ConditionType:
       description: |-
-        ConditionType names what a condition is about.
+        ConditionType identifies a node condition.
 
-        * `Connected`: the server can wake the agent at once
-        * `ConfigInForce`: the agent works as it was told last
-        * `Compatible`: the agent speaks a protocol that this server serves
-        * `DockerAvailable`: the node can run images
-        * `ClockRight`: the node's clock is within 5 s of the server's
-        * `IdentityForked`: a second process speaks with the node's identity
+        * `Connected`: The server can nudge the agent immediately. Reasons: Open, Polling, NoStream.
+        * `ConfigInForce`: The agent has applied the latest configuration. Reasons: Echoed, NotEchoed, AgentDoesNotEcho, NotConnected.
+        * `Compatible`: The server supports the agent's protocol version. Reasons: Current, LegacyAgent, ProtocolTooNew, ProtocolTooOld.
+        * `DockerAvailable`: The node can run containers. Reasons: Available, Absent, PermissionDenied, Unresponsive, TooOld, Unusable.
+        * `ClockSynchronized`: The node's clock is within 5 seconds of the server's. Reasons: Synchronized, Ahead, Behind.
+        * `DuplicateIdentity`: A second agent is using the node's identity. Reasons: MultipleAgents, SingleAgent.
       type: string
       enum:
         - Connected
         - ConfigInForce
         - Compatible
         - DockerAvailable
-        - ClockRight
-        - IdentityForked
+        - ClockSynchronized
+        - DuplicateIdentity
     Config:
-      description: Config is how a node's agent is to work. A member that is absent leaves it to the agent.
+      description: Config is the effective configuration of a node's agent. The agent
+        uses its own defaults for omitted fields.
       type: object
       required:
         - digest
       properties:
         digest:
           type: string
-          description: "of the rest: the config cursor, which the agent echoes"
+          description: Digest of the settings. It is the config cursor, which the
+            agent echoes in heartbeats.
         tier:
           type: integer
           minimum: 0
           maximum: 3
-          description: a ceiling beside that of the install, which it cannot raise
+          description: Maximum tier. It can lower, but never raise, the tier set at
+            install time.
         log_level:
-          $ref: "#/components/schemas/LogLevel"
-          description: of the agent's log; info unless said
-        metrics_s:
+          $ref: '#/components/schemas/LogLevel'
+          description: 'Agent log level. Default: info.'
+        metrics_interval_s:
           type: integer
           minimum: 0
           maximum: 3600
-          description: seconds between two samples of metrics, at least 10; 30 for 0 or absent
+          description: 'Seconds between metrics samples, 10 to 3600. Default (also
+            for 0): 30.'
         servers:
           type: array
           items:
             type: string
           maxItems: 8
-          description: URLs of the agent listener, in the order in which they are tried
+          description: HTTPS URLs of the agent listener in failover order, without
+            a trailing slash.
     CreateBatchRequest:
-      description: CreateBatchRequest names the nodes by labels, and a kind with its payload.
+      description: CreateBatchRequest describes a command and the nodes to run it
+        on.
       type: object
       required:
         - labels
@@ -4884,34 +5088,39 @@ components:
         - payload
       properties:
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
           minProperties: 1
           maxProperties: 32
+          description: Selects every active node that has all of these labels.
         kind:
           type: string
           minLength: 1
-          description: PROTOCOL.md section 6 lists them
+          description: Command kind. See PROTOCOL.md, "Command kinds".
         payload:
-          description: of the kind
+          description: Kind-specific payload, at most 256 KiB, shared by all nodes.
         expires_in_s:
           type: integer
           minimum: 0
           maximum: 2592000
-          description: "of each command, from when it is queued: 900 unless said"
+          description: 'Seconds from queuing until each command expires if not acked.
+            Default: 900.'
         max_parallel:
           type: integer
           minimum: 0
-          description: commands that may be open at a time; all unless said
+          description: 'Maximum number of unfinished commands at a time. Default:
+            unlimited.'
         max_failures:
           type: integer
           minimum: 0
-          description: when so many have failed, the batch pauses; never unless said
+          description: 'Pause after this many commands finish in a state other than
+            succeeded, superseded or canceled. Default: never pause.'
         late_joiners:
           type: boolean
-          description: also nodes that become active, or get the labels, while it runs
+          description: Also include nodes that become active or gain the labels while
+            the batch runs.
       additionalProperties: false
     CreateBatchResponse:
-      description: CreateBatchResponse is the batch as it stands.
+      description: CreateBatchResponse is the current state of the new batch.
       type: object
       required:
         - id
@@ -4930,7 +5139,7 @@ components:
           type: string
         payload: {}
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
         max_parallel:
           type: integer
         max_failures:
@@ -4938,20 +5147,20 @@ components:
         late_joiners:
           type: boolean
         state:
-          $ref: "#/components/schemas/BatchState"
+          $ref: '#/components/schemas/BatchState'
         nodes:
           type: integer
-          description: that it is for
+          description: Number of target nodes.
         waiting:
           type: integer
-          description: those whose command is not queued yet
+          description: Number of nodes whose command has not been queued yet.
         commands:
           type: object
           propertyNames:
-            $ref: "#/components/schemas/State"
+            $ref: '#/components/schemas/State'
           additionalProperties:
             type: integer
-          description: of the others, how many are in a state; a state without any is absent
+          description: Number of commands by state. Zero counts are omitted.
         created_at:
           type: string
           format: date-time
@@ -4959,7 +5168,8 @@ components:
           type: string
           format: date-time
     CreateGrantRequest:
-      description: CreateGrantRequest says who, where and for how long.
+      description: CreateGrantRequest describes a new grant. At least one of nodes,
+        labels and all_nodes is required.
       type: object
       required:
         - user
@@ -4969,63 +5179,76 @@ components:
           type: string
           minLength: 1
           maxLength: 64
-          description: the local user to log in as, who must be there
+          description: Local user to log in as. The user must already exist on the
+            nodes.
         key:
           type: string
-          description: one public key, as in a file that ssh-keygen makes
+          description: 'One OpenSSH public key: Ed25519, ECDSA, their security-key
+            variants, or RSA with at least 2048 bits. Private keys are rejected.'
         options:
           type: array
           items:
             type: string
           maxItems: 20
-          description: "of sshd's authorized_keys, as no-pty or command=/usr/bin/backup"
+          description: 'Options for authorized_keys: restrict, no-touch-required and
+            verify-required; pty, agent-forwarding, port-forwarding, X11-forwarding
+            and user-rc, each optionally prefixed with "no-"; and command=, from=,
+            permitopen= and permitlisten= with an unquoted value of up to 1000 bytes.'
         nodes:
           type: array
           items:
             type: string
           maxItems: 200
-          description: ids or names; names in answers
+          description: Node IDs or names; responses use names. Names are resolved
+            when the selector is stored, so a later node with the same name does not
+            match.
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
         all_nodes:
           type: boolean
-          description: those to come included, in place of both
+          description: Selects all current and future nodes. Cannot be combined with
+            nodes or labels.
         expires_in_s:
           type: integer
           minimum: 0
           maximum: 31536000
-          description: "8 hours unless said"
+          description: 'Lifetime in seconds. Default: 8 hours. Maximum: 365 days.'
       additionalProperties: false
     CreateJoinTokenRequest:
-      description: CreateJoinTokenRequest says what the node will be.
+      description: CreateJoinTokenRequest configures a join token and the node it
+        enrolls.
       type: object
       properties:
         name:
           type: string
           maxLength: 40
-          description: of the node; else after its hostname
+          description: 'Unique node name: lowercase letters, digits and "-". Default:
+            derived from the host name.'
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
+          description: Labels to assign to the node.
         expires_in_s:
           type: integer
           minimum: 0
           maximum: 2592000
-          description: "3600 unless said, at most 30 days"
+          description: 'Lifetime in seconds. Default: 3600. Maximum: 30 days.'
         replaces:
           type: string
-          description: a node, id or name, that the join revokes
+          description: ID or name of an active node to revoke when the new one joins.
         allow_machine_reuse:
           type: boolean
-          description: though an active node has the machine's id
+          description: Allow the join even if an active node has the same machine
+            ID.
         auto_approve:
           type: boolean
-          description: whoever has the token needs nobody's approval
+          description: Activate the node without operator approval.
         allow_signed:
           type: boolean
-          description: the node may be behind a proxy that opens TLS
+          description: Allow signed mode, for a node behind a TLS-intercepting proxy.
       additionalProperties: false
     CreateOperatorTokenRequest:
-      description: CreateOperatorTokenRequest says who will have the token, and what for.
+      description: CreateOperatorTokenRequest describes a new operator token.
       type: object
       required:
         - name
@@ -5035,18 +5258,20 @@ components:
           type: string
           minLength: 1
           maxLength: 40
-          description: of who will use it; it stands in the audit
+          description: 'Name shown in the audit log: lowercase letters, digits and
+            "-". Must be unique among active tokens.'
         scope:
-          $ref: "#/components/schemas/Scope"
-          description: read, operate, deploy or admin
+          $ref: '#/components/schemas/Scope'
+          description: One of read, operate, deploy or admin.
         expires_in_s:
           type: integer
           minimum: 0
           maximum: 315360000
-          description: no end unless said, at most 10 years
+          description: 'Lifetime in seconds. Default: no expiry. Maximum: 10 years.'
       additionalProperties: false
     CreatedJoinToken:
-      description: CreatedJoinToken is a token and all that is needed to use it.
+      description: CreatedJoinToken is a new join token with everything needed to
+        use it.
       type: object
       required:
         - id
@@ -5067,9 +5292,10 @@ components:
           type: string
         node:
           type: string
-          description: its name
+          description: Node name. An unnamed node has a "pending-" placeholder until
+            it joins.
         state:
-          $ref: "#/components/schemas/JoinTokenState"
+          $ref: '#/components/schemas/JoinTokenState'
         created_at:
           type: string
           format: date-time
@@ -5081,20 +5307,21 @@ components:
           format: date-time
         auto_approve:
           type: boolean
-          description: its node needs nobody's approval
+          description: Whether the node is activated without operator approval.
         token:
           type: string
+          description: Secret (`bkn_join_…`). It cannot be retrieved later.
         ca_sha256:
           type: string
-          description: the pin
+          description: CA pin, in hex.
         url:
           type: string
-          description: of the agent listener
+          description: URL of the agent listener.
         command:
           type: string
-          description: to run on the machine
+          description: Shell command that joins a machine with this token.
     CreatedOperatorToken:
-      description: CreatedOperatorToken is a token with its secret.
+      description: CreatedOperatorToken is a new operator token, including its secret.
       type: object
       required:
         - id
@@ -5107,26 +5334,28 @@ components:
           type: string
         name:
           type: string
-          description: absent where the machine's owner made it
+          description: Omitted for tokens created locally on the server host.
         scope:
-          $ref: "#/components/schemas/Scope"
+          $ref: '#/components/schemas/Scope'
         state:
-          $ref: "#/components/schemas/OperatorTokenState"
+          $ref: '#/components/schemas/OperatorTokenState'
         created_at:
           type: string
           format: date-time
         expires_at:
           type: string
           format: date-time
-          description: absent where it has no end
-        used_at:
+          description: Omitted if the token does not expire.
+        last_used_at:
           type: string
           format: date-time
-          description: last, to a minute
+          description: Time of the last use, accurate to one minute.
         token:
           type: string
+          description: Bearer token (`bkn_op_…`). It cannot be retrieved later.
     DeployAppResponse:
-      description: DeployAppResponse is the new revision.
+      description: DeployAppResponse is the new revision and its deployments, one
+        per node.
       type: object
       required:
         - revision
@@ -5138,7 +5367,7 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/Deployment"
+            $ref: '#/components/schemas/Deployment'
     Deployment:
       description: Deployment is one revision of an app on one node.
       type: object
@@ -5161,33 +5390,35 @@ components:
           type: string
         app:
           type: string
-          description: its name
+          description: App name.
         node_id:
           type: string
         node:
           type: string
-          description: its name
+          description: Node name.
         revision:
           type: integer
           format: int64
         spec:
-          $ref: "#/components/schemas/AppSpec"
+          $ref: '#/components/schemas/AppSpec'
+          description: App spec at the time of the deploy.
         state:
-          $ref: "#/components/schemas/DeploymentState"
+          $ref: '#/components/schemas/DeploymentState'
         message:
           type: string
-          description: "for a person: why it is so"
+          description: Human-readable explanation of the state.
         command_id:
           type: string
-          description: "\"\" of an orphan that was adopted"
+          description: ID of the deploy command. Empty for an adopted orphan.
         instance:
-          $ref: "#/components/schemas/RunningInstance"
+          $ref: '#/components/schemas/RunningInstance'
         secrets:
           type: object
           additionalProperties:
             type: integer
             format: int64
-          description: the version of each secret set that the node was given for it last
+          description: Version of each secret set last delivered for this deployment,
+            by set name.
         created_at:
           type: string
           format: date-time
@@ -5195,7 +5426,8 @@ components:
           type: string
           format: date-time
     DeploymentPage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -5203,18 +5435,23 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/Deployment"
+            $ref: '#/components/schemas/Deployment'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     DeploymentState:
       description: |-
-        DeploymentState is where a deployment stands.
+        DeploymentState is the lifecycle state of a deployment.
 
-        * `waiting`: its command is not acked yet
-        * `starting`: acked; the agent is at it, or away
-        * `replaced`: by a newer revision
-        * `unknown`: nobody can tell
+        * `waiting`: The deploy command has not been acked.
+        * `starting`: The deploy command was acked and has no result yet.
+        * `running`: The deploy succeeded, or the agent reports the instance as running.
+        * `stopped`: The instance is stopped and can be restarted.
+        * `failed`: The command failed, was rejected, expired or was canceled; the instance failed; or the node left the cluster.
+        * `replaced`: A newer revision replaced this one.
+        * `removed`: The instance was removed from the node.
+        * `unknown`: The state cannot be determined, for example because the command was lost or the node was revoked.
       type: string
       enum:
         - waiting
@@ -5226,7 +5463,8 @@ components:
         - removed
         - unknown
     Diagnosis:
-      description: Diagnosis is what was found, in the order in which a call meets it.
+      description: Diagnosis is the result of a node's diagnostic checks. It is limited
+        to 64 KiB of JSON.
       type: object
       required:
         - taken_at
@@ -5238,14 +5476,36 @@ components:
           format: date-time
         server:
           type: string
-          description: that was looked for
+          description: URL of the server that was tested.
         findings:
           type: array
           items:
-            $ref: "#/components/schemas/Finding"
+            $ref: '#/components/schemas/Finding'
           maxItems: 50
+          description: Check results, ordered by the stages of establishing a connection.
+    DuplicateAgent:
+      description: DuplicateAgent describes a second agent using a node's identity,
+        typically after a state directory or machine was cloned. It receives no commands,
+        and its reports are rejected. See PROTOCOL.md, "Agent sessions".
+      type: object
+      required:
+        - since
+        - last_seen_at
+      properties:
+        since:
+          type: string
+          format: date-time
+          description: Time at which the duplicate was confirmed.
+        last_seen_at:
+          type: string
+          format: date-time
+          description: Time of the duplicate's last request.
+        address:
+          type: string
+          description: Address of the duplicate as seen by the server.
     Envelope:
-      description: "Envelope carries whatever changes a node (PROTOCOL.md section 3). Data is the text of a JSON document, as a string: a JSON member has no \"bytes exactly as sent\", every hop may rewrite it. `jq -j .data` yields what is signed; package seal signs and verifies."
+      description: Envelope is a JSON document signed by the server. Every message
+        that changes a node's state is sent in one. See PROTOCOL.md, "Envelopes".
       type: object
       required:
         - data
@@ -5255,20 +5515,24 @@ components:
       properties:
         data:
           type: string
-          description: the text of a JSON document
+          description: The signed document. It is embedded as a string so that its
+            exact bytes survive re-encoding of the envelope; `jq -j .data` extracts
+            them.
         seq:
           type: integer
           format: int64
-          description: rises for each node and type; above 0
+          description: Positive sequence number that increases per node and document
+            type.
         signature:
           type: string
           contentEncoding: base64
-          description: Ed25519, 64 bytes, base64 in JSON
+          description: Ed25519 signature, 64 bytes.
         key:
           type: string
-          description: id of the signing key
+          description: ID of the signing key.
     Error:
-      description: "Error is the body of every answer that is not a success, as RFC 9457 has it. Both sides hold the same value: errors.Is(err, api.NodeRevoked) holds across the wire."
+      description: Error is the RFC 9457 problem document returned with every error
+        response. See PROTOCOL.md, "Errors".
       type: object
       required:
         - type
@@ -5279,44 +5543,51 @@ components:
       properties:
         type:
           type: string
+          description: Relative URL of a page that explains the code.
         title:
           type: string
+          description: HTTP status text.
         status:
           type: integer
+          description: HTTP status code.
         detail:
           type: string
-          description: "for the person: what, and what to do"
+          description: Human-readable explanation and remedy.
         code:
-          $ref: "#/components/schemas/Code"
-        then:
-          $ref: "#/components/schemas/Then"
-          description: what an agent does next
+          $ref: '#/components/schemas/Code'
+        action:
+          $ref: '#/components/schemas/Action'
+          description: How an agent should react.
         instance:
           type: string
-          description: "urn:uuid of the request"
+          description: Request ID, as a urn:uuid URI.
         error:
           type: string
+          description: Copy of the detail, under a name that every agent version reads.
         agent_version:
           type: string
         agent_protocol:
           type: integer
         supported_min:
           type: integer
+          description: Lowest protocol version that the server supports.
         supported_max:
           type: integer
+          description: Highest protocol version that the server supports.
         upgrade:
           type: string
-          description: "\"agent\" or \"control-plane\""
+          description: 'Component to upgrade: "agent" or "control-plane".'
         workloads:
           type: array
           items:
             type: string
-          description: "of workloads_running only: ids of deployments"
+          description: IDs of the blocking deployments. Set only for workloads_running.
         revoked:
-          $ref: "#/components/schemas/Envelope"
-          description: "of node_revoked only: the same, signed for the node"
+          $ref: '#/components/schemas/Envelope'
+          description: Signed proof of revocation. Set only for node_revoked.
     Event:
-      description: Event is something that happened, for people and for scripts that watch.
+      description: Event records a change in the cluster. It is stored atomically
+        with the change and retained for 90 days by default.
       type: object
       required:
         - id
@@ -5325,24 +5596,26 @@ components:
       properties:
         id:
           type: string
-          description: rises with time
+          description: Time-ordered ID.
         at:
           type: string
           format: date-time
         kind:
           type: string
-          description: as node_joined, command_acked, deployment_running
+          description: Event type, such as node_joined, command_acked or deployment_running.
+            Types reported by agents have the prefix `agent_`. New types may be added.
         node_id:
           type: string
         app_id:
           type: string
         subject:
           type: string
-          description: id of the command or deployment it is about
+          description: ID of the affected resource, such as a command or deployment.
         message:
           type: string
     EventPage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -5350,12 +5623,13 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/Event"
+            $ref: '#/components/schemas/Event'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     File:
-      description: "File is an archive that was uploaded. It never changes: other content is another file."
+      description: File is an uploaded archive. Files are immutable.
       type: object
       required:
         - id
@@ -5367,7 +5641,7 @@ components:
           type: string
         sha256:
           type: string
-          description: of its bytes, hex
+          description: SHA-256 of the content, in lowercase hex.
         size_bytes:
           type: integer
           format: int64
@@ -5375,7 +5649,8 @@ components:
           type: string
           format: date-time
     FilePage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -5383,12 +5658,13 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/File"
+            $ref: '#/components/schemas/File'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     Finding:
-      description: Finding is what became of one check.
+      description: Finding is the result of one diagnostic check.
       type: object
       required:
         - check
@@ -5399,53 +5675,38 @@ components:
           type: string
           minLength: 1
           maxLength: 40
+          description: Name of the check, such as dns.
         status:
-          $ref: "#/components/schemas/FindingStatus"
+          $ref: '#/components/schemas/FindingStatus'
         message:
           type: string
           maxLength: 4096
         advice:
           type: string
           maxLength: 4096
-          description: what to do about it
+          description: Suggested remedy.
     FindingStatus:
       description: |-
-        FindingStatus says how bad it is.
+        FindingStatus is the severity of a finding.
 
-        * `warning`: it works, but worse than it could
+        * `warning`: working, but degraded
       type: string
       enum:
         - ok
         - warning
         - failure
     FinishCARequest:
-      description: FinishCARequest may give nodes up.
+      description: FinishCARequest holds the options for completing a CA rotation.
       type: object
       properties:
         force:
           type: boolean
-          description: shut out the nodes that do not trust the new CA
+          description: Lock out nodes that do not trust the new CA. They are listed
+            in the response's pending_nodes and must rejoin.
       additionalProperties: false
-    Fork:
-      description: "Fork says that a second process speaks with the identity of a node, as after a copy of its state folder or of its machine (PROTOCOL.md section 2). That one is refused: it gets no commands, and its reports are not taken."
-      type: object
-      required:
-        - since
-        - last_seen_at
-      properties:
-        since:
-          type: string
-          format: date-time
-          description: when it was certain
-        last_seen_at:
-          type: string
-          format: date-time
-          description: of the one that is refused
-        address:
-          type: string
-          description: from which that one called, as the server sees it
     Grant:
-      description: Grant lets whoever has a key log in to nodes as a local user, until it ends.
+      description: Grant is a time-limited authorization for an SSH key to log in
+        to nodes as a local user.
       type: object
       required:
         - id
@@ -5454,9 +5715,9 @@ components:
         - fingerprint
         - state
         - created_at
-        - ends_at
-        - given_to
-        - given_count
+        - expires_at
+        - assigned_nodes
+        - assigned_count
       properties:
         id:
           type: string
@@ -5464,54 +5725,59 @@ components:
           type: string
         key:
           type: string
-          description: type and key
+          description: Public key in OpenSSH format ("type base64").
         fingerprint:
           type: string
-          description: as ssh-keygen -l shows it
+          description: SHA256 fingerprint, as printed by ssh-keygen -l.
         comment:
           type: string
-          description: "that came with the key: often whose it is"
+          description: Comment from the public key, which usually identifies its owner.
         nodes:
           type: array
           items:
             type: string
           maxItems: 200
-          description: ids or names; names in answers
+          description: Node IDs or names; responses use names. Names are resolved
+            when the selector is stored, so a later node with the same name does not
+            match.
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
         all_nodes:
           type: boolean
-          description: those to come included, in place of both
+          description: Selects all current and future nodes. Cannot be combined with
+            nodes or labels.
         options:
           type: array
           items:
             type: string
         state:
-          $ref: "#/components/schemas/GrantState"
+          $ref: '#/components/schemas/GrantState'
         created_at:
           type: string
           format: date-time
-        ends_at:
+        expires_at:
           type: string
           format: date-time
-          description: when it ends by itself, or was revoked
-        given_to:
+          description: Expiry time or, for a revoked grant, revocation time.
+        assigned_nodes:
           type: array
           items:
             type: string
-          description: names of active nodes that have it, at most 20
-        given_count:
+          description: Names of up to 20 active nodes that the grant applies to.
+        assigned_count:
           type: integer
-          description: how many there are
+          description: Total number of assigned nodes.
         last_used_at:
           type: string
           format: date-time
-          description: absent where no use is known
-        last_used_on:
+          description: Time of the last reported use, if any.
+        last_used_node:
           type: string
-          description: the name of that node
+          description: Name of the node that reported the last use.
     GrantPage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -5519,19 +5785,21 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/Grant"
+            $ref: '#/components/schemas/Grant'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     GrantState:
-      description: GrantState is how a grant stands.
+      description: GrantState is the lifecycle state of a grant.
       type: string
       enum:
         - active
         - expired
         - revoked
     GrantUse:
-      description: GrantUse is a key for which a node's sshd asked, and which may log in there.
+      description: GrantUse records that a node authorized a key for sshd. It does
+        not prove that the login succeeded.
       type: object
       required:
         - id
@@ -5559,9 +5827,10 @@ components:
           type: string
         node:
           type: string
-          description: its name
+          description: Node name.
     GrantUsePage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -5569,34 +5838,40 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/GrantUse"
+            $ref: '#/components/schemas/GrantUse'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     Health:
-      description: "Health is how well a node can do its work now (PROTOCOL.md section 5.5). Not said for max(60 s, 6 × pace), it is not known any more."
+      description: Health describes a node's current ability to run workloads. A report
+        expires after six heartbeat intervals or 60 seconds, whichever is longer.
+        See PROTOCOL.md, "Health".
       type: object
       properties:
         runtimes:
           type: object
           additionalProperties:
-            $ref: "#/components/schemas/RuntimeHealth"
-          description: at most 8, by the names of Runtime
+            $ref: '#/components/schemas/RuntimeHealth'
+          description: Health of up to 8 runtimes, by runtime name.
         features:
           type: array
           items:
             type: string
-          description: what the node offers now; as capabilities
+          description: Optional features that the node currently offers. The same
+            limits apply as for capabilities.
     HealthResponse:
-      description: HealthResponse says ok; what is not ok is an Error.
+      description: HealthResponse is the result of a successful health check.
       type: object
       required:
         - status
       properties:
         status:
           type: string
+          description: Always "ok".
     Hello:
-      description: Hello is what changes rarely.
+      description: Hello holds node information that rarely changes. Strings are truncated
+        to 255 bytes.
       type: object
       properties:
         boot_id:
@@ -5613,18 +5888,21 @@ components:
           type: array
           items:
             type: string
-          description: at most 32 of at most 40 characters
+          description: Protocol extensions that the agent supports, such as config-digest.
+            The server retains the first 32 distinct names of 1 to 40 letters, digits,
+            "-" or "_".
         tier:
           type: integer
+          description: Tier set at install time, 0 to 3.
         release:
-          $ref: "#/components/schemas/Release"
+          $ref: '#/components/schemas/Release'
         runtimes:
           type: object
           additionalProperties:
             type: string
-          description: what can run instances, and its version
+          description: Versions of up to 8 available runtimes, by runtime name.
     InstanceMetrics:
-      description: InstanceMetrics is what one instance uses.
+      description: InstanceMetrics is the resource usage of one instance.
       type: object
       required:
         - deployment_id
@@ -5633,28 +5911,29 @@ components:
           type: string
         name:
           type: string
-          description: the runtime's
+          description: Name of the instance in the runtime. Truncated to 255 bytes.
         cpu_cores:
           type: number
           format: double
-          description: cores kept busy since the sample before; may pass 1
+          description: Average number of cores used since the previous sample, such
+            as 0.25 or 3.
         mem_bytes:
           type: integer
           format: int64
-          description: without what the system could drop at once
+          description: Memory in use, in bytes, excluding reclaimable page cache.
         mem_limit:
           type: integer
           format: int64
-          description: bytes; absent where there is none
+          description: Memory limit in bytes. Omitted if none is enforced.
         restarts:
           type: integer
-          description: by the runtime, since the instance was made
+          description: Number of automatic restarts since the instance was created.
         started_at:
           type: string
           format: date-time
-          description: its present life
+          description: Time of the most recent start.
     JoinToken:
-      description: JoinToken is what may be shown of a token at any time.
+      description: JoinToken is the metadata of a join token, without its secret.
       type: object
       required:
         - id
@@ -5671,9 +5950,10 @@ components:
           type: string
         node:
           type: string
-          description: its name
+          description: Node name. An unnamed node has a "pending-" placeholder until
+            it joins.
         state:
-          $ref: "#/components/schemas/JoinTokenState"
+          $ref: '#/components/schemas/JoinTokenState'
         created_at:
           type: string
           format: date-time
@@ -5685,9 +5965,10 @@ components:
           format: date-time
         auto_approve:
           type: boolean
-          description: its node needs nobody's approval
+          description: Whether the node is activated without operator approval.
     JoinTokenPage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -5695,12 +5976,13 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/JoinToken"
+            $ref: '#/components/schemas/JoinToken'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     JoinTokenState:
-      description: JoinTokenState is where a token stands.
+      description: JoinTokenState is the lifecycle state of a join token.
       type: string
       enum:
         - unused
@@ -5708,34 +5990,14 @@ components:
         - expired
         - revoked
     Labels:
-      description: "Labels are an operator's words about a node: at most 32, keys and values of at most 63 characters."
+      description: Labels are up to 32 key-value pairs used to select nodes. A key
+        is 1 to 63 letters, digits, "-", "_", "." or "/". A value is at most 63 bytes
+        and must not contain ",", "=", NUL or line breaks.
       type: object
       additionalProperties:
         type: string
-    LackingNode:
-      description: LackingNode is a node that the end of a rotation would shut out.
-      type: object
-      required:
-        - node_id
-        - node
-        - presence
-      properties:
-        node_id:
-          type: string
-        node:
-          type: string
-          description: its name
-        presence:
-          $ref: "#/components/schemas/Presence"
-        last_seen_at:
-          type: string
-          format: date-time
-        certificate_expires_at:
-          type: string
-          format: date-time
-          description: RenewGrace later it cannot come back anyway
     LogLevel:
-      description: LogLevel is from where on the agent's log says something.
+      description: LogLevel is the minimum severity that the agent logs.
       type: string
       enum:
         - debug
@@ -5743,7 +6005,9 @@ components:
         - warn
         - error
     Node:
-      description: Node is a machine with an agent, as far as it is known.
+      description: Node is a machine that runs an agent. Live status such as protocol,
+        hello, process and wake is held in memory, and is omitted after a server restart
+        until the agent reports it again.
       type: object
       required:
         - id
@@ -5758,16 +6022,17 @@ components:
           type: string
         name:
           type: string
+          description: Unique name. It can be reused after the node leaves or is revoked.
         status:
-          $ref: "#/components/schemas/NodeStatus"
+          $ref: '#/components/schemas/NodeStatus'
         presence:
-          $ref: "#/components/schemas/Presence"
+          $ref: '#/components/schemas/Presence'
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
         last_seen_at:
           type: string
           format: date-time
-          description: by the server's clock
+          description: Time of the last heartbeat (server clock).
         created_at:
           type: string
           format: date-time
@@ -5777,13 +6042,15 @@ components:
         revoked_at:
           type: string
           format: date-time
-          description: or left
+          description: Time at which the node was revoked or left.
         certificate_expires_at:
           type: string
           format: date-time
-        approval_tries_left:
+          description: Expiry time of the node's newest certificate.
+        approval_attempts_left:
           type: integer
-          description: while it awaits approval; at 0 it cannot be approved any more
+          description: Set while the node awaits approval. At 0 it can no longer be
+            approved.
         hostname:
           type: string
         os:
@@ -5794,7 +6061,7 @@ components:
           type: string
         tier:
           type: integer
-          description: absent is not stated
+          description: Tier set at install time, 0 to 3. Omitted if unrestricted.
         cpu_cores:
           type: integer
         mem_bytes:
@@ -5804,61 +6071,65 @@ components:
           type: integer
           format: int64
         settings:
-          $ref: "#/components/schemas/Settings"
-          description: that operators gave this node
+          $ref: '#/components/schemas/Settings'
+          description: Per-node overrides of the cluster-wide settings.
         config:
-          $ref: "#/components/schemas/Config"
-          description: "what it is told: these, and those of all nodes"
+          $ref: '#/components/schemas/Config'
+          description: 'Effective configuration: the overrides merged with the cluster-wide
+            settings.'
         protocol:
           type: integer
-          description: What a running agent says of itself; unknown since a start of the server until it is said again.
+          description: Protocol version of the running agent.
         hello:
-          $ref: "#/components/schemas/Hello"
-        self:
-          $ref: "#/components/schemas/Self"
+          $ref: '#/components/schemas/Hello'
+        process:
+          $ref: '#/components/schemas/ProcessStats'
         wake:
-          $ref: "#/components/schemas/Wake"
+          $ref: '#/components/schemas/WakeStatus'
         allow_signed:
           type: boolean
-          description: it may sign its requests, as behind a proxy that opens TLS
+          description: Whether the node may use signed mode.
         proxy:
-          $ref: "#/components/schemas/Proxy"
-          description: who opens TLS on its way, so that it signs; absent where it shows its certificate
+          $ref: '#/components/schemas/Proxy'
+          description: TLS-intercepting proxy in use. Omitted if the node uses mutual
+            TLS.
         clock_skew_s:
           type: integer
           format: int64
-          description: seconds that its clock is ahead of the server's; below 0 it is behind
+          description: Node clock minus server clock, in seconds.
         health:
-          $ref: "#/components/schemas/Health"
-          description: absent once it is too old to count
+          $ref: '#/components/schemas/Health'
+          description: Latest health report. Omitted once it has expired.
         metrics:
-          $ref: "#/components/schemas/Sample"
+          $ref: '#/components/schemas/Sample'
         conditions:
           type: array
           items:
-            $ref: "#/components/schemas/Condition"
-          description: of active nodes
-        fork:
-          $ref: "#/components/schemas/Fork"
-          description: absent while one process speaks for the node
+            $ref: '#/components/schemas/Condition'
+          description: Set for active nodes only.
+        duplicate_agent:
+          $ref: '#/components/schemas/DuplicateAgent'
+          description: Set while a second agent is using the node's identity.
     NodeMetrics:
-      description: NodeMetrics is what all that runs on a node uses of it.
+      description: NodeMetrics is the resource usage of a whole node.
       type: object
       properties:
         cpu_pct:
           type: number
           format: double
-          description: of all cores, 0 to 100, since the sample before
+          description: Utilization of all cores since the previous sample, 0 to 100.
+            Omitted in the first sample.
         mem_used:
           type: integer
           format: int64
-          description: bytes that nobody else could have
+          description: Memory in use, in bytes. On Linux, MemTotal minus MemAvailable.
         disk_used:
           type: integer
           format: int64
-          description: bytes of the disk with the state folder
+          description: Bytes used on the file system that holds the state directory.
     NodePage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -5866,12 +6137,13 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/Node"
+            $ref: '#/components/schemas/Node'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     NodeSecretRead:
-      description: NodeSecretRead is a read, and where.
+      description: NodeSecretRead is a SecretRead with the node that reported it.
       type: object
       required:
         - node_id
@@ -5884,42 +6156,66 @@ components:
           type: string
         node:
           type: string
-          description: its name
+          description: Node name.
         id:
           type: string
           minLength: 1
           maxLength: 255
-          description: "one for each read of a node, as \"<instance>.<counter>\""
+          description: Deduplication ID, unique per node, such as `<session>.<counter>`.
         set:
           type: string
           minLength: 1
           maxLength: 40
+          description: Secret set name.
         version:
           type: integer
           format: int64
-          description: that it got
+          description: Version of the set that was returned.
         user:
           type: string
           maxLength: 255
-          description: the local user that it runs as
+          description: Local user that the process ran as.
         command:
           type: string
           maxLength: 255
-          description: the program's name; never its arguments
+          description: Executable name, without arguments.
         at:
           type: string
           format: date-time
-          description: by the server's clock, as the node knows it
-        refused:
+          description: Time of the request, by the node's estimate of the server clock.
+        denied:
           type: boolean
-          description: it got nothing
+          description: Whether the request was denied.
+    NodeSelector:
+      description: 'NodeSelector selects the nodes that a secret set or grant applies
+        to: the listed nodes plus those matching the labels. An empty selector matches
+        no nodes.'
+      type: object
+      properties:
+        nodes:
+          type: array
+          items:
+            type: string
+          maxItems: 200
+          description: Node IDs or names; responses use names. Names are resolved
+            when the selector is stored, so a later node with the same name does not
+            match.
+        labels:
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
+        all_nodes:
+          type: boolean
+          description: Selects all current and future nodes. Cannot be combined with
+            nodes or labels.
     NodeStatus:
       description: |-
-        NodeStatus is where a node stands with the cluster.
+        NodeStatus is the state of a node's cluster membership.
 
-        * `pending`: its token is not used yet
-        * `awaiting_approval`: it has joined, and gets no work yet
-        * `left`: by itself
+        * `pending`: The node's join token has not been used yet.
+        * `awaiting_approval`: The node has joined but receives no work until it is approved.
+        * `active`: The node can receive work.
+        * `left`: The node removed itself from the cluster.
+        * `revoked`: The node's identity was revoked.
       type: string
       enum:
         - pending
@@ -5928,7 +6224,8 @@ components:
         - left
         - revoked
     OperatorToken:
-      description: OperatorToken is what may be shown of a token at any time.
+      description: OperatorToken is the metadata of an operator token, without its
+        secret.
       type: object
       required:
         - id
@@ -5940,24 +6237,25 @@ components:
           type: string
         name:
           type: string
-          description: absent where the machine's owner made it
+          description: Omitted for tokens created locally on the server host.
         scope:
-          $ref: "#/components/schemas/Scope"
+          $ref: '#/components/schemas/Scope'
         state:
-          $ref: "#/components/schemas/OperatorTokenState"
+          $ref: '#/components/schemas/OperatorTokenState'
         created_at:
           type: string
           format: date-time
         expires_at:
           type: string
           format: date-time
-          description: absent where it has no end
-        used_at:
+          description: Omitted if the token does not expire.
+        last_used_at:
           type: string
           format: date-time
-          description: last, to a minute
+          description: Time of the last use, accurate to one minute.
     OperatorTokenPage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -5965,19 +6263,22 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/OperatorToken"
+            $ref: '#/components/schemas/OperatorToken'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     OperatorTokenState:
-      description: OperatorTokenState is where a token stands.
+      description: OperatorTokenState is the lifecycle state of an operator token.
       type: string
       enum:
-        - good
+        - active
         - expired
         - revoked
     Orphan:
-      description: Orphan is an instance on a node that no deployment here stands for, as after the server was restored from a backup that is older. All but its node and FoundAt is what the node says.
+      description: Orphan is an instance with no matching deployment on the server,
+        for example after a restore from an older backup. Apart from the node and
+        found_at, its fields are reported by the node and are not verified.
       type: object
       required:
         - id
@@ -5991,35 +6292,39 @@ components:
       properties:
         id:
           type: string
-          description: of its deployment
+          description: Deployment ID of the instance.
         app_id:
           type: string
         app:
           type: string
-          description: its name
+          description: App name.
         node_id:
           type: string
         node:
           type: string
-          description: its name
+          description: Node name.
         revision:
           type: integer
           format: int64
         spec:
-          $ref: "#/components/schemas/AppSpec"
-          description: "absent where nobody knows it any more: then it cannot be adopted"
+          $ref: '#/components/schemas/AppSpec'
+          description: Deployed spec, without secret values. If it is omitted, the
+            orphan cannot be adopted.
         state:
-          $ref: "#/components/schemas/DeploymentState"
+          $ref: '#/components/schemas/DeploymentState'
+          description: One of running, stopped or failed.
         message:
           type: string
-          description: "for a person: why it is so"
+          description: Human-readable explanation of the state.
         instance:
-          $ref: "#/components/schemas/RunningInstance"
+          $ref: '#/components/schemas/RunningInstance'
         found_at:
           type: string
           format: date-time
+          description: Time at which the server first learned of the orphan.
     OrphanPage:
-      description: Page is the answer of every list.
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
       type: object
       required:
         - items
@@ -6027,17 +6332,18 @@ components:
         items:
           type: array
           items:
-            $ref: "#/components/schemas/Orphan"
+            $ref: '#/components/schemas/Orphan'
         next:
           type: string
-          description: what to ask for next; absent on the last page
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     Outcome:
       description: |-
-        An Outcome is what an agent says became of a command.
+        An Outcome is the status that an agent reports for a command.
 
-        * `rejected`: verified, refused, never started
-        * `superseded`: gave way to a newer one, changed nothing
-        * `unknown`: started, and nobody can tell
+        * `rejected`: refused by the agent before starting
+        * `superseded`: replaced by a newer command; had no effect
+        * `unknown`: started, but the effect cannot be determined
       type: string
       enum:
         - succeeded
@@ -6045,106 +6351,145 @@ components:
         - rejected
         - superseded
         - unknown
+    PendingNode:
+      description: PendingNode is a node that would be locked out if the CA rotation
+        finished now.
+      type: object
+      required:
+        - node_id
+        - node
+        - presence
+      properties:
+        node_id:
+          type: string
+        node:
+          type: string
+          description: Node name.
+        presence:
+          $ref: '#/components/schemas/Presence'
+        last_seen_at:
+          type: string
+          format: date-time
+        certificate_expires_at:
+          type: string
+          format: date-time
+          description: Expiry time of the node's certificate. Seven days later the
+            node can no longer renew and stops blocking the rotation.
     Placement:
-      description: "Placement says where an app runs: on one node, or on every active node that has all of the labels."
+      description: Placement selects the nodes that run an app. Exactly one of node
+        and labels must be set. It is evaluated on each deploy.
       type: object
       properties:
         node:
           type: string
-          description: id or name
+          description: Node ID or name.
         labels:
-          $ref: "#/components/schemas/Labels"
-    Places:
-      description: "Places are the nodes that something is for, as a secret set or a grant: each that is named, and each that has all of the labels. Without a member they are none."
-      type: object
-      properties:
-        nodes:
-          type: array
-          items:
-            type: string
-          maxItems: 200
-          description: ids or names; names in answers
-        labels:
-          $ref: "#/components/schemas/Labels"
-        all_nodes:
-          type: boolean
-          description: those to come included, in place of both
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
     Presence:
-      description: "Presence says whether a node is there now. Unknown is an answer: the server has just started, or the node has never called."
+      description: |-
+        Presence indicates whether a node is sending heartbeats. See PROTOCOL.md, "Presence".
+
+        * `online`: A heartbeat arrived within three intervals or 30 seconds, whichever is longer.
+        * `offline`: The node's heartbeats are overdue.
+        * `unknown`: The node has never connected or is not a member, or the server has just started.
       type: string
       enum:
         - online
         - offline
         - unknown
+    ProcessStats:
+      description: ProcessStats is the resource usage of the agent process.
+      type: object
+      properties:
+        rss_bytes:
+          type: integer
+          format: int64
+          description: Resident memory in bytes.
+        goroutines:
+          type: integer
+          description: Number of goroutines, or threads for agents not written in
+            Go.
     Proxy:
-      description: Proxy is who opens TLS between a node and its server, by the certificate that the agent was shown. It can hold messages back, and neither change nor forge them.
+      description: Proxy identifies a TLS-intercepting proxy by the certificate it
+        presented to the agent. Such a proxy can delay or drop messages but cannot
+        modify or forge them.
       type: object
       properties:
         issuer:
           type: string
-          description: who issued the certificate
+          description: Issuer of the certificate.
         sha256:
           type: string
-          description: its fingerprint, 64 hex digits
+          description: Hex SHA-256 fingerprint of the certificate.
     PutAppRequest:
-      description: PutAppRequest is the whole wish; what is absent is unset.
+      description: PutAppRequest is the complete desired state of an app. Omitted
+        fields are reset to their defaults.
       type: object
       properties:
         image:
           type: string
           minLength: 1
           maxLength: 255
-          description: "what a container is made of, as registry/name:tag; or"
+          description: Container image reference, such as registry/name:tag.
         archive:
-          $ref: "#/components/schemas/Archive"
-          description: what a process is run in
+          $ref: '#/components/schemas/Archive'
+          description: Uploaded archive to run as a process.
         runtime:
-          $ref: "#/components/schemas/Runtime"
-          description: docker for an image and process for an archive, which is all there is
+          $ref: '#/components/schemas/Runtime'
+          description: Inferred if omitted. Must be docker for an image and process
+            for an archive.
         command:
           type: array
           items:
             type: string
           maxItems: 100
-          description: instead of the image's own
+          description: Executable and arguments. Overrides an image's default command;
+            required with an archive.
         env:
           type: object
           additionalProperties:
             type: string
           maxProperties: 200
-          description: visible to proxies on the way; not for secrets
+          description: Environment variables. They are visible to TLS-intercepting
+            proxies, so use secrets for sensitive values.
         port:
           type: integer
           minimum: 0
           maximum: 65535
-          description: on which the instance listens, 0 for none
+          description: Port the instance listens on, or 0 for none. A process must
+            listen on the address given in its HOST and PORT environment variables.
         publish:
           type: string
-          description: "\"ADDR:PORT\" on the node; else a free port of 127.0.0.1"
+          description: 'Node address at which to publish the port, as IP:PORT. Requires
+            port. Default: a free port on 127.0.0.1.'
         resources:
-          $ref: "#/components/schemas/Resources"
-          description: limits
+          $ref: '#/components/schemas/Resources'
+          description: 'CPU and memory limits. Default: unlimited.'
         restart:
-          $ref: "#/components/schemas/RestartPolicy"
-          description: always unless said
-        observe_s:
+          $ref: '#/components/schemas/RestartPolicy'
+          description: 'Restart policy. Default: always.'
+        min_ready_s:
           type: integer
           minimum: 0
           maximum: 240
-          description: seconds without a restart until it counts as running; 10 unless said
+          description: 'Seconds a new instance must run without exiting or restarting
+            for the deployment to succeed. Default (also for 0): 10.'
         secrets:
           type: array
           items:
             type: string
-          description: at most 20 secret sets whose values it finds beside env; a later one counts before an earlier, and all before env
+          description: Names of up to 20 secret sets to inject as environment variables.
+            Later sets override earlier ones, and all of them override env.
         node:
           type: string
-          description: id or name
+          description: Node ID or name.
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
       additionalProperties: false
     PutAppResponse:
-      description: PutAppResponse is the app as stored.
+      description: PutAppResponse is the stored app.
       type: object
       required:
         - id
@@ -6160,13 +6505,13 @@ components:
         name:
           type: string
         spec:
-          $ref: "#/components/schemas/AppSpec"
+          $ref: '#/components/schemas/AppSpec'
         placement:
-          $ref: "#/components/schemas/Placement"
+          $ref: '#/components/schemas/Placement'
         revision:
           type: integer
           format: int64
-          description: of its newest deployment, 0 before the first
+          description: Latest deployed revision, or 0 if the app has never been deployed.
         created_at:
           type: string
           format: date-time
@@ -6174,7 +6519,7 @@ components:
           type: string
           format: date-time
     PutFileResponse:
-      description: PutFileResponse is the file that holds what was sent.
+      description: PutFileResponse is the stored file.
       type: object
       required:
         - id
@@ -6186,7 +6531,7 @@ components:
           type: string
         sha256:
           type: string
-          description: of its bytes, hex
+          description: SHA-256 of the content, in lowercase hex.
         size_bytes:
           type: integer
           format: int64
@@ -6194,68 +6539,76 @@ components:
           type: string
           format: date-time
     PutNodeSettingsRequest:
-      description: PutNodeSettingsRequest names a node by id or name, and is the whole wish.
+      description: PutNodeSettingsRequest is the complete set of overrides for one
+        node. Omitted fields inherit the cluster-wide settings.
       type: object
       properties:
         tier:
           type: integer
           minimum: 0
           maximum: 3
-          description: a ceiling beside that of the install, which it cannot raise
+          description: Maximum tier. It can lower, but never raise, the tier set at
+            install time.
         log_level:
-          $ref: "#/components/schemas/LogLevel"
-          description: of the agent's log; info unless said
-        metrics_s:
+          $ref: '#/components/schemas/LogLevel'
+          description: 'Agent log level. Default: info.'
+        metrics_interval_s:
           type: integer
           minimum: 0
           maximum: 3600
-          description: seconds between two samples of metrics, at least 10; 30 for 0 or absent
+          description: 'Seconds between metrics samples, 10 to 3600. Default (also
+            for 0): 30.'
         servers:
           type: array
           items:
             type: string
           maxItems: 8
-          description: URLs of the agent listener, in the order in which they are tried
+          description: HTTPS URLs of the agent listener in failover order, without
+            a trailing slash.
       additionalProperties: false
     PutSettingsRequest:
-      description: PutSettingsRequest is the whole wish.
+      description: PutSettingsRequest is the complete set of cluster-wide settings.
+        Omitted fields are reset to their defaults.
       type: object
       properties:
         tier:
           type: integer
           minimum: 0
           maximum: 3
-          description: a ceiling beside that of the install, which it cannot raise
+          description: Maximum tier. It can lower, but never raise, the tier set at
+            install time.
         log_level:
-          $ref: "#/components/schemas/LogLevel"
-          description: of the agent's log; info unless said
-        metrics_s:
+          $ref: '#/components/schemas/LogLevel'
+          description: 'Agent log level. Default: info.'
+        metrics_interval_s:
           type: integer
           minimum: 0
           maximum: 3600
-          description: seconds between two samples of metrics, at least 10; 30 for 0 or absent
+          description: 'Seconds between metrics samples, 10 to 3600. Default (also
+            for 0): 30.'
         servers:
           type: array
           items:
             type: string
           maxItems: 8
-          description: URLs of the agent listener, in the order in which they are tried
+          description: HTTPS URLs of the agent listener in failover order, without
+            a trailing slash.
       additionalProperties: false
     RekeySecretsRequest:
       description: RekeySecretsRequest is empty.
       type: object
       additionalProperties: false
     Release:
-      description: Release says how the agent was installed.
+      description: Release describes how the agent was installed.
       type: object
       required:
         - kind
       properties:
         kind:
           type: string
-          description: systemd, container, manual
+          description: One of systemd, container or manual.
     Resources:
-      description: Resources are limits of an instance; 0 is none.
+      description: Resources holds the resource limits of an instance.
       type: object
       properties:
         cpu_cores:
@@ -6263,39 +6616,42 @@ components:
           format: double
           minimum: 0
           maximum: 1024
-          description: of a core, as 0.5
+          description: CPU limit in cores, such as 0.5. Zero means unlimited.
         mem_bytes:
           type: integer
           format: int64
-          description: at least 6 MiB
+          description: Memory limit in bytes, at least 6 MiB. Zero means unlimited.
     RestartPolicy:
       description: |-
-        RestartPolicy says when an instance that ended is started again.
+        RestartPolicy determines whether an instance is restarted after it exits.
 
-        * `on_failure`: at most five times in a row
+        * `always`: Restart unless explicitly stopped.
+        * `on_failure`: Restart after a failure, up to five consecutive times.
+        * `never`: Do not restart.
       type: string
       enum:
         - always
         - on_failure
         - never
     Result:
-      description: Result is what became of a command on the node.
+      description: Result is the outcome of a command as reported by the agent.
       type: object
       required:
         - status
       properties:
         status:
-          $ref: "#/components/schemas/Outcome"
+          $ref: '#/components/schemas/Outcome'
         reason:
           type: string
           maxLength: 40
-          description: "one word for a program, as \"too_late\""
+          description: Machine-readable reason, such as start_deadline_exceeded, newer_command,
+            interrupted, stuck, or an error code.
         error:
           type: string
           maxLength: 4096
-          description: for a person; at most 4 KiB
+          description: Human-readable error message, at most 4 KiB.
         output:
-          description: of the kind's result type; at most 64 KiB
+          description: Kind-specific output, at most 64 KiB.
         started_at:
           type: string
           format: date-time
@@ -6305,9 +6661,9 @@ components:
         attempt:
           type: integer
           minimum: 0
-          description: how often it was started
+          description: Number of times the command was started.
     RevokeGrantResponse:
-      description: RevokeGrantResponse is what has ended.
+      description: RevokeGrantResponse is the list of revoked grants.
       type: object
       required:
         - revoked
@@ -6315,23 +6671,24 @@ components:
         revoked:
           type: array
           items:
-            $ref: "#/components/schemas/Grant"
+            $ref: '#/components/schemas/Grant'
     RevokeNodeRequest:
-      description: RevokeNodeRequest names a node by id or name.
+      description: RevokeNodeRequest identifies the node to revoke.
       type: object
       additionalProperties: false
     RollbackAppRequest:
-      description: RollbackAppRequest names the app, and may name the revision.
+      description: RollbackAppRequest selects the revision to roll back to.
       type: object
       properties:
         revision:
           type: integer
           format: int64
           minimum: 0
-          description: the newest before the app's that has run, unless said
+          description: 'Revision to restore. Default: the latest earlier revision
+            that ran.'
       additionalProperties: false
     RunningInstance:
-      description: RunningInstance is a container or process of a deployment.
+      description: RunningInstance describes the container or process of a deployment.
       type: object
       required:
         - id
@@ -6339,24 +6696,24 @@ components:
       properties:
         id:
           type: string
-          description: the runtime's, as a container id
+          description: ID assigned by the runtime, such as a container ID.
         name:
           type: string
-          description: the runtime's
+          description: Name of the instance in the runtime.
         runtime:
-          $ref: "#/components/schemas/Runtime"
+          $ref: '#/components/schemas/Runtime'
         port:
           type: integer
-          description: its own
+          description: Port the instance listens on.
         publish:
           type: string
-          description: "ADDR:PORT on the node that leads to it"
+          description: Node address at which the port is published, as IP:PORT.
         image:
           type: string
-          description: the id of the image it runs
+          description: ID of the container image.
         restarts:
           type: integer
-          description: by the runtime, since it was made
+          description: Number of automatic restarts since the instance was created.
         started_at:
           type: string
           format: date-time
@@ -6364,15 +6721,20 @@ components:
           type: array
           items:
             type: string
-          description: "for a person: limits that are not enforced, and such"
+          description: Human-readable warnings, such as resource limits that are not
+            enforced.
     Runtime:
-      description: Runtime is what runs instances.
+      description: |-
+        Runtime identifies the driver that runs instances.
+
+        * `docker`: Runs an image as a container.
+        * `process`: Runs a command from an archive as a process on the node.
       type: string
       enum:
         - docker
         - process
     RuntimeHealth:
-      description: RuntimeHealth says whether a runtime can run instances now, and if not, why.
+      description: RuntimeHealth describes whether a runtime can currently run instances.
       type: object
       required:
         - available
@@ -6381,12 +6743,13 @@ components:
           type: boolean
         reason:
           type: string
-          description: "one word for a program: absent, forbidden, silent, too_old, refused"
+          description: 'Machine-readable reason for being unavailable: absent, forbidden,
+            unresponsive, too_old, or refused (any other error). Truncated to 40 bytes.'
         message:
           type: string
-          description: "for a person: what, and what to do"
+          description: Human-readable explanation and remedy. Truncated to 4 KiB.
     Sample:
-      description: Sample is the newest Metrics of a node, as operators are shown it.
+      description: Sample is the latest Metrics received from a node.
       type: object
       required:
         - taken_at
@@ -6395,27 +6758,28 @@ components:
         taken_at:
           type: string
           format: date-time
-          description: when it came, by the server's clock
+          description: Time at which the server received the sample.
         current:
           type: boolean
-          description: "no: it is older than twice its interval"
+          description: False if the sample is older than twice its interval.
         node:
-          $ref: "#/components/schemas/NodeMetrics"
+          $ref: '#/components/schemas/NodeMetrics'
         instances:
           type: array
           items:
-            $ref: "#/components/schemas/InstanceMetrics"
-          description: not in lists of nodes
+            $ref: '#/components/schemas/InstanceMetrics'
+          description: Per-instance usage. Omitted in node lists.
         omitted:
           type: integer
+          description: Number of running instances that are not listed.
     Scope:
       description: |-
-        Scope is what an operator token is good for. Each includes those before it.
+        Scope is the permission level of an operator token. Each scope includes the preceding ones.
 
-        * `read`: see everything but secrets
-        * `operate`: restart, stop, cancel, approve
-        * `deploy`: apps, deployments, files, and commands of any kind
-        * `admin`: who and what may come in, and how all of it works
+        * `read`: view resources, but not secret values
+        * `operate`: restart and stop apps, cancel commands, approve nodes
+        * `deploy`: manage apps and files, send any command
+        * `admin`: manage tokens, secrets, SSH access, settings and the CA
       type: string
       enum:
         - read
@@ -6423,7 +6787,7 @@ components:
         - deploy
         - admin
     Secret:
-      description: Secret is what is known of a secret set. Its values are never shown again.
+      description: Secret is the metadata of a secret set. Values cannot be read back.
       type: object
       required:
         - id
@@ -6440,55 +6804,38 @@ components:
         version:
           type: integer
           format: int64
-          description: counts up with each change of values
+          description: Incremented whenever the values change.
         as_user:
           type: string
+          description: Local user allowed to read the set, in addition to root.
         nodes:
           type: array
           items:
             type: string
           maxItems: 200
-          description: ids or names; names in answers
+          description: Node IDs or names; responses use names. Names are resolved
+            when the selector is stored, so a later node with the same name does not
+            match.
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
         all_nodes:
           type: boolean
-          description: those to come included, in place of both
+          description: Selects all current and future nodes. Cannot be combined with
+            nodes or labels.
         values:
           type: array
           items:
-            $ref: "#/components/schemas/SecretValue"
-          description: by name
+            $ref: '#/components/schemas/SecretValue'
+          description: Metadata of each value, sorted by name.
         created_at:
           type: string
           format: date-time
         updated_at:
           type: string
           format: date-time
-    SecretKey:
-      description: SecretKey is the key with which values are encrypted in the database.
-      type: object
-      required:
-        - id
-      properties:
-        id:
-          type: string
-          description: which tells it from others, and nothing else
-    SecretPage:
-      description: Page is the answer of every list.
-      type: object
-      required:
-        - items
-      properties:
-        items:
-          type: array
-          items:
-            $ref: "#/components/schemas/Secret"
-        next:
-          type: string
-          description: what to ask for next; absent on the last page
-    SecretUse:
-      description: SecretUse is a secret set and its use.
+    SecretDetails:
+      description: SecretDetails is a secret set's metadata and usage.
       type: object
       required:
         - id
@@ -6497,8 +6844,8 @@ components:
         - values
         - created_at
         - updated_at
-        - given_to
-        - given_count
+        - assigned_nodes
+        - assigned_count
         - apps
         - reads
       properties:
@@ -6509,51 +6856,83 @@ components:
         version:
           type: integer
           format: int64
-          description: counts up with each change of values
+          description: Incremented whenever the values change.
         as_user:
           type: string
+          description: Local user allowed to read the set, in addition to root.
         nodes:
           type: array
           items:
             type: string
           maxItems: 200
-          description: ids or names; names in answers
+          description: Node IDs or names; responses use names. Names are resolved
+            when the selector is stored, so a later node with the same name does not
+            match.
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
         all_nodes:
           type: boolean
-          description: those to come included, in place of both
+          description: Selects all current and future nodes. Cannot be combined with
+            nodes or labels.
         values:
           type: array
           items:
-            $ref: "#/components/schemas/SecretValue"
-          description: by name
+            $ref: '#/components/schemas/SecretValue'
+          description: Metadata of each value, sorted by name.
         created_at:
           type: string
           format: date-time
         updated_at:
           type: string
           format: date-time
-        given_to:
+        assigned_nodes:
           type: array
           items:
             type: string
-          description: names of the active nodes that may have it by itself; at most 200
-        given_count:
+          description: Names of up to 200 active nodes that match the node selector.
+        assigned_count:
           type: integer
-          description: all of them
+          description: Total number of assigned nodes.
         apps:
           type: array
           items:
             type: string
-          description: that take it, by name
+          description: Names of the apps that use the set or are being deployed with
+            it.
         reads:
           type: array
           items:
-            $ref: "#/components/schemas/NodeSecretRead"
-          description: the newest first, at most 50
+            $ref: '#/components/schemas/NodeSecretRead'
+          description: The 50 most recent reads, newest first. Reads are retained
+            for 30 days, up to 1000 per node.
+    SecretKey:
+      description: SecretKey is the identifier of the key that encrypts secrets at
+        rest.
+      type: object
+      required:
+        - id
+      properties:
+        id:
+          type: string
+          description: Opaque ID that reveals nothing about the key.
+    SecretPage:
+      description: Page is one page of a list. It may hold fewer items than the limit
+        even when more follow.
+      type: object
+      required:
+        - items
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/Secret'
+        next:
+          type: string
+          description: Cursor to pass as the after parameter. Omitted on the last
+            page.
     SecretValue:
-      description: SecretValue is a value of which only this is shown.
+      description: SecretValue is the metadata of one value in a secret set.
       type: object
       required:
         - name
@@ -6565,21 +6944,12 @@ components:
         version:
           type: integer
           format: int64
-          description: of the set, since when it is this value
+          description: Version of the set in which this value last changed.
         size_bytes:
           type: integer
           format: int64
-    Self:
-      description: Self is the agent process.
-      type: object
-      properties:
-        rss_bytes:
-          type: integer
-          format: int64
-        goroutines:
-          type: integer
     SendCommandRequest:
-      description: SendCommandRequest names a node by id or name, and a kind with its payload.
+      description: SendCommandRequest describes a command and its target node.
       type: object
       required:
         - node
@@ -6589,24 +6959,28 @@ components:
         node:
           type: string
           minLength: 1
-          description: id or name
+          description: Node ID or name.
         kind:
           type: string
           minLength: 1
-          description: PROTOCOL.md section 6 lists them
+          description: Command kind. See PROTOCOL.md, "Command kinds".
         payload:
-          description: of the kind
+          description: Kind-specific payload, at most 256 KiB. Unknown fields are
+            rejected.
         expires_in_s:
           type: integer
           minimum: 0
           maximum: 2592000
-          description: "900 unless said, at most 30 days"
+          description: 'Seconds until the command expires if not acked. Default: 900.
+            Maximum: 30 days.'
         start_by:
           type: string
           format: date-time
+          description: 'Latest time at which the agent may start the command. Default:
+            no deadline.'
       additionalProperties: false
     SendCommandResponse:
-      description: SendCommandResponse is the command as it stands.
+      description: SendCommandResponse is the current state of the new command.
       type: object
       required:
         - id
@@ -6626,36 +7000,41 @@ components:
           type: string
         node:
           type: string
-          description: its name
+          description: Node name.
         seq:
           type: integer
           format: int64
+          description: Sequence number of the command's envelope. Increases per node.
         batch_id:
           type: string
-          description: that it is part of
+          description: ID of the batch that created the command, if any.
         kind:
           type: string
         payload: {}
         state:
-          $ref: "#/components/schemas/State"
+          $ref: '#/components/schemas/State'
         reason:
           type: string
-          description: why it is in this state, one word; of an abandoned one the operator's own
+          description: Machine-readable reason for the state. For an abandoned command,
+            the text supplied by the operator.
         never_ran:
           type: boolean
-          description: true only where that is proved
+          description: True only if the command is guaranteed not to have run.
         waiting_on:
           type: string
-          description: for a person
+          description: Human-readable description of what an unfinished command is
+            waiting for.
         queue_position:
           type: integer
-          description: among the commands of its node that no agent has acked, from 1; 0 afterwards
-        asked_by:
+          description: Position among the node's unacked commands, starting at 1.
+            Omitted once acked.
+        requested_by:
           type: string
-          description: the operator token's name, else its id
+          description: Name of the requesting operator token, or its ID if it has
+            no name.
         traceparent:
           type: string
-          description: where it stands in the trace of whoever asked for it
+          description: W3C traceparent of the command's span.
         created_at:
           type: string
           format: date-time
@@ -6672,9 +7051,13 @@ components:
           type: string
           format: date-time
         result:
-          $ref: "#/components/schemas/Result"
+          $ref: '#/components/schemas/Result'
+          description: Result reported by the agent. A lost or abandoned command may
+            have a late result.
     SetSecretRequest:
-      description: SetSecretRequest names what is to change.
+      description: SetSecretRequest describes changes to a secret set. Omitted fields
+        and values are left unchanged, because clients cannot read values back to
+        resend them.
       type: object
       properties:
         values:
@@ -6682,21 +7065,24 @@ components:
           additionalProperties:
             type: string
           maxProperties: 200
-          description: to set, by the name of an environment variable; at most 65536 bytes each
+          description: Values to set, by environment variable name. Each must be at
+            most 64 KiB of UTF-8 without NUL. A set holds up to 200.
         unset:
           type: array
           items:
             type: string
-          description: names of values to take away
-        places:
-          $ref: "#/components/schemas/Places"
-          description: as a whole; an empty one leaves the set to apps
+          description: Names of values to delete.
+        node_selector:
+          $ref: '#/components/schemas/NodeSelector'
+          description: Replaces the nodes that receive the set for `beckon-agent run`.
+            An empty selector makes the set available to apps only.
         as_user:
           type: string
-          description: "\"\" leaves it to root"
+          description: Local user allowed to read the set, in addition to root. An
+            empty string restricts it to root.
       additionalProperties: false
     SetSecretResponse:
-      description: SetSecretResponse is the set as stored.
+      description: SetSecretResponse is the metadata of the stored secret set.
       type: object
       required:
         - id
@@ -6713,25 +7099,30 @@ components:
         version:
           type: integer
           format: int64
-          description: counts up with each change of values
+          description: Incremented whenever the values change.
         as_user:
           type: string
+          description: Local user allowed to read the set, in addition to root.
         nodes:
           type: array
           items:
             type: string
           maxItems: 200
-          description: ids or names; names in answers
+          description: Node IDs or names; responses use names. Names are resolved
+            when the selector is stored, so a later node with the same name does not
+            match.
         labels:
-          $ref: "#/components/schemas/Labels"
+          $ref: '#/components/schemas/Labels'
+          description: Selects every active node that has all of these labels.
         all_nodes:
           type: boolean
-          description: those to come included, in place of both
+          description: Selects all current and future nodes. Cannot be combined with
+            nodes or labels.
         values:
           type: array
           items:
-            $ref: "#/components/schemas/SecretValue"
-          description: by name
+            $ref: '#/components/schemas/SecretValue'
+          description: Metadata of each value, sorted by name.
         created_at:
           type: string
           format: date-time
@@ -6739,39 +7130,51 @@ components:
           type: string
           format: date-time
     Settings:
-      description: "Settings are what operators decide about how agents work: of one node, or of all that say nothing else."
+      description: Settings are the agent options that operators control. Per-node
+        settings override the cluster-wide ones field by field.
       type: object
       properties:
         tier:
           type: integer
           minimum: 0
           maximum: 3
-          description: a ceiling beside that of the install, which it cannot raise
+          description: Maximum tier. It can lower, but never raise, the tier set at
+            install time.
         log_level:
-          $ref: "#/components/schemas/LogLevel"
-          description: of the agent's log; info unless said
-        metrics_s:
+          $ref: '#/components/schemas/LogLevel'
+          description: 'Agent log level. Default: info.'
+        metrics_interval_s:
           type: integer
           minimum: 0
           maximum: 3600
-          description: seconds between two samples of metrics, at least 10; 30 for 0 or absent
+          description: 'Seconds between metrics samples, 10 to 3600. Default (also
+            for 0): 30.'
         servers:
           type: array
           items:
             type: string
           maxItems: 8
-          description: URLs of the agent listener, in the order in which they are tried
+          description: HTTPS URLs of the agent listener in failover order, without
+            a trailing slash.
     StageCARequest:
       description: StageCARequest is empty.
       type: object
       additionalProperties: false
     State:
       description: |-
-        A State is where a command stands. The set is open: a reader that meets an unknown one shows it, and the database holds no CHECK on it.
+        State is the lifecycle state of a command. New states may be added, so clients and the database schema must tolerate unknown values.
 
-        * `expired`: provably never ran
-        * `canceled`: provably never ran
-        * `lost`: nobody can tell
+        * `queued`: waiting to be fetched
+        * `delivered`: fetched but not acked
+        * `acked`: permitted to run
+        * `succeeded`: ran successfully
+        * `failed`: ran and failed
+        * `rejected`: refused by the agent; never ran
+        * `superseded`: replaced by a newer command; had no effect
+        * `expired`: not acked in time; never ran
+        * `canceled`: canceled before the ack; never ran
+        * `lost`: the outcome cannot be determined
+        * `abandoned`: an operator stopped waiting for the result
       type: string
       enum:
         - queued
@@ -6786,7 +7189,7 @@ components:
         - lost
         - abandoned
     Status:
-      description: Status counts nodes by presence and deployments by state.
+      description: Status is a summary of the server and the fleet.
       type: object
       required:
         - version
@@ -6797,7 +7200,7 @@ components:
         - agent_url
         - ca_sha256
         - nodes
-        - woken
+        - by_transport
         - awaiting_approval
         - deployments
         - orphans
@@ -6805,6 +7208,7 @@ components:
       properties:
         version:
           type: string
+          description: Server version.
         protocol_min:
           type: integer
         protocol_max:
@@ -6817,63 +7221,55 @@ components:
           format: date-time
         agent_url:
           type: string
+          description: Advertised URL of the agent listener.
         ca_sha256:
           type: string
+          description: CA pin, in hex.
         nodes:
           type: object
           propertyNames:
-            $ref: "#/components/schemas/Presence"
+            $ref: '#/components/schemas/Presence'
           additionalProperties:
             type: integer
-          description: active ones
-        woken:
+          description: Number of active nodes by presence.
+        by_transport:
           type: object
           additionalProperties:
             type: integer
-          description: of those online, by rung
+          description: Number of online nodes by nudge transport.
         awaiting_approval:
           type: integer
-          description: nodes that wait for an operator
+          description: Number of nodes awaiting approval.
         deployments:
           type: object
           propertyNames:
-            $ref: "#/components/schemas/DeploymentState"
+            $ref: '#/components/schemas/DeploymentState'
           additionalProperties:
             type: integer
+          description: Number of current deployments by state.
         orphans:
           type: integer
+          description: Number of orphaned instances.
         commands:
           type: object
           propertyNames:
-            $ref: "#/components/schemas/State"
+            $ref: '#/components/schemas/State'
           additionalProperties:
             type: integer
-          description: that have not ended
-    Then:
-      description: |-
-        Then says what an agent does next. It goes with every problem, so that an agent need not know the code.
-
-        * `retry`: with backoff; also what an unknown code without one means
-        * `give_up`: this request is wrong: a repeat gets the same answer
-        * `slow`: every five minutes, until a person has mended something
-        * `stop`: the agent purges what it holds and exits
-      type: string
-      enum:
-        - retry
-        - give_up
-        - slow
-        - stop
-    Wake:
-      description: "Wake is how the agent learns of work: its rung of the ladder, why it is on no better one, and since when."
+          description: Number of unfinished commands by state.
+    WakeStatus:
+      description: WakeStatus describes how an agent receives nudges.
       type: object
       required:
-        - rung
+        - transport
       properties:
-        rung:
+        transport:
           type: string
-          description: stream, long_poll, interval
+          description: One of stream, long_poll or interval.
         reason:
           type: string
+          description: Human-readable reason for falling back from a preferred transport.
         since:
           type: string
           format: date-time
+          description: Time at which the agent switched to this transport.
