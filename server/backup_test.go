@@ -355,7 +355,7 @@ func TestRestoreWithAnAudit(t *testing.T) {
 	}{
 		"unmodified":    {export.String(), 1, ""},
 		"edited":        {strings.Replace(export.String(), "node_revoked", "node_praised", 1), 1, "somebody has changed"},
-		"not an export": {"{}", 0, "no export of the audit"},
+		"not an export": {"{}", 0, "not an audit export"},
 	} {
 		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)

@@ -209,7 +209,7 @@ func TestBadLongPollResponses(t *testing.T) {
 			extraDelay: time.Minute, // one full long poll plus a heartbeat
 			trigger:    func() { time.Sleep(40 * time.Second) },
 			during: func(t *testing.T, bad faultnet.BadResponse) {
-				s.ExpectTransport("web-1", bad.Name, "interval", "no long poll: not an answer of the server")
+				s.ExpectTransport("web-1", bad.Name, "interval", "no long poll: response is not from the server")
 				s.ExpectAck("web-1", bad.Name, 11*time.Second)
 			},
 			recovered: func() error {
@@ -236,7 +236,7 @@ func TestBadStreamResponses(t *testing.T) {
 				s.agent = s.StartAgent(s.cfg)
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) {
-				s.ExpectTransport("web-1", bad.Name, "long_poll", "no stream: not an answer of the server")
+				s.ExpectTransport("web-1", bad.Name, "long_poll", "no stream: response is not from the server")
 				s.ExpectAck("web-1", bad.Name, 100*time.Millisecond)
 			},
 		}

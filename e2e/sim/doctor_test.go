@@ -85,7 +85,7 @@ func TestLocalDiagnostics(t *testing.T) {
 			t.Errorf("Diagnose() before joining = %+v, %v, want TLS and authentication warnings", beforeJoin, err)
 		}
 		wrongPin, err := agent.Diagnose(t.Context(), unjoined, agent.DoctorOptions{URL: "https://server", Pin: strings.Repeat("0", 64)})
-		if err != nil || !strings.HasPrefix(finding(wrongPin, "tls"), "failure: this is not the pinned server") {
+		if err != nil || !strings.HasPrefix(finding(wrongPin, "tls"), "failure: server does not match the CA pin") {
 			t.Errorf("Diagnose() with a wrong pin = %+v, %v, want a TLS failure", wrongPin, err)
 		}
 	})

@@ -94,7 +94,7 @@ func TestCARotation(t *testing.T) {
 		p := sc.StartAgent(missed)
 		time.Sleep(time.Minute)
 		p.Stop()
-		if status, err := agent.ReadStatus(missed); err != nil || !strings.Contains(status.LastFailure, "join again with a new token, and --rejoin") {
+		if status, err := agent.ReadStatus(missed); err != nil || !strings.Contains(status.LastFailure, "join with a new token and --rejoin") {
 			t.Errorf("last failure = %q (error: %v), want advice to rejoin", status.LastFailure, err)
 		}
 		rejoinToken := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{Replaces: "missed", AutoApprove: true})

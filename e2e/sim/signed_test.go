@@ -149,7 +149,7 @@ func TestSignedModeRequiresAgentAndOperatorOptIn(t *testing.T) {
 			_, err := agent.Join(t.Context(), cfg, opts)
 			pinErr, ok := errors.AsType[*client.PinError](err)
 			if !ok || pinErr.Issuer != mitmproxy.Issuer || !strings.Contains(err.Error(), string(pinErr.Presented)) ||
-				!strings.Contains(err.Error(), "let it pass this address untouched") || !strings.Contains(err.Error(), "--proxy-ca") {
+				!strings.Contains(err.Error(), "exempt this address") || !strings.Contains(err.Error(), "--proxy-ca") {
 				t.Errorf("Join() with --proxy-ca %q = %v, want a PinError with remedies", ca, err)
 			}
 		}

@@ -64,7 +64,7 @@ func TestCARotation(t *testing.T) {
 		e  api.Envelope
 	}{
 		"generation 2, and 3 is in force": {last, next.trust("node_1", staged)},
-		"no signing key has the id":       {id, next.trust("node_1", finished)}, // the node missed the whole rotation
+		"unknown signing key":       {id, next.trust("node_1", finished)}, // the node missed the whole rotation
 		"does not verify":                 {id, old.trust("node_2", staged)},
 	} {
 		if got, err := c.id.WithTrust(c.e); err == nil || !strings.Contains(err.Error(), wantErr) {

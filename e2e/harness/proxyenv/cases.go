@@ -31,7 +31,7 @@ var (
 	// Buffered is expected if the proxy buffers whole responses.
 	Buffered = Expectation{Transport: "long_poll", Message: "no byte of the stream came within 10s"}
 	// PinMismatch is expected if an untrusted proxy intercepts TLS.
-	PinMismatch = Expectation{Message: "this is not the pinned server"}
+	PinMismatch = Expectation{Message: "server does not match the CA pin"}
 )
 
 func (e Expectation) matches(wake *api.WakeStatus) bool {

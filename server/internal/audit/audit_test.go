@@ -122,7 +122,7 @@ func TestTampering(t *testing.T) {
 				f.Exec(t, `UPDATE audit SET seq = 6 WHERE seq = -5`)
 			}},
 			{"cut off", "entries 8 to 10 are missing at the end", func(*audit.Service) { f.Exec(t, `DELETE FROM audit WHERE seq > 7`) }},
-			{"cut off, and gone on", "entry 10 is not the one that was noted", func(s *audit.Service) {
+			{"cut off, and gone on", "entry 10 does not match the checkpoint", func(s *audit.Service) {
 				f.Exec(t, `DELETE FROM audit WHERE seq > 7`)
 				change(t, f, s, 5)
 			}},

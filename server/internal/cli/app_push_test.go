@@ -161,7 +161,7 @@ func TestPushUsageErrors(t *testing.T) {
 		prefix + filepath.Join(validDir, "a"):                                     "is not a directory",
 		"app push web --node n " + validDir:                                       "--command is required",
 		"app push web --command x " + validDir:                                    "one of --node and --label",
-		"app push web --node n --command x --publish 1 " + validDir:               "publish needs port",
+		"app push web --node n --command x --publish 1 " + validDir:               "publish requires port",
 		"app push web": "missing argument DIR",
 		"app put web --node n --image x --archive file_1": "--image cannot be combined with --archive",
 		"app rollback web --revision 0":                   "--revision must be positive, got 0",
@@ -243,7 +243,7 @@ func TestPushUploadErrors(t *testing.T) {
 		t.Errorf("disk full: exit %d, stdout %q, stderr %q; want exit 6", code, out, errOut)
 	}
 	diskFull = false
-	if code, out, errOut := f.run(line); code != 6 || out != "" || !strings.Contains(errOut, "not an answer of the server") {
+	if code, out, errOut := f.run(line); code != 6 || out != "" || !strings.Contains(errOut, "response is not from the server") {
 		t.Errorf("proxy error: exit %d, stdout %q, stderr %q; want exit 6", code, out, errOut)
 	}
 }

@@ -111,7 +111,7 @@ func TestDeployRetriesTransientErrors(t *testing.T) {
 		t.Errorf("unexpected result: exit %d\n%s%s", code, out, errOut)
 	}
 	code, out, errOut = f.run("deploy web --timeout 1500ms")
-	if code != 6 || out != "" || !strings.Contains(errOut, "\nbeckon: not an answer of the server: status 502") {
+	if code != 6 || out != "" || !strings.Contains(errOut, "\nbeckon: response is not from the server: status 502") {
 		t.Errorf("server stays unreachable: exit %d, want 6\n%s%s", code, out, errOut)
 	}
 	g := newFakeServer(t)

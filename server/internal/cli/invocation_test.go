@@ -121,7 +121,7 @@ func TestPin(t *testing.T) {
 	}
 	t.Setenv("BECKON_CA_SHA256", strings.Repeat("0", 64))
 	code, out, errOut = f.run("status")
-	if code != 6 || out != "" || !strings.Contains(errOut, "this is not the pinned server") {
+	if code != 6 || out != "" || !strings.Contains(errOut, "server does not match the CA pin") {
 		t.Errorf("wrong pin: exit %d, %s%s", code, out, errOut)
 	}
 	t.Setenv("BECKON_CA_SHA256", "12:34")
@@ -153,7 +153,7 @@ func TestEveryCommandHasHelp(t *testing.T) {
 func TestUnreachableServer(t *testing.T) {
 	f := newFakeServer(t)
 	code, out, errOut := f.run("status") // not stubbed, so net/http returns a plain-text 404
-	if code != 6 || out != "" || !strings.HasPrefix(errOut, "beckon: not an answer of the server: status 404") {
+	if code != 6 || out != "" || !strings.HasPrefix(errOut, "beckon: response is not from the server: status 404") {
 		t.Errorf("unexpected result: exit %d, %s%s", code, out, errOut)
 	}
 	f.Close()

@@ -54,16 +54,16 @@ func TestSecretSet(t *testing.T) {
 		}
 	}
 	for line, want := range map[string]string{
-		"secret set db":                              "there is nothing to change",
+		"secret set db":                              "nothing to change",
 		"secret set db hunter2":                      "expected KEY=@FILE",
 		"secret set db A=1 A=2":                      "duplicate key A",
 		"secret set db A=- B=-":                      "only one value can come from stdin",
 		"secret set db A=@" + binary:                 "use --base64 A=@" + binary,
 		"secret set db A=@" + dir + "/none":          "no such file",
 		"secret set db --base64 A=text":              "--base64 accepts only the first two",
-		"secret set db A-B=hunter2":                  "cannot name an environment variable",
+		"secret set db A-B=hunter2":                  "invalid environment variable name",
 		"secret set db A=1 --node web-1 --apps-only": "--apps-only cannot be combined with",
-		"secret set DB A=1":                          "the name of a secret set",
+		"secret set DB A=1":                          "secret set name must be",
 	} {
 		code, out, errOut := f.run(line)
 		if code != 2 || out != "" || !strings.Contains(errOut, want) || strings.Contains(errOut, "hunter2") {

@@ -124,7 +124,7 @@ func TestRotation(t *testing.T) {
 		if err := errors.Join(connects(t, a, second), connects(t, a, first, second)); err != nil {
 			t.Error(err)
 		}
-		if err := connects(t, a, first); err == nil || !strings.Contains(err.Error(), "join again with a new token, and --rejoin") {
+		if err := connects(t, a, first); err == nil || !strings.Contains(err.Error(), "join with a new token and --rejoin") {
 			t.Errorf("who missed it is told %v", err)
 		}
 	}
