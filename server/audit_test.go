@@ -13,9 +13,9 @@ import (
 )
 
 // exportAudit downloads the audit log as NDJSON.
-func (c *control) export() string {
+func (c *testServer) exportAudit() string {
 	c.t.Helper()
-	got := c.send(http.DefaultClient, "GET", c.operators+"/api/v1/audit", "", http.Header{
+	got := c.send(http.DefaultClient, "GET", c.operatorURL+"/api/v1/audit", "", http.Header{
 		"Authorization": {"Bearer " + c.token}, "Accept": {"application/x-ndjson"},
 	})
 	if got.StatusCode != 200 {
@@ -26,7 +26,7 @@ func (c *control) export() string {
 
 // parseAudit returns the entries of an export with a sequence number above
 // after.
-func entries(t *testing.T, export string, after int64) (all []api.AuditEntry) {
+func parseAudit(t *testing.T, export string, after int64) (all []api.AuditEntry) {
 	t.Helper()
 	lines := bufio.NewScanner(strings.NewReader(export))
 	for lines.Scan() {
@@ -41,31 +41,31 @@ func entries(t *testing.T, export string, after int64) (all []api.AuditEntry) {
 	return all
 }
 
-func TestAuditSaysWhoDidWhat(t *testing.T) {
+func TestAuditRecordsChangesAndRejections(t *testing.T) {
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		c := run(t, Config{Database: url})
+		c := startServer(t, Config{Database: url})
 		id, _ := c.join("web")
-		c.operate("GET", "/api/v1/nodes/web", "")
-		c.operate("POST", "/api/v1/nodes/web/revoke", "")
-		c.operate("POST", "/api/v1/nodes/"+c.token+"/revoke", "")
-		c.send(http.DefaultClient, "GET", c.operators+"/api/v1/nodes", "", http.Header{"Authorization": {"Bearer bkn_op_x"}})
-		export := c.export()
+		c.asAdmin("GET", "/api/v1/nodes/web", "")
+		c.asAdmin("POST", "/api/v1/nodes/web/revoke", "")
+		c.asAdmin("POST", "/api/v1/nodes/"+c.token+"/revoke", "")
+		c.send(http.DefaultClient, "GET", c.operatorURL+"/api/v1/nodes", "", http.Header{"Authorization": {"Bearer bkn_op_x"}})
+		export := c.exportAudit()
 		report, err := seal.VerifyAudit(strings.NewReader(export), c.Pin())
 		if err != nil || len(report.Problems) > 0 {
 			t.Errorf("VerifyAudit() = %+v, %v; want no problems", report, err)
 		}
-		var said []string
-		for _, e := range entries(t, export, 0) {
+		var got []string
+		for _, e := range parseAudit(t, export, 0) {
 			t.Logf("%+v", e)
-			said = append(said, strings.Join([]string{e.Operation, e.Target, e.Outcome}, "|"))
+			got = append(got, strings.Join([]string{e.Operation, e.Target, e.Outcome}, "|"))
 		}
 		want := []string{
 			"beckon server||ok", "POST /api/v1/join-tokens||ok", "POST /agent/v1/join||ok", "POST /api/v1/nodes/{node}/revoke|web|ok",
 			"POST /api/v1/nodes/{node}/revoke|bkn_op_…|not_found", "GET /api/v1/nodes||operator_token_invalid",
 		}
-		if strings.Join(said, "\n") != strings.Join(want, "\n") || !strings.Contains(export, "node_revoked "+id) {
-			t.Errorf("audit entries = %q, want %q with a node_revoked summary", said, want)
+		if strings.Join(got, "\n") != strings.Join(want, "\n") || !strings.Contains(export, "node_revoked "+id) {
+			t.Errorf("audit entries = %q, want %q with a node_revoked summary", got, want)
 		}
 		if strings.Contains(export, strings.TrimPrefix(c.token, "bkn_op_")) {
 			t.Error("audit export contains the operator token")

@@ -16,12 +16,12 @@ import (
 // Backup writes the database, keys and uploaded files to w. The server may be
 // running. The backup is encrypted unless passphrase is empty.
 func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m backup.Manifest, err error) {
-	st, cfg, err := join(ctx, cfg)
+	st, cfg, err := openShared(ctx, cfg)
 	if err != nil {
 		return m, err
 	}
-	from := backup.Source{Store: st, Dir: cfg.DataDir, Secrets: cfg.SecretKeyFile, Version: cfg.Version, Clock: cfg.Clock}
-	m, err = from.Write(ctx, w, passphrase)
+	source := backup.Source{Store: st, Dir: cfg.DataDir, Secrets: cfg.SecretKeyFile, Version: cfg.Version, Clock: cfg.Clock}
+	m, err = source.Write(ctx, w, passphrase)
 	return m, errors.Join(err, st.Close())
 }
 
@@ -44,9 +44,9 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (re
 	if err != nil {
 		return res, err
 	}
-	to := backup.Target{Dir: cfg.DataDir, Audit: o.AuditFile, Clock: cfg.Clock}
-	if path, ours := strings.CutPrefix(cfg.Database, "sqlite:"); !ours {
-		to.Postgres = cfg.Database
+	target := backup.Target{Dir: cfg.DataDir, Audit: o.AuditFile, Clock: cfg.Clock}
+	if path, isSQLite := strings.CutPrefix(cfg.Database, "sqlite:"); !isSQLite {
+		target.Postgres = cfg.Database
 	} else if path != filepath.Join(cfg.DataDir, backup.DatabaseFile) {
 		return res, api.Errorf(api.Invalid, "cannot restore to %s: a SQLite database must be in the data directory", path)
 	}
@@ -58,8 +58,8 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (re
 		return res, err
 	}
 	defer lock.Release()
-	if err := tidy(ctx, cfg); err != nil {
+	if err := recoverDataDir(ctx, cfg); err != nil {
 		return res, err
 	}
-	return to.Restore(ctx, r, o.Passphrase, o.Replace)
+	return target.Restore(ctx, r, o.Passphrase, o.Replace)
 }

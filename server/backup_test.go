@@ -28,7 +28,7 @@ import (
 const passphrase = "correct horse battery"
 
 // createBackup returns a backup of the server that cfg describes.
-func backedUp(t *testing.T, cfg Config, passphrase string) []byte {
+func createBackup(t *testing.T, cfg Config, passphrase string) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	if _, err := Backup(t.Context(), cfg, &out, passphrase); err != nil {
@@ -42,7 +42,7 @@ func backedUp(t *testing.T, cfg Config, passphrase string) []byte {
 func TestBackupUnderLoad(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	ctx, stop := context.WithCancel(t.Context())
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -51,7 +51,7 @@ func TestBackupUnderLoad(t *testing.T) {
 		wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				var token api.CreatedJoinToken
-				c.operate("POST", "/api/v1/join-tokens", `{}`).into(t, 201, &token)
+				c.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &token)
 				stored, err := c.svc.Files.Put(t.Context(), strings.NewReader(fmt.Sprint("archive ", writer, n)), "")
 				if err != nil {
 					t.Error(err)
@@ -73,10 +73,10 @@ func TestBackupUnderLoad(t *testing.T) {
 		mu.Lock()
 		before = maps.Clone(acknowledged)
 		mu.Unlock()
-		there := contents(t, backedUp(t, c.cfg, ""))
+		restored := restoredIDs(t, createBackup(t, c.cfg, ""))
 		for id, want := range before {
-			if there[id] != want {
-				t.Errorf("backup contains %s = %v, want %v", id, there[id], want)
+			if restored[id] != want {
+				t.Errorf("backup contains %s = %v, want %v", id, restored[id], want)
 			}
 		}
 	}
@@ -86,13 +86,13 @@ func TestBackupUnderLoad(t *testing.T) {
 
 // restoredIDs restores a backup, verifies its files, and returns the IDs of its
 // join tokens and files.
-func contents(t *testing.T, from []byte) map[string]bool {
+func restoredIDs(t *testing.T, data []byte) map[string]bool {
 	t.Helper()
 	cfg := Config{DataDir: filepath.Join(t.TempDir(), "data")}
-	if _, err := Restore(t.Context(), cfg, bytes.NewReader(from), RestoreOptions{}); err != nil {
+	if _, err := Restore(t.Context(), cfg, bytes.NewReader(data), RestoreOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	st, cfg, err := join(t.Context(), cfg)
+	st, cfg, err := openShared(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func contents(t *testing.T, from []byte) map[string]bool {
 }
 
 // wantHealthy checks that Check reports no problems.
-func sound(t *testing.T, what string, cfg Config) {
+func wantHealthy(t *testing.T, what string, cfg Config) {
 	t.Helper()
 	all, err := Check(t.Context(), cfg)
 	if err != nil || len(all) < 3 {
@@ -136,32 +136,32 @@ func sound(t *testing.T, what string, cfg Config) {
 func TestBackupMovesBetweenDatabases(t *testing.T) {
 	t.Parallel()
 	postgres := storetest.Postgres(t)
-	dir := durabletest.Copy(t, used(t))
+	dir := durabletest.Copy(t, populatedDataDir(t))
 	cfg := Config{DataDir: dir}
-	pin := starts(t, "original", dir)
-	for _, to := range []string{postgres, "", postgres} {
-		from := backedUp(t, cfg, "")
-		next := Config{DataDir: filepath.Join(t.TempDir(), "data"), Database: to, Log: slog.New(slog.DiscardHandler)}
-		_, err := Restore(t.Context(), next, bytes.NewReader(from), RestoreOptions{})
-		if to == postgres && cfg.DataDir != dir { // the second restore into this database
+	identity := wantStarts(t, "original", dir)
+	for _, database := range []string{postgres, "", postgres} {
+		data := createBackup(t, cfg, "")
+		next := Config{DataDir: filepath.Join(t.TempDir(), "data"), Database: database, Log: slog.New(slog.DiscardHandler)}
+		_, err := Restore(t.Context(), next, bytes.NewReader(data), RestoreOptions{})
+		if database == postgres && cfg.DataDir != dir { // the second restore into this database
 			if !errors.Is(err, api.Conflict) {
 				t.Errorf("Restore() into a non-empty database = %v, want conflict", err)
 			}
 			var res backup.RestoreResult
-			if res, err = Restore(t.Context(), next, bytes.NewReader(from), RestoreOptions{Replace: true}); res.PreviousSchema == "" || res.PreviousDir != "" {
+			if res, err = Restore(t.Context(), next, bytes.NewReader(data), RestoreOptions{Replace: true}); res.PreviousSchema == "" || res.PreviousDir != "" {
 				t.Errorf("Restore() = %+v, want a previous schema and no previous directory", res)
 			}
-			defer drop(t, postgres, res.PreviousSchema)
+			defer dropSchema(t, postgres, res.PreviousSchema)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		sound(t, "restored into "+to, next)
+		wantHealthy(t, "restored into "+database, next)
 		s, err := New(t.Context(), next)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if token, err := s.FirstToken(t.Context()); token != "" || err != nil || string(s.Pin())+s.authority.Signer().ID != pin {
+		if token, err := s.FirstToken(t.Context()); token != "" || err != nil || string(s.Pin())+s.authority.Signer().ID != identity {
 			t.Errorf("restored server lost its tokens or keys (error: %v)", err)
 		}
 		s.Close()
@@ -169,7 +169,7 @@ func TestBackupMovesBetweenDatabases(t *testing.T) {
 	}
 }
 
-func drop(t *testing.T, url, schema string) {
+func dropSchema(t *testing.T, url, schema string) {
 	t.Helper()
 	st, err := store.OpenUnchecked(url, time.Now)
 	if err != nil {
@@ -185,60 +185,60 @@ func drop(t *testing.T, url, schema string) {
 }
 
 // An invalid backup fails with a one-line error and leaves only the lock file.
-func TestRestoreRefuses(t *testing.T) {
+func TestRestoreRejectsInvalidBackups(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	source := Config{DataDir: used(t), SecretKeyFile: filepath.Join(t.TempDir(), "elsewhere")}
+	source := Config{DataDir: populatedDataDir(t), SecretKeyFile: filepath.Join(t.TempDir(), "elsewhere")}
 	if err := os.Rename(filepath.Join(source.DataDir, "secret.key"), source.SecretKeyFile); err != nil {
 		t.Fatal(err)
 	}
-	plain, sealed := backedUp(t, source, ""), backedUp(t, source, passphrase)
-	flipped := func(from []byte, at int) []byte {
-		from = bytes.Clone(from)
-		from[at] ^= 1
-		return from
+	plain, encrypted := createBackup(t, source, ""), createBackup(t, source, passphrase)
+	flipped := func(data []byte, at int) []byte {
+		data = bytes.Clone(data)
+		data[at] ^= 1
+		return data
 	}
 	for name, c := range map[string]struct {
-		from       []byte
+		data       []byte
 		passphrase string
 		want       string
 	}{
 		"empty":                  {nil, "", "no backup of Beckon"},
 		"text":                   {[]byte("this is something else entirely"), "", "no backup of Beckon"},
-		"unrelated archive":      {gzipped(t, "etc/passwd"), "", `"etc/passwd"`},
-		"path traversal":         {gzipped(t, "../../keys.json"), "", `"../../keys.json"`},
+		"unrelated archive":      {tarGzip(t, "etc/passwd"), "", `"etc/passwd"`},
+		"path traversal":         {tarGzip(t, "../../keys.json"), "", `"../../keys.json"`},
 		"header only":            {plain[:64], "", "damaged or was cut off"},
 		"truncated":              {plain[:len(plain)/2], "", "damaged or was cut off"},
 		"last byte missing":      {plain[:len(plain)-1], "", "damaged or was cut off"},
 		"trailing data":          {append(bytes.Clone(plain), 'x'), "", "damaged or was cut off"},
 		"flipped checksum bit":   {flipped(plain, len(plain)-6), "", "damaged or was cut off"}, // a flip in the compressed data might not change the output
-		"no passphrase":          {sealed, "", "--passphrase-file"},
-		"wrong passphrase":       {sealed, "another one of these", "not the one"},
-		"encrypted, truncated":   {sealed[:len(sealed)/2], passphrase, "damaged or was cut off"},
-		"encrypted, flipped bit": {flipped(sealed, len(sealed)/2), passphrase, "damaged or was cut off"},
+		"no passphrase":          {encrypted, "", "--passphrase-file"},
+		"wrong passphrase":       {encrypted, "another one of these", "not the one"},
+		"encrypted, truncated":   {encrypted[:len(encrypted)/2], passphrase, "damaged or was cut off"},
+		"encrypted, flipped bit": {flipped(encrypted, len(encrypted)/2), passphrase, "damaged or was cut off"},
 		"unexpected plaintext":   {plain, passphrase, "anybody may have written it"},
 	} {
 		cfg := Config{DataDir: filepath.Join(t.TempDir(), "data")}
-		_, err := Restore(t.Context(), cfg, bytes.NewReader(c.from), RestoreOptions{Passphrase: c.passphrase})
+		_, err := Restore(t.Context(), cfg, bytes.NewReader(c.data), RestoreOptions{Passphrase: c.passphrase})
 		if !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: want %q, got %v", name, c.want, err)
 		}
-		if left := durabletest.Files(t, cfg.DataDir); len(left) != 1 {
-			t.Errorf("%s: data directory contains %v, want only the lock file", name, maps.Keys(left))
+		if remaining := durabletest.Files(t, cfg.DataDir); len(remaining) != 1 {
+			t.Errorf("%s: data directory contains %v, want only the lock file", name, maps.Keys(remaining))
 		}
 	}
-	whole := Config{DataDir: filepath.Join(t.TempDir(), "data")}
-	if _, err := Restore(t.Context(), whole, bytes.NewReader(sealed), RestoreOptions{Passphrase: passphrase}); err != nil {
+	intact := Config{DataDir: filepath.Join(t.TempDir(), "data")}
+	if _, err := Restore(t.Context(), intact, bytes.NewReader(encrypted), RestoreOptions{Passphrase: passphrase}); err != nil {
 		t.Errorf("Restore() with the correct passphrase = %v", err)
 	}
-	sound(t, "correct passphrase", whole) // shows that the backup included the external secret key
+	wantHealthy(t, "correct passphrase", intact) // shows that the backup included the external secret key
 }
 
-func TestRestoreCannot(t *testing.T) {
+func TestRestoreFailsOnNewerSchemaOrFullDisk(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	dir := used(t)
-	old := backedUp(t, Config{DataDir: dir}, "")
+	dir := populatedDataDir(t)
+	old := createBackup(t, Config{DataDir: dir}, "")
 	st, err := store.OpenUnchecked("sqlite:"+filepath.Join(dir, "beckon.db"), time.Now)
 	if err != nil {
 		t.Fatal(err)
@@ -262,22 +262,22 @@ func TestRestoreCannot(t *testing.T) {
 	if _, err := Restore(t.Context(), Config{DataDir: small}, bytes.NewReader(old), RestoreOptions{}); !errors.Is(err, api.StorageFull) {
 		t.Errorf("Restore() on a full disk = %v, want storage_full", err)
 	}
-	if left := durabletest.Files(t, small); len(left) != 1 {
-		t.Errorf("data directory contains %v, want only the lock file", maps.Keys(left))
+	if remaining := durabletest.Files(t, small); len(remaining) != 1 {
+		t.Errorf("data directory contains %v, want only the lock file", maps.Keys(remaining))
 	}
 }
 
 // tarGzip returns a tar.gz archive that contains one file.
-func gzipped(t *testing.T, name string) []byte {
+func tarGzip(t *testing.T, name string) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	zipped := gzip.NewWriter(&out)
-	to := tar.NewWriter(zipped)
-	err := to.WriteHeader(&tar.Header{Name: name, Size: 1, Mode: 0o600})
+	tw := tar.NewWriter(zipped)
+	err := tw.WriteHeader(&tar.Header{Name: name, Size: 1, Mode: 0o600})
 	if err == nil {
-		_, err = to.Write([]byte("x"))
+		_, err = tw.Write([]byte("x"))
 	}
-	if err = errors.Join(err, to.Close(), zipped.Close()); err != nil {
+	if err = errors.Join(err, tw.Close(), zipped.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return out.Bytes()
@@ -285,18 +285,18 @@ func gzipped(t *testing.T, name string) []byte {
 
 // Replace moves all existing data aside unchanged. In particular, a stale
 // write-ahead log must not be applied to the restored database.
-func TestRestoreReplaces(t *testing.T) {
+func TestRestoreReplacesExistingData(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	if _, err := c.svc.Files.Put(t.Context(), strings.NewReader(archive), ""); err != nil {
 		t.Fatal(err)
 	}
-	backup := backedUp(t, c.cfg, "")
+	backup := createBackup(t, c.cfg, "")
 	if _, err := Restore(t.Context(), c.cfg, bytes.NewReader(backup), RestoreOptions{Replace: true}); err == nil || !strings.Contains(err.Error(), "another server") {
 		t.Errorf("Restore() while the server is running = %v, want a lock error", err)
 	}
 	var later api.CreatedJoinToken
-	c.operate("POST", "/api/v1/join-tokens", `{}`).into(t, 201, &later)
+	c.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &later)
 	killed := Config{DataDir: durabletest.Copy(t, c.cfg.DataDir)} // includes the write-ahead log, as after a crash
 	before := durabletest.Files(t, killed.DataDir)
 	if before["beckon.db-wal"] == "" {
@@ -309,19 +309,19 @@ func TestRestoreReplaces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	aside := durabletest.Files(t, res.PreviousDir)
+	previous := durabletest.Files(t, res.PreviousDir)
 	for _, name := range []string{"lock", "beckon.db", "beckon.db-wal", "beckon.db-shm"} { // Restore opens these to find lost changes
 		delete(before, name)
-		delete(aside, name)
+		delete(previous, name)
 	}
-	if !maps.Equal(aside, before) {
-		t.Errorf("previous directory differs from the original: got %d files, want %d", len(aside), len(before))
+	if !maps.Equal(previous, before) {
+		t.Errorf("previous directory differs from the original: got %d files, want %d", len(previous), len(before))
 	}
 	if len(res.AccessChanges) != 1 || res.AccessChanges[0].Operation != "POST /api/v1/join-tokens" || !strings.Contains(res.AccessChanges[0].Summary, later.ID) || res.IncompleteReason != "" || res.Keys != "" {
 		t.Errorf("lost changes = %+v, want only the later join token", res.LostChanges)
 	}
-	sound(t, "restored", killed)
-	if st, _, err := join(t.Context(), killed); err != nil {
+	wantHealthy(t, "restored", killed)
+	if st, _, err := openShared(t.Context(), killed); err != nil {
 		t.Error(err)
 	} else {
 		n := 0
@@ -332,26 +332,26 @@ func TestRestoreReplaces(t *testing.T) {
 			t.Errorf("tokens created after the backup = %d, %v; want 0", n, err)
 		}
 	}
-	starts(t, "restored", killed.DataDir)
+	wantStarts(t, "restored", killed.DataDir)
 }
 
 // On a new machine, Restore uses an audit export to list the changes to
 // reapply, and reports if that list may be incomplete.
-func TestRestoreWithAnAudit(t *testing.T) {
+func TestRestoreListsLostChanges(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	id, _ := c.join("web-1")
-	backup := backedUp(t, c.cfg, "")
-	c.operate("POST", "/api/v1/nodes/web-1/revoke", `{}`).into(t, 200, new(api.Node))
+	backup := createBackup(t, c.cfg, "")
+	c.asAdmin("POST", "/api/v1/nodes/web-1/revoke", `{}`).decode(t, 200, new(api.Node))
 	var export bytes.Buffer
 	if err := c.svc.Audit.Export(t.Context(), &export); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "audit")
 	for what, c := range map[string]struct {
-		text  string
-		redo  int
-		doubt string
+		text        string
+		wantChanges int
+		wantReason  string
 	}{
 		"unmodified":    {export.String(), 1, ""},
 		"edited":        {strings.Replace(export.String(), "node_revoked", "node_praised", 1), 1, "somebody has changed"},
@@ -364,10 +364,10 @@ func TestRestoreWithAnAudit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(res.AccessChanges) != c.redo || !strings.Contains(res.IncompleteReason, c.doubt) || (res.IncompleteReason == "") != (c.doubt == "") {
-			t.Errorf("%s: lost changes = %+v, want %d with reason %q", what, res.LostChanges, c.redo, c.doubt)
+		if len(res.AccessChanges) != c.wantChanges || !strings.Contains(res.IncompleteReason, c.wantReason) || (res.IncompleteReason == "") != (c.wantReason == "") {
+			t.Errorf("%s: lost changes = %+v, want %d with reason %q", what, res.LostChanges, c.wantChanges, c.wantReason)
 		}
-		if c.redo > 0 && (res.AccessChanges[0].Target != "web-1" || !strings.Contains(res.AccessChanges[0].Summary, id)) {
+		if c.wantChanges > 0 && (res.AccessChanges[0].Target != "web-1" || !strings.Contains(res.AccessChanges[0].Summary, id)) {
 			t.Errorf("%s: lost change = %+v, want the revocation of web-1", what, res.AccessChanges[0])
 		}
 	}
@@ -377,29 +377,29 @@ func TestRestoreWithAnAudit(t *testing.T) {
 	}
 }
 
-func TestCheckFinds(t *testing.T) {
+func TestCheckReportsCorruptComponent(t *testing.T) {
 	t.Parallel()
-	whole := used(t)
-	sound(t, "undamaged", Config{DataDir: whole})
+	intact := populatedDataDir(t)
+	wantHealthy(t, "undamaged", Config{DataDir: intact})
 	for name, c := range map[string]struct {
-		part string
-		want CheckStatus
+		component string
+		want      CheckStatus
 	}{
 		"keys.json": {"keys", CheckFailure}, "beckon.db": {"database", CheckFailure}, "secret.key": {"secrets", CheckFailure}, archiveFile: {"files", CheckWarning},
 	} {
-		for _, damage := range []string{"truncated", "zeroed"} {
-			dir := durabletest.Copy(t, whole)
-			durabletest.Corruptions[damage](t, filepath.Join(dir, name))
+		for _, corruption := range []string{"truncated", "zeroed"} {
+			dir := durabletest.Copy(t, intact)
+			durabletest.Corruptions[corruption](t, filepath.Join(dir, name))
 			all, err := Check(t.Context(), Config{DataDir: dir})
 			found := false
 			for _, f := range all {
-				found = found || f.Component == c.part && f.Status == c.want && f.Detail != ""
-				if f.Component != c.part && f.Status != CheckOK {
-					t.Errorf("%s %s: unaffected component reported %+v", name, damage, f)
+				found = found || f.Component == c.component && f.Status == c.want && f.Detail != ""
+				if f.Component != c.component && f.Status != CheckOK {
+					t.Errorf("%s %s: unaffected component reported %+v", name, corruption, f)
 				}
 			}
 			if !found || err != nil {
-				t.Errorf("%s %s: Check() = %+v, %v; want %s for %s", name, damage, all, err, c.want, c.part)
+				t.Errorf("%s %s: Check() = %+v, %v; want %s for %s", name, corruption, all, err, c.want, c.component)
 			}
 		}
 	}

@@ -36,41 +36,43 @@ type CheckResult struct {
 	Detail    string      `json:"detail"` // includes a remedy unless the status is ok
 }
 
-func failed(part string, err error) CheckResult { return CheckResult{part, CheckFailure, err.Error()} }
+func failed(component string, err error) CheckResult {
+	return CheckResult{component, CheckFailure, err.Error()}
+}
 
 // Check verifies the integrity of the server's stored data. It is read-only,
 // and the server may be running. Problems are reported in the results; an error
 // means that cfg is invalid.
-func Check(ctx context.Context, cfg Config) (all []CheckResult, err error) {
+func Check(ctx context.Context, cfg Config) (results []CheckResult, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return nil, err
 	}
 	authority, keysErr := pki.Load(cfg.DataDir, cfg.Clock)
 	if keysErr != nil {
-		all = append(all, failed("keys", keysErr))
+		results = append(results, failed("keys", keysErr))
 	} else {
 		expiry := authority.CAs()[0].NotAfter.Format("2006-01-02")
-		all = append(all, CheckResult{"keys", CheckOK, "keys match their certificates; CA expires " + expiry})
+		results = append(results, CheckResult{"keys", CheckOK, "keys match their certificates; CA expires " + expiry})
 	}
-	st, cfg, err := join(ctx, cfg)
+	st, cfg, err := openShared(ctx, cfg)
 	if err != nil {
-		return append(all, failed("database", err)), nil
+		return append(results, failed("database", err)), nil
 	}
 	defer st.Close()
 	if err := st.Check(ctx); err != nil {
-		return append(all, failed("database", fmt.Errorf("%w: restore a backup", err))), nil
+		return append(results, failed("database", fmt.Errorf("%w: restore a backup", err))), nil
 	}
-	all = append(all, CheckResult{"database", CheckOK, "integrity check passed; schema is current"})
-	all = append(all, checkSecrets(ctx, cfg, st), checkFiles(ctx, cfg, st))
+	results = append(results, CheckResult{"database", CheckOK, "integrity check passed; schema is current"})
+	results = append(results, checkSecrets(ctx, cfg, st), checkFiles(ctx, cfg, st))
 	if keysErr == nil {
-		all = append(all, checkAudit(ctx, cfg, st, authority))
+		results = append(results, checkAudit(ctx, cfg, st, authority))
 	}
-	return all, nil
+	return results, nil
 }
 
 // checkAudit checks the audit log for tampering.
 func checkAudit(ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority) CheckResult {
-	report, err := lookThrough(ctx, cfg, st, authority)
+	report, err := verifyAudit(ctx, cfg, st, authority)
 	switch {
 	case err != nil:
 		return failed("audit", err)
@@ -80,16 +82,16 @@ func checkAudit(ctx context.Context, cfg Config, st *store.Store, authority *pki
 	return CheckResult{"audit", CheckOK, fmt.Sprintf("%d entries verified", report.Entries)}
 }
 
-func lookThrough(ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority) (report seal.AuditReport, err error) {
-	log := audit.New(st, authority, filepath.Join(cfg.DataDir, audit.CheckpointFile), cfg.Log)
-	if err := log.LoadCheckpoint(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func verifyAudit(ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority) (report seal.AuditReport, err error) {
+	auditLog := audit.New(st, authority, filepath.Join(cfg.DataDir, audit.CheckpointFile), cfg.Log)
+	if err := auditLog.LoadCheckpoint(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return report, err
 	}
-	export, to := io.Pipe()
+	export, w := io.Pipe()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer export.Close() // stops the export goroutine
-	wg.Go(func() { to.CloseWithError(log.Export(ctx, to)) })
+	wg.Go(func() { w.CloseWithError(auditLog.Export(ctx, w)) })
 	return seal.VerifyAudit(export, authority.Pin())
 }
 
@@ -108,12 +110,12 @@ func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult 
 
 // checkFiles verifies the checksums of uploaded archives.
 func checkFiles(ctx context.Context, cfg Config, st *store.Store) CheckResult {
-	whole, damaged, err := backup.Source{Store: st, Dir: cfg.DataDir}.VerifyUploads(ctx)
+	intact, corrupt, err := backup.Source{Store: st, Dir: cfg.DataDir}.VerifyUploads(ctx)
 	switch {
 	case err != nil:
 		return failed("files", err)
-	case len(damaged) > 0:
-		return CheckResult{"files", CheckWarning, fmt.Sprintf("%d of %d uploads are corrupt; upload the same archives again to repair them: %v", len(damaged), whole+len(damaged), damaged)}
+	case len(corrupt) > 0:
+		return CheckResult{"files", CheckWarning, fmt.Sprintf("%d of %d uploads are corrupt; upload the same archives again to repair them: %v", len(corrupt), intact+len(corrupt), corrupt)}
 	}
-	return CheckResult{"files", CheckOK, fmt.Sprintf("%d uploads verified", whole)}
+	return CheckResult{"files", CheckOK, fmt.Sprintf("%d uploads verified", intact)}
 }

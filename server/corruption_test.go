@@ -27,7 +27,7 @@ const (
 // corruptionErrors maps each file in the data directory to the startup error
 // expected when it is corrupt. An empty string means that the server starts,
 // and the file is regenerated or repaired by uploading it again.
-var kept = map[string]string{
+var corruptionErrors = map[string]string{
 	"keys.json":  "restore it from a backup",
 	"secret.key": "restore it from a backup",
 	"beckon.db":  "a backup",
@@ -39,11 +39,11 @@ var kept = map[string]string{
 }
 
 // extraErrors lists the expected errors for specific "file corruption" pairs.
-var unless = map[string]string{"lock a folder": "move that away"}
+var extraErrors = map[string]string{"lock a folder": "move that away"}
 
 // populatedDataDir returns the data directory of a stopped server that has a
 // token, an upload and a secret.
-func used(t *testing.T) string {
+func populatedDataDir(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "data")
 	s, err := New(t.Context(), Config{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
@@ -63,32 +63,32 @@ func used(t *testing.T) string {
 // With any file corrupted, the server either starts with its identity intact,
 // or fails with a one-line error, changes nothing, and starts once the file is
 // restored.
-func TestDamagedFolder(t *testing.T) {
+func TestStartWithCorruptFiles(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	whole := used(t)
-	pin := starts(t, "undamaged", durabletest.Copy(t, whole))
-	for name := range durabletest.Files(t, whole) {
-		refusal, known := kept[name]
+	intact := populatedDataDir(t)
+	identity := wantStarts(t, "undamaged", durabletest.Copy(t, intact))
+	for name := range durabletest.Files(t, intact) {
+		fileErr, known := corruptionErrors[name]
 		if !known {
 			t.Errorf("corruptionErrors has no entry for %s", name)
 		}
-		for damage, do := range durabletest.Corruptions {
-			what := name + " " + damage
-			dir := durabletest.Copy(t, whole)
+		for corruption, corrupt := range durabletest.Corruptions {
+			what := name + " " + corruption
+			dir := durabletest.Copy(t, intact)
 			path := filepath.Join(dir, name)
-			do(t, path)
-			said := refusal
-			if damage == "world-writable" || damage == "wrong owner" { // harmless, because the directory is still private
-				said = ""
+			corrupt(t, path)
+			wantErr := fileErr
+			if corruption == "world-writable" || corruption == "wrong owner" { // harmless, because the directory is still private
+				wantErr = ""
 			}
-			if said += unless[what]; said != "" {
-				refuses(t, what, dir, path, said)
-				if err := errors.Join(os.RemoveAll(path), os.WriteFile(path, []byte(durabletest.Files(t, whole)[name]), 0o600)); err != nil {
+			if wantErr += extraErrors[what]; wantErr != "" {
+				wantStartError(t, what, dir, path, wantErr)
+				if err := errors.Join(os.RemoveAll(path), os.WriteFile(path, []byte(durabletest.Files(t, intact)[name]), 0o600)); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if now := starts(t, what, dir); now != pin {
+			if got := wantStarts(t, what, dir); got != identity {
 				t.Errorf("%s: server identity changed", what)
 			}
 			if info, err := os.Stat(path); err != nil || (name == "keys.json" || name == "server.pem" || name == "secret.key") && info.Mode() != 0o600 {
@@ -100,7 +100,7 @@ func TestDamagedFolder(t *testing.T) {
 
 // wantStarts checks that a server starts from a populated data directory. It
 // returns the server's identity: its CA pin and signing key ID.
-func starts(t *testing.T, what, dir string) (pin string) {
+func wantStarts(t *testing.T, what, dir string) (identity string) {
 	t.Helper()
 	s, err := New(t.Context(), Config{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -111,16 +111,16 @@ func starts(t *testing.T, what, dir string) (pin string) {
 	if token, err := s.FirstToken(t.Context()); token != "" || err != nil {
 		t.Errorf("%s: operator tokens were lost (error: %v)", what, err)
 	}
-	again, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), "")
-	if text, readErr := os.ReadFile(filepath.Join(dir, archiveFile)); again.Created || string(text) != archive || errors.Join(err, readErr) != nil {
-		t.Errorf("%s: repeated upload = %+v, %q, %v; want the existing file intact", what, again, text, errors.Join(err, readErr))
+	uploaded, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), "")
+	if text, readErr := os.ReadFile(filepath.Join(dir, archiveFile)); uploaded.Created || string(text) != archive || errors.Join(err, readErr) != nil {
+		t.Errorf("%s: repeated upload = %+v, %q, %v; want the existing file intact", what, uploaded, text, errors.Join(err, readErr))
 	}
 	return string(s.Pin()) + s.authority.Signer().ID
 }
 
 // wantStartError checks that New leaves dir unchanged and fails with a one-line
 // error that contains path and want.
-func refuses(t *testing.T, what, dir, path, words string) {
+func wantStartError(t *testing.T, what, dir, path, want string) {
 	t.Helper()
 	before := durabletest.Files(t, dir)
 	s, err := New(t.Context(), Config{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
@@ -129,8 +129,8 @@ func refuses(t *testing.T, what, dir, path, words string) {
 		t.Errorf("%s: New() succeeded, want an error", what)
 		return
 	}
-	if text := err.Error(); !strings.Contains(text, path) || !strings.Contains(text, words) || strings.Contains(text, "\n") {
-		t.Errorf("%s: New() = %q, want one line containing %q and %q", what, text, path, words)
+	if text := err.Error(); !strings.Contains(text, path) || !strings.Contains(text, want) || strings.Contains(text, "\n") {
+		t.Errorf("%s: New() = %q, want one line containing %q and %q", what, text, path, want)
 	}
 	after := durabletest.Files(t, dir)
 	delete(before, "lock") // records its last holder
@@ -140,46 +140,46 @@ func refuses(t *testing.T, what, dir, path, words string) {
 	}
 }
 
-func TestLostHalf(t *testing.T) {
+func TestMissingDatabaseOrKeysAreNotRecreated(t *testing.T) {
 	t.Parallel()
-	whole := used(t)
-	dir := durabletest.Copy(t, whole)
+	intact := populatedDataDir(t)
+	dir := durabletest.Copy(t, intact)
 	database := filepath.Join(dir, "beckon.db")
 	if err := os.Remove(database); err != nil {
 		t.Fatal(err)
 	}
-	refuses(t, "no database", dir, database, "is missing: restore it from a backup")
+	wantStartError(t, "no database", dir, database, "is missing: restore it from a backup")
 	if _, err := MintToken(t.Context(), Config{DataDir: dir}); err == nil || !strings.Contains(err.Error(), "is missing") {
 		t.Errorf("MintToken() = %v, want a missing database error", err)
 	}
 
-	dir = durabletest.Copy(t, whole)
+	dir = durabletest.Copy(t, intact)
 	for _, name := range []string{"keys.json", "ca.crt", "server.pem"} {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	refuses(t, "no keys", dir, filepath.Join(dir, "keys.json"), "it is missing: restore it from a backup")
+	wantStartError(t, "no keys", dir, filepath.Join(dir, "keys.json"), "it is missing: restore it from a backup")
 
-	dir = durabletest.Copy(t, whole)
+	dir = durabletest.Copy(t, intact)
 	key := filepath.Join(dir, "secret.key")
 	if err := os.Remove(key); err != nil {
 		t.Fatal(err)
 	}
-	refuses(t, "no secret key", dir, key, "it is missing: restore it from a backup")
+	wantStartError(t, "no secret key", dir, key, "it is missing: restore it from a backup")
 }
 
-func TestLeftovers(t *testing.T) {
+func TestStartRemovesTempFiles(t *testing.T) {
 	t.Parallel()
-	dir := durabletest.Copy(t, used(t))
-	left := []string{".tmp-123", "files/123.tmp"}
-	for _, name := range left {
+	dir := durabletest.Copy(t, populatedDataDir(t))
+	tempFiles := []string{".tmp-123", "files/123.tmp"}
+	for _, name := range tempFiles {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("-----BEG"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	starts(t, "leftovers", dir)
-	for _, name := range left {
+	wantStarts(t, "leftovers", dir)
+	for _, name := range tempFiles {
 		if _, err := os.Stat(filepath.Join(dir, name)); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("Stat(%s) = %v, want it not to exist", name, err)
 		}
@@ -188,13 +188,13 @@ func TestLeftovers(t *testing.T) {
 
 // unprivilegedDirEnv passes the data directory to the child process of the test
 // below.
-const humble = "BECKON_TEST_UNPRIVILEGED_DIR"
+const unprivilegedDirEnv = "BECKON_TEST_UNPRIVILEGED_DIR"
 
 // If root restores a file, an unprivileged server cannot read it. The error
 // must say how to fix the ownership. The test reruns itself as another user.
-func TestFilesOfAnotherUser(t *testing.T) {
+func TestUnreadableFileErrorSuggestsChown(t *testing.T) {
 	const nobody = 65534
-	if dir := os.Getenv(humble); dir != "" {
+	if dir := os.Getenv(unprivilegedDirEnv); dir != "" {
 		if err := errors.Join(syscall.Setgroups(nil), syscall.Setgid(nobody), syscall.Setuid(nobody)); err != nil {
 			t.Fatal(err)
 		}
@@ -207,12 +207,12 @@ func TestFilesOfAnotherUser(t *testing.T) {
 	if os.Geteuid() != 0 {
 		testenv.Missing(t, "changing file ownership requires root: run the tests with sudo")
 	}
-	whole := used(t)
-	if err := os.Chmod(filepath.Dir(filepath.Dir(whole)), 0o711); err != nil { // the test's temporary root
+	intact := populatedDataDir(t)
+	if err := os.Chmod(filepath.Dir(filepath.Dir(intact)), 0o711); err != nil { // the test's temporary root
 		t.Fatal(err)
 	}
 	for _, name := range []string{"keys.json", "beckon.db", "secret.key"} {
-		dir := durabletest.Copy(t, whole)
+		dir := durabletest.Copy(t, intact)
 		for _, path := range append([]string{".", "files"}, slices.Collect(maps.Keys(durabletest.Files(t, dir)))...) {
 			if err := os.Chown(filepath.Join(dir, path), nobody, nobody); err != nil {
 				t.Fatal(err)
@@ -223,10 +223,10 @@ func TestFilesOfAnotherUser(t *testing.T) {
 			t.Fatal(err)
 		}
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestUnreadableFileErrorSuggestsChown$")
-		child.Env = append(os.Environ(), humble+"="+dir)
+		child.Env = append(os.Environ(), unprivilegedDirEnv+"="+dir)
 		out, err := child.CombinedOutput()
-		said, _, _ := strings.Cut(string(out), "\n")
-		if err != nil || !strings.Contains(said, path) || !strings.Contains(said, "permission denied") || !strings.Contains(said, "give it to the user that the server runs as") {
+		message, _, _ := strings.Cut(string(out), "\n")
+		if err != nil || !strings.Contains(message, path) || !strings.Contains(message, "permission denied") || !strings.Contains(message, "give it to the user that the server runs as") {
 			t.Errorf("%s: output = %q, %v; want a permission error with the path and a remedy", name, out, err)
 		}
 	}

@@ -17,16 +17,16 @@ import (
 
 // A stolen database reveals no tokens, no private keys, and no current or past
 // secret values.
-func TestStolenDatabase(t *testing.T) {
+func TestDatabaseContainsNoCredentials(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	id, _ := c.join("web-1")
 	var unused api.CreatedJoinToken
-	c.operate("POST", "/api/v1/join-tokens", `{"name": "web-2"}`).into(t, 201, &unused)
-	const old, current, taken = "canary-old", "canary-current", "canary-deleted"
-	first, second := `{"values": {"PASSWORD": "`+old+`", "PIN": "`+taken+`"}}`, `{"values": {"PASSWORD": "`+current+`"}, "unset": ["PIN"]}`
-	c.named("k1", "POST", "/api/v1/secrets/db", first).into(t, 201, &api.Secret{})
-	c.named("k2", "POST", "/api/v1/secrets/db", second).into(t, 200, &api.Secret{})
+	c.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web-2"}`).decode(t, 201, &unused)
+	const old, current, deleted = "canary-old", "canary-current", "canary-deleted"
+	first, second := `{"values": {"PASSWORD": "`+old+`", "PIN": "`+deleted+`"}}`, `{"values": {"PASSWORD": "`+current+`"}, "unset": ["PIN"]}`
+	c.sendWithKey("k1", "POST", "/api/v1/secrets/db", first).decode(t, 201, &api.Secret{})
+	c.sendWithKey("k2", "POST", "/api/v1/secrets/db", second).decode(t, 200, &api.Secret{})
 	files, err := filepath.Glob(filepath.Join(c.cfg.DataDir, "beckon.db*"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no database: %v", err)
@@ -44,7 +44,7 @@ func TestStolenDatabase(t *testing.T) {
 	}
 	for what, secret := range map[string]string{
 		"the operator's token": strings.TrimPrefix(c.token, "bkn_op_"), "an unused join token": strings.TrimPrefix(unused.Token, "bkn_join_"),
-		"a private key": "PRIVATE KEY", "an old secret": old, "a current secret": current, "a deleted secret": taken,
+		"a private key": "PRIVATE KEY", "an old secret": old, "a current secret": current, "a deleted secret": deleted,
 		// A plain hash would allow brute-forcing a short secret.
 		"the hash of a request with a secret": hashOf("POST /api/v1/secrets/db\n" + second),
 	} {
@@ -56,32 +56,32 @@ func TestStolenDatabase(t *testing.T) {
 
 // An unencrypted backup is enough to impersonate the server. An encrypted one
 // reveals nothing.
-func TestStolenBackup(t *testing.T) {
+func TestEncryptedBackupRevealsNothing(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	id, _ := c.join("web-1")
-	plain, sealed := backedUp(t, c.cfg, ""), backedUp(t, c.cfg, passphrase)
+	plain, encrypted := createBackup(t, c.cfg, ""), createBackup(t, c.cfg, passphrase)
 	dir := filepath.Join(t.TempDir(), "data")
 	if _, err := Restore(t.Context(), Config{DataDir: dir}, bytes.NewReader(plain), RestoreOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	thief, err := New(t.Context(), Config{DataDir: dir, Log: c.cfg.Log})
+	clone, err := New(t.Context(), Config{DataDir: dir, Log: c.cfg.Log})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer thief.Close()
-	if thief.Pin() != c.Pin() || thief.authority.Signer().ID != c.authority.Signer().ID {
+	defer clone.Close()
+	if clone.Pin() != c.Pin() || clone.authority.Signer().ID != c.authority.Signer().ID {
 		t.Error("server restored from an unencrypted backup has a different identity")
 	}
 	for what, secret := range map[string]string{
 		"a node ID": id, "a key": "PRIVATE KEY", "the key file name": "keys.json", "the database file name": "beckon.db",
 	} {
-		if bytes.Contains(sealed, []byte(secret)) {
+		if bytes.Contains(encrypted, []byte(secret)) {
 			t.Errorf("encrypted backup contains %s", what)
 		}
 	}
-	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(sealed), RestoreOptions{}); !errors.Is(err, api.Invalid) {
+	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(encrypted), RestoreOptions{}); !errors.Is(err, api.Invalid) {
 		t.Errorf("Restore() without a passphrase = %v, want invalid", err)
 	}
 }
@@ -93,18 +93,18 @@ func hashOf(text string) string {
 
 // No response echoes a secret value, not even the error for a malformed
 // request.
-func TestSecretsAreNotQuoted(t *testing.T) {
+func TestResponsesDoNotEchoSecrets(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	const canary = "canary-7731"
-	quiet := func(what string, r reply, status int) {
+	wantNoSecret := func(what string, r response, status int) {
 		t.Helper()
 		if r.StatusCode != status || bytes.Contains(r.body, []byte(canary)) || bytes.Contains(r.body, []byte("7731")) {
 			t.Errorf("%s: got %d %s, want %d without the secret", what, r.StatusCode, r.body, status)
 		}
 	}
-	quiet("stored", c.named("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
-	quiet("replayed", c.named("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
+	wantNoSecret("stored", c.sendWithKey("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
+	wantNoSecret("replayed", c.sendWithKey("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
 	for what, body := range map[string]string{
 		"a NUL":             `{"values": {"A": "\u0000` + canary + `"}}`,
 		"a number":          `{"values": {"A": 7731}}`,
@@ -116,9 +116,9 @@ func TestSecretsAreNotQuoted(t *testing.T) {
 		"an invalid escape": `{"values": {"A": "\ud800\u7731"}}`,
 		"too long":          `{"values": {"A": "` + canary + strings.Repeat("x", api.MaxSecretValueBytes) + `"}}`,
 	} {
-		quiet(what, c.operate("POST", "/api/v1/secrets/db", body), 400)
+		wantNoSecret(what, c.asAdmin("POST", "/api/v1/secrets/db", body), 400)
 	}
 	for _, target := range []string{"/api/v1/secrets", "/api/v1/secrets/db", "/api/v1/events"} {
-		quiet(target, c.operate("GET", target, ""), 200)
+		wantNoSecret(target, c.asAdmin("GET", target, ""), 200)
 	}
 }

@@ -18,59 +18,59 @@ import (
 )
 
 // upload uploads a file through the operator API.
-func (c *control) upload(body string, header http.Header) reply {
+func (c *testServer) upload(body string, header http.Header) response {
 	c.t.Helper()
 	all := http.Header{"Authorization": {"Bearer " + c.token}, "Content-Type": {"application/gzip"}}
 	for name, values := range header {
 		all[name] = values
 	}
-	return c.send(&http.Client{Transport: contract.New(c.t).Wrap(http.DefaultTransport)}, "PUT", c.operators+"/api/v1/files", body, all)
+	return c.send(&http.Client{Transport: contract.New(c.t).Wrap(http.DefaultTransport)}, "PUT", c.operatorURL+"/api/v1/files", body, all)
 }
 
 func TestUpload(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	sum := sha256.Sum256([]byte("content"))
 	digest := func(value string) http.Header { return http.Header{"Content-Digest": {value}} }
-	var first, again api.File
-	c.upload("content", digest("sha-512=:AAAA:, "+api.Digest(sum[:]))).into(t, 201, &first)
-	c.upload("content", nil).into(t, 200, &again)
-	if first != again || first.SHA256 != hex.EncodeToString(sum[:]) || first.SizeBytes != 7 {
-		t.Errorf("uploads = %+v and %+v, want the same 7-byte file", first, again)
+	var first, second api.File
+	c.upload("content", digest("sha-512=:AAAA:, "+api.Digest(sum[:]))).decode(t, 201, &first)
+	c.upload("content", nil).decode(t, 200, &second)
+	if first != second || first.SHA256 != hex.EncodeToString(sum[:]) || first.SizeBytes != 7 {
+		t.Errorf("uploads = %+v and %+v, want the same 7-byte file", first, second)
 	}
-	for value, word := range map[string]string{
+	for value, want := range map[string]string{
 		"sha-256=:AAAA:": "32 bytes", "sha-256=" + hex.EncodeToString(sum[:]): "32 bytes", api.Digest(make([]byte, 32)): "not what was sent",
 	} {
 		got := c.upload("content", digest(value))
-		got.refused(t, value, api.Invalid)
-		if !strings.Contains(string(got.body), word) {
-			t.Errorf("Content-Digest %s: got %s, want an error containing %q", value, got.body, word)
+		got.wantError(t, value, api.Invalid)
+		if !strings.Contains(string(got.body), want) {
+			t.Errorf("Content-Digest %s: got %s, want an error containing %q", value, got.body, want)
 		}
 	}
-	c.upload("", nil).refused(t, "an empty body", api.Invalid)
-	c.upload("x", http.Header{"Content-Encoding": {"gzip"}}).refused(t, "an encoded body", api.Invalid)
-	c.upload("x", http.Header{"Content-Range": {"bytes 0-0/2"}}).refused(t, "a partial upload", api.Invalid)
-	c.operate("PUT", "/api/v1/files?name=x", "x").refused(t, "an unknown parameter", api.Invalid)
-	c.operate("PUT", "/api/v1/apps/web", `{"archive": {"file_id": "file_1"}, "command": ["x"], "node": "n"}`).refused(t, "an app with an unknown file", api.NotFound)
+	c.upload("", nil).wantError(t, "an empty body", api.Invalid)
+	c.upload("x", http.Header{"Content-Encoding": {"gzip"}}).wantError(t, "an encoded body", api.Invalid)
+	c.upload("x", http.Header{"Content-Range": {"bytes 0-0/2"}}).wantError(t, "a partial upload", api.Invalid)
+	c.asAdmin("PUT", "/api/v1/files?name=x", "x").wantError(t, "an unknown parameter", api.Invalid)
+	c.asAdmin("PUT", "/api/v1/apps/web", `{"archive": {"file_id": "file_1"}, "command": ["x"], "node": "n"}`).wantError(t, "an app with an unknown file", api.NotFound)
 	var page api.Page[api.File]
-	c.operate("GET", "/api/v1/files", "").into(t, 200, &page)
+	c.asAdmin("GET", "/api/v1/files", "").decode(t, 200, &page)
 	if len(page.Items) != 1 || page.Items[0] != first {
 		t.Errorf("files = %+v, want only the uploaded file", page)
 	}
-	c.operate("DELETE", "/api/v1/files/"+first.ID, "").into(t, 200, &again)
-	c.operate("DELETE", "/api/v1/files/"+first.ID, "").refused(t, "a second removal", api.NotFound)
-	if left, err := os.ReadDir(filepath.Join(c.cfg.DataDir, "files")); err != nil || len(left) != 0 {
-		t.Errorf("upload directory = %v, %v; want empty", left, err)
+	c.asAdmin("DELETE", "/api/v1/files/"+first.ID, "").decode(t, 200, &second)
+	c.asAdmin("DELETE", "/api/v1/files/"+first.ID, "").wantError(t, "a second removal", api.NotFound)
+	if remaining, err := os.ReadDir(filepath.Join(c.cfg.DataDir, "files")); err != nil || len(remaining) != 0 {
+		t.Errorf("upload directory = %v, %v; want empty", remaining, err)
 	}
 }
 
 // An oversized upload is rejected before its body is sent, and a truncated
 // upload leaves no file behind.
-func TestUploadOnTheWire(t *testing.T) {
+func TestUploadBodyFraming(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
-	talk := func(head, body string) string {
-		conn, err := net.Dial("tcp", strings.TrimPrefix(c.operators, "http://"))
+	c := startServer(t, Config{})
+	rawUpload := func(head, body string) string {
+		conn, err := net.Dial("tcp", strings.TrimPrefix(c.operatorURL, "http://"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,65 +79,65 @@ func TestUploadOnTheWire(t *testing.T) {
 		if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
-		answer, err := io.ReadAll(conn)
+		resp, err := io.ReadAll(conn)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return string(answer)
+		return string(resp)
 	}
-	if got := talk(fmt.Sprintf("Content-Length: %d\r\nExpect: 100-continue", api.MaxFile+1), ""); !strings.HasPrefix(got, "HTTP/1.1 413 ") || !strings.Contains(got, "too_large") {
+	if got := rawUpload(fmt.Sprintf("Content-Length: %d\r\nExpect: 100-continue", api.MaxFile+1), ""); !strings.HasPrefix(got, "HTTP/1.1 413 ") || !strings.Contains(got, "too_large") {
 		t.Errorf("oversized upload: got %s, want 413", got)
 	}
-	talk("Content-Length: 10", "123")
-	if got := talk("Transfer-Encoding: chunked", "3\r\nabc\r\n0\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 201 ") {
+	rawUpload("Content-Length: 10", "123")
+	if got := rawUpload("Transfer-Encoding: chunked", "3\r\nabc\r\n0\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 201 ") {
 		t.Errorf("chunked upload: got %s, want 201", got)
 	}
-	if left, err := os.ReadDir(filepath.Join(c.cfg.DataDir, "files")); err != nil || len(left) != 1 {
-		t.Errorf("upload directory = %v, %v; want one file", left, err)
+	if remaining, err := os.ReadDir(filepath.Join(c.cfg.DataDir, "files")); err != nil || len(remaining) != 1 {
+		t.Errorf("upload directory = %v, %v; want one file", remaining, err)
 	}
 }
 
 // pathWithID returns the path of e with its {id} parameter filled in.
-func at(e api.RawEndpoint, id string) string { return strings.Replace(e.Path, "{id}", id, 1) }
+func pathWithID(e api.RawEndpoint, id string) string { return strings.Replace(e.Path, "{id}", id, 1) }
 
 // deployFile uploads content and deploys it to a new node. It returns a
 // function that requests the file as that node, and the file's ETag.
-func served(t *testing.T, c *control, content string) (ask func(method string, header ...string) reply, etag string) {
+func deployFile(t *testing.T, c *testServer, content string) (request func(method string, header ...string) response, etag string) {
 	t.Helper()
 	var file api.File
-	c.upload(content, nil).into(t, 201, &file)
+	c.upload(content, nil).decode(t, 201, &file)
 	_, certificate := c.join("web")
-	c.operate("PUT", "/api/v1/apps/shop", `{"archive": {"file_id": "`+file.ID+`"}, "command": ["x"], "node": "web"}`).into(t, 201, &api.App{})
-	c.operate("POST", "/api/v1/apps/shop/deployments", `{}`).into(t, 201, &api.DeployAppResponse{})
+	c.asAdmin("PUT", "/api/v1/apps/shop", `{"archive": {"file_id": "`+file.ID+`"}, "command": ["x"], "node": "web"}`).decode(t, 201, &api.App{})
+	c.asAdmin("POST", "/api/v1/apps/shop/deployments", `{}`).decode(t, 201, &api.DeployAppResponse{})
 	node := c.client(true, certificate)
 	node.Transport = contract.New(t).Wrap(node.Transport)
 	_, other := c.join("other")
-	c.send(c.client(true, other), "GET", c.agents+at(api.GetFile, file.ID), "", nil).refused(t, "another node", api.NotFound)
-	c.send(node, "GET", c.agents+at(api.HeadFile, "file_1"), "", nil).refused(t, "no file", api.NotFound)
+	c.send(c.client(true, other), "GET", c.agentURL+pathWithID(api.GetFile, file.ID), "", nil).wantError(t, "another node", api.NotFound)
+	c.send(node, "GET", c.agentURL+pathWithID(api.HeadFile, "file_1"), "", nil).wantError(t, "no file", api.NotFound)
 	plain := c.client(true, certificate)
-	return func(method string, header ...string) reply {
-		by := node
+	return func(method string, header ...string) response {
+		client := node
 		if method == "POST" { // not in the OpenAPI document, so skip contract validation
-			by = plain
+			client = plain
 		}
 		all := http.Header{}
 		for i := 0; i < len(header); i += 2 {
 			all.Set(header[i], header[i+1])
 		}
-		return c.send(by, method, c.agents+at(api.GetFile, file.ID), "", all)
+		return c.send(client, method, c.agentURL+pathWithID(api.GetFile, file.ID), "", all)
 	}, api.FileETag(file.SHA256)
 }
 
 // Range and conditional requests follow RFC 9110.
 func TestDownload(t *testing.T) {
 	t.Parallel()
-	ask, etag := served(t, run(t, Config{}), "0123456789")
+	request, etag := deployFile(t, startServer(t, Config{}), "0123456789")
 	weak, other := "W/"+etag, api.FileETag(strings.Repeat("0", 64))
 	for _, c := range []struct {
-		header []string
-		status int
-		body   string
-		part   string
+		header       []string
+		status       int
+		body         string
+		contentRange string
 	}{
 		{nil, 200, "0123456789", ""},
 		{[]string{"Range", "bytes=0-"}, 206, "0123456789", "bytes 0-9/10"},
@@ -171,39 +171,39 @@ func TestDownload(t *testing.T) {
 		{[]string{"If-None-Match", other, "Range", "bytes=4-5"}, 206, "45", "bytes 4-5/10"},
 		{[]string{"Accept-Encoding", "gzip, br"}, 200, "0123456789", ""},
 	} {
-		got := ask("GET", c.header...)
-		if got.StatusCode != c.status || got.Header.Get("Content-Range") != c.part || got.Header.Get("Content-Encoding") != "" {
-			t.Errorf("GET with %q = %d, %v; want %d, Content-Range %q", c.header, got.StatusCode, got.Header, c.status, c.part)
+		got := request("GET", c.header...)
+		if got.StatusCode != c.status || got.Header.Get("Content-Range") != c.contentRange || got.Header.Get("Content-Encoding") != "" {
+			t.Errorf("GET with %q = %d, %v; want %d, Content-Range %q", c.header, got.StatusCode, got.Header, c.status, c.contentRange)
 		}
 		if c.status == 416 {
-			got.refused(t, c.header[1], api.RangeUnsatisfiable)
+			got.wantError(t, c.header[1], api.RangeUnsatisfiable)
 		} else if string(got.body) != c.body || got.Header.Get("ETag") != etag || got.Header.Get("Accept-Ranges") != "bytes" {
 			t.Errorf("GET with %q = %q, %v; want %q with ETag and Accept-Ranges", c.header, got.body, got.Header, c.body)
 		}
 	}
 	for _, header := range [][]string{nil, {"Range", "bytes=4-"}, {"Range", "bytes=99-"}} {
-		got := ask("HEAD", header...)
+		got := request("HEAD", header...)
 		if got.StatusCode != 200 || len(got.body) != 0 || got.ContentLength != 10 || got.Header.Get("ETag") != etag {
 			t.Errorf("HEAD with %q = %d, %v; want 200 and the full length", header, got.StatusCode, got.Header)
 		}
 	}
-	if got := ask("HEAD", "If-None-Match", etag); got.StatusCode != 304 {
+	if got := request("HEAD", "If-None-Match", etag); got.StatusCode != 304 {
 		t.Errorf("HEAD with a matching ETag = %d, want 304", got.StatusCode)
 	}
-	got := ask("POST")
-	if got.refused(t, "another method", api.MethodNotAllowed); got.Header.Get("Allow") != "GET, HEAD" {
+	got := request("POST")
+	if got.wantError(t, "another method", api.MethodNotAllowed); got.Header.Get("Allow") != "GET, HEAD" {
 		t.Errorf("headers = %v, want Allow: GET, HEAD", got.Header)
 	}
 }
 
-func TestLargeFile(t *testing.T) {
+func TestDownloadLargeFile(t *testing.T) {
 	t.Parallel()
 	content := string(bytes.Repeat([]byte("0123456789abcdef"), 1<<18))
-	ask, _ := served(t, run(t, Config{}), content)
-	if got := ask("GET"); string(got.body) != content {
+	request, _ := deployFile(t, startServer(t, Config{}), content)
+	if got := request("GET"); string(got.body) != content {
 		t.Errorf("content mismatch: got %d bytes, want %d", len(got.body), len(content))
 	}
-	if got := ask("GET", "Range", "bytes=4000000-"); string(got.body) != content[4000000:] {
+	if got := request("GET", "Range", "bytes=4000000-"); string(got.body) != content[4000000:] {
 		t.Errorf("range content mismatch: got %d bytes", len(got.body))
 	}
 }

@@ -21,21 +21,21 @@ import (
 )
 
 // testServer is a running server with helpers for calling its APIs.
-type control struct {
+type testServer struct {
 	*Server
-	t         *testing.T
-	agents    string // https://127.0.0.1:port
-	operators string // http://127.0.0.1:port
-	token     string
+	t           *testing.T
+	agentURL    string // https://127.0.0.1:port
+	operatorURL string // http://127.0.0.1:port
+	token       string
 }
 
 // startServer runs a server on loopback for the duration of the test.
-func run(t *testing.T, cfg Config) *control {
+func startServer(t *testing.T, cfg Config) *testServer {
 	t.Helper()
-	return runOn(t, cfg, Listeners{Agents: listen(t), Operators: listen(t)})
+	return startServerOn(t, cfg, Listeners{Agents: listen(t), Operators: listen(t)})
 }
 
-func runOn(t *testing.T, cfg Config, on Listeners) *control {
+func startServerOn(t *testing.T, cfg Config, listeners Listeners) *testServer {
 	t.Helper()
 	cfg.DataDir, cfg.Log = t.TempDir(), slog.New(slog.DiscardHandler)
 	s, err := New(t.Context(), cfg)
@@ -47,15 +47,15 @@ func runOn(t *testing.T, cfg Config, on Listeners) *control {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- s.Run(ctx, on) }()
+	done := make(chan error, 1)
+	go func() { done <- s.Run(ctx, listeners) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil && !errors.Is(err, http.ErrServerClosed) {
+		if err := <-done; err != nil && !errors.Is(err, http.ErrServerClosed) {
 			t.Errorf("Run() = %v", err)
 		}
 	})
-	return &control{s, t, "https://" + on.Agents.Addr().String(), "http://" + on.Operators.Addr().String(), token}
+	return &testServer{s, t, "https://" + listeners.Agents.Addr().String(), "http://" + listeners.Operators.Addr().String(), token}
 }
 
 func listen(t *testing.T) net.Listener {
@@ -69,25 +69,25 @@ func listen(t *testing.T) net.Listener {
 
 // client returns an HTTP/1.1 or HTTP/2 client for the agent API. The
 // certificate may be nil.
-func (c *control) client(http2 bool, certificate *tls.Certificate) *http.Client {
+func (c *testServer) client(http2 bool, certificate *tls.Certificate) *http.Client {
 	c.t.Helper()
 	roots := x509.NewCertPool()
 	roots.AddCert(c.authority.CAs()[0])
-	trusting := &tls.Config{RootCAs: roots, ServerName: api.ServerName, Time: c.cfg.Clock}
+	tlsConfig := &tls.Config{RootCAs: roots, ServerName: api.ServerName, Time: c.cfg.Clock}
 	if certificate != nil {
-		trusting.Certificates = []tls.Certificate{*certificate}
+		tlsConfig.Certificates = []tls.Certificate{*certificate}
 	}
-	transport := &http.Transport{TLSClientConfig: trusting, ForceAttemptHTTP2: http2, DisableCompression: true}
+	transport := &http.Transport{TLSClientConfig: tlsConfig, ForceAttemptHTTP2: http2, DisableCompression: true}
 	c.t.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}
 }
 
 // join enrolls a node through the API and returns its ID and certificate.
-func (c *control) join(name string) (id string, certificate *tls.Certificate) {
+func (c *testServer) join(name string) (id string, certificate *tls.Certificate) {
 	c.t.Helper()
 	var token api.CreatedJoinToken
-	c.operate("POST", "/api/v1/join-tokens", `{"name": "`+name+`", "auto_approve": true}`).into(c.t, 201, &token)
-	if id, certificate = c.joinBy(token.Token); certificate == nil {
+	c.asAdmin("POST", "/api/v1/join-tokens", `{"name": "`+name+`", "auto_approve": true}`).decode(c.t, 201, &token)
+	if id, certificate = c.joinWithToken(token.Token); certificate == nil {
 		c.t.Fatal("join with a new token was rejected")
 	}
 	return id, certificate
@@ -95,37 +95,37 @@ func (c *control) join(name string) (id string, certificate *tls.Certificate) {
 
 // joinWithToken enrolls a node. It returns zero values if the token is
 // rejected.
-func (c *control) joinBy(token string) (id string, certificate *tls.Certificate) {
+func (c *testServer) joinWithToken(token string) (id string, certificate *tls.Certificate) {
 	c.t.Helper()
 	key := servertest.Key(c.t)
 	body, err := json.Marshal(api.JoinRequest{Token: token, CSR: servertest.CSR(c.t, key), Approval: make([]byte, 32)})
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	got := c.send(c.client(true, nil), "POST", c.agents+"/agent/v1/join", string(body), nil)
+	got := c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join", string(body), nil)
 	if got.StatusCode == http.StatusUnauthorized {
 		return "", nil
 	}
 	var joined api.JoinResponse
-	got.into(c.t, 201, &joined)
+	got.decode(c.t, 201, &joined)
 	block, _ := pem.Decode([]byte(joined.Certificate))
 	return joined.NodeID, &tls.Certificate{Certificate: [][]byte{block.Bytes}, PrivateKey: key}
 }
 
 // response is an HTTP response with its body read into memory.
-type reply struct {
+type response struct {
 	*http.Response
 	body []byte
 }
 
 // asAdmin sends an operator API request with the admin token.
-func (c *control) operate(method, target, body string) reply {
+func (c *testServer) asAdmin(method, target, body string) response {
 	c.t.Helper()
-	return c.send(http.DefaultClient, method, c.operators+target, body, http.Header{"Authorization": {"Bearer " + c.token}})
+	return c.send(http.DefaultClient, method, c.operatorURL+target, body, http.Header{"Authorization": {"Bearer " + c.token}})
 }
 
 // send sends a request and applies checkResponse to the result.
-func (c *control) send(by *http.Client, method, url, body string, header http.Header) reply {
+func (c *testServer) send(client *http.Client, method, url, body string, header http.Header) response {
 	c.t.Helper()
 	r, err := http.NewRequestWithContext(c.t.Context(), method, url, strings.NewReader(body))
 	if err != nil {
@@ -134,46 +134,46 @@ func (c *control) send(by *http.Client, method, url, body string, header http.He
 	if header != nil {
 		r.Header = header
 	}
-	answer, err := by.Do(r)
+	resp, err := client.Do(r)
 	if err != nil {
 		c.t.Fatalf("%s %s: %v", method, url, err)
 	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(answer.Body)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
 	if err != nil {
 		c.t.Fatalf("%s %s: %v", method, url, err)
 	}
-	got := reply{answer, text}
-	c.frames(got)
+	got := response{resp, text}
+	c.checkResponse(got)
 	return got
 }
 
 // checkResponse checks the headers and error format that all responses share.
-func (c *control) frames(r reply) {
+func (c *testServer) checkResponse(r response) {
 	c.t.Helper()
 	h, what := r.Header, r.Request.Method+" "+r.Request.URL.Path
-	cached := "no-store, no-transform"
+	wantCacheControl := "no-store, no-transform"
 	if r.StatusCode < 400 && strings.HasPrefix(r.Request.URL.Path, "/agent/v1/files/") {
-		cached = "private, no-transform"
+		wantCacheControl = "private, no-transform"
 	}
-	if h.Get("Cache-Control") != cached || h.Get("Vary") != "Accept-Encoding" || h.Get("Date") == "" ||
+	if h.Get("Cache-Control") != wantCacheControl || h.Get("Vary") != "Accept-Encoding" || h.Get("Date") == "" ||
 		h.Get(api.HeaderProtocolMin) == "" || h.Get(api.HeaderProtocolMax) == "" || len(h.Get(api.HeaderRequestID)) != 36 {
 		c.t.Errorf("%s: %d response is missing a common header: %v", what, r.StatusCode, h)
 	}
-	switch kind := h.Get("Content-Type"); {
+	switch contentType := h.Get("Content-Type"); {
 	case r.StatusCode == http.StatusNotModified:
 		if len(r.body) > 0 || h.Get("ETag") == "" {
 			c.t.Errorf("%s: 304 has body %q and ETag %q, want an ETag and no body", what, r.body, h.Get("ETag"))
 		}
 	case r.StatusCode >= 400:
 		p := r.problem(c.t)
-		if kind != "application/problem+json" || p.Instance != "urn:uuid:"+h.Get(api.HeaderRequestID) || p.Status != r.StatusCode || p.Code.Description() == "" {
-			c.t.Errorf("%s = %d, %s, %s; want problem details", what, r.StatusCode, kind, r.body)
+		if contentType != "application/problem+json" || p.Instance != "urn:uuid:"+h.Get(api.HeaderRequestID) || p.Status != r.StatusCode || p.Code.Description() == "" {
+			c.t.Errorf("%s = %d, %s, %s; want problem details", what, r.StatusCode, contentType, r.body)
 		}
 	}
 }
 
-func (r reply) problem(t *testing.T) (p api.Error) {
+func (r response) problem(t *testing.T) (p api.Error) {
 	t.Helper()
 	if err := json.Unmarshal(r.body, &p); err != nil {
 		t.Errorf("decode %d response: %v: %s", r.StatusCode, err, r.body)
@@ -182,7 +182,7 @@ func (r reply) problem(t *testing.T) (p api.Error) {
 }
 
 // decode checks the response status and decodes the body into v.
-func (r reply) into(t *testing.T, status int, v any) {
+func (r response) decode(t *testing.T, status int, v any) {
 	t.Helper()
 	if r.StatusCode != status {
 		t.Fatalf("%s: want %d, got %d: %s", r.Request.URL.Path, status, r.StatusCode, r.body)
@@ -193,7 +193,7 @@ func (r reply) into(t *testing.T, status int, v any) {
 }
 
 // wantError checks that the response is an API error with the given code.
-func (r reply) refused(t *testing.T, what string, code api.Code) {
+func (r response) wantError(t *testing.T, what string, code api.Code) {
 	t.Helper()
 	if p := r.problem(t); r.StatusCode != code.Status() || p.Code != code {
 		t.Errorf("%s: want %s, got %d: %s", what, code, r.StatusCode, r.body)
@@ -204,9 +204,9 @@ func (r reply) refused(t *testing.T, what string, code api.Code) {
 var pathParam = regexp.MustCompile(`\{\w+\}`)
 
 // startedAt returns the start time that the server reports.
-func (c *control) startedAt() time.Time {
+func (c *testServer) startedAt() time.Time {
 	c.t.Helper()
 	var status api.Status
-	c.operate("GET", api.GetStatus.Path, "").into(c.t, 200, &status)
+	c.asAdmin("GET", api.GetStatus.Path, "").decode(c.t, 200, &status)
 	return status.StartedAt
 }

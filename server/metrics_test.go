@@ -19,85 +19,85 @@ import (
 
 // scrapeResult holds sample values, keyed by `name{label="value"}`, and the
 // label names of each metric.
-type series struct {
+type scrapeResult struct {
 	values map[string]float64
 	labels map[string][]string
 }
 
 // scrape fetches and parses /metrics.
-func (c *control) scrape() series {
+func (c *testServer) scrape() scrapeResult {
 	c.t.Helper()
-	got := c.operate("GET", "/metrics", "")
-	if kind := got.Header.Get("Content-Type"); got.StatusCode != 200 || !strings.HasPrefix(kind, "text/plain; version=0.0.4") {
-		c.t.Fatalf("GET /metrics = %d, %s: %s; want the text format", got.StatusCode, kind, got.body)
+	got := c.asAdmin("GET", "/metrics", "")
+	if contentType := got.Header.Get("Content-Type"); got.StatusCode != 200 || !strings.HasPrefix(contentType, "text/plain; version=0.0.4") {
+		c.t.Fatalf("GET /metrics = %d, %s: %s; want the text format", got.StatusCode, contentType, got.body)
 	}
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(string(got.body)))
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	all := series{map[string]float64{}, map[string][]string{}}
+	scraped := scrapeResult{map[string]float64{}, map[string][]string{}}
 	for name, family := range families {
 		if family.GetHelp() == "" {
 			c.t.Errorf("%s has no help text", name)
 		}
-		all.labels[name] = nil
+		scraped.labels[name] = nil
 		for _, m := range family.GetMetric() {
-			var words []string
+			var pairs []string
 			for _, l := range m.GetLabel() {
-				words = append(words, fmt.Sprintf("%s=%q", l.GetName(), l.GetValue()))
-				if !slices.Contains(all.labels[name], l.GetName()) {
-					all.labels[name] = append(all.labels[name], l.GetName())
+				pairs = append(pairs, fmt.Sprintf("%s=%q", l.GetName(), l.GetValue()))
+				if !slices.Contains(scraped.labels[name], l.GetName()) {
+					scraped.labels[name] = append(scraped.labels[name], l.GetName())
 				}
 			}
 			key := name
-			if len(words) > 0 {
-				key += "{" + strings.Join(words, ",") + "}"
+			if len(pairs) > 0 {
+				key += "{" + strings.Join(pairs, ",") + "}"
 			}
-			all.values[key] = m.GetGauge().GetValue() + m.GetCounter().GetValue() + float64(m.GetHistogram().GetSampleCount())
+			scraped.values[key] = m.GetGauge().GetValue() + m.GetCounter().GetValue() + float64(m.GetHistogram().GetSampleCount())
 		}
 	}
-	return all
+	return scraped
 }
 
 // populateFleet creates a node that runs an app, a node that reports an unknown
 // transport, and a pending node. Values that contain "canary" must not become
 // labels.
-func (c *control) fleet() {
+func (c *testServer) populateFleet() {
 	c.t.Helper()
-	do := func(method, target, body string, status int) reply {
-		got := c.operate(method, target, body)
+	do := func(method, target, body string, status int) response {
+		got := c.asAdmin(method, target, body)
 		if got.StatusCode != status {
 			c.t.Fatalf("%s %s: %s", method, target, got.body)
 		}
 		return got
 	}
 	var token api.CreatedJoinToken
-	do("POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true, "labels": {"site": "berlin", "a.b": "1", "a/b": "2"}}`, 201).into(c.t, 201, &token)
-	_, certificate := c.joinBy(token.Token)
+	do("POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true, "labels": {"site": "berlin", "a.b": "1", "a/b": "2"}}`, 201).decode(c.t, 201, &token)
+	_, certificate := c.joinWithToken(token.Token)
 	do("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`, 201)
 	var deployed api.DeployAppResponse
-	do("POST", "/api/v1/apps/shop/deployments", `{}`, 201).into(c.t, 201, &deployed)
+	do("POST", "/api/v1/apps/shop/deployments", `{}`, 201).decode(c.t, 201, &deployed)
 	do("POST", "/api/v1/apps/shop/deployments", `{}`, 201)
-	c.sql(`UPDATE deployments SET state = 'running' WHERE id = $1`, deployed.Items[0].ID)
-	beat := func(certificate *http.Client, more string) {
+	c.execSQL(`UPDATE deployments SET state = 'running' WHERE id = $1`, deployed.Items[0].ID)
+	heartbeat := func(client *http.Client, extraFields string) {
 		c.t.Helper()
-		got := c.send(certificate, "POST", c.agents+"/agent/v1/heartbeat", `{"cpu_cores": 2, "mem_bytes": 1000, "disk_bytes": 2000`+more+`}`, nil)
+		got := c.send(client, "POST", c.agentURL+"/agent/v1/heartbeat", `{"cpu_cores": 2, "mem_bytes": 1000, "disk_bytes": 2000`+extraFields+`}`, nil)
 		if got.StatusCode != 200 {
 			c.t.Fatalf("%s", got.body)
 		}
 	}
-	beat(c.client(false, certificate), `, "wake": {"transport": "long_poll", "reason": "canary-reason", "since": "2026-12-17T09:00:00Z"}, "clock_skew_s": 60,
+	heartbeat(c.client(false, certificate), `, "wake": {"transport": "long_poll", "reason": "canary-reason", "since": "2026-12-17T09:00:00Z"}, "clock_skew_s": 60,
 		"metrics": {"node": {"cpu_pct": 25, "mem_used": 400, "disk_used": 500},
 			"instances": [{"deployment_id": "`+deployed.Items[0].ID+`", "cpu_cores": 0.5, "mem_bytes": 300, "restarts": 4}]}`)
-	_, odd := c.join("odd")
-	beat(c.client(false, odd), `, "wake": {"transport": "canary-transport"}`)
+	_, otherCertificate := c.join("odd")
+	heartbeat(c.client(false, otherCertificate), `, "wake": {"transport": "canary-transport"}`)
 	do("POST", "/api/v1/join-tokens", `{"name": "new"}`, 201)
-	c.send(http.DefaultClient, "GET", c.operators+"/canary-path", "", nil)
-	c.send(http.DefaultClient, "canary-method", c.operators+"/healthz", "", nil)
+	c.send(http.DefaultClient, "GET", c.operatorURL+"/canary-path", "", nil)
+	c.send(http.DefaultClient, "canary-method", c.operatorURL+"/healthz", "", nil)
 }
 
-func (c *control) sql(statement string, args ...any) {
+func (c *testServer) execSQL(statement string, args ...any) {
 	c.t.Helper()
 	err := c.store.Update(c.t.Context(), func(tx *store.Tx) error {
 		_, err := tx.Exec(statement, args...)
@@ -111,9 +111,9 @@ func (c *control) sql(statement string, args ...any) {
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		c := run(t, Config{Database: url, Version: "1.2.3"})
-		c.fleet()
-		all := c.scrape()
+		c := startServer(t, Config{Database: url, Version: "1.2.3"})
+		c.populateFleet()
+		scraped := c.scrape()
 		for name, want := range map[string]float64{
 			`beckon_build_info{version="1.2.3"}`:                                                   1,
 			`beckon_nodes{presence="online",status="active"}`:                                      2,
@@ -146,19 +146,19 @@ func TestMetrics(t *testing.T) {
 			`beckon_http_requests_total{route="unmatched",status="404"}`:                           1,
 			`beckon_http_requests_total{route="unmatched",status="405"}`:                           1,
 		} {
-			if got, there := all.values[name]; !there || got != want {
-				t.Errorf("%s: want %v, got %v (present: %v)", name, want, got, there)
+			if got, ok := scraped.values[name]; !ok || got != want {
+				t.Errorf("%s: want %v, got %v (present: %v)", name, want, got, ok)
 			}
 		}
-		if since := all.values[`beckon_oldest_command_timestamp_seconds{state="queued"}`]; since < float64(c.startedAt().Unix()) {
+		if since := scraped.values[`beckon_oldest_command_timestamp_seconds{state="queued"}`]; since < float64(c.startedAt().Unix()) {
 			t.Errorf("oldest queued command time = %v, want after the server started", since)
 		}
-		for name := range all.values {
+		for name := range scraped.values {
 			if strings.Contains(name, "canary") || strings.Contains(name, "_condition") && strings.Contains(name, "DockerAvailable") {
 				t.Errorf("unexpected series %s: it has a client-controlled label or an unknown condition", name)
 			}
 		}
-		if got := all.labels["beckon_node_info"]; !slices.Contains(got, "label_site") || !slices.Contains(got, "label_a_b") {
+		if got := scraped.labels["beckon_node_info"]; !slices.Contains(got, "label_site") || !slices.Contains(got, "label_a_b") {
 			t.Errorf("beckon_node_info labels = %v, want label_site and label_a_b", got)
 		}
 	})
@@ -168,10 +168,10 @@ func TestMetrics(t *testing.T) {
 // labels, and examples there and in the README must use only metrics that exist.
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
-	c.fleet()
-	all := c.scrape()
-	protocol, err := os.ReadFile("../docs/monitoring.md")
+	c := startServer(t, Config{})
+	c.populateFleet()
+	scraped := c.scrape()
+	doc, err := os.ReadFile("../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,10 +179,10 @@ func TestMetricsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := map[string]bool{}
-	examples := string(readme) + string(protocol)
+	documented := map[string]bool{}
+	examples := string(readme) + string(doc)
 	quoted := regexp.MustCompile("`([^`]+)`")
-	for _, table := range strings.Split(string(protocol), "<!-- metrics -->\n")[1:] {
+	for _, table := range strings.Split(string(doc), "<!-- metrics -->\n")[1:] {
 		table, _, _ = strings.Cut(table, "\n\n")
 		examples = strings.Replace(examples, table, "", 1)
 		for _, row := range strings.Split(table, "\n")[2:] {
@@ -193,8 +193,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 			}
 			slices.Sort(labels)
 			for _, name := range quoted.FindAllStringSubmatch(cells[1], -1) {
-				rows[name[1]] = true
-				got := slices.DeleteFunc(slices.Clone(all.labels[name[1]]), func(l string) bool { return strings.HasPrefix(l, "label_") })
+				documented[name[1]] = true
+				got := slices.DeleteFunc(slices.Clone(scraped.labels[name[1]]), func(l string) bool { return strings.HasPrefix(l, "label_") })
 				slices.Sort(got)
 				if want := slices.DeleteFunc(labels, func(l string) bool { return l == "label_…" }); !slices.Equal(got, want) {
 					t.Errorf("%s has labels %v, but docs/monitoring.md lists %v", name[1], got, want)
@@ -202,38 +202,38 @@ func TestMetricsAreDocumented(t *testing.T) {
 			}
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(all.labels)) {
-		if strings.HasPrefix(name, "beckon_") && !rows[name] {
+	for _, name := range slices.Sorted(maps.Keys(scraped.labels)) {
+		if strings.HasPrefix(name, "beckon_") && !documented[name] {
 			t.Errorf("docs/monitoring.md does not list %s", name)
 		}
 	}
-	for name := range rows {
-		if _, there := all.labels[name]; !there {
+	for name := range documented {
+		if _, ok := scraped.labels[name]; !ok {
 			t.Errorf("docs/monitoring.md lists unknown metric %s", name)
 		}
 	}
-	named := regexp.MustCompile(`\bbeckon_[a-z_]+`).FindAllString(examples, -1)
-	for _, name := range named {
-		if !rows[name] {
+	mentioned := regexp.MustCompile(`\bbeckon_[a-z_]+`).FindAllString(examples, -1)
+	for _, name := range mentioned {
+		if !documented[name] {
 			t.Errorf("an example uses unknown metric %s", name)
 		}
 	}
-	if len(named) < 5 {
-		t.Errorf("examples use metrics %v, want at least 5", named)
+	if len(mentioned) < 5 {
+		t.Errorf("examples use metrics %v, want at least 5", mentioned)
 	}
 }
 
-func TestMetricsInOtherForms(t *testing.T) {
+func TestMetricsContentNegotiation(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	for accept, want := range map[string]string{
 		"application/openmetrics-text;version=1.0.0,text/plain;q=0.5":                                "application/openmetrics-text; version=1.0.0",
 		"application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited": "application/vnd.google.protobuf",
 		"text/html": "text/plain",
 	} {
-		got := c.send(http.DefaultClient, "GET", c.operators+"/metrics", "", http.Header{"Authorization": {"Bearer " + c.token}, "Accept": {accept}})
-		if kind := got.Header.Get("Content-Type"); got.StatusCode != 200 || !strings.HasPrefix(kind, want) || len(got.body) == 0 {
-			t.Errorf("Accept %s: got %d, %s; want 200, %s", accept, got.StatusCode, kind, want)
+		got := c.send(http.DefaultClient, "GET", c.operatorURL+"/metrics", "", http.Header{"Authorization": {"Bearer " + c.token}, "Accept": {accept}})
+		if contentType := got.Header.Get("Content-Type"); got.StatusCode != 200 || !strings.HasPrefix(contentType, want) || len(got.body) == 0 {
+			t.Errorf("Accept %s: got %d, %s; want 200, %s", accept, got.StatusCode, contentType, want)
 		}
 		if strings.HasPrefix(want, "application/open") && !strings.HasSuffix(string(got.body), "# EOF\n") {
 			t.Errorf("OpenMetrics response does not end with # EOF")

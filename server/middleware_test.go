@@ -15,58 +15,58 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-const beat = `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1}`
+const heartbeatJSON = `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1}`
 
 // The common headers, which testServer.send checks, are present for every
 // status and HTTP version.
-func TestEveryAnswerIsFramed(t *testing.T) {
+func TestAgentAPICommonHeaders(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	_, certificate := c.join("web")
 	for _, http2 := range []bool{false, true} {
-		node, nobody := c.client(http2, certificate), c.client(http2, nil)
+		node, anonymous := c.client(http2, certificate), c.client(http2, nil)
 		var bomb bytes.Buffer
 		z := gzip.NewWriter(&bomb)
 		z.Write(make([]byte, 4<<20))
 		z.Close()
-		tag := c.send(node, "GET", c.agents+"/agent/v1/cursors", "", nil).Header.Get("ETag")
-		for _, q := range []struct {
-			by           *http.Client
+		tag := c.send(node, "GET", c.agentURL+"/agent/v1/cursors", "", nil).Header.Get("ETag")
+		for _, tt := range []struct {
+			client       *http.Client
 			method, path string
 			body         string
 			header       http.Header
 			want         int
 		}{
-			{node, "POST", "/agent/v1/heartbeat", beat, nil, 200},
+			{node, "POST", "/agent/v1/heartbeat", heartbeatJSON, nil, 200},
 			{node, "GET", "/agent/v1/cursors?wait=1", "", http.Header{"If-None-Match": {tag}}, 304},
 			{node, "GET", "/agent/v1/cursors?wait=61", "", nil, 400},
 			{node, "POST", "/agent/v1/heartbeat", `{}`, nil, 400},
-			{node, "POST", "/agent/v1/heartbeat", beat, http.Header{"X-Protocol": {"one"}}, 400},
-			{nobody, "POST", "/agent/v1/heartbeat", beat, nil, 401},
-			{nobody, "POST", "/agent/v1/join", `{"token": "x", "csr": "x"}`, nil, 400},
+			{node, "POST", "/agent/v1/heartbeat", heartbeatJSON, http.Header{"X-Protocol": {"one"}}, 400},
+			{anonymous, "POST", "/agent/v1/heartbeat", heartbeatJSON, nil, 401},
+			{anonymous, "POST", "/agent/v1/join", `{"token": "x", "csr": "x"}`, nil, 400},
 			{node, "GET", "/agent/v1/nothing", "", nil, 404},
-			{nobody, "GET", "/", "", nil, 404},
-			{nobody, "GET", "/problems/node_revoked", "", nil, 200},
-			{node, "PUT", "/agent/v1/heartbeat", beat, nil, 405},
+			{anonymous, "GET", "/", "", nil, 404},
+			{anonymous, "GET", "/problems/node_revoked", "", nil, 200},
+			{node, "PUT", "/agent/v1/heartbeat", heartbeatJSON, nil, 405},
 			{node, "POST", "/agent/v1/heartbeat", bomb.String(), http.Header{"Content-Encoding": {"gzip"}}, 413},
-			{node, "POST", "/agent/v1/heartbeat", beat, http.Header{"Content-Encoding": {"br"}}, 415},
-			{node, "POST", "/agent/v1/heartbeat", beat, http.Header{"X-Protocol": {"99"}}, 426},
+			{node, "POST", "/agent/v1/heartbeat", heartbeatJSON, http.Header{"Content-Encoding": {"br"}}, 415},
+			{node, "POST", "/agent/v1/heartbeat", heartbeatJSON, http.Header{"X-Protocol": {"99"}}, 426},
 		} {
-			got := c.send(q.by, q.method, c.agents+q.path, q.body, q.header)
-			if got.StatusCode != q.want || (got.ProtoMajor == 2) != http2 {
-				t.Errorf("%s %s: want %d, got %d over %s: %s", q.method, q.path, q.want, got.StatusCode, got.Proto, got.body)
+			got := c.send(tt.client, tt.method, c.agentURL+tt.path, tt.body, tt.header)
+			if got.StatusCode != tt.want || (got.ProtoMajor == 2) != http2 {
+				t.Errorf("%s %s: want %d, got %d over %s: %s", tt.method, tt.path, tt.want, got.StatusCode, got.Proto, got.body)
 			}
-			if challenge := got.Header.Get("WWW-Authenticate"); (challenge != "") != (q.want == 401) {
-				t.Errorf("%s %s: WWW-Authenticate = %q, want it only with 401", q.method, q.path, challenge)
+			if challenge := got.Header.Get("WWW-Authenticate"); (challenge != "") != (tt.want == 401) {
+				t.Errorf("%s %s: WWW-Authenticate = %q, want it only with 401", tt.method, tt.path, challenge)
 			}
 		}
 	}
 }
 
-func TestOperatorSurfaceIsFramed(t *testing.T) {
+func TestOperatorAPICommonHeaders(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
-	for _, q := range []struct {
+	c := startServer(t, Config{})
+	for _, tt := range []struct {
 		method, path, body string
 		header             http.Header
 		want               int
@@ -79,62 +79,62 @@ func TestOperatorSurfaceIsFramed(t *testing.T) {
 		{"GET", "/api/v1/nothing", "", nil, 404},
 		{"PUT", "/api/v1/status", "", nil, 405},
 	} {
-		got := c.send(http.DefaultClient, q.method, c.operators+q.path, q.body, q.header)
-		if got.StatusCode != q.want || q.want == 401 && got.Header.Get("WWW-Authenticate") != `Bearer realm="beckon"` {
-			t.Errorf("%s %s: want %d, got %d, %v", q.method, q.path, q.want, got.StatusCode, got.Header)
+		got := c.send(http.DefaultClient, tt.method, c.operatorURL+tt.path, tt.body, tt.header)
+		if got.StatusCode != tt.want || tt.want == 401 && got.Header.Get("WWW-Authenticate") != `Bearer realm="beckon"` {
+			t.Errorf("%s %s: want %d, got %d, %v", tt.method, tt.path, tt.want, got.StatusCode, got.Header)
 		}
 	}
 	for target, want := range map[string]int{
 		"/api/v1/status": 200, "/api/v1/status?x=1": 400, "/api/v1/nodes/nobody": 404, "/api/v1/nodes?status=asleep": 400,
 	} {
-		if got := c.operate("GET", target, ""); got.StatusCode != want {
+		if got := c.asAdmin("GET", target, ""); got.StatusCode != want {
 			t.Errorf("%s: want %d, got %d: %s", target, want, got.StatusCode, got.body)
 		}
 	}
 }
 
 // A panic fails only its own request, with an ordinary 500 error.
-func TestPanicIsAProblem(t *testing.T) {
+func TestPanicReturns500(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
-	web := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a secret") })))
-	defer web.Close()
+	c := startServer(t, Config{})
+	panicking := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a secret") })))
+	defer panicking.Close()
 	for range 2 {
-		got := c.send(web.Client(), "GET", web.URL, "", nil)
-		if got.refused(t, "a panic", api.Internal); strings.Contains(string(got.body), "secret") {
+		got := c.send(panicking.Client(), "GET", panicking.URL, "", nil)
+		if got.wantError(t, "a panic", api.Internal); strings.Contains(string(got.body), "secret") {
 			t.Errorf("response leaks the panic value: %s", got.body)
 		}
 	}
-	gone := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })))
-	defer gone.Close()
-	if answer, err := gone.Client().Get(gone.URL); err == nil {
-		answer.Body.Close()
-		t.Errorf("aborted handler returned status %d, want a connection error", answer.StatusCode)
+	aborting := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })))
+	defer aborting.Close()
+	if resp, err := aborting.Client().Get(aborting.URL); err == nil {
+		resp.Body.Close()
+		t.Errorf("aborted handler returned status %d, want a connection error", resp.StatusCode)
 	}
 }
 
 func TestUpgradeRequired(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{Protocol: api.ProtocolRange{Min: 2, Max: 3}})
+	c := startServer(t, Config{Protocol: api.ProtocolRange{Min: 2, Max: 3}})
 	var token api.CreatedJoinToken
-	c.operate("POST", "/api/v1/join-tokens", `{"name": "web"}`).into(t, 201, &token)
+	c.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web"}`).decode(t, 201, &token)
 	for _, http2 := range []bool{false, true} {
 		for protocol, side := range map[string]string{"": "agent", "0": "agent", "1": "agent", "4": "control-plane", "2147483647": "control-plane"} {
 			header := http.Header{"X-Agent-Version": {"0.9.1"}}
 			if protocol != "" {
 				header.Set("X-Protocol", protocol)
 			}
-			got := c.send(c.client(http2, nil), "POST", c.agents+"/agent/v1/join", `{"token": "`+token.Token+`", "csr": "x"}`, header)
-			got.refused(t, "protocol "+protocol, api.UpgradeRequired)
+			got := c.send(c.client(http2, nil), "POST", c.agentURL+"/agent/v1/join", `{"token": "`+token.Token+`", "csr": "x"}`, header)
+			got.wantError(t, "protocol "+protocol, api.UpgradeRequired)
 			var body map[string]any
 			if err := json.Unmarshal(got.body, &body); err != nil {
 				t.Fatal(err)
 			}
-			asked, _ := strconv.Atoi(protocol)
+			requested, _ := strconv.Atoi(protocol)
 			if protocol == "" {
-				asked = 1
+				requested = 1
 			}
-			if body["agent_version"] != "0.9.1" || body["agent_protocol"] != float64(asked) || body["supported_min"] != 2.0 ||
+			if body["agent_version"] != "0.9.1" || body["agent_protocol"] != float64(requested) || body["supported_min"] != 2.0 ||
 				body["supported_max"] != 3.0 || body["upgrade"] != side || body["error"] == "" || body["error"] != body["detail"] {
 				t.Errorf("protocol %q: wrong version details in %s", protocol, got.body)
 			}
@@ -149,7 +149,7 @@ func TestUpgradeRequired(t *testing.T) {
 		}
 	}
 	var tokens api.Page[api.JoinToken]
-	if c.operate("GET", "/api/v1/join-tokens", "").into(t, 200, &tokens); tokens.Items[0].State != api.TokenStateUnused {
+	if c.asAdmin("GET", "/api/v1/join-tokens", "").decode(t, 200, &tokens); tokens.Items[0].State != api.TokenStateUnused {
 		t.Errorf("token state = %s, want unused", tokens.Items[0].State)
 	}
 }
@@ -157,70 +157,70 @@ func TestUpgradeRequired(t *testing.T) {
 // The trust and renew endpoints accept any protocol version, so that an
 // outdated agent keeps its identity until it is upgraded. Other endpoints check
 // identity, then protocol, then the body.
-func TestFrozenCallsAndTheOrderOfChecks(t *testing.T) {
+func TestAgentMiddlewareOrder(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	id, certificate := c.join("web")
-	node, nobody := c.client(true, certificate), c.client(true, nil)
-	speaks := func(protocol string) http.Header { return http.Header{"X-Protocol": {protocol}} }
+	node, anonymous := c.client(true, certificate), c.client(true, nil)
+	withProtocol := func(protocol string) http.Header { return http.Header{"X-Protocol": {protocol}} }
 	for _, protocol := range []string{"0", "1", "99", "2147483647"} {
-		if got := c.send(nobody, "GET", c.agents+"/agent/v1/trust?nonce=n", "", speaks(protocol)); got.StatusCode != 200 {
+		if got := c.send(anonymous, "GET", c.agentURL+"/agent/v1/trust?nonce=n", "", withProtocol(protocol)); got.StatusCode != 200 {
 			t.Errorf("trust with protocol %s = %d, want 200", protocol, got.StatusCode)
 		}
-		c.send(node, "POST", c.agents+"/agent/v1/renew", `{"csr": "x"}`, speaks(protocol)).refused(t, "renew, protocol "+protocol, api.CSRInvalid)
-		c.send(nobody, "POST", c.agents+"/agent/v1/renew", `{"csr": "x"}`, speaks(protocol)).refused(t, "anonymous renewal", api.CertificateMissing)
+		c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).wantError(t, "renew, protocol "+protocol, api.CSRInvalid)
+		c.send(anonymous, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).wantError(t, "anonymous renewal", api.CertificateMissing)
 	}
-	heartbeat := c.agents + "/agent/v1/heartbeat"
-	c.send(nobody, "POST", heartbeat, `not JSON`, speaks("99")).refused(t, "identity first", api.CertificateMissing)
-	c.send(node, "POST", heartbeat, `not JSON`, speaks("99")).refused(t, "then the protocol", api.UpgradeRequired)
-	c.send(node, "POST", heartbeat, `not JSON`, speaks("1")).refused(t, "then the body", api.Invalid)
-	c.operate("POST", "/api/v1/nodes/"+id+"/revoke", "{}")
-	c.send(node, "POST", heartbeat, `not JSON`, speaks("99")).refused(t, "a revoked node", api.NodeRevoked)
-	c.send(node, "POST", c.agents+"/agent/v1/renew", `{"csr": "x"}`, speaks("99")).refused(t, "renewal by a revoked node", api.NodeRevoked)
-	if got := c.send(node, "GET", c.agents+"/agent/v1/trust", "", nil); got.StatusCode != 200 {
+	heartbeat := c.agentURL + "/agent/v1/heartbeat"
+	c.send(anonymous, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "identity first", api.CertificateMissing)
+	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "then the protocol", api.UpgradeRequired)
+	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("1")).wantError(t, "then the body", api.Invalid)
+	c.asAdmin("POST", "/api/v1/nodes/"+id+"/revoke", "{}")
+	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "a revoked node", api.NodeRevoked)
+	c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol("99")).wantError(t, "renewal by a revoked node", api.NodeRevoked)
+	if got := c.send(node, "GET", c.agentURL+"/agent/v1/trust", "", nil); got.StatusCode != 200 {
 		t.Errorf("trust for a revoked node = %d, want 200", got.StatusCode)
 	}
 }
 
 // Before approval, a node can only renew, report its status, wait for changes
 // and leave.
-func TestNodeThatAwaitsApprovalGetsNoWork(t *testing.T) {
+func TestUnapprovedNodeIsRestricted(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	var token api.CreatedJoinToken
-	c.operate("POST", "/api/v1/join-tokens", `{}`).into(t, 201, &token)
-	_, certificate := c.joinBy(token.Token)
-	node, early := c.client(true, certificate), 0
-	for _, call := range api.AgentEndpoints {
-		d := call.Describe()
+	c.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &token)
+	_, certificate := c.joinWithToken(token.Token)
+	node, allowed := c.client(true, certificate), 0
+	for _, endpoint := range api.AgentEndpoints {
+		d := endpoint.Describe()
 		// HEAD has no error body, the stream never returns, and Leave is tested
 		// last.
 		if d.Public || d.Method == "HEAD" || d.Path == api.Stream.Path || d.Path == api.Leave.Path {
 			continue
 		}
-		got := c.send(node, d.Method, c.agents+strings.ReplaceAll(d.Path, "{id}", "x"), "{}", nil)
+		got := c.send(node, d.Method, c.agentURL+strings.ReplaceAll(d.Path, "{id}", "x"), "{}", nil)
 		if refused := got.StatusCode == api.AwaitingApproval.Status(); refused == d.AllowUnapproved {
 			t.Errorf("%s %s = %d, %s; want allowed: %v", d.Method, d.Path, got.StatusCode, got.body, d.AllowUnapproved)
 		}
 		if d.AllowUnapproved {
-			early++
+			allowed++
 		}
 	}
-	if early != 6 {
-		t.Errorf("%d endpoints allow unapproved nodes, want renew, heartbeat, cursors, config, probe and diagnosis", early)
+	if allowed != 6 {
+		t.Errorf("%d endpoints allow unapproved nodes, want renew, heartbeat, cursors, config, probe and diagnosis", allowed)
 	}
-	commands := c.agents + "/agent/v1/commands"
-	c.send(node, "GET", commands, "", http.Header{"X-Protocol": {"99"}}).refused(t, "the protocol comes first", api.UpgradeRequired)
-	c.send(node, "GET", commands+"?after=x", "", nil).refused(t, "then the approval", api.AwaitingApproval)
-	if got := c.send(node, "POST", c.agents+"/agent/v1/leave", "", nil); got.StatusCode != 200 {
+	commands := c.agentURL + "/agent/v1/commands"
+	c.send(node, "GET", commands, "", http.Header{"X-Protocol": {"99"}}).wantError(t, "the protocol comes first", api.UpgradeRequired)
+	c.send(node, "GET", commands+"?after=x", "", nil).wantError(t, "then the approval", api.AwaitingApproval)
+	if got := c.send(node, "POST", c.agentURL+"/agent/v1/leave", "", nil); got.StatusCode != 200 {
 		t.Errorf("leave = %d, %s; want 200", got.StatusCode, got.body)
 	}
-	c.send(node, "GET", commands, "", nil).refused(t, "after leaving", api.NodeRevoked)
+	c.send(node, "GET", commands, "", nil).wantError(t, "after leaving", api.NodeRevoked)
 }
 
-func TestWhatAnAgentSaysOfItself(t *testing.T) {
+func TestAgentHeaderValidation(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{})
+	c := startServer(t, Config{})
 	_, certificate := c.join("web")
 	node := c.client(true, certificate)
 	for name, values := range map[string][]string{
@@ -229,8 +229,8 @@ func TestWhatAnAgentSaysOfItself(t *testing.T) {
 		"X-Agent-Session": {"x", "a.b.c", "a.0.c", "a.-1.c", "a.1.", ".1.c", "a.1.c.d", "a b.1.c", "a.1." + strings.Repeat("c", 65), "a.99999999999999999999.c"},
 	} {
 		for _, value := range values {
-			got := c.send(node, "POST", c.agents+"/agent/v1/heartbeat", beat, http.Header{name: {value}})
-			if got.refused(t, name+" "+value, api.Invalid); !strings.Contains(string(got.body), name) {
+			got := c.send(node, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, http.Header{name: {value}})
+			if got.wantError(t, name+" "+value, api.Invalid); !strings.Contains(string(got.body), name) {
 				t.Errorf("%s %q: error does not name the header: %s", name, value, got.body)
 			}
 		}
@@ -238,38 +238,38 @@ func TestWhatAnAgentSaysOfItself(t *testing.T) {
 	for name, value := range map[string]string{
 		"X-Protocol": "", "X-Agent-Version": "1.2.3-rc.1+build.5", "X-Agent-Session": "e-1.12.r_2", "X-Forwarded-Client-Cert": "Subject=CN=evil",
 	} {
-		if got := c.send(node, "POST", c.agents+"/agent/v1/heartbeat", beat, http.Header{name: {value}}); got.StatusCode != 200 {
+		if got := c.send(node, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, http.Header{name: {value}}); got.StatusCode != 200 {
 			t.Errorf("%s %q: got %d, %s; want 200", name, value, got.StatusCode, got.body)
 		}
 	}
 	// Certificates forwarded in headers must not authenticate a node.
-	nobody := c.client(true, nil)
+	anonymous := c.client(true, nil)
 	for _, name := range []string{"X-Forwarded-Client-Cert", "X-Ssl-Cert", "Client-Cert"} {
 		header := http.Header{name: {":" + "MIIB" + ":"}}
-		c.send(nobody, "POST", c.agents+"/agent/v1/heartbeat", beat, header).refused(t, name, api.CertificateMissing)
+		c.send(anonymous, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, header).wantError(t, name, api.CertificateMissing)
 	}
 }
 
 // A connection can outlast its certificate, so validity is checked on each
 // request.
-func TestCertificateEndsOnALiveConnection(t *testing.T) {
+func TestCertificateExpiresOnOpenConnection(t *testing.T) {
 	t.Parallel()
 	var skew atomic.Int64
-	c := run(t, Config{Clock: func() time.Time { return time.Now().Add(time.Duration(skew.Load())) }})
+	c := startServer(t, Config{Clock: func() time.Time { return time.Now().Add(time.Duration(skew.Load())) }})
 	_, certificate := c.join("web")
 	node := c.client(true, certificate)
-	heartbeat := func() reply { return c.send(node, "POST", c.agents+"/agent/v1/heartbeat", beat, nil) }
-	renew := func() reply { return c.send(node, "POST", c.agents+"/agent/v1/renew", `{"csr": "x"}`, nil) }
+	heartbeat := func() response { return c.send(node, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, nil) }
+	renew := func() response { return c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, nil) }
 	if got := heartbeat(); got.StatusCode != 200 {
 		t.Fatalf("initial heartbeat = %d, %s; want 200", got.StatusCode, got.body)
 	}
 	skew.Store(int64(api.CertificateTTL + time.Minute))
-	heartbeat().refused(t, "after expiry", api.CertificateExpired)
-	renew().refused(t, "renewal within the grace period reaches the handler", api.CSRInvalid)
+	heartbeat().wantError(t, "after expiry", api.CertificateExpired)
+	renew().wantError(t, "renewal within the grace period reaches the handler", api.CSRInvalid)
 	skew.Store(int64(api.CertificateTTL + api.RenewGrace + time.Minute))
-	renew().refused(t, "renewal after the grace period", api.CertificateExpired)
+	renew().wantError(t, "renewal after the grace period", api.CertificateExpired)
 	skew.Store(-int64(time.Hour))
-	heartbeat().refused(t, "before the certificate is valid", api.ClockSkew)
+	heartbeat().wantError(t, "before the certificate is valid", api.ClockSkew)
 	skew.Store(0)
 	if got := heartbeat(); got.StatusCode != 200 {
 		t.Errorf("heartbeat after resetting the clock = %d, %s; want 200", got.StatusCode, got.body)

@@ -15,21 +15,21 @@ const (
 )
 
 // Both APIs serve the OpenAPI documents without authentication.
-func TestDocumentsAreServed(t *testing.T) {
+func TestOpenAPIDocumentsAreServed(t *testing.T) {
 	s, err := New(t.Context(), Config{DataDir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(s.Close)
 	for listener, c := range map[string]struct {
-		routes http.Handler
-		own    string
+		routes          http.Handler
+		defaultDocument string
 	}{
 		"agents":    {s.api.AgentHandler(), agentDocument},
 		"operators": {s.api.OperatorHandler(), operatorDocument},
 	} {
 		for path, document := range map[string]string{
-			"/openapi.yaml": c.own, "/openapi/agent.yaml": agentDocument, "/openapi/operator.yaml": operatorDocument,
+			"/openapi.yaml": c.defaultDocument, "/openapi/agent.yaml": agentDocument, "/openapi/operator.yaml": operatorDocument,
 		} {
 			want, err := schema.Files.ReadFile(document)
 			if err != nil {

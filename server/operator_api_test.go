@@ -20,7 +20,7 @@ import (
 
 // databaseHash hashes the database contents, excluding the audit log,
 // idempotency keys, log leases and token usage times.
-func (c *control) state() string {
+func (c *testServer) databaseHash() string {
 	c.t.Helper()
 	sum := sha256.New()
 	err := c.store.View(c.t.Context(), func(tx *store.Tx) error {
@@ -41,18 +41,18 @@ func (c *control) state() string {
 			if err != nil {
 				return err
 			}
-			used := slices.Index(columns, "used_at")
+			lastUsedColumn := slices.Index(columns, "used_at")
 			for rows.Next() {
 				values := make([]any, len(columns))
-				into := make([]any, len(columns))
+				dest := make([]any, len(columns))
 				for i := range values {
-					into[i] = &values[i]
+					dest[i] = &values[i]
 				}
-				if err := rows.Scan(into...); err != nil {
+				if err := rows.Scan(dest...); err != nil {
 					return err
 				}
 				if name == "operator_tokens" {
-					values[used] = nil
+					values[lastUsedColumn] = nil
 				}
 				fmt.Fprintln(sum, name, values)
 			}
@@ -69,7 +69,7 @@ func (c *control) state() string {
 }
 
 // auditAfter returns the audit entries that follow seq.
-func (c *control) since(seq int64) []api.AuditEntry {
+func (c *testServer) auditAfter(seq int64) []api.AuditEntry {
 	c.t.Helper()
 	page, err := c.svc.Audit.List(c.t.Context(), api.ListAuditRequest{PageRequest: api.PageRequest{After: fmt.Sprint(seq)}})
 	if err != nil {
@@ -80,7 +80,7 @@ func (c *control) since(seq int64) []api.AuditEntry {
 
 // sampleBodies holds valid and invalid request bodies by route. Other routes
 // use {}.
-var bodies = map[string][]string{
+var sampleBodies = map[string][]string{
 	"POST /api/v1/join-tokens":               {`{"name": "web"}`, `{"name": "db", "auto_approve": true}`, `{"labels": {"a": "b"}}`, `{"nam": "x"}`},
 	"POST /api/v1/nodes/{node}/approve":      {`{"code": "0000-0000"}`, `{}`},
 	"PUT /api/v1/nodes/{node}/settings":      {`{"tier": 1}`, `{"tier": 9}`},
@@ -96,68 +96,68 @@ var bodies = map[string][]string{
 
 // For a random sequence of operator requests, the audit log records each change
 // and each rejection exactly once, and nothing else.
-func TestEachCallIsInTheAuditOnce(t *testing.T) {
+func TestEachRequestIsAuditedOnce(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := run(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
+	c := startServer(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
 	c.join("joined")
-	dice := rand.New(rand.NewPCG(6, 1)) // fixed for reproducibility; any seed should pass
+	rng := rand.New(rand.NewPCG(6, 1)) // fixed for reproducibility; any seed should pass
 	names := []string{"web", "db", "joined", "shop", "ci", "ops", "nobody"}
-	seen := int64(len(c.since(0)))
-	before := c.state()
-	changes, refusals := 0, 0
-	ask := func(what, method, target, body string, header http.Header) {
-		got := c.send(http.DefaultClient, method, c.operators+target, body, header)
-		after, fresh := c.state(), c.since(seen)
-		seen += int64(len(fresh))
+	seen := int64(len(c.auditAfter(0)))
+	before := c.databaseHash()
+	changes, rejections := 0, 0
+	sendAndCheck := func(what, method, target, body string, header http.Header) {
+		got := c.send(http.DefaultClient, method, c.operatorURL+target, body, header)
+		after, newEntries := c.databaseHash(), c.auditAfter(seen)
+		seen += int64(len(newEntries))
 		changed, outcome := before != after, api.AuditOK
 		before = after
 		if changed {
 			changes++
 		}
 		if got.StatusCode >= 400 {
-			refusals++
+			rejections++
 			outcome = string(got.problem(t).Code)
 			changed = changed && outcome != string(api.ApprovalCodeWrong) // a wrong code updates the attempt count
 		}
 		switch {
 		case got.StatusCode >= 500, got.StatusCode >= 400 && changed, method == "GET" && changed:
 			t.Errorf("%s: server error or unexpected write: status %d, changed %v: %s", what, got.StatusCode, changed, got.body)
-		case len(fresh) > 1, len(fresh) == 0 && (changed || got.StatusCode >= 400), len(fresh) == 1 && fresh[0].Outcome != outcome,
-			len(fresh) == 1 && !changed && got.StatusCode < 400 && (method == "GET" || got.Header.Get(api.HeaderReplayed) != ""):
-			t.Errorf("%s: status %d, changed %v, but new audit entries are %+v", what, got.StatusCode, changed, fresh)
+		case len(newEntries) > 1, len(newEntries) == 0 && (changed || got.StatusCode >= 400), len(newEntries) == 1 && newEntries[0].Outcome != outcome,
+			len(newEntries) == 1 && !changed && got.StatusCode < 400 && (method == "GET" || got.Header.Get(api.HeaderReplayed) != ""):
+			t.Errorf("%s: status %d, changed %v, but new audit entries are %+v", what, got.StatusCode, changed, newEntries)
 		}
 	}
 	for i := range 300 {
-		call := api.OperatorEndpoints[dice.IntN(len(api.OperatorEndpoints))].Describe()
-		if call.Public {
+		endpoint := api.OperatorEndpoints[rng.IntN(len(api.OperatorEndpoints))].Describe()
+		if endpoint.Public {
 			continue
 		}
-		name := call.Method + " " + call.Path
-		target := pathParam.ReplaceAllStringFunc(call.Path, func(string) string { return names[dice.IntN(len(names))] })
+		name := endpoint.Method + " " + endpoint.Path
+		target := pathParam.ReplaceAllStringFunc(endpoint.Path, func(string) string { return names[rng.IntN(len(names))] })
 		body := "{}"
-		if all := bodies[name]; len(all) > 0 {
-			body = all[dice.IntN(len(all))]
+		if all := sampleBodies[name]; len(all) > 0 {
+			body = all[rng.IntN(len(all))]
 		}
 		header := http.Header{"Authorization": {"Bearer " + c.token}}
-		switch dice.IntN(20) {
+		switch rng.IntN(20) {
 		case 0:
 			header.Set("Authorization", "Bearer bkn_op_x")
 		case 1, 2, 3, 4, 5:
 			header.Set("Idempotency-Key", fmt.Sprint("k", i))
-			ask(name+", first", call.Method, target, body, header.Clone())
+			sendAndCheck(name+", first", endpoint.Method, target, body, header.Clone())
 		}
-		ask(name, call.Method, target, body, header)
+		sendAndCheck(name, endpoint.Method, target, body, header)
 		if i%20 == 0 { // simulate the periodic flush
 			if err := c.svc.Audit.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	if changes < 10 || refusals < 10 {
-		t.Errorf("got %d changes and %d rejections, want at least 10 of each", changes, refusals)
+	if changes < 10 || rejections < 10 {
+		t.Errorf("got %d changes and %d rejections, want at least 10 of each", changes, rejections)
 	}
-	export := c.export()
+	export := c.exportAudit()
 	report, err := seal.VerifyAudit(strings.NewReader(export), c.Pin())
 	if err != nil || len(report.Problems) > 0 || report.Entries != seen {
 		t.Errorf("VerifyAudit() = %+v, %v; want %d entries and no problems", report, err, seen)
@@ -167,57 +167,57 @@ func TestEachCallIsInTheAuditOnce(t *testing.T) {
 	}
 }
 
-func TestReadTokenIsHarmless(t *testing.T) {
+func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
+	c := startServer(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
 	_, certificate := c.join("web")
-	var kept api.DiagnosisResponse
-	c.send(c.client(true, certificate), "POST", c.agents+"/agent/v1/diagnosis", `{"findings": []}`, nil).into(t, 200, &kept)
-	made := func(method, target, body string) (res struct{ ID, Token string }) {
-		c.operate(method, target, body).into(t, 201, &res)
+	var posted api.DiagnosisResponse
+	c.send(c.client(true, certificate), "POST", c.agentURL+"/agent/v1/diagnosis", `{"findings": []}`, nil).decode(t, 200, &posted)
+	create := func(method, target, body string) (res struct{ ID, Token string }) {
+		c.asAdmin(method, target, body).decode(t, 201, &res)
 		return res
 	}
-	join, other := made("POST", "/api/v1/join-tokens", `{"name": "db"}`), made("POST", "/api/v1/operator-tokens", `{"name": "other", "scope": "admin"}`)
-	reader := made("POST", "/api/v1/operator-tokens", `{"name": "reader", "scope": "read"}`)
+	join, other := create("POST", "/api/v1/join-tokens", `{"name": "db"}`), create("POST", "/api/v1/operator-tokens", `{"name": "other", "scope": "admin"}`)
+	reader := create("POST", "/api/v1/operator-tokens", `{"name": "reader", "scope": "read"}`)
 	ids := map[string]string{
 		"join-tokens": join.ID, "operator-tokens": other.ID, "nodes": "web", "apps": "shop", "secrets": "db",
-		"commands": made("POST", "/api/v1/commands", stopWeb).ID, "files": made("PUT", "/api/v1/files", "an archive").ID,
+		"commands": create("POST", "/api/v1/commands", stopWeb).ID, "files": create("PUT", "/api/v1/files", "an archive").ID,
 	}
-	made("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`)
-	made("PUT", "/api/v1/apps/busy", `{"image": "shop:1", "node": "web"}`) // a separate app, because reading its logs would block
+	create("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`)
+	create("PUT", "/api/v1/apps/busy", `{"image": "shop:1", "node": "web"}`) // a separate app, because reading its logs would block
 	var deployed api.DeployAppResponse
-	c.operate("POST", "/api/v1/apps/busy/deployments", `{}`).into(t, 201, &deployed)
+	c.asAdmin("POST", "/api/v1/apps/busy/deployments", `{}`).decode(t, 201, &deployed)
 	ids["deployments"] = deployed.Items[0].ID
-	c.operate("POST", "/api/v1/secrets/db", `{"values": {"PASSWORD": "canary-secret"}}`)
+	c.asAdmin("POST", "/api/v1/secrets/db", `{"values": {"PASSWORD": "canary-secret"}}`)
 	secrets := []string{"canary", join.Token, other.Token, reader.Token, c.token, "PRIVATE KEY"}
 
-	before, seen := c.state(), 0
-	for _, one := range api.OperatorEndpoints {
-		call := one.Describe()
-		noun := strings.Split(call.Path+"///", "/")[3]
-		id, there := ids[noun]
-		target := pathParam.ReplaceAllString(call.Path, cmp.Or(id, "none"))
-		for _, accept := range append([]string{"application/json"}, call.AltContentTypes...) {
-			got := c.send(http.DefaultClient, call.Method, c.operators+target, strings.Join(bodies[call.Method+" "+call.Path][:min(1, len(bodies[call.Method+" "+call.Path]))], ""),
+	before, seen := c.databaseHash(), 0
+	for _, e := range api.OperatorEndpoints {
+		endpoint := e.Describe()
+		resource := strings.Split(endpoint.Path+"///", "/")[3]
+		id, exists := ids[resource]
+		target := pathParam.ReplaceAllString(endpoint.Path, cmp.Or(id, "none"))
+		for _, accept := range append([]string{"application/json"}, endpoint.AltContentTypes...) {
+			got := c.send(http.DefaultClient, endpoint.Method, c.operatorURL+target, strings.Join(sampleBodies[endpoint.Method+" "+endpoint.Path][:min(1, len(sampleBodies[endpoint.Method+" "+endpoint.Path]))], ""),
 				http.Header{"Authorization": {"Bearer " + reader.Token}, "Accept": {accept}})
 			if got.StatusCode == 200 {
 				seen++
 			}
-			may := call.Public || call.Scope == api.ScopeRead
-			if may != (got.StatusCode != 403) || may && there && got.StatusCode != 200 {
-				t.Errorf("%s %s = %d, %s; want allowed: %v", call.Method, target, got.StatusCode, got.body, may)
+			allowed := endpoint.Public || endpoint.Scope == api.ScopeRead
+			if allowed != (got.StatusCode != 403) || allowed && exists && got.StatusCode != 200 {
+				t.Errorf("%s %s = %d, %s; want allowed: %v", endpoint.Method, target, got.StatusCode, got.body, allowed)
 			}
 			for _, secret := range secrets {
 				if strings.Contains(string(got.body), secret) {
-					t.Errorf("%s %s: response contains a secret", call.Method, target)
+					t.Errorf("%s %s: response contains a secret", endpoint.Method, target)
 				}
 			}
 		}
 	}
-	if seen < 15 || c.state() != before {
-		t.Errorf("%d requests succeeded, database changed: %v; want at least 15 and no change", seen, c.state() != before)
+	if seen < 15 || c.databaseHash() != before {
+		t.Errorf("%d requests succeeded, database changed: %v; want at least 15 and no change", seen, c.databaseHash() != before)
 	}
-	if text, err := json.Marshal(entries(t, c.export(), 0)); err != nil || slices.ContainsFunc(secrets, func(s string) bool { return strings.Contains(string(text), s) }) {
+	if text, err := json.Marshal(parseAudit(t, c.exportAudit(), 0)); err != nil || slices.ContainsFunc(secrets, func(s string) bool { return strings.Contains(string(text), s) }) {
 		t.Errorf("audit log contains a secret or cannot be encoded (error: %v)", err)
 	}
 }

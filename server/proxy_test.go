@@ -13,28 +13,28 @@ import (
 )
 
 // X-Forwarded-For is honored only from trusted proxies.
-func TestWhomProxiesCallFor(t *testing.T) {
+func TestRealIP(t *testing.T) {
 	t.Parallel()
-	here, elsewhere := netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("192.0.2.0/24")
+	loopback, remote := netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("192.0.2.0/24")
 	for name, c := range map[string]struct {
-		trusted []netip.Prefix
-		said    []string
-		want    string
+		trusted      []netip.Prefix
+		forwardedFor []string
+		want         string
 	}{
 		"no trusted proxies":     {nil, []string{"203.0.113.9"}, "127.0.0.1"},
-		"untrusted peer":         {[]netip.Prefix{elsewhere}, []string{"203.0.113.9"}, "127.0.0.1"},
-		"trusted peer":           {[]netip.Prefix{here}, []string{"203.0.113.9"}, "203.0.113.9"},
-		"no header":              {[]netip.Prefix{here}, nil, "127.0.0.1"},
-		"malformed header":       {[]netip.Prefix{here}, []string{"203.0.113.9, unknown"}, "127.0.0.1"},
-		"with a port":            {[]netip.Prefix{here}, []string{"[2001:db8::9]:4711"}, "2001:db8::9"},
-		"forged first entry":     {[]netip.Prefix{here}, []string{"10.1.1.1", "203.0.113.9"}, "203.0.113.9"},
-		"two proxies":            {[]netip.Prefix{here, elsewhere}, []string{"10.1.1.1, 203.0.113.9,192.0.2.7"}, "203.0.113.9"},
-		"untrusted second proxy": {[]netip.Prefix{here}, []string{"203.0.113.9, 192.0.2.7"}, "192.0.2.7"},
-		"IPv6 zone":              {[]netip.Prefix{here, netip.MustParsePrefix("fe80::/10")}, []string{"203.0.113.9, fe80::7%eth0"}, "203.0.113.9"},
-		"IPv4-mapped address":    {[]netip.Prefix{here, elsewhere}, []string{"203.0.113.9, ::ffff:192.0.2.7"}, "203.0.113.9"},
+		"untrusted peer":         {[]netip.Prefix{remote}, []string{"203.0.113.9"}, "127.0.0.1"},
+		"trusted peer":           {[]netip.Prefix{loopback}, []string{"203.0.113.9"}, "203.0.113.9"},
+		"no header":              {[]netip.Prefix{loopback}, nil, "127.0.0.1"},
+		"malformed header":       {[]netip.Prefix{loopback}, []string{"203.0.113.9, unknown"}, "127.0.0.1"},
+		"with a port":            {[]netip.Prefix{loopback}, []string{"[2001:db8::9]:4711"}, "2001:db8::9"},
+		"forged first entry":     {[]netip.Prefix{loopback}, []string{"10.1.1.1", "203.0.113.9"}, "203.0.113.9"},
+		"two proxies":            {[]netip.Prefix{loopback, remote}, []string{"10.1.1.1, 203.0.113.9,192.0.2.7"}, "203.0.113.9"},
+		"untrusted second proxy": {[]netip.Prefix{loopback}, []string{"203.0.113.9, 192.0.2.7"}, "192.0.2.7"},
+		"IPv6 zone":              {[]netip.Prefix{loopback, netip.MustParsePrefix("fe80::/10")}, []string{"203.0.113.9, fe80::7%eth0"}, "203.0.113.9"},
+		"IPv4-mapped address":    {[]netip.Prefix{loopback, remote}, []string{"203.0.113.9, ::ffff:192.0.2.7"}, "203.0.113.9"},
 	} {
 		s := &Server{cfg: Config{TrustedProxies: c.trusted}}
-		r := &http.Request{RemoteAddr: "127.0.0.1:4711", Header: http.Header{"X-Forwarded-For": c.said}}
+		r := &http.Request{RemoteAddr: "127.0.0.1:4711", Header: http.Header{"X-Forwarded-For": c.forwardedFor}}
 		s.realIP(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			if got, _, err := net.SplitHostPort(r.RemoteAddr); got != c.want || err != nil {
 				t.Errorf("%s: client address = %s, %v; want %s", name, got, err, c.want)
@@ -47,24 +47,24 @@ func TestWhomProxiesCallFor(t *testing.T) {
 // X-Forwarded-For.
 func TestAuditBehindProxies(t *testing.T) {
 	t.Parallel()
-	c := run(t, Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}})
-	passed := c.client(true, nil) // a TLS passthrough proxy sends a PROXY header first
-	passed.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+	c := startServer(t, Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}})
+	proxied := c.client(true, nil) // a TLS passthrough proxy sends a PROXY header first
+	proxied.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		if err == nil {
 			_, err = fmt.Fprint(conn, "PROXY TCP4 203.0.113.7 127.0.0.1 4711 8443\r\n")
 		}
 		return conn, err
 	}
-	const nobody = `{"token": "bkn_join_none", "csr": "none"}`
-	c.send(passed, "POST", c.agents+"/agent/v1/join", nobody, nil)
-	c.send(c.client(true, nil), "POST", c.agents+"/agent/v1/join", nobody, http.Header{"X-Forwarded-For": {"203.0.113.8"}})
-	c.send(c.client(true, nil), "POST", c.agents+"/agent/v1/join", nobody, nil)
+	const invalidJoin = `{"token": "bkn_join_none", "csr": "none"}`
+	c.send(proxied, "POST", c.agentURL+"/agent/v1/join", invalidJoin, nil)
+	c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join", invalidJoin, http.Header{"X-Forwarded-For": {"203.0.113.8"}})
+	c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join", invalidJoin, nil)
 	if err := c.svc.Audit.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	var page api.Page[api.AuditEntry]
-	c.operate("GET", "/api/v1/audit", "").into(t, 200, &page)
+	c.asAdmin("GET", "/api/v1/audit", "").decode(t, 200, &page)
 	found := map[string]bool{}
 	for _, e := range page.Items {
 		if e.Operation == "POST /agent/v1/join" {
@@ -78,24 +78,24 @@ func TestAuditBehindProxies(t *testing.T) {
 
 // On a shared listener, a connection reaches only the API that its TLS server
 // name selects.
-func TestOneAddress(t *testing.T) {
+func TestSharedListenerRoutesBySNI(t *testing.T) {
 	t.Parallel()
 	l := listen(t)
-	c := runOn(t, Config{AgentURL: "https://agents.example.com", TLSNames: []string{"agents.example.com", "beckon.example.com"}}, Listeners{Agents: l, Operators: l})
-	asked := map[string]bool{}
-	by := func(name string) *http.Client {
-		one := c.client(true, nil)
-		config := one.Transport.(*http.Transport).TLSClientConfig
+	c := startServerOn(t, Config{AgentURL: "https://agents.example.com", TLSNames: []string{"agents.example.com", "beckon.example.com"}}, Listeners{Agents: l, Operators: l})
+	certRequested := map[string]bool{}
+	client := func(name string) *http.Client {
+		httpClient := c.client(true, nil)
+		config := httpClient.Transport.(*http.Transport).TLSClientConfig
 		config.ServerName = name
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			asked[name] = true
+			certRequested[name] = true
 			return new(tls.Certificate), nil
 		}
-		return one
+		return httpClient
 	}
-	agents, pinned, operators := by("agents.example.com"), by(api.ServerName), by("beckon.example.com")
-	for _, w := range []struct {
-		by         *http.Client
+	agents, pinned, operators := client("agents.example.com"), client(api.ServerName), client("beckon.example.com")
+	for _, tt := range []struct {
+		client     *http.Client
 		host, path string
 		status     int
 	}{
@@ -113,21 +113,21 @@ func TestOneAddress(t *testing.T) {
 		{operators, "agents.example.com:443", "/agent/v1/trust", 421},
 		{operators, "AGENTS.example.com", "/healthz", 421},
 	} {
-		r, err := http.NewRequestWithContext(t.Context(), "GET", c.agents+w.path, nil)
+		r, err := http.NewRequestWithContext(t.Context(), "GET", c.agentURL+tt.path, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.Host = w.host
-		answer, err := w.by.Do(r)
+		r.Host = tt.host
+		resp, err := tt.client.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer.Body.Close()
-		if answer.StatusCode != w.status || answer.Header.Get(api.HeaderProtocolMax) == "" || answer.ProtoMajor != 2 {
-			t.Errorf("GET %s with Host %s = %s %d, want HTTP/2.0 %d", w.path, w.host, answer.Proto, answer.StatusCode, w.status)
+		resp.Body.Close()
+		if resp.StatusCode != tt.status || resp.Header.Get(api.HeaderProtocolMax) == "" || resp.ProtoMajor != 2 {
+			t.Errorf("GET %s with Host %s = %s %d, want HTTP/2.0 %d", tt.path, tt.host, resp.Proto, resp.StatusCode, tt.status)
 		}
 	}
-	if !asked["agents.example.com"] || !asked[api.ServerName] || asked["beckon.example.com"] {
-		t.Errorf("client certificate requested for %v, want only the agent names", asked)
+	if !certRequested["agents.example.com"] || !certRequested[api.ServerName] || certRequested["beckon.example.com"] {
+		t.Errorf("client certificate requested for %v, want only the agent names", certRequested)
 	}
 }

@@ -25,7 +25,7 @@ type Listeners struct {
 // shutdownTimeout is how long in-flight requests may take at shutdown. It is
 // below the five seconds that net/http would wait for a connection that never
 // sent a request.
-const grace = 3 * time.Second
+const shutdownTimeout = 3 * time.Second
 
 // maxInitialJobDelay bounds the wait before a job's first run, so that history
 // is pruned even on a server that restarts often.
@@ -35,25 +35,25 @@ const maxInitialJobDelay = 30 * time.Second
 // listener fails or the database lock is lost. At shutdown, long polls and
 // other waiting requests return immediately. Run then waits for its goroutines
 // and closes the server.
-func (s *Server) Run(ctx context.Context, on Listeners) error {
+func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 	defer s.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
 	failed := make(chan error, 3) // two listeners and the lock
-	surfaces := s.surfaces(on)
-	for _, one := range surfaces {
+	servers := s.httpServers(listeners)
+	for _, srv := range servers {
 		wg.Go(func() {
-			if one.TLSConfig == nil {
-				failed <- one.Serve(one.on)
+			if srv.TLSConfig == nil {
+				failed <- srv.Serve(srv.listener)
 				return
 			}
-			failed <- one.ServeTLS(one.on, "", "")
+			failed <- srv.ServeTLS(srv.listener, "", "")
 		})
 	}
 	wg.Go(func() { failed <- s.lock.Maintain(ctx, s.cfg.Log) })
 	wg.Go(func() { s.svc.Hub.Streams.Run(ctx) })
-	s.jobs(ctx, &wg)
+	s.startJobs(ctx, &wg)
 
 	var err error
 	select {
@@ -63,17 +63,17 @@ func (s *Server) Run(ctx context.Context, on Listeners) error {
 	cancel()
 	close(s.stopping)
 	s.svc.Hub.Close()
-	closing, done := context.WithTimeout(context.WithoutCancel(ctx), grace)
-	defer done()
-	for _, one := range surfaces {
-		err = errors.Join(err, stop(closing, one.Server))
+	shutdownCtx, cancelShutdown := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
+	defer cancelShutdown()
+	for _, srv := range servers {
+		err = errors.Join(err, shutdown(shutdownCtx, srv.Server))
 	}
 	wg.Wait()
 	flushErr := errors.Join(
-		s.svc.Presence.Flush(closing),
-		s.svc.Logs.Sweep(closing),
-		s.svc.Audit.Flush(closing),
-		s.svc.Operators.Flush(closing),
+		s.svc.Presence.Flush(shutdownCtx),
+		s.svc.Logs.Sweep(shutdownCtx),
+		s.svc.Audit.Flush(shutdownCtx),
+		s.svc.Operators.Flush(shutdownCtx),
 	)
 	if flushErr != nil {
 		s.cfg.Log.Warn("failed to flush buffered state at shutdown", "err", flushErr)
@@ -82,43 +82,43 @@ func (s *Server) Run(ctx context.Context, on Listeners) error {
 }
 
 // boundServer is an HTTP server and its listener.
-type surface struct {
+type boundServer struct {
 	*http.Server
-	on net.Listener
+	listener net.Listener
 }
 
-func (s *Server) surfaces(on Listeners) []surface {
+func (s *Server) httpServers(listeners Listeners) []boundServer {
 	agents, operators := s.cfg.AgentMiddleware(s.api.AgentHandler()), s.api.OperatorHandler()
-	if on.Operators == on.Agents {
-		return []surface{{s.http(s.routeBySNI(agents, operators), s.sharedTLSConfig()), s.withProxyProtocol(on.Agents)}}
+	if listeners.Operators == listeners.Agents {
+		return []boundServer{{s.newHTTPServer(s.routeBySNI(agents, operators), s.sharedTLSConfig()), s.withProxyProtocol(listeners.Agents)}}
 	}
-	var forOperators *tls.Config
-	if on.OperatorsTLS {
-		forOperators = s.tls(tls.NoClientCert)
+	var operatorTLS *tls.Config
+	if listeners.OperatorsTLS {
+		operatorTLS = s.tlsConfig(tls.NoClientCert)
 	}
-	return []surface{
+	return []boundServer{
 		// Package httpapi verifies the client certificate on each request.
-		{s.http(agents, s.tls(tls.RequestClientCert)), s.withProxyProtocol(on.Agents)},
-		{s.http(operators, forOperators), s.withProxyProtocol(on.Operators)},
+		{s.newHTTPServer(agents, s.tlsConfig(tls.RequestClientCert)), s.withProxyProtocol(listeners.Agents)},
+		{s.newHTTPServer(operators, operatorTLS), s.withProxyProtocol(listeners.Operators)},
 	}
 }
 
 // shutdown stops srv gracefully, or forcibly once ctx expires.
-func stop(ctx context.Context, w *http.Server) error {
-	err := w.Shutdown(ctx)
+func shutdown(ctx context.Context, srv *http.Server) error {
+	err := srv.Shutdown(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = w.Close()
+		err = srv.Close()
 	}
 	return err
 }
 
 // startJobs starts the periodic background jobs. They are idempotent, so a
 // failed run is logged and retried at the next interval.
-func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
+func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 	for _, job := range []struct {
-		name string
-		pace time.Duration
-		do   func(context.Context) error
+		name     string
+		interval time.Duration
+		run      func(context.Context) error
 	}{
 		{"flush heartbeats", s.cfg.Intervals.Flush, s.svc.Presence.Flush},
 		{"mark nodes offline", s.cfg.Intervals.Sweep, s.svc.Presence.Sweep},
@@ -135,10 +135,10 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"prune secret reads", time.Hour, s.svc.Secrets.Sweep},
 		{"prune SSH grants", time.Hour, s.svc.Access.Sweep},
 		{"purge removed nodes", time.Hour, s.svc.Enroll.Purge},
-		{"prune history", time.Hour, s.forget},
+		{"prune history", time.Hour, s.pruneHistory},
 	} {
 		wg.Go(func() {
-			tick := time.NewTicker(min(job.pace, maxInitialJobDelay))
+			tick := time.NewTicker(min(job.interval, maxInitialJobDelay))
 			defer tick.Stop()
 			for {
 				select {
@@ -146,8 +146,8 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 					return
 				case <-tick.C:
 				}
-				tick.Reset(job.pace)
-				if err := job.do(ctx); err != nil && ctx.Err() == nil {
+				tick.Reset(job.interval)
+				if err := job.run(ctx); err != nil && ctx.Err() == nil {
 					s.cfg.Log.Error("background job failed; will retry", "job", job.name, "err", err)
 				}
 			}
@@ -157,13 +157,13 @@ func (s *Server) jobs(ctx context.Context, wg *sync.WaitGroup) {
 
 // pruneHistory applies the retention limits. Commands are pruned first because
 // deployments refer to them.
-func (s *Server) forget(ctx context.Context) error {
-	h := store.Retention{Age: time.Duration(s.cfg.RetentionDays) * 24 * time.Hour, Rows: s.cfg.RetentionRows}
-	return errors.Join(s.svc.Commands.Prune(ctx, h), s.svc.Apps.Forget(ctx, h), s.svc.Events.Prune(ctx, h))
+func (s *Server) pruneHistory(ctx context.Context) error {
+	retention := store.Retention{Age: time.Duration(s.cfg.RetentionDays) * 24 * time.Hour, Rows: s.cfg.RetentionRows}
+	return errors.Join(s.svc.Commands.Prune(ctx, retention), s.svc.Apps.Forget(ctx, retention), s.svc.Events.Prune(ctx, retention))
 }
 
-func (s *Server) http(h http.Handler, config *tls.Config) *http.Server {
-	w := &http.Server{
+func (s *Server) newHTTPServer(h http.Handler, config *tls.Config) *http.Server {
+	srv := &http.Server{
 		Handler:           s.realIP(h),
 		TLSConfig:         config,
 		ReadHeaderTimeout: 10 * time.Second, // package rest sets the body deadlines
@@ -174,18 +174,18 @@ func (s *Server) http(h http.Handler, config *tls.Config) *http.Server {
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 	}
 	if !http2Safe(runtime.Version()) {
-		w.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){}
-		w.Protocols = new(http.Protocols)
-		w.Protocols.SetHTTP1(true)
+		srv.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){}
+		srv.Protocols = new(http.Protocols)
+		srv.Protocols.SetHTTP1(true)
 		s.cfg.Log.Warn("HTTP/2 disabled: this Go version is vulnerable to GO-2026-6617", "go", runtime.Version())
 	}
-	return w
+	return srv
 }
 
-func (s *Server) tls(client tls.ClientAuthType) *tls.Config {
+func (s *Server) tlsConfig(clientAuth tls.ClientAuthType) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
-		ClientAuth: client,
+		ClientAuth: clientAuth,
 		Time:       s.cfg.Clock,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 			return s.authority.ServerCertificate()

@@ -61,7 +61,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, err
 	}
 	var s *Server
-	if err = tidy(ctx, cfg); err == nil {
+	if err = recoverDataDir(ctx, cfg); err == nil {
 		s, err = open(ctx, cfg)
 	}
 	if err != nil {
@@ -74,12 +74,12 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 
 // recoverDataDir cleans up after a crash: it removes temporary files and
 // completes or rolls back an interrupted restore.
-func tidy(ctx context.Context, cfg Config) error {
+func recoverDataDir(ctx context.Context, cfg Config) error {
 	return errors.Join(durable.RemoveTempFiles(cfg.DataDir), backup.Recover(cfg.DataDir, backup.TimelineChecker(ctx, cfg.Database)))
 }
 
 func open(ctx context.Context, cfg Config) (*Server, error) {
-	st, authority, err := openKept(ctx, cfg)
+	st, authority, err := openStoreAndKeys(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 // The database is created first. Keys without a database, or a used database
 // without keys, therefore indicate data loss. That is an error: the missing
 // part is never recreated automatically.
-func openKept(ctx context.Context, cfg Config) (st *store.Store, authority *pki.Authority, err error) {
+func openStoreAndKeys(ctx context.Context, cfg Config) (st *store.Store, authority *pki.Authority, err error) {
 	if pki.Exists(cfg.DataDir) {
 		if err := store.CheckExists(cfg.Database); err != nil {
 			return nil, nil, err
@@ -173,8 +173,8 @@ func (s *Server) Pin() seal.Pin { return s.authority.Pin() }
 // FirstToken creates and returns an admin token if no operator token exists
 // yet. Otherwise it returns "".
 func (s *Server) FirstToken(ctx context.Context) (string, error) {
-	any, err := s.svc.Operators.HasTokens(ctx)
-	if err != nil || any {
+	exists, err := s.svc.Operators.HasTokens(ctx)
+	if err != nil || exists {
 		return "", err
 	}
 	return s.svc.Operators.CreateAdminToken(s.svc.Audit.WithAction(ctx, audit.Action{Call: "beckon server"}))
@@ -184,7 +184,7 @@ func (s *Server) FirstToken(ctx context.Context) (string, error) {
 // with access to the data directory can recover from a lost token. The server
 // may be running.
 func MintToken(ctx context.Context, cfg Config) (string, error) {
-	st, cfg, err := join(ctx, cfg)
+	st, cfg, err := openShared(ctx, cfg)
 	if err != nil {
 		return "", err
 	}
@@ -193,18 +193,18 @@ func MintToken(ctx context.Context, cfg Config) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	log := audit.New(st, authority, filepath.Join(cfg.DataDir, audit.CheckpointFile), cfg.Log)
-	return auth.NewOperators(st).CreateAdminToken(log.WithAction(ctx, audit.Action{Call: "beckon server token"}))
+	auditLog := audit.New(st, authority, filepath.Join(cfg.DataDir, audit.CheckpointFile), cfg.Log)
+	return auth.NewOperators(st).CreateAdminToken(auditLog.WithAction(ctx, audit.Action{Call: "beckon server token"}))
 }
 
 // openShared opens the database without locking it, so the server may be
 // running. It also returns cfg with defaults applied.
-func join(ctx context.Context, cfg Config) (*store.Store, Config, error) {
+func openShared(ctx context.Context, cfg Config) (*store.Store, Config, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, cfg, err
 	}
-	if cut, err := backup.Interrupted(cfg.DataDir); cut || err != nil {
+	if interrupted, err := backup.Interrupted(cfg.DataDir); interrupted || err != nil {
 		return nil, cfg, errors.Join(err, api.Errorf(api.Conflict, "a restore of %s was interrupted; start the server to complete it", cfg.DataDir))
 	}
 	if !pki.Exists(cfg.DataDir) {

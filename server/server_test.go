@@ -18,79 +18,79 @@ import (
 // Changes to nodes and commands must propagate to deployments.
 func TestServicesAreWired(t *testing.T) {
 	t.Parallel()
-	var later atomic.Int64
-	c := run(t, Config{Clock: func() time.Time { return time.Now().Add(time.Duration(later.Load())) }})
+	var clockOffset atomic.Int64
+	c := startServer(t, Config{Clock: func() time.Time { return time.Now().Add(time.Duration(clockOffset.Load())) }})
 	id, certificate := c.join("web")
 	node := c.client(true, certificate)
-	as := func(instance string) func(method, path, body string) reply {
-		return func(method, path, body string) reply {
-			return c.send(node, method, c.agents+"/agent/v1"+path, body, http.Header{"X-Agent-Session": {instance}, "X-Agent-Version": {"1.0.0"}})
+	agentWithSession := func(session string) func(method, path, body string) response {
+		return func(method, path, body string) response {
+			return c.send(node, method, c.agentURL+"/agent/v1"+path, body, http.Header{"X-Agent-Session": {session}, "X-Agent-Version": {"1.0.0"}})
 		}
 	}
-	agent := as("e1.1.r1")
-	heartbeat := func(agent func(method, path, body string) reply, more string) (res api.HeartbeatResponse) {
-		agent("POST", "/heartbeat", `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1`+more+`}`).into(t, 200, &res)
+	agent := agentWithSession("e1.1.r1")
+	heartbeat := func(agent func(method, path, body string) response, extraFields string) (res api.HeartbeatResponse) {
+		agent("POST", "/heartbeat", `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1`+extraFields+`}`).decode(t, 200, &res)
 		return res
 	}
 	deploy := func() api.Deployment {
 		var res api.DeployAppResponse
-		c.operate("POST", "/api/v1/apps/shop/deployments", `{}`).into(t, 201, &res)
+		c.asAdmin("POST", "/api/v1/apps/shop/deployments", `{}`).decode(t, 201, &res)
 		return res.Items[0]
 	}
-	take := func(d api.Deployment) {
+	fetchAndAck := func(d api.Deployment) {
 		var fetched api.CommandsResponse
-		agent("GET", "/commands", "").into(t, 200, &fetched)
-		agent("POST", "/commands/"+d.CommandID+"/ack", `{}`).into(t, 200, &api.AckResponse{})
+		agent("GET", "/commands", "").decode(t, 200, &fetched)
+		agent("POST", "/commands/"+d.CommandID+"/ack", `{}`).decode(t, 200, &api.AckResponse{})
 	}
 	state := func(d api.Deployment) api.DeploymentState {
-		var now api.Deployment
-		c.operate("GET", "/api/v1/deployments/"+d.ID, "").into(t, 200, &now)
-		return now.State
+		var current api.Deployment
+		c.asAdmin("GET", "/api/v1/deployments/"+d.ID, "").decode(t, 200, &current)
+		return current.State
 	}
 
 	if res := heartbeat(agent, `, "hello": {"tier": "two", "os": "linux"}`); !slices.Equal(res.Warnings, []string{"hello.tier is invalid and was ignored"}) {
 		t.Errorf("warnings = %q, want one about hello.tier", res.Warnings)
 	}
-	c.operate("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`).into(t, 201, &api.App{})
+	c.asAdmin("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`).decode(t, 201, &api.App{})
 	first := deploy()
-	take(first)
+	fetchAndAck(first)
 	if res := heartbeat(agent, ""); !slices.Equal(res.ResultsRequested, []string{first.CommandID}) || len(res.ActiveDeployments) != 0 {
 		t.Errorf("after ack: results requested = %v, active = %v; want the command and no deployments", res.ResultsRequested, res.ActiveDeployments)
 	}
 	agent("POST", "/commands/"+first.CommandID+"/result", `{"status": "succeeded", "output": {"instance": {"id": "c1", "runtime": "docker"}}}`).
-		into(t, 200, &api.ResultResponse{})
+		decode(t, 200, &api.ResultResponse{})
 	if res := heartbeat(agent, `, "hello": {}`); !slices.Equal(res.ActiveDeployments, []string{first.ID}) || state(first) != api.DeploymentRunning {
 		t.Errorf("after result: active = %v, state = %s; want the deployment running", res.ActiveDeployments, state(first))
 	}
-	agent("POST", "/report", `{"deployments": [{"deployment_id": "`+first.ID+`", "state": "failed", "message": "a\u0000b"}]}`).into(t, 200, &struct{}{})
+	agent("POST", "/report", `{"deployments": [{"deployment_id": "`+first.ID+`", "state": "failed", "message": "a\u0000b"}]}`).decode(t, 200, &struct{}{})
 	if state(first) != api.DeploymentFailed {
 		t.Errorf("state after failure report = %s, want failed", state(first))
 	}
 	second := deploy()
-	take(second)
-	as("e2.1.r2")("POST", "/heartbeat", beat).refused(t, "another process", api.Unavailable)
+	fetchAndAck(second)
+	agentWithSession("e2.1.r2")("POST", "/heartbeat", heartbeatJSON).wantError(t, "another process", api.Unavailable)
 	for range 2 { // a single large step would be treated as a clock jump
-		later.Add(int64(api.OfflineAfter(api.HeartbeatInterval)) * 2 / 3)
+		clockOffset.Add(int64(api.OfflineAfter(api.HeartbeatInterval)) * 2 / 3)
 		if err := c.svc.Presence.Sweep(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	agent = as("e2.1.r2")
+	agent = agentWithSession("e2.1.r2")
 	heartbeat(agent, "")
 	if state(second) != api.DeploymentUnknown {
 		t.Errorf("state after journal loss = %s, want unknown", state(second))
 	}
 	third := deploy()
 	var status api.Status
-	c.operate("GET", "/api/v1/status", "").into(t, 200, &status)
+	c.asAdmin("GET", "/api/v1/status", "").decode(t, 200, &status)
 	if status.Nodes[api.Online] != 1 || status.Commands[api.Queued] != 1 || status.Deployments[api.DeploymentWaiting] != 1 {
 		t.Errorf("status = %+v, want one online node, one queued command and one waiting deployment", status)
 	}
-	c.operate("POST", "/api/v1/nodes/web/revoke", `{}`).into(t, 200, &api.Node{})
+	c.asAdmin("POST", "/api/v1/nodes/web/revoke", `{}`).decode(t, 200, &api.Node{})
 	if state(third) != api.DeploymentFailed {
 		t.Errorf("state after revocation = %s, want failed", state(third))
 	}
-	agent("POST", "/heartbeat", beat).refused(t, "a revoked node", api.NodeRevoked)
+	agent("POST", "/heartbeat", heartbeatJSON).wantError(t, "a revoked node", api.NodeRevoked)
 	if !strings.HasPrefix(id, "node_") {
 		t.Errorf("node ID = %q, want prefix node_", id)
 	}
@@ -98,26 +98,26 @@ func TestServicesAreWired(t *testing.T) {
 
 // malformedParams are hostile or malformed values for path and query
 // parameters.
-var odd = []string{
+var malformedParams = []string{
 	"%00", "a%00b", "%ff%fe", "%c3", "..%2f..", "%2e%2e", "%27%20OR%201=1--", "%25", "%", "%zz", "*", "日本", "%F0%9F%92%A9",
 	"null", "-1", strings.Repeat("x", 8<<10), strings.Repeat("%41", 2000), "a%20b", "a%0d%0ab", "%7B%7D", "\\", "..;",
 }
 
-func TestOddInputIsNeverOurFault(t *testing.T) {
+func TestMalformedInputNeverCauses5xx(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		c := run(t, Config{Database: url})
+		c := startServer(t, Config{Database: url})
 		_, certificate := c.join("web")
 		node := c.client(true, certificate)
 		headers := http.Header{"X-Agent-Session": {"e1.1.r1"}}
-		harmless := func(what string, got reply) {
+		wantNo5xx := func(what string, got response) {
 			t.Helper()
 			if got.StatusCode >= 500 {
 				t.Errorf("%s = %d, %s; want a status below 500", what, got.StatusCode, got.body)
 			}
 		}
-		for _, word := range odd {
+		for _, value := range malformedParams {
 			for _, q := range []string{
 				"GET /api/v1/nodes/?", "POST /api/v1/nodes/?/revoke", "POST /api/v1/nodes/?/approve", "GET /api/v1/apps/?", "PUT /api/v1/apps/?", "DELETE /api/v1/apps/?",
 				"POST /api/v1/apps/?/deployments", "POST /api/v1/apps/?/stop", "GET /api/v1/deployments/?", "GET /api/v1/commands/?",
@@ -128,20 +128,20 @@ func TestOddInputIsNeverOurFault(t *testing.T) {
 			} {
 				method, target, _ := strings.Cut(q, " ")
 				i := strings.LastIndex(target, "?")
-				target = target[:i] + word + target[i+1:]
-				if r, err := http.NewRequest(method, c.operators+target, nil); err != nil || r.URL.Path == "" {
+				target = target[:i] + value + target[i+1:]
+				if r, err := http.NewRequest(method, c.operatorURL+target, nil); err != nil || r.URL.Path == "" {
 					continue // not a valid URL
 				}
-				harmless(method+" "+target, c.operate(method, target, ""))
+				wantNo5xx(method+" "+target, c.asAdmin(method, target, ""))
 			}
 			for _, q := range []string{"POST /commands/?/ack", "POST /commands/?/result", "GET /commands?after=?", "GET /cursors?wait=?", "GET /trust?nonce=?"} {
 				method, target, _ := strings.Cut(q, " ")
 				i := strings.LastIndex(target, "?")
-				target = "/agent/v1" + target[:i] + word + target[i+1:]
-				if _, err := http.NewRequest(method, c.agents+target, nil); err != nil {
+				target = "/agent/v1" + target[:i] + value + target[i+1:]
+				if _, err := http.NewRequest(method, c.agentURL+target, nil); err != nil {
 					continue
 				}
-				harmless(method+" "+target, c.send(node, method, c.agents+target, `{"status": "failed"}`, headers))
+				wantNo5xx(method+" "+target, c.send(node, method, c.agentURL+target, `{"status": "failed"}`, headers))
 			}
 		}
 		for _, text := range []string{`a\u0000b`, "a\xffb", `\ud800`, `\u2028`, strings.Repeat("é", 2000), `'; DROP TABLE nodes; --`} {
@@ -154,38 +154,38 @@ func TestOddInputIsNeverOurFault(t *testing.T) {
 				"/api/v1/commands ":         `{"node": "web", "kind": "?", "payload": {}}`,
 				"/api/v1/commands  ":        `{"node": "web", "kind": "stop", "payload": {"app_id": "a", "app": "web", "x": "?"}}`,
 			} {
-				harmless(path+body, c.operate("POST", strings.TrimSpace(path), strings.ReplaceAll(body, "?", text)))
+				wantNo5xx(path+body, c.asAdmin("POST", strings.TrimSpace(path), strings.ReplaceAll(body, "?", text)))
 			}
-			harmless("put", c.operate("PUT", "/api/v1/apps/web", strings.ReplaceAll(`{"image": "x", "node": "?", "env": {"A": "?"}}`, "?", text)))
-			harmless("deploy", c.operate("POST", "/api/v1/apps/web/deployments", ""))
+			wantNo5xx("put", c.asAdmin("PUT", "/api/v1/apps/web", strings.ReplaceAll(`{"image": "x", "node": "?", "env": {"A": "?"}}`, "?", text)))
+			wantNo5xx("deploy", c.asAdmin("POST", "/api/v1/apps/web/deployments", ""))
 			for path, body := range map[string]string{
 				"/heartbeat":             `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, "hello": {"kernel": "?"}}`,
 				"/report":                `{"events": [{"kind": "x", "message": "?"}]}`,
 				"/report ":               `{"deployments": [{"deployment_id": "?", "state": "failed"}]}`,
 				"/commands/cmd_x/result": `{"status": "failed", "reason": "?", "error": "?", "output": {"x": "?"}}`,
 			} {
-				harmless(path+body, c.send(node, "POST", c.agents+"/agent/v1"+strings.TrimSpace(path), strings.ReplaceAll(body, "?", text), headers))
+				wantNo5xx(path+body, c.send(node, "POST", c.agentURL+"/agent/v1"+strings.TrimSpace(path), strings.ReplaceAll(body, "?", text), headers))
 			}
-			harmless("join", c.joinAs(t, text))
+			wantNo5xx("join", c.joinWithText(t, text))
 		}
 		var nodes api.Page[api.Node]
-		c.operate("GET", "/api/v1/nodes?status=active&limit=200", "").into(t, 200, &nodes)
+		c.asAdmin("GET", "/api/v1/nodes?status=active&limit=200", "").decode(t, 200, &nodes)
 		if err := c.svc.Presence.Flush(t.Context()); err != nil {
 			t.Errorf("flush accepted heartbeats: %v", err)
 		}
-		c.operate("GET", "/readyz", "").into(t, 200, &api.HealthResponse{})
+		c.asAdmin("GET", "/readyz", "").decode(t, 200, &api.HealthResponse{})
 	})
 }
 
 // joinWithText sends a join request with text in every free-form field.
-func (c *control) joinAs(t *testing.T, text string) reply {
+func (c *testServer) joinWithText(t *testing.T, text string) response {
 	t.Helper()
 	var token api.CreatedJoinToken
-	c.operate("POST", "/api/v1/join-tokens", `{"auto_approve": true}`).into(t, 201, &token)
+	c.asAdmin("POST", "/api/v1/join-tokens", `{"auto_approve": true}`).decode(t, 201, &token)
 	csr, err := json.Marshal(servertest.CSR(t, servertest.Key(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	body := `{"token": "` + token.Token + `", "csr": ` + string(csr) + `, "hostname": "?", "os": "?", "arch": "?", "agent_version": "?", "prior_node_id": "?"}`
-	return c.send(c.client(true, nil), "POST", c.agents+"/agent/v1/join", strings.ReplaceAll(body, "?", text), nil)
+	return c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join", strings.ReplaceAll(body, "?", text), nil)
 }

@@ -20,15 +20,15 @@ import (
 
 // capturedRequest is a request that a test can modify or replay, as a proxy
 // could.
-type letter struct {
+type capturedRequest struct {
 	method, target, body string
 	header               http.Header
 }
 
 // sign builds a request signed with the key of a node's certificate.
-func (c *control) sign(by *tls.Certificate, method, target, body string, header ...string) letter {
+func (c *testServer) sign(certificate *tls.Certificate, method, target, body string, header ...string) capturedRequest {
 	c.t.Helper()
-	r, err := http.NewRequestWithContext(c.t.Context(), method, c.agents+target, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(c.t.Context(), method, c.agentURL+target, strings.NewReader(body))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -36,22 +36,22 @@ func (c *control) sign(by *tls.Certificate, method, target, body string, header 
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
-	if err := seal.SignRequest(r, by.PrivateKey.(ed25519.PrivateKey), time.Now()); err != nil {
+	if err := seal.SignRequest(r, certificate.PrivateKey.(ed25519.PrivateKey), time.Now()); err != nil {
 		c.t.Fatal(err)
 	}
-	return letter{method, target, body, r.Header}
+	return capturedRequest{method, target, body, r.Header}
 }
 
 // sendCaptured sends a request and reports whether the response has a valid
 // signature.
-func (c *control) post(by *http.Client, l letter) (got reply, signed bool) {
+func (c *testServer) sendCaptured(client *http.Client, req capturedRequest) (got response, signed bool) {
 	c.t.Helper()
-	got = c.send(by, l.method, c.agents+l.target, l.body, l.header.Clone())
+	got = c.send(client, req.method, c.agentURL+req.target, req.body, req.header.Clone())
 	signer := c.authority.Signer()
 	got.Body = io.NopCloser(bytes.NewReader(got.body))
 	_, err := seal.VerifyResponse(got.Response, got.Request, seal.Keys{signer.ID: signer.Private.Public().(ed25519.PublicKey)})
 	if err != nil && got.Header.Get(api.HeaderSignature) != "" {
-		c.t.Errorf("%s %s: invalid response signature: %v", l.method, l.target, err)
+		c.t.Errorf("%s %s: invalid response signature: %v", req.method, req.target, err)
 	}
 	return got, err == nil
 }
@@ -59,33 +59,33 @@ func (c *control) post(by *http.Client, l letter) (got reply, signed bool) {
 // A signature replaces the client certificate. The response, even an error, is
 // signed exactly when the request's signature is authentic.
 func TestSignedRequests(t *testing.T) {
-	c := run(t, Config{AllowSigned: true})
+	c := startServer(t, Config{AllowSigned: true})
 	// Signatures have one-second resolution. Round the start time down, or
 	// requests signed during the first second would appear to predate it.
 	c.svc.ReplayCache = auth.NewReplayCache(c.startedAt().Truncate(time.Second))
-	id, by := c.join("one")
-	far := c.client(true, nil)
-	expect := func(what string, l letter, status int, code api.Code, want bool) reply {
+	id, certificate := c.join("one")
+	noCertClient := c.client(true, nil)
+	expect := func(what string, req capturedRequest, status int, code api.Code, wantSigned bool) response {
 		t.Helper()
-		got, signed := c.post(far, l)
-		if got.StatusCode != status || signed != want {
-			t.Errorf("%s: want %d, signed %v; got %d, %v: %s", what, status, want, got.StatusCode, signed, got.body)
+		got, signed := c.sendCaptured(noCertClient, req)
+		if got.StatusCode != status || signed != wantSigned {
+			t.Errorf("%s: want %d, signed %v; got %d, %v: %s", what, status, wantSigned, got.StatusCode, signed, got.body)
 		}
 		if code != "" {
-			got.refused(t, what, code)
+			got.wantError(t, what, code)
 		}
 		return got
 	}
-	first := c.sign(by, "POST", "/agent/v1/heartbeat", beat)
+	first := c.sign(certificate, "POST", "/agent/v1/heartbeat", heartbeatJSON)
 	expect("a heartbeat", first, 200, "", true)
 	expect("a replay", first, 401, api.Replayed, true)
-	tag := expect("cursors", c.sign(by, "GET", "/agent/v1/cursors", ""), 200, "", true).Header.Get("ETag")
-	expect("unchanged cursors", c.sign(by, "GET", "/agent/v1/cursors", "", "If-None-Match", tag), 304, "", true)
-	expect("an unknown path", c.sign(by, "GET", "/agent/v1/new", ""), 404, api.NotFound, true)
-	expect("another method", c.sign(by, "PUT", "/agent/v1/cursors", ""), 405, api.MethodNotAllowed, true)
-	expect("an invalid body", c.sign(by, "POST", "/agent/v1/heartbeat", "{}"), 400, api.Invalid, true)
-	expect("an explicit protocol", c.sign(by, "GET", "/agent/v1/commands", "", api.HeaderProtocol, "1"), 200, "", true)
-	trust := expect("trust", c.sign(by, "GET", "/agent/v1/trust", ""), 200, "", true)
+	tag := expect("cursors", c.sign(certificate, "GET", "/agent/v1/cursors", ""), 200, "", true).Header.Get("ETag")
+	expect("unchanged cursors", c.sign(certificate, "GET", "/agent/v1/cursors", "", "If-None-Match", tag), 304, "", true)
+	expect("an unknown path", c.sign(certificate, "GET", "/agent/v1/new", ""), 404, api.NotFound, true)
+	expect("another method", c.sign(certificate, "PUT", "/agent/v1/cursors", ""), 405, api.MethodNotAllowed, true)
+	expect("an invalid body", c.sign(certificate, "POST", "/agent/v1/heartbeat", "{}"), 400, api.Invalid, true)
+	expect("an explicit protocol", c.sign(certificate, "GET", "/agent/v1/commands", "", api.HeaderProtocol, "1"), 200, "", true)
+	trust := expect("trust", c.sign(certificate, "GET", "/agent/v1/trust", ""), 200, "", true)
 	var e api.Envelope
 	if err := json.Unmarshal(trust.body, &e); err != nil {
 		t.Fatal(err)
@@ -94,36 +94,36 @@ func TestSignedRequests(t *testing.T) {
 		t.Errorf("trust document is not addressed to the signing node: %v", err)
 	}
 
-	changed := c.sign(by, "POST", "/agent/v1/heartbeat", beat)
-	changed.body = strings.Replace(beat, "8", "5", 1)
+	changed := c.sign(certificate, "POST", "/agent/v1/heartbeat", heartbeatJSON)
+	changed.body = strings.Replace(heartbeatJSON, "8", "5", 1)
 	expect("a changed body", changed, 401, api.SignatureInvalid, false)
-	changed = c.sign(by, "POST", "/agent/v1/heartbeat", beat)
+	changed = c.sign(certificate, "POST", "/agent/v1/heartbeat", heartbeatJSON)
 	changed.header.Set(api.HeaderProtocol, "9")
 	expect("a changed header", changed, 401, api.SignatureInvalid, false)
-	expect("a changed header on a public endpoint", letter{"GET", "/agent/v1/trust", "", changed.header}, 401, api.SignatureInvalid, false)
-	stranger := &tls.Certificate{PrivateKey: servertest.Key(t)}
-	expect("an unknown key", c.sign(stranger, "GET", "/agent/v1/cursors", ""), 401, api.NodeUnknown, false)
+	expect("a changed header on a public endpoint", capturedRequest{"GET", "/agent/v1/trust", "", changed.header}, 401, api.SignatureInvalid, false)
+	unknownKey := &tls.Certificate{PrivateKey: servertest.Key(t)}
+	expect("an unknown key", c.sign(unknownKey, "GET", "/agent/v1/cursors", ""), 401, api.NodeUnknown, false)
 
-	near := c.client(true, by)
-	if got := c.send(near, "GET", c.agents+"/agent/v1/cursors", "", nil); got.StatusCode != 200 || got.Header.Get(api.HeaderSignature) != "" {
+	certClient := c.client(true, certificate)
+	if got := c.send(certClient, "GET", c.agentURL+"/agent/v1/cursors", "", nil); got.StatusCode != 200 || got.Header.Get(api.HeaderSignature) != "" {
 		t.Errorf("with a client certificate: got %d, %v; want an unsigned 200", got.StatusCode, got.Header)
 	}
-	c.operate("POST", "/api/v1/nodes/one/revoke", "")
-	expect("a revoked node", c.sign(by, "GET", "/agent/v1/cursors", ""), 403, api.NodeRevoked, true)
+	c.asAdmin("POST", "/api/v1/nodes/one/revoke", "")
+	expect("a revoked node", c.sign(certificate, "GET", "/agent/v1/cursors", ""), 403, api.NodeRevoked, true)
 }
 
 // The response to a sealed join is signed only if it depends on the sealed
 // content alone. An intermediary could have caused any earlier error.
 func TestSealedJoins(t *testing.T) {
-	c := run(t, Config{AllowSigned: true})
-	far := c.client(true, nil)
+	c := startServer(t, Config{AllowSigned: true})
+	noCertClient := c.client(true, nil)
 	var token api.CreatedJoinToken
-	c.operate("POST", "/api/v1/join-tokens", `{"auto_approve": true}`).into(t, 201, &token)
+	c.asAdmin("POST", "/api/v1/join-tokens", `{"auto_approve": true}`).decode(t, 201, &token)
 	recipient, err := seal.ParseRecipient(c.authority.TrustDocument("").SealingKeys[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	join := func(pin seal.Pin, req api.JoinRequest) letter {
+	join := func(pin seal.Pin, req api.JoinRequest) capturedRequest {
 		t.Helper()
 		plain, err := json.Marshal(req)
 		if err != nil {
@@ -138,32 +138,32 @@ func TestSealedJoins(t *testing.T) {
 			t.Fatal(err)
 		}
 		sum := sha256.Sum256(body)
-		return letter{"POST", "/agent/v1/join", string(body), http.Header{api.HeaderDigest: {api.Digest(sum[:])}}}
+		return capturedRequest{"POST", "/agent/v1/join", string(body), http.Header{api.HeaderDigest: {api.Digest(sum[:])}}}
 	}
-	good := api.JoinRequest{Token: token.Token, CSR: servertest.CSR(t, servertest.Key(t))}
-	with := func(name, value string, l letter) letter {
-		l.header.Set(name, value)
-		return l
+	valid := api.JoinRequest{Token: token.Token, CSR: servertest.CSR(t, servertest.Key(t))}
+	withHeader := func(name, value string, req capturedRequest) capturedRequest {
+		req.header.Set(name, value)
+		return req
 	}
-	bare := join(c.Pin(), good)
-	bare.header = http.Header{}
-	for _, one := range []struct {
+	noDigest := join(c.Pin(), valid)
+	noDigest.header = http.Header{}
+	for _, tt := range []struct {
 		what   string
-		l      letter
+		req    capturedRequest
 		status int
 		signed bool
 	}{
-		{"unsupported protocol", with(api.HeaderProtocol, "99", join(c.Pin(), good)), 426, false},
-		{"wrong digest", with(api.HeaderDigest, api.Digest(make([]byte, 32)), join(c.Pin(), good)), 401, false},
-		{"no digest", bare, 400, false},
-		{"wrong cluster", join("00", good), 400, false},
+		{"unsupported protocol", withHeader(api.HeaderProtocol, "99", join(c.Pin(), valid)), 426, false},
+		{"wrong digest", withHeader(api.HeaderDigest, api.Digest(make([]byte, 32)), join(c.Pin(), valid)), 401, false},
+		{"no digest", noDigest, 400, false},
+		{"wrong cluster", join("00", valid), 400, false},
 		{"nested sealed data", join(c.Pin(), api.JoinRequest{Sealed: []byte("x")}), 400, true},
-		{"a bad token", join(c.Pin(), api.JoinRequest{Token: "bkn_join_x", CSR: good.CSR}), 401, true},
-		{"valid, with an injected Content-Encoding", with("Content-Encoding", "gzip", join(c.Pin(), good)), 201, true},
-		{"retry after a lost response", join(c.Pin(), good), 201, true},
+		{"a bad token", join(c.Pin(), api.JoinRequest{Token: "bkn_join_x", CSR: valid.CSR}), 401, true},
+		{"valid, with an injected Content-Encoding", withHeader("Content-Encoding", "gzip", join(c.Pin(), valid)), 201, true},
+		{"retry after a lost response", join(c.Pin(), valid), 201, true},
 	} {
-		if got, signed := c.post(far, one.l); got.StatusCode != one.status || signed != one.signed {
-			t.Errorf("%s: want %d, signed %v; got %d, %v: %s", one.what, one.status, one.signed, got.StatusCode, signed, got.body)
+		if got, signed := c.sendCaptured(noCertClient, tt.req); got.StatusCode != tt.status || signed != tt.signed {
+			t.Errorf("%s: want %d, signed %v; got %d, %v: %s", tt.what, tt.status, tt.signed, got.StatusCode, signed, got.body)
 		}
 	}
 }

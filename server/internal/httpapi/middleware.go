@@ -232,24 +232,24 @@ func (s *Server) auditMembership(endpoint api.EndpointInfo) func(http.Handler) h
 
 // withAudit returns a context that records the request's change, or its
 // rejection, in the audit log.
-func (s *Server) withAudit(ctx context.Context, r *http.Request, endpoint api.EndpointInfo, act audit.Action) context.Context {
-	act.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // empty if not host:port
-	act.Call = endpoint.Method + " " + endpoint.Path
+func (s *Server) withAudit(ctx context.Context, r *http.Request, endpoint api.EndpointInfo, action audit.Action) context.Context {
+	action.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // empty if not host:port
+	action.Call = endpoint.Method + " " + endpoint.Path
 	var targets []string
 	for _, m := range pathParam.FindAllStringSubmatch(endpoint.Path, -1) {
 		targets = append(targets, r.PathValue(m[1]))
 	}
-	act.Target = strings.Join(targets, " ")
-	refusing := ctx
+	action.Target = strings.Join(targets, " ")
+	baseCtx := ctx
 	ctx = rest.WithErrorObserver(ctx, func(e *api.Error) {
 		if e.Code != api.ApprovalRequired { // a normal first step of many joins
-			s.svc.Audit.RecordRejection(refusing, act, e)
+			s.svc.Audit.RecordRejection(baseCtx, action, e)
 		}
 	})
 	if endpoint.Method == http.MethodGet {
 		return ctx
 	}
-	return s.svc.Audit.WithAction(ctx, act)
+	return s.svc.Audit.WithAction(ctx, action)
 }
 
 // pathParam matches a parameter in an endpoint's path, such as {node}.

@@ -35,7 +35,7 @@ type surface struct {
 func newSurface(t *testing.T, f *servertest.Fleet) *surface {
 	s := &surface{t: t}
 	r := rest.NewRouter(true, recoverer)
-	r.Once(idempotency.New(f.Store), func(*http.Request) string { return "optok_1" })
+	r.UseIdempotency(idempotency.New(f.Store), func(*http.Request) string { return "optok_1" })
 	rest.Bind(r, makeThing, func(ctx context.Context, req thing) (thing, error) {
 		err := effect(ctx, f)
 		made := effects(t, f)

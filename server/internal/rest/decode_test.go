@@ -40,16 +40,16 @@ var (
 )
 
 // testAPI serves both test endpoints and records the last decoded requests.
-type surface struct {
+type testAPI struct {
 	*httptest.Server
 	body  bodyRequest
 	query queryRequest
 	calls int
 }
 
-func newSurface(t *testing.T, strict bool) *surface {
-	s := &surface{}
-	r := NewRouter(strict, protocol)
+func newTestAPI(t *testing.T, strict bool) *testAPI {
+	s := &testAPI{}
+	r := NewRouter(strict, protocolHeader)
 	BindProblemDocs(r)
 	Bind(r, putBody, func(_ context.Context, req bodyRequest) (struct{}, error) {
 		s.body = req
@@ -68,7 +68,7 @@ func newSurface(t *testing.T, strict bool) *surface {
 
 // send sends a request. It checks that an error response contains problem
 // details, and returns them.
-func (s *surface) send(t *testing.T, method, target string, body io.Reader, header http.Header) (*http.Response, api.Error) {
+func (s *testAPI) send(t *testing.T, method, target string, body io.Reader, header http.Header) (*http.Response, api.Error) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, s.URL+target, body)
 	if err != nil {
@@ -77,27 +77,27 @@ func (s *surface) send(t *testing.T, method, target string, body io.Reader, head
 	if header != nil {
 		r.Header = header
 	}
-	answer, err := s.Client().Transport.RoundTrip(r)
+	resp, err := s.Client().Transport.RoundTrip(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(answer.Body)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var problem api.Error
-	if answer.StatusCode >= 400 {
-		if kind := answer.Header.Get("Content-Type"); kind != "application/problem+json" || json.Unmarshal(text, &problem) != nil || problem.Status != answer.StatusCode {
-			t.Errorf("%s %s = %d, %s, %.200s; want problem details", method, target, answer.StatusCode, kind, text)
+	if resp.StatusCode >= 400 {
+		if contentType := resp.Header.Get("Content-Type"); contentType != "application/problem+json" || json.Unmarshal(text, &problem) != nil || problem.Status != resp.StatusCode {
+			t.Errorf("%s %s = %d, %s, %.200s; want problem details", method, target, resp.StatusCode, contentType, text)
 		}
 	}
-	return answer, problem
+	return resp, problem
 }
 
-func TestStrictNamesWhatItDoesNotKnow(t *testing.T) {
-	strict, lenient := newSurface(t, true), newSurface(t, false)
-	for _, c := range []struct{ method, target, body, names string }{
+func TestOnlyStrictRouterRejectsUnknownNames(t *testing.T) {
+	strict, lenient := newTestAPI(t, true), newTestAPI(t, false)
+	for _, c := range []struct{ method, target, body, wantField string }{
 		{"POST", "/body", `{"name": "x", "nmae": "y"}`, `"nmae"`},
 		{"POST", "/body", `{"inner": {"siez": 1}}`, `"inner.siez"`},
 		{"POST", "/body", `{"list": [{}, {"more": 1}]}`, `"list.1.more"`},
@@ -105,12 +105,12 @@ func TestStrictNamesWhatItDoesNotKnow(t *testing.T) {
 		{"GET", "/things/1?limit=1&lmit=2", ``, `"lmit"`},
 		{"GET", "/things/1?Limit=1", ``, `"Limit"`},
 	} {
-		answer, problem := strict.send(t, c.method, c.target, strings.NewReader(c.body), nil)
-		if answer.StatusCode != 400 || problem.Code != api.Invalid || !strings.Contains(problem.Detail, c.names) {
-			t.Errorf("strict: %s %s = %d, %+v; want 400 naming %s", c.target, c.body, answer.StatusCode, problem, c.names)
+		resp, problem := strict.send(t, c.method, c.target, strings.NewReader(c.body), nil)
+		if resp.StatusCode != 400 || problem.Code != api.Invalid || !strings.Contains(problem.Detail, c.wantField) {
+			t.Errorf("strict: %s %s = %d, %+v; want 400 naming %s", c.target, c.body, resp.StatusCode, problem, c.wantField)
 		}
-		if answer, problem := lenient.send(t, c.method, c.target, strings.NewReader(c.body), nil); answer.StatusCode != 200 {
-			t.Errorf("lenient: %s %s = %d, %+v; want 200", c.target, c.body, answer.StatusCode, problem)
+		if resp, problem := lenient.send(t, c.method, c.target, strings.NewReader(c.body), nil); resp.StatusCode != 200 {
+			t.Errorf("lenient: %s %s = %d, %+v; want 200", c.target, c.body, resp.StatusCode, problem)
 		}
 	}
 	if strict.calls != 0 || lenient.calls != 6 {
@@ -120,7 +120,7 @@ func TestStrictNamesWhatItDoesNotKnow(t *testing.T) {
 
 func TestAmbiguousRequestsAreRejected(t *testing.T) {
 	for _, strict := range []bool{true, false} {
-		s := newSurface(t, strict)
+		s := newTestAPI(t, strict)
 		for _, tt := range []struct{ method, target, body, want string }{
 			{"POST", "/body", `{"name": "a", "name": "b"}`, `duplicate field "name"`},
 			{"POST", "/body", `{"name": "a", "n\u0061me": "b"}`, `duplicate field "name"`},
@@ -153,10 +153,10 @@ func TestAmbiguousRequestsAreRejected(t *testing.T) {
 	}
 }
 
-func TestMembersOfWrongTypesAreNamed(t *testing.T) {
+func TestTypeErrorsNameTheField(t *testing.T) {
 	for _, strict := range []bool{true, false} {
-		s := newSurface(t, strict)
-		for body, names := range map[string]string{
+		s := newTestAPI(t, strict)
+		for body, wantField := range map[string]string{
 			`{"count": "seven"}`:                      "count",
 			`{"count": 1.5}`:                          "count",
 			`{"count": 99999999999999999999999}`:      "count",
@@ -166,17 +166,17 @@ func TestMembersOfWrongTypesAreNamed(t *testing.T) {
 			`{"list": [{"size": 1}, {"size": true}]}`: "size",
 			`{"list": {}}`:                            "list",
 		} {
-			answer, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil)
-			if answer.StatusCode != 400 || !strings.Contains(problem.Detail, names) {
-				t.Errorf("%s: got %d, %q; want 400 naming the field", body, answer.StatusCode, problem.Detail)
+			resp, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil)
+			if resp.StatusCode != 400 || !strings.Contains(problem.Detail, wantField) {
+				t.Errorf("%s: got %d, %q; want 400 naming the field", body, resp.StatusCode, problem.Detail)
 			}
 		}
-		for target, names := range map[string]string{
+		for target, wantField := range map[string]string{
 			"/things/1?limit=ten": "limit", "/things/1?limit=1e3": "limit", "/things/1?limit=99999999999999999999": "limit",
 		} {
-			answer, problem := s.send(t, "GET", target, nil, nil)
-			if answer.StatusCode != 400 || !strings.Contains(problem.Detail, names) {
-				t.Errorf("%s: got %d, %q; want 400 naming the parameter", target, answer.StatusCode, problem.Detail)
+			resp, problem := s.send(t, "GET", target, nil, nil)
+			if resp.StatusCode != 400 || !strings.Contains(problem.Detail, wantField) {
+				t.Errorf("%s: got %d, %q; want 400 naming the parameter", target, resp.StatusCode, problem.Detail)
 			}
 		}
 		if s.calls != 0 {
@@ -185,10 +185,12 @@ func TestMembersOfWrongTypesAreNamed(t *testing.T) {
 	}
 }
 
-func TestBodiesThatAreNoRequest(t *testing.T) {
-	deep := func(open, shut string) string { return strings.Repeat(open, 10_000) + strings.Repeat(shut, 10_000) }
+func TestMalformedBodiesAreRejected(t *testing.T) {
+	deep := func(open, closing string) string {
+		return strings.Repeat(open, 10_000) + strings.Repeat(closing, 10_000)
+	}
 	for _, strict := range []bool{true, false} {
-		s := newSurface(t, strict)
+		s := newTestAPI(t, strict)
 		for name, body := range map[string]string{
 			"two values":           `{} {}`,
 			"trailing comma":       `{},`,
@@ -207,20 +209,20 @@ func TestBodiesThatAreNoRequest(t *testing.T) {
 			"deep and truncated":   `{"any": ` + strings.Repeat("[", 500_000),
 			"deep top-level array": strings.Repeat("[", 900_000),
 		} {
-			answer, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil)
-			if answer.StatusCode != 400 || problem.Code != api.Invalid {
-				t.Errorf("%s: got %d, %+v; want 400", name, answer.StatusCode, problem)
+			resp, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil)
+			if resp.StatusCode != 400 || problem.Code != api.Invalid {
+				t.Errorf("%s: got %d, %+v; want 400", name, resp.StatusCode, problem)
 			}
 		}
 		for _, body := range []string{"", " \n", "{}", " {} \n"} {
-			if answer, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil); answer.StatusCode != 200 {
-				t.Errorf("%q: got %d, %+v; want 200", body, answer.StatusCode, problem)
+			if resp, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil); resp.StatusCode != 200 {
+				t.Errorf("%q: got %d, %+v; want 200", body, resp.StatusCode, problem)
 			}
 		}
 	}
 }
 
-func zipped(t *testing.T, body []byte) []byte {
+func gzipped(t *testing.T, body []byte) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	z := gzip.NewWriter(&out)
@@ -234,28 +236,28 @@ func zipped(t *testing.T, body []byte) []byte {
 }
 
 func TestEncodings(t *testing.T) {
-	s := newSurface(t, true)
-	good := zipped(t, []byte(`{"name": "zipped"}`))
-	fit := zipped(t, []byte(`{"name": "`+strings.Repeat("x", api.MaxBody-12)+`"}`))
+	s := newTestAPI(t, true)
+	valid := gzipped(t, []byte(`{"name": "zipped"}`))
+	largest := gzipped(t, []byte(`{"name": "`+strings.Repeat("x", api.MaxBody-12)+`"}`))
 	for _, c := range []struct {
-		what, encoding string
+		name, encoding string
 		body           []byte
 		want           int
 	}{
-		{"gzip", "gzip", good, 200},
-		{"uppercase encoding", "GZIP", good, 200},
-		{"gzip at the limit", "gzip", fit, 200},
-		{"gzip over the limit", "gzip", zipped(t, []byte(`{"name": "`+strings.Repeat("x", api.MaxBody-11)+`"}`)), 413},
-		{"decompression bomb", "gzip", zipped(t, make([]byte, 16<<20)), 413},
-		{"concatenated streams", "gzip", slices.Concat(zipped(t, make([]byte, 700_000)), zipped(t, make([]byte, 700_000))), 413},
+		{"gzip", "gzip", valid, 200},
+		{"uppercase encoding", "GZIP", valid, 200},
+		{"gzip at the limit", "gzip", largest, 200},
+		{"gzip over the limit", "gzip", gzipped(t, []byte(`{"name": "`+strings.Repeat("x", api.MaxBody-11)+`"}`)), 413},
+		{"decompression bomb", "gzip", gzipped(t, make([]byte, 16<<20)), 413},
+		{"concatenated streams", "gzip", slices.Concat(gzipped(t, make([]byte, 700_000)), gzipped(t, make([]byte, 700_000))), 413},
 		{"not gzip", "gzip", []byte(`{"name": "x"}`), 400},
 		{"empty", "gzip", nil, 400},
-		{"truncated", "gzip", good[:len(good)/2], 400},
-		{"truncated trailer", "gzip", good[:len(good)-4], 400},
-		{"wrong checksum", "gzip", append(slices.Clone(good[:len(good)-8]), 1, 2, 3, 4, 5, 6, 7, 8), 400},
+		{"truncated", "gzip", valid[:len(valid)/2], 400},
+		{"truncated trailer", "gzip", valid[:len(valid)-4], 400},
+		{"wrong checksum", "gzip", append(slices.Clone(valid[:len(valid)-8]), 1, 2, 3, 4, 5, 6, 7, 8), 400},
 		{"identity", "identity", []byte(`{"name": "x"}`), 200},
-		{"zstd", "zstd", good, 415},
-		{"gzip twice", "gzip, gzip", zipped(t, good), 415},
+		{"zstd", "zstd", valid, 415},
+		{"gzip twice", "gzip, gzip", gzipped(t, valid), 415},
 		{"at the limit", "", []byte(`{"name": "` + strings.Repeat("x", api.MaxBody-12) + `"}`), 200},
 		{"over the limit", "", []byte(`{"name": "` + strings.Repeat("x", api.MaxBody-11) + `"}`), 413},
 	} {
@@ -263,66 +265,66 @@ func TestEncodings(t *testing.T) {
 		if c.encoding != "" {
 			header.Set("Content-Encoding", c.encoding)
 		}
-		answer, problem := s.send(t, "POST", "/body", bytes.NewReader(c.body), header)
-		if answer.StatusCode != c.want {
-			t.Errorf("%s: want %d, got %d, %+v", c.what, c.want, answer.StatusCode, problem)
+		resp, problem := s.send(t, "POST", "/body", bytes.NewReader(c.body), header)
+		if resp.StatusCode != c.want {
+			t.Errorf("%s: want %d, got %d, %+v", c.name, c.want, resp.StatusCode, problem)
 		}
-		if accepts := answer.Header.Get("Accept-Encoding"); (accepts == "gzip") != (c.want == 415) {
-			t.Errorf("%s: Accept-Encoding = %q, want gzip only with 415", c.what, accepts)
+		if accepts := resp.Header.Get("Accept-Encoding"); (accepts == "gzip") != (c.want == 415) {
+			t.Errorf("%s: Accept-Encoding = %q, want gzip only with 415", c.name, accepts)
 		}
 	}
 }
 
 // PostgreSQL cannot store NUL. A strict router rejects it in a body, and a
 // lenient router replaces it. Both reject it in parameters.
-func TestTextThatCannotBeStored(t *testing.T) {
-	strict, lenient := newSurface(t, true), newSurface(t, false)
+func TestNULHandling(t *testing.T) {
+	strict, lenient := newTestAPI(t, true), newTestAPI(t, false)
 	for body, want := range map[string]string{
 		`{"name": "a\u0000b"}`:       "a\uFFFDb",
 		`{"name": "\u0000\u0000\\"}`: "\uFFFD\uFFFD\\",
 	} {
-		answer, problem := strict.send(t, "POST", "/body", strings.NewReader(body), nil)
-		if answer.StatusCode != 400 || problem.Code != api.Invalid {
-			t.Errorf("strict: %q: got %d, %+v; want 400", body, answer.StatusCode, problem)
+		resp, problem := strict.send(t, "POST", "/body", strings.NewReader(body), nil)
+		if resp.StatusCode != 400 || problem.Code != api.Invalid {
+			t.Errorf("strict: %q: got %d, %+v; want 400", body, resp.StatusCode, problem)
 		}
-		answer, problem = lenient.send(t, "POST", "/body", strings.NewReader(body), nil)
-		if answer.StatusCode != 200 || lenient.body.Name != want {
-			t.Errorf("lenient: %q: got %d, %+v, name %q; want 200 with NUL replaced", body, answer.StatusCode, problem, lenient.body.Name)
+		resp, problem = lenient.send(t, "POST", "/body", strings.NewReader(body), nil)
+		if resp.StatusCode != 200 || lenient.body.Name != want {
+			t.Errorf("lenient: %q: got %d, %+v, name %q; want 200 with NUL replaced", body, resp.StatusCode, problem, lenient.body.Name)
 		}
 	}
-	for _, s := range []*surface{strict, lenient} {
+	for _, s := range []*testAPI{strict, lenient} {
 		for body, want := range map[string]string{
 			`{"name": "\\u0000"}`:              `\u0000`, // literal text, not an escape
 			`{"name": "\\\\u0000"}`:            `\\u0000`,
 			`{"name": "\"u0000 \ud83d\ude00"}`: `"u0000 😀`,
 		} {
-			if answer, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil); answer.StatusCode != 200 || s.body.Name != want {
-				t.Errorf("%s: got %d, %+v, name %q; want 200 with the name unchanged", body, answer.StatusCode, problem, s.body.Name)
+			if resp, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil); resp.StatusCode != 200 || s.body.Name != want {
+				t.Errorf("%s: got %d, %+v, name %q; want 200 with the name unchanged", body, resp.StatusCode, problem, s.body.Name)
 			}
 		}
 	}
-	answer, _ := lenient.send(t, "POST", "/body", strings.NewReader(`{"any": {"x": ["\u0000", "\\u0000"]}}`), nil)
-	if answer.StatusCode != 200 || string(lenient.body.Any) != `{"x": ["\ufffd", "\\u0000"]}` {
-		t.Errorf("raw JSON field: got %d, %s; want 200 with only NUL replaced", answer.StatusCode, lenient.body.Any)
+	resp, _ := lenient.send(t, "POST", "/body", strings.NewReader(`{"any": {"x": ["\u0000", "\\u0000"]}}`), nil)
+	if resp.StatusCode != 200 || string(lenient.body.Any) != `{"x": ["\ufffd", "\\u0000"]}` {
+		t.Errorf("raw JSON field: got %d, %s; want 200 with only NUL replaced", resp.StatusCode, lenient.body.Any)
 	}
 	calls := strict.calls
 	for _, target := range []string{"/things/%00", "/things/a%00b", "/things/%ff", "/things/1?word=%00", "/things/1?word=%c3"} {
-		for _, s := range []*surface{strict, lenient} {
-			if answer, problem := s.send(t, "GET", target, nil, nil); answer.StatusCode != 400 || problem.Code != api.Invalid {
-				t.Errorf("%s: got %d, %+v; want 400", target, answer.StatusCode, problem)
+		for _, s := range []*testAPI{strict, lenient} {
+			if resp, problem := s.send(t, "GET", target, nil, nil); resp.StatusCode != 400 || problem.Code != api.Invalid {
+				t.Errorf("%s: got %d, %+v; want 400", target, resp.StatusCode, problem)
 			}
 		}
 	}
 	if strict.calls != calls {
 		t.Error("handler was called with a malformed parameter")
 	}
-	if answer, problem := strict.send(t, "GET", "/things/"+strings.Repeat("x", 16<<10), nil, nil); answer.StatusCode != 200 || len(strict.query.ID) != 16<<10 {
-		t.Errorf("long ID: got %d, %+v; want 200", answer.StatusCode, problem)
+	if resp, problem := strict.send(t, "GET", "/things/"+strings.Repeat("x", 16<<10), nil, nil); resp.StatusCode != 200 || len(strict.query.ID) != 16<<10 {
+		t.Errorf("long ID: got %d, %+v; want 200", resp.StatusCode, problem)
 	}
 }
 
 func TestWrongPathsAndMethods(t *testing.T) {
-	s := newSurface(t, true)
+	s := newTestAPI(t, true)
 	for _, c := range []struct {
 		method, target string
 		want           int
@@ -339,15 +341,15 @@ func TestWrongPathsAndMethods(t *testing.T) {
 		{"TRACE", "/things/1", 405, "GET"},
 		{"GET", "/problems/none", 404, ""},
 	} {
-		answer, _ := s.send(t, c.method, c.target, nil, nil)
-		if answer.StatusCode != c.want || answer.Header.Get("Allow") != c.allow || answer.Header.Get(api.HeaderProtocolMax) == "" {
-			t.Errorf("%s %s = %d, %v; want %d, Allow %q", c.method, c.target, answer.StatusCode, answer.Header, c.want, c.allow)
+		resp, _ := s.send(t, c.method, c.target, nil, nil)
+		if resp.StatusCode != c.want || resp.Header.Get("Allow") != c.allow || resp.Header.Get(api.HeaderProtocolMax) == "" {
+			t.Errorf("%s %s = %d, %v; want %d, Allow %q", c.method, c.target, resp.StatusCode, resp.Header, c.want, c.allow)
 		}
 	}
 }
 
-func TestEveryProblemIsExplained(t *testing.T) {
-	s := newSurface(t, true)
+func TestEveryErrorCodeHasADocPage(t *testing.T) {
+	s := newTestAPI(t, true)
 	for _, code := range api.Codes() {
 		r, err := s.Client().Get(s.URL + api.Errorf(code, "").Type)
 		if err != nil {
@@ -362,24 +364,24 @@ func TestEveryProblemIsExplained(t *testing.T) {
 	}
 }
 
-func TestHeadersOfRefusals(t *testing.T) {
+func TestErrorHeadersMatchStatus(t *testing.T) {
 	code := api.Invalid
-	r := NewRouter(false, protocol)
-	r.Get("/refuse", func(w http.ResponseWriter, q *http.Request) { WriteError(w, q, api.Errorf(code, "no")) })
-	s := &surface{Server: httptest.NewServer(r)}
+	r := NewRouter(false, protocolHeader)
+	r.Get("/refuse", func(w http.ResponseWriter, req *http.Request) { WriteError(w, req, api.Errorf(code, "no")) })
+	s := &testAPI{Server: httptest.NewServer(r)}
 	defer s.Close()
 	for _, code = range api.Codes() {
-		answer, problem := s.send(t, "GET", "/refuse", nil, nil)
-		if problem.Code != code || answer.StatusCode != code.Status() || problem.Type != "/problems/"+string(code) || problem.Title == "" {
-			t.Errorf("%s: got %d, %+v; want matching problem details", code, answer.StatusCode, problem)
+		resp, problem := s.send(t, "GET", "/refuse", nil, nil)
+		if problem.Code != code || resp.StatusCode != code.Status() || problem.Type != "/problems/"+string(code) || problem.Title == "" {
+			t.Errorf("%s: got %d, %+v; want matching problem details", code, resp.StatusCode, problem)
 		}
 		for name, wanted := range map[string]bool{
-			"WWW-Authenticate": answer.StatusCode == 401,
-			"Retry-After":      answer.StatusCode == 429 || answer.StatusCode == 503 || answer.StatusCode == 507,
-			"Accept-Encoding":  answer.StatusCode == 415,
+			"WWW-Authenticate": resp.StatusCode == 401,
+			"Retry-After":      resp.StatusCode == 429 || resp.StatusCode == 503 || resp.StatusCode == 507,
+			"Accept-Encoding":  resp.StatusCode == 415,
 			"Upgrade":          false, // set only if the error lists the supported versions
 		} {
-			if got := answer.Header.Get(name); (got != "") != wanted {
+			if got := resp.Header.Get(name); (got != "") != wanted {
 				t.Errorf("%s: %s = %q, want present: %v", code, name, got, wanted)
 			}
 		}

@@ -16,59 +16,59 @@ import (
 )
 
 // serveIdempotent serves a request that has an Idempotency-Key.
-func (b *binding[Req, Res]) serveOnce(w http.ResponseWriter, q *http.Request, name string, req Req, body []byte) {
-	if len(name) > 255 || !isStorable(name) {
-		WriteError(w, q, api.Errorf(api.Invalid, "%s must be valid UTF-8 and at most 255 bytes", api.HeaderIdempotencyKey))
+func (b *binding[Req, Res]) serveIdempotent(w http.ResponseWriter, r *http.Request, key string, req Req, body []byte) {
+	if len(key) > 255 || !isStorable(key) {
+		WriteError(w, r, api.Errorf(api.Invalid, "%s must be valid UTF-8 and at most 255 bytes", api.HeaderIdempotencyKey))
 		return
 	}
 	// Use an HMAC keyed with the operator token, which the database does not
 	// store. A plain hash would let an attacker brute-force a short secret in
 	// the body.
-	hash := hmac.New(sha256.New, []byte(q.Header.Get("Authorization")))
-	fmt.Fprintf(hash, "%s %s\n%s", q.Method, q.URL.RequestURI(), body)
-	named := idempotency.Request{
-		Scope: b.router.caller(q) + " " + b.endpoint.Method + " " + b.endpoint.Path, Key: name, Hash: hex.EncodeToString(hash.Sum(nil)),
+	hash := hmac.New(sha256.New, []byte(r.Header.Get("Authorization")))
+	fmt.Fprintf(hash, "%s %s\n%s", r.Method, r.URL.RequestURI(), body)
+	request := idempotency.Request{
+		Scope: b.router.callerID(r) + " " + b.endpoint.Method + " " + b.endpoint.Path, Key: key, Hash: hex.EncodeToString(hash.Sum(nil)),
 	}
-	ctx, first, err := b.router.keeper.Begin(q.Context(), named)
+	ctx, stored, err := b.router.idempotency.Begin(r.Context(), request)
 	switch {
 	case err != nil:
-		WriteError(w, q, err)
-	case first != nil:
-		b.replay(w, q, *first)
+		WriteError(w, r, err)
+	case stored != nil:
+		b.replay(w, r, *stored)
 	default:
-		b.first(ctx, w, q, named, req)
+		b.executeAndStore(ctx, w, r, request, req)
 	}
 }
 
 // executeAndStore calls the handler and stores its response for replay.
-func (b *binding[Req, Res]) first(ctx context.Context, w http.ResponseWriter, q *http.Request, named idempotency.Request, req Req) {
-	var kept *idempotency.Response
+func (b *binding[Req, Res]) executeAndStore(ctx context.Context, w http.ResponseWriter, r *http.Request, request idempotency.Request, req Req) {
+	var stored *idempotency.Response
 	ended := false
 	end := func() {
 		if ended {
 			return
 		}
 		ended = true
-		if err := b.router.keeper.End(ctx, named, kept); err != nil {
-			slog.ErrorContext(ctx, "failed to store response; retries with this idempotency key will fail", "key", named.Key, "err", err)
+		if err := b.router.idempotency.End(ctx, request, stored); err != nil {
+			slog.ErrorContext(ctx, "failed to store response; retries with this idempotency key will fail", "key", request.Key, "err", err)
 		}
 	}
 	defer end() // a panic must not leave the key in use
-	res, err := b.do(ctx, req)
+	res, err := b.handler(ctx, req)
 	status := statusOf(cmp.Or(b.endpoint.Status, http.StatusOK), res)
 	if err == nil {
-		kept, err = keepable(status, res)
+		stored, err = storableResponse(status, res)
 	}
 	end() // before responding, because the client may retry immediately
 	if err != nil {
-		WriteError(w, q, err)
+		WriteError(w, r, err)
 		return
 	}
-	WriteResponse(w, q, status, res)
+	WriteResponse(w, r, status, res)
 }
 
 // storableResponse encodes res with any secret removed.
-func keepable(status int, res any) (*idempotency.Response, error) {
+func storableResponse(status int, res any) (*idempotency.Response, error) {
 	if s, ok := res.(interface{ WithoutSecret() any }); ok {
 		res = s.WithoutSecret()
 	}
@@ -81,17 +81,17 @@ func keepable(status int, res any) (*idempotency.Response, error) {
 
 // replay sends a stored response. If the original contained a secret, it issues
 // a new one.
-func (b *binding[Req, Res]) replay(w http.ResponseWriter, q *http.Request, first idempotency.Response) {
+func (b *binding[Req, Res]) replay(w http.ResponseWriter, r *http.Request, stored idempotency.Response) {
 	var res Res
-	err := json.Unmarshal([]byte(first.Body), &res)
-	if err == nil && b.again != nil {
-		res, err = b.again(q.Context(), res)
+	err := json.Unmarshal([]byte(stored.Body), &res)
+	if err == nil && b.reissue != nil {
+		res, err = b.reissue(r.Context(), res)
 	}
 	if err != nil {
-		WriteError(w, q, err)
+		WriteError(w, r, err)
 		return
 	}
-	describe(w, q, first.Status, res)
+	setResponseHeaders(w, r, stored.Status, res)
 	w.Header().Set(api.HeaderReplayed, "true")
-	write(w, first.Status, "application/json", res)
+	writeJSON(w, stored.Status, "application/json", res)
 }

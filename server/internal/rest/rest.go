@@ -21,15 +21,15 @@ import (
 )
 
 // defaultRetryAfter is the Retry-After value for errors that do not set one.
-const retryAfter = 5 * time.Second
+const defaultRetryAfter = 5 * time.Second
 
 // Router routes the requests of one API (agent or operator).
 type Router struct {
 	chi.Router
-	strict bool
-	keeper *idempotency.Service // nil if Idempotency-Key is ignored
-	caller func(*http.Request) string
-	guard  Guard // nil if the endpoints need no guard
+	strict      bool
+	idempotency *idempotency.Service // nil if Idempotency-Key is ignored
+	callerID    func(*http.Request) string
+	guard       Guard // nil if the endpoints need no guard
 }
 
 // Guard returns the middleware that authorizes requests to an endpoint.
@@ -37,8 +37,8 @@ type Guard func(api.EndpointInfo) func(http.Handler) http.Handler
 
 // UseIdempotency makes r execute requests with the same Idempotency-Key only
 // once. Keys are scoped to the client that callerID identifies.
-func (r *Router) Once(k *idempotency.Service, caller func(*http.Request) string) {
-	r.keeper, r.caller = k, caller
+func (r *Router) UseIdempotency(service *idempotency.Service, callerID func(*http.Request) string) {
+	r.idempotency, r.callerID = service, callerID
 }
 
 // NewRouter returns a router that reports 404 and 405 as problem details (RFC
@@ -50,15 +50,15 @@ func NewRouter(strict bool, middleware ...func(http.Handler) http.Handler) *Rout
 	r.NotFound(func(w http.ResponseWriter, r *http.Request) {
 		WriteError(w, r, api.Errorf(api.NotFound, "no endpoint at %s", r.URL.Path))
 	})
-	r.MethodNotAllowed(func(w http.ResponseWriter, q *http.Request) {
-		w.Header().Set("Allow", allowed(r, cmp.Or(q.URL.RawPath, q.URL.Path)))
-		WriteError(w, q, api.Errorf(api.MethodNotAllowed, "%s does not support method %s", q.URL.Path, q.Method))
+	r.MethodNotAllowed(func(w http.ResponseWriter, req *http.Request) {
+		w.Header().Set("Allow", allowedMethods(r, cmp.Or(req.URL.RawPath, req.URL.Path)))
+		WriteError(w, req, api.Errorf(api.MethodNotAllowed, "%s does not support method %s", req.URL.Path, req.Method))
 	})
 	return &Router{Router: r, strict: strict}
 }
 
 // allowedMethods returns the value of the Allow header for path.
-func allowed(r chi.Routes, path string) string {
+func allowedMethods(r chi.Routes, path string) string {
 	methods := []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete}
 	return strings.Join(slices.DeleteFunc(methods, func(method string) bool {
 		return !r.Match(chi.NewRouteContext(), method, path)
@@ -66,33 +66,33 @@ func allowed(r chi.Routes, path string) string {
 }
 
 // Group applies middleware to the endpoints that register binds.
-func (r *Router) Group(do func(*Router), middleware ...func(http.Handler) http.Handler) {
+func (r *Router) Group(register func(*Router), middleware ...func(http.Handler) http.Handler) {
 	r.Router.Group(func(inner chi.Router) {
 		inner.Use(middleware...)
-		do(&Router{inner, r.strict, r.keeper, r.caller, r.guard})
+		register(&Router{inner, r.strict, r.idempotency, r.callerID, r.guard})
 	})
 }
 
 // Guarded applies guard to the endpoints that register binds.
-func (r *Router) Guarded(guard Guard, do func(*Router)) {
-	do(&Router{r.Router, r.strict, r.keeper, r.caller, guard})
+func (r *Router) Guarded(guard Guard, register func(*Router)) {
+	register(&Router{r.Router, r.strict, r.idempotency, r.callerID, guard})
 }
 
 // handle registers handler for endpoint, behind the guard if there is one.
-func (r *Router) handle(call api.EndpointInfo, do http.HandlerFunc) {
+func (r *Router) handle(endpoint api.EndpointInfo, handler http.HandlerFunc) {
 	if r.guard == nil {
-		r.MethodFunc(call.Method, call.Path, do)
+		r.MethodFunc(endpoint.Method, endpoint.Path, handler)
 		return
 	}
-	r.Method(call.Method, call.Path, r.guard(call)(do))
+	r.Method(endpoint.Method, endpoint.Path, r.guard(endpoint)(handler))
 }
 
 // Bind serves the JSON endpoint e with handler. It panics if e has a parameter
 // of an unsupported type.
-func Bind[Req, Res any](r *Router, e api.Endpoint[Req, Res], do func(context.Context, Req) (Res, error), options ...Option[Req, Res]) {
+func Bind[Req, Res any](r *Router, e api.Endpoint[Req, Res], handler func(context.Context, Req) (Res, error), options ...Option[Req, Res]) {
 	e.CheckParams()
 	b := binding[Req, Res]{
-		router: r, endpoint: e, do: do,
+		router: r, endpoint: e, handler: handler,
 		decoder: newJSONDecoder(reflect.TypeFor[Req](), r.strict), queryParams: e.QueryParams(),
 	}
 	for _, o := range options {
@@ -106,72 +106,74 @@ type Option[Req, Res any] func(*binding[Req, Res])
 
 // WithContentType sends requests that accept contentType to handler, which must
 // either write the response or return an error without writing anything.
-func WithContentType[Req, Res any](contentType string, do func(http.ResponseWriter, *http.Request, Req) error) Option[Req, Res] {
-	return func(b *binding[Req, Res]) { b.as = append(b.as, form[Req]{contentType, do}) }
+func WithContentType[Req, Res any](contentType string, handler func(http.ResponseWriter, *http.Request, Req) error) Option[Req, Res] {
+	return func(b *binding[Req, Res]) {
+		b.alternatives = append(b.alternatives, alternative[Req]{contentType, handler})
+	}
 }
 
 // WithReplay is for endpoints whose response contains a secret, which is never
 // stored. When an idempotent request is replayed, reissue builds a complete
 // response from the stored one.
-func WithReplay[Req, Res any](do func(ctx context.Context, first Res) (Res, error)) Option[Req, Res] {
-	return func(b *binding[Req, Res]) { b.again = do }
+func WithReplay[Req, Res any](reissue func(ctx context.Context, first Res) (Res, error)) Option[Req, Res] {
+	return func(b *binding[Req, Res]) { b.reissue = reissue }
 }
 
 // binding connects an endpoint to its handler.
 type binding[Req, Res any] struct {
-	router      *Router
-	endpoint    api.Endpoint[Req, Res]
-	do          func(context.Context, Req) (Res, error)
-	decoder     jsonDecoder
-	queryParams []string
-	paginated   bool
-	isResumeKey func(string) bool // see WithResumeKey; may be nil
-	as          []form[Req]
-	again       func(context.Context, Res) (Res, error)
+	router       *Router
+	endpoint     api.Endpoint[Req, Res]
+	handler      func(context.Context, Req) (Res, error)
+	decoder      jsonDecoder
+	queryParams  []string
+	paginated    bool
+	isResumeKey  func(string) bool // see WithResumeKey; may be nil
+	alternatives []alternative[Req]
+	reissue      func(context.Context, Res) (Res, error)
 }
 
-type form[Req any] struct {
+type alternative[Req any] struct {
 	contentType string
-	do          func(http.ResponseWriter, *http.Request, Req) error
+	handler     func(http.ResponseWriter, *http.Request, Req) error
 }
 
-func (b *binding[Req, Res]) serve(w http.ResponseWriter, q *http.Request) {
-	req, body, err := b.decodeRequest(w, q)
+func (b *binding[Req, Res]) serve(w http.ResponseWriter, r *http.Request) {
+	req, body, err := b.decodeRequest(w, r)
 	if err != nil {
-		WriteError(w, q, err)
+		WriteError(w, r, err)
 		return
 	}
-	for _, f := range b.as {
-		if strings.Contains(q.Header.Get("Accept"), f.contentType) {
-			if err := f.do(w, q, req); err != nil {
-				WriteError(w, q, err)
+	for _, alt := range b.alternatives {
+		if strings.Contains(r.Header.Get("Accept"), alt.contentType) {
+			if err := alt.handler(w, r, req); err != nil {
+				WriteError(w, r, err)
 			}
 			return
 		}
 	}
-	if name := q.Header.Get(api.HeaderIdempotencyKey); name != "" && b.router.keeper != nil && q.Method != http.MethodGet {
-		b.serveOnce(w, q, name, req, body)
+	if key := r.Header.Get(api.HeaderIdempotencyKey); key != "" && b.router.idempotency != nil && r.Method != http.MethodGet {
+		b.serveIdempotent(w, r, key, req, body)
 		return
 	}
-	res, err := b.do(q.Context(), req)
+	res, err := b.handler(r.Context(), req)
 	if err != nil {
-		WriteError(w, q, err)
+		WriteError(w, r, err)
 		return
 	}
-	WriteResponse(w, q, cmp.Or(b.endpoint.Status, http.StatusOK), res)
+	WriteResponse(w, r, cmp.Or(b.endpoint.Status, http.StatusOK), res)
 }
 
 // BindRaw serves e with handler, which must either write the response or return
 // an error without writing anything.
-func BindRaw(r *Router, e api.RawEndpoint, do func(http.ResponseWriter, *http.Request) error) {
+func BindRaw(r *Router, e api.RawEndpoint, handler func(http.ResponseWriter, *http.Request) error) {
 	known := e.QueryParams()
-	r.handle(e.Describe(), func(w http.ResponseWriter, q *http.Request) {
-		_, err := parseQuery(q, r.strict, known)
+	r.handle(e.Describe(), func(w http.ResponseWriter, req *http.Request) {
+		_, err := parseQuery(req, r.strict, known)
 		if err == nil {
-			err = do(w, q)
+			err = handler(w, req)
 		}
 		if err != nil {
-			WriteError(w, q, err)
+			WriteError(w, req, err)
 		}
 	})
 }
@@ -181,14 +183,14 @@ func BindRaw(r *Router, e api.RawEndpoint, do func(http.ResponseWriter, *http.Re
 // enables 304 Not Modified, which long polling relies on.
 func WriteResponse(w http.ResponseWriter, r *http.Request, status int, res any) {
 	status = statusOf(status, res)
-	describe(w, r, status, res)
+	setResponseHeaders(w, r, status, res)
 	if t, ok := res.(interface{ ETag() string }); ok {
 		w.Header().Set("ETag", t.ETag())
 		if etagMatches(r.Header.Get("If-None-Match"), t.ETag()) {
 			status = http.StatusNotModified
 		}
 	}
-	write(w, status, "application/json", res)
+	writeJSON(w, status, "application/json", res)
 }
 
 // etagMatches reports whether an If-None-Match header matches etag. It uses weak
@@ -209,7 +211,7 @@ func statusOf(status int, res any) int {
 	return status
 }
 
-func describe(w http.ResponseWriter, r *http.Request, status int, res any) {
+func setResponseHeaders(w http.ResponseWriter, r *http.Request, status int, res any) {
 	if l, ok := res.(interface{ Location() string }); ok && status != http.StatusOK {
 		w.Header().Set("Location", l.Location())
 	}
@@ -219,12 +221,12 @@ func describe(w http.ResponseWriter, r *http.Request, status int, res any) {
 	}
 }
 
-type refusalKey struct{}
+type errorObserverKey struct{}
 
 // WithErrorObserver returns a request context for which [WriteError] calls
 // observe before it sends the response.
-func WithErrorObserver(ctx context.Context, do func(*api.Error)) context.Context {
-	return context.WithValue(ctx, refusalKey{}, do)
+func WithErrorObserver(ctx context.Context, observe func(*api.Error)) context.Context {
+	return context.WithValue(ctx, errorObserverKey{}, observe)
 }
 
 // WriteError writes err as problem details (RFC 9457). It logs the cause of a
@@ -234,18 +236,18 @@ func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	if id := w.Header().Get(api.HeaderRequestID); id != "" {
 		e.Instance = "urn:uuid:" + id
 	}
-	hungUp := r.Context().Err() != nil && errors.Is(e.Unwrap(), context.Canceled)
-	if e.Code.Status() >= http.StatusInternalServerError && e.Unwrap() != nil && !hungUp {
+	disconnected := r.Context().Err() != nil && errors.Is(e.Unwrap(), context.Canceled)
+	if e.Code.Status() >= http.StatusInternalServerError && e.Unwrap() != nil && !disconnected {
 		slog.ErrorContext(r.Context(), "request failed", "method", r.Method, "path", r.URL.Path, "code", e.Code, "err", e.Unwrap())
 	}
-	if know, ok := r.Context().Value(refusalKey{}).(func(*api.Error)); ok {
-		know(&e)
+	if observe, ok := r.Context().Value(errorObserverKey{}).(func(*api.Error)); ok {
+		observe(&e)
 	}
 	switch e.Code.Status() {
 	case http.StatusUnauthorized:
-		w.Header().Set("WWW-Authenticate", challenge(e.Code))
+		w.Header().Set("WWW-Authenticate", authChallenge(e.Code))
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusInsufficientStorage:
-		w.Header().Set("Retry-After", strconv.Itoa(int(cmp.Or(e.RetryAfter, retryAfter).Seconds())))
+		w.Header().Set("Retry-After", strconv.Itoa(int(cmp.Or(e.RetryAfter, defaultRetryAfter).Seconds())))
 	case http.StatusUnsupportedMediaType:
 		w.Header().Set("Accept-Encoding", "gzip")
 	}
@@ -253,18 +255,18 @@ func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 		w.Header().Set("Upgrade", "beckon/"+strconv.Itoa(e.SupportedMax))
 		w.Header().Set("Connection", "Upgrade")
 	}
-	write(w, e.Code.Status(), "application/problem+json", &e)
+	writeJSON(w, e.Code.Status(), "application/problem+json", &e)
 }
 
 // authChallenge returns the WWW-Authenticate header for a 401 error code.
-func challenge(c api.Code) string {
+func authChallenge(c api.Code) string {
 	if c == api.OperatorTokenMissing || c == api.OperatorTokenInvalid {
 		return `Bearer realm="beckon"`
 	}
 	return `Beckon realm="agent", error="` + string(c) + `"`
 }
 
-func write(w http.ResponseWriter, status int, kind string, v any) {
+func writeJSON(w http.ResponseWriter, status int, contentType string, v any) {
 	extendWriteDeadline(w)
 	if status == http.StatusNotModified {
 		w.WriteHeader(status)
@@ -273,9 +275,9 @@ func write(w http.ResponseWriter, status int, kind string, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
 		slog.Error("failed to encode response", "err", err)
-		status, kind, body = http.StatusInternalServerError, "application/problem+json", []byte(`{"code":"internal","status":500}`)
+		status, contentType, body = http.StatusInternalServerError, "application/problem+json", []byte(`{"code":"internal","status":500}`)
 	}
-	w.Header().Set("Content-Type", kind)
+	w.Header().Set("Content-Type", contentType)
 	w.WriteHeader(status)
 	w.Write(append(body, '\n')) // fails only if the client disconnected
 }

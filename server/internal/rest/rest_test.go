@@ -16,7 +16,7 @@ import (
 
 // protocolHeader sets the header that clients use to distinguish the server's
 // responses from an intermediary's.
-func protocol(next http.Handler) http.Handler {
+func protocolHeader(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(api.HeaderProtocolMax, "1")
 		next.ServeHTTP(w, r)
@@ -29,7 +29,7 @@ type listRequest struct {
 }
 
 type documentRequest struct {
-	Have string `header:"If-None-Match" json:"-"`
+	IfNoneMatch string `header:"If-None-Match" json:"-"`
 }
 
 type document struct {
@@ -64,14 +64,14 @@ var (
 )
 
 func start(t *testing.T, bind func(*Router)) *client.Client {
-	r := NewRouter(true, protocol)
+	r := NewRouter(true, protocolHeader)
 	bind(r)
 	s := httptest.NewServer(r)
 	t.Cleanup(s.Close)
 	return client.New(s.URL, s.Client().Transport, nil)
 }
 
-func TestParametersArriveAsTheyWereSent(t *testing.T) {
+func TestParametersRoundTrip(t *testing.T) {
 	var got listRequest
 	c := start(t, func(r *Router) {
 		Bind(r, list, func(_ context.Context, req listRequest) (api.Page[listRequest], error) {
@@ -117,7 +117,7 @@ func TestStatusHeadersAndETag(t *testing.T) {
 	}
 }
 
-func TestRefusalsHaveCodes(t *testing.T) {
+func TestErrorsHaveCodes(t *testing.T) {
 	c := start(t, func(r *Router) {
 		Bind(r, send, func(context.Context, sendRequest) (sendResponse, error) { return sendResponse{}, nil })
 		Bind(r, list, func(context.Context, listRequest) (res api.Page[listRequest], err error) { return res, nil })
@@ -173,23 +173,23 @@ func post(t *testing.T, c *client.Client, path, body string, header http.Header)
 	if header != nil {
 		r.Header = header
 	}
-	answer, err := c.HTTP.Do(r)
+	resp, err := c.HTTP.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer.Body.Close()
-	return answer.StatusCode
+	resp.Body.Close()
+	return resp.StatusCode
 }
 
 // An agent that disconnects during a long poll is not a server error.
-func TestWhoHungUpIsNotLogged(t *testing.T) {
+func TestClientDisconnectIsNotLogged(t *testing.T) {
 	before := slog.Default()
 	defer slog.SetDefault(before)
 	var log strings.Builder
 	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
-	gone, leave := context.WithCancel(t.Context())
-	leave()
-	r := httptest.NewRequestWithContext(gone, http.MethodGet, "/", nil)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)
 	WriteError(httptest.NewRecorder(), r, fmt.Errorf("wait: %w", context.Canceled))
 	if log.Len() > 0 {
 		t.Errorf("log = %q, want empty", log.String())

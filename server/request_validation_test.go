@@ -1,0 +1,152 @@
+package server
+
+import (
+	"net/http"
+	"net/url"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// listPaths returns the path of every paginated operator endpoint.
+func listPaths(t *testing.T) (paths []string) {
+	t.Helper()
+	for _, e := range api.OperatorEndpoints {
+		if slices.Contains(e.(interface{ QueryParams() []string }).QueryParams(), "limit") {
+			paths = append(paths, e.Describe().Path)
+		}
+	}
+	if len(paths) < 14 {
+		t.Fatalf("list endpoints = %v, want at least 14", paths)
+	}
+	return paths
+}
+
+func TestListCursors(t *testing.T) {
+	t.Parallel()
+	c := startServer(t, Config{})
+	for _, name := range []string{"web", "db"} {
+		c.join(name)
+		c.asAdmin("PUT", "/api/v1/apps/"+name, `{"image": "shop:1", "node": "web"}`)
+		c.asAdmin("POST", "/api/v1/apps/"+name+"/deployments", `{}`)
+		c.asAdmin("POST", "/api/v1/secrets/"+name, `{"values": {"A": "1"}}`)
+		c.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "`+name+`", "scope": "read"}`)
+		c.upload(name, nil)
+	}
+	get := func(target string) (page api.Page[struct{ ID, Name, Seq any }]) {
+		c.asAdmin("GET", target, "").decode(t, 200, &page)
+		return page
+	}
+
+	cursors := map[string]string{} // by path
+	for _, path := range listPaths(t) {
+		want := get(path).Items
+		page := get(path + "?limit=1")
+		got := page.Items
+		for page.Next != "" && len(got) <= len(want) {
+			if cursors[path] = page.Next; url.QueryEscape(page.Next) != page.Next {
+				t.Errorf("%s: cursor %q is not URL-safe", path, page.Next)
+			}
+			page = get(path + "?limit=1&after=" + page.Next)
+			got = append(got, page.Items...)
+		}
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: paged items = %v, want %v", path, got, want)
+		}
+	}
+	if len(cursors) < 10 {
+		t.Fatalf("cursors = %v, want one from each of the 10 populated lists", cursors)
+	}
+
+	for _, path := range listPaths(t) {
+		queries := []string{
+			"after=garbage!", "after=Z2FyYmFnZQ", "after=evt_zzz", "after=-1",
+			"limit=-1", "limit=0", "limit=x", "limit=1&limit=2",
+		}
+		for source, cursor := range cursors {
+			if source == path {
+				cursor = cursor[:len(cursor)-1]
+			}
+			queries = append(queries, "after="+cursor)
+		}
+		for _, query := range queries {
+			target := path + "?" + query
+			c.asAdmin("GET", target, "").wantError(t, target, api.Invalid)
+		}
+	}
+}
+
+func TestEventsAndAuditResumeFromLastItem(t *testing.T) {
+	t.Parallel()
+	c := startServer(t, Config{})
+	c.join("web")
+	c.join("db")
+	var events, laterEvents api.Page[api.Event]
+	c.asAdmin("GET", "/api/v1/events", "").decode(t, 200, &events)
+	c.asAdmin("GET", "/api/v1/events?after="+events.Items[0].ID, "").decode(t, 200, &laterEvents)
+	if want := events.Items[1:]; !reflect.DeepEqual(laterEvents.Items, want) {
+		t.Errorf("events after the first = %v, want %v", laterEvents.Items, want)
+	}
+	var audit api.Page[api.AuditEntry]
+	c.asAdmin("GET", "/api/v1/audit?after=2", "").decode(t, 200, &audit)
+	if got := audit.Items[0].Seq; got != 3 {
+		t.Errorf("first audit entry after 2 = %d, want 3", got)
+	}
+}
+
+func TestEventStreamRejectsInvalidPosition(t *testing.T) {
+	t.Parallel()
+	c := startServer(t, Config{})
+	for _, position := range []string{"42", "zzz", "evt_zzz", "\xff"} {
+		after := "?follow=true&after=" + url.QueryEscape(position)
+		for _, tt := range []struct{ accept, query, lastEventID string }{
+			{"application/x-ndjson", after, ""},
+			{"text/event-stream", after, ""},
+			{"text/event-stream", "", position},
+		} {
+			got := c.send(http.DefaultClient, "GET", c.operatorURL+"/api/v1/events"+tt.query, "", http.Header{
+				"Authorization": {"Bearer " + c.token}, "Accept": {tt.accept}, "Last-Event-Id": {tt.lastEventID},
+			})
+			got.wantError(t, tt.accept+" from "+strconv.Quote(position), api.Invalid)
+		}
+	}
+}
+
+func TestInvalidRequestsNameTheProblem(t *testing.T) {
+	t.Parallel()
+	c := startServer(t, Config{})
+	_, certificate := c.join("web")
+	node := c.client(true, certificate)
+	heartbeat := func(field string) string { return "{" + field + ", " + heartbeatJSON[1:] }
+	for _, tt := range []struct{ method, path, body, want string }{
+		{"POST", "/api/v1/operator-tokens", `{"name": "x", "scope": "read", "SCOPE": "admin"}`, `"SCOPE"`},
+		{"POST", "/api/v1/operator-tokens", `{"name": "x", "scope": "read", "scope": "admin"}`, `"scope"`},
+		{"POST", "/api/v1/join-tokens", `{"auto_approve": false, "AUTO_APPROVE": true}`, `"AUTO_APPROVE"`},
+		{"POST", "/api/v1/join-tokens", `null`, "JSON object"},
+		{"PUT", "/api/v1/nodes/web/settings", `null`, "JSON object"},
+		{"GET", "/api/v1/apps/web/logs?tail=1&tail=2", "", `"tail"`},
+		{"POST", "/agent/v1/heartbeat", heartbeat(`"cpu_cores": 1`), `"cpu_cores"`},
+		{"POST", "/agent/v1/heartbeat", heartbeat(`"CPU_CORES": 1`), `"CPU_CORES"`},
+		{"POST", "/agent/v1/heartbeat", heartbeat(`"hello": {"Tier": 2}`), `"hello.Tier"`},
+		{"POST", "/agent/v1/heartbeat", heartbeat("\"hello\": {\"os\": \"\xff\"}"), `"hello.os"`},
+		{"POST", "/agent/v1/heartbeat", `{"cpu_cores": "x", "mem_bytes": 1, "disk_bytes": 1}`, "cpu_cores"},
+		{"POST", "/agent/v1/commands/x/result", `{"status": "failed", "Status": "succeeded"}`, `"Status"`},
+		{"POST", "/agent/v1/report", `null`, "JSON object"},
+		{"GET", "/agent/v1/commands?limit=-1", "", "limit"},
+	} {
+		var got response
+		if strings.HasPrefix(tt.path, "/agent/") {
+			got = c.send(node, tt.method, c.agentURL+tt.path, tt.body, nil)
+		} else {
+			got = c.asAdmin(tt.method, tt.path, tt.body)
+		}
+		if got.StatusCode != 400 || !strings.Contains(got.problem(t).Detail, tt.want) {
+			t.Errorf("%s %s %s = %d, %s; want 400 naming %s",
+				tt.method, tt.path, tt.body, got.StatusCode, got.body, tt.want)
+		}
+	}
+}
