@@ -20,7 +20,7 @@ func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m 
 	if err != nil {
 		return m, err
 	}
-	source := backup.Source{Store: st, Dir: cfg.DataDir, Secrets: cfg.SecretKeyFile, Version: cfg.Version, Clock: cfg.Clock}
+	source := backup.Source{Store: st, Dir: cfg.DataDir, SecretKeyPath: cfg.SecretKeyFile, Version: cfg.Version, Clock: cfg.Clock}
 	m, err = source.Write(ctx, w, passphrase)
 	return m, errors.Join(err, st.Close())
 }
@@ -44,7 +44,7 @@ func Restore(ctx context.Context, cfg Config, r io.Reader, o RestoreOptions) (re
 	if err != nil {
 		return res, err
 	}
-	target := backup.Target{Dir: cfg.DataDir, Audit: o.AuditFile, Clock: cfg.Clock}
+	target := backup.Target{Dir: cfg.DataDir, AuditFile: o.AuditFile, Clock: cfg.Clock}
 	if path, isSQLite := strings.CutPrefix(cfg.Database, "sqlite:"); !isSQLite {
 		target.Postgres = cfg.Database
 	} else if path != filepath.Join(cfg.DataDir, backup.DatabaseFile) {

@@ -250,7 +250,7 @@ func TestRestoreFailsOnNewerSchemaOrFullDisk(t *testing.T) {
 	})
 	var newer bytes.Buffer
 	if err == nil {
-		_, err = backup.Source{Store: st, Dir: dir, Secrets: filepath.Join(dir, "secret.key"), Clock: time.Now}.Write(t.Context(), &newer, "")
+		_, err = backup.Source{Store: st, Dir: dir, SecretKeyPath: filepath.Join(dir, "secret.key"), Clock: time.Now}.Write(t.Context(), &newer, "")
 	}
 	if err != nil {
 		t.Fatal(err)

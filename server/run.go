@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -128,7 +129,7 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 		{"advance batches", s.cfg.Intervals.Sweep, s.svc.Commands.Advance},
 		{"sweep log leases", s.cfg.Intervals.Sweep, s.svc.Logs.Sweep},
 		{"checkpoint audit log", time.Second, s.svc.Audit.Checkpoint},
-		{"flush audit rejection counts", time.Minute, s.svc.Audit.Flush},
+		{"flush audit rejection counts", audit.TickInterval, s.svc.Audit.Tick},
 		{"flush operator token usage", time.Minute, s.svc.Operators.Flush},
 		{"prune idempotency keys", time.Hour, s.svc.Idempotency.Sweep},
 		{"prune unused files", time.Hour, s.svc.Files.Sweep},

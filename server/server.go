@@ -177,7 +177,7 @@ func (s *Server) FirstToken(ctx context.Context) (string, error) {
 	if err != nil || exists {
 		return "", err
 	}
-	return s.svc.Operators.CreateAdminToken(s.svc.Audit.WithAction(ctx, audit.Action{Call: "beckon server"}))
+	return s.svc.Operators.CreateAdminToken(s.svc.Audit.WithAction(ctx, audit.Action{Operation: "beckon server"}))
 }
 
 // MintToken creates an admin token directly in the database, so that anyone
@@ -194,7 +194,7 @@ func MintToken(ctx context.Context, cfg Config) (string, error) {
 		return "", err
 	}
 	auditLog := audit.New(st, authority, filepath.Join(cfg.DataDir, audit.CheckpointFile), cfg.Log)
-	return auth.NewOperators(st).CreateAdminToken(auditLog.WithAction(ctx, audit.Action{Call: "beckon server token"}))
+	return auth.NewOperators(st).CreateAdminToken(auditLog.WithAction(ctx, audit.Action{Operation: "beckon server token"}))
 }
 
 // openShared opens the database without locking it, so the server may be

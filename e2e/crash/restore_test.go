@@ -27,11 +27,11 @@ var restoreCrashPoints = []struct {
 	backends []string // databases for which the point is reached
 }{
 	{"restore unpacked", false, []string{"sqlite", "postgres"}},
-	{"restore waits", false, []string{"postgres"}},
-	{"restore filled", true, []string{"postgres"}},
-	{"restore decided", true, []string{"sqlite"}},
-	{"restore moving away", true, []string{"sqlite", "postgres"}},
-	{"restore moving in", true, []string{"sqlite", "postgres"}},
+	{"restore pending", false, []string{"postgres"}},
+	{"restore imported", true, []string{"postgres"}},
+	{"restore committed", true, []string{"sqlite"}},
+	{"restore archiving", true, []string{"sqlite", "postgres"}},
+	{"restore installing", true, []string{"sqlite", "postgres"}},
 }
 
 // A killed backup leaves no partial file. After a killed restore, the server

@@ -1,6 +1,8 @@
-// Package audit keeps who changed what, and who was refused what, in a chain that
-// nobody changes unseen: each entry holds the hash of the one before it, and is
-// signed with a key that is not in the database (PROTOCOL.md section 13.17).
+// Package audit maintains a tamper-evident log of changes and rejected
+// requests. Each entry includes the hash of the previous one and is signed with
+// a key that is stored outside the database. A checkpoint file records the
+// latest entry, so that truncation can be detected too. See
+// docs/operator-api.md.
 package audit
 
 import (
@@ -20,21 +22,21 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// CheckpointFile is the usual name of a Service's File.
-const CheckpointFile = "audit.json"
+// CheckpointFile is the name of the checkpoint in the data directory.
+const CheckpointFile = "audit-checkpoint.json"
 
-// Service writes and reads the audit.
+// Service writes and reads the audit log. It is safe for concurrent use.
 type Service struct {
 	store          *store.Store
 	authority      *pki.Authority
-	checkpointPath string // outside of the database: the newest entry that was seen there
+	checkpointPath string
 	log            *slog.Logger
 
-	written atomic.Bool // since the last Mark
+	dirty atomic.Bool // entries were appended since the last checkpoint
 
-	mu     sync.Mutex
-	marked api.AuditCheckpoint // what File holds
-	counts counts
+	mu         sync.Mutex
+	checkpoint api.AuditCheckpoint // contents of the checkpoint file
+	limiter    rejectionLimiter
 }
 
 // New returns a Service that signs entries with authority and stores its
@@ -45,62 +47,70 @@ func New(st *store.Store, authority *pki.Authority, checkpointPath string, log *
 		authority:      authority,
 		checkpointPath: checkpointPath,
 		log:            log,
+		limiter:        rejectionLimiter{actors: map[string]bucket{}, suppressed: map[api.Code]int64{}},
 	}
 }
 
-// Action is who does what.
+// Action describes a request for the audit log.
 type Action struct {
-	ActorID, Actor string // id and name of the operator token, or the id of the node
-	Address        string // from which
-	Call           string // as POST /api/v1/nodes/{node}/revoke
-	Target         string // what stands for the names in braces
+	ActorID   string // operator token ID or node ID; empty if unauthenticated
+	Actor     string // operator token name
+	Address   string // client IP address
+	Operation string // method and route, such as "POST /api/v1/nodes/{node}/revoke"
+	Target    string // values of the route's path parameters
 }
 
-// WithAction has the first Update of the returned context write an entry for act, in
-// its own transaction: there is no change without one, and none for what was undone.
-func (s *Service) WithAction(ctx context.Context, act Action) context.Context {
+// WithAction returns a context in which [store.Store.Mutate] appends an entry
+// for action. The entry commits if and only if the change does.
+func (s *Service) WithAction(ctx context.Context, action Action) context.Context {
 	return store.WithPreCommitHook(ctx, func(tx *store.Tx) error {
-		return s.append(tx, act, api.AuditOK, summary(tx.Notes()), 1)
+		return s.append(tx, action, api.AuditOK, summarize(tx.Notes()), 1)
 	})
 }
 
-// write adds an entry that stands by itself, whatever becomes of the request.
-func (s *Service) write(ctx context.Context, act Action, outcome, said string, times int64) error {
+// write appends an entry in a separate transaction, even if ctx is canceled.
+func (s *Service) write(ctx context.Context, action Action, outcome, summary string, count int64) error {
 	ctx = store.WithPreCommitHook(store.WithoutHooks(context.WithoutCancel(ctx)), func(tx *store.Tx) error {
-		return s.append(tx, act, outcome, said, times)
+		return s.append(tx, action, outcome, summary, count)
 	})
 	return s.store.Mutate(ctx, func(*store.Tx) error { return nil })
 }
 
-// append is only called in a coda: so nobody else looks for the last entry meanwhile.
-func (s *Service) append(tx *store.Tx, act Action, outcome, said string, times int64) error {
+// append adds an entry to the chain. It must be called from a pre-commit hook,
+// which serializes access to the last entry.
+func (s *Service) append(tx *store.Tx, action Action, outcome, summary string, count int64) error {
 	e := api.AuditEntry{
-		At: tx.Now, ActorID: clean(act.ActorID), Actor: clean(act.Actor), Address: clean(act.Address),
-		Operation: act.Call, Target: clean(act.Target), Outcome: outcome, Summary: clean(said), Count: times,
+		At: tx.Now, ActorID: sanitize(action.ActorID), Actor: sanitize(action.Actor), Address: sanitize(action.Address),
+		Operation: action.Operation, Target: sanitize(action.Target), Outcome: outcome, Summary: sanitize(summary), Count: count,
 	}
 	err := tx.QueryRow(`SELECT seq, hash FROM audit ORDER BY seq DESC LIMIT 1`).Scan(&e.Seq, &e.Previous)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
-		return fmt.Errorf("read the end of the audit: %w", err)
+		return fmt.Errorf("read last audit entry: %w", err)
 	}
 	e.Seq++
 	e = s.authority.Signer().SignAudit(e)
 	_, err = tx.Exec(`
-		INSERT INTO audit (seq, at, actor_id, actor, address, operation, target, outcome, summary, request_count, previous_hash, hash, signature, key_id)
+		INSERT INTO audit (seq, at, actor_id, actor, address, operation, target, outcome, summary,
+			request_count, previous_hash, hash, signature, key_id)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)`,
 		e.Seq, e.At.UnixMilli(), e.ActorID, e.Actor, e.Address, e.Operation, e.Target, e.Outcome, e.Summary, e.Count,
 		e.Previous, e.Hash, base64.StdEncoding.EncodeToString(e.Signature), e.Key)
 	if err != nil {
-		return fmt.Errorf("write to the audit: %w", err)
+		return fmt.Errorf("append audit entry: %w", err)
 	}
-	tx.After(func() { s.written.Store(true) })
+	tx.After(func() { s.dirty.Store(true) })
 	return nil
 }
 
-// maxNotes are told of one change; a deployment on a whole fleet has thousands.
-const maxNotes = 4
+const (
+	// maxNotes limits the notes in a summary. A fleet-wide deploy has thousands.
+	maxNotes = 4
+	// maxFieldBytes limits each text field of an entry.
+	maxFieldBytes = 800
+)
 
-// summary is what a transaction did, as far as one can read it.
-func summary(notes []string) string {
+// summarize joins the first few notes of a transaction.
+func summarize(notes []string) string {
 	text := strings.Join(notes[:min(len(notes), maxNotes)], "; ")
 	if more := len(notes) - maxNotes; more > 0 {
 		text += fmt.Sprintf("; and %d more", more)
@@ -108,11 +118,12 @@ func summary(notes []string) string {
 	return text
 }
 
-// token finds what somebody gave in the place of a name.
-var token = regexp.MustCompile(`bkn_([a-z]+)_\w+`)
+// tokenPattern matches tokens, which users sometimes pass in place of a name.
+var tokenPattern = regexp.MustCompile(`bkn_([a-z]+)_\w+`)
 
-// clean makes text short and storable, and takes tokens out of it.
-func clean(text string) string {
+// sanitize redacts tokens, replaces bytes that the database cannot store, and
+// truncates the result.
+func sanitize(text string) string {
 	text = strings.ReplaceAll(strings.ToValidUTF8(text, "�"), "\x00", "�")
-	return api.Truncate(token.ReplaceAllString(text, "bkn_${1}_…"), 800)
+	return api.Truncate(tokenPattern.ReplaceAllString(text, "bkn_${1}_…"), maxFieldBytes)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/stream"
 )
 
-// List is api.ListAudit.
+// List implements [api.ListAudit].
 func (s *Service) List(ctx context.Context, req api.ListAuditRequest) (api.Page[api.AuditEntry], error) {
 	return List(ctx, s.store, req)
 }
@@ -27,7 +27,7 @@ func List(ctx context.Context, st *store.Store, req api.ListAuditRequest) (page 
 	after, since := int64(0), int64(0)
 	if req.After != "" {
 		if after, err = strconv.ParseInt(req.After, 10, 64); err != nil {
-			return page, fmt.Errorf("read after: %w", err)
+			return page, fmt.Errorf("parse page cursor: %w", err)
 		}
 	}
 	if !req.Since.IsZero() {
@@ -37,13 +37,20 @@ func List(ctx context.Context, st *store.Store, req api.ListAuditRequest) (page 
 	if req.NewestFirst {
 		direction, order = "<", "DESC"
 	}
+	excludedOutcome := ""
+	if req.Denied {
+		excludedOutcome = api.AuditOK
+	}
 	err = st.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`
-			SELECT seq, at, actor_id, actor, address, operation, target, outcome, summary, request_count, previous_hash, hash, signature, key_id FROM audit
-			WHERE (seq `+direction+` $1 OR $1 = 0) AND ($2 = '' OR actor_id = $2 OR actor = $2) AND ($3 = '' OR outcome <> $3) AND at >= $4
-			ORDER BY seq `+order+` LIMIT $5`, after, req.Actor, map[bool]string{true: api.AuditOK}[req.Denied], since, req.PageLimit()+1)
+			SELECT seq, at, actor_id, actor, address, operation, target, outcome, summary,
+				request_count, previous_hash, hash, signature, key_id
+			FROM audit
+			WHERE (seq `+direction+` $1 OR $1 = 0) AND ($2 = '' OR actor_id = $2 OR actor = $2)
+				AND ($3 = '' OR outcome <> $3) AND at >= $4
+			ORDER BY seq `+order+` LIMIT $5`, after, req.Actor, excludedOutcome, since, req.PageLimit()+1)
 		if err != nil {
-			return fmt.Errorf("list audit: %w", err)
+			return fmt.Errorf("list audit entries: %w", err)
 		}
 		page, err = store.Page(rows, req.PageLimit(), scan, func(e api.AuditEntry) string { return strconv.FormatInt(e.Seq, 10) })
 		return err
@@ -59,15 +66,17 @@ func scan(row store.Scanner) (e api.AuditEntry, err error) {
 		return e, err
 	}
 	e.At = time.UnixMilli(at).UTC()
-	// One that cannot be read is a wrong one, which is for VerifyAudit to say.
+	// Ignore a malformed signature here; verification reports it as invalid.
 	e.Signature, _ = base64.StdEncoding.DecodeString(signature)
 	return e, nil
 }
 
-// NDJSON is the export: all of it, for seal.VerifyAudit.
+// NDJSON serves the output of [Service.Export]. It returns [api.Invalid] if the
+// request has any filter or paging parameters.
 func (s *Service) NDJSON(w http.ResponseWriter, r *http.Request, req api.ListAuditRequest) error {
 	if req != (api.ListAuditRequest{}) {
-		return api.Errorf(api.Invalid, "an export is the whole audit, in its order: leave the query out, or accept JSON only")
+		return api.Errorf(api.Invalid,
+			"an audit log export cannot be filtered; remove the query parameters or request application/json")
 	}
 	head, err := s.head(r.Context())
 	if err != nil {
@@ -75,12 +84,14 @@ func (s *Service) NDJSON(w http.ResponseWriter, r *http.Request, req api.ListAud
 	}
 	out := stream.Start(w, "application/x-ndjson")
 	if err := s.export(r.Context(), out, head); err != nil {
-		s.log.Debug("export of the audit ended", "err", err) // too late to say so: what is missing is noticed
+		// The response has already started. Verification detects the truncation.
+		s.log.Debug("audit log export interrupted", "err", err)
 	}
 	return nil
 }
 
-// Export writes what NDJSON answers.
+// Export writes the entire log as newline-delimited JSON for
+// [seal.VerifyAudit]: an [api.AuditHead], then every [api.AuditEntry] in order.
 func (s *Service) Export(ctx context.Context, w io.Writer) error {
 	head, err := s.head(ctx)
 	if err != nil {
@@ -89,30 +100,30 @@ func (s *Service) Export(ctx context.Context, w io.Writer) error {
 	return s.export(ctx, w, head)
 }
 
-// head says what is noted outside of the database: at best the newest entry.
+// head returns the signed checkpoint and the trust document that verifies it.
 func (s *Service) head(ctx context.Context) (h api.AuditHead, err error) {
-	if err := s.Checkpoint(ctx); err != nil { // a full disk hides nothing: the older mark is as true
-		s.log.Warn("the mark of the audit is an older one", "err", err)
+	if err := s.Checkpoint(ctx); err != nil { // the previous checkpoint is still valid
+		s.log.Warn("failed to update the audit checkpoint", "err", err)
 	}
 	s.mu.Lock()
-	mark := s.marked
+	checkpoint := s.checkpoint
 	s.mu.Unlock()
-	text, err := json.Marshal(mark)
+	data, err := json.Marshal(checkpoint)
 	if err != nil {
-		return h, fmt.Errorf("encode mark: %w", err)
+		return h, fmt.Errorf("encode audit checkpoint: %w", err)
 	}
-	h.Head = s.authority.Signer().Sign(seal.TagAuditHead, "", max(mark.Seq, 1), text)
+	h.Head = s.authority.Signer().Sign(seal.TagAuditHead, "", max(checkpoint.Seq, 1), data)
 	document := s.authority.TrustDocument("")
-	if text, err = json.Marshal(document); err != nil {
+	if data, err = json.Marshal(document); err != nil {
 		return h, fmt.Errorf("encode trust document: %w", err)
 	}
-	h.Trust = s.authority.Signer().Sign(seal.TagTrust, "", document.ServerTime.UnixMilli(), text)
+	h.Trust = s.authority.Signer().Sign(seal.TagTrust, "", document.ServerTime.UnixMilli(), data)
 	return h, nil
 }
 
 func (s *Service) export(ctx context.Context, w io.Writer, head api.AuditHead) error {
-	lines := json.NewEncoder(w)
-	if err := lines.Encode(head); err != nil {
+	enc := json.NewEncoder(w)
+	if err := enc.Encode(head); err != nil {
 		return err
 	}
 	req := api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}}
@@ -122,7 +133,7 @@ func (s *Service) export(ctx context.Context, w io.Writer, head api.AuditHead) e
 			return err
 		}
 		for _, e := range page.Items {
-			if err := lines.Encode(e); err != nil {
+			if err := enc.Encode(e); err != nil {
 				return err
 			}
 		}

@@ -14,104 +14,108 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Start recalls the mark. After a change of keys that has no entry, since the server
-// was killed in that moment, it writes one: by that the keys of now vouch for what came
-// before.
+// Start loads and updates the checkpoint. If the last entry was signed with an
+// old key, because the server was killed during a CA rotation, Start appends an
+// entry so that the current key covers the whole chain.
 func (s *Service) Start(ctx context.Context) error {
-	last, key, err := s.last(ctx)
+	last, keyID, err := s.lastEntry(ctx)
 	if err != nil {
 		return err
 	}
 	if err := s.LoadCheckpoint(); err != nil && last.Seq > 0 {
-		s.log.Warn("the mark of the audit is made anew: what was cut off before is not noticed", "because", err)
+		s.log.Warn("creating a new audit checkpoint; earlier truncation cannot be detected", "err", err)
 	}
-	if now := s.authority.Signer().ID; last.Seq > 0 && key != now {
-		if err := s.write(ctx, Action{Call: "beckon server"}, api.AuditOK, "the signing key is "+now+" now, and was "+key, 1); err != nil {
+	if currentKeyID := s.authority.Signer().ID; last.Seq > 0 && keyID != currentKeyID {
+		message := "signing key changed from " + keyID + " to " + currentKeyID
+		if err := s.write(ctx, Action{Operation: "beckon server"}, api.AuditOK, message, 1); err != nil {
 			return err
 		}
 	}
-	s.written.Store(true)
-	if err := s.Checkpoint(ctx); err != nil { // as on a full disk, which keeps no server from its start
-		s.log.Warn("the mark of the audit is an older one", "err", err)
+	s.dirty.Store(true)
+	if err := s.Checkpoint(ctx); err != nil { // a full disk must not prevent startup
+		s.log.Warn("failed to update the audit checkpoint", "err", err)
 	}
 	return nil
 }
 
-// LoadCheckpoint reads what was noted outside of the database.
+// LoadCheckpoint reads the checkpoint file. Call it before any concurrent use
+// of s.
 func (s *Service) LoadCheckpoint() error {
-	text, err := os.ReadFile(s.checkpointPath)
+	data, err := os.ReadFile(s.checkpointPath)
 	if err != nil {
-		return fmt.Errorf("read the mark of the audit: %w", err)
+		return fmt.Errorf("read audit checkpoint: %w", err)
 	}
-	var m api.AuditCheckpoint
-	if err := json.Unmarshal(text, &m); err != nil {
-		return fmt.Errorf("read the mark of the audit, %s: %w", s.checkpointPath, err)
+	var cp api.AuditCheckpoint
+	if err := json.Unmarshal(data, &cp); err != nil {
+		return fmt.Errorf("parse audit checkpoint %s: %w", s.checkpointPath, err)
 	}
-	s.marked = m
+	s.checkpoint = cp
 	return nil
 }
 
-func (s *Service) last(ctx context.Context) (m api.AuditCheckpoint, key string, err error) {
+func (s *Service) lastEntry(ctx context.Context) (cp api.AuditCheckpoint, keyID string, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		m, key, err = LastEntry(tx)
+		cp, keyID, err = LastEntry(tx)
 		return err
 	})
-	return m, key, err
+	return cp, keyID, err
 }
 
-// LastEntry is the newest entry, and the key that signed it.
-func LastEntry(tx *store.Tx) (m api.AuditCheckpoint, key string, err error) {
+// LastEntry returns a checkpoint for the latest entry and the ID of the key
+// that signed it. Both are zero if the log is empty.
+func LastEntry(tx *store.Tx) (cp api.AuditCheckpoint, keyID string, err error) {
 	var at int64
-	err = tx.QueryRow(`SELECT seq, hash, at, key_id FROM audit ORDER BY seq DESC LIMIT 1`).Scan(&m.Seq, &m.Hash, &at, &key)
+	err = tx.QueryRow(`SELECT seq, hash, at, key_id FROM audit ORDER BY seq DESC LIMIT 1`).Scan(&cp.Seq, &cp.Hash, &at, &keyID)
 	if errors.Is(err, sql.ErrNoRows) {
-		return m, "", nil
+		return cp, "", nil
 	}
 	if err != nil {
-		return m, "", fmt.Errorf("read the end of the audit: %w", err)
+		return cp, "", fmt.Errorf("read last audit entry: %w", err)
 	}
-	m.At = time.UnixMilli(at).UTC()
-	return m, key, nil
+	cp.At = time.UnixMilli(at).UTC()
+	return cp, keyID, nil
 }
 
-// Checkpoint notes the newest entry outside of the database, so that a chain whose end was
-// cut off is known by that. It goes on from what is noted only where that is still
-// in the database: else it stays, and VerifyAudit tells.
+// Checkpoint records the latest entry in the checkpoint file. If the previously
+// recorded entry is no longer in the database, it logs an error and leaves the
+// file unchanged, so that verification continues to report the tampering.
 func (s *Service) Checkpoint(ctx context.Context) error {
-	if !s.written.Swap(false) {
+	if !s.dirty.Swap(false) {
 		return nil
 	}
-	err := s.mark(ctx)
+	err := s.writeCheckpoint(ctx)
 	if err != nil {
-		s.written.Store(true)
+		s.dirty.Store(true)
 	}
 	return err
 }
 
-func (s *Service) mark(ctx context.Context) error {
+func (s *Service) writeCheckpoint(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	last, _, err := s.last(ctx)
-	if err != nil || last.Seq == 0 && s.marked.Seq == 0 {
+	last, _, err := s.lastEntry(ctx)
+	if err != nil || last.Seq == 0 && s.checkpoint.Seq == 0 {
 		return err
 	}
-	var kept string
+	var storedHash string
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`SELECT hash FROM audit WHERE seq = $1`, s.marked.Seq).Scan(&kept)
+		return tx.QueryRow(`SELECT hash FROM audit WHERE seq = $1`, s.checkpoint.Seq).Scan(&storedHash)
 	})
 	switch {
 	case err != nil && !errors.Is(err, sql.ErrNoRows):
-		return fmt.Errorf("look for the marked entry: %w", err)
-	case kept != s.marked.Hash:
-		s.log.Error("the audit was changed or cut off: `beckon audit verify` says where", "marked", s.marked.Seq, "newest", last.Seq)
+		return fmt.Errorf("read checkpointed audit entry: %w", err)
+	case storedHash != s.checkpoint.Hash:
+		s.log.Error("the audit log was modified or truncated; run `beckon audit verify` for details",
+			"checkpoint_seq", s.checkpoint.Seq, "last_seq", last.Seq)
 		return nil
 	}
-	text, err := json.Marshal(last)
+	data, err := json.Marshal(last)
 	if err != nil {
-		return fmt.Errorf("encode mark: %w", err)
+		return fmt.Errorf("encode audit checkpoint: %w", err)
 	}
-	if err := durable.Write(s.checkpointPath, append(text, '\n'), 0o600); err != nil {
+	if err := durable.Write(s.checkpointPath, append(data, '\n'), 0o600); err != nil {
 		return err
 	}
-	s.marked = last
+	s.checkpoint = last
 	return nil
 }

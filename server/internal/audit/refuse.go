@@ -8,87 +8,137 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// How many refusals have an entry each between two calls of Flush, a minute: of all
-// that show no good credentials, and of each that does. The others are counted, so
-// that nobody fills the disk.
+// Audit entries are never pruned, so entries for rejected requests are rate
+// limited. Each limit allows a burst, then one entry per interval. Rejections
+// over the limit are counted in summary entries. A sustained flood of
+// unauthenticated requests therefore adds at most 120 entries a day.
 const (
-	maxStrangers = 20
-	maxOfActor   = 200
+	anonymousBurst    = 20 // shared by all unauthenticated clients
+	anonymousInterval = 15 * time.Minute
+	actorBurst        = 200 // per operator token or node
+	actorInterval     = 5 * time.Minute
+	summaryBurst      = 5
+	summaryInterval   = time.Hour
 )
 
-// counts are the refusals since the last Flush.
-type counts struct {
-	written map[string]int64 // by the actor's id
-	left    map[string]int64 // without an entry, by code
+// Size limits for the client-controlled text in a rejection entry.
+const (
+	maxRejectionTargetBytes = 128
+	maxRejectionDetailBytes = 256
+)
+
+// TickInterval is how often [Service.Tick] must be called.
+const TickInterval = time.Minute
+
+// rejectionLimiter holds the rate limiting state.
+type rejectionLimiter struct {
+	actors     map[string]bucket // by actor ID; "" for unauthenticated clients
+	summaries  bucket
+	suppressed map[api.Code]int64 // rejections awaiting a summary entry
 }
 
-// quoted is what a caller sent, in a sentence about it.
-var quoted = regexp.MustCompile(`"[^"]*"`)
+// bucket is a leaky bucket. Its level is the time it needs to drain.
+type bucket struct{ level time.Duration }
 
-// RecordRejection writes an entry for what act was refused. A failure of our own is none.
-func (s *Service) RecordRejection(ctx context.Context, act Action, e *api.Error) {
-	if e.Code.Status() >= http.StatusInternalServerError || !s.room(act.ActorID, e.Code) {
-		return
-	}
-	said := e.Detail
-	if e.Code == api.Invalid { // it may repeat a value that was a secret in its right place
-		said = quoted.ReplaceAllString(said, `"…"`)
-	}
-	if err := s.write(ctx, act, string(e.Code), said, 1); err != nil {
-		s.log.WarnContext(ctx, "refusal not in the audit", "call", act.Call, "code", e.Code, "err", err)
-	}
-}
-
-// room reports whether one more may have an entry, or counts it.
-func (s *Service) room(actor string, code api.Code) bool {
-	most := int64(maxOfActor)
-	if actor == "" {
-		most = maxStrangers
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.counts.written[actor] >= most {
-		s.counts.left = more(s.counts.left, string(code), 1)
+// add adds one entry and reports whether it fit.
+func (b *bucket) add(burst int, interval time.Duration) bool {
+	if b.level+interval > time.Duration(burst)*interval {
 		return false
 	}
-	s.counts.written = more(s.counts.written, actor, 1)
+	b.level += interval
 	return true
 }
 
-// more counts, in a map that there may not be yet.
-func more(counts map[string]int64, name string, by int64) map[string]int64 {
-	if counts == nil {
-		counts = map[string]int64{}
+func (b *bucket) drain(elapsed time.Duration) { b.level = max(0, b.level-elapsed) }
+
+// quotedPattern matches client input quoted in an error message.
+var quotedPattern = regexp.MustCompile(`"[^"]*"`)
+
+// RecordRejection records that action failed with a client error, subject to
+// rate limits. Server errors (5xx) are not recorded.
+func (s *Service) RecordRejection(ctx context.Context, action Action, e *api.Error) {
+	if e.Code.Status() >= http.StatusInternalServerError || !s.allowEntry(action.ActorID, e.Code) {
+		return
 	}
-	counts[name] += by
-	return counts
+	detail := e.Detail
+	if e.Code == api.Invalid { // the invalid value may be a misplaced secret
+		detail = quotedPattern.ReplaceAllString(detail, `"…"`)
+	}
+	detail = api.Truncate(sanitize(detail), maxRejectionDetailBytes)
+	action.Target = api.Truncate(sanitize(action.Target), maxRejectionTargetBytes)
+	if err := s.write(ctx, action, string(e.Code), detail, 1); err != nil {
+		s.log.WarnContext(ctx, "failed to audit a rejected request",
+			"operation", action.Operation, "code", e.Code, "err", err)
+	}
 }
 
-// Flush writes one entry for all refusals that have none. It is to be called once a
-// minute.
-func (s *Service) Flush(ctx context.Context) error {
+// allowEntry reports whether a rejection gets its own entry. If not, it is
+// counted toward the next summary.
+func (s *Service) allowEntry(actorID string, code api.Code) bool {
+	burst, interval := actorBurst, actorInterval
+	if actorID == "" {
+		burst, interval = anonymousBurst, anonymousInterval
+	}
 	s.mu.Lock()
-	left := s.counts.left
-	s.counts = counts{}
+	defer s.mu.Unlock()
+	b := s.limiter.actors[actorID]
+	if !b.add(burst, interval) {
+		s.limiter.suppressed[code]++
+		return false
+	}
+	s.limiter.actors[actorID] = b
+	return true
+}
+
+// Tick advances the rate limits by [TickInterval] and writes a summary of the
+// suppressed rejections if one is due.
+func (s *Service) Tick(ctx context.Context) error {
+	s.mu.Lock()
+	l := &s.limiter
+	for actorID, b := range l.actors {
+		if b.drain(TickInterval); b.level == 0 {
+			delete(l.actors, actorID)
+		} else {
+			l.actors[actorID] = b
+		}
+	}
+	l.summaries.drain(TickInterval)
+	due := len(l.suppressed) > 0 && l.summaries.add(summaryBurst, summaryInterval)
 	s.mu.Unlock()
-	if len(left) == 0 {
+	if !due {
 		return nil
 	}
-	times, said := int64(0), []string{}
-	for _, code := range slices.Sorted(maps.Keys(left)) {
-		times += left[code]
-		said = append(said, fmt.Sprintf("%d × %s", left[code], code))
+	return s.Flush(ctx)
+}
+
+// Flush immediately writes a summary of any suppressed rejections. Call it at
+// shutdown.
+func (s *Service) Flush(ctx context.Context) error {
+	s.mu.Lock()
+	suppressed := s.limiter.suppressed
+	s.limiter.suppressed = map[api.Code]int64{}
+	s.mu.Unlock()
+	if len(suppressed) == 0 {
+		return nil
 	}
-	err := s.write(ctx, Action{}, api.AuditAggregated, "refusals that came too often to have an entry each: "+strings.Join(said, ", "), times)
-	if err != nil { // they are told the next time
+	var total int64
+	var parts []string
+	for _, code := range slices.Sorted(maps.Keys(suppressed)) {
+		total += suppressed[code]
+		parts = append(parts, fmt.Sprintf("%d × %s", suppressed[code], code))
+	}
+	message := "rejected requests not logged individually: " + strings.Join(parts, ", ")
+	err := s.write(ctx, Action{}, api.AuditAggregated, message, total)
+	if err != nil { // carry the counts over to the next summary
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		for code, n := range left {
-			s.counts.left = more(s.counts.left, code, n)
+		for code, n := range suppressed {
+			s.limiter.suppressed[code] += n
 		}
 	}
 	return err

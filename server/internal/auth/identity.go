@@ -1,5 +1,5 @@
-// Package auth says who is calling: a node by its certificate, an operator by
-// a token.
+// Package auth authenticates nodes by client certificate and operators by
+// bearer token, and rejects replays of signed requests.
 package auth
 
 import (
@@ -15,8 +15,9 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Verifier judges client certificates. TLS only asks for them: a handshake
-// that fails cannot say why, and a live connection outlives its certificate.
+// Verifier verifies client certificates on each request. The TLS layer requests
+// them but does not verify them, because a failed handshake cannot explain the
+// error and a connection can outlive its certificate.
 type Verifier struct {
 	cas   CASource
 	clock func() time.Time
@@ -32,64 +33,71 @@ func NewVerifier(cas CASource, clock func() time.Time) *Verifier {
 	return &Verifier{cas: cas, clock: clock}
 }
 
-// Caller is the agent that calls.
+// Caller describes the agent that sent a request.
 type Caller struct {
-	Node             string
-	AwaitingApproval bool      // an operator's approval
-	Signed           bool      // the request is signed, or its join sealed: a proxy opens TLS on the way
-	ExpiresAt        time.Time // the end of the certificate, which a stream must not outlive
-	CA               seal.Pin  // of the certificate
-	Key              string    // seal.KeyHash of the one that it calls with
-	Protocol         int
-	Version          string
-	Session          api.AgentSession // the zero one when none was stated
-	ActiveSession    string           // the process that holds the node, as Instance is written
-	Address          string           // from which it calls, as seen from here; for people
+	Node             string           // node ID
+	AwaitingApproval bool             // no operator has approved the node yet
+	Signed           bool             // the request used signed mode instead of mutual TLS
+	ExpiresAt        time.Time        // certificate expiry; streams must close by then
+	CA               seal.Pin         // issuer of the certificate
+	Key              string           // seal.KeyHash of the identity key
+	Protocol         int              // protocol version
+	Version          string           // agent version
+	Session          api.AgentSession // zero if the request had no session header
+	ActiveSession    string           // the node's active agent session, in text form
+	Address          string           // client IP address, for display only
 }
 
-// Identify judges the certificate that the connection has shown. grace is how long
-// after its end it is still taken, which only renew allows; renew also takes
-// one that begins later, since our clock was set back. Time comes last, so that an
-// expired certificate is told from one of another cluster.
+// Identify verifies the connection's client certificate and returns its node.
+//
+// A positive grace, used only for renewal, accepts a certificate for that long
+// after it expires. It also accepts one that is not yet valid, in case the
+// server's clock moved backward.
+//
+// Identify returns [api.CertificateMissing], [api.CertificateInvalid],
+// [api.ClockSkew] or [api.CertificateExpired]. It checks the validity period
+// last, so that another cluster's certificate is never reported as expired.
 func (v *Verifier) Identify(ctx context.Context, state *tls.ConnectionState, grace time.Duration) (c Caller, err error) {
 	if state == nil || len(state.PeerCertificates) == 0 {
-		return c, api.Errorf(api.CertificateMissing, "this call needs the node's client certificate")
+		return c, api.Errorf(api.CertificateMissing, "this request requires the node's client certificate")
 	}
 	leaf := state.PeerCertificates[0]
-	proven, err := prove(ctx, leaf, v.cas.CAs())
+	caller, err := verifyChain(ctx, leaf, v.cas.CAs())
 	if err != nil {
 		return c, err
 	}
 	now := v.clock()
 	if now.Before(leaf.NotBefore) && grace == 0 {
-		return c, api.Errorf(api.ClockSkew, "the certificate is valid from %s, and here it is %s: the clock was set back; renew it", leaf.NotBefore, now.UTC())
+		return c, api.Errorf(api.ClockSkew,
+			"the certificate is not valid until %s and the server time is %s: the clock moved backward; renew it",
+			leaf.NotBefore, now.UTC())
 	}
 	if err := CheckExpiry(leaf.NotAfter, now, grace); err != nil {
 		return c, err
 	}
-	return proven, nil
+	return caller, nil
 }
 
-// proof is that a certificate is of one of some CAs.
-type proof struct {
+// verifiedCert records that leaf was verified against cas.
+type verifiedCert struct {
 	leaf   *x509.Certificate
 	cas    []*x509.Certificate
 	caller Caller
 }
 
-type proofKey struct{}
+type certCacheKey struct{}
 
-// WithCertificateCache is for the context of a connection: what its certificate has proven holds
-// until the CAs are others. To look at the signature for each request would be a
-// third of what a heartbeat costs.
+// WithCertificateCache returns a connection context that caches the result of
+// verifying the client certificate until the trusted CAs change. Verifying it
+// on every request would account for a third of a heartbeat's cost.
 func WithCertificateCache(ctx context.Context) context.Context {
-	return context.WithValue(ctx, proofKey{}, new(atomic.Pointer[proof]))
+	return context.WithValue(ctx, certCacheKey{}, new(atomic.Pointer[verifiedCert]))
 }
 
-func prove(ctx context.Context, leaf *x509.Certificate, cas []*x509.Certificate) (c Caller, err error) {
-	kept, remembers := ctx.Value(proofKey{}).(*atomic.Pointer[proof])
-	if remembers {
-		if p := kept.Load(); p != nil && p.leaf == leaf && slices.Equal(p.cas, cas) {
+func verifyChain(ctx context.Context, leaf *x509.Certificate, cas []*x509.Certificate) (c Caller, err error) {
+	cache, hasCache := ctx.Value(certCacheKey{}).(*atomic.Pointer[verifiedCert])
+	if hasCache {
+		if p := cache.Load(); p != nil && p.leaf == leaf && slices.Equal(p.cas, cas) {
 			return p.caller, nil
 		}
 	}
@@ -102,38 +110,41 @@ func prove(ctx context.Context, leaf *x509.Certificate, cas []*x509.Certificate)
 		CurrentTime: leaf.NotBefore,
 		KeyUsages:   []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	})
-	key, ours := leaf.PublicKey.(ed25519.PublicKey) // as all that the CA signs for nodes
-	if err != nil || !ours {
-		return c, api.Errorf(api.CertificateInvalid, "the client certificate is of no CA that this cluster has, or no longer has; a machine that was a node here joins again with a new token, and --rejoin").WithCause(err)
+	key, isEd25519 := leaf.PublicKey.(ed25519.PublicKey) // all node keys are Ed25519
+	if err != nil || !isEd25519 {
+		return c, api.Errorf(api.CertificateInvalid, "the client certificate was not issued by a current CA of this cluster; "+
+			"join again with a new token and --rejoin").WithCause(err)
 	}
 	chain := chains[0]
 	c = Caller{Node: leaf.Subject.CommonName, ExpiresAt: leaf.NotAfter, CA: seal.PinOf(chain[len(chain)-1]), Key: seal.KeyHash(key)}
-	if remembers {
-		kept.Store(&proof{leaf, slices.Clone(cas), c})
+	if hasCache {
+		cache.Store(&verifiedCert{leaf, slices.Clone(cas), c})
 	}
 	return c, nil
 }
 
-// CheckExpiry judges the end of a certificate, which is also that of its key.
-func CheckExpiry(end, now time.Time, grace time.Duration) error {
+// CheckExpiry returns [api.CertificateExpired] unless now is before expiresAt
+// plus grace. In signed mode, a node's key expires with its certificate.
+func CheckExpiry(expiresAt, now time.Time, grace time.Duration) error {
 	switch {
-	case now.Before(end.Add(grace)):
+	case now.Before(expiresAt.Add(grace)):
 		return nil
 	case grace > 0:
-		return api.Errorf(api.CertificateExpired, "the certificate expired at %s, too long ago to renew it; join again with a new token, and --rejoin", end)
+		return api.Errorf(api.CertificateExpired,
+			"the certificate expired at %s, too long ago to renew it; join again with a new token and --rejoin", expiresAt)
 	}
-	return api.Errorf(api.CertificateExpired, "the certificate expired at %s; renew it", end)
+	return api.Errorf(api.CertificateExpired, "the certificate expired at %s; renew it", expiresAt)
 }
 
-type key struct{}
+type callerKey struct{}
 
-// WithCaller returns the context of a call by c.
+// WithCaller returns a copy of ctx that carries c.
 func WithCaller(ctx context.Context, c Caller) context.Context {
-	return context.WithValue(ctx, key{}, c)
+	return context.WithValue(ctx, callerKey{}, c)
 }
 
-// CallerFrom returns who is calling; the zero Caller where nobody was identified.
+// CallerFrom returns the agent stored in ctx, or the zero Caller.
 func CallerFrom(ctx context.Context) Caller {
-	c, _ := ctx.Value(key{}).(Caller)
+	c, _ := ctx.Value(callerKey{}).(Caller)
 	return c
 }

@@ -17,32 +17,32 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// The prefixes make a leaked token easy to find and to name.
+// Token prefixes make leaked tokens easy to search for and identify.
 const (
 	OperatorPrefix = "bkn_op_"
 	JoinPrefix     = "bkn_join_"
 )
 
-// NewToken makes a token of 32 random bytes, and the hash that is all that is
-// kept of it.
+// NewToken generates a token with at least 256 bits of randomness. Only its
+// hash should be stored.
 func NewToken(prefix string) (token, hash string) {
 	token = prefix + strings.ToLower(rand.Text()+rand.Text())
 	return token, TokenHash(token)
 }
 
-// TokenHash is how a token is looked up. It is a plain hash because the token
-// is as random as a key: there is nothing to guess.
+// TokenHash returns the hex SHA-256 hash under which a token is stored. Tokens
+// are too random to guess, so a slow or salted hash is unnecessary.
 func TokenHash(token string) string {
 	sum := sha256.Sum256([]byte(token))
 	return hex.EncodeToString(sum[:])
 }
 
-// Operators knows the operators' tokens.
+// Operators manages and authenticates operator tokens.
 type Operators struct {
 	store *store.Store
 
-	mu   sync.Mutex
-	used map[string]time.Time // by id, since the last Flush
+	mu       sync.Mutex
+	lastUsed map[string]time.Time // by token ID, since the last Flush
 }
 
 // NewOperators returns an Operators backed by st.
@@ -50,8 +50,8 @@ func NewOperators(st *store.Store) *Operators {
 	return &Operators{store: st}
 }
 
-// CreateAdminToken makes an operator token that may do everything and has no end, for the owner
-// of the machine.
+// CreateAdminToken creates an unnamed admin token that never expires. It is for
+// commands run on the server host.
 func (o *Operators) CreateAdminToken(ctx context.Context) (token string, err error) {
 	token, hash := NewToken(OperatorPrefix)
 	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
@@ -61,67 +61,68 @@ func (o *Operators) CreateAdminToken(ctx context.Context) (token string, err err
 	return token, err
 }
 
-// HasTokens reports whether there is an operator token at all.
-func (o *Operators) HasTokens(ctx context.Context) (any bool, err error) {
+// HasTokens reports whether any operator token has ever been created.
+func (o *Operators) HasTokens(ctx context.Context) (exists bool, err error) {
 	err = o.store.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM operator_tokens`).Scan(&any)
+		return tx.QueryRow(`SELECT COUNT(*) > 0 FROM operator_tokens`).Scan(&exists)
 	})
-	return any, err
+	return exists, err
 }
 
-// Operator is who holds a token.
+// Operator identifies the token that authenticated a request.
 type Operator struct {
-	ID    string // of the token
-	Name  string // "" of those that the machine's owner minted
+	ID    string // token ID
+	Name  string // empty for tokens from CreateAdminToken
 	Scope api.Scope
 }
 
-// RequireScope refuses what the token's scope does not include.
-func (o Operator) RequireScope(needed api.Scope) error {
-	if o.Scope.Includes(needed) {
+// RequireScope returns an error unless the token's scope includes required.
+func (o Operator) RequireScope(required api.Scope) error {
+	if o.Scope.Includes(required) {
 		return nil
 	}
-	return api.Errorf(api.InsufficientScope, "the call needs an operator token of scope %s, and this one has %s", needed, o.Scope)
+	return api.Errorf(api.InsufficientScope, "this request requires an operator token with scope %s, but the token has %s", required, o.Scope)
 }
 
-// Authenticate says whose operator token a request carries. One that is unknown, one that
-// was revoked and one that has run out are told alike, after the same work: the
-// database finds none of them.
+// Authenticate returns the operator for the request's bearer token, or
+// [api.OperatorTokenMissing]. Unknown, revoked and expired tokens all yield the
+// same [api.OperatorTokenInvalid] after the same query, so a client cannot
+// distinguish them.
 func (o *Operators) Authenticate(r *http.Request) (Operator, error) {
 	scheme, token, ok := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !ok || !strings.EqualFold(scheme, "Bearer") { // RFC 9110 section 11.1
-		return Operator{}, api.Errorf(api.OperatorTokenMissing, "send an operator token as Authorization: Bearer bkn_op_…")
+		return Operator{}, api.Errorf(api.OperatorTokenMissing, "missing operator token; send the header Authorization: Bearer bkn_op_…")
 	}
-	var by Operator
+	var operator Operator
 	var now time.Time
-	var kept string
+	var storedHash string
 	hash := TokenHash(strings.TrimSpace(token))
 	err := o.store.View(r.Context(), func(tx *store.Tx) error {
 		now = tx.Now
 		return tx.QueryRow(`
-			SELECT hash, id, name, scope FROM operator_tokens WHERE hash = $1 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $2)`,
-			hash, now.UnixMilli()).Scan(&kept, &by.ID, &by.Name, &by.Scope)
+			SELECT hash, id, name, scope FROM operator_tokens
+			WHERE hash = $1 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $2)`,
+			hash, now.UnixMilli()).Scan(&storedHash, &operator.ID, &operator.Name, &operator.Scope)
 	})
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return Operator{}, err
 	}
-	if subtle.ConstantTimeCompare([]byte(hash), []byte(kept)) != 1 {
-		return Operator{}, api.Errorf(api.OperatorTokenInvalid, "this operator token is not known here, or is good no more")
+	if subtle.ConstantTimeCompare([]byte(hash), []byte(storedHash)) != 1 {
+		return Operator{}, api.Errorf(api.OperatorTokenInvalid, "the operator token is unknown, expired or revoked")
 	}
-	o.use(by.ID, now)
-	return by, nil
+	o.recordUse(operator.ID, now)
+	return operator, nil
 }
 
 type operatorKey struct{}
 
-// WithOperator returns the context of a call by the holder of a token.
-func WithOperator(ctx context.Context, by Operator) context.Context {
-	return context.WithValue(ctx, operatorKey{}, by)
+// WithOperator returns a copy of ctx that carries operator.
+func WithOperator(ctx context.Context, operator Operator) context.Context {
+	return context.WithValue(ctx, operatorKey{}, operator)
 }
 
-// OperatorFrom is the holder of the token that came with a call; the zero Operator
-// where none did.
+// OperatorFrom returns the operator stored in ctx, or the zero Operator.
 func OperatorFrom(ctx context.Context) Operator {
-	by, _ := ctx.Value(operatorKey{}).(Operator)
-	return by
+	operator, _ := ctx.Value(operatorKey{}).(Operator)
+	return operator
 }

@@ -8,17 +8,18 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// mostSeen bounds what one node can have remembered: far more requests than any
-// makes within the life of a signature.
-const mostSeen = 4096
+// maxNoncesPerNode bounds the memory that one node can use per generation. It
+// is far more than an agent sends while a signature is valid.
+const maxNoncesPerNode = 4096
 
-// ReplayCache lets each signed request through once, whoever sends it again.
+// ReplayCache ensures that each signed request is accepted only once. It is
+// safe for concurrent use. See PROTOCOL.md, "Signed requests".
 type ReplayCache struct {
-	startedAt time.Time // what was signed before may have come to the process before this one
+	startedAt time.Time // a previous server process may have accepted older signatures
 
-	mu            sync.Mutex
-	since         time.Time // of newest
-	newest, older map[string]map[string]struct{}
+	mu                sync.Mutex
+	rotatedAt         time.Time                      // when the current generation began
+	current, previous map[string]map[string]struct{} // sets of nonces by node ID
 }
 
 // NewReplayCache returns an empty cache for a server started at startedAt.
@@ -26,30 +27,32 @@ func NewReplayCache(startedAt time.Time) *ReplayCache {
 	return &ReplayCache{startedAt: startedAt}
 }
 
-// Add takes a request of a node whose signature was verified. The error is
-// api.Replayed; api.StaleSignature for one that an earlier process may have taken;
-// and api.Unavailable for a node that asks too much.
+// Add records the nonce of a request whose signature has been verified. It
+// returns [api.Replayed] for a duplicate, [api.StaleSignature] if the request
+// was signed before the server started, and [api.Unavailable] if the node has
+// sent too many requests.
 func (s *ReplayCache) Add(node string, r seal.SignedRequest, now time.Time) error {
 	if r.Created.Before(s.startedAt) {
-		return api.Errorf(api.StaleSignature, "the request was signed before this server started, at %s; sign it anew", s.startedAt)
+		return api.Errorf(api.StaleSignature, "the request was signed before this server started at %s; sign it again", s.startedAt)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// A signature may be that much ahead, and is good for as long again. So what
-	// is older than two turns can go, and nobody need look through the rest.
-	if now.Sub(s.since).Abs() >= 2*api.SignatureTTL {
-		s.since, s.older, s.newest = now, s.newest, map[string]map[string]struct{}{}
+	// A signature is accepted from one TTL before its timestamp until one TTL
+	// after it. With generations that long, anything older than the previous
+	// generation has expired and can be dropped without a scan.
+	if now.Sub(s.rotatedAt).Abs() >= 2*api.SignatureTTL {
+		s.rotatedAt, s.previous, s.current = now, s.current, map[string]map[string]struct{}{}
 	}
-	_, newly := s.newest[node][r.Nonce]
-	_, before := s.older[node][r.Nonce]
+	_, inCurrent := s.current[node][r.Nonce]
+	_, inPrevious := s.previous[node][r.Nonce]
 	switch {
-	case newly || before:
-		return api.Errorf(api.Replayed, "this signature has come before; sign each request anew")
-	case len(s.newest[node]) >= mostSeen:
-		return api.Errorf(api.Unavailable, "the node has made %d requests within a minute", mostSeen)
-	case s.newest[node] == nil:
-		s.newest[node] = map[string]struct{}{}
+	case inCurrent || inPrevious:
+		return api.Errorf(api.Replayed, "this signature was already used; sign each attempt separately")
+	case len(s.current[node]) >= maxNoncesPerNode:
+		return api.Errorf(api.Unavailable, "rate limit exceeded: the node sent %d signed requests within a minute", maxNoncesPerNode)
+	case s.current[node] == nil:
+		s.current[node] = map[string]struct{}{}
 	}
-	s.newest[node][r.Nonce] = struct{}{}
+	s.current[node][r.Nonce] = struct{}{}
 	return nil
 }

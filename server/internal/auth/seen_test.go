@@ -11,47 +11,46 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 )
 
-// A signature is good once for as long as it is good at all, however much of that
-// has passed.
-func TestSignaturesAreGoodOnce(t *testing.T) {
+// A replay is rejected for as long as the signature is valid.
+func TestReplayCacheRejectsReplays(t *testing.T) {
 	start := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
 	s := auth.NewReplayCache(start)
 	if err := s.Add("node_1", seal.SignedRequest{Nonce: "a", Created: start.Add(-time.Second)}, start); !errors.Is(err, api.StaleSignature) {
-		t.Errorf("what an earlier process may have taken: %v", err)
+		t.Errorf("Add(signed before startup) = %v, want StaleSignature", err)
 	}
-	for at := time.Duration(0); at < 2*time.Minute; at += 7 * time.Second { // whatever else was taken before
+	for at := time.Duration(0); at < 2*time.Minute; at += 7 * time.Second { // vary the position within a generation
 		for _, later := range []time.Duration{0, time.Second, api.SignatureTTL, 2 * api.SignatureTTL} {
 			s, now := auth.NewReplayCache(start), start.Add(at)
-			r := seal.SignedRequest{Nonce: "a", Created: now.Add(api.SignatureTTL)} // as far ahead as it may be
+			r := seal.SignedRequest{Nonce: "a", Created: now.Add(api.SignatureTTL)} // maximum clock skew
 			first := s.Add("node_1", seal.SignedRequest{Nonce: "b", Created: start}, start)
 			if err := errors.Join(first, s.Add("node_1", r, now), s.Add("node_2", r, now)); err != nil {
-				t.Errorf("after %v: %v", at, err)
+				t.Errorf("at %v: Add() = %v, want nil", at, err)
 			}
 			if err := s.Add("node_1", r, now.Add(later)); !errors.Is(err, api.Replayed) {
-				t.Errorf("after %v, and %v later, it is taken again: %v", at, later, err)
+				t.Errorf("at %v: Add() again %v later = %v, want Replayed", at, later, err)
 			}
 		}
 	}
 }
 
-// No node can fill the server's memory, and none keeps another from asking.
-func TestNoNodeIsRememberedForEver(t *testing.T) {
+// A node can neither exhaust the server's memory nor block other nodes.
+func TestReplayCacheLimitsEachNode(t *testing.T) {
 	now := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
 	s := auth.NewReplayCache(now)
-	ask := func(node string, i int) error {
+	add := func(node string, i int) error {
 		return s.Add(node, seal.SignedRequest{Nonce: fmt.Sprint(i), Created: now}, now)
 	}
-	taken := 0
-	for ; taken < 100000 && ask("node_1", taken) == nil; taken++ {
+	accepted := 0
+	for ; accepted < 100000 && add("node_1", accepted) == nil; accepted++ {
 	}
-	if err := ask("node_1", taken); taken < 1000 || !errors.Is(err, api.Unavailable) {
-		t.Errorf("after %d requests within a moment: %v", taken, err)
+	if err := add("node_1", accepted); accepted < 1000 || !errors.Is(err, api.Unavailable) {
+		t.Errorf("Add() after %d requests = %v, want Unavailable after at least 1000", accepted, err)
 	}
-	if err := ask("node_2", 1); err != nil {
-		t.Errorf("another node: %v", err)
+	if err := add("node_2", 1); err != nil {
+		t.Errorf("Add() for another node = %v, want nil", err)
 	}
 	now = now.Add(2 * api.SignatureTTL)
-	if err := ask("node_1", taken); err != nil {
-		t.Errorf("a minute later: %v", err)
+	if err := add("node_1", accepted); err != nil {
+		t.Errorf("Add() a minute later = %v, want nil", err)
 	}
 }

@@ -15,17 +15,19 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Create is api.CreateOperatorToken. A token of the same name that has run out gives
-// the name back.
+// Create implements [api.CreateOperatorToken]. The name of an expired token can
+// be reused; the name of an active one yields [api.NameTaken].
 func (o *Operators) Create(ctx context.Context, req api.CreateOperatorTokenRequest) (res api.CreatedOperatorToken, err error) {
 	token, hash := NewToken(OperatorPrefix)
 	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
 		t := api.OperatorToken{Name: req.Name, Scope: req.Scope}
 		if req.ExpiresInS > 0 {
-			end := tx.Now.Add(time.Duration(req.ExpiresInS) * time.Second)
-			t.ExpiresAt = &end
+			expiresAt := tx.Now.Add(time.Duration(req.ExpiresInS) * time.Second)
+			t.ExpiresAt = &expiresAt
 		}
-		_, err := tx.Exec(`UPDATE operator_tokens SET revoked_at = expires_at WHERE name = $1 AND revoked_at = 0 AND expires_at BETWEEN 1 AND $2`,
+		_, err := tx.Exec(`
+			UPDATE operator_tokens SET revoked_at = expires_at
+			WHERE name = $1 AND revoked_at = 0 AND expires_at BETWEEN 1 AND $2`,
 			req.Name, tx.Now.UnixMilli())
 		if err != nil {
 			return fmt.Errorf("free the name of an expired token: %w", err)
@@ -35,47 +37,55 @@ func (o *Operators) Create(ctx context.Context, req api.CreateOperatorTokenReque
 		return err
 	})
 	if o.store.IsUniqueViolation(err) {
-		err = api.Errorf(api.NameTaken, "there is an operator token %q already; revoke it first, or choose another name", req.Name).WithCause(err)
+		err = api.Errorf(api.NameTaken, "operator token %q already exists; revoke it or choose another name", req.Name).WithCause(err)
 	}
 	return res, err
 }
 
-// insert stores a token, of which only the hash is known here.
+// insert stores a new token under its hash and records an event.
 func insert(tx *store.Tx, t api.OperatorToken, hash string) (api.OperatorToken, error) {
 	t.ID, t.State, t.CreatedAt = tx.NewID("opt"), api.OperatorTokenActive, tx.Now
-	_, err := tx.Exec(`INSERT INTO operator_tokens (id, hash, name, scope, created_at, expires_at) VALUES ($1, $2, $3, $4, $5, $6)`,
+	_, err := tx.Exec(`
+		INSERT INTO operator_tokens (id, hash, name, scope, created_at, expires_at) VALUES ($1, $2, $3, $4, $5, $6)`,
 		t.ID, hash, t.Name, t.Scope, t.CreatedAt.UnixMilli(), store.Millis(t.ExpiresAt))
 	if err != nil {
 		return t, fmt.Errorf("store operator token: %w", err)
 	}
-	return t, event.Record(tx, api.Event{Kind: "operator_token_created", Subject: t.ID, Message: cmp.Or(t.Name, "of the machine's owner") + ", with scope " + string(t.Scope)})
+	return t, event.Record(tx, api.Event{
+		Kind:    "operator_token_created",
+		Subject: t.ID,
+		Message: cmp.Or(t.Name, "created on the server host") + ", with scope " + string(t.Scope),
+	})
 }
 
-// Reissue answers the repeat of a Create: the answer may have been lost with its
-// secret, so the token is replaced, under the same id, unless it was used.
-func (o *Operators) Reissue(ctx context.Context, first api.CreatedOperatorToken) (res api.CreatedOperatorToken, err error) {
+// Reissue handles an idempotent retry of Create. The original secret is not
+// stored, so Reissue replaces it with a new one under the same ID. It returns
+// [api.Conflict] if the token has been used or revoked, or has expired.
+func (o *Operators) Reissue(ctx context.Context, original api.CreatedOperatorToken) (res api.CreatedOperatorToken, err error) {
 	if err := o.Flush(store.WithoutHooks(ctx)); err != nil {
 		return res, err
 	}
 	token, hash := NewToken(OperatorPrefix)
 	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
-		won, err := tx.Changed(`
-			UPDATE operator_tokens SET hash = $2 WHERE id = $1 AND used_at = 0 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $3)`,
-			first.ID, hash, tx.Now.UnixMilli())
+		updated, err := tx.Changed(`
+			UPDATE operator_tokens SET hash = $2
+			WHERE id = $1 AND used_at = 0 AND revoked_at = 0 AND (expires_at = 0 OR expires_at > $3)`,
+			original.ID, hash, tx.Now.UnixMilli())
 		if err != nil {
 			return fmt.Errorf("replace operator token: %w", err)
 		}
-		if !won {
-			return api.Errorf(api.Conflict, "the operator token that this key made was used or revoked, or has run out; it is not shown again")
+		if !updated {
+			return api.Errorf(api.Conflict, "cannot reissue the operator token for this idempotency key: "+
+				"it was used or revoked, or has expired")
 		}
-		return event.Record(tx, api.Event{Kind: "operator_token_replaced", Subject: first.ID, Message: first.Name})
+		return event.Record(tx, api.Event{Kind: "operator_token_replaced", Subject: original.ID, Message: original.Name})
 	})
-	return api.CreatedOperatorToken{OperatorToken: first.OperatorToken, Token: token}, err
+	return api.CreatedOperatorToken{OperatorToken: original.OperatorToken, Token: token}, err
 }
 
 const selectTokens = `SELECT id, name, scope, created_at, expires_at, used_at, revoked_at FROM operator_tokens `
 
-// List is api.ListOperatorTokens.
+// List implements [api.ListOperatorTokens]. It returns the newest tokens first.
 func (o *Operators) List(ctx context.Context, req api.ListOperatorTokensRequest) (page api.Page[api.OperatorToken], err error) {
 	err = o.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectTokens+`WHERE ($1 = '' OR id < $1) ORDER BY id DESC LIMIT $2`, req.After, req.PageLimit()+1)
@@ -107,31 +117,35 @@ func scanToken(now time.Time) func(store.Scanner) (api.OperatorToken, error) {
 	}
 }
 
-// Revoke is api.RevokeOperatorToken. A name means the token that has it now, else the
-// last that had it. One that is revoked stays so.
+// Revoke implements [api.RevokeOperatorToken]. It is idempotent. A name refers
+// to the unrevoked token with that name, or else to the most recent one. It
+// returns [api.LastAdminToken] rather than revoke the only non-expiring admin
+// token.
 func (o *Operators) Revoke(ctx context.Context, req api.RevokeOperatorTokenRequest) (t api.OperatorToken, err error) {
 	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
 		find := func(ref string) error {
-			t, err = scanToken(tx.Now)(tx.QueryRow(selectTokens+`WHERE id = $1 OR name = $1 AND name <> '' ORDER BY revoked_at > 0, id DESC LIMIT 1`, ref))
+			t, err = scanToken(tx.Now)(tx.QueryRow(selectTokens+`
+				WHERE id = $1 OR name = $1 AND name <> '' ORDER BY revoked_at > 0, id DESC LIMIT 1`, ref))
 			return err
 		}
 		switch err := find(req.Token); {
 		case errors.Is(err, sql.ErrNoRows):
-			return api.Errorf(api.NotFound, "there is no operator token with that id or name")
+			return api.Errorf(api.NotFound, "operator token not found")
 		case err != nil:
 			return fmt.Errorf("find operator token: %w", err)
 		case t.State == api.OperatorTokenRevoked:
 			return nil
 		}
-		won, err := tx.Changed(`
+		updated, err := tx.Changed(`
 			UPDATE operator_tokens SET revoked_at = $2 WHERE id = $1 AND (scope <> 'admin' OR expires_at <> 0 OR EXISTS (
 				SELECT 1 FROM operator_tokens o WHERE o.id <> $1 AND o.scope = 'admin' AND o.expires_at = 0 AND o.revoked_at = 0))`,
 			t.ID, tx.Now.UnixMilli())
 		if err != nil {
 			return fmt.Errorf("revoke operator token: %w", err)
 		}
-		if !won {
-			return api.Errorf(api.LastAdminToken, "this is the last admin token that has no end; make another one first, with scope admin and without an end")
+		if !updated {
+			return api.Errorf(api.LastAdminToken,
+				"cannot revoke the last admin token that never expires; create another one first")
 		}
 		if err := find(t.ID); err != nil {
 			return fmt.Errorf("read operator token: %w", err)
@@ -141,29 +155,30 @@ func (o *Operators) Revoke(ctx context.Context, req api.RevokeOperatorTokenReque
 	return t, err
 }
 
-// use notes that a token was used.
-func (o *Operators) use(id string, at time.Time) {
+// recordUse buffers a token's last-used time for the next Flush.
+func (o *Operators) recordUse(id string, at time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.used == nil {
-		o.used = map[string]time.Time{}
+	if o.lastUsed == nil {
+		o.lastUsed = map[string]time.Time{}
 	}
-	o.used[id] = at
+	o.lastUsed[id] = at
 }
 
-// Flush stores when tokens were used last. No request waits for that.
+// Flush writes the buffered last-used times to the database. Buffering them
+// saves each request a write.
 func (o *Operators) Flush(ctx context.Context) error {
 	o.mu.Lock()
-	used := o.used
-	o.used = nil
+	used := o.lastUsed
+	o.lastUsed = nil
 	o.mu.Unlock()
 	if len(used) == 0 {
 		return nil
 	}
 	return o.store.Update(ctx, func(tx *store.Tx) error {
-		for _, id := range slices.Sorted(maps.Keys(used)) { // in one order, so that no two servers wait for each other
+		for _, id := range slices.Sorted(maps.Keys(used)) { // a fixed order avoids deadlocks
 			if _, err := tx.Exec(`UPDATE operator_tokens SET used_at = $2 WHERE id = $1 AND used_at < $2`, id, used[id].UnixMilli()); err != nil {
-				return fmt.Errorf("store the use of operator tokens: %w", err)
+				return fmt.Errorf("update operator token last-used time: %w", err)
 			}
 		}
 		return nil

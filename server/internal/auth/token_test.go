@@ -17,16 +17,16 @@ func bearer(token string) *http.Request {
 	return (&http.Request{Header: http.Header{"Authorization": {"Bearer " + token}}}).WithContext(context.Background())
 }
 
-func TestLifeOfAnOperatorToken(t *testing.T) {
+func TestOperatorTokenLifecycle(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		o := auth.NewOperators(f.Store)
-		created := func(name string, scope api.Scope, seconds int) api.CreatedOperatorToken {
+		create := func(name string, scope api.Scope, seconds int) api.CreatedOperatorToken {
 			t.Helper()
-			made, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: name, Scope: scope, ExpiresInS: seconds})
+			token, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: name, Scope: scope, ExpiresInS: seconds})
 			if err != nil {
 				t.Fatal(err)
 			}
-			return made
+			return token
 		}
 		states := func() (all string) {
 			t.Helper()
@@ -37,51 +37,52 @@ func TestLifeOfAnOperatorToken(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, one := range page.Items {
-				all += one.Name + " " + string(one.State)
-				if one.LastUsedAt != nil {
+			for _, token := range page.Items {
+				all += token.Name + " " + string(token.State)
+				if token.LastUsedAt != nil {
 					all += " used"
 				}
 				all += ", "
 			}
 			return all
 		}
-		ci := created("ci", api.ScopeDeploy, 60)
-		if by, err := o.Authenticate(bearer(ci.Token)); err != nil || by != (auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
-			t.Errorf("%+v, %v", by, err)
+		ci := create("ci", api.ScopeDeploy, 60)
+		if operator, err := o.Authenticate(bearer(ci.Token)); err != nil || operator != (auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
+			t.Errorf("Authenticate() = %+v, %v; want token ci with scope deploy", operator, err)
 		}
 		if _, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead}); !errors.Is(err, api.NameTaken) {
-			t.Errorf("a second one of the name: %v", err)
+			t.Errorf("Create(duplicate name) = %v, want NameTaken", err)
 		}
 		f.Clock.Advance(time.Minute)
 		if _, err := o.Authenticate(bearer(ci.Token)); !errors.Is(err, api.OperatorTokenInvalid) {
-			t.Errorf("at its end: %v", err)
+			t.Errorf("Authenticate(expired token) = %v, want OperatorTokenInvalid", err)
 		}
 		if got := states(); got != "ci expired used, " {
-			t.Errorf("at its end: %s", got)
+			t.Errorf("tokens after expiry = %q, want one expired token", got)
 		}
-		again := created("ci", api.ScopeRead, 0)
+		replacement := create("ci", api.ScopeRead, 0)
 		if got := states(); got != "ci good, ci revoked used, " {
-			t.Errorf("with a successor: %s", got)
+			t.Errorf("tokens after reusing the name = %q, want one active and one revoked", got)
 		}
 		for range 2 {
-			if gone, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "ci"}); err != nil || gone.ID != again.ID || gone.State != api.OperatorTokenRevoked {
-				t.Errorf("%+v, %v", gone, err)
+			if revoked, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "ci"}); err != nil || revoked.ID != replacement.ID || revoked.State != api.OperatorTokenRevoked {
+				t.Errorf("Revoke() = %+v, %v; want the newer token, revoked", revoked, err)
 			}
 		}
-		if _, err := o.Authenticate(bearer(again.Token)); !errors.Is(err, api.OperatorTokenInvalid) {
-			t.Errorf("revoked: %v", err)
+		if _, err := o.Authenticate(bearer(replacement.Token)); !errors.Is(err, api.OperatorTokenInvalid) {
+			t.Errorf("Authenticate(revoked token) = %v, want OperatorTokenInvalid", err)
 		}
-		for _, none := range []string{"nobody", "", again.Token} {
-			if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: none}); !errors.Is(err, api.NotFound) || strings.Contains(err.Error(), "bkn") {
-				t.Errorf("%q: %v", none, err)
+		for _, unknown := range []string{"nobody", "", replacement.Token} {
+			if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: unknown}); !errors.Is(err, api.NotFound) || strings.Contains(err.Error(), "bkn") {
+				t.Errorf("Revoke(%q) = %v, want NotFound without the token in the message", unknown, err)
 			}
 		}
 	})
 }
 
-// Nobody is locked out: there is always an admin token that does not run out.
-func TestLastAdminTokenStays(t *testing.T) {
+// A non-expiring admin token always remains, so operators cannot lock
+// themselves out.
+func TestLastAdminTokenCannotBeRevoked(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		o := auth.NewOperators(f.Store)
 		if _, err := o.CreateAdminToken(t.Context()); err != nil {
@@ -89,54 +90,55 @@ func TestLastAdminTokenStays(t *testing.T) {
 		}
 		page, err := o.List(t.Context(), api.ListOperatorTokensRequest{})
 		if err != nil || len(page.Items) != 1 {
-			t.Fatalf("%+v, %v", page, err)
+			t.Fatalf("List() = %+v, %v; want one token", page, err)
 		}
 		first := api.RevokeOperatorTokenRequest{Token: page.Items[0].ID}
 		for _, other := range []api.CreateOperatorTokenRequest{
-			{Name: "short", Scope: api.ScopeAdmin, ExpiresInS: 3600}, {Name: "reader", Scope: api.ScopeRead}, {Name: "lasting", Scope: api.ScopeAdmin},
+			{Name: "temporary", Scope: api.ScopeAdmin, ExpiresInS: 3600},
+			{Name: "reader", Scope: api.ScopeRead},
+			{Name: "permanent", Scope: api.ScopeAdmin},
 		} {
 			if _, err := o.Revoke(t.Context(), first); !errors.Is(err, api.LastAdminToken) {
-				t.Errorf("before there is %s: %v", other.Name, err)
+				t.Errorf("Revoke() before creating %s = %v, want LastAdminToken", other.Name, err)
 			}
 			if _, err := o.Create(t.Context(), other); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if _, err := o.Revoke(t.Context(), first); err != nil {
-			t.Errorf("with another one: %v", err)
+			t.Errorf("Revoke() with a second permanent admin token = %v, want nil", err)
 		}
-		if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "lasting"}); !errors.Is(err, api.LastAdminToken) {
-			t.Errorf("now that one is the last: %v", err)
+		if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "permanent"}); !errors.Is(err, api.LastAdminToken) {
+			t.Errorf("Revoke(permanent) = %v, want LastAdminToken", err)
 		}
-		if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "short"}); err != nil {
-			t.Errorf("one that ends anyway: %v", err)
+		if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "temporary"}); err != nil {
+			t.Errorf("Revoke(temporary) = %v, want nil", err)
 		}
 	})
 }
 
-// Who has lost the answer gets another token in its place, unless the first was used.
-func TestOperatorTokenAgain(t *testing.T) {
+func TestReissueReplacesUnusedToken(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	o := auth.NewOperators(f.Store)
 	first, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead})
 	if err != nil {
 		t.Fatal(err)
 	}
-	kept, ok := first.WithoutSecret().(api.CreatedOperatorToken)
-	if !ok || kept.Token != "" {
-		t.Fatalf("it keeps %+v", kept)
+	stored, ok := first.WithoutSecret().(api.CreatedOperatorToken)
+	if !ok || stored.Token != "" {
+		t.Fatalf("WithoutSecret() = %+v, want an empty Token", stored)
 	}
-	second, err := o.Reissue(t.Context(), kept)
+	second, err := o.Reissue(t.Context(), stored)
 	if err != nil || second.ID != first.ID || second.Token == first.Token {
-		t.Fatalf("%+v, %v", second, err)
+		t.Fatalf("Reissue() = %+v, %v; want the same ID with a new secret", second, err)
 	}
 	if _, err := o.Authenticate(bearer(first.Token)); !errors.Is(err, api.OperatorTokenInvalid) {
-		t.Errorf("the first one: %v", err)
+		t.Errorf("Authenticate(original) = %v, want OperatorTokenInvalid", err)
 	}
-	if by, err := o.Authenticate(bearer(second.Token)); err != nil || by.ID != first.ID {
-		t.Errorf("the second one: %+v, %v", by, err)
+	if operator, err := o.Authenticate(bearer(second.Token)); err != nil || operator.ID != first.ID {
+		t.Errorf("Authenticate(reissued) = %+v, %v; want the original ID", operator, err)
 	}
-	if _, err := o.Reissue(t.Context(), kept); !errors.Is(err, api.Conflict) {
-		t.Errorf("after it was used: %v", err)
+	if _, err := o.Reissue(t.Context(), stored); !errors.Is(err, api.Conflict) {
+		t.Errorf("Reissue() after use = %v, want Conflict", err)
 	}
 }

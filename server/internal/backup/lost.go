@@ -18,53 +18,57 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// LostChanges is what was changed after a backup, and is not in it.
+// LostChanges describes the changes made after a backup was taken, which
+// restoring it undoes.
 type LostChanges struct {
-	// AccessChanges are the changes of who and what may come in, the oldest first. Where nobody
-	// makes them again, who was shut out is in again.
-	AccessChanges    []api.AuditEntry `json:"redo"`
-	OtherChanges     int              `json:"others"`          // changes besides: of apps, deployments, commands
-	IncompleteReason string           `json:"doubt,omitempty"` // why there may be more
+	// AccessChanges lists the changes to access control, oldest first. Until an
+	// operator repeats them, revoked nodes, tokens and keys are valid again.
+	AccessChanges []api.AuditEntry `json:"access_changes"`
+	// OtherChanges counts the remaining changes, such as deploys and commands.
+	OtherChanges int `json:"other_changes"`
+	// IncompleteReason, if set, explains why there may be more changes.
+	IncompleteReason string `json:"incomplete_reason,omitempty"`
 
-	ours bool // what is there goes on from the backup
+	sameCluster bool // the existing audit log continues the backup's
 }
 
-// rotated reports whether the keys that the nodes trust were changed.
-func (l LostChanges) rotated() bool {
+// includesCARotation reports whether the CA was rotated after the backup.
+func (l LostChanges) includesCARotation() bool {
 	return slices.ContainsFunc(l.AccessChanges, func(e api.AuditEntry) bool {
 		return e.Operation == api.StageCA.Method+" "+api.StageCA.Path || e.Operation == api.FinishCA.Method+" "+api.FinishCA.Path
 	})
 }
 
-// matters reports whether a call changes who and what may come in.
-func matters(call string) bool {
-	joins := []string{api.Join.Path, api.Leave.Path, api.ApproveNode.Path}
+// affectsAccess reports whether an audited operation changes access control.
+func affectsAccess(operation string) bool {
+	membershipPaths := []string{api.Join.Path, api.Leave.Path, api.ApproveNode.Path}
 	return slices.ContainsFunc(slices.Concat(api.OperatorEndpoints, api.AgentEndpoints), func(c api.AnyEndpoint) bool {
 		d := c.Describe()
-		return d.Method+" "+d.Path == call && (d.Scope == api.ScopeAdmin || slices.Contains(joins, d.Path))
+		return d.Method+" "+d.Path == operation && (d.Scope == api.ScopeAdmin || slices.Contains(membershipPaths, d.Path))
 	})
 }
 
 func (l *LostChanges) add(e api.AuditEntry, since time.Time) {
 	switch {
 	case e.At.Before(since) || e.Outcome != api.AuditOK:
-	case matters(e.Operation):
+	case affectsAccess(e.Operation):
 		l.AccessChanges = append(l.AccessChanges, e)
 	default:
 		l.OtherChanges++
 	}
 }
 
-// lost reads the audit of what is there, which is about to give way, or an export.
-func (t Target) lost(ctx context.Context, m Manifest, old, tables []string) (l LostChanges) {
+// findLostChanges reads the audit log export, if there is one, or else the
+// audit log of the database that is about to be replaced.
+func (t Target) findLostChanges(ctx context.Context, m Manifest, existing, tables []string) (l LostChanges) {
 	l.AccessChanges = []api.AuditEntry{}
-	err := errors.New("the audit of the server as it was last is not here")
+	err := errors.New("the server's most recent audit log is not available")
 	switch {
-	case t.Audit != "":
-		err = l.readExport(t.Audit, m)
+	case t.AuditFile != "":
+		err = l.readExport(t.AuditFile, m)
 	case len(tables) > 0:
 		err = l.readDatabase(ctx, t.Postgres, m)
-	case slices.Contains(old, DatabaseFile):
+	case slices.Contains(existing, DatabaseFile):
 		err = l.readDatabase(ctx, "sqlite:"+filepath.Join(t.Dir, DatabaseFile), m)
 	}
 	if err != nil {
@@ -73,8 +77,9 @@ func (t Target) lost(ctx context.Context, m Manifest, old, tables []string) (l L
 	return l
 }
 
-// marks are where an audit that goes on from the backup has its newest entry.
-func (m Manifest) marks() []api.AuditCheckpoint {
+// checkpoints returns the checkpoint that any continuation of the backup's
+// audit log must contain.
+func (m Manifest) checkpoints() []api.AuditCheckpoint {
 	if m.Audit.Seq == 0 {
 		return nil
 	}
@@ -91,10 +96,10 @@ func (l *LostChanges) readDatabase(ctx context.Context, url string, m Manifest) 
 	for {
 		page, err := audit.List(ctx, st, req)
 		if err != nil {
-			return fmt.Errorf("read the audit of before: %w", err)
+			return fmt.Errorf("read existing audit log: %w", err)
 		}
 		for _, e := range page.Items {
-			l.ours = l.ours || e.Hash == m.Audit.Hash
+			l.sameCluster = l.sameCluster || e.Hash == m.Audit.Hash
 			l.add(e, m.At)
 		}
 		if req.After = page.Next; page.Next == "" {
@@ -103,34 +108,34 @@ func (l *LostChanges) readDatabase(ctx context.Context, url string, m Manifest) 
 	}
 }
 
-// readExport reads the file twice: to see whether it can be believed, and for what it
-// says, which counts in any case.
+// readExport verifies an audit log export and collects its changes. If the
+// chain was tampered with, it still collects them but also returns an error.
 func (l *LostChanges) readExport(path string, m Manifest) error {
 	file, err := os.Open(path)
 	if err != nil {
-		return fmt.Errorf("read the audit: %w", err)
+		return fmt.Errorf("read audit log export: %w", err)
 	}
 	defer file.Close()
-	report, err := seal.VerifyAudit(file, seal.Pin(m.CA), m.marks()...)
+	report, err := seal.VerifyAudit(file, seal.Pin(m.CA), m.checkpoints()...)
 	if err != nil {
 		return err
 	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	lines := json.NewDecoder(file)
-	if err := lines.Decode(new(api.AuditHead)); err != nil {
+	dec := json.NewDecoder(file)
+	if err := dec.Decode(new(api.AuditHead)); err != nil {
 		return err
 	}
-	for lines.More() {
+	for dec.More() {
 		var e api.AuditEntry
-		if err := lines.Decode(&e); err != nil {
+		if err := dec.Decode(&e); err != nil {
 			return err
 		}
 		l.add(e, m.At)
 	}
 	if len(report.Problems) > 0 {
-		return fmt.Errorf("somebody has changed %s: %s", path, report.Problems[0])
+		return fmt.Errorf("%s was modified: %s", path, report.Problems[0])
 	}
 	return nil
 }

@@ -1,6 +1,6 @@
-// Package backup writes all that a server is into one file, and puts it
-// back. The file is a tar.gz, encrypted by age where somebody gives a passphrase:
-// what is in it can be had without us.
+// Package backup backs up and restores a server's database, keys and uploads. A
+// backup is a tar.gz file, optionally encrypted with an age passphrase, so it
+// can also be read with standard tools.
 package backup
 
 import (
@@ -11,41 +11,43 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// What a backup holds, in this order, under the names that it has in a data folder.
+// The entries of a backup, in archive order. The names match those in a data
+// directory.
 const (
-	DatabaseFile  = "beckon.db" // SQLite, whichever database the server has
-	keys          = pki.KeysFile
-	SecretKeyFile = "secret.key"    // wherever the server has it
-	UploadsDir    = "files"         // that operators uploaded, each under the name of its hash
-	manifest      = "manifest.json" // the last: a backup without one was cut off
+	DatabaseFile  = "beckon.db" // always SQLite, even if the server uses PostgreSQL
+	keysFile      = pki.KeysFile
+	SecretKeyFile = "secret.key"    // included even if stored outside the data directory
+	UploadsDir    = "files"         // each upload is named by its SHA-256 hash
+	manifestFile  = "manifest.json" // last, so its absence indicates truncation
 )
 
-// format is what this version writes, and the newest that it reads.
-const format = 1
+// formatVersion is the format that this package writes, and the newest it
+// reads.
+const formatVersion = 1
 
-// Manifest says what is in a backup.
+// Manifest describes the contents of a backup.
 type Manifest struct {
 	Format  int       `json:"format"`
-	Version string    `json:"version"` // of the server that wrote it
-	At      time.Time `json:"at"`      // all that was acknowledged before is in it
+	Version string    `json:"version"` // version of the server that wrote it
+	At      time.Time `json:"at"`      // all writes committed before this time are included
 	CA      string    `json:"ca_sha256"`
 	store.Contents
-	SHA256  map[string]string   `json:"sha256"`            // of each part, by its name
-	Damaged []string            `json:"damaged,omitempty"` // ids of uploaded files that were damaged, and are left out
-	Removed []string            `json:"removed,omitempty"` // ids of those that the server removed meanwhile: a restore forgets them
-	Audit   api.AuditCheckpoint `json:"audit"`             // the newest entry of the audit that is in it
+	SHA256  map[string]string   `json:"sha256"`            // hex hash of each entry, by name
+	Damaged []string            `json:"damaged,omitempty"` // IDs of uploads omitted as corrupt or missing
+	Removed []string            `json:"removed,omitempty"` // IDs of uploads deleted during the backup
+	Audit   api.AuditCheckpoint `json:"audit"`             // latest audit entry included
 }
 
-// point is one at which a backup or a restore can be killed, by package fault.
-type point string
+// crashPoint names a place where tests can kill the process. See package fault.
+type crashPoint string
 
 const (
-	copied     point = "backup copied"
-	finished   point = "backup finished"
-	unpacked   point = "restore unpacked"
-	waits      point = "restore waits"
-	filled     point = "restore filled"
-	begun      point = "restore decided"
-	movingAway point = "restore moving away"
-	movingIn   point = "restore moving in"
+	crashCopied     crashPoint = "backup copied"
+	crashFinished   crashPoint = "backup finished"
+	crashUnpacked   crashPoint = "restore unpacked"
+	crashPending    crashPoint = "restore pending"
+	crashImported   crashPoint = "restore imported"
+	crashCommitted  crashPoint = "restore committed"
+	crashArchiving  crashPoint = "restore archiving"
+	crashInstalling crashPoint = "restore installing"
 )

@@ -12,89 +12,92 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A restore makes what is new in a folder within the data folder. How far it is,
-// is that folder's name: each step is one rename, and whoever finds it goes on from
-// there. So a crash leaves the old or the new, and never some of both.
+// A restore prepares the new files in a staging directory inside the data
+// directory. The staging directory's name records the current phase, and each
+// transition is a single rename. After a crash, [Recover] therefore produces
+// either the old state or the new one, never a mixture.
 const (
-	unpacking = ".restore-unpacking" // worth nothing yet
-	waiting   = ".restore-waiting-"  // for the timeline that its name ends with, in a database elsewhere
-	decided   = ".restore-decided"   // what was there is being moved into it
-	arriving  = ".restore-arriving"  // all in it is being moved to where it belongs
+	unpackingDir     = ".restore-unpacking"  // incomplete; safe to delete
+	pendingDirPrefix = ".restore-pending-"   // awaiting the PostgreSQL commit; suffixed with the timeline ID
+	committedDir     = ".restore-committed"  // existing files are being archived
+	installingDir    = ".restore-installing" // new files are being moved into place
 
-	// PreviousDirPrefix begins the name of the folder that keeps what was there.
+	// PreviousDirPrefix starts the name of the directory that preserves the
+	// files a restore replaced.
 	PreviousDirPrefix = "before-restore-"
 )
 
-// stays are in a data folder whatever is restored there: who has it now, what disks
-// have, and what earlier restores have put aside.
-func stays(name string) bool {
+// isPreserved reports whether a restore leaves the named directory entry alone.
+func isPreserved(name string) bool {
 	return name == store.DirLockFile || name == DatabaseFile+store.LockSuffix || name == "lost+found" ||
 		strings.HasPrefix(name, PreviousDirPrefix) || strings.HasPrefix(name, ".restore-")
 }
 
-// inTheWay lists what is in a data folder and would have to give way.
-func inTheWay(dir string) (names []string, err error) {
+// existingFiles lists the entries of dir that a restore would replace.
+func existingFiles(dir string) (names []string, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("look into the data folder: %w", err)
+		return nil, fmt.Errorf("read data directory: %w", err)
 	}
 	for _, e := range entries {
-		if !stays(e.Name()) {
+		if !isPreserved(e.Name()) {
 			names = append(names, e.Name())
 		}
 	}
 	return names, nil
 }
 
-// Interrupted reports whether a restore has not come to its end in a data folder.
+// Interrupted reports whether dir holds an unfinished restore that got past the
+// unpacking phase.
 func Interrupted(dir string) (bool, error) {
-	found, err := filepath.Glob(filepath.Join(dir, ".restore-[!u]*"))
-	return len(found) > 0, err
+	matches, err := filepath.Glob(filepath.Join(dir, ".restore-[!u]*"))
+	return len(matches) > 0, err
 }
 
-// Recover brings a restore that was cut off to its end: what had not been decided is
-// forgotten. Only who has locked the folder may do that. has says whether the
-// server's database has a timeline.
-func Recover(dir string, has func(timeline string) (bool, error)) error {
-	if err := os.RemoveAll(filepath.Join(dir, unpacking)); err != nil {
-		return fmt.Errorf("forget an unfinished restore: %w", err)
+// Recover completes an interrupted restore if it had committed, and discards it
+// otherwise. The caller must hold the lock on dir. hasTimeline reports whether
+// the server's database contains a timeline; see [TimelineChecker].
+func Recover(dir string, hasTimeline func(timeline string) (bool, error)) error {
+	if err := os.RemoveAll(filepath.Join(dir, unpackingDir)); err != nil {
+		return fmt.Errorf("discard incomplete restore: %w", err)
 	}
-	found, err := filepath.Glob(filepath.Join(dir, waiting+"*"))
+	matches, err := filepath.Glob(filepath.Join(dir, pendingDirPrefix+"*"))
 	if err != nil {
 		return err
 	}
-	for _, path := range found {
-		yes, err := has(strings.TrimPrefix(filepath.Base(path), waiting))
+	for _, path := range matches {
+		committed, err := hasTimeline(strings.TrimPrefix(filepath.Base(path), pendingDirPrefix))
 		if err != nil {
-			return fmt.Errorf("ask whether a restore was finished: %w", err)
+			return fmt.Errorf("check whether the restore committed: %w", err)
 		}
-		if !yes {
+		if !committed {
 			err = os.RemoveAll(path)
-		} else if err = removeAll(filepath.Join(path, DatabaseFile+"*")); err == nil { // it has its place elsewhere
-			err = step(path, filepath.Join(dir, decided))
+		} else if err = removeGlob(filepath.Join(path, DatabaseFile+"*")); err == nil { // already imported
+			err = durableRename(path, filepath.Join(dir, committedDir))
 		}
 		if err != nil {
-			return fmt.Errorf("finish a restore: %w", err)
+			return fmt.Errorf("finish restore: %w", err)
 		}
 	}
-	if err := exchange(dir); err != nil {
-		return fmt.Errorf("finish a restore: %w", err)
+	if err := install(dir); err != nil {
+		return fmt.Errorf("finish restore: %w", err)
 	}
 	return nil
 }
 
-// exchange puts what was decided in the place of what is there.
-func exchange(dir string) error {
-	from, to := filepath.Join(dir, decided), filepath.Join(dir, arriving)
-	if there(from) {
-		if err := moveAside(dir, from); err != nil {
+// install replaces the contents of dir with those of a committed restore, if
+// any.
+func install(dir string) error {
+	from, to := filepath.Join(dir, committedDir), filepath.Join(dir, installingDir)
+	if exists(from) {
+		if err := archiveExisting(dir, from); err != nil {
 			return err
 		}
-		if err := step(from, to); err != nil {
+		if err := durableRename(from, to); err != nil {
 			return err
 		}
 	}
-	if !there(to) {
+	if !exists(to) {
 		return nil
 	}
 	entries, err := os.ReadDir(to)
@@ -105,7 +108,7 @@ func exchange(dir string) error {
 		if err := os.Rename(filepath.Join(to, e.Name()), filepath.Join(dir, e.Name())); err != nil {
 			return err
 		}
-		fault.At(string(movingIn))
+		fault.At(string(crashInstalling))
 	}
 	if err := durable.SyncDir(dir); err != nil {
 		return err
@@ -113,30 +116,31 @@ func exchange(dir string) error {
 	return os.Remove(to)
 }
 
-// moveAside moves what is there into the folder that the new one brings for it.
-func moveAside(dir, stage string) error {
-	old, err := inTheWay(dir)
-	if err != nil || len(old) == 0 {
+// archiveExisting moves the existing files in dir into the before-restore
+// directory within stagingDir.
+func archiveExisting(dir, stagingDir string) error {
+	existing, err := existingFiles(dir)
+	if err != nil || len(existing) == 0 {
 		return err
 	}
-	aside, err := filepath.Glob(filepath.Join(stage, PreviousDirPrefix+"*"))
+	previousDir, err := filepath.Glob(filepath.Join(stagingDir, PreviousDirPrefix+"*"))
 	if err != nil {
 		return err
 	}
-	if len(aside) != 1 {
-		return fmt.Errorf("%s has no place for what is there: %s", stage, strings.Join(old, ", "))
+	if len(previousDir) != 1 {
+		return fmt.Errorf("%s has no directory in which to archive the existing files: %s", stagingDir, strings.Join(existing, ", "))
 	}
-	for _, name := range old {
-		if err := os.Rename(filepath.Join(dir, name), filepath.Join(aside[0], name)); err != nil {
+	for _, name := range existing {
+		if err := os.Rename(filepath.Join(dir, name), filepath.Join(previousDir[0], name)); err != nil {
 			return err
 		}
-		fault.At(string(movingAway))
+		fault.At(string(crashArchiving))
 	}
-	return durable.SyncDir(aside[0])
+	return durable.SyncDir(previousDir[0])
 }
 
-// step takes one, once all before it is durable.
-func step(from, to string) error {
+// durableRename syncs a directory, renames it and syncs its new parent.
+func durableRename(from, to string) error {
 	err := durable.SyncDir(from)
 	if err == nil {
 		err = os.Rename(from, to)
@@ -147,14 +151,14 @@ func step(from, to string) error {
 	return err
 }
 
-func there(path string) bool {
+func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil
 }
 
-func removeAll(pattern string) error {
-	found, err := filepath.Glob(pattern)
-	for _, path := range found {
+func removeGlob(pattern string) error {
+	matches, err := filepath.Glob(pattern)
+	for _, path := range matches {
 		err = errors.Join(err, os.Remove(path))
 	}
 	return err

@@ -20,82 +20,86 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// damaged says that a backup is not as it was written.
-func damaged(why error) error {
-	if store.IsDiskFull(why) {
-		return api.Errorf(api.StorageFull, "there is no room for what the backup holds: nothing was changed").WithCause(why)
+// unpackError reports a failure to unpack a backup as either a full disk or a
+// corrupt backup.
+func unpackError(cause error) error {
+	if store.IsDiskFull(cause) {
+		return api.Errorf(api.StorageFull, "not enough disk space to unpack the backup; nothing was changed").WithCause(cause)
 	}
-	return api.Errorf(api.Invalid, "the backup is damaged or was cut off (%v): take another one; nothing was changed", why).WithCause(why)
+	return api.Errorf(api.Invalid,
+		"the backup is corrupt or truncated (%v): use a different backup; nothing was changed", cause).WithCause(cause)
 }
 
-// uploadedName is that of an uploaded file.
-var uploadedName = regexp.MustCompile(`^` + UploadsDir + `/[0-9a-f]{64}$`)
+// uploadNamePattern matches the archive entry of an upload.
+var uploadNamePattern = regexp.MustCompile(`^` + UploadsDir + `/[0-9a-f]{64}$`)
 
-// unpack writes the parts of a backup into an empty folder. When it returns no
-// error, all are there as they were written, and durable.
+// unpack extracts a backup into the empty directory dir, verifies it against
+// its manifest and syncs it to disk.
 func unpack(r io.Reader, passphrase, dir string) (m Manifest, err error) {
-	opened, err := decrypt(r, passphrase)
+	plaintext, err := decrypt(r, passphrase)
 	if err != nil {
 		return m, err
 	}
 	if err := os.Mkdir(filepath.Join(dir, UploadsDir), 0o700); err != nil {
 		return m, fmt.Errorf("unpack the backup: %w", err)
 	}
-	zipped, err := gzip.NewReader(opened)
+	gz, err := gzip.NewReader(plaintext)
 	if err != nil {
-		return m, damaged(err)
+		return m, unpackError(err)
 	}
-	in, got := tar.NewReader(zipped), map[string]string{}
+	tr, hashes := tar.NewReader(gz), map[string]string{}
 	for {
-		head, err := in.Next()
+		header, err := tr.Next()
 		if err != nil {
-			return m, damaged(err) // also at the end: the manifest is before it
+			return m, unpackError(err) // includes io.EOF: the manifest is missing
 		}
-		if head.Name == manifest {
+		if header.Name == manifestFile {
 			break
 		}
-		if head.Name != DatabaseFile && head.Name != keys && head.Name != SecretKeyFile && !uploadedName.MatchString(head.Name) {
-			return m, api.Errorf(api.Invalid, "the backup holds %q, which this version does not know: restore it with the version that wrote it", head.Name)
+		if header.Name != DatabaseFile && header.Name != keysFile && header.Name != SecretKeyFile && !uploadNamePattern.MatchString(header.Name) {
+			return m, api.Errorf(api.Invalid,
+				"the backup contains unknown entry %q: restore it with the version that wrote it", header.Name)
 		}
-		if got[head.Name], err = receive(filepath.Join(dir, head.Name), in); err != nil {
+		if hashes[header.Name], err = extractFile(filepath.Join(dir, header.Name), tr); err != nil {
 			return m, err
 		}
 	}
-	if err := json.NewDecoder(in).Decode(&m); err != nil {
-		return m, damaged(err)
+	if err := json.NewDecoder(tr).Decode(&m); err != nil {
+		return m, unpackError(err)
 	}
-	if _, err := in.Next(); !errors.Is(err, io.EOF) {
-		return m, damaged(errors.New("something follows its end"))
+	if _, err := tr.Next(); !errors.Is(err, io.EOF) {
+		return m, unpackError(errors.New("unexpected data after the manifest"))
 	}
-	if n, err := io.Copy(io.Discard, zipped); err != nil || n > 0 { // the sums are at the very end
-		return m, damaged(fmt.Errorf("%d bytes follow its end, then: %w", n, cmp.Or(err, io.EOF)))
+	if n, err := io.Copy(io.Discard, gz); err != nil || n > 0 { // reading to EOF verifies the checksums
+		return m, unpackError(fmt.Errorf("invalid archive trailer (%d extra bytes): %w", n, cmp.Or(err, io.EOF)))
 	}
-	if m.Format > format {
-		return m, api.Errorf(api.Invalid, "the backup is of format %d and this version reads %d: restore it with version %s", m.Format, format, m.Version)
+	if m.Format > formatVersion {
+		return m, api.Errorf(api.Invalid,
+			"backup format %d is newer than supported format %d: restore it with version %s", m.Format, formatVersion, m.Version)
 	}
-	if !maps.Equal(got, m.SHA256) || got[DatabaseFile] == "" || got[keys] == "" {
-		return m, damaged(errors.New("its parts are not those that it lists"))
+	if !maps.Equal(hashes, m.SHA256) || hashes[DatabaseFile] == "" || hashes[keysFile] == "" {
+		return m, unpackError(errors.New("contents do not match the manifest"))
 	}
 	return m, errors.Join(durable.SyncDir(filepath.Join(dir, UploadsDir)), durable.SyncDir(dir))
 }
 
-// receive writes one part to a new file.
-func receive(path string, from io.Reader) (hash string, err error) {
-	to, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+// extractFile copies src to a new file and returns its hex SHA-256 hash.
+func extractFile(path string, src io.Reader) (hash string, err error) {
+	dst, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return "", fmt.Errorf("unpack the backup: %w", err)
 	}
 	sum := sha256.New()
-	_, err = io.Copy(io.MultiWriter(to, sum), from)
-	_, ours := errors.AsType[*os.PathError](err) // else it is the backup's
+	_, err = io.Copy(io.MultiWriter(dst, sum), src)
+	_, localErr := errors.AsType[*os.PathError](err) // other errors come from reading the backup
 	if err == nil {
-		err, ours = to.Sync(), true
+		err, localErr = dst.Sync(), true
 	}
-	if err = errors.Join(err, to.Close()); err == nil {
+	if err = errors.Join(err, dst.Close()); err == nil {
 		return hex.EncodeToString(sum.Sum(nil)), nil
 	}
-	if ours && !store.IsDiskFull(err) {
+	if localErr && !store.IsDiskFull(err) {
 		return "", fmt.Errorf("unpack the backup: %w", err)
 	}
-	return "", damaged(err)
+	return "", unpackError(err)
 }

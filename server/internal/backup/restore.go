@@ -24,122 +24,126 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Target is where a restore puts a server. Nobody else works with it
-// meanwhile: who restores has locked the folder, and settled it.
+// Target is the destination of a restore. The caller must hold its [store.Lock]
+// and must have called [Recover].
 type Target struct {
-	Dir      string // the data folder
-	Postgres string // the URL of its database; "" for SQLite in the folder
-	Audit    string // an export of the audit that went on after the backup; "" for what is there
-	Clock    func() time.Time
+	Dir       string // data directory
+	Postgres  string // PostgreSQL URL, or "" for SQLite in Dir
+	AuditFile string // audit log export that lists lost changes, or "" to use the existing database
+	Clock     func() time.Time
 }
 
-// RestoreResult says what a restore has done.
+// RestoreResult describes a completed restore.
 type RestoreResult struct {
 	Manifest       Manifest  `json:"backup"`
 	Timeline       string    `json:"timeline"`
-	PreviousDir    string    `json:"aside,omitempty"`        // the folder with what was there
-	PreviousSchema string    `json:"aside_schema,omitempty"` // the PostgreSQL schema with what was in the database
-	Keys           KeyStatus `json:"keys,omitempty"`         // where they were changed after the backup
+	PreviousDir    string    `json:"previous_dir,omitempty"`    // holds the replaced files
+	PreviousSchema string    `json:"previous_schema,omitempty"` // holds the replaced PostgreSQL tables
+	Keys           KeyStatus `json:"keys,omitempty"`            // set if the CA was rotated after the backup
 	LostChanges
 }
 
-// KeyStatus is what became of keys that are newer than the backup.
+// KeyStatus reports what happened to CA keys that are newer than the backup.
 type KeyStatus string
 
-// The nodes trust only the newest that they have seen: who has those of the backup is a
-// stranger to them.
+// After a rotation, nodes reject a server that has only the backup's keys.
 const (
-	KeysRetained KeyStatus = "kept" // those that were there stay
-	KeysLost     KeyStatus = "lost" // they were not there, or damaged
+	KeysRetained KeyStatus = "retained" // the newer keys remain in use
+	KeysLost     KeyStatus = "lost"     // the newer keys were missing or corrupt
 )
 
-// Restore puts what a backup holds in the place of what is there, which has to be
-// nothing unless replace is set; then it is kept aside. All is tried before
-// anything is touched.
+// Restore restores the backup read from r. It validates the whole backup before
+// changing the target. If the target is not empty, Restore archives its
+// contents when replace is set and returns [api.Conflict] otherwise.
 func (t Target) Restore(ctx context.Context, r io.Reader, passphrase string, replace bool) (res RestoreResult, err error) {
-	old, tables, err := t.inTheWay(ctx)
+	existing, tables, err := t.existingData(ctx)
 	if err != nil {
 		return res, err
 	}
-	if n := len(old) + len(tables); n > 0 && !replace {
-		return res, api.Errorf(api.Conflict, "something is there already (%s): --replace puts it aside", strings.Join(append(old, tables...)[:min(n, 3)], ", "))
+	if n := len(existing) + len(tables); n > 0 && !replace {
+		return res, api.Errorf(api.Conflict, "the restore target is not empty (%s): use --replace to move its contents aside",
+			strings.Join(append(existing, tables...)[:min(n, 3)], ", "))
 	}
-	stage := filepath.Join(t.Dir, unpacking)
-	if err := os.Mkdir(stage, 0o700); err != nil {
-		return res, fmt.Errorf("make a folder to unpack in: %w", err)
+	stagingDir := filepath.Join(t.Dir, unpackingDir)
+	if err := os.Mkdir(stagingDir, 0o700); err != nil {
+		return res, fmt.Errorf("create staging directory: %w", err)
 	}
-	defer os.RemoveAll(stage) // it has another name where all went well
-	if res.Manifest, err = unpack(r, passphrase, stage); err != nil {
+	defer os.RemoveAll(stagingDir) // no effect once it has been renamed
+	if res.Manifest, err = unpack(r, passphrase, stagingDir); err != nil {
 		return res, err
 	}
-	res.LostChanges = t.lost(ctx, res.Manifest, old, tables)
-	if res.Keys, err = t.keepKeys(stage, res.LostChanges); err != nil {
+	if store.CheckNotLegacy(ctx, "sqlite:"+filepath.Join(stagingDir, DatabaseFile)) != nil {
+		return res, api.Errorf(api.Invalid, "the backup was %v", store.ErrLegacySchema).WithCause(store.ErrLegacySchema)
+	}
+	res.LostChanges = t.findLostChanges(ctx, res.Manifest, existing, tables)
+	if res.Keys, err = t.retainNewerKeys(stagingDir, res.LostChanges); err != nil {
 		return res, err
 	}
-	if res.Timeline, err = t.prepare(ctx, stage, res.Manifest); err != nil {
+	if res.Timeline, err = t.prepare(ctx, stagingDir, res.Manifest); err != nil {
 		return res, err
 	}
-	aside := PreviousDirPrefix + t.Clock().UTC().Format("20060102-150405-") + res.Timeline[len(res.Timeline)-4:]
-	if len(old) > 0 {
-		res.PreviousDir = filepath.Join(t.Dir, aside)
-		if err := os.Mkdir(filepath.Join(stage, aside), 0o700); err != nil {
-			return res, fmt.Errorf("make a folder for what is there: %w", err)
+	previousDir := PreviousDirPrefix + t.Clock().UTC().Format("20060102-150405-") + res.Timeline[len(res.Timeline)-4:]
+	if len(existing) > 0 {
+		res.PreviousDir = filepath.Join(t.Dir, previousDir)
+		if err := os.Mkdir(filepath.Join(stagingDir, previousDir), 0o700); err != nil {
+			return res, fmt.Errorf("create directory for existing files: %w", err)
 		}
 	}
 	if len(tables) > 0 {
-		res.PreviousSchema = strings.ReplaceAll(aside, "-", "_")
+		res.PreviousSchema = strings.ReplaceAll(previousDir, "-", "_")
 	}
-	fault.At(string(unpacked))
-	return res, t.decide(ctx, stage, res)
+	fault.At(string(crashUnpacked))
+	return res, t.commit(ctx, stagingDir, res)
 }
 
-// inTheWay is what is in the folder, and in a database elsewhere.
-func (t Target) inTheWay(ctx context.Context) (old, tables []string, err error) {
-	if old, err = inTheWay(t.Dir); err == nil && t.Postgres != "" {
+// existingData lists the files and PostgreSQL tables that a restore would
+// replace.
+func (t Target) existingData(ctx context.Context) (existing, tables []string, err error) {
+	if existing, err = existingFiles(t.Dir); err == nil && t.Postgres != "" {
 		tables, err = store.PostgresTables(ctx, t.Postgres)
 	}
-	return old, tables, err
+	return existing, tables, err
 }
 
-// keepKeys takes the keys that are there in the place of older ones: since a rotation
-// the nodes trust no others.
-func (t Target) keepKeys(stage string, l LostChanges) (KeyStatus, error) {
-	if !l.rotated() {
+// retainNewerKeys replaces the backup's keys with the existing ones if the CA
+// has been rotated since, because nodes no longer trust the old keys.
+func (t Target) retainNewerKeys(stagingDir string, l LostChanges) (KeyStatus, error) {
+	if !l.includesCARotation() {
 		return "", nil
 	}
-	text, _, err := pki.Read(t.Dir, t.Clock)
-	if err != nil || !l.ours {
+	data, _, err := pki.Read(t.Dir, t.Clock)
+	if err != nil || !l.sameCluster {
 		return KeysLost, nil
 	}
-	return KeysRetained, durable.Write(filepath.Join(stage, keys), text, 0o600)
+	return KeysRetained, durable.Write(filepath.Join(stagingDir, keysFile), data, 0o600)
 }
 
-// prepare proves what was unpacked, brings it to this version, and begins a
+// prepare verifies the unpacked backup, migrates its database and starts a new
 // timeline in it.
-func (t Target) prepare(ctx context.Context, stage string, m Manifest) (timeline string, err error) {
-	if err := pki.BumpGeneration(stage, t.Clock); err != nil {
-		return "", damaged(err)
+func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (timeline string, err error) {
+	if err := pki.BumpGeneration(stagingDir, t.Clock); err != nil {
+		return "", unpackError(err)
 	}
-	authority, err := pki.Load(stage, t.Clock)
+	authority, err := pki.Load(stagingDir, t.Clock)
 	if err != nil {
-		return "", damaged(err)
+		return "", unpackError(err)
 	}
-	path := filepath.Join(stage, DatabaseFile)
+	path := filepath.Join(stagingDir, DatabaseFile)
 	contents, err := store.Inspect(ctx, path)
 	if err != nil {
-		return "", damaged(err)
+		return "", unpackError(err)
 	}
 	if contents.Schema != m.Schema {
-		return "", damaged(fmt.Errorf("its database is of %s and not of %s", contents.Schema, m.Schema))
+		return "", unpackError(fmt.Errorf("database schema is %s, but the manifest lists %s", contents.Schema, m.Schema))
 	}
 	st, err := store.OpenCopy(ctx, path, t.Clock)
 	if err != nil {
 		return "", err
 	}
-	log := audit.New(st, authority, filepath.Join(stage, audit.CheckpointFile), slog.Default())
-	err = st.Mutate(log.WithAction(ctx, audit.Action{Call: "beckon restore"}), func(tx *store.Tx) error {
-		if _, _, err := secret.VerifyKeys(tx, filepath.Join(stage, SecretKeyFile)); err != nil {
-			return damaged(err)
+	log := audit.New(st, authority, filepath.Join(stagingDir, audit.CheckpointFile), slog.Default())
+	err = st.Mutate(log.WithAction(ctx, audit.Action{Operation: "beckon restore"}), func(tx *store.Tx) error {
+		if _, _, err := secret.VerifyKeys(tx, filepath.Join(stagingDir, SecretKeyFile)); err != nil {
+			return unpackError(err)
 		}
 		for _, id := range m.Removed {
 			if err := file.DeleteRecord(tx, id); err != nil {
@@ -154,34 +158,34 @@ func (t Target) prepare(ctx context.Context, stage string, m Manifest) (timeline
 	return timeline, errors.Join(err, st.Close())
 }
 
-// decide makes what is in stage the one that counts: by a rename, or by the commit
-// of a database elsewhere.
-func (t Target) decide(ctx context.Context, stage string, res RestoreResult) error {
+// commit makes the staged restore take effect. The commit point is a rename for
+// SQLite and the import transaction for PostgreSQL.
+func (t Target) commit(ctx context.Context, stagingDir string, res RestoreResult) error {
 	if t.Postgres == "" {
-		if err := step(stage, filepath.Join(t.Dir, decided)); err != nil {
+		if err := durableRename(stagingDir, filepath.Join(t.Dir, committedDir)); err != nil {
 			return fmt.Errorf("finish the restore: %w", err)
 		}
-		fault.At(string(begun))
+		fault.At(string(crashCommitted))
 		return Recover(t.Dir, nil)
 	}
-	path := filepath.Join(t.Dir, waiting+res.Timeline)
-	if err := step(stage, path); err != nil {
+	path := filepath.Join(t.Dir, pendingDirPrefix+res.Timeline)
+	if err := durableRename(stagingDir, path); err != nil {
 		return fmt.Errorf("finish the restore: %w", err)
 	}
-	fault.At(string(waits))
-	from, err := store.OpenUnchecked("sqlite:"+filepath.Join(path, DatabaseFile), t.Clock)
+	fault.At(string(crashPending))
+	src, err := store.OpenUnchecked("sqlite:"+filepath.Join(path, DatabaseFile), t.Clock)
 	if err == nil {
-		err = errors.Join(store.ImportPostgres(ctx, t.Postgres, from, res.PreviousSchema), from.Close())
+		err = errors.Join(store.ImportPostgres(ctx, t.Postgres, src, res.PreviousSchema), src.Close())
 	}
-	fault.At(string(filled))
-	// Whether it was committed is the database's to say: the answer may be lost.
+	fault.At(string(crashImported))
+	// The import may have committed despite an error, so let Recover check.
 	return errors.Join(err, Recover(t.Dir, TimelineChecker(context.WithoutCancel(ctx), t.Postgres)))
 }
 
-// TimelineChecker asks a PostgreSQL database, of whatever version, for a timeline. Another
-// has none.
+// TimelineChecker returns a function for [Recover] that looks up a timeline in
+// the PostgreSQL database at url. For a SQLite URL it always reports false.
 func TimelineChecker(ctx context.Context, url string) func(timeline string) (bool, error) {
-	return func(timeline string) (has bool, err error) {
+	return func(timeline string) (found bool, err error) {
 		if strings.HasPrefix(url, "sqlite:") {
 			return false, nil
 		}
@@ -194,9 +198,9 @@ func TimelineChecker(ctx context.Context, url string) func(timeline string) (boo
 			return false, err
 		}
 		err = st.View(ctx, func(tx *store.Tx) error {
-			has, err = event.HasTimeline(tx, timeline)
+			found, err = event.HasTimeline(tx, timeline)
 			return err
 		})
-		return has, errors.Join(err, st.Close())
+		return found, errors.Join(err, st.Close())
 	}
 }

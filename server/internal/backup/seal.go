@@ -12,65 +12,68 @@ import (
 )
 
 const (
-	sealedBegins = "age-encryption.org/"
-	zippedBegins = "\x1f\x8b"
+	ageMagic  = "age-encryption.org/"
+	gzipMagic = "\x1f\x8b"
 
-	// work makes each guess of a passphrase cost 64 MiB, as for approval codes. It is
-	// no more, since a backup costs as much, beside a server that needs its memory.
-	work = 16
+	// scryptWorkFactor makes each passphrase guess cost 64 MiB of memory, as
+	// for approval codes. It is no higher because a backup pays the same cost
+	// while the server is running on the same host.
+	scryptWorkFactor = 16
 )
 
-// plain is an encryption that is none.
-type plain struct{ io.Writer }
+// nopWriteCloser adds a no-op Close method to a Writer.
+type nopWriteCloser struct{ io.Writer }
 
-func (plain) Close() error { return nil }
+func (nopWriteCloser) Close() error { return nil }
 
-// encrypt seals what is written to w, unless there is no passphrase.
+// encrypt returns a writer that encrypts to w, or passes data through if
+// passphrase is empty.
 func encrypt(w io.Writer, passphrase string) (io.WriteCloser, error) {
 	if passphrase == "" {
-		return plain{w}, nil
+		return nopWriteCloser{w}, nil
 	}
-	to, err := age.NewScryptRecipient(passphrase)
+	recipient, err := age.NewScryptRecipient(passphrase)
 	if err != nil {
-		return nil, fmt.Errorf("use the passphrase: %w", err)
+		return nil, fmt.Errorf("invalid passphrase: %w", err)
 	}
-	to.SetWorkFactor(work)
-	sealed, err := age.Encrypt(w, to)
+	recipient.SetWorkFactor(scryptWorkFactor)
+	encrypted, err := age.Encrypt(w, recipient)
 	if err != nil {
 		return nil, fmt.Errorf("encrypt the backup: %w", err)
 	}
-	return sealed, nil
+	return encrypted, nil
 }
 
-// decrypt is what was written to encrypt. Whoever gives a passphrase wants what only
-// its owner can have written: what is not sealed is refused then.
+// decrypt reverses encrypt. A passphrase also authenticates the backup, so an
+// unencrypted backup is rejected if one is given.
 func decrypt(r io.Reader, passphrase string) (io.Reader, error) {
 	buffered := bufio.NewReader(r)
-	begins, err := buffered.Peek(len(sealedBegins))
+	magic, err := buffered.Peek(len(ageMagic))
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("read the backup: %w", err)
 	}
-	sealed := string(begins) == sealedBegins
+	encrypted := string(magic) == ageMagic
 	switch {
-	case !sealed && !strings.HasPrefix(string(begins), zippedBegins):
-		return nil, api.Errorf(api.Invalid, "this is no backup of Beckon")
-	case !sealed && passphrase != "":
-		return nil, api.Errorf(api.Invalid, "the backup is not encrypted, so anybody may have written it: if it is yours all the same, leave the passphrase out")
-	case !sealed:
+	case !encrypted && !strings.HasPrefix(string(magic), gzipMagic):
+		return nil, api.Errorf(api.Invalid, "the file is not a Beckon backup")
+	case !encrypted && passphrase != "":
+		return nil, api.Errorf(api.Invalid,
+			"the backup is not encrypted, so it cannot be authenticated: omit the passphrase if you trust it")
+	case !encrypted:
 		return buffered, nil
 	case passphrase == "":
-		return nil, api.Errorf(api.Invalid, "the backup is encrypted: give the passphrase by --passphrase-file")
+		return nil, api.Errorf(api.Invalid, "the backup is encrypted: provide the passphrase with --passphrase-file")
 	}
-	by, err := age.NewScryptIdentity(passphrase)
+	identity, err := age.NewScryptIdentity(passphrase)
 	if err != nil {
-		return nil, fmt.Errorf("use the passphrase: %w", err)
+		return nil, fmt.Errorf("invalid passphrase: %w", err)
 	}
-	opened, err := age.Decrypt(buffered, by)
+	plaintext, err := age.Decrypt(buffered, identity)
 	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong {
-		return nil, api.Errorf(api.Invalid, "the passphrase is not the one that the backup was encrypted with")
+		return nil, api.Errorf(api.Invalid, "incorrect passphrase for this backup")
 	}
 	if err != nil {
-		return nil, damaged(err)
+		return nil, unpackError(err)
 	}
-	return opened, nil
+	return plaintext, nil
 }

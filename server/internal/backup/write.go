@@ -25,95 +25,95 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Source is a server, which may be at work.
+// Source is the server to back up. It may be running.
 type Source struct {
-	Store   *store.Store
-	Dir     string // its data folder
-	Secrets string // the file with the keys of the secrets in the database
-	Version string
-	Clock   func() time.Time
+	Store         *store.Store
+	Dir           string // data directory
+	SecretKeyPath string // path of the keys that encrypt secret values
+	Version       string
+	Clock         func() time.Time
 }
 
-// part is a file of a backup. Those that are open stay whole, though the server
-// removes them meanwhile.
-type part struct {
+// entry is one file in a backup. Files are opened up front, so they remain
+// readable even if the server deletes them.
+type entry struct {
 	name    string
 	size    int64
 	content io.Reader
 }
 
-// Write writes a backup to w. Nothing is written before all is there that it is
-// to hold.
+// Write writes a backup to w, encrypted unless passphrase is empty. It writes
+// nothing until all inputs have been opened and verified.
 func (s Source) Write(ctx context.Context, w io.Writer, passphrase string) (m Manifest, err error) {
-	m, parts, open, err := s.gather(ctx)
-	for try := 1; err != nil && try < 3 && ctx.Err() == nil; try++ { // the key of the secrets may have been changed meanwhile
+	m, entries, open, err := s.collect(ctx)
+	for attempt := 1; err != nil && attempt < 3 && ctx.Err() == nil; attempt++ { // a concurrent secret key rotation can cause a failure
 		closeAll(open)
-		m, parts, open, err = s.gather(ctx)
+		m, entries, open, err = s.collect(ctx)
 	}
 	defer closeAll(open)
 	if err != nil {
 		return m, err
 	}
-	sealed, err := encrypt(w, passphrase)
+	encrypted, err := encrypt(w, passphrase)
 	if err != nil {
 		return m, err
 	}
-	zipped, err := gzip.NewWriterLevel(sealed, gzip.BestSpeed) // most of it is compressed already
+	gz, err := gzip.NewWriterLevel(encrypted, gzip.BestSpeed) // uploads are already compressed
 	if err != nil {
 		return m, err
 	}
-	out := tar.NewWriter(zipped)
-	for _, p := range parts {
-		if m.SHA256[p.name], err = p.write(out, m.At); err != nil {
-			return m, fmt.Errorf("write %s into the backup: %w", p.name, err)
+	tw := tar.NewWriter(gz)
+	for _, e := range entries {
+		if m.SHA256[e.name], err = e.write(tw, m.At); err != nil {
+			return m, fmt.Errorf("write %s into the backup: %w", e.name, err)
 		}
 	}
-	text, err := json.MarshalIndent(m, "", "  ")
+	data, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return m, fmt.Errorf("encode manifest: %w", err)
 	}
-	if _, err = inMemory(manifest, text).write(out, m.At); err == nil {
-		err = errors.Join(out.Close(), zipped.Close(), sealed.Close())
+	if _, err = inMemory(manifestFile, data).write(tw, m.At); err == nil {
+		err = errors.Join(tw.Close(), gz.Close(), encrypted.Close())
 	}
 	if err != nil {
-		return m, fmt.Errorf("write the end of the backup: %w", err)
+		return m, fmt.Errorf("finish backup: %w", err)
 	}
-	fault.At(string(finished))
+	fault.At(string(crashFinished))
 	return m, nil
 }
 
 func closeAll(open []*os.File) {
 	for _, f := range open {
-		f.Close() // it was only read
+		f.Close() // read-only
 	}
 }
 
-func inMemory(name string, text []byte) part {
-	return part{name, int64(len(text)), bytes.NewReader(text)}
+func inMemory(name string, data []byte) entry {
+	return entry{name, int64(len(data)), bytes.NewReader(data)}
 }
 
-func (p part) write(to *tar.Writer, at time.Time) (hash string, err error) {
-	if err := to.WriteHeader(&tar.Header{Name: p.name, Mode: 0o600, Size: p.size, ModTime: at}); err != nil {
+func (e entry) write(tw *tar.Writer, at time.Time) (hash string, err error) {
+	if err := tw.WriteHeader(&tar.Header{Name: e.name, Mode: 0o600, Size: e.size, ModTime: at}); err != nil {
 		return "", err
 	}
 	sum := sha256.New()
-	if _, err := io.Copy(io.MultiWriter(to, sum), p.content); err != nil {
+	if _, err := io.Copy(io.MultiWriter(tw, sum), e.content); err != nil {
 		return "", err
 	}
 	return hex.EncodeToString(sum.Sum(nil)), nil
 }
 
-// gather opens all that a backup is to hold. The caller closes what is open, also
-// after an error.
-func (s Source) gather(ctx context.Context) (m Manifest, parts []part, open []*os.File, err error) {
-	m = Manifest{Format: format, Version: s.Version, At: s.Clock().UTC().Truncate(time.Millisecond), SHA256: map[string]string{}}
-	var uploaded []api.File
+// collect opens everything that goes into the backup. The caller must close
+// openFiles, even on error.
+func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, open []*os.File, err error) {
+	m = Manifest{Format: formatVersion, Version: s.Version, At: s.Clock().UTC().Truncate(time.Millisecond), SHA256: map[string]string{}}
+	var uploads []api.File
 	var secretKeys []byte
 	database, err := s.snapshot(ctx, &m, func(tx *store.Tx) error {
-		if uploaded, err = file.All(tx); err != nil {
+		if uploads, err = file.All(tx); err != nil {
 			return err
 		}
-		if secretKeys, _, err = secret.VerifyKeys(tx, s.Secrets); err != nil {
+		if secretKeys, _, err = secret.VerifyKeys(tx, s.SecretKeyPath); err != nil {
 			return err
 		}
 		m.Audit, _, err = audit.LastEntry(tx)
@@ -127,52 +127,52 @@ func (s Source) gather(ctx context.Context) (m Manifest, parts []part, open []*o
 	if err != nil {
 		return m, nil, open, fmt.Errorf("read the snapshot: %w", err)
 	}
-	text, state, err := pki.Read(s.Dir, s.Clock)
+	data, state, err := pki.Read(s.Dir, s.Clock)
 	if err != nil {
 		return m, nil, open, err
 	}
 	m.CA = string(seal.PinOf(state.CAs[0]))
-	parts = []part{{DatabaseFile, info.Size(), database}, inMemory(keys, text)}
+	entries = []entry{{DatabaseFile, info.Size(), database}, inMemory(keysFile, data)}
 	if len(secretKeys) > 0 {
-		parts = append(parts, inMemory(SecretKeyFile, secretKeys))
+		entries = append(entries, inMemory(SecretKeyFile, secretKeys))
 	}
-	for _, f := range uploaded {
-		content, err := s.open(f)
+	for _, f := range uploads {
+		content, err := s.openUpload(f)
 		switch {
 		case err == nil:
 			open = append(open, content)
-			parts = append(parts, part{UploadsDir + "/" + f.SHA256, f.SizeBytes, content})
-		case s.removed(ctx, f):
+			entries = append(entries, entry{UploadsDir + "/" + f.SHA256, f.SizeBytes, content})
+		case s.isDeleted(ctx, f):
 			m.Removed = append(m.Removed, f.ID)
-		case errors.Is(err, errDamaged), errors.Is(err, os.ErrNotExist):
+		case errors.Is(err, errHashMismatch), errors.Is(err, os.ErrNotExist):
 			m.Damaged = append(m.Damaged, f.ID)
 		default:
 			return m, nil, open, fmt.Errorf("read uploaded file %s: %w", f.ID, err)
 		}
 	}
-	return m, parts, open, nil
+	return m, entries, open, nil
 }
 
-// snapshot is a copy of the database, which has no name any more: however this
-// process ends, nothing of it stays on the disk.
-func (s Source) snapshot(ctx context.Context, m *Manifest, also func(*store.Tx) error) (*os.File, error) {
-	temp, err := os.CreateTemp(s.Dir, ".tmp-") // the server's next start removes it after a kill
+// snapshot copies the database to a temporary file and unlinks it, so the copy
+// disappears however the process exits.
+func (s Source) snapshot(ctx context.Context, m *Manifest, read func(*store.Tx) error) (*os.File, error) {
+	temp, err := os.CreateTemp(s.Dir, ".tmp-") // if killed before the unlink, the next server start removes it
 	if err != nil {
-		return nil, fmt.Errorf("make room for a snapshot: %w", err)
+		return nil, fmt.Errorf("create snapshot file: %w", err)
 	}
 	defer os.Remove(temp.Name())
-	m.Contents, err = s.Store.Snapshot(ctx, temp.Name(), also)
+	m.Contents, err = s.Store.Snapshot(ctx, temp.Name(), read)
 	if err != nil {
 		return nil, errors.Join(err, temp.Close())
 	}
-	fault.At(string(copied))
+	fault.At(string(crashCopied))
 	return temp, nil
 }
 
-var errDamaged = errors.New("its content is not what its name says")
+var errHashMismatch = errors.New("content does not match its hash")
 
-// open opens an uploaded file that is whole.
-func (s Source) open(f api.File) (*os.File, error) {
+// openUpload opens an upload after verifying its hash.
+func (s Source) openUpload(f api.File) (*os.File, error) {
 	content, err := os.Open(filepath.Join(s.Dir, UploadsDir, f.SHA256))
 	if err != nil {
 		return nil, err
@@ -182,7 +182,7 @@ func (s Source) open(f api.File) (*os.File, error) {
 		_, err = content.Seek(0, io.SeekStart)
 	}
 	if err == nil && hex.EncodeToString(sum.Sum(nil)) != f.SHA256 {
-		err = errDamaged
+		err = errHashMismatch
 	}
 	if err != nil {
 		return nil, errors.Join(err, content.Close())
@@ -190,30 +190,31 @@ func (s Source) open(f api.File) (*os.File, error) {
 	return content, nil
 }
 
-// VerifyUploads reads all uploaded files, and says how many are whole, and which are not.
-func (s Source) VerifyUploads(ctx context.Context) (whole int, damaged []string, err error) {
+// VerifyUploads checks every upload. It returns the number that are intact and
+// the IDs of those that are corrupt or missing.
+func (s Source) VerifyUploads(ctx context.Context) (intact int, damaged []string, err error) {
 	var all []api.File
 	err = s.Store.View(ctx, func(tx *store.Tx) error {
 		all, err = file.All(tx)
 		return err
 	})
 	for _, f := range all {
-		content, err := s.open(f)
+		content, err := s.openUpload(f)
 		switch {
 		case err == nil:
-			whole++
-			content.Close() // it was only read
-		case !s.removed(ctx, f):
+			intact++
+			content.Close() // read-only
+		case !s.isDeleted(ctx, f):
 			damaged = append(damaged, f.ID)
 		}
 	}
-	return whole, damaged, err
+	return intact, damaged, err
 }
 
-// removed reports whether the server has no such file any more.
-func (s Source) removed(ctx context.Context, f api.File) (gone bool) {
+// isDeleted reports whether f has been deleted from the database.
+func (s Source) isDeleted(ctx context.Context, f api.File) (deleted bool) {
 	err := s.Store.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`SELECT COUNT(*) = 0 FROM files WHERE id = $1`, f.ID).Scan(&gone)
+		return tx.QueryRow(`SELECT COUNT(*) = 0 FROM files WHERE id = $1`, f.ID).Scan(&deleted)
 	})
-	return err == nil && gone
+	return err == nil && deleted
 }

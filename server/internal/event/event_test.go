@@ -19,11 +19,11 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// record keeps events of the kinds, about what like says.
-func record(t *testing.T, f *servertest.Fleet, like api.Event, kinds ...string) {
+// record stores a copy of template for each kind.
+func record(t *testing.T, f *servertest.Fleet, template api.Event, kinds ...string) {
 	t.Helper()
-	for _, like.Kind = range kinds {
-		if err := f.Store.Update(t.Context(), func(tx *store.Tx) error { return event.Record(tx, like) }); err != nil {
+	for _, template.Kind = range kinds {
+		if err := f.Store.Update(t.Context(), func(tx *store.Tx) error { return event.Record(tx, template) }); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -44,10 +44,10 @@ func TestEventsAreListedInOrder(t *testing.T) {
 		record(t, f, api.Event{AppID: "app_1", Message: "words"}, "c", "d", "e")
 		all, err := f.Events.List(t.Context(), api.ListEventsRequest{})
 		if err != nil || len(all.Items) != 5 {
-			t.Fatalf("all: %+v, %v", all, err)
+			t.Fatalf("List() = %+v, %v; want 5 events", all, err)
 		}
 		if e := all.Items[2]; !e.At.Equal(start.Add(time.Minute)) || e.AppID != "app_1" || e.Message != "words" || !strings.HasPrefix(e.ID, "evt_") {
-			t.Errorf("the third is %+v", e)
+			t.Errorf("third event = %+v, want the recorded time, app and message", e)
 		}
 		third := all.Items[2].ID
 		for _, c := range []struct {
@@ -69,13 +69,13 @@ func TestEventsAreListedInOrder(t *testing.T) {
 		} {
 			page, err := f.Events.List(t.Context(), c.req)
 			if err != nil || !slices.Equal(kinds(page.Items), c.want) || (page.Next != "") != c.more || page.Items == nil {
-				t.Errorf("%+v: want %v, got %v, next %q, %v", c.req, c.want, kinds(page.Items), page.Next, err)
+				t.Errorf("List(%+v) = %v, next %q, %v; want %v", c.req, kinds(page.Items), page.Next, err, c.want)
 			}
 		}
 	})
 }
 
-func TestEventsOfANameOutliveIt(t *testing.T) {
+func TestListEventsOfRevokedNode(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		old := f.Join(t, "web")
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "web"}); err != nil {
@@ -83,31 +83,30 @@ func TestEventsOfANameOutliveIt(t *testing.T) {
 		}
 		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: "web"})
 		if want := []string{"join_token_created", "node_joined", "node_revoked"}; err != nil || !slices.Equal(kinds(page.Items), want) {
-			t.Errorf("want %v, got %v, %v", want, kinds(page.Items), err)
+			t.Errorf("List() by name = %v, %v; want %v", kinds(page.Items), err, want)
 		}
 		f.Join(t, "web")
 		page, err = f.Events.List(t.Context(), api.ListEventsRequest{Node: old.ID})
 		if err != nil || len(page.Items) != 3 {
-			t.Errorf("by its id: %v, %v", kinds(page.Items), err)
+			t.Errorf("List() by ID = %v, %v; want 3 events", kinds(page.Items), err)
 		}
 	})
 }
 
-// What undoes a transaction undoes its event.
-func TestEventFallsWithItsTransaction(t *testing.T) {
+func TestEventRollsBackWithTransaction(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		fail := errors.New("undone")
+		errRollback := errors.New("rolled back")
 		err := f.Store.Update(t.Context(), func(tx *store.Tx) error {
-			return errors.Join(event.Record(tx, api.Event{Kind: "never"}), fail)
+			return errors.Join(event.Record(tx, api.Event{Kind: "never"}), errRollback)
 		})
-		if n := f.Count(t, `FROM events`); n != 0 || !errors.Is(err, fail) {
-			t.Errorf("%d events, %v", n, err)
+		if n := f.Count(t, `FROM events`); n != 0 || !errors.Is(err, errRollback) {
+			t.Errorf("got %d events and error %v, want none and the rollback error", n, err)
 		}
 	})
 }
 
-// open asks for a stream of events and returns its lines.
-func open(t *testing.T, url string, header http.Header) *bufio.Scanner {
+// openStream requests an event stream and returns a scanner over its lines.
+func openStream(t *testing.T, url string, header http.Header) *bufio.Scanner {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
@@ -116,35 +115,35 @@ func open(t *testing.T, url string, header http.Header) *bufio.Scanner {
 		t.Fatal(err)
 	}
 	r.Header = header
-	answer, err := http.DefaultClient.Do(r)
+	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { answer.Body.Close() })
-	if answer.StatusCode != http.StatusOK {
-		t.Fatalf("status %d", answer.StatusCode)
+	t.Cleanup(func() { resp.Body.Close() })
+	if resp.StatusCode != http.StatusOK {
+		t.Fatalf("status = %d, want 200", resp.StatusCode)
 	}
-	return bufio.NewScanner(answer.Body)
+	return bufio.NewScanner(resp.Body)
 }
 
-// streams serves f's events; req is what is asked for.
-func streams(t *testing.T, f *servertest.Fleet, do func(http.ResponseWriter, *http.Request, api.ListEventsRequest) error, req *api.ListEventsRequest) string {
-	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := do(w, r, *req); err != nil {
+// serveEvents starts a server that calls handler with req, and returns its URL.
+func serveEvents(t *testing.T, f *servertest.Fleet, handler func(http.ResponseWriter, *http.Request, api.ListEventsRequest) error, req *api.ListEventsRequest) string {
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := handler(w, r, *req); err != nil {
 			http.Error(w, err.Error(), api.AsError(err).Code.Status())
 		}
 	}))
-	t.Cleanup(web.Close)
-	return web.URL
+	t.Cleanup(srv.Close)
+	return srv.URL
 }
 
-func TestNDJSONIsAnEventALine(t *testing.T) {
+func TestNDJSONWritesOneEventPerLine(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		for range 130 { // more than a page
 			record(t, f, api.Event{}, "x")
 		}
 		var req api.ListEventsRequest
-		lines := open(t, streams(t, f, f.Events.NDJSON, &req), nil)
+		lines := openStream(t, serveEvents(t, f, f.Events.NDJSON, &req), nil)
 		n, last := 0, ""
 		for lines.Scan() {
 			var e api.Event
@@ -152,17 +151,17 @@ func TestNDJSONIsAnEventALine(t *testing.T) {
 				continue
 			}
 			if err := json.Unmarshal(lines.Bytes(), &e); err != nil || e.ID <= last {
-				t.Errorf("%q after %s: %v", lines.Text(), last, err)
+				t.Errorf("line %q: want an event with an ID after %s (error: %v)", lines.Text(), last, err)
 			}
 			n, last = n+1, e.ID
 		}
 		if n != 130 || lines.Err() != nil {
-			t.Errorf("%d lines, %v", n, lines.Err())
+			t.Errorf("got %d lines, %v; want 130", n, lines.Err())
 		}
 	})
 }
 
-func TestSSETakesUpWhereItEnded(t *testing.T) {
+func TestSSEResumesFromLastEventID(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		record(t, f, api.Event{}, "old", "known", "missed")
 		all, err := f.Events.List(t.Context(), api.ListEventsRequest{})
@@ -172,8 +171,8 @@ func TestSSETakesUpWhereItEnded(t *testing.T) {
 		stopping := make(chan struct{})
 		events := event.New(f.Store, stopping, slog.New(slog.DiscardHandler))
 		var req api.ListEventsRequest
-		url := streams(t, f, events.SSE, &req)
-		lines := open(t, url, http.Header{"Last-Event-ID": {all.Items[1].ID}})
+		url := serveEvents(t, f, events.SSE, &req)
+		lines := openStream(t, url, http.Header{"Last-Event-ID": {all.Items[1].ID}})
 		next := func() (kind string) {
 			for lines.Scan() {
 				if name, ok := strings.CutPrefix(lines.Text(), "event: "); ok {
@@ -183,15 +182,15 @@ func TestSSETakesUpWhereItEnded(t *testing.T) {
 			return ""
 		}
 		if got := next(); got != "missed" {
-			t.Errorf("want missed, got %q", got)
+			t.Errorf("next event = %q, want missed", got)
 		}
 		record(t, f, api.Event{}, "new")
 		if got := next(); got != "new" {
-			t.Errorf("want new, got %q", got)
+			t.Errorf("next event = %q, want new", got)
 		}
 		close(stopping)
 		if got := next(); got != "" || lines.Err() != nil {
-			t.Errorf("a server that stops ends its streams: %q, %v", got, lines.Err())
+			t.Errorf("next event after shutdown = %q, %v; want end of stream", got, lines.Err())
 		}
 	})
 }

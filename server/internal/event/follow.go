@@ -13,19 +13,19 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/stream"
 )
 
-// look is the time between looks for new events.
-const look = time.Second
+// pollInterval is how often a stream checks for new events.
+const pollInterval = time.Second
 
-// NDJSON writes the events that are there, an object a line, and with follow
-// those to come as well.
+// NDJSON writes the matching events as newline-delimited JSON. If req.Follow is
+// set, it then streams new events.
 func (s *Service) NDJSON(w http.ResponseWriter, r *http.Request, req api.ListEventsRequest) error {
-	line := func(w io.Writer, e api.Event) error { return json.NewEncoder(w).Encode(e) }
-	// Readers of NDJSON skip empty lines.
-	return s.follow(w, r, req, form{"application/x-ndjson", req.Follow, line, "\n"})
+	encode := func(w io.Writer, e api.Event) error { return json.NewEncoder(w).Encode(e) }
+	// The keepalive is an empty line, which NDJSON readers skip.
+	return s.serveStream(w, r, req, streamFormat{"application/x-ndjson", req.Follow, encode, "\n"})
 }
 
-// SSE writes events as a browser's EventSource reads them, and goes on until
-// the reader leaves. Last-Event-ID takes up where an earlier stream ended.
+// SSE streams events as server-sent events until the client disconnects. The
+// Last-Event-ID header resumes an earlier stream.
 func (s *Service) SSE(w http.ResponseWriter, r *http.Request, req api.ListEventsRequest) error {
 	if last := r.Header.Get("Last-Event-ID"); last != "" {
 		if !ValidID(last) {
@@ -33,7 +33,7 @@ func (s *Service) SSE(w http.ResponseWriter, r *http.Request, req api.ListEvents
 		}
 		req.After = last
 	}
-	block := func(w io.Writer, e api.Event) error {
+	encode := func(w io.Writer, e api.Event) error {
 		data, err := json.Marshal(e)
 		if err != nil {
 			return fmt.Errorf("encode event: %w", err)
@@ -41,24 +41,24 @@ func (s *Service) SSE(w http.ResponseWriter, r *http.Request, req api.ListEvents
 		_, err = fmt.Fprintf(w, "id: %s\nevent: %s\ndata: %s\n\n", e.ID, e.Kind, data)
 		return err
 	}
-	return s.follow(w, r, req, form{"text/event-stream", true, block, ": keepalive\n\n"})
+	return s.serveStream(w, r, req, streamFormat{"text/event-stream", true, encode, ": keepalive\n\n"})
 }
 
-// form is how events are written.
-type form struct {
+// streamFormat describes how a stream is encoded.
+type streamFormat struct {
 	contentType string
-	on          bool // and those to come
-	put         func(io.Writer, api.Event) error
-	life        string // written in long silences
+	follow      bool // wait for new events
+	encode      func(io.Writer, api.Event) error
+	keepalive   string // written when the stream is idle
 }
 
-// follow writes events from where the request begins. What goes on begins now,
-// unless it is said where.
-func (s *Service) follow(w http.ResponseWriter, r *http.Request, req api.ListEventsRequest, f form) error {
+// serveStream writes the events that req selects. When following without After
+// or Since, it sends only new events.
+func (s *Service) serveStream(w http.ResponseWriter, r *http.Request, req api.ListEventsRequest, f streamFormat) error {
 	if req.NewestFirst {
-		return api.Errorf(api.Invalid, "newest_first goes with JSON only: a stream is in the order of time")
+		return api.Errorf(api.Invalid, "newest-first order requires application/json; streams are always chronological")
 	}
-	if f.on && req.After == "" && req.Since.IsZero() {
+	if f.follow && req.After == "" && req.Since.IsZero() {
 		newest, err := s.List(r.Context(), api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 1}, NewestFirst: true})
 		if err != nil {
 			return err
@@ -71,38 +71,39 @@ func (s *Service) follow(w http.ResponseWriter, r *http.Request, req api.ListEve
 	if err != nil {
 		return err
 	}
-	if err := s.pump(r.Context(), stream.Start(w, f.contentType), req, page, f); err != nil {
-		s.log.Debug("event stream ended", "err", err) // too late to say so: the reader takes it up again
+	if err := s.writeEvents(r.Context(), stream.Start(w, f.contentType), req, page, f); err != nil {
+		s.log.Debug("event stream ended", "err", err) // the response has started; the client can resume
 	}
 	return nil
 }
 
-// pump asks the database again and again: any server may have written.
-func (s *Service) pump(ctx context.Context, out *stream.Writer, req api.ListEventsRequest, page api.Page[api.Event], f form) (err error) {
-	told := overlap{window: s.store.MaxCommitLag(), known: req.After}
+// writeEvents writes page and then polls for more. Polling also picks up events
+// that other processes wrote.
+func (s *Service) writeEvents(ctx context.Context, out *stream.Writer, req api.ListEventsRequest, page api.Page[api.Event], f streamFormat) (err error) {
+	sent := lookback{window: s.store.MaxCommitLag(), startID: req.After}
 	for {
 		for _, e := range page.Items {
-			if told.before(e) {
+			if sent.isDuplicate(e) {
 				continue
 			}
-			if err := f.put(out, e); err != nil {
+			if err := f.encode(out, e); err != nil {
 				return err
 			}
 		}
 		if len(page.Items) > 0 {
 			req.After = page.Items[len(page.Items)-1].ID
 		}
-		switch all := page.Next == ""; {
-		case !f.on && (all || req.Limit > 0):
+		switch caughtUp := page.Next == ""; {
+		case !f.follow && (caughtUp || req.Limit > 0):
 			return out.Flush()
-		case all:
-			if err := out.FlushWithKeepalive(f.life); err != nil {
+		case caughtUp:
+			if err := out.FlushWithKeepalive(f.keepalive); err != nil {
 				return err
 			}
-			if !s.rest(ctx) {
+			if !s.waitForPoll(ctx) {
 				return nil
 			}
-			told.goBack(&req)
+			sent.rewind(&req)
 		}
 		if page, err = s.List(ctx, req); err != nil {
 			return err
@@ -110,51 +111,53 @@ func (s *Service) pump(ctx context.Context, out *stream.Writer, req api.ListEven
 	}
 }
 
-// overlap has the last moments read again where many write at once: an event
-// may become visible behind later ones. The zero window needs none of it.
-type overlap struct {
-	window time.Duration
-	known  string // what the reader had before
-	newest time.Time
-	told   map[string]time.Time
+// lookback handles events that commit out of order: it rereads a recent window
+// on each poll and filters out duplicates. A zero window disables it. See
+// [store.Store.MaxCommitLag].
+type lookback struct {
+	window  time.Duration
+	startID string // the client already has all events up to this ID
+	newest  time.Time
+	sent    map[string]time.Time
 }
 
-// before reports whether e was told already, and notes it.
-func (o *overlap) before(e api.Event) bool {
-	if o.window == 0 {
+// isDuplicate reports whether e was already sent, and marks it as sent.
+func (l *lookback) isDuplicate(e api.Event) bool {
+	if l.window == 0 {
 		return false
 	}
-	if _, again := o.told[e.ID]; again || e.ID <= o.known {
+	if _, seen := l.sent[e.ID]; seen || e.ID <= l.startID {
 		return true
 	}
-	if o.told == nil {
-		o.told = map[string]time.Time{}
+	if l.sent == nil {
+		l.sent = map[string]time.Time{}
 	}
-	o.told[e.ID] = e.At
-	if e.At.After(o.newest) {
-		o.newest = e.At
+	l.sent[e.ID] = e.At
+	if e.At.After(l.newest) {
+		l.newest = e.At
 	}
 	return false
 }
 
-// goBack has the next look begin where something may yet appear.
-func (o *overlap) goBack(req *api.ListEventsRequest) {
-	if o.window == 0 || len(o.told) == 0 {
+// rewind makes req start at the beginning of the window.
+func (l *lookback) rewind(req *api.ListEventsRequest) {
+	if l.window == 0 || len(l.sent) == 0 {
 		return
 	}
-	begin := o.newest.Add(-o.window)
-	maps.DeleteFunc(o.told, func(_ string, at time.Time) bool { return at.Before(begin) })
+	begin := l.newest.Add(-l.window)
+	maps.DeleteFunc(l.sent, func(_ string, at time.Time) bool { return at.Before(begin) })
 	req.After, req.Since = "", begin
 }
 
-// rest waits for the next look; false says that it is over.
-func (s *Service) rest(ctx context.Context) bool {
+// waitForPoll sleeps for one poll interval. It returns false if the stream
+// should close.
+func (s *Service) waitForPoll(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false
 	case <-s.stopping:
 		return false
-	case <-time.After(look):
+	case <-time.After(pollInterval):
 		return true
 	}
 }

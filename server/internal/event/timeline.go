@@ -8,40 +8,42 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// BeginTimeline has the database go on from a backup that was taken at a moment:
-// what happened since is known to the nodes, and not here. It begins after all that the
-// backup knows of, also where the clock was set back since.
-func BeginTimeline(tx *store.Tx, snapshot time.Time) (id string, err error) {
+// BeginTimeline records that the database was restored from a backup taken at
+// snapshotAt, and returns the new timeline's ID. Nodes may know of later
+// changes that the database does not. The timeline starts no earlier than the
+// latest event, even if the clock has moved backward.
+func BeginTimeline(tx *store.Tx, snapshotAt time.Time) (id string, err error) {
 	var newest int64
 	if err := tx.QueryRow(`SELECT COALESCE(MAX(at), 0) FROM events`).Scan(&newest); err != nil {
-		return "", fmt.Errorf("look for the newest event: %w", err)
+		return "", fmt.Errorf("read latest event time: %w", err)
 	}
-	id, began := tx.NewID("tml"), tx.Now.UnixMilli()
-	if newest > began {
-		began = newest + 1
+	id, startedAt := tx.NewID("tml"), tx.Now.UnixMilli()
+	if newest > startedAt {
+		startedAt = newest + 1
 	}
-	_, err = tx.Exec(`INSERT INTO timelines (id, started_at, snapshot_at) VALUES ($1, $2, $3)`, id, began, snapshot.UnixMilli())
+	_, err = tx.Exec(`INSERT INTO timelines (id, started_at, snapshot_at) VALUES ($1, $2, $3)`, id, startedAt, snapshotAt.UnixMilli())
 	if err != nil {
-		return "", fmt.Errorf("begin a timeline: %w", err)
+		return "", fmt.Errorf("create timeline: %w", err)
 	}
 	return id, Record(tx, api.Event{
 		Kind: "server_restored", Subject: id,
-		Message: "from a backup of " + snapshot.UTC().Format(time.RFC3339) + ": what the server did after that is not known here",
+		Message: "from a backup taken at " + snapshotAt.UTC().Format(time.RFC3339) + "; later changes were lost",
 	})
 }
 
-// HasTimeline reports whether a timeline has begun.
-func HasTimeline(tx *store.Tx, id string) (has bool, err error) {
-	err = tx.QueryRow(`SELECT COUNT(*) > 0 FROM timelines WHERE id = $1`, id).Scan(&has)
-	return has, err
+// HasTimeline reports whether the timeline with the given ID exists.
+func HasTimeline(tx *store.Tx, id string) (exists bool, err error) {
+	err = tx.QueryRow(`SELECT COUNT(*) > 0 FROM timelines WHERE id = $1`, id).Scan(&exists)
+	return exists, err
 }
 
-// HistoryComplete reports whether all is known here of what was made at a moment: the server
-// was not restored from a backup since.
-func HistoryComplete(tx *store.Tx, since int64) (known bool, err error) {
-	err = tx.QueryRow(`SELECT COUNT(*) = 0 FROM timelines WHERE started_at > $1`, since).Scan(&known)
+// HistoryComplete reports whether the database has a complete record from since
+// (in Unix milliseconds) onward, meaning that it has not been restored from a
+// backup in that time.
+func HistoryComplete(tx *store.Tx, since int64) (complete bool, err error) {
+	err = tx.QueryRow(`SELECT COUNT(*) = 0 FROM timelines WHERE started_at > $1`, since).Scan(&complete)
 	if err != nil {
-		return false, fmt.Errorf("look for restores: %w", err)
+		return false, fmt.Errorf("query timelines: %w", err)
 	}
-	return known, nil
+	return complete, nil
 }

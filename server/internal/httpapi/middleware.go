@@ -234,7 +234,7 @@ func (s *Server) auditMembership(endpoint api.EndpointInfo) func(http.Handler) h
 // rejection, in the audit log.
 func (s *Server) withAudit(ctx context.Context, r *http.Request, endpoint api.EndpointInfo, action audit.Action) context.Context {
 	action.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // empty if not host:port
-	action.Call = endpoint.Method + " " + endpoint.Path
+	action.Operation = endpoint.Method + " " + endpoint.Path
 	var targets []string
 	for _, m := range pathParam.FindAllStringSubmatch(endpoint.Path, -1) {
 		targets = append(targets, r.PathValue(m[1]))

@@ -16,46 +16,46 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// makeThing is a call with an effect, which may take a while and may panic.
-var makeThing = api.Endpoint[thing, thing]{Method: http.MethodPost, Path: "/things", Status: http.StatusCreated}
+// createThing is a mutating endpoint that can be made to block or panic.
+var createThing = api.Endpoint[thing, thing]{Method: http.MethodPost, Path: "/things", Status: http.StatusCreated}
 
 type thing struct {
 	api.WriteOptions `json:"-"`
 	Name             string `json:"name"`
-	Made             int    `json:"made"`
+	Count            int    `json:"count"`
 }
 
-// surface is a router with that call, over a network in memory.
-type surface struct {
+// testServer serves createThing over an in-memory network.
+type testServer struct {
 	t      *testing.T
 	client *http.Client
-	broken bool // the call panics after its effect
+	panics bool // panic after committing
 }
 
-func newSurface(t *testing.T, f *servertest.Fleet) *surface {
-	s := &surface{t: t}
+func newTestServer(t *testing.T, f *servertest.Fleet) *testServer {
+	s := &testServer{t: t}
 	r := rest.NewRouter(true, recoverer)
 	r.UseIdempotency(idempotency.New(f.Store), func(*http.Request) string { return "optok_1" })
-	rest.Bind(r, makeThing, func(ctx context.Context, req thing) (thing, error) {
-		err := effect(ctx, f)
-		made := effects(t, f)
+	rest.Bind(r, createThing, func(ctx context.Context, req thing) (thing, error) {
+		err := applyChange(ctx, f)
+		count := countChanges(t, f)
 		select {
-		case <-ctx.Done(): // the caller has gone; what was asked is done all the same
+		case <-ctx.Done(): // the client disconnected, but the change has committed
 		case <-time.After(req.Wait.Duration()):
 		}
-		if s.broken {
+		if s.panics {
 			panic("broken")
 		}
-		return thing{Name: req.Name, Made: made}, err
+		return thing{Name: req.Name, Count: count}, err
 	})
 	n := memnet.New()
-	web := &http.Server{Handler: r}
-	go web.Serve(n)
+	srv := &http.Server{Handler: r}
+	go srv.Serve(n)
 	transport := &http.Transport{DialContext: n.Dial}
 	s.client = &http.Client{Transport: transport}
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()
-		web.Close()
+		srv.Close()
 	})
 	return s
 }
@@ -71,97 +71,96 @@ func recoverer(next http.Handler) http.Handler {
 	})
 }
 
-// post asks for a thing; a wait of 0 is none.
-func (s *surface) post(ctx context.Context, key, name string, wait api.Wait) (status int, body, replayed string, err error) {
+// post calls createThing, which blocks for wait before responding.
+func (s *testServer) post(ctx context.Context, key, name string, wait api.Wait) (status int, body, replayed string, err error) {
 	s.t.Helper()
-	target, header := makeThing.Encode(thing{WriteOptions: api.WriteOptions{IdempotencyKey: key, Wait: wait}})
-	r, err := http.NewRequestWithContext(ctx, makeThing.Method, "http://server"+target, strings.NewReader(`{"name": "`+name+`"}`))
+	target, header := createThing.Encode(thing{WriteOptions: api.WriteOptions{IdempotencyKey: key, Wait: wait}})
+	r, err := http.NewRequestWithContext(ctx, createThing.Method, "http://server"+target, strings.NewReader(`{"name": "`+name+`"}`))
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	r.Header = header
-	answer, err := s.client.Do(r)
+	resp, err := s.client.Do(r)
 	if err != nil {
 		return 0, "", "", err
 	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(answer.Body)
-	return answer.StatusCode, string(text), answer.Header.Get(api.HeaderReplayed), err
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(text), resp.Header.Get(api.HeaderReplayed), err
 }
 
-// expect is post with what must come.
-func (s *surface) expect(what, key, name string, status int, body, replayed string) {
+// expect calls post and checks the response.
+func (s *testServer) expect(desc, key, name string, status int, body, replayed string) {
 	s.t.Helper()
-	got, text, again, err := s.post(s.t.Context(), key, name, 0)
-	if err != nil || got != status || !strings.Contains(text, body) || again != replayed {
-		s.t.Errorf("%s: got %d %s, replayed %q, %v; want %d %s, replayed %q", what, got, text, again, err, status, body, replayed)
+	got, text, gotReplayed, err := s.post(s.t.Context(), key, name, 0)
+	if err != nil || got != status || !strings.Contains(text, body) || gotReplayed != replayed {
+		s.t.Errorf("%s: got %d %s, replayed %q, %v; want %d %s, replayed %q", desc, got, text, gotReplayed, err, status, body, replayed)
 	}
 }
 
-func TestWhileTheFirstWaits(t *testing.T) {
+func TestHTTPRetryDuringOriginalRequest(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
-		s := newSurface(t, f)
-		var first sync.WaitGroup
-		first.Go(func() {
+		s := newTestServer(t, f)
+		var wg sync.WaitGroup
+		wg.Go(func() {
 			status, body, replayed, err := s.post(t.Context(), "k", "a", 30)
-			if err != nil || status != 201 || !strings.Contains(body, `"made":1`) || replayed != "" {
-				t.Errorf("the first: %d %s, replayed %q, %v", status, body, replayed, err)
+			if err != nil || status != 201 || !strings.Contains(body, `"count":1`) || replayed != "" {
+				t.Errorf("original request: got %d %s, replayed %q, %v; want 201, not replayed", status, body, replayed, err)
 			}
 		})
 		time.Sleep(10 * time.Second)
-		s.expect("the same", "k", "a", 409, "idempotency_key_in_use", "")
+		s.expect("retry in progress", "k", "a", 409, "idempotency_key_in_use", "")
 		s.expect("another body", "k", "b", 409, "idempotency_key_in_use", "")
-		s.expect("another key", "k2", "a", 201, `"made":2`, "")
-		first.Wait()
-		s.expect("the same, afterwards", "k", "a", 201, `"made":1`, "true")
-		s.expect("another body, afterwards", "k", "b", 422, "idempotency_key_reused", "")
-		if n := effects(t, f); n != 2 {
-			t.Errorf("%d effects", n)
+		s.expect("another key", "k2", "a", 201, `"count":2`, "")
+		wg.Wait()
+		s.expect("retry after completion", "k", "a", 201, `"count":1`, "true")
+		s.expect("another body after completion", "k", "b", 422, "idempotency_key_reused", "")
+		if n := countChanges(t, f); n != 2 {
+			t.Errorf("got %d changes, want 2", n)
 		}
 	})
 }
 
-func TestWhoGoesAwayFindsTheAnswer(t *testing.T) {
+func TestHTTPRetryAfterDisconnect(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
-		s := newSurface(t, f)
-		ctx, leave := context.WithTimeout(t.Context(), 5*time.Second)
-		defer leave()
+		s := newTestServer(t, f)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
 		if status, body, _, err := s.post(ctx, "k", "a", 60); err == nil {
-			t.Errorf("the first: %d %s", status, body)
+			t.Errorf("original request: got %d %s, want a timeout", status, body)
 		}
 		time.Sleep(time.Second)
-		s.expect("the repeat", "k", "a", 201, `"made":1`, "true")
+		s.expect("retry", "k", "a", 201, `"count":1`, "true")
 	})
 }
 
-// A call that panics does not hold its key for ever.
-func TestPanicFreesTheKey(t *testing.T) {
+func TestPanicReleasesKey(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
-		s := newSurface(t, f)
-		s.broken = true
-		s.expect("the first", "k", "a", 500, "it panicked", "")
-		s.broken = false
-		s.expect("the repeat", "k", "a", 409, "took effect", "")
-		if n := effects(t, f); n != 1 {
-			t.Errorf("%d effects", n)
+		s := newTestServer(t, f)
+		s.panics = true
+		s.expect("original request", "k", "a", 500, "it panicked", "")
+		s.panics = false
+		s.expect("retry", "k", "a", 409, "took effect", "")
+		if n := countChanges(t, f); n != 1 {
+			t.Errorf("got %d changes, want 1", n)
 		}
 	})
 }
 
-func TestTwentyRepeatsAtOnce(t *testing.T) {
+func TestConcurrentHTTPRetries(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
-		s := newSurface(t, f)
-		var all sync.WaitGroup
+		s := newTestServer(t, f)
+		var wg sync.WaitGroup
 		for range 20 {
-			all.Go(func() {
+			wg.Go(func() {
 				for {
 					status, body, _, err := s.post(t.Context(), "k", "a", 0)
 					switch {
 					case err != nil || status != 201 && status != 409:
-						t.Errorf("%d %s, %v", status, body, err)
+						t.Errorf("got %d %s, %v; want 201 or 409", status, body, err)
 						return
-					case status == 201 && !strings.Contains(body, `"made":1`):
-						t.Errorf("answered with %s", body)
+					case status == 201 && !strings.Contains(body, `"count":1`):
+						t.Errorf("body = %s, want the original response", body)
 						return
 					case status == 201:
 						return
@@ -170,9 +169,9 @@ func TestTwentyRepeatsAtOnce(t *testing.T) {
 				}
 			})
 		}
-		all.Wait()
-		if n := effects(t, f); n != 1 {
-			t.Errorf("%d effects", n)
+		wg.Wait()
+		if n := countChanges(t, f); n != 1 {
+			t.Errorf("got %d changes, want 1", n)
 		}
 	})
 }

@@ -1,6 +1,6 @@
-// Package idempotency has a repeated request answered like the first one: operators
-// name a request by an Idempotency-Key, and may send it again when its answer
-// was lost (PROTOCOL.md section 13).
+// Package idempotency implements the Idempotency-Key header of the operator
+// API. A request that is retried with the same key takes effect once, and each
+// retry receives the original response. See docs/operator-api.md.
 package idempotency
 
 import (
@@ -15,20 +15,24 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// keep is how long a key is remembered.
-const keep = 24 * time.Hour
+// keyTTL is how long a key is retained.
+const keyTTL = 24 * time.Hour
 
-// Response is what the first request was told.
+// Response is the stored HTTP status and JSON body of the original request.
 type Response struct {
 	Status int
 	Body   string
 }
 
-// Request names a request. Scope is who asked for what; Hash is of all that
-// must be the same in a repeat.
-type Request struct{ Scope, Key, Hash string }
+// Request identifies an idempotent request.
+type Request struct {
+	Scope string // namespace of the key: operator token ID, method and route
+	Key   string // value of the Idempotency-Key header
+	Hash  string // hash of everything that must be identical in a retry
+}
 
-// Service remembers requests and their answers.
+// Service stores idempotency keys and their responses. It is safe for
+// concurrent use.
 type Service struct {
 	store *store.Store
 
@@ -41,100 +45,108 @@ func New(st *store.Store) *Service {
 	return &Service{store: st, running: map[Request]bool{}}
 }
 
-// Begin returns the answer of an earlier request of this name, or a context
-// whose first Update remembers the name in its own transaction: the effect and
-// the name stand or fall together. End must follow. Errors: KeyReused,
-// KeyInUse, Conflict when the first one's answer was lost in a crash.
-func (k *Service) Begin(ctx context.Context, r Request) (claimed context.Context, first *Response, err error) {
-	if !k.enter(r) {
-		return nil, nil, inUse(r)
+// Begin returns the stored response if r is a retry. Otherwise it returns a
+// context in which [store.Store.Mutate] stores the key atomically with the
+// request's change; the caller must then call [Service.End].
+//
+// It returns [api.KeyReused] if the key belongs to a different request,
+// [api.KeyInUse] if the original request is still running, and [api.Conflict]
+// if that request took effect but its response was never stored.
+func (s *Service) Begin(ctx context.Context, r Request) (claimed context.Context, stored *Response, err error) {
+	if !s.acquire(r) {
+		return nil, nil, keyInUseError(r)
 	}
 	defer func() {
 		if claimed == nil {
-			k.leave(r)
+			s.release(r)
 		}
 	}()
-	first, err = k.look(ctx, r)
-	if err != nil || first != nil {
-		return nil, first, err
+	stored, err = s.lookup(ctx, r)
+	if err != nil || stored != nil {
+		return nil, stored, err
 	}
-	return store.WithBeginHook(ctx, k.claim(r)), nil, nil
+	return store.WithBeginHook(ctx, s.claim(r)), nil, nil
 }
 
-// End forgets that the request is running and, where it has an answer, keeps
-// it: whether the caller is still there or not.
-func (k *Service) End(ctx context.Context, r Request, a *Response) error {
-	defer k.leave(r)
-	if a == nil {
+// End marks r as finished and stores resp, even if ctx has been canceled. resp
+// is nil if the request failed.
+func (s *Service) End(ctx context.Context, r Request, resp *Response) error {
+	defer s.release(r)
+	if resp == nil {
 		return nil
 	}
-	return k.store.Update(store.WithoutHooks(context.WithoutCancel(ctx)), func(tx *store.Tx) error {
-		_, err := tx.Exec(`UPDATE idempotency_keys SET status = $3, response = $4 WHERE scope = $1 AND idempotency_key = $2`, r.Scope, r.Key, a.Status, a.Body)
+	return s.store.Update(store.WithoutHooks(context.WithoutCancel(ctx)), func(tx *store.Tx) error {
+		_, err := tx.Exec(`
+			UPDATE idempotency_keys SET status = $3, response = $4 WHERE scope = $1 AND idempotency_key = $2`,
+			r.Scope, r.Key, resp.Status, resp.Body)
 		return err
 	})
 }
 
-func (k *Service) enter(r Request) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	name := Request{Scope: r.Scope, Key: r.Key}
-	if k.running[name] {
+func (s *Service) acquire(r Request) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := Request{Scope: r.Scope, Key: r.Key}
+	if s.running[key] {
 		return false
 	}
-	k.running[name] = true
+	s.running[key] = true
 	return true
 }
 
-func (k *Service) leave(r Request) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	delete(k.running, Request{Scope: r.Scope, Key: r.Key})
+func (s *Service) release(r Request) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.running, Request{Scope: r.Scope, Key: r.Key})
 }
 
-func (k *Service) look(ctx context.Context, r Request) (first *Response, err error) {
+func (s *Service) lookup(ctx context.Context, r Request) (stored *Response, err error) {
 	var hash string
-	var a Response
-	err = k.store.View(ctx, func(tx *store.Tx) error {
-		return tx.QueryRow(`SELECT request_hash, status, response FROM idempotency_keys WHERE scope = $1 AND idempotency_key = $2`, r.Scope, r.Key).
-			Scan(&hash, &a.Status, &a.Body)
+	var resp Response
+	err = s.store.View(ctx, func(tx *store.Tx) error {
+		return tx.QueryRow(`
+			SELECT request_hash, status, response FROM idempotency_keys WHERE scope = $1 AND idempotency_key = $2`,
+			r.Scope, r.Key).Scan(&hash, &resp.Status, &resp.Body)
 	})
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return nil, nil
 	case err != nil:
-		return nil, fmt.Errorf("look for idempotency key: %w", err)
+		return nil, fmt.Errorf("look up idempotency key: %w", err)
 	case hash != r.Hash:
-		return nil, api.Errorf(api.IdempotencyKeyReused, "the Idempotency-Key %q was used for another request; make a new key for a new one", r.Key)
-	case a.Status == 0:
-		return nil, api.Errorf(api.Conflict, "the first request with the Idempotency-Key %q took effect, but its answer was lost; look for what it made", r.Key)
+		return nil, api.Errorf(api.IdempotencyKeyReused, "Idempotency-Key %q was used for a different request; use a new key", r.Key)
+	case resp.Status == 0:
+		return nil, api.Errorf(api.Conflict, "the original request with Idempotency-Key %q took effect, "+
+			"but its response was lost; check the current state of the resource", r.Key)
 	}
-	return &a, nil
+	return &resp, nil
 }
 
-// claim remembers the name in the first transaction of the request.
-func (k *Service) claim(r Request) func(*store.Tx) error {
+// claim returns the hook that stores the key.
+func (s *Service) claim(r Request) func(*store.Tx) error {
 	return func(tx *store.Tx) error {
-		won, err := tx.Changed(`
-			INSERT INTO idempotency_keys (scope, idempotency_key, request_hash, created_at) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
+		inserted, err := tx.Changed(`
+			INSERT INTO idempotency_keys (scope, idempotency_key, request_hash, created_at)
+			VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
 			r.Scope, r.Key, r.Hash, tx.Now.UnixMilli())
 		if err != nil {
-			return fmt.Errorf("keep idempotency key: %w", err)
+			return fmt.Errorf("store idempotency key: %w", err)
 		}
-		if !won { // another server has it
-			return inUse(r)
+		if !inserted { // another process claimed it first
+			return keyInUseError(r)
 		}
 		return nil
 	}
 }
 
-func inUse(r Request) error {
-	return api.Errorf(api.IdempotencyKeyInUse, "the first request with the Idempotency-Key %q is still running; ask again", r.Key)
+func keyInUseError(r Request) error {
+	return api.Errorf(api.IdempotencyKeyInUse, "a request with Idempotency-Key %q is still in progress; try again", r.Key)
 }
 
-// Sweep forgets old names. Any server may run it.
-func (k *Service) Sweep(ctx context.Context) error {
-	return k.store.Update(ctx, func(tx *store.Tx) error {
-		_, err := tx.Exec(`DELETE FROM idempotency_keys WHERE created_at < $1`, tx.Now.Add(-keep).UnixMilli())
+// Sweep deletes keys older than 24 hours.
+func (s *Service) Sweep(ctx context.Context) error {
+	return s.store.Update(ctx, func(tx *store.Tx) error {
+		_, err := tx.Exec(`DELETE FROM idempotency_keys WHERE created_at < $1`, tx.Now.Add(-keyTTL).UnixMilli())
 		return err
 	})
 }

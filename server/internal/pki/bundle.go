@@ -17,8 +17,8 @@ type bundle struct {
 	cert *x509.Certificate
 }
 
-// text is PEM: the key, and behind it the certificate.
-func (b bundle) text() ([]byte, error) {
+// encodePEM returns the key followed by the certificate.
+func (b bundle) encodePEM() ([]byte, error) {
 	key, err := x509.MarshalPKCS8PrivateKey(b.key)
 	if err != nil {
 		return nil, fmt.Errorf("encode key: %w", err)
@@ -29,22 +29,22 @@ func (b bundle) text() ([]byte, error) {
 }
 
 func (b bundle) write(path string) error {
-	text, err := b.text()
+	text, err := b.encodePEM()
 	if err != nil {
 		return err
 	}
 	return durable.Write(path, text, 0o600)
 }
 
-// readBundle takes a file only when it is whole: one key, its certificate, and
-// nothing else.
+// readBundle reads a PEM file that must contain exactly one private key and its
+// certificate.
 func readBundle(path string) (b bundle, err error) {
 	text, err := durable.ReadPrivate(path)
 	if err != nil {
 		return b, err
 	}
 	if b, err = parseBundle(text); err != nil {
-		return bundle{}, fmt.Errorf("it is damaged: %w", err)
+		return bundle{}, fmt.Errorf("file is corrupt: %w", err)
 	}
 	return b, nil
 }
@@ -54,13 +54,13 @@ func parseBundle(text []byte) (b bundle, err error) {
 		block, rest := pem.Decode(text)
 		switch {
 		case block == nil:
-			return b, errors.New("there is something in it that is not PEM")
+			return b, errors.New("invalid PEM data")
 		case block.Type == "PRIVATE KEY" && b.key == nil:
 			b.key, err = parseKey(block.Bytes)
 		case block.Type == "CERTIFICATE" && b.cert == nil:
 			b.cert, err = x509.ParseCertificate(block.Bytes)
 		default:
-			err = fmt.Errorf("there is a %s too many in it", block.Type)
+			err = fmt.Errorf("unexpected PEM block %s", block.Type)
 		}
 		if err != nil {
 			return b, err
@@ -68,11 +68,11 @@ func parseBundle(text []byte) (b bundle, err error) {
 		text = rest
 	}
 	if b.key == nil || b.cert == nil {
-		return b, errors.New("it does not hold both a private key and a certificate")
+		return b, errors.New("missing private key or certificate")
 	}
 	public, ok := b.key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	if !ok || !public.Equal(b.cert.PublicKey) {
-		return b, errors.New("its private key is not that of its certificate")
+		return b, errors.New("private key does not match certificate")
 	}
 	return b, nil
 }
@@ -84,7 +84,7 @@ func parseKey(der []byte) (crypto.Signer, error) {
 	}
 	signer, ok := key.(crypto.Signer)
 	if !ok {
-		return nil, fmt.Errorf("a %T does not sign", key)
+		return nil, fmt.Errorf("key type %T cannot sign", key)
 	}
 	return signer, nil
 }

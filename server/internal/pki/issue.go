@@ -18,27 +18,27 @@ import (
 )
 
 const (
-	caYears    = 20
-	serverLife = 365 * 24 * time.Hour
-	// backdate is generous: a machine whose clock is slow, or not yet set
-	// after its start, must be able to take the server for valid.
+	caYears       = 20
+	serverCertTTL = 365 * 24 * time.Hour
+	// backdate is generous so that a machine whose clock is slow, or not yet
+	// synchronized after boot, still accepts the server's certificates.
 	backdate = 24 * time.Hour
 )
 
 func newCA(now time.Time) (b bundle, err error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return b, fmt.Errorf("make CA key: %w", err)
+		return b, fmt.Errorf("generate CA key: %w", err)
 	}
-	var name [4]byte // tells the CAs of two clusters apart in a list
+	var name [4]byte // distinguishes the CAs of different clusters
 	rand.Read(name[:])
 	template := caTemplate(pkix.Name{CommonName: "Beckon CA " + hex.EncodeToString(name[:])}, now)
-	cert, err := create(template, template, key.Public(), key)
+	cert, err := createCertificate(template, template, key.Public(), key)
 	return bundle{key, cert}, err
 }
 
-// caTemplate is a CA's, below which there may be one more: the one before it, in a
-// rotation.
+// caTemplate returns a CA certificate template. The path length of 1 allows the
+// cross-signing used during a rotation.
 func caTemplate(name pkix.Name, now time.Time) *x509.Certificate {
 	return &x509.Certificate{
 		Subject:               name,
@@ -51,33 +51,33 @@ func caTemplate(name pkix.Name, now time.Time) *x509.Certificate {
 	}
 }
 
-// checkCA holds a CA to what newCA makes.
+// checkCA verifies that b has the form that newCA produces.
 func checkCA(b bundle) error {
 	key, ok := b.key.(*ecdsa.PrivateKey)
 	if !ok || key.Curve != elliptic.P256() {
-		return errors.New("its key is not ECDSA P-256")
+		return errors.New("key is not ECDSA P-256")
 	}
 	if !b.cert.IsCA {
-		return errors.New("its certificate is not a CA's")
+		return errors.New("certificate is not a CA certificate")
 	}
 	if err := b.cert.CheckSignatureFrom(b.cert); err != nil {
-		return fmt.Errorf("its certificate is not signed by itself: %w", err)
+		return fmt.Errorf("certificate is not self-signed: %w", err)
 	}
 	return nil
 }
 
-func (k keys) newSigning(now time.Time) (b bundle, err error) {
+func (k keySet) newSigningKey(now time.Time) (b bundle, err error) {
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
-		return b, fmt.Errorf("make signing key: %w", err)
+		return b, fmt.Errorf("generate signing key: %w", err)
 	}
 	cert, err := k.certifySigner(key.Public(), now)
 	return bundle{key, cert}, err
 }
 
-// certifySigner makes a certificate for a signing key that passes for nothing
-// else: its one usage is critical, and nothing else has it.
-func (k keys) certifySigner(key any, now time.Time) (*x509.Certificate, error) {
+// certifySigner issues a certificate for a signing key. Its only extended key
+// usage is critical and unique to Beckon, so it is not valid for anything else.
+func (k keySet) certifySigner(key any, now time.Time) (*x509.Certificate, error) {
 	usage, err := asn1.Marshal([]asn1.ObjectIdentifier{seal.SignerUsage})
 	if err != nil {
 		return nil, fmt.Errorf("encode usage: %w", err)
@@ -90,8 +90,8 @@ func (k keys) certifySigner(key any, now time.Time) (*x509.Certificate, error) {
 	}, now, key)
 }
 
-// issue signs a certificate that does not outlive the CA.
-func (k keys) issue(template *x509.Certificate, now time.Time, key any) (*x509.Certificate, error) {
+// issue signs a certificate, capping its expiry at that of the CA.
+func (k keySet) issue(template *x509.Certificate, now time.Time, key any) (*x509.Certificate, error) {
 	ca := k.ca.cert
 	if !now.Before(ca.NotAfter) {
 		return nil, fmt.Errorf("issue certificate: the CA expired at %s: check this machine's clock", ca.NotAfter.Format(time.RFC3339))
@@ -101,12 +101,12 @@ func (k keys) issue(template *x509.Certificate, now time.Time, key any) (*x509.C
 	}
 	template.KeyUsage |= x509.KeyUsageDigitalSignature
 	template.BasicConstraintsValid = true
-	return create(template, ca, key, k.ca.key)
+	return createCertificate(template, ca, key, k.ca.key)
 }
 
-func create(template, parent *x509.Certificate, key, signer any) (cert *x509.Certificate, err error) {
+func createCertificate(template, parent *x509.Certificate, key, signer any) (cert *x509.Certificate, err error) {
 	if template.SerialNumber, err = newSerial(); err != nil {
-		return nil, fmt.Errorf("make serial number: %w", err)
+		return nil, fmt.Errorf("generate serial number: %w", err)
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key, signer)
 	if err != nil {
@@ -115,11 +115,11 @@ func create(template, parent *x509.Certificate, key, signer any) (cert *x509.Cer
 	return x509.ParseCertificate(der)
 }
 
-// newSerial is 127 random bits, and above 0.
+// newSerial returns a random, positive 127-bit serial number.
 func newSerial() (*big.Int, error) {
 	one := big.NewInt(1)
-	most := new(big.Int).Sub(new(big.Int).Lsh(one, 127), one)
-	n, err := rand.Int(rand.Reader, most)
+	limit := new(big.Int).Sub(new(big.Int).Lsh(one, 127), one)
+	n, err := rand.Int(rand.Reader, limit)
 	if err != nil {
 		return nil, err
 	}

@@ -11,172 +11,147 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable"
 )
 
-// KeysFile holds all that the fleet trusts, so that it is there as a whole or not
-// at all, and a rotation is one step.
+// KeysFile is the file in the data directory that holds the CA and signing
+// keys. Storing them together makes each rotation step a single atomic write.
 const KeysFile = "keys.json"
 
-// The files of before, of one CA and one signing key. Their keys are taken over.
-const (
-	caFile      = "ca.pem"
-	signingFile = "signing.pem"
-)
-
-// kept is the text of KeysFile.
-type kept struct {
-	Generation int64      `json:"generation"`
-	Since      time.Time  `json:"since"`
-	Keys       []keptKeys `json:"keys"` // in use; in a rotation the next ones behind them
+// storedKeys is the JSON format of KeysFile.
+type storedKeys struct {
+	Generation int64          `json:"generation"`
+	Since      time.Time      `json:"since"`
+	Keys       []storedKeySet `json:"keys"` // the current keys, then the staged keys during a rotation
 }
 
-// keptKeys are PEM: a private key, and its certificate.
-type keptKeys struct {
+// storedKeySet holds two PEM bundles, each a private key and its certificate.
+type storedKeySet struct {
 	CA      string `json:"ca"`
 	Signing string `json:"signing"`
 }
 
 func (a *Authority) loadKeys() error {
-	if !a.there(KeysFile) {
-		if err := a.firstKeys(); err != nil {
+	if !a.exists(KeysFile) {
+		if err := a.createKeys(); err != nil {
 			return err
 		}
 	}
 	t, err := a.readKeys()
 	if err != nil {
-		return a.refuse(KeysFile, err)
+		return a.keyFileError(KeysFile, err)
 	}
 	a.trust.Store(t)
-	for _, name := range []string{caFile, signingFile} {
-		if err := os.Remove(a.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("remove old keys: %w", err)
-		}
-	}
 	return nil
 }
 
-// firstKeys makes the keys of a cluster, or takes over those of before.
-func (a *Authority) firstKeys() (err error) {
-	t := &trust{generation: 1, since: a.clock().UTC()}
-	switch {
-	case a.there(caFile) || a.there(signingFile):
-		if t.now.ca, err = readBundle(a.path(caFile)); err == nil {
-			err = checkCA(t.now.ca)
-		}
-		if err != nil {
-			return a.refuse(caFile, err)
-		}
-		if t.now.signing, err = readBundle(a.path(signingFile)); err == nil {
-			err = checkKeys(t.now)
-		}
-		if err == nil {
-			err = t.complete(t.since)
-		}
-		if err != nil {
-			return a.refuse(signingFile, err)
-		}
-	case a.there(publicFile) || a.there(serverFile):
-		return a.refuse(KeysFile, fs.ErrNotExist)
-	default:
-		if t.now, err = newKeys(t.since); err != nil {
-			return fmt.Errorf("make keys: %w", err)
-		}
+// createKeys generates the keys for a new cluster. It fails if other files show
+// that the cluster already had keys.
+func (a *Authority) createKeys() (err error) {
+	if a.exists(caCertFile) || a.exists(serverCertFile) {
+		return a.keyFileError(KeysFile, fs.ErrNotExist)
+	}
+	t := &trustState{generation: 1, since: a.clock().UTC()}
+	if t.current, err = newKeys(t.since); err != nil {
+		return fmt.Errorf("generate keys: %w", err)
 	}
 	return a.writeKeys(t)
 }
 
-func (a *Authority) writeKeys(t *trust) error {
-	k := kept{Generation: t.generation, Since: t.since}
-	for _, one := range t.all() {
-		ca, err := one.ca.text()
+func (a *Authority) writeKeys(t *trustState) error {
+	k := storedKeys{Generation: t.generation, Since: t.since}
+	for _, set := range t.all() {
+		ca, err := set.ca.encodePEM()
 		if err != nil {
 			return err
 		}
-		signing, err := one.signing.text()
+		signing, err := set.signing.encodePEM()
 		if err != nil {
 			return err
 		}
-		k.Keys = append(k.Keys, keptKeys{string(ca), string(signing)})
+		k.Keys = append(k.Keys, storedKeySet{string(ca), string(signing)})
 	}
-	text, err := json.MarshalIndent(k, "", "  ")
+	data, err := json.MarshalIndent(k, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode keys: %w", err)
 	}
-	return durable.Write(a.path(KeysFile), append(text, '\n'), 0o600)
+	return durable.Write(a.path(KeysFile), append(data, '\n'), 0o600)
 }
 
-// readKeys takes the file only when all in it is good.
-func (a *Authority) readKeys() (*trust, error) {
-	text, err := durable.ReadPrivate(a.path(KeysFile))
+// readKeys reads and validates KeysFile.
+func (a *Authority) readKeys() (*trustState, error) {
+	data, err := durable.ReadPrivate(a.path(KeysFile))
 	if err != nil {
 		return nil, err
 	}
-	return parseKeys(text, a.clock())
+	return parseKeys(data, a.clock())
 }
 
-func parseKeys(text []byte, now time.Time) (t *trust, err error) {
-	var k kept
-	if err := json.Unmarshal(text, &k); err != nil {
-		return nil, fmt.Errorf("it is damaged: %w", err)
+func parseKeys(data []byte, now time.Time) (t *trustState, err error) {
+	var k storedKeys
+	if err := json.Unmarshal(data, &k); err != nil {
+		return nil, fmt.Errorf("file is corrupt: %w", err)
 	}
 	if k.Generation < 1 || len(k.Keys) < 1 || len(k.Keys) > 2 {
-		return nil, errors.New("it is damaged: it holds no keys, or too many")
+		return nil, errors.New("file is corrupt: invalid generation or number of key sets")
 	}
-	t = &trust{generation: k.Generation, since: k.Since}
-	for i, texts := range k.Keys {
-		var one keys
-		if one.ca, err = parseBundle([]byte(texts.CA)); err == nil {
-			one.signing, err = parseBundle([]byte(texts.Signing))
+	t = &trustState{generation: k.Generation, since: k.Since}
+	for i, stored := range k.Keys {
+		var set keySet
+		if set.ca, err = parseBundle([]byte(stored.CA)); err == nil {
+			set.signing, err = parseBundle([]byte(stored.Signing))
 		}
 		if err == nil {
-			err = checkKeys(one)
+			err = checkKeys(set)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("it is damaged: %w", err)
+			return nil, fmt.Errorf("file is corrupt: %w", err)
 		}
 		if i == 0 {
-			t.now = one
+			t.current = set
 		} else {
-			t.next = &one
+			t.next = &set
 		}
 	}
-	return t, t.complete(now)
+	return t, t.derive(now)
 }
 
-// Read is the text of KeysFile in a data folder, once all in it has proved to be
-// good, and how the keys stand. It changes nothing, and makes nothing.
-func Read(dir string, clock func() time.Time) (text []byte, s State, err error) {
+// Read validates the KeysFile in dir and returns its contents and state. It
+// does not modify dir.
+func Read(dir string, clock func() time.Time) (data []byte, s State, err error) {
 	a := &Authority{dir: dir, clock: clock}
-	if text, err = a.read(); err != nil {
+	if data, err = a.read(); err != nil {
 		return nil, s, err
 	}
-	return text, a.State(), nil
+	return data, a.State(), nil
 }
 
-// Load is Read for who signs beside a server that may be running.
+// Load returns an Authority for the existing keys in dir without modifying dir.
+// It lets a command sign while a server may be running.
 func Load(dir string, clock func() time.Time) (*Authority, error) {
 	a := &Authority{dir: dir, clock: clock}
 	_, err := a.read()
 	return a, err
 }
 
-func (a *Authority) read() (text []byte, err error) {
-	if text, err = os.ReadFile(a.path(KeysFile)); err != nil {
-		return nil, a.refuse(KeysFile, err)
+func (a *Authority) read() (data []byte, err error) {
+	if data, err = os.ReadFile(a.path(KeysFile)); err != nil {
+		return nil, a.keyFileError(KeysFile, err)
 	}
-	t, err := parseKeys(text, a.clock())
+	t, err := parseKeys(data, a.clock())
 	if err != nil {
-		return nil, a.refuse(KeysFile, err)
+		return nil, a.keyFileError(KeysFile, err)
 	}
 	a.trust.Store(t)
-	return text, nil
+	return data, nil
 }
 
-// refuse says what is wrong with a file that is never made anew.
-func (a *Authority) refuse(file string, why error) error {
-	if errors.Is(why, fs.ErrPermission) {
-		return fmt.Errorf("%s cannot be used by user %d: %w: give it to the user that the server runs as", a.path(file), os.Geteuid(), why)
+// keyFileError describes an unusable key file and how to recover.
+func (a *Authority) keyFileError(file string, cause error) error {
+	if errors.Is(cause, fs.ErrPermission) {
+		return fmt.Errorf("%s cannot be used by user %d: %w: change its owner to the user the server runs as",
+			a.path(file), os.Geteuid(), cause)
 	}
-	if errors.Is(why, fs.ErrNotExist) {
-		why = errors.New("it is missing")
+	if errors.Is(cause, fs.ErrNotExist) {
+		cause = errors.New("file is missing")
 	}
-	return fmt.Errorf("%s cannot be used: %w: restore it from a backup; a new one is never made in its place, because the nodes trust the old one", a.path(file), why)
+	return fmt.Errorf("%s cannot be used: %w: restore it from a backup; "+
+		"it is never regenerated, because nodes would not trust new keys", a.path(file), cause)
 }

@@ -11,17 +11,17 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// NodeCertificate issues a node's certificate for the key in a CSR, PEM. From
-// the CSR it takes the public key and nothing else: who the node is, the caller
-// knows. It is of the CA with that pin, which the node trusts; of the one in use
-// where no CA has it. The error for a bad CSR is api.CSRInvalid.
-func (a *Authority) NodeCertificate(nodeID, csrPEM string, pin seal.Pin) (text string, c *x509.Certificate, err error) {
+// NodeCertificate issues a client certificate for nodeID and returns it both
+// PEM-encoded and parsed. Only the public key is taken from the CSR. The issuer
+// is the CA that matches pin, or the current CA if none does. A bad CSR yields
+// [api.CSRInvalid].
+func (a *Authority) NodeCertificate(nodeID, csrPEM string, pin seal.Pin) (certPEM string, c *x509.Certificate, err error) {
 	key, err := PublicKey(csrPEM)
 	if err != nil {
 		return "", nil, err
 	}
 	t, now := a.trust.Load(), a.clock()
-	issuer := t.now
+	issuer := t.current
 	if t.next != nil && pin == seal.PinOf(t.next.ca.cert) {
 		issuer = *t.next
 	}
@@ -37,23 +37,23 @@ func (a *Authority) NodeCertificate(nodeID, csrPEM string, pin seal.Pin) (text s
 	return seal.EncodeCertificate(c), c, nil
 }
 
-// PublicKey is that of a CSR whose sender holds the private one. The error for a bad
-// CSR is api.CSRInvalid.
+// PublicKey verifies the signature of a PEM-encoded CSR and returns its Ed25519
+// public key. A bad CSR yields [api.CSRInvalid].
 func PublicKey(csrPEM string) (ed25519.PublicKey, error) {
 	block, rest := pem.Decode([]byte(csrPEM))
 	if block == nil || block.Type != "CERTIFICATE REQUEST" || len(bytes.TrimSpace(rest)) > 0 {
-		return nil, api.Errorf(api.CSRInvalid, "csr: it must be one PEM certificate request")
+		return nil, api.Errorf(api.CSRInvalid, "csr: must be exactly one PEM certificate request")
 	}
 	csr, err := x509.ParseCertificateRequest(block.Bytes)
 	if err != nil {
-		return nil, api.Errorf(api.CSRInvalid, "csr: the certificate request cannot be read").WithCause(err)
+		return nil, api.Errorf(api.CSRInvalid, "csr: malformed certificate request").WithCause(err)
 	}
 	key, ok := csr.PublicKey.(ed25519.PublicKey)
 	if !ok {
-		return nil, api.Errorf(api.CSRInvalid, "csr: its key is %s, and must be Ed25519", csr.PublicKeyAlgorithm)
+		return nil, api.Errorf(api.CSRInvalid, "csr: key type is %s, but must be Ed25519", csr.PublicKeyAlgorithm)
 	}
 	if err := csr.CheckSignature(); err != nil {
-		return nil, api.Errorf(api.CSRInvalid, "csr: its signature is not by its own key").WithCause(err)
+		return nil, api.Errorf(api.CSRInvalid, "csr: invalid signature").WithCause(err)
 	}
 	return key, nil
 }

@@ -32,8 +32,9 @@ func newKey(t *testing.T) ed25519.PrivateKey {
 	return key
 }
 
-// request is a CSR that asks for all that a node must not get.
-func request(t *testing.T, key crypto.Signer) string {
+// newCSR returns a CSR that requests names and extensions a node must not
+// receive. A nil key is generated.
+func newCSR(t *testing.T, key crypto.Signer) string {
 	t.Helper()
 	if key == nil {
 		key = newKey(t)
@@ -63,40 +64,41 @@ func request(t *testing.T, key crypto.Signer) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}))
 }
 
-func TestNodeCertificateTakesTheKeyAndNothingElse(t *testing.T) {
+func TestNodeCertificateUsesOnlyCSRKey(t *testing.T) {
 	a := open(t, t.TempDir())
 	key := newKey(t)
-	text, c, err := a.NodeCertificate("node_1", request(t, key), a.Pin())
+	text, c, err := a.NodeCertificate("node_1", newCSR(t, key), a.Pin())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if parsed, err := seal.ParseCertificate(text); err != nil || !parsed.Equal(c) {
-		t.Errorf("the text is another certificate: %v", err)
+		t.Errorf("PEM does not match the returned certificate (error: %v)", err)
 	}
 	if !key.Public().(ed25519.PublicKey).Equal(c.PublicKey) || c.Subject.String() != "CN=node_1" {
-		t.Errorf("the subject is %s", c.Subject)
+		t.Errorf("subject = %s, want CN=node_1 with the CSR's key", c.Subject)
 	}
-	if !c.NotBefore.Equal(start().Add(-api.Backdate)) || !c.NotAfter.Equal(start().Add(api.CertificateTTL)) {
-		t.Errorf("valid from %v to %v", c.NotBefore, c.NotAfter)
+	if !c.NotBefore.Equal(startTime().Add(-api.Backdate)) || !c.NotAfter.Equal(startTime().Add(api.CertificateTTL)) {
+		t.Errorf("validity = %v to %v, want Backdate before now to CertificateTTL after", c.NotBefore, c.NotAfter)
 	}
 	if !slices.Equal(c.ExtKeyUsage, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}) || len(c.UnknownExtKeyUsage) > 0 ||
 		c.KeyUsage != x509.KeyUsageDigitalSignature || c.IsCA {
-		t.Errorf("usages %v %v %v, CA %v", c.ExtKeyUsage, c.UnknownExtKeyUsage, c.KeyUsage, c.IsCA)
+		t.Errorf("usages = %v %v %v, IsCA = %v; want client authentication only", c.ExtKeyUsage, c.UnknownExtKeyUsage, c.KeyUsage, c.IsCA)
 	}
 	var ids []string
 	for _, extension := range c.Extensions {
 		ids = append(ids, extension.Id.String())
 	}
 	slices.Sort(ids)
-	// Basic constraints, key usage, authority's key, extended key usage.
+	// Key usage, basic constraints, authority key identifier, extended key
+	// usage.
 	if got := strings.Join(ids, " "); got != "2.5.29.15 2.5.29.19 2.5.29.35 2.5.29.37" {
-		t.Errorf("extensions %s", got)
+		t.Errorf("extensions = %s, want only the four standard ones", got)
 	}
 	serials := map[string]bool{}
 	for range 50 {
-		_, c, err := a.NodeCertificate("node_1", request(t, key), a.Pin())
+		_, c, err := a.NodeCertificate("node_1", newCSR(t, key), a.Pin())
 		if err != nil || c.SerialNumber.Sign() <= 0 || c.SerialNumber.BitLen() > 127 {
-			t.Fatalf("serial %v, %v", c.SerialNumber, err)
+			t.Fatalf("serial = %v, %v; want a positive number of at most 127 bits", c.SerialNumber, err)
 		}
 		serials[c.SerialNumber.String()] = true
 	}
@@ -105,7 +107,7 @@ func TestNodeCertificateTakesTheKeyAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestBadRequestsAreRefused(t *testing.T) {
+func TestNodeCertificateRejectsBadCSR(t *testing.T) {
 	a := open(t, t.TempDir())
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -115,35 +117,34 @@ func TestBadRequestsAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	good := request(t, nil)
-	block, _ := pem.Decode([]byte(good))
+	valid := newCSR(t, nil)
+	block, _ := pem.Decode([]byte(valid))
 	forged := slices.Clone(block.Bytes)
 	forged[len(forged)-1] ^= 1
 	encode := func(kind string, der []byte) string {
 		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 	}
 	for name, c := range map[string]struct{ csr, want string }{
-		"empty":              {"", "one PEM certificate request"},
-		"not PEM":            {"hello", "one PEM certificate request"},
-		"a certificate":      {seal.EncodeCertificate(a.CAs()[0]), "one PEM certificate request"},
-		"two":                {good + good, "one PEM certificate request"},
-		"something behind":   {good + "x", "one PEM certificate request"},
-		"half":               {encode("CERTIFICATE REQUEST", block.Bytes[:len(block.Bytes)/2]), "cannot be read"},
-		"RSA":                {request(t, rsaKey), "its key is RSA, and must be Ed25519"},
-		"ECDSA":              {request(t, ecdsaKey), "its key is ECDSA, and must be Ed25519"},
-		"not by its own key": {encode("CERTIFICATE REQUEST", forged), "not by its own key"},
+		"empty":         {"", "one PEM certificate request"},
+		"not PEM":       {"hello", "one PEM certificate request"},
+		"a certificate": {seal.EncodeCertificate(a.CAs()[0]), "one PEM certificate request"},
+		"two":           {valid + valid, "one PEM certificate request"},
+		"trailing data": {valid + "x", "one PEM certificate request"},
+		"truncated":     {encode("CERTIFICATE REQUEST", block.Bytes[:len(block.Bytes)/2]), "malformed"},
+		"RSA":           {newCSR(t, rsaKey), "key type is RSA, but must be Ed25519"},
+		"ECDSA":         {newCSR(t, ecdsaKey), "key type is ECDSA, but must be Ed25519"},
+		"bad signature": {encode("CERTIFICATE REQUEST", forged), "invalid signature"},
 	} {
 		text, certificate, err := a.NodeCertificate("node_1", c.csr, a.Pin())
 		if !errors.Is(err, api.CSRInvalid) || !strings.Contains(err.Error(), c.want) || text != "" || certificate != nil {
-			t.Errorf("%s: want %q, got %v", name, c.want, err)
+			t.Errorf("%s: NodeCertificate() = %v, want CSRInvalid containing %q", name, err, c.want)
 		}
 	}
 }
 
-// Each certificate is good for one thing, whoever shows it.
-func TestCertificatesDoNotPassForOthers(t *testing.T) {
+func TestCertificatesHaveOneUsage(t *testing.T) {
 	a := open(t, t.TempDir())
-	_, node, err := a.NodeCertificate("node_1", request(t, nil), a.Pin())
+	_, node, err := a.NodeCertificate("node_1", newCSR(t, nil), a.Pin())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,31 +154,31 @@ func TestCertificatesDoNotPassForOthers(t *testing.T) {
 	}
 	critical := func(e pkix.Extension) bool { return e.Id.String() == "2.5.29.37" && e.Critical }
 	if !slices.ContainsFunc(signing.Extensions, critical) || !signing.NotAfter.Equal(a.CAs()[0].NotAfter) {
-		t.Error("the signer's usage is not critical, or it does not live as long as the CA")
+		t.Error("signing certificate must have a critical usage and expire with the CA")
 	}
 	for name, c := range map[string]struct {
 		certificate *x509.Certificate
 		usage       x509.ExtKeyUsage
-		good        bool
+		valid       bool
 	}{
 		"node as client":   {node, x509.ExtKeyUsageClientAuth, true},
 		"node as server":   {node, x509.ExtKeyUsageServerAuth, false},
-		"server as server": {serving(t, a).Leaf, x509.ExtKeyUsageServerAuth, true},
-		"server as client": {serving(t, a).Leaf, x509.ExtKeyUsageClientAuth, false},
+		"server as server": {serverCert(t, a).Leaf, x509.ExtKeyUsageServerAuth, true},
+		"server as client": {serverCert(t, a).Leaf, x509.ExtKeyUsageClientAuth, false},
 		"signer as client": {signing, x509.ExtKeyUsageClientAuth, false},
 		"signer as server": {signing, x509.ExtKeyUsageServerAuth, false},
 	} {
 		pool := x509.NewCertPool()
 		pool.AddCert(a.CAs()[0])
-		_, err := c.certificate.Verify(x509.VerifyOptions{Roots: pool, CurrentTime: start(), KeyUsages: []x509.ExtKeyUsage{c.usage}})
-		if (err == nil) != c.good {
-			t.Errorf("%s: %v", name, err)
+		_, err := c.certificate.Verify(x509.VerifyOptions{Roots: pool, CurrentTime: startTime(), KeyUsages: []x509.ExtKeyUsage{c.usage}})
+		if (err == nil) != c.valid {
+			t.Errorf("%s: Verify() = %v, want success = %v", name, err, c.valid)
 		}
 	}
 }
 
-// trusted signs a document as s and opens it with a's pin.
-func trusted(t *testing.T, a *pki.Authority, s seal.Signer, doc api.TrustDocument) (seal.TrustStore, error) {
+// signAndVerify signs doc with s and verifies it against a's pin.
+func signAndVerify(t *testing.T, a *pki.Authority, s seal.Signer, doc api.TrustDocument) (seal.TrustStore, error) {
 	t.Helper()
 	data, err := json.Marshal(doc)
 	if err != nil {
@@ -187,56 +188,56 @@ func trusted(t *testing.T, a *pki.Authority, s seal.Signer, doc api.TrustDocumen
 	return got, err
 }
 
-func TestTrustComesFromThePinAlone(t *testing.T) {
+func TestTrustDocumentMustChainToPin(t *testing.T) {
 	dir := t.TempDir()
-	a, evil := open(t, dir), open(t, t.TempDir())
+	a, attacker := open(t, dir), open(t, t.TempDir())
 	doc := a.TrustDocument("nonce-1")
-	if doc.Generation != 1 || doc.Nonce != "nonce-1" || !doc.ServerTime.Equal(start()) {
-		t.Errorf("the document says %+v", doc)
+	if doc.Generation != 1 || doc.Nonce != "nonce-1" || !doc.ServerTime.Equal(startTime()) {
+		t.Errorf("TrustDocument() = %+v, want generation 1, the nonce and the current time", doc)
 	}
-	got, err := trusted(t, a, a.Signer(), doc)
+	got, err := signAndVerify(t, a, a.Signer(), doc)
 	if err != nil || len(got.CAs) != 1 || !got.CAs[0].Equal(a.CAs()[0]) || len(got.Keys) != 1 || got.Keys[a.Signer().ID] == nil {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("trusted = %+v, %v; want only the cluster's CA and signing key", got, err)
 	}
 
 	both := doc
-	both.CAs = append([]string{evil.TrustDocument("").CAs[0]}, doc.CAs...)
-	if got, err := trusted(t, a, a.Signer(), both); err != nil || len(got.CAs) != 1 || !got.CAs[0].Equal(a.CAs()[0]) {
-		t.Errorf("a second CA in the list was taken: %+v, %v", got, err)
+	both.CAs = append([]string{attacker.TrustDocument("").CAs[0]}, doc.CAs...)
+	if got, err := signAndVerify(t, a, a.Signer(), both); err != nil || len(got.CAs) != 1 || !got.CAs[0].Equal(a.CAs()[0]) {
+		t.Errorf("trusted = %+v, %v; want the foreign CA to be ignored", got, err)
 	}
 
 	key := newKey(t)
-	nodeText, _, err := a.NodeCertificate("node_1", request(t, key), a.Pin())
+	nodeText, _, err := a.NodeCertificate("node_1", newCSR(t, key), a.Pin())
 	if err != nil {
 		t.Fatal(err)
 	}
 	node := seal.Signer{ID: seal.KeyID(key.Public().(ed25519.PublicKey)), Private: key}
-	serverText := seal.EncodeCertificate(serving(t, a).Leaf)
+	serverText := seal.EncodeCertificate(serverCert(t, a).Leaf)
 	for name, c := range map[string]struct {
 		signer       seal.Signer
 		cas, signing []string
 	}{
-		"a node's key and certificate":     {node, doc.CAs, []string{nodeText}},
-		"a node's beside the signer's":     {node, doc.CAs, []string{doc.SigningCertificates[0], nodeText}},
-		"a node's key without certificate": {node, doc.CAs, doc.SigningCertificates},
-		"the server's certificate":         {node, doc.CAs, []string{serverText}},
-		"the CA's certificate":             {node, doc.CAs, doc.CAs},
-		"another cluster":                  {evil.Signer(), evil.TrustDocument("").CAs, evil.TrustDocument("").SigningCertificates},
-		"another cluster with our CA":      {evil.Signer(), both.CAs, evil.TrustDocument("").SigningCertificates},
-		"no signing certificate":           {a.Signer(), doc.CAs, nil},
-		"no CA":                            {a.Signer(), nil, doc.SigningCertificates},
-		"the server's as CA":               {a.Signer(), []string{serverText}, doc.SigningCertificates},
+		"node key and certificate":                           {node, doc.CAs, []string{nodeText}},
+		"node certificate added to the signing certificates": {node, doc.CAs, []string{doc.SigningCertificates[0], nodeText}},
+		"node key without certificate":                       {node, doc.CAs, doc.SigningCertificates},
+		"server certificate as signer":                       {node, doc.CAs, []string{serverText}},
+		"CA certificate as signer":                           {node, doc.CAs, doc.CAs},
+		"another cluster":                                    {attacker.Signer(), attacker.TrustDocument("").CAs, attacker.TrustDocument("").SigningCertificates},
+		"another cluster with our CA":                        {attacker.Signer(), both.CAs, attacker.TrustDocument("").SigningCertificates},
+		"no signing certificate":                             {a.Signer(), doc.CAs, nil},
+		"no CA":                                              {a.Signer(), nil, doc.SigningCertificates},
+		"server certificate as CA":                           {a.Signer(), []string{serverText}, doc.SigningCertificates},
 	} {
 		forged := doc
 		forged.CAs, forged.SigningCertificates = c.cas, c.signing
-		if _, err := trusted(t, a, c.signer, forged); !errors.Is(err, api.SignatureInvalid) {
-			t.Errorf("%s: want signature_invalid, got %v", name, err)
+		if _, err := signAndVerify(t, a, c.signer, forged); !errors.Is(err, api.SignatureInvalid) {
+			t.Errorf("%s: got %v, want a signature error", name, err)
 		}
 	}
 }
 
-// Who knows the pin can seal a join, and nobody else can open it.
-func TestSealedJoinOpens(t *testing.T) {
+// Only the cluster that a join request was sealed to can decrypt it.
+func TestOpenJoin(t *testing.T) {
 	dir := t.TempDir()
 	a, other := open(t, dir), open(t, t.TempDir())
 	key, err := seal.ParseRecipient(a.TrustDocument("").SealingKeys[0])
@@ -249,17 +250,17 @@ func TestSealedJoinOpens(t *testing.T) {
 	}
 	id := seal.KeyID(key)
 	if body, err := open(t, dir).OpenJoin(id, sealed); string(body) != "body" || err != nil {
-		t.Errorf("after a restart: %q, %v", body, err)
+		t.Errorf("OpenJoin() after a restart = %q, %v; want the body", body, err)
 	}
 	if _, err := other.OpenJoin(id, sealed); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), "no sealing key") {
-		t.Errorf("another cluster: %v", err)
+		t.Errorf("OpenJoin() by another cluster = %v, want an unknown key error", err)
 	}
 	if _, err := a.OpenJoin(id, sealed[1:]); !errors.Is(err, api.Invalid) {
-		t.Errorf("a changed body: %v", err)
+		t.Errorf("OpenJoin(modified) = %v, want Invalid", err)
 	}
 }
 
-// What is no request of an Ed25519 key is refused in words, whatever it is.
+// Any input yields either an Ed25519 key or CSRInvalid.
 func FuzzPublicKey(f *testing.F) {
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -276,10 +277,10 @@ func FuzzPublicKey(f *testing.F) {
 		text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})
 		public, err := pki.PublicKey(string(text))
 		if err != nil && !errors.Is(err, api.CSRInvalid) {
-			t.Errorf("refused with %v", err)
+			t.Errorf("PublicKey() = %v, want CSRInvalid", err)
 		}
 		if err == nil && len(public) != ed25519.PublicKeySize {
-			t.Errorf("it gave a key of %d bytes", len(public))
+			t.Errorf("PublicKey() returned %d bytes, want 32", len(public))
 		}
 	})
 }

@@ -1,7 +1,7 @@
-// Package pki holds what every node's trust rests on: the cluster's CA, the key
-// that signs what changes a node, and the certificates of server and nodes
-// (PROTOCOL.md section 2). Each key lies in one file with its certificate, so
-// that the two cannot come apart, and all that nodes trust in one with each other.
+// Package pki manages the cluster CA, the key that signs commands and other
+// messages to agents, and the server and node certificates. Each private key is
+// stored in the same file as its certificate, so the two are always updated
+// together. See PROTOCOL.md, "Identity".
 package pki
 
 import (
@@ -21,102 +21,103 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable"
 )
 
-// The files in the data folder, beside KeysFile.
+// Files in the data directory, in addition to KeysFile.
 const (
-	serverFile = "server.pem"
-	publicFile = "ca.crt" // the CA certificate alone, for curl --cacert
+	serverCertFile = "server.pem"
+	caCertFile     = "ca.crt" // the CA certificate alone, for curl --cacert
 )
 
 // Authority issues the cluster's certificates. It is safe for concurrent use.
 type Authority struct {
 	dir   string
 	clock func() time.Time
-	names []string // that the server's certificate must hold, sorted
-	trust atomic.Pointer[trust]
+	names []string // sorted subject alternative names for the server certificate
+	trust atomic.Pointer[trustState]
 
-	mu     sync.Mutex // of who replaces trust, or server
+	mu     sync.Mutex // guards server and serializes updates to trust
 	server bundle
 }
 
-// Open reads the keys in dir, or makes them at the first start. What a fleet
-// trusts is never made anew: if its file is damaged or missing, the error says
-// what to do. A damaged server certificate is re-issued.
-// names are what else the server is called by, host names or IP addresses.
+// Open loads the keys in dir, generating them on first start. It fails rather
+// than regenerate a corrupt or lost KeysFile, but reissues a corrupt server
+// certificate. names lists additional host names and IP addresses for the
+// server certificate.
 func Open(dir string, clock func() time.Time, names []string) (*Authority, error) {
-	wanted, err := serverNames(names)
+	allNames, err := serverNames(names)
 	if err != nil {
 		return nil, err
 	}
-	a := &Authority{dir: dir, clock: clock, names: wanted}
+	a := &Authority{dir: dir, clock: clock, names: allNames}
 	if err := a.loadKeys(); err != nil {
 		return nil, err
 	}
-	if err := a.publish(); err != nil {
+	if err := a.writeCACert(); err != nil {
 		return nil, err
 	}
-	return a, a.loadServer()
+	return a, a.loadServerCert()
 }
 
 func (a *Authority) path(file string) string { return filepath.Join(a.dir, file) }
 
-// there reports whether anything has the name of file.
-func (a *Authority) there(file string) bool {
+// exists reports whether file exists in the data directory.
+func (a *Authority) exists(file string) bool {
 	_, err := os.Lstat(a.path(file))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// publish keeps the CA certificate where curl can be pointed at it.
-func (a *Authority) publish() error {
+// writeCACert writes the newest CA certificate to caCertFile if it has changed.
+func (a *Authority) writeCACert() error {
 	want := []byte(seal.EncodeCertificate(a.CAs()[0]))
-	got, err := os.ReadFile(a.path(publicFile))
+	got, err := os.ReadFile(a.path(caCertFile))
 	if err == nil && bytes.Equal(got, want) {
 		return nil
 	}
-	return durable.Write(a.path(publicFile), want, 0o644)
+	return durable.Write(a.path(caCertFile), want, 0o644)
 }
 
-// State is how the keys stand that the fleet trusts.
+// State describes the cluster's trusted CAs.
 type State struct {
-	Generation int64               // counts the changes of trust; it is the trust cursor
-	Since      time.Time           // of this generation
-	CAs        []*x509.Certificate // whose certificates are good, the newest first; there is a second one in a rotation
+	Generation int64               // increases with each change; used as the trust cursor
+	Since      time.Time           // when this generation began
+	CAs        []*x509.Certificate // newest first; there are two during a rotation
 }
 
-// State says how the keys stand.
+// State returns the current state.
 func (a *Authority) State() State {
 	t := a.trust.Load()
-	s := State{t.generation, t.since, []*x509.Certificate{t.now.ca.cert}}
+	s := State{t.generation, t.since, []*x509.Certificate{t.current.ca.cert}}
 	if t.next != nil {
-		s.CAs = []*x509.Certificate{t.next.ca.cert, t.now.ca.cert}
+		s.CAs = []*x509.Certificate{t.next.ca.cert, t.current.ca.cert}
 	}
 	return s
 }
 
-// CAs are those of State.
+// CAs returns the trusted CA certificates, newest first.
 func (a *Authority) CAs() []*x509.Certificate { return a.State().CAs }
 
-// Pin is what new agents know the CA by.
+// Pin returns the pin of the newest CA, which new agents use to join.
 func (a *Authority) Pin() seal.Pin { return seal.PinOf(a.CAs()[0]) }
 
-// Signer signs what changes a node. Ask for it each time: a rotation replaces it.
-func (a *Authority) Signer() seal.Signer { return a.trust.Load().now.signer() }
+// Signer returns the current signing key. Do not cache it, because a rotation
+// replaces it.
+func (a *Authority) Signer() seal.Signer { return a.trust.Load().current.signer() }
 
-// TrustDocument says what a node holds against all that claims to come from
-// this server.
+// TrustDocument returns the unsigned document that lists the CAs and keys
+// agents should trust. See PROTOCOL.md, "Trust document".
 func (a *Authority) TrustDocument(nonce string) api.TrustDocument {
 	document := a.trust.Load().document
 	document.Nonce, document.ServerTime = nonce, a.clock().UTC()
 	return document
 }
 
-// ServerCertificate is the certificate for the agents' listener, with its
-// chain up to the CA, so that the pin is checked inside the handshake. It is
-// re-issued when a third of its life is left or its names or the CA have changed;
-// ask at each handshake.
+// ServerCertificate returns the TLS server certificate. Its chain includes the
+// CA, so that clients can check their pin during the handshake. Call it for
+// each handshake: it reissues the certificate when a third of its lifetime
+// remains, or when the names or the CA have changed.
 func (a *Authority) ServerCertificate() (*tls.Certificate, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if err := a.renewServer(); err != nil {
+	if err := a.renewServerCert(); err != nil {
 		return nil, err
 	}
 	return &tls.Certificate{

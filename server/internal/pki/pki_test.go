@@ -20,20 +20,21 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 )
 
-// start is when the clocks of these tests begin.
-func start() time.Time { return time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC) }
+// startTime is the initial time of the test clocks.
+func startTime() time.Time { return time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC) }
 
 func open(t *testing.T, dir string, names ...string) *pki.Authority {
 	t.Helper()
-	a, err := pki.Open(dir, start, names)
+	a, err := pki.Open(dir, startTime, names)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return a
 }
 
-// contents are a folder's files; a folder in it counts as "folder".
-func contents(t *testing.T, dir string) map[string]string {
+// readDir returns the contents of each file in dir, or "directory" for a
+// subdirectory.
+func readDir(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -41,7 +42,7 @@ func contents(t *testing.T, dir string) map[string]string {
 	}
 	all := map[string]string{}
 	for _, entry := range entries {
-		all[entry.Name()] = "folder"
+		all[entry.Name()] = "directory"
 		if !entry.IsDir() {
 			all[entry.Name()] = read(t, filepath.Join(dir, entry.Name()))
 		}
@@ -65,85 +66,72 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-func TestFirstStartMakesEverythingOnce(t *testing.T) {
+func TestOpenCreatesFilesOnce(t *testing.T) {
 	dir := t.TempDir()
 	a := open(t, dir)
 	for name, mode := range map[string]fs.FileMode{"keys.json": 0o600, "server.pem": 0o600, "ca.crt": 0o644} {
 		info, err := os.Stat(filepath.Join(dir, name))
 		if err != nil || info.Mode() != mode {
-			t.Errorf("%s: %v, %v", name, info, err)
+			t.Errorf("Stat(%s) = %v, %v; want mode %v", name, info, err, mode)
 		}
 	}
 	ca := a.CAs()[0]
 	key, ok := ca.PublicKey.(*ecdsa.PublicKey)
-	if !ok || key.Curve != elliptic.P256() || !ca.IsCA || !ca.NotAfter.Equal(start().AddDate(20, 0, 0)) {
-		t.Errorf("the CA is %T, until %v", ca.PublicKey, ca.NotAfter)
+	if !ok || key.Curve != elliptic.P256() || !ca.IsCA || !ca.NotAfter.Equal(startTime().AddDate(20, 0, 0)) {
+		t.Errorf("CA has key type %T and expires at %v, want ECDSA P-256 and 20 years", ca.PublicKey, ca.NotAfter)
 	}
 	public, err := seal.ParseCertificate(read(t, filepath.Join(dir, "ca.crt")))
 	if err != nil || seal.PinOf(public) != a.Pin() {
 		t.Errorf("ca.crt is not the CA: %v", err)
 	}
 	if _, err := tls.LoadX509KeyPair(filepath.Join(dir, "server.pem"), filepath.Join(dir, "server.pem")); err != nil {
-		t.Errorf("other programs cannot read server.pem as key and certificate: %v", err)
+		t.Errorf("LoadX509KeyPair(server.pem): %v", err)
 	}
-	made := contents(t, dir)
-	if len(made) != 3 {
-		t.Errorf("made %v", slices.Sorted(maps.Keys(made)))
+	created := readDir(t, dir)
+	if len(created) != 3 {
+		t.Errorf("files = %v, want 3", slices.Sorted(maps.Keys(created)))
 	}
 	if err := os.Chmod(filepath.Join(dir, "keys.json"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	again := open(t, dir)
-	if !maps.Equal(made, contents(t, dir)) || again.Pin() != a.Pin() || again.Signer().ID != a.Signer().ID {
-		t.Error("the second start changed something")
+	reopened := open(t, dir)
+	if !maps.Equal(created, readDir(t, dir)) || reopened.Pin() != a.Pin() || reopened.Signer().ID != a.Signer().ID {
+		t.Error("reopening changed the files or keys")
 	}
 	if info, err := os.Stat(filepath.Join(dir, "keys.json")); err != nil || info.Mode() != 0o600 {
-		t.Errorf("others may still read the CA's key: %v, %v", info.Mode(), err)
+		t.Errorf("keys.json mode = %v, %v; want it reset to 0600", info.Mode(), err)
 	}
 }
 
-// A start may be cut off between any two of its steps: the first one, and one that
-// takes over the files of before.
-func TestStartThatWasCutOff(t *testing.T) {
-	for name, left := range map[string][]string{
-		"at ca.crt":           {"keys.json"},
-		"at the server's key": {"keys.json", "ca.crt"},
-		"before keys.json":    {"ca.pem", "signing.pem", "ca.crt", "server.pem"},
-		"after keys.json":     {"keys.json", "ca.pem", "signing.pem", "ca.crt", "server.pem"},
-		"between old files":   {"keys.json", "signing.pem", "ca.crt", "server.pem"},
+// The first start can be interrupted between any two file writes.
+func TestOpenAfterInterruptedFirstStart(t *testing.T) {
+	for name, existing := range map[string][]string{
+		"before ca.crt":     {"keys.json"},
+		"before server.pem": {"keys.json", "ca.crt"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			whole, dir := t.TempDir(), t.TempDir()
-			a := open(t, whole)
-			before(t, whole)
-			for _, file := range left {
-				write(t, filepath.Join(dir, file), read(t, filepath.Join(whole, file)))
+			source, dir := t.TempDir(), t.TempDir()
+			a := open(t, source)
+			for _, file := range existing {
+				write(t, filepath.Join(dir, file), read(t, filepath.Join(source, file)))
 			}
 			if b := open(t, dir); b.Pin() != a.Pin() || b.Signer().ID != a.Signer().ID {
-				t.Error("keys that were there were made anew")
+				t.Error("existing keys were regenerated")
 			}
-			if got := contents(t, dir); len(got) != 3 {
-				t.Errorf("there is %v", slices.Sorted(maps.Keys(got)))
+			if got := readDir(t, dir); len(got) != 3 {
+				t.Errorf("files = %v, want 3", slices.Sorted(maps.Keys(got)))
 			}
 		})
 	}
 }
 
-// before adds the files in which the keys were before keys.json.
-func before(t *testing.T, dir string) {
-	t.Helper()
-	kept := keptKeys(t, dir)
-	write(t, filepath.Join(dir, "ca.pem"), kept.Keys[0]["ca"])
-	write(t, filepath.Join(dir, "signing.pem"), kept.Keys[0]["signing"])
-}
-
-type kept struct {
+type keysFile struct {
 	Generation int                 `json:"generation"`
 	Keys       []map[string]string `json:"keys"`
 }
 
-// keptKeys is what keys.json says.
-func keptKeys(t *testing.T, dir string) (k kept) {
+// readKeysFile parses the keys.json in dir.
+func readKeysFile(t *testing.T, dir string) (k keysFile) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(read(t, filepath.Join(dir, "keys.json"))), &k); err != nil {
 		t.Fatal(err)
@@ -151,26 +139,26 @@ func keptKeys(t *testing.T, dir string) (k kept) {
 	return k
 }
 
-// damages are what a power cut, a bad disk or a wrong hand leaves of a file.
-// other is the same file of another cluster.
-func damages() map[string]func(t *testing.T, path, other string) {
-	change := func(to func(text, other string) string) func(t *testing.T, path, other string) {
-		return func(t *testing.T, path, other string) { write(t, path, to(read(t, path), read(t, other))) }
+// corruptions returns ways to corrupt the PEM bundle at path. other is the path
+// of the corresponding bundle from another cluster.
+func corruptions() map[string]func(t *testing.T, path, other string) {
+	change := func(transform func(text, other string) string) func(t *testing.T, path, other string) {
+		return func(t *testing.T, path, other string) { write(t, path, transform(read(t, path), read(t, other))) }
 	}
 	blocks := func(text string) (key, certificate string) {
 		first, rest := pem.Decode([]byte(text))
 		return string(pem.EncodeToMemory(first)), string(rest)
 	}
 	return map[string]func(t *testing.T, path, other string){
-		"empty": change(func(string, string) string { return "" }),
-		"half":  change(func(text, _ string) string { return text[:len(text)/2] }),
-		"cut":   change(func(text, _ string) string { return text[:len(text)-30] }),
-		"NULs":  change(func(text, _ string) string { return string(make([]byte, len(text))) }),
-		"NULs after half": change(func(text, _ string) string {
+		"empty":             change(func(string, string) string { return "" }),
+		"truncated to half": change(func(text, _ string) string { return text[:len(text)/2] }),
+		"end truncated":     change(func(text, _ string) string { return text[:len(text)-30] }),
+		"zeroed":            change(func(text, _ string) string { return string(make([]byte, len(text))) }),
+		"second half zeroed": change(func(text, _ string) string {
 			return text[:len(text)/2] + string(make([]byte, len(text)/2))
 		}),
-		"NULs behind": change(func(text, _ string) string { return text + "\x00\x00" }),
-		"folder": func(t *testing.T, path, _ string) {
+		"trailing NULs": change(func(text, _ string) string { return text + "\x00\x00" }),
+		"directory": func(t *testing.T, path, _ string) {
 			if err := os.Remove(path); err != nil {
 				t.Fatal(err)
 			}
@@ -178,12 +166,12 @@ func damages() map[string]func(t *testing.T, path, other string) {
 				t.Fatal(err)
 			}
 		},
-		"another's key": change(func(text, other string) string {
+		"foreign key": change(func(text, other string) string {
 			_, certificate := blocks(text)
 			key, _ := blocks(other)
 			return key + certificate
 		}),
-		"another's certificate": change(func(text, other string) string {
+		"foreign certificate": change(func(text, other string) string {
 			key, _ := blocks(text)
 			_, certificate := blocks(other)
 			return key + certificate
@@ -191,123 +179,122 @@ func damages() map[string]func(t *testing.T, path, other string) {
 		"key alone":         change(func(text, _ string) string { key, _ := blocks(text); return key }),
 		"certificate alone": change(func(text, _ string) string { _, certificate := blocks(text); return certificate }),
 		"two keys":          change(func(text, _ string) string { key, _ := blocks(text); return key + text }),
-		"bit flipped":       change(func(text, _ string) string { return flip(text) }),
+		"bit flipped":       change(func(text, _ string) string { return flipSignatureBit(text) }),
 	}
 }
 
-// flip changes the last byte of the certificate, which is in its signature.
-func flip(text string) string {
+// flipSignatureBit corrupts the last byte of the certificate's signature.
+func flipSignatureBit(text string) string {
 	key, rest := pem.Decode([]byte(text))
 	certificate, _ := pem.Decode(rest)
 	certificate.Bytes[len(certificate.Bytes)-1] ^= 1
 	return string(pem.EncodeToMemory(key)) + string(pem.EncodeToMemory(certificate))
 }
 
-func TestKeysAreNeverMadeAnew(t *testing.T) {
-	kinds := damages()
-	kinds["missing"] = func(t *testing.T, path, _ string) {
-		if err := os.Remove(path); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, file := range []string{"ca.pem", "signing.pem"} {
-		for name, damage := range kinds {
-			t.Run(file+" "+name, func(t *testing.T) {
+func TestOpenRejectsCorruptKeys(t *testing.T) {
+	cases := corruptions()
+	delete(cases, "directory") // applies only to the whole file; see below
+	for _, field := range []string{"ca", "signing"} {
+		for name, corrupt := range cases {
+			t.Run(field+" "+name, func(t *testing.T) {
 				dir, other := t.TempDir(), t.TempDir()
 				for _, dir := range []string{dir, other} {
 					open(t, dir)
-					before(t, dir)
+					write(t, filepath.Join(dir, "bundle.pem"), readKeysFile(t, dir).Keys[0][field])
 				}
-				k, all, path := keptKeys(t, dir), filepath.Join(dir, "keys.json"), filepath.Join(dir, file)
-				if err := os.Remove(all); err != nil {
-					t.Fatal(err)
-				}
-				damage(t, path, filepath.Join(other, file))
-				refused(t, dir, path)
-				if name == "folder" || name == "missing" {
-					return
-				}
-				k.Keys[0][strings.TrimSuffix(file, ".pem")] = read(t, path) // the same in the file of today
+				k, keysPath, bundlePath := readKeysFile(t, dir), filepath.Join(dir, "keys.json"), filepath.Join(dir, "bundle.pem")
+				corrupt(t, bundlePath, filepath.Join(other, "bundle.pem"))
+				k.Keys[0][field] = read(t, bundlePath)
 				text, err := json.Marshal(k)
 				if err != nil {
 					t.Fatal(err)
 				}
-				write(t, all, string(text))
-				refused(t, dir, all)
+				write(t, keysPath, string(text))
+				checkOpenFails(t, dir, keysPath)
 			})
 		}
 	}
-	for name, damage := range map[string]func(text string) string{
-		"empty": func(string) string { return "" }, "half": func(text string) string { return text[:len(text)/2] },
-		"no keys": func(string) string { return `{"generation": 1}` }, "NULs behind": func(text string) string { return text + "\x00" },
+	t.Run("directory", func(t *testing.T) {
+		dir := t.TempDir()
+		open(t, dir)
+		path := filepath.Join(dir, "keys.json")
+		corruptions()["directory"](t, path, "")
+		checkOpenFails(t, dir, path)
+	})
+	for name, corrupt := range map[string]func(text string) string{
+		"empty":        func(string) string { return "" },
+		"truncated":    func(text string) string { return text[:len(text)/2] },
+		"no keys":      func(string) string { return `{"generation": 1}` },
+		"trailing NUL": func(text string) string { return text + "\x00" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			open(t, dir)
 			path := filepath.Join(dir, "keys.json")
-			write(t, path, damage(read(t, path)))
-			refused(t, dir, path)
+			write(t, path, corrupt(read(t, path)))
+			checkOpenFails(t, dir, path)
 		})
 	}
 }
 
-// refused opens dir and wants a sentence about path, and nothing changed.
-func refused(t *testing.T, dir, path string) {
+// checkOpenFails checks that Open reports path as unusable and leaves dir
+// unchanged.
+func checkOpenFails(t *testing.T, dir, path string) {
 	t.Helper()
-	before := contents(t, dir)
-	_, err := pki.Open(dir, start, nil)
+	before := readDir(t, dir)
+	_, err := pki.Open(dir, startTime, nil)
 	if err == nil || !strings.Contains(err.Error(), path+" cannot be used") || !strings.Contains(err.Error(), "restore it from a backup") {
-		t.Errorf("want a sentence about %s, got %v", path, err)
+		t.Errorf("Open() = %v, want an error that advises restoring %s", err, path)
 	}
-	if !maps.Equal(before, contents(t, dir)) {
-		t.Error("the folder was changed")
+	if !maps.Equal(before, readDir(t, dir)) {
+		t.Error("a failed Open modified the directory")
 	}
 }
 
-func TestKeysOfTwoClustersAreRefused(t *testing.T) {
-	for _, member := range []string{"ca", "signing"} {
+func TestOpenRejectsMixedClusterKeys(t *testing.T) {
+	for _, field := range []string{"ca", "signing"} {
 		dir, other := t.TempDir(), t.TempDir()
 		open(t, dir)
 		open(t, other)
-		k, path := keptKeys(t, dir), filepath.Join(dir, "keys.json")
-		k.Keys[0][member] = keptKeys(t, other).Keys[0][member]
+		k, path := readKeysFile(t, dir), filepath.Join(dir, "keys.json")
+		k.Keys[0][field] = readKeysFile(t, other).Keys[0][field]
 		text, err := json.Marshal(k)
 		if err != nil {
 			t.Fatal(err)
 		}
 		write(t, path, string(text))
-		refused(t, dir, path)
+		checkOpenFails(t, dir, path)
 	}
 }
 
-func TestLostKeysAreMissed(t *testing.T) {
-	for _, kept := range []string{"ca.crt", "server.pem"} {
-		dir, whole := t.TempDir(), t.TempDir()
-		open(t, whole)
-		write(t, filepath.Join(dir, kept), read(t, filepath.Join(whole, kept)))
-		refused(t, dir, filepath.Join(dir, "keys.json"))
+func TestOpenDetectsLostKeys(t *testing.T) {
+	for _, remaining := range []string{"ca.crt", "server.pem"} {
+		dir, source := t.TempDir(), t.TempDir()
+		open(t, source)
+		write(t, filepath.Join(dir, remaining), read(t, filepath.Join(source, remaining)))
+		checkOpenFails(t, dir, filepath.Join(dir, "keys.json"))
 	}
 }
 
-func TestPublicFilesAreMadeAnew(t *testing.T) {
+func TestOpenRewritesCACertificate(t *testing.T) {
 	dir := t.TempDir()
 	a := open(t, dir)
-	want := contents(t, dir)["ca.crt"]
+	want := readDir(t, dir)["ca.crt"]
 	for _, text := range []string{"", want + want, want[:100]} {
 		write(t, filepath.Join(dir, "ca.crt"), text)
-		if open(t, dir).Pin() != a.Pin() || contents(t, dir)["ca.crt"] != want {
-			t.Errorf("%d bytes of ca.crt stayed", len(text))
+		if open(t, dir).Pin() != a.Pin() || readDir(t, dir)["ca.crt"] != want {
+			t.Errorf("a corrupt ca.crt of %d bytes was not rewritten", len(text))
 		}
 	}
 }
 
-func TestDamagedServerCertificateIsReissued(t *testing.T) {
-	kinds := damages()
-	kinds["another's"] = func(t *testing.T, path, other string) { write(t, path, read(t, other)) }
-	kinds["signer's"] = func(t *testing.T, path, _ string) {
-		write(t, path, keptKeys(t, filepath.Dir(path)).Keys[0]["signing"])
+func TestCorruptServerCertificateIsReissued(t *testing.T) {
+	cases := corruptions()
+	cases["foreign bundle"] = func(t *testing.T, path, other string) { write(t, path, read(t, other)) }
+	cases["signing bundle"] = func(t *testing.T, path, _ string) {
+		write(t, path, readKeysFile(t, filepath.Dir(path)).Keys[0]["signing"])
 	}
-	for name, damage := range kinds {
+	for name, corrupt := range cases {
 		t.Run(name, func(t *testing.T) {
 			dir, other := t.TempDir(), t.TempDir()
 			a := open(t, dir)
@@ -317,16 +304,16 @@ func TestDamagedServerCertificateIsReissued(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			damage(t, path, filepath.Join(other, "server.pem"))
-			damaged := contents(t, dir)["server.pem"]
+			corrupt(t, path, filepath.Join(other, "server.pem"))
+			corrupted := readDir(t, dir)["server.pem"]
 			b := open(t, dir)
-			now, err := b.ServerCertificate()
-			if err != nil || b.Pin() != a.Pin() || bytes.Equal(now.Certificate[0], old.Certificate[0]) {
-				t.Errorf("not re-issued under the same CA: %v", err)
+			reissued, err := b.ServerCertificate()
+			if err != nil || b.Pin() != a.Pin() || bytes.Equal(reissued.Certificate[0], old.Certificate[0]) {
+				t.Errorf("certificate was not reissued by the same CA (error: %v)", err)
 			}
-			after := contents(t, dir)
-			if after["server.pem.corrupt-1796126400"] != damaged || len(after) != 4 {
-				t.Errorf("the damaged one is not kept: %v", slices.Sorted(maps.Keys(after)))
+			after := readDir(t, dir)
+			if after["server.pem.corrupt-1796126400"] != corrupted || len(after) != 4 {
+				t.Errorf("files = %v, want the corrupt certificate quarantined", slices.Sorted(maps.Keys(after)))
 			}
 		})
 	}
@@ -336,7 +323,7 @@ func TestDamagedServerCertificateIsReissued(t *testing.T) {
 		t.Fatal(err)
 	}
 	open(t, dir)
-	if after := contents(t, dir); len(after) != 3 {
-		t.Errorf("a missing one: %v", slices.Sorted(maps.Keys(after)))
+	if after := readDir(t, dir); len(after) != 3 {
+		t.Errorf("files = %v, want the missing server.pem recreated", slices.Sorted(maps.Keys(after)))
 	}
 }

@@ -6,21 +6,17 @@ import (
 	"path/filepath"
 )
 
-// Exists reports whether a server was ever started in dir.
+// Exists reports whether dir contains a KeysFile.
 func Exists(dir string) bool {
-	for _, name := range []string{KeysFile, caFile} {
-		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-			return true
-		}
-	}
-	return false
+	_, err := os.Stat(filepath.Join(dir, KeysFile))
+	return err == nil
 }
 
-// CheckExists says that dir has no keys, for a server that had some: Open would take
-// it for a first start and make others, which no node trusts.
+// CheckExists returns an error if dir has no keys. Call it when keys are
+// expected, because [Open] would generate new ones that no node trusts.
 func CheckExists(dir string) error {
 	if Exists(dir) {
 		return nil
 	}
-	return (&Authority{dir: dir}).refuse(KeysFile, fs.ErrNotExist)
+	return (&Authority{dir: dir}).keyFileError(KeysFile, fs.ErrNotExist)
 }

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Stage makes the next keys and has the nodes learn to trust them; the old ones go
-// on signing everything. It reports whether that is new: while keys are staged, it
-// changes nothing.
+// Stage begins a rotation by generating new keys and adding them to the trust
+// document. The current keys continue to sign. It returns false, and does
+// nothing, if keys are already staged. See PROTOCOL.md, "CA rotation".
 func (a *Authority) Stage() (staged bool, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -21,14 +21,15 @@ func (a *Authority) Stage() (staged bool, err error) {
 	}
 	next, err := newKeys(a.clock())
 	if err != nil {
-		return false, fmt.Errorf("make the next keys: %w", err)
+		return false, fmt.Errorf("generate new keys: %w", err)
 	}
-	err = a.replace(&trust{generation: t.generation + 1, now: t.now, next: &next})
+	err = a.replace(&trustState{generation: t.generation + 1, current: t.current, next: &next})
 	return err == nil, err
 }
 
-// Finish puts the staged keys in the place of the old ones, which are gone then:
-// who trusts only those is shut out. It reports whether any were staged.
+// Finish completes a rotation by replacing the current keys with the staged
+// ones. Nodes that trust only the old keys must then rejoin. It returns false
+// if no keys were staged.
 func (a *Authority) Finish() (finished bool, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -36,42 +37,42 @@ func (a *Authority) Finish() (finished bool, err error) {
 	if t.next == nil {
 		return false, nil
 	}
-	// The server's certificate is of the old CA: a start that found it beside the
-	// new one would take it for damaged.
-	if err := os.Remove(a.path(serverFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	// Remove the old CA's server certificate first. After a crash, Open would
+	// otherwise treat it as corrupt.
+	if err := os.Remove(a.path(serverCertFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, fmt.Errorf("remove the server's old certificate: %w", err)
 	}
-	if err := a.replace(&trust{generation: t.generation + 1, now: *t.next}); err != nil {
+	if err := a.replace(&trustState{generation: t.generation + 1, current: *t.next}); err != nil {
 		return false, err
 	}
-	return true, a.renewServer()
+	return true, a.renewServerCert()
 }
 
-// BumpGeneration gives the keys that a backup brought into a folder a generation which no
-// node has seen. So each of them looks what it is to trust, and renews: by that the
-// keys it made since the backup are known here again.
+// BumpGeneration gives the restored keys in dir a generation that no node has
+// seen. Every agent then refetches the trust document and renews its
+// certificate, which registers any node keys created since the backup.
 func BumpGeneration(dir string, clock func() time.Time) error {
 	a := &Authority{dir: dir, clock: clock}
 	t, err := a.readKeys()
 	if err != nil {
-		return a.refuse(KeysFile, err)
+		return a.keyFileError(KeysFile, err)
 	}
 	a.trust.Store(t)
-	return a.replace(&trust{generation: max(t.generation+1, clock().Unix()), now: t.now, next: t.next})
+	return a.replace(&trustState{generation: max(t.generation+1, clock().Unix()), current: t.current, next: t.next})
 }
 
-// replace changes what the fleet trusts. It holds once it is on the disk.
-func (a *Authority) replace(t *trust) error {
+// replace writes t to disk and then makes it the current state.
+func (a *Authority) replace(t *trustState) error {
 	t.since = a.clock().UTC()
-	if err := t.complete(t.since); err != nil {
+	if err := t.derive(t.since); err != nil {
 		return err
 	}
 	if err := a.writeKeys(t); err != nil {
 		return err
 	}
 	a.trust.Store(t)
-	if err := a.publish(); err != nil { // the next start writes it
-		slog.Warn("the CA's public file is that of before", "because", err)
+	if err := a.writeCACert(); err != nil { // retried at the next start
+		slog.Warn("failed to update the CA certificate file", "err", err)
 	}
 	return nil
 }

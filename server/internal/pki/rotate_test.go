@@ -18,8 +18,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 )
 
-// document is the trust document as it is signed now, for nobody.
-func document(t *testing.T, a *pki.Authority) api.Envelope {
+// signedTrustDocument returns the current trust document, not addressed to any
+// node.
+func signedTrustDocument(t *testing.T, a *pki.Authority) api.Envelope {
 	t.Helper()
 	data, err := json.Marshal(a.TrustDocument(""))
 	if err != nil {
@@ -28,122 +29,124 @@ func document(t *testing.T, a *pki.Authority) api.Envelope {
 	return a.Signer().Sign(seal.TagTrust, "", 1, data)
 }
 
-// joined is what somebody trusts who joins now with a pin.
-func joined(t *testing.T, a *pki.Authority, pin seal.Pin) seal.TrustStore {
+// trustAfterJoin returns what an agent that joins now with pin would trust.
+func trustAfterJoin(t *testing.T, a *pki.Authority, pin seal.Pin) seal.TrustStore {
 	t.Helper()
-	trusted, _, err := seal.OpenTrust(document(t, a), "", pin)
+	trusted, _, err := seal.OpenTrust(signedTrustDocument(t, a), "", pin)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return trusted
 }
 
-// connects shakes hands with the server as an agent does that knows the pins.
-func connects(t *testing.T, a *pki.Authority, pins ...seal.Pin) error {
+// handshake performs a TLS handshake as an agent that trusts pins.
+func handshake(t *testing.T, a *pki.Authority, pins ...seal.Pin) error {
 	t.Helper()
-	near, far := net.Pipe()
-	defer near.Close()
-	defer far.Close()
+	serverConn, clientConn := net.Pipe()
+	defer serverConn.Close()
+	defer clientConn.Close()
 	served := make(chan error, 1)
 	go func() {
-		served <- tls.Server(near, &tls.Config{
+		served <- tls.Server(serverConn, &tls.Config{
 			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return a.ServerCertificate() },
 		}).HandshakeContext(context.Background())
-		near.Close()
+		serverConn.Close()
 	}()
-	err := tls.Client(far, client.PinnedTLS(start, pins...)).HandshakeContext(t.Context())
-	far.Close()
+	err := tls.Client(clientConn, client.PinnedTLS(startTime, pins...)).HandshakeContext(t.Context())
+	clientConn.Close()
 	<-served
 	return err
 }
 
-func step(t *testing.T, do func() (bool, error)) {
+func mustRotate(t *testing.T, step func() (bool, error)) {
 	t.Helper()
-	if done, err := do(); !done || err != nil {
-		t.Fatalf("the step was taken: %v, %v", done, err)
+	if done, err := step(); !done || err != nil {
+		t.Fatalf("rotation step = %v, %v; want true, nil", done, err)
 	}
 }
 
-// Field case: one agent is there all the time, one misses the middle, one joins in
-// it. Each step is one file, so that a server that was killed starts in the one or
-// the other.
+// The test follows three agents: one that sees every step, one that misses the
+// staged phase, and one that joins during it. Each step must survive a restart.
 func TestRotation(t *testing.T) {
 	dir := t.TempDir()
 	a := open(t, dir)
-	first := a.Pin()
-	there := joined(t, a, first)
-	step(t, a.Stage)
+	oldPin := a.Pin()
+	original := trustAfterJoin(t, a, oldPin)
+	mustRotate(t, a.Stage)
 	if staged, err := a.Stage(); staged || err != nil {
-		t.Errorf("staged again: %v, %v", staged, err)
+		t.Errorf("second Stage() = %v, %v; want false, nil", staged, err)
 	}
 	for _, a := range []*pki.Authority{a, open(t, dir)} { // running, and after a restart
-		second := a.Pin()
-		if state := a.State(); second == first || state.Generation != 2 || len(state.CAs) != 2 {
-			t.Fatalf("staged, it is %+v", state)
+		newPin := a.Pin()
+		if state := a.State(); newPin == oldPin || state.Generation != 2 || len(state.CAs) != 2 {
+			t.Fatalf("State() after Stage = %+v, want generation 2 with two CAs", state)
 		}
-		followed, _, err := there.Update(document(t, a), "")
-		if err != nil || !slices.Equal(followed.Pins(), []seal.Pin{second, first}) || len(followed.Keys) != 2 {
-			t.Errorf("who was there trusts %+v, %v", followed, err)
+		updated, _, err := original.Update(signedTrustDocument(t, a), "")
+		if err != nil || !slices.Equal(updated.Pins(), []seal.Pin{newPin, oldPin}) || len(updated.Keys) != 2 {
+			t.Errorf("existing agent trusts %+v, %v; want both CAs and both signing keys", updated, err)
 		}
-		late, new := joined(t, a, first), joined(t, a, second)
-		if !slices.Equal(late.Pins(), followed.Pins()) || !slices.Equal(new.Pins(), []seal.Pin{second}) || len(new.Keys) != 2 {
-			t.Errorf("with the old pin one trusts %v, with the new one %v", late.Pins(), new.Pins())
+		viaOldPin, viaNewPin := trustAfterJoin(t, a, oldPin), trustAfterJoin(t, a, newPin)
+		if !slices.Equal(viaOldPin.Pins(), updated.Pins()) || !slices.Equal(viaNewPin.Pins(), []seal.Pin{newPin}) || len(viaNewPin.Keys) != 2 {
+			t.Errorf("joining with the old pin trusts %v and with the new pin %v; want both CAs and only the new CA", viaOldPin.Pins(), viaNewPin.Pins())
 		}
-		for _, pin := range []seal.Pin{first, second} {
-			if err := connects(t, a, pin); err != nil {
-				t.Errorf("%s: %v", pin, err)
+		for _, pin := range []seal.Pin{oldPin, newPin} {
+			if err := handshake(t, a, pin); err != nil {
+				t.Errorf("handshake with pin %s: %v", pin, err)
 			}
-			_, c, err := a.NodeCertificate("node_1", request(t, nil), pin)
-			if err != nil || c.CheckSignatureFrom(a.CAs()[slices.Index(followed.Pins(), pin)]) != nil {
-				t.Errorf("the certificate for who knows %s is another CA's: %v", pin, err)
+			_, c, err := a.NodeCertificate("node_1", newCSR(t, nil), pin)
+			if err != nil || c.CheckSignatureFrom(a.CAs()[slices.Index(updated.Pins(), pin)]) != nil {
+				t.Errorf("NodeCertificate() for pin %s used the wrong CA (error: %v)", pin, err)
 			}
 		}
 	}
-	second, middle := a.Pin(), joined(t, a, a.Pin())
-	followed, _, err := there.Update(document(t, a), "")
+	newPin, midRotation := a.Pin(), trustAfterJoin(t, a, a.Pin())
+	updated, _, err := original.Update(signedTrustDocument(t, a), "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	step(t, a.Finish)
+	mustRotate(t, a.Finish)
 	if finished, err := a.Finish(); finished || err != nil {
-		t.Errorf("finished again: %v, %v", finished, err)
+		t.Errorf("second Finish() = %v, %v; want false, nil", finished, err)
 	}
 	for _, a := range []*pki.Authority{a, open(t, dir)} {
-		if state := a.State(); a.Pin() != second || state.Generation != 3 || len(state.CAs) != 1 || len(contents(t, dir)) != 3 {
-			t.Errorf("finished, it is %+v", state)
+		if state := a.State(); a.Pin() != newPin || state.Generation != 3 || len(state.CAs) != 1 || len(readDir(t, dir)) != 3 {
+			t.Errorf("State() after Finish = %+v, want generation 3 with only the new CA", state)
 		}
-		for name, trusted := range map[string]seal.TrustStore{"who was there": followed, "who joined in the middle": middle} {
-			last, _, err := trusted.Update(document(t, a), "")
-			if err != nil || !slices.Equal(last.Pins(), []seal.Pin{second}) || len(last.Keys) != 1 {
-				t.Errorf("%s trusts %+v, %v", name, last, err)
+		for name, trusted := range map[string]seal.TrustStore{"existing agent": updated, "agent that joined mid-rotation": midRotation} {
+			last, _, err := trusted.Update(signedTrustDocument(t, a), "")
+			if err != nil || !slices.Equal(last.Pins(), []seal.Pin{newPin}) || len(last.Keys) != 1 {
+				t.Errorf("%s trusts %+v, %v; want only the new keys", name, last, err)
 			}
 		}
-		if _, _, err := there.Update(document(t, a), ""); !errors.Is(err, api.SignatureInvalid) {
-			t.Errorf("who missed it follows: %v", err)
+		if _, _, err := original.Update(signedTrustDocument(t, a), ""); !errors.Is(err, api.SignatureInvalid) {
+			t.Errorf("agent that missed the staged phase: got %v, want a signature error", err)
 		}
-		if err := errors.Join(connects(t, a, second), connects(t, a, first, second)); err != nil {
+		if err := errors.Join(handshake(t, a, newPin), handshake(t, a, oldPin, newPin)); err != nil {
 			t.Error(err)
 		}
-		if err := connects(t, a, first); err == nil || !strings.Contains(err.Error(), "join with a new token and --rejoin") {
-			t.Errorf("who missed it is told %v", err)
+		if err := handshake(t, a, oldPin); err == nil || !strings.Contains(err.Error(), "join with a new token and --rejoin") {
+			t.Errorf("handshake with the retired pin = %v, want advice to rejoin", err)
 		}
 	}
-	step(t, a.Stage) // and once more
-	if err := errors.Join(connects(t, a, second), connects(t, a, a.Pin())); err != nil {
+	mustRotate(t, a.Stage) // a second rotation works too
+	if err := errors.Join(handshake(t, a, newPin), handshake(t, a, a.Pin())); err != nil {
 		t.Error(err)
 	}
 }
 
-// Field case: a bundle of the genuine CA and an attacker's. A signing key alone,
-// which is used all day, makes no CA; only a CA does.
-func TestStolenSigningKeyBringsNoCA(t *testing.T) {
-	a, evil := open(t, t.TempDir()), open(t, t.TempDir())
-	there := joined(t, a, a.Pin())
-	theirs := evil.TrustDocument("")
-	step(t, evil.Stage)
-	staged := evil.TrustDocument("")
+// An attacker who has only the signing key cannot add a CA to the trust
+// document. A new CA must be cross-signed by a trusted one.
+func TestStolenSigningKeyCannotAddCA(t *testing.T) {
+	a, attacker := open(t, t.TempDir()), open(t, t.TempDir())
+	original := trustAfterJoin(t, a, a.Pin())
+	attackerDoc := attacker.TrustDocument("")
+	mustRotate(t, attacker.Stage)
+	staged := attacker.TrustDocument("")
 	for name, cross := range map[string][]string{
-		"nothing": nil, "itself": theirs.CAs, "another of theirs": staged.CrossCertificates, "our CA": a.TrustDocument("").CAs,
+		"none":                         nil,
+		"attacker's CA":                attackerDoc.CAs,
+		"attacker's cross-certificate": staged.CrossCertificates,
+		"cluster CA":                   a.TrustDocument("").CAs,
 	} {
 		forged := a.TrustDocument("")
 		forged.Generation, forged.CrossCertificates = 2, cross
@@ -154,28 +157,27 @@ func TestStolenSigningKeyBringsNoCA(t *testing.T) {
 			t.Fatal(err)
 		}
 		e := a.Signer().Sign(seal.TagTrust, "", 1, data)
-		for _, follow := range []func() (seal.TrustStore, api.TrustDocument, error){
-			func() (seal.TrustStore, api.TrustDocument, error) { return there.Update(e, "") },
+		for _, verify := range []func() (seal.TrustStore, api.TrustDocument, error){
+			func() (seal.TrustStore, api.TrustDocument, error) { return original.Update(e, "") },
 			func() (seal.TrustStore, api.TrustDocument, error) { return seal.OpenTrust(e, "", a.Pin()) },
 		} {
-			if got, _, err := follow(); err != nil || !slices.Equal(got.Pins(), there.Pins()) || len(got.Keys) != 1 {
-				t.Errorf("vouched for by %s: it trusts %v, %v", name, got.Pins(), err)
+			if got, _, err := verify(); err != nil || !slices.Equal(got.Pins(), original.Pins()) || len(got.Keys) != 1 {
+				t.Errorf("cross-certificates = %s: agent trusts %v, %v; want only the cluster CA", name, got.Pins(), err)
 			}
 		}
 	}
 }
 
-// A step that cannot be stored is none.
-func TestStepWithoutDisk(t *testing.T) {
+func TestStageHasNoEffectIfWriteFails(t *testing.T) {
 	dir := t.TempDir()
 	a := open(t, dir)
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
 	if staged, err := a.Stage(); staged || err == nil || a.State().Generation != 1 {
-		t.Errorf("staged without a folder: %v, %v", staged, err)
+		t.Errorf("Stage() without a data directory = %v, %v; want an error and no change", staged, err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "keys.json")); err == nil {
-		t.Error("there is a file")
+		t.Error("keys.json exists after a failed Stage")
 	}
 }

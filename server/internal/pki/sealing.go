@@ -8,14 +8,17 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// sealing is the key that others seal to the server with.
-func (k keys) sealing() *ecdh.PrivateKey { return seal.SealingKey(k.signing.key.(ed25519.PrivateKey)) }
+// sealingKey returns the key that decrypts data sealed to the server.
+func (k keySet) sealingKey() *ecdh.PrivateKey {
+	return seal.SealingKey(k.signing.key.(ed25519.PrivateKey))
+}
 
-// OpenJoin opens the body of a join that was sealed to the sealing key with that
-// id, by somebody who knows a CA of ours by its pin. The error is api.Invalid.
+// OpenJoin decrypts a join request that was sealed to the key keyID and bound
+// to the pin of a trusted CA. It returns [api.Invalid] on failure. See
+// PROTOCOL.md, "Sealed data".
 func (a *Authority) OpenJoin(keyID string, sealed []byte) (body []byte, err error) {
 	for _, k := range a.trust.Load().all() {
-		key := k.sealing()
+		key := k.sealingKey()
 		if keyID != seal.KeyID(key.PublicKey()) {
 			continue
 		}
@@ -26,5 +29,6 @@ func (a *Authority) OpenJoin(keyID string, sealed []byte) (body []byte, err erro
 		}
 		return body, err
 	}
-	return nil, api.Errorf(api.Invalid, "the server has no sealing key %q: ask for the trust document again, and seal anew", keyID)
+	return nil, api.Errorf(api.Invalid,
+		"the server has no sealing key %q: refetch the trust document and seal the request again", keyID)
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/pki"
 )
 
-func serving(t *testing.T, a *pki.Authority) *tls.Certificate {
+func serverCert(t *testing.T, a *pki.Authority) *tls.Certificate {
 	t.Helper()
 	c, err := a.ServerCertificate()
 	if err != nil {
@@ -27,138 +27,138 @@ func serving(t *testing.T, a *pki.Authority) *tls.Certificate {
 	return c
 }
 
-func TestServerCertificateHoldsItsNamesAndNoMore(t *testing.T) {
+func TestServerCertificateNamesAndUsage(t *testing.T) {
 	a := open(t, t.TempDir(), "Beckon.Example.COM", "192.0.2.7", "2001:db8::7", "localhost", "::ffff:192.0.2.8")
-	c := serving(t, a).Leaf
+	c := serverCert(t, a).Leaf
 	for _, name := range []string{api.ServerName, "localhost", "127.0.0.1", "::1", "beckon.example.com", "192.0.2.7", "2001:db8::7", "192.0.2.8"} {
 		if err := c.VerifyHostname(name); err != nil {
 			t.Error(err)
 		}
 	}
 	if host, err := os.Hostname(); err == nil && c.VerifyHostname(host) != nil {
-		t.Errorf("the machine's own name %s is not in it", host)
+		t.Errorf("certificate does not include the host name %s", host)
 	}
 	if len(c.IPAddresses) != 5 || slices.Contains(c.DNSNames, "127.0.0.1") {
-		t.Errorf("addresses %v, names %v", c.IPAddresses, c.DNSNames)
+		t.Errorf("IP addresses = %v, DNS names = %v; want 5 addresses, none as a DNS name", c.IPAddresses, c.DNSNames)
 	}
 	if !slices.Equal(c.ExtKeyUsage, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}) || c.KeyUsage != x509.KeyUsageDigitalSignature || c.IsCA {
-		t.Errorf("usages %v, %v", c.ExtKeyUsage, c.KeyUsage)
+		t.Errorf("usages = %v, %v; want server authentication only", c.ExtKeyUsage, c.KeyUsage)
 	}
-	if !c.NotAfter.Equal(start().Add(365 * 24 * time.Hour)) {
-		t.Errorf("it ends at %v", c.NotAfter)
+	if !c.NotAfter.Equal(startTime().Add(365 * 24 * time.Hour)) {
+		t.Errorf("NotAfter = %v, want one year from now", c.NotAfter)
 	}
 	for _, name := range []string{"", "a..b", "https://x", "x:8443", "[::1]", "with space", "ünicode", "*.x", strings.Repeat("a", 64)} {
-		if _, err := pki.Open(t.TempDir(), start, []string{name}); err == nil || !strings.Contains(err.Error(), "not a host name or an IP address") {
-			t.Errorf("%q: %v", name, err)
+		if _, err := pki.Open(t.TempDir(), startTime, []string{name}); err == nil || !strings.Contains(err.Error(), "not a host name or an IP address") {
+			t.Errorf("Open() with name %q = %v, want an invalid name error", name, err)
 		}
 	}
 }
 
-// An agent sees the pinned CA inside the handshake and verifies the extra name
-// under it.
-func TestHandshakeShowsTheCA(t *testing.T) {
+// The handshake includes the CA, so that an agent can check its pin and verify
+// api.ServerName against it.
+func TestHandshakeIncludesCA(t *testing.T) {
 	a := open(t, t.TempDir())
-	near, far := net.Pipe()
-	defer near.Close()
-	defer far.Close()
-	server := tls.Server(near, &tls.Config{
+	serverConn, clientConn := net.Pipe()
+	defer serverConn.Close()
+	defer clientConn.Close()
+	server := tls.Server(serverConn, &tls.Config{
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return a.ServerCertificate() },
 	})
 	done := make(chan error, 1)
 	go func() {
-		_, err := server.Write([]byte("x")) // the handshake, and what the client waits for
+		_, err := server.Write([]byte("x")) // completes the handshake and unblocks the client
 		done <- err
 	}()
 	pool := x509.NewCertPool()
 	pool.AddCert(a.CAs()[0])
-	client := tls.Client(far, &tls.Config{RootCAs: pool, ServerName: api.ServerName, Time: start})
+	client := tls.Client(clientConn, &tls.Config{RootCAs: pool, ServerName: api.ServerName, Time: startTime})
 	if _, err := client.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
-	shown := client.ConnectionState().PeerCertificates
-	if len(shown) != 2 || !shown[1].Equal(a.CAs()[0]) {
-		t.Errorf("%d certificates were shown", len(shown))
+	certs := client.ConnectionState().PeerCertificates
+	if len(certs) != 2 || !certs[1].Equal(a.CAs()[0]) {
+		t.Errorf("server sent %d certificates, want the leaf and the CA", len(certs))
 	}
 }
 
 func TestServerCertificateIsReissuedInTime(t *testing.T) {
 	const day = 24 * time.Hour
 	for name, c := range map[string]struct {
-		after time.Duration
-		names []string
-		anew  bool
+		after       time.Duration
+		names       []string
+		wantReissue bool
 	}{
-		"soon":                   {day, nil, false},
-		"more than a third left": {240 * day, nil, false},
-		"less than a third left": {245 * day, nil, true},
-		"expired long ago":       {3000 * day, nil, true},
-		"clock a little back":    {-time.Hour, nil, false},
-		"clock far back":         {-2 * day, nil, true},
-		"another name":           {day, []string{"new.example"}, true},
+		"one day old":             {day, nil, false},
+		"more than a third left":  {240 * day, nil, false},
+		"less than a third left":  {245 * day, nil, true},
+		"expired long ago":        {3000 * day, nil, true},
+		"clock set back an hour":  {-time.Hour, nil, false},
+		"clock set back two days": {-2 * day, nil, true},
+		"another name":            {day, []string{"new.example"}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			now := start()
+			now := startTime()
 			a, err := pki.Open(dir, func() time.Time { return now }, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
-			old := serving(t, a).Leaf
+			old := serverCert(t, a).Leaf
 			now = now.Add(c.after)
-			if c.names != nil { // given at a start only
+			if c.names != nil { // names can change only at startup
 				if a, err = pki.Open(dir, func() time.Time { return now }, c.names); err != nil {
 					t.Fatal(err)
 				}
 			}
-			got := serving(t, a)
-			if got.Leaf.Equal(old) == c.anew {
-				t.Fatalf("re-issued: %v", !c.anew)
+			got := serverCert(t, a)
+			if got.Leaf.Equal(old) == c.wantReissue {
+				t.Fatalf("reissued = %v, want %v", !c.wantReissue, c.wantReissue)
 			}
-			if !serving(t, a).Leaf.Equal(got.Leaf) {
-				t.Error("re-issued twice")
+			if !serverCert(t, a).Leaf.Equal(got.Leaf) {
+				t.Error("certificate was reissued twice")
 			}
 			if now.Before(got.Leaf.NotBefore) || now.After(got.Leaf.NotAfter) {
-				t.Error("it is not valid now")
+				t.Error("certificate is not currently valid")
 			}
 			b, err := pki.Open(dir, func() time.Time { return now }, c.names)
-			if err != nil || !bytes.Equal(serving(t, b).Certificate[0], got.Certificate[0]) {
-				t.Errorf("it was not stored: %v", err)
+			if err != nil || !bytes.Equal(serverCert(t, b).Certificate[0], got.Certificate[0]) {
+				t.Errorf("certificate changed after reopening (error: %v)", err)
 			}
 		})
 	}
 }
 
-func TestNothingOutlivesTheCA(t *testing.T) {
-	now := start()
+func TestCertificatesExpireWithCA(t *testing.T) {
+	now := startTime()
 	a, err := pki.Open(t.TempDir(), func() time.Time { return now }, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	now = a.CAs()[0].NotAfter.Add(-time.Hour)
-	last := serving(t, a).Leaf
-	_, c, err := a.NodeCertificate("node_1", request(t, nil), a.Pin())
+	last := serverCert(t, a).Leaf
+	_, c, err := a.NodeCertificate("node_1", newCSR(t, nil), a.Pin())
 	if err != nil || !last.NotAfter.Equal(a.CAs()[0].NotAfter) || !c.NotAfter.Equal(a.CAs()[0].NotAfter) {
-		t.Errorf("the CA ends at %v, the server's at %v: %v", a.CAs()[0].NotAfter, last.NotAfter, err)
+		t.Errorf("CA expires at %v and server certificate at %v, want all expiry times equal (error: %v)", a.CAs()[0].NotAfter, last.NotAfter, err)
 	}
 	now = now.Add(59 * time.Minute)
-	if !serving(t, a).Leaf.Equal(last) {
-		t.Error("re-issued although it can get no longer")
+	if !serverCert(t, a).Leaf.Equal(last) {
+		t.Error("certificate was reissued although it cannot be extended")
 	}
 	now = a.CAs()[0].NotAfter
 	if _, err := a.ServerCertificate(); err == nil || !strings.Contains(err.Error(), "the CA expired at 2046-12-01") {
-		t.Errorf("want an expired CA, got %v", err)
+		t.Errorf("ServerCertificate() = %v, want an expired CA error", err)
 	}
-	if _, _, err := a.NodeCertificate("node_1", request(t, nil), a.Pin()); err == nil {
+	if _, _, err := a.NodeCertificate("node_1", newCSR(t, nil), a.Pin()); err == nil {
 		t.Error("an expired CA issued a certificate")
 	}
 }
 
-func TestServerCertificateForManyHandshakesAtOnce(t *testing.T) {
+func TestConcurrentRenewalIssuesOneCertificate(t *testing.T) {
 	var mu sync.Mutex
-	now := start()
+	now := startTime()
 	clock := func() time.Time { mu.Lock(); defer mu.Unlock(); return now }
 	a, err := pki.Open(t.TempDir(), clock, nil)
 	if err != nil {
@@ -168,26 +168,26 @@ func TestServerCertificateForManyHandshakesAtOnce(t *testing.T) {
 	now = now.Add(300 * 24 * time.Hour)
 	mu.Unlock()
 	var wg sync.WaitGroup
-	shown := make([]*x509.Certificate, 20)
-	for i := range shown {
+	certs := make([]*x509.Certificate, 20)
+	for i := range certs {
 		wg.Go(func() {
 			if c, err := a.ServerCertificate(); err == nil {
-				shown[i] = c.Leaf
+				certs[i] = c.Leaf
 			}
 		})
 	}
 	wg.Wait()
-	for _, c := range shown {
-		if c == nil || !c.Equal(shown[0]) {
-			t.Fatal("two were issued")
+	for _, c := range certs {
+		if c == nil || !c.Equal(certs[0]) {
+			t.Fatal("concurrent calls returned different certificates")
 		}
 	}
 }
 
-// A disk that takes no file keeps no agent out.
-func TestRenewalWithoutDisk(t *testing.T) {
+// Agents can still connect if the renewed certificate cannot be saved.
+func TestRenewalOnReadOnlyDisk(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 256<<10)
-	now := start()
+	now := startTime()
 	a, err := pki.Open(dir, func() time.Time { return now }, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -195,7 +195,7 @@ func TestRenewalWithoutDisk(t *testing.T) {
 	before := read(t, filepath.Join(dir, "server.pem"))
 	durabletest.ReadOnly(t, dir)
 	now = now.Add(400 * 24 * time.Hour)
-	if c := serving(t, a).Leaf; now.After(c.NotAfter) || read(t, filepath.Join(dir, "server.pem")) != before {
-		t.Errorf("it ends at %v", c.NotAfter)
+	if c := serverCert(t, a).Leaf; now.After(c.NotAfter) || read(t, filepath.Join(dir, "server.pem")) != before {
+		t.Errorf("NotAfter = %v, want a valid certificate and an unchanged file", c.NotAfter)
 	}
 }
