@@ -39,7 +39,7 @@ var corruptionErrors = map[string]string{
 }
 
 // extraErrors lists the expected errors for specific "file corruption" pairs.
-var extraErrors = map[string]string{"lock a folder": "move that away"}
+var extraErrors = map[string]string{"lock directory": "move that away"}
 
 // populatedDataDir returns the data directory of a stopped server that has a
 // token, an upload and a secret.

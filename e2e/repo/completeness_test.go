@@ -129,7 +129,7 @@ func qualifiedName(e ast.Expr) string {
 // Every endpoint and command kind must be listed, implemented and tested. The
 // docs suite checks that it is documented.
 func TestEndpointsAndKindsAreComplete(t *testing.T) {
-	routes := boundVariables(t, "server/internal/httpapi", "rest.Bind", "rest.Raw")
+	routes := boundVariables(t, "server/internal/httpapi", "rest.Bind", "rest.BindList", "rest.BindRaw")
 	handlers := boundVariables(t, "agent", "dispatch.On", "dispatch.OnGiven")
 	listed := listedPaths()
 	tests, transcripts := testSources(t), repofile.Read(t, "e2e/cli/testdata/*.txtar")

@@ -48,7 +48,7 @@ func (a *agentFixture) heartbeatAfter(ctx context.Context, modify func(*api.Hear
 	select {
 	case <-modified:
 	case <-ctx.Done():
-		return "", next, expected("a timeout", "a timeout")
+		return "", next, expected("a heartbeat without a hello", "a timeout")
 	}
 	next, err = a.waitFor(ctx, "another heartbeat", mark, func(c exchange) bool { return c.is(api.Heartbeat, "") })
 	return session, next, err
