@@ -36,7 +36,7 @@ func forwardRoutes(a addresses) map[string]proxyenv.Route {
 		"Squid limited to port 443": {
 			ServerURL: a.server, ProxyURL: anonymous(":3129"),
 			Want: proxyenv.Expectation{
-				Message: "403 Forbidden; have it allow CONNECT to that address and port, or have the server listen on port 443",
+				Message: "403 Forbidden; configure the proxy to allow CONNECT to that address and port, or run the server on port 443",
 			},
 		},
 		"Squid limited to port 443, with HAProxy": {
@@ -58,7 +58,7 @@ func forwardRoutes(a addresses) map[string]proxyenv.Route {
 		},
 		"MicroSocks without credentials": {
 			ServerURL: a.server, ProxyURL: "socks5://" + a.gateway,
-			Want: proxyenv.Expectation{Message: "it wants a user and a password"},
+			Want: proxyenv.Expectation{Message: "authentication required"},
 		},
 		"mitmproxy with an untrusted CA": {
 			ServerURL: a.server, ProxyURL: anonymous(":8080"), Want: proxyenv.PinMismatch,

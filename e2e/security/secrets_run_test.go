@@ -132,5 +132,5 @@ func TestRunWithSecrets(t *testing.T) {
 
 	fx.cluster.Stop()
 	fx.node.Process.Kill()
-	fx.expectExit(1, "does not answer", "--set", "db", "--", "env")
+	fx.expectExit(1, "cannot reach the local agent", "--set", "db", "--", "env")
 }

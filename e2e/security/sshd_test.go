@@ -149,7 +149,7 @@ func (h *sshHost) ageAccessCache(by time.Duration) {
 	}
 	var all map[string]json.RawMessage
 	var noted map[string]any
-	if err := errors.Join(json.Unmarshal(text, &all), json.Unmarshal(all["noted"], &noted)); err != nil {
+	if err := errors.Join(json.Unmarshal(text, &all), json.Unmarshal(all["anchor"], &noted)); err != nil {
 		h.t.Fatal(err)
 	}
 	clock, err := time.Parse(time.RFC3339, noted["clock"].(string))
@@ -157,7 +157,7 @@ func (h *sshHost) ageAccessCache(by time.Duration) {
 		h.t.Fatal(err)
 	}
 	noted["clock"] = clock.Add(-by)
-	if all["noted"], err = json.Marshal(noted); err == nil {
+	if all["anchor"], err = json.Marshal(noted); err == nil {
 		text, err = json.Marshal(all)
 	}
 	if err := errors.Join(err, os.WriteFile(path, text, 0o644)); err != nil {
@@ -232,7 +232,7 @@ func TestSSHDEnforcesGrants(t *testing.T) {
 	h.ageAccessCache(api.AccessDocumentTTL)
 	h.expectLogin("access document expired", "root", long, false)
 	output, err := exec.Command(h.path("beckon-agent"), "authorized-keys", "--state", h.State, "root").CombinedOutput()
-	if err != nil || !strings.HasPrefix(string(output), "all SSH access denied: what this node knows") {
+	if err != nil || !strings.HasPrefix(string(output), "all SSH access denied: the access list expired") {
 		t.Errorf("authorized-keys output = %q (error: %v), want an expiry message", output, err)
 	}
 

@@ -209,11 +209,11 @@ func TestBadLongPollResponses(t *testing.T) {
 			extraDelay: time.Minute, // one full long poll plus a heartbeat
 			trigger:    func() { time.Sleep(40 * time.Second) },
 			during: func(t *testing.T, bad faultnet.BadResponse) {
-				s.ExpectTransport("web-1", bad.Name, "interval", "no long poll: response is not from the server")
+				s.ExpectTransport("web-1", bad.Name, "interval", "long poll failed: response is not from the server")
 				s.ExpectAck("web-1", bad.Name, 11*time.Second)
 			},
 			recovered: func() error {
-				if wake := s.Node("web-1").Wake; wake.Transport != "long_poll" || !strings.Contains(wake.Reason, "switched off") {
+				if wake := s.Node("web-1").Wake; wake.Transport != "long_poll" || !strings.Contains(wake.Reason, "disabled") {
 					return fmt.Errorf("transport = %s (reason %q), want long_poll", wake.Transport, wake.Reason)
 				}
 				return nil
@@ -230,13 +230,13 @@ func TestBadStreamResponses(t *testing.T) {
 				// Restart the agent to close any open stream, and delete the cached
 				// transport so that it tries the stream again.
 				s.agent.Stop()
-				if err := os.Remove(filepath.Join(s.cfg.StateDir, "memo.json")); err != nil {
+				if err := os.Remove(filepath.Join(s.cfg.StateDir, "cache.json")); err != nil {
 					s.T.Error(err)
 				}
 				s.agent = s.StartAgent(s.cfg)
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) {
-				s.ExpectTransport("web-1", bad.Name, "long_poll", "no stream: response is not from the server")
+				s.ExpectTransport("web-1", bad.Name, "long_poll", "stream failed: response is not from the server")
 				s.ExpectAck("web-1", bad.Name, 100*time.Millisecond)
 			},
 		}

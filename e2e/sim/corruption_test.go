@@ -20,9 +20,9 @@ import (
 // expected when it is corrupt. An empty string means that the agent recreates
 // the file.
 var stateFiles = map[string]string{
-	"identity-000001.json": "put a good copy back under its own name, or join again",
+	"identity-000001.json": "restore a valid copy under its original name, or join again",
 	"journal.db":           "",
-	"memo.json":            "",
+	"cache.json":           "",
 	"secrets.json":         "",
 	"status.json":          "",
 }

@@ -34,11 +34,11 @@ func TestRemoteDiagnosticsDetectNetworkFaults(t *testing.T) {
 			handler  faultnet.Handler
 			want     map[string]string
 		}{
-			"no fault":             {want: map[string]string{"tls": "ok: TLS 1.3", "clock": "ok", "protocol": "ok: 1", "authentication": "ok", "stream": "ok: the first event", "long poll": "ok: an answer may take 20s", "large requests": "ok: 1000 kB"}},
+			"no fault":             {want: map[string]string{"tls": "ok: TLS 1.3", "clock": "ok", "protocol": "ok: 1", "authentication": "ok", "stream": "ok: first event", "long poll": "ok: received a response delayed by 20s", "large requests": "ok: 1000 kB"}},
 			"delayed stream":       {api.ProbeStream, faultnet.DelayLastChunk, map[string]string{"authentication": "ok", "stream": "warning: ", "stream over HTTP/1.1": "warning: "}},
-			"aborted stream":       {api.ProbeStream, faultnet.AbortAfter(12 * time.Second), map[string]string{"stream": "warning: the first event came after", "long poll": "warning: an answer that takes 20s did not come"}},
+			"aborted stream":       {api.ProbeStream, faultnet.AbortAfter(12 * time.Second), map[string]string{"stream": "warning: first event after", "long poll": "warning: a response delayed by 20s was cut"}},
 			"block page":           {api.GetTrust, faultnet.Respond(403, "text/html", "Blocked", "Server", "squid/5.7"), map[string]string{"server": "failure: ", "stream": "not checked"}},
-			"body size limit":      {api.PostDiagnosis, faultnet.Respond(413, "text/html", "Too large"), map[string]string{"large requests": "failure: not even 10 kB"}},
+			"body size limit":      {api.PostDiagnosis, faultnet.Respond(413, "text/html", "Too large"), map[string]string{"large requests": "failure: even a 10 kB"}},
 			"rejected certificate": {api.ProbeStream, faultnet.Respond(403, "application/problem+json", `{"code": "certificate_invalid", "status": 403, "detail": "unknown issuer"}`), map[string]string{"authentication": "failure: unknown issuer"}},
 		} {
 			if c.endpoint != nil {
@@ -69,7 +69,7 @@ func TestLocalDiagnostics(t *testing.T) {
 		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		local, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{StreamDuration: 30 * time.Second})
-		if err != nil || !strings.HasPrefix(finding(local, "state folder"), "ok: node web-1") || finding(local, "report") != "ok: the server has kept this" {
+		if err != nil || !strings.HasPrefix(finding(local, "state directory"), "ok: node web-1") || finding(local, "report") != "ok: uploaded to the server" {
 			t.Errorf("Diagnose() = %+v, %v, want a valid state directory and an uploaded report", local, err)
 		}
 		if stored := simcluster.Must(sc, api.GetDiagnosis, api.NodeRequest{Node: "web-1"}); len(stored.Findings) != len(local.Findings)-1 {

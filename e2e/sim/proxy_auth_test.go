@@ -54,11 +54,11 @@ func TestProxyCredentialsAreReloadedAndNeverLogged(t *testing.T) {
 		proxy.CloseTunnels()
 		time.Sleep(time.Minute)
 		status, err := agent.ReadStatus(cfg)
-		if err != nil || status.ProxyRoute != "http://px:3128 (--proxy)" || !strings.Contains(status.LastFailure, "407 Proxy Authentication Required; user or password are wrong") {
+		if err != nil || status.ProxyRoute != "http://px:3128 (--proxy)" || !strings.Contains(status.LastFailure, "407 Proxy Authentication Required; incorrect user name or password") {
 			t.Errorf("ReadStatus() = %+v, %v, want the proxy route and a credentials error", status, err)
 		}
 		diagnosis, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{})
-		if err != nil || !strings.Contains(finding(diagnosis, "connect"), "failure: the proxy does not let this machine through to server:443: 407") {
+		if err != nil || !strings.Contains(finding(diagnosis, "connect"), "failure: proxy refused the connection to server:443: 407") {
 			t.Errorf("Diagnose() = %+v, %v, want a connect failure with status 407", diagnosis, err)
 		}
 		c := sc.SendCommand("web-1")

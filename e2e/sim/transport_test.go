@@ -27,7 +27,7 @@ func TestCommandLatencyByTransport(t *testing.T) {
 		pollCfg, _ := sc.Join("web-2", agent.Config{Transport: "long_poll"})
 		sc.StartAgent(pollCfg)
 		time.Sleep(5 * time.Minute)
-		sc.ExpectTransport("web-2", "long polling", "long_poll", "switched off")
+		sc.ExpectTransport("web-2", "long polling", "long_poll", "disabled")
 		if wake := sc.ExpectTransport("web-1", "streaming", "stream", ""); wake.Since.Sub(start) > time.Second {
 			t.Errorf("stream opened at %v, want within 1s of %v", wake.Since, start)
 		}
@@ -80,9 +80,9 @@ func TestBrokenStreamFallsBackToLongPoll(t *testing.T) {
 		handler faultnet.Handler
 		reason  string
 	}{
-		"response withheld":         {faultnet.WithholdResponse, "no byte of the stream came within 10s"},
-		"body withheld":             {faultnet.WithholdBody, "no byte of the stream came within 10s"},
-		"last chunk delayed":        {faultnet.DelayLastChunk, "the last event did not come within 8s"},
+		"response withheld":         {faultnet.WithholdResponse, "no data received within 10s"},
+		"body withheld":             {faultnet.WithholdBody, "no data received within 10s"},
+		"last chunk delayed":        {faultnet.DelayLastChunk, "handshake not completed within 8s"},
 		"aborted before headers":    {faultnet.Abort, "EOF"},
 		"aborted after first chunk": {faultnet.AbortAfterFirstWrite, "unexpected EOF"},
 		"aborted after 5s":          {faultnet.AbortAfter(5 * time.Second), "cut within 15s, 3 times in a row"},
@@ -132,7 +132,7 @@ func TestBlockedHTTP2FallsBackToHTTP1(t *testing.T) {
 				for range 2 {
 					run := sc.StartAgent(cfg)
 					time.Sleep(time.Minute)
-					sc.ExpectTransport("web-1", "without HTTP/2", "stream", "over HTTP/1.1, since over a newer one: ")
+					sc.ExpectTransport("web-1", "without HTTP/2", "stream", "using HTTP/1.1 because HTTP/2 failed: ")
 					sc.ExpectAck("web-1", "without HTTP/2", 10*time.Millisecond)
 					run.Stop()
 				}
@@ -170,7 +170,7 @@ func TestTransportPersistsAcrossRestart(t *testing.T) {
 		start := time.Now()
 		sc.StartAgent(cfg)
 		time.Sleep(50 * time.Second)
-		sc.ExpectTransport("web-1", "after restart", "long_poll", "no byte of the stream came")
+		sc.ExpectTransport("web-1", "after restart", "long_poll", "no data received")
 		if n := faults.Requests(api.Stream, start); n > 0 {
 			t.Errorf("got %d stream attempts right after the restart, want 0", n)
 		}
@@ -227,13 +227,13 @@ func TestBrokenLongPollFallsBackToHeartbeat(t *testing.T) {
 					sc.ExpectAck("web-1", "broken", 11*time.Second)
 				}
 				time.Sleep(time.Minute) // without commands, no poll returns early enough to succeed
-				sc.ExpectTransport("web-1", "broken", "interval", "no long poll: ")
+				sc.ExpectTransport("web-1", "broken", "interval", "long poll failed: ")
 				faults.Reset()
 				time.Sleep(2 * time.Minute)
 				if c.stream {
 					sc.ExpectTransport("web-1", "after recovery", "stream", "")
 				} else {
-					sc.ExpectTransport("web-1", "after recovery", "long_poll", "switched off")
+					sc.ExpectTransport("web-1", "after recovery", "long_poll", "disabled")
 				}
 				sc.ExpectAck("web-1", "after recovery", 100*time.Millisecond)
 			})

@@ -29,7 +29,7 @@ var (
 	// Streaming is expected if the proxy passes the event stream through.
 	Streaming = Expectation{Transport: "stream"}
 	// Buffered is expected if the proxy buffers whole responses.
-	Buffered = Expectation{Transport: "long_poll", Message: "no byte of the stream came within 10s"}
+	Buffered = Expectation{Transport: "long_poll", Message: "no data received within 10s"}
 	// PinMismatch is expected if an untrusted proxy intercepts TLS.
 	PinMismatch = Expectation{Message: "server does not match the CA pin"}
 )
@@ -64,7 +64,7 @@ var Quirks = map[string]Quirk{
 	},
 	"delays the last chunk of a response": {
 		Handler: faultnet.DelayLastChunk,
-		Want:    Expectation{Transport: "long_poll", Message: "a proxy may hold it back", Intermittent: true},
+		Want:    Expectation{Transport: "long_poll", Message: "a proxy may be buffering the stream", Intermittent: true},
 	},
 	"buffers whole responses":            {Handler: faultnet.BufferResponse, Want: Buffered},
 	"compresses every response":          {Handler: faultnet.ForceGzip, Want: Streaming},
