@@ -3,11 +3,14 @@
 package simcluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"hash/fnv"
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -177,6 +180,7 @@ func (sc *Cluster) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Confi
 		cfg.StateDir = filepath.Join(sc.T.TempDir(), "agent")
 	}
 	cfg.Dial, cfg.WrapTransport, cfg.Log = sc.DialFromAgent, sc.Contract.Wrap, sc.Log
+	cfg.JitterSeed = cmp.Or(cfg.JitterSeed, JitterSeed(req.Name))
 	cfg.DisableLocalAPI = true // blocking on a real socket would stop the fake clock
 	joined, err := agent.Join(sc.T.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
 	if err != nil {
@@ -185,10 +189,22 @@ func (sc *Cluster) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Confi
 	return cfg, joined
 }
 
+// JitterSeed returns a fixed jitter seed for the named agent. If BECKON_SOAK is
+// set it returns 0, which selects a random seed.
+func JitterSeed(name string) uint64 {
+	if os.Getenv("BECKON_SOAK") != "" {
+		return 0
+	}
+	h := fnv.New64a()
+	h.Write([]byte(name))
+	return h.Sum64()
+}
+
 // StartAgent runs the agent of a joined node until it is stopped or the test
 // ends.
 func (sc *Cluster) StartAgent(cfg agent.Config) *Agent {
 	sc.T.Helper()
+	cfg.JitterSeed = cmp.Or(cfg.JitterSeed, JitterSeed(sc.T.Name()))
 	a, err := agent.New(cfg)
 	if err != nil {
 		sc.T.Fatal(err)
