@@ -130,7 +130,7 @@ func qualifiedName(e ast.Expr) string {
 // docs suite checks that it is documented.
 func TestEndpointsAndKindsAreComplete(t *testing.T) {
 	routes := boundVariables(t, "server/internal/httpapi", "rest.Bind", "rest.BindList", "rest.BindRaw")
-	handlers := boundVariables(t, "agent", "dispatch.On", "dispatch.OnGiven")
+	handlers := boundVariables(t, "agent", "dispatch.Handle", "dispatch.HandleWithSecrets")
 	listed := listedPaths()
 	tests, transcripts := testSources(t), repofile.Read(t, "e2e/cli/testdata/*.txtar")
 	for _, d := range apiDecls(t) {
@@ -155,8 +155,8 @@ func TestEndpointsAndKindsAreComplete(t *testing.T) {
 
 // mentioned reports whether tests refers to d's variable, request type or path.
 func mentioned(tests string, d apiDecl) bool {
-	names := regexp.MustCompile(`\bapi\.(` + d.name + `|` + cmp.Or(d.requestType, d.name) + `)\b`)
-	return names.MatchString(tests) || d.path != "" && strings.Contains(tests, d.path)
+	names := regexp.MustCompile(`api\.(` + d.name + `|` + cmp.Or(d.requestType, d.name) + `)\b`)
+	return d.path != "" && strings.Contains(tests, d.path) || names.MatchString(tests)
 }
 
 // cliCommandForKind maps a command kind to the dedicated CLI command that sends

@@ -11,12 +11,14 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // While a node awaits approval, its agent renews its certificate, logs the
 // approval code at every start and fetches no commands. Approval activates it
 // immediately and revokes the node it replaces.
 func TestNodeCanBeApprovedDaysAfterJoining(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := simcluster.New(t)

@@ -41,6 +41,7 @@ func maxBackoff(bad faultnet.BadResponse) time.Duration {
 // verifies that the agent logs the problem, backs off, keeps running and
 // recovers. The hooks add endpoint-specific checks.
 func testBadResponses(t *testing.T, endpoint api.AnyEndpoint, cfg agent.Config, hooks func(*faultFixture) faultHooks) {
+	testenv.Integration(t)
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		s := &faultFixture{Cluster: sc, log: &logbuf.Buffer{}}

@@ -13,10 +13,12 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // An agent with a wrong clock can still join, run commands and renew.
 func TestAgentToleratesClockSkew(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const day = 24 * time.Hour
 	for name, skew := range map[string]time.Duration{
@@ -129,6 +131,7 @@ func TestCertificateExpiresDuringOutage(t *testing.T) {
 // Only node_revoked is permanent. Any other error may come from a restored or
 // unhealthy server, so the agent must keep its identity and retry.
 func TestAgentKeepsIdentityAfterServerErrors(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	bodies := map[api.Code]string{"future_code": `{"code": "future_code", "status": 403, "action": "stop", "detail": "injected"}`}
 	for _, code := range []api.Code{api.NodeUnknown, api.CertificateInvalid, api.NotOwner, api.NotFound, api.CommandLost, api.Internal} {

@@ -21,6 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
@@ -289,6 +290,7 @@ func (n *movableServer) dial(ctx context.Context, network, address string) (net.
 // stays with a working address, skips wrong ones and can always fall back to
 // the address it joined with.
 func TestAgentFailsOverToNewServerAddress(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := &movableServer{Cluster: simcluster.New(t), addr: "server:443"}

@@ -19,6 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/proxyenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // proxiedCluster is a cluster whose agent can reach the server only through an
@@ -125,6 +126,7 @@ func (c *proxiedCluster) offlineCount() int {
 // Behind each proxy, the node stays online, reports the expected transport and
 // receives commands promptly.
 func TestAgentToleratesProxyQuirks(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, c := range proxyenv.Quirks {
 		t.Run(name, func(t *testing.T) {
@@ -148,6 +150,7 @@ func TestAgentToleratesProxyQuirks(t *testing.T) {
 // During a proxy outage the agent backs off and reports the cause. Commands
 // queued in the meantime run exactly once afterward.
 func TestAgentRecoversFromProxyOutages(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, outage := range proxyenv.Outages {
 		t.Run(name, func(t *testing.T) {

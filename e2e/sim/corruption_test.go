@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
@@ -31,6 +32,7 @@ var stateFiles = map[string]string{
 // fails with an actionable error. It never rejoins on its own, and it starts
 // again once the file is restored.
 func TestAgentHandlesCorruptStateFiles(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})

@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server"
 )
@@ -20,6 +21,7 @@ import (
 // An agent with a full disk does not ack a command that it cannot journal. It
 // runs the command once space is available.
 func TestAgentRecoversFromFullDisk(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 1<<20)
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -55,6 +57,7 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 // The server and the agent refuse to start on a read-only disk, and start
 // normally once it is writable.
 func TestReadOnlyDiskPreventsStartup(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 24<<20)
 	synctest.Test(t, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // finding returns the result of a check as "status: message".
@@ -24,6 +25,7 @@ func finding(d api.Diagnosis, check string) string {
 }
 
 func TestRemoteDiagnosticsDetectNetworkFaults(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})

@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // cloneState returns cfg with a copy of its state directory. The agent must not
@@ -54,6 +55,7 @@ func expectSessionHolder(sc *simcluster.Cluster, holder, other agent.Config) {
 // commands. The other keeps running, retries slowly and reports a remedy that
 // turns it into a separate node.
 func TestCopiedStateDirectoryIsDetected(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})

@@ -13,6 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // forgeries returns responses that a TLS-intercepting proxy could forge. The
@@ -51,6 +52,7 @@ type forgery struct {
 // A TLS-intercepting proxy can deny service but cannot forge responses. The
 // node recovers as soon as the forgery stops.
 func TestSignedModeRejectsForgedResponses(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newInterceptedCluster(t)

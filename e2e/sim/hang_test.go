@@ -12,6 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // newClusterWithApp returns a cluster whose node runs the image web:1 on a fake
@@ -81,6 +82,7 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 // A failed deploy restarts only instances that it stopped itself, not one that
 // exited while the image was being pulled.
 func TestAppThatExitsDuringPullIsNotRestarted(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)
@@ -115,6 +117,7 @@ func TestHungCommandDoesNotBlockReports(t *testing.T) {
 // While Docker is unresponsive, commands that need it fail with a clear error
 // and heartbeats continue. Commands succeed again once it recovers.
 func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)
@@ -139,6 +142,7 @@ func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
 
 // Commands run in creation order even if their timestamps are equal.
 func TestSimultaneousCommandsRunInOrder(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)

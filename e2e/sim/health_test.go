@@ -10,6 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // A container whose stats request hangs does not hide the others, and a node
@@ -54,6 +55,7 @@ func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 // The server learns of each change in Docker's availability, and its cause,
 // within a minute. No restart is needed and heartbeats are never delayed.
 func TestDockerConditionTracksDaemonState(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc, cfg := newClusterWithDocker(t)

@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
@@ -130,6 +131,7 @@ func TestReplayedSecretsAreRejected(t *testing.T) {
 // The agent erases a deleted secret even if it cannot write a new secrets file.
 // It restores the remaining secrets once space is available.
 func TestDeletedSecretIsErasedOnFullDisk(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 2<<20)
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {

@@ -75,6 +75,7 @@ func TestForgedCursorsAreRateLimited(t *testing.T) {
 // If the stream does not work, the agent long polls and retries the stream
 // every ten minutes.
 func TestBrokenStreamFallsBackToLongPoll(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		handler faultnet.Handler
@@ -117,6 +118,7 @@ func TestBrokenStreamFallsBackToLongPoll(t *testing.T) {
 
 // The fallback also applies after the agent restarts.
 func TestBlockedHTTP2FallsBackToHTTP1(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, shouldHang := range map[string]func(r *http.Request) bool{
 		"streams":      func(r *http.Request) bool { return r.URL.Path == api.Stream.Path },
@@ -199,6 +201,7 @@ func TestOccasionalDisconnectsKeepStreamTransport(t *testing.T) {
 }
 
 func TestBrokenLongPollFallsBackToHeartbeat(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		handler faultnet.Handler
@@ -307,6 +310,7 @@ func TestBlackholedConnectionIsReplaced(t *testing.T) {
 // A burst of commands produces few stream events, and the last event carries
 // the final cursor.
 func TestNudgesAreCoalesced(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	operators, perOperator := 20, 50
 	if !testenv.IsFull() {
