@@ -39,7 +39,7 @@ func TestUpload(t *testing.T) {
 		t.Errorf("uploads = %+v and %+v, want the same 7-byte file", first, second)
 	}
 	for value, want := range map[string]string{
-		"sha-256=:AAAA:": "32 bytes", "sha-256=" + hex.EncodeToString(sum[:]): "32 bytes", api.Digest(make([]byte, 32)): "not what was sent",
+		"sha-256=:AAAA:": "32 bytes", "sha-256=" + hex.EncodeToString(sum[:]): "32 bytes", api.Digest(make([]byte, 32)): "digest mismatch",
 	} {
 		got := c.upload("content", digest(value))
 		got.wantError(t, value, api.Invalid)

@@ -197,7 +197,7 @@ func TestCreateRejectsUnsafeNames(t *testing.T) {
 			t.Errorf("Create(%+v) succeeded, want an error", s)
 		}
 	}
-	if left, err := filepath.Glob(filepath.Join(d.dir, "*")); err != nil || len(left) != 0 {
-		t.Errorf("leftover files = %q, %v; want none", left, err)
+	if leftovers, err := filepath.Glob(filepath.Join(d.dir, "*")); err != nil || len(leftovers) != 0 {
+		t.Errorf("leftover files = %q, %v; want none", leftovers, err)
 	}
 }

@@ -38,17 +38,17 @@ func TestFollowAcrossRotations(t *testing.T) {
 				return nil
 			})
 		}()
-		expect := func(what string, want int) {
+		expect := func(desc string, want int) {
 			t.Helper()
 			time.Sleep(time.Second)
 			synctest.Wait()
 			for i := range got[1:] {
 				if !got[i+1].At.After(got[i].At) {
-					t.Errorf("%s: timestamp %v is not later than %v", what, got[i+1].At, got[i].At)
+					t.Errorf("%s: timestamp %v is not later than %v", desc, got[i+1].At, got[i].At)
 				}
 			}
 			if len(got) != want {
-				t.Errorf("%s: %d lines, want %d", what, len(got), want)
+				t.Errorf("%s: %d lines, want %d", desc, len(got), want)
 			}
 			got = got[:1]
 		}
@@ -58,7 +58,7 @@ func TestFollowAcrossRotations(t *testing.T) {
 		write(1000, 1500) // causes one rotation
 		expect("after rotation", 1+1000)
 		lines := 0
-		for turned := false; !turned; turned = output.size == 0 { // stop before the next file is created
+		for rotated := false; !rotated; rotated = output.size == 0 { // stop before the next file is created
 			write(1, 1900)
 			lines++
 		}

@@ -69,12 +69,12 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 		wantValues(other, nil)
 
 		checkNotified("update and unset", func() {
-			res := set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"USER": "admin"}, Unset: []string{"KEY"}, AsUser: new("postgres")})
+			res := set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"USER": "root"}, Unset: []string{"KEY"}, AsUser: new("postgres")})
 			if res.Created || res.Version != 2 || !reflect.DeepEqual(res.Values, []api.SecretValue{{Name: "USER", Version: 2, SizeBytes: 4}}) {
 				t.Errorf("Set() = %+v, want version 2 with only USER", res)
 			}
 		}, lab, named)
-		wantValues(lab, map[string]string{"USER": "admin"})
+		wantValues(lab, map[string]string{"USER": "root"})
 		if sets, _, _ := fetch(t, lab, 0); sets["db"].Version != 2 || sets["db"].AsUser != "postgres" {
 			t.Errorf("set = %+v, want version 2 for user postgres", sets["db"])
 		}
@@ -82,7 +82,7 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 			set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: &api.NodeSelector{Nodes: []string{other.ID, "named"}}})
 		}, lab, named, other)
 		wantValues(lab, nil)
-		wantValues(other, map[string]string{"USER": "admin"})
+		wantValues(other, map[string]string{"USER": "root"})
 		checkNotified("delete", func() {
 			if _, err := f.Secrets.Delete(t.Context(), api.DeleteSecretRequest{Secret: "db"}); err != nil {
 				t.Fatal(err)
