@@ -184,7 +184,7 @@ func dropSchema(t *testing.T, url, schema string) {
 	}
 }
 
-// An invalid backup fails with a one-line error and leaves only the lock file.
+// An invalid backup fails with a one-line error and leaves only the lock files.
 func TestRestoreRejectsInvalidBackups(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
@@ -203,28 +203,28 @@ func TestRestoreRejectsInvalidBackups(t *testing.T) {
 		passphrase string
 		want       string
 	}{
-		"empty":                  {nil, "", "no backup of Beckon"},
-		"text":                   {[]byte("this is something else entirely"), "", "no backup of Beckon"},
+		"empty":                  {nil, "", "not a Beckon backup"},
+		"text":                   {[]byte("this is something else entirely"), "", "not a Beckon backup"},
 		"unrelated archive":      {tarGzip(t, "etc/passwd"), "", `"etc/passwd"`},
 		"path traversal":         {tarGzip(t, "../../keys.json"), "", `"../../keys.json"`},
-		"header only":            {plain[:64], "", "damaged or was cut off"},
-		"truncated":              {plain[:len(plain)/2], "", "damaged or was cut off"},
-		"last byte missing":      {plain[:len(plain)-1], "", "damaged or was cut off"},
-		"trailing data":          {append(bytes.Clone(plain), 'x'), "", "damaged or was cut off"},
-		"flipped checksum bit":   {flipped(plain, len(plain)-6), "", "damaged or was cut off"}, // a flip in the compressed data might not change the output
+		"header only":            {plain[:64], "", "corrupt or truncated"},
+		"truncated":              {plain[:len(plain)/2], "", "corrupt or truncated"},
+		"last byte missing":      {plain[:len(plain)-1], "", "corrupt or truncated"},
+		"trailing data":          {append(bytes.Clone(plain), 'x'), "", "corrupt or truncated"},
+		"flipped checksum bit":   {flipped(plain, len(plain)-6), "", "corrupt or truncated"}, // a flip in the compressed data might not change the output
 		"no passphrase":          {encrypted, "", "--passphrase-file"},
-		"wrong passphrase":       {encrypted, "another one of these", "not the one"},
-		"encrypted, truncated":   {encrypted[:len(encrypted)/2], passphrase, "damaged or was cut off"},
-		"encrypted, flipped bit": {flipped(encrypted, len(encrypted)/2), passphrase, "damaged or was cut off"},
-		"unexpected plaintext":   {plain, passphrase, "anybody may have written it"},
+		"wrong passphrase":       {encrypted, "another one of these", "incorrect passphrase"},
+		"encrypted, truncated":   {encrypted[:len(encrypted)/2], passphrase, "corrupt or truncated"},
+		"encrypted, flipped bit": {flipped(encrypted, len(encrypted)/2), passphrase, "corrupt or truncated"},
+		"unexpected plaintext":   {plain, passphrase, "cannot be authenticated"},
 	} {
 		cfg := Config{DataDir: filepath.Join(t.TempDir(), "data")}
 		_, err := Restore(t.Context(), cfg, bytes.NewReader(c.data), RestoreOptions{Passphrase: c.passphrase})
 		if !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: want %q, got %v", name, c.want, err)
 		}
-		if remaining := durabletest.Files(t, cfg.DataDir); len(remaining) != 1 {
-			t.Errorf("%s: data directory contains %v, want only the lock file", name, maps.Keys(remaining))
+		if remaining := durabletest.Files(t, cfg.DataDir); len(remaining) != 2 {
+			t.Errorf("%s: data directory contains %v, want only the lock files", name, maps.Keys(remaining))
 		}
 	}
 	intact := Config{DataDir: filepath.Join(t.TempDir(), "data")}
@@ -262,8 +262,8 @@ func TestRestoreFailsOnNewerSchemaOrFullDisk(t *testing.T) {
 	if _, err := Restore(t.Context(), Config{DataDir: small}, bytes.NewReader(old), RestoreOptions{}); !errors.Is(err, api.StorageFull) {
 		t.Errorf("Restore() on a full disk = %v, want storage_full", err)
 	}
-	if remaining := durabletest.Files(t, small); len(remaining) != 1 {
-		t.Errorf("data directory contains %v, want only the lock file", maps.Keys(remaining))
+	if remaining := durabletest.Files(t, small); len(remaining) != 2 {
+		t.Errorf("data directory contains %v, want only the lock files", maps.Keys(remaining))
 	}
 }
 
@@ -310,7 +310,7 @@ func TestRestoreReplacesExistingData(t *testing.T) {
 		t.Fatal(err)
 	}
 	previous := durabletest.Files(t, res.PreviousDir)
-	for _, name := range []string{"lock", "beckon.db", "beckon.db-wal", "beckon.db-shm"} { // Restore opens these to find lost changes
+	for _, name := range []string{"lock", "beckon.db.lock", "beckon.db", "beckon.db-wal", "beckon.db-shm"} { // Restore opens these to find lost changes
 		delete(before, name)
 		delete(previous, name)
 	}
@@ -354,7 +354,7 @@ func TestRestoreListsLostChanges(t *testing.T) {
 		wantReason  string
 	}{
 		"unmodified":    {export.String(), 1, ""},
-		"edited":        {strings.Replace(export.String(), "node_revoked", "node_praised", 1), 1, "somebody has changed"},
+		"edited":        {strings.Replace(export.String(), "node_revoked", "node_praised", 1), 1, "was modified"},
 		"not an export": {"{}", 0, "not an audit export"},
 	} {
 		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {

@@ -28,18 +28,19 @@ const (
 // expected when it is corrupt. An empty string means that the server starts,
 // and the file is regenerated or repaired by uploading it again.
 var corruptionErrors = map[string]string{
-	"keys.json":  "restore it from a backup",
-	"secret.key": "restore it from a backup",
-	"beckon.db":  "a backup",
-	"server.pem": "",
-	"ca.crt":     "",
-	"lock":       "",
-	"audit.json": "",
-	archiveFile:  "",
+	"keys.json":             "restore it from a backup",
+	"secret.key":            "restore it from a backup",
+	"beckon.db":             "a backup",
+	"server.pem":            "",
+	"ca.crt":                "",
+	"lock":                  "",
+	"beckon.db.lock":        "",
+	"audit-checkpoint.json": "",
+	archiveFile:             "",
 }
 
 // extraErrors lists the expected errors for specific "file corruption" pairs.
-var extraErrors = map[string]string{"lock directory": "move that away"}
+var extraErrors = map[string]string{"lock directory": "remove it", "beckon.db.lock directory": "remove it"}
 
 // populatedDataDir returns the data directory of a stopped server that has a
 // token, an upload and a secret.
@@ -133,8 +134,6 @@ func wantStartError(t *testing.T, what, dir, path, want string) {
 		t.Errorf("%s: New() = %q, want one line containing %q and %q", what, text, path, want)
 	}
 	after := durabletest.Files(t, dir)
-	delete(before, "lock") // records its last holder
-	delete(after, "lock")
 	if !maps.Equal(before, after) {
 		t.Errorf("%s: New() modified the data directory", what)
 	}
@@ -159,14 +158,14 @@ func TestMissingDatabaseOrKeysAreNotRecreated(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wantStartError(t, "no keys", dir, filepath.Join(dir, "keys.json"), "it is missing: restore it from a backup")
+	wantStartError(t, "no keys", dir, filepath.Join(dir, "keys.json"), "file is missing: restore it from a backup")
 
 	dir = durabletest.Copy(t, intact)
 	key := filepath.Join(dir, "secret.key")
 	if err := os.Remove(key); err != nil {
 		t.Fatal(err)
 	}
-	wantStartError(t, "no secret key", dir, key, "it is missing: restore it from a backup")
+	wantStartError(t, "no secret key", dir, key, "is missing: restore it from a backup")
 }
 
 func TestStartRemovesTempFiles(t *testing.T) {
@@ -226,7 +225,7 @@ func TestUnreadableFileErrorSuggestsChown(t *testing.T) {
 		child.Env = append(os.Environ(), unprivilegedDirEnv+"="+dir)
 		out, err := child.CombinedOutput()
 		message, _, _ := strings.Cut(string(out), "\n")
-		if err != nil || !strings.Contains(message, path) || !strings.Contains(message, "permission denied") || !strings.Contains(message, "give it to the user that the server runs as") {
+		if err != nil || !strings.Contains(message, path) || !strings.Contains(message, "permission denied") || !strings.Contains(message, "change its owner to the user the server runs as") {
 			t.Errorf("%s: output = %q, %v; want a permission error with the path and a remedy", name, out, err)
 		}
 	}

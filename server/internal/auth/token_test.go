@@ -61,7 +61,7 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 			t.Errorf("tokens after expiry = %q, want one expired token", got)
 		}
 		replacement := create("ci", api.ScopeRead, 0)
-		if got := states(); got != "ci good, ci revoked used, " {
+		if got := states(); got != "ci active, ci revoked used, " {
 			t.Errorf("tokens after reusing the name = %q, want one active and one revoked", got)
 		}
 		for range 2 {

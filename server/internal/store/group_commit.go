@@ -108,7 +108,7 @@ func (g *groupCommitter) commit(batch []*update) error {
 // run executes the update inside a savepoint and stores its result in u.err. It
 // returns an error only if the enclosing transaction is no longer usable.
 func (u *update) run(tx *sql.Tx) error {
-	if _, err := tx.Exec("SAVEPOINT one"); err != nil {
+	if _, err := tx.Exec("SAVEPOINT batch_member"); err != nil {
 		return err
 	}
 	u.err = u.fn(u.tx)
@@ -116,10 +116,10 @@ func (u *update) run(tx *sql.Tx) error {
 		u.err = err
 	}
 	if u.err != nil {
-		if _, err := tx.Exec("ROLLBACK TO one"); err != nil {
+		if _, err := tx.Exec("ROLLBACK TO batch_member"); err != nil {
 			return errors.Join(u.err, err)
 		}
 	}
-	_, err := tx.Exec("RELEASE one")
+	_, err := tx.Exec("RELEASE batch_member")
 	return err
 }
