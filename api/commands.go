@@ -15,7 +15,7 @@ var FetchCommands = Endpoint[CommandsRequest, CommandsResponse]{Method: http.Met
 type CommandsRequest struct {
 	// Return only commands with a higher seq. Default: 0.
 	After int64 `query:"after" json:"-"`
-	// Page size, 1 to 50. Any other value means 50.
+	// Page size. Default and maximum: 50. Negative values are rejected.
 	Limit int `query:"limit" json:"-"`
 }
 

@@ -62,10 +62,11 @@ func (e Endpoint[Req, Res]) HasBody() bool {
 
 // PageRequest holds the pagination parameters embedded in every list request.
 type PageRequest struct {
-	// Maximum number of items. Default: 50. Values above 200 are treated as
+	// Page size. Default: 50. Must not be negative; values above 200 count as
 	// 200.
 	Limit int `query:"limit" json:"-"`
 	// Opaque cursor from the next field of the previous page.
+	// A malformed cursor, or one from another list, is rejected.
 	After string `query:"after" json:"-"`
 }
 

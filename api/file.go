@@ -44,7 +44,7 @@ func (r PutFileRequest) SHA256() (string, error) {
 		}
 		sum, err := base64.StdEncoding.DecodeString(strings.Trim(value, ":"))
 		if err != nil || len(sum) != 32 || value != ":"+strings.Trim(value, ":")+":" {
-			return "", Errorf(Invalid, "%s: sha-256 must be 32 base64-encoded bytes between colons (sha-256=:…:)", HeaderDigest)
+			return "", Errorf(Invalid, "%s: sha-256 must be 32 bytes, base64-encoded between colons (sha-256=:…:)", HeaderDigest)
 		}
 		return hex.EncodeToString(sum), nil
 	}

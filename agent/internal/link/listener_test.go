@@ -158,7 +158,7 @@ func TestIntermediaryResponses(t *testing.T) {
 	}{
 		"page":            {page(200, "text/html", "<html>\nsign in"), `status 200, text/html, body starts with "<html> sign in"`, 0},
 		"page with event": {page(200, "text/html", cursorsEvent), "status 200, text/html", 0},
-		"redirect":        {page(302, "text/html", "", "Location", "https://login.example/"), "a redirect to https://login.example/", 0},
+		"redirect":        {page(302, "text/html", "", "Location", "https://login.example/"), "redirect to https://login.example/", 0},
 		"gateway":         {page(502, "text/html", "<h1>Bad Gateway</h1>"), "status 502", 0},
 		"no content":      {page(204, "text/event-stream", ""), "status 204", 0},
 		"proxy's 407":     {page(407, "text/html", "", "Proxy-Authenticate", "Basic"), "status 407", 0},

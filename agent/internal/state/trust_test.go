@@ -63,9 +63,9 @@ func TestCARotation(t *testing.T) {
 		id *state.Identity
 		e  api.Envelope
 	}{
-		"generation 2, and 3 is in force": {last, next.trust("node_1", staged)},
-		"unknown signing key":       {id, next.trust("node_1", finished)}, // the node missed the whole rotation
-		"does not verify":                 {id, old.trust("node_2", staged)},
+		"generation 2 is older than the current generation 3": {last, next.trust("node_1", staged)},
+		"unknown signing key": {id, next.trust("node_1", finished)}, // the node missed the whole rotation
+		"does not verify":     {id, old.trust("node_2", staged)},
 	} {
 		if got, err := c.id.WithTrust(c.e); err == nil || !strings.Contains(err.Error(), wantErr) {
 			t.Errorf("want %q, got %+v, %v", wantErr, got, err)

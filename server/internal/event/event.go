@@ -44,7 +44,7 @@ const maxAgentEventsPerHour = 500
 func AgentQuota(tx *store.Tx, node string) (n int, err error) {
 	err = tx.QueryRow(`
 		SELECT COUNT(*) FROM (SELECT kind, at FROM events WHERE node_id = $1 ORDER BY id DESC LIMIT $2) AS newest
-		WHERE at > $3 AND (kind LIKE 'agent_%' OR kind LIKE 'orphan_%' OR kind = 'result_unclaimed')`,
+		WHERE at > $3 AND (kind LIKE 'agent_%' OR kind LIKE 'orphan_%' OR kind = 'result_for_unknown_command')`,
 		node, 2*maxAgentEventsPerHour, tx.Now.Add(-time.Hour).UnixMilli()).Scan(&n)
 	if err != nil {
 		return 0, fmt.Errorf("count agent events: %w", err)
