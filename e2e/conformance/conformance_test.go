@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -25,17 +26,35 @@ func TestConformance(t *testing.T) {
 		goAgent   = `exec beckon-agent join --url "$BECKON_AGENT_URL" --ca-sha256 "$BECKON_CA_SHA256"`
 		bashAgent = `exec ` + curlAgent + ` "$BECKON_AGENT_URL" "$BECKON_AGENT_STATE" "$BECKON_JOIN_TOKEN" "$BECKON_CA_SHA256"`
 	)
-	for name, args := range map[string][]string{
-		"ours, sections 1 to 3":   {goAgent, "--profile=full", "--section=1", "--section=2", "--section=3"},
-		"ours, the others":        {goAgent, "--profile=full", "--section=4", "--section=5", "--section=6", "--section=7", "--section=8", "--section=12", "--section=14"},
-		"in bash, sections 1 + 3": {bashAgent, "--section=1", "--section=3"},
-		"in bash, section 2":      {bashAgent, "--section=2"},
-		"in bash, section 6":      {bashAgent, "--section=6"},
-		"in bash, the others":     {bashAgent, "--section=5", "--section=14"},
+	// Together these cover every PROTOCOL.md section that has agent rules.
+	transport := []string{"Headers", "Errors", "Version negotiation", "Limits", "Envelopes"}
+	identity := []string{
+		"CA pin", "Trust document", "Join", "Approval", "Certificate renewal", "Revocation",
+		"Agent sessions", "CA rotation",
+	}
+	commands := []string{"Commands", "Fetch", "Acknowledgement", "Result", "Command kinds", "Crash recovery"}
+	other := []string{
+		"Transport fallback", "Event stream", "Heartbeat", "Tiers", "Configuration", "Secrets",
+		"SSH access", "Reports", "Logs", "Files", "Error codes",
+	}
+	for _, shard := range []struct {
+		name, agent, profile string
+		sections             []string
+	}{
+		{"beckon-agent transport and identity", goAgent, "full", slices.Concat(transport, identity)},
+		{"beckon-agent commands and other", goAgent, "full", slices.Concat(commands, other)},
+		{"curl agent transport", bashAgent, "core", transport},
+		{"curl agent identity", bashAgent, "core", identity},
+		{"curl agent commands", bashAgent, "core", commands},
+		{"curl agent other", bashAgent, "core", other},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(shard.name, func(t *testing.T) {
 			t.Parallel()
-			runConformance(t, args[0], args[1:]...)
+			args := []string{"--profile", shard.profile}
+			for _, section := range shard.sections {
+				args = append(args, "--section", section)
+			}
+			runConformance(t, shard.agent, args...)
 		})
 	}
 }
