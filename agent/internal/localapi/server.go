@@ -1,189 +1,115 @@
 package localapi
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
-	"sync"
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 )
 
 const (
-	patience = 10 * time.Second // with a caller who is slow to ask or to listen
-	largest  = 64 << 10         // bytes of a request
-	mostOf   = 32               // connections of one user at a time
-	mostAll  = 256              // and of all
+	ioTimeout      = 10 * time.Second // for reading a request, and for writing a response
+	maxHeaderBytes = 8 << 10
+	maxBodyBytes   = 64 << 10
 )
 
-// Server answers the programs of this machine, one request a connection. It is not
-// net/http's own, which would make the agent's program a twentieth larger.
+// Server serves the local API, one request per connection.
 type Server struct {
-	folder PublicDir
-	log    *slog.Logger
-	calls  map[string]func(context.Context, []byte) (any, error) // by method and path
-
-	mu   sync.Mutex
-	open map[int]int // connections by user
-	all  int
+	dir PublicDir
+	log *slog.Logger
+	mux *http.ServeMux
 }
 
-// NewServer makes a server that answers nothing yet.
-func NewServer(folder PublicDir, log *slog.Logger) *Server {
-	return &Server{folder: folder, log: log, calls: map[string]func(context.Context, []byte) (any, error){}, open: map[int]int{}}
+// NewServer returns a server with no endpoints. Add them with [Handle].
+func NewServer(dir PublicDir, log *slog.Logger) *Server {
+	s := &Server{dir: dir, log: log, mux: http.NewServeMux()}
+	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		s.respond(w, r, nil, api.Errorf(api.NotFound,
+			"the running agent does not support %s %s; it may be older than this command", r.Method, r.URL.Path))
+	})
+	return s
 }
 
-// Handle answers e, whose request travels in its body, with do. Call it before Run.
-func Handle[Req, Res any](s *Server, e api.Endpoint[Req, Res], do func(context.Context, Req) (Res, error)) {
-	s.calls[e.Method+" "+e.Path] = func(ctx context.Context, body []byte) (any, error) {
+// Handle registers handler for e. The request is decoded from the JSON body and
+// validated if it has a Validate method.
+func Handle[Req, Res any](s *Server, e api.Endpoint[Req, Res], handler func(context.Context, Req) (Res, error)) {
+	s.mux.HandleFunc(e.Method+" "+e.Path, func(w http.ResponseWriter, r *http.Request) {
 		var req Req
-		if err := json.Unmarshal(body, &req); err != nil {
-			return nil, api.Errorf(api.Invalid, "the body is not the JSON that this call takes").WithCause(err)
+		if err := decode(http.MaxBytesReader(w, r.Body, maxBodyBytes), &req); err != nil {
+			s.respond(w, r, nil, err)
+			return
 		}
-		if v, ok := any(req).(interface{ Validate() error }); ok {
-			if err := v.Validate(); err != nil {
-				return nil, err
-			}
+		res, err := handler(r.Context(), req)
+		s.respond(w, r, res, err)
+	})
+}
+
+func decode(body io.Reader, req any) error {
+	data, err := io.ReadAll(body)
+	if err == nil {
+		err = api.Unmarshal(data, req)
+	}
+	if err != nil {
+		return api.Errorf(api.Invalid, "invalid request body").WithCause(err)
+	}
+	if v, ok := req.(interface{ Validate() error }); ok {
+		return v.Validate()
+	}
+	return nil
+}
+
+func (s *Server) respond(w http.ResponseWriter, r *http.Request, res any, err error) {
+	code, contentType := http.StatusOK, "application/json"
+	if err != nil {
+		apiErr := api.AsError(err)
+		if apiErr.Code == api.Internal {
+			s.log.Error("local API request failed", "path", r.URL.Path, "err", err)
 		}
-		return do(ctx, req)
+		res, code, contentType = apiErr, apiErr.Code.Status(), "application/problem+json"
+	}
+	// Unlike http.Server.WriteTimeout, this excludes the time spent in the handler.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(ioTimeout))
+	w.Header().Set("Content-Type", contentType)
+	w.WriteHeader(code)
+	if err := json.NewEncoder(w).Encode(res); err != nil {
+		s.log.Debug("failed to write local API response", "path", r.URL.Path, "err", err)
 	}
 }
 
-// Run answers until ctx ends. Whoever calls it has made sure that no other agent
-// has the same state folder: a socket that is there is a dead one's.
+// Run serves until ctx is done, then waits for running handlers and removes the
+// socket. It replaces an existing socket, so the caller must ensure that no other
+// agent is using the state directory.
 func (s *Server) Run(ctx context.Context) error {
-	listener, err := s.listen()
+	listener, err := listen(s.dir)
 	if err != nil {
 		return err
 	}
-	defer listener.Close() // which removes the socket, and must not do so to the next agent's
-	defer context.AfterFunc(ctx, func() { listener.SetDeadline(time.Now()) })()
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	for failures := 0; ; {
-		c, err := listener.AcceptUnix()
-		if ctx.Err() != nil {
-			return nil
-		}
-		if err != nil { // as without a free descriptor
-			if failures++; failures == 1 {
-				s.log.Warn("a program of this machine was not answered", "err", err)
-			}
-			pause(ctx)
-			continue
-		}
-		failures = 0
-		uid, err := peerUID(c)
-		if err != nil || !s.enter(uid) {
-			c.Close()
-			continue
-		}
-		calls.Go(func() {
-			defer s.leave(uid)
-			defer c.Close()
-			c.SetReadDeadline(time.Now().Add(patience))
-			defer context.AfterFunc(ctx, func() { c.SetReadDeadline(time.Now()) })()
-			s.answer(context.WithValue(ctx, userKey{}, uid), c)
-		})
+	server := &http.Server{
+		Handler:        s.mux,
+		ReadTimeout:    ioTimeout,
+		MaxHeaderBytes: maxHeaderBytes,
+		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
+		ConnContext: func(_ context.Context, c net.Conn) context.Context {
+			return context.WithValue(ctx, uidKey{}, c.(*peerConn).uid)
+		},
 	}
+	server.SetKeepAlivesEnabled(false)
+	defer context.AfterFunc(ctx, func() { listener.Close() })()
+	if err = server.Serve(listener); ctx.Err() != nil {
+		err = nil
+	}
+	listener.interruptReads()
+	return errors.Join(err, server.Shutdown(context.WithoutCancel(ctx)))
 }
 
-func pause(ctx context.Context) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(time.Second):
-	}
-}
+type uidKey struct{}
 
-func (s *Server) listen() (*net.UnixListener, error) {
-	if err := s.folder.Create(); err != nil {
-		return nil, err
-	}
-	path := s.folder.path(socketName)
-	if err := s.folder.Remove(socketName); err != nil {
-		return nil, fmt.Errorf("remove the socket of an earlier agent: %w", err)
-	}
-	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	if err != nil {
-		return nil, fmt.Errorf("listen on %s, which may have some 100 bytes and has %d: %w", path, len(path), err)
-	}
-	if err := os.Chmod(path, 0o666); err != nil {
-		return nil, errors.Join(err, listener.Close())
-	}
-	return listener, nil
-}
-
-// enter counts a connection. There are so many and no more: any user may make
-// them, and the agent has work to do.
-func (s *Server) enter(uid int) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.open[uid] >= mostOf || s.all >= mostAll {
-		return false
-	}
-	s.open[uid]++
-	s.all++
-	return true
-}
-
-func (s *Server) leave(uid int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.all--
-	if s.open[uid]--; s.open[uid] == 0 {
-		delete(s.open, uid)
-	}
-}
-
-type userKey struct{}
-
-// CallerUID is who makes the call, by the kernel's word.
-func CallerUID(ctx context.Context) int { return ctx.Value(userKey{}).(int) }
-
-func (s *Server) answer(ctx context.Context, c net.Conn) {
-	r, err := http.ReadRequest(bufio.NewReader(io.LimitReader(c, largest)))
-	if err != nil {
-		return // it is no HTTP, or nobody has asked
-	}
-	res, err := s.call(ctx, r)
-	c.SetWriteDeadline(time.Now().Add(patience))
-	status, kind := http.StatusOK, "application/json"
-	if err != nil {
-		problem := api.AsError(err)
-		if problem.Code == api.Internal {
-			s.log.Error("a call from this machine failed", "path", r.URL.Path, "err", err)
-		}
-		res, status, kind = problem, problem.Code.Status(), "application/problem+json"
-	}
-	body, err := json.Marshal(res)
-	if err != nil {
-		s.log.Error("an answer was not encoded", "path", r.URL.Path, "err", err)
-		return
-	}
-	a := http.Response{
-		StatusCode: status, ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{"Content-Type": {kind}}, Close: true,
-		Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
-	}
-	a.Write(c) // a caller that has gone needs no answer
-}
-
-func (s *Server) call(ctx context.Context, r *http.Request) (any, error) {
-	do := s.calls[r.Method+" "+r.URL.Path]
-	if do == nil {
-		return nil, api.Errorf(api.NotFound, "this agent has no answer to %s %s; is it older than the program that asks?", r.Method, r.URL.Path)
-	}
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return nil, api.Errorf(api.Invalid, "the body could not be read to its end").WithCause(err)
-	}
-	return do(ctx, body)
-}
+// CallerUID returns the user ID of the calling process, as reported by the kernel.
+// ctx must be a handler's context.
+func CallerUID(ctx context.Context) int { return ctx.Value(uidKey{}).(int) }
