@@ -2,7 +2,10 @@ package link
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"net"
+	"syscall"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
@@ -20,4 +23,16 @@ func IsNoResponse(err error) bool {
 	}
 	opErr, ok := errors.AsType[*net.OpError](err)
 	return !ok || opErr.Op == "read" || opErr.Op == "write"
+}
+
+var errConnectionCut = errors.New("the connection was cut")
+
+// explainCut names the cause of errors, such as a bare EOF, that result from the
+// connection being closed during a request.
+func explainCut(err error) error {
+	cut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
+	if !cut || errors.Is(err, errConnectionCut) {
+		return err
+	}
+	return fmt.Errorf("%w, possibly by a proxy timeout: %w", errConnectionCut, err)
 }

@@ -203,7 +203,7 @@ func Call[Req, Res any](ctx context.Context, l *Link, e api.Endpoint[Req, Res], 
 		conns.closeSilent(start)
 	}
 	conns.recordResult(err)
-	return res, err
+	return res, explainCut(err)
 }
 
 func (l *Link) Listen(ctx context.Context, http1 bool, onEvent func(event string, data []byte)) (opened bool, err error) {

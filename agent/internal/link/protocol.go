@@ -35,12 +35,20 @@ func (l *Link) HTTP1Forced() bool { return l.http1.Load() }
 
 // newRoundTripper builds the transport stack for one certificate and HTTP
 // version. It also returns the underlying transports.
-func (l *Link) newRoundTripper(conns *connTracker, config *tls.Config, certificate *tls.Certificate, pins []seal.Pin, http1 bool) (http.RoundTripper, transports) {
+func (l *Link) newRoundTripper(
+	conns *connTracker, config *tls.Config, certificate *tls.Certificate, pins []seal.Pin, http1 bool,
+) (http.RoundTripper, transports) {
 	transport := l.cfg.transport(conns, config.Clone(), http1) // net/http modifies the config
 	rt := l.wrap(transport)
 	if l.cfg.ProxyCAs == nil {
 		return rt, transports{transport}
 	}
-	second := l.cfg.transport(conns, &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: l.cfg.ProxyCAs, Time: l.Now}, http1)
-	return &modeSelector{l, peerRecorder{rt, l, false}, l.signedMode(peerRecorder{l.wrap(second), l, true}, certificate, pins)}, transports{transport, second}
+	proxyConfig := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: l.cfg.ProxyCAs, Time: l.Now}
+	intercepted := l.cfg.transport(conns, proxyConfig, http1)
+	viaProxy := peerRecorder{RoundTripper: l.wrap(newNoResendTransport(intercepted)), link: l, intercepted: true}
+	return &modeSelector{
+		link:   l,
+		direct: peerRecorder{RoundTripper: rt, link: l},
+		signed: l.signedMode(viaProxy, certificate, pins),
+	}, transports{transport, intercepted}
 }

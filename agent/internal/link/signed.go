@@ -30,38 +30,54 @@ type signingTransport struct {
 	key  ed25519.PrivateKey
 }
 
-// RoundTrip tries once more where the server knows the signature already, as after
-// a repeat of the transport's own, or knows another time, which its answer tells.
+// maxResends is enough to get past every stale connection in the idle pool.
+const maxResends = http.DefaultMaxIdleConnsPerHost
+
+// RoundTrip signs each attempt separately. It retries where net/http would have,
+// and once more if the server rejects the signature as replayed or badly timed.
+// That rejection carries the server's time, which the new signature uses.
 func (s signingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	r = r.Clone(r.Context())
-	r.Header.Set("Accept-Encoding", "identity") // transparent decompression would hide the signed bytes
-	for retryReq := true; ; retryReq = false {
-		sent := s.link.cfg.Clock()
-		if err := seal.SignRequest(r, s.key, s.link.Now()); err != nil {
-			return nil, err
+	resends, rejected := 0, false
+	for body := r.Body; ; {
+		attempt := r.Clone(r.Context())
+		attempt.Body = body
+		resp, err := s.signAndSend(attempt)
+		switch {
+		case errors.Is(err, errResend) && resends < maxResends:
+			resends++
+		case err == nil && !rejected && needsNewSignature(resp):
+			rejected = true
+		default:
+			return resp, err
 		}
-		resp, err := s.RoundTripper.RoundTrip(r)
-		if err != nil {
-			return nil, err
-		}
-		decompress(resp)
-		if isSignatureExempt(r.URL.Path, resp) {
-			return resp, nil
-		}
-		signed, err := client.VerifyResponse(resp, r, s.link.cfg.Keys.SigningKeys())
-		if err != nil {
-			return nil, err
-		}
-		s.link.clampOffset(signed, sent)
-		if !retryReq || !needsNewSignature(resp) {
-			return resp, nil
-		}
-		if r.GetBody != nil {
-			if r.Body, err = r.GetBody(); err != nil {
+		if attempt.GetBody != nil {
+			if body, err = attempt.GetBody(); err != nil {
 				return nil, err
 			}
 		}
 	}
+}
+
+func (s signingTransport) signAndSend(r *http.Request) (*http.Response, error) {
+	r.Header.Set("Accept-Encoding", "identity") // transparent decompression would hide the signed bytes
+	sentAt := s.link.cfg.Clock()
+	if err := seal.SignRequest(r, s.key, s.link.Now()); err != nil {
+		return nil, err
+	}
+	resp, err := s.RoundTripper.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+	decompress(resp)
+	if isSignatureExempt(r.URL.Path, resp) {
+		return resp, nil
+	}
+	signedAt, err := client.VerifyResponse(resp, r, s.link.cfg.Keys.SigningKeys())
+	if err != nil {
+		return nil, err
+	}
+	s.link.clampOffset(signedAt, sentAt)
+	return resp, nil
 }
 
 // decompress undoes gzip compression that a proxy applied unasked. The
@@ -95,8 +111,10 @@ func (p *lazyGzipReader) Read(b []byte) (n int, err error) {
 func isSignatureExempt(path string, resp *http.Response) bool {
 	mediaType, _, err := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	files, _, _ := strings.Cut(api.GetFile.Path, "{")
-	return err == nil && resp.StatusCode < 300 &&
-		(mediaType == api.Stream.ContentType && (strings.HasSuffix(path, api.Stream.Path) || strings.HasSuffix(path, api.ProbeStream.Path)) || mediaType == api.GetFile.ContentType && strings.Contains(path, files))
+	streamPath := strings.HasSuffix(path, api.Stream.Path) || strings.HasSuffix(path, api.ProbeStream.Path)
+	isEvents := mediaType == api.Stream.ContentType && streamPath
+	isFile := mediaType == api.GetFile.ContentType && strings.Contains(path, files)
+	return err == nil && resp.StatusCode < 300 && (isEvents || isFile)
 }
 
 // needsNewSignature reports whether the request may succeed if it is signed
