@@ -309,3 +309,48 @@ func TestFollowAcrossRestarts(t *testing.T) {
 		}
 	})
 }
+
+// Behind a proxy with a body limit, every line arrives in order and the reader
+// gets one note about the limit.
+func TestBatchesAreHalvedOn413(t *testing.T) {
+	withFixture(t, func(ctx context.Context, f *fixture) {
+		f.bodyLimit = 32 << 10
+		for i := range 1000 {
+			f.lines = append(f.lines, api.LogLine{At: f.startedAt.Add(time.Duration(i)), Line: strings.Repeat("x", 1000)})
+		}
+		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", false)})
+		f.Wait()
+		var lines []api.LogLine
+		var notes []string
+		for i, p := range f.posts {
+			if p.Seq != int64(i+1) {
+				t.Errorf("request %d has sequence number %d", i+1, p.Seq)
+			}
+			lines = append(lines, p.Lines...)
+			if p.Note != "" {
+				notes = append(notes, p.Note)
+			}
+		}
+		if !slices.Equal(lines, f.lines) {
+			t.Errorf("got %d lines, want all %d in order", len(lines), len(f.lines))
+		}
+		if len(notes) != 1 || !strings.Contains(notes[0], "HTTP 413") {
+			t.Errorf("notes = %q, want one that mentions HTTP 413", notes)
+		}
+		if f.oversized > 3 {
+			t.Errorf("%d requests were too large, want at most 3", f.oversized)
+		}
+	})
+}
+
+func TestOversizedLineIsSkipped(t *testing.T) {
+	withFixture(t, func(ctx context.Context, f *fixture) {
+		f.bodyLimit = 1000
+		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", true)})
+		f.write(strings.Repeat("x", 1500))
+		f.expect("oversized line", "note skipped a line that a proxy rejected with HTTP 413")
+		time.Sleep(time.Second)
+		f.write("short")
+		f.expect("next line", "short")
+	})
+}
