@@ -8,9 +8,17 @@ type Health struct {
 	Runtimes map[string]RuntimeHealth `json:"runtimes,omitempty"`
 	// Optional features that the node currently offers. The same limits apply
 	// as for capabilities.
-	Features []string `json:"features,omitempty"`
+	Features []string     `json:"features,omitempty"`
+	State    *StateHealth `json:"state,omitempty"` // health of the agent's state directory
 
 	dropped []string
+}
+
+// StateHealth reports whether the agent can write to its state directory.
+// Commands cannot run unless they can be journaled there.
+type StateHealth struct {
+	Writable bool   `json:"writable"`
+	Message  string `json:"message,omitempty"` // the write error, if not writable
 }
 
 // RuntimeHealth describes whether a runtime can currently run instances.
@@ -36,6 +44,9 @@ func (h *Health) UnmarshalJSON(data []byte) error {
 	}
 	for name, r := range h.Runtimes {
 		h.Runtimes[name] = RuntimeHealth{r.Available, Truncate(r.Reason, 40), Truncate(r.Message, MaxMessage)}
+	}
+	if h.State != nil {
+		h.State.Message = Truncate(h.State.Message, MaxMessage)
 	}
 	h.Features, h.dropped = sanitizeCapabilities(h.Features), dropped
 	return nil

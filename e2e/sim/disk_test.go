@@ -81,3 +81,45 @@ func TestReadOnlyDiskPreventsStartup(t *testing.T) {
 		sc.StopServer()
 	})
 }
+
+// StateWritable is False while the disk is full, even on an idle node, and while
+// there is room for small files but not for the journal to grow.
+func TestStateWritableCondition(t *testing.T) {
+	t.Parallel()
+	disk := durabletest.SmallDisk(t, 1<<20)
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		expect := func(when string, want api.ConditionStatus, message string) {
+			t.Helper()
+			time.Sleep(2 * time.Minute)
+			c := conditionOf(t, sc.Node("web-1"), api.ConditionStateWritable)
+			if c.Status != want || !strings.Contains(c.Message, message) {
+				t.Errorf("%s: condition = %+v, want %s and %q", when, c, want, message)
+			}
+		}
+		cfg, _ := sc.Join("web-1", agent.Config{StateDir: filepath.Join(disk, "state")})
+		sc.StartAgent(cfg)
+		expect("initially", api.ConditionTrue, "")
+
+		filler := durabletest.Fill(t, disk)
+		expect("disk full", api.ConditionFalse, "no space left on device); free disk space")
+
+		info, err := os.Stat(filler)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Truncate(filler, info.Size()-64<<10); err != nil {
+			t.Fatal(err)
+		}
+		expect("64 KiB free", api.ConditionTrue, "")
+
+		spec := api.AppSpec{Image: "web:1", Env: map[string]string{"LONG": strings.Repeat("x", 200<<10)}}
+		simcluster.Must(sc, api.PutApp, api.PutAppRequest{App: "web", AppSpec: spec, Placement: api.Placement{Node: "web-1"}})
+		simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{App: "web"})
+		expect("command does not fit", api.ConditionFalse, "journal.db")
+
+		if err := os.Remove(filler); err != nil {
+			t.Fatal(err)
+		}
+		expect("space freed", api.ConditionTrue, "")
+	})
+}

@@ -103,7 +103,7 @@ func TestDownload(t *testing.T) {
 func TestUnsafeArchive(t *testing.T) {
 	b := bare(t)
 	for name, file := range map[string]archiveFile{
-		"(..)":          pack(t, map[string]string{"../out": "x"}),
+		"(..)":            pack(t, map[string]string{"../out": "x"}),
 		"not a valid tar": archiveFile(strings.Repeat("hello", 300)),
 	} {
 		b.archive = file

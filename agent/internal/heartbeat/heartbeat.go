@@ -3,6 +3,7 @@
 package heartbeat
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -151,9 +152,16 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 		req.Hello.Capabilities = []string{api.CapabilityConfigDigest}
 	}
 	if health := s.cfg.Status.Runtimes().Health; len(health) > 0 {
-		req.Health = &api.Health{Runtimes: health}
+		req.Health = &api.Health{Runtimes: health, State: s.stateHealth()}
 	}
 	return req, nil
+}
+
+func (s *Sender) stateHealth() *api.StateHealth {
+	if err := cmp.Or(s.cfg.Journal.RecentWriteError(), s.cfg.Status.WriteError()); err != nil {
+		return &api.StateHealth{Message: api.Truncate(err.Error(), api.MaxMessage)}
+	}
+	return &api.StateHealth{Writable: true}
 }
 
 func (s *Sender) handleResponse(res api.HeartbeatResponse, sentHello bool) (time.Duration, error) {

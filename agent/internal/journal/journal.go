@@ -11,8 +11,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/beckon-fleet/beckon/api"
 	"go.etcd.io/bbolt"
+
+	"github.com/beckon-fleet/beckon/api"
 )
 
 // retention is how long an entry is kept after it has finished, been confirmed
@@ -84,7 +85,7 @@ func (j *Journal) HighestSeq() (seq int64, err error) {
 // Receive records a new command. If the ID is already in the journal, it
 // changes nothing and returns the existing entry.
 func (j *Journal) Receive(id string, seq int64, data string) (existing *Entry, err error) {
-	err = j.db.Update(func(tx *bbolt.Tx) error {
+	err = j.write(func(tx *bbolt.Tx) error {
 		if existing, err = read(tx, id); err != nil || existing != nil {
 			return err
 		}
@@ -211,7 +212,7 @@ func (j *Journal) Prune() error {
 	if len(old) == 0 {
 		return nil
 	}
-	return j.db.Update(func(tx *bbolt.Tx) error {
+	return j.write(func(tx *bbolt.Tx) error {
 		for _, e := range old {
 			if err := tx.Bucket(entriesBucket).Delete([]byte(e.ID)); err != nil {
 				return fmt.Errorf("delete entry: %w", err)
@@ -228,7 +229,7 @@ func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Ti
 func (j *Journal) now() time.Time { return j.clock().Round(0).UTC() }
 
 func (j *Journal) update(id string, fn func(*Entry)) error {
-	return j.db.Update(func(tx *bbolt.Tx) error {
+	return j.write(func(tx *bbolt.Tx) error {
 		e, err := read(tx, id)
 		if err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,6 +28,8 @@ type Journal struct {
 	clock      func() time.Time
 	session    api.AgentSession
 	corruption error
+
+	lastFailure atomic.Pointer[writeFailure]
 }
 
 // corruptError indicates that a journal file is permanently unreadable.

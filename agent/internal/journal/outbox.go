@@ -12,7 +12,7 @@ import (
 // calls build with a unique ID of the form "<session>.<number>" and stores the
 // result as JSON. An outbox that exceeds limit records drops the oldest.
 func (j *Journal) Enqueue(outbox string, limit int, build func(id string) any) error {
-	return j.db.Update(func(tx *bbolt.Tx) error {
+	return j.write(func(tx *bbolt.Tx) error {
 		b, err := tx.CreateBucketIfNotExists(outboxBucket(outbox))
 		if err != nil {
 			return err
@@ -76,7 +76,7 @@ func (j *Journal) peek(outbox string, limit int) (records []json.RawMessage, las
 
 // removeSent deletes records up to and including last, keeping any added since.
 func (j *Journal) removeSent(outbox string, last uint64) error {
-	return j.db.Update(func(tx *bbolt.Tx) error {
+	return j.write(func(tx *bbolt.Tx) error {
 		if b := tx.Bucket(outboxBucket(outbox)); b != nil {
 			return deleteThrough(b, last)
 		}

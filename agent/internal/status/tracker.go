@@ -27,8 +27,9 @@ type Tracker struct {
 	transport api.WakeStatus
 	runtimes  Runtimes
 
-	writeMu sync.Mutex // held while writing the file
-	written Status
+	writeMu  sync.Mutex // held while writing the file
+	written  Status
+	writeErr error // result of the last write
 }
 
 // Runtimes describes the node's runtimes by name. The maps are nil before the
@@ -81,6 +82,15 @@ func (t *Tracker) RecordHeartbeat() { t.writeStatus(nil) }
 // RecordFailure updates the status file after a loop has failed.
 func (t *Tracker) RecordFailure(err error) { t.writeStatus(err) }
 
+// WriteError returns the error from the last write of the status file, or nil. The
+// file is rewritten regularly, so this shows whether the state directory is
+// writable even while the agent is idle.
+func (t *Tracker) WriteError() error {
+	t.writeMu.Lock()
+	defer t.writeMu.Unlock()
+	return t.writeErr
+}
+
 func (t *Tracker) writeStatus(failure error) {
 	t.writeMu.Lock()
 	defer t.writeMu.Unlock()
@@ -99,12 +109,12 @@ func (t *Tracker) writeStatus(failure error) {
 	if failure != nil {
 		next.LastHeartbeatAt, next.LastFailure = t.written.LastHeartbeatAt, FormatError(failure)
 	}
-	if !needsRewrite(t.written, next) {
+	if t.writeErr == nil && !needsRewrite(t.written, next) {
 		return
 	}
 	t.written = next
-	if err := write(t.dir, next); err != nil {
-		t.log.Debug("failed to write the status file", "err", err)
+	if t.writeErr = write(t.dir, next); t.writeErr != nil {
+		t.log.Debug("failed to write the status file", "err", t.writeErr)
 	}
 }
 

@@ -21,6 +21,7 @@ var conditions = []struct {
 	{api.ConditionCompatible, compatible},
 	{api.ConditionDocker, dockerAvailable},
 	{api.ConditionClock, clockSynchronized},
+	{api.ConditionStateWritable, stateWritable},
 	{api.ConditionDuplicateIdentity, duplicateIdentity},
 }
 
@@ -189,6 +190,18 @@ func clockSynchronized(in conditionInput) api.Condition {
 		return condition(api.ConditionFalse, "Behind", fmt.Sprintf(format, -skew, "behind"))
 	}
 	return condition(api.ConditionTrue, "Synchronized", "")
+}
+
+func stateWritable(in conditionInput) api.Condition {
+	switch {
+	case in.Health == nil || in.Health.State == nil:
+		return notReported(in)
+	case in.Health.State.Writable:
+		return condition(api.ConditionTrue, "Writable", "")
+	}
+	return condition(api.ConditionFalse, "WriteFailed", fmt.Sprintf(
+		"the agent cannot write to its state directory, so commands may stall (%s); "+
+			"free disk space on the node or make the directory writable", in.Health.State.Message))
 }
 
 // DuplicateIdentityHint explains the cause of a duplicate identity and its fix.

@@ -52,6 +52,15 @@ func TestConditions(t *testing.T) {
 		"clock ahead":           {api.HeartbeatRequest{ClockSkewS: new(int64(6))}, 1, api.ConditionClock, "False", "Ahead", "6 s ahead"},
 		"clock behind":          {api.HeartbeatRequest{ClockSkewS: new(int64(-3600))}, 1, api.ConditionClock, "False", "Behind", "3600 s behind"},
 		"no clock":              {api.HeartbeatRequest{}, 1, api.ConditionClock, "Unknown", "NotReported", "not reported"},
+		"state not reported":    {api.HeartbeatRequest{Health: &api.Health{}}, 1, api.ConditionStateWritable, "Unknown", "NotReported", "not reported"},
+		"state writable": {
+			api.HeartbeatRequest{Health: &api.Health{State: &api.StateHealth{Writable: true}}},
+			1, api.ConditionStateWritable, "True", "Writable", "",
+		},
+		"state not writable": {
+			api.HeartbeatRequest{Health: &api.Health{State: &api.StateHealth{Message: "disk full"}}},
+			1, api.ConditionStateWritable, "False", "WriteFailed", "(disk full); free disk space",
+		},
 	} {
 		a := f.Join(t, "")
 		heartbeatWithProtocol(t, a, c.protocol, c.req)
