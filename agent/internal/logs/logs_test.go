@@ -294,7 +294,7 @@ func TestFollowAcrossRestarts(t *testing.T) {
 			note    string
 			once    bool
 		}{
-			{fmt.Errorf("read: %w", docker.LogsUnavailable), "note read: unreadable", true},
+			{fmt.Errorf("read: %w", docker.LogsUnavailable), "note read: logs_unavailable", true},
 			{errors.New("engine unavailable"), "note engine unavailable", false},
 		} {
 			f.SetLeases(ctx, nil)

@@ -6,11 +6,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"hash/fnv"
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -38,6 +38,8 @@ type Cluster struct {
 	Log         *slog.Logger
 	Contract    *contract.Contract // validates all traffic; may be nil
 	Docker      *fakedocker.Engine // shared by all agents; nil if Docker is not installed
+
+	joins atomic.Int64 // gives each node its own jitter seed
 
 	mu        sync.Mutex
 	agents    *memnet.Net
@@ -180,7 +182,7 @@ func (sc *Cluster) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Confi
 		cfg.StateDir = filepath.Join(sc.T.TempDir(), "agent")
 	}
 	cfg.Dial, cfg.WrapTransport, cfg.Log = sc.DialFromAgent, sc.Contract.Wrap, sc.Log
-	cfg.JitterSeed = cmp.Or(cfg.JitterSeed, JitterSeed(req.Name))
+	cfg.JitterSeed = cmp.Or(cfg.JitterSeed, JitterSeed(fmt.Sprint("node-", sc.joins.Add(1))))
 	cfg.DisableLocalAPI = true // blocking on a real socket would stop the fake clock
 	joined, err := agent.Join(sc.T.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
 	if err != nil {
@@ -189,12 +191,9 @@ func (sc *Cluster) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Confi
 	return cfg, joined
 }
 
-// JitterSeed returns a fixed jitter seed for the named agent. If BECKON_SOAK is
-// set it returns 0, which selects a random seed.
+// JitterSeed returns a fixed jitter seed for the named agent. It is fixed in soak
+// runs too, so that a failing scenario can be replayed.
 func JitterSeed(name string) uint64 {
-	if os.Getenv("BECKON_SOAK") != "" {
-		return 0
-	}
 	h := fnv.New64a()
 	h.Write([]byte(name))
 	return h.Sum64()
