@@ -329,6 +329,7 @@ func TestDeployAgainContainers(t *testing.T) {
 
 // What Beckon did not make on this node is never touched.
 func TestForeignContainers(t *testing.T) {
+	testenv.Full(t)
 	b := newBench(t)
 
 	t.Run("one with our name", func(t *testing.T) {

@@ -27,7 +27,10 @@ func (n *node) restart() (api.RestartResult, error) {
 	return n.Restart(n.ctx, api.RestartPayload{AppID: n.app, App: "web"})
 }
 
-func TestRestart(t *testing.T) { onBoth(t, testRestart) }
+func TestRestart(t *testing.T) {
+	testenv.Full(t)
+	onBoth(t, testRestart)
+}
 
 func testRestart(t *testing.T, b bench) {
 	t.Run("makes a new start, which a probe finds", func(t *testing.T) {

@@ -356,6 +356,7 @@ func TestProgramWithDamagedFiles(t *testing.T) {
 }
 
 func TestProgramLimits(t *testing.T) {
+	testenv.Full(t)
 	b := bare(t)
 	n := b.alone(t)
 	p := n.next("echo", "alive", "wait", "300ms", "oom")
@@ -409,6 +410,7 @@ func TestChangeOfRuntime(t *testing.T) {
 // A program listens a while after its port was chosen. Where somebody else was
 // faster, it is made anew with another port.
 func TestProgramWhosePortIsTakenMeanwhile(t *testing.T) {
+	testenv.Full(t)
 	n := bare(t).alone(t)
 	p := n.next("wait", "1h")
 	p.Port, p.MinReadyS = 8080, 240
