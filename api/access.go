@@ -47,7 +47,9 @@ type AccessKey struct {
 // injecting additional keys or options.
 func (k AccessKey) Validate() error {
 	if !isLoginName(k.User) {
-		return Errorf(Invalid, "user must be a local user name: 1 to 64 letters, digits, -, _, . or @, starting with a letter, digit or _")
+		return Errorf(Invalid,
+			"user must be a local user name: 1 to 64 letters, digits, -, _, . or @, starting "+
+				"with a letter, digit or _")
 	}
 	if KeyBlob(k.Key) == nil {
 		return Errorf(Invalid, "key must be one public key in OpenSSH format (the contents of a .pub file)")
@@ -99,9 +101,14 @@ func checkOption(option string) error {
 	case !hasValue && slices.Contains(flagOptions, name):
 		return nil
 	case !hasValue || !slices.Contains(valueOptions, name):
-		return Errorf(Invalid, "options: unsupported option %q (supported: %s, %s=VALUE)", Truncate(name, 40), strings.Join(flagOptions, ", "), strings.Join(valueOptions, "=VALUE, "))
+		return Errorf(Invalid,
+			"options: unsupported option %q (supported: %s, %s=VALUE)",
+			Truncate(name, 40), strings.Join(flagOptions, ", "), strings.Join(valueOptions, "=VALUE, "))
 	case value == "" || len(value) > 1000 || strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return Errorf(Invalid, "options: the value of %s must be 1 to 1000 bytes of printable text without line breaks", name)
+		return Errorf(Invalid,
+			"options: the value of %s must be 1 to 1000 bytes of printable text without line "+
+				"breaks",
+			name)
 	case value[0] == '"':
 		return Errorf(Invalid, "options: specify the value of %s without quotes", name)
 	case strings.HasSuffix(value, `\`):
@@ -113,7 +120,9 @@ func checkOption(option string) error {
 // PostAccessLog reports the keys that the agent authorized for sshd. The server
 // ignores records with a known ID and records for grants not assigned to the
 // node.
-var PostAccessLog = Endpoint[AccessLogRequest, AccessLogResponse]{Method: http.MethodPost, Path: "/agent/v1/access-log"}
+var PostAccessLog = Endpoint[AccessLogRequest, AccessLogResponse]{
+	Method: http.MethodPost, Path: "/agent/v1/access-log",
+}
 
 // AccessLogRequest is a batch of SSH key authorizations.
 type AccessLogRequest struct {

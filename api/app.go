@@ -170,9 +170,13 @@ func (s AppSpec) validateSource() error {
 	case (s.Image == "") == (s.Archive == nil):
 		return Errorf(Invalid, "specify either an image (to run a container) or an archive (to run a process)")
 	case s.Runtime != "" && s.Runtime != s.RuntimeName():
-		return Errorf(Invalid, "invalid runtime %s: use docker for an image and process for an archive", s.Runtime)
+		return Errorf(Invalid,
+			"invalid runtime %s: use docker for an image and process for an archive",
+			s.Runtime)
 	case s.Archive == nil && (len(s.Image) > 255 || strings.ContainsAny(s.Image, " \t\r\n\x00")):
-		return Errorf(Invalid, "image must be at most 255 characters without whitespace (example: registry/name:tag)")
+		return Errorf(Invalid,
+			"image must be at most 255 characters without whitespace (example: "+
+				"registry/name:tag)")
 	case s.Archive != nil && !isIdentifier(s.Archive.FileID, 64):
 		return Errorf(Invalid, "archive.file_id is required (the ID returned by the upload)")
 	case s.Archive != nil && len(s.Command) == 0:
@@ -203,7 +207,9 @@ type AppRequest struct {
 // app was created. It fails with not_found if the node or file does not exist,
 // and with secret_missing if a secret set does not.
 var PutApp = Endpoint[PutAppRequest, PutAppResponse]{
-	Method: http.MethodPut, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy, AltStatuses: []int{http.StatusCreated}, Errors: []Code{NotFound, SecretMissing, SecretsTooLarge},
+	Method: http.MethodPut, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
+	AltStatuses: []int{http.StatusCreated},
+	Errors:      []Code{NotFound, SecretMissing, SecretsTooLarge},
 }
 
 // PutAppRequest is the complete desired state of an app. Omitted fields are
@@ -240,10 +246,15 @@ type PutAppResponse struct {
 func (r PutAppResponse) HTTPStatus() int { return putStatus(r.Created) }
 
 // GetApp returns an app.
-var GetApp = Endpoint[AppRequest, App]{Method: http.MethodGet, Path: "/api/v1/apps/{app}", Scope: ScopeRead, Errors: []Code{NotFound}}
+var GetApp = Endpoint[AppRequest, App]{
+	Method: http.MethodGet, Path: "/api/v1/apps/{app}", Scope: ScopeRead,
+	Errors: []Code{NotFound},
+}
 
 // ListApps lists apps, sorted by name.
-var ListApps = Endpoint[ListAppsRequest, Page[App]]{Method: http.MethodGet, Path: "/api/v1/apps", Scope: ScopeRead}
+var ListApps = Endpoint[ListAppsRequest, Page[App]]{
+	Method: http.MethodGet, Path: "/api/v1/apps", Scope: ScopeRead,
+}
 
 // ListAppsRequest holds the parameters of [ListApps].
 type ListAppsRequest struct{ PageRequest }
@@ -253,20 +264,26 @@ type ListAppsRequest struct{ PageRequest }
 // instance is gone. It returns 200 if all commands have finished and 202
 // otherwise.
 var DeleteApp = Endpoint[ChangeAppRequest, AppCommands]{
-	Method: http.MethodDelete, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy, AltStatuses: []int{http.StatusAccepted}, Errors: []Code{NotFound, TierTooLow},
+	Method: http.MethodDelete, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
+	AltStatuses: []int{http.StatusAccepted},
+	Errors:      []Code{NotFound, TierTooLow},
 }
 
 // RestartApp restarts an app's instances, including stopped ones. It returns
 // 200 if all restart commands have finished and 202 otherwise.
 var RestartApp = Endpoint[ChangeAppRequest, AppCommands]{
-	Method: http.MethodPost, Path: "/api/v1/apps/{app}/restart", Scope: ScopeOperate, AltStatuses: []int{http.StatusAccepted}, Errors: []Code{NotFound, TierTooLow},
+	Method: http.MethodPost, Path: "/api/v1/apps/{app}/restart", Scope: ScopeOperate,
+	AltStatuses: []int{http.StatusAccepted},
+	Errors:      []Code{NotFound, TierTooLow},
 }
 
 // StopApp stops an app's instances without removing them. [RestartApp] starts
 // them again. It returns 200 if all stop commands have finished and 202
 // otherwise.
 var StopApp = Endpoint[ChangeAppRequest, AppCommands]{
-	Method: http.MethodPost, Path: "/api/v1/apps/{app}/stop", Scope: ScopeOperate, AltStatuses: []int{http.StatusAccepted}, Errors: []Code{NotFound, TierTooLow},
+	Method: http.MethodPost, Path: "/api/v1/apps/{app}/stop", Scope: ScopeOperate,
+	AltStatuses: []int{http.StatusAccepted},
+	Errors:      []Code{NotFound, TierTooLow},
 }
 
 // ChangeAppRequest identifies the app to act on.
@@ -301,7 +318,8 @@ func (a AppCommands) Waited() bool { return a.WaitApplied }
 // successfully or not, or 202 after N seconds.
 var DeployApp = Endpoint[ChangeAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/deployments", Scope: ScopeDeploy, Status: http.StatusCreated,
-	AltStatuses: []int{http.StatusOK, http.StatusAccepted}, Errors: []Code{NotFound, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal},
+	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
+	Errors:      []Code{NotFound, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal},
 }
 
 // RollbackApp redeploys the spec of an earlier revision. That spec replaces the
@@ -309,8 +327,9 @@ var DeployApp = Endpoint[ChangeAppRequest, DeployAppResponse]{
 // second rollback undoes the first. Statuses are the same as for [DeployApp].
 // It fails with no_earlier_revision if the revision never ran.
 var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
-	Method: http.MethodPost, Path: "/api/v1/apps/{app}/rollback", Scope: ScopeDeploy, Status: http.StatusCreated, AltStatuses: []int{http.StatusOK, http.StatusAccepted},
-	Errors: []Code{NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal},
+	Method: http.MethodPost, Path: "/api/v1/apps/{app}/rollback", Scope: ScopeDeploy, Status: http.StatusCreated,
+	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
+	Errors:      []Code{NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal},
 }
 
 // RollbackAppRequest selects the revision to roll back to.
@@ -441,7 +460,9 @@ type RunningInstance struct {
 }
 
 // ListDeployments lists deployments, newest first.
-var ListDeployments = Endpoint[ListDeploymentsRequest, Page[Deployment]]{Method: http.MethodGet, Path: "/api/v1/deployments", Scope: ScopeRead}
+var ListDeployments = Endpoint[ListDeploymentsRequest, Page[Deployment]]{
+	Method: http.MethodGet, Path: "/api/v1/deployments", Scope: ScopeRead,
+}
 
 // ListDeploymentsRequest holds the parameters of [ListDeployments].
 type ListDeploymentsRequest struct {

@@ -120,13 +120,18 @@ func (r CreateBatchResponse) Waited() bool { return r.WaitApplied }
 func (r CreateBatchResponse) Location() string { return "/api/v1/batches/" + r.ID }
 
 // ListBatches lists batches, newest first.
-var ListBatches = Endpoint[ListBatchesRequest, Page[Batch]]{Method: http.MethodGet, Path: "/api/v1/batches", Scope: ScopeRead}
+var ListBatches = Endpoint[ListBatchesRequest, Page[Batch]]{
+	Method: http.MethodGet, Path: "/api/v1/batches", Scope: ScopeRead,
+}
 
 // ListBatchesRequest holds the parameters of [ListBatches].
 type ListBatchesRequest struct{ PageRequest }
 
 // GetBatch returns a batch. Use [ListCommands] to list its commands.
-var GetBatch = Endpoint[BatchRequest, Batch]{Method: http.MethodGet, Path: "/api/v1/batches/{id}", Scope: ScopeRead, Errors: []Code{NotFound}}
+var GetBatch = Endpoint[BatchRequest, Batch]{
+	Method: http.MethodGet, Path: "/api/v1/batches/{id}", Scope: ScopeRead,
+	Errors: []Code{NotFound},
+}
 
 // BatchRequest identifies a batch.
 type BatchRequest struct {
@@ -136,13 +141,15 @@ type BatchRequest struct {
 // ResumeBatch resumes a paused batch. Earlier failures no longer count toward
 // max_failures. It fails with batch_finished if the batch is done or canceled.
 var ResumeBatch = Endpoint[ChangeBatchRequest, Batch]{
-	Method: http.MethodPost, Path: "/api/v1/batches/{id}/resume", Scope: ScopeDeploy, Errors: []Code{NotFound, BatchFinished},
+	Method: http.MethodPost, Path: "/api/v1/batches/{id}/resume", Scope: ScopeDeploy,
+	Errors: []Code{NotFound, BatchFinished},
 }
 
 // CancelBatch cancels a batch's unacked commands and stops queuing new ones. It
 // fails with batch_finished if the batch has already finished.
 var CancelBatch = Endpoint[ChangeBatchRequest, Batch]{
-	Method: http.MethodPost, Path: "/api/v1/batches/{id}/cancel", Scope: ScopeOperate, Errors: []Code{NotFound, BatchFinished},
+	Method: http.MethodPost, Path: "/api/v1/batches/{id}/cancel", Scope: ScopeOperate,
+	Errors: []Code{NotFound, BatchFinished},
 }
 
 // ChangeBatchRequest identifies the batch to act on.

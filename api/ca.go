@@ -57,7 +57,10 @@ type StageCARequest struct{ WriteOptions }
 // FinishCA completes a CA rotation by deleting the old keys. Unless forced, it
 // fails with ca_rotation_incomplete while any node is pending. It has no effect
 // if no rotation is in progress.
-var FinishCA = Endpoint[FinishCARequest, CA]{Method: http.MethodPost, Path: "/api/v1/ca/finish", Scope: ScopeAdmin, Errors: []Code{CARotationIncomplete}}
+var FinishCA = Endpoint[FinishCARequest, CA]{
+	Method: http.MethodPost, Path: "/api/v1/ca/finish", Scope: ScopeAdmin,
+	Errors: []Code{CARotationIncomplete},
+}
 
 // FinishCARequest holds the options for completing a CA rotation.
 type FinishCARequest struct {

@@ -9,7 +9,9 @@ import (
 
 // FetchCommands returns the calling node's unexpired, unacked commands in seq
 // order. It marks the returned commands as delivered. See PROTOCOL.md, "Fetch".
-var FetchCommands = Endpoint[CommandsRequest, CommandsResponse]{Method: http.MethodGet, Path: "/agent/v1/commands"}
+var FetchCommands = Endpoint[CommandsRequest, CommandsResponse]{
+	Method: http.MethodGet, Path: "/agent/v1/commands",
+}
 
 // CommandsRequest selects a page of the command queue.
 type CommandsRequest struct {
@@ -152,8 +154,9 @@ type ResultResponse struct {
 // "Prefer: wait=N", it returns 200 once the command has finished, or 202 after
 // N seconds. The traceparent and tracestate headers are propagated to the node.
 var SendCommand = Endpoint[SendCommandRequest, SendCommandResponse]{
-	Method: http.MethodPost, Path: "/api/v1/commands", Scope: ScopeDeploy, Status: http.StatusCreated, AltStatuses: []int{http.StatusOK, http.StatusAccepted},
-	Errors: []Code{NotFound, NodeInactive, TierTooLow},
+	Method: http.MethodPost, Path: "/api/v1/commands", Scope: ScopeDeploy, Status: http.StatusCreated,
+	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
+	Errors:      []Code{NotFound, NodeInactive, TierTooLow},
 }
 
 // SendCommandRequest describes a command and its target node.
@@ -179,7 +182,9 @@ func (r SendCommandRequest) Validate() error {
 		return Errorf(Invalid, "node and kind are required")
 	}
 	if r.ExpiresInS < 0 || time.Duration(r.ExpiresInS)*time.Second > MaxCommandTTL {
-		return Errorf(Invalid, "expires_in_s must be 1 to %d, or 0 for the default (900)", int(MaxCommandTTL.Seconds()))
+		return Errorf(Invalid,
+			"expires_in_s must be 1 to %d, or 0 for the default (900)",
+			int(MaxCommandTTL.Seconds()))
 	}
 	return nil
 }
@@ -239,7 +244,10 @@ func (r SendCommandResponse) Waited() bool { return r.WaitApplied }
 func (r SendCommandResponse) Location() string { return "/api/v1/commands/" + r.ID }
 
 // ListCommands lists commands, newest first.
-var ListCommands = Endpoint[ListCommandsRequest, Page[CommandStatus]]{Method: http.MethodGet, Path: "/api/v1/commands", Scope: ScopeRead, Errors: []Code{NotFound}}
+var ListCommands = Endpoint[ListCommandsRequest, Page[CommandStatus]]{
+	Method: http.MethodGet, Path: "/api/v1/commands", Scope: ScopeRead,
+	Errors: []Code{NotFound},
+}
 
 // ListCommandsRequest holds the parameters of [ListCommands].
 type ListCommandsRequest struct {
@@ -257,7 +265,10 @@ type ListCommandsRequest struct {
 func (r ListCommandsRequest) Validate() error { return oneOf("state", r.State, States...) }
 
 // GetCommand returns a command.
-var GetCommand = Endpoint[CommandRequest, CommandStatus]{Method: http.MethodGet, Path: "/api/v1/commands/{id}", Scope: ScopeRead, Errors: []Code{NotFound}}
+var GetCommand = Endpoint[CommandRequest, CommandStatus]{
+	Method: http.MethodGet, Path: "/api/v1/commands/{id}", Scope: ScopeRead,
+	Errors: []Code{NotFound},
+}
 
 // CommandRequest identifies a command.
 type CommandRequest struct {
@@ -268,7 +279,8 @@ type CommandRequest struct {
 // fails with command_acked after the ack, and with command_finished if the
 // command has already finished in another state.
 var CancelCommand = Endpoint[CancelCommandRequest, CommandStatus]{
-	Method: http.MethodPost, Path: "/api/v1/commands/{id}/cancel", Scope: ScopeOperate, Errors: []Code{NotFound, CommandAcked, CommandFinished},
+	Method: http.MethodPost, Path: "/api/v1/commands/{id}/cancel", Scope: ScopeOperate,
+	Errors: []Code{NotFound, CommandAcked, CommandFinished},
 }
 
 // CancelCommandRequest identifies the command to cancel.
@@ -282,7 +294,8 @@ type CancelCommandRequest struct {
 // still recorded. It fails with command_not_acked or command_finished in other
 // states.
 var AbandonCommand = Endpoint[AbandonCommandRequest, CommandStatus]{
-	Method: http.MethodPost, Path: "/api/v1/commands/{id}/abandon", Scope: ScopeOperate, Errors: []Code{NotFound, CommandNotAcked, CommandFinished},
+	Method: http.MethodPost, Path: "/api/v1/commands/{id}/abandon", Scope: ScopeOperate,
+	Errors: []Code{NotFound, CommandNotAcked, CommandFinished},
 }
 
 // AbandonCommandRequest identifies the command to abandon.

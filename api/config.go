@@ -13,7 +13,9 @@ import (
 // envelope containing a [Config]. Each response is signed with a higher seq, so
 // the agent can detect replays. It is available before approval so that waiting
 // nodes learn of new server addresses. See PROTOCOL.md, "Configuration".
-var GetConfig = Endpoint[DocumentRequest, Envelope]{Method: http.MethodGet, Path: "/agent/v1/config", AllowUnapproved: true}
+var GetConfig = Endpoint[DocumentRequest, Envelope]{
+	Method: http.MethodGet, Path: "/agent/v1/config", AllowUnapproved: true,
+}
 
 // DocumentRequest requests a signed config, secrets or access document.
 type DocumentRequest struct {
@@ -80,7 +82,9 @@ func (s Settings) Validate() error {
 	}
 	for _, text := range s.Servers {
 		if !isServerURL(text) {
-			return Errorf(Invalid, "servers: invalid agent listener URL %q (example: https://beckon.example.com:8443)", Truncate(text, 255))
+			return Errorf(Invalid,
+				"servers: invalid agent listener URL %q (example: https://beckon.example.com:8443)",
+				Truncate(text, 255))
 		}
 	}
 	return oneOf("log_level", s.LogLevel, LogDebug, LogInfo, LogWarn, LogError)
@@ -158,14 +162,18 @@ func (c *Config) UnmarshalJSON(data []byte) error {
 }
 
 // GetSettings returns the cluster-wide agent settings.
-var GetSettings = Endpoint[SettingsRequest, Settings]{Method: http.MethodGet, Path: "/api/v1/settings", Scope: ScopeRead}
+var GetSettings = Endpoint[SettingsRequest, Settings]{
+	Method: http.MethodGet, Path: "/api/v1/settings", Scope: ScopeRead,
+}
 
 // SettingsRequest is empty.
 type SettingsRequest struct{}
 
 // PutSettings replaces the cluster-wide agent settings. Nodes pick up the
 // change with their next heartbeat.
-var PutSettings = Endpoint[PutSettingsRequest, Settings]{Method: http.MethodPut, Path: "/api/v1/settings", Scope: ScopeAdmin}
+var PutSettings = Endpoint[PutSettingsRequest, Settings]{
+	Method: http.MethodPut, Path: "/api/v1/settings", Scope: ScopeAdmin,
+}
 
 // PutSettingsRequest is the complete set of cluster-wide settings. Omitted
 // fields are reset to their defaults.
@@ -178,7 +186,8 @@ type PutSettingsRequest struct {
 // The ConfigInForce condition shows when they have been applied. It fails with
 // tier_too_low if the tier exceeds the one set at install time.
 var PutNodeSettings = Endpoint[PutNodeSettingsRequest, Node]{
-	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/settings", Scope: ScopeAdmin, Errors: []Code{NotFound, NodeInactive, TierTooLow},
+	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/settings", Scope: ScopeAdmin,
+	Errors: []Code{NotFound, NodeInactive, TierTooLow},
 }
 
 // PutNodeSettingsRequest is the complete set of overrides for one node. Omitted

@@ -64,7 +64,9 @@ const (
 // Agents use it to detect proxies that buffer streams or time out slow
 // responses. See PROTOCOL.md, "Network diagnostics".
 var ProbeStream = RawEndpoint{
-	Method: http.MethodGet, Path: "/agent/v1/probe", Params: ProbeRequest{}, ContentType: "text/event-stream", AllowUnapproved: true, Errors: []Code{Invalid},
+	Method: http.MethodGet, Path: "/agent/v1/probe", Params: ProbeRequest{},
+	ContentType: "text/event-stream", AllowUnapproved: true,
+	Errors: []Code{Invalid},
 }
 
 // ProbeRequest sets the timing of a test stream.
@@ -85,7 +87,9 @@ func (r ProbeRequest) Validate() error {
 
 // PostDiagnosis stores the calling node's diagnosis, replacing the previous
 // one.
-var PostDiagnosis = Endpoint[DiagnosisRequest, DiagnosisResponse]{Method: http.MethodPost, Path: "/agent/v1/diagnosis", AllowUnapproved: true}
+var PostDiagnosis = Endpoint[DiagnosisRequest, DiagnosisResponse]{
+	Method: http.MethodPost, Path: "/agent/v1/diagnosis", AllowUnapproved: true,
+}
 
 // DiagnosisRequest carries a diagnosis.
 type DiagnosisRequest struct {
@@ -105,7 +109,9 @@ func (d Diagnosis) Validate() error {
 	}
 	for i, f := range d.Findings {
 		if f.Check == "" || len(f.Check) > 40 || len(f.Message) > MaxMessage || len(f.Advice) > MaxMessage {
-			return Errorf(Invalid, "findings[%d]: check must be 1 to 40 bytes, message and advice at most %d", i, MaxMessage)
+			return Errorf(Invalid,
+				"findings[%d]: check must be 1 to 40 bytes, message and advice at most %d",
+				i, MaxMessage)
 		}
 		if f.Status != FindingOK && f.Status != FindingWarning && f.Status != FindingFailure {
 			return Errorf(Invalid, "findings[%d]: status must be ok, warning or failure", i)

@@ -108,71 +108,294 @@ type codeInfo struct {
 // codes defines the HTTP status, agent action, CLI exit code and description of
 // every error code.
 var codes = map[Code]codeInfo{
-	Invalid:              {http.StatusBadRequest, ActionGiveUp, 2, "The request is invalid; the detail identifies the field and constraint. Nothing was changed."},
-	CSRInvalid:           {http.StatusBadRequest, ActionGiveUp, 2, "The CSR does not contain an Ed25519 key or has an invalid signature. Nothing was changed."},
-	NotFound:             {http.StatusNotFound, ActionGiveUp, 4, "The requested resource does not exist."},
-	MethodNotAllowed:     {http.StatusMethodNotAllowed, ActionGiveUp, 2, "The resource does not support this HTTP method."},
-	EncodingUnsupported:  {http.StatusUnsupportedMediaType, ActionGiveUp, 2, "The Content-Encoding is not supported. Use gzip or no encoding."},
-	Misdirected:          {http.StatusMisdirectedRequest, ActionRetrySlowly, 2, "The agent and operator APIs share an address but use different host names, and the request used the other API's name."},
-	TooLarge:             {http.StatusRequestEntityTooLarge, ActionGiveUp, 2, "The body (compressed or decompressed) or a document in it exceeds the limit given in the detail."},
-	Conflict:             {http.StatusConflict, ActionRetry, 5, "The request conflicts with a concurrent change. Check the current state before retrying."},
-	NameTaken:            {http.StatusConflict, ActionGiveUp, 5, "The name is already in use. Choose a different one."},
-	IdempotencyKeyReused: {http.StatusUnprocessableEntity, ActionGiveUp, 5, "The Idempotency-Key was already used for a different request. Use a new key."},
-	IdempotencyKeyInUse:  {http.StatusConflict, ActionRetry, 5, "A request with this Idempotency-Key is still in progress. Retry later."},
-	Unavailable:          {http.StatusServiceUnavailable, ActionRetry, 6, "The server is temporarily unavailable. Retry after the delay in Retry-After."},
-	StorageFull:          {http.StatusInsufficientStorage, ActionRetrySlowly, 6, "The server's disk is full. Writes fail until space is freed; stored data is intact."},
-	Internal:             {http.StatusInternalServerError, ActionRetry, 1, "An internal error occurred. Search the server log for the request ID in the instance field."},
-	UpgradeRequired:      {http.StatusUpgradeRequired, ActionRetrySlowly, 7, "The agent and server have no protocol version in common; the upgrade field indicates which to upgrade. Nothing was changed."},
-	OperatorTokenMissing: {http.StatusUnauthorized, ActionGiveUp, 3, "The request requires an operator token (Authorization: Bearer bkn_op_…)."},
-	OperatorTokenInvalid: {http.StatusUnauthorized, ActionGiveUp, 3, "The operator token is unknown, revoked or expired. Create one with `beckon server token --data DIR` on the server host."},
-	InsufficientScope:    {http.StatusForbidden, ActionGiveUp, 3, "The operator token's scope does not allow this request; the detail gives the required and actual scopes."},
-	LastAdminToken:       {http.StatusConflict, ActionGiveUp, 5, "The last non-expiring admin token cannot be revoked. Create another one first."},
-	CertificateMissing:   {http.StatusUnauthorized, ActionRetrySlowly, 3, "The request requires a node client certificate, but none was presented."},
-	CertificateInvalid:   {http.StatusUnauthorized, ActionRetrySlowly, 3, "The client certificate is not a node certificate issued by this cluster."},
+	Invalid: {
+		http.StatusBadRequest, ActionGiveUp, 2,
+		"The request is invalid; the detail identifies the field and constraint. Nothing " +
+			"was changed.",
+	},
+	CSRInvalid: {
+		http.StatusBadRequest, ActionGiveUp, 2,
+		"The CSR does not contain an Ed25519 key or has an invalid signature. Nothing was " +
+			"changed.",
+	},
+	NotFound: {
+		http.StatusNotFound, ActionGiveUp, 4,
+		"The requested resource does not exist.",
+	},
+	MethodNotAllowed: {
+		http.StatusMethodNotAllowed, ActionGiveUp, 2,
+		"The resource does not support this HTTP method.",
+	},
+	EncodingUnsupported: {
+		http.StatusUnsupportedMediaType, ActionGiveUp, 2,
+		"The Content-Encoding is not supported. Use gzip or no encoding.",
+	},
+	Misdirected: {
+		http.StatusMisdirectedRequest, ActionRetrySlowly, 2,
+		"The agent and operator APIs share an address but use different host names, and the" +
+			" request used the other API's name.",
+	},
+	TooLarge: {
+		http.StatusRequestEntityTooLarge, ActionGiveUp, 2,
+		"The body (compressed or decompressed) or a document in it exceeds the limit given " +
+			"in the detail.",
+	},
+	Conflict: {
+		http.StatusConflict, ActionRetry, 5,
+		"The request conflicts with a concurrent change. Check the current state before " +
+			"retrying.",
+	},
+	NameTaken: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The name is already in use. Choose a different one.",
+	},
+	IdempotencyKeyReused: {
+		http.StatusUnprocessableEntity, ActionGiveUp, 5,
+		"The Idempotency-Key was already used for a different request. Use a new key.",
+	},
+	IdempotencyKeyInUse: {
+		http.StatusConflict, ActionRetry, 5,
+		"A request with this Idempotency-Key is still in progress. Retry later.",
+	},
+	Unavailable: {
+		http.StatusServiceUnavailable, ActionRetry, 6,
+		"The server is temporarily unavailable. Retry after the delay in Retry-After.",
+	},
+	StorageFull: {
+		http.StatusInsufficientStorage, ActionRetrySlowly, 6,
+		"The server's disk is full. Writes fail until space is freed; stored data is " +
+			"intact.",
+	},
+	Internal: {
+		http.StatusInternalServerError, ActionRetry, 1,
+		"An internal error occurred. Search the server log for the request ID in the " +
+			"instance field.",
+	},
+	UpgradeRequired: {
+		http.StatusUpgradeRequired, ActionRetrySlowly, 7,
+		"The agent and server have no protocol version in common; the upgrade field " +
+			"indicates which to upgrade. Nothing was changed.",
+	},
+	OperatorTokenMissing: {
+		http.StatusUnauthorized, ActionGiveUp, 3,
+		"The request requires an operator token (Authorization: Bearer bkn_op_…).",
+	},
+	OperatorTokenInvalid: {
+		http.StatusUnauthorized, ActionGiveUp, 3,
+		"The operator token is unknown, revoked or expired. Create one with `beckon server " +
+			"token --data DIR` on the server host.",
+	},
+	InsufficientScope: {
+		http.StatusForbidden, ActionGiveUp, 3,
+		"The operator token's scope does not allow this request; the detail gives the " +
+			"required and actual scopes.",
+	},
+	LastAdminToken: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The last non-expiring admin token cannot be revoked. Create another one first.",
+	},
+	CertificateMissing: {
+		http.StatusUnauthorized, ActionRetrySlowly, 3,
+		"The request requires a node client certificate, but none was presented.",
+	},
+	CertificateInvalid: {
+		http.StatusUnauthorized, ActionRetrySlowly, 3,
+		"The client certificate is not a node certificate issued by this cluster.",
+	},
 	// The agent attempts a renewal before slowing down.
-	CertificateExpired: {http.StatusUnauthorized, ActionRetrySlowly, 3, "The client certificate has expired. It can be renewed for 7 days after expiry; after that the node must rejoin."},
-	SignatureInvalid:   {http.StatusUnauthorized, ActionRetrySlowly, 3, "Signature verification failed."},
-	StaleSignature:     {http.StatusUnauthorized, ActionRetry, 3, "The request signature is too old. Sign the request again using the server's time."},
-	Replayed:           {http.StatusUnauthorized, ActionRetry, 3, "The request signature was already used. Sign each attempt separately."},
-	SigningNotAllowed:  {http.StatusForbidden, ActionRetrySlowly, 3, "Signed mode, used behind TLS-intercepting proxies, is not enabled for this node. Run `beckon node allow-signed`, or `beckon server --allow-signed` for all nodes."},
-	ClockSkew:          {http.StatusUnauthorized, ActionRetrySlowly, 3, "The certificate is not yet valid or the signature time is in the future. Check the node and server clocks."},
-	NodeUnknown:        {http.StatusUnauthorized, ActionRetrySlowly, 3, "The certificate is valid, but the node is unknown. The server may have been restored from an older backup."},
+	CertificateExpired: {
+		http.StatusUnauthorized, ActionRetrySlowly, 3,
+		"The client certificate has expired. It can be renewed for 7 days after expiry; " +
+			"after that the node must rejoin.",
+	},
+	SignatureInvalid: {
+		http.StatusUnauthorized, ActionRetrySlowly, 3,
+		"Signature verification failed.",
+	},
+	StaleSignature: {
+		http.StatusUnauthorized, ActionRetry, 3,
+		"The request signature is too old. Sign the request again using the server's time.",
+	},
+	Replayed: {
+		http.StatusUnauthorized, ActionRetry, 3,
+		"The request signature was already used. Sign each attempt separately.",
+	},
+	SigningNotAllowed: {
+		http.StatusForbidden, ActionRetrySlowly, 3,
+		"Signed mode, used behind TLS-intercepting proxies, is not enabled for this node. " +
+			"Run `beckon node allow-signed`, or `beckon server --allow-signed` for all nodes.",
+	},
+	ClockSkew: {
+		http.StatusUnauthorized, ActionRetrySlowly, 3,
+		"The certificate is not yet valid or the signature time is in the future. Check the" +
+			" node and server clocks.",
+	},
+	NodeUnknown: {
+		http.StatusUnauthorized, ActionRetrySlowly, 3,
+		"The certificate is valid, but the node is unknown. The server may have been " +
+			"restored from an older backup.",
+	},
 	// This is the only code that makes an agent discard its identity.
-	NodeRevoked:          {http.StatusForbidden, ActionStop, 77, "The node was revoked or has left the cluster. The machine can rejoin with a new token."},
-	DuplicateIdentity:    {http.StatusConflict, ActionRetrySlowly, 5, "Another agent is using this node's identity, probably because a state directory or machine was cloned. One of them must rejoin."},
-	AwaitingApproval:     {http.StatusForbidden, ActionRetrySlowly, 3, "The node receives no work until it is approved. Run `beckon node approve` with the code displayed by its agent."},
-	ApprovalRequired:     {http.StatusForbidden, ActionGiveUp, 3, "The join token requires approval, so the request must include an approval code hash. The token was not consumed."},
-	ApprovalCodeWrong:    {http.StatusForbidden, ActionGiveUp, 3, "The approval code is incorrect. After five failed attempts the node can no longer be approved."},
-	ApprovalLocked:       {http.StatusConflict, ActionGiveUp, 5, "Approval is locked after five incorrect codes. Revoke the node and rejoin with a new token."},
-	NotAwaitingApproval:  {http.StatusConflict, ActionGiveUp, 5, "The node is not awaiting approval: it is already active, has not joined, has left or was revoked."},
-	NotOwner:             {http.StatusForbidden, ActionGiveUp, 3, "The request refers to a resource owned by another node. Nothing was changed."},
-	WorkloadsRunning:     {http.StatusConflict, ActionGiveUp, 5, "The deployments listed in workloads may still have instances on the node. Remove them or force the leave."},
-	FileInUse:            {http.StatusConflict, ActionGiveUp, 5, "The file is used by an app, a deployment or a recent revision; the detail lists the apps."},
-	FileMissing:          {http.StatusConflict, ActionGiveUp, 5, "The app's archive no longer exists. Upload it again and update the app."},
-	NoEarlierRevision:    {http.StatusConflict, ActionGiveUp, 5, "There is no matching revision that ran successfully, so the app cannot be rolled back."},
-	SpecUnknown:          {http.StatusConflict, ActionGiveUp, 5, "The orphan cannot be adopted because its spec is unknown. Remove it, then recreate and deploy the app."},
-	RangeUnsatisfiable:   {http.StatusRequestedRangeNotSatisfiable, ActionGiveUp, 2, "The requested range starts past the end of the file; Content-Range gives the file size."},
-	MachineEnrolled:      {http.StatusConflict, ActionGiveUp, 5, "The machine is already enrolled as the active node given in the detail. The token was not consumed."},
-	TokenInvalid:         {http.StatusUnauthorized, ActionGiveUp, 3, "The join token is unknown or revoked."},
-	TokenExpired:         {http.StatusUnauthorized, ActionGiveUp, 3, "The join token has expired."},
-	TokenUsed:            {http.StatusConflict, ActionGiveUp, 5, "The join token has already been used. Join tokens are single-use."},
-	NodeInactive:         {http.StatusConflict, ActionGiveUp, 5, "The node is not active and cannot receive commands."},
-	NoNodeMatches:        {http.StatusConflict, ActionGiveUp, 5, "No active node has all of the labels."},
-	TierTooLow:           {http.StatusConflict, ActionGiveUp, 5, "The operation exceeds the node's tier, which was set at install time or lowered by an operator."},
-	CARotationIncomplete: {http.StatusConflict, ActionGiveUp, 5, "The nodes listed in the detail do not trust the new CA yet and would be locked out. Nothing was changed."},
-	AckedElsewhere:       {http.StatusConflict, ActionGiveUp, 5, "Another agent session acked the command. This session must not run it."},
-	ResultConflict:       {http.StatusConflict, ActionGiveUp, 5, "A different result is already recorded for the command."},
-	BatchFinished:        {http.StatusConflict, ActionGiveUp, 5, "The batch has already finished. Create a new one."},
-	CommandNotAcked:      {http.StatusConflict, ActionGiveUp, 5, "The command has not been acked. Cancel it instead, which guarantees that it never runs."},
-	CommandAcked:         {http.StatusConflict, ActionGiveUp, 5, "The command has been acked and can no longer be canceled."},
-	CommandExpired:       {http.StatusGone, ActionGiveUp, 5, "The command expired before it was acked. It has not run and must not run."},
-	CommandCanceled:      {http.StatusGone, ActionGiveUp, 5, "The command was canceled before it was acked. It has not run and must not run."},
-	CommandFinished:      {http.StatusGone, ActionGiveUp, 5, "The command has already finished and must not run again."},
-	CommandLost:          {http.StatusGone, ActionGiveUp, 5, "The command was marked as lost or abandoned and must not run."},
-	CannotSeal:           {http.StatusUnprocessableEntity, ActionGiveUp, 5, "The node cannot receive secrets because it has no encryption key. Its agent must supply one when joining or renewing."},
-	SecretInUse:          {http.StatusConflict, ActionGiveUp, 5, "The secret set is used by the apps listed in the detail. Remove it from them or force the deletion."},
-	SecretMissing:        {http.StatusConflict, ActionGiveUp, 5, "The app refers to a secret set that does not exist. Create the set or remove it from the app."},
-	SecretsTooLarge:      {http.StatusUnprocessableEntity, ActionGiveUp, 5, "The combined secret sets of a node or app would exceed the limit given in the detail. Nothing was changed."},
+	NodeRevoked: {
+		http.StatusForbidden, ActionStop, 77,
+		"The node was revoked or has left the cluster. The machine can rejoin with a new " +
+			"token.",
+	},
+	DuplicateIdentity: {
+		http.StatusConflict, ActionRetrySlowly, 5,
+		"Another agent is using this node's identity, probably because a state directory or" +
+			" machine was cloned. One of them must rejoin.",
+	},
+	AwaitingApproval: {
+		http.StatusForbidden, ActionRetrySlowly, 3,
+		"The node receives no work until it is approved. Run `beckon node approve` with the" +
+			" code displayed by its agent.",
+	},
+	ApprovalRequired: {
+		http.StatusForbidden, ActionGiveUp, 3,
+		"The join token requires approval, so the request must include an approval code " +
+			"hash. The token was not consumed.",
+	},
+	ApprovalCodeWrong: {
+		http.StatusForbidden, ActionGiveUp, 3,
+		"The approval code is incorrect. After five failed attempts the node can no longer " +
+			"be approved.",
+	},
+	ApprovalLocked: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"Approval is locked after five incorrect codes. Revoke the node and rejoin with a " +
+			"new token.",
+	},
+	NotAwaitingApproval: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The node is not awaiting approval: it is already active, has not joined, has left " +
+			"or was revoked.",
+	},
+	NotOwner: {
+		http.StatusForbidden, ActionGiveUp, 3,
+		"The request refers to a resource owned by another node. Nothing was changed.",
+	},
+	WorkloadsRunning: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The deployments listed in workloads may still have instances on the node. Remove " +
+			"them or force the leave.",
+	},
+	FileInUse: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The file is used by an app, a deployment or a recent revision; the detail lists " +
+			"the apps.",
+	},
+	FileMissing: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The app's archive no longer exists. Upload it again and update the app.",
+	},
+	NoEarlierRevision: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"There is no matching revision that ran successfully, so the app cannot be rolled " +
+			"back.",
+	},
+	SpecUnknown: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The orphan cannot be adopted because its spec is unknown. Remove it, then recreate" +
+			" and deploy the app.",
+	},
+	RangeUnsatisfiable: {
+		http.StatusRequestedRangeNotSatisfiable, ActionGiveUp, 2,
+		"The requested range starts past the end of the file; Content-Range gives the file " +
+			"size.",
+	},
+	MachineEnrolled: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The machine is already enrolled as the active node given in the detail. The token " +
+			"was not consumed.",
+	},
+	TokenInvalid: {
+		http.StatusUnauthorized, ActionGiveUp, 3,
+		"The join token is unknown or revoked.",
+	},
+	TokenExpired: {
+		http.StatusUnauthorized, ActionGiveUp, 3,
+		"The join token has expired.",
+	},
+	TokenUsed: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The join token has already been used. Join tokens are single-use.",
+	},
+	NodeInactive: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The node is not active and cannot receive commands.",
+	},
+	NoNodeMatches: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"No active node has all of the labels.",
+	},
+	TierTooLow: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The operation exceeds the node's tier, which was set at install time or lowered by" +
+			" an operator.",
+	},
+	CARotationIncomplete: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The nodes listed in the detail do not trust the new CA yet and would be locked " +
+			"out. Nothing was changed.",
+	},
+	AckedElsewhere: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"Another agent session acked the command. This session must not run it.",
+	},
+	ResultConflict: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"A different result is already recorded for the command.",
+	},
+	BatchFinished: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The batch has already finished. Create a new one.",
+	},
+	CommandNotAcked: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The command has not been acked. Cancel it instead, which guarantees that it never " +
+			"runs.",
+	},
+	CommandAcked: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The command has been acked and can no longer be canceled.",
+	},
+	CommandExpired: {
+		http.StatusGone, ActionGiveUp, 5,
+		"The command expired before it was acked. It has not run and must not run.",
+	},
+	CommandCanceled: {
+		http.StatusGone, ActionGiveUp, 5,
+		"The command was canceled before it was acked. It has not run and must not run.",
+	},
+	CommandFinished: {
+		http.StatusGone, ActionGiveUp, 5,
+		"The command has already finished and must not run again.",
+	},
+	CommandLost: {
+		http.StatusGone, ActionGiveUp, 5,
+		"The command was marked as lost or abandoned and must not run.",
+	},
+	CannotSeal: {
+		http.StatusUnprocessableEntity, ActionGiveUp, 5,
+		"The node cannot receive secrets because it has no encryption key. Its agent must " +
+			"supply one when joining or renewing.",
+	},
+	SecretInUse: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The secret set is used by the apps listed in the detail. Remove it from them or " +
+			"force the deletion.",
+	},
+	SecretMissing: {
+		http.StatusConflict, ActionGiveUp, 5,
+		"The app refers to a secret set that does not exist. Create the set or remove it " +
+			"from the app.",
+	},
+	SecretsTooLarge: {
+		http.StatusUnprocessableEntity, ActionGiveUp, 5,
+		"The combined secret sets of a node or app would exceed the limit given in the " +
+			"detail. Nothing was changed.",
+	},
 }
 
 // Status returns the HTTP status for c, or 500 if c is unknown.

@@ -34,7 +34,9 @@ type Event struct {
 // On PostgreSQL an event can become visible up to 2 seconds after later ones.
 // Streams compensate for this; polling clients should overlap their queries
 // using since.
-var ListEvents = Endpoint[ListEventsRequest, Page[Event]]{Method: http.MethodGet, Path: "/api/v1/events", Scope: ScopeRead}
+var ListEvents = Endpoint[ListEventsRequest, Page[Event]]{
+	Method: http.MethodGet, Path: "/api/v1/events", Scope: ScopeRead,
+}
 
 // ListEventsRequest holds the parameters of [ListEvents].
 type ListEventsRequest struct {

@@ -23,8 +23,11 @@ type File struct {
 // repairing it if it was corrupt. An interrupted upload is discarded and must
 // be restarted.
 var PutFile = RawEndpoint{
-	Method: http.MethodPut, Path: "/api/v1/files", Scope: ScopeDeploy, RequestContentType: "application/octet-stream", ContentType: "application/json",
-	Status: http.StatusCreated, AltStatuses: []int{http.StatusOK}, Params: PutFileRequest{}, Response: PutFileResponse{}, Errors: []Code{TooLarge},
+	Method: http.MethodPut, Path: "/api/v1/files", Scope: ScopeDeploy, RequestContentType: "application/octet-stream",
+	ContentType: "application/json",
+	Status:      http.StatusCreated,
+	AltStatuses: []int{http.StatusOK}, Params: PutFileRequest{}, Response: PutFileResponse{},
+	Errors: []Code{TooLarge},
 }
 
 // PutFileRequest holds the headers of an upload.
@@ -44,7 +47,9 @@ func (r PutFileRequest) SHA256() (string, error) {
 		}
 		sum, err := base64.StdEncoding.DecodeString(strings.Trim(value, ":"))
 		if err != nil || len(sum) != 32 || value != ":"+strings.Trim(value, ":")+":" {
-			return "", Errorf(Invalid, "%s: sha-256 must be 32 bytes, base64-encoded between colons (sha-256=:…:)", HeaderDigest)
+			return "", Errorf(Invalid,
+				"%s: sha-256 must be 32 bytes, base64-encoded between colons (sha-256=:…:)",
+				HeaderDigest)
 		}
 		return hex.EncodeToString(sum), nil
 	}
@@ -66,7 +71,9 @@ type PutFileResponse struct {
 func (r PutFileResponse) HTTPStatus() int { return putStatus(r.Created) }
 
 // ListFiles lists uploaded files, newest first.
-var ListFiles = Endpoint[ListFilesRequest, Page[File]]{Method: http.MethodGet, Path: "/api/v1/files", Scope: ScopeRead}
+var ListFiles = Endpoint[ListFilesRequest, Page[File]]{
+	Method: http.MethodGet, Path: "/api/v1/files", Scope: ScopeRead,
+}
 
 // ListFilesRequest holds the parameters of [ListFiles].
 type ListFilesRequest struct{ PageRequest }
@@ -75,7 +82,8 @@ type ListFilesRequest struct{ PageRequest }
 // live deployment or one of an app's last 10 revisions uses it. Unused files
 // are deleted automatically after 24 hours.
 var DeleteFile = Endpoint[DeleteFileRequest, File]{
-	Method: http.MethodDelete, Path: "/api/v1/files/{id}", Scope: ScopeDeploy, Errors: []Code{NotFound, FileInUse},
+	Method: http.MethodDelete, Path: "/api/v1/files/{id}", Scope: ScopeDeploy,
+	Errors: []Code{NotFound, FileInUse},
 }
 
 // DeleteFileRequest identifies the file to delete.

@@ -47,7 +47,8 @@ const (
 // notified immediately. It fails with too_large if a node's grants would exceed
 // 750 KiB.
 var CreateGrant = Endpoint[CreateGrantRequest, Grant]{
-	Method: http.MethodPost, Path: "/api/v1/access", Scope: ScopeAdmin, Status: http.StatusCreated, Errors: []Code{NotFound, NodeInactive},
+	Method: http.MethodPost, Path: "/api/v1/access", Scope: ScopeAdmin, Status: http.StatusCreated,
+	Errors: []Code{NotFound, NodeInactive},
 }
 
 // CreateGrantRequest describes a new grant. At least one of nodes, labels and
@@ -74,7 +75,8 @@ type CreateGrantRequest struct {
 // passed by mistake is not transmitted.
 func (r CreateGrantRequest) Validate() error {
 	if strings.Contains(r.Key, "PRIVATE KEY") {
-		return Errorf(Invalid, "key is a private key and must not be shared; use the matching .pub file instead")
+		return Errorf(Invalid,
+			"key is a private key and must not be shared; use the matching .pub file instead")
 	}
 	kind, rest, _ := strings.Cut(strings.TrimSpace(r.Key), " ")
 	key, _, _ := strings.Cut(rest, " ")
@@ -84,7 +86,9 @@ func (r CreateGrantRequest) Validate() error {
 	case len(r.Key) > 2*MaxSSHKeyBytes || strings.ContainsAny(strings.TrimSpace(r.Key), "\r\n"):
 		return Errorf(Invalid, "key must be one public key; create a separate grant for each key")
 	case r.ExpiresInS < 0 || r.ExpiresInS > int(MaxGrantTTL.Seconds()):
-		return Errorf(Invalid, "expires_in_s must be 1 to %d seconds, or omitted for the default (%v)", int(MaxGrantTTL.Seconds()), DefaultGrantTTL)
+		return Errorf(Invalid,
+			"expires_in_s must be 1 to %d seconds, or omitted for the default (%v)",
+			int(MaxGrantTTL.Seconds()), DefaultGrantTTL)
 	case r.IsEmpty():
 		return Errorf(Invalid, "no nodes selected: specify nodes, labels or all_nodes")
 	}
@@ -92,7 +96,9 @@ func (r CreateGrantRequest) Validate() error {
 }
 
 // ListGrants lists grants, newest first.
-var ListGrants = Endpoint[ListGrantsRequest, Page[Grant]]{Method: http.MethodGet, Path: "/api/v1/access", Scope: ScopeRead}
+var ListGrants = Endpoint[ListGrantsRequest, Page[Grant]]{
+	Method: http.MethodGet, Path: "/api/v1/access", Scope: ScopeRead,
+}
 
 // ListGrantsRequest holds the parameters of [ListGrants].
 type ListGrantsRequest struct {
@@ -126,7 +132,9 @@ type RevokeGrantResponse struct {
 
 // ListAccessLog lists SSH key authorizations, newest first. Records are
 // retained for 30 days, up to 1000 per node.
-var ListAccessLog = Endpoint[ListAccessLogRequest, Page[GrantUse]]{Method: http.MethodGet, Path: "/api/v1/access-log", Scope: ScopeRead}
+var ListAccessLog = Endpoint[ListAccessLogRequest, Page[GrantUse]]{
+	Method: http.MethodGet, Path: "/api/v1/access-log", Scope: ScopeRead,
+}
 
 // ListAccessLogRequest holds the parameters of [ListAccessLog].
 type ListAccessLogRequest struct {

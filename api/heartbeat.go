@@ -10,7 +10,9 @@ import (
 // duplicate names or invalid capacity fields cause a 400. Any other invalid
 // field is dropped and listed in the response's warnings. See PROTOCOL.md,
 // "Heartbeat".
-var Heartbeat = Endpoint[HeartbeatRequest, HeartbeatResponse]{Method: http.MethodPost, Path: "/agent/v1/heartbeat", AllowUnapproved: true}
+var Heartbeat = Endpoint[HeartbeatRequest, HeartbeatResponse]{
+	Method: http.MethodPost, Path: "/agent/v1/heartbeat", AllowUnapproved: true,
+}
 
 // HeartbeatRequest is a node's periodic status report. An omitted field means
 // unknown, not zero.
@@ -160,7 +162,9 @@ type Cursors struct {
 // GetCursors long-polls for cursor changes. It responds as soon as the ETag
 // differs from If-None-Match, or with 304 when the wait times out. See
 // PROTOCOL.md, "Long polling".
-var GetCursors = Endpoint[CursorsRequest, CursorsResponse]{Method: http.MethodGet, Path: "/agent/v1/cursors", AllowUnapproved: true}
+var GetCursors = Endpoint[CursorsRequest, CursorsResponse]{
+	Method: http.MethodGet, Path: "/agent/v1/cursors", AllowUnapproved: true,
+}
 
 // CursorsRequest holds the parameters of a long poll.
 type CursorsRequest struct {

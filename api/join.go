@@ -118,7 +118,8 @@ type JoinResponse struct {
 // accepts an expired certificate, for up to 7 days after expiry. It is
 // available in every protocol version. See PROTOCOL.md, "Certificate renewal".
 var Renew = Endpoint[RenewRequest, RenewResponse]{
-	Method: http.MethodPost, Path: "/agent/v1/renew", AnyProtocol: true, AllowUnapproved: true, Errors: []Code{CSRInvalid},
+	Method: http.MethodPost, Path: "/agent/v1/renew", AnyProtocol: true, AllowUnapproved: true,
+	Errors: []Code{CSRInvalid},
 }
 
 // RenewRequest carries a node's newly generated public keys.

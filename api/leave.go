@@ -5,7 +5,10 @@ import "net/http"
 // Leave permanently removes the calling node from the cluster. Unless forced,
 // it fails with workloads_running while deployments may have instances on the
 // node. See PROTOCOL.md, "Leave".
-var Leave = Endpoint[LeaveRequest, LeaveResponse]{Method: http.MethodPost, Path: "/agent/v1/leave", AllowUnapproved: true, Errors: []Code{WorkloadsRunning}}
+var Leave = Endpoint[LeaveRequest, LeaveResponse]{
+	Method: http.MethodPost, Path: "/agent/v1/leave", AllowUnapproved: true,
+	Errors: []Code{WorkloadsRunning},
+}
 
 // LeaveRequest holds the options for leaving the cluster.
 type LeaveRequest struct {

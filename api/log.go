@@ -12,7 +12,9 @@ import (
 // ListLogLeases lists the app logs that the server currently wants from the
 // calling node. Leases are desired state rather than commands: the agent sends
 // logs for as long as a lease is listed. See PROTOCOL.md, "Logs".
-var ListLogLeases = Endpoint[LogLeasesRequest, LogLeasesResponse]{Method: http.MethodGet, Path: "/agent/v1/logs"}
+var ListLogLeases = Endpoint[LogLeasesRequest, LogLeasesResponse]{
+	Method: http.MethodGet, Path: "/agent/v1/logs",
+}
 
 // LogLeasesRequest is empty. The node is identified by its credentials.
 type LogLeasesRequest struct{}
@@ -47,7 +49,10 @@ type LogLease struct {
 // PostLog uploads a batch of lines for a log lease. A batch whose seq was
 // already accepted succeeds with no effect. It fails with not_found once the
 // lease has been released, and the agent must then stop sending.
-var PostLog = Endpoint[PostLogRequest, PostLogResponse]{Method: http.MethodPost, Path: "/agent/v1/logs/{id}", Errors: []Code{NotFound}}
+var PostLog = Endpoint[PostLogRequest, PostLogResponse]{
+	Method: http.MethodPost, Path: "/agent/v1/logs/{id}",
+	Errors: []Code{NotFound},
+}
 
 // PostLogRequest carries log lines from one deployment, or a note about missing
 // lines.
@@ -89,7 +94,8 @@ func (r PostLogRequest) Validate() error {
 	case len(r.Lines) > MaxLines:
 		return Errorf(Invalid, "lines has %d items (maximum: %d)", len(r.Lines), MaxLines)
 	case r.DeploymentID != "" && !isIdentifier(r.DeploymentID, 64), r.DeploymentID == "" && len(r.Lines) > 0:
-		return Errorf(Invalid, "deployment_id is required with lines and must be 1 to 64 letters, digits, - or _")
+		return Errorf(Invalid,
+			"deployment_id is required with lines and must be 1 to 64 letters, digits, - or _")
 	case len(r.Note) > MaxMessage:
 		return Errorf(Invalid, "note is longer than %d bytes", MaxMessage)
 	}
@@ -134,7 +140,8 @@ func SanitizeLogLine(raw []byte) string {
 // and lines dropped for a slow client. A client that stops reading for 10
 // seconds is disconnected and can resume with after.
 var GetAppLogs = RawEndpoint{
-	Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", Scope: ScopeRead, ContentType: "text/plain", AltContentTypes: []string{"application/x-ndjson", "text/event-stream"},
+	Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", Scope: ScopeRead,
+	ContentType: "text/plain", AltContentTypes: []string{"application/x-ndjson", "text/event-stream"},
 	Params: AppLogsRequest{}, Errors: []Code{NotFound, NodeInactive},
 }
 
@@ -198,7 +205,9 @@ func (r AppLogsRequest) Positions() (map[string]time.Time, error) {
 		deployment, timestamp, _ := strings.Cut(position, "@")
 		at, err := time.Parse(time.RFC3339Nano, timestamp)
 		if err != nil || !isIdentifier(deployment, 64) {
-			return nil, Errorf(Invalid, "after: invalid log position %q (example: dep_…@2026-12-17T09:00:00.123456789Z)", position)
+			return nil, Errorf(Invalid,
+				"after: invalid log position %q (example: dep_…@2026-12-17T09:00:00.123456789Z)",
+				position)
 		}
 		positions[deployment] = at
 	}

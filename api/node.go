@@ -116,7 +116,9 @@ type DuplicateAgent struct {
 }
 
 // ListNodes lists nodes, sorted by name.
-var ListNodes = Endpoint[ListNodesRequest, Page[Node]]{Method: http.MethodGet, Path: "/api/v1/nodes", Scope: ScopeRead}
+var ListNodes = Endpoint[ListNodesRequest, Page[Node]]{
+	Method: http.MethodGet, Path: "/api/v1/nodes", Scope: ScopeRead,
+}
 
 // ListNodesRequest holds the parameters of [ListNodes].
 type ListNodesRequest struct {
@@ -131,7 +133,10 @@ func (r ListNodesRequest) Validate() error {
 }
 
 // GetNode returns a node.
-var GetNode = Endpoint[NodeRequest, Node]{Method: http.MethodGet, Path: "/api/v1/nodes/{node}", Scope: ScopeRead, Errors: []Code{NotFound}}
+var GetNode = Endpoint[NodeRequest, Node]{
+	Method: http.MethodGet, Path: "/api/v1/nodes/{node}", Scope: ScopeRead,
+	Errors: []Code{NotFound},
+}
 
 // NodeRequest identifies a node.
 type NodeRequest struct {
@@ -162,7 +167,9 @@ type ApproveNodeRequest struct {
 // Validate returns an [Invalid] error for the first invalid field.
 func (r ApproveNodeRequest) Validate() error {
 	if r.Code == "" || len(r.Code) > 64 {
-		return Errorf(Invalid, "code is required: the 8 letters and digits displayed by the agent (example: K7QF-2M9X)")
+		return Errorf(Invalid,
+			"code is required: the 8 letters and digits displayed by the agent (example: "+
+				"K7QF-2M9X)")
 	}
 	return nil
 }
@@ -170,7 +177,10 @@ func (r ApproveNodeRequest) Validate() error {
 // RevokeNode immediately and permanently revokes a node's identity. Its unacked
 // commands are canceled, and its acked commands are marked as lost. See
 // PROTOCOL.md, "Revocation".
-var RevokeNode = Endpoint[RevokeNodeRequest, Node]{Method: http.MethodPost, Path: "/api/v1/nodes/{node}/revoke", Scope: ScopeAdmin, Errors: []Code{NotFound}}
+var RevokeNode = Endpoint[RevokeNodeRequest, Node]{
+	Method: http.MethodPost, Path: "/api/v1/nodes/{node}/revoke", Scope: ScopeAdmin,
+	Errors: []Code{NotFound},
+}
 
 // RevokeNodeRequest identifies the node to revoke.
 type RevokeNodeRequest struct {

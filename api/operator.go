@@ -34,7 +34,8 @@ const MaxOperatorTokenTTL = 10 * 365 * 24 * time.Hour
 // response. An idempotent retry replaces the secret under the same ID, or fails
 // with conflict if the token has been used or revoked.
 var CreateOperatorToken = Endpoint[CreateOperatorTokenRequest, CreatedOperatorToken]{
-	Method: http.MethodPost, Path: "/api/v1/operator-tokens", Scope: ScopeAdmin, Status: http.StatusCreated, Errors: []Code{NameTaken},
+	Method: http.MethodPost, Path: "/api/v1/operator-tokens", Scope: ScopeAdmin, Status: http.StatusCreated,
+	Errors: []Code{NameTaken},
 }
 
 // CreateOperatorTokenRequest describes a new operator token.
@@ -58,7 +59,9 @@ func (r CreateOperatorTokenRequest) Validate() error {
 		return Errorf(Invalid, "scope is required: read, operate, deploy or admin")
 	}
 	if r.ExpiresInS < 0 || r.ExpiresInS > int(MaxOperatorTokenTTL.Seconds()) {
-		return Errorf(Invalid, "expires_in_s must be 1 to %d, or 0 for no expiry", int(MaxOperatorTokenTTL.Seconds()))
+		return Errorf(Invalid,
+			"expires_in_s must be 1 to %d, or 0 for no expiry",
+			int(MaxOperatorTokenTTL.Seconds()))
 	}
 	return oneOf("scope", r.Scope, scopes...)
 }
@@ -113,7 +116,8 @@ type ListOperatorTokensRequest struct{ PageRequest }
 // and open streams close within seconds. To prevent a lockout, it fails with
 // last_admin_token for the last non-expiring admin token.
 var RevokeOperatorToken = Endpoint[RevokeOperatorTokenRequest, OperatorToken]{
-	Method: http.MethodDelete, Path: "/api/v1/operator-tokens/{token}", Scope: ScopeAdmin, Errors: []Code{NotFound, LastAdminToken},
+	Method: http.MethodDelete, Path: "/api/v1/operator-tokens/{token}", Scope: ScopeAdmin,
+	Errors: []Code{NotFound, LastAdminToken},
 }
 
 // RevokeOperatorTokenRequest identifies the token to revoke.

@@ -73,7 +73,9 @@ type Orphan struct {
 }
 
 // ListOrphans lists orphans, newest deployment first.
-var ListOrphans = Endpoint[ListOrphansRequest, Page[Orphan]]{Method: http.MethodGet, Path: "/api/v1/orphans", Scope: ScopeRead}
+var ListOrphans = Endpoint[ListOrphansRequest, Page[Orphan]]{
+	Method: http.MethodGet, Path: "/api/v1/orphans", Scope: ScopeRead,
+}
 
 // ListOrphansRequest holds the parameters of [ListOrphans].
 type ListOrphansRequest struct {
@@ -90,7 +92,8 @@ type ListOrphansRequest struct {
 // It fails with name_taken if another app has the name, and with spec_unknown
 // if the orphan has no spec.
 var AdoptOrphan = Endpoint[AdoptOrphanRequest, Deployment]{
-	Method: http.MethodPost, Path: "/api/v1/orphans/{id}/adopt", Scope: ScopeDeploy, Errors: []Code{NotFound, NameTaken, SpecUnknown},
+	Method: http.MethodPost, Path: "/api/v1/orphans/{id}/adopt", Scope: ScopeDeploy,
+	Errors: []Code{NotFound, NameTaken, SpecUnknown},
 }
 
 // AdoptOrphanRequest identifies the orphan to adopt.
@@ -114,7 +117,9 @@ func (r AdoptOrphanRequest) Validate() error {
 // until the command succeeds. It returns 200 if the command has finished and
 // 202 otherwise.
 var RemoveOrphan = Endpoint[RemoveOrphanRequest, AppCommands]{
-	Method: http.MethodDelete, Path: "/api/v1/orphans/{id}", Scope: ScopeDeploy, AltStatuses: []int{http.StatusAccepted}, Errors: []Code{NotFound, TierTooLow},
+	Method: http.MethodDelete, Path: "/api/v1/orphans/{id}", Scope: ScopeDeploy,
+	AltStatuses: []int{http.StatusAccepted},
+	Errors:      []Code{NotFound, TierTooLow},
 }
 
 // RemoveOrphanRequest identifies the orphan to remove.

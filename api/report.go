@@ -10,7 +10,10 @@ import (
 // events. It is atomic and idempotent. If it mentions another node's
 // deployment, the whole report fails with not_owner. See PROTOCOL.md,
 // "Reports".
-var PostReport = Endpoint[Report, ReportResponse]{Method: http.MethodPost, Path: "/agent/v1/report", Errors: []Code{NotOwner}}
+var PostReport = Endpoint[Report, ReportResponse]{
+	Method: http.MethodPost, Path: "/agent/v1/report",
+	Errors: []Code{NotOwner},
+}
 
 // Report is the state that an agent observed on its node.
 type Report struct {
@@ -52,7 +55,9 @@ type EventReport struct {
 // [Invalid] error for the first invalid item.
 func (r Report) Validate() error {
 	if len(r.Deployments) > 500 || len(r.UnexpectedInstances) > 100 || len(r.Events) > 100 {
-		return Errorf(TooLarge, "a report may contain at most 500 deployments, 100 unexpected instances and 100 events")
+		return Errorf(TooLarge,
+			"a report may contain at most 500 deployments, 100 unexpected instances and 100 "+
+				"events")
 	}
 	for _, d := range r.Deployments {
 		if err := d.Validate(); err != nil {
@@ -66,7 +71,9 @@ func (r Report) Validate() error {
 	}
 	for _, e := range r.Events {
 		if !isIdentifier(e.Kind, 40) || len(e.Message) > MaxMessage {
-			return Errorf(Invalid, "events: kind must be 1 to 40 letters, digits, - or _, and message at most %d bytes", MaxMessage)
+			return Errorf(Invalid,
+				"events: kind must be 1 to 40 letters, digits, - or _, and message at most %d bytes",
+				MaxMessage)
 		}
 	}
 	return nil
@@ -77,7 +84,9 @@ func (r DeploymentReport) Validate() error {
 	switch r.State {
 	case DeploymentRunning, DeploymentStopped, DeploymentFailed, DeploymentRemoved:
 	default:
-		return Errorf(Invalid, "deployment %q: state must be running, stopped, failed or removed", r.DeploymentID)
+		return Errorf(Invalid,
+			"deployment %q: state must be running, stopped, failed or removed",
+			r.DeploymentID)
 	}
 	if len(r.Message) > MaxMessage {
 		return Errorf(Invalid, "deployment %q: message is longer than %d bytes", r.DeploymentID, MaxMessage)

@@ -45,7 +45,9 @@ type SecretSet struct {
 
 // PostSecretReads reports local attempts to read secret sets, whether allowed
 // or denied. The server ignores records with a known ID.
-var PostSecretReads = Endpoint[SecretReadsRequest, SecretReadsResponse]{Method: http.MethodPost, Path: "/agent/v1/secret-reads"}
+var PostSecretReads = Endpoint[SecretReadsRequest, SecretReadsResponse]{
+	Method: http.MethodPost, Path: "/agent/v1/secret-reads",
+}
 
 // SecretReadsRequest is a batch of secret read records.
 type SecretReadsRequest struct {
@@ -124,8 +126,9 @@ type SecretValue struct {
 // returns 201 if the set was created. It fails with secrets_too_large if the
 // sets of any node or app would exceed 750 KiB.
 var SetSecret = Endpoint[SetSecretRequest, SetSecretResponse]{
-	Method: http.MethodPost, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin, AltStatuses: []int{http.StatusCreated},
-	Errors: []Code{NotFound, NodeInactive, CannotSeal, SecretsTooLarge},
+	Method: http.MethodPost, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin,
+	AltStatuses: []int{http.StatusCreated},
+	Errors:      []Code{NotFound, NodeInactive, CannotSeal, SecretsTooLarge},
 }
 
 // SetSecretRequest describes changes to a secret set. Omitted fields and values
@@ -152,7 +155,9 @@ type SetSecretRequest struct {
 func (r SetSecretRequest) Validate() error {
 	switch {
 	case !ValidName(r.Secret):
-		return Errorf(Invalid, "secret set name must be 1 to 40 lowercase letters, digits or hyphens (example: db-main)")
+		return Errorf(Invalid,
+			"secret set name must be 1 to 40 lowercase letters, digits or hyphens (example: "+
+				"db-main)")
 	case len(r.Values) == 0 && len(r.Unset) == 0 && r.NodeSelector == nil && r.AsUser == nil:
 		return Errorf(Invalid, "nothing to change: specify values, unset, node_selector or as_user")
 	case r.AsUser != nil && *r.AsUser != "" && !isUserName(*r.AsUser):
@@ -163,9 +168,14 @@ func (r SetSecretRequest) Validate() error {
 	for name, value := range r.Values {
 		switch {
 		case !isEnvName(name):
-			return Errorf(Invalid, "values: invalid environment variable name %q: use 1 to 128 letters, digits or _, not starting with a digit", Truncate(name, 128))
+			return Errorf(Invalid,
+				"values: invalid environment variable name %q: use 1 to 128 letters, digits or _, "+
+					"not starting with a digit",
+				Truncate(name, 128))
 		case len(value) > MaxSecretValueBytes:
-			return Errorf(Invalid, "values: %s has %d bytes (maximum: %d)", name, len(value), MaxSecretValueBytes)
+			return Errorf(Invalid,
+				"values: %s has %d bytes (maximum: %d)",
+				name, len(value), MaxSecretValueBytes)
 		case strings.ContainsRune(value, 0) || !utf8.ValidString(value):
 			return Errorf(Invalid, "values: %s must be UTF-8 without NUL; encode binary data as base64", name)
 		}
@@ -213,13 +223,18 @@ type SetSecretResponse struct {
 func (r SetSecretResponse) HTTPStatus() int { return putStatus(r.Created) }
 
 // ListSecrets lists secret sets without their values, sorted by name.
-var ListSecrets = Endpoint[ListSecretsRequest, Page[Secret]]{Method: http.MethodGet, Path: "/api/v1/secrets", Scope: ScopeRead}
+var ListSecrets = Endpoint[ListSecretsRequest, Page[Secret]]{
+	Method: http.MethodGet, Path: "/api/v1/secrets", Scope: ScopeRead,
+}
 
 // ListSecretsRequest holds the parameters of [ListSecrets].
 type ListSecretsRequest struct{ PageRequest }
 
 // GetSecret returns a secret set's metadata, consumers and recent reads.
-var GetSecret = Endpoint[SecretRequest, SecretDetails]{Method: http.MethodGet, Path: "/api/v1/secrets/{secret}", Scope: ScopeRead, Errors: []Code{NotFound}}
+var GetSecret = Endpoint[SecretRequest, SecretDetails]{
+	Method: http.MethodGet, Path: "/api/v1/secrets/{secret}", Scope: ScopeRead,
+	Errors: []Code{NotFound},
+}
 
 // SecretRequest identifies a secret set.
 type SecretRequest struct {
@@ -252,7 +267,8 @@ type NodeSecretRead struct {
 // DeleteSecret deletes a secret set and notifies its nodes immediately. Unless
 // forced, it fails with secret_in_use while apps use the set.
 var DeleteSecret = Endpoint[DeleteSecretRequest, Secret]{
-	Method: http.MethodDelete, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin, Errors: []Code{NotFound, SecretInUse},
+	Method: http.MethodDelete, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin,
+	Errors: []Code{NotFound, SecretInUse},
 }
 
 // DeleteSecretRequest identifies the secret set to delete.
@@ -268,7 +284,9 @@ type DeleteSecretRequest struct {
 // RekeySecrets re-encrypts all secret values with a new key. The key is stored
 // outside the database. An interrupted rekey resumes when the server next
 // starts.
-var RekeySecrets = Endpoint[RekeySecretsRequest, SecretKey]{Method: http.MethodPost, Path: "/api/v1/secret-key", Scope: ScopeAdmin}
+var RekeySecrets = Endpoint[RekeySecretsRequest, SecretKey]{
+	Method: http.MethodPost, Path: "/api/v1/secret-key", Scope: ScopeAdmin,
+}
 
 // RekeySecretsRequest is empty.
 type RekeySecretsRequest struct{ WriteOptions }

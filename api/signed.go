@@ -7,7 +7,8 @@ import "net/http"
 // TLS-intercepting proxy. Signed requests are rejected unless allowed for the
 // node or for the whole server. See PROTOCOL.md, "Signed mode".
 var AllowSigned = Endpoint[AllowSignedRequest, Node]{
-	Method: http.MethodPost, Path: "/api/v1/nodes/{node}/allow-signed", Scope: ScopeAdmin, Errors: []Code{NotFound},
+	Method: http.MethodPost, Path: "/api/v1/nodes/{node}/allow-signed", Scope: ScopeAdmin,
+	Errors: []Code{NotFound},
 }
 
 // AllowSignedRequest sets whether a node may use signed mode.

@@ -6,7 +6,9 @@ import (
 )
 
 // GetStatus returns server information and a summary of the fleet.
-var GetStatus = Endpoint[StatusRequest, Status]{Method: http.MethodGet, Path: "/api/v1/status", Scope: ScopeRead}
+var GetStatus = Endpoint[StatusRequest, Status]{
+	Method: http.MethodGet, Path: "/api/v1/status", Scope: ScopeRead,
+}
 
 // StatusRequest is empty.
 type StatusRequest struct{}

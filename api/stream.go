@@ -8,7 +8,9 @@ import (
 // Stream opens the server-sent event stream that nudges a node. Events never
 // carry commands or secrets, so a lost event only adds latency. See
 // PROTOCOL.md, "Event stream".
-var Stream = RawEndpoint{Method: http.MethodGet, Path: "/agent/v1/stream", ContentType: "text/event-stream", AllowUnapproved: true}
+var Stream = RawEndpoint{
+	Method: http.MethodGet, Path: "/agent/v1/stream", ContentType: "text/event-stream", AllowUnapproved: true,
+}
 
 // Stream event names. The data of a cursors event is a [Cursors] document; the
 // others carry an empty object.

@@ -40,7 +40,9 @@ func (r CreateJoinTokenRequest) Validate() error {
 		return Errorf(Invalid, "name must be 1 to 40 lowercase letters, digits or hyphens (example: web-1)")
 	}
 	if r.ExpiresInS < 0 || time.Duration(r.ExpiresInS)*time.Second > MaxJoinTokenTTL {
-		return Errorf(Invalid, "expires_in_s must be 1 to %d, or 0 for the default (3600)", int(MaxJoinTokenTTL.Seconds()))
+		return Errorf(Invalid,
+			"expires_in_s must be 1 to %d, or 0 for the default (3600)",
+			int(MaxJoinTokenTTL.Seconds()))
 	}
 	return r.Labels.Validate()
 }
@@ -92,7 +94,9 @@ func (t CreatedJoinToken) WithoutSecret() any {
 }
 
 // ListJoinTokens lists join tokens, newest first.
-var ListJoinTokens = Endpoint[ListJoinTokensRequest, Page[JoinToken]]{Method: http.MethodGet, Path: "/api/v1/join-tokens", Scope: ScopeRead}
+var ListJoinTokens = Endpoint[ListJoinTokensRequest, Page[JoinToken]]{
+	Method: http.MethodGet, Path: "/api/v1/join-tokens", Scope: ScopeRead,
+}
 
 // ListJoinTokensRequest holds the parameters of [ListJoinTokens].
 type ListJoinTokensRequest struct{ PageRequest }
@@ -100,7 +104,8 @@ type ListJoinTokensRequest struct{ PageRequest }
 // RevokeJoinToken revokes an unused join token and its pending node. It fails
 // with token_used if a node has already joined with it.
 var RevokeJoinToken = Endpoint[RevokeJoinTokenRequest, JoinToken]{
-	Method: http.MethodDelete, Path: "/api/v1/join-tokens/{id}", Scope: ScopeAdmin, Errors: []Code{NotFound, TokenUsed},
+	Method: http.MethodDelete, Path: "/api/v1/join-tokens/{id}", Scope: ScopeAdmin,
+	Errors: []Code{NotFound, TokenUsed},
 }
 
 // RevokeJoinTokenRequest identifies the token to revoke.

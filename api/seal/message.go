@@ -86,11 +86,15 @@ func parseSignature(h http.Header, covered []component, tag string) (p signature
 	}
 	match := signatureParamsPattern.FindStringSubmatch(text)
 	if match == nil {
-		return p, nil, api.Errorf(api.SignatureInvalid, "%s: created, nonce or keyid is missing, malformed or out of order", api.HeaderSignatureInput)
+		return p, nil, api.Errorf(api.SignatureInvalid,
+			"%s: created, nonce or keyid is missing, malformed or out of order",
+			api.HeaderSignatureInput)
 	}
 	p = signatureParams{nonce: match[2], key: match[3], tag: tag}
 	if p.created, err = strconv.ParseInt(match[1], 10, 64); err != nil || text != signatureLabel+p.input(covered) {
-		return p, nil, api.Errorf(api.SignatureInvalid, "%s for this message must be %s", api.HeaderSignatureInput, signatureLabel+p.input(covered))
+		return p, nil, api.Errorf(api.SignatureInvalid,
+			"%s for this message must be %s",
+			api.HeaderSignatureInput, signatureLabel+p.input(covered))
 	}
 	if text, err = singleHeader(h, api.HeaderSignature); err != nil {
 		return p, nil, err
@@ -99,7 +103,9 @@ func parseSignature(h http.Header, covered []component, tag string) (p signature
 	text, hasSuffix := strings.CutSuffix(text, ":")
 	signature, err = base64.StdEncoding.Strict().DecodeString(text)
 	if !hasLabel || !hasSuffix || err != nil {
-		return p, nil, api.Errorf(api.SignatureInvalid, "%s must be exactly %s:…: enclosing 64 base64-encoded bytes", api.HeaderSignature, signatureLabel)
+		return p, nil, api.Errorf(api.SignatureInvalid,
+			"%s must be exactly %s:…: enclosing 64 base64-encoded bytes",
+			api.HeaderSignature, signatureLabel)
 	}
 	return p, signature, nil
 }
@@ -122,7 +128,9 @@ func singleHeader(h http.Header, name string) (string, error) {
 	}
 	value := values[0]
 	if strings.Trim(value, " ") != value || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return "", api.Errorf(api.SignatureInvalid, "%s must be printable ASCII without surrounding whitespace", name)
+		return "", api.Errorf(api.SignatureInvalid,
+			"%s must be printable ASCII without surrounding whitespace",
+			name)
 	}
 	return value, nil
 }
@@ -171,7 +179,9 @@ func checkBody(h http.Header, body *io.ReadCloser) error {
 		return err
 	}
 	if want, err := singleHeader(h, api.HeaderDigest); err != nil || want != digest(text) {
-		return api.Errorf(api.SignatureInvalid, "%s does not match the received body, whose digest is %s", api.HeaderDigest, digest(text))
+		return api.Errorf(api.SignatureInvalid,
+			"%s does not match the received body, whose digest is %s",
+			api.HeaderDigest, digest(text))
 	}
 	return nil
 }

@@ -29,11 +29,15 @@ func ParsePin(s string) (Pin, error) {
 	text := pinLabel.ReplaceAllString(strings.TrimSpace(s), "")
 	text = strings.ToLower(strings.NewReplacer(":", "", " ", "", "\t", "", "\r", "", "\n", "").Replace(text))
 	if text == "" {
-		return "", api.Errorf(api.Invalid, "the pin is empty; expected the CA certificate's SHA-256 as 64 hex digits")
+		return "", api.Errorf(api.Invalid,
+			"the pin is empty; expected the CA certificate's SHA-256 as 64 hex digits")
 	}
 	raw, err := hex.DecodeString(text)
 	if err != nil || len(raw) != sha256.Size {
-		return "", api.Errorf(api.Invalid, "invalid pin (%d characters without separators); expected the CA certificate's SHA-256 as 64 hex digits", len(text))
+		return "", api.Errorf(api.Invalid,
+			"invalid pin (%d characters without separators); expected the CA certificate's "+
+				"SHA-256 as 64 hex digits",
+			len(text))
 	}
 	return Pin(text), nil
 }

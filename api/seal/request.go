@@ -68,9 +68,15 @@ func VerifyRequest(r *http.Request, now time.Time, lookupKey func(hash string) (
 	}
 	switch age := now.Sub(p.createdAt()); {
 	case age > api.SignatureTTL:
-		return s, api.Errorf(api.StaleSignature, "request signature has expired (signed at %s, server time %s); sign it again using the server's time", p.createdAt(), now.UTC())
+		return s, api.Errorf(api.StaleSignature,
+			"request signature has expired (signed at %s, server time %s); sign it again using "+
+				"the server's time",
+			p.createdAt(), now.UTC())
 	case age < -api.SignatureTTL:
-		return s, api.Errorf(api.ClockSkew, "request signature is in the future (signed at %s, server time %s); sign it again using the server's time", p.createdAt(), now.UTC())
+		return s, api.Errorf(api.ClockSkew,
+			"request signature is in the future (signed at %s, server time %s); sign it again "+
+				"using the server's time",
+			p.createdAt(), now.UTC())
 	}
 	if err := VerifyBody(r); err != nil {
 		return s, err

@@ -32,7 +32,9 @@ func JoinInfo(pin Pin) Info { return Info("beckon-join:v1" + pin) }
 func ParseRecipient(key []byte) (*ecdh.PublicKey, error) {
 	recipient, err := ecdh.X25519().NewPublicKey(key)
 	if err != nil {
-		return nil, api.Errorf(api.Invalid, "encryption key must be a 32-byte X25519 key, got %d bytes", len(key))
+		return nil, api.Errorf(api.Invalid,
+			"encryption key must be a 32-byte X25519 key, got %d bytes",
+			len(key))
 	}
 	if _, err := Seal(recipient, nil, nil); err != nil {
 		return nil, api.Errorf(api.Invalid, "encryption key is a low-order point; generate a new key").WithCause(err)

@@ -114,7 +114,9 @@ func (t TrustStore) Update(e api.Envelope, node string) (next TrustStore, doc ap
 		return t, doc, err
 	}
 	if doc.Generation < t.Generation {
-		return t, doc, api.Errorf(api.SignatureInvalid, "trust document generation %d is older than the current generation %d", doc.Generation, t.Generation)
+		return t, doc, api.Errorf(api.SignatureInvalid,
+			"trust document generation %d is older than the current generation %d",
+			doc.Generation, t.Generation)
 	}
 	next, err = t.apply(doc)
 	return next, doc, err
@@ -177,7 +179,9 @@ func SigningKeys(certificates []string, roots *x509.CertPool) (Keys, error) {
 		keys[KeyID(key)] = key
 	}
 	if len(keys) == 0 {
-		return nil, api.Errorf(api.SignatureInvalid, "no valid signing certificate for this cluster: %v", lastErr)
+		return nil, api.Errorf(api.SignatureInvalid,
+			"no valid signing certificate for this cluster: %v",
+			lastErr)
 	}
 	return keys, nil
 }
@@ -189,7 +193,9 @@ func findPinnedCA(cas []string, pin Pin) (*x509.Certificate, error) {
 			return ca, nil
 		}
 	}
-	return nil, api.Errorf(api.SignatureInvalid, "none of the trust document's CAs has the pinned fingerprint %s", pin)
+	return nil, api.Errorf(api.SignatureInvalid,
+		"none of the trust document's CAs has the pinned fingerprint %s",
+		pin)
 }
 
 // signingKey returns the key of a PEM certificate that chains to roots and has

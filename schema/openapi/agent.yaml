@@ -571,7 +571,7 @@ paths:
             format: int64
         - name: limit
           in: query
-          description: Page size, 1 to 50. Any other value means 50.
+          description: 'Page size. Default and maximum: 50. Negative values are rejected.'
           schema:
             type: integer
       responses:
@@ -2511,6 +2511,9 @@ components:
             type: string
           description: Optional features that the node currently offers. The same
             limits apply as for capabilities.
+        state:
+          $ref: '#/components/schemas/StateHealth'
+          description: health of the agent's state directory
     HeartbeatRequest:
       description: HeartbeatRequest is a node's periodic status report. An omitted
         field means unknown, not zero.
@@ -3285,6 +3288,18 @@ components:
         - canceled
         - lost
         - abandoned
+    StateHealth:
+      description: StateHealth reports whether the agent can write to its state directory.
+        Commands cannot run unless they can be journaled there.
+      type: object
+      required:
+        - writable
+      properties:
+        writable:
+          type: boolean
+        message:
+          type: string
+          description: the write error, if not writable
     Trace:
       description: Trace is a W3C Trace Context. It is unsigned because it does not
         affect what a node does.

@@ -3465,14 +3465,15 @@ components:
     PageRequest.After:
       name: after
       in: query
-      description: Opaque cursor from the next field of the previous page.
+      description: Opaque cursor from the next field of the previous page. A malformed
+        cursor, or one from another list, is rejected.
       schema:
         type: string
     PageRequest.Limit:
       name: limit
       in: query
-      description: 'Maximum number of items. Default: 50. Values above 200 are treated
-        as 200.'
+      description: 'Page size. Default: 50. Must not be negative; values above 200
+        count as 200.'
       schema:
         type: integer
     WriteOptions.IdempotencyKey:
@@ -5036,6 +5037,7 @@ components:
         * `Compatible`: The server supports the agent's protocol version. Reasons: Current, LegacyAgent, ProtocolTooNew, ProtocolTooOld.
         * `DockerAvailable`: The node can run containers. Reasons: Available, Absent, PermissionDenied, Unresponsive, TooOld, Unusable.
         * `ClockSynchronized`: The node's clock is within 5 seconds of the server's. Reasons: Synchronized, Ahead, Behind.
+        * `StateWritable`: The agent can write to its state directory.
         * `DuplicateIdentity`: A second agent is using the node's identity. Reasons: MultipleAgents, SingleAgent.
       type: string
       enum:
@@ -5044,6 +5046,7 @@ components:
         - Compatible
         - DockerAvailable
         - ClockSynchronized
+        - StateWritable
         - DuplicateIdentity
     Config:
       description: Config is the effective configuration of a node's agent. The agent
@@ -5860,6 +5863,9 @@ components:
             type: string
           description: Optional features that the node currently offers. The same
             limits apply as for capabilities.
+        state:
+          $ref: '#/components/schemas/StateHealth'
+          description: health of the agent's state directory
     HealthResponse:
       description: HealthResponse is the result of a successful health check.
       type: object
@@ -7188,6 +7194,18 @@ components:
         - canceled
         - lost
         - abandoned
+    StateHealth:
+      description: StateHealth reports whether the agent can write to its state directory.
+        Commands cannot run unless they can be journaled there.
+      type: object
+      required:
+        - writable
+      properties:
+        writable:
+          type: boolean
+        message:
+          type: string
+          description: the write error, if not writable
     Status:
       description: Status is a summary of the server and the fleet.
       type: object
