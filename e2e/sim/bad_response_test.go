@@ -354,3 +354,26 @@ func TestBadRenewResponses(t *testing.T) {
 		}
 	})
 }
+
+// A result that a proxy rejects with HTTP 413 raises one node event and is
+// delivered once the limit is lifted.
+func TestBlockedResultIsReportedAndRetained(t *testing.T) {
+	t.Parallel()
+	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+		cfg, _ := sc.Join("web-1", agent.Config{})
+		cfg, faults := sc.InjectFaults(cfg)
+		faults.Inject(api.PostResult, faultnet.Respond(413, "text/html", "Too large"))
+		sc.StartAgent(cfg)
+		time.Sleep(time.Minute)
+		id := sc.SendCommand("web-1").ID
+		time.Sleep(time.Minute)
+		if got := sc.CountEvents("agent_request_too_large"); got != 1 {
+			t.Errorf("got %d agent_request_too_large events, want 1", got)
+		}
+		faults.Reset()
+		time.Sleep(time.Minute)
+		if c := sc.Command(id); c.Result == nil {
+			t.Errorf("command is %s and has no result", c.State)
+		}
+	})
+}

@@ -94,7 +94,8 @@ func (l *Link) SetCertificate(certificate *tls.Certificate, pins ...seal.Pin) {
 	http1, http1Transports := l.newRoundTripper(conns, config, certificate, pins, true)
 	l.mu.Lock()
 	cancelStreams := l.cancelStreams
-	l.retired, l.transport, l.conns, l.pins, l.certificate = l.transport, append(defaultTransports, http1Transports...), conns, pins, certificate
+	l.retired, l.transport = l.transport, append(defaultTransports, http1Transports...)
+	l.conns, l.pins, l.certificate = conns, pins, certificate
 	l.client = client.New(l.cfg.Server, protocolSwitch{l, negotiated, http1}, l.cfg.header())
 	l.streamCtx, l.cancelStreams = context.WithCancel(context.Background())
 	l.mu.Unlock()
@@ -211,7 +212,10 @@ func (l *Link) Listen(ctx context.Context, http1 bool, onEvent func(event string
 }
 
 // listen is like Listen for an arbitrary path and first-byte timeout.
-func (l *Link) listen(ctx context.Context, http1 bool, path string, firstByteTimeout time.Duration, onEvent func(event string, data []byte)) (opened bool, err error) {
+func (l *Link) listen(
+	ctx context.Context, http1 bool, path string, firstByteTimeout time.Duration,
+	onEvent func(event string, data []byte),
+) (opened bool, err error) {
 	l.mu.Lock()
 	c, streamCtx := l.client, l.streamCtx
 	l.mu.Unlock()
@@ -248,7 +252,11 @@ func (l *Link) Get(ctx context.Context, path string, header http.Header) (*http.
 	}
 	r.Header = header.Clone()
 	r.Header.Set("Accept-Encoding", "identity") // transparent decompression would hide the bytes sent
-	w := &watchdog{RoundTripper: headerTransport{c.HTTP.Transport, c.Header}, openTimeout: downloadIdleTimeout, idleTimeout: downloadIdleTimeout}
+	w := &watchdog{
+		RoundTripper: headerTransport{c.HTTP.Transport, c.Header},
+		openTimeout:  downloadIdleTimeout,
+		idleTimeout:  downloadIdleTimeout,
+	}
 	w.validated.Store(true) // every byte counts as progress
 	resp, err := (&http.Client{Transport: w, CheckRedirect: c.HTTP.CheckRedirect}).Do(r)
 	if err != nil {
@@ -265,7 +273,8 @@ func (l *Link) Get(ctx context.Context, path string, header http.Header) (*http.
 func isFileResponse(resp *http.Response) bool {
 	mediaType, _, err := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	return err == nil && (resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusPartialContent) &&
-		mediaType == "application/octet-stream" && resp.Header.Get("Content-Encoding") == "" && resp.Header.Get(api.HeaderProtocolMax) != ""
+		mediaType == "application/octet-stream" && resp.Header.Get("Content-Encoding") == "" &&
+		resp.Header.Get(api.HeaderProtocolMax) != ""
 }
 
 // headerTransport adds fixed headers to every request.

@@ -58,7 +58,9 @@ func (w responseRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // ProbeStream opens a diagnostic event stream that starts after delay and lasts
 // for duration. See PROTOCOL.md, "Network diagnostics".
-func (l *Link) ProbeStream(ctx context.Context, http1 bool, delay, duration time.Duration, onEvent func(event string, data []byte)) error {
+func (l *Link) ProbeStream(
+	ctx context.Context, http1 bool, delay, duration time.Duration, onEvent func(event string, data []byte),
+) error {
 	target := fmt.Sprintf("%s?delay_s=%d&duration_s=%d", api.ProbeStream.Path, int(delay.Seconds()), int(duration.Seconds()))
 	_, err := l.listen(ctx, http1, target, delay+openTimeout, onEvent)
 	return err

@@ -142,7 +142,8 @@ func hostPort(target *url.URL) string {
 	if target.Port() != "" {
 		return target.Host
 	}
-	return net.JoinHostPort(target.Hostname(), map[string]string{"http": "80", "https": "443", "socks5": "1080", "socks5h": "1080"}[target.Scheme])
+	defaultPorts := map[string]string{"http": "80", "https": "443", "socks5": "1080", "socks5h": "1080"}
+	return net.JoinHostPort(target.Hostname(), defaultPorts[target.Scheme])
 }
 
 // bypassReason returns why target bypasses the proxy, or "" if it does not.

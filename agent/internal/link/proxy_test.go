@@ -26,9 +26,32 @@ func TestNoProxyMatchesHTTPProxy(t *testing.T) {
 		"https://localhost:8443", "https://127.0.0.1:8443", "https://[::1]:8443",
 	}
 	for entry, invalid := range map[string]bool{
-		"": false, "*": false, "cp.corp": false, ".corp": false, "*.corp": false, "corp": false, "CP.CORP": false, "cp.corp:8443": false, "cp.corp:443": false,
-		"10.0.0.0/8": false, "10.1.2.3": false, "10.1.2.3:443": false, "fd00::/8": false, "fd00::5": false, "[fd00::5]:8443": false, "a.b.corp, cp.corp": false, ",,": false,
-		"a;cp.corp": true, "a cp.corp": true, "http://cp.corp": true, "10.0.0.0/33": true, "10.*": true, "*corp": true, "cp.corp:https": true, ":8443": true, "10.0.0.0/8,cp corp": true,
+		"":                   false,
+		"*":                  false,
+		"cp.corp":            false,
+		".corp":              false,
+		"*.corp":             false,
+		"corp":               false,
+		"CP.CORP":            false,
+		"cp.corp:8443":       false,
+		"cp.corp:443":        false,
+		"10.0.0.0/8":         false,
+		"10.1.2.3":           false,
+		"10.1.2.3:443":       false,
+		"fd00::/8":           false,
+		"fd00::5":            false,
+		"[fd00::5]:8443":     false,
+		"a.b.corp, cp.corp":  false,
+		",,":                 false,
+		"a;cp.corp":          true,
+		"a cp.corp":          true,
+		"http://cp.corp":     true,
+		"10.0.0.0/33":        true,
+		"10.*":               true,
+		"*corp":              true,
+		"cp.corp:https":      true,
+		":8443":              true,
+		"10.0.0.0/8,cp corp": true,
 	} {
 		p, err := NewProxyConfig("HTTPS_PROXY", "http://px:3128", "")
 		if err != nil {
@@ -56,11 +79,27 @@ func TestNoProxyMatchesHTTPProxy(t *testing.T) {
 // A password that makes the URL invalid must not cause the proxy to be bypassed
 // or appear in an error.
 func TestProxyURLs(t *testing.T) {
+	// Each value is the expected URL or, if it is not a URL, part of the expected error.
 	for text, want := range map[string]string{
-		"http://px:3128": "http://px:3128", "px:3128": "http://px:3128", "10.0.0.1:3128": "http://10.0.0.1:3128", "https://px/": "http://px:443",
-		"socks5://u:secret@px:1080": "socks5://u:secret@px:1080", "http://u:secret%40@px:3128": "http://u:secret%40@px:3128", "http://u:secret@x@px:3128": "http://u:secret%40x@px:3128",
-		"http://u:secret%zz@px:3128": "", "http://u:secret#x@px:3128": "", "http://u:secret/x@px:3128": "", "http://u:1/secret@px:3128": "", "http://u:1?secret@px:3128": "",
-		"https://pröxy:3128": "xn--", "http://px:port": "", "http://": "", "ftp://px:21": "ftp", "http://px/proxy.pac": "PAC", "pac+http://px/": "PAC", "http://px/wpad.dat?x": "PAC",
+		"http://px:3128":             "http://px:3128",
+		"px:3128":                    "http://px:3128",
+		"10.0.0.1:3128":              "http://10.0.0.1:3128",
+		"https://px/":                "http://px:443",
+		"socks5://u:secret@px:1080":  "socks5://u:secret@px:1080",
+		"http://u:secret%40@px:3128": "http://u:secret%40@px:3128",
+		"http://u:secret@x@px:3128":  "http://u:secret%40x@px:3128",
+		"http://u:secret%zz@px:3128": "",
+		"http://u:secret#x@px:3128":  "",
+		"http://u:secret/x@px:3128":  "",
+		"http://u:1/secret@px:3128":  "",
+		"http://u:1?secret@px:3128":  "",
+		"https://pröxy:3128":         "xn--",
+		"http://px:port":             "",
+		"http://":                    "",
+		"ftp://px:21":                "ftp",
+		"http://px/proxy.pac":        "PAC",
+		"pac+http://px/":             "PAC",
+		"http://px/wpad.dat?x":       "PAC",
 	} {
 		p, err := NewProxyConfig("HTTPS_PROXY", text, "")
 		if err != nil {
@@ -81,7 +120,12 @@ func TestProxyURLs(t *testing.T) {
 
 func TestProxyCredentials(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "credentials")
-	for text, want := range map[string]string{"u:p@:/#%\n": "u:p%40%3A%2F%23%25", "u:\r\n": "u:", "": "", "u": "", ":p": "", "u:p\nv:q\n": ""} {
+	for text, want := range map[string]string{"u:p@:/#%\n": "u:p%40%3A%2F%23%25",
+		"u:\r\n":     "u:",
+		"":           "",
+		"u":          "",
+		":p":         "",
+		"u:p\nv:q\n": ""} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

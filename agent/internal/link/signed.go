@@ -204,7 +204,8 @@ func (s sealingTransport) seal(r *http.Request, doc api.TrustDocument, join []by
 // Error responses are unauthenticated, so they are deliberately not wrapped.
 func (s sealingTransport) fetchTrust(ctx context.Context) (t seal.TrustStore, doc api.TrustDocument, err error) {
 	nonce := rand.Text()
-	e, err := client.Call(ctx, client.New(s.link.cfg.Server, s.RoundTripper, s.link.cfg.header()), api.GetTrust, api.TrustRequest{Nonce: nonce})
+	c := client.New(s.link.cfg.Server, s.RoundTripper, s.link.cfg.header())
+	e, err := client.Call(ctx, c, api.GetTrust, api.TrustRequest{Nonce: nonce})
 	if isUntrustedCert(err) {
 		return t, doc, err
 	}

@@ -20,9 +20,10 @@ func Call[Req, Res any](ctx context.Context, dir PublicDir, e api.Endpoint[Req, 
 	if err := dir.check(); err != nil { // never send a request to another user's socket
 		return res, errors.Join(ErrAgentUnavailable, err)
 	}
-	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", dir.path(socketName))
-	}}
+	}
+	transport := &http.Transport{DisableKeepAlives: true, DialContext: dial}
 	res, err = client.Call(ctx, client.New("http://agent", transport, nil), e, req)
 	if _, rejected := errors.AsType[*api.Error](err); err != nil && !rejected && ctx.Err() == nil {
 		err = fmt.Errorf("%w (%v)", ErrAgentUnavailable, err) // wrapping err would make it look like a server outage

@@ -88,10 +88,12 @@ func (s *Service) Read(ctx context.Context, req ReadRequest) (res api.SecretSets
 	defer s.mu.Unlock()
 	stored, err := s.cfg.Dir.Secrets(s.cfg.NodeID)
 	if err != nil {
-		return res, api.Errorf(api.Unavailable, "cannot read the node's secret sets; the agent refetches them within 10 minutes or on restart").WithCause(err)
+		return res, api.Errorf(api.Unavailable, "cannot read the node's secret sets; "+
+			"the agent refetches them within 10 minutes or on restart").WithCause(err)
 	}
 	if stored.Seq == 0 {
-		return res, api.Errorf(api.Unavailable, "secret sets are not available yet: the agent has not reached the server since joining")
+		return res, api.Errorf(api.Unavailable,
+			"secret sets are not available yet: the agent has not reached the server since joining")
 	}
 	defer s.recorded.Notify()
 	uid := localapi.CallerUID(ctx)
@@ -117,7 +119,8 @@ func (s *Service) Read(ctx context.Context, req ReadRequest) (res api.SecretSets
 func findSet(sets []api.SecretSet, name string, uid int) (api.SecretSet, error) {
 	i := slices.IndexFunc(sets, func(set api.SecretSet) bool { return set.Name == name })
 	if i < 0 {
-		return api.SecretSet{}, api.Errorf(api.NotFound, "this node has no secret set %s; `beckon secret show %[1]s` lists the nodes that do", name)
+		return api.SecretSet{}, api.Errorf(api.NotFound,
+			"this node has no secret set %s; `beckon secret show %[1]s` lists the nodes that do", name)
 	}
 	if uid == 0 || uid == os.Geteuid() || isUser(sets[i].AsUser, uid) {
 		return sets[i], nil
@@ -126,7 +129,8 @@ func findSet(sets []api.SecretSet, name string, uid int) (api.SecretSet, error) 
 	if sets[i].AsUser != "" {
 		allowed = "root and " + sets[i].AsUser
 	}
-	return api.SecretSet{}, api.Errorf(api.NotOwner, "secret set %s is restricted to %s; access denied for %s", name, allowed, userName(uid))
+	return api.SecretSet{}, api.Errorf(api.NotOwner,
+		"secret set %s is restricted to %s; access denied for %s", name, allowed, userName(uid))
 }
 
 // isUser reports whether name, a user name or numeric ID, refers to uid.
@@ -145,7 +149,9 @@ func userName(uid int) string {
 }
 
 func (s *Service) record(outbox string, read api.SecretRead, uid int, command string) error {
-	read.User, read.Command, read.At = api.Truncate(userName(uid), 255), api.Truncate(strings.ToValidUTF8(command, ""), 255), s.cfg.Clock().UTC()
+	read.User = api.Truncate(userName(uid), 255)
+	read.Command = api.Truncate(strings.ToValidUTF8(command, ""), 255)
+	read.At = s.cfg.Clock().UTC()
 	err := s.cfg.Journal.Enqueue(outbox, api.MaxSecretReads, func(id string) any {
 		read.ID = id
 		return read

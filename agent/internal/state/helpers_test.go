@@ -90,7 +90,7 @@ func (f *fixture) wantIdentity(want *state.Identity) {
 	f.t.Helper()
 	id, err := f.Identity()
 	if err != nil || id == nil || id.Certificate != want.Certificate || id.Key != want.Key {
-		f.t.Errorf("want the identity of %s, got %+v, %v", want.NodeID, id, err)
+		f.t.Errorf("Identity() = %+v, %v; want that of %s", id, err, want.NodeID)
 	}
 }
 

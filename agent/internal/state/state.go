@@ -94,7 +94,8 @@ func (d *Dir) Identity() (*Identity, error) {
 		return nil, err
 	}
 	return nil, fmt.Errorf("%w: %s; restore a valid copy under its original name, or join again with "+
-		"`beckon-agent join` and a new token (created with --replaces and this node's name)", ErrCorrupt, d.Path(corrupt[len(corrupt)-1]))
+		"`beckon-agent join` and a new token (created with --replaces and this node's name)",
+		ErrCorrupt, d.Path(corrupt[len(corrupt)-1]))
 }
 
 // generations lists the names of identity files, oldest first.

@@ -41,8 +41,11 @@ func TestCARotation(t *testing.T) {
 		generation int64
 		want       bool
 	}{
-		"before": {id, 1, true}, "when it is staged": {id, 2, false}, "with a certificate of the old CA": {updated, 2, false},
-		"renewed": {renewed, 2, true}, "when it is finished": {renewed, 3, false},
+		"before rotation":                  {id, 1, true},
+		"rotation staged":                  {id, 2, false},
+		"with a certificate of the old CA": {updated, 2, false},
+		"renewed":                          {renewed, 2, true},
+		"rotation finished":                {renewed, 3, false},
 	} {
 		if c.id.HasCurrentTrust(c.generation) != c.want {
 			t.Errorf("%s: HasCurrentTrust() = %v", name, !c.want)

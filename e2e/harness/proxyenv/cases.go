@@ -95,7 +95,7 @@ var Outages = map[string]Outage{
 	},
 	"requires NTLM": {
 		connectproxy.Rules{NTLM: true},
-		Expectation{Message: "it asks for NTLM, which is not supported"},
+		Expectation{Message: "the proxy requires NTLM, which is not supported"},
 	},
 	"denies the address": {connectproxy.Rules{Deny: true}, Expectation{Message: "403 Forbidden"}},
 	"does not respond":   {connectproxy.Rules{BlackholeAfter: -1}, Expectation{Message: "deadline exceeded"}},
