@@ -25,17 +25,17 @@ import (
 // TestTranscripts runs testdata/*.txtar with testscript and the compiled
 // binaries. Scripts can use these additional commands:
 //
-//	exits CODE PROGRAM ARG...   run a program and check its exit code
-//	start NAME PROGRAM ARG...   start a background process that writes NAME.out and NAME.err
-//	signal NAME INT|TERM|KILL   signal a background process
-//	end NAME CODE               wait for a background process and check its exit code
-//	until REGEXP FILE           wait until a file matches
-//	becomes REGEXP PROGRAM ...  rerun a program until its stdout matches
-//	take NAME REGEXP FILE       set a variable to the first capture group
-//	up                          start a server with --data srv and set BECKON_TOKEN
-//	node NAME [FLAG...]         join a node and start its agent as the process NAME
-//	docker VAR                  require Docker and set VAR to the test image
-//	proxy                       start mitmproxy, recording to mitm.flows (full tier only)
+//	exits CODE PROGRAM ARG...      run a program and check its exit code
+//	start NAME PROGRAM ARG...      start a background process that writes NAME.out and NAME.err
+//	signal NAME INT|TERM|KILL      signal a background process
+//	wait-exit NAME CODE            wait for a background process and check its exit code
+//	wait-match REGEXP FILE         wait until a file matches
+//	eventually REGEXP PROGRAM ...  rerun a program until its stdout matches
+//	capture NAME REGEXP FILE       set a variable to the first capture group
+//	start-server                   start a server with --data srv and set BECKON_TOKEN
+//	start-node NAME [FLAG...]      join a node and start its agent as the process NAME
+//	docker-image VAR               require Docker and set VAR to the test image
+//	start-proxy                    start mitmproxy, recording to mitm.flows (full tier only)
 //
 // $AGENTS, $OPERATORS and $PROXY are free listen addresses for the agent API,
 // the operator API and mitmproxy.
@@ -47,8 +47,17 @@ func TestTranscripts(t *testing.T) {
 		RequireUniqueNames: true,
 		Setup:              func(e *testscript.Env) error { return setup(e, dir) },
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": cmdExits, "start": cmdStart, "signal": cmdSignal, "end": cmdEnd, "until": cmdUntil,
-			"becomes": cmdBecomes, "take": cmdTake, "up": cmdUp, "node": cmdNode, "docker": cmdDocker, "proxy": cmdProxy,
+			"exits":        cmdExits,
+			"start":        cmdStart,
+			"signal":       cmdSignal,
+			"wait-exit":    cmdWaitExit,
+			"wait-match":   cmdWaitMatch,
+			"eventually":   cmdEventually,
+			"capture":      cmdCapture,
+			"start-server": cmdStartServer,
+			"start-node":   cmdStartNode,
+			"docker-image": cmdDockerImage,
+			"start-proxy":  cmdStartProxy,
 		},
 	})
 }
@@ -179,8 +188,8 @@ func cmdSignal(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(lookupProcess(ts, args[0]).Signal(s))
 }
 
-func cmdEnd(ts *testscript.TestScript, neg bool, args []string) {
-	checkArgs(ts, neg, args, 2, "end NAME CODE")
+func cmdWaitExit(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 2, "wait-exit NAME CODE")
 	p := lookupProcess(ts, args[0])
 	code, err := p.Wait(wait.Timeout)
 	if err != nil || strconv.Itoa(code) != args[1] {
@@ -188,8 +197,8 @@ func cmdEnd(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-func cmdUntil(ts *testscript.TestScript, neg bool, args []string) {
-	checkArgs(ts, neg, args, 2, "until REGEXP FILE")
+func cmdWaitMatch(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 2, "wait-match REGEXP FILE")
 	pattern, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
 	ts.Check(wait.Until(wait.Timeout, func() error {
@@ -201,8 +210,8 @@ func cmdUntil(ts *testscript.TestScript, neg bool, args []string) {
 	}))
 }
 
-func cmdBecomes(ts *testscript.TestScript, neg bool, args []string) {
-	checkArgs(ts, neg, args, 2, "becomes REGEXP PROGRAM ARG...")
+func cmdEventually(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 2, "eventually REGEXP PROGRAM ARG...")
 	pattern, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
 	ts.Check(wait.Until(wait.Timeout, func() error {
@@ -214,8 +223,8 @@ func cmdBecomes(ts *testscript.TestScript, neg bool, args []string) {
 	}))
 }
 
-func cmdTake(ts *testscript.TestScript, neg bool, args []string) {
-	checkArgs(ts, neg, args, 3, "take NAME REGEXP FILE")
+func cmdCapture(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 3, "capture NAME REGEXP FILE")
 	text := ts.ReadFile(args[2])
 	m := regexp.MustCompile("(?m)" + args[1]).FindStringSubmatch(text)
 	if len(m) != 2 {
@@ -224,31 +233,31 @@ func cmdTake(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Setenv(args[0], m[1])
 }
 
-func cmdUp(ts *testscript.TestScript, neg bool, args []string) {
-	checkArgs(ts, neg, args, 0, "up")
+func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 0, "start-server")
 	p := launch(ts, "server", "beckon", "server", "--data", "srv", "--agent-listen", ts.Getenv("AGENTS"), "--operator-listen", ts.Getenv("OPERATORS"))
-	cmdUntil(ts, false, []string{"msg=serving", "server.err"})
+	cmdWaitMatch(ts, false, []string{"msg=serving", "server.err"})
 	if strings.Contains(p.Stdout(), "operator token") {
-		cmdTake(ts, false, []string{"BECKON_TOKEN", `^operator token: (\S+)$`, "server.out"})
+		cmdCapture(ts, false, []string{"BECKON_TOKEN", `^operator token: (\S+)$`, "server.out"})
 	}
 }
 
-func cmdNode(ts *testscript.TestScript, neg bool, args []string) {
-	checkArgs(ts, neg, args, 1, "node NAME [FLAG...]")
+func cmdStartNode(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 1, "start-node NAME [FLAG...]")
 	// All nodes of a script run on the same machine.
 	ts.Check(ts.Exec("beckon", append([]string{"token", "create", "--name", args[0], "--allow-machine-reuse", "--auto-approve"}, args[1:]...)...))
 	argv := strings.Fields(ts.ReadFile("stdout"))
 	launch(ts, args[0], argv[0], append(argv[1:], "--state", args[0]+".state")...)
-	cmdBecomes(ts, false, []string{`presence: +online`, "beckon", "node", "show", args[0]})
+	cmdEventually(ts, false, []string{`presence: +online`, "beckon", "node", "show", args[0]})
 }
 
-func cmdDocker(ts *testscript.TestScript, neg bool, args []string) {
-	checkArgs(ts, neg, args, 1, "docker VAR")
+func cmdDockerImage(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 1, "docker-image VAR")
 	ts.Setenv(args[0], suite.Image(stateOf(ts).t))
 }
 
-func cmdProxy(ts *testscript.TestScript, neg bool, args []string) {
-	checkArgs(ts, neg, args, 0, "proxy")
+func cmdStartProxy(ts *testscript.TestScript, neg bool, args []string) {
+	checkArgs(ts, neg, args, 0, "start-proxy")
 	testenv.Full(stateOf(ts).t)
 	testenv.Tools(stateOf(ts).t, "mitmdump")
 	host, port, err := net.SplitHostPort(ts.Getenv("PROXY"))

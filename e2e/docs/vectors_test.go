@@ -47,7 +47,7 @@ func TestVectorsWithPython(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), check, corruptDir).CombinedOutput()
 	for _, file := range files {
 		name := strings.TrimSuffix(filepath.Base(file), ".json")
-		if err == nil || !regexp.MustCompile(`(?m)^`+name+`: .*, not None$`).Match(out) {
+		if err == nil || !regexp.MustCompile(`(?m)^`+name+`: .*, want None$`).Match(out) {
 			t.Errorf("check.py did not reject the corrupted %s vector (error: %v):\n%s", name, err, out)
 		}
 	}

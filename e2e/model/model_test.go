@@ -164,8 +164,8 @@ func (f *fleet) run(steps []step) error {
 // finish, and its reported state must always match its effects.
 //
 // Seeds are fixed except under make soak, where rapid shrinks a failure and
-// prints its seed. A seed determines the scenario but not the agents' jitter or
-// goroutine scheduling, so a rare failure may take several runs to reproduce.
+// prints its seed. A seed determines the scenario but not goroutine scheduling,
+// so a rare failure may take several runs to reproduce.
 func TestGeneratedFaultScenarios(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()

@@ -148,16 +148,16 @@ func (h *sshHost) ageAccessCache(by time.Duration) {
 		h.t.Fatal(err)
 	}
 	var all map[string]json.RawMessage
-	var noted map[string]any
-	if err := errors.Join(json.Unmarshal(text, &all), json.Unmarshal(all["anchor"], &noted)); err != nil {
+	var anchor map[string]any
+	if err := errors.Join(json.Unmarshal(text, &all), json.Unmarshal(all["anchor"], &anchor)); err != nil {
 		h.t.Fatal(err)
 	}
-	clock, err := time.Parse(time.RFC3339, noted["clock"].(string))
+	clock, err := time.Parse(time.RFC3339, anchor["clock"].(string))
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	noted["clock"] = clock.Add(-by)
-	if all["anchor"], err = json.Marshal(noted); err == nil {
+	anchor["clock"] = clock.Add(-by)
+	if all["anchor"], err = json.Marshal(anchor); err == nil {
 		text, err = json.Marshal(all)
 	}
 	if err := errors.Join(err, os.WriteFile(path, text, 0o644)); err != nil {

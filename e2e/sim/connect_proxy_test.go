@@ -171,7 +171,7 @@ func TestAgentRecoversFromProxyOutages(t *testing.T) {
 				reader := followLogs(sc.Cluster, "new/logs")
 				time.Sleep(2 * time.Minute)
 				if !outage.Want.Intermittent {
-					reader.expectNote(name, "web-1 is o") // matches both "online" and "offline"
+					reader.expectNote(name, "web-1 (has been offline|is online but sent no logs)")
 				}
 				status, err := agent.ReadStatus(sc.cfg)
 				if err != nil || !strings.Contains(status.LastFailure, outage.Want.Message) {

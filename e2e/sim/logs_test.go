@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -145,14 +146,15 @@ func (f *logFollower) expect(label string, from, to int) {
 	f.got = nil
 }
 
-// expectNote verifies that no lines arrived and that a note contains want.
+// expectNote verifies that no lines arrived and that a note matches the
+// regular expression want.
 func (f *logFollower) expectNote(label, want string) {
 	f.sc.T.Helper()
 	f.expect(label, 1, 0)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if notes := strings.Join(f.notes, ", "); !strings.Contains(notes, want) {
-		f.sc.T.Errorf("%s: notes = %q, want one containing %q", label, notes, want)
+	if notes := strings.Join(f.notes, ", "); !regexp.MustCompile(want).MatchString(notes) {
+		f.sc.T.Errorf("%s: notes = %q, want a match for %q", label, notes, want)
 	}
 }
 
