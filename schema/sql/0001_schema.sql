@@ -149,7 +149,9 @@ CREATE INDEX commands_pending_idx ON commands (node_id, seq)
   WHERE state IN ('queued', 'delivered', 'acked');
 CREATE INDEX commands_expires_at_idx ON commands (expires_at)
   WHERE state IN ('queued', 'delivered');
-CREATE INDEX commands_state_idx ON commands (state, id);
+-- For listing by state. The condition is always true: it stops SQLite from
+-- preferring this index to the two above unless a query repeats the condition.
+CREATE INDEX commands_state_idx ON commands (state, id) WHERE state <> '';
 CREATE INDEX commands_app_id_idx ON commands (app_id);
 CREATE INDEX commands_batch_id_idx ON commands (batch_id, id) WHERE batch_id <> '';
 CREATE INDEX commands_ended_at_idx ON commands (ended_at) WHERE ended_at > 0;

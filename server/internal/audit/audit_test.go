@@ -272,16 +272,12 @@ func TestSustainedFloodIsRateLimited(t *testing.T) {
 		t.Errorf("20 requests after a quiet day added %d entries, want 20", n)
 	}
 
-	page, err := s.List(t.Context(), api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var total int64
-	for _, e := range page.Items {
-		total += e.Count
-		if size := len(e.Target) + len(e.Summary); size > 400 {
-			t.Fatalf("entry %d has %d bytes of text, want at most 400", e.Seq, size)
-		}
+	var total, maxText int64
+	err := f.Store.View(t.Context(), func(tx *store.Tx) error {
+		return tx.QueryRow(`SELECT SUM(request_count), MAX(LENGTH(target || summary)) FROM audit`).Scan(&total, &maxText)
+	})
+	if err != nil || maxText > 400 {
+		t.Errorf("longest entry has %d characters, %v; want at most 400", maxText, err)
 	}
 	if want := int64(60*30 + day*31 + 20); total != want {
 		t.Errorf("entries account for %d rejections, want %d", total, want)

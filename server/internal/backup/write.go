@@ -45,12 +45,12 @@ type entry struct {
 // Write writes a backup to w, encrypted unless passphrase is empty. It writes
 // nothing until all inputs have been opened and verified.
 func (s Source) Write(ctx context.Context, w io.Writer, passphrase string) (m Manifest, err error) {
-	m, entries, open, err := s.collect(ctx)
+	m, entries, openFiles, err := s.collect(ctx)
 	for attempt := 1; err != nil && attempt < 3 && ctx.Err() == nil; attempt++ { // a concurrent secret key rotation can cause a failure
-		closeAll(open)
-		m, entries, open, err = s.collect(ctx)
+		closeAll(openFiles)
+		m, entries, openFiles, err = s.collect(ctx)
 	}
-	defer closeAll(open)
+	defer closeAll(openFiles)
 	if err != nil {
 		return m, err
 	}
@@ -82,8 +82,8 @@ func (s Source) Write(ctx context.Context, w io.Writer, passphrase string) (m Ma
 	return m, nil
 }
 
-func closeAll(open []*os.File) {
-	for _, f := range open {
+func closeAll(openFiles []*os.File) {
+	for _, f := range openFiles {
 		f.Close() // read-only
 	}
 }
@@ -105,7 +105,7 @@ func (e entry) write(tw *tar.Writer, at time.Time) (hash string, err error) {
 
 // collect opens everything that goes into the backup. The caller must close
 // openFiles, even on error.
-func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, open []*os.File, err error) {
+func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openFiles []*os.File, err error) {
 	m = Manifest{Format: formatVersion, Version: s.Version, At: s.Clock().UTC().Truncate(time.Millisecond), SHA256: map[string]string{}}
 	var uploads []api.File
 	var secretKeys []byte
@@ -122,14 +122,14 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, open 
 	if err != nil {
 		return m, nil, nil, err
 	}
-	open = append(open, database)
+	openFiles = append(openFiles, database)
 	info, err := database.Stat()
 	if err != nil {
-		return m, nil, open, fmt.Errorf("read the snapshot: %w", err)
+		return m, nil, openFiles, fmt.Errorf("read the snapshot: %w", err)
 	}
 	data, state, err := pki.Read(s.Dir, s.Clock)
 	if err != nil {
-		return m, nil, open, err
+		return m, nil, openFiles, err
 	}
 	m.CA = string(seal.PinOf(state.CAs[0]))
 	entries = []entry{{DatabaseFile, info.Size(), database}, inMemory(keysFile, data)}
@@ -140,17 +140,17 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, open 
 		content, err := s.openUpload(f)
 		switch {
 		case err == nil:
-			open = append(open, content)
+			openFiles = append(openFiles, content)
 			entries = append(entries, entry{UploadsDir + "/" + f.SHA256, f.SizeBytes, content})
 		case s.isDeleted(ctx, f):
 			m.Removed = append(m.Removed, f.ID)
 		case errors.Is(err, errHashMismatch), errors.Is(err, os.ErrNotExist):
 			m.Damaged = append(m.Damaged, f.ID)
 		default:
-			return m, nil, open, fmt.Errorf("read uploaded file %s: %w", f.ID, err)
+			return m, nil, openFiles, fmt.Errorf("read uploaded file %s: %w", f.ID, err)
 		}
 	}
-	return m, entries, open, nil
+	return m, entries, openFiles, nil
 }
 
 // snapshot copies the database to a temporary file and unlinks it, so the copy

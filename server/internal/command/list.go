@@ -36,11 +36,8 @@ func (s *Service) List(ctx context.Context, req api.ListCommandsRequest) (page a
 			}
 			nodeID = n.ID
 		}
-		rows, err := tx.Query(selectCommands+`
-			WHERE ($1 = '' OR c.id < $1) AND ($2 = '' OR c.node_id = $2) AND ($3 = '' OR c.state = $3)
-				AND ($4 = '' OR c.app_id = $4 OR c.app_id IN (SELECT id FROM apps WHERE name = $4))
-				AND ($6 = '' OR c.batch_id = $6)
-			ORDER BY c.id DESC LIMIT $5`, req.After, nodeID, req.State, req.App, req.PageLimit()+1, req.Batch)
+		query, args := listQuery(req, nodeID)
+		rows, err := tx.Query(query, args...)
 		if err != nil {
 			return fmt.Errorf("list commands: %w", err)
 		}
@@ -52,6 +49,26 @@ func (s *Service) List(ctx context.Context, req api.ListCommandsRequest) (page a
 		return err
 	})
 	return page, err
+}
+
+// listQuery builds the query for List. The cursor, state and batch conditions
+// are added only when set, because the "unset OR equal" form cannot use an index.
+func listQuery(req api.ListCommandsRequest, nodeID string) (query string, args []any) {
+	query = selectCommands + `
+		WHERE ($1 = '' OR c.node_id = $1)
+			AND ($2 = '' OR c.app_id = $2 OR c.app_id IN (SELECT id FROM apps WHERE name = $2))`
+	args = []any{nodeID, req.App, req.PageLimit() + 1}
+	filter := func(condition, value string) {
+		if value != "" {
+			args = append(args, value)
+			query += fmt.Sprintf(" AND %s $%d", condition, len(args))
+		}
+	}
+	filter(`c.id <`, req.After)
+	// The <> conditions select the partial indexes.
+	filter(`c.state <> '' AND c.state =`, string(req.State))
+	filter(`c.batch_id <> '' AND c.batch_id =`, req.Batch)
+	return query + ` ORDER BY c.id DESC LIMIT $3`, args
 }
 
 func (s *Service) statusPage(tx *store.Tx, raw api.Page[Command]) (page api.Page[api.CommandStatus], err error) {

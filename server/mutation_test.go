@@ -1,0 +1,156 @@
+package server
+
+import (
+	"crypto/ed25519"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/api/seal"
+	"github.com/beckon-fleet/beckon/server/internal/servertest"
+	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
+)
+
+// Every mutating route must make its change in Store.Mutate, which is what
+// writes the audit entry and claims the idempotency key.
+func TestEveryMutatingRouteIsAudited(t *testing.T) {
+	t.Parallel()
+	storetest.EachURL(t, func(t *testing.T, url string) {
+		m := &mutationChecker{startServer(t, Config{Database: url}), map[string]bool{}}
+		m.enrollmentRoutes()
+		nodeID, _ := m.join("web")
+		m.commandRoutes()
+		m.appRoutes(nodeID)
+		m.adminRoutes()
+		for _, e := range api.OperatorEndpoints {
+			if d := e.Describe(); d.Method != http.MethodGet && !m.covered[d.Method+" "+d.Path] {
+				t.Errorf("%s %s is not covered by this test", d.Method, d.Path)
+			}
+		}
+	})
+}
+
+type mutationChecker struct {
+	*testServer
+	covered map[string]bool // by method and route
+}
+
+// wantAudited checks that send succeeds and appends exactly one audit entry.
+func (m *mutationChecker) wantAudited(operation string, send func() response) response {
+	m.t.Helper()
+	lastSeq := int64(countRows(m.t, m.store, "audit"))
+	resp := send()
+	if resp.StatusCode >= 300 {
+		m.t.Fatalf("%s = %d %s, want success", operation, resp.StatusCode, resp.body)
+	}
+	entries := m.auditAfter(lastSeq)
+	if len(entries) != 1 || entries[0].Operation != operation || entries[0].Outcome != api.AuditOK {
+		m.t.Errorf("%s: new audit entries = %+v, want one successful entry", operation, entries)
+	}
+	m.covered[operation] = true
+	return resp
+}
+
+// call sends an operator request, with param as the route's path parameter, and
+// checks its audit entry and idempotency key.
+func (m *mutationChecker) call(method, route, param, body string) (result struct{ ID, Token string }) {
+	m.t.Helper()
+	route = "/api/v1" + route
+	wantKeys := countRows(m.t, m.store, "idempotency_keys")
+	header := http.Header{"Authorization": {"Bearer " + m.token}}
+	if route != api.PutFile.Path { // uploads are deduplicated by content instead
+		wantKeys++
+		header.Set(api.HeaderIdempotencyKey, fmt.Sprint("key-", wantKeys))
+	}
+	resp := m.wantAudited(method+" "+route, func() response {
+		return m.send(http.DefaultClient, method, m.operatorURL+pathParam.ReplaceAllString(route, param), body, header)
+	})
+	if got := countRows(m.t, m.store, "idempotency_keys"); got != wantKeys {
+		m.t.Errorf("%s %s: got %d idempotency keys, want %d", method, route, got, wantKeys)
+	}
+	resp.decode(m.t, resp.StatusCode, &result)
+	return result
+}
+
+func (m *mutationChecker) enrollmentRoutes() {
+	unused := m.call("POST", "/join-tokens", "", `{}`)
+	m.call("DELETE", "/join-tokens/{id}", unused.ID, "")
+
+	token := m.call("POST", "/join-tokens", "", `{"name": "db", "labels": {"role": "db"}}`)
+	key, code := servertest.Key(m.t), seal.NewApprovalCode()
+	body, err := json.Marshal(api.JoinRequest{
+		Token:    token.Token,
+		CSR:      servertest.CSR(m.t, key),
+		Approval: code.Hash(key.Public().(ed25519.PublicKey)),
+	})
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	m.wantAudited("POST "+api.Join.Path, func() response {
+		return m.send(m.client(false, nil), "POST", m.agentURL+api.Join.Path, string(body), nil)
+	})
+	m.call("POST", "/nodes/{node}/approve", "db", fmt.Sprintf(`{"code": %q}`, code))
+
+	_, certificate := m.join("leaving")
+	m.wantAudited("POST "+api.Leave.Path, func() response {
+		return m.send(m.client(false, certificate), "POST", m.agentURL+api.Leave.Path, `{}`, nil)
+	})
+}
+
+func (m *mutationChecker) commandRoutes() {
+	queued := m.call("POST", "/commands", "", stopWeb)
+	m.call("POST", "/commands/{id}/cancel", queued.ID, `{}`)
+	acked := m.call("POST", "/commands", "", stopWeb)
+	execSQL(m.t, m.store, `UPDATE commands SET state = 'acked' WHERE id = $1`, acked.ID)
+	m.call("POST", "/commands/{id}/abandon", acked.ID, `{"reason": "test"}`)
+
+	batch := m.call("POST", "/batches", "",
+		`{"labels": {"role": "db"}, "kind": "stop", "payload": {"app_id": "app_1", "app": "web"}}`)
+	execSQL(m.t, m.store, `UPDATE batches SET state = 'paused'`)
+	m.call("POST", "/batches/{id}/resume", batch.ID, `{}`)
+	m.call("POST", "/batches/{id}/cancel", batch.ID, `{}`)
+}
+
+func (m *mutationChecker) appRoutes(nodeID string) {
+	upload := m.call("PUT", "/files", "", "an archive")
+	m.call("DELETE", "/files/{id}", upload.ID, "")
+
+	m.call("PUT", "/apps/{app}", "shop", `{"image": "shop:1", "node": "web"}`)
+	m.call("POST", "/apps/{app}/deployments", "shop", `{}`)
+	execSQL(m.t, m.store, `UPDATE deployments SET state = 'running', ran = TRUE`)
+	m.call("POST", "/apps/{app}/restart", "shop", `{}`)
+	m.call("POST", "/apps/{app}/stop", "shop", `{}`)
+	m.call("POST", "/apps/{app}/rollback", "shop", `{"revision": 1}`)
+	m.call("DELETE", "/apps/{app}", "shop", "")
+
+	for _, name := range []string{"adopted", "removed"} {
+		execSQL(m.t, m.store, `
+			INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
+			VALUES ($1, $2, $3, $4, 1, '{"image": "shop:1"}', 'running', '', '', 1)`,
+			"dep_"+name, nodeID, "app_"+name, name)
+	}
+	m.call("POST", "/orphans/{id}/adopt", "dep_adopted", `{}`)
+	m.call("DELETE", "/orphans/{id}", "dep_removed", "")
+}
+
+func (m *mutationChecker) adminRoutes() {
+	m.call("PUT", "/settings", "", `{"log_level": "debug"}`)
+	m.call("PUT", "/nodes/{node}/settings", "web", `{"tier": 1}`)
+	m.call("POST", "/nodes/{node}/allow-signed", "web", `{"allow": true}`)
+
+	m.call("POST", "/secrets/{secret}", "db", `{"values": {"PASSWORD": "x"}}`)
+	m.call("POST", "/secret-key", "", `{}`)
+	m.call("DELETE", "/secrets/{secret}", "db", "")
+
+	const sshKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8g"
+	grant := m.call("POST", "/access", "", `{"user": "deploy", "all_nodes": true, "key": "`+sshKey+`"}`)
+	m.call("DELETE", "/access/{grant}", grant.ID, "")
+
+	m.call("POST", "/operator-tokens", "", `{"name": "ci", "scope": "read"}`)
+	m.call("DELETE", "/operator-tokens/{token}", "ci", "")
+	m.call("POST", "/nodes/{node}/revoke", "web", `{}`)
+	m.call("POST", "/ca/stage", "", `{}`)
+	m.call("POST", "/ca/finish", "", `{"force": true}`)
+}
