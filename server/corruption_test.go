@@ -165,7 +165,7 @@ func TestMissingDatabaseOrKeysAreNotRecreated(t *testing.T) {
 	if err := os.Remove(key); err != nil {
 		t.Fatal(err)
 	}
-	wantStartError(t, "no secret key", dir, key, "is missing: restore it from a backup")
+	wantStartError(t, "no secret key", dir, key, "file is missing; restore it from a backup")
 }
 
 func TestStartRemovesTempFiles(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/event"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 	"github.com/beckon-fleet/beckon/server/internal/store"
@@ -162,6 +163,7 @@ func TestNDJSONWritesOneEventPerLine(t *testing.T) {
 }
 
 func TestSSEResumesFromLastEventID(t *testing.T) {
+	testenv.Integration(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		record(t, f, api.Event{}, "old", "known", "missed")
 		all, err := f.Events.List(t.Context(), api.ListEventsRequest{})

@@ -75,15 +75,7 @@ func New(t *testing.T, url string) *Fleet {
 	if err != nil {
 		t.Fatal(err)
 	}
-	st, err := store.Open(t.Context(), url, clock.Now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := st.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	st := storetest.Open(t, url, clock.Now)
 	keys, err := secret.OpenKeys(t.Context(), st, filepath.Join(t.TempDir(), "secret.key"))
 	if err != nil {
 		t.Fatal(err)

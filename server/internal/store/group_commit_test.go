@@ -48,6 +48,7 @@ func count(t *testing.T, s *Store) (n int64) {
 // Some of 200 callers that share commits fail, panic or cancel. Each must get
 // its own result, without affecting the others.
 func TestGroupCommitReturnsPerCallerResults(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "db")
 	synctest.Test(t, func(t *testing.T) {
 		s := openTest(t, path)
@@ -92,6 +93,7 @@ func TestGroupCommitReturnsPerCallerResults(t *testing.T) {
 }
 
 func TestUpdateWithCanceledContext(t *testing.T) {
+	t.Parallel()
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -107,6 +109,7 @@ func TestUpdateWithCanceledContext(t *testing.T) {
 // A full database rolls back the whole shared transaction, including its
 // savepoints. Only the update that caused it may fail.
 func TestFullDatabaseFailsOnlyOversizedUpdate(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "db")
 	synctest.Test(t, func(t *testing.T) {
 		s := openTest(t, path)
@@ -139,6 +142,7 @@ func TestFullDatabaseFailsOnlyOversizedUpdate(t *testing.T) {
 // Writes fail with an I/O error while the database is read-only, and succeed
 // again afterward.
 func TestReadOnlyDatabase(t *testing.T) {
+	t.Parallel()
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	add := func(a int) error {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
@@ -66,6 +67,7 @@ func commitLoop(dir string) error {
 }
 
 func TestCommittedRowsSurviveKill(t *testing.T) {
+	testenv.Integration(t)
 	dir := t.TempDir()
 	url := "sqlite:" + filepath.Join(dir, "state.db")
 	fsys := migrationFS(t, url, schemaV1).(fstest.MapFS)

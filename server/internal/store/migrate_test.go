@@ -84,6 +84,7 @@ func schemaV2() map[string]string {
 }
 
 func TestEachMigrationRunsOnce(t *testing.T) {
+	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		closeStore(t, openWithMigrations(t, url, schemaV1))
 		for range 2 {
@@ -97,6 +98,7 @@ func TestEachMigrationRunsOnce(t *testing.T) {
 }
 
 func TestFailedMigrationRollsBack(t *testing.T) {
+	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		valid := migrationFS(t, url, schemaV2()).(fstest.MapFS)
 		broken := maps.Clone(valid)
@@ -113,6 +115,7 @@ func TestFailedMigrationRollsBack(t *testing.T) {
 }
 
 func TestConcurrentMigration(t *testing.T) {
+	t.Parallel()
 	url := storetest.Postgres(t)
 	var wg sync.WaitGroup
 	for range 8 {
@@ -131,6 +134,7 @@ func TestConcurrentMigration(t *testing.T) {
 }
 
 func TestMigrationNumbersMustBeContiguous(t *testing.T) {
+	t.Parallel()
 	for name, names := range map[string][]string{
 		"gap":            {"0001_a.sql", "0003_b.sql"},
 		"duplicate":      {"0001_a.sql", "0001_b.sql"},
@@ -150,6 +154,7 @@ func TestMigrationNumbersMustBeContiguous(t *testing.T) {
 }
 
 func TestOpenRejectsMismatchedSchema(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		createWith map[string]string
 		change     string
@@ -191,6 +196,7 @@ func TestOpenRejectsMismatchedSchema(t *testing.T) {
 }
 
 func TestOpenErrors(t *testing.T) {
+	t.Parallel()
 	garbage := filepath.Join(t.TempDir(), "state.db")
 	if err := os.WriteFile(garbage, bytes.Repeat([]byte("garbage "), 1000), 0o600); err != nil {
 		t.Fatal(err)
@@ -217,6 +223,7 @@ func TestOpenErrors(t *testing.T) {
 }
 
 func TestOpenEscapesSQLitePath(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "a b?#%20.db")
 	s, err := store.Open(t.Context(), "sqlite:"+path, time.Now)
 	if err != nil {

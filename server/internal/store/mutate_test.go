@@ -9,6 +9,7 @@ import (
 )
 
 func TestUpdateFailsWhileHooksArePending(t *testing.T) {
+	t.Parallel()
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	noop := func(*Tx) error { return nil }
@@ -35,6 +36,7 @@ func TestUpdateFailsWhileHooksArePending(t *testing.T) {
 // Hooks commit once if the mutation does and never if it fails, even when a
 // group commit fails and its members are retried separately.
 func TestMutateCommitsHooksOnce(t *testing.T) {
+	t.Parallel()
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	exec(t, s, `CREATE TABLE log (a BIGINT, b TEXT)`)

@@ -29,6 +29,7 @@ func cachedQueries(t *testing.T, s *Store) (queries []string) {
 
 // The same query can be open several times at once with different arguments.
 func TestNestedUseOfCachedStatement(t *testing.T) {
+	t.Parallel()
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	exec(t, s, `INSERT INTO t (a) VALUES (1), (2), (3), (4)`)
@@ -77,6 +78,7 @@ func TestNestedUseOfCachedStatement(t *testing.T) {
 
 // A cached statement adapts to schema changes and recovers from errors.
 func TestCachedStatementSurvivesSchemaChange(t *testing.T) {
+	t.Parallel()
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	read := func() (columns int, err error) {
@@ -110,6 +112,7 @@ func TestCachedStatementSurvivesSchemaChange(t *testing.T) {
 
 // The cache evicts old statements and never holds a PRAGMA.
 func TestStatementCacheEviction(t *testing.T) {
+	t.Parallel()
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
 	defer s.Close()
 	for i := range 2 * maxCachedStatements {

@@ -7,10 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
 func TestPruneShrinksSQLiteFile(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
 	original, snapshot := filepath.Join(t.TempDir(), "state.db"), filepath.Join(t.TempDir(), "snapshot.db")
 	s := openWithMigrations(t, "sqlite:"+original, schemaV1)
 	mustExec(t, s, `

@@ -21,6 +21,7 @@ const rowsPerTable = 70
 // A snapshot of either database preserves every table and column type, and can
 // be imported into PostgreSQL.
 func TestSnapshotAndImportRoundTrip(t *testing.T) {
+	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		s, err := store.Open(t.Context(), url, time.Now)
 		if err != nil {
@@ -210,6 +211,7 @@ func forEachRow(t *testing.T, s *store.Store, query string, fn func([]*sql.Colum
 }
 
 func TestInspectRejectsCorruptFile(t *testing.T) {
+	t.Parallel()
 	s := openWithMigrations(t, "sqlite:"+filepath.Join(t.TempDir(), "state.db"), schemaV1)
 	defer closeStore(t, s)
 	mustExec(t, s, `

@@ -35,6 +35,7 @@ func siblingFiles(t *testing.T, path string) (names []string) {
 }
 
 func TestUpgradeSavesBackup(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "state.db")
 	url := "sqlite:" + path
 	s := openWithMigrations(t, url, schemaV1)
@@ -72,6 +73,7 @@ func TestUpgradeSavesBackup(t *testing.T) {
 }
 
 func TestUpgradeNeedsSpaceForBackup(t *testing.T) {
+	t.Parallel()
 	dir := durabletest.SmallDisk(t, 2<<20)
 	path := filepath.Join(dir, "state.db")
 	url := "sqlite:" + path
@@ -101,6 +103,7 @@ func TestUpgradeNeedsSpaceForBackup(t *testing.T) {
 // A server killed during an upgrade must be able to start again. Copying the
 // files after each statement captures what a kill at that point would leave.
 func TestOpenAfterInterruptedUpgrade(t *testing.T) {
+	t.Parallel()
 	for name, migrations := range map[string]map[string]string{"test schema": schemaV2(), "production schema": productionMigrations(t)} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "state.db")
@@ -185,6 +188,7 @@ func copyDatabase(t *testing.T, from, to string) {
 
 // Rows written with the initial schema survive all later migrations.
 func TestUpgradePreservesRows(t *testing.T) {
+	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		const initial = "0001_schema.sql"
 		s := openWithMigrations(t, url, map[string]string{initial: productionMigrations(t)[initial]})
@@ -219,6 +223,7 @@ func TestUpgradePreservesRows(t *testing.T) {
 }
 
 func TestOpenSharedDoesNotUpgrade(t *testing.T) {
+	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		closeStore(t, openWithMigrations(t, url, schemaV1))
 		s, err := store.OpenSharedFiles(t.Context(), url, migrationFS(t, url, schemaV2()))

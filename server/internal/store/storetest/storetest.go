@@ -2,12 +2,14 @@
 package storetest
 
 import (
+	"context"
 	"crypto/rand"
 	"database/sql"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -25,19 +27,51 @@ func Each(t *testing.T, fn func(*testing.T, *store.Store)) {
 // EachAt is like [Each] with a custom clock.
 func EachAt(t *testing.T, clock func() time.Time, fn func(*testing.T, *store.Store)) {
 	t.Helper()
-	EachURL(t, func(t *testing.T, url string) {
-		s, err := store.Open(t.Context(), url, clock)
+	EachURL(t, func(t *testing.T, url string) { fn(t, Open(t, url, clock)) })
+}
+
+// Open opens the database at url and closes it when the test finishes. A new
+// SQLite database is copied from a template, which is faster than migrating it.
+func Open(t *testing.T, url string, clock func() time.Time) *store.Store {
+	t.Helper()
+	if path, ok := strings.CutPrefix(url, "sqlite:"); ok && store.CheckExists(url) != nil {
+		data, err := sqliteTemplate()
+		if err == nil {
+			err = os.WriteFile(path, data, 0o600)
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() {
-			if err := s.Close(); err != nil {
-				t.Error(err)
-			}
-		})
-		fn(t, s)
+	}
+	s, err := store.Open(t.Context(), url, clock)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
 	})
+	return s
 }
+
+// sqliteTemplate returns the contents of a migrated, empty SQLite database.
+var sqliteTemplate = sync.OnceValues(func() ([]byte, error) {
+	dir, err := os.MkdirTemp("", "storetest")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	path := filepath.Join(dir, "template.db")
+	s, err := store.Open(context.Background(), "sqlite:"+path, time.Now)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.Close(); err != nil {
+		return nil, err
+	}
+	return os.ReadFile(path)
+})
 
 // EachURL is like [Each], but passes the URL of an empty database for the test
 // to open.
