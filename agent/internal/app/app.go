@@ -1,6 +1,8 @@
-// Package app runs the instances of apps on this node and says the truth
-// about them (PROTOCOL.md sections 6 and 8). What it did not make, it never
-// touches.
+// Package app deploys, restarts, stops and removes app instances on this node
+// and reports their state. It never touches containers or processes that it did
+// not create.
+//
+// See PROTOCOL.md, "Command kinds" and "Reports".
 package app
 
 import (
@@ -17,16 +19,16 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Config is what a Service needs to know.
+// Config holds the dependencies of a [Service].
 type Config struct {
-	Node     string           // the id of this node: only its instances are ours
-	Docker   *docker.Driver   // what runs images
-	Trace    string           // a file that this package makes with the first container; optional
-	Process  *process.Driver  // what runs archives
-	Source   Source           // of archives
+	Node     string           // ID of this node; other nodes' instances are ignored
+	Docker   *docker.Driver   // runs images
+	Trace    string           // optional file that records that a container was ever created
+	Process  *process.Driver  // runs archives
+	Source   Source           // downloads archives
 	Commands CommandQueue     // optional
-	Clock    func() time.Time // time.Now unless said
-	Log      *slog.Logger     // nowhere unless said
+	Clock    func() time.Time // default: time.Now
+	Log      *slog.Logger     // default: discard
 }
 
 // CommandQueue reports whether a lane has a queued or running command.
@@ -34,17 +36,17 @@ type CommandQueue interface {
 	Busy(lane string) bool
 }
 
-// Source is where archives come from.
+// Source downloads archives.
 type Source interface {
-	// Open reads a file from a byte on. An error that is an api.Error whose
-	// code says give up is final; after any other, and when the reader breaks
-	// off, Open is called again for the rest. What is read is checked against
-	// the digest of the signed command, so that a Source need not.
+	// Open returns the contents of a file starting at a byte offset. An
+	// [api.Error] with [api.ActionGiveUp] is permanent. After any other error
+	// or an interrupted read, the caller calls Open again to resume. The caller
+	// verifies the data against the digest in the signed command.
 	Open(ctx context.Context, id string, offset int64) (io.ReadCloser, error)
 }
 
-// Service carries out the commands of apps. Commands of one app must come one
-// after the other; those of several may come side by side.
+// Service executes app commands. Callers must serialize the commands for one
+// app. Commands for different apps may run concurrently.
 type Service struct {
 	node     string
 	docker   runtime
@@ -62,8 +64,8 @@ type Service struct {
 	used    map[string]used // by each when Usage last looked; of that alone
 }
 
-// New makes a Service. It works without an engine; its calls then say why
-// there is none.
+// New returns a Service. Docker need not be available: operations that require
+// it return an error that explains why it is not.
 func New(cfg Config) *Service {
 	s := &Service{
 		node: cfg.Node, docker: containers{cfg.Docker, cfg.Node, cfg.Trace},
@@ -90,8 +92,8 @@ func (s *Service) runtime(name api.Runtime) runtime {
 	return s.docker
 }
 
-// Runtimes says of each runtime whether it can run instances here now, and if
-// not, why; and the version of those that can.
+// Runtimes returns the version of each available runtime and the health of
+// every runtime, both keyed by runtime name.
 func (s *Service) Runtimes(ctx context.Context) (versions map[string]string, health map[string]api.RuntimeHealth) {
 	versions, health = map[string]string{}, map[string]api.RuntimeHealth{}
 	for _, r := range s.runtimes() {
@@ -110,13 +112,13 @@ func (s *Service) Runtimes(ctx context.Context) (versions map[string]string, hea
 	return versions, health
 }
 
-// Keep starts again what should run and lost what kept it going: all processes
-// after a restart of the machine, for instance. Containers are their engine's
-// to keep. Call it at the start and every few seconds.
+// RecoverProcesses restarts process instances that should be running but have
+// lost their supervisor, for example after a reboot. Docker does the same for
+// containers. Call it at startup and every few seconds.
 func (s *Service) Keep() {
 	started, err := s.programs.Recover()
 	if len(started) > 0 {
-		s.log.Warn("instances had no supervisor and were started again", "instances", started)
+		s.log.Warn("restarted instances that had lost their supervisor", "instances", started)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,7 +127,7 @@ func (s *Service) Keep() {
 		words = err.Error()
 	}
 	if words != s.vexed && words != "" {
-		s.log.Error("instances could not be started again; it is tried on and on", "err", err)
+		s.log.Error("failed to restart instances; will retry", "err", err)
 	}
 	s.vexed = words
 }
@@ -153,7 +155,7 @@ func (s *Service) instances(ctx context.Context, app string, asked api.Runtime) 
 		return nil, err
 	case errors.Is(err, docker.Absent):
 	case err != nil:
-		s.log.Warn("nobody knows whether the app has containers, too", "app", app, "error", err)
+		s.log.Warn("failed to check whether the app also has containers", "app", app, "error", err)
 	}
 	all = append(all, more...)
 	newestFirst(all)

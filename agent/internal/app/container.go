@@ -62,7 +62,7 @@ func (c containers) look(ctx context.Context, id string) (instance, bool, error)
 		return instance{}, false, nil
 	}
 	if err != nil {
-		return instance{}, false, fmt.Errorf("look at container: %w", err)
+		return instance{}, false, fmt.Errorf("inspect container: %w", err)
 	}
 	i, ours := c.read(found)
 	return i, ours, nil
@@ -112,7 +112,7 @@ func (c containers) lines(ctx context.Context, id string, most int) (texts []str
 func (c containers) create(ctx context.Context, p plan) (instance, error) {
 	if c.never() {
 		if err := durable.Write(c.trace, nil, 0o600); err != nil {
-			return instance{}, fmt.Errorf("note that there are containers: %w", err)
+			return instance{}, fmt.Errorf("write container marker file: %w", err)
 		}
 	}
 	spec := c.spec(p)
@@ -125,7 +125,8 @@ func (c containers) create(ctx context.Context, p plan) (instance, error) {
 	}
 	i, found, err := c.look(ctx, id)
 	if err == nil && !found {
-		err = fmt.Errorf("container %s went away as soon as it was made: look who removes containers on this node", short(id))
+		err = fmt.Errorf("container %s disappeared right after it was created; "+
+			"check what else removes containers on this node", short(id))
 	}
 	return i, err
 }
@@ -148,7 +149,7 @@ func (c containers) nameTaken(ctx context.Context, name string, err error) error
 		return fmt.Errorf("create container: %w", err)
 	}
 	id := short(holder.ID)
-	return fmt.Errorf("the name %s is taken by container %s, which is not an instance of this node: "+
+	return fmt.Errorf("name %s is in use by container %s, which this agent does not manage; "+
 		"rename it (docker rename %s NEW-NAME) or remove it, then deploy again", name, id, id)
 }
 

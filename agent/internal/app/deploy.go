@@ -11,12 +11,13 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Deploy makes a deployment the running one of its app. It returns without an
-// error only when its instance has lived through its observation; else the
-// instance is gone again and the one before it has its place. Called again
-// for the same deployment, as after a crash, it goes on with what is there.
-// When ctx is canceled it leaves things as they are, for that next call. given are
-// the secret sets that p names.
+// Deploy starts the deployment in p and removes the app's other instances.
+// given holds the secret sets that p names.
+//
+// It succeeds only if the new instance stays up for p.MinReady(). On failure it
+// removes the new instance and restores the previous one. If ctx is canceled it
+// skips that rollback: calling Deploy again for the same deployment, as after a
+// crash, resumes where it left off.
 func (s *Service) Deploy(ctx context.Context, p api.DeployPayload, given ...api.SecretSet) (api.DeployResult, error) {
 	defer s.work(p.AppID)()
 	working, cancel := reserve(ctx)
@@ -83,8 +84,10 @@ func (s *Service) survey(ctx context.Context, p api.DeployPayload) (*deployment,
 		case i.deployment == p.DeploymentID:
 			d.target, d.begun = i, true
 		case i.revision > p.Revision && i.phase != made:
-			return nil, fmt.Errorf("revision %d of %s was not deployed, because the newer revision %d is on this node: "+
-				"deploy the app again to change what runs; where `beckon orphan list` shows that one, adopt it first", p.Revision, p.App, i.revision)
+			return nil, fmt.Errorf(
+				"cannot deploy revision %d of %s: newer revision %d is on this node; "+
+					"deploy the app again (if `beckon orphan list` shows that revision, adopt it first)",
+				p.Revision, p.App, i.revision)
 		default:
 			d.others = append(d.others, i)
 		}
@@ -117,7 +120,7 @@ func (d *deployment) run(ctx context.Context) error {
 	}
 	for _, old := range d.others {
 		if err := d.discard(ctx, old); err != nil {
-			d.log.Warn("an older instance stays", "instance", old.name, "error", err)
+			d.log.Warn("failed to remove old instance", "instance", old.name, "error", err)
 		}
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -142,7 +145,7 @@ func (d *deployment) tidy(ctx context.Context) {
 		}
 		err := i.by.remove(ctx, i.id)
 		if err != nil {
-			d.log.Warn("a leftover stays", "instance", i.name, "error", err)
+			d.log.Warn("failed to remove leftover instance", "instance", i.name, "error", err)
 		}
 		return err == nil
 	})
@@ -169,7 +172,7 @@ func (d *deployment) prove(ctx context.Context) error {
 	if d.target.phase == running && d.target.proven() {
 		return nil
 	}
-	if d.target.lost { // it would be started by Keep at any moment
+	if d.target.lost { // it would be started by RecoverProcesses at any moment
 		if err := d.runtime.stop(ctx, d.target.id); err != nil {
 			return err
 		}
@@ -256,13 +259,13 @@ func (d *deployment) makeWay(ctx context.Context) error {
 // long as it is there, the next call knows what it displaced.
 func (d *deployment) undo(ctx context.Context, cause error) error {
 	if errors.Is(cause, context.DeadlineExceeded) {
-		cause = fmt.Errorf("the time for it ran out: %w", cause)
+		cause = fmt.Errorf("timed out: %w", cause)
 	}
 	words := fmt.Sprintf("revision %d of %s failed: %v", d.p.Revision, d.p.App, cause)
 	lines := d.lastLines(ctx, d.target)
 	if d.target.up() {
 		if err := d.runtime.stop(ctx, d.target.id); err != nil {
-			d.log.Warn("a failed instance was not stopped", "instance", d.target.name, "error", err)
+			d.log.Warn("failed to stop instance during rollback", "instance", d.target.name, "error", err)
 		}
 	}
 	if d.before != nil {
@@ -270,7 +273,7 @@ func (d *deployment) undo(ctx context.Context, cause error) error {
 	}
 	if d.target.id != "" {
 		if err := d.runtime.remove(ctx, d.target.id); err != nil {
-			words += fmt.Sprintf("; its instance is still there: %v", err)
+			words += fmt.Sprintf("; failed to remove the new instance: %v", err)
 		}
 	}
 	return errors.New(message(words, lines))
@@ -282,16 +285,16 @@ func (d *deployment) giveBack(ctx context.Context, before instance) string {
 	now, found, err := before.by.look(ctx, before.id)
 	switch {
 	case err == nil && found && now.up():
-		return fmt.Sprintf("revision %d runs on", before.revision)
+		return fmt.Sprintf("revision %d is still running", before.revision)
 	case err == nil && !found:
-		return fmt.Sprintf("revision %d is gone", before.revision)
+		return fmt.Sprintf("revision %d no longer exists", before.revision)
 	case err == nil && !d.begun: // by itself, or somebody stopped it
-		return fmt.Sprintf("revision %d has ended meanwhile", before.revision)
+		return fmt.Sprintf("revision %d is no longer running", before.revision)
 	case err == nil:
 		err = d.revive(ctx, now)
 	}
 	if err != nil {
-		return fmt.Sprintf("revision %d does not run and could not be started: %v", before.revision, err)
+		return fmt.Sprintf("failed to restore revision %d: %v", before.revision, err)
 	}
-	return fmt.Sprintf("revision %d runs again", before.revision)
+	return fmt.Sprintf("restored revision %d", before.revision)
 }

@@ -25,7 +25,7 @@ const (
 func (p programs) download(ctx context.Context, a api.Archive, path string) error {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("make file: %w", err)
+		return fmt.Errorf("create file: %w", err)
 	}
 	d := downloading{source: p.source, archive: a, to: file, sum: sha256.New()}
 	err = d.all(ctx)
@@ -33,8 +33,8 @@ func (p programs) download(ctx context.Context, a api.Archive, path string) erro
 		return err
 	}
 	if got := hex.EncodeToString(d.sum.Sum(nil)); got != a.SHA256 {
-		return fmt.Errorf("what came is not what was deployed (its sha256 is %s and not %s): "+
-			"something on the way changed it, or the server's file is damaged; upload it again", got, a.SHA256)
+		return fmt.Errorf("checksum mismatch (got sha256 %s, want %s): "+
+			"the archive was modified in transit or is corrupt on the server; upload it again", got, a.SHA256)
 	}
 	return nil
 }
@@ -56,7 +56,7 @@ func (d *downloading) all(ctx context.Context) error {
 		disk, full := errors.AsType[*diskError](err)
 		switch {
 		case ctx.Err() != nil && err != nil:
-			return fmt.Errorf("%d of %d bytes have come: %w; the last try: %w", d.have, d.archive.SizeBytes, ctx.Err(), err)
+			return fmt.Errorf("received %d of %d bytes: %w; last attempt: %w", d.have, d.archive.SizeBytes, ctx.Err(), err)
 		case full:
 			return disk.cause
 		case ours && problem.NextAction() == api.ActionGiveUp:
@@ -67,13 +67,13 @@ func (d *downloading) all(ctx context.Context) error {
 			short++
 		}
 		if short == mostShort {
-			return fmt.Errorf("it ends after %d bytes and should have %d: upload it again", d.have, d.archive.SizeBytes)
+			return fmt.Errorf("archive is truncated (got %d bytes, want %d); upload it again", d.have, d.archive.SizeBytes)
 		}
 		if d.have == d.archive.SizeBytes {
 			break
 		}
 		if stopped := wait(ctx, delay); stopped != nil {
-			return fmt.Errorf("%d of %d bytes have come: %w", d.have, d.archive.SizeBytes, errors.Join(stopped, err))
+			return fmt.Errorf("received %d of %d bytes: %w", d.have, d.archive.SizeBytes, errors.Join(stopped, err))
 		}
 		delay = min(2*delay, longestWait)
 	}
@@ -94,10 +94,10 @@ func (d *downloading) some(ctx context.Context) error {
 // diskError is a failure on this side, which no other try mends.
 type diskError struct{ cause error }
 
-// Error is the cause's.
+// Error returns the message of the underlying error.
 func (e *diskError) Error() string { return e.cause.Error() }
 
-// Write keeps what came.
+// Write appends data to the file and adds it to the digest.
 func (d *downloading) Write(data []byte) (int, error) {
 	n, err := d.to.Write(data)
 	d.sum.Write(data[:n])

@@ -15,7 +15,7 @@ import (
 func (c containers) fetch(ctx context.Context, p api.DeployPayload) error {
 	here, err := c.engine.HasImage(ctx, p.Image)
 	if err != nil {
-		return fmt.Errorf("look for image: %w", err)
+		return fmt.Errorf("inspect image: %w", err)
 	}
 	if here {
 		return nil

@@ -16,7 +16,7 @@ const (
 	labelRevision   = "beckon.revision"
 	labelPort       = "beckon.port"
 	labelPublish    = "beckon.publish"
-	labelWindow     = "beckon.observe-s"
+	labelWindow     = "beckon.min-ready-s"
 	labelRestart    = "beckon.restart"
 	labelReplaces   = "beckon.replaces" // the deployment that ran when this one was made
 	labelSecrets    = "beckon.secrets"  // versions, never values

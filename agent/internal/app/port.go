@@ -33,7 +33,8 @@ func (d *deployment) pickPort(ctx context.Context) (publish string, err error) {
 			return addr, nil
 		}
 	}
-	return "", fmt.Errorf("no free port was found on 127.0.0.1 in %d to %d: free some, or set publish", firstPort, firstPort+pickPorts-1)
+	return "", fmt.Errorf("no free port on 127.0.0.1 in the range %d-%d; free one or set publish",
+		firstPort, firstPort+pickPorts-1)
 }
 
 // busy reports whether somebody listens on the port of an ADDR:PORT, at any

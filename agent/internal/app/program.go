@@ -104,10 +104,10 @@ func (p programs) create(ctx context.Context, pl plan) (instance, error) {
 	if pl.publish != "" { // a program listens where it is reached
 		_, port, err := net.SplitHostPort(pl.publish)
 		if err != nil {
-			return instance{}, fmt.Errorf("read publish: %w", err)
+			return instance{}, fmt.Errorf("parse publish address: %w", err)
 		}
 		if pl.Port, err = strconv.Atoi(port); err != nil {
-			return instance{}, fmt.Errorf("read publish: %w", err)
+			return instance{}, fmt.Errorf("parse publish address: %w", err)
 		}
 	}
 	err := p.driver.Create(ctx, process.Spec{
@@ -118,11 +118,12 @@ func (p programs) create(ctx context.Context, pl plan) (instance, error) {
 		return p.unpack(ctx, *pl.Archive, root, workshop, owner)
 	})
 	if err != nil {
-		return instance{}, fmt.Errorf("make instance: %w", err)
+		return instance{}, fmt.Errorf("create instance: %w", err)
 	}
 	i, found, err := p.look(ctx, pl.DeploymentID)
 	if err == nil && !found {
-		err = errors.New("the instance went away as soon as it was made: look who removes its files on this node")
+		err = errors.New("instance disappeared right after it was created; " +
+			"check what removes its files on this node")
 	}
 	return i, err
 }
@@ -156,7 +157,8 @@ func (p programs) unpack(ctx context.Context, a api.Archive, root, workshop stri
 		return err
 	}
 	if a.SizeBytes > room {
-		return fmt.Errorf("the archive has %d bytes and there is room for %d on this node: free some of its disk", a.SizeBytes, room)
+		return fmt.Errorf("not enough disk space on this node: the archive needs %d bytes, "+
+			"but only %d are available", a.SizeBytes, room)
 	}
 	path := filepath.Join(workshop, "archive")
 	if err := dispatch.Preemptible(ctx, func(ctx context.Context) error { return p.download(ctx, a, path) }); err != nil {
@@ -183,7 +185,7 @@ func (p programs) unpack(ctx context.Context, a api.Archive, root, workshop stri
 func roomAt(dir string) (int64, error) {
 	var disk syscall.Statfs_t
 	if err := syscall.Statfs(dir, &disk); err != nil {
-		return 0, fmt.Errorf("look for room on disk: %w", err)
+		return 0, fmt.Errorf("check free disk space: %w", err)
 	}
 	return max(0, int64(disk.Bavail)*int64(disk.Bsize)-diskReserve), nil
 }

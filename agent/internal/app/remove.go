@@ -8,8 +8,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Remove takes all instances of an app off this node, or that of one deployment, and
-// names those that were there.
+// Remove stops and deletes all instances of an app, or only that of
+// p.DeploymentID if it is set. The result lists the deployments it removed,
+// even if it failed to remove others.
 func (s *Service) Remove(ctx context.Context, p api.RemovePayload) (api.RemoveResult, error) {
 	defer s.work(p.AppID)()
 	all, err := s.instances(ctx, p.AppID, "")
@@ -42,7 +43,7 @@ func (s *Service) discard(ctx context.Context, i instance) error {
 			return err
 		}
 		if err != nil {
-			s.log.Warn("an instance that is to go was not stopped before", "instance", i.name, "error", err)
+			s.log.Warn("failed to stop instance before removing it", "instance", i.name, "error", err)
 		}
 	}
 	return i.by.remove(ctx, i.id)

@@ -8,10 +8,12 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Observe says what this node really has, whoever knows of it. An instance without a state
-// is here, and there is nothing to say of it yet: a command is at its app, whose
-// result says what becomes of it, or it is being started. silent are the runtimes
-// that did not answer: of what they run nothing is known.
+// Observe lists every instance on this node, whether or not the server knows
+// about it. State is empty if the instance is still starting, or if its app has
+// a pending command, whose result will determine the state.
+//
+// runtimeErrs holds an error for each runtime that could not be queried. The
+// state of that runtime's instances is unknown.
 func (s *Service) Observe(ctx context.Context) (seen []api.UnexpectedInstance, silent map[api.Runtime]error) {
 	before := s.changing()
 	silent = map[api.Runtime]error{}
@@ -19,7 +21,7 @@ func (s *Service) Observe(ctx context.Context) (seen []api.UnexpectedInstance, s
 	for _, r := range s.runtimes() {
 		all, err := r.instances(ctx, "")
 		if err != nil {
-			silent[r.name()] = fmt.Errorf("observe: %w", err)
+			silent[r.name()] = fmt.Errorf("list instances: %w", err)
 		}
 		for _, i := range all {
 			if i.phase == running {
@@ -47,8 +49,9 @@ func (s *Service) Observe(ctx context.Context) (seen []api.UnexpectedInstance, s
 	return seen, silent
 }
 
-// Instances are those of an app that are here, the oldest first: running while
-// the runtime keeps them going, else stopped.
+// Instances lists an app's instances on this node, oldest first. Instances that
+// are starting or restarting count as running, and all that are not running
+// count as stopped.
 func (s *Service) Instances(ctx context.Context, app string) (seen []api.DeploymentReport, err error) {
 	all, err := s.instances(ctx, app, "")
 	for _, i := range slices.Backward(all) {
@@ -69,7 +72,7 @@ func (s *Service) judge(i instance) (state api.DeploymentState, words string) {
 	case running:
 		return s.judgeRunning(i)
 	case looping:
-		return api.DeploymentFailed, fmt.Sprintf("%s and will be started again (restarts so far: %d)", fate(i), i.restarts)
+		return api.DeploymentFailed, fmt.Sprintf("%s and will be restarted (restart count: %d)", fate(i), i.restarts)
 	case down:
 		if i.held {
 			return api.DeploymentStopped, ""
@@ -84,11 +87,13 @@ func (s *Service) judgeRunning(i instance) (state api.DeploymentState, words str
 	young := age >= 0 && age < i.window // below 0 the clock was set back: age says nothing
 	switch {
 	case young && i.restarts > 0:
-		return api.DeploymentFailed, fmt.Sprintf("%s; since its last start (restarts so far: %d) it has not run for %s yet", fate(i), i.restarts, i.window)
+		return api.DeploymentFailed, fmt.Sprintf(
+			"%s (restart count: %d); up for less than %s since the last restart",
+			fate(i), i.restarts, i.window)
 	case young && !i.proven():
 		return "", ""
 	case i.unhealthy:
-		return api.DeploymentRunning, "the health check of its image fails"
+		return api.DeploymentRunning, "image health check is failing"
 	}
 	return api.DeploymentRunning, ""
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Restart stops the instance of an app, starts it, and watches it as a deploy
-// does. There is nothing to go back to: an instance that does not stay up is
-// an error and remains, under the restart policy of its app.
+// Restart stops and starts the app's instance and verifies that it stays up, as
+// [Service.Deploy] does. There is no rollback: if the instance exits, Restart
+// returns an error and leaves it to the app's restart policy.
 func (s *Service) Restart(ctx context.Context, p api.RestartPayload) (api.RestartResult, error) {
 	defer s.work(p.AppID)()
 	i, found, err := s.current(ctx, p)
 	if err == nil && !found {
-		err = errors.New("it has no instance on this node: deploy it first")
+		err = errors.New("app has no instance on this node; deploy it first")
 	}
 	if err == nil && i.up() {
 		err = i.by.stop(ctx, i.id)
@@ -35,12 +35,16 @@ func (s *Service) Restart(ctx context.Context, p api.RestartPayload) (api.Restar
 	case ctx.Err() != nil:
 		return api.RestartResult{}, fmt.Errorf("restart %s: %w", p.App, err)
 	}
-	words := fmt.Sprintf("%s was restarted and failed: %v", p.App, err)
+	words := fmt.Sprintf("%s failed after restart: %v", p.App, err)
 	return api.RestartResult{}, errors.New(message(words, s.lastLines(ctx, seen)))
 }
 
-// Restarted tells by its sign whether a restart has happened, should the agent crash
-// meanwhile: each start of the instance has one, and what does not run has none.
+// ProbeRestart returns a fingerprint of the current run of the app's instance,
+// or "" if it is not running. The fingerprint changes on every start, so after
+// an agent crash it shows whether a restart took effect. ProbeRestart also
+// completes an interrupted start and restores the app's restart policy.
+//
+// See PROTOCOL.md, "Crash recovery".
 func (s *Service) Restarted(ctx context.Context, p api.RestartPayload) (res api.RestartResult, sign string, err error) {
 	defer s.work(p.AppID)()
 	i, found, err := s.current(ctx, p)
@@ -55,7 +59,7 @@ func (s *Service) Restarted(ctx context.Context, p api.RestartPayload) (res api.
 		err = i.by.setRestart(ctx, i.id, want)
 	}
 	if err != nil {
-		return res, "", fmt.Errorf("look whether %s was restarted: %w", p.App, err)
+		return res, "", fmt.Errorf("check whether %s was restarted: %w", p.App, err)
 	}
 	return s.restarted(i), i.id + " " + i.startedAt.UTC().Format(time.RFC3339Nano), nil
 }

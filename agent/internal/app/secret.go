@@ -27,7 +27,7 @@ func furnish(p *api.DeployPayload, given []api.SecretSet) (versions string, err 
 	for _, name := range p.Secrets {
 		set, ok := sets[name]
 		if !ok {
-			return "", fmt.Errorf("the server did not give this node the secret set %s, which the app takes: deploy it again", name)
+			return "", fmt.Errorf("server did not send the required secret set %s; deploy the app again", name)
 		}
 		maps.Copy(env, set.Values)
 		words = append(words, fmt.Sprintf("%s=%d", name, set.Version))

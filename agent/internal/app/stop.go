@@ -8,8 +8,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Stop stops the instances of an app and keeps them. It names those that
-// stand still now.
+// Stop stops an app's instances without removing them. The result lists the
+// deployments that are now stopped, even if it failed to stop others.
 func (s *Service) Stop(ctx context.Context, p api.StopPayload) (api.StopResult, error) {
 	defer s.work(p.AppID)()
 	all, err := s.instances(ctx, p.AppID, "")
@@ -67,5 +67,5 @@ func (s *Service) revive(ctx context.Context, i instance) error {
 
 // portTaken says which port is in use, and what helps.
 func portTaken(i instance) error {
-	return fmt.Errorf("%s is in use on this node: free it, or deploy the app with another publish", i.publish)
+	return fmt.Errorf("%s is in use on this node; free it or choose a different publish address", i.publish)
 }

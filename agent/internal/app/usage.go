@@ -17,9 +17,12 @@ type used struct {
 	at  time.Time
 }
 
-// Usage measures the instances that ran when Observe last looked, so that a
-// runtime of which none runs is not asked. all is nil when nobody has looked
-// yet; omitted are those that run and are not in it. One call at a time.
+// Usage returns the resource usage of the instances that were running at the
+// last call to [Service.Observe], highest memory use first, or nil before the
+// first such call. Runtimes with no running instances are not queried. omitted
+// counts the instances that could not be measured or exceed [api.MaxInstances].
+//
+// Usage must not be called concurrently with itself.
 func (s *Service) Usage(ctx context.Context) (all []api.InstanceMetrics, omitted int) {
 	s.mu.Lock()
 	running := s.running

@@ -27,14 +27,15 @@ func (s *Service) watch(ctx context.Context, i instance, window time.Duration) (
 			return seen, err
 		}
 		if !found {
-			return seen, errors.New("it was removed while it was watched: find out who removes instances on this node")
+			return seen, errors.New("instance was removed during startup; " +
+				"check what else removes instances on this node")
 		}
 		seen = now
 		switch {
 		case seen.phase != running || seen.restarts != i.restarts || !started.IsZero() && !seen.startedAt.Equal(started):
 			return seen, errors.New(fate(seen))
 		case seen.unhealthy:
-			return seen, errors.New("the health check of its image fails")
+			return seen, errors.New("image health check is failing")
 		case last:
 			return seen, nil
 		}

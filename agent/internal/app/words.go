@@ -23,20 +23,20 @@ const (
 func fate(i instance) string {
 	switch {
 	case i.fault != "":
-		return "it could not be started: " + i.fault
+		return "instance failed to start: " + i.fault
 	case i.lost:
-		return "it ended together with its supervisor: that was killed, or the machine restarted"
+		return "instance lost its supervisor (the supervisor was killed or the machine rebooted)"
 	case i.exit == nil:
-		return "it ended and was started again"
+		return "instance exited and was restarted"
 	case i.exit.oom:
-		return fmt.Sprintf("it used more memory than it may and was killed (exit code %d): raise resources.mem_bytes", i.exit.code)
+		return fmt.Sprintf("instance ran out of memory and was killed (exit code %d); increase resources.mem_bytes", i.exit.code)
 	}
-	words := fmt.Sprintf("it exited with code %d", i.exit.code)
+	words := fmt.Sprintf("instance exited with code %d", i.exit.code)
 	switch lived := i.exit.at.Sub(i.startedAt).Round(100 * time.Millisecond); {
 	case lived > 0:
 		words += fmt.Sprintf(" after %s", lived)
 	case lived == 0:
-		words += " at once"
+		words += " on startup"
 	}
 	return words
 }
@@ -48,7 +48,7 @@ func (s *Service) lastLines(ctx context.Context, i instance) (safe []string) {
 	}
 	lines, err := i.by.lines(ctx, i.id, maxLines)
 	if err != nil {
-		s.log.Warn("no log of an instance that failed", "instance", i.name, "error", err)
+		s.log.Warn("failed to read logs of failed instance", "instance", i.name, "error", err)
 	}
 	for _, line := range lines {
 		if line = clean(line); line != "" {
@@ -60,7 +60,7 @@ func (s *Service) lastLines(ctx context.Context, i instance) (safe []string) {
 
 // message puts as many of the last lines under words as there is room.
 func message(words string, lines []string) string {
-	const title = "\nthe last lines of its log:"
+	const title = "\nlast log lines:"
 	words = cut(clean(words), maxWords)
 	room := maxWords - len(words) - len(title)
 	first := len(lines)

@@ -86,12 +86,12 @@ func TestClash(t *testing.T) {
 func TestFate(t *testing.T) {
 	start := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for want, i := range map[string]instance{
-		"it exited with code 3 after 1.2s": {startedAt: start, exit: &exit{code: 3, at: start.Add(1234 * time.Millisecond)}},
-		"it exited with code 0 at once":    {startedAt: start, exit: &exit{at: start.Add(time.Millisecond)}},
-		"it exited with code 1":            {startedAt: start, exit: &exit{code: 1, at: start.Add(-time.Minute)}}, // of the life before
-		"it ended and was started again":   {startedAt: start},
-		"it could not be started: no disk": {fault: "no disk", exit: &exit{code: 128}},
-		"it used more memory than it may and was killed (exit code 137): raise resources.mem_bytes": {exit: &exit{code: 137, oom: true}},
+		"instance exited with code 3 after 1.2s": {startedAt: start, exit: &exit{code: 3, at: start.Add(1234 * time.Millisecond)}},
+		"instance exited with code 0 on startup": {startedAt: start, exit: &exit{at: start.Add(time.Millisecond)}},
+		"instance exited with code 1":            {startedAt: start, exit: &exit{code: 1, at: start.Add(-time.Minute)}}, // of the life before
+		"instance exited and was restarted":      {startedAt: start},
+		"instance failed to start: no disk":      {fault: "no disk", exit: &exit{code: 128}},
+		"instance ran out of memory and was killed (exit code 137); increase resources.mem_bytes": {exit: &exit{code: 137, oom: true}},
 	} {
 		if got := fate(i); got != want {
 			t.Errorf("got %q, want %q", got, want)

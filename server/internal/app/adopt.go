@@ -12,7 +12,11 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Adopt is api.AdoptOrphan.
+// Adopt implements [api.AdoptOrphan]. It turns an orphan into a deployment and
+// creates its app if necessary.
+//
+// It returns [api.SpecUnknown] if the node reported no usable spec, and
+// [api.NameTaken] if another app has the name. See PROTOCOL.md, "Orphans".
 func (s *Service) Adopt(ctx context.Context, req api.AdoptOrphanRequest) (d api.Deployment, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		o, err := orphan(tx, req.ID)
@@ -20,7 +24,8 @@ func (s *Service) Adopt(ctx context.Context, req api.AdoptOrphanRequest) (d api.
 			return err
 		}
 		if o.Spec == nil {
-			return api.Errorf(api.SpecUnknown, "node %s cannot say how %s was deployed: remove it, and put and deploy the app anew", o.Node, o.App)
+			return api.Errorf(api.SpecUnknown, "node %s did not report a spec for %s; "+
+				"remove the orphan, then create and deploy the app again", o.Node, o.App)
 		}
 		if err := ownArchive(tx, o.Spec.Archive); err != nil {
 			return err
@@ -54,7 +59,8 @@ func ownArchive(tx *store.Tx, a *api.Archive) error {
 	}
 	_, err = file.Acquire(tx, a.FileID)
 	if err == nil {
-		return api.Errorf(api.SpecUnknown, "the node says that it runs the file %s, which has another content here: remove the orphan", a.FileID)
+		return api.Errorf(api.SpecUnknown,
+			"file %s does not match the checksum that the node reported; remove the orphan", a.FileID)
 	}
 	return ignoreMissing(err) // what runs needs it no more, and the next deploy says that it is missing
 }
@@ -63,7 +69,7 @@ func ownArchive(tx *store.Tx, a *api.Archive) error {
 func parent(tx *store.Tx, o api.Orphan, name string) (a api.App, err error) {
 	if a, err = appByID(tx, o.AppID); err == nil {
 		if name != "" && name != a.Name {
-			return a, api.Errorf(api.Invalid, "name: it is an instance of the app %s, which is there: leave name out", a.Name)
+			return a, api.Errorf(api.Invalid, "name: the orphan belongs to the existing app %s; omit the name", a.Name)
 		}
 		_, err = tx.Exec(`UPDATE apps SET removing = FALSE, revision = CASE WHEN revision < $2 THEN $2 ELSE revision END WHERE id = $1`, a.ID, o.Revision)
 		return a, err
@@ -80,7 +86,7 @@ func parent(tx *store.Tx, o api.Orphan, name string) (a api.App, err error) {
 		return a, fmt.Errorf("store app: %w", err)
 	}
 	if !made {
-		return a, api.Errorf(api.NameTaken, "another app is called %s: adopt this one under another name", a.Name)
+		return a, api.Errorf(api.NameTaken, "an app named %s already exists; adopt the orphan under a different name", a.Name)
 	}
 	return a, event.Record(tx, api.Event{Kind: "app_stored", AppID: a.ID, Message: a.Name})
 }
@@ -97,9 +103,9 @@ func takeOver(tx *store.Tx, a api.App, o api.Orphan) error {
 		return fmt.Errorf("store deployment: %w", err)
 	}
 	if _, err := tx.Exec(`DELETE FROM orphans WHERE id = $1`, o.ID); err != nil {
-		return fmt.Errorf("forget orphan: %w", err)
+		return fmt.Errorf("delete orphan: %w", err)
 	}
 	return event.Record(tx, api.Event{
-		Kind: "orphan_adopted", NodeID: o.NodeID, AppID: a.ID, Subject: o.ID, Message: fmt.Sprintf("as revision %d of %s", o.Revision, a.Name),
+		Kind: "orphan_adopted", NodeID: o.NodeID, AppID: a.ID, Subject: o.ID, Message: fmt.Sprintf("adopted as revision %d of %s", o.Revision, a.Name),
 	})
 }

@@ -1,4 +1,6 @@
-// Package app is what operators want to run, and its deployments on nodes.
+// Package app stores apps and their deployments. It queues the commands that
+// deploy, restart, stop and remove an app, and updates deployment states from
+// command results and agent reports.
 package app
 
 import (
@@ -16,7 +18,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Service is the apps.
+// Service implements the app, deployment, orphan and report endpoints. Methods
+// that take an app accept its ID or name.
 type Service struct {
 	store    *store.Store
 	nodes    *node.Service
@@ -47,7 +50,7 @@ func scanApp(row store.Scanner) (a api.App, err error) {
 func find(tx *store.Tx, ref string) (api.App, error) {
 	a, err := scanApp(tx.QueryRow(selectApps+`WHERE id = $1 OR name = $1`, ref))
 	if errors.Is(err, sql.ErrNoRows) {
-		return a, api.Errorf(api.NotFound, "there is no app %q; make it with `beckon app put`", ref)
+		return a, api.Errorf(api.NotFound, "app %q not found; create it with `beckon app put`", ref)
 	}
 	if err != nil {
 		return a, fmt.Errorf("find app: %w", err)
@@ -59,7 +62,7 @@ func find(tx *store.Tx, ref string) (api.App, error) {
 func appByID(tx *store.Tx, id string) (api.App, error) {
 	a, err := scanApp(tx.QueryRow(selectApps+`WHERE id = $1`, id))
 	if errors.Is(err, sql.ErrNoRows) {
-		return a, api.Errorf(api.NotFound, "there is no app %q", id)
+		return a, api.Errorf(api.NotFound, "app %q not found", id)
 	}
 	if err != nil {
 		return a, fmt.Errorf("find app: %w", err)
@@ -67,7 +70,8 @@ func appByID(tx *store.Tx, id string) (api.App, error) {
 	return a, nil
 }
 
-// Put is api.PutApp. What was being removed is wanted again.
+// Put implements [api.PutApp]. It creates or updates an app without deploying
+// it. If the app was marked for deletion, Put clears the mark.
 func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAppResponse, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		spec, err := resolve(tx, req.AppSpec)
@@ -99,7 +103,7 @@ func (s *Service) Put(ctx context.Context, req api.PutAppRequest) (res api.PutAp
 	return res, err
 }
 
-// Get is api.GetApp.
+// Get implements [api.GetApp]. It returns [api.NotFound] for an unknown app.
 func (s *Service) Get(ctx context.Context, req api.AppRequest) (a api.App, err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		a, err = find(tx, req.App)
@@ -108,7 +112,7 @@ func (s *Service) Get(ctx context.Context, req api.AppRequest) (a api.App, err e
 	return a, err
 }
 
-// List is api.ListApps.
+// List implements [api.ListApps]. Apps are sorted by name.
 func (s *Service) List(ctx context.Context, req api.ListAppsRequest) (page api.Page[api.App], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectApps+`WHERE name > $1 ORDER BY name LIMIT $2`, req.After, req.PageLimit()+1)
@@ -121,25 +125,29 @@ func (s *Service) List(ctx context.Context, req api.ListAppsRequest) (page api.P
 	return page, err
 }
 
-// Restart is api.RestartApp.
+// Restart implements [api.RestartApp]. It queues a restart command for every
+// active node that may have an instance of the app.
 func (s *Service) Restart(ctx context.Context, req api.ChangeAppRequest) (api.AppCommands, error) {
 	return act(ctx, s, req, api.Restart, nil, func(a api.App) api.RestartPayload {
 		return api.RestartPayload{AppID: a.ID, App: a.Name}
 	})
 }
 
-// Stop is api.StopApp.
+// Stop implements [api.StopApp]. It queues a stop command for every active node
+// that may have an instance of the app.
 func (s *Service) Stop(ctx context.Context, req api.ChangeAppRequest) (api.AppCommands, error) {
 	return act(ctx, s, req, api.Stop, nil, func(a api.App) api.StopPayload {
 		return api.StopPayload{AppID: a.ID, App: a.Name}
 	})
 }
 
-// Delete is api.DeleteApp. An app that is nowhere goes at once.
+// Delete implements [api.DeleteApp]. It queues a remove command for every
+// active node that may have an instance. The app is deleted once no such node
+// remains, which may be immediately.
 func (s *Service) Delete(ctx context.Context, req api.ChangeAppRequest) (api.AppCommands, error) {
 	mark := func(tx *store.Tx, a api.App) error {
 		if _, err := tx.Exec(`UPDATE apps SET removing = TRUE WHERE id = $1`, a.ID); err != nil {
-			return fmt.Errorf("mark app: %w", err)
+			return fmt.Errorf("mark app for deletion: %w", err)
 		}
 		return dropRemoved(tx, a.ID)
 	}
@@ -148,8 +156,8 @@ func (s *Service) Delete(ctx context.Context, req api.ChangeAppRequest) (api.App
 	})
 }
 
-// Forget deletes deployments that were over long ago, but for those of the last
-// revisions of an app, to which a rollback may go. Any server may run it.
+// Prune deletes finished deployments that exceed the retention limits. It
+// retains each app's last [api.RetainedRevisions] revisions for rollbacks.
 func (s *Service) Forget(ctx context.Context, h store.Retention) error {
 	over := fmt.Sprintf(`FROM deployments d LEFT JOIN apps a ON a.id = d.app_id
 		WHERE NOT %s AND (a.id IS NULL OR d.revision <= a.revision - %d)`, mayRun, api.RetainedRevisions)

@@ -14,8 +14,12 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Deploy is api.DeployApp: one new revision, a deployment and a command for
-// each node, all of it or nothing.
+// Deploy implements [api.DeployApp]. In one transaction it creates a revision,
+// plus a deployment and a command for each node that matches the app's
+// placement. It then waits up to req.Wait for the commands to finish.
+//
+// It returns [api.NoNodeMatches] if no node has the placement's labels, and
+// [api.FileMissing] if the app's archive no longer exists.
 func (s *Service) Deploy(ctx context.Context, req api.ChangeAppRequest) (api.DeployAppResponse, error) {
 	return s.rollOut(ctx, req, find)
 }
@@ -38,7 +42,7 @@ func (s *Service) rollOut(ctx context.Context, req api.ChangeAppRequest, find fu
 		}
 		err = tx.QueryRow(`UPDATE apps SET revision = revision + 1, removing = FALSE WHERE id = $1 RETURNING revision`, a.ID).Scan(&a.Revision)
 		if err != nil {
-			return fmt.Errorf("number revision: %w", err)
+			return fmt.Errorf("increment revision: %w", err)
 		}
 		res.Revision = a.Revision
 		for _, n := range nodes {
@@ -159,7 +163,7 @@ func whereabouts(tx *store.Tx, app string) ([]string, error) {
 		WHERE d.app_id = $1 AND n.status = 'active' AND `+mayRun+`
 		ORDER BY d.node_id`, app)
 	if err != nil {
-		return nil, fmt.Errorf("look for the app: %w", err)
+		return nil, fmt.Errorf("list nodes of app: %w", err)
 	}
 	return store.Collect(rows, store.ScanText)
 }
@@ -176,7 +180,8 @@ func scanDeployment(row store.Scanner) (d api.Deployment, err error) {
 	return d, err
 }
 
-// GetDeployment is api.GetDeployment.
+// GetDeployment implements [api.GetDeployment]. It returns [api.NotFound] for
+// an unknown ID.
 func (s *Service) GetDeployment(ctx context.Context, req api.DeploymentRequest) (d api.Deployment, err error) {
 	list, err := s.deployments(ctx, []string{req.ID})
 	if err != nil {
@@ -211,7 +216,7 @@ func (s *Service) explain(tx *store.Tx, d *api.Deployment) error {
 	return err
 }
 
-// ListDeployments is api.ListDeployments.
+// ListDeployments implements [api.ListDeployments]. The newest come first.
 func (s *Service) ListDeployments(ctx context.Context, req api.ListDeploymentsRequest) (page api.Page[api.Deployment], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectDeployments+`
@@ -235,13 +240,14 @@ func (s *Service) ListDeployments(ctx context.Context, req api.ListDeploymentsRe
 	return page, err
 }
 
-// Standing is how a deployment stands.
+// DeploymentSummary holds a deployment's ID, app name and state.
 type Standing struct {
 	ID, App string
 	State   api.DeploymentState
 }
 
-// Standings lists the deployments that matter now, by the id of their node.
+// DeploymentsByNode returns all deployments that are not failed, replaced or
+// removed, keyed by node ID.
 func Standings(tx *store.Tx) (map[string][]Standing, error) {
 	rows, err := tx.Query(`
 		SELECT node_id, id, app, state FROM deployments WHERE state IN ('waiting', 'starting', 'running', 'stopped', 'unknown')`)
@@ -258,7 +264,8 @@ func Standings(tx *store.Tx) (map[string][]Standing, error) {
 	return all, err
 }
 
-// Counts counts the deployments that matter now, by state.
+// CountDeployments returns the number of deployments in each state other than
+// failed, replaced and removed.
 func Counts(tx *store.Tx) (map[api.DeploymentState]int, error) {
 	rows, err := tx.Query(`
 		SELECT state, COUNT(*) FROM deployments WHERE state IN ('waiting', 'starting', 'running', 'stopped', 'unknown') GROUP BY state`)

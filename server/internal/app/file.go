@@ -21,7 +21,8 @@ func resolve(tx *store.Tx, s api.AppSpec) (api.AppSpec, error) {
 	}
 	said := *s.Archive
 	if said.SHA256 != "" && said.SHA256 != f.SHA256 || said.SizeBytes != 0 && said.SizeBytes != f.SizeBytes {
-		return s, api.Errorf(api.Invalid, "archive: file %s has sha256 %s and %d bytes; leave both out, they are filled in", f.ID, f.SHA256, f.SizeBytes)
+		return s, api.Errorf(api.Invalid, "archive: sha256 or size_bytes does not match file %s "+
+			"(sha256 %s, %d bytes); omit both and the server fills them in", f.ID, f.SHA256, f.SizeBytes)
 	}
 	s.Archive = &api.Archive{FileID: f.ID, SHA256: f.SHA256, SizeBytes: f.SizeBytes}
 	return s, nil
@@ -34,7 +35,8 @@ func needFile(tx *store.Tx, a api.App) error {
 	}
 	_, err := file.Acquire(tx, a.Spec.Archive.FileID)
 	if errors.Is(err, api.NotFound) {
-		return api.Errorf(api.FileMissing, "%s is to run from the file %s, which is not here any more; upload it again and put the app anew",
+		return api.Errorf(api.FileMissing,
+			"app %s uses file %s, which no longer exists; upload it again and update the app",
 			a.Name, a.Spec.Archive.FileID)
 	}
 	return err
@@ -48,8 +50,9 @@ func fileOf(s api.AppSpec) string {
 	return s.Archive.FileID
 }
 
-// FileConsumers names the apps that need a file: what they are now, what may run
-// somewhere, and what a rollback may want back.
+// FileConsumers returns the sorted names of the apps that use a file in their
+// current spec, in a deployment that may be running, or in a revision retained
+// for rollback.
 func (Consumers) FileConsumers(tx *store.Tx, id string) ([]string, error) {
 	rows, err := tx.Query(`
 		SELECT name FROM apps WHERE file_id = $1
@@ -58,12 +61,13 @@ func (Consumers) FileConsumers(tx *store.Tx, id string) ([]string, error) {
 		WHERE d.file_id = $1 AND (`+mayRun+` OR d.revision > a.revision - $2)
 		ORDER BY 1`, id, api.RetainedRevisions)
 	if err != nil {
-		return nil, fmt.Errorf("look for users of file: %w", err)
+		return nil, fmt.Errorf("list apps that use file: %w", err)
 	}
 	return store.Collect(rows, store.ScanText)
 }
 
-// NodeNeedsFile reports whether a node is to run, or may run, something of a file.
+// NodeNeedsFile reports whether a file is used by one of the node's unfinished
+// deploy commands or by a deployment that may have an instance there.
 func (Consumers) NodeNeedsFile(tx *store.Tx, node, id string) (bool, error) {
 	n := 0
 	err := tx.QueryRow(`SELECT COUNT(*) FROM deployments d WHERE d.node_id = $1 AND d.file_id = $2 AND `+mayRun, node, id).Scan(&n)
@@ -78,7 +82,7 @@ func sentByHand(tx *store.Tx, node, id string) (bool, error) {
 	rows, err := tx.Query(`
 		SELECT payload FROM commands WHERE node_id = $1 AND state IN ('queued', 'delivered', 'acked') AND kind = $2`, node, api.Deploy.Name())
 	if err != nil {
-		return false, fmt.Errorf("look for open deploys: %w", err)
+		return false, fmt.Errorf("list unfinished deploy commands: %w", err)
 	}
 	payloads, err := store.Collect(rows, store.ScanText)
 	if err != nil {

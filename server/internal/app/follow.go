@@ -48,7 +48,7 @@ func (*CommandObserver) CommandChanged(tx *store.Tx, c command.Command, to api.S
 func deployment(tx *store.Tx, id string) (api.Deployment, error) {
 	d, err := scanDeployment(tx.QueryRow(selectDeployments+`WHERE d.id = $1`, id))
 	if errors.Is(err, sql.ErrNoRows) {
-		return d, api.Errorf(api.NotFound, "there is no deployment %q", id)
+		return d, api.Errorf(api.NotFound, "deployment %q not found", id)
 	}
 	if err != nil {
 		return d, fmt.Errorf("read deployment: %w", err)
@@ -61,7 +61,7 @@ func deployment(tx *store.Tx, id string) (api.Deployment, error) {
 func followDeploy(tx *store.Tx, c command.Command, to api.State, result *api.Result) error {
 	var payload api.DeployPayload
 	if err := api.Unmarshal([]byte(c.Payload), &payload); err != nil {
-		return fmt.Errorf("read deploy: %w", err)
+		return fmt.Errorf("decode deploy payload: %w", err)
 	}
 	d, err := deployment(tx, payload.DeploymentID)
 	if errors.Is(err, api.NotFound) || err == nil && d.CommandID != c.ID {
@@ -83,29 +83,29 @@ func followDeploy(tx *store.Tx, c command.Command, to api.State, result *api.Res
 	case api.Canceled:
 		return setState(tx, d, api.DeploymentFailed, canceled(c), nil)
 	case api.Superseded:
-		return setState(tx, d, api.DeploymentReplaced, "a newer revision came before this one started", nil)
+		return setState(tx, d, api.DeploymentReplaced, "superseded by a newer revision before it started", nil)
 	case api.Failed, api.Rejected:
-		return setState(tx, d, api.DeploymentFailed, messageOf(result, "the node gave no reason"), nil)
+		return setState(tx, d, api.DeploymentFailed, messageOf(result, "the node reported no error message"), nil)
 	case api.Lost:
-		return setState(tx, d, api.DeploymentUnknown, messageOf(result, "nobody can tell what became of it: "+c.Reason), nil)
+		return setState(tx, d, api.DeploymentUnknown, messageOf(result, "the deploy command was lost: "+c.Reason), nil)
 	case api.Abandoned:
-		return setState(tx, d, api.DeploymentUnknown, "an operator waits no longer for the node to tell: "+c.Reason, nil)
+		return setState(tx, d, api.DeploymentUnknown, "an operator abandoned the deploy command: "+c.Reason, nil)
 	}
 	return nil
 }
 
 func undelivered(c command.Command) string {
 	if c.DeliveredAt == 0 {
-		return "not delivered: the node did not ask for it in time; nothing was changed"
+		return "not delivered: the command expired before the node fetched it; nothing was changed"
 	}
-	return "delivered, but the node did not take it in time; nothing was changed"
+	return "delivered, but the command expired before the node acknowledged it; nothing was changed"
 }
 
 func canceled(c command.Command) string {
 	if why := api.Code(c.Reason).Description(); why != "" {
 		return "not started; nothing was changed: " + why
 	}
-	return "canceled before the node took it; nothing was changed"
+	return "canceled before the node acknowledged it; nothing was changed"
 }
 
 func messageOf(r *api.Result, otherwise string) string {
@@ -120,7 +120,7 @@ func messageOf(r *api.Result, otherwise string) string {
 func deployed(tx *store.Tx, d api.Deployment, r *api.Result) error {
 	var res api.DeployResult
 	if err := api.Unmarshal(r.Output, &res); err != nil || res.Instance.ID == "" {
-		return setState(tx, d, api.DeploymentUnknown, "the node says it succeeded, but not what runs", nil)
+		return setState(tx, d, api.DeploymentUnknown, "the node reported success but no instance", nil)
 	}
 	newer := int64(0)
 	err := eachPresent(tx, d.AppID, d.NodeID, func(other api.Deployment) error {
@@ -128,7 +128,7 @@ func deployed(tx *store.Tx, d api.Deployment, r *api.Result) error {
 		case other.ID == d.ID:
 			return nil
 		case other.Revision < d.Revision:
-			return setState(tx, other, api.DeploymentReplaced, fmt.Sprintf("by revision %d", d.Revision), nil)
+			return setState(tx, other, api.DeploymentReplaced, fmt.Sprintf("replaced by revision %d", d.Revision), nil)
 		case other.State == api.DeploymentRunning || other.State == api.DeploymentStopped:
 			newer = other.Revision
 		}
@@ -138,7 +138,7 @@ func deployed(tx *store.Tx, d api.Deployment, r *api.Result) error {
 		return err
 	}
 	if newer > 0 {
-		return setState(tx, d, api.DeploymentReplaced, fmt.Sprintf("by revision %d", newer), nil)
+		return setState(tx, d, api.DeploymentReplaced, fmt.Sprintf("replaced by revision %d", newer), nil)
 	}
 	return setState(tx, d, api.DeploymentRunning, "", &res.Instance)
 }
@@ -200,7 +200,7 @@ func followRemove(tx *store.Tx, c command.Command, to api.State, _ *api.Result) 
 	}
 	var p api.RemovePayload
 	if err := api.Unmarshal([]byte(c.Payload), &p); err != nil {
-		return fmt.Errorf("read remove: %w", err)
+		return fmt.Errorf("decode remove payload: %w", err)
 	}
 	err := eachPresent(tx, c.AppID, c.NodeID, func(d api.Deployment) error {
 		if wantedAfter(d, c) || p.DeploymentID != "" && p.DeploymentID != d.ID {
@@ -242,7 +242,7 @@ func write(tx *store.Tx, record func(*store.Tx, api.Event) error, d api.Deployme
 			updated_at = CASE WHEN state = $2 THEN updated_at ELSE $5 END WHERE id = $1`,
 		d.ID, to, message, store.JSON(instance), tx.Now.UnixMilli(), to == api.DeploymentRunning)
 	if err != nil {
-		return fmt.Errorf("set deployment %s: %w", to, err)
+		return fmt.Errorf("set deployment state to %s: %w", to, err)
 	}
 	if d.State == to {
 		return nil
@@ -262,7 +262,7 @@ func dropRemoved(tx *store.Tx, id string) error {
 			SELECT 1 FROM deployments d JOIN nodes n ON n.id = d.node_id
 			WHERE d.app_id = $1 AND n.status = 'active' AND `+mayRun+`)`, id)
 	if err != nil {
-		return fmt.Errorf("drop app: %w", err)
+		return fmt.Errorf("delete app: %w", err)
 	}
 	if !gone {
 		return nil
@@ -286,8 +286,8 @@ func present(d api.Deployment) bool {
 	return d.State == api.DeploymentFailed && d.Instance != nil
 }
 
-// ActiveDeployments lists the ids of a node's deployments that have an instance, as far
-// as is known, orphans included.
+// ActiveDeployments returns the sorted IDs of the deployments that may have an
+// instance on the node, including orphans.
 func ActiveDeployments(tx *store.Tx, nodeID string) ([]string, error) {
 	rows, err := tx.Query(`SELECT d.id FROM deployments d WHERE d.node_id = $1 AND `+isPresent+orphansToo, nodeID)
 	if err != nil {
@@ -299,8 +299,8 @@ func ActiveDeployments(tx *store.Tx, nodeID string) ([]string, error) {
 // orphansToo adds them to the ids of deployments.
 const orphansToo = ` UNION SELECT id FROM orphans WHERE node_id = $1 ORDER BY 1`
 
-// RunningDeployments lists the ids of a node's deployments that have an instance or are
-// under way, orphans included.
+// RunningDeployments is like [ActiveDeployments] but also includes deployments
+// that are waiting or starting.
 func RunningDeployments(tx *store.Tx, nodeID string) ([]string, error) {
 	rows, err := tx.Query(`SELECT d.id FROM deployments d WHERE d.node_id = $1 AND `+mayRun+orphansToo, nodeID)
 	if err != nil {
@@ -309,9 +309,11 @@ func RunningDeployments(tx *store.Tx, nodeID string) ([]string, error) {
 	return store.Collect(rows, store.ScanText)
 }
 
-// NodeReverted is for a node whose disk went back to where it knew the commands up to a
-// seq: what was replaced or removed since then may run again. The node's next
-// report tells. Of an app that is gone since, it tells of orphans.
+// NodeReverted handles a node whose disk was restored to an earlier state, in
+// which applied is the sequence number of its last command. Deployments
+// replaced or removed since then may be running again, so they become unknown
+// until the node's next report. Instances of deleted apps are reported as
+// orphans.
 func NodeReverted(tx *store.Tx, node string, applied int64) error {
 	rows, err := tx.Query(selectDeployments+`
 		WHERE d.node_id = $1 AND d.state IN ('replaced', 'removed') AND d.ran AND d.app_id IN (SELECT id FROM apps)
@@ -324,19 +326,21 @@ func NodeReverted(tx *store.Tx, node string, applied int64) error {
 		return err
 	}
 	for _, d := range list {
-		if err := setState(tx, d, api.DeploymentUnknown, "the node was set back to an earlier state; it may run again", d.Instance); err != nil {
+		const message = "the node reverted to an earlier state; this deployment may be running again"
+		if err := setState(tx, d, api.DeploymentUnknown, message, d.Instance); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// NodeRemoved ends the deployments of a node that is shut out. Of one that was revoked
-// nobody will hear again, so they are unknown; one that left took them with it.
-// Those under way were ended by their commands. Its orphans are nobody's any more.
+// NodeRemoved updates the deployments of a node that left or was revoked, and
+// deletes its orphans. The deployments become failed if reason is "node_left".
+// Otherwise they become unknown, because a revoked node may still be running
+// them. [CommandObserver] handles deployments that are in progress.
 func NodeRemoved(tx *store.Tx, nodeID, reason string) error {
 	if _, err := tx.Exec(`DELETE FROM orphans WHERE node_id = $1`, nodeID); err != nil {
-		return fmt.Errorf("forget orphans: %w", err)
+		return fmt.Errorf("delete orphans: %w", err)
 	}
 	rows, err := tx.Query(selectDeployments+`WHERE d.node_id = $1 AND `+isPresent, nodeID)
 	if err != nil {
@@ -350,7 +354,7 @@ func NodeRemoved(tx *store.Tx, nodeID, reason string) error {
 		if reason == "node_left" {
 			err = setState(tx, d, api.DeploymentFailed, "the node left the cluster", nil)
 		} else {
-			err = setState(tx, d, api.DeploymentUnknown, "nobody can tell any more: "+reason, d.Instance)
+			err = setState(tx, d, api.DeploymentUnknown, "the node can no longer report its state: "+reason, d.Instance)
 		}
 		if err != nil {
 			return err

@@ -32,7 +32,7 @@ func scanOrphan(row store.Scanner) (o api.Orphan, err error) {
 func orphan(tx *store.Tx, id string) (api.Orphan, error) {
 	o, err := scanOrphan(tx.QueryRow(selectOrphans+`WHERE o.id = $1`, id))
 	if errors.Is(err, sql.ErrNoRows) {
-		return o, api.Errorf(api.NotFound, "there is no orphan %q; `beckon orphan list` shows those that there are", id)
+		return o, api.Errorf(api.NotFound, "orphan %q not found; see `beckon orphan list`", id)
 	}
 	if err != nil {
 		return o, fmt.Errorf("read orphan: %w", err)
@@ -40,7 +40,8 @@ func orphan(tx *store.Tx, id string) (api.Orphan, error) {
 	return o, nil
 }
 
-// ListOrphans is api.ListOrphans.
+// ListOrphans implements [api.ListOrphans]. An orphan is an instance that a
+// node reports but that belongs to no deployment of an existing app.
 func (s *Service) ListOrphans(ctx context.Context, req api.ListOrphansRequest) (page api.Page[api.Orphan], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectOrphans+`
@@ -55,7 +56,7 @@ func (s *Service) ListOrphans(ctx context.Context, req api.ListOrphansRequest) (
 	return page, err
 }
 
-// CountOrphans counts them.
+// CountOrphans returns the number of orphans on all nodes.
 func CountOrphans(tx *store.Tx) (n int, err error) {
 	err = tx.QueryRow(`SELECT COUNT(*) FROM orphans`).Scan(&n)
 	return n, err
@@ -84,7 +85,7 @@ func keepFound(tx *store.Tx, nodeID string, f api.UnexpectedInstance) error {
 	}
 	return event.RecordFromAgent(tx, api.Event{
 		Kind: "orphan_found", NodeID: nodeID, AppID: f.AppID, Subject: f.DeploymentID,
-		Message: fmt.Sprintf("revision %d of %s, which is %s; no deployment here stands for it", f.Revision, f.App, f.State),
+		Message: fmt.Sprintf("revision %d of %s is %s but has no matching deployment", f.Revision, f.App, f.State),
 	})
 }
 
@@ -96,14 +97,14 @@ func correctOrphan(tx *store.Tx, o api.Orphan, r api.DeploymentReport) error {
 	_, err := tx.Exec(`UPDATE orphans SET state = $2, message = $3, instance = $4 WHERE id = $1 AND (state <> $2 OR message <> $3 OR instance <> $4)`,
 		o.ID, r.State, r.Message, store.JSON(cmp.Or(r.Instance, o.Instance)))
 	if err != nil {
-		return fmt.Errorf("correct orphan: %w", err)
+		return fmt.Errorf("update orphan: %w", err)
 	}
 	return nil
 }
 
 func dropOrphan(tx *store.Tx, o api.Orphan, why string) error {
 	if _, err := tx.Exec(`DELETE FROM orphans WHERE id = $1`, o.ID); err != nil {
-		return fmt.Errorf("forget orphan: %w", err)
+		return fmt.Errorf("delete orphan: %w", err)
 	}
 	return event.RecordFromAgent(tx, api.Event{Kind: "orphan_removed", NodeID: o.NodeID, AppID: o.AppID, Subject: o.ID, Message: why})
 }
@@ -126,7 +127,8 @@ func eachOrphan(tx *store.Tx, where string, do func(api.Orphan) error, args ...a
 	return nil
 }
 
-// RemoveOrphan is api.RemoveOrphan.
+// RemoveOrphan implements [api.RemoveOrphan]. It queues a remove command for
+// the instance and waits up to req.Wait for it to finish.
 func (s *Service) RemoveOrphan(ctx context.Context, req api.RemoveOrphanRequest) (res api.AppCommands, err error) {
 	var id string
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {

@@ -8,9 +8,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// LogSources finds an app by id or name, and the active nodes that may have
-// something to say of it: an instance may be there, or the newest revision has
-// failed there.
+// LogSources returns the app with the given ID or name and the active nodes
+// that may have logs for it: those that may have an instance, and those where
+// the latest revision failed.
 func LogSources(tx *store.Tx, ref string) (a api.App, nodes []node.Row, err error) {
 	if a, err = find(tx, ref); err != nil {
 		return a, nil, err
@@ -20,7 +20,7 @@ func LogSources(tx *store.Tx, ref string) (a api.App, nodes []node.Row, err erro
 		WHERE d.app_id = $1 AND n.status = 'active' AND (`+mayRun+` OR d.state = 'failed' AND d.revision = $2)
 		ORDER BY d.node_id`, a.ID, a.Revision)
 	if err != nil {
-		return a, nil, fmt.Errorf("look for places of the app: %w", err)
+		return a, nil, fmt.Errorf("list log sources of app: %w", err)
 	}
 	ids, err := store.Collect(rows, store.ScanText)
 	if err != nil {

@@ -16,8 +16,12 @@ import (
 // reportStored is where a test kills the server.
 const reportStored = "report stored"
 
-// Report is api.PostReport: what really runs corrects what was believed. Nothing
-// is started, stopped or removed for it.
+// Report implements [api.PostReport]. It updates deployments and orphans to
+// match what the calling node observed, and records the node's events. It never
+// queues a command.
+//
+// It returns [api.NotOwner] for a deployment that does not belong to the node.
+// See PROTOCOL.md, "Reports".
 func (s *Service) Report(ctx context.Context, req api.Report) (res api.ReportResponse, err error) {
 	node := auth.CallerFrom(ctx).Node
 	found := req.UnexpectedInstances
@@ -68,7 +72,7 @@ func changedSince(tx *store.Tx, node string, asOf *time.Time) (apps map[string]b
 	rows, err := tx.Query(`SELECT DISTINCT app_id FROM commands WHERE ended_at > 0 AND ended_at > $2 AND node_id = $1 AND result <> ''`,
 		node, asOf.UnixMilli())
 	if err != nil {
-		return nil, fmt.Errorf("look for newer results: %w", err)
+		return nil, fmt.Errorf("check for newer results: %w", err)
 	}
 	apps = map[string]bool{}
 	_, err = store.Collect(rows, func(row store.Scanner) (app string, err error) {
@@ -93,7 +97,7 @@ func (s *Service) hear(tx *store.Tx, node string, overtaken map[string]bool, f a
 	deployed, orphaned := err == nil, orphanErr == nil
 	switch {
 	case deployed && d.NodeID != node, orphaned && o.NodeID != node, !deployed && !orphaned && f.AppID == "":
-		return api.Errorf(api.NotOwner, "deployment %q is not one of this node's", f.DeploymentID)
+		return api.Errorf(api.NotOwner, "deployment %q does not belong to this node", f.DeploymentID)
 	case overtaken[cmp.Or(d.AppID, o.AppID, f.AppID)]:
 		return nil
 	case orphaned:
@@ -108,7 +112,7 @@ func (s *Service) hear(tx *store.Tx, node string, overtaken map[string]bool, f a
 	case ignoreMissing(err) != nil:
 		return err
 	case err == nil && deployed:
-		why := cmp.Or(f.Message, fmt.Sprintf("the node has its instance, though it was %s", d.State))
+		why := cmp.Or(f.Message, fmt.Sprintf("the node still has an instance, although the deployment was marked %s", d.State))
 		return write(tx, event.RecordStateChange, d, f.State, why, f.Instance)
 	case deployed: // what is known here is not the node's to say
 		f.AppID, f.App, f.Revision, f.Spec = d.AppID, d.App, d.Revision, &d.Spec

@@ -11,7 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Rollback is api.RollbackApp: a deploy of what an earlier revision was.
+// Rollback implements [api.RollbackApp]. It restores the spec of an earlier
+// revision and deploys it as a new revision. It returns [api.NoEarlierRevision]
+// unless the earlier revision has run.
 func (s *Service) Rollback(ctx context.Context, req api.RollbackAppRequest) (api.DeployAppResponse, error) {
 	back := func(tx *store.Tx, ref string) (api.App, error) {
 		a, err := find(tx, ref)
@@ -35,7 +37,10 @@ func goBack(tx *store.Tx, a *api.App, revision int64) error {
 	if err != nil {
 		return fmt.Errorf("store app: %w", err)
 	}
-	return event.Record(tx, api.Event{Kind: "app_rolled_back", AppID: a.ID, Message: fmt.Sprintf("%s is again what it was in revision %d", a.Name, revision)})
+	return event.Record(tx, api.Event{
+		Kind: "app_rolled_back", AppID: a.ID,
+		Message: fmt.Sprintf("rolled back %s to revision %d", a.Name, revision),
+	})
 }
 
 // ranAs finds a revision that has run: the one asked for, or the newest before
@@ -48,7 +53,8 @@ func ranAs(tx *store.Tx, a api.App, asked int64) (revision int64, spec api.AppSp
 		Scan(&revision, store.JSON(&spec))
 	switch {
 	case errors.Is(err, sql.ErrNoRows) && asked > 0:
-		return 0, spec, api.Errorf(api.NoEarlierRevision, "revision %d of %s has never run; `beckon app history %[2]s` shows those that have", asked, a.Name)
+		return 0, spec, api.Errorf(api.NoEarlierRevision,
+			"revision %d of %s has never run; see `beckon app history %[2]s`", asked, a.Name)
 	case errors.Is(err, sql.ErrNoRows):
 		return 0, spec, api.Errorf(api.NoEarlierRevision, "no revision of %s before %d has ever run", a.Name, a.Revision)
 	case err != nil:
