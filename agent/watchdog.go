@@ -18,7 +18,7 @@ type processWatchdog struct {
 
 func (w processWatchdog) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		w.apps.Keep()
+		w.apps.RecoverProcesses()
 		retry.Sleep(ctx, watchdogInterval)
 	}
 	return nil

@@ -66,7 +66,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	processes := process.New(process.Config{Dir: process.DefaultDir(cfg.StateDir), Log: log})
 	apps := app.New(app.Config{
 		Node: id.NodeID, Docker: engine, Process: processes, Source: file.New(l),
-		Trace: dir.Path("containers"), Commands: dispatcher, Clock: cfg.Clock, Log: log,
+		MarkerFile: dir.Path("containers"), Commands: dispatcher, Clock: cfg.Clock, Log: log,
 	})
 	diagnostics := doctor.NewHandler(cfg.doctorConfig(), network, node, l)
 	if err := registerHandlers(dispatcher, apps, diagnostics); err != nil {
@@ -145,7 +145,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 // registerHandlers registers a handler for every command kind.
 func registerHandlers(d *dispatch.Dispatcher, apps *app.Service, diagnostics *doctor.Handler) error {
 	dispatch.HandleWithSecrets(d, api.Deploy, apps.Deploy)
-	dispatch.Handle(d, api.Restart, apps.Restart, apps.Restarted)
+	dispatch.Handle(d, api.Restart, apps.Restart, apps.ProbeRestart)
 	dispatch.Handle(d, api.Stop, apps.Stop)
 	dispatch.Handle(d, api.Remove, apps.Remove)
 	dispatch.Handle(d, api.Diagnostics, diagnostics.Diagnose)

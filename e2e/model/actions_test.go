@@ -145,6 +145,6 @@ func (m *machine) ensureAppRunning(c *trackedCommand) {
 	}
 	m.engine.SetContainers(append(all, fakedocker.RunningContainer(c.app, map[string]string{
 		"beckon.node": m.node, "beckon.app": c.app, "beckon.deployment": "dep_" + c.app, "beckon.revision": "1",
-		"beckon.observe-s": "1", "beckon.restart": "always",
+		"beckon.min-ready-s": "1", "beckon.restart": "always",
 	}, m.now().Add(-time.Hour))))
 }

@@ -21,14 +21,14 @@ import (
 
 // Config holds the dependencies of a [Service].
 type Config struct {
-	Node     string           // ID of this node; other nodes' instances are ignored
-	Docker   *docker.Driver   // runs images
-	Trace    string           // optional file that records that a container was ever created
-	Process  *process.Driver  // runs archives
-	Source   Source           // downloads archives
-	Commands CommandQueue     // optional
-	Clock    func() time.Time // default: time.Now
-	Log      *slog.Logger     // default: discard
+	Node       string           // ID of this node; other nodes' instances are ignored
+	Docker     *docker.Driver   // runs images
+	MarkerFile string           // optional file that records that a container was ever created
+	Process    *process.Driver  // runs archives
+	Source     Source           // downloads archives
+	Commands   CommandQueue     // optional
+	Clock      func() time.Time // default: time.Now
+	Log        *slog.Logger     // default: discard
 }
 
 // CommandQueue reports whether a lane has a queued or running command.
@@ -68,7 +68,7 @@ type Service struct {
 // it return an error that explains why it is not.
 func New(cfg Config) *Service {
 	s := &Service{
-		node: cfg.Node, docker: containers{cfg.Docker, cfg.Node, cfg.Trace},
+		node: cfg.Node, docker: containers{cfg.Docker, cfg.Node, cfg.MarkerFile},
 		process: programs{cfg.Process, cfg.Source, cfg.Node}, programs: cfg.Process,
 		commands: cfg.Commands, clock: cfg.Clock, log: cfg.Log, busy: map[string]int{},
 	}
@@ -115,7 +115,7 @@ func (s *Service) Runtimes(ctx context.Context) (versions map[string]string, hea
 // RecoverProcesses restarts process instances that should be running but have
 // lost their supervisor, for example after a reboot. Docker does the same for
 // containers. Call it at startup and every few seconds.
-func (s *Service) Keep() {
+func (s *Service) RecoverProcesses() {
 	started, err := s.programs.Recover()
 	if len(started) > 0 {
 		s.log.Warn("restarted instances that had lost their supervisor", "instances", started)

@@ -31,7 +31,7 @@ func (n *node) byHand(p api.DeployPayload, labels map[string]string) (id string)
 		Env: []string{"PORT=8080", "TEXT=by hand"},
 		Labels: map[string]string{
 			"beckon.node": n.id, "beckon.app": p.AppID, "beckon.app-name": p.App, "beckon.deployment": p.DeploymentID,
-			"beckon.revision": "1", "beckon.observe-s": "1",
+			"beckon.revision": "1", "beckon.min-ready-s": "1",
 		},
 	}
 	maps.Copy(spec.Labels, labels)

@@ -78,7 +78,7 @@ func testDeployRules(t *testing.T, b bench) {
 		n := b.node(t)
 		late, p := n.server("one"), n.server("two")
 		n.deploy(p)
-		n.refuse(late, "revision 1 of web was not deployed", "newer revision 2")
+		n.refuse(late, "cannot deploy revision 1 of web", "newer revision 2")
 		if _, err := n.Stop(n.ctx, api.StopPayload{AppID: n.app, App: "web"}); err != nil {
 			t.Fatal(err)
 		}
@@ -100,26 +100,26 @@ func TestDeployFails(t *testing.T) {
 func testDeployFails(t *testing.T, b bench) {
 	b.failsAndKeeps(t, "exit at once", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, "echo", "first words", "echo-stderr", "last words", "exit", "3")
-	}, "revision 2 of web failed: it exited with code 3", "revision 1 runs on", "\nfirst words", "\nlast words")
+	}, "revision 2 of web failed: instance exited with code 3", "revision 1 is still running", "\nfirst words", "\nlast words")
 	b.failsAndKeeps(t, "exit late in the window", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, "wait", "1200ms", "exit", "4")
-	}, "it exited with code 4 after ", "revision 1 runs on")
+	}, "instance exited with code 4 after ", "revision 1 is still running")
 	b.failsAndKeeps(t, "exit without a failure", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, "echo", "all done", "exit", "0")
-	}, "it exited with code 0", "all done")
+	}, "instance exited with code 0", "all done")
 	b.failsAndKeeps(t, "exit of what is never restarted", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, "exit", "5")
 		p.Restart = api.RestartNever
-	}, "it exited with code 5")
+	}, "instance exited with code 5")
 	b.failsAndKeeps(t, "a log that is long and bites", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, append(slices.Repeat([]string{"raw"}, 12), "echo", "the end", "exit", "1")...)
 	}, "\nred bell end\nxxx", "the end")
 	b.failsAndKeeps(t, "a port that another program has", time.Minute, func(n *node, p *api.DeployPayload) {
 		p.Publish = listen(t, "127.0.0.1:0").Addr().String()
-	}, "is in use on this node", "revision 1 runs on")
+	}, "is in use on this node", "revision 1 is still running")
 	b.failsAndKeeps(t, "too little time", tooLittle, func(n *node, p *api.DeployPayload) {
 		p.MinReadyS = 200
-	}, "the time for it ran out", "revision 1 runs on")
+	}, "failed: timed out", "revision 1 is still running")
 }
 
 // tooLittle is the time for a deploy that must run out of it. A quarter of that is
@@ -132,20 +132,20 @@ func TestDeployImageFails(t *testing.T) {
 	b := newBench(t)
 	b.failsAndKeeps(t, "out of memory", time.Minute, func(n *node, p *api.DeployPayload) {
 		p.Command, p.Resources.MemBytes = []string{"oom"}, 16<<20
-	}, "more memory than it may", "exit code 137")
+	}, "ran out of memory", "exit code 137")
 	b.failsAndKeeps(t, "no such program", time.Minute, func(n *node, p *api.DeployPayload) {
 		p.Image = program.Image(t, `ENTRYPOINT ["/nothing"]`)
-	}, "start container", "no such file or directory", "revision 1 runs on")
+	}, "start container", "no such file or directory", "revision 1 is still running")
 	b.failsAndKeeps(t, "an image that fails its health check", time.Minute, func(n *node, p *api.DeployPayload) {
 		p.Image = program.Image(t, `HEALTHCHECK --interval=100ms --retries=1 CMD ["/program", "exit", "1"]`)
 		p.Command = []string{"wait", "1h"}
-	}, "health check", "revision 1 runs on")
+	}, "health check", "revision 1 is still running")
 	b.failsAndKeeps(t, "a registry that is not there", 8*time.Second, func(n *node, p *api.DeployPayload) {
 		p.Image = "127.0.0.1:1/nothing:1"
-	}, "cannot reach the registry for image 127.0.0.1:1/nothing:1", "revision 1 runs on")
+	}, "cannot reach the registry for image 127.0.0.1:1/nothing:1", "revision 1 is still running")
 	b.failsAndKeeps(t, "what is no image", time.Minute, func(n *node, p *api.DeployPayload) {
 		p.Image = "../containers/json"
-	}, "invalid image reference", "revision 1 runs on")
+	}, "invalid image reference", "revision 1 is still running")
 }
 
 // failsAndKeeps deploys a revision that runs and then one that is spoilt.
@@ -193,14 +193,14 @@ func testDeployFixedPublish(t *testing.T, b bench) {
 
 		bad := server("three")
 		n.does(&bad, "echo", "oh", "wait", "300ms", "exit", "7")
-		n.refuse(bad, "it exited with code 7", "revision 2 runs again", "oh")
+		n.refuse(bad, "instance exited with code 7", "restored revision 2", "oh")
 		n.answers(at, "two")
 		slow := server("four")
 		slow.MinReadyS = 200
 		ctx, cancel := context.WithTimeout(n.ctx, tooLittle)
 		defer cancel()
 		_, err := n.Deploy(ctx, slow)
-		hasWords(t, err, "the time for it ran out", "revision 2 runs again")
+		hasWords(t, err, "failed: timed out", "restored revision 2")
 		n.answers(at, "two")
 		n.only(good)
 		if got := n.policy(good); got != "on_failure" {
@@ -321,7 +321,7 @@ func TestDeployAgainContainers(t *testing.T) {
 		dockertest.CLI(t, "stop", instanceName(good))
 		dockertest.CLI(t, "start", id)
 		_, err := n.agent().Deploy(n.ctx, bad)
-		hasWords(t, err, "it exited with code 9", "revision 1 runs again")
+		hasWords(t, err, "instance exited with code 9", "restored revision 1")
 		n.answers(at, "good")
 		n.only(good)
 	})
@@ -337,7 +337,7 @@ func TestForeignContainers(t *testing.T) {
 		p := n.server("one")
 		id := dockertest.CLI(t, "create", "--name", instanceName(p), b.image, "wait", "1h")
 		t.Cleanup(func() { dockertest.CLI(t, "rm", "--force", id) })
-		n.refuse(p, "is taken by container "+id[:12], "docker rename")
+		n.refuse(p, "is in use by container "+id[:12], "docker rename")
 		inspect(t, id, "{{.Id}}")
 	})
 

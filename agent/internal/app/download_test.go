@@ -60,22 +60,22 @@ func TestDownload(t *testing.T) {
 		"away": {source: func(f archiveFile) *parts {
 			return &parts{fails: 99, err: errors.New("no route to host")}
 		}, words: "no route to host", limit: 4 * time.Second},
-		"short":   {source: func(f archiveFile) *parts { return &parts{file: f[:1000], each: 1 << 30} }, words: "it ends after 1000 bytes and should have"},
-		"changed": {source: func(f archiveFile) *parts { return &parts{file: append(f[:len(f)-1:len(f)-1], 'x'), each: 1 << 30} }, words: "is not what was deployed"},
+		"short":   {source: func(f archiveFile) *parts { return &parts{file: f[:1000], each: 1 << 30} }, words: "truncated (got 1000 bytes, want"},
+		"changed": {source: func(f archiveFile) *parts { return &parts{file: append(f[:len(f)-1:len(f)-1], 'x'), each: 1 << 30} }, words: "checksum mismatch"},
 		"huge": {
 			source: func(f archiveFile) *parts { return &parts{file: f, each: 1 << 30} },
-			change: func(p *api.DeployPayload) { p.Archive.SizeBytes = 1 << 60 }, words: "there is room for",
+			change: func(p *api.DeployPayload) { p.Archive.SizeBytes = 1 << 60 }, words: "not enough disk space",
 		},
 		"no archive": {
 			source: func(f archiveFile) *parts { return &parts{file: f, each: 1 << 30} },
-			change: func(p *api.DeployPayload) { *p.Archive = *archiveFile("hello").named() }, words: "is not what was deployed",
+			change: func(p *api.DeployPayload) { *p.Archive = *archiveFile("hello").named() }, words: "checksum mismatch",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := b.node(t)
 			source := c.source(b.archive)
 			n.Service = app.New(app.Config{
-				Node: n.id, Docker: b.engine, Process: n.programs(), Source: source, Trace: filepath.Join(n.dir, "containers"),
+				Node: n.id, Docker: b.engine, Process: n.programs(), Source: source, MarkerFile: filepath.Join(n.dir, "containers"),
 			})
 			p := n.next("wait", "1h")
 			if c.change != nil {

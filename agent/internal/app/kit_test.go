@@ -117,7 +117,7 @@ func (b bench) alone(t *testing.T) *node {
 func (n *node) agent() *app.Service {
 	return app.New(app.Config{
 		Node: n.id, Docker: n.bench.engine, Process: n.programs(), Source: n.bench.archive,
-		Trace: filepath.Join(filepath.Dir(n.dir), "containers"),
+		MarkerFile: filepath.Join(filepath.Dir(n.dir), "containers"),
 	})
 }
 

@@ -38,8 +38,8 @@ func testRestart(t *testing.T, b bench) {
 		p := n.server("one")
 		before := n.deploy(p)
 		payload := api.RestartPayload{AppID: n.app, App: "web"}
-		_, first, err := n.agent().Restarted(n.ctx, payload)
-		if _, same, again := n.agent().Restarted(n.ctx, payload); first == "" || same != first || err != nil || again != nil {
+		_, first, err := n.agent().ProbeRestart(n.ctx, payload)
+		if _, same, again := n.agent().ProbeRestart(n.ctx, payload); first == "" || same != first || err != nil || again != nil {
 			t.Errorf("before the restart the probe says %q and %q, %v, %v", first, same, err, again)
 		}
 		res, err := n.restart()
@@ -50,7 +50,7 @@ func testRestart(t *testing.T, b bench) {
 			t.Errorf("after %+v came %+v", before, res)
 		}
 		n.answers(before.Publish, "one")
-		probe, second, err := n.agent().Restarted(n.ctx, payload)
+		probe, second, err := n.agent().ProbeRestart(n.ctx, payload)
 		if err != nil || second == "" || second == first || probe.DeploymentID != p.DeploymentID || !probe.Instance.StartedAt.Equal(*res.Instance.StartedAt) {
 			t.Errorf("after the restart the probe says %+v, %q, %v", probe, second, err)
 		}
@@ -90,7 +90,7 @@ func testRestart(t *testing.T, b bench) {
 		p.MinReadyS = 4 // in which the second life has time to begin
 		n.deploy(p)
 		_, err := n.restart()
-		hasWords(t, err, "web was restarted and failed: it exited with code 3", "hello")
+		hasWords(t, err, "web failed after restart: instance exited with code 3", "hello")
 		n.only(p)
 		if got := n.policy(p); got != "always" {
 			t.Errorf("its restart policy is %s", got)
@@ -101,7 +101,7 @@ func testRestart(t *testing.T, b bench) {
 		n := b.node(t)
 		_, err := n.restart()
 		hasWords(t, err, "restart web", "deploy it first")
-		if _, sign, err := n.Restarted(n.ctx, api.RestartPayload{AppID: n.app, App: "web"}); sign != "" || err != nil {
+		if _, sign, err := n.ProbeRestart(n.ctx, api.RestartPayload{AppID: n.app, App: "web"}); sign != "" || err != nil {
 			t.Errorf("the probe says %q, %v", sign, err)
 		}
 	})

@@ -43,7 +43,7 @@ func TestProgramWhoseAgentDiesAtItsStart(t *testing.T) {
 		p := n.next("echo", "begun", "wait", "1h")
 		n.deploy(p)
 		payload := api.RestartPayload{AppID: n.app, App: "web"}
-		_, before, err := n.Restarted(n.ctx, payload)
+		_, before, err := n.ProbeRestart(n.ctx, payload)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,9 +51,9 @@ func TestProgramWhoseAgentDiesAtItsStart(t *testing.T) {
 			_, err := s.Restart(ctx, payload)
 			return err
 		})
-		n.Keep() // has nothing to start either
+		n.RecoverProcesses() // has nothing to start either
 		open()
-		res, sign, err := n.Restarted(n.ctx, payload)
+		res, sign, err := n.ProbeRestart(n.ctx, payload)
 		if err != nil || sign == "" || sign == before || res.Instance.Restarts != 0 {
 			t.Errorf("the next agent finds %+v, %q, %v", res, sign, err)
 		}

@@ -26,7 +26,7 @@ func TestProgramOnAFullDisk(t *testing.T) {
 	first := n.server("one")
 	one := n.deploy(first)
 	ballast := durabletest.Fill(t, disk)
-	n.refuse(n.server("two"), "free some of its disk", "revision 1 runs on")
+	n.refuse(n.server("two"), "not enough disk space", "revision 1 is still running")
 	n.answers(one.Publish, "one")
 	if _, err := n.Stop(n.ctx, api.StopPayload{AppID: n.app, App: "web"}); err != nil || n.runs(first) {
 		t.Errorf("on a full disk it is not stopped: %v", err)

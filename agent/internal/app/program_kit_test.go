@@ -202,7 +202,7 @@ func beMortalAgent() {
 		panic(err)
 	}
 	s := app.New(app.Config{
-		Node: word[1], Docker: engine, Process: driver(word[0]), Source: archiveFile(data), Trace: filepath.Join(word[0], "containers"),
+		Node: word[1], Docker: engine, Process: driver(word[0]), Source: archiveFile(data), MarkerFile: filepath.Join(word[0], "containers"),
 	})
 	_, err = s.Deploy(context.Background(), api.DeployPayload{
 		DeploymentID: "dep_mortal01", AppID: word[2], App: "web", Revision: 1,

@@ -250,9 +250,9 @@ func TestProgramLosesItsSupervisor(t *testing.T) {
 	n.until("the program ends with its supervisor", func() bool { return belonging(t, p) == 0 })
 	n.until("its end is known", func() bool { // the supervisor may hold its lock for another moment
 		state, words := n.sees(p)
-		return state == api.DeploymentFailed && strings.Contains(words, "ended together with its supervisor")
+		return state == api.DeploymentFailed && strings.Contains(words, "lost its supervisor")
 	})
-	n.Keep()
+	n.RecoverProcesses()
 	n.answers(i.Publish, "one")
 	if now := n.process(p); now.PID == first || now.Restarts != 1 || now.State != process.Running {
 		t.Errorf("it is %+v", now)
@@ -264,7 +264,7 @@ func TestProgramLosesItsSupervisor(t *testing.T) {
 	n.kill(n.supervisor(p))
 	n.until("it is gone", func() bool { return belonging(t, p) == 0 })
 	n.stop()
-	n.Keep()
+	n.RecoverProcesses()
 	if state, words := n.sees(p); state != api.DeploymentStopped {
 		t.Errorf("stopped without a supervisor it is %s: %s", state, words)
 	}
@@ -315,7 +315,7 @@ func TestProgramAfterAReboot(t *testing.T) {
 	for name, runs := range map[string]bool{"always": true, "on_failure": true, "never": false, "stopped": false} {
 		p := all[name]
 		n.until(name+" is as it should be", func() bool {
-			agent.Keep() // a supervisor that was killed may hold its lock for another moment
+			agent.RecoverProcesses() // a supervisor that was killed may hold its lock for another moment
 			return !runs || n.process(p).State == process.Running
 		})
 		if !runs && belonging(t, p) != 0 {
@@ -372,7 +372,7 @@ func TestProgramLimits(t *testing.T) {
 		t.Logf("no cgroup v2 with memory here, and it says so: %q", i.Notes)
 		return
 	}
-	n.refuse(p, "used more memory than it may")
+	n.refuse(p, "ran out of memory")
 }
 
 // An app may change from a container to a process and back.
@@ -389,7 +389,7 @@ func TestChangeOfRuntime(t *testing.T) {
 	n.bench.runtime = api.RuntimeProcess
 	bad := n.next("exit", "3")
 	bad.Image = ""
-	n.refuse(bad, "it exited with code 3", "revision 1 runs on")
+	n.refuse(bad, "instance exited with code 3", "revision 1 is still running")
 	p := n.server("process")
 	p.Image = ""
 	n.answers(n.deploy(p).Publish, "process")

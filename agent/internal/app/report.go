@@ -14,14 +14,14 @@ import (
 //
 // runtimeErrs holds an error for each runtime that could not be queried. The
 // state of that runtime's instances is unknown.
-func (s *Service) Observe(ctx context.Context) (seen []api.UnexpectedInstance, silent map[api.Runtime]error) {
+func (s *Service) Observe(ctx context.Context) (seen []api.UnexpectedInstance, runtimeErrs map[api.Runtime]error) {
 	before := s.changing()
-	silent = map[api.Runtime]error{}
+	runtimeErrs = map[api.Runtime]error{}
 	up := []instance{}
 	for _, r := range s.runtimes() {
 		all, err := r.instances(ctx, "")
 		if err != nil {
-			silent[r.name()] = fmt.Errorf("list instances: %w", err)
+			runtimeErrs[r.name()] = fmt.Errorf("list instances: %w", err)
 		}
 		for _, i := range all {
 			if i.phase == running {
@@ -46,7 +46,7 @@ func (s *Service) Observe(ctx context.Context) (seen []api.UnexpectedInstance, s
 			seen[i].DeploymentReport = api.DeploymentReport{DeploymentID: f.DeploymentID}
 		}
 	}
-	return seen, silent
+	return seen, runtimeErrs
 }
 
 // Instances lists an app's instances on this node, oldest first. Instances that

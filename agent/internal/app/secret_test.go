@@ -50,7 +50,7 @@ func TestDeploySecrets(t *testing.T) {
 		next := n.server("two")
 		next.Secrets = []string{"db", "gone"}
 		_, err := n.Deploy(n.ctx, next, set("db", 8, "new"))
-		hasWords(t, err, "did not give this node the secret set gone")
+		hasWords(t, err, "did not send the required secret set gone")
 		n.only(first)
 		if _, err := n.Remove(n.ctx, api.RemovePayload{AppID: n.app, App: "web"}); err != nil {
 			t.Fatal(err)

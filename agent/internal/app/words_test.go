@@ -46,7 +46,7 @@ func TestMessageKeepsTheLastLines(t *testing.T) {
 }
 
 func FuzzMessage(f *testing.F) {
-	f.Add("it exited with code 1", "first\nlast")
+	f.Add("instance exited with code 1", "first\nlast")
 	f.Add("\x1b[31m", "\xff\xfe\n\u202e\x1b[")
 	f.Add(strings.Repeat("€", api.MaxMessage), strings.Repeat("x\n", api.MaxMessage))
 	f.Fuzz(func(t *testing.T, words, log string) {

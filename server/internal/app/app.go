@@ -158,7 +158,7 @@ func (s *Service) Delete(ctx context.Context, req api.ChangeAppRequest) (api.App
 
 // Prune deletes finished deployments that exceed the retention limits. It
 // retains each app's last [api.RetainedRevisions] revisions for rollbacks.
-func (s *Service) Forget(ctx context.Context, h store.Retention) error {
+func (s *Service) Prune(ctx context.Context, h store.Retention) error {
 	over := fmt.Sprintf(`FROM deployments d LEFT JOIN apps a ON a.id = d.app_id
 		WHERE NOT %s AND (a.id IS NULL OR d.revision <= a.revision - %d)`, mayRun, api.RetainedRevisions)
 	return s.store.Prune(ctx, h, `SELECT d.updated_at `+over+` ORDER BY d.updated_at DESC`,

@@ -304,7 +304,7 @@ func TestListsOfAppsAndDeployments(t *testing.T) {
 		}
 		var counts map[api.DeploymentState]int
 		err := f.Store.View(t.Context(), func(tx *store.Tx) (err error) {
-			counts, err = app.Counts(tx)
+			counts, err = app.CountDeployments(tx)
 			return err
 		})
 		if err != nil || len(counts) != 1 || counts[api.DeploymentWaiting] != 3 {

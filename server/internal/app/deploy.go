@@ -241,21 +241,21 @@ func (s *Service) ListDeployments(ctx context.Context, req api.ListDeploymentsRe
 }
 
 // DeploymentSummary holds a deployment's ID, app name and state.
-type Standing struct {
+type DeploymentSummary struct {
 	ID, App string
 	State   api.DeploymentState
 }
 
 // DeploymentsByNode returns all deployments that are not failed, replaced or
 // removed, keyed by node ID.
-func Standings(tx *store.Tx) (map[string][]Standing, error) {
+func DeploymentsByNode(tx *store.Tx) (map[string][]DeploymentSummary, error) {
 	rows, err := tx.Query(`
 		SELECT node_id, id, app, state FROM deployments WHERE state IN ('waiting', 'starting', 'running', 'stopped', 'unknown')`)
 	if err != nil {
 		return nil, fmt.Errorf("read deployments: %w", err)
 	}
-	all := map[string][]Standing{}
-	_, err = store.Collect(rows, func(row store.Scanner) (d Standing, err error) {
+	all := map[string][]DeploymentSummary{}
+	_, err = store.Collect(rows, func(row store.Scanner) (d DeploymentSummary, err error) {
 		var node string
 		err = row.Scan(&node, &d.ID, &d.App, &d.State)
 		all[node] = append(all[node], d)
@@ -266,7 +266,7 @@ func Standings(tx *store.Tx) (map[string][]Standing, error) {
 
 // CountDeployments returns the number of deployments in each state other than
 // failed, replaced and removed.
-func Counts(tx *store.Tx) (map[api.DeploymentState]int, error) {
+func CountDeployments(tx *store.Tx) (map[api.DeploymentState]int, error) {
 	rows, err := tx.Query(`
 		SELECT state, COUNT(*) FROM deployments WHERE state IN ('waiting', 'starting', 'running', 'stopped', 'unknown') GROUP BY state`)
 	if err != nil {

@@ -30,10 +30,10 @@ func TestDeploymentFollowsItsCommand(t *testing.T) {
 			}
 		}, api.DeploymentStarting, "waiting for"},
 		"succeeded":              {finish(runs("c1")), api.DeploymentRunning, ""},
-		"succeeded with nothing": {finish(api.Result{Status: api.OutcomeSucceeded}), api.DeploymentUnknown, "not what runs"},
-		"succeeded with rubbish": {finish(api.Result{Status: api.OutcomeSucceeded, Output: json.RawMessage(`[7]`)}), api.DeploymentUnknown, "not what runs"},
+		"succeeded with nothing": {finish(api.Result{Status: api.OutcomeSucceeded}), api.DeploymentUnknown, "success but no instance"},
+		"succeeded with rubbish": {finish(api.Result{Status: api.OutcomeSucceeded, Output: json.RawMessage(`[7]`)}), api.DeploymentUnknown, "success but no instance"},
 		"failed":                 {finish(api.Result{Status: api.OutcomeFailed, Error: "no such image"}), api.DeploymentFailed, "no such image"},
-		"failed without words":   {finish(api.Result{Status: api.OutcomeFailed}), api.DeploymentFailed, "gave no reason"},
+		"failed without words":   {finish(api.Result{Status: api.OutcomeFailed}), api.DeploymentFailed, "no error message"},
 		"rejected":               {finish(api.Result{Status: api.OutcomeRejected, Error: "too late"}), api.DeploymentFailed, "too late"},
 		"superseded":             {finish(api.Result{Status: api.OutcomeSuperseded}), api.DeploymentReplaced, "newer revision"},
 		"unknown":                {finish(api.Result{Status: api.OutcomeUnknown, Error: "interrupted"}), api.DeploymentUnknown, "interrupted"},

@@ -31,7 +31,7 @@ func TestHistoryIsForgotten(t *testing.T) {
 			h := store.Retention{Age: age, Rows: rows}
 			for _, part := range []func() error{
 				func() error { return f.Commands.Prune(t.Context(), h) },
-				func() error { return f.Apps.Forget(t.Context(), h) },
+				func() error { return f.Apps.Prune(t.Context(), h) },
 				func() error { return f.Events.Prune(t.Context(), h) },
 			} {
 				if err := part(); err != nil {

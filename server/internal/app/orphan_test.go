@@ -156,7 +156,7 @@ func TestFoundCorrectsWhatWasOver(t *testing.T) {
 			later := f.Clock.Now()
 			r.AsOf = &later // the first was seen before the result of the newer one
 		}
-		is(t, f, old.ID, api.DeploymentRunning, "though it was replaced")
+		is(t, f, old.ID, api.DeploymentRunning, "was marked replaced")
 		if n := f.Count(t, `FROM commands`) + f.Count(t, `FROM orphans`); n != 2 {
 			t.Errorf("there are %d commands and orphans", n)
 		}

@@ -223,7 +223,7 @@ func TestNodeThatWasSetBack(t *testing.T) {
 			t.Errorf("active are %v of %+v", active, all)
 		}
 		is(t, f, all[0].ID, api.DeploymentReplaced, "by revision 2") // it was so before that already
-		is(t, f, all[1].ID, api.DeploymentUnknown, "set back")
+		is(t, f, all[1].ID, api.DeploymentUnknown, "reverted")
 		_, err := f.Apps.Report(a.Context(t.Context()), api.Report{Deployments: []api.DeploymentReport{
 			{DeploymentID: all[1].ID, State: api.DeploymentRunning, Instance: &api.RunningInstance{ID: "c2"}},
 			{DeploymentID: all[2].ID, State: api.DeploymentRemoved},

@@ -99,7 +99,7 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 	if err != nil {
 		return err
 	}
-	deployed, err := app.Standings(tx)
+	deployed, err := app.DeploymentsByNode(tx)
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func prometheusLabels(labels api.Labels) (names, values []string) {
 var invalidLabelChars = regexp.MustCompile(`[^a-zA-Z0-9_]`)
 
 // collectApps adds deployment counts and resource usage for the apps on a node.
-func collectApps(snapshot *metric.Snapshot, n api.Node, deployed []app.Standing) {
+func collectApps(snapshot *metric.Snapshot, n api.Node, deployed []app.DeploymentSummary) {
 	type key struct {
 		app   string
 		state api.DeploymentState

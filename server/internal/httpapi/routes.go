@@ -189,7 +189,7 @@ func (s *Server) status(ctx context.Context, _ api.StatusRequest) (res api.Statu
 		if res.Awaiting, err = node.CountAwaiting(tx); err != nil {
 			return err
 		}
-		if res.Deployments, err = app.Counts(tx); err != nil {
+		if res.Deployments, err = app.CountDeployments(tx); err != nil {
 			return err
 		}
 		if res.Orphans, err = app.CountOrphans(tx); err != nil {
