@@ -148,8 +148,8 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 			sendAndCheck(name+", first", endpoint.Method, target, body, header.Clone())
 		}
 		sendAndCheck(name, endpoint.Method, target, body, header)
-		if i%20 == 0 { // simulate the periodic flush
-			if err := c.svc.Audit.Flush(t.Context()); err != nil {
+		for range 10 { // simulate ten minutes, to stay under the rate limit for rejections
+			if err := c.svc.Audit.Tick(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

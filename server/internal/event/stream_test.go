@@ -171,10 +171,10 @@ func TestStreamsFollowUntilShutdown(t *testing.T) {
 		}
 		for round := range 3 {
 			time.Sleep(time.Minute)
-			record(t, f, api.Event{}, fmt.Sprintf("turn_%d", round))
+			record(t, f, api.Event{}, fmt.Sprintf("round_%d", round))
 			time.Sleep(time.Second)
 			for _, c := range open {
-				if got := strings.TrimLeft(drain(c), "~ "); got != fmt.Sprintf("turn_%d", round) {
+				if got := strings.TrimLeft(drain(c), "~ "); got != fmt.Sprintf("round_%d", round) {
 					t.Errorf("round %d: got %q, want only that round's event", round, got)
 				}
 			}

@@ -99,7 +99,7 @@ func TestKeyInUse(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := applyChange(otherCtx, f); !errors.Is(err, api.IdempotencyKeyInUse) {
-			t.Errorf("second process: Mutate() = %v, want KeyInUse", err)
+			t.Errorf("second process: Mutate() = %v, want IdempotencyKeyInUse", err)
 		}
 		if err := other.End(otherCtx, request("a", "h"), nil); err != nil {
 			t.Error(err)
