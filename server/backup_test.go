@@ -11,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -224,7 +225,7 @@ func TestRestoreRejectsInvalidBackups(t *testing.T) {
 			t.Errorf("%s: want %q, got %v", name, c.want, err)
 		}
 		if remaining := durabletest.Files(t, cfg.DataDir); len(remaining) != 2 {
-			t.Errorf("%s: data directory contains %v, want only the lock files", name, maps.Keys(remaining))
+			t.Errorf("%s: data directory contains %v, want only the lock files", name, slices.Sorted(maps.Keys(remaining)))
 		}
 	}
 	intact := Config{DataDir: filepath.Join(t.TempDir(), "data")}
@@ -263,7 +264,7 @@ func TestRestoreFailsOnNewerSchemaOrFullDisk(t *testing.T) {
 		t.Errorf("Restore() on a full disk = %v, want storage_full", err)
 	}
 	if remaining := durabletest.Files(t, small); len(remaining) != 2 {
-		t.Errorf("data directory contains %v, want only the lock files", maps.Keys(remaining))
+		t.Errorf("data directory contains %v, want only the lock files", slices.Sorted(maps.Keys(remaining)))
 	}
 }
 

@@ -24,7 +24,7 @@ func (c *testServer) databaseHash() string {
 	c.t.Helper()
 	sum := sha256.New()
 	err := c.store.View(c.t.Context(), func(tx *store.Tx) error {
-		rows, err := tx.Query(`SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT IN ('audit', 'idempotency_keys', 'log_leases', 'mutation_lock') ORDER BY name`)
+		rows, err := tx.Query(`SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT IN ('audit', 'audit_lock', 'idempotency_keys', 'log_leases', 'mutation_lock') ORDER BY name`)
 		if err != nil {
 			return err
 		}
