@@ -339,6 +339,7 @@ func TestRestoreReplacesExistingData(t *testing.T) {
 // On a new machine, Restore uses an audit export to list the changes to
 // reapply, and reports if that list may be incomplete.
 func TestRestoreListsLostChanges(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := startServer(t, Config{})
 	id, _ := c.join("web-1")

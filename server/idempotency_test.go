@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
@@ -86,6 +87,7 @@ func TestConcurrentRetriesTakeEffectOnce(t *testing.T) {
 // A wrong approval code uses up an attempt, but does not consume the
 // idempotency key.
 func TestFailedApprovalReleasesIdempotencyKey(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := startServer(t, Config{})
 	var token api.CreatedJoinToken

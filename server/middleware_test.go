@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 const heartbeatJSON = `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1}`
@@ -20,6 +21,7 @@ const heartbeatJSON = `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1}`
 // The common headers, which testServer.send checks, are present for every
 // status and HTTP version.
 func TestAgentAPICommonHeaders(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := startServer(t, Config{})
 	_, certificate := c.join("web")

@@ -18,13 +18,13 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// databaseHash hashes the database contents, excluding the audit log,
+// databaseHash hashes the database contents, excluding locks, the audit log,
 // idempotency keys, log leases and token usage times.
 func (c *testServer) databaseHash() string {
 	c.t.Helper()
 	sum := sha256.New()
 	err := c.store.View(c.t.Context(), func(tx *store.Tx) error {
-		rows, err := tx.Query(`SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT IN ('audit', 'audit_lock', 'idempotency_keys', 'log_leases', 'mutation_lock') ORDER BY name`)
+		rows, err := tx.Query(`SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT IN ('audit', 'mutation_lock', 'idempotency_keys', 'log_leases', 'mutation_lock') ORDER BY name`)
 		if err != nil {
 			return err
 		}

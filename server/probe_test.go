@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 )
 
 func TestDiagnosticsEndpoints(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := startServer(t, Config{})
 	id, certificate := c.join("web-1")

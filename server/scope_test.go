@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
+	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -32,6 +33,7 @@ func (c *testServer) tokenWithScope(scope api.Scope) string {
 // Every operator endpoint enforces its declared scope before it validates the
 // request.
 func TestScopes(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	c := startServer(t, Config{})
 	for _, scope := range []api.Scope{api.ScopeRead, api.ScopeOperate, api.ScopeDeploy, api.ScopeAdmin, "root"} {

@@ -84,7 +84,7 @@ func (s *Server) appLogs(w http.ResponseWriter, r *http.Request) error {
 // OperatorHandler returns the handler for the operator API.
 func (s *Server) OperatorHandler() http.Handler {
 	r := rest.NewRouter(true, s.instrument, s.CommonHeaders)
-	r.UseIdempotency(s.svc.Idempotency, func(req *http.Request) string { return auth.OperatorFrom(req.Context()).ID })
+	r = r.WithIdempotency(s.svc.Idempotency, func(req *http.Request) string { return auth.OperatorFrom(req.Context()).ID })
 	rest.BindProblemDocs(r)
 	bindOpenAPI(r, operatorDocument)
 	rest.Bind(r, api.Healthz, s.healthz)

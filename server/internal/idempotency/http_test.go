@@ -35,7 +35,7 @@ type testServer struct {
 func newTestServer(t *testing.T, f *servertest.Fleet) *testServer {
 	s := &testServer{t: t}
 	r := rest.NewRouter(true, recoverer)
-	r.UseIdempotency(idempotency.New(f.Store), func(*http.Request) string { return "optok_1" })
+	r = r.WithIdempotency(idempotency.New(f.Store), func(*http.Request) string { return "optok_1" })
 	rest.Bind(r, createThing, func(ctx context.Context, req thing) (thing, error) {
 		err := applyChange(ctx, f)
 		count := countChanges(t, f)

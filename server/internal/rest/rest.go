@@ -35,10 +35,11 @@ type Router struct {
 // Guard returns the middleware that authorizes requests to an endpoint.
 type Guard func(api.EndpointInfo) func(http.Handler) http.Handler
 
-// UseIdempotency makes r execute requests with the same Idempotency-Key only
-// once. Keys are scoped to the client that callerID identifies.
-func (r *Router) UseIdempotency(service *idempotency.Service, callerID func(*http.Request) string) {
-	r.idempotency, r.callerID = service, callerID
+// WithIdempotency returns a router whose endpoints execute requests with the
+// same Idempotency-Key only once. Keys are scoped to the client that callerID
+// identifies.
+func (r *Router) WithIdempotency(service *idempotency.Service, callerID func(*http.Request) string) *Router {
+	return &Router{r.Router, r.strict, service, callerID, r.guard}
 }
 
 // NewRouter returns a router that reports 404 and 405 as problem details (RFC
