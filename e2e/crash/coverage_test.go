@@ -7,7 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 )
 
-// The crash points in the source and the ones in the kill matrix must match.
+// Every crash point named by a string literal must be tested, and every point
+// in the kill matrix must exist.
 func TestEveryCrashPointIsTested(t *testing.T) {
 	var declared []crashPoint
 	for _, process := range []string{"server", "agent"} {
@@ -17,7 +18,7 @@ func TestEveryCrashPointIsTested(t *testing.T) {
 	}
 	tested := slices.Concat(commandCrashPoints, batchCrashPoints)
 	for _, p := range declared {
-		if !slices.Contains(tested, p) {
+		if !slices.Contains(tested, p) && !slices.Contains(reconcileCrashPoints, p) {
 			t.Errorf("no test kills the %s at crash point %q", p.process, p.name)
 		}
 	}

@@ -89,8 +89,8 @@ func (fx *secretsFixture) expectExit(code int, wantOutput string, args ...string
 func TestRunWithSecrets(t *testing.T) {
 	t.Parallel()
 	fx := newSecretsFixture(t)
-	fx.expectExit(2, "CMD is missing", "--set", "db")
-	fx.expectExit(2, "--set is missing", "--", "env")
+	fx.expectExit(2, "missing argument CMD", "--set", "db")
+	fx.expectExit(2, "--set is required", "--", "env")
 	selector, nobody := &api.NodeSelector{Nodes: []string{"web-1"}}, "nobody"
 	binary := make([]byte, 1000)
 	rand.Read(binary)
@@ -102,7 +102,7 @@ func TestRunWithSecrets(t *testing.T) {
 	fx.setSecret("mail", api.SetSecretRequest{Values: map[string]string{"PASSWORD": "for mail"}, NodeSelector: selector, AsUser: &nobody})
 	fx.expectEnv(values, "--set", "mail", "--set", "db")
 	fx.expectEnv(map[string]string{"PASSWORD": "for mail", "INHERITED": "parent"}, "--set", "db", "--set", "mail")
-	fx.expectExit(4, "no secret set gone", "--set", "gone", "--", "env")
+	fx.expectExit(4, "no secret set missing", "--set", "missing", "--", "env")
 	fx.expectExit(7, "", "--set", "db", "--", "sh", "-c", "exit 7")
 	signaled := fx.agentRun("--set", "db", "--", "sh", "-c", "kill -TERM $$")
 	_ = signaled.Run() // the wait status is checked below
@@ -113,10 +113,10 @@ func TestRunWithSecrets(t *testing.T) {
 	if os.Geteuid() == 0 {
 		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "nobody")
 		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "65534")
-		fx.expectExit(3, "for root alone, and not for nobody", "--set", "db", "--as", "nobody", "--", "env")
-		fx.expectExit(3, "for root and nobody, and not for daemon", "--set", "mail", "--as", "daemon", "--", "env")
+		fx.expectExit(3, "restricted to root; access denied for nobody", "--set", "db", "--as", "nobody", "--", "env")
+		fx.expectExit(3, "restricted to root and nobody; access denied for daemon", "--set", "mail", "--as", "daemon", "--", "env")
 	}
-	fx.expectExit(1, "no user nobody-here", "--set", "db", "--as", "nobody-here", "--", "env")
+	fx.expectExit(1, "unknown user no-such-user", "--set", "db", "--as", "no-such-user", "--", "env")
 	wait.For(t, "the secret reads to be reported", func() error {
 		secret := cluster.Must(fx.cluster, api.GetSecret, api.SecretRequest{Secret: "db"})
 		has := func(command string, denied bool) bool {

@@ -59,7 +59,7 @@ func Docs(t testing.TB) []string {
 	return Glob(t, "*.md", "docs/*.md", "docs/*/*.md")
 }
 
-// CrashPoints returns the names passed to fault.At in the non-test source files
+// CrashPoints returns the string literals passed to fault.At in non-test files
 // under dir, which is "server" or "agent".
 func CrashPoints(t testing.TB, dir string) (names []string) {
 	t.Helper()
