@@ -22,9 +22,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// TestCurlExamples runs each line of every code block marked <!-- test: curl
-// -->. Each document gets its own server, with Docker and an active node named
-// web-1.
+// TestCurlExamples runs each command of every code block marked "test: curl".
+// Each document gets its own server, with Docker and an active node named web-1.
 //
 // A shell comment may name a field in parentheses, such as (instance.publish),
 // that the next command's response must contain. A JSON block right after the
@@ -104,12 +103,13 @@ func parseExamples(text string) (all []example) {
 
 var fieldPattern = regexp.MustCompile(`\(([a-z_]+(?:\.[a-z_]+)*)\)`)
 
-// run executes the example line by line and checks the responses.
+// run executes each line separately and checks its response. A trailing
+// backslash continues a line.
 func (b example) run(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	var fields []string
 	var resp any
-	for line := range strings.Lines(b.script) {
+	for line := range strings.Lines(strings.ReplaceAll(b.script, "\\\n", "")) {
 		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") {
 			for _, m := range fieldPattern.FindAllStringSubmatch(line, -1) {

@@ -1,4 +1,5 @@
-// Package cmdlinetest generates and verifies the CLI reference in docs/cli.
+// Package cmdlinetest generates the CLI reference in docs/cli and checks the
+// documentation against the commands.
 package cmdlinetest
 
 import (

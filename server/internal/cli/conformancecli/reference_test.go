@@ -11,3 +11,7 @@ import (
 func TestReferenceIsUpToDate(t *testing.T) {
 	cmdlinetest.CheckReference(t, NewApp(), "../../../../docs/cli")
 }
+
+func TestDocumentedCommandsAndFlagsExist(t *testing.T) {
+	cmdlinetest.CheckExamples(t, NewApp(), "../../../..")
+}
