@@ -179,6 +179,7 @@ func (s *curlNode) hookCalls() (kinds []string, pid int) {
 
 // The agent joins, runs commands, keeps its identity across a crash and leaves.
 func TestCurlAgentLifecycle(t *testing.T) {
+	testenv.Full(t)
 	t.Parallel()
 	s := newCurlNode(t)
 	address := s.token.URL

@@ -167,6 +167,7 @@ func TestStreamsDoNotLeak(t *testing.T) {
 // Neither side leaks when 100 nodes join, sometimes run an agent, and then
 // leave or are revoked.
 func TestJoinAndLeaveDoNotLeak(t *testing.T) {
+	testenv.Full(t)
 	p := newTestServer(t)
 	cycle := func(i int) {
 		heartbeats := make(chan struct{}, 100)
