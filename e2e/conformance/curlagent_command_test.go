@@ -78,7 +78,7 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 		"unsupported kind":      {document: strings.Replace(stop, "stop", "sh", 1), requests: "result result", status: "rejected invalid"},
 		"missing expiry":        {document: `"kind": "stop"`, requests: "result result", status: "rejected invalid"},
 		"unsupported start_by":  {document: stop + `, "start_by": "2126-11-30T00:00:00.5Z"`, requests: "result result", status: "rejected invalid"},
-		"crashed during ack":    {document: stop, priorResult: "unknown asking", requests: "ack result result", status: "succeeded", hook: 1},
+		"crashed during ack":    {document: stop, priorResult: "unknown ack_pending", requests: "ack result result", status: "succeeded", hook: 1},
 		"crashed while running": {document: stop, priorResult: "unknown interrupted", requests: "result result", status: "unknown interrupted"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,10 +106,10 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 				hook = ""
 			}
 			runSourced(t, `export CURL_AGENT_HOOK=$3 HOOK_LOG=$1/log
-				state=$1 tmp=$1 address=$2
-				as=(--insecure) joined=yes failures=0 node=node_1
-				obey "$4" 2>/dev/null
-				obey "$4" 2>/dev/null
+				state_dir=$1 tmp_dir=$1 address=$2
+				curl_args=(--insecure) joined=true node_id=node_1
+				handle_command "$4" 2>/dev/null
+				handle_command "$4" 2>/dev/null
 				true`, dir, server.Listener.Addr().String(), hook, writeJSON(t, filepath.Join(dir, "envelope"), e))
 			log, _ := os.ReadFile(filepath.Join(dir, "log"))
 			var got api.Result

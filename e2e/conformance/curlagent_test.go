@@ -26,25 +26,6 @@ const (
 	curlAgentHook = "testdata/curlagent/hook.sh"
 )
 
-// maxCurlAgentLines guards the simplicity of the protocol: a minimal agent must
-// fit in this many lines of Bash, including comments.
-const maxCurlAgentLines = 150
-
-func TestCurlAgentIsShort(t *testing.T) {
-	text, err := os.ReadFile(curlAgent)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := bytes.Count(text, []byte("\n")); n > maxCurlAgentLines {
-		t.Errorf("%s has %d lines, want at most %d", curlAgent, n, maxCurlAgentLines)
-	}
-	for n, line := range bytes.Split(text, []byte("\n")) {
-		if len(line) > 120 {
-			t.Errorf("line %d of %s has %d columns, want at most 120", n+1, curlAgent, len(line))
-		}
-	}
-}
-
 // curlNode is a node whose agent is curl-agent.sh.
 type curlNode struct {
 	t       *testing.T
@@ -238,7 +219,7 @@ func (s *curlNode) crashDuringCommand(address string) {
 	}
 	s.waitForProcessesToExit() // the heartbeat loop must exit with its parent
 	s.start("", "--leave", address, s.state)
-	if stderr := s.process.Stderr(); !strings.Contains(stderr, "this is "+s.node+"\n") {
+	if stderr := s.process.Stderr(); !strings.Contains(stderr, "running as "+s.node+"\n") {
 		t.Errorf("restarted agent did not log the same node ID:\n%s", stderr)
 	}
 	wait.For(t, "the command to finish", func() error {

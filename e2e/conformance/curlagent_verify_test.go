@@ -96,11 +96,14 @@ func TestCurlAgentRejectsTamperedEnvelopes(t *testing.T) {
 	add("text", "text")
 	add("null", nil)
 	add("valid", valid)
-	verify := `tmp=$1 state=$1 node=node_1 && shift && for f in "$@"; do if verify "$f"; then echo "${f##*/}"; fi; done`
+	verify := `tmp_dir=$1 state_dir=$1 node_id=node_1
+		for file in "${@:2}"; do
+			if verify_envelope "$file"; then echo "${file##*/}"; fi
+		done`
 	if got := runSourced(t, verify, append([]string{dir}, files...)...); !slices.Equal(got, []string{"valid"}) {
 		t.Errorf("accepted envelopes = %q, want only the valid one", got)
 	}
-	if data, err := os.ReadFile(filepath.Join(dir, "data")); string(data) != document {
+	if data, err := os.ReadFile(filepath.Join(dir, "command")); string(data) != document {
 		t.Errorf("extracted data = %q (error: %v), want %q", data, err, document)
 	}
 }
@@ -178,7 +181,7 @@ func TestCurlAgentSendsTokenOnlyToPinnedServer(t *testing.T) {
 	t.Parallel()
 	pinned, attacker := newTestCA(t), newTestCA(t)
 	ca, other := seal.EncodeCertificate(pinned.cert), seal.EncodeCertificate(attacker.cert)
-	const pinMismatch, retries = "the token was not sent", "nap"
+	const pinMismatch, retries = "the token was not sent", "backing off"
 	for name, c := range map[string]struct {
 		server testCA
 		cas    []string
@@ -199,9 +202,9 @@ func TestCurlAgentSendsTokenOnlyToPinnedServer(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			address, joins := c.server.startServer(t, c.cas)
-			out := strings.Join(runSourced(t, `mkdir "$1/tmp" && tmp=$1/tmp state=$1 address=$2 pin=$3 joined='' failures=0
-				nap() { echo nap && exit; }
-				(join token) || true`, dir, address, string(seal.PinOf(pinned.cert))), "\n")
+			out := strings.Join(runSourced(t, `mkdir "$1/tmp" && tmp_dir=$1/tmp state_dir=$1 address=$2 pin=$3
+				interruptible_sleep() { echo backing off && exit; }
+				(join_cluster token) || true`, dir, address, string(seal.PinOf(pinned.cert))), "\n")
 			if sent := joins.Load() > 0; !strings.Contains(out, c.want) || sent != (c.want == "token_used") {
 				t.Errorf("want output containing %q (token sent: %t), got:\n%s", c.want, sent, out)
 			}
@@ -222,33 +225,33 @@ func TestCurlAgentHandlesErrorCodes(t *testing.T) {
 		contentType, body string
 		want              string
 	}{
-		{200, "application/json; charset=utf-8", `{}`, "yes"},
-		{200, "application/json", `{} {}`, "nap [12]"},
-		{200, "application/json", `{"cut`, "nap [12]"},
-		{200, "application/json", ``, "nap [12]"},
-		{200, "text/html", `{}`, "nap [12]"},
-		{302, "application/json", `{}`, "nap [12]"},
-		{304, "", ``, "nap [12]"},
-		{403, "text/html", problemBody(403, "node_revoked", "stop"), "nap [12]"},
-		{403, "application/json", problemBody(403, "node_revoked", "stop"), "nap [12]"},
-		{403, problem, problemBody(404, "node_revoked", "stop"), "nap [12]"},
+		{200, "application/json; charset=utf-8", `{}`, "ok"},
+		{200, "application/json", `{} {}`, "sleep [12]"},
+		{200, "application/json", `{"cut`, "sleep [12]"},
+		{200, "application/json", ``, "sleep [12]"},
+		{200, "text/html", `{}`, "sleep [12]"},
+		{302, "application/json", `{}`, "sleep [12]"},
+		{304, "", ``, "sleep [12]"},
+		{403, "text/html", problemBody(403, "node_revoked", "stop"), "sleep [12]"},
+		{403, "application/json", problemBody(403, "node_revoked", "stop"), "sleep [12]"},
+		{403, problem, problemBody(404, "node_revoked", "stop"), "sleep [12]"},
 		{403, problem, problemBody(403, "node_revoked", "stop"), "exit 77"},
-		{401, problem, problemBody(401, "node_unknown", "retry_slowly"), "nap 300"},
+		{401, problem, problemBody(401, "node_unknown", "retry_slowly"), "sleep 300"},
 		{401, problem, problemBody(401, "certificate_expired", "retry_slowly"), "renew"},
 		{401, problem, problemBody(401, "clock_skew", "retry_slowly"), "renew"},
-		{426, problem, problemBody(426, "upgrade_required", "retry_slowly"), "nap 300"},
-		{404, problem, problemBody(404, "not_found", "give_up"), "no not_found"},
-		{409, problem, problemBody(409, "acked_elsewhere", "give_up"), "no acked_elsewhere"},
-		{409, problem, problemBody(409, "future_code", ""), "nap [12]"},
-		{409, problem, problemBody(409, "future_code", "retry"), "nap [12]"},
-		{409, problem, problemBody(409, "future_code", "future_action"), "nap [12]"},
-		{409, problem, problemBody(409, "future_code", "stop"), "nap [12]"},
-		{409, problem, problemBody(409, "future_code", "retry_slowly"), "nap 300"},
-		{409, problem, problemBody(409, "future_code", "give_up"), "no future_code"},
-		{409, problem, `{"status": 409, "code": "code_without_action"}`, "nap [12]"},
-		{409, problem, `{"status": 409, "action": "give_up"}`, "nap [12]"},
-		{410, problem, problemBody(410, "command_canceled", "give_up"), "no command_canceled"},
-		{503, problem, problemBody(503, "unavailable", "retry"), "nap [12]"},
+		{426, problem, problemBody(426, "upgrade_required", "retry_slowly"), "sleep 300"},
+		{404, problem, problemBody(404, "not_found", "give_up"), "error not_found"},
+		{409, problem, problemBody(409, "acked_elsewhere", "give_up"), "error acked_elsewhere"},
+		{409, problem, problemBody(409, "future_code", ""), "sleep [12]"},
+		{409, problem, problemBody(409, "future_code", "retry"), "sleep [12]"},
+		{409, problem, problemBody(409, "future_code", "future_action"), "sleep [12]"},
+		{409, problem, problemBody(409, "future_code", "stop"), "sleep [12]"},
+		{409, problem, problemBody(409, "future_code", "retry_slowly"), "sleep 300"},
+		{409, problem, problemBody(409, "future_code", "give_up"), "error future_code"},
+		{409, problem, `{"status": 409, "code": "code_without_action"}`, "sleep [12]"},
+		{409, problem, `{"status": 409, "action": "give_up"}`, "sleep [12]"},
+		{410, problem, problemBody(410, "command_canceled", "give_up"), "error command_canceled"},
+		{503, problem, problemBody(503, "unavailable", "retry"), "sleep [12]"},
 	}
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n, _ := strconv.Atoi(path.Base(r.URL.Path))
@@ -259,12 +262,12 @@ func TestCurlAgentHandlesErrorCodes(t *testing.T) {
 		fmt.Fprint(w, a.body)
 	}))
 	t.Cleanup(server.Close)
-	out := runSourced(t, `tmp=$1 state=$1 address=$2 as=(--insecure) joined=yes failures=0
-		say() { :; }
-		nap() { echo "nap ${1%.*}" && exit; }
-		renew() { echo renew && exit; }
+	out := runSourced(t, `tmp_dir=$1 state_dir=$1 address=$2 curl_args=(--insecure) joined=true
+		log() { :; }
+		interruptible_sleep() { echo "sleep ${1%.*}" && exit; }
+		renew_certificate() { echo renew && exit; }
 		for ((n = 0; n < $3; n++)); do
-			(if ask "$n"; then echo yes; else echo "no $code"; fi) || echo "exit $?"
+			(if request_with_retry "$n"; then echo ok; else echo "error $error_code"; fi) || echo "exit $?"
 		done`, t.TempDir(), server.Listener.Addr().String(), strconv.Itoa(len(responses)))
 	for n, a := range responses {
 		if n >= len(out) || !regexp.MustCompile("^"+a.want+"$").MatchString(out[n]) {

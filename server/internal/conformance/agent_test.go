@@ -149,7 +149,7 @@ func TestRulesDetectAgentFaults(t *testing.T) {
 	testenv.Full(t)
 	t.Parallel()
 	lines := map[string]string{
-		"Envelopes: forged": curlAgent(t, `verify() { jq -j .data "$1" >"$tmp/data"; }; main "$@"`),
+		"Envelopes: forged": curlAgent(t, `verify_envelope() { jq -j .data "$1" >"$tmp_dir/command"; }; main "$@"`),
 	}
 	for name := range agentFaults {
 		lines[name] = agentCommand(t, name)
