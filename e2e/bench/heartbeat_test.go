@@ -12,72 +12,74 @@ import (
 )
 
 const (
-	beating = 32 // nodes that send one heartbeat after the other
-	warmUp  = 700 * time.Millisecond
-	window  = 2 * time.Second
-	rounds  = 2 // figure and limit take turns, so that both meet the same machine
+	heartbeatNodes = 32 // nodes that send heartbeats back to back
+	warmUpDuration = 700 * time.Millisecond
+	sampleDuration = 2 * time.Second
+	rounds         = 2 // alternate Beckon and the baseline to even out machine load
 )
 
-// What a heartbeat costs the server, beside what a request costs that is not
-// looked at: both have as many as they can take.
+// BenchmarkHeartbeat measures the server's CPU time per heartbeat at
+// saturation. The baseline is a no-op handler.
 func BenchmarkHeartbeat(b *testing.B) {
 	s := startServer(b)
-	limit := startBare(b, s)
-	nodes := s.join(b, beating)
+	baselineSrv := startBaselineServer(b, s)
+	nodes := s.join(b, heartbeatNodes)
 	for _, version := range []struct {
 		name  string
 		http2 bool
 	}{{"HTTP/1.1", false}, {"HTTP/2", true}} {
 		b.Run(version.name, func(b *testing.B) {
-			var real, least cost
+			var beckon, baseline cpuSample
 			for range rounds {
-				least.add(saturate(b, limit.process, limit.agents, nodes, version.http2))
-				real.add(saturate(b, s.process, s.agents, nodes, version.http2))
+				baseline.add(saturate(b, baselineSrv.process, baselineSrv.agentURL, nodes, version.http2))
+				beckon.add(saturate(b, s.process, s.agentURL, nodes, version.http2))
 			}
-			figures.add(b, figure{
-				name: "CPU for a heartbeat, " + version.name, unit: "µs", metric: "cpu-µs/heartbeat",
-				value: real.each(), limit: least.each(), of: "a no-op handler behind the same mTLS",
+			results.add(b, result{
+				name: "CPU per heartbeat, " + version.name, unit: "µs", metric: "cpu-µs/heartbeat",
+				value: beckon.microsPerOp(), baseline: baseline.microsPerOp(), baselineName: noopHandlerBaseline,
 			})
 		})
 	}
 }
 
-// cost is CPU time for so many calls.
-type cost struct {
-	cpu   time.Duration
-	calls int64
+// cpuSample is the CPU time used for a number of operations.
+type cpuSample struct {
+	cpu time.Duration
+	ops int64
 }
 
-func (c *cost) add(d cost) {
-	c.cpu += d.cpu
-	c.calls += d.calls
+func (c *cpuSample) add(other cpuSample) {
+	c.cpu += other.cpu
+	c.ops += other.ops
 }
 
-// each is in microseconds.
-func (c cost) each() float64 { return float64(c.cpu) / float64(time.Microsecond) / float64(c.calls) }
+// microsPerOp returns the CPU time per operation in microseconds.
+func (c cpuSample) microsPerOp() float64 {
+	return float64(c.cpu) / float64(time.Microsecond) / float64(c.ops)
+}
 
-// saturate has each node send heartbeats without a pause, and says what a
-// window of them cost the process that answers.
-func saturate(b *testing.B, p process, agents string, nodes []node, http2 bool) cost {
+// saturate sends heartbeats back to back from every node. After a warm-up, it
+// samples the CPU time of the server process p for sampleDuration.
+func saturate(b *testing.B, p process, agentURL string, nodes []node, http2 bool) cpuSample {
 	b.Helper()
 	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
-	hello, body := heartbeat(b, true), heartbeat(b, false)
-	var done atomic.Int64
+	hello, body := heartbeatBody(b, true), heartbeatBody(b, false)
+	var completed atomic.Int64
 	var wg sync.WaitGroup
 	failed := make(chan error, len(nodes))
 	for _, n := range nodes {
 		wg.Go(func() {
-			if err := beat(ctx, n, agents, http2, hello, body, &done); err != nil && ctx.Err() == nil {
+			if err := sendHeartbeats(ctx, n, agentURL, http2, hello, body, &completed); err != nil && ctx.Err() == nil {
 				failed <- err
 				cancel()
 			}
 		})
 	}
-	pause(warmUp)
-	cpu, calls := p.cpuTime(b), done.Load()
-	pause(window)
-	c := cost{p.cpuTime(b) - cpu, done.Load() - calls}
+	time.Sleep(warmUpDuration)
+	cpu, ops := p.cpuTime(b), completed.Load()
+	time.Sleep(sampleDuration)
+	c := cpuSample{p.cpuTime(b) - cpu, completed.Load() - ops}
 	cancel()
 	wg.Wait()
 	select {
@@ -88,20 +90,22 @@ func saturate(b *testing.B, p process, agents string, nodes []node, http2 bool) 
 	return c
 }
 
-// beat says hello, and sends heartbeats until ctx ends.
-func beat(ctx context.Context, n node, agents string, http2 bool, hello, body []byte, done *atomic.Int64) error {
-	way := n.connect(agents, http2)
-	defer way.close()
-	if err := way.do(ctx, http.MethodPost, api.Heartbeat.Path, hello); err != nil {
+// sendHeartbeats sends hello once and then body repeatedly until ctx is done.
+func sendHeartbeats(
+	ctx context.Context, n node, agentURL string, http2 bool, hello, body []byte, completed *atomic.Int64,
+) error {
+	conn := n.connect(agentURL, http2)
+	defer conn.close()
+	if err := conn.do(ctx, http.MethodPost, api.Heartbeat.Path, hello); err != nil {
 		return err
 	}
-	c, err := n.dial(agents, http2, api.Heartbeat.Path, body)
+	c, err := n.dialRaw(agentURL, http2, api.Heartbeat.Path, body)
 	if err != nil {
 		return err
 	}
 	defer c.close()
-	for ; ctx.Err() == nil; done.Add(1) {
-		if err := c.call(); err != nil {
+	for ; ctx.Err() == nil; completed.Add(1) {
+		if err := c.roundTrip(); err != nil {
 			return err
 		}
 	}

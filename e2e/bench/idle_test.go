@@ -11,55 +11,56 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// idle has nodes do what an idle agent does: a stream, and a heartbeat every
-// ten seconds, on one connection. Call end.
-func idle(b *testing.B, nodes []node, agents string) (end func()) {
+// startIdleNodes simulates idle agents until stop is called. Each node keeps an
+// event stream open and sends periodic heartbeats on the same connection.
+func startIdleNodes(b *testing.B, nodes []node, agentURL string) (stop func()) {
 	b.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	ways := connected(b, ctx, nodes, agents)
-	body := heartbeat(b, false)
+	conns := connectAll(b, ctx, nodes, agentURL)
+	body := heartbeatBody(b, false)
 	var wg sync.WaitGroup
-	for _, w := range ways {
+	for _, conn := range conns {
 		wg.Go(func() {
-			next := time.NewTimer(rand.N(api.HeartbeatInterval))
-			defer next.Stop()
+			timer := time.NewTimer(rand.N(api.HeartbeatInterval))
+			defer timer.Stop()
 			for {
 				select {
 				case <-ctx.Done():
 					return
-				case <-next.C:
+				case <-timer.C:
 				}
-				if err := w.do(ctx, http.MethodPost, api.Heartbeat.Path, body); err != nil && ctx.Err() == nil {
+				if err := conn.do(ctx, http.MethodPost, api.Heartbeat.Path, body); err != nil && ctx.Err() == nil {
 					b.Errorf("idle node: %v", err)
 					return
 				}
-				next.Reset(api.HeartbeatInterval)
+				timer.Reset(api.HeartbeatInterval)
 			}
 		})
 	}
 	return func() {
 		cancel()
 		wg.Wait()
-		for _, w := range ways {
-			w.close()
+		for _, conn := range conns {
+			conn.close()
 		}
 	}
 }
 
-// connected has each node say hello and open its stream, on one connection.
-func connected(b *testing.B, ctx context.Context, nodes []node, agents string) []*way {
+// connectAll connects each node, sends its first heartbeat and opens its event
+// stream.
+func connectAll(b *testing.B, ctx context.Context, nodes []node, agentURL string) []*nodeConn {
 	b.Helper()
-	ways := make([]*way, len(nodes))
-	body := heartbeat(b, true)
-	err := each(len(nodes), func(i int) error {
-		ways[i] = nodes[i].connect(agents, true)
-		if err := ways[i].do(ctx, http.MethodPost, api.Heartbeat.Path, body); err != nil {
+	conns := make([]*nodeConn, len(nodes))
+	body := heartbeatBody(b, true)
+	err := forEachParallel(len(nodes), func(i int) error {
+		conns[i] = nodes[i].connect(agentURL, true)
+		if err := conns[i].do(ctx, http.MethodPost, api.Heartbeat.Path, body); err != nil {
 			return err
 		}
-		return ways[i].listen(ctx)
+		return conns[i].openStream(ctx)
 	})
 	if err != nil {
 		b.Fatalf("connect %d nodes: %v", len(nodes), err)
 	}
-	return ways
+	return conns
 }

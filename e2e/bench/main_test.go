@@ -1,10 +1,11 @@
-// Package bench measures the built programs, and beside each figure its limit:
-// the least that anything could take here, measured in the same run. The ratio
-// of the two is what holds on another machine, and on a busy one.
+// Package bench benchmarks the Beckon binaries. Each result is paired with a
+// baseline from the same run, usually a minimal implementation of the same
+// work. The ratio of the two depends less on hardware and load than either
+// value does.
 //
-//	scripts/bench.sh                                      all figures, as a table
-//	scripts/bench.sh -test.bench Wake -test.count 6       one, again and again, for benchstat
-//	BENCH_NODES=100 scripts/bench.sh                      with fewer idle nodes than 1,000
+//	scripts/bench.sh                                  run all and print a table
+//	scripts/bench.sh -test.bench Wake -test.count 6   repeat one, for benchstat
+//	BENCH_NODES=100 scripts/bench.sh                  idle nodes (default: 1000)
 package bench
 
 import (
@@ -20,49 +21,50 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
 )
 
-// What the benchmarks of a run share.
+// State shared by all benchmarks in a run.
 var (
-	figures table
-	shipped build.Binaries
-	limits  sync.Once // built into the folder of the shipped ones
+	results        resultTable
+	binaries       build.Binaries
+	buildBaselines sync.Once // builds the baselines into the same directory as binaries
 )
 
 func TestMain(m *testing.M) {
 	flag.Parse()
 	code := m.Run()
-	figures.print(os.Stdout)
-	if err := shipped.Remove(); err != nil {
+	results.print(os.Stdout)
+	if err := binaries.Remove(); err != nil {
 		fmt.Fprintln(os.Stderr, "cleaning up:", err)
 		code = max(code, 1)
 	}
 	os.Exit(code)
 }
 
-// program is the path of a program that is measured: beckon, beckon-agent,
-// limit or hold.
-func program(b *testing.B, name string) string {
+// binaryPath returns the path of beckon, beckon-agent, baselineserver or
+// baselineagent. It builds them on first use.
+func binaryPath(b *testing.B, name string) string {
 	b.Helper()
-	dir := shipped.Dir(b)
-	limits.Do(func() {
-		cmd := exec.Command("go", "build", "-o", dir, "./limit", "./hold")
+	dir := binaries.Dir(b)
+	buildBaselines.Do(func() {
+		cmd := exec.Command("go", "build", "-o", dir, "./baselineserver", "./baselineagent")
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {
-			b.Fatalf("build the limits: %v\n%s", err, out)
+			b.Fatalf("build baselines: %v\n%s", err, out)
 		}
 	})
 	return filepath.Join(dir, name)
 }
 
-// idleNodes is how many idle nodes are connected where many are.
-func idleNodes(b *testing.B) int {
+// idleNodeCount returns the number of idle nodes to simulate: BENCH_NODES, or
+// 1000 by default.
+func idleNodeCount(b *testing.B) int {
 	b.Helper()
-	text := os.Getenv("BENCH_NODES")
-	if text == "" {
+	value := os.Getenv("BENCH_NODES")
+	if value == "" {
 		return 1000
 	}
-	n, err := strconv.Atoi(text)
+	n, err := strconv.Atoi(value)
 	if err != nil || n < 1 {
-		b.Fatalf("BENCH_NODES must be a number above 0, not %q", text)
+		b.Fatalf("BENCH_NODES = %q, want a positive integer", value)
 	}
 	return n
 }

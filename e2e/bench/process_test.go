@@ -16,7 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// process is a program that is measured.
+// process is a child process whose CPU time and memory can be measured.
 type process struct {
 	*proc.Process
 	pid string
@@ -24,85 +24,89 @@ type process struct {
 
 var pidLine = regexp.MustCompile(`(?m)^pid (\d+)$`)
 
-// start starts a program: on the CPU that is kept for what is measured, where
-// there is one and pinned says so. It ends with b.
-func start(b *testing.B, pinned bool, name string, env []string, args ...string) process {
+// startProcess starts the named binary and kills it when the benchmark ends. If
+// pinned is true and BENCH_CPU is set, the process runs only on that CPU.
+func startProcess(b *testing.B, pinned bool, name string, env []string, args ...string) process {
 	b.Helper()
 	if _, err := os.Stat("/proc/self/task"); err != nil {
-		testenv.Missing(b, "the benchmarks read CPU time and memory in /proc: run them on Linux")
+		testenv.Missing(b, "the benchmarks require Linux: they read CPU time and memory from /proc")
 	}
-	// The shell tells its process id, which the program that it becomes keeps.
-	line := []string{"-c", `echo "pid $$"; exec "$@"`, "sh"}
+	// The shell prints its PID, which the binary inherits through exec.
+	shellArgs := []string{"-c", `echo "pid $$"; exec "$@"`, "sh"}
 	if cpu := os.Getenv("BENCH_CPU"); cpu != "" && pinned {
-		line = append(line, "taskset", "-c", cpu)
+		shellArgs = append(shellArgs, "taskset", "-c", cpu)
 	}
-	line = append(append(line, program(b, name)), args...)
-	p, err := proc.Start(proc.Spec{Name: name, LogDir: b.TempDir(), Path: "/bin/sh", Args: line, Env: proc.Environ(env...)})
+	shellArgs = append(append(shellArgs, binaryPath(b, name)), args...)
+	p, err := proc.Start(proc.Spec{
+		Name: name, LogDir: b.TempDir(), Path: "/bin/sh", Args: shellArgs, Env: proc.Environ(env...),
+	})
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(p.Kill)
 	started := process{Process: p}
-	started.pid = started.says(b, pidLine)
+	started.pid = started.waitForOutput(b, pidLine)
 	return started
 }
 
-// says waits for the program to write a line, and returns what it names.
-func (p process) says(b *testing.B, line *regexp.Regexp) (named string) {
+// waitForOutput waits until stdout matches pattern and returns the first
+// submatch.
+func (p process) waitForOutput(b *testing.B, pattern *regexp.Regexp) (submatch string) {
 	b.Helper()
-	wait.For(b, "a line of output", func() error {
-		if m := line.FindStringSubmatch(p.Stdout()); m != nil {
-			named = m[1]
+	wait.For(b, "output matching "+pattern.String(), func() error {
+		if m := pattern.FindStringSubmatch(p.Stdout()); m != nil {
+			submatch = m[1]
 			return nil
 		}
 		if !p.Running() {
-			b.Fatalf("it has ended: %s", p.Stderr())
+			b.Fatalf("process exited: %s", p.Stderr())
 		}
-		return fmt.Errorf("it has written %q", p.Stdout())
+		return fmt.Errorf("stdout = %q", p.Stdout())
 	})
-	return named
+	return submatch
 }
 
-// cpuTime is what the process has used so far, user and system, to the
-// nanosecond: all of its threads, which Go never ends.
+// cpuTime returns the user and system time of the process, with nanosecond
+// resolution. Summing live threads is enough because Go does not exit idle
+// ones.
 func (p process) cpuTime(b *testing.B) time.Duration { return cpuTime(b, p.pid) }
 
-// ownCPUTime is that of the benchmarks themselves.
+// ownCPUTime returns the CPU time of the benchmark process itself.
 func ownCPUTime(b *testing.B) time.Duration { return cpuTime(b, "self") }
 
 func cpuTime(b *testing.B, pid string) time.Duration {
 	b.Helper()
 	threads, err := filepath.Glob("/proc/" + pid + "/task/*/schedstat")
 	if err != nil || len(threads) == 0 {
-		b.Fatalf("read CPU time of process %s: it has no threads (%v)", pid, err)
+		b.Fatalf("read CPU time of process %s: no threads found (error: %v)", pid, err)
 	}
-	var all time.Duration
+	var total time.Duration
 	for _, thread := range threads {
-		text, err := os.ReadFile(thread)
+		data, err := os.ReadFile(thread)
 		if err != nil {
 			b.Fatal(err)
 		}
-		ns, err := strconv.ParseInt(strings.Fields(string(text))[0], 10, 64)
+		ns, err := strconv.ParseInt(strings.Fields(string(data))[0], 10, 64)
 		if err != nil {
 			b.Fatal(err)
 		}
-		all += time.Duration(ns)
+		total += time.Duration(ns)
 	}
-	return all
+	return total
 }
 
 var rssLine = regexp.MustCompile(`(?m)^VmRSS:\s+(\d+) kB$`)
 
-// memory is the process's resident set, in bytes.
-func (p process) memory(b *testing.B) float64 {
+// rss returns the resident set size of the process in bytes.
+func (p process) rss(b *testing.B) float64 {
 	b.Helper()
-	text, err := os.ReadFile("/proc/" + p.pid + "/status")
+	data, err := os.ReadFile("/proc/" + p.pid + "/status")
 	if err != nil {
 		b.Fatal(err)
 	}
-	m := rssLine.FindSubmatch(text)
+	m := rssLine.FindSubmatch(data)
 	if m == nil {
-		b.Fatalf("process %s has no memory", p.pid)
+		b.Fatalf("no VmRSS in /proc/%s/status", p.pid)
 	}
 	kib, err := strconv.ParseFloat(string(m[1]), 64)
 	if err != nil {
@@ -111,30 +115,28 @@ func (p process) memory(b *testing.B) float64 {
 	return kib * 1024
 }
 
-// settledMemory is memory once that has hardly changed for two seconds: after
-// a burst of work, Go gives back what it no longer needs bit by bit.
-func (p process) settledMemory(b *testing.B) float64 {
+// stableRSS waits up to 30 seconds for the resident set size to stay within
+// 0.5% for two seconds, and returns it. After a burst of work, Go releases
+// memory to the operating system gradually.
+func (p process) stableRSS(b *testing.B) float64 {
 	b.Helper()
-	const calm, looks = 250 * time.Millisecond, 8
-	last, since := p.memory(b), 0
-	for tries := 0; since < looks && tries < 15*looks; tries++ {
-		pause(calm)
-		now := p.memory(b)
-		if since++; math.Abs(now-last) > last/200 {
-			last, since = now, 0
+	const interval, wantStable = 250 * time.Millisecond, 8
+	last, stableSamples := p.rss(b), 0
+	for samples := 0; stableSamples < wantStable && samples < 15*wantStable; samples++ {
+		time.Sleep(interval)
+		current := p.rss(b)
+		if stableSamples++; math.Abs(current-last) > last/200 {
+			last, stableSamples = current, 0
 		}
 	}
-	return p.memory(b)
+	return p.rss(b)
 }
 
-// pause is a length of the measurement, not a wait for something to happen.
-func pause(d time.Duration) { <-time.After(d) }
-
-// cpus is how many CPUs the machine has, whatever this process may use.
-func cpus() int {
-	all, err := filepath.Glob("/sys/devices/system/cpu/cpu[0-9]*")
+// machineCPUs returns the number of CPUs in the machine, ignoring CPU affinity.
+func machineCPUs() int {
+	dirs, err := filepath.Glob("/sys/devices/system/cpu/cpu[0-9]*")
 	if err != nil {
 		return 0
 	}
-	return len(all)
+	return len(dirs)
 }

@@ -13,62 +13,73 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 )
 
-// asking is how many operators ask something of as many nodes at once.
-const asking = 64
+// queueWorkers is the number of concurrent workers, each with its own node.
+const queueWorkers = 64
 
-// How many commands a second go all the way, each step of it durable before
-// it is answered: sent by an operator, delivered, acked, ended by a result.
-// The limit writes the same rows into the same schema on the same disk, many
-// callers to a commit, and does nothing else; it has one CPU, too.
+// BenchmarkQueue measures the throughput of commands that are queued,
+// delivered, acked and completed, with each step committed before its response.
+// The baseline writes the same rows directly to SQLite with group commit, using
+// the same schema and disk.
 func BenchmarkQueue(b *testing.B) {
 	s := startServer(b)
-	nodes := s.join(b, asking)
-	ways := make([]*way, asking)
+	nodes := s.join(b, queueWorkers)
+	conns := make([]*nodeConn, queueWorkers)
 	for i, n := range nodes {
-		ways[i] = n.connect(s.agents, true)
-		defer ways[i].close()
+		conns[i] = n.connect(s.agentURL, true)
+		defer conns[i].close()
 	}
-	disk := openCommits(b)
-	var real, least lives
+	db := openBaselineDB(b)
+	var beckon, baseline throughputSample
 	for range rounds {
-		least.add(many(b, ownCPUTime, disk.live))
-		real.add(many(b, s.cpuTime, func(ctx context.Context, i int) error { return s.live(ctx, nodes[i].id, ways[i]) }))
+		baseline.add(measureThroughput(b, ownCPUTime, db.runCommand))
+		beckon.add(measureThroughput(b, s.cpuTime, func(ctx context.Context, i int) error {
+			return s.runCommand(ctx, nodes[i].id, conns[i])
+		}))
 	}
-	const of = "the same rows, grouped commits, SQLite alone"
-	figures.add(b,
-		figure{
-			name: "durable commands: sent, acked, ended", unit: "/s", metric: "commands/s", rate: true, of: of,
-			value: real.perSecond(), limit: least.perSecond(),
+	const baselineName = "direct SQLite writes with group commit"
+	results.add(b,
+		result{
+			name: "command throughput", unit: "/s", metric: "commands/s", higherIsBetter: true,
+			baselineName: baselineName,
+			value:        beckon.perSecond(), baseline: baseline.perSecond(),
 		},
-		figure{name: "CPU for such a command", unit: "µs", metric: "cpu-µs/command", of: of, value: real.each(), limit: least.each()})
+		result{
+			name: "CPU per command", unit: "µs", metric: "cpu-µs/command", baselineName: baselineName,
+			value: beckon.microsPerOp(), baseline: baseline.microsPerOp(),
+		})
 }
 
-// lives is how many commands went all the way, and what that took.
-type lives struct {
-	cost
-	took time.Duration
+// throughputSample adds wall-clock time to a cpuSample.
+type throughputSample struct {
+	cpuSample
+	elapsed time.Duration
 }
 
-func (l *lives) add(d lives) {
-	l.cost.add(d.cost)
-	l.took += d.took
+func (s *throughputSample) add(other throughputSample) {
+	s.cpuSample.add(other.cpuSample)
+	s.elapsed += other.elapsed
 }
 
-func (l lives) perSecond() float64 { return float64(l.calls) / l.took.Seconds() }
+func (s throughputSample) perSecond() float64 { return float64(s.ops) / s.elapsed.Seconds() }
 
-// many has as many callers as there are nodes do one life after the other.
-func many(b *testing.B, used func(*testing.B) time.Duration, live func(ctx context.Context, i int) error) lives {
+// measureThroughput calls runCommand in a loop from each worker. After a
+// warm-up, it counts completed commands and CPU time for sampleDuration.
+func measureThroughput(
+	b *testing.B,
+	readCPUTime func(*testing.B) time.Duration,
+	runCommand func(ctx context.Context, worker int) error,
+) throughputSample {
 	b.Helper()
 	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
-	var done atomic.Int64
+	var completed atomic.Int64
 	var wg sync.WaitGroup
-	failed := make(chan error, asking)
-	for i := range asking {
+	failed := make(chan error, queueWorkers)
+	for i := range queueWorkers {
 		wg.Go(func() {
 			var err error
-			for ; err == nil && ctx.Err() == nil; done.Add(1) {
-				err = live(ctx, i)
+			for ; err == nil && ctx.Err() == nil; completed.Add(1) {
+				err = runCommand(ctx, i)
 			}
 			if ctx.Err() == nil {
 				failed <- err
@@ -76,35 +87,35 @@ func many(b *testing.B, used func(*testing.B) time.Duration, live func(ctx conte
 			}
 		})
 	}
-	pause(warmUp)
-	began, cpu, calls := time.Now(), used(b), done.Load()
-	pause(window)
-	l := lives{cost{used(b) - cpu, done.Load() - calls}, time.Since(began)}
+	time.Sleep(warmUpDuration)
+	start, cpu, ops := time.Now(), readCPUTime(b), completed.Load()
+	time.Sleep(sampleDuration)
+	s := throughputSample{cpuSample{readCPUTime(b) - cpu, completed.Load() - ops}, time.Since(start)}
 	cancel()
 	wg.Wait()
 	select {
 	case err := <-failed:
-		b.Fatalf("take a command through its life: %v", err)
+		b.Fatalf("run command: %v", err)
 	default:
 	}
-	return l
+	return s
 }
 
-// live takes one command through its life: as an operator, and as the node's
-// agent. What is left of one that was cut off before is not taken for it.
-func (s *server) live(ctx context.Context, node string, w *way) error {
-	req := stopCommand(node)
+// runCommand sends a command as an operator, then fetches, acks and completes
+// it as the node's agent. It skips commands left over from an earlier round.
+func (s *server) runCommand(ctx context.Context, nodeID string, conn *nodeConn) error {
+	req := stopCommand(nodeID)
 	req.Wait = 0
 	sent, err := client.Call(ctx, s.operator, api.SendCommand, req)
 	if err != nil {
 		return err
 	}
-	queue, err := client.Call(ctx, w.client, api.FetchCommands, api.CommandsRequest{After: sent.Seq - 1})
+	queue, err := client.Call(ctx, conn.client, api.FetchCommands, api.CommandsRequest{After: sent.Seq - 1})
 	if err != nil {
 		return err
 	}
 	if len(queue.Commands) != 1 {
-		return fmt.Errorf("the queue holds %d commands, not one", len(queue.Commands))
+		return fmt.Errorf("fetched %d commands, want 1", len(queue.Commands))
 	}
 	var item api.CommandItem
 	var c api.Command
@@ -114,15 +125,18 @@ func (s *server) live(ctx context.Context, node string, w *way) error {
 	if err := json.Unmarshal([]byte(item.Data), &c); err != nil {
 		return err
 	}
-	if _, err := client.Call(ctx, w.client, api.Ack, api.AckRequest{ID: c.ID}); err != nil {
+	if _, err := client.Call(ctx, conn.client, api.Ack, api.AckRequest{ID: c.ID}); err != nil {
 		return err
 	}
-	_, err = client.Call(ctx, w.client, api.PostResult, api.ResultRequest{ID: c.ID, Result: result()})
+	_, err = client.Call(ctx, conn.client, api.PostResult, api.ResultRequest{ID: c.ID, Result: stopResult()})
 	return err
 }
 
-// result is what an agent says of a command that stopped an app.
-func result() api.Result {
+// stopResult returns the result of a successful stop command.
+func stopResult() api.Result {
 	now := time.Now().UTC()
-	return api.Result{Status: api.OutcomeSucceeded, Output: json.RawMessage(`{"deployment_ids":[]}`), StartedAt: &now, FinishedAt: &now, Attempt: 1}
+	return api.Result{
+		Status: api.OutcomeSucceeded, Output: json.RawMessage(`{"deployment_ids":[]}`),
+		StartedAt: &now, FinishedAt: &now, Attempt: 1,
+	}
 }

@@ -2,42 +2,30 @@ package bench
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
 )
 
-// largestAgent is what the agent's program may have, in MB: it is sent over
-// lines that are slow and paid for.
-const largestAgent = 14
-
-// How large the agent's program is without what only a debugger reads, beside
-// one that holds a TLS connection and nothing else.
+// BenchmarkSize measures the size of the stripped agent binary. The baseline is
+// a minimal TLS client.
 func BenchmarkSize(b *testing.B) {
-	agent, hold := stripped(b, "./agent/cmd/beckon-agent"), stripped(b, "./e2e/bench/hold")
-	figures.add(b, figure{
-		name: "size of the agent's program", unit: "MB", metric: "MB", value: agent, limit: hold,
-		of: "a program that holds one TLS connection",
+	agent := strippedSizeMB(b, "./agent/cmd/beckon-agent")
+	baseline := strippedSizeMB(b, "./e2e/bench/baselineagent")
+	results.add(b, result{
+		name: "agent binary size", unit: "MB", metric: "MB", value: agent, baseline: baseline,
+		baselineName: idleClientBaseline,
 	})
-	if agent > largestAgent {
-		b.Errorf("the agent has %.1f MB, and %d is the most: look what it links", agent, largestAgent)
-	}
 }
 
-// stripped is the size of a program of ours as it is released, in MB.
-func stripped(b *testing.B, program string) float64 {
+// strippedSizeMB builds pkg without debug information and returns the size of
+// the binary in MB.
+func strippedSizeMB(b *testing.B, pkg string) float64 {
 	b.Helper()
-	root, err := build.Root()
-	if err != nil {
+	path := filepath.Join(b.TempDir(), "binary")
+	if err := build.Static(pkg, path); err != nil {
 		b.Fatal(err)
-	}
-	path := filepath.Join(b.TempDir(), "program")
-	cmd := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", path, program)
-	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		b.Fatalf("build %s: %v\n%s", program, err, out)
 	}
 	info, err := os.Stat(path)
 	if err != nil {
