@@ -61,7 +61,7 @@ var (
 // code. It skips text blocks, which hold output and diagrams. Quoted strings and
 // command substitutions are replaced with the placeholder VALUE.
 func findInvocations(document, binary string) (invocations [][]string) {
-	command := regexp.MustCompile(`(?m)(?:^|[|;&(]|\$ |sudo |bin/) *` + binary + ` ([^\n|;&<>)]+)`)
+	command := regexp.MustCompile(`(?m)(?:^|[|;&(]|\$ |sudo ) *(?:\S*bin/)?` + binary + ` ([^\n|;&<>)]+)`)
 	for _, m := range codePattern.FindAllStringSubmatch(document, -1) {
 		language, block, span := m[1], m[2], m[3]
 		if language == "text" {

@@ -15,7 +15,7 @@ func TestFindInvocations(t *testing.T) {
 		"sudo tool put 'a | b' $(tool id) \\",
 		"  --force # it's a comment",
 		"cat file | bin/tool load > out",
-		"ls /var/lib/tool -l",
+		"install bin/tool /usr/local/bin",
 		"```",
 		"```text",
 		"tool output",
