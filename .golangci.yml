@@ -37,13 +37,7 @@ linters:
         linters: [funlen, reassign]
 
 formatters:
-  enable: [gofumpt, golines]
-  settings:
-    golines:
-      max-len: 120
-      tab-len: 2
-      reformat-tags: false
-      chain-split-dots: false
+  enable: [gofumpt]
 
 issues:
   max-issues-per-linter: 0
