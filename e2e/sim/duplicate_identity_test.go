@@ -28,6 +28,7 @@ func cloneState(t *testing.T, cfg agent.Config) agent.Config {
 	if err := os.Chmod(cfg.StateDir, 0o700); err != nil {
 		t.Fatal(err)
 	}
+	cfg.JitterSeed++ // otherwise both agents send heartbeats at the same instant
 	return cfg
 }
 
