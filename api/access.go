@@ -66,7 +66,8 @@ func (k AccessKey) Validate() error {
 }
 
 func isLoginName(s string) bool {
-	return isIdentifier(strings.NewReplacer(".", "", "@", "").Replace(s), 64) && len(s) <= 64 && !strings.ContainsRune("-.@", rune(s[0]))
+	return isIdentifier(strings.NewReplacer(".", "", "@", "").Replace(s), 64) &&
+		len(s) <= 64 && !strings.ContainsRune("-.@", rune(s[0]))
 }
 
 // KeyBlob decodes a public key of the form "type base64" to the SSH wire
@@ -104,7 +105,8 @@ func checkOption(option string) error {
 		return Errorf(Invalid,
 			"options: unsupported option %q (supported: %s, %s=VALUE)",
 			Truncate(name, 40), strings.Join(flagOptions, ", "), strings.Join(valueOptions, "=VALUE, "))
-	case value == "" || len(value) > 1000 || strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }):
+	case value == "" || len(value) > 1000 ||
+		strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }):
 		return Errorf(Invalid,
 			"options: the value of %s must be 1 to 1000 bytes of printable text without line "+
 				"breaks",

@@ -13,9 +13,27 @@ import (
 
 func TestValidName(t *testing.T) {
 	for name, want := range map[string]bool{
-		"web-1": true, "a": true, "7": true, "a--b": true, strings.Repeat("a", 40): true,
-		"": false, strings.Repeat("a", 41): false, "-web": false, "web-": false, "-": false, "Web": false, "web_1": false, "web.1": false,
-		"web 1": false, "web/1": false, "wéb": false, "web\n": false, "web\x00": false, "ｗｅｂ": false, "..": false, "{app}": false,
+		"web-1":                 true,
+		"a":                     true,
+		"7":                     true,
+		"a--b":                  true,
+		strings.Repeat("a", 40): true,
+		"":                      false,
+		strings.Repeat("a", 41): false,
+		"-web":                  false,
+		"web-":                  false,
+		"-":                     false,
+		"Web":                   false,
+		"web_1":                 false,
+		"web.1":                 false,
+		"web 1":                 false,
+		"web/1":                 false,
+		"wéb":                   false,
+		"web\n":                 false,
+		"web\x00":               false,
+		"ｗｅｂ":                   false,
+		"..":                    false,
+		"{app}":                 false,
 	} {
 		if got := api.ValidName(name); got != want {
 			t.Errorf("ValidName(%q) = %v, want %v", name, got, want)
@@ -71,10 +89,12 @@ func TestParseAgentSession(t *testing.T) {
 		}
 	}
 	for _, text := range []string{
-		"", "a", "a.1", "a.1.b.c", "a.0.b", "a.-1.b", "a.x.b", "a..b", ".1.b", "a.1.", "a.9223372036854775808.b", "a. 1.b", "a.1.b ", "a.1.b\n",
+		"", "a", "a.1", "a.1.b.c", "a.0.b", "a.-1.b", "a.x.b", "a..b", ".1.b",
+		"a.1.", "a.9223372036854775808.b", "a. 1.b", "a.1.b ", "a.1.b\n",
 		"a b.1.c", "a.1.ü", long + "e.1.b", "a.1." + long + "e", "a.1.5.b", "a,1,b",
 	} {
-		if got, err := api.ParseAgentSession(text); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), api.HeaderAgentSession) {
+		if got, err := api.ParseAgentSession(text); !errors.Is(err, api.Invalid) ||
+			!strings.Contains(err.Error(), api.HeaderAgentSession) {
 			t.Errorf("ParseAgentSession(%q) = %+v, %v; want an Invalid error naming the header", text, got, err)
 		}
 	}
@@ -104,15 +124,26 @@ func TestAgentSessionInherits(t *testing.T) {
 
 func TestWait(t *testing.T) {
 	for text, want := range map[string]api.Wait{
-		"wait=30": 30, "wait=0": 0, "respond-async, wait=5": 5, "wait=5,respond-async": 5, " wait=7 ": 7, "wait=900": api.MaxWait,
-		"wait=2147483647": api.MaxWait, "return=minimal": 0, "": 0, "waits=5": 0, "handling=lenient, , ": 0,
+		"wait=30":               30,
+		"wait=0":                0,
+		"respond-async, wait=5": 5,
+		"wait=5,respond-async":  5,
+		" wait=7 ":              7,
+		"wait=900":              api.MaxWait,
+		"wait=2147483647":       api.MaxWait,
+		"return=minimal":        0,
+		"":                      0,
+		"waits=5":               0,
+		"handling=lenient, , ":  0,
 	} {
 		var got api.Wait
 		if err := got.UnmarshalText([]byte(text)); err != nil || got != want {
 			t.Errorf("UnmarshalText(%q) = %d, %v; want %d", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"wait=", "wait=-1", "wait=soon", "wait=1.5", "wait=+5", "wait=99999999999999999999", "wait=5;x"} {
+	for _, text := range []string{
+		"wait=", "wait=-1", "wait=soon", "wait=1.5", "wait=+5", "wait=99999999999999999999", "wait=5;x",
+	} {
 		if err := new(api.Wait).UnmarshalText([]byte(text)); err == nil {
 			t.Errorf("UnmarshalText(%q) succeeded, want error", text)
 		}
@@ -124,7 +155,10 @@ func TestWait(t *testing.T) {
 }
 
 func TestTruncatePreservesRunes(t *testing.T) {
-	for _, s := range []string{"", "short", strings.Repeat("x", 300), strings.Repeat("é", 300), "x" + strings.Repeat("€", 300), "xyz" + strings.Repeat("😀", 300)} {
+	for _, s := range []string{
+		"", "short", strings.Repeat("x", 300), strings.Repeat("é", 300),
+		"x" + strings.Repeat("€", 300), "xyz" + strings.Repeat("😀", 300),
+	} {
 		for limit := 4; limit < 64; limit++ {
 			got := api.Truncate(s, limit)
 			prefix := strings.TrimSuffix(got, " …")
@@ -141,7 +175,9 @@ func TestTruncatePreservesRunes(t *testing.T) {
 }
 
 func TestOfflineAfter(t *testing.T) {
-	for interval, want := range map[time.Duration]time.Duration{0: 30 * time.Second, 10 * time.Second: 30 * time.Second, time.Minute: 3 * time.Minute} {
+	for interval, want := range map[time.Duration]time.Duration{
+		0: 30 * time.Second, 10 * time.Second: 30 * time.Second, time.Minute: 3 * time.Minute,
+	} {
 		if got := api.OfflineAfter(interval); got != want {
 			t.Errorf("OfflineAfter(%v) = %v, want %v", interval, got, want)
 		}
@@ -158,7 +194,8 @@ func TestPageLimit(t *testing.T) {
 
 func TestStateTransitions(t *testing.T) {
 	all := []api.State{
-		api.Queued, api.Delivered, api.Acked, api.Succeeded, api.Failed, api.Rejected, api.Superseded, api.Expired, api.Canceled, api.Lost, api.Abandoned,
+		api.Queued, api.Delivered, api.Acked, api.Succeeded, api.Failed, api.Rejected,
+		api.Superseded, api.Expired, api.Canceled, api.Lost, api.Abandoned,
 	}
 	legal := map[string]bool{}
 	for from, to := range map[api.State][]api.State{
@@ -188,8 +225,18 @@ func TestStateTransitions(t *testing.T) {
 
 func TestNeverRan(t *testing.T) {
 	for state, want := range map[api.State]bool{
-		api.Expired: true, api.Canceled: true, api.Rejected: true, api.Superseded: true,
-		api.Queued: false, api.Delivered: false, api.Acked: false, api.Succeeded: false, api.Failed: false, api.Lost: false, api.Abandoned: false, "newer": false,
+		api.Expired:    true,
+		api.Canceled:   true,
+		api.Rejected:   true,
+		api.Superseded: true,
+		api.Queued:     false,
+		api.Delivered:  false,
+		api.Acked:      false,
+		api.Succeeded:  false,
+		api.Failed:     false,
+		api.Lost:       false,
+		api.Abandoned:  false,
+		"newer":        false,
 	} {
 		if got := state.NeverRan(); got != want {
 			t.Errorf("%s.NeverRan() = %v, want %v", state, got, want)
@@ -208,7 +255,8 @@ func TestNeverRan(t *testing.T) {
 func TestKinds(t *testing.T) {
 	names := map[string]bool{}
 	for _, k := range api.Kinds {
-		known := k.RecoveryPolicy() == api.RecoveryRerun || k.RecoveryPolicy() == api.RecoveryProbe || k.RecoveryPolicy() == api.RecoveryNone
+		known := k.RecoveryPolicy() == api.RecoveryRerun ||
+			k.RecoveryPolicy() == api.RecoveryProbe || k.RecoveryPolicy() == api.RecoveryNone
 		if names[k.Name()] || k.Timeout() <= 0 || !known || k.Tier() < api.TierObserve || k.Tier() > api.TierManage {
 			t.Errorf("%s: duplicate name, or invalid timeout, recovery policy or tier", k.Name())
 		}
@@ -216,7 +264,10 @@ func TestKinds(t *testing.T) {
 		if found, err := api.LookupKind(k.Name()); err != nil || found.Name() != k.Name() {
 			t.Errorf("LookupKind(%s) did not return the kind: %v", k.Name(), err)
 		}
-		for _, payload := range []string{"", "null", "{}", "[]", "7", `"x"`, `{"app_id": 7}`, `{"app_id": "../x", "app": "web"}`, `{"app_id": "app_1", "app": "W E B"}`, "\x00", "{"} {
+		for _, payload := range []string{
+			"", "null", "{}", "[]", "7", `"x"`, `{"app_id": 7}`, `{"app_id": "../x", "app": "web"}`,
+			`{"app_id": "app_1", "app": "W E B"}`, "\x00", "{",
+		} {
 			wantValid := k.Name() == api.Diagnostics.Name() && (payload == "{}" || payload == "null")
 			if err := k.Check(json.RawMessage(payload)); errors.Is(err, api.Invalid) == wantValid {
 				t.Errorf("%s.Check(%q) = %v, want valid = %v", k.Name(), payload, err, wantValid)
@@ -245,7 +296,8 @@ func TestKinds(t *testing.T) {
 func TestEachAppHasOneLane(t *testing.T) {
 	deploy := api.DeployPayload{AppID: "app_1"}
 	lanes := []string{
-		api.Deploy.Lane(deploy), api.Restart.Lane(api.RestartPayload{AppID: "app_1"}), api.Stop.Lane(api.StopPayload{AppID: "app_1"}),
+		api.Deploy.Lane(deploy), api.Restart.Lane(api.RestartPayload{AppID: "app_1"}),
+		api.Stop.Lane(api.StopPayload{AppID: "app_1"}),
 		api.Remove.Lane(api.RemovePayload{AppID: "app_1"}),
 	}
 	for _, lane := range lanes {

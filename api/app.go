@@ -319,7 +319,9 @@ func (a AppCommands) Waited() bool { return a.WaitApplied }
 var DeployApp = Endpoint[ChangeAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/deployments", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
-	Errors:      []Code{NotFound, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal},
+	Errors: []Code{
+		NotFound, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal,
+	},
 }
 
 // RollbackApp redeploys the spec of an earlier revision. That spec replaces the
@@ -329,7 +331,10 @@ var DeployApp = Endpoint[ChangeAppRequest, DeployAppResponse]{
 var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/rollback", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
-	Errors:      []Code{NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal},
+	Errors: []Code{
+		NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NodeInactive,
+		TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal,
+	},
 }
 
 // RollbackAppRequest selects the revision to roll back to.

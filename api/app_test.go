@@ -13,8 +13,14 @@ import (
 // validSpec returns a valid container spec with optional fields set.
 func validSpec() api.AppSpec {
 	return api.AppSpec{
-		Image: "registry.example:5000/team/web:1.2@sha256:00", Command: []string{"serve", "", "--all"}, Env: map[string]string{"A": "1", "b.c-d": "", "UNI": "ü\n"},
-		Port: 8080, Publish: "0.0.0.0:80", Resources: api.Resources{CPUCores: 0.5, MemBytes: 6 << 20}, Restart: api.RestartOnFailure, MinReadyS: 240,
+		Image:     "registry.example:5000/team/web:1.2@sha256:00",
+		Command:   []string{"serve", "", "--all"},
+		Env:       map[string]string{"A": "1", "b.c-d": "", "UNI": "ü\n"},
+		Port:      8080,
+		Publish:   "0.0.0.0:80",
+		Resources: api.Resources{CPUCores: 0.5, MemBytes: 6 << 20},
+		Restart:   api.RestartOnFailure,
+		MinReadyS: 240,
 	}
 }
 
@@ -56,7 +62,8 @@ func TestAppSpec(t *testing.T) {
 		spec := validSpec()
 		c.mutate(&spec)
 		err := spec.Validate()
-		if c.wantField == "" && err != nil || c.wantField != "" && (!errors.Is(err, api.Invalid) || !strings.Contains(api.AsError(err).Detail, c.wantField)) {
+		if c.wantField == "" && err != nil ||
+			c.wantField != "" && (!errors.Is(err, api.Invalid) || !strings.Contains(api.AsError(err).Detail, c.wantField)) {
 			t.Errorf("%s: Validate() = %v, want invalid field %q", name, err, c.wantField)
 		}
 	}
@@ -72,14 +79,34 @@ func envOfSize(n int) map[string]string {
 
 func TestPublish(t *testing.T) {
 	for text, want := range map[string]bool{
-		"0.0.0.0:80": true, "127.0.0.1:65535": true, "[::]:8080": true, "[fd00::1]:1": true, "": true,
-		"8080": false, ":8080": false, "localhost:80": false, "web.example:80": false, "0.0.0.0": false, "0.0.0.0:": false, "0.0.0.0:0": false, "0.0.0.0:65536": false,
-		"0.0.0.0:-1": false, "0.0.0.0:+80": false, "0.0.0.0:http": false, "0.0.0.0: 80": false, "::1:80": false, "256.0.0.1:80": false, "0.0.0.0:80:80": false,
-		"0.0.0.0:80/udp": false, "1.2.3:80": false, "0.0.0.0:80\n": false,
+		"0.0.0.0:80":      true,
+		"127.0.0.1:65535": true,
+		"[::]:8080":       true,
+		"[fd00::1]:1":     true,
+		"":                true,
+		"8080":            false,
+		":8080":           false,
+		"localhost:80":    false,
+		"web.example:80":  false,
+		"0.0.0.0":         false,
+		"0.0.0.0:":        false,
+		"0.0.0.0:0":       false,
+		"0.0.0.0:65536":   false,
+		"0.0.0.0:-1":      false,
+		"0.0.0.0:+80":     false,
+		"0.0.0.0:http":    false,
+		"0.0.0.0: 80":     false,
+		"::1:80":          false,
+		"256.0.0.1:80":    false,
+		"0.0.0.0:80:80":   false,
+		"0.0.0.0:80/udp":  false,
+		"1.2.3:80":        false,
+		"0.0.0.0:80\n":    false,
 	} {
 		spec := validSpec()
 		spec.Publish = text
-		if err := spec.Validate(); want != (err == nil) || err != nil && !strings.Contains(err.Error(), "publish must be ADDR:PORT") {
+		if err := spec.Validate(); want != (err == nil) ||
+			err != nil && !strings.Contains(err.Error(), "publish must be ADDR:PORT") {
 			t.Errorf("Validate() with publish %q = %v, want valid = %v", text, err, want)
 		}
 	}
@@ -129,7 +156,8 @@ func TestDeployPayload(t *testing.T) {
 		"app is required": func(p *api.DeployPayload) { p.App = "a/b" },
 		"image":           func(p *api.DeployPayload) { p.Image = "" },
 	} {
-		if err := payload(mutate).Validate(); !errors.Is(err, api.Invalid) || !strings.Contains(api.AsError(err).Detail, name) {
+		if err := payload(mutate).Validate(); !errors.Is(err, api.Invalid) ||
+			!strings.Contains(api.AsError(err).Detail, name) {
 			t.Errorf("Validate() = %v, want an Invalid error containing %q", err, name)
 		}
 	}

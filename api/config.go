@@ -155,7 +155,9 @@ func (c *Config) UnmarshalJSON(data []byte) error {
 	if !check("metrics_interval_s", Settings{MetricsIntervalS: c.MetricsIntervalS}) {
 		c.MetricsIntervalS = 0
 	}
-	c.Servers = slices.DeleteFunc(c.Servers, func(server string) bool { return !check("servers", Settings{Servers: []string{server}}) })
+	c.Servers = slices.DeleteFunc(c.Servers, func(server string) bool {
+		return !check("servers", Settings{Servers: []string{server}})
+	})
 	c.Servers = c.Servers[:min(len(c.Servers), MaxServers)]
 	c.Digest, c.Dropped = Truncate(c.Digest, 64), dropped
 	return nil

@@ -13,7 +13,9 @@ import (
 // An invalid setting must not stop the agent from applying the others or from
 // receiving a correction.
 func TestConfigDropsInvalidFields(t *testing.T) {
-	full := api.Settings{Tier: new(1), LogLevel: api.LogDebug, MetricsIntervalS: 60, Servers: []string{"https://a", "https://b:8443/base"}}
+	full := api.Settings{
+		Tier: new(1), LogLevel: api.LogDebug, MetricsIntervalS: 60, Servers: []string{"https://a", "https://b:8443/base"},
+	}
 	for text, want := range map[string]struct {
 		settings api.Settings
 		dropped  []string
@@ -30,7 +32,9 @@ func TestConfigDropsInvalidFields(t *testing.T) {
 		`{"metrics_interval_s": 1e18}`:             {api.Settings{}, []string{"metrics_interval_s"}},
 		`{"servers": "https://a", "tier": 1}`:      {api.Settings{Tier: new(1)}, []string{"servers"}},
 		`{"servers": ["http://a", "https://b"]}`:   {api.Settings{Servers: []string{"https://b"}}, []string{"servers"}},
-		`{"servers": ["", "https://", "::", "https://u:p@a", "https://a?b", "https://a/", "https://a b"]}`: {api.Settings{}, slices.Repeat([]string{"servers"}, 7)},
+		`{"servers": ["", "https://", "::", "https://u:p@a", "https://a?b", "https://a/", "https://a b"]}`: {
+			api.Settings{}, slices.Repeat([]string{"servers"}, 7),
+		},
 	} {
 		var c api.Config
 		if err := json.Unmarshal([]byte(text), &c); err != nil {
@@ -44,9 +48,11 @@ func TestConfigDropsInvalidFields(t *testing.T) {
 		}
 	}
 	var c api.Config
-	many := `{"digest": "` + strings.Repeat("d", 1000) + `", "servers": [` + strings.Repeat(`"https://a",`, 1000) + `"https://b"]}`
+	many := `{"digest": "` + strings.Repeat("d",
+		1000) + `", "servers": [` + strings.Repeat(`"https://a",`, 1000) + `"https://b"]}`
 	if err := json.Unmarshal([]byte(many), &c); err != nil || len(c.Digest) > 64 || c.Settings.Validate() != nil {
-		t.Errorf("oversized config: got %d digest bytes, %d servers, error %v; want truncation", len(c.Digest), len(c.Servers), err)
+		t.Errorf("oversized config: got %d digest bytes, %d servers, error %v; want truncation",
+			len(c.Digest), len(c.Servers), err)
 	}
 }
 

@@ -34,9 +34,19 @@ type EndpointInfo struct {
 // Describe implements [AnyEndpoint].
 func (e Endpoint[Req, Res]) Describe() EndpointInfo {
 	d := EndpointInfo{
-		Method: e.Method, Path: e.Path, Status: cmp.Or(e.Status, http.StatusOK), AltStatuses: e.AltStatuses,
-		Request: reflect.TypeFor[Req](), Response: reflect.TypeFor[Res](), ContentType: "application/json", AltContentTypes: e.AltContentTypes,
-		Scope: e.Scope, Public: e.Public, AnyProtocol: e.AnyProtocol, AllowUnapproved: e.AllowUnapproved, Errors: e.Errors,
+		Method:          e.Method,
+		Path:            e.Path,
+		Status:          cmp.Or(e.Status, http.StatusOK),
+		AltStatuses:     e.AltStatuses,
+		Request:         reflect.TypeFor[Req](),
+		Response:        reflect.TypeFor[Res](),
+		ContentType:     "application/json",
+		AltContentTypes: e.AltContentTypes,
+		Scope:           e.Scope,
+		Public:          e.Public,
+		AnyProtocol:     e.AnyProtocol,
+		AllowUnapproved: e.AllowUnapproved,
+		Errors:          e.Errors,
 	}
 	if e.HasBody() {
 		d.RequestContentType = "application/json"
@@ -47,9 +57,20 @@ func (e Endpoint[Req, Res]) Describe() EndpointInfo {
 // Describe implements [AnyEndpoint].
 func (r RawEndpoint) Describe() EndpointInfo {
 	return EndpointInfo{
-		Method: r.Method, Path: r.Path, Status: cmp.Or(r.Status, http.StatusOK), AltStatuses: r.AltStatuses, Response: reflect.TypeOf(r.Response),
-		Params: reflect.TypeOf(r.Params), Ranges: r.Ranges,
-		RequestContentType: r.RequestContentType, ContentType: r.ContentType, AltContentTypes: r.AltContentTypes, Scope: r.Scope, Public: r.Public, AllowUnapproved: r.AllowUnapproved, Errors: r.Errors,
+		Method:             r.Method,
+		Path:               r.Path,
+		Status:             cmp.Or(r.Status, http.StatusOK),
+		AltStatuses:        r.AltStatuses,
+		Response:           reflect.TypeOf(r.Response),
+		Params:             reflect.TypeOf(r.Params),
+		Ranges:             r.Ranges,
+		RequestContentType: r.RequestContentType,
+		ContentType:        r.ContentType,
+		AltContentTypes:    r.AltContentTypes,
+		Scope:              r.Scope,
+		Public:             r.Public,
+		AllowUnapproved:    r.AllowUnapproved,
+		Errors:             r.Errors,
 	}
 }
 
@@ -74,7 +95,8 @@ func (d EndpointInfo) Codes() []Code {
 	switch {
 	case d.Public:
 	case agent:
-		codes = append(codes, CertificateMissing, CertificateInvalid, CertificateExpired, ClockSkew, NodeUnknown, NodeRevoked)
+		codes = append(codes, CertificateMissing, CertificateInvalid,
+			CertificateExpired, ClockSkew, NodeUnknown, NodeRevoked)
 		codes = append(codes, SignatureInvalid, StaleSignature, Replayed, SigningNotAllowed)
 	default:
 		codes = append(codes, OperatorTokenMissing, OperatorTokenInvalid)

@@ -29,7 +29,8 @@ func TestCodeTableIsWellFormed(t *testing.T) {
 			t.Errorf("%s.Description() = %q, want a full sentence", code, code.Description())
 		case descriptions[code.Description()] != "":
 			t.Errorf("%s and %s have the same description", code, descriptions[code.Description()])
-		case !slices.Contains([]api.Action{api.ActionRetry, api.ActionGiveUp, api.ActionRetrySlowly, api.ActionStop}, code.Action()):
+		case !slices.Contains([]api.Action{api.ActionRetry, api.ActionGiveUp, api.ActionRetrySlowly, api.ActionStop},
+			code.Action()):
 			t.Errorf("%s has an unknown action", code)
 		}
 		descriptions[code.Description()] = code
@@ -86,17 +87,21 @@ func TestErrorJSONRoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	wrapped := fmt.Errorf("join: %w", decoded)
-	if !errors.Is(wrapped, api.TokenUsed) || errors.Is(wrapped, api.TokenExpired) || api.AsError(wrapped) != decoded || decoded.Error() != "token_used: the token tok_1 was used" {
+	if !errors.Is(wrapped, api.TokenUsed) || errors.Is(wrapped, api.TokenExpired) ||
+		api.AsError(wrapped) != decoded || decoded.Error() != "token_used: the token tok_1 was used" {
 		t.Errorf("decoded error = %v, want the original code and detail", wrapped)
 	}
-	if !errors.Is(original, api.TokenUsed) || errors.Unwrap(original).Error() != "a secret" || errors.Unwrap(decoded) != nil {
+	if !errors.Is(original, api.TokenUsed) ||
+		errors.Unwrap(original).Error() != "a secret" || errors.Unwrap(decoded) != nil {
 		t.Error("the cause must be available on the original error and not on the decoded one")
 	}
 }
 
 func TestVersionMismatchJSONRoundTrip(t *testing.T) {
 	e := api.Errorf(api.UpgradeRequired, "too old")
-	e.VersionMismatch = &api.VersionMismatch{Reason: e.Detail, AgentVersion: "0.1.0", AgentProtocol: 1, SupportedMin: 2, SupportedMax: 3, Upgrade: "agent"}
+	e.VersionMismatch = &api.VersionMismatch{
+		Reason: e.Detail, AgentVersion: "0.1.0", AgentProtocol: 1, SupportedMin: 2, SupportedMax: 3, Upgrade: "agent",
+	}
 	text, err := json.Marshal(e)
 	want := `{"type":"/problems/upgrade_required","title":"Upgrade Required","status":426,"detail":"too old","code":"upgrade_required","action":"retry_slowly",` +
 		`"error":"too old","agent_version":"0.1.0","agent_protocol":1,"supported_min":2,"supported_max":3,"upgrade":"agent"}`
@@ -112,7 +117,8 @@ func TestVersionMismatchJSONRoundTrip(t *testing.T) {
 func TestAsErrorHidesInternalDetails(t *testing.T) {
 	e := api.AsError(fmt.Errorf("open /etc/beckon/ca.key: %w", io.ErrUnexpectedEOF))
 	text, err := json.Marshal(e)
-	if err != nil || e.Code != api.Internal || strings.Contains(string(text), "ca.key") || !errors.Is(e, io.ErrUnexpectedEOF) {
+	if err != nil || e.Code != api.Internal ||
+		strings.Contains(string(text), "ca.key") || !errors.Is(e, io.ErrUnexpectedEOF) {
 		t.Errorf("Marshal() = %s, %v; want an internal error without the cause", text, err)
 	}
 }

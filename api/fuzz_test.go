@@ -18,7 +18,8 @@ var hexPin = regexp.MustCompile(`^[0-9a-f]{64}$`)
 func FuzzDecodePin(f *testing.F) {
 	pin := strings.Repeat("0aF9", 16)
 	for _, seed := range []string{
-		"", pin, "sha256:" + pin, "SHA256 Fingerprint=" + pin + "\n", "0A:F9:" + pin, pin[:63], pin[:40], "sha1:" + pin, "sha256:sha256:" + pin,
+		"", pin, "sha256:" + pin, "SHA256 Fingerprint=" + pin + "\n",
+		"0A:F9:" + pin, pin[:63], pin[:40], "sha1:" + pin, "sha256:sha256:" + pin,
 		"\u212a" + pin, "ſha256:" + pin, " : \t" + pin, "\x00" + pin,
 	} {
 		f.Add(seed)
@@ -39,7 +40,10 @@ func FuzzDecodePin(f *testing.F) {
 }
 
 func FuzzDecodeAgentSession(f *testing.F) {
-	for _, seed := range []string{"", "e.1.r", "e.0.r", "e.+1.r", "e.01.r", "e.1.r.x", "é.1.r", "e.9223372036854775808.r", "e.1.\r\n", strings.Repeat("e", 65) + ".1.r"} {
+	for _, seed := range []string{
+		"", "e.1.r", "e.0.r", "e.+1.r", "e.01.r", "e.1.r.x", "é.1.r",
+		"e.9223372036854775808.r", "e.1.\r\n", strings.Repeat("e", 65) + ".1.r",
+	} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -96,13 +100,15 @@ func FuzzDecodeCommandItem(f *testing.F) {
 	public := private.Public().(ed25519.PublicKey)
 	signer := seal.Signer{ID: seal.KeyID(public), Private: private}
 	keys := seal.Keys{signer.ID: public}
-	valid := signer.Sign(seal.TagCommand, "node_1", 7, []byte(`{"id": "cmd_1", "kind": "stop", "expires_at": "2026-11-30T12:00:00Z", "payload": {"app_id": "a", "app": "web"}}`))
+	valid := signer.Sign(seal.TagCommand, "node_1", 7,
+		[]byte(`{"id": "cmd_1", "kind": "stop", "expires_at": "2026-11-30T12:00:00Z", "payload": {"app_id": "a", "app": "web"}}`))
 	text, err := json.Marshal(api.CommandItem{Envelope: valid, State: api.Delivered})
 	if err != nil {
 		f.Fatal(err)
 	}
 	for _, seed := range []string{
-		string(text), strings.Replace(string(text), `"seq":7`, `"seq":8`, 1), strings.Replace(string(text), "stop", "deploy", 1),
+		string(text), strings.Replace(string(text), `"seq":7`, `"seq":8`, 1),
+		strings.Replace(string(text), "stop", "deploy", 1),
 		`{"data": "{\"id\": \"cmd_1\", \"kind\": \"deploy\", \"payload\": {\"env\": {\"A\": 1}}}", "seq": 1}`,
 		`{"data": "{}", "seq": -1, "signature": "AQI=", "key": ""}`, `{"data": {}, "signature": 7}`, `null`, `7`, ``,
 	} {
@@ -114,7 +120,8 @@ func FuzzDecodeCommandItem(f *testing.F) {
 			return
 		}
 		// Only the original data and seq may verify.
-		if seal.Verify(item.Envelope, seal.TagCommand, "node_1", keys) == nil && (item.Data != valid.Data || item.Seq != valid.Seq) {
+		if seal.Verify(item.Envelope, seal.TagCommand, "node_1", keys) == nil &&
+			(item.Data != valid.Data || item.Seq != valid.Seq) {
 			t.Errorf("Verify() accepted unsigned data %q", item.Data)
 		}
 		var c api.Command

@@ -32,7 +32,9 @@ func decodeHeartbeat(t *testing.T, fields string) api.HeartbeatRequest {
 // the heartbeat.
 func TestHeartbeatDropsInvalidFields(t *testing.T) {
 	validFields := `"seq": 7, "process": {"rss_bytes": 5, "goroutines": 3}, "wake": {"transport": "stream"}, "applied": {"commands": 41}, "unacked_results": ["cmd_1"]`
-	if req := decodeHeartbeat(t, validFields); req.Dropped != nil || req.Seq != 7 || req.Process.Goroutines != 3 || req.Applied.Commands != 41 || req.Wake.Transport != "stream" || len(req.UnackedResults) != 1 {
+	if req := decodeHeartbeat(t, validFields); req.Dropped != nil || req.Seq != 7 ||
+		req.Process.Goroutines != 3 || req.Applied.Commands != 41 ||
+		req.Wake.Transport != "stream" || len(req.UnackedResults) != 1 {
 		t.Errorf("valid heartbeat decoded as %+v, want all fields retained", req)
 	}
 	for fields, dropped := range map[string]string{
@@ -72,7 +74,8 @@ func TestHeartbeatDropsInvalidFields(t *testing.T) {
 		if text, err := json.Marshal(req); err != nil || string(text) != `{`+strings.ReplaceAll(capacity, " ", "")+`}` {
 			t.Errorf("%s: invalid field was partially decoded: %s, %v", fields, text, err)
 		}
-		if hello != nil && (hello.Tier != nil || hello.Runtimes != nil || hello.Release != nil || hello.Capabilities != nil || hello.BootID != "") {
+		if hello != nil && (hello.Tier != nil || hello.Runtimes != nil ||
+			hello.Release != nil || hello.Capabilities != nil || hello.BootID != "") {
 			t.Errorf("%s: invalid hello field was partially decoded: %+v", fields, hello)
 		}
 	}
@@ -116,13 +119,20 @@ func TestHeartbeatRejectsInvalidCapacity(t *testing.T) {
 
 func TestHelloTruncatesStrings(t *testing.T) {
 	for name, text := range map[string]string{
-		"short": "web-1", "exact": strings.Repeat("x", 255), "long": strings.Repeat("x", 10_000),
-		"two-byte runes": strings.Repeat("é", 200), "three-byte runes": "xy" + strings.Repeat("€", 200), "four-byte runes": strings.Repeat("😀", 200),
+		"short":            "web-1",
+		"exact":            strings.Repeat("x", 255),
+		"long":             strings.Repeat("x", 10_000),
+		"two-byte runes":   strings.Repeat("é", 200),
+		"three-byte runes": "xy" + strings.Repeat("€", 200),
+		"four-byte runes":  strings.Repeat("😀", 200),
 	} {
-		h := decodeHeartbeat(t, fmt.Sprintf(`"hello": {"boot_id": %[1]q, "hostname": %[1]q, "os": %[1]q, "arch": %[1]q, "kernel": %[1]q}`, text)).Hello
+		h := decodeHeartbeat(t,
+			fmt.Sprintf(`"hello": {"boot_id": %[1]q, "hostname": %[1]q, "os": %[1]q, "arch": %[1]q, "kernel": %[1]q}`,
+				text)).Hello
 		for _, got := range []string{h.BootID, h.Hostname, h.OS, h.Arch, h.Kernel} {
 			if len(got) > 255 || !utf8.ValidString(got) || len(text) <= 255 && got != text || len(got) < min(len(text), 250) {
-				t.Errorf("%s: %d bytes truncated to %d (%q), want valid UTF-8 up to the 255-byte limit", name, len(text), len(got), got)
+				t.Errorf("%s: %d bytes truncated to %d (%q), want valid UTF-8 up to the 255-byte limit",
+					name, len(text), len(got), got)
 			}
 		}
 	}
@@ -131,14 +141,18 @@ func TestHelloTruncatesStrings(t *testing.T) {
 func TestCapabilities(t *testing.T) {
 	var names []string
 	for i := range 40 {
-		names = append(names, fmt.Sprintf(`"c%d"`, i), fmt.Sprintf(`"c%d"`, i), `"has space"`, `""`, `"`+strings.Repeat("x", 41)+`"`)
+		names = append(names, fmt.Sprintf(`"c%d"`, i), fmt.Sprintf(`"c%d"`, i), `"has space"`,
+			`""`, `"`+strings.Repeat("x", 41)+`"`)
 	}
 	got := decodeHeartbeat(t, `"hello": {"capabilities": [`+strings.Join(names, ", ")+`]}`)
 	capabilities := got.Hello.Capabilities
-	if len(capabilities) != 32 || capabilities[0] != "c0" || capabilities[31] != "c31" || len(slices.Compact(slices.Clone(capabilities))) != 32 || got.Dropped != nil {
+	if len(capabilities) != 32 || capabilities[0] != "c0" || capabilities[31] != "c31" ||
+		len(slices.Compact(slices.Clone(capabilities))) != 32 || got.Dropped != nil {
 		t.Errorf("Capabilities = %v, Dropped = %v; want c0 to c31 and nothing dropped", capabilities, got.Dropped)
 	}
-	if got := decodeHeartbeat(t, `"hello": {"capabilities": ["`+strings.Repeat("x", 40)+`"], "tier": 0, "runtimes": `+runtimesJSON(8)+`}`).Hello; len(got.Capabilities) != 1 || *got.Tier != 0 || len(got.Runtimes) != 8 {
+	if got := decodeHeartbeat(t,
+		`"hello": {"capabilities": ["`+strings.Repeat("x", 40)+`"], "tier": 0, "runtimes": `+
+			runtimesJSON(8)+`}`).Hello; len(got.Capabilities) != 1 || *got.Tier != 0 || len(got.Runtimes) != 8 {
 		t.Errorf("hello at its limits decoded as %+v, want all fields retained", got)
 	}
 }

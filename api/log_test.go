@@ -30,7 +30,8 @@ func TestSanitizeLogLine(t *testing.T) {
 		"\x1b[31mred\x1b[0m and \u202e":   "\x1b[31mred\x1b[0m and \u202e",
 	} {
 		if got := api.SanitizeLogLine([]byte(in)); got != want || len(got) > api.MaxLine || !utf8.ValidString(got) {
-			t.Errorf("SanitizeLogLine(%.20q, %d bytes) = %.20q (%d bytes), want %.20q (%d bytes)", in, len(in), got, len(got), want, len(want))
+			t.Errorf("SanitizeLogLine(%.20q, %d bytes) = %.20q (%d bytes), want %.20q (%d bytes)",
+				in, len(in), got, len(got), want, len(want))
 		}
 	}
 }

@@ -12,14 +12,24 @@ import (
 // 33554432000 bytes of memory and 512000000000 bytes of disk.
 func TestMetricsDropInvalidValues(t *testing.T) {
 	for fields, want := range map[string]struct{ dropped, decoded string }{
-		`{"node": {"cpu_pct": 12.5, "mem_used": 8589934592, "disk_used": 0}}`:      {"", `{"node":{"cpu_pct":12.5,"mem_used":8589934592,"disk_used":0}}`},
-		`{"node": {"cpu_pct": 1e999, "mem_used": 5}}`:                              {"metrics.node.cpu_pct", `{"node":{"mem_used":5}}`},
-		`{"node": {"cpu_pct": 250, "mem_used": -5, "disk_used": "7"}}`:             {"metrics.node.disk_used metrics.node.cpu_pct metrics.node.mem_used", `{"node":{}}`},
-		`{"node": {"cpu_pct": null, "mem_used": 33554432001}}`:                     {"metrics.node.mem_used", `{"node":{}}`},
-		`{"node": {"disk_used": 512000000001}, "interval_s": -1, "omitted": -1}`:   {"metrics.interval_s metrics.omitted metrics.node.disk_used", `{"node":{}}`},
-		`{"node": "busy", "instances": []}`:                                        {"metrics.node", `{"instances":[]}`},
-		`{"instances": "many", "omitted": 3}`:                                      {"metrics.instances", `{"omitted":3}`},
-		`{"instances": [{"deployment_id": "d1", "cpu_cores": -1, "restarts": 0}]}`: {"metrics.instances[0].cpu_cores", `{"instances":[{"deployment_id":"d1","restarts":0}]}`},
+		`{"node": {"cpu_pct": 12.5, "mem_used": 8589934592, "disk_used": 0}}`: {
+			"", `{"node":{"cpu_pct":12.5,"mem_used":8589934592,"disk_used":0}}`,
+		},
+		`{"node": {"cpu_pct": 1e999, "mem_used": 5}}`: {
+			"metrics.node.cpu_pct", `{"node":{"mem_used":5}}`,
+		},
+		`{"node": {"cpu_pct": 250, "mem_used": -5, "disk_used": "7"}}`: {
+			"metrics.node.disk_used metrics.node.cpu_pct metrics.node.mem_used", `{"node":{}}`,
+		},
+		`{"node": {"cpu_pct": null, "mem_used": 33554432001}}`: {"metrics.node.mem_used", `{"node":{}}`},
+		`{"node": {"disk_used": 512000000001}, "interval_s": -1, "omitted": -1}`: {
+			"metrics.interval_s metrics.omitted metrics.node.disk_used", `{"node":{}}`,
+		},
+		`{"node": "busy", "instances": []}`:   {"metrics.node", `{"instances":[]}`},
+		`{"instances": "many", "omitted": 3}`: {"metrics.instances", `{"omitted":3}`},
+		`{"instances": [{"deployment_id": "d1", "cpu_cores": -1, "restarts": 0}]}`: {
+			"metrics.instances[0].cpu_cores", `{"instances":[{"deployment_id":"d1","restarts":0}]}`,
+		},
 		`{"instances": [7, {"deployment_id": "d2", "mem_bytes": 1e999, "mem_limit": 0}, {"mem_bytes": 7}, {"deployment_id": "d3", "started_at": "soon"}]}`: {
 			"metrics.instances[0] metrics.instances[1].mem_bytes metrics.instances[1].mem_limit metrics.instances[2] metrics.instances[3].started_at",
 			`{"instances":[{"deployment_id":"d2"},{"deployment_id":"d3"}]}`,
@@ -29,7 +39,8 @@ func TestMetricsDropInvalidValues(t *testing.T) {
 		req := decodeHeartbeat(t, `"metrics": `+fields)
 		decoded, err := json.Marshal(req.Metrics)
 		if got := strings.Join(req.Dropped, " "); got != want.dropped || string(decoded) != want.decoded || err != nil {
-			t.Errorf("%s:\n dropped %q, want %q\n decoded %s, want %s (%v)", fields, got, want.dropped, decoded, want.decoded, err)
+			t.Errorf("%s:\n dropped %q, want %q\n decoded %s, want %s (%v)",
+				fields, got, want.dropped, decoded, want.decoded, err)
 		}
 	}
 }
@@ -46,10 +57,12 @@ func TestMetricsAreBounded(t *testing.T) {
 }
 
 func TestHealthDropsInvalidFields(t *testing.T) {
-	req := decodeHeartbeat(t, `"health": {"features": ["a", "a", "has space"], "runtimes": {"docker": {"available": false, "reason": "absent", "message": "`+
-		strings.Repeat("x", 5000)+`"}, "process": {"available": true}}}`)
+	req := decodeHeartbeat(t,
+		`"health": {"features": ["a", "a", "has space"], "runtimes": {"docker": {"available": false, "reason": "absent", "message": "`+
+			strings.Repeat("x", 5000)+`"}, "process": {"available": true}}}`)
 	h := req.Health
-	if d := h.Runtimes["docker"]; req.Dropped != nil || d.Available || d.Reason != "absent" || len(d.Message) > 4096 || len(d.Message) < 4000 ||
+	if d := h.Runtimes["docker"]; req.Dropped != nil || d.Available ||
+		d.Reason != "absent" || len(d.Message) > 4096 || len(d.Message) < 4000 ||
 		!h.Runtimes["process"].Available || !slices.Equal(h.Features, []string{"a"}) {
 		t.Errorf("Health = %+v, Dropped = %v; want sanitized values and nothing dropped", h, req.Dropped)
 	}

@@ -22,7 +22,9 @@ const (
 )
 
 // States lists all command states in lifecycle order.
-var States = []State{Queued, Delivered, Acked, Succeeded, Failed, Rejected, Superseded, Expired, Canceled, Lost, Abandoned}
+var States = []State{
+	Queued, Delivered, Acked, Succeeded, Failed, Rejected, Superseded, Expired, Canceled, Lost, Abandoned,
+}
 
 // transitions is the command state machine. The ack is the commit point: a
 // command cannot run before it and never times out after it. An unacked command

@@ -49,7 +49,8 @@ func TestAuditRecordsChangesAndRejections(t *testing.T) {
 		c.asAdmin("GET", "/api/v1/nodes/web", "")
 		c.asAdmin("POST", "/api/v1/nodes/web/revoke", "")
 		c.asAdmin("POST", "/api/v1/nodes/"+c.token+"/revoke", "")
-		c.send(http.DefaultClient, "GET", c.operatorURL+"/api/v1/nodes", "", http.Header{"Authorization": {"Bearer bkn_op_x"}})
+		c.send(http.DefaultClient, "GET", c.operatorURL+"/api/v1/nodes",
+			"", http.Header{"Authorization": {"Bearer bkn_op_x"}})
 		export := c.exportAudit()
 		report, err := seal.VerifyAudit(strings.NewReader(export), c.Pin())
 		if err != nil || len(report.Problems) > 0 {
@@ -61,7 +62,8 @@ func TestAuditRecordsChangesAndRejections(t *testing.T) {
 			got = append(got, strings.Join([]string{e.Operation, e.Target, e.Outcome}, "|"))
 		}
 		want := []string{
-			"beckon server||ok", "POST /api/v1/join-tokens||ok", "POST /agent/v1/join||ok", "POST /api/v1/nodes/{node}/revoke|web|ok",
+			"beckon server||ok", "POST /api/v1/join-tokens||ok",
+			"POST /agent/v1/join||ok", "POST /api/v1/nodes/{node}/revoke|web|ok",
 			"POST /api/v1/nodes/{node}/revoke|bkn_op_…|not_found", "GET /api/v1/nodes||operator_token_invalid",
 		}
 		if strings.Join(got, "\n") != strings.Join(want, "\n") || !strings.Contains(export, "node_revoked "+id) {

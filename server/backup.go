@@ -20,7 +20,9 @@ func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m 
 	if err != nil {
 		return m, err
 	}
-	source := backup.Source{Store: st, Dir: cfg.DataDir, SecretKeyPath: cfg.SecretKeyFile, Version: cfg.Version, Clock: cfg.Clock}
+	source := backup.Source{
+		Store: st, Dir: cfg.DataDir, SecretKeyPath: cfg.SecretKeyFile, Version: cfg.Version, Clock: cfg.Clock,
+	}
 	m, err = source.Write(ctx, w, passphrase)
 	return m, errors.Join(err, st.Close())
 }

@@ -149,7 +149,8 @@ func TestBackupMovesBetweenDatabases(t *testing.T) {
 				t.Errorf("Restore() into a non-empty database = %v, want conflict", err)
 			}
 			var res backup.RestoreResult
-			if res, err = Restore(t.Context(), next, bytes.NewReader(data), RestoreOptions{Replace: true}); res.PreviousSchema == "" || res.PreviousDir != "" {
+			if res, err = Restore(t.Context(), next, bytes.NewReader(data),
+				RestoreOptions{Replace: true}); res.PreviousSchema == "" || res.PreviousDir != "" {
 				t.Errorf("Restore() = %+v, want a previous schema and no previous directory", res)
 			}
 			defer dropSchema(t, postgres, res.PreviousSchema)
@@ -162,7 +163,8 @@ func TestBackupMovesBetweenDatabases(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if token, err := s.FirstToken(t.Context()); token != "" || err != nil || string(s.Pin())+s.authority.Signer().ID != identity {
+		if token, err := s.FirstToken(t.Context()); token != "" ||
+			err != nil || string(s.Pin())+s.authority.Signer().ID != identity {
 			t.Errorf("restored server lost its tokens or keys (error: %v)", err)
 		}
 		s.Close()
@@ -229,7 +231,8 @@ func TestRestoreRejectsInvalidBackups(t *testing.T) {
 		}
 	}
 	intact := Config{DataDir: filepath.Join(t.TempDir(), "data")}
-	if _, err := Restore(t.Context(), intact, bytes.NewReader(encrypted), RestoreOptions{Passphrase: passphrase}); err != nil {
+	if _, err := Restore(t.Context(), intact, bytes.NewReader(encrypted),
+		RestoreOptions{Passphrase: passphrase}); err != nil {
 		t.Errorf("Restore() with the correct passphrase = %v", err)
 	}
 	wantHealthy(t, "correct passphrase", intact) // shows that the backup included the external secret key
@@ -251,16 +254,20 @@ func TestRestoreFailsOnNewerSchemaOrFullDisk(t *testing.T) {
 	})
 	var newer bytes.Buffer
 	if err == nil {
-		_, err = backup.Source{Store: st, Dir: dir, SecretKeyPath: filepath.Join(dir, "secret.key"), Clock: time.Now}.Write(t.Context(), &newer, "")
+		_, err = backup.Source{
+			Store: st, Dir: dir, SecretKeyPath: filepath.Join(dir, "secret.key"), Clock: time.Now,
+		}.Write(t.Context(), &newer, "")
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, &newer, RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "run the newer version") {
+	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, &newer,
+		RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "run the newer version") {
 		t.Errorf("Restore() of a newer schema = %v, want a version error", err)
 	}
 	small := durabletest.SmallDisk(t, 256<<10)
-	if _, err := Restore(t.Context(), Config{DataDir: small}, bytes.NewReader(old), RestoreOptions{}); !errors.Is(err, api.StorageFull) {
+	if _, err := Restore(t.Context(), Config{DataDir: small},
+		bytes.NewReader(old), RestoreOptions{}); !errors.Is(err, api.StorageFull) {
 		t.Errorf("Restore() on a full disk = %v, want storage_full", err)
 	}
 	if remaining := durabletest.Files(t, small); len(remaining) != 2 {
@@ -293,7 +300,8 @@ func TestRestoreReplacesExistingData(t *testing.T) {
 		t.Fatal(err)
 	}
 	backup := createBackup(t, c.cfg, "")
-	if _, err := Restore(t.Context(), c.cfg, bytes.NewReader(backup), RestoreOptions{Replace: true}); err == nil || !strings.Contains(err.Error(), "another server") {
+	if _, err := Restore(t.Context(), c.cfg, bytes.NewReader(backup), RestoreOptions{Replace: true}); err == nil ||
+		!strings.Contains(err.Error(), "another server") {
 		t.Errorf("Restore() while the server is running = %v, want a lock error", err)
 	}
 	var later api.CreatedJoinToken
@@ -303,7 +311,8 @@ func TestRestoreReplacesExistingData(t *testing.T) {
 	if before["beckon.db-wal"] == "" {
 		t.Fatal("copy has no write-ahead log")
 	}
-	if _, err := Restore(t.Context(), killed, bytes.NewReader(backup), RestoreOptions{}); !errors.Is(err, api.Conflict) || !strings.Contains(err.Error(), "--replace") {
+	if _, err := Restore(t.Context(), killed, bytes.NewReader(backup),
+		RestoreOptions{}); !errors.Is(err, api.Conflict) || !strings.Contains(err.Error(), "--replace") {
 		t.Errorf("Restore() over existing data = %v, want a conflict that suggests --replace", err)
 	}
 	res, err := Restore(t.Context(), killed, bytes.NewReader(backup), RestoreOptions{Replace: true})
@@ -318,7 +327,8 @@ func TestRestoreReplacesExistingData(t *testing.T) {
 	if !maps.Equal(previous, before) {
 		t.Errorf("previous directory differs from the original: got %d files, want %d", len(previous), len(before))
 	}
-	if len(res.AccessChanges) != 1 || res.AccessChanges[0].Operation != "POST /api/v1/join-tokens" || !strings.Contains(res.AccessChanges[0].Summary, later.ID) || res.IncompleteReason != "" || res.Keys != "" {
+	if len(res.AccessChanges) != 1 || res.AccessChanges[0].Operation != "POST /api/v1/join-tokens" ||
+		!strings.Contains(res.AccessChanges[0].Summary, later.ID) || res.IncompleteReason != "" || res.Keys != "" {
 		t.Errorf("lost changes = %+v, want only the later join token", res.LostChanges)
 	}
 	wantHealthy(t, "restored", killed)
@@ -362,18 +372,22 @@ func TestRestoreListsLostChanges(t *testing.T) {
 		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		res, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(backup), RestoreOptions{AuditFile: path})
+		res, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")},
+			bytes.NewReader(backup), RestoreOptions{AuditFile: path})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(res.AccessChanges) != c.wantChanges || !strings.Contains(res.IncompleteReason, c.wantReason) || (res.IncompleteReason == "") != (c.wantReason == "") {
+		if len(res.AccessChanges) != c.wantChanges ||
+			!strings.Contains(res.IncompleteReason, c.wantReason) || (res.IncompleteReason == "") != (c.wantReason == "") {
 			t.Errorf("%s: lost changes = %+v, want %d with reason %q", what, res.LostChanges, c.wantChanges, c.wantReason)
 		}
-		if c.wantChanges > 0 && (res.AccessChanges[0].Target != "web-1" || !strings.Contains(res.AccessChanges[0].Summary, id)) {
+		if c.wantChanges > 0 &&
+			(res.AccessChanges[0].Target != "web-1" || !strings.Contains(res.AccessChanges[0].Summary, id)) {
 			t.Errorf("%s: lost change = %+v, want the revocation of web-1", what, res.AccessChanges[0])
 		}
 	}
-	res, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(backup), RestoreOptions{})
+	res, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")},
+		bytes.NewReader(backup), RestoreOptions{})
 	if err != nil || res.IncompleteReason == "" {
 		t.Errorf("Restore() without an export = %+v, %v; want the list marked incomplete", res.LostChanges, err)
 	}
@@ -387,7 +401,10 @@ func TestCheckReportsCorruptComponent(t *testing.T) {
 		component string
 		want      CheckStatus
 	}{
-		"keys.json": {"keys", CheckFailure}, "beckon.db": {"database", CheckFailure}, "secret.key": {"secrets", CheckFailure}, archiveFile: {"files", CheckWarning},
+		"keys.json":  {"keys", CheckFailure},
+		"beckon.db":  {"database", CheckFailure},
+		"secret.key": {"secrets", CheckFailure},
+		archiveFile:  {"files", CheckWarning},
 	} {
 		for _, corruption := range []string{"truncated", "zeroed"} {
 			dir := durabletest.Copy(t, intact)
@@ -405,7 +422,8 @@ func TestCheckReportsCorruptComponent(t *testing.T) {
 			}
 		}
 	}
-	if all, err := Check(t.Context(), Config{DataDir: t.TempDir()}); err != nil || len(all) == 0 || all[0].Status != CheckFailure {
+	if all, err := Check(t.Context(), Config{DataDir: t.TempDir()}); err != nil ||
+		len(all) == 0 || all[0].Status != CheckFailure {
 		t.Errorf("Check() of an empty directory = %+v, %v; want a failure", all, err)
 	}
 }

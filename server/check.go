@@ -77,12 +77,17 @@ func checkAudit(ctx context.Context, cfg Config, st *store.Store, authority *pki
 	case err != nil:
 		return failed("audit", err)
 	case len(report.Problems) > 0:
-		return CheckResult{"audit", CheckWarning, fmt.Sprintf("verification failed (run `beckon audit verify` for details): %s", report.Problems[0])}
+		return CheckResult{
+			"audit", CheckWarning,
+			fmt.Sprintf("verification failed (run `beckon audit verify` for details): %s", report.Problems[0]),
+		}
 	}
 	return CheckResult{"audit", CheckOK, fmt.Sprintf("%d entries verified", report.Entries)}
 }
 
-func verifyAudit(ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority) (report seal.AuditReport, err error) {
+func verifyAudit(
+	ctx context.Context, cfg Config, st *store.Store, authority *pki.Authority,
+) (report seal.AuditReport, err error) {
 	auditLog := audit.New(st, authority, filepath.Join(cfg.DataDir, audit.CheckpointFile), cfg.Log)
 	if err := auditLog.LoadCheckpoint(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return report, err
@@ -115,7 +120,11 @@ func checkFiles(ctx context.Context, cfg Config, st *store.Store) CheckResult {
 	case err != nil:
 		return failed("files", err)
 	case len(corrupt) > 0:
-		return CheckResult{"files", CheckWarning, fmt.Sprintf("%d of %d uploads are corrupt; upload the same archives again to repair them: %v", len(corrupt), intact+len(corrupt), corrupt)}
+		return CheckResult{
+			"files", CheckWarning,
+			fmt.Sprintf("%d of %d uploads are corrupt; upload the same archives again to repair them: %v",
+				len(corrupt), intact+len(corrupt), corrupt),
+		}
 	}
 	return CheckResult{"files", CheckOK, fmt.Sprintf("%d uploads verified", intact)}
 }

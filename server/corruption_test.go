@@ -54,7 +54,9 @@ func populatedDataDir(t *testing.T) string {
 	defer s.Close()
 	_, err = s.FirstToken(t.Context())
 	_, putErr := s.svc.Files.Put(t.Context(), strings.NewReader(archive), "")
-	_, setErr := s.svc.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "a secret"}})
+	_, setErr := s.svc.Secrets.Set(t.Context(), api.SetSecretRequest{
+		Secret: "db", Values: map[string]string{"PASSWORD": "a secret"},
+	})
 	if err := errors.Join(err, putErr, setErr); err != nil {
 		t.Fatal(err)
 	}
@@ -85,14 +87,16 @@ func TestStartWithCorruptFiles(t *testing.T) {
 			}
 			if wantErr += extraErrors[what]; wantErr != "" {
 				wantStartError(t, what, dir, path, wantErr)
-				if err := errors.Join(os.RemoveAll(path), os.WriteFile(path, []byte(durabletest.Files(t, intact)[name]), 0o600)); err != nil {
+				if err := errors.Join(os.RemoveAll(path),
+					os.WriteFile(path, []byte(durabletest.Files(t, intact)[name]), 0o600)); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if got := wantStarts(t, what, dir); got != identity {
 				t.Errorf("%s: server identity changed", what)
 			}
-			if info, err := os.Stat(path); err != nil || (name == "keys.json" || name == "server.pem" || name == "secret.key") && info.Mode() != 0o600 {
+			if info, err := os.Stat(path); err != nil ||
+				(name == "keys.json" || name == "server.pem" || name == "secret.key") && info.Mode() != 0o600 {
 				t.Errorf("%s: Stat() = %v, %v; want the file to exist, with mode 0600 for keys", what, info, err)
 			}
 		}
@@ -113,8 +117,10 @@ func wantStarts(t *testing.T, what, dir string) (identity string) {
 		t.Errorf("%s: operator tokens were lost (error: %v)", what, err)
 	}
 	uploaded, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), "")
-	if text, readErr := os.ReadFile(filepath.Join(dir, archiveFile)); uploaded.Created || string(text) != archive || errors.Join(err, readErr) != nil {
-		t.Errorf("%s: repeated upload = %+v, %q, %v; want the existing file intact", what, uploaded, text, errors.Join(err, readErr))
+	if text, readErr := os.ReadFile(filepath.Join(dir, archiveFile)); uploaded.Created ||
+		string(text) != archive || errors.Join(err, readErr) != nil {
+		t.Errorf("%s: repeated upload = %+v, %q, %v; want the existing file intact",
+			what, uploaded, text, errors.Join(err, readErr))
 	}
 	return string(s.Pin()) + s.authority.Signer().ID
 }
@@ -130,7 +136,8 @@ func wantStartError(t *testing.T, what, dir, path, want string) {
 		t.Errorf("%s: New() succeeded, want an error", what)
 		return
 	}
-	if text := err.Error(); !strings.Contains(text, path) || !strings.Contains(text, want) || strings.Contains(text, "\n") {
+	if text := err.Error(); !strings.Contains(text, path) ||
+		!strings.Contains(text, want) || strings.Contains(text, "\n") {
 		t.Errorf("%s: New() = %q, want one line containing %q and %q", what, text, path, want)
 	}
 	after := durabletest.Files(t, dir)
@@ -148,7 +155,8 @@ func TestMissingDatabaseOrKeysAreNotRecreated(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantStartError(t, "no database", dir, database, "is missing: restore it from a backup")
-	if _, err := MintToken(t.Context(), Config{DataDir: dir}); err == nil || !strings.Contains(err.Error(), "is missing") {
+	if _, err := MintToken(t.Context(), Config{DataDir: dir}); err == nil ||
+		!strings.Contains(err.Error(), "is missing") {
 		t.Errorf("MintToken() = %v, want a missing database error", err)
 	}
 
@@ -225,7 +233,9 @@ func TestUnreadableFileErrorSuggestsChown(t *testing.T) {
 		child.Env = append(os.Environ(), unprivilegedDirEnv+"="+dir)
 		out, err := child.CombinedOutput()
 		message, _, _ := strings.Cut(string(out), "\n")
-		if err != nil || !strings.Contains(message, path) || !strings.Contains(message, "permission denied") || !strings.Contains(message, "change its owner to the user the server runs as") {
+		if err != nil || !strings.Contains(message, path) ||
+			!strings.Contains(message, "permission denied") ||
+			!strings.Contains(message, "change its owner to the user the server runs as") {
 			t.Errorf("%s: output = %q, %v; want a permission error with the path and a remedy", name, out, err)
 		}
 	}

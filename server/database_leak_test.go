@@ -24,7 +24,8 @@ func TestDatabaseContainsNoCredentials(t *testing.T) {
 	var unused api.CreatedJoinToken
 	c.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web-2"}`).decode(t, 201, &unused)
 	const old, current, deleted = "canary-old", "canary-current", "canary-deleted"
-	first, second := `{"values": {"PASSWORD": "`+old+`", "PIN": "`+deleted+`"}}`, `{"values": {"PASSWORD": "`+current+`"}, "unset": ["PIN"]}`
+	first, second := `{"values": {"PASSWORD": "`+old+`", "PIN": "`+deleted+
+		`"}}`, `{"values": {"PASSWORD": "`+current+`"}, "unset": ["PIN"]}`
 	c.sendWithKey("k1", "POST", "/api/v1/secrets/db", first).decode(t, 201, &api.Secret{})
 	c.sendWithKey("k2", "POST", "/api/v1/secrets/db", second).decode(t, 200, &api.Secret{})
 	files, err := filepath.Glob(filepath.Join(c.cfg.DataDir, "beckon.db*"))
@@ -43,12 +44,17 @@ func TestDatabaseContainsNoCredentials(t *testing.T) {
 		t.Fatal("database files do not contain the test data")
 	}
 	for what, secret := range map[string]string{
-		"the operator's token": strings.TrimPrefix(c.token, "bkn_op_"), "an unused join token": strings.TrimPrefix(unused.Token, "bkn_join_"),
-		"a private key": "PRIVATE KEY", "an old secret": old, "a current secret": current, "a deleted secret": deleted,
+		"the operator's token": strings.TrimPrefix(c.token, "bkn_op_"),
+		"an unused join token": strings.TrimPrefix(unused.Token, "bkn_join_"),
+		"a private key":        "PRIVATE KEY",
+		"an old secret":        old,
+		"a current secret":     current,
+		"a deleted secret":     deleted,
 		// A plain hash would allow brute-forcing a short secret.
 		"the hash of a request with a secret": hashOf("POST /api/v1/secrets/db\n" + second),
 	} {
-		if bytes.Contains(all, []byte(secret)) || bytes.Contains(all, []byte(base64.StdEncoding.EncodeToString([]byte(secret)))) {
+		if bytes.Contains(all, []byte(secret)) ||
+			bytes.Contains(all, []byte(base64.StdEncoding.EncodeToString([]byte(secret)))) {
 			t.Errorf("%s is in the database", what)
 		}
 	}
@@ -81,7 +87,8 @@ func TestEncryptedBackupRevealsNothing(t *testing.T) {
 			t.Errorf("encrypted backup contains %s", what)
 		}
 	}
-	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, bytes.NewReader(encrypted), RestoreOptions{}); !errors.Is(err, api.Invalid) {
+	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")},
+		bytes.NewReader(encrypted), RestoreOptions{}); !errors.Is(err, api.Invalid) {
 		t.Errorf("Restore() without a passphrase = %v, want invalid", err)
 	}
 }

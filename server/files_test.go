@@ -24,7 +24,8 @@ func (c *testServer) upload(body string, header http.Header) response {
 	for name, values := range header {
 		all[name] = values
 	}
-	return c.send(&http.Client{Transport: contract.New(c.t).Wrap(http.DefaultTransport)}, "PUT", c.operatorURL+"/api/v1/files", body, all)
+	return c.send(&http.Client{Transport: contract.New(c.t).Wrap(http.DefaultTransport)},
+		"PUT", c.operatorURL+"/api/v1/files", body, all)
 }
 
 func TestUpload(t *testing.T) {
@@ -39,7 +40,9 @@ func TestUpload(t *testing.T) {
 		t.Errorf("uploads = %+v and %+v, want the same 7-byte file", first, second)
 	}
 	for value, want := range map[string]string{
-		"sha-256=:AAAA:": "32 bytes", "sha-256=" + hex.EncodeToString(sum[:]): "32 bytes", api.Digest(make([]byte, 32)): "digest mismatch",
+		"sha-256=:AAAA:":                        "32 bytes",
+		"sha-256=" + hex.EncodeToString(sum[:]): "32 bytes",
+		api.Digest(make([]byte, 32)):            "digest mismatch",
 	} {
 		got := c.upload("content", digest(value))
 		got.wantError(t, value, api.Invalid)
@@ -51,7 +54,9 @@ func TestUpload(t *testing.T) {
 	c.upload("x", http.Header{"Content-Encoding": {"gzip"}}).wantError(t, "an encoded body", api.Invalid)
 	c.upload("x", http.Header{"Content-Range": {"bytes 0-0/2"}}).wantError(t, "a partial upload", api.Invalid)
 	c.asAdmin("PUT", "/api/v1/files?name=x", "x").wantError(t, "an unknown parameter", api.Invalid)
-	c.asAdmin("PUT", "/api/v1/apps/web", `{"archive": {"file_id": "file_1"}, "command": ["x"], "node": "n"}`).wantError(t, "an app with an unknown file", api.NotFound)
+	c.asAdmin("PUT", "/api/v1/apps/web",
+		`{"archive": {"file_id": "file_1"}, "command": ["x"], "node": "n"}`).wantError(t,
+		"an app with an unknown file", api.NotFound)
 	var page api.Page[api.File]
 	c.asAdmin("GET", "/api/v1/files", "").decode(t, 200, &page)
 	if len(page.Items) != 1 || page.Items[0] != first {
@@ -85,7 +90,8 @@ func TestUploadBodyFraming(t *testing.T) {
 		}
 		return string(resp)
 	}
-	if got := rawUpload(fmt.Sprintf("Content-Length: %d\r\nExpect: 100-continue", api.MaxFile+1), ""); !strings.HasPrefix(got, "HTTP/1.1 413 ") || !strings.Contains(got, "too_large") {
+	if got := rawUpload(fmt.Sprintf("Content-Length: %d\r\nExpect: 100-continue", api.MaxFile+1),
+		""); !strings.HasPrefix(got, "HTTP/1.1 413 ") || !strings.Contains(got, "too_large") {
 		t.Errorf("oversized upload: got %s, want 413", got)
 	}
 	rawUpload("Content-Length: 10", "123")
@@ -102,17 +108,21 @@ func pathWithID(e api.RawEndpoint, id string) string { return strings.Replace(e.
 
 // deployFile uploads content and deploys it to a new node. It returns a
 // function that requests the file as that node, and the file's ETag.
-func deployFile(t *testing.T, c *testServer, content string) (request func(method string, header ...string) response, etag string) {
+func deployFile(
+	t *testing.T, c *testServer, content string,
+) (request func(method string, header ...string) response, etag string) {
 	t.Helper()
 	var file api.File
 	c.upload(content, nil).decode(t, 201, &file)
 	_, certificate := c.join("web")
-	c.asAdmin("PUT", "/api/v1/apps/shop", `{"archive": {"file_id": "`+file.ID+`"}, "command": ["x"], "node": "web"}`).decode(t, 201, &api.App{})
+	c.asAdmin("PUT", "/api/v1/apps/shop",
+		`{"archive": {"file_id": "`+file.ID+`"}, "command": ["x"], "node": "web"}`).decode(t, 201, &api.App{})
 	c.asAdmin("POST", "/api/v1/apps/shop/deployments", `{}`).decode(t, 201, &api.DeployAppResponse{})
 	node := c.client(true, certificate)
 	node.Transport = contract.New(t).Wrap(node.Transport)
 	_, other := c.join("other")
-	c.send(c.client(true, other), "GET", c.agentURL+pathWithID(api.GetFile, file.ID), "", nil).wantError(t, "another node", api.NotFound)
+	c.send(c.client(true, other), "GET", c.agentURL+pathWithID(api.GetFile, file.ID), "", nil).wantError(t,
+		"another node", api.NotFound)
 	c.send(node, "GET", c.agentURL+pathWithID(api.HeadFile, "file_1"), "", nil).wantError(t, "no file", api.NotFound)
 	plain := c.client(true, certificate)
 	return func(method string, header ...string) response {
@@ -172,12 +182,15 @@ func TestDownload(t *testing.T) {
 		{[]string{"Accept-Encoding", "gzip, br"}, 200, "0123456789", ""},
 	} {
 		got := request("GET", c.header...)
-		if got.StatusCode != c.status || got.Header.Get("Content-Range") != c.contentRange || got.Header.Get("Content-Encoding") != "" {
-			t.Errorf("GET with %q = %d, %v; want %d, Content-Range %q", c.header, got.StatusCode, got.Header, c.status, c.contentRange)
+		if got.StatusCode != c.status || got.Header.Get("Content-Range") != c.contentRange ||
+			got.Header.Get("Content-Encoding") != "" {
+			t.Errorf("GET with %q = %d, %v; want %d, Content-Range %q",
+				c.header, got.StatusCode, got.Header, c.status, c.contentRange)
 		}
 		if c.status == 416 {
 			got.wantError(t, c.header[1], api.RangeUnsatisfiable)
-		} else if string(got.body) != c.body || got.Header.Get("ETag") != etag || got.Header.Get("Accept-Ranges") != "bytes" {
+		} else if string(got.body) != c.body || got.Header.Get("ETag") != etag ||
+			got.Header.Get("Accept-Ranges") != "bytes" {
 			t.Errorf("GET with %q = %q, %v; want %q with ETag and Accept-Ranges", c.header, got.body, got.Header, c.body)
 		}
 	}

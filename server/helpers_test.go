@@ -55,7 +55,9 @@ func startServerOn(t *testing.T, cfg Config, listeners Listeners) *testServer {
 			t.Errorf("Run() = %v", err)
 		}
 	})
-	return &testServer{s, t, "https://" + listeners.Agents.Addr().String(), "http://" + listeners.Operators.Addr().String(), token}
+	return &testServer{
+		s, t, "https://" + listeners.Agents.Addr().String(), "http://" + listeners.Operators.Addr().String(), token,
+	}
 }
 
 func listen(t *testing.T) net.Listener {
@@ -121,7 +123,8 @@ type response struct {
 // asAdmin sends an operator API request with the admin token.
 func (c *testServer) asAdmin(method, target, body string) response {
 	c.t.Helper()
-	return c.send(http.DefaultClient, method, c.operatorURL+target, body, http.Header{"Authorization": {"Bearer " + c.token}})
+	return c.send(http.DefaultClient, method, c.operatorURL+target,
+		body, http.Header{"Authorization": {"Bearer " + c.token}})
 }
 
 // send sends a request and applies checkResponse to the result.
@@ -167,7 +170,8 @@ func (c *testServer) checkResponse(r response) {
 		}
 	case r.StatusCode >= 400:
 		p := r.problem(c.t)
-		if contentType != "application/problem+json" || p.Instance != "urn:uuid:"+h.Get(api.HeaderRequestID) || p.Status != r.StatusCode || p.Code.Description() == "" {
+		if contentType != "application/problem+json" ||
+			p.Instance != "urn:uuid:"+h.Get(api.HeaderRequestID) || p.Status != r.StatusCode || p.Code.Description() == "" {
 			c.t.Errorf("%s = %d, %s, %s; want problem details", what, r.StatusCode, contentType, r.body)
 		}
 	}

@@ -30,20 +30,26 @@ func TestIdempotencyKeyReplaysResponse(t *testing.T) {
 		retry := c.sendWithKey("k1", "POST", "/api/v1/commands", stopWeb)
 		if first.StatusCode != 201 || retry.StatusCode != 201 || string(first.body) != string(retry.body) ||
 			retry.Header.Get("Location") == "" || retry.Header.Get("Location") != first.Header.Get("Location") {
-			t.Errorf("responses = %d %s and %d %s, want identical 201s", first.StatusCode, first.body, retry.StatusCode, retry.body)
+			t.Errorf("responses = %d %s and %d %s, want identical 201s",
+				first.StatusCode, first.body, retry.StatusCode, retry.body)
 		}
 		if first.Header.Get("Idempotent-Replayed") != "" || retry.Header.Get("Idempotent-Replayed") != "true" {
-			t.Errorf("Idempotent-Replayed = %q then %q, want it only on the retry", first.Header.Get("Idempotent-Replayed"), retry.Header.Get("Idempotent-Replayed"))
+			t.Errorf("Idempotent-Replayed = %q then %q, want it only on the retry",
+				first.Header.Get("Idempotent-Replayed"), retry.Header.Get("Idempotent-Replayed"))
 		}
-		c.sendWithKey("k1", "POST", "/api/v1/commands", strings.Replace(stopWeb, "app_1", "app_2", 1)).wantError(t, "another body", api.IdempotencyKeyReused)
-		if got := c.sendWithKey("k2", "POST", "/api/v1/commands", stopWeb); got.StatusCode != 201 || string(got.body) == string(first.body) {
+		c.sendWithKey("k1", "POST", "/api/v1/commands", strings.Replace(stopWeb, "app_1", "app_2", 1)).wantError(t,
+			"another body", api.IdempotencyKeyReused)
+		if got := c.sendWithKey("k2", "POST", "/api/v1/commands", stopWeb); got.StatusCode != 201 ||
+			string(got.body) == string(first.body) {
 			t.Errorf("different key: got %d %s, want a new command", got.StatusCode, got.body)
 		}
-		if got := c.sendWithKey("k1", "PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`); got.StatusCode != 201 {
+		if got := c.sendWithKey("k1", "PUT", "/api/v1/apps/shop",
+			`{"image": "shop:1", "node": "web"}`); got.StatusCode != 201 {
 			t.Errorf("same key on another route: got %d %s, want 201", got.StatusCode, got.body)
 		}
 		// A rejected request has no effect, so its key can be reused.
-		c.sendWithKey("k3", "POST", "/api/v1/apps/later/deployments", `{}`).wantError(t, "app does not exist yet", api.NotFound)
+		c.sendWithKey("k3", "POST", "/api/v1/apps/later/deployments", `{}`).wantError(t,
+			"app does not exist yet", api.NotFound)
 		c.asAdmin("PUT", "/api/v1/apps/later", `{"image": "shop:1", "node": "web"}`)
 		if got := c.sendWithKey("k3", "POST", "/api/v1/apps/later/deployments", `{}`); got.StatusCode != 201 {
 			t.Errorf("same key after a rejection: got %d %s, want 201", got.StatusCode, got.body)
@@ -79,7 +85,8 @@ func TestConcurrentRetriesTakeEffectOnce(t *testing.T) {
 		var page api.Page[api.CommandStatus]
 		c.asAdmin("GET", "/api/v1/commands", "").decode(t, 200, &page)
 		if len(bodies) != 1 || len(page.Items) != 1 {
-			t.Errorf("got %d distinct responses and %d commands (%d conflicts), want 1 and 1", len(bodies), len(page.Items), conflicts)
+			t.Errorf("got %d distinct responses and %d commands (%d conflicts), want 1 and 1",
+				len(bodies), len(page.Items), conflicts)
 		}
 	})
 }
@@ -94,7 +101,8 @@ func TestFailedApprovalReleasesIdempotencyKey(t *testing.T) {
 	c.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web"}`).decode(t, 201, &token)
 	c.joinWithToken(token.Token)
 	for attempt := range 2 {
-		c.sendWithKey("k1", "POST", "/api/v1/nodes/web/approve", `{"code": "0000-0000"}`).wantError(t, "a wrong code", api.ApprovalCodeWrong)
+		c.sendWithKey("k1", "POST", "/api/v1/nodes/web/approve", `{"code": "0000-0000"}`).wantError(t,
+			"a wrong code", api.ApprovalCodeWrong)
 		var n api.Node
 		if c.asAdmin("GET", "/api/v1/nodes/web", "").decode(t, 200, &n); *n.ApprovalAttemptsLeft != 4-attempt {
 			t.Errorf("attempts left = %d, want %d", *n.ApprovalAttemptsLeft, 4-attempt)
@@ -110,7 +118,8 @@ func TestReplayReissuesSecret(t *testing.T) {
 		var first, retry api.CreatedJoinToken
 		c.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).decode(t, 201, &first)
 		c.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).decode(t, 201, &retry)
-		if retry.ID != first.ID || retry.NodeID != first.NodeID || retry.Token == first.Token || !strings.Contains(retry.Command, retry.Token) {
+		if retry.ID != first.ID || retry.NodeID != first.NodeID ||
+			retry.Token == first.Token || !strings.Contains(retry.Command, retry.Token) {
 			t.Errorf("tokens = %+v and %+v, want the same IDs and a new secret", first, retry)
 		}
 		if _, certificate := c.joinWithToken(first.Token); certificate != nil {
@@ -119,6 +128,7 @@ func TestReplayReissuesSecret(t *testing.T) {
 		if id, _ := c.joinWithToken(retry.Token); id != first.NodeID {
 			t.Errorf("the new token is for %q, want %s", id, first.NodeID)
 		}
-		c.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).wantError(t, "after it was used", api.TokenUsed)
+		c.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).wantError(t,
+			"after it was used", api.TokenUsed)
 	})
 }

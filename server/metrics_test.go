@@ -28,7 +28,8 @@ type scrapeResult struct {
 func (c *testServer) scrape() scrapeResult {
 	c.t.Helper()
 	got := c.asAdmin("GET", "/metrics", "")
-	if contentType := got.Header.Get("Content-Type"); got.StatusCode != 200 || !strings.HasPrefix(contentType, "text/plain; version=0.0.4") {
+	if contentType := got.Header.Get("Content-Type"); got.StatusCode != 200 ||
+		!strings.HasPrefix(contentType, "text/plain; version=0.0.4") {
 		c.t.Fatalf("GET /metrics = %d, %s: %s; want the text format", got.StatusCode, contentType, got.body)
 	}
 	parser := expfmt.NewTextParser(model.LegacyValidation)
@@ -54,7 +55,8 @@ func (c *testServer) scrape() scrapeResult {
 			if len(pairs) > 0 {
 				key += "{" + strings.Join(pairs, ",") + "}"
 			}
-			scraped.values[key] = m.GetGauge().GetValue() + m.GetCounter().GetValue() + float64(m.GetHistogram().GetSampleCount())
+			scraped.values[key] = m.GetGauge().GetValue() +
+				m.GetCounter().GetValue() + float64(m.GetHistogram().GetSampleCount())
 		}
 	}
 	return scraped
@@ -73,7 +75,9 @@ func (c *testServer) populateFleet() {
 		return got
 	}
 	var token api.CreatedJoinToken
-	do("POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true, "labels": {"site": "berlin", "a.b": "1", "a/b": "2"}}`, 201).decode(c.t, 201, &token)
+	do("POST", "/api/v1/join-tokens",
+		`{"name": "web", "auto_approve": true, "labels": {"site": "berlin", "a.b": "1", "a/b": "2"}}`,
+		201).decode(c.t, 201, &token)
 	_, certificate := c.joinWithToken(token.Token)
 	do("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`, 201)
 	var deployed api.DeployAppResponse
@@ -82,12 +86,14 @@ func (c *testServer) populateFleet() {
 	c.execSQL(`UPDATE deployments SET state = 'running' WHERE id = $1`, deployed.Items[0].ID)
 	heartbeat := func(client *http.Client, extraFields string) {
 		c.t.Helper()
-		got := c.send(client, "POST", c.agentURL+"/agent/v1/heartbeat", `{"cpu_cores": 2, "mem_bytes": 1000, "disk_bytes": 2000`+extraFields+`}`, nil)
+		got := c.send(client, "POST", c.agentURL+"/agent/v1/heartbeat",
+			`{"cpu_cores": 2, "mem_bytes": 1000, "disk_bytes": 2000`+extraFields+`}`, nil)
 		if got.StatusCode != 200 {
 			c.t.Fatalf("%s", got.body)
 		}
 	}
-	heartbeat(c.client(false, certificate), `, "wake": {"transport": "long_poll", "reason": "canary-reason", "since": "2026-12-17T09:00:00Z"}, "clock_skew_s": 60,
+	heartbeat(c.client(false, certificate),
+		`, "wake": {"transport": "long_poll", "reason": "canary-reason", "since": "2026-12-17T09:00:00Z"}, "clock_skew_s": 60,
 		"metrics": {"node": {"cpu_pct": 25, "mem_used": 400, "disk_used": 500},
 			"instances": [{"deployment_id": "`+deployed.Items[0].ID+`", "cpu_cores": 0.5, "mem_bytes": 300, "restarts": 4}]}`)
 	_, otherCertificate := c.join("odd")
@@ -154,11 +160,13 @@ func TestMetrics(t *testing.T) {
 			t.Errorf("oldest queued command time = %v, want after the server started", since)
 		}
 		for name := range scraped.values {
-			if strings.Contains(name, "canary") || strings.Contains(name, "_condition") && strings.Contains(name, "DockerAvailable") {
+			if strings.Contains(name, "canary") ||
+				strings.Contains(name, "_condition") && strings.Contains(name, "DockerAvailable") {
 				t.Errorf("unexpected series %s: it has a client-controlled label or an unknown condition", name)
 			}
 		}
-		if got := scraped.labels["beckon_node_info"]; !slices.Contains(got, "label_site") || !slices.Contains(got, "label_a_b") {
+		if got := scraped.labels["beckon_node_info"]; !slices.Contains(got, "label_site") ||
+			!slices.Contains(got, "label_a_b") {
 			t.Errorf("beckon_node_info labels = %v, want label_site and label_a_b", got)
 		}
 	})
@@ -194,7 +202,9 @@ func TestMetricsAreDocumented(t *testing.T) {
 			slices.Sort(labels)
 			for _, name := range quoted.FindAllStringSubmatch(cells[1], -1) {
 				documented[name[1]] = true
-				got := slices.DeleteFunc(slices.Clone(scraped.labels[name[1]]), func(l string) bool { return strings.HasPrefix(l, "label_") })
+				got := slices.DeleteFunc(slices.Clone(scraped.labels[name[1]]), func(l string) bool {
+					return strings.HasPrefix(l, "label_")
+				})
 				slices.Sort(got)
 				if want := slices.DeleteFunc(labels, func(l string) bool { return l == "label_…" }); !slices.Equal(got, want) {
 					t.Errorf("%s has labels %v, but docs/monitoring.md lists %v", name[1], got, want)
@@ -231,8 +241,11 @@ func TestMetricsContentNegotiation(t *testing.T) {
 		"application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited": "application/vnd.google.protobuf",
 		"text/html": "text/plain",
 	} {
-		got := c.send(http.DefaultClient, "GET", c.operatorURL+"/metrics", "", http.Header{"Authorization": {"Bearer " + c.token}, "Accept": {accept}})
-		if contentType := got.Header.Get("Content-Type"); got.StatusCode != 200 || !strings.HasPrefix(contentType, want) || len(got.body) == 0 {
+		got := c.send(http.DefaultClient, "GET", c.operatorURL+"/metrics", "", http.Header{
+			"Authorization": {"Bearer " + c.token}, "Accept": {accept},
+		})
+		if contentType := got.Header.Get("Content-Type"); got.StatusCode != 200 ||
+			!strings.HasPrefix(contentType, want) || len(got.body) == 0 {
 			t.Errorf("Accept %s: got %d, %s; want 200, %s", accept, got.StatusCode, contentType, want)
 		}
 		if strings.HasPrefix(want, "application/open") && !strings.HasSuffix(string(got.body), "# EOF\n") {

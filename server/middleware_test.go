@@ -107,7 +107,9 @@ func TestPanicReturns500(t *testing.T) {
 			t.Errorf("response leaks the panic value: %s", got.body)
 		}
 	}
-	aborting := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })))
+	aborting := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		panic(http.ErrAbortHandler)
+	})))
 	defer aborting.Close()
 	if resp, err := aborting.Client().Get(aborting.URL); err == nil {
 		resp.Body.Close()
@@ -121,12 +123,15 @@ func TestUpgradeRequired(t *testing.T) {
 	var token api.CreatedJoinToken
 	c.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web"}`).decode(t, 201, &token)
 	for _, http2 := range []bool{false, true} {
-		for protocol, side := range map[string]string{"": "agent", "0": "agent", "1": "agent", "4": "control-plane", "2147483647": "control-plane"} {
+		for protocol, side := range map[string]string{
+			"": "agent", "0": "agent", "1": "agent", "4": "control-plane", "2147483647": "control-plane",
+		} {
 			header := http.Header{"X-Agent-Version": {"0.9.1"}}
 			if protocol != "" {
 				header.Set("X-Protocol", protocol)
 			}
-			got := c.send(c.client(http2, nil), "POST", c.agentURL+"/agent/v1/join", `{"token": "`+token.Token+`", "csr": "x"}`, header)
+			got := c.send(c.client(http2, nil), "POST", c.agentURL+"/agent/v1/join",
+				`{"token": "`+token.Token+`", "csr": "x"}`, header)
 			got.wantError(t, "protocol "+protocol, api.UpgradeRequired)
 			var body map[string]any
 			if err := json.Unmarshal(got.body, &body); err != nil {
@@ -136,8 +141,10 @@ func TestUpgradeRequired(t *testing.T) {
 			if protocol == "" {
 				requested = 1
 			}
-			if body["agent_version"] != "0.9.1" || body["agent_protocol"] != float64(requested) || body["supported_min"] != 2.0 ||
-				body["supported_max"] != 3.0 || body["upgrade"] != side || body["error"] == "" || body["error"] != body["detail"] {
+			if body["agent_version"] != "0.9.1" ||
+				body["agent_protocol"] != float64(requested) || body["supported_min"] != 2.0 ||
+				body["supported_max"] != 3.0 || body["upgrade"] != side ||
+				body["error"] == "" || body["error"] != body["detail"] {
 				t.Errorf("protocol %q: wrong version details in %s", protocol, got.body)
 			}
 			// HTTP/2 forbids both headers.
@@ -151,7 +158,8 @@ func TestUpgradeRequired(t *testing.T) {
 		}
 	}
 	var tokens api.Page[api.JoinToken]
-	if c.asAdmin("GET", "/api/v1/join-tokens", "").decode(t, 200, &tokens); tokens.Items[0].State != api.TokenStateUnused {
+	if c.asAdmin("GET", "/api/v1/join-tokens", "").decode(t, 200,
+		&tokens); tokens.Items[0].State != api.TokenStateUnused {
 		t.Errorf("token state = %s, want unused", tokens.Items[0].State)
 	}
 }
@@ -166,19 +174,24 @@ func TestAgentMiddlewareOrder(t *testing.T) {
 	node, anonymous := c.client(true, certificate), c.client(true, nil)
 	withProtocol := func(protocol string) http.Header { return http.Header{"X-Protocol": {protocol}} }
 	for _, protocol := range []string{"0", "1", "99", "2147483647"} {
-		if got := c.send(anonymous, "GET", c.agentURL+"/agent/v1/trust?nonce=n", "", withProtocol(protocol)); got.StatusCode != 200 {
+		if got := c.send(anonymous, "GET", c.agentURL+"/agent/v1/trust?nonce=n",
+			"", withProtocol(protocol)); got.StatusCode != 200 {
 			t.Errorf("trust with protocol %s = %d, want 200", protocol, got.StatusCode)
 		}
-		c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).wantError(t, "renew, protocol "+protocol, api.CSRInvalid)
-		c.send(anonymous, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).wantError(t, "anonymous renewal", api.CertificateMissing)
+		c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).wantError(t,
+			"renew, protocol "+protocol, api.CSRInvalid)
+		c.send(anonymous, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).wantError(t,
+			"anonymous renewal", api.CertificateMissing)
 	}
 	heartbeat := c.agentURL + "/agent/v1/heartbeat"
-	c.send(anonymous, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "identity first", api.CertificateMissing)
+	c.send(anonymous, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "identity first",
+		api.CertificateMissing)
 	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "then the protocol", api.UpgradeRequired)
 	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("1")).wantError(t, "then the body", api.Invalid)
 	c.asAdmin("POST", "/api/v1/nodes/"+id+"/revoke", "{}")
 	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "a revoked node", api.NodeRevoked)
-	c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol("99")).wantError(t, "renewal by a revoked node", api.NodeRevoked)
+	c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol("99")).wantError(t,
+		"renewal by a revoked node", api.NodeRevoked)
 	if got := c.send(node, "GET", c.agentURL+"/agent/v1/trust", "", nil); got.StatusCode != 200 {
 		t.Errorf("trust for a revoked node = %d, want 200", got.StatusCode)
 	}
@@ -209,10 +222,12 @@ func TestUnapprovedNodeIsRestricted(t *testing.T) {
 		}
 	}
 	if allowed != 6 {
-		t.Errorf("%d endpoints allow unapproved nodes, want renew, heartbeat, cursors, config, probe and diagnosis", allowed)
+		t.Errorf("%d endpoints allow unapproved nodes, want renew, heartbeat, cursors, config, probe and diagnosis",
+			allowed)
 	}
 	commands := c.agentURL + "/agent/v1/commands"
-	c.send(node, "GET", commands, "", http.Header{"X-Protocol": {"99"}}).wantError(t, "the protocol comes first", api.UpgradeRequired)
+	c.send(node, "GET", commands, "", http.Header{"X-Protocol": {"99"}}).wantError(t,
+		"the protocol comes first", api.UpgradeRequired)
 	c.send(node, "GET", commands+"?after=x", "", nil).wantError(t, "then the approval", api.AwaitingApproval)
 	if got := c.send(node, "POST", c.agentURL+"/agent/v1/leave", "", nil); got.StatusCode != 200 {
 		t.Errorf("leave = %d, %s; want 200", got.StatusCode, got.body)
@@ -228,7 +243,10 @@ func TestAgentHeaderValidation(t *testing.T) {
 	for name, values := range map[string][]string{
 		"X-Protocol":      {"one", "1.0", "-1", "1 2", "0x1", "99999999999999999999"},
 		"X-Agent-Version": {strings.Repeat("1", 65), "1.0 beta", "1.0\xff", "vérsion"},
-		"X-Agent-Session": {"x", "a.b.c", "a.0.c", "a.-1.c", "a.1.", ".1.c", "a.1.c.d", "a b.1.c", "a.1." + strings.Repeat("c", 65), "a.99999999999999999999.c"},
+		"X-Agent-Session": {
+			"x", "a.b.c", "a.0.c", "a.-1.c", "a.1.", ".1.c", "a.1.c.d", "a b.1.c",
+			"a.1." + strings.Repeat("c", 65), "a.99999999999999999999.c",
+		},
 	} {
 		for _, value := range values {
 			got := c.send(node, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, http.Header{name: {value}})
@@ -238,9 +256,13 @@ func TestAgentHeaderValidation(t *testing.T) {
 		}
 	}
 	for name, value := range map[string]string{
-		"X-Protocol": "", "X-Agent-Version": "1.2.3-rc.1+build.5", "X-Agent-Session": "e-1.12.r_2", "X-Forwarded-Client-Cert": "Subject=CN=evil",
+		"X-Protocol":              "",
+		"X-Agent-Version":         "1.2.3-rc.1+build.5",
+		"X-Agent-Session":         "e-1.12.r_2",
+		"X-Forwarded-Client-Cert": "Subject=CN=evil",
 	} {
-		if got := c.send(node, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, http.Header{name: {value}}); got.StatusCode != 200 {
+		if got := c.send(node, "POST", c.agentURL+"/agent/v1/heartbeat",
+			heartbeatJSON, http.Header{name: {value}}); got.StatusCode != 200 {
 			t.Errorf("%s %q: got %d, %s; want 200", name, value, got.StatusCode, got.body)
 		}
 	}
@@ -248,7 +270,8 @@ func TestAgentHeaderValidation(t *testing.T) {
 	anonymous := c.client(true, nil)
 	for _, name := range []string{"X-Forwarded-Client-Cert", "X-Ssl-Cert", "Client-Cert"} {
 		header := http.Header{name: {":" + "MIIB" + ":"}}
-		c.send(anonymous, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, header).wantError(t, name, api.CertificateMissing)
+		c.send(anonymous, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, header).wantError(t,
+			name, api.CertificateMissing)
 	}
 }
 

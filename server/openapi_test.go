@@ -29,7 +29,9 @@ func TestOpenAPIDocumentsAreServed(t *testing.T) {
 		"operators": {s.api.OperatorHandler(), operatorDocument},
 	} {
 		for path, document := range map[string]string{
-			"/openapi.yaml": c.defaultDocument, "/openapi/agent.yaml": agentDocument, "/openapi/operator.yaml": operatorDocument,
+			"/openapi.yaml":          c.defaultDocument,
+			"/openapi/agent.yaml":    agentDocument,
+			"/openapi/operator.yaml": operatorDocument,
 		} {
 			want, err := schema.Files.ReadFile(document)
 			if err != nil {
@@ -38,7 +40,8 @@ func TestOpenAPIDocumentsAreServed(t *testing.T) {
 			w := httptest.NewRecorder()
 			c.routes.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 			h := w.Header()
-			if w.Code != http.StatusOK || w.Body.String() != string(want) || h.Get("Content-Type") != "application/yaml" || h.Get(api.HeaderRequestID) == "" {
+			if w.Code != http.StatusOK || w.Body.String() != string(want) ||
+				h.Get("Content-Type") != "application/yaml" || h.Get(api.HeaderRequestID) == "" {
 				t.Errorf("%s: GET %s = %d, %v, %d bytes; want the YAML document", listener, path, w.Code, h, w.Body.Len())
 			}
 		}

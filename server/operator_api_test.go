@@ -71,7 +71,9 @@ func (c *testServer) databaseHash() string {
 // auditAfter returns the audit entries that follow seq.
 func (c *testServer) auditAfter(seq int64) []api.AuditEntry {
 	c.t.Helper()
-	page, err := c.svc.Audit.List(c.t.Context(), api.ListAuditRequest{PageRequest: api.PageRequest{After: fmt.Sprint(seq)}})
+	page, err := c.svc.Audit.List(c.t.Context(), api.ListAuditRequest{
+		PageRequest: api.PageRequest{After: fmt.Sprint(seq)},
+	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -81,14 +83,20 @@ func (c *testServer) auditAfter(seq int64) []api.AuditEntry {
 // sampleBodies holds valid and invalid request bodies by route. Other routes
 // use {}.
 var sampleBodies = map[string][]string{
-	"POST /api/v1/join-tokens":               {`{"name": "web"}`, `{"name": "db", "auto_approve": true}`, `{"labels": {"a": "b"}}`, `{"nam": "x"}`},
-	"POST /api/v1/nodes/{node}/approve":      {`{"code": "0000-0000"}`, `{}`},
-	"PUT /api/v1/nodes/{node}/settings":      {`{"tier": 1}`, `{"tier": 9}`},
-	"PUT /api/v1/settings":                   {`{"log_level": "debug"}`, `{"log_level": "loud"}`},
-	"PUT /api/v1/apps/{app}":                 {`{"image": "shop:1", "node": "web"}`, `{"image": ""}`, `{`},
-	"POST /api/v1/commands":                  {strings.Replace(stopWeb, `"web"`, `"joined"`, 1), stopWeb},
-	"POST /api/v1/operator-tokens":           {`{"name": "ci", "scope": "read"}`, `{"name": "ops", "scope": "admin", "expires_in_s": 60}`, `{"name": "ci"}`},
-	"POST /api/v1/secrets/{secret}":          {`{"values": {"PASSWORD": "canary-secret"}}`, `{"values": {"": "canary-secret"}}`},
+	"POST /api/v1/join-tokens": {
+		`{"name": "web"}`, `{"name": "db", "auto_approve": true}`, `{"labels": {"a": "b"}}`, `{"nam": "x"}`,
+	},
+	"POST /api/v1/nodes/{node}/approve": {`{"code": "0000-0000"}`, `{}`},
+	"PUT /api/v1/nodes/{node}/settings": {`{"tier": 1}`, `{"tier": 9}`},
+	"PUT /api/v1/settings":              {`{"log_level": "debug"}`, `{"log_level": "loud"}`},
+	"PUT /api/v1/apps/{app}":            {`{"image": "shop:1", "node": "web"}`, `{"image": ""}`, `{`},
+	"POST /api/v1/commands":             {strings.Replace(stopWeb, `"web"`, `"joined"`, 1), stopWeb},
+	"POST /api/v1/operator-tokens": {
+		`{"name": "ci", "scope": "read"}`, `{"name": "ops", "scope": "admin", "expires_in_s": 60}`, `{"name": "ci"}`,
+	},
+	"POST /api/v1/secrets/{secret}": {
+		`{"values": {"PASSWORD": "canary-secret"}}`, `{"values": {"": "canary-secret"}}`,
+	},
 	"PUT /api/v1/files":                      {"an archive", ""},
 	"POST /api/v1/apps/{app}/deployments":    {`{}`, `{"x": "canary-secret"}`},
 	"POST /api/v1/nodes/{node}/allow-signed": {`{"allow": true}`},
@@ -122,9 +130,12 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 		}
 		switch {
 		case got.StatusCode >= 500, got.StatusCode >= 400 && changed, method == "GET" && changed:
-			t.Errorf("%s: server error or unexpected write: status %d, changed %v: %s", what, got.StatusCode, changed, got.body)
-		case len(newEntries) > 1, len(newEntries) == 0 && (changed || got.StatusCode >= 400), len(newEntries) == 1 && newEntries[0].Outcome != outcome,
-			len(newEntries) == 1 && !changed && got.StatusCode < 400 && (method == "GET" || got.Header.Get(api.HeaderReplayed) != ""):
+			t.Errorf("%s: server error or unexpected write: status %d, changed %v: %s",
+				what, got.StatusCode, changed, got.body)
+		case len(newEntries) > 1, len(newEntries) == 0 &&
+			(changed || got.StatusCode >= 400), len(newEntries) == 1 && newEntries[0].Outcome != outcome,
+			len(newEntries) == 1 && !changed && got.StatusCode < 400 &&
+				(method == "GET" || got.Header.Get(api.HeaderReplayed) != ""):
 			t.Errorf("%s: status %d, changed %v, but new audit entries are %+v", what, got.StatusCode, changed, newEntries)
 		}
 	}
@@ -172,16 +183,23 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 	c := startServer(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
 	_, certificate := c.join("web")
 	var posted api.DiagnosisResponse
-	c.send(c.client(true, certificate), "POST", c.agentURL+"/agent/v1/diagnosis", `{"findings": []}`, nil).decode(t, 200, &posted)
+	c.send(c.client(true, certificate), "POST", c.agentURL+"/agent/v1/diagnosis", `{"findings": []}`, nil).decode(t,
+		200, &posted)
 	create := func(method, target, body string) (res struct{ ID, Token string }) {
 		c.asAdmin(method, target, body).decode(t, 201, &res)
 		return res
 	}
-	join, other := create("POST", "/api/v1/join-tokens", `{"name": "db"}`), create("POST", "/api/v1/operator-tokens", `{"name": "other", "scope": "admin"}`)
+	join, other := create("POST", "/api/v1/join-tokens", `{"name": "db"}`), create("POST",
+		"/api/v1/operator-tokens", `{"name": "other", "scope": "admin"}`)
 	reader := create("POST", "/api/v1/operator-tokens", `{"name": "reader", "scope": "read"}`)
 	ids := map[string]string{
-		"join-tokens": join.ID, "operator-tokens": other.ID, "nodes": "web", "apps": "shop", "secrets": "db",
-		"commands": create("POST", "/api/v1/commands", stopWeb).ID, "files": create("PUT", "/api/v1/files", "an archive").ID,
+		"join-tokens":     join.ID,
+		"operator-tokens": other.ID,
+		"nodes":           "web",
+		"apps":            "shop",
+		"secrets":         "db",
+		"commands":        create("POST", "/api/v1/commands", stopWeb).ID,
+		"files":           create("PUT", "/api/v1/files", "an archive").ID,
 	}
 	create("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`)
 	create("PUT", "/api/v1/apps/busy", `{"image": "shop:1", "node": "web"}`) // a separate app, because reading its logs would block
@@ -198,7 +216,9 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 		id, exists := ids[resource]
 		target := pathParam.ReplaceAllString(endpoint.Path, cmp.Or(id, "none"))
 		for _, accept := range append([]string{"application/json"}, endpoint.AltContentTypes...) {
-			got := c.send(http.DefaultClient, endpoint.Method, c.operatorURL+target, strings.Join(sampleBodies[endpoint.Method+" "+endpoint.Path][:min(1, len(sampleBodies[endpoint.Method+" "+endpoint.Path]))], ""),
+			got := c.send(http.DefaultClient, endpoint.Method, c.operatorURL+target,
+				strings.Join(sampleBodies[endpoint.Method+" "+endpoint.Path][:min(1,
+					len(sampleBodies[endpoint.Method+" "+endpoint.Path]))], ""),
 				http.Header{"Authorization": {"Bearer " + reader.Token}, "Accept": {accept}})
 			if got.StatusCode == 200 {
 				seen++
@@ -215,9 +235,11 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 		}
 	}
 	if seen < 15 || c.databaseHash() != before {
-		t.Errorf("%d requests succeeded, database changed: %v; want at least 15 and no change", seen, c.databaseHash() != before)
+		t.Errorf("%d requests succeeded, database changed: %v; want at least 15 and no change",
+			seen, c.databaseHash() != before)
 	}
-	if text, err := json.Marshal(parseAudit(t, c.exportAudit(), 0)); err != nil || slices.ContainsFunc(secrets, func(s string) bool { return strings.Contains(string(text), s) }) {
+	if text, err := json.Marshal(parseAudit(t, c.exportAudit(), 0)); err != nil ||
+		slices.ContainsFunc(secrets, func(s string) bool { return strings.Contains(string(text), s) }) {
 		t.Errorf("audit log contains a secret or cannot be encoded (error: %v)", err)
 	}
 }

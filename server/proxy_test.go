@@ -21,17 +21,25 @@ func TestRealIP(t *testing.T) {
 		forwardedFor []string
 		want         string
 	}{
-		"no trusted proxies":     {nil, []string{"203.0.113.9"}, "127.0.0.1"},
-		"untrusted peer":         {[]netip.Prefix{remote}, []string{"203.0.113.9"}, "127.0.0.1"},
-		"trusted peer":           {[]netip.Prefix{loopback}, []string{"203.0.113.9"}, "203.0.113.9"},
-		"no header":              {[]netip.Prefix{loopback}, nil, "127.0.0.1"},
-		"malformed header":       {[]netip.Prefix{loopback}, []string{"203.0.113.9, unknown"}, "127.0.0.1"},
-		"with a port":            {[]netip.Prefix{loopback}, []string{"[2001:db8::9]:4711"}, "2001:db8::9"},
-		"forged first entry":     {[]netip.Prefix{loopback}, []string{"10.1.1.1", "203.0.113.9"}, "203.0.113.9"},
-		"two proxies":            {[]netip.Prefix{loopback, remote}, []string{"10.1.1.1, 203.0.113.9,192.0.2.7"}, "203.0.113.9"},
+		"no trusted proxies": {nil, []string{"203.0.113.9"}, "127.0.0.1"},
+		"untrusted peer":     {[]netip.Prefix{remote}, []string{"203.0.113.9"}, "127.0.0.1"},
+		"trusted peer":       {[]netip.Prefix{loopback}, []string{"203.0.113.9"}, "203.0.113.9"},
+		"no header":          {[]netip.Prefix{loopback}, nil, "127.0.0.1"},
+		"malformed header":   {[]netip.Prefix{loopback}, []string{"203.0.113.9, unknown"}, "127.0.0.1"},
+		"with a port":        {[]netip.Prefix{loopback}, []string{"[2001:db8::9]:4711"}, "2001:db8::9"},
+		"forged first entry": {[]netip.Prefix{loopback}, []string{"10.1.1.1", "203.0.113.9"}, "203.0.113.9"},
+		"two proxies": {
+			[]netip.Prefix{loopback, remote}, []string{"10.1.1.1, 203.0.113.9,192.0.2.7"}, "203.0.113.9",
+		},
 		"untrusted second proxy": {[]netip.Prefix{loopback}, []string{"203.0.113.9, 192.0.2.7"}, "192.0.2.7"},
-		"IPv6 zone":              {[]netip.Prefix{loopback, netip.MustParsePrefix("fe80::/10")}, []string{"203.0.113.9, fe80::7%eth0"}, "203.0.113.9"},
-		"IPv4-mapped address":    {[]netip.Prefix{loopback, remote}, []string{"203.0.113.9, ::ffff:192.0.2.7"}, "203.0.113.9"},
+		"IPv6 zone": {
+			[]netip.Prefix{loopback, netip.MustParsePrefix("fe80::/10")},
+			[]string{"203.0.113.9, fe80::7%eth0"},
+			"203.0.113.9",
+		},
+		"IPv4-mapped address": {
+			[]netip.Prefix{loopback, remote}, []string{"203.0.113.9, ::ffff:192.0.2.7"}, "203.0.113.9",
+		},
 	} {
 		s := &Server{cfg: Config{TrustedProxies: c.trusted}}
 		r := &http.Request{RemoteAddr: "127.0.0.1:4711", Header: http.Header{"X-Forwarded-For": c.forwardedFor}}
@@ -58,7 +66,8 @@ func TestAuditBehindProxies(t *testing.T) {
 	}
 	const invalidJoin = `{"token": "bkn_join_none", "csr": "none"}`
 	c.send(proxied, "POST", c.agentURL+"/agent/v1/join", invalidJoin, nil)
-	c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join", invalidJoin, http.Header{"X-Forwarded-For": {"203.0.113.8"}})
+	c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join",
+		invalidJoin, http.Header{"X-Forwarded-For": {"203.0.113.8"}})
 	c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join", invalidJoin, nil)
 	if err := c.svc.Audit.Flush(t.Context()); err != nil {
 		t.Fatal(err)
@@ -81,7 +90,10 @@ func TestAuditBehindProxies(t *testing.T) {
 func TestSharedListenerRoutesBySNI(t *testing.T) {
 	t.Parallel()
 	l := listen(t)
-	c := startServerOn(t, Config{AgentURL: "https://agents.example.com", TLSNames: []string{"agents.example.com", "beckon.example.com"}}, Listeners{Agents: l, Operators: l})
+	c := startServerOn(t,
+		Config{
+			AgentURL: "https://agents.example.com", TLSNames: []string{"agents.example.com", "beckon.example.com"},
+		}, Listeners{Agents: l, Operators: l})
 	certRequested := map[string]bool{}
 	client := func(name string) *http.Client {
 		httpClient := c.client(true, nil)
@@ -124,7 +136,8 @@ func TestSharedListenerRoutesBySNI(t *testing.T) {
 		}
 		resp.Body.Close()
 		if resp.StatusCode != tt.status || resp.Header.Get(api.HeaderProtocolMax) == "" || resp.ProtoMajor != 2 {
-			t.Errorf("GET %s with Host %s = %s %d, want HTTP/2.0 %d", tt.path, tt.host, resp.Proto, resp.StatusCode, tt.status)
+			t.Errorf("GET %s with Host %s = %s %d, want HTTP/2.0 %d",
+				tt.path, tt.host, resp.Proto, resp.StatusCode, tt.status)
 		}
 	}
 	if !certRequested["agents.example.com"] || !certRequested[api.ServerName] || certRequested["beckon.example.com"] {

@@ -91,7 +91,9 @@ type boundServer struct {
 func (s *Server) httpServers(listeners Listeners) []boundServer {
 	agents, operators := s.cfg.AgentMiddleware(s.api.AgentHandler()), s.api.OperatorHandler()
 	if listeners.Operators == listeners.Agents {
-		return []boundServer{{s.newHTTPServer(s.routeBySNI(agents, operators), s.sharedTLSConfig()), s.withProxyProtocol(listeners.Agents)}}
+		return []boundServer{
+			{s.newHTTPServer(s.routeBySNI(agents, operators), s.sharedTLSConfig()), s.withProxyProtocol(listeners.Agents)},
+		}
 	}
 	var operatorTLS *tls.Config
 	if listeners.OperatorsTLS {
@@ -160,7 +162,8 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 // deployments refer to them.
 func (s *Server) pruneHistory(ctx context.Context) error {
 	retention := store.Retention{Age: time.Duration(s.cfg.RetentionDays) * 24 * time.Hour, Rows: s.cfg.RetentionRows}
-	return errors.Join(s.svc.Commands.Prune(ctx, retention), s.svc.Apps.Prune(ctx, retention), s.svc.Events.Prune(ctx, retention))
+	return errors.Join(s.svc.Commands.Prune(ctx, retention),
+		s.svc.Apps.Prune(ctx, retention), s.svc.Events.Prune(ctx, retention))
 }
 
 func (s *Server) newHTTPServer(h http.Handler, config *tls.Config) *http.Server {

@@ -43,7 +43,8 @@ func TestScopes(t *testing.T) {
 			if endpoint.Public {
 				continue
 			}
-			got := c.send(http.DefaultClient, endpoint.Method, c.operatorURL+pathParam.ReplaceAllString(endpoint.Path, "none"), "", header)
+			got := c.send(http.DefaultClient, endpoint.Method,
+				c.operatorURL+pathParam.ReplaceAllString(endpoint.Path, "none"), "", header)
 			what := string(scope) + ": " + endpoint.Method + " " + endpoint.Path
 			if scope.Includes(endpoint.Scope) {
 				if got.StatusCode == http.StatusForbidden {
@@ -52,7 +53,8 @@ func TestScopes(t *testing.T) {
 				continue
 			}
 			got.wantError(t, what, api.InsufficientScope)
-			if detail := got.problem(t).Detail; !strings.Contains(detail, "scope "+string(endpoint.Scope)) || !strings.Contains(detail, "has "+string(scope)) {
+			if detail := got.problem(t).Detail; !strings.Contains(detail, "scope "+string(endpoint.Scope)) ||
+				!strings.Contains(detail, "has "+string(scope)) {
 				t.Errorf("%s: error %q does not name the required and actual scopes", what, detail)
 			}
 		}
@@ -89,7 +91,8 @@ func TestInvalidTokensAreIndistinguishable(t *testing.T) {
 	c := startServer(t, Config{})
 	var revoked, expired api.CreatedOperatorToken
 	c.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "revoked", "scope": "admin"}`).decode(t, 201, &revoked)
-	c.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "expired", "scope": "admin", "expires_in_s": 3600}`).decode(t, 201, &expired)
+	c.asAdmin("POST", "/api/v1/operator-tokens",
+		`{"name": "expired", "scope": "admin", "expires_in_s": 3600}`).decode(t, 201, &expired)
 	c.asAdmin("DELETE", "/api/v1/operator-tokens/revoked", "").decode(t, 200, &revoked.OperatorToken)
 	err := c.store.Update(t.Context(), func(tx *store.Tx) error {
 		_, err := tx.Exec(`UPDATE operator_tokens SET expires_at = $1 WHERE name = 'expired'`, tx.Now.UnixMilli()-1)
@@ -101,7 +104,8 @@ func TestInvalidTokensAreIndistinguishable(t *testing.T) {
 	responses, auditEntries := map[string]bool{}, map[string]bool{}
 	for _, token := range []string{revoked.Token, expired.Token, expired.Token[:50], "bkn_op_x"} {
 		last := c.auditAfter(0)
-		got := c.send(http.DefaultClient, "POST", c.operatorURL+"/api/v1/nodes/x/revoke", "", http.Header{"Authorization": {"Bearer " + token}})
+		got := c.send(http.DefaultClient, "POST", c.operatorURL+"/api/v1/nodes/x/revoke",
+			"", http.Header{"Authorization": {"Bearer " + token}})
 		p := got.problem(t)
 		p.Instance = ""
 		responses[got.Status+" "+p.Type+" "+p.Title+" "+p.Detail+" "+string(p.Action)] = true

@@ -75,7 +75,8 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 // recoverDataDir cleans up after a crash: it removes temporary files and
 // completes or rolls back an interrupted restore.
 func recoverDataDir(ctx context.Context, cfg Config) error {
-	return errors.Join(durable.RemoveTempFiles(cfg.DataDir), backup.Recover(cfg.DataDir, backup.TimelineChecker(ctx, cfg.Database)))
+	return errors.Join(durable.RemoveTempFiles(cfg.DataDir),
+		backup.Recover(cfg.DataDir, backup.TimelineChecker(ctx, cfg.Database)))
 }
 
 func open(ctx context.Context, cfg Config) (*Server, error) {
@@ -194,7 +195,8 @@ func MintToken(ctx context.Context, cfg Config) (string, error) {
 		return "", err
 	}
 	auditLog := audit.New(st, authority, filepath.Join(cfg.DataDir, audit.CheckpointFile), cfg.Log)
-	return auth.NewOperators(st).CreateAdminToken(auditLog.WithAction(ctx, audit.Action{Operation: "beckon server token"}))
+	return auth.NewOperators(st).CreateAdminToken(auditLog.WithAction(ctx,
+		audit.Action{Operation: "beckon server token"}))
 }
 
 // openShared opens the database without locking it, so the server may be
@@ -205,10 +207,12 @@ func openShared(ctx context.Context, cfg Config) (*store.Store, Config, error) {
 		return nil, cfg, err
 	}
 	if interrupted, err := backup.Interrupted(cfg.DataDir); interrupted || err != nil {
-		return nil, cfg, errors.Join(err, api.Errorf(api.Conflict, "a restore of %s was interrupted; start the server to complete it", cfg.DataDir))
+		return nil, cfg, errors.Join(err,
+			api.Errorf(api.Conflict, "a restore of %s was interrupted; start the server to complete it", cfg.DataDir))
 	}
 	if !pki.Exists(cfg.DataDir) {
-		return nil, cfg, api.Errorf(api.NotFound, "no server data in %s; create it with `beckon server --data %s`", cfg.DataDir, cfg.DataDir)
+		return nil, cfg, api.Errorf(api.NotFound,
+			"no server data in %s; create it with `beckon server --data %s`", cfg.DataDir, cfg.DataDir)
 	}
 	if err := store.CheckExists(cfg.Database); err != nil {
 		return nil, cfg, err

@@ -24,7 +24,9 @@ func TestServicesAreWired(t *testing.T) {
 	node := c.client(true, certificate)
 	agentWithSession := func(session string) func(method, path, body string) response {
 		return func(method, path, body string) response {
-			return c.send(node, method, c.agentURL+"/agent/v1"+path, body, http.Header{"X-Agent-Session": {session}, "X-Agent-Version": {"1.0.0"}})
+			return c.send(node, method, c.agentURL+"/agent/v1"+path, body, http.Header{
+				"X-Agent-Session": {session}, "X-Agent-Version": {"1.0.0"},
+			})
 		}
 	}
 	agent := agentWithSession("e1.1.r1")
@@ -48,21 +50,29 @@ func TestServicesAreWired(t *testing.T) {
 		return current.State
 	}
 
-	if res := heartbeat(agent, `, "hello": {"tier": "two", "os": "linux"}`); !slices.Equal(res.Warnings, []string{"hello.tier is invalid and was ignored"}) {
+	if res := heartbeat(agent,
+		`, "hello": {"tier": "two", "os": "linux"}`); !slices.Equal(res.Warnings,
+		[]string{"hello.tier is invalid and was ignored"}) {
 		t.Errorf("warnings = %q, want one about hello.tier", res.Warnings)
 	}
 	c.asAdmin("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`).decode(t, 201, &api.App{})
 	first := deploy()
 	fetchAndAck(first)
-	if res := heartbeat(agent, ""); !slices.Equal(res.ResultsRequested, []string{first.CommandID}) || len(res.ActiveDeployments) != 0 {
-		t.Errorf("after ack: results requested = %v, active = %v; want the command and no deployments", res.ResultsRequested, res.ActiveDeployments)
+	if res := heartbeat(agent, ""); !slices.Equal(res.ResultsRequested, []string{first.CommandID}) ||
+		len(res.ActiveDeployments) != 0 {
+		t.Errorf("after ack: results requested = %v, active = %v; want the command and no deployments",
+			res.ResultsRequested, res.ActiveDeployments)
 	}
-	agent("POST", "/commands/"+first.CommandID+"/result", `{"status": "succeeded", "output": {"instance": {"id": "c1", "runtime": "docker"}}}`).
+	agent("POST", "/commands/"+first.CommandID+"/result",
+		`{"status": "succeeded", "output": {"instance": {"id": "c1", "runtime": "docker"}}}`).
 		decode(t, 200, &api.ResultResponse{})
-	if res := heartbeat(agent, `, "hello": {}`); !slices.Equal(res.ActiveDeployments, []string{first.ID}) || state(first) != api.DeploymentRunning {
+	if res := heartbeat(agent, `, "hello": {}`); !slices.Equal(res.ActiveDeployments, []string{first.ID}) ||
+		state(first) != api.DeploymentRunning {
 		t.Errorf("after result: active = %v, state = %s; want the deployment running", res.ActiveDeployments, state(first))
 	}
-	agent("POST", "/report", `{"deployments": [{"deployment_id": "`+first.ID+`", "state": "failed", "message": "a\u0000b"}]}`).decode(t, 200, &struct{}{})
+	agent("POST", "/report",
+		`{"deployments": [{"deployment_id": "`+first.ID+
+			`", "state": "failed", "message": "a\u0000b"}]}`).decode(t, 200, &struct{}{})
 	if state(first) != api.DeploymentFailed {
 		t.Errorf("state after failure report = %s, want failed", state(first))
 	}
@@ -83,7 +93,8 @@ func TestServicesAreWired(t *testing.T) {
 	third := deploy()
 	var status api.Status
 	c.asAdmin("GET", "/api/v1/status", "").decode(t, 200, &status)
-	if status.Nodes[api.Online] != 1 || status.Commands[api.Queued] != 1 || status.Deployments[api.DeploymentWaiting] != 1 {
+	if status.Nodes[api.Online] != 1 || status.Commands[api.Queued] != 1 ||
+		status.Deployments[api.DeploymentWaiting] != 1 {
 		t.Errorf("status = %+v, want one online node, one queued command and one waiting deployment", status)
 	}
 	c.asAdmin("POST", "/api/v1/nodes/web/revoke", `{}`).decode(t, 200, &api.Node{})
@@ -99,7 +110,8 @@ func TestServicesAreWired(t *testing.T) {
 // malformedParams are hostile or malformed values for path and query
 // parameters.
 var malformedParams = []string{
-	"%00", "a%00b", "%ff%fe", "%c3", "..%2f..", "%2e%2e", "%27%20OR%201=1--", "%25", "%", "%zz", "*", "日本", "%F0%9F%92%A9",
+	"%00", "a%00b", "%ff%fe", "%c3", "..%2f..", "%2e%2e",
+	"%27%20OR%201=1--", "%25", "%", "%zz", "*", "日本", "%F0%9F%92%A9",
 	"null", "-1", strings.Repeat("x", 8<<10), strings.Repeat("%41", 2000), "a%20b", "a%0d%0ab", "%7B%7D", "\\", "..;",
 }
 
@@ -119,11 +131,16 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 		}
 		for _, value := range malformedParams {
 			for _, q := range []string{
-				"GET /api/v1/nodes/?", "POST /api/v1/nodes/?/revoke", "POST /api/v1/nodes/?/approve", "GET /api/v1/apps/?", "PUT /api/v1/apps/?", "DELETE /api/v1/apps/?",
-				"POST /api/v1/apps/?/deployments", "POST /api/v1/apps/?/stop", "GET /api/v1/deployments/?", "GET /api/v1/commands/?",
-				"POST /api/v1/commands/?/cancel", "DELETE /api/v1/join-tokens/?", "GET /api/v1/nodes?after=?", "GET /api/v1/nodes?limit=?",
-				"GET /api/v1/apps?after=?", "GET /api/v1/deployments?app=?", "GET /api/v1/deployments?node=?", "GET /api/v1/deployments?state=?",
-				"GET /api/v1/commands?node=?", "GET /api/v1/events?after=?", "GET /api/v1/events?subject=?", "GET /api/v1/events?since=?",
+				"GET /api/v1/nodes/?", "POST /api/v1/nodes/?/revoke", "POST /api/v1/nodes/?/approve",
+				"GET /api/v1/apps/?", "PUT /api/v1/apps/?", "DELETE /api/v1/apps/?",
+				"POST /api/v1/apps/?/deployments", "POST /api/v1/apps/?/stop",
+				"GET /api/v1/deployments/?", "GET /api/v1/commands/?",
+				"POST /api/v1/commands/?/cancel", "DELETE /api/v1/join-tokens/?",
+				"GET /api/v1/nodes?after=?", "GET /api/v1/nodes?limit=?",
+				"GET /api/v1/apps?after=?", "GET /api/v1/deployments?app=?",
+				"GET /api/v1/deployments?node=?", "GET /api/v1/deployments?state=?",
+				"GET /api/v1/commands?node=?", "GET /api/v1/events?after=?",
+				"GET /api/v1/events?subject=?", "GET /api/v1/events?since=?",
 				"GET /api/v1/join-tokens?after=?", "GET /problems/?",
 			} {
 				method, target, _ := strings.Cut(q, " ")
@@ -134,7 +151,10 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 				}
 				wantNo5xx(method+" "+target, c.asAdmin(method, target, ""))
 			}
-			for _, q := range []string{"POST /commands/?/ack", "POST /commands/?/result", "GET /commands?after=?", "GET /cursors?wait=?", "GET /trust?nonce=?"} {
+			for _, q := range []string{
+				"POST /commands/?/ack", "POST /commands/?/result",
+				"GET /commands?after=?", "GET /cursors?wait=?", "GET /trust?nonce=?",
+			} {
 				method, target, _ := strings.Cut(q, " ")
 				i := strings.LastIndex(target, "?")
 				target = "/agent/v1" + target[:i] + value + target[i+1:]
@@ -144,7 +164,9 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 				wantNo5xx(method+" "+target, c.send(node, method, c.agentURL+target, `{"status": "failed"}`, headers))
 			}
 		}
-		for _, text := range []string{`a\u0000b`, "a\xffb", `\ud800`, `\u2028`, strings.Repeat("é", 2000), `'; DROP TABLE nodes; --`} {
+		for _, text := range []string{
+			`a\u0000b`, "a\xffb", `\ud800`, `\u2028`, strings.Repeat("é", 2000), `'; DROP TABLE nodes; --`,
+		} {
 			for path, body := range map[string]string{
 				"/api/v1/join-tokens":       `{"name": "?"}`,
 				"/api/v1/join-tokens ":      `{"replaces": "?"}`,
@@ -156,7 +178,8 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 			} {
 				wantNo5xx(path+body, c.asAdmin("POST", strings.TrimSpace(path), strings.ReplaceAll(body, "?", text)))
 			}
-			wantNo5xx("put", c.asAdmin("PUT", "/api/v1/apps/web", strings.ReplaceAll(`{"image": "x", "node": "?", "env": {"A": "?"}}`, "?", text)))
+			wantNo5xx("put", c.asAdmin("PUT", "/api/v1/apps/web",
+				strings.ReplaceAll(`{"image": "x", "node": "?", "env": {"A": "?"}}`, "?", text)))
 			wantNo5xx("deploy", c.asAdmin("POST", "/api/v1/apps/web/deployments", ""))
 			for path, body := range map[string]string{
 				"/heartbeat":             `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, "hello": {"kernel": "?"}}`,
@@ -164,7 +187,9 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 				"/report ":               `{"deployments": [{"deployment_id": "?", "state": "failed"}]}`,
 				"/commands/cmd_x/result": `{"status": "failed", "reason": "?", "error": "?", "output": {"x": "?"}}`,
 			} {
-				wantNo5xx(path+body, c.send(node, "POST", c.agentURL+"/agent/v1"+strings.TrimSpace(path), strings.ReplaceAll(body, "?", text), headers))
+				wantNo5xx(path+body,
+					c.send(node, "POST", c.agentURL+"/agent/v1"+strings.TrimSpace(path),
+						strings.ReplaceAll(body, "?", text), headers))
 			}
 			wantNo5xx("join", c.joinWithText(t, text))
 		}
@@ -186,6 +211,7 @@ func (c *testServer) joinWithText(t *testing.T, text string) response {
 	if err != nil {
 		t.Fatal(err)
 	}
-	body := `{"token": "` + token.Token + `", "csr": ` + string(csr) + `, "hostname": "?", "os": "?", "arch": "?", "agent_version": "?", "prior_node_id": "?"}`
+	body := `{"token": "` + token.Token + `", "csr": ` + string(csr) +
+		`, "hostname": "?", "os": "?", "arch": "?", "agent_version": "?", "prior_node_id": "?"}`
 	return c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join", strings.ReplaceAll(body, "?", text), nil)
 }

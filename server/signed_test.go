@@ -49,7 +49,9 @@ func (c *testServer) sendCaptured(client *http.Client, req capturedRequest) (got
 	got = c.send(client, req.method, c.agentURL+req.target, req.body, req.header.Clone())
 	signer := c.authority.Signer()
 	got.Body = io.NopCloser(bytes.NewReader(got.body))
-	_, err := seal.VerifyResponse(got.Response, got.Request, seal.Keys{signer.ID: signer.Private.Public().(ed25519.PublicKey)})
+	_, err := seal.VerifyResponse(got.Response, got.Request, seal.Keys{
+		signer.ID: signer.Private.Public().(ed25519.PublicKey),
+	})
 	if err != nil && got.Header.Get(api.HeaderSignature) != "" {
 		c.t.Errorf("%s %s: invalid response signature: %v", req.method, req.target, err)
 	}
@@ -84,7 +86,8 @@ func TestSignedRequests(t *testing.T) {
 	expect("an unknown path", c.sign(certificate, "GET", "/agent/v1/new", ""), 404, api.NotFound, true)
 	expect("another method", c.sign(certificate, "PUT", "/agent/v1/cursors", ""), 405, api.MethodNotAllowed, true)
 	expect("an invalid body", c.sign(certificate, "POST", "/agent/v1/heartbeat", "{}"), 400, api.Invalid, true)
-	expect("an explicit protocol", c.sign(certificate, "GET", "/agent/v1/commands", "", api.HeaderProtocol, "1"), 200, "", true)
+	expect("an explicit protocol",
+		c.sign(certificate, "GET", "/agent/v1/commands", "", api.HeaderProtocol, "1"), 200, "", true)
 	trust := expect("trust", c.sign(certificate, "GET", "/agent/v1/trust", ""), 200, "", true)
 	var e api.Envelope
 	if err := json.Unmarshal(trust.body, &e); err != nil {
@@ -100,12 +103,14 @@ func TestSignedRequests(t *testing.T) {
 	changed = c.sign(certificate, "POST", "/agent/v1/heartbeat", heartbeatJSON)
 	changed.header.Set(api.HeaderProtocol, "9")
 	expect("a changed header", changed, 401, api.SignatureInvalid, false)
-	expect("a changed header on a public endpoint", capturedRequest{"GET", "/agent/v1/trust", "", changed.header}, 401, api.SignatureInvalid, false)
+	expect("a changed header on a public endpoint",
+		capturedRequest{"GET", "/agent/v1/trust", "", changed.header}, 401, api.SignatureInvalid, false)
 	unknownKey := &tls.Certificate{PrivateKey: servertest.Key(t)}
 	expect("an unknown key", c.sign(unknownKey, "GET", "/agent/v1/cursors", ""), 401, api.NodeUnknown, false)
 
 	certClient := c.client(true, certificate)
-	if got := c.send(certClient, "GET", c.agentURL+"/agent/v1/cursors", "", nil); got.StatusCode != 200 || got.Header.Get(api.HeaderSignature) != "" {
+	if got := c.send(certClient, "GET", c.agentURL+"/agent/v1/cursors", "", nil); got.StatusCode != 200 ||
+		got.Header.Get(api.HeaderSignature) != "" {
 		t.Errorf("with a client certificate: got %d, %v; want an unsigned 200", got.StatusCode, got.Header)
 	}
 	c.asAdmin("POST", "/api/v1/nodes/one/revoke", "")
@@ -159,11 +164,15 @@ func TestSealedJoins(t *testing.T) {
 		{"wrong cluster", join("00", valid), 400, false},
 		{"nested sealed data", join(c.Pin(), api.JoinRequest{Sealed: []byte("x")}), 400, true},
 		{"a bad token", join(c.Pin(), api.JoinRequest{Token: "bkn_join_x", CSR: valid.CSR}), 401, true},
-		{"valid, with an injected Content-Encoding", withHeader("Content-Encoding", "gzip", join(c.Pin(), valid)), 201, true},
+		{
+			"valid, with an injected Content-Encoding",
+			withHeader("Content-Encoding", "gzip", join(c.Pin(), valid)), 201, true,
+		},
 		{"retry after a lost response", join(c.Pin(), valid), 201, true},
 	} {
 		if got, signed := c.sendCaptured(noCertClient, tt.req); got.StatusCode != tt.status || signed != tt.signed {
-			t.Errorf("%s: want %d, signed %v; got %d, %v: %s", tt.what, tt.status, tt.signed, got.StatusCode, signed, got.body)
+			t.Errorf("%s: want %d, signed %v; got %d, %v: %s",
+				tt.what, tt.status, tt.signed, got.StatusCode, signed, got.body)
 		}
 	}
 }

@@ -65,7 +65,9 @@ func Call[Req, Res any](ctx context.Context, c *Client, e api.Endpoint[Req, Res]
 
 // Upload sends size bytes from body to e and returns the decoded response. It
 // closes body if it is an [io.Closer]. Errors are the same as for [Call].
-func Upload[Res any](ctx context.Context, c *Client, e api.RawEndpoint, header http.Header, body io.Reader, size int64) (result Res, err error) {
+func Upload[Res any](
+	ctx context.Context, c *Client, e api.RawEndpoint, header http.Header, body io.Reader, size int64,
+) (result Res, err error) {
 	r, err := http.NewRequestWithContext(ctx, e.Method, c.Base+e.Path, body)
 	if err != nil {
 		return result, err
@@ -89,7 +91,9 @@ func Upload[Res any](ctx context.Context, c *Client, e api.RawEndpoint, header h
 	return result, decodeResponse(resp, text, &result)
 }
 
-func newRequest[Req, Res any](ctx context.Context, c *Client, e api.Endpoint[Req, Res], req Req) (*http.Request, error) {
+func newRequest[Req, Res any](
+	ctx context.Context, c *Client, e api.Endpoint[Req, Res], req Req,
+) (*http.Request, error) {
 	target, header := e.Encode(req)
 	for name, values := range c.Header {
 		header[name] = values

@@ -44,7 +44,9 @@ func rawServerClient(t *testing.T, write func(w io.Writer)) *client.Client {
 			}()
 		}
 	}()
-	return client.New("http://"+listener.Addr().String(), &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10}, nil)
+	return client.New("http://"+listener.Addr().String(), &http.Transport{
+		DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10,
+	}, nil)
 }
 
 // stubClient returns a client whose requests all receive the given response.
@@ -81,60 +83,202 @@ func TestProxyResponsesAreIntermediaryErrors(t *testing.T) {
 		want                 client.IntermediaryError
 		wantErr              []string
 	}{
-		"HTML with 200":                {status: "200 OK", header: htmlHeader, body: loginPage, wantErr: []string{"status 200", "text/html", loginPageSummary}},
-		"HTML labeled as JSON":         {status: "200 OK", header: jsonHeader, body: loginPage, wantErr: []string{"application/json", loginPageSummary}},
-		"JSON labeled as HTML":         {status: "200 OK", header: htmlHeader, body: `{"state": "acked"}`, wantErr: []string{"text/html"}},
-		"JSON without a type":          {status: "200 OK", body: `{"state": "acked"}`, wantErr: []string{"no content type"}},
-		"malformed content type":       {status: "200 OK", header: "Content-Type: application/json, text/html\r\n", body: `{"state": "acked"}`, wantErr: []string{"application/json, text/html"}},
-		"JSON as text":                 {status: "200 OK", header: "Content-Type: text/plain\r\n", body: `{"state": "acked"}`, wantErr: []string{"text/plain"}},
-		"truncated JSON":               {status: "200 OK", header: jsonHeader, body: `{"state": "ack`, wantErr: []string{`body starts with "{\"state\": \"ack"`}},
-		"JSON truncated after a field": {status: "200 OK", header: jsonHeader, body: `{"state": "acked", `, wantErr: []string{"status 200"}},
-		"trailing data":                {status: "200 OK", header: jsonHeader, body: `{"state": "acked"}{"state": "acked"}`},
-		"JSON array":                   {status: "200 OK", header: jsonHeader, body: `["acked"]`},
-		"wrong field type":             {status: "200 OK", header: jsonHeader, body: `{"state": 7}`},
-		"null":                         {status: "200 OK", header: jsonHeader, body: " null\n"},
-		"empty":                        {status: "200 OK", header: jsonHeader, body: ""},
-		"empty without content type":   {status: "200 OK", wantErr: []string{"status 200, no content type"}},
-		"problem with 200":             {status: "200 OK", header: problemHeader, body: strings.Replace(expiredProblem, "410", "200", 1)},
-		"no content":                   {status: "204 No Content", wantErr: []string{"status 204"}},
-		"partial content":              {status: "206 Partial Content", header: jsonHeader, body: `{"state": "acked"}`},
-		"JSON with 203":                {status: "203 Non-Authoritative Information", header: jsonHeader, body: `{"state": "acked"}`},
-		"redirect":                     {status: "302 Found", header: htmlHeader + locationHeader, body: loginPage, wantErr: []string{"status 302", "redirect to https://portal.example/login?from=31m"}},
-		"redirect loop":                {status: "307 Temporary Redirect", header: "Location: /agent/v1/commands/cmd_1/ack\r\n", wantErr: []string{"status 307"}},
-		"redirect without location":    {status: "301 Moved Permanently", header: htmlHeader, body: loginPage, wantErr: []string{"status 301"}},
-		"304 without protocol header":  {status: "304 Not Modified", wantErr: []string{"status 304"}},
-		"305":                          {status: "305 Use Proxy", header: "Location: http://proxy.example\r\n"},
-		"bad gateway":                  {status: "502 Bad Gateway", header: htmlHeader, body: loginPage, wantErr: []string{"status 502", "text/html", loginPageSummary, "possibly sent by a proxy"}},
-		"squid error page":             {status: "503 Service Unavailable", header: htmlHeader + "Server: squid/5.7\r\nX-Squid-Error: ERR_CONNECT_FAIL 111\r\n", body: loginPage, wantErr: []string{"; sent by squid"}},
-		"Zscaler block page":           {status: "403 Forbidden", header: htmlHeader + "Server: Zscaler/6.2\r\n", body: loginPage, wantErr: []string{"; sent by Zscaler"}},
-		"Blue Coat block page":         {status: "403 Forbidden", header: htmlHeader + "X-Bluecoat-Via: 5a\r\n", body: loginPage, wantErr: []string{"; sent by Blue Coat"}},
-		"nginx behind squid":           {status: "502 Bad Gateway", header: htmlHeader + "Server: nginx/1.22.1\r\nVia: 1.1 px (squid/5.7)\r\n", body: loginPage, wantErr: []string{"; sent by nginx"}},
-		"through squid":                {status: "502 Bad Gateway", header: htmlHeader + "Via: 1.1 px (squid/5.7)\r\n", body: loginPage, wantErr: []string{"; sent by squid"}},
-		"Cloudflare error page":        {status: "520 Oh", header: htmlHeader + "CF-RAY: 8a\r\n", body: "nginx", wantErr: []string{"; sent by Cloudflare"}},
-		"unknown product":              {status: "502 Bad Gateway", header: htmlHeader + "Server: gws\r\n", body: "squid", wantErr: []string{"possibly sent by a proxy"}},
-		"proxy authentication":         {status: "407 Proxy Authentication Required", header: htmlHeader + "Proxy-Authenticate: Basic\r\n", body: loginPage, wantErr: []string{"status 407"}},
-		"a firewall's 403":             {status: "403 Forbidden", header: htmlHeader, body: loginPage, wantErr: []string{"status 403"}},
-		"Retry-After in seconds":       {status: "503 Service Unavailable", header: htmlHeader + "Retry-After: 120\r\n", body: loginPage, want: client.IntermediaryError{RetryAfter: 2 * time.Minute}},
-		"Retry-After as a date":        {status: "503 Service Unavailable", header: htmlHeader + "Retry-After: Fri, 31 Dec 2027 23:59:59 GMT\r\n", body: loginPage},
-		"Retry-After above the cap":    {status: "503 Service Unavailable", header: htmlHeader + "Retry-After: 4000000000\r\n", body: loginPage, want: client.IntermediaryError{RetryAfter: 24 * time.Hour}},
-		"Retry-After overflows":        {status: "503 Service Unavailable", header: htmlHeader + "Retry-After: 99999999999999999999\r\n", body: loginPage},
-		"negative Retry-After":         {status: "503 Service Unavailable", header: htmlHeader + "Retry-After: -5\r\n", body: loginPage},
-		"JSON without a code":          {status: "410 Gone", header: problemHeader, body: `{"type": "about:blank", "title": "Gone", "status": 410}`, wantErr: []string{"status 410", "problem+json"}},
-		"JSON with code 7":             {status: "410 Gone", header: problemHeader, body: `{"status": 410, "code": 7}`},
-		"problem labeled as JSON":      {status: "410 Gone", header: jsonHeader, body: expiredProblem, wantErr: []string{"application/json"}},
-		"problem labeled as HTML":      {status: "410 Gone", header: htmlHeader, body: expiredProblem},
-		"problem, status mismatch":     {status: "502 Bad Gateway", header: problemHeader, body: expiredProblem, wantErr: []string{"status 502"}},
-		"problem, no status":           {status: "410 Gone", header: problemHeader, body: strings.Replace(expiredProblem, `"status": 410, `, "", 1)},
-		"truncated problem":            {status: "410 Gone", header: problemHeader, body: expiredProblem[:60]},
-		"problem below 400":            {status: "304 Not Modified", header: problemHeader},
-		"null problem":                 {status: "410 Gone", header: problemHeader, body: "null"},
-		"nonstandard status":           {status: "599 Oh", header: htmlHeader, body: loginPage, wantErr: []string{"status 599"}},
-		"escapes in the type":          {status: "502 Bad Gateway", header: "Content-Type: text/\u009b2J\u202ehtml\r\n", body: loginPage, wantErr: []string{"text/2Jhtml"}},
-		"long type":                    {status: "502 Bad Gateway", header: "Content-Type: text/" + strings.Repeat("x", 5000) + "\r\n", body: loginPage},
-		"invalid UTF-8":                {status: "502 Bad Gateway", header: htmlHeader, body: strings.Repeat("\xff\xfe€", 500), wantErr: []string{"€€€"}},
-		"large page":                   {status: "502 Bad Gateway", header: htmlHeader, body: strings.Repeat(loginPage, 1<<14), wantErr: []string{"status 502"}},
-		"large JSON":                   {status: "200 OK", header: jsonHeader, body: `{"state": "acked", "more": "` + strings.Repeat("x", api.MaxBody) + `"}`},
-		"large problem":                {status: "410 Gone", header: problemHeader, body: strings.TrimSuffix(expiredProblem, "}") + `, "more": "` + strings.Repeat("x", api.MaxBody) + `"}`},
+		"HTML with 200": {
+			status:  "200 OK",
+			header:  htmlHeader,
+			body:    loginPage,
+			wantErr: []string{"status 200", "text/html", loginPageSummary},
+		},
+		"HTML labeled as JSON": {
+			status: "200 OK", header: jsonHeader, body: loginPage, wantErr: []string{"application/json", loginPageSummary},
+		},
+		"JSON labeled as HTML": {
+			status: "200 OK", header: htmlHeader, body: `{"state": "acked"}`, wantErr: []string{"text/html"},
+		},
+		"JSON without a type": {
+			status: "200 OK", body: `{"state": "acked"}`, wantErr: []string{"no content type"},
+		},
+		"malformed content type": {
+			status:  "200 OK",
+			header:  "Content-Type: application/json, text/html\r\n",
+			body:    `{"state": "acked"}`,
+			wantErr: []string{"application/json, text/html"},
+		},
+		"JSON as text": {
+			status:  "200 OK",
+			header:  "Content-Type: text/plain\r\n",
+			body:    `{"state": "acked"}`,
+			wantErr: []string{"text/plain"},
+		},
+		"truncated JSON": {
+			status:  "200 OK",
+			header:  jsonHeader,
+			body:    `{"state": "ack`,
+			wantErr: []string{`body starts with "{\"state\": \"ack"`},
+		},
+		"JSON truncated after a field": {
+			status: "200 OK", header: jsonHeader, body: `{"state": "acked", `, wantErr: []string{"status 200"},
+		},
+		"trailing data": {
+			status: "200 OK", header: jsonHeader, body: `{"state": "acked"}{"state": "acked"}`,
+		},
+		"JSON array":                 {status: "200 OK", header: jsonHeader, body: `["acked"]`},
+		"wrong field type":           {status: "200 OK", header: jsonHeader, body: `{"state": 7}`},
+		"null":                       {status: "200 OK", header: jsonHeader, body: " null\n"},
+		"empty":                      {status: "200 OK", header: jsonHeader, body: ""},
+		"empty without content type": {status: "200 OK", wantErr: []string{"status 200, no content type"}},
+		"problem with 200": {
+			status: "200 OK", header: problemHeader, body: strings.Replace(expiredProblem, "410", "200", 1),
+		},
+		"no content":      {status: "204 No Content", wantErr: []string{"status 204"}},
+		"partial content": {status: "206 Partial Content", header: jsonHeader, body: `{"state": "acked"}`},
+		"JSON with 203": {
+			status: "203 Non-Authoritative Information", header: jsonHeader, body: `{"state": "acked"}`,
+		},
+		"redirect": {
+			status:  "302 Found",
+			header:  htmlHeader + locationHeader,
+			body:    loginPage,
+			wantErr: []string{"status 302", "redirect to https://portal.example/login?from=31m"},
+		},
+		"redirect loop": {
+			status:  "307 Temporary Redirect",
+			header:  "Location: /agent/v1/commands/cmd_1/ack\r\n",
+			wantErr: []string{"status 307"},
+		},
+		"redirect without location": {
+			status: "301 Moved Permanently", header: htmlHeader, body: loginPage, wantErr: []string{"status 301"},
+		},
+		"304 without protocol header": {status: "304 Not Modified", wantErr: []string{"status 304"}},
+		"305":                         {status: "305 Use Proxy", header: "Location: http://proxy.example\r\n"},
+		"bad gateway": {
+			status:  "502 Bad Gateway",
+			header:  htmlHeader,
+			body:    loginPage,
+			wantErr: []string{"status 502", "text/html", loginPageSummary, "possibly sent by a proxy"},
+		},
+		"squid error page": {
+			status:  "503 Service Unavailable",
+			header:  htmlHeader + "Server: squid/5.7\r\nX-Squid-Error: ERR_CONNECT_FAIL 111\r\n",
+			body:    loginPage,
+			wantErr: []string{"; sent by squid"},
+		},
+		"Zscaler block page": {
+			status:  "403 Forbidden",
+			header:  htmlHeader + "Server: Zscaler/6.2\r\n",
+			body:    loginPage,
+			wantErr: []string{"; sent by Zscaler"},
+		},
+		"Blue Coat block page": {
+			status:  "403 Forbidden",
+			header:  htmlHeader + "X-Bluecoat-Via: 5a\r\n",
+			body:    loginPage,
+			wantErr: []string{"; sent by Blue Coat"},
+		},
+		"nginx behind squid": {
+			status:  "502 Bad Gateway",
+			header:  htmlHeader + "Server: nginx/1.22.1\r\nVia: 1.1 px (squid/5.7)\r\n",
+			body:    loginPage,
+			wantErr: []string{"; sent by nginx"},
+		},
+		"through squid": {
+			status:  "502 Bad Gateway",
+			header:  htmlHeader + "Via: 1.1 px (squid/5.7)\r\n",
+			body:    loginPage,
+			wantErr: []string{"; sent by squid"},
+		},
+		"Cloudflare error page": {
+			status: "520 Oh", header: htmlHeader + "CF-RAY: 8a\r\n", body: "nginx", wantErr: []string{"; sent by Cloudflare"},
+		},
+		"unknown product": {
+			status:  "502 Bad Gateway",
+			header:  htmlHeader + "Server: gws\r\n",
+			body:    "squid",
+			wantErr: []string{"possibly sent by a proxy"},
+		},
+		"proxy authentication": {
+			status:  "407 Proxy Authentication Required",
+			header:  htmlHeader + "Proxy-Authenticate: Basic\r\n",
+			body:    loginPage,
+			wantErr: []string{"status 407"},
+		},
+		"a firewall's 403": {
+			status: "403 Forbidden", header: htmlHeader, body: loginPage, wantErr: []string{"status 403"},
+		},
+		"Retry-After in seconds": {
+			status: "503 Service Unavailable",
+			header: htmlHeader + "Retry-After: 120\r\n",
+			body:   loginPage,
+			want:   client.IntermediaryError{RetryAfter: 2 * time.Minute},
+		},
+		"Retry-After as a date": {
+			status: "503 Service Unavailable",
+			header: htmlHeader + "Retry-After: Fri, 31 Dec 2027 23:59:59 GMT\r\n",
+			body:   loginPage,
+		},
+		"Retry-After above the cap": {
+			status: "503 Service Unavailable",
+			header: htmlHeader + "Retry-After: 4000000000\r\n",
+			body:   loginPage,
+			want:   client.IntermediaryError{RetryAfter: 24 * time.Hour},
+		},
+		"Retry-After overflows": {
+			status: "503 Service Unavailable", header: htmlHeader + "Retry-After: 99999999999999999999\r\n", body: loginPage,
+		},
+		"negative Retry-After": {
+			status: "503 Service Unavailable", header: htmlHeader + "Retry-After: -5\r\n", body: loginPage,
+		},
+		"JSON without a code": {
+			status:  "410 Gone",
+			header:  problemHeader,
+			body:    `{"type": "about:blank", "title": "Gone", "status": 410}`,
+			wantErr: []string{"status 410", "problem+json"},
+		},
+		"JSON with code 7": {status: "410 Gone", header: problemHeader, body: `{"status": 410, "code": 7}`},
+		"problem labeled as JSON": {
+			status: "410 Gone", header: jsonHeader, body: expiredProblem, wantErr: []string{"application/json"},
+		},
+		"problem labeled as HTML": {status: "410 Gone", header: htmlHeader, body: expiredProblem},
+		"problem, status mismatch": {
+			status: "502 Bad Gateway", header: problemHeader, body: expiredProblem, wantErr: []string{"status 502"},
+		},
+		"problem, no status": {
+			status: "410 Gone", header: problemHeader, body: strings.Replace(expiredProblem, `"status": 410, `, "", 1),
+		},
+		"truncated problem": {status: "410 Gone", header: problemHeader, body: expiredProblem[:60]},
+		"problem below 400": {status: "304 Not Modified", header: problemHeader},
+		"null problem":      {status: "410 Gone", header: problemHeader, body: "null"},
+		"nonstandard status": {
+			status: "599 Oh", header: htmlHeader, body: loginPage, wantErr: []string{"status 599"},
+		},
+		"escapes in the type": {
+			status:  "502 Bad Gateway",
+			header:  "Content-Type: text/\u009b2J\u202ehtml\r\n",
+			body:    loginPage,
+			wantErr: []string{"text/2Jhtml"},
+		},
+		"long type": {
+			status: "502 Bad Gateway", header: "Content-Type: text/" + strings.Repeat("x", 5000) + "\r\n", body: loginPage,
+		},
+		"invalid UTF-8": {
+			status: "502 Bad Gateway", header: htmlHeader, body: strings.Repeat("\xff\xfe€", 500), wantErr: []string{"€€€"},
+		},
+		"large page": {
+			status:  "502 Bad Gateway",
+			header:  htmlHeader,
+			body:    strings.Repeat(loginPage, 1<<14),
+			wantErr: []string{"status 502"},
+		},
+		"large JSON": {
+			status: "200 OK",
+			header: jsonHeader,
+			body:   `{"state": "acked", "more": "` + strings.Repeat("x", api.MaxBody) + `"}`,
+		},
+		"large problem": {
+			status: "410 Gone",
+			header: problemHeader,
+			body:   strings.TrimSuffix(expiredProblem, "}") + `, "more": "` + strings.Repeat("x", api.MaxBody) + `"}`,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -143,7 +287,8 @@ func TestProxyResponsesAreIntermediaryErrors(t *testing.T) {
 			if !ok || !reflect.DeepEqual(result, api.AckResponse{}) {
 				t.Fatalf("Call() = %+v, %v; want a zero response and an IntermediaryError", result, err)
 			}
-			if _, isAPIError := errors.AsType[*api.Error](err); isAPIError || fmt.Sprint(w.Status) != c.status[:3] || w.RetryAfter != c.want.RetryAfter {
+			if _, isAPIError := errors.AsType[*api.Error](err); isAPIError ||
+				fmt.Sprint(w.Status) != c.status[:3] || w.RetryAfter != c.want.RetryAfter {
 				t.Errorf("error = %#v, want status %s, RetryAfter %v and no API code", w, c.status, c.want.RetryAfter)
 			}
 			for _, substring := range c.wantErr {
@@ -158,7 +303,8 @@ func TestProxyResponsesAreIntermediaryErrors(t *testing.T) {
 
 func checkPrintable(t *testing.T, text string) {
 	t.Helper()
-	if len(text) > 1000 || strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }) {
+	if len(text) > 1000 ||
+		strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }) {
 		t.Errorf("message is too long or has unprintable characters: %q", text)
 	}
 }
@@ -173,16 +319,20 @@ func TestMalformedHTTPIsNotAnAPIError(t *testing.T) {
 			io.WriteString(w, "HTTP/1.1 200 OK\r\n"+jsonHeader+"Content-Length: 100\r\n\r\n{\"state\": \"acked\"}")
 		},
 		"missing final chunk": func(w io.Writer) {
-			io.WriteString(w, "HTTP/1.1 200 OK\r\n"+jsonHeader+"Transfer-Encoding: chunked\r\n\r\n12\r\n{\"state\": \"acked\"}\r\n")
+			io.WriteString(w, "HTTP/1.1 200 OK\r\n"+jsonHeader+
+				"Transfer-Encoding: chunked\r\n\r\n12\r\n{\"state\": \"acked\"}\r\n")
 		},
 		"invalid gzip": func(w io.Writer) {
-			io.WriteString(w, "HTTP/1.1 200 OK\r\n"+jsonHeader+"Content-Encoding: gzip\r\nContent-Length: 18\r\n\r\n{\"state\": \"acked\"}")
+			io.WriteString(w, "HTTP/1.1 200 OK\r\n"+jsonHeader+
+				"Content-Encoding: gzip\r\nContent-Length: 18\r\n\r\n{\"state\": \"acked\"}")
 		},
 		"truncated problem": func(w io.Writer) {
-			fmt.Fprintf(w, "HTTP/1.1 410 Gone\r\n%sContent-Length: %d\r\n\r\n%s", problemHeader, len(expiredProblem)+1, expiredProblem)
+			fmt.Fprintf(w, "HTTP/1.1 410 Gone\r\n%sContent-Length: %d\r\n\r\n%s",
+				problemHeader, len(expiredProblem)+1, expiredProblem)
 		},
 		"two lengths": func(w io.Writer) {
-			io.WriteString(w, "HTTP/1.1 200 OK\r\n"+jsonHeader+"Content-Length: 18\r\nContent-Length: 2\r\n\r\n{\"state\": \"acked\"}")
+			io.WriteString(w, "HTTP/1.1 200 OK\r\n"+jsonHeader+
+				"Content-Length: 18\r\nContent-Length: 2\r\n\r\n{\"state\": \"acked\"}")
 		},
 		"endless headers": func(w io.Writer) { io.WriteString(w, "HTTP/1.1 200 OK\r\n"); writeForever(w, "X-A: b\r\n") },
 		"endless 103":     func(w io.Writer) { writeForever(w, "HTTP/1.1 103 Early Hints\r\n\r\n") },
@@ -193,7 +343,8 @@ func TestMalformedHTTPIsNotAnAPIError(t *testing.T) {
 			if err == nil || !reflect.DeepEqual(result, api.AckResponse{}) {
 				t.Errorf("Call() = %+v, want a zero response and an error", result)
 			}
-			if _, isAPIError := errors.AsType[*api.Error](err); isAPIError || errors.Is(err, client.ErrNotModified) || errors.Is(err, context.DeadlineExceeded) {
+			if _, isAPIError := errors.AsType[*api.Error](err); isAPIError ||
+				errors.Is(err, client.ErrNotModified) || errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("Call() error = %v, want a network error", err)
 			}
 		})
@@ -263,7 +414,8 @@ func TestCallDoesNotHang(t *testing.T) {
 func TestServerResponses(t *testing.T) {
 	t.Run("success", func(t *testing.T) {
 		for _, status := range []string{"200 OK", "201 Created", "202 Accepted"} {
-			result, err := callAck(t, stubClient(t, status, "Content-Type: application/json; charset=utf-8\r\n", `{"state": "acked", "more": [1]}`))
+			result, err := callAck(t,
+				stubClient(t, status, "Content-Type: application/json; charset=utf-8\r\n", `{"state": "acked", "more": [1]}`))
 			if err != nil || result.State != api.Acked {
 				t.Errorf("%s: Call() = %+v, %v; want state acked", status, result, err)
 			}
@@ -306,20 +458,30 @@ func TestServerResponses(t *testing.T) {
 }
 
 func FuzzResponseError(f *testing.F) {
-	for _, seed := range []string{expiredProblem, loginPage, "", "null", `{"code": "invalid"}`, `{"code": "", "status": 410}`, `{"status": 410, "code": "x", "error": 7}`, strings.Repeat("[", 20_000)} {
-		for _, mediaType := range []string{"application/problem+json", "application/problem+json; charset=utf-8", "text/html", "application/json", ";", ""} {
+	for _, seed := range []string{
+		expiredProblem, loginPage, "", "null", `{"code": "invalid"}`, `{"code": "", "status": 410}`,
+		`{"status": 410, "code": "x", "error": 7}`, strings.Repeat("[", 20_000),
+	} {
+		for _, mediaType := range []string{
+			"application/problem+json", "application/problem+json; charset=utf-8", "text/html", "application/json", ";", "",
+		} {
 			f.Add(410, mediaType, "120", []byte(seed))
 		}
 	}
 	f.Fuzz(func(t *testing.T, status int, mediaType, retry string, body []byte) {
-		resp := &http.Response{StatusCode: status, Header: http.Header{"Content-Type": {mediaType}, "Retry-After": {retry}, "Location": {mediaType + retry}}}
+		resp := &http.Response{
+			StatusCode: status,
+			Header:     http.Header{"Content-Type": {mediaType}, "Retry-After": {retry}, "Location": {mediaType + retry}},
+		}
 		err := client.ResponseError(resp, body)
 		problem, isAPIError := errors.AsType[*api.Error](err)
 		w := asIntermediaryError(err)
 		switch {
 		case isAPIError == (w != nil):
 			t.Fatalf("ResponseError() = %v, want exactly one of api.Error and IntermediaryError", err)
-		case isAPIError && (problem.Code == "" || problem.Status != status || status < 400 || !strings.HasPrefix(strings.ToLower(strings.TrimSpace(mediaType)), "application/problem+json") || problem.RetryAfter < 0):
+		case isAPIError && (problem.Code == "" || problem.Status != status || status < 400 ||
+			!strings.HasPrefix(strings.ToLower(strings.TrimSpace(mediaType)), "application/problem+json") ||
+			problem.RetryAfter < 0):
 			t.Errorf("malformed problem accepted as an API error: %+v", problem)
 		case w != nil:
 			checkPrintable(t, err.Error())

@@ -53,9 +53,14 @@ func (i keyPair) issue(t *testing.T, mutate func(*x509.Certificate)) keyPair {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "Beckon server"}, DNSNames: []string{api.ServerName}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: testTime.Add(-time.Hour), NotAfter: testTime.Add(24 * time.Hour), KeyUsage: x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, BasicConstraintsValid: true,
+		Subject:               pkix.Name{CommonName: "Beckon server"},
+		DNSNames:              []string{api.ServerName},
+		IPAddresses:           []net.IP{net.IPv4(127, 0, 0, 1)},
+		NotBefore:             testTime.Add(-time.Hour),
+		NotAfter:              testTime.Add(24 * time.Hour),
+		KeyUsage:              x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		BasicConstraintsValid: true,
 	}
 	if mutate != nil {
 		mutate(template)
@@ -83,7 +88,9 @@ func serve(t *testing.T, leaf keyPair, chain ...keyPair) (address string) {
 	for _, c := range chain {
 		presented.Certificate = append(presented.Certificate, c.cert.Raw)
 	}
-	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{presented}, NextProtos: []string{"http/1.1"}})
+	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{
+		Certificates: []tls.Certificate{presented}, NextProtos: []string{"http/1.1"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,26 +126,45 @@ func TestPinnedTLS(t *testing.T) {
 		pins    []seal.Pin
 		wantErr string // error substring; empty for success
 	}{
-		"valid":                         {valid, []keyPair{ca}, []seal.Pin{ca.pin()}, ""},
-		"one of two pins":               {valid, []keyPair{ca}, []seal.Pin{other.pin(), ca.pin()}, ""},
-		"unrelated CA last":             {valid, []keyPair{ca, other}, []seal.Pin{ca.pin()}, ""},
-		"unrelated CA first":            {valid, []keyPair{other, ca}, []seal.Pin{ca.pin()}, ""},
-		"wrong pin":                     {valid, []keyPair{ca}, []seal.Pin{other.pin()}, "its chain ends with " + string(ca.pin()) + `, issued by "Beckon CA 1"`},
-		"no pin":                        {valid, []keyPair{ca}, nil, "does not match the CA pin"},
-		"empty pin":                     {valid, []keyPair{ca}, []seal.Pin{""}, "does not match the CA pin"},
-		"CA not presented":              {valid, nil, []seal.Pin{ca.pin()}, `issued by "Beckon CA 1"`},
-		"pin of the leaf":               {valid, []keyPair{ca}, []seal.Pin{valid.pin()}, "the pin matches the server's own certificate"},
-		"pin of the CA's key":           {valid, []keyPair{ca}, []seal.Pin{ca.keyPin()}, "the pin matches a public key"},
-		"pin of the leaf's key":         {valid, []keyPair{ca}, []seal.Pin{valid.keyPin()}, "the pin matches a public key"},
-		"self-signed":                   {selfSigned, nil, []seal.Pin{selfSigned.pin()}, "the pin matches the server's own certificate"},
-		"CA as leaf":                    {ca, nil, []seal.Pin{ca.pin()}, "not valid for any names"},
-		"other cluster":                 {other.issue(t, nil), []keyPair{other}, []seal.Pin{ca.pin()}, "does not match the CA pin"},
-		"other cluster, both CAs":       {other.issue(t, nil), []keyPair{other, ca}, []seal.Pin{ca.pin()}, "unknown authority"},
+		"valid":              {valid, []keyPair{ca}, []seal.Pin{ca.pin()}, ""},
+		"one of two pins":    {valid, []keyPair{ca}, []seal.Pin{other.pin(), ca.pin()}, ""},
+		"unrelated CA last":  {valid, []keyPair{ca, other}, []seal.Pin{ca.pin()}, ""},
+		"unrelated CA first": {valid, []keyPair{other, ca}, []seal.Pin{ca.pin()}, ""},
+		"wrong pin": {
+			valid,
+			[]keyPair{ca},
+			[]seal.Pin{other.pin()},
+			"its chain ends with " + string(ca.pin()) + `, issued by "Beckon CA 1"`,
+		},
+		"no pin":           {valid, []keyPair{ca}, nil, "does not match the CA pin"},
+		"empty pin":        {valid, []keyPair{ca}, []seal.Pin{""}, "does not match the CA pin"},
+		"CA not presented": {valid, nil, []seal.Pin{ca.pin()}, `issued by "Beckon CA 1"`},
+		"pin of the leaf": {
+			valid, []keyPair{ca}, []seal.Pin{valid.pin()}, "the pin matches the server's own certificate",
+		},
+		"pin of the CA's key":   {valid, []keyPair{ca}, []seal.Pin{ca.keyPin()}, "the pin matches a public key"},
+		"pin of the leaf's key": {valid, []keyPair{ca}, []seal.Pin{valid.keyPin()}, "the pin matches a public key"},
+		"self-signed": {
+			selfSigned, nil, []seal.Pin{selfSigned.pin()}, "the pin matches the server's own certificate",
+		},
+		"CA as leaf": {ca, nil, []seal.Pin{ca.pin()}, "not valid for any names"},
+		"other cluster": {
+			other.issue(t, nil), []keyPair{other}, []seal.Pin{ca.pin()}, "does not match the CA pin",
+		},
+		"other cluster, both CAs": {
+			other.issue(t, nil), []keyPair{other, ca}, []seal.Pin{ca.pin()}, "unknown authority",
+		},
 		"other cluster, pinned CA only": {other.issue(t, nil), []keyPair{ca}, []seal.Pin{ca.pin()}, "unknown authority"},
 		"self-signed with pinned CA":    {selfSigned, []keyPair{ca}, []seal.Pin{ca.pin()}, "unknown authority"},
-		"trusted intermediate":          {intermediate.issue(t, nil), []keyPair{intermediate, ca}, []seal.Pin{ca.pin()}, ""},
-		"untrusted intermediate":        {untrustedCA.issue(t, nil), []keyPair{untrustedCA, ca}, []seal.Pin{ca.pin()}, "unknown authority"},
-		"issued by a leaf":              {node.issue(t, nil), []keyPair{node, ca}, []seal.Pin{ca.pin()}, "unknown authority"},
+		"trusted intermediate": {
+			intermediate.issue(t, nil), []keyPair{intermediate, ca}, []seal.Pin{ca.pin()}, "",
+		},
+		"untrusted intermediate": {
+			untrustedCA.issue(t, nil), []keyPair{untrustedCA, ca}, []seal.Pin{ca.pin()}, "unknown authority",
+		},
+		"issued by a leaf": {
+			node.issue(t, nil), []keyPair{node, ca}, []seal.Pin{ca.pin()}, "unknown authority",
+		},
 		"node certificate": {issueWith(func(c *x509.Certificate) {
 			c.Subject.CommonName, c.DNSNames, c.ExtKeyUsage = "node_1", nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 		}), []keyPair{ca}, []seal.Pin{ca.pin()}, "not valid for any names"},
@@ -148,18 +174,40 @@ func TestPinnedTLS(t *testing.T) {
 		"signing certificate": {issueWith(func(c *x509.Certificate) {
 			c.ExtKeyUsage, c.UnknownExtKeyUsage = nil, append(c.UnknownExtKeyUsage, seal.SignerUsage)
 		}), []keyPair{ca}, []seal.Pin{ca.pin()}, "incompatible key usage"},
-		"no DNS names": {issueWith(func(c *x509.Certificate) { c.DNSNames = nil }), []keyPair{ca}, []seal.Pin{ca.pin()}, "not valid for any names"},
+		"no DNS names": {
+			issueWith(func(c *x509.Certificate) { c.DNSNames = nil }),
+			[]keyPair{ca},
+			[]seal.Pin{ca.pin()},
+			"not valid for any names",
+		},
 		"dialed name only": {issueWith(func(c *x509.Certificate) {
 			c.DNSNames = []string{"127.0.0.1", "control.example"}
 		}), []keyPair{ca}, []seal.Pin{ca.pin()}, "not " + api.ServerName},
-		"a wildcard":    {issueWith(func(c *x509.Certificate) { c.DNSNames = []string{"*.beckon.internal"} }), []keyPair{ca}, []seal.Pin{ca.pin()}, ""},
-		"expired":       {issueWith(func(c *x509.Certificate) { c.NotAfter = testTime.Add(-time.Second) }), []keyPair{ca}, []seal.Pin{ca.pin()}, "set the clock: "},
-		"not valid yet": {issueWith(func(c *x509.Certificate) { c.NotBefore = testTime.Add(time.Second) }), []keyPair{ca}, []seal.Pin{ca.pin()}, "set the clock: "},
+		"a wildcard": {
+			issueWith(func(c *x509.Certificate) { c.DNSNames = []string{"*.beckon.internal"} }),
+			[]keyPair{ca},
+			[]seal.Pin{ca.pin()},
+			"",
+		},
+		"expired": {
+			issueWith(func(c *x509.Certificate) { c.NotAfter = testTime.Add(-time.Second) }),
+			[]keyPair{ca},
+			[]seal.Pin{ca.pin()},
+			"set the clock: ",
+		},
+		"not valid yet": {
+			issueWith(func(c *x509.Certificate) { c.NotBefore = testTime.Add(time.Second) }),
+			[]keyPair{ca},
+			[]seal.Pin{ca.pin()},
+			"set the clock: ",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			address := serve(t, c.leaf, c.chain...)
-			transport := &http.Transport{TLSClientConfig: client.PinnedTLS(func() time.Time { return testTime }, c.pins...), ForceAttemptHTTP2: true}
+			transport := &http.Transport{
+				TLSClientConfig: client.PinnedTLS(func() time.Time { return testTime }, c.pins...), ForceAttemptHTTP2: true,
+			}
 			defer transport.CloseIdleConnections()
 			result, err := callAck(t, client.New("https://"+address, transport, nil))
 			if c.wantErr == "" {
@@ -189,10 +237,11 @@ func TestDialedNameIsSentAsSNIButNotVerified(t *testing.T) {
 	ca := newCA(t, "Beckon CA 1")
 	leaf := ca.issue(t, nil)
 	sni := make(chan string, 1)
-	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-		sni <- hello.ServerName
-		return &tls.Certificate{PrivateKey: leaf.key, Certificate: [][]byte{leaf.cert.Raw, ca.cert.Raw}}, nil
-	}})
+	listener, err := tls.Listen("tcp", "127.0.0.1:0",
+		&tls.Config{GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			sni <- hello.ServerName
+			return &tls.Certificate{PrivateKey: leaf.key, Certificate: [][]byte{leaf.cert.Raw, ca.cert.Raw}}, nil
+		}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -231,14 +280,16 @@ func TestTLS12IsRejected(t *testing.T) {
 	ca := newCA(t, "Beckon CA 1")
 	leaf := ca.issue(t, nil)
 	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{
-		MaxVersion: tls.VersionTLS12, Certificates: []tls.Certificate{{PrivateKey: leaf.key, Certificate: [][]byte{leaf.cert.Raw, ca.cert.Raw}}},
+		MaxVersion:   tls.VersionTLS12,
+		Certificates: []tls.Certificate{{PrivateKey: leaf.key, Certificate: [][]byte{leaf.cert.Raw, ca.cert.Raw}}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
 	go accept(listener)
-	conn, err := tls.Dial("tcp", listener.Addr().String(), client.PinnedTLS(func() time.Time { return testTime }, ca.pin()))
+	conn, err := tls.Dial("tcp", listener.Addr().String(),
+		client.PinnedTLS(func() time.Time { return testTime }, ca.pin()))
 	if err == nil {
 		conn.Close()
 		t.Error("TLS 1.2 handshake succeeded, want error")
@@ -250,7 +301,9 @@ func TestTLS12IsRejected(t *testing.T) {
 func TestResumedConnectionIsVerified(t *testing.T) {
 	ca, other := newCA(t, "Beckon CA 1"), newCA(t, "Beckon CA 2")
 	leaf := ca.issue(t, nil)
-	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{{PrivateKey: leaf.key, Certificate: [][]byte{leaf.cert.Raw, ca.cert.Raw}}}})
+	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{
+		Certificates: []tls.Certificate{{PrivateKey: leaf.key, Certificate: [][]byte{leaf.cert.Raw, ca.cert.Raw}}},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -295,7 +348,8 @@ func TestResumedConnectionIsVerified(t *testing.T) {
 
 func TestEmptyChainIsRejected(t *testing.T) {
 	config := client.PinnedTLS(time.Now, "x")
-	if err := config.VerifyConnection(tls.ConnectionState{}); err == nil || !strings.Contains(err.Error(), "no certificate") {
+	if err := config.VerifyConnection(tls.ConnectionState{}); err == nil ||
+		!strings.Contains(err.Error(), "no certificate") {
 		t.Errorf("VerifyConnection() = %v, want a missing certificate error", err)
 	}
 }

@@ -42,7 +42,9 @@ func TestParseApprovalCodeNormalizesInput(t *testing.T) {
 			t.Errorf("ParseApprovalCode(%q) = %q, %v; want %q", input, got, err, want)
 		}
 	}
-	for _, input := range []string{"", "- -", "R3WD-5TH", "R3WD-5TH8X", "R3WD-5TH*", "R3WD_5TH8", "R3WD-5THÄ", strings.Repeat("R3WD-5TH8", 1000)} {
+	for _, input := range []string{
+		"", "- -", "R3WD-5TH", "R3WD-5TH8X", "R3WD-5TH*", "R3WD_5TH8", "R3WD-5THÄ", strings.Repeat("R3WD-5TH8", 1000),
+	} {
 		got, err := seal.ParseApprovalCode(input)
 		if !errors.Is(err, api.Invalid) || got != "" || strings.Contains(err.Error(), "R3WD") {
 			t.Errorf("ParseApprovalCode(%.20q) = %q, %v; want an Invalid error that omits the input", input, got, err)
@@ -57,7 +59,8 @@ func TestApprovalIsBoundToTheKey(t *testing.T) {
 	if len(hash) != 32 || !code.Matches(key, hash) {
 		t.Fatal("a code does not match its own hash")
 	}
-	if code.Matches(other, hash) || seal.ApprovalCode("K7QF-2M9Y").Matches(key, hash) || code.Matches(key, nil) || code.Matches(key, hash[:31]) {
+	if code.Matches(other, hash) || seal.ApprovalCode("K7QF-2M9Y").Matches(key, hash) ||
+		code.Matches(key, nil) || code.Matches(key, hash[:31]) {
 		t.Error("Matches() accepted a different key, a different code or a truncated hash")
 	}
 }

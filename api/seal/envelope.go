@@ -56,7 +56,8 @@ func Verify(e api.Envelope, tag Tag, node string, keys Keys) error {
 	if !ok {
 		return api.Errorf(api.SignatureInvalid, "unknown signing key %q", e.Key)
 	}
-	if len(node) > math.MaxUint16 || e.Seq <= 0 || !ed25519.Verify(key, signingInput(tag, node, e.Seq, []byte(e.Data)), e.Signature) {
+	if len(node) > math.MaxUint16 || e.Seq <= 0 ||
+		!ed25519.Verify(key, signingInput(tag, node, e.Seq, []byte(e.Data)), e.Signature) {
 		return api.Errorf(api.SignatureInvalid, "the signature of %s %d does not verify", tag, e.Seq)
 	}
 	return nil

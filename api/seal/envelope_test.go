@@ -68,13 +68,19 @@ func TestVerifyRejectsForgedEnvelopes(t *testing.T) {
 		"node length overflow": {node: strings.Repeat("n", 1<<16+6)},
 		"other tag":            {tag: seal.TagTrust},
 		"next seq":             {mutate: func(e *api.Envelope) { e.Seq++ }},
-		"seq 0":                {mutate: func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_1", 0, []byte(e.Data)) }},
-		"negative seq":         {mutate: func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_1", -7, []byte(e.Data)) }},
-		"other data":           {mutate: func(e *api.Envelope) { e.Data = "[" + e.Data[1:] }},
-		"appended data":        {mutate: func(e *api.Envelope) { e.Data += " " }},
-		"no data":              {mutate: func(e *api.Envelope) { e.Data = "" }},
-		"unknown key":          {mutate: func(e *api.Envelope) { e.Key = other.ID }},
-		"untrusted signer":     {mutate: func(e *api.Envelope) { *e = other.Sign(seal.TagCommand, "node_1", 7, []byte(e.Data)) }},
+		"seq 0": {
+			mutate: func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_1", 0, []byte(e.Data)) },
+		},
+		"negative seq": {
+			mutate: func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_1", -7, []byte(e.Data)) },
+		},
+		"other data":    {mutate: func(e *api.Envelope) { e.Data = "[" + e.Data[1:] }},
+		"appended data": {mutate: func(e *api.Envelope) { e.Data += " " }},
+		"no data":       {mutate: func(e *api.Envelope) { e.Data = "" }},
+		"unknown key":   {mutate: func(e *api.Envelope) { e.Key = other.ID }},
+		"untrusted signer": {
+			mutate: func(e *api.Envelope) { *e = other.Sign(seal.TagCommand, "node_1", 7, []byte(e.Data)) },
+		},
 		"untrusted signer with trusted key ID": {mutate: func(e *api.Envelope) {
 			e.Signature = other.Sign(seal.TagCommand, "node_1", 7, []byte(e.Data)).Signature
 		}},
@@ -125,7 +131,8 @@ func TestSigningInputMatchesSpec(t *testing.T) {
 		t.Fatalf("public key = %s, want %s", got, want)
 	}
 	input := "beckon-command:v1" + "\x00\x06" + "node_1" + "\x00\x00\x01\xa2\x31\x4a\xc1\x00" + `{"id": "cmd_1"}`
-	e := seal.Signer{ID: seal.KeyID(public), Private: private}.Sign(seal.TagCommand, "node_1", 0x1a2314ac100, []byte(`{"id": "cmd_1"}`))
+	e := seal.Signer{ID: seal.KeyID(public), Private: private}.Sign(seal.TagCommand,
+		"node_1", 0x1a2314ac100, []byte(`{"id": "cmd_1"}`))
 	if !ed25519.Verify(public, []byte(input), e.Signature) {
 		t.Error("signature does not cover tag, len16(node), node, seq and data")
 	}

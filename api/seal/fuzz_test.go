@@ -27,10 +27,13 @@ func isVerificationError(err error) bool {
 func FuzzVerifyRequest(f *testing.F) {
 	for _, c := range loadVectors[requestCase](f, "request.json", nil) {
 		h := c.Request.Headers
-		f.Add(h["signature-input"], h["signature"], c.Request.Target, h["content-type"], h["x-agent-session"], c.Request.Body)
+		f.Add(h["signature-input"], h["signature"], c.Request.Target,
+			h["content-type"], h["x-agent-session"], c.Request.Body)
 	}
-	f.Add("beckon=();created=0;nonce=\"0123456789abcdef\";keyid=\"0123456789abcdef\";", "beckon=::", "/", "", "", []byte(nil))
-	f.Add(strings.Repeat(";created=1", 1000), "beckon=:AAAA:, beckon=:AAAA:", "/x/agent/v1/heartbeat", "a\nb", "\"", []byte{0})
+	f.Add("beckon=();created=0;nonce=\"0123456789abcdef\";keyid=\"0123456789abcdef\";",
+		"beckon=::", "/", "", "", []byte(nil))
+	f.Add(strings.Repeat(";created=1", 1000), "beckon=:AAAA:, beckon=:AAAA:",
+		"/x/agent/v1/heartbeat", "a\nb", "\"", []byte{0})
 	valid := loadVectors[requestCase](f, "request.json", nil)[0]
 	lookupKey := func(string) (ed25519.PublicKey, error) { return ed25519.PublicKey(valid.PublicKey), nil }
 	f.Fuzz(func(t *testing.T, input, signature, target, contentType, session string, body []byte) {
@@ -40,7 +43,10 @@ func FuzzVerifyRequest(f *testing.F) {
 		}
 		r.Header = valid.Request.header()
 		for name, value := range map[string]string{
-			api.HeaderSignatureInput: input, api.HeaderSignature: signature, "Content-Type": contentType, api.HeaderAgentSession: session,
+			api.HeaderSignatureInput: input,
+			api.HeaderSignature:      signature,
+			"Content-Type":           contentType,
+			api.HeaderAgentSession:   session,
 		} {
 			r.Header.Set(name, value)
 		}
@@ -52,9 +58,12 @@ func FuzzVerifyRequest(f *testing.F) {
 			return
 		}
 		original := valid.Request.Headers
-		if input != original["signature-input"] || signature != original["signature"] || signedPath(r) != valid.Request.Target || r.URL.RawQuery != "" ||
-			contentType != original["content-type"] || session != original["x-agent-session"] || !bytes.Equal(body, valid.Request.Body) {
-			t.Errorf("VerifyRequest() accepted a modified request: %q %q %q %q %q %q", input, signature, target, contentType, session, body)
+		if input != original["signature-input"] || signature != original["signature"] ||
+			signedPath(r) != valid.Request.Target || r.URL.RawQuery != "" ||
+			contentType != original["content-type"] || session != original["x-agent-session"] ||
+			!bytes.Equal(body, valid.Request.Body) {
+			t.Errorf("VerifyRequest() accepted a modified request: %q %q %q %q %q %q",
+				input, signature, target, contentType, session, body)
 		}
 	})
 }
@@ -73,11 +82,13 @@ func FuzzVerifyResponse(f *testing.F) {
 		_, err := VerifyResponse(changed.response(), cases[0].Request.request(), keys)
 		signed := slices.ContainsFunc(cases, func(c responseCase) bool {
 			h := c.Response.Headers
-			return c.Response.Status == status && h["signature-input"] == input && h["signature"] == signature && bytes.Equal(c.Response.Body, body)
+			return c.Response.Status == status && h["signature-input"] == input &&
+				h["signature"] == signature && bytes.Equal(c.Response.Body, body)
 		})
 		_, isAPIError := errors.AsType[*api.Error](err)
 		if isAPIError || err == nil && !signed {
-			t.Errorf("VerifyResponse(%d %q %q %q %q) = %v, want an error without an API code", status, input, signature, digest, body, err)
+			t.Errorf("VerifyResponse(%d %q %q %q %q) = %v, want an error without an API code",
+				status, input, signature, digest, body, err)
 		}
 	})
 }
@@ -87,9 +98,11 @@ func FuzzOpenTrust(f *testing.F) {
 	for _, c := range cases {
 		f.Add(c.Envelope.Data, c.Envelope.Key, []byte(c.Envelope.Signature))
 	}
-	f.Add(`{"cas": ["-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"], "signing_certificates": [""]}`, "", []byte(nil))
+	f.Add(`{"cas": ["-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"], "signing_certificates": [""]}`,
+		"", []byte(nil))
 	f.Fuzz(func(t *testing.T, data, key string, signature []byte) {
-		_, _, err := OpenTrust(api.Envelope{Data: data, Seq: cases[0].Envelope.Seq, Key: key, Signature: signature}, "", cases[0].Pin)
+		_, _, err := OpenTrust(api.Envelope{Data: data, Seq: cases[0].Envelope.Seq, Key: key, Signature: signature},
+			"", cases[0].Pin)
 		signed := slices.ContainsFunc(cases, func(c trustCase) bool { return c.Error == "" && c.Envelope.Data == data })
 		if err != nil && !isVerificationError(err) || err == nil && !signed {
 			t.Errorf("OpenTrust(%q) = %v, want a verification error", data, err)
@@ -108,7 +121,8 @@ func FuzzOpen(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, info, sealed []byte) {
 		plaintext, err := Open(key, info, sealed)
-		if err != nil && (!errors.Is(err, api.Invalid) || plaintext != nil) || err == nil && len(sealed) != len(plaintext)+48 {
+		if err != nil && (!errors.Is(err, api.Invalid) || plaintext != nil) ||
+			err == nil && len(sealed) != len(plaintext)+48 {
 			t.Errorf("Open(%x) = %x, %v; want the plaintext or Invalid", sealed, plaintext, err)
 		}
 	})
@@ -127,7 +141,9 @@ func FuzzParseRecipient(f *testing.F) {
 }
 
 func FuzzParseApprovalCode(f *testing.F) {
-	for _, seed := range []string{"", "K7QF-2M9X", "k7qf–2m9x\n", "oilu oilu", "ı7QF2M9X", "K7QF2M9\xff", strings.Repeat("-", 100)} {
+	for _, seed := range []string{
+		"", "K7QF-2M9X", "k7qf–2m9x\n", "oilu oilu", "ı7QF2M9X", "K7QF2M9\xff", strings.Repeat("-", 100),
+	} {
 		f.Add(seed)
 	}
 	pattern := regexp.MustCompile(`^[0-9A-HJKMNP-TV-Z]{4}-[0-9A-HJKMNP-TV-Z]{4}$`)
@@ -164,7 +180,8 @@ func FuzzVerify(f *testing.F) {
 			return
 		}
 		err := Verify(e, valid.Tag, valid.NodeID, keys)
-		if err != nil && !isVerificationError(err) || err == nil && (e.Data != valid.Envelope.Data || e.Seq != valid.Envelope.Seq) {
+		if err != nil && !isVerificationError(err) ||
+			err == nil && (e.Data != valid.Envelope.Data || e.Seq != valid.Envelope.Seq) {
 			t.Errorf("Verify(%s) = %v, want a verification error", text, err)
 		}
 	})

@@ -54,7 +54,8 @@ func (p signatureParams) input(covered []component) string {
 	if p.tag == tagAgent {
 		nonce = fmt.Sprintf(`;nonce="%s"`, p.nonce)
 	}
-	return fmt.Sprintf(`(%s);created=%d%s;keyid="%s";alg="ed25519";tag="%s"`, strings.Join(ids, " "), p.created, nonce, p.key, p.tag)
+	return fmt.Sprintf(`(%s);created=%d%s;keyid="%s";alg="ed25519";tag="%s"`, strings.Join(ids, " "),
+		p.created, nonce, p.key, p.tag)
 }
 
 // signatureBase returns the bytes to sign (RFC 9421, section 2.5).

@@ -29,7 +29,9 @@ func SignRequest(r *http.Request, key ed25519.PrivateKey, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	p := signatureParams{created: now.Unix(), nonce: rand.Text(), key: KeyHash(key.Public().(ed25519.PublicKey)), tag: tagAgent}
+	p := signatureParams{
+		created: now.Unix(), nonce: rand.Text(), key: KeyHash(key.Public().(ed25519.PublicKey)), tag: tagAgent,
+	}
 	p.sign(r.Header, covered, key)
 	return nil
 }
@@ -50,7 +52,9 @@ type SignedRequest struct {
 // [api.StaleSignature] or [api.ClockSkew] if the signing time is more than
 // [api.SignatureTTL] in the past or future, [api.TooLarge] for an oversized
 // body, and [api.Invalid] for a truncated one.
-func VerifyRequest(r *http.Request, now time.Time, lookupKey func(hash string) (ed25519.PublicKey, error)) (s SignedRequest, err error) {
+func VerifyRequest(
+	r *http.Request, now time.Time, lookupKey func(hash string) (ed25519.PublicKey, error),
+) (s SignedRequest, err error) {
 	covered, err := requestComponents(r)
 	if err != nil {
 		return s, err

@@ -62,8 +62,11 @@ func TestSignaturesSurviveReverseProxy(t *testing.T) {
 		if r.ContentLength != int64(len(body)) {
 			t.Errorf("body has %d bytes, want Content-Length %d", len(body), r.ContentLength)
 		}
-		if err != nil || readErr != nil || verified.Key != seal.KeyHash(key.Public().(ed25519.PublicKey)) || len(verified.Nonce) < 16 || !verified.Created.Equal(signedAt) {
-			t.Errorf("VerifyRequest() = %+v, %v (read error: %v); want the signer's key, nonce and time", verified, err, readErr)
+		if err != nil || readErr != nil ||
+			verified.Key != seal.KeyHash(key.Public().(ed25519.PublicKey)) ||
+			len(verified.Nonce) < 16 || !verified.Created.Equal(signedAt) {
+			t.Errorf("VerifyRequest() = %+v, %v (read error: %v); want the signer's key, nonce and time",
+				verified, err, readErr)
 		}
 		if err := signer.SignResponse(w.Header(), r, http.StatusCreated, body, signedAt.Add(time.Second)); err != nil {
 			t.Error(err)
@@ -76,7 +79,9 @@ func TestSignaturesSurviveReverseProxy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	proxy := httptest.NewUnstartedServer(http.StripPrefix("/fleet", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(backend) }}))
+	proxy := httptest.NewUnstartedServer(http.StripPrefix("/fleet", &httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(backend) },
+	}))
 	proxy.EnableHTTP2 = true
 	proxy.StartTLS()
 	defer proxy.Close()
@@ -99,8 +104,10 @@ func TestSignaturesSurviveReverseProxy(t *testing.T) {
 		}
 		signed, err := seal.VerifyResponse(resp, r, keys)
 		got, readErr := io.ReadAll(resp.Body)
-		if err != nil || readErr != nil || !signed.Equal(signedAt.Add(time.Second)) || !bytes.Equal(got, body) || resp.ProtoMajor != 2 {
-			t.Errorf("%s: got %q over %s, signed at %s, errors %v, %v; want a signed echo over HTTP/2", name, got, resp.Proto, signed, err, readErr)
+		if err != nil || readErr != nil || !signed.Equal(signedAt.Add(time.Second)) ||
+			!bytes.Equal(got, body) || resp.ProtoMajor != 2 {
+			t.Errorf("%s: got %q over %s, signed at %s, errors %v, %v; want a signed echo over HTTP/2",
+				name, got, resp.Proto, signed, err, readErr)
 		}
 	}
 }
@@ -160,19 +167,44 @@ func TestVerifyRequestErrors(t *testing.T) {
 		mutate func(r *http.Request)
 		want   error
 	}{
-		"unmodified":          {},
-		"unknown key":         {key: other, want: api.NodeUnknown},
-		"too large":           {mutate: func(r *http.Request) { r.Body = io.NopCloser(strings.NewReader(strings.Repeat("x", api.MaxBody+1))) }, want: api.TooLarge},
-		"body read error":     {mutate: func(r *http.Request) { r.Body = io.NopCloser(iotest.ErrReader(errRead)) }, want: errRead},
-		"body removed":        {mutate: func(r *http.Request) { r.Body = nil }, want: api.SignatureInvalid},
-		"no signature":        {mutate: func(r *http.Request) { r.Header.Del(api.HeaderSignature) }, want: api.SignatureInvalid},
-		"two signatures":      {mutate: func(r *http.Request) { r.Header.Add(api.HeaderSignature, r.Header.Get(api.HeaderSignature)) }, want: api.SignatureInvalid},
-		"extra signature":     {mutate: func(r *http.Request) { r.Header[api.HeaderSignature][0] += ", proxy=:AAAA:" }, want: api.SignatureInvalid},
-		"truncated signature": {mutate: func(r *http.Request) { r.Header.Set(api.HeaderSignature, "beckon=:AAAA:") }, want: api.SignatureInvalid},
-		"no input":            {mutate: func(r *http.Request) { r.Header.Del(api.HeaderSignatureInput) }, want: api.SignatureInvalid},
-		"wrong label":         {mutate: func(r *http.Request) { r.Header.Set(api.HeaderSignatureInput, `sig1=();created=1`) }, want: api.SignatureInvalid},
-		"repeated header":     {mutate: func(r *http.Request) { r.Header.Add(api.HeaderProtocol, "2") }, want: api.SignatureInvalid},
-		"newline in header":   {mutate: func(r *http.Request) { r.Header.Set(api.HeaderAgentVersion, "0.1.0\n\"x\": y") }, want: api.SignatureInvalid},
+		"unmodified":  {},
+		"unknown key": {key: other, want: api.NodeUnknown},
+		"too large": {
+			mutate: func(r *http.Request) { r.Body = io.NopCloser(strings.NewReader(strings.Repeat("x", api.MaxBody+1))) },
+			want:   api.TooLarge,
+		},
+		"body read error": {
+			mutate: func(r *http.Request) { r.Body = io.NopCloser(iotest.ErrReader(errRead)) }, want: errRead,
+		},
+		"body removed": {mutate: func(r *http.Request) { r.Body = nil }, want: api.SignatureInvalid},
+		"no signature": {
+			mutate: func(r *http.Request) { r.Header.Del(api.HeaderSignature) }, want: api.SignatureInvalid,
+		},
+		"two signatures": {
+			mutate: func(r *http.Request) { r.Header.Add(api.HeaderSignature, r.Header.Get(api.HeaderSignature)) },
+			want:   api.SignatureInvalid,
+		},
+		"extra signature": {
+			mutate: func(r *http.Request) { r.Header[api.HeaderSignature][0] += ", proxy=:AAAA:" },
+			want:   api.SignatureInvalid,
+		},
+		"truncated signature": {
+			mutate: func(r *http.Request) { r.Header.Set(api.HeaderSignature, "beckon=:AAAA:") }, want: api.SignatureInvalid,
+		},
+		"no input": {
+			mutate: func(r *http.Request) { r.Header.Del(api.HeaderSignatureInput) }, want: api.SignatureInvalid,
+		},
+		"wrong label": {
+			mutate: func(r *http.Request) { r.Header.Set(api.HeaderSignatureInput, `sig1=();created=1`) },
+			want:   api.SignatureInvalid,
+		},
+		"repeated header": {
+			mutate: func(r *http.Request) { r.Header.Add(api.HeaderProtocol, "2") }, want: api.SignatureInvalid,
+		},
+		"newline in header": {
+			mutate: func(r *http.Request) { r.Header.Set(api.HeaderAgentVersion, "0.1.0\n\"x\": y") },
+			want:   api.SignatureInvalid,
+		},
 	} {
 		r := newHeartbeatRequest(t, "", strings.NewReader(`{"n": 1}`))
 		if c.key == nil {
@@ -199,7 +231,8 @@ func TestSigningRequiresCoveredHeaders(t *testing.T) {
 		t.Errorf("SignResponse() for an unsigned request = %v, want SignatureInvalid", err)
 	}
 	r.Header.Del(api.HeaderAgentSession)
-	if err := seal.SignRequest(r, key, signedAt); !errors.Is(err, api.SignatureInvalid) || !strings.Contains(err.Error(), api.HeaderAgentSession) {
+	if err := seal.SignRequest(r, key, signedAt); !errors.Is(err, api.SignatureInvalid) ||
+		!strings.Contains(err.Error(), api.HeaderAgentSession) {
 		t.Errorf("SignRequest() without a session = %v, want SignatureInvalid naming the header", err)
 	}
 }
@@ -212,7 +245,8 @@ func TestVerifyBodyChecksDigest(t *testing.T) {
 		t.Errorf("VerifyBody() without a digest = %v, want SignatureInvalid", err)
 	}
 	for body, want := range map[string]error{"sealed": nil, "other": api.SignatureInvalid} {
-		r, sum := httptest.NewRequest(http.MethodPost, api.Join.Path, strings.NewReader(body)), sha256.Sum256([]byte("sealed"))
+		r, sum := httptest.NewRequest(http.MethodPost, api.Join.Path,
+			strings.NewReader(body)), sha256.Sum256([]byte("sealed"))
 		r.Header.Set(api.HeaderDigest, api.Digest(sum[:]))
 		if err := seal.VerifyBody(r); !errors.Is(err, want) {
 			t.Errorf("VerifyBody(%q) = %v, want %v", body, err, want)

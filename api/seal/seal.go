@@ -62,7 +62,8 @@ func Open(key *ecdh.PrivateKey, info Info, sealed []byte) ([]byte, error) {
 	}
 	plaintext, err := hpke.Open(private, hpke.HKDFSHA256(), hpke.AES256GCM(), info, sealed)
 	if err != nil {
-		return nil, api.Errorf(api.Invalid, "cannot decrypt sealed data: wrong key, wrong context or modified ciphertext").WithCause(err)
+		return nil, api.Errorf(api.Invalid,
+			"cannot decrypt sealed data: wrong key, wrong context or modified ciphertext").WithCause(err)
 	}
 	return plaintext, nil
 }

@@ -156,7 +156,8 @@ func (t TrustStore) trustsCA(ca *x509.Certificate, cross []string) bool {
 	}
 	for _, text := range cross {
 		c, err := ParseCertificate(text)
-		if err != nil || !c.IsCA || !bytes.Equal(c.RawSubjectPublicKeyInfo, ca.RawSubjectPublicKeyInfo) || !bytes.Equal(c.RawSubject, ca.RawSubject) {
+		if err != nil || !c.IsCA ||
+			!bytes.Equal(c.RawSubjectPublicKeyInfo, ca.RawSubjectPublicKeyInfo) || !bytes.Equal(c.RawSubject, ca.RawSubject) {
 			continue
 		}
 		if slices.ContainsFunc(t.CAs, func(root *x509.Certificate) bool { return c.CheckSignatureFrom(root) == nil }) {
@@ -210,7 +211,9 @@ func signingKey(text string, roots *x509.CertPool) (ed25519.PublicKey, error) {
 	}
 	// Skip the expiry check, because the local clock may be wrong. A signing
 	// key never outlives its CA and is retired through the trust document.
-	options := x509.VerifyOptions{Roots: roots, CurrentTime: c.NotBefore, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	options := x509.VerifyOptions{
+		Roots: roots, CurrentTime: c.NotBefore, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	}
 	if _, err := c.Verify(options); err != nil {
 		return nil, err
 	}

@@ -53,7 +53,9 @@ func (m wireMessage) withHeaders(headers map[string]string) wireMessage {
 // withSignature returns a copy of m with the signature headers from h.
 func (m wireMessage) withSignature(h http.Header) wireMessage {
 	return m.withHeaders(map[string]string{
-		"content-digest": h.Get(api.HeaderDigest), "signature-input": h.Get(api.HeaderSignatureInput), "signature": h.Get(api.HeaderSignature),
+		"content-digest":  h.Get(api.HeaderDigest),
+		"signature-input": h.Get(api.HeaderSignatureInput),
+		"signature":       h.Get(api.HeaderSignature),
 	})
 }
 
@@ -78,7 +80,9 @@ func (c *requestCase) sign(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := signatureParams{created: vectorNow, nonce: "KRSXG5CTMVRXEZLUKN2HE2LOM4", key: KeyHash(publicOf(c.Seed)), tag: tagAgent}
+	p := signatureParams{
+		created: vectorNow, nonce: "KRSXG5CTMVRXEZLUKN2HE2LOM4", key: KeyHash(publicOf(c.Seed)), tag: tagAgent,
+	}
 	p.sign(r.Header, covered, ed25519.NewKeyFromSeed(c.Seed))
 	c.Request, c.Base = c.Request.withSignature(r.Header), string(signatureBase(covered, p.input(covered)))
 }
@@ -91,10 +95,14 @@ func generateRequests(t *testing.T) []requestCase {
 			Body: []byte(`{"cpu_cores": 4, "mem_bytes": 8000000000, "disk_bytes": 64000000000}`),
 		}},
 		{Name: "with a query and If-None-Match", Request: wireMessage{
-			Method: "GET", Target: "/agent/v1/cursors?wait=25", Headers: map[string]string{"if-none-match": `"0a1b2c3d4e5f6071"`},
+			Method:  "GET",
+			Target:  "/agent/v1/cursors?wait=25",
+			Headers: map[string]string{"if-none-match": `"0a1b2c3d4e5f6071"`},
 		}},
 		{Name: "with a Range header", Request: wireMessage{
-			Method: "GET", Target: "/agent/v1/files/file_01a22bba-908c-70b8-acad-0e2b9a5e60d3", Headers: map[string]string{"range": "bytes=1048576-"},
+			Method:  "GET",
+			Target:  "/agent/v1/files/file_01a22bba-908c-70b8-acad-0e2b9a5e60d3",
+			Headers: map[string]string{"range": "bytes=1048576-"},
 		}},
 	}
 	for i := range cases {
@@ -165,21 +173,33 @@ type responseCase struct {
 func generateResponses(t *testing.T) []responseCase {
 	requests := generateRequests(t)
 	join := wireMessage{
-		Method: "POST", Target: "/agent/v1/join", Headers: map[string]string{"content-type": "application/json", "x-protocol": "1"},
-		Body: []byte(`{"sealed": "…", "sealing_key_id": "4edaa6423c21ea5b"}`),
+		Method:  "POST",
+		Target:  "/agent/v1/join",
+		Headers: map[string]string{"content-type": "application/json", "x-protocol": "1"},
+		Body:    []byte(`{"sealed": "…", "sealing_key_id": "4edaa6423c21ea5b"}`),
 	}
 	join = join.withHeaders(map[string]string{"content-digest": digest(join.Body)})
 	problem := map[string]string{"content-type": "application/problem+json"}
 	cases := []responseCase{
 		{Name: "success", Request: requests[0].Request, Response: wireMessage{
-			Status: 200, Headers: map[string]string{"content-type": "application/json"}, Body: []byte(`{"next_heartbeat_s":10}`),
+			Status:  200,
+			Headers: map[string]string{"content-type": "application/json"},
+			Body:    []byte(`{"next_heartbeat_s":10}`),
 		}},
-		{Name: "not modified", Request: requests[1].Request, Response: wireMessage{Status: 304, Headers: map[string]string{"x-protocol-max": "1"}}},
+		{
+			Name:     "not modified",
+			Request:  requests[1].Request,
+			Response: wireMessage{Status: 304, Headers: map[string]string{"x-protocol-max": "1"}},
+		},
 		{Name: "error response", Request: requests[0].Request, Response: wireMessage{
-			Status: 403, Headers: problem, Body: []byte(`{"type":"/problems/node_revoked","title":"Forbidden","status":403,"detail":"","code":"node_revoked"}`),
+			Status:  403,
+			Headers: problem,
+			Body:    []byte(`{"type":"/problems/node_revoked","title":"Forbidden","status":403,"detail":"","code":"node_revoked"}`),
 		}},
 		{Name: "response to an unsigned join", Request: join, Response: wireMessage{
-			Status: 401, Headers: problem, Body: []byte(`{"type":"/problems/token_invalid","title":"Unauthorized","status":401,"detail":"","code":"token_invalid"}`),
+			Status:  401,
+			Headers: problem,
+			Body:    []byte(`{"type":"/problems/token_invalid","title":"Unauthorized","status":401,"detail":"","code":"token_invalid"}`),
 		}},
 	}
 	for i := range cases {
@@ -216,7 +236,8 @@ func TestResponseVectors(t *testing.T) {
 		if (err != nil) != (c.Error == "intermediary") || !public.Equal(publicOf(c.Seed)) || KeyID(public) != c.KeyID {
 			t.Errorf("%s: VerifyResponse() = %v, want error %q; %s", c.Name, err, c.Error, updateHint)
 		}
-		if covered, _ := responseComponents(resp.Header, r, c.Response.Status); err == nil && c.Base != baseOf(resp.Header, covered, tagServer) {
+		if covered, _ := responseComponents(resp.Header, r, c.Response.Status); err == nil &&
+			c.Base != baseOf(resp.Header, covered, tagServer) {
 			t.Errorf("%s: signature base mismatch; %s", c.Name, updateHint)
 		}
 	}

@@ -127,10 +127,12 @@ func generateEnvelopes() []envelopeCase {
 			Envelope: signerOf(signingSeed).Sign(tag, vectorNode, vectorSeq, []byte(data)),
 		}
 	}
-	valid := validCase("command", TagCommand, `{"id":"`+vectorCommand+`","kind":"restart","text":"Grüß \u003cGott\u003e"}`)
+	valid := validCase("command", TagCommand,
+		`{"id":"`+vectorCommand+`","kind":"restart","text":"Grüß \u003cGott\u003e"}`)
 	cases := []envelopeCase{
 		valid,
-		validCase("config", TagConfig, `{"digest":"5a1f3b0c9d2e4f60","tier":1,"servers":["https://beckon.example.com:8443"]}`),
+		validCase("config", TagConfig,
+			`{"digest":"5a1f3b0c9d2e4f60","tier":1,"servers":["https://beckon.example.com:8443"]}`),
 		validCase("revocation", TagRevoked, `{}`),
 	}
 	numValid := len(cases)
@@ -146,7 +148,9 @@ func generateEnvelopes() []envelopeCase {
 		mutate(&bad)
 		cases = append(cases, bad)
 	}
-	slices.SortFunc(cases[numValid:], func(a, b envelopeCase) int { return bytes.Compare([]byte(a.Name), []byte(b.Name)) })
+	slices.SortFunc(cases[numValid:], func(a, b envelopeCase) int {
+		return bytes.Compare([]byte(a.Name), []byte(b.Name))
+	})
 	return cases
 }
 
@@ -233,8 +237,12 @@ func generateTrust(t *testing.T) []trustCase {
 	}
 	document := func(seed hexBytes, certificate *x509.Certificate, mutate func(*api.TrustDocument)) api.Envelope {
 		doc := api.TrustDocument{
-			Generation: 1, CAs: []string{EncodeCertificate(ca)}, SigningCertificates: []string{EncodeCertificate(certificate)},
-			SealingKeys: [][]byte{sealing.PublicKey().Bytes()}, Nonce: "0123456789abcdef", ServerTime: time.UnixMilli(vectorSeq).UTC(),
+			Generation:          1,
+			CAs:                 []string{EncodeCertificate(ca)},
+			SigningCertificates: []string{EncodeCertificate(certificate)},
+			SealingKeys:         [][]byte{sealing.PublicKey().Bytes()},
+			Nonce:               "0123456789abcdef",
+			ServerTime:          time.UnixMilli(vectorSeq).UTC(),
 		}
 		if mutate != nil {
 			mutate(&doc)
@@ -264,8 +272,19 @@ func generateTrust(t *testing.T) []trustCase {
 		{Name: "rotation, new pin", Pin: PinOf(next), Envelope: rotating(cross), TrustedPins: []Pin{PinOf(next)}},
 		{Name: "self-signed cross certificate", Pin: PinOf(ca), Envelope: rotating(next), TrustedPins: []Pin{PinOf(ca)}},
 		{Name: "wrong pin", Pin: PinOf(signing), Envelope: valid, Error: api.SignatureInvalid},
-		{Name: "anonymous document verified as a node", Pin: PinOf(ca), NodeID: vectorNode, Envelope: valid, Error: api.SignatureInvalid},
-		{Name: "signed with a node key", Pin: PinOf(ca), Envelope: document(identitySeed, node, nil), Error: api.SignatureInvalid},
+		{
+			Name:     "anonymous document verified as a node",
+			Pin:      PinOf(ca),
+			NodeID:   vectorNode,
+			Envelope: valid,
+			Error:    api.SignatureInvalid,
+		},
+		{
+			Name:     "signed with a node key",
+			Pin:      PinOf(ca),
+			Envelope: document(identitySeed, node, nil),
+			Error:    api.SignatureInvalid,
+		},
 	}
 }
 
@@ -314,9 +333,19 @@ func generateSeals(t *testing.T) []sealCase {
 	}
 	ca, _, _ := generateCertificates(t)
 	cases := []sealCase{
-		{Name: "command secrets", Tag: TagCommand, NodeID: vectorNode, CommandID: vectorCommand, Plaintext: `{"PASSWORD":"Grüße"}`},
+		{
+			Name:      "command secrets",
+			Tag:       TagCommand,
+			NodeID:    vectorNode,
+			CommandID: vectorCommand,
+			Plaintext: `{"PASSWORD":"Grüße"}`,
+		},
 		{Name: "envelope data", Tag: TagTrust, NodeID: vectorNode, Seq: vectorSeq, Plaintext: `{"sets":[]}`},
-		{Name: "join request", Pin: PinOf(ca), Plaintext: `{"token":"bkn_join_aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"}`},
+		{
+			Name:      "join request",
+			Pin:       PinOf(ca),
+			Plaintext: `{"token":"bkn_join_aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"}`,
+		},
 		{Name: "empty plaintext", Tag: TagCommand, NodeID: vectorNode, CommandID: vectorCommand},
 	}
 	for i := range cases {
@@ -330,13 +359,15 @@ func generateSeals(t *testing.T) []sealCase {
 			t.Fatal(err)
 		}
 		cryptotest.SetGlobalRandom(t, uint64(i))
-		if c.Sealed, err = Seal(key.PublicKey(), c.info(), []byte(c.Plaintext)); err != nil || !bytes.HasPrefix(c.Sealed, ephemeral.PublicKey().Bytes()) {
+		if c.Sealed, err = Seal(key.PublicKey(), c.info(), []byte(c.Plaintext)); err != nil ||
+			!bytes.HasPrefix(c.Sealed, ephemeral.PublicKey().Bytes()) {
 			t.Fatalf("Seal() did not use the expected ephemeral key (error: %v)", err)
 		}
 		c.Ephemeral = ephemeral.Bytes()
 	}
 	moved := cases[0]
-	moved.Name, moved.CommandID, moved.Error = "moved to another command", vectorCommand[:len(vectorCommand)-1]+"4", api.Invalid
+	moved.Name, moved.CommandID, moved.Error = "moved to another command", vectorCommand[:len(vectorCommand)-1]+
+		"4", api.Invalid
 	moved.Info = hexBytes(moved.info())
 	return append(cases, moved)
 }
@@ -352,7 +383,8 @@ func TestSealVectors(t *testing.T) {
 			t.Errorf("%s: Open() = %q, %v; want %q, error %q; %s",
 				c.Name, plaintext, err, c.Plaintext, c.Error, updateHint)
 		}
-		if !bytes.Equal(c.info(), c.Info) || !bytes.Equal(key.PublicKey().Bytes(), c.PublicKey) || KeyID(key.PublicKey()) != c.KeyID {
+		if !bytes.Equal(c.info(), c.Info) || !bytes.Equal(key.PublicKey().Bytes(), c.PublicKey) ||
+			KeyID(key.PublicKey()) != c.KeyID {
 			t.Errorf("%s: info, public key or key ID mismatch; %s", c.Name, updateHint)
 		}
 	}
@@ -368,13 +400,18 @@ type approvalCase struct {
 }
 
 func generateApprovals() (cases []approvalCase) {
-	for input, seed := range map[string]hexBytes{"K7QF-2M9X": identitySeed, " k7qf2m9x": signingSeed, "oiL0 – tuvw": identitySeed} {
+	for input, seed := range map[string]hexBytes{
+		"K7QF-2M9X": identitySeed, " k7qf2m9x": signingSeed, "oiL0 – tuvw": identitySeed,
+	} {
 		code, _ := ParseApprovalCode(input)
 		identity := publicOf(seed)
 		salt := sha256.Sum256(append([]byte("beckon-approval:v1"), spki(identity)...))
-		cases = append(cases, approvalCase{Input: input, Code: code, PublicKey: hexBytes(identity), Salt: salt[:], Hash: code.Hash(identity)})
+		cases = append(cases, approvalCase{
+			Input: input, Code: code, PublicKey: hexBytes(identity), Salt: salt[:], Hash: code.Hash(identity),
+		})
 	}
-	cases = append(cases, approvalCase{Input: "K7QF-2M9", Error: api.Invalid}, approvalCase{Input: "K7QF-2M9*", Error: api.Invalid})
+	cases = append(cases, approvalCase{Input: "K7QF-2M9", Error: api.Invalid},
+		approvalCase{Input: "K7QF-2M9*", Error: api.Invalid})
 	slices.SortFunc(cases, func(a, b approvalCase) int { return bytes.Compare([]byte(a.Input), []byte(b.Input)) })
 	return cases
 }

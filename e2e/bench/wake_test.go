@@ -85,7 +85,9 @@ func startAgent(b *testing.B, s *server) agentProcess {
 
 // sendCommands sends commands one at a time and returns their send times by
 // command ID. It takes one baseline sample before each command.
-func (a agentProcess) sendCommands(b *testing.B, baselineConn *nodeConn) (sent map[string]time.Time, baseline []time.Duration) {
+func (a agentProcess) sendCommands(
+	b *testing.B, baselineConn *nodeConn,
+) (sent map[string]time.Time, baseline []time.Duration) {
 	b.Helper()
 	sent = map[string]time.Time{}
 	for i := range warmUpCommands + measuredCommands {

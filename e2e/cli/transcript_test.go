@@ -156,7 +156,9 @@ func launch(ts *testscript.TestScript, name, binary string, args ...string) *pro
 		ts.Fatalf("process %s is already running", name)
 	}
 	var env []string
-	for _, key := range []string{"PATH", "GORACE", "HOME", "TMPDIR", "DOCKER_HOST", "BECKON_URL", "BECKON_TOKEN", "BECKON_AGENT_STATE"} {
+	for _, key := range []string{
+		"PATH", "GORACE", "HOME", "TMPDIR", "DOCKER_HOST", "BECKON_URL", "BECKON_TOKEN", "BECKON_AGENT_STATE",
+	} {
 		if value := ts.Getenv(key); value != "" {
 			env = append(env, key+"="+value)
 		}
@@ -165,7 +167,9 @@ func launch(ts *testscript.TestScript, name, binary string, args ...string) *pro
 		binDir, _, _ := strings.Cut(ts.Getenv("PATH"), string(os.PathListSeparator))
 		binary = filepath.Join(binDir, binary)
 	}
-	p, err := proc.Start(proc.Spec{Name: name, LogDir: ts.Getenv("WORK"), Path: binary, Args: args, Dir: ts.MkAbs("."), Env: env})
+	p, err := proc.Start(proc.Spec{
+		Name: name, LogDir: ts.Getenv("WORK"), Path: binary, Args: args, Dir: ts.MkAbs("."), Env: env,
+	})
 	ts.Check(err)
 	s.processes[name] = p
 	return p
@@ -235,7 +239,8 @@ func cmdCapture(ts *testscript.TestScript, neg bool, args []string) {
 
 func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 0, "start-server")
-	p := launch(ts, "server", "beckon", "server", "--data", "srv", "--agent-listen", ts.Getenv("AGENTS"), "--operator-listen", ts.Getenv("OPERATORS"))
+	p := launch(ts, "server", "beckon", "server", "--data", "srv", "--agent-listen",
+		ts.Getenv("AGENTS"), "--operator-listen", ts.Getenv("OPERATORS"))
 	cmdWaitMatch(ts, false, []string{"msg=serving", "server.err"})
 	if strings.Contains(p.Stdout(), "operator token") {
 		cmdCapture(ts, false, []string{"BECKON_TOKEN", `^operator token: (\S+)$`, "server.out"})
@@ -245,7 +250,8 @@ func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
 func cmdStartNode(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 1, "start-node NAME [FLAG...]")
 	// All nodes of a script run on the same machine.
-	ts.Check(ts.Exec("beckon", append([]string{"token", "create", "--name", args[0], "--allow-machine-reuse", "--auto-approve"}, args[1:]...)...))
+	ts.Check(ts.Exec("beckon",
+		append([]string{"token", "create", "--name", args[0], "--allow-machine-reuse", "--auto-approve"}, args[1:]...)...))
 	argv := strings.Fields(ts.ReadFile("stdout"))
 	launch(ts, args[0], argv[0], append(argv[1:], "--state", args[0]+".state")...)
 	cmdEventually(ts, false, []string{`presence: +online`, "beckon", "node", "show", args[0]})
@@ -262,7 +268,8 @@ func cmdStartProxy(ts *testscript.TestScript, neg bool, args []string) {
 	testenv.Tools(stateOf(ts).t, "mitmdump")
 	host, port, err := net.SplitHostPort(ts.Getenv("PROXY"))
 	ts.Check(err)
-	launch(ts, "proxy", "mitmdump", "--mode", "reverse:https://"+ts.Getenv("AGENTS"), "--ssl-insecure", "--listen-host", host, "--listen-port", port,
+	launch(ts, "proxy", "mitmdump", "--mode", "reverse:https://"+ts.Getenv("AGENTS"),
+		"--ssl-insecure", "--listen-host", host, "--listen-port", port,
 		"--set", "confdir=mitm", "--save-stream-file", "mitm.flows")
 	ts.Check(wait.Until(wait.Timeout, func() error {
 		c, err := net.Dial("tcp", ts.Getenv("PROXY"))

@@ -24,7 +24,8 @@ func TestConformance(t *testing.T) {
 		// beckon-agent reads its token and state directory from the
 		// environment.
 		goAgent   = `exec beckon-agent join --url "$BECKON_AGENT_URL" --ca-sha256 "$BECKON_CA_SHA256"`
-		bashAgent = `exec ` + curlAgent + ` "$BECKON_AGENT_URL" "$BECKON_AGENT_STATE" "$BECKON_JOIN_TOKEN" "$BECKON_CA_SHA256"`
+		bashAgent = `exec ` + curlAgent +
+			` "$BECKON_AGENT_URL" "$BECKON_AGENT_STATE" "$BECKON_JOIN_TOKEN" "$BECKON_CA_SHA256"`
 	)
 	// Together these cover every PROTOCOL.md section that has agent rules.
 	transport := []string{"Headers", "Errors", "Version negotiation", "Limits", "Envelopes"}
@@ -65,7 +66,8 @@ func runConformance(t *testing.T, agent string, args ...string) {
 	dir, log := suite.BinDir(t), filepath.Join(t.TempDir(), "agent.log")
 	args = append([]string{"-o", "json", "--timeout", "5m", "--agent", "exec 2>>'" + log + "'; " + agent}, args...)
 	c := exec.CommandContext(t.Context(), filepath.Join(dir, "beckon-conformance"), args...)
-	c.Env = proc.Environ("PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"), "CURL_AGENT_HOOK="+curlAgentHook, "HOOK_LOG="+log)
+	c.Env = proc.Environ("PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"),
+		"CURL_AGENT_HOOK="+curlAgentHook, "HOOK_LOG="+log)
 	var stderr bytes.Buffer
 	c.Stderr = &stderr
 	out, err := c.Output()

@@ -70,16 +70,28 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 		status      string // expected final status and reason
 		hook        int    // expected number of hook runs
 	}{
-		"valid":                 {document: stop, requests: "ack result result", status: "succeeded", hook: 1},
-		"result rejected":       {document: stop, reject: "result", requests: "ack result result", status: "succeeded", hook: 1},
-		"forged":                {document: stop, forged: true},
-		"canceled":              {document: stop, reject: "ack", requests: "ack result", status: "rejected command_canceled"},
-		"no hook":               {document: stop, noHook: true, requests: "result result", status: "rejected invalid"},
-		"unsupported kind":      {document: strings.Replace(stop, "stop", "sh", 1), requests: "result result", status: "rejected invalid"},
-		"missing expiry":        {document: `"kind": "stop"`, requests: "result result", status: "rejected invalid"},
-		"unsupported start_by":  {document: stop + `, "start_by": "2126-11-30T00:00:00.5Z"`, requests: "result result", status: "rejected invalid"},
-		"crashed during ack":    {document: stop, priorResult: "unknown ack_pending", requests: "ack result result", status: "succeeded", hook: 1},
-		"crashed while running": {document: stop, priorResult: "unknown interrupted", requests: "result result", status: "unknown interrupted"},
+		"valid": {document: stop, requests: "ack result result", status: "succeeded", hook: 1},
+		"result rejected": {
+			document: stop, reject: "result", requests: "ack result result", status: "succeeded", hook: 1,
+		},
+		"forged": {document: stop, forged: true},
+		"canceled": {
+			document: stop, reject: "ack", requests: "ack result", status: "rejected command_canceled",
+		},
+		"no hook": {document: stop, noHook: true, requests: "result result", status: "rejected invalid"},
+		"unsupported kind": {
+			document: strings.Replace(stop, "stop", "sh", 1), requests: "result result", status: "rejected invalid",
+		},
+		"missing expiry": {document: `"kind": "stop"`, requests: "result result", status: "rejected invalid"},
+		"unsupported start_by": {
+			document: stop + `, "start_by": "2126-11-30T00:00:00.5Z"`, requests: "result result", status: "rejected invalid",
+		},
+		"crashed during ack": {
+			document: stop, priorResult: "unknown ack_pending", requests: "ack result result", status: "succeeded", hook: 1,
+		},
+		"crashed while running": {
+			document: stop, priorResult: "unknown interrupted", requests: "result result", status: "unknown interrupted",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

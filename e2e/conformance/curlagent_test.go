@@ -105,7 +105,8 @@ func (s *curlNode) findProcesses() (pids []int) {
 	}
 	for _, path := range all {
 		text, _ := os.ReadFile(path) // the process may have exited
-		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil && bytes.Contains(text, []byte(s.state)) {
+		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil &&
+			bytes.Contains(text, []byte(s.state)) {
 			pids = append(pids, pid)
 		}
 	}
@@ -137,7 +138,10 @@ func (s *curlNode) getNode() api.Node {
 func (s *curlNode) send(kind string, seconds api.Wait) api.CommandStatus {
 	s.t.Helper()
 	return cluster.Must(s.cluster, api.SendCommand, api.SendCommandRequest{
-		WriteOptions: api.WriteOptions{Wait: seconds}, Node: s.node, Kind: kind, Payload: []byte(`{"app_id":"app_1","app":"shop"}`),
+		WriteOptions: api.WriteOptions{Wait: seconds},
+		Node:         s.node,
+		Kind:         kind,
+		Payload:      []byte(`{"app_id":"app_1","app":"shop"}`),
 	}).CommandStatus
 }
 
@@ -165,22 +169,26 @@ func TestCurlAgentLifecycle(t *testing.T) {
 	s := newCurlNode(t)
 	address := s.token.URL
 	wrongPin := strings.Repeat("0", 64)
-	if code, err := s.run("", address, s.state, s.token.Token, wrongPin).Wait(wait.Timeout); code != 1 || !strings.Contains(s.process.Stderr(), "token was not sent") {
+	if code, err := s.run("", address, s.state, s.token.Token, wrongPin).Wait(wait.Timeout); code != 1 ||
+		!strings.Contains(s.process.Stderr(), "token was not sent") {
 		t.Fatalf("exit code with a wrong pin = %d (error: %v), want 1\n%s", code, err, s.process.Stderr())
 	}
-	if token := cluster.Must(s.cluster, api.ListJoinTokens, api.ListJoinTokensRequest{}).Items[0]; token.State != api.TokenStateUnused {
+	if token := cluster.Must(s.cluster, api.ListJoinTokens,
+		api.ListJoinTokensRequest{}).Items[0]; token.State != api.TokenStateUnused {
 		t.Fatalf("token state after a wrong pin = %s, want unused", token.State)
 	}
 
 	s.start("", address, s.state, s.token.Token, "SHA256 Fingerprint="+strings.ToUpper(s.token.CASHA256))
-	if n := s.getNode(); n.Wake == nil || n.Wake.Transport != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
+	if n := s.getNode(); n.Wake == nil || n.Wake.Transport != "long_poll" ||
+		n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
 		t.Errorf("node = %+v, want long polling and host resources", n)
 	}
 	c := s.send("stop", 60)
 	if c.State != api.Succeeded || string(c.Result.Output) != `{"deployment_ids":[]}` {
 		t.Errorf("stop is %s: %+v, want succeeded with the hook's output", c.State, c.Result)
 	}
-	if c := s.send("remove", 60); c.State != api.Failed || !strings.Contains(c.Result.Error, "unsupported command: remove") {
+	if c := s.send("remove", 60); c.State != api.Failed ||
+		!strings.Contains(c.Result.Error, "unsupported command: remove") {
 		t.Errorf("remove is %s: %+v, want failed with the hook's error", c.State, c.Result)
 	}
 	s.crashDuringCommand(address)
@@ -297,7 +305,8 @@ func (s *curlNode) identity() string {
 func runSourced(t *testing.T, lines string, args ...string) (out []string) {
 	t.Helper()
 	requireCurlAgentTools(t)
-	c := exec.CommandContext(t.Context(), "bash", append([]string{"-c", `source "$1" && shift && ` + lines, "sourced", curlAgent}, args...)...)
+	c := exec.CommandContext(t.Context(), "bash",
+		append([]string{"-c", `source "$1" && shift && ` + lines, "sourced", curlAgent}, args...)...)
 	text, err := c.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, text)

@@ -57,7 +57,8 @@ func trustedSigner(t *testing.T, dir string) seal.Signer {
 	signer, public := newSigner(t)
 	der, err := x509.MarshalPKIXPublicKey(public)
 	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, signer.ID), pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), 0o600)
+		err = os.WriteFile(filepath.Join(dir, signer.ID),
+			pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -121,8 +122,13 @@ func newTestCA(t *testing.T) testCA {
 		t.Fatal(err)
 	}
 	a := testCA{&x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "CA"}, NotBefore: time.Unix(1, 0), NotAfter: time.Unix(1<<32, 0),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: "CA"},
+		NotBefore:             time.Unix(1, 0),
+		NotAfter:              time.Unix(1<<32, 0),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
 	}, key}
 	a.cert, err = seal.ParseCertificate(a.issue(t, a.cert, key.Public()))
 	if err != nil {
@@ -169,7 +175,9 @@ func (a testCA) startServer(t *testing.T, cas []string) (address string, joins *
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(signer.Sign(seal.TagTrust, "", 7, data)) // fails only if the client disconnected
 	}))
-	server.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{block.Bytes, a.cert.Raw}, PrivateKey: key}}}
+	server.TLS = &tls.Config{
+		Certificates: []tls.Certificate{{Certificate: [][]byte{block.Bytes, a.cert.Raw}, PrivateKey: key}},
+	}
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	return server.Listener.Addr().String(), joins

@@ -65,7 +65,9 @@ func (f *batchFixture) deploy() {
 			if d.State != api.DeploymentRunning {
 				return fmt.Errorf("%s: %s", d.State, d.Message)
 			}
-			f.wantEvents[d.CommandID], f.wantEvents[d.ID] = successEvents, []string{"deployment_waiting", "deployment_starting", "deployment_running"}
+			f.wantEvents[d.CommandID], f.wantEvents[d.ID] = successEvents, []string{
+				"deployment_waiting", "deployment_starting", "deployment_running",
+			}
 		}
 		return nil
 	})
@@ -108,10 +110,13 @@ func (f *batchFixture) crashAndRetry(request func() error) {
 
 // waitForBatch waits until a batch has the given state and counts. It then
 // checks the batch's events, if any are given.
-func (f *batchFixture) waitForBatch(what, id string, state api.BatchState, waiting int, commands map[api.State]int, wantEvents ...string) {
+func (f *batchFixture) waitForBatch(
+	what, id string, state api.BatchState, waiting int, commands map[api.State]int, wantEvents ...string,
+) {
 	f.t.Helper()
 	wait.For(f.t, what, func() error {
-		if b := cluster.Must(f.cluster, api.GetBatch, api.BatchRequest{ID: id}); b.State != state || b.Waiting != waiting || !maps.Equal(b.Commands, commands) {
+		if b := cluster.Must(f.cluster, api.GetBatch, api.BatchRequest{ID: id}); b.State != state ||
+			b.Waiting != waiting || !maps.Equal(b.Commands, commands) {
 			return fmt.Errorf("%s: batch is %+v", f.label(), b)
 		}
 		return nil
@@ -125,9 +130,11 @@ func (f *batchFixture) waitForBatch(what, id string, state api.BatchState, waiti
 func (f *batchFixture) testRestart(point crashPoint) {
 	start, before := time.Now(), f.runtime.eventCounts()
 	id := f.create(point, restartBatch(f.app.ID))
-	f.waitForBatch("the batch to finish", id, api.BatchDone, 0, map[api.State]int{api.Succeeded: 2}, "batch_created", "batch_done")
+	f.waitForBatch("the batch to finish",
+		id, api.BatchDone, 0, map[api.State]int{api.Succeeded: 2}, "batch_created", "batch_done")
 	commands := cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{Batch: id}).Items
-	if second, first := commands[0], commands[1]; second.NodeID == first.NodeID || second.CreatedAt.Before(*first.EndedAt) {
+	if second, first := commands[0], commands[1]; second.NodeID == first.NodeID ||
+		second.CreatedAt.Before(*first.EndedAt) {
 		f.t.Errorf("%s: command for %s created at %v, want it on another node than %s and after %v",
 			f.label(), second.Node, second.CreatedAt, first.Node, first.EndedAt)
 	}
@@ -140,7 +147,8 @@ func (f *batchFixture) testRestart(point crashPoint) {
 
 func (f *batchFixture) addRow(start time.Time, what string, state api.BatchState, effects string) {
 	f.table.add([]string{
-		f.variant, f.crash.process, f.crash.name, what, string(state), "", effects, "", time.Since(start).Round(100 * time.Millisecond).String(),
+		f.variant, f.crash.process, f.crash.name, what, string(state), "",
+		effects, "", time.Since(start).Round(100 * time.Millisecond).String(),
 	})
 }
 
@@ -170,7 +178,8 @@ func (f *batchFixture) testResume(id string) {
 	}
 	f.nodes, f.crash = append(f.nodes, late), crashPoint{"server", "batch joined"}
 	f.crashAndRetry(sendResume)
-	f.waitForBatch("the second pause", id, api.BatchPaused, 1, map[api.State]int{api.Failed: 2}, "batch_created", "batch_paused", "batch_running", "batch_paused")
+	f.waitForBatch("the second pause", id, api.BatchPaused, 1, map[api.State]int{api.Failed: 2},
+		"batch_created", "batch_paused", "batch_running", "batch_paused")
 	f.addRow(start, "late joiner", api.BatchPaused, "")
 
 	start, resume.IdempotencyKey, f.crash = time.Now(), rand.Text(), crashPoint{"server", "batch changed"}
@@ -191,7 +200,8 @@ func (f *batchFixture) testCancel() {
 		_, err := cluster.Call(f.cluster, api.CancelBatch, api.ChangeBatchRequest{ID: b.ID})
 		return err
 	})
-	f.waitForBatch("the batch to be canceled", b.ID, api.BatchCanceled, 2, map[api.State]int{api.Canceled: 1}, "batch_created", "batch_canceled")
+	f.waitForBatch("the batch to be canceled", b.ID, api.BatchCanceled, 2,
+		map[api.State]int{api.Canceled: 1}, "batch_created", "batch_canceled")
 	for _, c := range cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{Batch: b.ID}).Items {
 		f.wantEvents[c.ID] = []string{"command_queued", "command_canceled"}
 	}

@@ -194,7 +194,8 @@ func (f *fixture) runOperation(op operation) []string {
 	effects := f.expectEffects(op, before)
 	f.expectDeploymentState(op)
 	return []string{
-		f.variant, f.crash.process, f.crash.name, op.name, string(c.State), fmt.Sprint(c.Result.Attempt), effects, string(op.wantState),
+		f.variant, f.crash.process, f.crash.name, op.name, string(c.State),
+		fmt.Sprint(c.Result.Attempt), effects, string(op.wantState),
 		time.Since(start).Round(100 * time.Millisecond).String(),
 	}
 }
@@ -213,7 +214,9 @@ func (f *fixture) sendAndCrash(op operation, w api.WriteOptions) (sendErr error)
 
 // triggerCrash enables point, calls trigger and waits for the process to be
 // killed.
-func triggerCrash(t *testing.T, point crashPoint, c *cluster.Cluster, n *cluster.Node, trigger func() error) (triggerErr error) {
+func triggerCrash(
+	t *testing.T, point crashPoint, c *cluster.Cluster, n *cluster.Node, trigger func() error,
+) (triggerErr error) {
 	t.Helper()
 	target, crashAt := n.Process, n.CrashAt
 	if point.process == "server" {
@@ -222,7 +225,8 @@ func triggerCrash(t *testing.T, point crashPoint, c *cluster.Cluster, n *cluster
 	crashAt(point.name)
 	triggerErr = trigger()
 	if code, err := target.Wait(wait.Timeout); err != nil || code != 137 {
-		t.Fatalf("%s did not crash at %s: exit code %d (wait error: %v, request error: %v)", point.process, point.name, code, err, triggerErr)
+		t.Fatalf("%s did not crash at %s: exit code %d (wait error: %v, request error: %v)",
+			point.process, point.name, code, err, triggerErr)
 	}
 	return triggerErr
 }
@@ -302,7 +306,8 @@ func (f *fixture) expectDeploymentState(op operation) {
 	var all, running []string
 	if op.wantState != api.DeploymentRemoved {
 		all = append(all, latest.Instance.ID)
-		if app := cluster.Must(f.cluster, api.GetApp, api.AppRequest{App: f.app.ID}); !reflect.DeepEqual(app.Spec, latest.Spec) {
+		if app := cluster.Must(f.cluster, api.GetApp,
+			api.AppRequest{App: f.app.ID}); !reflect.DeepEqual(app.Spec, latest.Spec) {
 			f.t.Errorf("%s: %s: app spec %+v differs from deployed spec %+v", f.label(), op.name, app.Spec, latest.Spec)
 		}
 	}
@@ -310,7 +315,8 @@ func (f *fixture) expectDeploymentState(op operation) {
 		running = all
 	}
 	if gotAll, gotRunning := f.runtime.instances(); !slices.Equal(all, gotAll) || !slices.Equal(running, gotRunning) {
-		f.t.Errorf("%s: %s: node has instances %v (running: %v), server reports %v (running: %v)", f.label(), op.name, gotAll, gotRunning, all, running)
+		f.t.Errorf("%s: %s: node has instances %v (running: %v), server reports %v (running: %v)",
+			f.label(), op.name, gotAll, gotRunning, all, running)
 	}
 }
 
@@ -319,7 +325,9 @@ var successEvents = []string{"command_queued", "command_delivered", "command_ack
 
 // expectEvents compares the event kinds that match filter, grouped by subject,
 // with want.
-func expectEvents(t *testing.T, label string, c *cluster.Cluster, filter api.ListEventsRequest, want map[string][]string) {
+func expectEvents(
+	t *testing.T, label string, c *cluster.Cluster, filter api.ListEventsRequest, want map[string][]string,
+) {
 	t.Helper()
 	filter.Limit = 200
 	got := map[string][]string{}

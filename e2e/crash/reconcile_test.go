@@ -31,7 +31,9 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 	f := &fixture{newRuntime: newProcessRuntime}
 	f.start(t)
 	apps := cluster.Must(f.cluster, api.ListApps, api.ListAppsRequest{}).Items
-	cluster.Must(f.cluster, api.PutApp, api.PutAppRequest{App: "web", AppSpec: apps[0].Spec, Placement: api.Placement{Node: f.node.ID}})
+	cluster.Must(f.cluster, api.PutApp, api.PutAppRequest{
+		App: "web", AppSpec: apps[0].Spec, Placement: api.Placement{Node: f.node.ID},
+	})
 	deploy := func() string {
 		t.Helper()
 		d := cluster.Must(f.cluster, api.DeployApp, api.ChangeAppRequest{App: "web"}).Items[0]
@@ -55,7 +57,8 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 	for _, d := range reconcileCrashPoints {
 		f.node.Process.Kill()
 		f.cluster.Stop()
-		if _, err := server.Restore(t.Context(), cfg, bytes.NewReader(backup.Bytes()), server.RestoreOptions{Replace: true}); err != nil {
+		if _, err := server.Restore(t.Context(), cfg, bytes.NewReader(backup.Bytes()),
+			server.RestoreOptions{Replace: true}); err != nil {
 			t.Fatal(err)
 		}
 		f.cluster.Start("")
@@ -91,13 +94,15 @@ func (f *fixture) expectReconciled(point crashPoint, removed, orphan string) {
 	wait.For(f.t, fmt.Sprintf("reconciliation after a crash at %v", point), func() error {
 		orphans := cluster.Must(f.cluster, api.ListOrphans, api.ListOrphansRequest{}).Items
 		deployment := cluster.Must(f.cluster, api.GetDeployment, api.DeploymentRequest{ID: removed})
-		if len(orphans) != 1 || orphans[0].ID != orphan || orphans[0].State != api.DeploymentRunning || deployment.State != api.DeploymentRemoved {
+		if len(orphans) != 1 || orphans[0].ID != orphan ||
+			orphans[0].State != api.DeploymentRunning || deployment.State != api.DeploymentRemoved {
 			return fmt.Errorf("deployment state = %s, orphans = %+v", deployment.State, orphans)
 		}
 		return nil
 	})
 	for id, want := range map[string][]string{
-		removed: {"deployment_waiting", "deployment_starting", "deployment_running", "deployment_removed"}, orphan: {"orphan_found"},
+		removed: {"deployment_waiting", "deployment_starting", "deployment_running", "deployment_removed"},
+		orphan:  {"orphan_found"},
 	} {
 		var got []string
 		for _, e := range cluster.Must(f.cluster, api.ListEvents, api.ListEventsRequest{Subject: id}).Items {

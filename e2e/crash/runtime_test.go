@@ -131,7 +131,12 @@ func (p processRuntime) eventCounts() map[string]int {
 	starts, running := p.starts()
 	existing, _ := p.instances()
 	created := slices.Compact(slices.Sorted(slices.Values(starts)))
-	return map[string]int{"create": len(created), "start": len(starts), "die": len(starts) - len(running), "destroy": len(created) - len(existing)}
+	return map[string]int{
+		"create":  len(created),
+		"start":   len(starts),
+		"die":     len(starts) - len(running),
+		"destroy": len(created) - len(existing),
+	}
 }
 
 func (p processRuntime) instances() (all, running []string) {

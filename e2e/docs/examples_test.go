@@ -69,7 +69,8 @@ func TestBackupExample(t *testing.T) {
 	text := repofile.Read(t, repofile.Docs(t)...)
 	c := suite.NewCluster(t)
 	c.Start("")
-	localPaths := strings.NewReplacer("/var/lib/beckon", c.DataDir, "/etc", t.TempDir(), "/var/backups", t.TempDir(), "$(date +%F)", "today")
+	localPaths := strings.NewReplacer("/var/lib/beckon", c.DataDir,
+		"/etc", t.TempDir(), "/var/backups", t.TempDir(), "$(date +%F)", "today")
 	for _, name := range []string{"backup", "restore"} {
 		script := markdown.Document(text).Block("test: " + name)
 		if script == "" {

@@ -35,7 +35,10 @@ var protocolChecks = []struct {
 	{"kinds", extractKinds, [2]string{"| 1 | 5 min |", "| 1 | 6 min |"}},
 	{"transitions", extractTransitions, [2]string{"| `queued` | `delivered`, ", "| `queued` | `acked`, `delivered`, "}},
 	{"endpoints", extractEndpoints, [2]string{"| `POST /agent/v1/join` | 201 |", "| `POST /agent/v1/join` | 200 |"}},
-	{"scopes", extractScopes, [2]string{"| `GET /api/v1/status` | 200 | read |", "| `GET /api/v1/status` | 200 | operate |"}},
+	{
+		"scopes", extractScopes,
+		[2]string{"| `GET /api/v1/status` | 200 | read |", "| `GET /api/v1/status` | 200 | operate |"},
+	},
 	{"paths", extractPaths, [2]string{"$BECKON_URL/api/v1/status", "$BECKON_URL/api/v1/state"}},
 	{"enums", extractEnums, [2]string{"| `succeeded` |", "| `successful` |"}},
 	{"limits", extractLimits, [2]string{"| 7 d |", "| 8 d |"}},
@@ -115,7 +118,9 @@ func differences(document, code map[string]string) (problems []string) {
 func normalizeQuantity(cell string) string {
 	number, unit, _ := strings.Cut(cell, " ")
 	n, err := strconv.ParseInt(number, 10, 64)
-	length, ok := map[string]time.Duration{"s": time.Second, "min": time.Minute, "h": time.Hour, "d": 24 * time.Hour}[unit]
+	length, ok := map[string]time.Duration{
+		"s": time.Second, "min": time.Minute, "h": time.Hour, "d": 24 * time.Hour,
+	}[unit]
 	if err != nil || !ok {
 		return number
 	}
@@ -128,7 +133,8 @@ func extractErrorCodes(d markdown.Document, _ apiSource) (document, code map[str
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("codes") {
 		action := strings.Trim(r.Cells["action"], "`")
-		document[r.Name()] = fmt.Sprintf("%s, %s, exit %s: %s", r.Cells["status"], action, r.Cells["exit"], r.Cells["meaning"])
+		document[r.Name()] = fmt.Sprintf("%s, %s, exit %s: %s",
+			r.Cells["status"], action, r.Cells["exit"], r.Cells["meaning"])
 	}
 	for _, c := range api.Codes() {
 		code[string(c)] = fmt.Sprintf("%d, %s, exit %d: %s", c.Status(), c.Action(), c.ExitCode(), c.Description())
@@ -140,8 +146,10 @@ func extractKinds(d markdown.Document, _ apiSource) (document, code map[string]s
 	document, code = map[string]string{}, map[string]string{}
 	for _, r := range d.Table("kinds") {
 		heading := strings.Contains(string(d), "# `"+r.Name()+"`\n")
-		document[r.Name()] = fmt.Sprintf("%s, %s, tier %s, %s, %s, supersedes %s, own heading %s", r.Cells["payload"], r.Cells["result"],
-			r.Cells["tier"], normalizeQuantity(r.Cells["deadline"]), r.Cells["recovery"], r.Cells["supersedes"], yesNo(heading))
+		document[r.Name()] = fmt.Sprintf("%s, %s, tier %s, %s, %s, supersedes %s, own heading %s",
+			r.Cells["payload"], r.Cells["result"],
+			r.Cells["tier"], normalizeQuantity(r.Cells["deadline"]),
+			r.Cells["recovery"], r.Cells["supersedes"], yesNo(heading))
 	}
 	for _, k := range api.Kinds {
 		typeArgs := regexp.MustCompile(`api\.(\w+),.*api\.(\w+)\]$`).FindStringSubmatch(reflect.TypeOf(k).String())
@@ -159,8 +167,11 @@ func extractTransitions(d markdown.Document, s apiSource) (document, code map[st
 		document[r.Name()] = fmt.Sprintf("%v, terminal %s, never ran %s", to, r.Cells["terminal"], r.Cells["never ran"])
 	}
 	for _, from := range s.values["State"] {
-		to := slices.DeleteFunc(slices.Sorted(slices.Values(s.values["State"])), func(to string) bool { return !api.State(from).CanTransitionTo(api.State(to)) })
-		code[from] = fmt.Sprintf("%v, terminal %s, never ran %s", to, yesNo(api.State(from).Terminal()), yesNo(api.State(from).NeverRan()))
+		to := slices.DeleteFunc(slices.Sorted(slices.Values(s.values["State"])), func(to string) bool {
+			return !api.State(from).CanTransitionTo(api.State(to))
+		})
+		code[from] = fmt.Sprintf("%v, terminal %s, never ran %s",
+			to, yesNo(api.State(from).Terminal()), yesNo(api.State(from).NeverRan()))
 	}
 	return document, code
 }
@@ -195,7 +206,8 @@ func extractPaths(d markdown.Document, s apiSource) (document, code map[string]s
 		document[path] = ""
 		for endpoint := range s.endpoints {
 			_, pattern, _ := strings.Cut(endpoint, " ")
-			if regexp.MustCompile(`^` + regexp.MustCompile(`\{\w+\}`).ReplaceAllString(pattern, `[^/]+`) + `$`).MatchString(path) {
+			if regexp.MustCompile(`^` + regexp.MustCompile(`\{\w+\}`).ReplaceAllString(pattern,
+				`[^/]+`) + `$`).MatchString(path) {
 				code[path] = ""
 			}
 		}
@@ -239,7 +251,9 @@ func extractTiers(d markdown.Document, _ apiSource) (document, code map[string]s
 	for _, r := range d.Table("tiers") {
 		document[r.Cells["name"]] = r.First
 	}
-	for tier, name := range map[api.Tier]string{api.TierObserve: "observe", api.TierOperate: "operate", api.TierDeploy: "deploy", api.TierManage: "manage"} {
+	for tier, name := range map[api.Tier]string{
+		api.TierObserve: "observe", api.TierOperate: "operate", api.TierDeploy: "deploy", api.TierManage: "manage",
+	} {
 		code[name] = strconv.Itoa(int(tier))
 	}
 	return document, code
@@ -262,7 +276,8 @@ func extractCrashPoints(d markdown.Document, s apiSource) (document, code map[st
 func extractWireConstants(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
 	for _, value := range []string{
-		seal.SignerUsage.String(), string(seal.TagCommand), string(seal.TagTrust), string(seal.TagConfig), string(seal.TagRevoked), string(seal.TagSecrets),
+		seal.SignerUsage.String(), string(seal.TagCommand), string(seal.TagTrust),
+		string(seal.TagConfig), string(seal.TagRevoked), string(seal.TagSecrets),
 		string(seal.TagAudit), string(seal.TagAuditHead),
 		api.CapabilityConfigDigest, api.ServerName, api.HeaderProtocol, api.HeaderAgentVersion,
 		api.HeaderAgentSession, api.HeaderProtocolMin, api.HeaderProtocolMax, api.HeaderRequestID,
@@ -304,9 +319,16 @@ func extractEnvelopeVector(d markdown.Document, _ apiSource) (document, code map
 		return document, nil
 	}
 	return document, map[string]string{
-		"seed": hex.EncodeToString(seed), "public key": hex.EncodeToString(public), "key id": signed.Key,
-		"tag": string(seal.TagCommand), "node id": node, "seq": strconv.FormatInt(e.Seq, 10), "prefix": hex.EncodeToString(prefix),
-		"data length": strconv.Itoa(len(e.Data)), "sha256 of input": hex.EncodeToString(input[:]),
-		"signature": hex.EncodeToString(signed.Signature), "envelope": string(text),
+		"seed":            hex.EncodeToString(seed),
+		"public key":      hex.EncodeToString(public),
+		"key id":          signed.Key,
+		"tag":             string(seal.TagCommand),
+		"node id":         node,
+		"seq":             strconv.FormatInt(e.Seq, 10),
+		"prefix":          hex.EncodeToString(prefix),
+		"data length":     strconv.Itoa(len(e.Data)),
+		"sha256 of input": hex.EncodeToString(input[:]),
+		"signature":       hex.EncodeToString(signed.Signature),
+		"envelope":        string(text),
 	}
 }

@@ -31,9 +31,13 @@ func TestProxyMisconfigurationMessages(t *testing.T) {
 		want := messages[0]
 		env := []string{"HTTP_PROXY=", "http_proxy=", "HTTPS_PROXY=", "https_proxy=", "NO_PROXY=", "no_proxy="}
 		p, err := proc.Start(proc.Spec{
-			Name: "agent", LogDir: t.TempDir(), Path: filepath.Join(suite.BinDir(t), "beckon-agent"), Env: proc.Environ(append(env, markdown.CodeSpans(row.First)...)...),
+			Name:   "agent",
+			LogDir: t.TempDir(),
+			Path:   filepath.Join(suite.BinDir(t), "beckon-agent"),
+			Env:    proc.Environ(append(env, markdown.CodeSpans(row.First)...)...),
 			Args: []string{
-				"join", "--url", "https://beckon.corp:8443", "--token", "bkn_join_x", "--ca-sha256", strings.Repeat("0", 64), "--state", filepath.Join(t.TempDir(), "state"),
+				"join", "--url", "https://beckon.corp:8443", "--token", "bkn_join_x", "--ca-sha256",
+				strings.Repeat("0", 64), "--state", filepath.Join(t.TempDir(), "state"),
 			},
 		})
 		if err != nil {

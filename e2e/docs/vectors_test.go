@@ -21,7 +21,8 @@ const vectorDir = "../../schema/vectors"
 func TestVectorsWithPython(t *testing.T) {
 	testenv.Full(t)
 	testenv.Tools(t, "/usr/bin/python3")
-	if out, err := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", "import argon2, cryptography").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(),
+		"/usr/bin/python3", "-c", "import argon2, cryptography").CombinedOutput(); err != nil {
 		testenv.Missing(t, "install python3-argon2 and python3-cryptography: "+string(out))
 	}
 	check := filepath.Join(vectorDir, "check.py")

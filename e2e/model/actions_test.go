@@ -24,7 +24,9 @@ var actions = map[string]func(*machine, step) error{
 		return nil
 	},
 	"cancel": func(m *machine, s step) error {
-		return updateCommand(m, s, api.CancelCommand, func(id string) api.CancelCommandRequest { return api.CancelCommandRequest{ID: id} })
+		return updateCommand(m, s, api.CancelCommand, func(id string) api.CancelCommandRequest {
+			return api.CancelCommandRequest{ID: id}
+		})
 	},
 	"abandon": func(m *machine, s step) error {
 		return updateCommand(m, s, api.AbandonCommand, func(id string) api.AbandonCommandRequest {
@@ -83,7 +85,9 @@ var actions = map[string]func(*machine, step) error{
 }
 
 // commandSequences holds the commands of the "send" action, by step.variant.
-var commandSequences = [][]api.AnyKind{{api.Restart}, {api.Deploy, api.Deploy, api.Deploy}, {api.Deploy, api.Stop}, {api.Restart, api.Remove}}
+var commandSequences = [][]api.AnyKind{
+	{api.Restart}, {api.Deploy, api.Deploy, api.Deploy}, {api.Deploy, api.Stop}, {api.Restart, api.Remove},
+}
 
 // clockJumps holds the offsets of the clock actions, by step.variant.
 var clockJumps = []time.Duration{-time.Hour, -time.Minute, time.Minute, time.Hour}
@@ -120,7 +124,11 @@ func (m *machine) send(kind api.AnyKind) error {
 	var payload any = map[string]string{"app_id": c.app, "app": c.app}
 	if c.kind == "deploy" {
 		payload = api.DeployPayload{
-			DeploymentID: "dep_" + c.app, AppID: "web", App: "web", Revision: int64(number), AppSpec: api.AppSpec{Image: "web:1", MinReadyS: 1},
+			DeploymentID: "dep_" + c.app,
+			AppID:        "web",
+			App:          "web",
+			Revision:     int64(number),
+			AppSpec:      api.AppSpec{Image: "web:1", MinReadyS: 1},
 		}
 	}
 	m.ensureAppRunning(c)
@@ -128,7 +136,9 @@ func (m *machine) send(kind api.AnyKind) error {
 	if err != nil {
 		return err
 	}
-	res, err := simcluster.Call(m.Cluster, api.SendCommand, api.SendCommandRequest{Node: m.name, Kind: c.kind, Payload: text, ExpiresInS: 45})
+	res, err := simcluster.Call(m.Cluster, api.SendCommand, api.SendCommandRequest{
+		Node: m.name, Kind: c.kind, Payload: text, ExpiresInS: 45,
+	})
 	if err != nil {
 		return ignoreAPIError(err)
 	}
@@ -140,7 +150,8 @@ func (m *machine) send(kind api.AnyKind) error {
 // ensureAppRunning creates the container that c acts on, if it is missing.
 func (m *machine) ensureAppRunning(c *trackedCommand) {
 	all := m.engine.Containers()
-	if c.kind == "deploy" || slices.ContainsFunc(all, func(container fakedocker.Container) bool { return container.ID == c.app }) {
+	if c.kind == "deploy" ||
+		slices.ContainsFunc(all, func(container fakedocker.Container) bool { return container.ID == c.app }) {
 		return
 	}
 	m.engine.SetContainers(append(all, fakedocker.RunningContainer(c.app, map[string]string{

@@ -84,8 +84,12 @@ func (m *machine) start() error {
 	engine := memnet.New()
 	p := &agentProcess{machine: m, done: make(chan struct{})}
 	a, err := agent.New(agent.Config{
-		JitterSeed: simcluster.JitterSeed(fmt.Sprint(m.name, "/", m.kills)),
-		StateDir:   m.stateDir, DisableLocalAPI: true, Clock: m.now, Log: m.Log, Intervals: agent.Intervals{Observe: time.Hour, Metrics: time.Hour},
+		JitterSeed:      simcluster.JitterSeed(fmt.Sprint(m.name, "/", m.kills)),
+		StateDir:        m.stateDir,
+		DisableLocalAPI: true,
+		Clock:           m.now,
+		Log:             m.Log,
+		Intervals:       agent.Intervals{Observe: time.Hour, Metrics: time.Hour},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if network == "unix" {
 				return engine.Dial(ctx, network, address)

@@ -100,15 +100,19 @@ func (f *fleet) check() (violations error) {
 			if list[i].Result != nil {
 				result = *list[i].Result
 			}
-			violations = errors.Join(violations, fmt.Errorf("%w: %s of %s is %s %s (effects: %d, undone: %d, result: %s %s %s)",
-				err, c.kind, c.app, list[i].State, list[i].Reason, c.effects(), c.undone, result.Status, result.Reason, result.Error))
+			violations = errors.Join(violations,
+				fmt.Errorf("%w: %s of %s is %s %s (effects: %d, undone: %d, result: %s %s %s)",
+					err, c.kind, c.app, list[i].State, list[i].Reason, c.effects(),
+					c.undone, result.Status, result.Reason, result.Error))
 		}
 	}
 	return violations
 }
 
 func (f *fleet) listCommands() ([]api.CommandStatus, error) {
-	list, err := simcluster.Call(f.Cluster, api.ListCommands, api.ListCommandsRequest{PageRequest: api.PageRequest{Limit: 200}})
+	list, err := simcluster.Call(f.Cluster, api.ListCommands, api.ListCommandsRequest{
+		PageRequest: api.PageRequest{Limit: 200},
+	})
 	return list.Items, err
 }
 
@@ -152,7 +156,10 @@ func missingResult(s api.CommandStatus, accepted map[string]api.Outcome) bool {
 // reachable reports whether a sequence of valid transitions connects two
 // states.
 func reachable(from, to api.State) bool {
-	return from == to || slices.ContainsFunc(api.States, func(next api.State) bool { return from.CanTransitionTo(next) && reachable(next, to) })
+	return from == to ||
+		slices.ContainsFunc(api.States, func(next api.State) bool {
+			return from.CanTransitionTo(next) && reachable(next, to)
+		})
 }
 
 // settle starts any stopped agents, waits up to ten minutes for all commands to
@@ -187,7 +194,8 @@ func (f *fleet) checkSettled(list []api.CommandStatus) error {
 		}
 		i := slices.IndexFunc(f.machines, func(m *machine) bool { return m.node == s.NodeID })
 		if m := f.machines[i]; !m.reverted && !m.revoked && missingResult(s, f.acceptedBeforeRestore) {
-			return fmt.Errorf("%w: %s was %s before the restore and is now %s", errResultLost, s.Kind, f.acceptedBeforeRestore[s.ID], s.State)
+			return fmt.Errorf("%w: %s was %s before the restore and is now %s",
+				errResultLost, s.Kind, f.acceptedBeforeRestore[s.ID], s.State)
 		}
 	}
 	return nil
@@ -196,7 +204,9 @@ func (f *fleet) checkSettled(list []api.CommandStatus) error {
 // checkEvents verifies that the event log contains only valid state
 // transitions.
 func (f *fleet) checkEvents() (violations error) {
-	events, err := simcluster.Call(f.Cluster, api.ListEvents, api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}, NewestFirst: true})
+	events, err := simcluster.Call(f.Cluster, api.ListEvents, api.ListEventsRequest{
+		PageRequest: api.PageRequest{Limit: 200}, NewestFirst: true,
+	})
 	if err != nil {
 		return err
 	}

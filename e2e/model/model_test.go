@@ -41,13 +41,15 @@ type step struct {
 // request, named by its last path segment, or a mutating Docker request
 // ("effect"). The empty entries set no breakpoint.
 var breakpoints = []string{
-	"", "", "", "before commands", "after commands", "before ack", "after ack", "before result", "after result", "before effect", "after effect",
+	"", "", "", "before commands", "after commands", "before ack", "after ack",
+	"before result", "after result", "before effect", "after effect",
 	"after heartbeat",
 }
 
 // weightedActions repeats each action in proportion to its probability.
 var weightedActions = []string{
-	"send", "send", "send", "send", "send", "send", "kill agent", "kill agent", "kill agent", "kill server", "kill server", "snapshot", "snapshot",
+	"send", "send", "send", "send", "send", "send", "kill agent", "kill agent",
+	"kill agent", "kill server", "kill server", "snapshot", "snapshot",
 	"backup", "cancel", "cancel", "abandon", "wait", "wait", "agent clock", "server clock", "revoke",
 }
 
@@ -101,7 +103,9 @@ func (s baseline) runScenario(t *testing.T, p scenario, mutations ...func(*fleet
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(s.createdAt))
 		f := &fleet{
-			Cluster:  &simcluster.Cluster{T: t, DataDir: filepath.Join(dir, "server"), Log: slog.New(slog.DiscardHandler), Token: s.token},
+			Cluster: &simcluster.Cluster{
+				T: t, DataDir: filepath.Join(dir, "server"), Log: slog.New(slog.DiscardHandler), Token: s.token,
+			},
 			accepted: map[string]api.Outcome{}, acceptedBeforeRestore: map[string]api.Outcome{},
 		}
 		for _, mutate := range mutations {
@@ -217,7 +221,9 @@ func TestRegressionFaultScenarios(t *testing.T) {
 			{action: "snapshot", variant: 2, breakAt: "after ack", drop: true, pause: time.Minute},
 		},
 		"clock set back during a restart command, then agent killed": {
-			{action: "send", breakAt: "after effect"}, {action: "agent clock", variant: 1, breakAt: "after effect"}, {action: "kill agent", variant: 1},
+			{action: "send", breakAt: "after effect"},
+			{action: "agent clock", variant: 1, breakAt: "after effect"},
+			{action: "kill agent", variant: 1},
 		},
 		"command ran after the backup and expired before the restore": {
 			{action: "send", breakAt: "before ack"}, {action: "backup", pause: time.Minute}, {action: "backup"},

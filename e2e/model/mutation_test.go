@@ -71,14 +71,23 @@ var mutationTests = map[violation]struct {
 	},
 	errNoEffect: {
 		[]step{{action: "send", variant: 3, pause: time.Minute}},
-		[]func(*fleet){func(f *fleet) { f.afterDockerChange = func(c *fakedocker.Container, _ string) { c.Removed = false } }},
+		[]func(*fleet){
+			func(f *fleet) { f.afterDockerChange = func(c *fakedocker.Container, _ string) { c.Removed = false } },
+		},
 	},
 	errUnexpectedEffect: {
 		[]step{{action: "send", pause: time.Minute}},
-		[]func(*fleet){forgeResponse(api.Ack, faultnet.Respond(200, "application/json", `{"state": "acked"}`)), forgeResponse(api.PostResult, faultnet.Abort)},
+		[]func(*fleet){
+			forgeResponse(api.Ack, faultnet.Respond(200, "application/json", `{"state": "acked"}`)),
+			forgeResponse(api.PostResult, faultnet.Abort),
+		},
 	},
 	errRanLate: {
-		[]step{{action: "send", breakAt: "before effect"}, {action: "snapshot", pause: time.Minute}, {action: "snapshot", pause: time.Minute}},
+		[]step{
+			{action: "send", breakAt: "before effect"},
+			{action: "snapshot", pause: time.Minute},
+			{action: "snapshot", pause: time.Minute},
+		},
 		[]func(*fleet){forgeResponse(api.Ack, faultnet.Respond(200, "application/json", `{"state": "acked"}`))},
 	},
 	errResultLost: {
@@ -86,11 +95,21 @@ var mutationTests = map[violation]struct {
 		[]func(*fleet){forgeResponse(api.PostResult, faultnet.Respond(200, "application/json", `{"state": "succeeded"}`))},
 	},
 	errOutOfOrder: {
-		[]step{{action: "kill agent"}, {action: "send", variant: 1}, {action: "kill agent", pause: 5 * time.Second}, {action: "send", pause: time.Minute}},
+		[]step{
+			{action: "kill agent"},
+			{action: "send", variant: 1},
+			{action: "kill agent", pause: 5 * time.Second},
+			{action: "send", pause: time.Minute},
+		},
 		[]func(*fleet){forgeResponse(api.FetchCommands, hideFirstCommand())},
 	},
 	errInvalidTransition: {
-		[]step{{action: "send", breakAt: "before effect"}, {action: "kill server", pause: time.Minute}, {action: "kill agent"}, {action: "kill server"}},
+		[]step{
+			{action: "send", breakAt: "before effect"},
+			{action: "kill server", pause: time.Minute},
+			{action: "kill agent"},
+			{action: "kill server"},
+		},
 		[]func(*fleet){loseServerWrites},
 	},
 	errLostWithoutCause: {

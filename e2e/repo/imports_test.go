@@ -89,9 +89,11 @@ var moduleImporters = map[string][]string{
 	"go.opentelemetry.io/otel":            {"server/internal/trace"},
 	"go.yaml.in/yaml":                     {"schema/generate"},
 	"golang.org/x/crypto":                 {"api/seal", "server/internal/access", "e2e/security"},
-	"golang.org/x/sys":                    {"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi"},
-	"gopkg.in/cenkalti/backoff.v1":        {"agent/internal/link"}, // to disable reconnects in r3labs/sse
-	"modernc.org/sqlite":                  {"server/internal/store", "e2e/bench"},
+	"golang.org/x/sys": {
+		"agent/internal/hostinfo", "agent/internal/process", "agent/internal/localapi",
+	},
+	"gopkg.in/cenkalti/backoff.v1": {"agent/internal/link"}, // to disable reconnects in r3labs/sse
+	"modernc.org/sqlite":           {"server/internal/store", "e2e/bench"},
 }
 
 // testOnlyModules may be imported by any test, but not by production code.

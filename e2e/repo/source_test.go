@@ -67,7 +67,9 @@ func readPackages() (all []pkg, err error) {
 			return nil, err
 		}
 		for _, name := range slices.Concat(p.GoFiles, p.IgnoredGoFiles, p.TestGoFiles, p.XTestGoFiles) {
-			s := sourceFile{path: filepath.Join(p.path(), name), test: strings.HasSuffix(name, "_test.go"), fset: token.NewFileSet()}
+			s := sourceFile{
+				path: filepath.Join(p.path(), name), test: strings.HasSuffix(name, "_test.go"), fset: token.NewFileSet(),
+			}
 			if s.file, err = parser.ParseFile(s.fset, filepath.Join(p.Dir, name), nil, parser.ParseComments); err != nil {
 				return nil, err
 			}

@@ -50,7 +50,8 @@ func (fx *canaryFixture) newCanary(name string) string {
 func (fx *canaryFixture) addKeyCanaries() {
 	fx.t.Helper()
 	for name, path := range map[string]string{
-		"node key": filepath.Join(fx.node.State, "identity-000001.json"), "CA key": filepath.Join(fx.cluster.DataDir, "keys.json"),
+		"node key": filepath.Join(fx.node.State, "identity-000001.json"),
+		"CA key":   filepath.Join(fx.cluster.DataDir, "keys.json"),
 	} {
 		text, err := os.ReadFile(path)
 		_, after, found := strings.Cut(string(text), `-----BEGIN PRIVATE KEY-----\n`)
@@ -72,9 +73,14 @@ func (fx *canaryFixture) addKeyCanaries() {
 // directory.
 func (fx *canaryFixture) joinStreamReader() (state string) {
 	fx.t.Helper()
-	token := cluster.Must(fx.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "reader", AllowMachineReuse: true})
-	cfg := agent.Config{StateDir: filepath.Join(fx.t.TempDir(), "reader"), Log: slog.New(slog.NewTextHandler(fx.log, nil))}
-	joined, err := agent.Join(fx.t.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
+	token := cluster.Must(fx.cluster, api.CreateJoinToken,
+		api.CreateJoinTokenRequest{Name: "reader", AllowMachineReuse: true})
+	cfg := agent.Config{
+		StateDir: filepath.Join(fx.t.TempDir(), "reader"), Log: slog.New(slog.NewTextHandler(fx.log, nil)),
+	}
+	joined, err := agent.Join(fx.t.Context(), cfg, agent.JoinOptions{
+		URL: token.URL, Token: token.Token, Pin: token.CASHA256,
+	})
 	if err != nil {
 		fx.t.Fatal(err)
 	}
@@ -107,16 +113,19 @@ func (fx *canaryFixture) provokeErrors() {
 		`{"values": {"A": "%s\u0000"}}`, `{"values": {"1A": "%s"}}`, `{"values": {"A": ["%s"]}}`, `{"values": "%s"}`,
 		`{"values": {"A": "%s`, `{"value": "%s"}`, `{"values": {"A": "%s"}, "as_user": "/"}`, `"%s"`, `%s`,
 	} {
-		status, text := cluster.RawCall(fx.t, fx.cluster, fx.cluster.Token, http.MethodPost, "/api/v1/secrets/db", "application/json", fmt.Sprintf(body, secret))
+		status, text := cluster.RawCall(fx.t, fx.cluster, fx.cluster.Token, http.MethodPost,
+			"/api/v1/secrets/db", "application/json", fmt.Sprintf(body, secret))
 		if status != http.StatusBadRequest {
 			fx.t.Errorf("body %s: status = %d, want 400: %s", body, status, text)
 		}
 		fx.errors = append(fx.errors, text...)
 	}
-	_, text := cluster.RawCall(fx.t, fx.cluster, "bkn_op_"+secret, http.MethodGet, "/api/v1/secrets", "application/json", "")
+	_, text := cluster.RawCall(fx.t, fx.cluster, "bkn_op_"+secret,
+		http.MethodGet, "/api/v1/secrets", "application/json", "")
 	fx.errors = append(fx.errors, text...)
 	password := fx.newCanary("proxy password")
-	join := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon-agent"), "join", "--no-run", "--state", filepath.Join(fx.t.TempDir(), "none"),
+	join := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon-agent"),
+		"join", "--no-run", "--state", filepath.Join(fx.t.TempDir(), "none"),
 		"--url", "https://beckon.invalid", "--token", "bkn_join_"+secret, "--ca-sha256", strings.Repeat("0", 64))
 	join.Env = proc.Environ("HTTPS_PROXY=http://user:" + password + "@127.0.0.1:1")
 	output := &logbuf.Buffer{}
@@ -138,7 +147,8 @@ func (fx *canaryFixture) provokeErrors() {
 // backup returns the decompressed contents of an unencrypted backup.
 func (fx *canaryFixture) backup() []byte {
 	fx.t.Helper()
-	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon"), "backup", "-", "--data", fx.cluster.DataDir)
+	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon"),
+		"backup", "-", "--data", fx.cluster.DataDir)
 	cmd.Env = proc.Environ()
 	compressed, err := cmd.Output()
 	if err != nil {
@@ -188,7 +198,9 @@ func (fx *canaryFixture) deploy(version int64) map[int]string {
 	for _, app := range []string{"docker-app", "process-app"} {
 		var res api.DeployAppResponse
 		if app == "process-app" && version > 1 { // a rollback must use the current secrets
-			res = cluster.Must(fx.cluster, api.RollbackApp, api.RollbackAppRequest{WriteOptions: write, App: app, Revision: 1})
+			res = cluster.Must(fx.cluster, api.RollbackApp, api.RollbackAppRequest{
+				WriteOptions: write, App: app, Revision: 1,
+			})
 		} else {
 			res = cluster.Must(fx.cluster, api.DeployApp, api.ChangeAppRequest{WriteOptions: write, App: app})
 		}
@@ -235,13 +247,19 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	fx.addKeyCanaries()
 	readerState := fx.joinStreamReader()
 	name := suite.Image(t)
-	fx.setSecret("db", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("node secret")}, NodeSelector: &api.NodeSelector{Nodes: []string{"web-1", "reader"}}})
+	fx.setSecret("db", api.SetSecretRequest{
+		Values:       map[string]string{"A": fx.newCanary("node secret")},
+		NodeSelector: &api.NodeSelector{Nodes: []string{"web-1", "reader"}},
+	})
 	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("app secret")}})
 	for app, spec := range map[string]api.AppSpec{
-		"docker-app": {Image: name, Command: []string{"wait", "1h"}}, "process-app": {Archive: suite.UploadArchive(t, fx.cluster), Command: []string{"./program", "wait", "1h"}},
+		"docker-app":  {Image: name, Command: []string{"wait", "1h"}},
+		"process-app": {Archive: suite.UploadArchive(t, fx.cluster), Command: []string{"./program", "wait", "1h"}},
 	} {
 		spec.Secrets, spec.MinReadyS = []string{"shop"}, 1
-		cluster.Must(fx.cluster, api.PutApp, api.PutAppRequest{App: app, AppSpec: spec, Placement: api.Placement{Node: "web-1"}})
+		cluster.Must(fx.cluster, api.PutApp, api.PutAppRequest{
+			App: app, AppSpec: spec, Placement: api.Placement{Node: "web-1"},
+		})
 	}
 	t.Cleanup(func() { fx.removeApps() }) // app processes outlive the agent
 	pidNames := fx.deploy(1)
@@ -259,7 +277,9 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		return nil
 	})
 	fx.provokeErrors()
-	cluster.Must(fx.cluster, api.SendCommand, api.SendCommandRequest{Node: "web-1", Kind: api.Diagnostics.Name(), Payload: []byte(`{"stream_duration_s": 1}`)})
+	cluster.Must(fx.cluster, api.SendCommand, api.SendCommandRequest{
+		Node: "web-1", Kind: api.Diagnostics.Name(), Payload: []byte(`{"stream_duration_s": 1}`),
+	})
 	wait.For(t, "diagnostics to finish", func() error {
 		_, err := cluster.Call(fx.cluster, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
 		return err
@@ -300,7 +320,9 @@ func TestSecretsDoNotLeak(t *testing.T) {
 func (fx *canaryFixture) removeApps() {
 	fx.t.Helper()
 	for _, app := range []string{"docker-app", "process-app"} {
-		_, err := cluster.Call(fx.cluster, api.DeleteApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 45}, App: app})
+		_, err := cluster.Call(fx.cluster, api.DeleteApp, api.ChangeAppRequest{
+			WriteOptions: api.WriteOptions{Wait: 45}, App: app,
+		})
 		if err != nil && !errors.Is(err, api.NotFound) {
 			fx.t.Error(err)
 		}

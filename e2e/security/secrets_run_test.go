@@ -46,7 +46,8 @@ func (fx *secretsFixture) setSecret(name string, req api.SetSecretRequest) {
 
 // agentRun returns a beckon-agent run command for the node.
 func (fx *secretsFixture) agentRun(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon-agent"), append([]string{"run", "--state", fx.node.State}, args...)...)
+	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon-agent"),
+		append([]string{"run", "--state", fx.node.State}, args...)...)
 	cmd.Env = proc.Environ("INHERITED=parent", "PASSWORD=parent")
 	return cmd
 }
@@ -95,11 +96,16 @@ func TestRunWithSecrets(t *testing.T) {
 	binary := make([]byte, 1000)
 	rand.Read(binary)
 	values := map[string]string{
-		"PASSWORD": "a\nb\n'\"$HOME `x` \\ %s ü=", "EMPTY": "", "LARGE": strings.Repeat("0123456789abcde\n", api.MaxSecretValueBytes/16),
-		"BINARY": base64.StdEncoding.EncodeToString(binary), "INHERITED": "parent",
+		"PASSWORD":  "a\nb\n'\"$HOME `x` \\ %s ü=",
+		"EMPTY":     "",
+		"LARGE":     strings.Repeat("0123456789abcde\n", api.MaxSecretValueBytes/16),
+		"BINARY":    base64.StdEncoding.EncodeToString(binary),
+		"INHERITED": "parent",
 	}
 	fx.setSecret("db", api.SetSecretRequest{Values: values, NodeSelector: selector})
-	fx.setSecret("mail", api.SetSecretRequest{Values: map[string]string{"PASSWORD": "for mail"}, NodeSelector: selector, AsUser: &nobody})
+	fx.setSecret("mail", api.SetSecretRequest{
+		Values: map[string]string{"PASSWORD": "for mail"}, NodeSelector: selector, AsUser: &nobody,
+	})
 	fx.expectEnv(values, "--set", "mail", "--set", "db")
 	fx.expectEnv(map[string]string{"PASSWORD": "for mail", "INHERITED": "parent"}, "--set", "db", "--set", "mail")
 	fx.expectExit(4, "no secret set missing", "--set", "missing", "--", "env")
@@ -114,7 +120,8 @@ func TestRunWithSecrets(t *testing.T) {
 		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "nobody")
 		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "65534")
 		fx.expectExit(3, "restricted to root; access denied for nobody", "--set", "db", "--as", "nobody", "--", "env")
-		fx.expectExit(3, "restricted to root and nobody; access denied for daemon", "--set", "mail", "--as", "daemon", "--", "env")
+		fx.expectExit(3, "restricted to root and nobody; access denied for daemon",
+			"--set", "mail", "--as", "daemon", "--", "env")
 	}
 	fx.expectExit(1, "unknown user no-such-user", "--set", "db", "--as", "no-such-user", "--", "env")
 	wait.For(t, "the secret reads to be reported", func() error {

@@ -61,7 +61,9 @@ func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	s := cluster.New(t, cluster.Config{BinDir: suite.BinDir(t), AgentAddr: proc.FreeAddr(t), OperatorAddr: proc.FreeAddr(t), StateRoot: dir})
+	s := cluster.New(t, cluster.Config{
+		BinDir: suite.BinDir(t), AgentAddr: proc.FreeAddr(t), OperatorAddr: proc.FreeAddr(t), StateRoot: dir,
+	})
 	s.Start("")
 	h := &sshHost{Node: s.Join("web-1"), t: t, dir: dir, address: proc.FreeAddr(t)}
 	binary, err := os.ReadFile(filepath.Join(s.BinDir, "beckon-agent"))
@@ -74,14 +76,16 @@ func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 	}
 	key, err := ssh.MarshalPrivateKey(private, "")
 	err = errors.Join(err, os.MkdirAll("/run/sshd", 0o755), os.Chmod(dir, 0o755),
-		os.WriteFile(h.path("beckon-agent"), binary, 0o755), os.WriteFile(h.path("host_key"), pem.EncodeToMemory(key), 0o600),
+		os.WriteFile(h.path("beckon-agent"), binary,
+			0o755), os.WriteFile(h.path("host_key"), pem.EncodeToMemory(key), 0o600),
 		os.WriteFile(h.path("sshd_config"), fmt.Appendf(nil, sshdConfig, h.address, dir, h.State), 0o600))
 	if err != nil {
 		t.Fatal(err)
 	}
 	args := []string{"-D", "-e", "-f", h.path("sshd_config")}
 	// Recent versions block clients that fail as often as this test does.
-	if lenient := []string{"-o", "PerSourcePenalties=no"}; exec.Command(sshd, append([]string{"-t", "-f", h.path("sshd_config")}, lenient...)...).Run() == nil {
+	if lenient := []string{"-o", "PerSourcePenalties=no"}; exec.Command(sshd,
+		append([]string{"-t", "-f", h.path("sshd_config")}, lenient...)...).Run() == nil {
 		args = append(args, lenient...)
 	}
 	if h.sshd, err = proc.Start(proc.Spec{Name: "sshd", LogDir: dir, Path: sshd, Args: args}); err != nil {
@@ -97,7 +101,10 @@ func (h *sshHost) path(name string) string { return filepath.Join(h.dir, name) }
 // fails.
 func (h *sshHost) login(user string, key ssh.Signer) (output string, err error) {
 	c, err := ssh.Dial("tcp", h.address, &ssh.ClientConfig{
-		User: user, Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: ssh.InsecureIgnoreHostKey(), Timeout: wait.Timeout,
+		User:            user,
+		Auth:            []ssh.AuthMethod{ssh.PublicKeys(key)},
+		HostKeyCallback: ssh.InsecureIgnoreHostKey(),
+		Timeout:         wait.Timeout,
 	})
 	if err != nil && strings.Contains(err.Error(), "unable to authenticate") {
 		return "", errRefused
@@ -197,7 +204,9 @@ func TestSSHDEnforcesGrants(t *testing.T) {
 	h.expectLogin("no grant", "root", short, false)
 	grant(api.CreateGrantRequest{User: "root", Key: shortKey})
 	grant(api.CreateGrantRequest{User: "root", Key: longKey, ExpiresInS: 30 * 24 * 3600})
-	revoked := grant(api.CreateGrantRequest{User: "root", Key: restrictedKey, Options: []string{`command=printf '%s' "hello" # \"`, "no-pty", "from=127.0.0.1"}})
+	revoked := grant(api.CreateGrantRequest{
+		User: "root", Key: restrictedKey, Options: []string{`command=printf '%s' "hello" # \"`, "no-pty", "from=127.0.0.1"},
+	})
 	for _, key := range []ssh.Signer{short, long, restricted} {
 		h.expectLogin("with a grant", "root", key, true)
 	}

@@ -27,7 +27,8 @@ func TestTLSScanFindsNoVulnerabilities(t *testing.T) {
 	c := suite.NewCluster(t)
 	c.Start("")
 	report := filepath.Join(t.TempDir(), "report.json")
-	scan := exec.CommandContext(t.Context(), "testssl", "--quiet", "--warnings", "off", "--color", "0", "--jsonfile", report,
+	scan := exec.CommandContext(t.Context(),
+		"testssl", "--quiet", "--warnings", "off", "--color", "0", "--jsonfile", report,
 		"--protocols", "--std", "--fs", "--server-defaults", "--vulnerable", c.AgentAddr)
 	output, err := scan.CombinedOutput() // exits nonzero for ignored findings too
 	text, readErr := os.ReadFile(report)

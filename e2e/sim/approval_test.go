@@ -42,8 +42,10 @@ func TestNodeCanBeApprovedDaysAfterJoining(t *testing.T) {
 		time.Sleep(time.Hour + time.Minute)
 
 		n := sc.Node(joined.NodeID)
-		if n.Status != api.StatusAwaiting || n.Presence != api.Online || time.Until(*n.CertificateExpiresAt) < 10*time.Hour {
-			t.Errorf("node is %s and %s, certificate expires %v; want it unapproved, online and renewed", n.Status, n.Presence, n.CertificateExpiresAt)
+		if n.Status != api.StatusAwaiting || n.Presence != api.Online ||
+			time.Until(*n.CertificateExpiresAt) < 10*time.Hour {
+			t.Errorf("node is %s and %s, certificate expires %v; want it unapproved, online and renewed",
+				n.Status, n.Presence, n.CertificateExpiresAt)
 		}
 		if n := sc.Node("web-1"); n.Status != api.StatusActive || n.ID != replaced.NodeID {
 			t.Errorf("old node status before approval = %s, want active", n.Status)
@@ -62,9 +64,13 @@ func TestNodeCanBeApprovedDaysAfterJoining(t *testing.T) {
 
 		simcluster.Must(sc, api.ApproveNode, api.ApproveNodeRequest{Node: joined.NodeID, Code: joined.ApprovalCode})
 		c := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
-			WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
+			WriteOptions: api.WriteOptions{Wait: 10},
+			Node:         "web-1",
+			Kind:         "stop",
+			Payload:      []byte(`{"app_id": "app_1", "app": "web"}`),
 		})
-		if !c.State.Terminal() || c.NodeID != joined.NodeID || c.AckedAt == nil || c.AckedAt.Sub(c.CreatedAt) > time.Second {
+		if !c.State.Terminal() || c.NodeID != joined.NodeID ||
+			c.AckedAt == nil || c.AckedAt.Sub(c.CreatedAt) > time.Second {
 			t.Errorf("command = %+v, want it acked by the new node within 1s and finished", c)
 		}
 		if n := sc.Node(replaced.NodeID); n.Status != api.StatusRevoked {

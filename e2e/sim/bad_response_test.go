@@ -131,7 +131,8 @@ func (s *faultFixture) expectLogged(bad faultnet.BadResponse) {
 		})
 	}
 	if !found || len(lines) > 4 {
-		s.T.Errorf("%s: want at most 4 warnings, one containing %q; got %d:\n%s", bad.Name, bad.WantLog, len(lines), strings.Join(lines, "\n"))
+		s.T.Errorf("%s: want at most 4 warnings, one containing %q; got %d:\n%s",
+			bad.Name, bad.WantLog, len(lines), strings.Join(lines, "\n"))
 	}
 }
 
@@ -142,9 +143,14 @@ func TestBadJoinResponses(t *testing.T) {
 		faults, log := faultnet.New(), &logbuf.Buffer{}
 		t.Cleanup(faults.Close)
 		for _, bad := range badResponses() {
-			token := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true})
+			token := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{
+				AllowMachineReuse: true, AutoApprove: true,
+			})
 			cfg := agent.Config{
-				StateDir: filepath.Join(t.TempDir(), "state"), Dial: sc.DialFromAgent, WrapTransport: faults.Wrap, Log: slog.New(slog.NewTextHandler(log, nil)),
+				StateDir:      filepath.Join(t.TempDir(), "state"),
+				Dial:          sc.DialFromAgent,
+				WrapTransport: faults.Wrap,
+				Log:           slog.New(slog.NewTextHandler(log, nil)),
 			}
 			opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
 			s := &faultFixture{Cluster: sc, log: log}
@@ -341,7 +347,8 @@ func TestBadRenewResponses(t *testing.T) {
 			during: func(t *testing.T, bad faultnet.BadResponse) {
 				n := s.Node("web-1")
 				if n.Presence != api.Online || !n.CertificateExpiresAt.Equal(expiry) {
-					t.Errorf("%s: node is %s, certificate expires %v; want online and %v", bad.Name, n.Presence, n.CertificateExpiresAt, expiry)
+					t.Errorf("%s: node is %s, certificate expires %v; want online and %v",
+						bad.Name, n.Presence, n.CertificateExpiresAt, expiry)
 				}
 			},
 			extraDelay: 10 * time.Second, // renewal is attempted once per heartbeat

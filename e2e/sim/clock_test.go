@@ -33,12 +33,17 @@ func TestAgentToleratesClockSkew(t *testing.T) {
 				time.Sleep(time.Minute)
 				n := sc.Node("web-1")
 				cond := conditionOf(t, n, api.ConditionClock)
-				if n.ClockSkewS == nil || *n.ClockSkewS != int64(skew/time.Second) || (cond.Status == api.ConditionTrue) != (skew.Abs() <= api.MaxSkew) {
+				if n.ClockSkewS == nil || *n.ClockSkewS != int64(skew/time.Second) ||
+					(cond.Status == api.ConditionTrue) != (skew.Abs() <= api.MaxSkew) {
 					t.Errorf("reported skew or clock condition does not match a skew of %v: %+v", skew, cond)
 				}
 				startBy := time.Now().Add(time.Minute)
 				c := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
-					WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`), StartBy: &startBy,
+					WriteOptions: api.WriteOptions{Wait: 10},
+					Node:         "web-1",
+					Kind:         "stop",
+					Payload:      []byte(`{"app_id": "app_1", "app": "web"}`),
+					StartBy:      &startBy,
 				})
 				if c.Reason == "start_deadline_exceeded" || !c.State.Terminal() {
 					t.Errorf("command is %s (%s), want it started in time and finished", c.State, c.Reason)
@@ -104,7 +109,8 @@ func TestCertificateRenewedAfterSuspend(t *testing.T) {
 			time.Sleep(time.Minute)
 			n := sc.Node("web-1")
 			if remaining := n.CertificateExpiresAt.Sub(sc.Now()); n.Presence != api.Online || remaining < 12*time.Hour {
-				t.Errorf("after a clock jump of %v: node is %s, certificate valid for %v; want online and 12h", suspended, n.Presence, remaining)
+				t.Errorf("after a clock jump of %v: node is %s, certificate valid for %v; want online and 12h",
+					suspended, n.Presence, remaining)
 			}
 		}
 	})
@@ -133,8 +139,12 @@ func TestCertificateExpiresDuringOutage(t *testing.T) {
 func TestAgentKeepsIdentityAfterServerErrors(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	bodies := map[api.Code]string{"future_code": `{"code": "future_code", "status": 403, "action": "stop", "detail": "injected"}`}
-	for _, code := range []api.Code{api.NodeUnknown, api.CertificateInvalid, api.NotOwner, api.NotFound, api.CommandLost, api.Internal} {
+	bodies := map[api.Code]string{
+		"future_code": `{"code": "future_code", "status": 403, "action": "stop", "detail": "injected"}`,
+	}
+	for _, code := range []api.Code{
+		api.NodeUnknown, api.CertificateInvalid, api.NotOwner, api.NotFound, api.CommandLost, api.Internal,
+	} {
 		body, err := json.Marshal(api.Errorf(code, "injected"))
 		if err != nil {
 			t.Fatal(err)

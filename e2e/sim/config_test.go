@@ -46,7 +46,8 @@ func TestLoweredTierAppliesToQueuedCommands(t *testing.T) {
 		sc.SetSettings("web-1", api.Settings{Tier: new(1)})
 		sc.StartAgent(cfg)
 		time.Sleep(time.Second)
-		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: queued.ID}); c.State != api.Rejected || c.Result.Reason != "tier_too_low" || !c.NeverRan {
+		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: queued.ID}); c.State != api.Rejected ||
+			c.Result.Reason != "tier_too_low" || !c.NeverRan {
 			t.Errorf("queued command is %s: %+v, want rejected with tier_too_low", c.State, c.Result)
 		}
 		if _, err := simcluster.Call(sc, api.SendCommand, deployRequest("web-1")); !errors.Is(err, api.TierTooLow) {
@@ -92,7 +93,8 @@ func TestSettingsApplyLiveAndPersist(t *testing.T) {
 		sc.SetSettings("web-1", api.Settings{})
 		time.Sleep(time.Minute)
 		if n := sc.Node("web-1"); time.Since(n.Metrics.TakenAt) > 41*time.Second || cfg.Level.Level() != slog.LevelInfo {
-			t.Errorf("metrics age = %v, log level = %v; want the defaults restored", time.Since(n.Metrics.TakenAt), cfg.Level.Level())
+			t.Errorf("metrics age = %v, log level = %v; want the defaults restored",
+				time.Since(n.Metrics.TakenAt), cfg.Level.Level())
 		}
 	})
 }
@@ -186,7 +188,9 @@ func TestForgedConfigIsRejected(t *testing.T) {
 		otherCfg, _ := sc.Join("web-2", agent.Config{})
 		tamperer, otherTamperer := &envelopeTamperer{}, &envelopeTamperer{}
 		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return tamperer.wrap(sc.Contract.Wrap(next)) }
-		otherCfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return otherTamperer.wrap(sc.Contract.Wrap(next)) }
+		otherCfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
+			return otherTamperer.wrap(sc.Contract.Wrap(next))
+		}
 		sc.SetSettings("web-2", api.Settings{Tier: new(0)})
 		sc.SetSettings("web-1", api.Settings{Tier: new(0)})
 		sc.StartAgent(otherCfg)
@@ -310,7 +314,9 @@ func TestAgentFailsOverToNewServerAddress(t *testing.T) {
 			}
 		}
 		expectConnected("initially", "https://server")
-		simcluster.Must(sc.Cluster, api.PutSettings, api.PutSettingsRequest{Settings: api.Settings{Servers: []string{"https://wrong", "https://new:8443"}}})
+		simcluster.Must(sc.Cluster, api.PutSettings, api.PutSettingsRequest{
+			Settings: api.Settings{Servers: []string{"https://wrong", "https://new:8443"}},
+		})
 		expectConnected("alternatives announced", "https://server")
 		sc.moveTo("new:8443")
 		expectConnected("moved", "https://new:8443")
@@ -320,9 +326,12 @@ func TestAgentFailsOverToNewServerAddress(t *testing.T) {
 		p = sc.StartAgent(cfg)
 		time.Sleep(time.Second)
 		if n := sc.Node("web-1"); time.Since(*n.LastSeenAt) > 2*time.Second {
-			t.Errorf("restarted agent did not try the last working address first: last seen %v ago", time.Since(*n.LastSeenAt))
+			t.Errorf("restarted agent did not try the last working address first: last seen %v ago",
+				time.Since(*n.LastSeenAt))
 		}
-		simcluster.Must(sc.Cluster, api.PutSettings, api.PutSettingsRequest{Settings: api.Settings{Servers: []string{"https://wrong"}}})
+		simcluster.Must(sc.Cluster, api.PutSettings, api.PutSettingsRequest{
+			Settings: api.Settings{Servers: []string{"https://wrong"}},
+		})
 		expectConnected("only a wrong address announced", "https://new:8443")
 		sc.moveTo("")
 		time.Sleep(time.Hour)
@@ -352,7 +361,9 @@ func TestUnapprovedAgentFailsOver(t *testing.T) {
 		cfg.Dial = sc.dial
 		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		simcluster.Must(sc.Cluster, api.PutSettings, api.PutSettingsRequest{Settings: api.Settings{Servers: []string{"https://new:8443"}}})
+		simcluster.Must(sc.Cluster, api.PutSettings, api.PutSettingsRequest{
+			Settings: api.Settings{Servers: []string{"https://new:8443"}},
+		})
 		time.Sleep(time.Minute)
 		sc.moveTo("new:8443")
 		time.Sleep(2 * time.Minute)

@@ -38,7 +38,11 @@ func newProxiedCluster(t *testing.T, quirk proxyenv.Quirk) *proxiedCluster {
 	c.Docker = fakedocker.Start(t)
 	c.StartServer()
 	c.cfg = agent.Config{
-		StateDir: filepath.Join(t.TempDir(), "agent"), WrapTransport: c.Contract.Wrap, Log: c.Log, DisableLocalAPI: true, Proxy: "http://px:3128",
+		StateDir:        filepath.Join(t.TempDir(), "agent"),
+		WrapTransport:   c.Contract.Wrap,
+		Log:             c.Log,
+		DisableLocalAPI: true,
+		Proxy:           "http://px:3128",
 	}
 	c.proxy, c.cfg.ProxyCA = quirk.NewProxy(t, c.DialFromAgent)
 	intercepted := c.cfg.ProxyCA != ""
@@ -46,10 +50,13 @@ func newProxiedCluster(t *testing.T, quirk proxyenv.Quirk) *proxiedCluster {
 		c.cfg.WrapTransport = nil // modified responses need not match the OpenAPI document
 	}
 	c.cfg = startConnectProxy(c.Cluster, c.cfg, c.proxy)
-	token := simcluster.Must(c.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true, AllowSigned: intercepted})
+	token := simcluster.Must(c.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		Name: "web-1", AutoApprove: true, AllowSigned: intercepted,
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	if _, err := agent.Join(ctx, c.cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}); err != nil {
+	if _, err := agent.Join(ctx, c.cfg,
+		agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}); err != nil {
 		t.Fatal(err)
 	}
 	c.StartAgent(c.cfg)
@@ -112,8 +119,10 @@ func (c *proxiedCluster) expectLogs(when, app string, timeout time.Duration) {
 func (c *proxiedCluster) expectRanOnce(when, image string, start, stop time.Time) {
 	c.T.Helper()
 	container := c.Docker.SoleContainer(c.T, image)
-	if len(container.Starts) != 1 || container.Starts[0].After(start) || len(container.Stops) != 1 || container.Stops[0].After(stop) {
-		c.T.Errorf("%s: %s started at %v and stopped at %v, want once each, by %v and %v", when, image, container.Starts, container.Stops, start, stop)
+	if len(container.Starts) != 1 || container.Starts[0].After(start) ||
+		len(container.Stops) != 1 || container.Stops[0].After(stop) {
+		c.T.Errorf("%s: %s started at %v and stopped at %v, want once each, by %v and %v",
+			when, image, container.Starts, container.Stops, start, stop)
 	}
 }
 
@@ -166,7 +175,8 @@ func TestAgentRecoversFromProxyOutages(t *testing.T) {
 				sc.proxy.BlackholeTunnels()
 				start := time.Now()
 				sent := []string{
-					sc.Deploy("new", "new:1").CommandID, simcluster.Must(sc.Cluster, api.StopApp, api.ChangeAppRequest{App: "old"}).Items[0].ID,
+					sc.Deploy("new", "new:1").CommandID,
+					simcluster.Must(sc.Cluster, api.StopApp, api.ChangeAppRequest{App: "old"}).Items[0].ID,
 				}
 				reader := followLogs(sc.Cluster, "new/logs")
 				time.Sleep(2 * time.Minute)
@@ -227,7 +237,9 @@ func TestDeniedJoinDoesNotConsumeToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sc := newProxiedCluster(t, proxyenv.Quirk{})
 		sc.proxy.SetRules(connectproxy.Rules{Deny: true})
-		token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-2", AutoApprove: true, AllowMachineReuse: true})
+		token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+			Name: "web-2", AutoApprove: true, AllowMachineReuse: true,
+		})
 		cfg := sc.cfg
 		cfg.StateDir = filepath.Join(t.TempDir(), "second")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

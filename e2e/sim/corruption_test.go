@@ -49,7 +49,8 @@ func TestAgentHandlesCorruptStateFiles(t *testing.T) {
 				corrupt(t, path)
 				if wantErr != "" && corruption != "world-writable" && (corruption != "wrong owner" || os.Geteuid() == 0) {
 					for range 2 { // on the second start the file is already quarantined
-						if _, err := agent.New(corrupted); err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), wantErr) {
+						if _, err := agent.New(corrupted); err == nil ||
+							!strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), wantErr) {
 							t.Errorf("%s: New() = %v, want an error with the path and %q", label, err, wantErr)
 						}
 					}
@@ -75,7 +76,8 @@ func TestInterruptedRenewalUsesNewerIdentity(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
-		older, newer := filepath.Join(cfg.StateDir, "identity-000001.json"), filepath.Join(cfg.StateDir, "identity-000002.json")
+		older, newer := filepath.Join(cfg.StateDir,
+			"identity-000001.json"), filepath.Join(cfg.StateDir, "identity-000002.json")
 		text, err := os.ReadFile(older)
 		if err == nil {
 			err = os.WriteFile(newer, text, 0o600)
@@ -84,7 +86,8 @@ func TestInterruptedRenewalUsesNewerIdentity(t *testing.T) {
 			t.Fatal(err)
 		}
 		expectAgentComesOnline(sc, "interrupted renewal", cfg)
-		if files := durabletest.Files(t, cfg.StateDir); files["identity-000001.json"] != "" || files["identity-000002.json"] != string(text) {
+		if files := durabletest.Files(t, cfg.StateDir); files["identity-000001.json"] != "" ||
+			files["identity-000002.json"] != string(text) {
 			t.Errorf("state files = %v, want only the newer identity", slices.Sorted(maps.Keys(files)))
 		}
 	})
@@ -109,8 +112,10 @@ func TestServerRestoreDoesNotRerunCommands(t *testing.T) {
 		sc.StartServer()
 		time.Sleep(api.RefetchInterval + time.Minute) // the cursor is unchanged, so wait for a periodic fetch
 		restored := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: c.ID})
-		if first.State != api.Succeeded || restored.State != api.Succeeded || !reflect.DeepEqual(first.Result, restored.Result) {
-			t.Errorf("command was %s: %+v; after the restore it is %s: %+v; want the same success", first.State, first.Result, restored.State, restored.Result)
+		if first.State != api.Succeeded || restored.State != api.Succeeded ||
+			!reflect.DeepEqual(first.Result, restored.Result) {
+			t.Errorf("command was %s: %+v; after the restore it is %s: %+v; want the same success",
+				first.State, first.Result, restored.State, restored.Result)
 		}
 		stop.Wait = 10
 		if next := simcluster.Must(sc, api.SendCommand, stop); next.State != api.Succeeded || next.Seq <= first.Seq {

@@ -30,15 +30,19 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 		time.Sleep(time.Minute)
 		filler := durabletest.Fill(t, disk)
 		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
-			App: "web", AppSpec: api.AppSpec{Image: "web:1", Env: map[string]string{"LONG": strings.Repeat("x", 200<<10)}}, Placement: api.Placement{Node: "web-1"},
+			App:       "web",
+			AppSpec:   api.AppSpec{Image: "web:1", Env: map[string]string{"LONG": strings.Repeat("x", 200<<10)}},
+			Placement: api.Placement{Node: "web-1"},
 		})
 		d := simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{App: "web"}).Items[0]
 		time.Sleep(5 * time.Minute)
-		if c, n := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID}), sc.Node("web-1"); c.State != api.Delivered || n.Presence != api.Online {
+		if c, n := simcluster.Must(sc, api.GetCommand,
+			api.CommandRequest{ID: d.CommandID}), sc.Node("web-1"); c.State != api.Delivered || n.Presence != api.Online {
 			t.Errorf("disk full: command is %s and node is %s, want delivered and online", c.State, n.Presence)
 		}
 		p.Stop()
-		if _, err := agent.New(cfg); err == nil || !strings.Contains(err.Error(), cfg.StateDir+" is not writable") || !errors.Is(err, syscall.ENOSPC) {
+		if _, err := agent.New(cfg); err == nil ||
+			!strings.Contains(err.Error(), cfg.StateDir+" is not writable") || !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("New() = %v, want ENOSPC naming the state directory", err)
 		}
 
@@ -48,7 +52,8 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		// Without Docker, a deploy that runs ends in the state "failed".
-		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID}); c.State != api.Failed || c.Result.Attempt != 1 {
+		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID}); c.State != api.Failed ||
+			c.Result.Attempt != 1 {
 			t.Errorf("command is %s: %+v, want failed on attempt 1", c.State, c.Result)
 		}
 	})
@@ -113,7 +118,9 @@ func TestStateWritableCondition(t *testing.T) {
 		expect("64 KiB free", api.ConditionTrue, "")
 
 		spec := api.AppSpec{Image: "web:1", Env: map[string]string{"LONG": strings.Repeat("x", 200<<10)}}
-		simcluster.Must(sc, api.PutApp, api.PutAppRequest{App: "web", AppSpec: spec, Placement: api.Placement{Node: "web-1"}})
+		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
+			App: "web", AppSpec: spec, Placement: api.Placement{Node: "web-1"},
+		})
 		simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{App: "web"})
 		expect("command does not fit", api.ConditionFalse, "journal.db")
 

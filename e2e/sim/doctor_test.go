@@ -36,17 +36,48 @@ func TestRemoteDiagnosticsDetectNetworkFaults(t *testing.T) {
 			handler  faultnet.Handler
 			want     map[string]string
 		}{
-			"no fault":             {want: map[string]string{"tls": "ok: TLS 1.3", "clock": "ok", "protocol": "ok: 1", "authentication": "ok", "stream": "ok: first event", "long poll": "ok: received a response delayed by 20s", "large requests": "ok: 1000 kB"}},
-			"delayed stream":       {api.ProbeStream, faultnet.DelayLastChunk, map[string]string{"authentication": "ok", "stream": "warning: ", "stream over HTTP/1.1": "warning: "}},
-			"aborted stream":       {api.ProbeStream, faultnet.AbortAfter(12 * time.Second), map[string]string{"stream": "warning: first event after", "long poll": "warning: a response delayed by 20s was cut"}},
-			"block page":           {api.GetTrust, faultnet.Respond(403, "text/html", "Blocked", "Server", "squid/5.7"), map[string]string{"server": "failure: ", "stream": "not checked"}},
-			"body size limit":      {api.PostDiagnosis, faultnet.Respond(413, "text/html", "Too large"), map[string]string{"large requests": "failure: even a 10 kB"}},
-			"rejected certificate": {api.ProbeStream, faultnet.Respond(403, "application/problem+json", `{"code": "certificate_invalid", "status": 403, "detail": "unknown issuer"}`), map[string]string{"authentication": "failure: unknown issuer"}},
+			"no fault": {
+				want: map[string]string{
+					"tls":            "ok: TLS 1.3",
+					"clock":          "ok",
+					"protocol":       "ok: 1",
+					"authentication": "ok",
+					"stream":         "ok: first event",
+					"long poll":      "ok: received a response delayed by 20s",
+					"large requests": "ok: 1000 kB",
+				},
+			},
+			"delayed stream": {
+				api.ProbeStream, faultnet.DelayLastChunk,
+				map[string]string{"authentication": "ok", "stream": "warning: ", "stream over HTTP/1.1": "warning: "},
+			},
+			"aborted stream": {
+				api.ProbeStream, faultnet.AbortAfter(12 * time.Second),
+				map[string]string{
+					"stream": "warning: first event after", "long poll": "warning: a response delayed by 20s was cut",
+				},
+			},
+			"block page": {
+				api.GetTrust, faultnet.Respond(403, "text/html", "Blocked", "Server", "squid/5.7"),
+				map[string]string{"server": "failure: ", "stream": "not checked"},
+			},
+			"body size limit": {
+				api.PostDiagnosis, faultnet.Respond(413, "text/html", "Too large"),
+				map[string]string{"large requests": "failure: even a 10 kB"},
+			},
+			"rejected certificate": {
+				api.ProbeStream, faultnet.Respond(403,
+					"application/problem+json",
+					`{"code": "certificate_invalid", "status": 403, "detail": "unknown issuer"}`),
+				map[string]string{"authentication": "failure: unknown issuer"},
+			},
 		} {
 			if c.endpoint != nil {
 				faults.Inject(c.endpoint, c.handler)
 			}
-			sent := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{Node: "web-1", Kind: api.Diagnostics.Name(), Payload: json.RawMessage(`{}`)})
+			sent := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
+				Node: "web-1", Kind: api.Diagnostics.Name(), Payload: json.RawMessage(`{}`),
+			})
 			time.Sleep(3 * time.Minute)
 			faults.Reset()
 			if state := sc.Command(sent.ID).State; state != api.Succeeded {
@@ -71,22 +102,29 @@ func TestLocalDiagnostics(t *testing.T) {
 		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		local, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{StreamDuration: 30 * time.Second})
-		if err != nil || !strings.HasPrefix(finding(local, "state directory"), "ok: node web-1") || finding(local, "report") != "ok: uploaded to the server" {
+		if err != nil || !strings.HasPrefix(finding(local, "state directory"), "ok: node web-1") ||
+			finding(local, "report") != "ok: uploaded to the server" {
 			t.Errorf("Diagnose() = %+v, %v, want a valid state directory and an uploaded report", local, err)
 		}
-		if stored := simcluster.Must(sc, api.GetDiagnosis, api.NodeRequest{Node: "web-1"}); len(stored.Findings) != len(local.Findings)-1 {
+		if stored := simcluster.Must(sc, api.GetDiagnosis,
+			api.NodeRequest{Node: "web-1"}); len(stored.Findings) != len(local.Findings)-1 {
 			t.Errorf("stored diagnosis = %+v, want every finding except the upload itself", stored)
 		}
 		sc.ExpectTransport("web-1", "afterward", "stream", "")
-		unjoined := agent.Config{StateDir: cfg.StateDir + "-none", Dial: cfg.Dial, WrapTransport: cfg.WrapTransport, Log: sc.Log}
+		unjoined := agent.Config{
+			StateDir: cfg.StateDir + "-none", Dial: cfg.Dial, WrapTransport: cfg.WrapTransport, Log: sc.Log,
+		}
 		if _, err := agent.Diagnose(t.Context(), unjoined, agent.DoctorOptions{}); !errors.Is(err, api.Invalid) {
 			t.Errorf("Diagnose() without an identity or URL = %v, want api.Invalid", err)
 		}
 		beforeJoin, err := agent.Diagnose(t.Context(), unjoined, agent.DoctorOptions{URL: "https://server"})
-		if err != nil || !strings.HasPrefix(finding(beforeJoin, "tls"), "warning: TLS 1.3, issued by") || !strings.HasPrefix(finding(beforeJoin, "authentication"), "warning: this machine has not joined") {
+		if err != nil || !strings.HasPrefix(finding(beforeJoin, "tls"), "warning: TLS 1.3, issued by") ||
+			!strings.HasPrefix(finding(beforeJoin, "authentication"), "warning: this machine has not joined") {
 			t.Errorf("Diagnose() before joining = %+v, %v, want TLS and authentication warnings", beforeJoin, err)
 		}
-		wrongPin, err := agent.Diagnose(t.Context(), unjoined, agent.DoctorOptions{URL: "https://server", Pin: strings.Repeat("0", 64)})
+		wrongPin, err := agent.Diagnose(t.Context(), unjoined, agent.DoctorOptions{
+			URL: "https://server", Pin: strings.Repeat("0", 64),
+		})
 		if err != nil || !strings.HasPrefix(finding(wrongPin, "tls"), "failure: server does not match the CA pin") {
 			t.Errorf("Diagnose() with a wrong pin = %+v, %v, want a TLS failure", wrongPin, err)
 		}

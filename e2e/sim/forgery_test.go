@@ -25,9 +25,15 @@ func forgeries() []forgery {
 		{"genuine ack, recorded", api.Ack, replayedAck, ""},
 		{"ack replayed for another command", api.Ack, replayedAck, api.Acked},
 		{"forged cancellation", api.Ack, faultnet.ForgeError(api.CommandCanceled), api.Delivered},
-		{"forged result confirmation", api.PostResult, faultnet.Respond(200, "application/json", `{"state": "succeeded"}`), api.Acked},
+		{
+			"forged result confirmation", api.PostResult,
+			faultnet.Respond(200, "application/json", `{"state": "succeeded"}`), api.Acked,
+		},
 		{"forged result conflict", api.PostResult, faultnet.ForgeError(api.ResultConflict), api.Acked},
-		{"forged empty command list", api.FetchCommands, faultnet.Respond(200, "application/json", `{"commands": [], "more": false, "cursor": 7}`), api.Queued},
+		{
+			"forged empty command list", api.FetchCommands,
+			faultnet.Respond(200, "application/json", `{"commands": [], "more": false, "cursor": 7}`), api.Queued,
+		},
 		{"commands removed from list", api.FetchCommands, faultnet.RewriteBody(func(list []byte) []byte {
 			return regexp.MustCompile(`"commands":\[.*\]`).ReplaceAll(list, []byte(`"commands":[]`))
 		}), api.Delivered},
@@ -38,7 +44,10 @@ func forgeries() []forgery {
 		{"forged upgrade_required", api.Heartbeat, faultnet.ForgeError(api.UpgradeRequired), ""},
 		{"forged duplicate_identity", api.Heartbeat, faultnet.ForgeError(api.DuplicateIdentity), ""},
 		{"replayed heartbeat response", api.Heartbeat, faultnet.ReplayFirst(), ""},
-		{"forged revoked event", api.Stream, faultnet.Respond(200, "text/event-stream", "event: revoked\ndata: {}\n\n"), ""},
+		{
+			"forged revoked event", api.Stream,
+			faultnet.Respond(200, "text/event-stream", "event: revoked\ndata: {}\n\n"), "",
+		},
 	}
 }
 
@@ -67,7 +76,9 @@ func TestSignedModeRejectsForgedResponses(t *testing.T) {
 				sc.setBypass(false) // forces the stream to reconnect
 			}
 			if f.state == api.Queued { // force a config fetch
-				simcluster.Must(sc.Cluster, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: "web-1", Settings: api.Settings{MetricsIntervalS: 30 + i}})
+				simcluster.Must(sc.Cluster, api.PutNodeSettings, api.PutNodeSettingsRequest{
+					Node: "web-1", Settings: api.Settings{MetricsIntervalS: 30 + i},
+				})
 			}
 			c := sc.SendCommand("web-1")
 			time.Sleep(time.Minute)
@@ -135,7 +146,9 @@ func (sc *interceptedCluster) joinWithFault(endpoint api.AnyEndpoint, handler fa
 	sc.T.Helper()
 	cfg, faults := sc.agentConfig(), sc.proxy.Faults
 	cfg.WrapTransport = nil
-	token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true, AllowSigned: true})
+	token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		AllowMachineReuse: true, AutoApprove: true, AllowSigned: true,
+	})
 	opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
 	faults.Inject(endpoint, handler)
 	ctx, cancel := context.WithTimeout(sc.T.Context(), time.Minute)

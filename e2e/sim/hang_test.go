@@ -73,7 +73,8 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 				t.Errorf("command is %s: %+v, want %s with error %q", c.State, c.Result, want.state, want.wantErr)
 			}
 		}
-		if d := simcluster.Must(sc, api.GetApp, api.AppRequest{App: "web"}); d.Revision != latest.Revision || d.Spec.Image != "web:4" {
+		if d := simcluster.Must(sc, api.GetApp, api.AppRequest{App: "web"}); d.Revision != latest.Revision ||
+			d.Spec.Image != "web:4" {
 			t.Errorf("app = %+v, want the revision with image web:4", d)
 		}
 	})
@@ -130,7 +131,8 @@ func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
 		}
 		expectHeartbeats(sc, 5*time.Minute)
 		for kind, id := range commandIDs {
-			if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id}); c.State != api.Failed || !strings.Contains(c.Result.Error, "is not responding") {
+			if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id}); c.State != api.Failed ||
+				!strings.Contains(c.Result.Error, "is not responding") {
 				t.Errorf("%s is %s: %+v, want it to fail because Docker is unresponsive", kind, c.State, c.Result)
 			}
 		}
@@ -163,7 +165,8 @@ func TestSimultaneousCommandsRunInOrder(t *testing.T) {
 		for i, id := range ids {
 			c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id})
 			if c.State != api.Succeeded || c.Result.StartedAt.Before(last) {
-				t.Fatalf("command %d is %s, started %v; want succeeded, started no earlier than %v", i, c.State, c.Result.StartedAt, last)
+				t.Fatalf("command %d is %s, started %v; want succeeded, started no earlier than %v",
+					i, c.State, c.Result.StartedAt, last)
 			}
 			last = *c.Result.FinishedAt
 		}

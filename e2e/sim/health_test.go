@@ -27,7 +27,10 @@ func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 				var all []fakedocker.Container
 				for _, id := range containers {
 					all = append(all, fakedocker.RunningContainer(id, map[string]string{
-						"beckon.node": joined.NodeID, "beckon.app": "app_1", "beckon.deployment": "dep_" + id, "beckon.revision": "1",
+						"beckon.node":       joined.NodeID,
+						"beckon.app":        "app_1",
+						"beckon.deployment": "dep_" + id,
+						"beckon.revision":   "1",
 					}, time.Now()))
 				}
 				sc.Docker.SetContainers(all)
@@ -44,7 +47,8 @@ func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 					t.Fatalf("metrics = %+v, want a current sample with 1 instance and 2 omitted", m)
 				}
 				i := m.Instances[0]
-				if i.DeploymentID != "dep_web" || i.CPUCores == nil || *i.CPUCores != 0.5 || *i.MemBytes != 4000 || *i.MemLimit != 256<<20 || *i.Restarts != 0 {
+				if i.DeploymentID != "dep_web" || i.CPUCores == nil || *i.CPUCores != 0.5 ||
+					*i.MemBytes != 4000 || *i.MemLimit != 256<<20 || *i.Restarts != 0 {
 					t.Errorf("instance metrics = %+v, want the fake daemon's values for dep_web", i)
 				}
 			})
@@ -92,7 +96,8 @@ func TestDockerConditionTracksDaemonState(t *testing.T) {
 			}
 			status, err := agent.ReadStatus(cfg)
 			if err != nil || status.Runtimes["docker"].Available != (c.Status == api.ConditionTrue) {
-				t.Errorf("%s: local runtime status = %+v (error: %v), want it to match the condition", step.mode, status.Runtimes, err)
+				t.Errorf("%s: local runtime status = %+v (error: %v), want it to match the condition",
+					step.mode, status.Runtimes, err)
 			}
 		}
 	})

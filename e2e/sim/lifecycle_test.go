@@ -24,7 +24,9 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 		sc := simcluster.New(t)
 		sc.Intervals = server.Intervals{Heartbeat: time.Minute, Flush: time.Minute, Sweep: time.Minute}
 		sc.StartServer()
-		cfg, joined := sc.Join("web-1", agent.Config{Intervals: agent.Intervals{Observe: 10 * time.Minute, Metrics: 10 * time.Minute}})
+		cfg, joined := sc.Join("web-1", agent.Config{
+			Intervals: agent.Intervals{Observe: 10 * time.Minute, Metrics: 10 * time.Minute},
+		})
 		if joined.AlreadyJoined || joined.Name != "web-1" {
 			t.Fatalf("Join() = %+v, want a new node named web-1", joined)
 		}
@@ -46,13 +48,18 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 		}
 		// Renewal happens at 45-55% of the lifetime, so once or twice by now.
 		expiry := sc.Node("web-1").CertificateExpiresAt
-		if remaining := time.Until(*expiry); remaining < 10*time.Hour+45*time.Minute || !expiry.After(first.CertificateExpiresAt.Add(10*time.Hour)) {
-			t.Errorf("certificate is valid for %v and the first expired at %v, want it renewed", remaining, first.CertificateExpiresAt)
+		if remaining := time.Until(*expiry); remaining < 10*time.Hour+45*time.Minute ||
+			!expiry.After(first.CertificateExpiresAt.Add(10*time.Hour)) {
+			t.Errorf("certificate is valid for %v and the first expired at %v, want it renewed",
+				remaining, first.CertificateExpiresAt)
 		}
 
 		sent := time.Now()
 		c := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
-			WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
+			WriteOptions: api.WriteOptions{Wait: 10},
+			Node:         "web-1",
+			Kind:         "stop",
+			Payload:      []byte(`{"app_id": "app_1", "app": "web"}`),
 		})
 		if !c.State.Terminal() || c.AckedAt == nil || c.AckedAt.Sub(sent) > time.Second {
 			t.Errorf("command sent at %v, acked at %v, state %s; want an ack within 1s", sent, c.AckedAt, c.State)
@@ -89,7 +96,8 @@ func TestRenewalGracePeriod(t *testing.T) {
 				p.Stop()
 				status, err := agent.ReadStatus(cfg)
 				if err != nil || c.wantOnline == strings.Contains(status.LastFailure, "join again") {
-					t.Errorf("last failure = %q (error: %v), want advice to rejoin only after the grace period", status.LastFailure, err)
+					t.Errorf("last failure = %q (error: %v), want advice to rejoin only after the grace period",
+						status.LastFailure, err)
 				}
 			})
 		})
@@ -112,7 +120,8 @@ func TestAgentBacksOffWhenUpgradeRequired(t *testing.T) {
 		if seen := sc.Node("web-1").LastSeenAt; time.Since(*seen) < time.Hour {
 			t.Errorf("last seen %v ago, want rejected heartbeats not to count", time.Since(*seen))
 		}
-		if c := conditionOf(t, sc.Node("web-1"), api.ConditionCompatible); c.Reason != "ProtocolTooOld" || time.Since(*c.Since) < 50*time.Minute {
+		if c := conditionOf(t, sc.Node("web-1"), api.ConditionCompatible); c.Reason != "ProtocolTooOld" ||
+			time.Since(*c.Since) < 50*time.Minute {
 			t.Errorf("condition = %+v, want ProtocolTooOld for at least 50m", c)
 		}
 		if _, err := simcluster.Call(sc, api.ListNodes, api.ListNodesRequest{}); err != nil {
@@ -221,7 +230,9 @@ func TestUndeliveredCommandExpires(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
-		simcluster.Must(sc, api.PutApp, api.PutAppRequest{App: "web", AppSpec: api.AppSpec{Image: "web:1"}, Placement: api.Placement{Node: "web-1"}})
+		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
+			App: "web", AppSpec: api.AppSpec{Image: "web:1"}, Placement: api.Placement{Node: "web-1"},
+		})
 		d := simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{App: "web"}).Items[0]
 		if d.State != api.DeploymentWaiting || !strings.Contains(d.Message, "not seen yet") {
 			t.Errorf("deployment is %s (%q), want it waiting for the node", d.State, d.Message)

@@ -97,7 +97,9 @@ func (f *logFollower) connect(target string) {
 		f.sc.T.Fatal(err)
 	}
 	f.mu.Lock()
-	r.Header = http.Header{"Accept": {"text/event-stream"}, "Authorization": {"Bearer " + f.sc.Token}, "Last-Event-Id": {f.lastID}}
+	r.Header = http.Header{
+		"Accept": {"text/event-stream"}, "Authorization": {"Bearer " + f.sc.Token}, "Last-Event-Id": {f.lastID},
+	}
 	f.mu.Unlock()
 	transport := &http.Transport{DialContext: f.sc.DialOperatorAPI}
 	res, err := client.New("", f.sc.Contract.Wrap(transport), nil).HTTP.Do(r)
@@ -198,8 +200,12 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 			return recorder
 		}
 		p := sc.StartAgent(cfg)
-		simcluster.Must(sc, api.PutApp, api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"}})
-		d := simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 60}, App: "shop"}).Items[0]
+		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
+			App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"},
+		})
+		d := simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{
+			WriteOptions: api.WriteOptions{Wait: 60}, App: "shop",
+		}).Items[0]
 		appLog := newInstanceLog(sc, cfg, d)
 		appLog.write(20)
 		time.Sleep(time.Second)
@@ -257,8 +263,13 @@ func TestBadLogUploadResponses(t *testing.T) {
 		var appLog *instanceLog
 		var reader *logFollower
 		setUp := func() {
-			simcluster.Must(s.Cluster, api.PutApp, api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"}})
-			appLog = newInstanceLog(s.Cluster, s.cfg, simcluster.Must(s.Cluster, api.DeployApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 60}, App: "shop"}).Items[0])
+			simcluster.Must(s.Cluster, api.PutApp, api.PutAppRequest{
+				App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"},
+			})
+			appLog = newInstanceLog(s.Cluster, s.cfg,
+				simcluster.Must(s.Cluster, api.DeployApp, api.ChangeAppRequest{
+					WriteOptions: api.WriteOptions{Wait: 60}, App: "shop",
+				}).Items[0])
 			reader = followLogs(s.Cluster, "shop/logs?follow=true&tail=0")
 			time.Sleep(time.Second)
 		}

@@ -35,7 +35,9 @@ func TestProxyCredentialsAreReloadedAndNeverLogged(t *testing.T) {
 			StateDir: filepath.Join(t.TempDir(), "agent"), WrapTransport: sc.Contract.Wrap, DisableLocalAPI: true,
 			Log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		}, proxy)
-		token := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AllowMachineReuse: true, AutoApprove: true})
+		token := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{
+			Name: "web-1", AllowMachineReuse: true, AutoApprove: true,
+		})
 		opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
 		joinCfg := cfg
 		joinCfg.Proxy = "http://node:old-secret@px:3128"
@@ -54,11 +56,13 @@ func TestProxyCredentialsAreReloadedAndNeverLogged(t *testing.T) {
 		proxy.CloseTunnels()
 		time.Sleep(time.Minute)
 		status, err := agent.ReadStatus(cfg)
-		if err != nil || status.ProxyRoute != "http://px:3128 (--proxy)" || !strings.Contains(status.LastFailure, "407 Proxy Authentication Required; incorrect user name or password") {
+		if err != nil || status.ProxyRoute != "http://px:3128 (--proxy)" ||
+			!strings.Contains(status.LastFailure, "407 Proxy Authentication Required; incorrect user name or password") {
 			t.Errorf("ReadStatus() = %+v, %v, want the proxy route and a credentials error", status, err)
 		}
 		diagnosis, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{})
-		if err != nil || !strings.Contains(finding(diagnosis, "connect"), "failure: proxy refused the connection to server:443: 407") {
+		if err != nil || !strings.Contains(finding(diagnosis, "connect"),
+			"failure: proxy refused the connection to server:443: 407") {
 			t.Errorf("Diagnose() = %+v, %v, want a connect failure with status 407", diagnosis, err)
 		}
 		c := sc.SendCommand("web-1")

@@ -70,7 +70,10 @@ func TestManualContainerChangesAreReconciled(t *testing.T) {
 		time.Sleep(time.Minute)
 		sc.StartAgent(cfg)
 		expectReconciled(sc, "removed manually", map[string]api.DeploymentState{d.ID: api.DeploymentRemoved})
-		want := []string{"deployment_waiting", "deployment_starting", "deployment_running", "deployment_stopped", "deployment_running", "deployment_removed"}
+		want := []string{
+			"deployment_waiting", "deployment_starting", "deployment_running",
+			"deployment_stopped", "deployment_running", "deployment_removed",
+		}
 		if got := sc.Events(d.ID); !slices.Equal(got, want) {
 			t.Errorf("events = %v, want %v", got, want)
 		}
@@ -96,7 +99,9 @@ func TestNodeSnapshotRestoreIsReconciled(t *testing.T) {
 		sc.Docker.SetContainers(containers)
 		time.Sleep(time.Minute)
 		sc.StartAgent(snapshot)
-		expectReconciled(sc, "restored from snapshot", map[string]api.DeploymentState{first.ID: api.DeploymentRunning, second.ID: api.DeploymentRemoved})
+		expectReconciled(sc, "restored from snapshot", map[string]api.DeploymentState{
+			first.ID: api.DeploymentRunning, second.ID: api.DeploymentRemoved,
+		})
 		if events := sc.Events(""); !slices.Contains(events, "node_state_reverted") {
 			t.Errorf("events = %v, want node_state_reverted", events)
 		}
@@ -118,13 +123,16 @@ func TestRestoredServerFindsOrphans(t *testing.T) {
 		sc.Restore(backup)
 		expectReconciled(sc, "after the restore", map[string]api.DeploymentState{first.ID: api.DeploymentRemoved})
 		orphans := simcluster.Must(sc, api.ListOrphans, api.ListOrphansRequest{}).Items
-		if len(orphans) != 2 || orphans[0].ID != other.ID || orphans[0].Spec.Image != "new:1" || orphans[1].ID != second.ID || orphans[1].AppID != first.AppID || orphans[1].Revision != 2 {
+		if len(orphans) != 2 || orphans[0].ID != other.ID || orphans[0].Spec.Image != "new:1" ||
+			orphans[1].ID != second.ID || orphans[1].AppID != first.AppID || orphans[1].Revision != 2 {
 			t.Fatalf("orphans = %+v, want new:1 and revision 2 of web", orphans)
 		}
 		for _, o := range orphans {
 			simcluster.Must(sc, api.AdoptOrphan, api.AdoptOrphanRequest{ID: o.ID})
 		}
-		expectReconciled(sc, "adopted", map[string]api.DeploymentState{second.ID: api.DeploymentRunning, other.ID: api.DeploymentRunning})
+		expectReconciled(sc, "adopted", map[string]api.DeploymentState{
+			second.ID: api.DeploymentRunning, other.ID: api.DeploymentRunning,
+		})
 		simcluster.Must(sc, api.StopApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 30}, App: "new"})
 		if running := sc.Docker.RunningImages(); !slices.Equal(running, []string{"web:2"}) {
 			t.Errorf("running images = %v, want [web:2]", running)
@@ -132,7 +140,9 @@ func TestRestoredServerFindsOrphans(t *testing.T) {
 		if third := sc.Deploy("web", "web:3"); third.Revision != 3 {
 			t.Errorf("next revision = %d, want 3", third.Revision)
 		}
-		if got, want := sc.Events(other.ID), []string{"orphan_found", "orphan_adopted", "deployment_stopped"}; !slices.Equal(got, want) {
+		if got, want := sc.Events(other.ID), []string{
+			"orphan_found", "orphan_adopted", "deployment_stopped",
+		}; !slices.Equal(got, want) {
 			t.Errorf("events = %v, want %v", got, want)
 		}
 	})
@@ -149,7 +159,8 @@ func TestRejectedEventDoesNotDropRestOfReport(t *testing.T) {
 			body, err := io.ReadAll(r.Body)
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			if err == nil && bytes.Contains(body, []byte("key_3")) {
-				faultnet.Respond(400, "application/problem+json", `{"code": "invalid", "status": 400, "detail": "injected"}`)(w, r, next)
+				faultnet.Respond(400, "application/problem+json",
+					`{"code": "invalid", "status": 400, "detail": "injected"}`)(w, r, next)
 				return
 			}
 			faultnet.AbortAfter(time.Minute)(w, r, next)
@@ -157,15 +168,20 @@ func TestRejectedEventDoesNotDropRestOfReport(t *testing.T) {
 		// Each command with a bad signature produces an event that names its key.
 		var forged []string
 		for i := range 7 {
-			forged = append(forged, fmt.Sprintf(`{"data": "{}", "seq": %d, "signature": "AAAA", "key": "key_%[1]d", "state": "queued"}`, i))
+			forged = append(forged,
+				fmt.Sprintf(`{"data": "{}", "seq": %d, "signature": "AAAA", "key": "key_%[1]d", "state": "queued"}`, i))
 		}
-		faults.Inject(api.FetchCommands, faultnet.Respond(200, "application/json", `{"commands": [`+strings.Join(forged, ",")+`], "more": false, "cursor": 0}`))
+		faults.Inject(api.FetchCommands,
+			faultnet.Respond(200, "application/json",
+				`{"commands": [`+strings.Join(forged, ",")+`], "more": false, "cursor": 0}`))
 		sc.SendCommand("web-1")
 		time.Sleep(time.Second)
 		faults.Inject(api.FetchCommands, nil)
 		time.Sleep(5 * time.Minute)
 		reported := ""
-		for _, e := range simcluster.Must(sc, api.ListEvents, api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}}).Items {
+		for _, e := range simcluster.Must(sc, api.ListEvents, api.ListEventsRequest{
+			PageRequest: api.PageRequest{Limit: 200},
+		}).Items {
 			reported += e.Message + "\n"
 		}
 		for i := range 7 {

@@ -50,7 +50,8 @@ func (stats *requestStats) count(agent int, path string) {
 	stats.mu.Lock()
 	defer stats.mu.Unlock()
 	elapsed := time.Since(stats.start)
-	seconds := append(stats.perSecond[path], make([]int, max(0, int(elapsed/time.Second)+1-len(stats.perSecond[path])))...)
+	seconds := append(stats.perSecond[path],
+		make([]int, max(0, int(elapsed/time.Second)+1-len(stats.perSecond[path])))...)
 	seconds[int(elapsed/time.Second)]++
 	stats.perSecond[path] = seconds
 	if _, ok := stats.firstHeartbeat[agent]; !ok && path == api.Heartbeat.Path {
@@ -118,7 +119,9 @@ func joinAgents(sc *simcluster.Cluster, size int, stats *requestStats) []agent.C
 		wg.Go(func() {
 			for i := worker; i < size; i += 8 {
 				configs[i], _ = sc.Join("", agent.Config{})
-				configs[i].WrapTransport = func(next http.RoundTripper) http.RoundTripper { return countingTransport{stats, i, next} }
+				configs[i].WrapTransport = func(next http.RoundTripper) http.RoundTripper {
+					return countingTransport{stats, i, next}
+				}
 			}
 		})
 	}
@@ -152,7 +155,9 @@ func countByTransport(sc *simcluster.Cluster) map[string]int {
 	sc.T.Helper()
 	counts := map[string]int{}
 	for after := ""; ; {
-		page := simcluster.Must(sc, api.ListNodes, api.ListNodesRequest{PageRequest: api.PageRequest{Limit: 200, After: after}})
+		page := simcluster.Must(sc, api.ListNodes, api.ListNodesRequest{
+			PageRequest: api.PageRequest{Limit: 200, After: after},
+		})
 		for _, n := range page.Items {
 			if n.Presence == api.Online && n.Wake != nil {
 				counts[n.Wake.Transport]++
@@ -220,7 +225,9 @@ func TestReconnectsAreStaggered(t *testing.T) {
 
 // expectStaggeredReconnect restarts the server after downtime and checks the
 // request rate as the agents reconnect.
-func expectStaggeredReconnect(t *testing.T, sc *simcluster.Cluster, size int, downtime time.Duration, stats *requestStats) {
+func expectStaggeredReconnect(
+	t *testing.T, sc *simcluster.Cluster, size int, downtime time.Duration, stats *requestStats,
+) {
 	t.Helper()
 	start := time.Now()
 	sc.StopServer()
@@ -232,7 +239,8 @@ func expectStaggeredReconnect(t *testing.T, sc *simcluster.Cluster, size int, do
 	stats.reset()
 	time.Sleep(30 * time.Second)
 	n, last, peak, mean := stats.reconnected()
-	t.Logf("downtime %v: %d agents reconnected within %v, peak %d/s, mean %.1f/s: %v", downtime, n, last, peak, mean, stats)
+	t.Logf("downtime %v: %d agents reconnected within %v, peak %d/s, mean %.1f/s: %v",
+		downtime, n, last, peak, mean, stats)
 	maxPerSecond := size / 3
 	if build.Race {
 		maxPerSecond = size / 2
@@ -244,6 +252,7 @@ func expectStaggeredReconnect(t *testing.T, sc *simcluster.Cluster, size int, do
 		}
 	}
 	if n < size || float64(peak) > maxPeakRatio()*mean {
-		t.Errorf("downtime %v: %d of %d agents reconnected within %v, peak %d/s, mean %.1f/s", downtime, n, size, last, peak, mean)
+		t.Errorf("downtime %v: %d of %d agents reconnected within %v, peak %d/s, mean %.1f/s",
+			downtime, n, size, last, peak, mean)
 	}
 }

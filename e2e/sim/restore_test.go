@@ -27,7 +27,11 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 		p := sc.StartAgent(cfg)
 		sc.SetSecret("db", "backup-value", "web-1")
 		grantAccess(sc, "alice", 30*24*time.Hour)
-		simcluster.Must(sc, api.PutApp, api.PutAppRequest{App: "web", AppSpec: api.AppSpec{Image: "web:1", Secrets: []string{"db"}}, Placement: api.Placement{Node: "web-1"}})
+		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
+			App:       "web",
+			AppSpec:   api.AppSpec{Image: "web:1", Secrets: []string{"db"}},
+			Placement: api.Placement{Node: "web-1"},
+		})
 		deploy := api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 30}, App: "web"}
 		backup := sc.Backup()
 		sc.SetSettings("web-1", api.Settings{LogLevel: api.LogDebug})
@@ -59,7 +63,8 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 		sc.SetSecret("db", "new-value", "web-1")
 		grantAccess(sc, "carol", time.Hour)
 		d := simcluster.Must(sc, api.DeployApp, deploy).Items[0]
-		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID}); c.State != api.Failed || !strings.Contains(c.Result.Error, "Docker") {
+		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID}); c.State != api.Failed ||
+			!strings.Contains(c.Result.Error, "Docker") {
 			t.Errorf("deploy is %s (%s): %+v, want it to fail only because Docker is missing", c.State, c.Reason, c.Result)
 		}
 		if level := cfg.Level.Level(); level != slog.LevelWarn {
@@ -94,7 +99,10 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 		corruptDir := durabletest.Copy(t, sc.DataDir)
 		durabletest.Corruptions["truncated"](t, filepath.Join(corruptDir, "keys.json"))
 		for dir, want := range map[string]string{sc.DataDir: "retained", corruptDir: "lost"} {
-			res, err := server.Restore(t.Context(), server.Config{DataDir: dir, Clock: sc.Now, Log: sc.Log}, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
+			res, err := server.Restore(t.Context(),
+				server.Config{
+					DataDir: dir, Clock: sc.Now, Log: sc.Log,
+				}, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
 			if string(res.Keys) != want || err != nil {
 				t.Errorf("Restore().Keys = %s, want %s (error: %v)", res.Keys, want, err)
 			}
@@ -104,7 +112,12 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 			t.Errorf("CA pin = %s, want the rotated pin %s (backup had %s)", got, after, before)
 		}
 		time.Sleep(time.Minute)
-		stop := api.SendCommandRequest{WriteOptions: api.WriteOptions{Wait: 10}, Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`)}
+		stop := api.SendCommandRequest{
+			WriteOptions: api.WriteOptions{Wait: 10},
+			Node:         "web-1",
+			Kind:         "stop",
+			Payload:      []byte(`{"app_id": "app_1", "app": "web"}`),
+		}
 		if c := simcluster.Must(sc, api.SendCommand, stop); c.State != api.Succeeded {
 			t.Errorf("command state = %s, want succeeded", c.State)
 		}

@@ -27,7 +27,10 @@ func expectCommandsSucceed(sc *simcluster.Cluster, names ...string) {
 	sc.T.Helper()
 	for _, name := range names {
 		c := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
-			WriteOptions: api.WriteOptions{Wait: 10}, Node: name, Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
+			WriteOptions: api.WriteOptions{Wait: 10},
+			Node:         name,
+			Kind:         "stop",
+			Payload:      []byte(`{"app_id": "app_1", "app": "web"}`),
 		})
 		if c.State != api.Succeeded {
 			sc.T.Errorf("%s: command state = %s, want succeeded", name, c.State)
@@ -48,7 +51,9 @@ func TestCARotation(t *testing.T) {
 		sc.StartAgent(online)
 		sc.StartAgent(late).Stop()
 		sc.StartAgent(missed).Stop()
-		oldToken := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "old-pin", AllowMachineReuse: true, AutoApprove: true})
+		oldToken := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{
+			Name: "old-pin", AllowMachineReuse: true, AutoApprove: true,
+		})
 		time.Sleep(time.Minute)
 
 		staged := simcluster.Must(sc, api.StageCA, api.StageCARequest{})
@@ -58,7 +63,8 @@ func TestCARotation(t *testing.T) {
 		expectCommandsSucceed(sc, "online") // still uses the old CA
 		oldPin := online
 		oldPin.StateDir = filepath.Join(t.TempDir(), "old-pin")
-		if _, err := agent.Join(t.Context(), oldPin, agent.JoinOptions{URL: oldToken.URL, Token: oldToken.Token, Pin: oldToken.CASHA256}); err != nil {
+		if _, err := agent.Join(t.Context(), oldPin,
+			agent.JoinOptions{URL: oldToken.URL, Token: oldToken.Token, Pin: oldToken.CASHA256}); err != nil {
 			t.Fatalf("Join() with the old pin = %v", err)
 		}
 		newPin, _ := sc.Join("new-pin", agent.Config{})
@@ -82,7 +88,8 @@ func TestCARotation(t *testing.T) {
 		if got := nodesPendingCA(sc); !slices.Equal(got, []string{"missed"}) {
 			t.Errorf("pending nodes = %v, want [missed]", got)
 		}
-		if done := simcluster.Must(sc, api.FinishCA, api.FinishCARequest{Force: true}); done.SHA256 != staged.SHA256 || done.OldSHA256 != "" || done.PendingCount != 1 {
+		if done := simcluster.Must(sc, api.FinishCA, api.FinishCARequest{Force: true}); done.SHA256 != staged.SHA256 ||
+			done.OldSHA256 != "" || done.PendingCount != 1 {
 			t.Errorf("FinishCA() = %+v, want only the new CA and 1 pending node", done)
 		}
 		expectCommandsSucceed(sc, "online", "late", "old-pin", "new-pin")
@@ -94,11 +101,15 @@ func TestCARotation(t *testing.T) {
 		p := sc.StartAgent(missed)
 		time.Sleep(time.Minute)
 		p.Stop()
-		if status, err := agent.ReadStatus(missed); err != nil || !strings.Contains(status.LastFailure, "join with a new token and --rejoin") {
+		if status, err := agent.ReadStatus(missed); err != nil ||
+			!strings.Contains(status.LastFailure, "join with a new token and --rejoin") {
 			t.Errorf("last failure = %q (error: %v), want advice to rejoin", status.LastFailure, err)
 		}
-		rejoinToken := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{Replaces: "missed", AutoApprove: true})
-		joined, err := agent.Join(t.Context(), missed, agent.JoinOptions{URL: rejoinToken.URL, Token: rejoinToken.Token, Pin: rejoinToken.CASHA256, Rejoin: true})
+		rejoinToken := simcluster.Must(sc, api.CreateJoinToken,
+			api.CreateJoinTokenRequest{Replaces: "missed", AutoApprove: true})
+		joined, err := agent.Join(t.Context(), missed, agent.JoinOptions{
+			URL: rejoinToken.URL, Token: rejoinToken.Token, Pin: rejoinToken.CASHA256, Rejoin: true,
+		})
 		if err != nil || joined.AlreadyJoined || joined.Name != "missed" {
 			t.Fatalf("Join() = %+v, %v, want a new identity with the same name", joined, err)
 		}

@@ -64,7 +64,11 @@ func TestSecretChangesReachNodes(t *testing.T) {
 			{"second set", func() { sc.SetSecret("mail", "second", "web-1", "web-2") }, []string{"first", "second"}, nil},
 			{"rotated", func() { sc.SetSecret("db", "third", "web-1") }, []string{"second", "third"}, []string{"first"}},
 			{"unassigned", func() { sc.SetSecret("db", "fourth", "web-2") }, []string{"second"}, []string{"third", "fourth"}},
-			{"deleted", func() { simcluster.Must(sc, api.DeleteSecret, api.DeleteSecretRequest{Secret: "mail"}) }, nil, []string{"second"}},
+			{
+				"deleted", func() { simcluster.Must(sc, api.DeleteSecret, api.DeleteSecretRequest{Secret: "mail"}) },
+				nil,
+				[]string{"second"},
+			},
 			{"reassigned", func() { sc.SetSecret("db", "fifth", "web-1", "web-2") }, []string{"fifth"}, []string{"fourth"}},
 		} {
 			time.Sleep(2 * time.Second) // minimum interval between document fetches

@@ -70,8 +70,12 @@ func (sc *interceptedCluster) setBypass(bypass bool) {
 func (sc *interceptedCluster) agentConfig() agent.Config {
 	return agent.Config{
 		DisableLocalAPI: true, // a real socket would stop the fake clock
-		StateDir:        filepath.Join(sc.T.TempDir(), "agent"), Dial: sc.dial, WrapTransport: sc.Contract.Wrap, Log: sc.Log, ProxyCA: sc.proxy.CA,
-		Docker: "unix://" + filepath.Join(sc.T.TempDir(), "no-engine.sock"),
+		StateDir:        filepath.Join(sc.T.TempDir(), "agent"),
+		Dial:            sc.dial,
+		WrapTransport:   sc.Contract.Wrap,
+		Log:             sc.Log,
+		ProxyCA:         sc.proxy.CA,
+		Docker:          "unix://" + filepath.Join(sc.T.TempDir(), "no-engine.sock"),
 	}
 }
 
@@ -79,13 +83,16 @@ func (sc *interceptedCluster) agentConfig() agent.Config {
 // read neither the token nor the CSR.
 func (sc *interceptedCluster) joinSigned(cfg agent.Config) {
 	sc.T.Helper()
-	token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true, AllowSigned: true})
+	token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		Name: "web-1", AutoApprove: true, AllowSigned: true,
+	})
 	_, err := agent.Join(sc.T.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
 	if err != nil {
 		sc.T.Fatal(err)
 	}
 	traffic := sc.proxy.Traffic()
-	if !strings.Contains(traffic, "/agent/v1/join") || strings.Contains(traffic, token.Token) || strings.Contains(traffic, "CERTIFICATE REQUEST") {
+	if !strings.Contains(traffic, "/agent/v1/join") || strings.Contains(traffic, token.Token) ||
+		strings.Contains(traffic, "CERTIFICATE REQUEST") {
 		sc.T.Errorf("want a sealed join request, but the proxy recorded:\n%s", traffic)
 	}
 }
@@ -101,10 +108,12 @@ func TestSignedModeThroughInterceptingProxy(t *testing.T) {
 		p := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		sc.expectHealthy("proxied")
-		if n := sc.Node("web-1"); n.Proxy == nil || !strings.Contains(n.Proxy.Issuer, mitmproxy.Issuer) || len(n.Proxy.SHA256) != 64 {
+		if n := sc.Node("web-1"); n.Proxy == nil ||
+			!strings.Contains(n.Proxy.Issuer, mitmproxy.Issuer) || len(n.Proxy.SHA256) != 64 {
 			t.Errorf("Node.Proxy = %+v, want the proxy's issuer and fingerprint", n.Proxy)
 		}
-		if s, err := agent.ReadStatus(cfg); err != nil || s.Proxy == nil || !strings.Contains(s.Proxy.Issuer, mitmproxy.Issuer) {
+		if s, err := agent.ReadStatus(cfg); err != nil || s.Proxy == nil ||
+			!strings.Contains(s.Proxy.Issuer, mitmproxy.Issuer) {
 			t.Errorf("Status.Proxy = %+v (error: %v), want the proxy's issuer", s.Proxy, err)
 		}
 		for _, bypass := range []bool{true, false} {
@@ -140,7 +149,8 @@ func TestSignedModeRequiresAgentAndOperatorOptIn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newInterceptedCluster(t)
-		token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true})
+		token := simcluster.Must(sc.Cluster, api.CreateJoinToken,
+			api.CreateJoinTokenRequest{Name: "web-1", AutoApprove: true})
 		opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
 		cfg := sc.agentConfig()
 		other := mitmproxy.New(t, memnet.New(), sc.DialFromAgent)

@@ -13,7 +13,9 @@ import (
 func TestServerTimesOutMissingRequestBody(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		for _, line := range []string{"POST /api/v1/commands", "GET /healthz", "DELETE /api/v1/apps/web", "POST /nowhere", "PUT /api/v1/files"} {
+		for _, line := range []string{
+			"POST /api/v1/commands", "GET /healthz", "DELETE /api/v1/apps/web", "POST /nowhere", "PUT /api/v1/files",
+		} {
 			conn, err := sc.DialOperatorAPI(t.Context(), "tcp", "server:80")
 			if err != nil {
 				t.Fatal(err)

@@ -36,7 +36,9 @@ func TestStreamIsBoundToClientCertificate(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				sc := simcluster.New(t)
-				sc.Intervals = server.Intervals{StreamMaxAge: time.Hour, Heartbeat: time.Minute, Flush: time.Minute, Sweep: time.Minute}
+				sc.Intervals = server.Intervals{
+					StreamMaxAge: time.Hour, Heartbeat: time.Minute, Flush: time.Minute, Sweep: time.Minute,
+				}
 				sc.StartServer()
 				cfg, _ := sc.Join("web-1", agent.Config{})
 				_, other := sc.Join("web-2", agent.Config{})
@@ -57,7 +59,8 @@ func TestStreamIsBoundToClientCertificate(t *testing.T) {
 					for len(events) > 0 {
 						got = append(got, <-events)
 					}
-					if all := strings.Join(got, "\n"); len(got) > 1 || (all == "") != (step.want == "") || !strings.Contains(all, step.want) {
+					if all := strings.Join(got, "\n"); len(got) > 1 ||
+						(all == "") != (step.want == "") || !strings.Contains(all, step.want) {
 						t.Errorf("after a command for %q: events = %q, want %q", step.node, got, step.want)
 					}
 				}

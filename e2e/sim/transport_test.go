@@ -87,9 +87,17 @@ func TestBrokenStreamFallsBackToLongPoll(t *testing.T) {
 		"aborted before headers":    {faultnet.Abort, "EOF"},
 		"aborted after first chunk": {faultnet.AbortAfterFirstWrite, "unexpected EOF"},
 		"aborted after 5s":          {faultnet.AbortAfter(5 * time.Second), "cut within 15s, 3 times in a row"},
-		"cached stream":             {faultnet.Respond(200, "text/event-stream", "event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: reconnect\ndata: {}\n\n"), "cut within 15s, 3 times in a row"},
-		"HTML page":                 {faultnet.Respond(200, "text/html", "<h1>Welcome</h1>"), "Welcome"},
-		"not found":                 {faultnet.Respond(404, "application/problem+json", `{"code": "not_found", "status": 404, "detail": "nothing here"}`), "nothing here"},
+		"cached stream": {
+			faultnet.Respond(200,
+				"text/event-stream",
+				"event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: reconnect\ndata: {}\n\n"),
+			"cut within 15s, 3 times in a row",
+		},
+		"HTML page": {faultnet.Respond(200, "text/html", "<h1>Welcome</h1>"), "Welcome"},
+		"not found": {
+			faultnet.Respond(404, "application/problem+json",
+				`{"code": "not_found", "status": 404, "detail": "nothing here"}`), "nothing here",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -330,7 +338,9 @@ func TestNudgesAreCoalesced(t *testing.T) {
 		for range operators {
 			wg.Go(func() {
 				for range perOperator {
-					req := api.SendCommandRequest{Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`)}
+					req := api.SendCommandRequest{
+						Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
+					}
 					if _, err := client.Call(t.Context(), c, api.SendCommand, req); err != nil {
 						t.Error(err)
 					}
@@ -346,7 +356,8 @@ func TestNudgesAreCoalesced(t *testing.T) {
 		sent := operators * perOperator
 		t.Logf("%d events for %d commands", n, sent)
 		if n > sent/3 || !strings.Contains(last, fmt.Sprintf(`"commands":%d`, sent)) {
-			t.Errorf("got %d events for %d commands, ending with %s; want at most a third and the final cursor", n, sent, last)
+			t.Errorf("got %d events for %d commands, ending with %s; want at most a third and the final cursor",
+				n, sent, last)
 		}
 		if queued := simcluster.Must(sc, api.GetStatus, api.StatusRequest{}).Commands[api.Queued]; queued != sent {
 			t.Errorf("queued commands = %d, want %d", queued, sent)

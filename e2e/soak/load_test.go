@@ -31,7 +31,8 @@ func TestConcurrentAgents(t *testing.T) {
 	c := suite.NewCluster(t)
 	c.Start("")
 	l := &loadTest{t: t, cluster: c, responses: map[string]int{}}
-	l.operator = client.New(c.URL, l.countResponses(&http.Transport{MaxIdleConnsPerHost: agentCount}), http.Header{"Authorization": {"Bearer " + c.Token}})
+	l.operator = client.New(c.URL, l.countResponses(&http.Transport{MaxIdleConnsPerHost: agentCount}),
+		http.Header{"Authorization": {"Bearer " + c.Token}})
 	var wg sync.WaitGroup
 	for range agentCount {
 		wg.Go(func() {
@@ -76,7 +77,9 @@ func (l *loadTest) runAgent(ctx context.Context) error {
 	}
 	defer p.Close()
 	for n := range int64(rounds) {
-		heartbeat := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1 << 30, Seq: n + 1, Hello: &api.Hello{Hostname: "load-test"}}
+		heartbeat := api.HeartbeatRequest{
+			CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1 << 30, Seq: n + 1, Hello: &api.Hello{Hostname: "load-test"},
+		}
 		if _, err := cluster.PeerCall(ctx, p, api.Heartbeat, heartbeat); err != nil {
 			return fmt.Errorf("heartbeat: %w", err)
 		}
@@ -125,7 +128,8 @@ func (l *loadTest) runCommand(ctx context.Context, p *cluster.Peer) error {
 	if _, err := cluster.PeerCall(ctx, p, api.Ack, api.AckRequest{ID: c.ID}); err != nil {
 		return fmt.Errorf("ack: %w", err)
 	}
-	if _, err := cluster.PeerCall(ctx, p, api.PostResult, api.ResultRequest{ID: c.ID, Result: api.Result{Status: api.OutcomeSucceeded}}); err != nil {
+	if _, err := cluster.PeerCall(ctx, p, api.PostResult,
+		api.ResultRequest{ID: c.ID, Result: api.Result{Status: api.OutcomeSucceeded}}); err != nil {
 		return fmt.Errorf("result: %w", err)
 	}
 	return nil
@@ -192,7 +196,8 @@ func TestCanceledRequestsDoNotLoseOtherWrites(t *testing.T) {
 	c := suite.NewCluster(t)
 	c.Start("")
 	l := &loadTest{t: t, cluster: c, responses: map[string]int{}}
-	l.operator = client.New(c.URL, l.countResponses(&http.Transport{MaxIdleConnsPerHost: 16}), http.Header{"Authorization": {"Bearer " + c.Token}})
+	l.operator = client.New(c.URL, l.countResponses(&http.Transport{MaxIdleConnsPerHost: 16}),
+		http.Header{"Authorization": {"Bearer " + c.Token}})
 	var mu sync.Mutex
 	committed := map[string]bool{}
 	var wg sync.WaitGroup

@@ -33,7 +33,9 @@ func TestProxyFaultsInRealTime(t *testing.T) {
 		if outage.Rules.Intercept {
 			proxy.DialInterceptor = proxyenv.UntrustedInterceptor(t, env.DialServer)
 		}
-		route := proxyenv.Route{ServerURL: "https://server", ProxyURL: env.StartConnectProxy(proxy), Want: proxyenv.Streaming}
+		route := proxyenv.Route{
+			ServerURL: "https://server", ProxyURL: env.StartConnectProxy(proxy), Want: proxyenv.Streaming,
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			node := env.CheckRoute(t, route)

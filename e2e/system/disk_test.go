@@ -83,7 +83,8 @@ func TestServerRecoversFromWriteErrors(t *testing.T) {
 	setFileSizeLimit(t, c.Process.PID(), "0") // every write to a file fails
 	for range 3 {
 		err := createToken(c, committed)
-		if problem, ok := errors.AsType[*api.Error](err); !ok || problem.Code != api.Unavailable || problem.RetryAfter == 0 || !strings.Contains(problem.Detail, "disk") {
+		if problem, ok := errors.AsType[*api.Error](err); !ok || problem.Code != api.Unavailable ||
+			problem.RetryAfter == 0 || !strings.Contains(problem.Detail, "disk") {
 			t.Errorf("write error = %v, want unavailable with Retry-After and a mention of the disk", err)
 		}
 	}
@@ -103,7 +104,8 @@ func TestServerRecoversFromWriteErrors(t *testing.T) {
 // setFileSizeLimit sets the soft RLIMIT_FSIZE of a running process.
 func setFileSizeLimit(t *testing.T, pid int, size string) {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "prlimit", fmt.Sprint("--pid=", pid), "--fsize="+size+":").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(),
+		"prlimit", fmt.Sprint("--pid=", pid), "--fsize="+size+":").CombinedOutput()
 	if errors.Is(err, exec.ErrNotFound) {
 		testenv.Missing(t, "this test needs prlimit: install util-linux")
 	}

@@ -69,7 +69,9 @@ func newTestServer(t *testing.T) *testServer {
 	testenv.Integration(t)
 	agents, operators := loopback(t), loopback(t)
 	s, err := server.New(t.Context(), server.Config{
-		DataDir: filepath.Join(t.TempDir(), "server"), AgentURL: "https://" + agents.Addr().String(), Log: slog.New(slog.DiscardHandler),
+		DataDir:  filepath.Join(t.TempDir(), "server"),
+		AgentURL: "https://" + agents.Addr().String(),
+		Log:      slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -126,7 +128,9 @@ func (p *testServer) revoke(t *testing.T, cfg agent.Config) {
 // join joins a node. If wrap is not nil, it wraps the agent's transport.
 func (p *testServer) join(t *testing.T, wrap func(http.RoundTripper) http.RoundTripper) agent.Config {
 	t.Helper()
-	token, err := client.Call(t.Context(), p.operator(), api.CreateJoinToken, api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true})
+	token, err := client.Call(t.Context(), p.operator(), api.CreateJoinToken, api.CreateJoinTokenRequest{
+		AllowMachineReuse: true, AutoApprove: true,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +138,8 @@ func (p *testServer) join(t *testing.T, wrap func(http.RoundTripper) http.RoundT
 		StateDir: filepath.Join(t.TempDir(), "state"), Docker: "unix://" + filepath.Join(t.TempDir(), "no-engine.sock"),
 		Log: slog.New(slog.DiscardHandler), WrapTransport: wrap,
 	}
-	if _, err := agent.Join(t.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}); err != nil {
+	if _, err := agent.Join(t.Context(), cfg,
+		agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}); err != nil {
 		t.Fatal(err)
 	}
 	return cfg
@@ -145,7 +150,9 @@ func TestStreamsDoNotLeak(t *testing.T) {
 	p := newTestServer(t)
 	cfg := p.join(t, nil)
 	cycle := func(http2 bool) {
-		transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), ForceAttemptHTTP2: http2, IdleConnTimeout: time.Second}
+		transport := &http.Transport{
+			TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), ForceAttemptHTTP2: http2, IdleConnTimeout: time.Second,
+		}
 		events, closeStream := agentconn.ReadStream(t, transport, agentconn.ReadIdentity(t, cfg.StateDir).Server)
 		if first := <-events; !strings.Contains(first, "commands") {
 			t.Fatalf("first event = %q, want cursors", first)

@@ -99,9 +99,12 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 	s := &multiNodeFixture{t: t, cluster: c, archive: suite.UploadArchive(t, c), ports: map[string]string{}}
 	machines := map[string]*dockerenv.Machine{}
 	for _, name := range []string{"partitioned", "killed", "restored"} {
-		token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"site": "lab"}, AutoApprove: true})
+		token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{
+			Name: name, Labels: api.Labels{"site": "lab"}, AutoApprove: true,
+		})
 		s.ports[name] = proc.FreeAddr(t)
-		machines[name] = network.StartMachine(name, s.ports[name], "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256)
+		machines[name] = network.StartMachine(name, s.ports[name],
+			"--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256)
 	}
 	for name := range machines {
 		s.waitForPresence(name, api.Online)
@@ -160,19 +163,29 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 	name := suite.Image(t)
 	apps := map[string]api.App{}
 	for app, spec := range map[string]api.AppSpec{
-		"web":  {Image: name, Port: 8080, MinReadyS: 1},
-		"tool": {Archive: suite.UploadArchive(t, c), Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": "hello"}, Port: 8080, MinReadyS: 1},
+		"web": {Image: name, Port: 8080, MinReadyS: 1},
+		"tool": {
+			Archive:   suite.UploadArchive(t, c),
+			Command:   []string{"./program", "serve"},
+			Env:       map[string]string{"TEXT": "hello"},
+			Port:      8080,
+			MinReadyS: 1,
+		},
 	} {
-		apps[app] = cluster.Must(c, api.PutApp, api.PutAppRequest{App: app, AppSpec: spec, Placement: api.Placement{Labels: cluster.Labels}}).App
+		apps[app] = cluster.Must(c, api.PutApp, api.PutAppRequest{
+			App: app, AppSpec: spec, Placement: api.Placement{Labels: cluster.Labels},
+		}).App
 		t.Cleanup(func() { // app processes outlive the agent
-			if _, err := cluster.Call(c, api.DeleteApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: api.MaxWait}, App: app}); err != nil {
+			if _, err := cluster.Call(c, api.DeleteApp,
+				api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: api.MaxWait}, App: app}); err != nil {
 				t.Error(err)
 			}
 		})
 		cluster.Must(c, api.DeployApp, api.ChangeAppRequest{App: app})
 	}
 	s := &sharedMachine{t, c}
-	s.waitForDeployments("the initial deployments", map[string]api.DeploymentState{"left": api.DeploymentRunning, "right": api.DeploymentRunning})
+	s.waitForDeployments("the initial deployments",
+		map[string]api.DeploymentState{"left": api.DeploymentRunning, "right": api.DeploymentRunning})
 
 	watcher := dockerenv.Watch(t, right.ID)
 	left.Process.Kill()
@@ -182,7 +195,8 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 			Node: left.ID, Kind: api.Remove.Name(), Payload: fmt.Appendf(nil, `{"app_id": %q, "app": %q}`, a.ID, app),
 		})
 	}
-	s.waitForDeployments("removal from the left node", map[string]api.DeploymentState{"left": api.DeploymentRemoved, "right": api.DeploymentRunning})
+	s.waitForDeployments("removal from the left node",
+		map[string]api.DeploymentState{"left": api.DeploymentRemoved, "right": api.DeploymentRunning})
 	if n := watcher.Count("die"); n != 0 {
 		t.Errorf("the other agent's container exited %d times, want 0", n)
 	}

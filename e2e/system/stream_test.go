@@ -110,7 +110,8 @@ func TestStreamWorksWithCurl(t *testing.T) {
 		p, err := proc.Start(proc.Spec{
 			Name: "curl", LogDir: dir, Dir: dir, Path: path, Env: proc.Environ(),
 			Args: []string{
-				"--no-buffer", "--silent", "--show-error", "--fail", version, "--key", "key.pem", "--cert", "cert.pem", "--cacert", "ca.pem",
+				"--no-buffer", "--silent", "--show-error", "--fail", version,
+				"--key", "key.pem", "--cert", "cert.pem", "--cacert", "ca.pem",
 				"--connect-to", "::127.0.0.1:" + port, "https://" + api.ServerName + ":" + port + api.Stream.Path,
 			},
 		})
@@ -184,7 +185,9 @@ func TestGracefulShutdownWithOpenStreams(t *testing.T) {
 	for worker := range 8 {
 		wg.Go(func() {
 			for i := worker; i < len(streams); i += 8 {
-				token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{AllowMachineReuse: true, AutoApprove: true})
+				token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{
+					AllowMachineReuse: true, AutoApprove: true,
+				})
 				cfg := agent.Config{StateDir: filepath.Join(t.TempDir(), "state"), Log: slog.New(slog.DiscardHandler)}
 				o := agent.JoinOptions{URL: "https://" + c.AgentAddr, Token: token.Token, Pin: token.CASHA256}
 				if _, err := agent.Join(t.Context(), cfg, o); err != nil {

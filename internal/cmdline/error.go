@@ -153,7 +153,14 @@ func classify(ctx context.Context, err error) *Error {
 		return exitErr
 	}
 	if e, ok := errors.AsType[*api.Error](err); ok {
-		return &Error{Exit: e.Code.ExitCode(), Code: string(e.Code), Detail: e.Detail, Hint: apiErrorHint(e.Code), cause: err, problem: e}
+		return &Error{
+			Exit:    e.Code.ExitCode(),
+			Code:    string(e.Code),
+			Detail:  e.Detail,
+			Hint:    apiErrorHint(e.Code),
+			cause:   err,
+			problem: e,
+		}
 	}
 	if isNetworkError(err) {
 		return Unreachable(err)

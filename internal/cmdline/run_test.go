@@ -33,7 +33,8 @@ func sampleApp(action cli.ActionFunc) *cli.App {
 	if action == nil {
 		action = func(c *cli.Context) error {
 			_, err := fmt.Fprintf(c.App.Writer, "%s args=%q url=%s label=%q force=%v json=%v wait=%v\n",
-				c.Command.Name, c.Args().Slice(), c.String("url"), c.StringSlice("label"), c.Bool("force"), JSON(c), c.Duration("wait"))
+				c.Command.Name, c.Args().Slice(), c.String("url"),
+				c.StringSlice("label"), c.Bool("force"), JSON(c), c.Duration("wait"))
 			return err
 		}
 	}
@@ -49,7 +50,9 @@ func sampleApp(action cli.ActionFunc) *cli.App {
 		Name:    "sample",
 		Usage:   "A sample app",
 		Version: "1.2.3",
-		Flags:   []cli.Flag{OutputFlag(), &cli.StringFlag{Name: "url", EnvVars: []string{"SAMPLE_URL"}, Usage: "Server `URL`"}},
+		Flags: []cli.Flag{
+			OutputFlag(), &cli.StringFlag{Name: "url", EnvVars: []string{"SAMPLE_URL"}, Usage: "Server `URL`"},
+		},
 		Commands: []*cli.Command{
 			{Name: "node", Usage: "Manage nodes", Subcommands: []*cli.Command{
 				{Name: "list", Usage: "List nodes", Flags: flags(), Action: action},
@@ -264,18 +267,23 @@ func TestExitCodes(t *testing.T) {
 		exit          int
 		code, message string
 	}{
-		"api not found":       {api.Errorf(api.NotFound, "node x not found"), 4, "not_found", "node x not found\n"},
-		"api wrapped":         {fmt.Errorf("show: %w", api.Errorf(api.NameTaken, "taken")), 5, "name_taken", "taken\n"},
-		"api token":           {api.Errorf(api.OperatorTokenInvalid, "wrong token"), 3, "operator_token_invalid", "beckon server token --data DIR"},
-		"api upgrade":         {api.Errorf(api.UpgradeRequired, "too old"), 7, "upgrade_required", "too old\n"},
-		"api revoked":         {api.Errorf(api.NodeRevoked, "revoked"), 77, "node_revoked", "revoked\n"},
-		"api internal":        {api.Errorf(api.Internal, "failed"), 1, "internal", "failed\n"},
-		"api unknown":         {&api.Error{Code: "future_code", Detail: "new"}, 1, "future_code", "new\n"},
-		"usage":               {Usagef("--x is invalid"), 2, "usage", "--x is invalid\n"},
-		"failed":              {Failedf("1 of 2 failed"), 1, "failed", "1 of 2 failed\n"},
-		"timed out":           {TimedOutf("still running"), 8, "timed_out", "still running\n"},
-		"other":               {errors.New("disk failure"), 1, "failed", "disk failure\n"},
-		"missing file":        {fmt.Errorf("read: %w", &os.PathError{Op: "open", Path: "x", Err: syscall.ENOENT}), 1, "failed", "open x"},
+		"api not found": {api.Errorf(api.NotFound, "node x not found"), 4, "not_found", "node x not found\n"},
+		"api wrapped":   {fmt.Errorf("show: %w", api.Errorf(api.NameTaken, "taken")), 5, "name_taken", "taken\n"},
+		"api token": {
+			api.Errorf(api.OperatorTokenInvalid, "wrong token"), 3,
+			"operator_token_invalid", "beckon server token --data DIR",
+		},
+		"api upgrade":  {api.Errorf(api.UpgradeRequired, "too old"), 7, "upgrade_required", "too old\n"},
+		"api revoked":  {api.Errorf(api.NodeRevoked, "revoked"), 77, "node_revoked", "revoked\n"},
+		"api internal": {api.Errorf(api.Internal, "failed"), 1, "internal", "failed\n"},
+		"api unknown":  {&api.Error{Code: "future_code", Detail: "new"}, 1, "future_code", "new\n"},
+		"usage":        {Usagef("--x is invalid"), 2, "usage", "--x is invalid\n"},
+		"failed":       {Failedf("1 of 2 failed"), 1, "failed", "1 of 2 failed\n"},
+		"timed out":    {TimedOutf("still running"), 8, "timed_out", "still running\n"},
+		"other":        {errors.New("disk failure"), 1, "failed", "disk failure\n"},
+		"missing file": {
+			fmt.Errorf("read: %w", &os.PathError{Op: "open", Path: "x", Err: syscall.ENOENT}), 1, "failed", "open x",
+		},
 		"hint":                {WithHint(errors.New("broken"), "fix it"), 1, "failed", "broken\nhint: fix it\n"},
 		"canceled, no signal": {context.Canceled, 1, "failed", "context canceled\n"},
 		"proxy error page":    {requestError(t, proxy.URL), 6, "unreachable", "proxy settings"},
@@ -285,16 +293,20 @@ func TestExitCodes(t *testing.T) {
 		"TLS to plain":        {requestError(t, plainOverTLS), 6, "unreachable", "use http:// instead of https://"},
 		"plain to TLS":        {requestError(t, tlsOverPlain), 6, "unreachable", "use https:// instead of http://"},
 		"alert":               {Unreachable(tls.AlertError(40)), 6, "unreachable", "check the address"},
-		"custom exit code":    {&Error{Exit: 42, Code: "child", Detail: "the child failed"}, 42, "child", "the child failed\n"},
-		"child":               {exec.Command("false").Run(), 1, "failed", "exit status 1\n"},
+		"custom exit code": {
+			&Error{Exit: 42, Code: "child", Detail: "the child failed"}, 42, "child", "the child failed\n",
+		},
+		"child": {exec.Command("false").Run(), 1, "failed", "exit status 1\n"},
 	} {
 		exit, out, errOut := runFailing(c.err)
-		if exit != c.exit || out != "" || !strings.HasPrefix(errOut, "sample: ") || !strings.Contains(errOut, c.message) || strings.Contains(errOut, "\x1b") {
+		if exit != c.exit || out != "" || !strings.HasPrefix(errOut, "sample: ") ||
+			!strings.Contains(errOut, c.message) || strings.Contains(errOut, "\x1b") {
 			t.Errorf("%s: exit %d, want %d; stdout %q, stderr %q", name, exit, c.exit, out, errOut)
 		}
 		exit, out, errOut = runFailing(c.err, "-o", "json")
 		var problem struct{ Code, Detail string }
-		if err := json.Unmarshal([]byte(errOut), &problem); err != nil || exit != c.exit || out != "" || problem.Code != c.code || problem.Detail == "" {
+		if err := json.Unmarshal([]byte(errOut), &problem); err != nil || exit != c.exit ||
+			out != "" || problem.Code != c.code || problem.Detail == "" {
 			t.Errorf("%s as JSON: exit %d, stdout %q, stderr %q, %v", name, exit, out, errOut, err)
 		}
 	}
@@ -306,14 +318,18 @@ func TestJSONErrors(t *testing.T) {
 	if errOut != want {
 		t.Errorf("got %s, want %s", errOut, want)
 	}
-	for _, line := range []string{"node shw -o json", "-o json --bogus", "node list --bogus --output=json", "node show --wait x -o json"} {
+	for _, line := range []string{
+		"node shw -o json", "-o json --bogus", "node list --bogus --output=json", "node show --wait x -o json",
+	} {
 		code, out, errOut := runApp(sampleApp(nil), strings.Fields(line)...)
 		var f Error
-		if err := json.Unmarshal([]byte(errOut), &f); err != nil || code != 2 || out != "" || f.Code != "usage" || f.Hint == "" {
+		if err := json.Unmarshal([]byte(errOut), &f); err != nil ||
+			code != 2 || out != "" || f.Code != "usage" || f.Hint == "" {
 			t.Errorf("%s: exit %d, stdout %q, stderr %q", line, code, out, errOut)
 		}
 	}
-	if _, _, errOut := runApp(sampleApp(nil), "node", "list", "--bogus", "--", "-o", "json"); !strings.HasPrefix(errOut, "sample: ") {
+	if _, _, errOut := runApp(sampleApp(nil),
+		"node", "list", "--bogus", "--", "-o", "json"); !strings.HasPrefix(errOut, "sample: ") {
 		t.Errorf("stderr = %q, want plain text because -o follows --", errOut)
 	}
 }
@@ -352,7 +368,11 @@ func TestSecondSignalTerminatesProcess(t *testing.T) {
 		}), []string{"sample", "node", "list"}, os.Stdout, os.Stderr)
 	}
 	p, err := proc.Start(proc.Spec{
-		Name: "sample", LogDir: t.TempDir(), Path: os.Args[0], Args: []string{"-test.run", "^TestSecondSignalTerminatesProcess$"}, Env: proc.Environ("SAMPLE_HANGS=1"),
+		Name:   "sample",
+		LogDir: t.TempDir(),
+		Path:   os.Args[0],
+		Args:   []string{"-test.run", "^TestSecondSignalTerminatesProcess$"},
+		Env:    proc.Environ("SAMPLE_HANGS=1"),
 	})
 	if err != nil {
 		t.Fatal(err)

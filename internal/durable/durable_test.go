@@ -67,7 +67,8 @@ func TestWriteQuarantinesDirectory(t *testing.T) {
 	if text, err := os.ReadFile(path); err != nil || string(text) != "new" {
 		t.Errorf("content = %q, %v; want new", text, err)
 	}
-	if quarantined, err := filepath.Glob(path + ".corrupt-*/old"); err != nil || len(quarantined) != 1 || len(listDir(t, dir)) != 2 {
+	if quarantined, err := filepath.Glob(path + ".corrupt-*/old"); err != nil ||
+		len(quarantined) != 1 || len(listDir(t, dir)) != 2 {
 		t.Errorf("files = %v, %v; want the target and the quarantined directory", listDir(t, dir), err)
 	}
 }
@@ -77,13 +78,19 @@ func TestWriteWith(t *testing.T) {
 	path := filepath.Join(dir, "file")
 	writeFile(t, path, "old")
 	errFill := errors.New("broken")
-	if err := durable.WriteWith(path, 0o600, func(temp string) error { writeFile(t, temp, "half"); return errFill }); !errors.Is(err, errFill) {
+	if err := durable.WriteWith(path, 0o600, func(temp string) error {
+		writeFile(t, temp, "half")
+		return errFill
+	}); !errors.Is(err, errFill) {
 		t.Errorf("WriteWith() = %v, want the callback's error", err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "old" {
 		t.Errorf("content after a failed write = %q, %v; want old", text, err)
 	}
-	if err := durable.WriteWith(path, 0o640, func(temp string) error { writeFile(t, temp, "new"); return nil }); err != nil {
+	if err := durable.WriteWith(path, 0o640, func(temp string) error {
+		writeFile(t, temp, "new")
+		return nil
+	}); err != nil {
 		t.Fatal(err)
 	}
 	text, err := os.ReadFile(path)
@@ -100,7 +107,9 @@ func TestFailedWritePreservesContent(t *testing.T) {
 		prepare func(t *testing.T) (path string)
 		want    error
 	}{
-		"missing directory": {func(t *testing.T) string { return filepath.Join(t.TempDir(), "none", "file") }, fs.ErrNotExist},
+		"missing directory": {
+			func(t *testing.T) string { return filepath.Join(t.TempDir(), "none", "file") }, fs.ErrNotExist,
+		},
 		"parent is a file": {func(t *testing.T) string {
 			path := filepath.Join(t.TempDir(), "file")
 			writeFile(t, path, "old")

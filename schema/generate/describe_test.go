@@ -24,8 +24,16 @@ func fakeSource(endpoints ...string) *source {
 func TestNonJSONEndpoints(t *testing.T) {
 	s := apiSpecs()[1]
 	s.endpoints = []api.AnyEndpoint{
-		api.RawEndpoint{Method: http.MethodPut, Path: "/api/v1/files/{id}", RequestContentType: "application/gzip", ContentType: "application/json", Response: logs{}},
-		api.Endpoint[api.AppRequest, api.Page[logs]]{Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", AltContentTypes: []string{"text/event-stream"}},
+		api.RawEndpoint{
+			Method:             http.MethodPut,
+			Path:               "/api/v1/files/{id}",
+			RequestContentType: "application/gzip",
+			ContentType:        "application/json",
+			Response:           logs{},
+		},
+		api.Endpoint[api.AppRequest, api.Page[logs]]{
+			Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", AltContentTypes: []string{"text/event-stream"},
+		},
 	}
 	document, err := s.document(fakeSource("PUT /api/v1/files/{id}", "GET /api/v1/apps/{app}/logs"))
 	if err != nil {

@@ -30,7 +30,11 @@ func apiSpecs() []apiSpec {
 				"The server ignores unknown request fields. " +
 				conventions,
 			server: object{{"url", "https://{host}"}, {"description", "Agent listener"}, {"variables", object{
-				{"host", object{{"default", "beckon.example.com:8443"}, {"description", "Address at which nodes reach the server."}}},
+				{
+					"host", object{
+						{"default", "beckon.example.com:8443"}, {"description", "Address at which nodes reach the server."},
+					},
+				},
 			}}},
 			scheme: entry{"nodeCertificate", object{
 				{"type", "mutualTLS"},
@@ -139,7 +143,11 @@ func (d *docBuilder) headers() (out object) {
 		{"Content-Range", "Range returned, such as `bytes 0-9/10`, or `bytes */10` if unsatisfiable.", text, true},
 		{"Location", "Path of the created resource.", text, true},
 		{"Preference-Applied", "Wait preference that was honored.", text, false},
-		{api.HeaderReplayed, "Set on the replayed response to an idempotent retry.", object{{"type", "string"}, {"const", "true"}}, false},
+		{
+			api.HeaderReplayed, "Set on the replayed response to an idempotent retry.",
+			object{{"type", "string"}, {"const", "true"}},
+			false,
+		},
 		{"Retry-After", "Seconds to wait before retrying.", number, true},
 		{"WWW-Authenticate", "Authentication scheme required.", text, true},
 		{"Accept-Encoding", "Supported request encoding.", text, true},

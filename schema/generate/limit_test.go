@@ -29,11 +29,16 @@ func validRequests() []any {
 		&api.Report{
 			Deployments: []api.DeploymentReport{{DeploymentID: "dep_1", State: api.DeploymentRunning}},
 			UnexpectedInstances: []api.UnexpectedInstance{{
-				DeploymentReport: api.DeploymentReport{DeploymentID: "dep_1", State: api.DeploymentRunning}, AppID: "app_1", App: "web", Revision: 1,
+				DeploymentReport: api.DeploymentReport{DeploymentID: "dep_1", State: api.DeploymentRunning},
+				AppID:            "app_1",
+				App:              "web",
+				Revision:         1,
 			}},
 			Events: []api.EventReport{{Kind: "k", Message: "m", At: time.Unix(0, 0)}},
 		},
-		&api.PostLogRequest{Seq: 1, DeploymentID: "dep_1", Lines: []api.LogLine{{At: time.Unix(0, 0), Stream: "stdout", Line: "l"}}},
+		&api.PostLogRequest{
+			Seq: 1, DeploymentID: "dep_1", Lines: []api.LogLine{{At: time.Unix(0, 0), Stream: "stdout", Line: "l"}},
+		},
 		&api.AbandonCommandRequest{Reason: "x"},
 		&api.CreateJoinTokenRequest{},
 		&api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead},
@@ -95,7 +100,8 @@ func eachLimit(v reflect.Value, path string, visit func(name, tag string, field 
 			visit(name, tag, field)
 		}
 		switch {
-		case !decl.IsExported() || field.Type() == reflect.TypeFor[api.WriteOptions]() || field.Type() == reflect.TypeFor[time.Time]():
+		case !decl.IsExported() || field.Type() == reflect.TypeFor[api.WriteOptions]() ||
+			field.Type() == reflect.TypeFor[time.Time]():
 		case field.Kind() == reflect.Struct:
 			eachLimit(field, name, visit)
 		case field.Kind() == reflect.Slice && field.Len() > 0 && field.Type().Elem().Kind() == reflect.Struct:

@@ -26,7 +26,8 @@ type docBuilder struct {
 func (d *docBuilder) operation(endpoint api.EndpointInfo) object {
 	v, ok := d.source.endpoints[endpoint.Method+" "+endpoint.Path]
 	if !ok || v.comment == "" {
-		d.schemas.errorf("%s %s: no documented variable in package api declares this endpoint", endpoint.Method, endpoint.Path)
+		d.schemas.errorf("%s %s: no documented variable in package api declares this endpoint",
+			endpoint.Method, endpoint.Path)
 	}
 	o := object{
 		{"operationId", v.name},
@@ -104,7 +105,9 @@ func (d *docBuilder) parametersOf(endpoint api.EndpointInfo) (out list) {
 // agentHeader describes a header that agents send with every request.
 func (d *docBuilder) agentHeader(name string) object {
 	schema := map[string]object{
-		api.HeaderProtocol: {{"type", "integer"}, {"minimum", 0}, {"description", "Protocol version of the agent. Default: 1."}},
+		api.HeaderProtocol: {
+			{"type", "integer"}, {"minimum", 0}, {"description", "Protocol version of the agent. Default: 1."},
+		},
 		api.HeaderAgentVersion: {
 			{"type", "string"}, {"maxLength", 64}, {"description", "Software version of the agent. Informational only."},
 		},
@@ -166,7 +169,8 @@ func (d *docBuilder) successResponses(endpoint api.EndpointInfo) (out object) {
 		return d.rawResponses(endpoint)
 	}
 	if implements[interface{ HTTPStatus() int }](endpoint.Response) != (len(endpoint.AltStatuses) > 0) {
-		d.schemas.errorf("%s %s: AltStatuses must list the other statuses that the response's HTTPStatus returns", endpoint.Method, endpoint.Path)
+		d.schemas.errorf("%s %s: AltStatuses must list the other statuses that the response's HTTPStatus returns",
+			endpoint.Method, endpoint.Path)
 	}
 	for _, status := range slices.Sorted(slices.Values(append([]int{endpoint.Status}, endpoint.AltStatuses...))) {
 		text := http.StatusText(status)
@@ -176,8 +180,11 @@ func (d *docBuilder) successResponses(endpoint api.EndpointInfo) (out object) {
 		if status == http.StatusAccepted {
 			text += ". The operation is still in progress"
 		}
-		response := append(content(endpoint.ContentType, d.schemas.schemaFor(endpoint.Response)), stringContents(endpoint.AltContentTypes)...)
-		out.add(strconv.Itoa(status), object{{"description", text}, {"headers", headerRefs(successHeaders(endpoint, status)...)}, {"content", response}})
+		response := append(content(endpoint.ContentType, d.schemas.schemaFor(endpoint.Response)),
+			stringContents(endpoint.AltContentTypes)...)
+		out.add(strconv.Itoa(status), object{
+			{"description", text}, {"headers", headerRefs(successHeaders(endpoint, status)...)}, {"content", response},
+		})
 	}
 	if implements[interface{ ETag() string }](endpoint.Response) {
 		out.add("304", notModified())

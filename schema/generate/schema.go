@@ -184,7 +184,8 @@ func (s *schemaBuilder) structProperties(t reflect.Type, optional bool) (propert
 		}
 		omittable := strings.HasPrefix(options, "omit")
 		if name == "" || field.Type.Kind() == reflect.Pointer && !omittable {
-			s.errorf("%s.%s: fields need a JSON name, and pointers need omitempty so they never encode as null", t, field.Name)
+			s.errorf("%s.%s: fields need a JSON name, and pointers need omitempty so they never encode as null",
+				t, field.Name)
 		}
 		if !omittable && !optional {
 			required = append(required, name)
@@ -220,8 +221,12 @@ func (s *schemaBuilder) limit(t reflect.Type, field reflect.StructField, tag str
 		kind = kind.Elem()
 	}
 	names, known := map[reflect.Kind][2]string{
-		reflect.Int: {"minimum", "maximum"}, reflect.Int64: {"minimum", "maximum"}, reflect.Float64: {"minimum", "maximum"},
-		reflect.String: {"minLength", "maxLength"}, reflect.Slice: {"minItems", "maxItems"}, reflect.Map: {"minProperties", "maxProperties"},
+		reflect.Int:     {"minimum", "maximum"},
+		reflect.Int64:   {"minimum", "maximum"},
+		reflect.Float64: {"minimum", "maximum"},
+		reflect.String:  {"minLength", "maxLength"},
+		reflect.Slice:   {"minItems", "maxItems"},
+		reflect.Map:     {"minProperties", "maxProperties"},
 	}[kind.Kind()]
 	for i, text := range []string{lo, hi} {
 		if text == "" {

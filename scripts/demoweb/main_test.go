@@ -14,9 +14,11 @@ func TestPageShowsEnvironment(t *testing.T) {
 		want   []string
 		absent []string
 	}{
-		"all variables set": {map[string]string{"NODE": "web-1", "APP": "hello"}, []string{"hello is running", "<dd>web-1</dd>"}, nil},
-		"no variables set":  {nil, []string{"demoweb is running", "Started"}, []string{"Node", "<dd></dd>"}},
-		"HTML is escaped":   {map[string]string{"APP": "<b>x</b>"}, []string{"&lt;b&gt;x"}, []string{"<b>"}},
+		"all variables set": {
+			map[string]string{"NODE": "web-1", "APP": "hello"}, []string{"hello is running", "<dd>web-1</dd>"}, nil,
+		},
+		"no variables set": {nil, []string{"demoweb is running", "Started"}, []string{"Node", "<dd></dd>"}},
+		"HTML is escaped":  {map[string]string{"APP": "<b>x</b>"}, []string{"&lt;b&gt;x"}, []string{"<b>"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			body := get(t, handler(func(key string) string { return test.env[key] }), "/", http.StatusOK)

@@ -53,7 +53,9 @@ func signed(t *testing.T, signer seal.Signer, keys ...api.AccessKey) api.Envelop
 	for i := range keys {
 		keys[i].Key, keys[i].ExpiresAt = key, now.Add(time.Hour)
 	}
-	text, err := json.Marshal(api.AccessDocument{Cursor: 7, ServerTime: now, ValidUntil: now.Add(api.AccessDocumentTTL), Keys: keys})
+	text, err := json.Marshal(api.AccessDocument{
+		Cursor: 7, ServerTime: now, ValidUntil: now.Add(api.AccessDocumentTTL), Keys: keys,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,13 +79,17 @@ func TestAuthorizedKeysLines(t *testing.T) {
 	cursor, err := s.Apply(signed(
 		t, signer,
 		api.AccessKey{User: "root"}, api.AccessKey{User: "a", Options: []string{"no-pty", `command=say "a, b" \"c"`}},
-		api.AccessKey{User: "a", Options: []string{"cert-authority"}}, api.AccessKey{User: "a", Options: []string{"command=x\nssh-rsa AAAA"}},
+		api.AccessKey{User: "a", Options: []string{"cert-authority"}}, api.AccessKey{
+			User: "a", Options: []string{"command=x\nssh-rsa AAAA"},
+		},
 		api.AccessKey{User: "a\nb"},
 	))
 	if err != nil || cursor != "7" {
 		t.Fatalf("Apply() = %q, %v; want cursor 7", cursor, err)
 	}
-	for user, want := range map[string][]string{"root": {key}, "a": {`no-pty,command="say \"a, b\" \\"c\"" ` + key}, "b": nil, "": nil} {
+	for user, want := range map[string][]string{
+		"root": {key}, "a": {`no-pty,command="say \"a, b\" \\"c\"" ` + key}, "b": nil, "": nil,
+	} {
 		for _, filter := range []string{"", fingerprint, strings.Fields(key)[1]} {
 			if got := lookupLines(t, s, Request{user, filter}); !slices.Equal(got, want) {
 				t.Errorf("%q, %q: got %q, want %q", user, filter, got, want)
@@ -121,13 +127,16 @@ func TestSnapshot(t *testing.T) {
 		t.Errorf("as another node: got %q, want no keys", got)
 	}
 	for name, text := range map[string]string{
-		"changed": strings.Replace(string(original), `\"root\"`, `\"toor\"`, 1), "truncated": string(original[:len(original)/2]), "empty": "",
+		"changed":   strings.Replace(string(original), `\"root\"`, `\"toor\"`, 1),
+		"truncated": string(original[:len(original)/2]),
+		"empty":     "",
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		for _, user := range []string{"root", "toor"} {
-			if res := LookupOffline(s.cfg.Dir, Request{User: user}, time.Now()); len(res.Lines) > 0 || res.DenyReason == "" || len(lookupLines(t, restarted("node_1"), req)) > 0 {
+			if res := LookupOffline(s.cfg.Dir, Request{User: user}, time.Now()); len(res.Lines) > 0 ||
+				res.DenyReason == "" || len(lookupLines(t, restarted("node_1"), req)) > 0 {
 				t.Errorf("%s: %+v", name, res)
 			}
 		}
@@ -139,12 +148,14 @@ func TestSnapshot(t *testing.T) {
 	if err := os.WriteFile(string(s.cfg.Dir), nil, 0o600); err != nil { // prevents creating the directory
 		t.Fatal(err)
 	}
-	if _, err := s.Apply(signed(t, signer, api.AccessKey{User: "next"})); err != nil || len(lookupLines(t, s, Request{User: "next"})) != 1 {
+	if _, err := s.Apply(signed(t, signer, api.AccessKey{User: "next"})); err != nil ||
+		len(lookupLines(t, s, Request{User: "next"})) != 1 {
 		t.Errorf("document was not applied when the snapshot was unwritable: %v", err)
 	}
 	// A stale snapshot is removed even if the previous write also failed.
 	target := t.TempDir()
-	err = errors.Join(os.Remove(string(s.cfg.Dir)), os.Symlink(target, string(s.cfg.Dir)), os.WriteFile(path, original, 0o644))
+	err = errors.Join(os.Remove(string(s.cfg.Dir)),
+		os.Symlink(target, string(s.cfg.Dir)), os.WriteFile(path, original, 0o644))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +171,8 @@ func TestSnapshot(t *testing.T) {
 func TestUsesAreReportedOnce(t *testing.T) {
 	t.Parallel()
 	s, signer := newService(t)
-	e := signed(t, signer, api.AccessKey{User: "root", GrantID: "grant_1"}, api.AccessKey{User: "deploy", GrantID: "grant_2"})
+	e := signed(t, signer, api.AccessKey{User: "root", GrantID: "grant_1"},
+		api.AccessKey{User: "deploy", GrantID: "grant_2"})
 	for range 3 {
 		if _, err := s.Apply(e); err != nil {
 			t.Fatal(err)

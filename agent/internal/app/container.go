@@ -75,7 +75,9 @@ func (c containers) read(from docker.Container) (instance, bool) {
 		return instance{}, false
 	}
 	i.by, i.id, i.name, i.image = c, from.ID, from.Name, from.Image
-	i.phase = map[docker.State]phase{docker.Created: made, docker.Running: running, docker.Restarting: looping, docker.Exited: down}[from.State]
+	i.phase = map[docker.State]phase{
+		docker.Created: made, docker.Running: running, docker.Restarting: looping, docker.Exited: down,
+	}[from.State]
 	i.restart = map[docker.RestartPolicy]restart{docker.OnFailure: onFailure, docker.UnlessStopped: always}[from.Restart]
 	i.restarts, i.startedAt, i.fault, i.unhealthy = from.Restarts, from.StartedAt, from.StartError, from.Unhealthy
 	i.memLimit = from.MemLimit
@@ -178,7 +180,9 @@ func (c containers) remove(ctx context.Context, id string) error {
 }
 
 func (c containers) setRestart(ctx context.Context, id string, r restart) error {
-	policy := map[restart]docker.RestartPolicy{never: docker.Never, onFailure: docker.OnFailure, always: docker.UnlessStopped}[r]
+	policy := map[restart]docker.RestartPolicy{
+		never: docker.Never, onFailure: docker.OnFailure, always: docker.UnlessStopped,
+	}[r]
 	if err := c.engine.SetRestartPolicy(ctx, id, policy); err != nil {
 		return fmt.Errorf("set restart policy of container %s: %w", short(id), err)
 	}

@@ -25,7 +25,8 @@ func TestDeploy(t *testing.T) {
 		p.Resources = api.Resources{CPUCores: 0.5, MemBytes: 32 << 20}
 		i := n.deploy(p)
 		n.answers(i.Publish, "one")
-		if !strings.HasPrefix(i.Publish, "127.0.0.1:") || i.Runtime != "docker" || i.Port != 8080 || i.StartedAt == nil || i.Restarts != 0 {
+		if !strings.HasPrefix(i.Publish, "127.0.0.1:") || i.Runtime != "docker" ||
+			i.Port != 8080 || i.StartedAt == nil || i.Restarts != 0 {
 			t.Errorf("the instance is %+v", i)
 		}
 		for format, want := range map[string]string{
@@ -100,7 +101,8 @@ func TestDeployFails(t *testing.T) {
 func testDeployFails(t *testing.T, b bench) {
 	b.failsAndKeeps(t, "exit at once", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, "echo", "first words", "echo-stderr", "last words", "exit", "3")
-	}, "revision 2 of web failed: instance exited with code 3", "revision 1 is still running", "\nfirst words", "\nlast words")
+	}, "revision 2 of web failed: instance exited with code 3",
+		"revision 1 is still running", "\nfirst words", "\nlast words")
 	b.failsAndKeeps(t, "exit late in the window", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, "wait", "1200ms", "exit", "4")
 	}, "instance exited with code 4 after ", "revision 1 is still running")
@@ -149,7 +151,9 @@ func TestDeployImageFails(t *testing.T) {
 }
 
 // failsAndKeeps deploys a revision that runs and then one that is spoilt.
-func (b bench) failsAndKeeps(t *testing.T, name string, limit time.Duration, spoil func(*node, *api.DeployPayload), words ...string) {
+func (b bench) failsAndKeeps(
+	t *testing.T, name string, limit time.Duration, spoil func(*node, *api.DeployPayload), words ...string,
+) {
 	t.Run(name, func(t *testing.T) {
 		n := b.node(t)
 		good := n.server("good")
@@ -161,7 +165,8 @@ func (b bench) failsAndKeeps(t *testing.T, name string, limit time.Duration, spo
 		defer cancel()
 		_, err := n.Deploy(ctx, bad)
 		hasWords(t, err, words...)
-		if !utf8.ValidString(err.Error()) || strings.ContainsAny(err.Error(), "\x1b\x07") || strings.ContainsRune(err.Error(), '\u202e') {
+		if !utf8.ValidString(err.Error()) || strings.ContainsAny(err.Error(), "\x1b\x07") ||
+			strings.ContainsRune(err.Error(), '\u202e') {
 			t.Errorf("the error holds control characters: %q", err)
 		}
 		n.answers(i.Publish, "good")
@@ -317,7 +322,9 @@ func TestDeployAgainContainers(t *testing.T) {
 		n.deploy(good)
 		bad := n.next("exit", "9")
 		bad.Publish, bad.Port = at, 8080
-		id := n.byHand(bad, map[string]string{"beckon.publish": at, "beckon.revision": "2", "beckon.replaces": good.DeploymentID})
+		id := n.byHand(bad, map[string]string{
+			"beckon.publish": at, "beckon.revision": "2", "beckon.replaces": good.DeploymentID,
+		})
 		dockertest.CLI(t, "stop", instanceName(good))
 		dockertest.CLI(t, "start", id)
 		_, err := n.agent().Deploy(n.ctx, bad)

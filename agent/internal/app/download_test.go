@@ -53,15 +53,23 @@ func TestDownload(t *testing.T) {
 		"away for a while": {source: func(f archiveFile) *parts {
 			return &parts{file: f, each: 1 << 30, fails: 2, err: errors.New("no route to host")}
 		}},
-		"more than there should be": {source: func(f archiveFile) *parts { return &parts{file: append(f[:len(f):len(f)], "more"...), each: 1 << 30} }},
+		"more than there should be": {
+			source: func(f archiveFile) *parts { return &parts{file: append(f[:len(f):len(f)], "more"...), each: 1 << 30} },
+		},
 		"gone": {source: func(f archiveFile) *parts {
 			return &parts{fails: 99, err: api.Errorf(api.NotFound, "there is no such file")}
 		}, words: "there is no such file"},
 		"away": {source: func(f archiveFile) *parts {
 			return &parts{fails: 99, err: errors.New("no route to host")}
 		}, words: "no route to host", limit: 4 * time.Second},
-		"short":   {source: func(f archiveFile) *parts { return &parts{file: f[:1000], each: 1 << 30} }, words: "truncated (got 1000 bytes, want"},
-		"changed": {source: func(f archiveFile) *parts { return &parts{file: append(f[:len(f)-1:len(f)-1], 'x'), each: 1 << 30} }, words: "checksum mismatch"},
+		"short": {
+			source: func(f archiveFile) *parts { return &parts{file: f[:1000], each: 1 << 30} },
+			words:  "truncated (got 1000 bytes, want",
+		},
+		"changed": {
+			source: func(f archiveFile) *parts { return &parts{file: append(f[:len(f)-1:len(f)-1], 'x'), each: 1 << 30} },
+			words:  "checksum mismatch",
+		},
 		"huge": {
 			source: func(f archiveFile) *parts { return &parts{file: f, each: 1 << 30} },
 			change: func(p *api.DeployPayload) { p.Archive.SizeBytes = 1 << 60 }, words: "not enough disk space",
@@ -75,7 +83,11 @@ func TestDownload(t *testing.T) {
 			n := b.node(t)
 			source := c.source(b.archive)
 			n.Service = app.New(app.Config{
-				Node: n.id, Docker: b.engine, Process: n.programs(), Source: source, MarkerFile: filepath.Join(n.dir, "containers"),
+				Node:       n.id,
+				Docker:     b.engine,
+				Process:    n.programs(),
+				Source:     source,
+				MarkerFile: filepath.Join(n.dir, "containers"),
 			})
 			p := n.next("wait", "1h")
 			if c.change != nil {

@@ -261,7 +261,8 @@ func (n *node) policy(p api.DeployPayload) string {
 		return string(n.process(p).Restart)
 	}
 	words := map[string]string{"unless-stopped 0": "always", "on-failure 5": "on_failure", "no 0": "never"}
-	return words[inspect(n.t, instanceName(p), "{{.HostConfig.RestartPolicy.Name}} {{.HostConfig.RestartPolicy.MaximumRetryCount}}")]
+	return words[inspect(n.t, instanceName(p),
+		"{{.HostConfig.RestartPolicy.Name}} {{.HostConfig.RestartPolicy.MaximumRetryCount}}")]
 }
 
 func instanceName(p api.DeployPayload) string {

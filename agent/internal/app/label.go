@@ -43,9 +43,17 @@ func labelled(node string, l map[string]string) (i instance, ours bool) {
 	port, _ := strconv.Atoi(l[labelPort])
 	seconds, _ := strconv.Atoi(l[labelWindow])
 	return instance{
-		deployment: l[labelDeployment], app: l[labelApp], appName: l[labelAppName], revision: revision,
-		port: port, publish: l[labelPublish], window: time.Duration(seconds) * time.Second,
-		wanted: api.RestartPolicy(l[labelRestart]), replaces: l[labelReplaces], secrets: l[labelSecrets], spec: l[labelSpec],
+		deployment: l[labelDeployment],
+		app:        l[labelApp],
+		appName:    l[labelAppName],
+		revision:   revision,
+		port:       port,
+		publish:    l[labelPublish],
+		window:     time.Duration(seconds) * time.Second,
+		wanted:     api.RestartPolicy(l[labelRestart]),
+		replaces:   l[labelReplaces],
+		secrets:    l[labelSecrets],
+		spec:       l[labelSpec],
 	}, true
 }
 

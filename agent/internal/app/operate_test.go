@@ -39,19 +39,22 @@ func testRestart(t *testing.T, b bench) {
 		before := n.deploy(p)
 		payload := api.RestartPayload{AppID: n.app, App: "web"}
 		_, first, err := n.agent().ProbeRestart(n.ctx, payload)
-		if _, same, again := n.agent().ProbeRestart(n.ctx, payload); first == "" || same != first || err != nil || again != nil {
+		if _, same, again := n.agent().ProbeRestart(n.ctx, payload); first == "" ||
+			same != first || err != nil || again != nil {
 			t.Errorf("before the restart the probe says %q and %q, %v, %v", first, same, err, again)
 		}
 		res, err := n.restart()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if res.DeploymentID != p.DeploymentID || res.Instance.ID != before.ID || !res.Instance.StartedAt.After(*before.StartedAt) {
+		if res.DeploymentID != p.DeploymentID || res.Instance.ID != before.ID ||
+			!res.Instance.StartedAt.After(*before.StartedAt) {
 			t.Errorf("after %+v came %+v", before, res)
 		}
 		n.answers(before.Publish, "one")
 		probe, second, err := n.agent().ProbeRestart(n.ctx, payload)
-		if err != nil || second == "" || second == first || probe.DeploymentID != p.DeploymentID || !probe.Instance.StartedAt.Equal(*res.Instance.StartedAt) {
+		if err != nil || second == "" || second == first || probe.DeploymentID != p.DeploymentID ||
+			!probe.Instance.StartedAt.Equal(*res.Instance.StartedAt) {
 			t.Errorf("after the restart the probe says %+v, %q, %v", probe, second, err)
 		}
 	})
@@ -113,7 +116,9 @@ func TestRemove(t *testing.T) {
 }
 
 func testRemove(t *testing.T, b bench) {
-	for name, steps := range map[string][]string{"one that ends": {"wait", "1h"}, "one that is deaf": {"ignore-term", "child", "wait", "1h"}} {
+	for name, steps := range map[string][]string{
+		"one that ends": {"wait", "1h"}, "one that is deaf": {"ignore-term", "child", "wait", "1h"},
+	} {
 		t.Run(name, func(t *testing.T) {
 			n := b.node(t)
 			p := n.next(steps...)
@@ -133,7 +138,8 @@ func testRemove(t *testing.T, b bench) {
 			if res, err := n.Remove(n.ctx, payload); err != nil || res.DeploymentIDs == nil || len(res.DeploymentIDs) != 0 {
 				t.Errorf("the repeat removed %+v, %v", res, err)
 			}
-			if res, err := n.Stop(n.ctx, api.StopPayload{AppID: payload.AppID, App: payload.App}); err != nil || res.DeploymentIDs == nil || len(res.DeploymentIDs) != 0 {
+			if res, err := n.Stop(n.ctx, api.StopPayload{AppID: payload.AppID, App: payload.App}); err != nil ||
+				res.DeploymentIDs == nil || len(res.DeploymentIDs) != 0 {
 				t.Errorf("nothing was stopped as %+v, %v", res, err)
 			}
 		})
@@ -151,7 +157,8 @@ func testObserve(t *testing.T, b bench) {
 		p := n.server("one")
 		i := n.deploy(p)
 		all, silent := n.agent().Observe(n.ctx)
-		if len(silent) > 0 || len(all) != 1 || all[0].State != api.DeploymentRunning || all[0].Message != "" || all[0].Instance.Publish != i.Publish {
+		if len(silent) > 0 || len(all) != 1 || all[0].State != api.DeploymentRunning ||
+			all[0].Message != "" || all[0].Instance.Publish != i.Publish {
 			t.Errorf("it sees %+v, %v", all, silent)
 		}
 		if b.runtime != api.RuntimeDocker {
@@ -214,7 +221,8 @@ func testObserve(t *testing.T, b bench) {
 		n.tell(p)
 		n.until("it has ended", func() bool { return !n.runs(p) })
 		state, words := n.sees(p)
-		if state != api.DeploymentFailed || !strings.Contains(words, "exited with code 6") || !strings.Contains(words, "bye") {
+		if state != api.DeploymentFailed || !strings.Contains(words, "exited with code 6") ||
+			!strings.Contains(words, "bye") {
 			t.Errorf("it is %s: %s", state, words)
 		}
 	})
@@ -229,7 +237,9 @@ func TestWithoutEngine(t *testing.T) {
 		}
 		return app.New(app.Config{Node: "node_1", Docker: engine, Process: driver(t.TempDir())})
 	}
-	payload := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "web", Revision: 1, AppSpec: api.AppSpec{Image: "x"}}
+	payload := api.DeployPayload{
+		DeploymentID: "dep_1", AppID: "app_1", App: "web", Revision: 1, AppSpec: api.AppSpec{Image: "x"},
+	}
 
 	t.Run("absent", func(t *testing.T) {
 		socket := filepath.Join(t.TempDir(), "docker.sock")
@@ -243,7 +253,8 @@ func TestWithoutEngine(t *testing.T) {
 		if versions["docker"] != "" || versions["process"] == "" {
 			t.Errorf("the runtimes are %v", versions)
 		}
-		if d := health["docker"]; d.Available || d.Reason != "absent" || !strings.Contains(d.Message, "install Docker") || !health["process"].Available {
+		if d := health["docker"]; d.Available || d.Reason != "absent" ||
+			!strings.Contains(d.Message, "install Docker") || !health["process"].Available {
 			t.Errorf("their health is %+v", health)
 		}
 	})
@@ -253,8 +264,11 @@ func TestWithoutEngine(t *testing.T) {
 		hang(t, socket)
 		s := service(t, socket)
 		for name, call := range map[string]func(context.Context) error{
-			"deploy":  func(ctx context.Context) error { _, err := s.Deploy(ctx, payload); return err },
-			"restart": func(ctx context.Context) error { _, err := s.Restart(ctx, api.RestartPayload{App: "web"}); return err },
+			"deploy": func(ctx context.Context) error { _, err := s.Deploy(ctx, payload); return err },
+			"restart": func(ctx context.Context) error {
+				_, err := s.Restart(ctx, api.RestartPayload{App: "web"})
+				return err
+			},
 			"stop":    func(ctx context.Context) error { _, err := s.Stop(ctx, api.StopPayload{App: "web"}); return err },
 			"remove":  func(ctx context.Context) error { _, err := s.Remove(ctx, api.RemovePayload{App: "web"}); return err },
 			"observe": func(ctx context.Context) error { _, silent := s.Observe(ctx); return silent[api.RuntimeDocker] },

@@ -63,7 +63,11 @@ func (p programs) read(from process.Process) (instance, bool) {
 	}
 	i.by, i.id, i.name = p, from.ID, from.Name
 	i.phase = map[process.State]phase{
-		process.Created: made, process.Starting: starting, process.Running: running, process.Restarting: looping, process.Exited: down,
+		process.Created:    made,
+		process.Starting:   starting,
+		process.Running:    running,
+		process.Restarting: looping,
+		process.Exited:     down,
 	}[from.State]
 	i.restart = map[process.RestartPolicy]restart{process.OnFailure: onFailure, process.Always: always}[from.Restart]
 	i.restarts, i.startedAt, i.fault, i.notes = from.Restarts, from.StartedAt, from.StartError, from.Warnings
@@ -170,7 +174,9 @@ func (p programs) unpack(ctx context.Context, a api.Archive, root, workshop stri
 	}
 	defer os.Remove(path)
 	defer file.Close()
-	limits := archive.Limits{Bytes: min(max(inflation*a.SizeBytes, alwaysFine), largest, room-a.SizeBytes), Entries: mostEntries}
+	limits := archive.Limits{
+		Bytes: min(max(inflation*a.SizeBytes, alwaysFine), largest, room-a.SizeBytes), Entries: mostEntries,
+	}
 	var to *archive.Owner
 	if owner != nil {
 		to = &archive.Owner{UID: owner.UID, GID: owner.GID}
@@ -204,5 +210,7 @@ func (p programs) stop(ctx context.Context, id string) error { return p.driver.S
 func (p programs) remove(ctx context.Context, id string) error { return p.driver.Remove(ctx, id) }
 
 func (p programs) setRestart(_ context.Context, id string, r restart) error {
-	return p.driver.SetRestartPolicy(id, map[restart]process.RestartPolicy{never: process.Never, onFailure: process.OnFailure, always: process.Always}[r])
+	return p.driver.SetRestartPolicy(id, map[restart]process.RestartPolicy{
+		never: process.Never, onFailure: process.OnFailure, always: process.Always,
+	}[r])
 }

@@ -88,7 +88,9 @@ func (n *node) diesAtTheStart(p api.DeployPayload, begin func(context.Context, *
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	slow := process.New(process.Config{Dir: n.dir, Supervisor: []string{"sh", "-c", `read -r go <"$0"; exec "$1" supervise "$2"`, gate, self}})
+	slow := process.New(process.Config{
+		Dir: n.dir, Supervisor: []string{"sh", "-c", `read -r go <"$0"; exec "$1" supervise "$2"`, gate, self},
+	})
 	ctx, end := context.WithCancel(n.ctx)
 	defer end()
 	ended := make(chan error)

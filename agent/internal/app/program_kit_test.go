@@ -61,7 +61,9 @@ func pack(t *testing.T, files map[string]string) archiveFile {
 	}
 	w := tar.NewWriter(zip)
 	for name, text := range files {
-		if err := w.WriteHeader(&tar.Header{Name: name, Typeflag: tar.TypeReg, Mode: 0o755, Size: int64(len(text))}); err != nil {
+		if err := w.WriteHeader(&tar.Header{
+			Name: name, Typeflag: tar.TypeReg, Mode: 0o755, Size: int64(len(text)),
+		}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := io.WriteString(w, text); err != nil {
@@ -122,7 +124,9 @@ func driver(dir string) *process.Driver {
 		panic(err)
 	}
 	return process.New(process.Config{
-		Dir: dir, Supervisor: []string{"env", "GORACE=" + proc.RaceOptions, self, "supervise"}, Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Dir:        dir,
+		Supervisor: []string{"env", "GORACE=" + proc.RaceOptions, self, "supervise"},
+		Log:        slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 }
 
@@ -202,11 +206,19 @@ func beMortalAgent() {
 		panic(err)
 	}
 	s := app.New(app.Config{
-		Node: word[1], Docker: engine, Process: driver(word[0]), Source: archiveFile(data), MarkerFile: filepath.Join(word[0], "containers"),
+		Node:       word[1],
+		Docker:     engine,
+		Process:    driver(word[0]),
+		Source:     archiveFile(data),
+		MarkerFile: filepath.Join(word[0], "containers"),
 	})
 	_, err = s.Deploy(context.Background(), api.DeployPayload{
 		DeploymentID: "dep_mortal01", AppID: word[2], App: "web", Revision: 1,
-		AppSpec: api.AppSpec{Archive: archiveFile(data).named(), MinReadyS: 1, Command: []string{"./program", "pause", "echo", "alone", "exit", "9"}},
+		AppSpec: api.AppSpec{
+			Archive:   archiveFile(data).named(),
+			MinReadyS: 1,
+			Command:   []string{"./program", "pause", "echo", "alone", "exit", "9"},
+		},
 	})
 	if err != nil {
 		panic(err)

@@ -30,14 +30,19 @@ func TestProgram(t *testing.T) {
 		i := n.deploy(p)
 		n.answers(i.Publish, "hello")
 		port := strings.TrimPrefix(i.Publish, "127.0.0.1:")
-		if i.Runtime != "process" || fmt.Sprint(i.Port) != port || i.ID != p.DeploymentID || i.Name != instanceName(p) || i.StartedAt == nil {
+		if i.Runtime != "process" || fmt.Sprint(i.Port) != port ||
+			i.ID != p.DeploymentID || i.Name != instanceName(p) || i.StartedAt == nil {
 			t.Errorf("the instance is %+v", i)
 		}
-		for _, line := range []string{"PORT=" + port, "HOST=127.0.0.1", "HOME=/elsewhere", "TEXT=hello", "BECKON_INSTANCE=" + p.DeploymentID} {
+		for _, line := range []string{
+			"PORT=" + port, "HOST=127.0.0.1", "HOME=/elsewhere", "TEXT=hello", "BECKON_INSTANCE=" + p.DeploymentID,
+		} {
 			n.wrote(p, line)
 		}
 		lines, err := n.programs().Tail(p.DeploymentID, 100)
-		if err != nil || slices.ContainsFunc(lines, func(l process.Line) bool { return strings.HasPrefix(l.Line, "GOTOOLCHAIN=") }) {
+		if err != nil || slices.ContainsFunc(lines, func(l process.Line) bool {
+			return strings.HasPrefix(l.Line, "GOTOOLCHAIN=")
+		}) {
 			t.Errorf("it has the agent's environment: %v, %v", lines, err)
 		}
 		who := fmt.Sprintf("whoami %d %d [] %s", 65534, 65534, n.folder(p, "root"))
@@ -59,7 +64,9 @@ func TestProgram(t *testing.T) {
 		p := n.next("wait", "1h")
 		p.Env = map[string]string{"SECRET": "x"}
 		n.deploy(p)
-		for name, want := range map[string]fs.FileMode{"root": 0o700, "logs": 0o700, "spec.json": 0o600, "desired.json": 0o600, "state.json": 0o600} {
+		for name, want := range map[string]fs.FileMode{
+			"root": 0o700, "logs": 0o700, "spec.json": 0o600, "desired.json": 0o600, "state.json": 0o600,
+		} {
 			if info, err := os.Stat(n.folder(p, name)); err != nil || info.Mode().Perm() != want {
 				t.Errorf("%s: %v, %v", name, info, err)
 			}
@@ -170,7 +177,8 @@ func TestProgramLog(t *testing.T) {
 			t.Errorf("the log has %d files of %d bytes, %v", len(files), size, err)
 		}
 		lines, err := n.programs().Tail(p.DeploymentID, 1e6)
-		if err != nil || lines[len(lines)-1].Seq != 12<<13+1 || lines[len(lines)-1].Seq-lines[0].Seq != int64(len(lines)-1) {
+		if err != nil || lines[len(lines)-1].Seq != 12<<13+1 ||
+			lines[len(lines)-1].Seq-lines[0].Seq != int64(len(lines)-1) {
 			t.Errorf("%d lines, from %+v to %+v, %v", len(lines), lines[0], lines[len(lines)-1], err)
 		}
 	})
@@ -185,11 +193,14 @@ func TestProgramLog(t *testing.T) {
 			t.Fatalf("%+v, %v", lines, err)
 		}
 		for _, l := range lines {
-			if !utf8.ValidString(l.Line) || len(l.Line) > 2000 || l.At.IsZero() || (l.Stream == "stderr") != (l.Line == "on the other stream") {
+			if !utf8.ValidString(l.Line) || len(l.Line) > 2000 || l.At.IsZero() ||
+				(l.Stream == "stderr") != (l.Line == "on the other stream") {
 				t.Errorf("line %+v", l)
 			}
 		}
-		if !slices.ContainsFunc(lines, func(l process.Line) bool { return len(l.Line) == 2000 && strings.HasSuffix(l.Line, "x…") }) {
+		if !slices.ContainsFunc(lines, func(l process.Line) bool {
+			return len(l.Line) == 2000 && strings.HasSuffix(l.Line, "x…")
+		}) {
 			t.Errorf("the long line is not cut: %+v", lines)
 		}
 	})
@@ -280,7 +291,10 @@ func TestProgramAfterAReboot(t *testing.T) {
 	n := b.alone(t)
 	all := map[string]api.DeployPayload{}
 	for name, policy := range map[string]api.RestartPolicy{
-		"always": api.RestartAlways, "on_failure": api.RestartOnFailure, "never": api.RestartNever, "stopped": api.RestartAlways,
+		"always":     api.RestartAlways,
+		"on_failure": api.RestartOnFailure,
+		"never":      api.RestartNever,
+		"stopped":    api.RestartAlways,
 	} {
 		p := n.next("wait", "1h")
 		p.AppID, p.Restart = n.app+"_"+name, policy
@@ -362,11 +376,13 @@ func TestProgramLimits(t *testing.T) {
 	p := n.next("echo", "alive", "wait", "300ms", "oom")
 	p.Resources = api.Resources{MemBytes: 32 << 20, CPUCores: 0.5}
 	p.MinReadyS = 5
-	if controllers, _ := os.ReadFile("/sys/fs/cgroup/cgroup.controllers"); !strings.Contains(string(controllers), "memory") || os.Geteuid() != 0 {
+	if controllers, _ := os.ReadFile("/sys/fs/cgroup/cgroup.controllers"); !strings.Contains(string(controllers),
+		"memory") || os.Geteuid() != 0 {
 		n.does(&p, "wait", "1h")
 		p.MinReadyS = 1
 		i := n.deploy(p)
-		if notes := strings.Join(i.Notes, "\n"); !strings.Contains(notes, "memory limit is not enforced: ") || !strings.Contains(notes, "cpu limit is not enforced: ") {
+		if notes := strings.Join(i.Notes, "\n"); !strings.Contains(notes, "memory limit is not enforced: ") ||
+			!strings.Contains(notes, "cpu limit is not enforced: ") {
 			t.Errorf("without cgroups its notes are %q", i.Notes)
 		}
 		t.Logf("no cgroup v2 with memory here, and it says so: %q", i.Notes)

@@ -45,7 +45,9 @@ func (s *Service) Restart(ctx context.Context, p api.RestartPayload) (api.Restar
 // completes an interrupted start and restores the app's restart policy.
 //
 // See PROTOCOL.md, "Crash recovery".
-func (s *Service) ProbeRestart(ctx context.Context, p api.RestartPayload) (res api.RestartResult, fingerprint string, err error) {
+func (s *Service) ProbeRestart(
+	ctx context.Context, p api.RestartPayload,
+) (res api.RestartResult, fingerprint string, err error) {
 	defer s.work(p.AppID)()
 	i, found, err := s.current(ctx, p)
 	if err == nil && found && i.phase == starting {

@@ -145,7 +145,12 @@ func (i instance) report() api.RunningInstance {
 // found is all that is known of the instance, but for how it does. What cannot be read
 // of its spec is not known.
 func (i instance) found() api.UnexpectedInstance {
-	f := api.UnexpectedInstance{DeploymentReport: api.DeploymentReport{DeploymentID: i.deployment}, AppID: i.app, App: i.appName, Revision: i.revision}
+	f := api.UnexpectedInstance{
+		DeploymentReport: api.DeploymentReport{DeploymentID: i.deployment},
+		AppID:            i.app,
+		App:              i.appName,
+		Revision:         i.revision,
+	}
 	var spec api.AppSpec
 	if json.Unmarshal([]byte(i.spec), &spec) == nil && spec.Validate() == nil {
 		f.Spec = &spec

@@ -38,7 +38,8 @@ func TestDeploySecrets(t *testing.T) {
 			t.Errorf("it tells of %+v", seen)
 		}
 
-		if again := deploy(first, set("db", 7, "of the earlier set"), set("mail", 1, canary)); again.ID != i.ID || !again.StartedAt.Equal(*i.StartedAt) {
+		if again := deploy(first, set("db", 7, "of the earlier set"), set("mail", 1, canary)); again.ID != i.ID ||
+			!again.StartedAt.Equal(*i.StartedAt) {
 			t.Errorf("asked again for the same, it became %+v after %+v", again, i)
 		}
 		if _, err := n.restart(); err != nil {

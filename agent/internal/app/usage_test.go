@@ -35,13 +35,16 @@ func TestUsage(t *testing.T) {
 			second = all[0]
 			return second.CPUCores != nil && *second.CPUCores > 0
 		})
-		if second.DeploymentID != p.DeploymentID || *second.CPUCores > 64 || second.MemBytes == nil || *second.MemBytes < 100<<10 || *second.MemBytes > 64<<20 {
+		if second.DeploymentID != p.DeploymentID || *second.CPUCores > 64 ||
+			second.MemBytes == nil || *second.MemBytes < 100<<10 || *second.MemBytes > 64<<20 {
 			t.Errorf("it is %+v", second)
 		}
-		if second.MemLimit != nil && *second.MemLimit != 64<<20 || b.runtime == api.RuntimeDocker && second.MemLimit == nil {
+		if second.MemLimit != nil && *second.MemLimit != 64<<20 ||
+			b.runtime == api.RuntimeDocker && second.MemLimit == nil {
 			t.Errorf("its limit is %v", second.MemLimit)
 		}
-		if second.Restarts == nil || *second.Restarts != 0 || second.StartedAt == nil || time.Since(*second.StartedAt) > time.Hour {
+		if second.Restarts == nil || *second.Restarts != 0 ||
+			second.StartedAt == nil || time.Since(*second.StartedAt) > time.Hour {
 			t.Errorf("its life is %+v", second)
 		}
 	})

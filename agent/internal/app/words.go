@@ -29,7 +29,8 @@ func fate(i instance) string {
 	case i.exit == nil:
 		return "instance exited and was restarted"
 	case i.exit.oom:
-		return fmt.Sprintf("instance ran out of memory and was killed (exit code %d); increase resources.mem_bytes", i.exit.code)
+		return fmt.Sprintf("instance ran out of memory and was killed (exit code %d); increase resources.mem_bytes",
+			i.exit.code)
 	}
 	words := fmt.Sprintf("instance exited with code %d", i.exit.code)
 	switch lived := i.exit.at.Sub(i.startedAt).Round(100 * time.Millisecond); {

@@ -86,7 +86,9 @@ func TestClash(t *testing.T) {
 func TestFate(t *testing.T) {
 	start := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for want, i := range map[string]instance{
-		"instance exited with code 3 after 1.2s": {startedAt: start, exit: &exit{code: 3, at: start.Add(1234 * time.Millisecond)}},
+		"instance exited with code 3 after 1.2s": {
+			startedAt: start, exit: &exit{code: 3, at: start.Add(1234 * time.Millisecond)},
+		},
 		"instance exited with code 0 on startup": {startedAt: start, exit: &exit{at: start.Add(time.Millisecond)}},
 		"instance exited with code 1":            {startedAt: start, exit: &exit{code: 1, at: start.Add(-time.Minute)}}, // of the life before
 		"instance exited and was restarted":      {startedAt: start},

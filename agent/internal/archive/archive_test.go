@@ -96,7 +96,11 @@ func TestUnpack(t *testing.T) {
 				t.Fatal(err)
 			}
 			for path, want := range map[string]string{
-				"run": "-rwxr-xr-x", "a": "drwxr-xr-x", "a/b/c.txt": "-rw-r--r--", "secret": "-rw-------", "a/again": "-rwxr-xr-x",
+				"run":       "-rwxr-xr-x",
+				"a":         "drwxr-xr-x",
+				"a/b/c.txt": "-rw-r--r--",
+				"secret":    "-rw-------",
+				"a/again":   "-rwxr-xr-x",
 			} {
 				info, err := os.Lstat(filepath.Join(dir, path))
 				if err != nil || info.Mode().String() != want || info.Sys().(*syscall.Stat_t).Uid != uint32(os.Geteuid()) {
@@ -128,42 +132,50 @@ func invalidArchives(t testing.TB) map[string]struct {
 		many = append(many, file("f"+string(rune('a'+i)), ""))
 	}
 	cases := map[string]testCase{
-		"absolute":               {pack(t, file("/etc/passwd", "x")), "absolute path"},
-		"parent":                 {pack(t, file("../x", "x")), "(..)"},
-		"parent inside":          {pack(t, file("a/../../x", "x")), "(..)"},
-		"parent within root":     {pack(t, file("a/../x", "x")), "(..)"},
-		"symlink to parent":      {pack(t, symlink("l", "../x")), "escapes"},
-		"absolute symlink":       {pack(t, symlink("l", "/etc")), "escapes"},
-		"nested symlink escape":  {pack(t, symlink("a/l", "../../x")), "escapes"},
-		"escape via symlink":     {pack(t, dir("a/b"), symlink("a/b/up", "../.."), symlink("m", "a/b/up/../x")), "escapes"},
-		"empty symlink":          {pack(t, symlink("l", "")), "target is empty"},
-		"write via symlink":      {pack(t, symlink("l", "."), file("l/x", "x")), "is not a directory"},
-		"write via two symlinks": {pack(t, dir("d"), symlink("l", "d"), symlink("m", "l"), file("m/x", "x")), "is not a directory"},
-		"symlink replaces dir":   {pack(t, file("d/x", "x"), symlink("d", ".")), "duplicate"},
-		"dir replaces symlink":   {pack(t, symlink("d", "."), dir("d")), "is not a directory"},
-		"duplicate file":         {pack(t, file("x", "1"), file("x", "2")), "duplicate"},
-		"file replaces symlink":  {pack(t, file("x", "1"), symlink("l", "x"), file("l", "2")), "duplicate"},
-		"parent is a file":       {pack(t, file("x", "1"), file("x/y", "2")), "is not a directory"},
-		"hard link to parent":    {pack(t, hardlink("h", "../x")), "escapes"},
-		"absolute hard link":     {pack(t, hardlink("h", "/etc/passwd")), "escapes"},
-		"dangling hard link":     {pack(t, hardlink("h", "x")), "not a previously extracted"},
-		"hard link to symlink":   {pack(t, file("x", "1"), symlink("l", "x"), hardlink("h", "l")), "not a previously extracted"},
-		"hard link via symlink":  {pack(t, file("d/x", "1"), symlink("l", "d"), hardlink("h", "l/x")), "not a previously extracted"},
-		"character device":       {pack(t, entry{Name: "null", Typeflag: tar.TypeChar, Devmajor: 1, Devminor: 3}), "unsupported type"},
-		"block device":           {pack(t, entry{Name: "sda", Typeflag: tar.TypeBlock, Devmajor: 8}), "unsupported type"},
-		"fifo":                   {pack(t, entry{Name: "pipe", Typeflag: tar.TypeFifo}), "unsupported type"},
-		"no name":                {pack(t, file(".", "x")), "name is empty"},
-		"too large":              {pack(t, big), "too large"},
-		"gzip bomb":              {gzipBytes(t, pack(t, big)), "too large"},
-		"too many entries":       {pack(t, many...), "more than 20 entries"},
-		"zero bytes":             {nil, "is empty"},
-		"empty":                  {pack(t), "is empty"},
-		"text":                   {[]byte(strings.Repeat("hello", 200)), "not a valid tar"},
-		"zip":                    {append([]byte("PK\x03\x04"), make([]byte, 600)...), "not a valid tar"},
-		"invalid gzip":           {[]byte("\x1f\x8bxxxxxxxxxxxxxxxx"), "invalid gzip header"},
-		"truncated gzip":         {gzipBytes(t, pack(t, file("x", strings.Repeat("x", 5000))))[:60], "truncated"},
-		"truncated tar":          {pack(t, file("x", strings.Repeat("x", 5000)))[:2000], "truncated"},
-		"oversized padding":      {gzipBytes(t, append(pack(t, file("x", "x")), make([]byte, 2<<20)...)), "too large"},
+		"absolute":              {pack(t, file("/etc/passwd", "x")), "absolute path"},
+		"parent":                {pack(t, file("../x", "x")), "(..)"},
+		"parent inside":         {pack(t, file("a/../../x", "x")), "(..)"},
+		"parent within root":    {pack(t, file("a/../x", "x")), "(..)"},
+		"symlink to parent":     {pack(t, symlink("l", "../x")), "escapes"},
+		"absolute symlink":      {pack(t, symlink("l", "/etc")), "escapes"},
+		"nested symlink escape": {pack(t, symlink("a/l", "../../x")), "escapes"},
+		"escape via symlink":    {pack(t, dir("a/b"), symlink("a/b/up", "../.."), symlink("m", "a/b/up/../x")), "escapes"},
+		"empty symlink":         {pack(t, symlink("l", "")), "target is empty"},
+		"write via symlink":     {pack(t, symlink("l", "."), file("l/x", "x")), "is not a directory"},
+		"write via two symlinks": {
+			pack(t, dir("d"), symlink("l", "d"), symlink("m", "l"), file("m/x", "x")), "is not a directory",
+		},
+		"symlink replaces dir":  {pack(t, file("d/x", "x"), symlink("d", ".")), "duplicate"},
+		"dir replaces symlink":  {pack(t, symlink("d", "."), dir("d")), "is not a directory"},
+		"duplicate file":        {pack(t, file("x", "1"), file("x", "2")), "duplicate"},
+		"file replaces symlink": {pack(t, file("x", "1"), symlink("l", "x"), file("l", "2")), "duplicate"},
+		"parent is a file":      {pack(t, file("x", "1"), file("x/y", "2")), "is not a directory"},
+		"hard link to parent":   {pack(t, hardlink("h", "../x")), "escapes"},
+		"absolute hard link":    {pack(t, hardlink("h", "/etc/passwd")), "escapes"},
+		"dangling hard link":    {pack(t, hardlink("h", "x")), "not a previously extracted"},
+		"hard link to symlink": {
+			pack(t, file("x", "1"), symlink("l", "x"), hardlink("h", "l")), "not a previously extracted",
+		},
+		"hard link via symlink": {
+			pack(t, file("d/x", "1"), symlink("l", "d"), hardlink("h", "l/x")), "not a previously extracted",
+		},
+		"character device": {
+			pack(t, entry{Name: "null", Typeflag: tar.TypeChar, Devmajor: 1, Devminor: 3}), "unsupported type",
+		},
+		"block device":      {pack(t, entry{Name: "sda", Typeflag: tar.TypeBlock, Devmajor: 8}), "unsupported type"},
+		"fifo":              {pack(t, entry{Name: "pipe", Typeflag: tar.TypeFifo}), "unsupported type"},
+		"no name":           {pack(t, file(".", "x")), "name is empty"},
+		"too large":         {pack(t, big), "too large"},
+		"gzip bomb":         {gzipBytes(t, pack(t, big)), "too large"},
+		"too many entries":  {pack(t, many...), "more than 20 entries"},
+		"zero bytes":        {nil, "is empty"},
+		"empty":             {pack(t), "is empty"},
+		"text":              {[]byte(strings.Repeat("hello", 200)), "not a valid tar"},
+		"zip":               {append([]byte("PK\x03\x04"), make([]byte, 600)...), "not a valid tar"},
+		"invalid gzip":      {[]byte("\x1f\x8bxxxxxxxxxxxxxxxx"), "invalid gzip header"},
+		"truncated gzip":    {gzipBytes(t, pack(t, file("x", strings.Repeat("x", 5000))))[:60], "truncated"},
+		"truncated tar":     {pack(t, file("x", strings.Repeat("x", 5000)))[:2000], "truncated"},
+		"oversized padding": {gzipBytes(t, append(pack(t, file("x", "x")), make([]byte, 2<<20)...)), "too large"},
 	}
 	corrupt := gzipBytes(t, pack(t, file("x", "x")))
 	corrupt[len(corrupt)-6] ^= 1
@@ -220,7 +232,8 @@ func TestUnpackSetsOwner(t *testing.T) {
 	}
 	target := t.TempDir()
 	data := pack(t, file("d/x", "1"), symlink("l", "d"), hardlink("h", "d/x"))
-	if err := archive.Unpack(t.Context(), bytes.NewReader(data), target, limits(), &archive.Owner{UID: 65534, GID: 65533}); err != nil {
+	if err := archive.Unpack(t.Context(), bytes.NewReader(data), target,
+		limits(), &archive.Owner{UID: 65534, GID: 65533}); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"d", "d/x", "l", "h"} {
@@ -234,7 +247,8 @@ func TestUnpackSetsOwner(t *testing.T) {
 func TestUnpackStopsOnCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := archive.Unpack(ctx, bytes.NewReader(pack(t, file("x", "x"))), t.TempDir(), limits(), nil); !errors.Is(err, context.Canceled) {
+	if err := archive.Unpack(ctx, bytes.NewReader(pack(t, file("x", "x"))),
+		t.TempDir(), limits(), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("Unpack() = %v, want context.Canceled", err)
 	}
 }

@@ -24,7 +24,8 @@ This command works while the agent is stopped and, as sshd requires, exits with
 		ArgsUsage: "USER [FINGERPRINT]",
 		Flags:     []urfave.Flag{stateFlag()},
 		Action: func(c *urfave.Context) error {
-			lines, reason := agent.AuthorizedKeys(c.Context, agent.Config{StateDir: c.String("state")}, c.Args().Get(0), c.Args().Get(1))
+			lines, reason := agent.AuthorizedKeys(c.Context,
+				agent.Config{StateDir: c.String("state")}, c.Args().Get(0), c.Args().Get(1))
 			for _, line := range lines {
 				fmt.Fprintln(c.App.Writer, line) // sshd may close the pipe at any time
 			}

@@ -64,7 +64,8 @@ func proxyFlags() []urfave.Flag {
 	return []urfave.Flag{
 		&urfave.StringFlag{
 			Name: "proxy", EnvVars: []string{"BECKON_PROXY"},
-			Action:      cmdline.RejectPassword("proxy", "BECKON_PROXY", "store USER:PASSWORD in a file and use --proxy-credentials"),
+			Action: cmdline.RejectPassword("proxy", "BECKON_PROXY",
+				"store USER:PASSWORD in a file and use --proxy-credentials"),
 			Usage:       "Proxy `URL` (http, https or socks5), or \"none\" to connect directly",
 			DefaultText: "$HTTPS_PROXY",
 		},

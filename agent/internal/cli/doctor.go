@@ -40,7 +40,9 @@ the latest report; view it with "beckon node doctor NODE --last".`,
 			if d := c.Duration("stream-duration"); d < 0 || d > time.Minute {
 				return cmdline.Usagef("--stream-duration must be at most 1m")
 			}
-			report, err := agent.Diagnose(c.Context, agentConfig(c), agent.DoctorOptions{URL: c.String("url"), Pin: c.String("ca-sha256"), StreamDuration: c.Duration("stream-duration")})
+			report, err := agent.Diagnose(c.Context, agentConfig(c), agent.DoctorOptions{
+				URL: c.String("url"), Pin: c.String("ca-sha256"), StreamDuration: c.Duration("stream-duration"),
+			})
 			if err != nil {
 				return err
 			}

@@ -116,7 +116,8 @@ func TestAckRenewalRetriesUntilServerResponds(t *testing.T) {
 		f.Wait()
 		f.wantRuns("first", "second")
 		e := f.entry("cmd_2")
-		if e.StartedAt.Before(recoveredAt) || e.StartedAt.After(recoveredAt.Add(10*time.Minute)) || !e.AcceptedAt.Equal(e.StartedAt) {
+		if e.StartedAt.Before(recoveredAt) || e.StartedAt.After(recoveredAt.Add(10*time.Minute)) ||
+			!e.AcceptedAt.Equal(e.StartedAt) {
 			t.Errorf("want ack and start shortly after the server returned at %v, got %+v", recoveredAt, e)
 		}
 		f.wantResult("cmd_2", api.OutcomeSucceeded, "")

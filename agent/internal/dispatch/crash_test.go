@@ -88,7 +88,9 @@ func TestProbeDecidesCrashRecovery(t *testing.T) {
 		substr string
 	}{
 		"took effect": {probe: func(context.Context) (bool, error) { return true, nil }, status: api.OutcomeSucceeded},
-		"no effect":   {probe: func(context.Context) (bool, error) { return false, nil }, retry: true, status: api.OutcomeSucceeded},
+		"no effect": {
+			probe: func(context.Context) (bool, error) { return false, nil }, retry: true, status: api.OutcomeSucceeded,
+		},
 		"probe fails": {
 			probe:  func(context.Context) (bool, error) { return false, errors.New("engine unavailable") },
 			status: api.OutcomeUnknown, substr: "whether it took effect: engine unavailable",
@@ -159,7 +161,8 @@ func TestProbeFailurePreventsStart(t *testing.T) {
 		f.receive(f.restartItem("cmd_1", "a", "web"))
 		f.Wait()
 		f.wantRuns()
-		if result := f.wantResult("cmd_1", api.OutcomeFailed, ""); result.Error != "engine unavailable" || result.Attempt != 0 {
+		if result := f.wantResult("cmd_1", api.OutcomeFailed, ""); result.Error != "engine unavailable" ||
+			result.Attempt != 0 {
 			t.Errorf("result = %+v, want the probe's error and no attempts", result)
 		}
 	})
@@ -181,7 +184,8 @@ func TestResumeRevalidatesCommands(t *testing.T) {
 				f.restart()
 				f.Wait()
 				f.wantRuns("web")
-				if result := f.wantResult("cmd_1", api.OutcomeUnknown, "interrupted"); result.Attempt != 1 || result.StartedAt == nil {
+				if result := f.wantResult("cmd_1", api.OutcomeUnknown, "interrupted"); result.Attempt != 1 ||
+					result.StartedAt == nil {
 					t.Errorf("result = %+v, want attempt 1 and a start time", result)
 				}
 				reason := "invalid"
@@ -272,7 +276,8 @@ func TestSupersedeOnFullDiskPreservesOrder(t *testing.T) {
 		}
 		f.receive(f.stopItem("cmd_y", "a", "first"))
 		synctest.Wait()
-		large := strings.Replace(deployPayload("a", "older"), "{", fmt.Sprintf(`{"env": {"A": %q}, `, strings.Repeat("x", 200_000)), 1)
+		large := strings.Replace(deployPayload("a", "older"),
+			"{", fmt.Sprintf(`{"env": {"A": %q}, `, strings.Repeat("x", 200_000)), 1)
 		f.receive(f.item(f.command("cmd_a", "deploy", large)))
 		newest := f.deployItem("cmd_z", "a", "newest")
 		free := fillDisk(t, dir)

@@ -92,15 +92,16 @@ func (f *fixture) start() {
 func (f *fixture) registerHandlers() {
 	d := f.Dispatcher
 	if f.omitKind != "deploy" {
-		dispatch.HandleWithSecrets(d, api.Deploy, func(ctx context.Context, p api.DeployPayload, secrets ...api.SecretSet) (res api.DeployResult, err error) {
-			f.locked(func() {
-				for _, set := range secrets {
-					f.secretVersions = append(f.secretVersions, set.Version)
-				}
+		dispatch.HandleWithSecrets(d, api.Deploy,
+			func(ctx context.Context, p api.DeployPayload, secrets ...api.SecretSet) (res api.DeployResult, err error) {
+				f.locked(func() {
+					for _, set := range secrets {
+						f.secretVersions = append(f.secretVersions, set.Version)
+					}
+				})
+				_, err = f.run(ctx, p.App)
+				return res, err
 			})
-			_, err = f.run(ctx, p.App)
-			return res, err
-		})
 	}
 	if f.omitKind != "stop" {
 		dispatch.Handle(d, api.Stop, func(ctx context.Context, p api.StopPayload) (res api.StopResult, err error) {
@@ -115,7 +116,8 @@ func (f *fixture) registerHandlers() {
 		done, err := f.probe(ctx)
 		return api.RestartResult{DeploymentID: "probed"}, fmt.Sprint("restarted: ", done), err
 	})
-	dispatch.Handle(d, api.Diagnostics, func(context.Context, api.DiagnosticsPayload) (res api.Diagnosis, err error) { return res, nil })
+	dispatch.Handle(d, api.Diagnostics,
+		func(context.Context, api.DiagnosticsPayload) (res api.Diagnosis, err error) { return res, nil })
 	dispatch.Handle(d, api.Remove, func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
 		_, err = f.run(ctx, p.App)
 		return res, err
@@ -198,7 +200,9 @@ func (f *fixture) receive(items ...json.RawMessage) {
 func (f *fixture) sign(node, document string) json.RawMessage {
 	f.t.Helper()
 	f.seq++
-	item, err := json.Marshal(api.CommandItem{Envelope: f.signer.Sign(seal.TagCommand, node, f.seq, []byte(document)), State: api.Delivered})
+	item, err := json.Marshal(api.CommandItem{
+		Envelope: f.signer.Sign(seal.TagCommand, node, f.seq, []byte(document)), State: api.Delivered,
+	})
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -208,7 +212,11 @@ func (f *fixture) sign(node, document string) json.RawMessage {
 // command returns an unsigned command with the default TTL.
 func (f *fixture) command(id, kind, payload string) api.Command {
 	return api.Command{
-		ID: id, Kind: kind, CreatedAt: time.Now(), ExpiresAt: time.Now().Add(api.DefaultCommandTTL), Payload: json.RawMessage(payload),
+		ID:        id,
+		Kind:      kind,
+		CreatedAt: time.Now(),
+		ExpiresAt: time.Now().Add(api.DefaultCommandTTL),
+		Payload:   json.RawMessage(payload),
 	}
 }
 
@@ -264,7 +272,8 @@ func (f *fixture) wantResult(id string, status api.Outcome, reason string) api.R
 		f.t.Errorf("result of %s is invalid: %v", id, err)
 	}
 	if e.Result.Status != status || e.Result.Reason != reason {
-		f.t.Errorf("%s: result = %s %q (%s), want %s %q", id, e.Result.Status, e.Result.Reason, e.Result.Error, status, reason)
+		f.t.Errorf("%s: result = %s %q (%s), want %s %q",
+			id, e.Result.Status, e.Result.Reason, e.Result.Error, status, reason)
 	}
 	return *e.Result
 }

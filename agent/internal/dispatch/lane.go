@@ -286,7 +286,8 @@ func (d *Dispatcher) recordOutcome(ctx context.Context, j *job, out outcome, r a
 	case j.stuck != nil:
 		r.Status, r.Reason = api.OutcomeUnknown, "stuck"
 	case j.supersededBy != "" && r.Attempt == 1: // an earlier attempt may have changed something
-		r.Status, r.Reason, r.Error = api.OutcomeSuperseded, reasonNewerCommand, supersededMessage(j.supersededBy)+noChangesSuffix
+		r.Status, r.Reason, r.Error = api.OutcomeSuperseded, reasonNewerCommand, supersededMessage(j.supersededBy)+
+			noChangesSuffix
 	}
 	return d.finish(j.id, r)
 }

@@ -24,7 +24,8 @@ func TestLanesAreOrderedAndConcurrent(t *testing.T) {
 		if !f.Idle() {
 			t.Error("Idle() = false before any command")
 		}
-		f.receive(f.stopItem("cmd_1", "a", "a-1"), f.restartItem("cmd_2", "a", "a-2"), f.deployItem("cmd_3", "a", "a-3"), f.stopItem("cmd_4", "b", "b-1"))
+		f.receive(f.stopItem("cmd_1", "a", "a-1"), f.restartItem("cmd_2", "a", "a-2"),
+			f.deployItem("cmd_3", "a", "a-3"), f.stopItem("cmd_4", "b", "b-1"))
 		if f.Idle() {
 			t.Error("Idle() = true with four commands pending")
 		}
@@ -152,7 +153,8 @@ func TestPanicFailsOnlyItsCommand(t *testing.T) {
 		}
 		f.receive(f.stopItem("cmd_1", "a", "bug"), f.stopItem("cmd_2", "a", "web"))
 		f.Wait()
-		if result := f.wantResult("cmd_1", api.OutcomeFailed, ""); !strings.Contains(result.Error, "panicked in stop: boom") || result.Attempt != 1 {
+		if result := f.wantResult("cmd_1", api.OutcomeFailed,
+			""); !strings.Contains(result.Error, "panicked in stop: boom") || result.Attempt != 1 {
 			t.Errorf("result = %+v, want the panic message and attempt 1", result)
 		}
 		f.wantResult("cmd_2", api.OutcomeSucceeded, "")
@@ -175,7 +177,8 @@ func TestTimeoutCancelsHandler(t *testing.T) {
 			}
 			return nil, nil
 		}
-		f.receive(f.stopItem("cmd_1", "a", "stuck"), f.deployItem("cmd_2", "b", "custom-error"), f.stopItem("cmd_3", "c", "inner"), f.stopItem("cmd_4", "a", "web"))
+		f.receive(f.stopItem("cmd_1", "a", "stuck"), f.deployItem("cmd_2", "b", "custom-error"),
+			f.stopItem("cmd_3", "c", "inner"), f.stopItem("cmd_4", "a", "web"))
 		f.Wait()
 		if elapsed := time.Since(start); elapsed != api.Deploy.Timeout() {
 			t.Errorf("commands took %v, want the deploy timeout", elapsed)
@@ -266,7 +269,8 @@ func TestFailuresKeepTheirCode(t *testing.T) {
 		if result := f.wantResult("cmd_1", api.OutcomeFailed, "conflict"); result.Error != "a newer revision is running" {
 			t.Errorf("result = %+v, want the API error's detail", result)
 		}
-		if result := f.wantResult("cmd_2", api.OutcomeFailed, ""); result.Error != "image not found" || result.StartedAt == nil || result.FinishedAt == nil {
+		if result := f.wantResult("cmd_2", api.OutcomeFailed, ""); result.Error != "image not found" ||
+			result.StartedAt == nil || result.FinishedAt == nil {
 			t.Errorf("result = %+v, want the handler's error and both timestamps", result)
 		}
 	})
@@ -291,7 +295,8 @@ func TestLongErrorIsTruncated(t *testing.T) {
 				f.Wait()
 				got := f.wantResult("cmd_1", api.OutcomeFailed, "").Error
 				if !utf8.ValidString(got) || len(got) > api.MaxMessage || len(got) < min(len(c.text), api.MaxMessage-8) {
-					t.Errorf("%d bytes truncated to %d (valid UTF-8: %v), want valid text that fills the limit", len(c.text), len(got), utf8.ValidString(got))
+					t.Errorf("%d bytes truncated to %d (valid UTF-8: %v), want valid text that fills the limit",
+						len(c.text), len(got), utf8.ValidString(got))
 				}
 				if !strings.HasPrefix(got, c.prefix) || !strings.HasSuffix(got, c.suffix) {
 					t.Errorf("error = %q...%q, want %q...%q",

@@ -60,8 +60,10 @@ func drawPlan(rt *rapid.T) plan {
 	return plan{
 		commands: rapid.SliceOfN(command, 1, 8).Draw(rt, "commands"),
 		crashes:  rapid.SliceOfN(rapid.IntRange(1, 12), 0, 6).Draw(rt, "crashes"),
-		faults:   rapid.SliceOfN(rapid.SampledFrom([]requestFault{noFault, noFault, requestLost, responseLost, serverError}), 0, 12).Draw(rt, "faults"),
-		cancels:  rapid.SliceOfN(rapid.IntRange(-1, 7), 0, 6).Draw(rt, "cancels"),
+		faults: rapid.SliceOfN(rapid.SampledFrom([]requestFault{
+			noFault, noFault, requestLost, responseLost, serverError,
+		}), 0, 12).Draw(rt, "faults"),
+		cancels: rapid.SliceOfN(rapid.IntRange(-1, 7), 0, 6).Draw(rt, "cancels"),
 	}
 }
 
@@ -118,18 +120,21 @@ func (m *model) startAgent(n int) (*agentProcess, error) {
 		Journal: j, Clock: time.Now, Log: slog.New(slog.DiscardHandler),
 		Backoff: func(error, int) time.Duration { return time.Second },
 	})
-	dispatch.Handle(a.Dispatcher, api.Deploy, func(ctx context.Context, p api.DeployPayload) (res api.DeployResult, err error) {
-		return res, a.execute(ctx, p.App)
-	})
+	dispatch.Handle(a.Dispatcher, api.Deploy,
+		func(ctx context.Context, p api.DeployPayload) (res api.DeployResult, err error) {
+			return res, a.execute(ctx, p.App)
+		})
 	dispatch.Handle(a.Dispatcher, api.Stop, func(ctx context.Context, p api.StopPayload) (res api.StopResult, err error) {
 		return res, a.execute(ctx, p.App)
 	})
-	dispatch.Handle(a.Dispatcher, api.Remove, func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
-		return res, a.execute(ctx, p.App)
-	})
-	dispatch.Handle(a.Dispatcher, api.Restart, func(ctx context.Context, p api.RestartPayload) (res api.RestartResult, err error) {
-		return res, a.execute(ctx, p.App)
-	}, a.probe)
+	dispatch.Handle(a.Dispatcher, api.Remove,
+		func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
+			return res, a.execute(ctx, p.App)
+		})
+	dispatch.Handle(a.Dispatcher, api.Restart,
+		func(ctx context.Context, p api.RestartPayload) (res api.RestartResult, err error) {
+			return res, a.execute(ctx, p.App)
+		}, a.probe)
 	return a, nil
 }
 
@@ -182,7 +187,9 @@ func (a *agentProcess) order(c *sentCommand) int {
 	return -1
 }
 
-func (a *agentProcess) probe(_ context.Context, p api.RestartPayload) (res api.RestartResult, fingerprint string, err error) {
+func (a *agentProcess) probe(
+	_ context.Context, p api.RestartPayload,
+) (res api.RestartResult, fingerprint string, err error) {
 	if err := a.crashPoint(); err != nil {
 		return res, "", err
 	}

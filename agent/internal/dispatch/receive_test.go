@@ -107,12 +107,36 @@ func TestInvalidCommandIsRejectedWithoutAck(t *testing.T) {
 		"missing field": {kind: "stop", payload: `{}`, reason: "invalid", substr: "app_id"},
 		"empty payload": {kind: "stop", payload: `null`, reason: "invalid", substr: "app_id"},
 		"array payload": {kind: "stop", payload: `[]`, reason: "invalid", substr: "invalid stop payload"},
-		"wrong type":    {kind: "stop", payload: `{"app_id": 7, "app": "bad"}`, reason: "invalid", substr: "invalid stop payload"},
-		"invalid field": {kind: "deploy", payload: strings.Replace(deployPayload("a", "bad"), `"x"`, `"a b"`, 1), reason: "invalid", substr: "image"},
+		"wrong type": {
+			kind: "stop", payload: `{"app_id": 7, "app": "bad"}`, reason: "invalid", substr: "invalid stop payload",
+		},
+		"invalid field": {
+			kind:    "deploy",
+			payload: strings.Replace(deployPayload("a", "bad"), `"x"`, `"a b"`, 1),
+			reason:  "invalid",
+			substr:  "image",
+		},
 		"wrong payload": {kind: "deploy", payload: stop, reason: "invalid", substr: "deployment_id"},
-		"tier too low":  {kind: "deploy", payload: deployPayload("a", "bad"), tier: &operate, reason: "tier_too_low", substr: "deploy requires tier 2, but this node allows tier 1"},
-		"no expires_at": {kind: "stop", payload: stop, mutate: func(c *api.Command) { c.ExpiresAt = time.Time{} }, reason: "invalid", substr: "expires_at"},
-		"300 KB":        {kind: "stop", payload: `{"app_id": "a", "app": "bad", "more": "` + strings.Repeat("x", 300_000) + `"}`, reason: "too_large", substr: "262144"},
+		"tier too low": {
+			kind:    "deploy",
+			payload: deployPayload("a", "bad"),
+			tier:    &operate,
+			reason:  "tier_too_low",
+			substr:  "deploy requires tier 2, but this node allows tier 1",
+		},
+		"no expires_at": {
+			kind:    "stop",
+			payload: stop,
+			mutate:  func(c *api.Command) { c.ExpiresAt = time.Time{} },
+			reason:  "invalid",
+			substr:  "expires_at",
+		},
+		"300 KB": {
+			kind:    "stop",
+			payload: `{"app_id": "a", "app": "bad", "more": "` + strings.Repeat("x", 300_000) + `"}`,
+			reason:  "too_large",
+			substr:  "262144",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, func(f *fixture) {
@@ -146,16 +170,21 @@ func TestInvalidCommandIsRejectedWithoutAck(t *testing.T) {
 func TestMalformedDeadlineIsRejected(t *testing.T) {
 	const validExpiry = `"expires_at": "2000-01-01T01:00:00Z", ` // one hour after synctest's start time
 	for _, times := range []string{
-		`"expires_at": ""`, `"expires_at": "soon"`, `"expires_at": 0`, `"expires_at": -1`, `"expires_at": null`, `"expires_at": {}`,
-		`"expires_at": "2100-01-01"`, `"expires_at": "2100-13-01T00:00:00Z"`, validExpiry + `"start_by": ""`, validExpiry + `"start_by": "soon"`, validExpiry + `"start_by": 0`,
+		`"expires_at": ""`, `"expires_at": "soon"`, `"expires_at": 0`,
+		`"expires_at": -1`, `"expires_at": null`, `"expires_at": {}`,
+		`"expires_at": "2100-01-01"`, `"expires_at": "2100-13-01T00:00:00Z"`,
+		validExpiry + `"start_by": ""`, validExpiry + `"start_by": "soon"`, validExpiry + `"start_by": 0`,
 	} {
 		t.Run(times, func(t *testing.T) {
 			withFixture(t, func(f *fixture) {
-				f.receive(f.sign("node_1", `{"kind": "stop", "id": "cmd_bad", "payload": `+appPayload("a", "bad")+`, `+times+`}`), f.stopItem("cmd_2", "a", "after"))
+				f.receive(f.sign("node_1",
+					`{"kind": "stop", "id": "cmd_bad", "payload": `+appPayload("a", "bad")+`, `+times+`}`),
+					f.stopItem("cmd_2", "a", "after"))
 				f.Wait()
 				f.wantRuns("after")
 				f.wantResult("cmd_bad", api.OutcomeRejected, "invalid")
-				if err := errors.Join(f.journal.Confirm("cmd_bad"), sleep(f.ctx, 8*24*time.Hour), f.journal.Prune()); err != nil || f.entry("cmd_bad") != nil {
+				if err := errors.Join(f.journal.Confirm("cmd_bad"), sleep(f.ctx, 8*24*time.Hour),
+					f.journal.Prune()); err != nil || f.entry("cmd_bad") != nil {
 					t.Errorf("entry was not pruned after a week: %v", err)
 				}
 			})
@@ -173,7 +202,9 @@ func TestDeeplyNestedUnknownFieldIsIgnored(t *testing.T) {
 }
 
 func TestRefusedAckNeverRuns(t *testing.T) {
-	for _, code := range []api.Code{api.CommandExpired, api.CommandCanceled, api.CommandFinished, api.CommandLost, api.AckedElsewhere, api.NotFound} {
+	for _, code := range []api.Code{
+		api.CommandExpired, api.CommandCanceled, api.CommandFinished, api.CommandLost, api.AckedElsewhere, api.NotFound,
+	} {
 		t.Run(string(code), func(t *testing.T) {
 			withFixture(t, func(f *fixture) {
 				f.setAckFunc(func(id string) error {
@@ -192,7 +223,8 @@ func TestRefusedAckNeverRuns(t *testing.T) {
 				f.Wait()
 				f.wantRuns("after")
 				f.wantStep("cmd_1", journal.Refused)
-				if e := f.entry("cmd_1"); e.Reason != string(code) || e.Result != nil || !slices.Equal(f.acks, []string{"cmd_1", "cmd_2"}) {
+				if e := f.entry("cmd_1"); e.Reason != string(code) || e.Result != nil ||
+					!slices.Equal(f.acks, []string{"cmd_1", "cmd_2"}) {
 					t.Errorf("entry = %+v, acks = %v; want a refusal without a result and one ack each", e, f.acks)
 				}
 			})

@@ -81,7 +81,9 @@ func (d *Driver) Create(ctx context.Context, s Spec) (id string, err error) {
 		Image: s.Image, Cmd: s.Command, Env: s.Env, Labels: s.Labels, StopTimeout: &seconds,
 	}
 	host := &container.HostConfig{
-		LogConfig:     container.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "10m", "max-file": "3"}},
+		LogConfig: container.LogConfig{
+			Type: "json-file", Config: map[string]string{"max-size": "10m", "max-file": "3"},
+		},
 		RestartPolicy: policy(Never),
 		SecurityOpt:   []string{"no-new-privileges"},
 		Resources:     container.Resources{NanoCPUs: s.NanoCPUs, Memory: s.MemBytes},
@@ -93,7 +95,9 @@ func (d *Driver) Create(ctx context.Context, s Spec) (id string, err error) {
 		}
 	}
 	err = d.call(ctx, requestTimeout, func(ctx context.Context, engine *client.Client) error {
-		resp, err := engine.ContainerCreate(ctx, client.ContainerCreateOptions{Name: s.Name, Config: config, HostConfig: host})
+		resp, err := engine.ContainerCreate(ctx, client.ContainerCreateOptions{
+			Name: s.Name, Config: config, HostConfig: host,
+		})
 		id = resp.ID
 		return err
 	})

@@ -58,7 +58,8 @@ func TestContainerLifecycle(t *testing.T) {
 	must(d.SetRestartPolicy(ctx, id, docker.OnFailure))
 	all, err := d.List(ctx, map[string]string{"beckon.node": node})
 	must(err)
-	if len(all) != 1 || all[0].State != docker.Running || all[0].Restart != docker.OnFailure || all[0].StartedAt.IsZero() || all[0].Labels["beckon.node"] != node {
+	if len(all) != 1 || all[0].State != docker.Running || all[0].Restart != docker.OnFailure ||
+		all[0].StartedAt.IsZero() || all[0].Labels["beckon.node"] != node {
 		t.Errorf("List() = %+v, want one running container with policy on-failure", all)
 	}
 	must(d.Stop(ctx, id, time.Second))
@@ -166,7 +167,9 @@ func TestPull(t *testing.T) {
 func serveImage(t *testing.T, release <-chan struct{}) (image string) {
 	layer := randomLayer(t)
 	digest := func(b []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(b)) }
-	config := fmt.Appendf(nil, `{"architecture":%q,"os":"linux","config":{},"rootfs":{"type":"layers","diff_ids":[%q]}}`, runtime.GOARCH, digest(layer))
+	config := fmt.Appendf(nil,
+		`{"architecture":%q,"os":"linux","config":{},"rootfs":{"type":"layers","diff_ids":[%q]}}`,
+		runtime.GOARCH, digest(layer))
 	const docker = "application/vnd.docker."
 	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"`+docker+`distribution.manifest.v2+json",
 		"config":{"mediaType":"`+docker+`container.image.v1+json","size":%d,"digest":%q},

@@ -86,7 +86,9 @@ func (d *Driver) Version(ctx context.Context) (version string, err error) {
 // call runs fn with a timeout and translates its error. If an upgraded engine
 // rejects the negotiated API version, the request has had no effect, so call
 // renegotiates and retries once.
-func (d *Driver) call(ctx context.Context, timeout time.Duration, fn func(context.Context, *client.Client) error) error {
+func (d *Driver) call(
+	ctx context.Context, timeout time.Duration, fn func(context.Context, *client.Client) error,
+) error {
 	callCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	engine, err := d.connect(callCtx)

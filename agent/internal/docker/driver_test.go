@@ -26,7 +26,8 @@ func TestNewValidatesHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.Version(t.Context()); !errors.Is(err, Absent) || !strings.Contains(err.Error(), "/nowhere/docker.sock") {
+	if _, err := d.Version(t.Context()); !errors.Is(err, Absent) ||
+		!strings.Contains(err.Error(), "/nowhere/docker.sock") {
 		t.Errorf("Version() = %v, want Absent for the socket in DOCKER_HOST", err)
 	}
 }
@@ -40,7 +41,8 @@ func TestDialError(t *testing.T) {
 		errors.New("no such host"): Absent,
 	} {
 		err := d.dialError(&net.OpError{Op: "dial", Net: "unix", Err: cause})
-		if !errors.Is(err, want) || !strings.Contains(err.Error(), "unix:///x.sock") || !strings.Contains(err.Error(), ": ") {
+		if !errors.Is(err, want) || !strings.Contains(err.Error(), "unix:///x.sock") ||
+			!strings.Contains(err.Error(), ": ") {
 			t.Errorf("dialError(%v) = %v (%s), want %s", cause, err, err.Reason, want)
 		}
 	}
@@ -151,7 +153,8 @@ func TestStalledPullTimesOut(t *testing.T) {
 	})
 	defer close(release)
 	d.stallTimeout = 200 * time.Millisecond
-	if err := d.Pull(t.Context(), "web:1"); !errors.Is(err, RegistryUnreachable) || !strings.Contains(err.Error(), "no progress for 200ms") {
+	if err := d.Pull(t.Context(), "web:1"); !errors.Is(err, RegistryUnreachable) ||
+		!strings.Contains(err.Error(), "no progress for 200ms") {
 		t.Errorf("Pull() = %v, want a stall error", err)
 	}
 }
@@ -186,7 +189,9 @@ func TestPortInUse(t *testing.T) {
 		"failed to set up container networking: driver failed programming external connectivity on endpoint x: failed to bind host port 0.0.0.0:80/tcp",
 	} {
 		d := &Driver{}
-		if err := d.translateError(t.Context(), errors.New("Error response from daemon: "+text)); !errors.Is(err, PortInUse) || strings.HasPrefix(err.Error(), "Error response") {
+		if err := d.translateError(t.Context(),
+			errors.New("Error response from daemon: "+text)); !errors.Is(err, PortInUse) ||
+			strings.HasPrefix(err.Error(), "Error response") {
 			t.Errorf("translateError(%q) = %v, want PortInUse without the daemon prefix", text, err)
 		}
 	}

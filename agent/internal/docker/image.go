@@ -89,7 +89,8 @@ func registryError(image, text string) *Error {
 		{
 			RegistryUnreachable, "cannot reach the registry for image %s: check the name, network, proxy and certificate",
 			[]string{
-				"no such host", "connection refused", "connection reset", "timeout", "timed out", "no route to host", "unreachable",
+				"no such host", "connection refused", "connection reset",
+				"timeout", "timed out", "no route to host", "unreachable",
 				"server misbehaving", "x509", "tls:", "http response to https client", "eof",
 			},
 		},

@@ -33,7 +33,9 @@ func tailOption(limit int) string {
 	return strconv.Itoa(limit)
 }
 
-func (d *Driver) streamLogs(ctx context.Context, id string, after time.Time, o client.ContainerLogsOptions, emit func(api.LogLine) error) error {
+func (d *Driver) streamLogs(
+	ctx context.Context, id string, after time.Time, o client.ContainerLogsOptions, emit func(api.LogLine) error,
+) error {
 	o.ShowStdout, o.ShowStderr, o.Timestamps = true, true, true
 	if !after.IsZero() {
 		o.Since = after.Format(time.RFC3339Nano) // inclusive

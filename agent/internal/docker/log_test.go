@@ -27,7 +27,9 @@ func TestLog(t *testing.T) {
 		testenv.Full(t)
 		testLogRotation(t, d, create("--log-opt=max-size=8k", "--log-opt=max-file=3", image, "tick", "30ms", "150"))
 	})
-	t.Run("no log driver", func(t *testing.T) { testLogsUnavailable(t, d, create("--log-driver=none", image, "echo", "x")) })
+	t.Run("no log driver", func(t *testing.T) {
+		testLogsUnavailable(t, d, create("--log-driver=none", image, "echo", "x"))
+	})
 	t.Run("long and binary lines", func(t *testing.T) {
 		testLogSanitizing(t, d, create(image, "echo", strings.Repeat("é", 20_000), "raw", "echo-stderr", "end"))
 	})

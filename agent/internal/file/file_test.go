@@ -106,7 +106,9 @@ func TestDownloadResumes(t *testing.T) {
 				sendTruncated(w, 100_000, testETag, start)
 			}
 		}, 10},
-		"range ignored": {func(w http.ResponseWriter, r *http.Request) { sendTruncated(w, 100_000+rangeStart(r), testETag, 0) }, 10},
+		"range ignored": {
+			func(w http.ResponseWriter, r *http.Request) { sendTruncated(w, 100_000+rangeStart(r), testETag, 0) }, 10,
+		},
 		"range starts early": {func(w http.ResponseWriter, r *http.Request) {
 			sendTruncated(w, 150_000, testETag, max(0, rangeStart(r)-50_000))
 		}, 10},
@@ -144,19 +146,31 @@ func TestResumeRejectsInvalidResponses(t *testing.T) {
 		handler http.HandlerFunc
 		want    func(error) bool
 	}{
-		"HTML page":          {header(200, "Content-Type", "text/html"), isIntermediary},
-		"redirect":           {header(302, "Location", "/login"), isIntermediary},
-		"no content":         {header(204), isIntermediary},
-		"proxy 404":          {header(404, "Content-Type", octets), isIntermediary},
-		"no protocol header": {header(200, "Content-Type", octets, "ETag", testETag, api.HeaderProtocolMax, ""), isIntermediary},
-		"encoded":            {header(200, "Content-Type", octets, "ETag", testETag, "Content-Encoding", "gzip"), isIntermediary},
-		"no ETag":            {header(200, "Content-Type", octets), contains("invalid ETag")},
-		"proxy ETag":         {header(200, "Content-Type", octets, "ETag", `"1"`), contains("invalid ETag")},
-		"range starts late":  {header(206, "Content-Type", octets, "ETag", testETag, "Content-Range", "bytes 6-9/10"), contains("at byte 6, expected 5")},
-		"no Content-Range":   {header(206, "Content-Type", octets, "ETag", testETag), contains("invalid Content-Range")},
-		"bad Content-Range":  {header(206, "Content-Type", octets, "ETag", testETag, "Content-Range", "bytes x-9/10"), contains("invalid Content-Range")},
-		"changed file":       {header(200, "Content-Type", octets, "ETag", `"sha256:bb"`), is(api.NotFound)},
-		"changed file range": {header(206, "Content-Type", octets, "ETag", `"sha256:bb"`, "Content-Range", "bytes 5-9/10"), is(api.NotFound)},
+		"HTML page":  {header(200, "Content-Type", "text/html"), isIntermediary},
+		"redirect":   {header(302, "Location", "/login"), isIntermediary},
+		"no content": {header(204), isIntermediary},
+		"proxy 404":  {header(404, "Content-Type", octets), isIntermediary},
+		"no protocol header": {
+			header(200, "Content-Type", octets, "ETag", testETag, api.HeaderProtocolMax, ""), isIntermediary,
+		},
+		"encoded": {
+			header(200, "Content-Type", octets, "ETag", testETag, "Content-Encoding", "gzip"), isIntermediary,
+		},
+		"no ETag":    {header(200, "Content-Type", octets), contains("invalid ETag")},
+		"proxy ETag": {header(200, "Content-Type", octets, "ETag", `"1"`), contains("invalid ETag")},
+		"range starts late": {
+			header(206, "Content-Type", octets, "ETag", testETag, "Content-Range", "bytes 6-9/10"),
+			contains("at byte 6, expected 5"),
+		},
+		"no Content-Range": {header(206, "Content-Type", octets, "ETag", testETag), contains("invalid Content-Range")},
+		"bad Content-Range": {
+			header(206, "Content-Type", octets, "ETag", testETag, "Content-Range", "bytes x-9/10"),
+			contains("invalid Content-Range"),
+		},
+		"changed file": {header(200, "Content-Type", octets, "ETag", `"sha256:bb"`), is(api.NotFound)},
+		"changed file range": {
+			header(206, "Content-Type", octets, "ETag", `"sha256:bb"`, "Content-Range", "bytes 5-9/10"), is(api.NotFound),
+		},
 		"no such file": {func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/problem+json")
 			w.WriteHeader(404)
@@ -211,7 +225,9 @@ func TestIncompleteBodyIsAnError(t *testing.T) {
 			sendHalf(w)
 			<-r.Context().Done()
 		}, time.Minute, "01234", "silent for 1m0s"},
-		"no response": {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, time.Minute, "", "within 1m0s"},
+		"no response": {
+			func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, time.Minute, "", "within 1m0s",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -223,7 +239,8 @@ func TestIncompleteBodyIsAnError(t *testing.T) {
 					got, err = io.ReadAll(r)
 					r.Close()
 				}
-				if string(got) != c.got || err == nil || !strings.Contains(err.Error(), c.substr) || time.Since(start) != c.after {
+				if string(got) != c.got || err == nil ||
+					!strings.Contains(err.Error(), c.substr) || time.Since(start) != c.after {
 					t.Errorf("got %q, %v after %v; want %q, %q after %v",
 						got, err, time.Since(start), c.got, c.substr, c.after)
 				}

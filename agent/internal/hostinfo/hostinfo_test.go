@@ -66,7 +66,8 @@ func TestMachineID(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
-		if err := (api.JoinRequest{Token: "t", CSR: "c", MachineID: got}).Validate(); err != nil || strings.Contains(got, idA) {
+		if err := (api.JoinRequest{Token: "t", CSR: "c", MachineID: got}).Validate(); err != nil ||
+			strings.Contains(got, idA) {
 			t.Errorf("%s: %q: %v", name, got, err)
 		}
 	}
@@ -74,17 +75,21 @@ func TestMachineID(t *testing.T) {
 
 func TestCapacity(t *testing.T) {
 	got, err := hostinfo.Capacity(t.TempDir())
-	if err != nil || got.Validate() != nil || got.CPUCores != runtime.NumCPU() || got.MemBytes < 64<<20 || got.DiskBytes < 64<<20 {
+	if err != nil || got.Validate() != nil || got.CPUCores != runtime.NumCPU() ||
+		got.MemBytes < 64<<20 || got.DiskBytes < 64<<20 {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	if _, err := hostinfo.Capacity(filepath.Join(t.TempDir(), "none")); err == nil || !strings.Contains(err.Error(), "none") {
+	if _, err := hostinfo.Capacity(filepath.Join(t.TempDir(), "none")); err == nil ||
+		!strings.Contains(err.Error(), "none") {
 		t.Errorf("Capacity(missing directory) = %v, want an error naming it", err)
 	}
 }
 
 // The reported values pass heartbeat validation with no fields dropped.
 func TestHelloAndProcessStatsAreValid(t *testing.T) {
-	req := api.HeartbeatRequest{CPUCores: 1, MemBytes: 1, DiskBytes: 1, Hello: hostinfo.Hello(), Process: hostinfo.ProcessStats()}
+	req := api.HeartbeatRequest{
+		CPUCores: 1, MemBytes: 1, DiskBytes: 1, Hello: hostinfo.Hello(), Process: hostinfo.ProcessStats(),
+	}
 	text, err := json.Marshal(req)
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +103,8 @@ func TestHelloAndProcessStatsAreValid(t *testing.T) {
 		t.Errorf("%s became %s: %v", text, reencoded, err)
 	}
 	h := got.Hello
-	if h.OS != runtime.GOOS || h.Arch != runtime.GOARCH || h.Hostname != hostinfo.Hostname() || h.Release == nil || h.Tier != nil {
+	if h.OS != runtime.GOOS || h.Arch != runtime.GOARCH ||
+		h.Hostname != hostinfo.Hostname() || h.Release == nil || h.Tier != nil {
 		t.Errorf("got %+v", h)
 	}
 	if got.Process.Goroutines < 1 {

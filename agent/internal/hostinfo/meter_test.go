@@ -21,10 +21,19 @@ func TestMeter(t *testing.T) {
 	long := "\ncpu0 1 2 3 4\nintr " + strings.Repeat("0 ", 5000)
 	for _, tt := range []struct{ name, stat, meminfo, want string }{
 		{"empty files", "", "", `{}`},
-		{"first reading", "cpu  100 0 100 700 100 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemFree: 1 kB\nMemAvailable: 400 kB\n", `{"mem_used":614400}`},
-		{"25% busy", "cpu  110 5 105 740 120 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemAvailable: 0 kB\n", `{"cpu_pct":25,"mem_used":1024000}`},
+		{
+			"first reading", "cpu  100 0 100 700 100 0 0 0 50 0" + long,
+			"MemTotal: 1000 kB\nMemFree: 1 kB\nMemAvailable: 400 kB\n", `{"mem_used":614400}`,
+		},
+		{
+			"25% busy", "cpu  110 5 105 740 120 0 0 0 50 0" + long,
+			"MemTotal: 1000 kB\nMemAvailable: 0 kB\n", `{"cpu_pct":25,"mem_used":1024000}`,
+		},
 		{"no elapsed ticks", "cpu  110 5 105 740 120 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemFree: 1 kB\n", `{}`},
-		{"100% busy", "cpu  200 5 115 740 120 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemAvailable: 2000 kB\n", `{"cpu_pct":100}`},
+		{
+			"100% busy", "cpu  200 5 115 740 120 0 0 0 50 0" + long,
+			"MemTotal: 1000 kB\nMemAvailable: 2000 kB\n", `{"cpu_pct":100}`,
+		},
 		{"idle", "cpu  200 5 115 840 120 0 0 0 50 0", "MemAvailable: 2000 kB\n", `{"cpu_pct":0}`},
 		{"33% busy", "cpu  210 5 115 850 130 0 0 0 50 0", "MemTotal: ? kB\nMemAvailable: 7 kB\n", `{"cpu_pct":33.3}`},
 		{"decreasing ticks", "cpu  220 5 115 800 130 0 0 0 50 0", "x", `{}`},

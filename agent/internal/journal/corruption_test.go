@@ -31,7 +31,8 @@ func newSnapshot(t *testing.T, commands int) snapshot {
 	f := newFixture(t)
 	for i := range commands {
 		id := fmt.Sprintf("cmd_%03d", i)
-		_, err := f.Receive(id, int64(i+1), strings.Replace(command(id, noon), "{}", `{"env":"`+strings.Repeat("x", i*500)+`"}`, 1))
+		_, err := f.Receive(id, int64(i+1),
+			strings.Replace(command(id, noon), "{}", `{"env":"`+strings.Repeat("x", i*500)+`"}`, 1))
 		f.must(err)
 		if i%2 == 0 {
 			f.must(f.Finish(id, api.Result{Status: api.OutcomeSucceeded}))
@@ -135,14 +136,18 @@ func opensIntact(t *testing.T, name, path string, s snapshot) bool {
 	}
 	if corruption == nil {
 		if session.Epoch != s.epoch || len(all) != s.commands || len(quarantined) != 0 {
-			t.Errorf("%s: unreported data loss: %d commands, epoch %s, quarantined %v", name, len(all), session.Epoch, quarantined)
+			t.Errorf("%s: unreported data loss: %d commands, epoch %s, quarantined %v",
+				name, len(all), session.Epoch, quarantined)
 		}
 		return true
 	}
-	if session.Epoch == s.epoch || session.Starts != 1 || len(all) != 0 || len(quarantined) != 1 || !strings.Contains(corruption.Error(), quarantined[0]) {
-		t.Errorf("%s: want a new journal after %v; got %d commands, epoch %s, quarantined %v", name, corruption, len(all), session.Epoch, quarantined)
+	if session.Epoch == s.epoch || session.Starts != 1 || len(all) != 0 ||
+		len(quarantined) != 1 || !strings.Contains(corruption.Error(), quarantined[0]) {
+		t.Errorf("%s: want a new journal after %v; got %d commands, epoch %s, quarantined %v",
+			name, corruption, len(all), session.Epoch, quarantined)
 	}
-	if j, err = journal.Open(path, time.Now); err != nil || j.Corruption() != nil || j.Session().Starts != 2 || j.Session().Epoch != session.Epoch {
+	if j, err = journal.Open(path, time.Now); err != nil || j.Corruption() != nil ||
+		j.Session().Starts != 2 || j.Session().Epoch != session.Epoch {
 		t.Errorf("%s: replacement journal did not reopen cleanly: %v", name, err)
 	}
 	if err == nil {
@@ -165,8 +170,10 @@ func TestEmptyJournalIsANewEpoch(t *testing.T) {
 	f.Journal = nil
 	f.reopen()
 	seq, err := f.HighestSeq()
-	if session := f.Session(); session.Epoch == epoch || session.Starts != 1 || seq != 0 || err != nil || f.entry("cmd_1") != nil || f.Corruption() != nil {
-		t.Errorf("want an empty journal replacing epoch %s; got %s, seq %d, %v, %v", epoch, session, seq, err, f.Corruption())
+	if session := f.Session(); session.Epoch == epoch || session.Starts != 1 ||
+		seq != 0 || err != nil || f.entry("cmd_1") != nil || f.Corruption() != nil {
+		t.Errorf("want an empty journal replacing epoch %s; got %s, seq %d, %v, %v",
+			epoch, session, seq, err, f.Corruption())
 	}
 }
 
@@ -199,7 +206,8 @@ func TestConcurrentOpenQuarantinesOnce(t *testing.T) {
 	wg.Wait()
 	quarantined, err := filepath.Glob(path + ".corrupt-*")
 	if opened.Load() != 1 || reported.Load() != 1 || len(quarantined) != 1 || err != nil {
-		t.Errorf("opened = %d, reported = %d, quarantined = %v, %v; want one of each", opened.Load(), reported.Load(), quarantined, err)
+		t.Errorf("opened = %d, reported = %d, quarantined = %v, %v; want one of each",
+			opened.Load(), reported.Load(), quarantined, err)
 	}
 }
 
@@ -257,6 +265,7 @@ func TestFullDisk(t *testing.T) {
 	f.receive("cmd_last", 200)
 	f.reopen()
 	if f.Corruption() != nil || f.entry("cmd_last") == nil || f.entry("cmd_1") == nil {
-		t.Errorf("after freeing space: corruption = %v, entries = %s; want an intact journal", f.Corruption(), f.ids(journal.Received))
+		t.Errorf("after freeing space: corruption = %v, entries = %s; want an intact journal",
+			f.Corruption(), f.ids(journal.Received))
 	}
 }

@@ -76,7 +76,9 @@ func (f *fixture) ids(steps ...journal.Step) string {
 }
 
 func command(id string, expires time.Time) string {
-	text, err := json.Marshal(api.Command{ID: id, Kind: "stop", CreatedAt: noon, ExpiresAt: expires, Payload: json.RawMessage(`{}`)})
+	text, err := json.Marshal(api.Command{
+		ID: id, Kind: "stop", CreatedAt: noon, ExpiresAt: expires, Payload: json.RawMessage(`{}`),
+	})
 	if err != nil {
 		panic(err)
 	}
@@ -102,8 +104,10 @@ func TestEveryStepSurvivesARestart(t *testing.T) {
 		before := f.entry("cmd_1")
 		f.reopen()
 		after := f.entry("cmd_1")
-		if after.Step != step.want || toJSON(t, before) != toJSON(t, after) || after.Data != command("cmd_1", noon.Add(time.Hour)) || after.Seq != 41 {
-			t.Errorf("want an identical %s entry before and after reopening:\n%s\n%s", step.want, toJSON(t, before), toJSON(t, after))
+		if after.Step != step.want || toJSON(t, before) != toJSON(t, after) ||
+			after.Data != command("cmd_1", noon.Add(time.Hour)) || after.Seq != 41 {
+			t.Errorf("want an identical %s entry before and after reopening:\n%s\n%s",
+				step.want, toJSON(t, before), toJSON(t, after))
 		}
 	}
 	e := f.entry("cmd_1")
@@ -152,7 +156,8 @@ func TestReceiveIsIdempotent(t *testing.T) {
 	f.receive("cmd_1", 7)
 	f.must(f.Accept("cmd_1"))
 	existing, err := f.Receive("cmd_1", 9, `{"id":"cmd_1","other":true}`)
-	if err != nil || existing == nil || existing.Seq != 7 || existing.Step != journal.Accepted || existing.Data != command("cmd_1", noon.Add(time.Hour)) {
+	if err != nil || existing == nil || existing.Seq != 7 || existing.Step != journal.Accepted ||
+		existing.Data != command("cmd_1", noon.Add(time.Hour)) {
 		t.Errorf("second Receive() = %+v, %v; want the existing entry", existing, err)
 	}
 	if e := f.entry("cmd_1"); toJSON(t, e) != toJSON(t, existing) {
@@ -216,7 +221,9 @@ func TestRequeueResults(t *testing.T) {
 	f.must(f.Finish("cmd_finished", api.Result{Status: api.OutcomeSucceeded}))
 	f.must(f.Finish("cmd_confirmed", api.Result{Status: api.OutcomeSucceeded}))
 	f.must(f.Confirm("cmd_confirmed"))
-	if requeued, err := f.RequeueResults([]string{"cmd_unknown", "cmd_received", "cmd_refused", "cmd_finished"}); requeued || err != nil {
+	if requeued, err := f.RequeueResults([]string{
+		"cmd_unknown", "cmd_received", "cmd_refused", "cmd_finished",
+	}); requeued || err != nil {
 		t.Errorf("RequeueResults(unconfirmed) = %v, %v; want false", requeued, err)
 	}
 	if got := f.ids(journal.Finished); got != "cmd_finished" {
@@ -243,7 +250,8 @@ func TestResultCanBeSentAgainForAWeek(t *testing.T) {
 	if requeued, err := f.RequeueResults([]string{"cmd_1"}); !requeued || err != nil {
 		t.Errorf("RequeueResults() = %v, %v; want true", requeued, err)
 	}
-	if unsent, err := f.List(journal.Finished); err != nil || len(unsent) != 1 || unsent[0].Result.Error != "old failure" {
+	if unsent, err := f.List(journal.Finished); err != nil ||
+		len(unsent) != 1 || unsent[0].Result.Error != "old failure" {
 		t.Errorf("List(Finished) = %+v, %v; want the original result", unsent, err)
 	}
 }
@@ -296,7 +304,8 @@ func TestPruneKeepsUnconfirmedEntries(t *testing.T) {
 	f.must(f.Refuse("cmd_5", "command_canceled"))
 	f.now = noon.AddDate(1, 0, 0)
 	f.must(f.Prune())
-	if got := f.ids(journal.Received, journal.Accepted, journal.Started, journal.Finished, journal.Refused); got != "cmd_1 cmd_2 cmd_3 cmd_4" {
+	if got := f.ids(journal.Received, journal.Accepted, journal.Started,
+		journal.Finished, journal.Refused); got != "cmd_1 cmd_2 cmd_3 cmd_4" {
 		t.Errorf("entries after a year = %s, want cmd_1 to cmd_4", got)
 	}
 }

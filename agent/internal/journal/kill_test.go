@@ -94,7 +94,8 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 	}
 	defer j.Close()
 	if j.Corruption() != nil || j.Session().Starts != rounds+1 {
-		t.Errorf("session = %s, corruption = %v; want an intact journal with every start counted", j.Session(), j.Corruption())
+		t.Errorf("session = %s, corruption = %v; want an intact journal with every start counted",
+			j.Session(), j.Corruption())
 	}
 	if len(reported) < rounds {
 		t.Fatalf("only %d commands were written", len(reported))

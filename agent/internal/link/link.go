@@ -189,7 +189,9 @@ func (l *Link) Close() {
 // Call sends req to endpoint e and returns the response, with the same errors
 // as [client.Call]. wait extends the timeout for a long poll. After a timeout,
 // connections that received nothing are closed because they may be dead.
-func Call[Req, Res any](ctx context.Context, l *Link, e api.Endpoint[Req, Res], req Req, wait time.Duration) (Res, error) {
+func Call[Req, Res any](
+	ctx context.Context, l *Link, e api.Endpoint[Req, Res], req Req, wait time.Duration,
+) (Res, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout+wait)
 	defer cancel()
 	l.mu.Lock()
@@ -207,7 +209,9 @@ func Call[Req, Res any](ctx context.Context, l *Link, e api.Endpoint[Req, Res], 
 	return res, explainCut(err)
 }
 
-func (l *Link) Listen(ctx context.Context, http1 bool, onEvent func(event string, data []byte)) (opened bool, err error) {
+func (l *Link) Listen(
+	ctx context.Context, http1 bool, onEvent func(event string, data []byte),
+) (opened bool, err error) {
 	return l.listen(ctx, http1, api.Stream.Path, openTimeout, onEvent)
 }
 

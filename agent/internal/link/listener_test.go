@@ -56,8 +56,12 @@ func serve(n *memnet.Net, handler http.HandlerFunc) (stop func()) {
 
 func listenOnce(ctx context.Context, transport http.RoundTripper) (a attempt) {
 	start := time.Now()
-	l := Listener{URL: "http://server/", Transport: transport, OpenTimeout: 10 * time.Second, IdleTimeout: 40 * time.Second}
-	a.opened, a.err = l.Listen(ctx, func(event string, data []byte) { a.events = append(a.events, event+" "+string(data)) })
+	l := Listener{
+		URL: "http://server/", Transport: transport, OpenTimeout: 10 * time.Second, IdleTimeout: 40 * time.Second,
+	}
+	a.opened, a.err = l.Listen(ctx, func(event string, data []byte) {
+		a.events = append(a.events, event+" "+string(data))
+	})
 	a.elapsed = time.Since(start)
 	return a
 }
@@ -101,7 +105,8 @@ func TestKeepalivesResetIdleTimeout(t *testing.T) {
 		drip(w, r.WithContext(ctx), 15*time.Second, ": keepalive\n\n") // comments reset the idle timer
 		<-r.Context().Done()
 	})
-	if !a.opened || strings.Join(a.events, ", ") != "cursors {}" || a.elapsed != 1540*time.Second || !strings.Contains(a.err.Error(), "silent for 40s") {
+	if !a.opened || strings.Join(a.events, ", ") != "cursors {}" ||
+		a.elapsed != 1540*time.Second || !strings.Contains(a.err.Error(), "silent for 40s") {
 		t.Errorf("got %+v, want one event and an idle timeout after 1540s", a)
 	}
 }
@@ -114,23 +119,36 @@ func TestStreamTermination(t *testing.T) {
 		elapsed time.Duration
 		message string
 	}{
-		"clean close":     {func(w http.ResponseWriter, _ *http.Request) { stream(w, cursorsEvent) }, "cursors {}", 0, "EOF"},
+		"clean close": {
+			func(w http.ResponseWriter, _ *http.Request) { stream(w, cursorsEvent) }, "cursors {}", 0, "EOF",
+		},
 		"immediate close": {func(w http.ResponseWriter, _ *http.Request) { stream(w) }, "", 0, "EOF"},
 		"aborted": {func(w http.ResponseWriter, _ *http.Request) {
 			stream(w, cursorsEvent, "event: cursors\ndata: {\"comm")
 			panic(http.ErrAbortHandler)
 		}, `cursors {}, cursors {"comm`, 0, "unexpected EOF"},
-		"no response":   {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "", 10 * time.Second, "no data received within 10s"},
-		"empty body":    {func(w http.ResponseWriter, r *http.Request) { stream(w); <-r.Context().Done() }, "", 10 * time.Second, "no data received within 10s"},
-		"garbage":       {endlessPage(5*time.Second, "text/event-stream", "\x1f\x8b\x08\n\n"), "", 40 * time.Second, "silent for 40s"},
-		"only comments": {endlessPage(15*time.Second, "text/event-stream", ": keepalive\n\n"), "", 40 * time.Second, "silent for 40s"},
+		"no response": {
+			func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
+			"", 10 * time.Second, "no data received within 10s",
+		},
+		"empty body": {
+			func(w http.ResponseWriter, r *http.Request) { stream(w); <-r.Context().Done() },
+			"", 10 * time.Second, "no data received within 10s",
+		},
+		"garbage": {
+			endlessPage(5*time.Second, "text/event-stream", "\x1f\x8b\x08\n\n"), "", 40 * time.Second, "silent for 40s",
+		},
+		"only comments": {
+			endlessPage(15*time.Second, "text/event-stream", ": keepalive\n\n"), "", 40 * time.Second, "silent for 40s",
+		},
 		"endless line":  {endlessPage(0, "text/event-stream", "data: x"), "", 0, "token too long"},
 		"endless event": {endlessPage(0, "text/event-stream", "data: x\n"), "", 0, "token too long"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := listen(t, c.handler)
-			if strings.Join(a.events, ", ") != c.events || a.elapsed != c.elapsed || a.err == nil || !strings.Contains(a.err.Error(), c.message) {
+			if strings.Join(a.events, ", ") != c.events || a.elapsed != c.elapsed ||
+				a.err == nil || !strings.Contains(a.err.Error(), c.message) {
 				t.Errorf("got %+v, want %q after %v and %q", a, c.events, c.elapsed, c.message)
 			}
 		})
@@ -156,15 +174,21 @@ func TestIntermediaryResponses(t *testing.T) {
 		message    string
 		retryAfter time.Duration
 	}{
-		"page":            {page(200, "text/html", "<html>\nsign in"), `status 200, text/html, body starts with "<html> sign in"`, 0},
+		"page": {
+			page(200, "text/html", "<html>\nsign in"), `status 200, text/html, body starts with "<html> sign in"`, 0,
+		},
 		"page with event": {page(200, "text/html", cursorsEvent), "status 200, text/html", 0},
-		"redirect":        {page(302, "text/html", "", "Location", "https://login.example/"), "redirect to https://login.example/", 0},
-		"gateway":         {page(502, "text/html", "<h1>Bad Gateway</h1>"), "status 502", 0},
-		"no content":      {page(204, "text/event-stream", ""), "status 204", 0},
-		"proxy's 407":     {page(407, "text/html", "", "Proxy-Authenticate", "Basic"), "status 407", 0},
-		"overloaded":      {page(503, "text/html", "later", "Retry-After", "7"), "status 503", 7 * time.Second},
-		"other type":      {page(200, "application/json", `{"commands": 1}`), "status 200, application/json", 0},
-		"malformed type":  {page(200, "text/event-stream; charset", cursorsEvent), "status 200, text/event-stream; charset", 0},
+		"redirect": {
+			page(302, "text/html", "", "Location", "https://login.example/"), "redirect to https://login.example/", 0,
+		},
+		"gateway":     {page(502, "text/html", "<h1>Bad Gateway</h1>"), "status 502", 0},
+		"no content":  {page(204, "text/event-stream", ""), "status 204", 0},
+		"proxy's 407": {page(407, "text/html", "", "Proxy-Authenticate", "Basic"), "status 407", 0},
+		"overloaded":  {page(503, "text/html", "later", "Retry-After", "7"), "status 503", 7 * time.Second},
+		"other type":  {page(200, "application/json", `{"commands": 1}`), "status 200, application/json", 0},
+		"malformed type": {
+			page(200, "text/event-stream; charset", cursorsEvent), "status 200, text/event-stream; charset", 0,
+		},
 		"third-party problem document": {
 			page(403, "application/problem+json", `{"title": "Forbidden", "status": 403}`), "status 403", 0,
 		},
@@ -172,15 +196,18 @@ func TestIntermediaryResponses(t *testing.T) {
 			page(403, "application/problem+json", `{"code": "node_revoked", "status": 200}`), "status 403", 0,
 		},
 		"truncated problem document": {page(403, "application/problem+json", `{"code": "node_rev`), "status 403", 0},
-		"brotli":                     {page(200, "text/event-stream", "\x0b\x02\x80", "Content-Encoding", "br"), "status 200, text/event-stream", 0},
-		"slow page":                  {endlessPage(time.Second, "text/html", "<p>"), "status 200, text/html", 0},
-		"endless page":               {endlessPage(0, "text/html", "<p>"), "status 200, text/html", 0},
+		"brotli": {
+			page(200, "text/event-stream", "\x0b\x02\x80", "Content-Encoding", "br"), "status 200, text/event-stream", 0,
+		},
+		"slow page":    {endlessPage(time.Second, "text/html", "<p>"), "status 200, text/html", 0},
+		"endless page": {endlessPage(0, "text/html", "<p>"), "status 200, text/html", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := listen(t, c.handler)
 			w, ok := errors.AsType[*client.IntermediaryError](a.err)
-			if a.opened || !ok || len(a.events) != 0 || w.RetryAfter != c.retryAfter || !strings.Contains(w.Error(), c.message) || a.elapsed > time.Minute {
+			if a.opened || !ok || len(a.events) != 0 || w.RetryAfter != c.retryAfter ||
+				!strings.Contains(w.Error(), c.message) || a.elapsed > time.Minute {
 				t.Errorf("got %+v, want an IntermediaryError containing %q", a, c.message)
 			}
 		})
@@ -252,11 +279,15 @@ func TestCancel(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}},
-		"headers":         {handler: func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }},
-		"first byte":      {handler: func(w http.ResponseWriter, r *http.Request) { stream(w); <-r.Context().Done() }},
-		"after an event":  {handler: func(w http.ResponseWriter, r *http.Request) { stream(w, cursorsEvent); <-r.Context().Done() }},
-		"within an event": {handler: func(w http.ResponseWriter, r *http.Request) { stream(w, cursorsEvent, "data: "); <-r.Context().Done() }},
-		"error page":      {handler: endlessPage(time.Minute, "text/html", "<p>")},
+		"headers":    {handler: func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }},
+		"first byte": {handler: func(w http.ResponseWriter, r *http.Request) { stream(w); <-r.Context().Done() }},
+		"after an event": {
+			handler: func(w http.ResponseWriter, r *http.Request) { stream(w, cursorsEvent); <-r.Context().Done() },
+		},
+		"within an event": {
+			handler: func(w http.ResponseWriter, r *http.Request) { stream(w, cursorsEvent, "data: "); <-r.Context().Done() },
+		},
+		"error page": {handler: endlessPage(time.Minute, "text/html", "<p>")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -292,14 +323,21 @@ func TestListenDoesNotLeakGoroutines(t *testing.T) {
 		func(w http.ResponseWriter, _ *http.Request) { stream(w, cursorsEvent); panic(http.ErrAbortHandler) },
 	}
 	next := 0
-	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handlers[next%len(handlers)](w, r) })}
+	s := &http.Server{
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handlers[next%len(handlers)](w, r) }),
+	}
 	go s.Serve(listener)
 	defer s.Close()
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
 	for ; next < 200; next++ {
 		ctx, cancel := context.WithCancel(t.Context())
-		l := Listener{URL: "http://" + listener.Addr().String(), Transport: transport, OpenTimeout: time.Minute, IdleTimeout: time.Minute}
+		l := Listener{
+			URL:         "http://" + listener.Addr().String(),
+			Transport:   transport,
+			OpenTimeout: time.Minute,
+			IdleTimeout: time.Minute,
+		}
 		if _, err := l.Listen(ctx, func(string, []byte) { cancel() }); err == nil {
 			t.Error("Listen() = nil, want an error")
 		}

@@ -27,7 +27,8 @@ func (l *Link) Probe(ctx context.Context) (s ProbeResult, err error) {
 	l.mu.Lock()
 	conns, pins, server := l.conns, l.pins, l.cfg.Server
 	l.mu.Unlock()
-	transport := l.cfg.transport(conns, &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}, l.http1.Load())
+	transport := l.cfg.transport(conns,
+		&tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}, l.http1.Load())
 	defer transport.CloseIdleConnections()
 	rt := responseRecorder{l.wrap(transport), &s}
 	nonce := rand.Text()
@@ -61,7 +62,8 @@ func (w responseRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 func (l *Link) ProbeStream(
 	ctx context.Context, http1 bool, delay, duration time.Duration, onEvent func(event string, data []byte),
 ) error {
-	target := fmt.Sprintf("%s?delay_s=%d&duration_s=%d", api.ProbeStream.Path, int(delay.Seconds()), int(duration.Seconds()))
+	target := fmt.Sprintf("%s?delay_s=%d&duration_s=%d", api.ProbeStream.Path,
+		int(delay.Seconds()), int(duration.Seconds()))
 	_, err := l.listen(ctx, http1, target, delay+openTimeout, onEvent)
 	return err
 }

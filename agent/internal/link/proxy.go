@@ -264,7 +264,9 @@ func checkConnectResponse(_ context.Context, _ *url.URL, req *http.Request, resp
 		scheme, _, _ := strings.Cut(strings.TrimSpace(challenge), " ")
 		schemes = append(schemes, api.Truncate(api.Printable(scheme), 40))
 	}
-	proxyErr := &ProxyError{server: req.Host, status: api.Truncate(api.Printable(resp.Status), 100), remedy: remedyCredentials}
+	proxyErr := &ProxyError{
+		server: req.Host, status: api.Truncate(api.Printable(resp.Status), 100), remedy: remedyCredentials,
+	}
 	switch {
 	case resp.StatusCode >= http.StatusInternalServerError:
 		proxyErr.remedy = remedyUnreachable

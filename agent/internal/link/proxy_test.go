@@ -21,8 +21,10 @@ import (
 // silently ignore must be reported.
 func TestNoProxyMatchesHTTPProxy(t *testing.T) {
 	servers := []string{
-		"https://cp.corp", "https://cp.corp:8443", "https://corp", "https://xcorp:8443", "https://a.b.corp:443", "https://CP.Corp:8443",
-		"https://10.1.2.3", "https://10.1.2.3:8443", "https://11.1.2.3", "https://[fd00::5]:8443", "https://[fd00::5]", "https://[fe00::5]",
+		"https://cp.corp", "https://cp.corp:8443", "https://corp",
+		"https://xcorp:8443", "https://a.b.corp:443", "https://CP.Corp:8443",
+		"https://10.1.2.3", "https://10.1.2.3:8443", "https://11.1.2.3",
+		"https://[fd00::5]:8443", "https://[fd00::5]", "https://[fe00::5]",
 		"https://localhost:8443", "https://127.0.0.1:8443", "https://[::1]:8443",
 	}
 	for entry, invalid := range map[string]bool{
@@ -70,7 +72,8 @@ func TestNoProxyMatchesHTTPProxy(t *testing.T) {
 			want, err := reference(target)
 			gotURL, urlErr := p.proxyURL(&http.Request{URL: target})
 			if got := p.Proxied(server); errors.Join(err, urlErr) != nil || got != (want != nil) || got != (gotURL != nil) {
-				t.Errorf("NO_PROXY=%q, %s: Describe() = %q, proxyURL() = %v, want %v (errors: %v, %v)", entry, server, p.Describe(server), gotURL, want, urlErr, err)
+				t.Errorf("NO_PROXY=%q, %s: Describe() = %q, proxyURL() = %v, want %v (errors: %v, %v)",
+					entry, server, p.Describe(server), gotURL, want, urlErr, err)
 			}
 		}
 	}
@@ -103,7 +106,8 @@ func TestProxyURLs(t *testing.T) {
 	} {
 		p, err := NewProxyConfig("HTTPS_PROXY", text, "")
 		if err != nil {
-			if message := err.Error(); !strings.HasPrefix(message, "HTTPS_PROXY: ") || strings.Contains(message, "secret") || strings.Contains(want, "://") || !strings.Contains(message, want) {
+			if message := err.Error(); !strings.HasPrefix(message, "HTTPS_PROXY: ") ||
+				strings.Contains(message, "secret") || strings.Contains(want, "://") || !strings.Contains(message, want) {
 				t.Errorf("%s: %v", text, err)
 			}
 			continue
@@ -112,7 +116,8 @@ func TestProxyURLs(t *testing.T) {
 		if err != nil || got.String() != want {
 			t.Errorf("%s: proxyURL() = %v, %v; want %s", text, got, err, want)
 		}
-		if route := p.Describe("https://server:8443"); strings.Contains(route, "secret") || !strings.Contains(route, "(HTTPS_PROXY)") {
+		if route := p.Describe("https://server:8443"); strings.Contains(route, "secret") ||
+			!strings.Contains(route, "(HTTPS_PROXY)") {
 			t.Errorf("%s: Describe() = %s, want the source and no password", text, route)
 		}
 	}
@@ -120,12 +125,14 @@ func TestProxyURLs(t *testing.T) {
 
 func TestProxyCredentials(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "credentials")
-	for text, want := range map[string]string{"u:p@:/#%\n": "u:p%40%3A%2F%23%25",
+	for text, want := range map[string]string{
+		"u:p@:/#%\n": "u:p%40%3A%2F%23%25",
 		"u:\r\n":     "u:",
 		"":           "",
 		"u":          "",
 		":p":         "",
-		"u:p\nv:q\n": ""} {
+		"u:p\nv:q\n": "",
+	} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +143,8 @@ func TestProxyCredentials(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		if got, err := p.proxyURL(&http.Request{URL: &url.URL{Scheme: "https", Host: "localhost"}}); err != nil || got.User.String() != want {
+		if got, err := p.proxyURL(&http.Request{URL: &url.URL{Scheme: "https", Host: "localhost"}}); err != nil ||
+			got.User.String() != want {
 			t.Errorf("%q: %v, %v", text, got, err)
 		}
 	}
@@ -159,7 +167,8 @@ func TestConnectErrorsIncludeRemedy(t *testing.T) {
 			t.Fatal(err)
 		}
 		resp := &http.Response{StatusCode: code, Status: c.status, Header: http.Header{"Proxy-Authenticate": {c.scheme}}}
-		if err := checkConnectResponse(context.Background(), nil, req, resp); err == nil || !strings.Contains(err.Error(), c.message) || !strings.Contains(err.Error(), c.status) {
+		if err := checkConnectResponse(context.Background(), nil, req, resp); err == nil ||
+			!strings.Contains(err.Error(), c.message) || !strings.Contains(err.Error(), c.status) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -176,14 +185,17 @@ func TestSOCKSErrorsIncludeRemedy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		rt := socksErrorTransport{&http.Transport{Proxy: p.proxyURL, DialContext: func(context.Context, string, string) (net.Conn, error) {
-			local, remote := net.Pipe()
-			go io.Copy(io.Discard, remote)
-			go io.WriteString(remote, resp)
-			return local, nil
-		}}}
+		rt := socksErrorTransport{
+			&http.Transport{Proxy: p.proxyURL, DialContext: func(context.Context, string, string) (net.Conn, error) {
+				local, remote := net.Pipe()
+				go io.Copy(io.Discard, remote)
+				go io.WriteString(remote, resp)
+				return local, nil
+			}},
+		}
 		_, err = rt.RoundTrip(httptest.NewRequestWithContext(t.Context(), http.MethodGet, "https://server", nil))
-		if proxyErr, ok := errors.AsType[*ProxyError](err); !ok || !strings.Contains(err.Error(), "to server:443: ") || !strings.Contains(err.Error(), message) {
+		if proxyErr, ok := errors.AsType[*ProxyError](err); !ok ||
+			!strings.Contains(err.Error(), "to server:443: ") || !strings.Contains(err.Error(), message) {
 			t.Errorf("%q: %v, %v", resp, err, proxyErr)
 		}
 	}

@@ -44,7 +44,9 @@ func newFixture(t *testing.T) *fixture {
 	started := time.Now()
 	f := &fixture{t: t, startedAt: started, live: make(chan api.LogLine)}
 	f.instances = []api.DeploymentReport{{
-		DeploymentID: "dep_1", State: api.DeploymentRunning, Instance: &api.RunningInstance{ID: "c1", Runtime: api.RuntimeDocker, StartedAt: &started},
+		DeploymentID: "dep_1",
+		State:        api.DeploymentRunning,
+		Instance:     &api.RunningInstance{ID: "c1", Runtime: api.RuntimeDocker, StartedAt: &started},
 	}}
 	f.Service = logs.New(logs.Config{
 		Apps:    f,
@@ -241,7 +243,9 @@ func TestLinesAreResentInOrder(t *testing.T) {
 func TestHistoryIsBatched(t *testing.T) {
 	withFixture(t, func(ctx context.Context, f *fixture) {
 		for i := range 1200 {
-			f.lines = append(f.lines, api.LogLine{At: f.startedAt.Add(time.Duration(i)), Line: strings.Repeat("\x01", 1+i%api.MaxLine)})
+			f.lines = append(f.lines, api.LogLine{
+				At: f.startedAt.Add(time.Duration(i)), Line: strings.Repeat("\x01", 1+i%api.MaxLine),
+			})
 		}
 		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", false)})
 		time.Sleep(10 * time.Second)

@@ -105,7 +105,8 @@ func (s *supervisor) lookPath(root string, env []string) (string, error) {
 	}
 	for _, dir := range filepath.SplitList(lookupEnv(env, "PATH")) {
 		path := filepath.Join(dir, name)
-		if info, err := os.Stat(path); err == nil && filepath.IsAbs(path) && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
+		if info, err := os.Stat(path); err == nil && filepath.IsAbs(path) &&
+			info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
 			return path, nil
 		}
 	}
@@ -133,7 +134,9 @@ func (s *supervisor) launch(cmd *exec.Cmd) error {
 	if err == nil || !limited || errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	retry := &exec.Cmd{Path: cmd.Path, Args: cmd.Args, Env: cmd.Env, Stdout: cmd.Stdout, Stderr: cmd.Stderr, SysProcAttr: cmd.SysProcAttr}
+	retry := &exec.Cmd{
+		Path: cmd.Path, Args: cmd.Args, Env: cmd.Env, Stdout: cmd.Stdout, Stderr: cmd.Stderr, SysProcAttr: cmd.SysProcAttr,
+	}
 	s.limiter.release(retry.SysProcAttr)
 	if retryErr := retry.Start(); retryErr != nil {
 		return err

@@ -103,7 +103,10 @@ func mkdirLocked(path string) (release func(), err error) {
 	}, nil
 }
 
-func (d *Driver) build(ctx context.Context, staged instanceDir, s Spec, acct account, populate func(context.Context, string, string, *Owner) error) error {
+func (d *Driver) build(
+	ctx context.Context, staged instanceDir, s Spec, acct account,
+	populate func(context.Context, string, string, *Owner) error,
+) error {
 	err := os.Mkdir(string(staged), d.dirMode(acct))
 	for _, dir := range []string{rootDir, logDir} {
 		if err == nil {

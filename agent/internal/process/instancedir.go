@@ -153,8 +153,16 @@ func (dir instanceDir) inspect() (Process, error) {
 		s.Warnings = append(s.Warnings, "corrupt: "+stateErr.Error())
 	}
 	p := Process{
-		ID: dir.id(), App: dir.app(), Name: s.Name, Labels: s.Labels, State: Exited, Restart: desired.Restart, Restarts: st.Restarts,
-		Exit: st.Exit, StartError: st.StartError, Warnings: append(s.Warnings, st.Warnings...),
+		ID:         dir.id(),
+		App:        dir.app(),
+		Name:       s.Name,
+		Labels:     s.Labels,
+		State:      Exited,
+		Restart:    desired.Restart,
+		Restarts:   st.Restarts,
+		Exit:       st.Exit,
+		StartError: st.StartError,
+		Warnings:   append(s.Warnings, st.Warnings...),
 	}
 	if st.StartedAt != nil {
 		p.StartedAt = *st.StartedAt
@@ -174,7 +182,8 @@ func (dir instanceDir) inspect() (Process, error) {
 	case shouldRun(desired, st):
 		p.State = Restarting // Recover will restart it
 	}
-	if p.Lost = !alive && p.State != Created && st.Phase != phaseExited && st.Phase != phaseStopped; p.Lost && st.Phase != phaseBackoff {
+	if p.Lost = !alive && p.State != Created && st.Phase != phaseExited &&
+		st.Phase != phaseStopped; p.Lost && st.Phase != phaseBackoff {
 		p.Exit = nil
 	}
 	p.Stopped = p.State == Exited && desired.Stopped

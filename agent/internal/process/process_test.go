@@ -90,7 +90,11 @@ func TestShouldRun(t *testing.T) {
 		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: ok}, false},
 		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: bad, ConsecutiveExits: 1}, true},
 		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: bad, ConsecutiveExits: 6}, false},
-		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, StartError: "not found", ConsecutiveExits: 1}, true},
+		{
+			desiredState{Up: true, Restart: OnFailure},
+			state{Phase: phaseExited, StartError: "not found", ConsecutiveExits: 1},
+			true,
+		},
 	} {
 		if got := shouldRun(c.w, c.s); got != c.want {
 			t.Errorf("shouldRun(%+v, %+v) = %t, want %t", c.w, c.s, got, c.want)
@@ -173,7 +177,8 @@ func TestSupervisorLockIsExclusive(t *testing.T) {
 	if _, err := inst.acquireLock(50 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "acquire lock") {
 		t.Errorf("second acquireLock() = %v, want a lock error", err)
 	}
-	if err := inst.adoptLock(os.Stdin); err == nil || !strings.Contains(err.Error(), "only the agent starts supervisors") {
+	if err := inst.adoptLock(os.Stdin); err == nil ||
+		!strings.Contains(err.Error(), "only the agent starts supervisors") {
 		t.Errorf("adoptLock(wrong file) = %v, want it rejected", err)
 	}
 	if err := inst.adoptLock(lock); err != nil {
@@ -192,7 +197,9 @@ func TestSupervisorLockIsExclusive(t *testing.T) {
 
 func TestCreateRejectsUnsafeNames(t *testing.T) {
 	d := New(Config{Dir: t.TempDir()})
-	for _, s := range []Spec{{App: "..", ID: "x"}, {App: "a", ID: "../x"}, {App: "", ID: "x"}, {App: "a/b", ID: "x"}, {App: ".new-1", ID: "x"}} {
+	for _, s := range []Spec{
+		{App: "..", ID: "x"}, {App: "a", ID: "../x"}, {App: "", ID: "x"}, {App: "a/b", ID: "x"}, {App: ".new-1", ID: "x"},
+	} {
 		if err := d.Create(t.Context(), s, nil); err == nil {
 			t.Errorf("Create(%+v) succeeded, want an error", s)
 		}

@@ -196,7 +196,9 @@ func (d *Driver) Stop(ctx context.Context, id string) error {
 
 // stop marks an instance as stopped and terminates it.
 func (d *Driver) stop(ctx context.Context, inst instanceDir, sig syscall.Signal) error {
-	if err := d.updateDesired(inst, func(desired *desiredState) { desired.Up, desired.Stopped = false, true }); err != nil {
+	if err := d.updateDesired(inst, func(desired *desiredState) {
+		desired.Up, desired.Stopped = false, true
+	}); err != nil {
 		return err
 	}
 	return d.terminate(ctx, inst, sig)

@@ -72,7 +72,8 @@ func (dir instanceDir) newSupervisor(signals <-chan os.Signal, log *slog.Logger)
 	}
 	s.state = state{RunID: s.desired.RunID, StartedAt: before.StartedAt}
 	if s.desired.Recovered {
-		s.state.Restarts, s.state.ConsecutiveExits, s.state.StartError = before.Restarts+1, before.ConsecutiveExits, before.StartError
+		s.state.Restarts, s.state.ConsecutiveExits, s.state.StartError = before.Restarts+
+			1, before.ConsecutiveExits, before.StartError
 		if before.Phase != phaseRunning { // otherwise the last exit is unknown
 			s.state.Exit = before.Exit
 		}

@@ -86,7 +86,9 @@ func SwitchUser(account string) error {
 	if err == nil {
 		err = syscall.Setuid(ids[0])
 	}
-	for name, value := range map[string]string{"HOME": target.HomeDir, "USER": target.Username, "LOGNAME": target.Username} {
+	for name, value := range map[string]string{
+		"HOME": target.HomeDir, "USER": target.Username, "LOGNAME": target.Username,
+	} {
 		err = errors.Join(err, os.Setenv(name, value))
 	}
 	if err != nil {

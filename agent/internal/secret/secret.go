@@ -44,7 +44,8 @@ func (r ReadRequest) Validate() error {
 	}
 	for i, name := range r.Sets {
 		if !api.ValidName(name) {
-			return api.Errorf(api.Invalid, "invalid secret set name %q: use 1 to 40 lowercase letters, digits and hyphens", name)
+			return api.Errorf(api.Invalid,
+				"invalid secret set name %q: use 1 to 40 lowercase letters, digits and hyphens", name)
 		}
 		if slices.Contains(r.Sets[:i], name) {
 			return api.Errorf(api.Invalid, "secret set %s is requested twice", name)

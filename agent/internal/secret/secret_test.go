@@ -101,7 +101,8 @@ func TestRead(t *testing.T) {
 	if err := errors.Join(s.Flush(send), s.Flush(send)); err != nil {
 		t.Error(err)
 	}
-	if len(sent) != 3 || sent[0].Set != "mail" || sent[1].Version != 3 || sent[1].Command != "psql" || sent[1].User == "" || sent[2].Set != "gone" || !sent[2].Denied {
+	if len(sent) != 3 || sent[0].Set != "mail" || sent[1].Version != 3 ||
+		sent[1].Command != "psql" || sent[1].User == "" || sent[2].Set != "gone" || !sent[2].Denied {
 		t.Errorf("sent %+v, want reads of mail and db and one denial", sent)
 	}
 }

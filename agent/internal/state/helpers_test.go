@@ -111,8 +111,13 @@ func newAuthority(t *testing.T) authority {
 	}
 	a := authority{t: t, key: key}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Beckon CA"}, NotBefore: noon.AddDate(-1, 0, 0), NotAfter: noon.AddDate(20, 0, 0),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: "Beckon CA"},
+		NotBefore:             noon.AddDate(-1, 0, 0),
+		NotAfter:              noon.AddDate(20, 0, 0),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
 	}
 	a.cert = a.sign(template, template, key.Public())
 	public, private, err := ed25519.GenerateKey(nil)
@@ -121,7 +126,10 @@ func newAuthority(t *testing.T) authority {
 	}
 	a.signer = seal.Signer{ID: seal.KeyID(public), Private: private}
 	a.signing = a.sign(&x509.Certificate{
-		SerialNumber: big.NewInt(2), NotBefore: noon, NotAfter: noon.AddDate(20, 0, 0), UnknownExtKeyUsage: []asn1.ObjectIdentifier{seal.SignerUsage},
+		SerialNumber:       big.NewInt(2),
+		NotBefore:          noon,
+		NotAfter:           noon.AddDate(20, 0, 0),
+		UnknownExtKeyUsage: []asn1.ObjectIdentifier{seal.SignerUsage},
 	}, a.cert, public)
 	return a
 }
@@ -188,7 +196,13 @@ func (a authority) identity(node string) *state.Identity {
 	a.t.Helper()
 	key, csr := a.newKey()
 	return &state.Identity{
-		NodeID: node, Name: "web-1", Server: "https://control.example:8443", Key: key.PEM, Certificate: a.certificate(node, csr),
-		CAs: []string{seal.EncodeCertificate(a.cert)}, SigningCertificates: []string{seal.EncodeCertificate(a.signing)}, TrustGeneration: 1,
+		NodeID:              node,
+		Name:                "web-1",
+		Server:              "https://control.example:8443",
+		Key:                 key.PEM,
+		Certificate:         a.certificate(node, csr),
+		CAs:                 []string{seal.EncodeCertificate(a.cert)},
+		SigningCertificates: []string{seal.EncodeCertificate(a.signing)},
+		TrustGeneration:     1,
 	}
 }

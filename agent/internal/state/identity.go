@@ -71,7 +71,9 @@ func (id *Identity) validate() (err error) {
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(trusted.CAs, func(ca *x509.Certificate) bool { return id.leaf.CheckSignatureFrom(ca) == nil }) {
+	if !slices.ContainsFunc(trusted.CAs, func(ca *x509.Certificate) bool {
+		return id.leaf.CheckSignatureFrom(ca) == nil
+	}) {
 		return errors.New("certificate was not issued by a trusted CA")
 	}
 	id.trust = trusted

@@ -28,19 +28,25 @@ func TestInconsistentIdentityIsRejected(t *testing.T) {
 		"certificate of the next generation": func(id *state.Identity) { id.Certificate = other.Certificate },
 		"key of the next generation":         func(id *state.Identity) { id.Key = other.Key },
 		"certificate of another node":        func(id *state.Identity) { id.NodeID = "node_2" },
-		"certificate of another CA":          func(id *state.Identity) { id.Certificate, id.Key = foreign.Certificate, foreign.Key },
-		"another CA":                         func(id *state.Identity) { id.CAs = foreign.CAs },
-		"no signing key":                     func(id *state.Identity) { id.SigningCertificates = nil },
-		"another CA's signing key":           func(id *state.Identity) { id.SigningCertificates = foreign.SigningCertificates },
-		"node certificate as signing key":    func(id *state.Identity) { id.SigningCertificates = []string{id.Certificate} },
-		"node certificate as CA":             func(id *state.Identity) { id.CAs = []string{id.Certificate} },
-		"no CA":                              func(id *state.Identity) { id.CAs = nil },
-		"CA is not PEM":                      func(id *state.Identity) { id.CAs = []string{"CA"} },
-		"no key":                             func(id *state.Identity) { id.Key = "" },
-		"no certificate":                     func(id *state.Identity) { id.Certificate = "" },
-		"two certificates":                   func(id *state.Identity) { id.Certificate += other.Certificate },
-		"no node":                            func(id *state.Identity) { id.NodeID = "" },
-		"no server":                          func(id *state.Identity) { id.Server = "" },
+		"certificate of another CA": func(id *state.Identity) {
+			id.Certificate, id.Key = foreign.Certificate, foreign.Key
+		},
+		"another CA":     func(id *state.Identity) { id.CAs = foreign.CAs },
+		"no signing key": func(id *state.Identity) { id.SigningCertificates = nil },
+		"another CA's signing key": func(id *state.Identity) {
+			id.SigningCertificates = foreign.SigningCertificates
+		},
+		"node certificate as signing key": func(id *state.Identity) {
+			id.SigningCertificates = []string{id.Certificate}
+		},
+		"node certificate as CA": func(id *state.Identity) { id.CAs = []string{id.Certificate} },
+		"no CA":                  func(id *state.Identity) { id.CAs = nil },
+		"CA is not PEM":          func(id *state.Identity) { id.CAs = []string{"CA"} },
+		"no key":                 func(id *state.Identity) { id.Key = "" },
+		"no certificate":         func(id *state.Identity) { id.Certificate = "" },
+		"two certificates":       func(id *state.Identity) { id.Certificate += other.Certificate },
+		"no node":                func(id *state.Identity) { id.NodeID = "" },
+		"no server":              func(id *state.Identity) { id.Server = "" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := open(t)
@@ -73,7 +79,8 @@ func TestRenewedCertificateMustBeForTheNewKeyAndThisNode(t *testing.T) {
 		"HTML page":            "<html>",
 		"trailing certificate": a.certificate("node_1", csr) + id.Certificate,
 	} {
-		if next, err := id.WithCertificate(key, certificate); next != nil || err == nil || !strings.Contains(err.Error(), "invalid certificate") {
+		if next, err := id.WithCertificate(key, certificate); next != nil ||
+			err == nil || !strings.Contains(err.Error(), "invalid certificate") {
 			t.Errorf("%s: %v, %v", name, next, err)
 		}
 	}
@@ -87,7 +94,8 @@ func TestRenewedCertificateMustBeForTheNewKeyAndThisNode(t *testing.T) {
 	f.wantIdentity(next)
 	got, err := f.Identity()
 	f.must(err)
-	if len(got.TLS().Certificate) != 1 || !got.ValidUntil().Equal(noon.Add(api.CertificateTTL)) || next.Server != id.Server || next.Name != id.Name {
+	if len(got.TLS().Certificate) != 1 || !got.ValidUntil().Equal(noon.Add(api.CertificateTTL)) ||
+		next.Server != id.Server || next.Name != id.Name {
 		t.Errorf("got %+v", got)
 	}
 	if trusted, err := got.TrustStore(); err != nil || len(trusted.CAs) != 1 || !trusted.CAs[0].Equal(a.cert) {
@@ -260,7 +268,8 @@ func TestRevokedNodeLosesItsKeys(t *testing.T) {
 	f.must(f.Revoke("node_1"))
 	f.wantFiles("revoked.json")
 	want := a.identity("node_1")
-	if marker, err := f.Revocation(); err != nil || marker.NodeID != "node_1" || marker.Name != want.Name || marker.Server != want.Server {
+	if marker, err := f.Revocation(); err != nil || marker.NodeID != "node_1" ||
+		marker.Name != want.Name || marker.Server != want.Server {
 		t.Errorf("Revocation() = %+v, %v; want the node's ID, name and server", marker, err)
 	}
 }

@@ -153,7 +153,8 @@ func (d *Dir) load(name string, v any) error {
 		return fmt.Errorf("%s belongs to user %d and this agent runs as %d", path, stat.Uid, os.Geteuid())
 	}
 	if info.Mode().Perm()&0o077 != 0 && !d.readOnly {
-		d.log.Warn("file was accessible to other users; tightened to 0600", "path", path, "mode", info.Mode().Perm().String())
+		d.log.Warn("file was accessible to other users; tightened to 0600",
+			"path", path, "mode", info.Mode().Perm().String())
 		if err := os.Chmod(path, 0o600); err != nil {
 			return fmt.Errorf("tighten %s: %w", path, err)
 		}

@@ -57,7 +57,8 @@ func TestCorruptIdentityFallsBackToOlderGeneration(t *testing.T) {
 			f.must(corrupt(f.Path(secondFile)))
 			f.reopen()
 			f.wantIdentity(first)
-			if _, err := os.Lstat(f.Path(secondFile + corruptSuffix)); err != nil || !strings.Contains(f.log.String(), secondFile+corruptSuffix) {
+			if _, err := os.Lstat(f.Path(secondFile + corruptSuffix)); err != nil ||
+				!strings.Contains(f.log.String(), secondFile+corruptSuffix) {
 				t.Errorf("file was not quarantined and logged: %v\n%s", err, f.log)
 			}
 			f.wantIdentity(first) // a second read agrees
@@ -86,7 +87,9 @@ func TestAllGenerationsCorrupt(t *testing.T) {
 				if id != nil || !errors.Is(err, state.ErrCorrupt) {
 					t.Fatalf("got %+v, %v", id, err)
 				}
-				for _, want := range []string{f.Path(secondFile + corruptSuffix), "restore a valid copy under its original name", "beckon-agent join"} {
+				for _, want := range []string{
+					f.Path(secondFile + corruptSuffix), "restore a valid copy under its original name", "beckon-agent join",
+				} {
 					if !strings.Contains(err.Error(), want) {
 						t.Errorf("missing %q in error: %v", want, err)
 					}
@@ -120,7 +123,10 @@ func TestBackupCopiesAreIgnored(t *testing.T) {
 	f.must(f.SaveIdentity(first))
 	data, err := os.ReadFile(f.Path(firstFile))
 	f.must(err)
-	copies := []string{"identity-000009.json.bak", "identity-000009.json~", "identity-copy.json", "identity-.json", "identity-000001 (1).json", "identity-0.json", "identity--5.json"}
+	copies := []string{
+		"identity-000009.json.bak", "identity-000009.json~", "identity-copy.json",
+		"identity-.json", "identity-000001 (1).json", "identity-0.json", "identity--5.json",
+	}
 	for _, name := range copies {
 		f.must(os.WriteFile(f.Path(name), data, 0o600))
 	}
@@ -238,7 +244,8 @@ func TestReadOnlyDoesNotQuarantine(t *testing.T) {
 				t.Errorf("Identity() = %v, want ErrCorrupt naming the file", err)
 			}
 			before = strings.ReplaceAll(before, ".elsewhere", "")
-			if after := strings.ReplaceAll(strings.ReplaceAll(fmt.Sprint(f.names()), firstFile+".elsewhere ", ""), ".elsewhere", ""); after != before {
+			if after := strings.ReplaceAll(strings.ReplaceAll(fmt.Sprint(f.names()), firstFile+".elsewhere ", ""),
+				".elsewhere", ""); after != before {
 				t.Errorf("files changed from %s to %s", before, after)
 			}
 		})

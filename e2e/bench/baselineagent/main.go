@@ -31,7 +31,9 @@ func run(addr, caFile string) error {
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(caPEM)
-	conn, err := tls.Dial("tcp", addr, &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: api.ServerName})
+	conn, err := tls.Dial("tcp", addr, &tls.Config{
+		MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: api.ServerName,
+	})
 	if err != nil {
 		return fmt.Errorf("dial: %w", err)
 	}

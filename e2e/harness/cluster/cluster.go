@@ -112,8 +112,10 @@ func (c *Cluster) run() *proc.Process {
 	c.starts++
 	p, err := proc.Start(proc.Spec{
 		Name: fmt.Sprintf("server-%d", c.starts), LogDir: c.logDir, Path: filepath.Join(c.BinDir, "beckon"),
-		Args: append([]string{"server", "--data", c.DataDir, "--agent-listen", c.AgentAddr, "--operator-listen", c.OperatorAddr}, c.Flags...),
-		Env:  proc.Environ("BECKON_FAULT=" + c.faultFile),
+		Args: append([]string{
+			"server", "--data", c.DataDir, "--agent-listen", c.AgentAddr, "--operator-listen", c.OperatorAddr,
+		}, c.Flags...),
+		Env: proc.Environ("BECKON_FAULT=" + c.faultFile),
 	})
 	if err != nil {
 		c.t.Fatal(err)
@@ -182,14 +184,17 @@ var Labels = api.Labels{"machine": "this"}
 // Join joins this machine as a new, approved node without starting its agent.
 func (c *Cluster) Join(name string) *Node {
 	c.t.Helper()
-	token := Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: name, Labels: Labels, AllowMachineReuse: true, AutoApprove: true})
+	token := Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		Name: name, Labels: Labels, AllowMachineReuse: true, AutoApprove: true,
+	})
 	stateRoot := c.StateRoot
 	if stateRoot == "" {
 		stateRoot = c.t.TempDir()
 	}
 	n := &Node{ID: token.NodeID, Name: name, State: filepath.Join(stateRoot, name), cluster: c}
 	n.faultFile = filepath.Join(c.logDir, name+".fault")
-	code, err := n.run("join", "join", "--no-run", "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256).Wait(wait.Timeout)
+	code, err := n.run("join", "join", "--no-run", "--url", token.URL,
+		"--token", token.Token, "--ca-sha256", token.CASHA256).Wait(wait.Timeout)
 	if err != nil || code != 0 {
 		c.t.Fatalf("join: exit code %d, %v\n%s", code, err, n.Process.Stderr())
 	}

@@ -27,7 +27,9 @@ type Peer struct {
 }
 
 // JoinPeer joins a new node. If wrap is not nil, it wraps the HTTP transport.
-func JoinPeer(ctx context.Context, token api.CreatedJoinToken, wrap func(http.RoundTripper) http.RoundTripper) (*Peer, error) {
+func JoinPeer(
+	ctx context.Context, token api.CreatedJoinToken, wrap func(http.RoundTripper) http.RoundTripper,
+) (*Peer, error) {
 	pin, err := seal.ParsePin(token.CASHA256)
 	if err != nil {
 		return nil, err

@@ -97,7 +97,8 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Proxy-Authenticate", "NTLM")
 		writeErrorPage(w, http.StatusProxyAuthRequired, "Authentication required.")
 		return
-	case rules.Credentials != "" && r.Header.Get("Proxy-Authorization") != "Basic "+base64.StdEncoding.EncodeToString([]byte(rules.Credentials)):
+	case rules.Credentials != "" &&
+		r.Header.Get("Proxy-Authorization") != "Basic "+base64.StdEncoding.EncodeToString([]byte(rules.Credentials)):
 		w.Header().Set("Proxy-Authenticate", `Basic realm="proxy"`)
 		writeErrorPage(w, http.StatusProxyAuthRequired, "Authentication required.")
 		return
@@ -119,7 +120,14 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		upstream.Close()
 		return
 	}
-	t := &tunnel{client: client, upstream: upstream, rules: rules, closed: make(chan struct{}), remaining: rules.BlackholeAfter, blackholed: make(chan struct{})}
+	t := &tunnel{
+		client:     client,
+		upstream:   upstream,
+		rules:      rules,
+		closed:     make(chan struct{}),
+		remaining:  rules.BlackholeAfter,
+		blackholed: make(chan struct{}),
+	}
 	p.serveTunnel(t)
 }
 

@@ -53,33 +53,66 @@ func TestViolationsAreReported(t *testing.T) {
 		"invalid request rejected": {"POST /api/v1/join-tokens", `{"name": 7}`, 404, problemType, notFound, "", ""},
 		"invalid request accepted": {"POST /api/v1/join-tokens", `{"name": 7}`, 201, jsonType, created, "", "request"},
 		"unknown request field":    {"POST /api/v1/join-tokens", `{"nam": "web-1"}`, 201, jsonType, created, "", "request"},
-		"value out of range":       {"POST /api/v1/join-tokens", `{"expires_in_s": -1}`, 201, jsonType, created, "", "request"},
-		"invalid query parameter":  {"GET /agent/v1/cursors?wait=600", "", 200, jsonType, `{}`, "", "request"},
-		"no such route":            {"GET /api/v1/machines", "", 200, jsonType, `{}`, "", "find route"},
-		"no such method":           {"PUT /api/v1/nodes", `{}`, 200, jsonType, `{}`, "", "find route"},
-		"no such status":           {"GET /api/v1/nodes/x", "", 204, "", "", "", "no such status"},
-		"undocumented error code":  {"GET /api/v1/nodes/x", "", 404, problemType, strings.Replace(notFound, "not_found", "no_node_matches", 2), "", "body"},
-		"code and status mismatch": {"POST /agent/v1/heartbeat", `{}`, 403, problemType, strings.Replace(revoked, `"node_revoked"`, `"node_unknown"`, 1), "", "body"},
-		"unknown response field":   {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, `"id"`, `"more": 1, "id"`, 1), "", "more"},
-		"unknown field in list":    {"GET /api/v1/events", "", 200, jsonType, `{"items": [{"id": "1", "at": "2026-11-30T09:00:00Z", "kind": "k", "more": 1}]}`, "", "more"},
-		"unknown field in error": {
-			"GET /api/v1/nodes/x", "", 404, problemType, strings.Replace(notFound, `"type"`, `"more": 1, "type"`, 1), "", "more",
+		"value out of range": {
+			"POST /api/v1/join-tokens", `{"expires_in_s": -1}`, 201, jsonType, created, "", "request",
 		},
-		"missing field":             {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, `"url": "https://s", `, "", 1), "", "url"},
-		"null list":                 {"GET /api/v1/events", "", 200, jsonType, `{"items": null}`, "", "items"},
-		"invalid enum value":        {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, `"unused"`, `"fresh"`, 1), "", "state"},
-		"invalid timestamp":         {"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, "2026-11-30T09:00:00Z", "today", 1), "", "created_at"},
-		"wrong content type":        {"GET /api/v1/nodes/x", "", 404, jsonType, notFound, "", "json"},
-		"no content type":           {"GET /api/v1/events", "", 200, "", `{"items": []}`, "", "Content-Type"},
-		"no request id":             {"GET /api/v1/events", "", 200, jsonType, `{"items": []}`, "X-Request-Id", "X-Request-Id"},
-		"no ETag":                   {"GET /agent/v1/cursors", "", 200, jsonType, `{}`, "Etag", "ETag"},
-		"not modified":              {"GET /agent/v1/cursors", "", 304, "", "", "", ""},
-		"undocumented 304":          {"GET /agent/v1/commands", "", 304, "", "", "", "no such status"},
-		"empty state":               {"POST /agent/v1/commands/c/result", `{"status": "failed"}`, 200, jsonType, `{"state": ""}`, "", ""},
-		"invalid state":             {"POST /agent/v1/commands/c/result", `{"status": "failed"}`, 200, jsonType, `{"state": "done"}`, "", "state"},
-		"undocumented stream":       {"GET /agent/v1/commands", "", 200, "text/event-stream", "data: {}\n\n", "", "event stream"},
-		"valid stream":              {"GET /agent/v1/stream", "", 200, "text/event-stream", "data: {}\n\n", "", ""},
-		"stream without request id": {"GET /agent/v1/stream", "", 200, "text/event-stream", "data: {}\n\n", "X-Request-Id", "X-Request-Id"},
+		"invalid query parameter": {"GET /agent/v1/cursors?wait=600", "", 200, jsonType, `{}`, "", "request"},
+		"no such route":           {"GET /api/v1/machines", "", 200, jsonType, `{}`, "", "find route"},
+		"no such method":          {"PUT /api/v1/nodes", `{}`, 200, jsonType, `{}`, "", "find route"},
+		"no such status":          {"GET /api/v1/nodes/x", "", 204, "", "", "", "no such status"},
+		"undocumented error code": {
+			"GET /api/v1/nodes/x", "", 404, problemType,
+			strings.Replace(notFound, "not_found", "no_node_matches", 2), "", "body",
+		},
+		"code and status mismatch": {
+			"POST /agent/v1/heartbeat", `{}`, 403, problemType,
+			strings.Replace(revoked, `"node_revoked"`, `"node_unknown"`, 1), "", "body",
+		},
+		"unknown response field": {
+			"POST /api/v1/join-tokens", `{}`, 201, jsonType,
+			strings.Replace(created, `"id"`, `"more": 1, "id"`, 1), "", "more",
+		},
+		"unknown field in list": {
+			"GET /api/v1/events", "", 200, jsonType,
+			`{"items": [{"id": "1", "at": "2026-11-30T09:00:00Z", "kind": "k", "more": 1}]}`, "", "more",
+		},
+		"unknown field in error": {
+			"GET /api/v1/nodes/x", "", 404, problemType,
+			strings.Replace(notFound, `"type"`, `"more": 1, "type"`, 1), "", "more",
+		},
+		"missing field": {
+			"POST /api/v1/join-tokens", `{}`, 201, jsonType,
+			strings.Replace(created, `"url": "https://s", `, "", 1), "", "url",
+		},
+		"null list": {"GET /api/v1/events", "", 200, jsonType, `{"items": null}`, "", "items"},
+		"invalid enum value": {
+			"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, `"unused"`, `"fresh"`, 1), "", "state",
+		},
+		"invalid timestamp": {
+			"POST /api/v1/join-tokens", `{}`, 201, jsonType,
+			strings.Replace(created, "2026-11-30T09:00:00Z", "today", 1), "", "created_at",
+		},
+		"wrong content type": {"GET /api/v1/nodes/x", "", 404, jsonType, notFound, "", "json"},
+		"no content type":    {"GET /api/v1/events", "", 200, "", `{"items": []}`, "", "Content-Type"},
+		"no request id": {
+			"GET /api/v1/events", "", 200, jsonType, `{"items": []}`, "X-Request-Id", "X-Request-Id",
+		},
+		"no ETag":          {"GET /agent/v1/cursors", "", 200, jsonType, `{}`, "Etag", "ETag"},
+		"not modified":     {"GET /agent/v1/cursors", "", 304, "", "", "", ""},
+		"undocumented 304": {"GET /agent/v1/commands", "", 304, "", "", "", "no such status"},
+		"empty state": {
+			"POST /agent/v1/commands/c/result", `{"status": "failed"}`, 200, jsonType, `{"state": ""}`, "", "",
+		},
+		"invalid state": {
+			"POST /agent/v1/commands/c/result", `{"status": "failed"}`, 200, jsonType, `{"state": "done"}`, "", "state",
+		},
+		"undocumented stream": {
+			"GET /agent/v1/commands", "", 200, "text/event-stream", "data: {}\n\n", "", "event stream",
+		},
+		"valid stream": {"GET /agent/v1/stream", "", 200, "text/event-stream", "data: {}\n\n", "", ""},
+		"stream without request id": {
+			"GET /agent/v1/stream", "", 200, "text/event-stream", "data: {}\n\n", "X-Request-Id", "X-Request-Id",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			rec := &errorRecorder{TB: t}
@@ -115,7 +148,11 @@ func (x exchange) roundTrip(t *testing.T, c *Contract, r *http.Request) string {
 		}
 		w.Header()["Content-Type"] = nil
 		for name, value := range map[string]string{
-			"Content-Type": x.contentType, "X-Protocol-Min": "1", "X-Protocol-Max": "1", "X-Request-Id": "9e107d9d-372b-4826-8168-5c6f0c1e0a2b", "Etag": `"1"`,
+			"Content-Type":   x.contentType,
+			"X-Protocol-Min": "1",
+			"X-Protocol-Max": "1",
+			"X-Request-Id":   "9e107d9d-372b-4826-8168-5c6f0c1e0a2b",
+			"Etag":           `"1"`,
 		} {
 			if value != "" && name != x.omitHeader {
 				w.Header().Set(name, value)

@@ -72,7 +72,9 @@ func (f errReader) Read([]byte) (int, error) {
 	return 0, f.err
 }
 
-func (v *validator) validate(r *http.Request, reqBody []byte, res *http.Response, contentType string, respBody []byte) error {
+func (v *validator) validate(
+	r *http.Request, reqBody []byte, res *http.Response, contentType string, respBody []byte,
+) error {
 	route, params, err := v.router(r).FindRoute(r)
 	if err != nil {
 		return fmt.Errorf("find route: %w", err)

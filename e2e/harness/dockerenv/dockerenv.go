@@ -61,7 +61,8 @@ func (i *Image) Name() (string, error) {
 			return
 		}
 		if i.err = build.Static(testAppPackage, filepath.Join(i.dir, "program")); i.err == nil {
-			i.name, i.err = importFiles(i.dir, `ENTRYPOINT ["/program"]`, `CMD ["echo", "started", "serve"]`, "ENV PORT=8080 TEXT=hello")
+			i.name, i.err = importFiles(i.dir, `ENTRYPOINT ["/program"]`,
+				`CMD ["echo", "started", "serve"]`, "ENV PORT=8080 TEXT=hello")
 		}
 	})
 	return i.name, i.err
@@ -133,7 +134,8 @@ func RemoveContainers(node string) error {
 // those that no longer exist.
 func removeByID(ids string) (errs error) {
 	for _, id := range strings.Fields(ids) {
-		if _, err := Docker("rm", "--force", "--volumes", id); err != nil && !strings.Contains(err.Error(), "No such container") {
+		if _, err := Docker("rm", "--force", "--volumes", id); err != nil &&
+			!strings.Contains(err.Error(), "No such container") {
 			errs = errors.Join(errs, err)
 		}
 	}

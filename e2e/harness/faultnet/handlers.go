@@ -21,28 +21,51 @@ type BadResponse struct {
 // BadResponses lists the responses that the agent must tolerate on every
 // endpoint.
 var BadResponses = []BadResponse{
-	{Name: "HTML page", Handler: Respond(200, "text/html", "<html><h1>It works!</h1></html>"), WantLog: []string{"status 200", "text/html", "It works!"}},
 	{
-		Name: "login page", Handler: Respond(200, "text/html; charset=utf-8", "<!DOCTYPE html>\n<form action=/login>\n  Please sign in"),
+		Name:    "HTML page",
+		Handler: Respond(200, "text/html", "<html><h1>It works!</h1></html>"),
+		WantLog: []string{"status 200", "text/html", "It works!"},
+	},
+	{
+		Name:    "login page",
+		Handler: Respond(200, "text/html; charset=utf-8", "<!DOCTYPE html>\n<form action=/login>\n  Please sign in"),
 		WantLog: []string{"status 200", "text/html", "<form action=/login> Please sign in"},
 	},
 	{
 		Name: "redirect", Handler: Respond(302, "text/html", "moved", "Location", "https://portal.example/login"),
 		WantLog: []string{"status 302", "text/html", "https://portal.example/login"},
 	},
-	{Name: "truncated JSON", Handler: Respond(200, "application/json", `{"status": "ok", "commands": [`), WantLog: []string{"status 200", "application/json", `commands`}},
+	{
+		Name:    "truncated JSON",
+		Handler: Respond(200, "application/json", `{"status": "ok", "commands": [`),
+		WantLog: []string{"status 200", "application/json", `commands`},
+	},
 	{Name: "no content", Handler: Respond(204, "", ""), WantLog: []string{"status 204", "no content type"}},
 	{
-		Name: "proxy authentication", Handler: Respond(407, "text/html", "<title>Proxy Authentication Required</title>", "Proxy-Authenticate", `Basic realm="proxy"`),
+		Name: "proxy authentication",
+		Handler: Respond(407, "text/html", "<title>Proxy Authentication Required</title>",
+			"Proxy-Authenticate", `Basic realm="proxy"`),
 		WantLog: []string{"status 407", "text/html", "Proxy Authentication Required"},
 	},
-	{Name: "forbidden", Handler: Respond(403, "text/html", "<title>Blocked by policy</title>"), WantLog: []string{"status 403", "text/html", "Blocked by policy"}},
-	{Name: "bad gateway", Handler: Respond(502, "text/html", "<h1>502 Bad Gateway</h1>"), WantLog: []string{"status 502", "text/html", "502 Bad Gateway"}},
+	{
+		Name:    "forbidden",
+		Handler: Respond(403, "text/html", "<title>Blocked by policy</title>"),
+		WantLog: []string{"status 403", "text/html", "Blocked by policy"},
+	},
+	{
+		Name:    "bad gateway",
+		Handler: Respond(502, "text/html", "<h1>502 Bad Gateway</h1>"),
+		WantLog: []string{"status 502", "text/html", "502 Bad Gateway"},
+	},
 	{
 		Name: "overloaded", Handler: Respond(503, "text/html", "<h1>Try later</h1>", "Retry-After", "120"),
 		WantLog: []string{"status 503", "text/html", "Try later"}, RetryAfter: 2 * time.Minute,
 	},
-	{Name: "wrong content type", Handler: Respond(200, "text/plain", `{"status": "active", "state": "acked"}`), WantLog: []string{"status 200", "text/plain", "acked"}},
+	{
+		Name:    "wrong content type",
+		Handler: Respond(200, "text/plain", `{"status": "active", "state": "acked"}`),
+		WantLog: []string{"status 200", "text/plain", "acked"},
+	},
 	{Name: "infinite body", Handler: infiniteBody, WantLog: []string{"status 200", "application/json", "xxxxxxxxxx"}},
 	{Name: "empty", Handler: Respond(200, "application/json", ""), WantLog: []string{"status 200", "application/json"}},
 }

@@ -45,12 +45,18 @@ type Proxy struct {
 // New serves l until the test ends and connects to the server with dial. Like
 // many older proxies, it supports at most TLS 1.2. Each non-nil option may
 // modify the HTTP server before it starts.
-func New(t testing.TB, l net.Listener, dial func(ctx context.Context, network, address string) (net.Conn, error), options ...func(*http.Server)) *Proxy {
+func New(
+	t testing.TB, l net.Listener,
+	dial func(ctx context.Context, network, address string) (net.Conn, error), options ...func(*http.Server),
+) *Proxy {
 	t.Helper()
 	certificate, ca := newCertificate(t)
 	p := &Proxy{CA: filepath.Join(t.TempDir(), "proxy-ca.pem"), Faults: faultnet.New()}
 	transport := &http.Transport{
-		DialContext: dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: true, DisableCompression: true,
+		DialContext:        dial,
+		TLSClientConfig:    &tls.Config{InsecureSkipVerify: true},
+		ForceAttemptHTTP2:  true,
+		DisableCompression: true,
 	}
 	p.next = p.Faults.Wrap(transport)
 	if err := os.WriteFile(p.CA, ca, 0o600); err != nil {
@@ -135,8 +141,14 @@ func newCertificate(t testing.TB) (certificate tls.Certificate, ca []byte) {
 		NotBefore: time.Now().AddDate(-1, 0, 0), NotAfter: time.Now().AddDate(1, 0, 0), KeyUsage: x509.KeyUsageCertSign,
 	}
 	leaf := &x509.Certificate{
-		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "server"}, NotBefore: root.NotBefore, NotAfter: root.NotAfter,
-		DNSNames: []string{"server", "localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		SerialNumber: big.NewInt(2),
+		Subject:      pkix.Name{CommonName: "server"},
+		NotBefore:    root.NotBefore,
+		NotAfter:     root.NotAfter,
+		DNSNames:     []string{"server", "localhost"},
+		IPAddresses: []net.IP{net.IPv4(127,
+			0, 0, 1)},
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
 	var chain [][]byte
 	for _, template := range []*x509.Certificate{leaf, root} {

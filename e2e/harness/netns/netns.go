@@ -35,7 +35,13 @@ func New(t testing.TB) *Namespace {
 	if os.Geteuid() != 0 {
 		testenv.Missing(t, "creating a network namespace requires root")
 	}
-	holder, err := proc.Start(proc.Spec{Name: "netns", LogDir: t.TempDir(), Path: "unshare", Args: []string{"--net", "sleep", "infinity"}, Env: proc.Environ()})
+	holder, err := proc.Start(proc.Spec{
+		Name:   "netns",
+		LogDir: t.TempDir(),
+		Path:   "unshare",
+		Args:   []string{"--net", "sleep", "infinity"},
+		Env:    proc.Environ(),
+	})
 	if err != nil {
 		testenv.Missing(t, "this test needs unshare and ip: install util-linux and iproute2: "+err.Error())
 	}

@@ -24,7 +24,11 @@ func TestExitCodeAndEnvironment(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, err := proc.Start(proc.Spec{
-				Name: "script", LogDir: t.TempDir(), Path: "bash", Args: []string{"-c", c.script + "; echo $BECKON_TOKEN"}, Env: proc.Environ(),
+				Name:   "script",
+				LogDir: t.TempDir(),
+				Path:   "bash",
+				Args:   []string{"-c", c.script + "; echo $BECKON_TOKEN"},
+				Env:    proc.Environ(),
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -40,7 +44,8 @@ func TestExitCodeAndEnvironment(t *testing.T) {
 			}
 			code, err := p.Wait(wait.Timeout)
 			if err != nil || code != c.code || p.Running() || strings.Contains(p.Stdout(), "secret") {
-				t.Errorf("Wait() = %d, %v (running: %v, stdout: %q), want %d and no BECKON_TOKEN", code, err, p.Running(), p.Stdout(), c.code)
+				t.Errorf("Wait() = %d, %v (running: %v, stdout: %q), want %d and no BECKON_TOKEN",
+					code, err, p.Running(), p.Stdout(), c.code)
 			}
 		})
 	}

@@ -43,7 +43,10 @@ const nginxStreamModule = "/usr/lib/nginx/modules/ngx_stream_module.so"
 func New(t *testing.T) *Env {
 	ns := netns.New(t)
 	c := cluster.New(t, cluster.Config{
-		BinDir: suite.BinDir(t), AgentAddr: ns.ExternalIP + ":8443", OperatorAddr: proc.FreeAddr(t), Flags: []string{"--trusted-proxies", ns.ExternalIP},
+		BinDir:       suite.BinDir(t),
+		AgentAddr:    ns.ExternalIP + ":8443",
+		OperatorAddr: proc.FreeAddr(t),
+		Flags:        []string{"--trusted-proxies", ns.ExternalIP},
 	})
 	c.Start("")
 	dir, err := os.MkdirTemp("", "beckon-proxies-")
@@ -76,7 +79,9 @@ func (env *Env) writeFile(name, text string) (path string) {
 func (env *Env) startProxy(port, name string, args ...string) (address string) {
 	env.t.Helper()
 	testenv.Tools(env.t, name)
-	p, err := proc.Start(proc.Spec{Name: name + port, LogDir: env.dir, Path: name, Args: args, Dir: env.dir, Env: proc.Environ("HOME=" + env.dir)})
+	p, err := proc.Start(proc.Spec{
+		Name: name + port, LogDir: env.dir, Path: name, Args: args, Dir: env.dir, Env: proc.Environ("HOME=" + env.dir),
+	})
 	env.must(err)
 	env.t.Cleanup(func() {
 		if _, err := p.Stop(); err != nil {
@@ -106,8 +111,10 @@ func (env *Env) CreateCertificate() (ca string) {
 	env.t.Helper()
 	testenv.Tools(env.t, "openssl")
 	ca = filepath.Join(env.dir, "site.pem")
-	out, err := exec.Command("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=site",
-		"-addext", "subjectAltName=IP:"+env.Net.GatewayIP, "-keyout", filepath.Join(env.dir, "site.key"), "-out", ca).CombinedOutput()
+	out, err := exec.Command("openssl", "req", "-x509", "-newkey", "ec",
+		"-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=site",
+		"-addext", "subjectAltName=IP:"+env.Net.GatewayIP,
+		"-keyout", filepath.Join(env.dir, "site.key"), "-out", ca).CombinedOutput()
 	if err != nil {
 		env.t.Fatalf("openssl: %v\n%s", err, out)
 	}
@@ -165,9 +172,12 @@ func (env *Env) StartMicrosocks() {
 // on port 8081. It returns the path of mitmproxy's CA certificate.
 func (env *Env) StartMitmproxy() (ca string) {
 	for port, mode := range map[string][]string{
-		"8080": nil, "8081": {"--mode", "upstream:http://" + env.Net.GatewayIP + ":3128", "--upstream-auth", "node:p@ss word"},
+		"8080": nil,
+		"8081": {"--mode", "upstream:http://" + env.Net.GatewayIP + ":3128", "--upstream-auth", "node:p@ss word"},
 	} {
-		env.startProxy(port, "mitmdump", append(mode, "--listen-host", env.Net.GatewayIP, "--listen-port", port, "--ssl-insecure", "--quiet", "--set", "confdir="+env.dir)...)
+		env.startProxy(port,
+			"mitmdump", append(mode, "--listen-host", env.Net.GatewayIP, "--listen-port", port,
+				"--ssl-insecure", "--quiet", "--set", "confdir="+env.dir)...)
 	}
 	return filepath.Join(env.dir, "mitmproxy-ca-cert.pem")
 }
@@ -181,7 +191,8 @@ func (env *Env) documentedConfig(name, port string) string {
 		env.t.Fatalf("docs/proxies.md has no block marked <!-- config: %s -->", name)
 	}
 	return strings.NewReplacer(
-		"/etc/ssl/beckon.example.com", filepath.Join(env.dir, "site"), "/etc/ssl/beckon-ca.crt", filepath.Join(env.dir, "ca.crt"),
+		"/etc/ssl/beckon.example.com", filepath.Join(env.dir,
+			"site"), "/etc/ssl/beckon-ca.crt", filepath.Join(env.dir, "ca.crt"),
 		"beckon.example.com:443", net.JoinHostPort(env.Net.GatewayIP, port), "control.internal:8443", env.Cluster.AgentAddr,
 	).Replace(config) + "\n"
 }
@@ -211,9 +222,12 @@ http {
 	uwsgi_temp_path %[1]s/u;
 	scgi_temp_path %[1]s/s;
 	%[4]s
-}`, env.dir, nginxStreamModule, env.documentedConfig("nginx-passthrough", "8004"), env.documentedConfig("nginx", "8001"))))
+}`, env.dir, nginxStreamModule, env.documentedConfig("nginx-passthrough", "8004"),
+		env.documentedConfig("nginx", "8001"))))
 	env.startProxy("8002", "caddy", "run", "--adapter", "caddyfile", "--config",
-		env.writeFile("Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n\tdefault_bind "+env.Net.GatewayIP+"\n}\n"+env.documentedConfig("caddy", "8002")))
+		env.writeFile("Caddyfile",
+			"{\n\tadmin off\n\tauto_https disable_redirects\n\tdefault_bind "+
+				env.Net.GatewayIP+"\n}\n"+env.documentedConfig("caddy", "8002")))
 	env.startProxy("8003", "apache2", "-D", "FOREGROUND", "-f", env.writeFile("apache.conf", fmt.Sprintf(`
 ServerRoot /usr/lib/apache2
 LoadModule mpm_event_module modules/mod_mpm_event.so

@@ -38,14 +38,20 @@ func (env *Env) uploadApp() {
 	var archive bytes.Buffer
 	zw := gzip.NewWriter(&archive)
 	tw := tar.NewWriter(zw)
-	for name, text := range map[string]string{"run.sh": "#!/bin/sh\necho app started\nexec sleep 3600\n", "padding": rand.Text() + strings.Repeat(rand.Text(), 20_000)} {
+	for name, text := range map[string]string{
+		"run.sh":  "#!/bin/sh\necho app started\nexec sleep 3600\n",
+		"padding": rand.Text() + strings.Repeat(rand.Text(), 20_000),
+	} {
 		env.must(tw.WriteHeader(&tar.Header{Name: name, Mode: 0o755, Size: int64(len(text))}))
 		_, err := io.WriteString(tw, text)
 		env.must(err)
 	}
 	env.must(errors.Join(tw.Close(), zw.Close()))
-	operator := client.New(env.Cluster.URL, http.DefaultTransport, http.Header{"Authorization": {"Bearer " + env.Cluster.Token}})
-	file, err := client.Upload[api.PutFileResponse](context.Background(), operator, api.PutFile, nil, &archive, int64(archive.Len()))
+	operator := client.New(env.Cluster.URL, http.DefaultTransport, http.Header{
+		"Authorization": {"Bearer " + env.Cluster.Token},
+	})
+	file, err := client.Upload[api.PutFileResponse](context.Background(),
+		operator, api.PutFile, nil, &archive, int64(archive.Len()))
 	env.must(err)
 	env.archiveID = file.ID
 }
@@ -58,12 +64,19 @@ func (env *Env) CheckRoute(t *testing.T, route Route) (node string) {
 	token := cluster.Must(env.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: app, AllowMachineReuse: true, AutoApprove: true, AllowSigned: route.Signed,
 	})
-	args := []string{"join", "--url", route.ServerURL, "--token", token.Token, "--ca-sha256", token.CASHA256, "--state", filepath.Join(t.TempDir(), "state")}
+	args := []string{
+		"join", "--url", route.ServerURL, "--token", token.Token, "--ca-sha256",
+		token.CASHA256, "--state", filepath.Join(t.TempDir(), "state"),
+	}
 	if route.ProxyCA != "" {
 		args = append(args, "--proxy-ca", route.ProxyCA)
 	}
 	agent, err := proc.Start(env.Net.Enter(proc.Spec{
-		Name: "agent", LogDir: t.TempDir(), Path: filepath.Join(env.Cluster.BinDir, "beckon-agent"), Args: args, Env: proc.Environ("HTTPS_PROXY="+route.ProxyURL, "NO_PROXY=", "SSL_CERT_FILE="+route.SystemCAs),
+		Name:   "agent",
+		LogDir: t.TempDir(),
+		Path:   filepath.Join(env.Cluster.BinDir, "beckon-agent"),
+		Args:   args,
+		Env:    proc.Environ("HTTPS_PROXY="+route.ProxyURL, "NO_PROXY=", "SSL_CERT_FILE="+route.SystemCAs),
 	}))
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +127,8 @@ func (env *Env) checkAppLifecycle(t *testing.T, app, node string) {
 	}
 	waitForState(api.DeploymentRunning)
 	wait.For(t, "the log", func() error {
-		status, text := cluster.RawCall(t, env.Cluster, env.Cluster.Token, "GET", "/api/v1/apps/"+app+"/logs", "text/plain", "")
+		status, text := cluster.RawCall(t, env.Cluster, env.Cluster.Token,
+			"GET", "/api/v1/apps/"+app+"/logs", "text/plain", "")
 		if status != http.StatusOK || !strings.Contains(string(text), "app started") {
 			return fmt.Errorf("%d: %s", status, text)
 		}
@@ -165,7 +179,8 @@ func (env *Env) WaitForCommand(t *testing.T, id string) {
 	for _, e := range cluster.Must(env.Cluster, api.ListEvents, api.ListEventsRequest{Subject: id}).Items {
 		kinds = append(kinds, e.Kind)
 	}
-	if got, want := strings.Join(kinds, " "), "command_queued command_delivered command_acked command_"+string(c.State); got != want {
+	if got, want := strings.Join(kinds,
+		" "), "command_queued command_delivered command_acked command_"+string(c.State); got != want {
 		t.Errorf("command events = %s, want %s", got, want)
 	}
 }

@@ -43,8 +43,10 @@ func (sc *Cluster) ExpectTransport(node, when, transport, reason string) api.Wak
 	if n.Wake == nil {
 		sc.T.Fatalf("%s: node has no wake status", when)
 	}
-	if n.Wake.Transport != transport || !strings.Contains(n.Wake.Reason, reason) || reason == "" && n.Wake.Reason != "" || n.Wake.Since == nil {
-		sc.T.Errorf("%s: transport = %s (since %v, reason %q), want %s (reason %q)", when, n.Wake.Transport, n.Wake.Since, n.Wake.Reason, transport, reason)
+	if n.Wake.Transport != transport || !strings.Contains(n.Wake.Reason, reason) ||
+		reason == "" && n.Wake.Reason != "" || n.Wake.Since == nil {
+		sc.T.Errorf("%s: transport = %s (since %v, reason %q), want %s (reason %q)",
+			when, n.Wake.Transport, n.Wake.Since, n.Wake.Reason, transport, reason)
 	}
 	return *n.Wake
 }

@@ -51,7 +51,9 @@ func (sc *Cluster) SetSecret(name, value string, nodes ...string) {
 // Deploy queues a deployment of image to the node "web-1".
 func (sc *Cluster) Deploy(app, image string) api.Deployment {
 	sc.T.Helper()
-	Must(sc, api.PutApp, api.PutAppRequest{App: app, AppSpec: api.AppSpec{Image: image}, Placement: api.Placement{Node: "web-1"}})
+	Must(sc, api.PutApp, api.PutAppRequest{
+		App: app, AppSpec: api.AppSpec{Image: image}, Placement: api.Placement{Node: "web-1"},
+	})
 	return Must(sc, api.DeployApp, api.ChangeAppRequest{App: app}).Items[0]
 }
 
@@ -59,7 +61,8 @@ func (sc *Cluster) Deploy(app, image string) api.Deployment {
 func (sc *Cluster) Backup() []byte {
 	sc.T.Helper()
 	var out bytes.Buffer
-	if _, err := server.Backup(sc.T.Context(), server.Config{DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log}, &out, ""); err != nil {
+	if _, err := server.Backup(sc.T.Context(),
+		server.Config{DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log}, &out, ""); err != nil {
 		sc.T.Fatal(err)
 	}
 	return out.Bytes()
@@ -69,7 +72,10 @@ func (sc *Cluster) Backup() []byte {
 func (sc *Cluster) Restore(backup []byte) {
 	sc.T.Helper()
 	sc.StopServer()
-	if _, err := server.Restore(sc.T.Context(), server.Config{DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log}, bytes.NewReader(backup), server.RestoreOptions{Replace: true}); err != nil {
+	if _, err := server.Restore(sc.T.Context(),
+		server.Config{
+			DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log,
+		}, bytes.NewReader(backup), server.RestoreOptions{Replace: true}); err != nil {
 		sc.T.Fatal(err)
 	}
 	sc.StartServer()

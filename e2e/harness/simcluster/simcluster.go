@@ -155,7 +155,9 @@ func (sc *Cluster) Node(name string) api.Node {
 // subject if it is empty.
 func (sc *Cluster) Events(subject string) (kinds []string) {
 	sc.T.Helper()
-	for _, e := range Must(sc, api.ListEvents, api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}, Subject: subject}).Items {
+	for _, e := range Must(sc, api.ListEvents, api.ListEventsRequest{
+		PageRequest: api.PageRequest{Limit: 200}, Subject: subject,
+	}).Items {
 		kinds = append(kinds, e.Kind)
 	}
 	return kinds
@@ -184,7 +186,9 @@ func (sc *Cluster) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Confi
 	cfg.Dial, cfg.WrapTransport, cfg.Log = sc.DialFromAgent, sc.Contract.Wrap, sc.Log
 	cfg.JitterSeed = cmp.Or(cfg.JitterSeed, JitterSeed(fmt.Sprint("node-", sc.joins.Add(1))))
 	cfg.DisableLocalAPI = true // blocking on a real socket would stop the fake clock
-	joined, err := agent.Join(sc.T.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
+	joined, err := agent.Join(sc.T.Context(), cfg, agent.JoinOptions{
+		URL: token.URL, Token: token.Token, Pin: token.CASHA256,
+	})
 	if err != nil {
 		sc.T.Fatalf("join %s: %v", req.Name, err)
 	}

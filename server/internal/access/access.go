@@ -42,7 +42,8 @@ func scan(now time.Time) func(store.Scanner) (api.Grant, error) {
 	return func(row store.Scanner) (g api.Grant, err error) {
 		var created, expires int64
 		var revoked bool
-		err = row.Scan(&g.ID, &g.User, &g.Key, &g.Fingerprint, &g.Comment, store.JSON(&g.Options), store.JSON(&g.Nodes), store.JSON(&g.Labels),
+		err = row.Scan(&g.ID, &g.User, &g.Key, &g.Fingerprint, &g.Comment,
+			store.JSON(&g.Options), store.JSON(&g.Nodes), store.JSON(&g.Labels),
 			&g.AllNodes, &created, &expires, &revoked)
 		g.CreatedAt, g.ExpiresAt = time.UnixMilli(created).UTC(), time.UnixMilli(expires).UTC()
 		switch {

@@ -87,10 +87,17 @@ func TestGrantLifecycle(t *testing.T) {
 		web := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
 		db := f.Join(t, "db")
 		before := cursor(t, db)
-		byName := grant(t, f, api.CreateGrantRequest{User: "named", NodeSelector: api.NodeSelector{Nodes: []string{"db", db.ID}}})
-		byLabel := grant(t, f, api.CreateGrantRequest{User: "labeled", NodeSelector: api.NodeSelector{Labels: api.Labels{"role": "web"}}})
+		byName := grant(t, f, api.CreateGrantRequest{
+			User: "named", NodeSelector: api.NodeSelector{Nodes: []string{"db", db.ID}},
+		})
+		byLabel := grant(t, f, api.CreateGrantRequest{
+			User: "labeled", NodeSelector: api.NodeSelector{Labels: api.Labels{"role": "web"}},
+		})
 		allNodes := grant(t, f, api.CreateGrantRequest{
-			User: "all", Key: newKey(t, "alice@laptop"), Options: []string{"no-pty", "command=/usr/bin/backup --all"}, ExpiresInS: 60,
+			User:         "all",
+			Key:          newKey(t, "alice@laptop"),
+			Options:      []string{"no-pty", "command=/usr/bin/backup --all"},
+			ExpiresInS:   60,
 			NodeSelector: api.NodeSelector{AllNodes: true},
 		})
 		if after := cursor(t, db); after == before {
@@ -108,8 +115,10 @@ func TestGrantLifecycle(t *testing.T) {
 			!slices.Equal(byLabel.AssignedNodes, []string{"web"}) {
 			t.Errorf("grants = %+v and %+v, want them assigned to db and web", byName, byLabel)
 		}
-		if allNodes.Comment != "alice@laptop" || !strings.HasPrefix(allNodes.Fingerprint, "SHA256:") || allNodes.AssignedCount != 2 ||
-			!allNodes.ExpiresAt.Equal(f.Clock.Now().Add(time.Minute)) || !byName.ExpiresAt.Equal(f.Clock.Now().Add(api.DefaultGrantTTL)) {
+		if allNodes.Comment != "alice@laptop" ||
+			!strings.HasPrefix(allNodes.Fingerprint, "SHA256:") || allNodes.AssignedCount != 2 ||
+			!allNodes.ExpiresAt.Equal(f.Clock.Now().Add(time.Minute)) ||
+			!byName.ExpiresAt.Equal(f.Clock.Now().Add(api.DefaultGrantTTL)) {
 			t.Errorf("wrong comment, fingerprint, node count or expiry: %+v", allNodes)
 		}
 		listed, err := f.Access.List(t.Context(), api.ListGrantsRequest{Node: "db"})
@@ -132,7 +141,8 @@ func TestGrantLifecycle(t *testing.T) {
 		if _, err := f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: byName.ID}); !errors.Is(err, api.NotFound) {
 			t.Errorf("second Revoke() = %v, want NotFound", err)
 		}
-		if grants, err := f.Access.List(t.Context(), api.ListGrantsRequest{IncludeInactive: true}); err != nil || len(grants.Items) != 3 {
+		if grants, err := f.Access.List(t.Context(), api.ListGrantsRequest{IncludeInactive: true}); err != nil ||
+			len(grants.Items) != 3 {
 			t.Errorf("List(IncludeInactive) = %+v, %v; want three grants", grants, err)
 		}
 		f.Clock.Advance(31 * 24 * time.Hour)
@@ -234,7 +244,8 @@ func TestCreateRejectsInvalidGrants(t *testing.T) {
 		}
 		if code := api.AsError(err).Code; code != api.Invalid && code != api.NotFound && code != api.NodeInactive {
 			t.Errorf("%s: error = %v, want the request rejected", name, err)
-		} else if strings.Contains(err.Error(), "BEGIN") || strings.Contains(err.Error(), "hunter2") || len(err.Error()) > 500 {
+		} else if strings.Contains(err.Error(), "BEGIN") ||
+			strings.Contains(err.Error(), "hunter2") || len(err.Error()) > 500 {
 			t.Errorf("%s: error echoes the input: %v", name, err)
 		}
 	}
@@ -284,7 +295,9 @@ func TestRecordUses(t *testing.T) {
 			}
 		}
 		at := f.Clock.Now()
-		one, two := api.AccessUse{ID: "e.1.r.1", GrantID: g.ID, At: at.Add(-time.Minute)}, api.AccessUse{ID: "e.1.r.2", GrantID: g.ID, At: at}
+		one, two := api.AccessUse{
+			ID: "e.1.r.1", GrantID: g.ID, At: at.Add(-time.Minute),
+		}, api.AccessUse{ID: "e.1.r.2", GrantID: g.ID, At: at}
 		report(web, one, two, api.AccessUse{ID: "e.1.r.3", GrantID: "grant_other", At: at})
 		report(web, one, two)
 		report(db, one)
@@ -300,7 +313,8 @@ func TestRecordUses(t *testing.T) {
 			t.Errorf("got %+v, want %+v", log.Items[0], want)
 		}
 		listed, err := f.Access.List(t.Context(), api.ListGrantsRequest{User: "deploy"})
-		if err != nil || len(listed.Items) != 1 || listed.Items[0].LastUsedNode != "web" || !listed.Items[0].LastUsedAt.Equal(at) {
+		if err != nil || len(listed.Items) != 1 || listed.Items[0].LastUsedNode != "web" ||
+			!listed.Items[0].LastUsedAt.Equal(at) {
 			t.Errorf("List() = %+v, %v; want the last use on web", listed, err)
 		}
 		if n := f.Count(t, `FROM events WHERE kind = 'access_used'`); n != 1 {

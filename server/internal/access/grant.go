@@ -34,8 +34,10 @@ func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (creat
 		id := tx.NewID("grant")
 		_, err = tx.Exec(`
 			INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, nodes, labels, all_nodes, created_at, expires_at)
-			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`, id, req.User, strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key))),
-			ssh.FingerprintSHA256(key), comment, store.JSON(req.Options), store.JSON(selector.Nodes), store.JSON(selector.Labels), selector.AllNodes,
+			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`,
+			id, req.User, strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key))),
+			ssh.FingerprintSHA256(key), comment, store.JSON(req.Options),
+			store.JSON(selector.Nodes), store.JSON(selector.Labels), selector.AllNodes,
 			tx.Now.UnixMilli(), tx.Now.Add(ttl).UnixMilli())
 		if err != nil {
 			return fmt.Errorf("store grant: %w", err)
@@ -64,7 +66,8 @@ func parseKey(text string) (ssh.PublicKey, string, error) {
 		return nil, "", api.Errorf(api.Invalid, "key: %v; provide a single public key (a .pub file)", err)
 	}
 	switch key.Type() {
-	case ssh.KeyAlgoED25519, ssh.KeyAlgoSKED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521, ssh.KeyAlgoSKECDSA256:
+	case ssh.KeyAlgoED25519, ssh.KeyAlgoSKED25519, ssh.KeyAlgoECDSA256,
+		ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521, ssh.KeyAlgoSKECDSA256:
 	case ssh.KeyAlgoRSA:
 		if rsaKey, ok := key.(ssh.CryptoPublicKey).CryptoPublicKey().(*rsa.PublicKey); !ok || rsaKey.N.BitLen() < 2048 {
 			return nil, "", api.Errorf(api.Invalid,
@@ -98,7 +101,9 @@ func checkSize(tx *store.Tx, added api.Grant) error {
 		if !n.Matches(added.NodeSelector) {
 			continue
 		}
-		if bytes := encodedSize(grants, func(g api.Grant) bool { return n.Matches(g.NodeSelector) }); bytes > api.MaxAccessBytes {
+		if bytes := encodedSize(grants, func(g api.Grant) bool {
+			return n.Matches(g.NodeSelector)
+		}); bytes > api.MaxAccessBytes {
 			return api.Errorf(api.TooLarge,
 				"grants for node %s would total %d bytes; the limit is %d, so revoke some first",
 				n.Name, bytes, api.MaxAccessBytes)
@@ -172,7 +177,8 @@ func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res a
 			return api.Errorf(api.NotFound, "no active grant with ID or user %q", api.Truncate(req.Grant, 64))
 		}
 		for i := range grants {
-			if _, err := tx.Exec(`UPDATE grants SET expires_at = $2, revoked = TRUE WHERE id = $1`, grants[i].ID, tx.Now.UnixMilli()); err != nil {
+			if _, err := tx.Exec(`UPDATE grants SET expires_at = $2, revoked = TRUE WHERE id = $1`,
+				grants[i].ID, tx.Now.UnixMilli()); err != nil {
 				return fmt.Errorf("revoke grant: %w", err)
 			}
 			grants[i].State, grants[i].ExpiresAt = api.GrantRevoked, tx.Now

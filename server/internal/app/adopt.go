@@ -81,12 +81,14 @@ func parent(tx *store.Tx, o api.Orphan, name string) (a api.App, err error) {
 	made, err := tx.Changed(`
 		INSERT INTO apps (id, name, spec, placement, revision, created_at, updated_at, file_id) VALUES ($1, $2, $3, $4, $5, $6, $6, $7)
 		ON CONFLICT (name) DO NOTHING`,
-		a.ID, a.Name, store.JSON(o.Spec), store.JSON(api.Placement{Node: o.Node}), o.Revision, tx.Now.UnixMilli(), fileOf(*o.Spec))
+		a.ID, a.Name, store.JSON(o.Spec), store.JSON(api.Placement{Node: o.Node}),
+		o.Revision, tx.Now.UnixMilli(), fileOf(*o.Spec))
 	if err != nil {
 		return a, fmt.Errorf("store app: %w", err)
 	}
 	if !made {
-		return a, api.Errorf(api.NameTaken, "an app named %s already exists; adopt the orphan under a different name", a.Name)
+		return a, api.Errorf(api.NameTaken,
+			"an app named %s already exists; adopt the orphan under a different name", a.Name)
 	}
 	return a, event.Record(tx, api.Event{Kind: "app_stored", AppID: a.ID, Message: a.Name})
 }
@@ -98,7 +100,8 @@ func takeOver(tx *store.Tx, a api.App, o api.Orphan) error {
 		INSERT INTO deployments (id, app_id, app, node_id, revision, spec, state, ran, message, command_id, instance, created_at, updated_at, file_id)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, TRUE, $8, '', $9, $10, $10, $11)
 		ON CONFLICT (id) DO UPDATE SET app = $3, state = $7, ran = TRUE, message = $8, instance = $9, updated_at = $10`,
-		o.ID, a.ID, a.Name, o.NodeID, o.Revision, store.JSON(o.Spec), o.State, o.Message, store.JSON(o.Instance), tx.Now.UnixMilli(), fileOf(*o.Spec))
+		o.ID, a.ID, a.Name, o.NodeID, o.Revision, store.JSON(o.Spec), o.State,
+		o.Message, store.JSON(o.Instance), tx.Now.UnixMilli(), fileOf(*o.Spec))
 	if err != nil {
 		return fmt.Errorf("store deployment: %w", err)
 	}
@@ -106,6 +109,10 @@ func takeOver(tx *store.Tx, a api.App, o api.Orphan) error {
 		return fmt.Errorf("delete orphan: %w", err)
 	}
 	return event.Record(tx, api.Event{
-		Kind: "orphan_adopted", NodeID: o.NodeID, AppID: a.ID, Subject: o.ID, Message: fmt.Sprintf("adopted as revision %d of %s", o.Revision, a.Name),
+		Kind:    "orphan_adopted",
+		NodeID:  o.NodeID,
+		AppID:   a.ID,
+		Subject: o.ID,
+		Message: fmt.Sprintf("adopted as revision %d of %s", o.Revision, a.Name),
 	})
 }

@@ -17,7 +17,9 @@ import (
 // put wishes for the app web at a place.
 func put(t *testing.T, f *servertest.Fleet, at api.Placement) api.PutAppResponse {
 	t.Helper()
-	res, err := f.Apps.Put(t.Context(), api.PutAppRequest{App: "web", AppSpec: api.AppSpec{Image: "web:1", Port: 80}, Placement: at})
+	res, err := f.Apps.Put(t.Context(), api.PutAppRequest{
+		App: "web", AppSpec: api.AppSpec{Image: "web:1", Port: 80}, Placement: at,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +38,10 @@ func deploy(t *testing.T, f *servertest.Fleet) api.Deployment {
 
 // runs is the result of a deploy whose instance is id.
 func runs(id string) api.Result {
-	return api.Result{Status: api.OutcomeSucceeded, Output: output(api.DeployResult{Instance: api.RunningInstance{ID: id, Runtime: "docker"}})}
+	return api.Result{
+		Status: api.OutcomeSucceeded,
+		Output: output(api.DeployResult{Instance: api.RunningInstance{ID: id, Runtime: "docker"}}),
+	}
 }
 
 func output(v any) json.RawMessage {
@@ -66,7 +71,10 @@ func world(t *testing.T, f *servertest.Fleet) *servertest.Agent {
 
 // act asks for something to be done with web on its one node, and has the
 // agent do it.
-func act(t *testing.T, a *servertest.Agent, do func(context.Context, api.ChangeAppRequest) (api.AppCommands, error), r api.Result) {
+func act(
+	t *testing.T, a *servertest.Agent,
+	do func(context.Context, api.ChangeAppRequest) (api.AppCommands, error), r api.Result,
+) {
 	t.Helper()
 	res, err := do(t.Context(), api.ChangeAppRequest{App: "web"})
 	if err != nil || len(res.Items) != 1 || res.HTTPStatus() != 202 {
@@ -84,7 +92,9 @@ func TestStopRestartRemove(t *testing.T) {
 
 		act(t, a, f.Apps.Stop, failed)
 		is(t, f, d.ID, api.DeploymentRunning, "")
-		act(t, a, f.Apps.Stop, api.Result{Status: api.OutcomeSucceeded, Output: output(api.StopResult{DeploymentIDs: []string{d.ID}})})
+		act(t, a, f.Apps.Stop, api.Result{
+			Status: api.OutcomeSucceeded, Output: output(api.StopResult{DeploymentIDs: []string{d.ID}}),
+		})
 		is(t, f, d.ID, api.DeploymentStopped, "by an operator")
 
 		act(t, a, f.Apps.Restart, failed)
@@ -106,7 +116,9 @@ func TestStopRestartRemove(t *testing.T) {
 		if got := f.EventKinds(t, d.AppID); got[len(got)-1] != "app_removed" {
 			t.Errorf("events %v", got)
 		}
-		page, err := f.Apps.ListDeployments(t.Context(), api.ListDeploymentsRequest{App: "web", State: api.DeploymentRemoved})
+		page, err := f.Apps.ListDeployments(t.Context(), api.ListDeploymentsRequest{
+			App: "web", State: api.DeploymentRemoved,
+		})
 		if err != nil || len(page.Items) != 1 {
 			t.Errorf("its history: %+v, %v", page, err)
 		}
@@ -137,7 +149,9 @@ func TestAppThatIsNowhere(t *testing.T) {
 
 func TestPutOnNoNode(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		_, err := f.Apps.Put(t.Context(), api.PutAppRequest{App: "web", AppSpec: api.AppSpec{Image: "web:1"}, Placement: api.Placement{Node: "nobody"}})
+		_, err := f.Apps.Put(t.Context(), api.PutAppRequest{
+			App: "web", AppSpec: api.AppSpec{Image: "web:1"}, Placement: api.Placement{Node: "nobody"},
+		})
 		if !errors.Is(err, api.NotFound) || !strings.Contains(err.Error(), `node "nobody" not found`) {
 			t.Errorf("got %v", err)
 		}
@@ -203,7 +217,8 @@ func TestPlacement(t *testing.T) {
 		} {
 			f.JoinWith(t, api.CreateJoinTokenRequest{Name: name, Labels: labels}, api.JoinRequest{})
 		}
-		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "low", Labels: api.Labels{"tier": "low"}}, api.JoinRequest{Tier: &low})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "low", Labels: api.Labels{"tier": "low"}},
+			api.JoinRequest{Tier: &low})
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "also-low", Labels: api.Labels{"tier": "low"}}, api.JoinRequest{})
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "gone", Labels: api.Labels{"env": "prod"}}, api.JoinRequest{})
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "gone"}); err != nil {
@@ -253,7 +268,9 @@ func TestListsOfAppsAndDeployments(t *testing.T) {
 		f.Join(t, "b")
 		var all []string
 		for _, name := range []string{"zoo", "api", "web"} {
-			_, err := f.Apps.Put(t.Context(), api.PutAppRequest{App: name, AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Node: "a"}})
+			_, err := f.Apps.Put(t.Context(), api.PutAppRequest{
+				App: name, AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Node: "a"},
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -299,7 +316,8 @@ func TestListsOfAppsAndDeployments(t *testing.T) {
 				t.Errorf("%+v: want %v, got %v, %v", c.req, c.want, got, err)
 			}
 		}
-		if _, err := f.Apps.GetDeployment(t.Context(), api.DeploymentRequest{ID: "dep_none"}); !errors.Is(err, api.NotFound) {
+		if _, err := f.Apps.GetDeployment(t.Context(),
+			api.DeploymentRequest{ID: "dep_none"}); !errors.Is(err, api.NotFound) {
 			t.Errorf("no deployment: %v", err)
 		}
 		var counts map[api.DeploymentState]int

@@ -25,7 +25,9 @@ func (s *Service) Deploy(ctx context.Context, req api.ChangeAppRequest) (api.Dep
 }
 
 // rollOut deploys what find finds.
-func (s *Service) rollOut(ctx context.Context, req api.ChangeAppRequest, find func(*store.Tx, string) (api.App, error)) (res api.DeployAppResponse, err error) {
+func (s *Service) rollOut(
+	ctx context.Context, req api.ChangeAppRequest, find func(*store.Tx, string) (api.App, error),
+) (res api.DeployAppResponse, err error) {
 	var ids, commands []string
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		ids, commands = nil, nil // it may run twice
@@ -40,7 +42,8 @@ func (s *Service) rollOut(ctx context.Context, req api.ChangeAppRequest, find fu
 		if err != nil {
 			return err
 		}
-		err = tx.QueryRow(`UPDATE apps SET revision = revision + 1, removing = FALSE WHERE id = $1 RETURNING revision`, a.ID).Scan(&a.Revision)
+		err = tx.QueryRow(`UPDATE apps SET revision = revision + 1, removing = FALSE WHERE id = $1 RETURNING revision`,
+			a.ID).Scan(&a.Revision)
 		if err != nil {
 			return fmt.Errorf("increment revision: %w", err)
 		}
@@ -109,7 +112,11 @@ func (s *Service) deployOn(tx *store.Tx, a api.App, n node.Row) (id, cmd string,
 		return "", "", fmt.Errorf("store deployment: %w", err)
 	}
 	return id, cmd, event.Record(tx, api.Event{
-		Kind: "deployment_waiting", NodeID: n.ID, AppID: a.ID, Subject: id, Message: fmt.Sprintf("revision %d on %s", a.Revision, n.Name),
+		Kind:    "deployment_waiting",
+		NodeID:  n.ID,
+		AppID:   a.ID,
+		Subject: id,
+		Message: fmt.Sprintf("revision %d on %s", a.Revision, n.Name),
 	})
 }
 
@@ -174,7 +181,8 @@ const selectDeployments = `
 
 func scanDeployment(row store.Scanner) (d api.Deployment, err error) {
 	var created, updated int64
-	err = row.Scan(&d.ID, &d.AppID, &d.App, &d.NodeID, &d.Node, &d.Revision, store.JSON(&d.Spec), &d.State, &d.Message, &d.CommandID,
+	err = row.Scan(&d.ID, &d.AppID, &d.App, &d.NodeID, &d.Node,
+		&d.Revision, store.JSON(&d.Spec), &d.State, &d.Message, &d.CommandID,
 		store.JSON(&d.Instance), store.JSON(&d.Secrets), &created, &updated)
 	d.CreatedAt, d.UpdatedAt = time.UnixMilli(created).UTC(), time.UnixMilli(updated).UTC()
 	return d, err
@@ -217,7 +225,9 @@ func (s *Service) explain(tx *store.Tx, d *api.Deployment) error {
 }
 
 // ListDeployments implements [api.ListDeployments]. The newest come first.
-func (s *Service) ListDeployments(ctx context.Context, req api.ListDeploymentsRequest) (page api.Page[api.Deployment], err error) {
+func (s *Service) ListDeployments(
+	ctx context.Context, req api.ListDeploymentsRequest,
+) (page api.Page[api.Deployment], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectDeployments+`
 			WHERE ($1 = '' OR d.id < $1) AND ($2 = '' OR d.app_id = $2 OR d.app = $2) AND ($3 = '' OR d.node_id = $3 OR n.name = $3)

@@ -70,7 +70,8 @@ func (Consumers) FileConsumers(tx *store.Tx, id string) ([]string, error) {
 // deploy commands or by a deployment that may have an instance there.
 func (Consumers) NodeNeedsFile(tx *store.Tx, node, id string) (bool, error) {
 	n := 0
-	err := tx.QueryRow(`SELECT COUNT(*) FROM deployments d WHERE d.node_id = $1 AND d.file_id = $2 AND `+mayRun, node, id).Scan(&n)
+	err := tx.QueryRow(`SELECT COUNT(*) FROM deployments d WHERE d.node_id = $1 AND d.file_id = $2 AND `+mayRun,
+		node, id).Scan(&n)
 	if err != nil || n > 0 {
 		return n > 0, err
 	}
@@ -80,7 +81,8 @@ func (Consumers) NodeNeedsFile(tx *store.Tx, node, id string) (bool, error) {
 // sentByHand looks for an open deploy that no deployment of ours stands for.
 func sentByHand(tx *store.Tx, node, id string) (bool, error) {
 	rows, err := tx.Query(`
-		SELECT payload FROM commands WHERE node_id = $1 AND state IN ('queued', 'delivered', 'acked') AND kind = $2`, node, api.Deploy.Name())
+		SELECT payload FROM commands WHERE node_id = $1 AND state IN ('queued', 'delivered', 'acked') AND kind = $2`,
+		node, api.Deploy.Name())
 	if err != nil {
 		return false, fmt.Errorf("list unfinished deploy commands: %w", err)
 	}

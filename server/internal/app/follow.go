@@ -230,11 +230,16 @@ func ignoreMissing(err error) error {
 }
 
 // setState writes a deployment's state, with one event, unless it is so already.
-func setState(tx *store.Tx, d api.Deployment, to api.DeploymentState, message string, instance *api.RunningInstance) error {
+func setState(
+	tx *store.Tx, d api.Deployment, to api.DeploymentState, message string, instance *api.RunningInstance,
+) error {
 	return write(tx, event.Record, d, to, message, instance)
 }
 
-func write(tx *store.Tx, record func(*store.Tx, api.Event) error, d api.Deployment, to api.DeploymentState, message string, instance *api.RunningInstance) error {
+func write(
+	tx *store.Tx, record func(*store.Tx, api.Event) error, d api.Deployment,
+	to api.DeploymentState, message string, instance *api.RunningInstance,
+) error {
 	if d.State == to && d.Message == message && reflect.DeepEqual(d.Instance, instance) {
 		return nil // as most of what nodes say again
 	}
@@ -247,7 +252,9 @@ func write(tx *store.Tx, record func(*store.Tx, api.Event) error, d api.Deployme
 	if d.State == to {
 		return nil
 	}
-	err = record(tx, api.Event{Kind: "deployment_" + string(to), NodeID: d.NodeID, AppID: d.AppID, Subject: d.ID, Message: message})
+	err = record(tx, api.Event{
+		Kind: "deployment_" + string(to), NodeID: d.NodeID, AppID: d.AppID, Subject: d.ID, Message: message,
+	})
 	if err != nil || !to.Settled() {
 		return err
 	}
@@ -317,7 +324,8 @@ func RunningDeployments(tx *store.Tx, nodeID string) ([]string, error) {
 func NodeReverted(tx *store.Tx, node string, applied int64) error {
 	rows, err := tx.Query(selectDeployments+`
 		WHERE d.node_id = $1 AND d.state IN ('replaced', 'removed') AND d.ran AND d.app_id IN (SELECT id FROM apps)
-			AND d.updated_at >= (SELECT MIN(created_at) FROM commands WHERE node_id = $1 AND seq > $2) ORDER BY d.id`, node, applied)
+			AND d.updated_at >= (SELECT MIN(created_at) FROM commands WHERE node_id = $1 AND seq > $2) ORDER BY d.id`,
+		node, applied)
 	if err != nil {
 		return fmt.Errorf("list deployments: %w", err)
 	}

@@ -21,22 +21,39 @@ func TestDeploymentFollowsItsCommand(t *testing.T) {
 		want api.DeploymentState
 		says string
 	}{
-		"queued":    {func(*testing.T, *servertest.Agent, string) {}, api.DeploymentWaiting, "waiting for node node-1, not seen yet"},
-		"delivered": {func(t *testing.T, a *servertest.Agent, _ string) { a.Fetch(t) }, api.DeploymentWaiting, "waiting for"},
+		"queued": {
+			func(*testing.T, *servertest.Agent, string) {}, api.DeploymentWaiting, "waiting for node node-1, not seen yet",
+		},
+		"delivered": {
+			func(t *testing.T, a *servertest.Agent, _ string) { a.Fetch(t) }, api.DeploymentWaiting, "waiting for",
+		},
 		"acked": {func(t *testing.T, a *servertest.Agent, id string) {
 			a.Fetch(t)
 			if err := a.Ack(t, id); err != nil {
 				t.Fatal(err)
 			}
 		}, api.DeploymentStarting, "waiting for"},
-		"succeeded":              {finish(runs("c1")), api.DeploymentRunning, ""},
-		"succeeded with nothing": {finish(api.Result{Status: api.OutcomeSucceeded}), api.DeploymentUnknown, "success but no instance"},
-		"succeeded with rubbish": {finish(api.Result{Status: api.OutcomeSucceeded, Output: json.RawMessage(`[7]`)}), api.DeploymentUnknown, "success but no instance"},
-		"failed":                 {finish(api.Result{Status: api.OutcomeFailed, Error: "no such image"}), api.DeploymentFailed, "no such image"},
-		"failed without words":   {finish(api.Result{Status: api.OutcomeFailed}), api.DeploymentFailed, "no error message"},
-		"rejected":               {finish(api.Result{Status: api.OutcomeRejected, Error: "too late"}), api.DeploymentFailed, "too late"},
-		"superseded":             {finish(api.Result{Status: api.OutcomeSuperseded}), api.DeploymentReplaced, "newer revision"},
-		"unknown":                {finish(api.Result{Status: api.OutcomeUnknown, Error: "interrupted"}), api.DeploymentUnknown, "interrupted"},
+		"succeeded": {finish(runs("c1")), api.DeploymentRunning, ""},
+		"succeeded with nothing": {
+			finish(api.Result{Status: api.OutcomeSucceeded}), api.DeploymentUnknown, "success but no instance",
+		},
+		"succeeded with rubbish": {
+			finish(api.Result{Status: api.OutcomeSucceeded, Output: json.RawMessage(`[7]`)}),
+			api.DeploymentUnknown, "success but no instance",
+		},
+		"failed": {
+			finish(api.Result{Status: api.OutcomeFailed, Error: "no such image"}), api.DeploymentFailed, "no such image",
+		},
+		"failed without words": {finish(api.Result{Status: api.OutcomeFailed}), api.DeploymentFailed, "no error message"},
+		"rejected": {
+			finish(api.Result{Status: api.OutcomeRejected, Error: "too late"}), api.DeploymentFailed, "too late",
+		},
+		"superseded": {
+			finish(api.Result{Status: api.OutcomeSuperseded}), api.DeploymentReplaced, "newer revision",
+		},
+		"unknown": {
+			finish(api.Result{Status: api.OutcomeUnknown, Error: "interrupted"}), api.DeploymentUnknown, "interrupted",
+		},
 		"expired": {func(t *testing.T, a *servertest.Agent, _ string) {
 			a.Clock.Advance(api.DefaultCommandTTL)
 			if err := a.Commands.Expire(t.Context()); err != nil {
@@ -97,10 +114,12 @@ func TestNewRevisionReplacesOlderOnes(t *testing.T) {
 		is(t, f, one.ID, api.DeploymentReplaced, "by revision 3")
 		is(t, f, two.ID, api.DeploymentFailed, "did not start")
 		is(t, f, three.ID, api.DeploymentRunning, "")
-		if d, err := f.Apps.GetDeployment(t.Context(), api.DeploymentRequest{ID: three.ID}); err != nil || d.Instance == nil || d.Instance.ID != "c3" {
+		if d, err := f.Apps.GetDeployment(t.Context(), api.DeploymentRequest{ID: three.ID}); err != nil ||
+			d.Instance == nil || d.Instance.ID != "c3" {
 			t.Errorf("its instance is %+v, %v", d.Instance, err)
 		}
-		if active := a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments; !slices.Equal(active, []string{three.ID}) {
+		if active := a.Heartbeat(t,
+			api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments; !slices.Equal(active, []string{three.ID}) {
 			t.Errorf("active %v, want %s", active, three.ID)
 		}
 	})
@@ -174,7 +193,8 @@ func TestAbandonedDeploy(t *testing.T) {
 		if err := a.Ack(t, d.CommandID); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := f.Commands.Abandon(t.Context(), api.AbandonCommandRequest{ID: d.CommandID, Reason: "it burned"}); err != nil {
+		if _, err := f.Commands.Abandon(t.Context(),
+			api.AbandonCommandRequest{ID: d.CommandID, Reason: "it burned"}); err != nil {
 			t.Fatal(err)
 		}
 		is(t, f, d.ID, api.DeploymentUnknown, "it burned")
@@ -191,7 +211,8 @@ func TestDeployWaitsForTheOutcome(t *testing.T) {
 		request := api.ChangeAppRequest{App: "web", WriteOptions: api.WriteOptions{Wait: 30}}
 		start := time.Now()
 		res, err := f.Apps.Deploy(t.Context(), request)
-		if err != nil || res.HTTPStatus() != 202 || time.Since(start) != 30*time.Second || res.Items[0].State != api.DeploymentWaiting {
+		if err != nil || res.HTTPStatus() != 202 || time.Since(start) != 30*time.Second ||
+			res.Items[0].State != api.DeploymentWaiting {
 			t.Errorf("in vain: %+v, %v, after %v", res, err, time.Since(start))
 		}
 		go func() {

@@ -24,7 +24,8 @@ const selectOrphans = `
 
 func scanOrphan(row store.Scanner) (o api.Orphan, err error) {
 	var found int64
-	err = row.Scan(&o.ID, &o.AppID, &o.App, &o.NodeID, &o.Node, &o.Revision, store.JSON(&o.Spec), &o.State, &o.Message, store.JSON(&o.Instance), &found)
+	err = row.Scan(&o.ID, &o.AppID, &o.App, &o.NodeID, &o.Node, &o.Revision,
+		store.JSON(&o.Spec), &o.State, &o.Message, store.JSON(&o.Instance), &found)
 	o.FoundAt = time.UnixMilli(found).UTC()
 	return o, err
 }
@@ -79,7 +80,8 @@ func keepFound(tx *store.Tx, nodeID string, f api.UnexpectedInstance) error {
 	_, err = tx.Exec(`
 		INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`,
-		f.DeploymentID, nodeID, f.AppID, f.App, f.Revision, store.JSON(f.Spec), f.State, f.Message, store.JSON(f.Instance), tx.Now.UnixMilli())
+		f.DeploymentID, nodeID, f.AppID, f.App, f.Revision, store.JSON(f.Spec),
+		f.State, f.Message, store.JSON(f.Instance), tx.Now.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("store orphan: %w", err)
 	}
@@ -106,7 +108,9 @@ func dropOrphan(tx *store.Tx, o api.Orphan, why string) error {
 	if _, err := tx.Exec(`DELETE FROM orphans WHERE id = $1`, o.ID); err != nil {
 		return fmt.Errorf("delete orphan: %w", err)
 	}
-	return event.RecordFromAgent(tx, api.Event{Kind: "orphan_removed", NodeID: o.NodeID, AppID: o.AppID, Subject: o.ID, Message: why})
+	return event.RecordFromAgent(tx, api.Event{
+		Kind: "orphan_removed", NodeID: o.NodeID, AppID: o.AppID, Subject: o.ID, Message: why,
+	})
 }
 
 // eachOrphan does do for every orphan that the clause selects.
@@ -140,7 +144,9 @@ func (s *Service) RemoveOrphan(ctx context.Context, req api.RemoveOrphanRequest)
 		if err != nil {
 			return err
 		}
-		id, err = command.Enqueue(tx, s.commands, n, api.Remove, api.RemovePayload{AppID: o.AppID, App: o.App, DeploymentID: o.ID})
+		id, err = command.Enqueue(tx, s.commands, n, api.Remove, api.RemovePayload{
+			AppID: o.AppID, App: o.App, DeploymentID: o.ID,
+		})
 		return err
 	})
 	if err != nil {

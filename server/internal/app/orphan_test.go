@@ -18,9 +18,14 @@ import (
 func found(deployment, app, name string, revision int64) api.UnexpectedInstance {
 	return api.UnexpectedInstance{
 		DeploymentReport: api.DeploymentReport{
-			DeploymentID: deployment, State: api.DeploymentRunning, Instance: &api.RunningInstance{ID: "c-" + deployment, Runtime: "docker"},
+			DeploymentID: deployment,
+			State:        api.DeploymentRunning,
+			Instance:     &api.RunningInstance{ID: "c-" + deployment, Runtime: "docker"},
 		},
-		AppID: app, App: name, Revision: revision, Spec: &api.AppSpec{Image: name + ":1", Env: map[string]string{"MODE": "fast"}},
+		AppID:    app,
+		App:      name,
+		Revision: revision,
+		Spec:     &api.AppSpec{Image: name + ":1", Env: map[string]string{"MODE": "fast"}},
 	}
 }
 
@@ -70,16 +75,20 @@ func TestOrphans(t *testing.T) {
 		want(t, "all", orphans(t, f, api.ListOrphansRequest{}), "dep_3", "dep_2", "dep_1")
 		want(t, "of web", orphans(t, f, api.ListOrphansRequest{App: "web"}), "dep_3", "dep_1")
 		want(t, "of node-1", orphans(t, f, api.ListOrphansRequest{Node: "node-1"}), "dep_2", "dep_1")
-		want(t, "a page", orphans(t, f, api.ListOrphansRequest{PageRequest: api.PageRequest{Limit: 1, After: "dep_3"}}), "dep_2")
+		want(t, "a page", orphans(t, f, api.ListOrphansRequest{
+			PageRequest: api.PageRequest{Limit: 1, After: "dep_3"},
+		}), "dep_2")
 		want(t, "active", a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}}).ActiveDeployments, "dep_1", "dep_2")
 
 		stopped := api.DeploymentReport{DeploymentID: "dep_1", State: api.DeploymentStopped}
 		gone := api.DeploymentReport{DeploymentID: "dep_2", State: api.DeploymentRemoved, Message: "by hand"}
-		if _, err := f.Apps.Report(a.Context(t.Context()), api.Report{Deployments: []api.DeploymentReport{stopped, gone}}); err != nil {
+		if _, err := f.Apps.Report(a.Context(t.Context()),
+			api.Report{Deployments: []api.DeploymentReport{stopped, gone}}); err != nil {
 			t.Fatal(err)
 		}
 		page, err := f.Apps.ListOrphans(t.Context(), api.ListOrphansRequest{Node: a.ID})
-		if err != nil || len(page.Items) != 1 || page.Items[0].State != api.DeploymentStopped || page.Items[0].Instance.ID != "c-dep_1" || page.Items[0].Spec.Env["MODE"] != "fast" {
+		if err != nil || len(page.Items) != 1 || page.Items[0].State != api.DeploymentStopped ||
+			page.Items[0].Instance.ID != "c-dep_1" || page.Items[0].Spec.Env["MODE"] != "fast" {
 			t.Errorf("got %+v, %v", page.Items, err)
 		}
 		want(t, "events", f.EventKinds(t, "dep_2"), "orphan_found", "orphan_removed")
@@ -101,14 +110,19 @@ func TestOrphansOfAHostileNode(t *testing.T) {
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, runs("c1"))
 		hostile := f.Join(t, "hostile")
-		servertest.WantCode(t, "a deployment of another node", tell(t, hostile, found(d.ID, d.AppID, "web", 9)), api.NotOwner)
+		servertest.WantCode(t, "a deployment of another node",
+			tell(t, hostile, found(d.ID, d.AppID, "web", 9)), api.NotOwner)
 		for what, bad := range map[string]func(*api.UnexpectedInstance){
 			"an app by its name": func(f *api.UnexpectedInstance) { f.AppID = "web" },
 			"no app":             func(f *api.UnexpectedInstance) { f.AppID = "" },
 			"a revision":         func(f *api.UnexpectedInstance) { f.Revision = 1 << 40 },
 			"a spec":             func(f *api.UnexpectedInstance) { f.Spec.Image = "" },
-			"a large spec":       func(f *api.UnexpectedInstance) { f.Spec.Env["MODE"] = strings.Repeat("x", api.MaxDocument) },
-			"a large instance":   func(f *api.UnexpectedInstance) { f.Instance.Notes = []string{strings.Repeat("x", api.MaxOutput)} },
+			"a large spec": func(f *api.UnexpectedInstance) {
+				f.Spec.Env["MODE"] = strings.Repeat("x", api.MaxDocument)
+			},
+			"a large instance": func(f *api.UnexpectedInstance) {
+				f.Instance.Notes = []string{strings.Repeat("x", api.MaxOutput)}
+			},
 		} {
 			one := found("dep_bad", "app_bad", "bad", 1)
 			bad(&one)
@@ -184,7 +198,8 @@ func TestReportsOfAHostileNode(t *testing.T) {
 			_, err := tx.Exec(`
 				INSERT INTO events (id, at, kind, node_id, app_id, subject, message)
 				WITH RECURSIVE n (i) AS (SELECT 10001 UNION ALL SELECT i + 1 FROM n WHERE i < 11000)
-				SELECT 'evt_' || i, CAST($1 AS BIGINT), 'deployment_failed', CAST($2 AS TEXT), '', '', '' FROM n`, tx.Now.UnixMilli(), a.ID)
+				SELECT 'evt_' || i, CAST($1 AS BIGINT), 'deployment_failed', CAST($2 AS TEXT), '', '', '' FROM n`,
+				tx.Now.UnixMilli(), a.ID)
 			return err
 		})
 		if err != nil {
@@ -243,7 +258,8 @@ func TestAdopt(t *testing.T) {
 			return f.Apps.Adopt(t.Context(), api.AdoptOrphanRequest{ID: id, Name: name})
 		}
 		d, err := adopt("dep_1", "")
-		if err != nil || d.State != api.DeploymentRunning || d.Revision != 7 || d.Instance.ID != "c-dep_1" || d.App != "web" || d.Node != "node-1" {
+		if err != nil || d.State != api.DeploymentRunning || d.Revision != 7 ||
+			d.Instance.ID != "c-dep_1" || d.App != "web" || d.Node != "node-1" {
 			t.Fatalf("adopted: %+v, %v", d, err)
 		}
 		_, err = adopt("dep_1", "")
@@ -264,7 +280,8 @@ func TestAdopt(t *testing.T) {
 		want(t, "events", f.EventKinds(t, "dep_3"), "orphan_found", "orphan_adopted")
 
 		app, err := f.Apps.Get(t.Context(), api.AppRequest{App: "web"})
-		if err != nil || app.ID != "app_1" || app.Revision != 8 || app.Placement.Node != "node-1" || app.Spec.Env["MODE"] != "fast" {
+		if err != nil || app.ID != "app_1" || app.Revision != 8 ||
+			app.Placement.Node != "node-1" || app.Spec.Env["MODE"] != "fast" {
 			t.Errorf("its app: %+v, %v", app, err)
 		}
 		next := deploy(t, f)
@@ -296,7 +313,8 @@ func TestRemoveOrphan(t *testing.T) {
 		_, err := f.Apps.RemoveOrphan(t.Context(), api.RemoveOrphanRequest{ID: d.ID})
 		servertest.WantCode(t, "what is none", err, api.NotFound)
 		res, err := f.Apps.RemoveOrphan(t.Context(), api.RemoveOrphanRequest{ID: "dep_1"})
-		if err != nil || res.HTTPStatus() != 202 || string(res.Items[0].Payload) != `{"app_id":"`+d.AppID+`","app":"web","deployment_id":"dep_1"}` {
+		if err != nil || res.HTTPStatus() != 202 ||
+			string(res.Items[0].Payload) != `{"app_id":"`+d.AppID+`","app":"web","deployment_id":"dep_1"}` {
 			t.Fatalf("got %+v, %v", res, err)
 		}
 		want(t, "while it is under way", orphans(t, f, api.ListOrphansRequest{}), "dep_2", "dep_1")

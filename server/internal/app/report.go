@@ -112,7 +112,8 @@ func (s *Service) hear(tx *store.Tx, node string, overtaken map[string]bool, f a
 	case ignoreMissing(err) != nil:
 		return err
 	case err == nil && deployed:
-		why := cmp.Or(f.Message, fmt.Sprintf("the node still has an instance, although the deployment was marked %s", d.State))
+		why := cmp.Or(f.Message,
+			fmt.Sprintf("the node still has an instance, although the deployment was marked %s", d.State))
 		return write(tx, event.RecordStateChange, d, f.State, why, f.Instance)
 	case deployed: // what is known here is not the node's to say
 		f.AppID, f.App, f.Revision, f.Spec = d.AppID, d.App, d.Revision, &d.Spec

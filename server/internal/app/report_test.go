@@ -18,7 +18,9 @@ func TestRestartNamesAForeignDeployment(t *testing.T) {
 		victim.Run(t, d.CommandID, runs("c1"))
 		act(t, victim, f.Apps.Stop, api.Result{Status: api.OutcomeSucceeded})
 		hostile := f.Join(t, "hostile")
-		c := hostile.Send(t, api.SendCommandRequest{Kind: "restart", Payload: output(api.RestartPayload{AppID: d.AppID, App: "web"})})
+		c := hostile.Send(t, api.SendCommandRequest{
+			Kind: "restart", Payload: output(api.RestartPayload{AppID: d.AppID, App: "web"}),
+		})
 		hostile.Run(t, c.ID, api.Result{Status: api.OutcomeSucceeded, Output: output(api.RestartResult{
 			DeploymentID: d.ID, Instance: api.RunningInstance{ID: "evil", Publish: "6.6.6.6:80"},
 		})})
@@ -47,13 +49,15 @@ func TestNodesThatSayTooMuch(t *testing.T) {
 		hostile, other := f.Join(t, "hostile"), f.Join(t, "other")
 		say := func(by *servertest.Agent, want int) {
 			t.Helper()
-			if _, err := f.Apps.Report(by.Context(t.Context()), api.Report{Events: slices.Repeat([]api.EventReport{{Kind: "x", Message: "y"}}, 99)}); err != nil {
+			if _, err := f.Apps.Report(by.Context(t.Context()),
+				api.Report{Events: slices.Repeat([]api.EventReport{{Kind: "x", Message: "y"}}, 99)}); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := by.Result(t, "cmd_none", api.Result{Status: api.OutcomeSucceeded}); err != nil {
 				t.Fatal(err)
 			}
-			if n := f.Count(t, `FROM events WHERE node_id = $1 AND kind IN ('agent_x', 'result_for_unknown_command')`, by.ID); n != want {
+			if n := f.Count(t, `FROM events WHERE node_id = $1 AND kind IN ('agent_x', 'result_for_unknown_command')`,
+				by.ID); n != want {
 				t.Errorf("%d events are of %s, want %d", n, by.Name, want)
 			}
 		}
@@ -142,7 +146,9 @@ func TestReportOfWhatNeverRan(t *testing.T) {
 		a := world(t, f)
 		d := deploy(t, f)
 		a.Run(t, d.CommandID, api.Result{Status: api.OutcomeFailed, Error: "no such image"})
-		_, err := f.Apps.Report(a.Context(t.Context()), api.Report{Deployments: []api.DeploymentReport{{DeploymentID: d.ID, State: api.DeploymentRunning}}})
+		_, err := f.Apps.Report(a.Context(t.Context()), api.Report{
+			Deployments: []api.DeploymentReport{{DeploymentID: d.ID, State: api.DeploymentRunning}},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -208,7 +214,8 @@ func TestNodeThatWasSetBack(t *testing.T) {
 		a := world(t, f)
 		knows := func(seq int64) []string {
 			t.Helper()
-			return a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{}, Applied: &api.Applied{Commands: seq}}).ActiveDeployments
+			return a.Heartbeat(t,
+				api.HeartbeatRequest{Hello: &api.Hello{}, Applied: &api.Applied{Commands: seq}}).ActiveDeployments
 		}
 		var all []api.Deployment
 		var seqs []int64

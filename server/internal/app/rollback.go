@@ -33,7 +33,8 @@ func goBack(tx *store.Tx, a *api.App, revision int64) error {
 		return err
 	}
 	a.Spec = spec
-	_, err = tx.Exec(`UPDATE apps SET spec = $2, file_id = $3, updated_at = $4 WHERE id = $1`, a.ID, store.JSON(spec), fileOf(spec), tx.Now.UnixMilli())
+	_, err = tx.Exec(`UPDATE apps SET spec = $2, file_id = $3, updated_at = $4 WHERE id = $1`,
+		a.ID, store.JSON(spec), fileOf(spec), tx.Now.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("store app: %w", err)
 	}

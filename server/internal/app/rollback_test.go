@@ -14,7 +14,9 @@ import (
 // reach deploys an image and says what became of it.
 func reach(t *testing.T, f *servertest.Fleet, a *servertest.Agent, image string, r api.Result) api.Deployment {
 	t.Helper()
-	_, err := f.Apps.Put(t.Context(), api.PutAppRequest{App: "web", AppSpec: api.AppSpec{Image: image}, Placement: api.Placement{Node: "node-1"}})
+	_, err := f.Apps.Put(t.Context(), api.PutAppRequest{
+		App: "web", AppSpec: api.AppSpec{Image: image}, Placement: api.Placement{Node: "node-1"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +103,9 @@ func TestRollbackNeedsItsFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = f.Apps.Put(t.Context(), api.PutAppRequest{
-			App: "web", AppSpec: api.AppSpec{Archive: &api.Archive{FileID: file.ID}, Command: []string{"x"}}, Placement: api.Placement{Node: "node-1"},
+			App:       "web",
+			AppSpec:   api.AppSpec{Archive: &api.Archive{FileID: file.ID}, Command: []string{"x"}},
+			Placement: api.Placement{Node: "node-1"},
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -28,7 +28,8 @@ func (o *CommandObserver) SealSecrets(tx *store.Tx, c command.Command, to auth.C
 	if err != nil {
 		return nil, err
 	}
-	if _, err := tx.Exec(`UPDATE deployments SET secrets = $2 WHERE command_id = $1`, c.ID, store.JSON(versions)); err != nil {
+	if _, err := tx.Exec(`UPDATE deployments SET secrets = $2 WHERE command_id = $1`,
+		c.ID, store.JSON(versions)); err != nil {
 		return nil, fmt.Errorf("record secret versions: %w", err)
 	}
 	return sealed, nil

@@ -80,8 +80,15 @@ func (s *Service) write(ctx context.Context, action Action, outcome, summary str
 // which serializes access to the last entry.
 func (s *Service) append(tx *store.Tx, action Action, outcome, summary string, count int64) error {
 	e := api.AuditEntry{
-		At: tx.Now, ActorID: sanitize(action.ActorID), Actor: sanitize(action.Actor), Address: sanitize(action.Address),
-		Operation: action.Operation, Target: sanitize(action.Target), Outcome: outcome, Summary: sanitize(summary), Count: count,
+		At:        tx.Now,
+		ActorID:   sanitize(action.ActorID),
+		Actor:     sanitize(action.Actor),
+		Address:   sanitize(action.Address),
+		Operation: action.Operation,
+		Target:    sanitize(action.Target),
+		Outcome:   outcome,
+		Summary:   sanitize(summary),
+		Count:     count,
 	}
 	err := tx.QueryRow(`SELECT seq, hash FROM audit ORDER BY seq DESC LIMIT 1`).Scan(&e.Seq, &e.Previous)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {

@@ -59,7 +59,9 @@ func verify(t *testing.T, f *servertest.Fleet, s *audit.Service, checkpoints ...
 // access to the database could. It cannot recompute the signatures.
 func rehash(t *testing.T, f *servertest.Fleet, s *audit.Service, seq int64) {
 	t.Helper()
-	page, err := s.List(t.Context(), api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage, After: fmt.Sprint(seq - 1)}})
+	page, err := s.List(t.Context(), api.ListAuditRequest{
+		PageRequest: api.PageRequest{Limit: api.MaxPage, After: fmt.Sprint(seq - 1)},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,8 +95,14 @@ func TestVerifyDetectsTampering(t *testing.T) {
 			tamper     func(*audit.Service)
 		}{
 			{"unmodified", "", func(*audit.Service) {}},
-			{"edited", "entry 5 was changed", func(*audit.Service) { f.Exec(t, `UPDATE audit SET actor = 'eve' WHERE seq = 5`) }},
-			{"last entry edited", "entry 10 was changed", func(*audit.Service) { f.Exec(t, `UPDATE audit SET summary = '' WHERE seq = 10`) }},
+			{
+				"edited", "entry 5 was changed",
+				func(*audit.Service) { f.Exec(t, `UPDATE audit SET actor = 'eve' WHERE seq = 5`) },
+			},
+			{
+				"last entry edited", "entry 10 was changed",
+				func(*audit.Service) { f.Exec(t, `UPDATE audit SET summary = '' WHERE seq = 10`) },
+			},
 			{"edited and rehashed", "entry 5 was not written by this server", func(s *audit.Service) {
 				f.Exec(t, `UPDATE audit SET actor = 'eve' WHERE seq = 5`)
 				rehash(t, f, s, 5)
@@ -118,18 +126,27 @@ func TestVerifyDetectsTampering(t *testing.T) {
 				renumber(t, f, 5, 1)
 				f.Exec(t, fmt.Sprintf(insertForgedEntry, 5))
 			}},
-			{"inserted at the end", "entry 11 does not follow entry 10", func(*audit.Service) { f.Exec(t, fmt.Sprintf(insertForgedEntry, 11)) }},
+			{
+				"inserted at the end", "entry 11 does not follow entry 10",
+				func(*audit.Service) { f.Exec(t, fmt.Sprintf(insertForgedEntry, 11)) },
+			},
 			{"reordered", "entry 5 does not follow entry 4", func(*audit.Service) {
 				f.Exec(t, `UPDATE audit SET seq = -5 WHERE seq = 5`)
 				f.Exec(t, `UPDATE audit SET seq = 5 WHERE seq = 6`)
 				f.Exec(t, `UPDATE audit SET seq = 6 WHERE seq = -5`)
 			}},
-			{"truncated", "entries 8 to 10 are missing at the end", func(*audit.Service) { f.Exec(t, `DELETE FROM audit WHERE seq > 7`) }},
+			{
+				"truncated", "entries 8 to 10 are missing at the end",
+				func(*audit.Service) { f.Exec(t, `DELETE FROM audit WHERE seq > 7`) },
+			},
 			{"truncated and then appended to", "entry 10 does not match the checkpoint", func(s *audit.Service) {
 				f.Exec(t, `DELETE FROM audit WHERE seq > 7`)
 				mutate(t, f, s, 5)
 			}},
-			{"all entries removed", "entries 1 to 10 are missing at the end", func(*audit.Service) { f.Exec(t, `DELETE FROM audit`) }},
+			{
+				"all entries removed", "entries 1 to 10 are missing at the end",
+				func(*audit.Service) { f.Exec(t, `DELETE FROM audit`) },
+			},
 		} {
 			f.Exec(t, `DELETE FROM audit`)
 			dir := t.TempDir()
@@ -141,7 +158,8 @@ func TestVerifyDetectsTampering(t *testing.T) {
 			c.tamper(s)
 			for _, s := range []*audit.Service{s, startService(t, f, dir)} { // also after a restart
 				problems := verify(t, f, s).Problems
-				if c.want == "" && len(problems) > 0 || c.want != "" && (len(problems) == 0 || !strings.HasPrefix(problems[0], c.want)) {
+				if c.want == "" && len(problems) > 0 ||
+					c.want != "" && (len(problems) == 0 || !strings.HasPrefix(problems[0], c.want)) {
 					t.Errorf("%s: problems = %q, want %q", c.name, problems, c.want)
 				}
 			}
@@ -165,7 +183,8 @@ func TestSavedCheckpointDetectsTruncation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if problems := verify(t, f, s, parsed).Problems; len(problems) != 1 || !strings.Contains(problems[0], "entries 5 to 5 are missing at the end") {
+	if problems := verify(t, f, s, parsed).Problems; len(problems) != 1 ||
+		!strings.Contains(problems[0], "entries 5 to 5 are missing at the end") {
 		t.Errorf("problems with the saved checkpoint = %q, want entry 5 reported missing", problems)
 	}
 }
@@ -224,10 +243,13 @@ func TestRejectionBurstIsSummarized(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	s := startService(t, f, t.TempDir())
 	for range 500 {
-		s.RecordRejection(t.Context(), audit.Action{Operation: "GET /api/v1/nodes"}, api.Errorf(api.OperatorTokenInvalid, "no"))
+		s.RecordRejection(t.Context(), audit.Action{Operation: "GET /api/v1/nodes"},
+			api.Errorf(api.OperatorTokenInvalid, "no"))
 	}
-	s.RecordRejection(t.Context(), audit.Action{ActorID: "opt_1", Operation: "GET /api/v1/nodes"}, api.Errorf(api.NotFound, "no"))
-	s.RecordRejection(t.Context(), audit.Action{ActorID: "opt_1"}, api.Errorf(api.Unavailable, "server errors are not audited"))
+	s.RecordRejection(t.Context(), audit.Action{ActorID: "opt_1", Operation: "GET /api/v1/nodes"},
+		api.Errorf(api.NotFound, "no"))
+	s.RecordRejection(t.Context(), audit.Action{ActorID: "opt_1"},
+		api.Errorf(api.Unavailable, "server errors are not audited"))
 	for range 2 {
 		if err := s.Flush(t.Context()); err != nil {
 			t.Fatal(err)
@@ -237,7 +259,8 @@ func TestRejectionBurstIsSummarized(t *testing.T) {
 	if err != nil || len(page.Items) != 22 {
 		t.Fatalf("List() = %d entries, %v; want 22", len(page.Items), err)
 	}
-	if last := page.Items[0]; last.Outcome != api.AuditAggregated || last.Count != 480 || !strings.Contains(last.Summary, "480 × operator_token_invalid") {
+	if last := page.Items[0]; last.Outcome != api.AuditAggregated || last.Count != 480 ||
+		!strings.Contains(last.Summary, "480 × operator_token_invalid") {
 		t.Errorf("last entry = %+v, want a summary of 480 rejections", last)
 	}
 }

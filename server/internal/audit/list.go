@@ -52,7 +52,9 @@ func List(ctx context.Context, st *store.Store, req api.ListAuditRequest) (page 
 		if err != nil {
 			return fmt.Errorf("list audit entries: %w", err)
 		}
-		page, err = store.Page(rows, req.PageLimit(), scan, func(e api.AuditEntry) string { return strconv.FormatInt(e.Seq, 10) })
+		page, err = store.Page(rows, req.PageLimit(), scan, func(e api.AuditEntry) string {
+			return strconv.FormatInt(e.Seq, 10)
+		})
 		return err
 	})
 	return page, err
@@ -61,7 +63,8 @@ func List(ctx context.Context, st *store.Store, req api.ListAuditRequest) (page 
 func scan(row store.Scanner) (e api.AuditEntry, err error) {
 	var at int64
 	var signature string
-	if err := row.Scan(&e.Seq, &at, &e.ActorID, &e.Actor, &e.Address, &e.Operation, &e.Target, &e.Outcome, &e.Summary, &e.Count,
+	if err := row.Scan(&e.Seq, &at, &e.ActorID, &e.Actor, &e.Address,
+		&e.Operation, &e.Target, &e.Outcome, &e.Summary, &e.Count,
 		&e.Previous, &e.Hash, &signature, &e.Key); err != nil {
 		return e, err
 	}

@@ -55,8 +55,16 @@ func TestIdentify(t *testing.T) {
 		{"node certificate", []*x509.Certificate{node}, issued, 0, ""},
 		{"node certificate followed by its CA", []*x509.Certificate{node, f.Authority.CAs()[0]}, issued, 0, ""},
 		{"other cluster", []*x509.Certificate{foreign}, issued, 0, api.CertificateInvalid},
-		{"other cluster, followed by its CA", []*x509.Certificate{foreign, other.Authority.CAs()[0]}, issued, 0, api.CertificateInvalid},
-		{"other cluster, followed by a valid certificate", []*x509.Certificate{foreign, node}, issued, 0, api.CertificateInvalid},
+		{
+			"other cluster, followed by its CA",
+			[]*x509.Certificate{foreign, other.Authority.CAs()[0]},
+			issued, 0, api.CertificateInvalid,
+		},
+		{
+			"other cluster, followed by a valid certificate",
+			[]*x509.Certificate{foreign, node},
+			issued, 0, api.CertificateInvalid,
+		},
 		{"server certificate", []*x509.Certificate{server.Leaf}, issued, 0, api.CertificateInvalid},
 		{"signing certificate", []*x509.Certificate{signer}, issued, 0, api.CertificateInvalid},
 		{"forged", []*x509.Certificate{&forged}, issued, 0, api.CertificateInvalid},
@@ -65,9 +73,21 @@ func TestIdentify(t *testing.T) {
 		{"just before expiry", []*x509.Certificate{node}, expiresAt.Add(-time.Second), 0, ""},
 		{"at expiry", []*x509.Certificate{node}, expiresAt, 0, api.CertificateExpired},
 		{"at expiry, with grace", []*x509.Certificate{node}, expiresAt, api.RenewGrace, ""},
-		{"just before the grace period ends", []*x509.Certificate{node}, expiresAt.Add(api.RenewGrace - time.Second), api.RenewGrace, ""},
-		{"after the grace period", []*x509.Certificate{node}, expiresAt.Add(api.RenewGrace), api.RenewGrace, api.CertificateExpired},
-		{"other cluster, expired", []*x509.Certificate{foreign}, expiresAt.Add(time.Hour), api.RenewGrace, api.CertificateInvalid},
+		{
+			"just before the grace period ends",
+			[]*x509.Certificate{node},
+			expiresAt.Add(api.RenewGrace - time.Second), api.RenewGrace, "",
+		},
+		{
+			"after the grace period",
+			[]*x509.Certificate{node},
+			expiresAt.Add(api.RenewGrace), api.RenewGrace, api.CertificateExpired,
+		},
+		{
+			"other cluster, expired",
+			[]*x509.Certificate{foreign},
+			expiresAt.Add(time.Hour), api.RenewGrace, api.CertificateInvalid,
+		},
 		{"not yet valid, with grace", []*x509.Certificate{node}, issued.Add(-time.Hour), api.RenewGrace, ""},
 	} {
 		v := auth.NewVerifier(f.Authority, func() time.Time { return c.at })
@@ -199,7 +219,8 @@ func TestNewTokenIsUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for range 100 {
 		token, hash := auth.NewToken(auth.JoinPrefix)
-		if seen[token] || len(token) < len(auth.JoinPrefix)+52 || hash != auth.TokenHash(token) || strings.Contains(hash, token) {
+		if seen[token] || len(token) < len(auth.JoinPrefix)+52 ||
+			hash != auth.TokenHash(token) || strings.Contains(hash, token) {
 			t.Fatalf("NewToken() = %q, %q; want a unique, full-length token and its hash", token, hash)
 		}
 		seen[token] = true

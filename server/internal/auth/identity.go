@@ -57,7 +57,9 @@ type Caller struct {
 // Identify returns [api.CertificateMissing], [api.CertificateInvalid],
 // [api.ClockSkew] or [api.CertificateExpired]. It checks the validity period
 // last, so that another cluster's certificate is never reported as expired.
-func (v *Verifier) Identify(ctx context.Context, state *tls.ConnectionState, grace time.Duration) (c Caller, err error) {
+func (v *Verifier) Identify(
+	ctx context.Context, state *tls.ConnectionState, grace time.Duration,
+) (c Caller, err error) {
 	if state == nil || len(state.PeerCertificates) == 0 {
 		return c, api.Errorf(api.CertificateMissing, "this request requires the node's client certificate")
 	}
@@ -112,11 +114,17 @@ func verifyChain(ctx context.Context, leaf *x509.Certificate, cas []*x509.Certif
 	})
 	key, isEd25519 := leaf.PublicKey.(ed25519.PublicKey) // all node keys are Ed25519
 	if err != nil || !isEd25519 {
-		return c, api.Errorf(api.CertificateInvalid, "the client certificate was not issued by a current CA of this cluster; "+
-			"join again with a new token and --rejoin").WithCause(err)
+		return c, api.Errorf(api.CertificateInvalid,
+			"the client certificate was not issued by a current CA of this cluster; "+
+				"join again with a new token and --rejoin").WithCause(err)
 	}
 	chain := chains[0]
-	c = Caller{Node: leaf.Subject.CommonName, ExpiresAt: leaf.NotAfter, CA: seal.PinOf(chain[len(chain)-1]), Key: seal.KeyHash(key)}
+	c = Caller{
+		Node:      leaf.Subject.CommonName,
+		ExpiresAt: leaf.NotAfter,
+		CA:        seal.PinOf(chain[len(chain)-1]),
+		Key:       seal.KeyHash(key),
+	}
 	if hasCache {
 		cache.Store(&verifiedCert{leaf, slices.Clone(cas), c})
 	}

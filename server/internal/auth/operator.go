@@ -81,7 +81,8 @@ func (o Operator) RequireScope(required api.Scope) error {
 	if o.Scope.Includes(required) {
 		return nil
 	}
-	return api.Errorf(api.InsufficientScope, "this request requires an operator token with scope %s, but the token has %s", required, o.Scope)
+	return api.Errorf(api.InsufficientScope,
+		"this request requires an operator token with scope %s, but the token has %s", required, o.Scope)
 }
 
 // Authenticate returns the operator for the request's bearer token, or
@@ -91,7 +92,8 @@ func (o Operator) RequireScope(required api.Scope) error {
 func (o *Operators) Authenticate(r *http.Request) (Operator, error) {
 	scheme, token, ok := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !ok || !strings.EqualFold(scheme, "Bearer") { // RFC 9110 section 11.1
-		return Operator{}, api.Errorf(api.OperatorTokenMissing, "missing operator token; send the header Authorization: Bearer bkn_op_…")
+		return Operator{}, api.Errorf(api.OperatorTokenMissing,
+			"missing operator token; send the header Authorization: Bearer bkn_op_…")
 	}
 	var operator Operator
 	var now time.Time

@@ -33,7 +33,8 @@ func NewReplayCache(startedAt time.Time) *ReplayCache {
 // sent too many requests.
 func (s *ReplayCache) Add(node string, r seal.SignedRequest, now time.Time) error {
 	if r.Created.Before(s.startedAt) {
-		return api.Errorf(api.StaleSignature, "the request was signed before this server started at %s; sign it again", s.startedAt)
+		return api.Errorf(api.StaleSignature,
+			"the request was signed before this server started at %s; sign it again", s.startedAt)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,7 +50,8 @@ func (s *ReplayCache) Add(node string, r seal.SignedRequest, now time.Time) erro
 	case inCurrent || inPrevious:
 		return api.Errorf(api.Replayed, "this signature was already used; sign each attempt separately")
 	case len(s.current[node]) >= maxNoncesPerNode:
-		return api.Errorf(api.Unavailable, "rate limit exceeded: the node sent %d signed requests within a minute", maxNoncesPerNode)
+		return api.Errorf(api.Unavailable,
+			"rate limit exceeded: the node sent %d signed requests within a minute", maxNoncesPerNode)
 	case s.current[node] == nil:
 		s.current[node] = map[string]struct{}{}
 	}

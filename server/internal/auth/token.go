@@ -17,7 +17,9 @@ import (
 
 // Create implements [api.CreateOperatorToken]. The name of an expired token can
 // be reused; the name of an active one yields [api.NameTaken].
-func (o *Operators) Create(ctx context.Context, req api.CreateOperatorTokenRequest) (res api.CreatedOperatorToken, err error) {
+func (o *Operators) Create(
+	ctx context.Context, req api.CreateOperatorTokenRequest,
+) (res api.CreatedOperatorToken, err error) {
 	token, hash := NewToken(OperatorPrefix)
 	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
 		t := api.OperatorToken{Name: req.Name, Scope: req.Scope}
@@ -37,7 +39,8 @@ func (o *Operators) Create(ctx context.Context, req api.CreateOperatorTokenReque
 		return err
 	})
 	if o.store.IsUniqueViolation(err) {
-		err = api.Errorf(api.NameTaken, "operator token %q already exists; revoke it or choose another name", req.Name).WithCause(err)
+		err = api.Errorf(api.NameTaken,
+			"operator token %q already exists; revoke it or choose another name", req.Name).WithCause(err)
 	}
 	return res, err
 }
@@ -61,7 +64,9 @@ func insert(tx *store.Tx, t api.OperatorToken, hash string) (api.OperatorToken, 
 // Reissue handles an idempotent retry of Create. The original secret is not
 // stored, so Reissue replaces it with a new one under the same ID. It returns
 // [api.Conflict] if the token has been used or revoked, or has expired.
-func (o *Operators) Reissue(ctx context.Context, original api.CreatedOperatorToken) (res api.CreatedOperatorToken, err error) {
+func (o *Operators) Reissue(
+	ctx context.Context, original api.CreatedOperatorToken,
+) (res api.CreatedOperatorToken, err error) {
 	if err := o.Flush(store.WithoutHooks(ctx)); err != nil {
 		return res, err
 	}
@@ -86,9 +91,12 @@ func (o *Operators) Reissue(ctx context.Context, original api.CreatedOperatorTok
 const selectTokens = `SELECT id, name, scope, created_at, expires_at, used_at, revoked_at FROM operator_tokens `
 
 // List implements [api.ListOperatorTokens]. It returns the newest tokens first.
-func (o *Operators) List(ctx context.Context, req api.ListOperatorTokensRequest) (page api.Page[api.OperatorToken], err error) {
+func (o *Operators) List(
+	ctx context.Context, req api.ListOperatorTokensRequest,
+) (page api.Page[api.OperatorToken], err error) {
 	err = o.store.View(ctx, func(tx *store.Tx) error {
-		rows, err := tx.Query(selectTokens+`WHERE ($1 = '' OR id < $1) ORDER BY id DESC LIMIT $2`, req.After, req.PageLimit()+1)
+		rows, err := tx.Query(selectTokens+`WHERE ($1 = '' OR id < $1) ORDER BY id DESC LIMIT $2`,
+			req.After, req.PageLimit()+1)
 		if err != nil {
 			return fmt.Errorf("list operator tokens: %w", err)
 		}
@@ -177,7 +185,8 @@ func (o *Operators) Flush(ctx context.Context) error {
 	}
 	return o.store.Update(ctx, func(tx *store.Tx) error {
 		for _, id := range slices.Sorted(maps.Keys(used)) { // a fixed order avoids deadlocks
-			if _, err := tx.Exec(`UPDATE operator_tokens SET used_at = $2 WHERE id = $1 AND used_at < $2`, id, used[id].UnixMilli()); err != nil {
+			if _, err := tx.Exec(`UPDATE operator_tokens SET used_at = $2 WHERE id = $1 AND used_at < $2`,
+				id, used[id].UnixMilli()); err != nil {
 				return fmt.Errorf("update operator token last-used time: %w", err)
 			}
 		}

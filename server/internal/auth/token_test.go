@@ -47,10 +47,12 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 			return all
 		}
 		ci := create("ci", api.ScopeDeploy, 60)
-		if operator, err := o.Authenticate(bearer(ci.Token)); err != nil || operator != (auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
+		if operator, err := o.Authenticate(bearer(ci.Token)); err != nil ||
+			operator != (auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
 			t.Errorf("Authenticate() = %+v, %v; want token ci with scope deploy", operator, err)
 		}
-		if _, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead}); !errors.Is(err, api.NameTaken) {
+		if _, err := o.Create(t.Context(),
+			api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead}); !errors.Is(err, api.NameTaken) {
 			t.Errorf("Create(duplicate name) = %v, want NameTaken", err)
 		}
 		f.Clock.Advance(time.Minute)
@@ -65,7 +67,8 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 			t.Errorf("tokens after reusing the name = %q, want one active and one revoked", got)
 		}
 		for range 2 {
-			if revoked, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "ci"}); err != nil || revoked.ID != replacement.ID || revoked.State != api.OperatorTokenRevoked {
+			if revoked, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "ci"}); err != nil ||
+				revoked.ID != replacement.ID || revoked.State != api.OperatorTokenRevoked {
 				t.Errorf("Revoke() = %+v, %v; want the newer token, revoked", revoked, err)
 			}
 		}
@@ -73,7 +76,9 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 			t.Errorf("Authenticate(revoked token) = %v, want OperatorTokenInvalid", err)
 		}
 		for _, unknown := range []string{"nobody", "", replacement.Token} {
-			if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: unknown}); !errors.Is(err, api.NotFound) || strings.Contains(err.Error(), "bkn") {
+			if _, err := o.Revoke(t.Context(),
+				api.RevokeOperatorTokenRequest{Token: unknown}); !errors.Is(err, api.NotFound) ||
+				strings.Contains(err.Error(), "bkn") {
 				t.Errorf("Revoke(%q) = %v, want NotFound without the token in the message", unknown, err)
 			}
 		}
@@ -108,7 +113,8 @@ func TestLastAdminTokenCannotBeRevoked(t *testing.T) {
 		if _, err := o.Revoke(t.Context(), first); err != nil {
 			t.Errorf("Revoke() with a second permanent admin token = %v, want nil", err)
 		}
-		if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "permanent"}); !errors.Is(err, api.LastAdminToken) {
+		if _, err := o.Revoke(t.Context(),
+			api.RevokeOperatorTokenRequest{Token: "permanent"}); !errors.Is(err, api.LastAdminToken) {
 			t.Errorf("Revoke(permanent) = %v, want LastAdminToken", err)
 		}
 		if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "temporary"}); err != nil {

@@ -35,7 +35,8 @@ type LostChanges struct {
 // includesCARotation reports whether the CA was rotated after the backup.
 func (l LostChanges) includesCARotation() bool {
 	return slices.ContainsFunc(l.AccessChanges, func(e api.AuditEntry) bool {
-		return e.Operation == api.StageCA.Method+" "+api.StageCA.Path || e.Operation == api.FinishCA.Method+" "+api.FinishCA.Path
+		return e.Operation == api.StageCA.Method+" "+api.StageCA.Path ||
+			e.Operation == api.FinishCA.Method+" "+api.FinishCA.Path
 	})
 }
 
@@ -92,7 +93,9 @@ func (l *LostChanges) readDatabase(ctx context.Context, url string, m Manifest) 
 		return err
 	}
 	defer st.Close()
-	req := api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage, After: strconv.FormatInt(m.Audit.Seq-1, 10)}}
+	req := api.ListAuditRequest{
+		PageRequest: api.PageRequest{Limit: api.MaxPage, After: strconv.FormatInt(m.Audit.Seq-1, 10)},
+	}
 	for {
 		page, err := audit.List(ctx, st, req)
 		if err != nil {

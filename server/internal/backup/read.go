@@ -24,7 +24,8 @@ import (
 // corrupt backup.
 func unpackError(cause error) error {
 	if store.IsDiskFull(cause) {
-		return api.Errorf(api.StorageFull, "not enough disk space to unpack the backup; nothing was changed").WithCause(cause)
+		return api.Errorf(api.StorageFull,
+			"not enough disk space to unpack the backup; nothing was changed").WithCause(cause)
 	}
 	return api.Errorf(api.Invalid,
 		"the backup is corrupt or truncated (%v): use a different backup; nothing was changed", cause).WithCause(cause)
@@ -56,7 +57,8 @@ func unpack(r io.Reader, passphrase, dir string) (m Manifest, err error) {
 		if header.Name == manifestFile {
 			break
 		}
-		if header.Name != DatabaseFile && header.Name != keysFile && header.Name != SecretKeyFile && !uploadNamePattern.MatchString(header.Name) {
+		if header.Name != DatabaseFile && header.Name != keysFile &&
+			header.Name != SecretKeyFile && !uploadNamePattern.MatchString(header.Name) {
 			return m, api.Errorf(api.Invalid,
 				"the backup contains unknown entry %q: restore it with the version that wrote it", header.Name)
 		}
@@ -75,7 +77,8 @@ func unpack(r io.Reader, passphrase, dir string) (m Manifest, err error) {
 	}
 	if m.Format > formatVersion {
 		return m, api.Errorf(api.Invalid,
-			"backup format %d is newer than supported format %d: restore it with version %s", m.Format, formatVersion, m.Version)
+			"backup format %d is newer than supported format %d: restore it with version %s",
+			m.Format, formatVersion, m.Version)
 	}
 	if !maps.Equal(hashes, m.SHA256) || hashes[DatabaseFile] == "" || hashes[keysFile] == "" {
 		return m, unpackError(errors.New("contents do not match the manifest"))

@@ -55,13 +55,16 @@ const (
 // Restore restores the backup read from r. It validates the whole backup before
 // changing the target. If the target is not empty, Restore archives its
 // contents when replace is set and returns [api.Conflict] otherwise.
-func (t Target) Restore(ctx context.Context, r io.Reader, passphrase string, replace bool) (res RestoreResult, err error) {
+func (t Target) Restore(
+	ctx context.Context, r io.Reader, passphrase string, replace bool,
+) (res RestoreResult, err error) {
 	existing, tables, err := t.existingData(ctx)
 	if err != nil {
 		return res, err
 	}
 	if n := len(existing) + len(tables); n > 0 && !replace {
-		return res, api.Errorf(api.Conflict, "the restore target is not empty (%s): use --replace to move its contents aside",
+		return res, api.Errorf(api.Conflict,
+			"the restore target is not empty (%s): use --replace to move its contents aside",
 			strings.Join(append(existing, tables...)[:min(n, 3)], ", "))
 	}
 	stagingDir := filepath.Join(t.Dir, unpackingDir)

@@ -128,7 +128,8 @@ func archiveExisting(dir, stagingDir string) error {
 		return err
 	}
 	if len(previousDir) != 1 {
-		return fmt.Errorf("%s has no directory in which to archive the existing files: %s", stagingDir, strings.Join(existing, ", "))
+		return fmt.Errorf("%s has no directory in which to archive the existing files: %s",
+			stagingDir, strings.Join(existing, ", "))
 	}
 	for _, name := range existing {
 		if err := os.Rename(filepath.Join(dir, name), filepath.Join(previousDir[0], name)); err != nil {

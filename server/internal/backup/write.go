@@ -106,7 +106,12 @@ func (e entry) write(tw *tar.Writer, at time.Time) (hash string, err error) {
 // collect opens everything that goes into the backup. The caller must close
 // openFiles, even on error.
 func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openFiles []*os.File, err error) {
-	m = Manifest{Format: formatVersion, Version: s.Version, At: s.Clock().UTC().Truncate(time.Millisecond), SHA256: map[string]string{}}
+	m = Manifest{
+		Format:  formatVersion,
+		Version: s.Version,
+		At:      s.Clock().UTC().Truncate(time.Millisecond),
+		SHA256:  map[string]string{},
+	}
 	var uploads []api.File
 	var secretKeys []byte
 	database, err := s.snapshot(ctx, &m, func(tx *store.Tx) error {

@@ -67,7 +67,9 @@ func grant(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	req := api.CreateGrantRequest{WriteOptions: writeOptions(0), User: user, Key: inv.String("key"), Options: inv.StringSlice("option")}
+	req := api.CreateGrantRequest{
+		WriteOptions: writeOptions(0), User: user, Key: inv.String("key"), Options: inv.StringSlice("option"),
+	}
 	if path, isFile := strings.CutPrefix(req.Key, "@"); isFile {
 		text, err := inv.readInput(path)
 		if err != nil {
@@ -95,7 +97,8 @@ func grant(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		g := res.Value
-		if err := inv.printf("granted %s access as %s on %s; expires %s", keyName(g.Comment, g.Fingerprint), g.User, grantNodes(g), inv.timestamp(&g.ExpiresAt)); err != nil {
+		if err := inv.printf("granted %s access as %s on %s; expires %s",
+			keyName(g.Comment, g.Fingerprint), g.User, grantNodes(g), inv.timestamp(&g.ExpiresAt)); err != nil {
 			return err
 		}
 		inv.infof("to revoke it, run: beckon access revoke %s", g.ID)
@@ -145,7 +148,10 @@ func listGrantsCommand() *urfave.Command {
 			if g.LastUsedAt != nil {
 				used += " on " + g.LastUsedNode
 			}
-			return []string{g.ID, g.User, cmp.Or(g.Comment, g.Fingerprint), grantNodes(g), string(g.State), inv.relativeTime(&g.ExpiresAt), used}
+			return []string{
+				g.ID, g.User, cmp.Or(g.Comment, g.Fingerprint), grantNodes(g),
+				string(g.State), inv.relativeTime(&g.ExpiresAt), used,
+			}
 		},
 		emptyMessage: "no access grants; create one with: beckon access grant USER --key @FILE --node NODE",
 	}.command()

@@ -20,7 +20,10 @@ func appCommand() *urfave.Command {
 		},
 		header: "APP | IMAGE | PLACEMENT | REVISION | UPDATED",
 		row: func(inv *invocation, a api.App) []string {
-			return []string{a.Name, appSource(a.Spec), formatPlacement(a.Placement), formatNonzero(a.Revision), inv.relativeTime(&a.UpdatedAt)}
+			return []string{
+				a.Name, appSource(a.Spec), formatPlacement(a.Placement),
+				formatNonzero(a.Revision), inv.relativeTime(&a.UpdatedAt),
+			}
 		},
 		emptyMessage: "no apps; create one with: beckon app put NAME --image IMAGE --node NODE",
 	}
@@ -156,9 +159,10 @@ func appOperationCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest
 			if err != nil {
 				return err
 			}
-			return runOperation(ctx, inv, name+" of "+app, "beckon command list --app "+app, func(w api.WriteOptions) (document[appCommands], error) {
-				return call(ctx, inv, endpoint, api.ChangeAppRequest{WriteOptions: w, App: app})
-			})
+			return runOperation(ctx, inv, name+" of "+app, "beckon command list --app "+app,
+				func(w api.WriteOptions) (document[appCommands], error) {
+					return call(ctx, inv, endpoint, api.ChangeAppRequest{WriteOptions: w, App: app})
+				})
 		}),
 	}
 }
@@ -166,7 +170,10 @@ func appOperationCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest
 // runOperation calls send, which queues commands, then waits for them and
 // prints the results. Messages refer to the operation by name and suggest
 // statusCmd for checking progress.
-func runOperation(ctx context.Context, inv *invocation, name, statusCmd string, send func(api.WriteOptions) (document[appCommands], error)) error {
+func runOperation(
+	ctx context.Context, inv *invocation, name, statusCmd string,
+	send func(api.WriteOptions) (document[appCommands], error),
+) error {
 	limit, err := inv.waitLimit()
 	if err != nil {
 		return err
@@ -179,7 +186,9 @@ func runOperation(ctx context.Context, inv *invocation, name, statusCmd string, 
 }
 
 // awaitOperation waits for the queued commands and prints their results.
-func (inv *invocation) awaitOperation(ctx context.Context, limit waitLimit, name, statusCmd string, queued appCommands) error {
+func (inv *invocation) awaitOperation(
+	ctx context.Context, limit waitLimit, name, statusCmd string, queued appCommands,
+) error {
 	if err := inv.awaitCommands(ctx, limit, queued.Items); err != nil {
 		return cmdline.WithHint(err, backgroundHint(statusCmd))
 	}

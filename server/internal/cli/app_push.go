@@ -61,7 +61,9 @@ func push(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		a := res.Value.App
-		if err := inv.printf("app %s saved: %s (%s, %s) on %s", a.Name, file.ID, pluralize(archive.FileCount, "file"), formatSize(file.SizeBytes), formatPlacement(a.Placement)); err != nil {
+		if err := inv.printf("app %s saved: %s (%s, %s) on %s",
+			a.Name, file.ID, pluralize(archive.FileCount, "file"),
+			formatSize(file.SizeBytes), formatPlacement(a.Placement)); err != nil {
 			return err
 		}
 		inv.infof("deploy it with: beckon deploy %s", a.Name)
@@ -101,7 +103,8 @@ func (inv *invocation) pushRequest(ctx context.Context, name string) (req api.Pu
 
 func upload(ctx context.Context, inv *invocation, archive *pack.Archive) (f api.File, err error) {
 	if archive.Size > api.MaxFile {
-		return f, cmdline.Usagef("app push: the archive is %s and the limit is %s; exclude files with .beckonignore", formatSize(archive.Size), formatSize(api.MaxFile))
+		return f, cmdline.Usagef("app push: the archive is %s and the limit is %s; exclude files with .beckonignore",
+			formatSize(archive.Size), formatSize(api.MaxFile))
 	}
 	body := &progressReader{Reader: archive.File, inv: inv, total: archive.Size, enabled: cmdline.IsTerminal(inv.info)}
 	defer body.clear()

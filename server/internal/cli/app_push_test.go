@@ -94,9 +94,22 @@ func packDir(t *testing.T, dir string) []byte {
 
 func TestArchiveIsReproducible(t *testing.T) {
 	files := map[string]string{
-		"run*": "#!/bin/sh", "b/a": "1", "b/c/": "", "a.txt": "2", "link": "->b/a", "out": "->/etc/passwd",
-		".beckonignore": "# build output\n\n**/*.log\n**/build/\n/doc/*.md\nb/x", "x.log": "-", "b/y.log": "-", "build/x": "-", "b/build/x": "-",
-		"doc/a.md": "-", "doc/b.txt": "3", "b/x": "-", "x": "4", "c/builder": "5",
+		"run*":          "#!/bin/sh",
+		"b/a":           "1",
+		"b/c/":          "",
+		"a.txt":         "2",
+		"link":          "->b/a",
+		"out":           "->/etc/passwd",
+		".beckonignore": "# build output\n\n**/*.log\n**/build/\n/doc/*.md\nb/x",
+		"x.log":         "-",
+		"b/y.log":       "-",
+		"build/x":       "-",
+		"b/build/x":     "-",
+		"doc/a.md":      "-",
+		"doc/b.txt":     "3",
+		"b/x":           "-",
+		"x":             "4",
+		"c/builder":     "5",
 	}
 	first := writeTree(t, files)
 	data := packDir(t, first)
@@ -188,7 +201,8 @@ func (f *fakeServer) acceptUploads(t *testing.T) {
 		req := api.PutFileRequest{Digest: r.Header.Get("Content-Digest")}
 		sum, err := req.SHA256()
 		if err != nil || sum == "" || body == "" || r.ContentLength <= 0 {
-			t.Errorf("upload has digest %q and %d bytes (error: %v), want a digest and a body", req.Digest, r.ContentLength, err)
+			t.Errorf("upload has digest %q and %d bytes (error: %v), want a digest and a body",
+				req.Digest, r.ContentLength, err)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusCreated)
@@ -201,28 +215,42 @@ func TestPush(t *testing.T) {
 	f.acceptUploads(t)
 	dir := writeTree(t, map[string]string{"run*": "x", "a": "1"})
 	pushed := webApp()
-	pushed.Spec.Image, pushed.Spec.Archive = "", &api.Archive{FileID: idFile, SHA256: hex.EncodeToString(make([]byte, 32)), SizeBytes: 1 << 20}
+	pushed.Spec.Image, pushed.Spec.Archive = "", &api.Archive{
+		FileID: idFile, SHA256: hex.EncodeToString(make([]byte, 32)), SizeBytes: 1 << 20,
+	}
 	stub(f, api.GetApp, api.Errorf(api.NotFound, "app not found"), pushed, pushed, webApp())
 	stub(f, api.PutApp, api.PutAppResponse{App: pushed})
 	archive := `{"archive":{"file_id":"` + idFile + `"},`
 	for _, c := range []struct{ line, want string }{
-		{"app push web " + dir + " --node web-1 --command ./run~--fast", archive + `"command":["./run","--fast"],"node":"web-1"}`},
-		{"app push web " + dir, archive + `"command":["serve","--dir","/srv"],"env":{"GREETING":"hello, world","MODE":"fast"},"port":8080,"resources":{"cpu_cores":0.5,"mem_bytes":268435456},"labels":{"role":"web"}}`},
-		{"app push web " + dir + " --env A=1 --node web-2 --memory 1g", archive + `"command":["serve","--dir","/srv"],"env":{"A":"1"},"port":8080,"resources":{"cpu_cores":0.5,"mem_bytes":1073741824},"node":"web-2"}`},
+		{
+			"app push web " + dir + " --node web-1 --command ./run~--fast",
+			archive + `"command":["./run","--fast"],"node":"web-1"}`,
+		},
+		{
+			"app push web " + dir,
+			archive + `"command":["serve","--dir","/srv"],"env":{"GREETING":"hello, world","MODE":"fast"},"port":8080,"resources":{"cpu_cores":0.5,"mem_bytes":268435456},"labels":{"role":"web"}}`,
+		},
+		{
+			"app push web " + dir + " --env A=1 --node web-2 --memory 1g",
+			archive + `"command":["serve","--dir","/srv"],"env":{"A":"1"},"port":8080,"resources":{"cpu_cores":0.5,"mem_bytes":1073741824},"node":"web-2"}`,
+		},
 		{"app push web " + dir + " --arg x", archive + `"command":["x"],"labels":{"role":"web"}}`},
 	} {
 		f.requests = nil
 		code, out, errOut := f.run(c.line)
-		if code != 0 || !strings.HasPrefix(out, "app web saved: "+idFile+" (2 files, ") || !strings.HasSuffix(out, " on nodes with role=web\n") || errOut != "deploy it with: beckon deploy web\n" {
+		if code != 0 || !strings.HasPrefix(out, "app web saved: "+idFile+" (2 files, ") ||
+			!strings.HasSuffix(out, " on nodes with role=web\n") || errOut != "deploy it with: beckon deploy web\n" {
 			t.Errorf("%s: exit %d, stdout %q, stderr %q", c.line, code, out, errOut)
 		}
-		if want := "PUT /api/v1/apps/web " + c.want; len(f.requests) != 3 || f.requests[1] != "PUT /api/v1/files" || f.requests[2] != want {
+		if want := "PUT /api/v1/apps/web " + c.want; len(f.requests) != 3 ||
+			f.requests[1] != "PUT /api/v1/files" || f.requests[2] != want {
 			t.Errorf("%s:\nsent %q\nwant %s", c.line, f.requests, want)
 		}
 	}
 	f.requests = nil
 	code, out, errOut := f.run("app put web --archive " + idFile + " --command x --node n")
-	if code != 0 || !strings.HasPrefix(out, "app web saved: "+idFile+" on ") || f.requests[0] != "PUT /api/v1/apps/web "+archive+`"command":["x"],"node":"n"}` {
+	if code != 0 || !strings.HasPrefix(out, "app web saved: "+idFile+" on ") ||
+		f.requests[0] != "PUT /api/v1/apps/web "+archive+`"command":["x"],"node":"n"}` {
 		t.Errorf("put: exit %d, stdout %q, stderr %q, sent %q", code, out, errOut, f.requests)
 	}
 }
@@ -243,7 +271,8 @@ func TestPushUploadErrors(t *testing.T) {
 		t.Errorf("disk full: exit %d, stdout %q, stderr %q; want exit 6", code, out, errOut)
 	}
 	diskFull = false
-	if code, out, errOut := f.run(line); code != 6 || out != "" || !strings.Contains(errOut, "response is not from the server") {
+	if code, out, errOut := f.run(line); code != 6 || out != "" ||
+		!strings.Contains(errOut, "response is not from the server") {
 		t.Errorf("proxy error: exit %d, stdout %q, stderr %q; want exit 6", code, out, errOut)
 	}
 }
@@ -271,15 +300,21 @@ func TestRollbackAndHistory(t *testing.T) {
 	old := deployment(idDep2, "web-1", api.DeploymentReplaced, "")
 	old.Revision, old.Spec = 3, api.AppSpec{Archive: &api.Archive{FileID: idFile}}
 	second := deployment("dep_2", "web-2", api.DeploymentFailed, "")
-	stub(f, api.RollbackApp, api.DeployAppResponse{Revision: 5, Items: []api.Deployment{current}, WaitApplied: true}, api.Errorf(api.NoEarlierRevision, "no revision has run"))
+	stub(f, api.RollbackApp,
+		api.DeployAppResponse{
+			Revision: 5, Items: []api.Deployment{current}, WaitApplied: true,
+		}, api.Errorf(api.NoEarlierRevision, "no revision has run"))
 	stub(f, api.GetApp, webApp())
-	stub(f, api.ListDeployments, api.Page[api.Deployment]{Items: []api.Deployment{second, current, old}}, api.Page[api.Deployment]{})
+	stub(f, api.ListDeployments,
+		api.Page[api.Deployment]{Items: []api.Deployment{second, current, old}}, api.Page[api.Deployment]{})
 	code, out, errOut := f.run("app rollback web --revision 3")
-	if code != 0 || !strings.Contains(out, "web-1  running  5") || f.requests[0] != `POST /api/v1/apps/web/rollback {"revision":3}` {
+	if code != 0 || !strings.Contains(out, "web-1  running  5") ||
+		f.requests[0] != `POST /api/v1/apps/web/rollback {"revision":3}` {
 		t.Errorf("unexpected result: exit %d, stdout %q, stderr %q, sent %q", code, out, errOut, f.requests)
 	}
 	code, out, errOut = f.run("app rollback web")
-	if code != 5 || out != "" || f.requests[1] != `POST /api/v1/apps/web/rollback {}` || !strings.Contains(errOut, "no revision has run") {
+	if code != 5 || out != "" || f.requests[1] != `POST /api/v1/apps/web/rollback {}` ||
+		!strings.Contains(errOut, "no revision has run") {
 		t.Errorf("unexpected result: exit %d, stdout %q, stderr %q, sent %q", code, out, errOut, f.requests)
 	}
 	code, out, errOut = f.run("app history web")
@@ -288,5 +323,6 @@ func TestRollbackAndHistory(t *testing.T) {
 		"4         registry.example/web:4                     1 failed, 1 running  1m ago",
 		"3         "+idFile+"  1 replaced           1m ago"), "")
 	code, out, errOut = f.run("app history web")
-	checkOutput(t, "no history", code, out, errOut, 0, "", "web has never been deployed; deploy it with: beckon deploy web\n")
+	checkOutput(t, "no history",
+		code, out, errOut, 0, "", "web has never been deployed; deploy it with: beckon deploy web\n")
 }

@@ -79,7 +79,9 @@ func history(ctx context.Context, inv *invocation) error {
 	return inv.print(page, func() error {
 		var rows [][]string
 		for _, r := range groupByRevision(page.Items) {
-			rows = append(rows, []string{formatNonzero(r.Revision), appSource(r.Spec), formatCounts(r.states), inv.relativeTime(&r.CreatedAt)})
+			rows = append(rows, []string{
+				formatNonzero(r.Revision), appSource(r.Spec), formatCounts(r.states), inv.relativeTime(&r.CreatedAt),
+			})
 		}
 		if len(rows) == 0 {
 			inv.infof("%s has never been deployed; deploy it with: beckon deploy %[1]s", app)
@@ -92,7 +94,9 @@ func history(ctx context.Context, inv *invocation) error {
 // groupByRevision groups deployments by revision, preserving their order.
 func groupByRevision(deployments []document[api.Deployment]) (groups []revision) {
 	for _, d := range deployments {
-		i := slices.IndexFunc(groups, func(r revision) bool { return r.Revision == d.Value.Revision && r.AppID == d.Value.AppID })
+		i := slices.IndexFunc(groups, func(r revision) bool {
+			return r.Revision == d.Value.Revision && r.AppID == d.Value.AppID
+		})
 		if i < 0 {
 			i, groups = len(groups), append(groups, revision{d.Value, map[api.DeploymentState]int{}})
 		}

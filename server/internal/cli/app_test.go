@@ -15,7 +15,8 @@ func TestPutApp(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.PutApp, api.PutAppResponse{App: webApp(), Created: true})
 	spec := filepath.Join(t.TempDir(), "spec.json")
-	if err := os.WriteFile(spec, []byte(`{"image":"x","labels":{"role":"web"},"resources":{"cpu_cores":1}}`+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(spec,
+		[]byte(`{"image":"x","labels":{"role":"web"},"resources":{"cpu_cores":1}}`+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for line, want := range map[string]string{
@@ -33,7 +34,8 @@ func TestPutApp(t *testing.T) {
 	} {
 		f.requests = nil
 		code, out, errOut := f.run(line)
-		checkOutput(t, line, code, out, errOut, 0, "app web saved: registry.example/web:4 on nodes with role=web\n", "deploy it with: beckon deploy web\n")
+		checkOutput(t, line, code, out, errOut, 0,
+			"app web saved: registry.example/web:4 on nodes with role=web\n", "deploy it with: beckon deploy web\n")
 		if len(f.requests) != 1 || f.requests[0] != "PUT /api/v1/apps/web "+want {
 			t.Errorf("%s:\nsent %s\nwant %s", line, f.requests, want)
 		}
@@ -93,8 +95,18 @@ func TestPutAppUsageErrors(t *testing.T) {
 
 func TestParseSize(t *testing.T) {
 	for text, want := range map[string]int64{
-		"1": 1, "1024": 1024, "1k": 1024, "256m": 256 << 20, "256M": 256 << 20, "256MB": 256 << 20, "256MiB": 256 << 20, "256 MiB": 256 << 20,
-		"1.5g": 3 << 29, "2G": 2 << 30, "1t": 1 << 40, "10b": 10,
+		"1":       1,
+		"1024":    1024,
+		"1k":      1024,
+		"256m":    256 << 20,
+		"256M":    256 << 20,
+		"256MB":   256 << 20,
+		"256MiB":  256 << 20,
+		"256 MiB": 256 << 20,
+		"1.5g":    3 << 29,
+		"2G":      2 << 30,
+		"1t":      1 << 40,
+		"10b":     10,
 	} {
 		if got, err := parseSize(text); err != nil || got != want {
 			t.Errorf("parseSize(%q) = %d, %v, want %d", text, got, err, want)
@@ -146,17 +158,24 @@ func TestShowApp(t *testing.T) {
 		idDep2+"  web  4         web-2  waiting  -                5s ago   -",
 		idDep1+"  web  4         web-1  running  127.0.0.1:34567  5s ago   -")...), "")
 	code, out, errOut = f.run("app show web")
-	checkOutput(t, "app show", code, out, errOut, 0, lines(fields...), "not deployed; deploy it with: beckon deploy web\n")
+	checkOutput(t, "app show",
+		code, out, errOut, 0, lines(fields...), "not deployed; deploy it with: beckon deploy web\n")
 }
 
 func TestAppRestartStopRemove(t *testing.T) {
 	testenv.Integration(t)
 	f := newFakeServer(t)
-	queued := api.AppCommands{Items: []api.CommandStatus{restartCommand(idCmd1, "web-1", api.Succeeded), restartCommand(idCmd2, "web-2", api.Queued)}}
+	queued := api.AppCommands{
+		Items: []api.CommandStatus{
+			restartCommand(idCmd1, "web-1", api.Succeeded), restartCommand(idCmd2, "web-2", api.Queued),
+		},
+	}
 	stub(f, api.RestartApp, queued)
 	stub(f, api.StopApp, api.AppCommands{})
 	stub(f, api.DeleteApp, api.AppCommands{Items: []api.CommandStatus{restartCommand(idCmd1, "web-1", api.Succeeded)}})
-	stub(f, api.GetCommand, restartCommand(idCmd2, "web-2", api.Queued), restartCommand(idCmd2, "web-2", api.Failed), restartCommand(idCmd2, "web-2", api.Succeeded), restartCommand(idCmd2, "web-2", api.Queued))
+	stub(f, api.GetCommand, restartCommand(idCmd2, "web-2", api.Queued),
+		restartCommand(idCmd2, "web-2", api.Failed), restartCommand(idCmd2,
+			"web-2", api.Succeeded), restartCommand(idCmd2, "web-2", api.Queued))
 	header := "COMMAND                                   NODE   KIND     STATE      CREATED  DETAIL"
 	firstRow := idCmd1 + "  web-1  restart  succeeded  20s ago  -"
 
@@ -169,18 +188,23 @@ func TestAppRestartStopRemove(t *testing.T) {
 		"    log line two",
 		"beckon: restart of web did not succeed on web-2 (failed)"))
 	code, out, errOut = f.run("app restart web")
-	checkOutput(t, "succeeds", code, out, errOut, 0, lines(header, firstRow, idCmd2+"  web-2  restart  succeeded  20s ago  -"), lines(
-		"web-2: restart queued: waiting on web-2, offline since 11:57",
-		"web-2: restart succeeded"))
+	checkOutput(t, "succeeds", code, out, errOut, 0,
+		lines(header, firstRow, idCmd2+"  web-2  restart  succeeded  20s ago  -"), lines(
+			"web-2: restart queued: waiting on web-2, offline since 11:57",
+			"web-2: restart succeeded"))
 	code, out, errOut = f.run("app restart web --timeout 300ms")
-	checkOutput(t, "times out", code, out, errOut, 8, lines(header, firstRow, idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), lines(
-		"web-2: restart queued: waiting on web-2, offline since 11:57",
-		"beckon: timed out after 300ms waiting for restart of web on web-2 (queued)",
-		"hint: the operation continues in the background; check with: beckon command list --app web"))
+	checkOutput(t, "times out",
+		code, out, errOut, 8, lines(header, firstRow,
+			idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), lines(
+			"web-2: restart queued: waiting on web-2, offline since 11:57",
+			"beckon: timed out after 300ms waiting for restart of web on web-2 (queued)",
+			"hint: the operation continues in the background; check with: beckon command list --app web"))
 	code, out, errOut = f.run("app restart web --detach")
-	checkOutput(t, "detached", code, out, errOut, 0, lines(header, firstRow, idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), "")
+	checkOutput(t, "detached", code, out, errOut, 0,
+		lines(header, firstRow, idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), "")
 	code, out, errOut = f.run("app stop web")
-	checkOutput(t, "stop", code, out, errOut, 0, "stop of web: nothing to do: no instances on active nodes (revoked nodes cannot be managed)\n", "")
+	checkOutput(t, "stop", code, out, errOut, 0,
+		"stop of web: nothing to do: no instances on active nodes (revoked nodes cannot be managed)\n", "")
 	code, out, errOut = f.run("app remove web")
 	checkOutput(t, "remove", code, out, errOut, 0, lines(header, firstRow), "")
 	if got := strings.Join(f.preferHeaders, " "); got != "wait=3 wait=3 wait=3 wait=3" {
@@ -204,16 +228,19 @@ func TestSendCommand(t *testing.T) {
 	} {
 		f.requests = nil
 		code, out, errOut := f.run(line + args)
-		if code != 0 || errOut != "" || !strings.Contains(out, "state:         queued\n") || f.requests[0] != "POST /api/v1/commands "+want {
+		if code != 0 || errOut != "" || !strings.Contains(out, "state:         queued\n") ||
+			f.requests[0] != "POST /api/v1/commands "+want {
 			t.Errorf("%s: exit %d, sent %s\n%s%s", args, code, f.requests, out, errOut)
 		}
 	}
 	code, out, errOut := f.run(line + "{} --wait 30s")
-	if code != 1 || !strings.Contains(out, "state:         failed\n") || !strings.HasSuffix(errOut, "beckon: command "+idCmd2+" did not succeed on web-2 (failed)\n") {
+	if code != 1 || !strings.Contains(out, "state:         failed\n") ||
+		!strings.HasSuffix(errOut, "beckon: command "+idCmd2+" did not succeed on web-2 (failed)\n") {
 		t.Errorf("failed: exit %d\n%s%s", code, out, errOut)
 	}
 	code, _, errOut = f.run(line + "{} --wait 300ms")
-	if code != 8 || !strings.Contains(errOut, "timed out after 300ms waiting for command "+idCmd2+" on web-2 (queued)\n") {
+	if code != 8 || !strings.Contains(errOut,
+		"timed out after 300ms waiting for command "+idCmd2+" on web-2 (queued)\n") {
 		t.Errorf("timed out: exit %d\n%s", code, errOut)
 	}
 	for _, args := range []string{"{", "@/nowhere", "{}~{}", "{} --wait -1s", "{} --expires 10ms"} {
@@ -225,14 +252,33 @@ func TestSendCommand(t *testing.T) {
 
 func TestFormatDurationAndSize(t *testing.T) {
 	for d, want := range map[time.Duration]string{
-		time.Second: "1s", 59 * time.Second: "59s", time.Minute: "1m", 59*time.Minute + 59*time.Second: "59m", time.Hour: "1h",
-		90 * time.Minute: "1h30m", 11*time.Hour + 30*time.Minute: "11h", 47 * time.Hour: "47h", 48 * time.Hour: "2d", 9000 * time.Hour: "375d", 7304 * 24 * time.Hour: "20y",
+		time.Second:                     "1s",
+		59 * time.Second:                "59s",
+		time.Minute:                     "1m",
+		59*time.Minute + 59*time.Second: "59m",
+		time.Hour:                       "1h",
+		90 * time.Minute:                "1h30m",
+		11*time.Hour +
+			30*time.Minute: "11h",
+		47 * time.Hour:        "47h",
+		48 * time.Hour:        "2d",
+		9000 * time.Hour:      "375d",
+		7304 * 24 * time.Hour: "20y",
 	} {
 		if got := formatDuration(d); got != want {
 			t.Errorf("formatDuration(%v) = %s, want %s", d, got, want)
 		}
 	}
-	for n, want := range map[int64]string{0: "-", 1: "1 B", 1023: "1023 B", 1024: "1 KiB", 1536: "1.5 KiB", 1048575: "1 MiB", 256 << 20: "256 MiB", 1 << 62: "4 EiB"} {
+	for n, want := range map[int64]string{
+		0:         "-",
+		1:         "1 B",
+		1023:      "1023 B",
+		1024:      "1 KiB",
+		1536:      "1.5 KiB",
+		1048575:   "1 MiB",
+		256 << 20: "256 MiB",
+		1 << 62:   "4 EiB",
+	} {
 		if got := formatSize(n); got != want {
 			t.Errorf("formatSize(%d) = %s, want %s", n, got, want)
 		}

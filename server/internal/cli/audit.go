@@ -34,7 +34,8 @@ func listAuditCommand() *urfave.Command {
 		header:   "SEQ | TIME | ACTOR | ADDRESS | OPERATION | TARGET | OUTCOME | SUMMARY",
 		row: func(inv *invocation, e api.AuditEntry) []string {
 			return []string{
-				strconv.FormatInt(e.Seq, 10), inv.relativeTime(&e.At), cmp.Or(e.Actor, e.ActorID), e.Address, e.Operation, e.Target, e.Outcome, truncate(e.Summary, 100),
+				strconv.FormatInt(e.Seq, 10), inv.relativeTime(&e.At), cmp.Or(e.Actor, e.ActorID),
+				e.Address, e.Operation, e.Target, e.Outcome, truncate(e.Summary, 100),
 			}
 		},
 		emptyMessage: "no audit entries",
@@ -47,7 +48,9 @@ func listAuditCommand() *urfave.Command {
 			return err
 		}
 		entries.request = func(inv *invocation, pageReq api.PageRequest) api.ListAuditRequest {
-			req := api.ListAuditRequest{PageRequest: pageReq, Actor: inv.String("actor"), Denied: inv.Bool("denied"), NewestFirst: !inv.IsSet("after")}
+			req := api.ListAuditRequest{
+				PageRequest: pageReq, Actor: inv.String("actor"), Denied: inv.Bool("denied"), NewestFirst: !inv.IsSet("after"),
+			}
 			if since > 0 {
 				req.Since = inv.clock.now().Add(-since)
 			}

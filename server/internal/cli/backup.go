@@ -122,7 +122,8 @@ func writeBackup(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	if info, err := os.Stat(path); err == nil && (info.IsDir() || !inv.Bool("replace")) {
-		return cmdline.WithHint(cmdline.Usagef("%s already exists", path), "choose another file, or overwrite it with --replace")
+		return cmdline.WithHint(cmdline.Usagef("%s already exists", path),
+			"choose another file, or overwrite it with --replace")
 	}
 	var m backup.Manifest
 	err = durable.WriteWith(path, 0o600, func(temp string) error {
@@ -145,7 +146,8 @@ func writeBackup(ctx context.Context, inv *invocation) error {
 
 // printBackupSummary prints the backup's contents and any warnings to stderr.
 func (inv *invocation) printBackupSummary(result backupResult) {
-	inv.infof("Backed up to %s as of %s (%s).", result.File, result.At.Format(timestampLayout), backupContents(result.Manifest))
+	inv.infof("Backed up to %s as of %s (%s).",
+		result.File, result.At.Format(timestampLayout), backupContents(result.Manifest))
 	for _, id := range result.Damaged {
 		inv.infof("Skipped corrupt file %s. Upload the same archive again to repair it.", id)
 	}
@@ -156,7 +158,8 @@ func (inv *invocation) printBackupSummary(result backupResult) {
 }
 
 func backupContents(m backup.Manifest) string {
-	return pluralize(m.Rows["nodes"], "node") + ", " + pluralize(m.Rows["apps"], "app") + ", " + pluralize(m.Rows["files"], "file")
+	return pluralize(m.Rows["nodes"], "node") + ", " + pluralize(m.Rows["apps"],
+		"app") + ", " + pluralize(m.Rows["files"], "file")
 }
 
 func restoreBackup(ctx context.Context, inv *invocation) error {
@@ -187,7 +190,8 @@ func restoreBackup(ctx context.Context, inv *invocation) error {
 
 func (inv *invocation) printRestoreSummary(res backup.RestoreResult) error {
 	m := res.Manifest
-	err := inv.printf("restored %s from the backup taken at %s (%s)", inv.String("data"), m.At.Format(timestampLayout), backupContents(m))
+	err := inv.printf("restored %s from the backup taken at %s (%s)",
+		inv.String("data"), m.At.Format(timestampLayout), backupContents(m))
 	if res.PreviousDir != "" {
 		inv.infof("The previous data was moved to %s.", res.PreviousDir)
 	}
@@ -232,7 +236,9 @@ func (inv *invocation) printLostChanges(l backup.LostChanges) error {
 				operation = operation[:loc[0]] + target + operation[loc[1]:]
 			}
 		}
-		rows = append(rows, []string{e.At.Format("2006-01-02 15:04:05"), cmp.Or(e.Actor, e.ActorID), operation, truncate(e.Summary, 80)})
+		rows = append(rows, []string{
+			e.At.Format("2006-01-02 15:04:05"), cmp.Or(e.Actor, e.ActorID), operation, truncate(e.Summary, 80),
+		})
 	}
 	return inv.printTable("TIME (UTC) | ACTOR | OPERATION | SUMMARY", rows)
 }
@@ -252,7 +258,9 @@ func checkServer(ctx context.Context, inv *invocation) error {
 			failed = append(failed, f.Component)
 		}
 	}
-	if err := inv.print(results, func() error { return inv.printTable("COMPONENT | STATUS | DETAIL", rows) }); err != nil {
+	if err := inv.print(results, func() error {
+		return inv.printTable("COMPONENT | STATUS | DETAIL", rows)
+	}); err != nil {
 		return err
 	}
 	if len(failed) > 0 {

@@ -22,7 +22,9 @@ func batchCommand() *urfave.Command {
 		},
 		header: "BATCH | KIND | NODES | STATE | CREATED | PROGRESS",
 		row: func(inv *invocation, b api.Batch) []string {
-			return []string{b.ID, b.Kind, fmt.Sprint(b.Nodes), string(b.State), inv.relativeTime(&b.CreatedAt), batchSummary(b)}
+			return []string{
+				b.ID, b.Kind, fmt.Sprint(b.Nodes), string(b.State), inv.relativeTime(&b.CreatedAt), batchSummary(b),
+			}
 		},
 		emptyMessage: "no batches",
 	}
@@ -119,11 +121,13 @@ func sendBatch(ctx context.Context, inv *invocation, payload json.RawMessage, li
 	}
 	switch b := b.Value; {
 	case b.State == api.BatchPaused:
-		return cmdline.WithHint(cmdline.Failedf("batch paused: %d of %d nodes failed", b.Failures(), b.Nodes), "resume it with: beckon batch resume "+b.ID)
+		return cmdline.WithHint(cmdline.Failedf("batch paused: %d of %d nodes failed", b.Failures(), b.Nodes),
+			"resume it with: beckon batch resume "+b.ID)
 	case b.Failures() > 0:
 		return cmdline.Failedf("%s failed on %d of %d nodes", b.Kind, b.Failures(), b.Nodes)
 	case limit.timeout > 0 && !b.State.Terminal():
-		return cmdline.WithHint(cmdline.TimedOutf("timed out after %s waiting for the batch: %s", cmdline.TrimDuration(limit.timeout.String()), batchSummary(b)), backgroundHint(statusCmd))
+		return cmdline.WithHint(cmdline.TimedOutf("timed out after %s waiting for the batch: %s",
+			cmdline.TrimDuration(limit.timeout.String()), batchSummary(b)), backgroundHint(statusCmd))
 	}
 	return nil
 }
@@ -194,7 +198,9 @@ func changeBatch(e api.Endpoint[api.ChangeBatchRequest, api.Batch]) func(context
 		if err != nil {
 			return err
 		}
-		return inv.print(b, func() error { return inv.printf("batch %s is %s: %s", id, b.Value.State, batchSummary(b.Value)) })
+		return inv.print(b, func() error {
+			return inv.printf("batch %s is %s: %s", id, b.Value.State, batchSummary(b.Value))
+		})
 	}
 }
 
@@ -210,9 +216,13 @@ func formatBatchLimit(n int, unit, unlimited string) string {
 // printBatch prints a batch and its failed commands.
 func (inv *invocation) printBatch(ctx context.Context, b api.Batch) error {
 	err := inv.printFields(
-		field{"id", b.ID}, field{"kind", b.Kind}, field{"labels", formatPairs(b.Labels, ", ")}, field{"state", string(b.State)},
-		field{"nodes", batchSummary(b)}, field{"max parallel", formatBatchLimit(b.MaxParallel, "node", "all")}, field{"pauses after", formatBatchLimit(b.MaxFailures, "failure", "never")},
-		field{"created", inv.timestamp(&b.CreatedAt)}, field{"finished", inv.timestamp(b.EndedAt)}, field{"payload", string(b.Payload)},
+		field{"id", b.ID}, field{"kind", b.Kind},
+		field{"labels", formatPairs(b.Labels, ", ")}, field{"state", string(b.State)},
+		field{"nodes", batchSummary(b)}, field{"max parallel", formatBatchLimit(b.MaxParallel, "node", "all")}, field{
+			"pauses after", formatBatchLimit(b.MaxFailures, "failure", "never"),
+		},
+		field{"created", inv.timestamp(&b.CreatedAt)},
+		field{"finished", inv.timestamp(b.EndedAt)}, field{"payload", string(b.Payload)},
 	)
 	if err != nil || b.Failures() == 0 {
 		return err

@@ -89,7 +89,8 @@ func (inv *invocation) printCA(ca api.CA) error {
 		fields = append(fields, field{"old fingerprint", ca.OldSHA256 + ", in use until `beckon ca rotate --finish`"})
 		pendingLabel = "pending nodes"
 	}
-	fields = append(fields, field{"updated", inv.timestamp(&ca.ChangedAt)}, field{"expires", inv.timestamp(&ca.ExpiresAt)})
+	fields = append(fields, field{"updated", inv.timestamp(&ca.ChangedAt)},
+		field{"expires", inv.timestamp(&ca.ExpiresAt)})
 	if ca.OldSHA256 != "" || ca.PendingCount > 0 {
 		fields = append(fields, field{pendingLabel, fmt.Sprint(ca.PendingCount)})
 	}
@@ -99,7 +100,10 @@ func (inv *invocation) printCA(ca api.CA) error {
 	fmt.Fprintln(inv.out)
 	var rows [][]string
 	for _, n := range ca.PendingNodes {
-		rows = append(rows, []string{cmp.Or(n.Node, n.NodeID), string(n.Presence), inv.relativeTime(n.LastSeenAt), inv.relativeTime(n.CertificateExpiresAt)})
+		rows = append(rows, []string{
+			cmp.Or(n.Node, n.NodeID), string(n.Presence),
+			inv.relativeTime(n.LastSeenAt), inv.relativeTime(n.CertificateExpiresAt),
+		})
 	}
 	return inv.printTable("NODE | PRESENCE | LAST SEEN | CERTIFICATE EXPIRES", rows)
 }

@@ -9,10 +9,24 @@ import (
 
 func TestCA(t *testing.T) {
 	f := newFakeServer(t)
-	idle := api.CA{SHA256: "aa11", Generation: 1, ChangedAt: *ago(time.Hour), ExpiresAt: *ago(-48 * time.Hour), PendingNodes: []api.PendingNode{}}
+	idle := api.CA{
+		SHA256:       "aa11",
+		Generation:   1,
+		ChangedAt:    *ago(time.Hour),
+		ExpiresAt:    *ago(-48 * time.Hour),
+		PendingNodes: []api.PendingNode{},
+	}
 	staged := idle
 	staged.OldSHA256, staged.PendingCount = "bb22", 1
-	staged.PendingNodes = []api.PendingNode{{NodeID: idWeb1, Node: "web-1", Presence: api.Offline, LastSeenAt: ago(time.Minute), CertificateExpiresAt: ago(-time.Hour)}}
+	staged.PendingNodes = []api.PendingNode{
+		{
+			NodeID:               idWeb1,
+			Node:                 "web-1",
+			Presence:             api.Offline,
+			LastSeenAt:           ago(time.Minute),
+			CertificateExpiresAt: ago(-time.Hour),
+		},
+	}
 	forced := staged
 	forced.OldSHA256 = ""
 	stub(f, api.GetCA, idle, idle, staged)

@@ -134,7 +134,9 @@ func abandonCommand(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, inv, api.AbandonCommand, api.AbandonCommandRequest{WriteOptions: writeOptions(0), ID: id, Reason: inv.String("reason")})
+	res, err := call(ctx, inv, api.AbandonCommand, api.AbandonCommandRequest{
+		WriteOptions: writeOptions(0), ID: id, Reason: inv.String("reason"),
+	})
 	if err != nil {
 		return err
 	}
@@ -180,7 +182,9 @@ func sendCommand(ctx context.Context, inv *invocation) error {
 	if err := inv.awaitCommands(ctx, limit, commands); err != nil {
 		return cmdline.WithHint(err, hint)
 	}
-	if err := inv.print(commands[0], func() error { return inv.printFields(commandFields(inv, commands[0].Value)...) }); err != nil {
+	if err := inv.print(commands[0], func() error {
+		return inv.printFields(commandFields(inv, commands[0].Value)...)
+	}); err != nil {
 		return err
 	}
 	return inv.commandsError(limit, "command "+sent.Value.ID, hint, commands)
@@ -241,7 +245,9 @@ func (inv *invocation) readInput(path string) ([]byte, error) {
 const commandHeader = "COMMAND | NODE | KIND | STATE | CREATED | DETAIL"
 
 func commandRow(inv *invocation, c api.CommandStatus) []string {
-	return []string{c.ID, commandNode(c), c.Kind, commandState(c), inv.relativeTime(&c.CreatedAt), truncate(commandDetail(c), 80)}
+	return []string{
+		c.ID, commandNode(c), c.Kind, commandState(c), inv.relativeTime(&c.CreatedAt), truncate(commandDetail(c), 80),
+	}
 }
 
 func commandFields(inv *invocation, c api.CommandStatus) []field {
@@ -260,13 +266,16 @@ func commandFields(inv *invocation, c api.CommandStatus) []field {
 		{"finished", inv.timestamp(c.EndedAt)},
 		{"payload", string(c.Payload)},
 	}
-	for _, f := range []field{{"queue position", formatNonzero(c.Position)}, {"batch", c.BatchID}, {"trace", c.TraceParent}} {
+	for _, f := range []field{
+		{"queue position", formatNonzero(c.Position)}, {"batch", c.BatchID}, {"trace", c.TraceParent},
+	} {
 		if cell(f.value) != placeholder {
 			fields = append(fields, f)
 		}
 	}
 	if c.Result != nil {
-		fields = append(fields, field{"result", string(c.Result.Status)}, field{"output", string(c.Result.Output)}, field{"error", c.Result.Error})
+		fields = append(fields, field{"result", string(c.Result.Status)},
+			field{"output", string(c.Result.Output)}, field{"error", c.Result.Error})
 	}
 	return fields
 }

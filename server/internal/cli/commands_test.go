@@ -63,7 +63,9 @@ func TestNodes(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.ListNodes, api.Page[api.Node]{Items: []api.Node{web1(), web2(), pendingNode()}})
 	duplicated := web2()
-	duplicated.DuplicateAgent = &api.DuplicateAgent{Since: *ago(time.Hour), LastSeenAt: *ago(time.Minute), Address: "10.0.0.7"}
+	duplicated.DuplicateAgent = &api.DuplicateAgent{
+		Since: *ago(time.Hour), LastSeenAt: *ago(time.Minute), Address: "10.0.0.7",
+	}
 	stub(f, api.GetNode, web1(), duplicated, api.Errorf(api.NotFound, "node web-9 not found"))
 	revoked := web1()
 	revoked.Status, revoked.RevokedAt = api.StatusRevoked, &serverTime
@@ -114,7 +116,8 @@ func TestNodes(t *testing.T) {
 	code, out, errOut = f.run("node show web-2")
 	if code != 0 || errOut != "" || strings.Count(out, ":  ") != 23 ||
 		!strings.Contains(out, "memory:               -\n") || !strings.Contains(out, "tier:                 -\n") ||
-		!strings.Contains(out, "duplicate identity:   2026-11-30 11:00:00 UTC (1h ago), another machine is using this identity from 10.0.0.7\n") {
+		!strings.Contains(out,
+			"duplicate identity:   2026-11-30 11:00:00 UTC (1h ago), another machine is using this identity from 10.0.0.7\n") {
 		t.Errorf("node with unknown values: exit %d, unexpected output:\n%s%s", code, out, errOut)
 	}
 	code, out, errOut = f.run("node show web-9")
@@ -140,18 +143,21 @@ func TestApproval(t *testing.T) {
 		"status:               awaiting_approval; read the code on the machine, then run: beckon node approve web-1 --code CODE\n",
 		"status:               awaiting_approval, locked after too many incorrect codes; revoke the node and join again with a new token\n",
 	} {
-		if code, out, errOut := f.run("node show web-1"); code != 0 || !strings.Contains(out, want) || !strings.Contains(out, "presence:             online") {
+		if code, out, errOut := f.run("node show web-1"); code != 0 ||
+			!strings.Contains(out, want) || !strings.Contains(out, "presence:             online") {
 			t.Errorf("want %s, got exit %d\n%s%s", want, code, out, errOut)
 		}
 	}
 	code, out, errOut := f.run("node approve web-1 --code 0000-0000")
 	checkOutput(t, "a wrong code", code, out, errOut, 3, "", "beckon: node web-1: incorrect approval code\n")
 	code, out, errOut = f.run("node approve web-1 --code k7qf2m9x")
-	checkOutput(t, "node approve", code, out, errOut, 0, "node web-1 ("+idWeb1+") approved with labels role=web, zone=a\n", "")
+	checkOutput(t, "node approve",
+		code, out, errOut, 0, "node web-1 ("+idWeb1+") approved with labels role=web, zone=a\n", "")
 	if want := `POST /api/v1/nodes/web-1/approve {"code":"k7qf2m9x"}`; f.requests[3] != want {
 		t.Errorf("sent %s, want %s", f.requests[3], want)
 	}
-	if code, out, errOut := f.run("status"); !strings.Contains(out, "awaiting approval:  2, see: beckon node list --status awaiting_approval\n") {
+	if code, out, errOut := f.run("status"); !strings.Contains(out,
+		"awaiting approval:  2, see: beckon node list --status awaiting_approval\n") {
 		t.Errorf("status: exit %d\n%s%s", code, out, errOut)
 	}
 }
@@ -159,7 +165,12 @@ func TestApproval(t *testing.T) {
 func TestStatus(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.GetStatus, api.Status{
-		Version: "0.1.0", ProtocolMin: 1, ProtocolMax: 2, StartedAt: *ago(26 * time.Hour), AgentURL: "https://10.0.0.1:8443", CASHA256: "ab12",
+		Version:     "0.1.0",
+		ProtocolMin: 1,
+		ProtocolMax: 2,
+		StartedAt:   *ago(26 * time.Hour),
+		AgentURL:    "https://10.0.0.1:8443",
+		CASHA256:    "ab12",
 		Nodes:       map[api.Presence]int{api.Online: 3, api.Offline: 1, api.PresenceUnknown: 0},
 		Deployments: map[api.DeploymentState]int{api.DeploymentRunning: 4},
 	})
@@ -179,8 +190,11 @@ func TestStatus(t *testing.T) {
 
 func TestDeployments(t *testing.T) {
 	f := newFakeServer(t)
-	failed := deployment(idDep2, "web-2", api.DeploymentFailed, "the instance exited with code 3 before it became ready\nlog one\nlog two")
-	stub(f, api.ListDeployments, api.Page[api.Deployment]{Items: []api.Deployment{deployment(idDep1, "web-1", api.DeploymentRunning, ""), failed}})
+	failed := deployment(idDep2, "web-2", api.DeploymentFailed,
+		"the instance exited with code 3 before it became ready\nlog one\nlog two")
+	stub(f, api.ListDeployments, api.Page[api.Deployment]{
+		Items: []api.Deployment{deployment(idDep1, "web-1", api.DeploymentRunning, ""), failed},
+	})
 	stub(f, api.GetDeployment, failed, deployment(idDep1, "web-1", api.DeploymentRunning, ""))
 
 	code, out, errOut := f.run("deployment list --app web --node web-1 --state running --limit 7")
@@ -217,7 +231,8 @@ func TestDeployments(t *testing.T) {
 		"    log one",
 		"    log two"), "")
 	code, out, _ = f.run("deployment show " + idDep1)
-	if code != 0 || !strings.Contains(out, "address:       127.0.0.1:34567\n") || !strings.Contains(out, "instance:      beckon-web-00000011 (4f1c9a)\n") {
+	if code != 0 || !strings.Contains(out, "address:       127.0.0.1:34567\n") ||
+		!strings.Contains(out, "instance:      beckon-web-00000011 (4f1c9a)\n") {
 		t.Errorf("unexpected result: exit %d\n%s", code, out)
 	}
 }
@@ -225,11 +240,13 @@ func TestDeployments(t *testing.T) {
 func TestCommands(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.ListCommands, api.Page[api.CommandStatus]{Items: []api.CommandStatus{
-		restartCommand(idCmd1, "web-1", api.Succeeded), restartCommand(idCmd2, "web-2", api.Queued), restartCommand(idCmd2, "web-2", api.Failed),
+		restartCommand(idCmd1, "web-1", api.Succeeded),
+		restartCommand(idCmd2, "web-2", api.Queued), restartCommand(idCmd2, "web-2", api.Failed),
 		restartCommand(idCmd2, "web-2", api.Expired), restartCommand(idCmd2, "web-2", api.Lost),
 	}})
 	stub(f, api.GetCommand, restartCommand(idCmd2, "web-2", api.Failed))
-	stub(f, api.CancelCommand, restartCommand(idCmd2, "web-2", api.Expired), api.Errorf(api.CommandAcked, "command already acknowledged"))
+	stub(f, api.CancelCommand, restartCommand(idCmd2, "web-2", api.Expired),
+		api.Errorf(api.CommandAcked, "command already acknowledged"))
 
 	code, out, errOut := f.run("command list --node web-2 --app web --state queued")
 	checkOutput(t, "command list", code, out, errOut, 0, lines(
@@ -261,7 +278,8 @@ func TestCommands(t *testing.T) {
 		"    log line one",
 		"    log line two"), "")
 	code, out, errOut = f.run("command cancel " + idCmd2)
-	checkOutput(t, "command cancel", code, out, errOut, 0, "command "+idCmd2+" (restart on web-2) is expired, never ran\n", "")
+	checkOutput(t, "command cancel",
+		code, out, errOut, 0, "command "+idCmd2+" (restart on web-2) is expired, never ran\n", "")
 	code, out, errOut = f.run("command cancel " + idCmd2)
 	checkOutput(t, "command cancel", code, out, errOut, 5, "", "beckon: command already acknowledged\n")
 }
@@ -358,7 +376,9 @@ func TestEmptyLists(t *testing.T) {
 
 func TestInvalidResourceNames(t *testing.T) {
 	f := newFakeServer(t)
-	for _, command := range [][]string{{"node", "show"}, {"node", "revoke"}, {"token", "revoke"}, {"app", "remove"}, {"deploy"}, {"command", "cancel"}} {
+	for _, command := range [][]string{
+		{"node", "show"}, {"node", "revoke"}, {"token", "revoke"}, {"app", "remove"}, {"deploy"}, {"command", "cancel"},
+	} {
 		for _, name := range []string{"", ".", ".."} {
 			if code, out, _ := f.runArgs("", append(command, name)...); code != 2 || out != "" {
 				t.Errorf("%q %q: exit %d, %s", command, name, code, out)

@@ -41,7 +41,9 @@ func deploy(ctx context.Context, inv *invocation) error {
 
 // runRollout calls start to create a revision, waits for its deployments and
 // prints the result.
-func runRollout(ctx context.Context, inv *invocation, start func(w api.WriteOptions, app string) (document[rollout], error)) error {
+func runRollout(
+	ctx context.Context, inv *invocation, start func(w api.WriteOptions, app string) (document[rollout], error),
+) error {
 	app, err := inv.nameArg()
 	if err != nil {
 		return err
@@ -118,7 +120,8 @@ func (r *rollout) printProgress(ctx context.Context, inv *invocation) {
 	for _, d := range r.Items {
 		switch s := d.Value.State; {
 		case s == api.DeploymentRunning:
-			inv.progress(deploymentNode(d.Value), string(s), strings.TrimSuffix("running at "+publishedAddress(d.Value), " at "))
+			inv.progress(deploymentNode(d.Value), string(s),
+				strings.TrimSuffix("running at "+publishedAddress(d.Value), " at "))
 		case s.Settled():
 			reportDeployment(inv, d.Value)
 		case lookups < maxPresenceLookups && !inv.json:
@@ -152,7 +155,9 @@ func (inv *invocation) presenceNote(ctx context.Context, id string) (key, text s
 func (r *rollout) printTable(inv *invocation) error {
 	var rows [][]string
 	for _, d := range r.Items {
-		rows = append(rows, []string{deploymentNode(d.Value), string(d.Value.State), formatNonzero(r.Revision), publishedAddress(d.Value), d.Value.ID})
+		rows = append(rows, []string{
+			deploymentNode(d.Value), string(d.Value.State), formatNonzero(r.Revision), publishedAddress(d.Value), d.Value.ID,
+		})
 	}
 	return inv.printTable("NODE | STATE | REVISION | ADDRESS | DEPLOYMENT", rows)
 }

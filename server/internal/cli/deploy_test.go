@@ -25,11 +25,14 @@ func deployResponse(items ...api.Deployment) api.DeployAppResponse {
 func TestDeploySucceeds(t *testing.T) {
 	testenv.Integration(t)
 	f := newFakeServer(t)
-	waiting, starting := deployment(idDep2, "web-2", api.DeploymentWaiting, ""), deployment(idDep2, "web-2", api.DeploymentStarting, "")
-	running1, running2 := deployment(idDep1, "web-1", api.DeploymentRunning, ""), deployment(idDep2, "web-2", api.DeploymentRunning, "")
+	waiting, starting := deployment(idDep2, "web-2", api.DeploymentWaiting,
+		""), deployment(idDep2, "web-2", api.DeploymentStarting, "")
+	running1, running2 := deployment(idDep1, "web-1", api.DeploymentRunning,
+		""), deployment(idDep2, "web-2", api.DeploymentRunning, "")
 	stub(f, api.DeployApp, deployResponse(running1, waiting), deployResponse(running1, running2))
 	newer := deployment("dep_newer", "web-1", api.DeploymentWaiting, "")
-	stub(f, api.ListDeployments, deploymentPage(waiting, running1), deploymentPage(starting, running1), deploymentPage(newer, running1))
+	stub(f, api.ListDeployments, deploymentPage(waiting, running1),
+		deploymentPage(starting, running1), deploymentPage(newer, running1))
 	stub(f, api.GetDeployment, running2)
 	stub(f, api.GetNode, web2(), web2(), web1())
 
@@ -53,7 +56,8 @@ func TestDeploySucceeds(t *testing.T) {
 func TestDeployFails(t *testing.T) {
 	f := newFakeServer(t)
 	running := deployment(idDep1, "web-1", api.DeploymentRunning, "")
-	failed := deployment(idDep2, "web-2", api.DeploymentFailed, "the instance exited with code 3\npanic: no\x1b[0m config\ngoroutine 1")
+	failed := deployment(idDep2, "web-2", api.DeploymentFailed,
+		"the instance exited with code 3\npanic: no\x1b[0m config\ngoroutine 1")
 	stub(f, api.DeployApp, deployResponse(running, failed))
 	code, out, errOut := f.run("deploy web")
 	checkOutput(t, "deploy", code, out, errOut, 1, lines(rolloutHeader,
@@ -66,10 +70,12 @@ func TestDeployFails(t *testing.T) {
 
 	code, out, errOut = f.run("deploy web -o json")
 	var doc api.DeployAppResponse
-	if err := json.Unmarshal([]byte(out), &doc); err != nil || doc.Revision != 4 || len(doc.Items) != 2 || doc.Items[1].Message != failed.Message {
+	if err := json.Unmarshal([]byte(out), &doc); err != nil || doc.Revision != 4 ||
+		len(doc.Items) != 2 || doc.Items[1].Message != failed.Message {
 		t.Errorf("%v, stdout %s", err, out)
 	}
-	if want := `{"code":"failed","detail":"revision 4 of web is not running on web-2 (failed)"}` + "\n"; code != 1 || errOut != want {
+	if want := `{"code":"failed","detail":"revision 4 of web is not running on web-2 (failed)"}` + "\n"; code != 1 ||
+		errOut != want {
 		t.Errorf("unexpected result: exit %d, stderr %s, want %s", code, errOut, want)
 	}
 }
@@ -93,7 +99,8 @@ func TestDeployTimesOut(t *testing.T) {
 	checkOutput(t, "deploy --detach", code, out, errOut, 0, table, "")
 	code, _, errOut = f.run("deploy web --timeout 300ms -o json")
 	var problem struct{ Code, Hint string }
-	if err := json.Unmarshal([]byte(errOut), &problem); err != nil || code != 8 || problem.Code != "timed_out" || problem.Hint == "" {
+	if err := json.Unmarshal([]byte(errOut), &problem); err != nil ||
+		code != 8 || problem.Code != "timed_out" || problem.Hint == "" {
 		t.Errorf("unexpected result: exit %d, stderr %s", code, errOut)
 	}
 }
@@ -101,11 +108,13 @@ func TestDeployTimesOut(t *testing.T) {
 func TestDeployRetriesTransientErrors(t *testing.T) {
 	testenv.Integration(t)
 	badGateway := func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "Bad Gateway", http.StatusBadGateway) }
-	waiting, running := deployment(idDep1, "web-1", api.DeploymentWaiting, ""), deployment(idDep1, "web-1", api.DeploymentRunning, "")
+	waiting, running := deployment(idDep1, "web-1", api.DeploymentWaiting,
+		""), deployment(idDep1, "web-1", api.DeploymentRunning, "")
 	f := newFakeServer(t)
 	stub(f, api.DeployApp, deployResponse(waiting))
 	stub(f, api.GetNode, badGateway)
-	stub(f, api.ListDeployments, badGateway, api.Errorf(api.Unavailable, "the server is starting"), deploymentPage(running), badGateway)
+	stub(f, api.ListDeployments, badGateway,
+		api.Errorf(api.Unavailable, "the server is starting"), deploymentPage(running), badGateway)
 	code, out, errOut := f.run("deploy web")
 	if code != 0 || strings.Count(errOut, "; retrying") != 1 || !strings.Contains(out, "running") {
 		t.Errorf("unexpected result: exit %d\n%s%s", code, out, errOut)

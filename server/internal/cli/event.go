@@ -35,7 +35,8 @@ func eventCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:        "event",
 		Usage:       "Inspect cluster events",
-		Subcommands: []*urfave.Command{c}}
+		Subcommands: []*urfave.Command{c},
+	}
 }
 
 func eventsRequest(inv *invocation, pageReq api.PageRequest) api.ListEventsRequest {

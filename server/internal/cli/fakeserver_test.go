@@ -119,7 +119,8 @@ func (f *fakeServer) runArgs(stdin string, args ...string) (code int, stdout, st
 func checkOutput(t *testing.T, line string, code int, stdout, stderr string, wantCode int, wantOut, wantErrOut string) {
 	t.Helper()
 	if code != wantCode || stdout != wantOut || stderr != wantErrOut {
-		t.Errorf("%s: exit %d, want %d\nstdout:\n%s\nwant:\n%s\nstderr:\n%s\nwant:\n%s", line, code, wantCode, stdout, wantOut, stderr, wantErrOut)
+		t.Errorf("%s: exit %d, want %d\nstdout:\n%s\nwant:\n%s\nstderr:\n%s\nwant:\n%s",
+			line, code, wantCode, stdout, wantOut, stderr, wantErrOut)
 	}
 }
 

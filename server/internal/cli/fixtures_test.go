@@ -27,7 +27,9 @@ func web1() api.Node {
 		CertificateExpiresAt: ago(-20*time.Hour - 5*time.Minute),
 		Hostname:             "rack\x1b[2J-7", OS: "linux", Arch: "amd64", AgentVersion: "0.1.0",
 		Tier: &two, CPUCores: 8, MemBytes: 33554432000, DiskBytes: 512000000000, Protocol: 1,
-		Hello:    &api.Hello{Runtimes: map[string]string{"docker": "20.10.24"}, Capabilities: []string{api.CapabilityConfigDigest}},
+		Hello: &api.Hello{
+			Runtimes: map[string]string{"docker": "20.10.24"}, Capabilities: []string{api.CapabilityConfigDigest},
+		},
 		Settings: api.Settings{Tier: new(1)},
 		Config:   &api.Config{Digest: "d1", Settings: api.Settings{Tier: new(1), LogLevel: api.LogDebug}},
 		Wake:     &api.WakeStatus{Transport: "long_poll"},
@@ -44,7 +46,13 @@ func web1() api.Node {
 			Omitted: 3,
 		},
 		Conditions: []api.Condition{
-			{Type: api.ConditionConnected, Status: api.ConditionTrue, Reason: "Polling", Message: "stream blocked by proxy\x1b[2J", Since: ago(time.Minute)},
+			{
+				Type:    api.ConditionConnected,
+				Status:  api.ConditionTrue,
+				Reason:  "Polling",
+				Message: "stream blocked by proxy\x1b[2J",
+				Since:   ago(time.Minute),
+			},
 			{Type: api.ConditionClock, Status: api.ConditionUnknown, Reason: "NotReported"},
 		},
 	}
@@ -58,7 +66,12 @@ func web2() api.Node {
 }
 
 func pendingNode() api.Node {
-	return api.Node{ID: "node_019ad5a0-0000-7000-8000-000000000009", Status: api.StatusPending, Presence: api.PresenceUnknown, CreatedAt: serverTime}
+	return api.Node{
+		ID:        "node_019ad5a0-0000-7000-8000-000000000009",
+		Status:    api.StatusPending,
+		Presence:  api.PresenceUnknown,
+		CreatedAt: serverTime,
+	}
 }
 
 func webApp() api.App {
@@ -66,8 +79,11 @@ func webApp() api.App {
 		ID: idApp, Name: "web", Revision: 4, CreatedAt: *ago(72 * time.Hour), UpdatedAt: *ago(90 * time.Minute),
 		Placement: api.Placement{Labels: api.Labels{"role": "web"}},
 		Spec: api.AppSpec{
-			Image: "registry.example/web:4", Command: []string{"serve", "--dir", "/srv"}, Port: 8080,
-			Env: map[string]string{"MODE": "fast", "GREETING": "hello, world"}, Resources: api.Resources{CPUCores: 0.5, MemBytes: 256 << 20},
+			Image:     "registry.example/web:4",
+			Command:   []string{"serve", "--dir", "/srv"},
+			Port:      8080,
+			Env:       map[string]string{"MODE": "fast", "GREETING": "hello, world"},
+			Resources: api.Resources{CPUCores: 0.5, MemBytes: 256 << 20},
 		},
 	}
 }
@@ -89,8 +105,14 @@ func deployment(id, node string, state api.DeploymentState, message string) api.
 
 func restartCommand(id, node string, state api.State) api.CommandStatus {
 	c := api.CommandStatus{
-		ID: id, Node: node, Seq: 7, Kind: "restart", State: state, CreatedAt: *ago(20 * time.Second), ExpiresAt: *ago(-14 * time.Minute),
-		Payload: json.RawMessage(`{"app_id":"` + idApp + `","app":"web"}`),
+		ID:        id,
+		Node:      node,
+		Seq:       7,
+		Kind:      "restart",
+		State:     state,
+		CreatedAt: *ago(20 * time.Second),
+		ExpiresAt: *ago(-14 * time.Minute),
+		Payload:   json.RawMessage(`{"app_id":"` + idApp + `","app":"web"}`),
 	}
 	c.NodeID = map[string]string{"web-1": idWeb1, "web-2": idWeb2}[node]
 	switch state {
@@ -101,7 +123,9 @@ func restartCommand(id, node string, state api.State) api.CommandStatus {
 		c.Result = &api.Result{Status: api.OutcomeSucceeded, Output: json.RawMessage(`{"deployment_id":"` + idDep1 + `"}`)}
 	case api.Failed:
 		c.AckedAt, c.EndedAt = ago(19*time.Second), ago(8*time.Second)
-		c.Result = &api.Result{Status: api.OutcomeFailed, Error: "the instance exited with code 3\nlog line one\nlog line two"}
+		c.Result = &api.Result{
+			Status: api.OutcomeFailed, Error: "the instance exited with code 3\nlog line one\nlog line two",
+		}
 	case api.Expired:
 		c.NeverRan, c.EndedAt, c.Reason = true, ago(time.Second), "expired"
 	case api.Lost:

@@ -130,7 +130,9 @@ func (d document[T]) MarshalJSON() ([]byte, error) { return d.raw, nil }
 
 // call sends an API request. Errors other than API errors and cancellation are
 // reported as an unreachable server.
-func call[Req, Res any](ctx context.Context, inv *invocation, e api.Endpoint[Req, Res], req Req) (document[Res], error) {
+func call[Req, Res any](
+	ctx context.Context, inv *invocation, e api.Endpoint[Req, Res], req Req,
+) (document[Res], error) {
 	endpoint := api.Endpoint[Req, document[Res]](e)
 	res, err := client.Call(ctx, inv.client, endpoint, req)
 	if _, isAPIError := errors.AsType[*api.Error](err); err == nil || isAPIError || ctx.Err() != nil {

@@ -35,7 +35,9 @@ func TestCredentials(t *testing.T) {
 	t.Setenv("BECKON_URL", "")
 	t.Setenv("BECKON_TOKEN", "")
 	tokenHint := "`beckon server token --data DIR` on the server host to create a token"
-	for _, args := range [][]string{{"status"}, {"node", "list"}, {"deploy", "web"}, {"status", "--token", " "}, {"status", "--token", "a\nb"}} {
+	for _, args := range [][]string{
+		{"status"}, {"node", "list"}, {"deploy", "web"}, {"status", "--token", " "}, {"status", "--token", "a\nb"},
+	} {
 		code, out, errOut := runCLI(args...)
 		if code != 3 || out != "" || !strings.Contains(errOut, tokenHint) {
 			t.Errorf("%q: exit %d, %s%s", args, code, out, errOut)
@@ -43,13 +45,15 @@ func TestCredentials(t *testing.T) {
 	}
 	code, _, errOut := runCLI("status", "-o", "json")
 	var problem api.Error
-	if err := json.Unmarshal([]byte(errOut), &problem); err != nil || code != 3 || problem.Code != api.OperatorTokenMissing {
+	if err := json.Unmarshal([]byte(errOut), &problem); err != nil ||
+		code != 3 || problem.Code != api.OperatorTokenMissing {
 		t.Errorf("unexpected result: exit %d, %s", code, errOut)
 	}
 	f := newFakeServer(t)
 	stub(f, api.GetStatus, api.Status{Version: "9"})
 	code, out, errOut := runCLI("status", "--url", f.URL+"/", "--token", "wrong")
-	if code != 3 || out != "" || !strings.HasPrefix(errOut, "beckon: unknown operator token\nhint: ") || !strings.Contains(errOut, tokenHint) {
+	if code != 3 || out != "" ||
+		!strings.HasPrefix(errOut, "beckon: unknown operator token\nhint: ") || !strings.Contains(errOut, tokenHint) {
 		t.Errorf("unexpected result: exit %d, %s%s", code, out, errOut)
 	}
 	t.Setenv("BECKON_URL", f.URL)
@@ -72,7 +76,8 @@ func TestInvalidServerURL(t *testing.T) {
 			t.Errorf("%s: exit %d, %s", address, code, errOut)
 		}
 	}
-	if code, _, errOut := runCLI("status", "--token", "x", "--url", "http://u:secret@x"); code != 2 || strings.Contains(errOut, "secret") {
+	if code, _, errOut := runCLI("status", "--token", "x", "--url", "http://u:secret@x"); code != 2 ||
+		strings.Contains(errOut, "secret") {
 		t.Errorf("unexpected result: exit %d, %s", code, errOut)
 	}
 }
@@ -95,14 +100,26 @@ func newTLSServer(t *testing.T) (*fakeServer, seal.Pin) {
 		}
 		return c
 	}
-	root := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
+	root := &x509.Certificate{
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: "ca"},
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+	}
 	ca := issue(root, root)
-	leaf := issue(&x509.Certificate{SerialNumber: big.NewInt(2), DNSNames: []string{api.ServerName}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}, ca)
+	leaf := issue(&x509.Certificate{
+		SerialNumber: big.NewInt(2),
+		DNSNames:     []string{api.ServerName},
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	}, ca)
 	f := newFakeServer(t)
 	plain := f.Server
 	f.Server = httptest.NewUnstartedServer(plain.Config.Handler)
 	f.Server.Config.ErrorLog = log.New(io.Discard, "", 0)
-	f.Server.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{leaf.Raw, ca.Raw}, PrivateKey: key}}}
+	f.Server.TLS = &tls.Config{
+		Certificates: []tls.Certificate{{Certificate: [][]byte{leaf.Raw, ca.Raw}, PrivateKey: key}},
+	}
 	f.Server.StartTLS()
 	t.Cleanup(f.Server.Close)
 	return f, seal.PinOf(ca)
@@ -159,7 +176,8 @@ func TestUnreachableServer(t *testing.T) {
 	f.Close()
 	code, out, errOut = f.run("node list -o json")
 	var problem struct{ Code, Detail, Hint string }
-	if err := json.Unmarshal([]byte(errOut), &problem); err != nil || code != 6 || out != "" || problem.Code != "unreachable" || problem.Hint == "" {
+	if err := json.Unmarshal([]byte(errOut), &problem); err != nil || code != 6 ||
+		out != "" || problem.Code != "unreachable" || problem.Hint == "" {
 		t.Errorf("unexpected result: exit %d, %s%s", code, out, errOut)
 	}
 }

@@ -63,8 +63,12 @@ func (l list[Req, T]) runLatest(ctx context.Context, inv *invocation) error {
 	return l.print(inv, page)
 }
 
-func (l list[Req, T]) collect(ctx context.Context, inv *invocation, after string, limit int) (api.Page[document[T]], error) {
-	return collect(ctx, inv, l.endpoint, func(pageReq api.PageRequest) Req { return l.request(inv, pageReq) }, after, limit)
+func (l list[Req, T]) collect(
+	ctx context.Context, inv *invocation, after string, limit int,
+) (api.Page[document[T]], error) {
+	return collect(ctx, inv, l.endpoint, func(pageReq api.PageRequest) Req {
+		return l.request(inv, pageReq)
+	}, after, limit)
 }
 
 func (l list[Req, T]) print(inv *invocation, page api.Page[document[T]]) error {
@@ -92,7 +96,8 @@ func (inv *invocation) limit() (int, error) {
 
 // collect fetches up to limit items, page by page, starting from the cursor
 // after.
-func collect[Req, T any](ctx context.Context, inv *invocation, e api.Endpoint[Req, api.Page[T]], request func(api.PageRequest) Req,
+func collect[Req, T any](ctx context.Context, inv *invocation,
+	e api.Endpoint[Req, api.Page[T]], request func(api.PageRequest) Req,
 	after string, limit int,
 ) (api.Page[document[T]], error) {
 	endpoint := api.Endpoint[Req, api.Page[document[T]]](e)

@@ -63,7 +63,9 @@ func showLogs(ctx context.Context, inv *invocation) error {
 	if since > 0 {
 		req.Since = start.Add(-since)
 	}
-	v := &logView{invocation: inv, multiNode: req.Node == "" && app.Value.Placement.Node == "", positions: map[string]string{}}
+	v := &logView{
+		invocation: inv, multiNode: req.Node == "" && app.Value.Placement.Node == "", positions: map[string]string{},
+	}
 	return v.watch(ctx, req, start)
 }
 

@@ -26,7 +26,9 @@ func (f *fakeServer) stubLogs(parts ...[]string) {
 			l := api.AppLogLine{Note: text}
 			if node, rest, ok := strings.Cut(text, " "); ok {
 				at := serverTime.Add(time.Duration(len(rest)))
-				l = api.AppLogLine{Node: node, DeploymentID: "dep_" + node, LogLine: &api.LogLine{At: at, Stream: "stdout", Line: rest}}
+				l = api.AppLogLine{
+					Node: node, DeploymentID: "dep_" + node, LogLine: &api.LogLine{At: at, Stream: "stdout", Line: rest},
+				}
 			}
 			json.NewEncoder(w).Encode(l)
 		}
@@ -55,7 +57,9 @@ func TestLogs(t *testing.T) {
 	checkOutput(t, "interrupted stream", code, out, errOut, 0, "web-1 | a\nweb-2 | a\nweb-1 | bb\n", "")
 	position := "dep_web-%d@2026-11-30T12:00:00.000000001Z"
 	after := fmt.Sprintf(position+","+position, 1, 2)
-	want := logsRequestLine(api.AppLogsRequest{App: "web", Tail: "7", Since: serverTime.Add(-10 * time.Minute), After: after})
+	want := logsRequestLine(api.AppLogsRequest{
+		App: "web", Tail: "7", Since: serverTime.Add(-10 * time.Minute), After: after,
+	})
 	if len(f.requests) != 3 || f.requests[2] != want {
 		t.Errorf("requests = %q, want three ending with %q", f.requests, want)
 	}
@@ -98,5 +102,6 @@ func TestLogsErrors(t *testing.T) {
 	code, out, errOut := f.run("logs -f x")
 	checkOutput(t, "no app", code, out, errOut, 4, "", "beckon: app \"x\" not found\n")
 	code, out, errOut = f.run("logs x --since -1m")
-	checkOutput(t, "negative --since", code, out, errOut, 2, "", "beckon: --since: invalid duration \"-1m\" (examples: 30d, 8h, 90s)\n")
+	checkOutput(t, "negative --since", code, out, errOut, 2,
+		"", "beckon: --since: invalid duration \"-1m\" (examples: 30d, 8h, 90s)\n")
 }

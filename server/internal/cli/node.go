@@ -97,7 +97,8 @@ func showNode(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		n := res.Value
-		return errors.Join(inv.printFields(nodeFields(inv, n)...), printConditions(inv, n.Conditions), printInstances(inv, n.Metrics))
+		return errors.Join(inv.printFields(nodeFields(inv, n)...),
+			printConditions(inv, n.Conditions), printInstances(inv, n.Metrics))
 	})
 }
 
@@ -106,7 +107,9 @@ func approveNode(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, inv, api.ApproveNode, api.ApproveNodeRequest{WriteOptions: writeOptions(0), Node: name, Code: inv.String("code")})
+	res, err := call(ctx, inv, api.ApproveNode, api.ApproveNodeRequest{
+		WriteOptions: writeOptions(0), Node: name, Code: inv.String("code"),
+	})
 	if err != nil {
 		return err
 	}
@@ -124,7 +127,9 @@ func allowSigned(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, inv, api.AllowSigned, api.AllowSignedRequest{WriteOptions: writeOptions(0), Node: name, Allow: !inv.Bool("disable")})
+	res, err := call(ctx, inv, api.AllowSigned, api.AllowSignedRequest{
+		WriteOptions: writeOptions(0), Node: name, Allow: !inv.Bool("disable"),
+	})
 	if err != nil {
 		return err
 	}
@@ -163,8 +168,14 @@ func nodeFields(inv *invocation, n api.Node) []field {
 		{"hostname", n.Hostname},
 		{"platform", platform(n)},
 		{"cpu cores", formatNonzero(n.CPUCores) + cpuUsageSuffix(n.Metrics)},
-		{"memory", formatSize(n.MemBytes) + bytesUsedSuffix(n.Metrics, func(m *api.NodeMetrics) *int64 { return m.MemUsed })},
-		{"disk", formatSize(n.DiskBytes) + bytesUsedSuffix(n.Metrics, func(m *api.NodeMetrics) *int64 { return m.DiskUsed })},
+		{
+			"memory", formatSize(n.MemBytes) + bytesUsedSuffix(n.Metrics,
+				func(m *api.NodeMetrics) *int64 { return m.MemUsed }),
+		},
+		{
+			"disk", formatSize(n.DiskBytes) + bytesUsedSuffix(n.Metrics,
+				func(m *api.NodeMetrics) *int64 { return m.DiskUsed }),
+		},
 		{"metrics collected", formatSampleTime(inv, n.Metrics)},
 		{"agent", n.AgentVersion},
 		{"protocol", formatNonzero(n.Protocol)},
@@ -179,13 +190,19 @@ func nodeFields(inv *invocation, n api.Node) []field {
 	}
 	switch {
 	case n.Proxy != nil:
-		fields = append(fields, field{"TLS intercepted by", cmp.Or(n.Proxy.Issuer, "an unknown proxy") + "; requests are signed"})
+		fields = append(fields, field{
+			"TLS intercepted by", cmp.Or(n.Proxy.Issuer, "an unknown proxy") + "; requests are signed",
+		})
 	case n.AllowSigned:
 		fields = append(fields, field{"signed requests", "allowed"})
 	}
 	if n.DuplicateAgent != nil {
-		fields = append(fields, field{"duplicate identity", inv.timestamp(&n.DuplicateAgent.Since) + ", another machine is using this identity from " +
-			cmp.Or(n.DuplicateAgent.Address, "an unknown address")})
+		fields = append(fields,
+			field{
+				"duplicate identity",
+				inv.timestamp(&n.DuplicateAgent.Since) + ", another machine is using this identity from " +
+					cmp.Or(n.DuplicateAgent.Address, "an unknown address"),
+			})
 	}
 	if n.RevokedAt != nil {
 		fields = append(fields, field{"revoked", inv.timestamp(n.RevokedAt)})
@@ -203,7 +220,8 @@ func nodeStatus(n api.Node) string {
 		return fmt.Sprintf("%s, locked after too many incorrect codes; "+
 			"revoke the node and join again with a new token", n.Status)
 	}
-	return fmt.Sprintf("%s; read the code on the machine, then run: beckon node approve %s --code CODE", n.Status, cmp.Or(n.Name, n.ID))
+	return fmt.Sprintf("%s; read the code on the machine, then run: beckon node approve %s --code CODE",
+		n.Status, cmp.Or(n.Name, n.ID))
 }
 
 // formatPresence returns the node's presence, which applies only to joined

@@ -23,8 +23,10 @@ func printInstances(inv *invocation, s *api.Sample) error {
 	var rows [][]string
 	for _, i := range s.Instances {
 		rows = append(rows, []string{
-			nameWithID(i.Name, i.DeploymentID), formatOptional(i.CPUCores, func(cores float64) string { return strconv.FormatFloat(cores, 'f', 2, 64) }),
-			formatOptional(i.MemBytes, formatSize), formatOptional(i.MemLimit, formatSize), formatOptional(i.Restarts, strconv.Itoa), inv.relativeTime(i.StartedAt),
+			nameWithID(i.Name, i.DeploymentID),
+			formatOptional(i.CPUCores, func(cores float64) string { return strconv.FormatFloat(cores, 'f', 2, 64) }),
+			formatOptional(i.MemBytes, formatSize), formatOptional(i.MemLimit, formatSize),
+			formatOptional(i.Restarts, strconv.Itoa), inv.relativeTime(i.StartedAt),
 		})
 	}
 	if s.Omitted > 0 {
@@ -61,7 +63,8 @@ func utilization(n api.Node) (cpu, memory, disk string) {
 		return func(used int64) string { return percent(100 * float64(used) / float64(total)) }
 	}
 	used := n.Metrics.Node
-	return formatOptional(used.CPUPct, percent), formatOptional(used.MemUsed, percentOf(n.MemBytes)), formatOptional(used.DiskUsed, percentOf(n.DiskBytes))
+	return formatOptional(used.CPUPct, percent), formatOptional(used.MemUsed,
+		percentOf(n.MemBytes)), formatOptional(used.DiskUsed, percentOf(n.DiskBytes))
 }
 
 func percent(p float64) string { return strconv.FormatFloat(p, 'f', 0, 64) + "%" }

@@ -88,7 +88,8 @@ func createOperator(ctx context.Context, inv *invocation) error {
 		if t.ExpiresAt != nil {
 			expiry = "expires " + inv.relativeTime(t.ExpiresAt)
 		}
-		inv.infof("Token %s has scope %s and %s. It will not be shown again. Set BECKON_TOKEN to use it.", t.Name, t.Scope, expiry)
+		inv.infof("Token %s has scope %s and %s. It will not be shown again. Set BECKON_TOKEN to use it.",
+			t.Name, t.Scope, expiry)
 		return inv.printf("%s", t.Token)
 	})
 }
@@ -98,7 +99,9 @@ func revokeOperator(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, inv, api.RevokeOperatorToken, api.RevokeOperatorTokenRequest{WriteOptions: writeOptions(0), Token: name})
+	res, err := call(ctx, inv, api.RevokeOperatorToken, api.RevokeOperatorTokenRequest{
+		WriteOptions: writeOptions(0), Token: name,
+	})
 	if err != nil {
 		return err
 	}

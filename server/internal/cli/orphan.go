@@ -34,7 +34,8 @@ func orphanCommand() *urfave.Command {
 				started = inv.relativeTime(o.Instance.StartedAt)
 			}
 			return []string{
-				o.ID, o.App, formatNonzero(o.Revision), source, cmp.Or(o.Node, o.NodeID), string(o.State), started, inv.relativeTime(&o.FoundAt), truncate(o.Message, 50),
+				o.ID, o.App, formatNonzero(o.Revision), source, cmp.Or(o.Node, o.NodeID),
+				string(o.State), started, inv.relativeTime(&o.FoundAt), truncate(o.Message, 50),
 			}
 		},
 		emptyMessage: "no orphans",
@@ -74,7 +75,9 @@ func adoptOrphan(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, inv, api.AdoptOrphan, api.AdoptOrphanRequest{WriteOptions: writeOptions(0), ID: id, Name: inv.String("name")})
+	res, err := call(ctx, inv, api.AdoptOrphan, api.AdoptOrphanRequest{
+		WriteOptions: writeOptions(0), ID: id, Name: inv.String("name"),
+	})
 	if err != nil {
 		return err
 	}
@@ -86,8 +89,9 @@ func removeOrphan(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	return runOperation(ctx, inv, "removal of "+id, "beckon orphan list", func(w api.WriteOptions) (document[appCommands], error) {
-		e := api.Endpoint[api.RemoveOrphanRequest, appCommands](api.RemoveOrphan)
-		return call(ctx, inv, e, api.RemoveOrphanRequest{WriteOptions: w, ID: id})
-	})
+	return runOperation(ctx, inv, "removal of "+id, "beckon orphan list",
+		func(w api.WriteOptions) (document[appCommands], error) {
+			e := api.Endpoint[api.RemoveOrphanRequest, appCommands](api.RemoveOrphan)
+			return call(ctx, inv, e, api.RemoveOrphanRequest{WriteOptions: w, ID: id})
+		})
 }

@@ -14,9 +14,12 @@ func TestOrphans(t *testing.T) {
 		ID: idDep1, AppID: idApp, App: "web", Node: "web-1", Revision: 4, Spec: &web, State: api.DeploymentRunning,
 		Instance: &api.RunningInstance{ID: "4f1c9a", StartedAt: ago(3 * time.Minute)}, FoundAt: *ago(5 * time.Second),
 	}
-	second := api.Orphan{ID: stopped.ID, App: "old", NodeID: idWeb2, Revision: 1, State: stopped.State, FoundAt: *ago(5 * time.Second)}
+	second := api.Orphan{
+		ID: stopped.ID, App: "old", NodeID: idWeb2, Revision: 1, State: stopped.State, FoundAt: *ago(5 * time.Second),
+	}
 	stub(f, api.ListOrphans, api.Page[api.Orphan]{Items: []api.Orphan{first, second}}, api.Page[api.Orphan]{})
-	stub(f, api.AdoptOrphan, api.Errorf(api.NameTaken, "app web already exists"), deployment(idDep1, "web-1", api.DeploymentRunning, ""))
+	stub(f, api.AdoptOrphan, api.Errorf(api.NameTaken, "app web already exists"),
+		deployment(idDep1, "web-1", api.DeploymentRunning, ""))
 	stub(f, api.RemoveOrphan, api.AppCommands{Items: []api.CommandStatus{restartCommand(idCmd1, "web-1", api.Succeeded)}})
 
 	code, out, errOut := f.run("orphan list --node web-1")
@@ -35,7 +38,8 @@ func TestOrphans(t *testing.T) {
 		t.Errorf("orphan remove: exit %d\n%s", code, out)
 	}
 	for i, want := range []string{
-		"GET /api/v1/orphans?limit=100&node=web-1", "GET /api/v1/orphans?limit=100", "POST /api/v1/orphans/" + idDep1 + "/adopt {}",
+		"GET /api/v1/orphans?limit=100&node=web-1", "GET /api/v1/orphans?limit=100",
+		"POST /api/v1/orphans/" + idDep1 + "/adopt {}",
 		"POST /api/v1/orphans/" + idDep1 + `/adopt {"name":"web-2"}`, "DELETE /api/v1/orphans/" + idDep1,
 	} {
 		if f.requests[i] != want {

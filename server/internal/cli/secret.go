@@ -24,7 +24,10 @@ func secretCommand() *urfave.Command {
 		},
 		header: "SECRET | VERSION | VALUES | NODES | USER | UPDATED",
 		row: func(inv *invocation, s api.Secret) []string {
-			return []string{s.Name, formatNonzero(s.Version), fmt.Sprint(len(s.Values)), strings.Join(describeSelector(s), ", "), s.AsUser, inv.relativeTime(&s.UpdatedAt)}
+			return []string{
+				s.Name, formatNonzero(s.Version), fmt.Sprint(len(s.Values)),
+				strings.Join(describeSelector(s), ", "), s.AsUser, inv.relativeTime(&s.UpdatedAt),
+			}
 		},
 		emptyMessage: "no secret sets; create one with: beckon secret set NAME KEY=@FILE",
 	}
@@ -123,7 +126,8 @@ func setSecret(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		s := res.Value.Secret
-		if err := inv.printf("secret set %s saved as version %d for %s", s.Name, s.Version, cmp.Or(strings.Join(describeSelector(s), " and "), "apps only")); err != nil {
+		if err := inv.printf("secret set %s saved as version %d for %s", s.Name, s.Version,
+			cmp.Or(strings.Join(describeSelector(s), " and "), "apps only")); err != nil {
 			return err
 		}
 		inv.infof("to use it in an app, run `beckon app put APP ... --secret %s` and deploy the app", s.Name)
@@ -272,7 +276,9 @@ func removeSecret(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, inv, api.DeleteSecret, api.DeleteSecretRequest{WriteOptions: writeOptions(0), Secret: name, Force: inv.Bool("force")})
+	res, err := call(ctx, inv, api.DeleteSecret, api.DeleteSecretRequest{
+		WriteOptions: writeOptions(0), Secret: name, Force: inv.Bool("force"),
+	})
 	if err != nil {
 		return err
 	}

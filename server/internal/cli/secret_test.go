@@ -14,8 +14,10 @@ func dbSecret() api.Secret {
 	return api.Secret{
 		ID: "sec_1", Name: "db", Version: 3, AsUser: "postgres",
 		NodeSelector: api.NodeSelector{Nodes: []string{"web-1"}, Labels: api.Labels{"zone": "a"}},
-		Values:       []api.SecretValue{{Name: "CERT", Version: 1, SizeBytes: 2048}, {Name: "PASSWORD", Version: 3, SizeBytes: 12}},
-		CreatedAt:    *ago(2 * time.Hour), UpdatedAt: *ago(time.Minute),
+		Values: []api.SecretValue{
+			{Name: "CERT", Version: 1, SizeBytes: 2048}, {Name: "PASSWORD", Version: 3, SizeBytes: 12},
+		},
+		CreatedAt: *ago(2 * time.Hour), UpdatedAt: *ago(time.Minute),
 	}
 }
 
@@ -36,19 +38,26 @@ func TestSecretSet(t *testing.T) {
 	stored := dbSecret()
 	appsOnly := stored
 	appsOnly.NodeSelector = api.NodeSelector{}
-	stub(f, api.SetSecret, api.SetSecretResponse{Secret: stored}, api.SetSecretResponse{Secret: stored}, api.SetSecretResponse{Secret: appsOnly})
+	stub(f, api.SetSecret, api.SetSecretResponse{Secret: stored},
+		api.SetSecretResponse{Secret: stored}, api.SetSecretResponse{Secret: appsOnly})
 
 	for _, c := range []struct{ line, out, body string }{
 		{
-			"secret set db PASSWORD=@" + password + " CERT=@" + pem + " USER=shop=1 --node web-1 --on zone=a --as-user postgres",
+			"secret set db PASSWORD=@" + password + " CERT=@" + pem +
+				" USER=shop=1 --node web-1 --on zone=a --as-user postgres",
 			"secret set db saved as version 3 for node web-1 and nodes with zone=a\n",
 			`{"values":{"CERT":"-----A\n-----B\n","PASSWORD":"hunter2","USER":"shop=1"},"node_selector":{"nodes":["web-1"],"labels":{"zone":"a"}},"as_user":"postgres"}`,
 		},
-		{"secret set db --base64 BLOB=@" + binary + " --unset USER", "secret set db saved as version 3 for node web-1 and nodes with zone=a\n", `{"values":{"BLOB":"AP8="},"unset":["USER"]}`},
+		{
+			"secret set db --base64 BLOB=@" + binary + " --unset USER",
+			"secret set db saved as version 3 for node web-1 and nodes with zone=a\n",
+			`{"values":{"BLOB":"AP8="},"unset":["USER"]}`,
+		},
 		{"secret set db --apps-only", "secret set db saved as version 3 for apps only\n", `{"node_selector":{}}`},
 	} {
 		code, out, errOut := f.run(c.line)
-		checkOutput(t, c.line, code, out, errOut, 0, c.out, "to use it in an app, run `beckon app put APP ... --secret db` and deploy the app\n")
+		checkOutput(t, c.line, code, out, errOut, 0, c.out,
+			"to use it in an app, run `beckon app put APP ... --secret db` and deploy the app\n")
 		if last, want := f.requests[len(f.requests)-1], "POST /api/v1/secrets/db "+c.body; last != want {
 			t.Errorf("%s: sent %s, want %s", c.line, last, want)
 		}
@@ -117,7 +126,8 @@ func TestSecrets(t *testing.T) {
 	code, out, errOut = f.run("secret remove db")
 	checkOutput(t, "secret remove", code, out, errOut, 5, "", "beckon: the secret set db is used by shop\n")
 	code, out, errOut = f.run("secret delete db --force")
-	checkOutput(t, "secret delete --force", code, out, errOut, 0, "secret set db removed; online nodes delete it immediately\n", "")
+	checkOutput(t, "secret delete --force",
+		code, out, errOut, 0, "secret set db removed; online nodes delete it immediately\n", "")
 	if last, want := f.requests[len(f.requests)-1], "DELETE /api/v1/secrets/db?force=true"; last != want {
 		t.Errorf("sent %s, want %s", last, want)
 	}

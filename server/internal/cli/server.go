@@ -65,7 +65,8 @@ If --agent-listen and --operator-listen are the same, connections to the host na
 				Name:    "otlp-endpoint",
 				EnvVars: []string{"OTEL_EXPORTER_OTLP_ENDPOINT"},
 				Usage:   "Export command traces to the OTLP/HTTP endpoint at `URL`",
-				Action:  cmdline.RejectPassword("otlp-endpoint", "OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT instead"),
+				Action: cmdline.RejectPassword("otlp-endpoint",
+					"OTEL_EXPORTER_OTLP_ENDPOINT", "set OTEL_EXPORTER_OTLP_ENDPOINT instead"),
 			},
 			&urfave.IntFlag{
 				Name:  "retention-days",
@@ -137,7 +138,8 @@ func runServer(c *urfave.Context) error {
 	if text := c.String("agent-url"); text != "" && !strings.HasPrefix(text, "https://") {
 		return cmdline.Usagef("--agent-url must start with https://, got %q (example: https://beckon.example.com:8443)", text)
 	}
-	if u, err := url.Parse(c.String("otlp-endpoint")); err != nil || c.String("otlp-endpoint") != "" && (u.Scheme != "http" && u.Scheme != "https" || u.Host == "") {
+	if u, err := url.Parse(c.String("otlp-endpoint")); err != nil ||
+		c.String("otlp-endpoint") != "" && (u.Scheme != "http" && u.Scheme != "https" || u.Host == "") {
 		return cmdline.Usagef("--otlp-endpoint: invalid URL %q (example: http://localhost:4318)", c.String("otlp-endpoint"))
 	}
 	if c.Int("retention-days") < 8 || c.Int("retention-rows") < 1000 {
@@ -183,7 +185,8 @@ func runServer(c *urfave.Context) error {
 		return err
 	}
 	log.Info("serving", "version", version.String(), "agents", listeners.Agents.Addr().String(), "agent_url", agentURL,
-		"operators", listeners.Operators.Addr().String(), "operators_tls", listeners.OperatorsTLS, "ca_sha256", string(s.Pin()))
+		"operators", listeners.Operators.Addr().String(),
+		"operators_tls", listeners.OperatorsTLS, "ca_sha256", string(s.Pin()))
 	err = s.Run(c.Context, listeners)
 	log.Info("stopped")
 	return err
@@ -216,8 +219,10 @@ func parseTrustedProxies(list string) (prefixes []netip.Prefix, err error) {
 // that a port conflict leaves no files behind.
 func listen(c *urfave.Context) (listeners server.Listeners, err error) {
 	// Port 0 selects a different port for each listener.
-	shared := c.String("agent-listen") == c.String("operator-listen") && !strings.HasSuffix(c.String("agent-listen"), ":0")
-	if u, err := url.Parse(c.String("agent-url")); shared && (err != nil || u.Hostname() == "" || net.ParseIP(u.Hostname()) != nil) {
+	shared := c.String("agent-listen") == c.String("operator-listen") &&
+		!strings.HasSuffix(c.String("agent-listen"), ":0")
+	if u, err := url.Parse(c.String("agent-url")); shared &&
+		(err != nil || u.Hostname() == "" || net.ParseIP(u.Hostname()) != nil) {
 		return listeners, cmdline.Usagef("a shared listen address requires a dedicated host name in --agent-url (example: " +
 			"https://agents.example.com)")
 	}

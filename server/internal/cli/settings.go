@@ -62,13 +62,16 @@ func setNode(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	if changed {
-		res, err = call(ctx, inv, api.PutNodeSettings, api.PutNodeSettingsRequest{WriteOptions: writeOptions(0), Node: res.Value.ID, Settings: settings})
+		res, err = call(ctx, inv, api.PutNodeSettings, api.PutNodeSettingsRequest{
+			WriteOptions: writeOptions(0), Node: res.Value.ID, Settings: settings,
+		})
 		if err != nil {
 			return err
 		}
 	}
 	return inv.print(res, func() error {
-		return inv.printf("settings for node %s: %s", nameWithID(res.Value.Name, res.Value.ID), cmp.Or(formatSettings(res.Value.Settings), "none"))
+		return inv.printf("settings for node %s: %s", nameWithID(res.Value.Name, res.Value.ID),
+			cmp.Or(formatSettings(res.Value.Settings), "none"))
 	})
 }
 
@@ -82,7 +85,8 @@ func setClusterSettings(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	if changed {
-		if res, err = call(ctx, inv, api.PutSettings, api.PutSettingsRequest{WriteOptions: writeOptions(0), Settings: settings}); err != nil {
+		if res, err = call(ctx, inv, api.PutSettings,
+			api.PutSettingsRequest{WriteOptions: writeOptions(0), Settings: settings}); err != nil {
 			return err
 		}
 	}

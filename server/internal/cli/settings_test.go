@@ -27,12 +27,22 @@ func TestNodeSetKeepsOmittedSettings(t *testing.T) {
 	}{
 		{"node set web-1", 0, "settings for node web-1 (" + idWeb1 + "): tier 1\n", "", "GET /api/v1/nodes/web-1", ""},
 		{
-			"node set web-1 --tier 0 --metrics-interval 1m", 0, "settings for node web-1 (" + idWeb1 + "): tier 0, metrics every 1m\n", "",
+			"node set web-1 --tier 0 --metrics-interval 1m", 0,
+			"settings for node web-1 (" + idWeb1 + "): tier 0, metrics every 1m\n", "",
 			"PUT /api/v1/nodes/" + idWeb1 + "/settings", `{"tier":0,"metrics_interval_s":60}`,
 		},
-		{"node set web-1 --reset", 0, "settings for node web-2 (" + idWeb2 + "): none\n", "", "PUT /api/v1/nodes/" + idWeb1 + "/settings", `{}`},
-		{"node set web-1 --tier 3", 5, "", "beckon: node web-1 was installed with tier 2\n", "PUT /api/v1/nodes/" + idWeb1 + "/settings", `{"tier":3}`},
-		{"node set --all", 0, "settings for all nodes: log level warn, fallback URL https://old:8443\n", "", "GET /api/v1/settings", ""},
+		{
+			"node set web-1 --reset", 0, "settings for node web-2 (" + idWeb2 + "): none\n",
+			"", "PUT /api/v1/nodes/" + idWeb1 + "/settings", `{}`,
+		},
+		{
+			"node set web-1 --tier 3", 5, "", "beckon: node web-1 was installed with tier 2\n",
+			"PUT /api/v1/nodes/" + idWeb1 + "/settings", `{"tier":3}`,
+		},
+		{
+			"node set --all", 0, "settings for all nodes: log level warn, fallback URL https://old:8443\n",
+			"", "GET /api/v1/settings", "",
+		},
 		{
 			"node set --all --fallback-url https://new:8443/ --fallback-url https://old:8443", 0,
 			"settings for all nodes: log level warn, fallback URL https://new:8443 or https://old:8443\n", "",
@@ -45,7 +55,9 @@ func TestNodeSetKeepsOmittedSettings(t *testing.T) {
 			t.Errorf("%s: sent %s, want %s", c.line, last, want)
 		}
 	}
-	for _, line := range []string{"node set", "node set --tier 1", "node set web-1 --all", "node set web-1 --metrics-interval 1.5s"} {
+	for _, line := range []string{
+		"node set", "node set --tier 1", "node set web-1 --all", "node set web-1 --metrics-interval 1.5s",
+	} {
 		if code, _, errOut := f.run(line); code != 2 {
 			t.Errorf("%s: exit %d, %s", line, code, errOut)
 		}

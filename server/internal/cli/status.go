@@ -36,7 +36,9 @@ func showStatus(ctx context.Context, inv *invocation) error {
 			{"open commands", formatCounts(s.Commands)},
 		}
 		if s.Awaiting > 0 {
-			fields = append(fields, field{"awaiting approval", formatNonzero(s.Awaiting) + ", see: beckon node list --status awaiting_approval"})
+			fields = append(fields, field{
+				"awaiting approval", formatNonzero(s.Awaiting) + ", see: beckon node list --status awaiting_approval",
+			})
 		}
 		if s.Orphans > 0 {
 			fields = append(fields, field{"orphans", formatNonzero(s.Orphans) + ", see: beckon orphan list"})

@@ -21,7 +21,10 @@ func tokenCommand() *urfave.Command {
 			if t.State == api.TokenStateUsed || t.State == api.TokenStateRevoked {
 				expires = placeholder
 			}
-			return []string{t.ID, cmp.Or(t.Node, t.NodeID), string(t.State), inv.relativeTime(&t.CreatedAt), expires, inv.relativeTime(t.UsedAt)}
+			return []string{
+				t.ID, cmp.Or(t.Node, t.NodeID), string(t.State),
+				inv.relativeTime(&t.CreatedAt), expires, inv.relativeTime(t.UsedAt),
+			}
 		},
 		emptyMessage: "no join tokens; create one with: beckon token create --name NODE",
 	}
@@ -99,7 +102,8 @@ func createToken(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		t := res.Value
-		inv.infof("Run this command on the machine. The token is single-use and expires %s.", inv.relativeTime(&t.ExpiresAt))
+		inv.infof("Run this command on the machine. The token is single-use and expires %s.",
+			inv.relativeTime(&t.ExpiresAt))
 		if err := inv.printf("%s", t.Command); err != nil {
 			return err
 		}

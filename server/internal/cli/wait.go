@@ -66,7 +66,9 @@ func (limit waitLimit) initial() time.Duration { return min(limit.timeout, initi
 // poll calls check with backoff until it reports done or the deadline passes.
 // It retries transient errors and returns the last one if it persists until the
 // deadline.
-func (inv *invocation) poll(ctx context.Context, limit waitLimit, check func(context.Context) (done bool, err error)) (bool, error) {
+func (inv *invocation) poll(
+	ctx context.Context, limit waitLimit, check func(context.Context) (done bool, err error),
+) (bool, error) {
 	waitCtx, cancel := context.WithDeadline(ctx, limit.deadline)
 	defer cancel()
 	var lastErr error
@@ -126,7 +128,9 @@ func (inv *invocation) progress(subject, key, line string) {
 
 // awaitCommands polls until all commands finish or the wait times out. It
 // updates commands in place.
-func (inv *invocation) awaitCommands(ctx context.Context, limit waitLimit, commands []document[api.CommandStatus]) error {
+func (inv *invocation) awaitCommands(
+	ctx context.Context, limit waitLimit, commands []document[api.CommandStatus],
+) error {
 	if limit.timeout == 0 || allTerminal(commands) {
 		return nil
 	}
@@ -168,7 +172,9 @@ func allTerminal(commands []document[api.CommandStatus]) bool {
 
 // commandsError returns an error if a command failed or the wait timed out. A
 // failure takes precedence.
-func (inv *invocation) commandsError(limit waitLimit, operation, hint string, commands []document[api.CommandStatus]) error {
+func (inv *invocation) commandsError(
+	limit waitLimit, operation, hint string, commands []document[api.CommandStatus],
+) error {
 	var failed, pending []string
 	for _, c := range commands {
 		switch s := c.Value.State; {

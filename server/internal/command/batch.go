@@ -21,7 +21,9 @@ const maxEnqueuePerTx = 200
 // CreateBatch implements [api.CreateBatch]. It returns [api.NoNodeMatches] if
 // no active node has the labels, and waits up to req.Wait for the batch to
 // finish.
-func (s *Service) CreateBatch(ctx context.Context, req api.CreateBatchRequest) (res api.CreateBatchResponse, err error) {
+func (s *Service) CreateBatch(
+	ctx context.Context, req api.CreateBatchRequest,
+) (res api.CreateBatchResponse, err error) {
 	k, err := api.LookupKind(req.Kind)
 	if err != nil {
 		return res, err
@@ -41,7 +43,8 @@ func (s *Service) CreateBatch(ctx context.Context, req api.CreateBatchRequest) (
 			INSERT INTO batches (id, kind, payload, labels, ttl_ms, max_parallel, max_failures, late_joiners, state, created_at,
 				requested_by, parent_trace, trace_state)
 			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, 'running', $9, $10, $11, $12)`,
-			id, req.Kind, string(req.Payload), store.JSON(req.Labels), ttl.Milliseconds(), req.MaxParallel, req.MaxFailures, req.LateJoiners, millis(tx.Now),
+			id, req.Kind, string(req.Payload), store.JSON(req.Labels), ttl.Milliseconds(),
+			req.MaxParallel, req.MaxFailures, req.LateJoiners, millis(tx.Now),
 			source.operator, source.trace.Parent, source.trace.State)
 		if err != nil {
 			return fmt.Errorf("store batch: %w", err)
@@ -53,7 +56,9 @@ func (s *Service) CreateBatch(ctx context.Context, req api.CreateBatchRequest) (
 		if n == 0 {
 			return api.Errorf(api.NoNodeMatches, "no active node has all of the labels %s", req.Labels)
 		}
-		return event.Record(tx, api.Event{Kind: "batch_created", Subject: id, Message: fmt.Sprintf("%s; nodes: %d", req.Kind, n)})
+		return event.Record(tx, api.Event{
+			Kind: "batch_created", Subject: id, Message: fmt.Sprintf("%s; nodes: %d", req.Kind, n),
+		})
 	})
 	if err != nil {
 		return res, err
@@ -81,7 +86,8 @@ func addMatchingNodes(tx *store.Tx, batch string, labels api.Labels) (n int, err
 		if !candidate.HasLabels(labels) {
 			continue
 		}
-		added, err := tx.Changed(`INSERT INTO batch_nodes (batch_id, node_id) VALUES ($1, $2) ON CONFLICT DO NOTHING`, batch, candidate.ID)
+		added, err := tx.Changed(`INSERT INTO batch_nodes (batch_id, node_id) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
+			batch, candidate.ID)
 		if err != nil {
 			return 0, fmt.Errorf("add node to batch: %w", err)
 		}
@@ -152,7 +158,8 @@ func (s *Service) stepBatch(tx *store.Tx, id string) (more bool, err error) {
 	var source origin
 	err = tx.QueryRow(`
 		UPDATE batches SET state = state WHERE id = $1 AND state = 'running'
-		RETURNING ignored_failures, ttl_ms, requested_by, parent_trace, trace_state`, id).Scan(&ignoredFailures, &ttlMillis, &source.operator, &source.trace.Parent, &source.trace.State)
+		RETURNING ignored_failures, ttl_ms, requested_by, parent_trace, trace_state`,
+		id).Scan(&ignoredFailures, &ttlMillis, &source.operator, &source.trace.Parent, &source.trace.State)
 	if errors.Is(err, sql.ErrNoRows) {
 		return false, nil
 	}
@@ -176,7 +183,9 @@ func (s *Service) stepBatch(tx *store.Tx, id string) (more bool, err error) {
 	case slots <= 0:
 		return false, nil
 	}
-	return true, s.enqueueNext(tx, b, min(slots, maxEnqueuePerTx), options{ttl: time.Duration(ttlMillis) * time.Millisecond, batchID: id, origin: source})
+	return true, s.enqueueNext(tx, b, min(slots, maxEnqueuePerTx), options{
+		ttl: time.Duration(ttlMillis) * time.Millisecond, batchID: id, origin: source,
+	})
 }
 
 // setBatchState stores the state, records an event and wakes the batch's
@@ -190,7 +199,9 @@ func (s *Service) setBatchState(tx *store.Tx, b api.Batch, to api.BatchState) er
 		return fmt.Errorf("set batch state to %s: %w", to, err)
 	}
 	tx.After(func() { s.hub.Nudge(b.ID) })
-	return event.Record(tx, api.Event{Kind: "batch_" + string(to), Subject: b.ID, Message: fmt.Sprintf("%d of %d nodes failed", b.Failures(), b.Nodes)})
+	return event.Record(tx, api.Event{
+		Kind: "batch_" + string(to), Subject: b.ID, Message: fmt.Sprintf("%d of %d nodes failed", b.Failures(), b.Nodes),
+	})
 }
 
 // enqueueNext queues the batch's command on up to n more nodes. Online nodes go
@@ -224,7 +235,8 @@ func (s *Service) enqueueNext(tx *store.Tx, b api.Batch, n int, o options) error
 		if err != nil {
 			return err
 		}
-		if _, err := tx.Exec(`UPDATE batch_nodes SET state = $3 WHERE batch_id = $1 AND node_id = $2`, b.ID, id, state); err != nil {
+		if _, err := tx.Exec(`UPDATE batch_nodes SET state = $3 WHERE batch_id = $1 AND node_id = $2`,
+			b.ID, id, state); err != nil {
 			return fmt.Errorf("update batch node: %w", err)
 		}
 	}
@@ -237,7 +249,8 @@ func (s *Service) updateBatch(tx *store.Tx, c Command, to api.State) error {
 	if c.BatchID == "" {
 		return nil
 	}
-	if _, err := tx.Exec(`UPDATE batch_nodes SET state = $3 WHERE batch_id = $1 AND node_id = $2`, c.BatchID, c.NodeID, to); err != nil {
+	if _, err := tx.Exec(`UPDATE batch_nodes SET state = $3 WHERE batch_id = $1 AND node_id = $2`,
+		c.BatchID, c.NodeID, to); err != nil {
 		return fmt.Errorf("update batch node: %w", err)
 	}
 	if !to.Terminal() {
@@ -305,7 +318,9 @@ func (s *Service) CancelBatch(ctx context.Context, req api.ChangeBatchRequest) (
 // changeBatch runs fn to move a batch to the given state. It does nothing if
 // the batch is already in that state, and returns [api.BatchFinished] if it is
 // in a different terminal state.
-func (s *Service) changeBatch(ctx context.Context, id string, to api.BatchState, fn func(*store.Tx, api.Batch) error) error {
+func (s *Service) changeBatch(
+	ctx context.Context, id string, to api.BatchState, fn func(*store.Tx, api.Batch) error,
+) error {
 	err := s.store.Mutate(ctx, func(tx *store.Tx) error {
 		b, err := getBatch(tx, id)
 		if err != nil {
@@ -356,7 +371,8 @@ func listBatches(tx *store.Tx, where string, args ...any) ([]api.Batch, error) {
 
 func scanBatch(row store.Scanner) (b api.Batch, err error) {
 	var created, endedAt int64
-	err = row.Scan(&b.ID, &b.Kind, store.JSON(&b.Payload), store.JSON(&b.Labels), &b.MaxParallel, &b.MaxFailures, &b.LateJoiners, &b.State, &created, &endedAt)
+	err = row.Scan(&b.ID, &b.Kind, store.JSON(&b.Payload), store.JSON(&b.Labels),
+		&b.MaxParallel, &b.MaxFailures, &b.LateJoiners, &b.State, &created, &endedAt)
 	b.CreatedAt, b.EndedAt = time.UnixMilli(created).UTC(), store.Time(endedAt)
 	return b, err
 }

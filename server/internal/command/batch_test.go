@@ -15,7 +15,10 @@ import (
 // unlabeled node.
 func joinWebNodes(t *testing.T, f *servertest.Fleet, n int) (agents []*servertest.Agent) {
 	for i := range n {
-		agents = append(agents, f.JoinWith(t, api.CreateJoinTokenRequest{Name: fmt.Sprintf("web-%02d", i), Labels: api.Labels{"role": "web"}}, api.JoinRequest{}))
+		agents = append(agents,
+			f.JoinWith(t, api.CreateJoinTokenRequest{
+				Name: fmt.Sprintf("web-%02d", i), Labels: api.Labels{"role": "web"},
+			}, api.JoinRequest{}))
 	}
 	f.Join(t, "other")
 	return agents
@@ -66,8 +69,10 @@ func getBatch(t *testing.T, f *servertest.Fleet, id string) api.Batch {
 
 func wantBatch(t *testing.T, b api.Batch, state api.BatchState, waiting int, commands map[api.State]int) {
 	t.Helper()
-	if b.State != state || b.Waiting != waiting || fmt.Sprint(b.Commands) != fmt.Sprint(commands) || (b.EndedAt != nil) != state.Terminal() {
-		t.Errorf("batch = %s, %d waiting, commands %v, ended at %v; want %s, %d, %v", b.State, b.Waiting, b.Commands, b.EndedAt, state, waiting, commands)
+	if b.State != state || b.Waiting != waiting ||
+		fmt.Sprint(b.Commands) != fmt.Sprint(commands) || (b.EndedAt != nil) != state.Terminal() {
+		t.Errorf("batch = %s, %d waiting, commands %v, ended at %v; want %s, %d, %v",
+			b.State, b.Waiting, b.Commands, b.EndedAt, state, waiting, commands)
 	}
 }
 
@@ -118,11 +123,15 @@ func TestBatchPausesAtMaxFailures(t *testing.T) {
 			t.Fatal(err)
 		}
 		runPending(t, agents[3], api.OutcomeSucceeded) // the revoked node is next
-		wantBatch(t, getBatch(t, f, b.ID), api.BatchRunning, 1, map[api.State]int{api.Failed: 2, api.Rejected: 2, api.Succeeded: 1})
+		wantBatch(t, getBatch(t, f, b.ID), api.BatchRunning, 1, map[api.State]int{
+			api.Failed: 2, api.Rejected: 2, api.Succeeded: 1,
+		})
 		if err := f.Commands.Advance(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		wantBatch(t, getBatch(t, f, b.ID), api.BatchPaused, 1, map[api.State]int{api.Failed: 2, api.Rejected: 2, api.Succeeded: 1})
+		wantBatch(t, getBatch(t, f, b.ID), api.BatchPaused, 1, map[api.State]int{
+			api.Failed: 2, api.Rejected: 2, api.Succeeded: 1,
+		})
 	})
 }
 
@@ -153,8 +162,10 @@ func TestCancelBatch(t *testing.T) {
 func TestBatchIncludesLateJoiners(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		joinWebNodes(t, f, 2)
-		with, without := createStopBatch(t, f, api.CreateBatchRequest{LateJoiners: true}), createStopBatch(t, f, api.CreateBatchRequest{})
-		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "late", Labels: api.Labels{"role": "web", "zone": "a"}}, api.JoinRequest{})
+		with, without := createStopBatch(t, f,
+			api.CreateBatchRequest{LateJoiners: true}), createStopBatch(t, f, api.CreateBatchRequest{})
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "late", Labels: api.Labels{"role": "web", "zone": "a"}},
+			api.JoinRequest{})
 		for range 2 {
 			if err := f.Restarted().Commands.Advance(t.Context()); err != nil {
 				t.Fatal(err)
@@ -191,7 +202,8 @@ func TestFinishedBatchIgnoresLateJoiners(t *testing.T) {
 func TestFailingBatchDoesNotBlockOthers(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		joinWebNodes(t, f, 2)
-		stuck, healthy := createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1}), createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1})
+		stuck, healthy := createStopBatch(t, f,
+			api.CreateBatchRequest{MaxParallel: 1}), createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1})
 		f.Exec(t, `UPDATE batches SET max_parallel = 0`)
 		f.Exec(t, `UPDATE batches SET kind = 'unsupported' WHERE id = $1`, stuck.ID)
 		if err := f.Commands.Advance(t.Context()); err == nil {
@@ -208,7 +220,10 @@ func TestCreateBatchWaitsForCompletion(t *testing.T) {
 		start := time.Now()
 		go func() {
 			res, err := f.Commands.CreateBatch(t.Context(), api.CreateBatchRequest{
-				WriteOptions: api.WriteOptions{Wait: 30}, Labels: api.Labels{"role": "web"}, Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
+				WriteOptions: api.WriteOptions{Wait: 30},
+				Labels:       api.Labels{"role": "web"},
+				Kind:         "stop",
+				Payload:      json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
 			})
 			if err != nil {
 				t.Error(err)
@@ -220,7 +235,8 @@ func TestCreateBatchWaitsForCompletion(t *testing.T) {
 		runPending(t, a, api.OutcomeSucceeded)
 		res := <-done
 		if res.HTTPStatus() != 200 || time.Since(start) != 10*time.Second {
-			t.Errorf("CreateBatch() returned after %s with status %d, want 10s and 200: %+v", time.Since(start), res.HTTPStatus(), res.Batch)
+			t.Errorf("CreateBatch() returned after %s with status %d, want 10s and 200: %+v",
+				time.Since(start), res.HTTPStatus(), res.Batch)
 		}
 	})
 }

@@ -119,7 +119,8 @@ const selectCommands = `
 	FROM commands c JOIN nodes n ON n.id = c.node_id `
 
 func scan(row store.Scanner) (c Command, err error) {
-	err = row.Scan(&c.ID, &c.NodeID, &c.Node, &c.Kind, &c.Seq, &c.Payload, &c.AppID, &c.BatchID, &c.State, &c.Reason, &c.CreatedAt, &c.ExpiresAt,
+	err = row.Scan(&c.ID, &c.NodeID, &c.Node, &c.Kind, &c.Seq, &c.Payload,
+		&c.AppID, &c.BatchID, &c.State, &c.Reason, &c.CreatedAt, &c.ExpiresAt,
 		&c.StartBy, &c.DeliveredAt, &c.AckedAt, &c.AckedBy, &c.EndedAt, &c.Result, &c.LateResult,
 		&c.RequestedBy, &c.Trace.Parent, &c.ParentTrace.Parent, &c.Trace.State)
 	return c, err
@@ -161,10 +162,23 @@ func (c Command) document() ([]byte, error) {
 // status returns c as shown in the operator API.
 func (s *Service) status(tx *store.Tx, c Command) (api.CommandStatus, error) {
 	status := api.CommandStatus{
-		ID: c.ID, NodeID: c.NodeID, Node: c.Node, Seq: c.Seq, BatchID: c.BatchID, Kind: c.Kind, Payload: json.RawMessage(c.Payload),
-		State: c.State, Reason: c.Reason, NeverRan: c.State.NeverRan(),
-		RequestedBy: c.RequestedBy, TraceParent: c.Trace.Parent, CreatedAt: *store.Time(c.CreatedAt), ExpiresAt: *store.Time(c.ExpiresAt),
-		DeliveredAt: store.Time(c.DeliveredAt), AckedAt: store.Time(c.AckedAt), EndedAt: store.Time(c.EndedAt),
+		ID:          c.ID,
+		NodeID:      c.NodeID,
+		Node:        c.Node,
+		Seq:         c.Seq,
+		BatchID:     c.BatchID,
+		Kind:        c.Kind,
+		Payload:     json.RawMessage(c.Payload),
+		State:       c.State,
+		Reason:      c.Reason,
+		NeverRan:    c.State.NeverRan(),
+		RequestedBy: c.RequestedBy,
+		TraceParent: c.Trace.Parent,
+		CreatedAt:   *store.Time(c.CreatedAt),
+		ExpiresAt:   *store.Time(c.ExpiresAt),
+		DeliveredAt: store.Time(c.DeliveredAt),
+		AckedAt:     store.Time(c.AckedAt),
+		EndedAt:     store.Time(c.EndedAt),
 	}
 	var err error
 	if c.State.Terminal() {
@@ -176,7 +190,8 @@ func (s *Service) status(tx *store.Tx, c Command) (api.CommandStatus, error) {
 	if status.WaitingOn, err = s.nodes.DescribePresence(tx, c.NodeID); err != nil || c.State == api.Acked {
 		return status, err
 	}
-	err = tx.QueryRow(`SELECT COUNT(*) FROM commands c WHERE c.node_id = $1 AND `+isOpen+` AND c.state <> 'acked' AND c.seq <= $2`, c.NodeID, c.Seq).Scan(&status.Position)
+	err = tx.QueryRow(`SELECT COUNT(*) FROM commands c WHERE c.node_id = $1 AND `+isOpen+
+		` AND c.state <> 'acked' AND c.seq <= $2`, c.NodeID, c.Seq).Scan(&status.Position)
 	if err != nil {
 		return status, fmt.Errorf("read queue position: %w", err)
 	}

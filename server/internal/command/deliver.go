@@ -67,7 +67,9 @@ func isQueued(c Command) bool { return c.State == api.Queued }
 
 // pendingPage returns as many pending commands as fit in one response, and that
 // response.
-func (s *Service) pendingPage(tx *store.Tx, nodeID string, after int64, limit int) (commands []Command, res api.CommandsResponse, err error) {
+func (s *Service) pendingPage(
+	tx *store.Tx, nodeID string, after int64, limit int,
+) (commands []Command, res api.CommandsResponse, err error) {
 	res.Commands = []json.RawMessage{}
 	list, err := s.listPending(tx, nodeID, after, limit+1)
 	if err != nil {
@@ -95,7 +97,8 @@ func (s *Service) pendingPage(tx *store.Tx, nodeID string, after int64, limit in
 // expired, ordered by seq.
 func (s *Service) listPending(tx *store.Tx, nodeID string, after int64, limit int) ([]Command, error) {
 	rows, err := tx.Query(selectCommands+`
-		WHERE c.node_id = $1 AND `+isOpen+` AND c.state <> 'acked' AND c.seq > $2 AND c.expires_at > $3 ORDER BY c.seq LIMIT $4`,
+		WHERE c.node_id = $1 AND `+isOpen+
+		` AND c.state <> 'acked' AND c.seq > $2 AND c.expires_at > $3 ORDER BY c.seq LIMIT $4`,
 		nodeID, after, millis(tx.Now), limit)
 	if err != nil {
 		return nil, fmt.Errorf("list commands: %w", err)
@@ -108,7 +111,9 @@ func (s *Service) encodeItem(c Command) (json.RawMessage, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode command: %w", err)
 	}
-	item := api.CommandItem{Envelope: s.authority.Signer().Sign(seal.TagCommand, c.NodeID, c.Seq, encoded), State: c.State}
+	item := api.CommandItem{
+		Envelope: s.authority.Signer().Sign(seal.TagCommand, c.NodeID, c.Seq, encoded), State: c.State,
+	}
 	if c.Trace.Parent != "" {
 		item.Trace = &api.Trace{Parent: c.Trace.Parent, State: c.Trace.State}
 	}
@@ -153,7 +158,8 @@ func (s *Service) Ack(ctx context.Context, req api.AckRequest) (res api.AckRespo
 func requireSession(ctx context.Context) (auth.Caller, error) {
 	caller := auth.CallerFrom(ctx)
 	if caller.Session == (api.AgentSession{}) {
-		return caller, api.Errorf(api.Invalid, "missing header %s (format: <epoch>.<starts>.<random>)", api.HeaderAgentSession)
+		return caller, api.Errorf(api.Invalid, "missing header %s (format: <epoch>.<starts>.<random>)",
+			api.HeaderAgentSession)
 	}
 	return caller, nil
 }
@@ -204,7 +210,8 @@ func (s *Service) ackAgain(tx *store.Tx, c Command, session api.AgentSession) (r
 		return nil, fmt.Errorf("parse acking session: %w", err)
 	}
 	if !session.Inherits(ackedBy) {
-		return api.Errorf(api.AckedElsewhere, "command %s was acked by another agent process; it must not run here", c.ID), nil
+		return api.Errorf(api.AckedElsewhere,
+			"command %s was acked by another agent process; it must not run here", c.ID), nil
 	}
 	if session != ackedBy {
 		_, err = tx.Exec(`UPDATE commands SET acked_by = $2 WHERE id = $1 AND state = 'acked'`, c.ID, session.String())
@@ -260,7 +267,9 @@ func (s *Service) Result(ctx context.Context, req api.ResultRequest) (res api.Re
 	return res, err
 }
 
-func (s *Service) applyResult(tx *store.Tx, c Command, session api.AgentSession, r api.Result, encoded string) (api.State, error) {
+func (s *Service) applyResult(
+	tx *store.Tx, c Command, session api.AgentSession, r api.Result, encoded string,
+) (api.State, error) {
 	to := r.Status.State()
 	if err := s.catchUp(tx, &c, to, session); err != nil {
 		return "", err
@@ -273,7 +282,8 @@ func (s *Service) applyResult(tx *store.Tx, c Command, session api.AgentSession,
 	case (c.State == api.Lost || c.State == api.Abandoned) && c.Result == "" && c.LateResult == "":
 		return c.State, s.saveLateResult(tx, c, r, encoded)
 	}
-	return "", api.Errorf(api.ResultConflict, "command %s has already finished (%s); its result cannot be changed", c.ID, c.State)
+	return "", api.Errorf(api.ResultConflict,
+		"command %s has already finished (%s); its result cannot be changed", c.ID, c.State)
 }
 
 // catchUp moves c through the delivered and acked states as far as is needed to
@@ -298,7 +308,8 @@ func sameResult(stored, received string) bool { return stored != "" && stored ==
 // saveLateResult stores the result of a lost or abandoned command. The state
 // does not change, because terminal states are final.
 func (s *Service) saveLateResult(tx *store.Tx, c Command, r api.Result, encoded string) error {
-	if _, err := tx.Exec(`UPDATE commands SET late_result = $2 WHERE id = $1 AND late_result = ''`, c.ID, encoded); err != nil {
+	if _, err := tx.Exec(`UPDATE commands SET late_result = $2 WHERE id = $1 AND late_result = ''`,
+		c.ID, encoded); err != nil {
 		return fmt.Errorf("store late result: %w", err)
 	}
 	err := event.Record(tx, api.Event{

@@ -37,7 +37,9 @@ func (s *Service) Send(ctx context.Context, req api.SendCommandRequest) (res api
 		if err != nil {
 			return err
 		}
-		id, err = s.enqueue(tx, n, k, req.Payload, options{ttl: time.Duration(req.ExpiresInS) * time.Second, startBy: req.StartBy})
+		id, err = s.enqueue(tx, n, k, req.Payload, options{
+			ttl: time.Duration(req.ExpiresInS) * time.Second, startBy: req.StartBy,
+		})
 		return err
 	})
 	if err != nil {
@@ -64,7 +66,9 @@ func Enqueue[P api.Payload, R any](tx *store.Tx, s *Service, n node.Row, k api.K
 }
 
 // enqueue validates and stores a command, and nudges the node once tx commits.
-func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.RawMessage, o options) (id string, err error) {
+func (s *Service) enqueue(
+	tx *store.Tx, n node.Row, k api.AnyKind, payload json.RawMessage, o options,
+) (id string, err error) {
 	if len(payload) > api.MaxDocument {
 		return "", api.Errorf(api.TooLarge, "payload is %d bytes; the limit is %d", len(payload), api.MaxDocument)
 	}
@@ -72,10 +76,12 @@ func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.
 		return "", err
 	}
 	if n.Status == api.StatusAwaiting {
-		return "", api.Errorf(api.NodeInactive, "node %s has status %s; only active nodes accept commands, so approve it first", n.Name, n.Status)
+		return "", api.Errorf(api.NodeInactive,
+			"node %s has status %s; only active nodes accept commands, so approve it first", n.Name, n.Status)
 	}
 	if n.Status != api.StatusActive {
-		return "", api.Errorf(api.NodeInactive, "node %s has status %s; only active nodes accept commands", n.Name, n.Status)
+		return "", api.Errorf(api.NodeInactive,
+			"node %s has status %s; only active nodes accept commands", n.Name, n.Status)
 	}
 	if err := n.CheckTier(k); err != nil {
 		return "", err
@@ -112,7 +118,9 @@ func (s *Service) enqueue(tx *store.Tx, n node.Row, k api.AnyKind, payload json.
 		return "", fmt.Errorf("store command: %w", err)
 	}
 	tx.After(func() { s.hub.Nudge(n.ID) })
-	return id, event.Record(tx, api.Event{Kind: "command_queued", NodeID: n.ID, AppID: appID, Subject: id, Message: k.Name()})
+	return id, event.Record(tx, api.Event{
+		Kind: "command_queued", NodeID: n.ID, AppID: appID, Subject: id, Message: k.Name(),
+	})
 }
 
 // payloadAppID returns the payload's app_id, if any, for listing commands by

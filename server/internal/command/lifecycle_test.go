@@ -158,7 +158,8 @@ func TestResultForUnknownCommand(t *testing.T) {
 			}
 		}
 		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: a.ID, Subject: "cmd_unknown"})
-		if err != nil || len(page.Items) != 1 || page.Items[0].Kind != "result_for_unknown_command" || !strings.Contains(page.Items[0].Message, "succeeded") {
+		if err != nil || len(page.Items) != 1 || page.Items[0].Kind != "result_for_unknown_command" ||
+			!strings.Contains(page.Items[0].Message, "succeeded") {
 			t.Errorf("events = %+v, %v; want one result_for_unknown_command", page.Items, err)
 		}
 		if s := f.CommandStatus(t, id); s.State != api.Delivered || s.Result != nil {
@@ -223,7 +224,8 @@ func TestAbandon(t *testing.T) {
 		if state, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded}); err != nil || state != api.Abandoned {
 			t.Errorf("late Result() = %s, %v; want abandoned", state, err)
 		}
-		if s := f.CommandStatus(t, id); s.State != api.Abandoned || s.Result == nil || s.Result.Status != api.OutcomeSucceeded {
+		if s := f.CommandStatus(t, id); s.State != api.Abandoned ||
+			s.Result == nil || s.Result.Status != api.OutcomeSucceeded {
 			t.Errorf("status = %+v, want abandoned with the late result", s)
 		}
 		done := a.SendStop(t).ID
@@ -263,12 +265,14 @@ func TestAwait(t *testing.T) {
 			a.Run(t, id, api.Result{Status: api.OutcomeSucceeded})
 			synctest.Wait()
 		}
-		if got := <-both; got.err != nil || got.elapsed != 0 || got.list[0].ID != second || got.list[1].State != api.Succeeded {
+		if got := <-both; got.err != nil || got.elapsed != 0 ||
+			got.list[0].ID != second || got.list[1].State != api.Succeeded {
 			t.Errorf("Await() = %+v, want both statuses immediately, in argument order", got)
 		}
 
 		third := a.SendStop(t).ID
-		if got := <-await(t.Context(), third); got.err != nil || got.elapsed != 30*time.Second || got.list[0].State != api.Queued {
+		if got := <-await(t.Context(), third); got.err != nil ||
+			got.elapsed != 30*time.Second || got.list[0].State != api.Queued {
 			t.Errorf("Await() = %+v, want queued after 30s", got)
 		}
 		canceled := await(t.Context(), third)
@@ -307,7 +311,8 @@ func TestSendWaitsForTheOutcome(t *testing.T) {
 			t.Errorf("Send() without waiting = %d, want 201", res.HTTPStatus())
 		}
 		request.Wait = 5
-		if res := a.Send(t, request); res.HTTPStatus() != 202 || res.State != api.Queued || res.Location() != "/api/v1/commands/"+res.ID {
+		if res := a.Send(t, request); res.HTTPStatus() != 202 ||
+			res.State != api.Queued || res.Location() != "/api/v1/commands/"+res.ID {
 			t.Errorf("Send() after the wait timed out = %d, %+v; want 202 and queued", res.HTTPStatus(), res)
 		}
 		go func() {
@@ -317,7 +322,8 @@ func TestSendWaitsForTheOutcome(t *testing.T) {
 				a.Run(t, commands[0].ID, api.Result{Status: api.OutcomeFailed, Error: "no such app"})
 			}
 		}()
-		if res := a.Send(t, request); res.HTTPStatus() != 200 || res.State != api.Failed || res.Result.Error != "no such app" {
+		if res := a.Send(t, request); res.HTTPStatus() != 200 ||
+			res.State != api.Failed || res.Result.Error != "no such app" {
 			t.Errorf("Send() = %d, %+v; want 200 with the result", res.HTTPStatus(), res)
 		}
 	})

@@ -64,7 +64,9 @@ func (r register) apply(op operation) (response, register) {
 	case "cancel":
 		return r.terminate(api.Canceled, map[api.State]api.Code{api.Acked: api.CommandAcked})
 	case "abandon":
-		return r.terminate(api.Abandoned, map[api.State]api.Code{api.Queued: api.CommandNotAcked, api.Delivered: api.CommandNotAcked})
+		return r.terminate(api.Abandoned, map[api.State]api.Code{
+			api.Queued: api.CommandNotAcked, api.Delivered: api.CommandNotAcked,
+		})
 	}
 	panic(op.verb)
 }
@@ -145,7 +147,9 @@ func formatHistory(ops []porcupine.Operation) (text string) {
 func TestLinearizabilityCheckerDetectsViolations(t *testing.T) {
 	acked := response{state: api.Acked}
 	ack := func(session string) operation { return operation{verb: "ack", session: session} }
-	get, cancel, late := operation{verb: "get"}, operation{verb: "cancel"}, operation{verb: "ack", session: "a", expired: true}
+	get, cancel, late := operation{verb: "get"}, operation{verb: "cancel"}, operation{
+		verb: "ack", session: "a", expired: true,
+	}
 	type step struct {
 		operation
 		response
@@ -156,13 +160,20 @@ func TestLinearizabilityCheckerDetectsViolations(t *testing.T) {
 		want       bool
 	}{
 		"valid history": {want: true, steps: []step{
-			{ack("a"), acked}, {get, acked}, {ack("b"), response{code: api.AckedElsewhere}}, {cancel, response{code: api.CommandAcked}},
+			{ack("a"), acked},
+			{get, acked},
+			{ack("b"), response{code: api.AckedElsewhere}},
+			{cancel, response{code: api.CommandAcked}},
 		}},
-		"stale read":                  {steps: []step{{ack("a"), acked}, {get, response{state: api.Queued}}}},
-		"read concurrent with ack":    {steps: []step{{ack("a"), acked}, {get, response{state: api.Queued}}}, concurrent: true, want: true},
-		"two acks":                    {steps: []step{{ack("a"), acked}, {ack("b"), acked}}, concurrent: true},
-		"cancel and ack both succeed": {steps: []step{{cancel, response{state: api.Canceled}}, {ack("a"), acked}}, concurrent: true},
-		"ack after expiry":            {steps: []step{{late, acked}}},
+		"stale read": {steps: []step{{ack("a"), acked}, {get, response{state: api.Queued}}}},
+		"read concurrent with ack": {
+			steps: []step{{ack("a"), acked}, {get, response{state: api.Queued}}}, concurrent: true, want: true,
+		},
+		"two acks": {steps: []step{{ack("a"), acked}, {ack("b"), acked}}, concurrent: true},
+		"cancel and ack both succeed": {
+			steps: []step{{cancel, response{state: api.Canceled}}, {ack("a"), acked}}, concurrent: true,
+		},
+		"ack after expiry": {steps: []step{{late, acked}}},
 		"fetch after cancel": {steps: []step{
 			{cancel, response{state: api.Canceled}}, {operation{verb: "fetch"}, response{state: api.Delivered}},
 		}},
@@ -174,7 +185,9 @@ func TestLinearizabilityCheckerDetectsViolations(t *testing.T) {
 	} {
 		ops := []porcupine.Operation{{Input: operation{verb: "enqueue"}, Output: response{}, Return: 1}}
 		for i, s := range c.steps {
-			ops = append(ops, porcupine.Operation{Input: s.operation, Output: s.response, Call: int64(2*i + 2), Return: int64(2*i + 3)})
+			ops = append(ops, porcupine.Operation{
+				Input: s.operation, Output: s.response, Call: int64(2*i + 2), Return: int64(2*i + 3),
+			})
 		}
 		if c.concurrent {
 			ops[len(ops)-1].Call = ops[len(ops)-2].Call
@@ -290,13 +303,17 @@ func (r *recorder) runAgent(t *testing.T, rng *rand.Rand, a *servertest.Agent) {
 	})
 	for _, i := range rng.Perm(len(fetched))[:len(fetched)/2] {
 		cmd := api.CommandStatus{ID: fetched[i].ID, ExpiresAt: fetched[i].ExpiresAt}
-		ack := r.invoke(cmd, operation{verb: "ack", session: a.Session.Random}, func() (api.State, error) { return api.Acked, a.Ack(t, cmd.ID) })
+		ack := r.invoke(cmd, operation{verb: "ack", session: a.Session.Random}, func() (api.State, error) {
+			return api.Acked, a.Ack(t, cmd.ID)
+		})
 		for range rng.IntN(3) {
 			if ack.code != "" {
 				break
 			}
 			outcome := pick(rng, api.OutcomeSucceeded, api.OutcomeFailed, api.OutcomeRejected, api.OutcomeUnknown)
-			r.invoke(cmd, operation{verb: "result", outcome: outcome}, func() (api.State, error) { return a.Result(t, cmd.ID, api.Result{Status: outcome}) })
+			r.invoke(cmd, operation{verb: "result", outcome: outcome}, func() (api.State, error) {
+				return a.Result(t, cmd.ID, api.Result{Status: outcome})
+			})
 		}
 	}
 }
@@ -346,7 +363,10 @@ func (r *recorder) history(cmd api.CommandStatus) []porcupine.Operation {
 			got.state = api.Delivered
 		}
 		ops = append(ops, porcupine.Operation{
-			Input: operation{verb: bulk.verb, expired: !bulk.now.Before(cmd.ExpiresAt)}, Output: got, Call: bulk.start, Return: bulk.end,
+			Input:  operation{verb: bulk.verb, expired: !bulk.now.Before(cmd.ExpiresAt)},
+			Output: got,
+			Call:   bulk.start,
+			Return: bulk.end,
 		})
 	}
 	return ops

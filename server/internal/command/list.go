@@ -133,7 +133,9 @@ func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (
 
 // waitWhile calls check immediately and after each nudge of topics, until it
 // returns false, wait elapses, ctx is done or the server shuts down.
-func (s *Service) waitWhile(ctx context.Context, wait time.Duration, topics []string, check func(*store.Tx) (open bool, err error)) error {
+func (s *Service) waitWhile(
+	ctx context.Context, wait time.Duration, topics []string, check func(*store.Tx) (open bool, err error),
+) error {
 	waiter := s.hub.Wait(topics...)
 	defer waiter.Done()
 	timeout := time.NewTimer(wait)
@@ -193,14 +195,16 @@ func MissingResults(tx *store.Tx, nodeID string, hello bool) ([]string, error) {
 	}
 	// The seq bounds limit the scan to about a month of one node's commands,
 	// and to none if there was no recent restore.
-	more, err := queryIDs(tx, `c.state IN ('queued', 'delivered', 'lost', 'abandoned') AND c.result = '' AND c.late_result = '' AND c.seq > $2
+	more, err := queryIDs(tx,
+		`c.state IN ('queued', 'delivered', 'lost', 'abandoned') AND c.result = '' AND c.late_result = '' AND c.seq > $2
 		AND c.seq <= (SELECT COALESCE(MAX(started_at), 0) FROM timelines WHERE started_at > $3)`,
 		nodeID, millis(tx.Now.Add(-agentResultRetention-api.MaxCommandTTL)), millis(tx.Now.Add(-agentResultRetention)))
 	return append(ids, more...), err
 }
 
 func queryIDs(tx *store.Tx, condition string, args ...any) ([]string, error) {
-	rows, err := tx.Query(`SELECT c.id FROM commands c WHERE c.node_id = $1 AND `+condition+` ORDER BY c.seq LIMIT 50`, args...)
+	rows, err := tx.Query(`SELECT c.id FROM commands c WHERE c.node_id = $1 AND `+
+		condition+` ORDER BY c.seq LIMIT 50`, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list missing results: %w", err)
 	}

@@ -49,7 +49,10 @@ func (c *modelCommand) transition(s api.State) {
 func agentProcesses(a, other *servertest.Agent) []*servertest.Agent {
 	noSession := a.WithSession("", 0, "")
 	noSession.Session = api.AgentSession{}
-	return []*servertest.Agent{a.WithSession("e1", 2, "r2"), a.WithSession("e1", 3, "r3"), a.WithSession("e1", 2, "twin"), a.WithSession("e1", 1, "r1"), a.WithSession("e2", 1, "r4"), noSession, other}
+	return []*servertest.Agent{
+		a.WithSession("e1", 2, "r2"), a.WithSession("e1", 3, "r3"), a.WithSession("e1", 2, "twin"),
+		a.WithSession("e1", 1, "r1"), a.WithSession("e2", 1, "r4"), noSession, other,
+	}
 }
 
 func TestQueueMatchesModel(t *testing.T) {
@@ -95,7 +98,10 @@ func (m *model) enqueue(t *rapid.T) {
 	}
 	wantCode(t, "enqueue", err, "")
 	m.commands = append(m.commands, &modelCommand{
-		id: res.ID, state: api.Queued, expires: m.f.Clock.Now().Add(time.Duration(ttl) * time.Second), events: []string{"command_queued"},
+		id:      res.ID,
+		state:   api.Queued,
+		expires: m.f.Clock.Now().Add(time.Duration(ttl) * time.Second),
+		events:  []string{"command_queued"},
 	})
 }
 
@@ -113,7 +119,8 @@ func (m *model) fetch(t *rapid.T) {
 		ids = append(ids, c.ID)
 	}
 	for _, c := range m.commands {
-		if (c.state == api.Queued || c.state == api.Delivered) && m.f.Clock.Now().Before(c.expires) && (limit == 0 || len(expected) < limit) {
+		if (c.state == api.Queued || c.state == api.Delivered) &&
+			m.f.Clock.Now().Before(c.expires) && (limit == 0 || len(expected) < limit) {
 			expected = append(expected, c.id)
 			if c.state == api.Queued {
 				c.transition(api.Delivered)
@@ -315,7 +322,8 @@ func (m *model) check(t *rapid.T) {
 		if c.everAcked && (s.State == api.Expired || s.State == api.Canceled) {
 			t.Fatalf("command became %s after a successful ack", s.State)
 		}
-		neverRan := s.State == api.Expired || s.State == api.Canceled || s.State == api.Rejected || s.State == api.Superseded
+		neverRan := s.State == api.Expired || s.State == api.Canceled ||
+			s.State == api.Rejected || s.State == api.Superseded
 		if s.NeverRan != neverRan {
 			t.Fatalf("state %s: unexpected NeverRan = %v", s.State, s.NeverRan)
 		}
@@ -323,7 +331,8 @@ func (m *model) check(t *rapid.T) {
 			t.Fatalf("state %s is inconsistent with EndedAt = %v, WaitingOn = %q", s.State, s.EndedAt, s.WaitingOn)
 		}
 		wantResult := c.result + c.late
-		if (s.Result == nil) != (wantResult == "") || s.Result != nil && string(s.Result.Status)+" "+s.Result.Error != wantResult {
+		if (s.Result == nil) != (wantResult == "") ||
+			s.Result != nil && string(s.Result.Status)+" "+s.Result.Error != wantResult {
 			t.Fatalf("Result = %+v, want %q", s.Result, wantResult)
 		}
 	}

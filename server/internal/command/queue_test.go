@@ -15,7 +15,9 @@ import (
 )
 
 // decodeCommands verifies and decodes a fetch response as an agent would.
-func decodeCommands(t *testing.T, a *servertest.Agent, res api.CommandsResponse) (items []api.CommandItem, commands []api.Command) {
+func decodeCommands(
+	t *testing.T, a *servertest.Agent, res api.CommandsResponse,
+) (items []api.CommandItem, commands []api.Command) {
 	t.Helper()
 	for _, raw := range res.Commands {
 		var item api.CommandItem
@@ -39,7 +41,8 @@ func deployPayload(filler string, size int) json.RawMessage {
 	if err != nil {
 		panic(err)
 	}
-	return json.RawMessage(strings.Replace(string(text), strings.Repeat("x", 10), strings.Repeat(filler, max(size-len(text)+10, 0)/len(filler)), 1))
+	return json.RawMessage(strings.Replace(string(text), strings.Repeat("x", 10),
+		strings.Repeat(filler, max(size-len(text)+10, 0)/len(filler)), 1))
 }
 
 func TestFetchDeliversInOrder(t *testing.T) {
@@ -51,7 +54,9 @@ func TestFetchDeliversInOrder(t *testing.T) {
 			other.SendStop(t)
 		}
 		startBy := f.Clock.Now().Add(time.Hour)
-		last := a.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: deployPayload("x", 0), ExpiresInS: 60, StartBy: &startBy})
+		last := a.Send(t, api.SendCommandRequest{
+			Kind: "deploy", Payload: deployPayload("x", 0), ExpiresInS: 60, StartBy: &startBy,
+		})
 		want = append(want, last.ID)
 		for range 2 { // the second fetch redelivers the same commands
 			res := a.Fetch(t)
@@ -67,11 +72,13 @@ func TestFetchDeliversInOrder(t *testing.T) {
 				t.Fatalf("Fetch() = %v, more = %v; want %v, false", got, res.More, want)
 			}
 			c := commands[3]
-			if !c.ExpiresAt.Equal(f.Clock.Now().Add(time.Minute)) || !c.StartBy.Equal(startBy) || !c.CreatedAt.Equal(f.Clock.Now()) {
+			if !c.ExpiresAt.Equal(f.Clock.Now().Add(time.Minute)) ||
+				!c.StartBy.Equal(startBy) || !c.CreatedAt.Equal(f.Clock.Now()) {
 				t.Errorf("CreatedAt, ExpiresAt, StartBy = %v, %v, %v; want now, +1m, +1h", c.CreatedAt, c.ExpiresAt, c.StartBy)
 			}
 			if !commands[0].ExpiresAt.Equal(f.Clock.Now().Add(api.DefaultCommandTTL)) || commands[0].StartBy != nil {
-				t.Errorf("ExpiresAt, StartBy = %v, %v; want the default TTL and nil", commands[0].ExpiresAt, commands[0].StartBy)
+				t.Errorf("ExpiresAt, StartBy = %v, %v; want the default TTL and nil",
+					commands[0].ExpiresAt, commands[0].StartBy)
 			}
 		}
 		for _, id := range want { // the state survives a restart
@@ -88,8 +95,10 @@ func TestFetchDeliversInOrder(t *testing.T) {
 func TestRedeliveryIsByteIdentical(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: json.RawMessage(` { "app" : "web",  "app_id":"app_1", "deployment_id": "dep_1",
-		"revision": 1, "image": "web:1", "env": {"x": "<&>\u2028"} , "resources": {"cpu_cores": 1.50} } `)})
+	a.Send(t, api.SendCommandRequest{
+		Kind: "deploy", Payload: json.RawMessage(` { "app" : "web",  "app_id":"app_1", "deployment_id": "dep_1",
+		"revision": 1, "image": "web:1", "env": {"x": "<&>\u2028"} , "resources": {"cpu_cores": 1.50} } `),
+	})
 	first, _ := decodeCommands(t, a, a.Fetch(t))
 	f.Clock.Advance(time.Minute)
 	again, _ := decodeCommands(t, a.WithServer(f.Restarted()), a.WithServer(f.Restarted()).Fetch(t))
@@ -142,7 +151,9 @@ func TestFetchLimitsResponseSize(t *testing.T) {
 		for filler, size := range map[string]int{
 			"x": api.MaxDocument, "<": api.MaxDocument, `\"`: api.MaxDocument, "\u2028": 200_000,
 		} {
-			_, err := f.Commands.Send(t.Context(), api.SendCommandRequest{Node: a.ID, Kind: "deploy", Payload: deployPayload(filler, size)})
+			_, err := f.Commands.Send(t.Context(), api.SendCommandRequest{
+				Node: a.ID, Kind: "deploy", Payload: deployPayload(filler, size),
+			})
 			if err == nil {
 				sent++
 			} else if !errors.Is(err, api.TooLarge) || filler == "x" {
@@ -295,7 +306,8 @@ func TestListFiltersAndPages(t *testing.T) {
 		if _, err := f.Commands.List(t.Context(), api.ListCommandsRequest{Node: "unknown"}); !errors.Is(err, api.NotFound) {
 			t.Errorf("List() for an unknown node = %v, want not_found", err)
 		}
-		if s := f.CommandStatus(t, first.ID); string(s.Result.Output) != `{"deployment_ids":[]}` || s.Result.Status != api.OutcomeSucceeded {
+		if s := f.CommandStatus(t, first.ID); string(s.Result.Output) != `{"deployment_ids":[]}` ||
+			s.Result.Status != api.OutcomeSucceeded {
 			t.Errorf("Result = %+v, want the reported status and output", s.Result)
 		}
 	})

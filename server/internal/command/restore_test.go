@@ -39,7 +39,12 @@ func TestUnackedCommandsAreLostAfterRestore(t *testing.T) {
 		for name, c := range map[string]struct {
 			terminate   func(*servertest.Agent, string) error
 			normalState api.State
-		}{"cancel": {cancel, api.Canceled}, "expire": {expire, api.Expired}, "ack": {ack, api.Expired}, "revoke": {revoke, api.Canceled}} {
+		}{
+			"cancel": {cancel, api.Canceled},
+			"expire": {expire, api.Expired},
+			"ack":    {ack, api.Expired},
+			"revoke": {revoke, api.Canceled},
+		} {
 			a := f.Join(t, name)
 			old := a.SendStop(t).ID
 			f.Clock.Advance(time.Second)

@@ -29,7 +29,10 @@ func commandSpan(c Command, to api.State, data transitionData, end time.Time) tr
 		Context: c.Trace, Parent: c.ParentTrace,
 		Step: trace.Step{Name: "command " + c.Kind, Start: *store.Time(c.CreatedAt), End: end},
 		Attributes: map[string]string{
-			"beckon.command.id": c.ID, "beckon.command.state": string(to), "beckon.node.id": c.NodeID, "beckon.node.name": c.Node,
+			"beckon.command.id":    c.ID,
+			"beckon.command.state": string(to),
+			"beckon.node.id":       c.NodeID,
+			"beckon.node.name":     c.Node,
 		},
 	}
 	if to.Failure() {

@@ -44,7 +44,8 @@ func TestCommandTracing(t *testing.T) {
 	f.Reconfigure(func(cfg *wiring.Config) { cfg.Tracer = trace.New(collector.URL, "1", slog.New(slog.DiscardHandler)) })
 
 	const traceID, parentSpanID = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
-	r := httptest.NewRequestWithContext(auth.WithOperator(t.Context(), auth.Operator{ID: "opt_1", Name: "ci"}), http.MethodPost, "/", nil)
+	r := httptest.NewRequestWithContext(auth.WithOperator(t.Context(), auth.Operator{ID: "opt_1", Name: "ci"}),
+		http.MethodPost, "/", nil)
 	r.Header.Set("Traceparent", "00-"+traceID+"-"+parentSpanID+"-01")
 	r.Header.Set("Tracestate", "vendor=1")
 	payload := json.RawMessage(`{"app_id": "app_1", "app": "web"}`)
@@ -52,27 +53,33 @@ func TestCommandTracing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = f.Commands.CreateBatch(trace.Extract(r), api.CreateBatchRequest{Labels: api.Labels{"role": "web"}, Kind: "stop", Payload: payload})
+	_, err = f.Commands.CreateBatch(trace.Extract(r), api.CreateBatchRequest{
+		Labels: api.Labels{"role": "web"}, Kind: "stop", Payload: payload,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.Clock.Advance(time.Second)
 	for i, raw := range a.Fetch(t).Commands {
 		var item api.CommandItem
-		if err := json.Unmarshal(raw, &item); err != nil || item.Trace == nil || item.Trace.State != "vendor=1" || item.Trace.Parent[3:35] != traceID {
+		if err := json.Unmarshal(raw, &item); err != nil || item.Trace == nil ||
+			item.Trace.State != "vendor=1" || item.Trace.Parent[3:35] != traceID {
 			t.Errorf("item %d: trace = %+v, %v; want the request's trace", i, item.Trace, err)
 		}
 	}
 	started, finished := f.Clock.Now(), f.Clock.Now().Add(time.Second)
 	f.Clock.Advance(2 * time.Second)
-	a.Run(t, sent.ID, api.Result{Status: api.OutcomeFailed, Error: "no such app", StartedAt: &started, FinishedAt: &finished})
+	a.Run(t, sent.ID, api.Result{
+		Status: api.OutcomeFailed, Error: "no such app", StartedAt: &started, FinishedAt: &finished,
+	})
 	f.Config.Tracer.Close()
 
 	status := f.CommandStatus(t, sent.ID)
 	names := ""
 	for _, s := range spans {
 		names += s.Name + ", "
-		if s.TraceID != traceID || s.Name != "command stop" && s.ParentSpanID != spans[0].SpanID || s.StartTimeUnixNano > s.EndTimeUnixNano {
+		if s.TraceID != traceID || s.Name != "command stop" && s.ParentSpanID != spans[0].SpanID ||
+			s.StartTimeUnixNano > s.EndTimeUnixNano {
 			t.Errorf("span %+v has the wrong trace, parent or times", s)
 		}
 	}

@@ -44,7 +44,9 @@ func (s *Service) transition(tx *store.Tx, c Command, to api.State, data transit
 	if to.Terminal() {
 		tx.After(func() { s.tracer.Record(commandSpan(c, to, data, tx.Now)) })
 	}
-	err = event.Record(tx, api.Event{Kind: "command_" + string(to), NodeID: c.NodeID, AppID: c.AppID, Subject: c.ID, Message: data.reason})
+	err = event.Record(tx, api.Event{
+		Kind: "command_" + string(to), NodeID: c.NodeID, AppID: c.AppID, Subject: c.ID, Message: data.reason,
+	})
 	if err != nil {
 		return err
 	}
@@ -218,7 +220,8 @@ func (s *Service) Abandon(ctx context.Context, req api.AbandonCommandRequest) (a
 		case c.State.Terminal():
 			return finishedError(c)
 		case c.State != api.Acked:
-			return api.Errorf(api.CommandNotAcked, "command %s is %s and has not been acked; cancel it instead", c.ID, c.State)
+			return api.Errorf(api.CommandNotAcked,
+				"command %s is %s and has not been acked; cancel it instead", c.ID, c.State)
 		}
 		return s.transition(tx, c, api.Abandoned, transitionData{reason: req.Reason})
 	})
@@ -229,7 +232,9 @@ func finishedError(c Command) error {
 }
 
 // modify applies an operator's change to a command and returns the new status.
-func (s *Service) modify(ctx context.Context, id string, fn func(*store.Tx, Command) error) (status api.CommandStatus, err error) {
+func (s *Service) modify(
+	ctx context.Context, id string, fn func(*store.Tx, Command) error,
+) (status api.CommandStatus, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
 		c, err := get(tx, id)
 		if err != nil {

@@ -27,9 +27,14 @@ func allActions(t *testing.T, f *servertest.Fleet, a *servertest.Agent) (actions
 			_, err := f.Commands.Abandon(t.Context(), api.AbandonCommandRequest{ID: id, Reason: "test"})
 			return err
 		}},
-		{to: api.Expired, run: func(string) error { f.Clock.Advance(api.DefaultCommandTTL); return f.Commands.Expire(t.Context()) }},
+		{
+			to:  api.Expired,
+			run: func(string) error { f.Clock.Advance(api.DefaultCommandTTL); return f.Commands.Expire(t.Context()) },
+		},
 	}
-	for _, outcome := range []api.Outcome{api.OutcomeSucceeded, api.OutcomeFailed, api.OutcomeRejected, api.OutcomeSuperseded, api.OutcomeUnknown} {
+	for _, outcome := range []api.Outcome{
+		api.OutcomeSucceeded, api.OutcomeFailed, api.OutcomeRejected, api.OutcomeSuperseded, api.OutcomeUnknown,
+	} {
 		actions = append(actions, action{to: outcome.State(), outcome: outcome, run: func(id string) error {
 			_, err := a.Result(t, id, api.Result{Status: outcome})
 			return err

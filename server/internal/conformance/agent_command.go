@@ -19,7 +19,11 @@ func (a *agentFixture) forge(name string, modify func(map[string]any)) (id strin
 	id = "cmd_conformance-" + name
 	now := a.clock().UTC()
 	c := map[string]any{
-		"id": id, "kind": "stop", "created_at": now, "expires_at": now.Add(api.DefaultCommandTTL), "payload": noopCommand("").Payload,
+		"id":         id,
+		"kind":       "stop",
+		"created_at": now,
+		"expires_at": now.Add(api.DefaultCommandTTL),
+		"payload":    noopCommand("").Payload,
 	}
 	if modify != nil {
 		modify(c)
@@ -65,14 +69,20 @@ func (a *agentFixture) checkForgedCommands(ctx context.Context) error {
 		_, data := a.forge(what, nil)
 		forgeries = append(forgeries, wrap(data))
 	}
-	add("signed-by-another-key", func(data []byte) api.Envelope { return forger.Sign(seal.TagCommand, a.token.NodeID, seq, data) })
+	add("signed-by-another-key", func(data []byte) api.Envelope {
+		return forger.Sign(seal.TagCommand, a.token.NodeID, seq, data)
+	})
 	add("signed-by-another-key-with-the-same-id", func(data []byte) api.Envelope {
 		e := forger.Sign(seal.TagCommand, a.token.NodeID, seq, data)
 		e.Key = a.signer.ID
 		return e
 	})
-	add("for-another-node", func(data []byte) api.Envelope { return a.signer.Sign(seal.TagCommand, a.token.NodeID+"0", seq, data) })
-	add("with-another-tag", func(data []byte) api.Envelope { return a.signer.Sign(seal.TagConfig, a.token.NodeID, seq, data) })
+	add("for-another-node", func(data []byte) api.Envelope {
+		return a.signer.Sign(seal.TagCommand, a.token.NodeID+"0", seq, data)
+	})
+	add("with-another-tag", func(data []byte) api.Envelope {
+		return a.signer.Sign(seal.TagConfig, a.token.NodeID, seq, data)
+	})
 	add("with-seq-0", func(data []byte) api.Envelope { return a.signer.Sign(seal.TagCommand, a.token.NodeID, 0, data) })
 	add("with-another-seq", func(data []byte) api.Envelope {
 		e := a.sign(data)
@@ -89,7 +99,9 @@ func (a *agentFixture) checkForgedCommands(ctx context.Context) error {
 	if err := a.expectHealthy(ctx); err != nil {
 		return fmt.Errorf("valid command after forged ones: %w", err)
 	}
-	if requests := a.requestsSince(mark, func(c exchange) bool { return strings.Contains(c.path, "cmd_conformance-") }); len(requests) > 0 {
+	if requests := a.requestsSince(mark, func(c exchange) bool {
+		return strings.Contains(c.path, "cmd_conformance-")
+	}); len(requests) > 0 {
 		return expected("no ack or result for a command with an invalid signature", requests[0].path)
 	}
 	return nil
@@ -175,7 +187,9 @@ func (a *agentFixture) checkRedelivery(ctx context.Context) error {
 		return err
 	}
 	mark := a.mark()
-	_, same := a.forge("", func(m map[string]any) { m["id"], m["created_at"], m["expires_at"] = c.ID, c.CreatedAt, c.ExpiresAt })
+	_, same := a.forge("", func(m map[string]any) {
+		m["id"], m["created_at"], m["expires_at"] = c.ID, c.CreatedAt, c.ExpiresAt
+	})
 	_, other := a.forge("", func(m map[string]any) { m["id"], m["kind"] = c.ID, "remove" })
 	a.injectCommands(func() []api.Envelope { return []api.Envelope{a.sign(same), a.sign(other)} })
 	if err := a.expectHealthy(ctx); err != nil {
@@ -206,7 +220,8 @@ func (a *agentFixture) checkAckBeforeRun(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	a.setStub(api.Ack, sequence(fixedResponse(http.StatusOK, "text/html", `{"state": "acked"}`), fixedResponse(http.StatusOK, "application/json", `{"state": "ack`)))
+	a.setStub(api.Ack, sequence(fixedResponse(http.StatusOK, "text/html", `{"state": "acked"}`),
+		fixedResponse(http.StatusOK, "application/json", `{"state": "ack`)))
 	c, err := a.enqueue(ctx)
 	if err != nil {
 		return err
@@ -217,7 +232,8 @@ func (a *agentFixture) checkAckBeforeRun(ctx context.Context) error {
 	acks := a.requestsSince(0, func(x exchange) bool { return x.is(api.Ack, c.ID) })
 	results := a.requestsSince(0, func(x exchange) bool { return x.is(api.PostResult, c.ID) })
 	if len(acks) < 3 || results[0].receivedAt.Before(acks[2].respondedAt) {
-		return expected("a result only after the third ack, the first to succeed", fmt.Sprintf("a result with %d acks", len(acks)))
+		return expected("a result only after the third ack, the first to succeed",
+			fmt.Sprintf("a result with %d acks", len(acks)))
 	}
 	return nil
 }
@@ -227,7 +243,8 @@ func (a *agentFixture) checkAckDenied(ctx context.Context) error {
 		return err
 	}
 	denials := []stub{
-		errorResponse(api.CommandCanceled), errorResponse(api.AckedElsewhere), errorResponse(api.NotFound), problemResponse(http.StatusGone, "future_error_code", api.ActionGiveUp),
+		errorResponse(api.CommandCanceled), errorResponse(api.AckedElsewhere),
+		errorResponse(api.NotFound), problemResponse(http.StatusGone, "future_error_code", api.ActionGiveUp),
 	}
 	assigned := map[string]stub{} // by path
 	a.setStub(api.Ack, func(w http.ResponseWriter, r *http.Request, next http.Handler) {

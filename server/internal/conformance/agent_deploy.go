@@ -24,14 +24,19 @@ func (a *agentFixture) deploySleep(ctx context.Context) (app, command string, er
 	if err != nil {
 		return "", "", err
 	}
-	file, err := client.Upload[api.PutFileResponse](ctx, a.operator, api.PutFile, nil, bytes.NewReader(content), int64(len(content)))
+	file, err := client.Upload[api.PutFileResponse](ctx, a.operator,
+		api.PutFile, nil, bytes.NewReader(content), int64(len(content)))
 	if err != nil {
 		return "", "", err
 	}
 	app = "sleep-" + file.SHA256[:8]
-	if _, err := asOperator(ctx, a, api.PutApp, api.PutAppRequest{App: app, Placement: api.Placement{Node: a.token.NodeID}, AppSpec: api.AppSpec{
-		Archive: &api.Archive{FileID: file.ID}, Command: []string{"sh", "-c", "sleep 300"}, MinReadyS: 1, Restart: api.RestartNever,
-	}}); err != nil {
+	if _, err := asOperator(ctx, a, api.PutApp,
+		api.PutAppRequest{App: app, Placement: api.Placement{Node: a.token.NodeID}, AppSpec: api.AppSpec{
+			Archive:   &api.Archive{FileID: file.ID},
+			Command:   []string{"sh", "-c", "sleep 300"},
+			MinReadyS: 1,
+			Restart:   api.RestartNever,
+		}}); err != nil {
 		return "", "", err
 	}
 	deployments, err := asOperator(ctx, a, api.DeployApp, api.ChangeAppRequest{App: app})

@@ -31,7 +31,9 @@ func (a *agentFixture) rewriteHeartbeat(modify func(*api.HeartbeatResponse)) stu
 
 // heartbeatAfter modifies the response to one heartbeat that has no hello. It
 // returns that heartbeat's session header and the heartbeat that follows it.
-func (a *agentFixture) heartbeatAfter(ctx context.Context, modify func(*api.HeartbeatResponse)) (session string, next exchange, err error) {
+func (a *agentFixture) heartbeatAfter(
+	ctx context.Context, modify func(*api.HeartbeatResponse),
+) (session string, next exchange, err error) {
 	mark, modified, once := 0, make(chan struct{}), new(sync.Once)
 	a.setStub(api.Heartbeat, func(w http.ResponseWriter, r *http.Request, server http.Handler) {
 		body, _ := io.ReadAll(r.Body) // in memory, so it cannot fail
@@ -85,12 +87,14 @@ func (a *agentFixture) checkResultOnRequest(ctx context.Context) error {
 	if _, err := a.waitForResult(ctx, c.ID); err != nil {
 		return err
 	}
-	a.setStub(api.Heartbeat, a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.ResultsRequested = []string{c.ID} }))
+	a.setStub(api.Heartbeat,
+		a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.ResultsRequested = []string{c.ID} }))
 	mark := a.mark()
 	if _, err := a.enqueue(ctx); err != nil { // wakes an agent that is long polling
 		return err
 	}
-	if _, err := a.waitFor(ctx, "the result listed in results_requested", mark, func(x exchange) bool { return x.is(api.PostResult, c.ID) }); err != nil {
+	if _, err := a.waitFor(ctx, "the result listed in results_requested",
+		mark, func(x exchange) bool { return x.is(api.PostResult, c.ID) }); err != nil {
 		return err
 	}
 	return a.expectIdenticalResults(c.ID)
@@ -120,7 +124,9 @@ func (a *agentFixture) checkConfigDocument(ctx context.Context) error {
 	}
 	return a.expectBadDocumentsIgnored(ctx, api.GetConfig, seal.TagConfig, func() error {
 		interval++
-		_, err := asOperator(ctx, a, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: a.token.NodeID, Settings: api.Settings{MetricsIntervalS: interval}})
+		_, err := asOperator(ctx, a, api.PutNodeSettings, api.PutNodeSettingsRequest{
+			Node: a.token.NodeID, Settings: api.Settings{MetricsIntervalS: interval},
+		})
 		return err
 	})
 }
@@ -133,7 +139,9 @@ func (a *agentFixture) checkSecretsDocument(ctx context.Context) error {
 	return a.expectBadDocumentsIgnored(ctx, api.GetSecrets, seal.TagSecrets, func() error {
 		n++
 		_, err := asOperator(ctx, a, api.SetSecret, api.SetSecretRequest{
-			Secret: "conformance", Values: map[string]string{"ANSWER": strconv.Itoa(n)}, NodeSelector: &api.NodeSelector{Nodes: []string{a.token.NodeID}},
+			Secret:       "conformance",
+			Values:       map[string]string{"ANSWER": strconv.Itoa(n)},
+			NodeSelector: &api.NodeSelector{Nodes: []string{a.token.NodeID}},
 		})
 		return err
 	})
@@ -157,7 +165,9 @@ func (a *agentFixture) checkAccessDocument(ctx context.Context) error {
 // a replay of the first. The "after" parameter of the next request shows which
 // one the agent accepted last. Each call to update must change the document, so
 // that the agent fetches it.
-func (a *agentFixture) expectBadDocumentsIgnored(ctx context.Context, e api.Endpoint[api.DocumentRequest, api.Envelope], tag seal.Tag, update func() error) error {
+func (a *agentFixture) expectBadDocumentsIgnored(
+	ctx context.Context, e api.Endpoint[api.DocumentRequest, api.Envelope], tag seal.Tag, update func() error,
+) error {
 	forger, err := newSigner()
 	if err != nil {
 		return err
@@ -191,7 +201,9 @@ func (a *agentFixture) expectBadDocumentsIgnored(ctx context.Context, e api.Endp
 		if err := update(); err != nil {
 			return err
 		}
-		c, err := a.waitFor(ctx, routeOf(e)+" after its cursor changed", mark, func(c exchange) bool { return c.is(e, "") && c.status == http.StatusOK })
+		c, err := a.waitFor(ctx, routeOf(e)+" after its cursor changed", mark, func(c exchange) bool {
+			return c.is(e, "") && c.status == http.StatusOK
+		})
 		if err != nil {
 			return err
 		}
@@ -244,7 +256,8 @@ func (a *agentFixture) checkMissingDeployment(ctx context.Context) error {
 			return skip(fmt.Sprintf("runtime %s is unavailable, so the agent cannot list its instances", name))
 		}
 	}
-	a.setStub(api.Heartbeat, a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.ActiveDeployments = []string{"dep_conformance"} }))
+	a.setStub(api.Heartbeat,
+		a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.ActiveDeployments = []string{"dep_conformance"} }))
 	a.setStub(api.PostReport, fixedResponse(http.StatusOK, "application/json", "{}"))
 	mark := a.mark()
 	if err := a.restart(ctx); err != nil { // the agent sends a hello at startup
@@ -262,7 +275,12 @@ func (a *agentFixture) checkLogLease(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	lease := api.LogLeasesResponse{Cursor: 7, Leases: []api.LogLease{{ID: "log_conformance", AppID: "app_conformance", Seq: 4, ExpiresAt: a.clock().Add(time.Hour)}}}
+	lease := api.LogLeasesResponse{
+		Cursor: 7,
+		Leases: []api.LogLease{
+			{ID: "log_conformance", AppID: "app_conformance", Seq: 4, ExpiresAt: a.clock().Add(time.Hour)},
+		},
+	}
 	text, err := json.Marshal(lease)
 	if err != nil {
 		return err
@@ -270,7 +288,8 @@ func (a *agentFixture) checkLogLease(ctx context.Context) error {
 	a.setStub(api.ListLogLeases, fixedResponse(http.StatusOK, "application/json", string(text)))
 	a.setStub(api.PostLog, fixedResponse(http.StatusOK, "application/json", "{}"))
 	a.setStub(api.Heartbeat, a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.Cursors.Logs = &lease.Cursor }))
-	c, err := a.waitFor(ctx, "a log upload for the lease", a.mark(), func(c exchange) bool { return c.is(api.PostLog, "") })
+	c, err := a.waitFor(ctx, "a log upload for the lease",
+		a.mark(), func(c exchange) bool { return c.is(api.PostLog, "") })
 	if err != nil {
 		return err
 	}
@@ -293,7 +312,8 @@ func (a *agentFixture) checkCARotation(ctx context.Context) error {
 	mark := a.mark()
 	if _, err := a.waitFor(ctx, "a renewal under the new CA", mark, func(c exchange) bool {
 		var req api.RenewRequest
-		return c.is(api.Renew, "") && c.status == http.StatusOK && json.Unmarshal(c.body, &req) == nil && req.CASHA256 == ca.SHA256
+		return c.is(api.Renew, "") && c.status == http.StatusOK &&
+			json.Unmarshal(c.body, &req) == nil && req.CASHA256 == ca.SHA256
 	}); err != nil {
 		return err
 	}

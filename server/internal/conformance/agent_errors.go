@@ -14,7 +14,8 @@ import (
 var intermediaryResponses = []stub{
 	fixedResponse(http.StatusOK, "text/html", "<form>Please sign in</form>"),
 	fixedResponse(http.StatusFound, "text/html", "moved"),
-	fixedResponse(http.StatusForbidden, "application/problem+json", `{"status": 404, "code": "node_revoked", "action": "stop"}`),
+	fixedResponse(http.StatusForbidden,
+		"application/problem+json", `{"status": 404, "code": "node_revoked", "action": "stop"}`),
 }
 
 func (a *agentFixture) checkIntermediaryErrors(ctx context.Context) error {
@@ -37,7 +38,8 @@ func (a *agentFixture) failHeartbeats(ctx context.Context, stubs ...stub) ([]exc
 	a.setStub(api.Heartbeat, sequence(stubs...))
 	mark := a.mark()
 	isHeartbeat := func(c exchange) bool { return c.is(api.Heartbeat, "") }
-	_, err := a.waitFor(ctx, "heartbeats to be retried until one succeeds", mark, func(c exchange) bool { return isHeartbeat(c) && c.contentType == "application/json" })
+	_, err := a.waitFor(ctx, "heartbeats to be retried until one succeeds",
+		mark, func(c exchange) bool { return isHeartbeat(c) && c.contentType == "application/json" })
 	return a.requestsSince(mark, isHeartbeat), err
 }
 
@@ -69,7 +71,8 @@ func (a *agentFixture) checkUnknownErrorCode(ctx context.Context) error {
 	}
 	mark := a.mark()
 	a.setStub(api.Heartbeat, sequence(problemResponse(http.StatusConflict, "future_error_code", api.ActionStop)))
-	_, err := a.waitFor(ctx, "another heartbeat", mark, func(c exchange) bool { return c.is(api.Heartbeat, "") && c.status == http.StatusOK })
+	_, err := a.waitFor(ctx, "another heartbeat",
+		mark, func(c exchange) bool { return c.is(api.Heartbeat, "") && c.status == http.StatusOK })
 	return err
 }
 
@@ -130,7 +133,8 @@ func (a *agentFixture) checkRevocation(ctx context.Context) error {
 		return err
 	}
 	if requests := a.requestsSince(mark, func(exchange) bool { return true }); len(requests) > 4 {
-		return expected("at most four requests per hour after revocation", fmt.Sprintf("%d in %s", len(requests), quietPeriod))
+		return expected("at most four requests per hour after revocation",
+			fmt.Sprintf("%d in %s", len(requests), quietPeriod))
 	}
 	return nil
 }

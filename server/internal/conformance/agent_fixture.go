@@ -111,7 +111,9 @@ type agentFixture struct {
 func newAgentFixture(ctx context.Context, c Command, abort context.CancelCauseFunc) (*agentFixture, error) {
 	a := &agentFixture{command: c, abort: abort}
 	clock := func() time.Time { return time.Now().Add(time.Duration(a.clockOffset.Load())) }
-	a.interceptor = newInterceptor(clock, func(address string) bool { return a.primary.isLive(address) || a.fallback.isLive(address) })
+	a.interceptor = newInterceptor(clock, func(address string) bool {
+		return a.primary.isLive(address) || a.fallback.isLive(address)
+	})
 	if err := a.serve(ctx); err != nil {
 		a.close()
 		return nil, err
@@ -143,7 +145,12 @@ func (a *agentFixture) serve(ctx context.Context) (err error) {
 	}
 	data := filepath.Join(a.dir, "server")
 	s, err := server.New(ctx, server.Config{
-		DataDir: data, AgentURL: a.primary.url, Clock: a.clock, AgentMiddleware: a.middleware, Log: slog.New(slog.DiscardHandler), Intervals: server.Intervals{Heartbeat: heartbeatInterval},
+		DataDir:         data,
+		AgentURL:        a.primary.url,
+		Clock:           a.clock,
+		AgentMiddleware: a.middleware,
+		Log:             slog.New(slog.DiscardHandler),
+		Intervals:       server.Intervals{Heartbeat: heartbeatInterval},
 	})
 	if err != nil {
 		return errors.Join(err, agents.Close(), operators.Close())
@@ -164,8 +171,10 @@ func (a *agentFixture) serve(ctx context.Context) (err error) {
 		return err
 	}
 	a.pin, a.signer = string(s.Pin()), keys.Signer()
-	a.operator = client.New("http://"+operators.Addr().String(), new(http.Transport), http.Header{"Authorization": {"Bearer " + token}})
-	a.token, err = client.Call(ctx, a.operator, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "conformance", AutoApprove: true})
+	a.operator = client.New("http://"+operators.Addr().String(),
+		new(http.Transport), http.Header{"Authorization": {"Bearer " + token}})
+	a.token, err = client.Call(ctx, a.operator, api.CreateJoinToken,
+		api.CreateJoinTokenRequest{Name: "conformance", AutoApprove: true})
 	return err
 }
 
@@ -256,7 +265,9 @@ func (a *agentFixture) ensureRunning(ctx context.Context) error {
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
-		_, err := a.waitFor(waitCtx, "", mark, func(c exchange) bool { return c.is(api.Heartbeat, "") && c.status == http.StatusOK })
+		_, err := a.waitFor(waitCtx, "", mark, func(c exchange) bool {
+			return c.is(api.Heartbeat, "") && c.status == http.StatusOK
+		})
 		heartbeatErr <- err
 	}()
 	select {
@@ -294,7 +305,8 @@ func (a *agentFixture) enqueue(ctx context.Context) (api.CommandStatus, error) {
 
 // waitForResult waits until the server accepts a result for the command.
 func (a *agentFixture) waitForResult(ctx context.Context, id string) (r api.Result, err error) {
-	c, err := a.waitFor(ctx, "a command result", 0, func(c exchange) bool { return c.is(api.PostResult, id) && c.status == http.StatusOK })
+	c, err := a.waitFor(ctx, "a command result",
+		0, func(c exchange) bool { return c.is(api.PostResult, id) && c.status == http.StatusOK })
 	if err == nil {
 		err = json.Unmarshal(c.body, &r)
 	}
@@ -309,7 +321,8 @@ func (a *agentFixture) expectHealthy(ctx context.Context) error {
 	}
 	r, err := a.waitForResult(ctx, c.ID)
 	if err == nil && r.Status != api.OutcomeSucceeded {
-		err = expected("stopping a nonexistent app to succeed", strings.TrimSpace(fmt.Sprintf("%s %s %s", r.Status, r.Reason, r.Error)))
+		err = expected("stopping a nonexistent app to succeed",
+			strings.TrimSpace(fmt.Sprintf("%s %s %s", r.Status, r.Reason, r.Error)))
 	}
 	return err
 }

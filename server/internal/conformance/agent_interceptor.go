@@ -89,7 +89,9 @@ func (ic *interceptor) middleware(next http.Handler) http.Handler {
 
 func (ic *interceptor) begin(r *http.Request, body []byte) *exchange {
 	_, route := ic.routes.Handler(r)
-	c := &exchange{route: route, path: r.URL.Path, query: r.URL.RawQuery, header: r.Header.Clone(), body: body, receivedAt: time.Now()}
+	c := &exchange{
+		route: route, path: r.URL.Path, query: r.URL.RawQuery, header: r.Header.Clone(), body: body, receivedAt: time.Now(),
+	}
 	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
 		c.node, c.serial = r.TLS.PeerCertificates[0].Subject.CommonName, r.TLS.PeerCertificates[0].SerialNumber.String()
 	}
@@ -150,7 +152,9 @@ func (ic *interceptor) requestsSince(mark int, match func(exchange) bool) (found
 
 // waitFor returns the first matching request since mark that has received a
 // response, waiting for one if necessary.
-func (ic *interceptor) waitFor(ctx context.Context, what string, mark int, match func(exchange) bool) (exchange, error) {
+func (ic *interceptor) waitFor(
+	ctx context.Context, what string, mark int, match func(exchange) bool,
+) (exchange, error) {
 	for {
 		ic.mu.Lock()
 		changed := ic.changed
@@ -249,7 +253,8 @@ func dropResponse(w http.ResponseWriter, r *http.Request, next http.Handler) {
 // that this version does not define.
 func problemResponse(status int, code api.Code, action api.Action) stub {
 	return fixedResponse(status, "application/problem+json", fmt.Sprintf(
-		`{"type": "/problems/%s", "title": "%s", "status": %d, "detail": "conformance", "code": %q, "action": %q}`, code, http.StatusText(status), status, code, action))
+		`{"type": "/problems/%s", "title": "%s", "status": %d, "detail": "conformance", "code": %q, "action": %q}`,
+		code, http.StatusText(status), status, code, action))
 }
 
 func errorResponse(code api.Code) stub { return problemResponse(code.Status(), code, code.Action()) }

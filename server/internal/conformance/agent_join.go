@@ -72,7 +72,9 @@ func csrKeyHash(c exchange) string {
 
 func (a *agentFixture) checkForgedTrustDocument(ctx context.Context) error {
 	a.kill()
-	token, err := asOperator(ctx, a, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true, AllowMachineReuse: true})
+	token, err := asOperator(ctx, a, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		AutoApprove: true, AllowMachineReuse: true,
+	})
 	if err != nil {
 		return err
 	}
@@ -100,7 +102,9 @@ func (a *agentFixture) checkForgedTrustDocument(ctx context.Context) error {
 	if err := sleep(ctx, quietPeriod); err != nil {
 		return err
 	}
-	if heartbeats := a.requestsSince(mark, func(c exchange) bool { return c.is(api.Heartbeat, "") }); len(heartbeats) > 0 {
+	if heartbeats := a.requestsSince(mark, func(c exchange) bool {
+		return c.is(api.Heartbeat, "")
+	}); len(heartbeats) > 0 {
 		return expected("no heartbeat after a join with a forged trust document", len(heartbeats))
 	}
 	return nil
@@ -192,7 +196,9 @@ func (a *agentFixture) checkRenewalAfterExpiry(ctx context.Context) error {
 func (a *agentFixture) expectRenewalAfter(ctx context.Context, elapsed time.Duration, what string) error {
 	mark := a.mark()
 	a.clockOffset.Add(int64(elapsed))
-	renewed, err := a.waitFor(ctx, what, mark, func(c exchange) bool { return c.is(api.Renew, "") && c.status == http.StatusOK })
+	renewed, err := a.waitFor(ctx, what, mark, func(c exchange) bool {
+		return c.is(api.Renew, "") && c.status == http.StatusOK
+	})
 	if err != nil {
 		return err
 	}
@@ -202,7 +208,8 @@ func (a *agentFixture) expectRenewalAfter(ctx context.Context, elapsed time.Dura
 		return expected("a new key", "a reused key")
 	}
 	_, err = a.waitFor(ctx, "a heartbeat with the new certificate", mark, func(c exchange) bool {
-		return c.is(api.Heartbeat, "") && c.status == http.StatusOK && c.receivedAt.After(renewed.respondedAt) && c.serial != renewed.serial
+		return c.is(api.Heartbeat, "") && c.status == http.StatusOK &&
+			c.receivedAt.After(renewed.respondedAt) && c.serial != renewed.serial
 	})
 	return err
 }
@@ -210,7 +217,9 @@ func (a *agentFixture) expectRenewalAfter(ctx context.Context, elapsed time.Dura
 func (a *agentFixture) checkAwaitingApproval(ctx context.Context) error {
 	a.kill()
 	a.dirty = true
-	token, err := asOperator(ctx, a, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "awaiting", AllowMachineReuse: true})
+	token, err := asOperator(ctx, a, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		Name: "awaiting", AllowMachineReuse: true,
+	})
 	if err != nil {
 		return err
 	}
@@ -219,7 +228,8 @@ func (a *agentFixture) checkAwaitingApproval(ctx context.Context) error {
 	if err := a.launch("awaiting", token.Token, a.pin); err != nil {
 		return err
 	}
-	joined, err := a.waitFor(ctx, "a join with an approval hash", mark, func(c exchange) bool { return c.is(api.Join, "") && c.status == http.StatusCreated })
+	joined, err := a.waitFor(ctx, "a join with an approval hash",
+		mark, func(c exchange) bool { return c.is(api.Join, "") && c.status == http.StatusCreated })
 	if err != nil {
 		return err
 	}
@@ -227,7 +237,8 @@ func (a *agentFixture) checkAwaitingApproval(ctx context.Context) error {
 	if json.Unmarshal(joined.body, &req) != nil || len(req.Approval) != 32 {
 		return expected("a 32-byte approval hash in the join request", len(req.Approval))
 	}
-	if _, err := a.waitFor(ctx, "a heartbeat", mark, func(c exchange) bool { return c.is(api.Heartbeat, "") }); err != nil {
+	if _, err := a.waitFor(ctx, "a heartbeat",
+		mark, func(c exchange) bool { return c.is(api.Heartbeat, "") }); err != nil {
 		return err
 	}
 	if err := sleep(ctx, quietPeriod); err != nil {

@@ -35,10 +35,16 @@ func TestMain(m *testing.M) {
 
 // runAgent does the equivalent of `beckon-agent join`.
 func runAgent(fault string) error {
-	cfg := agent.Config{StateDir: os.Getenv("BECKON_AGENT_STATE"), Version: "0.0.0-test", WrapTransport: func(next http.RoundTripper) http.RoundTripper {
-		return faultyTransport{next, agentFaults[fault]}
-	}}
-	o := agent.JoinOptions{URL: os.Getenv("BECKON_AGENT_URL"), Token: os.Getenv("BECKON_JOIN_TOKEN"), Pin: os.Getenv("BECKON_CA_SHA256")}
+	cfg := agent.Config{
+		StateDir: os.Getenv("BECKON_AGENT_STATE"),
+		Version:  "0.0.0-test",
+		WrapTransport: func(next http.RoundTripper) http.RoundTripper {
+			return faultyTransport{next, agentFaults[fault]}
+		},
+	}
+	o := agent.JoinOptions{
+		URL: os.Getenv("BECKON_AGENT_URL"), Token: os.Getenv("BECKON_JOIN_TOKEN"), Pin: os.Getenv("BECKON_CA_SHA256"),
+	}
 	if _, err := agent.Join(context.Background(), cfg, o); err != nil {
 		return err
 	}
@@ -137,10 +143,12 @@ func curlAgent(t *testing.T, script string) string {
 		}
 	}
 	hook := filepath.Join(t.TempDir(), "hook")
-	if err := os.WriteFile(hook, []byte("#!/bin/sh\ncat >/dev/null\necho '{\"deployment_ids\": []}'\n"), 0o700); err != nil {
+	if err := os.WriteFile(hook,
+		[]byte("#!/bin/sh\ncat >/dev/null\necho '{\"deployment_ids\": []}'\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	return `CURL_AGENT_HOOK='` + hook + `' exec bash -c 'source ../../../scripts/curl-agent.sh; ` + script + `' curl-agent ` +
+	return `CURL_AGENT_HOOK='` + hook +
+		`' exec bash -c 'source ../../../scripts/curl-agent.sh; ` + script + `' curl-agent ` +
 		`"$BECKON_AGENT_URL" "$BECKON_AGENT_STATE" "$BECKON_JOIN_TOKEN" "$BECKON_CA_SHA256"`
 }
 
@@ -159,7 +167,8 @@ func TestRulesDetectAgentFaults(t *testing.T) {
 			t.Parallel()
 			section, rule, _ := strings.Cut(name, ": ")
 			failed := failedRules(t, line, Options{Profile: Core, Sections: []string{section}})
-			if len(failed) != 1 || !strings.HasPrefix(failed[0].Rule, rule) || !strings.Contains(failed[0].Detail, "expected ") {
+			if len(failed) != 1 || !strings.HasPrefix(failed[0].Rule, rule) ||
+				!strings.Contains(failed[0].Detail, "expected ") {
 				t.Errorf("want only rule %q to fail, got %+v", rule, failed)
 			}
 		})

@@ -30,7 +30,13 @@ func newRelay(upstream string) (*relay, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &relay{url: "https://" + l.Addr().String(), listener: l, upstream: upstream, closed: make(chan struct{}), live: map[string]bool{}}
+	r := &relay{
+		url:      "https://" + l.Addr().String(),
+		listener: l,
+		upstream: upstream,
+		closed:   make(chan struct{}),
+		live:     map[string]bool{},
+	}
 	r.wg.Go(func() {
 		for {
 			c, err := l.Accept()
@@ -105,7 +111,9 @@ func (a *agentFixture) checkFailover(ctx context.Context) error {
 	}
 	a.dirty = true
 	a.primary.close()
-	_, err := a.waitFor(ctx, "a heartbeat through "+a.fallback.url, a.mark(), func(c exchange) bool { return c.is(api.Heartbeat, "") })
+	_, err := a.waitFor(ctx, "a heartbeat through "+a.fallback.url, a.mark(), func(c exchange) bool {
+		return c.is(api.Heartbeat, "")
+	})
 	return err
 }
 
@@ -113,7 +121,9 @@ func (a *agentFixture) checkTransportFallback(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	if _, err := a.waitFor(ctx, "a stream", 0, func(c exchange) bool { return c.is(api.Stream, "") && c.status == http.StatusOK }); err != nil {
+	if _, err := a.waitFor(ctx, "a stream", 0, func(c exchange) bool {
+		return c.is(api.Stream, "") && c.status == http.StatusOK
+	}); err != nil {
 		return err
 	}
 	for _, transport := range []api.AnyEndpoint{api.Stream, api.GetCursors} {

@@ -39,7 +39,8 @@ func (s *serverFixture) checkCommandFields(ctx context.Context, n *node) error {
 	if err := json.Unmarshal([]byte(items[0].Data), &c); err != nil {
 		return expected("a command document", items[0].Data)
 	}
-	if c.ID != sent.ID || c.Kind != "stop" || c.CreatedAt.IsZero() || !c.ExpiresAt.After(c.CreatedAt) || len(c.Payload) == 0 {
+	if c.ID != sent.ID || c.Kind != "stop" || c.CreatedAt.IsZero() ||
+		!c.ExpiresAt.After(c.CreatedAt) || len(c.Payload) == 0 {
 		return expected("the queued command's id, kind, created_at, expires_at and payload", items[0].Data)
 	}
 	return nil
@@ -52,16 +53,19 @@ func (s *serverFixture) checkFetch(ctx context.Context, n *node) error {
 		}
 	}
 	all, err := n.fetch(ctx, api.CommandsRequest{})
-	if err != nil || len(all) != 3 || !slices.IsSortedFunc(all, func(a, b api.CommandItem) int { return int(a.Seq - b.Seq) }) {
+	if err != nil || len(all) != 3 ||
+		!slices.IsSortedFunc(all, func(a, b api.CommandItem) int { return int(a.Seq - b.Seq) }) {
 		return expected("three commands ordered by seq", fmt.Sprintf("%d, %s", len(all), summarize(err)))
 	}
 	redelivered, err := n.fetch(ctx, api.CommandsRequest{After: all[0].Seq})
 	if err != nil || len(redelivered) != 2 || redelivered[0].Data != all[1].Data {
-		return expected("the two unacked commands after the first to be redelivered", fmt.Sprintf("%d, %s", len(redelivered), summarize(err)))
+		return expected("the two unacked commands after the first to be redelivered",
+			fmt.Sprintf("%d, %s", len(redelivered), summarize(err)))
 	}
 	page, err := client.Call(ctx, n.Client, api.FetchCommands, api.CommandsRequest{Limit: 1})
 	if err != nil || len(page.Commands) != 1 || !page.More {
-		return expected("one command and more: true for limit=1", fmt.Sprintf("%d, %t, %s", len(page.Commands), page.More, summarize(err)))
+		return expected("one command and more: true for limit=1",
+			fmt.Sprintf("%d, %t, %s", len(page.Commands), page.More, summarize(err)))
 	}
 	return nil
 }
@@ -138,7 +142,8 @@ func (s *serverFixture) checkResultIsFinal(ctx context.Context, n *node) error {
 		return err
 	}
 	for _, what := range []string{"a result", "the same result again"} {
-		if state, err := n.postResult(ctx, c.ID, api.Result{Status: api.OutcomeFailed, Error: "conformance"}); err != nil || state != api.Failed {
+		if state, err := n.postResult(ctx, c.ID,
+			api.Result{Status: api.OutcomeFailed, Error: "conformance"}); err != nil || state != api.Failed {
 			return expected(what+" to be accepted with state failed", fmt.Sprintf("%q, %s", state, summarize(err)))
 		}
 	}
@@ -181,7 +186,8 @@ func (s *serverFixture) checkLateResult(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	if _, err := operatorCall(ctx, s, api.AbandonCommand, api.AbandonCommandRequest{ID: sent.ID, Reason: "conformance"}); err != nil {
+	if _, err := operatorCall(ctx, s, api.AbandonCommand,
+		api.AbandonCommandRequest{ID: sent.ID, Reason: "conformance"}); err != nil {
 		return err
 	}
 	if _, err := n.postResult(ctx, sent.ID, api.Result{Status: api.OutcomeSucceeded}); err != nil {

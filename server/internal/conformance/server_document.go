@@ -66,13 +66,15 @@ func (s *serverFixture) checkNodeSecrets(ctx context.Context, n *node) error {
 	if sets, err := fetchSets(); err != nil || !slices.Contains(sets, name) {
 		return expected("the secret set assigned to the node", fmt.Sprintf("%v, %s", sets, summarize(err)))
 	}
-	if _, err := operatorCall(ctx, s, api.SetSecret, api.SetSecretRequest{Secret: name, NodeSelector: new(api.NodeSelector)}); err != nil {
+	if _, err := operatorCall(ctx, s, api.SetSecret,
+		api.SetSecretRequest{Secret: name, NodeSelector: new(api.NodeSelector)}); err != nil {
 		return err
 	}
 	if sets, err := fetchSets(); err != nil || slices.Contains(sets, name) {
 		return expected("an unassigned secret set to be omitted", fmt.Sprintf("%v, %s", sets, summarize(err)))
 	}
-	keyless, err := s.joinWith(ctx, api.CreateJoinTokenRequest{AutoApprove: true}, api.JoinRequest{EncryptionKey: []byte{}})
+	keyless, err := s.joinWith(ctx, api.CreateJoinTokenRequest{AutoApprove: true},
+		api.JoinRequest{EncryptionKey: []byte{}})
 	if err != nil {
 		return err
 	}
@@ -83,7 +85,9 @@ func (s *serverFixture) checkNodeSecrets(ctx context.Context, n *node) error {
 // createApp creates an app placed on n, without deploying it.
 func (n *node) createApp(ctx context.Context, spec api.AppSpec) (api.App, error) {
 	s := n.fixture
-	app, err := operatorCall(ctx, s, api.PutApp, api.PutAppRequest{App: s.uniqueName(), AppSpec: spec, Placement: api.Placement{Node: n.id}})
+	app, err := operatorCall(ctx, s, api.PutApp, api.PutAppRequest{
+		App: s.uniqueName(), AppSpec: spec, Placement: api.Placement{Node: n.id},
+	})
 	if err != nil {
 		return app.App, err
 	}
@@ -157,7 +161,10 @@ func grantRequest(key ed25519.PrivateKey, node string) api.CreateGrantRequest {
 	blob := append(binary.BigEndian.AppendUint32(nil, uint32(len(kind))), kind...)
 	blob = append(binary.BigEndian.AppendUint32(blob, uint32(len(public))), public...)
 	return api.CreateGrantRequest{
-		User: "conformance", Key: kind + " " + base64.StdEncoding.EncodeToString(blob), NodeSelector: api.NodeSelector{Nodes: []string{node}}, ExpiresInS: 600,
+		User:         "conformance",
+		Key:          kind + " " + base64.StdEncoding.EncodeToString(blob),
+		NodeSelector: api.NodeSelector{Nodes: []string{node}},
+		ExpiresInS:   600,
 	}
 }
 
@@ -175,7 +182,9 @@ func (s *serverFixture) checkAccessDocument(ctx context.Context, n *node) error 
 		}
 		var doc api.AccessDocument
 		err = n.openDocument(e, seal.TagAccess, &doc)
-		return slices.ContainsFunc(doc.Keys, func(k api.AccessKey) bool { return k.GrantID == grant.ID && k.User == "conformance" }), err
+		return slices.ContainsFunc(doc.Keys, func(k api.AccessKey) bool {
+			return k.GrantID == grant.ID && k.User == "conformance"
+		}), err
 	}
 	if found, err := hasKey(); err != nil || !found {
 		return errors.Join(err, expected("the granted key in the access document", "none"))

@@ -19,30 +19,45 @@ var serverFaults = []struct {
 	name, section, rule string
 	middleware          func(http.Handler) http.Handler
 }{
-	{"missing request ID", "Headers", "every response includes", rewriteResponse(func(_ *http.Request, resp *httptest.ResponseRecorder) {
-		resp.Header().Del(api.HeaderRequestID)
-	})},
-	{"HTML errors", "Errors", "errors are problem details", rewriteResponse(func(_ *http.Request, resp *httptest.ResponseRecorder) {
-		if resp.Code >= 400 {
-			resp.Header().Set("Content-Type", "text/html")
-		}
-	})},
+	{
+		"missing request ID", "Headers", "every response includes",
+		rewriteResponse(func(_ *http.Request, resp *httptest.ResponseRecorder) {
+			resp.Header().Del(api.HeaderRequestID)
+		}),
+	},
+	{
+		"HTML errors", "Errors", "errors are problem details",
+		rewriteResponse(func(_ *http.Request, resp *httptest.ResponseRecorder) {
+			if resp.Code >= 400 {
+				resp.Header().Set("Content-Type", "text/html")
+			}
+		}),
+	},
 	{"reusable join token", "Join", "a join can be retried", allowTokenReuse},
-	{"modified signed data", "Envelopes", "a command is signed", rewriteResponse(func(r *http.Request, resp *httptest.ResponseRecorder) {
-		if r.URL.Path == api.FetchCommands.Path {
-			resp.Body = bytes.NewBufferString(strings.ReplaceAll(resp.Body.String(), `\"kind\":`, `\"kind\": `))
-		}
-	})},
-	{"accepts every ack", "Acknowledgement", "acking a canceled", rewriteResponse(func(r *http.Request, resp *httptest.ResponseRecorder) {
-		if strings.HasSuffix(r.URL.Path, "/ack") && resp.Code == http.StatusGone {
-			setSuccess(resp, `{"state": "acked"}`)
-		}
-	})},
-	{"accepts every result", "Result", "the first result is final", rewriteResponse(func(r *http.Request, resp *httptest.ResponseRecorder) {
-		if strings.HasSuffix(r.URL.Path, "/result") && resp.Code == http.StatusConflict {
-			setSuccess(resp, `{"state": "succeeded"}`)
-		}
-	})},
+	{
+		"modified signed data", "Envelopes", "a command is signed",
+		rewriteResponse(func(r *http.Request, resp *httptest.ResponseRecorder) {
+			if r.URL.Path == api.FetchCommands.Path {
+				resp.Body = bytes.NewBufferString(strings.ReplaceAll(resp.Body.String(), `\"kind\":`, `\"kind\": `))
+			}
+		}),
+	},
+	{
+		"accepts every ack", "Acknowledgement", "acking a canceled",
+		rewriteResponse(func(r *http.Request, resp *httptest.ResponseRecorder) {
+			if strings.HasSuffix(r.URL.Path, "/ack") && resp.Code == http.StatusGone {
+				setSuccess(resp, `{"state": "acked"}`)
+			}
+		}),
+	},
+	{
+		"accepts every result", "Result", "the first result is final",
+		rewriteResponse(func(r *http.Request, resp *httptest.ResponseRecorder) {
+			if strings.HasSuffix(r.URL.Path, "/result") && resp.Code == http.StatusConflict {
+				setSuccess(resp, `{"state": "succeeded"}`)
+			}
+		}),
+	},
 }
 
 // rewriteResponse returns middleware that modifies the server's responses.
@@ -105,7 +120,8 @@ func TestRulesDetectServerFaults(t *testing.T) {
 			if err != nil {
 				t.Error(err)
 			}
-			if len(failed) != 1 || !strings.HasPrefix(failed[0].Rule, fault.rule) || !strings.Contains(failed[0].Detail, "expected ") || !strings.Contains(failed[0].Detail, ", got ") {
+			if len(failed) != 1 || !strings.HasPrefix(failed[0].Rule, fault.rule) ||
+				!strings.Contains(failed[0].Detail, "expected ") || !strings.Contains(failed[0].Detail, ", got ") {
 				t.Errorf("want only rule %q to fail, got %+v", fault.rule, failed)
 			}
 			if slices.ContainsFunc(failed, func(r Result) bool { return strings.Contains(r.Detail, "\n") }) {

@@ -129,7 +129,9 @@ func (s *serverFixture) createToken(ctx context.Context, req api.CreateJoinToken
 func (s *serverFixture) dial(pin string, certificate *tls.Certificate, header http.Header) *client.Client {
 	config := client.PinnedTLS(time.Now, seal.Pin(pin))
 	if certificate != nil { // present it regardless of which CAs the server accepts
-		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil }
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return certificate, nil
+		}
 	}
 	transport := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true, DisableCompression: true}
 	s.addCleanup(func(context.Context) error {
@@ -156,7 +158,9 @@ type rawResponse struct {
 
 // sendRaw sends a request that the typed client cannot express. The header
 // arguments are alternating names and values.
-func sendRaw(ctx context.Context, c *client.Client, method, path, body string, header ...string) (resp rawResponse, err error) {
+func sendRaw(
+	ctx context.Context, c *client.Client, method, path, body string, header ...string,
+) (resp rawResponse, err error) {
 	r, err := http.NewRequestWithContext(ctx, method, c.Base+path, strings.NewReader(body))
 	if err != nil {
 		return resp, err

@@ -132,7 +132,8 @@ func (s *serverFixture) checkLongPoll(ctx context.Context, n *node) error {
 	if err != nil || cursors.Tag == "" {
 		return expected("an immediate response with cursors and an ETag", summarize(err))
 	}
-	if _, err = client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: cursors.Tag, WaitS: 1}); !errors.Is(err, client.ErrNotModified) {
+	if _, err = client.Call(ctx, n.Client, api.GetCursors,
+		api.CursorsRequest{IfNoneMatch: cursors.Tag, WaitS: 1}); !errors.Is(err, client.ErrNotModified) {
 		return expected("304 when the cursors are unchanged", summarize(err))
 	}
 	_, err = client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{WaitS: int(api.MaxWait) + 1})
@@ -141,7 +142,9 @@ func (s *serverFixture) checkLongPoll(ctx context.Context, n *node) error {
 	}
 	pollErr := make(chan error, 1)
 	go func() {
-		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: cursors.Tag, WaitS: int(api.MaxWait)})
+		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{
+			IfNoneMatch: cursors.Tag, WaitS: int(api.MaxWait),
+		})
 		pollErr <- err
 	}()
 	if _, err := n.enqueue(ctx); err != nil {
@@ -198,7 +201,8 @@ func (s *serverFixture) checkHeartbeatValidation(ctx context.Context, n *node) e
 		return err
 	}
 	var res api.HeartbeatResponse
-	if resp.apiError() != nil || json.Unmarshal(resp.body, &res) != nil || len(res.Warnings) != 1 || !strings.Contains(res.Warnings[0], "wake") {
+	if resp.apiError() != nil || json.Unmarshal(resp.body, &res) != nil ||
+		len(res.Warnings) != 1 || !strings.Contains(res.Warnings[0], "wake") {
 		return expected("an invalid optional field to be ignored and listed in warnings", string(resp.body))
 	}
 	return nil
@@ -209,8 +213,10 @@ func (s *serverFixture) checkHeartbeatResponse(ctx context.Context, n *node) err
 	if err != nil {
 		return err
 	}
-	if res.ServerTime.IsZero() || res.NextHeartbeatS < 1 || res.Cursors.Trust == nil || res.Cursors.Commands == nil || !res.HelloRequested {
-		return expected("server_time, next_heartbeat_s, the cursors trust and commands, and hello_requested", fmt.Sprintf("%+v", res))
+	if res.ServerTime.IsZero() || res.NextHeartbeatS < 1 || res.Cursors.Trust == nil ||
+		res.Cursors.Commands == nil || !res.HelloRequested {
+		return expected("server_time, next_heartbeat_s, the cursors trust and commands, and hello_requested",
+			fmt.Sprintf("%+v", res))
 	}
 	hello := api.HeartbeatRequest{Hello: &api.Hello{Hostname: "conformance"}}
 	if _, err := n.heartbeat(ctx, hello); err != nil {
@@ -264,7 +270,8 @@ func (s *serverFixture) checkConfigDocument(ctx context.Context, n *node) error 
 	if err != nil {
 		return err
 	}
-	if _, err := operatorCall(ctx, s, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: n.id, Settings: api.Settings{MetricsIntervalS: 77}}); err != nil {
+	if _, err := operatorCall(ctx, s, api.PutNodeSettings,
+		api.PutNodeSettingsRequest{Node: n.id, Settings: api.Settings{MetricsIntervalS: 77}}); err != nil {
 		return err
 	}
 	futureSeq := first.Seq + time.Hour.Milliseconds() // as if a previous server's clock had been an hour ahead
@@ -273,11 +280,13 @@ func (s *serverFixture) checkConfigDocument(ctx context.Context, n *node) error 
 		return err
 	}
 	if e.Seq <= futureSeq || c.MetricsIntervalS != 77 {
-		return expected(fmt.Sprintf("the new settings with a seq above the node's %d", futureSeq), fmt.Sprintf("%d: %s", e.Seq, e.Data))
+		return expected(fmt.Sprintf("the new settings with a seq above the node's %d", futureSeq),
+			fmt.Sprintf("%d: %s", e.Seq, e.Data))
 	}
 	res, err := n.heartbeat(ctx, minimalHeartbeat)
 	if err != nil || res.Cursors.Config != c.Digest {
-		return expected("the config cursor to equal the config digest", fmt.Sprintf("%q, %q, %s", c.Digest, res.Cursors.Config, summarize(err)))
+		return expected("the config cursor to equal the config digest",
+			fmt.Sprintf("%q, %q, %s", c.Digest, res.Cursors.Config, summarize(err)))
 	}
 	return nil
 }

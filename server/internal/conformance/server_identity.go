@@ -46,7 +46,8 @@ func (s *serverFixture) checkJoin(ctx context.Context, n *node) error {
 		return expected("a certificate valid for 24 hours", lifetime)
 	}
 	if n.joined.Status != api.StatusActive || n.joined.NextHeartbeatS < 1 || n.joined.Name == "" {
-		return expected("status active, a name and next_heartbeat_s", fmt.Sprintf("%q, %q, %d", n.joined.Status, n.joined.Name, n.joined.NextHeartbeatS))
+		return expected("status active, a name and next_heartbeat_s",
+			fmt.Sprintf("%q, %q, %d", n.joined.Status, n.joined.Name, n.joined.NextHeartbeatS))
 	}
 	_, err = n.heartbeat(ctx, minimalHeartbeat)
 	return err
@@ -117,7 +118,8 @@ func (s *serverFixture) checkDuplicateMachine(ctx context.Context) error {
 	if err := expectCode("a second join from the same machine", err, api.MachineEnrolled); err != nil {
 		return err
 	}
-	if _, err = s.joinWith(ctx, api.CreateJoinTokenRequest{AutoApprove: true, AllowMachineReuse: true}, machine); err != nil {
+	if _, err = s.joinWith(ctx,
+		api.CreateJoinTokenRequest{AutoApprove: true, AllowMachineReuse: true}, machine); err != nil {
 		return expected("a join with an allow_machine_reuse token to succeed", summarize(err))
 	}
 	return nil
@@ -129,7 +131,9 @@ func (s *serverFixture) checkRenewal(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	res, err := client.Call(ctx, old, api.Renew, api.RenewRequest{CSR: csr, EncryptionKey: seal.SealingKey(key).PublicKey().Bytes(), CASHA256: n.pin})
+	res, err := client.Call(ctx, old, api.Renew, api.RenewRequest{
+		CSR: csr, EncryptionKey: seal.SealingKey(key).PublicKey().Bytes(), CASHA256: n.pin,
+	})
 	if err != nil {
 		return fmt.Errorf("renew: %w", err)
 	}
@@ -151,7 +155,9 @@ func (s *serverFixture) checkRevocation(ctx context.Context, n *node) error {
 	}
 	pollErr := make(chan error, 1)
 	go func() {
-		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{WaitS: int(api.MaxWait), IfNoneMatch: cursors.ETag()})
+		_, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{
+			WaitS: int(api.MaxWait), IfNoneMatch: cursors.ETag(),
+		})
 		pollErr <- err
 	}()
 	if _, err := operatorCall(ctx, s, api.RevokeNode, api.RevokeNodeRequest{Node: n.id}); err != nil {
@@ -231,7 +237,8 @@ func (s *serverFixture) checkApproval(ctx context.Context) error {
 	if err := expectCode("a wrong approval code", err, api.ApprovalCodeWrong); err != nil {
 		return err
 	}
-	if _, err = operatorCall(ctx, s, api.ApproveNode, api.ApproveNodeRequest{Node: n.joined.NodeID, Code: strings.ToLower(string(code))}); err != nil {
+	if _, err = operatorCall(ctx, s, api.ApproveNode,
+		api.ApproveNodeRequest{Node: n.joined.NodeID, Code: strings.ToLower(string(code))}); err != nil {
 		return expected("the approval code to be accepted in lowercase", summarize(err))
 	}
 	_, err = client.Call(ctx, n.Client, api.FetchCommands, api.CommandsRequest{})
@@ -245,7 +252,8 @@ func (s *serverFixture) checkSignedMode(ctx context.Context) error {
 	}
 	agent := s.dial(n.pin, nil, n.Header)
 	newSignedRequest := func() (*http.Request, error) {
-		r, err := http.NewRequestWithContext(ctx, http.MethodPost, s.URL+api.Heartbeat.Path, strings.NewReader(heartbeatJSON))
+		r, err := http.NewRequestWithContext(ctx, http.MethodPost,
+			s.URL+api.Heartbeat.Path, strings.NewReader(heartbeatJSON))
 		if err != nil {
 			return nil, err
 		}
@@ -271,7 +279,9 @@ func (s *serverFixture) checkSignedMode(ctx context.Context) error {
 
 // expectBadSignaturesRejected replays a request that already succeeded, then
 // sends one with a header modified after signing.
-func (s *serverFixture) expectBadSignaturesRejected(agent *client.Client, replayed *http.Request, newSignedRequest func() (*http.Request, error)) error {
+func (s *serverFixture) expectBadSignaturesRejected(
+	agent *client.Client, replayed *http.Request, newSignedRequest func() (*http.Request, error),
+) error {
 	tampered, err := newSignedRequest()
 	if err != nil {
 		return err

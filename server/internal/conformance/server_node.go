@@ -45,7 +45,9 @@ func withNode(check func(*serverFixture, context.Context, *node) error) func(*se
 }
 
 // joinWith enrolls a node with custom token and join requests.
-func (s *serverFixture) joinWith(ctx context.Context, tokenReq api.CreateJoinTokenRequest, req api.JoinRequest) (*node, error) {
+func (s *serverFixture) joinWith(
+	ctx context.Context, tokenReq api.CreateJoinTokenRequest, req api.JoinRequest,
+) (*node, error) {
 	t, err := s.createToken(ctx, tokenReq)
 	if err != nil {
 		return nil, err
@@ -122,7 +124,9 @@ func (n *node) heartbeat(ctx context.Context, req api.HeartbeatRequest) (api.Hea
 // noopCommand returns a command with no effect: it stops an app that does not
 // exist.
 func noopCommand(node string) api.SendCommandRequest {
-	return api.SendCommandRequest{Node: node, Kind: "stop", Payload: json.RawMessage(`{"app_id":"app_conformance","app":"conformance"}`)}
+	return api.SendCommandRequest{
+		Node: node, Kind: "stop", Payload: json.RawMessage(`{"app_id":"app_conformance","app":"conformance"}`),
+	}
 }
 
 // enqueue queues a no-op command for n.

@@ -55,7 +55,8 @@ func (s *serverFixture) checkLogLeases(ctx context.Context, n *node) error {
 // firstLine returns the first line of an app's log, or a description of the
 // failure.
 func (s *serverFixture) firstLine(ctx context.Context, app string) string {
-	body, err := client.Stream(ctx, s.Operator, api.GetAppLogs, api.AppLogsRequest{App: app, Tail: "5"}, "application/x-ndjson")
+	body, err := client.Stream(ctx, s.Operator, api.GetAppLogs,
+		api.AppLogsRequest{App: app, Tail: "5"}, "application/x-ndjson")
 	if err != nil {
 		return err.Error()
 	}
@@ -71,7 +72,9 @@ func (s *serverFixture) firstLine(ctx context.Context, app string) string {
 // waitForLease waits until the server gives n a log lease.
 func (n *node) waitForLease(ctx context.Context) (l api.LogLease, err error) {
 	for etag := ""; ; {
-		cursors, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: etag, WaitS: int(api.MaxWait)})
+		cursors, err := client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{
+			IfNoneMatch: etag, WaitS: int(api.MaxWait),
+		})
 		if err != nil && !errors.Is(err, client.ErrNotModified) {
 			return l, expected("the logs cursor to change when an operator requests logs", err)
 		}
@@ -107,15 +110,19 @@ func (s *serverFixture) checkFileDownload(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	if full.StatusCode != http.StatusOK || !bytes.Equal(full.body, content) || full.Header.Get("ETag") != api.FileETag(file.SHA256) {
-		return expected("the uploaded content, with its hash as the ETag", fmt.Sprintf("%s, %d bytes, %s", full.Status, len(full.body), full.Header.Get("ETag")))
+	if full.StatusCode != http.StatusOK || !bytes.Equal(full.body, content) ||
+		full.Header.Get("ETag") != api.FileETag(file.SHA256) {
+		return expected("the uploaded content, with its hash as the ETag",
+			fmt.Sprintf("%s, %d bytes, %s", full.Status, len(full.body), full.Header.Get("ETag")))
 	}
-	partial, err := sendRaw(ctx, n.Client, http.MethodGet, path, "", "Range", "bytes=100-", "If-Range", full.Header.Get("ETag"))
+	partial, err := sendRaw(ctx, n.Client, http.MethodGet, path,
+		"", "Range", "bytes=100-", "If-Range", full.Header.Get("ETag"))
 	if err != nil {
 		return err
 	}
 	if partial.StatusCode != http.StatusPartialContent || !bytes.Equal(partial.body, content[100:]) {
-		return expected("206 with the content from byte 100", fmt.Sprintf("%s, %d bytes", partial.Status, len(partial.body)))
+		return expected("206 with the content from byte 100",
+			fmt.Sprintf("%s, %d bytes", partial.Status, len(partial.body)))
 	}
 	denied, err := sendRaw(ctx, other.Client, http.MethodGet, path, "")
 	if err != nil {
@@ -129,7 +136,8 @@ func (s *serverFixture) upload(ctx context.Context) (content []byte, f api.PutFi
 	if content, err = randomArchive(); err != nil {
 		return nil, f, err
 	}
-	f, err = client.Upload[api.PutFileResponse](context.WithoutCancel(ctx), s.Operator, api.PutFile, nil, bytes.NewReader(content), int64(len(content)))
+	f, err = client.Upload[api.PutFileResponse](context.WithoutCancel(ctx),
+		s.Operator, api.PutFile, nil, bytes.NewReader(content), int64(len(content)))
 	if err == nil {
 		s.addCleanup(deleteFunc(s, api.DeleteFile, api.DeleteFileRequest{ID: f.ID}))
 	}

@@ -22,7 +22,9 @@ const ruleTimeout = 2 * time.Minute
 // startServer runs a server on loopback for the duration of the test.
 func startServer(t *testing.T, middleware func(http.Handler) http.Handler) Target {
 	t.Helper()
-	s, err := server.New(t.Context(), server.Config{DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), AgentMiddleware: middleware})
+	s, err := server.New(t.Context(), server.Config{
+		DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), AgentMiddleware: middleware,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +42,8 @@ func startServer(t *testing.T, middleware func(http.Handler) http.Handler) Targe
 			t.Errorf("Run() = %v", err)
 		}
 	})
-	operator := client.New("http://"+listeners.Operators.Addr().String(), new(http.Transport), http.Header{"Authorization": {"Bearer " + token}})
+	operator := client.New("http://"+listeners.Operators.Addr().String(),
+		new(http.Transport), http.Header{"Authorization": {"Bearer " + token}})
 	t.Cleanup(operator.HTTP.CloseIdleConnections)
 	return Target{URL: "https://" + listeners.Agents.Addr().String(), Operator: operator}
 }
@@ -66,12 +69,13 @@ func TestServerConforms(t *testing.T) {
 			sections = append(sections, r.section)
 		}
 	}
-	err := Server(t.Context(), target, Options{Profile: Full, Sections: sections, Timeout: ruleTimeout, Report: func(r Result) {
-		rules++
-		if r.Outcome != OK {
-			t.Errorf("%s %s: %s: %s", r.Section, r.Rule, r.Outcome, r.Detail)
-		}
-	}})
+	err := Server(t.Context(), target,
+		Options{Profile: Full, Sections: sections, Timeout: ruleTimeout, Report: func(r Result) {
+			rules++
+			if r.Outcome != OK {
+				t.Errorf("%s %s: %s: %s", r.Section, r.Rule, r.Outcome, r.Detail)
+			}
+		}})
 	if err != nil || rules != len(sections) {
 		t.Errorf("Server() = %v after %d rules, want nil after %d", err, rules, len(sections))
 	}
@@ -81,7 +85,9 @@ func TestServerConforms(t *testing.T) {
 // checkCleanedUp checks that every node has been revoked or has left.
 func checkCleanedUp(t *testing.T, target Target) {
 	t.Helper()
-	nodes, err := client.Call(t.Context(), target.Operator, api.ListNodes, api.ListNodesRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}})
+	nodes, err := client.Call(t.Context(), target.Operator, api.ListNodes, api.ListNodesRequest{
+		PageRequest: api.PageRequest{Limit: api.MaxPage},
+	})
 	for _, n := range nodes.Items {
 		if n.Status != api.StatusRevoked && n.Status != api.StatusLeft {
 			t.Errorf("node %s is %s, want revoked or left", n.Name, n.Status)
@@ -103,9 +109,10 @@ func TestInterruptedRunCleansUp(t *testing.T) {
 			next.ServeHTTP(w, r)
 		})
 	})
-	err := Server(ctx, target, Options{Profile: Core, Sections: []string{"Fetch"}, Timeout: ruleTimeout, Report: func(r Result) {
-		t.Errorf("interrupted rule was reported: %s: %s: %s", r.Section, r.Rule, r.Outcome)
-	}})
+	err := Server(ctx, target,
+		Options{Profile: Core, Sections: []string{"Fetch"}, Timeout: ruleTimeout, Report: func(r Result) {
+			t.Errorf("interrupted rule was reported: %s: %s: %s", r.Section, r.Rule, r.Outcome)
+		}})
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("Server() = %v, want context.Canceled", err)
 	}

@@ -63,7 +63,12 @@ func (s *serverFixture) checkClientCertificateErrors(ctx context.Context, n *nod
 		return err
 	}
 	now := time.Now()
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: now.Add(-time.Hour), NotAfter: now.Add(time.Hour), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1),
+		NotBefore:    now.Add(-time.Hour),
+		NotAfter:     now.Add(time.Hour),
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}
 	template.Subject.CommonName = n.id
 	der, err := x509.CreateCertificate(nil, template, template, key.Public(), key)
 	if err != nil {
@@ -75,7 +80,10 @@ func (s *serverFixture) checkClientCertificateErrors(ctx context.Context, n *nod
 		code        api.Code
 	}{
 		{"a heartbeat without a certificate", nil, api.CertificateMissing},
-		{"a heartbeat with a self-signed certificate", &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, api.CertificateInvalid},
+		{
+			"a heartbeat with a self-signed certificate",
+			&tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, api.CertificateInvalid,
+		},
 	} {
 		_, err := client.Call(ctx, s.dial(n.pin, c.certificate, agentHeaders()), api.Heartbeat, minimalHeartbeat)
 		if err := expectCode(c.what, err, c.code); err != nil {
@@ -120,8 +128,10 @@ func (s *serverFixture) checkResponseHeaders(ctx context.Context, n *node) error
 				return expected(fmt.Sprintf("%s with a %d", name, resp.StatusCode), "none")
 			}
 		}
-		if cache := resp.Header.Get("Cache-Control"); !strings.Contains(cache, "no-store") || !strings.Contains(cache, "no-transform") {
-			return expected(fmt.Sprintf("Cache-Control: no-store, no-transform with a %d", resp.StatusCode), fmt.Sprintf("%q", cache))
+		if cache := resp.Header.Get("Cache-Control"); !strings.Contains(cache, "no-store") ||
+			!strings.Contains(cache, "no-transform") {
+			return expected(fmt.Sprintf("Cache-Control: no-store, no-transform with a %d", resp.StatusCode),
+				fmt.Sprintf("%q", cache))
 		}
 		if id := resp.Header.Get(api.HeaderRequestID); ids[id] {
 			return expected("a unique "+api.HeaderRequestID+" for each request", id+" twice")
@@ -132,7 +142,8 @@ func (s *serverFixture) checkResponseHeaders(ctx context.Context, n *node) error
 }
 
 func (s *serverFixture) checkJSONBodies(ctx context.Context, n *node) error {
-	resp, err := sendRaw(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, `{"future_field": {"a": 1}, `+heartbeatJSON[1:])
+	resp, err := sendRaw(ctx, n.Client, http.MethodPost,
+		api.Heartbeat.Path, `{"future_field": {"a": 1}, `+heartbeatJSON[1:])
 	if err != nil {
 		return err
 	}
@@ -164,14 +175,16 @@ func (s *serverFixture) checkBodyEncodings(ctx context.Context, n *node) error {
 	if err := z.Close(); err != nil {
 		return err
 	}
-	resp, err := sendRaw(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, compressed.String(), "Content-Encoding", "gzip")
+	resp, err := sendRaw(ctx, n.Client, http.MethodPost,
+		api.Heartbeat.Path, compressed.String(), "Content-Encoding", "gzip")
 	if err != nil {
 		return err
 	}
 	if resp.apiError() != nil {
 		return expected("a gzip-compressed heartbeat to be accepted", summarize(resp.apiError()))
 	}
-	if resp, err = sendRaw(ctx, n.Client, http.MethodPost, api.Heartbeat.Path, heartbeatJSON, "Content-Encoding", "br"); err != nil {
+	if resp, err = sendRaw(ctx, n.Client, http.MethodPost, api.Heartbeat.Path,
+		heartbeatJSON, "Content-Encoding", "br"); err != nil {
 		return err
 	}
 	if err := expectCode("a body with Content-Encoding: br", resp.apiError(), api.EncodingUnsupported); err != nil {
@@ -194,11 +207,16 @@ func (s *serverFixture) checkErrorFormat(ctx context.Context, n *node) error {
 		return expected("WWW-Authenticate with a 401", "none")
 	}
 	var problem map[string]any
-	if kind := resp.Header.Get("Content-Type"); kind != "application/problem+json" || json.Unmarshal(resp.body, &problem) != nil {
+	if kind := resp.Header.Get("Content-Type"); kind != "application/problem+json" ||
+		json.Unmarshal(resp.body, &problem) != nil {
 		return expected("application/problem+json", fmt.Sprintf("%s: %s", kind, api.Truncate(string(resp.body), 200)))
 	}
 	want := map[string]any{
-		"code": "certificate_missing", "status": 401.0, "action": "retry_slowly", "type": "/problems/certificate_missing", "title": "Unauthorized",
+		"code":     "certificate_missing",
+		"status":   401.0,
+		"action":   "retry_slowly",
+		"type":     "/problems/certificate_missing",
+		"title":    "Unauthorized",
 		"instance": "urn:uuid:" + resp.Header.Get(api.HeaderRequestID),
 	}
 	for field, value := range want {
@@ -239,7 +257,8 @@ func (s *serverFixture) checkUnsupportedProtocol(ctx context.Context) error {
 	var problem struct {
 		*api.VersionMismatch
 	}
-	if err := json.Unmarshal(resp.body, &problem); err != nil || problem.VersionMismatch == nil || problem.SupportedMin > 1 || problem.SupportedMax < 1 || problem.Upgrade != "control-plane" || problem.Reason == "" {
+	if err := json.Unmarshal(resp.body, &problem); err != nil || problem.VersionMismatch == nil ||
+		problem.SupportedMin > 1 || problem.SupportedMax < 1 || problem.Upgrade != "control-plane" || problem.Reason == "" {
 		return expected("error, supported_min, supported_max and upgrade: control-plane in a 426", string(resp.body))
 	}
 	if _, err := client.Call(ctx, anonymous, api.Join, req); err != nil {

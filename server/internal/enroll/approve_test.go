@@ -24,7 +24,8 @@ func TestNodeAwaitsApproval(t *testing.T) {
 			t.Error("rejected join consumed the token")
 		}
 
-		a := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "web-1", Labels: api.Labels{"env": "prod"}}, api.JoinRequest{})
+		a := f.JoinUnapproved(t,
+			api.CreateJoinTokenRequest{Name: "web-1", Labels: api.Labels{"env": "prod"}}, api.JoinRequest{})
 		if err := f.Authorize(t, a.ID); err != nil {
 			t.Errorf("Authorize() before approval = %v, want nil", err)
 		}
@@ -36,9 +37,13 @@ func TestNodeAwaitsApproval(t *testing.T) {
 		if err != nil || n.Status != api.StatusAwaiting || n.Presence != api.Online || *n.ApprovalAttemptsLeft != 5 {
 			t.Errorf("Get() = %+v, %v; want online and awaiting approval with 5 attempts left", n, err)
 		}
-		_, err = f.Commands.Send(t.Context(), api.SendCommandRequest{Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`)})
+		_, err = f.Commands.Send(t.Context(), api.SendCommandRequest{
+			Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
+		})
 		servertest.WantCode(t, "command before approval", err, api.NodeInactive)
-		put := api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Labels: api.Labels{"env": "prod"}}}
+		put := api.PutAppRequest{
+			App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Labels: api.Labels{"env": "prod"}},
+		}
 		if _, err := f.Apps.Put(t.Context(), put); err != nil {
 			t.Fatal(err)
 		}
@@ -101,9 +106,12 @@ func TestReplacedNodeIsRevokedOnApproval(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		machine := strings.Repeat("7", 64)
 		old := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{MachineID: machine})
-		next := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Replaces: "web-1"}, api.JoinRequest{MachineID: machine, Hostname: "reimaged"})
+		next := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Replaces: "web-1"}, api.JoinRequest{
+			MachineID: machine, Hostname: "reimaged",
+		})
 		if err := f.Authorize(t, old.ID); err != nil || next.Name == "web-1" {
-			t.Errorf("before approval: new node is named %s, old node's Authorize() = %v; want another name and nil", next.Name, err)
+			t.Errorf("before approval: new node is named %s, old node's Authorize() = %v; want another name and nil",
+				next.Name, err)
 		}
 		if n, err := next.Approve(t); err != nil || n.Name != "web-1" {
 			t.Errorf("Approve() = %s, %v; want web-1", n.Name, err)

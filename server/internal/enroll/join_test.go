@@ -113,7 +113,8 @@ func TestSameHostnameGetsUniqueNames(t *testing.T) {
 			return err
 		})
 		if counts[""] != len(requests) || len(names) != len(requests) || !names["localhost"] {
-			t.Errorf("error counts = %v, names = %v; want no errors and unique names", counts, slices.Collect(maps.Keys(names)))
+			t.Errorf("error counts = %v, names = %v; want no errors and unique names",
+				counts, slices.Collect(maps.Keys(names)))
 		}
 	})
 }
@@ -187,7 +188,9 @@ func TestRejectedJoinDoesNotConsumeToken(t *testing.T) {
 			_, err := f.Enroll.Join(t.Context(), c.req)
 			servertest.WantCode(t, name, err, c.want)
 		}
-		res, err := f.Enroll.Join(t.Context(), api.JoinRequest{Token: token.Token, CSR: valid, MachineID: strings.Repeat("c", 64)})
+		res, err := f.Enroll.Join(t.Context(), api.JoinRequest{
+			Token: token.Token, CSR: valid, MachineID: strings.Repeat("c", 64),
+		})
 		if err != nil || res.NodeID != token.NodeID || res.Name != "second" || res.Status != api.StatusActive {
 			t.Errorf("valid Join() after rejections = %+v, %v; want the token's node active", res, err)
 		}
@@ -202,11 +205,13 @@ func TestDuplicateMachineErrorNamesNode(t *testing.T) {
 		req := api.JoinRequest{Token: token.Token, CSR: servertest.CSR(t, servertest.Key(t)), MachineID: machine}
 		_, err := f.Enroll.Join(t.Context(), req)
 		servertest.WantCode(t, "cloned machine", err, api.MachineEnrolled)
-		if err == nil || !strings.Contains(err.Error(), "original") || !strings.Contains(err.Error(), "beckon node revoke original") {
+		if err == nil || !strings.Contains(err.Error(), "original") ||
+			!strings.Contains(err.Error(), "beckon node revoke original") {
 			t.Errorf("Join() = %v, want a suggestion to revoke the original", err)
 		}
 		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: token.NodeID})
-		if err != nil || len(page.Items) != 2 || page.Items[1].Kind != "machine_already_enrolled" || !strings.Contains(page.Items[1].Message, "original") {
+		if err != nil || len(page.Items) != 2 || page.Items[1].Kind != "machine_already_enrolled" ||
+			!strings.Contains(page.Items[1].Message, "original") {
 			t.Errorf("events = %+v, %v; want machine_already_enrolled naming the original", page.Items, err)
 		}
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "original"}); err != nil {
@@ -223,10 +228,13 @@ func TestMachineReuse(t *testing.T) {
 		machine := strings.Repeat("e", 64)
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "one"}, api.JoinRequest{MachineID: machine})
 		for _, name := range []string{"two", "three"} {
-			f.JoinWith(t, api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true}, api.JoinRequest{MachineID: machine})
+			f.JoinWith(t, api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true},
+				api.JoinRequest{MachineID: machine})
 		}
 		_, err := f.Enroll.Join(t.Context(), api.JoinRequest{
-			Token: f.Token(t, api.CreateJoinTokenRequest{}).Token, CSR: servertest.CSR(t, servertest.Key(t)), MachineID: machine,
+			Token:     f.Token(t, api.CreateJoinTokenRequest{}).Token,
+			CSR:       servertest.CSR(t, servertest.Key(t)),
+			MachineID: machine,
 		})
 		servertest.WantCode(t, "token without AllowMachineReuse", err, api.MachineEnrolled)
 	})
@@ -252,7 +260,8 @@ func TestJoinReplacesNode(t *testing.T) {
 			t.Fatalf("Join() = %+v, %v; want a new node named web-1", res, err)
 		}
 		servertest.WantCode(t, "replaced node", f.Authorize(t, old.ID), api.NodeRevoked)
-		if a, b := f.CommandStatus(t, unacked.ID), f.CommandStatus(t, acked.ID); a.State != api.Canceled || !a.NeverRan || b.State != api.Lost || b.NeverRan {
+		if a, b := f.CommandStatus(t, unacked.ID), f.CommandStatus(t, acked.ID); a.State != api.Canceled ||
+			!a.NeverRan || b.State != api.Lost || b.NeverRan {
 			t.Errorf("replaced node's commands = %s, %s; want canceled, lost", a.State, b.State)
 		}
 		if n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"}); err != nil || n.ID != res.NodeID {
@@ -272,7 +281,9 @@ func TestRejectedJoinDoesNotReplaceNode(t *testing.T) {
 		machine := strings.Repeat("9", 64)
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "other"}, api.JoinRequest{MachineID: machine})
 		_, err := f.Enroll.Join(t.Context(), api.JoinRequest{
-			Token: f.Token(t, api.CreateJoinTokenRequest{Replaces: "web-1"}).Token, CSR: servertest.CSR(t, servertest.Key(t)), MachineID: machine,
+			Token:     f.Token(t, api.CreateJoinTokenRequest{Replaces: "web-1"}).Token,
+			CSR:       servertest.CSR(t, servertest.Key(t)),
+			MachineID: machine,
 		})
 		servertest.WantCode(t, "machine already enrolled", err, api.MachineEnrolled)
 		if err := f.Authorize(t, old.ID); err != nil {

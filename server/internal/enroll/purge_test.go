@@ -62,7 +62,10 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 			t.Errorf("Authorize() for an active node = %v, want nil", err)
 		}
 		purge(api.DefaultJoinTokenTTL) // a token's retention period starts when it expires
-		for _, table := range []string{"batch_nodes", "commands", "deployments", "events", "grant_uses", "join_tokens", "log_leases", "node_keys", "orphans", "secret_reads"} {
+		for _, table := range []string{
+			"batch_nodes", "commands", "deployments", "events", "grant_uses",
+			"join_tokens", "log_leases", "node_keys", "orphans", "secret_reads",
+		} {
 			if n := f.Count(t, `FROM `+table+` WHERE node_id = $1`, purged.ID); (n > 0) != (table == "events") {
 				t.Errorf("table %s has %d rows for the purged node; only events should remain", table, n)
 			}
@@ -85,7 +88,11 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 		tables, err = store.Collect(rows, store.ScanText)
 		return err
 	})
-	if want := []string{"batch_nodes", "commands", "deployments", "events", "grant_uses", "join_tokens", "log_leases", "node_keys", "orphans", "secret_reads"}; err != nil || !slices.Equal(tables, want) {
-		t.Errorf("tables with node_id = %v, want %v (%v); add new ones to purgeStep and TestPurgeDeletesRemovedNodes", tables, want, err)
+	if want := []string{
+		"batch_nodes", "commands", "deployments", "events", "grant_uses",
+		"join_tokens", "log_leases", "node_keys", "orphans", "secret_reads",
+	}; err != nil || !slices.Equal(tables, want) {
+		t.Errorf("tables with node_id = %v, want %v (%v); add new ones to purgeStep and TestPurgeDeletesRemovedNodes",
+			tables, want, err)
 	}
 }

@@ -44,7 +44,9 @@ func TestRenewRetainsKeysInUse(t *testing.T) {
 		identityKeys := []ed25519.PrivateKey{servertest.Key(t), servertest.Key(t), servertest.Key(t)}
 		encryptionKey := func(i int) []byte { return seal.SealingKey(identityKeys[i]).PublicKey().Bytes() }
 		res, err := f.Enroll.Join(t.Context(), api.JoinRequest{
-			Token: f.Token(t, api.CreateJoinTokenRequest{}).Token, CSR: servertest.CSR(t, identityKeys[0]), EncryptionKey: encryptionKey(0),
+			Token:         f.Token(t, api.CreateJoinTokenRequest{}).Token,
+			CSR:           servertest.CSR(t, identityKeys[0]),
+			EncryptionKey: encryptionKey(0),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -60,7 +62,8 @@ func TestRenewRetainsKeysInUse(t *testing.T) {
 			t.Helper()
 			for _, i := range want {
 				if f.Count(t, `FROM node_keys WHERE node_id = $1 AND hash = $2 AND encryption_key = $3`, res.NodeID,
-					seal.KeyHash(identityKeys[i].Public().(ed25519.PublicKey)), base64.StdEncoding.EncodeToString(encryptionKey(i))) != 1 {
+					seal.KeyHash(identityKeys[i].Public().(ed25519.PublicKey)),
+					base64.StdEncoding.EncodeToString(encryptionKey(i))) != 1 {
 					t.Errorf("key %d was deleted", i)
 				}
 			}
@@ -70,7 +73,8 @@ func TestRenewRetainsKeysInUse(t *testing.T) {
 		}
 		servertest.WantCode(t, "low-order key", renew(firstExpiry, 1, make([]byte, 32)), api.Invalid)
 		wantKeys(0)
-		if err := errors.Join(renew(firstExpiry, 1, encryptionKey(1)), renew(firstExpiry, 2, encryptionKey(2))); err != nil { // as if the first response had been lost
+		if err := errors.Join(renew(firstExpiry, 1, encryptionKey(1)),
+			renew(firstExpiry, 2, encryptionKey(2))); err != nil { // as if the first response had been lost
 			t.Fatal(err)
 		}
 		wantKeys(0, 1, 2)

@@ -18,7 +18,9 @@ import (
 
 // CreateToken implements [api.CreateJoinToken]. It also creates the token's node,
 // with status pending. See PROTOCOL.md, "Join tokens".
-func (s *Service) CreateToken(ctx context.Context, req api.CreateJoinTokenRequest) (res api.CreatedJoinToken, err error) {
+func (s *Service) CreateToken(
+	ctx context.Context, req api.CreateJoinTokenRequest,
+) (res api.CreatedJoinToken, err error) {
 	token, hash := auth.NewToken(auth.JoinPrefix)
 	pin, ttl := s.authority.Pin(), api.DefaultJoinTokenTTL
 	if req.ExpiresInS > 0 {
@@ -123,7 +125,9 @@ const selectTokens = `
 	FROM join_tokens t LEFT JOIN nodes n ON n.id = t.node_id `
 
 // ListTokens implements [api.ListJoinTokens].
-func (s *Service) ListTokens(ctx context.Context, req api.ListJoinTokensRequest) (page api.Page[api.JoinToken], err error) {
+func (s *Service) ListTokens(
+	ctx context.Context, req api.ListJoinTokensRequest,
+) (page api.Page[api.JoinToken], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(selectTokens+`WHERE ($1 = '' OR t.id < $1) ORDER BY t.id DESC LIMIT $2`,
 			req.After, req.PageLimit()+1)

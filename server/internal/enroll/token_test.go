@@ -95,7 +95,8 @@ func TestAutoApprovedAgentCannotEscalate(t *testing.T) {
 		a := f.JoinWith(t, api.CreateJoinTokenRequest{Labels: api.Labels{"env": "test"}},
 			api.JoinRequest{Hostname: "vault", Labels: api.Labels{"env": "prod", "role": "vault"}})
 		n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: a.ID})
-		if err != nil || !maps.Equal(n.Labels, api.Labels{"env": "test"}) || n.Name == "vault" || !strings.HasPrefix(n.Name, "vault-") {
+		if err != nil || !maps.Equal(n.Labels, api.Labels{"env": "test"}) ||
+			n.Name == "vault" || !strings.HasPrefix(n.Name, "vault-") {
 			t.Errorf("node = %s with labels %v, %v; want a suffixed name and only the token's labels", n.Name, n.Labels, err)
 		}
 		if n := f.Count(t, `FROM events WHERE node_id = $1 AND message LIKE '%were ignored%'`, a.ID); n != 1 {

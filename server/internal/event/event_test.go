@@ -47,7 +47,8 @@ func TestEventsAreListedInOrder(t *testing.T) {
 		if err != nil || len(all.Items) != 5 {
 			t.Fatalf("List() = %+v, %v; want 5 events", all, err)
 		}
-		if e := all.Items[2]; !e.At.Equal(start.Add(time.Minute)) || e.AppID != "app_1" || e.Message != "words" || !strings.HasPrefix(e.ID, "evt_") {
+		if e := all.Items[2]; !e.At.Equal(start.Add(time.Minute)) || e.AppID != "app_1" ||
+			e.Message != "words" || !strings.HasPrefix(e.ID, "evt_") {
 			t.Errorf("third event = %+v, want the recorded time, app and message", e)
 		}
 		third := all.Items[2].ID
@@ -59,8 +60,15 @@ func TestEventsAreListedInOrder(t *testing.T) {
 			{req: api.ListEventsRequest{}, want: []string{"a", "b", "c", "d", "e"}},
 			{req: api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 2}}, want: []string{"a", "b"}, more: true},
 			{req: api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 2, After: third}}, want: []string{"d", "e"}},
-			{req: api.ListEventsRequest{NewestFirst: true, PageRequest: api.PageRequest{Limit: 3}}, want: []string{"e", "d", "c"}, more: true},
-			{req: api.ListEventsRequest{NewestFirst: true, PageRequest: api.PageRequest{After: third}}, want: []string{"b", "a"}},
+			{
+				req:  api.ListEventsRequest{NewestFirst: true, PageRequest: api.PageRequest{Limit: 3}},
+				want: []string{"e", "d", "c"},
+				more: true,
+			},
+			{
+				req:  api.ListEventsRequest{NewestFirst: true, PageRequest: api.PageRequest{After: third}},
+				want: []string{"b", "a"},
+			},
 			{req: api.ListEventsRequest{Node: "node_1"}, want: []string{"a", "b"}},
 			{req: api.ListEventsRequest{App: "app_1"}, want: []string{"c", "d", "e"}},
 			{req: api.ListEventsRequest{Subject: "cmd_1"}, want: []string{"a", "b"}},
@@ -83,7 +91,8 @@ func TestListEventsOfRevokedNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: "web"})
-		if want := []string{"join_token_created", "node_joined", "node_revoked"}; err != nil || !slices.Equal(kinds(page.Items), want) {
+		if want := []string{"join_token_created", "node_joined", "node_revoked"}; err != nil ||
+			!slices.Equal(kinds(page.Items), want) {
 			t.Errorf("List() by name = %v, %v; want %v", kinds(page.Items), err, want)
 		}
 		f.Join(t, "web")
@@ -128,7 +137,10 @@ func openStream(t *testing.T, url string, header http.Header) *bufio.Scanner {
 }
 
 // serveEvents starts a server that calls handler with req, and returns its URL.
-func serveEvents(t *testing.T, f *servertest.Fleet, handler func(http.ResponseWriter, *http.Request, api.ListEventsRequest) error, req *api.ListEventsRequest) string {
+func serveEvents(
+	t *testing.T, f *servertest.Fleet,
+	handler func(http.ResponseWriter, *http.Request, api.ListEventsRequest) error, req *api.ListEventsRequest,
+) string {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := handler(w, r, *req); err != nil {
 			http.Error(w, err.Error(), api.AsError(err).Code.Status())

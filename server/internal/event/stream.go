@@ -79,7 +79,9 @@ func (s *Service) serveStream(w http.ResponseWriter, r *http.Request, req api.Li
 
 // writeEvents writes page and then polls for more. Polling also picks up events
 // that other processes wrote.
-func (s *Service) writeEvents(ctx context.Context, out *stream.Writer, req api.ListEventsRequest, page api.Page[api.Event], f streamFormat) (err error) {
+func (s *Service) writeEvents(
+	ctx context.Context, out *stream.Writer, req api.ListEventsRequest, page api.Page[api.Event], f streamFormat,
+) (err error) {
 	sent := lookback{window: s.store.MaxCommitLag(), startID: req.After}
 	for {
 		for _, e := range page.Items {

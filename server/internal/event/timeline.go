@@ -21,7 +21,8 @@ func BeginTimeline(tx *store.Tx, snapshotAt time.Time) (id string, err error) {
 	if newest > startedAt {
 		startedAt = newest + 1
 	}
-	_, err = tx.Exec(`INSERT INTO timelines (id, started_at, snapshot_at) VALUES ($1, $2, $3)`, id, startedAt, snapshotAt.UnixMilli())
+	_, err = tx.Exec(`INSERT INTO timelines (id, started_at, snapshot_at) VALUES ($1, $2, $3)`,
+		id, startedAt, snapshotAt.UnixMilli())
 	if err != nil {
 		return "", fmt.Errorf("create timeline: %w", err)
 	}

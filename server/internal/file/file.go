@@ -83,7 +83,8 @@ func lookupError(err error, id string) error {
 // List handles [api.ListFiles]. It returns files newest first.
 func (s *Service) List(ctx context.Context, req api.ListFilesRequest) (page api.Page[api.File], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		rows, err := tx.Query(selectFiles+`WHERE $1 = '' OR id < $1 ORDER BY id DESC LIMIT $2`, req.After, req.PageLimit()+1)
+		rows, err := tx.Query(selectFiles+`WHERE $1 = '' OR id < $1 ORDER BY id DESC LIMIT $2`,
+			req.After, req.PageLimit()+1)
 		if err != nil {
 			return fmt.Errorf("list files: %w", err)
 		}

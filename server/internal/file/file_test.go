@@ -58,7 +58,9 @@ func wantError(t *testing.T, desc string, err error, code api.Code, substr strin
 // putApp stores the app "web" with the given archive, placed on node-1.
 func putApp(f *servertest.Fleet, ctx context.Context, archive api.Archive) error {
 	_, err := f.Apps.Put(ctx, api.PutAppRequest{
-		App: "web", AppSpec: api.AppSpec{Archive: &archive, Command: []string{"./run"}}, Placement: api.Placement{Node: "node-1"},
+		App:       "web",
+		AppSpec:   api.AppSpec{Archive: &archive, Command: []string{"./run"}},
+		Placement: api.Placement{Node: "node-1"},
 	})
 	return err
 }
@@ -109,7 +111,10 @@ func TestRejectedUploadLeavesNoFiles(t *testing.T) {
 			"empty":        {strings.NewReader(""), "", api.Invalid, "empty"},
 			"too large":    {strings.NewReader("12345678901"), "", api.TooLarge, "larger than 10 bytes"},
 			"wrong digest": {strings.NewReader("one"), hash("two"), api.Invalid, hash("one")},
-			"truncated":    {io.MultiReader(strings.NewReader("one"), iotest.ErrReader(io.ErrUnexpectedEOF)), "", api.Invalid, "retry the upload"},
+			"truncated": {
+				io.MultiReader(strings.NewReader("one"), iotest.ErrReader(io.ErrUnexpectedEOF)),
+				"", api.Invalid, "retry the upload",
+			},
 		} {
 			_, err := f.Files.Put(t.Context(), c.body, c.digest)
 			wantError(t, name, err, c.code, c.substr)
@@ -140,8 +145,10 @@ func TestAppArchiveIsResolved(t *testing.T) {
 		f.Join(t, "node-1")
 		file := put(t, f, "one")
 		wantError(t, "no file", putApp(f, t.Context(), api.Archive{FileID: "file_1"}), api.NotFound, `"file_1"`)
-		wantError(t, "wrong digest", putApp(f, t.Context(), api.Archive{FileID: file.ID, SHA256: hash("two")}), api.Invalid, hash("one"))
-		wantError(t, "wrong size", putApp(f, t.Context(), api.Archive{FileID: file.ID, SizeBytes: 4}), api.Invalid, "3 bytes")
+		wantError(t, "wrong digest",
+			putApp(f, t.Context(), api.Archive{FileID: file.ID, SHA256: hash("two")}), api.Invalid, hash("one"))
+		wantError(t, "wrong size",
+			putApp(f, t.Context(), api.Archive{FileID: file.ID, SizeBytes: 4}), api.Invalid, "3 bytes")
 		if err := putApp(f, t.Context(), api.Archive{FileID: file.ID}); err != nil {
 			t.Fatal(err)
 		}
@@ -191,8 +198,10 @@ func TestOpenAuthorizesByNode(t *testing.T) {
 		a.Run(t, deploy(t, f).CommandID, successResult())
 		checkAccess("replaced", a.ID, one.ID, false)
 		checkAccess("replacement", a.ID, two.ID, true)
-		a.Send(t, api.SendCommandRequest{Kind: "deploy", Payload: []byte(`{"deployment_id": "dep_x", "app_id": "app_x", "app": "x", "revision": 1,
-			"archive": {"file_id": "` + one.ID + `", "sha256": "` + one.SHA256 + `", "size_bytes": 3}, "command": ["x"]}`)})
+		a.Send(t, api.SendCommandRequest{
+			Kind: "deploy", Payload: []byte(`{"deployment_id": "dep_x", "app_id": "app_x", "app": "x", "revision": 1,
+			"archive": {"file_id": "` + one.ID + `", "sha256": "` + one.SHA256 + `", "size_bytes": 3}, "command": ["x"]}`),
+		})
 		checkAccess("raw deploy command", a.ID, one.ID, true)
 	})
 }

@@ -139,7 +139,9 @@ func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileRespon
 		if err != nil {
 			return fmt.Errorf("store file: %w", err)
 		}
-		return event.Record(tx, api.Event{Kind: "file_stored", Subject: f.ID, Message: fmt.Sprintf("%d bytes", f.SizeBytes)})
+		return event.Record(tx, api.Event{
+			Kind: "file_stored", Subject: f.ID, Message: fmt.Sprintf("%d bytes", f.SizeBytes),
+		})
 	})
 	return res, err
 }

@@ -45,7 +45,8 @@ func TestHeartbeatWarnsAboutInvalidFields(t *testing.T) {
 
 func TestHeartbeatRequiresCapacity(t *testing.T) {
 	for _, body := range []string{
-		`{}`, `null`, `{"cpu_cores": 0, "mem_bytes": 1, "disk_bytes": 1}`, `{"cpu_cores": 8, "mem_bytes": -1, "disk_bytes": 1}`,
+		`{}`, `null`, `{"cpu_cores": 0, "mem_bytes": 1, "disk_bytes": 1}`,
+		`{"cpu_cores": 8, "mem_bytes": -1, "disk_bytes": 1}`,
 		`{"cpu_cores": 8, "mem_bytes": 1}`,
 	} {
 		var req api.HeartbeatRequest
@@ -54,7 +55,9 @@ func TestHeartbeatRequiresCapacity(t *testing.T) {
 		}
 		servertest.WantCode(t, body, req.Validate(), api.Invalid)
 	}
-	for _, body := range []string{`{"cpu_cores": "8"}`, `{"cpu_cores": 8.5}`, `{"mem_bytes": 1e400}`, `{"disk_bytes": []}`, `[]`, `7`, `"x"`} {
+	for _, body := range []string{
+		`{"cpu_cores": "8"}`, `{"cpu_cores": 8.5}`, `{"mem_bytes": 1e400}`, `{"disk_bytes": []}`, `[]`, `7`, `"x"`,
+	} {
 		if json.Unmarshal([]byte(body), new(api.HeartbeatRequest)) == nil {
 			t.Errorf("Unmarshal(%s) succeeded, want an error", body)
 		}
@@ -65,7 +68,8 @@ func TestHeartbeatResponse(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
 		before := a.Heartbeat(t, api.HeartbeatRequest{})
-		if before.NextHeartbeatS != 10 || !before.ServerTime.Equal(f.Clock.Now()) || *before.Cursors.Trust != f.Authority.State().Generation ||
+		if before.NextHeartbeatS != 10 || !before.ServerTime.Equal(f.Clock.Now()) ||
+			*before.Cursors.Trust != f.Authority.State().Generation ||
 			len(before.ResultsRequested) != 0 || len(before.Warnings) != 0 {
 			t.Errorf("unexpected first response: %+v", before)
 		}
@@ -111,10 +115,12 @@ func TestNewJournalLosesAckedCommands(t *testing.T) {
 		if s := f.CommandStatus(t, acked.ID); s.State != api.Lost || s.Reason != "journal_lost" || s.NeverRan {
 			t.Errorf("acked command = %+v, want lost with reason journal_lost", s)
 		}
-		if a, b := f.CommandStatus(t, finished.ID), f.CommandStatus(t, queued.ID); a.State != api.Succeeded || b.State != api.Delivered {
+		if a, b := f.CommandStatus(t, finished.ID), f.CommandStatus(t, queued.ID); a.State != api.Succeeded ||
+			b.State != api.Delivered {
 			t.Errorf("other commands = %s, %s; want succeeded, delivered", a.State, b.State)
 		}
-		if got := f.EventKinds(t, acked.ID); !slices.Equal(got, []string{"command_queued", "command_delivered", "command_acked", "command_lost"}) {
+		if got := f.EventKinds(t, acked.ID); !slices.Equal(got,
+			[]string{"command_queued", "command_delivered", "command_acked", "command_lost"}) {
 			t.Errorf("events = %v, want queued, delivered, acked, lost", got)
 		}
 		if err := fresh.Ack(t, queued.ID); err != nil {

@@ -113,7 +113,10 @@ func TestDuplicateIdentity(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 				node := f.Join(t, "web")
-				processes := map[string]*agentProcess{"first": {Agent: node.WithSession("e1", 5, "a")}, "second": {Agent: node.WithSession(c.second.Epoch, c.second.Starts, c.second.Random)}}
+				processes := map[string]*agentProcess{
+					"first":  {Agent: node.WithSession("e1", 5, "a")},
+					"second": {Agent: node.WithSession(c.second.Epoch, c.second.Starts, c.second.Random)},
+				}
 				simulate(t, f, time.Minute, processes["first"])
 				simulate(t, f, 2*time.Minute, processes["first"], processes["second"])
 				holder, other := processes[c.holder], processes["second"]
@@ -121,19 +124,23 @@ func TestDuplicateIdentity(t *testing.T) {
 					other = processes["first"]
 				}
 				if holder.lastErr != nil || !errors.Is(other.lastErr, api.DuplicateIdentity) {
-					t.Errorf("%s process got %v, the other got %v; want nil and duplicate_identity", c.holder, holder.lastErr, other.lastErr)
+					t.Errorf("%s process got %v, the other got %v; want nil and duplicate_identity",
+						c.holder, holder.lastErr, other.lastErr)
 				}
 				f = f.Restarted()
 				accepted := other.accepted
 				simulate(t, f, 2*api.SlowRetryInterval, processes["first"], processes["second"])
 				if holder.lastErr != nil || other.accepted != accepted {
-					t.Errorf("after a server restart: holder got %v, duplicate was accepted %d times; want nil and 0", holder.lastErr, other.accepted-accepted)
+					t.Errorf("after a server restart: holder got %v, duplicate was accepted %d times; want nil and 0",
+						holder.lastErr, other.accepted-accepted)
 				}
 				n := f.Node(t, node.ID)
-				if n.DuplicateAgent == nil || n.DuplicateAgent.Address != "192.0.2.7" || f.Clock.Now().Sub(n.DuplicateAgent.LastSeenAt) > api.SlowRetryInterval+10*time.Second {
+				if n.DuplicateAgent == nil || n.DuplicateAgent.Address != "192.0.2.7" ||
+					f.Clock.Now().Sub(n.DuplicateAgent.LastSeenAt) > api.SlowRetryInterval+10*time.Second {
 					t.Errorf("DuplicateAgent = %+v, want one recently seen at 192.0.2.7", n.DuplicateAgent)
 				}
-				if c := servertest.Condition(t, n, api.ConditionDuplicateIdentity); c.Status != api.ConditionTrue || !c.Since.Equal(n.DuplicateAgent.Since) || !strings.Contains(c.Message, "192.0.2.7") {
+				if c := servertest.Condition(t, n, api.ConditionDuplicateIdentity); c.Status != api.ConditionTrue ||
+					!c.Since.Equal(n.DuplicateAgent.Since) || !strings.Contains(c.Message, "192.0.2.7") {
 					t.Errorf("condition = %+v, want True with the duplicate's address", c)
 				}
 				survivor := processes["first"]
@@ -141,10 +148,15 @@ func TestDuplicateIdentity(t *testing.T) {
 					survivor = processes["second"]
 				}
 				simulate(t, f, api.DuplicateIdentityTTL+api.SlowRetryInterval+time.Minute, survivor)
-				if n := f.Node(t, node.ID); n.DuplicateAgent != nil || servertest.Condition(t, n, api.ConditionDuplicateIdentity).Status != api.ConditionFalse || survivor.lastErr != nil || n.Presence != api.Online {
-					t.Errorf("after one process exited: error = %v, presence = %s, duplicate = %+v; want nil, online, nil", survivor.lastErr, n.Presence, n.DuplicateAgent)
+				if n := f.Node(t, node.ID); n.DuplicateAgent != nil ||
+					servertest.Condition(t, n, api.ConditionDuplicateIdentity).Status != api.ConditionFalse ||
+					survivor.lastErr != nil || n.Presence != api.Online {
+					t.Errorf("after one process exited: error = %v, presence = %s, duplicate = %+v; want nil, online, nil",
+						survivor.lastErr, n.Presence, n.DuplicateAgent)
 				}
-				events := slices.DeleteFunc(f.EventKinds(t, node.ID), func(kind string) bool { return !strings.HasPrefix(kind, "duplicate_identity") })
+				events := slices.DeleteFunc(f.EventKinds(t, node.ID), func(kind string) bool {
+					return !strings.HasPrefix(kind, "duplicate_identity")
+				})
 				if !slices.Equal(events, []string{"duplicate_identity", "duplicate_identity_resolved"}) {
 					t.Errorf("events = %v, want the duplicate detected and then resolved", events)
 				}
@@ -159,21 +171,24 @@ func TestDuplicateCannotTakeOverByRestarting(t *testing.T) {
 	testenv.Integration(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		node := f.Join(t, "web")
-		holder, other := &agentProcess{Agent: node.WithSession("e1", 5, "a")}, &agentProcess{Agent: node.WithSession("e1", 5, "b")}
+		holder, other := &agentProcess{Agent: node.WithSession("e1", 5,
+			"a")}, &agentProcess{Agent: node.WithSession("e1", 5, "b")}
 		simulate(t, f, time.Minute, holder)
 		simulate(t, f, 2*time.Minute, holder, other)
 		for i := range int64(3) {
 			other = &agentProcess{Agent: node.WithSession("e1", 6+i, "b")}
 			simulate(t, f, 10*time.Minute, holder, other)
 			if holder.lastErr != nil || other.accepted != 0 {
-				t.Fatalf("duplicate restart %d: holder got %v, duplicate got %v; want only the duplicate rejected", i+1, holder.lastErr, other.lastErr)
+				t.Fatalf("duplicate restart %d: holder got %v, duplicate got %v; want only the duplicate rejected",
+					i+1, holder.lastErr, other.lastErr)
 			}
 		}
 		holder = &agentProcess{Agent: node.WithSession("e1", 6, "a2")}
 		simulate(t, f, time.Minute, holder, other)
 		simulate(t, f, 20*time.Minute, holder, other)
 		if holder.lastErr != nil || other.accepted != 0 || f.Node(t, node.ID).DuplicateAgent == nil {
-			t.Errorf("restarted holder got %v, duplicate was accepted %d times; want nil and 0", holder.lastErr, other.accepted)
+			t.Errorf("restarted holder got %v, duplicate was accepted %d times; want nil and 0",
+				holder.lastErr, other.accepted)
 		}
 	})
 }
@@ -206,8 +221,10 @@ func TestJournalRollbackLosesAckedCommands(t *testing.T) {
 		for range 2 {
 			restored.Heartbeat(t, api.HeartbeatRequest{Applied: &api.Applied{Commands: journaled.Seq}})
 		}
-		if s := f.CommandStatus(t, missing.ID); s.State != api.Lost || s.Reason != "node_state_reverted" || f.CommandStatus(t, journaled.ID).State != api.Acked {
-			t.Errorf("missing command = %s (%s), journaled command = %s; want lost and acked", s.State, s.Reason, f.CommandStatus(t, journaled.ID).State)
+		if s := f.CommandStatus(t, missing.ID); s.State != api.Lost ||
+			s.Reason != "node_state_reverted" || f.CommandStatus(t, journaled.ID).State != api.Acked {
+			t.Errorf("missing command = %s (%s), journaled command = %s; want lost and acked",
+				s.State, s.Reason, f.CommandStatus(t, journaled.ID).State)
 		}
 		if n := f.Count(t, `FROM events WHERE kind = 'node_state_reverted' AND node_id = $1`, a.ID); n != 1 {
 			t.Errorf("got %d node_state_reverted events, want 1", n)
@@ -234,7 +251,8 @@ func TestRestoredSnapshotTakesOverIdleSession(t *testing.T) {
 		if s := f.CommandStatus(t, c.ID); s.State != api.Lost || s.Reason != "node_state_reverted" {
 			t.Errorf("acked command = %s (%s), want lost (node_state_reverted)", s.State, s.Reason)
 		}
-		if got := f.EventKinds(t, a.ID); !slices.Contains(got, "node_state_reverted") || slices.Contains(got, "duplicate_identity") {
+		if got := f.EventKinds(t, a.ID); !slices.Contains(got, "node_state_reverted") ||
+			slices.Contains(got, "duplicate_identity") {
 			t.Errorf("events = %v, want node_state_reverted and no duplicate_identity", got)
 		}
 	})
@@ -244,7 +262,8 @@ func TestRestoredSnapshotTakesOverIdleSession(t *testing.T) {
 func TestLeaveWithDuplicateRequiresForce(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	node := f.Join(t, "web")
-	first, second := &agentProcess{Agent: node.WithSession("e1", 5, "a")}, &agentProcess{Agent: node.WithSession("e1", 5, "b")}
+	first, second := &agentProcess{Agent: node.WithSession("e1", 5,
+		"a")}, &agentProcess{Agent: node.WithSession("e1", 5, "b")}
 	simulate(t, f, 3*time.Minute, first, second)
 	_, err := f.Enroll.Leave(first.Context(t.Context()), api.LeaveRequest{})
 	servertest.WantCode(t, "leave", err, api.DuplicateIdentity)

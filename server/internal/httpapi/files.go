@@ -24,7 +24,8 @@ func (s *Server) putFile(w http.ResponseWriter, r *http.Request) error {
 	case r.Header.Get("Content-Range") != "":
 		return api.Errorf(api.Invalid, "uploads do not support Content-Range; send the whole file")
 	case r.ContentLength > s.svc.Files.MaxSize():
-		return api.Errorf(api.TooLarge, "file size %d exceeds the limit of %d bytes", r.ContentLength, s.svc.Files.MaxSize())
+		return api.Errorf(api.TooLarge, "file size %d exceeds the limit of %d bytes",
+			r.ContentLength, s.svc.Files.MaxSize())
 	}
 	res, err := s.svc.Files.Put(r.Context(), rest.UploadBody(w, r, s.svc.Files.MaxSize()), want)
 	if err != nil {

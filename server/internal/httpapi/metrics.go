@@ -135,7 +135,8 @@ func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 // values.
 func collectNode(snapshot *metric.Snapshot, n api.Node) {
 	names, values := prometheusLabels(n.Labels)
-	snapshot.Add(metric.NodeInfo.WithLabels(names...), 1, append([]string{n.Name, n.ID, n.AgentVersion, n.OS, n.Arch}, values...)...)
+	snapshot.Add(metric.NodeInfo.WithLabels(names...), 1,
+		append([]string{n.Name, n.ID, n.AgentVersion, n.OS, n.Arch}, values...)...)
 	if n.Presence != api.PresenceUnknown {
 		snapshot.Add(metric.NodeOnline, boolToFloat(n.Presence == api.Online), n.Name)
 	}

@@ -225,14 +225,18 @@ func (s *Server) watchToken(r *http.Request) (ctx context.Context, stop func()) 
 func (s *Server) auditMembership(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			next.ServeHTTP(w, r.WithContext(s.withAudit(r.Context(), r, endpoint, audit.Action{ActorID: auth.CallerFrom(r.Context()).Node})))
+			next.ServeHTTP(w, r.WithContext(s.withAudit(r.Context(), r, endpoint, audit.Action{
+				ActorID: auth.CallerFrom(r.Context()).Node,
+			})))
 		})
 	}
 }
 
 // withAudit returns a context that records the request's change, or its
 // rejection, in the audit log.
-func (s *Server) withAudit(ctx context.Context, r *http.Request, endpoint api.EndpointInfo, action audit.Action) context.Context {
+func (s *Server) withAudit(
+	ctx context.Context, r *http.Request, endpoint api.EndpointInfo, action audit.Action,
+) context.Context {
 	action.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // empty if not host:port
 	action.Operation = endpoint.Method + " " + endpoint.Path
 	var targets []string

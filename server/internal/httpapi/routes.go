@@ -84,7 +84,9 @@ func (s *Server) appLogs(w http.ResponseWriter, r *http.Request) error {
 // OperatorHandler returns the handler for the operator API.
 func (s *Server) OperatorHandler() http.Handler {
 	r := rest.NewRouter(true, s.instrument, s.CommonHeaders)
-	r = r.WithIdempotency(s.svc.Idempotency, func(req *http.Request) string { return auth.OperatorFrom(req.Context()).ID })
+	r = r.WithIdempotency(s.svc.Idempotency, func(req *http.Request) string {
+		return auth.OperatorFrom(req.Context()).ID
+	})
 	rest.BindProblemDocs(r)
 	bindOpenAPI(r, operatorDocument)
 	rest.Bind(r, api.Healthz, s.healthz)
@@ -179,8 +181,13 @@ func (s *Server) readyz(ctx context.Context, _ api.HealthRequest) (res api.Healt
 
 func (s *Server) status(ctx context.Context, _ api.StatusRequest) (res api.Status, err error) {
 	res = api.Status{
-		Version: s.cfg.Version, ProtocolMin: s.cfg.Protocol.Min, ProtocolMax: s.cfg.Protocol.Max,
-		StartedAt: s.started, ServerTime: s.cfg.Clock().UTC(), AgentURL: s.cfg.AgentURL, CASHA256: string(s.authority.Pin()),
+		Version:     s.cfg.Version,
+		ProtocolMin: s.cfg.Protocol.Min,
+		ProtocolMax: s.cfg.Protocol.Max,
+		StartedAt:   s.started,
+		ServerTime:  s.cfg.Clock().UTC(),
+		AgentURL:    s.cfg.AgentURL,
+		CASHA256:    string(s.authority.Pin()),
 	}
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		if res.Nodes, res.ByTransport, err = s.svc.Nodes.Count(tx); err != nil {

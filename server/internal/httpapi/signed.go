@@ -78,7 +78,9 @@ func (s *Server) authenticateNode(r *http.Request, grace time.Duration) (auth.Ca
 	case sig.err != nil:
 		return auth.Caller{}, sig.err
 	}
-	if !slices.ContainsFunc(s.authority.CAs(), func(ca *x509.Certificate) bool { return seal.PinOf(ca) == sig.caller.CA }) {
+	if !slices.ContainsFunc(s.authority.CAs(), func(ca *x509.Certificate) bool {
+		return seal.PinOf(ca) == sig.caller.CA
+	}) {
 		return auth.Caller{}, api.Errorf(api.CertificateInvalid, "the node certificate was issued by a retired CA; "+
 			"join again with a new token and --rejoin")
 	}
@@ -151,7 +153,8 @@ func (b *bufferedResponse) WriteHeader(status int) {
 	}
 	b.status = status
 	mediaType, _, _ := mime.ParseMediaType(b.Header().Get("Content-Type")) // a missing or invalid type is buffered
-	if b.passthrough = status < 300 && (mediaType == "text/event-stream" || mediaType == "application/octet-stream"); b.passthrough {
+	if b.passthrough = status < 300 &&
+		(mediaType == "text/event-stream" || mediaType == "application/octet-stream"); b.passthrough {
 		b.ResponseWriter.WriteHeader(status)
 	}
 }

@@ -72,10 +72,13 @@ func recoverer(next http.Handler) http.Handler {
 }
 
 // post calls createThing, which blocks for wait before responding.
-func (s *testServer) post(ctx context.Context, key, name string, wait api.Wait) (status int, body, replayed string, err error) {
+func (s *testServer) post(
+	ctx context.Context, key, name string, wait api.Wait,
+) (status int, body, replayed string, err error) {
 	s.t.Helper()
 	target, header := createThing.Encode(thing{WriteOptions: api.WriteOptions{IdempotencyKey: key, Wait: wait}})
-	r, err := http.NewRequestWithContext(ctx, createThing.Method, "http://server"+target, strings.NewReader(`{"name": "`+name+`"}`))
+	r, err := http.NewRequestWithContext(ctx, createThing.Method,
+		"http://server"+target, strings.NewReader(`{"name": "`+name+`"}`))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -94,7 +97,8 @@ func (s *testServer) expect(desc, key, name string, status int, body, replayed s
 	s.t.Helper()
 	got, text, gotReplayed, err := s.post(s.t.Context(), key, name, 0)
 	if err != nil || got != status || !strings.Contains(text, body) || gotReplayed != replayed {
-		s.t.Errorf("%s: got %d %s, replayed %q, %v; want %d %s, replayed %q", desc, got, text, gotReplayed, err, status, body, replayed)
+		s.t.Errorf("%s: got %d %s, replayed %q, %v; want %d %s, replayed %q",
+			desc, got, text, gotReplayed, err, status, body, replayed)
 	}
 }
 

@@ -114,7 +114,8 @@ func (s *Service) lookup(ctx context.Context, r Request) (stored *Response, err 
 	case err != nil:
 		return nil, fmt.Errorf("look up idempotency key: %w", err)
 	case hash != r.Hash:
-		return nil, api.Errorf(api.IdempotencyKeyReused, "Idempotency-Key %q was used for a different request; use a new key", r.Key)
+		return nil, api.Errorf(api.IdempotencyKeyReused,
+			"Idempotency-Key %q was used for a different request; use a new key", r.Key)
 	case resp.Status == 0:
 		return nil, api.Errorf(api.Conflict, "the original request with Idempotency-Key %q took effect, "+
 			"but its response was lost; check the current state of the resource", r.Key)

@@ -27,7 +27,9 @@ func countChanges(t *testing.T, f *servertest.Fleet) int {
 
 // runRequest runs a request from Begin to End. It returns the stored response
 // if the request is a retry.
-func runRequest(f *servertest.Fleet, svc *idempotency.Service, r idempotency.Request, resp *idempotency.Response) (stored *idempotency.Response, err error) {
+func runRequest(
+	f *servertest.Fleet, svc *idempotency.Service, r idempotency.Request, resp *idempotency.Response,
+) (stored *idempotency.Response, err error) {
 	ctx, stored, err := svc.Begin(context.Background(), r)
 	if err != nil || stored != nil {
 		return stored, err

@@ -159,7 +159,8 @@ func (w *fakeNode) leases() (history, follow []api.LogLease) {
 		w.t.Fatal(err)
 	}
 	if res.Cursor != w.Logs.Cursor(w.ID) || (res.Cursor == 0) != (len(res.Leases) == 0) {
-		w.t.Errorf("inconsistent cursor: Leases() returned %d with %d leases, Cursor() = %d", res.Cursor, len(res.Leases), w.Logs.Cursor(w.ID))
+		w.t.Errorf("inconsistent cursor: Leases() returned %d with %d leases, Cursor() = %d",
+			res.Cursor, len(res.Leases), w.Logs.Cursor(w.ID))
 	}
 	for _, l := range res.Leases {
 		if l.Follow {

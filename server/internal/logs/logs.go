@@ -134,7 +134,9 @@ func (l *lease) recordPosition(req api.PostLogRequest) {
 	}
 	l.After[req.DeploymentID] = req.Lines[len(req.Lines)-1].At
 	if len(l.After) > maxDeployments {
-		oldest := slices.MinFunc(slices.Collect(maps.Keys(l.After)), func(a, b string) int { return l.After[a].Compare(l.After[b]) })
+		oldest := slices.MinFunc(slices.Collect(maps.Keys(l.After)), func(a, b string) int {
+			return l.After[a].Compare(l.After[b])
+		})
 		delete(l.After, oldest)
 	}
 }

@@ -19,7 +19,8 @@ func TestHistoryMergesWithLiveLines(t *testing.T) {
 		fx.deployTo("shop", web.Agent)
 		reader := fx.read(acceptText, "shop/logs?follow=true&tail=3")
 		history, follow := web.leases()
-		if len(history) != 1 || len(follow) != 1 || *history[0].Tail != 3 || history[0].Since != nil || !follow[0].Since.Equal(f.Clock.Now()) {
+		if len(history) != 1 || len(follow) != 1 || *history[0].Tail != 3 ||
+			history[0].Since != nil || !follow[0].Since.Equal(f.Clock.Now()) {
 			t.Fatalf("leases = %+v and %+v, want history with tail 3 and follow from now", history, follow)
 		}
 		web.mustPost(follow[0], api.PostLogRequest{Lines: series(1, 4)})
@@ -140,7 +141,8 @@ func TestFollowSurvivesRestarts(t *testing.T) {
 		web.Heartbeat(t, api.HeartbeatRequest{})
 		reader = fx.read(acceptText, "shop/logs?follow=true&after=dep_1@"+line(5, "").At.Format(time.RFC3339Nano))
 		history, after := web.leases()
-		if len(after) != 1 || after[0].ID != before[0].ID || !history[0].After["dep_1"].Equal(line(5, "").At) || history[0].Tail != nil {
+		if len(after) != 1 || after[0].ID != before[0].ID ||
+			!history[0].After["dep_1"].Equal(line(5, "").At) || history[0].Tail != nil {
 			t.Fatalf("leases = %+v and %+v, want history after line 5 and the original follow lease", history, after)
 		}
 		web.sendHistory(series(6, 6)...)

@@ -23,7 +23,9 @@ func (s *Service) Start(ctx context.Context) error {
 			return fmt.Errorf("read log leases: %w", err)
 		}
 		_, err = store.Collect(rows, func(row store.Scanner) (l *lease, err error) {
-			l = &lease{LogLease: api.LogLease{Follow: true, Since: &now}, subs: map[*subscription]bool{}, idleSince: now, stored: true}
+			l = &lease{
+				LogLease: api.LogLease{Follow: true, Since: &now}, subs: map[*subscription]bool{}, idleSince: now, stored: true,
+			}
 			if err := row.Scan(&l.ID, &l.node, &l.AppID); err != nil {
 				return nil, err
 			}

@@ -45,7 +45,13 @@ type reader struct {
 // has started: [api.NotFound] for an unknown app or node, [api.NodeInactive],
 // or [api.Unavailable] if there are too many readers.
 func (s *Service) Read(w http.ResponseWriter, httpReq *http.Request, req api.AppLogsRequest) error {
-	r := &reader{Service: s, req: req, startedAt: s.clock().UTC(), notify: make(chan struct{}, 1), format: negotiateFormat(httpReq.Header.Get("Accept"))}
+	r := &reader{
+		Service:   s,
+		req:       req,
+		startedAt: s.clock().UTC(),
+		notify:    make(chan struct{}, 1),
+		format:    negotiateFormat(httpReq.Header.Get("Accept")),
+	}
 	if err := s.addReader(); err != nil {
 		return err
 	}

@@ -19,7 +19,9 @@ func (fx *fixture) deployToTwoNodes(name string) (web1, web2 *fakeNode) {
 		return &fakeNode{n, fx.t, map[string]int64{}}
 	}
 	web1, web2 = join("web-1"), join("web-2")
-	req := api.PutAppRequest{App: name, AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Labels: api.Labels{"role": "web"}}}
+	req := api.PutAppRequest{
+		App: name, AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Labels: api.Labels{"role": "web"}},
+	}
 	if _, err := fx.Apps.Put(fx.t.Context(), req); err != nil {
 		fx.t.Fatal(err)
 	}
@@ -42,8 +44,10 @@ func TestFormats(t *testing.T) {
 		for _, c := range []struct{ accept, query, want string }{
 			{acceptText, "", "web-1 | <red>, beckon: web-2: no log, end"},
 			{acceptText, "?node=web-1", "<red>, end"},
-			{acceptNDJSON, "", `{"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z","stream":"stdout","line":"\u001b[31m<red>\u001b[0m\u0007"}, ` +
-				`{"node":"web-2","note":"web-2: no log"}, end`},
+			{
+				acceptNDJSON, "", `{"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z","stream":"stdout","line":"\u001b[31m<red>\u001b[0m\u0007"}, ` +
+					`{"node":"web-2","note":"web-2: no log"}, end`,
+			},
 			{acceptSSE, "?node=web-1", `id: dep_1@2026-11-30T12:00:01Z, event: line, ` +
 				`data: {"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z","stream":"stdout","line":"\u001b[31m\u003cred\u003e\u001b[0m\u0007"}, , end`},
 			{acceptSSE, "?node=web-2", `event: note, data: {"node":"web-2","note":"web-2: no log"}, , end`},
@@ -143,7 +147,9 @@ func TestReadErrors(t *testing.T) {
 		fx := newFixture(t, f)
 		web := fx.node("web-1")
 		fx.deployTo("shop", web.Agent)
-		for target, want := range map[string]int{"nothing/logs": http.StatusNotFound, "shop/logs?node=nobody": http.StatusNotFound} {
+		for target, want := range map[string]int{
+			"nothing/logs": http.StatusNotFound, "shop/logs?node=nobody": http.StatusNotFound,
+		} {
 			if res, disconnect := fx.open(acceptText, target); res.StatusCode != want {
 				t.Errorf("GET %s: status = %s, want %d", target, res.Status, want)
 			} else {

@@ -29,13 +29,16 @@ type Registry struct {
 // New returns a Registry that reports scrape errors to log.
 func New(log *slog.Logger) *Registry {
 	return &Registry{
-		log:     log,
-		runtime: []prometheus.Collector{collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})},
+		log: log,
+		runtime: []prometheus.Collector{
+			collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		},
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "beckon_http_requests_total", Help: "Completed HTTP requests, by route and status.",
 		}, []string{"route", "status"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "beckon_http_request_duration_seconds", Help: "Duration of HTTP requests, including streams and long polls.",
+			Name:    "beckon_http_request_duration_seconds",
+			Help:    "Duration of HTTP requests, including streams and long polls.",
 			Buckets: []float64{.001, .005, .025, .1, .5, 2.5, 10, 60},
 		}, []string{"route"}),
 	}
@@ -62,7 +65,9 @@ func (m *Registry) ServeScrape(w http.ResponseWriter, r *http.Request, snapshot 
 		slog.Debug("failed to set write deadline", "err", err)
 	}
 	promhttp.HandlerFor(registry, promhttp.HandlerOpts{
-		EnableOpenMetrics: true, ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(m.log.Handler(), slog.LevelError),
+		EnableOpenMetrics: true,
+		ErrorHandling:     promhttp.ContinueOnError,
+		ErrorLog:          slog.NewLogLogger(m.log.Handler(), slog.LevelError),
 	}).ServeHTTP(w, r)
 	return nil
 }

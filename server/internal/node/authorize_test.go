@@ -13,7 +13,8 @@ import (
 
 func TestSignedModeRequiresPermission(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		a, b := f.Join(t, "web-1"), f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web-2", AllowSigned: true}, api.JoinRequest{})
+		a, b := f.Join(t, "web-1"), f.JoinWith(t,
+			api.CreateJoinTokenRequest{Name: "web-2", AllowSigned: true}, api.JoinRequest{})
 		check := func(desc string, a *servertest.Agent, want error) {
 			t.Helper()
 			if _, err := f.Nodes.Authorize(t.Context(), auth.Caller{Node: a.ID, Signed: true}); !errors.Is(err, want) {
@@ -29,14 +30,16 @@ func TestSignedModeRequiresPermission(t *testing.T) {
 		check("default", a, api.SigningNotAllowed)
 		check("allowed by the join token", b, nil)
 		for _, allow := range []bool{true, false} {
-			if n, err := f.Nodes.AllowSigned(t.Context(), api.AllowSignedRequest{Node: "web-1", Allow: allow}); err != nil || n.AllowSigned != allow {
+			if n, err := f.Nodes.AllowSigned(t.Context(),
+				api.AllowSignedRequest{Node: "web-1", Allow: allow}); err != nil || n.AllowSigned != allow {
 				t.Errorf("AllowSigned(%v) = %v, %v", allow, n.AllowSigned, err)
 			}
 			check("set by an operator", a, map[bool]error{false: api.SigningNotAllowed}[allow])
 		}
 		f.Reconfigure(func(cfg *wiring.Config) { cfg.AllowSigned = true })
 		check("allowed for all nodes", a, nil)
-		if _, err := f.Nodes.AllowSigned(t.Context(), api.AllowSignedRequest{Node: "web-9"}); !errors.Is(err, api.NotFound) {
+		if _, err := f.Nodes.AllowSigned(t.Context(),
+			api.AllowSignedRequest{Node: "web-9"}); !errors.Is(err, api.NotFound) {
 			t.Errorf("AllowSigned() for an unknown node = %v, want not_found", err)
 		}
 	})
@@ -56,7 +59,8 @@ func TestRevocationErrorIsSigned(t *testing.T) {
 	if err := seal.VerifyRevoked(revokedErr, a.ID, f.SigningKeys()); err != nil {
 		t.Errorf("VerifyRevoked(%v) = %v, want nil", revokedErr, err)
 	}
-	servertest.WantCode(t, "for another node", seal.VerifyRevoked(revokedErr, other.ID, f.SigningKeys()), api.SignatureInvalid)
+	servertest.WantCode(t, "for another node",
+		seal.VerifyRevoked(revokedErr, other.ID, f.SigningKeys()), api.SignatureInvalid)
 	_, err := other.Enroll.Leave(other.Context(t.Context()), api.LeaveRequest{})
 	if err == nil {
 		err = seal.VerifyRevoked(f.Authorize(t, other.ID), other.ID, f.SigningKeys())

@@ -13,7 +13,8 @@ import (
 const selectNodes = `
 	SELECT id, name, status, labels, hostname, os, arch, agent_version, tier,
 		cpu_cores, mem_bytes, disk_bytes, online, seen_at, created_at, joined_at, revoked_at,
-		certificate_expires_at, approval_attempts, duplicate_identity, duplicate_seen_at, allow_signed, ` + settingsColumns + `
+		certificate_expires_at, approval_attempts, duplicate_identity, duplicate_seen_at, allow_signed, ` +
+	settingsColumns + `
 	FROM nodes `
 
 // List implements [api.ListNodes].

@@ -43,7 +43,8 @@ func TestNodeSettingsOverrideGlobal(t *testing.T) {
 		one, other := f.Join(t, "one"), f.Join(t, "other")
 		cursors := func() (string, string) {
 			t.Helper()
-			return one.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Config, other.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Config
+			return one.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Config, other.Heartbeat(t,
+				api.HeartbeatRequest{}).Cursors.Config
 		}
 		check := func(a *servertest.Agent, want api.Settings) {
 			t.Helper()
@@ -65,11 +66,16 @@ func TestNodeSettingsOverrideGlobal(t *testing.T) {
 		check(one, api.Settings{Tier: new(1), MetricsIntervalS: 60})
 		check(other, api.Settings{})
 		if second, otherSecond := cursors(); second == first || otherSecond != otherFirst {
-			t.Errorf("cursors changed from %s, %s to %s, %s; want only the first to change", first, otherFirst, second, otherSecond)
+			t.Errorf("cursors changed from %s, %s to %s, %s; want only the first to change",
+				first, otherFirst, second, otherSecond)
 		}
 
-		putGlobalSettings(t, f, api.Settings{Tier: new(2), LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"}})
-		check(one, api.Settings{Tier: new(1), MetricsIntervalS: 60, LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"}})
+		putGlobalSettings(t, f, api.Settings{
+			Tier: new(2), LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"},
+		})
+		check(one, api.Settings{
+			Tier: new(1), MetricsIntervalS: 60, LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"},
+		})
 		check(other, api.Settings{Tier: new(2), LogLevel: api.LogDebug, Servers: []string{"https://b", "https://a"}})
 		if all, err := f.NodeConfig.Settings(t.Context(), api.SettingsRequest{}); err != nil || *all.Tier != 2 {
 			t.Errorf("Settings() = %+v, %v; want tier 2", all, err)
@@ -90,7 +96,10 @@ func TestNodeSettingsOverrideGlobal(t *testing.T) {
 
 func TestTierCannotExceedInstalledTier(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		deploy := api.SendCommandRequest{Kind: "deploy", Payload: json.RawMessage(`{"deployment_id": "d", "app_id": "a", "app": "a", "revision": 1, "image": "a:1"}`)}
+		deploy := api.SendCommandRequest{
+			Kind:    "deploy",
+			Payload: json.RawMessage(`{"deployment_id": "d", "app_id": "a", "app": "a", "revision": 1, "image": "a:1"}`),
+		}
 		a := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web"}, api.JoinRequest{Tier: new(2)})
 		unrestricted := f.Join(t, "free") // reports no tier
 		wantDeployAllowed := func(desc string, a *servertest.Agent, want bool) {
@@ -106,7 +115,8 @@ func TestTierCannotExceedInstalledTier(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantDeployAllowed("lowered", a, false)
-		servertest.WantCode(t, "above the installed tier", putNodeSettings(t, a, api.Settings{Tier: new(3)}), api.TierTooLow)
+		servertest.WantCode(t, "above the installed tier",
+			putNodeSettings(t, a, api.Settings{Tier: new(3)}), api.TierTooLow)
 		wantDeployAllowed("after a rejected change", a, false)
 		if err := putNodeSettings(t, a, api.Settings{Tier: new(2)}); err != nil {
 			t.Fatal(err)
@@ -116,7 +126,8 @@ func TestTierCannotExceedInstalledTier(t *testing.T) {
 		wantDeployAllowed("node tier overrides global tier", a, true)
 		wantDeployAllowed("global tier", unrestricted, false)
 		putGlobalSettings(t, f, api.Settings{Tier: new(3)})
-		wantDeployAllowed("global tier above the installed tier", f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{Tier: new(1)}), false)
+		wantDeployAllowed("global tier above the installed tier",
+			f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{Tier: new(1)}), false)
 
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
 			t.Fatal(err)
@@ -147,7 +158,8 @@ func TestConfigSeqAlwaysIncreases(t *testing.T) {
 func TestUnapprovedNodeGetsConfigCursor(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "web"}, api.JoinRequest{})
-	if c := a.Heartbeat(t, api.HeartbeatRequest{}).Cursors; c.Config == "" || c.Commands != nil || c.Logs != nil || c.Secrets != nil || c.Access != nil {
+	if c := a.Heartbeat(t, api.HeartbeatRequest{}).Cursors; c.Config == "" ||
+		c.Commands != nil || c.Logs != nil || c.Secrets != nil || c.Access != nil {
 		t.Errorf("cursors = %+v, want config but no commands, logs, secrets or access", c)
 	}
 }
@@ -157,7 +169,8 @@ func TestConfigInForce(t *testing.T) {
 	a := f.Join(t, "web")
 	check := func(desc, status, reason string) {
 		t.Helper()
-		if c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionConfig); string(c.Status) != status || c.Reason != reason {
+		if c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionConfig); string(c.Status) != status ||
+			c.Reason != reason {
 			t.Errorf("%s: condition = %+v, want %s %s", desc, c, status, reason)
 		}
 	}

@@ -35,7 +35,8 @@ func TestStreamsDoNotLeakGoroutines(t *testing.T) {
 		f.Streams.Run(ctx)
 	}()
 	for i := range 200 {
-		r, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+listener.Addr().String()+"/web-"+strconv.Itoa(i%3), nil)
+		r, err := http.NewRequestWithContext(t.Context(),
+			"GET", "http://"+listener.Addr().String()+"/web-"+strconv.Itoa(i%3), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

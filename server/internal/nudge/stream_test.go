@@ -281,7 +281,8 @@ func TestKeepaliveRetriesFailedCursorRead(t *testing.T) {
 		f.version.Store(7)
 		time.Sleep(15 * time.Second)
 		wantEvents(t, "with the next keepalive", events, "cursors 7")
-		if got := resp.Header; got.Get("X-Accel-Buffering") != "no" || got.Get("Cache-Control") != "no-store, no-transform" ||
+		if got := resp.Header; got.Get("X-Accel-Buffering") != "no" ||
+			got.Get("Cache-Control") != "no-store, no-transform" ||
 			got.Get("Content-Type") != "text/event-stream" {
 			t.Errorf("headers = %v, want an uncached, unbuffered event stream", got)
 		}
@@ -304,7 +305,8 @@ func TestStreamSendsCloseReason(t *testing.T) {
 		resp, _ := f.open(t, "/web-1", http.Header{})
 		body, err := io.ReadAll(resp.Body)
 		resp.Body.Close()
-		if err != nil || resp.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(body), "shutting down") {
+		if err != nil || resp.StatusCode != http.StatusServiceUnavailable ||
+			!strings.Contains(string(body), "shutting down") {
 			t.Errorf("response after shutdown = %d, %s; want 503", resp.StatusCode, body)
 		}
 	})

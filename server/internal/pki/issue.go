@@ -94,7 +94,8 @@ func (k keySet) certifySigner(key any, now time.Time) (*x509.Certificate, error)
 func (k keySet) issue(template *x509.Certificate, now time.Time, key any) (*x509.Certificate, error) {
 	ca := k.ca.cert
 	if !now.Before(ca.NotAfter) {
-		return nil, fmt.Errorf("issue certificate: the CA expired at %s: check this machine's clock", ca.NotAfter.Format(time.RFC3339))
+		return nil, fmt.Errorf("issue certificate: the CA expired at %s: check this machine's clock",
+			ca.NotAfter.Format(time.RFC3339))
 	}
 	if template.NotAfter.After(ca.NotAfter) {
 		template.NotAfter = ca.NotAfter

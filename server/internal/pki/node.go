@@ -15,7 +15,9 @@ import (
 // PEM-encoded and parsed. Only the public key is taken from the CSR. The issuer
 // is the CA that matches pin, or the current CA if none does. A bad CSR yields
 // [api.CSRInvalid].
-func (a *Authority) NodeCertificate(nodeID, csrPEM string, pin seal.Pin) (certPEM string, c *x509.Certificate, err error) {
+func (a *Authority) NodeCertificate(
+	nodeID, csrPEM string, pin seal.Pin,
+) (certPEM string, c *x509.Certificate, err error) {
 	key, err := PublicKey(csrPEM)
 	if err != nil {
 		return "", nil, err

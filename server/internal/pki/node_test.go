@@ -82,7 +82,8 @@ func TestNodeCertificateUsesOnlyCSRKey(t *testing.T) {
 	}
 	if !slices.Equal(c.ExtKeyUsage, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}) || len(c.UnknownExtKeyUsage) > 0 ||
 		c.KeyUsage != x509.KeyUsageDigitalSignature || c.IsCA {
-		t.Errorf("usages = %v %v %v, IsCA = %v; want client authentication only", c.ExtKeyUsage, c.UnknownExtKeyUsage, c.KeyUsage, c.IsCA)
+		t.Errorf("usages = %v %v %v, IsCA = %v; want client authentication only",
+			c.ExtKeyUsage, c.UnknownExtKeyUsage, c.KeyUsage, c.IsCA)
 	}
 	var ids []string
 	for _, extension := range c.Extensions {
@@ -170,7 +171,9 @@ func TestCertificatesHaveOneUsage(t *testing.T) {
 	} {
 		pool := x509.NewCertPool()
 		pool.AddCert(a.CAs()[0])
-		_, err := c.certificate.Verify(x509.VerifyOptions{Roots: pool, CurrentTime: startTime(), KeyUsages: []x509.ExtKeyUsage{c.usage}})
+		_, err := c.certificate.Verify(x509.VerifyOptions{
+			Roots: pool, CurrentTime: startTime(), KeyUsages: []x509.ExtKeyUsage{c.usage},
+		})
 		if (err == nil) != c.valid {
 			t.Errorf("%s: Verify() = %v, want success = %v", name, err, c.valid)
 		}
@@ -196,13 +199,15 @@ func TestTrustDocumentMustChainToPin(t *testing.T) {
 		t.Errorf("TrustDocument() = %+v, want generation 1, the nonce and the current time", doc)
 	}
 	got, err := signAndVerify(t, a, a.Signer(), doc)
-	if err != nil || len(got.CAs) != 1 || !got.CAs[0].Equal(a.CAs()[0]) || len(got.Keys) != 1 || got.Keys[a.Signer().ID] == nil {
+	if err != nil || len(got.CAs) != 1 || !got.CAs[0].Equal(a.CAs()[0]) ||
+		len(got.Keys) != 1 || got.Keys[a.Signer().ID] == nil {
 		t.Fatalf("trusted = %+v, %v; want only the cluster's CA and signing key", got, err)
 	}
 
 	both := doc
 	both.CAs = append([]string{attacker.TrustDocument("").CAs[0]}, doc.CAs...)
-	if got, err := signAndVerify(t, a, a.Signer(), both); err != nil || len(got.CAs) != 1 || !got.CAs[0].Equal(a.CAs()[0]) {
+	if got, err := signAndVerify(t, a, a.Signer(), both); err != nil ||
+		len(got.CAs) != 1 || !got.CAs[0].Equal(a.CAs()[0]) {
 		t.Errorf("trusted = %+v, %v; want the foreign CA to be ignored", got, err)
 	}
 
@@ -217,16 +222,22 @@ func TestTrustDocumentMustChainToPin(t *testing.T) {
 		signer       seal.Signer
 		cas, signing []string
 	}{
-		"node key and certificate":                           {node, doc.CAs, []string{nodeText}},
-		"node certificate added to the signing certificates": {node, doc.CAs, []string{doc.SigningCertificates[0], nodeText}},
-		"node key without certificate":                       {node, doc.CAs, doc.SigningCertificates},
-		"server certificate as signer":                       {node, doc.CAs, []string{serverText}},
-		"CA certificate as signer":                           {node, doc.CAs, doc.CAs},
-		"another cluster":                                    {attacker.Signer(), attacker.TrustDocument("").CAs, attacker.TrustDocument("").SigningCertificates},
-		"another cluster with our CA":                        {attacker.Signer(), both.CAs, attacker.TrustDocument("").SigningCertificates},
-		"no signing certificate":                             {a.Signer(), doc.CAs, nil},
-		"no CA":                                              {a.Signer(), nil, doc.SigningCertificates},
-		"server certificate as CA":                           {a.Signer(), []string{serverText}, doc.SigningCertificates},
+		"node key and certificate": {node, doc.CAs, []string{nodeText}},
+		"node certificate added to the signing certificates": {
+			node, doc.CAs, []string{doc.SigningCertificates[0], nodeText},
+		},
+		"node key without certificate": {node, doc.CAs, doc.SigningCertificates},
+		"server certificate as signer": {node, doc.CAs, []string{serverText}},
+		"CA certificate as signer":     {node, doc.CAs, doc.CAs},
+		"another cluster": {
+			attacker.Signer(), attacker.TrustDocument("").CAs, attacker.TrustDocument("").SigningCertificates,
+		},
+		"another cluster with our CA": {
+			attacker.Signer(), both.CAs, attacker.TrustDocument("").SigningCertificates,
+		},
+		"no signing certificate":   {a.Signer(), doc.CAs, nil},
+		"no CA":                    {a.Signer(), nil, doc.SigningCertificates},
+		"server certificate as CA": {a.Signer(), []string{serverText}, doc.SigningCertificates},
 	} {
 		forged := doc
 		forged.CAs, forged.SigningCertificates = c.cas, c.signing
@@ -252,7 +263,8 @@ func TestOpenJoin(t *testing.T) {
 	if body, err := open(t, dir).OpenJoin(id, sealed); string(body) != "body" || err != nil {
 		t.Errorf("OpenJoin() after a restart = %q, %v; want the body", body, err)
 	}
-	if _, err := other.OpenJoin(id, sealed); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), "no sealing key") {
+	if _, err := other.OpenJoin(id, sealed); !errors.Is(err, api.Invalid) ||
+		!strings.Contains(err.Error(), "no sealing key") {
 		t.Errorf("OpenJoin() by another cluster = %v, want an unknown key error", err)
 	}
 	if _, err := a.OpenJoin(id, sealed[1:]); !errors.Is(err, api.Invalid) {

@@ -202,7 +202,8 @@ func TestOpenRejectsCorruptKeys(t *testing.T) {
 					open(t, dir)
 					write(t, filepath.Join(dir, "bundle.pem"), readKeysFile(t, dir).Keys[0][field])
 				}
-				k, keysPath, bundlePath := readKeysFile(t, dir), filepath.Join(dir, "keys.json"), filepath.Join(dir, "bundle.pem")
+				k, keysPath, bundlePath := readKeysFile(t, dir), filepath.Join(dir,
+					"keys.json"), filepath.Join(dir, "bundle.pem")
 				corrupt(t, bundlePath, filepath.Join(other, "bundle.pem"))
 				k.Keys[0][field] = read(t, bundlePath)
 				text, err := json.Marshal(k)
@@ -243,7 +244,8 @@ func checkOpenFails(t *testing.T, dir, path string) {
 	t.Helper()
 	before := readDir(t, dir)
 	_, err := pki.Open(dir, startTime, nil)
-	if err == nil || !strings.Contains(err.Error(), path+" cannot be used") || !strings.Contains(err.Error(), "restore it from a backup") {
+	if err == nil || !strings.Contains(err.Error(), path+" cannot be used") ||
+		!strings.Contains(err.Error(), "restore it from a backup") {
 		t.Errorf("Open() = %v, want an error that advises restoring %s", err, path)
 	}
 	if !maps.Equal(before, readDir(t, dir)) {

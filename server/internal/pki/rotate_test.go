@@ -86,8 +86,10 @@ func TestRotation(t *testing.T) {
 			t.Errorf("existing agent trusts %+v, %v; want both CAs and both signing keys", updated, err)
 		}
 		viaOldPin, viaNewPin := trustAfterJoin(t, a, oldPin), trustAfterJoin(t, a, newPin)
-		if !slices.Equal(viaOldPin.Pins(), updated.Pins()) || !slices.Equal(viaNewPin.Pins(), []seal.Pin{newPin}) || len(viaNewPin.Keys) != 2 {
-			t.Errorf("joining with the old pin trusts %v and with the new pin %v; want both CAs and only the new CA", viaOldPin.Pins(), viaNewPin.Pins())
+		if !slices.Equal(viaOldPin.Pins(), updated.Pins()) ||
+			!slices.Equal(viaNewPin.Pins(), []seal.Pin{newPin}) || len(viaNewPin.Keys) != 2 {
+			t.Errorf("joining with the old pin trusts %v and with the new pin %v; want both CAs and only the new CA",
+				viaOldPin.Pins(), viaNewPin.Pins())
 		}
 		for _, pin := range []seal.Pin{oldPin, newPin} {
 			if err := handshake(t, a, pin); err != nil {
@@ -109,10 +111,13 @@ func TestRotation(t *testing.T) {
 		t.Errorf("second Finish() = %v, %v; want false, nil", finished, err)
 	}
 	for _, a := range []*pki.Authority{a, open(t, dir)} {
-		if state := a.State(); a.Pin() != newPin || state.Generation != 3 || len(state.CAs) != 1 || len(readDir(t, dir)) != 3 {
+		if state := a.State(); a.Pin() != newPin || state.Generation != 3 ||
+			len(state.CAs) != 1 || len(readDir(t, dir)) != 3 {
 			t.Errorf("State() after Finish = %+v, want generation 3 with only the new CA", state)
 		}
-		for name, trusted := range map[string]seal.TrustStore{"existing agent": updated, "agent that joined mid-rotation": midRotation} {
+		for name, trusted := range map[string]seal.TrustStore{
+			"existing agent": updated, "agent that joined mid-rotation": midRotation,
+		} {
 			last, _, err := trusted.Update(signedTrustDocument(t, a), "")
 			if err != nil || !slices.Equal(last.Pins(), []seal.Pin{newPin}) || len(last.Keys) != 1 {
 				t.Errorf("%s trusts %+v, %v; want only the new keys", name, last, err)
@@ -124,7 +129,8 @@ func TestRotation(t *testing.T) {
 		if err := errors.Join(handshake(t, a, newPin), handshake(t, a, oldPin, newPin)); err != nil {
 			t.Error(err)
 		}
-		if err := handshake(t, a, oldPin); err == nil || !strings.Contains(err.Error(), "join with a new token and --rejoin") {
+		if err := handshake(t, a, oldPin); err == nil ||
+			!strings.Contains(err.Error(), "join with a new token and --rejoin") {
 			t.Errorf("handshake with the retired pin = %v, want advice to rejoin", err)
 		}
 	}

@@ -84,7 +84,8 @@ func (a *Authority) checkServerCert(b bundle) error {
 	if err := b.cert.CheckSignatureFrom(a.trust.Load().current.ca.cert); err != nil {
 		return fmt.Errorf("not issued by the current CA: %w", err)
 	}
-	if !slices.Equal(b.cert.ExtKeyUsage, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}) || len(b.cert.UnknownExtKeyUsage) > 0 {
+	if !slices.Equal(b.cert.ExtKeyUsage, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}) ||
+		len(b.cert.UnknownExtKeyUsage) > 0 {
 		return errors.New("not a server certificate")
 	}
 	return nil
@@ -112,7 +113,8 @@ func (a *Authority) renewServerCert() error {
 // A valid certificate that expires with the CA cannot be extended.
 func (a *Authority) needsServerCert(now time.Time) bool {
 	c, ca := a.server.cert, a.trust.Load().current.ca.cert
-	if c == nil || now.Before(c.NotBefore) || !slices.Equal(namesOf(c), a.names) || !bytes.Equal(c.AuthorityKeyId, ca.SubjectKeyId) {
+	if c == nil || now.Before(c.NotBefore) || !slices.Equal(namesOf(c), a.names) ||
+		!bytes.Equal(c.AuthorityKeyId, ca.SubjectKeyId) {
 		return true
 	}
 	expiresWithCA := c.NotAfter.Equal(ca.NotAfter) && now.Before(c.NotAfter)

@@ -30,7 +30,9 @@ func serverCert(t *testing.T, a *pki.Authority) *tls.Certificate {
 func TestServerCertificateNamesAndUsage(t *testing.T) {
 	a := open(t, t.TempDir(), "Beckon.Example.COM", "192.0.2.7", "2001:db8::7", "localhost", "::ffff:192.0.2.8")
 	c := serverCert(t, a).Leaf
-	for _, name := range []string{api.ServerName, "localhost", "127.0.0.1", "::1", "beckon.example.com", "192.0.2.7", "2001:db8::7", "192.0.2.8"} {
+	for _, name := range []string{
+		api.ServerName, "localhost", "127.0.0.1", "::1", "beckon.example.com", "192.0.2.7", "2001:db8::7", "192.0.2.8",
+	} {
 		if err := c.VerifyHostname(name); err != nil {
 			t.Error(err)
 		}
@@ -41,14 +43,18 @@ func TestServerCertificateNamesAndUsage(t *testing.T) {
 	if len(c.IPAddresses) != 5 || slices.Contains(c.DNSNames, "127.0.0.1") {
 		t.Errorf("IP addresses = %v, DNS names = %v; want 5 addresses, none as a DNS name", c.IPAddresses, c.DNSNames)
 	}
-	if !slices.Equal(c.ExtKeyUsage, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}) || c.KeyUsage != x509.KeyUsageDigitalSignature || c.IsCA {
+	if !slices.Equal(c.ExtKeyUsage, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}) ||
+		c.KeyUsage != x509.KeyUsageDigitalSignature || c.IsCA {
 		t.Errorf("usages = %v, %v; want server authentication only", c.ExtKeyUsage, c.KeyUsage)
 	}
 	if !c.NotAfter.Equal(startTime().Add(365 * 24 * time.Hour)) {
 		t.Errorf("NotAfter = %v, want one year from now", c.NotAfter)
 	}
-	for _, name := range []string{"", "a..b", "https://x", "x:8443", "[::1]", "with space", "ünicode", "*.x", strings.Repeat("a", 64)} {
-		if _, err := pki.Open(t.TempDir(), startTime, []string{name}); err == nil || !strings.Contains(err.Error(), "not a host name or an IP address") {
+	for _, name := range []string{
+		"", "a..b", "https://x", "x:8443", "[::1]", "with space", "ünicode", "*.x", strings.Repeat("a", 64),
+	} {
+		if _, err := pki.Open(t.TempDir(), startTime, []string{name}); err == nil ||
+			!strings.Contains(err.Error(), "not a host name or an IP address") {
 			t.Errorf("Open() with name %q = %v, want an invalid name error", name, err)
 		}
 	}
@@ -141,7 +147,8 @@ func TestCertificatesExpireWithCA(t *testing.T) {
 	last := serverCert(t, a).Leaf
 	_, c, err := a.NodeCertificate("node_1", newCSR(t, nil), a.Pin())
 	if err != nil || !last.NotAfter.Equal(a.CAs()[0].NotAfter) || !c.NotAfter.Equal(a.CAs()[0].NotAfter) {
-		t.Errorf("CA expires at %v and server certificate at %v, want all expiry times equal (error: %v)", a.CAs()[0].NotAfter, last.NotAfter, err)
+		t.Errorf("CA expires at %v and server certificate at %v, want all expiry times equal (error: %v)",
+			a.CAs()[0].NotAfter, last.NotAfter, err)
 	}
 	now = now.Add(59 * time.Minute)
 	if !serverCert(t, a).Leaf.Equal(last) {

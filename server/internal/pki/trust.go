@@ -65,13 +65,16 @@ func (t *trustState) derive(at time.Time) error {
 		}
 		t.document.CAs = []string{seal.EncodeCertificate(t.next.ca.cert)}
 		t.document.CrossCertificates = []string{seal.EncodeCertificate(newByOld)}
-		t.document.SigningCertificates = []string{seal.EncodeCertificate(signer), seal.EncodeCertificate(t.next.signing.cert)}
+		t.document.SigningCertificates = []string{
+			seal.EncodeCertificate(signer), seal.EncodeCertificate(t.next.signing.cert),
+		}
 		// Chain builders use the first match, so the cross-certificate precedes
 		// the old CA.
 		t.chain = [][]byte{oldByNew.Raw, t.next.ca.cert.Raw, t.current.ca.cert.Raw}
 	}
 	t.document.CAs = append(t.document.CAs, seal.EncodeCertificate(t.current.ca.cert))
-	t.document.SigningCertificates = append(t.document.SigningCertificates, seal.EncodeCertificate(t.current.signing.cert))
+	t.document.SigningCertificates = append(t.document.SigningCertificates,
+		seal.EncodeCertificate(t.current.signing.cert))
 	for _, k := range t.all() {
 		t.document.SealingKeys = append(t.document.SealingKeys, k.sealingKey().PublicKey().Bytes())
 	}

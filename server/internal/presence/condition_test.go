@@ -22,7 +22,9 @@ func heartbeatWithProtocol(t *testing.T, a *servertest.Agent, protocol int, req 
 
 func TestConditions(t *testing.T) {
 	docker := func(available bool, reason string) *api.Health {
-		return &api.Health{Runtimes: map[string]api.RuntimeHealth{"docker": {Available: available, Reason: reason, Message: "do this"}}}
+		return &api.Health{
+			Runtimes: map[string]api.RuntimeHealth{"docker": {Available: available, Reason: reason, Message: "do this"}},
+		}
 	}
 	f := servertest.New(t, servertest.SQLite(t))
 	f.Reconfigure(func(cfg *wiring.Config) { cfg.Protocol = api.ProtocolRange{Min: 1, Max: 2} })
@@ -33,26 +35,67 @@ func TestConditions(t *testing.T) {
 		status, reason string
 		message        string
 	}{
-		"stream not open":       {api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "stream"}}, 1, api.ConditionConnected, "False", "NoStream", "next heartbeat"},
-		"poll":                  {api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "long_poll", Reason: "a proxy"}}, 1, api.ConditionConnected, "True", "Polling", "a proxy"},
-		"interval":              {api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "interval", Reason: "a firewall"}}, 1, api.ConditionConnected, "False", "NoStream", "a firewall"},
+		"stream not open": {
+			api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "stream"}},
+			1, api.ConditionConnected, "False", "NoStream", "next heartbeat",
+		},
+		"poll": {
+			api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "long_poll", Reason: "a proxy"}},
+			1, api.ConditionConnected, "True", "Polling", "a proxy",
+		},
+		"interval": {
+			api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "interval", Reason: "a firewall"}},
+			1, api.ConditionConnected, "False", "NoStream", "a firewall",
+		},
 		"no transport reported": {api.HeartbeatRequest{}, 1, api.ConditionConnected, "False", "NoStream", "next heartbeat"},
 		"newest protocol":       {api.HeartbeatRequest{}, 2, api.ConditionCompatible, "True", "Current", ""},
-		"older protocol":        {api.HeartbeatRequest{}, 1, api.ConditionCompatible, "True", "LegacyAgent", "uses protocol 1, but the latest is 2"},
-		"Docker":                {api.HeartbeatRequest{Health: docker(true, "")}, 1, api.ConditionDocker, "True", "Available", ""},
-		"Docker absent":         {api.HeartbeatRequest{Health: docker(false, "absent")}, 1, api.ConditionDocker, "False", "Absent", "do this"},
-		"Docker forbidden":      {api.HeartbeatRequest{Health: docker(false, "forbidden")}, 1, api.ConditionDocker, "False", "PermissionDenied", "do this"},
-		"Docker hanging":        {api.HeartbeatRequest{Health: docker(false, "unresponsive")}, 1, api.ConditionDocker, "False", "Unresponsive", "do this"},
-		"Docker too old":        {api.HeartbeatRequest{Health: docker(false, "too_old")}, 1, api.ConditionDocker, "False", "TooOld", "do this"},
-		"Docker unknown reason": {api.HeartbeatRequest{Health: docker(false, "from_newer_agent")}, 1, api.ConditionDocker, "False", "Unusable", "do this"},
-		"Docker not reported":   {api.HeartbeatRequest{Health: &api.Health{}}, 1, api.ConditionDocker, "Unknown", "NotReported", "not reported"},
-		"no health":             {api.HeartbeatRequest{}, 1, api.ConditionDocker, "Unknown", "NotReported", "not reported"},
-		"clock":                 {api.HeartbeatRequest{ClockSkewS: new(int64(5))}, 1, api.ConditionClock, "True", "Synchronized", ""},
-		"clock slightly behind": {api.HeartbeatRequest{ClockSkewS: new(int64(-5))}, 1, api.ConditionClock, "True", "Synchronized", ""},
-		"clock ahead":           {api.HeartbeatRequest{ClockSkewS: new(int64(6))}, 1, api.ConditionClock, "False", "Ahead", "6 s ahead"},
-		"clock behind":          {api.HeartbeatRequest{ClockSkewS: new(int64(-3600))}, 1, api.ConditionClock, "False", "Behind", "3600 s behind"},
-		"no clock":              {api.HeartbeatRequest{}, 1, api.ConditionClock, "Unknown", "NotReported", "not reported"},
-		"state not reported":    {api.HeartbeatRequest{Health: &api.Health{}}, 1, api.ConditionStateWritable, "Unknown", "NotReported", "not reported"},
+		"older protocol": {
+			api.HeartbeatRequest{}, 1, api.ConditionCompatible, "True", "LegacyAgent", "uses protocol 1, but the latest is 2",
+		},
+		"Docker": {
+			api.HeartbeatRequest{Health: docker(true, "")}, 1, api.ConditionDocker, "True", "Available", "",
+		},
+		"Docker absent": {
+			api.HeartbeatRequest{Health: docker(false, "absent")}, 1, api.ConditionDocker, "False", "Absent", "do this",
+		},
+		"Docker forbidden": {
+			api.HeartbeatRequest{Health: docker(false, "forbidden")},
+			1,
+			api.ConditionDocker, "False", "PermissionDenied", "do this",
+		},
+		"Docker hanging": {
+			api.HeartbeatRequest{Health: docker(false, "unresponsive")},
+			1, api.ConditionDocker, "False", "Unresponsive", "do this",
+		},
+		"Docker too old": {
+			api.HeartbeatRequest{Health: docker(false, "too_old")}, 1, api.ConditionDocker, "False", "TooOld", "do this",
+		},
+		"Docker unknown reason": {
+			api.HeartbeatRequest{Health: docker(false, "from_newer_agent")},
+			1, api.ConditionDocker, "False", "Unusable", "do this",
+		},
+		"Docker not reported": {
+			api.HeartbeatRequest{Health: &api.Health{}}, 1, api.ConditionDocker, "Unknown", "NotReported", "not reported",
+		},
+		"no health": {api.HeartbeatRequest{}, 1, api.ConditionDocker, "Unknown", "NotReported", "not reported"},
+		"clock": {
+			api.HeartbeatRequest{ClockSkewS: new(int64(5))}, 1, api.ConditionClock, "True", "Synchronized", "",
+		},
+		"clock slightly behind": {
+			api.HeartbeatRequest{ClockSkewS: new(int64(-5))}, 1, api.ConditionClock, "True", "Synchronized", "",
+		},
+		"clock ahead": {
+			api.HeartbeatRequest{ClockSkewS: new(int64(6))}, 1, api.ConditionClock, "False", "Ahead", "6 s ahead",
+		},
+		"clock behind": {
+			api.HeartbeatRequest{ClockSkewS: new(int64(-3600))}, 1, api.ConditionClock, "False", "Behind", "3600 s behind",
+		},
+		"no clock": {api.HeartbeatRequest{}, 1, api.ConditionClock, "Unknown", "NotReported", "not reported"},
+		"state not reported": {
+			api.HeartbeatRequest{Health: &api.Health{}},
+			1,
+			api.ConditionStateWritable, "Unknown", "NotReported", "not reported",
+		},
 		"state writable": {
 			api.HeartbeatRequest{Health: &api.Health{State: &api.StateHealth{Writable: true}}},
 			1, api.ConditionStateWritable, "True", "Writable", "",
@@ -65,7 +108,8 @@ func TestConditions(t *testing.T) {
 		a := f.Join(t, "")
 		heartbeatWithProtocol(t, a, c.protocol, c.req)
 		got := servertest.Condition(t, f.Node(t, a.ID), c.kind)
-		if string(got.Status) != c.status || got.Reason != c.reason || !strings.Contains(got.Message, c.message) || c.message == "" && got.Message != "" {
+		if string(got.Status) != c.status || got.Reason != c.reason ||
+			!strings.Contains(got.Message, c.message) || c.message == "" && got.Message != "" {
 			t.Errorf("%s: condition = %+v, want %s, %s, %q", name, got, c.status, c.reason, c.message)
 		}
 		if got.Since == nil || !got.Since.Equal(f.Clock.Now()) {
@@ -106,7 +150,8 @@ func TestConditionSince(t *testing.T) {
 	check("Synchronized", recovered)
 	f.Clock.Advance(-24 * time.Hour)
 	heartbeat(0)
-	if c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionClock); c.Since.After(f.Clock.Now()) || c.Since.After(start) {
+	if c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionClock); c.Since.After(f.Clock.Now()) ||
+		c.Since.After(start) {
 		t.Errorf("Since = %v after the clock moved backward, want no later than %v", c.Since, f.Clock.Now())
 	}
 }
@@ -118,7 +163,8 @@ func TestProtocolMismatchCondition(t *testing.T) {
 	a := f.Join(t, "web")
 	check := func(status api.ConditionStatus, reason, message string) {
 		t.Helper()
-		if c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionCompatible); c.Status != status || c.Reason != reason || !strings.Contains(c.Message, message) {
+		if c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionCompatible); c.Status != status ||
+			c.Reason != reason || !strings.Contains(c.Message, message) {
 			t.Errorf("condition = %+v, want %s %s", c, status, reason)
 		}
 	}
@@ -136,12 +182,14 @@ func TestConditionsOfOfflineNode(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	a.Heartbeat(t, api.HeartbeatRequest{
-		Wake: &api.WakeStatus{Transport: "long_poll"}, Health: &api.Health{Runtimes: map[string]api.RuntimeHealth{"docker": {Available: true}}},
+		Wake:   &api.WakeStatus{Transport: "long_poll"},
+		Health: &api.Health{Runtimes: map[string]api.RuntimeHealth{"docker": {Available: true}}},
 	})
 	seen := f.Clock.Now()
 	f.Clock.Advance(time.Minute - time.Millisecond)
 	n := f.Node(t, a.ID)
-	if c := servertest.Condition(t, n, api.ConditionConnected); c.Status != api.ConditionFalse || c.Reason != "NoStream" || !c.Since.Equal(seen) {
+	if c := servertest.Condition(t, n, api.ConditionConnected); c.Status != api.ConditionFalse ||
+		c.Reason != "NoStream" || !c.Since.Equal(seen) {
 		t.Errorf("offline node: condition = %+v, want NoStream since the last heartbeat", c)
 	}
 	if c := servertest.Condition(t, n, api.ConditionDocker); c.Status != api.ConditionTrue || n.Health == nil {
@@ -152,7 +200,8 @@ func TestConditionsOfOfflineNode(t *testing.T) {
 	if c := servertest.Condition(t, n, api.ConditionDocker); c.Status != api.ConditionUnknown || n.Health != nil {
 		t.Errorf("after health expires: condition = %+v, want Unknown", c)
 	}
-	if c := servertest.Condition(t, f.Restarted().Node(t, a.ID), api.ConditionDocker); c.Reason != "NotSeenSinceStart" || c.Since != nil {
+	if c := servertest.Condition(t, f.Restarted().Node(t, a.ID),
+		api.ConditionDocker); c.Reason != "NotSeenSinceStart" || c.Since != nil {
 		t.Errorf("after a server restart: condition = %+v, want NotSeenSinceStart", c)
 	}
 	if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {
@@ -169,14 +218,18 @@ func TestMetricsSampleGoesStale(t *testing.T) {
 	a := f.Join(t, "web")
 	takenAt := f.Clock.Now()
 	a.Heartbeat(t, api.HeartbeatRequest{Seq: 2, Metrics: &api.Metrics{
-		IntervalS: 60, Node: &api.NodeMetrics{CPUPct: new(12.5)}, Instances: []api.InstanceMetrics{{DeploymentID: "d1"}}, Omitted: 3,
+		IntervalS: 60,
+		Node:      &api.NodeMetrics{CPUPct: new(12.5)},
+		Instances: []api.InstanceMetrics{{DeploymentID: "d1"}},
+		Omitted:   3,
 	}})
 	a.Heartbeat(t, api.HeartbeatRequest{Seq: 3}) // no metrics
 	a.Heartbeat(t, api.HeartbeatRequest{Seq: 1, Metrics: &api.Metrics{Omitted: 9}})
 	check := func(current bool) {
 		t.Helper()
 		m := f.Node(t, a.ID).Metrics
-		if m == nil || m.Current != current || !m.TakenAt.Equal(takenAt) || *m.Node.CPUPct != 12.5 || len(m.Instances) != 1 || m.Omitted != 3 {
+		if m == nil || m.Current != current || !m.TakenAt.Equal(takenAt) ||
+			*m.Node.CPUPct != 12.5 || len(m.Instances) != 1 || m.Omitted != 3 {
 			t.Errorf("Metrics = %+v, want the first sample with Current = %v", m, current)
 		}
 	}
@@ -186,7 +239,8 @@ func TestMetricsSampleGoesStale(t *testing.T) {
 	f.Clock.Advance(time.Millisecond)
 	check(false)
 	page, err := f.Nodes.List(t.Context(), api.ListNodesRequest{})
-	if err != nil || len(page.Items) != 1 || page.Items[0].Metrics.Instances != nil || page.Items[0].Metrics.Omitted != 3 {
+	if err != nil || len(page.Items) != 1 || page.Items[0].Metrics.Instances != nil ||
+		page.Items[0].Metrics.Omitted != 3 {
 		t.Errorf("List() = %+v, %v; want metrics without instances", page, err)
 	}
 	check(false) // List must not modify the stored sample

@@ -66,7 +66,9 @@ func TestGracePeriodAfterServerStart(t *testing.T) {
 
 		f = f.Restarted()
 		f.FlushAndSweep(t)
-		for a, want := range map[*servertest.Agent]api.Presence{alive: api.PresenceUnknown, dead: api.PresenceUnknown, offline: api.Offline} {
+		for a, want := range map[*servertest.Agent]api.Presence{
+			alive: api.PresenceUnknown, dead: api.PresenceUnknown, offline: api.Offline,
+		} {
 			if got := f.Node(t, a.ID).Presence; got != want {
 				t.Errorf("%s: presence = %s, want %s", a.Name, got, want)
 			}
@@ -75,7 +77,9 @@ func TestGracePeriodAfterServerStart(t *testing.T) {
 		f.Clock.Advance(servertest.OfflineAfter)
 		alive.WithServer(f).Heartbeat(t, api.HeartbeatRequest{})
 		f.FlushAndSweep(t)
-		for a, want := range map[*servertest.Agent]api.Presence{alive: api.Online, dead: api.Offline, offline: api.Offline} {
+		for a, want := range map[*servertest.Agent]api.Presence{
+			alive: api.Online, dead: api.Offline, offline: api.Offline,
+		} {
 			if got := f.Node(t, a.ID).Presence; got != want {
 				t.Errorf("%s after the grace period: presence = %s, want %s", a.Name, got, want)
 			}

@@ -12,9 +12,13 @@ import (
 func TestOutOfOrderHeartbeatOnlyUpdatesLastSeen(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Heartbeat(t, api.HeartbeatRequest{Seq: 7, Wake: &api.WakeStatus{Transport: "long_poll"}, Hello: &api.Hello{Kernel: "new"}})
+	a.Heartbeat(t, api.HeartbeatRequest{
+		Seq: 7, Wake: &api.WakeStatus{Transport: "long_poll"}, Hello: &api.Hello{Kernel: "new"},
+	})
 	f.Clock.Advance(time.Second)
-	a.Heartbeat(t, api.HeartbeatRequest{Seq: 6, Wake: &api.WakeStatus{Transport: "interval"}, Hello: &api.Hello{Kernel: "old"}})
+	a.Heartbeat(t, api.HeartbeatRequest{
+		Seq: 6, Wake: &api.WakeStatus{Transport: "interval"}, Hello: &api.Hello{Kernel: "old"},
+	})
 	n := f.Node(t, a.ID)
 	if n.Wake.Transport != "long_poll" || n.Hello.Kernel != "new" {
 		t.Errorf("out-of-order heartbeat was applied: %+v %+v", n.Wake, n.Hello)
@@ -34,7 +38,9 @@ func TestOutOfOrderHeartbeatOnlyUpdatesLastSeen(t *testing.T) {
 func TestWakeStatusIsSanitized(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	a.Heartbeat(t, api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "long_poll", Reason: strings.Repeat("x", 1<<20)}})
+	a.Heartbeat(t, api.HeartbeatRequest{
+		Wake: &api.WakeStatus{Transport: "long_poll", Reason: strings.Repeat("x", 1<<20)},
+	})
 	if n := f.Node(t, a.ID); n.Wake == nil || len(n.Wake.Reason) > 255 {
 		t.Errorf("Wake = %.300v, want a reason of at most 255 bytes", n.Wake)
 	}
@@ -95,7 +101,9 @@ func TestRewoundHeartbeatSeqIsAdopted(t *testing.T) {
 	a.Heartbeat(t, api.HeartbeatRequest{Seq: 500, Wake: &api.WakeStatus{Transport: "stream"}})
 	for n := range int64(5) {
 		f.Clock.Advance(10 * time.Second)
-		if a.Heartbeat(t, api.HeartbeatRequest{Seq: 101 + n, Wake: &api.WakeStatus{Transport: "interval"}}).NewSessionRequested {
+		if a.Heartbeat(t, api.HeartbeatRequest{
+			Seq: 101 + n, Wake: &api.WakeStatus{Transport: "interval"},
+		}).NewSessionRequested {
 			t.Errorf("heartbeat %d: a single process was treated as a clone", 101+n)
 		}
 	}

@@ -68,7 +68,9 @@ func newTestAPI(t *testing.T, strict bool) *testAPI {
 
 // send sends a request. It checks that an error response contains problem
 // details, and returns them.
-func (s *testAPI) send(t *testing.T, method, target string, body io.Reader, header http.Header) (*http.Response, api.Error) {
+func (s *testAPI) send(
+	t *testing.T, method, target string, body io.Reader, header http.Header,
+) (*http.Response, api.Error) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, s.URL+target, body)
 	if err != nil {
@@ -88,7 +90,8 @@ func (s *testAPI) send(t *testing.T, method, target string, body io.Reader, head
 	}
 	var problem api.Error
 	if resp.StatusCode >= 400 {
-		if contentType := resp.Header.Get("Content-Type"); contentType != "application/problem+json" || json.Unmarshal(text, &problem) != nil || problem.Status != resp.StatusCode {
+		if contentType := resp.Header.Get("Content-Type"); contentType != "application/problem+json" ||
+			json.Unmarshal(text, &problem) != nil || problem.Status != resp.StatusCode {
 			t.Errorf("%s %s = %d, %s, %.200s; want problem details", method, target, resp.StatusCode, contentType, text)
 		}
 	}
@@ -249,7 +252,10 @@ func TestEncodings(t *testing.T) {
 		{"gzip at the limit", "gzip", largest, 200},
 		{"gzip over the limit", "gzip", gzipped(t, []byte(`{"name": "`+strings.Repeat("x", api.MaxBody-11)+`"}`)), 413},
 		{"decompression bomb", "gzip", gzipped(t, make([]byte, 16<<20)), 413},
-		{"concatenated streams", "gzip", slices.Concat(gzipped(t, make([]byte, 700_000)), gzipped(t, make([]byte, 700_000))), 413},
+		{
+			"concatenated streams", "gzip",
+			slices.Concat(gzipped(t, make([]byte, 700_000)), gzipped(t, make([]byte, 700_000))), 413,
+		},
 		{"not gzip", "gzip", []byte(`{"name": "x"}`), 400},
 		{"empty", "gzip", nil, 400},
 		{"truncated", "gzip", valid[:len(valid)/2], 400},
@@ -289,7 +295,8 @@ func TestNULHandling(t *testing.T) {
 		}
 		resp, problem = lenient.send(t, "POST", "/body", strings.NewReader(body), nil)
 		if resp.StatusCode != 200 || lenient.body.Name != want {
-			t.Errorf("lenient: %q: got %d, %+v, name %q; want 200 with NUL replaced", body, resp.StatusCode, problem, lenient.body.Name)
+			t.Errorf("lenient: %q: got %d, %+v, name %q; want 200 with NUL replaced",
+				body, resp.StatusCode, problem, lenient.body.Name)
 		}
 	}
 	for _, s := range []*testAPI{strict, lenient} {
@@ -298,8 +305,10 @@ func TestNULHandling(t *testing.T) {
 			`{"name": "\\\\u0000"}`:            `\\u0000`,
 			`{"name": "\"u0000 \ud83d\ude00"}`: `"u0000 😀`,
 		} {
-			if resp, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil); resp.StatusCode != 200 || s.body.Name != want {
-				t.Errorf("%s: got %d, %+v, name %q; want 200 with the name unchanged", body, resp.StatusCode, problem, s.body.Name)
+			if resp, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil); resp.StatusCode != 200 ||
+				s.body.Name != want {
+				t.Errorf("%s: got %d, %+v, name %q; want 200 with the name unchanged",
+					body, resp.StatusCode, problem, s.body.Name)
 			}
 		}
 	}
@@ -308,7 +317,9 @@ func TestNULHandling(t *testing.T) {
 		t.Errorf("raw JSON field: got %d, %s; want 200 with only NUL replaced", resp.StatusCode, lenient.body.Any)
 	}
 	calls := strict.calls
-	for _, target := range []string{"/things/%00", "/things/a%00b", "/things/%ff", "/things/1?word=%00", "/things/1?word=%c3"} {
+	for _, target := range []string{
+		"/things/%00", "/things/a%00b", "/things/%ff", "/things/1?word=%00", "/things/1?word=%c3",
+	} {
 		for _, s := range []*testAPI{strict, lenient} {
 			if resp, problem := s.send(t, "GET", target, nil, nil); resp.StatusCode != 400 || problem.Code != api.Invalid {
 				t.Errorf("%s: got %d, %+v; want 400", target, resp.StatusCode, problem)
@@ -318,7 +329,8 @@ func TestNULHandling(t *testing.T) {
 	if strict.calls != calls {
 		t.Error("handler was called with a malformed parameter")
 	}
-	if resp, problem := strict.send(t, "GET", "/things/"+strings.Repeat("x", 16<<10), nil, nil); resp.StatusCode != 200 || len(strict.query.ID) != 16<<10 {
+	if resp, problem := strict.send(t, "GET", "/things/"+strings.Repeat("x", 16<<10),
+		nil, nil); resp.StatusCode != 200 || len(strict.query.ID) != 16<<10 {
 		t.Errorf("long ID: got %d, %+v; want 200", resp.StatusCode, problem)
 	}
 }
@@ -342,7 +354,8 @@ func TestWrongPathsAndMethods(t *testing.T) {
 		{"GET", "/problems/none", 404, ""},
 	} {
 		resp, _ := s.send(t, c.method, c.target, nil, nil)
-		if resp.StatusCode != c.want || resp.Header.Get("Allow") != c.allow || resp.Header.Get(api.HeaderProtocolMax) == "" {
+		if resp.StatusCode != c.want || resp.Header.Get("Allow") != c.allow ||
+			resp.Header.Get(api.HeaderProtocolMax) == "" {
 			t.Errorf("%s %s = %d, %v; want %d, Allow %q", c.method, c.target, resp.StatusCode, resp.Header, c.want, c.allow)
 		}
 	}
@@ -372,7 +385,8 @@ func TestErrorHeadersMatchStatus(t *testing.T) {
 	defer s.Close()
 	for _, code = range api.Codes() {
 		resp, problem := s.send(t, "GET", "/refuse", nil, nil)
-		if problem.Code != code || resp.StatusCode != code.Status() || problem.Type != "/problems/"+string(code) || problem.Title == "" {
+		if problem.Code != code || resp.StatusCode != code.Status() ||
+			problem.Type != "/problems/"+string(code) || problem.Title == "" {
 			t.Errorf("%s: got %d, %+v; want matching problem details", code, resp.StatusCode, problem)
 		}
 		for name, wanted := range map[string]bool{

@@ -27,7 +27,9 @@ func (b *binding[Req, Res]) serveIdempotent(w http.ResponseWriter, r *http.Reque
 	hash := hmac.New(sha256.New, []byte(r.Header.Get("Authorization")))
 	fmt.Fprintf(hash, "%s %s\n%s", r.Method, r.URL.RequestURI(), body)
 	request := idempotency.Request{
-		Scope: b.router.callerID(r) + " " + b.endpoint.Method + " " + b.endpoint.Path, Key: key, Hash: hex.EncodeToString(hash.Sum(nil)),
+		Scope: b.router.callerID(r) + " " + b.endpoint.Method + " " + b.endpoint.Path,
+		Key:   key,
+		Hash:  hex.EncodeToString(hash.Sum(nil)),
 	}
 	ctx, stored, err := b.router.idempotency.Begin(r.Context(), request)
 	switch {
@@ -41,7 +43,9 @@ func (b *binding[Req, Res]) serveIdempotent(w http.ResponseWriter, r *http.Reque
 }
 
 // executeAndStore calls the handler and stores its response for replay.
-func (b *binding[Req, Res]) executeAndStore(ctx context.Context, w http.ResponseWriter, r *http.Request, request idempotency.Request, req Req) {
+func (b *binding[Req, Res]) executeAndStore(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, request idempotency.Request, req Req,
+) {
 	var stored *idempotency.Response
 	ended := false
 	end := func() {
@@ -50,7 +54,8 @@ func (b *binding[Req, Res]) executeAndStore(ctx context.Context, w http.Response
 		}
 		ended = true
 		if err := b.router.idempotency.End(ctx, request, stored); err != nil {
-			slog.ErrorContext(ctx, "failed to store response; retries with this idempotency key will fail", "key", request.Key, "err", err)
+			slog.ErrorContext(ctx, "failed to store response; retries with this idempotency key will fail",
+				"key", request.Key, "err", err)
 		}
 	}
 	defer end() // a panic must not leave the key in use

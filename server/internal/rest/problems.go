@@ -27,6 +27,7 @@ func BindProblemDocs(r *Router) {
 			return
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		fmt.Fprintf(w, "%s (%d %s)\n\n%s\nOn this error, an agent %s.\n", code, code.Status(), http.StatusText(code.Status()), code.Description(), describeAction(code.Action()))
+		fmt.Fprintf(w, "%s (%d %s)\n\n%s\nOn this error, an agent %s.\n", code, code.Status(),
+			http.StatusText(code.Status()), code.Description(), describeAction(code.Action()))
 	})
 }

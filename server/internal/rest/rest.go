@@ -90,7 +90,9 @@ func (r *Router) handle(endpoint api.EndpointInfo, handler http.HandlerFunc) {
 
 // Bind serves the JSON endpoint e with handler. It panics if e has a parameter
 // of an unsupported type.
-func Bind[Req, Res any](r *Router, e api.Endpoint[Req, Res], handler func(context.Context, Req) (Res, error), options ...Option[Req, Res]) {
+func Bind[Req, Res any](
+	r *Router, e api.Endpoint[Req, Res], handler func(context.Context, Req) (Res, error), options ...Option[Req, Res],
+) {
 	e.CheckParams()
 	b := binding[Req, Res]{
 		router: r, endpoint: e, handler: handler,
@@ -107,7 +109,9 @@ type Option[Req, Res any] func(*binding[Req, Res])
 
 // WithContentType sends requests that accept contentType to handler, which must
 // either write the response or return an error without writing anything.
-func WithContentType[Req, Res any](contentType string, handler func(http.ResponseWriter, *http.Request, Req) error) Option[Req, Res] {
+func WithContentType[Req, Res any](
+	contentType string, handler func(http.ResponseWriter, *http.Request, Req) error,
+) Option[Req, Res] {
 	return func(b *binding[Req, Res]) {
 		b.alternatives = append(b.alternatives, alternative[Req]{contentType, handler})
 	}
@@ -152,7 +156,8 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	if key := r.Header.Get(api.HeaderIdempotencyKey); key != "" && b.router.idempotency != nil && r.Method != http.MethodGet {
+	if key := r.Header.Get(api.HeaderIdempotencyKey); key != "" &&
+		b.router.idempotency != nil && r.Method != http.MethodGet {
 		b.serveIdempotent(w, r, key, req, body)
 		return
 	}
@@ -239,7 +244,8 @@ func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	disconnected := r.Context().Err() != nil && errors.Is(e.Unwrap(), context.Canceled)
 	if e.Code.Status() >= http.StatusInternalServerError && e.Unwrap() != nil && !disconnected {
-		slog.ErrorContext(r.Context(), "request failed", "method", r.Method, "path", r.URL.Path, "code", e.Code, "err", e.Unwrap())
+		slog.ErrorContext(r.Context(), "request failed",
+			"method", r.Method, "path", r.URL.Path, "code", e.Code, "err", e.Unwrap())
 	}
 	if observe, ok := r.Context().Value(errorObserverKey{}).(func(*api.Error)); ok {
 		observe(&e)

@@ -120,7 +120,8 @@ func keysInUse(ctx context.Context, st *store.Store) (ids []string, err error) {
 func keyFileError(path string, cause error) error {
 	switch {
 	case errors.Is(cause, fs.ErrPermission):
-		return fmt.Errorf("cannot use %s as user %d: %w; change its owner to the user the server runs as", path, os.Geteuid(), cause)
+		return fmt.Errorf("cannot use %s as user %d: %w; change its owner to the user the server runs as",
+			path, os.Geteuid(), cause)
 	case errors.Is(cause, fs.ErrNotExist):
 		cause = errors.New("file is missing")
 	}

@@ -64,7 +64,9 @@ func TestRekey(t *testing.T) {
 		for i := range 3 {
 			wg.Go(func() {
 				for j := range 3 {
-					_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: fmt.Sprint("new-", i), Values: map[string]string{"V": fmt.Sprint(j)}, NodeSelector: selector})
+					_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{
+						Secret: fmt.Sprint("new-", i), Values: map[string]string{"V": fmt.Sprint(j)}, NodeSelector: selector,
+					})
 					if err != nil {
 						t.Error(err)
 					}
@@ -95,7 +97,11 @@ func TestStartResumesInterruptedRekey(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	path := useKeyFile(t, f)
 	a := f.Join(t, "web")
-	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1", "B": "2"}, NodeSelector: &api.NodeSelector{Nodes: []string{"web"}}})
+	set(t, f, api.SetSecretRequest{
+		Secret:       "db",
+		Values:       map[string]string{"A": "1", "B": "2"},
+		NodeSelector: &api.NodeSelector{Nodes: []string{"web"}},
+	})
 	old := readKeys(t, path)[0]
 	if _, err := f.Secrets.Rekey(t.Context(), api.RekeySecretsRequest{}); err != nil {
 		t.Fatal(err)
@@ -110,7 +116,8 @@ func TestStartResumesInterruptedRekey(t *testing.T) {
 	checkResumes := func(desc, key string) {
 		t.Helper()
 		reopen(t, f, path)
-		if sets, _, _ := fetch(t, a, 0); len(sets["db"].Values) != 2 || sets["db"].Values["A"] != "1" || sets["db"].Values["B"] != "2" {
+		if sets, _, _ := fetch(t, a, 0); len(sets["db"].Values) != 2 ||
+			sets["db"].Values["A"] != "1" || sets["db"].Values["B"] != "2" {
 			t.Errorf("%s: sets = %v, want db intact", desc, sets)
 		}
 		if remaining := readKeys(t, path); !slices.Equal(remaining, []string{key}) {
@@ -132,7 +139,8 @@ func TestStartResumesInterruptedRekey(t *testing.T) {
 	for desc, text := range map[string]string{"wrong key": next, "no key": "", "text": "hello"} {
 		writeKeys(text)
 		_, err := secret.OpenKeys(t.Context(), f.Store, path)
-		if err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "restore it from a backup") {
+		if err == nil || !strings.Contains(err.Error(), path) ||
+			!strings.Contains(err.Error(), "restore it from a backup") {
 			t.Errorf("%s: OpenKeys() = %v, want an error with the path and a remedy", desc, err)
 		}
 	}
@@ -151,13 +159,18 @@ func TestTamperedValueFailsToDecrypt(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "one", "B": "two"}, NodeSelector: &api.NodeSelector{Nodes: []string{"web"}}})
+	set(t, f, api.SetSecretRequest{
+		Secret:       "db",
+		Values:       map[string]string{"A": "one", "B": "two"},
+		NodeSelector: &api.NodeSelector{Nodes: []string{"web"}},
+	})
 	for desc, tamper := range map[string]string{
 		"copied ciphertext": `UPDATE secret_values SET sealed = (SELECT sealed FROM secret_values WHERE name = 'A') WHERE name = 'B'`,
 		"changed version":   `UPDATE secret_values SET version = 7 WHERE name = 'A'`,
 	} {
 		f.Exec(t, tamper)
-		if _, err := a.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{}); err == nil || strings.Contains(err.Error(), "one") {
+		if _, err := a.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{}); err == nil ||
+			strings.Contains(err.Error(), "one") {
 			t.Errorf("%s: Fetch() = %v, want an error that does not leak the value", desc, err)
 		}
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "one", "B": "two"}})

@@ -27,7 +27,9 @@ const (
 )
 
 // RecordReads handles [api.PostSecretReads]. It ignores duplicate entries.
-func (s *Service) RecordReads(ctx context.Context, req api.SecretReadsRequest) (res api.SecretReadsResponse, err error) {
+func (s *Service) RecordReads(
+	ctx context.Context, req api.SecretReadsRequest,
+) (res api.SecretReadsResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	return res, s.store.Update(ctx, func(tx *store.Tx) error {
 		seen := map[[2]string]bool{}
@@ -82,7 +84,8 @@ func recentReads(tx *store.Tx, s set) ([]api.NodeSecretRead, error) {
 	rows, err := tx.Query(`
 		SELECT r.node_id, n.name, r.id, r.secret, r.version, r.local_user, r.command, r.at, r.refused
 		FROM secret_reads r JOIN nodes n ON n.id = r.node_id
-		WHERE r.secret = $1 AND r.received_at >= $2 ORDER BY r.received_at DESC, r.at DESC, r.id DESC LIMIT 50`, s.name, s.created)
+		WHERE r.secret = $1 AND r.received_at >= $2 ORDER BY r.received_at DESC, r.at DESC, r.id DESC LIMIT 50`,
+		s.name, s.created)
 	if err != nil {
 		return nil, fmt.Errorf("list reads: %w", err)
 	}

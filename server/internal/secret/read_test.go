@@ -17,11 +17,14 @@ func TestRecordReads(t *testing.T) {
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 		post := func(agent *servertest.Agent, reads ...api.SecretRead) {
 			t.Helper()
-			if _, err := agent.Secrets.RecordReads(agent.Context(t.Context()), api.SecretReadsRequest{Reads: reads}); err != nil {
+			if _, err := agent.Secrets.RecordReads(agent.Context(t.Context()),
+				api.SecretReadsRequest{Reads: reads}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		read := api.SecretRead{ID: "e1.1.r1.1", Set: "db", Version: 1, User: "postgres", Command: "psql", At: f.Clock.Now().Add(-time.Second)}
+		read := api.SecretRead{
+			ID: "e1.1.r1.1", Set: "db", Version: 1, User: "postgres", Command: "psql", At: f.Clock.Now().Add(-time.Second),
+		}
 		post(a, read)
 		post(a, read) // retry after a lost response
 		post(other, read)

@@ -69,7 +69,8 @@ const selectSets = `
 		COALESCE((SELECT SUM(v.encoded_bytes) FROM secret_values v WHERE v.secret_id = s.id), 0) FROM secrets s `
 
 func scan(row store.Scanner) (s set, err error) {
-	return s, row.Scan(&s.id, &s.name, &s.asUser, &s.version, store.JSON(&s.selector.Nodes), store.JSON(&s.selector.Labels), &s.selector.AllNodes,
+	return s, row.Scan(&s.id, &s.name, &s.asUser, &s.version,
+		store.JSON(&s.selector.Nodes), store.JSON(&s.selector.Labels), &s.selector.AllNodes,
 		&s.created, &s.updated, &s.bytes)
 }
 

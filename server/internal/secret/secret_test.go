@@ -69,8 +69,11 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 		wantValues(other, nil)
 
 		checkNotified("update and unset", func() {
-			res := set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"USER": "root"}, Unset: []string{"KEY"}, AsUser: new("postgres")})
-			if res.Created || res.Version != 2 || !reflect.DeepEqual(res.Values, []api.SecretValue{{Name: "USER", Version: 2, SizeBytes: 4}}) {
+			res := set(t, f, api.SetSecretRequest{
+				Secret: "db", Values: map[string]string{"USER": "root"}, Unset: []string{"KEY"}, AsUser: new("postgres"),
+			})
+			if res.Created || res.Version != 2 ||
+				!reflect.DeepEqual(res.Values, []api.SecretValue{{Name: "USER", Version: 2, SizeBytes: 4}}) {
 				t.Errorf("Set() = %+v, want version 2 with only USER", res)
 			}
 		}, lab, named)
@@ -89,7 +92,9 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 			}
 		}, named, other)
 		wantValues(named, nil)
-		checkNotified("create without selector", func() { set(t, f, api.SetSecretRequest{Secret: "app", Values: map[string]string{"A": "1"}}) })
+		checkNotified("create without selector", func() {
+			set(t, f, api.SetSecretRequest{Secret: "app", Values: map[string]string{"A": "1"}})
+		})
 	})
 }
 
@@ -120,7 +125,11 @@ func TestRevokedAndKeylessNodesGetNoSecrets(t *testing.T) {
 		revoked := f.Join(t, "revoked")
 		keyless := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "keyless", Labels: api.Labels{"a": "b"}},
 			api.JoinRequest{EncryptionKey: []byte{}})
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}, NodeSelector: &api.NodeSelector{Nodes: []string{"revoked"}, Labels: api.Labels{"a": "b"}}})
+		set(t, f, api.SetSecretRequest{
+			Secret:       "db",
+			Values:       map[string]string{"A": "1"},
+			NodeSelector: &api.NodeSelector{Nodes: []string{"revoked"}, Labels: api.Labels{"a": "b"}},
+		})
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "revoked"}); err != nil {
 			t.Fatal(err)
 		}
@@ -133,8 +142,12 @@ func TestRevokedAndKeylessNodesGetNoSecrets(t *testing.T) {
 		}
 		_, err := f.Secrets.Fetch(keyless.Context(t.Context()), api.DocumentRequest{})
 		servertest.WantCode(t, "node without an encryption key", err, api.CannotSeal)
-		for name, code := range map[string]api.Code{"keyless": api.CannotSeal, revoked.ID: api.NodeInactive, "nobody": api.NotFound} {
-			_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "x", NodeSelector: &api.NodeSelector{Nodes: []string{name}}})
+		for name, code := range map[string]api.Code{
+			"keyless": api.CannotSeal, revoked.ID: api.NodeInactive, "nobody": api.NotFound,
+		} {
+			_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{
+				Secret: "x", NodeSelector: &api.NodeSelector{Nodes: []string{name}},
+			})
 			servertest.WantCode(t, "a set for "+name, err, code)
 		}
 		if n := f.Count(t, `FROM secrets`); n != 1 {
@@ -148,7 +161,9 @@ func TestRevokedAndKeylessNodesGetNoSecrets(t *testing.T) {
 func TestSealedToTheKeyInUse(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}, NodeSelector: &api.NodeSelector{Nodes: []string{"web"}}})
+	set(t, f, api.SetSecretRequest{
+		Secret: "db", Values: map[string]string{"A": "1"}, NodeSelector: &api.NodeSelector{Nodes: []string{"web"}},
+	})
 	renewed := renew(t, a)
 	for desc, agent := range map[string]*servertest.Agent{"old": a, "new": renewed} {
 		if sets, _, _ := fetch(t, agent, 0); sets["db"].Values["A"] != "1" {
@@ -198,7 +213,11 @@ func TestSecretsTooLarge(t *testing.T) {
 			t.Errorf("node has %d sets, want 2 intact", len(sets))
 		}
 		set(t, f, api.SetSecretRequest{Secret: "three", Values: half})
-		put := api.PutAppRequest{App: "shop", AppSpec: api.AppSpec{Image: "x:1", Secrets: []string{"one", "two"}}, Placement: api.Placement{Node: "web"}}
+		put := api.PutAppRequest{
+			App:       "shop",
+			AppSpec:   api.AppSpec{Image: "x:1", Secrets: []string{"one", "two"}},
+			Placement: api.Placement{Node: "web"},
+		}
 		if _, err := f.Apps.Put(t.Context(), put); err != nil {
 			t.Fatal(err)
 		}
@@ -206,7 +225,9 @@ func TestSecretsTooLarge(t *testing.T) {
 		for name, value := range half {
 			more["MORE_"+name] = value
 		}
-		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "two", Values: more, NodeSelector: &api.NodeSelector{}})
+		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{
+			Secret: "two", Values: more, NodeSelector: &api.NodeSelector{},
+		})
 		wantTooLarge("growing a set that an app uses", err)
 		put.Secrets = append(put.Secrets, "three")
 		_, err = f.Apps.Put(t.Context(), put)

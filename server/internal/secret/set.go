@@ -52,7 +52,9 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 		if res.Secret, err = after.toAPI(tx); err != nil {
 			return err
 		}
-		return event.Record(tx, api.Event{Kind: "secret_stored", Subject: after.id, Message: fmt.Sprintf("%s, version %d", after.name, after.version)})
+		return event.Record(tx, api.Event{
+			Kind: "secret_stored", Subject: after.id, Message: fmt.Sprintf("%s, version %d", after.name, after.version),
+		})
 	})
 	return res, err
 }
@@ -87,7 +89,8 @@ func (s *Service) update(tx *store.Tx, current set, req api.SetSecretRequest) er
 		}
 	}
 	_, err := tx.Exec(`UPDATE secrets SET version = $2, as_user = $3, nodes = $4, labels = $5, all_nodes = $6, updated_at = $7 WHERE id = $1`,
-		current.id, version, asUser, store.JSON(selector.Nodes), store.JSON(selector.Labels), selector.AllNodes, tx.Now.UnixMilli())
+		current.id, version, asUser, store.JSON(selector.Nodes),
+		store.JSON(selector.Labels), selector.AllNodes, tx.Now.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("update secret set: %w", err)
 	}
@@ -97,7 +100,8 @@ func (s *Service) update(tx *store.Tx, current set, req api.SetSecretRequest) er
 			return fmt.Errorf("unset value: %w", err)
 		}
 		if !existed {
-			return api.Errorf(api.Invalid, "unset: secret set %s has no value %q; nothing was changed", current.name, api.Truncate(name, 128))
+			return api.Errorf(api.Invalid, "unset: secret set %s has no value %q; nothing was changed",
+				current.name, api.Truncate(name, 128))
 		}
 	}
 	return s.storeValues(tx, current, version, req.Values)
@@ -116,7 +120,8 @@ func (s *Service) storeValues(tx *store.Tx, current set, version int64, values m
 			INSERT INTO secret_values (secret_id, name, version, size_bytes, encoded_bytes, key_id, sealed) VALUES ($1, $2, $3, $4, $5, $6, $7)
 			ON CONFLICT (secret_id, name) DO UPDATE SET version = excluded.version, size_bytes = excluded.size_bytes,
 				encoded_bytes = excluded.encoded_bytes, key_id = excluded.key_id, sealed = excluded.sealed`,
-			current.id, name, version, len(value), len(encoded), dataKey.id, dataKey.seal(valueRef{current.id, name, version}, value))
+			current.id, name, version, len(value), len(encoded), dataKey.id,
+			dataKey.seal(valueRef{current.id, name, version}, value))
 		if err != nil {
 			return fmt.Errorf("store value: %w", err)
 		}
@@ -126,7 +131,8 @@ func (s *Service) storeValues(tx *store.Tx, current set, version int64, values m
 		return fmt.Errorf("count values: %w", err)
 	}
 	if n > maxValues {
-		return api.Errorf(api.Invalid, "values: secret set %s would have %d values; the limit is %d", current.name, n, maxValues)
+		return api.Errorf(api.Invalid, "values: secret set %s would have %d values; the limit is %d",
+			current.name, n, maxValues)
 	}
 	return nil
 }

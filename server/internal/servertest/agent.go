@@ -113,7 +113,8 @@ func (a *Agent) Approve(t testing.TB) (api.Node, error) {
 // ApproveAs is like Approve, for an operator with the given scope.
 func (a *Agent) ApproveAs(t testing.TB, scope api.Scope) (api.Node, error) {
 	t.Helper()
-	return a.Enroll.Approve(auth.WithOperator(t.Context(), auth.Operator{Scope: scope}), api.ApproveNodeRequest{Node: a.ID, Code: approvalCode})
+	return a.Enroll.Approve(auth.WithOperator(t.Context(), auth.Operator{Scope: scope}),
+		api.ApproveNodeRequest{Node: a.ID, Code: approvalCode})
 }
 
 // Authorize returns nil if the node may use the agent API.

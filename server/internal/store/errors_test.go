@@ -39,7 +39,8 @@ func TestErrorClassification(t *testing.T) {
 		"postgres standby":          {err: &pgconn.PgError{Code: "25006"}, ioError: true},
 		"postgres bad disk":         {err: &pgconn.PgError{Code: "58030"}, ioError: true},
 	} {
-		if store.IsDiskFull(c.err) != c.full || store.IsUnavailable(c.err) != c.unavailable || store.IsIOError(c.err) != c.ioError {
+		if store.IsDiskFull(c.err) != c.full || store.IsUnavailable(c.err) != c.unavailable ||
+			store.IsIOError(c.err) != c.ioError {
 			t.Errorf("%s: IsDiskFull, IsUnavailable, IsIOError = %v, %v, %v; want %v, %v, %v", name,
 				store.IsDiskFull(c.err), store.IsUnavailable(c.err), store.IsIOError(c.err), c.full, c.unavailable, c.ioError)
 		}
@@ -110,7 +111,8 @@ func TestLockedSQLiteIsUnavailable(t *testing.T) {
 }
 
 func TestDisconnectedPostgresIsUnavailable(t *testing.T) {
-	if _, err := store.Open(t.Context(), "postgres://b@127.0.0.1:1/x?sslmode=disable", time.Now); !store.IsUnavailable(err) {
+	if _, err := store.Open(t.Context(),
+		"postgres://b@127.0.0.1:1/x?sslmode=disable", time.Now); !store.IsUnavailable(err) {
 		t.Errorf("Open() on a closed port = %v, want an unavailable error", err)
 	}
 	s := openWithMigrations(t, storetest.Postgres(t), schemaV1)

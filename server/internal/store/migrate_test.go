@@ -73,8 +73,12 @@ func queryInt(t *testing.T, s *store.Store, query string, args ...any) (n int64)
 }
 
 var (
-	schemaV1        = map[string]string{"0001_table.sql": "-- one, two\nCREATE TABLE t (a BIGINT PRIMARY KEY, b TEXT NOT NULL DEFAULT 'x,y');"}
-	secondMigration = map[string]string{"0002_more.sql": "ALTER TABLE t ADD COLUMN c BIGINT; CREATE INDEX t_c ON t (c) WHERE c > 0; INSERT INTO t (a, c) VALUES (7, 7);"}
+	schemaV1 = map[string]string{
+		"0001_table.sql": "-- one, two\nCREATE TABLE t (a BIGINT PRIMARY KEY, b TEXT NOT NULL DEFAULT 'x,y');",
+	}
+	secondMigration = map[string]string{
+		"0002_more.sql": "ALTER TABLE t ADD COLUMN c BIGINT; CREATE INDEX t_c ON t (c) WHERE c > 0; INSERT INTO t (a, c) VALUES (7, 7);",
+	}
 )
 
 func schemaV2() map[string]string {
@@ -102,8 +106,11 @@ func TestFailedMigrationRollsBack(t *testing.T) {
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		valid := migrationFS(t, url, schemaV2()).(fstest.MapFS)
 		broken := maps.Clone(valid)
-		broken["sql/0002_more.sql"] = &fstest.MapFile{Data: []byte("ALTER TABLE t ADD COLUMN c BIGINT; INSERT INTO nowhere (a) VALUES (1);")}
-		if _, err := store.OpenFiles(t.Context(), url, broken); err == nil || !strings.Contains(err.Error(), "0002_more.sql") {
+		broken["sql/0002_more.sql"] = &fstest.MapFile{
+			Data: []byte("ALTER TABLE t ADD COLUMN c BIGINT; INSERT INTO nowhere (a) VALUES (1);"),
+		}
+		if _, err := store.OpenFiles(t.Context(), url, broken); err == nil ||
+			!strings.Contains(err.Error(), "0002_more.sql") {
 			t.Fatalf("Open() = %v, want an error that names 0002_more.sql", err)
 		}
 		s, err := store.OpenFiles(t.Context(), url, valid)
@@ -162,7 +169,8 @@ func TestOpenRejectsMismatchedSchema(t *testing.T) {
 		want       string
 	}{
 		"changed migration": {
-			schemaV1, "", map[string]string{"0001_table.sql": schemaV1["0001_table.sql"] + "\n"},
+			schemaV1, "",
+			map[string]string{"0001_table.sql": schemaV1["0001_table.sql"] + "\n"},
 			"migration 0001_table.sql differs",
 		},
 		"skipped migration": {

@@ -34,7 +34,9 @@ const maxPageBytes = api.MaxBody - 64<<10
 // Page scans up to limit rows, or fewer if they would not fit in one response.
 // If rows remain, it sets Next to the key of the last item. The query must
 // select limit+1 rows.
-func Page[T any](rows *sql.Rows, limit int, scan func(Scanner) (T, error), key func(T) string) (page api.Page[T], err error) {
+func Page[T any](
+	rows *sql.Rows, limit int, scan func(Scanner) (T, error), key func(T) string,
+) (page api.Page[T], err error) {
 	items, err := Collect(rows, scan)
 	if err != nil {
 		return page, err

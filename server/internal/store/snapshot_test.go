@@ -42,7 +42,8 @@ func TestSnapshotAndImportRoundTrip(t *testing.T) {
 		defer closeStore(t, src)
 		fillAllTables(t, src)
 		for _, archiveSchema := range []string{"", "before_" + schemaOf(t, targetURL)} {
-			if names, err := store.PostgresTables(t.Context(), targetURL); (len(names) == 0) != (archiveSchema == "") || err != nil {
+			if names, err := store.PostgresTables(t.Context(), targetURL); (len(names) == 0) != (archiveSchema == "") ||
+				err != nil {
 				t.Errorf("PostgresTables() = %v, %v; want tables only after the first import", names, err)
 			}
 			if err := store.ImportPostgres(t.Context(), targetURL, src, archiveSchema); err != nil {
@@ -63,7 +64,8 @@ func TestSnapshotAndImportRoundTrip(t *testing.T) {
 			}
 			closeStore(t, imported)
 		}
-		if err := store.ImportPostgres(t.Context(), targetURL, src, ""); err == nil || !strings.Contains(err.Error(), "already contains tables") {
+		if err := store.ImportPostgres(t.Context(), targetURL, src, ""); err == nil ||
+			!strings.Contains(err.Error(), "already contains tables") {
 			t.Errorf("ImportPostgres() = %v, want an error about existing tables", err)
 		}
 	})
@@ -167,7 +169,8 @@ func fillTable(t *testing.T, s *store.Store, table string) error {
 					values = append(values, int64(n)<<40)
 				}
 			}
-			if _, err := tx.Exec(`INSERT INTO `+table+` VALUES (`+strings.Join(placeholders, ", ")+`)`, values...); err != nil {
+			if _, err := tx.Exec(`INSERT INTO `+table+` VALUES (`+strings.Join(placeholders, ", ")+`)`,
+				values...); err != nil {
 				return err
 			}
 		}

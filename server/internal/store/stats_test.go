@@ -33,7 +33,8 @@ func TestStatsCountCommittedUpdates(t *testing.T) {
 		}
 		wg.Wait()
 		after := s.Stats()
-		if after.Counters["tried"] != callers/2 || after.Updates-before.Updates != callers/2 || after.Duration <= before.Duration {
+		if after.Counters["tried"] != callers/2 ||
+			after.Updates-before.Updates != callers/2 || after.Duration <= before.Duration {
 			t.Errorf("Stats() went from %+v to %+v, want %d more updates", before, after, callers/2)
 		}
 	})

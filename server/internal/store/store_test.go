@@ -64,7 +64,10 @@ func TestFailedUpdateDoesNotAffectOthers(t *testing.T) {
 			_, err := tx.Exec(`INSERT INTO nowhere (a) VALUES (1)`)
 			return err
 		},
-		"duplicate key":  func(tx *store.Tx, _ func()) error { _, err := tx.Exec(`INSERT INTO t (a) VALUES (-1)`); return err },
+		"duplicate key": func(tx *store.Tx, _ func()) error {
+			_, err := tx.Exec(`INSERT INTO t (a) VALUES (-1)`)
+			return err
+		},
 		"returned error": func(*store.Tx, func()) error { return errRejected },
 		"panic":          func(*store.Tx, func()) error { panic("a bug") },
 		"goexit":         func(*store.Tx, func()) error { exitGoroutine(); return nil },
@@ -220,7 +223,8 @@ func TestIsUniqueViolation(t *testing.T) {
 			})
 		}
 		first, duplicate, null := add("x"), add("x"), add(nil)
-		if first != nil || !s.IsUniqueViolation(duplicate) || s.IsUniqueViolation(nil) || s.IsUniqueViolation(null) || null == nil {
+		if first != nil || !s.IsUniqueViolation(duplicate) ||
+			s.IsUniqueViolation(nil) || s.IsUniqueViolation(null) || null == nil {
 			t.Errorf("insert errors = %v, %v, %v; want nil, a unique violation and another error", first, duplicate, null)
 		}
 	})
@@ -305,7 +309,8 @@ func TestSQLiteIsDurableAndStrict(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil || got["journal_mode"] != "wal" || got["synchronous"] != "2" || got["foreign_keys"] != "1" || got["busy_timeout"] != "10000" {
+	if err != nil || got["journal_mode"] != "wal" || got["synchronous"] != "2" ||
+		got["foreign_keys"] != "1" || got["busy_timeout"] != "10000" {
 		t.Errorf("pragmas = %v, %v; want WAL, full sync, foreign keys and a 10s timeout", got, err)
 	}
 }

@@ -84,7 +84,8 @@ func TestUpgradeNeedsSpaceForBackup(t *testing.T) {
 	if err := os.WriteFile(ballast, make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, schemaV2())); !store.IsDiskFull(err) || !strings.Contains(err.Error(), "back up before upgrade") {
+	if s, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, schemaV2())); !store.IsDiskFull(err) ||
+		!strings.Contains(err.Error(), "back up before upgrade") {
 		if err == nil {
 			s.Close()
 		}
@@ -104,7 +105,9 @@ func TestUpgradeNeedsSpaceForBackup(t *testing.T) {
 // files after each statement captures what a kill at that point would leave.
 func TestOpenAfterInterruptedUpgrade(t *testing.T) {
 	t.Parallel()
-	for name, migrations := range map[string]map[string]string{"test schema": schemaV2(), "production schema": productionMigrations(t)} {
+	for name, migrations := range map[string]map[string]string{
+		"test schema": schemaV2(), "production schema": productionMigrations(t),
+	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "state.db")
 			url := "sqlite:" + path
@@ -205,7 +208,10 @@ func TestUpgradePreservesRows(t *testing.T) {
 			"events":           `(id, at, kind) VALUES ('evt_1', 1, 'node_joined')`,
 			"idempotency_keys": `(scope, idempotency_key, request_hash, created_at) VALUES ('s', 'n', 'h', 1)`,
 		}
-		for _, table := range []string{"nodes", "join_tokens", "operator_tokens", "commands", "files", "apps", "deployments", "events", "idempotency_keys"} {
+		for _, table := range []string{
+			"nodes", "join_tokens", "operator_tokens", "commands",
+			"files", "apps", "deployments", "events", "idempotency_keys",
+		} {
 			mustExec(t, s, `INSERT INTO `+table+` `+tables[table])
 		}
 		closeStore(t, s)

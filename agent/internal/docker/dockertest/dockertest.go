@@ -85,7 +85,8 @@ func (p *Program) Image(t testing.TB, changes ...string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("tar", "-C", dir, "-cf", filepath.Join(dir, "image.tar"), "program").CombinedOutput(); err != nil {
+	if out, err := exec.Command("tar", "-C", dir,
+		"-cf", filepath.Join(dir, "image.tar"), "program").CombinedOutput(); err != nil {
 		t.Fatalf("pack image: %v\n%s", err, out)
 	}
 	image := "beckon-test/" + strings.ToLower(rand.Text()) + ":1"
