@@ -48,7 +48,8 @@ const (
 	// The node's clock is within 5 seconds of the server's. Reasons:
 	// Synchronized, Ahead, Behind.
 	ConditionClock ConditionType = "ClockSynchronized"
-	// The agent can write to its state directory.
+	// The agent can write to its state directory. Reasons: Writable,
+	// WriteFailed.
 	ConditionStateWritable ConditionType = "StateWritable"
 	// A second agent is using the node's identity. Reasons: MultipleAgents,
 	// SingleAgent.

@@ -62,7 +62,7 @@ func (e Endpoint[Req, Res]) HasBody() bool {
 
 // PageRequest holds the pagination parameters embedded in every list request.
 type PageRequest struct {
-	// Page size. Default: 50. Must not be negative; values above 200 count as
+	// Page size. Default: 50. Must be positive if set; values above 200 count as
 	// 200.
 	Limit int `query:"limit" json:"-"`
 	// Opaque cursor from the next field of the previous page.

@@ -55,3 +55,29 @@ type ListEventsRequest struct {
 	// With NDJSON, continue streaming new events.
 	Follow bool `query:"follow" json:"-"`
 }
+
+// EventKinds returns the values of [Event.Kind] that the server defines.
+func EventKinds() []string {
+	kinds := []string{
+		"ca_staged", "ca_finished", "settings_stored", "server_restored",
+		"operator_token_created", "operator_token_replaced", "operator_token_revoked",
+		"join_token_created", "join_token_replaced", "machine_already_enrolled",
+		"node_joined", "node_join_retried", "node_approved", "node_approval_failed",
+		"node_online", "node_offline", "node_revoked", "node_left",
+		"node_signing_changed", "node_state_reverted",
+		"duplicate_identity", "duplicate_identity_resolved",
+		"app_stored", "app_removed", "app_rolled_back", "file_stored", "file_removed",
+		"deployment_waiting", "deployment_starting", "deployment_running", "deployment_stopped",
+		"deployment_failed", "deployment_replaced", "deployment_removed", "deployment_unknown",
+		"orphan_found", "orphan_removed", "orphan_adopted",
+		"secret_stored", "secret_removed", "secret_read_denied", "secrets_rekeyed",
+		"access_granted", "access_revoked", "access_used",
+		"batch_created", "batch_node_skipped",
+		"batch_running", "batch_paused", "batch_done", "batch_canceled",
+		"command_late_result", "result_for_unknown_command",
+	}
+	for _, state := range States {
+		kinds = append(kinds, "command_"+string(state))
+	}
+	return kinds
+}

@@ -149,7 +149,7 @@ type Cursors struct {
 	Trust *int64 `json:"trust,omitempty"`
 	// Digest of the node's configuration.
 	Config string `json:"config,omitempty"`
-	// Changes when a command is queued.
+	// Changes when a command is queued, is canceled or expires.
 	Commands *int64 `json:"commands,omitempty"`
 	// Changes with the node's log leases. Zero if there are none.
 	Logs *int64 `json:"logs,omitempty"`

@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/json"
+	"reflect"
 	"time"
 )
 
@@ -51,6 +52,7 @@ type AnyKind interface {
 	Timeout() time.Duration
 	RecoveryPolicy() RecoveryPolicy
 	Supersedes() bool
+	Types() (payload, result reflect.Type)
 	// Check validates an operator-supplied payload. See [Kind.Check].
 	Check(payload json.RawMessage) error
 	sealed()
@@ -90,6 +92,11 @@ func (k Kind[P, R]) RecoveryPolicy() RecoveryPolicy { return k.recovery }
 // Supersedes reports whether a new command replaces older ones of the same kind
 // that are waiting in its lane.
 func (k Kind[P, R]) Supersedes() bool { return k.supersedes }
+
+// Types returns the payload type P and the result type R.
+func (k Kind[P, R]) Types() (payload, result reflect.Type) {
+	return reflect.TypeFor[P](), reflect.TypeFor[R]()
+}
 
 // Lane returns the lane for a command with payload p. Commands in a lane run
 // sequentially; different lanes run concurrently.

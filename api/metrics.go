@@ -139,7 +139,7 @@ func (m *Metrics) dropOverCapacity(memory, disk int64) {
 
 // dropOutOfRange sets *n to nil and appends name to dropped if the value is not
 // between lo and hi.
-func dropOutOfRange[Seq int | int64 | float64](dropped *[]string, name string, n **Seq, lo, hi Seq) {
+func dropOutOfRange[T int | int64 | float64](dropped *[]string, name string, n **T, lo, hi T) {
 	if *n != nil && (**n < lo || **n > hi) {
 		*n, *dropped = nil, append(*dropped, name)
 	}

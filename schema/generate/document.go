@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"net/http"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ import (
 type apiSpec struct {
 	name, title, description string
 	endpoints                []api.AnyEndpoint
+	embedded                 []reflect.Type // wire types that no endpoint refers to directly
 	server                   object
 	scheme                   entry // security scheme
 	strict                   bool  // unknown request fields are rejected
@@ -25,6 +27,7 @@ func apiSpecs() []apiSpec {
 	return []apiSpec{
 		{
 			name: "agent", title: "Beckon Agent API", endpoints: api.AgentEndpoints,
+			embedded: agentEmbeddedTypes(),
 			description: "The API that agents call, served over TLS 1.3 with a certificate from the cluster CA. " +
 				"This document defines the routes and types; PROTOCOL.md specifies the behavior.\n\n" +
 				"The server ignores unknown request fields. " +
@@ -44,6 +47,7 @@ func apiSpecs() []apiSpec {
 		},
 		{
 			name: "operator", title: "Beckon Operator API", endpoints: api.OperatorEndpoints, strict: true,
+			embedded: operatorEmbeddedTypes(),
 			description: "The API for managing a cluster. See docs/operator-api.md for a guide.\n\n" +
 				"The server rejects unknown request fields and query parameters. " + conventions,
 			server: object{{"url", "http://127.0.0.1:8080"}, {"description", "Default operator listener"}},
@@ -75,6 +79,9 @@ func (s apiSpec) document(source *source) (object, error) {
 		parameters: map[string]object{}, responses: map[string]object{},
 	}
 	paths := d.paths()
+	for _, t := range s.embedded {
+		d.schemas.schemaFor(t) // registers the component
+	}
 	headers := d.headers()
 	if err := errors.Join(d.schemas.errs...); err != nil {
 		return nil, err

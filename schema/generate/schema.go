@@ -32,11 +32,13 @@ func (s *schemaBuilder) errorf(format string, args ...any) {
 }
 
 // override returns the schema of a field whose Go type does not describe it
-// accurately: raw JSON with a known shape, or an enum that may be empty.
+// accurately: raw JSON with a known shape, or an enum with extra values.
 func (s *schemaBuilder) override(fieldName string) (object, bool) {
 	switch fieldName {
 	case "CommandsResponse.Commands":
 		return object{{"type", "array"}, {"items", s.schemaFor(reflect.TypeFor[api.CommandItem]())}}, true
+	case "Event.Kind":
+		return s.eventKind(), true
 	case "ResultResponse.State":
 		empty := object{{"type", "string"}, {"enum", list{""}}}
 		return object{{"anyOf", list{s.schemaFor(reflect.TypeFor[api.State]()), empty}}}, true

@@ -1949,6 +1949,64 @@ components:
                     enum:
                       - storage_full
   schemas:
+    AccessDocument:
+      description: AccessDocument is the complete list of SSH keys authorized on a
+        node. It replaces the previous document, so any key it omits is revoked.
+      type: object
+      required:
+        - cursor
+        - server_time
+        - valid_until
+        - keys
+      properties:
+        cursor:
+          type: integer
+          format: int64
+          description: Value of the access cursor that this document reflects.
+        server_time:
+          type: string
+          format: date-time
+          description: Time the document was signed.
+        valid_until:
+          type: string
+          format: date-time
+          description: 'Time after which the node must deny all keys: 7 days after
+            signing.'
+        keys:
+          type: array
+          items:
+            $ref: '#/components/schemas/AccessKey'
+    AccessKey:
+      description: AccessKey authorizes an SSH public key to log in as a local user
+        until it expires.
+      type: object
+      required:
+        - grant_id
+        - user
+        - key
+        - expires_at
+      properties:
+        grant_id:
+          type: string
+        user:
+          type: string
+          minLength: 1
+          maxLength: 64
+          description: 'Local user name: letters, digits, "-", "_", "." and "@", starting
+            with a letter, digit or "_".'
+        key:
+          type: string
+          description: Public key in OpenSSH format ("type base64"), without a comment.
+        options:
+          type: array
+          items:
+            type: string
+          maxItems: 20
+          description: Options for authorized_keys, such as no-pty or command=/usr/bin/backup.
+            Values are unquoted; the agent quotes and escapes them for sshd.
+        expires_at:
+          type: string
+          format: date-time
     AccessLogRequest:
       description: AccessLogRequest is a batch of SSH key authorizations.
       type: object
@@ -2172,6 +2230,36 @@ components:
         - secret_in_use
         - secret_missing
         - secrets_too_large
+    Command:
+      description: Command is the signed document that instructs a node to do something.
+        Its envelope tag is beckon-command:v1.
+      type: object
+      required:
+        - id
+        - kind
+        - created_at
+        - expires_at
+        - payload
+      properties:
+        id:
+          type: string
+        kind:
+          type: string
+        created_at:
+          type: string
+          format: date-time
+        expires_at:
+          type: string
+          format: date-time
+          description: Time at which the server expires the command unless it has
+            been acked.
+        start_by:
+          type: string
+          format: date-time
+          description: Latest start time. After it, the agent rejects the command
+            with reason start_deadline_exceeded.
+        payload:
+          description: Kind-specific payload. See PROTOCOL.md, "Command kinds".
     CommandItem:
       description: CommandItem is an envelope containing a Command, plus unsigned
         metadata.
@@ -2228,6 +2316,39 @@ components:
           type: integer
           format: int64
           description: Value of the commands cursor that this response reflects.
+    Config:
+      description: Config is the effective configuration of a node's agent. The agent
+        uses its own defaults for omitted fields.
+      type: object
+      required:
+        - digest
+      properties:
+        digest:
+          type: string
+          description: Digest of the settings. It is the config cursor, which the
+            agent echoes in heartbeats.
+        tier:
+          type: integer
+          minimum: 0
+          maximum: 3
+          description: Maximum tier. It can lower, but never raise, the tier set at
+            install time.
+        log_level:
+          $ref: '#/components/schemas/LogLevel'
+          description: 'Agent log level. Default: info.'
+        metrics_interval_s:
+          type: integer
+          minimum: 0
+          maximum: 3600
+          description: 'Seconds between metrics samples, 10 to 3600. Default (also
+            for 0): 30.'
+        servers:
+          type: array
+          items:
+            type: string
+          maxItems: 8
+          description: HTTPS URLs of the agent listener in failover order, without
+            a trailing slash.
     Cursors:
       description: Cursors identifies the current version of each resource that a
         node syncs. Agents compare them for equality only; an omitted cursor is unknown.
@@ -2245,7 +2366,7 @@ components:
         commands:
           type: integer
           format: int64
-          description: Changes when a command is queued.
+          description: Changes when a command is queued, is canceled or expires.
         logs:
           type: integer
           format: int64
@@ -2274,7 +2395,7 @@ components:
         commands:
           type: integer
           format: int64
-          description: Changes when a command is queued.
+          description: Changes when a command is queued, is canceled or expires.
         logs:
           type: integer
           format: int64
@@ -2287,6 +2408,87 @@ components:
           type: integer
           format: int64
           description: Changes with the SSH grants assigned to the node.
+    DeployPayload:
+      description: DeployPayload is the payload of a deploy command.
+      type: object
+      required:
+        - deployment_id
+        - app_id
+        - app
+        - revision
+      properties:
+        deployment_id:
+          type: string
+        app_id:
+          type: string
+        app:
+          type: string
+          description: App name.
+        revision:
+          type: integer
+          format: int64
+        image:
+          type: string
+          minLength: 1
+          maxLength: 255
+          description: Container image reference, such as registry/name:tag.
+        archive:
+          $ref: '#/components/schemas/Archive'
+          description: Uploaded archive to run as a process.
+        runtime:
+          $ref: '#/components/schemas/Runtime'
+          description: Inferred if omitted. Must be docker for an image and process
+            for an archive.
+        command:
+          type: array
+          items:
+            type: string
+          maxItems: 100
+          description: Executable and arguments. Overrides an image's default command;
+            required with an archive.
+        env:
+          type: object
+          additionalProperties:
+            type: string
+          maxProperties: 200
+          description: Environment variables. They are visible to TLS-intercepting
+            proxies, so use secrets for sensitive values.
+        port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: Port the instance listens on, or 0 for none. A process must
+            listen on the address given in its HOST and PORT environment variables.
+        publish:
+          type: string
+          description: 'Node address at which to publish the port, as IP:PORT. Requires
+            port. Default: a free port on 127.0.0.1.'
+        resources:
+          $ref: '#/components/schemas/Resources'
+          description: 'CPU and memory limits. Default: unlimited.'
+        restart:
+          $ref: '#/components/schemas/RestartPolicy'
+          description: 'Restart policy. Default: always.'
+        min_ready_s:
+          type: integer
+          minimum: 0
+          maximum: 240
+          description: 'Seconds a new instance must run without exiting or restarting
+            for the deployment to succeed. Default (also for 0): 10.'
+        secrets:
+          type: array
+          items:
+            type: string
+          description: Names of up to 20 secret sets to inject as environment variables.
+            Later sets override earlier ones, and all of them override env.
+    DeployResult:
+      description: DeployResult is the output of a successful deploy command.
+      type: object
+      required:
+        - instance
+      properties:
+        instance:
+          $ref: '#/components/schemas/RunningInstance'
     DeploymentReport:
       description: DeploymentReport is the observed state of one deployment.
       type: object
@@ -2329,6 +2531,27 @@ components:
         - replaced
         - removed
         - unknown
+    Diagnosis:
+      description: Diagnosis is the result of a node's diagnostic checks. It is limited
+        to 64 KiB of JSON.
+      type: object
+      required:
+        - taken_at
+        - server
+        - findings
+      properties:
+        taken_at:
+          type: string
+          format: date-time
+        server:
+          type: string
+          description: URL of the server that was tested.
+        findings:
+          type: array
+          items:
+            $ref: '#/components/schemas/Finding'
+          maxItems: 50
+          description: Check results, ordered by the stages of establishing a connection.
     DiagnosisRequest:
       description: DiagnosisRequest carries a diagnosis.
       type: object
@@ -2357,6 +2580,15 @@ components:
       description: DiagnosisResponse is an empty object confirming that the diagnosis
         was stored.
       type: object
+    DiagnosticsPayload:
+      description: DiagnosticsPayload is the payload of a diagnostics command.
+      type: object
+      properties:
+        stream_duration_s:
+          type: integer
+          minimum: 0
+          maximum: 60
+          description: 'Seconds to hold the test stream open. Default: 20.'
     Envelope:
       description: Envelope is a JSON document signed by the server. Every message
         that changes a node's state is sent in one. See PROTOCOL.md, "Envelopes".
@@ -2861,6 +3093,14 @@ components:
           type: integer
           format: int64
           description: Value of the logs cursor that this response reflects.
+    LogLevel:
+      description: LogLevel is the minimum severity that the agent logs.
+      type: string
+      enum:
+        - debug
+        - info
+        - warn
+        - error
     LogLine:
       description: LogLine is one line of an instance's output.
       type: object
@@ -3014,6 +3254,31 @@ components:
         kind:
           type: string
           description: One of systemd, container or manual.
+    RemovePayload:
+      description: RemovePayload is the payload of a remove command.
+      type: object
+      required:
+        - app_id
+        - app
+      properties:
+        app_id:
+          type: string
+        app:
+          type: string
+        deployment_id:
+          type: string
+          description: 'Remove only this deployment''s instance. Default: all of the
+            app''s instances.'
+    RemoveResult:
+      description: RemoveResult lists the deployments whose instances were removed.
+      type: object
+      required:
+        - deployment_ids
+      properties:
+        deployment_ids:
+          type: array
+          items:
+            type: string
     RenewRequest:
       description: RenewRequest carries a node's newly generated public keys.
       type: object
@@ -3091,6 +3356,17 @@ components:
           type: integer
           format: int64
           description: Memory limit in bytes, at least 6 MiB. Zero means unlimited.
+    RestartPayload:
+      description: RestartPayload is the payload of a restart command.
+      type: object
+      required:
+        - app_id
+        - app
+      properties:
+        app_id:
+          type: string
+        app:
+          type: string
     RestartPolicy:
       description: |-
         RestartPolicy determines whether an instance is restarted after it exits.
@@ -3103,6 +3379,17 @@ components:
         - always
         - on_failure
         - never
+    RestartResult:
+      description: RestartResult describes the restarted instance.
+      type: object
+      required:
+        - deployment_id
+        - instance
+      properties:
+        deployment_id:
+          type: string
+        instance:
+          $ref: '#/components/schemas/RunningInstance'
     ResultRequest:
       description: ResultRequest carries the result of a command.
       type: object
@@ -3260,6 +3547,56 @@ components:
       description: SecretReadsResponse is an empty object confirming that the records
         were stored.
       type: object
+    SecretSet:
+      description: SecretSet is a named group of secret values.
+      type: object
+      required:
+        - name
+        - version
+        - values
+      properties:
+        name:
+          type: string
+        version:
+          type: integer
+          format: int64
+          description: Incremented whenever the values change.
+        as_user:
+          type: string
+          description: Local user allowed to read the set, in addition to root.
+        values:
+          type: object
+          additionalProperties:
+            type: string
+          description: Values by environment variable name. Each is at most 64 KiB
+            and contains no NUL.
+    SecretSets:
+      description: SecretSets is the plaintext of sealed secrets.
+      type: object
+      required:
+        - sets
+      properties:
+        sets:
+          type: array
+          items:
+            $ref: '#/components/schemas/SecretSet'
+    SecretsDocument:
+      description: SecretsDocument holds all secret sets assigned to a node. It replaces
+        the previous document, so the agent must delete any set it omits.
+      type: object
+      required:
+        - cursor
+        - sealed
+      properties:
+        cursor:
+          type: integer
+          format: int64
+          description: Value of the secrets cursor that this document reflects.
+        sealed:
+          type: string
+          contentEncoding: base64
+          description: JSON-encoded SecretSets, sealed to the node and bound to the
+            enclosing envelope.
     State:
       description: |-
         State is the lifecycle state of a command. New states may be added, so clients and the database schema must tolerate unknown values.
@@ -3300,6 +3637,27 @@ components:
         message:
           type: string
           description: the write error, if not writable
+    StopPayload:
+      description: StopPayload is the payload of a stop command.
+      type: object
+      required:
+        - app_id
+        - app
+      properties:
+        app_id:
+          type: string
+        app:
+          type: string
+    StopResult:
+      description: StopResult lists the deployments whose instances are stopped.
+      type: object
+      required:
+        - deployment_ids
+      properties:
+        deployment_ids:
+          type: array
+          items:
+            type: string
     Trace:
       description: Trace is a W3C Trace Context. It is unsigned because it does not
         affect what a node does.
@@ -3311,6 +3669,52 @@ components:
           type: string
         tracestate:
           type: string
+    TrustDocument:
+      description: TrustDocument lists the cluster's public keys. Its envelope tag
+        is beckon-trust:v1.
+      type: object
+      required:
+        - generation
+        - cas
+        - signing_certificates
+        - sealing_keys
+        - server_time
+      properties:
+        generation:
+          type: integer
+          format: int64
+          description: Increases whenever the trusted keys change. Equal to the trust
+            cursor.
+        cas:
+          type: array
+          items:
+            type: string
+          description: PEM-encoded CA certificates, newest first.
+        signing_certificates:
+          type: array
+          items:
+            type: string
+          description: PEM-encoded certificates of the signing keys, each issued by
+            one of the CAs.
+        sealing_keys:
+          type: array
+          items:
+            type: string
+            contentEncoding: base64
+          description: X25519 public keys (32 bytes each) for sealing data to the
+            server, current key first.
+        cross_certificates:
+          type: array
+          items:
+            type: string
+          description: PEM-encoded certificates in which the previous CA certifies
+            the new CA's key. Set only during a rotation.
+        nonce:
+          type: string
+          description: Nonce from the request.
+        server_time:
+          type: string
+          format: date-time
     UnexpectedInstance:
       description: UnexpectedInstance describes an instance that exists on a node
         but is not in the server's active_deployments. It includes everything needed

@@ -3472,8 +3472,8 @@ components:
     PageRequest.Limit:
       name: limit
       in: query
-      description: 'Page size. Default: 50. Must not be negative; values above 200
-        count as 200.'
+      description: 'Page size. Default: 50. Must be positive if set; values above
+        200 count as 200.'
       schema:
         type: integer
     WriteOptions.IdempotencyKey:
@@ -4517,6 +4517,33 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/CommandStatus'
+    AppLogLine:
+      description: 'AppLogLine is a record in an app''s log stream: either a line
+        or a note about missing lines.'
+      type: object
+      properties:
+        node:
+          type: string
+          description: Node name.
+        deployment_id:
+          type: string
+          description: Deployment that wrote the line.
+        at:
+          type: string
+          format: date-time
+          description: Timestamp (node clock). It identifies the line within its deployment,
+            up to the clock's resolution.
+        stream:
+          type: string
+          description: Either stdout or stderr.
+        line:
+          type: string
+          maxLength: 2000
+          description: Text without the line terminator. The agent truncates lines
+            to 2000 bytes, ending in "…", and replaces invalid UTF-8.
+        note:
+          type: string
+          description: Human-readable explanation of missing lines.
     AppPage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -4621,6 +4648,25 @@ components:
         size_bytes:
           type: integer
           format: int64
+    AuditCheckpoint:
+      description: AuditCheckpoint identifies an audit log entry. A saved checkpoint
+        makes it possible to detect later modification or truncation of the log up
+        to that entry.
+      type: object
+      required:
+        - seq
+        - hash
+        - at
+      properties:
+        seq:
+          type: integer
+          format: int64
+        hash:
+          type: string
+        at:
+          type: string
+          format: date-time
+          description: Time at which the entry was the latest one.
     AuditEntry:
       description: AuditEntry records a change or a denied request. Entries form a
         hash chain.
@@ -4706,6 +4752,20 @@ components:
           type: string
           description: Cursor to pass as the after parameter. Omitted on the last
             page.
+    AuditHead:
+      description: AuditHead is the first line of an audit export. It allows the entries
+        that follow to be verified with only the CA pin.
+      type: object
+      required:
+        - head
+        - trust
+      properties:
+        head:
+          $ref: '#/components/schemas/Envelope'
+          description: AuditCheckpoint of the latest entry, signed with the tag beckon-audit-head:v1.
+        trust:
+          $ref: '#/components/schemas/Envelope'
+          description: Trust document, as returned by GET /agent/v1/trust.
     Batch:
       description: Batch is a command sent to multiple nodes, with its progress.
       type: object
@@ -5037,7 +5097,7 @@ components:
         * `Compatible`: The server supports the agent's protocol version. Reasons: Current, LegacyAgent, ProtocolTooNew, ProtocolTooOld.
         * `DockerAvailable`: The node can run containers. Reasons: Available, Absent, PermissionDenied, Unresponsive, TooOld, Unusable.
         * `ClockSynchronized`: The node's clock is within 5 seconds of the server's. Reasons: Synchronized, Ahead, Behind.
-        * `StateWritable`: The agent can write to its state directory.
+        * `StateWritable`: The agent can write to its state directory. Reasons: Writable, WriteFailed.
         * `DuplicateIdentity`: A second agent is using the node's identity. Reasons: MultipleAgents, SingleAgent.
       type: string
       enum:
@@ -5371,6 +5431,87 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Deployment'
+    DeployPayload:
+      description: DeployPayload is the payload of a deploy command.
+      type: object
+      required:
+        - deployment_id
+        - app_id
+        - app
+        - revision
+      properties:
+        deployment_id:
+          type: string
+        app_id:
+          type: string
+        app:
+          type: string
+          description: App name.
+        revision:
+          type: integer
+          format: int64
+        image:
+          type: string
+          minLength: 1
+          maxLength: 255
+          description: Container image reference, such as registry/name:tag.
+        archive:
+          $ref: '#/components/schemas/Archive'
+          description: Uploaded archive to run as a process.
+        runtime:
+          $ref: '#/components/schemas/Runtime'
+          description: Inferred if omitted. Must be docker for an image and process
+            for an archive.
+        command:
+          type: array
+          items:
+            type: string
+          maxItems: 100
+          description: Executable and arguments. Overrides an image's default command;
+            required with an archive.
+        env:
+          type: object
+          additionalProperties:
+            type: string
+          maxProperties: 200
+          description: Environment variables. They are visible to TLS-intercepting
+            proxies, so use secrets for sensitive values.
+        port:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: Port the instance listens on, or 0 for none. A process must
+            listen on the address given in its HOST and PORT environment variables.
+        publish:
+          type: string
+          description: 'Node address at which to publish the port, as IP:PORT. Requires
+            port. Default: a free port on 127.0.0.1.'
+        resources:
+          $ref: '#/components/schemas/Resources'
+          description: 'CPU and memory limits. Default: unlimited.'
+        restart:
+          $ref: '#/components/schemas/RestartPolicy'
+          description: 'Restart policy. Default: always.'
+        min_ready_s:
+          type: integer
+          minimum: 0
+          maximum: 240
+          description: 'Seconds a new instance must run without exiting or restarting
+            for the deployment to succeed. Default (also for 0): 10.'
+        secrets:
+          type: array
+          items:
+            type: string
+          description: Names of up to 20 secret sets to inject as environment variables.
+            Later sets override earlier ones, and all of them override env.
+    DeployResult:
+      description: DeployResult is the output of a successful deploy command.
+      type: object
+      required:
+        - instance
+      properties:
+        instance:
+          $ref: '#/components/schemas/RunningInstance'
     Deployment:
       description: Deployment is one revision of an app on one node.
       type: object
@@ -5486,6 +5627,15 @@ components:
             $ref: '#/components/schemas/Finding'
           maxItems: 50
           description: Check results, ordered by the stages of establishing a connection.
+    DiagnosticsPayload:
+      description: DiagnosticsPayload is the payload of a diagnostics command.
+      type: object
+      properties:
+        stream_duration_s:
+          type: integer
+          minimum: 0
+          maximum: 60
+          description: 'Seconds to hold the test stream open. Default: 20.'
     DuplicateAgent:
       description: DuplicateAgent describes a second agent using a node's identity,
         typically after a state directory or machine was cloned. It receives no commands,
@@ -5604,7 +5754,7 @@ components:
           type: string
           format: date-time
         kind:
-          type: string
+          $ref: '#/components/schemas/EventKind'
           description: Event type, such as node_joined, command_acked or deployment_running.
             Types reported by agents have the prefix `agent_`. New types may be added.
         node_id:
@@ -5616,6 +5766,79 @@ components:
           description: ID of the affected resource, such as a command or deployment.
         message:
           type: string
+    EventKind:
+      description: EventKind is the type of an event.
+      anyOf:
+        - description: Recorded by the server.
+          type: string
+          enum:
+            - ca_staged
+            - ca_finished
+            - settings_stored
+            - server_restored
+            - operator_token_created
+            - operator_token_replaced
+            - operator_token_revoked
+            - join_token_created
+            - join_token_replaced
+            - machine_already_enrolled
+            - node_joined
+            - node_join_retried
+            - node_approved
+            - node_approval_failed
+            - node_online
+            - node_offline
+            - node_revoked
+            - node_left
+            - node_signing_changed
+            - node_state_reverted
+            - duplicate_identity
+            - duplicate_identity_resolved
+            - app_stored
+            - app_removed
+            - app_rolled_back
+            - file_stored
+            - file_removed
+            - deployment_waiting
+            - deployment_starting
+            - deployment_running
+            - deployment_stopped
+            - deployment_failed
+            - deployment_replaced
+            - deployment_removed
+            - deployment_unknown
+            - orphan_found
+            - orphan_removed
+            - orphan_adopted
+            - secret_stored
+            - secret_removed
+            - secret_read_denied
+            - secrets_rekeyed
+            - access_granted
+            - access_revoked
+            - access_used
+            - batch_created
+            - batch_node_skipped
+            - batch_running
+            - batch_paused
+            - batch_done
+            - batch_canceled
+            - command_late_result
+            - result_for_unknown_command
+            - command_queued
+            - command_delivered
+            - command_acked
+            - command_succeeded
+            - command_failed
+            - command_rejected
+            - command_superseded
+            - command_expired
+            - command_canceled
+            - command_lost
+            - command_abandoned
+        - description: Reported by an agent.
+          type: string
+          pattern: ^agent_
     EventPage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -6613,6 +6836,31 @@ components:
         kind:
           type: string
           description: One of systemd, container or manual.
+    RemovePayload:
+      description: RemovePayload is the payload of a remove command.
+      type: object
+      required:
+        - app_id
+        - app
+      properties:
+        app_id:
+          type: string
+        app:
+          type: string
+        deployment_id:
+          type: string
+          description: 'Remove only this deployment''s instance. Default: all of the
+            app''s instances.'
+    RemoveResult:
+      description: RemoveResult lists the deployments whose instances were removed.
+      type: object
+      required:
+        - deployment_ids
+      properties:
+        deployment_ids:
+          type: array
+          items:
+            type: string
     Resources:
       description: Resources holds the resource limits of an instance.
       type: object
@@ -6627,6 +6875,17 @@ components:
           type: integer
           format: int64
           description: Memory limit in bytes, at least 6 MiB. Zero means unlimited.
+    RestartPayload:
+      description: RestartPayload is the payload of a restart command.
+      type: object
+      required:
+        - app_id
+        - app
+      properties:
+        app_id:
+          type: string
+        app:
+          type: string
     RestartPolicy:
       description: |-
         RestartPolicy determines whether an instance is restarted after it exits.
@@ -6639,6 +6898,17 @@ components:
         - always
         - on_failure
         - never
+    RestartResult:
+      description: RestartResult describes the restarted instance.
+      type: object
+      required:
+        - deployment_id
+        - instance
+      properties:
+        deployment_id:
+          type: string
+        instance:
+          $ref: '#/components/schemas/RunningInstance'
     Result:
       description: Result is the outcome of a command as reported by the agent.
       type: object
@@ -7275,6 +7545,73 @@ components:
           additionalProperties:
             type: integer
           description: Number of unfinished commands by state.
+    StopPayload:
+      description: StopPayload is the payload of a stop command.
+      type: object
+      required:
+        - app_id
+        - app
+      properties:
+        app_id:
+          type: string
+        app:
+          type: string
+    StopResult:
+      description: StopResult lists the deployments whose instances are stopped.
+      type: object
+      required:
+        - deployment_ids
+      properties:
+        deployment_ids:
+          type: array
+          items:
+            type: string
+    TrustDocument:
+      description: TrustDocument lists the cluster's public keys. Its envelope tag
+        is beckon-trust:v1.
+      type: object
+      required:
+        - generation
+        - cas
+        - signing_certificates
+        - sealing_keys
+        - server_time
+      properties:
+        generation:
+          type: integer
+          format: int64
+          description: Increases whenever the trusted keys change. Equal to the trust
+            cursor.
+        cas:
+          type: array
+          items:
+            type: string
+          description: PEM-encoded CA certificates, newest first.
+        signing_certificates:
+          type: array
+          items:
+            type: string
+          description: PEM-encoded certificates of the signing keys, each issued by
+            one of the CAs.
+        sealing_keys:
+          type: array
+          items:
+            type: string
+            contentEncoding: base64
+          description: X25519 public keys (32 bytes each) for sealing data to the
+            server, current key first.
+        cross_certificates:
+          type: array
+          items:
+            type: string
+          description: PEM-encoded certificates in which the previous CA certifies
+            the new CA's key. Set only during a rotation.
+        nonce:
+          type: string
+          description: Nonce from the request.
+        server_time:
+          type: string
+          format: date-time
     WakeStatus:
       description: WakeStatus describes how an agent receives nudges.
       type: object

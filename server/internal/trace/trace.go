@@ -1,7 +1,7 @@
 // Package trace adds commands to the distributed trace of the operator request
 // that created them. It reads W3C Trace Context headers, which the server
 // forwards to the node, and exports spans over OTLP if an endpoint is
-// configured. See docs/operator-api.md.
+// configured. See docs/monitoring.md.
 package trace
 
 import (
