@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os/exec"
-	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -19,6 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
+	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
@@ -31,7 +31,9 @@ var protocolChecks = []struct {
 	extract  func(markdown.Document, apiSource) (document, code map[string]string)
 	mutation [2]string
 }{
-	{"codes", extractErrorCodes, [2]string{"| `not_found` | 404 |", "| `not_found` | 410 |"}},
+	{"operator codes", extractOperatorErrorCodes, [2]string{"| `not_found` | 404 |", "| `not_found` | 410 |"}},
+	{"agent codes", extractAgentErrorCodes, [2]string{"| 403 | `stop` |", "| 403 | `retry` |"}},
+	{"event kinds", extractEventKinds, [2]string{"| `node_offline` |", "| `node_down` |"}},
 	{"kinds", extractKinds, [2]string{"| 1 | 5 min |", "| 1 | 6 min |"}},
 	{"transitions", extractTransitions, [2]string{"| `queued` | `delivered`, ", "| `queued` | `acked`, `delivered`, "}},
 	{"endpoints", extractEndpoints, [2]string{"| `POST /agent/v1/join` | 201 |", "| `POST /agent/v1/join` | 200 |"}},
@@ -51,7 +53,7 @@ var protocolChecks = []struct {
 // Request and response fields are not checked here. They are documented in the
 // generated OpenAPI files.
 func TestProtocolMatchesCode(t *testing.T) {
-	text := repofile.Read(t, "PROTOCOL.md", "docs/operator-api.md")
+	text := repofile.Read(t, "PROTOCOL.md", "docs/operator-api.md", "docs/monitoring.md")
 	source := parseAPI(t)
 	for _, c := range protocolChecks {
 		t.Run(c.name, func(t *testing.T) {
@@ -66,6 +68,26 @@ func TestProtocolMatchesCode(t *testing.T) {
 				t.Errorf("check does not detect %q in place of %q", c.mutation[1], c.mutation[0])
 			}
 		})
+	}
+}
+
+// The guides leave field tables to OpenAPI, so every api type that they name
+// must have a schema there.
+func TestCitedTypesHaveOpenAPISchemas(t *testing.T) {
+	source := repofile.Read(t, "api/*.go")
+	typeName := regexp.MustCompile("`([A-Z]\\w+)`|\\b(\\w+(?:Payload|Result))\\b")
+	for doc, openAPI := range map[string]string{
+		"PROTOCOL.md":          "schema/openapi/agent.yaml",
+		"docs/operator-api.md": "schema/openapi/operator.yaml",
+	} {
+		_, schemas, _ := strings.Cut(repofile.Read(t, openAPI), "\n  schemas:")
+		for _, m := range typeName.FindAllStringSubmatch(repofile.Read(t, doc), -1) {
+			name := cmp.Or(m[1], m[2])
+			isType := strings.Contains(source, "\ntype "+name+" struct")
+			if isType && !strings.Contains(schemas, "\n    "+name+":\n") {
+				t.Errorf("%s names the type %s, which has no schema in %s", doc, name, openAPI)
+			}
+		}
 	}
 }
 
@@ -87,9 +109,11 @@ func TestEnvelopeOpenSSLExample(t *testing.T) {
 	}
 }
 
-func runScript(t *testing.T, script string) (string, error) {
+// runScript runs a bash script in an empty directory and returns its output.
+func runScript(t *testing.T, script string, env ...string) (string, error) {
 	c := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", script)
 	c.Dir = t.TempDir()
+	c.Env = proc.Environ(append(env, "no_proxy=*")...)
 	out, err := c.CombinedOutput()
 	return string(out), err
 }
@@ -129,14 +153,57 @@ func normalizeQuantity(cell string) string {
 
 func yesNo(b bool) string { return map[bool]string{true: "yes", false: "no"}[b] }
 
-func extractErrorCodes(d markdown.Document, _ apiSource) (document, code map[string]string) {
+// bothAPIs returns the rows of a table that is split between the agent and
+// operator documents.
+func bothAPIs(d markdown.Document, marker string) []markdown.Row {
+	return append(d.Table(marker+": agent"), d.Table(marker+": operator")...)
+}
+
+// errorCodes returns the codes of the given endpoints, plus those that belong to
+// no endpoint of either API, such as routing errors.
+func errorCodes(endpoints []api.AnyEndpoint) []api.Code {
+	all := slices.Concat(api.AgentEndpoints, api.OperatorEndpoints)
+	return slices.DeleteFunc(api.Codes(), func(c api.Code) bool {
+		returns := func(e api.AnyEndpoint) bool { return slices.Contains(e.Describe().Codes(), c) }
+		return slices.ContainsFunc(all, returns) && !slices.ContainsFunc(endpoints, returns)
+	})
+}
+
+func extractAgentErrorCodes(d markdown.Document, _ apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
-	for _, r := range d.Table("codes") {
+	for _, r := range d.Table("codes: agent") {
+		for _, name := range markdown.CodeSpans(r.Cells["codes"]) {
+			document[name] = r.Cells["status"] + ", " + r.Cells["action"]
+		}
+	}
+	for _, c := range errorCodes(api.AgentEndpoints) {
+		code[string(c)] = fmt.Sprintf("%d, `%s`", c.Status(), c.Action())
+	}
+	return document, code
+}
+
+// extractEventKinds checks that the documented event kinds exist.
+func extractEventKinds(d markdown.Document, _ apiSource) (document, code map[string]string) {
+	document, code = map[string]string{}, map[string]string{}
+	for _, r := range d.Table("event kinds") {
+		for _, kind := range markdown.CodeSpans(r.First) {
+			document[kind] = ""
+			if slices.Contains(api.EventKinds(), kind) {
+				code[kind] = ""
+			}
+		}
+	}
+	return document, code
+}
+
+func extractOperatorErrorCodes(d markdown.Document, _ apiSource) (document, code map[string]string) {
+	document, code = map[string]string{}, map[string]string{}
+	for _, r := range d.Table("codes: operator") {
 		action := strings.Trim(r.Cells["action"], "`")
 		document[r.Name()] = fmt.Sprintf("%s, %s, exit %s: %s",
 			r.Cells["status"], action, r.Cells["exit"], r.Cells["meaning"])
 	}
-	for _, c := range api.Codes() {
+	for _, c := range errorCodes(api.OperatorEndpoints) {
 		code[string(c)] = fmt.Sprintf("%d, %s, exit %d: %s", c.Status(), c.Action(), c.ExitCode(), c.Description())
 	}
 	return document, code
@@ -148,13 +215,13 @@ func extractKinds(d markdown.Document, _ apiSource) (document, code map[string]s
 		heading := strings.Contains(string(d), "# `"+r.Name()+"`\n")
 		document[r.Name()] = fmt.Sprintf("%s, %s, tier %s, %s, %s, supersedes %s, own heading %s",
 			r.Cells["payload"], r.Cells["result"],
-			r.Cells["tier"], normalizeQuantity(r.Cells["deadline"]),
+			r.Cells["tier"], normalizeQuantity(r.Cells["timeout"]),
 			r.Cells["recovery"], r.Cells["supersedes"], yesNo(heading))
 	}
 	for _, k := range api.Kinds {
-		typeArgs := regexp.MustCompile(`api\.(\w+),.*api\.(\w+)\]$`).FindStringSubmatch(reflect.TypeOf(k).String())
+		payload, result := k.Types()
 		code[k.Name()] = fmt.Sprintf("%s, %s, tier %d, %v, %s, supersedes %s, own heading yes",
-			typeArgs[1], typeArgs[2], k.Tier(), k.Timeout(), k.RecoveryPolicy(), yesNo(k.Supersedes()))
+			payload.Name(), result.Name(), k.Tier(), k.Timeout(), k.RecoveryPolicy(), yesNo(k.Supersedes()))
 	}
 	return document, code
 }
@@ -180,7 +247,7 @@ func extractTransitions(d markdown.Document, s apiSource) (document, code map[st
 // the one returned without the wait parameter.
 func extractEndpoints(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document = map[string]string{}
-	for _, r := range append(d.Table("endpoints: agent"), d.Table("endpoints: operator")...) {
+	for _, r := range bothAPIs(d, "endpoints") {
 		document[r.Name()], _, _ = strings.Cut(r.Cells["success"], ",")
 	}
 	return document, s.endpoints
@@ -240,7 +307,7 @@ func extractEnums(d markdown.Document, s apiSource) (document, code map[string]s
 
 func extractLimits(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document = map[string]string{}
-	for _, r := range d.Table("limits") {
+	for _, r := range bothAPIs(d, "limits") {
 		document[r.Name()] = normalizeQuantity(r.Cells["value"])
 	}
 	return document, s.limits
@@ -261,7 +328,7 @@ func extractTiers(d markdown.Document, _ apiSource) (document, code map[string]s
 
 func extractCrashPoints(d markdown.Document, s apiSource) (document, code map[string]string) {
 	document, code = map[string]string{}, map[string]string{}
-	for _, r := range d.Table("crash points") {
+	for _, r := range bothAPIs(d, "crash points") {
 		document[r.First+" "+strings.Trim(r.Cells["crash point"], "`")] = ""
 	}
 	for process, names := range s.crashPoints {
@@ -278,9 +345,10 @@ func extractWireConstants(d markdown.Document, _ apiSource) (document, code map[
 	for _, value := range []string{
 		seal.SignerUsage.String(), string(seal.TagCommand), string(seal.TagTrust),
 		string(seal.TagConfig), string(seal.TagRevoked), string(seal.TagSecrets),
-		string(seal.TagAudit), string(seal.TagAuditHead),
+		string(seal.TagAccess), string(seal.TagAudit), string(seal.TagAuditHead),
 		api.CapabilityConfigDigest, api.ServerName, api.HeaderProtocol, api.HeaderAgentVersion,
 		api.HeaderAgentSession, api.HeaderProtocolMin, api.HeaderProtocolMax, api.HeaderRequestID,
+		api.StreamOpening, api.StreamOpen, api.StreamReconnect,
 		api.StreamCursors, api.StreamReplaced, api.StreamRevoked,
 	} {
 		code[value] = ""

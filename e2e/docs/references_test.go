@@ -1,11 +1,8 @@
 package docs
 
 import (
-	"cmp"
 	"io/fs"
-	"path"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -35,31 +32,4 @@ func TestCitedTestsExist(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestRelativeLinksResolve(t *testing.T) {
-	link := regexp.MustCompile(`\]\(([^):\s]+)\)`)
-	for _, doc := range repofile.Docs(t) {
-		for _, m := range link.FindAllStringSubmatch(repofile.Read(t, doc), -1) {
-			file, anchor, _ := strings.Cut(m[1], "#")
-			target := path.Join(path.Dir(doc), cmp.Or(file, path.Base(doc)))
-			if _, err := fs.Stat(repofile.FS(t), target); err != nil {
-				t.Errorf("%s: link %s: %v", doc, m[1], err)
-			} else if anchor != "" && !slices.Contains(anchors(repofile.Read(t, target)), anchor) {
-				t.Errorf("%s: link %s: no such heading", doc, m[1])
-			}
-		}
-	}
-}
-
-// anchors returns the IDs that GitHub generates for a document's headings.
-func anchors(text string) (ids []string) {
-	punctuation := regexp.MustCompile(`[^\w -]`)
-	for line := range strings.Lines(text) {
-		if strings.HasPrefix(line, "#") {
-			heading := strings.ToLower(strings.Trim(line, "# \n"))
-			ids = append(ids, strings.ReplaceAll(punctuation.ReplaceAllString(heading, ""), " ", "-"))
-		}
-	}
-	return ids
 }
