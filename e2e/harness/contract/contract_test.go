@@ -74,7 +74,7 @@ func TestViolationsAreReported(t *testing.T) {
 		},
 		"unknown field in list": {
 			"GET /api/v1/events", "", 200, jsonType,
-			`{"items": [{"id": "1", "at": "2026-11-30T09:00:00Z", "kind": "k", "more": 1}]}`, "", "more",
+			`{"items": [{"id": "1", "at": "2026-11-30T09:00:00Z", "kind":"node_online", "more": 1}]}`, "", "more",
 		},
 		"unknown field in error": {
 			"GET /api/v1/nodes/x", "", 404, problemType,
