@@ -1,6 +1,7 @@
 package faultnet
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -167,6 +168,8 @@ var errAborted = errors.New("aborted")
 type singleWriteWriter struct{ flushWriter }
 
 func (o singleWriteWriter) Write(p []byte) (int, error) {
+	// How many stream events share a write depends on scheduling, so forward only one.
+	p = bytes.SplitAfterN(p, []byte("\n\n"), 2)[0]
 	n, err := o.flushWriter.Write(p)
 	if err == nil {
 		err = errAborted
