@@ -25,7 +25,11 @@ func (c *checker) checkStateDir() state.NetworkSettings {
 		c.id, err = dir.Identity()
 	}
 	if err != nil {
-		c.fail(check, err, "run this command as the agent's user")
+		advice := "run this command as the agent's user"
+		if errors.Is(err, state.ErrOldFormat) {
+			advice = "" // the error includes the remedy
+		}
+		c.fail(check, err, advice)
 		return state.NetworkSettings{}
 	}
 	if c.id == nil {

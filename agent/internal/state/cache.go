@@ -30,17 +30,17 @@ type WakeFallback struct {
 // LoadCachedState returns the cached state of node. The state is empty if the
 // file is missing, belongs to another node, or is corrupt. A corrupt file is
 // quarantined; its contents are fetched again.
-func (d *Dir) LoadCachedState(node string) (m CachedState, err error) {
-	if err = d.load(cacheFile, &m); errors.Is(err, fs.ErrNotExist) {
+func (d *Dir) LoadCachedState(node string) (cached CachedState, err error) {
+	if err = d.load(cacheFile, &cached); errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	} else if err != nil {
-		m, err = CachedState{}, d.quarantine(cacheFile, err)
+		cached, err = CachedState{}, d.quarantine(cacheFile, err)
 	}
-	if m.NodeID != node {
-		m = CachedState{NodeID: node}
+	if cached.NodeID != node {
+		cached = CachedState{NodeID: node}
 	}
-	return m, err
+	return cached, err
 }
 
 // SaveCachedState replaces the cached state.
-func (d *Dir) SaveCachedState(m CachedState) error { return d.write(cacheFile, m) }
+func (d *Dir) SaveCachedState(cached CachedState) error { return d.write(cacheFile, cached) }

@@ -48,8 +48,8 @@ type NetworkSettings struct {
 	ProxySource     string `json:"proxy_source,omitempty"` // flag or variable that set Proxy
 	NoProxy         string `json:"no_proxy,omitempty"`
 	CredentialsFile string `json:"credentials_file,omitempty"`
-	ProxyCA         string `json:"proxy_ca,omitempty"` // path, or "system"
-	Transport       string `json:"wake,omitempty"`     // forced wake transport
+	ProxyCA         string `json:"proxy_ca,omitempty"`  // path, or "system"
+	Transport       string `json:"transport,omitempty"` // forced wake transport
 }
 
 // validate parses the identity and verifies that its key, certificate and CAs
