@@ -130,6 +130,7 @@ func TestSnapshot(t *testing.T) {
 		"changed":   strings.Replace(string(original), `\"root\"`, `\"toor\"`, 1),
 		"truncated": string(original[:len(original)/2]),
 		"empty":     "",
+		"no anchor": strings.Replace(string(original), `"anchor"`, `"other"`, 1),
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			t.Fatal(err)

@@ -96,6 +96,9 @@ func readSnapshot(dir localapi.PublicDir) (*snapshot, error) {
 	if err := json.Unmarshal(text, s); err != nil {
 		return nil, fmt.Errorf("corrupt access list: %w", err)
 	}
+	if s.Anchor.Clock.IsZero() { // without an anchor, grants would never expire
+		return nil, errors.New("the access list has no timestamp; start the agent to refresh it")
+	}
 	return s, nil
 }
 
