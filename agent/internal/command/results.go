@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
@@ -14,6 +15,15 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 )
+
+// Limits for a result that is sent again after an HTTP 413. Small output is
+// retained because the server reads a deployment's instance from it.
+const (
+	truncatedErrorBytes  = 256
+	truncatedOutputBytes = 1 << 10
+)
+
+const truncationNote = "(result truncated because a proxy rejected it with HTTP 413)"
 
 // ResultSenderConfig holds the dependencies of a ResultSender.
 type ResultSenderConfig struct {
@@ -56,17 +66,11 @@ func (s *ResultSender) step(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	for _, e := range unsent {
-		_, err := link.Call(ctx, s.cfg.Link, api.PostResult, api.ResultRequest{ID: e.ID, Result: *e.Result}, 0)
-		switch {
+		switch err := s.send(ctx, e.ID, *e.Result); {
 		case err == nil:
 			fault.At("result sent")
 		case retry.IsRejected(err): // for example, the server already has a different result
 			s.cfg.Log.Error("the server rejected a result", "command", e.ID, "status", e.Result.Status, "err", err)
-		case retry.IsTooLarge(err):
-			// A result cannot be split, and an unauthenticated response must not
-			// cause any of it to be discarded.
-			s.cfg.Events.RecordTooLarge("the result of command " + e.ID)
-			return 0, err
 		default:
 			return 0, err
 		}
@@ -79,4 +83,32 @@ func (s *ResultSender) step(ctx context.Context) (time.Duration, error) {
 		s.cfg.Heartbeat.RequestHello() // results change the list of active deployments
 	}
 	return s.cfg.Interval, nil
+}
+
+// send posts a result. If it is too large for a proxy, send posts a truncated copy
+// so that it does not block later results. The journal retains the original.
+func (s *ResultSender) send(ctx context.Context, id string, result api.Result) error {
+	req := api.ResultRequest{ID: id, Result: result}
+	_, err := link.Call(ctx, s.cfg.Link, api.PostResult, req, 0)
+	if !retry.IsTooLarge(err) {
+		return err
+	}
+	s.cfg.Events.RecordTooLarge("the result of command " + id)
+	if truncate(&req.Result) {
+		_, err = link.Call(ctx, s.cfg.Link, api.PostResult, req, 0)
+	}
+	return err
+}
+
+// truncate shortens r's error message, drops large output and appends a note. It
+// returns false if r is already small. The status and reason never change.
+func truncate(r *api.Result) bool {
+	if len(r.Error) <= truncatedErrorBytes && len(r.Output) <= truncatedOutputBytes {
+		return false
+	}
+	if len(r.Output) > truncatedOutputBytes {
+		r.Output = nil // partial JSON would be invalid
+	}
+	r.Error = strings.TrimSpace(api.Truncate(r.Error, truncatedErrorBytes) + " " + truncationNote)
+	return true
 }

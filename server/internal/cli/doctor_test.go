@@ -1,0 +1,23 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// The previous report must not be shown in place of one that did not arrive.
+func TestNodeDoctorFailsOnTruncatedResult(t *testing.T) {
+	f := newFakeServer(t)
+	stub(f, api.GetNode, web1())
+	stub(f, api.Endpoint[api.SendCommandRequest, api.CommandStatus](api.SendCommand), api.CommandStatus{
+		ID: "cmd_1", State: api.Succeeded,
+		Result: &api.Result{Status: api.OutcomeSucceeded, Error: "(result truncated)"},
+	})
+	const want = "returned no report (result truncated)"
+	code, out, errOut := f.run("node doctor web-1")
+	if code == 0 || out != "" || !strings.Contains(errOut, want) {
+		t.Errorf("exit %d, stdout %q, stderr %q, want a failure containing %q", code, out, errOut, want)
+	}
+}
