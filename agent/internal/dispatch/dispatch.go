@@ -145,13 +145,13 @@ func HandleWithSecrets[P api.Payload, R any](
 }
 
 // UnhandledKinds returns the names of the command kinds that have no handler.
-func (d *Dispatcher) UnhandledKinds() (appPayload []string) {
+func (d *Dispatcher) UnhandledKinds() (names []string) {
 	for _, k := range api.Kinds {
 		if d.kinds[k.Name()].prepare == nil {
-			appPayload = append(appPayload, k.Name())
+			names = append(names, k.Name())
 		}
 	}
-	return appPayload
+	return names
 }
 
 // Receive verifies and journals fetched items, each a JSON [api.CommandItem],

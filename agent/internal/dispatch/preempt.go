@@ -26,12 +26,12 @@ func supersededMessage(id string) string { return "superseded by command " + id 
 
 // preempt asks the command to yield to a newer job, if both are of the same
 // kind.
-func (t *preemption) preempt(newer job) {
-	if t == nil || t.kindName != newer.kind.Name() {
+func (p *preemption) preempt(newer job) {
+	if p == nil || p.kindName != newer.kind.Name() {
 		return
 	}
 	select {
-	case t.newer <- newer.id:
+	case p.newer <- newer.id:
 	default: // a request is already pending
 	}
 }
@@ -43,8 +43,8 @@ func (t *preemption) preempt(newer job) {
 // Only a handler's first call can be preempted, because the handler may make
 // changes after it. Later calls simply run fn.
 func Preemptible(ctx context.Context, fn func(context.Context) error) error {
-	t, ok := ctx.Value(preemptionKey{}).(*preemption)
-	if !ok || t.committed {
+	p, ok := ctx.Value(preemptionKey{}).(*preemption)
+	if !ok || p.committed {
 		return fn(ctx)
 	}
 	fnCtx, cancel := context.WithCancel(ctx)
@@ -52,7 +52,7 @@ func Preemptible(ctx context.Context, fn func(context.Context) error) error {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		select {
-		case t.supersededBy = <-t.newer:
+		case p.supersededBy = <-p.newer:
 			cancel()
 		case <-fnCtx.Done():
 		}
@@ -60,9 +60,9 @@ func Preemptible(ctx context.Context, fn func(context.Context) error) error {
 	err := fn(fnCtx)
 	cancel()
 	wg.Wait()
-	t.committed = true
-	if t.supersededBy != "" {
-		return errors.New(supersededMessage(t.supersededBy))
+	p.committed = true
+	if p.supersededBy != "" {
+		return errors.New(supersededMessage(p.supersededBy))
 	}
 	return err
 }

@@ -66,30 +66,30 @@ type lineWriter struct {
 }
 
 // Write consumes exactly one chunk.
-func (e *lineWriter) Write(chunk []byte) (int, error) {
+func (w *lineWriter) Write(chunk []byte) (int, error) {
 	timestamp, text, _ := bytes.Cut(chunk, []byte(" "))
-	if !bytes.Equal(timestamp, e.timestamp) {
-		if err := e.flush(); err != nil {
+	if !bytes.Equal(timestamp, w.timestamp) {
+		if err := w.flush(); err != nil {
 			return 0, err
 		}
-		e.timestamp = bytes.Clone(timestamp)
+		w.timestamp = bytes.Clone(timestamp)
 	}
-	if room := 2*api.MaxLine - len(e.line); room > 0 {
-		e.line = append(e.line, text[:min(len(text), room)]...)
+	if room := 2*api.MaxLine - len(w.line); room > 0 {
+		w.line = append(w.line, text[:min(len(text), room)]...)
 	}
 	if bytes.HasSuffix(text, []byte("\n")) {
-		return len(chunk), e.flush()
+		return len(chunk), w.flush()
 	}
 	return len(chunk), nil
 }
 
-func (e *lineWriter) flush() error {
-	if len(e.line) == 0 {
+func (w *lineWriter) flush() error {
+	if len(w.line) == 0 {
 		return nil
 	}
-	line := api.LogLine{At: parseTime(string(e.timestamp)), Stream: e.stream, Line: api.SanitizeLogLine(e.line)}
-	e.line = e.line[:0]
-	return e.emit(line)
+	line := api.LogLine{At: parseTime(string(w.timestamp)), Stream: w.stream, Line: api.SanitizeLogLine(w.line)}
+	w.line = w.line[:0]
+	return w.emit(line)
 }
 
 // deduplicator drops lines that Docker repeats: the first line of a resumed
@@ -104,14 +104,14 @@ type deduplicator struct {
 // dedupWindow is the minimum number of recent lines checked for duplicates.
 const dedupWindow = 64
 
-func (t *deduplicator) add(l api.LogLine) error {
-	if !l.At.After(t.after) || !l.At.After(t.newest) && slices.Contains(t.recent, l) {
+func (d *deduplicator) add(l api.LogLine) error {
+	if !l.At.After(d.after) || !l.At.After(d.newest) && slices.Contains(d.recent, l) {
 		return nil
 	}
-	t.newest = l.At
-	t.recent = append(t.recent, l)
-	if len(t.recent) > 2*dedupWindow {
-		t.recent = slices.Clone(t.recent[dedupWindow:])
+	d.newest = l.At
+	d.recent = append(d.recent, l)
+	if len(d.recent) > 2*dedupWindow {
+		d.recent = slices.Clone(d.recent[dedupWindow:])
 	}
-	return t.emit(l)
+	return d.emit(l)
 }

@@ -23,9 +23,9 @@ type modeSelector struct {
 
 // RoundTrip tries the mode that worked last. If that rejects the peer's
 // certificate, the network has changed and it tries the other mode.
-func (h *modeSelector) RoundTrip(r *http.Request) (*http.Response, error) {
-	first, second := h.direct, h.signed
-	if h.link.InterceptingProxy() != nil {
+func (s *modeSelector) RoundTrip(r *http.Request) (*http.Response, error) {
+	first, second := s.direct, s.signed
+	if s.link.InterceptingProxy() != nil {
 		first, second = second, first
 	}
 	retryReq := r.Clone(r.Context())
@@ -73,18 +73,18 @@ type peerRecorder struct {
 	intercepted bool
 }
 
-func (m peerRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := m.RoundTripper.RoundTrip(r)
+func (p peerRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := p.RoundTripper.RoundTrip(r)
 	if err != nil || resp.TLS == nil { // TLS is nil if WrapTransport synthesized the response
 		return resp, err
 	}
 	var proxy *api.Proxy
-	if m.intercepted {
+	if p.intercepted {
 		leaf := resp.TLS.PeerCertificates[0] // a completed handshake has a certificate
 		proxy = &api.Proxy{Issuer: api.Truncate(api.Printable(leaf.Issuer.String()), 255), SHA256: string(seal.PinOf(leaf))}
 	}
-	m.link.mu.Lock()
-	defer m.link.mu.Unlock()
-	m.link.proxy = proxy
+	p.link.mu.Lock()
+	defer p.link.mu.Unlock()
+	p.link.proxy = proxy
 	return resp, nil
 }

@@ -209,6 +209,10 @@ func Call[Req, Res any](
 	return res, explainCut(err)
 }
 
+// Listen opens the event stream once and returns when it ends. opened reports
+// whether the response was an event stream. The stream shares a connection with
+// other requests unless http1 is set. It ends with [ErrReconfigured] if the
+// certificate or server changes.
 func (l *Link) Listen(
 	ctx context.Context, http1 bool, onEvent func(event string, data []byte),
 ) (opened bool, err error) {

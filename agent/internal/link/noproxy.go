@@ -19,40 +19,40 @@ type noProxyRule struct {
 	port           string       // empty matches any port
 }
 
-func parseNoProxyRule(text string) (e noProxyRule, err error) {
-	e = noProxyRule{text: text, host: strings.ToLower(text)}
-	if e.all = text == "*"; e.all {
-		return e, nil
+func parseNoProxyRule(text string) (rule noProxyRule, err error) {
+	rule = noProxyRule{text: text, host: strings.ToLower(text)}
+	if rule.all = text == "*"; rule.all {
+		return rule, nil
 	}
 	switch {
 	case strings.ContainsAny(text, "; \t|"):
-		return e, errors.New("entries must be separated by commas")
+		return rule, errors.New("entries must be separated by commas")
 	case strings.Contains(text, "://"):
-		return e, errors.New("specify the host without a URL scheme")
+		return rule, errors.New("specify the host without a URL scheme")
 	case strings.Contains(text, "/"):
-		e.net, err = netip.ParsePrefix(text)
+		rule.net, err = netip.ParsePrefix(text)
 		if err != nil {
-			return e, errors.New("invalid CIDR (example: 10.0.0.0/8)")
+			return rule, errors.New("invalid CIDR (example: 10.0.0.0/8)")
 		}
-		return e, nil
+		return rule, nil
 	}
-	if host, port, ok := cutPort(e.host); ok {
+	if host, port, ok := cutPort(rule.host); ok {
 		if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 {
-			return e, errors.New("invalid port")
+			return rule, errors.New("invalid port")
 		}
-		e.host, e.port = host, port
+		rule.host, rule.port = host, port
 	}
-	e.host = strings.TrimSuffix(strings.TrimPrefix(e.host, "["), "]")
-	if address, err := netip.ParseAddr(e.host); err == nil {
-		e.host = address.String()
-		return e, nil
+	rule.host = strings.TrimSuffix(strings.TrimPrefix(rule.host, "["), "]")
+	if address, err := netip.ParseAddr(rule.host); err == nil {
+		rule.host = address.String()
+		return rule, nil
 	}
-	e.host = strings.TrimPrefix(e.host, "*")
-	e.host, e.subdomainsOnly = strings.CutPrefix(e.host, ".")
-	if e.host == "" || strings.Contains(e.host, "*") || text[0] == '*' && !e.subdomainsOnly {
-		return e, errors.New("invalid host; * must appear alone or before a leading dot")
+	rule.host = strings.TrimPrefix(rule.host, "*")
+	rule.host, rule.subdomainsOnly = strings.CutPrefix(rule.host, ".")
+	if rule.host == "" || strings.Contains(rule.host, "*") || text[0] == '*' && !rule.subdomainsOnly {
+		return rule, errors.New("invalid host; * must appear alone or before a leading dot")
 	}
-	return e, nil
+	return rule, nil
 }
 
 // cutPort splits host:port. It does not split an IPv6 address that has no
@@ -68,16 +68,16 @@ func cutPort(text string) (host, port string, ok bool) {
 // matches reports whether the rule covers host and port. address is valid if
 // host is an IP literal. CIDR rules match only literals, because names are not
 // resolved.
-func (e noProxyRule) matches(host, port string, address netip.Addr) bool {
+func (rule noProxyRule) matches(host, port string, address netip.Addr) bool {
 	switch {
-	case e.all:
+	case rule.all:
 		return true
-	case e.net.IsValid():
-		return address.IsValid() && e.net.Contains(address.Unmap())
-	case e.port != "" && e.port != port:
+	case rule.net.IsValid():
+		return address.IsValid() && rule.net.Contains(address.Unmap())
+	case rule.port != "" && rule.port != port:
 		return false
 	case address.IsValid():
-		return e.host == address.String()
+		return rule.host == address.String()
 	}
-	return !e.subdomainsOnly && host == e.host || strings.HasSuffix(host, "."+e.host)
+	return !rule.subdomainsOnly && host == rule.host || strings.HasSuffix(host, "."+rule.host)
 }
