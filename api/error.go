@@ -110,13 +110,11 @@ type codeInfo struct {
 var codes = map[Code]codeInfo{
 	Invalid: {
 		http.StatusBadRequest, ActionGiveUp, 2,
-		"The request is invalid; the detail identifies the field and constraint. Nothing " +
-			"was changed.",
+		"The request is invalid; the detail identifies the field and constraint. Nothing was changed.",
 	},
 	CSRInvalid: {
 		http.StatusBadRequest, ActionGiveUp, 2,
-		"The CSR does not contain an Ed25519 key or has an invalid signature. Nothing was " +
-			"changed.",
+		"The CSR does not contain an Ed25519 key or has an invalid signature. Nothing was changed.",
 	},
 	NotFound: {
 		http.StatusNotFound, ActionGiveUp, 4,
@@ -132,18 +130,16 @@ var codes = map[Code]codeInfo{
 	},
 	Misdirected: {
 		http.StatusMisdirectedRequest, ActionRetrySlowly, 2,
-		"The agent and operator APIs share an address but use different host names, and the" +
-			" request used the other API's name.",
+		"The agent and operator APIs share an address but use different host names, and the " +
+			"request used the other API's name.",
 	},
 	TooLarge: {
 		http.StatusRequestEntityTooLarge, ActionGiveUp, 2,
-		"The body (compressed or decompressed) or a document in it exceeds the limit given " +
-			"in the detail.",
+		"The body (compressed or decompressed) or a document in it exceeds the limit given in the detail.",
 	},
 	Conflict: {
 		http.StatusConflict, ActionRetry, 5,
-		"The request conflicts with a concurrent change. Check the current state before " +
-			"retrying.",
+		"The request conflicts with a concurrent change. Check the current state before retrying.",
 	},
 	NameTaken: {
 		http.StatusConflict, ActionGiveUp, 5,
@@ -163,13 +159,11 @@ var codes = map[Code]codeInfo{
 	},
 	StorageFull: {
 		http.StatusInsufficientStorage, ActionRetrySlowly, 6,
-		"The server's disk is full. Writes fail until space is freed; stored data is " +
-			"intact.",
+		"The server's disk is full. Writes fail until space is freed; stored data is intact.",
 	},
 	Internal: {
 		http.StatusInternalServerError, ActionRetry, 1,
-		"An internal error occurred. Search the server log for the request ID in the " +
-			"instance field.",
+		"An internal error occurred. Search the server log for the request ID in the instance field.",
 	},
 	UpgradeRequired: {
 		http.StatusUpgradeRequired, ActionRetrySlowly, 7,
@@ -227,8 +221,8 @@ var codes = map[Code]codeInfo{
 	},
 	ClockSkew: {
 		http.StatusUnauthorized, ActionRetrySlowly, 3,
-		"The certificate is not yet valid or the signature time is in the future. Check the" +
-			" node and server clocks.",
+		"The certificate is not yet valid or the signature time is in the future. Check the " +
+			"node and server clocks.",
 	},
 	NodeUnknown: {
 		http.StatusUnauthorized, ActionRetrySlowly, 3,
@@ -238,18 +232,17 @@ var codes = map[Code]codeInfo{
 	// This is the only code that makes an agent discard its identity.
 	NodeRevoked: {
 		http.StatusForbidden, ActionStop, 77,
-		"The node was revoked or has left the cluster. The machine can rejoin with a new " +
-			"token.",
+		"The node was revoked or has left the cluster. The machine can rejoin with a new token.",
 	},
 	DuplicateIdentity: {
 		http.StatusConflict, ActionRetrySlowly, 5,
-		"Another agent is using this node's identity, probably because a state directory or" +
-			" machine was cloned. One of them must rejoin.",
+		"Another agent is using this node's identity, probably because a state directory or " +
+			"machine was cloned. One of them must rejoin.",
 	},
 	AwaitingApproval: {
 		http.StatusForbidden, ActionRetrySlowly, 3,
-		"The node receives no work until it is approved. Run `beckon node approve` with the" +
-			" code displayed by its agent.",
+		"The node receives no work until it is approved. Run `beckon node approve` with the " +
+			"code displayed by its agent.",
 	},
 	ApprovalRequired: {
 		http.StatusForbidden, ActionGiveUp, 3,
@@ -258,18 +251,15 @@ var codes = map[Code]codeInfo{
 	},
 	ApprovalCodeWrong: {
 		http.StatusForbidden, ActionGiveUp, 3,
-		"The approval code is incorrect. After five failed attempts the node can no longer " +
-			"be approved.",
+		"The approval code is incorrect. After five failed attempts the node can no longer be approved.",
 	},
 	ApprovalLocked: {
 		http.StatusConflict, ActionGiveUp, 5,
-		"Approval is locked after five incorrect codes. Revoke the node and rejoin with a " +
-			"new token.",
+		"Approval is locked after five incorrect codes. Revoke the node and rejoin with a new token.",
 	},
 	NotAwaitingApproval: {
 		http.StatusConflict, ActionGiveUp, 5,
-		"The node is not awaiting approval: it is already active, has not joined, has left " +
-			"or was revoked.",
+		"The node is not awaiting approval: it is already active, has not joined, has left or was revoked.",
 	},
 	NotOwner: {
 		http.StatusForbidden, ActionGiveUp, 3,
@@ -282,8 +272,7 @@ var codes = map[Code]codeInfo{
 	},
 	FileInUse: {
 		http.StatusConflict, ActionGiveUp, 5,
-		"The file is used by an app, a deployment or a recent revision; the detail lists " +
-			"the apps.",
+		"The file is used by an app, a deployment or a recent revision; the detail lists the apps.",
 	},
 	FileMissing: {
 		http.StatusConflict, ActionGiveUp, 5,
@@ -291,23 +280,20 @@ var codes = map[Code]codeInfo{
 	},
 	NoEarlierRevision: {
 		http.StatusConflict, ActionGiveUp, 5,
-		"There is no matching revision that ran successfully, so the app cannot be rolled " +
-			"back.",
+		"There is no matching revision that ran successfully, so the app cannot be rolled back.",
 	},
 	SpecUnknown: {
 		http.StatusConflict, ActionGiveUp, 5,
-		"The orphan cannot be adopted because its spec is unknown. Remove it, then recreate" +
-			" and deploy the app.",
+		"The orphan cannot be adopted because its spec is unknown. Remove it, then recreate " +
+			"and deploy the app.",
 	},
 	RangeUnsatisfiable: {
 		http.StatusRequestedRangeNotSatisfiable, ActionGiveUp, 2,
-		"The requested range starts past the end of the file; Content-Range gives the file " +
-			"size.",
+		"The requested range starts past the end of the file; Content-Range gives the file size.",
 	},
 	MachineEnrolled: {
 		http.StatusConflict, ActionGiveUp, 5,
-		"The machine is already enrolled as the active node given in the detail. The token " +
-			"was not consumed.",
+		"The machine is already enrolled as the active node given in the detail. The token was not consumed.",
 	},
 	TokenInvalid: {
 		http.StatusUnauthorized, ActionGiveUp, 3,
@@ -331,8 +317,7 @@ var codes = map[Code]codeInfo{
 	},
 	TierTooLow: {
 		http.StatusConflict, ActionGiveUp, 5,
-		"The operation exceeds the node's tier, which was set at install time or lowered by" +
-			" an operator.",
+		"The operation exceeds the node's tier, which was set at install time or lowered by an operator.",
 	},
 	CARotationIncomplete: {
 		http.StatusConflict, ActionGiveUp, 5,
@@ -353,8 +338,7 @@ var codes = map[Code]codeInfo{
 	},
 	CommandNotAcked: {
 		http.StatusConflict, ActionGiveUp, 5,
-		"The command has not been acked. Cancel it instead, which guarantees that it never " +
-			"runs.",
+		"The command has not been acked. Cancel it instead, which guarantees that it never runs.",
 	},
 	CommandAcked: {
 		http.StatusConflict, ActionGiveUp, 5,
@@ -383,13 +367,11 @@ var codes = map[Code]codeInfo{
 	},
 	SecretInUse: {
 		http.StatusConflict, ActionGiveUp, 5,
-		"The secret set is used by the apps listed in the detail. Remove it from them or " +
-			"force the deletion.",
+		"The secret set is used by the apps listed in the detail. Remove it from them or force the deletion.",
 	},
 	SecretMissing: {
 		http.StatusConflict, ActionGiveUp, 5,
-		"The app refers to a secret set that does not exist. Create the set or remove it " +
-			"from the app.",
+		"The app refers to a secret set that does not exist. Create the set or remove it from the app.",
 	},
 	SecretsTooLarge: {
 		http.StatusUnprocessableEntity, ActionGiveUp, 5,

@@ -227,7 +227,7 @@ func TestUnapprovedNodeIsRestricted(t *testing.T) {
 	}
 	commands := c.agentURL + "/agent/v1/commands"
 	c.send(node, "GET", commands, "", http.Header{"X-Protocol": {"99"}}).wantError(t,
-		"the protocol comes first", api.UpgradeRequired)
+		"the protocol version is checked first", api.UpgradeRequired)
 	c.send(node, "GET", commands+"?after=x", "", nil).wantError(t, "then the approval", api.AwaitingApproval)
 	if got := c.send(node, "POST", c.agentURL+"/agent/v1/leave", "", nil); got.StatusCode != 200 {
 		t.Errorf("leave = %d, %s; want 200", got.StatusCode, got.body)

@@ -103,13 +103,13 @@ func TestInvalidTokensAreIndistinguishable(t *testing.T) {
 	}
 	responses, auditEntries := map[string]bool{}, map[string]bool{}
 	for _, token := range []string{revoked.Token, expired.Token, expired.Token[:50], "bkn_op_x"} {
-		last := c.auditAfter(0)
+		before := c.auditAfter(0)
 		got := c.send(http.DefaultClient, "POST", c.operatorURL+"/api/v1/nodes/x/revoke",
 			"", http.Header{"Authorization": {"Bearer " + token}})
 		p := got.problem(t)
 		p.Instance = ""
 		responses[got.Status+" "+p.Type+" "+p.Title+" "+p.Detail+" "+string(p.Action)] = true
-		for _, e := range c.auditAfter(int64(len(last))) {
+		for _, e := range c.auditAfter(int64(len(before))) {
 			auditEntries[strings.Join([]string{e.ActorID, e.Actor, e.Operation, e.Target, e.Outcome, e.Summary}, "|")] = true
 		}
 	}

@@ -50,9 +50,8 @@ func TestServicesAreWired(t *testing.T) {
 		return current.State
 	}
 
-	if res := heartbeat(agent,
-		`, "hello": {"tier": "two", "os": "linux"}`); !slices.Equal(res.Warnings,
-		[]string{"hello.tier is invalid and was ignored"}) {
+	res := heartbeat(agent, `, "hello": {"tier": "two", "os": "linux"}`)
+	if !slices.Equal(res.Warnings, []string{"hello.tier is invalid and was ignored"}) {
 		t.Errorf("warnings = %q, want one about hello.tier", res.Warnings)
 	}
 	c.asAdmin("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`).decode(t, 201, &api.App{})
@@ -70,9 +69,8 @@ func TestServicesAreWired(t *testing.T) {
 		state(first) != api.DeploymentRunning {
 		t.Errorf("after result: active = %v, state = %s; want the deployment running", res.ActiveDeployments, state(first))
 	}
-	agent("POST", "/report",
-		`{"deployments": [{"deployment_id": "`+first.ID+
-			`", "state": "failed", "message": "a\u0000b"}]}`).decode(t, 200, &struct{}{})
+	report := `{"deployments": [{"deployment_id": "` + first.ID + `", "state": "failed", "message": "a\u0000b"}]}`
+	agent("POST", "/report", report).decode(t, 200, &struct{}{})
 	if state(first) != api.DeploymentFailed {
 		t.Errorf("state after failure report = %s, want failed", state(first))
 	}
@@ -167,6 +165,7 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 		for _, text := range []string{
 			`a\u0000b`, "a\xffb", `\ud800`, `\u2028`, strings.Repeat("é", 2000), `'; DROP TABLE nodes; --`,
 		} {
+			// Trailing spaces keep the map keys distinct. "?" is replaced with text.
 			for path, body := range map[string]string{
 				"/api/v1/join-tokens":       `{"name": "?"}`,
 				"/api/v1/join-tokens ":      `{"replaces": "?"}`,

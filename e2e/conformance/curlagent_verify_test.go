@@ -263,11 +263,11 @@ func TestCurlAgentHandlesErrorCodes(t *testing.T) {
 	}
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n, _ := strconv.Atoi(path.Base(r.URL.Path))
-		a := responses[n]
-		w.Header().Set("Content-Type", a.contentType)
+		resp := responses[n]
+		w.Header().Set("Content-Type", resp.contentType)
 		w.Header().Set("X-Protocol-Max", "1")
-		w.WriteHeader(a.status)
-		fmt.Fprint(w, a.body)
+		w.WriteHeader(resp.status)
+		fmt.Fprint(w, resp.body)
 	}))
 	t.Cleanup(server.Close)
 	out := runSourced(t, `tmp_dir=$1 state_dir=$1 address=$2 curl_args=(--insecure) joined=true
@@ -277,9 +277,9 @@ func TestCurlAgentHandlesErrorCodes(t *testing.T) {
 		for ((n = 0; n < $3; n++)); do
 			(if request_with_retry "$n"; then echo ok; else echo "error $error_code"; fi) || echo "exit $?"
 		done`, t.TempDir(), server.Listener.Addr().String(), strconv.Itoa(len(responses)))
-	for n, a := range responses {
-		if n >= len(out) || !regexp.MustCompile("^"+a.want+"$").MatchString(out[n]) {
-			t.Errorf("%d %s %s: want %s, got %q", a.status, a.contentType, a.body, a.want, out[min(n, len(out)-1)])
+	for n, resp := range responses {
+		if n >= len(out) || !regexp.MustCompile("^"+resp.want+"$").MatchString(out[n]) {
+			t.Errorf("%d %s %s: want %s, got %q", resp.status, resp.contentType, resp.body, resp.want, out[min(n, len(out)-1)])
 		}
 	}
 }

@@ -47,14 +47,14 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 		return d.ID
 	}
 	cfg := server.Config{DataDir: f.cluster.DataDir, Log: slog.New(slog.DiscardHandler)}
-	known := deploy()
+	backedUp := deploy()
 	var backup bytes.Buffer
 	if _, err := server.Backup(t.Context(), cfg, &backup, ""); err != nil {
 		t.Fatal(err)
 	}
 	orphan := deploy()
 	before := f.runtime.eventCounts()
-	for _, d := range reconcileCrashPoints {
+	for _, point := range reconcileCrashPoints {
 		f.node.Process.Kill()
 		f.cluster.Stop()
 		if _, err := server.Restore(t.Context(), cfg, bytes.NewReader(backup.Bytes()),
@@ -62,10 +62,10 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.cluster.Start("")
-		f.crashDuringReconcile(d)
-		f.expectReconciled(d, known, orphan)
+		f.crashDuringReconcile(point)
+		f.expectReconciled(point, backedUp, orphan)
 		if got := f.runtime.eventCounts(); !maps.Equal(got, before) {
-			t.Errorf("%v: instance event counts changed from %v to %v", d, before, got)
+			t.Errorf("%v: instance event counts changed from %v to %v", point, before, got)
 		}
 	}
 }

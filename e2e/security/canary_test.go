@@ -105,8 +105,8 @@ func (fx *canaryFixture) joinStreamReader() (state string) {
 	return cfg.StateDir
 }
 
-// provokeErrors puts secrets in invalid requests and collects the error output.
-func (fx *canaryFixture) provokeErrors() {
+// triggerErrors puts secrets in invalid requests and collects the error output.
+func (fx *canaryFixture) triggerErrors() {
 	fx.t.Helper()
 	secret := fx.newCanary("secret in invalid request")
 	for _, body := range []string{
@@ -276,7 +276,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		}
 		return nil
 	})
-	fx.provokeErrors()
+	fx.triggerErrors()
 	cluster.Must(fx.cluster, api.SendCommand, api.SendCommandRequest{
 		Node: "web-1", Kind: api.Diagnostics.Name(), Payload: []byte(`{"stream_duration_s": 1}`),
 	})

@@ -103,8 +103,8 @@ func TestCertificateRenewedAfterSuspend(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{Clock: sc.Now})
 		sc.StartAgent(cfg)
-		night := 13*time.Hour + 15*time.Minute // later than any jittered renewal time
-		for _, suspended := range []time.Duration{0, night, night, -2 * time.Hour, 30 * time.Hour, 6 * 24 * time.Hour} {
+		suspendDuration := 13*time.Hour + 15*time.Minute // later than any jittered renewal time
+		for _, suspended := range []time.Duration{0, suspendDuration, suspendDuration, -2 * time.Hour, 30 * time.Hour, 6 * 24 * time.Hour} {
 			sc.ClockOffset.Add(int64(suspended))
 			time.Sleep(time.Minute)
 			n := sc.Node("web-1")

@@ -36,8 +36,8 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 		})
 		d := simcluster.Must(sc, api.DeployApp, api.ChangeAppRequest{App: "web"}).Items[0]
 		time.Sleep(5 * time.Minute)
-		if c, n := simcluster.Must(sc, api.GetCommand,
-			api.CommandRequest{ID: d.CommandID}), sc.Node("web-1"); c.State != api.Delivered || n.Presence != api.Online {
+		c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID})
+		if n := sc.Node("web-1"); c.State != api.Delivered || n.Presence != api.Online {
 			t.Errorf("disk full: command is %s and node is %s, want delivered and online", c.State, n.Presence)
 		}
 		p.Stop()
@@ -52,8 +52,8 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		// Without Docker, a deploy that runs ends in the state "failed".
-		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID}); c.State != api.Failed ||
-			c.Result.Attempt != 1 {
+		c = simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID})
+		if c.State != api.Failed || c.Result.Attempt != 1 {
 			t.Errorf("command is %s: %+v, want failed on attempt 1", c.State, c.Result)
 		}
 	})

@@ -37,7 +37,7 @@ type Fetcher struct {
 	cfg      FetcherConfig
 	wakeup   loop.Signal
 	throttle loop.Throttle // applies to fetches that return no commands
-	cursor   atomic.Int64  // of the last complete fetch; -1 before the first
+	cursor   atomic.Int64  // cursor of the last complete fetch, or -1
 }
 
 // NewFetcher returns a Fetcher.

@@ -23,26 +23,26 @@ type ProbeResult struct {
 
 // Probe requests the trust document without verifying the peer's TLS
 // certificate.
-func (l *Link) Probe(ctx context.Context) (s ProbeResult, err error) {
+func (l *Link) Probe(ctx context.Context) (result ProbeResult, err error) {
 	l.mu.Lock()
 	conns, pins, server := l.conns, l.pins, l.cfg.Server
 	l.mu.Unlock()
 	transport := l.cfg.transport(conns,
 		&tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}, l.http1.Load())
 	defer transport.CloseIdleConnections()
-	rt := responseRecorder{l.wrap(transport), &s}
+	rt := responseRecorder{l.wrap(transport), &result}
 	nonce := rand.Text()
-	s.SentAt = l.cfg.Clock()
-	e, err := client.Call(ctx, client.New(server, rt, l.cfg.header()), api.GetTrust, api.TrustRequest{Nonce: nonce})
+	result.SentAt = l.cfg.Clock()
+	envelope, err := client.Call(ctx, client.New(server, rt, l.cfg.header()), api.GetTrust, api.TrustRequest{Nonce: nonce})
 	if err != nil {
-		return s, err
+		return result, err
 	}
 	for _, pin := range pins {
-		if _, doc, err := seal.OpenTrust(e, "", pin); err == nil && doc.Nonce == nonce {
-			s.ServerTime = doc.ServerTime
+		if _, doc, err := seal.OpenTrust(envelope, "", pin); err == nil && doc.Nonce == nonce {
+			result.ServerTime = doc.ServerTime
 		}
 	}
-	return s, nil
+	return result, nil
 }
 
 // responseRecorder stores the response in a ProbeResult.

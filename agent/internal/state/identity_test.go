@@ -22,7 +22,7 @@ import (
 // match.
 func TestInconsistentIdentityIsRejected(t *testing.T) {
 	a := newAuthority(t)
-	good, other := a.identity("node_1"), a.identity("node_1")
+	valid, other := a.identity("node_1"), a.identity("node_1")
 	foreign := newAuthority(t).identity("node_1")
 	for name, change := range map[string]func(id *state.Identity){
 		"certificate of the next generation": func(id *state.Identity) { id.Certificate = other.Certificate },
@@ -50,8 +50,8 @@ func TestInconsistentIdentityIsRejected(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := open(t)
-			f.must(f.SaveIdentity(good))
-			bad := *good
+			f.must(f.SaveIdentity(valid))
+			bad := *valid
 			change(&bad)
 			if err := f.CompleteJoin(&bad); err == nil || !strings.Contains(err.Error(), "invalid identity") {
 				t.Errorf("CompleteJoin() = %v, want invalid identity", err)
@@ -59,7 +59,7 @@ func TestInconsistentIdentityIsRejected(t *testing.T) {
 			f.wantFiles(firstFile)
 			f.must(f.SaveIdentity(&bad)) // simulate tampering or a bad restore
 			f.reopen()
-			f.wantIdentity(good)
+			f.wantIdentity(valid)
 			f.wantFiles(firstFile, secondFile+corruptSuffix)
 		})
 	}

@@ -77,7 +77,7 @@ func TestAllGenerationsCorrupt(t *testing.T) {
 			f := open(t)
 			f.must(f.SaveIdentity(a.identity("node_1")))
 			f.must(f.SaveIdentity(a.identity("node_1")))
-			good, err := os.ReadFile(f.Path(firstFile))
+			valid, err := os.ReadFile(f.Path(firstFile))
 			f.must(err)
 			f.must(corrupt(f.Path(firstFile)))
 			f.must(corrupt(f.Path(secondFile)))
@@ -95,7 +95,7 @@ func TestAllGenerationsCorrupt(t *testing.T) {
 					}
 				}
 			}
-			f.must(os.WriteFile(f.Path(firstFile), good, 0o600)) // apply the suggested remedy
+			f.must(os.WriteFile(f.Path(firstFile), valid, 0o600)) // apply the suggested remedy
 			if id, err := f.Identity(); err != nil || id == nil || id.NodeID != "node_1" {
 				t.Errorf("Identity() after restore = %+v, %v", id, err)
 			}

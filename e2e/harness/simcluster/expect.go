@@ -8,7 +8,7 @@ import (
 )
 
 // ExpectAck sends a command and verifies that the node acks it within timeout
-// and finishes it a second later. Failure messages are prefixed with when.
+// and finishes it a second later. The when argument labels failure messages.
 func (sc *Cluster) ExpectAck(node, when string, timeout time.Duration) {
 	sc.T.Helper()
 	sent := time.Now()

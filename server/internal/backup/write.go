@@ -46,7 +46,8 @@ type entry struct {
 // nothing until all inputs have been opened and verified.
 func (s Source) Write(ctx context.Context, w io.Writer, passphrase string) (m Manifest, err error) {
 	m, entries, openFiles, err := s.collect(ctx)
-	for attempt := 1; err != nil && attempt < 3 && ctx.Err() == nil; attempt++ { // a concurrent secret key rotation can cause a failure
+	// Retry, because a concurrent secret key rotation can cause a failure.
+	for attempt := 1; err != nil && attempt < 3 && ctx.Err() == nil; attempt++ {
 		closeAll(openFiles)
 		m, entries, openFiles, err = s.collect(ctx)
 	}
@@ -159,7 +160,7 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 }
 
 // snapshot copies the database to a temporary file and unlinks it, so the copy
-// disappears however the process exits.
+// does not outlive the process.
 func (s Source) snapshot(ctx context.Context, m *Manifest, read func(*store.Tx) error) (*os.File, error) {
 	temp, err := os.CreateTemp(s.Dir, ".tmp-") // if killed before the unlink, the next server start removes it
 	if err != nil {
@@ -197,7 +198,7 @@ func (s Source) openUpload(f api.File) (*os.File, error) {
 
 // VerifyUploads checks every upload. It returns the number that are intact and
 // the IDs of those that are corrupt or missing.
-func (s Source) VerifyUploads(ctx context.Context) (intact int, damaged []string, err error) {
+func (s Source) VerifyUploads(ctx context.Context) (intact int, corrupt []string, err error) {
 	var all []api.File
 	err = s.Store.View(ctx, func(tx *store.Tx) error {
 		all, err = file.All(tx)
@@ -210,10 +211,10 @@ func (s Source) VerifyUploads(ctx context.Context) (intact int, damaged []string
 			intact++
 			content.Close() // read-only
 		case !s.isDeleted(ctx, f):
-			damaged = append(damaged, f.ID)
+			corrupt = append(corrupt, f.ID)
 		}
 	}
-	return intact, damaged, err
+	return intact, corrupt, err
 }
 
 // isDeleted reports whether f has been deleted from the database.

@@ -18,8 +18,8 @@ const (
 	timestampLayout = "2006-01-02 15:04:05 UTC"
 )
 
-// printTable prints aligned rows under header, whose columns are separated by "
-// | ".
+// printTable prints aligned rows under header, whose columns are separated
+// by " | ".
 func (inv *invocation) printTable(header string, rows [][]string) error {
 	w := newTabWriter(inv.out)
 	fmt.Fprintln(w, strings.ReplaceAll(header, " | ", "\t"))

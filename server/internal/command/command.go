@@ -34,10 +34,15 @@ type Service struct {
 type Observer interface {
 	// Kinds returns the command kinds to observe.
 	Kinds() []api.AnyKind
-	// CommandChanged is called in the transaction that moves c from c.State to
-	// the state to; an error rolls that transaction back. result is nil unless
-	// the agent reported one. It is also called for a late result, in which
-	// case c.State is already terminal and does not change.
+	// CommandChanged is called in the transaction that changes c's state; an
+	// error rolls that transaction back. c.State is the old state and to is the
+	// new one. result is nil unless the agent reported one. It is also called
+	// for a late result, in which case c.State is already terminal and does not
+	// change.
+	// 116-117=        SELECT c.id, c.node_id, n.name, c.kind, c.seq, c.payload,
+	// c.app_id, c.batch_id,
+	//		c.state, c.reason, c.created_at, c.expires_at, c.start_by,
+	//		c.delivered_at, c.acked_at, c.acked_by, c.ended_at, c.result, c.late_result,
 	CommandChanged(tx *store.Tx, c Command, to api.State, result *api.Result) error
 }
 

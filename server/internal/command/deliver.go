@@ -179,7 +179,8 @@ func (s *Service) ack(tx *store.Tx, c Command, caller auth.Caller) (sealed []byt
 		return nil, terminalAckError(c.State, c), nil
 	}
 	sealed, err = s.secrets.SealSecrets(tx, c, caller)
-	if cause, ok := errors.AsType[*api.Error](err); ok && cause.NextAction() == api.ActionGiveUp { // the agent retries other errors
+	// Abort only on a permanent error. The agent retries the others.
+	if cause, ok := errors.AsType[*api.Error](err); ok && cause.NextAction() == api.ActionGiveUp {
 		rejection, err = s.abortForSecrets(tx, c, cause)
 		return nil, rejection, err
 	}
@@ -219,8 +220,7 @@ func (s *Service) ackAgain(tx *store.Tx, c Command, session api.AgentSession) (r
 	return nil, err
 }
 
-// terminalAckError returns the error for an ack of a command in terminal state
-// s.
+// terminalAckError returns the error for acking a command in terminal state s.
 func terminalAckError(s api.State, c Command) error {
 	switch s {
 	case api.Expired:
@@ -286,8 +286,8 @@ func (s *Service) applyResult(
 		"command %s has already finished (%s); its result cannot be changed", c.ID, c.State)
 }
 
-// catchUp moves c through the delivered and acked states as far as is needed to
-// reach to. A database restored from a backup may lack those transitions.
+// catchUp applies any delivered and acked transitions that c needs before it
+// can enter the target state. A database restored from a backup may lack them.
 // Agents ack before they run a command, so even an "unknown" result implies an
 // ack.
 func (s *Service) catchUp(tx *store.Tx, c *Command, to api.State, session api.AgentSession) error {

@@ -24,19 +24,23 @@ func (a *agentFixture) deploySleep(ctx context.Context) (app, command string, er
 	if err != nil {
 		return "", "", err
 	}
-	file, err := client.Upload[api.PutFileResponse](ctx, a.operator,
-		api.PutFile, nil, bytes.NewReader(content), int64(len(content)))
+	file, err := client.Upload[api.PutFileResponse](ctx, a.operator, api.PutFile, nil,
+		bytes.NewReader(content), int64(len(content)))
 	if err != nil {
 		return "", "", err
 	}
 	app = "sleep-" + file.SHA256[:8]
-	if _, err := asOperator(ctx, a, api.PutApp,
-		api.PutAppRequest{App: app, Placement: api.Placement{Node: a.token.NodeID}, AppSpec: api.AppSpec{
+	req := api.PutAppRequest{
+		App:       app,
+		Placement: api.Placement{Node: a.token.NodeID},
+		AppSpec: api.AppSpec{
 			Archive:   &api.Archive{FileID: file.ID},
 			Command:   []string{"sh", "-c", "sleep 300"},
 			MinReadyS: 1,
 			Restart:   api.RestartNever,
-		}}); err != nil {
+		},
+	}
+	if _, err := asOperator(ctx, a, api.PutApp, req); err != nil {
 		return "", "", err
 	}
 	deployments, err := asOperator(ctx, a, api.DeployApp, api.ChangeAppRequest{App: app})
@@ -77,7 +81,7 @@ func (a *agentFixture) checkFileDigest(ctx context.Context) error {
 	}
 	a.setStub(api.GetFile, rewriteBody(func(body []byte) []byte {
 		tampered := bytes.Clone(body)
-		tampered[0] ^= 1 // changes a file name; the archive stays readable
+		tampered[0] ^= 1 // corrupts the first tar header
 		return tampered
 	}))
 	_, command, err := a.deploySleep(ctx)

@@ -115,8 +115,8 @@ func (s *serverFixture) checkFileDownload(ctx context.Context, n *node) error {
 		return expected("the uploaded content, with its hash as the ETag",
 			fmt.Sprintf("%s, %d bytes, %s", full.Status, len(full.body), full.Header.Get("ETag")))
 	}
-	partial, err := sendRaw(ctx, n.Client, http.MethodGet, path,
-		"", "Range", "bytes=100-", "If-Range", full.Header.Get("ETag"))
+	partial, err := sendRaw(ctx, n.Client, http.MethodGet, path, "",
+		"Range", "bytes=100-", "If-Range", full.Header.Get("ETag"))
 	if err != nil {
 		return err
 	}

@@ -23,14 +23,14 @@ func TestJoinRejectsUnusableTokens(t *testing.T) {
 		_, err = join(t, f, revoked.Token, servertest.Key(t))
 		servertest.WantCode(t, "revoked", err, api.TokenInvalid)
 
-		expires := f.Token(t, api.CreateJoinTokenRequest{ExpiresInS: 60})
+		expired := f.Token(t, api.CreateJoinTokenRequest{ExpiresInS: 60})
 		valid := f.Token(t, api.CreateJoinTokenRequest{ExpiresInS: 60})
 		f.Clock.Advance(time.Minute - time.Millisecond)
 		if _, err := join(t, f, valid.Token, servertest.Key(t)); err != nil {
 			t.Errorf("Join() just before expiry = %v, want nil", err)
 		}
 		f.Clock.Advance(time.Millisecond)
-		_, err = join(t, f, expires.Token, servertest.Key(t))
+		_, err = join(t, f, expired.Token, servertest.Key(t))
 		servertest.WantCode(t, "expired", err, api.TokenExpired)
 	})
 }

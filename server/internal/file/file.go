@@ -60,13 +60,17 @@ func scan(row store.Scanner) (f api.File, err error) {
 // Acquire returns a file, marks it as used, and prevents its deletion until tx
 // ends. It returns [api.NotFound] if there is no such file.
 func Acquire(tx *store.Tx, id string) (api.File, error) {
-	f, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE id = $1 RETURNING id, sha256, size_bytes, created_at`, id, tx.Now.UnixMilli()))
+	f, err := scan(tx.QueryRow(`
+		UPDATE files SET last_used_at = $2 WHERE id = $1
+		RETURNING id, sha256, size_bytes, created_at`, id, tx.Now.UnixMilli()))
 	return f, lookupError(err, id)
 }
 
 // AcquireByDigest is like [Acquire] but takes a hex SHA-256 digest.
 func AcquireByDigest(tx *store.Tx, sha256 string) (api.File, error) {
-	f, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`, sha256, tx.Now.UnixMilli()))
+	f, err := scan(tx.QueryRow(`
+		UPDATE files SET last_used_at = $2 WHERE sha256 = $1
+		RETURNING id, sha256, size_bytes, created_at`, sha256, tx.Now.UnixMilli()))
 	return f, lookupError(err, sha256)
 }
 

@@ -27,11 +27,11 @@ func (s *Service) Sweep(ctx context.Context) error {
 			return err
 		}
 		for _, f := range all {
-			kept, err := s.refreshOrExpire(tx, f)
+			retained, err := s.refreshOrExpire(tx, f)
 			if err != nil {
 				return err
 			}
-			if known[f.SHA256] = kept; !kept {
+			if known[f.SHA256] = retained; !retained {
 				expired = append(expired, f)
 			}
 		}

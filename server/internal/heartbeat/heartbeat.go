@@ -57,8 +57,9 @@ func New(cfg Config) *Service {
 	}
 }
 
-// faultActiveRead is the crash point after the active deployments are read. It is
-// a constant because the command crash matrix collects literal crash points only.
+// faultActiveRead is the crash point after the active deployments are read. It
+// is a named constant to exclude it from the command crash tests, which find
+// their crash points by searching for string literals passed to fault.At.
 const faultActiveRead = "active read"
 
 // Heartbeat implements [api.Heartbeat]. It writes to the database only if the
@@ -109,8 +110,9 @@ func (s *Service) fillResponse(tx *store.Tx, nodeID string, hello bool, res *api
 }
 
 // detectJournalRollback checks whether the agent has acked commands beyond
-// journalSeq, the end of its journal. If so, its disk was restored to an earlier
-// state, and the affected commands and deployments are marked lost and unknown.
+// journalSeq, the end of its journal. If so, its disk was restored to an
+// earlier state: the affected commands are marked lost, and their deployments
+// unknown.
 func (s *Service) detectJournalRollback(ctx context.Context, c auth.Caller, journalSeq int64) error {
 	var reverted bool
 	err := s.store.View(ctx, func(tx *store.Tx) (err error) {

@@ -153,8 +153,9 @@ func (b *bufferedResponse) WriteHeader(status int) {
 	}
 	b.status = status
 	mediaType, _, _ := mime.ParseMediaType(b.Header().Get("Content-Type")) // a missing or invalid type is buffered
-	if b.passthrough = status < 300 &&
-		(mediaType == "text/event-stream" || mediaType == "application/octet-stream"); b.passthrough {
+	streamed := mediaType == "text/event-stream" || mediaType == "application/octet-stream"
+	b.passthrough = status < 300 && streamed
+	if b.passthrough {
 		b.ResponseWriter.WriteHeader(status)
 	}
 }

@@ -2,7 +2,7 @@
 // changed. A topic is the ID of the changed object, such as a node or a
 // command.
 //
-// A nudge carries no work. Receivers read the current state themselves and also
+// A nudge is only a hint. Receivers read the current state themselves and also
 // poll it, so a lost nudge only adds latency.
 package nudge
 

@@ -50,8 +50,8 @@ func TestErrorClassification(t *testing.T) {
 // A full disk loses no committed writes, and writes resume once space is freed.
 func TestFullDisk(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 4<<20)
-	ballast := filepath.Join(dir, "ballast")
-	if err := os.WriteFile(ballast, make([]byte, 1<<20), 0o600); err != nil {
+	filler := filepath.Join(dir, "filler")
+	if err := os.WriteFile(filler, make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	s := openWithMigrations(t, "sqlite:"+filepath.Join(dir, "state.db"), schemaV1)
@@ -84,7 +84,7 @@ func TestFullDisk(t *testing.T) {
 	if n := queryInt(t, s, `SELECT COUNT(*) FROM t`); n != stored || stored == 0 || full == 0 {
 		t.Errorf("got %d rows, %d successes and %d failures; want one row per success and some of each", n, stored, full)
 	}
-	if err := os.Remove(ballast); err != nil {
+	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
 	if err := add(1000, "small"); err != nil {

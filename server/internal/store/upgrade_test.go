@@ -80,8 +80,8 @@ func TestUpgradeNeedsSpaceForBackup(t *testing.T) {
 	s := openWithMigrations(t, url, schemaV1)
 	mustExec(t, s, `INSERT INTO t (a, b) VALUES (1, $1)`, strings.Repeat("x", 600<<10))
 	closeStore(t, s)
-	ballast := filepath.Join(dir, "ballast")
-	if err := os.WriteFile(ballast, make([]byte, 1<<20), 0o600); err != nil {
+	filler := filepath.Join(dir, "filler")
+	if err := os.WriteFile(filler, make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if s, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, schemaV2())); !store.IsDiskFull(err) ||
@@ -91,11 +91,11 @@ func TestUpgradeNeedsSpaceForBackup(t *testing.T) {
 		}
 		t.Errorf("Open() = %v, want a disk full error from the backup", err)
 	}
-	if got := siblingFiles(t, path); !slices.Equal(got, []string{"ballast", "state.db"}) {
+	if got := siblingFiles(t, path); !slices.Equal(got, []string{"filler", "state.db"}) {
 		t.Errorf("files after the failed upgrade = %v, want no new ones", got)
 	}
 	closeStore(t, openWithMigrations(t, url, schemaV1)) // the old version can still open it
-	if err := os.Remove(ballast); err != nil {
+	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
 	closeStore(t, openWithMigrations(t, url, schemaV2()))
