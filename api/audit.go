@@ -60,7 +60,7 @@ type AuditCheckpoint struct {
 }
 
 // String formats the checkpoint as "seq:hash".
-func (m AuditCheckpoint) String() string { return strconv.FormatInt(m.Seq, 10) + ":" + m.Hash }
+func (c AuditCheckpoint) String() string { return strconv.FormatInt(c.Seq, 10) + ":" + c.Hash }
 
 // ParseAuditCheckpoint parses a checkpoint of the form "seq:hash".
 func ParseAuditCheckpoint(text string) (m AuditCheckpoint, err error) {

@@ -80,11 +80,11 @@ type Page[T any] struct {
 
 // PageLimit returns the requested page size, defaulting to 50 and capped at
 // [MaxPage].
-func (c PageRequest) PageLimit() int {
-	if c.Limit <= 0 {
+func (r PageRequest) PageLimit() int {
+	if r.Limit <= 0 {
 		return 50
 	}
-	return min(c.Limit, MaxPage)
+	return min(r.Limit, MaxPage)
 }
 
 // WriteOptions holds the headers common to operator requests that change state.

@@ -77,23 +77,23 @@ func (r RawEndpoint) Describe() EndpointInfo {
 // Codes returns every error code that the endpoint may return, sorted by HTTP
 // status. It combines the endpoint-specific codes with those implied by its
 // authentication, parameters and body.
-func (d EndpointInfo) Codes() []Code {
-	agent := strings.HasPrefix(d.Path, "/agent/")
-	codes := append([]Code{Internal}, d.Errors...)
-	if agent || d.Request != nil || d.Params != nil { // there is input to validate
+func (e EndpointInfo) Codes() []Code {
+	agent := strings.HasPrefix(e.Path, "/agent/")
+	codes := append([]Code{Internal}, e.Errors...)
+	if agent || e.Request != nil || e.Params != nil { // there is input to validate
 		codes = append(codes, Invalid)
 	}
-	if d.Ranges && d.Method == http.MethodGet { // RFC 9110 defines ranges only for GET
+	if e.Ranges && e.Method == http.MethodGet { // RFC 9110 defines ranges only for GET
 		codes = append(codes, RangeUnsatisfiable)
 	}
-	if d.RequestContentType == "application/json" { // JSON bodies are buffered
+	if e.RequestContentType == "application/json" { // JSON bodies are buffered
 		codes = append(codes, TooLarge, EncodingUnsupported)
 	}
-	if !d.Public { // authentication queries the database
+	if !e.Public { // authentication queries the database
 		codes = append(codes, Unavailable, StorageFull)
 	}
 	switch {
-	case d.Public:
+	case e.Public:
 	case agent:
 		codes = append(codes, CertificateMissing, CertificateInvalid,
 			CertificateExpired, ClockSkew, NodeUnknown, NodeRevoked)
@@ -101,19 +101,19 @@ func (d EndpointInfo) Codes() []Code {
 	default:
 		codes = append(codes, OperatorTokenMissing, OperatorTokenInvalid)
 	}
-	if d.Scope != "" && d.Scope != ScopeRead { // every token has read scope
+	if e.Scope != "" && e.Scope != ScopeRead { // every token has read scope
 		codes = append(codes, InsufficientScope)
 	}
-	if agent && !d.AnyProtocol {
+	if agent && !e.AnyProtocol {
 		codes = append(codes, UpgradeRequired)
 	}
-	if agent && !d.AnyProtocol && !d.Public {
+	if agent && !e.AnyProtocol && !e.Public {
 		codes = append(codes, DuplicateIdentity)
 	}
-	if agent && !d.Public && !d.AllowUnapproved {
+	if agent && !e.Public && !e.AllowUnapproved {
 		codes = append(codes, AwaitingApproval)
 	}
-	if d.acceptsIdempotencyKey() {
+	if e.acceptsIdempotencyKey() {
 		codes = append(codes, IdempotencyKeyReused, IdempotencyKeyInUse, Conflict)
 	}
 	slices.SortFunc(codes, func(a, b Code) int { return cmp.Or(cmp.Compare(a.Status(), b.Status()), cmp.Compare(a, b)) })
@@ -122,11 +122,11 @@ func (d EndpointInfo) Codes() []Code {
 
 // acceptsIdempotencyKey reports whether requests may carry an Idempotency-Key
 // header.
-func (d EndpointInfo) acceptsIdempotencyKey() (accepts bool) {
-	if d.Request == nil {
+func (e EndpointInfo) acceptsIdempotencyKey() (accepts bool) {
+	if e.Request == nil {
 		return false
 	}
-	eachParam(reflect.New(d.Request).Elem(), func(_, name string, _ reflect.Value) error {
+	eachParam(reflect.New(e.Request).Elem(), func(_, name string, _ reflect.Value) error {
 		accepts = accepts || name == HeaderIdempotencyKey
 		return nil
 	})

@@ -25,26 +25,26 @@ type UnexpectedInstance struct {
 const MaxOrphans = 100
 
 // Validate returns an [Invalid] error for the first invalid field.
-func (f UnexpectedInstance) Validate() error {
-	if err := f.DeploymentReport.Validate(); err != nil {
+func (u UnexpectedInstance) Validate() error {
+	if err := u.DeploymentReport.Validate(); err != nil {
 		return err
 	}
-	if !isIdentifier(f.DeploymentID, 64) {
+	if !isIdentifier(u.DeploymentID, 64) {
 		return Errorf(Invalid, "deployment_id is required")
 	}
-	if ValidName(f.AppID) {
+	if ValidName(u.AppID) {
 		return Errorf(Invalid, "app_id must be an ID, not a name")
 	}
-	if f.Revision < 1 || f.Revision > 1e9 {
+	if u.Revision < 1 || u.Revision > 1e9 {
 		return Errorf(Invalid, "revision must be 1 to 1000000000")
 	}
-	if err := validateApp(f.AppID, f.App); err != nil || f.Spec == nil {
+	if err := validateApp(u.AppID, u.App); err != nil || u.Spec == nil {
 		return err
 	}
-	if text, err := json.Marshal(f.Spec); err != nil || len(text) > MaxDocument {
+	if text, err := json.Marshal(u.Spec); err != nil || len(text) > MaxDocument {
 		return Errorf(Invalid, "spec has more than %d bytes", MaxDocument)
 	}
-	return f.Spec.Validate()
+	return u.Spec.Validate()
 }
 
 // Orphan is an instance with no matching deployment on the server, for example

@@ -15,15 +15,15 @@ type NodeSelector struct {
 }
 
 // IsEmpty reports whether no selection criteria are set.
-func (p NodeSelector) IsEmpty() bool { return !p.AllNodes && len(p.Nodes) == 0 && len(p.Labels) == 0 }
+func (s NodeSelector) IsEmpty() bool { return !s.AllNodes && len(s.Nodes) == 0 && len(s.Labels) == 0 }
 
 // Validate returns an [Invalid] error for the first invalid field.
-func (p NodeSelector) Validate() error {
+func (s NodeSelector) Validate() error {
 	switch {
-	case p.AllNodes && (len(p.Nodes) > 0 || len(p.Labels) > 0):
+	case s.AllNodes && (len(s.Nodes) > 0 || len(s.Labels) > 0):
 		return Errorf(Invalid, "all_nodes cannot be combined with nodes or labels")
-	case len(p.Nodes) > 200:
-		return Errorf(Invalid, "nodes has %d items (maximum: 200); use labels instead", len(p.Nodes))
+	case len(s.Nodes) > 200:
+		return Errorf(Invalid, "nodes has %d items (maximum: 200); use labels instead", len(s.Nodes))
 	}
-	return p.Labels.Validate()
+	return s.Labels.Validate()
 }

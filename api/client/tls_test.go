@@ -32,7 +32,7 @@ type keyPair struct {
 	key  *ecdsa.PrivateKey
 }
 
-func (i keyPair) pin() seal.Pin { return seal.PinOf(i.cert) }
+func (kp keyPair) pin() seal.Pin { return seal.PinOf(kp.cert) }
 
 func newCA(t *testing.T, name string) keyPair {
 	t.Helper()
@@ -46,7 +46,7 @@ func newCA(t *testing.T, name string) keyPair {
 
 // issue signs a valid server certificate, after applying mutate if it is not
 // nil. The zero keyPair issues a self-signed certificate.
-func (i keyPair) issue(t *testing.T, mutate func(*x509.Certificate)) keyPair {
+func (kp keyPair) issue(t *testing.T, mutate func(*x509.Certificate)) keyPair {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -66,7 +66,7 @@ func (i keyPair) issue(t *testing.T, mutate func(*x509.Certificate)) keyPair {
 		mutate(template)
 	}
 	template.SerialNumber = big.NewInt(time.Now().UnixNano())
-	parent, signer := i.cert, i.key
+	parent, signer := kp.cert, kp.key
 	if parent == nil {
 		parent, signer = template, key
 	}
@@ -108,8 +108,8 @@ func serve(t *testing.T, leaf keyPair, chain ...keyPair) (address string) {
 
 // keyPin returns the public key fingerprint, which some tools print instead of
 // the certificate fingerprint.
-func (i keyPair) keyPin() seal.Pin {
-	sum := sha256.Sum256(i.cert.RawSubjectPublicKeyInfo)
+func (kp keyPair) keyPin() seal.Pin {
+	sum := sha256.Sum256(kp.cert.RawSubjectPublicKeyInfo)
 	return seal.Pin(hex.EncodeToString(sum[:]))
 }
 

@@ -125,52 +125,52 @@ func newAuditVerifier(head api.AuditHead, pin Pin) (c *auditVerifier, err error)
 }
 
 // checkEntry verifies e against the previous entry and the checkpoints.
-func (c *auditVerifier) checkEntry(e api.AuditEntry) {
-	c.Entries++
-	last := c.Head
+func (v *auditVerifier) checkEntry(e api.AuditEntry) {
+	v.Entries++
+	last := v.Head
 	if e.Seq <= last.Seq {
-		c.addProblem("entry %d appears after entry %d: it was inserted or reordered", e.Seq, last.Seq)
+		v.addProblem("entry %d appears after entry %d: it was inserted or reordered", e.Seq, last.Seq)
 		return
 	}
-	_, knownKey := c.keys[e.Key]
+	_, knownKey := v.keys[e.Key]
 	signed := api.Envelope{Data: e.Hash, Seq: e.Seq, Signature: e.Signature, Key: e.Key}
 	switch {
 	case e.Seq > last.Seq+1:
-		c.addProblem("entries %d to %d are missing", last.Seq+1, e.Seq-1)
+		v.addProblem("entries %d to %d are missing", last.Seq+1, e.Seq-1)
 	case e.Previous != last.Hash:
-		c.addProblem("entry %d does not follow entry %d: one of them was changed, moved or replaced", e.Seq, last.Seq)
+		v.addProblem("entry %d does not follow entry %d: one of them was changed, moved or replaced", e.Seq, last.Seq)
 	}
 	switch {
 	case AuditHash(e) != e.Hash:
-		c.addProblem("entry %d was changed", e.Seq)
-	case knownKey && Verify(signed, TagAudit, "", c.keys) != nil, !knownKey && c.sawKnownKey:
-		c.addProblem("entry %d was not written by this server", e.Seq)
+		v.addProblem("entry %d was changed", e.Seq)
+	case knownKey && Verify(signed, TagAudit, "", v.keys) != nil, !knownKey && v.sawKnownKey:
+		v.addProblem("entry %d was not written by this server", e.Seq)
 	}
 	// Keys from before a CA rotation are no longer available. Entries signed
 	// with them are authenticated through the hash chain by the first entry
 	// signed with a current key.
-	c.sawKnownKey = c.sawKnownKey || knownKey
-	if !knownKey && c.firstUnknown == 0 {
-		c.firstUnknown = e.Seq
+	v.sawKnownKey = v.sawKnownKey || knownKey
+	if !knownKey && v.firstUnknown == 0 {
+		v.firstUnknown = e.Seq
 	}
-	c.Head = api.AuditCheckpoint{Seq: e.Seq, Hash: e.Hash, At: e.At}
-	for _, m := range c.checkpoints {
+	v.Head = api.AuditCheckpoint{Seq: e.Seq, Hash: e.Hash, At: e.At}
+	for _, m := range v.checkpoints {
 		if m.Seq == e.Seq && m.Hash != e.Hash {
-			c.addProblem("entry %d does not match the checkpoint: it or an earlier entry was replaced", e.Seq)
+			v.addProblem("entry %d does not match the checkpoint: it or an earlier entry was replaced", e.Seq)
 		}
 	}
 }
 
 // finish runs the checks that require the whole log.
-func (c *auditVerifier) finish() {
-	if c.firstUnknown > 0 && !c.sawKnownKey {
-		c.addProblem("the entries from %d on were not written by this server", c.firstUnknown)
+func (v *auditVerifier) finish() {
+	if v.firstUnknown > 0 && !v.sawKnownKey {
+		v.addProblem("the entries from %d on were not written by this server", v.firstUnknown)
 	}
 	newest := int64(0)
-	for _, m := range c.checkpoints {
+	for _, m := range v.checkpoints {
 		newest = max(newest, m.Seq)
 	}
-	if newest > c.Head.Seq {
-		c.addProblem("entries %d to %d are missing at the end", c.Head.Seq+1, newest)
+	if newest > v.Head.Seq {
+		v.addProblem("entries %d to %d are missing at the end", v.Head.Seq+1, newest)
 	}
 }

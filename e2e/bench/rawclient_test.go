@@ -54,7 +54,7 @@ type bufferedConn struct {
 	reader *bufio.Reader
 }
 
-func (s bufferedConn) close() error { return s.conn.Close() }
+func (c bufferedConn) close() error { return c.conn.Close() }
 
 // http1Client is a rawClient for HTTP/1.1.
 type http1Client struct {

@@ -33,12 +33,12 @@ func newStubServer(t *testing.T, reject string) *stubServer {
 	return r
 }
 
-func (r *stubServer) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+func (s *stubServer) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	endpoint := path.Base(req.URL.Path)
-	r.mu.Lock()
-	r.requests = append(r.requests, endpoint)
-	r.mu.Unlock()
-	if endpoint != r.reject {
+	s.mu.Lock()
+	s.requests = append(s.requests, endpoint)
+	s.mu.Unlock()
+	if endpoint != s.reject {
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprint(w, "{}")
 		return
@@ -49,10 +49,10 @@ func (r *stubServer) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	fmt.Fprintf(w, `{"status": %d, "code": %q, "action": %q, "detail": "no"}`, code.Status(), code, code.Action())
 }
 
-func (r *stubServer) requestLog() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return strings.Join(r.requests, " ")
+func (s *stubServer) requestLog() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return strings.Join(s.requests, " ")
 }
 
 // A command runs only if its signature is valid, the agent supports it and the

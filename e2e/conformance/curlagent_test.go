@@ -56,39 +56,39 @@ func requireCurlAgentTools(t *testing.T) {
 
 // run starts the agent. If snippet is not empty, it sources the script and runs
 // snippet instead.
-func (s *curlNode) run(snippet string, args ...string) *proc.Process {
-	s.t.Helper()
-	s.starts++
+func (cn *curlNode) run(snippet string, args ...string) *proc.Process {
+	cn.t.Helper()
+	cn.starts++
 	path := curlAgent
 	if snippet != "" {
 		path, args = "bash", append([]string{"-c", `source "$1" && shift && ` + snippet, "sourced", curlAgent}, args...)
 	}
 	p, err := proc.Start(proc.Spec{
-		Name: fmt.Sprintf("script-%d", s.starts), LogDir: filepath.Dir(s.state), Path: path, Args: args,
-		Env: proc.Environ("CURL_AGENT_HOOK="+curlAgentHook, "HOOK_LOG="+s.hookLog),
+		Name: fmt.Sprintf("script-%d", cn.starts), LogDir: filepath.Dir(cn.state), Path: path, Args: args,
+		Env: proc.Environ("CURL_AGENT_HOOK="+curlAgentHook, "HOOK_LOG="+cn.hookLog),
 	})
 	if err != nil {
-		s.t.Fatal(err)
+		cn.t.Fatal(err)
 	}
-	s.t.Cleanup(s.kill)
-	s.process = p
+	cn.t.Cleanup(cn.kill)
+	cn.process = p
 	return p
 }
 
 // kill kills the agent and its background processes.
-func (s *curlNode) kill() {
-	s.process.Kill()
-	for _, pid := range s.findProcesses() {
+func (cn *curlNode) kill() {
+	cn.process.Kill()
+	for _, pid := range cn.findProcesses() {
 		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited already
 	}
-	s.waitForProcessesToExit()
+	cn.waitForProcessesToExit()
 }
 
 // waitForProcessesToExit waits until all of the agent's processes have exited.
-func (s *curlNode) waitForProcessesToExit() {
-	s.t.Helper()
-	wait.For(s.t, "the agent's background processes to exit", func() error {
-		if pids := s.findProcesses(); len(pids) > 0 {
+func (cn *curlNode) waitForProcessesToExit() {
+	cn.t.Helper()
+	wait.For(cn.t, "the agent's background processes to exit", func() error {
+		if pids := cn.findProcesses(); len(pids) > 0 {
 			return fmt.Errorf("still running: %v", pids)
 		}
 		return nil
@@ -97,16 +97,16 @@ func (s *curlNode) waitForProcessesToExit() {
 
 // findProcesses returns the processes whose command line names the state
 // directory.
-func (s *curlNode) findProcesses() (pids []int) {
-	s.t.Helper()
+func (cn *curlNode) findProcesses() (pids []int) {
+	cn.t.Helper()
 	all, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil {
-		s.t.Fatal(err)
+		cn.t.Fatal(err)
 	}
 	for _, path := range all {
 		text, _ := os.ReadFile(path) // the process may have exited
 		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil &&
-			bytes.Contains(text, []byte(s.state)) {
+			bytes.Contains(text, []byte(cn.state)) {
 			pids = append(pids, pid)
 		}
 	}
@@ -114,48 +114,48 @@ func (s *curlNode) findProcesses() (pids []int) {
 }
 
 // start calls run and waits for a heartbeat.
-func (s *curlNode) start(snippet string, args ...string) {
-	s.t.Helper()
+func (cn *curlNode) start(snippet string, args ...string) {
+	cn.t.Helper()
 	start := time.Now()
-	p := s.run(snippet, args...)
-	wait.For(s.t, "the first heartbeat", func() error {
+	p := cn.run(snippet, args...)
+	wait.For(cn.t, "the first heartbeat", func() error {
 		if !p.Running() {
-			s.t.Fatalf("agent exited:\n%s", p.Stderr())
+			cn.t.Fatalf("agent exited:\n%s", p.Stderr())
 		}
-		if n := s.getNode(); n.Presence != api.Online || n.Hello == nil || n.LastSeenAt.Before(start) {
+		if n := cn.getNode(); n.Presence != api.Online || n.Hello == nil || n.LastSeenAt.Before(start) {
 			return fmt.Errorf("node is %s: %s", n.Presence, p.Stderr())
 		}
 		return nil
 	})
 }
 
-func (s *curlNode) getNode() api.Node {
-	s.t.Helper()
-	return cluster.Must(s.cluster, api.GetNode, api.NodeRequest{Node: s.node})
+func (cn *curlNode) getNode() api.Node {
+	cn.t.Helper()
+	return cluster.Must(cn.cluster, api.GetNode, api.NodeRequest{Node: cn.node})
 }
 
 // send queues a command and waits up to seconds for it to finish.
-func (s *curlNode) send(kind string, seconds api.Wait) api.CommandStatus {
-	s.t.Helper()
-	return cluster.Must(s.cluster, api.SendCommand, api.SendCommandRequest{
+func (cn *curlNode) send(kind string, seconds api.Wait) api.CommandStatus {
+	cn.t.Helper()
+	return cluster.Must(cn.cluster, api.SendCommand, api.SendCommandRequest{
 		WriteOptions: api.WriteOptions{Wait: seconds},
-		Node:         s.node,
+		Node:         cn.node,
 		Kind:         kind,
 		Payload:      []byte(`{"app_id":"app_1","app":"shop"}`),
 	}).CommandStatus
 }
 
 // hookCalls returns the command kind of each hook run and the PID of the last.
-func (s *curlNode) hookCalls() (kinds []string, pid int) {
-	s.t.Helper()
-	text, err := os.ReadFile(s.hookLog)
+func (cn *curlNode) hookCalls() (kinds []string, pid int) {
+	cn.t.Helper()
+	text, err := os.ReadFile(cn.hookLog)
 	if err != nil {
-		s.t.Fatal(err)
+		cn.t.Fatal(err)
 	}
 	for line := range strings.Lines(string(text)) {
 		var kind, payload string
 		if _, err := fmt.Sscan(line, &kind, &pid, &payload); err != nil || payload != `{"app_id":"app_1","app":"shop"}` {
-			s.t.Errorf("unexpected hook log line %q (error: %v)", line, err)
+			cn.t.Errorf("unexpected hook log line %q (error: %v)", line, err)
 		}
 		kinds = append(kinds, kind)
 	}
@@ -210,28 +210,28 @@ func TestCurlAgentLifecycle(t *testing.T) {
 
 // crashDuringCommand kills the agent while its hook runs. After a restart, the
 // agent must be the same node and report the command as interrupted.
-func (s *curlNode) crashDuringCommand(address string) {
-	t := s.t
+func (cn *curlNode) crashDuringCommand(address string) {
+	t := cn.t
 	t.Helper()
-	sent := s.send("restart", 0)
+	sent := cn.send("restart", 0)
 	wait.For(t, "the hook", func() error {
-		if kinds, _ := s.hookCalls(); kinds[len(kinds)-1] != "restart" {
+		if kinds, _ := cn.hookCalls(); kinds[len(kinds)-1] != "restart" {
 			return fmt.Errorf("hook calls = %v", kinds)
 		}
 		return nil
 	})
-	s.process.Kill()
-	_, pid := s.hookCalls()
+	cn.process.Kill()
+	_, pid := cn.hookCalls()
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Errorf("kill hook: %v", err)
 	}
-	s.waitForProcessesToExit() // the heartbeat loop must exit with its parent
-	s.start("", "--leave", address, s.state)
-	if stderr := s.process.Stderr(); !strings.Contains(stderr, "running as "+s.node+"\n") {
+	cn.waitForProcessesToExit() // the heartbeat loop must exit with its parent
+	cn.start("", "--leave", address, cn.state)
+	if stderr := cn.process.Stderr(); !strings.Contains(stderr, "running as "+cn.node+"\n") {
 		t.Errorf("restarted agent did not log the same node ID:\n%s", stderr)
 	}
 	wait.For(t, "the command to finish", func() error {
-		c := cluster.Must(s.cluster, api.GetCommand, api.CommandRequest{ID: sent.ID})
+		c := cluster.Must(cn.cluster, api.GetCommand, api.CommandRequest{ID: sent.ID})
 		if !c.State.Terminal() {
 			return fmt.Errorf("command is %s", c.State)
 		}
@@ -243,19 +243,19 @@ func (s *curlNode) crashDuringCommand(address string) {
 }
 
 // expectPrivateState verifies that only the owner can access the state files.
-func (s *curlNode) expectPrivateState() {
-	s.t.Helper()
-	err := filepath.WalkDir(s.state, func(path string, e fs.DirEntry, err error) error {
+func (cn *curlNode) expectPrivateState() {
+	cn.t.Helper()
+	err := filepath.WalkDir(cn.state, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return nil // temporary files may disappear
 		}
 		if info, err := e.Info(); err == nil && info.Mode().Perm()&0o77 != 0 {
-			s.t.Errorf("%s has mode %v, want no group or other access", path, info.Mode())
+			cn.t.Errorf("%s has mode %v, want no group or other access", path, info.Mode())
 		}
 		return nil
 	})
 	if err != nil {
-		s.t.Error(err)
+		cn.t.Error(err)
 	}
 }
 
@@ -291,11 +291,11 @@ func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
 	s.start("", s.token.URL, s.state, s.token.Token, s.token.CASHA256)
 }
 
-func (s *curlNode) identity() string {
-	s.t.Helper()
-	text, err := os.ReadFile(filepath.Join(s.state, "node.pem"))
+func (cn *curlNode) identity() string {
+	cn.t.Helper()
+	text, err := os.ReadFile(filepath.Join(cn.state, "node.pem"))
 	if err != nil {
-		s.t.Fatal(err)
+		cn.t.Fatal(err)
 	}
 	return string(text)
 }

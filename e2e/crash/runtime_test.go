@@ -35,22 +35,22 @@ func newDockerRuntime(t *testing.T, f *fixture) appRuntime {
 	return dockerRuntime{t, f.node.ID, dockerenv.Watch(t, f.node.ID)}
 }
 
-func (c dockerRuntime) eventCounts() map[string]int {
+func (r dockerRuntime) eventCounts() map[string]int {
 	all := map[string]int{}
 	for _, action := range []string{"create", "start", "die", "destroy"} {
-		all[action] = c.watcher.Count(action)
+		all[action] = r.watcher.Count(action)
 	}
 	return all
 }
 
-func (c dockerRuntime) instances() (all, running []string) {
-	c.t.Helper()
-	all, err := dockerenv.Containers(c.node)
+func (r dockerRuntime) instances() (all, running []string) {
+	r.t.Helper()
+	all, err := dockerenv.Containers(r.node)
 	if err != nil {
-		c.t.Fatal(err)
+		r.t.Fatal(err)
 	}
-	if running, err = dockerenv.Containers(c.node, "status=running"); err != nil {
-		c.t.Fatal(err)
+	if running, err = dockerenv.Containers(r.node, "status=running"); err != nil {
+		r.t.Fatal(err)
 	}
 	return all, running
 }

@@ -106,11 +106,11 @@ var fieldPattern = regexp.MustCompile(`\(([a-z_]+(?:\.[a-z_]+)*)\)`)
 
 // run executes each line separately and checks its response. A trailing
 // backslash continues a line.
-func (b example) run(t *testing.T, c *cluster.Cluster) {
+func (e example) run(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	var fields []string
 	var resp any
-	for line := range strings.Lines(strings.ReplaceAll(b.script, "\\\n", "")) {
+	for line := range strings.Lines(strings.ReplaceAll(e.script, "\\\n", "")) {
 		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") {
 			for _, m := range fieldPattern.FindAllStringSubmatch(line, -1) {
@@ -126,12 +126,12 @@ func (b example) run(t *testing.T, c *cluster.Cluster) {
 		}
 		fields = nil
 	}
-	if b.shape == "" {
+	if e.shape == "" {
 		return
 	}
 	var shape any
-	if err := json.Unmarshal([]byte(b.shape), &shape); err != nil {
-		t.Fatalf("sample response is not valid JSON: %v\n%s", err, b.shape)
+	if err := json.Unmarshal([]byte(e.shape), &shape); err != nil {
+		t.Fatalf("sample response is not valid JSON: %v\n%s", err, e.shape)
 	}
 	for _, mismatch := range shapeMismatches("response", shape, resp) {
 		t.Error(mismatch)

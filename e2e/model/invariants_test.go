@@ -17,7 +17,7 @@ import (
 // violation is an error that identifies a broken invariant.
 type violation string
 
-func (r violation) Error() string { return string(r) }
+func (v violation) Error() string { return string(v) }
 
 const (
 	errRanTwice          violation = "a command took effect more than once"

@@ -98,20 +98,20 @@ func newBaseline(t *testing.T) baseline {
 }
 
 // runScenario runs p on a new fleet and returns any invariant violations.
-func (s baseline) runScenario(t *testing.T, p scenario, mutations ...func(*fleet)) (err error) {
+func (b baseline) runScenario(t *testing.T, p scenario, mutations ...func(*fleet)) (err error) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(s.createdAt))
+		time.Sleep(time.Until(b.createdAt))
 		f := &fleet{
 			Cluster: &simcluster.Cluster{
-				T: t, DataDir: filepath.Join(dir, "server"), Log: slog.New(slog.DiscardHandler), Token: s.token,
+				T: t, DataDir: filepath.Join(dir, "server"), Log: slog.New(slog.DiscardHandler), Token: b.token,
 			},
 			accepted: map[string]api.Outcome{}, acceptedBeforeRestore: map[string]api.Outcome{},
 		}
 		for _, mutate := range mutations {
 			mutate(f)
 		}
-		if err = f.setUp(s, p.machines); err == nil {
+		if err = f.setUp(b, p.machines); err == nil {
 			err = f.run(p.steps)
 		}
 		for _, m := range f.machines {
@@ -194,12 +194,12 @@ func TestGeneratedFaultScenarios(t *testing.T) {
 }
 
 // runRandomScenarios runs five parallel shards of -rapid.checks scenarios each.
-func (s baseline) runRandomScenarios(t *testing.T) {
+func (b baseline) runRandomScenarios(t *testing.T) {
 	for shard := range 5 {
 		t.Run(fmt.Sprint("shard=", shard), func(t *testing.T) {
 			t.Parallel()
 			rapid.Check(t, func(rt *rapid.T) {
-				if err := s.runScenario(t, drawScenario(rt)); err != nil {
+				if err := b.runScenario(t, drawScenario(rt)); err != nil {
 					rt.Fatal(err)
 				}
 			})

@@ -78,39 +78,39 @@ type faultHooks struct {
 	recovered  func() error                                 // polled after the fault is removed
 }
 
-func (s *faultFixture) runCase(endpoint api.AnyEndpoint, bad faultnet.BadResponse, h faultHooks) {
-	s.log.TakeWarnings()
-	before := s.faults.Requests(endpoint, time.Time{})
-	s.faults.Inject(endpoint, bad.Handler)
+func (fx *faultFixture) runCase(endpoint api.AnyEndpoint, bad faultnet.BadResponse, h faultHooks) {
+	fx.log.TakeWarnings()
+	before := fx.faults.Requests(endpoint, time.Time{})
+	fx.faults.Inject(endpoint, bad.Handler)
 	if h.trigger != nil {
 		h.trigger()
 	}
-	if s.agent != nil {
+	if fx.agent != nil {
 		time.Sleep(40 * time.Second)
 	}
-	h.during(s.T, bad)
-	s.expectLogged(bad)
-	if n := s.faults.Requests(endpoint, time.Time{}) - before; n == 0 || bad.RetryAfter > 0 && n > 1 || n > 20 {
-		s.T.Errorf("%s: agent sent %d requests, want 1 to 20 (exactly 1 with Retry-After)", bad.Name, n)
+	h.during(fx.T, bad)
+	fx.expectLogged(bad)
+	if n := fx.faults.Requests(endpoint, time.Time{}) - before; n == 0 || bad.RetryAfter > 0 && n > 1 || n > 20 {
+		fx.T.Errorf("%s: agent sent %d requests, want 1 to 20 (exactly 1 with Retry-After)", bad.Name, n)
 	}
-	if s.agent != nil {
+	if fx.agent != nil {
 		select {
-		case <-s.agent.Done:
-			s.T.Fatalf("%s: agent exited: %v", bad.Name, s.agent.Stop())
+		case <-fx.agent.Done:
+			fx.T.Fatalf("%s: agent exited: %v", bad.Name, fx.agent.Stop())
 		default:
 		}
 	}
-	if status, err := agent.ReadStatus(s.cfg); err != nil || status.Name != "web-1" {
-		s.T.Errorf("%s: ReadStatus() = %+v, %v, want node web-1", bad.Name, status, err)
+	if status, err := agent.ReadStatus(fx.cfg); err != nil || status.Name != "web-1" {
+		fx.T.Errorf("%s: ReadStatus() = %+v, %v, want node web-1", bad.Name, status, err)
 	}
-	s.faults.Reset()
+	fx.faults.Reset()
 	if h.recovered == nil {
 		return
 	}
 	cleared := time.Now()
 	for err := h.recovered(); err != nil; err = h.recovered() {
 		if time.Since(cleared) > maxBackoff(bad)+h.extraDelay {
-			s.T.Fatalf("%s: not recovered after %v: %v", bad.Name, time.Since(cleared), err)
+			fx.T.Fatalf("%s: not recovered after %v: %v", bad.Name, time.Since(cleared), err)
 		}
 		time.Sleep(2 * time.Second)
 	}
@@ -118,10 +118,10 @@ func (s *faultFixture) runCase(endpoint api.AnyEndpoint, bad faultnet.BadRespons
 
 // expectLogged verifies that the agent logged at most four warnings and that
 // one of them describes bad.
-func (s *faultFixture) expectLogged(bad faultnet.BadResponse) {
-	s.T.Helper()
+func (fx *faultFixture) expectLogged(bad faultnet.BadResponse) {
+	fx.T.Helper()
 	// TestBadReportResponses provokes the ignored warning on purpose.
-	lines := slices.DeleteFunc(s.log.TakeWarnings(), func(line string) bool {
+	lines := slices.DeleteFunc(fx.log.TakeWarnings(), func(line string) bool {
 		return strings.Contains(line, "command verification failed")
 	})
 	found := false
@@ -131,7 +131,7 @@ func (s *faultFixture) expectLogged(bad faultnet.BadResponse) {
 		})
 	}
 	if !found || len(lines) > 4 {
-		s.T.Errorf("%s: want at most 4 warnings, one containing %q; got %d:\n%s",
+		fx.T.Errorf("%s: want at most 4 warnings, one containing %q; got %d:\n%s",
 			bad.Name, bad.WantLog, len(lines), strings.Join(lines, "\n"))
 	}
 }
@@ -180,12 +180,12 @@ func TestBadJoinResponses(t *testing.T) {
 // expectFirstWarning verifies that the first warning describes bad. It allows
 // any number of warnings, because an interactive join logs every failed
 // attempt.
-func (s *faultFixture) expectFirstWarning(bad faultnet.BadResponse) {
-	s.T.Helper()
-	lines := s.log.TakeWarnings()
+func (fx *faultFixture) expectFirstWarning(bad faultnet.BadResponse) {
+	fx.T.Helper()
+	lines := fx.log.TakeWarnings()
 	for _, fragment := range bad.WantLog {
 		if len(lines) == 0 || !strings.Contains(lines[0], fragment) {
-			s.T.Errorf("%s: want %q in the first warning, got %q", bad.Name, fragment, lines)
+			fx.T.Errorf("%s: want %q in the first warning, got %q", bad.Name, fragment, lines)
 		}
 	}
 }

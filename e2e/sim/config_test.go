@@ -136,21 +136,21 @@ type envelopeTamperer struct {
 	forge func(api.Envelope) api.Envelope // nil leaves envelopes unchanged
 }
 
-func (m *envelopeTamperer) setForge(forge func(api.Envelope) api.Envelope) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.forge = forge
+func (et *envelopeTamperer) setForge(forge func(api.Envelope) api.Envelope) {
+	et.mu.Lock()
+	defer et.mu.Unlock()
+	et.forge = forge
 }
 
 // last returns the most recent envelope that the server sent.
-func (m *envelopeTamperer) last() api.Envelope {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.seen[len(m.seen)-1]
+func (et *envelopeTamperer) last() api.Envelope {
+	et.mu.Lock()
+	defer et.mu.Unlock()
+	return et.seen[len(et.seen)-1]
 }
 
-func (m *envelopeTamperer) wrap(next http.RoundTripper) http.RoundTripper {
-	return tamperTransport{m, next}
+func (et *envelopeTamperer) wrap(next http.RoundTripper) http.RoundTripper {
+	return tamperTransport{et, next}
 }
 
 type tamperTransport struct {
@@ -158,9 +158,9 @@ type tamperTransport struct {
 	http.RoundTripper
 }
 
-func (m tamperTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := m.RoundTripper.RoundTrip(r)
-	if err != nil || r.URL.Path != cmp.Or(m.path, api.GetConfig.Path) {
+func (tt tamperTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := tt.RoundTripper.RoundTrip(r)
+	if err != nil || r.URL.Path != cmp.Or(tt.path, api.GetConfig.Path) {
 		return resp, err
 	}
 	defer resp.Body.Close()
@@ -168,10 +168,10 @@ func (m tamperTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := json.NewDecoder(resp.Body).Decode(&e); err != nil {
 		return nil, err
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.seen = append(m.seen, e); m.forge != nil {
-		e = m.forge(e)
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	if tt.seen = append(tt.seen, e); tt.forge != nil {
+		e = tt.forge(e)
 	}
 	text, err := json.Marshal(e)
 	resp.Body, resp.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
@@ -272,22 +272,22 @@ type movableServer struct {
 }
 
 // moveTo restarts the server at a new address. An empty one is unreachable.
-func (n *movableServer) moveTo(to string) {
-	n.StopServer()
-	n.mu.Lock()
-	n.addr = to
-	n.mu.Unlock()
-	n.StartServer()
+func (s *movableServer) moveTo(to string) {
+	s.StopServer()
+	s.mu.Lock()
+	s.addr = to
+	s.mu.Unlock()
+	s.StartServer()
 }
 
-func (n *movableServer) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	n.mu.Lock()
-	addr := n.addr
-	n.mu.Unlock()
+func (s *movableServer) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	s.mu.Lock()
+	addr := s.addr
+	s.mu.Unlock()
 	if address != addr {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: errors.New("connection refused")}
 	}
-	return n.DialFromAgent(ctx, network, address)
+	return s.DialFromAgent(ctx, network, address)
 }
 
 // The agent follows the server to an address announced in the settings. It

@@ -167,23 +167,23 @@ type leaseRecorder struct {
 	posts map[string]int
 }
 
-func (u *leaseRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
+func (lr *leaseRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 	if id, ok := strings.CutPrefix(r.URL.Path, "/agent/v1/logs/"); ok {
-		u.mu.Lock()
-		u.posts[id]++
-		u.mu.Unlock()
+		lr.mu.Lock()
+		lr.posts[id]++
+		lr.mu.Unlock()
 	}
-	return u.next.RoundTrip(r)
+	return lr.next.RoundTrip(r)
 }
 
 // takeLeases returns the leases used since the last call.
-func (u *leaseRecorder) takeLeases() (leases []string) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for id := range u.posts {
+func (lr *leaseRecorder) takeLeases() (leases []string) {
+	lr.mu.Lock()
+	defer lr.mu.Unlock()
+	for id := range lr.posts {
 		leases = append(leases, id)
 	}
-	u.posts = map[string]int{}
+	lr.posts = map[string]int{}
 	return leases
 }
 

@@ -20,11 +20,11 @@ type streamSpoofer struct {
 	other string
 }
 
-func (c streamSpoofer) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s streamSpoofer) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
-	r.URL.RawQuery = "stream=" + c.other
+	r.URL.RawQuery = "stream=" + s.other
 	r.Header.Set("Last-Event-ID", "nonsense")
-	return c.RoundTripper.RoundTrip(r)
+	return s.RoundTripper.RoundTrip(r)
 }
 
 // The client certificate alone determines whose events a stream carries. The

@@ -46,12 +46,12 @@ func measure(t testing.TB) (f resourceUsage) {
 // of heap and normal fluctuation, such as eight database readers with three
 // files each. The margins are too small to hide a leak in each of 100
 // iterations.
-func (f resourceUsage) expectNoLeak(t testing.TB, slack uint64) {
+func (u resourceUsage) expectNoLeak(t testing.TB, slack uint64) {
 	t.Helper()
 	wait.For(t, "resources to be released", func() error {
 		now := measure(t)
-		if now.goroutines > f.goroutines+10 || now.files > f.files+24 || now.heap > f.heap+slack {
-			return fmt.Errorf("usage grew from %+v to %+v", f, now)
+		if now.goroutines > u.goroutines+10 || now.files > u.files+24 || now.heap > u.heap+slack {
+			return fmt.Errorf("usage grew from %+v to %+v", u, now)
 		}
 		return nil
 	})
@@ -102,12 +102,12 @@ func loopback(t testing.TB) net.Listener {
 	return l
 }
 
-func (p *testServer) operator() *client.Client {
-	return client.New(p.url, p.operators, http.Header{"Authorization": {"Bearer " + p.token}})
+func (s *testServer) operator() *client.Client {
+	return client.New(s.url, s.operators, http.Header{"Authorization": {"Bearer " + s.token}})
 }
 
 // revoke revokes a node and verifies that its open stream closes.
-func (p *testServer) revoke(t *testing.T, cfg agent.Config) {
+func (s *testServer) revoke(t *testing.T, cfg agent.Config) {
 	t.Helper()
 	transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), IdleConnTimeout: time.Second}
 	events, closeStream := agentconn.ReadStream(t, transport, agentconn.ReadIdentity(t, cfg.StateDir).Server)
@@ -115,7 +115,7 @@ func (p *testServer) revoke(t *testing.T, cfg agent.Config) {
 	<-events
 	status, err := agent.ReadStatus(cfg)
 	if err == nil {
-		_, err = client.Call(t.Context(), p.operator(), api.RevokeNode, api.RevokeNodeRequest{Node: status.NodeID})
+		_, err = client.Call(t.Context(), s.operator(), api.RevokeNode, api.RevokeNodeRequest{Node: status.NodeID})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -126,9 +126,9 @@ func (p *testServer) revoke(t *testing.T, cfg agent.Config) {
 }
 
 // join joins a node. If wrap is not nil, it wraps the agent's transport.
-func (p *testServer) join(t *testing.T, wrap func(http.RoundTripper) http.RoundTripper) agent.Config {
+func (s *testServer) join(t *testing.T, wrap func(http.RoundTripper) http.RoundTripper) agent.Config {
 	t.Helper()
-	token, err := client.Call(t.Context(), p.operator(), api.CreateJoinToken, api.CreateJoinTokenRequest{
+	token, err := client.Call(t.Context(), s.operator(), api.CreateJoinToken, api.CreateJoinTokenRequest{
 		AllowMachineReuse: true, AutoApprove: true,
 	})
 	if err != nil {
@@ -227,10 +227,10 @@ type heartbeatNotifier struct {
 	heartbeats chan struct{}
 }
 
-func (o heartbeatNotifier) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := o.next.RoundTrip(r)
+func (n heartbeatNotifier) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := n.next.RoundTrip(r)
 	if err == nil && r.URL.Path == api.Heartbeat.Path {
-		o.heartbeats <- struct{}{}
+		n.heartbeats <- struct{}{}
 	}
 	return resp, err
 }

@@ -45,23 +45,23 @@ type multiNodeFixture struct {
 }
 
 // deploy deploys a revision that serves text.
-func (s *multiNodeFixture) deploy(text string) {
-	s.t.Helper()
-	cluster.Must(s.cluster, api.PutApp, api.PutAppRequest{
+func (fx *multiNodeFixture) deploy(text string) {
+	fx.t.Helper()
+	cluster.Must(fx.cluster, api.PutApp, api.PutAppRequest{
 		App: "web", Placement: api.Placement{Labels: api.Labels{"site": "lab"}}, AppSpec: api.AppSpec{
-			Archive: s.archive, Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": text},
+			Archive: fx.archive, Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": text},
 			Port: 8080, Publish: "0.0.0.0:8080", MinReadyS: 1,
 		},
 	})
-	cluster.Must(s.cluster, api.DeployApp, api.ChangeAppRequest{App: "web"})
+	cluster.Must(fx.cluster, api.DeployApp, api.ChangeAppRequest{App: "web"})
 }
 
 // waitForDeployment waits until a node's deployment of revision has the given
 // state and its message contains message.
-func (s *multiNodeFixture) waitForDeployment(node string, revision int64, state api.DeploymentState, message string) {
-	s.t.Helper()
-	wait.For(s.t, node+"'s deployment", func() error {
-		for _, d := range cluster.Must(s.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: "web"}).Items {
+func (fx *multiNodeFixture) waitForDeployment(node string, revision int64, state api.DeploymentState, message string) {
+	fx.t.Helper()
+	wait.For(fx.t, node+"'s deployment", func() error {
+		for _, d := range cluster.Must(fx.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: "web"}).Items {
 			if d.Node != node || d.Revision != revision {
 				continue
 			}
@@ -74,10 +74,10 @@ func (s *multiNodeFixture) waitForDeployment(node string, revision int64, state 
 	})
 }
 
-func (s *multiNodeFixture) waitForPresence(node string, want api.Presence) {
-	s.t.Helper()
-	wait.For(s.t, node, func() error {
-		if n := cluster.Must(s.cluster, api.GetNode, api.NodeRequest{Node: node}); n.Presence != want {
+func (fx *multiNodeFixture) waitForPresence(node string, want api.Presence) {
+	fx.t.Helper()
+	wait.For(fx.t, node, func() error {
+		if n := cluster.Must(fx.cluster, api.GetNode, api.NodeRequest{Node: node}); n.Presence != want {
 			return fmt.Errorf("node is %s", n.Presence)
 		}
 		return nil

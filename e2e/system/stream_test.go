@@ -68,9 +68,9 @@ func expectStreamEvents(t *testing.T, c *cluster.Cluster, node string, p streamR
 // curlReader parses the output of a curl process.
 type curlReader struct{ *proc.Process }
 
-func (p curlReader) read() (events string, ended bool) {
-	ended = !p.Running()
-	for block := range strings.SplitSeq(p.Stdout(), "\n\n") {
+func (r curlReader) read() (events string, ended bool) {
+	ended = !r.Running()
+	for block := range strings.SplitSeq(r.Stdout(), "\n\n") {
 		name, data := "", ""
 		for line := range strings.Lines(block) {
 			if s, ok := strings.CutPrefix(line, "event: "); ok {
@@ -133,19 +133,19 @@ type sseReader struct {
 	seen   *strings.Builder
 }
 
-func (l sseReader) read() (events string, ended bool) {
+func (r sseReader) read() (events string, ended bool) {
 	select {
-	case err := <-l.ended:
-		l.ended <- err
+	case err := <-r.ended:
+		r.ended <- err
 		ended = true
 	default:
 	}
 	for {
 		select {
-		case e := <-l.events:
-			l.seen.WriteString(e)
+		case e := <-r.events:
+			r.seen.WriteString(e)
 		default:
-			return l.seen.String(), ended
+			return r.seen.String(), ended
 		}
 	}
 }

@@ -129,10 +129,10 @@ func intermediaryHint(w *client.IntermediaryError) string {
 }
 
 func isCertificateError(err error) bool {
-	_, authority := errors.AsType[x509.UnknownAuthorityError](err)
-	_, name := errors.AsType[x509.HostnameError](err)
+	_, unknownCA := errors.AsType[x509.UnknownAuthorityError](err)
+	_, wrongHost := errors.AsType[x509.HostnameError](err)
 	_, invalid := errors.AsType[x509.CertificateInvalidError](err)
-	return authority || name || invalid
+	return unknownCA || wrongHost || invalid
 }
 
 // asError converts any error to an [Error], including a hint added by
@@ -171,12 +171,12 @@ func classify(ctx context.Context, err error) *Error {
 // isNetworkError checks concrete types because file system errors also satisfy
 // the net.Error interface.
 func isNetworkError(err error) bool {
-	_, intermediary := errors.AsType[*client.IntermediaryError](err)
-	_, pin := errors.AsType[*client.PinError](err)
-	_, address := errors.AsType[*url.Error](err)
-	_, operation := errors.AsType[*net.OpError](err)
-	_, name := errors.AsType[*net.DNSError](err)
-	return intermediary || pin || address || operation || name
+	_, isProxyErr := errors.AsType[*client.IntermediaryError](err)
+	_, isPinErr := errors.AsType[*client.PinError](err)
+	_, isURLErr := errors.AsType[*url.Error](err)
+	_, isOpErr := errors.AsType[*net.OpError](err)
+	_, isDNSErr := errors.AsType[*net.DNSError](err)
+	return isProxyErr || isPinErr || isURLErr || isOpErr || isDNSErr
 }
 
 func apiErrorHint(c api.Code) string {

@@ -76,15 +76,15 @@ type limitedReader struct {
 	remaining, limit int64
 }
 
-func (b *limitedReader) Read(p []byte) (n int, err error) {
-	if err := b.ctx.Err(); err != nil {
+func (r *limitedReader) Read(p []byte) (n int, err error) {
+	if err := r.ctx.Err(); err != nil {
 		return 0, err
 	}
-	if b.remaining <= 0 {
-		return 0, fmt.Errorf("%w: more than %d bytes", errTooLarge, b.limit)
+	if r.remaining <= 0 {
+		return 0, fmt.Errorf("%w: more than %d bytes", errTooLarge, r.limit)
 	}
-	n, err = b.src.Read(p[:min(int64(len(p)), b.remaining)])
-	b.remaining -= int64(n)
+	n, err = r.src.Read(p[:min(int64(len(p)), r.remaining)])
+	r.remaining -= int64(n)
 	return n, err
 }
 

@@ -35,7 +35,7 @@ type Journal struct {
 // corruptError indicates that a journal file is permanently unreadable.
 type corruptError struct{ cause error }
 
-func (d corruptError) Error() string { return "corrupt journal: " + d.cause.Error() }
+func (e corruptError) Error() string { return "corrupt journal: " + e.cause.Error() }
 
 // Open opens the journal at path and increments its start counter. If there is
 // no journal, it creates one with a new epoch. It fails if another process has

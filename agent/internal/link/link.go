@@ -132,8 +132,8 @@ func (l *Link) wrap(rt http.RoundTripper) http.RoundTripper {
 type transports []*http.Transport
 
 // CloseIdleConnections closes the idle connections of every transport.
-func (all transports) CloseIdleConnections() {
-	for _, t := range all {
+func (ts transports) CloseIdleConnections() {
+	for _, t := range ts {
 		t.CloseIdleConnections()
 	}
 }

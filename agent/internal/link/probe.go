@@ -51,9 +51,9 @@ type responseRecorder struct {
 	result *ProbeResult
 }
 
-func (w responseRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := w.RoundTripper.RoundTrip(r)
-	w.result.Response = resp
+func (rec responseRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := rec.RoundTripper.RoundTrip(r)
+	rec.result.Response = resp
 	return resp, err
 }
 

@@ -96,13 +96,13 @@ type lazyGzipReader struct {
 	gz *gzip.Reader
 }
 
-func (p *lazyGzipReader) Read(b []byte) (n int, err error) {
-	if p.gz == nil {
-		if p.gz, err = gzip.NewReader(p.ReadCloser); err != nil {
+func (r *lazyGzipReader) Read(b []byte) (n int, err error) {
+	if r.gz == nil {
+		if r.gz, err = gzip.NewReader(r.ReadCloser); err != nil {
 			return 0, err
 		}
 	}
-	return p.gz.Read(b)
+	return r.gz.Read(b)
 }
 
 // isSignatureExempt reports whether resp is an event stream or a file, which

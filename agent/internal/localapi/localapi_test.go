@@ -21,8 +21,8 @@ type greetRequest struct {
 	Name string `json:"name"`
 }
 
-func (q greetRequest) Validate() error {
-	if q.Name == "" {
+func (r greetRequest) Validate() error {
+	if r.Name == "" {
 		return api.Errorf(api.Invalid, "name is required")
 	}
 	return nil

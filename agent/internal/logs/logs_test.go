@@ -173,8 +173,8 @@ func (f *fixture) expect(name, want string) {
 
 func (f *fixture) write(text string) { f.live <- api.LogLine{At: time.Now().Add(f.skew), Line: text} }
 
-func (seq *fixture) lease(id string, follow bool) api.LogLease {
-	since := seq.startedAt
+func (f *fixture) lease(id string, follow bool) api.LogLease {
+	since := f.startedAt
 	return api.LogLease{ID: id, AppID: "app_1", Follow: follow, Since: &since, ExpiresAt: time.Now().Add(time.Minute)}
 }
 

@@ -65,11 +65,11 @@ func bufferBody(r *http.Request) (*http.Request, []byte, error) {
 // errReader returns err from every read, or io.EOF if err is nil.
 type errReader struct{ err error }
 
-func (f errReader) Read([]byte) (int, error) {
-	if f.err == nil {
+func (r errReader) Read([]byte) (int, error) {
+	if r.err == nil {
 		return 0, io.EOF
 	}
-	return 0, f.err
+	return 0, r.err
 }
 
 func (v *validator) validate(

@@ -50,11 +50,11 @@ func fetch(r *http.Request, next http.RoundTripper) bufferedResponse {
 	return resp
 }
 
-func (a bufferedResponse) writeTo(w http.ResponseWriter, body []byte) {
-	for name, values := range a.Header {
+func (b bufferedResponse) writeTo(w http.ResponseWriter, body []byte) {
+	for name, values := range b.Header {
 		w.Header()[name] = values
 	}
 	w.Header().Del("Content-Length")
-	w.WriteHeader(a.StatusCode)
+	w.WriteHeader(b.StatusCode)
 	io.Copy(w, bytes.NewReader(body)) // fails only if the client disconnected
 }

@@ -167,10 +167,10 @@ var errAborted = errors.New("aborted")
 // singleWriteWriter returns errAborted after a successful write.
 type singleWriteWriter struct{ flushWriter }
 
-func (o singleWriteWriter) Write(p []byte) (int, error) {
+func (w singleWriteWriter) Write(p []byte) (int, error) {
 	// How many stream events share a write depends on scheduling, so forward only one.
 	p = bytes.SplitAfterN(p, []byte("\n\n"), 2)[0]
-	n, err := o.flushWriter.Write(p)
+	n, err := w.flushWriter.Write(p)
 	if err == nil {
 		err = errAborted
 	}

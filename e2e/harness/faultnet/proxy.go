@@ -24,9 +24,9 @@ type delayWriter struct {
 	pending []byte
 }
 
-func (l *delayWriter) Write(p []byte) (int, error) {
-	_, err := l.dst.Write(l.pending)
-	l.pending = append(l.pending[:0], p...)
+func (w *delayWriter) Write(p []byte) (int, error) {
+	_, err := w.dst.Write(w.pending)
+	w.pending = append(w.pending[:0], p...)
 	return len(p), err
 }
 
@@ -43,10 +43,10 @@ func ForceGzip(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 
 type gzipFlushWriter struct{ *gzip.Writer }
 
-func (p gzipFlushWriter) Write(b []byte) (int, error) {
-	n, err := p.Writer.Write(b)
+func (w gzipFlushWriter) Write(b []byte) (int, error) {
+	n, err := w.Writer.Write(b)
 	if err == nil {
-		err = p.Flush()
+		err = w.Flush()
 	}
 	return n, err
 }

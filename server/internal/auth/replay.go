@@ -31,30 +31,30 @@ func NewReplayCache(startedAt time.Time) *ReplayCache {
 // returns [api.Replayed] for a duplicate, [api.StaleSignature] if the request
 // was signed before the server started, and [api.Unavailable] if the node has
 // sent too many requests.
-func (s *ReplayCache) Add(node string, r seal.SignedRequest, now time.Time) error {
-	if r.Created.Before(s.startedAt) {
+func (c *ReplayCache) Add(node string, r seal.SignedRequest, now time.Time) error {
+	if r.Created.Before(c.startedAt) {
 		return api.Errorf(api.StaleSignature,
-			"the request was signed before this server started at %s; sign it again", s.startedAt)
+			"the request was signed before this server started at %s; sign it again", c.startedAt)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	// A signature is accepted from one TTL before its timestamp until one TTL
 	// after it. With generations that long, anything older than the previous
 	// generation has expired and can be dropped without a scan.
-	if now.Sub(s.rotatedAt).Abs() >= 2*api.SignatureTTL {
-		s.rotatedAt, s.previous, s.current = now, s.current, map[string]map[string]struct{}{}
+	if now.Sub(c.rotatedAt).Abs() >= 2*api.SignatureTTL {
+		c.rotatedAt, c.previous, c.current = now, c.current, map[string]map[string]struct{}{}
 	}
-	_, inCurrent := s.current[node][r.Nonce]
-	_, inPrevious := s.previous[node][r.Nonce]
+	_, inCurrent := c.current[node][r.Nonce]
+	_, inPrevious := c.previous[node][r.Nonce]
 	switch {
 	case inCurrent || inPrevious:
 		return api.Errorf(api.Replayed, "this signature was already used; sign each attempt separately")
-	case len(s.current[node]) >= maxNoncesPerNode:
+	case len(c.current[node]) >= maxNoncesPerNode:
 		return api.Errorf(api.Unavailable,
 			"rate limit exceeded: the node sent %d signed requests within a minute", maxNoncesPerNode)
-	case s.current[node] == nil:
-		s.current[node] = map[string]struct{}{}
+	case c.current[node] == nil:
+		c.current[node] = map[string]struct{}{}
 	}
-	s.current[node][r.Nonce] = struct{}{}
+	c.current[node][r.Nonce] = struct{}{}
 	return nil
 }

@@ -28,10 +28,10 @@ type exchange struct {
 	contentType             string // of the response
 }
 
-// is reports whether c is a request to endpoint e. Unless id is empty, the path
+// is reports whether x is a request to endpoint e. Unless id is empty, the path
 // must also contain id.
-func (c exchange) is(e api.AnyEndpoint, id string) bool {
-	return c.route == routeOf(e) && (id == "" || strings.Contains(c.path, "/"+id+"/"))
+func (x exchange) is(e api.AnyEndpoint, id string) bool {
+	return x.route == routeOf(e) && (id == "" || strings.Contains(x.path, "/"+id+"/"))
 }
 
 func routeOf(e api.AnyEndpoint) string {

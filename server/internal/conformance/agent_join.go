@@ -116,9 +116,9 @@ func newSigner() (seal.Signer, error) {
 }
 
 // session parses the request's agent session header.
-func (c exchange) session() (session api.AgentSession, err error) {
-	if session, err = api.ParseAgentSession(c.header.Get(api.HeaderAgentSession)); err != nil {
-		err = expected(api.HeaderAgentSession+" with "+c.route, fmt.Sprintf("%q", c.header.Get(api.HeaderAgentSession)))
+func (x exchange) session() (session api.AgentSession, err error) {
+	if session, err = api.ParseAgentSession(x.header.Get(api.HeaderAgentSession)); err != nil {
+		err = expected(api.HeaderAgentSession+" with "+x.route, fmt.Sprintf("%q", x.header.Get(api.HeaderAgentSession)))
 	}
 	return session, err
 }

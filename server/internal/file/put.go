@@ -84,9 +84,9 @@ type errWriter struct {
 	err error
 }
 
-func (d *errWriter) Write(p []byte) (int, error) {
-	n, err := d.w.Write(p)
-	d.err = err
+func (w *errWriter) Write(p []byte) (int, error) {
+	n, err := w.w.Write(p)
+	w.err = err
 	return n, err
 }
 

@@ -44,16 +44,16 @@ func newFixture(t *testing.T, f *servertest.Fleet) *fixture {
 }
 
 // deployTo brings the nodes online and deploys an app to each.
-func (fx *fixture) deployTo(name string, nodes ...*servertest.Agent) {
-	fx.t.Helper()
+func (f *fixture) deployTo(name string, nodes ...*servertest.Agent) {
+	f.t.Helper()
 	for _, n := range nodes {
-		n.Heartbeat(fx.t, api.HeartbeatRequest{})
+		n.Heartbeat(f.t, api.HeartbeatRequest{})
 		req := api.PutAppRequest{App: name, AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Node: n.ID}}
-		if _, err := fx.Apps.Put(fx.t.Context(), req); err != nil {
-			fx.t.Fatal(err)
+		if _, err := f.Apps.Put(f.t.Context(), req); err != nil {
+			f.t.Fatal(err)
 		}
-		if _, err := fx.Apps.Deploy(fx.t.Context(), api.ChangeAppRequest{App: name}); err != nil {
-			fx.t.Fatal(err)
+		if _, err := f.Apps.Deploy(f.t.Context(), api.ChangeAppRequest{App: name}); err != nil {
+			f.t.Fatal(err)
 		}
 	}
 }
@@ -72,20 +72,20 @@ type logStream struct {
 }
 
 // open requests a log and returns the response and a function that disconnects.
-func (fx *fixture) open(accept, target string, header ...string) (*http.Response, func()) {
-	fx.t.Helper()
-	ctx, cancel := context.WithCancel(fx.t.Context())
+func (f *fixture) open(accept, target string, header ...string) (*http.Response, func()) {
+	f.t.Helper()
+	ctx, cancel := context.WithCancel(f.t.Context())
 	r, err := http.NewRequestWithContext(ctx, "GET", "http://server/api/v1/apps/"+target, nil)
 	if err != nil {
-		fx.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	r.Header.Set("Accept", accept)
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
-	res, err := fx.client.Do(r)
+	res, err := f.client.Do(r)
 	if err != nil {
-		fx.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return res, func() {
 		cancel()
@@ -93,18 +93,18 @@ func (fx *fixture) open(accept, target string, header ...string) (*http.Response
 	}
 }
 
-func (fx *fixture) read(accept, target string, header ...string) *logStream {
-	fx.t.Helper()
-	res, disconnect := fx.open(accept, target, header...)
+func (f *fixture) read(accept, target string, header ...string) *logStream {
+	f.t.Helper()
+	res, disconnect := f.open(accept, target, header...)
 	if res.StatusCode != http.StatusOK {
-		fx.t.Fatalf("GET %s: status = %s, want 200", target, res.Status)
+		f.t.Fatalf("GET %s: status = %s, want 200", target, res.Status)
 	}
-	return fx.scan(res, disconnect)
+	return f.scan(res, disconnect)
 }
 
 // scan reads a response's lines in the background.
-func (fx *fixture) scan(res *http.Response, disconnect func()) *logStream {
-	a := &logStream{t: fx.t, lines: make(chan string, 100_000), disconnect: disconnect}
+func (f *fixture) scan(res *http.Response, disconnect func()) *logStream {
+	a := &logStream{t: f.t, lines: make(chan string, 100_000), disconnect: disconnect}
 	go func() {
 		defer close(a.lines)
 		defer res.Body.Close()
@@ -117,11 +117,11 @@ func (fx *fixture) scan(res *http.Response, disconnect func()) *logStream {
 
 // drain waits until all goroutines are blocked and returns the new lines,
 // followed by "end" if the response is complete.
-func (a *logStream) drain() (lines []string) {
+func (s *logStream) drain() (lines []string) {
 	synctest.Wait()
 	for {
 		select {
-		case l, ok := <-a.lines:
+		case l, ok := <-s.lines:
 			if !ok {
 				return append(lines, "end")
 			}
@@ -132,10 +132,10 @@ func (a *logStream) drain() (lines []string) {
 	}
 }
 
-func (a *logStream) expect(desc, want string) {
-	a.t.Helper()
-	if got := strings.Join(a.drain(), ", "); got != want {
-		a.t.Errorf("%s: got %q, want %q", desc, got, want)
+func (s *logStream) expect(desc, want string) {
+	s.t.Helper()
+	if got := strings.Join(s.drain(), ", "); got != want {
+		s.t.Errorf("%s: got %q, want %q", desc, got, want)
 	}
 }
 
@@ -146,21 +146,21 @@ type fakeNode struct {
 	seqs map[string]int64
 }
 
-func (fx *fixture) node(name string) *fakeNode {
-	return &fakeNode{fx.Join(fx.t, name), fx.t, map[string]int64{}}
+func (f *fixture) node(name string) *fakeNode {
+	return &fakeNode{f.Join(f.t, name), f.t, map[string]int64{}}
 }
 
 // leases returns the node's history and follow leases.
-func (w *fakeNode) leases() (history, follow []api.LogLease) {
-	w.t.Helper()
+func (n *fakeNode) leases() (history, follow []api.LogLease) {
+	n.t.Helper()
 	synctest.Wait()
-	res, err := w.Logs.Leases(w.Context(w.t.Context()), api.LogLeasesRequest{})
+	res, err := n.Logs.Leases(n.Context(n.t.Context()), api.LogLeasesRequest{})
 	if err != nil {
-		w.t.Fatal(err)
+		n.t.Fatal(err)
 	}
-	if res.Cursor != w.Logs.Cursor(w.ID) || (res.Cursor == 0) != (len(res.Leases) == 0) {
-		w.t.Errorf("inconsistent cursor: Leases() returned %d with %d leases, Cursor() = %d",
-			res.Cursor, len(res.Leases), w.Logs.Cursor(w.ID))
+	if res.Cursor != n.Logs.Cursor(n.ID) || (res.Cursor == 0) != (len(res.Leases) == 0) {
+		n.t.Errorf("inconsistent cursor: Leases() returned %d with %d leases, Cursor() = %d",
+			res.Cursor, len(res.Leases), n.Logs.Cursor(n.ID))
 	}
 	for _, l := range res.Leases {
 		if l.Follow {
@@ -186,34 +186,34 @@ func series(first, last int) (lines []api.LogLine) {
 
 // post sends p for a lease. Seq defaults to the next number and DeploymentID to
 // dep_1.
-func (w *fakeNode) post(lease api.LogLease, p api.PostLogRequest) error {
-	w.t.Helper()
+func (n *fakeNode) post(lease api.LogLease, p api.PostLogRequest) error {
+	n.t.Helper()
 	if p.Seq == 0 {
-		p.Seq = w.seqs[lease.ID] + 1
+		p.Seq = n.seqs[lease.ID] + 1
 	}
-	p.ID, w.seqs[lease.ID] = lease.ID, max(p.Seq, w.seqs[lease.ID])
+	p.ID, n.seqs[lease.ID] = lease.ID, max(p.Seq, n.seqs[lease.ID])
 	if len(p.Lines) > 0 && p.DeploymentID == "" {
 		p.DeploymentID = "dep_1"
 	}
 	if err := p.Validate(); err != nil {
-		w.t.Fatal(err)
+		n.t.Fatal(err)
 	}
-	_, err := w.Logs.Post(w.Context(w.t.Context()), p)
+	_, err := n.Logs.Post(n.Context(n.t.Context()), p)
 	return err
 }
 
-func (w *fakeNode) mustPost(lease api.LogLease, p api.PostLogRequest) {
-	w.t.Helper()
-	if err := w.post(lease, p); err != nil {
-		w.t.Fatal(err)
+func (n *fakeNode) mustPost(lease api.LogLease, p api.PostLogRequest) {
+	n.t.Helper()
+	if err := n.post(lease, p); err != nil {
+		n.t.Fatal(err)
 	}
 }
 
 // sendHistory completes each of the node's history leases with lines.
-func (w *fakeNode) sendHistory(lines ...api.LogLine) {
-	w.t.Helper()
-	history, _ := w.leases()
+func (n *fakeNode) sendHistory(lines ...api.LogLine) {
+	n.t.Helper()
+	history, _ := n.leases()
 	for _, l := range history {
-		w.mustPost(l, api.PostLogRequest{Lines: lines, End: true})
+		n.mustPost(l, api.PostLogRequest{Lines: lines, End: true})
 	}
 }

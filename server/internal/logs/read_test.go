@@ -11,28 +11,28 @@ import (
 )
 
 // deployToTwoNodes joins two nodes and deploys an app to both by label.
-func (fx *fixture) deployToTwoNodes(name string) (web1, web2 *fakeNode) {
-	fx.t.Helper()
+func (f *fixture) deployToTwoNodes(name string) (web1, web2 *fakeNode) {
+	f.t.Helper()
 	join := func(name string) *fakeNode {
-		n := fx.JoinWith(fx.t, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
-		n.Heartbeat(fx.t, api.HeartbeatRequest{})
-		return &fakeNode{n, fx.t, map[string]int64{}}
+		n := f.JoinWith(f.t, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
+		n.Heartbeat(f.t, api.HeartbeatRequest{})
+		return &fakeNode{n, f.t, map[string]int64{}}
 	}
 	web1, web2 = join("web-1"), join("web-2")
 	req := api.PutAppRequest{
 		App: name, AppSpec: api.AppSpec{Image: "x"}, Placement: api.Placement{Labels: api.Labels{"role": "web"}},
 	}
-	if _, err := fx.Apps.Put(fx.t.Context(), req); err != nil {
-		fx.t.Fatal(err)
+	if _, err := f.Apps.Put(f.t.Context(), req); err != nil {
+		f.t.Fatal(err)
 	}
-	fx.deploy(name)
+	f.deploy(name)
 	return web1, web2
 }
 
-func (fx *fixture) deploy(name string) {
-	fx.t.Helper()
-	if _, err := fx.Apps.Deploy(fx.t.Context(), api.ChangeAppRequest{App: name}); err != nil {
-		fx.t.Fatal(err)
+func (f *fixture) deploy(name string) {
+	f.t.Helper()
+	if _, err := f.Apps.Deploy(f.t.Context(), api.ChangeAppRequest{App: name}); err != nil {
+		f.t.Fatal(err)
 	}
 }
 

@@ -232,8 +232,8 @@ type valueRef struct {
 	version int64
 }
 
-func (p valueRef) additionalData() []byte {
-	return fmt.Appendf(nil, "beckon-secret:v1\x00%s\x00%s\x00%d", p.set, p.name, p.version)
+func (r valueRef) additionalData() []byte {
+	return fmt.Appendf(nil, "beckon-secret:v1\x00%s\x00%s\x00%d", r.set, r.name, r.version)
 }
 
 func (k key) seal(p valueRef, value string) []byte {
