@@ -214,3 +214,6 @@ func (c *testServer) startedAt() time.Time {
 	c.asAdmin("GET", api.GetStatus.Path, "").decode(c.t, 200, &status)
 	return status.StartedAt
 }
+
+// sshKey is a valid public key for SSH grants.
+const sshKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8g"

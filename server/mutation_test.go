@@ -144,7 +144,6 @@ func (m *mutationChecker) adminRoutes() {
 	m.call("POST", "/secret-key", "", `{}`)
 	m.call("DELETE", "/secrets/{secret}", "db", "")
 
-	const sshKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8g"
 	grant := m.call("POST", "/access", "", `{"user": "deploy", "all_nodes": true, "key": "`+sshKey+`"}`)
 	m.call("DELETE", "/access/{grant}", grant.ID, "")
 

@@ -30,12 +30,25 @@ func TestListCursors(t *testing.T) {
 	t.Parallel()
 	c := startServer(t, Config{})
 	for _, name := range []string{"web", "db"} {
-		c.join(name)
+		nodeID, _ := c.join(name)
 		c.asAdmin("PUT", "/api/v1/apps/"+name, `{"image": "shop:1", "node": "web"}`)
 		c.asAdmin("POST", "/api/v1/apps/"+name+"/deployments", `{}`)
 		c.asAdmin("POST", "/api/v1/secrets/"+name, `{"values": {"A": "1"}}`)
 		c.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "`+name+`", "scope": "read"}`)
 		c.upload(name, nil)
+
+		execSQL(t, c.store, `UPDATE nodes SET labels = '{"site": "a"}'`)
+		c.asAdmin("POST", "/api/v1/batches",
+			`{"labels": {"site": "a"}, "kind": "stop", "payload": {"app_id": "app_1", "app": "x"}}`)
+		var grant api.Grant
+		c.asAdmin("POST", "/api/v1/access", `{"user": "deploy", "all_nodes": true, "key": "`+sshKey+`"}`).
+			decode(t, 201, &grant)
+		execSQL(t, c.store, `
+			INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at)
+			VALUES ($1, $2, $1, $3, 1, $4)`, "use_"+name, nodeID, grant.ID, grant.CreatedAt.UnixMilli())
+		execSQL(t, c.store, `
+			INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
+			VALUES ($1, $2, 'app_1', 'x', 1, '', 'running', '', '', 1)`, "dep_"+name, nodeID)
 	}
 	get := func(target string) (page api.Page[struct{ ID, Name, Seq any }]) {
 		c.asAdmin("GET", target, "").decode(t, 200, &page)
@@ -57,9 +70,9 @@ func TestListCursors(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: paged items = %v, want %v", path, got, want)
 		}
-	}
-	if len(cursors) < 10 {
-		t.Fatalf("cursors = %v, want one from each of the 10 populated lists", cursors)
+		if cursors[path] == "" {
+			t.Errorf("%s returned no cursor; this test must give it at least two items", path)
+		}
 	}
 
 	for _, path := range listPaths(t) {
