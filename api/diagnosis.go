@@ -88,7 +88,7 @@ func (r ProbeRequest) Validate() error {
 // PostDiagnosis stores the calling node's diagnosis, replacing the previous
 // one.
 var PostDiagnosis = Endpoint[DiagnosisRequest, DiagnosisResponse]{
-	Method: http.MethodPost, Path: "/agent/v1/diagnosis", AllowUnapproved: true,
+	Method: http.MethodPost, Path: "/agent/v1/diagnosis", AllowUnapproved: true, ReplacesState: true,
 }
 
 // DiagnosisRequest carries a diagnosis.

@@ -31,6 +31,7 @@ type Endpoint[Req, Res any] struct {
 	AltContentTypes []string // response types available besides JSON
 	Scope           Scope    // required operator token scope
 	Public          bool     // requires no credentials
+	ReplacesState   bool     // overwrites stored values; implied by PUT
 	AnyProtocol     bool     // exempt from protocol version negotiation
 	AllowUnapproved bool     // available to nodes awaiting approval
 	Errors          []Code   // endpoint-specific codes; see [EndpointInfo.Codes]
@@ -58,6 +59,12 @@ type RawEndpoint struct {
 // HasBody reports whether requests to e have a body.
 func (e Endpoint[Req, Res]) HasBody() bool {
 	return e.Method != http.MethodGet && e.Method != http.MethodDelete
+}
+
+// RequiresBody reports whether an empty body is an error. Other endpoints treat
+// it as {}, but here a body omitted by mistake would erase stored values.
+func (e Endpoint[Req, Res]) RequiresBody() bool {
+	return e.Method == http.MethodPut || e.ReplacesState
 }
 
 // PageRequest holds the pagination parameters embedded in every list request.

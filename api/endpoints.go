@@ -23,6 +23,7 @@ type EndpointInfo struct {
 	Params              reflect.Type
 	Ranges              bool
 	RequestContentType  string
+	RequiresBody        bool
 	ContentType         string
 	AltContentTypes     []string
 	Scope               Scope
@@ -49,7 +50,7 @@ func (e Endpoint[Req, Res]) Describe() EndpointInfo {
 		Errors:          e.Errors,
 	}
 	if e.HasBody() {
-		d.RequestContentType = "application/json"
+		d.RequestContentType, d.RequiresBody = "application/json", e.RequiresBody()
 	}
 	return d
 }

@@ -8,7 +8,7 @@ import "net/http"
 // node or for the whole server. See PROTOCOL.md, "Signed mode".
 var AllowSigned = Endpoint[AllowSignedRequest, Node]{
 	Method: http.MethodPost, Path: "/api/v1/nodes/{node}/allow-signed", Scope: ScopeAdmin,
-	Errors: []Code{NotFound},
+	ReplacesState: true, Errors: []Code{NotFound},
 }
 
 // AllowSignedRequest sets whether a node may use signed mode.

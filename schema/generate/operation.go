@@ -66,7 +66,7 @@ func (d *docBuilder) body(endpoint api.EndpointInfo) object {
 	d.schemas.strict[componentName(endpoint.Request)] = d.strict
 	_, required := d.schemas.structProperties(endpoint.Request, false)
 	body := object{}
-	if len(required) > 0 {
+	if len(required) > 0 || endpoint.RequiresBody {
 		body.add("required", true)
 	}
 	return append(body, entry{"content", content(endpoint.RequestContentType, d.schemas.schemaFor(endpoint.Request))})

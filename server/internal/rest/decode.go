@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"bytes"
 	"compress/gzip"
 	"errors"
 	"io"
@@ -19,6 +20,9 @@ func (b *binding[Req, Res]) decodeRequest(w http.ResponseWriter, r *http.Request
 	if b.endpoint.HasBody() {
 		if body, err = readBody(w, r); err != nil {
 			return req, nil, err
+		}
+		if b.endpoint.RequiresBody() && len(bytes.TrimSpace(body)) == 0 {
+			return req, nil, api.Errorf(api.Invalid, "request body is required; send a JSON object")
 		}
 		if err := b.decoder.decode(body, &req); err != nil {
 			return req, nil, err
