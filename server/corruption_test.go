@@ -34,13 +34,12 @@ var corruptionErrors = map[string]string{
 	"server.pem":            "",
 	"ca.crt":                "",
 	"lock":                  "",
-	"beckon.db.lock":        "",
 	"audit-checkpoint.json": "",
 	archiveFile:             "",
 }
 
 // extraErrors lists the expected errors for specific "file corruption" pairs.
-var extraErrors = map[string]string{"lock directory": "remove it", "beckon.db.lock directory": "remove it"}
+var extraErrors = map[string]string{"lock directory": "remove it"}
 
 // populatedDataDir returns the data directory of a stopped server that has a
 // token, an upload and a secret.

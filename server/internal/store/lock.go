@@ -28,7 +28,8 @@ var ErrLocked = errors.New("in use by another server")
 // and its database. It is advisory: commands such as backup open the database
 // without it. It is released automatically when the process exits.
 type Lock struct {
-	files    []*os.File
+	dir      *os.File
+	sqlite   *os.File      // nil for PostgreSQL
 	postgres *advisoryLock // nil for SQLite
 }
 
@@ -40,13 +41,13 @@ func AcquireLock(ctx context.Context, dir, url string) (*Lock, error) {
 		return nil, err
 	}
 	l := &Lock{}
-	if err := l.lockFile(filepath.Join(dir, DirLockFile)); err != nil {
+	if l.dir, err = lockFile(filepath.Join(dir, DirLockFile)); err != nil {
 		return nil, fmt.Errorf("lock data directory %s: %w", dir, err)
 	}
 	if file, ok := d.(sqlite); ok {
 		// Lock a separate file, because closing a descriptor for the database
 		// itself would drop the POSIX locks that SQLite holds on it.
-		err = l.lockFile(file.realPath() + LockSuffix)
+		l.sqlite, err = lockFile(file.realPath() + LockSuffix)
 	} else {
 		l.postgres, err = acquireAdvisoryLock(ctx, url)
 	}
@@ -76,24 +77,32 @@ func (l *Lock) Release() {
 	if l.postgres != nil {
 		l.postgres.release()
 	}
-	for _, file := range l.files {
-		file.Truncate(0)
-		// Closing is not enough: a child process shares the descriptor, and with
-		// it the lock, between fork and exec.
-		syscall.Flock(int(file.Fd()), syscall.LOCK_UN)
-		file.Close()
+	if l.sqlite != nil {
+		os.Remove(l.sqlite.Name()) // a rejected start or restore must not leave it behind
+		unlockFile(l.sqlite)
 	}
-	l.files, l.postgres = nil, nil
+	if l.dir != nil {
+		unlockFile(l.dir)
+	}
+	*l = Lock{}
+}
+
+func unlockFile(file *os.File) {
+	file.Truncate(0)
+	// Closing is not enough: a child process shares the descriptor, and with
+	// it the lock, between fork and exec.
+	syscall.Flock(int(file.Fd()), syscall.LOCK_UN)
+	file.Close()
 }
 
 // lockFile takes an exclusive flock on path and writes the process ID to it.
-func (l *Lock) lockFile(path string) error {
+func lockFile(path string) (*os.File, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		if _, statErr := os.Lstat(path); statErr == nil {
-			return fmt.Errorf("%w: remove it; the lock file holds no data and is recreated automatically", err)
+			return nil, fmt.Errorf("%w: remove it; the lock file holds no data and is recreated automatically", err)
 		}
-		return err
+		return nil, err
 	}
 	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
@@ -101,14 +110,27 @@ func (l *Lock) lockFile(path string) error {
 	}
 	if err != nil {
 		file.Close()
-		return err
+		return nil, err
+	}
+	if isUnlinked(file) { // its previous holder removed it between the open and the flock
+		file.Close()
+		return lockFile(path)
 	}
 	// The process ID is only for error messages, so a full disk is not an error.
 	if file.Truncate(0) == nil {
 		file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}
-	l.files = append(l.files, file)
-	return nil
+	return file, nil
+}
+
+// isUnlinked reports whether file was removed or replaced after it was opened.
+func isUnlinked(file *os.File) bool {
+	current, err := os.Stat(file.Name())
+	if err != nil {
+		return errors.Is(err, os.ErrNotExist)
+	}
+	opened, err := file.Stat()
+	return err == nil && !os.SameFile(opened, current)
 }
 
 // describeOwner returns " (process N)", or "" if the lock file has no process ID.

@@ -51,6 +51,31 @@ func TestDirectoryLockIsExclusive(t *testing.T) {
 	}
 }
 
+func TestSQLiteLockFileIsRemovedOnRelease(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, "state.db"+store.LockSuffix)
+	if err := os.WriteFile(path, []byte("left by a crash"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	lock, err := lockDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 2 { // a failed attempt must not remove the holder's file
+		_, err := store.AcquireLock(t.Context(), t.TempDir(), "sqlite:"+filepath.Join(dir, "state.db"))
+		if !errors.Is(err, store.ErrLocked) {
+			t.Errorf("AcquireLock() = %v, want ErrLocked", err)
+		}
+	}
+	lock.Release()
+	if err := os.Mkdir(path, 0o700); err != nil {
+		t.Fatalf("the lock file still exists after Release: %v", err)
+	}
+	if _, err := lockDir(dir); err == nil || !strings.Contains(err.Error(), "remove it") {
+		t.Errorf("AcquireLock() with a directory as its lock file = %v, want advice to remove it", err)
+	}
+}
+
 func TestSQLiteLockFollowsSymlinks(t *testing.T) {
 	path, link := filepath.Join(t.TempDir(), "state.db"), filepath.Join(t.TempDir(), "link.db")
 	if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Symlink(path, link)); err != nil {
