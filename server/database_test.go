@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -193,4 +194,25 @@ func TestHistoryIsPrunedSoonAfterStart(t *testing.T) {
 			t.Errorf("got %d events a minute after start, want %d", got, want)
 		}
 	})
+}
+
+func TestShutdownFlushesDespiteStalledClient(t *testing.T) {
+	t.Parallel()
+	url := "sqlite:" + filepath.Join(t.TempDir(), backup.DatabaseFile)
+	synctest.Test(t, func(t *testing.T) {
+		operators := memnet.New()
+		c := startServerOn(t, Config{Database: url}, Listeners{Agents: memnet.New(), Operators: operators})
+		request := &http.Request{Header: http.Header{"Authorization": {"Bearer " + c.token}}}
+		if _, err := c.svc.Operators.Authenticate(request); err != nil {
+			t.Fatal(err)
+		}
+		// A connection that sends no request uses up the shutdown timeout.
+		if _, err := operators.Dial(t.Context(), "tcp", operators.Addr().String()); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+	})
+	if n := countRows(t, openUnchecked(t, url), "operator_tokens WHERE used_at > 0"); n != 1 {
+		t.Errorf("got %d tokens with a last-used time, want 1", n)
+	}
 }

@@ -70,16 +70,24 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 		err = errors.Join(err, shutdown(shutdownCtx, srv.Server))
 	}
 	wg.Wait()
-	flushErr := errors.Join(
-		s.svc.Presence.Flush(shutdownCtx),
-		s.svc.Logs.Sweep(shutdownCtx),
-		s.svc.Audit.Flush(shutdownCtx),
-		s.svc.Operators.Flush(shutdownCtx),
-	)
-	if flushErr != nil {
-		s.cfg.Log.Warn("failed to flush buffered state at shutdown", "err", flushErr)
-	}
+	s.flushBuffers()
 	return err
+}
+
+// flushBuffers stores the state that services buffer in memory. It has its own
+// timeout, because a stalled client can use up the one for in-flight requests.
+func (s *Server) flushBuffers() {
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer cancel()
+	err := errors.Join(
+		s.svc.Presence.Flush(ctx),
+		s.svc.Logs.Sweep(ctx),
+		s.svc.Audit.Flush(ctx),
+		s.svc.Operators.Flush(ctx),
+	)
+	if err != nil {
+		s.cfg.Log.Warn("failed to flush buffered state at shutdown", "err", err)
+	}
 }
 
 // boundServer is an HTTP server and its listener.
