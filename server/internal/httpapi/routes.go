@@ -68,8 +68,7 @@ func (s *Server) serveStream(w http.ResponseWriter, r *http.Request) error {
 	caller := auth.CallerFrom(r.Context())
 	ctx, cancel := context.WithTimeout(r.Context(), caller.ExpiresAt.Sub(s.cfg.Clock()))
 	defer cancel()
-	cursors := func() []byte { return s.svc.Heartbeats.CursorsJSON(ctx, caller.Node) }
-	return s.svc.Hub.Streams.Serve(w, r.WithContext(ctx), caller.Node, cursors)
+	return s.svc.Hub.Streams.Serve(w, r.WithContext(ctx), caller.Node, s.svc.Heartbeats)
 }
 
 // appLogs implements [api.GetAppLogs].

@@ -42,15 +42,24 @@ func newStreams(maxAge time.Duration) *Streams {
 	return &Streams{maxAge: maxAge, events: s, conns: map[string]*conn{}}
 }
 
+// A CursorSource provides the data that streams send.
+type CursorSource interface {
+	// CursorsJSON returns the node's encoded cursors, or nil if they are
+	// temporarily unavailable.
+	CursorsJSON(ctx context.Context, nodeID string) []byte
+}
+
 // Serve serves a node's event stream until the client disconnects, the stream
-// is replaced or closed, or r's context is done. loadCursors returns the node's
-// encoded cursors, or nil if they are temporarily unavailable.
+// is replaced or closed, or r's context is done.
 //
 // If Serve returns an error, it has not written a response.
-func (s *Streams) Serve(w http.ResponseWriter, r *http.Request, node string, loadCursors func() []byte) error {
+func (s *Streams) Serve(w http.ResponseWriter, r *http.Request, node string, cursors CursorSource) error {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	c := &conn{events: s.events, streamID: rand.Text(), cancel: cancel, loadCursors: loadCursors, dirty: true}
+	c := &conn{
+		events: s.events, streamID: rand.Text(), ctx: r.Context(), cancel: cancel,
+		node: node, cursors: cursors, dirty: true,
+	}
 	if !s.add(node, c) {
 		return api.Errorf(api.Unavailable, "the server is shutting down")
 	}

@@ -70,22 +70,24 @@ func (f *fixture) serve(w http.ResponseWriter, r *http.Request) {
 		f.Nudge(largeNode)
 		return
 	}
-	loadCursors := func() []byte {
-		text := strconv.AppendInt(nil, f.version.Load(), 10)
-		switch {
-		case text[0] == '-':
-			return nil
-		case r.URL.Path == largeNode:
-			text = append(text, bytes.Repeat([]byte{' '}, 200<<10)...)
-		}
-		return text
-	}
 	f.serving.Add(1)
 	defer f.serving.Done()
 	w = earlyNudgeWriter{w, func() { f.Nudge(r.URL.Path) }, f.flushDelay}
-	if err := f.Streams.Serve(w, r, r.URL.Path, loadCursors); err != nil {
+	if err := f.Streams.Serve(w, r, r.URL.Path, f); err != nil {
 		http.Error(w, err.Error(), api.AsError(err).Status)
 	}
+}
+
+// CursorsJSON implements [nudge.CursorSource].
+func (f *fixture) CursorsJSON(_ context.Context, node string) []byte {
+	text := strconv.AppendInt(nil, f.version.Load(), 10)
+	switch {
+	case text[0] == '-':
+		return nil
+	case node == largeNode:
+		text = append(text, bytes.Repeat([]byte{' '}, 200<<10)...)
+	}
+	return text
 }
 
 // earlyNudgeWriter sends a nudge when the sse library sets headers. The client
