@@ -88,7 +88,7 @@ func open(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, errors.Join(err, st.Close())
 	}
-	filesDir := filepath.Join(cfg.DataDir, "files")
+	filesDir := filepath.Join(cfg.DataDir, backup.UploadsDir)
 	if err := durable.EnsurePrivateDir(filesDir); err != nil {
 		return nil, errors.Join(fmt.Errorf("create upload directory: %w", err), st.Close())
 	}

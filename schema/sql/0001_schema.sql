@@ -291,7 +291,7 @@ CREATE TABLE secret_reads (
   local_user  TEXT NOT NULL,
   command     TEXT NOT NULL,
   at          BIGINT NOT NULL,
-  refused     BOOLEAN NOT NULL,
+  denied      BOOLEAN NOT NULL,
   received_at BIGINT NOT NULL,
   PRIMARY KEY (node_id, id)
 );

@@ -31,7 +31,7 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 			VALUES ('bat_1', 'stop', '{}', '{}', 0, 0, 0, FALSE, 'done', 0)`)
 		f.Exec(t, `INSERT INTO batch_nodes (batch_id, node_id) VALUES ('bat_1', $1)`, purged.ID)
 		f.Exec(t, `INSERT INTO log_leases (id, node_id, app_id) VALUES ('log_1', $1, 'app_1')`, purged.ID)
-		f.Exec(t, `INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, refused, received_at)
+		f.Exec(t, `INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, denied, received_at)
 			VALUES ($1, 'e.1.r.1', 'db', 1, 'root', 'psql', 0, FALSE, 0)`, purged.ID)
 		f.Exec(t, `INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, labels, all_nodes, created_at, expires_at)
 			VALUES ('grant_1', 'root', '', '', '', '[]', '{}', FALSE, 0, 0)`)

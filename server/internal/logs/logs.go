@@ -67,7 +67,7 @@ func (s *Service) Cursor(node string) int64 {
 	return s.cursors[node]
 }
 
-// Leases handles [api.LogLeases]. It returns the calling node's leases.
+// Leases handles [api.ListLogLeases]. It returns the calling node's leases.
 func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.LogLeasesResponse, err error) {
 	caller, expires := auth.CallerFrom(ctx), s.clock().UTC().Add(api.LogLeaseTTL)
 	res.Leases = []api.LogLease{}

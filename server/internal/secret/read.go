@@ -41,7 +41,7 @@ func (s *Service) RecordReads(
 				}
 			}
 			_, err := tx.Exec(`
-				INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, refused, received_at)
+				INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, denied, received_at)
 				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9) ON CONFLICT DO NOTHING`,
 				caller.Node, r.ID, r.Set, r.Version, r.User, r.Command, tx.ClampMillis(r.At), r.Denied, tx.Now.UnixMilli())
 			if err != nil {
@@ -50,8 +50,8 @@ func (s *Service) RecordReads(
 		}
 		_, err := tx.Exec(`
 			DELETE FROM secret_reads WHERE node_id = $1 AND id IN (
-				SELECT id FROM (SELECT id, ROW_NUMBER() OVER (PARTITION BY refused ORDER BY received_at DESC, at DESC, id DESC) AS n
-					FROM secret_reads WHERE node_id = $1) AS kept WHERE n > $2)`, caller.Node, maxReads)
+				SELECT id FROM (SELECT id, ROW_NUMBER() OVER (PARTITION BY denied ORDER BY received_at DESC, at DESC, id DESC) AS n
+					FROM secret_reads WHERE node_id = $1) AS ranked WHERE n > $2)`, caller.Node, maxReads)
 		if err != nil {
 			return fmt.Errorf("prune secret reads: %w", err)
 		}
@@ -65,7 +65,7 @@ func recordDenial(tx *store.Tx, node string, r api.SecretRead) error {
 	var suppress bool
 	err := tx.QueryRow(`
 		SELECT COUNT(DISTINCT secret || ' ' || local_user) >= $6 OR COUNT(CASE WHEN id = $2 OR secret = $3 AND local_user = $4 THEN 1 END) > 0
-		FROM secret_reads WHERE node_id = $1 AND (id = $2 OR refused AND received_at > $5)`,
+		FROM secret_reads WHERE node_id = $1 AND (id = $2 OR denied AND received_at > $5)`,
 		node, r.ID, r.Set, r.User, tx.Now.Add(-eventCooldown).UnixMilli(), maxDeniedPairs).Scan(&suppress)
 	if err != nil {
 		return fmt.Errorf("check recent denials: %w", err)
@@ -82,7 +82,7 @@ func recordDenial(tx *store.Tx, node string, r api.SecretRead) error {
 // recentReads returns the 50 most recent reads of a set.
 func recentReads(tx *store.Tx, s set) ([]api.NodeSecretRead, error) {
 	rows, err := tx.Query(`
-		SELECT r.node_id, n.name, r.id, r.secret, r.version, r.local_user, r.command, r.at, r.refused
+		SELECT r.node_id, n.name, r.id, r.secret, r.version, r.local_user, r.command, r.at, r.denied
 		FROM secret_reads r JOIN nodes n ON n.id = r.node_id
 		WHERE r.secret = $1 AND r.received_at >= $2 ORDER BY r.received_at DESC, r.at DESC, r.id DESC LIMIT 50`,
 		s.name, s.created)

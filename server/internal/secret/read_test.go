@@ -58,14 +58,14 @@ func TestRecordReads(t *testing.T) {
 		post(a, denial("e1.1.r1.2"), denial("e1.1.r1.3"))
 		wantEvents(1)
 		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000)
-			INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, refused, received_at)
+			INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, denied, received_at)
 			SELECT $1, 'e1.1.r2.' || i, 'db', 0, 'www', 'sh', 0, TRUE, $2 FROM n`, a.ID, f.Clock.Now().UnixMilli())
 		post(a, denial("e1.1.r1.4"))
 		wantEvents(1)
-		if n := f.Count(t, `FROM secret_reads WHERE node_id = $1 AND refused`, a.ID); n != 1000 {
+		if n := f.Count(t, `FROM secret_reads WHERE node_id = $1 AND denied`, a.ID); n != 1000 {
 			t.Errorf("stored denials = %d, want 1000", n)
 		}
-		if n := f.Count(t, `FROM secret_reads WHERE NOT refused`); n != 3 {
+		if n := f.Count(t, `FROM secret_reads WHERE NOT denied`); n != 3 {
 			t.Errorf("stored successful reads = %d, want 3", n)
 		}
 		if got := listReads(); len(got) != 50 || !got[0].Denied {
