@@ -786,6 +786,7 @@ paths:
           schema:
             type: string
       requestBody:
+        required: true
         content:
           application/json:
             schema:
@@ -875,6 +876,7 @@ paths:
         - $ref: '#/components/parameters/WriteOptions.IdempotencyKey'
         - $ref: '#/components/parameters/WriteOptions.Wait'
       requestBody:
+        required: true
         content:
           application/json:
             schema:
@@ -940,6 +942,7 @@ paths:
             minLength: 1
             maxLength: 40
       requestBody:
+        required: true
         content:
           application/json:
             schema:
