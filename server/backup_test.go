@@ -187,7 +187,7 @@ func dropSchema(t *testing.T, url, schema string) {
 	}
 }
 
-// An invalid backup fails with a one-line error and leaves only the lock files.
+// An invalid backup fails with a one-line error and leaves only the lock file.
 func TestRestoreRejectsInvalidBackups(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
@@ -226,8 +226,8 @@ func TestRestoreRejectsInvalidBackups(t *testing.T) {
 		if !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: want %q, got %v", name, c.want, err)
 		}
-		if remaining := durabletest.Files(t, cfg.DataDir); len(remaining) != 2 {
-			t.Errorf("%s: data directory contains %v, want only the lock files", name, slices.Sorted(maps.Keys(remaining)))
+		if remaining := durabletest.Files(t, cfg.DataDir); len(remaining) != 1 {
+			t.Errorf("%s: data directory contains %v, want only the lock file", name, slices.Sorted(maps.Keys(remaining)))
 		}
 	}
 	intact := Config{DataDir: filepath.Join(t.TempDir(), "data")}
@@ -270,8 +270,8 @@ func TestRestoreFailsOnNewerSchemaOrFullDisk(t *testing.T) {
 		bytes.NewReader(old), RestoreOptions{}); !errors.Is(err, api.StorageFull) {
 		t.Errorf("Restore() on a full disk = %v, want storage_full", err)
 	}
-	if remaining := durabletest.Files(t, small); len(remaining) != 2 {
-		t.Errorf("data directory contains %v, want only the lock files", slices.Sorted(maps.Keys(remaining)))
+	if remaining := durabletest.Files(t, small); len(remaining) != 1 {
+		t.Errorf("data directory contains %v, want only the lock file", slices.Sorted(maps.Keys(remaining)))
 	}
 }
 
