@@ -93,8 +93,8 @@ func TestParseAgentSession(t *testing.T) {
 		"a.1.", "a.9223372036854775808.b", "a. 1.b", "a.1.b ", "a.1.b\n",
 		"a b.1.c", "a.1.ü", long + "e.1.b", "a.1." + long + "e", "a.1.5.b", "a,1,b",
 	} {
-		if got, err := api.ParseAgentSession(text); !errors.Is(err, api.Invalid) ||
-			!strings.Contains(err.Error(), api.HeaderAgentSession) {
+		got, err := api.ParseAgentSession(text)
+		if !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), api.HeaderAgentSession) {
 			t.Errorf("ParseAgentSession(%q) = %+v, %v; want an Invalid error naming the header", text, got, err)
 		}
 	}

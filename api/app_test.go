@@ -105,8 +105,8 @@ func TestPublish(t *testing.T) {
 	} {
 		spec := validSpec()
 		spec.Publish = text
-		if err := spec.Validate(); want != (err == nil) ||
-			err != nil && !strings.Contains(err.Error(), "publish must be ADDR:PORT") {
+		err := spec.Validate()
+		if want != (err == nil) || err != nil && !strings.Contains(err.Error(), "publish must be ADDR:PORT") {
 			t.Errorf("Validate() with publish %q = %v, want valid = %v", text, err, want)
 		}
 	}
@@ -156,8 +156,8 @@ func TestDeployPayload(t *testing.T) {
 		"app is required": func(p *api.DeployPayload) { p.App = "a/b" },
 		"image":           func(p *api.DeployPayload) { p.Image = "" },
 	} {
-		if err := payload(mutate).Validate(); !errors.Is(err, api.Invalid) ||
-			!strings.Contains(api.AsError(err).Detail, name) {
+		err := payload(mutate).Validate()
+		if !errors.Is(err, api.Invalid) || !strings.Contains(api.AsError(err).Detail, name) {
 			t.Errorf("Validate() = %v, want an Invalid error containing %q", err, name)
 		}
 	}

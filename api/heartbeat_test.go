@@ -32,7 +32,8 @@ func decodeHeartbeat(t *testing.T, fields string) api.HeartbeatRequest {
 // the heartbeat.
 func TestHeartbeatDropsInvalidFields(t *testing.T) {
 	validFields := `"seq": 7, "process": {"rss_bytes": 5, "goroutines": 3}, "wake": {"transport": "stream"}, "applied": {"commands": 41}, "unacked_results": ["cmd_1"]`
-	if req := decodeHeartbeat(t, validFields); req.Dropped != nil || req.Seq != 7 ||
+	req := decodeHeartbeat(t, validFields)
+	if req.Dropped != nil || req.Seq != 7 ||
 		req.Process.Goroutines != 3 || req.Applied.Commands != 41 ||
 		req.Wake.Transport != "stream" || len(req.UnackedResults) != 1 {
 		t.Errorf("valid heartbeat decoded as %+v, want all fields retained", req)

@@ -61,7 +61,8 @@ func TestHealthDropsInvalidFields(t *testing.T) {
 		`"health": {"features": ["a", "a", "has space"], "runtimes": {"docker": {"available": false, "reason": "absent", "message": "`+
 			strings.Repeat("x", 5000)+`"}, "process": {"available": true}}}`)
 	h := req.Health
-	if d := h.Runtimes["docker"]; req.Dropped != nil || d.Available ||
+	d := h.Runtimes["docker"]
+	if req.Dropped != nil || d.Available ||
 		d.Reason != "absent" || len(d.Message) > 4096 || len(d.Message) < 4000 ||
 		!h.Runtimes["process"].Available || !slices.Equal(h.Features, []string{"a"}) {
 		t.Errorf("Health = %+v, Dropped = %v; want sanitized values and nothing dropped", h, req.Dropped)

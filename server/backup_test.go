@@ -149,8 +149,8 @@ func TestBackupMovesBetweenDatabases(t *testing.T) {
 				t.Errorf("Restore() into a non-empty database = %v, want conflict", err)
 			}
 			var res backup.RestoreResult
-			if res, err = Restore(t.Context(), next, bytes.NewReader(data),
-				RestoreOptions{Replace: true}); res.PreviousSchema == "" || res.PreviousDir != "" {
+			res, err = Restore(t.Context(), next, bytes.NewReader(data), RestoreOptions{Replace: true})
+			if res.PreviousSchema == "" || res.PreviousDir != "" {
 				t.Errorf("Restore() = %+v, want a previous schema and no previous directory", res)
 			}
 			defer dropSchema(t, postgres, res.PreviousSchema)
@@ -231,8 +231,8 @@ func TestRestoreRejectsInvalidBackups(t *testing.T) {
 		}
 	}
 	intact := Config{DataDir: filepath.Join(t.TempDir(), "data")}
-	if _, err := Restore(t.Context(), intact, bytes.NewReader(encrypted),
-		RestoreOptions{Passphrase: passphrase}); err != nil {
+	_, err := Restore(t.Context(), intact, bytes.NewReader(encrypted), RestoreOptions{Passphrase: passphrase})
+	if err != nil {
 		t.Errorf("Restore() with the correct passphrase = %v", err)
 	}
 	wantHealthy(t, "correct passphrase", intact) // shows that the backup included the external secret key
@@ -422,8 +422,8 @@ func TestCheckReportsCorruptComponent(t *testing.T) {
 			}
 		}
 	}
-	if all, err := Check(t.Context(), Config{DataDir: t.TempDir()}); err != nil ||
-		len(all) == 0 || all[0].Status != CheckFailure {
+	all, err := Check(t.Context(), Config{DataDir: t.TempDir()})
+	if err != nil || len(all) == 0 || all[0].Status != CheckFailure {
 		t.Errorf("Check() of an empty directory = %+v, %v; want a failure", all, err)
 	}
 }

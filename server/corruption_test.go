@@ -86,15 +86,17 @@ func TestStartWithCorruptFiles(t *testing.T) {
 			}
 			if wantErr += extraErrors[what]; wantErr != "" {
 				wantStartError(t, what, dir, path, wantErr)
-				if err := errors.Join(os.RemoveAll(path),
-					os.WriteFile(path, []byte(durabletest.Files(t, intact)[name]), 0o600)); err != nil {
+				err := errors.Join(os.RemoveAll(path),
+					os.WriteFile(path, []byte(durabletest.Files(t, intact)[name]), 0o600))
+				if err != nil {
 					t.Fatal(err)
 				}
 			}
 			if got := wantStarts(t, what, dir); got != identity {
 				t.Errorf("%s: server identity changed", what)
 			}
-			if info, err := os.Stat(path); err != nil ||
+			info, err := os.Stat(path)
+			if err != nil ||
 				(name == "keys.json" || name == "server.pem" || name == "secret.key") && info.Mode() != 0o600 {
 				t.Errorf("%s: Stat() = %v, %v; want the file to exist, with mode 0600 for keys", what, info, err)
 			}
@@ -116,8 +118,8 @@ func wantStarts(t *testing.T, what, dir string) (identity string) {
 		t.Errorf("%s: operator tokens were lost (error: %v)", what, err)
 	}
 	uploaded, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), "")
-	if text, readErr := os.ReadFile(filepath.Join(dir, archiveFile)); uploaded.Created ||
-		string(text) != archive || errors.Join(err, readErr) != nil {
+	text, readErr := os.ReadFile(filepath.Join(dir, archiveFile))
+	if uploaded.Created || string(text) != archive || errors.Join(err, readErr) != nil {
 		t.Errorf("%s: repeated upload = %+v, %q, %v; want the existing file intact",
 			what, uploaded, text, errors.Join(err, readErr))
 	}
@@ -154,8 +156,8 @@ func TestMissingDatabaseOrKeysAreNotRecreated(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantStartError(t, "no database", dir, database, "is missing: restore it from a backup")
-	if _, err := MintToken(t.Context(), Config{DataDir: dir}); err == nil ||
-		!strings.Contains(err.Error(), "is missing") {
+	_, err := MintToken(t.Context(), Config{DataDir: dir})
+	if err == nil || !strings.Contains(err.Error(), "is missing") {
 		t.Errorf("MintToken() = %v, want a missing database error", err)
 	}
 

@@ -90,8 +90,8 @@ func TestUploadBodyFraming(t *testing.T) {
 		}
 		return string(resp)
 	}
-	if got := rawUpload(fmt.Sprintf("Content-Length: %d\r\nExpect: 100-continue", api.MaxFile+1),
-		""); !strings.HasPrefix(got, "HTTP/1.1 413 ") || !strings.Contains(got, "too_large") {
+	got := rawUpload(fmt.Sprintf("Content-Length: %d\r\nExpect: 100-continue", api.MaxFile+1), "")
+	if !strings.HasPrefix(got, "HTTP/1.1 413 ") || !strings.Contains(got, "too_large") {
 		t.Errorf("oversized upload: got %s, want 413", got)
 	}
 	rawUpload("Content-Length: 10", "123")

@@ -39,8 +39,8 @@ func TestIdempotencyKeyReplaysResponse(t *testing.T) {
 		}
 		c.sendWithKey("k1", "POST", "/api/v1/commands", strings.Replace(stopWeb, "app_1", "app_2", 1)).wantError(t,
 			"another body", api.IdempotencyKeyReused)
-		if got := c.sendWithKey("k2", "POST", "/api/v1/commands", stopWeb); got.StatusCode != 201 ||
-			string(got.body) == string(first.body) {
+		got := c.sendWithKey("k2", "POST", "/api/v1/commands", stopWeb)
+		if got.StatusCode != 201 || string(got.body) == string(first.body) {
 			t.Errorf("different key: got %d %s, want a new command", got.StatusCode, got.body)
 		}
 		if got := c.sendWithKey("k1", "PUT", "/api/v1/apps/shop",

@@ -28,8 +28,8 @@ type scrapeResult struct {
 func (c *testServer) scrape() scrapeResult {
 	c.t.Helper()
 	got := c.asAdmin("GET", "/metrics", "")
-	if contentType := got.Header.Get("Content-Type"); got.StatusCode != 200 ||
-		!strings.HasPrefix(contentType, "text/plain; version=0.0.4") {
+	contentType := got.Header.Get("Content-Type")
+	if got.StatusCode != 200 || !strings.HasPrefix(contentType, "text/plain; version=0.0.4") {
 		c.t.Fatalf("GET /metrics = %d, %s: %s; want the text format", got.StatusCode, contentType, got.body)
 	}
 	parser := expfmt.NewTextParser(model.LegacyValidation)
@@ -165,8 +165,8 @@ func TestMetrics(t *testing.T) {
 				t.Errorf("unexpected series %s: it has a client-controlled label or an unknown condition", name)
 			}
 		}
-		if got := scraped.labels["beckon_node_info"]; !slices.Contains(got, "label_site") ||
-			!slices.Contains(got, "label_a_b") {
+		got := scraped.labels["beckon_node_info"]
+		if !slices.Contains(got, "label_site") || !slices.Contains(got, "label_a_b") {
 			t.Errorf("beckon_node_info labels = %v, want label_site and label_a_b", got)
 		}
 	})
@@ -244,8 +244,8 @@ func TestMetricsContentNegotiation(t *testing.T) {
 		got := c.send(http.DefaultClient, "GET", c.operatorURL+"/metrics", "", http.Header{
 			"Authorization": {"Bearer " + c.token}, "Accept": {accept},
 		})
-		if contentType := got.Header.Get("Content-Type"); got.StatusCode != 200 ||
-			!strings.HasPrefix(contentType, want) || len(got.body) == 0 {
+		contentType := got.Header.Get("Content-Type")
+		if got.StatusCode != 200 || !strings.HasPrefix(contentType, want) || len(got.body) == 0 {
 			t.Errorf("Accept %s: got %d, %s; want 200, %s", accept, got.StatusCode, contentType, want)
 		}
 		if strings.HasPrefix(want, "application/open") && !strings.HasSuffix(string(got.body), "# EOF\n") {

@@ -174,8 +174,8 @@ func TestAgentMiddlewareOrder(t *testing.T) {
 	node, anonymous := c.client(true, certificate), c.client(true, nil)
 	withProtocol := func(protocol string) http.Header { return http.Header{"X-Protocol": {protocol}} }
 	for _, protocol := range []string{"0", "1", "99", "2147483647"} {
-		if got := c.send(anonymous, "GET", c.agentURL+"/agent/v1/trust?nonce=n",
-			"", withProtocol(protocol)); got.StatusCode != 200 {
+		got := c.send(anonymous, "GET", c.agentURL+"/agent/v1/trust?nonce=n", "", withProtocol(protocol))
+		if got.StatusCode != 200 {
 			t.Errorf("trust with protocol %s = %d, want 200", protocol, got.StatusCode)
 		}
 		c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).wantError(t,
@@ -261,8 +261,8 @@ func TestAgentHeaderValidation(t *testing.T) {
 		"X-Agent-Session":         "e-1.12.r_2",
 		"X-Forwarded-Client-Cert": "Subject=CN=evil",
 	} {
-		if got := c.send(node, "POST", c.agentURL+"/agent/v1/heartbeat",
-			heartbeatJSON, http.Header{name: {value}}); got.StatusCode != 200 {
+		got := c.send(node, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, http.Header{name: {value}})
+		if got.StatusCode != 200 {
 			t.Errorf("%s %q: got %d, %s; want 200", name, value, got.StatusCode, got.body)
 		}
 	}

@@ -27,8 +27,9 @@ func TestDiagnosticsEndpoints(t *testing.T) {
 		c.send(node, "POST", url, body, nil).wantError(t, body[:30], api.Invalid)
 	}
 	for _, output := range []string{`{"findings": [{"check": "dns", "status": "\u001b[2J"}]}`, `[]`} { // invalid output must not use the nil transaction
-		if err := (command.DiagnosticsObserver{}).CommandChanged(nil, command.Command{NodeID: id},
-			api.Succeeded, &api.Result{Output: json.RawMessage(output)}); err != nil {
+		err := (command.DiagnosticsObserver{}).CommandChanged(nil, command.Command{NodeID: id},
+			api.Succeeded, &api.Result{Output: json.RawMessage(output)})
+		if err != nil {
 			t.Error(err)
 		}
 	}

@@ -53,7 +53,8 @@ func TestScopes(t *testing.T) {
 				continue
 			}
 			got.wantError(t, what, api.InsufficientScope)
-			if detail := got.problem(t).Detail; !strings.Contains(detail, "scope "+string(endpoint.Scope)) ||
+			detail := got.problem(t).Detail
+			if !strings.Contains(detail, "scope "+string(endpoint.Scope)) ||
 				!strings.Contains(detail, "has "+string(scope)) {
 				t.Errorf("%s: error %q does not name the required and actual scopes", what, detail)
 			}

@@ -109,8 +109,8 @@ func TestSignedRequests(t *testing.T) {
 	expect("an unknown key", c.sign(unknownKey, "GET", "/agent/v1/cursors", ""), 401, api.NodeUnknown, false)
 
 	certClient := c.client(true, certificate)
-	if got := c.send(certClient, "GET", c.agentURL+"/agent/v1/cursors", "", nil); got.StatusCode != 200 ||
-		got.Header.Get(api.HeaderSignature) != "" {
+	got := c.send(certClient, "GET", c.agentURL+"/agent/v1/cursors", "", nil)
+	if got.StatusCode != 200 || got.Header.Get(api.HeaderSignature) != "" {
 		t.Errorf("with a client certificate: got %d, %v; want an unsigned 200", got.StatusCode, got.Header)
 	}
 	c.asAdmin("POST", "/api/v1/nodes/one/revoke", "")

@@ -287,8 +287,8 @@ func TestProxyResponsesAreIntermediaryErrors(t *testing.T) {
 			if !ok || !reflect.DeepEqual(result, api.AckResponse{}) {
 				t.Fatalf("Call() = %+v, %v; want a zero response and an IntermediaryError", result, err)
 			}
-			if _, isAPIError := errors.AsType[*api.Error](err); isAPIError ||
-				fmt.Sprint(w.Status) != c.status[:3] || w.RetryAfter != c.want.RetryAfter {
+			_, isAPIError := errors.AsType[*api.Error](err)
+			if isAPIError || fmt.Sprint(w.Status) != c.status[:3] || w.RetryAfter != c.want.RetryAfter {
 				t.Errorf("error = %#v, want status %s, RetryAfter %v and no API code", w, c.status, c.want.RetryAfter)
 			}
 			for _, substring := range c.wantErr {
@@ -343,8 +343,8 @@ func TestMalformedHTTPIsNotAnAPIError(t *testing.T) {
 			if err == nil || !reflect.DeepEqual(result, api.AckResponse{}) {
 				t.Errorf("Call() = %+v, want a zero response and an error", result)
 			}
-			if _, isAPIError := errors.AsType[*api.Error](err); isAPIError ||
-				errors.Is(err, client.ErrNotModified) || errors.Is(err, context.DeadlineExceeded) {
+			_, isAPIError := errors.AsType[*api.Error](err)
+			if isAPIError || errors.Is(err, client.ErrNotModified) || errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("Call() error = %v, want a network error", err)
 			}
 		})

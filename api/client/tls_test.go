@@ -348,8 +348,8 @@ func TestResumedConnectionIsVerified(t *testing.T) {
 
 func TestEmptyChainIsRejected(t *testing.T) {
 	config := client.PinnedTLS(time.Now, "x")
-	if err := config.VerifyConnection(tls.ConnectionState{}); err == nil ||
-		!strings.Contains(err.Error(), "no certificate") {
+	err := config.VerifyConnection(tls.ConnectionState{})
+	if err == nil || !strings.Contains(err.Error(), "no certificate") {
 		t.Errorf("VerifyConnection() = %v, want a missing certificate error", err)
 	}
 }

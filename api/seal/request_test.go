@@ -231,8 +231,8 @@ func TestSigningRequiresCoveredHeaders(t *testing.T) {
 		t.Errorf("SignResponse() for an unsigned request = %v, want SignatureInvalid", err)
 	}
 	r.Header.Del(api.HeaderAgentSession)
-	if err := seal.SignRequest(r, key, signedAt); !errors.Is(err, api.SignatureInvalid) ||
-		!strings.Contains(err.Error(), api.HeaderAgentSession) {
+	err := seal.SignRequest(r, key, signedAt)
+	if !errors.Is(err, api.SignatureInvalid) || !strings.Contains(err.Error(), api.HeaderAgentSession) {
 		t.Errorf("SignRequest() without a session = %v, want SignatureInvalid naming the header", err)
 	}
 }

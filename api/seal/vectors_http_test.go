@@ -236,8 +236,8 @@ func TestResponseVectors(t *testing.T) {
 		if (err != nil) != (c.Error == "intermediary") || !public.Equal(publicOf(c.Seed)) || KeyID(public) != c.KeyID {
 			t.Errorf("%s: VerifyResponse() = %v, want error %q; %s", c.Name, err, c.Error, updateHint)
 		}
-		if covered, _ := responseComponents(resp.Header, r, c.Response.Status); err == nil &&
-			c.Base != baseOf(resp.Header, covered, tagServer) {
+		covered, _ := responseComponents(resp.Header, r, c.Response.Status)
+		if err == nil && c.Base != baseOf(resp.Header, covered, tagServer) {
 			t.Errorf("%s: signature base mismatch; %s", c.Name, updateHint)
 		}
 	}

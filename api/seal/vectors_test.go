@@ -359,8 +359,8 @@ func generateSeals(t *testing.T) []sealCase {
 			t.Fatal(err)
 		}
 		cryptotest.SetGlobalRandom(t, uint64(i))
-		if c.Sealed, err = Seal(key.PublicKey(), c.info(), []byte(c.Plaintext)); err != nil ||
-			!bytes.HasPrefix(c.Sealed, ephemeral.PublicKey().Bytes()) {
+		c.Sealed, err = Seal(key.PublicKey(), c.info(), []byte(c.Plaintext))
+		if err != nil || !bytes.HasPrefix(c.Sealed, ephemeral.PublicKey().Bytes()) {
 			t.Fatalf("Seal() did not use the expected ephemeral key (error: %v)", err)
 		}
 		c.Ephemeral = ephemeral.Bytes()

@@ -105,8 +105,8 @@ func (cn *curlNode) findProcesses() (pids []int) {
 	}
 	for _, path := range all {
 		text, _ := os.ReadFile(path) // the process may have exited
-		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil &&
-			bytes.Contains(text, []byte(cn.state)) {
+		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path)))
+		if err == nil && bytes.Contains(text, []byte(cn.state)) {
 			pids = append(pids, pid)
 		}
 	}
@@ -169,8 +169,8 @@ func TestCurlAgentLifecycle(t *testing.T) {
 	s := newCurlNode(t)
 	address := s.token.URL
 	wrongPin := strings.Repeat("0", 64)
-	if code, err := s.run("", address, s.state, s.token.Token, wrongPin).Wait(wait.Timeout); code != 1 ||
-		!strings.Contains(s.process.Stderr(), "token was not sent") {
+	code, err := s.run("", address, s.state, s.token.Token, wrongPin).Wait(wait.Timeout)
+	if code != 1 || !strings.Contains(s.process.Stderr(), "token was not sent") {
 		t.Fatalf("exit code with a wrong pin = %d (error: %v), want 1\n%s", code, err, s.process.Stderr())
 	}
 	if token := cluster.Must(s.cluster, api.ListJoinTokens,
@@ -179,8 +179,8 @@ func TestCurlAgentLifecycle(t *testing.T) {
 	}
 
 	s.start("", address, s.state, s.token.Token, "SHA256 Fingerprint="+strings.ToUpper(s.token.CASHA256))
-	if n := s.getNode(); n.Wake == nil || n.Wake.Transport != "long_poll" ||
-		n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
+	n := s.getNode()
+	if n.Wake == nil || n.Wake.Transport != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
 		t.Errorf("node = %+v, want long polling and host resources", n)
 	}
 	c := s.send("stop", 60)

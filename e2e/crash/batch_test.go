@@ -115,8 +115,8 @@ func (f *batchFixture) waitForBatch(
 ) {
 	f.t.Helper()
 	wait.For(f.t, what, func() error {
-		if b := cluster.Must(f.cluster, api.GetBatch, api.BatchRequest{ID: id}); b.State != state ||
-			b.Waiting != waiting || !maps.Equal(b.Commands, commands) {
+		b := cluster.Must(f.cluster, api.GetBatch, api.BatchRequest{ID: id})
+		if b.State != state || b.Waiting != waiting || !maps.Equal(b.Commands, commands) {
 			return fmt.Errorf("%s: batch is %+v", f.label(), b)
 		}
 		return nil
@@ -133,8 +133,8 @@ func (f *batchFixture) testRestart(point crashPoint) {
 	f.waitForBatch("the batch to finish",
 		id, api.BatchDone, 0, map[api.State]int{api.Succeeded: 2}, "batch_created", "batch_done")
 	commands := cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{Batch: id}).Items
-	if second, first := commands[0], commands[1]; second.NodeID == first.NodeID ||
-		second.CreatedAt.Before(*first.EndedAt) {
+	second, first := commands[0], commands[1]
+	if second.NodeID == first.NodeID || second.CreatedAt.Before(*first.EndedAt) {
 		f.t.Errorf("%s: command for %s created at %v, want it on another node than %s and after %v",
 			f.label(), second.Node, second.CreatedAt, first.Node, first.EndedAt)
 	}

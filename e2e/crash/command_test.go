@@ -306,8 +306,8 @@ func (f *fixture) expectDeploymentState(op operation) {
 	var all, running []string
 	if op.wantState != api.DeploymentRemoved {
 		all = append(all, latest.Instance.ID)
-		if app := cluster.Must(f.cluster, api.GetApp,
-			api.AppRequest{App: f.app.ID}); !reflect.DeepEqual(app.Spec, latest.Spec) {
+		app := cluster.Must(f.cluster, api.GetApp, api.AppRequest{App: f.app.ID})
+		if !reflect.DeepEqual(app.Spec, latest.Spec) {
 			f.t.Errorf("%s: %s: app spec %+v differs from deployed spec %+v", f.label(), op.name, app.Spec, latest.Spec)
 		}
 	}

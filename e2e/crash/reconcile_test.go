@@ -57,8 +57,9 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 	for _, point := range reconcileCrashPoints {
 		f.node.Process.Kill()
 		f.cluster.Stop()
-		if _, err := server.Restore(t.Context(), cfg, bytes.NewReader(backup.Bytes()),
-			server.RestoreOptions{Replace: true}); err != nil {
+		_, err := server.Restore(t.Context(), cfg, bytes.NewReader(backup.Bytes()),
+			server.RestoreOptions{Replace: true})
+		if err != nil {
 			t.Fatal(err)
 		}
 		f.cluster.Start("")

@@ -84,8 +84,8 @@ func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 	}
 	args := []string{"-D", "-e", "-f", h.path("sshd_config")}
 	// Recent versions block clients that fail as often as this test does.
-	if lenient := []string{"-o", "PerSourcePenalties=no"}; exec.Command(sshd,
-		append([]string{"-t", "-f", h.path("sshd_config")}, lenient...)...).Run() == nil {
+	lenient := []string{"-o", "PerSourcePenalties=no"}
+	if exec.Command(sshd, append([]string{"-t", "-f", h.path("sshd_config")}, lenient...)...).Run() == nil {
 		args = append(args, lenient...)
 	}
 	if h.sshd, err = proc.Start(proc.Spec{Name: "sshd", LogDir: dir, Path: sshd, Args: args}); err != nil {

@@ -46,8 +46,8 @@ func TestLoweredTierAppliesToQueuedCommands(t *testing.T) {
 		sc.SetSettings("web-1", api.Settings{Tier: new(1)})
 		sc.StartAgent(cfg)
 		time.Sleep(time.Second)
-		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: queued.ID}); c.State != api.Rejected ||
-			c.Result.Reason != "tier_too_low" || !c.NeverRan {
+		c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: queued.ID})
+		if c.State != api.Rejected || c.Result.Reason != "tier_too_low" || !c.NeverRan {
 			t.Errorf("queued command is %s: %+v, want rejected with tier_too_low", c.State, c.Result)
 		}
 		if _, err := simcluster.Call(sc, api.SendCommand, deployRequest("web-1")); !errors.Is(err, api.TierTooLow) {

@@ -55,8 +55,8 @@ func newProxiedCluster(t *testing.T, quirk proxyenv.Quirk) *proxiedCluster {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	if _, err := agent.Join(ctx, c.cfg,
-		agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}); err != nil {
+	_, err := agent.Join(ctx, c.cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
+	if err != nil {
 		t.Fatal(err)
 	}
 	c.StartAgent(c.cfg)

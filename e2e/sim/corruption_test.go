@@ -49,8 +49,8 @@ func TestAgentHandlesCorruptStateFiles(t *testing.T) {
 				corrupt(t, path)
 				if wantErr != "" && corruption != "world-writable" && (corruption != "wrong owner" || os.Geteuid() == 0) {
 					for range 2 { // on the second start the file is already quarantined
-						if _, err := agent.New(corrupted); err == nil ||
-							!strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), wantErr) {
+						_, err := agent.New(corrupted)
+						if err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), wantErr) {
 							t.Errorf("%s: New() = %v, want an error with the path and %q", label, err, wantErr)
 						}
 					}
@@ -86,8 +86,8 @@ func TestInterruptedRenewalUsesNewerIdentity(t *testing.T) {
 			t.Fatal(err)
 		}
 		expectAgentComesOnline(sc, "interrupted renewal", cfg)
-		if files := durabletest.Files(t, cfg.StateDir); files["identity-000001.json"] != "" ||
-			files["identity-000002.json"] != string(text) {
+		files := durabletest.Files(t, cfg.StateDir)
+		if files["identity-000001.json"] != "" || files["identity-000002.json"] != string(text) {
 			t.Errorf("state files = %v, want only the newer identity", slices.Sorted(maps.Keys(files)))
 		}
 	})

@@ -41,7 +41,8 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 			t.Errorf("disk full: command is %s and node is %s, want delivered and online", c.State, n.Presence)
 		}
 		p.Stop()
-		if _, err := agent.New(cfg); err == nil ||
+		_, err := agent.New(cfg)
+		if err == nil ||
 			!strings.Contains(err.Error(), cfg.StateDir+" is not writable") || !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("New() = %v, want ENOSPC naming the state directory", err)
 		}

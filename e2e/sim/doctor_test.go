@@ -106,8 +106,8 @@ func TestLocalDiagnostics(t *testing.T) {
 			finding(local, "report") != "ok: uploaded to the server" {
 			t.Errorf("Diagnose() = %+v, %v, want a valid state directory and an uploaded report", local, err)
 		}
-		if stored := simcluster.Must(sc, api.GetDiagnosis,
-			api.NodeRequest{Node: "web-1"}); len(stored.Findings) != len(local.Findings)-1 {
+		stored := simcluster.Must(sc, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
+		if len(stored.Findings) != len(local.Findings)-1 {
 			t.Errorf("stored diagnosis = %+v, want every finding except the upload itself", stored)
 		}
 		sc.ExpectTransport("web-1", "afterward", "stream", "")

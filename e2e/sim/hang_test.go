@@ -73,8 +73,8 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 				t.Errorf("command is %s: %+v, want %s with error %q", c.State, c.Result, want.state, want.wantErr)
 			}
 		}
-		if d := simcluster.Must(sc, api.GetApp, api.AppRequest{App: "web"}); d.Revision != latest.Revision ||
-			d.Spec.Image != "web:4" {
+		d := simcluster.Must(sc, api.GetApp, api.AppRequest{App: "web"})
+		if d.Revision != latest.Revision || d.Spec.Image != "web:4" {
 			t.Errorf("app = %+v, want the revision with image web:4", d)
 		}
 	})
@@ -131,8 +131,8 @@ func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
 		}
 		expectHeartbeats(sc, 5*time.Minute)
 		for kind, id := range commandIDs {
-			if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id}); c.State != api.Failed ||
-				!strings.Contains(c.Result.Error, "is not responding") {
+			c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id})
+			if c.State != api.Failed || !strings.Contains(c.Result.Error, "is not responding") {
 				t.Errorf("%s is %s: %+v, want it to fail because Docker is unresponsive", kind, c.State, c.Result)
 			}
 		}

@@ -48,8 +48,8 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 		}
 		// Renewal happens at 45-55% of the lifetime, so once or twice by now.
 		expiry := sc.Node("web-1").CertificateExpiresAt
-		if remaining := time.Until(*expiry); remaining < 10*time.Hour+45*time.Minute ||
-			!expiry.After(first.CertificateExpiresAt.Add(10*time.Hour)) {
+		remaining := time.Until(*expiry)
+		if remaining < 10*time.Hour+45*time.Minute || !expiry.After(first.CertificateExpiresAt.Add(10*time.Hour)) {
 			t.Errorf("certificate is valid for %v and the first expired at %v, want it renewed",
 				remaining, first.CertificateExpiresAt)
 		}
@@ -120,8 +120,8 @@ func TestAgentBacksOffWhenUpgradeRequired(t *testing.T) {
 		if seen := sc.Node("web-1").LastSeenAt; time.Since(*seen) < time.Hour {
 			t.Errorf("last seen %v ago, want rejected heartbeats not to count", time.Since(*seen))
 		}
-		if c := conditionOf(t, sc.Node("web-1"), api.ConditionCompatible); c.Reason != "ProtocolTooOld" ||
-			time.Since(*c.Since) < 50*time.Minute {
+		c := conditionOf(t, sc.Node("web-1"), api.ConditionCompatible)
+		if c.Reason != "ProtocolTooOld" || time.Since(*c.Since) < 50*time.Minute {
 			t.Errorf("condition = %+v, want ProtocolTooOld for at least 50m", c)
 		}
 		if _, err := simcluster.Call(sc, api.ListNodes, api.ListNodesRequest{}); err != nil {

@@ -140,9 +140,10 @@ func TestRestoredServerFindsOrphans(t *testing.T) {
 		if third := sc.Deploy("web", "web:3"); third.Revision != 3 {
 			t.Errorf("next revision = %d, want 3", third.Revision)
 		}
-		if got, want := sc.Events(other.ID), []string{
+		got, want := sc.Events(other.ID), []string{
 			"orphan_found", "orphan_adopted", "deployment_stopped",
-		}; !slices.Equal(got, want) {
+		}
+		if !slices.Equal(got, want) {
 			t.Errorf("events = %v, want %v", got, want)
 		}
 	})

@@ -63,8 +63,8 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 		sc.SetSecret("db", "new-value", "web-1")
 		grantAccess(sc, "carol", time.Hour)
 		d := simcluster.Must(sc, api.DeployApp, deploy).Items[0]
-		if c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID}); c.State != api.Failed ||
-			!strings.Contains(c.Result.Error, "Docker") {
+		c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID})
+		if c.State != api.Failed || !strings.Contains(c.Result.Error, "Docker") {
 			t.Errorf("deploy is %s (%s): %+v, want it to fail only because Docker is missing", c.State, c.Reason, c.Result)
 		}
 		if level := cfg.Level.Level(); level != slog.LevelWarn {

@@ -88,8 +88,8 @@ func TestCARotation(t *testing.T) {
 		if got := nodesPendingCA(sc); !slices.Equal(got, []string{"missed"}) {
 			t.Errorf("pending nodes = %v, want [missed]", got)
 		}
-		if done := simcluster.Must(sc, api.FinishCA, api.FinishCARequest{Force: true}); done.SHA256 != staged.SHA256 ||
-			done.OldSHA256 != "" || done.PendingCount != 1 {
+		done := simcluster.Must(sc, api.FinishCA, api.FinishCARequest{Force: true})
+		if done.SHA256 != staged.SHA256 || done.OldSHA256 != "" || done.PendingCount != 1 {
 			t.Errorf("FinishCA() = %+v, want only the new CA and 1 pending node", done)
 		}
 		expectCommandsSucceed(sc, "online", "late", "old-pin", "new-pin")

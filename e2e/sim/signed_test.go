@@ -108,12 +108,12 @@ func TestSignedModeThroughInterceptingProxy(t *testing.T) {
 		p := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		sc.expectHealthy("proxied")
-		if n := sc.Node("web-1"); n.Proxy == nil ||
-			!strings.Contains(n.Proxy.Issuer, mitmproxy.Issuer) || len(n.Proxy.SHA256) != 64 {
+		n := sc.Node("web-1")
+		if n.Proxy == nil || !strings.Contains(n.Proxy.Issuer, mitmproxy.Issuer) || len(n.Proxy.SHA256) != 64 {
 			t.Errorf("Node.Proxy = %+v, want the proxy's issuer and fingerprint", n.Proxy)
 		}
-		if s, err := agent.ReadStatus(cfg); err != nil || s.Proxy == nil ||
-			!strings.Contains(s.Proxy.Issuer, mitmproxy.Issuer) {
+		s, err := agent.ReadStatus(cfg)
+		if err != nil || s.Proxy == nil || !strings.Contains(s.Proxy.Issuer, mitmproxy.Issuer) {
 			t.Errorf("Status.Proxy = %+v (error: %v), want the proxy's issuer", s.Proxy, err)
 		}
 		for _, bypass := range []bool{true, false} {

@@ -59,8 +59,8 @@ func TestStreamIsBoundToClientCertificate(t *testing.T) {
 					for len(events) > 0 {
 						got = append(got, <-events)
 					}
-					if all := strings.Join(got, "\n"); len(got) > 1 ||
-						(all == "") != (step.want == "") || !strings.Contains(all, step.want) {
+					all := strings.Join(got, "\n")
+					if len(got) > 1 || (all == "") != (step.want == "") || !strings.Contains(all, step.want) {
 						t.Errorf("after a command for %q: events = %q, want %q", step.node, got, step.want)
 					}
 				}

@@ -83,7 +83,8 @@ func TestServerRecoversFromWriteErrors(t *testing.T) {
 	setFileSizeLimit(t, c.Process.PID(), "0") // every write to a file fails
 	for range 3 {
 		err := createToken(c, committed)
-		if problem, ok := errors.AsType[*api.Error](err); !ok || problem.Code != api.Unavailable ||
+		problem, ok := errors.AsType[*api.Error](err)
+		if !ok || problem.Code != api.Unavailable ||
 			problem.RetryAfter == 0 || !strings.Contains(problem.Detail, "disk") {
 			t.Errorf("write error = %v, want unavailable with Retry-After and a mention of the disk", err)
 		}

@@ -176,8 +176,9 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 			App: app, AppSpec: spec, Placement: api.Placement{Labels: cluster.Labels},
 		}).App
 		t.Cleanup(func() { // app processes outlive the agent
-			if _, err := cluster.Call(c, api.DeleteApp,
-				api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: api.MaxWait}, App: app}); err != nil {
+			_, err := cluster.Call(c, api.DeleteApp,
+				api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: api.MaxWait}, App: app})
+			if err != nil {
 				t.Error(err)
 			}
 		})

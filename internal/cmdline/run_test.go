@@ -305,8 +305,8 @@ func TestExitCodes(t *testing.T) {
 		}
 		exit, out, errOut = runFailing(c.err, "-o", "json")
 		var problem struct{ Code, Detail string }
-		if err := json.Unmarshal([]byte(errOut), &problem); err != nil || exit != c.exit ||
-			out != "" || problem.Code != c.code || problem.Detail == "" {
+		err := json.Unmarshal([]byte(errOut), &problem)
+		if err != nil || exit != c.exit || out != "" || problem.Code != c.code || problem.Detail == "" {
 			t.Errorf("%s as JSON: exit %d, stdout %q, stderr %q, %v", name, exit, out, errOut, err)
 		}
 	}
@@ -323,8 +323,8 @@ func TestJSONErrors(t *testing.T) {
 	} {
 		code, out, errOut := runApp(sampleApp(nil), strings.Fields(line)...)
 		var f Error
-		if err := json.Unmarshal([]byte(errOut), &f); err != nil ||
-			code != 2 || out != "" || f.Code != "usage" || f.Hint == "" {
+		err := json.Unmarshal([]byte(errOut), &f)
+		if err != nil || code != 2 || out != "" || f.Code != "usage" || f.Hint == "" {
 			t.Errorf("%s: exit %d, stdout %q, stderr %q", line, code, out, errOut)
 		}
 	}

@@ -67,8 +67,8 @@ func TestWriteQuarantinesDirectory(t *testing.T) {
 	if text, err := os.ReadFile(path); err != nil || string(text) != "new" {
 		t.Errorf("content = %q, %v; want new", text, err)
 	}
-	if quarantined, err := filepath.Glob(path + ".corrupt-*/old"); err != nil ||
-		len(quarantined) != 1 || len(listDir(t, dir)) != 2 {
+	quarantined, err := filepath.Glob(path + ".corrupt-*/old")
+	if err != nil || len(quarantined) != 1 || len(listDir(t, dir)) != 2 {
 		t.Errorf("files = %v, %v; want the target and the quarantined directory", listDir(t, dir), err)
 	}
 }

@@ -136,8 +136,8 @@ func TestSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, user := range []string{"root", "toor"} {
-			if res := LookupOffline(s.cfg.Dir, Request{User: user}, time.Now()); len(res.Lines) > 0 ||
-				res.DenyReason == "" || len(lookupLines(t, restarted("node_1"), req)) > 0 {
+			res := LookupOffline(s.cfg.Dir, Request{User: user}, time.Now())
+			if len(res.Lines) > 0 || res.DenyReason == "" || len(lookupLines(t, restarted("node_1"), req)) > 0 {
 				t.Errorf("%s: %+v", name, res)
 			}
 		}

@@ -247,8 +247,8 @@ func TestUnpackSetsOwner(t *testing.T) {
 func TestUnpackStopsOnCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := archive.Unpack(ctx, bytes.NewReader(pack(t, file("x", "x"))),
-		t.TempDir(), limits(), nil); !errors.Is(err, context.Canceled) {
+	err := archive.Unpack(ctx, bytes.NewReader(pack(t, file("x", "x"))), t.TempDir(), limits(), nil)
+	if !errors.Is(err, context.Canceled) {
 		t.Errorf("Unpack() = %v, want context.Canceled", err)
 	}
 }

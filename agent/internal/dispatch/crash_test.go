@@ -161,8 +161,8 @@ func TestProbeFailurePreventsStart(t *testing.T) {
 		f.receive(f.restartItem("cmd_1", "a", "web"))
 		f.Wait()
 		f.wantRuns()
-		if result := f.wantResult("cmd_1", api.OutcomeFailed, ""); result.Error != "engine unavailable" ||
-			result.Attempt != 0 {
+		result := f.wantResult("cmd_1", api.OutcomeFailed, "")
+		if result.Error != "engine unavailable" || result.Attempt != 0 {
 			t.Errorf("result = %+v, want the probe's error and no attempts", result)
 		}
 	})
@@ -184,8 +184,8 @@ func TestResumeRevalidatesCommands(t *testing.T) {
 				f.restart()
 				f.Wait()
 				f.wantRuns("web")
-				if result := f.wantResult("cmd_1", api.OutcomeUnknown, "interrupted"); result.Attempt != 1 ||
-					result.StartedAt == nil {
+				result := f.wantResult("cmd_1", api.OutcomeUnknown, "interrupted")
+				if result.Attempt != 1 || result.StartedAt == nil {
 					t.Errorf("result = %+v, want attempt 1 and a start time", result)
 				}
 				reason := "invalid"

@@ -153,8 +153,8 @@ func TestPanicFailsOnlyItsCommand(t *testing.T) {
 		}
 		f.receive(f.stopItem("cmd_1", "a", "bug"), f.stopItem("cmd_2", "a", "web"))
 		f.Wait()
-		if result := f.wantResult("cmd_1", api.OutcomeFailed,
-			""); !strings.Contains(result.Error, "panicked in stop: boom") || result.Attempt != 1 {
+		result := f.wantResult("cmd_1", api.OutcomeFailed, "")
+		if !strings.Contains(result.Error, "panicked in stop: boom") || result.Attempt != 1 {
 			t.Errorf("result = %+v, want the panic message and attempt 1", result)
 		}
 		f.wantResult("cmd_2", api.OutcomeSucceeded, "")
@@ -269,8 +269,8 @@ func TestFailuresKeepTheirCode(t *testing.T) {
 		if result := f.wantResult("cmd_1", api.OutcomeFailed, "conflict"); result.Error != "a newer revision is running" {
 			t.Errorf("result = %+v, want the API error's detail", result)
 		}
-		if result := f.wantResult("cmd_2", api.OutcomeFailed, ""); result.Error != "image not found" ||
-			result.StartedAt == nil || result.FinishedAt == nil {
+		result := f.wantResult("cmd_2", api.OutcomeFailed, "")
+		if result.Error != "image not found" || result.StartedAt == nil || result.FinishedAt == nil {
 			t.Errorf("result = %+v, want the handler's error and both timestamps", result)
 		}
 	})

@@ -68,8 +68,8 @@ func TestPreemptedRetryIsReportedAsFailed(t *testing.T) {
 		synctest.Wait()
 		f.receive(f.deployItem("cmd_2", "a", "a-2"))
 		f.Wait()
-		if old := f.wantResult("cmd_1", api.OutcomeFailed,
-			""); !strings.Contains(old.Error, "superseded by command cmd_2") {
+		old := f.wantResult("cmd_1", api.OutcomeFailed, "")
+		if !strings.Contains(old.Error, "superseded by command cmd_2") {
 			t.Errorf("result = %+v, want it to name cmd_2", old)
 		}
 		f.wantResult("cmd_2", api.OutcomeSucceeded, "")

@@ -183,8 +183,8 @@ func TestMalformedDeadlineIsRejected(t *testing.T) {
 				f.Wait()
 				f.wantRuns("after")
 				f.wantResult("cmd_bad", api.OutcomeRejected, "invalid")
-				if err := errors.Join(f.journal.Confirm("cmd_bad"), sleep(f.ctx, 8*24*time.Hour),
-					f.journal.Prune()); err != nil || f.entry("cmd_bad") != nil {
+				err := errors.Join(f.journal.Confirm("cmd_bad"), sleep(f.ctx, 8*24*time.Hour), f.journal.Prune())
+				if err != nil || f.entry("cmd_bad") != nil {
 					t.Errorf("entry was not pruned after a week: %v", err)
 				}
 			})
@@ -223,8 +223,8 @@ func TestRefusedAckNeverRuns(t *testing.T) {
 				f.Wait()
 				f.wantRuns("after")
 				f.wantStep("cmd_1", journal.Refused)
-				if e := f.entry("cmd_1"); e.Reason != string(code) || e.Result != nil ||
-					!slices.Equal(f.acks, []string{"cmd_1", "cmd_2"}) {
+				e := f.entry("cmd_1")
+				if e.Reason != string(code) || e.Result != nil || !slices.Equal(f.acks, []string{"cmd_1", "cmd_2"}) {
 					t.Errorf("entry = %+v, acks = %v; want a refusal without a result and one ack each", e, f.acks)
 				}
 			})

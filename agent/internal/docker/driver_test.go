@@ -153,8 +153,8 @@ func TestStalledPullTimesOut(t *testing.T) {
 	})
 	defer close(release)
 	d.stallTimeout = 200 * time.Millisecond
-	if err := d.Pull(t.Context(), "web:1"); !errors.Is(err, RegistryUnreachable) ||
-		!strings.Contains(err.Error(), "no progress for 200ms") {
+	err := d.Pull(t.Context(), "web:1")
+	if !errors.Is(err, RegistryUnreachable) || !strings.Contains(err.Error(), "no progress for 200ms") {
 		t.Errorf("Pull() = %v, want a stall error", err)
 	}
 }
@@ -189,9 +189,8 @@ func TestPortInUse(t *testing.T) {
 		"failed to set up container networking: driver failed programming external connectivity on endpoint x: failed to bind host port 0.0.0.0:80/tcp",
 	} {
 		d := &Driver{}
-		if err := d.translateError(t.Context(),
-			errors.New("Error response from daemon: "+text)); !errors.Is(err, PortInUse) ||
-			strings.HasPrefix(err.Error(), "Error response") {
+		err := d.translateError(t.Context(), errors.New("Error response from daemon: "+text))
+		if !errors.Is(err, PortInUse) || strings.HasPrefix(err.Error(), "Error response") {
 			t.Errorf("translateError(%q) = %v, want PortInUse without the daemon prefix", text, err)
 		}
 	}

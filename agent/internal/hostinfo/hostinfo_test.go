@@ -66,8 +66,8 @@ func TestMachineID(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
-		if err := (api.JoinRequest{Token: "t", CSR: "c", MachineID: got}).Validate(); err != nil ||
-			strings.Contains(got, idA) {
+		err := (api.JoinRequest{Token: "t", CSR: "c", MachineID: got}).Validate()
+		if err != nil || strings.Contains(got, idA) {
 			t.Errorf("%s: %q: %v", name, got, err)
 		}
 	}

@@ -146,8 +146,8 @@ func opensIntact(t *testing.T, name, path string, s snapshot) bool {
 		t.Errorf("%s: want a new journal after %v; got %d commands, epoch %s, quarantined %v",
 			name, corruption, len(all), session.Epoch, quarantined)
 	}
-	if j, err = journal.Open(path, time.Now); err != nil || j.Corruption() != nil ||
-		j.Session().Starts != 2 || j.Session().Epoch != session.Epoch {
+	j, err = journal.Open(path, time.Now)
+	if err != nil || j.Corruption() != nil || j.Session().Starts != 2 || j.Session().Epoch != session.Epoch {
 		t.Errorf("%s: replacement journal did not reopen cleanly: %v", name, err)
 	}
 	if err == nil {
@@ -170,7 +170,8 @@ func TestEmptyJournalIsANewEpoch(t *testing.T) {
 	f.Journal = nil
 	f.reopen()
 	seq, err := f.HighestSeq()
-	if session := f.Session(); session.Epoch == epoch || session.Starts != 1 ||
+	session := f.Session()
+	if session.Epoch == epoch || session.Starts != 1 ||
 		seq != 0 || err != nil || f.entry("cmd_1") != nil || f.Corruption() != nil {
 		t.Errorf("want an empty journal replacing epoch %s; got %s, seq %d, %v, %v",
 			epoch, session, seq, err, f.Corruption())

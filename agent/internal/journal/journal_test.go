@@ -221,9 +221,10 @@ func TestRequeueResults(t *testing.T) {
 	f.must(f.Finish("cmd_finished", api.Result{Status: api.OutcomeSucceeded}))
 	f.must(f.Finish("cmd_confirmed", api.Result{Status: api.OutcomeSucceeded}))
 	f.must(f.Confirm("cmd_confirmed"))
-	if requeued, err := f.RequeueResults([]string{
+	requeued, err := f.RequeueResults([]string{
 		"cmd_unknown", "cmd_received", "cmd_refused", "cmd_finished",
-	}); requeued || err != nil {
+	})
+	if requeued || err != nil {
 		t.Errorf("RequeueResults(unconfirmed) = %v, %v; want false", requeued, err)
 	}
 	if got := f.ids(journal.Finished); got != "cmd_finished" {
@@ -250,8 +251,8 @@ func TestResultCanBeSentAgainForAWeek(t *testing.T) {
 	if requeued, err := f.RequeueResults([]string{"cmd_1"}); !requeued || err != nil {
 		t.Errorf("RequeueResults() = %v, %v; want true", requeued, err)
 	}
-	if unsent, err := f.List(journal.Finished); err != nil ||
-		len(unsent) != 1 || unsent[0].Result.Error != "old failure" {
+	unsent, err := f.List(journal.Finished)
+	if err != nil || len(unsent) != 1 || unsent[0].Result.Error != "old failure" {
 		t.Errorf("List(Finished) = %+v, %v; want the original result", unsent, err)
 	}
 }
@@ -304,8 +305,8 @@ func TestPruneKeepsUnconfirmedEntries(t *testing.T) {
 	f.must(f.Refuse("cmd_5", "command_canceled"))
 	f.now = noon.AddDate(1, 0, 0)
 	f.must(f.Prune())
-	if got := f.ids(journal.Received, journal.Accepted, journal.Started,
-		journal.Finished, journal.Refused); got != "cmd_1 cmd_2 cmd_3 cmd_4" {
+	got := f.ids(journal.Received, journal.Accepted, journal.Started, journal.Finished, journal.Refused)
+	if got != "cmd_1 cmd_2 cmd_3 cmd_4" {
 		t.Errorf("entries after a year = %s, want cmd_1 to cmd_4", got)
 	}
 }

@@ -20,8 +20,8 @@ func TestDialLimitDuringOutage(t *testing.T) {
 				before := c.dials
 				_, err := c.Dial(t.Context(), "tcp", "server:443")
 				c.recordResult(err)
-				if dialed := c.dials > before; !errors.Is(err, errRefused) ||
-					dialed != (second < maxOutageDials || second >= 60) {
+				dialed := c.dials > before
+				if !errors.Is(err, errRefused) || dialed != (second < maxOutageDials || second >= 60) {
 					t.Errorf("after %d s: dialed = %v, err = %v", second, dialed, err)
 				}
 				time.Sleep(time.Second)

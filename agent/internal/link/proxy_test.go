@@ -106,7 +106,8 @@ func TestProxyURLs(t *testing.T) {
 	} {
 		p, err := NewProxyConfig("HTTPS_PROXY", text, "")
 		if err != nil {
-			if message := err.Error(); !strings.HasPrefix(message, "HTTPS_PROXY: ") ||
+			message := err.Error()
+			if !strings.HasPrefix(message, "HTTPS_PROXY: ") ||
 				strings.Contains(message, "secret") || strings.Contains(want, "://") || !strings.Contains(message, want) {
 				t.Errorf("%s: %v", text, err)
 			}
@@ -116,8 +117,8 @@ func TestProxyURLs(t *testing.T) {
 		if err != nil || got.String() != want {
 			t.Errorf("%s: proxyURL() = %v, %v; want %s", text, got, err, want)
 		}
-		if route := p.Describe("https://server:8443"); strings.Contains(route, "secret") ||
-			!strings.Contains(route, "(HTTPS_PROXY)") {
+		route := p.Describe("https://server:8443")
+		if strings.Contains(route, "secret") || !strings.Contains(route, "(HTTPS_PROXY)") {
 			t.Errorf("%s: Describe() = %s, want the source and no password", text, route)
 		}
 	}
@@ -194,8 +195,8 @@ func TestSOCKSErrorsIncludeRemedy(t *testing.T) {
 			}},
 		}
 		_, err = rt.RoundTrip(httptest.NewRequestWithContext(t.Context(), http.MethodGet, "https://server", nil))
-		if proxyErr, ok := errors.AsType[*ProxyError](err); !ok ||
-			!strings.Contains(err.Error(), "to server:443: ") || !strings.Contains(err.Error(), message) {
+		proxyErr, ok := errors.AsType[*ProxyError](err)
+		if !ok || !strings.Contains(err.Error(), "to server:443: ") || !strings.Contains(err.Error(), message) {
 			t.Errorf("%q: %v, %v", resp, err, proxyErr)
 		}
 	}

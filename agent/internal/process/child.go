@@ -105,8 +105,8 @@ func (s *supervisor) lookPath(root string, env []string) (string, error) {
 	}
 	for _, dir := range filepath.SplitList(lookupEnv(env, "PATH")) {
 		path := filepath.Join(dir, name)
-		if info, err := os.Stat(path); err == nil && filepath.IsAbs(path) &&
-			info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
+		info, err := os.Stat(path)
+		if err == nil && filepath.IsAbs(path) && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
 			return path, nil
 		}
 	}

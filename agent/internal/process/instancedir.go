@@ -182,8 +182,8 @@ func (dir instanceDir) inspect() (Process, error) {
 	case shouldRun(desired, st):
 		p.State = Restarting // Recover will restart it
 	}
-	if p.Lost = !alive && p.State != Created && st.Phase != phaseExited &&
-		st.Phase != phaseStopped; p.Lost && st.Phase != phaseBackoff {
+	p.Lost = !alive && p.State != Created && st.Phase != phaseExited && st.Phase != phaseStopped
+	if p.Lost && st.Phase != phaseBackoff {
 		p.Exit = nil
 	}
 	p.Stopped = p.State == Exited && desired.Stopped

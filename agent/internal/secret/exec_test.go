@@ -16,9 +16,10 @@ func TestEnvironment(t *testing.T) {
 		{Values: map[string]string{"PASSWORD": "a=b\n'\"$X\\", "EMPTY": ""}},
 	})
 	slices.Sort(got)
-	if want := []string{
+	want := []string{
 		"EMPTY=", "PASS=own", "PASSWORD=a=b\n'\"$X\\", "PATH=/bin", "USER=db", "odd",
-	}; !slices.Equal(got, want) {
+	}
+	if !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
 }

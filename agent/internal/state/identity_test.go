@@ -79,8 +79,8 @@ func TestRenewedCertificateMustBeForTheNewKeyAndThisNode(t *testing.T) {
 		"HTML page":            "<html>",
 		"trailing certificate": a.certificate("node_1", csr) + id.Certificate,
 	} {
-		if next, err := id.WithCertificate(key, certificate); next != nil ||
-			err == nil || !strings.Contains(err.Error(), "invalid certificate") {
+		next, err := id.WithCertificate(key, certificate)
+		if next != nil || err == nil || !strings.Contains(err.Error(), "invalid certificate") {
 			t.Errorf("%s: %v, %v", name, next, err)
 		}
 	}
@@ -268,8 +268,8 @@ func TestRevokedNodeLosesItsKeys(t *testing.T) {
 	f.must(f.Revoke("node_1"))
 	f.wantFiles("revoked.json")
 	want := a.identity("node_1")
-	if marker, err := f.Revocation(); err != nil || marker.NodeID != "node_1" ||
-		marker.Name != want.Name || marker.Server != want.Server {
+	marker, err := f.Revocation()
+	if err != nil || marker.NodeID != "node_1" || marker.Name != want.Name || marker.Server != want.Server {
 		t.Errorf("Revocation() = %+v, %v; want the node's ID, name and server", marker, err)
 	}
 }

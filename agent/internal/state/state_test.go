@@ -57,8 +57,8 @@ func TestCorruptIdentityFallsBackToOlderGeneration(t *testing.T) {
 			f.must(corrupt(f.Path(secondFile)))
 			f.reopen()
 			f.wantIdentity(first)
-			if _, err := os.Lstat(f.Path(secondFile + corruptSuffix)); err != nil ||
-				!strings.Contains(f.log.String(), secondFile+corruptSuffix) {
+			_, err := os.Lstat(f.Path(secondFile + corruptSuffix))
+			if err != nil || !strings.Contains(f.log.String(), secondFile+corruptSuffix) {
 				t.Errorf("file was not quarantined and logged: %v\n%s", err, f.log)
 			}
 			f.wantIdentity(first) // a second read agrees
@@ -258,8 +258,9 @@ func TestReadOnlyDoesNotQuarantine(t *testing.T) {
 				t.Errorf("Identity() = %v, want ErrCorrupt naming the file", err)
 			}
 			before = strings.ReplaceAll(before, ".elsewhere", "")
-			if after := strings.ReplaceAll(strings.ReplaceAll(fmt.Sprint(f.names()), firstFile+".elsewhere ", ""),
-				".elsewhere", ""); after != before {
+			after := strings.ReplaceAll(strings.ReplaceAll(fmt.Sprint(f.names()), firstFile+".elsewhere ", ""),
+				".elsewhere", "")
+			if after != before {
 				t.Errorf("files changed from %s to %s", before, after)
 			}
 		})

@@ -134,8 +134,8 @@ func RemoveContainers(node string) error {
 // those that no longer exist.
 func removeByID(ids string) (errs error) {
 	for _, id := range strings.Fields(ids) {
-		if _, err := Docker("rm", "--force", "--volumes", id); err != nil &&
-			!strings.Contains(err.Error(), "No such container") {
+		_, err := Docker("rm", "--force", "--volumes", id)
+		if err != nil && !strings.Contains(err.Error(), "No such container") {
 			errs = errors.Join(errs, err)
 		}
 	}

@@ -179,8 +179,9 @@ func (env *Env) WaitForCommand(t *testing.T, id string) {
 	for _, e := range cluster.Must(env.Cluster, api.ListEvents, api.ListEventsRequest{Subject: id}).Items {
 		kinds = append(kinds, e.Kind)
 	}
-	if got, want := strings.Join(kinds,
-		" "), "command_queued command_delivered command_acked command_"+string(c.State); got != want {
+	got, want := strings.Join(kinds,
+		" "), "command_queued command_delivered command_acked command_"+string(c.State)
+	if got != want {
 		t.Errorf("command events = %s, want %s", got, want)
 	}
 }

@@ -61,8 +61,9 @@ func (sc *Cluster) Deploy(app, image string) api.Deployment {
 func (sc *Cluster) Backup() []byte {
 	sc.T.Helper()
 	var out bytes.Buffer
-	if _, err := server.Backup(sc.T.Context(),
-		server.Config{DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log}, &out, ""); err != nil {
+	_, err := server.Backup(sc.T.Context(),
+		server.Config{DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log}, &out, "")
+	if err != nil {
 		sc.T.Fatal(err)
 	}
 	return out.Bytes()
@@ -72,10 +73,11 @@ func (sc *Cluster) Backup() []byte {
 func (sc *Cluster) Restore(backup []byte) {
 	sc.T.Helper()
 	sc.StopServer()
-	if _, err := server.Restore(sc.T.Context(),
+	_, err := server.Restore(sc.T.Context(),
 		server.Config{
 			DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log,
-		}, bytes.NewReader(backup), server.RestoreOptions{Replace: true}); err != nil {
+		}, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
+	if err != nil {
 		sc.T.Fatal(err)
 	}
 	sc.StartServer()

@@ -22,8 +22,9 @@ func SmallDisk(t *testing.T, bytes int) (dir string) {
 	t.Helper()
 	testenv.Integration(t)
 	dir = t.TempDir()
-	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%d,mode=0700", bytes),
-		"beckon-test", dir).CombinedOutput(); err != nil {
+	out, err := exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%d,mode=0700", bytes),
+		"beckon-test", dir).CombinedOutput()
+	if err != nil {
 		testenv.Missing(t, fmt.Sprintf("run as root with permission to mount tmpfs: %v: %s",
 			err, strings.TrimSpace(string(out))))
 	}

@@ -177,8 +177,9 @@ func (s *Service) Revoke(ctx context.Context, req api.RevokeGrantRequest) (res a
 			return api.Errorf(api.NotFound, "no active grant with ID or user %q", api.Truncate(req.Grant, 64))
 		}
 		for i := range grants {
-			if _, err := tx.Exec(`UPDATE grants SET expires_at = $2, revoked = TRUE WHERE id = $1`,
-				grants[i].ID, tx.Now.UnixMilli()); err != nil {
+			_, err := tx.Exec(`UPDATE grants SET expires_at = $2, revoked = TRUE WHERE id = $1`,
+				grants[i].ID, tx.Now.UnixMilli())
+			if err != nil {
 				return fmt.Errorf("revoke grant: %w", err)
 			}
 			grants[i].State, grants[i].ExpiresAt = api.GrantRevoked, tx.Now

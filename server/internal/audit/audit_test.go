@@ -183,8 +183,8 @@ func TestSavedCheckpointDetectsTruncation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if problems := verify(t, f, s, parsed).Problems; len(problems) != 1 ||
-		!strings.Contains(problems[0], "entries 5 to 5 are missing at the end") {
+	problems := verify(t, f, s, parsed).Problems
+	if len(problems) != 1 || !strings.Contains(problems[0], "entries 5 to 5 are missing at the end") {
 		t.Errorf("problems with the saved checkpoint = %q, want entry 5 reported missing", problems)
 	}
 }
@@ -259,7 +259,8 @@ func TestRejectionBurstIsSummarized(t *testing.T) {
 	if err != nil || len(page.Items) != 22 {
 		t.Fatalf("List() = %d entries, %v; want 22", len(page.Items), err)
 	}
-	if last := page.Items[0]; last.Outcome != api.AuditAggregated || last.Count != 480 ||
+	last := page.Items[0]
+	if last.Outcome != api.AuditAggregated || last.Count != 480 ||
 		!strings.Contains(last.Summary, "480 × operator_token_invalid") {
 		t.Errorf("last entry = %+v, want a summary of 480 rejections", last)
 	}

@@ -15,8 +15,8 @@ import (
 func TestReplayCacheRejectsReplays(t *testing.T) {
 	start := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
 	s := auth.NewReplayCache(start)
-	if err := s.Add("node_1", seal.SignedRequest{Nonce: "a", Created: start.Add(-time.Second)},
-		start); !errors.Is(err, api.StaleSignature) {
+	err := s.Add("node_1", seal.SignedRequest{Nonce: "a", Created: start.Add(-time.Second)}, start)
+	if !errors.Is(err, api.StaleSignature) {
 		t.Errorf("Add(signed before startup) = %v, want StaleSignature", err)
 	}
 	for at := time.Duration(0); at < 2*time.Minute; at += 7 * time.Second { // vary the position within a generation

@@ -185,8 +185,9 @@ func (o *Operators) Flush(ctx context.Context) error {
 	}
 	return o.store.Update(ctx, func(tx *store.Tx) error {
 		for _, id := range slices.Sorted(maps.Keys(used)) { // a fixed order avoids deadlocks
-			if _, err := tx.Exec(`UPDATE operator_tokens SET used_at = $2 WHERE id = $1 AND used_at < $2`,
-				id, used[id].UnixMilli()); err != nil {
+			_, err := tx.Exec(`UPDATE operator_tokens SET used_at = $2 WHERE id = $1 AND used_at < $2`,
+				id, used[id].UnixMilli())
+			if err != nil {
 				return fmt.Errorf("update operator token last-used time: %w", err)
 			}
 		}

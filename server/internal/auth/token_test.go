@@ -47,8 +47,8 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 			return all
 		}
 		ci := create("ci", api.ScopeDeploy, 60)
-		if operator, err := o.Authenticate(bearer(ci.Token)); err != nil ||
-			operator != (auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
+		operator, err := o.Authenticate(bearer(ci.Token))
+		if err != nil || operator != (auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
 			t.Errorf("Authenticate() = %+v, %v; want token ci with scope deploy", operator, err)
 		}
 		if _, err := o.Create(t.Context(),
@@ -67,8 +67,8 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 			t.Errorf("tokens after reusing the name = %q, want one active and one revoked", got)
 		}
 		for range 2 {
-			if revoked, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "ci"}); err != nil ||
-				revoked.ID != replacement.ID || revoked.State != api.OperatorTokenRevoked {
+			revoked, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "ci"})
+			if err != nil || revoked.ID != replacement.ID || revoked.State != api.OperatorTokenRevoked {
 				t.Errorf("Revoke() = %+v, %v; want the newer token, revoked", revoked, err)
 			}
 		}
@@ -76,9 +76,8 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 			t.Errorf("Authenticate(revoked token) = %v, want OperatorTokenInvalid", err)
 		}
 		for _, unknown := range []string{"nobody", "", replacement.Token} {
-			if _, err := o.Revoke(t.Context(),
-				api.RevokeOperatorTokenRequest{Token: unknown}); !errors.Is(err, api.NotFound) ||
-				strings.Contains(err.Error(), "bkn") {
+			_, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: unknown})
+			if !errors.Is(err, api.NotFound) || strings.Contains(err.Error(), "bkn") {
 				t.Errorf("Revoke(%q) = %v, want NotFound without the token in the message", unknown, err)
 			}
 		}

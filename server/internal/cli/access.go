@@ -97,8 +97,9 @@ func grant(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		g := res.Value
-		if err := inv.printf("granted %s access as %s on %s; expires %s",
-			keyName(g.Comment, g.Fingerprint), g.User, grantNodes(g), inv.timestamp(&g.ExpiresAt)); err != nil {
+		err := inv.printf("granted %s access as %s on %s; expires %s",
+			keyName(g.Comment, g.Fingerprint), g.User, grantNodes(g), inv.timestamp(&g.ExpiresAt))
+		if err != nil {
 			return err
 		}
 		inv.infof("to revoke it, run: beckon access revoke %s", g.ID)

@@ -61,9 +61,10 @@ func push(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		a := res.Value.App
-		if err := inv.printf("app %s saved: %s (%s, %s) on %s",
+		err := inv.printf("app %s saved: %s (%s, %s) on %s",
 			a.Name, file.ID, pluralize(archive.FileCount, "file"),
-			formatSize(file.SizeBytes), formatPlacement(a.Placement)); err != nil {
+			formatSize(file.SizeBytes), formatPlacement(a.Placement))
+		if err != nil {
 			return err
 		}
 		inv.infof("deploy it with: beckon deploy %s", a.Name)

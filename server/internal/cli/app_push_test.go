@@ -242,8 +242,8 @@ func TestPush(t *testing.T) {
 			!strings.HasSuffix(out, " on nodes with role=web\n") || errOut != "deploy it with: beckon deploy web\n" {
 			t.Errorf("%s: exit %d, stdout %q, stderr %q", c.line, code, out, errOut)
 		}
-		if want := "PUT /api/v1/apps/web " + c.want; len(f.requests) != 3 ||
-			f.requests[1] != "PUT /api/v1/files" || f.requests[2] != want {
+		want := "PUT /api/v1/apps/web " + c.want
+		if len(f.requests) != 3 || f.requests[1] != "PUT /api/v1/files" || f.requests[2] != want {
 			t.Errorf("%s:\nsent %q\nwant %s", c.line, f.requests, want)
 		}
 	}

@@ -97,8 +97,8 @@ func putApp(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		a := res.Value.App
-		if err := inv.printf("app %s saved: %s on %s",
-			a.Name, appSource(a.Spec), formatPlacement(a.Placement)); err != nil {
+		err := inv.printf("app %s saved: %s on %s", a.Name, appSource(a.Spec), formatPlacement(a.Placement))
+		if err != nil {
 			return err
 		}
 		inv.infof("deploy it with: beckon deploy %s", a.Name)

@@ -15,8 +15,9 @@ func TestPutApp(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.PutApp, api.PutAppResponse{App: webApp(), Created: true})
 	spec := filepath.Join(t.TempDir(), "spec.json")
-	if err := os.WriteFile(spec,
-		[]byte(`{"image":"x","labels":{"role":"web"},"resources":{"cpu_cores":1}}`+"\n"), 0o600); err != nil {
+	err := os.WriteFile(spec,
+		[]byte(`{"image":"x","labels":{"role":"web"},"resources":{"cpu_cores":1}}`+"\n"), 0o600)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for line, want := range map[string]string{

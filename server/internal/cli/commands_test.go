@@ -143,8 +143,8 @@ func TestApproval(t *testing.T) {
 		"status:               awaiting_approval; read the code on the machine, then run: beckon node approve web-1 --code CODE\n",
 		"status:               awaiting_approval, locked after too many incorrect codes; revoke the node and join again with a new token\n",
 	} {
-		if code, out, errOut := f.run("node show web-1"); code != 0 ||
-			!strings.Contains(out, want) || !strings.Contains(out, "presence:             online") {
+		code, out, errOut := f.run("node show web-1")
+		if code != 0 || !strings.Contains(out, want) || !strings.Contains(out, "presence:             online") {
 			t.Errorf("want %s, got exit %d\n%s%s", want, code, out, errOut)
 		}
 	}

@@ -70,12 +70,12 @@ func TestDeployFails(t *testing.T) {
 
 	code, out, errOut = f.run("deploy web -o json")
 	var doc api.DeployAppResponse
-	if err := json.Unmarshal([]byte(out), &doc); err != nil || doc.Revision != 4 ||
-		len(doc.Items) != 2 || doc.Items[1].Message != failed.Message {
+	err := json.Unmarshal([]byte(out), &doc)
+	if err != nil || doc.Revision != 4 || len(doc.Items) != 2 || doc.Items[1].Message != failed.Message {
 		t.Errorf("%v, stdout %s", err, out)
 	}
-	if want := `{"code":"failed","detail":"revision 4 of web is not running on web-2 (failed)"}` + "\n"; code != 1 ||
-		errOut != want {
+	want := `{"code":"failed","detail":"revision 4 of web is not running on web-2 (failed)"}` + "\n"
+	if code != 1 || errOut != want {
 		t.Errorf("unexpected result: exit %d, stderr %s, want %s", code, errOut, want)
 	}
 }
@@ -99,8 +99,8 @@ func TestDeployTimesOut(t *testing.T) {
 	checkOutput(t, "deploy --detach", code, out, errOut, 0, table, "")
 	code, _, errOut = f.run("deploy web --timeout 300ms -o json")
 	var problem struct{ Code, Hint string }
-	if err := json.Unmarshal([]byte(errOut), &problem); err != nil ||
-		code != 8 || problem.Code != "timed_out" || problem.Hint == "" {
+	err := json.Unmarshal([]byte(errOut), &problem)
+	if err != nil || code != 8 || problem.Code != "timed_out" || problem.Hint == "" {
 		t.Errorf("unexpected result: exit %d, stderr %s", code, errOut)
 	}
 }

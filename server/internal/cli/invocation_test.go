@@ -45,8 +45,8 @@ func TestCredentials(t *testing.T) {
 	}
 	code, _, errOut := runCLI("status", "-o", "json")
 	var problem api.Error
-	if err := json.Unmarshal([]byte(errOut), &problem); err != nil ||
-		code != 3 || problem.Code != api.OperatorTokenMissing {
+	err := json.Unmarshal([]byte(errOut), &problem)
+	if err != nil || code != 3 || problem.Code != api.OperatorTokenMissing {
 		t.Errorf("unexpected result: exit %d, %s", code, errOut)
 	}
 	f := newFakeServer(t)
@@ -76,8 +76,8 @@ func TestInvalidServerURL(t *testing.T) {
 			t.Errorf("%s: exit %d, %s", address, code, errOut)
 		}
 	}
-	if code, _, errOut := runCLI("status", "--token", "x", "--url", "http://u:secret@x"); code != 2 ||
-		strings.Contains(errOut, "secret") {
+	code, _, errOut := runCLI("status", "--token", "x", "--url", "http://u:secret@x")
+	if code != 2 || strings.Contains(errOut, "secret") {
 		t.Errorf("unexpected result: exit %d, %s", code, errOut)
 	}
 }
@@ -176,8 +176,8 @@ func TestUnreachableServer(t *testing.T) {
 	f.Close()
 	code, out, errOut = f.run("node list -o json")
 	var problem struct{ Code, Detail, Hint string }
-	if err := json.Unmarshal([]byte(errOut), &problem); err != nil || code != 6 ||
-		out != "" || problem.Code != "unreachable" || problem.Hint == "" {
+	err := json.Unmarshal([]byte(errOut), &problem)
+	if err != nil || code != 6 || out != "" || problem.Code != "unreachable" || problem.Hint == "" {
 		t.Errorf("unexpected result: exit %d, %s%s", code, out, errOut)
 	}
 }

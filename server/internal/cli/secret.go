@@ -126,8 +126,9 @@ func setSecret(ctx context.Context, inv *invocation) error {
 	}
 	return inv.print(res, func() error {
 		s := res.Value.Secret
-		if err := inv.printf("secret set %s saved as version %d for %s", s.Name, s.Version,
-			cmp.Or(strings.Join(describeSelector(s), " and "), "apps only")); err != nil {
+		err := inv.printf("secret set %s saved as version %d for %s", s.Name, s.Version,
+			cmp.Or(strings.Join(describeSelector(s), " and "), "apps only"))
+		if err != nil {
 			return err
 		}
 		inv.infof("to use it in an app, run `beckon app put APP ... --secret %s` and deploy the app", s.Name)

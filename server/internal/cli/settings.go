@@ -85,8 +85,9 @@ func setClusterSettings(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	if changed {
-		if res, err = call(ctx, inv, api.PutSettings,
-			api.PutSettingsRequest{WriteOptions: writeOptions(0), Settings: settings}); err != nil {
+		res, err = call(ctx, inv, api.PutSettings,
+			api.PutSettingsRequest{WriteOptions: writeOptions(0), Settings: settings})
+		if err != nil {
 			return err
 		}
 	}

@@ -224,8 +224,8 @@ func TestAbandon(t *testing.T) {
 		if state, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded}); err != nil || state != api.Abandoned {
 			t.Errorf("late Result() = %s, %v; want abandoned", state, err)
 		}
-		if s := f.CommandStatus(t, id); s.State != api.Abandoned ||
-			s.Result == nil || s.Result.Status != api.OutcomeSucceeded {
+		s := f.CommandStatus(t, id)
+		if s.State != api.Abandoned || s.Result == nil || s.Result.Status != api.OutcomeSucceeded {
 			t.Errorf("status = %+v, want abandoned with the late result", s)
 		}
 		done := a.SendStop(t).ID
@@ -265,8 +265,8 @@ func TestAwait(t *testing.T) {
 			a.Run(t, id, api.Result{Status: api.OutcomeSucceeded})
 			synctest.Wait()
 		}
-		if got := <-both; got.err != nil || got.elapsed != 0 ||
-			got.list[0].ID != second || got.list[1].State != api.Succeeded {
+		got := <-both
+		if got.err != nil || got.elapsed != 0 || got.list[0].ID != second || got.list[1].State != api.Succeeded {
 			t.Errorf("Await() = %+v, want both statuses immediately, in argument order", got)
 		}
 
@@ -311,8 +311,8 @@ func TestSendWaitsForTheOutcome(t *testing.T) {
 			t.Errorf("Send() without waiting = %d, want 201", res.HTTPStatus())
 		}
 		request.Wait = 5
-		if res := a.Send(t, request); res.HTTPStatus() != 202 ||
-			res.State != api.Queued || res.Location() != "/api/v1/commands/"+res.ID {
+		res := a.Send(t, request)
+		if res.HTTPStatus() != 202 || res.State != api.Queued || res.Location() != "/api/v1/commands/"+res.ID {
 			t.Errorf("Send() after the wait timed out = %d, %+v; want 202 and queued", res.HTTPStatus(), res)
 		}
 		go func() {

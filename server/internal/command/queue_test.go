@@ -306,8 +306,8 @@ func TestListFiltersAndPages(t *testing.T) {
 		if _, err := f.Commands.List(t.Context(), api.ListCommandsRequest{Node: "unknown"}); !errors.Is(err, api.NotFound) {
 			t.Errorf("List() for an unknown node = %v, want not_found", err)
 		}
-		if s := f.CommandStatus(t, first.ID); string(s.Result.Output) != `{"deployment_ids":[]}` ||
-			s.Result.Status != api.OutcomeSucceeded {
+		s := f.CommandStatus(t, first.ID)
+		if string(s.Result.Output) != `{"deployment_ids":[]}` || s.Result.Status != api.OutcomeSucceeded {
 			t.Errorf("Result = %+v, want the reported status and output", s.Result)
 		}
 	})

@@ -62,8 +62,8 @@ func TestCommandTracing(t *testing.T) {
 	f.Clock.Advance(time.Second)
 	for i, raw := range a.Fetch(t).Commands {
 		var item api.CommandItem
-		if err := json.Unmarshal(raw, &item); err != nil || item.Trace == nil ||
-			item.Trace.State != "vendor=1" || item.Trace.Parent[3:35] != traceID {
+		err := json.Unmarshal(raw, &item)
+		if err != nil || item.Trace == nil || item.Trace.State != "vendor=1" || item.Trace.Parent[3:35] != traceID {
 			t.Errorf("item %d: trace = %+v, %v; want the request's trace", i, item.Trace, err)
 		}
 	}

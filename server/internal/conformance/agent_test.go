@@ -143,8 +143,8 @@ func curlAgent(t *testing.T, script string) string {
 		}
 	}
 	hook := filepath.Join(t.TempDir(), "hook")
-	if err := os.WriteFile(hook,
-		[]byte("#!/bin/sh\ncat >/dev/null\necho '{\"deployment_ids\": []}'\n"), 0o700); err != nil {
+	err := os.WriteFile(hook, []byte("#!/bin/sh\ncat >/dev/null\necho '{\"deployment_ids\": []}'\n"), 0o700)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return `CURL_AGENT_HOOK='` + hook +

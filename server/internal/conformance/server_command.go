@@ -142,8 +142,8 @@ func (s *serverFixture) checkResultIsFinal(ctx context.Context, n *node) error {
 		return err
 	}
 	for _, what := range []string{"a result", "the same result again"} {
-		if state, err := n.postResult(ctx, c.ID,
-			api.Result{Status: api.OutcomeFailed, Error: "conformance"}); err != nil || state != api.Failed {
+		state, err := n.postResult(ctx, c.ID, api.Result{Status: api.OutcomeFailed, Error: "conformance"})
+		if err != nil || state != api.Failed {
 			return expected(what+" to be accepted with state failed", fmt.Sprintf("%q, %s", state, summarize(err)))
 		}
 	}

@@ -132,8 +132,8 @@ func (s *serverFixture) checkLongPoll(ctx context.Context, n *node) error {
 	if err != nil || cursors.Tag == "" {
 		return expected("an immediate response with cursors and an ETag", summarize(err))
 	}
-	if _, err = client.Call(ctx, n.Client, api.GetCursors,
-		api.CursorsRequest{IfNoneMatch: cursors.Tag, WaitS: 1}); !errors.Is(err, client.ErrNotModified) {
+	_, err = client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{IfNoneMatch: cursors.Tag, WaitS: 1})
+	if !errors.Is(err, client.ErrNotModified) {
 		return expected("304 when the cursors are unchanged", summarize(err))
 	}
 	_, err = client.Call(ctx, n.Client, api.GetCursors, api.CursorsRequest{WaitS: int(api.MaxWait) + 1})

@@ -118,8 +118,8 @@ func (s *serverFixture) checkDuplicateMachine(ctx context.Context) error {
 	if err := expectCode("a second join from the same machine", err, api.MachineEnrolled); err != nil {
 		return err
 	}
-	if _, err = s.joinWith(ctx,
-		api.CreateJoinTokenRequest{AutoApprove: true, AllowMachineReuse: true}, machine); err != nil {
+	_, err = s.joinWith(ctx, api.CreateJoinTokenRequest{AutoApprove: true, AllowMachineReuse: true}, machine)
+	if err != nil {
 		return expected("a join with an allow_machine_reuse token to succeed", summarize(err))
 	}
 	return nil
@@ -237,8 +237,9 @@ func (s *serverFixture) checkApproval(ctx context.Context) error {
 	if err := expectCode("a wrong approval code", err, api.ApprovalCodeWrong); err != nil {
 		return err
 	}
-	if _, err = operatorCall(ctx, s, api.ApproveNode,
-		api.ApproveNodeRequest{Node: n.joined.NodeID, Code: strings.ToLower(string(code))}); err != nil {
+	_, err = operatorCall(ctx, s, api.ApproveNode,
+		api.ApproveNodeRequest{Node: n.joined.NodeID, Code: strings.ToLower(string(code))})
+	if err != nil {
 		return expected("the approval code to be accepted in lowercase", summarize(err))
 	}
 	_, err = client.Call(ctx, n.Client, api.FetchCommands, api.CommandsRequest{})

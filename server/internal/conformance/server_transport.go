@@ -128,8 +128,8 @@ func (s *serverFixture) checkResponseHeaders(ctx context.Context, n *node) error
 				return expected(fmt.Sprintf("%s with a %d", name, resp.StatusCode), "none")
 			}
 		}
-		if cache := resp.Header.Get("Cache-Control"); !strings.Contains(cache, "no-store") ||
-			!strings.Contains(cache, "no-transform") {
+		cache := resp.Header.Get("Cache-Control")
+		if !strings.Contains(cache, "no-store") || !strings.Contains(cache, "no-transform") {
 			return expected(fmt.Sprintf("Cache-Control: no-store, no-transform with a %d", resp.StatusCode),
 				fmt.Sprintf("%q", cache))
 		}
@@ -183,8 +183,9 @@ func (s *serverFixture) checkBodyEncodings(ctx context.Context, n *node) error {
 	if resp.apiError() != nil {
 		return expected("a gzip-compressed heartbeat to be accepted", summarize(resp.apiError()))
 	}
-	if resp, err = sendRaw(ctx, n.Client, http.MethodPost, api.Heartbeat.Path,
-		heartbeatJSON, "Content-Encoding", "br"); err != nil {
+	resp, err = sendRaw(ctx, n.Client, http.MethodPost, api.Heartbeat.Path,
+		heartbeatJSON, "Content-Encoding", "br")
+	if err != nil {
 		return err
 	}
 	if err := expectCode("a body with Content-Encoding: br", resp.apiError(), api.EncodingUnsupported); err != nil {
@@ -207,8 +208,8 @@ func (s *serverFixture) checkErrorFormat(ctx context.Context, n *node) error {
 		return expected("WWW-Authenticate with a 401", "none")
 	}
 	var problem map[string]any
-	if kind := resp.Header.Get("Content-Type"); kind != "application/problem+json" ||
-		json.Unmarshal(resp.body, &problem) != nil {
+	kind := resp.Header.Get("Content-Type")
+	if kind != "application/problem+json" || json.Unmarshal(resp.body, &problem) != nil {
 		return expected("application/problem+json", fmt.Sprintf("%s: %s", kind, api.Truncate(string(resp.body), 200)))
 	}
 	want := map[string]any{

@@ -21,8 +21,9 @@ func contextWithCA(t *testing.T, a *servertest.Agent, pin seal.Pin) context.Cont
 
 func heartbeatWithCA(t *testing.T, a *servertest.Agent, pin seal.Pin) {
 	t.Helper()
-	if _, err := a.Heartbeats.Heartbeat(contextWithCA(t, a, pin),
-		api.HeartbeatRequest{CPUCores: 1, MemBytes: 1, DiskBytes: 1}); err != nil {
+	_, err := a.Heartbeats.Heartbeat(contextWithCA(t, a, pin),
+		api.HeartbeatRequest{CPUCores: 1, MemBytes: 1, DiskBytes: 1})
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := a.Presence.Flush(t.Context()); err != nil {
@@ -62,8 +63,8 @@ func TestCARotationTracksPendingNodes(t *testing.T) {
 		res, err := f.Enroll.Renew(contextWithCA(t, renewing, old), api.RenewRequest{
 			CSR: servertest.CSR(t, servertest.Key(t)), CASHA256: ca.SHA256,
 		})
-		if c, parseErr := seal.ParseCertificate(res.Certificate); err != nil ||
-			parseErr != nil || c.CheckSignatureFrom(f.Authority.CAs()[0]) != nil {
+		c, parseErr := seal.ParseCertificate(res.Certificate)
+		if err != nil || parseErr != nil || c.CheckSignatureFrom(f.Authority.CAs()[0]) != nil {
 			t.Errorf("Renew() = %v, %v; want a certificate from the new CA", res, err)
 		}
 		wantPending("offline", "renewing", "revoked")

@@ -260,8 +260,8 @@ func TestJoinReplacesNode(t *testing.T) {
 			t.Fatalf("Join() = %+v, %v; want a new node named web-1", res, err)
 		}
 		servertest.WantCode(t, "replaced node", f.Authorize(t, old.ID), api.NodeRevoked)
-		if a, b := f.CommandStatus(t, unacked.ID), f.CommandStatus(t, acked.ID); a.State != api.Canceled ||
-			!a.NeverRan || b.State != api.Lost || b.NeverRan {
+		a, b := f.CommandStatus(t, unacked.ID), f.CommandStatus(t, acked.ID)
+		if a.State != api.Canceled || !a.NeverRan || b.State != api.Lost || b.NeverRan {
 			t.Errorf("replaced node's commands = %s, %s; want canceled, lost", a.State, b.State)
 		}
 		if n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"}); err != nil || n.ID != res.NodeID {

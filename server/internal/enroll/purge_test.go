@@ -88,10 +88,11 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 		tables, err = store.Collect(rows, store.ScanText)
 		return err
 	})
-	if want := []string{
+	want := []string{
 		"batch_nodes", "commands", "deployments", "events", "grant_uses",
 		"join_tokens", "log_leases", "node_keys", "orphans", "secret_reads",
-	}; err != nil || !slices.Equal(tables, want) {
+	}
+	if err != nil || !slices.Equal(tables, want) {
 		t.Errorf("tables with node_id = %v, want %v (%v); add new ones to purgeStep and TestPurgeDeletesRemovedNodes",
 			tables, want, err)
 	}

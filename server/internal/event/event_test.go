@@ -47,7 +47,8 @@ func TestEventsAreListedInOrder(t *testing.T) {
 		if err != nil || len(all.Items) != 5 {
 			t.Fatalf("List() = %+v, %v; want 5 events", all, err)
 		}
-		if e := all.Items[2]; !e.At.Equal(start.Add(time.Minute)) || e.AppID != "app_1" ||
+		e := all.Items[2]
+		if !e.At.Equal(start.Add(time.Minute)) || e.AppID != "app_1" ||
 			e.Message != "words" || !strings.HasPrefix(e.ID, "evt_") {
 			t.Errorf("third event = %+v, want the recorded time, app and message", e)
 		}
@@ -91,8 +92,8 @@ func TestListEventsOfRevokedNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: "web"})
-		if want := []string{"join_token_created", "node_joined", "node_revoked"}; err != nil ||
-			!slices.Equal(kinds(page.Items), want) {
+		want := []string{"join_token_created", "node_joined", "node_revoked"}
+		if err != nil || !slices.Equal(kinds(page.Items), want) {
 			t.Errorf("List() by name = %v, %v; want %v", kinds(page.Items), err, want)
 		}
 		f.Join(t, "web")

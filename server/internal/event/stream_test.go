@@ -164,8 +164,8 @@ func TestStreamsFollowUntilShutdown(t *testing.T) {
 		var open []chan string
 		for _, accept := range []string{sse, ndjson} {
 			resp := s.open(accept, "?follow=true")
-			if got := resp.Header; resp.StatusCode != 200 ||
-				got.Get("Content-Type") != accept || got.Get("X-Accel-Buffering") != "no" {
+			got := resp.Header
+			if resp.StatusCode != 200 || got.Get("Content-Type") != accept || got.Get("X-Accel-Buffering") != "no" {
 				t.Errorf("got status %d and headers %v, want 200 and an unbuffered stream", resp.StatusCode, got)
 			}
 			open = append(open, readLines(resp))

@@ -130,8 +130,8 @@ func TestLongPollReturnsOnCancelOrShutdown(t *testing.T) {
 		if got := <-waiting; got.err != nil || got.elapsed != 0 || got.res.ETag() != etag {
 			t.Errorf("poll during shutdown = %+v, want unchanged cursors immediately", got)
 		}
-		if got := <-startPoll(a, t.Context(), api.CursorsRequest{WaitS: 60, IfNoneMatch: etag}); got.err != nil ||
-			got.elapsed != 0 {
+		got := <-startPoll(a, t.Context(), api.CursorsRequest{WaitS: 60, IfNoneMatch: etag})
+		if got.err != nil || got.elapsed != 0 {
 			t.Errorf("poll after shutdown = %+v, want an immediate response", got)
 		}
 	})

@@ -136,8 +136,8 @@ func (s *Service) detectJournalRollback(ctx context.Context, c auth.Caller, jour
 // recordReverted stores the time at which a rollback of the node's state was
 // detected, and records an event that explains the lost commands.
 func recordReverted(tx *store.Tx, nodeID string) error {
-	if _, err := tx.Exec(`UPDATE nodes SET state_reverted_at = $2 WHERE id = $1`,
-		nodeID, tx.Now.UnixMilli()); err != nil {
+	_, err := tx.Exec(`UPDATE nodes SET state_reverted_at = $2 WHERE id = $1`, nodeID, tx.Now.UnixMilli())
+	if err != nil {
 		return fmt.Errorf("store node rollback time: %w", err)
 	}
 	return event.Record(tx, api.Event{

@@ -119,8 +119,8 @@ func TestNewJournalLosesAckedCommands(t *testing.T) {
 			b.State != api.Delivered {
 			t.Errorf("other commands = %s, %s; want succeeded, delivered", a.State, b.State)
 		}
-		if got := f.EventKinds(t, acked.ID); !slices.Equal(got,
-			[]string{"command_queued", "command_delivered", "command_acked", "command_lost"}) {
+		got := f.EventKinds(t, acked.ID)
+		if !slices.Equal(got, []string{"command_queued", "command_delivered", "command_acked", "command_lost"}) {
 			t.Errorf("events = %v, want queued, delivered, acked, lost", got)
 		}
 		if err := fresh.Ack(t, queued.ID); err != nil {

@@ -221,7 +221,8 @@ func TestJournalRollbackLosesAckedCommands(t *testing.T) {
 		for range 2 {
 			restored.Heartbeat(t, api.HeartbeatRequest{Applied: &api.Applied{Commands: journaled.Seq}})
 		}
-		if s := f.CommandStatus(t, missing.ID); s.State != api.Lost ||
+		s := f.CommandStatus(t, missing.ID)
+		if s.State != api.Lost ||
 			s.Reason != "node_state_reverted" || f.CommandStatus(t, journaled.ID).State != api.Acked {
 			t.Errorf("missing command = %s (%s), journaled command = %s; want lost and acked",
 				s.State, s.Reason, f.CommandStatus(t, journaled.ID).State)
@@ -251,8 +252,8 @@ func TestRestoredSnapshotTakesOverIdleSession(t *testing.T) {
 		if s := f.CommandStatus(t, c.ID); s.State != api.Lost || s.Reason != "node_state_reverted" {
 			t.Errorf("acked command = %s (%s), want lost (node_state_reverted)", s.State, s.Reason)
 		}
-		if got := f.EventKinds(t, a.ID); !slices.Contains(got, "node_state_reverted") ||
-			slices.Contains(got, "duplicate_identity") {
+		got := f.EventKinds(t, a.ID)
+		if !slices.Contains(got, "node_state_reverted") || slices.Contains(got, "duplicate_identity") {
 			t.Errorf("events = %v, want node_state_reverted and no duplicate_identity", got)
 		}
 	})

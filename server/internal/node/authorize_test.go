@@ -30,16 +30,16 @@ func TestSignedModeRequiresPermission(t *testing.T) {
 		check("default", a, api.SigningNotAllowed)
 		check("allowed by the join token", b, nil)
 		for _, allow := range []bool{true, false} {
-			if n, err := f.Nodes.AllowSigned(t.Context(),
-				api.AllowSignedRequest{Node: "web-1", Allow: allow}); err != nil || n.AllowSigned != allow {
+			n, err := f.Nodes.AllowSigned(t.Context(), api.AllowSignedRequest{Node: "web-1", Allow: allow})
+			if err != nil || n.AllowSigned != allow {
 				t.Errorf("AllowSigned(%v) = %v, %v", allow, n.AllowSigned, err)
 			}
 			check("set by an operator", a, map[bool]error{false: api.SigningNotAllowed}[allow])
 		}
 		f.Reconfigure(func(cfg *wiring.Config) { cfg.AllowSigned = true })
 		check("allowed for all nodes", a, nil)
-		if _, err := f.Nodes.AllowSigned(t.Context(),
-			api.AllowSignedRequest{Node: "web-9"}); !errors.Is(err, api.NotFound) {
+		_, err := f.Nodes.AllowSigned(t.Context(), api.AllowSignedRequest{Node: "web-9"})
+		if !errors.Is(err, api.NotFound) {
 			t.Errorf("AllowSigned() for an unknown node = %v, want not_found", err)
 		}
 	})

@@ -30,8 +30,8 @@ func TestSigningKeysRotateOnRenewal(t *testing.T) {
 			t.Helper()
 			for i, key := range keys {
 				c, found, err := f.Nodes.LookupSigningKey(t.Context(), seal.KeyHash(key))
-				if valid := err == nil && key.Equal(found) && c.Node == joined.NodeID &&
-					c.Signed; valid != want[i] || !valid && !errors.Is(err, api.NodeUnknown) {
+				valid := err == nil && key.Equal(found) && c.Node == joined.NodeID && c.Signed
+				if valid != want[i] || !valid && !errors.Is(err, api.NodeUnknown) {
 					t.Errorf("LookupSigningKey(key %d of %d) = %+v, %v; want valid = %v", i+1, len(keys), c, err, want[i])
 				}
 				last = c
@@ -39,8 +39,8 @@ func TestSigningKeysRotateOnRenewal(t *testing.T) {
 			return last
 		}
 		caller := wantValidKeys(true)
-		if expiry := f.Clock.Now().Add(api.CertificateTTL); !caller.ExpiresAt.Equal(expiry) ||
-			caller.CA != f.Authority.Pin() {
+		expiry := f.Clock.Now().Add(api.CertificateTTL)
+		if !caller.ExpiresAt.Equal(expiry) || caller.CA != f.Authority.Pin() {
 			t.Errorf("expiry and CA = %v, %s; want %v, %s", caller.ExpiresAt, caller.CA, expiry, f.Authority.Pin())
 		}
 		renew := func(c auth.Caller) {

@@ -158,8 +158,8 @@ func TestConfigSeqAlwaysIncreases(t *testing.T) {
 func TestUnapprovedNodeGetsConfigCursor(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "web"}, api.JoinRequest{})
-	if c := a.Heartbeat(t, api.HeartbeatRequest{}).Cursors; c.Config == "" ||
-		c.Commands != nil || c.Logs != nil || c.Secrets != nil || c.Access != nil {
+	c := a.Heartbeat(t, api.HeartbeatRequest{}).Cursors
+	if c.Config == "" || c.Commands != nil || c.Logs != nil || c.Secrets != nil || c.Access != nil {
 		t.Errorf("cursors = %+v, want config but no commands, logs, secrets or access", c)
 	}
 }
@@ -169,8 +169,8 @@ func TestConfigInForce(t *testing.T) {
 	a := f.Join(t, "web")
 	check := func(desc, status, reason string) {
 		t.Helper()
-		if c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionConfig); string(c.Status) != status ||
-			c.Reason != reason {
+		c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionConfig)
+		if string(c.Status) != status || c.Reason != reason {
 			t.Errorf("%s: condition = %+v, want %s %s", desc, c, status, reason)
 		}
 	}

@@ -283,7 +283,8 @@ func TestKeepaliveRetriesFailedCursorRead(t *testing.T) {
 		f.version.Store(7)
 		time.Sleep(15 * time.Second)
 		wantEvents(t, "with the next keepalive", events, "cursors 7")
-		if got := resp.Header; got.Get("X-Accel-Buffering") != "no" ||
+		got := resp.Header
+		if got.Get("X-Accel-Buffering") != "no" ||
 			got.Get("Cache-Control") != "no-store, no-transform" ||
 			got.Get("Content-Type") != "text/event-stream" {
 			t.Errorf("headers = %v, want an uncached, unbuffered event stream", got)

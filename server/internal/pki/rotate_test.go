@@ -111,8 +111,8 @@ func TestRotation(t *testing.T) {
 		t.Errorf("second Finish() = %v, %v; want false, nil", finished, err)
 	}
 	for _, a := range []*pki.Authority{a, open(t, dir)} {
-		if state := a.State(); a.Pin() != newPin || state.Generation != 3 ||
-			len(state.CAs) != 1 || len(readDir(t, dir)) != 3 {
+		state := a.State()
+		if a.Pin() != newPin || state.Generation != 3 || len(state.CAs) != 1 || len(readDir(t, dir)) != 3 {
 			t.Errorf("State() after Finish = %+v, want generation 3 with only the new CA", state)
 		}
 		for name, trusted := range map[string]seal.TrustStore{
@@ -129,8 +129,8 @@ func TestRotation(t *testing.T) {
 		if err := errors.Join(handshake(t, a, newPin), handshake(t, a, oldPin, newPin)); err != nil {
 			t.Error(err)
 		}
-		if err := handshake(t, a, oldPin); err == nil ||
-			!strings.Contains(err.Error(), "join with a new token and --rejoin") {
+		err := handshake(t, a, oldPin)
+		if err == nil || !strings.Contains(err.Error(), "join with a new token and --rejoin") {
 			t.Errorf("handshake with the retired pin = %v, want advice to rejoin", err)
 		}
 	}

@@ -53,8 +53,8 @@ func TestServerCertificateNamesAndUsage(t *testing.T) {
 	for _, name := range []string{
 		"", "a..b", "https://x", "x:8443", "[::1]", "with space", "ünicode", "*.x", strings.Repeat("a", 64),
 	} {
-		if _, err := pki.Open(t.TempDir(), startTime, []string{name}); err == nil ||
-			!strings.Contains(err.Error(), "not a host name or an IP address") {
+		_, err := pki.Open(t.TempDir(), startTime, []string{name})
+		if err == nil || !strings.Contains(err.Error(), "not a host name or an IP address") {
 			t.Errorf("Open() with name %q = %v, want an invalid name error", name, err)
 		}
 	}

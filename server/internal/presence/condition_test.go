@@ -150,8 +150,8 @@ func TestConditionSince(t *testing.T) {
 	check("Synchronized", recovered)
 	f.Clock.Advance(-24 * time.Hour)
 	heartbeat(0)
-	if c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionClock); c.Since.After(f.Clock.Now()) ||
-		c.Since.After(start) {
+	c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionClock)
+	if c.Since.After(f.Clock.Now()) || c.Since.After(start) {
 		t.Errorf("Since = %v after the clock moved backward, want no later than %v", c.Since, f.Clock.Now())
 	}
 }
@@ -163,8 +163,8 @@ func TestProtocolMismatchCondition(t *testing.T) {
 	a := f.Join(t, "web")
 	check := func(status api.ConditionStatus, reason, message string) {
 		t.Helper()
-		if c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionCompatible); c.Status != status ||
-			c.Reason != reason || !strings.Contains(c.Message, message) {
+		c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionCompatible)
+		if c.Status != status || c.Reason != reason || !strings.Contains(c.Message, message) {
 			t.Errorf("condition = %+v, want %s %s", c, status, reason)
 		}
 	}
@@ -188,8 +188,8 @@ func TestConditionsOfOfflineNode(t *testing.T) {
 	seen := f.Clock.Now()
 	f.Clock.Advance(time.Minute - time.Millisecond)
 	n := f.Node(t, a.ID)
-	if c := servertest.Condition(t, n, api.ConditionConnected); c.Status != api.ConditionFalse ||
-		c.Reason != "NoStream" || !c.Since.Equal(seen) {
+	c := servertest.Condition(t, n, api.ConditionConnected)
+	if c.Status != api.ConditionFalse || c.Reason != "NoStream" || !c.Since.Equal(seen) {
 		t.Errorf("offline node: condition = %+v, want NoStream since the last heartbeat", c)
 	}
 	if c := servertest.Condition(t, n, api.ConditionDocker); c.Status != api.ConditionTrue || n.Health == nil {

@@ -90,7 +90,8 @@ func (s *testAPI) send(
 	}
 	var problem api.Error
 	if resp.StatusCode >= 400 {
-		if contentType := resp.Header.Get("Content-Type"); contentType != "application/problem+json" ||
+		contentType := resp.Header.Get("Content-Type")
+		if contentType != "application/problem+json" ||
 			json.Unmarshal(text, &problem) != nil || problem.Status != resp.StatusCode {
 			t.Errorf("%s %s = %d, %s, %.200s; want problem details", method, target, resp.StatusCode, contentType, text)
 		}
@@ -305,8 +306,8 @@ func TestNULHandling(t *testing.T) {
 			`{"name": "\\\\u0000"}`:            `\\u0000`,
 			`{"name": "\"u0000 \ud83d\ude00"}`: `"u0000 😀`,
 		} {
-			if resp, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil); resp.StatusCode != 200 ||
-				s.body.Name != want {
+			resp, problem := s.send(t, "POST", "/body", strings.NewReader(body), nil)
+			if resp.StatusCode != 200 || s.body.Name != want {
 				t.Errorf("%s: got %d, %+v, name %q; want 200 with the name unchanged",
 					body, resp.StatusCode, problem, s.body.Name)
 			}

@@ -74,8 +74,8 @@ func TestAppSecretsAreDeliveredWithAck(t *testing.T) {
 		}
 		checkAck := func(desc string, wantValue string, want map[string]int64) {
 			t.Helper()
-			if got := ack(t, a, d.CommandID); len(got) != 2 ||
-				got[0]["PASSWORD"] != "smtp" || got[1]["PASSWORD"] != wantValue {
+			got := ack(t, a, d.CommandID)
+			if len(got) != 2 || got[0]["PASSWORD"] != "smtp" || got[1]["PASSWORD"] != wantValue {
 				t.Errorf("%s: secrets = %v, want passwords smtp and %s", desc, got, wantValue)
 			}
 			if got := deployment(t, f, d.ID).Secrets; !maps.Equal(got, want) {
@@ -123,8 +123,8 @@ func TestDeleteSetInUse(t *testing.T) {
 		}
 
 		servertest.WantCode(t, "first ack", a.Ack(t, second.CommandID), api.CommandCanceled)
-		if c := f.CommandStatus(t, second.CommandID); c.State != api.Canceled ||
-			c.Reason != "secret_missing" || !c.NeverRan {
+		c := f.CommandStatus(t, second.CommandID)
+		if c.State != api.Canceled || c.Reason != "secret_missing" || !c.NeverRan {
 			t.Errorf("command = %+v, want canceled with reason secret_missing", c)
 		}
 		if d := deployment(t, f, second.ID); d.State != api.DeploymentFailed || !strings.Contains(d.Message, "secret set") {

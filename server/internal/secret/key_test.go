@@ -116,8 +116,8 @@ func TestStartResumesInterruptedRekey(t *testing.T) {
 	checkResumes := func(desc, key string) {
 		t.Helper()
 		reopen(t, f, path)
-		if sets, _, _ := fetch(t, a, 0); len(sets["db"].Values) != 2 ||
-			sets["db"].Values["A"] != "1" || sets["db"].Values["B"] != "2" {
+		sets, _, _ := fetch(t, a, 0)
+		if len(sets["db"].Values) != 2 || sets["db"].Values["A"] != "1" || sets["db"].Values["B"] != "2" {
 			t.Errorf("%s: sets = %v, want db intact", desc, sets)
 		}
 		if remaining := readKeys(t, path); !slices.Equal(remaining, []string{key}) {
@@ -169,8 +169,8 @@ func TestTamperedValueFailsToDecrypt(t *testing.T) {
 		"changed version":   `UPDATE secret_values SET version = 7 WHERE name = 'A'`,
 	} {
 		f.Exec(t, tamper)
-		if _, err := a.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{}); err == nil ||
-			strings.Contains(err.Error(), "one") {
+		_, err := a.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{})
+		if err == nil || strings.Contains(err.Error(), "one") {
 			t.Errorf("%s: Fetch() = %v, want an error that does not leak the value", desc, err)
 		}
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "one", "B": "two"}})

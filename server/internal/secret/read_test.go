@@ -17,8 +17,8 @@ func TestRecordReads(t *testing.T) {
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 		post := func(agent *servertest.Agent, reads ...api.SecretRead) {
 			t.Helper()
-			if _, err := agent.Secrets.RecordReads(agent.Context(t.Context()),
-				api.SecretReadsRequest{Reads: reads}); err != nil {
+			_, err := agent.Secrets.RecordReads(agent.Context(t.Context()), api.SecretReadsRequest{Reads: reads})
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -111,8 +111,8 @@ func TestLockedSQLiteIsUnavailable(t *testing.T) {
 }
 
 func TestDisconnectedPostgresIsUnavailable(t *testing.T) {
-	if _, err := store.Open(t.Context(),
-		"postgres://b@127.0.0.1:1/x?sslmode=disable", time.Now); !store.IsUnavailable(err) {
+	_, err := store.Open(t.Context(), "postgres://b@127.0.0.1:1/x?sslmode=disable", time.Now)
+	if !store.IsUnavailable(err) {
 		t.Errorf("Open() on a closed port = %v, want an unavailable error", err)
 	}
 	s := openWithMigrations(t, storetest.Postgres(t), schemaV1)

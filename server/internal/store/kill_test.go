@@ -124,8 +124,8 @@ func killAfter(t *testing.T, dir string, rows int) (committed []int) {
 			t.Fatalf("%q: %v, %v", line, err, convErr)
 		}
 		if committed = append(committed, n); len(committed) == rows {
-			if _, err := lockDir(dir); err == nil ||
-				!strings.Contains(err.Error(), fmt.Sprintf("(process %d)", cmd.Process.Pid)) {
+			_, err := lockDir(dir)
+			if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("(process %d)", cmd.Process.Pid)) {
 				t.Errorf("AcquireLock() = %v, want an error with the child's process ID", err)
 			}
 			kill()

@@ -169,8 +169,8 @@ func fillTable(t *testing.T, s *store.Store, table string) error {
 					values = append(values, int64(n)<<40)
 				}
 			}
-			if _, err := tx.Exec(`INSERT INTO `+table+` VALUES (`+strings.Join(placeholders, ", ")+`)`,
-				values...); err != nil {
+			_, err := tx.Exec(`INSERT INTO `+table+` VALUES (`+strings.Join(placeholders, ", ")+`)`, values...)
+			if err != nil {
 				return err
 			}
 		}
