@@ -117,7 +117,7 @@ func (d Diagnosis) Validate() error {
 			return Errorf(Invalid, "findings[%d]: status must be ok, warning or failure", i)
 		}
 	}
-	if text, err := json.Marshal(d); err != nil || len(text) > MaxOutput {
+	if data, err := json.Marshal(d); err != nil || len(data) > MaxOutput {
 		return Errorf(Invalid, "diagnosis must be at most %d bytes, excluding padding", MaxOutput)
 	}
 	return nil

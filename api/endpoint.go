@@ -253,11 +253,11 @@ func parse(field reflect.Value, s string) error {
 
 // etag returns a strong ETag for the JSON encoding of v.
 func etag(v any) string {
-	text, err := json.Marshal(v)
+	data, err := json.Marshal(v)
 	if err != nil {
 		return "" // unreachable: all API types can be marshaled
 	}
-	sum := sha256.Sum256(text)
+	sum := sha256.Sum256(data)
 	return fmt.Sprintf(`"%x"`, sum[:8])
 }
 

@@ -77,13 +77,13 @@ func TestCodeProperties(t *testing.T) {
 func TestErrorJSONRoundTrip(t *testing.T) {
 	original := api.Errorf(api.TokenUsed, "the token %s was used", "tok_1").WithCause(errors.New("a secret"))
 	original.Instance = "urn:uuid:1"
-	text, err := json.Marshal(original)
+	data, err := json.Marshal(original)
 	want := `{"type":"/problems/token_used","title":"Conflict","status":409,"detail":"the token tok_1 was used","code":"token_used","action":"give_up","instance":"urn:uuid:1"}`
-	if err != nil || string(text) != want {
-		t.Errorf("Marshal() = %s, %v; want %s", text, err, want)
+	if err != nil || string(data) != want {
+		t.Errorf("Marshal() = %s, %v; want %s", data, err, want)
 	}
 	decoded := new(api.Error)
-	if err := json.Unmarshal(text, decoded); err != nil {
+	if err := json.Unmarshal(data, decoded); err != nil {
 		t.Fatal(err)
 	}
 	wrapped := fmt.Errorf("join: %w", decoded)
@@ -102,24 +102,24 @@ func TestVersionMismatchJSONRoundTrip(t *testing.T) {
 	e.VersionMismatch = &api.VersionMismatch{
 		Reason: e.Detail, AgentVersion: "0.1.0", AgentProtocol: 1, SupportedMin: 2, SupportedMax: 3, Upgrade: "agent",
 	}
-	text, err := json.Marshal(e)
+	data, err := json.Marshal(e)
 	want := `{"type":"/problems/upgrade_required","title":"Upgrade Required","status":426,"detail":"too old","code":"upgrade_required","action":"retry_slowly",` +
 		`"error":"too old","agent_version":"0.1.0","agent_protocol":1,"supported_min":2,"supported_max":3,"upgrade":"agent"}`
-	if err != nil || string(text) != want {
-		t.Errorf("Marshal() = %s, %v; want %s", text, err, want)
+	if err != nil || string(data) != want {
+		t.Errorf("Marshal() = %s, %v; want %s", data, err, want)
 	}
 	decoded := new(api.Error)
-	if err := json.Unmarshal(text, decoded); err != nil || *decoded.VersionMismatch != *e.VersionMismatch {
+	if err := json.Unmarshal(data, decoded); err != nil || *decoded.VersionMismatch != *e.VersionMismatch {
 		t.Errorf("Unmarshal() = %+v, %v; want the original version details", decoded, err)
 	}
 }
 
 func TestAsErrorHidesInternalDetails(t *testing.T) {
 	e := api.AsError(fmt.Errorf("open /etc/beckon/ca.key: %w", io.ErrUnexpectedEOF))
-	text, err := json.Marshal(e)
+	data, err := json.Marshal(e)
 	if err != nil || e.Code != api.Internal ||
-		strings.Contains(string(text), "ca.key") || !errors.Is(e, io.ErrUnexpectedEOF) {
-		t.Errorf("Marshal() = %s, %v; want an internal error without the cause", text, err)
+		strings.Contains(string(data), "ca.key") || !errors.Is(e, io.ErrUnexpectedEOF) {
+		t.Errorf("Marshal() = %s, %v; want an internal error without the cause", data, err)
 	}
 }
 

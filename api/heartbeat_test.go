@@ -31,7 +31,8 @@ func decodeHeartbeat(t *testing.T, fields string) api.HeartbeatRequest {
 // An invalid optional field is dropped entirely and reported, without failing
 // the heartbeat.
 func TestHeartbeatDropsInvalidFields(t *testing.T) {
-	validFields := `"seq": 7, "process": {"rss_bytes": 5, "goroutines": 3}, "wake": {"transport": "stream"}, "applied": {"commands": 41}, "unacked_results": ["cmd_1"]`
+	validFields := `"seq": 7, "process": {"rss_bytes": 5, "goroutines": 3}, ` +
+		`"wake": {"transport": "stream"}, "applied": {"commands": 41}, "unacked_results": ["cmd_1"]`
 	req := decodeHeartbeat(t, validFields)
 	if req.Dropped != nil || req.Seq != 7 ||
 		req.Process.Goroutines != 3 || req.Applied.Commands != 41 ||
@@ -72,8 +73,8 @@ func TestHeartbeatDropsInvalidFields(t *testing.T) {
 		}
 		hello := req.Hello
 		req.Dropped, req.Hello = nil, nil
-		if text, err := json.Marshal(req); err != nil || string(text) != `{`+strings.ReplaceAll(capacity, " ", "")+`}` {
-			t.Errorf("%s: invalid field was partially decoded: %s, %v", fields, text, err)
+		if data, err := json.Marshal(req); err != nil || string(data) != `{`+strings.ReplaceAll(capacity, " ", "")+`}` {
+			t.Errorf("%s: invalid field was partially decoded: %s, %v", fields, data, err)
 		}
 		if hello != nil && (hello.Tier != nil || hello.Runtimes != nil ||
 			hello.Release != nil || hello.Capabilities != nil || hello.BootID != "") {
@@ -127,9 +128,8 @@ func TestHelloTruncatesStrings(t *testing.T) {
 		"three-byte runes": "xy" + strings.Repeat("€", 200),
 		"four-byte runes":  strings.Repeat("😀", 200),
 	} {
-		h := decodeHeartbeat(t,
-			fmt.Sprintf(`"hello": {"boot_id": %[1]q, "hostname": %[1]q, "os": %[1]q, "arch": %[1]q, "kernel": %[1]q}`,
-				text)).Hello
+		const format = `"hello": {"boot_id": %[1]q, "hostname": %[1]q, "os": %[1]q, "arch": %[1]q, "kernel": %[1]q}`
+		h := decodeHeartbeat(t, fmt.Sprintf(format, text)).Hello
 		for _, got := range []string{h.BootID, h.Hostname, h.OS, h.Arch, h.Kernel} {
 			if len(got) > 255 || !utf8.ValidString(got) || len(text) <= 255 && got != text || len(got) < min(len(text), 250) {
 				t.Errorf("%s: %d bytes truncated to %d (%q), want valid UTF-8 up to the 255-byte limit",
@@ -151,9 +151,10 @@ func TestCapabilities(t *testing.T) {
 		len(slices.Compact(slices.Clone(capabilities))) != 32 || got.Dropped != nil {
 		t.Errorf("Capabilities = %v, Dropped = %v; want c0 to c31 and nothing dropped", capabilities, got.Dropped)
 	}
-	if got := decodeHeartbeat(t,
-		`"hello": {"capabilities": ["`+strings.Repeat("x", 40)+`"], "tier": 0, "runtimes": `+
-			runtimesJSON(8)+`}`).Hello; len(got.Capabilities) != 1 || *got.Tier != 0 || len(got.Runtimes) != 8 {
-		t.Errorf("hello at its limits decoded as %+v, want all fields retained", got)
+	atLimits := fmt.Sprintf(`"hello": {"capabilities": [%q], "tier": 0, "runtimes": %s}`,
+		strings.Repeat("x", 40), runtimesJSON(8))
+	hello := decodeHeartbeat(t, atLimits).Hello
+	if len(hello.Capabilities) != 1 || *hello.Tier != 0 || len(hello.Runtimes) != 8 {
+		t.Errorf("hello at its limits decoded as %+v, want all fields retained", hello)
 	}
 }

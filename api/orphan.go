@@ -41,7 +41,7 @@ func (u UnexpectedInstance) Validate() error {
 	if err := validateApp(u.AppID, u.App); err != nil || u.Spec == nil {
 		return err
 	}
-	if text, err := json.Marshal(u.Spec); err != nil || len(text) > MaxDocument {
+	if data, err := json.Marshal(u.Spec); err != nil || len(data) > MaxDocument {
 		return Errorf(Invalid, "spec has more than %d bytes", MaxDocument)
 	}
 	return u.Spec.Validate()

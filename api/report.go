@@ -91,7 +91,7 @@ func (r DeploymentReport) Validate() error {
 	if len(r.Message) > MaxMessage {
 		return Errorf(Invalid, "deployment %q: message is longer than %d bytes", r.DeploymentID, MaxMessage)
 	}
-	if text, err := json.Marshal(r.Instance); err != nil || len(text) > MaxOutput {
+	if data, err := json.Marshal(r.Instance); err != nil || len(data) > MaxOutput {
 		return Errorf(Invalid, "deployment %q: instance has more than %d bytes", r.DeploymentID, MaxOutput)
 	}
 	return nil

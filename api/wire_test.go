@@ -51,8 +51,8 @@ func TestJSONEncoding(t *testing.T) {
 		`{}`:                         api.CursorsResponse{},
 		`{"app_id":"a","app":"web"}`: api.StopPayload{AppID: "a", App: "web"},
 	} {
-		if text, err := json.Marshal(v); err != nil || string(text) != want {
-			t.Errorf("Marshal(%T) =\n%s\nwant\n%s\nerror: %v", v, text, want, err)
+		if data, err := json.Marshal(v); err != nil || string(data) != want {
+			t.Errorf("Marshal(%T) =\n%s\nwant\n%s\nerror: %v", v, data, want, err)
 		}
 	}
 }

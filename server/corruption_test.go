@@ -118,10 +118,10 @@ func wantStarts(t *testing.T, what, dir string) (identity string) {
 		t.Errorf("%s: operator tokens were lost (error: %v)", what, err)
 	}
 	uploaded, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), "")
-	text, readErr := os.ReadFile(filepath.Join(dir, archiveFile))
-	if uploaded.Created || string(text) != archive || errors.Join(err, readErr) != nil {
+	data, readErr := os.ReadFile(filepath.Join(dir, archiveFile))
+	if uploaded.Created || string(data) != archive || errors.Join(err, readErr) != nil {
 		t.Errorf("%s: repeated upload = %+v, %q, %v; want the existing file intact",
-			what, uploaded, text, errors.Join(err, readErr))
+			what, uploaded, data, errors.Join(err, readErr))
 	}
 	return string(s.Pin()) + s.authority.Signer().ID
 }

@@ -34,11 +34,11 @@ func TestDatabaseContainsNoCredentials(t *testing.T) {
 	}
 	var all []byte
 	for _, file := range files {
-		text, err := os.ReadFile(file)
+		data, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		all = append(all, text...)
+		all = append(all, data...)
 	}
 	if !bytes.Contains(all, []byte(id)) || !bytes.Contains(all, []byte(unused.ID)) {
 		t.Fatal("database files do not contain the test data")

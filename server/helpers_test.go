@@ -142,11 +142,11 @@ func (c *testServer) send(client *http.Client, method, url, body string, header 
 		c.t.Fatalf("%s %s: %v", method, url, err)
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
+	data, err := io.ReadAll(resp.Body)
 	if err != nil {
 		c.t.Fatalf("%s %s: %v", method, url, err)
 	}
-	got := response{resp, text}
+	got := response{resp, data}
 	c.checkResponse(got)
 	return got
 }

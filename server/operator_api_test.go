@@ -238,8 +238,8 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 		t.Errorf("%d requests succeeded, database changed: %v; want at least 15 and no change",
 			seen, c.databaseHash() != before)
 	}
-	if text, err := json.Marshal(parseAudit(t, c.exportAudit(), 0)); err != nil ||
-		slices.ContainsFunc(secrets, func(s string) bool { return strings.Contains(string(text), s) }) {
+	if data, err := json.Marshal(parseAudit(t, c.exportAudit(), 0)); err != nil ||
+		slices.ContainsFunc(secrets, func(s string) bool { return strings.Contains(string(data), s) }) {
 		t.Errorf("audit log contains a secret or cannot be encoded (error: %v)", err)
 	}
 }

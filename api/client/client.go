@@ -84,11 +84,11 @@ func Upload[Res any](
 		return result, err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody))
+	data, err := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody))
 	if err != nil {
 		return result, fmt.Errorf("read response: %w", err)
 	}
-	return result, decodeResponse(resp, text, &result)
+	return result, decodeResponse(resp, data, &result)
 }
 
 func newRequest[Req, Res any](

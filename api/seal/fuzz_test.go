@@ -132,10 +132,10 @@ func FuzzParseRecipient(f *testing.F) {
 	for _, seed := range [][]byte{nil, make([]byte, 32), make([]byte, 33), bytes.Repeat([]byte{0xff}, 32), sealingKey} {
 		f.Add(seed)
 	}
-	f.Fuzz(func(t *testing.T, text []byte) {
-		key, err := ParseRecipient(text)
-		if err != nil && !errors.Is(err, api.Invalid) || err == nil && !bytes.Equal(key.Bytes(), text) {
-			t.Errorf("ParseRecipient(%x) error = %v, want the same key or Invalid", text, err)
+	f.Fuzz(func(t *testing.T, data []byte) {
+		key, err := ParseRecipient(data)
+		if err != nil && !errors.Is(err, api.Invalid) || err == nil && !bytes.Equal(key.Bytes(), data) {
+			t.Errorf("ParseRecipient(%x) error = %v, want the same key or Invalid", data, err)
 		}
 	})
 }
@@ -166,23 +166,23 @@ func FuzzParseApprovalCode(f *testing.F) {
 // are unchanged.
 func FuzzVerify(f *testing.F) {
 	for _, c := range loadVectors[envelopeCase](f, "envelope.json", nil) {
-		text, err := json.Marshal(c.Envelope)
+		data, err := json.Marshal(c.Envelope)
 		if err != nil {
 			f.Fatal(err)
 		}
-		f.Add(text)
+		f.Add(data)
 	}
 	valid := loadVectors[envelopeCase](f, "envelope.json", nil)[0]
 	keys := Keys{valid.Envelope.Key: ed25519.PublicKey(valid.PublicKey)}
-	f.Fuzz(func(t *testing.T, text []byte) {
+	f.Fuzz(func(t *testing.T, data []byte) {
 		var e api.Envelope
-		if json.Unmarshal(text, &e) != nil {
+		if json.Unmarshal(data, &e) != nil {
 			return
 		}
 		err := Verify(e, valid.Tag, valid.NodeID, keys)
 		if err != nil && !isVerificationError(err) ||
 			err == nil && (e.Data != valid.Envelope.Data || e.Seq != valid.Envelope.Seq) {
-			t.Errorf("Verify(%s) = %v, want a verification error", text, err)
+			t.Errorf("Verify(%s) = %v, want a verification error", data, err)
 		}
 	})
 }

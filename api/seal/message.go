@@ -160,17 +160,17 @@ func bufferBody(body *io.ReadCloser) ([]byte, error) {
 		return nil, nil
 	}
 	defer (*body).Close()
-	text, err := io.ReadAll(io.LimitReader(*body, api.MaxBody+1))
+	data, err := io.ReadAll(io.LimitReader(*body, api.MaxBody+1))
 	if err != nil {
 		return nil, api.Errorf(api.Invalid, "failed to read the body").WithCause(err)
 	}
-	if len(text) > api.MaxBody {
+	if len(data) > api.MaxBody {
 		return nil, api.Errorf(api.TooLarge, "the body is larger than %d bytes", api.MaxBody)
 	}
-	if *body = http.NoBody; len(text) > 0 { // NoBody avoids chunked encoding
-		*body = io.NopCloser(bytes.NewReader(text))
+	if *body = http.NoBody; len(data) > 0 { // NoBody avoids chunked encoding
+		*body = io.NopCloser(bytes.NewReader(data))
 	}
-	return text, nil
+	return data, nil
 }
 
 // checkBody buffers the body and verifies it against the Content-Digest header.

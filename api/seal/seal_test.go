@@ -61,11 +61,11 @@ func TestParseRecipient(t *testing.T) {
 	if got, err := seal.ParseRecipient(key.Bytes()); err != nil || !got.Equal(key) {
 		t.Errorf("ParseRecipient() = %v, %v; want the original key", got, err)
 	}
-	for name, text := range map[string][]byte{
+	for name, raw := range map[string][]byte{
 		"none": nil, "short": key.Bytes()[1:], "long": append(key.Bytes(), 0),
 		"low-order point 0": make([]byte, 32), "low-order point 1": append([]byte{1}, make([]byte, 31)...),
 	} {
-		if got, err := seal.ParseRecipient(text); !errors.Is(err, api.Invalid) || got != nil {
+		if got, err := seal.ParseRecipient(raw); !errors.Is(err, api.Invalid) || got != nil {
 			t.Errorf("%s: ParseRecipient() = %v, %v; want nil and Invalid", name, got, err)
 		}
 	}

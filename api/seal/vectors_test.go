@@ -44,12 +44,12 @@ func loadVectors[C any](t testing.TB, name string, generate func() []C) []C {
 			t.Fatal(err)
 		}
 	}
-	text, err := os.ReadFile(path)
+	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var cases []C
-	dec := json.NewDecoder(bytes.NewReader(text))
+	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&cases); err != nil || len(cases) < 2 {
 		t.Fatalf("%s: decoded %d cases, error %v; want at least 2", path, len(cases), err)

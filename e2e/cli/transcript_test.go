@@ -103,17 +103,17 @@ func (s *scriptState) cleanup(dir string) {
 		s.t.Error(err)
 	}
 	for _, log := range logs {
-		text, err := os.ReadFile(log)
+		data, err := os.ReadFile(log)
 		if err != nil {
 			s.t.Error(err)
 		}
-		for _, node := range regexp.MustCompile(`msg="agent started" node=(\S+)`).FindAllSubmatch(text, -1) {
+		for _, node := range regexp.MustCompile(`msg="agent started" node=(\S+)`).FindAllSubmatch(data, -1) {
 			if err := dockerenv.RemoveContainers(string(node[1])); err != nil && s.t.Failed() {
 				s.t.Log(err)
 			}
 		}
 		if s.t.Failed() {
-			s.t.Logf("== %s\n%s", filepath.Base(log), text)
+			s.t.Logf("== %s\n%s", filepath.Base(log), data)
 		}
 	}
 }
@@ -206,9 +206,9 @@ func cmdWaitMatch(ts *testscript.TestScript, neg bool, args []string) {
 	pattern, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
 	ts.Check(wait.Until(wait.Timeout, func() error {
-		text, err := os.ReadFile(ts.MkAbs(args[1]))
-		if err == nil && !pattern.Match(text) {
-			err = fmt.Errorf("%s does not match %s:\n%s", args[1], args[0], text)
+		data, err := os.ReadFile(ts.MkAbs(args[1]))
+		if err == nil && !pattern.Match(data) {
+			err = fmt.Errorf("%s does not match %s:\n%s", args[1], args[0], data)
 		}
 		return err
 	}))

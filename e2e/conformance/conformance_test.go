@@ -83,8 +83,8 @@ func runConformance(t *testing.T, agent string, args ...string) {
 			t.Errorf("%s %s: %s: %s", r.Section, r.Rule, r.Outcome, r.Detail)
 		}
 	}
-	text, err := os.ReadFile(log)
-	if err != nil || strings.Contains(string(text), "DATA RACE") || t.Failed() {
-		t.Errorf("agent log (read error: %v):\n%s", err, text)
+	data, err := os.ReadFile(log)
+	if err != nil || strings.Contains(string(data), "DATA RACE") || t.Failed() {
+		t.Errorf("agent log (read error: %v):\n%s", err, data)
 	}
 }

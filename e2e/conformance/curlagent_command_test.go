@@ -125,8 +125,8 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 				true`, dir, server.Listener.Addr().String(), hook, writeJSON(t, filepath.Join(dir, "envelope"), e))
 			log, _ := os.ReadFile(filepath.Join(dir, "log"))
 			var got api.Result
-			if text, err := os.ReadFile(result); err == nil && json.Unmarshal(text, &got) != nil {
-				t.Errorf("stored result is not valid JSON: %q", text)
+			if data, err := os.ReadFile(result); err == nil && json.Unmarshal(data, &got) != nil {
+				t.Errorf("stored result is not valid JSON: %q", data)
 			}
 			status := strings.TrimSpace(string(got.Status) + " " + got.Reason)
 			if n := strings.Count(string(log), "\n"); server.requestLog() != c.requests || status != c.status || n != c.hook {

@@ -104,9 +104,9 @@ func (cn *curlNode) findProcesses() (pids []int) {
 		cn.t.Fatal(err)
 	}
 	for _, path := range all {
-		text, _ := os.ReadFile(path) // the process may have exited
+		data, _ := os.ReadFile(path) // the process may have exited
 		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path)))
-		if err == nil && bytes.Contains(text, []byte(cn.state)) {
+		if err == nil && bytes.Contains(data, []byte(cn.state)) {
 			pids = append(pids, pid)
 		}
 	}
@@ -148,11 +148,11 @@ func (cn *curlNode) send(kind string, seconds api.Wait) api.CommandStatus {
 // hookCalls returns the command kind of each hook run and the PID of the last.
 func (cn *curlNode) hookCalls() (kinds []string, pid int) {
 	cn.t.Helper()
-	text, err := os.ReadFile(cn.hookLog)
+	data, err := os.ReadFile(cn.hookLog)
 	if err != nil {
 		cn.t.Fatal(err)
 	}
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(data)) {
 		var kind, payload string
 		if _, err := fmt.Sscan(line, &kind, &pid, &payload); err != nil || payload != `{"app_id":"app_1","app":"shop"}` {
 			cn.t.Errorf("unexpected hook log line %q (error: %v)", line, err)
@@ -293,11 +293,11 @@ func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
 
 func (cn *curlNode) identity() string {
 	cn.t.Helper()
-	text, err := os.ReadFile(filepath.Join(cn.state, "node.pem"))
+	data, err := os.ReadFile(filepath.Join(cn.state, "node.pem"))
 	if err != nil {
 		cn.t.Fatal(err)
 	}
-	return string(text)
+	return string(data)
 }
 
 // runSourced sources the agent script, runs lines in the same shell and returns

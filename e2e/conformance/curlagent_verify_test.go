@@ -31,9 +31,9 @@ import (
 
 func writeJSON(t *testing.T, path string, v any) string {
 	t.Helper()
-	text, err := json.Marshal(v)
+	data, err := json.Marshal(v)
 	if err == nil {
-		err = os.WriteFile(path, text, 0o600)
+		err = os.WriteFile(path, data, 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -109,11 +109,11 @@ func newProcessRuntime(t *testing.T, f *fixture) appRuntime {
 // still running.
 func (p processRuntime) starts() (all []string, running []string) {
 	p.t.Helper()
-	text, err := os.ReadFile(p.startLog)
+	data, err := os.ReadFile(p.startLog)
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(data)) {
 		var id, pid, startTime string
 		if _, err := fmt.Sscan(line, &id, &pid, &startTime); err != nil {
 			p.t.Fatalf("%q: %v", line, err)

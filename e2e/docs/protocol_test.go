@@ -382,7 +382,7 @@ func extractEnvelopeVector(d markdown.Document, _ apiSource) (document, code map
 		prefix = append(prefix, byte(e.Seq>>shift))
 	}
 	input := sha256.Sum256(append(slices.Clip(prefix), e.Data...))
-	text, err := json.Marshal(signed)
+	data, err := json.Marshal(signed)
 	if err != nil || seal.Verify(e, seal.TagCommand, node, seal.Keys{signed.Key: public}) != nil {
 		return document, nil
 	}
@@ -397,6 +397,6 @@ func extractEnvelopeVector(d markdown.Document, _ apiSource) (document, code map
 		"data length":     strconv.Itoa(len(e.Data)),
 		"sha256 of input": hex.EncodeToString(input[:]),
 		"signature":       hex.EncodeToString(signed.Signature),
-		"envelope":        string(text),
+		"envelope":        string(data),
 	}
 }

@@ -37,9 +37,9 @@ func TestVectorsWithPython(t *testing.T) {
 		`"x-protocol": "1"`, `"x-protocol": "2"`, `"status": 200`, `"status": 201`)
 	corruptDir := t.TempDir()
 	for _, file := range files {
-		text, err := os.ReadFile(file)
+		data, err := os.ReadFile(file)
 		if err == nil {
-			err = os.WriteFile(filepath.Join(corruptDir, filepath.Base(file)), []byte(corrupt.Replace(string(text))), 0o600)
+			err = os.WriteFile(filepath.Join(corruptDir, filepath.Base(file)), []byte(corrupt.Replace(string(data))), 0o600)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -132,12 +132,12 @@ func (m *machine) send(kind api.AnyKind) error {
 		}
 	}
 	m.ensureAppRunning(c)
-	text, err := json.Marshal(payload)
+	data, err := json.Marshal(payload)
 	if err != nil {
 		return err
 	}
 	res, err := simcluster.Call(m.Cluster, api.SendCommand, api.SendCommandRequest{
-		Node: m.name, Kind: c.kind, Payload: text, ExpiresInS: 45,
+		Node: m.name, Kind: c.kind, Payload: data, ExpiresInS: 45,
 	})
 	if err != nil {
 		return ignoreAPIError(err)

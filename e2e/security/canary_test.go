@@ -53,19 +53,19 @@ func (fx *canaryFixture) addKeyCanaries() {
 		"node key": filepath.Join(fx.node.State, "identity-000001.json"),
 		"CA key":   filepath.Join(fx.cluster.DataDir, "keys.json"),
 	} {
-		text, err := os.ReadFile(path)
-		_, after, found := strings.Cut(string(text), `-----BEGIN PRIVATE KEY-----\n`)
+		data, err := os.ReadFile(path)
+		_, after, found := strings.Cut(string(data), `-----BEGIN PRIVATE KEY-----\n`)
 		key, _, terminated := strings.Cut(after, `\n`)
 		if err != nil || !found || !terminated {
 			fx.t.Fatalf("no private key found in %s (error: %v)", path, err)
 		}
 		fx.canaries[name] = key
 	}
-	text, err := os.ReadFile(filepath.Join(fx.cluster.DataDir, "secret.key"))
+	data, err := os.ReadFile(filepath.Join(fx.cluster.DataDir, "secret.key"))
 	if err != nil {
 		fx.t.Fatal(err)
 	}
-	fx.canaries["secret encryption key"] = strings.TrimSpace(string(text))
+	fx.canaries["secret encryption key"] = strings.TrimSpace(string(data))
 }
 
 // joinStreamReader joins a second node, registers its join token and approval
@@ -158,11 +158,11 @@ func (fx *canaryFixture) backup() []byte {
 	if err != nil {
 		fx.t.Fatal(err)
 	}
-	text, err := io.ReadAll(zr)
-	if err != nil || !bytes.Contains(text, []byte("SQLite format 3")) {
-		fx.t.Fatalf("backup of %d bytes contains no database (error: %v)", len(text), err)
+	data, err := io.ReadAll(zr)
+	if err != nil || !bytes.Contains(data, []byte("SQLite format 3")) {
+		fx.t.Fatalf("backup of %d bytes contains no database (error: %v)", len(data), err)
 	}
-	return text
+	return data
 }
 
 // scanAll searches files, logs, processes, API responses and a backup.
@@ -215,9 +215,9 @@ func (fx *canaryFixture) deploy(version int64) map[int]string {
 				fx.t.Fatal(out, err, scanErr)
 			}
 		} else {
-			text, err := os.ReadFile(filepath.Join(fx.node.State+"-apps", d.AppID, d.ID, "state.json"))
-			if _, after, ok := strings.Cut(string(text), `"pid": `); err != nil || !ok {
-				fx.t.Fatalf("no pid in state.json: %s (error: %v)", text, err)
+			data, err := os.ReadFile(filepath.Join(fx.node.State+"-apps", d.AppID, d.ID, "state.json"))
+			if _, after, ok := strings.Cut(string(data), `"pid": `); err != nil || !ok {
+				fx.t.Fatalf("no pid in state.json: %s (error: %v)", data, err)
 			} else if _, err := fmt.Sscanf(after, "%d", &pid); err != nil {
 				fx.t.Fatal(err)
 			}
@@ -302,8 +302,8 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	cluster.Must(fx.cluster, api.DeleteSecret, api.DeleteSecretRequest{Secret: "db"})
 	pidNames = fx.deploy(2)
 	wait.For(t, "the node to erase the deleted secret", func() error {
-		text, err := os.ReadFile(filepath.Join(fx.node.State, "secrets.json"))
-		if strings.Contains(string(text), fx.canaries["node secret"]) {
+		data, err := os.ReadFile(filepath.Join(fx.node.State, "secrets.json"))
+		if strings.Contains(string(data), fx.canaries["node secret"]) {
 			return errors.New("secret is still on disk")
 		}
 		return err

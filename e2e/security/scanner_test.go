@@ -47,9 +47,9 @@ func (c canaries) newScanner(t *testing.T) *scanner {
 	return s
 }
 
-func (s *scanner) scanBytes(location string, text []byte) {
+func (s *scanner) scanBytes(location string, data []byte) {
 	for name, forms := range s.encodings {
-		if slices.ContainsFunc(forms, func(form []byte) bool { return bytes.Contains(text, form) }) {
+		if slices.ContainsFunc(forms, func(form []byte) bool { return bytes.Contains(data, form) }) {
 			s.found[name][location] = true
 		}
 	}
@@ -62,8 +62,8 @@ func (s *scanner) scanDir(location, dir string) {
 		if err != nil || !e.Type().IsRegular() {
 			return ignoreNotExist(err)
 		}
-		text, err := os.ReadFile(path)
-		s.scanBytes(location+": "+filepath.Base(path), text)
+		data, err := os.ReadFile(path)
+		s.scanBytes(location+": "+filepath.Base(path), data)
 		return ignoreNotExist(err)
 	})
 	if err != nil {
@@ -97,8 +97,8 @@ func (s *scanner) scanProcesses(pidNames map[int]string) {
 			name = strings.TrimSpace(string(output))
 		}
 		for _, part := range []string{"cmdline", "environ"} {
-			text, _ := os.ReadFile(filepath.Join(path, part))
-			s.scanBytes(part+" of "+name, text)
+			data, _ := os.ReadFile(filepath.Join(path, part))
+			s.scanBytes(part+" of "+name, data)
 		}
 	}
 }

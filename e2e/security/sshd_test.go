@@ -150,13 +150,13 @@ func (h *sshHost) expectLogin(when, user string, key ssh.Signer, want bool) {
 func (h *sshHost) ageAccessCache(by time.Duration) {
 	h.t.Helper()
 	path := h.State + "-public/access.json"
-	text, err := os.ReadFile(path)
+	data, err := os.ReadFile(path)
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	var all map[string]json.RawMessage
 	var anchor map[string]any
-	if err := errors.Join(json.Unmarshal(text, &all), json.Unmarshal(all["anchor"], &anchor)); err != nil {
+	if err := errors.Join(json.Unmarshal(data, &all), json.Unmarshal(all["anchor"], &anchor)); err != nil {
 		h.t.Fatal(err)
 	}
 	clock, err := time.Parse(time.RFC3339, anchor["clock"].(string))
@@ -165,9 +165,9 @@ func (h *sshHost) ageAccessCache(by time.Duration) {
 	}
 	anchor["clock"] = clock.Add(-by)
 	if all["anchor"], err = json.Marshal(anchor); err == nil {
-		text, err = json.Marshal(all)
+		data, err = json.Marshal(all)
 	}
-	if err := errors.Join(err, os.WriteFile(path, text, 0o644)); err != nil {
+	if err := errors.Join(err, os.WriteFile(path, data, 0o644)); err != nil {
 		h.t.Fatal(err)
 	}
 }

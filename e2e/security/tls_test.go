@@ -31,12 +31,12 @@ func TestTLSScanFindsNoVulnerabilities(t *testing.T) {
 		"testssl", "--quiet", "--warnings", "off", "--color", "0", "--jsonfile", report,
 		"--protocols", "--std", "--fs", "--server-defaults", "--vulnerable", c.AgentAddr)
 	output, err := scan.CombinedOutput() // exits nonzero for ignored findings too
-	text, readErr := os.ReadFile(report)
+	data, readErr := os.ReadFile(report)
 	if readErr != nil {
 		t.Fatalf("read report: %v (testssl: %v)\n%s", readErr, err, output)
 	}
 	var found []struct{ ID, Severity, Finding string }
-	if err := json.Unmarshal(text, &found); err != nil {
+	if err := json.Unmarshal(data, &found); err != nil {
 		t.Fatal(err)
 	}
 	checked := map[string]bool{}

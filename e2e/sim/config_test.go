@@ -173,8 +173,8 @@ func (tt tamperTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if tt.seen = append(tt.seen, e); tt.forge != nil {
 		e = tt.forge(e)
 	}
-	text, err := json.Marshal(e)
-	resp.Body, resp.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
+	data, err := json.Marshal(e)
+	resp.Body, resp.ContentLength = io.NopCloser(bytes.NewReader(data)), int64(len(data))
 	resp.Header.Del("Content-Length")
 	return resp, err
 }

@@ -78,16 +78,16 @@ func TestInterruptedRenewalUsesNewerIdentity(t *testing.T) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		older, newer := filepath.Join(cfg.StateDir,
 			"identity-000001.json"), filepath.Join(cfg.StateDir, "identity-000002.json")
-		text, err := os.ReadFile(older)
+		data, err := os.ReadFile(older)
 		if err == nil {
-			err = os.WriteFile(newer, text, 0o600)
+			err = os.WriteFile(newer, data, 0o600)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 		expectAgentComesOnline(sc, "interrupted renewal", cfg)
 		files := durabletest.Files(t, cfg.StateDir)
-		if files["identity-000001.json"] != "" || files["identity-000002.json"] != string(text) {
+		if files["identity-000001.json"] != "" || files["identity-000002.json"] != string(data) {
 			t.Errorf("state files = %v, want only the newer identity", slices.Sorted(maps.Keys(files)))
 		}
 	})

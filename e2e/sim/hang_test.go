@@ -25,8 +25,8 @@ func newClusterWithApp(t *testing.T) *simcluster.Cluster {
 	return sc
 }
 
-// expectRunning waits a minute with expectHeartbeats and then verifies which
-// images are running. want must be sorted.
+// expectRunning waits a minute, checking that heartbeats continue, and then
+// verifies which images are running. want must be sorted.
 func expectRunning(sc *simcluster.Cluster, want ...string) {
 	sc.T.Helper()
 	expectHeartbeats(sc, time.Minute)
@@ -73,9 +73,9 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 				t.Errorf("command is %s: %+v, want %s with error %q", c.State, c.Result, want.state, want.wantErr)
 			}
 		}
-		d := simcluster.Must(sc, api.GetApp, api.AppRequest{App: "web"})
-		if d.Revision != latest.Revision || d.Spec.Image != "web:4" {
-			t.Errorf("app = %+v, want the revision with image web:4", d)
+		app := simcluster.Must(sc, api.GetApp, api.AppRequest{App: "web"})
+		if app.Revision != latest.Revision || app.Spec.Image != "web:4" {
+			t.Errorf("app = %+v, want the revision with image web:4", app)
 		}
 	})
 }

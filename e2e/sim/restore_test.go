@@ -99,10 +99,8 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 		corruptDir := durabletest.Copy(t, sc.DataDir)
 		durabletest.Corruptions["truncated"](t, filepath.Join(corruptDir, "keys.json"))
 		for dir, want := range map[string]string{sc.DataDir: "retained", corruptDir: "lost"} {
-			res, err := server.Restore(t.Context(),
-				server.Config{
-					DataDir: dir, Clock: sc.Now, Log: sc.Log,
-				}, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
+			target := server.Config{DataDir: dir, Clock: sc.Now, Log: sc.Log}
+			res, err := server.Restore(t.Context(), target, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
 			if string(res.Keys) != want || err != nil {
 				t.Errorf("Restore().Keys = %s, want %s (error: %v)", res.Keys, want, err)
 			}

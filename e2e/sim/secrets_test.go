@@ -27,11 +27,11 @@ func expectSecretsOnDisk(t *testing.T, label string, cfg agent.Config, present, 
 		t.Fatal(err)
 	}
 	for _, path := range files {
-		text, err := os.ReadFile(path)
+		data, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		all.Write(text)
+		all.Write(data)
 	}
 	for _, secret := range present {
 		if !strings.Contains(all.String(), secret) {
@@ -162,8 +162,8 @@ func TestBadSecretsResponses(t *testing.T) {
 	testBadResponses(t, api.GetSecrets, agent.Config{}, func(s *faultFixture) faultHooks {
 		n := 0
 		has := func(n int) bool {
-			text, err := os.ReadFile(filepath.Join(s.cfg.StateDir, "secrets.json"))
-			return err == nil && strings.Contains(string(text), fmt.Sprintf("value-%d.", n))
+			data, err := os.ReadFile(filepath.Join(s.cfg.StateDir, "secrets.json"))
+			return err == nil && strings.Contains(string(data), fmt.Sprintf("value-%d.", n))
 		}
 		return faultHooks{
 			trigger: func() {

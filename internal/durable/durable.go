@@ -64,7 +64,7 @@ func WriteWith(path string, mode fs.FileMode, fill func(temp string) error) erro
 // ReadPrivate reads a file and sets its mode to 0600 if other users have
 // access.
 func ReadPrivate(path string) ([]byte, error) {
-	text, err := os.ReadFile(path)
+	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func ReadPrivate(path string) ([]byte, error) {
 			return nil, err
 		}
 	}
-	return text, nil
+	return data, nil
 }
 
 func syncFile(path string) error {

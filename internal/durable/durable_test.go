@@ -64,8 +64,8 @@ func TestWriteQuarantinesDirectory(t *testing.T) {
 	if err := durable.Write(path, []byte("new"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if text, err := os.ReadFile(path); err != nil || string(text) != "new" {
-		t.Errorf("content = %q, %v; want new", text, err)
+	if data, err := os.ReadFile(path); err != nil || string(data) != "new" {
+		t.Errorf("content = %q, %v; want new", data, err)
 	}
 	quarantined, err := filepath.Glob(path + ".corrupt-*/old")
 	if err != nil || len(quarantined) != 1 || len(listDir(t, dir)) != 2 {
@@ -84,8 +84,8 @@ func TestWriteWith(t *testing.T) {
 	}); !errors.Is(err, errFill) {
 		t.Errorf("WriteWith() = %v, want the callback's error", err)
 	}
-	if text, err := os.ReadFile(path); err != nil || string(text) != "old" {
-		t.Errorf("content after a failed write = %q, %v; want old", text, err)
+	if data, err := os.ReadFile(path); err != nil || string(data) != "old" {
+		t.Errorf("content after a failed write = %q, %v; want old", data, err)
 	}
 	if err := durable.WriteWith(path, 0o640, func(temp string) error {
 		writeFile(t, temp, "new")
@@ -93,9 +93,9 @@ func TestWriteWith(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	text, err := os.ReadFile(path)
-	if info, statErr := os.Stat(path); err != nil || statErr != nil || string(text) != "new" || info.Mode() != 0o640 {
-		t.Errorf("got %q, %v, %v; want new content with mode 0640", text, err, info)
+	data, err := os.ReadFile(path)
+	if info, statErr := os.Stat(path); err != nil || statErr != nil || string(data) != "new" || info.Mode() != 0o640 {
+		t.Errorf("got %q, %v, %v; want new content with mode 0640", data, err, info)
 	}
 	if files := listDir(t, dir); len(files) != 1 {
 		t.Errorf("files = %v, want only the target", files)

@@ -53,13 +53,13 @@ func signed(t *testing.T, signer seal.Signer, keys ...api.AccessKey) api.Envelop
 	for i := range keys {
 		keys[i].Key, keys[i].ExpiresAt = key, now.Add(time.Hour)
 	}
-	text, err := json.Marshal(api.AccessDocument{
+	data, err := json.Marshal(api.AccessDocument{
 		Cursor: 7, ServerTime: now, ValidUntil: now.Add(api.AccessDocumentTTL), Keys: keys,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return signer.Sign(seal.TagAccess, "node_1", now.UnixMilli(), text)
+	return signer.Sign(seal.TagAccess, "node_1", now.UnixMilli(), data)
 }
 
 func lookupLines(t *testing.T, s *Service, req Request) []string {

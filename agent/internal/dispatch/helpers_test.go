@@ -222,11 +222,11 @@ func (f *fixture) command(id, kind, payload string) api.Command {
 
 func (f *fixture) item(c api.Command) json.RawMessage {
 	f.t.Helper()
-	text, err := json.Marshal(c)
+	data, err := json.Marshal(c)
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	return f.sign("node_1", string(text))
+	return f.sign("node_1", string(data))
 }
 
 // stopItem returns a signed stop command for app in the given lane.

@@ -345,12 +345,12 @@ func (d *Dispatcher) callWithRecover(ctx context.Context, j *job, fn func(contex
 
 func (d *Dispatcher) succeeded(output any, started time.Time, attempt int) api.Result {
 	r := api.Result{Status: api.OutcomeSucceeded, StartedAt: &started, FinishedAt: d.timestamp(), Attempt: attempt}
-	text, err := json.Marshal(output)
+	data, err := json.Marshal(output)
 	if err != nil {
 		d.cfg.Log.Error("failed to encode command output", "err", err)
 		return r
 	}
-	r.Output = text
+	r.Output = data
 	return r
 }
 

@@ -30,11 +30,11 @@ func TestUnverifiableItemRecordsEvent(t *testing.T) {
 				f.t.Fatal(err)
 			}
 			fn(&item)
-			text, err := json.Marshal(item)
+			data, err := json.Marshal(item)
 			if err != nil {
 				f.t.Fatal(err)
 			}
-			return text
+			return data
 		}
 	}
 	signed := func(document string) func(f *fixture) json.RawMessage {
@@ -62,11 +62,11 @@ func TestUnverifiableItemRecordsEvent(t *testing.T) {
 			return f.sign("node_2", `{"id": "cmd_bad", "kind": "stop", "expires_at": "2100-01-01T00:00:00Z"}`)
 		},
 		"wrong envelope tag": func(f *fixture) json.RawMessage {
-			text, err := json.Marshal(f.signer.Sign(seal.TagTrust, "node_1", 7, []byte(`{"id": "cmd_bad"}`)))
+			data, err := json.Marshal(f.signer.Sign(seal.TagTrust, "node_1", 7, []byte(`{"id": "cmd_bad"}`)))
 			if err != nil {
 				f.t.Fatal(err)
 			}
-			return text
+			return data
 		},
 		"wrong signer": func(f *fixture) json.RawMessage {
 			return newFixture(f.t, "").stopItem("cmd_bad", "a", "bad")

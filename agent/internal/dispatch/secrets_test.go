@@ -24,8 +24,8 @@ func TestHandlerGetsSecretsFromLatestAck(t *testing.T) {
 		if want := []int64{1, 4, 6}; !slices.Equal(f.secretVersions, want) {
 			t.Errorf("secret versions = %v, want %v", f.secretVersions, want)
 		}
-		text, err := os.ReadFile(f.path)
-		if err != nil || bytes.Contains(text, []byte(canary)) {
+		data, err := os.ReadFile(f.path)
+		if err != nil || bytes.Contains(data, []byte(canary)) {
 			t.Errorf("journal contains the secret or is unreadable: %v", err)
 		}
 	})

@@ -90,17 +90,17 @@ func TestHelloAndProcessStatsAreValid(t *testing.T) {
 	req := api.HeartbeatRequest{
 		CPUCores: 1, MemBytes: 1, DiskBytes: 1, Hello: hostinfo.Hello(), Process: hostinfo.ProcessStats(),
 	}
-	text, err := json.Marshal(req)
+	data, err := json.Marshal(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var got api.HeartbeatRequest
-	if err := json.Unmarshal(text, &got); err != nil || len(got.Dropped) != 0 || got.Validate() != nil {
-		t.Fatalf("%s: dropped fields %v, err = %v", text, got.Dropped, err)
+	if err := json.Unmarshal(data, &got); err != nil || len(got.Dropped) != 0 || got.Validate() != nil {
+		t.Fatalf("%s: dropped fields %v, err = %v", data, got.Dropped, err)
 	}
 	reencoded, err := json.Marshal(got)
-	if err != nil || string(reencoded) != string(text) {
-		t.Errorf("%s became %s: %v", text, reencoded, err)
+	if err != nil || string(reencoded) != string(data) {
+		t.Errorf("%s became %s: %v", data, reencoded, err)
 	}
 	h := got.Hello
 	if h.OS != runtime.GOOS || h.Arch != runtime.GOARCH ||
@@ -111,7 +111,7 @@ func TestHelloAndProcessStatsAreValid(t *testing.T) {
 		t.Errorf("got %+v", got.Process)
 	}
 	if runtime.GOOS == "linux" && (h.Kernel == "" || h.BootID == "" || got.Process.RSSBytes < 1<<20) {
-		t.Errorf("kernel, boot ID or RSS is missing on Linux: %s", text)
+		t.Errorf("kernel, boot ID or RSS is missing on Linux: %s", data)
 	}
 }
 

@@ -255,11 +255,11 @@ func read(tx *bbolt.Tx, id string) (*Entry, error) {
 }
 
 func write(tx *bbolt.Tx, e *Entry) error {
-	text, err := json.Marshal(e)
+	data, err := json.Marshal(e)
 	if err != nil {
 		return fmt.Errorf("encode entry: %w", err)
 	}
-	return tx.Bucket(entriesBucket).Put([]byte(e.ID), text)
+	return tx.Bucket(entriesBucket).Put([]byte(e.ID), data)
 }
 
 // Age returns the wall-clock time since t. If the clock has moved back past t,

@@ -76,13 +76,13 @@ func (f *fixture) ids(steps ...journal.Step) string {
 }
 
 func command(id string, expires time.Time) string {
-	text, err := json.Marshal(api.Command{
+	data, err := json.Marshal(api.Command{
 		ID: id, Kind: "stop", CreatedAt: noon, ExpiresAt: expires, Payload: json.RawMessage(`{}`),
 	})
 	if err != nil {
 		panic(err)
 	}
-	return string(text)
+	return string(data)
 }
 
 func TestEveryStepSurvivesARestart(t *testing.T) {

@@ -25,7 +25,7 @@ func (j *Journal) Enqueue(outbox string, limit int, build func(id string) any) e
 		if err != nil {
 			return err
 		}
-		text, err := json.Marshal(build(fmt.Sprintf("%s.%d", j.session, count)))
+		data, err := json.Marshal(build(fmt.Sprintf("%s.%d", j.session, count)))
 		if err != nil {
 			return fmt.Errorf("encode outbox record: %w", err)
 		}
@@ -34,7 +34,7 @@ func (j *Journal) Enqueue(outbox string, limit int, build func(id string) any) e
 				return err
 			}
 		}
-		return b.Put(binary.BigEndian.AppendUint64(nil, n), text)
+		return b.Put(binary.BigEndian.AppendUint64(nil, n), data)
 	})
 }
 
@@ -46,8 +46,8 @@ func Flush[T any](j *Journal, outbox string, limit int, send func([]T) error) er
 		return err
 	}
 	all := make([]T, len(records))
-	for i, text := range records {
-		if err := json.Unmarshal(text, &all[i]); err != nil {
+	for i, data := range records {
+		if err := json.Unmarshal(data, &all[i]); err != nil {
 			return fmt.Errorf("decode record in outbox %s: %w", outbox, err)
 		}
 	}
@@ -66,8 +66,8 @@ func (j *Journal) peek(outbox string, limit int) (records []json.RawMessage, las
 			return nil
 		}
 		c := b.Cursor()
-		for key, text := c.First(); key != nil && len(records) < limit; key, text = c.Next() {
-			records, last = append(records, append(json.RawMessage(nil), text...)), binary.BigEndian.Uint64(key)
+		for key, data := c.First(); key != nil && len(records) < limit; key, data = c.Next() {
+			records, last = append(records, append(json.RawMessage(nil), data...)), binary.BigEndian.Uint64(key)
 		}
 		return nil
 	})

@@ -55,8 +55,8 @@ func (c *connTracker) recordResult(err error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, fromServer := errors.AsType[*api.Error](err); err == nil ||
-		fromServer || errors.Is(err, client.ErrNotModified) {
+	_, fromServer := errors.AsType[*api.Error](err)
+	if err == nil || fromServer || errors.Is(err, client.ErrNotModified) {
 		c.dials, err = 0, nil
 	}
 	if c.lastErr == nil || !errors.Is(err, c.lastErr) { // do not nest the error returned by allowDial

@@ -91,11 +91,11 @@ func parseProxy(text string) (*url.URL, error) {
 }
 
 func readCredentials(path string) (*url.Userinfo, error) {
-	text, err := os.ReadFile(path)
+	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("read proxy credentials: %w", err)
 	}
-	user, password, ok := strings.Cut(strings.TrimRight(string(text), "\r\n"), ":")
+	user, password, ok := strings.Cut(strings.TrimRight(string(data), "\r\n"), ":")
 	if !ok || user == "" || strings.ContainsAny(password, "\r\n") {
 		return nil, fmt.Errorf("read proxy credentials: %s must contain one line, USER:PASSWORD", path)
 	}

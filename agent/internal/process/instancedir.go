@@ -82,25 +82,25 @@ const (
 )
 
 func load[T any](dir instanceDir, name string) (v T, err error) {
-	text, err := os.ReadFile(dir.path(name))
+	data, err := os.ReadFile(dir.path(name))
 	if err != nil {
 		return v, err
 	}
-	if err := json.Unmarshal(text, &v); err != nil {
+	if err := json.Unmarshal(data, &v); err != nil {
 		return v, fmt.Errorf("read %s: %w", dir.path(name), err)
 	}
 	return v, nil
 }
 
 func save[T any](dir instanceDir, name string, v T) error {
-	text, err := json.MarshalIndent(v, "", "  ")
+	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", name, err)
 	}
-	text = append(text, '\n')
-	err = durable.Write(dir.path(name), text, 0o600)
+	data = append(data, '\n')
+	err = durable.Write(dir.path(name), data, 0o600)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		if overwrite(dir.path(name), text) == nil {
+		if overwrite(dir.path(name), data) == nil {
 			return nil
 		}
 	}
@@ -113,7 +113,7 @@ const sectorSize = 512
 
 // overwrite rewrites a file within its allocated space, so that an instance can
 // be stopped even when the disk is full.
-func overwrite(path string, text []byte) error {
+func overwrite(path string, data []byte) error {
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
@@ -124,11 +124,11 @@ func overwrite(path string, text []byte) error {
 		return err
 	}
 	size := int(info.Size())
-	if size == 0 || len(text) > max(size, sectorSize) {
+	if size == 0 || len(data) > max(size, sectorSize) {
 		return syscall.ENOSPC
 	}
-	text = append(text, bytes.Repeat([]byte(" "), max(size-len(text), 0))...)
-	_, err = file.WriteAt(text, 0)
+	data = append(data, bytes.Repeat([]byte(" "), max(size-len(data), 0))...)
+	_, err = file.WriteAt(data, 0)
 	return errors.Join(err, file.Sync())
 }
 
@@ -292,11 +292,11 @@ func (dir instanceDir) adoptLock(lock *os.File) error {
 // if the supervisor has not yet written its PID. To guard against PID reuse, it
 // opens a process handle before confirming that the lock is still held.
 func (dir instanceDir) signal(s syscall.Signal) bool {
-	text, err := os.ReadFile(dir.path(lockFile))
+	data, err := os.ReadFile(dir.path(lockFile))
 	if err != nil {
 		return false
 	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	pid, err := strconv.Atoi(strings.TrimSpace(string(data)))
 	if err != nil {
 		return false
 	}

@@ -155,11 +155,11 @@ func (l *limiter) oomKillCount() int64 {
 	if l.path == "" {
 		return 0
 	}
-	text, err := os.ReadFile(filepath.Join(l.path, "memory.events"))
+	data, err := os.ReadFile(filepath.Join(l.path, "memory.events"))
 	if err != nil {
 		return 0
 	}
-	for line := range bytes.Lines(text) {
+	for line := range bytes.Lines(data) {
 		if n, ok := bytes.CutPrefix(line, []byte("oom_kill ")); ok {
 			count, _ := strconv.ParseInt(string(bytes.TrimSpace(n)), 10, 64)
 			return count

@@ -184,8 +184,8 @@ func TestSupervisorLockIsExclusive(t *testing.T) {
 	if err := inst.adoptLock(lock); err != nil {
 		t.Error(err)
 	}
-	if text, err := os.ReadFile(inst.path(lockFile)); err != nil || string(text) != fmt.Sprint(os.Getpid()) {
-		t.Errorf("lock file = %q, %v; want this process's PID", text, err)
+	if data, err := os.ReadFile(inst.path(lockFile)); err != nil || string(data) != fmt.Sprint(os.Getpid()) {
+		t.Errorf("lock file = %q, %v; want this process's PID", data, err)
 	}
 	if err := lock.Close(); err != nil {
 		t.Fatal(err)

@@ -56,12 +56,12 @@ func startService(t *testing.T) (*Service, localapi.PublicDir) {
 // A request returns all sets or none. Each read and denial is reported once.
 func TestRead(t *testing.T) {
 	t.Parallel()
-	s, public := startService(t)
+	s, publicDir := startService(t)
 	read := func(code api.Code, sets ...string) api.SecretSets {
 		t.Helper()
-		got, err := localapi.Call(t.Context(), public, ReadEndpoint, ReadRequest{Sets: sets, Command: "psql"})
+		got, err := localapi.Call(t.Context(), publicDir, ReadEndpoint, ReadRequest{Sets: sets, Command: "psql"})
 		if code == "" && err != nil || code != "" && !errors.Is(err, code) || err != nil && len(got.Sets) > 0 {
-			t.Errorf("%v: %+v, %v", sets, got, err)
+			t.Errorf("Read(%v) = %+v, %v; want error code %q", sets, got, err, code)
 		}
 		return got
 	}
@@ -76,11 +76,11 @@ func TestRead(t *testing.T) {
 	save("node_0", db)
 	read(api.Unavailable, "db") // the stored sets belong to another node
 	save("node_1", db, api.SecretSet{Name: "mail", Version: 1})
-	read(api.Invalid, "no name")
+	read(api.Invalid, "invalid name")
 	read(api.Invalid, "db", "db")
 	read(api.NotFound, "db", "gone")
 	if got := read("", "mail", "db"); len(got.Sets) != 2 || got.Sets[1].Values["PASSWORD"] != "p" {
-		t.Errorf("got %+v", got)
+		t.Errorf("Read() = %+v, want the sets mail and db", got)
 	}
 	if err := os.WriteFile(s.cfg.Dir.Path("secrets.json"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func TestRead(t *testing.T) {
 
 func TestReadsAreSerialized(t *testing.T) {
 	t.Parallel()
-	s, public := startService(t)
+	s, publicDir := startService(t)
 	if err := s.cfg.Dir.SaveSecrets(state.Secrets{NodeID: "node_1", Seq: 1}); err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +127,7 @@ func TestReadsAreSerialized(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 16 {
 		wg.Go(func() {
-			_, err := localapi.Call(t.Context(), public, ReadEndpoint, ReadRequest{Sets: []string{"a", "b"}})
+			_, err := localapi.Call(t.Context(), publicDir, ReadEndpoint, ReadRequest{Sets: []string{"a", "b"}})
 			if !errors.Is(err, api.NotFound) {
 				t.Error(err)
 			}

@@ -37,9 +37,9 @@ func ReadIdentity(t testing.TB, stateDir string) (id Identity) {
 	if err != nil || len(names) != 1 {
 		t.Fatalf("found %d identity files in %s (error: %v), want 1", len(names), stateDir, err)
 	}
-	text, err := os.ReadFile(names[0])
+	data, err := os.ReadFile(names[0])
 	if err == nil {
-		err = json.Unmarshal(text, &id)
+		err = json.Unmarshal(data, &id)
 	}
 	if err != nil {
 		t.Fatal(err)

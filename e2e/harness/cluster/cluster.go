@@ -143,11 +143,11 @@ func (c *Cluster) Logs() string {
 		c.t.Fatal(err)
 	}
 	for _, file := range files {
-		text, err := os.ReadFile(file)
+		data, err := os.ReadFile(file)
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		fmt.Fprintf(&all, "== %s\n%s", filepath.Base(file), text)
+		fmt.Fprintf(&all, "== %s\n%s", filepath.Base(file), data)
 	}
 	return all.String()
 }

@@ -120,11 +120,11 @@ func (p *Process) Stdout() string { return p.read(".out") }
 func (p *Process) Stderr() string { return p.read(".err") }
 
 func (p *Process) read(ext string) string {
-	text, err := os.ReadFile(filepath.Join(p.spec.LogDir, p.spec.Name+ext))
+	data, err := os.ReadFile(filepath.Join(p.spec.LogDir, p.spec.Name+ext))
 	if err != nil {
 		return err.Error()
 	}
-	return string(text)
+	return string(data)
 }
 
 // Environ returns the current environment without BECKON_ variables, plus

@@ -23,11 +23,11 @@ func CheckExamples(t *testing.T, app *cli.App, root string) {
 			t.Fatal(err)
 		}
 		for _, path := range paths {
-			text, err := os.ReadFile(path)
+			data, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, args := range findInvocations(string(text), app.Name) {
+			for _, args := range findInvocations(string(data), app.Name) {
 				checked++
 				if message := usageError(app, args); message != "" {
 					t.Errorf("%s: %s %s\n%s", path, app.Name, strings.Join(args, " "), message)

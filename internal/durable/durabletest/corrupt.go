@@ -32,9 +32,9 @@ var Corruptions = map[string]func(t testing.TB, path string){
 
 func rewrite(t testing.TB, path string, transform func([]byte) []byte) {
 	t.Helper()
-	text, err := os.ReadFile(path)
+	data, err := os.ReadFile(path)
 	must(t, err)
-	must(t, os.WriteFile(path, transform(text), 0o600))
+	must(t, os.WriteFile(path, transform(data), 0o600))
 }
 
 func must(t testing.TB, err error) {
@@ -56,8 +56,8 @@ func Files(t testing.TB, dir string) map[string]string {
 		if err != nil {
 			return err
 		}
-		text, err := os.ReadFile(path)
-		all[name] = string(text)
+		data, err := os.ReadFile(path)
+		all[name] = string(data)
 		return err
 	}))
 	return all

@@ -93,11 +93,11 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	if err != nil {
 		return e, err
 	}
-	text, err := json.Marshal(document)
+	data, err := json.Marshal(document)
 	if err != nil {
 		return e, fmt.Errorf("encode access document: %w", err)
 	}
-	return s.authority.Signer().Sign(seal.TagAccess, caller, max(now.UnixMilli(), req.After+1), text), nil
+	return s.authority.Signer().Sign(seal.TagAccess, caller, max(now.UnixMilli(), req.After+1), data), nil
 }
 
 func toAccessKey(g api.Grant) api.AccessKey {

@@ -273,8 +273,8 @@ func TestTooManyGrants(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text, err := json.Marshal(e); err != nil || len(text) > api.MaxBody {
-		t.Errorf("access document has %d bytes, %v; want at most api.MaxBody", len(text), err)
+	if data, err := json.Marshal(e); err != nil || len(data) > api.MaxBody {
+		t.Errorf("access document has %d bytes, %v; want at most api.MaxBody", len(data), err)
 	}
 }
 

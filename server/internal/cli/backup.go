@@ -84,11 +84,11 @@ func (inv *invocation) passphrase() (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	text, err := os.ReadFile(path)
+	data, err := os.ReadFile(path)
 	if err != nil {
 		return "", cmdline.Usagef("--passphrase-file: %v", err)
 	}
-	line := strings.TrimRight(string(text), "\r\n")
+	line := strings.TrimRight(string(data), "\r\n")
 	if line == "" || strings.Contains(line, "\n") || !utf8.ValidString(line) {
 		return "", cmdline.Usagef("--passphrase-file: %s must contain exactly one line of text", path)
 	}

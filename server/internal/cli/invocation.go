@@ -120,9 +120,9 @@ type document[T any] struct {
 }
 
 // UnmarshalJSON decodes Value and retains a copy of the input.
-func (d *document[T]) UnmarshalJSON(text []byte) error {
-	d.raw = append(json.RawMessage(nil), text...)
-	return json.Unmarshal(text, &d.Value)
+func (d *document[T]) UnmarshalJSON(data []byte) error {
+	d.raw = append(json.RawMessage(nil), data...)
+	return json.Unmarshal(data, &d.Value)
 }
 
 // MarshalJSON returns the original JSON.

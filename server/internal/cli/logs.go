@@ -148,12 +148,12 @@ func (v *logView) read(ctx context.Context, req api.AppLogsRequest) error {
 }
 
 // printLine prints one line of the response. Empty lines are keepalives.
-func (v *logView) printLine(out *bufio.Writer, text []byte) error {
-	if len(text) == 0 {
+func (v *logView) printLine(out *bufio.Writer, data []byte) error {
+	if len(data) == 0 {
 		return nil
 	}
 	var l api.AppLogLine
-	if err := json.Unmarshal(text, &l); err != nil {
+	if err := json.Unmarshal(data, &l); err != nil {
 		return cmdline.Unreachable(err)
 	}
 	if l.LogLine != nil {
@@ -166,7 +166,7 @@ func (v *logView) printLine(out *bufio.Writer, text []byte) error {
 	line := ""
 	switch {
 	case v.json:
-		line = string(text)
+		line = string(data)
 	case l.LogLine == nil:
 		v.infof("%s", l.Note)
 		return nil

@@ -34,15 +34,15 @@ func decodeCommands(
 // deployPayload returns a deploy payload padded with filler to about size
 // bytes.
 func deployPayload(filler string, size int) json.RawMessage {
-	text, err := json.Marshal(api.DeployPayload{
+	data, err := json.Marshal(api.DeployPayload{
 		DeploymentID: "dep_1", AppID: "app_1", App: "web", Revision: 1,
 		AppSpec: api.AppSpec{Image: "web:1", Env: map[string]string{"PAD": strings.Repeat("x", 10)}},
 	})
 	if err != nil {
 		panic(err)
 	}
-	return json.RawMessage(strings.Replace(string(text), strings.Repeat("x", 10),
-		strings.Repeat(filler, max(size-len(text)+10, 0)/len(filler)), 1))
+	return json.RawMessage(strings.Replace(string(data), strings.Repeat("x", 10),
+		strings.Repeat(filler, max(size-len(data)+10, 0)/len(filler)), 1))
 }
 
 func TestFetchDeliversInOrder(t *testing.T) {

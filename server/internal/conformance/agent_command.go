@@ -46,12 +46,12 @@ func (a *agentFixture) injectCommands(commands func() []api.Envelope) {
 		}
 		var items []json.RawMessage
 		for _, e := range commands() {
-			text, _ := json.Marshal(api.CommandItem{Envelope: e, State: api.Queued}) // cannot fail
-			items = append(items, text)
+			data, _ := json.Marshal(api.CommandItem{Envelope: e, State: api.Queued}) // cannot fail
+			items = append(items, data)
 		}
 		res.Commands = append(items, res.Commands...)
-		text, _ := json.Marshal(res)
-		return text
+		data, _ := json.Marshal(res)
+		return data
 	}))
 }
 

@@ -24,8 +24,8 @@ func (a *agentFixture) rewriteHeartbeat(modify func(*api.HeartbeatResponse)) stu
 			return body
 		}
 		modify(&res)
-		text, _ := json.Marshal(res) // cannot fail
-		return text
+		data, _ := json.Marshal(res) // cannot fail
+		return data
 	})
 }
 
@@ -194,8 +194,8 @@ func (a *agentFixture) expectBadDocumentsIgnored(
 			}
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			text, _ := json.Marshal(transform(e)) // cannot fail
-			return text
+			data, _ := json.Marshal(transform(e)) // cannot fail
+			return data
 		}))
 		mark := a.mark()
 		if err := update(); err != nil {
@@ -281,11 +281,11 @@ func (a *agentFixture) checkLogLease(ctx context.Context) error {
 			{ID: "log_conformance", AppID: "app_conformance", Seq: 4, ExpiresAt: a.clock().Add(time.Hour)},
 		},
 	}
-	text, err := json.Marshal(lease)
+	data, err := json.Marshal(lease)
 	if err != nil {
 		return err
 	}
-	a.setStub(api.ListLogLeases, fixedResponse(http.StatusOK, "application/json", string(text)))
+	a.setStub(api.ListLogLeases, fixedResponse(http.StatusOK, "application/json", string(data)))
 	a.setStub(api.PostLog, fixedResponse(http.StatusOK, "application/json", "{}"))
 	a.setStub(api.Heartbeat, a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.Cursors.Logs = &lease.Cursor }))
 	c, err := a.waitFor(ctx, "a log upload for the lease",

@@ -88,8 +88,8 @@ func (a *agentFixture) checkForgedTrustDocument(ctx context.Context) error {
 			return body
 		}
 		res.Trust = forger.Sign(seal.TagTrust, res.NodeID, res.Trust.Seq, []byte(res.Trust.Data))
-		text, _ := json.Marshal(res) // cannot fail
-		return text
+		data, _ := json.Marshal(res) // cannot fail
+		return data
 	}))
 	mark := a.mark()
 	if err := a.launch("forged", token.Token, a.pin); err != nil {

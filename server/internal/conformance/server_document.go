@@ -30,12 +30,12 @@ func (s *serverFixture) createSecret(ctx context.Context, selector api.NodeSelec
 // openSecrets decrypts secret sets sealed to n, checks that each holds the
 // value that createSecret stored, and returns their names.
 func (n *node) openSecrets(info seal.Info, sealed []byte) (names []string, err error) {
-	text, err := seal.Open(seal.SealingKey(n.key), info, sealed)
+	data, err := seal.Open(seal.SealingKey(n.key), info, sealed)
 	if err != nil {
 		return nil, expected("data sealed to the node's encryption key", err)
 	}
 	var sets api.SecretSets
-	if err := json.Unmarshal(text, &sets); err != nil {
+	if err := json.Unmarshal(data, &sets); err != nil {
 		return nil, expected("secret sets in the sealed data", err)
 	}
 	for _, set := range sets.Sets {

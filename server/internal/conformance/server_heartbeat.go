@@ -179,11 +179,11 @@ func (s *serverFixture) checkCursorsConsistent(ctx context.Context, n *node) err
 	}
 	distinct := map[string]bool{}
 	for _, c := range []api.Cursors{heartbeat.Cursors, poll.Cursors, streamed} {
-		text, err := json.Marshal(c)
+		data, err := json.Marshal(c)
 		if err != nil {
 			return err
 		}
-		distinct[string(text)] = true
+		distinct[string(data)] = true
 	}
 	if len(distinct) != 1 {
 		return expected("identical cursors", distinct)

@@ -212,10 +212,10 @@ func TestStreamRejectsNewestFirst(t *testing.T) {
 		record(t, f, api.Event{}, "a", "b")
 		for _, accept := range []string{sse, ndjson} {
 			resp := s.open(accept, "?newest_first=true")
-			text, err := io.ReadAll(resp.Body)
+			data, err := io.ReadAll(resp.Body)
 			resp.Body.Close()
-			if err != nil || resp.StatusCode != 400 || !strings.Contains(string(text), "requires application/json") {
-				t.Errorf("%s: got %d %s, %v; want 400", accept, resp.StatusCode, text, err)
+			if err != nil || resp.StatusCode != 400 || !strings.Contains(string(data), "requires application/json") {
+				t.Errorf("%s: got %d %s, %v; want 400", accept, resp.StatusCode, data, err)
 			}
 		}
 		expect(t, "as JSON", readLines(s.open("application/json", "?newest_first=true&limit=1")), "b end")

@@ -230,8 +230,8 @@ func TestUploadRepairsCorruptFile(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: Open() after uploading again: %v", desc, err)
 			}
-			if text, err := io.ReadAll(content); string(text) != "one" || err != nil {
-				t.Errorf("%s: content = %q, %v; want one", desc, text, err)
+			if data, err := io.ReadAll(content); string(data) != "one" || err != nil {
+				t.Errorf("%s: content = %q, %v; want one", desc, data, err)
 			}
 			content.Close()
 		}

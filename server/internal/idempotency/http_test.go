@@ -88,8 +88,8 @@ func (s *testServer) post(
 		return 0, "", "", err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	return resp.StatusCode, string(text), resp.Header.Get(api.HeaderReplayed), err
+	data, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(data), resp.Header.Get(api.HeaderReplayed), err
 }
 
 // expect calls post and checks the response.

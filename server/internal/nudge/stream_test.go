@@ -205,18 +205,18 @@ func TestStreamOpeningAndMaxAge(t *testing.T) {
 		resp, disconnect := f.open(t, "/web-1", http.Header{})
 		defer disconnect()
 		defer resp.Body.Close()
-		text, err := io.ReadAll(resp.Body)
+		data, err := io.ReadAll(resp.Body)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if elapsed := time.Since(start); elapsed < 3*time.Minute+45*time.Second || elapsed > 5*time.Minute {
 			t.Errorf("stream lasted %v, want 3m45s to 5m", elapsed)
 		}
-		names := regexp.MustCompile(`(?m)^event: (\w+)$`).FindAllString(string(text), -1)
+		names := regexp.MustCompile(`(?m)^event: (\w+)$`).FindAllString(string(data), -1)
 		if got := strings.Join(names, ", "); got != "event: opening, event: cursors, event: open, event: reconnect" {
 			t.Errorf("got %s; want opening, cursors, open, reconnect", got)
 		}
-		if first, _, _ := bytes.Cut(text, []byte("\n\n")); len(first) < 2<<10 {
+		if first, _, _ := bytes.Cut(data, []byte("\n\n")); len(first) < 2<<10 {
 			t.Errorf("first event has %d bytes, want at least 2 KiB", len(first))
 		}
 	})

@@ -49,9 +49,9 @@ func readBundle(path string) (b bundle, err error) {
 	return b, nil
 }
 
-func parseBundle(text []byte) (b bundle, err error) {
-	for len(bytes.TrimSpace(text)) > 0 {
-		block, rest := pem.Decode(text)
+func parseBundle(data []byte) (b bundle, err error) {
+	for len(bytes.TrimSpace(data)) > 0 {
+		block, rest := pem.Decode(data)
 		switch {
 		case block == nil:
 			return b, errors.New("invalid PEM data")
@@ -65,7 +65,7 @@ func parseBundle(text []byte) (b bundle, err error) {
 		if err != nil {
 			return b, err
 		}
-		text = rest
+		data = rest
 	}
 	if b.key == nil || b.cert == nil {
 		return b, errors.New("missing private key or certificate")

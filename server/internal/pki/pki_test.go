@@ -52,11 +52,11 @@ func readDir(t *testing.T, dir string) map[string]string {
 
 func read(t *testing.T, path string) string {
 	t.Helper()
-	text, err := os.ReadFile(path)
+	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(text)
+	return string(data)
 }
 
 func write(t *testing.T, path, text string) {
@@ -206,11 +206,11 @@ func TestOpenRejectsCorruptKeys(t *testing.T) {
 					"keys.json"), filepath.Join(dir, "bundle.pem")
 				corrupt(t, bundlePath, filepath.Join(other, "bundle.pem"))
 				k.Keys[0][field] = read(t, bundlePath)
-				text, err := json.Marshal(k)
+				data, err := json.Marshal(k)
 				if err != nil {
 					t.Fatal(err)
 				}
-				write(t, keysPath, string(text))
+				write(t, keysPath, string(data))
 				checkOpenFails(t, dir, keysPath)
 			})
 		}
@@ -260,11 +260,11 @@ func TestOpenRejectsMixedClusterKeys(t *testing.T) {
 		open(t, other)
 		k, path := readKeysFile(t, dir), filepath.Join(dir, "keys.json")
 		k.Keys[0][field] = readKeysFile(t, other).Keys[0][field]
-		text, err := json.Marshal(k)
+		data, err := json.Marshal(k)
 		if err != nil {
 			t.Fatal(err)
 		}
-		write(t, path, string(text))
+		write(t, path, string(data))
 		checkOpenFails(t, dir, path)
 	}
 }

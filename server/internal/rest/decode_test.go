@@ -84,7 +84,7 @@ func (s *testAPI) send(
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
+	data, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,8 +92,8 @@ func (s *testAPI) send(
 	if resp.StatusCode >= 400 {
 		contentType := resp.Header.Get("Content-Type")
 		if contentType != "application/problem+json" ||
-			json.Unmarshal(text, &problem) != nil || problem.Status != resp.StatusCode {
-			t.Errorf("%s %s = %d, %s, %.200s; want problem details", method, target, resp.StatusCode, contentType, text)
+			json.Unmarshal(data, &problem) != nil || problem.Status != resp.StatusCode {
+			t.Errorf("%s %s = %d, %s, %.200s; want problem details", method, target, resp.StatusCode, contentType, data)
 		}
 	}
 	return resp, problem
@@ -369,11 +369,11 @@ func TestEveryErrorCodeHasADocPage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		text, err := io.ReadAll(r.Body)
+		data, err := io.ReadAll(r.Body)
 		r.Body.Close()
 		if err != nil || r.StatusCode != 200 || !strings.HasPrefix(r.Header.Get("Content-Type"), "text/plain") ||
-			!strings.HasPrefix(string(text), string(code)+" (") || !strings.Contains(string(text), code.Description()) {
-			t.Errorf("%s: got %d, %s, %v; want the code's description", code, r.StatusCode, text, err)
+			!strings.HasPrefix(string(data), string(code)+" (") || !strings.Contains(string(data), code.Description()) {
+			t.Errorf("%s: got %d, %s, %v; want the code's description", code, r.StatusCode, data, err)
 		}
 	}
 }

@@ -77,11 +77,11 @@ func storableResponse(status int, res any) (*idempotency.Response, error) {
 	if s, ok := res.(interface{ WithoutSecret() any }); ok {
 		res = s.WithoutSecret()
 	}
-	text, err := json.Marshal(res)
+	data, err := json.Marshal(res)
 	if err != nil {
 		return nil, fmt.Errorf("encode response: %w", err)
 	}
-	return &idempotency.Response{Status: status, Body: string(text)}, nil
+	return &idempotency.Response{Status: status, Body: string(data)}, nil
 }
 
 // replay sends a stored response. If the original contained a secret, it issues

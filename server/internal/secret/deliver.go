@@ -42,11 +42,11 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	if err != nil {
 		return e, err
 	}
-	text, err := json.Marshal(document)
+	data, err := json.Marshal(document)
 	if err != nil {
 		return e, fmt.Errorf("encode secrets: %w", err)
 	}
-	return s.authority.Signer().Sign(seal.TagSecrets, caller.Node, seq, text), nil
+	return s.authority.Signer().Sign(seal.TagSecrets, caller.Node, seq, data), nil
 }
 
 // SealForCommand seals the named sets to the calling node for one command and

@@ -36,11 +36,11 @@ func fetch(t *testing.T, a *servertest.Agent, after int64) (sets map[string]api.
 
 func open(t *testing.T, a *servertest.Agent, info seal.Info, sealed []byte) (all api.SecretSets) {
 	t.Helper()
-	text, err := seal.Open(seal.SealingKey(a.Key), info, sealed)
+	data, err := seal.Open(seal.SealingKey(a.Key), info, sealed)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := json.Unmarshal(text, &all); err != nil {
+	if err := json.Unmarshal(data, &all); err != nil {
 		t.Fatal(err)
 	}
 	return all

@@ -72,11 +72,11 @@ func OpenKeys(ctx context.Context, st *store.Store, path string) (*Keys, error) 
 // VerifyKeys checks that the key file at path decrypts every value in the
 // database. It returns the file's content and the number of values. If the file
 // is unusable but there are no values, it returns nil content and no error.
-func VerifyKeys(tx *store.Tx, path string) (text []byte, values int, err error) {
+func VerifyKeys(tx *store.Tx, path string) (data []byte, values int, err error) {
 	k := &Keys{path: path}
-	text, fileErr := os.ReadFile(path)
+	data, fileErr := os.ReadFile(path)
 	if fileErr == nil {
-		k.active, fileErr = parseKeys(text)
+		k.active, fileErr = parseKeys(data)
 	}
 	rows, err := tx.Query(`SELECT secret_id, name, version, key_id, sealed FROM secret_values`)
 	if err != nil {
@@ -98,9 +98,9 @@ func VerifyKeys(tx *store.Tx, path string) (text []byte, values int, err error) 
 		}
 	}
 	if fileErr != nil {
-		text = nil
+		data = nil
 	}
-	return text, values, rows.Err()
+	return data, values, rows.Err()
 }
 
 func keysInUse(ctx context.Context, st *store.Store) (ids []string, err error) {
@@ -139,8 +139,8 @@ func newKey() key {
 	return k
 }
 
-func parseKeys(text []byte) (keys []key, err error) {
-	for line := range bytes.Lines(text) {
+func parseKeys(data []byte) (keys []key, err error) {
+	for line := range bytes.Lines(data) {
 		k, err := parseKey(strings.TrimSpace(string(line)))
 		if err != nil {
 			return nil, err

@@ -41,11 +41,11 @@ func reopen(t *testing.T, f *servertest.Fleet, path string) {
 // readKeys returns the keys in a key file.
 func readKeys(t *testing.T, path string) []string {
 	t.Helper()
-	text, err := os.ReadFile(path)
+	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return strings.Fields(string(text))
+	return strings.Fields(string(data))
 }
 
 // Rekey re-encrypts every value, including those written concurrently.

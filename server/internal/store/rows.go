@@ -49,11 +49,11 @@ func Paginate[T any](items []T, limit int, key func(T) string) (page api.Page[T]
 	page.Items = items
 	size, n := 0, 0
 	for ; n < min(limit, len(page.Items)); n++ {
-		text, err := json.Marshal(page.Items[n])
+		data, err := json.Marshal(page.Items[n])
 		if err != nil {
 			return page, fmt.Errorf("encode item: %w", err)
 		}
-		if size += len(text) + 1; size > maxPageBytes && n > 0 {
+		if size += len(data) + 1; size > maxPageBytes && n > 0 {
 			break
 		}
 	}
@@ -78,14 +78,14 @@ type jsonColumn struct{ v any }
 
 // Value implements [driver.Valuer].
 func (j jsonColumn) Value() (driver.Value, error) {
-	text, err := json.Marshal(j.v)
+	data, err := json.Marshal(j.v)
 	if err != nil {
 		return nil, fmt.Errorf("encode %T: %w", j.v, err)
 	}
-	if string(text) == "null" {
+	if string(data) == "null" {
 		return "", nil
 	}
-	return string(text), nil
+	return string(data), nil
 }
 
 // Scan implements [sql.Scanner].

@@ -137,11 +137,11 @@ func fillAllTables(t *testing.T, s *store.Store) (tables []string) {
 
 func readGolden(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile("../../../schema/sql.golden")
+	data, err := os.ReadFile("../../../schema/sql.golden")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(text)
+	return string(data)
 }
 
 func fillTable(t *testing.T, s *store.Store, table string) error {
