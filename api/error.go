@@ -450,8 +450,8 @@ func (e *Error) Error() string { return string(e.Code) + ": " + e.Detail }
 // Unwrap returns the cause set by [Error.WithCause].
 func (e *Error) Unwrap() error { return e.cause }
 
-// Is reports whether target is e's [Code]. This makes errors.Is(err,
-// api.NodeRevoked) work on both the server and the client.
+// Is reports whether target is e's [Code]. This makes
+// errors.Is(err, api.NodeRevoked) work on both the server and the client.
 func (e *Error) Is(target error) bool { return target == e.Code }
 
 // NextAction returns how an agent should react to e. For an unknown code it

@@ -38,7 +38,8 @@ var corruptionErrors = map[string]string{
 	archiveFile:             "",
 }
 
-// extraErrors lists the expected errors for specific "file corruption" pairs.
+// extraErrors lists errors expected only for one kind of corruption. Each key
+// is a file name and a key of durabletest.Corruptions, separated by a space.
 var extraErrors = map[string]string{"lock directory": "remove it"}
 
 // populatedDataDir returns the data directory of a stopped server that has a

@@ -89,7 +89,7 @@ func (c *testServer) populateFleet() {
 		got := c.send(client, "POST", c.agentURL+"/agent/v1/heartbeat",
 			`{"cpu_cores": 2, "mem_bytes": 1000, "disk_bytes": 2000`+extraFields+`}`, nil)
 		if got.StatusCode != 200 {
-			c.t.Fatalf("%s", got.body)
+			c.t.Fatalf("status = %d, want 200: %s", got.StatusCode, got.body)
 		}
 	}
 	heartbeat(c.client(false, certificate),

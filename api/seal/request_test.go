@@ -245,8 +245,8 @@ func TestVerifyBodyChecksDigest(t *testing.T) {
 		t.Errorf("VerifyBody() without a digest = %v, want SignatureInvalid", err)
 	}
 	for body, want := range map[string]error{"sealed": nil, "other": api.SignatureInvalid} {
-		r, sum := httptest.NewRequest(http.MethodPost, api.Join.Path,
-			strings.NewReader(body)), sha256.Sum256([]byte("sealed"))
+		r := httptest.NewRequest(http.MethodPost, api.Join.Path, strings.NewReader(body))
+		sum := sha256.Sum256([]byte("sealed"))
 		r.Header.Set(api.HeaderDigest, api.Digest(sum[:]))
 		if err := seal.VerifyBody(r); !errors.Is(err, want) {
 			t.Errorf("VerifyBody(%q) = %v, want %v", body, err, want)

@@ -138,7 +138,7 @@ func TestSnapshot(t *testing.T) {
 		for _, user := range []string{"root", "toor"} {
 			res := LookupOffline(s.cfg.Dir, Request{User: user}, time.Now())
 			if len(res.Lines) > 0 || res.DenyReason == "" || len(lookupLines(t, restarted("node_1"), req)) > 0 {
-				t.Errorf("%s: %+v", name, res)
+				t.Errorf("%s: got %+v, want a deny reason and no keys, also after a restart", name, res)
 			}
 		}
 	}

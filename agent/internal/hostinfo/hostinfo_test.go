@@ -68,7 +68,7 @@ func TestMachineID(t *testing.T) {
 		}
 		err := (api.JoinRequest{Token: "t", CSR: "c", MachineID: got}).Validate()
 		if err != nil || strings.Contains(got, idA) {
-			t.Errorf("%s: %q: %v", name, got, err)
+			t.Errorf("%s: got %q, %v; want a value that hides the raw machine ID", name, got, err)
 		}
 	}
 }
@@ -77,7 +77,7 @@ func TestCapacity(t *testing.T) {
 	got, err := hostinfo.Capacity(t.TempDir())
 	if err != nil || got.Validate() != nil || got.CPUCores != runtime.NumCPU() ||
 		got.MemBytes < 64<<20 || got.DiskBytes < 64<<20 {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("got %+v, %v; want a plausible capacity", got, err)
 	}
 	if _, err := hostinfo.Capacity(filepath.Join(t.TempDir(), "none")); err == nil ||
 		!strings.Contains(err.Error(), "none") {
@@ -105,10 +105,10 @@ func TestHelloAndProcessStatsAreValid(t *testing.T) {
 	h := got.Hello
 	if h.OS != runtime.GOOS || h.Arch != runtime.GOARCH ||
 		h.Hostname != hostinfo.Hostname() || h.Release == nil || h.Tier != nil {
-		t.Errorf("got %+v", h)
+		t.Errorf("hello = %+v, want this host's details and no tier", h)
 	}
 	if got.Process.Goroutines < 1 {
-		t.Errorf("got %+v", got.Process)
+		t.Errorf("process stats = %+v, want at least one goroutine", got.Process)
 	}
 	if runtime.GOOS == "linux" && (h.Kernel == "" || h.BootID == "" || got.Process.RSSBytes < 1<<20) {
 		t.Errorf("kernel, boot ID or RSS is missing on Linux: %s", data)

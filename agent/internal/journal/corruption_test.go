@@ -32,7 +32,7 @@ func newSnapshot(t *testing.T, commands int) snapshot {
 	for i := range commands {
 		id := fmt.Sprintf("cmd_%03d", i)
 		_, err := f.Receive(id, int64(i+1),
-			strings.Replace(command(id, noon), "{}", `{"env":"`+strings.Repeat("x", i*500)+`"}`, 1))
+			strings.Replace(command(id, testTime), "{}", `{"env":"`+strings.Repeat("x", i*500)+`"}`, 1))
 		f.must(err)
 		if i%2 == 0 {
 			f.must(f.Finish(id, api.Result{Status: api.OutcomeSucceeded}))
@@ -117,7 +117,7 @@ func TestOpenHandlesWrongFileTypeAndMode(t *testing.T) {
 // entries. If not, it checks that the journal is empty and reports corruption.
 func opensIntact(t *testing.T, name, path string, s snapshot) bool {
 	t.Helper()
-	j, err := journal.Open(path, func() time.Time { return noon })
+	j, err := journal.Open(path, func() time.Time { return testTime })
 	if err != nil {
 		t.Errorf("%s: %v", name, err)
 		return false
@@ -235,7 +235,7 @@ func TestReadOnlyDiskIsNotCorruption(t *testing.T) {
 // space is available.
 func TestFullDisk(t *testing.T) {
 	dir := durabletest.SmallDisk(t, 1<<20)
-	f := &fixture{t: t, path: filepath.Join(dir, "journal.db"), now: noon}
+	f := &fixture{t: t, path: filepath.Join(dir, "journal.db"), now: testTime}
 	f.reopen()
 	defer func() { f.must(f.Close()) }()
 	f.receive("cmd_1", 1)
@@ -249,7 +249,7 @@ func TestFullDisk(t *testing.T) {
 	received := 0
 	for i := range 100 {
 		id := fmt.Sprintf("cmd_big_%d", i)
-		_, err = f.Receive(id, int64(i+2), command(id, noon)+strings.Repeat(" ", 10<<10))
+		_, err = f.Receive(id, int64(i+2), command(id, testTime)+strings.Repeat(" ", 10<<10))
 		if err != nil {
 			break
 		}

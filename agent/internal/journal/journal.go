@@ -176,9 +176,9 @@ func (j *Journal) Get(id string) (e *Entry, err error) {
 // number.
 func (j *Journal) List(steps ...Step) (list []Entry, err error) {
 	err = j.db.View(func(tx *bbolt.Tx) error {
-		return tx.Bucket(entriesBucket).ForEach(func(_, text []byte) error {
+		return tx.Bucket(entriesBucket).ForEach(func(_, data []byte) error {
 			var e Entry
-			if err := json.Unmarshal(text, &e); err != nil {
+			if err := json.Unmarshal(data, &e); err != nil {
 				return fmt.Errorf("read entry: %w", err)
 			}
 			if slices.Contains(steps, e.Step) {
@@ -243,12 +243,12 @@ func (j *Journal) update(id string, fn func(*Entry)) error {
 }
 
 func read(tx *bbolt.Tx, id string) (*Entry, error) {
-	text := tx.Bucket(entriesBucket).Get([]byte(id))
-	if text == nil {
+	data := tx.Bucket(entriesBucket).Get([]byte(id))
+	if data == nil {
 		return nil, nil
 	}
 	e := new(Entry)
-	if err := json.Unmarshal(text, e); err != nil {
+	if err := json.Unmarshal(data, e); err != nil {
 		return nil, fmt.Errorf("read entry: %w", err)
 	}
 	return e, nil

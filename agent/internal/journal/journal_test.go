@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-var noon = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
+var testTime = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
 
 // fixture is an on-disk journal with a manual clock.
 type fixture struct {
@@ -24,7 +24,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	f := &fixture{t: t, path: filepath.Join(t.TempDir(), "journal.db"), now: noon}
+	f := &fixture{t: t, path: filepath.Join(t.TempDir(), "journal.db"), now: testTime}
 	f.reopen()
 	t.Cleanup(func() { f.must(f.Close()) })
 	return f
@@ -77,7 +77,7 @@ func (f *fixture) ids(steps ...journal.Step) string {
 
 func command(id string, expires time.Time) string {
 	data, err := json.Marshal(api.Command{
-		ID: id, Kind: "stop", CreatedAt: noon, ExpiresAt: expires, Payload: json.RawMessage(`{}`),
+		ID: id, Kind: "stop", CreatedAt: testTime, ExpiresAt: expires, Payload: json.RawMessage(`{}`),
 	})
 	if err != nil {
 		panic(err)
@@ -105,7 +105,7 @@ func TestEveryStepSurvivesARestart(t *testing.T) {
 		f.reopen()
 		after := f.entry("cmd_1")
 		if after.Step != step.want || toJSON(t, before) != toJSON(t, after) ||
-			after.Data != command("cmd_1", noon.Add(time.Hour)) || after.Seq != 41 {
+			after.Data != command("cmd_1", testTime.Add(time.Hour)) || after.Seq != 41 {
 			t.Errorf("want an identical %s entry before and after reopening:\n%s\n%s",
 				step.want, toJSON(t, before), toJSON(t, after))
 		}
@@ -115,7 +115,7 @@ func TestEveryStepSurvivesARestart(t *testing.T) {
 		t.Errorf("result = %s, want it unchanged", toJSON(t, e.Result))
 	}
 	for i, at := range []time.Time{e.ReceivedAt, e.AcceptedAt, e.StartedAt, e.EndedAt, e.ConfirmedAt} {
-		if want := noon.Add(time.Duration(i+1) * time.Second); i > 0 && !at.Equal(want) {
+		if want := testTime.Add(time.Duration(i+1) * time.Second); i > 0 && !at.Equal(want) {
 			t.Errorf("time %d is %v, want %v", i, at, want)
 		}
 	}
@@ -157,7 +157,7 @@ func TestReceiveIsIdempotent(t *testing.T) {
 	f.must(f.Accept("cmd_1"))
 	existing, err := f.Receive("cmd_1", 9, `{"id":"cmd_1","other":true}`)
 	if err != nil || existing == nil || existing.Seq != 7 || existing.Step != journal.Accepted ||
-		existing.Data != command("cmd_1", noon.Add(time.Hour)) {
+		existing.Data != command("cmd_1", testTime.Add(time.Hour)) {
 		t.Errorf("second Receive() = %+v, %v; want the existing entry", existing, err)
 	}
 	if e := f.entry("cmd_1"); toJSON(t, e) != toJSON(t, existing) {
@@ -207,7 +207,7 @@ func TestInvalidTransitions(t *testing.T) {
 	}
 	f.now = f.now.Add(time.Hour)
 	f.must(f.Accept("cmd_1")) // ack renewed after a restart
-	if e := f.entry("cmd_1"); e.Step != journal.Started || !e.AcceptedAt.Equal(f.now) || !e.StartedAt.Equal(noon) {
+	if e := f.entry("cmd_1"); e.Step != journal.Started || !e.AcceptedAt.Equal(f.now) || !e.StartedAt.Equal(testTime) {
 		t.Errorf("entry = %+v, want only AcceptedAt updated", e)
 	}
 }
@@ -270,12 +270,12 @@ func TestPruneRetainsSevenDays(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
-			_, err := f.Receive("cmd_1", 7, command("cmd_1", noon.Add(c.expires)))
+			_, err := f.Receive("cmd_1", 7, command("cmd_1", testTime.Add(c.expires)))
 			f.must(err)
 			f.must(f.Finish("cmd_1", api.Result{Status: api.OutcomeSucceeded}))
-			f.now = noon.Add(c.confirmed)
+			f.now = testTime.Add(c.confirmed)
 			f.must(f.Confirm("cmd_1"))
-			f.now = noon.Add(c.retained)
+			f.now = testTime.Add(c.retained)
 			f.must(f.Prune())
 			if f.entry("cmd_1") == nil {
 				t.Errorf("entry was pruned too early, after %v", c.retained)
@@ -303,7 +303,7 @@ func TestPruneKeepsUnconfirmedEntries(t *testing.T) {
 	f.must(err)
 	f.must(f.Finish("cmd_4", api.Result{Status: api.OutcomeSucceeded}))
 	f.must(f.Refuse("cmd_5", "command_canceled"))
-	f.now = noon.AddDate(1, 0, 0)
+	f.now = testTime.AddDate(1, 0, 0)
 	f.must(f.Prune())
 	got := f.ids(journal.Received, journal.Accepted, journal.Started, journal.Finished, journal.Refused)
 	if got != "cmd_1 cmd_2 cmd_3 cmd_4" {
@@ -327,12 +327,12 @@ func TestClockJumps(t *testing.T) {
 		{-2 * time.Hour, false},
 		{13 * time.Hour, false},
 	} {
-		f.now = noon.Add(c.moved)
+		f.now = testTime.Add(c.moved)
 		if fresh := f.Age(at) < api.AckTTL; fresh != c.fresh {
 			t.Errorf("clock moved by %v: Age() = %v, want fresh = %t", c.moved, f.Age(at), c.fresh)
 		}
 	}
-	f.now = noon.Add(-365 * 24 * time.Hour)
+	f.now = testTime.Add(-365 * 24 * time.Hour)
 	f.must(f.Finish("cmd_1", api.Result{Status: api.OutcomeSucceeded}))
 	f.must(f.Confirm("cmd_1"))
 	f.must(f.Prune())

@@ -60,7 +60,7 @@ func writeUntilKilled(path string) error {
 func applyStep(j *journal.Journal, id string, seq int64, step journal.Step) (err error) {
 	switch step {
 	case journal.Received:
-		_, err = j.Receive(id, seq, command(id, noon))
+		_, err = j.Receive(id, seq, command(id, testTime))
 	case journal.Accepted:
 		err = j.Accept(id)
 	case journal.Started:

@@ -221,7 +221,7 @@ func TestServerErrors(t *testing.T) {
 		a := listen(t, page(code.Status(), "application/problem+json", body, "Retry-After", "9"))
 		problem, ok := errors.AsType[*api.Error](a.err)
 		if a.opened || !ok || !errors.Is(a.err, code) || problem.RetryAfter != 9*time.Second {
-			t.Errorf("%s: %+v", code, a)
+			t.Errorf("%s: got %+v, want that error with a 9s Retry-After and no open stream", code, a)
 		}
 	}
 }

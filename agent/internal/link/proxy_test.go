@@ -109,7 +109,7 @@ func TestProxyURLs(t *testing.T) {
 			message := err.Error()
 			if !strings.HasPrefix(message, "HTTPS_PROXY: ") ||
 				strings.Contains(message, "secret") || strings.Contains(want, "://") || !strings.Contains(message, want) {
-				t.Errorf("%s: %v", text, err)
+				t.Errorf("%s: error = %v, want %q and no password", text, err, want)
 			}
 			continue
 		}
@@ -139,14 +139,14 @@ func TestProxyCredentials(t *testing.T) {
 		}
 		p, err := NewProxyConfig("--proxy", "http://px:3128", file)
 		if (err == nil) != (want != "") {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("%q: error = %v, want success = %v", text, err, want != "")
 		}
 		if err != nil {
 			continue
 		}
 		if got, err := p.proxyURL(&http.Request{URL: &url.URL{Scheme: "https", Host: "localhost"}}); err != nil ||
 			got.User.String() != want {
-			t.Errorf("%q: %v, %v", text, got, err)
+			t.Errorf("%q: got %v, %v; want credentials %q", text, got, err, want)
 		}
 	}
 	if _, err := NewProxyConfig("--proxy", "http://px:3128", filepath.Join(t.TempDir(), "none")); err == nil {
@@ -170,7 +170,7 @@ func TestConnectErrorsIncludeRemedy(t *testing.T) {
 		resp := &http.Response{StatusCode: code, Status: c.status, Header: http.Header{"Proxy-Authenticate": {c.scheme}}}
 		if err := checkConnectResponse(context.Background(), nil, req, resp); err == nil ||
 			!strings.Contains(err.Error(), c.message) || !strings.Contains(err.Error(), c.status) {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("%+v: error = %v, want it to contain the status and message", c, err)
 		}
 	}
 }
@@ -197,7 +197,7 @@ func TestSOCKSErrorsIncludeRemedy(t *testing.T) {
 		_, err = rt.RoundTrip(httptest.NewRequestWithContext(t.Context(), http.MethodGet, "https://server", nil))
 		proxyErr, ok := errors.AsType[*ProxyError](err)
 		if !ok || !strings.Contains(err.Error(), "to server:443: ") || !strings.Contains(err.Error(), message) {
-			t.Errorf("%q: %v, %v", resp, err, proxyErr)
+			t.Errorf("%q: error = %v (%v), want a ProxyError containing %q", resp, err, proxyErr, message)
 		}
 	}
 }

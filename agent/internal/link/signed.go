@@ -22,8 +22,8 @@ import (
 )
 
 // signingTransport signs requests and verifies responses. A response that the
-// server did not sign is an intermediary error. See PROTOCOL.md, "Signed
-// requests".
+// server did not sign is an intermediary error. See PROTOCOL.md,
+// "Signed requests".
 type signingTransport struct {
 	http.RoundTripper
 	link *Link

@@ -164,7 +164,7 @@ func TestPublicDir(t *testing.T) {
 			t.Errorf("%s: got %v, %v, want %v", entry.path, info.Mode(), err, entry.mode)
 		}
 		if data, err := dir.Read("keys"); err != nil || string(data) != "some" {
-			t.Errorf("got %q, %v", data, err)
+			t.Errorf("Read() = %q, %v; want the written content", data, err)
 		}
 		if err := os.Chmod(entry.path, entry.mode|0o020); err != nil {
 			t.Fatal(err)

@@ -22,7 +22,7 @@ func usage(pids []int) map[int]Usage {
 	if err != nil {
 		return nil
 	}
-	sessions, all := map[int]int{}, map[int]Usage{}
+	sessions, bySession := map[int]int{}, map[int]Usage{}
 	buffer := make([]byte, 1024)
 	for _, name := range names {
 		pid, err := strconv.Atoi(name)
@@ -34,14 +34,14 @@ func usage(pids []int) map[int]Usage {
 			continue
 		}
 		sessions[pid] = session
-		used.CPU += all[session].CPU
-		used.MemBytes += all[session].MemBytes
-		all[session] = used
+		used.CPU += bySession[session].CPU
+		used.MemBytes += bySession[session].MemBytes
+		bySession[session] = used
 	}
 	found := map[int]Usage{}
 	for _, pid := range pids {
 		if session, ok := sessions[pid]; ok {
-			found[pid] = all[session]
+			found[pid] = bySession[session]
 		}
 	}
 	return found

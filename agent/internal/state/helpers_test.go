@@ -24,9 +24,9 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-var noon = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
+var testTime = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
 
-func clock() time.Time { return noon }
+func clock() time.Time { return testTime }
 
 // fixture is a state directory and its captured log.
 type fixture struct {
@@ -113,8 +113,8 @@ func newAuthority(t *testing.T) authority {
 	template := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
 		Subject:               pkix.Name{CommonName: "Beckon CA"},
-		NotBefore:             noon.AddDate(-1, 0, 0),
-		NotAfter:              noon.AddDate(20, 0, 0),
+		NotBefore:             testTime.AddDate(-1, 0, 0),
+		NotAfter:              testTime.AddDate(20, 0, 0),
 		IsCA:                  true,
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageCertSign,
@@ -127,8 +127,8 @@ func newAuthority(t *testing.T) authority {
 	a.signer = seal.Signer{ID: seal.KeyID(public), Private: private}
 	a.signing = a.sign(&x509.Certificate{
 		SerialNumber:       big.NewInt(2),
-		NotBefore:          noon,
-		NotAfter:           noon.AddDate(20, 0, 0),
+		NotBefore:          testTime,
+		NotAfter:           testTime.AddDate(20, 0, 0),
 		UnknownExtKeyUsage: []asn1.ObjectIdentifier{seal.SignerUsage},
 	}, a.cert, public)
 	return a
@@ -174,7 +174,7 @@ func (a authority) certificate(node, csr string) string {
 	}
 	return seal.EncodeCertificate(a.sign(&x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: node},
-		NotBefore: noon.Add(-api.Backdate), NotAfter: noon.Add(api.CertificateTTL),
+		NotBefore: testTime.Add(-api.Backdate), NotAfter: testTime.Add(api.CertificateTTL),
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}, a.cert, request.PublicKey))
 }

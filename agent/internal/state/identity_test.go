@@ -81,7 +81,7 @@ func TestRenewedCertificateMustBeForTheNewKeyAndThisNode(t *testing.T) {
 	} {
 		next, err := id.WithCertificate(key, certificate)
 		if next != nil || err == nil || !strings.Contains(err.Error(), "invalid certificate") {
-			t.Errorf("%s: %v, %v", name, next, err)
+			t.Errorf("%s: got %v, %v; want an invalid certificate error", name, next, err)
 		}
 	}
 	next, err := id.WithCertificate(key, a.certificate("node_1", csr))
@@ -94,9 +94,9 @@ func TestRenewedCertificateMustBeForTheNewKeyAndThisNode(t *testing.T) {
 	f.wantIdentity(next)
 	got, err := f.Identity()
 	f.must(err)
-	if len(got.TLS().Certificate) != 1 || !got.ValidUntil().Equal(noon.Add(api.CertificateTTL)) ||
+	if len(got.TLS().Certificate) != 1 || !got.ValidUntil().Equal(testTime.Add(api.CertificateTTL)) ||
 		next.Server != id.Server || next.Name != id.Name {
-		t.Errorf("got %+v", got)
+		t.Errorf("unexpected identity after renewal: %+v", got)
 	}
 	if trusted, err := got.TrustStore(); err != nil || len(trusted.CAs) != 1 || !trusted.CAs[0].Equal(a.cert) {
 		t.Errorf("TrustStore() = %+v, %v; want the original CA", trusted, err)
@@ -226,7 +226,7 @@ func TestInvalidJoinKeyIsReplaced(t *testing.T) {
 		key, err := f.JoinKey("bkn_join_a")
 		f.must(err)
 		if _, err := key.CSR(); err != nil || key.PEM == first.PEM || key.PEM == text {
-			t.Errorf("%s: %v\n%s", name, err, key.PEM)
+			t.Errorf("%s: want a new, usable key (CSR error: %v), got:\n%s", name, err, key.PEM)
 		}
 	}
 }
@@ -239,7 +239,7 @@ func TestCompleteJoinClearsRevocation(t *testing.T) {
 	f.must(f.Revoke("node_1"))
 	f.reopen()
 	revoked, err := f.Revocation()
-	if err != nil || revoked == nil || revoked.NodeID != "node_1" || !revoked.At.Equal(noon) {
+	if err != nil || revoked == nil || revoked.NodeID != "node_1" || !revoked.At.Equal(testTime) {
 		t.Fatalf("after a restart: %+v, %v", revoked, err)
 	}
 	key, err := f.JoinKey("bkn_join_a")
@@ -314,7 +314,7 @@ func TestJoinIsRetryableWhileRevocationRemains(t *testing.T) {
 	f.must(err)
 	f.must(os.MkdirAll(filepath.Join(f.Path("revoked.json"), "not", "empty"), 0o700))
 	if err := f.CompleteJoin(a.identity("node_2")); err == nil || !strings.Contains(err.Error(), "clear revoked.json") {
-		t.Errorf("got %v", err)
+		t.Errorf("CompleteJoin() = %v, want an error about revoked.json", err)
 	}
 	f.reopen()
 	if again, err := f.JoinKey("bkn_join_a"); err != nil || again.PEM != key.PEM {
@@ -331,7 +331,7 @@ func TestCorruptMarkerCountsAsRevoked(t *testing.T) {
 		f.must(f.Revoke("node_1"))
 		f.must(corrupt(f.Path("revoked.json")))
 		if revoked, err := f.Revocation(); revoked == nil || err != nil {
-			t.Errorf("%s: %+v, %v", name, revoked, err)
+			t.Errorf("%s: Revocation() = %+v, %v; want a revocation", name, revoked, err)
 		}
 	}
 }
@@ -339,7 +339,7 @@ func TestCorruptMarkerCountsAsRevoked(t *testing.T) {
 func TestRenewAtIsJitteredAroundMidpoint(t *testing.T) {
 	a := newAuthority(t)
 	base := a.identity("node_1")
-	half := noon.Add(api.CertificateTTL / 2)
+	half := testTime.Add(api.CertificateTTL / 2)
 	earliest, latest := half.Add(-api.CertificateTTL/20), half.Add(api.CertificateTTL/20)
 	seen := map[time.Time]bool{}
 	early, late := 0, 0

@@ -17,7 +17,7 @@ import (
 const (
 	firstFile     = "identity-000001.json"
 	secondFile    = "identity-000002.json"
-	corruptSuffix = ".corrupt-1796040000" // noon
+	corruptSuffix = ".corrupt-1796040000" // Unix time of the test clock
 )
 
 // corruptions simulates the effects of power loss, disk failure and manual
@@ -85,7 +85,7 @@ func TestAllGenerationsCorrupt(t *testing.T) {
 				f.reopen()
 				id, err := f.Identity()
 				if id != nil || !errors.Is(err, state.ErrCorrupt) {
-					t.Fatalf("got %+v, %v", id, err)
+					t.Fatalf("Identity() = %+v, %v; want ErrCorrupt", id, err)
 				}
 				for _, want := range []string{
 					f.Path(secondFile + corruptSuffix), "restore a valid copy under its original name", "beckon-agent join",
@@ -123,11 +123,11 @@ func TestIdentityIsNilBeforeJoin(t *testing.T) {
 	f.must(os.WriteFile(f.Path("journal.db.corrupt-1"), nil, 0o600))
 	for name, dir := range map[string]*state.Dir{"agent": f.Dir, "reader": f.readOnly()} {
 		if id, err := dir.Identity(); id != nil || err != nil {
-			t.Errorf("%s: %+v, %v", name, id, err)
+			t.Errorf("%s: Identity() = %+v, %v; want nil, nil", name, id, err)
 		}
 	}
 	if revoked, err := f.Revocation(); revoked != nil || err != nil {
-		t.Errorf("%+v, %v", revoked, err)
+		t.Errorf("Revocation() = %+v, %v; want nil, nil", revoked, err)
 	}
 }
 
@@ -212,7 +212,7 @@ func TestFilesArePrivate(t *testing.T) {
 func (f *fixture) wantMode(name string, want os.FileMode) {
 	f.t.Helper()
 	if info, err := os.Stat(f.Path(name)); err != nil || info.Mode().Perm() != want {
-		f.t.Errorf("%s: %v, %v", name, info, err)
+		f.t.Errorf("Stat(%s) = %v, %v; want mode %v", name, info, err, want)
 	}
 }
 
@@ -234,7 +234,7 @@ func TestOtherUsersFileIsRejected(t *testing.T) {
 	f.wantIdentity(first)
 	f.wantFiles(firstFile, secondFile+corruptSuffix)
 	if !strings.Contains(f.log.String(), "belongs to user 12345 and this agent runs as 0") {
-		t.Error(f.log)
+		t.Errorf("log does not report the wrong owner:\n%s", f.log)
 	}
 }
 
@@ -302,7 +302,7 @@ func TestUnwritableDirectory(t *testing.T) {
 	}
 	f.must(filler.Close())
 	if _, err := state.Open(dir, clock, nil); err == nil || !strings.Contains(err.Error(), "is not writable") {
-		t.Errorf("on a full disk: %v", err)
+		t.Errorf("Open() on a full disk = %v, want a not writable error", err)
 	}
 	for name, fn := range map[string]func() error{
 		"save":     func() error { return f.SaveIdentity(a.identity("node_1")) },
@@ -310,7 +310,7 @@ func TestUnwritableDirectory(t *testing.T) {
 		"revoke":   func() error { return f.Revoke("node_1") },
 	} {
 		if err := fn(); err == nil || !strings.Contains(err.Error(), "no space") {
-			t.Errorf("%s on a full disk: %v", name, err)
+			t.Errorf("%s on a full disk = %v, want ENOSPC", name, err)
 		}
 	}
 	f.wantFiles(firstFile, "filler")
@@ -318,7 +318,7 @@ func TestUnwritableDirectory(t *testing.T) {
 	f.must(os.Remove(f.Path("filler")))
 	durabletest.ReadOnly(t, dir)
 	if _, err := state.Open(dir, clock, nil); err == nil || !strings.Contains(err.Error(), "is not writable") {
-		t.Errorf("on a read-only disk: %v", err)
+		t.Errorf("Open() on a read-only disk = %v, want a not writable error", err)
 	}
 	if got, err := state.OpenReadOnly(dir, clock, nil).Identity(); err != nil || got.Certificate != id.Certificate {
 		t.Errorf("read-only Identity() did not return the saved identity: %v", err)
@@ -355,7 +355,7 @@ func TestRevocationAppliesTo(t *testing.T) {
 		{&state.Revocation{}, &state.Identity{NodeID: "node_2"}, true}, // corrupt marker
 	} {
 		if got := c.marker.AppliesTo(c.id); got != c.want {
-			t.Errorf("(%+v).AppliesTo(%+v) = %v", c.marker, c.id, got)
+			t.Errorf("(%+v).AppliesTo(%+v) = %v, want %v", c.marker, c.id, got, c.want)
 		}
 	}
 }

@@ -146,9 +146,8 @@ func newCertificate(t testing.TB) (certificate tls.Certificate, ca []byte) {
 		NotBefore:    root.NotBefore,
 		NotAfter:     root.NotAfter,
 		DNSNames:     []string{"server", "localhost"},
-		IPAddresses: []net.IP{net.IPv4(127,
-			0, 0, 1)},
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1)},
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
 	var chain [][]byte
 	for _, template := range []*x509.Certificate{leaf, root} {
@@ -158,5 +157,6 @@ func newCertificate(t testing.TB) (certificate tls.Certificate, ca []byte) {
 		}
 		chain = append(chain, der)
 	}
-	return tls.Certificate{Certificate: chain, PrivateKey: key}, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: chain[1]})
+	ca = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: chain[1]})
+	return tls.Certificate{Certificate: chain, PrivateKey: key}, ca
 }

@@ -179,9 +179,8 @@ func (env *Env) WaitForCommand(t *testing.T, id string) {
 	for _, e := range cluster.Must(env.Cluster, api.ListEvents, api.ListEventsRequest{Subject: id}).Items {
 		kinds = append(kinds, e.Kind)
 	}
-	got, want := strings.Join(kinds,
-		" "), "command_queued command_delivered command_acked command_"+string(c.State)
-	if got != want {
+	want := "command_queued command_delivered command_acked command_" + string(c.State)
+	if got := strings.Join(kinds, " "); got != want {
 		t.Errorf("command events = %s, want %s", got, want)
 	}
 }

@@ -126,15 +126,15 @@ func TestUnapprovedNodeDoesNotReserveMachine(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		req := api.JoinRequest{MachineID: strings.Repeat("6", 64), Hostname: "db"}
 		first := f.JoinUnapproved(t, api.CreateJoinTokenRequest{}, req)
-		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "enrolled"}, req)
+		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "primary-db"}, req)
 		for range api.MaxApprovalAttempts + 1 { // these failures must not count as attempts
 			_, err := first.Approve(t)
 			servertest.WantCode(t, "machine already enrolled", err, api.MachineEnrolled)
-			if err != nil && !strings.Contains(err.Error(), "enrolled") {
+			if err != nil && !strings.Contains(err.Error(), "primary-db") {
 				t.Errorf("Approve() = %v, want the conflicting node's name", err)
 			}
 		}
-		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "enrolled"}); err != nil {
+		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "primary-db"}); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := first.Approve(t); err != nil || n.Name != "db" {

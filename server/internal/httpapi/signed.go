@@ -20,8 +20,8 @@ import (
 
 // This file implements signed mode. Client certificates cannot pass through a
 // proxy that intercepts TLS, so a node behind one signs its requests, encrypts
-// its join request, and trusts only signed responses. See PROTOCOL.md, "Signed
-// mode".
+// its join request, and trusts only signed responses. See PROTOCOL.md,
+// "Signed mode".
 
 // signatureResult is the outcome of verifying a request's signature.
 type signatureResult struct {

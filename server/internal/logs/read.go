@@ -184,8 +184,8 @@ func (s *Service) followLease(node, app string) *lease {
 	return s.addLease(node, api.LogLease{AppID: app, Follow: true, Since: &now})
 }
 
-// close ends the reader's history leases and leaves its follow leases, which
-// expire after idleTimeout if unused.
+// close releases the reader's history leases and unsubscribes from its follow
+// leases, which expire after idleTimeout if unused.
 func (r *reader) close() {
 	r.mu.Lock()
 	r.readers--

@@ -138,7 +138,8 @@ func TestFlushWritesOnce(t *testing.T) {
 		}
 		f.FlushAndSweep(t)
 		stored := func() int {
-			return f.Count(t, `FROM nodes WHERE id = $1 AND seen_at = $2 AND cpu_cores = 8 AND mem_bytes > 0 AND disk_bytes > 0 AND agent_version = '1.2.3' AND online`,
+			return f.Count(t, `FROM nodes WHERE id = $1 AND seen_at = $2 AND cpu_cores = 8
+				AND mem_bytes > 0 AND disk_bytes > 0 AND agent_version = '1.2.3' AND online`,
 				a.ID, f.Clock.Now().UnixMilli())
 		}
 		if stored() != 1 {
