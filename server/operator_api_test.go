@@ -215,10 +215,12 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 		resource := strings.Split(endpoint.Path+"///", "/")[3]
 		id, exists := ids[resource]
 		target := pathParam.ReplaceAllString(endpoint.Path, cmp.Or(id, "none"))
+		var body string
+		if samples := sampleBodies[endpoint.Method+" "+endpoint.Path]; len(samples) > 0 {
+			body = samples[0]
+		}
 		for _, accept := range append([]string{"application/json"}, endpoint.AltContentTypes...) {
-			got := c.send(http.DefaultClient, endpoint.Method, c.operatorURL+target,
-				strings.Join(sampleBodies[endpoint.Method+" "+endpoint.Path][:min(1,
-					len(sampleBodies[endpoint.Method+" "+endpoint.Path]))], ""),
+			got := c.send(http.DefaultClient, endpoint.Method, c.operatorURL+target, body,
 				http.Header{"Authorization": {"Bearer " + reader.Token}, "Accept": {accept}})
 			if got.StatusCode == 200 {
 				seen++

@@ -195,8 +195,8 @@ func MintToken(ctx context.Context, cfg Config) (string, error) {
 		return "", err
 	}
 	auditLog := audit.New(st, authority, filepath.Join(cfg.DataDir, audit.CheckpointFile), cfg.Log)
-	return auth.NewOperators(st).CreateAdminToken(auditLog.WithAction(ctx,
-		audit.Action{Operation: "beckon server token"}))
+	ctx = auditLog.WithAction(ctx, audit.Action{Operation: "beckon server token"})
+	return auth.NewOperators(st).CreateAdminToken(ctx)
 }
 
 // openShared opens the database without locking it, so the server may be

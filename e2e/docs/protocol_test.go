@@ -24,7 +24,7 @@ import (
 )
 
 // protocolChecks compare the API reference with the code. extract returns the
-// facts that each one states, keyed by name. mutation is a text replacement
+// documented and actual values, keyed by name. mutation is a text replacement
 // that the check must detect, which proves that it reads the document.
 var protocolChecks = []struct {
 	name     string
@@ -273,8 +273,8 @@ func extractPaths(d markdown.Document, s apiSource) (document, code map[string]s
 		document[path] = ""
 		for endpoint := range s.endpoints {
 			_, pattern, _ := strings.Cut(endpoint, " ")
-			if regexp.MustCompile(`^` + regexp.MustCompile(`\{\w+\}`).ReplaceAllString(pattern,
-				`[^/]+`) + `$`).MatchString(path) {
+			expr := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(pattern, `[^/]+`)
+			if regexp.MustCompile(`^` + expr + `$`).MatchString(path) {
 				code[path] = ""
 			}
 		}

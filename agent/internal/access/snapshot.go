@@ -88,12 +88,12 @@ func authorizedKeysLine(k api.AccessKey) string {
 
 // readSnapshot reads the snapshot without verifying it.
 func readSnapshot(dir localapi.PublicDir) (*snapshot, error) {
-	text, err := dir.Read(snapshotFile)
+	data, err := dir.Read(snapshotFile)
 	if err != nil {
 		return nil, err
 	}
 	s := new(snapshot)
-	if err := json.Unmarshal(text, s); err != nil {
+	if err := json.Unmarshal(data, s); err != nil {
 		return nil, fmt.Errorf("corrupt access list: %w", err)
 	}
 	if s.Anchor.Clock.IsZero() { // without an anchor, grants would never expire

@@ -39,9 +39,9 @@ type outcome struct {
 	err         error
 }
 
-// enqueue appends j to the named lane. If j's kind supersedes, j replaces
-// queued jobs of the same kind that have not started, and asks the others to
-// yield (see [Preemptible]).
+// enqueue appends j to the named lane. If commands of j's kind supersede older
+// ones, j replaces queued jobs of that kind that have not started, and asks
+// those that have to yield (see [Preemptible]).
 func (d *Dispatcher) enqueue(ctx context.Context, name string, j job) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -286,58 +286,58 @@ func (d *Dispatcher) recordOutcome(ctx context.Context, j *job, out outcome, r a
 	case j.stuck != nil:
 		r.Status, r.Reason = api.OutcomeUnknown, "stuck"
 	case j.supersededBy != "" && r.Attempt == 1: // an earlier attempt may have changed something
-		r.Status, r.Reason, r.Error = api.OutcomeSuperseded, reasonNewerCommand, supersededMessage(j.supersededBy)+
-			noChangesSuffix
+		r.Status, r.Reason = api.OutcomeSuperseded, reasonNewerCommand
+		r.Error = supersededMessage(j.supersededBy) + noChangesSuffix
 	}
 	return d.finish(j.id, r)
 }
 
 // runHandler runs the job's handler.
 func (d *Dispatcher) runHandler(ctx context.Context, j *job) outcome {
-	return d.callWithTimeout(ctx, j, func(ctx context.Context) (e outcome) {
-		e.output, e.err = j.run(context.WithValue(ctx, preemptionKey{}, j.preemption), j.secrets)
-		return e
+	return d.callWithTimeout(ctx, j, func(ctx context.Context) (out outcome) {
+		out.output, out.err = j.run(context.WithValue(ctx, preemptionKey{}, j.preemption), j.secrets)
+		return out
 	})
 }
 
 // runProbe runs the job's probe.
 func (d *Dispatcher) runProbe(ctx context.Context, j *job) outcome {
-	return d.callWithTimeout(ctx, j, func(ctx context.Context) (e outcome) {
-		e.output, e.fingerprint, e.err = j.probe(ctx)
-		return e
+	return d.callWithTimeout(ctx, j, func(ctx context.Context) (out outcome) {
+		out.output, out.fingerprint, out.err = j.probe(ctx)
+		return out
 	})
 }
 
 // callWithTimeout calls fn with the timeout of the job's kind. If fn ignores
 // cancellation, for example because it is blocked on a hung disk, it is left
 // running and the job is marked stuck.
-func (d *Dispatcher) callWithTimeout(ctx context.Context, j *job, fn func(context.Context) outcome) (e outcome) {
+func (d *Dispatcher) callWithTimeout(ctx context.Context, j *job, fn func(context.Context) outcome) (out outcome) {
 	callCtx, cancel := context.WithTimeout(ctx, j.kind.Timeout())
 	defer cancel()
 	done := make(chan outcome, 1)
 	go func() { done <- d.callWithRecover(callCtx, j, fn) }()
 	select {
-	case e = <-done:
+	case out = <-done:
 	case <-callCtx.Done():
 		select {
-		case e = <-done:
+		case out = <-done:
 		case <-time.After(cancelGrace):
 			d.cfg.Log.Error("handler did not return after cancellation", "command", j.id)
-			j.stuck, e.err = done, errors.New("handler is still running and its outcome is unknown")
+			j.stuck, out.err = done, errors.New("handler is still running and its outcome is unknown")
 		}
 	}
-	if e.err != nil && ctx.Err() == nil && callCtx.Err() != nil {
-		e.err = fmt.Errorf("timed out after %v: %w", j.kind.Timeout(), e.err)
+	if out.err != nil && ctx.Err() == nil && callCtx.Err() != nil {
+		out.err = fmt.Errorf("timed out after %v: %w", j.kind.Timeout(), out.err)
 	}
-	return e
+	return out
 }
 
 // callWithRecover calls fn and converts a panic into a command failure.
-func (d *Dispatcher) callWithRecover(ctx context.Context, j *job, fn func(context.Context) outcome) (e outcome) {
+func (d *Dispatcher) callWithRecover(ctx context.Context, j *job, fn func(context.Context) outcome) (out outcome) {
 	defer func() {
 		if p := recover(); p != nil {
 			d.cfg.Log.Error("handler panicked", "command", j.id, "panic", p, "stack", string(debug.Stack()))
-			e = outcome{err: fmt.Errorf("agent panicked in %s: %v", j.kind.Name(), p)}
+			out = outcome{err: fmt.Errorf("agent panicked in %s: %v", j.kind.Name(), p)}
 		}
 	}()
 	return fn(ctx)

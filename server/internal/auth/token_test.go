@@ -51,8 +51,8 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 		if err != nil || operator != (auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
 			t.Errorf("Authenticate() = %+v, %v; want token ci with scope deploy", operator, err)
 		}
-		if _, err := o.Create(t.Context(),
-			api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead}); !errors.Is(err, api.NameTaken) {
+		_, err = o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead})
+		if !errors.Is(err, api.NameTaken) {
 			t.Errorf("Create(duplicate name) = %v, want NameTaken", err)
 		}
 		f.Clock.Advance(time.Minute)
@@ -112,8 +112,8 @@ func TestLastAdminTokenCannotBeRevoked(t *testing.T) {
 		if _, err := o.Revoke(t.Context(), first); err != nil {
 			t.Errorf("Revoke() with a second permanent admin token = %v, want nil", err)
 		}
-		if _, err := o.Revoke(t.Context(),
-			api.RevokeOperatorTokenRequest{Token: "permanent"}); !errors.Is(err, api.LastAdminToken) {
+		_, err = o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "permanent"})
+		if !errors.Is(err, api.LastAdminToken) {
 			t.Errorf("Revoke(permanent) = %v, want LastAdminToken", err)
 		}
 		if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "temporary"}); err != nil {

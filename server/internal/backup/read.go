@@ -94,14 +94,14 @@ func extractFile(path string, src io.Reader) (hash string, err error) {
 	}
 	sum := sha256.New()
 	_, err = io.Copy(io.MultiWriter(dst, sum), src)
-	_, localErr := errors.AsType[*os.PathError](err) // other errors come from reading the backup
+	_, isLocalErr := errors.AsType[*os.PathError](err) // other errors come from reading the backup
 	if err == nil {
-		err, localErr = dst.Sync(), true
+		err, isLocalErr = dst.Sync(), true
 	}
 	if err = errors.Join(err, dst.Close()); err == nil {
 		return hex.EncodeToString(sum.Sum(nil)), nil
 	}
-	if localErr && !store.IsDiskFull(err) {
+	if isLocalErr && !store.IsDiskFull(err) {
 		return "", fmt.Errorf("unpack the backup: %w", err)
 	}
 	return "", unpackError(err)

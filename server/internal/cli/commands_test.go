@@ -151,13 +151,13 @@ func TestApproval(t *testing.T) {
 	code, out, errOut := f.run("node approve web-1 --code 0000-0000")
 	checkOutput(t, "a wrong code", code, out, errOut, 3, "", "beckon: node web-1: incorrect approval code\n")
 	code, out, errOut = f.run("node approve web-1 --code k7qf2m9x")
-	checkOutput(t, "node approve",
-		code, out, errOut, 0, "node web-1 ("+idWeb1+") approved with labels role=web, zone=a\n", "")
+	checkOutput(t, "node approve", code, out, errOut, 0,
+		"node web-1 ("+idWeb1+") approved with labels role=web, zone=a\n", "")
 	if want := `POST /api/v1/nodes/web-1/approve {"code":"k7qf2m9x"}`; f.requests[3] != want {
 		t.Errorf("sent %s, want %s", f.requests[3], want)
 	}
-	if code, out, errOut := f.run("status"); !strings.Contains(out,
-		"awaiting approval:  2, see: beckon node list --status awaiting_approval\n") {
+	want := "awaiting approval:  2, see: beckon node list --status awaiting_approval\n"
+	if code, out, errOut := f.run("status"); !strings.Contains(out, want) {
 		t.Errorf("status: exit %d\n%s%s", code, out, errOut)
 	}
 }
@@ -278,8 +278,8 @@ func TestCommands(t *testing.T) {
 		"    log line one",
 		"    log line two"), "")
 	code, out, errOut = f.run("command cancel " + idCmd2)
-	checkOutput(t, "command cancel",
-		code, out, errOut, 0, "command "+idCmd2+" (restart on web-2) is expired, never ran\n", "")
+	checkOutput(t, "command cancel", code, out, errOut, 0,
+		"command "+idCmd2+" (restart on web-2) is expired, never ran\n", "")
 	code, out, errOut = f.run("command cancel " + idCmd2)
 	checkOutput(t, "command cancel", code, out, errOut, 5, "", "beckon: command already acknowledged\n")
 }

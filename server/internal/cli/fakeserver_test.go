@@ -78,11 +78,11 @@ func stub[Req, Res any](f *fakeServer, e api.Endpoint[Req, Res], responses ...an
 			responses = responses[1:]
 		}
 		f.mu.Unlock()
-		switch a := next.(type) {
+		switch resp := next.(type) {
 		case *api.Error:
-			writeProblem(w, a)
+			writeProblem(w, resp)
 		case func(http.ResponseWriter, *http.Request):
-			a(w, r)
+			resp(w, r)
 		case Res:
 			status := max(e.Status, http.StatusOK)
 			if s, ok := next.(interface{ HTTPStatus() int }); ok {
@@ -90,7 +90,7 @@ func stub[Req, Res any](f *fakeServer, e api.Endpoint[Req, Res], responses ...an
 			}
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(status)
-			json.NewEncoder(w).Encode(a)
+			json.NewEncoder(w).Encode(resp)
 		}
 	})
 }

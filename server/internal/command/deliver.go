@@ -204,7 +204,7 @@ func (s *Service) abortForSecrets(tx *store.Tx, c Command, cause *api.Error) (re
 }
 
 // ackAgain handles the ack of a command that is already acked. It accepts only
-// the same session or a later start on the same journal.
+// the same session, or a restarted agent that has the same journal.
 func (s *Service) ackAgain(tx *store.Tx, c Command, session api.AgentSession) (rejection, err error) {
 	ackedBy, err := api.ParseAgentSession(c.AckedBy)
 	if err != nil {

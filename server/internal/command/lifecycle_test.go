@@ -74,7 +74,8 @@ func TestTwoProcessesRaceForAnAck(t *testing.T) {
 	})
 }
 
-// A later start on the same journal inherits an ack. An earlier one does not.
+// A session with the same journal inherits an ack if its start count is higher,
+// but not if it is lower.
 func TestAckIsInherited(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")

@@ -43,7 +43,7 @@ func (c *modelCommand) transition(s api.State) {
 	c.events = append(c.events, "command_"+string(s))
 }
 
-// agentProcesses returns the callers to test: a base session, a later start, a
+// agentProcesses returns the callers to test: a base session, a restart, a
 // clone with the same start count, an earlier start, a different journal, a
 // caller without a session ID, and an agent of another node.
 func agentProcesses(a, other *servertest.Agent) []*servertest.Agent {

@@ -136,9 +136,13 @@ func (s *Service) NodeRemoved(tx *store.Tx, nodeID, reason string) error {
 	}, `WHERE c.node_id = $1 AND `+isOpen+` ORDER BY c.seq`, nodeID)
 }
 
-// SessionReplaced is called when the session next takes over a node. It marks
-// acked commands as lost, unless next is a later start on the journal that
-// acked them.
+// SessionReplaced is called when a new agent session takes over a node. It
+// marks acked commands as lost, unless the new session is a restart of the
+// agent that acked them and has the same journal.
+// 168=            WHERE c.node_id = $1 AND c.seq > $2 AND (c.acked_at >
+// n.state_reverted_at OR c.state = 'acked')
+//
+//	AND c.acked_by LIKE $3 AND `+notRecentlyAcked,
 func (s *Service) SessionReplaced(tx *store.Tx, nodeID string, next api.AgentSession) error {
 	return s.forEach(tx, func(tx *store.Tx, c Command) error {
 		ackedBy, err := api.ParseAgentSession(c.AckedBy)

@@ -94,7 +94,7 @@ func (s *serverFixture) checkFailedJoinKeepsToken(ctx context.Context) error {
 		code api.Code
 	}{
 		{"a join without a CSR", api.JoinRequest{Token: t.Token}, api.Invalid},
-		{"a malformed CSR", api.JoinRequest{Token: t.Token, CSR: "no request"}, api.CSRInvalid},
+		{"a malformed CSR", api.JoinRequest{Token: t.Token, CSR: "not a CSR"}, api.CSRInvalid},
 		{"an unknown token", api.JoinRequest{Token: "bkn_join_" + strings.Repeat("a", 52), CSR: csr}, api.TokenInvalid},
 	} {
 		_, err := client.Call(ctx, agent, api.Join, c.req)

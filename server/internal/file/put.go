@@ -123,7 +123,9 @@ func (s *Service) moveIntoPlace(temp string, f api.File) error {
 // that fails, Sweep later removes the orphaned content.
 func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileResponse, err error) {
 	err = s.store.Mutate(ctx, func(tx *store.Tx) error {
-		existing, err := scan(tx.QueryRow(`UPDATE files SET last_used_at = $2 WHERE sha256 = $1 RETURNING id, sha256, size_bytes, created_at`,
+		existing, err := scan(tx.QueryRow(`
+			UPDATE files SET last_used_at = $2 WHERE sha256 = $1
+			RETURNING id, sha256, size_bytes, created_at`,
 			f.SHA256, tx.Now.UnixMilli()))
 		if err == nil {
 			res = api.PutFileResponse{File: existing}

@@ -92,7 +92,7 @@ func (l sessionLease) save(tx *store.Tx) error {
 // takeoverDelay returns how long the holder must be idle before next can take
 // over the lease.
 //
-// A later start on the same journal is a restart, so the holder has exited and
+// A higher start count with the same journal is a restart, so the holder has exited and
 // there is no delay, unless a confirmed duplicate could be the one that
 // restarted. Any other session comes from restored or copied state and must wait.
 func (l sessionLease) takeoverDelay(next api.AgentSession, offlineAfter time.Duration) time.Duration {

@@ -95,7 +95,7 @@ func (s *Server) collectServer(snapshot *metric.Snapshot) {
 
 // collectNodes adds node counts, and per-node metrics for active nodes.
 func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
-	nodes, err := s.svc.Nodes.Members(tx)
+	nodes, err := s.svc.Nodes.ListNotRemoved(tx)
 	if err != nil {
 		return err
 	}

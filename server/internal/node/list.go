@@ -127,9 +127,9 @@ func CountAwaiting(tx *store.Tx) (n int, err error) {
 	return n, err
 }
 
-// Members returns the nodes that are pending, awaiting approval or active,
+// ListNotRemoved returns the nodes that are pending, awaiting approval or active,
 // sorted by name.
-func (s *Service) Members(tx *store.Tx) ([]api.Node, error) {
+func (s *Service) ListNotRemoved(tx *store.Tx) ([]api.Node, error) {
 	return s.query(tx, `WHERE status IN ('pending', 'awaiting_approval', 'active') ORDER BY name`)
 }
 

@@ -123,8 +123,8 @@ func Read(dir string, clock func() time.Time) (data []byte, s State, err error) 
 	return data, a.State(), nil
 }
 
-// Load returns an Authority for the existing keys in dir without modifying dir.
-// It lets a command sign while a server may be running.
+// Load returns an Authority for the existing keys in dir without modifying dir,
+// so maintenance commands can use the signing key while the server is running.
 func Load(dir string, clock func() time.Time) (*Authority, error) {
 	a := &Authority{dir: dir, clock: clock}
 	_, err := a.read()

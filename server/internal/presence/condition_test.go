@@ -60,8 +60,7 @@ func TestConditions(t *testing.T) {
 		},
 		"Docker forbidden": {
 			api.HeartbeatRequest{Health: docker(false, "forbidden")},
-			1,
-			api.ConditionDocker, "False", "PermissionDenied", "do this",
+			1, api.ConditionDocker, "False", "PermissionDenied", "do this",
 		},
 		"Docker hanging": {
 			api.HeartbeatRequest{Health: docker(false, "unresponsive")},
@@ -93,8 +92,7 @@ func TestConditions(t *testing.T) {
 		"no clock": {api.HeartbeatRequest{}, 1, api.ConditionClock, "Unknown", "NotReported", "not reported"},
 		"state not reported": {
 			api.HeartbeatRequest{Health: &api.Health{}},
-			1,
-			api.ConditionStateWritable, "Unknown", "NotReported", "not reported",
+			1, api.ConditionStateWritable, "Unknown", "NotReported", "not reported",
 		},
 		"state writable": {
 			api.HeartbeatRequest{Health: &api.Health{State: &api.StateHealth{Writable: true}}},
@@ -200,8 +198,8 @@ func TestConditionsOfOfflineNode(t *testing.T) {
 	if c := servertest.Condition(t, n, api.ConditionDocker); c.Status != api.ConditionUnknown || n.Health != nil {
 		t.Errorf("after health expires: condition = %+v, want Unknown", c)
 	}
-	if c := servertest.Condition(t, f.Restarted().Node(t, a.ID),
-		api.ConditionDocker); c.Reason != "NotSeenSinceStart" || c.Since != nil {
+	c = servertest.Condition(t, f.Restarted().Node(t, a.ID), api.ConditionDocker)
+	if c.Reason != "NotSeenSinceStart" || c.Since != nil {
 		t.Errorf("after a server restart: condition = %+v, want NotSeenSinceStart", c)
 	}
 	if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: a.ID}); err != nil {

@@ -2,7 +2,6 @@ package presence_test
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -39,7 +38,7 @@ func TestPresence(t *testing.T) {
 		check("revoked", api.PresenceUnknown)
 		var presence []string
 		for _, kind := range f.EventKinds(t, a.ID) {
-			if strings.HasPrefix(kind, "node_o") {
+			if kind == "node_online" || kind == "node_offline" {
 				presence = append(presence, kind)
 			}
 		}
