@@ -56,16 +56,15 @@ type EventReport struct {
 func (r Report) Validate() error {
 	if len(r.Deployments) > 500 || len(r.UnexpectedInstances) > 100 || len(r.Events) > 100 {
 		return Errorf(TooLarge,
-			"a report may contain at most 500 deployments, 100 unexpected instances and 100 "+
-				"events")
+			"a report may contain at most 500 deployments, 100 unexpected instances and 100 events")
 	}
 	for _, d := range r.Deployments {
 		if err := d.Validate(); err != nil {
 			return err
 		}
 	}
-	for _, f := range r.UnexpectedInstances {
-		if err := f.Validate(); err != nil {
+	for _, u := range r.UnexpectedInstances {
+		if err := u.Validate(); err != nil {
 			return err
 		}
 	}

@@ -55,8 +55,8 @@ func TestUpload(t *testing.T) {
 	c.upload("x", http.Header{"Content-Range": {"bytes 0-0/2"}}).wantError(t, "a partial upload", api.Invalid)
 	c.asAdmin("PUT", "/api/v1/files?name=x", "x").wantError(t, "an unknown parameter", api.Invalid)
 	c.asAdmin("PUT", "/api/v1/apps/web",
-		`{"archive": {"file_id": "file_1"}, "command": ["x"], "node": "n"}`).wantError(t,
-		"an app with an unknown file", api.NotFound)
+		`{"archive": {"file_id": "file_1"}, "command": ["x"], "node": "n"}`).
+		wantError(t, "an app with an unknown file", api.NotFound)
 	var page api.Page[api.File]
 	c.asAdmin("GET", "/api/v1/files", "").decode(t, 200, &page)
 	if len(page.Items) != 1 || page.Items[0] != first {
@@ -121,8 +121,8 @@ func deployFile(
 	node := c.client(true, certificate)
 	node.Transport = contract.New(t).Wrap(node.Transport)
 	_, other := c.join("other")
-	c.send(c.client(true, other), "GET", c.agentURL+pathWithID(api.GetFile, file.ID), "", nil).wantError(t,
-		"another node", api.NotFound)
+	c.send(c.client(true, other), "GET", c.agentURL+pathWithID(api.GetFile, file.ID), "", nil).
+		wantError(t, "another node", api.NotFound)
 	c.send(node, "GET", c.agentURL+pathWithID(api.HeadFile, "file_1"), "", nil).wantError(t, "no file", api.NotFound)
 	plain := c.client(true, certificate)
 	return func(method string, header ...string) response {

@@ -37,8 +37,8 @@ func TestIdempotencyKeyReplaysResponse(t *testing.T) {
 			t.Errorf("Idempotent-Replayed = %q then %q, want it only on the retry",
 				first.Header.Get("Idempotent-Replayed"), retry.Header.Get("Idempotent-Replayed"))
 		}
-		c.sendWithKey("k1", "POST", "/api/v1/commands", strings.Replace(stopWeb, "app_1", "app_2", 1)).wantError(t,
-			"another body", api.IdempotencyKeyReused)
+		c.sendWithKey("k1", "POST", "/api/v1/commands", strings.Replace(stopWeb, "app_1", "app_2", 1)).
+			wantError(t, "another body", api.IdempotencyKeyReused)
 		got := c.sendWithKey("k2", "POST", "/api/v1/commands", stopWeb)
 		if got.StatusCode != 201 || string(got.body) == string(first.body) {
 			t.Errorf("different key: got %d %s, want a new command", got.StatusCode, got.body)
@@ -48,8 +48,8 @@ func TestIdempotencyKeyReplaysResponse(t *testing.T) {
 			t.Errorf("same key on another route: got %d %s, want 201", got.StatusCode, got.body)
 		}
 		// A rejected request has no effect, so its key can be reused.
-		c.sendWithKey("k3", "POST", "/api/v1/apps/later/deployments", `{}`).wantError(t,
-			"app does not exist yet", api.NotFound)
+		c.sendWithKey("k3", "POST", "/api/v1/apps/later/deployments", `{}`).
+			wantError(t, "app does not exist yet", api.NotFound)
 		c.asAdmin("PUT", "/api/v1/apps/later", `{"image": "shop:1", "node": "web"}`)
 		if got := c.sendWithKey("k3", "POST", "/api/v1/apps/later/deployments", `{}`); got.StatusCode != 201 {
 			t.Errorf("same key after a rejection: got %d %s, want 201", got.StatusCode, got.body)
@@ -101,8 +101,8 @@ func TestFailedApprovalReleasesIdempotencyKey(t *testing.T) {
 	c.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web"}`).decode(t, 201, &token)
 	c.joinWithToken(token.Token)
 	for attempt := range 2 {
-		c.sendWithKey("k1", "POST", "/api/v1/nodes/web/approve", `{"code": "0000-0000"}`).wantError(t,
-			"a wrong code", api.ApprovalCodeWrong)
+		c.sendWithKey("k1", "POST", "/api/v1/nodes/web/approve", `{"code": "0000-0000"}`).
+			wantError(t, "a wrong code", api.ApprovalCodeWrong)
 		var n api.Node
 		if c.asAdmin("GET", "/api/v1/nodes/web", "").decode(t, 200, &n); *n.ApprovalAttemptsLeft != 4-attempt {
 			t.Errorf("attempts left = %d, want %d", *n.ApprovalAttemptsLeft, 4-attempt)
@@ -128,7 +128,7 @@ func TestReplayReissuesSecret(t *testing.T) {
 		if id, _ := c.joinWithToken(retry.Token); id != first.NodeID {
 			t.Errorf("the new token is for %q, want %s", id, first.NodeID)
 		}
-		c.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).wantError(t,
-			"after it was used", api.TokenUsed)
+		c.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).
+			wantError(t, "after it was used", api.TokenUsed)
 	})
 }

@@ -99,7 +99,9 @@ func TestOperatorAPICommonHeaders(t *testing.T) {
 func TestPanicReturns500(t *testing.T) {
 	t.Parallel()
 	c := startServer(t, Config{})
-	panicking := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a secret") })))
+	panicking := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		panic("a secret")
+	})))
 	defer panicking.Close()
 	for range 2 {
 		got := c.send(panicking.Client(), "GET", panicking.URL, "", nil)
@@ -158,8 +160,8 @@ func TestUpgradeRequired(t *testing.T) {
 		}
 	}
 	var tokens api.Page[api.JoinToken]
-	if c.asAdmin("GET", "/api/v1/join-tokens", "").decode(t, 200,
-		&tokens); tokens.Items[0].State != api.TokenStateUnused {
+	c.asAdmin("GET", "/api/v1/join-tokens", "").decode(t, 200, &tokens)
+	if tokens.Items[0].State != api.TokenStateUnused {
 		t.Errorf("token state = %s, want unused", tokens.Items[0].State)
 	}
 }
@@ -178,20 +180,22 @@ func TestAgentMiddlewareOrder(t *testing.T) {
 		if got.StatusCode != 200 {
 			t.Errorf("trust with protocol %s = %d, want 200", protocol, got.StatusCode)
 		}
-		c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).wantError(t,
-			"renew, protocol "+protocol, api.CSRInvalid)
-		c.send(anonymous, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).wantError(t,
-			"anonymous renewal", api.CertificateMissing)
+		c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).
+			wantError(t, "renew, protocol "+protocol, api.CSRInvalid)
+		c.send(anonymous, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).
+			wantError(t, "anonymous renewal", api.CertificateMissing)
 	}
 	heartbeat := c.agentURL + "/agent/v1/heartbeat"
-	c.send(anonymous, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "identity first",
-		api.CertificateMissing)
-	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "then the protocol", api.UpgradeRequired)
-	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("1")).wantError(t, "then the body", api.Invalid)
+	c.send(anonymous, "POST", heartbeat, `not JSON`, withProtocol("99")).
+		wantError(t, "identity is checked first", api.CertificateMissing)
+	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("99")).
+		wantError(t, "the protocol version is checked second", api.UpgradeRequired)
+	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("1")).
+		wantError(t, "the body is checked last", api.Invalid)
 	c.asAdmin("POST", "/api/v1/nodes/"+id+"/revoke", "{}")
 	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "a revoked node", api.NodeRevoked)
-	c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol("99")).wantError(t,
-		"renewal by a revoked node", api.NodeRevoked)
+	c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol("99")).
+		wantError(t, "renewal by a revoked node", api.NodeRevoked)
 	if got := c.send(node, "GET", c.agentURL+"/agent/v1/trust", "", nil); got.StatusCode != 200 {
 		t.Errorf("trust for a revoked node = %d, want 200", got.StatusCode)
 	}
@@ -226,9 +230,9 @@ func TestUnapprovedNodeIsRestricted(t *testing.T) {
 			allowed)
 	}
 	commands := c.agentURL + "/agent/v1/commands"
-	c.send(node, "GET", commands, "", http.Header{"X-Protocol": {"99"}}).wantError(t,
-		"the protocol version is checked first", api.UpgradeRequired)
-	c.send(node, "GET", commands+"?after=x", "", nil).wantError(t, "then the approval", api.AwaitingApproval)
+	c.send(node, "GET", commands, "", http.Header{"X-Protocol": {"99"}}).
+		wantError(t, "the protocol version is checked first", api.UpgradeRequired)
+	c.send(node, "GET", commands+"?after=x", "", nil).wantError(t, "approval is checked second", api.AwaitingApproval)
 	if got := c.send(node, "POST", c.agentURL+"/agent/v1/leave", "", nil); got.StatusCode != 200 {
 		t.Errorf("leave = %d, %s; want 200", got.StatusCode, got.body)
 	}
@@ -270,8 +274,8 @@ func TestAgentHeaderValidation(t *testing.T) {
 	anonymous := c.client(true, nil)
 	for _, name := range []string{"X-Forwarded-Client-Cert", "X-Ssl-Cert", "Client-Cert"} {
 		header := http.Header{name: {":" + "MIIB" + ":"}}
-		c.send(anonymous, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, header).wantError(t,
-			name, api.CertificateMissing)
+		c.send(anonymous, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, header).
+			wantError(t, name, api.CertificateMissing)
 	}
 }
 

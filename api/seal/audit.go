@@ -67,22 +67,22 @@ func VerifyAudit(export io.Reader, pin Pin, checkpoints ...api.AuditCheckpoint) 
 	if json.UnmarshalDecode(dec, &head) != nil || head.Head.Data == "" {
 		return AuditReport{}, errors.New("not an audit export: the head record is missing or malformed")
 	}
-	c, err := newAuditVerifier(head, pin)
+	v, err := newAuditVerifier(head, pin)
 	if err != nil {
-		return c.AuditReport, err
+		return v.AuditReport, err
 	}
-	c.checkpoints = append(c.checkpoints, checkpoints...)
+	v.checkpoints = append(v.checkpoints, checkpoints...)
 	for {
 		var e api.AuditEntry
 		err := json.UnmarshalDecode(dec, &e)
 		if errors.Is(err, io.EOF) {
-			c.finish()
-			return c.AuditReport, nil
+			v.finish()
+			return v.AuditReport, nil
 		}
 		if err != nil {
-			return c.AuditReport, fmt.Errorf("read entry after %d: %w", c.Head.Seq, err)
+			return v.AuditReport, fmt.Errorf("read entry after %d: %w", v.Head.Seq, err)
 		}
-		c.checkEntry(e)
+		v.checkEntry(e)
 	}
 }
 
@@ -95,33 +95,33 @@ type auditVerifier struct {
 	firstUnknown int64 // seq of the first entry with an unknown key, or 0
 }
 
-func newAuditVerifier(head api.AuditHead, pin Pin) (c *auditVerifier, err error) {
-	c = &auditVerifier{AuditReport: AuditReport{CA: pin, Problems: []string{}}}
+func newAuditVerifier(head api.AuditHead, pin Pin) (v *auditVerifier, err error) {
+	v = &auditVerifier{AuditReport: AuditReport{CA: pin, Problems: []string{}}}
 	if pin == "" {
 		doc, err := parseTrust(head.Trust)
 		if err != nil || len(doc.CAs) == 0 {
-			return c, errors.New("the export contains no CA")
+			return v, errors.New("the export contains no CA")
 		}
 		ca, err := ParseCertificate(doc.CAs[0])
 		if err != nil {
-			return c, fmt.Errorf("read the export's CA: %w", err)
+			return v, fmt.Errorf("read the export's CA: %w", err)
 		}
-		c.CA = PinOf(ca)
+		v.CA = PinOf(ca)
 	}
-	trusted, _, err := OpenTrust(head.Trust, "", c.CA)
+	trusted, _, err := OpenTrust(head.Trust, "", v.CA)
 	if err != nil {
-		return c, err
+		return v, err
 	}
-	c.keys = trusted.Keys
+	v.keys = trusted.Keys
 	var checkpoint api.AuditCheckpoint
-	if err := Verify(head.Head, TagAuditHead, "", c.keys); err != nil {
-		return c, err
+	if err := Verify(head.Head, TagAuditHead, "", v.keys); err != nil {
+		return v, err
 	}
 	if err := api.Unmarshal([]byte(head.Head.Data), &checkpoint); err != nil {
-		return c, fmt.Errorf("read the export's head: %w", err)
+		return v, fmt.Errorf("read the export's head: %w", err)
 	}
-	c.checkpoints = []api.AuditCheckpoint{checkpoint}
-	return c, nil
+	v.checkpoints = []api.AuditCheckpoint{checkpoint}
+	return v, nil
 }
 
 // checkEntry verifies e against the previous entry and the checkpoints.
@@ -154,8 +154,8 @@ func (v *auditVerifier) checkEntry(e api.AuditEntry) {
 		v.firstUnknown = e.Seq
 	}
 	v.Head = api.AuditCheckpoint{Seq: e.Seq, Hash: e.Hash, At: e.At}
-	for _, m := range v.checkpoints {
-		if m.Seq == e.Seq && m.Hash != e.Hash {
+	for _, checkpoint := range v.checkpoints {
+		if checkpoint.Seq == e.Seq && checkpoint.Hash != e.Hash {
 			v.addProblem("entry %d does not match the checkpoint: it or an earlier entry was replaced", e.Seq)
 		}
 	}
@@ -167,8 +167,8 @@ func (v *auditVerifier) finish() {
 		v.addProblem("the entries from %d on were not written by this server", v.firstUnknown)
 	}
 	newest := int64(0)
-	for _, m := range v.checkpoints {
-		newest = max(newest, m.Seq)
+	for _, checkpoint := range v.checkpoints {
+		newest = max(newest, checkpoint.Seq)
 	}
 	if newest > v.Head.Seq {
 		v.addProblem("entries %d to %d are missing at the end", v.Head.Seq+1, newest)

@@ -41,12 +41,12 @@ type curlNode struct {
 func newCurlNode(t *testing.T) *curlNode {
 	t.Helper()
 	requireCurlAgentTools(t)
-	s := &curlNode{t: t, cluster: suite.NewCluster(t), state: filepath.Join(t.TempDir(), "state")}
-	s.hookLog = filepath.Join(filepath.Dir(s.state), "hook.log")
-	s.cluster.Start("")
-	s.token = cluster.Must(s.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "bash-1", AutoApprove: true})
-	s.node = s.token.NodeID
-	return s
+	cn := &curlNode{t: t, cluster: suite.NewCluster(t), state: filepath.Join(t.TempDir(), "state")}
+	cn.hookLog = filepath.Join(filepath.Dir(cn.state), "hook.log")
+	cn.cluster.Start("")
+	cn.token = cluster.Must(cn.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "bash-1", AutoApprove: true})
+	cn.node = cn.token.NodeID
+	return cn
 }
 
 func requireCurlAgentTools(t *testing.T) {
@@ -134,7 +134,8 @@ func (cn *curlNode) getNode() api.Node {
 	return cluster.Must(cn.cluster, api.GetNode, api.NodeRequest{Node: cn.node})
 }
 
-// send queues a command and waits up to seconds for it to finish.
+// send queues a command and waits at most the given number of seconds for it to
+// finish.
 func (cn *curlNode) send(kind string, seconds api.Wait) api.CommandStatus {
 	cn.t.Helper()
 	return cluster.Must(cn.cluster, api.SendCommand, api.SendCommandRequest{
@@ -166,44 +167,44 @@ func (cn *curlNode) hookCalls() (kinds []string, pid int) {
 func TestCurlAgentLifecycle(t *testing.T) {
 	testenv.Full(t)
 	t.Parallel()
-	s := newCurlNode(t)
-	address := s.token.URL
+	cn := newCurlNode(t)
+	address := cn.token.URL
 	wrongPin := strings.Repeat("0", 64)
-	code, err := s.run("", address, s.state, s.token.Token, wrongPin).Wait(wait.Timeout)
-	if code != 1 || !strings.Contains(s.process.Stderr(), "token was not sent") {
-		t.Fatalf("exit code with a wrong pin = %d (error: %v), want 1\n%s", code, err, s.process.Stderr())
+	code, err := cn.run("", address, cn.state, cn.token.Token, wrongPin).Wait(wait.Timeout)
+	if code != 1 || !strings.Contains(cn.process.Stderr(), "token was not sent") {
+		t.Fatalf("exit code with a wrong pin = %d (error: %v), want 1\n%s", code, err, cn.process.Stderr())
 	}
-	if token := cluster.Must(s.cluster, api.ListJoinTokens,
-		api.ListJoinTokensRequest{}).Items[0]; token.State != api.TokenStateUnused {
+	token := cluster.Must(cn.cluster, api.ListJoinTokens, api.ListJoinTokensRequest{}).Items[0]
+	if token.State != api.TokenStateUnused {
 		t.Fatalf("token state after a wrong pin = %s, want unused", token.State)
 	}
 
-	s.start("", address, s.state, s.token.Token, "SHA256 Fingerprint="+strings.ToUpper(s.token.CASHA256))
-	n := s.getNode()
+	cn.start("", address, cn.state, cn.token.Token, "SHA256 Fingerprint="+strings.ToUpper(cn.token.CASHA256))
+	n := cn.getNode()
 	if n.Wake == nil || n.Wake.Transport != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
 		t.Errorf("node = %+v, want long polling and host resources", n)
 	}
-	c := s.send("stop", 60)
+	c := cn.send("stop", 60)
 	if c.State != api.Succeeded || string(c.Result.Output) != `{"deployment_ids":[]}` {
 		t.Errorf("stop is %s: %+v, want succeeded with the hook's output", c.State, c.Result)
 	}
-	if c := s.send("remove", 60); c.State != api.Failed ||
+	if c := cn.send("remove", 60); c.State != api.Failed ||
 		!strings.Contains(c.Result.Error, "unsupported command: remove") {
 		t.Errorf("remove is %s: %+v, want failed with the hook's error", c.State, c.Result)
 	}
-	s.crashDuringCommand(address)
-	if kinds, _ := s.hookCalls(); strings.Join(kinds, " ") != "stop remove restart" {
+	cn.crashDuringCommand(address)
+	if kinds, _ := cn.hookCalls(); strings.Join(kinds, " ") != "stop remove restart" {
 		t.Errorf("hook calls = %v, want [stop remove restart]", kinds)
 	}
-	s.expectPrivateState()
+	cn.expectPrivateState()
 
-	if code, err := s.process.Stop(); err != nil || code != 0 {
-		t.Fatalf("leave: exit code %d, %v\n%s", code, err, s.process.Stderr())
+	if code, err := cn.process.Stop(); err != nil || code != 0 {
+		t.Fatalf("leave: exit code %d, %v\n%s", code, err, cn.process.Stderr())
 	}
-	if n := s.getNode(); n.Status != api.StatusLeft {
+	if n := cn.getNode(); n.Status != api.StatusLeft {
 		t.Errorf("node status = %s, want left", n.Status)
 	}
-	if _, err := os.Stat(filepath.Join(s.state, "node.pem")); err == nil {
+	if _, err := os.Stat(filepath.Join(cn.state, "node.pem")); err == nil {
 		t.Error("node.pem still exists after leaving")
 	}
 }
@@ -264,31 +265,31 @@ func (cn *curlNode) expectPrivateState() {
 func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
 	testenv.Full(t)
 	t.Parallel()
-	s := newCurlNode(t)
+	cn := newCurlNode(t)
 	// Stub openssl so that the certificate is always due for renewal.
 	alwaysRenew := `openssl() { if [[ $* == *-checkend* ]]; then return 1; fi; command openssl "$@"; }; main "$@"`
-	s.start(alwaysRenew, s.token.URL, s.state, s.token.Token, s.token.CASHA256)
-	first := s.identity()
+	cn.start(alwaysRenew, cn.token.URL, cn.state, cn.token.Token, cn.token.CASHA256)
+	first := cn.identity()
 	wait.For(t, "a renewal", func() error {
-		if s.identity() == first {
-			return fmt.Errorf("identity is unchanged:\n%s", s.process.Stderr())
+		if cn.identity() == first {
+			return fmt.Errorf("identity is unchanged:\n%s", cn.process.Stderr())
 		}
 		return nil
 	})
-	if c := s.send("stop", 60); c.State != api.Succeeded {
+	if c := cn.send("stop", 60); c.State != api.Succeeded {
 		t.Errorf("stop after renewal is %s: %+v, want succeeded", c.State, c.Result)
 	}
 
-	cluster.Must(s.cluster, api.RevokeNode, api.RevokeNodeRequest{Node: s.node})
-	if code, err := s.process.Wait(wait.Timeout); code != 77 {
-		t.Fatalf("exit code after revocation = %d (error: %v), want 77\n%s", code, err, s.process.Stderr())
+	cluster.Must(cn.cluster, api.RevokeNode, api.RevokeNodeRequest{Node: cn.node})
+	if code, err := cn.process.Wait(wait.Timeout); code != 77 {
+		t.Fatalf("exit code after revocation = %d (error: %v), want 77\n%s", code, err, cn.process.Stderr())
 	}
-	if code, err := s.run("", s.token.URL, s.state).Wait(wait.Timeout); code != 77 {
-		t.Errorf("exit code after restart = %d (error: %v), want 77\n%s", code, err, s.process.Stderr())
+	if code, err := cn.run("", cn.token.URL, cn.state).Wait(wait.Timeout); code != 77 {
+		t.Errorf("exit code after restart = %d (error: %v), want 77\n%s", code, err, cn.process.Stderr())
 	}
-	s.token = cluster.Must(s.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "bash-2", AutoApprove: true})
-	s.node = s.token.NodeID
-	s.start("", s.token.URL, s.state, s.token.Token, s.token.CASHA256)
+	cn.token = cluster.Must(cn.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "bash-2", AutoApprove: true})
+	cn.node = cn.token.NodeID
+	cn.start("", cn.token.URL, cn.state, cn.token.Token, cn.token.CASHA256)
 }
 
 func (cn *curlNode) identity() string {

@@ -41,7 +41,7 @@ type outcome struct {
 
 // enqueue appends j to the named lane. If commands of j's kind supersede older
 // ones, j replaces queued jobs of that kind that have not started, and asks
-// those that have to yield (see [Preemptible]).
+// the started ones to yield (see [Preemptible]).
 func (d *Dispatcher) enqueue(ctx context.Context, name string, j job) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

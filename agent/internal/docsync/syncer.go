@@ -51,13 +51,13 @@ type Syncer struct {
 	store    store
 	wakeup   loop.Signal
 
-	seq       int64 // of the newest document applied
+	seq       int64 // sequence number of the newest document applied
 	fetchedAt time.Time
 	throttle  loop.Throttle
 
 	mu      sync.Mutex
-	cursor  string // of the last fetch
-	pending string // a different cursor observed since, or ""
+	cursor  string // cursor of the last fetch
+	pending string // a different cursor observed after that fetch, or ""
 }
 
 func newSyncer(cfg Config, name string, e endpoint, tag seal.Tag, store store) *Syncer {
