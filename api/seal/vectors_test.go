@@ -36,11 +36,11 @@ func loadVectors[C any](t testing.TB, name string, generate func() []C) []C {
 	t.Helper()
 	path := "../../schema/vectors/" + name
 	if *update && generate != nil {
-		var text bytes.Buffer
-		enc := json.NewEncoder(&text)
+		var buf bytes.Buffer
+		enc := json.NewEncoder(&buf)
 		enc.SetEscapeHTML(false)
 		enc.SetIndent("", "  ")
-		if err := errors.Join(enc.Encode(generate()), os.WriteFile(path, text.Bytes(), 0o644)); err != nil {
+		if err := errors.Join(enc.Encode(generate()), os.WriteFile(path, buf.Bytes(), 0o644)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -350,7 +350,8 @@ func generateSeals(t *testing.T) []sealCase {
 	}
 	for i := range cases {
 		c := &cases[i]
-		c.PrivateKey, c.PublicKey, c.KeyID, c.Info = sealingKey, key.PublicKey().Bytes(), KeyID(key.PublicKey()), hexBytes(c.info())
+		c.PrivateKey, c.PublicKey = sealingKey, key.PublicKey().Bytes()
+		c.KeyID, c.Info = KeyID(key.PublicKey()), hexBytes(c.info())
 		// Use the same seed twice: first to record the ephemeral key, then to
 		// seal with it.
 		cryptotest.SetGlobalRandom(t, uint64(i))
@@ -366,8 +367,8 @@ func generateSeals(t *testing.T) []sealCase {
 		c.Ephemeral = ephemeral.Bytes()
 	}
 	moved := cases[0]
-	moved.Name, moved.CommandID, moved.Error = "moved to another command", vectorCommand[:len(vectorCommand)-1]+
-		"4", api.Invalid
+	moved.Name, moved.Error = "moved to another command", api.Invalid
+	moved.CommandID = vectorCommand[:len(vectorCommand)-1] + "4"
 	moved.Info = hexBytes(moved.info())
 	return append(cases, moved)
 }

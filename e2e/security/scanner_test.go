@@ -114,11 +114,11 @@ func (s *scanner) scanAPI(c *cluster.Cluster, names *strings.Replacer) {
 			continue
 		}
 		for _, accept := range append([]string{d.ContentType, "application/x-ndjson"}, d.AltContentTypes...) { // NDJSON is not paginated
-			status, text := cluster.RawCall(s.t, c, c.Token, http.MethodGet, path, accept, "")
+			status, body := cluster.RawCall(s.t, c, c.Token, http.MethodGet, path, accept, "")
 			if status != http.StatusOK {
-				s.t.Errorf("GET %s: status = %d, want 200: %s", path, status, text)
+				s.t.Errorf("GET %s: status = %d, want 200: %s", path, status, body)
 			}
-			s.scanBytes("GET "+d.Path, text)
+			s.scanBytes("GET "+d.Path, body)
 		}
 	}
 }

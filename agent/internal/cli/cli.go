@@ -96,6 +96,7 @@ func agentConfig(c *urfave.Context) agent.Config {
 		NoProxy:          c.String("no-proxy"),
 		ProxyCredentials: c.String("proxy-credentials"),
 		ProxyCA:          c.String("proxy-ca"),
-		Log:              slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})), Level: level,
+		Log:              slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
+		Level:            level,
 	}
 }

@@ -31,8 +31,8 @@ func TestDialLimitDuringOutage(t *testing.T) {
 	})
 }
 
-// A signed response has a one-second timestamp taken between sending and
-// receiving. An offset consistent with that range is retained.
+// A signed response has a timestamp with one-second resolution, taken between
+// sending and receiving. An offset consistent with that range is retained.
 func TestClampOffset(t *testing.T) {
 	now := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
 	l := &Link{cfg: Config{Clock: func() time.Time { return now }}}

@@ -26,7 +26,7 @@ func (a *agentFixture) checkPinProtectsToken(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if joins := a.requestsSince(0, func(c exchange) bool { return c.is(api.Join, "") }); len(joins) > 0 {
+	if joins := a.requestsSince(0, func(x exchange) bool { return x.is(api.Join, "") }); len(joins) > 0 {
 		return expected("no join requests when the CA pin does not match", len(joins))
 	}
 	return nil
@@ -38,9 +38,9 @@ func (a *agentFixture) checkJoinRetry(ctx context.Context) error {
 		return err
 	}
 	keys := map[string]bool{}
-	joins := a.requestsSince(0, func(c exchange) bool { return c.is(api.Join, "") })
-	for _, c := range joins {
-		keys[csrKeyHash(c)] = true
+	joins := a.requestsSince(0, func(x exchange) bool { return x.is(api.Join, "") })
+	for _, x := range joins {
+		keys[csrKeyHash(x)] = true
 	}
 	if len(joins) < 3 || len(keys) != 1 {
 		return expected("three joins with one key", fmt.Sprintf("%d joins with %d keys", len(joins), len(keys)))
@@ -50,9 +50,9 @@ func (a *agentFixture) checkJoinRetry(ctx context.Context) error {
 
 // csrKeyHash returns the hash of the CSR's key in a join or renewal request, or
 // "".
-func csrKeyHash(c exchange) string {
+func csrKeyHash(x exchange) string {
 	var req api.RenewRequest
-	if json.Unmarshal(c.body, &req) != nil {
+	if json.Unmarshal(x.body, &req) != nil {
 		return ""
 	}
 	block, _ := pem.Decode([]byte(req.CSR))
@@ -96,14 +96,14 @@ func (a *agentFixture) checkForgedTrustDocument(ctx context.Context) error {
 		return err
 	}
 	defer a.kill()
-	if _, err := a.waitFor(ctx, "a join", mark, func(c exchange) bool { return c.is(api.Join, "") }); err != nil {
+	if _, err := a.waitFor(ctx, "a join", mark, func(x exchange) bool { return x.is(api.Join, "") }); err != nil {
 		return err
 	}
 	if err := sleep(ctx, quietPeriod); err != nil {
 		return err
 	}
-	if heartbeats := a.requestsSince(mark, func(c exchange) bool {
-		return c.is(api.Heartbeat, "")
+	if heartbeats := a.requestsSince(mark, func(x exchange) bool {
+		return x.is(api.Heartbeat, "")
 	}); len(heartbeats) > 0 {
 		return expected("no heartbeat after a join with a forged trust document", len(heartbeats))
 	}
@@ -132,12 +132,12 @@ func (a *agentFixture) checkRequestHeaders(ctx context.Context) error {
 		return err
 	}
 	sessions := map[api.AgentSession]bool{}
-	for _, c := range a.requestsSince(mark, func(c exchange) bool { return c.node != "" }) {
-		if c.header.Get(api.HeaderProtocol) != "1" || c.header.Get(api.HeaderAgentVersion) == "" {
-			return expected(fmt.Sprintf("%s: 1 and %s with %s", api.HeaderProtocol, api.HeaderAgentVersion, c.route),
-				fmt.Sprintf("%q, %q", c.header.Get(api.HeaderProtocol), c.header.Get(api.HeaderAgentVersion)))
+	for _, x := range a.requestsSince(mark, func(x exchange) bool { return x.node != "" }) {
+		if x.header.Get(api.HeaderProtocol) != "1" || x.header.Get(api.HeaderAgentVersion) == "" {
+			return expected(fmt.Sprintf("%s: 1 and %s with %s", api.HeaderProtocol, api.HeaderAgentVersion, x.route),
+				fmt.Sprintf("%q, %q", x.header.Get(api.HeaderProtocol), x.header.Get(api.HeaderAgentVersion)))
 		}
-		session, err := c.session()
+		session, err := x.session()
 		if err != nil {
 			return err
 		}
@@ -153,7 +153,7 @@ func (a *agentFixture) checkSessionAfterRestart(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	isHeartbeat := func(c exchange) bool { return c.is(api.Heartbeat, "") && c.node == a.token.NodeID }
+	isHeartbeat := func(x exchange) bool { return x.is(api.Heartbeat, "") && x.node == a.token.NodeID }
 	before := a.requestsSince(0, isHeartbeat)
 	mark := a.mark()
 	if err := a.restart(ctx); err != nil {
@@ -170,7 +170,7 @@ func (a *agentFixture) checkSessionAfterRestart(ctx context.Context) error {
 	if current.Epoch != old.Epoch || current.Starts != old.Starts+1 || current.Random == old.Random {
 		return expected(fmt.Sprintf("session %s.%d with a new random suffix", old.Epoch, old.Starts+1), current)
 	}
-	if joins := a.requestsSince(mark, func(c exchange) bool { return c.is(api.Join, "") }); len(joins) > 0 {
+	if joins := a.requestsSince(mark, func(x exchange) bool { return x.is(api.Join, "") }); len(joins) > 0 {
 		return expected("no join requests after a restart", len(joins))
 	}
 	return nil
@@ -196,20 +196,20 @@ func (a *agentFixture) checkRenewalAfterExpiry(ctx context.Context) error {
 func (a *agentFixture) expectRenewalAfter(ctx context.Context, elapsed time.Duration, what string) error {
 	mark := a.mark()
 	a.clockOffset.Add(int64(elapsed))
-	renewed, err := a.waitFor(ctx, what, mark, func(c exchange) bool {
-		return c.is(api.Renew, "") && c.status == http.StatusOK
+	renewed, err := a.waitFor(ctx, what, mark, func(x exchange) bool {
+		return x.is(api.Renew, "") && x.status == http.StatusOK
 	})
 	if err != nil {
 		return err
 	}
-	if used := a.requestsSince(0, func(c exchange) bool {
-		return c.respondedAt.Before(renewed.respondedAt) && csrKeyHash(c) == csrKeyHash(renewed)
+	if used := a.requestsSince(0, func(x exchange) bool {
+		return x.respondedAt.Before(renewed.respondedAt) && csrKeyHash(x) == csrKeyHash(renewed)
 	}); len(used) > 0 {
 		return expected("a new key", "a reused key")
 	}
-	_, err = a.waitFor(ctx, "a heartbeat with the new certificate", mark, func(c exchange) bool {
-		return c.is(api.Heartbeat, "") && c.status == http.StatusOK &&
-			c.receivedAt.After(renewed.respondedAt) && c.serial != renewed.serial
+	_, err = a.waitFor(ctx, "a heartbeat with the new certificate", mark, func(x exchange) bool {
+		return x.is(api.Heartbeat, "") && x.status == http.StatusOK &&
+			x.receivedAt.After(renewed.respondedAt) && x.serial != renewed.serial
 	})
 	return err
 }
@@ -229,7 +229,7 @@ func (a *agentFixture) checkAwaitingApproval(ctx context.Context) error {
 		return err
 	}
 	joined, err := a.waitFor(ctx, "a join with an approval hash",
-		mark, func(c exchange) bool { return c.is(api.Join, "") && c.status == http.StatusCreated })
+		mark, func(x exchange) bool { return x.is(api.Join, "") && x.status == http.StatusCreated })
 	if err != nil {
 		return err
 	}
@@ -238,13 +238,13 @@ func (a *agentFixture) checkAwaitingApproval(ctx context.Context) error {
 		return expected("a 32-byte approval hash in the join request", len(req.Approval))
 	}
 	if _, err := a.waitFor(ctx, "a heartbeat",
-		mark, func(c exchange) bool { return c.is(api.Heartbeat, "") }); err != nil {
+		mark, func(x exchange) bool { return x.is(api.Heartbeat, "") }); err != nil {
 		return err
 	}
 	if err := sleep(ctx, quietPeriod); err != nil {
 		return err
 	}
-	if fetches := a.requestsSince(mark, func(c exchange) bool { return c.is(api.FetchCommands, "") }); len(fetches) > 1 {
+	if fetches := a.requestsSince(mark, func(x exchange) bool { return x.is(api.FetchCommands, "") }); len(fetches) > 1 {
 		return expected("at most one command fetch before approval", len(fetches))
 	}
 	return nil

@@ -30,7 +30,7 @@ type subscription struct {
 	follow       *lease               // nil unless following
 	ready        buffer               // lines for the reader
 	held         buffer               // live lines held until history is complete
-	overflowed   bool                 // held overflowed; refetch its lines as history
+	overflowed   bool                 // the held buffer overflowed; refetch its lines as history
 	historyEnd   map[string]time.Time // last history timestamp by deployment, for deduplication
 	dropped      int                  // lines dropped since the last read
 	lastNote     string
