@@ -90,7 +90,8 @@ func KeyBlob(text string) []byte {
 // other keys, are deliberately excluded.
 var (
 	flagOptions = []string{
-		"X11-forwarding", "agent-forwarding", "no-X11-forwarding", "no-agent-forwarding", "no-port-forwarding", "no-pty",
+		"X11-forwarding", "agent-forwarding", "no-X11-forwarding", "no-agent-forwarding",
+		"no-port-forwarding", "no-pty",
 		"no-touch-required", "no-user-rc", "port-forwarding", "pty", "restrict", "user-rc", "verify-required",
 	}
 	valueOptions = []string{"command", "from", "permitlisten", "permitopen"}
@@ -108,13 +109,13 @@ func checkOption(option string) error {
 	case value == "" || len(value) > 1000 ||
 		strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }):
 		return Errorf(Invalid,
-			"options: the value of %s must be 1 to 1000 bytes of printable text without line "+
-				"breaks",
+			"options: the value of %s must be 1 to 1000 bytes of printable text without line breaks",
 			name)
 	case value[0] == '"':
 		return Errorf(Invalid, "options: specify the value of %s without quotes", name)
 	case strings.HasSuffix(value, `\`):
-		return Errorf(Invalid, `options: the value of %s must not end with \, which would escape the closing quote`, name)
+		return Errorf(Invalid,
+			`options: the value of %s must not end with \, which would escape the closing quote`, name)
 	}
 	return nil
 }

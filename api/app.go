@@ -175,8 +175,7 @@ func (s AppSpec) validateSource() error {
 			s.Runtime)
 	case s.Archive == nil && (len(s.Image) > 255 || strings.ContainsAny(s.Image, " \t\r\n\x00")):
 		return Errorf(Invalid,
-			"image must be at most 255 characters without whitespace (example: "+
-				"registry/name:tag)")
+			"image must be at most 255 characters without whitespace (example: registry/name:tag)")
 	case s.Archive != nil && !isIdentifier(s.Archive.FileID, 64):
 		return Errorf(Invalid, "archive.file_id is required (the ID returned by the upload)")
 	case s.Archive != nil && len(s.Command) == 0:

@@ -62,8 +62,8 @@ func TestAppSpec(t *testing.T) {
 		spec := validSpec()
 		c.mutate(&spec)
 		err := spec.Validate()
-		if c.wantField == "" && err != nil ||
-			c.wantField != "" && (!errors.Is(err, api.Invalid) || !strings.Contains(api.AsError(err).Detail, c.wantField)) {
+		namesField := errors.Is(err, api.Invalid) && strings.Contains(api.AsError(err).Detail, c.wantField)
+		if c.wantField == "" && err != nil || c.wantField != "" && !namesField {
 			t.Errorf("%s: Validate() = %v, want invalid field %q", name, err, c.wantField)
 		}
 	}
@@ -149,7 +149,7 @@ func TestDeployPayload(t *testing.T) {
 	if err := payload(func(*api.DeployPayload) {}).Validate(); err != nil {
 		t.Error(err)
 	}
-	for name, mutate := range map[string]func(*api.DeployPayload){
+	for wantErr, mutate := range map[string]func(*api.DeployPayload){
 		"deployment_id":   func(p *api.DeployPayload) { p.DeploymentID = "../dep" },
 		"revision":        func(p *api.DeployPayload) { p.Revision = 0 },
 		"app_id":          func(p *api.DeployPayload) { p.AppID = strings.Repeat("x", 65) },
@@ -157,8 +157,8 @@ func TestDeployPayload(t *testing.T) {
 		"image":           func(p *api.DeployPayload) { p.Image = "" },
 	} {
 		err := payload(mutate).Validate()
-		if !errors.Is(err, api.Invalid) || !strings.Contains(api.AsError(err).Detail, name) {
-			t.Errorf("Validate() = %v, want an Invalid error containing %q", err, name)
+		if !errors.Is(err, api.Invalid) || !strings.Contains(api.AsError(err).Detail, wantErr) {
+			t.Errorf("Validate() = %v, want an Invalid error containing %q", err, wantErr)
 		}
 	}
 }

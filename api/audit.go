@@ -63,13 +63,13 @@ type AuditCheckpoint struct {
 func (c AuditCheckpoint) String() string { return strconv.FormatInt(c.Seq, 10) + ":" + c.Hash }
 
 // ParseAuditCheckpoint parses a checkpoint of the form "seq:hash".
-func ParseAuditCheckpoint(text string) (m AuditCheckpoint, err error) {
+func ParseAuditCheckpoint(text string) (c AuditCheckpoint, err error) {
 	seq, hash, _ := strings.Cut(text, ":")
-	m.Hash = hash
-	if m.Seq, err = strconv.ParseInt(seq, 10, 64); err != nil || m.Seq < 1 || len(hash) != 64 {
-		return m, Errorf(Invalid, "invalid audit checkpoint %q (example: 120:9f86d081…)", text)
+	c.Hash = hash
+	if c.Seq, err = strconv.ParseInt(seq, 10, 64); err != nil || c.Seq < 1 || len(hash) != 64 {
+		return c, Errorf(Invalid, "invalid audit checkpoint %q (example: 120:9f86d081…)", text)
 	}
-	return m, nil
+	return c, nil
 }
 
 // AuditHead is the first line of an audit export. It allows the entries that
@@ -89,7 +89,10 @@ type AuditHead struct {
 // With "Accept: application/x-ndjson" and no query parameters, it exports the
 // whole log: an [AuditHead] followed by one [AuditEntry] per line.
 var ListAudit = Endpoint[ListAuditRequest, Page[AuditEntry]]{
-	Method: http.MethodGet, Path: "/api/v1/audit", Scope: ScopeAdmin, AltContentTypes: []string{"application/x-ndjson"},
+	Method:          http.MethodGet,
+	Path:            "/api/v1/audit",
+	Scope:           ScopeAdmin,
+	AltContentTypes: []string{"application/x-ndjson"},
 }
 
 // ListAuditRequest holds the parameters of [ListAudit].

@@ -14,13 +14,18 @@ import (
 // receiving a correction.
 func TestConfigDropsInvalidFields(t *testing.T) {
 	full := api.Settings{
-		Tier: new(1), LogLevel: api.LogDebug, MetricsIntervalS: 60, Servers: []string{"https://a", "https://b:8443/base"},
+		Tier:             new(1),
+		LogLevel:         api.LogDebug,
+		MetricsIntervalS: 60,
+		Servers:          []string{"https://a", "https://b:8443/base"},
 	}
 	for text, want := range map[string]struct {
 		settings api.Settings
 		dropped  []string
 	}{
-		`{"tier": 1, "log_level": "debug", "metrics_interval_s": 60, "servers": ["https://a", "https://b:8443/base"]}`: {full, nil},
+		`{"tier": 1, "log_level": "debug", "metrics_interval_s": 60, "servers": ["https://a", "https://b:8443/base"]}`: {
+			full, nil,
+		},
 		`{}`:                                       {api.Settings{}, nil},
 		`{"future_name": [1], "tier": 0}`:          {api.Settings{Tier: new(0)}, nil},
 		`{"tier": 4, "metrics_interval_s": 60}`:    {api.Settings{MetricsIntervalS: 60}, []string{"tier"}},
@@ -48,9 +53,9 @@ func TestConfigDropsInvalidFields(t *testing.T) {
 		}
 	}
 	var c api.Config
-	many := `{"digest": "` + strings.Repeat("d",
-		1000) + `", "servers": [` + strings.Repeat(`"https://a",`, 1000) + `"https://b"]}`
-	if err := json.Unmarshal([]byte(many), &c); err != nil || len(c.Digest) > 64 || c.Settings.Validate() != nil {
+	oversized := `{"digest": "` + strings.Repeat("d", 1000) + `", ` +
+		`"servers": [` + strings.Repeat(`"https://a",`, 1000) + `"https://b"]}`
+	if err := json.Unmarshal([]byte(oversized), &c); err != nil || len(c.Digest) > 64 || c.Settings.Validate() != nil {
 		t.Errorf("oversized config: got %d digest bytes, %d servers, error %v; want truncation",
 			len(c.Digest), len(c.Servers), err)
 	}

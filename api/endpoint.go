@@ -109,9 +109,6 @@ type WriteOptions struct {
 	Wait Wait `header:"Prefer" json:"-"`
 }
 
-// Duration converts w to a [time.Duration].
-func (w Wait) Duration() time.Duration { return time.Duration(w) * time.Second }
-
 // Wait is the number of seconds a client is willing to wait for an operation to
 // finish. It is sent as "Prefer: wait=30" (RFC 7240).
 type Wait int
@@ -119,6 +116,9 @@ type Wait int
 // MaxWait is the longest allowed [Wait]. Proxies tend to close connections that
 // are idle for longer.
 const MaxWait Wait = 60
+
+// Duration converts w to a [time.Duration].
+func (w Wait) Duration() time.Duration { return time.Duration(w) * time.Second }
 
 // MarshalText formats w as a Prefer header value.
 func (w Wait) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "wait=%d", w), nil }
@@ -194,7 +194,8 @@ func (e Endpoint[Req, Res]) CheckParams() {
 		case reflect.String, reflect.Bool, reflect.Int, reflect.Int64:
 			return nil
 		}
-		panic(fmt.Sprintf("api: %s %s: %s parameter %q has unsupported type %s", e.Method, e.Path, in, name, field.Type()))
+		panic(fmt.Sprintf("api: %s %s: %s parameter %q has unsupported type %s",
+			e.Method, e.Path, in, name, field.Type()))
 	})
 }
 
@@ -288,8 +289,8 @@ func oneOf[S ~string](name string, value S, allowed ...S) error {
 		return nil
 	}
 	names := make([]string, len(allowed))
-	for i, k := range allowed {
-		names[i] = string(k)
+	for i, v := range allowed {
+		names[i] = string(v)
 	}
 	return Errorf(Invalid, "%s must be one of %s, not %q", name, strings.Join(names, ", "), value)
 }

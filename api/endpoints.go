@@ -34,7 +34,7 @@ type EndpointInfo struct {
 
 // Describe implements [AnyEndpoint].
 func (e Endpoint[Req, Res]) Describe() EndpointInfo {
-	d := EndpointInfo{
+	info := EndpointInfo{
 		Method:          e.Method,
 		Path:            e.Path,
 		Status:          cmp.Or(e.Status, http.StatusOK),
@@ -50,9 +50,9 @@ func (e Endpoint[Req, Res]) Describe() EndpointInfo {
 		Errors:          e.Errors,
 	}
 	if e.HasBody() {
-		d.RequestContentType, d.RequiresBody = "application/json", e.RequiresBody()
+		info.RequestContentType, info.RequiresBody = "application/json", e.RequiresBody()
 	}
-	return d
+	return info
 }
 
 // Describe implements [AnyEndpoint].
@@ -117,7 +117,9 @@ func (e EndpointInfo) Codes() []Code {
 	if e.acceptsIdempotencyKey() {
 		codes = append(codes, IdempotencyKeyReused, IdempotencyKeyInUse, Conflict)
 	}
-	slices.SortFunc(codes, func(a, b Code) int { return cmp.Or(cmp.Compare(a.Status(), b.Status()), cmp.Compare(a, b)) })
+	slices.SortFunc(codes, func(a, b Code) int {
+		return cmp.Or(cmp.Compare(a.Status(), b.Status()), cmp.Compare(a, b))
+	})
 	return slices.Compact(codes)
 }
 

@@ -78,7 +78,9 @@ func TestErrorJSONRoundTrip(t *testing.T) {
 	original := api.Errorf(api.TokenUsed, "the token %s was used", "tok_1").WithCause(errors.New("a secret"))
 	original.Instance = "urn:uuid:1"
 	data, err := json.Marshal(original)
-	want := `{"type":"/problems/token_used","title":"Conflict","status":409,"detail":"the token tok_1 was used","code":"token_used","action":"give_up","instance":"urn:uuid:1"}`
+	want := `{"type":"/problems/token_used","title":"Conflict","status":409,` +
+		`"detail":"the token tok_1 was used","code":"token_used",` +
+		`"action":"give_up","instance":"urn:uuid:1"}`
 	if err != nil || string(data) != want {
 		t.Errorf("Marshal() = %s, %v; want %s", data, err, want)
 	}
@@ -103,8 +105,10 @@ func TestVersionMismatchJSONRoundTrip(t *testing.T) {
 		Reason: e.Detail, AgentVersion: "0.1.0", AgentProtocol: 1, SupportedMin: 2, SupportedMax: 3, Upgrade: "agent",
 	}
 	data, err := json.Marshal(e)
-	want := `{"type":"/problems/upgrade_required","title":"Upgrade Required","status":426,"detail":"too old","code":"upgrade_required","action":"retry_slowly",` +
-		`"error":"too old","agent_version":"0.1.0","agent_protocol":1,"supported_min":2,"supported_max":3,"upgrade":"agent"}`
+	want := `{"type":"/problems/upgrade_required","title":"Upgrade Required","status":426,` +
+		`"detail":"too old","code":"upgrade_required","action":"retry_slowly",` +
+		`"error":"too old","agent_version":"0.1.0","agent_protocol":1,` +
+		`"supported_min":2,"supported_max":3,"upgrade":"agent"}`
 	if err != nil || string(data) != want {
 		t.Errorf("Marshal() = %s, %v; want %s", data, err, want)
 	}

@@ -23,11 +23,16 @@ type File struct {
 // repairing it if it was corrupt. An interrupted upload is discarded and must
 // be restarted.
 var PutFile = RawEndpoint{
-	Method: http.MethodPut, Path: "/api/v1/files", Scope: ScopeDeploy, RequestContentType: "application/octet-stream",
-	ContentType: "application/json",
-	Status:      http.StatusCreated,
-	AltStatuses: []int{http.StatusOK}, Params: PutFileRequest{}, Response: PutFileResponse{},
-	Errors: []Code{TooLarge},
+	Method:             http.MethodPut,
+	Path:               "/api/v1/files",
+	Scope:              ScopeDeploy,
+	RequestContentType: "application/octet-stream",
+	ContentType:        "application/json",
+	Status:             http.StatusCreated,
+	AltStatuses:        []int{http.StatusOK},
+	Params:             PutFileRequest{},
+	Response:           PutFileResponse{},
+	Errors:             []Code{TooLarge},
 }
 
 // PutFileRequest holds the headers of an upload.

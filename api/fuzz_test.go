@@ -47,16 +47,17 @@ func FuzzDecodeAgentSession(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		i, err := api.ParseAgentSession(text)
+		session, err := api.ParseAgentSession(text)
 		if err != nil {
-			if i != (api.AgentSession{}) || !errors.Is(err, api.Invalid) {
-				t.Errorf("ParseAgentSession(%q) = %+v, %v; want a zero session and Invalid", text, i, err)
+			if session != (api.AgentSession{}) || !errors.Is(err, api.Invalid) {
+				t.Errorf("ParseAgentSession(%q) = %+v, %v; want a zero session and Invalid", text, session, err)
 			}
 			return
 		}
-		reparsed, err := api.ParseAgentSession(i.String())
-		if err != nil || reparsed != i || !i.Inherits(reparsed) || i.Starts < 1 || len(i.String()) > 160 {
-			t.Errorf("ParseAgentSession(%q) = %s, which reparses as %s, %v", text, i, reparsed, err)
+		reparsed, err := api.ParseAgentSession(session.String())
+		if err != nil || reparsed != session || !session.Inherits(reparsed) ||
+			session.Starts < 1 || len(session.String()) > 160 {
+			t.Errorf("ParseAgentSession(%q) = %s, which reparses as %s, %v", text, session, reparsed, err)
 		}
 	})
 }
@@ -64,9 +65,13 @@ func FuzzDecodeAgentSession(f *testing.F) {
 func FuzzDecodeHeartbeat(f *testing.F) {
 	for _, seed := range []string{
 		`{"cpu_cores": 8, "mem_bytes": 33554432000, "disk_bytes": 512000000000}`,
-		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, "seq": 812, "hello": {"boot_id": "b", "capabilities": ["config-digest"], "tier": 2, "release": {"kind": "systemd"}}}`,
-		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, "process": {"rss_bytes": 11534336, "goroutines": "x"}, "wake": {"transport": "stream"}, "applied": {"commands": 41}}`,
-		`{"cpu_cores": 8, "CPU_CORES": "x", "mem_bytes": 1e999, "disk_bytes": null, "hello": {"tier": 1e999, "runtimes": {"": ""}}}`,
+		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, "seq": 812, ` +
+			`"hello": {"boot_id": "b", "capabilities": ["config-digest"], "tier": 2, "release": {"kind": "systemd"}}}`,
+		`{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, ` +
+			`"process": {"rss_bytes": 11534336, "goroutines": "x"}, ` +
+			`"wake": {"transport": "stream"}, "applied": {"commands": 41}}`,
+		`{"cpu_cores": 8, "CPU_CORES": "x", "mem_bytes": 1e999, "disk_bytes": null, ` +
+			`"hello": {"tier": 1e999, "runtimes": {"": ""}}}`,
 		`{"hello": {"hostname": "` + strings.Repeat("é", 200) + `"}}`,
 		`null`, `[]`, `{`, strings.Repeat(`{"hello":`, 100) + strings.Repeat("}", 100),
 	} {
@@ -78,7 +83,8 @@ func FuzzDecodeHeartbeat(f *testing.F) {
 			return
 		}
 		if h := req.Hello; h != nil {
-			if len(h.Hostname) > 255 || !utf8.ValidString(h.Hostname) || len(h.Capabilities) > 32 || len(h.Runtimes) > 8 {
+			if len(h.Hostname) > 255 || !utf8.ValidString(h.Hostname) ||
+				len(h.Capabilities) > 32 || len(h.Runtimes) > 8 {
 				t.Errorf("hello exceeds its limits: %+v", h)
 			}
 		}
@@ -101,7 +107,8 @@ func FuzzDecodeCommandItem(f *testing.F) {
 	signer := seal.Signer{ID: seal.KeyID(public), Private: private}
 	keys := seal.Keys{signer.ID: public}
 	valid := signer.Sign(seal.TagCommand, "node_1", 7,
-		[]byte(`{"id": "cmd_1", "kind": "stop", "expires_at": "2026-11-30T12:00:00Z", "payload": {"app_id": "a", "app": "web"}}`))
+		[]byte(`{"id": "cmd_1", "kind": "stop", "expires_at": "2026-11-30T12:00:00Z", `+
+			`"payload": {"app_id": "a", "app": "web"}}`))
 	text, err := json.Marshal(api.CommandItem{Envelope: valid, State: api.Delivered})
 	if err != nil {
 		f.Fatal(err)

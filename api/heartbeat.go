@@ -233,7 +233,8 @@ func (r *HeartbeatRequest) UnmarshalJSON(data []byte) error {
 func (h *Hello) UnmarshalJSON(data []byte) error {
 	type plain Hello
 	dropped, err := unmarshalLenient(data, (*plain)(h))
-	if h.dropped = dropped; err != nil {
+	h.dropped = dropped
+	if err != nil {
 		return err
 	}
 	if h.Tier != nil && (*h.Tier < 0 || *h.Tier > int(TierManage)) {

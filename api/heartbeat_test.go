@@ -131,7 +131,8 @@ func TestHelloTruncatesStrings(t *testing.T) {
 		const format = `"hello": {"boot_id": %[1]q, "hostname": %[1]q, "os": %[1]q, "arch": %[1]q, "kernel": %[1]q}`
 		h := decodeHeartbeat(t, fmt.Sprintf(format, text)).Hello
 		for _, got := range []string{h.BootID, h.Hostname, h.OS, h.Arch, h.Kernel} {
-			if len(got) > 255 || !utf8.ValidString(got) || len(text) <= 255 && got != text || len(got) < min(len(text), 250) {
+			if len(got) > 255 || !utf8.ValidString(got) ||
+				len(text) <= 255 && got != text || len(got) < min(len(text), 250) {
 				t.Errorf("%s: %d bytes truncated to %d (%q), want valid UTF-8 up to the 255-byte limit",
 					name, len(text), len(got), got)
 			}

@@ -75,7 +75,11 @@ func (r JoinRequest) Validate() error {
 		return err
 	}
 	for name, value := range map[string]string{
-		"hostname": r.Hostname, "prior_node_id": r.PriorNodeID, "os": r.OS, "arch": r.Arch, "agent_version": r.AgentVersion,
+		"hostname":      r.Hostname,
+		"prior_node_id": r.PriorNodeID,
+		"os":            r.OS,
+		"arch":          r.Arch,
+		"agent_version": r.AgentVersion,
 	} {
 		if len(value) > 255 {
 			return Errorf(Invalid, "%s is longer than 255 bytes", name)

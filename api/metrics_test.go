@@ -30,8 +30,10 @@ func TestMetricsDropInvalidValues(t *testing.T) {
 		`{"instances": [{"deployment_id": "d1", "cpu_cores": -1, "restarts": 0}]}`: {
 			"metrics.instances[0].cpu_cores", `{"instances":[{"deployment_id":"d1","restarts":0}]}`,
 		},
-		`{"instances": [7, {"deployment_id": "d2", "mem_bytes": 1e999, "mem_limit": 0}, {"mem_bytes": 7}, {"deployment_id": "d3", "started_at": "soon"}]}`: {
-			"metrics.instances[0] metrics.instances[1].mem_bytes metrics.instances[1].mem_limit metrics.instances[2] metrics.instances[3].started_at",
+		`{"instances": [7, {"deployment_id": "d2", "mem_bytes": 1e999, "mem_limit": 0}, ` +
+			`{"mem_bytes": 7}, {"deployment_id": "d3", "started_at": "soon"}]}`: {
+			"metrics.instances[0] metrics.instances[1].mem_bytes metrics.instances[1].mem_limit " +
+				"metrics.instances[2] metrics.instances[3].started_at",
 			`{"instances":[{"deployment_id":"d2"},{"deployment_id":"d3"}]}`,
 		},
 		`[]`: {"metrics", "null"},
@@ -58,7 +60,8 @@ func TestMetricsAreBounded(t *testing.T) {
 
 func TestHealthDropsInvalidFields(t *testing.T) {
 	req := decodeHeartbeat(t,
-		`"health": {"features": ["a", "a", "has space"], "runtimes": {"docker": {"available": false, "reason": "absent", "message": "`+
+		`"health": {"features": ["a", "a", "has space"], `+
+			`"runtimes": {"docker": {"available": false, "reason": "absent", "message": "`+
 			strings.Repeat("x", 5000)+`"}, "process": {"available": true}}}`)
 	h := req.Health
 	d := h.Runtimes["docker"]

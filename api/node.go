@@ -168,8 +168,7 @@ type ApproveNodeRequest struct {
 func (r ApproveNodeRequest) Validate() error {
 	if r.Code == "" || len(r.Code) > 64 {
 		return Errorf(Invalid,
-			"code is required: the 8 letters and digits displayed by the agent (example: "+
-				"K7QF-2M9X)")
+			"code is required: the 8 letters and digits displayed by the agent (example: K7QF-2M9X)")
 	}
 	return nil
 }

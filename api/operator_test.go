@@ -6,15 +6,16 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// No token could call a non-public operator endpoint that lacks a scope.
+// Every non-public operator endpoint needs a scope; without one, it would reject
+// all tokens.
 func TestEndpointScopes(t *testing.T) {
-	for _, c := range api.OperatorEndpoints {
-		if info := c.Describe(); info.Public == api.ScopeAdmin.Includes(info.Scope) {
+	for _, endpoint := range api.OperatorEndpoints {
+		if info := endpoint.Describe(); info.Public == api.ScopeAdmin.Includes(info.Scope) {
 			t.Errorf("%s %s: Scope = %q, want either a known scope or Public", info.Method, info.Path, info.Scope)
 		}
 	}
-	for _, c := range api.AgentEndpoints {
-		if info := c.Describe(); info.Scope != "" {
+	for _, endpoint := range api.AgentEndpoints {
+		if info := endpoint.Describe(); info.Scope != "" {
 			t.Errorf("%s %s: Scope = %s, want none on an agent endpoint", info.Method, info.Path, info.Scope)
 		}
 	}

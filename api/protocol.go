@@ -141,8 +141,8 @@ type AgentSession struct {
 }
 
 // String returns the session in wire format.
-func (session AgentSession) String() string {
-	return fmt.Sprintf("%s.%d.%s", session.Epoch, session.Starts, session.Random)
+func (s AgentSession) String() string {
+	return fmt.Sprintf("%s.%d.%s", s.Epoch, s.Starts, s.Random)
 }
 
 // ParseAgentSession parses a session in wire format. The epoch and random parts
@@ -162,8 +162,8 @@ func ParseAgentSession(s string) (session AgentSession, err error) {
 // Inherits reports whether the session may take over commands acked by holder.
 // It must be the same session or a later one on the same journal. See
 // PROTOCOL.md, "Acknowledgement".
-func (session AgentSession) Inherits(holder AgentSession) bool {
-	return session == holder || session.Epoch == holder.Epoch && session.Starts > holder.Starts
+func (s AgentSession) Inherits(holder AgentSession) bool {
+	return s == holder || s.Epoch == holder.Epoch && s.Starts > holder.Starts
 }
 
 // Truncate shortens s to at most limit bytes without splitting a rune. A

@@ -156,8 +156,7 @@ func (r SetSecretRequest) Validate() error {
 	switch {
 	case !ValidName(r.Secret):
 		return Errorf(Invalid,
-			"secret set name must be 1 to 40 lowercase letters, digits or hyphens (example: "+
-				"db-main)")
+			"secret set name must be 1 to 40 lowercase letters, digits or hyphens (example: db-main)")
 	case len(r.Values) == 0 && len(r.Unset) == 0 && r.NodeSelector == nil && r.AsUser == nil:
 		return Errorf(Invalid, "nothing to change: specify values, unset, node_selector or as_user")
 	case r.AsUser != nil && *r.AsUser != "" && !isUserName(*r.AsUser):

@@ -15,7 +15,9 @@ func TestJSONEncoding(t *testing.T) {
 	at := time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
 	cursor, tier := int64(42), 2
 	for want, v := range map[string]any{
-		`{"id":"cmd_1","kind":"stop","created_at":"2026-11-30T12:00:00Z","expires_at":"2026-11-30T12:00:00Z","start_by":"2026-11-30T12:00:00Z","payload":{"a":1}}`: api.Command{
+		`{"id":"cmd_1","kind":"stop","created_at":"2026-11-30T12:00:00Z",` +
+			`"expires_at":"2026-11-30T12:00:00Z","start_by":"2026-11-30T12:00:00Z",` +
+			`"payload":{"a":1}}`: api.Command{
 			ID: "cmd_1", Kind: "stop", CreatedAt: at, ExpiresAt: at, StartBy: &at, Payload: json.RawMessage(`{"a":1}`),
 		},
 		`{"data":"{\"id\": 1}","seq":7,"signature":"AQI=","key":"k1","state":"queued"}`: api.CommandItem{
@@ -24,7 +26,9 @@ func TestJSONEncoding(t *testing.T) {
 		`{"commands":[{"a":1}],"more":true,"cursor":42}`: api.CommandsResponse{
 			Commands: []json.RawMessage{json.RawMessage(`{"a":1}`)}, More: true, Cursor: 42,
 		},
-		`{"status":"failed","reason":"start_deadline_exceeded","error":"no","output":{"a":1},"started_at":"2026-11-30T12:00:00Z","finished_at":"2026-11-30T12:00:00Z","attempt":2}`: api.ResultRequest{
+		`{"status":"failed","reason":"start_deadline_exceeded","error":"no","output":{"a":1},` +
+			`"started_at":"2026-11-30T12:00:00Z",` +
+			`"finished_at":"2026-11-30T12:00:00Z","attempt":2}`: api.ResultRequest{
 			ID: "cmd_1", Result: api.Result{
 				Status:     api.OutcomeFailed,
 				Reason:     "start_deadline_exceeded",
@@ -36,7 +40,9 @@ func TestJSONEncoding(t *testing.T) {
 			},
 		},
 		`{"status":"succeeded"}`: api.Result{Status: api.OutcomeSucceeded},
-		`{"cpu_cores":8,"mem_bytes":1,"disk_bytes":2,"seq":3,"hello":{"boot_id":"b","tier":2},"process":{"rss_bytes":4},"applied":{"commands":0},"unacked_results":["cmd_1"]}`: api.HeartbeatRequest{
+		`{"cpu_cores":8,"mem_bytes":1,"disk_bytes":2,"seq":3,"hello":{"boot_id":"b","tier":2},` +
+			`"process":{"rss_bytes":4},"applied":{"commands":0},` +
+			`"unacked_results":["cmd_1"]}`: api.HeartbeatRequest{
 			CPUCores:       8,
 			MemBytes:       1,
 			DiskBytes:      2,
@@ -59,11 +65,14 @@ func TestJSONEncoding(t *testing.T) {
 
 func TestUnknownFieldsAreIgnored(t *testing.T) {
 	for text, v := range map[string]any{
-		`{"id": "cmd_1", "kind": "stop", "expires_at": "2026-11-30T12:00:00Z", "priority": {"a": [1]}, "payload": {}}`: new(api.Command),
-		`{"data": "x", "seq": 1, "signature": "AQI=", "key": "k", "state": "future_name", "trace": {}}`:                new(api.CommandItem),
-		`{"commands": [], "more": false, "cursor": 1, "hint": null}`:                                                   new(api.CommandsResponse),
-		`{"server_time": "2026-11-30T12:00:00Z", "next_heartbeat_s": 10, "cursors": {"secrets": 3}, "config": {}}`:     new(api.HeartbeatResponse),
-		`{"type": "/problems/x", "status": 400, "detail": "d", "code": "x", "extra": [1]}`:                             new(api.Error),
+		`{"id": "cmd_1", "kind": "stop", "expires_at": "2026-11-30T12:00:00Z", ` +
+			`"priority": {"a": [1]}, "payload": {}}`: new(api.Command),
+		`{"data": "x", "seq": 1, "signature": "AQI=", "key": "k", ` +
+			`"state": "future_name", "trace": {}}`: new(api.CommandItem),
+		`{"commands": [], "more": false, "cursor": 1, "hint": null}`: new(api.CommandsResponse),
+		`{"server_time": "2026-11-30T12:00:00Z", "next_heartbeat_s": 10, ` +
+			`"cursors": {"secrets": 3}, "config": {}}`: new(api.HeartbeatResponse),
+		`{"type": "/problems/x", "status": 400, "detail": "d", "code": "x", "extra": [1]}`: new(api.Error),
 	} {
 		if err := json.Unmarshal([]byte(text), v); err != nil {
 			t.Errorf("Unmarshal(%T) = %v, want nil", v, err)
@@ -95,7 +104,7 @@ func TestRequestValidation(t *testing.T) {
 		},
 		"join, long hostname":  {api.JoinRequest{Token: "t", CSR: "c", Hostname: tooLong}, "hostname"},
 		"join, long version":   {api.JoinRequest{Token: "t", CSR: "c", AgentVersion: tooLong}, "agent_version"},
-		"join, labels":         {api.JoinRequest{Token: "t", CSR: "c", Labels: api.Labels{"": ""}}, "labels"},
+		"join, bad labels":     {api.JoinRequest{Token: "t", CSR: "c", Labels: api.Labels{"": ""}}, "labels"},
 		"join, short approval": {api.JoinRequest{Token: "t", CSR: "c", Approval: make([]byte, 31)}, "approval"},
 		"join, approval":       {api.JoinRequest{Token: "t", CSR: "c", Approval: make([]byte, 32)}, ""},
 		"approve without code": {api.ApproveNodeRequest{Node: "n"}, "code"},
@@ -110,12 +119,16 @@ func TestRequestValidation(t *testing.T) {
 		"long wait":            {api.CursorsRequest{WaitS: 61}, "wait"},
 		"negative wait":        {api.CursorsRequest{WaitS: -1}, "wait"},
 		"result": {
-			api.ResultRequest{Result: api.Result{Status: api.OutcomeUnknown, Error: strings.Repeat("x", api.MaxMessage)}}, "",
+			api.ResultRequest{Result: api.Result{
+				Status: api.OutcomeUnknown, Error: strings.Repeat("x", api.MaxMessage),
+			}},
+			"",
 		},
 		"result without status":  {api.ResultRequest{}, "status"},
 		"result, invalid status": {api.ResultRequest{Result: api.Result{Status: "lost"}}, "status"},
 		"result, long error": {
-			api.ResultRequest{Result: api.Result{Status: "failed", Error: strings.Repeat("x", api.MaxMessage+1)}}, "error",
+			api.ResultRequest{Result: api.Result{Status: "failed", Error: strings.Repeat("x", api.MaxMessage+1)}},
+			"error",
 		},
 		"result, large output": {
 			api.ResultRequest{Result: api.Result{Status: "failed", Output: make([]byte, api.MaxOutput+1)}}, "output",
@@ -134,16 +147,21 @@ func TestRequestValidation(t *testing.T) {
 		"token":                 {api.CreateJoinTokenRequest{ExpiresInS: 30 * 86400}, ""},
 		"token, bad name":       {api.CreateJoinTokenRequest{Name: "Web 1"}, "name"},
 		"token, TTL too long":   {api.CreateJoinTokenRequest{ExpiresInS: 30*86400 + 1}, "expires_in_s"},
-		"token, labels":         {api.CreateJoinTokenRequest{Labels: api.Labels{"a": "b,c"}}, "labels"},
+		"token, bad labels":     {api.CreateJoinTokenRequest{Labels: api.Labels{"a": "b,c"}}, "labels"},
 		"report, too long":      {reportWithEvents(101), "at most"},
 		"report, no event kind": {reportWithEvents(1), "kind"},
 		"report, invalid state": {
-			api.Report{Deployments: []api.DeploymentReport{{DeploymentID: "dep_1", State: api.DeploymentWaiting}}}, "state",
+			api.Report{Deployments: []api.DeploymentReport{{DeploymentID: "dep_1", State: api.DeploymentWaiting}}},
+			"state",
 		},
 		"report, long message": {
 			api.Report{
 				Deployments: []api.DeploymentReport{
-					{DeploymentID: "dep_1", State: api.DeploymentFailed, Message: strings.Repeat("x", api.MaxMessage+1)},
+					{
+						DeploymentID: "dep_1",
+						State:        api.DeploymentFailed,
+						Message:      strings.Repeat("x", api.MaxMessage+1),
+					},
 				},
 			}, "message",
 		},
@@ -204,7 +222,8 @@ func TestResponseHTTPStatus(t *testing.T) {
 
 func TestCursorsETag(t *testing.T) {
 	one, two := int64(1), int64(2)
-	a, b := api.CursorsResponse{Cursors: api.Cursors{Commands: &one}}, api.CursorsResponse{Cursors: api.Cursors{Commands: &two}}
+	a := api.CursorsResponse{Cursors: api.Cursors{Commands: &one}}
+	b := api.CursorsResponse{Cursors: api.Cursors{Commands: &two}}
 	otherCursor := api.CursorsResponse{Cursors: api.Cursors{Trust: &one}}
 	if a.ETag() == b.ETag() || a.ETag() == otherCursor.ETag() ||
 		!strings.HasPrefix(a.ETag(), `"`) || !strings.HasSuffix(a.ETag(), `"`) {

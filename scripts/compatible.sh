@@ -36,4 +36,5 @@ for document in schema/openapi/agent.yaml schema/openapi/operator.yaml; do
 	"$oasdiff" breaking --fail-on ERR --severity-levels <(levels) \
 		<(git show "$release:$document") "$document" || broken+=("$document")
 done
-((${#broken[@]} == 0)) || die "${broken[*]}: breaking change since $release; revert it, or increment api.Protocol and serve both versions"
+((${#broken[@]} == 0)) ||
+	die "${broken[*]}: breaking change since $release; revert it, or increment api.Protocol and serve both versions"

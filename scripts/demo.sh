@@ -153,7 +153,8 @@ build_app() {
 build_image() {
 	image=beckon-demo:${dir##*.}
 	tar -C "$dir/app" -c demoweb |
-		docker import --change 'ENTRYPOINT ["/demoweb"]' --change 'EXPOSE 8080' --change 'USER 65534:65534' - "$image" >/dev/null
+		docker import --change 'ENTRYPOINT ["/demoweb"]' --change 'EXPOSE 8080' \
+			--change 'USER 65534:65534' - "$image" >/dev/null
 	docker tag "$image" beckon-demo:latest
 }
 
@@ -197,7 +198,8 @@ summary() {
 }
 
 main() {
-	[[ $runtime == docker || $runtime == process ]] || die "invalid DEMO_RUNTIME \"$runtime\" (must be docker or process)"
+	[[ $runtime == docker || $runtime == process ]] ||
+		die "invalid DEMO_RUNTIME \"$runtime\" (must be docker or process)"
 	"$root/scripts/setup.sh" demo
 	if [[ $runtime == docker ]] && ! timeout 10 docker version >/dev/null 2>&1; then
 		log "Docker is unavailable; running the app as a process"

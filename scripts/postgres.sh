@@ -17,7 +17,8 @@ find_bin_dir() {
 	[[ -n $newest ]] && dirname "$newest"
 }
 
-# as_owner runs a command as the cluster's owner: PostgreSQL refuses root.
+# as_owner runs a command as the cluster's owner, because PostgreSQL refuses to
+# run as root.
 as_owner() {
 	if [[ $EUID -eq 0 ]]; then runuser -u postgres -- "$@"; else "$@"; fi
 }
@@ -58,7 +59,8 @@ failed() {
 
 stop_cluster() {
 	if [[ -f $dir/data/postmaster.pid ]]; then
-		as_owner "$bin/pg_ctl" -D "$dir/data" -m immediate -w stop >/dev/null 2>&1 || log "could not stop the cluster in $dir"
+		as_owner "$bin/pg_ctl" -D "$dir/data" -m immediate -w stop >/dev/null 2>&1 ||
+			log "could not stop the cluster in $dir"
 	fi
 	rm -rf "$dir"
 }

@@ -38,7 +38,8 @@ install() {
 	local log
 	log=$(mktemp)
 	if ! { as_root apt-get -qq update &&
-		as_root env DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends "$@"; } >"$log" 2>&1; then
+		as_root env DEBIAN_FRONTEND=noninteractive \
+			apt-get -qq install -y --no-install-recommends "$@"; } >"$log" 2>&1; then
 		tail -n 20 "$log" >&2
 		rm -f "$log"
 		die "apt-get could not install: $*"
@@ -52,7 +53,8 @@ need_go() {
 	local found # queried outside the module, whose go.mod an old Go cannot parse
 	found=$(cd / && GOTOOLCHAIN=local go env GOVERSION 2>/dev/null) || found=""
 	[[ $found =~ ^go1\.([0-9]+) && ${BASH_REMATCH[1]} -ge 21 ]] ||
-		die "this Go (${found:-older than 1.19}) is too old to fetch $GOTOOLCHAIN: install Go 1.21 or newer (https://go.dev/doc/install)"
+		die "this Go (${found:-older than 1.19}) is too old to fetch $GOTOOLCHAIN:" \
+			"install Go 1.21 or newer (https://go.dev/doc/install)"
 	need_packages /etc/ssl/certs/ca-certificates.crt=ca-certificates
 	go version >/dev/null || die "cannot download $GOTOOLCHAIN: check GOPROXY and GOFLAGS"
 }
@@ -108,7 +110,8 @@ need_docker() {
 		without_docker "the daemon failed to start (it cannot run in an unprivileged container)"
 		return
 	fi
-	docker_ready || share_socket || without_docker "permission denied; add this user to the docker group and log in again"
+	docker_ready || share_socket ||
+		without_docker "permission denied; add this user to the docker group and log in again"
 }
 
 # install_docker installs the daemon and the CLI, which is a separate package

@@ -38,8 +38,12 @@ func newCA(t *testing.T, name string) keyPair {
 	t.Helper()
 	return keyPair{}.issue(t, func(c *x509.Certificate) {
 		*c = x509.Certificate{
-			Subject: pkix.Name{CommonName: name}, NotBefore: testTime.AddDate(-1, 0, 0), NotAfter: testTime.AddDate(20, 0, 0),
-			IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+			Subject:               pkix.Name{CommonName: name},
+			NotBefore:             testTime.AddDate(-1, 0, 0),
+			NotAfter:              testTime.AddDate(20, 0, 0),
+			IsCA:                  true,
+			BasicConstraintsValid: true,
+			KeyUsage:              x509.KeyUsageCertSign,
 		}
 	})
 }
@@ -116,7 +120,9 @@ func (kp keyPair) keyPin() seal.Pin {
 func TestPinnedTLS(t *testing.T) {
 	ca, other := newCA(t, "Beckon CA 1"), newCA(t, "Beckon CA 2")
 	asIntermediate := func(c *x509.Certificate) { c.IsCA, c.KeyUsage, c.ExtKeyUsage = true, x509.KeyUsageCertSign, nil }
-	intermediate, untrustedCA, node := ca.issue(t, asIntermediate), other.issue(t, asIntermediate), ca.issue(t, nil)
+	intermediate := ca.issue(t, asIntermediate)
+	untrustedCA := other.issue(t, asIntermediate)
+	node := ca.issue(t, nil)
 	selfSigned := keyPair{}.issue(t, nil)
 	valid := ca.issue(t, nil)
 	issueWith := func(mutate func(*x509.Certificate)) keyPair { return ca.issue(t, mutate) }
@@ -154,8 +160,10 @@ func TestPinnedTLS(t *testing.T) {
 		"other cluster, both CAs": {
 			other.issue(t, nil), []keyPair{other, ca}, []seal.Pin{ca.pin()}, "unknown authority",
 		},
-		"other cluster, pinned CA only": {other.issue(t, nil), []keyPair{ca}, []seal.Pin{ca.pin()}, "unknown authority"},
-		"self-signed with pinned CA":    {selfSigned, []keyPair{ca}, []seal.Pin{ca.pin()}, "unknown authority"},
+		"other cluster, pinned CA only": {
+			other.issue(t, nil), []keyPair{ca}, []seal.Pin{ca.pin()}, "unknown authority",
+		},
+		"self-signed with pinned CA": {selfSigned, []keyPair{ca}, []seal.Pin{ca.pin()}, "unknown authority"},
 		"trusted intermediate": {
 			intermediate.issue(t, nil), []keyPair{intermediate, ca}, []seal.Pin{ca.pin()}, "",
 		},
@@ -166,7 +174,8 @@ func TestPinnedTLS(t *testing.T) {
 			node.issue(t, nil), []keyPair{node, ca}, []seal.Pin{ca.pin()}, "unknown authority",
 		},
 		"node certificate": {issueWith(func(c *x509.Certificate) {
-			c.Subject.CommonName, c.DNSNames, c.ExtKeyUsage = "node_1", nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
+			c.Subject.CommonName, c.DNSNames = "node_1", nil
+			c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 		}), []keyPair{ca}, []seal.Pin{ca.pin()}, "not valid for any names"},
 		"node certificate with server name": {issueWith(func(c *x509.Certificate) {
 			c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -206,7 +215,8 @@ func TestPinnedTLS(t *testing.T) {
 			t.Parallel()
 			address := serve(t, c.leaf, c.chain...)
 			transport := &http.Transport{
-				TLSClientConfig: client.PinnedTLS(func() time.Time { return testTime }, c.pins...), ForceAttemptHTTP2: true,
+				TLSClientConfig:   client.PinnedTLS(func() time.Time { return testTime }, c.pins...),
+				ForceAttemptHTTP2: true,
 			}
 			defer transport.CloseIdleConnections()
 			result, err := callAck(t, client.New("https://"+address, transport, nil))
@@ -227,7 +237,8 @@ func TestPinnedTLS(t *testing.T) {
 			}
 			last := append([]keyPair{c.leaf}, c.chain...)[len(c.chain)]
 			if pinErr.Presented != last.pin() || pinErr.Issuer != last.cert.Issuer.CommonName {
-				t.Errorf("Presented, Issuer = %s, %q; want those of the last certificate", pinErr.Presented, pinErr.Issuer)
+				t.Errorf("Presented, Issuer = %s, %q; want those of the last certificate",
+					pinErr.Presented, pinErr.Issuer)
 			}
 		})
 	}

@@ -63,8 +63,7 @@ func ParseApprovalCode(input string) (ApprovalCode, error) {
 	}, input)
 	if len(code) != 8 || strings.Trim(code, approvalSymbols) != "" {
 		return "", api.Errorf(api.Invalid,
-			"approval code must be the 8 letters and digits displayed by the agent (example: "+
-				"K7QF-2M9X)")
+			"approval code must be the 8 letters and digits displayed by the agent (example: K7QF-2M9X)")
 	}
 	return ApprovalCode(code[:4] + "-" + code[4:]), nil
 }

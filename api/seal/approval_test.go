@@ -20,8 +20,8 @@ func TestNewApprovalCodeFormat(t *testing.T) {
 		if !pattern.MatchString(string(code)) {
 			t.Fatalf("NewApprovalCode() = %s, want a match for %s", code, pattern)
 		}
-		if second, err := seal.ParseApprovalCode(string(code)); err != nil || second != code {
-			t.Errorf("ParseApprovalCode(%s) = %s, %v; want it unchanged", code, second, err)
+		if parsed, err := seal.ParseApprovalCode(string(code)); err != nil || parsed != code {
+			t.Errorf("ParseApprovalCode(%s) = %s, %v; want it unchanged", code, parsed, err)
 		}
 		for _, symbol := range code {
 			seen[symbol] = true

@@ -20,7 +20,8 @@ import (
 func AuditHash(e api.AuditEntry) string {
 	sum := sha256.New()
 	for _, text := range []string{
-		strconv.FormatInt(e.Seq, 10), e.At.Format(time.RFC3339Nano), e.ActorID, e.Actor, e.Address, e.Operation, e.Target,
+		strconv.FormatInt(e.Seq, 10), e.At.Format(time.RFC3339Nano),
+		e.ActorID, e.Actor, e.Address, e.Operation, e.Target,
 		e.Outcome, e.Summary, strconv.FormatInt(e.Count, 10), e.Previous,
 	} {
 		io.WriteString(sum, text+"\x00") // writes to a hash never fail

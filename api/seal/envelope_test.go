@@ -27,7 +27,8 @@ func newSigner(t *testing.T) (seal.Signer, seal.Keys) {
 // string.
 func TestEnvelopeSurvivesRewriting(t *testing.T) {
 	signer, keys := newSigner(t)
-	document := "{ \"n\": 1.0, \"big\": 12345678901234567890, \"a\": 1, \"a\": 2,\r\n\t\"text\": \"a<b>&\\u0041 \u2028 \U0001F600 \\/\" }"
+	document := "{ \"n\": 1.0, \"big\": 12345678901234567890, \"a\": 1, \"a\": 2,\r\n\t" +
+		"\"text\": \"a<b>&\\u0041 \u2028 \U0001F600 \\/\" }"
 	sent := signer.Sign(seal.TagCommand, "node_1", 1796126400000, []byte(document))
 	encoded, err := json.Marshal(sent)
 	if err != nil {
@@ -127,12 +128,13 @@ func TestSigningInputMatchesSpec(t *testing.T) {
 	}
 	private := ed25519.NewKeyFromSeed(seed)
 	public := private.Public().(ed25519.PublicKey)
-	if got, want := hex.EncodeToString(public), "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a"; got != want {
+	const want = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a"
+	if got := hex.EncodeToString(public); got != want {
 		t.Fatalf("public key = %s, want %s", got, want)
 	}
 	input := "beckon-command:v1" + "\x00\x06" + "node_1" + "\x00\x00\x01\xa2\x31\x4a\xc1\x00" + `{"id": "cmd_1"}`
-	e := seal.Signer{ID: seal.KeyID(public), Private: private}.Sign(seal.TagCommand,
-		"node_1", 0x1a2314ac100, []byte(`{"id": "cmd_1"}`))
+	signer := seal.Signer{ID: seal.KeyID(public), Private: private}
+	e := signer.Sign(seal.TagCommand, "node_1", 0x1a2314ac100, []byte(`{"id": "cmd_1"}`))
 	if !ed25519.Verify(public, []byte(input), e.Signature) {
 		t.Error("signature does not cover tag, len16(node), node, seq and data")
 	}

@@ -155,9 +155,9 @@ func FuzzParseApprovalCode(f *testing.F) {
 			}
 			return
 		}
-		second, err := ParseApprovalCode(string(code))
-		if !pattern.MatchString(string(code)) || err != nil || second != code {
-			t.Errorf("ParseApprovalCode(%q) = %q, which reparses as %q, %v", input, code, second, err)
+		reparsed, err := ParseApprovalCode(string(code))
+		if !pattern.MatchString(string(code)) || err != nil || reparsed != code {
+			t.Errorf("ParseApprovalCode(%q) = %q, which reparses as %q, %v", input, code, reparsed, err)
 		}
 	})
 }

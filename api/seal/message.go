@@ -76,7 +76,8 @@ func (p signatureParams) sign(h http.Header, covered []component, key ed25519.Pr
 	h.Set(api.HeaderSignature, signatureLabel+":"+base64.StdEncoding.EncodeToString(signature)+":")
 }
 
-var signatureParamsPattern = regexp.MustCompile(`;created=(\d{1,12})(?:;nonce="([A-Za-z0-9_-]{16,64})")?;keyid="([0-9a-f]{16,64})";`)
+var signatureParamsPattern = regexp.MustCompile(
+	`;created=(\d{1,12})(?:;nonce="([A-Za-z0-9_-]{16,64})")?;keyid="([0-9a-f]{16,64})";`)
 
 // parseSignature parses the signature headers and checks that they specify
 // exactly the given components and tag.
@@ -92,7 +93,8 @@ func parseSignature(h http.Header, covered []component, tag string) (p signature
 			api.HeaderSignatureInput)
 	}
 	p = signatureParams{nonce: match[2], key: match[3], tag: tag}
-	if p.created, err = strconv.ParseInt(match[1], 10, 64); err != nil || text != signatureLabel+p.input(covered) {
+	p.created, err = strconv.ParseInt(match[1], 10, 64)
+	if err != nil || text != signatureLabel+p.input(covered) {
 		return p, nil, api.Errorf(api.SignatureInvalid,
 			"%s for this message must be %s",
 			api.HeaderSignatureInput, signatureLabel+p.input(covered))
@@ -128,7 +130,8 @@ func singleHeader(h http.Header, name string) (string, error) {
 		return "", api.Errorf(api.SignatureInvalid, "%s must appear exactly once in a signed message", name)
 	}
 	value := values[0]
-	if strings.Trim(value, " ") != value || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' }) {
+	if strings.Trim(value, " ") != value ||
+		strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return "", api.Errorf(api.SignatureInvalid,
 			"%s must be printable ASCII without surrounding whitespace",
 			name)
@@ -167,7 +170,8 @@ func bufferBody(body *io.ReadCloser) ([]byte, error) {
 	if len(data) > api.MaxBody {
 		return nil, api.Errorf(api.TooLarge, "the body is larger than %d bytes", api.MaxBody)
 	}
-	if *body = http.NoBody; len(data) > 0 { // NoBody avoids chunked encoding
+	*body = http.NoBody
+	if len(data) > 0 { // NoBody avoids chunked encoding
 		*body = io.NopCloser(bytes.NewReader(data))
 	}
 	return data, nil
@@ -175,14 +179,14 @@ func bufferBody(body *io.ReadCloser) ([]byte, error) {
 
 // checkBody buffers the body and verifies it against the Content-Digest header.
 func checkBody(h http.Header, body *io.ReadCloser) error {
-	text, err := bufferBody(body)
+	data, err := bufferBody(body)
 	if err != nil {
 		return err
 	}
-	if want, err := singleHeader(h, api.HeaderDigest); err != nil || want != digest(text) {
+	if want, err := singleHeader(h, api.HeaderDigest); err != nil || want != digest(data) {
 		return api.Errorf(api.SignatureInvalid,
 			"%s does not match the received body, whose digest is %s",
-			api.HeaderDigest, digest(text))
+			api.HeaderDigest, digest(data))
 	}
 	return nil
 }

@@ -28,7 +28,8 @@ func TestSignatureBaseMatchesRFC(t *testing.T) {
 		{`"@authority"`, "example.com"},
 		{`"content-type"`, "application/json"},
 		{`"content-length"`, "18"},
-	}, `("date" "@method" "@path" "@authority" "content-type" "content-length");created=1618884473;keyid="test-key-ed25519"`)
+	}, `("date" "@method" "@path" "@authority" "content-type" "content-length")`+
+		`;created=1618884473;keyid="test-key-ed25519"`)
 	signature := decode("wqcAqbmYJ2ji2glfAMaRy4gruYYnx2nEFN2HN6jrnDnQCK1u02Gb04v9EDgwUPiu4A0w6vuQv5lIp5WPpBKRCw==")
 	if !ed25519.Verify(key.(ed25519.PublicKey), signed, signature) {
 		t.Errorf("the RFC's signature does not verify against this base:\n%s", signed)

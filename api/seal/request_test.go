@@ -170,8 +170,10 @@ func TestVerifyRequestErrors(t *testing.T) {
 		"unmodified":  {},
 		"unknown key": {key: other, want: api.NodeUnknown},
 		"too large": {
-			mutate: func(r *http.Request) { r.Body = io.NopCloser(strings.NewReader(strings.Repeat("x", api.MaxBody+1))) },
-			want:   api.TooLarge,
+			mutate: func(r *http.Request) {
+				r.Body = io.NopCloser(strings.NewReader(strings.Repeat("x", api.MaxBody+1)))
+			},
+			want: api.TooLarge,
 		},
 		"body read error": {
 			mutate: func(r *http.Request) { r.Body = io.NopCloser(iotest.ErrReader(errRead)) }, want: errRead,
@@ -189,7 +191,8 @@ func TestVerifyRequestErrors(t *testing.T) {
 			want:   api.SignatureInvalid,
 		},
 		"truncated signature": {
-			mutate: func(r *http.Request) { r.Header.Set(api.HeaderSignature, "beckon=:AAAA:") }, want: api.SignatureInvalid,
+			mutate: func(r *http.Request) { r.Header.Set(api.HeaderSignature, "beckon=:AAAA:") },
+			want:   api.SignatureInvalid,
 		},
 		"no input": {
 			mutate: func(r *http.Request) { r.Header.Del(api.HeaderSignatureInput) }, want: api.SignatureInvalid,
@@ -217,7 +220,8 @@ func TestVerifyRequestErrors(t *testing.T) {
 			c.mutate(r)
 		}
 		verified, err := seal.VerifyRequest(r, signedAt, lookupKey)
-		if c.want == nil && err != nil || c.want != nil && (!errors.Is(err, c.want) || verified != seal.SignedRequest{}) {
+		if c.want == nil && err != nil ||
+			c.want != nil && (!errors.Is(err, c.want) || verified != seal.SignedRequest{}) {
 			t.Errorf("%s: VerifyRequest() = %+v, %v; want error %v", name, verified, err, c.want)
 		}
 	}

@@ -59,7 +59,7 @@ func verifyResponse(resp *http.Response, r *http.Request, keys Keys) (signedAt t
 // The response is bound to r by r's signature, which is unique. A join is
 // unsigned, so its body digest is used instead; sealing makes that unique too.
 func responseComponents(h http.Header, r *http.Request, status int) ([]component, error) {
-	body, err := singleHeader(h, api.HeaderDigest)
+	bodyDigest, err := singleHeader(h, api.HeaderDigest)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func responseComponents(h http.Header, r *http.Request, status int) ([]component
 	}
 	return []component{
 		{`"@status"`, strconv.Itoa(status)},
-		{`"content-digest"`, body},
+		{`"content-digest"`, bodyDigest},
 		{`"@method";req`, method(r)},
 		{`"@path";req`, signedPath(r)},
 		{id, binding},

@@ -157,7 +157,8 @@ func (t TrustStore) trustsCA(ca *x509.Certificate, cross []string) bool {
 	for _, text := range cross {
 		c, err := ParseCertificate(text)
 		if err != nil || !c.IsCA ||
-			!bytes.Equal(c.RawSubjectPublicKeyInfo, ca.RawSubjectPublicKeyInfo) || !bytes.Equal(c.RawSubject, ca.RawSubject) {
+			!bytes.Equal(c.RawSubjectPublicKeyInfo, ca.RawSubjectPublicKeyInfo) ||
+			!bytes.Equal(c.RawSubject, ca.RawSubject) {
 			continue
 		}
 		if slices.ContainsFunc(t.CAs, func(root *x509.Certificate) bool { return c.CheckSignatureFrom(root) == nil }) {

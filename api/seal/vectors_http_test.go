@@ -91,8 +91,10 @@ func generateRequests(t *testing.T) []requestCase {
 	commonHeaders := map[string]string{"x-protocol": "1", "x-agent-version": "0.1.0", "x-agent-session": "lab7.1.a1"}
 	cases := []requestCase{
 		{Name: "with a body", Request: wireMessage{
-			Method: "POST", Target: "/agent/v1/heartbeat", Headers: map[string]string{"content-type": "application/json"},
-			Body: []byte(`{"cpu_cores": 4, "mem_bytes": 8000000000, "disk_bytes": 64000000000}`),
+			Method:  "POST",
+			Target:  "/agent/v1/heartbeat",
+			Headers: map[string]string{"content-type": "application/json"},
+			Body:    []byte(`{"cpu_cores": 4, "mem_bytes": 8000000000, "disk_bytes": 64000000000}`),
 		}},
 		{Name: "with a query and If-None-Match", Request: wireMessage{
 			Method:  "GET",
@@ -113,10 +115,10 @@ func generateRequests(t *testing.T) []requestCase {
 	}
 	valid := cases[0]
 	addVariant := func(name string, code api.Code, mutate func(*requestCase)) {
-		bad := valid
-		bad.Name, bad.Base, bad.Error = name, "", code
-		mutate(&bad)
-		cases = append(cases, bad)
+		variant := valid
+		variant.Name, variant.Base, variant.Error = name, "", code
+		mutate(&variant)
+		cases = append(cases, variant)
 	}
 	addVariant("signed 30 s ago", "", func(c *requestCase) { c.Now += 30; c.Base = valid.Base })
 	addVariant("signed 31 s ago", api.StaleSignature, func(c *requestCase) { c.Now += 31 })
@@ -194,12 +196,14 @@ func generateResponses(t *testing.T) []responseCase {
 		{Name: "error response", Request: requests[0].Request, Response: wireMessage{
 			Status:  403,
 			Headers: problem,
-			Body:    []byte(`{"type":"/problems/node_revoked","title":"Forbidden","status":403,"detail":"","code":"node_revoked"}`),
+			Body: []byte(`{"type":"/problems/node_revoked","title":"Forbidden",` +
+				`"status":403,"detail":"","code":"node_revoked"}`),
 		}},
 		{Name: "response to an unsigned join", Request: join, Response: wireMessage{
 			Status:  401,
 			Headers: problem,
-			Body:    []byte(`{"type":"/problems/token_invalid","title":"Unauthorized","status":401,"detail":"","code":"token_invalid"}`),
+			Body: []byte(`{"type":"/problems/token_invalid","title":"Unauthorized",` +
+				`"status":401,"detail":"","code":"token_invalid"}`),
 		}},
 	}
 	for i := range cases {

@@ -137,11 +137,13 @@ func generateEnvelopes() []envelopeCase {
 	}
 	numValid := len(cases)
 	for name, mutate := range map[string]func(*envelopeCase){
-		"wrong node":      func(c *envelopeCase) { c.NodeID = vectorNode[:len(vectorNode)-1] + "7" },
-		"wrong tag":       func(c *envelopeCase) { c.Tag = TagTrust },
-		"modified seq":    func(c *envelopeCase) { c.Envelope.Seq++ },
-		"re-encoded data": func(c *envelopeCase) { c.Envelope.Data = strings.ReplaceAll(c.Envelope.Data, `\u003c`, "<") },
-		"unknown key":     func(c *envelopeCase) { c.Envelope.Key = KeyID(publicOf(identitySeed)) },
+		"wrong node":   func(c *envelopeCase) { c.NodeID = vectorNode[:len(vectorNode)-1] + "7" },
+		"wrong tag":    func(c *envelopeCase) { c.Tag = TagTrust },
+		"modified seq": func(c *envelopeCase) { c.Envelope.Seq++ },
+		"re-encoded data": func(c *envelopeCase) {
+			c.Envelope.Data = strings.ReplaceAll(c.Envelope.Data, `\u003c`, "<")
+		},
+		"unknown key": func(c *envelopeCase) { c.Envelope.Key = KeyID(publicOf(identitySeed)) },
 	} {
 		bad := valid
 		bad.Name, bad.Input, bad.Error = name, nil, api.SignatureInvalid
@@ -174,7 +176,9 @@ type trustCase struct {
 	Error       api.Code     `json:"error,omitempty"`
 }
 
-type issuer func(name string, publicKey any, parent *x509.Certificate, mutate func(c *x509.Certificate)) *x509.Certificate
+type issuer func(
+	name string, publicKey any, parent *x509.Certificate, mutate func(c *x509.Certificate),
+) *x509.Certificate
 
 // newIssuer returns the public key for a raw P-256 CA key, and a function that
 // signs certificates with it.
@@ -183,7 +187,9 @@ func newIssuer(t *testing.T, raw hexBytes) (public any, issue issuer) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return key.Public(), func(name string, publicKey any, parent *x509.Certificate, mutate func(c *x509.Certificate)) *x509.Certificate {
+	return key.Public(), func(
+		name string, publicKey any, parent *x509.Certificate, mutate func(c *x509.Certificate),
+	) *x509.Certificate {
 		template := &x509.Certificate{
 			SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name},
 			NotBefore: time.Unix(vectorSeq/1000, 0), NotAfter: time.Unix(vectorSeq/1000, 0).AddDate(20, 0, 0),
@@ -219,14 +225,14 @@ func asSigner(c *x509.Certificate) {
 
 // generateCertificates returns a CA, a signing certificate and a node
 // certificate.
-func generateCertificates(t *testing.T) (ca, signer, other *x509.Certificate) {
+func generateCertificates(t *testing.T) (ca, signer, node *x509.Certificate) {
 	public, issue := newIssuer(t, caKey)
 	ca = issue("Beckon CA", public, nil, asCA)
 	signer = issue("Beckon signing", publicOf(signingSeed), ca, asSigner)
-	other = issue(vectorNode, publicOf(identitySeed), ca, func(c *x509.Certificate) {
+	node = issue(vectorNode, publicOf(identitySeed), ca, func(c *x509.Certificate) {
 		c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	})
-	return ca, signer, other
+	return ca, signer, node
 }
 
 func generateTrust(t *testing.T) []trustCase {
@@ -268,9 +274,13 @@ func generateTrust(t *testing.T) []trustCase {
 	}
 	return []trustCase{
 		{Name: "anonymous", Pin: PinOf(ca), Envelope: valid, TrustedPins: []Pin{PinOf(ca)}},
-		{Name: "rotation, old pin", Pin: PinOf(ca), Envelope: rotating(cross), TrustedPins: []Pin{PinOf(next), PinOf(ca)}},
+		{
+			Name: "rotation, old pin", Pin: PinOf(ca), Envelope: rotating(cross), TrustedPins: []Pin{PinOf(next), PinOf(ca)},
+		},
 		{Name: "rotation, new pin", Pin: PinOf(next), Envelope: rotating(cross), TrustedPins: []Pin{PinOf(next)}},
-		{Name: "self-signed cross certificate", Pin: PinOf(ca), Envelope: rotating(next), TrustedPins: []Pin{PinOf(ca)}},
+		{
+			Name: "self-signed cross certificate", Pin: PinOf(ca), Envelope: rotating(next), TrustedPins: []Pin{PinOf(ca)},
+		},
 		{Name: "wrong pin", Pin: PinOf(signing), Envelope: valid, Error: api.SignatureInvalid},
 		{
 			Name:     "anonymous document verified as a node",
@@ -420,7 +430,8 @@ func generateApprovals() (cases []approvalCase) {
 func TestApprovalVectors(t *testing.T) {
 	for _, c := range loadVectors(t, "approval.json", generateApprovals) {
 		code, err := ParseApprovalCode(c.Input)
-		if !hasCode(err, c.Error) || code != c.Code || err == nil && !code.Matches(ed25519.PublicKey(c.PublicKey), c.Hash) {
+		if !hasCode(err, c.Error) || code != c.Code ||
+			err == nil && !code.Matches(ed25519.PublicKey(c.PublicKey), c.Hash) {
 			t.Errorf("ParseApprovalCode(%q) = %q, %v; want %q and a matching hash; %s",
 				c.Input, code, err, c.Code, updateHint)
 		}

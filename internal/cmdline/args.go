@@ -52,10 +52,10 @@ func isFlag(arg string) bool { return strings.HasPrefix(arg, "-") && arg != "-" 
 // addFlag records the flag arg under its primary name, taking its value from
 // rest if necessary. It returns the remaining arguments.
 func (l *commandLine) addFlag(arg string, rest []string) ([]string, error) {
-	typed, value, hasValue := strings.Cut(arg, "=")
-	flag := findFlag(l.cmd.flatten().Flags, strings.TrimLeft(typed, "-"))
+	rawName, value, hasValue := strings.Cut(arg, "=")
+	flag := findFlag(l.cmd.flatten().Flags, strings.TrimLeft(rawName, "-"))
 	if flag == nil {
-		return nil, fmt.Errorf("unknown flag %s", typed)
+		return nil, fmt.Errorf("unknown flag %s", rawName)
 	}
 	name := "--" + flag.Names()[0]
 	repeated := slices.ContainsFunc(l.flags, func(f string) bool { return strings.HasPrefix(f+"=", name+"=") })

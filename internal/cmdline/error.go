@@ -98,14 +98,14 @@ func origin(address string) string {
 
 // networkHint returns troubleshooting advice for a network error.
 func networkHint(err error) string {
-	if w, ok := errors.AsType[*client.IntermediaryError](err); ok {
-		return intermediaryHint(w)
+	if proxyErr, ok := errors.AsType[*client.IntermediaryError](err); ok {
+		return intermediaryHint(proxyErr)
 	}
 	if _, ok := errors.AsType[*client.PinError](err); ok {
 		return "" // the message already includes a remedy
 	}
 	_, unresolved := errors.AsType[*net.DNSError](err)
-	timeout, _ := errors.AsType[net.Error](err)
+	netErr, _ := errors.AsType[net.Error](err)
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "check that the server is running and listening on this address"
@@ -115,14 +115,15 @@ func networkHint(err error) string {
 		return "the server certificate is not trusted; set BECKON_CA_SHA256 to the cluster CA fingerprint"
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return "the server does not use TLS; use http:// instead of https://"
-	case timeout != nil && timeout.Timeout():
+	case netErr != nil && netErr.Timeout():
 		return "the connection timed out; check the address and firewall rules"
 	}
 	return "check the address and that the server is running"
 }
 
-func intermediaryHint(w *client.IntermediaryError) string {
-	if w.Status == http.StatusBadRequest && strings.Contains(w.BodyPrefix, "HTTP request to an HTTPS server") {
+func intermediaryHint(proxyErr *client.IntermediaryError) string {
+	if proxyErr.Status == http.StatusBadRequest &&
+		strings.Contains(proxyErr.BodyPrefix, "HTTP request to an HTTPS server") {
 		return "the server requires TLS; use https:// instead of http://"
 	}
 	return "check the address, port and proxy settings (HTTPS_PROXY, NO_PROXY)"

@@ -75,29 +75,41 @@ func runApp(app *cli.App, args ...string) (code int, stdout, stderr string) {
 }
 
 func TestFlagsInAnyPosition(t *testing.T) {
-	plain := "label=[] force=false json=false wait=30s\n"
+	defaults := "label=[] force=false json=false wait=30s\n"
 	for line, want := range map[string]string{
-		"node list":                                   `list args=[] url= ` + plain,
-		"node show web-1":                             `show args=["web-1"] url= ` + plain,
-		"node show web-1 -o json":                     `show args=["web-1"] url= label=[] force=false json=true wait=30s` + "\n",
-		"node -o json show web-1":                     `show args=["web-1"] url= label=[] force=false json=true wait=30s` + "\n",
-		"--output=json node show web-1":               `show args=["web-1"] url= label=[] force=false json=true wait=30s` + "\n",
-		"node show web-1 --force --wait 1m":           `show args=["web-1"] url= label=[] force=true json=false wait=1m0s` + "\n",
-		"node show --force=false web-1":               `show args=["web-1"] url= ` + plain,
-		"node show -force web-1 -url http://x":        `show args=["web-1"] url=http://x label=[] force=true json=false wait=30s` + "\n",
-		"node list --label a=1,b --label=b=2 --url u": `list args=[] url=u label=["a=1,b" "b=2"] force=false json=false wait=30s` + "\n",
-		"node show -- --force":                        `show args=["--force"] url= ` + plain,
-		"node show --wait 1s -- -o":                   `show args=["-o"] url= label=[] force=false json=false wait=1s` + "\n",
-		"node show -":                                 `show args=["-"] url= ` + plain,
-		"node show help":                              `show args=["help"] url= ` + plain,
-		"node show url":                               `show args=["url"] url= ` + plain,
-		"node list --url --force":                     `list args=[] url=--force ` + plain,
-		"serve --force --data d":                      `serve args=[] url= label=[] force=true json=false wait=30s` + "\n",
-		"serve token --data d":                        `token args=[] url= ` + plain,
-		"serve --data d token":                        `token args=[] url= ` + plain,
-		"serve --data d token --force --wait 2s":      `token args=[] url= label=[] force=true json=false wait=2s` + "\n",
-		"serve token --label a=1 --data d --label b=": `token args=[] url= label=["a=1" "b="] force=false json=false wait=30s` + "\n",
-		"run --set s -- a --b -o json":                `run args=["a" "--b" "-o" "json"] url= label=[] force=false json=false wait=0s` + "\n",
+		"node list":                     `list args=[] url= ` + defaults,
+		"node show web-1":               `show args=["web-1"] url= ` + defaults,
+		"node show --force=false web-1": `show args=["web-1"] url= ` + defaults,
+		"node show -- --force":          `show args=["--force"] url= ` + defaults,
+		"node show -":                   `show args=["-"] url= ` + defaults,
+		"node show help":                `show args=["help"] url= ` + defaults,
+		"node show url":                 `show args=["url"] url= ` + defaults,
+		"node list --url --force":       `list args=[] url=--force ` + defaults,
+		"serve token --data d":          `token args=[] url= ` + defaults,
+		"serve --data d token":          `token args=[] url= ` + defaults,
+
+		"node show web-1 -o json": `show args=["web-1"] url= ` +
+			"label=[] force=false json=true wait=30s\n",
+		"node -o json show web-1": `show args=["web-1"] url= ` +
+			"label=[] force=false json=true wait=30s\n",
+		"--output=json node show web-1": `show args=["web-1"] url= ` +
+			"label=[] force=false json=true wait=30s\n",
+		"node show web-1 --force --wait 1m": `show args=["web-1"] url= ` +
+			"label=[] force=true json=false wait=1m0s\n",
+		"node show -force web-1 -url http://x": `show args=["web-1"] url=http://x ` +
+			"label=[] force=true json=false wait=30s\n",
+		"node list --label a=1,b --label=b=2 --url u": `list args=[] url=u ` +
+			`label=["a=1,b" "b=2"] force=false json=false wait=30s` + "\n",
+		"node show --wait 1s -- -o": `show args=["-o"] url= ` +
+			"label=[] force=false json=false wait=1s\n",
+		"serve --force --data d": `serve args=[] url= ` +
+			"label=[] force=true json=false wait=30s\n",
+		"serve --data d token --force --wait 2s": `token args=[] url= ` +
+			"label=[] force=true json=false wait=2s\n",
+		"serve token --label a=1 --data d --label b=": `token args=[] url= ` +
+			`label=["a=1" "b="] force=false json=false wait=30s` + "\n",
+		"run --set s -- a --b -o json": `run args=["a" "--b" "-o" "json"] url= ` +
+			"label=[] force=false json=false wait=0s\n",
 	} {
 		code, out, errOut := runApp(sampleApp(nil), strings.Fields(line)...)
 		if code != 0 || out != want || errOut != "" {
@@ -108,21 +120,22 @@ func TestFlagsInAnyPosition(t *testing.T) {
 
 func TestUsageErrors(t *testing.T) {
 	for line, want := range map[string]string{
-		"":                          `missing command (available: node, run, serve)`,
-		"nod":                       `unknown command "nod" (available: node, run, serve)`,
-		"node":                      `node: missing command (available: list, show)`,
-		"node shw web-1":            `node: unknown command "shw" (available: list, show)`,
-		"serve tokn":                `serve: unknown command "tokn" (available: token)`,
-		"node show":                 `node show: missing argument NODE`,
-		"node show a b":             `node show: unexpected argument "b"`,
-		"node list a":               `node list: unexpected argument "a"`,
-		"node show a --bogus":       `node show: unknown flag --bogus`,
-		"node show --bogus=1 a":     `node show: unknown flag --bogus`,
-		"--bogus node show a":       `unknown flag --bogus`,
-		"node --force show a":       `node: unknown flag --force`,
-		"node show a -x":            `node show: unknown flag -x`,
-		"node show a --wait":        `node show: --wait requires a value`,
-		"node show a --wait soon":   `node show: invalid value "soon" for flag --wait: expected a duration such as 30s, 2m or 1h`,
+		"":                      `missing command (available: node, run, serve)`,
+		"nod":                   `unknown command "nod" (available: node, run, serve)`,
+		"node":                  `node: missing command (available: list, show)`,
+		"node shw web-1":        `node: unknown command "shw" (available: list, show)`,
+		"serve tokn":            `serve: unknown command "tokn" (available: token)`,
+		"node show":             `node show: missing argument NODE`,
+		"node show a b":         `node show: unexpected argument "b"`,
+		"node list a":           `node list: unexpected argument "a"`,
+		"node show a --bogus":   `node show: unknown flag --bogus`,
+		"node show --bogus=1 a": `node show: unknown flag --bogus`,
+		"--bogus node show a":   `unknown flag --bogus`,
+		"node --force show a":   `node: unknown flag --force`,
+		"node show a -x":        `node show: unknown flag -x`,
+		"node show a --wait":    `node show: --wait requires a value`,
+		"node show a --wait soon": `node show: invalid value "soon" for flag --wait: ` +
+			`expected a duration such as 30s, 2m or 1h`,
 		"node show a --force=maybe": `node show: invalid boolean value "maybe" for --force: expected true or false`,
 		"run a":                     `run: Required flag "set" not set`,
 		"run run":                   `run: Required flag "set" not set`,
@@ -148,7 +161,8 @@ func TestUsageErrors(t *testing.T) {
 		}
 	}
 	_, _, errOut := runApp(sampleApp(nil), "node", "show")
-	if want := "hint: sample node show [OPTIONS] NODE (see sample node show --help)\n"; !strings.HasSuffix(errOut, want) {
+	want := "hint: sample node show [OPTIONS] NODE (see sample node show --help)\n"
+	if !strings.HasSuffix(errOut, want) {
 		t.Errorf("got %q, want it to end with %q", errOut, want)
 	}
 }
@@ -192,7 +206,7 @@ func TestCompletionNeverRunsCommand(t *testing.T) {
 func TestRequiredFlagFromEnvironment(t *testing.T) {
 	t.Setenv("SAMPLE_SET", "s")
 	if code, out, errOut := runApp(sampleApp(nil), "run", "a"); code != 0 || !strings.HasPrefix(out, `run args=["a"]`) {
-		t.Errorf("exit %d, %s%s", code, out, errOut)
+		t.Errorf("exit %d, stdout %q, stderr %q; want the command to run", code, out, errOut)
 	}
 }
 
@@ -260,8 +274,8 @@ func TestExitCodes(t *testing.T) {
 	defer secure.Close()
 	closed := httptest.NewServer(nil)
 	closed.Close()
-	plainOverTLS := strings.Replace(proxy.URL, "http:", "https:", 1)
-	tlsOverPlain := strings.Replace(secure.URL, "https:", "http:", 1)
+	httpsToPlain := strings.Replace(proxy.URL, "http:", "https:", 1)
+	httpToTLS := strings.Replace(secure.URL, "https:", "http:", 1)
 	for name, c := range map[string]struct {
 		err           error
 		exit          int
@@ -290,13 +304,13 @@ func TestExitCodes(t *testing.T) {
 		"refused":             {requestError(t, closed.URL), 6, "unreachable", "cannot reach " + closed.URL + ": "},
 		"refused hint":        {requestError(t, closed.URL), 6, "unreachable", "running and listening"},
 		"unknown CA":          {requestError(t, secure.URL), 6, "unreachable", "BECKON_CA_SHA256"},
-		"TLS to plain":        {requestError(t, plainOverTLS), 6, "unreachable", "use http:// instead of https://"},
-		"plain to TLS":        {requestError(t, tlsOverPlain), 6, "unreachable", "use https:// instead of http://"},
-		"alert":               {Unreachable(tls.AlertError(40)), 6, "unreachable", "check the address"},
+		"TLS to plain":        {requestError(t, httpsToPlain), 6, "unreachable", "use http:// instead of https://"},
+		"plain to TLS":        {requestError(t, httpToTLS), 6, "unreachable", "use https:// instead of http://"},
+		"TLS alert":           {Unreachable(tls.AlertError(40)), 6, "unreachable", "check the address"},
 		"custom exit code": {
 			&Error{Exit: 42, Code: "child", Detail: "the child failed"}, 42, "child", "the child failed\n",
 		},
-		"child": {exec.Command("false").Run(), 1, "failed", "exit status 1\n"},
+		"child process error": {exec.Command("false").Run(), 1, "failed", "exit status 1\n"},
 	} {
 		exit, out, errOut := runFailing(c.err)
 		if exit != c.exit || out != "" || !strings.HasPrefix(errOut, "sample: ") ||
@@ -314,7 +328,8 @@ func TestExitCodes(t *testing.T) {
 
 func TestJSONErrors(t *testing.T) {
 	_, _, errOut := runFailing(api.Errorf(api.NotFound, "node <x> not found"), "-o=json")
-	want := `{"type":"/problems/not_found","title":"Not Found","status":404,"detail":"node <x> not found","code":"not_found","action":"give_up"}` + "\n"
+	want := `{"type":"/problems/not_found","title":"Not Found","status":404,` +
+		`"detail":"node <x> not found","code":"not_found","action":"give_up"}` + "\n"
 	if errOut != want {
 		t.Errorf("got %s, want %s", errOut, want)
 	}
@@ -322,14 +337,14 @@ func TestJSONErrors(t *testing.T) {
 		"node shw -o json", "-o json --bogus", "node list --bogus --output=json", "node show --wait x -o json",
 	} {
 		code, out, errOut := runApp(sampleApp(nil), strings.Fields(line)...)
-		var f Error
-		err := json.Unmarshal([]byte(errOut), &f)
-		if err != nil || code != 2 || out != "" || f.Code != "usage" || f.Hint == "" {
+		var got Error
+		err := json.Unmarshal([]byte(errOut), &got)
+		if err != nil || code != 2 || out != "" || got.Code != "usage" || got.Hint == "" {
 			t.Errorf("%s: exit %d, stdout %q, stderr %q", line, code, out, errOut)
 		}
 	}
-	if _, _, errOut := runApp(sampleApp(nil),
-		"node", "list", "--bogus", "--", "-o", "json"); !strings.HasPrefix(errOut, "sample: ") {
+	_, _, errOut = runApp(sampleApp(nil), "node", "list", "--bogus", "--", "-o", "json")
+	if !strings.HasPrefix(errOut, "sample: ") {
 		t.Errorf("stderr = %q, want plain text because -o follows --", errOut)
 	}
 }
@@ -400,7 +415,7 @@ func TestSecondSignalTerminatesProcess(t *testing.T) {
 		return cmp.Or(p.Signal(syscall.SIGTERM), errors.New("still running"))
 	})
 	if code, err := p.Wait(wait.Timeout); code != 128+int(syscall.SIGTERM) || err != nil {
-		t.Errorf("Exit() = %d, %v; want termination by SIGTERM", code, err)
+		t.Errorf("Wait() = %d, %v; want termination by SIGTERM", code, err)
 	}
 }
 

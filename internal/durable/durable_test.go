@@ -47,7 +47,8 @@ func TestWriteReplacesFile(t *testing.T) {
 		got, err := os.ReadFile(path)
 		info, statErr := os.Stat(path)
 		if err != nil || statErr != nil || string(got) != w.text || info.Mode() != w.mode {
-			t.Errorf("%d bytes, %v; want %d, %v (%v)", len(got), info.Mode(), len(w.text), w.mode, errors.Join(err, statErr))
+			t.Errorf("got %d bytes, mode %v; want %d bytes, mode %v (error: %v)",
+				len(got), info.Mode(), len(w.text), w.mode, errors.Join(err, statErr))
 		}
 	}
 	if files := listDir(t, dir); len(files) != 1 {

@@ -15,8 +15,8 @@ type logs struct {
 // fakeSource returns documentation for routes that package api does not define.
 func fakeSource(endpoints ...string) *source {
 	s := &source{map[string]endpointDoc{}, map[string]string{}, map[string]string{}, map[string][]enumValue{}}
-	for _, c := range endpoints {
-		s.endpoints[c] = endpointDoc{"Try", "Try is a test endpoint. It may fail."}
+	for _, route := range endpoints {
+		s.endpoints[route] = endpointDoc{"Try", "Try is a test endpoint. It may fail."}
 	}
 	return s
 }
@@ -90,7 +90,9 @@ func (invalidResponse) HTTPStatus() int { return http.StatusOK }
 
 func TestDocumentReportsAllErrors(t *testing.T) {
 	s := apiSpecs()[1]
-	s.endpoints = []api.AnyEndpoint{api.Endpoint[struct{}, invalidResponse]{Method: http.MethodGet, Path: "/api/v1/try"}}
+	s.endpoints = []api.AnyEndpoint{
+		api.Endpoint[struct{}, invalidResponse]{Method: http.MethodGet, Path: "/api/v1/try"},
+	}
 	_, err := s.document(fakeSource())
 	if err == nil {
 		t.Fatal("document() succeeded, want error")

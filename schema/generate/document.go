@@ -35,13 +35,15 @@ func apiSpecs() []apiSpec {
 			server: object{{"url", "https://{host}"}, {"description", "Agent listener"}, {"variables", object{
 				{
 					"host", object{
-						{"default", "beckon.example.com:8443"}, {"description", "Address at which nodes reach the server."},
+						{"default", "beckon.example.com:8443"},
+						{"description", "Address at which nodes reach the server."},
 					},
 				},
 			}}},
 			scheme: entry{"nodeCertificate", object{
 				{"type", "mutualTLS"},
-				{"description", "The client certificate issued on join. It is verified per request, not in the handshake."},
+				{"description", "The client certificate issued on join. " +
+					"It is verified per request, not in the handshake."},
 			}},
 			headers: []string{api.HeaderProtocol, api.HeaderAgentVersion, api.HeaderAgentSession},
 		},
@@ -111,8 +113,8 @@ func (s apiSpec) document(source *source) (object, error) {
 // paths returns the operations grouped by path, in declaration order.
 func (d *docBuilder) paths() (paths object) {
 	indexByPath := map[string]int{}
-	for _, c := range d.endpoints {
-		endpoint := c.Describe()
+	for _, e := range d.endpoints {
+		endpoint := e.Describe()
 		i, ok := indexByPath[endpoint.Path]
 		if !ok {
 			i = len(paths)
@@ -143,7 +145,11 @@ func (d *docBuilder) headers() (out object) {
 	}{
 		{api.HeaderProtocolMin, "Lowest supported protocol version.", number, true},
 		{api.HeaderProtocolMax, "Highest supported protocol version.", number, true},
-		{api.HeaderRequestID, "ID of the request in the server log.", object{{"type", "string"}, {"format", "uuid"}}, true},
+		{
+			api.HeaderRequestID, "ID of the request in the server log.",
+			object{{"type", "string"}, {"format", "uuid"}},
+			true,
+		},
 		{"ETag", "Entity tag, for use in If-None-Match.", text, true},
 		{"Accept-Ranges", "Always `bytes`.", text, true},
 		{"Content-Length", "Size of the body in bytes.", number, true},

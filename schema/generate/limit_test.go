@@ -48,8 +48,10 @@ func validRequests() []any {
 		&api.SetSecretRequest{Secret: "db", Unset: []string{"OLD"}},
 		&api.AccessLogRequest{Uses: []api.AccessUse{{ID: "e.1.r.1", GrantID: "grant_1", At: time.Unix(0, 0)}}},
 		&api.CreateGrantRequest{
-			User: "deploy", Key: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJfSxAbPzjHcBD7sWqMhrlYlgLYcZzzXQMJ5oCkBQbmx",
-			Options: []string{"pty"}, NodeSelector: api.NodeSelector{Nodes: []string{"n"}, Labels: api.Labels{"a": "b"}},
+			User:         "deploy",
+			Key:          "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJfSxAbPzjHcBD7sWqMhrlYlgLYcZzzXQMJ5oCkBQbmx",
+			Options:      []string{"pty"},
+			NodeSelector: api.NodeSelector{Nodes: []string{"n"}, Labels: api.Labels{"a": "b"}},
 		},
 		&api.PutSettingsRequest{Settings: api.Settings{Tier: &tier, Servers: []string{"https://server"}}},
 		&api.PutNodeSettingsRequest{Settings: api.Settings{Tier: &tier, Servers: []string{"https://server"}}},
@@ -72,8 +74,8 @@ func TestValidateEnforcesLimitTags(t *testing.T) {
 		}
 		eachLimit(v.Elem(), "", func(name, tag string, field reflect.Value) { checkLimit(t, v, name, tag, field) })
 	}
-	for _, c := range slices.Concat(api.AgentEndpoints, api.OperatorEndpoints) {
-		request := c.Describe().Request
+	for _, endpoint := range slices.Concat(api.AgentEndpoints, api.OperatorEndpoints) {
+		request := endpoint.Describe().Request
 		if request == nil || examples[request] {
 			continue
 		}

@@ -24,18 +24,18 @@ type docBuilder struct {
 }
 
 func (d *docBuilder) operation(endpoint api.EndpointInfo) object {
-	v, ok := d.source.endpoints[endpoint.Method+" "+endpoint.Path]
-	if !ok || v.comment == "" {
+	doc, ok := d.source.endpoints[endpoint.Method+" "+endpoint.Path]
+	if !ok || doc.comment == "" {
 		d.schemas.errorf("%s %s: no documented variable in package api declares this endpoint",
 			endpoint.Method, endpoint.Path)
 	}
 	o := object{
-		{"operationId", v.name},
+		{"operationId", doc.name},
 		{"tags", list{tag(endpoint.Path)}},
-		{"summary", summary(v.name, v.comment)},
+		{"summary", summary(doc.name, doc.comment)},
 	}
-	if strings.Contains(v.comment, ". ") || strings.Contains(v.comment, "\n") { // multiple sentences
-		o.add("description", v.comment)
+	if strings.Contains(doc.comment, ". ") || strings.Contains(doc.comment, "\n") { // multiple sentences
+		o.add("description", doc.comment)
 	}
 	switch {
 	case endpoint.Public:
@@ -109,7 +109,9 @@ func (d *docBuilder) agentHeader(name string) object {
 			{"type", "integer"}, {"minimum", 0}, {"description", "Protocol version of the agent. Default: 1."},
 		},
 		api.HeaderAgentVersion: {
-			{"type", "string"}, {"maxLength", 64}, {"description", "Software version of the agent. Informational only."},
+			{"type", "string"},
+			{"maxLength", 64},
+			{"description", "Software version of the agent. Informational only."},
 		},
 		api.HeaderAgentSession: {
 			{"type", "string"},
@@ -148,7 +150,7 @@ func (d *docBuilder) structParameters(t reflect.Type, embedded string) (out list
 // to the parameter itself.
 func parameter(in, name string, schema object) object {
 	p := object{{"name", name}, {"in", in}}
-	if i := slices.IndexFunc(schema, func(m entry) bool { return m.key == "description" }); i >= 0 {
+	if i := slices.IndexFunc(schema, func(e entry) bool { return e.key == "description" }); i >= 0 {
 		p = append(p, schema[i])
 		schema = slices.Delete(slices.Clone(schema), i, i+1)
 	}

@@ -218,9 +218,9 @@ func (s *schemaBuilder) field(t reflect.Type, field reflect.StructField) object 
 // counts bytes, so the schema's maximum is never stricter than the server's.
 func (s *schemaBuilder) limit(t reflect.Type, field reflect.StructField, tag string) (limits object) {
 	lo, hi, ok := strings.Cut(tag, "..")
-	kind := field.Type
-	if kind.Kind() == reflect.Pointer {
-		kind = kind.Elem()
+	typ := field.Type
+	if typ.Kind() == reflect.Pointer {
+		typ = typ.Elem()
 	}
 	names, known := map[reflect.Kind][2]string{
 		reflect.Int:     {"minimum", "maximum"},
@@ -229,14 +229,14 @@ func (s *schemaBuilder) limit(t reflect.Type, field reflect.StructField, tag str
 		reflect.String:  {"minLength", "maxLength"},
 		reflect.Slice:   {"minItems", "maxItems"},
 		reflect.Map:     {"minProperties", "maxProperties"},
-	}[kind.Kind()]
+	}[typ.Kind()]
 	for i, text := range []string{lo, hi} {
 		if text == "" {
 			continue
 		}
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || !ok || !known {
-			s.errorf("%s.%s: limit %q is malformed (example: 1..32) or does not apply to %s", t, field.Name, tag, kind)
+			s.errorf("%s.%s: limit %q is malformed (example: 1..32) or does not apply to %s", t, field.Name, tag, typ)
 		}
 		limits.add(names[i], n)
 	}

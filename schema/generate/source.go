@@ -77,8 +77,9 @@ func (s *source) readType(spec *ast.TypeSpec, text string) {
 	}
 }
 
-// readEndpoint records a declaration such as `var Join = Endpoint[…]{Method:
-// http.MethodPost, Path: "…"}`.
+// readEndpoint records a declaration such as
+//
+//	var Join = Endpoint[…]{Method: http.MethodPost, Path: "…"}
 func (s *source) readEndpoint(spec *ast.ValueSpec, text string) {
 	for i, v := range spec.Values {
 		literal, ok := v.(*ast.CompositeLit)
@@ -111,15 +112,16 @@ func methodOf(e ast.Expr) string {
 	return unquote(e)
 }
 
-// readValue records a declaration such as `StatusActive NodeStatus = "active"
-// // comment`.
+// readValue records a declaration such as
+//
+//	StatusActive NodeStatus = "active" // comment
 func (s *source) readValue(spec *ast.ValueSpec) {
-	kind, ok := spec.Type.(*ast.Ident)
+	typ, ok := spec.Type.(*ast.Ident)
 	if !ok || len(spec.Values) != 1 {
 		return
 	}
 	if text := unquote(spec.Values[0]); text != "" {
-		s.values[kind.Name] = append(s.values[kind.Name], enumValue{text, comment(spec.Comment, spec.Doc)})
+		s.values[typ.Name] = append(s.values[typ.Name], enumValue{text, comment(spec.Comment, spec.Doc)})
 	}
 }
 

@@ -44,8 +44,8 @@ func yamlNode(v any) (*yaml.Node, error) {
 	switch v := v.(type) {
 	case object:
 		node.Kind = yaml.MappingNode
-		for _, m := range v {
-			children = append(children, m.key, m.value)
+		for _, e := range v {
+			children = append(children, e.key, e.value)
 		}
 	case list:
 		node.Kind, children = yaml.SequenceNode, v

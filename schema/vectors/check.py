@@ -116,7 +116,8 @@ def check_trust(case):
     keys = {key_id(s.public_key()): s.public_key() for s in signers if signed_by(s, pinned[0]) and is_signer(s)}
     verify_envelope(case["envelope"], "beckon-trust:v1", case["node_id"], keys)
     # Another CA is trusted only if the pinned CA has cross-signed its key.
-    cross_signed = [spki(c.public_key()) for c in certificates(document, "cross_certificates") if signed_by(c, pinned[0])]
+    cross_certificates = certificates(document, "cross_certificates")
+    cross_signed = [spki(c.public_key()) for c in cross_certificates if signed_by(c, pinned[0])]
     trusted = [ca for ca in certificates(document, "cas") if ca == pinned[0] or spki(ca.public_key()) in cross_signed]
     assert [fingerprint(ca) for ca in trusted] == case["trusted_pins"]
 
