@@ -13,9 +13,9 @@ import (
 // app name and the command ID. It skips the rule if the agent has no process
 // runtime.
 func (a *agentFixture) deploySleep(ctx context.Context) (app, command string, err error) {
-	heartbeat, err := a.waitFor(ctx, "a hello with runtimes", 0, func(c exchange) bool {
-		h := helloOf(c)
-		return c.is(api.Heartbeat, "") && h != nil && h.Runtimes != nil
+	heartbeat, err := a.waitFor(ctx, "a hello with runtimes", 0, func(x exchange) bool {
+		h := helloOf(x)
+		return x.is(api.Heartbeat, "") && h != nil && h.Runtimes != nil
 	})
 	if err != nil || helloOf(heartbeat).Runtimes[string(api.RuntimeProcess)] == "" {
 		return "", "", skip("the agent does not advertise the runtime " + string(api.RuntimeProcess))
@@ -79,9 +79,14 @@ func (a *agentFixture) checkFileDigest(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
+	// Corrupt the file content, which follows the tar header and has no
+	// checksum. The archive stays valid, so only the digest reveals the change.
+	const tarHeaderSize = 512
 	a.setStub(api.GetFile, rewriteBody(func(body []byte) []byte {
 		tampered := bytes.Clone(body)
-		tampered[0] ^= 1 // corrupts the first tar header
+		if len(tampered) > tarHeaderSize {
+			tampered[tarHeaderSize] ^= 1
+		}
 		return tampered
 	}))
 	_, command, err := a.deploySleep(ctx)
