@@ -83,9 +83,7 @@ func specFields(s api.AppSpec) []field {
 	if restart == "" {
 		restart = api.RestartAlways
 	}
-	fields := []field{
-		{"image", s.Image},
-	}
+	fields := []field{{"image", s.Image}}
 	if s.Archive != nil {
 		fields = []field{{"archive", nameWithID(s.Archive.FileID, formatSize(s.Archive.SizeBytes))}}
 	}

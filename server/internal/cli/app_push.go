@@ -111,7 +111,8 @@ func upload(ctx context.Context, inv *invocation, archive *pack.Archive) (f api.
 	defer body.clear()
 	header := http.Header{}
 	header.Set(api.HeaderDigest, api.Digest(archive.SHA256))
-	res, err := client.Upload[api.PutFileResponse](ctx, inv.client, api.PutFile, header, io.NopCloser(body), archive.Size)
+	res, err := client.Upload[api.PutFileResponse](ctx, inv.client, api.PutFile, header,
+		io.NopCloser(body), archive.Size)
 	if _, isAPIError := errors.AsType[*api.Error](err); err != nil && !isAPIError && ctx.Err() == nil {
 		return f, cmdline.WithHint(cmdline.Unreachable(err), "the partial upload was discarded; run the command again")
 	}

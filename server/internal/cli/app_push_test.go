@@ -79,15 +79,15 @@ func archiveEntries(t *testing.T, data []byte) (entries []string) {
 
 func packDir(t *testing.T, dir string) []byte {
 	t.Helper()
-	p, err := pack.Dir(t.Context(), dir)
+	archive, err := pack.Dir(t.Context(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer p.Remove()
-	data, err := io.ReadAll(p.File)
+	defer archive.Remove()
+	data, err := io.ReadAll(archive.File)
 	sum := sha256.Sum256(data)
-	if err != nil || int64(len(data)) != p.Size || !bytes.Equal(sum[:], p.SHA256) {
-		t.Errorf("read %d bytes, want %d with a matching digest (error: %v)", len(data), p.Size, err)
+	if err != nil || int64(len(data)) != archive.Size || !bytes.Equal(sum[:], archive.SHA256) {
+		t.Errorf("read %d bytes, want %d with a matching digest (error: %v)", len(data), archive.Size, err)
 	}
 	return data
 }
@@ -215,9 +215,8 @@ func TestPush(t *testing.T) {
 	f.acceptUploads(t)
 	dir := writeTree(t, map[string]string{"run*": "x", "a": "1"})
 	pushed := webApp()
-	pushed.Spec.Image, pushed.Spec.Archive = "", &api.Archive{
-		FileID: idFile, SHA256: hex.EncodeToString(make([]byte, 32)), SizeBytes: 1 << 20,
-	}
+	pushed.Spec.Image = ""
+	pushed.Spec.Archive = &api.Archive{FileID: idFile, SHA256: hex.EncodeToString(make([]byte, 32)), SizeBytes: 1 << 20}
 	stub(f, api.GetApp, api.Errorf(api.NotFound, "app not found"), pushed, pushed, webApp())
 	stub(f, api.PutApp, api.PutAppResponse{App: pushed})
 	archive := `{"archive":{"file_id":"` + idFile + `"},`
@@ -228,11 +227,13 @@ func TestPush(t *testing.T) {
 		},
 		{
 			"app push web " + dir,
-			archive + `"command":["serve","--dir","/srv"],"env":{"GREETING":"hello, world","MODE":"fast"},"port":8080,"resources":{"cpu_cores":0.5,"mem_bytes":268435456},"labels":{"role":"web"}}`,
+			archive + `"command":["serve","--dir","/srv"],"env":{"GREETING":"hello, world","MODE":"fast"},` +
+				`"port":8080,"resources":{"cpu_cores":0.5,"mem_bytes":268435456},"labels":{"role":"web"}}`,
 		},
 		{
 			"app push web " + dir + " --env A=1 --node web-2 --memory 1g",
-			archive + `"command":["serve","--dir","/srv"],"env":{"A":"1"},"port":8080,"resources":{"cpu_cores":0.5,"mem_bytes":1073741824},"node":"web-2"}`,
+			archive + `"command":["serve","--dir","/srv"],"env":{"A":"1"},` +
+				`"port":8080,"resources":{"cpu_cores":0.5,"mem_bytes":1073741824},"node":"web-2"}`,
 		},
 		{"app push web " + dir + " --arg x", archive + `"command":["x"],"labels":{"role":"web"}}`},
 	} {
@@ -271,8 +272,8 @@ func TestPushUploadErrors(t *testing.T) {
 		t.Errorf("disk full: exit %d, stdout %q, stderr %q; want exit 6", code, out, errOut)
 	}
 	diskFull = false
-	if code, out, errOut := f.run(line); code != 6 || out != "" ||
-		!strings.Contains(errOut, "response is not from the server") {
+	code, out, errOut := f.run(line)
+	if code != 6 || out != "" || !strings.Contains(errOut, "response is not from the server") {
 		t.Errorf("proxy error: exit %d, stdout %q, stderr %q; want exit 6", code, out, errOut)
 	}
 }
@@ -287,7 +288,8 @@ func TestFiles(t *testing.T) {
 		"FILE                                       SIZE   UPLOADED  SHA256",
 		idFile+"  3 MiB  1h ago    ab12"), "")
 	code, out, errOut = f.run("file list")
-	checkOutput(t, "empty list", code, out, errOut, 0, "", "no files; upload a directory with: beckon app push APP DIR\n")
+	checkOutput(t, "empty list", code, out, errOut, 0, "",
+		"no files; upload a directory with: beckon app push APP DIR\n")
 	code, out, errOut = f.run("file remove " + idFile)
 	checkOutput(t, "file remove", code, out, errOut, 0, "file "+idFile+" removed\n", "")
 	code, out, errOut = f.run("file remove " + idFile)
@@ -301,9 +303,8 @@ func TestRollbackAndHistory(t *testing.T) {
 	old.Revision, old.Spec = 3, api.AppSpec{Archive: &api.Archive{FileID: idFile}}
 	second := deployment("dep_2", "web-2", api.DeploymentFailed, "")
 	stub(f, api.RollbackApp,
-		api.DeployAppResponse{
-			Revision: 5, Items: []api.Deployment{current}, WaitApplied: true,
-		}, api.Errorf(api.NoEarlierRevision, "no revision has run"))
+		api.DeployAppResponse{Revision: 5, Items: []api.Deployment{current}, WaitApplied: true},
+		api.Errorf(api.NoEarlierRevision, "no revision has run"))
 	stub(f, api.GetApp, webApp())
 	stub(f, api.ListDeployments,
 		api.Page[api.Deployment]{Items: []api.Deployment{second, current, old}}, api.Page[api.Deployment]{})
@@ -323,6 +324,6 @@ func TestRollbackAndHistory(t *testing.T) {
 		"4         registry.example/web:4                     1 failed, 1 running  1m ago",
 		"3         "+idFile+"  1 replaced           1m ago"), "")
 	code, out, errOut = f.run("app history web")
-	checkOutput(t, "no history",
-		code, out, errOut, 0, "", "web has never been deployed; deploy it with: beckon deploy web\n")
+	checkOutput(t, "no history", code, out, errOut, 0,
+		"", "web has never been deployed; deploy it with: beckon deploy web\n")
 }

@@ -196,7 +196,8 @@ func (inv *invocation) commandArgs() ([]string, error) {
 		return nil, cmdline.Usagef("--command cannot be combined with --arg")
 	}
 	if strings.ContainsAny(command, "'\"\\$`") {
-		return nil, cmdline.Usagef("--command does not support quotes, escapes or variables; pass each argument with --arg")
+		return nil, cmdline.Usagef(
+			"--command does not support quotes, escapes or variables; pass each argument with --arg")
 	}
 	return strings.Fields(command), nil
 }

@@ -98,7 +98,8 @@ func groupByRevision(deployments []document[api.Deployment]) (groups []revision)
 			return r.Revision == d.Value.Revision && r.AppID == d.Value.AppID
 		})
 		if i < 0 {
-			i, groups = len(groups), append(groups, revision{d.Value, map[api.DeploymentState]int{}})
+			i = len(groups)
+			groups = append(groups, revision{d.Value, map[api.DeploymentState]int{}})
 		}
 		groups[i].states[d.Value.State]++
 	}

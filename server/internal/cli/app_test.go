@@ -20,25 +20,31 @@ func TestPutApp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line, want := range map[string]string{
-		"app put web --image x --node web-1": `{"image":"x","node":"web-1"}`,
-		"app put --image x:1 --node web-1 web --command serve~--dir~/srv --env A=1,2 --env B= --env C=a=b " +
-			"--port 80 --publish 0.0.0.0:8088 --cpu 0.5 --memory 256m " +
-			"--restart on_failure --min-ready 15s": `{"image":"x:1","command":["serve","--dir","/srv"],` +
-			`"env":{"A":"1,2","B":"","C":"a=b"},"port":80,"publish":"0.0.0.0:8088",` +
-			`"resources":{"cpu_cores":0.5,"mem_bytes":268435456},"restart":"on_failure","min_ready_s":15,"node":"web-1"}`,
-
-		"app put web --image x --arg ~a,~ --env A=~1~ --node n": `{"image":"x","command":[" a, "],"env":{"A":" 1 "},"node":"n"}`,
-
-		"app put web --image x --arg sh --arg -c --arg echo~hi,~you --label role=web --label zone=a": `{"image":"x","command":["sh","-c","echo hi, you"],"labels":{"role":"web","zone":"a"}}`,
-		"app put web --file " + spec: `{"image":"x","resources":{"cpu_cores":1},"labels":{"role":"web"}}`,
+	for _, c := range []struct{ line, want string }{
+		{"app put web --image x --node web-1", `{"image":"x","node":"web-1"}`},
+		{
+			"app put --image x:1 --node web-1 web --command serve~--dir~/srv --env A=1,2 --env B= --env C=a=b " +
+				"--port 80 --publish 0.0.0.0:8088 --cpu 0.5 --memory 256m --restart on_failure --min-ready 15s",
+			`{"image":"x:1","command":["serve","--dir","/srv"],"env":{"A":"1,2","B":"","C":"a=b"},` +
+				`"port":80,"publish":"0.0.0.0:8088","resources":{"cpu_cores":0.5,"mem_bytes":268435456},` +
+				`"restart":"on_failure","min_ready_s":15,"node":"web-1"}`,
+		},
+		{
+			"app put web --image x --arg ~a,~ --env A=~1~ --node n",
+			`{"image":"x","command":[" a, "],"env":{"A":" 1 "},"node":"n"}`,
+		},
+		{
+			"app put web --image x --arg sh --arg -c --arg echo~hi,~you --label role=web --label zone=a",
+			`{"image":"x","command":["sh","-c","echo hi, you"],"labels":{"role":"web","zone":"a"}}`,
+		},
+		{"app put web --file " + spec, `{"image":"x","resources":{"cpu_cores":1},"labels":{"role":"web"}}`},
 	} {
 		f.requests = nil
-		code, out, errOut := f.run(line)
-		checkOutput(t, line, code, out, errOut, 0,
+		code, out, errOut := f.run(c.line)
+		checkOutput(t, c.line, code, out, errOut, 0,
 			"app web saved: registry.example/web:4 on nodes with role=web\n", "deploy it with: beckon deploy web\n")
-		if len(f.requests) != 1 || f.requests[0] != "PUT /api/v1/apps/web "+want {
-			t.Errorf("%s:\nsent %s\nwant %s", line, f.requests, want)
+		if len(f.requests) != 1 || f.requests[0] != "PUT /api/v1/apps/web "+c.want {
+			t.Errorf("%s:\nsent %s\nwant %s", c.line, f.requests, c.want)
 		}
 	}
 	f.requests = nil
@@ -58,31 +64,33 @@ func TestPutAppUsageErrors(t *testing.T) {
 		return path
 	}
 	for line, want := range map[string]string{
-		"app put web --node n":                                           "specify --image",
-		"app put web --image x":                                          "one of --node and --label",
-		"app put web --image x --node n --label a=b":                     "one of --node and --label",
-		"app put web --image x --node n --env A":                         `--env: invalid value "A" (expected KEY=VALUE)`,
-		"app put web --image x --node n --env A=1 --env A=2":             "--env: duplicate key A",
-		"app put web --image x --node a --node b":                        "--node cannot be specified more than once",
-		"app put web --image x --node n --memory lots":                   `--memory: invalid size "lots"`,
-		"app put web --image x --node n --memory -1m":                    `--memory: invalid size "-1m"`,
-		"app put web --image x --node n --cpu NaN":                       "--cpu: invalid value NaN",
-		"app put web --image x --node n --cpu -1":                        "--cpu: invalid value -1",
-		"app put web --image x --node n --min-ready 1500ms":              "--min-ready: 1.5s is not a whole number of seconds",
-		"app put web --image x --node n --command echo~'a~b'":            "pass each argument with --arg",
-		"app put web --image x --node n --command a --arg b":             "--command cannot be combined with --arg",
-		"app put web --file x --image y":                                 "--file cannot be combined with --image",
-		"app put web --file /nowhere/spec.json":                          "no such file",
+		"app put web --node n":                                "specify --image",
+		"app put web --image x":                               "one of --node and --label",
+		"app put web --image x --node n --label a=b":          "one of --node and --label",
+		"app put web --image x --node n --env A":              `--env: invalid value "A" (expected KEY=VALUE)`,
+		"app put web --image x --node n --env A=1 --env A=2":  "--env: duplicate key A",
+		"app put web --image x --node a --node b":             "--node cannot be specified more than once",
+		"app put web --image x --node n --memory lots":        `--memory: invalid size "lots"`,
+		"app put web --image x --node n --memory -1m":         `--memory: invalid size "-1m"`,
+		"app put web --image x --node n --cpu NaN":            "--cpu: invalid value NaN",
+		"app put web --image x --node n --cpu -1":             "--cpu: invalid value -1",
+		"app put web --image x --node n --min-ready 1500ms":   "--min-ready: 1.5s is not a whole number of seconds",
+		"app put web --image x --node n --command echo~'a~b'": "pass each argument with --arg",
+		"app put web --image x --node n --command a --arg b":  "--command cannot be combined with --arg",
+		"app put web --file x --image y":                      "--file cannot be combined with --image",
+		"app put web --file /nowhere/spec.json":               "no such file",
+
 		"app put web --file " + spec(`{"image":"x","nod":"n"}`):          `"nod"`,
 		"app put web --file " + spec(`{"image":"x","image":"y"}`):        "duplicate",
 		"app put web --file " + spec(`{"image":"x","IMAGE":"y"}`):        `"IMAGE"`,
 		"app put web --file " + spec(`{"image":"x"} {}`):                 "after top-level value",
 		"app put web --file " + spec(`{"image":`):                        "invalid app spec",
 		"app put web --file " + spec(strings.Repeat(" ", api.MaxBody+1)): "request size limit of 1 MiB",
-		"app put web --port 80.5":                                        "\"80.5\" for flag --port: expected an integer",
-		"app put --image x --node n":                                     "app put: missing argument APP",
-		"app put a b --image x":                                          `unexpected argument "b"`,
-		"app restart web --timeout 0s":                                   "--timeout must be positive, got 0s",
+
+		"app put web --port 80.5":      "\"80.5\" for flag --port: expected an integer",
+		"app put --image x --node n":   "app put: missing argument APP",
+		"app put a b --image x":        `unexpected argument "b"`,
+		"app restart web --timeout 0s": "--timeout must be positive, got 0s",
 	} {
 		code, out, errOut := f.run(line)
 		if code != 2 || out != "" || !strings.Contains(errOut, want) {
@@ -126,7 +134,8 @@ func TestShowApp(t *testing.T) {
 	stub(f, api.GetApp, webApp())
 	stub(f, api.ListDeployments,
 		api.Page[api.Deployment]{Items: []api.Deployment{
-			deployment(idDep2, "web-2", api.DeploymentWaiting, ""), deployment(idDep1, "web-1", api.DeploymentRunning, ""),
+			deployment(idDep2, "web-2", api.DeploymentWaiting, ""),
+			deployment(idDep1, "web-1", api.DeploymentRunning, ""),
 			deployment("dep_old", "web-1", api.DeploymentReplaced, ""),
 		}},
 		api.Page[api.Deployment]{})
@@ -159,8 +168,8 @@ func TestShowApp(t *testing.T) {
 		idDep2+"  web  4         web-2  waiting  -                5s ago   -",
 		idDep1+"  web  4         web-1  running  127.0.0.1:34567  5s ago   -")...), "")
 	code, out, errOut = f.run("app show web")
-	checkOutput(t, "app show",
-		code, out, errOut, 0, lines(fields...), "not deployed; deploy it with: beckon deploy web\n")
+	checkOutput(t, "app show", code, out, errOut, 0,
+		lines(fields...), "not deployed; deploy it with: beckon deploy web\n")
 }
 
 func TestAppRestartStopRemove(t *testing.T) {
@@ -174,11 +183,14 @@ func TestAppRestartStopRemove(t *testing.T) {
 	stub(f, api.RestartApp, queued)
 	stub(f, api.StopApp, api.AppCommands{})
 	stub(f, api.DeleteApp, api.AppCommands{Items: []api.CommandStatus{restartCommand(idCmd1, "web-1", api.Succeeded)}})
-	stub(f, api.GetCommand, restartCommand(idCmd2, "web-2", api.Queued),
-		restartCommand(idCmd2, "web-2", api.Failed), restartCommand(idCmd2,
-			"web-2", api.Succeeded), restartCommand(idCmd2, "web-2", api.Queued))
+	stub(f, api.GetCommand,
+		restartCommand(idCmd2, "web-2", api.Queued),
+		restartCommand(idCmd2, "web-2", api.Failed),
+		restartCommand(idCmd2, "web-2", api.Succeeded),
+		restartCommand(idCmd2, "web-2", api.Queued))
 	header := "COMMAND                                   NODE   KIND     STATE      CREATED  DETAIL"
 	firstRow := idCmd1 + "  web-1  restart  succeeded  20s ago  -"
+	queuedRow := idCmd2 + "  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"
 
 	code, out, errOut := f.run("app restart web")
 	checkOutput(t, "fails", code, out, errOut, 1, lines(header, firstRow,
@@ -194,15 +206,12 @@ func TestAppRestartStopRemove(t *testing.T) {
 			"web-2: restart queued: waiting on web-2, offline since 11:57",
 			"web-2: restart succeeded"))
 	code, out, errOut = f.run("app restart web --timeout 300ms")
-	checkOutput(t, "times out",
-		code, out, errOut, 8, lines(header, firstRow,
-			idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), lines(
-			"web-2: restart queued: waiting on web-2, offline since 11:57",
-			"beckon: timed out after 300ms waiting for restart of web on web-2 (queued)",
-			"hint: the operation continues in the background; check with: beckon command list --app web"))
+	checkOutput(t, "times out", code, out, errOut, 8, lines(header, firstRow, queuedRow), lines(
+		"web-2: restart queued: waiting on web-2, offline since 11:57",
+		"beckon: timed out after 300ms waiting for restart of web on web-2 (queued)",
+		"hint: the operation continues in the background; check with: beckon command list --app web"))
 	code, out, errOut = f.run("app restart web --detach")
-	checkOutput(t, "detached", code, out, errOut, 0,
-		lines(header, firstRow, idCmd2+"  web-2  restart  queued     20s ago  waiting on web-2, offline since 11:57"), "")
+	checkOutput(t, "detached", code, out, errOut, 0, lines(header, firstRow, queuedRow), "")
 	code, out, errOut = f.run("app stop web")
 	checkOutput(t, "stop", code, out, errOut, 0,
 		"stop of web: nothing to do: no instances on active nodes (revoked nodes cannot be managed)\n", "")
@@ -240,8 +249,8 @@ func TestSendCommand(t *testing.T) {
 		t.Errorf("failed: exit %d\n%s%s", code, out, errOut)
 	}
 	code, _, errOut = f.run(line + "{} --wait 300ms")
-	if code != 8 || !strings.Contains(errOut,
-		"timed out after 300ms waiting for command "+idCmd2+" on web-2 (queued)\n") {
+	want := "timed out after 300ms waiting for command " + idCmd2 + " on web-2 (queued)\n"
+	if code != 8 || !strings.Contains(errOut, want) {
 		t.Errorf("timed out: exit %d\n%s", code, errOut)
 	}
 	for _, args := range []string{"{", "@/nowhere", "{}~{}", "{} --wait -1s", "{} --expires 10ms"} {
@@ -259,12 +268,11 @@ func TestFormatDurationAndSize(t *testing.T) {
 		59*time.Minute + 59*time.Second: "59m",
 		time.Hour:                       "1h",
 		90 * time.Minute:                "1h30m",
-		11*time.Hour +
-			30*time.Minute: "11h",
-		47 * time.Hour:        "47h",
-		48 * time.Hour:        "2d",
-		9000 * time.Hour:      "375d",
-		7304 * 24 * time.Hour: "20y",
+		11*time.Hour + 30*time.Minute:   "11h",
+		47 * time.Hour:                  "47h",
+		48 * time.Hour:                  "2d",
+		9000 * time.Hour:                "375d",
+		7304 * 24 * time.Hour:           "20y",
 	} {
 		if got := formatDuration(d); got != want {
 			t.Errorf("formatDuration(%v) = %s, want %s", d, got, want)

@@ -49,7 +49,10 @@ func listAuditCommand() *urfave.Command {
 		}
 		entries.request = func(inv *invocation, pageReq api.PageRequest) api.ListAuditRequest {
 			req := api.ListAuditRequest{
-				PageRequest: pageReq, Actor: inv.String("actor"), Denied: inv.Bool("denied"), NewestFirst: !inv.IsSet("after"),
+				PageRequest: pageReq,
+				Actor:       inv.String("actor"),
+				Denied:      inv.Bool("denied"),
+				NewestFirst: !inv.IsSet("after"),
 			}
 			if since > 0 {
 				req.Since = inv.clock.now().Add(-since)
@@ -91,9 +94,7 @@ func auditCommand() *urfave.Command {
 				Name:      "verify",
 				Usage:     "Check the audit log for tampering",
 				ArgsUsage: "[FILE]",
-				Description: `Detect modified,
-			deleted,
-			inserted or reordered entries in the server's audit log,
+				Description: `Detect modified, deleted, inserted or reordered entries in the server's audit log,
 or offline in an exported FILE. On success, print a checkpoint. Pass it to a later
 run with --checkpoint to also detect truncation.`,
 				Flags: []urfave.Flag{

@@ -52,8 +52,8 @@ be restored to PostgreSQL and vice versa. Use "-" as FILE to read from stdin.`,
 			},
 			&urfave.StringFlag{
 				Name: "audit",
-				Usage: "List changes made since the backup using the audit export `FILE` (default: " +
-					"the existing audit log)",
+				Usage: "List changes made since the backup using the audit export `FILE` " +
+					"(default: the existing audit log)",
 			},
 		),
 		Action: localAction(restoreBackup),
@@ -64,8 +64,8 @@ func checkCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "check",
 		Usage: "Check the integrity of the server's data",
-		Description: "Run this on the server host. The server can keep running. " +
-			"The exit code is 1 if any\ncheck fails.",
+		Description: `Run this on the server host. The server can keep running. The exit code is 1 if any
+check fails.`,
 		Flags:  dataFlags(),
 		Action: localAction(checkServer),
 	}
@@ -109,7 +109,8 @@ func writeBackup(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	if n := utf8.RuneCountInString(passphrase); n > 0 && n < minPassphraseLen {
-		return cmdline.Usagef("--passphrase-file: passphrase is too short (%d characters, minimum %d)", n, minPassphraseLen)
+		return cmdline.Usagef("--passphrase-file: passphrase is too short (%d characters, minimum %d)",
+			n, minPassphraseLen)
 	}
 	if path == "-" {
 		m, err := server.Backup(ctx, maintenanceConfig(inv.Context), inv.out, passphrase)
@@ -158,8 +159,8 @@ func (inv *invocation) printBackupSummary(result backupResult) {
 }
 
 func backupContents(m backup.Manifest) string {
-	return pluralize(m.Rows["nodes"], "node") + ", " + pluralize(m.Rows["apps"],
-		"app") + ", " + pluralize(m.Rows["files"], "file")
+	return fmt.Sprintf("%s, %s, %s",
+		pluralize(m.Rows["nodes"], "node"), pluralize(m.Rows["apps"], "app"), pluralize(m.Rows["files"], "file"))
 }
 
 func restoreBackup(ctx context.Context, inv *invocation) error {
@@ -215,21 +216,22 @@ func (inv *invocation) printRestoreSummary(res backup.RestoreResult) error {
 
 // printLostChanges lists the changes made after the backup, which the operator
 // must reapply.
-func (inv *invocation) printLostChanges(l backup.LostChanges) error {
-	if l.IncompleteReason != "" {
+func (inv *invocation) printLostChanges(lost backup.LostChanges) error {
+	if lost.IncompleteReason != "" {
 		inv.infof("Revocations made after the backup were undone and cannot all be listed: %s. "+
-			"Review nodes, tokens, access grants and secrets, or supply an audit export with --audit.", l.IncompleteReason)
+			"Review nodes, tokens, access grants and secrets, or supply an audit export with --audit.",
+			lost.IncompleteReason)
 	}
-	if l.OtherChanges > 0 {
+	if lost.OtherChanges > 0 {
 		inv.infof("Other lost changes, such as to apps and deployments: %d. "+
-			"To find untracked instances, run: beckon orphan list", l.OtherChanges)
+			"To find untracked instances, run: beckon orphan list", lost.OtherChanges)
 	}
-	if len(l.AccessChanges) == 0 {
+	if len(lost.AccessChanges) == 0 {
 		return nil
 	}
 	fmt.Fprint(inv.out, "\nThese changes were made after the backup and must be reapplied:\n\n")
 	var rows [][]string
-	for _, e := range l.AccessChanges {
+	for _, e := range lost.AccessChanges {
 		operation := e.Operation
 		for _, target := range strings.Fields(e.Target) {
 			if loc := pathParamPattern.FindStringIndex(operation); loc != nil {
@@ -252,15 +254,14 @@ func checkServer(ctx context.Context, inv *invocation) error {
 	}
 	var failed []string
 	var rows [][]string
-	for _, f := range results {
-		rows = append(rows, []string{f.Component, string(f.Status), f.Detail})
-		if f.Status == server.CheckFailure {
-			failed = append(failed, f.Component)
+	for _, result := range results {
+		rows = append(rows, []string{result.Component, string(result.Status), result.Detail})
+		if result.Status == server.CheckFailure {
+			failed = append(failed, result.Component)
 		}
 	}
-	if err := inv.print(results, func() error {
-		return inv.printTable("COMPONENT | STATUS | DETAIL", rows)
-	}); err != nil {
+	err = inv.print(results, func() error { return inv.printTable("COMPONENT | STATUS | DETAIL", rows) })
+	if err != nil {
 		return err
 	}
 	if len(failed) > 0 {

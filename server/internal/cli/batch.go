@@ -216,13 +216,16 @@ func formatBatchLimit(n int, unit, unlimited string) string {
 // printBatch prints a batch and its failed commands.
 func (inv *invocation) printBatch(ctx context.Context, b api.Batch) error {
 	err := inv.printFields(
-		field{"id", b.ID}, field{"kind", b.Kind},
-		field{"labels", formatPairs(b.Labels, ", ")}, field{"state", string(b.State)},
-		field{"nodes", batchSummary(b)}, field{"max parallel", formatBatchLimit(b.MaxParallel, "node", "all")}, field{
-			"pauses after", formatBatchLimit(b.MaxFailures, "failure", "never"),
-		},
+		field{"id", b.ID},
+		field{"kind", b.Kind},
+		field{"labels", formatPairs(b.Labels, ", ")},
+		field{"state", string(b.State)},
+		field{"nodes", batchSummary(b)},
+		field{"max parallel", formatBatchLimit(b.MaxParallel, "node", "all")},
+		field{"pauses after", formatBatchLimit(b.MaxFailures, "failure", "never")},
 		field{"created", inv.timestamp(&b.CreatedAt)},
-		field{"finished", inv.timestamp(b.EndedAt)}, field{"payload", string(b.Payload)},
+		field{"finished", inv.timestamp(b.EndedAt)},
+		field{"payload", string(b.Payload)},
 	)
 	if err != nil || b.Failures() == 0 {
 		return err

@@ -182,9 +182,8 @@ func sendCommand(ctx context.Context, inv *invocation) error {
 	if err := inv.awaitCommands(ctx, limit, commands); err != nil {
 		return cmdline.WithHint(err, hint)
 	}
-	if err := inv.print(commands[0], func() error {
-		return inv.printFields(commandFields(inv, commands[0].Value)...)
-	}); err != nil {
+	err = inv.print(commands[0], func() error { return inv.printFields(commandFields(inv, commands[0].Value)...) })
+	if err != nil {
 		return err
 	}
 	return inv.commandsError(limit, "command "+sent.Value.ID, hint, commands)

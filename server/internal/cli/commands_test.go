@@ -33,13 +33,15 @@ func TestTokens(t *testing.T) {
 	revoked.State = api.TokenStateRevoked
 	stub(f, api.RevokeJoinToken, revoked)
 
-	line := "token create --name web-1 --label role=web --label zone=a,b --expires 2h --replaces old --allow-machine-reuse"
+	line := "token create --name web-1 --label role=web --label zone=a,b " +
+		"--expires 2h --replaces old --allow-machine-reuse"
 	code, out, errOut := f.run(line)
 	checkOutput(t, line, code, out, errOut, 0, command+"\n", lines(
 		"Run this command on the machine. The token is single-use and expires in 1h.",
 		"The machine will join as web-1 ("+idWeb1+") and print an approval code. Approve it with:",
 		"  beckon node approve web-1 --code CODE"))
-	want := `POST /api/v1/join-tokens {"name":"web-1","labels":{"role":"web","zone":"a,b"},"expires_in_s":7200,"replaces":"old","allow_machine_reuse":true}`
+	want := `POST /api/v1/join-tokens {"name":"web-1","labels":{"role":"web","zone":"a,b"},` +
+		`"expires_in_s":7200,"replaces":"old","allow_machine_reuse":true}`
 	if f.requests[0] != want || len(f.idempotencyKeys) != 1 {
 		t.Errorf("sent %s with %d keys, want %s", f.requests[0], len(f.idempotencyKeys), want)
 	}
@@ -114,10 +116,10 @@ func TestNodes(t *testing.T) {
 		"dep_019ad5a0-0000-7000-8000-000000000012                        -          -        -        -         -"),
 		"instances omitted from this list: 3\n")
 	code, out, errOut = f.run("node show web-2")
-	if code != 0 || errOut != "" || strings.Count(out, ":  ") != 23 ||
-		!strings.Contains(out, "memory:               -\n") || !strings.Contains(out, "tier:                 -\n") ||
-		!strings.Contains(out,
-			"duplicate identity:   2026-11-30 11:00:00 UTC (1h ago), another machine is using this identity from 10.0.0.7\n") {
+	wantDuplicate := "duplicate identity:   2026-11-30 11:00:00 UTC (1h ago), " +
+		"another machine is using this identity from 10.0.0.7\n"
+	if code != 0 || errOut != "" || strings.Count(out, ":  ") != 23 || !strings.Contains(out, wantDuplicate) ||
+		!strings.Contains(out, "memory:               -\n") || !strings.Contains(out, "tier:                 -\n") {
 		t.Errorf("node with unknown values: exit %d, unexpected output:\n%s%s", code, out, errOut)
 	}
 	code, out, errOut = f.run("node show web-9")
@@ -131,17 +133,18 @@ func TestNodes(t *testing.T) {
 
 func TestApproval(t *testing.T) {
 	f := newFakeServer(t)
-	left, none := 4, 0
 	awaiting, locked := web1(), web1()
-	awaiting.Status, awaiting.ApprovalAttemptsLeft = api.StatusAwaiting, &left
-	locked.Status, locked.ApprovalAttemptsLeft = api.StatusAwaiting, &none
+	awaiting.Status, awaiting.ApprovalAttemptsLeft = api.StatusAwaiting, new(4)
+	locked.Status, locked.ApprovalAttemptsLeft = api.StatusAwaiting, new(0)
 	stub(f, api.GetNode, awaiting, locked)
 	stub(f, api.ApproveNode, api.Errorf(api.ApprovalCodeWrong, "node web-1: incorrect approval code"), web1())
 	stub(f, api.GetStatus, api.Status{Awaiting: 2})
 
 	for _, want := range []string{
-		"status:               awaiting_approval; read the code on the machine, then run: beckon node approve web-1 --code CODE\n",
-		"status:               awaiting_approval, locked after too many incorrect codes; revoke the node and join again with a new token\n",
+		"status:               awaiting_approval; read the code on the machine, " +
+			"then run: beckon node approve web-1 --code CODE\n",
+		"status:               awaiting_approval, locked after too many incorrect codes; " +
+			"revoke the node and join again with a new token\n",
 	} {
 		code, out, errOut := f.run("node show web-1")
 		if code != 0 || !strings.Contains(out, want) || !strings.Contains(out, "presence:             online") {
@@ -201,7 +204,8 @@ func TestDeployments(t *testing.T) {
 	checkOutput(t, "deployment list", code, out, errOut, 0, lines(
 		"DEPLOYMENT                                APP  REVISION  NODE   STATE    ADDRESS          UPDATED  MESSAGE",
 		idDep1+"  web  4         web-1  running  127.0.0.1:34567  5s ago   -",
-		idDep2+"  web  4         web-2  failed   -                5s ago   the instance exited with code 3 before it became …"), "")
+		idDep2+"  web  4         web-2  failed   -                5s ago   "+
+			"the instance exited with code 3 before it became …"), "")
 	if want := "GET /api/v1/deployments?app=web&limit=7&node=web-1&state=running"; f.requests[0] != want {
 		t.Errorf("sent %s, want %s", f.requests[0], want)
 	}

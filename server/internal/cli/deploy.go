@@ -148,7 +148,8 @@ func (inv *invocation) presenceNote(ctx context.Context, id string) (key, text s
 	case presence == api.PresenceUnknown:
 		return string(presence), "; node presence is unknown"
 	default:
-		return string(presence), fmt.Sprintf("; node is %s, last seen %s", presence, inv.relativeTime(n.Value.LastSeenAt))
+		lastSeen := inv.relativeTime(n.Value.LastSeenAt)
+		return string(presence), fmt.Sprintf("; node is %s, last seen %s", presence, lastSeen)
 	}
 }
 
@@ -156,7 +157,8 @@ func (r *rollout) printTable(inv *invocation) error {
 	var rows [][]string
 	for _, d := range r.Items {
 		rows = append(rows, []string{
-			deploymentNode(d.Value), string(d.Value.State), formatNonzero(r.Revision), publishedAddress(d.Value), d.Value.ID,
+			deploymentNode(d.Value), string(d.Value.State), formatNonzero(r.Revision),
+			publishedAddress(d.Value), d.Value.ID,
 		})
 	}
 	return inv.printTable("NODE | STATE | REVISION | ADDRESS | DEPLOYMENT", rows)

@@ -25,10 +25,10 @@ func deployResponse(items ...api.Deployment) api.DeployAppResponse {
 func TestDeploySucceeds(t *testing.T) {
 	testenv.Integration(t)
 	f := newFakeServer(t)
-	waiting, starting := deployment(idDep2, "web-2", api.DeploymentWaiting,
-		""), deployment(idDep2, "web-2", api.DeploymentStarting, "")
-	running1, running2 := deployment(idDep1, "web-1", api.DeploymentRunning,
-		""), deployment(idDep2, "web-2", api.DeploymentRunning, "")
+	waiting := deployment(idDep2, "web-2", api.DeploymentWaiting, "")
+	starting := deployment(idDep2, "web-2", api.DeploymentStarting, "")
+	running1 := deployment(idDep1, "web-1", api.DeploymentRunning, "")
+	running2 := deployment(idDep2, "web-2", api.DeploymentRunning, "")
 	stub(f, api.DeployApp, deployResponse(running1, waiting), deployResponse(running1, running2))
 	newer := deployment("dep_newer", "web-1", api.DeploymentWaiting, "")
 	stub(f, api.ListDeployments, deploymentPage(waiting, running1),
@@ -47,7 +47,8 @@ func TestDeploySucceeds(t *testing.T) {
 		"web-2: starting",
 		"web-2: running at 127.0.0.1:34567"))
 	if len(f.idempotencyKeys) != 1 || strings.Join(f.preferHeaders, " ") != "wait=3" {
-		t.Errorf("idempotency keys = %q, Prefer headers = %q; want one key and wait=3", f.idempotencyKeys, f.preferHeaders)
+		t.Errorf("idempotency keys = %q, Prefer headers = %q; want one key and wait=3",
+			f.idempotencyKeys, f.preferHeaders)
 	}
 	code, out, errOut = f.run("deploy web")
 	checkOutput(t, "deploy that finishes immediately", code, out, errOut, 0, table, "")
@@ -72,7 +73,7 @@ func TestDeployFails(t *testing.T) {
 	var doc api.DeployAppResponse
 	err := json.Unmarshal([]byte(out), &doc)
 	if err != nil || doc.Revision != 4 || len(doc.Items) != 2 || doc.Items[1].Message != failed.Message {
-		t.Errorf("%v, stdout %s", err, out)
+		t.Errorf("stdout = %s (error: %v), want revision 4 with both deployments", out, err)
 	}
 	want := `{"code":"failed","detail":"revision 4 of web is not running on web-2 (failed)"}` + "\n"
 	if code != 1 || errOut != want {
@@ -108,8 +109,8 @@ func TestDeployTimesOut(t *testing.T) {
 func TestDeployRetriesTransientErrors(t *testing.T) {
 	testenv.Integration(t)
 	badGateway := func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "Bad Gateway", http.StatusBadGateway) }
-	waiting, running := deployment(idDep1, "web-1", api.DeploymentWaiting,
-		""), deployment(idDep1, "web-1", api.DeploymentRunning, "")
+	waiting := deployment(idDep1, "web-1", api.DeploymentWaiting, "")
+	running := deployment(idDep1, "web-1", api.DeploymentRunning, "")
 	f := newFakeServer(t)
 	stub(f, api.DeployApp, deployResponse(waiting))
 	stub(f, api.GetNode, badGateway)

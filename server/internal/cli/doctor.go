@@ -49,12 +49,13 @@ func doctor(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	if err := inv.print(report, func() error {
+	err = inv.print(report, func() error {
 		if inv.Bool("last") {
 			inv.infof("report created: %s", inv.relativeTime(&report.Value.TakenAt))
 		}
 		return cmdline.PrintFindings(inv.out, report.Value)
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	return cmdline.FindingsError(report.Value)

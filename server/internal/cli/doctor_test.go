@@ -7,7 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// The previous report must not be shown in place of one that did not arrive.
+// If the new report was truncated, the command must fail rather than show the
+// previous report.
 func TestNodeDoctorFailsOnTruncatedResult(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.GetNode, web1())

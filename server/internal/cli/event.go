@@ -20,7 +20,8 @@ func eventCommand() *urfave.Command {
 		request:  eventsRequest,
 		header:   "TIME | EVENT | SUBJECT | MESSAGE",
 		row: func(inv *invocation, e api.Event) []string {
-			return []string{inv.relativeTime(&e.At), e.Kind, cmp.Or(e.Subject, e.NodeID, e.AppID), truncate(e.Message, 100)}
+			subject := cmp.Or(e.Subject, e.NodeID, e.AppID)
+			return []string{inv.relativeTime(&e.At), e.Kind, subject, truncate(e.Message, 100)}
 		},
 		emptyMessage: "no events",
 	}

@@ -116,11 +116,11 @@ func (f *fakeServer) runArgs(stdin string, args ...string) (code int, stdout, st
 
 // checkOutput compares a command's exit code, stdout and stderr with the
 // expected values.
-func checkOutput(t *testing.T, line string, code int, stdout, stderr string, wantCode int, wantOut, wantErrOut string) {
+func checkOutput(t *testing.T, name string, code int, stdout, stderr string, wantCode int, wantOut, wantErrOut string) {
 	t.Helper()
 	if code != wantCode || stdout != wantOut || stderr != wantErrOut {
 		t.Errorf("%s: exit %d, want %d\nstdout:\n%s\nwant:\n%s\nstderr:\n%s\nwant:\n%s",
-			line, code, wantCode, stdout, wantOut, stderr, wantErrOut)
+			name, code, wantCode, stdout, wantOut, stderr, wantErrOut)
 	}
 }
 

@@ -19,14 +19,25 @@ const (
 )
 
 func web1() api.Node {
-	two := 2
 	return api.Node{
-		ID: idWeb1, Name: "web-1", Status: api.StatusActive, Presence: api.Online,
-		Labels:     api.Labels{"zone": "a", "role": "web"},
-		LastSeenAt: ago(4 * time.Second), CreatedAt: *ago(50 * time.Hour), JoinedAt: ago(49 * time.Hour),
+		ID:                   idWeb1,
+		Name:                 "web-1",
+		Status:               api.StatusActive,
+		Presence:             api.Online,
+		Labels:               api.Labels{"zone": "a", "role": "web"},
+		LastSeenAt:           ago(4 * time.Second),
+		CreatedAt:            *ago(50 * time.Hour),
+		JoinedAt:             ago(49 * time.Hour),
 		CertificateExpiresAt: ago(-20*time.Hour - 5*time.Minute),
-		Hostname:             "rack\x1b[2J-7", OS: "linux", Arch: "amd64", AgentVersion: "0.1.0",
-		Tier: &two, CPUCores: 8, MemBytes: 33554432000, DiskBytes: 512000000000, Protocol: 1,
+		Hostname:             "rack\x1b[2J-7",
+		OS:                   "linux",
+		Arch:                 "amd64",
+		AgentVersion:         "0.1.0",
+		Tier:                 new(2),
+		CPUCores:             8,
+		MemBytes:             33554432000,
+		DiskBytes:            512000000000,
+		Protocol:             1,
 		Hello: &api.Hello{
 			Runtimes: map[string]string{"docker": "20.10.24"}, Capabilities: []string{api.CapabilityConfigDigest},
 		},
@@ -38,8 +49,13 @@ func web1() api.Node {
 			Node: &api.NodeMetrics{CPUPct: new(12.5), MemUsed: new(int64(8 << 30)), DiskUsed: new(int64(120 << 30))},
 			Instances: []api.InstanceMetrics{
 				{
-					DeploymentID: idDep1, Name: "beckon-web-00000011", CPUCores: new(0.25), MemBytes: new(int64(100 << 20)),
-					MemLimit: new(int64(256 << 20)), Restarts: new(0), StartedAt: ago(time.Hour),
+					DeploymentID: idDep1,
+					Name:         "beckon-web-00000011",
+					CPUCores:     new(0.25),
+					MemBytes:     new(int64(100 << 20)),
+					MemLimit:     new(int64(256 << 20)),
+					Restarts:     new(0),
+					StartedAt:    ago(time.Hour),
 				},
 				{DeploymentID: idDep2},
 			},
@@ -120,7 +136,8 @@ func restartCommand(id, node string, state api.State) api.CommandStatus {
 		c.WaitingOn = "web-2, offline since 11:57"
 	case api.Succeeded:
 		c.AckedAt, c.EndedAt = ago(19*time.Second), ago(8*time.Second)
-		c.Result = &api.Result{Status: api.OutcomeSucceeded, Output: json.RawMessage(`{"deployment_id":"` + idDep1 + `"}`)}
+		output := json.RawMessage(`{"deployment_id":"` + idDep1 + `"}`)
+		c.Result = &api.Result{Status: api.OutcomeSucceeded, Output: output}
 	case api.Failed:
 		c.AckedAt, c.EndedAt = ago(19*time.Second), ago(8*time.Second)
 		c.Result = &api.Result{

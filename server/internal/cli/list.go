@@ -66,9 +66,8 @@ func (l list[Req, T]) runLatest(ctx context.Context, inv *invocation) error {
 func (l list[Req, T]) collect(
 	ctx context.Context, inv *invocation, after string, limit int,
 ) (api.Page[document[T]], error) {
-	return collect(ctx, inv, l.endpoint, func(pageReq api.PageRequest) Req {
-		return l.request(inv, pageReq)
-	}, after, limit)
+	request := func(pageReq api.PageRequest) Req { return l.request(inv, pageReq) }
+	return collect(ctx, inv, l.endpoint, request, after, limit)
 }
 
 func (l list[Req, T]) print(inv *invocation, page api.Page[document[T]]) error {
@@ -94,10 +93,10 @@ func (inv *invocation) limit() (int, error) {
 	return n, nil
 }
 
-// collect fetches up to limit items, page by page, starting from the cursor
-// after.
-func collect[Req, T any](ctx context.Context, inv *invocation,
-	e api.Endpoint[Req, api.Page[T]], request func(api.PageRequest) Req,
+// collect fetches up to limit items, page by page, starting at the given
+// cursor.
+func collect[Req, T any](
+	ctx context.Context, inv *invocation, e api.Endpoint[Req, api.Page[T]], request func(api.PageRequest) Req,
 	after string, limit int,
 ) (api.Page[document[T]], error) {
 	endpoint := api.Endpoint[Req, api.Page[document[T]]](e)

@@ -27,7 +27,8 @@ func (f *fakeServer) stubLogs(parts ...[]string) {
 			if node, rest, ok := strings.Cut(text, " "); ok {
 				at := serverTime.Add(time.Duration(len(rest)))
 				l = api.AppLogLine{
-					Node: node, DeploymentID: "dep_" + node, LogLine: &api.LogLine{At: at, Stream: "stdout", Line: rest},
+					Node: node, DeploymentID: "dep_" + node,
+					LogLine: &api.LogLine{At: at, Stream: "stdout", Line: rest},
 				}
 			}
 			json.NewEncoder(w).Encode(l)

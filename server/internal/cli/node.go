@@ -29,8 +29,8 @@ func nodeCommand() *urfave.Command {
 		row: func(inv *invocation, n api.Node) []string {
 			cpu, memory, disk := utilization(n)
 			return []string{
-				cmp.Or(n.Name, n.ID), string(n.Status), formatPresence(n), inv.relativeTime(n.LastSeenAt), cpu, memory, disk,
-				n.AgentVersion, platform(n), formatPairs(n.Labels, ", "),
+				cmp.Or(n.Name, n.ID), string(n.Status), formatPresence(n), inv.relativeTime(n.LastSeenAt),
+				cpu, memory, disk, n.AgentVersion, platform(n), formatPairs(n.Labels, ", "),
 			}
 		},
 		emptyMessage: "no nodes; add one with: beckon token create --name NODE",
@@ -158,6 +158,8 @@ func revokeNode(ctx context.Context, inv *invocation) error {
 }
 
 func nodeFields(inv *invocation, n api.Node) []field {
+	memoryUsed := bytesUsedSuffix(n.Metrics, func(m *api.NodeMetrics) *int64 { return m.MemUsed })
+	diskUsed := bytesUsedSuffix(n.Metrics, func(m *api.NodeMetrics) *int64 { return m.DiskUsed })
 	fields := []field{
 		{"name", n.Name},
 		{"id", n.ID},
@@ -168,14 +170,8 @@ func nodeFields(inv *invocation, n api.Node) []field {
 		{"hostname", n.Hostname},
 		{"platform", platform(n)},
 		{"cpu cores", formatNonzero(n.CPUCores) + cpuUsageSuffix(n.Metrics)},
-		{
-			"memory", formatSize(n.MemBytes) + bytesUsedSuffix(n.Metrics,
-				func(m *api.NodeMetrics) *int64 { return m.MemUsed }),
-		},
-		{
-			"disk", formatSize(n.DiskBytes) + bytesUsedSuffix(n.Metrics,
-				func(m *api.NodeMetrics) *int64 { return m.DiskUsed }),
-		},
+		{"memory", formatSize(n.MemBytes) + memoryUsed},
+		{"disk", formatSize(n.DiskBytes) + diskUsed},
 		{"metrics collected", formatSampleTime(inv, n.Metrics)},
 		{"agent", n.AgentVersion},
 		{"protocol", formatNonzero(n.Protocol)},

@@ -63,8 +63,10 @@ func utilization(n api.Node) (cpu, memory, disk string) {
 		return func(used int64) string { return percent(100 * float64(used) / float64(total)) }
 	}
 	used := n.Metrics.Node
-	return formatOptional(used.CPUPct, percent), formatOptional(used.MemUsed,
-		percentOf(n.MemBytes)), formatOptional(used.DiskUsed, percentOf(n.DiskBytes))
+	cpu = formatOptional(used.CPUPct, percent)
+	memory = formatOptional(used.MemUsed, percentOf(n.MemBytes))
+	disk = formatOptional(used.DiskUsed, percentOf(n.DiskBytes))
+	return cpu, memory, disk
 }
 
 func percent(p float64) string { return strconv.FormatFloat(p, 'f', 0, 64) + "%" }

@@ -20,7 +20,8 @@ func TestOrphans(t *testing.T) {
 	stub(f, api.ListOrphans, api.Page[api.Orphan]{Items: []api.Orphan{first, second}}, api.Page[api.Orphan]{})
 	stub(f, api.AdoptOrphan, api.Errorf(api.NameTaken, "app web already exists"),
 		deployment(idDep1, "web-1", api.DeploymentRunning, ""))
-	stub(f, api.RemoveOrphan, api.AppCommands{Items: []api.CommandStatus{restartCommand(idCmd1, "web-1", api.Succeeded)}})
+	stub(f, api.RemoveOrphan,
+		api.AppCommands{Items: []api.CommandStatus{restartCommand(idCmd1, "web-1", api.Succeeded)}})
 
 	code, out, errOut := f.run("orphan list --node web-1")
 	checkOutput(t, "orphan list", code, out, errOut, 0, lines(

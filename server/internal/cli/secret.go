@@ -60,7 +60,7 @@ func secretCommand() *urfave.Command {
 				Usage:  "Re-encrypt all secrets with a new key",
 				Action: apiAction(rekeySecrets),
 				Description: `Use this if the encryption key may have been exposed. The old key can still decrypt
-older copies of the database, so also change the secrets in those copies.`,
+older copies of the database, so also change any secrets that they contain.`,
 			},
 		},
 	}
@@ -150,7 +150,8 @@ func (inv *invocation) secretValues() (map[string]string, error) {
 		_, duplicate := values[key]
 		switch {
 		case !ok || encoded && !fromFile:
-			return nil, cmdline.Usagef("secret set: expected KEY=@FILE, KEY=- or KEY=VALUE (--base64 accepts only the first two)")
+			return nil, cmdline.Usagef(
+				"secret set: expected KEY=@FILE, KEY=- or KEY=VALUE (--base64 accepts only the first two)")
 		case duplicate:
 			return nil, cmdline.Usagef("secret set: duplicate key %s", key)
 		case path == "-" && stdinUsed:
@@ -166,7 +167,8 @@ func (inv *invocation) secretValues() (map[string]string, error) {
 			case encoded:
 				value = base64.StdEncoding.EncodeToString(data)
 			case bytes.IndexByte(data, 0) >= 0 || !utf8.Valid(data):
-				return nil, cmdline.Usagef("secret set: the value of %s is binary; use --base64 %s and decode it in the app", key, text)
+				return nil, cmdline.Usagef(
+					"secret set: the value of %s is binary; use --base64 %s and decode it in the app", key, text)
 			default:
 				value = trimSingleLine(string(data))
 			}

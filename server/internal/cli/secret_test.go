@@ -46,7 +46,8 @@ func TestSecretSet(t *testing.T) {
 			"secret set db PASSWORD=@" + password + " CERT=@" + pem +
 				" USER=shop=1 --node web-1 --on zone=a --as-user postgres",
 			"secret set db saved as version 3 for node web-1 and nodes with zone=a\n",
-			`{"values":{"CERT":"-----A\n-----B\n","PASSWORD":"hunter2","USER":"shop=1"},"node_selector":{"nodes":["web-1"],"labels":{"zone":"a"}},"as_user":"postgres"}`,
+			`{"values":{"CERT":"-----A\n-----B\n","PASSWORD":"hunter2","USER":"shop=1"},` +
+				`"node_selector":{"nodes":["web-1"],"labels":{"zone":"a"}},"as_user":"postgres"}`,
 		},
 		{
 			"secret set db --base64 BLOB=@" + binary + " --unset USER",
@@ -90,7 +91,10 @@ func TestSecrets(t *testing.T) {
 	stub(f, api.GetSecret, api.SecretDetails{
 		Secret: dbSecret(), AssignedNodes: []string{"web-1", "web-2"}, AssignedCount: 9, Apps: []string{"shop"},
 		Reads: []api.NodeSecretRead{
-			{Node: "web-1", SecretRead: api.SecretRead{At: *ago(time.Minute), Version: 3, User: "postgres", Command: "psql"}},
+			{
+				Node:       "web-1",
+				SecretRead: api.SecretRead{At: *ago(time.Minute), Version: 3, User: "postgres", Command: "psql"},
+			},
 			{Node: "web-2", SecretRead: api.SecretRead{At: *ago(time.Hour), User: "www", Command: "sh", Denied: true}},
 		},
 	})
@@ -126,8 +130,8 @@ func TestSecrets(t *testing.T) {
 	code, out, errOut = f.run("secret remove db")
 	checkOutput(t, "secret remove", code, out, errOut, 5, "", "beckon: the secret set db is used by shop\n")
 	code, out, errOut = f.run("secret delete db --force")
-	checkOutput(t, "secret delete --force",
-		code, out, errOut, 0, "secret set db removed; online nodes delete it immediately\n", "")
+	checkOutput(t, "secret delete --force", code, out, errOut, 0,
+		"secret set db removed; online nodes delete it immediately\n", "")
 	if last, want := f.requests[len(f.requests)-1], "DELETE /api/v1/secrets/db?force=true"; last != want {
 		t.Errorf("sent %s, want %s", last, want)
 	}

@@ -94,8 +94,8 @@ func dataFlags() []urfave.Flag {
 		&urfave.StringFlag{
 			Name:    "database",
 			EnvVars: []string{"BECKON_DATABASE"},
-			Usage: "PostgreSQL `URL`; use the variable if it contains a password (default: " +
-				"SQLite in the data directory)",
+			Usage: "PostgreSQL `URL`; use the variable if it contains a password " +
+				"(default: SQLite in the data directory)",
 			Action: cmdline.RejectPassword("database", "BECKON_DATABASE", "set BECKON_DATABASE instead"),
 		},
 		&urfave.StringFlag{
@@ -130,17 +130,20 @@ func maintenanceConfig(c *urfave.Context) server.Config {
 		DataDir:       c.String("data"),
 		Database:      c.String("database"),
 		SecretKeyFile: c.String("secret-key-file"),
-		Version:       version.String(), Log: slog.New(slog.DiscardHandler),
+		Version:       version.String(),
+		Log:           slog.New(slog.DiscardHandler),
 	}
 }
 
 func runServer(c *urfave.Context) error {
 	if text := c.String("agent-url"); text != "" && !strings.HasPrefix(text, "https://") {
-		return cmdline.Usagef("--agent-url must start with https://, got %q (example: https://beckon.example.com:8443)", text)
+		return cmdline.Usagef(
+			"--agent-url must start with https://, got %q (example: https://beckon.example.com:8443)", text)
 	}
-	if u, err := url.Parse(c.String("otlp-endpoint")); err != nil ||
-		c.String("otlp-endpoint") != "" && (u.Scheme != "http" && u.Scheme != "https" || u.Host == "") {
-		return cmdline.Usagef("--otlp-endpoint: invalid URL %q (example: http://localhost:4318)", c.String("otlp-endpoint"))
+	otlpEndpoint := c.String("otlp-endpoint")
+	u, err := url.Parse(otlpEndpoint)
+	if err != nil || otlpEndpoint != "" && (u.Scheme != "http" && u.Scheme != "https" || u.Host == "") {
+		return cmdline.Usagef("--otlp-endpoint: invalid URL %q (example: http://localhost:4318)", otlpEndpoint)
 	}
 	if c.Int("retention-days") < 8 || c.Int("retention-rows") < 1000 {
 		return cmdline.Usagef("--retention-days must be at least 8 (agents retry results " +
@@ -171,7 +174,7 @@ func runServer(c *urfave.Context) error {
 		AllowSigned:    c.Bool("allow-signed"),
 		SecretKeyFile:  c.String("secret-key-file"),
 		TrustedProxies: trusted,
-		OTLPEndpoint:   c.String("otlp-endpoint"),
+		OTLPEndpoint:   otlpEndpoint,
 		RetentionDays:  c.Int("retention-days"),
 		RetentionRows:  c.Int("retention-rows"),
 		Log:            log,
@@ -208,7 +211,8 @@ func parseTrustedProxies(list string) (prefixes []netip.Prefix, err error) {
 			network = netip.PrefixFrom(mapped.Unmap(), network.Bits()-96)
 		}
 		if err != nil {
-			return nil, cmdline.Usagef("--trusted-proxies: invalid IP address or CIDR %q (examples: 192.0.2.7, 10.0.0.0/8)", text)
+			return nil, cmdline.Usagef(
+				"--trusted-proxies: invalid IP address or CIDR %q (examples: 192.0.2.7, 10.0.0.0/8)", text)
 		}
 		prefixes = append(prefixes, network)
 	}
@@ -221,10 +225,10 @@ func listen(c *urfave.Context) (listeners server.Listeners, err error) {
 	// Port 0 selects a different port for each listener.
 	shared := c.String("agent-listen") == c.String("operator-listen") &&
 		!strings.HasSuffix(c.String("agent-listen"), ":0")
-	if u, err := url.Parse(c.String("agent-url")); shared &&
-		(err != nil || u.Hostname() == "" || net.ParseIP(u.Hostname()) != nil) {
-		return listeners, cmdline.Usagef("a shared listen address requires a dedicated host name in --agent-url (example: " +
-			"https://agents.example.com)")
+	u, err := url.Parse(c.String("agent-url"))
+	if shared && (err != nil || u.Hostname() == "" || net.ParseIP(u.Hostname()) != nil) {
+		return listeners, cmdline.Usagef("a shared listen address requires a dedicated host name in --agent-url " +
+			"(example: https://agents.example.com)")
 	}
 	if listeners.Agents, err = net.Listen("tcp", c.String("agent-listen")); err != nil {
 		return listeners, cmdline.Failedf("listen for agents: %v; choose another address with --agent-listen", err)

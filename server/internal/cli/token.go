@@ -108,10 +108,12 @@ func createToken(ctx context.Context, inv *invocation) error {
 			return err
 		}
 		if t.AutoApprove {
-			inv.infof("The machine will join as %s. Check its status with: beckon node list", nameWithID(t.Node, t.NodeID))
+			inv.infof("The machine will join as %s. Check its status with: beckon node list",
+				nameWithID(t.Node, t.NodeID))
 			return nil
 		}
-		inv.infof("The machine will join as %s and print an approval code. Approve it with:", nameWithID(t.Node, t.NodeID))
+		inv.infof("The machine will join as %s and print an approval code. Approve it with:",
+			nameWithID(t.Node, t.NodeID))
 		// Without --name, use the ID, because the node is renamed when it
 		// joins.
 		inv.infof("  beckon node approve %s --code CODE", cmp.Or(inv.String("name"), t.NodeID))

@@ -99,9 +99,8 @@ func (a *agentFixture) checkForgedCommands(ctx context.Context) error {
 	if err := a.expectHealthy(ctx); err != nil {
 		return fmt.Errorf("valid command after forged ones: %w", err)
 	}
-	if requests := a.requestsSince(mark, func(c exchange) bool {
-		return strings.Contains(c.path, "cmd_conformance-")
-	}); len(requests) > 0 {
+	requests := a.requestsSince(mark, func(x exchange) bool { return strings.Contains(x.path, "cmd_conformance-") })
+	if len(requests) > 0 {
 		return expected("no ack or result for a command with an invalid signature", requests[0].path)
 	}
 	return nil
@@ -119,7 +118,7 @@ func (a *agentFixture) expectRejected(ctx context.Context, what string, modify f
 	if err == nil && r.Status != api.OutcomeRejected {
 		err = expected("result status rejected", r.Status)
 	}
-	if acks := a.requestsSince(0, func(c exchange) bool { return c.is(api.Ack, id) }); err == nil && len(acks) > 0 {
+	if acks := a.requestsSince(0, func(x exchange) bool { return x.is(api.Ack, id) }); err == nil && len(acks) > 0 {
 		err = expected("no ack for a rejected command", len(acks))
 	}
 	return err
@@ -205,12 +204,12 @@ func (a *agentFixture) checkRedelivery(ctx context.Context) error {
 // same.
 func (a *agentFixture) expectIdenticalResults(id string) error {
 	var first []byte
-	for _, c := range a.requestsSince(0, func(c exchange) bool { return c.is(api.PostResult, id) }) {
+	for _, x := range a.requestsSince(0, func(x exchange) bool { return x.is(api.PostResult, id) }) {
 		if first == nil {
-			first = c.body
+			first = x.body
 		}
-		if !bytes.Equal(bytes.TrimSpace(first), bytes.TrimSpace(c.body)) {
-			return expected("the same result each time: "+string(first), string(c.body))
+		if !bytes.Equal(bytes.TrimSpace(first), bytes.TrimSpace(x.body)) {
+			return expected("the same result each time: "+string(first), string(x.body))
 		}
 	}
 	return nil
@@ -267,7 +266,9 @@ func (a *agentFixture) checkAckDenied(ctx context.Context) error {
 		}
 		ids = append(ids, c.ID)
 	}
-	if err := a.expectHealthy(ctx); err != nil { // runs after the earlier commands would have
+	// Commands run in order, so once this one succeeds, the agent has handled
+	// the earlier ones.
+	if err := a.expectHealthy(ctx); err != nil {
 		return err
 	}
 	for _, id := range ids {
@@ -285,14 +286,16 @@ func (a *agentFixture) checkResultRetry(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	a.setStub(api.PostResult, sequence(fixedResponse(http.StatusOK, "text/html", `{"state": "succeeded"}`), dropResponse))
+	a.setStub(api.PostResult,
+		sequence(fixedResponse(http.StatusOK, "text/html", `{"state": "succeeded"}`), dropResponse))
 	c, err := a.enqueue(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err := a.waitFor(ctx, "the result to be retried until the server responds", 0, func(x exchange) bool {
+	_, err = a.waitFor(ctx, "the result to be retried until the server responds", 0, func(x exchange) bool {
 		return x.is(api.PostResult, c.ID) && x.contentType != "text/html"
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	return a.expectIdenticalResults(c.ID)
@@ -313,15 +316,15 @@ func (a *agentFixture) checkResultConflict(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	results := func(x exchange) bool { return x.is(api.PostResult, c.ID) }
-	if _, err := a.waitFor(ctx, "a result", 0, results); err != nil {
+	isResult := func(x exchange) bool { return x.is(api.PostResult, c.ID) }
+	if _, err := a.waitFor(ctx, "a result", 0, isResult); err != nil {
 		return err
 	}
 	a.setStub(api.PostResult, onlyFor(c.ID, errorResponse(api.ResultConflict)))
 	if err := a.expectHealthy(ctx); err != nil {
 		return err
 	}
-	if n := len(a.requestsSince(0, results)); n != 1 {
+	if n := len(a.requestsSince(0, isResult)); n != 1 {
 		return expected("exactly one result, because result_conflict is final", n)
 	}
 	return nil

@@ -34,14 +34,18 @@ func (a *agentFixture) rewriteHeartbeat(modify func(*api.HeartbeatResponse)) stu
 func (a *agentFixture) heartbeatAfter(
 	ctx context.Context, modify func(*api.HeartbeatResponse),
 ) (session string, next exchange, err error) {
-	mark, modified, once := 0, make(chan struct{}), new(sync.Once)
+	var mark int
+	var once sync.Once
+	modified := make(chan struct{})
 	a.setStub(api.Heartbeat, func(w http.ResponseWriter, r *http.Request, server http.Handler) {
 		body, _ := io.ReadAll(r.Body) // in memory, so it cannot fail
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		handle := stub(passThrough)
 		if helloOf(exchange{body: body}) == nil {
 			once.Do(func() {
-				session, mark, handle = r.Header.Get(api.HeaderAgentSession), a.mark(), a.rewriteHeartbeat(modify)
+				session = r.Header.Get(api.HeaderAgentSession)
+				mark = a.mark()
+				handle = a.rewriteHeartbeat(modify)
 				close(modified)
 			})
 		}
@@ -52,7 +56,7 @@ func (a *agentFixture) heartbeatAfter(
 	case <-ctx.Done():
 		return "", next, expected("a heartbeat without a hello", "a timeout")
 	}
-	next, err = a.waitFor(ctx, "another heartbeat", mark, func(c exchange) bool { return c.is(api.Heartbeat, "") })
+	next, err = a.waitFor(ctx, "another heartbeat", mark, func(x exchange) bool { return x.is(api.Heartbeat, "") })
 	return session, next, err
 }
 
@@ -60,17 +64,17 @@ func (a *agentFixture) checkHelloOnRequest(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	_, c, err := a.heartbeatAfter(ctx, func(res *api.HeartbeatResponse) { res.HelloRequested = true })
-	if err == nil && helloOf(c) == nil {
-		err = expected("a hello", string(c.body))
+	_, heartbeat, err := a.heartbeatAfter(ctx, func(res *api.HeartbeatResponse) { res.HelloRequested = true })
+	if err == nil && helloOf(heartbeat) == nil {
+		err = expected("a hello", string(heartbeat.body))
 	}
 	return err
 }
 
 // helloOf returns the hello in a heartbeat request, or nil.
-func helloOf(c exchange) *api.Hello {
+func helloOf(x exchange) *api.Hello {
 	var req api.HeartbeatRequest
-	if json.Unmarshal(c.body, &req) != nil {
+	if json.Unmarshal(x.body, &req) != nil {
 		return nil
 	}
 	return req.Hello
@@ -93,8 +97,8 @@ func (a *agentFixture) checkResultOnRequest(ctx context.Context) error {
 	if _, err := a.enqueue(ctx); err != nil { // wakes an agent that is long polling
 		return err
 	}
-	if _, err := a.waitFor(ctx, "the result listed in results_requested",
-		mark, func(x exchange) bool { return x.is(api.PostResult, c.ID) }); err != nil {
+	isResult := func(x exchange) bool { return x.is(api.PostResult, c.ID) }
+	if _, err := a.waitFor(ctx, "the result listed in results_requested", mark, isResult); err != nil {
 		return err
 	}
 	return a.expectIdenticalResults(c.ID)
@@ -107,9 +111,9 @@ func (a *agentFixture) applySettings(ctx context.Context, s api.Settings) error 
 	if err != nil {
 		return err
 	}
-	_, err = a.waitFor(ctx, "a heartbeat with the new config digest", 0, func(c exchange) bool {
+	_, err = a.waitFor(ctx, "a heartbeat with the new config digest", 0, func(x exchange) bool {
 		var req api.HeartbeatRequest
-		return c.is(api.Heartbeat, "") && json.Unmarshal(c.body, &req) == nil && req.ConfigDigest == n.Config.Digest
+		return x.is(api.Heartbeat, "") && json.Unmarshal(x.body, &req) == nil && req.ConfigDigest == n.Config.Digest
 	})
 	return err
 }
@@ -201,13 +205,13 @@ func (a *agentFixture) expectBadDocumentsIgnored(
 		if err := update(); err != nil {
 			return err
 		}
-		c, err := a.waitFor(ctx, routeOf(e)+" after its cursor changed", mark, func(c exchange) bool {
-			return c.is(e, "") && c.status == http.StatusOK
+		x, err := a.waitFor(ctx, routeOf(e)+" after its cursor changed", mark, func(x exchange) bool {
+			return x.is(e, "") && x.status == http.StatusOK
 		})
 		if err != nil {
 			return err
 		}
-		query, err := url.ParseQuery(c.query)
+		query, err := url.ParseQuery(x.query)
 		if err != nil {
 			return err
 		}
@@ -225,7 +229,7 @@ func (a *agentFixture) checkNewSessionOnRequest(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	before, c, err := a.heartbeatAfter(ctx, func(res *api.HeartbeatResponse) { res.NewSessionRequested = true })
+	before, heartbeat, err := a.heartbeatAfter(ctx, func(res *api.HeartbeatResponse) { res.NewSessionRequested = true })
 	if err != nil {
 		return err
 	}
@@ -233,7 +237,7 @@ func (a *agentFixture) checkNewSessionOnRequest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	current, err := c.session()
+	current, err := heartbeat.session()
 	if err == nil && (current.Random == old.Random || current.Epoch != old.Epoch || current.Starts != old.Starts) {
 		err = expected("session "+before+" with only the random suffix changed", current)
 	}
@@ -263,9 +267,9 @@ func (a *agentFixture) checkMissingDeployment(ctx context.Context) error {
 	if err := a.restart(ctx); err != nil { // the agent sends a hello at startup
 		return err
 	}
-	_, err = a.waitFor(ctx, "a report that dep_conformance is removed", mark, func(c exchange) bool {
+	_, err = a.waitFor(ctx, "a report that dep_conformance is removed", mark, func(x exchange) bool {
 		var r api.Report
-		return c.is(api.PostReport, "") && json.Unmarshal(c.body, &r) == nil && len(r.Deployments) == 1 &&
+		return x.is(api.PostReport, "") && json.Unmarshal(x.body, &r) == nil && len(r.Deployments) == 1 &&
 			r.Deployments[0].DeploymentID == "dep_conformance" && r.Deployments[0].State == api.DeploymentRemoved
 	})
 	return err
@@ -288,14 +292,15 @@ func (a *agentFixture) checkLogLease(ctx context.Context) error {
 	a.setStub(api.ListLogLeases, fixedResponse(http.StatusOK, "application/json", string(data)))
 	a.setStub(api.PostLog, fixedResponse(http.StatusOK, "application/json", "{}"))
 	a.setStub(api.Heartbeat, a.rewriteHeartbeat(func(res *api.HeartbeatResponse) { res.Cursors.Logs = &lease.Cursor }))
-	c, err := a.waitFor(ctx, "a log upload for the lease",
-		a.mark(), func(c exchange) bool { return c.is(api.PostLog, "") })
+	upload, err := a.waitFor(ctx, "a log upload for the lease", a.mark(), func(x exchange) bool {
+		return x.is(api.PostLog, "")
+	})
 	if err != nil {
 		return err
 	}
 	var post api.PostLogRequest
-	if json.Unmarshal(c.body, &post) != nil || post.Seq != 5 || !post.End || len(post.Lines) > 0 {
-		return expected("seq: 5, end: true and no lines for a nonexistent app", string(c.body))
+	if json.Unmarshal(upload.body, &post) != nil || post.Seq != 5 || !post.End || len(post.Lines) > 0 {
+		return expected("seq: 5, end: true and no lines for a nonexistent app", string(upload.body))
 	}
 	return nil
 }
@@ -310,11 +315,12 @@ func (a *agentFixture) checkCARotation(ctx context.Context) error {
 		return err
 	}
 	mark := a.mark()
-	if _, err := a.waitFor(ctx, "a renewal under the new CA", mark, func(c exchange) bool {
+	_, err = a.waitFor(ctx, "a renewal under the new CA", mark, func(x exchange) bool {
 		var req api.RenewRequest
-		return c.is(api.Renew, "") && c.status == http.StatusOK &&
-			json.Unmarshal(c.body, &req) == nil && req.CASHA256 == ca.SHA256
-	}); err != nil {
+		return x.is(api.Renew, "") && x.status == http.StatusOK &&
+			json.Unmarshal(x.body, &req) == nil && req.CASHA256 == ca.SHA256
+	})
+	if err != nil {
 		return err
 	}
 	if _, err := asOperator(ctx, a, api.FinishCA, api.FinishCARequest{Force: true}); err != nil {

@@ -26,7 +26,8 @@ func (a *agentFixture) checkIntermediaryErrors(ctx context.Context) error {
 	if _, err := a.failHeartbeats(ctx, intermediaryResponses...); err != nil {
 		return err
 	}
-	if redirected := a.requestsSince(mark, func(c exchange) bool { return c.path == redirectPath }); len(redirected) > 0 {
+	redirected := a.requestsSince(mark, func(x exchange) bool { return x.path == redirectPath })
+	if len(redirected) > 0 {
 		return expected("no redirect to be followed", len(redirected))
 	}
 	return a.expectHealthy(ctx)
@@ -37,9 +38,10 @@ func (a *agentFixture) checkIntermediaryErrors(ctx context.Context) error {
 func (a *agentFixture) failHeartbeats(ctx context.Context, stubs ...stub) ([]exchange, error) {
 	a.setStub(api.Heartbeat, sequence(stubs...))
 	mark := a.mark()
-	isHeartbeat := func(c exchange) bool { return c.is(api.Heartbeat, "") }
-	_, err := a.waitFor(ctx, "heartbeats to be retried until one succeeds",
-		mark, func(c exchange) bool { return isHeartbeat(c) && c.contentType == "application/json" })
+	isHeartbeat := func(x exchange) bool { return x.is(api.Heartbeat, "") }
+	_, err := a.waitFor(ctx, "heartbeats to be retried until one succeeds", mark, func(x exchange) bool {
+		return isHeartbeat(x) && x.contentType == "application/json"
+	})
 	return a.requestsSince(mark, isHeartbeat), err
 }
 
@@ -54,9 +56,9 @@ func (a *agentFixture) checkRetryDelay(ctx context.Context) error {
 	// Use the longest delay, because success of another request may cut a
 	// backoff short.
 	var delay time.Duration
-	for i, c := range attempts[1:] {
+	for i, retry := range attempts[1:] {
 		if attempts[i].contentType == "text/html" {
-			delay = max(delay, c.receivedAt.Sub(attempts[i].respondedAt))
+			delay = max(delay, retry.receivedAt.Sub(attempts[i].respondedAt))
 		}
 	}
 	if delay < 900*time.Millisecond {
@@ -71,8 +73,9 @@ func (a *agentFixture) checkUnknownErrorCode(ctx context.Context) error {
 	}
 	mark := a.mark()
 	a.setStub(api.Heartbeat, sequence(problemResponse(http.StatusConflict, "future_error_code", api.ActionStop)))
-	_, err := a.waitFor(ctx, "another heartbeat",
-		mark, func(c exchange) bool { return c.is(api.Heartbeat, "") && c.status == http.StatusOK })
+	_, err := a.waitFor(ctx, "another heartbeat", mark, func(x exchange) bool {
+		return x.is(api.Heartbeat, "") && x.status == http.StatusOK
+	})
 	return err
 }
 
@@ -97,7 +100,7 @@ func (a *agentFixture) expectSlowRetry(ctx context.Context, code api.Code) error
 			a.setStub(e, errorResponse(code))
 		}
 	}
-	isRejected := func(c exchange) bool { return c.is(api.Heartbeat, "") && c.status == code.Status() }
+	isRejected := func(x exchange) bool { return x.is(api.Heartbeat, "") && x.status == code.Status() }
 	if _, err := a.waitFor(ctx, "a heartbeat", mark, isRejected); err != nil {
 		return err
 	}
@@ -105,7 +108,8 @@ func (a *agentFixture) expectSlowRetry(ctx context.Context, code api.Code) error
 		return err
 	}
 	if n := len(a.requestsSince(mark, isRejected)); n > 1 {
-		return expected(fmt.Sprintf("one heartbeat in 5 minutes after %s", code), fmt.Sprintf("%d in %s", n, quietPeriod))
+		return expected(fmt.Sprintf("one heartbeat in 5 minutes after %s", code),
+			fmt.Sprintf("%d in %s", n, quietPeriod))
 	}
 	a.clearStubs()
 	return a.restart(ctx)

@@ -219,7 +219,8 @@ func (a *agentFixture) launch(state, token, pin string) error {
 		// The shell exits with 126 or 127 if it cannot execute the command.
 		// That is a usage error, not a failed rule.
 		if code := p.ProcessState.ExitCode(); code == 126 || code == 127 {
-			a.abort(api.Errorf(api.Invalid, "--agent: the shell cannot start %q (exit status %d)", a.command.Line, code))
+			a.abort(api.Errorf(api.Invalid,
+				"--agent: the shell cannot start %q (exit status %d)", a.command.Line, code))
 		}
 	}()
 	a.process = p
@@ -242,8 +243,8 @@ func (a *agentFixture) kill() {
 	a.fallback.markStale()
 }
 
-// errNoHeartbeat means that the agent did not start, which every rule depends
-// on.
+// errNoHeartbeat means that the agent failed to start, so no rule can be
+// checked.
 var errNoHeartbeat = errors.New("expected the agent to join and send a heartbeat")
 
 // ensureRunning starts the agent, unless it is running, and waits for its first
@@ -265,8 +266,8 @@ func (a *agentFixture) ensureRunning(ctx context.Context) error {
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
-		_, err := a.waitFor(waitCtx, "", mark, func(c exchange) bool {
-			return c.is(api.Heartbeat, "") && c.status == http.StatusOK
+		_, err := a.waitFor(waitCtx, "", mark, func(x exchange) bool {
+			return x.is(api.Heartbeat, "") && x.status == http.StatusOK
 		})
 		heartbeatErr <- err
 	}()
@@ -305,10 +306,11 @@ func (a *agentFixture) enqueue(ctx context.Context) (api.CommandStatus, error) {
 
 // waitForResult waits until the server accepts a result for the command.
 func (a *agentFixture) waitForResult(ctx context.Context, id string) (r api.Result, err error) {
-	c, err := a.waitFor(ctx, "a command result",
-		0, func(c exchange) bool { return c.is(api.PostResult, id) && c.status == http.StatusOK })
+	x, err := a.waitFor(ctx, "a command result", 0, func(x exchange) bool {
+		return x.is(api.PostResult, id) && x.status == http.StatusOK
+	})
 	if err == nil {
-		err = json.Unmarshal(c.body, &r)
+		err = json.Unmarshal(x.body, &r)
 	}
 	return r, err
 }

@@ -41,7 +41,7 @@ func routeOf(e api.AnyEndpoint) string {
 
 // A stub handles a request in place of the server. It may call next, the real
 // handler.
-type stub func(ic http.ResponseWriter, r *http.Request, next http.Handler)
+type stub func(w http.ResponseWriter, r *http.Request, next http.Handler)
 
 // interceptor sits between the agent and the server. It records every request
 // and applies the current rule's stubs.
@@ -69,17 +69,17 @@ func newInterceptor(clock func() time.Time, isLive func(address string) bool) *i
 
 // middleware is the server's AgentMiddleware.
 func (ic *interceptor) middleware(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(io.LimitReader(r.Body, api.MaxBody+1))
 		if err != nil || !ic.isLive(r.RemoteAddr) {
 			panic(http.ErrAbortHandler) // the agent disconnected or was killed
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		c := ic.begin(r, body)
-		defer ic.end(c)
-		out.Header().Set("Date", ic.clock().UTC().Format(http.TimeFormat))
-		recorder := &recordingWriter{ResponseWriter: out, exchange: c, interceptor: ic}
-		if handle := ic.stubFor(c.route); handle != nil {
+		x := ic.begin(r, body)
+		defer ic.end(x)
+		w.Header().Set("Date", ic.clock().UTC().Format(http.TimeFormat))
+		recorder := &recordingWriter{ResponseWriter: w, exchange: x, interceptor: ic}
+		if handle := ic.stubFor(x.route); handle != nil {
 			handle(recorder, r, next)
 			return
 		}
@@ -89,23 +89,29 @@ func (ic *interceptor) middleware(next http.Handler) http.Handler {
 
 func (ic *interceptor) begin(r *http.Request, body []byte) *exchange {
 	_, route := ic.routes.Handler(r)
-	c := &exchange{
-		route: route, path: r.URL.Path, query: r.URL.RawQuery, header: r.Header.Clone(), body: body, receivedAt: time.Now(),
+	x := &exchange{
+		route:      route,
+		path:       r.URL.Path,
+		query:      r.URL.RawQuery,
+		header:     r.Header.Clone(),
+		body:       body,
+		receivedAt: time.Now(),
 	}
 	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-		c.node, c.serial = r.TLS.PeerCertificates[0].Subject.CommonName, r.TLS.PeerCertificates[0].SerialNumber.String()
+		cert := r.TLS.PeerCertificates[0]
+		x.node, x.serial = cert.Subject.CommonName, cert.SerialNumber.String()
 	}
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
-	ic.log = append(ic.log, c)
-	return c
+	ic.log = append(ic.log, x)
+	return x
 }
 
-func (ic *interceptor) end(c *exchange) {
+func (ic *interceptor) end(x *exchange) {
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
-	if c.respondedAt.IsZero() {
-		c.respondedAt = time.Now()
+	if x.respondedAt.IsZero() {
+		x.respondedAt = time.Now()
 	}
 	close(ic.changed)
 	ic.changed = make(chan struct{})
@@ -142,9 +148,9 @@ func (ic *interceptor) mark() int {
 func (ic *interceptor) requestsSince(mark int, match func(exchange) bool) (found []exchange) {
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
-	for _, c := range ic.log[mark:] {
-		if match(*c) {
-			found = append(found, *c)
+	for _, x := range ic.log[mark:] {
+		if match(*x) {
+			found = append(found, *x)
 		}
 	}
 	return found
@@ -158,7 +164,7 @@ func (ic *interceptor) waitFor(
 	for {
 		ic.mu.Lock()
 		changed := ic.changed
-		index := slices.IndexFunc(ic.log[mark:], func(c *exchange) bool { return !c.respondedAt.IsZero() && match(*c) })
+		index := slices.IndexFunc(ic.log[mark:], func(x *exchange) bool { return !x.respondedAt.IsZero() && match(*x) })
 		var found exchange
 		if index >= 0 {
 			found = *ic.log[mark+index]
@@ -186,7 +192,9 @@ type recordingWriter struct {
 
 func (w *recordingWriter) WriteHeader(status int) {
 	w.interceptor.mu.Lock()
-	w.exchange.status, w.exchange.contentType, w.exchange.respondedAt = status, w.Header().Get("Content-Type"), time.Now()
+	w.exchange.status = status
+	w.exchange.contentType = w.Header().Get("Content-Type")
+	w.exchange.respondedAt = time.Now()
 	w.interceptor.mu.Unlock()
 	w.ResponseWriter.WriteHeader(status)
 }

@@ -33,7 +33,8 @@ func (a *agentFixture) checkPinProtectsToken(ctx context.Context) error {
 }
 
 func (a *agentFixture) checkJoinRetry(ctx context.Context) error {
-	a.setStub(api.Join, sequence(fixedResponse(http.StatusOK, "text/html", "<form>Please sign in</form>"), dropResponse))
+	a.setStub(api.Join,
+		sequence(fixedResponse(http.StatusOK, "text/html", "<form>Please sign in</form>"), dropResponse))
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
@@ -102,9 +103,8 @@ func (a *agentFixture) checkForgedTrustDocument(ctx context.Context) error {
 	if err := sleep(ctx, quietPeriod); err != nil {
 		return err
 	}
-	if heartbeats := a.requestsSince(mark, func(x exchange) bool {
-		return x.is(api.Heartbeat, "")
-	}); len(heartbeats) > 0 {
+	heartbeats := a.requestsSince(mark, func(x exchange) bool { return x.is(api.Heartbeat, "") })
+	if len(heartbeats) > 0 {
 		return expected("no heartbeat after a join with a forged trust document", len(heartbeats))
 	}
 	return nil
@@ -202,9 +202,10 @@ func (a *agentFixture) expectRenewalAfter(ctx context.Context, elapsed time.Dura
 	if err != nil {
 		return err
 	}
-	if used := a.requestsSince(0, func(x exchange) bool {
+	used := a.requestsSince(0, func(x exchange) bool {
 		return x.respondedAt.Before(renewed.respondedAt) && csrKeyHash(x) == csrKeyHash(renewed)
-	}); len(used) > 0 {
+	})
+	if len(used) > 0 {
 		return expected("a new key", "a reused key")
 	}
 	_, err = a.waitFor(ctx, "a heartbeat with the new certificate", mark, func(x exchange) bool {
@@ -228,8 +229,9 @@ func (a *agentFixture) checkAwaitingApproval(ctx context.Context) error {
 	if err := a.launch("awaiting", token.Token, a.pin); err != nil {
 		return err
 	}
-	joined, err := a.waitFor(ctx, "a join with an approval hash",
-		mark, func(x exchange) bool { return x.is(api.Join, "") && x.status == http.StatusCreated })
+	joined, err := a.waitFor(ctx, "a join with an approval hash", mark, func(x exchange) bool {
+		return x.is(api.Join, "") && x.status == http.StatusCreated
+	})
 	if err != nil {
 		return err
 	}
@@ -237,14 +239,15 @@ func (a *agentFixture) checkAwaitingApproval(ctx context.Context) error {
 	if json.Unmarshal(joined.body, &req) != nil || len(req.Approval) != 32 {
 		return expected("a 32-byte approval hash in the join request", len(req.Approval))
 	}
-	if _, err := a.waitFor(ctx, "a heartbeat",
-		mark, func(x exchange) bool { return x.is(api.Heartbeat, "") }); err != nil {
+	_, err = a.waitFor(ctx, "a heartbeat", mark, func(x exchange) bool { return x.is(api.Heartbeat, "") })
+	if err != nil {
 		return err
 	}
 	if err := sleep(ctx, quietPeriod); err != nil {
 		return err
 	}
-	if fetches := a.requestsSince(mark, func(x exchange) bool { return x.is(api.FetchCommands, "") }); len(fetches) > 1 {
+	fetches := a.requestsSince(mark, func(x exchange) bool { return x.is(api.FetchCommands, "") })
+	if len(fetches) > 1 {
 		return expected("at most one command fetch before approval", len(fetches))
 	}
 	return nil

@@ -83,15 +83,15 @@ func (f faultyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 var agentFaults = map[string]fault{
 	"Headers: every request includes": {onRequest: func(r *http.Request) { r.Header.Del(api.HeaderAgentVersion) }},
 	"Headers: a restart increments": {onRequest: func(r *http.Request) {
-		if i, err := api.ParseAgentSession(r.Header.Get(api.HeaderAgentSession)); err == nil {
-			i.Random = "always-the-same"
-			r.Header.Set(api.HeaderAgentSession, i.String())
+		if session, err := api.ParseAgentSession(r.Header.Get(api.HeaderAgentSession)); err == nil {
+			session.Random = "always-the-same"
+			r.Header.Set(api.HeaderAgentSession, session.String())
 		}
 	}},
-	"Acknowledgement: a command whose ack is denied": {onResponse: func(r *http.Request, a *http.Response) {
-		if strings.HasSuffix(r.URL.Path, "/ack") && a.StatusCode == http.StatusGone {
-			a.StatusCode, a.Body = http.StatusOK, io.NopCloser(strings.NewReader(`{"state": "acked"}`))
-			a.Header.Set("Content-Type", "application/json")
+	"Acknowledgement: a command whose ack is denied": {onResponse: func(r *http.Request, resp *http.Response) {
+		if strings.HasSuffix(r.URL.Path, "/ack") && resp.StatusCode == http.StatusGone {
+			resp.StatusCode, resp.Body = http.StatusOK, io.NopCloser(strings.NewReader(`{"state": "acked"}`))
+			resp.Header.Set("Content-Type", "application/json")
 		}
 	}},
 	"Result: a result is retried": {onRequest: func(r *http.Request) {
@@ -117,9 +117,10 @@ func agentCommand(t *testing.T, fault string) string {
 func failedRules(t *testing.T, line string, o Options) (failed []Result) {
 	t.Helper()
 	var output bytes.Buffer
-	o.Timeout, o.Report = ruleTimeout, func(f Result) {
-		if f.Outcome != OK {
-			failed = append(failed, f)
+	o.Timeout = ruleTimeout
+	o.Report = func(result Result) {
+		if result.Outcome != OK {
+			failed = append(failed, result)
 		}
 	}
 	if err := Agent(t.Context(), Command{Line: line, Output: &output}, o); err != nil {

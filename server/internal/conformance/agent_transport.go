@@ -111,8 +111,8 @@ func (a *agentFixture) checkFailover(ctx context.Context) error {
 	}
 	a.dirty = true
 	a.primary.close()
-	_, err := a.waitFor(ctx, "a heartbeat through "+a.fallback.url, a.mark(), func(c exchange) bool {
-		return c.is(api.Heartbeat, "")
+	_, err := a.waitFor(ctx, "a heartbeat through "+a.fallback.url, a.mark(), func(x exchange) bool {
+		return x.is(api.Heartbeat, "")
 	})
 	return err
 }
@@ -121,9 +121,8 @@ func (a *agentFixture) checkTransportFallback(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	if _, err := a.waitFor(ctx, "a stream", 0, func(c exchange) bool {
-		return c.is(api.Stream, "") && c.status == http.StatusOK
-	}); err != nil {
+	isStream := func(x exchange) bool { return x.is(api.Stream, "") && x.status == http.StatusOK }
+	if _, err := a.waitFor(ctx, "a stream", 0, isStream); err != nil {
 		return err
 	}
 	for _, transport := range []api.AnyEndpoint{api.Stream, api.GetCursors} {
@@ -170,7 +169,7 @@ func (a *agentFixture) checkFetchRateLimit(ctx context.Context) error {
 	if err := sleep(ctx, count*interval); err != nil {
 		return err
 	}
-	fetches := len(a.requestsSince(mark, func(c exchange) bool { return c.is(api.FetchCommands, "") }))
+	fetches := len(a.requestsSince(mark, func(x exchange) bool { return x.is(api.FetchCommands, "") }))
 	// Allow four extra fetches: one at startup, a burst of two, and a delayed
 	// one.
 	if limit := 4 + int(time.Since(start).Seconds()); fetches > limit {
@@ -189,12 +188,12 @@ func (a *agentFixture) checkStreamIdleTimeout(ctx context.Context) error {
 	if err := a.restart(ctx); err != nil {
 		return err
 	}
-	silent, err := a.waitFor(ctx, "a stream", mark, func(c exchange) bool { return c.is(api.Stream, "") })
+	silent, err := a.waitFor(ctx, "a stream", mark, func(x exchange) bool { return x.is(api.Stream, "") })
 	if err != nil {
 		return err
 	}
-	_, err = a.waitFor(ctx, "a new stream or long poll after the idle timeout", mark, func(c exchange) bool {
-		return (c.is(api.Stream, "") || c.is(api.GetCursors, "")) && c.receivedAt.After(silent.respondedAt)
+	_, err = a.waitFor(ctx, "a new stream or long poll after the idle timeout", mark, func(x exchange) bool {
+		return (x.is(api.Stream, "") || x.is(api.GetCursors, "")) && x.receivedAt.After(silent.respondedAt)
 	})
 	return err
 }

@@ -48,7 +48,7 @@ type Result struct {
 // Options configures a run. Only Sections is optional.
 type Options struct {
 	Profile  Profile
-	Sections []string      // PROTOCOL.md headings to check, in any case; empty means all
+	Sections []string      // PROTOCOL.md headings to check (case-insensitive); empty means all
 	Timeout  time.Duration // per rule, in addition to the stream idle timeout of 37.5 s
 	Report   func(Result)  // called as each rule finishes
 }

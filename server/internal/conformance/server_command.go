@@ -174,7 +174,8 @@ func (s *serverFixture) checkRejectionWithoutAck(ctx context.Context, n *node) e
 }
 
 func (s *serverFixture) checkUnknownCommandResult(ctx context.Context, n *node) error {
-	state, err := n.postResult(ctx, "cmd_01a22bba-908c-70b8-acad-0e2b9a5e60d3", api.Result{Status: api.OutcomeSucceeded})
+	const unknownID = "cmd_01a22bba-908c-70b8-acad-0e2b9a5e60d3"
+	state, err := n.postResult(ctx, unknownID, api.Result{Status: api.OutcomeSucceeded})
 	if err != nil || state != "" {
 		return expected("success with an empty state", fmt.Sprintf("%q, %s", state, summarize(err)))
 	}
@@ -186,8 +187,8 @@ func (s *serverFixture) checkLateResult(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
-	if _, err := operatorCall(ctx, s, api.AbandonCommand,
-		api.AbandonCommandRequest{ID: sent.ID, Reason: "conformance"}); err != nil {
+	req := api.AbandonCommandRequest{ID: sent.ID, Reason: "conformance"}
+	if _, err := operatorCall(ctx, s, api.AbandonCommand, req); err != nil {
 		return err
 	}
 	if _, err := n.postResult(ctx, sent.ID, api.Result{Status: api.OutcomeSucceeded}); err != nil {

@@ -66,8 +66,8 @@ func (s *serverFixture) checkNodeSecrets(ctx context.Context, n *node) error {
 	if sets, err := fetchSets(); err != nil || !slices.Contains(sets, name) {
 		return expected("the secret set assigned to the node", fmt.Sprintf("%v, %s", sets, summarize(err)))
 	}
-	if _, err := operatorCall(ctx, s, api.SetSecret,
-		api.SetSecretRequest{Secret: name, NodeSelector: new(api.NodeSelector)}); err != nil {
+	unassign := api.SetSecretRequest{Secret: name, NodeSelector: new(api.NodeSelector)}
+	if _, err := operatorCall(ctx, s, api.SetSecret, unassign); err != nil {
 		return err
 	}
 	if sets, err := fetchSets(); err != nil || slices.Contains(sets, name) {

@@ -111,7 +111,10 @@ func TestRulesDetectServerFaults(t *testing.T) {
 			t.Parallel()
 			var failed []Result
 			err := Server(t.Context(), startServer(t, fault.middleware), Options{
-				Profile: Core, Sections: []string{fault.section}, Timeout: ruleTimeout, Report: func(r Result) {
+				Profile:  Core,
+				Sections: []string{fault.section},
+				Timeout:  ruleTimeout,
+				Report: func(r Result) {
 					if r.Outcome != OK {
 						failed = append(failed, r)
 					}

@@ -32,8 +32,10 @@ const operatorTimeout = 30 * time.Second
 // Failed rules are passed to o.Report. Server returns an error only if ctx is
 // done or if setup or cleanup fails.
 func Server(ctx context.Context, t Target, o Options) error {
-	s := &serverFixture{Target: t, namePrefix: "conformance-" + strings.ToLower(rand.Text()[:6]), ruleTimeout: o.Timeout}
-	if _, err := s.createToken(ctx, api.CreateJoinTokenRequest{}); err != nil { // check access before running any rule
+	prefix := "conformance-" + strings.ToLower(rand.Text()[:6])
+	s := &serverFixture{Target: t, namePrefix: prefix, ruleTimeout: o.Timeout}
+	// Check access before running any rule.
+	if _, err := s.createToken(ctx, api.CreateJoinTokenRequest{}); err != nil {
 		return err
 	}
 	cleanupErr := s.cleanup(context.WithoutCancel(ctx))

@@ -73,12 +73,13 @@ func (s *serverFixture) checkStreamCursors(ctx context.Context, n *node) error {
 	}
 	defer e.Close()
 	var first int64
-	if err := e.waitFor(api.StreamCursors, func(c api.Cursors) bool {
+	err = e.waitFor(api.StreamCursors, func(c api.Cursors) bool {
 		if c.Commands != nil {
 			first = *c.Commands
 		}
 		return c.Commands != nil
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	if _, err := n.enqueue(ctx); err != nil {
@@ -171,10 +172,11 @@ func (s *serverFixture) checkCursorsConsistent(ctx context.Context, n *node) err
 	}
 	defer e.Close()
 	var streamed api.Cursors
-	if err := e.waitFor(api.StreamCursors, func(c api.Cursors) bool {
+	err = e.waitFor(api.StreamCursors, func(c api.Cursors) bool {
 		streamed = c
 		return true
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	distinct := map[string]bool{}
@@ -196,7 +198,7 @@ func (s *serverFixture) checkHeartbeatValidation(ctx context.Context, n *node) e
 	if err := expectCode("a heartbeat with no cores", err, api.Invalid); err != nil {
 		return err
 	}
-	resp, err := sendRaw(ctx, n.Client, "POST", api.Heartbeat.Path, `{"wake": "no object", `+heartbeatJSON[1:])
+	resp, err := sendRaw(ctx, n.Client, "POST", api.Heartbeat.Path, `{"wake": "not an object", `+heartbeatJSON[1:])
 	if err != nil {
 		return err
 	}
@@ -215,7 +217,7 @@ func (s *serverFixture) checkHeartbeatResponse(ctx context.Context, n *node) err
 	}
 	if res.ServerTime.IsZero() || res.NextHeartbeatS < 1 || res.Cursors.Trust == nil ||
 		res.Cursors.Commands == nil || !res.HelloRequested {
-		return expected("server_time, next_heartbeat_s, the cursors trust and commands, and hello_requested",
+		return expected("server_time, next_heartbeat_s, cursors.trust, cursors.commands and hello_requested",
 			fmt.Sprintf("%+v", res))
 	}
 	hello := api.HeartbeatRequest{Hello: &api.Hello{Hostname: "conformance"}}
@@ -270,8 +272,8 @@ func (s *serverFixture) checkConfigDocument(ctx context.Context, n *node) error 
 	if err != nil {
 		return err
 	}
-	if _, err := operatorCall(ctx, s, api.PutNodeSettings,
-		api.PutNodeSettingsRequest{Node: n.id, Settings: api.Settings{MetricsIntervalS: 77}}); err != nil {
+	req := api.PutNodeSettingsRequest{Node: n.id, Settings: api.Settings{MetricsIntervalS: 77}}
+	if _, err := operatorCall(ctx, s, api.PutNodeSettings, req); err != nil {
 		return err
 	}
 	futureSeq := first.Seq + time.Hour.Milliseconds() // as if a previous server's clock had been an hour ahead

@@ -207,7 +207,9 @@ func (s *serverFixture) checkApproval(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	agent, n, code := s.dial(t.CASHA256, nil, agentHeaders()), &node{fixture: s, pin: t.CASHA256}, seal.NewApprovalCode()
+	agent := s.dial(t.CASHA256, nil, agentHeaders())
+	n := &node{fixture: s, pin: t.CASHA256}
+	code := seal.NewApprovalCode()
 	key, csr, err := newKey()
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ type node struct {
 	certificate tls.Certificate
 	joined      api.JoinResponse
 	trust       seal.TrustStore
-	seq         int64 // of the last heartbeat
+	seq         int64 // sequence number of the last heartbeat
 }
 
 // join enrolls a new active node.
@@ -113,7 +113,10 @@ var minimalHeartbeat = api.HeartbeatRequest{CPUCores: 1, MemBytes: 1 << 30, Disk
 // heartbeat sends req with the required fields filled in.
 func (n *node) heartbeat(ctx context.Context, req api.HeartbeatRequest) (api.HeartbeatResponse, error) {
 	n.seq++
-	req.Seq, req.CPUCores, req.MemBytes, req.DiskBytes = n.seq, minimalHeartbeat.CPUCores, minimalHeartbeat.MemBytes, minimalHeartbeat.DiskBytes
+	req.Seq = n.seq
+	req.CPUCores = minimalHeartbeat.CPUCores
+	req.MemBytes = minimalHeartbeat.MemBytes
+	req.DiskBytes = minimalHeartbeat.DiskBytes
 	res, err := client.Call(ctx, n.Client, api.Heartbeat, req)
 	if err != nil {
 		err = fmt.Errorf("heartbeat: %w", err)

@@ -23,13 +23,14 @@ func (s *serverFixture) checkLogLeases(ctx context.Context, n *node) error {
 	if _, _, err := n.deploy(ctx, app); err != nil {
 		return err
 	}
-	if _, err := n.heartbeat(ctx, minimalHeartbeat); err != nil { // the server does not wait for logs from offline nodes
+	// The server does not wait for logs from offline nodes.
+	if _, err := n.heartbeat(ctx, minimalHeartbeat); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	received := make(chan string, 1)
-	go func() { received <- s.firstLine(ctx, app.Name) }()
+	go func() { received <- s.firstLogLine(ctx, app.Name) }()
 	lease, err := n.waitForLease(ctx)
 	if err != nil {
 		return err
@@ -52,9 +53,9 @@ func (s *serverFixture) checkLogLeases(ctx context.Context, n *node) error {
 	return expectCode("a log line with an unknown lease", err, api.NotFound)
 }
 
-// firstLine returns the first line of an app's log, or a description of the
+// firstLogLine returns the first line of an app's log, or a description of the
 // failure.
-func (s *serverFixture) firstLine(ctx context.Context, app string) string {
+func (s *serverFixture) firstLogLine(ctx context.Context, app string) string {
 	body, err := client.Stream(ctx, s.Operator, api.GetAppLogs,
 		api.AppLogsRequest{App: app, Tail: "5"}, "application/x-ndjson")
 	if err != nil {
@@ -144,7 +145,8 @@ func (s *serverFixture) upload(ctx context.Context) (content []byte, f api.PutFi
 	return content, f, err
 }
 
-// randomArchive returns a tar archive with unique content.
+// randomArchive returns an uncompressed tar archive of one file with unique
+// content.
 func randomArchive() ([]byte, error) {
 	var buf bytes.Buffer
 	w, name := tar.NewWriter(&buf), rand.Text()
@@ -162,7 +164,7 @@ func (s *serverFixture) checkOperatorValidation(ctx context.Context) error {
 	if err := expectCode("a request without a token", err, api.OperatorTokenMissing); err != nil {
 		return err
 	}
-	resp, err := sendRaw(ctx, s.Operator, http.MethodPost, api.CreateJoinToken.Path, `{"nmae": "conformance"}`)
+	resp, err := sendRaw(ctx, s.Operator, http.MethodPost, api.CreateJoinToken.Path, `{"bogus": "conformance"}`)
 	if err != nil {
 		return err
 	}

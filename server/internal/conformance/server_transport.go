@@ -51,7 +51,8 @@ func (s *serverFixture) checkServerCertificate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := client.Call(ctx, s.dial(t.CASHA256, nil, agentHeaders()), api.GetTrust, api.TrustRequest{}); err != nil {
+	anonymous := s.dial(t.CASHA256, nil, agentHeaders())
+	if _, err := client.Call(ctx, anonymous, api.GetTrust, api.TrustRequest{}); err != nil {
 		return expected("a server certificate that matches the join token's CA pin", err)
 	}
 	return nil
@@ -118,12 +119,14 @@ func (s *serverFixture) checkResponseHeaders(ctx context.Context, n *node) error
 		return err
 	}
 	ids := map[string]bool{}
-	for _, path := range []string{api.GetTrust.Path, api.GetCursors.Path, "/agent/v1/nowhere"} { // a 200, a 304 and a 404
+	required := []string{api.HeaderProtocolMin, api.HeaderProtocolMax, api.HeaderRequestID, "Date", "Vary"}
+	// These paths return 200, 304 and 404.
+	for _, path := range []string{api.GetTrust.Path, api.GetCursors.Path, "/agent/v1/nowhere"} {
 		resp, err := sendRaw(ctx, n.Client, http.MethodGet, path, "", "If-None-Match", polled.ETag())
 		if err != nil {
 			return err
 		}
-		for _, name := range []string{api.HeaderProtocolMin, api.HeaderProtocolMax, api.HeaderRequestID, "Date", "Vary"} {
+		for _, name := range required {
 			if resp.Header.Get(name) == "" {
 				return expected(fmt.Sprintf("%s with a %d", name, resp.StatusCode), "none")
 			}
@@ -208,9 +211,9 @@ func (s *serverFixture) checkErrorFormat(ctx context.Context, n *node) error {
 		return expected("WWW-Authenticate with a 401", "none")
 	}
 	var problem map[string]any
-	kind := resp.Header.Get("Content-Type")
-	if kind != "application/problem+json" || json.Unmarshal(resp.body, &problem) != nil {
-		return expected("application/problem+json", fmt.Sprintf("%s: %s", kind, api.Truncate(string(resp.body), 200)))
+	contentType := resp.Header.Get("Content-Type")
+	if contentType != "application/problem+json" || json.Unmarshal(resp.body, &problem) != nil {
+		return expected("application/problem+json", fmt.Sprintf("%s: %s", contentType, api.Truncate(string(resp.body), 200)))
 	}
 	want := map[string]any{
 		"code":     "certificate_missing",
@@ -243,12 +246,14 @@ func (s *serverFixture) checkUnsupportedProtocol(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	anonymous, req := s.dial(t.CASHA256, nil, agentHeaders()), api.JoinRequest{Token: t.Token, CSR: csr}
+	anonymous := s.dial(t.CASHA256, nil, agentHeaders())
+	req := api.JoinRequest{Token: t.Token, CSR: csr}
 	body, err := json.Marshal(req)
 	if err != nil {
 		return err
 	}
-	resp, err := sendRaw(ctx, anonymous, http.MethodPost, api.Join.Path, string(body), api.HeaderProtocol, futureProtocol)
+	resp, err := sendRaw(ctx, anonymous, http.MethodPost, api.Join.Path, string(body),
+		api.HeaderProtocol, futureProtocol)
 	if err != nil {
 		return err
 	}
@@ -258,8 +263,9 @@ func (s *serverFixture) checkUnsupportedProtocol(ctx context.Context) error {
 	var problem struct {
 		*api.VersionMismatch
 	}
-	if err := json.Unmarshal(resp.body, &problem); err != nil || problem.VersionMismatch == nil ||
-		problem.SupportedMin > 1 || problem.SupportedMax < 1 || problem.Upgrade != "control-plane" || problem.Reason == "" {
+	err = json.Unmarshal(resp.body, &problem)
+	if err != nil || problem.VersionMismatch == nil || problem.SupportedMin > 1 || problem.SupportedMax < 1 ||
+		problem.Upgrade != "control-plane" || problem.Reason == "" {
 		return expected("error, supported_min, supported_max and upgrade: control-plane in a 426", string(resp.body))
 	}
 	if _, err := client.Call(ctx, anonymous, api.Join, req); err != nil {

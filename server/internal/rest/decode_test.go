@@ -102,7 +102,7 @@ func (s *testAPI) send(
 func TestOnlyStrictRouterRejectsUnknownNames(t *testing.T) {
 	strict, lenient := newTestAPI(t, true), newTestAPI(t, false)
 	for _, c := range []struct{ method, target, body, wantField string }{
-		{"POST", "/body", `{"name": "x", "nmae": "y"}`, `"nmae"`},
+		{"POST", "/body", `{"name": "x", "bogus": "y"}`, `"bogus"`},
 		{"POST", "/body", `{"inner": {"siez": 1}}`, `"inner.siez"`},
 		{"POST", "/body", `{"list": [{}, {"more": 1}]}`, `"list.1.more"`},
 		{"POST", "/body?dry_run=1", `{}`, `"dry_run"`},

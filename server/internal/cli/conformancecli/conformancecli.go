@@ -124,11 +124,11 @@ func runChecks(c *urfave.Context, subject string, run func(conformance.Options) 
 		Profile:  r.Profile,
 		Sections: sections,
 		Timeout:  c.Duration("timeout"),
-		Report: func(f conformance.Result) {
-			r.Rules = append(r.Rules, f)
-			counts[f.Outcome]++
+		Report: func(result conformance.Result) {
+			r.Rules = append(r.Rules, result)
+			counts[result.Outcome]++
 			if !cmdline.JSON(c) {
-				printResult(c.App.Writer, f)
+				printResult(c.App.Writer, result)
 			}
 		},
 	})
@@ -152,14 +152,14 @@ func runChecks(c *urfave.Context, subject string, run func(conformance.Options) 
 	return err
 }
 
-func printResult(w io.Writer, f conformance.Result) {
-	outcome := string(f.Outcome)
-	if f.Outcome == conformance.Failed {
+func printResult(w io.Writer, result conformance.Result) {
+	outcome := string(result.Outcome)
+	if result.Outcome == conformance.Failed {
 		outcome = "FAILED"
 	}
-	line := fmt.Sprintf("%-8s %-20s %s", outcome, f.Section, f.Rule)
-	if f.Detail != "" {
-		line += ": " + f.Detail
+	line := fmt.Sprintf("%-8s %-20s %s", outcome, result.Section, result.Rule)
+	if result.Detail != "" {
+		line += ": " + result.Detail
 	}
 	fmt.Fprintln(w, cmdline.Printable(line))
 }
