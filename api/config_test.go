@@ -23,7 +23,8 @@ func TestConfigDropsInvalidFields(t *testing.T) {
 		settings api.Settings
 		dropped  []string
 	}{
-		`{"tier": 1, "log_level": "debug", "metrics_interval_s": 60, "servers": ["https://a", "https://b:8443/base"]}`: {
+		`{"tier": 1, "log_level": "debug", "metrics_interval_s": 60, ` +
+			`"servers": ["https://a", "https://b:8443/base"]}`: {
 			full, nil,
 		},
 		`{}`:                                       {api.Settings{}, nil},

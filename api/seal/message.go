@@ -170,8 +170,8 @@ func bufferBody(body *io.ReadCloser) ([]byte, error) {
 	if len(data) > api.MaxBody {
 		return nil, api.Errorf(api.TooLarge, "the body is larger than %d bytes", api.MaxBody)
 	}
-	*body = http.NoBody
-	if len(data) > 0 { // NoBody avoids chunked encoding
+	*body = http.NoBody // avoids chunked encoding of an empty body
+	if len(data) > 0 {
 		*body = io.NopCloser(bytes.NewReader(data))
 	}
 	return data, nil

@@ -275,11 +275,17 @@ func generateTrust(t *testing.T) []trustCase {
 	return []trustCase{
 		{Name: "anonymous", Pin: PinOf(ca), Envelope: valid, TrustedPins: []Pin{PinOf(ca)}},
 		{
-			Name: "rotation, old pin", Pin: PinOf(ca), Envelope: rotating(cross), TrustedPins: []Pin{PinOf(next), PinOf(ca)},
+			Name:        "rotation, old pin",
+			Pin:         PinOf(ca),
+			Envelope:    rotating(cross),
+			TrustedPins: []Pin{PinOf(next), PinOf(ca)},
 		},
 		{Name: "rotation, new pin", Pin: PinOf(next), Envelope: rotating(cross), TrustedPins: []Pin{PinOf(next)}},
 		{
-			Name: "self-signed cross certificate", Pin: PinOf(ca), Envelope: rotating(next), TrustedPins: []Pin{PinOf(ca)},
+			Name:        "self-signed cross certificate",
+			Pin:         PinOf(ca),
+			Envelope:    rotating(next),
+			TrustedPins: []Pin{PinOf(ca)},
 		},
 		{Name: "wrong pin", Pin: PinOf(signing), Envelope: valid, Error: api.SignatureInvalid},
 		{
