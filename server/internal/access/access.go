@@ -33,7 +33,8 @@ func New(st *store.Store, hub *nudge.Hub, authority *pki.Authority, clock func()
 }
 
 const selectGrants = `
-	SELECT g.id, g.local_user, g.public_key, g.fingerprint, g.comment, g.options, g.nodes, g.labels, g.all_nodes, g.created_at, g.expires_at, g.revoked
+	SELECT g.id, g.local_user, g.public_key, g.fingerprint, g.comment, g.options,
+		g.nodes, g.labels, g.all_nodes, g.created_at, g.expires_at, g.revoked
 	FROM grants g `
 
 // scan returns a function that scans a grant and derives its state at now. The
@@ -70,14 +71,15 @@ func list(tx *store.Tx, where string, args ...any) ([]api.Grant, error) {
 // [api.AccessDocument]. The sequence number always exceeds req.After, so agents
 // accept the document even after the server is restored from a backup.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
-	caller, now := auth.CallerFrom(ctx).Node, s.clock().UTC()
+	nodeID, now := auth.CallerFrom(ctx).Node, s.clock().UTC()
 	document := api.AccessDocument{ServerTime: now, ValidUntil: now.Add(api.AccessDocumentTTL), Keys: []api.AccessKey{}}
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		n, err := node.Find(tx, caller)
+		n, err := node.Find(tx, nodeID)
 		if err != nil {
 			return err
 		}
-		if err := tx.QueryRow(`SELECT access_cursor FROM nodes WHERE id = $1`, n.ID).Scan(&document.Cursor); err != nil {
+		err = tx.QueryRow(`SELECT access_cursor FROM nodes WHERE id = $1`, n.ID).Scan(&document.Cursor)
+		if err != nil {
 			return fmt.Errorf("read access cursor: %w", err)
 		}
 		grants, err := list(tx, `
@@ -97,7 +99,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	if err != nil {
 		return e, fmt.Errorf("encode access document: %w", err)
 	}
-	return s.authority.Signer().Sign(seal.TagAccess, caller, max(now.UnixMilli(), req.After+1), data), nil
+	return s.authority.Signer().Sign(seal.TagAccess, nodeID, max(now.UnixMilli(), req.After+1), data), nil
 }
 
 func toAccessKey(g api.Grant) api.AccessKey {
@@ -116,9 +118,10 @@ func (s *Service) List(ctx context.Context, req api.ListGrantsRequest) (page api
 			limit = math.MaxInt32 // labels are matched below, not in SQL
 		}
 		grants, err := list(tx, `
-			WHERE ($1 = '' OR g.id < $1) AND ($2 = '' OR g.local_user = $2) AND ($3 OR g.expires_at > $4) AND ($5 = '' OR g.all_nodes
-				OR g.labels <> '{}' OR g.nodes LIKE '%' || $5 || '%')
-			ORDER BY g.id DESC LIMIT $6`, req.After, req.User, req.IncludeInactive, tx.Now.UnixMilli(), target.ID, limit)
+			WHERE ($1 = '' OR g.id < $1) AND ($2 = '' OR g.local_user = $2) AND ($3 OR g.expires_at > $4)
+				AND ($5 = '' OR g.all_nodes OR g.labels <> '{}' OR g.nodes LIKE '%' || $5 || '%')
+			ORDER BY g.id DESC LIMIT $6`,
+			req.After, req.User, req.IncludeInactive, tx.Now.UnixMilli(), target.ID, limit)
 		if err != nil {
 			return err
 		}

@@ -84,7 +84,8 @@ func cursor(t testing.TB, a *servertest.Agent) int64 {
 // A grant reaches exactly the nodes it selects, until it expires or is revoked.
 func TestGrantLifecycle(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		web := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
+		web := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}},
+			api.JoinRequest{})
 		db := f.Join(t, "db")
 		before := cursor(t, db)
 		byName := grant(t, f, api.CreateGrantRequest{
@@ -138,11 +139,12 @@ func TestGrantLifecycle(t *testing.T) {
 		if got := users(t, db); len(got) > 0 || cursor(t, db) == dbCursor || cursor(t, web) != webCursor {
 			t.Errorf("users on db after Revoke = %v, want none and only db's cursor changed", got)
 		}
-		if _, err := f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: byName.ID}); !errors.Is(err, api.NotFound) {
+		_, err = f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: byName.ID})
+		if !errors.Is(err, api.NotFound) {
 			t.Errorf("second Revoke() = %v, want NotFound", err)
 		}
-		if grants, err := f.Access.List(t.Context(), api.ListGrantsRequest{IncludeInactive: true}); err != nil ||
-			len(grants.Items) != 3 {
+		grants, err := f.Access.List(t.Context(), api.ListGrantsRequest{IncludeInactive: true})
+		if err != nil || len(grants.Items) != 3 {
 			t.Errorf("List(IncludeInactive) = %+v, %v; want three grants", grants, err)
 		}
 		f.Clock.Advance(31 * 24 * time.Hour)
@@ -236,7 +238,9 @@ func TestCreateRejectsInvalidGrants(t *testing.T) {
 		"unknown node":        func(r *api.CreateGrantRequest) { r.Nodes = []string{"nobody"} },
 		"revoked node":        func(r *api.CreateGrantRequest) { r.Nodes = []string{revoked.ID} },
 	} {
-		req := api.CreateGrantRequest{User: "deploy", Key: validKey, NodeSelector: api.NodeSelector{Nodes: []string{"web"}}}
+		req := api.CreateGrantRequest{
+			User: "deploy", Key: validKey, NodeSelector: api.NodeSelector{Nodes: []string{"web"}},
+		}
 		mutate(&req)
 		err := req.Validate()
 		if err == nil {
@@ -261,8 +265,10 @@ func TestTooManyGrants(t *testing.T) {
 	f.Join(t, "web")
 	other := f.Join(t, "other")
 	f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2500)
-		INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, nodes, labels, all_nodes, created_at, expires_at)
-		SELECT 'grant_' || i, 'u', 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA', '', '', '[]', '["' || $2 || '"]', '{}', FALSE, 1, $1 FROM n`,
+		INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options,
+			nodes, labels, all_nodes, created_at, expires_at)
+		SELECT 'grant_' || i, 'u', 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA',
+			'', '', '[]', '["' || $2 || '"]', '{}', FALSE, 1, $1 FROM n`,
 		f.Clock.Now().Add(time.Hour).UnixMilli(), other.ID)
 	grant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
 	req := api.CreateGrantRequest{User: "deploy", Key: newKey(t, ""), NodeSelector: api.NodeSelector{AllNodes: true}}
@@ -295,9 +301,8 @@ func TestRecordUses(t *testing.T) {
 			}
 		}
 		at := f.Clock.Now()
-		one, two := api.AccessUse{
-			ID: "e.1.r.1", GrantID: g.ID, At: at.Add(-time.Minute),
-		}, api.AccessUse{ID: "e.1.r.2", GrantID: g.ID, At: at}
+		one := api.AccessUse{ID: "e.1.r.1", GrantID: g.ID, At: at.Add(-time.Minute)}
+		two := api.AccessUse{ID: "e.1.r.2", GrantID: g.ID, At: at}
 		report(web, one, two, api.AccessUse{ID: "e.1.r.3", GrantID: "grant_other", At: at})
 		report(web, one, two)
 		report(db, one)

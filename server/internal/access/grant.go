@@ -33,7 +33,8 @@ func (s *Service) Create(ctx context.Context, req api.CreateGrantRequest) (creat
 		}
 		id := tx.NewID("grant")
 		_, err = tx.Exec(`
-			INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, nodes, labels, all_nodes, created_at, expires_at)
+			INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options,
+				nodes, labels, all_nodes, created_at, expires_at)
 			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`,
 			id, req.User, strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key))),
 			ssh.FingerprintSHA256(key), comment, store.JSON(req.Options),
@@ -101,12 +102,11 @@ func checkSize(tx *store.Tx, added api.Grant) error {
 		if !n.Matches(added.NodeSelector) {
 			continue
 		}
-		if bytes := encodedSize(grants, func(g api.Grant) bool {
-			return n.Matches(g.NodeSelector)
-		}); bytes > api.MaxAccessBytes {
+		size := encodedSize(grants, func(g api.Grant) bool { return n.Matches(g.NodeSelector) })
+		if size > api.MaxAccessBytes {
 			return api.Errorf(api.TooLarge,
 				"grants for node %s would total %d bytes; the limit is %d, so revoke some first",
-				n.Name, bytes, api.MaxAccessBytes)
+				n.Name, size, api.MaxAccessBytes)
 		}
 	}
 	return nil

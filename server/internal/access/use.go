@@ -28,9 +28,9 @@ const eventCooldown = time.Hour
 // RecordUses handles [api.PostAccessLog]. It ignores duplicate entries and
 // those for grants that do not select the calling node.
 func (s *Service) RecordUses(ctx context.Context, req api.AccessLogRequest) (res api.AccessLogResponse, err error) {
-	caller := auth.CallerFrom(ctx).Node
+	nodeID := auth.CallerFrom(ctx).Node
 	return res, s.store.Update(ctx, func(tx *store.Tx) error {
-		n, err := node.Find(tx, caller)
+		n, err := node.Find(tx, nodeID)
 		if err != nil {
 			return err
 		}
@@ -47,7 +47,8 @@ func (s *Service) RecordUses(ctx context.Context, req api.AccessLogRequest) (res
 			}
 		}
 		_, err = tx.Exec(`
-			DELETE FROM grant_uses WHERE node_id = $1 AND id <= (SELECT id FROM grant_uses WHERE node_id = $1 ORDER BY id DESC LIMIT 1 OFFSET $2)`,
+			DELETE FROM grant_uses WHERE node_id = $1
+				AND id <= (SELECT id FROM grant_uses WHERE node_id = $1 ORDER BY id DESC LIMIT 1 OFFSET $2)`,
 			n.ID, maxUses)
 		return err
 	})
@@ -61,7 +62,9 @@ func recordUse(tx *store.Tx, n node.Row, g api.Grant, u api.AccessUse) error {
 		return fmt.Errorf("check recent grant uses: %w", err)
 	}
 	inserted, err := tx.Changed(`
-		INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at) VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (node_id, entry_id) DO NOTHING`,
+		INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at)
+		VALUES ($1, $2, $3, $4, $5, $6)
+		ON CONFLICT (node_id, entry_id) DO NOTHING`,
 		tx.NewID("use"), n.ID, u.ID, g.ID, tx.ClampMillis(u.At), tx.Now.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("store grant use: %w", err)
@@ -76,7 +79,8 @@ func recordUse(tx *store.Tx, n node.Row, g api.Grant, u api.AccessUse) error {
 func loadLastUse(tx *store.Tx, g *api.Grant) error {
 	var at int64
 	err := tx.QueryRow(`
-		SELECT u.at, n.name FROM grant_uses u JOIN nodes n ON n.id = u.node_id WHERE u.grant_id = $1 ORDER BY u.at DESC, u.id DESC LIMIT 1`, g.ID).
+		SELECT u.at, n.name FROM grant_uses u JOIN nodes n ON n.id = u.node_id
+		WHERE u.grant_id = $1 ORDER BY u.at DESC, u.id DESC LIMIT 1`, g.ID).
 		Scan(&at, &g.LastUsedNode)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil
@@ -115,7 +119,8 @@ func (s *Service) Sweep(ctx context.Context) error {
 	return s.store.Update(ctx, func(tx *store.Tx) error {
 		cutoff := tx.Now.Add(-retention).UnixMilli()
 		for _, query := range []string{
-			`DELETE FROM grant_uses WHERE received_at < $1 OR grant_id IN (SELECT id FROM grants WHERE expires_at < $1)`,
+			`DELETE FROM grant_uses
+			WHERE received_at < $1 OR grant_id IN (SELECT id FROM grants WHERE expires_at < $1)`,
 			`DELETE FROM grants WHERE expires_at < $1`,
 		} {
 			if _, err := tx.Exec(query, cutoff); err != nil {

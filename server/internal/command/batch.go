@@ -40,8 +40,8 @@ func (s *Service) CreateBatch(
 		id = tx.NewID("bat")
 		source := originFrom(tx.CallerContext())
 		_, err := tx.Exec(`
-			INSERT INTO batches (id, kind, payload, labels, ttl_ms, max_parallel, max_failures, late_joiners, state, created_at,
-				requested_by, parent_trace, trace_state)
+			INSERT INTO batches (id, kind, payload, labels, ttl_ms, max_parallel, max_failures, late_joiners,
+				state, created_at, requested_by, parent_trace, trace_state)
 			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, 'running', $9, $10, $11, $12)`,
 			id, req.Kind, string(req.Payload), store.JSON(req.Labels), ttl.Milliseconds(),
 			req.MaxParallel, req.MaxFailures, req.LateJoiners, millis(tx.Now),
@@ -200,7 +200,9 @@ func (s *Service) setBatchState(tx *store.Tx, b api.Batch, to api.BatchState) er
 	}
 	tx.After(func() { s.hub.Nudge(b.ID) })
 	return event.Record(tx, api.Event{
-		Kind: "batch_" + string(to), Subject: b.ID, Message: fmt.Sprintf("%d of %d nodes failed", b.Failures(), b.Nodes),
+		Kind:    "batch_" + string(to),
+		Subject: b.ID,
+		Message: fmt.Sprintf("%d of %d nodes failed", b.Failures(), b.Nodes),
 	})
 }
 
@@ -230,13 +232,15 @@ func (s *Service) enqueueNext(tx *store.Tx, b api.Batch, n int, o options) error
 		_, err = s.enqueue(tx, row, k, b.Payload, o)
 		if apiErr, ok := errors.AsType[*api.Error](err); ok { // for example, a revoked node or a tier too low
 			state = api.Rejected
-			err = event.Record(tx, api.Event{Kind: "batch_node_skipped", NodeID: id, Subject: b.ID, Message: apiErr.Detail})
+			err = event.Record(tx, api.Event{
+				Kind: "batch_node_skipped", NodeID: id, Subject: b.ID, Message: apiErr.Detail,
+			})
 		}
 		if err != nil {
 			return err
 		}
-		if _, err := tx.Exec(`UPDATE batch_nodes SET state = $3 WHERE batch_id = $1 AND node_id = $2`,
-			b.ID, id, state); err != nil {
+		_, err = tx.Exec(`UPDATE batch_nodes SET state = $3 WHERE batch_id = $1 AND node_id = $2`, b.ID, id, state)
+		if err != nil {
 			return fmt.Errorf("update batch node: %w", err)
 		}
 	}
@@ -249,14 +253,14 @@ func (s *Service) updateBatch(tx *store.Tx, c Command, to api.State) error {
 	if c.BatchID == "" {
 		return nil
 	}
-	if _, err := tx.Exec(`UPDATE batch_nodes SET state = $3 WHERE batch_id = $1 AND node_id = $2`,
-		c.BatchID, c.NodeID, to); err != nil {
+	_, err := tx.Exec(`UPDATE batch_nodes SET state = $3 WHERE batch_id = $1 AND node_id = $2`, c.BatchID, c.NodeID, to)
+	if err != nil {
 		return fmt.Errorf("update batch node: %w", err)
 	}
 	if !to.Terminal() {
 		return nil
 	}
-	_, err := s.stepBatch(tx, c.BatchID) // Advance runs any further steps
+	_, err = s.stepBatch(tx, c.BatchID) // Advance runs any further steps
 	return err
 }
 
@@ -272,7 +276,8 @@ func (s *Service) GetBatch(ctx context.Context, req api.BatchRequest) (b api.Bat
 // ListBatches implements [api.ListBatches].
 func (s *Service) ListBatches(ctx context.Context, req api.ListBatchesRequest) (page api.Page[api.Batch], err error) {
 	err = s.store.View(ctx, func(tx *store.Tx) error {
-		batches, err := listBatches(tx, `WHERE $1 = '' OR id < $1 ORDER BY id DESC LIMIT $2`, req.After, req.PageLimit()+1)
+		batches, err := listBatches(tx, `WHERE $1 = '' OR id < $1 ORDER BY id DESC LIMIT $2`,
+			req.After, req.PageLimit()+1)
 		if err != nil {
 			return err
 		}
@@ -307,7 +312,8 @@ func (s *Service) CancelBatch(ctx context.Context, req api.ChangeBatchRequest) (
 		if err := s.setBatchState(tx, b, api.BatchCanceled); err != nil {
 			return err
 		}
-		return s.forEach(tx, s.cancel, `WHERE c.batch_id = $1 AND c.state IN ('queued', 'delivered') ORDER BY c.id`, b.ID)
+		return s.forEach(tx, s.cancel,
+			`WHERE c.batch_id = $1 AND c.state IN ('queued', 'delivered') ORDER BY c.id`, b.ID)
 	})
 	if err != nil {
 		return b, err
@@ -353,7 +359,8 @@ func getBatch(tx *store.Tx, id string) (b api.Batch, err error) {
 
 func listBatches(tx *store.Tx, where string, args ...any) ([]api.Batch, error) {
 	rows, err := tx.Query(`
-		SELECT id, kind, payload, labels, max_parallel, max_failures, late_joiners, state, created_at, ended_at FROM batches `+where, args...)
+		SELECT id, kind, payload, labels, max_parallel, max_failures, late_joiners, state, created_at, ended_at
+		FROM batches `+where, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list batches: %w", err)
 	}

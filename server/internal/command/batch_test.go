@@ -15,10 +15,8 @@ import (
 // unlabeled node.
 func joinWebNodes(t *testing.T, f *servertest.Fleet, n int) (agents []*servertest.Agent) {
 	for i := range n {
-		agents = append(agents,
-			f.JoinWith(t, api.CreateJoinTokenRequest{
-				Name: fmt.Sprintf("web-%02d", i), Labels: api.Labels{"role": "web"},
-			}, api.JoinRequest{}))
+		token := api.CreateJoinTokenRequest{Name: fmt.Sprintf("web-%02d", i), Labels: api.Labels{"role": "web"}}
+		agents = append(agents, f.JoinWith(t, token, api.JoinRequest{}))
 	}
 	f.Join(t, "other")
 	return agents
@@ -28,7 +26,9 @@ func joinWebNodes(t *testing.T, f *servertest.Fleet, n int) (agents []*servertes
 // role=web.
 func createStopBatch(t *testing.T, f *servertest.Fleet, req api.CreateBatchRequest) api.Batch {
 	t.Helper()
-	req.Labels, req.Kind, req.Payload = api.Labels{"role": "web"}, "stop", json.RawMessage(`{"app_id": "app_1", "app": "web"}`)
+	req.Labels = api.Labels{"role": "web"}
+	req.Kind = "stop"
+	req.Payload = json.RawMessage(`{"app_id": "app_1", "app": "web"}`)
 	b, err := f.Commands.CreateBatch(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +85,8 @@ func TestBatchRespectsMaxParallel(t *testing.T) {
 			for _, a := range agents {
 				done += runPending(t, a, api.OutcomeSucceeded)
 				current := getBatch(t, f, b.ID)
-				if open := current.Nodes - current.Waiting - current.Commands[api.Succeeded]; open > 2 || current.Nodes != 5 {
+				open := current.Nodes - current.Waiting - current.Commands[api.Succeeded]
+				if open > 2 || current.Nodes != 5 {
 					t.Fatalf("got %d open commands and %d nodes, want at most 2 and exactly 5", open, current.Nodes)
 				}
 			}
@@ -162,8 +163,8 @@ func TestCancelBatch(t *testing.T) {
 func TestBatchIncludesLateJoiners(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		joinWebNodes(t, f, 2)
-		with, without := createStopBatch(t, f,
-			api.CreateBatchRequest{LateJoiners: true}), createStopBatch(t, f, api.CreateBatchRequest{})
+		with := createStopBatch(t, f, api.CreateBatchRequest{LateJoiners: true})
+		without := createStopBatch(t, f, api.CreateBatchRequest{})
 		f.JoinWith(t, api.CreateJoinTokenRequest{Name: "late", Labels: api.Labels{"role": "web", "zone": "a"}},
 			api.JoinRequest{})
 		for range 2 {
@@ -174,7 +175,9 @@ func TestBatchIncludesLateJoiners(t *testing.T) {
 		wantBatch(t, getBatch(t, f, with.ID), api.BatchRunning, 0, map[api.State]int{api.Queued: 3})
 		wantBatch(t, getBatch(t, f, without.ID), api.BatchRunning, 0, map[api.State]int{api.Queued: 2})
 		_, err := f.Commands.CreateBatch(t.Context(), api.CreateBatchRequest{
-			Labels: api.Labels{"role": "none"}, Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
+			Labels:  api.Labels{"role": "none"},
+			Kind:    "stop",
+			Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
 		})
 		servertest.WantCode(t, "no matching nodes", err, api.NoNodeMatches)
 		page, err := f.Commands.ListBatches(t.Context(), api.ListBatchesRequest{PageRequest: api.PageRequest{Limit: 1}})
@@ -202,8 +205,8 @@ func TestFinishedBatchIgnoresLateJoiners(t *testing.T) {
 func TestFailingBatchDoesNotBlockOthers(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		joinWebNodes(t, f, 2)
-		stuck, healthy := createStopBatch(t, f,
-			api.CreateBatchRequest{MaxParallel: 1}), createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1})
+		stuck := createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1})
+		healthy := createStopBatch(t, f, api.CreateBatchRequest{MaxParallel: 1})
 		f.Exec(t, `UPDATE batches SET max_parallel = 0`)
 		f.Exec(t, `UPDATE batches SET kind = 'unsupported' WHERE id = $1`, stuck.ID)
 		if err := f.Commands.Advance(t.Context()); err == nil {

@@ -39,10 +39,6 @@ type Observer interface {
 	// new one. result is nil unless the agent reported one. It is also called
 	// for a late result, in which case c.State is already terminal and does not
 	// change.
-	// 116-117=        SELECT c.id, c.node_id, n.name, c.kind, c.seq, c.payload,
-	// c.app_id, c.batch_id,
-	//		c.state, c.reason, c.created_at, c.expires_at, c.start_by,
-	//		c.delivered_at, c.acked_at, c.acked_by, c.ended_at, c.result, c.late_result,
 	CommandChanged(tx *store.Tx, c Command, to api.State, result *api.Result) error
 }
 
@@ -118,7 +114,8 @@ type Command struct {
 const isOpen = `c.state IN ('queued', 'delivered', 'acked')`
 
 const selectCommands = `
-	SELECT c.id, c.node_id, n.name, c.kind, c.seq, c.payload, c.app_id, c.batch_id, c.state, c.reason, c.created_at, c.expires_at, c.start_by,
+	SELECT c.id, c.node_id, n.name, c.kind, c.seq, c.payload, c.app_id, c.batch_id,
+		c.state, c.reason, c.created_at, c.expires_at, c.start_by,
 		c.delivered_at, c.acked_at, c.acked_by, c.ended_at, c.result, c.late_result,
 		c.requested_by, c.trace, c.parent_trace, c.trace_state
 	FROM commands c JOIN nodes n ON n.id = c.node_id `

@@ -97,8 +97,8 @@ func (s *Service) pendingPage(
 // expired, ordered by seq.
 func (s *Service) listPending(tx *store.Tx, nodeID string, after int64, limit int) ([]Command, error) {
 	rows, err := tx.Query(selectCommands+`
-		WHERE c.node_id = $1 AND `+isOpen+
-		` AND c.state <> 'acked' AND c.seq > $2 AND c.expires_at > $3 ORDER BY c.seq LIMIT $4`,
+		WHERE c.node_id = $1 AND `+isOpen+` AND c.state <> 'acked' AND c.seq > $2 AND c.expires_at > $3
+		ORDER BY c.seq LIMIT $4`,
 		nodeID, after, millis(tx.Now), limit)
 	if err != nil {
 		return nil, fmt.Errorf("list commands: %w", err)
@@ -308,11 +308,11 @@ func sameResult(stored, received string) bool { return stored != "" && stored ==
 // saveLateResult stores the result of a lost or abandoned command. The state
 // does not change, because terminal states are final.
 func (s *Service) saveLateResult(tx *store.Tx, c Command, r api.Result, encoded string) error {
-	if _, err := tx.Exec(`UPDATE commands SET late_result = $2 WHERE id = $1 AND late_result = ''`,
-		c.ID, encoded); err != nil {
+	_, err := tx.Exec(`UPDATE commands SET late_result = $2 WHERE id = $1 AND late_result = ''`, c.ID, encoded)
+	if err != nil {
 		return fmt.Errorf("store late result: %w", err)
 	}
-	err := event.Record(tx, api.Event{
+	err = event.Record(tx, api.Event{
 		Kind: "command_late_result", NodeID: c.NodeID, AppID: c.AppID, Subject: c.ID, Message: string(r.Status),
 	})
 	if err != nil {

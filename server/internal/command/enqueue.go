@@ -109,8 +109,8 @@ func (s *Service) enqueue(
 		return "", api.Errorf(api.TooLarge, "encoded command is %d bytes; the limit is %d", len(item), maxItemBytes)
 	}
 	_, err = tx.Exec(`
-		INSERT INTO commands (id, node_id, seq, kind, payload, app_id, batch_id, state, created_at, expires_at, start_by,
-			requested_by, trace, parent_trace, trace_state)
+		INSERT INTO commands (id, node_id, seq, kind, payload, app_id, batch_id, state,
+			created_at, expires_at, start_by, requested_by, trace, parent_trace, trace_state)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)`,
 		c.ID, c.NodeID, c.Seq, c.Kind, c.Payload, appID, o.batchID, c.State, c.CreatedAt, c.ExpiresAt, c.StartBy,
 		c.RequestedBy, c.Trace.Parent, c.ParentTrace.Parent, c.Trace.State)
@@ -167,7 +167,8 @@ func (s *Service) bumpCursor(tx *store.Tx, nodeID string) error {
 // never been used. Otherwise a restored cursor could reach a value that an
 // agent has already seen, and the agent would miss the change.
 func BumpCursorsAfterRestore(tx *store.Tx) error {
-	if _, err := tx.Exec(`UPDATE nodes SET commands_cursor = $1 WHERE commands_cursor < $1`, millis(tx.Now)); err != nil {
+	_, err := tx.Exec(`UPDATE nodes SET commands_cursor = $1 WHERE commands_cursor < $1`, millis(tx.Now))
+	if err != nil {
 		return fmt.Errorf("advance commands cursors: %w", err)
 	}
 	return nil

@@ -89,7 +89,7 @@ func TestAckIsInherited(t *testing.T) {
 		}{
 			{"e1", 2, "r2", ""},
 			{"e1", 2, "r2", ""},
-			{"e1", 2, "twin", api.AckedElsewhere},
+			{"e1", 2, "clone", api.AckedElsewhere},
 			{"e1", 1, "r1", api.AckedElsewhere},
 			{"e2", 3, "r3", api.AckedElsewhere},
 			{"e1", 3, "r3", ""},
@@ -183,7 +183,9 @@ func TestLostCommandAcceptsOneLateResult(t *testing.T) {
 		a.LoseJournal(t)
 		ended := f.CommandStatus(t, id).EndedAt
 		f.Clock.Advance(time.Minute)
-		late := api.Result{Status: api.OutcomeFailed, Error: "late", Attempt: 1, Output: json.RawMessage(`{"x": [1, 2]}`)}
+		late := api.Result{
+			Status: api.OutcomeFailed, Error: "late", Attempt: 1, Output: json.RawMessage(`{"x": [1, 2]}`),
+		}
 		for range 2 {
 			if state, err := a.Result(t, id, late); err != nil || state != api.Lost {
 				t.Errorf("late Result() = %s, %v; want lost", state, err)
@@ -192,7 +194,8 @@ func TestLostCommandAcceptsOneLateResult(t *testing.T) {
 		_, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded})
 		servertest.WantCode(t, "different late result", err, api.ResultConflict)
 		s := f.CommandStatus(t, id)
-		if s.State != api.Lost || s.Result == nil || s.Result.Error != "late" || !s.EndedAt.Equal(*ended) || s.NeverRan {
+		if s.State != api.Lost || s.Result == nil || s.Result.Error != "late" ||
+			!s.EndedAt.Equal(*ended) || s.NeverRan {
 			t.Errorf("status = %+v, result = %+v; want lost with the late result", s, s.Result)
 		}
 		if n := f.Count(t, `FROM events WHERE kind = 'command_late_result'`); n != 1 {
@@ -217,12 +220,14 @@ func TestAbandon(t *testing.T) {
 		}
 		for range 2 {
 			s, err := abandon(id)
-			if err != nil || s.State != api.Abandoned || s.Reason != "hardware failure" || s.NeverRan || s.EndedAt == nil {
+			if err != nil || s.State != api.Abandoned || s.Reason != "hardware failure" ||
+				s.NeverRan || s.EndedAt == nil {
 				t.Errorf("Abandon() = %+v, %v; want abandoned with the given reason", s, err)
 			}
 		}
 		servertest.WantCode(t, "ack after abandon", a.Ack(t, id), api.CommandLost)
-		if state, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded}); err != nil || state != api.Abandoned {
+		state, err := a.Result(t, id, api.Result{Status: api.OutcomeSucceeded})
+		if err != nil || state != api.Abandoned {
 			t.Errorf("late Result() = %s, %v; want abandoned", state, err)
 		}
 		s := f.CommandStatus(t, id)
@@ -272,8 +277,8 @@ func TestAwait(t *testing.T) {
 		}
 
 		third := a.SendStop(t).ID
-		if got := <-await(t.Context(), third); got.err != nil ||
-			got.elapsed != 30*time.Second || got.list[0].State != api.Queued {
+		got = <-await(t.Context(), third)
+		if got.err != nil || got.elapsed != 30*time.Second || got.list[0].State != api.Queued {
 			t.Errorf("Await() = %+v, want queued after 30s", got)
 		}
 		canceled := await(t.Context(), third)
@@ -291,7 +296,8 @@ func TestAwait(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		disconnected, waiting := await(ctx, fourth), await(t.Context(), fourth)
 		cancel()
-		if got := <-disconnected; got.err != nil || got.elapsed != 0 || len(got.list) != 1 { // needed for idempotent retries
+		// The status is still returned, so that it can be stored for an idempotent retry.
+		if got := <-disconnected; got.err != nil || got.elapsed != 0 || len(got.list) != 1 {
 			t.Errorf("Await() canceled while waiting = %+v, want the status immediately", got)
 		}
 		if got := <-await(ctx, fourth); got.err != nil || got.elapsed != 0 || len(got.list) != 1 {
@@ -323,8 +329,8 @@ func TestSendWaitsForTheOutcome(t *testing.T) {
 				a.Run(t, commands[0].ID, api.Result{Status: api.OutcomeFailed, Error: "no such app"})
 			}
 		}()
-		if res := a.Send(t, request); res.HTTPStatus() != 200 ||
-			res.State != api.Failed || res.Result.Error != "no such app" {
+		res = a.Send(t, request)
+		if res.HTTPStatus() != 200 || res.State != api.Failed || res.Result.Error != "no such app" {
 			t.Errorf("Send() = %d, %+v; want 200 with the result", res.HTTPStatus(), res)
 		}
 	})

@@ -147,9 +147,8 @@ func formatHistory(ops []porcupine.Operation) (text string) {
 func TestLinearizabilityCheckerDetectsViolations(t *testing.T) {
 	acked := response{state: api.Acked}
 	ack := func(session string) operation { return operation{verb: "ack", session: session} }
-	get, cancel, late := operation{verb: "get"}, operation{verb: "cancel"}, operation{
-		verb: "ack", session: "a", expired: true,
-	}
+	get, cancel := operation{verb: "get"}, operation{verb: "cancel"}
+	lateAck := operation{verb: "ack", session: "a", expired: true}
 	type step struct {
 		operation
 		response
@@ -173,7 +172,7 @@ func TestLinearizabilityCheckerDetectsViolations(t *testing.T) {
 		"cancel and ack both succeed": {
 			steps: []step{{cancel, response{state: api.Canceled}}, {ack("a"), acked}}, concurrent: true,
 		},
-		"ack after expiry": {steps: []step{{late, acked}}},
+		"ack after expiry": {steps: []step{{lateAck, acked}}},
 		"fetch after cancel": {steps: []step{
 			{cancel, response{state: api.Canceled}}, {operation{verb: "fetch"}, response{state: api.Delivered}},
 		}},
@@ -240,7 +239,9 @@ func TestQueueIsLinearizable(t *testing.T) {
 				wg.Go(func() { r.runAgent(t, rng, r.node.WithSession("e1", 1, fmt.Sprint("r", i))) })
 			}
 			wg.Go(func() {
-				r.invokeBulk(t, "expire", func() (map[string]bool, error) { return nil, f.Commands.Expire(t.Context()) })
+				r.invokeBulk(t, "expire", func() (map[string]bool, error) {
+					return nil, f.Commands.Expire(t.Context())
+				})
 			})
 			wg.Wait()
 			f.Clock.Advance(time.Second)
@@ -266,7 +267,8 @@ func (r *recorder) runOperator(t *testing.T, rng *rand.Rand) {
 	r.mu.Lock()
 	r.commands = append(r.commands, queued)
 	r.record(queued.ID, operation{verb: "enqueue"}, response{}, start)
-	r.record(queued.ID, operation{verb: "get"}, response{state: queued.State}, start) // Send reads the status after it commits
+	// Send reads the status after it commits.
+	r.record(queued.ID, operation{verb: "get"}, response{state: queued.State}, start)
 	r.mu.Unlock()
 	verbs := map[string]func(id string) (api.CommandStatus, error){
 		"get": func(id string) (api.CommandStatus, error) {

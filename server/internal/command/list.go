@@ -164,7 +164,8 @@ func (s *Service) waitWhile(
 // the earliest time at which one of them entered it.
 func Counts(tx *store.Tx) (counts map[api.State]int, since map[api.State]time.Time, err error) {
 	rows, err := tx.Query(`
-		SELECT state, COUNT(*), MIN(CASE state WHEN 'acked' THEN acked_at WHEN 'delivered' THEN delivered_at ELSE created_at END)
+		SELECT state, COUNT(*),
+			MIN(CASE state WHEN 'acked' THEN acked_at WHEN 'delivered' THEN delivered_at ELSE created_at END)
 		FROM commands WHERE state IN ('queued', 'delivered', 'acked') GROUP BY state`)
 	if err != nil {
 		return nil, nil, fmt.Errorf("count commands: %w", err)
@@ -195,16 +196,16 @@ func MissingResults(tx *store.Tx, nodeID string, hello bool) ([]string, error) {
 	}
 	// The seq bounds limit the scan to about a month of one node's commands,
 	// and to none if there was no recent restore.
-	more, err := queryIDs(tx,
-		`c.state IN ('queued', 'delivered', 'lost', 'abandoned') AND c.result = '' AND c.late_result = '' AND c.seq > $2
-		AND c.seq <= (SELECT COALESCE(MAX(started_at), 0) FROM timelines WHERE started_at > $3)`,
+	more, err := queryIDs(tx, `
+		c.state IN ('queued', 'delivered', 'lost', 'abandoned') AND c.result = '' AND c.late_result = ''
+		AND c.seq > $2 AND c.seq <= (SELECT COALESCE(MAX(started_at), 0) FROM timelines WHERE started_at > $3)`,
 		nodeID, millis(tx.Now.Add(-agentResultRetention-api.MaxCommandTTL)), millis(tx.Now.Add(-agentResultRetention)))
 	return append(ids, more...), err
 }
 
 func queryIDs(tx *store.Tx, condition string, args ...any) ([]string, error) {
-	rows, err := tx.Query(`SELECT c.id FROM commands c WHERE c.node_id = $1 AND `+
-		condition+` ORDER BY c.seq LIMIT 50`, args...)
+	rows, err := tx.Query(`
+		SELECT c.id FROM commands c WHERE c.node_id = $1 AND `+condition+` ORDER BY c.seq LIMIT 50`, args...)
 	if err != nil {
 		return nil, fmt.Errorf("list missing results: %w", err)
 	}

@@ -50,7 +50,7 @@ func agentProcesses(a, other *servertest.Agent) []*servertest.Agent {
 	noSession := a.WithSession("", 0, "")
 	noSession.Session = api.AgentSession{}
 	return []*servertest.Agent{
-		a.WithSession("e1", 2, "r2"), a.WithSession("e1", 3, "r3"), a.WithSession("e1", 2, "twin"),
+		a.WithSession("e1", 2, "r2"), a.WithSession("e1", 3, "r3"), a.WithSession("e1", 2, "clone"),
 		a.WithSession("e1", 1, "r1"), a.WithSession("e2", 1, "r4"), noSession, other,
 	}
 }
@@ -64,7 +64,8 @@ func TestQueueMatchesModel(t *testing.T) {
 			m.agents = agentProcesses(f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{}), other)
 			// ack and result are listed twice to double their weight.
 			rt.Repeat(map[string]func(*rapid.T){
-				"enqueue": m.enqueue, "fetch": m.fetch, "ack": m.ack, "ack 2": m.ack, "result": m.result, "result 2": m.result,
+				"enqueue": m.enqueue, "fetch": m.fetch,
+				"ack": m.ack, "ack 2": m.ack, "result": m.result, "result 2": m.result,
 				"cancel": m.cancel, "wait": m.wait, "expire": m.expire, "heartbeat": m.heartbeat, "revoke": m.revoke,
 				"": m.check,
 			})
@@ -90,7 +91,10 @@ func (m *model) pick(t *rapid.T) *modelCommand {
 func (m *model) enqueue(t *rapid.T) {
 	ttl := rapid.IntRange(1, 3).Draw(t, "ttl")
 	res, err := m.f.Commands.Send(t.Context(), api.SendCommandRequest{
-		Node: m.agents[0].ID, Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`), ExpiresInS: ttl,
+		Node:       m.agents[0].ID,
+		Kind:       "stop",
+		Payload:    json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
+		ExpiresInS: ttl,
 	})
 	if !m.active {
 		wantCode(t, "enqueue", err, api.NodeInactive)
@@ -348,7 +352,7 @@ func (m *model) checkEvents(t *rapid.T) {
 		for _, kind := range without(c.events, "command_late_result")[1:] {
 			next := api.State(kind[len("command_"):])
 			if !before.CanTransitionTo(next) {
-				t.Fatalf("invalid transition to %s from %s", next, before)
+				t.Fatalf("invalid transition from %s to %s", before, next)
 			}
 			before = next
 		}

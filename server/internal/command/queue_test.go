@@ -65,7 +65,8 @@ func TestFetchDeliversInOrder(t *testing.T) {
 			for i, c := range commands {
 				got = append(got, c.ID)
 				if items[i].State != api.Delivered || i > 0 && items[i].Seq <= items[i-1].Seq {
-					t.Errorf("item %d: state %s, seq %d; want delivered with increasing seq", i, items[i].State, items[i].Seq)
+					t.Errorf("item %d: state %s, seq %d; want delivered with increasing seq",
+						i, items[i].State, items[i].Seq)
 				}
 			}
 			if !slices.Equal(got, want) || res.More {
@@ -74,7 +75,8 @@ func TestFetchDeliversInOrder(t *testing.T) {
 			c := commands[3]
 			if !c.ExpiresAt.Equal(f.Clock.Now().Add(time.Minute)) ||
 				!c.StartBy.Equal(startBy) || !c.CreatedAt.Equal(f.Clock.Now()) {
-				t.Errorf("CreatedAt, ExpiresAt, StartBy = %v, %v, %v; want now, +1m, +1h", c.CreatedAt, c.ExpiresAt, c.StartBy)
+				t.Errorf("CreatedAt, ExpiresAt, StartBy = %v, %v, %v; want now, +1m, +1h",
+					c.CreatedAt, c.ExpiresAt, c.StartBy)
 			}
 			if !commands[0].ExpiresAt.Equal(f.Clock.Now().Add(api.DefaultCommandTTL)) || commands[0].StartBy != nil {
 				t.Errorf("ExpiresAt, StartBy = %v, %v; want the default TTL and nil",
@@ -96,7 +98,8 @@ func TestRedeliveryIsByteIdentical(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	a.Send(t, api.SendCommandRequest{
-		Kind: "deploy", Payload: json.RawMessage(` { "app" : "web",  "app_id":"app_1", "deployment_id": "dep_1",
+		Kind: "deploy",
+		Payload: json.RawMessage(` { "app" : "web",  "app_id":"app_1", "deployment_id": "dep_1",
 		"revision": 1, "image": "web:1", "env": {"x": "<&>\u2028"} , "resources": {"cpu_cores": 1.50} } `),
 	})
 	first, _ := decodeCommands(t, a, a.Fetch(t))
@@ -262,14 +265,18 @@ func TestSendRejectsInvalidCommands(t *testing.T) {
 			{"tier too low", "low", "deploy", deployPayload("x", 0), api.TierTooLow},
 			{"observe-only tier", "none", "stop", stop, api.TierTooLow},
 		} {
-			_, err := f.Commands.Send(t.Context(), api.SendCommandRequest{Node: c.node, Kind: c.kind, Payload: c.payload})
+			_, err := f.Commands.Send(t.Context(), api.SendCommandRequest{
+				Node: c.node, Kind: c.kind, Payload: c.payload,
+			})
 			servertest.WantCode(t, c.desc, err, c.want)
 		}
 		if n := f.Count(t, `FROM commands`) + f.Count(t, `FROM events WHERE kind = 'command_queued'`); n != 0 {
 			t.Errorf("rejected commands left %d rows, want 0", n)
 		}
 		low.SendStop(t)
-		f.Commands.Send(t.Context(), api.SendCommandRequest{Node: "web", Kind: "deploy", Payload: deployPayload("x", 0)})
+		f.Commands.Send(t.Context(), api.SendCommandRequest{
+			Node: "web", Kind: "deploy", Payload: deployPayload("x", 0),
+		})
 		if n := f.Count(t, `FROM commands`); n != 2 {
 			t.Errorf("stored %d valid commands, want 2", n)
 		}
@@ -299,11 +306,13 @@ func TestListFiltersAndPages(t *testing.T) {
 			for _, item := range page.Items {
 				got = append(got, item.ID)
 			}
-			if err != nil || !slices.Equal(got, c.want) || (page.Next != "") != (c.req.Limit == 2 && c.req.After == "") {
+			wantNext := c.req.Limit == 2 && c.req.After == ""
+			if err != nil || !slices.Equal(got, c.want) || (page.Next != "") != wantNext {
 				t.Errorf("List(%+v) = %v, next %q, %v; want %v", c.req, got, page.Next, err, c.want)
 			}
 		}
-		if _, err := f.Commands.List(t.Context(), api.ListCommandsRequest{Node: "unknown"}); !errors.Is(err, api.NotFound) {
+		_, err := f.Commands.List(t.Context(), api.ListCommandsRequest{Node: "unknown"})
+		if !errors.Is(err, api.NotFound) {
 			t.Errorf("List() for an unknown node = %v, want not_found", err)
 		}
 		s := f.CommandStatus(t, first.ID)

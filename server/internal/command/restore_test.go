@@ -54,13 +54,15 @@ func TestUnackedCommandsAreLostAfterRestore(t *testing.T) {
 				t.Errorf("%s: cursor moved from %d to %d, want a large jump", name, cursor, got)
 			}
 			hello := api.HeartbeatRequest{Hello: &api.Hello{}}
-			if requested := a.Heartbeat(t, hello).ResultsRequested; !slices.Equal(requested, []string{old}) { // requested now, since it may expire before the next hello
+			// The result is requested now, since the command may expire before the next hello.
+			if requested := a.Heartbeat(t, hello).ResultsRequested; !slices.Equal(requested, []string{old}) {
 				t.Errorf("%s: ResultsRequested = %v, want the open command", name, requested)
 			}
 			if err := c.terminate(a, old); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
-			if got := f.CommandStatus(t, old); got.State != api.Lost || got.Reason != "server_restored" || got.NeverRan {
+			got := f.CommandStatus(t, old)
+			if got.State != api.Lost || got.Reason != "server_restored" || got.NeverRan {
 				t.Errorf("%s: old command = %s (%s), want lost (server_restored)", name, got.State, got.Reason)
 			}
 			if name == "revoke" {
@@ -69,7 +71,8 @@ func TestUnackedCommandsAreLostAfterRestore(t *testing.T) {
 			if requested := a.Heartbeat(t, hello).ResultsRequested; !slices.Equal(requested, []string{old}) {
 				t.Errorf("%s: ResultsRequested = %v, want the lost command", name, requested)
 			}
-			if state, err := a.Result(t, old, api.Result{Status: api.OutcomeSucceeded}); state != api.Lost || err != nil {
+			state, err := a.Result(t, old, api.Result{Status: api.OutcomeSucceeded})
+			if state != api.Lost || err != nil {
 				t.Errorf("%s: late Result() = %s, %v; want lost", name, state, err)
 			}
 			if requested := a.Heartbeat(t, hello).ResultsRequested; len(requested) != 0 {

@@ -19,8 +19,10 @@ import (
 // One trace covers the operator's request, the queue and execution on the node.
 func TestCommandTracing(t *testing.T) {
 	type span struct {
-		TraceID, SpanID, ParentSpanID, TraceState, Name, StartTimeUnixNano, EndTimeUnixNano string
-		Status                                                                              struct{ Message string }
+		TraceID, SpanID, ParentSpanID      string
+		TraceState, Name                   string
+		StartTimeUnixNano, EndTimeUnixNano string
+		Status                             struct{ Message string }
 	}
 	var spans []span
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -41,7 +43,9 @@ func TestCommandTracing(t *testing.T) {
 	defer collector.Close()
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
-	f.Reconfigure(func(cfg *wiring.Config) { cfg.Tracer = trace.New(collector.URL, "1", slog.New(slog.DiscardHandler)) })
+	f.Reconfigure(func(cfg *wiring.Config) {
+		cfg.Tracer = trace.New(collector.URL, "1", slog.New(slog.DiscardHandler))
+	})
 
 	const traceID, parentSpanID = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 	r := httptest.NewRequestWithContext(auth.WithOperator(t.Context(), auth.Operator{ID: "opt_1", Name: "ci"}),
@@ -86,7 +90,8 @@ func TestCommandTracing(t *testing.T) {
 	if names != "command stop, queued, delivered, acked, run on web, " {
 		t.Fatalf("unexpected span names: %s", names)
 	}
-	if s := spans[0]; s.ParentSpanID != parentSpanID || s.TraceState != "vendor=1" || s.Status.Message != "no such app" ||
+	s := spans[0]
+	if s.ParentSpanID != parentSpanID || s.TraceState != "vendor=1" || s.Status.Message != "no such app" ||
 		status.TraceParent != "00-"+traceID+"-"+s.SpanID+"-01" || status.RequestedBy != "ci" {
 		t.Errorf("span %+v and status %+v do not match the request and result", s, status)
 	}

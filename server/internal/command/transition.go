@@ -98,12 +98,14 @@ func (s *Service) Expire(ctx context.Context) error {
 // result that later arrives for a pruned command is recorded as an event.
 func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
 	err := s.store.Prune(ctx, retention, `SELECT ended_at FROM batches WHERE ended_at > 0 ORDER BY ended_at DESC`, `
-		DELETE FROM batches WHERE id IN (SELECT id FROM batches WHERE ended_at > 0 AND ended_at < $1 ORDER BY ended_at LIMIT $2)`)
+		DELETE FROM batches
+		WHERE id IN (SELECT id FROM batches WHERE ended_at > 0 AND ended_at < $1 ORDER BY ended_at LIMIT $2)`)
 	if err != nil {
 		return err
 	}
 	return s.store.Prune(ctx, retention, `SELECT ended_at FROM commands WHERE ended_at > 0 ORDER BY ended_at DESC`, `
-		DELETE FROM commands WHERE id IN (SELECT id FROM commands WHERE ended_at > 0 AND ended_at < $1 ORDER BY ended_at LIMIT $2)`)
+		DELETE FROM commands
+		WHERE id IN (SELECT id FROM commands WHERE ended_at > 0 AND ended_at < $1 ORDER BY ended_at LIMIT $2)`)
 }
 
 // forEach calls fn for each command that matches the WHERE clause.
@@ -139,10 +141,6 @@ func (s *Service) NodeRemoved(tx *store.Tx, nodeID, reason string) error {
 // SessionReplaced is called when a new agent session takes over a node. It
 // marks acked commands as lost, unless the new session is a restart of the
 // agent that acked them and has the same journal.
-// 168=            WHERE c.node_id = $1 AND c.seq > $2 AND (c.acked_at >
-// n.state_reverted_at OR c.state = 'acked')
-//
-//	AND c.acked_by LIKE $3 AND `+notRecentlyAcked,
 func (s *Service) SessionReplaced(tx *store.Tx, nodeID string, next api.AgentSession) error {
 	return s.forEach(tx, func(tx *store.Tx, c Command) error {
 		ackedBy, err := api.ParseAgentSession(c.AckedBy)
@@ -169,7 +167,8 @@ const heartbeatReorderWindow = 15 * time.Second
 func JournalReverted(tx *store.Tx, nodeID, epoch string, journalSeq int64) (reverted bool, err error) {
 	err = tx.QueryRow(`
 		SELECT COUNT(*) > 0 FROM commands c JOIN nodes n ON n.id = c.node_id
-		WHERE c.node_id = $1 AND c.seq > $2 AND (c.acked_at > n.state_reverted_at OR c.state = 'acked') AND c.acked_by LIKE $3 AND `+notRecentlyAcked,
+		WHERE c.node_id = $1 AND c.seq > $2 AND (c.acked_at > n.state_reverted_at OR c.state = 'acked')
+			AND c.acked_by LIKE $3 AND `+notRecentlyAcked,
 		nodeID, journalSeq, epoch+".%", millis(tx.Now.Add(-heartbeatReorderWindow))).Scan(&reverted)
 	if err != nil {
 		return false, fmt.Errorf("check for journal rollback: %w", err)

@@ -28,8 +28,11 @@ func allActions(t *testing.T, f *servertest.Fleet, a *servertest.Agent) (actions
 			return err
 		}},
 		{
-			to:  api.Expired,
-			run: func(string) error { f.Clock.Advance(api.DefaultCommandTTL); return f.Commands.Expire(t.Context()) },
+			to: api.Expired,
+			run: func(string) error {
+				f.Clock.Advance(api.DefaultCommandTTL)
+				return f.Commands.Expire(t.Context())
+			},
 		},
 	}
 	for _, outcome := range []api.Outcome{
@@ -77,11 +80,14 @@ func TestOnlyValidTransitionsOccur(t *testing.T) {
 				if got := f.CommandStatus(t, id).State; got != from {
 					t.Fatalf("path to %s ended in %s", from, got)
 				}
-				err, got := act.run(id), f.CommandStatus(t, id).State
+				err := act.run(id)
+				got := f.CommandStatus(t, id).State
 				// An ack or a result implies the transitions before it.
 				implied := !from.Terminal() && (act.outcome != "" || act.to == api.Acked)
-				silent := act.to == api.Delivered || act.to == api.Expired // fetch and expire skip commands without an error
-				late := from == api.Abandoned && act.outcome != ""         // stored without a state change
+				// Fetch and expire skip commands without an error.
+				silent := act.to == api.Delivered || act.to == api.Expired
+				// A late result is stored without a state change.
+				late := from == api.Abandoned && act.outcome != ""
 				switch {
 				case from.CanTransitionTo(act.to), implied:
 					if got != act.to || err != nil {

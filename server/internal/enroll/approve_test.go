@@ -42,7 +42,9 @@ func TestNodeAwaitsApproval(t *testing.T) {
 		})
 		servertest.WantCode(t, "command before approval", err, api.NodeInactive)
 		put := api.PutAppRequest{
-			App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Labels: api.Labels{"env": "prod"}},
+			App:       "shop",
+			AppSpec:   api.AppSpec{Image: "shop:1"},
+			Placement: api.Placement{Labels: api.Labels{"env": "prod"}},
 		}
 		if _, err := f.Apps.Put(t.Context(), put); err != nil {
 			t.Fatal(err)
@@ -56,7 +58,8 @@ func TestNodeAwaitsApproval(t *testing.T) {
 		}
 		_, err = f.Enroll.Approve(t.Context(), api.ApproveNodeRequest{Node: "web-1", Code: "0000-0000"})
 		servertest.WantCode(t, "wrong code", err, api.ApprovalCodeWrong)
-		if n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"}); err != nil || *n.ApprovalAttemptsLeft != 4 {
+		n, err = f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"})
+		if err != nil || *n.ApprovalAttemptsLeft != 4 {
 			t.Errorf("attempts left = %d, %v; want 4", *n.ApprovalAttemptsLeft, err)
 		}
 

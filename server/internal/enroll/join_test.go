@@ -142,7 +142,7 @@ func TestJoinRetry(t *testing.T) {
 		servertest.WantCode(t, "another key", err, api.TokenUsed)
 		f.Clock.Advance(time.Millisecond)
 		_, err = join(t, f, token, key)
-		servertest.WantCode(t, "same key after the retry servertest.OfflineAfter", err, api.TokenUsed)
+		servertest.WantCode(t, "same key after the retry window", err, api.TokenUsed)
 		if got := f.EventKinds(t, first.NodeID); !slices.Equal(got, []string{"node_joined", "node_join_retried"}) {
 			t.Errorf("events = %v, want node_joined and node_join_retried", got)
 		}

@@ -13,7 +13,9 @@ import (
 func TestPurgeDeletesRemovedNodes(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		deploy := func(app string, a *servertest.Agent) {
-			put := api.PutAppRequest{App: app, AppSpec: api.AppSpec{Image: "x:1"}, Placement: api.Placement{Node: a.Name}}
+			put := api.PutAppRequest{
+				App: app, AppSpec: api.AppSpec{Image: "x:1"}, Placement: api.Placement{Node: a.Name},
+			}
 			if _, err := f.Apps.Put(t.Context(), put); err != nil {
 				t.Fatal(err)
 			}
@@ -27,15 +29,18 @@ func TestPurgeDeletesRemovedNodes(t *testing.T) {
 		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)
 			INSERT INTO commands (id, node_id, seq, kind, payload, state, created_at, expires_at)
 			SELECT 'cmd_' || i, $1, i, 'stop', '{}', 'canceled', 0, 0 FROM n`, purged.ID) // needs three purge batches
-		f.Exec(t, `INSERT INTO batches (id, kind, payload, labels, ttl_ms, max_parallel, max_failures, late_joiners, state, created_at)
+		f.Exec(t, `INSERT INTO batches (id, kind, payload, labels, ttl_ms, max_parallel, max_failures,
+			late_joiners, state, created_at)
 			VALUES ('bat_1', 'stop', '{}', '{}', 0, 0, 0, FALSE, 'done', 0)`)
 		f.Exec(t, `INSERT INTO batch_nodes (batch_id, node_id) VALUES ('bat_1', $1)`, purged.ID)
 		f.Exec(t, `INSERT INTO log_leases (id, node_id, app_id) VALUES ('log_1', $1, 'app_1')`, purged.ID)
 		f.Exec(t, `INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, denied, received_at)
 			VALUES ($1, 'e.1.r.1', 'db', 1, 'root', 'psql', 0, FALSE, 0)`, purged.ID)
-		f.Exec(t, `INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options, labels, all_nodes, created_at, expires_at)
+		f.Exec(t, `INSERT INTO grants (id, local_user, public_key, fingerprint, comment, options,
+			labels, all_nodes, created_at, expires_at)
 			VALUES ('grant_1', 'root', '', '', '', '[]', '{}', FALSE, 0, 0)`)
-		f.Exec(t, `INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at) VALUES ('use_1', $1, 'e.1.r.1', 'grant_1', 0, 0)`, purged.ID)
+		f.Exec(t, `INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at)
+			VALUES ('use_1', $1, 'e.1.r.1', 'grant_1', 0, 0)`, purged.ID)
 		f.Exec(t, `INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
 			VALUES ('dep_1', $1, 'app_1', 'web', 1, 'null', 'running', '', '', 0)`, purged.ID)
 		for _, a := range []*servertest.Agent{needed, purged} {
@@ -81,7 +86,8 @@ func TestPurgeCoversAllNodeTables(t *testing.T) {
 	var tables []string
 	err := f.Store.View(t.Context(), func(tx *store.Tx) error {
 		rows, err := tx.Query(`
-			SELECT m.name FROM sqlite_master m JOIN pragma_table_info(m.name) c WHERE m.type = 'table' AND c.name = 'node_id' ORDER BY 1`)
+			SELECT m.name FROM sqlite_master m JOIN pragma_table_info(m.name) c
+			WHERE m.type = 'table' AND c.name = 'node_id' ORDER BY 1`)
 		if err != nil {
 			return err
 		}

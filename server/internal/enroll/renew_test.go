@@ -73,12 +73,14 @@ func TestRenewRetainsKeysInUse(t *testing.T) {
 		}
 		servertest.WantCode(t, "low-order key", renew(firstExpiry, 1, make([]byte, 32)), api.Invalid)
 		wantKeys(0)
-		if err := errors.Join(renew(firstExpiry, 1, encryptionKey(1)),
-			renew(firstExpiry, 2, encryptionKey(2))); err != nil { // as if the first response had been lost
+		// Renew twice with the first key, as if the first response had been lost.
+		err = errors.Join(renew(firstExpiry, 1, encryptionKey(1)), renew(firstExpiry, 2, encryptionKey(2)))
+		if err != nil {
 			t.Fatal(err)
 		}
 		wantKeys(0, 1, 2)
-		if err := renew(firstExpiry.Add(3*time.Hour), 2, encryptionKey(2)); err != nil { // authenticates with the newest key
+		// Authenticate with the newest key.
+		if err := renew(firstExpiry.Add(3*time.Hour), 2, encryptionKey(2)); err != nil {
 			t.Fatal(err)
 		}
 		wantKeys(2)

@@ -97,7 +97,8 @@ func TestAutoApprovedAgentCannotEscalate(t *testing.T) {
 		n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: a.ID})
 		if err != nil || !maps.Equal(n.Labels, api.Labels{"env": "test"}) ||
 			n.Name == "vault" || !strings.HasPrefix(n.Name, "vault-") {
-			t.Errorf("node = %s with labels %v, %v; want a suffixed name and only the token's labels", n.Name, n.Labels, err)
+			t.Errorf("node = %s with labels %v, %v; want a suffixed name and only the token's labels",
+				n.Name, n.Labels, err)
 		}
 		if n := f.Count(t, `FROM events WHERE node_id = $1 AND message LIKE '%were ignored%'`, a.ID); n != 1 {
 			t.Errorf("got %d events about ignored labels, want 1", n)

@@ -81,7 +81,8 @@ func successResult() api.Result {
 func TestPutDeduplicates(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		first := put(t, f, "one")
-		if !first.Created || first.SHA256 != hash("one") || first.SizeBytes != 3 || !strings.HasPrefix(first.ID, "file_") {
+		if !first.Created || first.SHA256 != hash("one") || first.SizeBytes != 3 ||
+			!strings.HasPrefix(first.ID, "file_") {
 			t.Errorf("Put() = %+v, want a new 3-byte file", first)
 		}
 		again := put(t, f, "one")
@@ -144,7 +145,7 @@ func TestAppArchiveIsResolved(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Join(t, "node-1")
 		file := put(t, f, "one")
-		wantError(t, "no file", putApp(f, t.Context(), api.Archive{FileID: "file_1"}), api.NotFound, `"file_1"`)
+		wantError(t, "unknown file", putApp(f, t.Context(), api.Archive{FileID: "file_1"}), api.NotFound, `"file_1"`)
 		wantError(t, "wrong digest",
 			putApp(f, t.Context(), api.Archive{FileID: file.ID, SHA256: hash("two")}), api.Invalid, hash("one"))
 		wantError(t, "wrong size",
@@ -189,7 +190,7 @@ func TestOpenAuthorizesByNode(t *testing.T) {
 		checkAccess("queued", a.ID, one.ID, true)
 		checkAccess("another node", other.ID, one.ID, false)
 		checkAccess("another file", a.ID, two.ID, false)
-		checkAccess("no file", a.ID, "file_1", false)
+		checkAccess("unknown file", a.ID, "file_1", false)
 		a.Run(t, first.CommandID, successResult())
 		checkAccess("running", a.ID, one.ID, true)
 		if err := putApp(f, t.Context(), api.Archive{FileID: two.ID}); err != nil {
@@ -199,8 +200,10 @@ func TestOpenAuthorizesByNode(t *testing.T) {
 		checkAccess("replaced", a.ID, one.ID, false)
 		checkAccess("replacement", a.ID, two.ID, true)
 		a.Send(t, api.SendCommandRequest{
-			Kind: "deploy", Payload: []byte(`{"deployment_id": "dep_x", "app_id": "app_x", "app": "x", "revision": 1,
-			"archive": {"file_id": "` + one.ID + `", "sha256": "` + one.SHA256 + `", "size_bytes": 3}, "command": ["x"]}`),
+			Kind: "deploy",
+			Payload: []byte(`{"deployment_id": "dep_x", "app_id": "app_x", "app": "x", "revision": 1,
+			"archive": {"file_id": "` + one.ID + `", "sha256": "` + one.SHA256 + `", "size_bytes": 3},
+			"command": ["x"]}`),
 		})
 		checkAccess("raw deploy command", a.ID, one.ID, true)
 	})

@@ -136,7 +136,8 @@ func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileRespon
 		}
 		f.ID, f.CreatedAt = tx.NewID("file"), tx.Now
 		res = api.PutFileResponse{File: f, Created: true}
-		_, err = tx.Exec(`INSERT INTO files (id, sha256, size_bytes, created_at, last_used_at) VALUES ($1, $2, $3, $4, $4)`,
+		_, err = tx.Exec(`
+			INSERT INTO files (id, sha256, size_bytes, created_at, last_used_at) VALUES ($1, $2, $3, $4, $4)`,
 			f.ID, f.SHA256, f.SizeBytes, tx.Now.UnixMilli())
 		if err != nil {
 			return fmt.Errorf("store file: %w", err)

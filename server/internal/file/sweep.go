@@ -31,7 +31,8 @@ func (s *Service) Sweep(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if known[f.SHA256] = retained; !retained {
+			known[f.SHA256] = retained
+			if !retained {
 				expired = append(expired, f)
 			}
 		}

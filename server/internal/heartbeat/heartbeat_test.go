@@ -14,14 +14,15 @@ func TestHeartbeatWarnsAboutInvalidFields(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	const capacity = `"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1`
-	for body, want := range map[string][]string{
-		`{` + capacity + `, "hello": {"tier": "two", "kernel": 7, "os": "linux"}}`:          {"hello.kernel", "hello.tier"},
-		`{` + capacity + `, "hello": {"tier": 9, "runtimes": {"docker": {"deep": [[1]]}}}}`: {"hello.runtimes", "hello.tier"},
-		`{` + capacity + `, "hello": "hi", "process": [], "wake": 7, "seq": "one"}`:         {"hello", "process", "seq", "wake"},
-		`{` + capacity + `, "process": {"rss_bytes": 1e400}, "seq": 1e99}`:                  {"process", "seq"},
-		`{` + capacity + `, "from_newer_agent": {"x": 1}, "hello": {"new": true}}`:          nil,
-		`{` + capacity + `, "hello": null}`:                                                 nil,
+	for fields, want := range map[string][]string{
+		`"hello": {"tier": "two", "kernel": 7, "os": "linux"}`:          {"hello.kernel", "hello.tier"},
+		`"hello": {"tier": 9, "runtimes": {"docker": {"deep": [[1]]}}}`: {"hello.runtimes", "hello.tier"},
+		`"hello": "hi", "process": [], "wake": 7, "seq": "one"`:         {"hello", "process", "seq", "wake"},
+		`"process": {"rss_bytes": 1e400}, "seq": 1e99`:                  {"process", "seq"},
+		`"from_newer_agent": {"x": 1}, "hello": {"new": true}`:          nil,
+		`"hello": null`: nil,
 	} {
+		body := "{" + capacity + ", " + fields + "}"
 		var req api.HeartbeatRequest
 		if err := json.Unmarshal([]byte(body), &req); err != nil {
 			t.Errorf("%s: %v", body, err)
@@ -115,9 +116,10 @@ func TestNewJournalLosesAckedCommands(t *testing.T) {
 		if s := f.CommandStatus(t, acked.ID); s.State != api.Lost || s.Reason != "journal_lost" || s.NeverRan {
 			t.Errorf("acked command = %+v, want lost with reason journal_lost", s)
 		}
-		if a, b := f.CommandStatus(t, finished.ID), f.CommandStatus(t, queued.ID); a.State != api.Succeeded ||
-			b.State != api.Delivered {
-			t.Errorf("other commands = %s, %s; want succeeded, delivered", a.State, b.State)
+		finishedState := f.CommandStatus(t, finished.ID).State
+		unackedState := f.CommandStatus(t, queued.ID).State
+		if finishedState != api.Succeeded || unackedState != api.Delivered {
+			t.Errorf("other commands = %s, %s; want succeeded, delivered", finishedState, unackedState)
 		}
 		got := f.EventKinds(t, acked.ID)
 		if !slices.Equal(got, []string{"command_queued", "command_delivered", "command_acked", "command_lost"}) {

@@ -92,9 +92,10 @@ func (l sessionLease) save(tx *store.Tx) error {
 // takeoverDelay returns how long the holder must be idle before next can take
 // over the lease.
 //
-// A higher start count with the same journal is a restart, so the holder has exited and
-// there is no delay, unless a confirmed duplicate could be the one that
-// restarted. Any other session comes from restored or copied state and must wait.
+// A higher start count with the same journal is a restart: the holder has
+// exited, so there is no delay. The exception is a node with a confirmed
+// duplicate, which may be the process that restarted. Any other session comes
+// from restored or copied state and must wait.
 func (l sessionLease) takeoverDelay(next api.AgentSession, offlineAfter time.Duration) time.Duration {
 	restart := next.Inherits(l.holder)
 	switch {

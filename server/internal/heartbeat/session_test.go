@@ -25,7 +25,8 @@ func TestRestartIsNotADuplicate(t *testing.T) {
 			a := f.JoinWith(t, api.CreateJoinTokenRequest{}, api.JoinRequest{})
 			exitedAt := map[*servertest.Agent]time.Time{}
 			send := func(rt *rapid.T, a *servertest.Agent) error {
-				_, err := a.WithServer(rapid.SampledFrom(servers).Draw(rt, "server")).TryHeartbeat(t, api.HeartbeatRequest{})
+				server := rapid.SampledFrom(servers).Draw(rt, "server")
+				_, err := a.WithServer(server).TryHeartbeat(t, api.HeartbeatRequest{})
 				return err
 			}
 			heartbeat := func(rt *rapid.T) {
@@ -55,7 +56,8 @@ func TestRestartIsNotADuplicate(t *testing.T) {
 				},
 			})
 			heartbeat(rt)
-			if n := f.Node(t, a.ID); n.DuplicateAgent != nil || slices.Contains(f.EventKinds(t, a.ID), "duplicate_identity") {
+			n := f.Node(t, a.ID)
+			if n.DuplicateAgent != nil || slices.Contains(f.EventKinds(t, a.ID), "duplicate_identity") {
 				rt.Fatalf("restart was reported as a duplicate: %+v", n.DuplicateAgent)
 			}
 		})
@@ -88,21 +90,21 @@ type agentProcess struct {
 func simulate(t *testing.T, f *servertest.Fleet, d time.Duration, processes ...*agentProcess) {
 	t.Helper()
 	for end := f.Clock.Now().Add(d); f.Clock.Now().Before(end); f.Clock.Advance(10 * time.Second) {
-		for _, s := range processes {
-			if f.Clock.Now().Before(s.nextAt) {
+		for _, p := range processes {
+			if f.Clock.Now().Before(p.nextAt) {
 				continue
 			}
-			_, s.lastErr = s.WithServer(f).TryHeartbeat(t, api.HeartbeatRequest{})
+			_, p.lastErr = p.WithServer(f).TryHeartbeat(t, api.HeartbeatRequest{})
 			delay := api.HeartbeatInterval
-			switch apiErr, _ := errors.AsType[*api.Error](s.lastErr); {
+			switch apiErr, _ := errors.AsType[*api.Error](p.lastErr); {
 			case apiErr == nil:
-				s.accepted++
+				p.accepted++
 			case apiErr.NextAction() == api.ActionRetrySlowly:
 				delay = api.SlowRetryInterval
 			default:
 				delay = apiErr.RetryAfter
 			}
-			s.nextAt = f.Clock.Now().Add(delay)
+			p.nextAt = f.Clock.Now().Add(delay)
 		}
 		f.FlushAndSweep(t)
 	}
@@ -139,19 +141,21 @@ func TestDuplicateIdentity(t *testing.T) {
 					f.Clock.Now().Sub(n.DuplicateAgent.LastSeenAt) > api.SlowRetryInterval+10*time.Second {
 					t.Errorf("DuplicateAgent = %+v, want one recently seen at 192.0.2.7", n.DuplicateAgent)
 				}
-				if c := servertest.Condition(t, n, api.ConditionDuplicateIdentity); c.Status != api.ConditionTrue ||
-					!c.Since.Equal(n.DuplicateAgent.Since) || !strings.Contains(c.Message, "192.0.2.7") {
-					t.Errorf("condition = %+v, want True with the duplicate's address", c)
+				cond := servertest.Condition(t, n, api.ConditionDuplicateIdentity)
+				if cond.Status != api.ConditionTrue || !cond.Since.Equal(n.DuplicateAgent.Since) ||
+					!strings.Contains(cond.Message, "192.0.2.7") {
+					t.Errorf("condition = %+v, want True with the duplicate's address", cond)
 				}
 				survivor := processes["first"]
 				if c.exits == "first" {
 					survivor = processes["second"]
 				}
 				simulate(t, f, api.DuplicateIdentityTTL+api.SlowRetryInterval+time.Minute, survivor)
-				if n := f.Node(t, node.ID); n.DuplicateAgent != nil ||
+				n = f.Node(t, node.ID)
+				if n.DuplicateAgent != nil ||
 					servertest.Condition(t, n, api.ConditionDuplicateIdentity).Status != api.ConditionFalse ||
 					survivor.lastErr != nil || n.Presence != api.Online {
-					t.Errorf("after one process exited: error = %v, presence = %s, duplicate = %+v; want nil, online, nil",
+					t.Errorf("surviving process: error = %v, presence = %s, duplicate = %+v; want nil, online, nil",
 						survivor.lastErr, n.Presence, n.DuplicateAgent)
 				}
 				events := slices.DeleteFunc(f.EventKinds(t, node.ID), func(kind string) bool {
@@ -171,8 +175,8 @@ func TestDuplicateCannotTakeOverByRestarting(t *testing.T) {
 	testenv.Integration(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		node := f.Join(t, "web")
-		holder, other := &agentProcess{Agent: node.WithSession("e1", 5,
-			"a")}, &agentProcess{Agent: node.WithSession("e1", 5, "b")}
+		holder := &agentProcess{Agent: node.WithSession("e1", 5, "a")}
+		other := &agentProcess{Agent: node.WithSession("e1", 5, "b")}
 		simulate(t, f, time.Minute, holder)
 		simulate(t, f, 2*time.Minute, holder, other)
 		for i := range int64(3) {
@@ -263,8 +267,8 @@ func TestRestoredSnapshotTakesOverIdleSession(t *testing.T) {
 func TestLeaveWithDuplicateRequiresForce(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	node := f.Join(t, "web")
-	first, second := &agentProcess{Agent: node.WithSession("e1", 5,
-		"a")}, &agentProcess{Agent: node.WithSession("e1", 5, "b")}
+	first := &agentProcess{Agent: node.WithSession("e1", 5, "a")}
+	second := &agentProcess{Agent: node.WithSession("e1", 5, "b")}
 	simulate(t, f, 3*time.Minute, first, second)
 	_, err := f.Enroll.Leave(first.Context(t.Context()), api.LeaveRequest{})
 	servertest.WantCode(t, "leave", err, api.DuplicateIdentity)

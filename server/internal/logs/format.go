@@ -19,7 +19,8 @@ type format struct {
 // negotiateFormat chooses a format from an Accept header. The default is text.
 func negotiateFormat(accept string) format {
 	for _, f := range []format{
-		{"application/x-ndjson", "\n", writeJSON}, {"text/event-stream", ": keepalive\n\n", writeEvent},
+		{"application/x-ndjson", "\n", writeJSON},
+		{"text/event-stream", ": keepalive\n\n", writeEvent},
 	} {
 		if strings.Contains(accept, f.contentType) {
 			return f

@@ -104,15 +104,15 @@ func (f *fixture) read(accept, target string, header ...string) *logStream {
 
 // scan reads a response's lines in the background.
 func (f *fixture) scan(res *http.Response, disconnect func()) *logStream {
-	a := &logStream{t: f.t, lines: make(chan string, 100_000), disconnect: disconnect}
+	stream := &logStream{t: f.t, lines: make(chan string, 100_000), disconnect: disconnect}
 	go func() {
-		defer close(a.lines)
+		defer close(stream.lines)
 		defer res.Body.Close()
 		for l := bufio.NewScanner(res.Body); l.Scan(); {
-			a.lines <- l.Text()
+			stream.lines <- l.Text()
 		}
 	}()
-	return a
+	return stream
 }
 
 // drain waits until all goroutines are blocked and returns the new lines,

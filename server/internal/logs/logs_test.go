@@ -186,7 +186,8 @@ func TestSlowReader(t *testing.T) {
 		dropped := 0
 		fmt.Sscanf(got[len(got)-1], "beckon: web-1: %d lines dropped", &dropped)
 		if dropped == 0 || len(got)-1+dropped != 5000 {
-			t.Errorf("slow reader got %d lines and %q, want 5000 lines delivered or dropped", len(got)-1, got[len(got)-1])
+			t.Errorf("slow reader got %d lines and %q, want 5000 lines delivered or dropped",
+				len(got)-1, got[len(got)-1])
 		}
 		web.mustPost(follow[0], api.PostLogRequest{Lines: series(1, 1)})
 		slow.expect("after catching up", "1")
@@ -207,7 +208,9 @@ func TestHistoryAppliesBackpressure(t *testing.T) {
 		done := make(chan error)
 		go func() {
 			for i := range int64(20) {
-				p := api.PostLogRequest{ID: history[0].ID, Seq: i + 1, DeploymentID: "dep_1", Lines: lines, End: i == 19}
+				p := api.PostLogRequest{
+					ID: history[0].ID, Seq: i + 1, DeploymentID: "dep_1", Lines: lines, End: i == 19,
+				}
 				if _, err := web.Logs.Post(web.Context(t.Context()), p); err != nil {
 					done <- err
 				}

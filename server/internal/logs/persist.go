@@ -24,7 +24,10 @@ func (s *Service) Start(ctx context.Context) error {
 		}
 		_, err = store.Collect(rows, func(row store.Scanner) (l *lease, err error) {
 			l = &lease{
-				LogLease: api.LogLease{Follow: true, Since: &now}, subs: map[*subscription]bool{}, idleSince: now, stored: true,
+				LogLease:  api.LogLease{Follow: true, Since: &now},
+				subs:      map[*subscription]bool{},
+				idleSince: now,
+				stored:    true,
 			}
 			if err := row.Scan(&l.ID, &l.node, &l.AppID); err != nil {
 				return nil, err
@@ -50,7 +53,9 @@ func (s *Service) Sweep(ctx context.Context) error {
 	}
 	err := s.store.Update(ctx, func(tx *store.Tx) error {
 		for _, l := range added {
-			_, err := tx.Exec(`INSERT INTO log_leases (id, node_id, app_id) VALUES ($1, $2, $3) ON CONFLICT (id) DO NOTHING`, l.ID, l.node, l.AppID)
+			_, err := tx.Exec(`
+				INSERT INTO log_leases (id, node_id, app_id) VALUES ($1, $2, $3)
+				ON CONFLICT (id) DO NOTHING`, l.ID, l.node, l.AppID)
 			if err != nil {
 				return fmt.Errorf("store log lease: %w", err)
 			}
@@ -68,7 +73,8 @@ func (s *Service) Sweep(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range added {
-		if l.stored = true; s.leases[l.ID] == nil { // ended during the transaction
+		l.stored = true
+		if s.leases[l.ID] == nil { // ended during the transaction
 			s.pendingDeletes = append(s.pendingDeletes, l.ID)
 		}
 	}

@@ -244,7 +244,8 @@ func (r *reader) checkNodes(ctx context.Context) {
 		}
 		r.mu.Lock()
 		gaveUp := false
-		if reason := unavailableReason(n, sub.history != nil && time.Since(sub.lastActivity) > nodeTimeout); reason != "" {
+		overdue := sub.history != nil && time.Since(sub.lastActivity) > nodeTimeout
+		if reason := unavailableReason(n, overdue); reason != "" {
 			sub.note(reason)
 			if gaveUp = sub.history != nil && !r.req.Follow; gaveUp {
 				r.endLease(sub.history)

@@ -14,7 +14,8 @@ import (
 func (f *fixture) deployToTwoNodes(name string) (web1, web2 *fakeNode) {
 	f.t.Helper()
 	join := func(name string) *fakeNode {
-		n := f.JoinWith(f.t, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"role": "web"}}, api.JoinRequest{})
+		n := f.JoinWith(f.t, api.CreateJoinTokenRequest{Name: name, Labels: api.Labels{"role": "web"}},
+			api.JoinRequest{})
 		n.Heartbeat(f.t, api.HeartbeatRequest{})
 		return &fakeNode{n, f.t, map[string]int64{}}
 	}
@@ -45,11 +46,13 @@ func TestFormats(t *testing.T) {
 			{acceptText, "", "web-1 | <red>, beckon: web-2: no log, end"},
 			{acceptText, "?node=web-1", "<red>, end"},
 			{
-				acceptNDJSON, "", `{"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z","stream":"stdout","line":"\u001b[31m<red>\u001b[0m\u0007"}, ` +
+				acceptNDJSON, "", `{"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z",` +
+					`"stream":"stdout","line":"\u001b[31m<red>\u001b[0m\u0007"}, ` +
 					`{"node":"web-2","note":"web-2: no log"}, end`,
 			},
 			{acceptSSE, "?node=web-1", `id: dep_1@2026-11-30T12:00:01Z, event: line, ` +
-				`data: {"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z","stream":"stdout","line":"\u001b[31m\u003cred\u003e\u001b[0m\u0007"}, , end`},
+				`data: {"node":"web-1","deployment_id":"dep_1","at":"2026-11-30T12:00:01Z",` +
+				`"stream":"stdout","line":"\u001b[31m\u003cred\u003e\u001b[0m\u0007"}, , end`},
 			{acceptSSE, "?node=web-2", `event: note, data: {"node":"web-2","note":"web-2: no log"}, , end`},
 		} {
 			reader := fx.read(c.accept, "shop/logs"+c.query)
@@ -106,7 +109,8 @@ func TestFollowTracksPlacement(t *testing.T) {
 		if _, err := f.Apps.Put(t.Context(), req); err != nil {
 			t.Fatal(err)
 		}
-		fx.read(acceptText, "shop/logs").expect("before the first deploy", "beckon: shop is not deployed on any node, end")
+		undeployed := fx.read(acceptText, "shop/logs")
+		undeployed.expect("before the first deploy", "beckon: shop is not deployed on any node, end")
 		reader := fx.read(acceptText, "shop/logs?follow=true")
 		fx.deployTo("shop", web.Agent)
 		time.Sleep(3 * time.Second)

@@ -13,8 +13,8 @@ import (
 
 func TestSignedModeRequiresPermission(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		a, b := f.Join(t, "web-1"), f.JoinWith(t,
-			api.CreateJoinTokenRequest{Name: "web-2", AllowSigned: true}, api.JoinRequest{})
+		a := f.Join(t, "web-1")
+		b := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web-2", AllowSigned: true}, api.JoinRequest{})
 		check := func(desc string, a *servertest.Agent, want error) {
 			t.Helper()
 			if _, err := f.Nodes.Authorize(t.Context(), auth.Caller{Node: a.ID, Signed: true}); !errors.Is(err, want) {
@@ -23,7 +23,8 @@ func TestSignedModeRequiresPermission(t *testing.T) {
 			if err := f.Authorize(t, a.ID); err != nil {
 				t.Errorf("%s: Authorize() with a certificate = %v, want nil", desc, err)
 			}
-			if n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: a.ID}); err != nil || n.AllowSigned != (want == nil) {
+			n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: a.ID})
+			if err != nil || n.AllowSigned != (want == nil) {
 				t.Errorf("%s: unexpected Node.AllowSigned = %v, %v", desc, n.AllowSigned, err)
 			}
 		}

@@ -32,7 +32,8 @@ func TestSigningKeysRotateOnRenewal(t *testing.T) {
 				c, found, err := f.Nodes.LookupSigningKey(t.Context(), seal.KeyHash(key))
 				valid := err == nil && key.Equal(found) && c.Node == joined.NodeID && c.Signed
 				if valid != want[i] || !valid && !errors.Is(err, api.NodeUnknown) {
-					t.Errorf("LookupSigningKey(key %d of %d) = %+v, %v; want valid = %v", i+1, len(keys), c, err, want[i])
+					t.Errorf("LookupSigningKey(key %d of %d) = %+v, %v; want valid = %v",
+						i+1, len(keys), c, err, want[i])
 				}
 				last = c
 			}

@@ -43,8 +43,8 @@ func TestNodeSettingsOverrideGlobal(t *testing.T) {
 		one, other := f.Join(t, "one"), f.Join(t, "other")
 		cursors := func() (string, string) {
 			t.Helper()
-			return one.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Config, other.Heartbeat(t,
-				api.HeartbeatRequest{}).Cursors.Config
+			var req api.HeartbeatRequest
+			return one.Heartbeat(t, req).Cursors.Config, other.Heartbeat(t, req).Cursors.Config
 		}
 		check := func(a *servertest.Agent, want api.Settings) {
 			t.Helper()
@@ -97,8 +97,9 @@ func TestNodeSettingsOverrideGlobal(t *testing.T) {
 func TestTierCannotExceedInstalledTier(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		deploy := api.SendCommandRequest{
-			Kind:    "deploy",
-			Payload: json.RawMessage(`{"deployment_id": "d", "app_id": "a", "app": "a", "revision": 1, "image": "a:1"}`),
+			Kind: "deploy",
+			Payload: json.RawMessage(
+				`{"deployment_id": "d", "app_id": "a", "app": "a", "revision": 1, "image": "a:1"}`),
 		}
 		a := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web"}, api.JoinRequest{Tier: new(2)})
 		unrestricted := f.Join(t, "free") // reports no tier

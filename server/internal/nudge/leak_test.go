@@ -35,8 +35,8 @@ func TestStreamsDoNotLeakGoroutines(t *testing.T) {
 		f.Streams.Run(ctx)
 	}()
 	for i := range 200 {
-		r, err := http.NewRequestWithContext(t.Context(),
-			"GET", "http://"+listener.Addr().String()+"/web-"+strconv.Itoa(i%3), nil)
+		url := "http://" + listener.Addr().String() + "/web-" + strconv.Itoa(i%3)
+		r, err := http.NewRequestWithContext(t.Context(), "GET", url, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,12 +48,13 @@ func TestStreamsDoNotLeakGoroutines(t *testing.T) {
 		if first := <-events; first != "cursors 0" {
 			t.Fatalf("first event of stream %d = %q, want cursors 0", i, first)
 		}
+		// Streams not closed here are replaced later or closed at shutdown.
 		switch i % 4 {
 		case 0:
 			f.Revoke("/web-" + strconv.Itoa(i%3))
 		case 1:
 			resp.Body.Close()
-		} // other streams are replaced, or closed at shutdown
+		}
 	}
 	stop()
 	<-done

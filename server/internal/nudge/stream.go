@@ -64,7 +64,9 @@ func (s *Streams) Serve(w http.ResponseWriter, r *http.Request, node string, cur
 		return api.Errorf(api.Unavailable, "the server is shutting down")
 	}
 	if s.maxAge > 0 {
-		defer time.AfterFunc(s.maxAge-mathrand.N(s.maxAge/4+1), func() { cancel(finalEvent(api.StreamReconnect)) }).Stop()
+		lifetime := s.maxAge - mathrand.N(s.maxAge/4+1)
+		timer := time.AfterFunc(lifetime, func() { cancel(finalEvent(api.StreamReconnect)) })
+		defer timer.Stop()
 	}
 	s.events.CreateStream(c.streamID)
 	defer func() {

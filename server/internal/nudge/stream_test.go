@@ -316,7 +316,7 @@ func TestStreamSendsCloseReason(t *testing.T) {
 }
 
 // Clients cannot select another stream or request a replay.
-func TestStreamIsChosenByTheServer(t *testing.T) {
+func TestClientCannotSelectStream(t *testing.T) {
 	eachProtocol(t, func(t *testing.T, f *fixture) {
 		other, disconnect := f.stream(t, "/web-2")
 		defer disconnect()

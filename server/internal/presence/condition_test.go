@@ -23,7 +23,9 @@ func heartbeatWithProtocol(t *testing.T, a *servertest.Agent, protocol int, req 
 func TestConditions(t *testing.T) {
 	docker := func(available bool, reason string) *api.Health {
 		return &api.Health{
-			Runtimes: map[string]api.RuntimeHealth{"docker": {Available: available, Reason: reason, Message: "do this"}},
+			Runtimes: map[string]api.RuntimeHealth{
+				"docker": {Available: available, Reason: reason, Message: "do this"},
+			},
 		}
 	}
 	f := servertest.New(t, servertest.SQLite(t))
@@ -47,12 +49,15 @@ func TestConditions(t *testing.T) {
 			api.HeartbeatRequest{Wake: &api.WakeStatus{Transport: "interval", Reason: "a firewall"}},
 			1, api.ConditionConnected, "False", "NoStream", "a firewall",
 		},
-		"no transport reported": {api.HeartbeatRequest{}, 1, api.ConditionConnected, "False", "NoStream", "next heartbeat"},
-		"newest protocol":       {api.HeartbeatRequest{}, 2, api.ConditionCompatible, "True", "Current", ""},
-		"older protocol": {
-			api.HeartbeatRequest{}, 1, api.ConditionCompatible, "True", "LegacyAgent", "uses protocol 1, but the latest is 2",
+		"no transport reported": {
+			api.HeartbeatRequest{}, 1, api.ConditionConnected, "False", "NoStream", "next heartbeat",
 		},
-		"Docker": {
+		"newest protocol": {api.HeartbeatRequest{}, 2, api.ConditionCompatible, "True", "Current", ""},
+		"older protocol": {
+			api.HeartbeatRequest{},
+			1, api.ConditionCompatible, "True", "LegacyAgent", "uses protocol 1, but the latest is 2",
+		},
+		"Docker available": {
 			api.HeartbeatRequest{Health: docker(true, "")}, 1, api.ConditionDocker, "True", "Available", "",
 		},
 		"Docker absent": {
@@ -67,17 +72,19 @@ func TestConditions(t *testing.T) {
 			1, api.ConditionDocker, "False", "Unresponsive", "do this",
 		},
 		"Docker too old": {
-			api.HeartbeatRequest{Health: docker(false, "too_old")}, 1, api.ConditionDocker, "False", "TooOld", "do this",
+			api.HeartbeatRequest{Health: docker(false, "too_old")},
+			1, api.ConditionDocker, "False", "TooOld", "do this",
 		},
 		"Docker unknown reason": {
 			api.HeartbeatRequest{Health: docker(false, "from_newer_agent")},
 			1, api.ConditionDocker, "False", "Unusable", "do this",
 		},
 		"Docker not reported": {
-			api.HeartbeatRequest{Health: &api.Health{}}, 1, api.ConditionDocker, "Unknown", "NotReported", "not reported",
+			api.HeartbeatRequest{Health: &api.Health{}},
+			1, api.ConditionDocker, "Unknown", "NotReported", "not reported",
 		},
 		"no health": {api.HeartbeatRequest{}, 1, api.ConditionDocker, "Unknown", "NotReported", "not reported"},
-		"clock": {
+		"clock slightly ahead": {
 			api.HeartbeatRequest{ClockSkewS: new(int64(5))}, 1, api.ConditionClock, "True", "Synchronized", "",
 		},
 		"clock slightly behind": {
@@ -87,9 +94,10 @@ func TestConditions(t *testing.T) {
 			api.HeartbeatRequest{ClockSkewS: new(int64(6))}, 1, api.ConditionClock, "False", "Ahead", "6 s ahead",
 		},
 		"clock behind": {
-			api.HeartbeatRequest{ClockSkewS: new(int64(-3600))}, 1, api.ConditionClock, "False", "Behind", "3600 s behind",
+			api.HeartbeatRequest{ClockSkewS: new(int64(-3600))},
+			1, api.ConditionClock, "False", "Behind", "3600 s behind",
 		},
-		"no clock": {api.HeartbeatRequest{}, 1, api.ConditionClock, "Unknown", "NotReported", "not reported"},
+		"clock not reported": {api.HeartbeatRequest{}, 1, api.ConditionClock, "Unknown", "NotReported", "not reported"},
 		"state not reported": {
 			api.HeartbeatRequest{Health: &api.Health{}},
 			1, api.ConditionStateWritable, "Unknown", "NotReported", "not reported",
@@ -129,7 +137,8 @@ func TestConditionSince(t *testing.T) {
 	}
 	check := func(reason string, since time.Time) {
 		t.Helper()
-		if c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionClock); c.Reason != reason || !c.Since.Equal(since) {
+		c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionClock)
+		if c.Reason != reason || !c.Since.Equal(since) {
 			t.Errorf("%s since %v, want %s since %v", c.Reason, c.Since, reason, since)
 		}
 	}

@@ -114,7 +114,8 @@ func TestGracePeriodAfterClockJump(t *testing.T) {
 					alive.Heartbeat(t, api.HeartbeatRequest{})
 					f.FlushAndSweep(t)
 				}
-				if a, b := f.Node(t, alive.ID).Presence, f.Node(t, dead.ID).Presence; a != api.Online || b != api.Offline {
+				a, b := f.Node(t, alive.ID).Presence, f.Node(t, dead.ID).Presence
+				if a != api.Online || b != api.Offline {
 					t.Errorf("presence = %s with heartbeats, %s without; want online, offline", a, b)
 				}
 				if n := f.Count(t, `FROM nodes WHERE online`); n != 1 {

@@ -40,16 +40,16 @@ func deployment(t *testing.T, f *servertest.Fleet, id string) api.Deployment {
 }
 
 // ack acknowledges a command and returns the decrypted secrets in the response.
-func ack(t *testing.T, a *servertest.Agent, command string) (values []map[string]string) {
+func ack(t *testing.T, a *servertest.Agent, commandID string) (values []map[string]string) {
 	t.Helper()
-	res, err := a.Commands.Ack(a.Context(t.Context()), api.AckRequest{ID: command})
+	res, err := a.Commands.Ack(a.Context(t.Context()), api.AckRequest{ID: commandID})
 	if err != nil || res.State != api.Acked {
 		t.Fatalf("Ack() = %+v, %v; want acked", res, err)
 	}
 	if len(res.Sealed) == 0 {
 		return nil
 	}
-	for _, item := range open(t, a, seal.CommandInfo(a.ID, command), res.Sealed).Sets {
+	for _, item := range open(t, a, seal.CommandInfo(a.ID, commandID), res.Sealed).Sets {
 		values = append(values, item.Values)
 	}
 	return values
@@ -84,7 +84,7 @@ func TestAppSecretsAreDeliveredWithAck(t *testing.T) {
 		}
 		checkAck("first ack", "new", map[string]int64{"mail": 1, "db": 2})
 		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "newer"}})
-		checkAck("renewed ack", "newer", map[string]int64{"mail": 1, "db": 3})
+		checkAck("repeated ack", "newer", map[string]int64{"mail": 1, "db": 3})
 
 		stop := a.SendStop(t)
 		a.Fetch(t)
@@ -111,8 +111,8 @@ func TestDeleteSetInUse(t *testing.T) {
 		}
 		_, err := f.Secrets.Delete(t.Context(), api.DeleteSecretRequest{Secret: "db"})
 		servertest.WantCode(t, "delete with a pending deployment", err, api.SecretInUse)
-		if details, err := f.Secrets.Get(t.Context(), api.SecretRequest{Secret: "db"}); err != nil ||
-			!slices.Equal(details.Apps, []string{"shop"}) {
+		details, err := f.Secrets.Get(t.Context(), api.SecretRequest{Secret: "db"})
+		if err != nil || !slices.Equal(details.Apps, []string{"shop"}) {
 			t.Errorf("Get() = %+v, %v; want it used by shop", details, err)
 		}
 		if err := putShop(t, f, "web", "db"); err != nil {
@@ -127,10 +127,11 @@ func TestDeleteSetInUse(t *testing.T) {
 		if c.State != api.Canceled || c.Reason != "secret_missing" || !c.NeverRan {
 			t.Errorf("command = %+v, want canceled with reason secret_missing", c)
 		}
-		if d := deployment(t, f, second.ID); d.State != api.DeploymentFailed || !strings.Contains(d.Message, "secret set") {
+		d := deployment(t, f, second.ID)
+		if d.State != api.DeploymentFailed || !strings.Contains(d.Message, "secret set") {
 			t.Errorf("deployment = %s (%s), want failed because of the secret set", d.State, d.Message)
 		}
-		servertest.WantCode(t, "renewed ack", a.Ack(t, first.CommandID), api.CommandLost)
+		servertest.WantCode(t, "repeated ack", a.Ack(t, first.CommandID), api.CommandLost)
 		if d := deployment(t, f, first.ID); d.State != api.DeploymentUnknown {
 			t.Errorf("deployment = %s (%s), want unknown", d.State, d.Message)
 		}

@@ -33,7 +33,8 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 			}
 			sets = setsForNode(sets, n)
 		}
-		if err := tx.QueryRow(`SELECT secrets_cursor FROM nodes WHERE id = $1`, n.ID).Scan(&document.Cursor); err != nil {
+		err = tx.QueryRow(`SELECT secrets_cursor FROM nodes WHERE id = $1`, n.ID).Scan(&document.Cursor)
+		if err != nil {
 			return fmt.Errorf("read secrets cursor: %w", err)
 		}
 		document.Sealed, err = s.seal(tx, caller, "node "+n.Name, sets, seal.DocumentInfo(seal.TagSecrets, n.ID, seq))
@@ -53,7 +54,7 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 // returns their versions by name. It returns the errors of [Service.CheckSets],
 // or [api.CannotSeal] if the node has no encryption key.
 func (s *Service) SealForCommand(
-	tx *store.Tx, caller auth.Caller, command string, names []string,
+	tx *store.Tx, caller auth.Caller, commandID string, names []string,
 ) (sealed []byte, versions map[string]int64, err error) {
 	sets, err := s.resolve(tx, names)
 	if err != nil {
@@ -63,7 +64,7 @@ func (s *Service) SealForCommand(
 	for _, item := range sets {
 		versions[item.name] = item.version
 	}
-	sealed, err = s.seal(tx, caller, "the app", sets, seal.CommandInfo(caller.Node, command))
+	sealed, err = s.seal(tx, caller, "the app", sets, seal.CommandInfo(caller.Node, commandID))
 	return sealed, versions, err
 }
 

@@ -87,13 +87,13 @@ func VerifyKeys(tx *store.Tx, path string) (data []byte, values int, err error) 
 		if fileErr != nil {
 			return nil, values, keyFileError(path, fileErr)
 		}
-		var p valueRef
+		var ref valueRef
 		var id string
 		var sealed []byte
-		if err := rows.Scan(&p.set, &p.name, &p.version, &id, &sealed); err != nil {
+		if err := rows.Scan(&ref.set, &ref.name, &ref.version, &id, &sealed); err != nil {
 			return nil, values, fmt.Errorf("read secrets: %w", err)
 		}
-		if _, err := k.open(id, p, sealed); err != nil {
+		if _, err := k.open(id, ref, sealed); err != nil {
 			return nil, values, err
 		}
 	}
@@ -236,19 +236,19 @@ func (r valueRef) additionalData() []byte {
 	return fmt.Appendf(nil, "beckon-secret:v1\x00%s\x00%s\x00%d", r.set, r.name, r.version)
 }
 
-func (k key) seal(p valueRef, value string) []byte {
-	return k.aead.Seal(nil, nil, []byte(value), p.additionalData())
+func (k key) seal(ref valueRef, value string) []byte {
+	return k.aead.Seal(nil, nil, []byte(value), ref.additionalData())
 }
 
 // open decrypts a value using the key with the given ID.
-func (k *Keys) open(id string, p valueRef, sealed []byte) (string, error) {
+func (k *Keys) open(id string, ref valueRef, sealed []byte) (string, error) {
 	dataKey, err := k.find(id)
 	if err != nil {
 		return "", keyFileError(k.path, err)
 	}
-	value, err := dataKey.aead.Open(nil, nil, sealed, p.additionalData())
+	value, err := dataKey.aead.Open(nil, nil, sealed, ref.additionalData())
 	if err != nil {
-		return "", fmt.Errorf("decrypt %s in secret set %s: stored value was modified: %w", p.name, p.set, err)
+		return "", fmt.Errorf("decrypt %s in secret set %s: stored value was modified: %w", ref.name, ref.set, err)
 	}
 	return string(value), nil
 }

@@ -65,7 +65,9 @@ func TestRekey(t *testing.T) {
 			wg.Go(func() {
 				for j := range 3 {
 					_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{
-						Secret: fmt.Sprint("new-", i), Values: map[string]string{"V": fmt.Sprint(j)}, NodeSelector: selector,
+						Secret:       fmt.Sprint("new-", i),
+						Values:       map[string]string{"V": fmt.Sprint(j)},
+						NodeSelector: selector,
 					})
 					if err != nil {
 						t.Error(err)
@@ -136,7 +138,7 @@ func TestStartResumesInterruptedRekey(t *testing.T) {
 	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"B": "2"}})
 	checkResumes("interrupted during re-encryption", old)
 
-	for desc, text := range map[string]string{"wrong key": next, "no key": "", "text": "hello"} {
+	for desc, text := range map[string]string{"wrong key": next, "empty file": "", "malformed key": "hello"} {
 		writeKeys(text)
 		_, err := secret.OpenKeys(t.Context(), f.Store, path)
 		if err == nil || !strings.Contains(err.Error(), path) ||
@@ -147,7 +149,8 @@ func TestStartResumesInterruptedRekey(t *testing.T) {
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := secret.OpenKeys(t.Context(), f.Store, path); err == nil || !strings.Contains(err.Error(), "is missing") {
+	_, err = secret.OpenKeys(t.Context(), f.Store, path)
+	if err == nil || !strings.Contains(err.Error(), "is missing") {
 		t.Errorf("OpenKeys(missing file) = %v, want it reported as missing", err)
 	}
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
@@ -165,8 +168,9 @@ func TestTamperedValueFailsToDecrypt(t *testing.T) {
 		NodeSelector: &api.NodeSelector{Nodes: []string{"web"}},
 	})
 	for desc, tamper := range map[string]string{
-		"copied ciphertext": `UPDATE secret_values SET sealed = (SELECT sealed FROM secret_values WHERE name = 'A') WHERE name = 'B'`,
-		"changed version":   `UPDATE secret_values SET version = 7 WHERE name = 'A'`,
+		"copied ciphertext": `
+			UPDATE secret_values SET sealed = (SELECT sealed FROM secret_values WHERE name = 'A') WHERE name = 'B'`,
+		"changed version": `UPDATE secret_values SET version = 7 WHERE name = 'A'`,
 	} {
 		f.Exec(t, tamper)
 		_, err := a.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{})

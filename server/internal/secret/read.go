@@ -43,15 +43,18 @@ func (s *Service) RecordReads(
 			_, err := tx.Exec(`
 				INSERT INTO secret_reads (node_id, id, secret, version, local_user, command, at, denied, received_at)
 				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9) ON CONFLICT DO NOTHING`,
-				caller.Node, r.ID, r.Set, r.Version, r.User, r.Command, tx.ClampMillis(r.At), r.Denied, tx.Now.UnixMilli())
+				caller.Node, r.ID, r.Set, r.Version, r.User, r.Command,
+				tx.ClampMillis(r.At), r.Denied, tx.Now.UnixMilli())
 			if err != nil {
 				return fmt.Errorf("store read: %w", err)
 			}
 		}
 		_, err := tx.Exec(`
 			DELETE FROM secret_reads WHERE node_id = $1 AND id IN (
-				SELECT id FROM (SELECT id, ROW_NUMBER() OVER (PARTITION BY denied ORDER BY received_at DESC, at DESC, id DESC) AS n
-					FROM secret_reads WHERE node_id = $1) AS ranked WHERE n > $2)`, caller.Node, maxReads)
+				SELECT id FROM (
+					SELECT id, ROW_NUMBER() OVER (PARTITION BY denied ORDER BY received_at DESC, at DESC, id DESC) AS n
+					FROM secret_reads WHERE node_id = $1
+				) AS ranked WHERE n > $2)`, caller.Node, maxReads)
 		if err != nil {
 			return fmt.Errorf("prune secret reads: %w", err)
 		}
@@ -61,12 +64,13 @@ func (s *Service) RecordReads(
 
 // recordDenial records an event for a denied read. It is rate-limited because
 // any local user can trigger denials.
-func recordDenial(tx *store.Tx, node string, r api.SecretRead) error {
+func recordDenial(tx *store.Tx, nodeID string, r api.SecretRead) error {
 	var suppress bool
 	err := tx.QueryRow(`
-		SELECT COUNT(DISTINCT secret || ' ' || local_user) >= $6 OR COUNT(CASE WHEN id = $2 OR secret = $3 AND local_user = $4 THEN 1 END) > 0
+		SELECT COUNT(DISTINCT secret || ' ' || local_user) >= $6
+			OR COUNT(CASE WHEN id = $2 OR secret = $3 AND local_user = $4 THEN 1 END) > 0
 		FROM secret_reads WHERE node_id = $1 AND (id = $2 OR denied AND received_at > $5)`,
-		node, r.ID, r.Set, r.User, tx.Now.Add(-eventCooldown).UnixMilli(), maxDeniedPairs).Scan(&suppress)
+		nodeID, r.ID, r.Set, r.User, tx.Now.Add(-eventCooldown).UnixMilli(), maxDeniedPairs).Scan(&suppress)
 	if err != nil {
 		return fmt.Errorf("check recent denials: %w", err)
 	}
@@ -74,7 +78,7 @@ func recordDenial(tx *store.Tx, node string, r api.SecretRead) error {
 		return nil
 	}
 	return event.Record(tx, api.Event{
-		Kind: "secret_read_denied", NodeID: node,
+		Kind: "secret_read_denied", NodeID: nodeID,
 		Message: fmt.Sprintf("user %q was denied access to secret set %s (command %q)", r.User, r.Set, r.Command),
 	})
 }

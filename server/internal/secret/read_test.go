@@ -23,7 +23,8 @@ func TestRecordReads(t *testing.T) {
 			}
 		}
 		read := api.SecretRead{
-			ID: "e1.1.r1.1", Set: "db", Version: 1, User: "postgres", Command: "psql", At: f.Clock.Now().Add(-time.Second),
+			ID: "e1.1.r1.1", Set: "db", Version: 1, User: "postgres", Command: "psql",
+			At: f.Clock.Now().Add(-time.Second),
 		}
 		post(a, read)
 		post(a, read) // retry after a lost response

@@ -58,7 +58,8 @@ func (s *Service) reencrypt(ctx context.Context) error {
 				return err
 			}
 			for _, v := range batch {
-				_, err := tx.Exec(`UPDATE secret_values SET key_id = $3, sealed = $4 WHERE secret_id = $1 AND name = $2`,
+				_, err := tx.Exec(`
+					UPDATE secret_values SET key_id = $3, sealed = $4 WHERE secret_id = $1 AND name = $2`,
 					v.set, v.name, dataKey.id, dataKey.seal(v.valueRef, v.text))
 				if err != nil {
 					return err

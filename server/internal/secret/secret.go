@@ -86,7 +86,8 @@ func list(tx *store.Tx, where string, args ...any) ([]set, error) {
 func find(tx *store.Tx, ref string) (set, error) {
 	all, err := list(tx, `WHERE s.id = $1 OR s.name = $1`, ref)
 	if err == nil && len(all) == 0 {
-		err = api.Errorf(api.NotFound, "secret set %q not found; create it with `beckon secret set`", api.Truncate(ref, 40))
+		err = api.Errorf(api.NotFound,
+			"secret set %q not found; create it with `beckon secret set`", api.Truncate(ref, 40))
 	}
 	if err != nil {
 		return set{}, err
@@ -103,7 +104,8 @@ func (s set) toAPI(tx *store.Tx) (out api.Secret, err error) {
 	if out.NodeSelector, err = node.SelectorWithNames(tx, s.selector); err != nil {
 		return out, err
 	}
-	rows, err := tx.Query(`SELECT name, version, size_bytes FROM secret_values WHERE secret_id = $1 ORDER BY name`, s.id)
+	rows, err := tx.Query(`
+		SELECT name, version, size_bytes FROM secret_values WHERE secret_id = $1 ORDER BY name`, s.id)
 	if err != nil {
 		return out, fmt.Errorf("list values: %w", err)
 	}

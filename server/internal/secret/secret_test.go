@@ -19,7 +19,8 @@ import (
 // selects.
 func TestSecretsReachTheirNodes(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		lab := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "lab", Labels: api.Labels{"site": "lab"}}, api.JoinRequest{})
+		lab := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "lab", Labels: api.Labels{"site": "lab"}},
+			api.JoinRequest{})
 		named, other := f.Join(t, "named"), f.Join(t, "other")
 		all := []*servertest.Agent{lab, named, other}
 		// checkNotified runs fn and checks that exactly the given agents are
@@ -39,7 +40,8 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 				nudged := len(nudges[a]) > 0
 				changed := cursor(t, a) != before[a]
 				if want := slices.Contains(notified, a); nudged != want || changed != want {
-					t.Errorf("%s: %s: nudged = %v, cursor changed = %v, want both %v", desc, a.Name, nudged, changed, want)
+					t.Errorf("%s: %s: nudged = %v, cursor changed = %v, want both %v",
+						desc, a.Name, nudged, changed, want)
 				}
 				if _, docCursor, _ := fetch(t, a, 0); docCursor != cursor(t, a) {
 					t.Errorf("%s: document cursor = %d, want %d", desc, docCursor, cursor(t, a))
@@ -60,7 +62,8 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 				Secret: "db", Values: map[string]string{"USER": "shop", "KEY": tricky},
 				NodeSelector: &api.NodeSelector{Nodes: []string{"named"}, Labels: api.Labels{"site": "lab"}},
 			})
-			if !res.Created || res.Version != 1 || !reflect.DeepEqual(res.Nodes, []string{"named"}) || len(res.Values) != 2 {
+			if !res.Created || res.Version != 1 ||
+				!reflect.DeepEqual(res.Nodes, []string{"named"}) || len(res.Values) != 2 {
 				t.Errorf("Set() = %+v, want a new set with two values", res)
 			}
 		}, lab, named)
@@ -70,7 +73,10 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 
 		checkNotified("update and unset", func() {
 			res := set(t, f, api.SetSecretRequest{
-				Secret: "db", Values: map[string]string{"USER": "root"}, Unset: []string{"KEY"}, AsUser: new("postgres"),
+				Secret: "db",
+				Values: map[string]string{"USER": "root"},
+				Unset:  []string{"KEY"},
+				AsUser: new("postgres"),
 			})
 			if res.Created || res.Version != 2 ||
 				!reflect.DeepEqual(res.Values, []api.SecretValue{{Name: "USER", Version: 2, SizeBytes: 4}}) {
@@ -82,7 +88,9 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 			t.Errorf("set = %+v, want version 2 for user postgres", sets["db"])
 		}
 		checkNotified("change selector", func() {
-			set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: &api.NodeSelector{Nodes: []string{other.ID, "named"}}})
+			set(t, f, api.SetSecretRequest{
+				Secret: "db", NodeSelector: &api.NodeSelector{Nodes: []string{other.ID, "named"}},
+			})
 		}, lab, named, other)
 		wantValues(lab, nil)
 		wantValues(other, map[string]string{"USER": "root"})

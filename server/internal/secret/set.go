@@ -62,7 +62,8 @@ func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.Se
 // findOrCreate returns the requested set, creating an empty one if necessary.
 func findOrCreate(tx *store.Tx, req api.SetSecretRequest) (s set, created bool, err error) {
 	created, err = tx.Changed(`
-		INSERT INTO secrets (id, name, version, as_user, labels, created_at, updated_at) VALUES ($1, $2, 0, '', '{}', $3, $3)
+		INSERT INTO secrets (id, name, version, as_user, labels, created_at, updated_at)
+		VALUES ($1, $2, 0, '', '{}', $3, $3)
 		ON CONFLICT (name) DO NOTHING`, tx.NewID("sec"), req.Secret, tx.Now.UnixMilli())
 	if err != nil {
 		return s, false, fmt.Errorf("create secret set: %w", err)
@@ -88,7 +89,9 @@ func (s *Service) update(tx *store.Tx, current set, req api.SetSecretRequest) er
 			return err
 		}
 	}
-	_, err := tx.Exec(`UPDATE secrets SET version = $2, as_user = $3, nodes = $4, labels = $5, all_nodes = $6, updated_at = $7 WHERE id = $1`,
+	_, err := tx.Exec(`
+		UPDATE secrets SET version = $2, as_user = $3, nodes = $4, labels = $5, all_nodes = $6, updated_at = $7
+		WHERE id = $1`,
 		current.id, version, asUser, store.JSON(selector.Nodes),
 		store.JSON(selector.Labels), selector.AllNodes, tx.Now.UnixMilli())
 	if err != nil {
@@ -117,7 +120,8 @@ func (s *Service) storeValues(tx *store.Tx, current set, version int64, values m
 			return err
 		}
 		_, err = tx.Exec(`
-			INSERT INTO secret_values (secret_id, name, version, size_bytes, encoded_bytes, key_id, sealed) VALUES ($1, $2, $3, $4, $5, $6, $7)
+			INSERT INTO secret_values (secret_id, name, version, size_bytes, encoded_bytes, key_id, sealed)
+			VALUES ($1, $2, $3, $4, $5, $6, $7)
 			ON CONFLICT (secret_id, name) DO UPDATE SET version = excluded.version, size_bytes = excluded.size_bytes,
 				encoded_bytes = excluded.encoded_bytes, key_id = excluded.key_id, sealed = excluded.sealed`,
 			current.id, name, version, len(value), len(encoded), dataKey.id,
@@ -182,7 +186,8 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (dele
 			return err
 		}
 		for _, query := range []string{
-			`DELETE FROM secret_values WHERE secret_id = $1`, `DELETE FROM secrets WHERE id = $1`,
+			`DELETE FROM secret_values WHERE secret_id = $1`,
+			`DELETE FROM secrets WHERE id = $1`,
 		} {
 			if _, err := tx.Exec(query, item.id); err != nil {
 				return fmt.Errorf("remove secret set: %w", err)

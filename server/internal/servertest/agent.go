@@ -173,7 +173,9 @@ func (a *Agent) LoseJournal(t testing.TB) *Agent {
 // SendStop queues a stop command, for tests in which the kind does not matter.
 func (a *Agent) SendStop(t testing.TB) api.SendCommandResponse {
 	t.Helper()
-	return a.Send(t, api.SendCommandRequest{Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`)})
+	return a.Send(t, api.SendCommandRequest{
+		Kind: "stop", Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
+	})
 }
 
 // Send queues a command for the node.

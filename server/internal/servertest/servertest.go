@@ -139,7 +139,8 @@ func (f *Fleet) EventKinds(t testing.TB, id string) (kinds []string) {
 	t.Helper()
 	err := f.Store.View(t.Context(), func(tx *store.Tx) error {
 		rows, err := tx.Query(`
-			SELECT kind FROM events WHERE subject = $1 OR subject = '' AND (node_id = $1 OR app_id = $1) ORDER BY id`, id)
+			SELECT kind FROM events
+			WHERE subject = $1 OR subject = '' AND (node_id = $1 OR app_id = $1) ORDER BY id`, id)
 		if err != nil {
 			return err
 		}
