@@ -13,20 +13,20 @@ import (
 )
 
 // exportAudit downloads the audit log as NDJSON.
-func (c *testServer) exportAudit() string {
-	c.t.Helper()
-	got := c.send(http.DefaultClient, "GET", c.operatorURL+"/api/v1/audit", "", http.Header{
-		"Authorization": {"Bearer " + c.token}, "Accept": {"application/x-ndjson"},
+func (s *testServer) exportAudit() string {
+	s.t.Helper()
+	got := s.send(http.DefaultClient, "GET", s.operatorURL+"/api/v1/audit", "", http.Header{
+		"Authorization": {"Bearer " + s.token}, "Accept": {"application/x-ndjson"},
 	})
 	if got.StatusCode != 200 {
-		c.t.Fatalf("export: %d %s", got.StatusCode, got.body)
+		s.t.Fatalf("export: %d %s", got.StatusCode, got.body)
 	}
 	return string(got.body)
 }
 
-// parseAudit returns the entries of an export with a sequence number above
-// after.
-func parseAudit(t *testing.T, export string, after int64) (all []api.AuditEntry) {
+// parseAudit returns the entries of an export whose sequence number is greater
+// than afterSeq.
+func parseAudit(t *testing.T, export string, afterSeq int64) (all []api.AuditEntry) {
 	t.Helper()
 	lines := bufio.NewScanner(strings.NewReader(export))
 	for lines.Scan() {
@@ -34,7 +34,7 @@ func parseAudit(t *testing.T, export string, after int64) (all []api.AuditEntry)
 		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
 			t.Fatal(err)
 		}
-		if e.Seq > after {
+		if e.Seq > afterSeq {
 			all = append(all, e)
 		}
 	}
@@ -44,15 +44,15 @@ func parseAudit(t *testing.T, export string, after int64) (all []api.AuditEntry)
 func TestAuditRecordsChangesAndRejections(t *testing.T) {
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		c := startServer(t, Config{Database: url})
-		id, _ := c.join("web")
-		c.asAdmin("GET", "/api/v1/nodes/web", "")
-		c.asAdmin("POST", "/api/v1/nodes/web/revoke", "")
-		c.asAdmin("POST", "/api/v1/nodes/"+c.token+"/revoke", "")
-		c.send(http.DefaultClient, "GET", c.operatorURL+"/api/v1/nodes",
+		s := startServer(t, Config{Database: url})
+		id, _ := s.join("web")
+		s.asAdmin("GET", "/api/v1/nodes/web", "")
+		s.asAdmin("POST", "/api/v1/nodes/web/revoke", "")
+		s.asAdmin("POST", "/api/v1/nodes/"+s.token+"/revoke", "")
+		s.send(http.DefaultClient, "GET", s.operatorURL+"/api/v1/nodes",
 			"", http.Header{"Authorization": {"Bearer bkn_op_x"}})
-		export := c.exportAudit()
-		report, err := seal.VerifyAudit(strings.NewReader(export), c.Pin())
+		export := s.exportAudit()
+		report, err := seal.VerifyAudit(strings.NewReader(export), s.Pin())
 		if err != nil || len(report.Problems) > 0 {
 			t.Errorf("VerifyAudit() = %+v, %v; want no problems", report, err)
 		}
@@ -69,7 +69,7 @@ func TestAuditRecordsChangesAndRejections(t *testing.T) {
 		if strings.Join(got, "\n") != strings.Join(want, "\n") || !strings.Contains(export, "node_revoked "+id) {
 			t.Errorf("audit entries = %q, want %q with a node_revoked summary", got, want)
 		}
-		if strings.Contains(export, strings.TrimPrefix(c.token, "bkn_op_")) {
+		if strings.Contains(export, strings.TrimPrefix(s.token, "bkn_op_")) {
 			t.Error("audit export contains the operator token")
 		}
 	})

@@ -43,7 +43,7 @@ func createBackup(t *testing.T, cfg Config, passphrase string) []byte {
 func TestBackupUnderLoad(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
 	ctx, stop := context.WithCancel(t.Context())
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -52,14 +52,14 @@ func TestBackupUnderLoad(t *testing.T) {
 		wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				var token api.CreatedJoinToken
-				c.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &token)
-				stored, err := c.svc.Files.Put(t.Context(), strings.NewReader(fmt.Sprint("archive ", writer, n)), "")
+				s.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &token)
+				stored, err := s.svc.Files.Put(t.Context(), strings.NewReader(fmt.Sprint("archive ", writer, n)), "")
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				if n%2 == 0 { // delete some files while a backup is running
-					if _, err := c.svc.Files.Delete(t.Context(), api.DeleteFileRequest{ID: stored.ID}); err != nil {
+					if _, err := s.svc.Files.Delete(t.Context(), api.DeleteFileRequest{ID: stored.ID}); err != nil {
 						t.Error(err)
 					}
 				}
@@ -74,7 +74,7 @@ func TestBackupUnderLoad(t *testing.T) {
 		mu.Lock()
 		before = maps.Clone(acknowledged)
 		mu.Unlock()
-		restored := restoredIDs(t, createBackup(t, c.cfg, ""))
+		restored := restoredIDs(t, createBackup(t, s.cfg, ""))
 		for id, want := range before {
 			if restored[id] != want {
 				t.Errorf("backup contains %s = %v, want %v", id, restored[id], want)
@@ -98,8 +98,8 @@ func restoredIDs(t *testing.T, data []byte) map[string]bool {
 		t.Fatal(err)
 	}
 	defer st.Close()
-	if f := checkFiles(t.Context(), cfg, st); f.Status != CheckOK {
-		t.Errorf("checkFiles() = %+v, want ok", f)
+	if result := checkFiles(t.Context(), cfg, st); result.Status != CheckOK {
+		t.Errorf("checkFiles() = %+v, want ok", result)
 	}
 	all := map[string]bool{}
 	err = st.View(t.Context(), func(tx *store.Tx) error {
@@ -122,13 +122,13 @@ func restoredIDs(t *testing.T, data []byte) map[string]bool {
 // wantHealthy checks that Check reports no problems.
 func wantHealthy(t *testing.T, what string, cfg Config) {
 	t.Helper()
-	all, err := Check(t.Context(), cfg)
-	if err != nil || len(all) < 3 {
-		t.Errorf("%s: Check() = %v, %v; want at least 3 results", what, all, err)
+	results, err := Check(t.Context(), cfg)
+	if err != nil || len(results) < 3 {
+		t.Errorf("%s: Check() = %v, %v; want at least 3 results", what, results, err)
 	}
-	for _, f := range all {
-		if f.Status != CheckOK {
-			t.Errorf("%s: Check() reported %+v, want ok", what, f)
+	for _, result := range results {
+		if result.Status != CheckOK {
+			t.Errorf("%s: Check() reported %+v, want ok", what, result)
 		}
 	}
 }
@@ -163,8 +163,8 @@ func TestBackupMovesBetweenDatabases(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if token, err := s.FirstToken(t.Context()); token != "" ||
-			err != nil || string(s.Pin())+s.authority.Signer().ID != identity {
+		token, err := s.FirstToken(t.Context())
+		if token != "" || err != nil || string(s.Pin())+s.authority.Signer().ID != identity {
 			t.Errorf("restored server lost its tokens or keys (error: %v)", err)
 		}
 		s.Close()
@@ -201,7 +201,9 @@ func TestRestoreRejectsInvalidBackups(t *testing.T) {
 		data[at] ^= 1
 		return data
 	}
-	for name, c := range map[string]struct {
+	// Flip a plain backup's checksum, because a flip in its compressed data
+	// might not change the output.
+	for name, tt := range map[string]struct {
 		data       []byte
 		passphrase string
 		want       string
@@ -214,7 +216,7 @@ func TestRestoreRejectsInvalidBackups(t *testing.T) {
 		"truncated":              {plain[:len(plain)/2], "", "corrupt or truncated"},
 		"last byte missing":      {plain[:len(plain)-1], "", "corrupt or truncated"},
 		"trailing data":          {append(bytes.Clone(plain), 'x'), "", "corrupt or truncated"},
-		"flipped checksum bit":   {flipped(plain, len(plain)-6), "", "corrupt or truncated"}, // a flip in the compressed data might not change the output
+		"flipped checksum bit":   {flipped(plain, len(plain)-6), "", "corrupt or truncated"},
 		"no passphrase":          {encrypted, "", "--passphrase-file"},
 		"wrong passphrase":       {encrypted, "another one of these", "incorrect passphrase"},
 		"encrypted, truncated":   {encrypted[:len(encrypted)/2], passphrase, "corrupt or truncated"},
@@ -222,9 +224,9 @@ func TestRestoreRejectsInvalidBackups(t *testing.T) {
 		"unexpected plaintext":   {plain, passphrase, "cannot be authenticated"},
 	} {
 		cfg := Config{DataDir: filepath.Join(t.TempDir(), "data")}
-		_, err := Restore(t.Context(), cfg, bytes.NewReader(c.data), RestoreOptions{Passphrase: c.passphrase})
-		if !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
-			t.Errorf("%s: want %q, got %v", name, c.want, err)
+		_, err := Restore(t.Context(), cfg, bytes.NewReader(tt.data), RestoreOptions{Passphrase: tt.passphrase})
+		if !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "\n") {
+			t.Errorf("%s: want %q, got %v", name, tt.want, err)
 		}
 		if remaining := durabletest.Files(t, cfg.DataDir); len(remaining) != 1 {
 			t.Errorf("%s: data directory contains %v, want only the lock file", name, slices.Sorted(maps.Keys(remaining)))
@@ -254,20 +256,19 @@ func TestRestoreFailsOnNewerSchemaOrFullDisk(t *testing.T) {
 	})
 	var newer bytes.Buffer
 	if err == nil {
-		_, err = backup.Source{
-			Store: st, Dir: dir, SecretKeyPath: filepath.Join(dir, "secret.key"), Clock: time.Now,
-		}.Write(t.Context(), &newer, "")
+		source := backup.Source{Store: st, Dir: dir, SecretKeyPath: filepath.Join(dir, "secret.key"), Clock: time.Now}
+		_, err = source.Write(t.Context(), &newer, "")
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, &newer,
-		RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "run the newer version") {
+	_, err = Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")}, &newer, RestoreOptions{})
+	if err == nil || !strings.Contains(err.Error(), "run the newer version") {
 		t.Errorf("Restore() of a newer schema = %v, want a version error", err)
 	}
 	small := durabletest.SmallDisk(t, 256<<10)
-	if _, err := Restore(t.Context(), Config{DataDir: small},
-		bytes.NewReader(old), RestoreOptions{}); !errors.Is(err, api.StorageFull) {
+	_, err = Restore(t.Context(), Config{DataDir: small}, bytes.NewReader(old), RestoreOptions{})
+	if !errors.Is(err, api.StorageFull) {
 		t.Errorf("Restore() on a full disk = %v, want storage_full", err)
 	}
 	if remaining := durabletest.Files(t, small); len(remaining) != 1 {
@@ -295,32 +296,33 @@ func tarGzip(t *testing.T, name string) []byte {
 // write-ahead log must not be applied to the restored database.
 func TestRestoreReplacesExistingData(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
-	if _, err := c.svc.Files.Put(t.Context(), strings.NewReader(archive), ""); err != nil {
+	s := startServer(t, Config{})
+	if _, err := s.svc.Files.Put(t.Context(), strings.NewReader(archive), ""); err != nil {
 		t.Fatal(err)
 	}
-	backup := createBackup(t, c.cfg, "")
-	if _, err := Restore(t.Context(), c.cfg, bytes.NewReader(backup), RestoreOptions{Replace: true}); err == nil ||
-		!strings.Contains(err.Error(), "another server") {
+	data := createBackup(t, s.cfg, "")
+	_, err := Restore(t.Context(), s.cfg, bytes.NewReader(data), RestoreOptions{Replace: true})
+	if err == nil || !strings.Contains(err.Error(), "another server") {
 		t.Errorf("Restore() while the server is running = %v, want a lock error", err)
 	}
 	var later api.CreatedJoinToken
-	c.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &later)
-	killed := Config{DataDir: durabletest.Copy(t, c.cfg.DataDir)} // includes the write-ahead log, as after a crash
+	s.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &later)
+	killed := Config{DataDir: durabletest.Copy(t, s.cfg.DataDir)} // includes the write-ahead log, as after a crash
 	before := durabletest.Files(t, killed.DataDir)
 	if before["beckon.db-wal"] == "" {
 		t.Fatal("copy has no write-ahead log")
 	}
-	if _, err := Restore(t.Context(), killed, bytes.NewReader(backup),
-		RestoreOptions{}); !errors.Is(err, api.Conflict) || !strings.Contains(err.Error(), "--replace") {
+	_, err = Restore(t.Context(), killed, bytes.NewReader(data), RestoreOptions{})
+	if !errors.Is(err, api.Conflict) || !strings.Contains(err.Error(), "--replace") {
 		t.Errorf("Restore() over existing data = %v, want a conflict that suggests --replace", err)
 	}
-	res, err := Restore(t.Context(), killed, bytes.NewReader(backup), RestoreOptions{Replace: true})
+	res, err := Restore(t.Context(), killed, bytes.NewReader(data), RestoreOptions{Replace: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	previous := durabletest.Files(t, res.PreviousDir)
-	for _, name := range []string{"lock", "beckon.db.lock", "beckon.db", "beckon.db-wal", "beckon.db-shm"} { // Restore opens these to find lost changes
+	// Skip the lock files, and the database, which Restore opens to find lost changes.
+	for _, name := range []string{"lock", "beckon.db.lock", "beckon.db", "beckon.db-wal", "beckon.db-shm"} {
 		delete(before, name)
 		delete(previous, name)
 	}
@@ -351,16 +353,16 @@ func TestRestoreReplacesExistingData(t *testing.T) {
 func TestRestoreListsLostChanges(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := startServer(t, Config{})
-	id, _ := c.join("web-1")
-	backup := createBackup(t, c.cfg, "")
-	c.asAdmin("POST", "/api/v1/nodes/web-1/revoke", `{}`).decode(t, 200, new(api.Node))
+	s := startServer(t, Config{})
+	id, _ := s.join("web-1")
+	data := createBackup(t, s.cfg, "")
+	s.asAdmin("POST", "/api/v1/nodes/web-1/revoke", `{}`).decode(t, 200, new(api.Node))
 	var export bytes.Buffer
-	if err := c.svc.Audit.Export(t.Context(), &export); err != nil {
+	if err := s.svc.Audit.Export(t.Context(), &export); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "audit")
-	for what, c := range map[string]struct {
+	for what, tt := range map[string]struct {
 		text        string
 		wantChanges int
 		wantReason  string
@@ -369,25 +371,25 @@ func TestRestoreListsLostChanges(t *testing.T) {
 		"edited":        {strings.Replace(export.String(), "node_revoked", "node_praised", 1), 1, "was modified"},
 		"not an export": {"{}", 0, "not an audit export"},
 	} {
-		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
+		if err := os.WriteFile(path, []byte(tt.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		res, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")},
-			bytes.NewReader(backup), RestoreOptions{AuditFile: path})
+			bytes.NewReader(data), RestoreOptions{AuditFile: path})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(res.AccessChanges) != c.wantChanges ||
-			!strings.Contains(res.IncompleteReason, c.wantReason) || (res.IncompleteReason == "") != (c.wantReason == "") {
-			t.Errorf("%s: lost changes = %+v, want %d with reason %q", what, res.LostChanges, c.wantChanges, c.wantReason)
+		if len(res.AccessChanges) != tt.wantChanges ||
+			!strings.Contains(res.IncompleteReason, tt.wantReason) || (res.IncompleteReason == "") != (tt.wantReason == "") {
+			t.Errorf("%s: lost changes = %+v, want %d with reason %q", what, res.LostChanges, tt.wantChanges, tt.wantReason)
 		}
-		if c.wantChanges > 0 &&
+		if tt.wantChanges > 0 &&
 			(res.AccessChanges[0].Target != "web-1" || !strings.Contains(res.AccessChanges[0].Summary, id)) {
 			t.Errorf("%s: lost change = %+v, want the revocation of web-1", what, res.AccessChanges[0])
 		}
 	}
 	res, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")},
-		bytes.NewReader(backup), RestoreOptions{})
+		bytes.NewReader(data), RestoreOptions{})
 	if err != nil || res.IncompleteReason == "" {
 		t.Errorf("Restore() without an export = %+v, %v; want the list marked incomplete", res.LostChanges, err)
 	}
@@ -397,7 +399,7 @@ func TestCheckReportsCorruptComponent(t *testing.T) {
 	t.Parallel()
 	intact := populatedDataDir(t)
 	wantHealthy(t, "undamaged", Config{DataDir: intact})
-	for name, c := range map[string]struct {
+	for name, tt := range map[string]struct {
 		component string
 		want      CheckStatus
 	}{
@@ -409,21 +411,21 @@ func TestCheckReportsCorruptComponent(t *testing.T) {
 		for _, corruption := range []string{"truncated", "zeroed"} {
 			dir := durabletest.Copy(t, intact)
 			durabletest.Corruptions[corruption](t, filepath.Join(dir, name))
-			all, err := Check(t.Context(), Config{DataDir: dir})
+			results, err := Check(t.Context(), Config{DataDir: dir})
 			found := false
-			for _, f := range all {
-				found = found || f.Component == c.component && f.Status == c.want && f.Detail != ""
-				if f.Component != c.component && f.Status != CheckOK {
-					t.Errorf("%s %s: unaffected component reported %+v", name, corruption, f)
+			for _, result := range results {
+				found = found || result.Component == tt.component && result.Status == tt.want && result.Detail != ""
+				if result.Component != tt.component && result.Status != CheckOK {
+					t.Errorf("%s %s: unaffected component reported %+v", name, corruption, result)
 				}
 			}
 			if !found || err != nil {
-				t.Errorf("%s %s: Check() = %+v, %v; want %s for %s", name, corruption, all, err, c.want, c.component)
+				t.Errorf("%s %s: Check() = %+v, %v; want %s for %s", name, corruption, results, err, tt.want, tt.component)
 			}
 		}
 	}
-	all, err := Check(t.Context(), Config{DataDir: t.TempDir()})
-	if err != nil || len(all) == 0 || all[0].Status != CheckFailure {
-		t.Errorf("Check() of an empty directory = %+v, %v; want a failure", all, err)
+	results, err := Check(t.Context(), Config{DataDir: t.TempDir()})
+	if err != nil || len(results) == 0 || results[0].Status != CheckFailure {
+		t.Errorf("Check() of an empty directory = %+v, %v; want a failure", results, err)
 	}
 }

@@ -82,8 +82,8 @@ func TestStartWithCorruptFiles(t *testing.T) {
 			path := filepath.Join(dir, name)
 			corrupt(t, path)
 			wantErr := fileErr
-			if corruption == "world-writable" || corruption == "wrong owner" { // harmless, because the directory is still private
-				wantErr = ""
+			if corruption == "world-writable" || corruption == "wrong owner" {
+				wantErr = "" // harmless, because the directory is still private
 			}
 			if wantErr += extraErrors[what]; wantErr != "" {
 				wantStartError(t, what, dir, path, wantErr)
@@ -97,8 +97,8 @@ func TestStartWithCorruptFiles(t *testing.T) {
 				t.Errorf("%s: server identity changed", what)
 			}
 			info, err := os.Stat(path)
-			if err != nil ||
-				(name == "keys.json" || name == "server.pem" || name == "secret.key") && info.Mode() != 0o600 {
+			isKey := name == "keys.json" || name == "server.pem" || name == "secret.key"
+			if err != nil || isKey && info.Mode() != 0o600 {
 				t.Errorf("%s: Stat() = %v, %v; want the file to exist, with mode 0600 for keys", what, info, err)
 			}
 		}
@@ -138,8 +138,8 @@ func wantStartError(t *testing.T, what, dir, path, want string) {
 		t.Errorf("%s: New() succeeded, want an error", what)
 		return
 	}
-	if text := err.Error(); !strings.Contains(text, path) ||
-		!strings.Contains(text, want) || strings.Contains(text, "\n") {
+	text := err.Error()
+	if !strings.Contains(text, path) || !strings.Contains(text, want) || strings.Contains(text, "\n") {
 		t.Errorf("%s: New() = %q, want one line containing %q and %q", what, text, path, want)
 	}
 	after := durabletest.Files(t, dir)

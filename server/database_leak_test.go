@@ -19,16 +19,16 @@ import (
 // secret values.
 func TestDatabaseContainsNoCredentials(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
-	id, _ := c.join("web-1")
+	s := startServer(t, Config{})
+	id, _ := s.join("web-1")
 	var unused api.CreatedJoinToken
-	c.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web-2"}`).decode(t, 201, &unused)
+	s.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web-2"}`).decode(t, 201, &unused)
 	const old, current, deleted = "canary-old", "canary-current", "canary-deleted"
-	first, second := `{"values": {"PASSWORD": "`+old+`", "PIN": "`+deleted+
-		`"}}`, `{"values": {"PASSWORD": "`+current+`"}, "unset": ["PIN"]}`
-	c.sendWithKey("k1", "POST", "/api/v1/secrets/db", first).decode(t, 201, &api.Secret{})
-	c.sendWithKey("k2", "POST", "/api/v1/secrets/db", second).decode(t, 200, &api.Secret{})
-	files, err := filepath.Glob(filepath.Join(c.cfg.DataDir, "beckon.db*"))
+	first := `{"values": {"PASSWORD": "` + old + `", "PIN": "` + deleted + `"}}`
+	second := `{"values": {"PASSWORD": "` + current + `"}, "unset": ["PIN"]}`
+	s.sendWithKey("k1", "POST", "/api/v1/secrets/db", first).decode(t, 201, &api.Secret{})
+	s.sendWithKey("k2", "POST", "/api/v1/secrets/db", second).decode(t, 200, &api.Secret{})
+	files, err := filepath.Glob(filepath.Join(s.cfg.DataDir, "beckon.db*"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no database: %v", err)
 	}
@@ -44,7 +44,7 @@ func TestDatabaseContainsNoCredentials(t *testing.T) {
 		t.Fatal("database files do not contain the test data")
 	}
 	for what, secret := range map[string]string{
-		"the operator's token": strings.TrimPrefix(c.token, "bkn_op_"),
+		"the operator's token": strings.TrimPrefix(s.token, "bkn_op_"),
 		"an unused join token": strings.TrimPrefix(unused.Token, "bkn_join_"),
 		"a private key":        "PRIVATE KEY",
 		"an old secret":        old,
@@ -65,19 +65,19 @@ func TestDatabaseContainsNoCredentials(t *testing.T) {
 func TestEncryptedBackupRevealsNothing(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := startServer(t, Config{})
-	id, _ := c.join("web-1")
-	plain, encrypted := createBackup(t, c.cfg, ""), createBackup(t, c.cfg, passphrase)
+	s := startServer(t, Config{})
+	id, _ := s.join("web-1")
+	plain, encrypted := createBackup(t, s.cfg, ""), createBackup(t, s.cfg, passphrase)
 	dir := filepath.Join(t.TempDir(), "data")
 	if _, err := Restore(t.Context(), Config{DataDir: dir}, bytes.NewReader(plain), RestoreOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	clone, err := New(t.Context(), Config{DataDir: dir, Log: c.cfg.Log})
+	clone, err := New(t.Context(), Config{DataDir: dir, Log: s.cfg.Log})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer clone.Close()
-	if clone.Pin() != c.Pin() || clone.authority.Signer().ID != c.authority.Signer().ID {
+	if clone.Pin() != s.Pin() || clone.authority.Signer().ID != s.authority.Signer().ID {
 		t.Error("server restored from an unencrypted backup has a different identity")
 	}
 	for what, secret := range map[string]string{
@@ -87,8 +87,9 @@ func TestEncryptedBackupRevealsNothing(t *testing.T) {
 			t.Errorf("encrypted backup contains %s", what)
 		}
 	}
-	if _, err := Restore(t.Context(), Config{DataDir: filepath.Join(t.TempDir(), "data")},
-		bytes.NewReader(encrypted), RestoreOptions{}); !errors.Is(err, api.Invalid) {
+	target := Config{DataDir: filepath.Join(t.TempDir(), "data")}
+	_, err = Restore(t.Context(), target, bytes.NewReader(encrypted), RestoreOptions{})
+	if !errors.Is(err, api.Invalid) {
 		t.Errorf("Restore() without a passphrase = %v, want invalid", err)
 	}
 }
@@ -102,7 +103,7 @@ func hashOf(text string) string {
 // request.
 func TestResponsesDoNotEchoSecrets(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
 	const canary = "canary-7731"
 	wantNoSecret := func(what string, r response, status int) {
 		t.Helper()
@@ -110,8 +111,8 @@ func TestResponsesDoNotEchoSecrets(t *testing.T) {
 			t.Errorf("%s: got %d %s, want %d without the secret", what, r.StatusCode, r.body, status)
 		}
 	}
-	wantNoSecret("stored", c.sendWithKey("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
-	wantNoSecret("replayed", c.sendWithKey("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
+	wantNoSecret("stored", s.sendWithKey("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
+	wantNoSecret("replayed", s.sendWithKey("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
 	for what, body := range map[string]string{
 		"a NUL":             `{"values": {"A": "\u0000` + canary + `"}}`,
 		"a number":          `{"values": {"A": 7731}}`,
@@ -123,9 +124,9 @@ func TestResponsesDoNotEchoSecrets(t *testing.T) {
 		"an invalid escape": `{"values": {"A": "\ud800\u7731"}}`,
 		"too long":          `{"values": {"A": "` + canary + strings.Repeat("x", api.MaxSecretValueBytes) + `"}}`,
 	} {
-		wantNoSecret(what, c.asAdmin("POST", "/api/v1/secrets/db", body), 400)
+		wantNoSecret(what, s.asAdmin("POST", "/api/v1/secrets/db", body), 400)
 	}
 	for _, target := range []string{"/api/v1/secrets", "/api/v1/secrets/db", "/api/v1/events"} {
-		wantNoSecret(target, c.asAdmin("GET", target, ""), 200)
+		wantNoSecret(target, s.asAdmin("GET", target, ""), 200)
 	}
 }

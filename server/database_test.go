@@ -186,11 +186,11 @@ func TestRestoreRejectsLegacyBackup(t *testing.T) {
 func TestHistoryIsPrunedSoonAfterStart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := startServerOn(t, Config{}, Listeners{Agents: memnet.New(), Operators: memnet.New()})
-		want := countRows(t, c.store, "events")
-		execSQL(t, c.store, `INSERT INTO events (id, at, kind) VALUES ('evt_0', 1, 'old')`)
+		s := startServerOn(t, Config{}, Listeners{Agents: memnet.New(), Operators: memnet.New()})
+		want := countRows(t, s.store, "events")
+		execSQL(t, s.store, `INSERT INTO events (id, at, kind) VALUES ('evt_0', 1, 'old')`)
 		time.Sleep(time.Minute)
-		if got := countRows(t, c.store, "events"); got != want {
+		if got := countRows(t, s.store, "events"); got != want {
 			t.Errorf("got %d events a minute after start, want %d", got, want)
 		}
 	})
@@ -201,9 +201,9 @@ func TestShutdownFlushesDespiteStalledClient(t *testing.T) {
 	url := "sqlite:" + filepath.Join(t.TempDir(), backup.DatabaseFile)
 	synctest.Test(t, func(t *testing.T) {
 		operators := memnet.New()
-		c := startServerOn(t, Config{Database: url}, Listeners{Agents: memnet.New(), Operators: operators})
-		request := &http.Request{Header: http.Header{"Authorization": {"Bearer " + c.token}}}
-		if _, err := c.svc.Operators.Authenticate(request); err != nil {
+		s := startServerOn(t, Config{Database: url}, Listeners{Agents: memnet.New(), Operators: operators})
+		request := &http.Request{Header: http.Header{"Authorization": {"Bearer " + s.token}}}
+		if _, err := s.svc.Operators.Authenticate(request); err != nil {
 			t.Fatal(err)
 		}
 		// A connection that sends no request uses up the shutdown timeout.

@@ -18,24 +18,24 @@ import (
 )
 
 // upload uploads a file through the operator API.
-func (c *testServer) upload(body string, header http.Header) response {
-	c.t.Helper()
-	all := http.Header{"Authorization": {"Bearer " + c.token}, "Content-Type": {"application/gzip"}}
+func (s *testServer) upload(body string, header http.Header) response {
+	s.t.Helper()
+	all := http.Header{"Authorization": {"Bearer " + s.token}, "Content-Type": {"application/gzip"}}
 	for name, values := range header {
 		all[name] = values
 	}
-	return c.send(&http.Client{Transport: contract.New(c.t).Wrap(http.DefaultTransport)},
-		"PUT", c.operatorURL+"/api/v1/files", body, all)
+	client := &http.Client{Transport: contract.New(s.t).Wrap(http.DefaultTransport)}
+	return s.send(client, "PUT", s.operatorURL+"/api/v1/files", body, all)
 }
 
 func TestUpload(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
 	sum := sha256.Sum256([]byte("content"))
 	digest := func(value string) http.Header { return http.Header{"Content-Digest": {value}} }
 	var first, second api.File
-	c.upload("content", digest("sha-512=:AAAA:, "+api.Digest(sum[:]))).decode(t, 201, &first)
-	c.upload("content", nil).decode(t, 200, &second)
+	s.upload("content", digest("sha-512=:AAAA:, "+api.Digest(sum[:]))).decode(t, 201, &first)
+	s.upload("content", nil).decode(t, 200, &second)
 	if first != second || first.SHA256 != hex.EncodeToString(sum[:]) || first.SizeBytes != 7 {
 		t.Errorf("uploads = %+v and %+v, want the same 7-byte file", first, second)
 	}
@@ -44,27 +44,26 @@ func TestUpload(t *testing.T) {
 		"sha-256=" + hex.EncodeToString(sum[:]): "32 bytes",
 		api.Digest(make([]byte, 32)):            "digest mismatch",
 	} {
-		got := c.upload("content", digest(value))
+		got := s.upload("content", digest(value))
 		got.wantError(t, value, api.Invalid)
 		if !strings.Contains(string(got.body), want) {
 			t.Errorf("Content-Digest %s: got %s, want an error containing %q", value, got.body, want)
 		}
 	}
-	c.upload("", nil).wantError(t, "an empty body", api.Invalid)
-	c.upload("x", http.Header{"Content-Encoding": {"gzip"}}).wantError(t, "an encoded body", api.Invalid)
-	c.upload("x", http.Header{"Content-Range": {"bytes 0-0/2"}}).wantError(t, "a partial upload", api.Invalid)
-	c.asAdmin("PUT", "/api/v1/files?name=x", "x").wantError(t, "an unknown parameter", api.Invalid)
-	c.asAdmin("PUT", "/api/v1/apps/web",
-		`{"archive": {"file_id": "file_1"}, "command": ["x"], "node": "n"}`).
+	s.upload("", nil).wantError(t, "an empty body", api.Invalid)
+	s.upload("x", http.Header{"Content-Encoding": {"gzip"}}).wantError(t, "an encoded body", api.Invalid)
+	s.upload("x", http.Header{"Content-Range": {"bytes 0-0/2"}}).wantError(t, "a partial upload", api.Invalid)
+	s.asAdmin("PUT", "/api/v1/files?name=x", "x").wantError(t, "an unknown parameter", api.Invalid)
+	s.asAdmin("PUT", "/api/v1/apps/web", `{"archive": {"file_id": "file_1"}, "command": ["x"], "node": "n"}`).
 		wantError(t, "an app with an unknown file", api.NotFound)
 	var page api.Page[api.File]
-	c.asAdmin("GET", "/api/v1/files", "").decode(t, 200, &page)
+	s.asAdmin("GET", "/api/v1/files", "").decode(t, 200, &page)
 	if len(page.Items) != 1 || page.Items[0] != first {
 		t.Errorf("files = %+v, want only the uploaded file", page)
 	}
-	c.asAdmin("DELETE", "/api/v1/files/"+first.ID, "").decode(t, 200, &second)
-	c.asAdmin("DELETE", "/api/v1/files/"+first.ID, "").wantError(t, "a second removal", api.NotFound)
-	if remaining, err := os.ReadDir(filepath.Join(c.cfg.DataDir, "files")); err != nil || len(remaining) != 0 {
+	s.asAdmin("DELETE", "/api/v1/files/"+first.ID, "").decode(t, 200, &second)
+	s.asAdmin("DELETE", "/api/v1/files/"+first.ID, "").wantError(t, "a second removal", api.NotFound)
+	if remaining, err := os.ReadDir(filepath.Join(s.cfg.DataDir, "files")); err != nil || len(remaining) != 0 {
 		t.Errorf("upload directory = %v, %v; want empty", remaining, err)
 	}
 }
@@ -73,14 +72,15 @@ func TestUpload(t *testing.T) {
 // upload leaves no file behind.
 func TestUploadBodyFraming(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
 	rawUpload := func(head, body string) string {
-		conn, err := net.Dial("tcp", strings.TrimPrefix(c.operatorURL, "http://"))
+		conn, err := net.Dial("tcp", strings.TrimPrefix(s.operatorURL, "http://"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		fmt.Fprintf(conn, "PUT /api/v1/files HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer %s\r\nConnection: close\r\n%s\r\n\r\n%s", c.token, head, body)
+		fmt.Fprintf(conn, "PUT /api/v1/files HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer %s\r\n"+
+			"Connection: close\r\n%s\r\n\r\n%s", s.token, head, body)
 		if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
@@ -98,7 +98,7 @@ func TestUploadBodyFraming(t *testing.T) {
 	if got := rawUpload("Transfer-Encoding: chunked", "3\r\nabc\r\n0\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 201 ") {
 		t.Errorf("chunked upload: got %s, want 201", got)
 	}
-	if remaining, err := os.ReadDir(filepath.Join(c.cfg.DataDir, "files")); err != nil || len(remaining) != 1 {
+	if remaining, err := os.ReadDir(filepath.Join(s.cfg.DataDir, "files")); err != nil || len(remaining) != 1 {
 		t.Errorf("upload directory = %v, %v; want one file", remaining, err)
 	}
 }
@@ -109,22 +109,22 @@ func pathWithID(e api.RawEndpoint, id string) string { return strings.Replace(e.
 // deployFile uploads content and deploys it to a new node. It returns a
 // function that requests the file as that node, and the file's ETag.
 func deployFile(
-	t *testing.T, c *testServer, content string,
+	t *testing.T, s *testServer, content string,
 ) (request func(method string, header ...string) response, etag string) {
 	t.Helper()
 	var file api.File
-	c.upload(content, nil).decode(t, 201, &file)
-	_, certificate := c.join("web")
-	c.asAdmin("PUT", "/api/v1/apps/shop",
+	s.upload(content, nil).decode(t, 201, &file)
+	_, certificate := s.join("web")
+	s.asAdmin("PUT", "/api/v1/apps/shop",
 		`{"archive": {"file_id": "`+file.ID+`"}, "command": ["x"], "node": "web"}`).decode(t, 201, &api.App{})
-	c.asAdmin("POST", "/api/v1/apps/shop/deployments", `{}`).decode(t, 201, &api.DeployAppResponse{})
-	node := c.client(true, certificate)
+	s.asAdmin("POST", "/api/v1/apps/shop/deployments", `{}`).decode(t, 201, &api.DeployAppResponse{})
+	node := s.client(true, certificate)
 	node.Transport = contract.New(t).Wrap(node.Transport)
-	_, other := c.join("other")
-	c.send(c.client(true, other), "GET", c.agentURL+pathWithID(api.GetFile, file.ID), "", nil).
+	_, other := s.join("other")
+	s.send(s.client(true, other), "GET", s.agentURL+pathWithID(api.GetFile, file.ID), "", nil).
 		wantError(t, "another node", api.NotFound)
-	c.send(node, "GET", c.agentURL+pathWithID(api.HeadFile, "file_1"), "", nil).wantError(t, "no file", api.NotFound)
-	plain := c.client(true, certificate)
+	s.send(node, "GET", s.agentURL+pathWithID(api.HeadFile, "file_1"), "", nil).wantError(t, "no file", api.NotFound)
+	plain := s.client(true, certificate)
 	return func(method string, header ...string) response {
 		client := node
 		if method == "POST" { // not in the OpenAPI document, so skip contract validation
@@ -134,7 +134,7 @@ func deployFile(
 		for i := 0; i < len(header); i += 2 {
 			all.Set(header[i], header[i+1])
 		}
-		return c.send(client, method, c.agentURL+pathWithID(api.GetFile, file.ID), "", all)
+		return s.send(client, method, s.agentURL+pathWithID(api.GetFile, file.ID), "", all)
 	}, api.FileETag(file.SHA256)
 }
 
@@ -143,7 +143,7 @@ func TestDownload(t *testing.T) {
 	t.Parallel()
 	request, etag := deployFile(t, startServer(t, Config{}), "0123456789")
 	weak, other := "W/"+etag, api.FileETag(strings.Repeat("0", 64))
-	for _, c := range []struct {
+	for _, tt := range []struct {
 		header       []string
 		status       int
 		body         string
@@ -181,17 +181,17 @@ func TestDownload(t *testing.T) {
 		{[]string{"If-None-Match", other, "Range", "bytes=4-5"}, 206, "45", "bytes 4-5/10"},
 		{[]string{"Accept-Encoding", "gzip, br"}, 200, "0123456789", ""},
 	} {
-		got := request("GET", c.header...)
-		if got.StatusCode != c.status || got.Header.Get("Content-Range") != c.contentRange ||
+		got := request("GET", tt.header...)
+		if got.StatusCode != tt.status || got.Header.Get("Content-Range") != tt.contentRange ||
 			got.Header.Get("Content-Encoding") != "" {
 			t.Errorf("GET with %q = %d, %v; want %d, Content-Range %q",
-				c.header, got.StatusCode, got.Header, c.status, c.contentRange)
+				tt.header, got.StatusCode, got.Header, tt.status, tt.contentRange)
 		}
-		if c.status == 416 {
-			got.wantError(t, c.header[1], api.RangeUnsatisfiable)
-		} else if string(got.body) != c.body || got.Header.Get("ETag") != etag ||
+		if tt.status == 416 {
+			got.wantError(t, tt.header[1], api.RangeUnsatisfiable)
+		} else if string(got.body) != tt.body || got.Header.Get("ETag") != etag ||
 			got.Header.Get("Accept-Ranges") != "bytes" {
-			t.Errorf("GET with %q = %q, %v; want %q with ETag and Accept-Ranges", c.header, got.body, got.Header, c.body)
+			t.Errorf("GET with %q = %q, %v; want %q with ETag and Accept-Ranges", tt.header, got.body, got.Header, tt.body)
 		}
 	}
 	for _, header := range [][]string{nil, {"Range", "bytes=4-"}, {"Range", "bytes=99-"}} {
@@ -204,7 +204,8 @@ func TestDownload(t *testing.T) {
 		t.Errorf("HEAD with a matching ETag = %d, want 304", got.StatusCode)
 	}
 	got := request("POST")
-	if got.wantError(t, "another method", api.MethodNotAllowed); got.Header.Get("Allow") != "GET, HEAD" {
+	got.wantError(t, "unsupported method", api.MethodNotAllowed)
+	if got.Header.Get("Allow") != "GET, HEAD" {
 		t.Errorf("headers = %v, want Allow: GET, HEAD", got.Header)
 	}
 }

@@ -56,7 +56,11 @@ func startServerOn(t *testing.T, cfg Config, listeners Listeners) *testServer {
 		}
 	})
 	return &testServer{
-		s, t, "https://" + listeners.Agents.Addr().String(), "http://" + listeners.Operators.Addr().String(), token,
+		Server:      s,
+		t:           t,
+		agentURL:    "https://" + listeners.Agents.Addr().String(),
+		operatorURL: "http://" + listeners.Operators.Addr().String(),
+		token:       token,
 	}
 }
 
@@ -71,45 +75,45 @@ func listen(t *testing.T) net.Listener {
 
 // client returns an HTTP/1.1 or HTTP/2 client for the agent API. The
 // certificate may be nil.
-func (c *testServer) client(http2 bool, certificate *tls.Certificate) *http.Client {
-	c.t.Helper()
+func (s *testServer) client(http2 bool, certificate *tls.Certificate) *http.Client {
+	s.t.Helper()
 	roots := x509.NewCertPool()
-	roots.AddCert(c.authority.CAs()[0])
-	tlsConfig := &tls.Config{RootCAs: roots, ServerName: api.ServerName, Time: c.cfg.Clock}
+	roots.AddCert(s.authority.CAs()[0])
+	tlsConfig := &tls.Config{RootCAs: roots, ServerName: api.ServerName, Time: s.cfg.Clock}
 	if certificate != nil {
 		tlsConfig.Certificates = []tls.Certificate{*certificate}
 	}
 	transport := &http.Transport{TLSClientConfig: tlsConfig, ForceAttemptHTTP2: http2, DisableCompression: true}
-	c.t.Cleanup(transport.CloseIdleConnections)
+	s.t.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}
 }
 
 // join enrolls a node through the API and returns its ID and certificate.
-func (c *testServer) join(name string) (id string, certificate *tls.Certificate) {
-	c.t.Helper()
+func (s *testServer) join(name string) (id string, certificate *tls.Certificate) {
+	s.t.Helper()
 	var token api.CreatedJoinToken
-	c.asAdmin("POST", "/api/v1/join-tokens", `{"name": "`+name+`", "auto_approve": true}`).decode(c.t, 201, &token)
-	if id, certificate = c.joinWithToken(token.Token); certificate == nil {
-		c.t.Fatal("join with a new token was rejected")
+	s.asAdmin("POST", "/api/v1/join-tokens", `{"name": "`+name+`", "auto_approve": true}`).decode(s.t, 201, &token)
+	if id, certificate = s.joinWithToken(token.Token); certificate == nil {
+		s.t.Fatal("join with a new token was rejected")
 	}
 	return id, certificate
 }
 
 // joinWithToken enrolls a node. It returns zero values if the token is
 // rejected.
-func (c *testServer) joinWithToken(token string) (id string, certificate *tls.Certificate) {
-	c.t.Helper()
-	key := servertest.Key(c.t)
-	body, err := json.Marshal(api.JoinRequest{Token: token, CSR: servertest.CSR(c.t, key), Approval: make([]byte, 32)})
+func (s *testServer) joinWithToken(token string) (id string, certificate *tls.Certificate) {
+	s.t.Helper()
+	key := servertest.Key(s.t)
+	body, err := json.Marshal(api.JoinRequest{Token: token, CSR: servertest.CSR(s.t, key), Approval: make([]byte, 32)})
 	if err != nil {
-		c.t.Fatal(err)
+		s.t.Fatal(err)
 	}
-	got := c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join", string(body), nil)
+	got := s.send(s.client(true, nil), "POST", s.agentURL+"/agent/v1/join", string(body), nil)
 	if got.StatusCode == http.StatusUnauthorized {
 		return "", nil
 	}
 	var joined api.JoinResponse
-	got.decode(c.t, 201, &joined)
+	got.decode(s.t, 201, &joined)
 	block, _ := pem.Decode([]byte(joined.Certificate))
 	return joined.NodeID, &tls.Certificate{Certificate: [][]byte{block.Bytes}, PrivateKey: key}
 }
@@ -121,39 +125,39 @@ type response struct {
 }
 
 // asAdmin sends an operator API request with the admin token.
-func (c *testServer) asAdmin(method, target, body string) response {
-	c.t.Helper()
-	return c.send(http.DefaultClient, method, c.operatorURL+target,
-		body, http.Header{"Authorization": {"Bearer " + c.token}})
+func (s *testServer) asAdmin(method, target, body string) response {
+	s.t.Helper()
+	header := http.Header{"Authorization": {"Bearer " + s.token}}
+	return s.send(http.DefaultClient, method, s.operatorURL+target, body, header)
 }
 
 // send sends a request and applies checkResponse to the result.
-func (c *testServer) send(client *http.Client, method, url, body string, header http.Header) response {
-	c.t.Helper()
-	r, err := http.NewRequestWithContext(c.t.Context(), method, url, strings.NewReader(body))
+func (s *testServer) send(client *http.Client, method, url, body string, header http.Header) response {
+	s.t.Helper()
+	r, err := http.NewRequestWithContext(s.t.Context(), method, url, strings.NewReader(body))
 	if err != nil {
-		c.t.Fatal(err)
+		s.t.Fatal(err)
 	}
 	if header != nil {
 		r.Header = header
 	}
 	resp, err := client.Do(r)
 	if err != nil {
-		c.t.Fatalf("%s %s: %v", method, url, err)
+		s.t.Fatalf("%s %s: %v", method, url, err)
 	}
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
 	if err != nil {
-		c.t.Fatalf("%s %s: %v", method, url, err)
+		s.t.Fatalf("%s %s: %v", method, url, err)
 	}
 	got := response{resp, data}
-	c.checkResponse(got)
+	s.checkResponse(got)
 	return got
 }
 
 // checkResponse checks the headers and error format that all responses share.
-func (c *testServer) checkResponse(r response) {
-	c.t.Helper()
+func (s *testServer) checkResponse(r response) {
+	s.t.Helper()
 	h, what := r.Header, r.Request.Method+" "+r.Request.URL.Path
 	wantCacheControl := "no-store, no-transform"
 	if r.StatusCode < 400 && strings.HasPrefix(r.Request.URL.Path, "/agent/v1/files/") {
@@ -161,18 +165,18 @@ func (c *testServer) checkResponse(r response) {
 	}
 	if h.Get("Cache-Control") != wantCacheControl || h.Get("Vary") != "Accept-Encoding" || h.Get("Date") == "" ||
 		h.Get(api.HeaderProtocolMin) == "" || h.Get(api.HeaderProtocolMax) == "" || len(h.Get(api.HeaderRequestID)) != 36 {
-		c.t.Errorf("%s: %d response is missing a common header: %v", what, r.StatusCode, h)
+		s.t.Errorf("%s: %d response is missing a common header: %v", what, r.StatusCode, h)
 	}
 	switch contentType := h.Get("Content-Type"); {
 	case r.StatusCode == http.StatusNotModified:
 		if len(r.body) > 0 || h.Get("ETag") == "" {
-			c.t.Errorf("%s: 304 has body %q and ETag %q, want an ETag and no body", what, r.body, h.Get("ETag"))
+			s.t.Errorf("%s: 304 has body %q and ETag %q, want an ETag and no body", what, r.body, h.Get("ETag"))
 		}
 	case r.StatusCode >= 400:
-		p := r.problem(c.t)
+		p := r.problem(s.t)
 		if contentType != "application/problem+json" ||
 			p.Instance != "urn:uuid:"+h.Get(api.HeaderRequestID) || p.Status != r.StatusCode || p.Code.Description() == "" {
-			c.t.Errorf("%s = %d, %s, %s; want problem details", what, r.StatusCode, contentType, r.body)
+			s.t.Errorf("%s = %d, %s, %s; want problem details", what, r.StatusCode, contentType, r.body)
 		}
 	}
 }
@@ -208,10 +212,10 @@ func (r response) wantError(t *testing.T, what string, code api.Code) {
 var pathParam = regexp.MustCompile(`\{\w+\}`)
 
 // startedAt returns the start time that the server reports.
-func (c *testServer) startedAt() time.Time {
-	c.t.Helper()
+func (s *testServer) startedAt() time.Time {
+	s.t.Helper()
 	var status api.Status
-	c.asAdmin("GET", api.GetStatus.Path, "").decode(c.t, 200, &status)
+	s.asAdmin("GET", api.GetStatus.Path, "").decode(s.t, 200, &status)
 	return status.StartedAt
 }
 

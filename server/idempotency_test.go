@@ -12,10 +12,10 @@ import (
 )
 
 // sendWithKey sends an operator request with an Idempotency-Key.
-func (c *testServer) sendWithKey(key, method, target, body string) response {
-	c.t.Helper()
-	return c.send(http.DefaultClient, method, c.operatorURL+target, body, http.Header{
-		"Authorization": {"Bearer " + c.token}, "Idempotency-Key": {key},
+func (s *testServer) sendWithKey(key, method, target, body string) response {
+	s.t.Helper()
+	return s.send(http.DefaultClient, method, s.operatorURL+target, body, http.Header{
+		"Authorization": {"Bearer " + s.token}, "Idempotency-Key": {key},
 	})
 }
 
@@ -24,10 +24,10 @@ const stopWeb = `{"node": "web", "kind": "stop", "payload": {"app_id": "app_1", 
 func TestIdempotencyKeyReplaysResponse(t *testing.T) {
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		c := startServer(t, Config{Database: url})
-		c.join("web")
-		first := c.sendWithKey("k1", "POST", "/api/v1/commands", stopWeb)
-		retry := c.sendWithKey("k1", "POST", "/api/v1/commands", stopWeb)
+		s := startServer(t, Config{Database: url})
+		s.join("web")
+		first := s.sendWithKey("k1", "POST", "/api/v1/commands", stopWeb)
+		retry := s.sendWithKey("k1", "POST", "/api/v1/commands", stopWeb)
 		if first.StatusCode != 201 || retry.StatusCode != 201 || string(first.body) != string(retry.body) ||
 			retry.Header.Get("Location") == "" || retry.Header.Get("Location") != first.Header.Get("Location") {
 			t.Errorf("responses = %d %s and %d %s, want identical 201s",
@@ -37,40 +37,40 @@ func TestIdempotencyKeyReplaysResponse(t *testing.T) {
 			t.Errorf("Idempotent-Replayed = %q then %q, want it only on the retry",
 				first.Header.Get("Idempotent-Replayed"), retry.Header.Get("Idempotent-Replayed"))
 		}
-		c.sendWithKey("k1", "POST", "/api/v1/commands", strings.Replace(stopWeb, "app_1", "app_2", 1)).
+		s.sendWithKey("k1", "POST", "/api/v1/commands", strings.Replace(stopWeb, "app_1", "app_2", 1)).
 			wantError(t, "another body", api.IdempotencyKeyReused)
-		got := c.sendWithKey("k2", "POST", "/api/v1/commands", stopWeb)
+		got := s.sendWithKey("k2", "POST", "/api/v1/commands", stopWeb)
 		if got.StatusCode != 201 || string(got.body) == string(first.body) {
 			t.Errorf("different key: got %d %s, want a new command", got.StatusCode, got.body)
 		}
-		if got := c.sendWithKey("k1", "PUT", "/api/v1/apps/shop",
-			`{"image": "shop:1", "node": "web"}`); got.StatusCode != 201 {
+		got = s.sendWithKey("k1", "PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`)
+		if got.StatusCode != 201 {
 			t.Errorf("same key on another route: got %d %s, want 201", got.StatusCode, got.body)
 		}
 		// A rejected request has no effect, so its key can be reused.
-		c.sendWithKey("k3", "POST", "/api/v1/apps/later/deployments", `{}`).
+		s.sendWithKey("k3", "POST", "/api/v1/apps/later/deployments", `{}`).
 			wantError(t, "app does not exist yet", api.NotFound)
-		c.asAdmin("PUT", "/api/v1/apps/later", `{"image": "shop:1", "node": "web"}`)
-		if got := c.sendWithKey("k3", "POST", "/api/v1/apps/later/deployments", `{}`); got.StatusCode != 201 {
+		s.asAdmin("PUT", "/api/v1/apps/later", `{"image": "shop:1", "node": "web"}`)
+		if got := s.sendWithKey("k3", "POST", "/api/v1/apps/later/deployments", `{}`); got.StatusCode != 201 {
 			t.Errorf("same key after a rejection: got %d %s, want 201", got.StatusCode, got.body)
 		}
-		c.sendWithKey(strings.Repeat("k", 256), "POST", "/api/v1/commands", stopWeb).wantError(t, "a long key", api.Invalid)
-		c.sendWithKey("\xff", "POST", "/api/v1/commands", stopWeb).wantError(t, "invalid UTF-8 in the key", api.Invalid)
-		c.sendWithKey("\xff", "DELETE", "/api/v1/join-tokens/x", ``).wantError(t, "invalid UTF-8 in the key", api.Invalid)
+		s.sendWithKey(strings.Repeat("k", 256), "POST", "/api/v1/commands", stopWeb).wantError(t, "a long key", api.Invalid)
+		s.sendWithKey("\xff", "POST", "/api/v1/commands", stopWeb).wantError(t, "invalid UTF-8 in the key", api.Invalid)
+		s.sendWithKey("\xff", "DELETE", "/api/v1/join-tokens/x", ``).wantError(t, "invalid UTF-8 in the key", api.Invalid)
 	})
 }
 
 func TestConcurrentRetriesTakeEffectOnce(t *testing.T) {
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		c := startServer(t, Config{Database: url})
-		c.join("web")
+		s := startServer(t, Config{Database: url})
+		s.join("web")
 		var mu sync.Mutex
 		bodies, conflicts := map[string]int{}, 0
 		var wg sync.WaitGroup
 		for range 16 {
 			wg.Go(func() {
-				got := c.sendWithKey("k1", "POST", "/api/v1/commands", stopWeb)
+				got := s.sendWithKey("k1", "POST", "/api/v1/commands", stopWeb)
 				mu.Lock()
 				defer mu.Unlock()
 				if got.StatusCode == 201 {
@@ -83,7 +83,7 @@ func TestConcurrentRetriesTakeEffectOnce(t *testing.T) {
 		}
 		wg.Wait()
 		var page api.Page[api.CommandStatus]
-		c.asAdmin("GET", "/api/v1/commands", "").decode(t, 200, &page)
+		s.asAdmin("GET", "/api/v1/commands", "").decode(t, 200, &page)
 		if len(bodies) != 1 || len(page.Items) != 1 {
 			t.Errorf("got %d distinct responses and %d commands (%d conflicts), want 1 and 1",
 				len(bodies), len(page.Items), conflicts)
@@ -96,15 +96,16 @@ func TestConcurrentRetriesTakeEffectOnce(t *testing.T) {
 func TestFailedApprovalReleasesIdempotencyKey(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
 	var token api.CreatedJoinToken
-	c.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web"}`).decode(t, 201, &token)
-	c.joinWithToken(token.Token)
+	s.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web"}`).decode(t, 201, &token)
+	s.joinWithToken(token.Token)
 	for attempt := range 2 {
-		c.sendWithKey("k1", "POST", "/api/v1/nodes/web/approve", `{"code": "0000-0000"}`).
+		s.sendWithKey("k1", "POST", "/api/v1/nodes/web/approve", `{"code": "0000-0000"}`).
 			wantError(t, "a wrong code", api.ApprovalCodeWrong)
 		var n api.Node
-		if c.asAdmin("GET", "/api/v1/nodes/web", "").decode(t, 200, &n); *n.ApprovalAttemptsLeft != 4-attempt {
+		s.asAdmin("GET", "/api/v1/nodes/web", "").decode(t, 200, &n)
+		if *n.ApprovalAttemptsLeft != 4-attempt {
 			t.Errorf("attempts left = %d, want %d", *n.ApprovalAttemptsLeft, 4-attempt)
 		}
 	}
@@ -114,21 +115,21 @@ func TestFailedApprovalReleasesIdempotencyKey(t *testing.T) {
 func TestReplayReissuesSecret(t *testing.T) {
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		c := startServer(t, Config{Database: url})
+		s := startServer(t, Config{Database: url})
 		var first, retry api.CreatedJoinToken
-		c.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).decode(t, 201, &first)
-		c.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).decode(t, 201, &retry)
+		s.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).decode(t, 201, &first)
+		s.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).decode(t, 201, &retry)
 		if retry.ID != first.ID || retry.NodeID != first.NodeID ||
 			retry.Token == first.Token || !strings.Contains(retry.Command, retry.Token) {
 			t.Errorf("tokens = %+v and %+v, want the same IDs and a new secret", first, retry)
 		}
-		if _, certificate := c.joinWithToken(first.Token); certificate != nil {
+		if _, certificate := s.joinWithToken(first.Token); certificate != nil {
 			t.Error("the replaced token is still valid")
 		}
-		if id, _ := c.joinWithToken(retry.Token); id != first.NodeID {
+		if id, _ := s.joinWithToken(retry.Token); id != first.NodeID {
 			t.Errorf("the new token is for %q, want %s", id, first.NodeID)
 		}
-		c.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).
-			wantError(t, "after it was used", api.TokenUsed)
+		s.sendWithKey("k1", "POST", "/api/v1/join-tokens", `{"name": "web", "auto_approve": true}`).
+			wantError(t, "retry after the token was used", api.TokenUsed)
 	})
 }

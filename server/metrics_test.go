@@ -25,22 +25,22 @@ type scrapeResult struct {
 }
 
 // scrape fetches and parses /metrics.
-func (c *testServer) scrape() scrapeResult {
-	c.t.Helper()
-	got := c.asAdmin("GET", "/metrics", "")
+func (s *testServer) scrape() scrapeResult {
+	s.t.Helper()
+	got := s.asAdmin("GET", "/metrics", "")
 	contentType := got.Header.Get("Content-Type")
 	if got.StatusCode != 200 || !strings.HasPrefix(contentType, "text/plain; version=0.0.4") {
-		c.t.Fatalf("GET /metrics = %d, %s: %s; want the text format", got.StatusCode, contentType, got.body)
+		s.t.Fatalf("GET /metrics = %d, %s: %s; want the text format", got.StatusCode, contentType, got.body)
 	}
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(string(got.body)))
 	if err != nil {
-		c.t.Fatal(err)
+		s.t.Fatal(err)
 	}
 	scraped := scrapeResult{map[string]float64{}, map[string][]string{}}
 	for name, family := range families {
 		if family.GetHelp() == "" {
-			c.t.Errorf("%s has no help text", name)
+			s.t.Errorf("%s has no help text", name)
 		}
 		scraped.labels[name] = nil
 		for _, m := range family.GetMetric() {
@@ -65,61 +65,65 @@ func (c *testServer) scrape() scrapeResult {
 // populateFleet creates a node that runs an app, a node that reports an unknown
 // transport, and a pending node. Values that contain "canary" must not become
 // labels.
-func (c *testServer) populateFleet() {
-	c.t.Helper()
+func (s *testServer) populateFleet() {
+	s.t.Helper()
 	do := func(method, target, body string, status int) response {
-		got := c.asAdmin(method, target, body)
+		got := s.asAdmin(method, target, body)
 		if got.StatusCode != status {
-			c.t.Fatalf("%s %s: %s", method, target, got.body)
+			s.t.Fatalf("%s %s: %s", method, target, got.body)
 		}
 		return got
 	}
 	var token api.CreatedJoinToken
-	do("POST", "/api/v1/join-tokens",
-		`{"name": "web", "auto_approve": true, "labels": {"site": "berlin", "a.b": "1", "a/b": "2"}}`,
-		201).decode(c.t, 201, &token)
-	_, certificate := c.joinWithToken(token.Token)
+	const tokenBody = `{"name": "web", "auto_approve": true, "labels": {"site": "berlin", "a.b": "1", "a/b": "2"}}`
+	do("POST", "/api/v1/join-tokens", tokenBody, 201).decode(s.t, 201, &token)
+	_, certificate := s.joinWithToken(token.Token)
 	do("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`, 201)
 	var deployed api.DeployAppResponse
-	do("POST", "/api/v1/apps/shop/deployments", `{}`, 201).decode(c.t, 201, &deployed)
+	do("POST", "/api/v1/apps/shop/deployments", `{}`, 201).decode(s.t, 201, &deployed)
 	do("POST", "/api/v1/apps/shop/deployments", `{}`, 201)
-	c.execSQL(`UPDATE deployments SET state = 'running' WHERE id = $1`, deployed.Items[0].ID)
+	s.execSQL(`UPDATE deployments SET state = 'running' WHERE id = $1`, deployed.Items[0].ID)
 	heartbeat := func(client *http.Client, extraFields string) {
-		c.t.Helper()
-		got := c.send(client, "POST", c.agentURL+"/agent/v1/heartbeat",
+		s.t.Helper()
+		got := s.send(client, "POST", s.agentURL+"/agent/v1/heartbeat",
 			`{"cpu_cores": 2, "mem_bytes": 1000, "disk_bytes": 2000`+extraFields+`}`, nil)
 		if got.StatusCode != 200 {
-			c.t.Fatalf("status = %d, want 200: %s", got.StatusCode, got.body)
+			s.t.Fatalf("status = %d, want 200: %s", got.StatusCode, got.body)
 		}
 	}
-	heartbeat(c.client(false, certificate),
-		`, "wake": {"transport": "long_poll", "reason": "canary-reason", "since": "2026-12-17T09:00:00Z"}, "clock_skew_s": 60,
-		"metrics": {"node": {"cpu_pct": 25, "mem_used": 400, "disk_used": 500},
-			"instances": [{"deployment_id": "`+deployed.Items[0].ID+`", "cpu_cores": 0.5, "mem_bytes": 300, "restarts": 4}]}`)
-	_, otherCertificate := c.join("odd")
-	heartbeat(c.client(false, otherCertificate), `, "wake": {"transport": "canary-transport"}`)
+	heartbeat(s.client(false, certificate), `,
+		"wake": {"transport": "long_poll", "reason": "canary-reason", "since": "2026-12-17T09:00:00Z"},
+		"clock_skew_s": 60,
+		"metrics": {
+			"node": {"cpu_pct": 25, "mem_used": 400, "disk_used": 500},
+			"instances": [
+				{"deployment_id": "`+deployed.Items[0].ID+`", "cpu_cores": 0.5, "mem_bytes": 300, "restarts": 4}
+			]
+		}`)
+	_, otherCertificate := s.join("odd")
+	heartbeat(s.client(false, otherCertificate), `, "wake": {"transport": "canary-transport"}`)
 	do("POST", "/api/v1/join-tokens", `{"name": "new"}`, 201)
-	c.send(http.DefaultClient, "GET", c.operatorURL+"/canary-path", "", nil)
-	c.send(http.DefaultClient, "canary-method", c.operatorURL+"/healthz", "", nil)
+	s.send(http.DefaultClient, "GET", s.operatorURL+"/canary-path", "", nil)
+	s.send(http.DefaultClient, "canary-method", s.operatorURL+"/healthz", "", nil)
 }
 
-func (c *testServer) execSQL(statement string, args ...any) {
-	c.t.Helper()
-	err := c.store.Update(c.t.Context(), func(tx *store.Tx) error {
+func (s *testServer) execSQL(statement string, args ...any) {
+	s.t.Helper()
+	err := s.store.Update(s.t.Context(), func(tx *store.Tx) error {
 		_, err := tx.Exec(statement, args...)
 		return err
 	})
 	if err != nil {
-		c.t.Fatal(err)
+		s.t.Fatal(err)
 	}
 }
 
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		c := startServer(t, Config{Database: url, Version: "1.2.3"})
-		c.populateFleet()
-		scraped := c.scrape()
+		s := startServer(t, Config{Database: url, Version: "1.2.3"})
+		s.populateFleet()
+		scraped := s.scrape()
 		for name, want := range map[string]float64{
 			`beckon_build_info{version="1.2.3"}`:                                                   1,
 			`beckon_nodes{presence="online",status="active"}`:                                      2,
@@ -156,7 +160,8 @@ func TestMetrics(t *testing.T) {
 				t.Errorf("%s: want %v, got %v (present: %v)", name, want, got, ok)
 			}
 		}
-		if since := scraped.values[`beckon_oldest_command_timestamp_seconds{state="queued"}`]; since < float64(c.startedAt().Unix()) {
+		since := scraped.values[`beckon_oldest_command_timestamp_seconds{state="queued"}`]
+		if since < float64(s.startedAt().Unix()) {
 			t.Errorf("oldest queued command time = %v, want after the server started", since)
 		}
 		for name := range scraped.values {
@@ -176,9 +181,9 @@ func TestMetrics(t *testing.T) {
 // labels, and examples there and in the README must use only metrics that exist.
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
-	c.populateFleet()
-	scraped := c.scrape()
+	s := startServer(t, Config{})
+	s.populateFleet()
+	scraped := s.scrape()
 	doc, err := os.ReadFile("../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
@@ -235,20 +240,21 @@ func TestMetricsAreDocumented(t *testing.T) {
 
 func TestMetricsContentNegotiation(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
+	const openMetrics, protobuf = "application/openmetrics-text", "application/vnd.google.protobuf"
 	for accept, want := range map[string]string{
-		"application/openmetrics-text;version=1.0.0,text/plain;q=0.5":                                "application/openmetrics-text; version=1.0.0",
-		"application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited": "application/vnd.google.protobuf",
+		openMetrics + ";version=1.0.0,text/plain;q=0.5":                          openMetrics + "; version=1.0.0",
+		protobuf + ";proto=io.prometheus.client.MetricFamily;encoding=delimited": protobuf,
 		"text/html": "text/plain",
 	} {
-		got := c.send(http.DefaultClient, "GET", c.operatorURL+"/metrics", "", http.Header{
-			"Authorization": {"Bearer " + c.token}, "Accept": {accept},
+		got := s.send(http.DefaultClient, "GET", s.operatorURL+"/metrics", "", http.Header{
+			"Authorization": {"Bearer " + s.token}, "Accept": {accept},
 		})
 		contentType := got.Header.Get("Content-Type")
 		if got.StatusCode != 200 || !strings.HasPrefix(contentType, want) || len(got.body) == 0 {
 			t.Errorf("Accept %s: got %d, %s; want 200, %s", accept, got.StatusCode, contentType, want)
 		}
-		if strings.HasPrefix(want, "application/open") && !strings.HasSuffix(string(got.body), "# EOF\n") {
+		if strings.HasPrefix(want, openMetrics) && !strings.HasSuffix(string(got.body), "# EOF\n") {
 			t.Errorf("OpenMetrics response does not end with # EOF")
 		}
 	}

@@ -23,15 +23,15 @@ const heartbeatJSON = `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1}`
 func TestAgentAPICommonHeaders(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := startServer(t, Config{})
-	_, certificate := c.join("web")
+	s := startServer(t, Config{})
+	_, certificate := s.join("web")
 	for _, http2 := range []bool{false, true} {
-		node, anonymous := c.client(http2, certificate), c.client(http2, nil)
+		node, anonymous := s.client(http2, certificate), s.client(http2, nil)
 		var bomb bytes.Buffer
 		z := gzip.NewWriter(&bomb)
 		z.Write(make([]byte, 4<<20))
 		z.Close()
-		tag := c.send(node, "GET", c.agentURL+"/agent/v1/cursors", "", nil).Header.Get("ETag")
+		tag := s.send(node, "GET", s.agentURL+"/agent/v1/cursors", "", nil).Header.Get("ETag")
 		for _, tt := range []struct {
 			client       *http.Client
 			method, path string
@@ -54,7 +54,7 @@ func TestAgentAPICommonHeaders(t *testing.T) {
 			{node, "POST", "/agent/v1/heartbeat", heartbeatJSON, http.Header{"Content-Encoding": {"br"}}, 415},
 			{node, "POST", "/agent/v1/heartbeat", heartbeatJSON, http.Header{"X-Protocol": {"99"}}, 426},
 		} {
-			got := c.send(tt.client, tt.method, c.agentURL+tt.path, tt.body, tt.header)
+			got := s.send(tt.client, tt.method, s.agentURL+tt.path, tt.body, tt.header)
 			if got.StatusCode != tt.want || (got.ProtoMajor == 2) != http2 {
 				t.Errorf("%s %s: want %d, got %d over %s: %s", tt.method, tt.path, tt.want, got.StatusCode, got.Proto, got.body)
 			}
@@ -67,7 +67,7 @@ func TestAgentAPICommonHeaders(t *testing.T) {
 
 func TestOperatorAPICommonHeaders(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
 	for _, tt := range []struct {
 		method, path, body string
 		header             http.Header
@@ -81,7 +81,7 @@ func TestOperatorAPICommonHeaders(t *testing.T) {
 		{"GET", "/api/v1/nothing", "", nil, 404},
 		{"PUT", "/api/v1/status", "", nil, 405},
 	} {
-		got := c.send(http.DefaultClient, tt.method, c.operatorURL+tt.path, tt.body, tt.header)
+		got := s.send(http.DefaultClient, tt.method, s.operatorURL+tt.path, tt.body, tt.header)
 		if got.StatusCode != tt.want || tt.want == 401 && got.Header.Get("WWW-Authenticate") != `Bearer realm="beckon"` {
 			t.Errorf("%s %s: want %d, got %d, %v", tt.method, tt.path, tt.want, got.StatusCode, got.Header)
 		}
@@ -89,7 +89,7 @@ func TestOperatorAPICommonHeaders(t *testing.T) {
 	for target, want := range map[string]int{
 		"/api/v1/status": 200, "/api/v1/status?x=1": 400, "/api/v1/nodes/nobody": 404, "/api/v1/nodes?status=asleep": 400,
 	} {
-		if got := c.asAdmin("GET", target, ""); got.StatusCode != want {
+		if got := s.asAdmin("GET", target, ""); got.StatusCode != want {
 			t.Errorf("%s: want %d, got %d: %s", target, want, got.StatusCode, got.body)
 		}
 	}
@@ -98,18 +98,19 @@ func TestOperatorAPICommonHeaders(t *testing.T) {
 // A panic fails only its own request, with an ordinary 500 error.
 func TestPanicReturns500(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
-	panicking := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+	s := startServer(t, Config{})
+	panicking := httptest.NewServer(s.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		panic("a secret")
 	})))
 	defer panicking.Close()
 	for range 2 {
-		got := c.send(panicking.Client(), "GET", panicking.URL, "", nil)
-		if got.wantError(t, "a panic", api.Internal); strings.Contains(string(got.body), "secret") {
+		got := s.send(panicking.Client(), "GET", panicking.URL, "", nil)
+		got.wantError(t, "a panic", api.Internal)
+		if strings.Contains(string(got.body), "secret") {
 			t.Errorf("response leaks the panic value: %s", got.body)
 		}
 	}
-	aborting := httptest.NewServer(c.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+	aborting := httptest.NewServer(s.api.CommonHeaders(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		panic(http.ErrAbortHandler)
 	})))
 	defer aborting.Close()
@@ -121,9 +122,9 @@ func TestPanicReturns500(t *testing.T) {
 
 func TestUpgradeRequired(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{Protocol: api.ProtocolRange{Min: 2, Max: 3}})
+	s := startServer(t, Config{Protocol: api.ProtocolRange{Min: 2, Max: 3}})
 	var token api.CreatedJoinToken
-	c.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web"}`).decode(t, 201, &token)
+	s.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web"}`).decode(t, 201, &token)
 	for _, http2 := range []bool{false, true} {
 		for protocol, side := range map[string]string{
 			"": "agent", "0": "agent", "1": "agent", "4": "control-plane", "2147483647": "control-plane",
@@ -132,7 +133,7 @@ func TestUpgradeRequired(t *testing.T) {
 			if protocol != "" {
 				header.Set("X-Protocol", protocol)
 			}
-			got := c.send(c.client(http2, nil), "POST", c.agentURL+"/agent/v1/join",
+			got := s.send(s.client(http2, nil), "POST", s.agentURL+"/agent/v1/join",
 				`{"token": "`+token.Token+`", "csr": "x"}`, header)
 			got.wantError(t, "protocol "+protocol, api.UpgradeRequired)
 			var body map[string]any
@@ -143,9 +144,8 @@ func TestUpgradeRequired(t *testing.T) {
 			if protocol == "" {
 				requested = 1
 			}
-			if body["agent_version"] != "0.9.1" ||
-				body["agent_protocol"] != float64(requested) || body["supported_min"] != 2.0 ||
-				body["supported_max"] != 3.0 || body["upgrade"] != side ||
+			if body["agent_version"] != "0.9.1" || body["agent_protocol"] != float64(requested) ||
+				body["supported_min"] != 2.0 || body["supported_max"] != 3.0 || body["upgrade"] != side ||
 				body["error"] == "" || body["error"] != body["detail"] {
 				t.Errorf("protocol %q: wrong version details in %s", protocol, got.body)
 			}
@@ -160,7 +160,7 @@ func TestUpgradeRequired(t *testing.T) {
 		}
 	}
 	var tokens api.Page[api.JoinToken]
-	c.asAdmin("GET", "/api/v1/join-tokens", "").decode(t, 200, &tokens)
+	s.asAdmin("GET", "/api/v1/join-tokens", "").decode(t, 200, &tokens)
 	if tokens.Items[0].State != api.TokenStateUnused {
 		t.Errorf("token state = %s, want unused", tokens.Items[0].State)
 	}
@@ -171,32 +171,32 @@ func TestUpgradeRequired(t *testing.T) {
 // identity, then protocol, then the body.
 func TestAgentMiddlewareOrder(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
-	id, certificate := c.join("web")
-	node, anonymous := c.client(true, certificate), c.client(true, nil)
+	s := startServer(t, Config{})
+	id, certificate := s.join("web")
+	node, anonymous := s.client(true, certificate), s.client(true, nil)
 	withProtocol := func(protocol string) http.Header { return http.Header{"X-Protocol": {protocol}} }
 	for _, protocol := range []string{"0", "1", "99", "2147483647"} {
-		got := c.send(anonymous, "GET", c.agentURL+"/agent/v1/trust?nonce=n", "", withProtocol(protocol))
+		got := s.send(anonymous, "GET", s.agentURL+"/agent/v1/trust?nonce=n", "", withProtocol(protocol))
 		if got.StatusCode != 200 {
 			t.Errorf("trust with protocol %s = %d, want 200", protocol, got.StatusCode)
 		}
-		c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).
+		s.send(node, "POST", s.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).
 			wantError(t, "renew, protocol "+protocol, api.CSRInvalid)
-		c.send(anonymous, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).
+		s.send(anonymous, "POST", s.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol(protocol)).
 			wantError(t, "anonymous renewal", api.CertificateMissing)
 	}
-	heartbeat := c.agentURL + "/agent/v1/heartbeat"
-	c.send(anonymous, "POST", heartbeat, `not JSON`, withProtocol("99")).
+	heartbeat := s.agentURL + "/agent/v1/heartbeat"
+	s.send(anonymous, "POST", heartbeat, `not JSON`, withProtocol("99")).
 		wantError(t, "identity is checked first", api.CertificateMissing)
-	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("99")).
+	s.send(node, "POST", heartbeat, `not JSON`, withProtocol("99")).
 		wantError(t, "the protocol version is checked second", api.UpgradeRequired)
-	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("1")).
+	s.send(node, "POST", heartbeat, `not JSON`, withProtocol("1")).
 		wantError(t, "the body is checked last", api.Invalid)
-	c.asAdmin("POST", "/api/v1/nodes/"+id+"/revoke", "{}")
-	c.send(node, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "a revoked node", api.NodeRevoked)
-	c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol("99")).
+	s.asAdmin("POST", "/api/v1/nodes/"+id+"/revoke", "{}")
+	s.send(node, "POST", heartbeat, `not JSON`, withProtocol("99")).wantError(t, "a revoked node", api.NodeRevoked)
+	s.send(node, "POST", s.agentURL+"/agent/v1/renew", `{"csr": "x"}`, withProtocol("99")).
 		wantError(t, "renewal by a revoked node", api.NodeRevoked)
-	if got := c.send(node, "GET", c.agentURL+"/agent/v1/trust", "", nil); got.StatusCode != 200 {
+	if got := s.send(node, "GET", s.agentURL+"/agent/v1/trust", "", nil); got.StatusCode != 200 {
 		t.Errorf("trust for a revoked node = %d, want 200", got.StatusCode)
 	}
 }
@@ -205,11 +205,11 @@ func TestAgentMiddlewareOrder(t *testing.T) {
 // and leave.
 func TestUnapprovedNodeIsRestricted(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
 	var token api.CreatedJoinToken
-	c.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &token)
-	_, certificate := c.joinWithToken(token.Token)
-	node, allowed := c.client(true, certificate), 0
+	s.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &token)
+	_, certificate := s.joinWithToken(token.Token)
+	node, allowed := s.client(true, certificate), 0
 	for _, endpoint := range api.AgentEndpoints {
 		d := endpoint.Describe()
 		// HEAD has no error body, the stream never returns, and Leave is tested
@@ -217,7 +217,7 @@ func TestUnapprovedNodeIsRestricted(t *testing.T) {
 		if d.Public || d.Method == "HEAD" || d.Path == api.Stream.Path || d.Path == api.Leave.Path {
 			continue
 		}
-		got := c.send(node, d.Method, c.agentURL+strings.ReplaceAll(d.Path, "{id}", "x"), "{}", nil)
+		got := s.send(node, d.Method, s.agentURL+strings.ReplaceAll(d.Path, "{id}", "x"), "{}", nil)
 		if refused := got.StatusCode == api.AwaitingApproval.Status(); refused == d.AllowUnapproved {
 			t.Errorf("%s %s = %d, %s; want allowed: %v", d.Method, d.Path, got.StatusCode, got.body, d.AllowUnapproved)
 		}
@@ -229,21 +229,21 @@ func TestUnapprovedNodeIsRestricted(t *testing.T) {
 		t.Errorf("%d endpoints allow unapproved nodes, want renew, heartbeat, cursors, config, probe and diagnosis",
 			allowed)
 	}
-	commands := c.agentURL + "/agent/v1/commands"
-	c.send(node, "GET", commands, "", http.Header{"X-Protocol": {"99"}}).
+	commands := s.agentURL + "/agent/v1/commands"
+	s.send(node, "GET", commands, "", http.Header{"X-Protocol": {"99"}}).
 		wantError(t, "the protocol version is checked first", api.UpgradeRequired)
-	c.send(node, "GET", commands+"?after=x", "", nil).wantError(t, "approval is checked second", api.AwaitingApproval)
-	if got := c.send(node, "POST", c.agentURL+"/agent/v1/leave", "", nil); got.StatusCode != 200 {
+	s.send(node, "GET", commands+"?after=x", "", nil).wantError(t, "approval is checked second", api.AwaitingApproval)
+	if got := s.send(node, "POST", s.agentURL+"/agent/v1/leave", "", nil); got.StatusCode != 200 {
 		t.Errorf("leave = %d, %s; want 200", got.StatusCode, got.body)
 	}
-	c.send(node, "GET", commands, "", nil).wantError(t, "after leaving", api.NodeRevoked)
+	s.send(node, "GET", commands, "", nil).wantError(t, "after leaving", api.NodeRevoked)
 }
 
 func TestAgentHeaderValidation(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
-	_, certificate := c.join("web")
-	node := c.client(true, certificate)
+	s := startServer(t, Config{})
+	_, certificate := s.join("web")
+	node := s.client(true, certificate)
 	for name, values := range map[string][]string{
 		"X-Protocol":      {"one", "1.0", "-1", "1 2", "0x1", "99999999999999999999"},
 		"X-Agent-Version": {strings.Repeat("1", 65), "1.0 beta", "1.0\xff", "vérsion"},
@@ -253,8 +253,9 @@ func TestAgentHeaderValidation(t *testing.T) {
 		},
 	} {
 		for _, value := range values {
-			got := c.send(node, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, http.Header{name: {value}})
-			if got.wantError(t, name+" "+value, api.Invalid); !strings.Contains(string(got.body), name) {
+			got := s.send(node, "POST", s.agentURL+"/agent/v1/heartbeat", heartbeatJSON, http.Header{name: {value}})
+			got.wantError(t, name+" "+value, api.Invalid)
+			if !strings.Contains(string(got.body), name) {
 				t.Errorf("%s %q: error does not name the header: %s", name, value, got.body)
 			}
 		}
@@ -265,16 +266,16 @@ func TestAgentHeaderValidation(t *testing.T) {
 		"X-Agent-Session":         "e-1.12.r_2",
 		"X-Forwarded-Client-Cert": "Subject=CN=evil",
 	} {
-		got := c.send(node, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, http.Header{name: {value}})
+		got := s.send(node, "POST", s.agentURL+"/agent/v1/heartbeat", heartbeatJSON, http.Header{name: {value}})
 		if got.StatusCode != 200 {
 			t.Errorf("%s %q: got %d, %s; want 200", name, value, got.StatusCode, got.body)
 		}
 	}
 	// Certificates forwarded in headers must not authenticate a node.
-	anonymous := c.client(true, nil)
+	anonymous := s.client(true, nil)
 	for _, name := range []string{"X-Forwarded-Client-Cert", "X-Ssl-Cert", "Client-Cert"} {
-		header := http.Header{name: {":" + "MIIB" + ":"}}
-		c.send(anonymous, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, header).
+		header := http.Header{name: {":MIIB:"}}
+		s.send(anonymous, "POST", s.agentURL+"/agent/v1/heartbeat", heartbeatJSON, header).
 			wantError(t, name, api.CertificateMissing)
 	}
 }
@@ -284,11 +285,11 @@ func TestAgentHeaderValidation(t *testing.T) {
 func TestCertificateExpiresOnOpenConnection(t *testing.T) {
 	t.Parallel()
 	var skew atomic.Int64
-	c := startServer(t, Config{Clock: func() time.Time { return time.Now().Add(time.Duration(skew.Load())) }})
-	_, certificate := c.join("web")
-	node := c.client(true, certificate)
-	heartbeat := func() response { return c.send(node, "POST", c.agentURL+"/agent/v1/heartbeat", heartbeatJSON, nil) }
-	renew := func() response { return c.send(node, "POST", c.agentURL+"/agent/v1/renew", `{"csr": "x"}`, nil) }
+	s := startServer(t, Config{Clock: func() time.Time { return time.Now().Add(time.Duration(skew.Load())) }})
+	_, certificate := s.join("web")
+	node := s.client(true, certificate)
+	heartbeat := func() response { return s.send(node, "POST", s.agentURL+"/agent/v1/heartbeat", heartbeatJSON, nil) }
+	renew := func() response { return s.send(node, "POST", s.agentURL+"/agent/v1/renew", `{"csr": "x"}`, nil) }
 	if got := heartbeat(); got.StatusCode != 200 {
 		t.Fatalf("initial heartbeat = %d, %s; want 200", got.StatusCode, got.body)
 	}

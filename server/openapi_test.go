@@ -21,7 +21,7 @@ func TestOpenAPIDocumentsAreServed(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(s.Close)
-	for listener, c := range map[string]struct {
+	for listener, tt := range map[string]struct {
 		routes          http.Handler
 		defaultDocument string
 	}{
@@ -29,7 +29,7 @@ func TestOpenAPIDocumentsAreServed(t *testing.T) {
 		"operators": {s.api.OperatorHandler(), operatorDocument},
 	} {
 		for path, document := range map[string]string{
-			"/openapi.yaml":          c.defaultDocument,
+			"/openapi.yaml":          tt.defaultDocument,
 			"/openapi/agent.yaml":    agentDocument,
 			"/openapi/operator.yaml": operatorDocument,
 		} {
@@ -38,7 +38,7 @@ func TestOpenAPIDocumentsAreServed(t *testing.T) {
 				t.Fatal(err)
 			}
 			w := httptest.NewRecorder()
-			c.routes.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+			tt.routes.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 			h := w.Header()
 			if w.Code != http.StatusOK || w.Body.String() != string(want) ||
 				h.Get("Content-Type") != "application/yaml" || h.Get(api.HeaderRequestID) == "" {

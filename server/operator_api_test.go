@@ -20,11 +20,14 @@ import (
 
 // databaseHash hashes the database contents, excluding locks, the audit log,
 // idempotency keys, log leases and token usage times.
-func (c *testServer) databaseHash() string {
-	c.t.Helper()
+func (s *testServer) databaseHash() string {
+	s.t.Helper()
 	sum := sha256.New()
-	err := c.store.View(c.t.Context(), func(tx *store.Tx) error {
-		rows, err := tx.Query(`SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT IN ('audit', 'mutation_lock', 'idempotency_keys', 'log_leases', 'mutation_lock') ORDER BY name`)
+	err := s.store.View(s.t.Context(), func(tx *store.Tx) error {
+		rows, err := tx.Query(`
+			SELECT name FROM sqlite_master
+			WHERE type = 'table' AND name NOT IN ('audit', 'mutation_lock', 'idempotency_keys', 'log_leases')
+			ORDER BY name`)
 		if err != nil {
 			return err
 		}
@@ -63,19 +66,19 @@ func (c *testServer) databaseHash() string {
 		return nil
 	})
 	if err != nil {
-		c.t.Fatal(err)
+		s.t.Fatal(err)
 	}
 	return string(sum.Sum(nil))
 }
 
 // auditAfter returns the audit entries that follow seq.
-func (c *testServer) auditAfter(seq int64) []api.AuditEntry {
-	c.t.Helper()
-	page, err := c.svc.Audit.List(c.t.Context(), api.ListAuditRequest{
+func (s *testServer) auditAfter(seq int64) []api.AuditEntry {
+	s.t.Helper()
+	page, err := s.svc.Audit.List(s.t.Context(), api.ListAuditRequest{
 		PageRequest: api.PageRequest{After: fmt.Sprint(seq)},
 	})
 	if err != nil {
-		c.t.Fatal(err)
+		s.t.Fatal(err)
 	}
 	return page.Items
 }
@@ -107,17 +110,17 @@ var sampleBodies = map[string][]string{
 func TestEachRequestIsAuditedOnce(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := startServer(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
-	c.join("joined")
+	s := startServer(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
+	s.join("joined")
 	rng := rand.New(rand.NewPCG(6, 1)) // fixed for reproducibility; any seed should pass
 	names := []string{"web", "db", "joined", "shop", "ci", "ops", "nobody"}
-	seen := int64(len(c.auditAfter(0)))
-	before := c.databaseHash()
+	lastSeq := int64(len(s.auditAfter(0)))
+	before := s.databaseHash()
 	changes, rejections := 0, 0
 	sendAndCheck := func(what, method, target, body string, header http.Header) {
-		got := c.send(http.DefaultClient, method, c.operatorURL+target, body, header)
-		after, newEntries := c.databaseHash(), c.auditAfter(seen)
-		seen += int64(len(newEntries))
+		got := s.send(http.DefaultClient, method, s.operatorURL+target, body, header)
+		after, newEntries := s.databaseHash(), s.auditAfter(lastSeq)
+		lastSeq += int64(len(newEntries))
 		changed, outcome := before != after, api.AuditOK
 		before = after
 		if changed {
@@ -132,8 +135,9 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 		case got.StatusCode >= 500, got.StatusCode >= 400 && changed, method == "GET" && changed:
 			t.Errorf("%s: server error or unexpected write: status %d, changed %v: %s",
 				what, got.StatusCode, changed, got.body)
-		case len(newEntries) > 1, len(newEntries) == 0 &&
-			(changed || got.StatusCode >= 400), len(newEntries) == 1 && newEntries[0].Outcome != outcome,
+		case len(newEntries) > 1,
+			len(newEntries) == 0 && (changed || got.StatusCode >= 400),
+			len(newEntries) == 1 && newEntries[0].Outcome != outcome,
 			len(newEntries) == 1 && !changed && got.StatusCode < 400 &&
 				(method == "GET" || got.Header.Get(api.HeaderReplayed) != ""):
 			t.Errorf("%s: status %d, changed %v, but new audit entries are %+v", what, got.StatusCode, changed, newEntries)
@@ -150,7 +154,7 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 		if all := sampleBodies[name]; len(all) > 0 {
 			body = all[rng.IntN(len(all))]
 		}
-		header := http.Header{"Authorization": {"Bearer " + c.token}}
+		header := http.Header{"Authorization": {"Bearer " + s.token}}
 		switch rng.IntN(20) {
 		case 0:
 			header.Set("Authorization", "Bearer bkn_op_x")
@@ -160,7 +164,7 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 		}
 		sendAndCheck(name, endpoint.Method, target, body, header)
 		for range 10 { // simulate ten minutes, to stay under the rate limit for rejections
-			if err := c.svc.Audit.Tick(t.Context()); err != nil {
+			if err := s.svc.Audit.Tick(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -168,10 +172,10 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 	if changes < 10 || rejections < 10 {
 		t.Errorf("got %d changes and %d rejections, want at least 10 of each", changes, rejections)
 	}
-	export := c.exportAudit()
-	report, err := seal.VerifyAudit(strings.NewReader(export), c.Pin())
-	if err != nil || len(report.Problems) > 0 || report.Entries != seen {
-		t.Errorf("VerifyAudit() = %+v, %v; want %d entries and no problems", report, err, seen)
+	export := s.exportAudit()
+	report, err := seal.VerifyAudit(strings.NewReader(export), s.Pin())
+	if err != nil || len(report.Problems) > 0 || report.Entries != lastSeq {
+		t.Errorf("VerifyAudit() = %+v, %v; want %d entries and no problems", report, err, lastSeq)
 	}
 	if strings.Contains(export, "canary") {
 		t.Error("audit export contains a secret")
@@ -180,17 +184,17 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 
 func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
-	_, certificate := c.join("web")
+	s := startServer(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
+	_, certificate := s.join("web")
 	var posted api.DiagnosisResponse
-	c.send(c.client(true, certificate), "POST", c.agentURL+"/agent/v1/diagnosis", `{"findings": []}`, nil).decode(t,
-		200, &posted)
+	s.send(s.client(true, certificate), "POST", s.agentURL+"/agent/v1/diagnosis", `{"findings": []}`, nil).
+		decode(t, 200, &posted)
 	create := func(method, target, body string) (res struct{ ID, Token string }) {
-		c.asAdmin(method, target, body).decode(t, 201, &res)
+		s.asAdmin(method, target, body).decode(t, 201, &res)
 		return res
 	}
-	join, other := create("POST", "/api/v1/join-tokens", `{"name": "db"}`), create("POST",
-		"/api/v1/operator-tokens", `{"name": "other", "scope": "admin"}`)
+	join := create("POST", "/api/v1/join-tokens", `{"name": "db"}`)
+	other := create("POST", "/api/v1/operator-tokens", `{"name": "other", "scope": "admin"}`)
 	reader := create("POST", "/api/v1/operator-tokens", `{"name": "reader", "scope": "read"}`)
 	ids := map[string]string{
 		"join-tokens":     join.ID,
@@ -202,14 +206,15 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 		"files":           create("PUT", "/api/v1/files", "an archive").ID,
 	}
 	create("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`)
-	create("PUT", "/api/v1/apps/busy", `{"image": "shop:1", "node": "web"}`) // a separate app, because reading its logs would block
+	// Deploy a separate app, because reading a deployed app's logs would block.
+	create("PUT", "/api/v1/apps/busy", `{"image": "shop:1", "node": "web"}`)
 	var deployed api.DeployAppResponse
-	c.asAdmin("POST", "/api/v1/apps/busy/deployments", `{}`).decode(t, 201, &deployed)
+	s.asAdmin("POST", "/api/v1/apps/busy/deployments", `{}`).decode(t, 201, &deployed)
 	ids["deployments"] = deployed.Items[0].ID
-	c.asAdmin("POST", "/api/v1/secrets/db", `{"values": {"PASSWORD": "canary-secret"}}`)
-	secrets := []string{"canary", join.Token, other.Token, reader.Token, c.token, "PRIVATE KEY"}
+	s.asAdmin("POST", "/api/v1/secrets/db", `{"values": {"PASSWORD": "canary-secret"}}`)
+	secrets := []string{"canary", join.Token, other.Token, reader.Token, s.token, "PRIVATE KEY"}
 
-	before, seen := c.databaseHash(), 0
+	before, successes := s.databaseHash(), 0
 	for _, e := range api.OperatorEndpoints {
 		endpoint := e.Describe()
 		resource := strings.Split(endpoint.Path+"///", "/")[3]
@@ -220,10 +225,10 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 			body = samples[0]
 		}
 		for _, accept := range append([]string{"application/json"}, endpoint.AltContentTypes...) {
-			got := c.send(http.DefaultClient, endpoint.Method, c.operatorURL+target, body,
+			got := s.send(http.DefaultClient, endpoint.Method, s.operatorURL+target, body,
 				http.Header{"Authorization": {"Bearer " + reader.Token}, "Accept": {accept}})
 			if got.StatusCode == 200 {
-				seen++
+				successes++
 			}
 			allowed := endpoint.Public || endpoint.Scope == api.ScopeRead
 			if allowed != (got.StatusCode != 403) || allowed && exists && got.StatusCode != 200 {
@@ -236,12 +241,13 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 			}
 		}
 	}
-	if seen < 15 || c.databaseHash() != before {
+	if successes < 15 || s.databaseHash() != before {
 		t.Errorf("%d requests succeeded, database changed: %v; want at least 15 and no change",
-			seen, c.databaseHash() != before)
+			successes, s.databaseHash() != before)
 	}
-	if data, err := json.Marshal(parseAudit(t, c.exportAudit(), 0)); err != nil ||
-		slices.ContainsFunc(secrets, func(s string) bool { return strings.Contains(string(data), s) }) {
+	data, err := json.Marshal(parseAudit(t, s.exportAudit(), 0))
+	leaked := func(secret string) bool { return strings.Contains(string(data), secret) }
+	if err != nil || slices.ContainsFunc(secrets, leaked) {
 		t.Errorf("audit log contains a secret or cannot be encoded (error: %v)", err)
 	}
 }

@@ -16,7 +16,7 @@ import (
 func TestRealIP(t *testing.T) {
 	t.Parallel()
 	loopback, remote := netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("192.0.2.0/24")
-	for name, c := range map[string]struct {
+	for name, tt := range map[string]struct {
 		trusted      []netip.Prefix
 		forwardedFor []string
 		want         string
@@ -41,11 +41,11 @@ func TestRealIP(t *testing.T) {
 			[]netip.Prefix{loopback, remote}, []string{"203.0.113.9, ::ffff:192.0.2.7"}, "203.0.113.9",
 		},
 	} {
-		s := &Server{cfg: Config{TrustedProxies: c.trusted}}
-		r := &http.Request{RemoteAddr: "127.0.0.1:4711", Header: http.Header{"X-Forwarded-For": c.forwardedFor}}
+		s := &Server{cfg: Config{TrustedProxies: tt.trusted}}
+		r := &http.Request{RemoteAddr: "127.0.0.1:4711", Header: http.Header{"X-Forwarded-For": tt.forwardedFor}}
 		s.realIP(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			if got, _, err := net.SplitHostPort(r.RemoteAddr); got != c.want || err != nil {
-				t.Errorf("%s: client address = %s, %v; want %s", name, got, err, c.want)
+			if got, _, err := net.SplitHostPort(r.RemoteAddr); got != tt.want || err != nil {
+				t.Errorf("%s: client address = %s, %v; want %s", name, got, err, tt.want)
 			}
 		})).ServeHTTP(nil, r)
 	}
@@ -55,9 +55,10 @@ func TestRealIP(t *testing.T) {
 // X-Forwarded-For.
 func TestAuditBehindProxies(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}})
-	proxied := c.client(true, nil) // a TLS passthrough proxy sends a PROXY header first
-	proxied.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+	s := startServer(t, Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}})
+	proxied := s.client(true, nil) // a TLS passthrough proxy sends a PROXY header first
+	transport := proxied.Transport.(*http.Transport)
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		if err == nil {
 			_, err = fmt.Fprint(conn, "PROXY TCP4 203.0.113.7 127.0.0.1 4711 8443\r\n")
@@ -65,15 +66,15 @@ func TestAuditBehindProxies(t *testing.T) {
 		return conn, err
 	}
 	const invalidJoin = `{"token": "bkn_join_none", "csr": "none"}`
-	c.send(proxied, "POST", c.agentURL+"/agent/v1/join", invalidJoin, nil)
-	c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join",
+	s.send(proxied, "POST", s.agentURL+"/agent/v1/join", invalidJoin, nil)
+	s.send(s.client(true, nil), "POST", s.agentURL+"/agent/v1/join",
 		invalidJoin, http.Header{"X-Forwarded-For": {"203.0.113.8"}})
-	c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join", invalidJoin, nil)
-	if err := c.svc.Audit.Flush(t.Context()); err != nil {
+	s.send(s.client(true, nil), "POST", s.agentURL+"/agent/v1/join", invalidJoin, nil)
+	if err := s.svc.Audit.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	var page api.Page[api.AuditEntry]
-	c.asAdmin("GET", "/api/v1/audit", "").decode(t, 200, &page)
+	s.asAdmin("GET", "/api/v1/audit", "").decode(t, 200, &page)
 	found := map[string]bool{}
 	for _, e := range page.Items {
 		if e.Operation == "POST /agent/v1/join" {
@@ -90,13 +91,14 @@ func TestAuditBehindProxies(t *testing.T) {
 func TestSharedListenerRoutesBySNI(t *testing.T) {
 	t.Parallel()
 	l := listen(t)
-	c := startServerOn(t,
-		Config{
-			AgentURL: "https://agents.example.com", TLSNames: []string{"agents.example.com", "beckon.example.com"},
-		}, Listeners{Agents: l, Operators: l})
+	cfg := Config{
+		AgentURL: "https://agents.example.com",
+		TLSNames: []string{"agents.example.com", "beckon.example.com"},
+	}
+	s := startServerOn(t, cfg, Listeners{Agents: l, Operators: l})
 	certRequested := map[string]bool{}
 	client := func(name string) *http.Client {
-		httpClient := c.client(true, nil)
+		httpClient := s.client(true, nil)
 		config := httpClient.Transport.(*http.Transport).TLSClientConfig
 		config.ServerName = name
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
@@ -125,7 +127,7 @@ func TestSharedListenerRoutesBySNI(t *testing.T) {
 		{operators, "agents.example.com:443", "/agent/v1/trust", 421},
 		{operators, "AGENTS.example.com", "/healthz", 421},
 	} {
-		r, err := http.NewRequestWithContext(t.Context(), "GET", c.agentURL+tt.path, nil)
+		r, err := http.NewRequestWithContext(t.Context(), "GET", s.agentURL+tt.path, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

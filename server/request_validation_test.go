@@ -28,30 +28,30 @@ func listPaths(t *testing.T) (paths []string) {
 
 func TestListCursors(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
 	for _, name := range []string{"web", "db"} {
-		nodeID, _ := c.join(name)
-		c.asAdmin("PUT", "/api/v1/apps/"+name, `{"image": "shop:1", "node": "web"}`)
-		c.asAdmin("POST", "/api/v1/apps/"+name+"/deployments", `{}`)
-		c.asAdmin("POST", "/api/v1/secrets/"+name, `{"values": {"A": "1"}}`)
-		c.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "`+name+`", "scope": "read"}`)
-		c.upload(name, nil)
+		nodeID, _ := s.join(name)
+		s.asAdmin("PUT", "/api/v1/apps/"+name, `{"image": "shop:1", "node": "web"}`)
+		s.asAdmin("POST", "/api/v1/apps/"+name+"/deployments", `{}`)
+		s.asAdmin("POST", "/api/v1/secrets/"+name, `{"values": {"A": "1"}}`)
+		s.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "`+name+`", "scope": "read"}`)
+		s.upload(name, nil)
 
-		execSQL(t, c.store, `UPDATE nodes SET labels = '{"site": "a"}'`)
-		c.asAdmin("POST", "/api/v1/batches",
+		execSQL(t, s.store, `UPDATE nodes SET labels = '{"site": "a"}'`)
+		s.asAdmin("POST", "/api/v1/batches",
 			`{"labels": {"site": "a"}, "kind": "stop", "payload": {"app_id": "app_1", "app": "x"}}`)
 		var grant api.Grant
-		c.asAdmin("POST", "/api/v1/access", `{"user": "deploy", "all_nodes": true, "key": "`+sshKey+`"}`).
+		s.asAdmin("POST", "/api/v1/access", `{"user": "deploy", "all_nodes": true, "key": "`+sshKey+`"}`).
 			decode(t, 201, &grant)
-		execSQL(t, c.store, `
+		execSQL(t, s.store, `
 			INSERT INTO grant_uses (id, node_id, entry_id, grant_id, at, received_at)
 			VALUES ($1, $2, $1, $3, 1, $4)`, "use_"+name, nodeID, grant.ID, grant.CreatedAt.UnixMilli())
-		execSQL(t, c.store, `
+		execSQL(t, s.store, `
 			INSERT INTO orphans (id, node_id, app_id, app, revision, spec, state, message, instance, found_at)
 			VALUES ($1, $2, 'app_1', 'x', 1, '', 'running', '', '', 1)`, "dep_"+name, nodeID)
 	}
 	get := func(target string) (page api.Page[struct{ ID, Name, Seq any }]) {
-		c.asAdmin("GET", target, "").decode(t, 200, &page)
+		s.asAdmin("GET", target, "").decode(t, 200, &page)
 		return page
 	}
 
@@ -88,24 +88,24 @@ func TestListCursors(t *testing.T) {
 		}
 		for _, query := range queries {
 			target := path + "?" + query
-			c.asAdmin("GET", target, "").wantError(t, target, api.Invalid)
+			s.asAdmin("GET", target, "").wantError(t, target, api.Invalid)
 		}
 	}
 }
 
 func TestEventsAndAuditResumeFromLastItem(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
-	c.join("web")
-	c.join("db")
+	s := startServer(t, Config{})
+	s.join("web")
+	s.join("db")
 	var events, laterEvents api.Page[api.Event]
-	c.asAdmin("GET", "/api/v1/events", "").decode(t, 200, &events)
-	c.asAdmin("GET", "/api/v1/events?after="+events.Items[0].ID, "").decode(t, 200, &laterEvents)
+	s.asAdmin("GET", "/api/v1/events", "").decode(t, 200, &events)
+	s.asAdmin("GET", "/api/v1/events?after="+events.Items[0].ID, "").decode(t, 200, &laterEvents)
 	if want := events.Items[1:]; !reflect.DeepEqual(laterEvents.Items, want) {
 		t.Errorf("events after the first = %v, want %v", laterEvents.Items, want)
 	}
 	var audit api.Page[api.AuditEntry]
-	c.asAdmin("GET", "/api/v1/audit?after=2", "").decode(t, 200, &audit)
+	s.asAdmin("GET", "/api/v1/audit?after=2", "").decode(t, 200, &audit)
 	if got := audit.Items[0].Seq; got != 3 {
 		t.Errorf("first audit entry after 2 = %d, want 3", got)
 	}
@@ -113,7 +113,7 @@ func TestEventsAndAuditResumeFromLastItem(t *testing.T) {
 
 func TestEventStreamRejectsInvalidPosition(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
 	for _, position := range []string{"42", "zzz", "evt_zzz", "\xff"} {
 		after := "?follow=true&after=" + url.QueryEscape(position)
 		for _, tt := range []struct{ accept, query, lastEventID string }{
@@ -121,8 +121,8 @@ func TestEventStreamRejectsInvalidPosition(t *testing.T) {
 			{"text/event-stream", after, ""},
 			{"text/event-stream", "", position},
 		} {
-			got := c.send(http.DefaultClient, "GET", c.operatorURL+"/api/v1/events"+tt.query, "", http.Header{
-				"Authorization": {"Bearer " + c.token}, "Accept": {tt.accept}, "Last-Event-Id": {tt.lastEventID},
+			got := s.send(http.DefaultClient, "GET", s.operatorURL+"/api/v1/events"+tt.query, "", http.Header{
+				"Authorization": {"Bearer " + s.token}, "Accept": {tt.accept}, "Last-Event-Id": {tt.lastEventID},
 			})
 			got.wantError(t, tt.accept+" from "+strconv.Quote(position), api.Invalid)
 		}
@@ -131,9 +131,9 @@ func TestEventStreamRejectsInvalidPosition(t *testing.T) {
 
 func TestInvalidRequestsNameTheProblem(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
-	_, certificate := c.join("web")
-	node := c.client(true, certificate)
+	s := startServer(t, Config{})
+	_, certificate := s.join("web")
+	node := s.client(true, certificate)
 	heartbeat := func(field string) string { return "{" + field + ", " + heartbeatJSON[1:] }
 	for _, tt := range []struct{ method, path, body, want string }{
 		{"POST", "/api/v1/operator-tokens", `{"name": "x", "scope": "read", "SCOPE": "admin"}`, `"SCOPE"`},
@@ -158,9 +158,9 @@ func TestInvalidRequestsNameTheProblem(t *testing.T) {
 	} {
 		var got response
 		if strings.HasPrefix(tt.path, "/agent/") {
-			got = c.send(node, tt.method, c.agentURL+tt.path, tt.body, nil)
+			got = s.send(node, tt.method, s.agentURL+tt.path, tt.body, nil)
 		} else {
-			got = c.asAdmin(tt.method, tt.path, tt.body)
+			got = s.asAdmin(tt.method, tt.path, tt.body)
 		}
 		if got.StatusCode != 400 || !strings.Contains(got.problem(t).Detail, tt.want) {
 			t.Errorf("%s %s %s = %d, %s; want 400 naming %s",

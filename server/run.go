@@ -170,8 +170,11 @@ func (s *Server) startJobs(ctx context.Context, wg *sync.WaitGroup) {
 // deployments refer to them.
 func (s *Server) pruneHistory(ctx context.Context) error {
 	retention := store.Retention{Age: time.Duration(s.cfg.RetentionDays) * 24 * time.Hour, Rows: s.cfg.RetentionRows}
-	return errors.Join(s.svc.Commands.Prune(ctx, retention),
-		s.svc.Apps.Prune(ctx, retention), s.svc.Events.Prune(ctx, retention))
+	return errors.Join(
+		s.svc.Commands.Prune(ctx, retention),
+		s.svc.Apps.Prune(ctx, retention),
+		s.svc.Events.Prune(ctx, retention),
+	)
 }
 
 func (s *Server) newHTTPServer(h http.Handler, config *tls.Config) *http.Server {

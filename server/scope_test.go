@@ -16,16 +16,16 @@ import (
 
 // tokenWithScope inserts an operator token directly, so the scope need not be
 // valid.
-func (c *testServer) tokenWithScope(scope api.Scope) string {
-	c.t.Helper()
+func (s *testServer) tokenWithScope(scope api.Scope) string {
+	s.t.Helper()
 	token, hash := auth.NewToken(auth.OperatorPrefix)
-	err := c.store.Update(c.t.Context(), func(tx *store.Tx) error {
+	err := s.store.Update(s.t.Context(), func(tx *store.Tx) error {
 		_, err := tx.Exec(`INSERT INTO operator_tokens (id, hash, created_at, scope) VALUES ($1, $2, $3, $4)`,
 			tx.NewID("opt"), hash, tx.Now.UnixMilli(), scope)
 		return err
 	})
 	if err != nil {
-		c.t.Fatal(err)
+		s.t.Fatal(err)
 	}
 	return token
 }
@@ -35,16 +35,16 @@ func (c *testServer) tokenWithScope(scope api.Scope) string {
 func TestScopes(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
 	for _, scope := range []api.Scope{api.ScopeRead, api.ScopeOperate, api.ScopeDeploy, api.ScopeAdmin, "root"} {
-		header := http.Header{"Authorization": {"Bearer " + c.tokenWithScope(scope)}}
+		header := http.Header{"Authorization": {"Bearer " + s.tokenWithScope(scope)}}
 		for _, e := range api.OperatorEndpoints {
 			endpoint := e.Describe()
 			if endpoint.Public {
 				continue
 			}
-			got := c.send(http.DefaultClient, endpoint.Method,
-				c.operatorURL+pathParam.ReplaceAllString(endpoint.Path, "none"), "", header)
+			got := s.send(http.DefaultClient, endpoint.Method,
+				s.operatorURL+pathParam.ReplaceAllString(endpoint.Path, "none"), "", header)
 			what := string(scope) + ": " + endpoint.Method + " " + endpoint.Path
 			if scope.Includes(endpoint.Scope) {
 				if got.StatusCode == http.StatusForbidden {
@@ -64,12 +64,12 @@ func TestScopes(t *testing.T) {
 
 func TestRevokingTokenClosesStreams(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{Intervals: Intervals{Sweep: 50 * time.Millisecond}})
+	s := startServer(t, Config{Intervals: Intervals{Sweep: 50 * time.Millisecond}})
 	var created api.CreatedOperatorToken
-	c.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "watcher", "scope": "read"}`).decode(t, 201, &created)
+	s.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "watcher", "scope": "read"}`).decode(t, 201, &created)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, c.operatorURL+"/api/v1/events", nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, s.operatorURL+"/api/v1/events", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func TestRevokingTokenClosesStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	c.asAdmin("DELETE", "/api/v1/operator-tokens/watcher", "").decode(t, 200, &created.OperatorToken)
+	s.asAdmin("DELETE", "/api/v1/operator-tokens/watcher", "").decode(t, 200, &created.OperatorToken)
 	if _, err := io.Copy(io.Discard, resp.Body); err != nil || resp.StatusCode != http.StatusOK {
 		t.Errorf("stream = %s, %v; want 200 and a clean close after revocation", resp.Status, err)
 	}
@@ -89,13 +89,13 @@ func TestRevokingTokenClosesStreams(t *testing.T) {
 // entries.
 func TestInvalidTokensAreIndistinguishable(t *testing.T) {
 	t.Parallel()
-	c := startServer(t, Config{})
+	s := startServer(t, Config{})
 	var revoked, expired api.CreatedOperatorToken
-	c.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "revoked", "scope": "admin"}`).decode(t, 201, &revoked)
-	c.asAdmin("POST", "/api/v1/operator-tokens",
+	s.asAdmin("POST", "/api/v1/operator-tokens", `{"name": "revoked", "scope": "admin"}`).decode(t, 201, &revoked)
+	s.asAdmin("POST", "/api/v1/operator-tokens",
 		`{"name": "expired", "scope": "admin", "expires_in_s": 3600}`).decode(t, 201, &expired)
-	c.asAdmin("DELETE", "/api/v1/operator-tokens/revoked", "").decode(t, 200, &revoked.OperatorToken)
-	err := c.store.Update(t.Context(), func(tx *store.Tx) error {
+	s.asAdmin("DELETE", "/api/v1/operator-tokens/revoked", "").decode(t, 200, &revoked.OperatorToken)
+	err := s.store.Update(t.Context(), func(tx *store.Tx) error {
 		_, err := tx.Exec(`UPDATE operator_tokens SET expires_at = $1 WHERE name = 'expired'`, tx.Now.UnixMilli()-1)
 		return err
 	})
@@ -104,13 +104,13 @@ func TestInvalidTokensAreIndistinguishable(t *testing.T) {
 	}
 	responses, auditEntries := map[string]bool{}, map[string]bool{}
 	for _, token := range []string{revoked.Token, expired.Token, expired.Token[:50], "bkn_op_x"} {
-		before := c.auditAfter(0)
-		got := c.send(http.DefaultClient, "POST", c.operatorURL+"/api/v1/nodes/x/revoke",
+		before := s.auditAfter(0)
+		got := s.send(http.DefaultClient, "POST", s.operatorURL+"/api/v1/nodes/x/revoke",
 			"", http.Header{"Authorization": {"Bearer " + token}})
 		p := got.problem(t)
 		p.Instance = ""
 		responses[got.Status+" "+p.Type+" "+p.Title+" "+p.Detail+" "+string(p.Action)] = true
-		for _, e := range c.auditAfter(int64(len(before))) {
+		for _, e := range s.auditAfter(int64(len(before))) {
 			auditEntries[strings.Join([]string{e.ActorID, e.Actor, e.Operation, e.Target, e.Outcome, e.Summary}, "|")] = true
 		}
 	}

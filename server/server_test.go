@@ -19,12 +19,12 @@ import (
 func TestServicesAreWired(t *testing.T) {
 	t.Parallel()
 	var clockOffset atomic.Int64
-	c := startServer(t, Config{Clock: func() time.Time { return time.Now().Add(time.Duration(clockOffset.Load())) }})
-	id, certificate := c.join("web")
-	node := c.client(true, certificate)
+	s := startServer(t, Config{Clock: func() time.Time { return time.Now().Add(time.Duration(clockOffset.Load())) }})
+	id, certificate := s.join("web")
+	node := s.client(true, certificate)
 	agentWithSession := func(session string) func(method, path, body string) response {
 		return func(method, path, body string) response {
-			return c.send(node, method, c.agentURL+"/agent/v1"+path, body, http.Header{
+			return s.send(node, method, s.agentURL+"/agent/v1"+path, body, http.Header{
 				"X-Agent-Session": {session}, "X-Agent-Version": {"1.0.0"},
 			})
 		}
@@ -36,7 +36,7 @@ func TestServicesAreWired(t *testing.T) {
 	}
 	deploy := func() api.Deployment {
 		var res api.DeployAppResponse
-		c.asAdmin("POST", "/api/v1/apps/shop/deployments", `{}`).decode(t, 201, &res)
+		s.asAdmin("POST", "/api/v1/apps/shop/deployments", `{}`).decode(t, 201, &res)
 		return res.Items[0]
 	}
 	fetchAndAck := func(d api.Deployment) {
@@ -46,7 +46,7 @@ func TestServicesAreWired(t *testing.T) {
 	}
 	state := func(d api.Deployment) api.DeploymentState {
 		var current api.Deployment
-		c.asAdmin("GET", "/api/v1/deployments/"+d.ID, "").decode(t, 200, &current)
+		s.asAdmin("GET", "/api/v1/deployments/"+d.ID, "").decode(t, 200, &current)
 		return current.State
 	}
 
@@ -54,19 +54,19 @@ func TestServicesAreWired(t *testing.T) {
 	if !slices.Equal(res.Warnings, []string{"hello.tier is invalid and was ignored"}) {
 		t.Errorf("warnings = %q, want one about hello.tier", res.Warnings)
 	}
-	c.asAdmin("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`).decode(t, 201, &api.App{})
+	s.asAdmin("PUT", "/api/v1/apps/shop", `{"image": "shop:1", "node": "web"}`).decode(t, 201, &api.App{})
 	first := deploy()
 	fetchAndAck(first)
-	if res := heartbeat(agent, ""); !slices.Equal(res.ResultsRequested, []string{first.CommandID}) ||
-		len(res.ActiveDeployments) != 0 {
+	res = heartbeat(agent, "")
+	if !slices.Equal(res.ResultsRequested, []string{first.CommandID}) || len(res.ActiveDeployments) != 0 {
 		t.Errorf("after ack: results requested = %v, active = %v; want the command and no deployments",
 			res.ResultsRequested, res.ActiveDeployments)
 	}
 	agent("POST", "/commands/"+first.CommandID+"/result",
 		`{"status": "succeeded", "output": {"instance": {"id": "c1", "runtime": "docker"}}}`).
 		decode(t, 200, &api.ResultResponse{})
-	if res := heartbeat(agent, `, "hello": {}`); !slices.Equal(res.ActiveDeployments, []string{first.ID}) ||
-		state(first) != api.DeploymentRunning {
+	res = heartbeat(agent, `, "hello": {}`)
+	if !slices.Equal(res.ActiveDeployments, []string{first.ID}) || state(first) != api.DeploymentRunning {
 		t.Errorf("after result: active = %v, state = %s; want the deployment running", res.ActiveDeployments, state(first))
 	}
 	report := `{"deployments": [{"deployment_id": "` + first.ID + `", "state": "failed", "message": "a\u0000b"}]}`
@@ -79,7 +79,7 @@ func TestServicesAreWired(t *testing.T) {
 	agentWithSession("e2.1.r2")("POST", "/heartbeat", heartbeatJSON).wantError(t, "another process", api.Unavailable)
 	for range 2 { // a single large step would be treated as a clock jump
 		clockOffset.Add(int64(api.OfflineAfter(api.HeartbeatInterval)) * 2 / 3)
-		if err := c.svc.Presence.Sweep(t.Context()); err != nil {
+		if err := s.svc.Presence.Sweep(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -90,12 +90,12 @@ func TestServicesAreWired(t *testing.T) {
 	}
 	third := deploy()
 	var status api.Status
-	c.asAdmin("GET", "/api/v1/status", "").decode(t, 200, &status)
+	s.asAdmin("GET", "/api/v1/status", "").decode(t, 200, &status)
 	if status.Nodes[api.Online] != 1 || status.Commands[api.Queued] != 1 ||
 		status.Deployments[api.DeploymentWaiting] != 1 {
 		t.Errorf("status = %+v, want one online node, one queued command and one waiting deployment", status)
 	}
-	c.asAdmin("POST", "/api/v1/nodes/web/revoke", `{}`).decode(t, 200, &api.Node{})
+	s.asAdmin("POST", "/api/v1/nodes/web/revoke", `{}`).decode(t, 200, &api.Node{})
 	if state(third) != api.DeploymentFailed {
 		t.Errorf("state after revocation = %s, want failed", state(third))
 	}
@@ -117,9 +117,9 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
-		c := startServer(t, Config{Database: url})
-		_, certificate := c.join("web")
-		node := c.client(true, certificate)
+		s := startServer(t, Config{Database: url})
+		_, certificate := s.join("web")
+		node := s.client(true, certificate)
 		headers := http.Header{"X-Agent-Session": {"e1.1.r1"}}
 		wantNo5xx := func(what string, got response) {
 			t.Helper()
@@ -128,6 +128,7 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 			}
 		}
 		for _, value := range malformedParams {
+			// The last "?" in each target is replaced with value.
 			for _, q := range []string{
 				"GET /api/v1/nodes/?", "POST /api/v1/nodes/?/revoke", "POST /api/v1/nodes/?/approve",
 				"GET /api/v1/apps/?", "PUT /api/v1/apps/?", "DELETE /api/v1/apps/?",
@@ -144,10 +145,10 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 				method, target, _ := strings.Cut(q, " ")
 				i := strings.LastIndex(target, "?")
 				target = target[:i] + value + target[i+1:]
-				if r, err := http.NewRequest(method, c.operatorURL+target, nil); err != nil || r.URL.Path == "" {
+				if r, err := http.NewRequest(method, s.operatorURL+target, nil); err != nil || r.URL.Path == "" {
 					continue // not a valid URL
 				}
-				wantNo5xx(method+" "+target, c.asAdmin(method, target, ""))
+				wantNo5xx(method+" "+target, s.asAdmin(method, target, ""))
 			}
 			for _, q := range []string{
 				"POST /commands/?/ack", "POST /commands/?/result",
@@ -156,10 +157,10 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 				method, target, _ := strings.Cut(q, " ")
 				i := strings.LastIndex(target, "?")
 				target = "/agent/v1" + target[:i] + value + target[i+1:]
-				if _, err := http.NewRequest(method, c.agentURL+target, nil); err != nil {
+				if _, err := http.NewRequest(method, s.agentURL+target, nil); err != nil {
 					continue
 				}
-				wantNo5xx(method+" "+target, c.send(node, method, c.agentURL+target, `{"status": "failed"}`, headers))
+				wantNo5xx(method+" "+target, s.send(node, method, s.agentURL+target, `{"status": "failed"}`, headers))
 			}
 		}
 		for _, text := range []string{
@@ -175,42 +176,41 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 				"/api/v1/commands ":         `{"node": "web", "kind": "?", "payload": {}}`,
 				"/api/v1/commands  ":        `{"node": "web", "kind": "stop", "payload": {"app_id": "a", "app": "web", "x": "?"}}`,
 			} {
-				wantNo5xx(path+body, c.asAdmin("POST", strings.TrimSpace(path), strings.ReplaceAll(body, "?", text)))
+				wantNo5xx(path+body, s.asAdmin("POST", strings.TrimSpace(path), strings.ReplaceAll(body, "?", text)))
 			}
-			wantNo5xx("put", c.asAdmin("PUT", "/api/v1/apps/web",
+			wantNo5xx("put", s.asAdmin("PUT", "/api/v1/apps/web",
 				strings.ReplaceAll(`{"image": "x", "node": "?", "env": {"A": "?"}}`, "?", text)))
-			wantNo5xx("deploy", c.asAdmin("POST", "/api/v1/apps/web/deployments", ""))
+			wantNo5xx("deploy", s.asAdmin("POST", "/api/v1/apps/web/deployments", ""))
 			for path, body := range map[string]string{
 				"/heartbeat":             `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1, "hello": {"kernel": "?"}}`,
 				"/report":                `{"events": [{"kind": "x", "message": "?"}]}`,
 				"/report ":               `{"deployments": [{"deployment_id": "?", "state": "failed"}]}`,
 				"/commands/cmd_x/result": `{"status": "failed", "reason": "?", "error": "?", "output": {"x": "?"}}`,
 			} {
-				wantNo5xx(path+body,
-					c.send(node, "POST", c.agentURL+"/agent/v1"+strings.TrimSpace(path),
-						strings.ReplaceAll(body, "?", text), headers))
+				target := s.agentURL + "/agent/v1" + strings.TrimSpace(path)
+				wantNo5xx(path+body, s.send(node, "POST", target, strings.ReplaceAll(body, "?", text), headers))
 			}
-			wantNo5xx("join", c.joinWithText(t, text))
+			wantNo5xx("join", s.joinWithText(t, text))
 		}
 		var nodes api.Page[api.Node]
-		c.asAdmin("GET", "/api/v1/nodes?status=active&limit=200", "").decode(t, 200, &nodes)
-		if err := c.svc.Presence.Flush(t.Context()); err != nil {
+		s.asAdmin("GET", "/api/v1/nodes?status=active&limit=200", "").decode(t, 200, &nodes)
+		if err := s.svc.Presence.Flush(t.Context()); err != nil {
 			t.Errorf("flush accepted heartbeats: %v", err)
 		}
-		c.asAdmin("GET", "/readyz", "").decode(t, 200, &api.HealthResponse{})
+		s.asAdmin("GET", "/readyz", "").decode(t, 200, &api.HealthResponse{})
 	})
 }
 
 // joinWithText sends a join request with text in every free-form field.
-func (c *testServer) joinWithText(t *testing.T, text string) response {
+func (s *testServer) joinWithText(t *testing.T, text string) response {
 	t.Helper()
 	var token api.CreatedJoinToken
-	c.asAdmin("POST", "/api/v1/join-tokens", `{"auto_approve": true}`).decode(t, 201, &token)
+	s.asAdmin("POST", "/api/v1/join-tokens", `{"auto_approve": true}`).decode(t, 201, &token)
 	csr, err := json.Marshal(servertest.CSR(t, servertest.Key(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	body := `{"token": "` + token.Token + `", "csr": ` + string(csr) +
 		`, "hostname": "?", "os": "?", "arch": "?", "agent_version": "?", "prior_node_id": "?"}`
-	return c.send(c.client(true, nil), "POST", c.agentURL+"/agent/v1/join", strings.ReplaceAll(body, "?", text), nil)
+	return s.send(s.client(true, nil), "POST", s.agentURL+"/agent/v1/join", strings.ReplaceAll(body, "?", text), nil)
 }

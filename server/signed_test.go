@@ -26,34 +26,34 @@ type capturedRequest struct {
 }
 
 // sign builds a request signed with the key of a node's certificate.
-func (c *testServer) sign(certificate *tls.Certificate, method, target, body string, header ...string) capturedRequest {
-	c.t.Helper()
-	r, err := http.NewRequestWithContext(c.t.Context(), method, c.agentURL+target, strings.NewReader(body))
+func (s *testServer) sign(certificate *tls.Certificate, method, target, body string, header ...string) capturedRequest {
+	s.t.Helper()
+	r, err := http.NewRequestWithContext(s.t.Context(), method, s.agentURL+target, strings.NewReader(body))
 	if err != nil {
-		c.t.Fatal(err)
+		s.t.Fatal(err)
 	}
 	header = append(header, api.HeaderProtocol, "1", api.HeaderAgentVersion, "0.1.0", api.HeaderAgentSession, "e.1.r")
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
 	if err := seal.SignRequest(r, certificate.PrivateKey.(ed25519.PrivateKey), time.Now()); err != nil {
-		c.t.Fatal(err)
+		s.t.Fatal(err)
 	}
 	return capturedRequest{method, target, body, r.Header}
 }
 
 // sendCaptured sends a request and reports whether the response has a valid
 // signature.
-func (c *testServer) sendCaptured(client *http.Client, req capturedRequest) (got response, signed bool) {
-	c.t.Helper()
-	got = c.send(client, req.method, c.agentURL+req.target, req.body, req.header.Clone())
-	signer := c.authority.Signer()
+func (s *testServer) sendCaptured(client *http.Client, req capturedRequest) (got response, signed bool) {
+	s.t.Helper()
+	got = s.send(client, req.method, s.agentURL+req.target, req.body, req.header.Clone())
+	signer := s.authority.Signer()
 	got.Body = io.NopCloser(bytes.NewReader(got.body))
 	_, err := seal.VerifyResponse(got.Response, got.Request, seal.Keys{
 		signer.ID: signer.Private.Public().(ed25519.PublicKey),
 	})
 	if err != nil && got.Header.Get(api.HeaderSignature) != "" {
-		c.t.Errorf("%s %s: invalid response signature: %v", req.method, req.target, err)
+		s.t.Errorf("%s %s: invalid response signature: %v", req.method, req.target, err)
 	}
 	return got, err == nil
 }
@@ -61,15 +61,15 @@ func (c *testServer) sendCaptured(client *http.Client, req capturedRequest) (got
 // A signature replaces the client certificate. The response, even an error, is
 // signed exactly when the request's signature is authentic.
 func TestSignedRequests(t *testing.T) {
-	c := startServer(t, Config{AllowSigned: true})
+	s := startServer(t, Config{AllowSigned: true})
 	// Signatures have one-second resolution. Round the start time down, or
 	// requests signed during the first second would appear to predate it.
-	c.svc.ReplayCache = auth.NewReplayCache(c.startedAt().Truncate(time.Second))
-	id, certificate := c.join("one")
-	noCertClient := c.client(true, nil)
+	s.svc.ReplayCache = auth.NewReplayCache(s.startedAt().Truncate(time.Second))
+	id, certificate := s.join("one")
+	noCertClient := s.client(true, nil)
 	expect := func(what string, req capturedRequest, status int, code api.Code, wantSigned bool) response {
 		t.Helper()
-		got, signed := c.sendCaptured(noCertClient, req)
+		got, signed := s.sendCaptured(noCertClient, req)
 		if got.StatusCode != status || signed != wantSigned {
 			t.Errorf("%s: want %d, signed %v; got %d, %v: %s", what, status, wantSigned, got.StatusCode, signed, got.body)
 		}
@@ -78,53 +78,53 @@ func TestSignedRequests(t *testing.T) {
 		}
 		return got
 	}
-	first := c.sign(certificate, "POST", "/agent/v1/heartbeat", heartbeatJSON)
+	first := s.sign(certificate, "POST", "/agent/v1/heartbeat", heartbeatJSON)
 	expect("a heartbeat", first, 200, "", true)
 	expect("a replay", first, 401, api.Replayed, true)
-	tag := expect("cursors", c.sign(certificate, "GET", "/agent/v1/cursors", ""), 200, "", true).Header.Get("ETag")
-	expect("unchanged cursors", c.sign(certificate, "GET", "/agent/v1/cursors", "", "If-None-Match", tag), 304, "", true)
-	expect("an unknown path", c.sign(certificate, "GET", "/agent/v1/new", ""), 404, api.NotFound, true)
-	expect("another method", c.sign(certificate, "PUT", "/agent/v1/cursors", ""), 405, api.MethodNotAllowed, true)
-	expect("an invalid body", c.sign(certificate, "POST", "/agent/v1/heartbeat", "{}"), 400, api.Invalid, true)
+	tag := expect("cursors", s.sign(certificate, "GET", "/agent/v1/cursors", ""), 200, "", true).Header.Get("ETag")
+	expect("unchanged cursors", s.sign(certificate, "GET", "/agent/v1/cursors", "", "If-None-Match", tag), 304, "", true)
+	expect("an unknown path", s.sign(certificate, "GET", "/agent/v1/new", ""), 404, api.NotFound, true)
+	expect("another method", s.sign(certificate, "PUT", "/agent/v1/cursors", ""), 405, api.MethodNotAllowed, true)
+	expect("an invalid body", s.sign(certificate, "POST", "/agent/v1/heartbeat", "{}"), 400, api.Invalid, true)
 	expect("an explicit protocol",
-		c.sign(certificate, "GET", "/agent/v1/commands", "", api.HeaderProtocol, "1"), 200, "", true)
-	trust := expect("trust", c.sign(certificate, "GET", "/agent/v1/trust", ""), 200, "", true)
+		s.sign(certificate, "GET", "/agent/v1/commands", "", api.HeaderProtocol, "1"), 200, "", true)
+	trust := expect("trust", s.sign(certificate, "GET", "/agent/v1/trust", ""), 200, "", true)
 	var e api.Envelope
 	if err := json.Unmarshal(trust.body, &e); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := seal.OpenTrust(e, id, c.Pin()); err != nil {
+	if _, _, err := seal.OpenTrust(e, id, s.Pin()); err != nil {
 		t.Errorf("trust document is not addressed to the signing node: %v", err)
 	}
 
-	changed := c.sign(certificate, "POST", "/agent/v1/heartbeat", heartbeatJSON)
+	changed := s.sign(certificate, "POST", "/agent/v1/heartbeat", heartbeatJSON)
 	changed.body = strings.Replace(heartbeatJSON, "8", "5", 1)
 	expect("a changed body", changed, 401, api.SignatureInvalid, false)
-	changed = c.sign(certificate, "POST", "/agent/v1/heartbeat", heartbeatJSON)
+	changed = s.sign(certificate, "POST", "/agent/v1/heartbeat", heartbeatJSON)
 	changed.header.Set(api.HeaderProtocol, "9")
 	expect("a changed header", changed, 401, api.SignatureInvalid, false)
 	expect("a changed header on a public endpoint",
 		capturedRequest{"GET", "/agent/v1/trust", "", changed.header}, 401, api.SignatureInvalid, false)
 	unknownKey := &tls.Certificate{PrivateKey: servertest.Key(t)}
-	expect("an unknown key", c.sign(unknownKey, "GET", "/agent/v1/cursors", ""), 401, api.NodeUnknown, false)
+	expect("an unknown key", s.sign(unknownKey, "GET", "/agent/v1/cursors", ""), 401, api.NodeUnknown, false)
 
-	certClient := c.client(true, certificate)
-	got := c.send(certClient, "GET", c.agentURL+"/agent/v1/cursors", "", nil)
+	certClient := s.client(true, certificate)
+	got := s.send(certClient, "GET", s.agentURL+"/agent/v1/cursors", "", nil)
 	if got.StatusCode != 200 || got.Header.Get(api.HeaderSignature) != "" {
 		t.Errorf("with a client certificate: got %d, %v; want an unsigned 200", got.StatusCode, got.Header)
 	}
-	c.asAdmin("POST", "/api/v1/nodes/one/revoke", "")
-	expect("a revoked node", c.sign(certificate, "GET", "/agent/v1/cursors", ""), 403, api.NodeRevoked, true)
+	s.asAdmin("POST", "/api/v1/nodes/one/revoke", "")
+	expect("a revoked node", s.sign(certificate, "GET", "/agent/v1/cursors", ""), 403, api.NodeRevoked, true)
 }
 
-// The response to a sealed join is signed only if it depends on the sealed
-// content alone. An intermediary could have caused any earlier error.
+// The response to a sealed join is signed only if the request was decrypted.
+// Earlier errors are unsigned, because an intermediary could have caused them.
 func TestSealedJoins(t *testing.T) {
-	c := startServer(t, Config{AllowSigned: true})
-	noCertClient := c.client(true, nil)
+	s := startServer(t, Config{AllowSigned: true})
+	noCertClient := s.client(true, nil)
 	var token api.CreatedJoinToken
-	c.asAdmin("POST", "/api/v1/join-tokens", `{"auto_approve": true}`).decode(t, 201, &token)
-	recipient, err := seal.ParseRecipient(c.authority.TrustDocument("").SealingKeys[0])
+	s.asAdmin("POST", "/api/v1/join-tokens", `{"auto_approve": true}`).decode(t, 201, &token)
+	recipient, err := seal.ParseRecipient(s.authority.TrustDocument("").SealingKeys[0])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +150,7 @@ func TestSealedJoins(t *testing.T) {
 		req.header.Set(name, value)
 		return req
 	}
-	noDigest := join(c.Pin(), valid)
+	noDigest := join(s.Pin(), valid)
 	noDigest.header = http.Header{}
 	for _, tt := range []struct {
 		what   string
@@ -158,19 +158,19 @@ func TestSealedJoins(t *testing.T) {
 		status int
 		signed bool
 	}{
-		{"unsupported protocol", withHeader(api.HeaderProtocol, "99", join(c.Pin(), valid)), 426, false},
-		{"wrong digest", withHeader(api.HeaderDigest, api.Digest(make([]byte, 32)), join(c.Pin(), valid)), 401, false},
+		{"unsupported protocol", withHeader(api.HeaderProtocol, "99", join(s.Pin(), valid)), 426, false},
+		{"wrong digest", withHeader(api.HeaderDigest, api.Digest(make([]byte, 32)), join(s.Pin(), valid)), 401, false},
 		{"no digest", noDigest, 400, false},
 		{"wrong cluster", join("00", valid), 400, false},
-		{"nested sealed data", join(c.Pin(), api.JoinRequest{Sealed: []byte("x")}), 400, true},
-		{"a bad token", join(c.Pin(), api.JoinRequest{Token: "bkn_join_x", CSR: valid.CSR}), 401, true},
+		{"nested sealed data", join(s.Pin(), api.JoinRequest{Sealed: []byte("x")}), 400, true},
+		{"a bad token", join(s.Pin(), api.JoinRequest{Token: "bkn_join_x", CSR: valid.CSR}), 401, true},
 		{
 			"valid, with an injected Content-Encoding",
-			withHeader("Content-Encoding", "gzip", join(c.Pin(), valid)), 201, true,
+			withHeader("Content-Encoding", "gzip", join(s.Pin(), valid)), 201, true,
 		},
-		{"retry after a lost response", join(c.Pin(), valid), 201, true},
+		{"retry after a lost response", join(s.Pin(), valid), 201, true},
 	} {
-		if got, signed := c.sendCaptured(noCertClient, tt.req); got.StatusCode != tt.status || signed != tt.signed {
+		if got, signed := s.sendCaptured(noCertClient, tt.req); got.StatusCode != tt.status || signed != tt.signed {
 			t.Errorf("%s: want %d, signed %v; got %d, %v: %s",
 				tt.what, tt.status, tt.signed, got.StatusCode, signed, got.body)
 		}

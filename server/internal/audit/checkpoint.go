@@ -65,8 +65,8 @@ func (s *Service) lastEntry(ctx context.Context) (cp api.AuditCheckpoint, keyID 
 // that signed it. Both are zero if the log is empty.
 func LastEntry(tx *store.Tx) (cp api.AuditCheckpoint, keyID string, err error) {
 	var at int64
-	err = tx.QueryRow(`SELECT seq, hash, at, key_id FROM audit ORDER BY seq DESC LIMIT 1`).Scan(&cp.Seq,
-		&cp.Hash, &at, &keyID)
+	err = tx.QueryRow(`SELECT seq, hash, at, key_id FROM audit ORDER BY seq DESC LIMIT 1`).
+		Scan(&cp.Seq, &cp.Hash, &at, &keyID)
 	if errors.Is(err, sql.ErrNoRows) {
 		return cp, "", nil
 	}

@@ -63,9 +63,9 @@ func List(ctx context.Context, st *store.Store, req api.ListAuditRequest) (page 
 func scan(row store.Scanner) (e api.AuditEntry, err error) {
 	var at int64
 	var signature string
-	if err := row.Scan(&e.Seq, &at, &e.ActorID, &e.Actor, &e.Address,
-		&e.Operation, &e.Target, &e.Outcome, &e.Summary, &e.Count,
-		&e.Previous, &e.Hash, &signature, &e.Key); err != nil {
+	err = row.Scan(&e.Seq, &at, &e.ActorID, &e.Actor, &e.Address, &e.Operation, &e.Target, &e.Outcome,
+		&e.Summary, &e.Count, &e.Previous, &e.Hash, &signature, &e.Key)
+	if err != nil {
 		return e, err
 	}
 	e.At = time.UnixMilli(at).UTC()

@@ -14,20 +14,20 @@ import (
 // A replay is rejected for as long as the signature is valid.
 func TestReplayCacheRejectsReplays(t *testing.T) {
 	start := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
-	s := auth.NewReplayCache(start)
-	err := s.Add("node_1", seal.SignedRequest{Nonce: "a", Created: start.Add(-time.Second)}, start)
+	cache := auth.NewReplayCache(start)
+	err := cache.Add("node_1", seal.SignedRequest{Nonce: "a", Created: start.Add(-time.Second)}, start)
 	if !errors.Is(err, api.StaleSignature) {
 		t.Errorf("Add(signed before startup) = %v, want StaleSignature", err)
 	}
 	for at := time.Duration(0); at < 2*time.Minute; at += 7 * time.Second { // vary the position within a generation
 		for _, later := range []time.Duration{0, time.Second, api.SignatureTTL, 2 * api.SignatureTTL} {
-			s, now := auth.NewReplayCache(start), start.Add(at)
+			cache, now := auth.NewReplayCache(start), start.Add(at)
 			r := seal.SignedRequest{Nonce: "a", Created: now.Add(api.SignatureTTL)} // maximum clock skew
-			first := s.Add("node_1", seal.SignedRequest{Nonce: "b", Created: start}, start)
-			if err := errors.Join(first, s.Add("node_1", r, now), s.Add("node_2", r, now)); err != nil {
+			first := cache.Add("node_1", seal.SignedRequest{Nonce: "b", Created: start}, start)
+			if err := errors.Join(first, cache.Add("node_1", r, now), cache.Add("node_2", r, now)); err != nil {
 				t.Errorf("at %v: Add() = %v, want nil", at, err)
 			}
-			if err := s.Add("node_1", r, now.Add(later)); !errors.Is(err, api.Replayed) {
+			if err := cache.Add("node_1", r, now.Add(later)); !errors.Is(err, api.Replayed) {
 				t.Errorf("at %v: Add() again %v later = %v, want Replayed", at, later, err)
 			}
 		}
@@ -37,9 +37,9 @@ func TestReplayCacheRejectsReplays(t *testing.T) {
 // A node can neither exhaust the server's memory nor block other nodes.
 func TestReplayCacheLimitsEachNode(t *testing.T) {
 	now := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
-	s := auth.NewReplayCache(now)
+	cache := auth.NewReplayCache(now)
 	add := func(node string, i int) error {
-		return s.Add(node, seal.SignedRequest{Nonce: fmt.Sprint(i), Created: now}, now)
+		return cache.Add(node, seal.SignedRequest{Nonce: fmt.Sprint(i), Created: now}, now)
 	}
 	accepted := 0
 	for ; accepted < 100000 && add("node_1", accepted) == nil; accepted++ {

@@ -145,8 +145,10 @@ func (o *Operators) Revoke(ctx context.Context, req api.RevokeOperatorTokenReque
 			return nil
 		}
 		updated, err := tx.Changed(`
-			UPDATE operator_tokens SET revoked_at = $2 WHERE id = $1 AND (scope <> 'admin' OR expires_at <> 0 OR EXISTS (
-				SELECT 1 FROM operator_tokens o WHERE o.id <> $1 AND o.scope = 'admin' AND o.expires_at = 0 AND o.revoked_at = 0))`,
+			UPDATE operator_tokens SET revoked_at = $2
+			WHERE id = $1 AND (scope <> 'admin' OR expires_at <> 0 OR EXISTS (
+				SELECT 1 FROM operator_tokens o
+				WHERE o.id <> $1 AND o.scope = 'admin' AND o.expires_at = 0 AND o.revoked_at = 0))`,
 			t.ID, tx.Now.UnixMilli())
 		if err != nil {
 			return fmt.Errorf("revoke operator token: %w", err)

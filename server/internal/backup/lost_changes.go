@@ -43,8 +43,8 @@ func (l LostChanges) includesCARotation() bool {
 // affectsAccess reports whether an audited operation changes access control.
 func affectsAccess(operation string) bool {
 	membershipPaths := []string{api.Join.Path, api.Leave.Path, api.ApproveNode.Path}
-	return slices.ContainsFunc(slices.Concat(api.OperatorEndpoints, api.AgentEndpoints), func(c api.AnyEndpoint) bool {
-		d := c.Describe()
+	return slices.ContainsFunc(slices.Concat(api.OperatorEndpoints, api.AgentEndpoints), func(e api.AnyEndpoint) bool {
+		d := e.Describe()
 		return d.Method+" "+d.Path == operation && (d.Scope == api.ScopeAdmin || slices.Contains(membershipPaths, d.Path))
 	})
 }

@@ -225,9 +225,8 @@ func (s *Server) watchToken(r *http.Request) (ctx context.Context, stop func()) 
 func (s *Server) auditMembership(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			next.ServeHTTP(w, r.WithContext(s.withAudit(r.Context(), r, endpoint, audit.Action{
-				ActorID: auth.CallerFrom(r.Context()).Node,
-			})))
+			action := audit.Action{ActorID: auth.CallerFrom(r.Context()).Node}
+			next.ServeHTTP(w, r.WithContext(s.withAudit(r.Context(), r, endpoint, action)))
 		})
 	}
 }

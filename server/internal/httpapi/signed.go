@@ -78,9 +78,8 @@ func (s *Server) authenticateNode(r *http.Request, grace time.Duration) (auth.Ca
 	case sig.err != nil:
 		return auth.Caller{}, sig.err
 	}
-	if !slices.ContainsFunc(s.authority.CAs(), func(ca *x509.Certificate) bool {
-		return seal.PinOf(ca) == sig.caller.CA
-	}) {
+	isIssuer := func(ca *x509.Certificate) bool { return seal.PinOf(ca) == sig.caller.CA }
+	if !slices.ContainsFunc(s.authority.CAs(), isIssuer) {
 		return auth.Caller{}, api.Errorf(api.CertificateInvalid, "the node certificate was issued by a retired CA; "+
 			"join again with a new token and --rejoin")
 	}

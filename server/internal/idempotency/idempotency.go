@@ -49,9 +49,10 @@ func New(st *store.Store) *Service {
 // context in which [store.Store.Mutate] stores the key atomically with the
 // request's change; the caller must then call [Service.End].
 //
-// It returns [api.IdempotencyKeyReused] if the key belongs to a different request,
-// [api.IdempotencyKeyInUse] if the original request is still running, and [api.Conflict]
-// if that request took effect but its response was never stored.
+// It returns [api.IdempotencyKeyReused] if the key belongs to a different
+// request, [api.IdempotencyKeyInUse] if the original request is still running,
+// and [api.Conflict] if that request took effect but its response was never
+// stored.
 func (s *Service) Begin(ctx context.Context, r Request) (claimed context.Context, stored *Response, err error) {
 	if !s.acquire(r) {
 		return nil, nil, keyInUseError(r)

@@ -44,8 +44,9 @@ func request(key, hash string) idempotency.Request {
 	return idempotency.Request{Scope: "optok_1 POST /things", Key: key, Hash: hash}
 }
 
-// checkResult checks for the given error code or, if code is empty, the given
-// stored response. An empty body means none.
+// checkResult checks for the given error code or, if code is empty, for a
+// stored response with the given body. An empty body expects no stored
+// response.
 func checkResult(t *testing.T, desc string, stored *idempotency.Response, err error, code api.Code, body string) {
 	t.Helper()
 	switch {
@@ -68,9 +69,9 @@ func TestRetryReturnsStoredResponse(t *testing.T) {
 		}
 		other, err := runRequest(f, svc, request("a", "other"), nil)
 		checkResult(t, "another body", other, err, api.IdempotencyKeyReused, "")
-		scope := request("a", "h")
-		scope.Scope = "optok_2 POST /things"
-		otherOperator, err := runRequest(f, svc, scope, &idempotency.Response{Status: 201, Body: `{"n": 2}`})
+		otherScopeReq := request("a", "h")
+		otherScopeReq.Scope = "optok_2 POST /things"
+		otherOperator, err := runRequest(f, svc, otherScopeReq, &idempotency.Response{Status: 201, Body: `{"n": 2}`})
 		checkResult(t, "another operator", otherOperator, err, "", "")
 		if n := countChanges(t, f); n != 2 {
 			t.Errorf("got %d changes, want 2", n)

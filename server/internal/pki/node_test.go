@@ -33,7 +33,7 @@ func newKey(t *testing.T) ed25519.PrivateKey {
 }
 
 // newCSR returns a CSR that requests names and extensions a node must not
-// receive. A nil key is generated.
+// receive. If key is nil, it generates one.
 func newCSR(t *testing.T, key crypto.Signer) string {
 	t.Helper()
 	if key == nil {
@@ -129,7 +129,7 @@ func TestNodeCertificateRejectsBadCSR(t *testing.T) {
 		"empty":         {"", "one PEM certificate request"},
 		"not PEM":       {"hello", "one PEM certificate request"},
 		"a certificate": {seal.EncodeCertificate(a.CAs()[0]), "one PEM certificate request"},
-		"two":           {valid + valid, "one PEM certificate request"},
+		"two requests":  {valid + valid, "one PEM certificate request"},
 		"trailing data": {valid + "x", "one PEM certificate request"},
 		"truncated":     {encode("CERTIFICATE REQUEST", block.Bytes[:len(block.Bytes)/2]), "malformed"},
 		"RSA":           {newCSR(t, rsaKey), "key type is RSA, but must be Ed25519"},
@@ -206,8 +206,8 @@ func TestTrustDocumentMustChainToPin(t *testing.T) {
 
 	both := doc
 	both.CAs = append([]string{attacker.TrustDocument("").CAs[0]}, doc.CAs...)
-	if got, err := signAndVerify(t, a, a.Signer(), both); err != nil ||
-		len(got.CAs) != 1 || !got.CAs[0].Equal(a.CAs()[0]) {
+	got, err = signAndVerify(t, a, a.Signer(), both)
+	if err != nil || len(got.CAs) != 1 || !got.CAs[0].Equal(a.CAs()[0]) {
 		t.Errorf("trusted = %+v, %v; want the foreign CA to be ignored", got, err)
 	}
 
@@ -263,8 +263,8 @@ func TestOpenJoin(t *testing.T) {
 	if body, err := open(t, dir).OpenJoin(id, sealed); string(body) != "body" || err != nil {
 		t.Errorf("OpenJoin() after a restart = %q, %v; want the body", body, err)
 	}
-	if _, err := other.OpenJoin(id, sealed); !errors.Is(err, api.Invalid) ||
-		!strings.Contains(err.Error(), "no sealing key") {
+	_, err = other.OpenJoin(id, sealed)
+	if !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), "no sealing key") {
 		t.Errorf("OpenJoin() by another cluster = %v, want an unknown key error", err)
 	}
 	if _, err := a.OpenJoin(id, sealed[1:]); !errors.Is(err, api.Invalid) {

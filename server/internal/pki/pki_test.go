@@ -202,8 +202,8 @@ func TestOpenRejectsCorruptKeys(t *testing.T) {
 					open(t, dir)
 					write(t, filepath.Join(dir, "bundle.pem"), readKeysFile(t, dir).Keys[0][field])
 				}
-				k, keysPath, bundlePath := readKeysFile(t, dir), filepath.Join(dir,
-					"keys.json"), filepath.Join(dir, "bundle.pem")
+				k := readKeysFile(t, dir)
+				keysPath, bundlePath := filepath.Join(dir, "keys.json"), filepath.Join(dir, "bundle.pem")
 				corrupt(t, bundlePath, filepath.Join(other, "bundle.pem"))
 				k.Keys[0][field] = read(t, bundlePath)
 				data, err := json.Marshal(k)

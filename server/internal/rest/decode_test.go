@@ -35,7 +35,7 @@ type queryRequest struct {
 }
 
 var (
-	putBody  = api.Endpoint[bodyRequest, struct{}]{Method: "POST", Path: "/body"}
+	postBody = api.Endpoint[bodyRequest, struct{}]{Method: "POST", Path: "/body"}
 	getQuery = api.Endpoint[queryRequest, struct{}]{Method: "GET", Path: "/things/{id}"}
 )
 
@@ -51,7 +51,7 @@ func newTestAPI(t *testing.T, strict bool) *testAPI {
 	s := &testAPI{}
 	r := NewRouter(strict, protocolHeader)
 	BindProblemDocs(r)
-	Bind(r, putBody, func(_ context.Context, req bodyRequest) (struct{}, error) {
+	Bind(r, postBody, func(_ context.Context, req bodyRequest) (struct{}, error) {
 		s.body = req
 		s.calls++
 		return struct{}{}, nil
@@ -330,8 +330,8 @@ func TestNULHandling(t *testing.T) {
 	if strict.calls != calls {
 		t.Error("handler was called with a malformed parameter")
 	}
-	if resp, problem := strict.send(t, "GET", "/things/"+strings.Repeat("x", 16<<10),
-		nil, nil); resp.StatusCode != 200 || len(strict.query.ID) != 16<<10 {
+	resp, problem := strict.send(t, "GET", "/things/"+strings.Repeat("x", 16<<10), nil, nil)
+	if resp.StatusCode != 200 || len(strict.query.ID) != 16<<10 {
 		t.Errorf("long ID: got %d, %+v; want 200", resp.StatusCode, problem)
 	}
 }

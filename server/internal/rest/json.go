@@ -58,8 +58,9 @@ func (d jsonDecoder) decode(body []byte, req any) error {
 	return nil
 }
 
-// checkValue consumes the next value and checks for what json.Unmarshal would
-// accept: NUL characters, and names that differ from a known field only in case.
+// checkValue consumes the next value. It rejects two things that json.Unmarshal
+// would accept: NUL characters, and names that differ from a known field only
+// in case.
 func (d jsonDecoder) checkValue(in *jsontext.Decoder, fields *fieldTree) error {
 	token, err := d.readToken(in)
 	kind := token.Kind()

@@ -156,8 +156,8 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	if key := r.Header.Get(api.HeaderIdempotencyKey); key != "" &&
-		b.router.idempotency != nil && r.Method != http.MethodGet {
+	key := r.Header.Get(api.HeaderIdempotencyKey)
+	if key != "" && b.router.idempotency != nil && r.Method != http.MethodGet {
 		b.serveIdempotent(w, r, key, req, body)
 		return
 	}
@@ -282,7 +282,8 @@ func writeJSON(w http.ResponseWriter, status int, contentType string, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
 		slog.Error("failed to encode response", "err", err)
-		status, contentType, body = http.StatusInternalServerError, "application/problem+json", []byte(`{"code":"internal","status":500}`)
+		status, contentType = http.StatusInternalServerError, "application/problem+json"
+		body = []byte(`{"code":"internal","status":500}`)
 	}
 	w.Header().Set("Content-Type", contentType)
 	w.WriteHeader(status)

@@ -137,7 +137,7 @@ func TestErrorsHaveCodes(t *testing.T) {
 		}
 	}
 	_, err = client.Call(t.Context(), c, api.Endpoint[struct{}, struct{}]{Method: "GET", Path: "/page"}, struct{}{})
-	if w, ok := errors.AsType[*client.IntermediaryError](err); !ok || w.Status != http.StatusForbidden {
+	if e, ok := errors.AsType[*client.IntermediaryError](err); !ok || e.Status != http.StatusForbidden {
 		t.Errorf("plain-text 403: got %v, want an IntermediaryError", err)
 	}
 	for body, want := range map[string]int{

@@ -77,7 +77,8 @@ var (
 		"0001_table.sql": "-- one, two\nCREATE TABLE t (a BIGINT PRIMARY KEY, b TEXT NOT NULL DEFAULT 'x,y');",
 	}
 	secondMigration = map[string]string{
-		"0002_more.sql": "ALTER TABLE t ADD COLUMN c BIGINT; CREATE INDEX t_c ON t (c) WHERE c > 0; INSERT INTO t (a, c) VALUES (7, 7);",
+		"0002_more.sql": "ALTER TABLE t ADD COLUMN c BIGINT; CREATE INDEX t_c ON t (c) WHERE c > 0; " +
+			"INSERT INTO t (a, c) VALUES (7, 7);",
 	}
 )
 
@@ -109,8 +110,8 @@ func TestFailedMigrationRollsBack(t *testing.T) {
 		broken["sql/0002_more.sql"] = &fstest.MapFile{
 			Data: []byte("ALTER TABLE t ADD COLUMN c BIGINT; INSERT INTO nowhere (a) VALUES (1);"),
 		}
-		if _, err := store.OpenFiles(t.Context(), url, broken); err == nil ||
-			!strings.Contains(err.Error(), "0002_more.sql") {
+		_, err := store.OpenFiles(t.Context(), url, broken)
+		if err == nil || !strings.Contains(err.Error(), "0002_more.sql") {
 			t.Fatalf("Open() = %v, want an error that names 0002_more.sql", err)
 		}
 		s, err := store.OpenFiles(t.Context(), url, valid)

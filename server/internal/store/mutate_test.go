@@ -33,8 +33,8 @@ func TestUpdateFailsWhileHooksArePending(t *testing.T) {
 	}
 }
 
-// Hooks commit once if the mutation does and never if it fails, even when a
-// group commit fails and its members are retried separately.
+// Hooks commit exactly once if the mutation succeeds and never if it fails,
+// even when a group commit fails and its updates are retried separately.
 func TestMutateCommitsHooksOnce(t *testing.T) {
 	t.Parallel()
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
@@ -77,7 +77,8 @@ func TestMutateCommitsHooksOnce(t *testing.T) {
 	err := s.View(t.Context(), func(tx *Tx) error {
 		return tx.QueryRow(`
 			SELECT (SELECT COUNT(*) FROM log), (SELECT COUNT(*) FROM t WHERE
-				(SELECT COUNT(*) FROM log WHERE log.a = t.a AND b = 'before') = 1 AND (SELECT COUNT(*) FROM log WHERE log.a = t.a AND b = 'after') = 1)`).
+				(SELECT COUNT(*) FROM log WHERE log.a = t.a AND b = 'before') = 1 AND
+				(SELECT COUNT(*) FROM log WHERE log.a = t.a AND b = 'after') = 1)`).
 			Scan(&all, &pairs)
 	})
 	if err != nil || all != 40 || pairs != 20 {

@@ -55,7 +55,7 @@ func (postgres) lockMigrations(tx *Tx) error {
 }
 
 // lockMutations takes a table lock because LOCK TABLE, unlike the SELECT needed
-// for a row or advisory lock, does not fix the transaction's snapshot. The
+// for a row or advisory lock, does not take the transaction's snapshot. The
 // transaction therefore sees everything that committed while it waited.
 func (postgres) lockMutations(tx *Tx) error {
 	_, err := tx.Exec(`LOCK TABLE mutation_lock IN EXCLUSIVE MODE`)

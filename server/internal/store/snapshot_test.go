@@ -42,8 +42,8 @@ func TestSnapshotAndImportRoundTrip(t *testing.T) {
 		defer closeStore(t, src)
 		fillAllTables(t, src)
 		for _, archiveSchema := range []string{"", "before_" + schemaOf(t, targetURL)} {
-			if names, err := store.PostgresTables(t.Context(), targetURL); (len(names) == 0) != (archiveSchema == "") ||
-				err != nil {
+			names, err := store.PostgresTables(t.Context(), targetURL)
+			if err != nil || (len(names) == 0) != (archiveSchema == "") {
 				t.Errorf("PostgresTables() = %v, %v; want tables only after the first import", names, err)
 			}
 			if err := store.ImportPostgres(t.Context(), targetURL, src, archiveSchema); err != nil {
@@ -64,8 +64,8 @@ func TestSnapshotAndImportRoundTrip(t *testing.T) {
 			}
 			closeStore(t, imported)
 		}
-		if err := store.ImportPostgres(t.Context(), targetURL, src, ""); err == nil ||
-			!strings.Contains(err.Error(), "already contains tables") {
+		err = store.ImportPostgres(t.Context(), targetURL, src, "")
+		if err == nil || !strings.Contains(err.Error(), "already contains tables") {
 			t.Errorf("ImportPostgres() = %v, want an error about existing tables", err)
 		}
 	})
@@ -148,8 +148,8 @@ func fillTable(t *testing.T, s *store.Store, table string) error {
 	t.Helper()
 	var typeNames []string
 	forEachRow(t, s, `SELECT * FROM `+table+` WHERE 1 = 0`, func(types []*sql.ColumnType, _ []any) {
-		for _, k := range types {
-			typeNames = append(typeNames, k.DatabaseTypeName())
+		for _, col := range types {
+			typeNames = append(typeNames, col.DatabaseTypeName())
 		}
 	})
 	return s.Update(t.Context(), func(tx *store.Tx) error {

@@ -56,7 +56,7 @@ func TestReadModifyWriteIsAtomic(t *testing.T) {
 	})
 }
 
-// However an update fails, concurrent updates are unaffected.
+// A failed update does not affect concurrent updates, whatever the cause.
 func TestFailedUpdateDoesNotAffectOthers(t *testing.T) {
 	errRejected := errors.New("rejected")
 	failures := map[string]func(tx *store.Tx, cancel func()) error{
@@ -77,7 +77,9 @@ func TestFailedUpdateDoesNotAffectOthers(t *testing.T) {
 		},
 		"canceled": func(tx *store.Tx, cancel func()) error {
 			go cancel() // cancel during a write statement
-			_, err := tx.Exec(`INSERT INTO t (a) WITH RECURSIVE r (n) AS (SELECT 1000 UNION ALL SELECT n + 1 FROM r WHERE n < 3000) SELECT n FROM r`)
+			_, err := tx.Exec(`
+				INSERT INTO t (a) WITH RECURSIVE r (n) AS (SELECT 1000 UNION ALL SELECT n + 1 FROM r WHERE n < 3000)
+				SELECT n FROM r`)
 			return errors.Join(err, errRejected)
 		},
 	}
@@ -197,7 +199,8 @@ func TestTxHelpers(t *testing.T) {
 			ids = append(ids, tx.NewID("cmd"), tx.NewID("cmd"))
 			tx.After(func() { afterRan = true })
 			for _, want := range []bool{true, false} {
-				changed, err := tx.Changed(`UPDATE migrations SET applied_at = $1 WHERE applied_at <> $1 AND name LIKE '0001%'`, int64(1))
+				const query = `UPDATE migrations SET applied_at = $1 WHERE applied_at <> $1 AND name LIKE '0001%'`
+				changed, err := tx.Changed(query, int64(1))
 				if err != nil || changed != want {
 					t.Errorf("Changed() = %v, want %v (error: %v)", changed, want, err)
 				}

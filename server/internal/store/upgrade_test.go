@@ -84,8 +84,8 @@ func TestUpgradeNeedsSpaceForBackup(t *testing.T) {
 	if err := os.WriteFile(filler, make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, schemaV2())); !store.IsDiskFull(err) ||
-		!strings.Contains(err.Error(), "back up before upgrade") {
+	s, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, schemaV2()))
+	if !store.IsDiskFull(err) || !strings.Contains(err.Error(), "back up before upgrade") {
 		if err == nil {
 			s.Close()
 		}
