@@ -48,9 +48,9 @@ func TestDeploy(t *testing.T) {
 	})
 }
 
-func TestDeployRules(t *testing.T) { onBoth(t, testDeployRules) }
+func TestDeployRolloutBehavior(t *testing.T) { onBoth(t, testDeployRolloutBehavior) }
 
-func testDeployRules(t *testing.T, b bench) {
+func testDeployRolloutBehavior(t *testing.T, b bench) {
 	t.Run("replaces the revision before", func(t *testing.T) {
 		n := b.node(t)
 		old := n.deploy(n.server("one"))
@@ -93,12 +93,12 @@ func testDeployRules(t *testing.T, b bench) {
 
 // Whatever goes wrong with a new revision, the one before keeps its place and
 // the error says why.
-func TestDeployFails(t *testing.T) {
+func TestFailedDeployKeepsPreviousRevision(t *testing.T) {
 	testenv.Full(t)
-	onBoth(t, testDeployFails)
+	onBoth(t, testFailedDeployKeepsPreviousRevision)
 }
 
-func testDeployFails(t *testing.T, b bench) {
+func testFailedDeployKeepsPreviousRevision(t *testing.T, b bench) {
 	b.failsAndKeeps(t, "exit at once", time.Minute, func(n *node, p *api.DeployPayload) {
 		n.does(p, "echo", "first words", "echo-stderr", "last words", "exit", "3")
 	}, "revision 2 of web failed: instance exited with code 3",
@@ -129,7 +129,7 @@ func testDeployFails(t *testing.T, b bench) {
 const tooLittle = 24 * time.Second
 
 // What only an image can do wrong.
-func TestDeployImageFails(t *testing.T) {
+func TestDeployReportsImageErrors(t *testing.T) {
 	testenv.Full(t)
 	b := newBench(t)
 	b.failsAndKeeps(t, "out of memory", time.Minute, func(n *node, p *api.DeployPayload) {
@@ -175,12 +175,12 @@ func (b bench) failsAndKeeps(
 }
 
 // With a fixed publish two revisions cannot run side by side.
-func TestDeployFixedPublish(t *testing.T) {
+func TestDeployWithFixedHostPort(t *testing.T) {
 	testenv.Full(t)
-	onBoth(t, testDeployFixedPublish)
+	onBoth(t, testDeployWithFixedHostPort)
 }
 
-func testDeployFixedPublish(t *testing.T, b bench) {
+func testDeployWithFixedHostPort(t *testing.T, b bench) {
 	t.Run("success, then failures that roll back", func(t *testing.T) {
 		n := b.node(t)
 		at := proc.FreeAddr(t)
@@ -228,12 +228,12 @@ func testDeployFixedPublish(t *testing.T, b bench) {
 }
 
 // A deploy that comes again goes on with what is there.
-func TestDeployAgain(t *testing.T) {
+func TestRepeatedDeployReusesInstance(t *testing.T) {
 	testenv.Full(t)
-	onBoth(t, testDeployAgain)
+	onBoth(t, testRepeatedDeployReusesInstance)
 }
 
-func testDeployAgain(t *testing.T, b bench) {
+func testRepeatedDeployReusesInstance(t *testing.T, b bench) {
 	t.Run("after success", func(t *testing.T) {
 		n := b.node(t)
 		p := n.server("one")
@@ -280,7 +280,7 @@ func testDeployAgain(t *testing.T, b bench) {
 }
 
 // What a crash leaves between two calls of an engine.
-func TestDeployAgainContainers(t *testing.T) {
+func TestDeployRecoversContainersAfterCrash(t *testing.T) {
 	testenv.Full(t)
 	b := newBench(t)
 
@@ -335,7 +335,7 @@ func TestDeployAgainContainers(t *testing.T) {
 }
 
 // What Beckon did not make on this node is never touched.
-func TestForeignContainers(t *testing.T) {
+func TestUnmanagedContainersAreNotModified(t *testing.T) {
 	testenv.Full(t)
 	b := newBench(t)
 

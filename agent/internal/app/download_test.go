@@ -112,7 +112,7 @@ func TestDownload(t *testing.T) {
 	}
 }
 
-func TestUnsafeArchive(t *testing.T) {
+func TestDeployRejectsUnsafeArchive(t *testing.T) {
 	b := bare(t)
 	for name, file := range map[string]archiveFile{
 		"(..)":            pack(t, map[string]string{"../out": "x"}),

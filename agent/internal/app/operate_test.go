@@ -228,7 +228,7 @@ func testObserve(t *testing.T, b bench) {
 	})
 }
 
-func TestWithoutEngine(t *testing.T) {
+func TestDockerUnavailable(t *testing.T) {
 	testenv.Integration(t)
 	service := func(t *testing.T, socket string) *app.Service {
 		engine, err := docker.New("unix://"+socket, nil)
@@ -305,7 +305,7 @@ func hang(t *testing.T, socket string) {
 	}()
 }
 
-func TestRuntimes(t *testing.T) {
+func TestRuntimesReportsDockerVersion(t *testing.T) {
 	s := app.New(app.Config{Node: "node_1", Docker: dockertest.Engine(t), Process: driver(t.TempDir())})
 	want := dockertest.CLI(t, "version", "--format", "{{.Server.Version}}")
 	versions, health := s.Runtimes(t.Context())

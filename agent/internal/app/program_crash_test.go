@@ -20,7 +20,7 @@ import (
 
 // An agent that is killed just when it starts an instance leaves a supervisor
 // that has not begun yet. The next agent waits for that one and starts no other.
-func TestProgramWhoseAgentDiesAtItsStart(t *testing.T) {
+func TestAgentCrashDuringStartDoesNotDuplicateProcess(t *testing.T) {
 	testenv.Full(t)
 	b := bare(t)
 
@@ -126,7 +126,7 @@ func (n *node) begun(p api.DeployPayload, want int) {
 
 // Whatever becomes of a file of an instance: it hides neither the instance nor
 // others, and does not keep it from being removed.
-func TestDamagedInstanceFolder(t *testing.T) {
+func TestCorruptInstanceIsListedAndRemovable(t *testing.T) {
 	testenv.Full(t)
 	b := bare(t)
 	n := b.alone(t)
@@ -161,7 +161,7 @@ func TestDamagedInstanceFolder(t *testing.T) {
 
 // A supervisor whose lock was emptied cannot be told to end, and ends all the
 // same.
-func TestProgramWithALostLock(t *testing.T) {
+func TestSupervisorWithEmptyLockFileExits(t *testing.T) {
 	testenv.Full(t)
 	b := bare(t)
 	n := b.alone(t)

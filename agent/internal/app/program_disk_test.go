@@ -13,7 +13,7 @@ import (
 // On a full disk what runs goes on, and what is new is refused in words. What may have
 // filled it can be stopped, started again and removed, and all is well once there is
 // room again.
-func TestProgramOnAFullDisk(t *testing.T) {
+func TestProcessRuntimeOnFullDisk(t *testing.T) {
 	testenv.Full(t)
 	n := bare(t).alone(t)
 	disk := durabletest.SmallDisk(t, 96<<20)

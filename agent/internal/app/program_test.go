@@ -20,7 +20,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-func TestProgram(t *testing.T) {
+func TestProcessDeployment(t *testing.T) {
 	b := bare(t)
 
 	t.Run("listens where it is told, among its files", func(t *testing.T) {
@@ -155,7 +155,7 @@ func belonging(t *testing.T, p api.DeployPayload) (n int) {
 }
 
 // A log is bounded, whatever the program writes, and always text.
-func TestProgramLog(t *testing.T) {
+func TestProcessLogIsBoundedText(t *testing.T) {
 	testenv.Full(t)
 	b := bare(t)
 
@@ -207,7 +207,7 @@ func TestProgramLog(t *testing.T) {
 }
 
 // Whatever becomes of the agent, an instance runs on.
-func TestProgramOutlivesTheAgent(t *testing.T) {
+func TestProcessSurvivesAgentExit(t *testing.T) {
 	b := bare(t)
 	n := b.alone(t)
 	n.app = "app_mortal"
@@ -250,7 +250,7 @@ func TestProgramOutlivesTheAgent(t *testing.T) {
 	})
 }
 
-func TestProgramLosesItsSupervisor(t *testing.T) {
+func TestProcessAfterSupervisorCrash(t *testing.T) {
 	testenv.Full(t)
 	b := bare(t)
 	n := b.alone(t)
@@ -285,7 +285,7 @@ func TestProgramLosesItsSupervisor(t *testing.T) {
 }
 
 // After a restart of the machine nothing runs, and nothing has been told.
-func TestProgramAfterAReboot(t *testing.T) {
+func TestProcessAfterReboot(t *testing.T) {
 	testenv.Full(t)
 	b := bare(t)
 	n := b.alone(t)
@@ -342,7 +342,7 @@ func TestProgramAfterAReboot(t *testing.T) {
 }
 
 // A damaged file never starts anything by itself, and a deploy mends it.
-func TestProgramWithDamagedFiles(t *testing.T) {
+func TestDeployRepairsCorruptInstanceFiles(t *testing.T) {
 	testenv.Full(t)
 	b := bare(t)
 	for _, name := range []string{"spec.json", "desired.json", "state.json"} {
@@ -369,7 +369,7 @@ func TestProgramWithDamagedFiles(t *testing.T) {
 	}
 }
 
-func TestProgramLimits(t *testing.T) {
+func TestProcessResourceLimits(t *testing.T) {
 	testenv.Full(t)
 	b := bare(t)
 	n := b.alone(t)
@@ -392,7 +392,7 @@ func TestProgramLimits(t *testing.T) {
 }
 
 // An app may change from a container to a process and back.
-func TestChangeOfRuntime(t *testing.T) {
+func TestDeploySwitchesRuntime(t *testing.T) {
 	testenv.Full(t)
 	b := newBench(t)
 	n := b.alone(t)
@@ -425,7 +425,7 @@ func TestChangeOfRuntime(t *testing.T) {
 
 // A program listens a while after its port was chosen. Where somebody else was
 // faster, it is made anew with another port.
-func TestProgramWhosePortIsTakenMeanwhile(t *testing.T) {
+func TestProcessRetriesAfterPortConflict(t *testing.T) {
 	testenv.Full(t)
 	n := bare(t).alone(t)
 	p := n.next("wait", "1h")

@@ -10,7 +10,7 @@ import (
 
 // What an instance uses is known on both runtimes: its memory at the first
 // look, and how busy it was at the second.
-func TestUsage(t *testing.T) {
+func TestInstanceResourceUsage(t *testing.T) {
 	testenv.Full(t)
 	onBoth(t, func(t *testing.T, b bench) {
 		n := b.alone(t)

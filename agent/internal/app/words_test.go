@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func TestClean(t *testing.T) {
+func TestOutputIsSanitized(t *testing.T) {
 	for in, want := range map[string]string{
 		"plain words, Größe 5 €":      "plain words, Größe 5 €",
 		"\x1b[1;31mred\x1b[0m\r":      "red",
@@ -27,7 +27,7 @@ func TestClean(t *testing.T) {
 	}
 }
 
-func TestMessageKeepsTheLastLines(t *testing.T) {
+func TestMessageKeepsLastLogLines(t *testing.T) {
 	var lines []string
 	for range maxLines {
 		lines = append(lines, strings.Repeat("é", maxLine/2))
@@ -64,7 +64,7 @@ func FuzzMessage(f *testing.F) {
 	})
 }
 
-func TestClash(t *testing.T) {
+func TestPortConflictDetection(t *testing.T) {
 	for _, c := range []struct {
 		a, b string
 		want bool
@@ -83,7 +83,7 @@ func TestClash(t *testing.T) {
 	}
 }
 
-func TestFate(t *testing.T) {
+func TestExitDescription(t *testing.T) {
 	start := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for want, i := range map[string]instance{
 		"instance exited with code 3 after 1.2s": {

@@ -125,7 +125,7 @@ func TestStopRestartRemove(t *testing.T) {
 	})
 }
 
-func TestAppThatIsNowhere(t *testing.T) {
+func TestOperationsOnUndeployedApp(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		world(t, f)
 		for name, do := range map[string]func(context.Context, api.ChangeAppRequest) (api.AppCommands, error){
@@ -147,7 +147,7 @@ func TestAppThatIsNowhere(t *testing.T) {
 	})
 }
 
-func TestPutOnNoNode(t *testing.T) {
+func TestPutRejectsUnknownNode(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		_, err := f.Apps.Put(t.Context(), api.PutAppRequest{
 			App: "web", AppSpec: api.AppSpec{Image: "web:1"}, Placement: api.Placement{Node: "nobody"},
@@ -162,7 +162,7 @@ func TestPutOnNoNode(t *testing.T) {
 }
 
 // An app that is put again while its instances go stays, without instances.
-func TestPutWhileRemoving(t *testing.T) {
+func TestPutDuringRemovalKeepsApp(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
@@ -184,7 +184,7 @@ func TestPutWhileRemoving(t *testing.T) {
 
 // A removal that never ran leaves the app while its instance may be there, and
 // can be asked for again. When the node is shut out, nothing is in its way.
-func TestRemovalThatExpired(t *testing.T) {
+func TestExpiredRemovalCanBeRetried(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
@@ -262,7 +262,7 @@ func TestPlacement(t *testing.T) {
 	})
 }
 
-func TestListsOfAppsAndDeployments(t *testing.T) {
+func TestListAppsAndDeployments(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Join(t, "a")
 		f.Join(t, "b")
@@ -333,7 +333,7 @@ func TestListsOfAppsAndDeployments(t *testing.T) {
 
 // An app that was to go goes with the last thing that was in its way, though
 // neither its deploy nor its removal ever reached the node.
-func TestRemovalOfWhatNeverRan(t *testing.T) {
+func TestRemoveAppThatNeverRan(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		world(t, f)
 		d := deploy(t, f)

@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-func TestDeploymentFollowsItsCommand(t *testing.T) {
+func TestDeploymentStateTracksCommand(t *testing.T) {
 	finish := func(r api.Result) func(*testing.T, *servertest.Agent, string) {
 		return func(t *testing.T, a *servertest.Agent, id string) { a.Run(t, id, r) }
 	}
@@ -164,7 +164,7 @@ func late(t *testing.T, a *servertest.Agent, d api.Deployment) {
 	}
 }
 
-func TestLateResultTellsWhatBecameOfIt(t *testing.T) {
+func TestLateResultUpdatesDeployment(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d, _ := lost(t, a)
@@ -173,7 +173,7 @@ func TestLateResultTellsWhatBecameOfIt(t *testing.T) {
 	})
 }
 
-func TestLateResultOfWhatIsReplaced(t *testing.T) {
+func TestLateResultForReplacedDeployment(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d, fresh := lost(t, a)

@@ -12,7 +12,7 @@ import (
 
 // What is over is forgotten by age and by count, and nothing else is: no open
 // command, nothing that runs, nothing that a rollback may want.
-func TestHistoryIsForgotten(t *testing.T) {
+func TestHistoryIsPrunedByAgeAndCount(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		var revisions []api.Deployment

@@ -61,7 +61,7 @@ func want(t *testing.T, what string, got []string, want ...string) {
 }
 
 // What no deployment stands for is an orphan, from when it is found until it is gone.
-func TestOrphans(t *testing.T) {
+func TestUnknownInstancesBecomeOrphans(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, b := f.Join(t, "node-1"), f.Join(t, "node-2")
 		for range 2 { // the same again is the same
@@ -103,7 +103,7 @@ func TestOrphans(t *testing.T) {
 }
 
 // Whoever is root on a node can say much, of that node alone.
-func TestOrphansOfAHostileNode(t *testing.T) {
+func TestOrphanReportsAffectOnlyReportingNode(t *testing.T) {
 	testenv.Integration(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
@@ -150,7 +150,7 @@ func TestOrphansOfAHostileNode(t *testing.T) {
 }
 
 // What a node has although it was over here is so again: nothing but the truth.
-func TestFoundCorrectsWhatWasOver(t *testing.T) {
+func TestFoundInstanceReactivatesDeployment(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		old := deploy(t, f)
@@ -189,7 +189,7 @@ func TestFoundCorrectsWhatWasOver(t *testing.T) {
 }
 
 // A node that says now this and now that is believed, and fills no events.
-func TestReportsOfAHostileNode(t *testing.T) {
+func TestFlappingReportsDoNotFloodEvents(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
@@ -221,7 +221,7 @@ func TestReportsOfAHostileNode(t *testing.T) {
 }
 
 // Of a deployment that is known here a node says how it does, and not what it is.
-func TestFoundDoesNotRewriteWhatIsKnown(t *testing.T) {
+func TestReportCannotChangeDeploymentSpec(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		old := deploy(t, f)
@@ -243,7 +243,7 @@ func TestFoundDoesNotRewriteWhatIsKnown(t *testing.T) {
 }
 
 // From its adoption on an orphan is a deployment like any other.
-func TestAdopt(t *testing.T) {
+func TestAdoptOrphan(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, b := f.Join(t, "node-1"), f.Join(t, "node-2")
 		lost := found("dep_4", "app_4", "lost", 1)
@@ -327,7 +327,7 @@ func TestRemoveOrphan(t *testing.T) {
 }
 
 // A node gets no file of somebody else by saying that it runs it.
-func TestAdoptedArchive(t *testing.T) {
+func TestAdoptionDoesNotGrantFileAccess(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "node-1")
 		here, err := f.Files.Put(t.Context(), strings.NewReader("files"), "")

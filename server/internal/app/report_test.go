@@ -11,7 +11,7 @@ import (
 )
 
 // A hostile node's restart says nothing of others' deployments.
-func TestRestartNamesAForeignDeployment(t *testing.T) {
+func TestRestartResultCannotAffectOtherNodes(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		victim := world(t, f)
 		d := deploy(t, f)
@@ -29,7 +29,7 @@ func TestRestartNamesAForeignDeployment(t *testing.T) {
 }
 
 // A deploy command that names a deployment which is not its own moves nothing.
-func TestForeignDeployCommand(t *testing.T) {
+func TestDeployCommandCannotAffectUnrelatedDeployment(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
@@ -44,7 +44,7 @@ func TestForeignDeployCommand(t *testing.T) {
 }
 
 // Whoever is root on a node fills neither the disk nor the events of all others.
-func TestNodesThatSayTooMuch(t *testing.T) {
+func TestNodeCannotFloodDiskOrEvents(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		hostile, other := f.Join(t, "hostile"), f.Join(t, "other")
 		say := func(by *servertest.Agent, want int) {
@@ -70,7 +70,7 @@ func TestNodesThatSayTooMuch(t *testing.T) {
 	})
 }
 
-func TestReportCorrects(t *testing.T) {
+func TestReportUpdatesDeploymentState(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
@@ -126,7 +126,7 @@ func TestReportCorrects(t *testing.T) {
 }
 
 // A node knows that something was stopped, and the server by whom.
-func TestReportOfWhatWasStopped(t *testing.T) {
+func TestReportPreservesStopReason(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
@@ -141,7 +141,7 @@ func TestReportOfWhatWasStopped(t *testing.T) {
 }
 
 // What failed without ever having run has nothing that could come back.
-func TestReportOfWhatNeverRan(t *testing.T) {
+func TestReportForDeploymentThatNeverRan(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
@@ -156,7 +156,7 @@ func TestReportOfWhatNeverRan(t *testing.T) {
 	})
 }
 
-func TestReportThatNamesAForeignDeployment(t *testing.T) {
+func TestReportCannotAffectOtherNodes(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)
@@ -209,7 +209,7 @@ func TestRevokeMakesDeploymentsUnknown(t *testing.T) {
 }
 
 // What a node ran before it was set back may run again, and is what it says.
-func TestNodeThatWasSetBack(t *testing.T) {
+func TestRestoredNodeReportsOlderDeployment(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		knows := func(seq int64) []string {

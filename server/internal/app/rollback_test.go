@@ -78,7 +78,7 @@ func TestRollback(t *testing.T) {
 }
 
 // A deploy that cannot be placed changes nothing, the app neither.
-func TestRollbackIsWholeOrNothing(t *testing.T) {
+func TestRollbackIsAtomic(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		reach(t, f, a, "web:1", runs("c1"))
@@ -95,7 +95,7 @@ func TestRollbackIsWholeOrNothing(t *testing.T) {
 	})
 }
 
-func TestRollbackNeedsItsFile(t *testing.T) {
+func TestRollbackRequiresArchive(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "node-1")
 		file, err := f.Files.Put(t.Context(), strings.NewReader("one"), "")
@@ -133,7 +133,7 @@ func TestRollbackNeedsItsFile(t *testing.T) {
 
 // What a node says of a revision does not go to others where we know better: not even
 // that of the oldest node, which comes first.
-func TestRollbackToANumberGivenTwice(t *testing.T) {
+func TestRollbackPrefersServerSpecForDuplicateRevision(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		oldest, a := f.Join(t, "node-0"), world(t, f)
 		first := deploy(t, f)
