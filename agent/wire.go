@@ -15,6 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/file"
 	"github.com/beckon-fleet/beckon/agent/internal/heartbeat"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
+	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/logs"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
@@ -30,10 +31,30 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// wire constructs the agent's services and loops. Each depends only on those
-// constructed before it.
+// services holds the state and services that the agent's loops share.
+type services struct {
+	dir         *state.Dir
+	public      localapi.PublicDir
+	node        *state.Node
+	journal     *journal.Journal
+	link        *link.Link
+	jitter      *retry.Jitter
+	tracker     *status.Tracker
+	trigger     *status.HeartbeatTrigger
+	runner      *loop.Runner
+	resultReady loop.Signal
+	events      *report.Events
+	dispatcher  *dispatch.Dispatcher
+	apps        *app.Service
+	secrets     *secret.Service
+	ssh         *access.Service
+	appLogs     *logs.Service
+}
+
+// wire constructs the agent's services and then its loops. Each depends only on
+// those constructed before it.
 func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identity, j *journal.Journal) (*Agent, error) {
-	log, refetch := cfg.Log, cfg.Intervals.Refetch
+	log := cfg.Log
 	public := localapi.PublicDirFor(cfg.StateDir)
 
 	// Shared state and the connection to the server.
@@ -83,61 +104,74 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 		Apps:    apps, Server: logs.LinkServer{Link: l}, Retry: jitter.Fork("logs"), Clock: cfg.Clock, Log: log,
 	})
 
+	return wireLoops(cfg, network, services{
+		dir: dir, public: public, node: node, journal: j, link: l,
+		jitter: jitter, tracker: tracker, trigger: trigger, runner: runner,
+		resultReady: resultReady, events: events, dispatcher: dispatcher,
+		apps: apps, secrets: secrets, ssh: ssh, appLogs: appLogs,
+	})
+}
+
+// wireLoops constructs the background loops and returns an Agent that runs them.
+func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) {
+	log, refetch := cfg.Log, cfg.Intervals.Refetch
+
 	// Loops that send local state to the server.
 	sampler, err := metrics.NewSampler(metrics.Config{
-		StateDir: cfg.StateDir, Interval: cfg.Intervals.Metrics, Node: node, Apps: apps, Clock: cfg.Clock,
+		StateDir: cfg.StateDir, Interval: cfg.Intervals.Metrics, Node: s.node, Apps: s.apps, Clock: cfg.Clock,
 	})
 	if err != nil {
 		return nil, err
 	}
 	reporter := report.NewReporter(report.Config{
-		Interval: cfg.Intervals.Observe, Apps: apps, Dispatcher: dispatcher, Journal: j,
-		Events: events, Status: tracker, Heartbeat: trigger, Link: l, Runner: runner, Log: log,
+		Interval: cfg.Intervals.Observe, Apps: s.apps, Dispatcher: s.dispatcher, Journal: s.journal,
+		Events: s.events, Status: s.tracker, Heartbeat: s.trigger, Link: s.link, Runner: s.runner, Log: log,
 	})
 	results := command.NewResultSender(command.ResultSenderConfig{
-		Interval: refetch, Wakeup: resultReady, Journal: j,
-		Events: events, Heartbeat: trigger, Link: l, Runner: runner, Log: log,
+		Interval: refetch, Wakeup: s.resultReady, Journal: s.journal,
+		Events: s.events, Heartbeat: s.trigger, Link: s.link, Runner: s.runner, Log: log,
 	})
 
 	// Loops that fetch from the server when a cursor changes.
-	docs := docsync.Config{Interval: refetch, Node: node, Events: events, Link: l, Runner: runner, Log: log}
+	docs := docsync.Config{Interval: refetch, Node: s.node, Events: s.events, Link: s.link, Runner: s.runner, Log: log}
 	fetcher := command.NewFetcher(command.FetcherConfig{
-		NodeConfig: docsync.NewConfigSyncer(docs, cfg.Level, trigger, sampler),
-		Interval:   refetch, Node: node, Dispatcher: dispatcher, Journal: j, Link: l, Runner: runner,
+		NodeConfig: docsync.NewConfigSyncer(docs, cfg.Level, s.trigger, sampler),
+		Interval:   refetch, Node: s.node, Dispatcher: s.dispatcher, Journal: s.journal, Link: s.link, Runner: s.runner,
 	})
-	secretsSyncer := docsync.NewSecretsSyncer(docs, dir)
-	accessSyncer := docsync.NewAccessSyncer(docs, ssh)
-	leases := logs.NewLeasePoller(appLogs, l, runner, refetch)
-	renewer := enroll.NewRenewer(node, l, runner, jitter.Fork("renew"), log)
+	secretsSyncer := docsync.NewSecretsSyncer(docs, s.dir)
+	accessSyncer := docsync.NewAccessSyncer(docs, s.ssh)
+	leases := logs.NewLeasePoller(s.appLogs, s.link, s.runner, refetch)
+	renewer := enroll.NewRenewer(s.node, s.link, s.runner, s.jitter.Fork("renew"), log)
 
 	// Loops that receive cursors.
 	router := wake.Router{
-		Node: node, Heartbeat: trigger, Commands: fetcher,
+		Node: s.node, Heartbeat: s.trigger, Commands: fetcher,
 		Secrets: secretsSyncer, Access: accessSyncer, Logs: leases, Trust: renewer,
 	}
 	watcher := wake.NewWatcher(wake.Config{
 		Transport: cmp.Or(network.Settings.Transport, wake.Auto), PollWait: cfg.Intervals.Poll,
-		Node: node, Router: router, Status: tracker, Heartbeat: trigger,
-		Link: l, Runner: runner, Jitter: jitter.Fork("wake"), Log: log,
+		Node: s.node, Router: router, Status: s.tracker, Heartbeat: s.trigger,
+		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("wake"), Log: log,
 	})
 	heartbeats := heartbeat.NewSender(heartbeat.Config{
-		Node: node, Journal: j, Status: tracker, Trigger: trigger, Metrics: sampler,
+		Node: s.node, Journal: s.journal, Status: s.tracker, Trigger: s.trigger, Metrics: sampler,
 		Renewer: renewer, Results: results, Reporter: reporter, Router: router,
-		Link: l, Runner: runner, Jitter: jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
+		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
 	})
 
 	a := &Agent{
-		dir: dir, public: public, node: node, journal: j, link: l, dispatcher: dispatcher,
+		dir: s.dir, public: s.public, node: s.node, journal: s.journal, link: s.link, dispatcher: s.dispatcher,
 		tasks: []task{
-			heartbeats, watcher, fetcher, sampler, processWatchdog{apps}, enroll.NewApprovalReminder(node, log),
+			heartbeats, watcher, fetcher, sampler, processWatchdog{s.apps}, enroll.NewApprovalReminder(s.node, log),
 		},
 		approvedTasks: []task{
 			results, reporter, leases, secretsSyncer, accessSyncer,
-			secret.NewUploader(secrets, l, runner, refetch), access.NewUploader(ssh, l, runner, refetch),
+			secret.NewUploader(s.secrets, s.link, s.runner, refetch),
+			access.NewUploader(s.ssh, s.link, s.runner, refetch),
 		},
 	}
 	if !cfg.DisableLocalAPI {
-		a.tasks = append(a.tasks, newLocalAPI(public, secrets, ssh, log))
+		a.tasks = append(a.tasks, newLocalAPI(s.public, s.secrets, s.ssh, log))
 	}
 	return a, nil
 }
