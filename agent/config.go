@@ -78,7 +78,8 @@ func (c Config) withDefaults() (Config, error) {
 		return c, errors.New("a state directory is required")
 	}
 	if !slices.Contains([]string{"", wake.Auto, wake.Stream, wake.LongPoll, wake.Interval}, c.Transport) {
-		return c, api.Errorf(api.Invalid, "--transport must be auto, stream, long_poll or interval, not %q", c.Transport)
+		return c, api.Errorf(api.Invalid,
+			"--transport must be auto, stream, long_poll or interval, not %q", c.Transport)
 	}
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
 	c.Intervals.Refetch = cmp.Or(c.Intervals.Refetch, api.RefetchInterval)

@@ -76,12 +76,11 @@ func lookupLines(t *testing.T, s *Service, req Request) []string {
 func TestAuthorizedKeysLines(t *testing.T) {
 	t.Parallel()
 	s, signer := newService(t)
-	cursor, err := s.Apply(signed(
-		t, signer,
-		api.AccessKey{User: "root"}, api.AccessKey{User: "a", Options: []string{"no-pty", `command=say "a, b" \"c"`}},
-		api.AccessKey{User: "a", Options: []string{"cert-authority"}}, api.AccessKey{
-			User: "a", Options: []string{"command=x\nssh-rsa AAAA"},
-		},
+	cursor, err := s.Apply(signed(t, signer,
+		api.AccessKey{User: "root"},
+		api.AccessKey{User: "a", Options: []string{"no-pty", `command=say "a, b" \"c"`}},
+		api.AccessKey{User: "a", Options: []string{"cert-authority"}},
+		api.AccessKey{User: "a", Options: []string{"command=x\nssh-rsa AAAA"}},
 		api.AccessKey{User: "a\nb"},
 	))
 	if err != nil || cursor != "7" {
@@ -96,7 +95,7 @@ func TestAuthorizedKeysLines(t *testing.T) {
 			}
 		}
 		if got := lookupLines(t, s, Request{user, "SHA256:other"}); len(got) > 0 {
-			t.Errorf("%q, another key: got %q", user, got)
+			t.Errorf("user %q with an unknown key: got %q, want no keys", user, got)
 		}
 	}
 }
@@ -149,14 +148,17 @@ func TestSnapshot(t *testing.T) {
 	if err := os.WriteFile(string(s.cfg.Dir), nil, 0o600); err != nil { // prevents creating the directory
 		t.Fatal(err)
 	}
-	if _, err := s.Apply(signed(t, signer, api.AccessKey{User: "next"})); err != nil ||
-		len(lookupLines(t, s, Request{User: "next"})) != 1 {
+	_, err = s.Apply(signed(t, signer, api.AccessKey{User: "next"}))
+	if err != nil || len(lookupLines(t, s, Request{User: "next"})) != 1 {
 		t.Errorf("document was not applied when the snapshot was unwritable: %v", err)
 	}
 	// A stale snapshot is removed even if the previous write also failed.
 	target := t.TempDir()
-	err = errors.Join(os.Remove(string(s.cfg.Dir)),
-		os.Symlink(target, string(s.cfg.Dir)), os.WriteFile(path, original, 0o644))
+	err = errors.Join(
+		os.Remove(string(s.cfg.Dir)),
+		os.Symlink(target, string(s.cfg.Dir)),
+		os.WriteFile(path, original, 0o644),
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,7 +170,7 @@ func TestSnapshot(t *testing.T) {
 	}
 }
 
-// sshd looks up a key more than once per login.
+// sshd looks up a key more than once per login, but only one use is reported.
 func TestUsesAreReportedOnce(t *testing.T) {
 	t.Parallel()
 	s, signer := newService(t)
@@ -207,7 +209,7 @@ func TestTimeAnchorNeverGoesBackward(t *testing.T) {
 	anchor := newTimeAnchor(server, localTime)
 	for delta, want := range map[time.Duration]time.Duration{0: 0, time.Minute: time.Minute, -48 * time.Hour: 0} {
 		if got := anchor.now(localTime.Add(delta)).Sub(server); got < want || got > want+time.Minute {
-			t.Errorf("local clock moved by %v, server time moved by %v", delta, got)
+			t.Errorf("local clock moved by %v: server time moved by %v, want about %v", delta, got, want)
 		}
 	}
 	if anchor.Boot == "" {

@@ -51,8 +51,9 @@ func (s *snapshot) cursor() string { return strconv.FormatInt(s.document.Cursor,
 func (s *snapshot) lookup(req Request, localTime time.Time) (res Response, first *api.AccessKey) {
 	now := s.Anchor.now(localTime)
 	if until := s.document.ValidUntil; !now.Before(until) {
-		return Response{DenyReason: fmt.Sprintf("the access list expired at %s and has not been refreshed from the server",
-			until.Format(time.RFC3339))}, nil
+		reason := fmt.Sprintf("the access list expired at %s and has not been refreshed from the server",
+			until.Format(time.RFC3339))
+		return Response{DenyReason: reason}, nil
 	}
 	for _, k := range s.document.Keys {
 		if k.User != req.User || !now.Before(k.ExpiresAt) || !req.matches(k.Key) {

@@ -70,7 +70,7 @@ func (c containers) look(ctx context.Context, id string) (instance, bool, error)
 
 // read takes a container for an instance if it is one of this node's.
 func (c containers) read(from docker.Container) (instance, bool) {
-	i, ours := labelled(c.node, from.Labels)
+	i, ours := parseLabels(c.node, from.Labels)
 	if !ours {
 		return instance{}, false
 	}

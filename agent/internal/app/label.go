@@ -34,8 +34,8 @@ func labels(node string, p plan) map[string]string {
 	}
 }
 
-// labelled is what labels say of an instance, if it is one of the node's.
-func labelled(node string, l map[string]string) (i instance, ours bool) {
+// parseLabels returns the instance that l describes and whether it belongs to node.
+func parseLabels(node string, l map[string]string) (i instance, ours bool) {
 	revision, err := strconv.ParseInt(l[labelRevision], 10, 64)
 	if err != nil || l[labelNode] != node || l[labelApp] == "" || l[labelDeployment] == "" {
 		return instance{}, false

@@ -54,7 +54,7 @@ func (p programs) look(_ context.Context, id string) (instance, bool, error) {
 }
 
 func (p programs) read(from process.Process) (instance, bool) {
-	i, ours := labelled(p.node, from.Labels)
+	i, ours := parseLabels(p.node, from.Labels)
 	if from.Labels == nil { // damaged; what it is of shows by where it is, and it is older than anything
 		i, ours = instance{app: from.App, deployment: from.ID}, true
 	}

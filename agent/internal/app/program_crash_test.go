@@ -130,9 +130,9 @@ func TestCorruptInstanceIsListedAndRemovable(t *testing.T) {
 	testenv.Full(t)
 	b := bare(t)
 	n := b.alone(t)
-	p, neighbour := n.next("wait", "1h"), n.next("wait", "1h")
-	neighbour.AppID = n.app + "_2"
-	for _, p := range []api.DeployPayload{p, neighbour} {
+	p, neighbor := n.next("wait", "1h"), n.next("wait", "1h")
+	neighbor.AppID = n.app + "_2"
+	for _, p := range []api.DeployPayload{p, neighbor} {
 		n.deploy(p)
 		if _, err := n.Stop(n.ctx, api.StopPayload{AppID: p.AppID, App: "web"}); err != nil {
 			t.Fatal(err)

@@ -76,7 +76,7 @@ func message(words string, lines []string) string {
 }
 
 // clean drops what a terminal or a page might obey: control characters, with
-// the colour codes they begin, and bytes that are no text.
+// the color codes they begin, and bytes that are no text.
 func clean(line string) string {
 	var out strings.Builder
 	for rest := line; rest != ""; {

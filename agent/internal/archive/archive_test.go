@@ -83,7 +83,10 @@ func unpack(t testing.TB, data []byte) (dir string, err error) {
 func TestUnpack(t *testing.T) {
 	data := pack(t,
 		dir("./"), entry{Typeflag: tar.TypeXGlobalHeader, PAXRecords: map[string]string{"comment": "x"}},
-		entry{Name: "run", Typeflag: tar.TypeReg, Mode: 0o6777, Linkname: "#!", Size: 2, Uid: 1234, Gid: 5, Uname: "root"},
+		entry{
+			Name: "run", Typeflag: tar.TypeReg, Mode: 0o6777, Linkname: "#!", Size: 2,
+			Uid: 1234, Gid: 5, Uname: "root",
+		},
 		file("a/b/c.txt", "deep"), entry{Name: "a/", Typeflag: tar.TypeDir, Mode: 0o1777},
 		symlink("a/up", "../run"), symlink("a/b/top", "../.."), symlink("here", "."), symlink("there", "./a/b"),
 		hardlink("a/again", "run"), entry{Name: "secret", Typeflag: tar.TypeReg, Mode: 0},
@@ -103,7 +106,8 @@ func TestUnpack(t *testing.T) {
 				"a/again":   "-rwxr-xr-x",
 			} {
 				info, err := os.Lstat(filepath.Join(dir, path))
-				if err != nil || info.Mode().String() != want || info.Sys().(*syscall.Stat_t).Uid != uint32(os.Geteuid()) {
+				if err != nil || info.Mode().String() != want ||
+					info.Sys().(*syscall.Stat_t).Uid != uint32(os.Geteuid()) {
 					t.Errorf("Lstat(%s) = %v, %v; want mode %s, owned by the caller", path, info, err, want)
 				}
 			}
@@ -139,9 +143,11 @@ func invalidArchives(t testing.TB) map[string]struct {
 		"symlink to parent":     {pack(t, symlink("l", "../x")), "escapes"},
 		"absolute symlink":      {pack(t, symlink("l", "/etc")), "escapes"},
 		"nested symlink escape": {pack(t, symlink("a/l", "../../x")), "escapes"},
-		"escape via symlink":    {pack(t, dir("a/b"), symlink("a/b/up", "../.."), symlink("m", "a/b/up/../x")), "escapes"},
-		"empty symlink":         {pack(t, symlink("l", "")), "target is empty"},
-		"write via symlink":     {pack(t, symlink("l", "."), file("l/x", "x")), "is not a directory"},
+		"escape via symlink": {
+			pack(t, dir("a/b"), symlink("a/b/up", "../.."), symlink("m", "a/b/up/../x")), "escapes",
+		},
+		"empty symlink":     {pack(t, symlink("l", "")), "target is empty"},
+		"write via symlink": {pack(t, symlink("l", "."), file("l/x", "x")), "is not a directory"},
 		"write via two symlinks": {
 			pack(t, dir("d"), symlink("l", "d"), symlink("m", "l"), file("m/x", "x")), "is not a directory",
 		},
@@ -232,8 +238,8 @@ func TestUnpackSetsOwner(t *testing.T) {
 	}
 	target := t.TempDir()
 	data := pack(t, file("d/x", "1"), symlink("l", "d"), hardlink("h", "d/x"))
-	if err := archive.Unpack(t.Context(), bytes.NewReader(data), target,
-		limits(), &archive.Owner{UID: 65534, GID: 65533}); err != nil {
+	owner := &archive.Owner{UID: 65534, GID: 65533}
+	if err := archive.Unpack(t.Context(), bytes.NewReader(data), target, limits(), owner); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"d", "d/x", "l", "h"} {

@@ -24,10 +24,10 @@ This command works while the agent is stopped and, as sshd requires, exits with
 		ArgsUsage: "USER [FINGERPRINT]",
 		Flags:     []urfave.Flag{stateFlag()},
 		Action: func(c *urfave.Context) error {
-			lines, reason := agent.AuthorizedKeys(c.Context,
-				agent.Config{StateDir: c.String("state")}, c.Args().Get(0), c.Args().Get(1))
+			cfg := agent.Config{StateDir: c.String("state")}
+			lines, reason := agent.AuthorizedKeys(c.Context, cfg, c.Args().Get(0), c.Args().Get(1))
 			for _, line := range lines {
-				fmt.Fprintln(c.App.Writer, line) // sshd may close the pipe at any time
+				fmt.Fprintln(c.App.Writer, line) // ignore errors: sshd may close the pipe at any time
 			}
 			if reason != "" {
 				fmt.Fprintln(c.App.ErrWriter, "all SSH access denied: "+reason)

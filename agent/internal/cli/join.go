@@ -88,7 +88,8 @@ func join(c *urfave.Context) error {
 	}
 	fmt.Fprintf(c.App.ErrWriter, "%s node %s (%s) at %s\n", prefix, joined.Name, joined.NodeID, joined.Server)
 	if joined.ApprovalCode != "" {
-		fmt.Fprintf(c.App.ErrWriter, "\nThis node is awaiting approval. To approve it, run this as an operator:\n  %s\n\n",
+		fmt.Fprintf(c.App.ErrWriter,
+			"\nThis node is awaiting approval. To approve it, run this as an operator:\n  %s\n\n",
 			agent.ApproveCommand(joined.Name, joined.ApprovalCode))
 	}
 	if c.Bool("no-run") {

@@ -56,7 +56,8 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 	row("proxy", s.ProxyRoute)
 	row("transport", formatTransport(s))
 	if s.Proxy != nil {
-		row("TLS intercepted by", fmt.Sprintf("%s (certificate %s); requests are signed", s.Proxy.Issuer, s.Proxy.SHA256))
+		row("TLS intercepted by",
+			fmt.Sprintf("%s (certificate %s); requests are signed", s.Proxy.Issuer, s.Proxy.SHA256))
 	}
 	row("last failure", s.LastFailure)
 	for _, name := range slices.Sorted(maps.Keys(s.Runtimes)) {

@@ -249,7 +249,8 @@ func TestCommandRetriesAfterFullDisk(t *testing.T) {
 		f.wantStep("cmd_1", journal.Started)
 		free()
 		f.Wait()
-		if result := f.wantResult("cmd_1", api.OutcomeSucceeded, ""); result.Attempt != 2 || len(result.Output) < 60_000 {
+		result := f.wantResult("cmd_1", api.OutcomeSucceeded, "")
+		if result.Attempt != 2 || len(result.Output) < 60_000 {
 			t.Errorf("result = %+v, want attempt 2 and the full output", result)
 		}
 		f.wantResult("cmd_2", api.OutcomeSucceeded, "")
@@ -276,8 +277,8 @@ func TestSupersedeOnFullDiskPreservesOrder(t *testing.T) {
 		}
 		f.receive(f.stopItem("cmd_y", "a", "first"))
 		synctest.Wait()
-		large := strings.Replace(deployPayload("a", "older"),
-			"{", fmt.Sprintf(`{"env": {"A": %q}, `, strings.Repeat("x", 200_000)), 1)
+		prefix := fmt.Sprintf(`{"env": {"A": %q}, `, strings.Repeat("x", 200_000))
+		large := strings.Replace(deployPayload("a", "older"), "{", prefix, 1)
 		f.receive(f.item(f.command("cmd_a", "deploy", large)))
 		newest := f.deployItem("cmd_z", "a", "newest")
 		free := fillDisk(t, dir)

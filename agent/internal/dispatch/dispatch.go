@@ -119,7 +119,8 @@ type Probe[P api.Payload, R any] func(ctx context.Context, p P) (res R, fingerpr
 func Handle[P api.Payload, R any](
 	d *Dispatcher, k api.Kind[P, R], fn func(context.Context, P) (R, error), probe ...Probe[P, R],
 ) {
-	HandleWithSecrets(d, k, func(ctx context.Context, p P, _ ...api.SecretSet) (R, error) { return fn(ctx, p) }, probe...)
+	ignoreSecrets := func(ctx context.Context, p P, _ ...api.SecretSet) (R, error) { return fn(ctx, p) }
+	HandleWithSecrets(d, k, ignoreSecrets, probe...)
 }
 
 // HandleWithSecrets is like [Handle], but also passes fn the secrets returned
@@ -136,7 +137,9 @@ func HandleWithSecrets[P api.Payload, R any](
 		if err != nil {
 			return "", task{}, err
 		}
-		t := task{run: func(ctx context.Context, secrets []api.SecretSet) (any, error) { return fn(ctx, p, secrets...) }}
+		t := task{run: func(ctx context.Context, secrets []api.SecretSet) (any, error) {
+			return fn(ctx, p, secrets...)
+		}}
 		if len(probe) > 0 {
 			t.probe = func(ctx context.Context) (any, string, error) { return probe[0](ctx, p) }
 		}

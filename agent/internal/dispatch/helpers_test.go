@@ -137,7 +137,8 @@ func (f *fixture) Ack(_ context.Context, id string) (secrets []api.SecretSet, er
 	f.locked(func() {
 		f.acks = append(f.acks, id)
 		respond = f.ackFunc
-		secrets = []api.SecretSet{{Name: "db", Version: int64(len(f.acks)), Values: map[string]string{"PASSWORD": canary}}}
+		values := map[string]string{"PASSWORD": canary}
+		secrets = []api.SecretSet{{Name: "db", Version: int64(len(f.acks)), Values: values}}
 	})
 	return secrets, respond(id)
 }

@@ -218,7 +218,8 @@ func TestStuckHandlerBlocksOnlyItsLane(t *testing.T) {
 		time.Sleep(api.Stop.Timeout() + time.Minute)
 		for i := range 8 {
 			result := f.wantResult(fmt.Sprint("cmd_", i), api.OutcomeUnknown, "stuck")
-			if !strings.HasPrefix(result.Error, "timed out after 5m0s: handler is still running") || result.StartedAt == nil {
+			const wantPrefix = "timed out after 5m0s: handler is still running"
+			if !strings.HasPrefix(result.Error, wantPrefix) || result.StartedAt == nil {
 				t.Errorf("result = %+v, want a timeout and a start time", result)
 			}
 		}
@@ -266,17 +267,19 @@ func TestFailuresKeepTheirCode(t *testing.T) {
 		}
 		f.receive(f.stopItem("cmd_1", "a", "coded"), f.stopItem("cmd_2", "a", "plain"))
 		f.Wait()
-		if result := f.wantResult("cmd_1", api.OutcomeFailed, "conflict"); result.Error != "a newer revision is running" {
+		result := f.wantResult("cmd_1", api.OutcomeFailed, "conflict")
+		if result.Error != "a newer revision is running" {
 			t.Errorf("result = %+v, want the API error's detail", result)
 		}
-		result := f.wantResult("cmd_2", api.OutcomeFailed, "")
+		result = f.wantResult("cmd_2", api.OutcomeFailed, "")
 		if result.Error != "image not found" || result.StartedAt == nil || result.FinishedAt == nil {
 			t.Errorf("result = %+v, want the handler's error and both timestamps", result)
 		}
 	})
 }
 
-// The server would reject an oversized result with a 400, losing it.
+// Long errors are truncated because the server would reject an oversized
+// result.
 func TestLongErrorIsTruncated(t *testing.T) {
 	for name, c := range map[string]struct{ text, prefix, suffix string }{
 		"short":           {"no", "no", "no"},
@@ -294,7 +297,8 @@ func TestLongErrorIsTruncated(t *testing.T) {
 				f.receive(f.stopItem("cmd_1", "a", "web"))
 				f.Wait()
 				got := f.wantResult("cmd_1", api.OutcomeFailed, "").Error
-				if !utf8.ValidString(got) || len(got) > api.MaxMessage || len(got) < min(len(c.text), api.MaxMessage-8) {
+				minLen := min(len(c.text), api.MaxMessage-8)
+				if !utf8.ValidString(got) || len(got) > api.MaxMessage || len(got) < minLen {
 					t.Errorf("%d bytes truncated to %d (valid UTF-8: %v), want valid text that fills the limit",
 						len(c.text), len(got), utf8.ValidString(got))
 				}

@@ -57,13 +57,12 @@ func drawPlan(rt *rapid.T) plan {
 			duration: time.Duration(rapid.IntRange(1, 90_000).Draw(t, "duration_ms")) * time.Millisecond,
 		}
 	})
+	fault := rapid.SampledFrom([]requestFault{noFault, noFault, requestLost, responseLost, serverError})
 	return plan{
 		commands: rapid.SliceOfN(command, 1, 8).Draw(rt, "commands"),
 		crashes:  rapid.SliceOfN(rapid.IntRange(1, 12), 0, 6).Draw(rt, "crashes"),
-		faults: rapid.SliceOfN(rapid.SampledFrom([]requestFault{
-			noFault, noFault, requestLost, responseLost, serverError,
-		}), 0, 12).Draw(rt, "faults"),
-		cancels: rapid.SliceOfN(rapid.IntRange(-1, 7), 0, 6).Draw(rt, "cancels"),
+		faults:   rapid.SliceOfN(fault, 0, 12).Draw(rt, "faults"),
+		cancels:  rapid.SliceOfN(rapid.IntRange(-1, 7), 0, 6).Draw(rt, "cancels"),
 	}
 }
 
@@ -124,9 +123,10 @@ func (m *model) startAgent(n int) (*agentProcess, error) {
 		func(ctx context.Context, p api.DeployPayload) (res api.DeployResult, err error) {
 			return res, a.execute(ctx, p.App)
 		})
-	dispatch.Handle(a.Dispatcher, api.Stop, func(ctx context.Context, p api.StopPayload) (res api.StopResult, err error) {
-		return res, a.execute(ctx, p.App)
-	})
+	dispatch.Handle(a.Dispatcher, api.Stop,
+		func(ctx context.Context, p api.StopPayload) (res api.StopResult, err error) {
+			return res, a.execute(ctx, p.App)
+		})
 	dispatch.Handle(a.Dispatcher, api.Remove,
 		func(ctx context.Context, p api.RemovePayload) (res api.RemoveResult, err error) {
 			return res, a.execute(ctx, p.App)
@@ -266,15 +266,15 @@ func (m *model) check() error {
 // three times, lanes preserve order, and every command finishes.
 func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 	testenv.Integration(t)
-	dir := t.TempDir()
+	path := filepath.Join(t.TempDir(), "journal.db")
 	rapid.Check(t, func(rt *rapid.T) {
 		p := drawPlan(rt)
 		var err error
 		synctest.Test(t, func(t *testing.T) {
-			m := &model{fixture: newFixture(t, filepath.Join(dir, "journal.db")), plan: p, lastStarted: map[string]int{}}
+			m := &model{fixture: newFixture(t, path), plan: p, lastStarted: map[string]int{}}
 			err = m.run()
 		})
-		if err := errors.Join(err, os.Remove(filepath.Join(dir, "journal.db"))); err != nil {
+		if err := errors.Join(err, os.Remove(path)); err != nil {
 			rt.Fatal(err)
 		}
 	})

@@ -33,8 +33,8 @@ func TestNewerDeployPreemptsPreparation(t *testing.T) {
 		synctest.Wait() // cmd_1 is in its preemptible step
 		f.receive(f.stopItem("cmd_2", "a", "a-2"), f.deployItem("cmd_3", "b", "b-3"))
 		time.Sleep(time.Second)
-		if d, err := f.journal.Get("cmd_1"); err != nil || d.Result != nil {
-			t.Errorf("cmd_1 was preempted by a stop or by another app's deploy: %+v, %v", d, err)
+		if e, err := f.journal.Get("cmd_1"); err != nil || e.Result != nil {
+			t.Errorf("cmd_1 was preempted by a stop or by another app's deploy: %+v, %v", e, err)
 		}
 		f.receive(f.deployItem("cmd_4", "a", "a-4"))
 		synctest.Wait()

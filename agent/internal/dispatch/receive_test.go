@@ -76,7 +76,8 @@ func TestUnverifiableItemRecordsEvent(t *testing.T) {
 		"signed, no id":      signed(`{"kind": "stop"}`),
 		"signed, long id":    signed(`{"kind": "stop", "id": "` + strings.Repeat("x", 40_000) + `"}`),
 		"signed, numeric id": signed(`{"kind": "stop", "id": 7}`),
-		"signed, nested":     signed(`{"kind": "stop", "id": "cmd_bad", "expires_at": "2100-01-01T00:00:00Z", "payload": ` + nested + `}`),
+		"signed, nested": signed(
+			`{"kind": "stop", "id": "cmd_bad", "expires_at": "2100-01-01T00:00:00Z", "payload": ` + nested + `}`),
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, func(f *fixture) {
@@ -131,7 +132,7 @@ func TestInvalidCommandIsRejectedWithoutAck(t *testing.T) {
 			reason:  "invalid",
 			substr:  "expires_at",
 		},
-		"300 KB": {
+		"oversized payload": {
 			kind:    "stop",
 			payload: `{"app_id": "a", "app": "bad", "more": "` + strings.Repeat("x", 300_000) + `"}`,
 			reason:  "too_large",
@@ -154,7 +155,8 @@ func TestInvalidCommandIsRejectedWithoutAck(t *testing.T) {
 					t.Errorf("result = %+v, want no attempts and an error containing %q", result, c.substr)
 				}
 				if !slices.Equal(f.acks, []string{"cmd_2"}) || f.notifications != 2 || len(f.events) != 0 {
-					t.Errorf("acks = %v, results = %d, events = %v; want [cmd_2], 2, none", f.acks, f.notifications, f.events)
+					t.Errorf("acks = %v, results = %d, events = %v; want [cmd_2], 2, none",
+						f.acks, f.notifications, f.events)
 				}
 				f.restart()
 				f.receive()
@@ -177,9 +179,8 @@ func TestMalformedDeadlineIsRejected(t *testing.T) {
 	} {
 		t.Run(times, func(t *testing.T) {
 			withFixture(t, func(f *fixture) {
-				f.receive(f.sign("node_1",
-					`{"kind": "stop", "id": "cmd_bad", "payload": `+appPayload("a", "bad")+`, `+times+`}`),
-					f.stopItem("cmd_2", "a", "after"))
+				doc := `{"kind": "stop", "id": "cmd_bad", "payload": ` + appPayload("a", "bad") + `, ` + times + `}`
+				f.receive(f.sign("node_1", doc), f.stopItem("cmd_2", "a", "after"))
 				f.Wait()
 				f.wantRuns("after")
 				f.wantResult("cmd_bad", api.OutcomeRejected, "invalid")

@@ -120,7 +120,10 @@ func TestPull(t *testing.T) {
 	}{
 		{404, `{"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]}`, docker.ImageUnknown},
 		{401, `{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}`, docker.ImageDenied},
-		{403, `{"errors":[{"code":"DENIED","message":"requested access to the resource is denied"}]}`, docker.ImageDenied},
+		{
+			403, `{"errors":[{"code":"DENIED","message":"requested access to the resource is denied"}]}`,
+			docker.ImageDenied,
+		},
 		{429, `{"errors":[{"code":"TOOMANYREQUESTS","message":"pull rate limit"}]}`, docker.RegistryBusy},
 		{503, `out of order`, docker.RegistryBusy},
 	} {
@@ -170,15 +173,15 @@ func serveImage(t *testing.T, release <-chan struct{}) (image string) {
 	config := fmt.Appendf(nil,
 		`{"architecture":%q,"os":"linux","config":{},"rootfs":{"type":"layers","diff_ids":[%q]}}`,
 		runtime.GOARCH, digest(layer))
-	const docker = "application/vnd.docker."
-	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"`+docker+`distribution.manifest.v2+json",
-		"config":{"mediaType":"`+docker+`container.image.v1+json","size":%d,"digest":%q},
-		"layers":[{"mediaType":"`+docker+`image.rootfs.diff.tar","size":%d,"digest":%q}]}`,
+	const vendor = "application/vnd.docker."
+	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"`+vendor+`distribution.manifest.v2+json",
+		"config":{"mediaType":"`+vendor+`container.image.v1+json","size":%d,"digest":%q},
+		"layers":[{"mediaType":"`+vendor+`image.rootfs.diff.tar","size":%d,"digest":%q}]}`,
 		len(config), digest(config), len(layer), digest(layer))
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case strings.Contains(r.URL.Path, "/manifests/"):
-			w.Header().Set("Content-Type", docker+"distribution.manifest.v2+json")
+			w.Header().Set("Content-Type", vendor+"distribution.manifest.v2+json")
 			w.Header().Set("Docker-Content-Digest", digest(manifest))
 			_, _ = w.Write(manifest)
 		case strings.HasSuffix(r.URL.Path, digest(config)):

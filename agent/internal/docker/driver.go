@@ -58,7 +58,8 @@ func New(host string, dial DialFunc) (*Driver, error) {
 	d := &Driver{dialContext: dial, host: host, hostURL: hostURL, stallTimeout: defaultStallTimeout}
 	engine, err := d.newClient()
 	if err != nil {
-		return nil, fmt.Errorf("create Docker client (check DOCKER_HOST, DOCKER_CERT_PATH and DOCKER_TLS_VERIFY): %w", err)
+		return nil, fmt.Errorf(
+			"create Docker client (check DOCKER_HOST, DOCKER_CERT_PATH and DOCKER_TLS_VERIFY): %w", err)
 	}
 	return d, engine.Close()
 }
@@ -123,7 +124,8 @@ func (d *Driver) connect(ctx context.Context) (*client.Client, error) {
 	defer cancel()
 	if _, err := engine.Ping(ctx, client.PingOptions{NegotiateAPIVersion: true}); err != nil {
 		if errdefs.IsInvalidArgument(err) {
-			err = &Error{TooOld, fmt.Sprintf("the Docker engine at %s is too old: upgrade it to 20.10 or newer", d.host)}
+			detail := fmt.Sprintf("the Docker engine at %s is too old: upgrade it to 20.10 or newer", d.host)
+			err = &Error{TooOld, detail}
 		}
 		return nil, errors.Join(err, engine.Close())
 	}

@@ -26,8 +26,8 @@ func TestNewValidatesHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.Version(t.Context()); !errors.Is(err, Absent) ||
-		!strings.Contains(err.Error(), "/nowhere/docker.sock") {
+	_, err = d.Version(t.Context())
+	if !errors.Is(err, Absent) || !strings.Contains(err.Error(), "/nowhere/docker.sock") {
 		t.Errorf("Version() = %v, want Absent for the socket in DOCKER_HOST", err)
 	}
 }
@@ -106,7 +106,8 @@ func TestRenegotiatesAfterEngineUpgrade(t *testing.T) {
 		case strings.HasSuffix(r.URL.Path, "/_ping"):
 		case !strings.HasPrefix(r.URL.Path, "/v"+version+"/"):
 			w.WriteHeader(http.StatusBadRequest)
-			fmt.Fprint(w, `{"message":"client version 1.41 is too old. Minimum supported API version is 1.44, please upgrade your client to a newer version"}`)
+			fmt.Fprint(w, `{"message":"client version 1.41 is too old. `+
+				`Minimum supported API version is 1.44, please upgrade your client to a newer version"}`)
 		default:
 			fmt.Fprintf(w, `{"Version":"engine %s"}`, version)
 		}
@@ -183,10 +184,11 @@ func TestFollowCancelClosesRequest(t *testing.T) {
 }
 
 func TestPortInUse(t *testing.T) {
+	const prefix = "driver failed programming external connectivity on endpoint x: "
 	for _, text := range []string{
-		"driver failed programming external connectivity on endpoint x: Bind for 0.0.0.0:80 failed: port is already allocated",
-		"driver failed programming external connectivity on endpoint x: Error starting userland proxy: listen tcp4 0.0.0.0:80: bind: address already in use",
-		"failed to set up container networking: driver failed programming external connectivity on endpoint x: failed to bind host port 0.0.0.0:80/tcp",
+		prefix + "Bind for 0.0.0.0:80 failed: port is already allocated",
+		prefix + "Error starting userland proxy: listen tcp4 0.0.0.0:80: bind: address already in use",
+		"failed to set up container networking: " + prefix + "failed to bind host port 0.0.0.0:80/tcp",
 	} {
 		d := &Driver{}
 		err := d.translateError(t.Context(), errors.New("Error response from daemon: "+text))
@@ -205,26 +207,37 @@ func TestEngineMessage(t *testing.T) {
 
 // The messages come from several Docker versions.
 func TestRegistryError(t *testing.T) {
-	for text, want := range map[string]Reason{
-		"manifest for x:nope not found: manifest unknown: manifest unknown": ImageUnknown,
-		"manifest unknown": ImageUnknown,
-		"failed to resolve reference \"docker.io/library/x:nope\": docker.io/library/x:nope: not found":                                         ImageUnknown,
-		"pull access denied for x, repository does not exist or may require 'docker login': denied: requested access to the resource is denied": ImageDenied,
-		"Get \"https://r.example/v2/x/manifests/1\": unauthorized: authentication required":                                                     ImageDenied,
-		"Get \"https://r.example/v2/x/manifests/1\": no basic auth credentials":                                                                 ImageDenied,
-		"toomanyrequests: You have reached your pull rate limit.":                                                                               RegistryBusy,
-		"received unexpected HTTP status: 503 Service Unavailable":                                                                              RegistryBusy,
-		"Get \"https://r.example/v2/\": dial tcp: lookup r.example on 10.0.0.1:53: no such host":                                                RegistryUnreachable,
-		"Get \"https://r.example/v2/\": dial tcp 10.0.0.2:443: connect: connection refused":                                                     RegistryUnreachable,
-		"Get \"https://r.example/v2/\": net/http: TLS handshake timeout":                                                                        RegistryUnreachable,
-		"Get \"https://r.example/v2/\": context deadline exceeded (Client.Timeout exceeded while awaiting headers)":                             RegistryUnreachable,
-		"Get \"https://r.example/v2/\": x509: certificate signed by unknown authority":                                                          RegistryUnreachable,
-		"Get \"https://r.example/v2/\": http: server gave HTTP response to HTTPS client":                                                        RegistryUnreachable,
-		"unexpected EOF":                       RegistryUnreachable,
-		"no matching manifest for linux/s390x": Refused,
+	for want, messages := range map[Reason][]string{
+		ImageUnknown: {
+			"manifest for x:nope not found: manifest unknown: manifest unknown",
+			"manifest unknown",
+			`failed to resolve reference "docker.io/library/x:nope": docker.io/library/x:nope: not found`,
+		},
+		ImageDenied: {
+			"pull access denied for x, repository does not exist or may require 'docker login': " +
+				"denied: requested access to the resource is denied",
+			`Get "https://r.example/v2/x/manifests/1": unauthorized: authentication required`,
+			`Get "https://r.example/v2/x/manifests/1": no basic auth credentials`,
+		},
+		RegistryBusy: {
+			"toomanyrequests: You have reached your pull rate limit.",
+			"received unexpected HTTP status: 503 Service Unavailable",
+		},
+		RegistryUnreachable: {
+			`Get "https://r.example/v2/": dial tcp: lookup r.example on 10.0.0.1:53: no such host`,
+			`Get "https://r.example/v2/": dial tcp 10.0.0.2:443: connect: connection refused`,
+			`Get "https://r.example/v2/": net/http: TLS handshake timeout`,
+			`Get "https://r.example/v2/": context deadline exceeded (Client.Timeout exceeded while awaiting headers)`,
+			`Get "https://r.example/v2/": x509: certificate signed by unknown authority`,
+			`Get "https://r.example/v2/": http: server gave HTTP response to HTTPS client`,
+			"unexpected EOF",
+		},
+		Refused: {"no matching manifest for linux/s390x"},
 	} {
-		if err := registryError("x", text); err.Reason != want || !strings.Contains(err.Detail, text) {
-			t.Errorf("registryError(%q) = %s, want %s", text, err.Reason, want)
+		for _, text := range messages {
+			if err := registryError("x", text); err.Reason != want || !strings.Contains(err.Detail, text) {
+				t.Errorf("registryError(%q) = %s, want %s", text, err.Reason, want)
+			}
 		}
 	}
 }

@@ -113,7 +113,8 @@ func engineMessage(err error) string {
 
 // isPortInUse matches the port conflict messages of different Docker versions.
 func isPortInUse(text string) bool {
-	for _, pattern := range []string{"port is already allocated", "address already in use", "failed to bind host port"} {
+	patterns := []string{"port is already allocated", "address already in use", "failed to bind host port"}
+	for _, pattern := range patterns {
 		if strings.Contains(text, pattern) {
 			return true
 		}

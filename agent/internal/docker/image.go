@@ -75,19 +75,23 @@ func registryError(image, text string) *Error {
 		patterns []string
 	}{
 		{
-			RegistryBusy, "registry for image %s is temporarily unavailable: try again later",
+			RegistryBusy,
+			"registry for image %s is temporarily unavailable: try again later",
 			[]string{"toomanyrequests", "too many requests", "rate limit", "http status: 5"},
 		},
 		{
-			ImageDenied, "access to image %s was denied or the repository does not exist: check the name and permissions",
+			ImageDenied,
+			"access to image %s was denied or the repository does not exist: check the name and permissions",
 			[]string{"unauthorized", "denied", "authentication required", "no basic auth", "forbidden"},
 		},
 		{
-			ImageUnknown, "image %s not found in the registry: check the name and tag",
+			ImageUnknown,
+			"image %s not found in the registry: check the name and tag",
 			[]string{"manifest unknown", "name unknown", "not found"},
 		},
 		{
-			RegistryUnreachable, "cannot reach the registry for image %s: check the name, network, proxy and certificate",
+			RegistryUnreachable,
+			"cannot reach the registry for image %s: check the name, network, proxy and certificate",
 			[]string{
 				"no such host", "connection refused", "connection reset",
 				"timeout", "timed out", "no route to host", "unreachable",

@@ -47,7 +47,8 @@ func (d *Driver) streamLogs(
 		}
 		defer stream.Close()
 		dedup := &deduplicator{after: after, emit: emit}
-		stdout, stderr := &lineWriter{stream: "stdout", emit: dedup.add}, &lineWriter{stream: "stderr", emit: dedup.add}
+		stdout := &lineWriter{stream: "stdout", emit: dedup.add}
+		stderr := &lineWriter{stream: "stderr", emit: dedup.add}
 		if _, err := stdcopy.StdCopy(stdout, stderr, stream); err != nil {
 			return err
 		}

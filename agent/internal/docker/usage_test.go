@@ -12,13 +12,20 @@ import (
 // Responses recorded from real engines. Cgroup v1 and v2 report the page cache
 // in different fields, and both report a limit even if none is set.
 const (
-	statsCgroupV1 = `{"read":"2026-12-17T06:07:13.750787661Z","cpu_stats":{"cpu_usage":{"total_usage":30933794,"percpu_usage":[9045338,21888456]},"online_cpus":2},
-		"memory_stats":{"usage":2269184,"max_usage":3567616,"stats":{"cache":1306624,"hierarchical_memory_limit":9223372036854772000,
-		"inactive_file":7,"total_inactive_file":1306624},"limit":25275940864}}`
-	statsCgroupV2 = `{"read":"2026-12-17T06:07:13.750787661Z","cpu_stats":{"cpu_usage":{"total_usage":31000000},"online_cpus":2},
-		"memory_stats":{"usage":5242880,"stats":{"anon":1048576,"file":4194304,"inactive_file":4000000},"limit":25275940864}}`
-	statsNoAccounting = `{"read":"2026-12-17T06:07:13.750787661Z","cpu_stats":{"cpu_usage":{"total_usage":7}},"memory_stats":{}}`
-	statsExited       = `{"read":"0001-01-01T00:00:00Z","cpu_stats":{"cpu_usage":{"total_usage":0}},"memory_stats":{}}`
+	statsCgroupV1 = `{"read":"2026-12-17T06:07:13.750787661Z",
+		"cpu_stats":{"cpu_usage":{"total_usage":30933794,"percpu_usage":[9045338,21888456]},"online_cpus":2},
+		"memory_stats":{"usage":2269184,"max_usage":3567616,
+			"stats":{"cache":1306624,"hierarchical_memory_limit":9223372036854772000,
+				"inactive_file":7,"total_inactive_file":1306624},
+			"limit":25275940864}}`
+	statsCgroupV2 = `{"read":"2026-12-17T06:07:13.750787661Z",
+		"cpu_stats":{"cpu_usage":{"total_usage":31000000},"online_cpus":2},
+		"memory_stats":{"usage":5242880,
+			"stats":{"anon":1048576,"file":4194304,"inactive_file":4000000},
+			"limit":25275940864}}`
+	statsNoAccounting = `{"read":"2026-12-17T06:07:13.750787661Z",
+		"cpu_stats":{"cpu_usage":{"total_usage":7}},"memory_stats":{}}`
+	statsExited = `{"read":"0001-01-01T00:00:00Z","cpu_stats":{"cpu_usage":{"total_usage":0}},"memory_stats":{}}`
 )
 
 func TestUsage(t *testing.T) {

@@ -48,7 +48,7 @@ type checker struct {
 	id       *state.Identity // nil if the machine has not joined
 	server   string
 	pins     []seal.Pin
-	duration time.Duration // of the stream and long poll checks
+	duration time.Duration // how long the stream and long poll checks run
 
 	mu       sync.Mutex
 	findings []api.Finding

@@ -75,7 +75,8 @@ func (c *checker) checkServer(ctx context.Context, l *link.Link) bool {
 	return c.checkProtocol(probe.Response.Header) && c.checkAuthentication(ctx, l)
 }
 
-// checkTLS verifies the peer's certificate at now, or by the local clock if now is zero.
+// checkTLS verifies that the peer's certificate is valid at the given time. If
+// now is zero, it uses the local clock.
 func (c *checker) checkTLS(cs tls.ConnectionState, now time.Time) bool {
 	chain := cs.PeerCertificates // never empty after a handshake
 	summary := fmt.Sprintf("%s, issued by %q, valid until %s; CA fingerprint: %s",

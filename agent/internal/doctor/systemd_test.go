@@ -47,7 +47,8 @@ func TestCheckServiceComparesProxySettings(t *testing.T) {
 		},
 		"file overrides Environment": {unit: loaded + sameProxy + withFile, want: differs + "http://file:1"},
 		"flag overrides file": {
-			unit: "ExecStart={ path=/b ; argv[]=/b run --state /s --proxy px:1 ; ignore_errors=no }\n" + loaded + withFile,
+			unit: "ExecStart={ path=/b ; argv[]=/b run --state /s --proxy px:1 ; ignore_errors=no }\n" +
+				loaded + withFile,
 			want: "ok: ",
 		},
 		"invalid URL": {

@@ -43,14 +43,15 @@ func (c *checker) checkStream(ctx context.Context, l *link.Link, check string, h
 	case open == 0 || open-opening > wake.HandshakeTimeout:
 		c.warn(check, "events are buffered until more data arrives", bufferingAdvice)
 	case completed == 0:
-		c.warn(check, fmt.Sprintf("first event after %v; the stream was cut after %v: %v", opening, elapsed(start), err),
+		c.warn(check,
+			fmt.Sprintf("first event after %v; the stream was cut after %v: %v", opening, elapsed(start), err),
 			"configure proxies to allow streams that last several minutes and are idle for 15 seconds")
 	default:
 		c.pass(check, fmt.Sprintf("first event after %v; the stream stayed open for %v", opening, c.duration))
 	}
 }
 
-// checkLongPoll detects whether a slow response is cut.
+// checkLongPoll detects whether a proxy times out a slow response.
 func (c *checker) checkLongPoll(ctx context.Context, l *link.Link) {
 	const check = "long poll"
 	start, completed := time.Now(), false

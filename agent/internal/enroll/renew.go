@@ -29,7 +29,7 @@ type Renewer struct {
 	jitter *retry.Jitter
 	log    *slog.Logger
 
-	failures int // consecutive
+	failures int // consecutive failed renewals
 	retryAt  time.Time
 
 	mu       sync.Mutex

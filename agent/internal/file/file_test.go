@@ -118,7 +118,8 @@ func TestDownloadResumes(t *testing.T) {
 			withSource(t, c.handler, func(ctx context.Context, s *Source) {
 				got, attempts, err := download(ctx, s, len(content))
 				if !bytes.Equal(got, content) || attempts != c.attempts {
-					t.Errorf("got %d bytes in %d attempts, %v; want the content in %d", len(got), attempts, err, c.attempts)
+					t.Errorf("got %d bytes in %d attempts, %v; want the full content in %d attempts",
+						len(got), attempts, err, c.attempts)
 				}
 			})
 		})
@@ -169,7 +170,8 @@ func TestResumeRejectsInvalidResponses(t *testing.T) {
 		},
 		"changed file": {header(200, "Content-Type", octets, "ETag", `"sha256:bb"`), is(api.NotFound)},
 		"changed file range": {
-			header(206, "Content-Type", octets, "ETag", `"sha256:bb"`, "Content-Range", "bytes 5-9/10"), is(api.NotFound),
+			header(206, "Content-Type", octets, "ETag", `"sha256:bb"`, "Content-Range", "bytes 5-9/10"),
+			is(api.NotFound),
 		},
 		"no such file": {func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/problem+json")
@@ -217,7 +219,7 @@ func TestIncompleteBodyIsAnError(t *testing.T) {
 	for name, c := range map[string]struct {
 		handler http.HandlerFunc
 		after   time.Duration
-		got     string
+		want    string
 		substr  string
 	}{
 		"truncated": {func(w http.ResponseWriter, _ *http.Request) { sendHalf(w) }, 0, "01234", "unexpected EOF"},
@@ -239,10 +241,10 @@ func TestIncompleteBodyIsAnError(t *testing.T) {
 					got, err = io.ReadAll(r)
 					r.Close()
 				}
-				if string(got) != c.got || err == nil ||
+				if string(got) != c.want || err == nil ||
 					!strings.Contains(err.Error(), c.substr) || time.Since(start) != c.after {
 					t.Errorf("got %q, %v after %v; want %q, %q after %v",
-						got, err, time.Since(start), c.got, c.substr, c.after)
+						got, err, time.Since(start), c.want, c.substr, c.after)
 				}
 			})
 		})

@@ -110,8 +110,8 @@ func (s *Sender) send(ctx context.Context) (time.Duration, error) {
 	callCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	res, err := link.Call(callCtx, s.cfg.Link, api.Heartbeat, req, 0)
-	if retry.NeedsRenewal(err) { // a wrong clock can hide that renewal was due
-		s.cfg.Trigger.RequestHello() // the rejected request may have carried one
+	if retry.NeedsRenewal(err) { // RenewIfDue can miss a renewal if the clock is wrong
+		s.cfg.Trigger.RequestHello() // the rejected request may have carried a hello
 		return 0, s.cfg.Renewer.Renew(ctx)
 	}
 	if err != nil {

@@ -43,7 +43,7 @@ func TestMachineID(t *testing.T) {
 		"only a line break":    {map[string]string{etc: "\n"}, ""},
 		"uninitialized":        {map[string]string{etc: "uninitialized\n", dbus: idB}, hashed(idB)},
 		"zeros":                {map[string]string{etc: strings.Repeat("0", 32)}, ""},
-		"one digit":            {map[string]string{etc: strings.Repeat("f", 32)}, ""},
+		"one repeated digit":   {map[string]string{etc: strings.Repeat("f", 32)}, ""},
 		"too short":            {map[string]string{etc: idA[:16]}, ""},
 		"too long":             {map[string]string{etc: idA + idA}, ""},
 		"odd length":           {map[string]string{etc: idA[:31]}, ""},
@@ -64,7 +64,7 @@ func TestMachineID(t *testing.T) {
 		}
 		got := hostinfo.MachineID(root)
 		if got != c.want {
-			t.Errorf("%s: %q, want %q", name, got, c.want)
+			t.Errorf("%s: MachineID() = %q, want %q", name, got, c.want)
 		}
 		err := (api.JoinRequest{Token: "t", CSR: "c", MachineID: got}).Validate()
 		if err != nil || strings.Contains(got, idA) {
@@ -79,8 +79,8 @@ func TestCapacity(t *testing.T) {
 		got.MemBytes < 64<<20 || got.DiskBytes < 64<<20 {
 		t.Errorf("got %+v, %v; want a plausible capacity", got, err)
 	}
-	if _, err := hostinfo.Capacity(filepath.Join(t.TempDir(), "none")); err == nil ||
-		!strings.Contains(err.Error(), "none") {
+	_, err = hostinfo.Capacity(filepath.Join(t.TempDir(), "none"))
+	if err == nil || !strings.Contains(err.Error(), "none") {
 		t.Errorf("Capacity(missing directory) = %v, want an error naming it", err)
 	}
 }
@@ -100,7 +100,7 @@ func TestHelloAndProcessStatsAreValid(t *testing.T) {
 	}
 	reencoded, err := json.Marshal(got)
 	if err != nil || string(reencoded) != string(data) {
-		t.Errorf("%s became %s: %v", data, reencoded, err)
+		t.Errorf("JSON round trip changed %s to %s (error: %v)", data, reencoded, err)
 	}
 	h := got.Hello
 	if h.OS != runtime.GOOS || h.Arch != runtime.GOARCH ||

@@ -53,7 +53,8 @@ func (m *Meter) cpu() *float64 {
 		column++
 	}
 	busy := total - ticks[3] - ticks[4]
-	busyDelta, totalDelta, first := busy-m.busyTicks, total-m.totalTicks, m.totalTicks == 0
+	first := m.totalTicks == 0
+	busyDelta, totalDelta := busy-m.busyTicks, total-m.totalTicks
 	m.busyTicks, m.totalTicks = busy, total
 	if first || totalDelta <= 0 || busyDelta < 0 || busyDelta > totalDelta { // iowait can decrease
 		return nil

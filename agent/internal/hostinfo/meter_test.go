@@ -46,7 +46,7 @@ func TestMeter(t *testing.T) {
 			}
 		}
 		if got, err := json.Marshal(meter.Read()); err != nil || string(got) != tt.want {
-			t.Errorf("%s: %s, want %s (%v)", tt.name, got, tt.want, err)
+			t.Errorf("%s: Read() = %s, %v; want %s", tt.name, got, err, tt.want)
 		}
 	}
 }

@@ -31,8 +31,8 @@ func newSnapshot(t *testing.T, commands int) snapshot {
 	f := newFixture(t)
 	for i := range commands {
 		id := fmt.Sprintf("cmd_%03d", i)
-		_, err := f.Receive(id, int64(i+1),
-			strings.Replace(command(id, testTime), "{}", `{"env":"`+strings.Repeat("x", i*500)+`"}`, 1))
+		payload := `{"env":"` + strings.Repeat("x", i*500) + `"}`
+		_, err := f.Receive(id, int64(i+1), strings.Replace(command(id, testTime), "{}", payload, 1))
 		f.must(err)
 		if i%2 == 0 {
 			f.must(f.Finish(id, api.Result{Status: api.OutcomeSucceeded}))
@@ -90,7 +90,7 @@ func TestCorruptJournalIsQuarantined(t *testing.T) {
 			}
 		}
 		if survived < 2 || survived > len(cases)*2/3 { // corrupting an unused page is harmless
-			t.Errorf("%d of %d journals survived, want between two and two thirds", survived, len(cases))
+			t.Errorf("%d of %d journals survived, want at least 2 and at most two-thirds", survived, len(cases))
 		}
 	}
 }

@@ -221,9 +221,7 @@ func TestRequeueResults(t *testing.T) {
 	f.must(f.Finish("cmd_finished", api.Result{Status: api.OutcomeSucceeded}))
 	f.must(f.Finish("cmd_confirmed", api.Result{Status: api.OutcomeSucceeded}))
 	f.must(f.Confirm("cmd_confirmed"))
-	requeued, err := f.RequeueResults([]string{
-		"cmd_unknown", "cmd_received", "cmd_refused", "cmd_finished",
-	})
+	requeued, err := f.RequeueResults([]string{"cmd_unknown", "cmd_received", "cmd_refused", "cmd_finished"})
 	if requeued || err != nil {
 		t.Errorf("RequeueResults(unconfirmed) = %v, %v; want false", requeued, err)
 	}

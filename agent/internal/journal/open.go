@@ -185,11 +185,11 @@ func check(db *bbolt.DB, file *os.File) error {
 }
 
 func checkBucket(bucket []byte, b *bbolt.Bucket) error {
-	return b.ForEach(func(key, text []byte) error {
+	return b.ForEach(func(key, value []byte) error {
 		switch {
 		case bytes.Equal(bucket, entriesBucket):
-			return json.Unmarshal(text, new(Entry))
-		case bytes.HasPrefix(bucket, outboxBucket("")) && (len(key) != 8 || !json.Valid(text)):
+			return json.Unmarshal(value, new(Entry))
+		case bytes.HasPrefix(bucket, outboxBucket("")) && (len(key) != 8 || !json.Valid(value)):
 			return fmt.Errorf("bucket %s contains an invalid record", bucket)
 		}
 		return nil

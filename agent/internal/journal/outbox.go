@@ -21,11 +21,11 @@ func (j *Journal) Enqueue(outbox string, limit int, build func(id string) any) e
 		if err != nil {
 			return err
 		}
-		count, err := tx.Bucket(metaBucket).NextSequence() // unique across all outboxes
+		serial, err := tx.Bucket(metaBucket).NextSequence() // unique across all outboxes
 		if err != nil {
 			return err
 		}
-		data, err := json.Marshal(build(fmt.Sprintf("%s.%d", j.session, count)))
+		data, err := json.Marshal(build(fmt.Sprintf("%s.%d", j.session, serial)))
 		if err != nil {
 			return fmt.Errorf("encode outbox record: %w", err)
 		}
@@ -67,7 +67,8 @@ func (j *Journal) peek(outbox string, limit int) (records []json.RawMessage, las
 		}
 		c := b.Cursor()
 		for key, data := c.First(); key != nil && len(records) < limit; key, data = c.Next() {
-			records, last = append(records, append(json.RawMessage(nil), data...)), binary.BigEndian.Uint64(key)
+			records = append(records, append(json.RawMessage(nil), data...))
+			last = binary.BigEndian.Uint64(key)
 		}
 		return nil
 	})

@@ -27,8 +27,8 @@ func IsNoResponse(err error) bool {
 
 var errConnectionCut = errors.New("the connection was cut")
 
-// explainCut names the cause of errors, such as a bare EOF, that result from the
-// connection being closed during a request.
+// explainCut adds the likely cause to errors, such as a bare EOF, that occur
+// when the connection is closed during a request.
 func explainCut(err error) error {
 	cut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 	if !cut || errors.Is(err, errConnectionCut) {

@@ -81,7 +81,10 @@ func (p peerRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 	var proxy *api.Proxy
 	if p.intercepted {
 		leaf := resp.TLS.PeerCertificates[0] // a completed handshake has a certificate
-		proxy = &api.Proxy{Issuer: api.Truncate(api.Printable(leaf.Issuer.String()), 255), SHA256: string(seal.PinOf(leaf))}
+		proxy = &api.Proxy{
+			Issuer: api.Truncate(api.Printable(leaf.Issuer.String()), 255),
+			SHA256: string(seal.PinOf(leaf)),
+		}
 	}
 	p.link.mu.Lock()
 	defer p.link.mu.Unlock()

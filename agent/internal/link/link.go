@@ -58,7 +58,7 @@ type Link struct {
 
 	mu            sync.Mutex
 	client        *client.Client
-	transport     transports
+	transports    transports
 	conns         *connTracker // connections of the current transports
 	retired       transports   // used with the previous certificate
 	pins          []seal.Pin
@@ -94,7 +94,8 @@ func (l *Link) SetCertificate(certificate *tls.Certificate, pins ...seal.Pin) {
 	http1, http1Transports := l.newRoundTripper(conns, config, certificate, pins, true)
 	l.mu.Lock()
 	cancelStreams := l.cancelStreams
-	l.retired, l.transport = l.transport, append(defaultTransports, http1Transports...)
+	l.retired = l.transports
+	l.transports = append(defaultTransports, http1Transports...)
 	l.conns, l.pins, l.certificate = conns, pins, certificate
 	l.client = client.New(l.cfg.Server, protocolSwitch{l, negotiated, http1}, l.cfg.header())
 	l.streamCtx, l.cancelStreams = context.WithCancel(context.Background())

@@ -45,7 +45,8 @@ func TestClampOffset(t *testing.T) {
 		{300 * time.Millisecond, 0, 300 * time.Millisecond},
 	} {
 		l.offset = c.known
-		if l.clampOffset(now.Add(c.signed), sent); l.offset != c.want {
+		l.clampOffset(now.Add(c.signed), sent)
+		if l.offset != c.want {
 			t.Errorf("offset %v, response signed at %v: new offset = %v, want %v", c.known, c.signed, l.offset, c.want)
 		}
 	}

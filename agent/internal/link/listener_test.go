@@ -197,7 +197,8 @@ func TestIntermediaryResponses(t *testing.T) {
 		},
 		"truncated problem document": {page(403, "application/problem+json", `{"code": "node_rev`), "status 403", 0},
 		"brotli": {
-			page(200, "text/event-stream", "\x0b\x02\x80", "Content-Encoding", "br"), "status 200, text/event-stream", 0,
+			page(200, "text/event-stream", "\x0b\x02\x80", "Content-Encoding", "br"),
+			"status 200, text/event-stream", 0,
 		},
 		"slow page":    {endlessPage(time.Second, "text/html", "<p>"), "status 200, text/html", 0},
 		"endless page": {endlessPage(0, "text/html", "<p>"), "status 200, text/html", 0},
@@ -205,9 +206,9 @@ func TestIntermediaryResponses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := listen(t, c.handler)
-			w, ok := errors.AsType[*client.IntermediaryError](a.err)
-			if a.opened || !ok || len(a.events) != 0 || w.RetryAfter != c.retryAfter ||
-				!strings.Contains(w.Error(), c.message) || a.elapsed > time.Minute {
+			proxyErr, ok := errors.AsType[*client.IntermediaryError](a.err)
+			if a.opened || !ok || len(a.events) != 0 || proxyErr.RetryAfter != c.retryAfter ||
+				!strings.Contains(proxyErr.Error(), c.message) || a.elapsed > time.Minute {
 				t.Errorf("got %+v, want an IntermediaryError containing %q", a, c.message)
 			}
 		})
@@ -285,7 +286,10 @@ func TestCancel(t *testing.T) {
 			handler: func(w http.ResponseWriter, r *http.Request) { stream(w, cursorsEvent); <-r.Context().Done() },
 		},
 		"within an event": {
-			handler: func(w http.ResponseWriter, r *http.Request) { stream(w, cursorsEvent, "data: "); <-r.Context().Done() },
+			handler: func(w http.ResponseWriter, r *http.Request) {
+				stream(w, cursorsEvent, "data: ")
+				<-r.Context().Done()
+			},
 		},
 		"error page": {handler: endlessPage(time.Minute, "text/html", "<p>")},
 	} {
@@ -309,7 +313,8 @@ func TestCancel(t *testing.T) {
 	}
 }
 
-// Uses real sockets and streams that end in several different ways.
+// Listen leaves no goroutines behind, however the stream ends. This test uses
+// real sockets.
 func TestListenDoesNotLeakGoroutines(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

@@ -27,13 +27,14 @@ func (l *Link) Probe(ctx context.Context) (result ProbeResult, err error) {
 	l.mu.Lock()
 	conns, pins, server := l.conns, l.pins, l.cfg.Server
 	l.mu.Unlock()
-	transport := l.cfg.transport(conns,
-		&tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}, l.http1.Load())
+	config := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}
+	transport := l.cfg.transport(conns, config, l.http1.Load())
 	defer transport.CloseIdleConnections()
 	rt := responseRecorder{l.wrap(transport), &result}
 	nonce := rand.Text()
 	result.SentAt = l.cfg.Clock()
-	envelope, err := client.Call(ctx, client.New(server, rt, l.cfg.header()), api.GetTrust, api.TrustRequest{Nonce: nonce})
+	c := client.New(server, rt, l.cfg.header())
+	envelope, err := client.Call(ctx, c, api.GetTrust, api.TrustRequest{Nonce: nonce})
 	if err != nil {
 		return result, err
 	}

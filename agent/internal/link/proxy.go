@@ -24,7 +24,7 @@ type ProxyConfig struct {
 	proxy           *url.URL // nil for direct connections
 	credentialsFile string   // optional; contains USER:PASSWORD and is reread for each request
 	noProxy         []noProxyRule
-	proxyLoopback   bool // true if the proxy was set explicitly by a flag
+	proxyLoopback   bool // also proxy loopback addresses; true if a flag set the proxy
 }
 
 // Direct returns a configuration without a proxy. The reason appears in
@@ -54,12 +54,12 @@ func (p *ProxyConfig) SetNoProxy(list string) (errs []error) {
 		if entry = strings.TrimSpace(entry); entry == "" {
 			continue
 		}
-		e, err := parseNoProxyRule(entry)
+		rule, err := parseNoProxyRule(entry)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("invalid entry %q: %w", entry, err))
 			continue
 		}
-		p.noProxy = append(p.noProxy, e)
+		p.noProxy = append(p.noProxy, rule)
 	}
 	return errs
 }
@@ -70,7 +70,8 @@ func parseProxy(text string) (*url.URL, error) {
 	}
 	lower, _, _ := strings.Cut(strings.ToLower(text), "?")
 	if strings.HasPrefix(lower, "pac+") || strings.HasSuffix(lower, ".pac") || strings.HasSuffix(lower, "/wpad.dat") {
-		return nil, errors.New("PAC files are not supported; specify the proxy that the file selects for the server's address")
+		return nil, errors.New("PAC files are not supported; " +
+			"specify the proxy that the file selects for the server's address")
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
@@ -154,9 +155,9 @@ func (p *ProxyConfig) bypassReason(target *url.URL) string {
 	if !p.proxyLoopback && (host == "localhost" || err == nil && address.IsLoopback()) {
 		return host + " is a loopback address"
 	}
-	for _, e := range p.noProxy {
-		if e.matches(host, port, address) {
-			return fmt.Sprintf("%q matches %s", e.text, host)
+	for _, rule := range p.noProxy {
+		if rule.matches(host, port, address) {
+			return fmt.Sprintf("%q matches %s", rule.text, host)
 		}
 	}
 	return ""
@@ -248,8 +249,9 @@ func (e *ProxyError) Error() string {
 const (
 	remedyCredentials    = "authentication required: put USER:PASSWORD into a file and pass it with --proxy-credentials"
 	remedyBadCredentials = "incorrect user name or password"
-	remedyAllowConnect   = "configure the proxy to allow CONNECT to that address and port, or run the server on port 443"
-	remedyUnreachable    = "check that the server is running and that the proxy can reach it; " +
+	remedyAllowConnect   = "configure the proxy to allow CONNECT to that address and port, " +
+		"or run the server on port 443"
+	remedyUnreachable = "check that the server is running and that the proxy can reach it; " +
 		"to connect directly, add the address to NO_PROXY"
 )
 

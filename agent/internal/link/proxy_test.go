@@ -59,8 +59,8 @@ func TestNoProxyMatchesHTTPProxy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if errs := p.SetNoProxy(entry); len(errs) > 0 != invalid {
-			t.Errorf("SetNoProxy(%q) = %v", entry, errs)
+		if errs := p.SetNoProxy(entry); (len(errs) > 0) != invalid {
+			t.Errorf("SetNoProxy(%q) = %v, want error = %t", entry, errs, invalid)
 			continue
 		}
 		reference := (&httpproxy.Config{HTTPSProxy: "http://px:3128", NoProxy: entry}).ProxyFunc()
@@ -71,7 +71,8 @@ func TestNoProxyMatchesHTTPProxy(t *testing.T) {
 			}
 			want, err := reference(target)
 			gotURL, urlErr := p.proxyURL(&http.Request{URL: target})
-			if got := p.Proxied(server); errors.Join(err, urlErr) != nil || got != (want != nil) || got != (gotURL != nil) {
+			got := p.Proxied(server)
+			if errors.Join(err, urlErr) != nil || got != (want != nil) || got != (gotURL != nil) {
 				t.Errorf("NO_PROXY=%q, %s: Describe() = %q, proxyURL() = %v, want %v (errors: %v, %v)",
 					entry, server, p.Describe(server), gotURL, want, urlErr, err)
 			}
@@ -107,8 +108,8 @@ func TestProxyURLs(t *testing.T) {
 		p, err := NewProxyConfig("HTTPS_PROXY", text, "")
 		if err != nil {
 			message := err.Error()
-			if !strings.HasPrefix(message, "HTTPS_PROXY: ") ||
-				strings.Contains(message, "secret") || strings.Contains(want, "://") || !strings.Contains(message, want) {
+			if !strings.HasPrefix(message, "HTTPS_PROXY: ") || strings.Contains(message, "secret") ||
+				strings.Contains(want, "://") || !strings.Contains(message, want) {
 				t.Errorf("%s: error = %v, want %q and no password", text, err, want)
 			}
 			continue
@@ -144,8 +145,8 @@ func TestProxyCredentials(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		if got, err := p.proxyURL(&http.Request{URL: &url.URL{Scheme: "https", Host: "localhost"}}); err != nil ||
-			got.User.String() != want {
+		got, err := p.proxyURL(&http.Request{URL: &url.URL{Scheme: "https", Host: "localhost"}})
+		if err != nil || got.User.String() != want {
 			t.Errorf("%q: got %v, %v; want credentials %q", text, got, err, want)
 		}
 	}
@@ -167,9 +168,10 @@ func TestConnectErrorsIncludeRemedy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		resp := &http.Response{StatusCode: code, Status: c.status, Header: http.Header{"Proxy-Authenticate": {c.scheme}}}
-		if err := checkConnectResponse(context.Background(), nil, req, resp); err == nil ||
-			!strings.Contains(err.Error(), c.message) || !strings.Contains(err.Error(), c.status) {
+		header := http.Header{"Proxy-Authenticate": {c.scheme}}
+		resp := &http.Response{StatusCode: code, Status: c.status, Header: header}
+		err = checkConnectResponse(context.Background(), nil, req, resp)
+		if err == nil || !strings.Contains(err.Error(), c.message) || !strings.Contains(err.Error(), c.status) {
 			t.Errorf("%+v: error = %v, want it to contain the status and message", c, err)
 		}
 	}

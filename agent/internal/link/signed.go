@@ -33,9 +33,10 @@ type signingTransport struct {
 // maxResends is enough to get past every stale connection in the idle pool.
 const maxResends = http.DefaultMaxIdleConnsPerHost
 
-// RoundTrip signs each attempt separately. It retries where net/http would have,
-// and once more if the server rejects the signature as replayed or badly timed.
-// That rejection carries the server's time, which the new signature uses.
+// RoundTrip signs each attempt separately. It retries whenever net/http would,
+// and once more if the server rejects the signature as a replay or because of
+// its timestamp. That rejection carries the server's time, which the new
+// signature uses.
 func (s signingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resends, rejected := 0, false
 	for body := r.Body; ; {
@@ -80,8 +81,8 @@ func (s signingTransport) signAndSend(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// decompress undoes gzip compression that a proxy applied unasked. The
-// signature covers the bytes that the server sent.
+// decompress undoes gzip compression added by a proxy, because the signature
+// covers the bytes that the server sent.
 func decompress(resp *http.Response) {
 	if resp.Header.Get("Content-Encoding") == "gzip" {
 		resp.Header.Del("Content-Encoding")
@@ -136,7 +137,9 @@ func (l *Link) clampOffset(signed, sent time.Time) {
 	now := l.cfg.Clock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.offset, l.offsetKnown = min(max(l.offset, signed.Sub(now)), signed.Add(time.Second).Sub(sent)), true
+	lower, upper := signed.Sub(now), signed.Add(time.Second).Sub(sent)
+	l.offset = min(max(l.offset, lower), upper)
+	l.offsetKnown = true
 }
 
 // sealingTransport encrypts a join request to the server so that a

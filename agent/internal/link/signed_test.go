@@ -18,8 +18,8 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// A proxy that cuts a request on a reused connection must not see the same
-// signature twice, and the error must name the cut connection.
+// If a proxy closes a reused connection during a request, the retry must have a
+// new signature and the error must report the lost connection.
 func TestEveryAttemptHasNewSignature(t *testing.T) {
 	for _, protocol := range []string{"HTTP/1.1", "HTTP/2"} {
 		t.Run(protocol, func(t *testing.T) {

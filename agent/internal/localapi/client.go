@@ -12,7 +12,8 @@ import (
 )
 
 // ErrAgentUnavailable is returned when no agent responds on the local socket.
-var ErrAgentUnavailable = errors.New("cannot reach the local agent; is `beckon-agent run` running with the same --state?")
+var ErrAgentUnavailable = errors.New(
+	"cannot reach the local agent; is `beckon-agent run` running with the same --state?")
 
 // Call sends req to the local agent. It returns an [*api.Error] if the agent
 // rejects the request and [ErrAgentUnavailable] if no agent responds.

@@ -42,14 +42,14 @@ var (
 func serve(t *testing.T, dir localapi.PublicDir) (stop func()) {
 	t.Helper()
 	s := localapi.NewServer(dir, slog.New(slog.DiscardHandler))
-	localapi.Handle(s, greet, func(ctx context.Context, q greetRequest) (greetResponse, error) {
-		switch q.Name {
+	localapi.Handle(s, greet, func(ctx context.Context, req greetRequest) (greetResponse, error) {
+		switch req.Name {
 		case "nobody":
 			return greetResponse{}, api.Errorf(api.NotFound, "no such name")
 		case "failure":
 			return greetResponse{}, errors.New("internal error containing secrets")
 		}
-		return greetResponse{"hello " + q.Name, localapi.CallerUID(ctx)}, nil
+		return greetResponse{"hello " + req.Name, localapi.CallerUID(ctx)}, nil
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

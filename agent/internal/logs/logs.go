@@ -104,7 +104,10 @@ func (s *Service) SetLeases(ctx context.Context, listed []api.LogLease) {
 
 func (s *Service) start(ctx context.Context, spec api.LogLease, now time.Time, ttl time.Duration) *lease {
 	ctx, stop := context.WithCancel(ctx)
-	l := &lease{LogLease: spec, Service: s, startedAt: now, stop: stop, expiry: time.AfterFunc(ttl, stop), seq: spec.Seq}
+	l := &lease{
+		LogLease: spec, Service: s, startedAt: now, stop: stop,
+		expiry: time.AfterFunc(ttl, stop), seq: spec.Seq,
+	}
 	l.batchLimit.Store(maxBatchBytes)
 	s.wg.Go(func() {
 		defer stop()

@@ -51,8 +51,10 @@ func newFixture(t *testing.T) *fixture {
 	f.Service = logs.New(logs.Config{
 		Apps:    f,
 		Sources: map[api.Runtime]logs.Source{api.RuntimeDocker: f},
-		Server:  f, Retry: f,
-		Clock: func() time.Time { return time.Now().Add(f.skew) }, Log: slog.New(slog.DiscardHandler),
+		Server:  f,
+		Retry:   f,
+		Clock:   func() time.Time { return time.Now().Add(f.skew) },
+		Log:     slog.New(slog.DiscardHandler),
 	})
 	return f
 }
@@ -252,7 +254,8 @@ func TestHistoryIsBatched(t *testing.T) {
 		synctest.Wait()
 		posts, lines := len(f.posts), 0
 		for i, p := range f.posts {
-			if lines += len(p.Lines); p.Seq != int64(i+1) || p.ID != "log_1" {
+			lines += len(p.Lines)
+			if p.Seq != int64(i+1) || p.ID != "log_1" {
 				t.Errorf("request %d has unexpected ID %s or sequence number %d", i, p.ID, p.Seq)
 			}
 		}
@@ -269,8 +272,8 @@ func TestHistoryIsBatched(t *testing.T) {
 	})
 }
 
-// The log of a stopped instance is reopened after its last line when the
-// instance restarts. An unreadable log is tried only once.
+// When a stopped instance restarts, streaming resumes after the last line sent.
+// Read errors are retried unless the log driver does not support reading.
 func TestFollowAcrossRestarts(t *testing.T) {
 	withFixture(t, func(ctx context.Context, f *fixture) {
 		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", true)})
@@ -287,7 +290,9 @@ func TestFollowAcrossRestarts(t *testing.T) {
 		}
 		restartedAt := time.Now()
 		f.locked(func() {
-			f.instances[0].Instance = &api.RunningInstance{ID: "c1", Runtime: api.RuntimeDocker, StartedAt: &restartedAt}
+			f.instances[0].Instance = &api.RunningInstance{
+				ID: "c1", Runtime: api.RuntimeDocker, StartedAt: &restartedAt,
+			}
 		})
 		time.Sleep(3 * time.Second)
 		f.write("two")
@@ -320,7 +325,8 @@ func TestBatchesAreHalvedOn413(t *testing.T) {
 	withFixture(t, func(ctx context.Context, f *fixture) {
 		f.bodyLimit = 32 << 10
 		for i := range 1000 {
-			f.lines = append(f.lines, api.LogLine{At: f.startedAt.Add(time.Duration(i)), Line: strings.Repeat("x", 1000)})
+			at := f.startedAt.Add(time.Duration(i))
+			f.lines = append(f.lines, api.LogLine{At: at, Line: strings.Repeat("x", 1000)})
 		}
 		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", false)})
 		f.Wait()

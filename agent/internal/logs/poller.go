@@ -20,7 +20,7 @@ type LeasePoller struct {
 	wakeup   loop.Signal
 
 	throttle loop.Throttle // applies to fetches that find no change
-	cursor   atomic.Int64  // of the last fetch
+	cursor   atomic.Int64  // cursor of the last fetch
 }
 
 // NewLeasePoller returns a LeasePoller that fetches at least once per interval.

@@ -73,7 +73,7 @@ func (r *Runner) nextRecovery() <-chan struct{} {
 func (r *Runner) run(ctx context.Context, name string, wakeup Signal, step Step, primary bool) error {
 	jitter, log := r.jitter.Fork(name), r.log.With("loop", name)
 	for failures := 0; ctx.Err() == nil; {
-		recovered := r.nextRecovery() // before the step, so that none is missed
+		recovered := r.nextRecovery() // subscribe first to catch a recovery during the step
 		delay, err := step(ctx)
 		if ctx.Err() != nil {
 			break

@@ -135,7 +135,8 @@ func (s *supervisor) launch(cmd *exec.Cmd) error {
 		return err
 	}
 	retry := &exec.Cmd{
-		Path: cmd.Path, Args: cmd.Args, Env: cmd.Env, Stdout: cmd.Stdout, Stderr: cmd.Stderr, SysProcAttr: cmd.SysProcAttr,
+		Path: cmd.Path, Args: cmd.Args, Env: cmd.Env,
+		Stdout: cmd.Stdout, Stderr: cmd.Stderr, SysProcAttr: cmd.SysProcAttr,
 	}
 	s.limiter.release(retry.SysProcAttr)
 	if retryErr := retry.Start(); retryErr != nil {

@@ -150,7 +150,8 @@ func (d *Driver) List(app string) (found []Process, err error) {
 			continue // removed since it was listed
 		}
 		if err != nil { // still list the other instances
-			d.log.Error("cannot read instance; redeploy its app and remove the directory", "dir", string(inst), "err", err)
+			d.log.Error("cannot read instance; redeploy its app and remove the directory",
+				"dir", string(inst), "err", err)
 			continue
 		}
 		found = append(found, p)
@@ -257,7 +258,8 @@ func (d *Driver) account() (account, error) {
 	}
 	u, err := user.Lookup(d.user)
 	if err != nil {
-		return account{}, fmt.Errorf("user %s is required to run apps but does not exist (fix: useradd --system %[1]s)", d.user)
+		return account{}, fmt.Errorf(
+			"user %s is required to run apps but does not exist (fix: useradd --system %[1]s)", d.user)
 	}
 	uid, uidErr := strconv.Atoi(u.Uid)
 	gid, gidErr := strconv.Atoi(u.Gid)

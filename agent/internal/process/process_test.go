@@ -76,16 +76,16 @@ func TestPartialWriteLosesOneLine(t *testing.T) {
 func TestShouldRun(t *testing.T) {
 	ok, bad := &Exit{}, &Exit{Code: 1}
 	for _, c := range []struct {
-		w    desiredState
-		s    state
-		want bool
+		desired  desiredState
+		observed state
+		want     bool
 	}{
 		{desiredState{}, state{Phase: phaseRunning}, false},
 		{desiredState{Stopped: true, Restart: Always}, state{Phase: phaseStopped}, false},
 		{desiredState{Up: true, Restart: Never}, state{Phase: phaseRunning}, false},
 		{desiredState{Up: true, Restart: Always}, state{Phase: phaseRunning}, true},
 		{desiredState{Up: true, Restart: Always}, state{Phase: phaseExited, Exit: ok}, true},
-		{desiredState{Up: true, Restart: Always}, state{Phase: phaseStopped, Exit: ok}, true}, // stopped by a system shutdown
+		{desiredState{Up: true, Restart: Always}, state{Phase: phaseStopped, Exit: ok}, true}, // system shutdown
 		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseBackoff, Exit: bad}, true},
 		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: ok}, false},
 		{desiredState{Up: true, Restart: OnFailure}, state{Phase: phaseExited, Exit: bad, ConsecutiveExits: 1}, true},
@@ -96,8 +96,8 @@ func TestShouldRun(t *testing.T) {
 			true,
 		},
 	} {
-		if got := shouldRun(c.w, c.s); got != c.want {
-			t.Errorf("shouldRun(%+v, %+v) = %t, want %t", c.w, c.s, got, c.want)
+		if got := shouldRun(c.desired, c.observed); got != c.want {
+			t.Errorf("shouldRun(%+v, %+v) = %t, want %t", c.desired, c.observed, got, c.want)
 		}
 	}
 }
@@ -177,8 +177,8 @@ func TestSupervisorLockIsExclusive(t *testing.T) {
 	if _, err := inst.acquireLock(50 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "acquire lock") {
 		t.Errorf("second acquireLock() = %v, want a lock error", err)
 	}
-	if err := inst.adoptLock(os.Stdin); err == nil ||
-		!strings.Contains(err.Error(), "only the agent starts supervisors") {
+	err = inst.adoptLock(os.Stdin)
+	if err == nil || !strings.Contains(err.Error(), "only the agent starts supervisors") {
 		t.Errorf("adoptLock(wrong file) = %v, want it rejected", err)
 	}
 	if err := inst.adoptLock(lock); err != nil {
@@ -198,7 +198,11 @@ func TestSupervisorLockIsExclusive(t *testing.T) {
 func TestCreateRejectsUnsafeNames(t *testing.T) {
 	d := New(Config{Dir: t.TempDir()})
 	for _, s := range []Spec{
-		{App: "..", ID: "x"}, {App: "a", ID: "../x"}, {App: "", ID: "x"}, {App: "a/b", ID: "x"}, {App: ".new-1", ID: "x"},
+		{App: "..", ID: "x"},
+		{App: "a", ID: "../x"},
+		{App: "", ID: "x"},
+		{App: "a/b", ID: "x"},
+		{App: ".new-1", ID: "x"},
 	} {
 		if err := d.Create(t.Context(), s, nil); err == nil {
 			t.Errorf("Create(%+v) succeeded, want an error", s)

@@ -196,9 +196,8 @@ func (d *Driver) Stop(ctx context.Context, id string) error {
 
 // stop marks an instance as stopped and terminates it.
 func (d *Driver) stop(ctx context.Context, inst instanceDir, sig syscall.Signal) error {
-	if err := d.updateDesired(inst, func(desired *desiredState) {
-		desired.Up, desired.Stopped = false, true
-	}); err != nil {
+	markStopped := func(desired *desiredState) { desired.Up, desired.Stopped = false, true }
+	if err := d.updateDesired(inst, markStopped); err != nil {
 		return err
 	}
 	return d.terminate(ctx, inst, sig)
@@ -251,7 +250,8 @@ func (d *Driver) updateDesired(inst instanceDir, update func(*desiredState)) err
 	defer d.mu.Unlock()
 	desired, _, err := inst.loadStates()
 	before := desired
-	if update(&desired); desired == before && err == nil {
+	update(&desired)
+	if desired == before && err == nil {
 		return nil
 	}
 	if err := save(inst, desiredFile, desired); err != nil {

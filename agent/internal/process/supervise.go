@@ -63,19 +63,20 @@ func (dir instanceDir) newSupervisor(signals <-chan os.Signal, log *slog.Logger)
 	if s.spec, err = load[spec](dir, specFile); err != nil {
 		return nil, fmt.Errorf("read spec: %w", err)
 	}
-	before := state{}
-	if s.desired, before, err = dir.loadStates(); err != nil {
+	var prev state
+	if s.desired, prev, err = dir.loadStates(); err != nil {
 		log.Error("instance state is corrupt", "err", err)
 	}
 	if err := os.Chdir(dir.path(rootDir)); err != nil { // see supervisor.command
 		return nil, fmt.Errorf("change to instance directory: %w", err)
 	}
-	s.state = state{RunID: s.desired.RunID, StartedAt: before.StartedAt}
+	s.state = state{RunID: s.desired.RunID, StartedAt: prev.StartedAt}
 	if s.desired.Recovered {
-		s.state.Restarts, s.state.ConsecutiveExits, s.state.StartError = before.Restarts+
-			1, before.ConsecutiveExits, before.StartError
-		if before.Phase != phaseRunning { // otherwise the last exit is unknown
-			s.state.Exit = before.Exit
+		s.state.Restarts = prev.Restarts + 1
+		s.state.ConsecutiveExits = prev.ConsecutiveExits
+		s.state.StartError = prev.StartError
+		if prev.Phase != phaseRunning { // otherwise the last exit is unknown
+			s.state.Exit = prev.Exit
 		}
 	}
 	return s, nil
@@ -157,34 +158,37 @@ func (s *supervisor) waitBackoff() (stopRequested bool) {
 // runOnce starts the child and waits for it to exit. It reports whether a stop
 // was requested.
 func (s *supervisor) runOnce() (stopRequested bool) {
-	p, err := s.start()
+	c, err := s.start()
 	if err != nil {
 		s.state.StartError, s.state.Exit, s.state.PID = err.Error(), nil, 0
 		return false
 	}
 	now := time.Now().UTC()
-	s.state.Phase, s.state.PID, s.state.StartedAt, s.state.StartError = phaseRunning, p.cmd.Process.Pid, &now, ""
+	s.state.Phase = phaseRunning
+	s.state.PID = c.cmd.Process.Pid
+	s.state.StartedAt = &now
+	s.state.StartError = ""
 	s.save()
 	ticker := time.NewTicker(10 * time.Second)
 	defer ticker.Stop()
 	for done := false; !done; {
 		select {
-		case <-p.done:
+		case <-c.done:
 			done = true
 		case <-s.signals:
 			stopRequested = true
-			p.terminate(stopTimeout)
+			c.terminate(stopTimeout)
 		case <-ticker.C:
 			if s.removed() {
 				stopRequested = true
-				p.terminate(stopTimeout)
+				c.terminate(stopTimeout)
 			} else if s.dirty { // disk space may have been freed
 				s.save()
 			}
 		}
 	}
-	p.cleanup(s.inst.id(), s.log)
-	s.state.Exit, s.state.PID = p.exit(s.limiter.oomKilled()), 0
+	c.cleanup(s.inst.id(), s.log)
+	s.state.Exit, s.state.PID = c.exit(s.limiter.oomKilled()), 0
 	return stopRequested
 }
 

@@ -108,8 +108,8 @@ func TestRead(t *testing.T) {
 		}
 	}
 	errStop := errors.New("stop")
-	if err := d.Read(t.Context(), "dep_1", time.Time{}, -1,
-		func(api.LogLine) error { return errStop }); !errors.Is(err, errStop) {
+	err = d.Read(t.Context(), "dep_1", time.Time{}, -1, func(api.LogLine) error { return errStop })
+	if !errors.Is(err, errStop) {
 		t.Errorf("Read() = %v, want the callback's error", err)
 	}
 	if err := d.Read(t.Context(), "dep_2", time.Time{}, -1, nil); err == nil {
@@ -122,9 +122,8 @@ func TestTailerHandlesDeletedLog(t *testing.T) {
 	dir := t.TempDir()
 	next := func(tr *tailer, want int) {
 		t.Helper()
-		if lines, err := tr.next(func(oldest Line, _ int) bool {
-			return oldest.Seq <= tr.seq+1
-		}); err != nil || len(lines) != want {
+		lines, err := tr.next(func(oldest Line, _ int) bool { return oldest.Seq <= tr.seq+1 })
+		if err != nil || len(lines) != want {
 			t.Errorf("next() = %+v, %v; want %d lines", lines, err, want)
 		}
 	}

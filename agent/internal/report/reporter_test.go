@@ -17,7 +17,7 @@ import (
 // limitingProxy accepts reports of up to limit bytes and responds 413 to larger ones.
 type limitingProxy struct {
 	limit int64
-	kinds []string // of the events accepted
+	kinds []string // kinds of the accepted events
 }
 
 func (p *limitingProxy) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -38,8 +38,8 @@ func (p *limitingProxy) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// An item that exceeds a proxy's body limit is reported once, does not block the
-// other items, and is delivered when the limit is raised.
+// An item that exceeds a proxy's body limit causes one request_too_large event,
+// does not block the other items, and is delivered when the limit is raised.
 func TestSendSplitsOn413(t *testing.T) {
 	proxy := &limitingProxy{limit: 1000}
 	l := link.New(link.Config{

@@ -6,8 +6,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// maxDeployments is the number of deployments in one report. Together with
-// maxEvents it keeps a report below api.MaxBody.
+// maxDeployments is the maximum number of deployments in one report. Together
+// with maxEvents it keeps a report below api.MaxBody.
 const maxDeployments = 100
 
 func itemCount(r api.Report) int {

@@ -16,9 +16,7 @@ func TestEnvironment(t *testing.T) {
 		{Values: map[string]string{"PASSWORD": "a=b\n'\"$X\\", "EMPTY": ""}},
 	})
 	slices.Sort(got)
-	want := []string{
-		"EMPTY=", "PASS=own", "PASSWORD=a=b\n'\"$X\\", "PATH=/bin", "USER=db", "odd",
-	}
+	want := []string{"EMPTY=", "PASS=own", "PASSWORD=a=b\n'\"$X\\", "PATH=/bin", "USER=db", "odd"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}

@@ -101,7 +101,8 @@ func (s *Service) Read(ctx context.Context, req ReadRequest) (res api.SecretSets
 	for _, name := range req.Sets {
 		set, denied := findSet(stored.Sets, name, uid)
 		if denied != nil {
-			err = errors.Join(err, denied, s.record(denialsOutbox, api.SecretRead{Set: name, Denied: true}, uid, req.Command))
+			read := api.SecretRead{Set: name, Denied: true}
+			err = errors.Join(err, denied, s.record(denialsOutbox, read, uid, req.Command))
 		}
 		res.Sets = append(res.Sets, set)
 	}
@@ -109,7 +110,8 @@ func (s *Service) Read(ctx context.Context, req ReadRequest) (res api.SecretSets
 		return api.SecretSets{}, err
 	}
 	for _, set := range res.Sets {
-		if err := s.record(readsOutbox, api.SecretRead{Set: set.Name, Version: set.Version}, uid, req.Command); err != nil {
+		read := api.SecretRead{Set: set.Name, Version: set.Version}
+		if err := s.record(readsOutbox, read, uid, req.Command); err != nil {
 			return api.SecretSets{}, err
 		}
 	}

@@ -71,9 +71,8 @@ func (id *Identity) validate() (err error) {
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(trusted.CAs, func(ca *x509.Certificate) bool {
-		return id.leaf.CheckSignatureFrom(ca) == nil
-	}) {
+	isIssuer := func(ca *x509.Certificate) bool { return id.leaf.CheckSignatureFrom(ca) == nil }
+	if !slices.ContainsFunc(trusted.CAs, isIssuer) {
 		return errors.New("certificate was not issued by a trusted CA")
 	}
 	id.trust = trusted

@@ -126,9 +126,10 @@ func TestOpenUsesPreviousKey(t *testing.T) {
 	f.reopen()
 	id, err := f.Identity()
 	f.must(err)
-	for i, opens := range []bool{false, true, true} {
-		if text, err := id.Open(info, sealed[i]); (string(text) == "secret") != opens || (err == nil) != opens {
-			t.Errorf("%d renewals ago: %q, %v", 2-i, text, err)
+	for i, wantOK := range []bool{false, true, true} {
+		text, err := id.Open(info, sealed[i])
+		if (string(text) == "secret") != wantOK || (err == nil) != wantOK {
+			t.Errorf("key from %d renewals ago: Open() = %q, %v; want success = %t", 2-i, text, err, wantOK)
 		}
 	}
 	if _, err := id.Open(seal.Info("there"), sealed[2]); !errors.Is(err, api.Invalid) {
@@ -216,8 +217,9 @@ func TestInvalidJoinKeyIsReplaced(t *testing.T) {
 	first, err := f.JoinKey("bkn_join_a")
 	f.must(err)
 	for name, text := range map[string]string{
-		"no PEM": "key", "no key": "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n",
-		"ECDSA": string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})),
+		"not PEM":       "key",
+		"malformed key": "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n",
+		"ECDSA":         string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})),
 	} {
 		f.must(editFile(f.Path("pending-join.json"), func(data []byte) []byte {
 			i := strings.Index(string(data), `"token_sha256"`)
@@ -240,7 +242,7 @@ func TestCompleteJoinClearsRevocation(t *testing.T) {
 	f.reopen()
 	revoked, err := f.Revocation()
 	if err != nil || revoked == nil || revoked.NodeID != "node_1" || !revoked.At.Equal(testTime) {
-		t.Fatalf("after a restart: %+v, %v", revoked, err)
+		t.Fatalf("Revocation() after a restart = %+v, %v; want the marker for node_1", revoked, err)
 	}
 	key, err := f.JoinKey("bkn_join_a")
 	f.must(err)

@@ -25,10 +25,12 @@ const (
 var corruptions = map[string]func(path string) error{
 	"empty":     func(path string) error { return os.Truncate(path, 0) },
 	"truncated": func(path string) error { return editFile(path, func(b []byte) []byte { return b[:len(b)/2] }) },
-	"NULs":      func(path string) error { return editFile(path, func(b []byte) []byte { return make([]byte, len(b)) }) },
-	"not JSON":  func(path string) error { return editFile(path, func([]byte) []byte { return []byte("identity\n") }) },
-	"null":      func(path string) error { return editFile(path, func([]byte) []byte { return []byte("null") }) },
-	"{}":        func(path string) error { return editFile(path, func([]byte) []byte { return []byte("{}") }) },
+	"NULs": func(path string) error {
+		return editFile(path, func(b []byte) []byte { return make([]byte, len(b)) })
+	},
+	"not JSON": func(path string) error { return editFile(path, func([]byte) []byte { return []byte("identity\n") }) },
+	"null":     func(path string) error { return editFile(path, func([]byte) []byte { return []byte("null") }) },
+	"{}":       func(path string) error { return editFile(path, func([]byte) []byte { return []byte("{}") }) },
 	"directory": func(path string) error {
 		return errors.Join(os.Remove(path), os.MkdirAll(filepath.Join(path, "not", "empty"), 0o700))
 	},
@@ -61,7 +63,7 @@ func TestCorruptIdentityFallsBackToOlderGeneration(t *testing.T) {
 			if err != nil || !strings.Contains(f.log.String(), secondFile+corruptSuffix) {
 				t.Errorf("file was not quarantined and logged: %v\n%s", err, f.log)
 			}
-			f.wantIdentity(first) // a second read agrees
+			f.wantIdentity(first) // a second read returns the same identity
 			third := a.identity("node_1")
 			f.must(f.SaveIdentity(third))
 			f.wantIdentity(third)
@@ -88,7 +90,9 @@ func TestAllGenerationsCorrupt(t *testing.T) {
 					t.Fatalf("Identity() = %+v, %v; want ErrCorrupt", id, err)
 				}
 				for _, want := range []string{
-					f.Path(secondFile + corruptSuffix), "restore a valid copy under its original name", "beckon-agent join",
+					f.Path(secondFile + corruptSuffix),
+					"restore a valid copy under its original name",
+					"beckon-agent join",
 				} {
 					if !strings.Contains(err.Error(), want) {
 						t.Errorf("missing %q in error: %v", want, err)
@@ -121,7 +125,7 @@ func TestIdentityIsNilBeforeJoin(t *testing.T) {
 	f := open(t)
 	f.must(os.WriteFile(f.Path("identity-000001.json.bak"), nil, 0o600))
 	f.must(os.WriteFile(f.Path("journal.db.corrupt-1"), nil, 0o600))
-	for name, dir := range map[string]*state.Dir{"agent": f.Dir, "reader": f.readOnly()} {
+	for name, dir := range map[string]*state.Dir{"read-write": f.Dir, "read-only": f.readOnly()} {
 		if id, err := dir.Identity(); id != nil || err != nil {
 			t.Errorf("%s: Identity() = %+v, %v; want nil, nil", name, id, err)
 		}
@@ -258,8 +262,8 @@ func TestReadOnlyDoesNotQuarantine(t *testing.T) {
 				t.Errorf("Identity() = %v, want ErrCorrupt naming the file", err)
 			}
 			before = strings.ReplaceAll(before, ".elsewhere", "")
-			after := strings.ReplaceAll(strings.ReplaceAll(fmt.Sprint(f.names()), firstFile+".elsewhere ", ""),
-				".elsewhere", "")
+			after := strings.ReplaceAll(fmt.Sprint(f.names()), firstFile+".elsewhere ", "")
+			after = strings.ReplaceAll(after, ".elsewhere", "")
 			if after != before {
 				t.Errorf("files changed from %s to %s", before, after)
 			}

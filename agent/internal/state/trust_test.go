@@ -20,7 +20,8 @@ func TestCARotation(t *testing.T) {
 	cross := old.sign(next.cert, old.cert, next.key.Public())
 	encode := func(all ...authority) (cas, signing []string) {
 		for _, a := range all {
-			cas, signing = append(cas, seal.EncodeCertificate(a.cert)), append(signing, seal.EncodeCertificate(a.signing))
+			cas = append(cas, seal.EncodeCertificate(a.cert))
+			signing = append(signing, seal.EncodeCertificate(a.signing))
 		}
 		return cas, signing
 	}
@@ -71,7 +72,7 @@ func TestCARotation(t *testing.T) {
 		"does not verify":     {id, old.trust("node_2", staged)},
 	} {
 		if got, err := c.id.WithTrust(c.e); err == nil || !strings.Contains(err.Error(), wantErr) {
-			t.Errorf("want %q, got %+v, %v", wantErr, got, err)
+			t.Errorf("WithTrust() = %+v, %v; want an error containing %q", got, err, wantErr)
 		}
 	}
 }

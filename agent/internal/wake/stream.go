@@ -17,7 +17,8 @@ import (
 const HandshakeTimeout = 8 * time.Second
 
 var (
-	errBuffered  = fmt.Errorf("handshake not completed within %v: a proxy may be buffering the stream", HandshakeTimeout)
+	errBuffered = fmt.Errorf(
+		"handshake not completed within %v: a proxy may be buffering the stream", HandshakeTimeout)
 	errReconnect = errors.New("received a reconnect event")
 )
 

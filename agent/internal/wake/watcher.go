@@ -120,7 +120,7 @@ func (w *Watcher) stream(ctx context.Context) (time.Duration, error) {
 	case errors.Is(err, link.ErrReconfigured):
 		w.http1Reason = "" // an opportunity to try HTTP/2 again
 		return 0, nil
-	case errors.Is(err, errReconnect) && !short: // an early one was forged or replayed by a proxy
+	case errors.Is(err, errReconnect) && !short: // an early reconnect event may be forged or replayed
 		if w.cfg.Link.ViaProxy() {
 			w.cfg.Link.Reconnect() // proxies may also limit the age of a connection
 		}

@@ -85,8 +85,8 @@ func (p *Program) Image(t testing.TB, changes ...string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("tar", "-C", dir,
-		"-cf", filepath.Join(dir, "image.tar"), "program").CombinedOutput(); err != nil {
+	tarball := filepath.Join(dir, "image.tar")
+	if out, err := exec.Command("tar", "-C", dir, "-cf", tarball, "program").CombinedOutput(); err != nil {
 		t.Fatalf("pack image: %v\n%s", err, out)
 	}
 	image := "beckon-test/" + strings.ToLower(rand.Text()) + ":1"
@@ -94,7 +94,7 @@ func (p *Program) Image(t testing.TB, changes ...string) string {
 	for _, change := range append([]string{`ENTRYPOINT ["/program"]`}, changes...) {
 		args = append(args, "--change", change)
 	}
-	CLI(t, append(args, filepath.Join(dir, "image.tar"), image)...)
+	CLI(t, append(args, tarball, image)...)
 	t.Cleanup(func() { CLI(t, "image", "rm", "--force", image) })
 	return image
 }
