@@ -37,7 +37,8 @@ var transitions = [][]string{
 		insertEvent + `'command_delivered', $2, 'app_bench', $1, '')`,
 	},
 	{
-		`UPDATE commands SET state = 'acked', acked_at = $3, acked_by = 'bench.1.one' WHERE id = $1 AND state = 'delivered'`,
+		`UPDATE commands SET state = 'acked', acked_at = $3, acked_by = 'bench.1.one' ` +
+			`WHERE id = $1 AND state = 'delivered'`,
 		insertEvent + `'command_acked', $2, 'app_bench', $1, '')`,
 	},
 	{

@@ -40,8 +40,7 @@ func BenchmarkQueue(b *testing.B) {
 	results.add(b,
 		result{
 			name: "command throughput", unit: "/s", metric: "commands/s", higherIsBetter: true,
-			baselineName: baselineName,
-			value:        beckon.perSecond(), baseline: baseline.perSecond(),
+			value: beckon.perSecond(), baseline: baseline.perSecond(), baselineName: baselineName,
 		},
 		result{
 			name: "CPU per command", unit: "µs", metric: "cpu-µs/command", baselineName: baselineName,

@@ -197,7 +197,7 @@ func cmdWaitExit(ts *testscript.TestScript, neg bool, args []string) {
 	p := lookupProcess(ts, args[0])
 	code, err := p.Wait(wait.Timeout)
 	if err != nil || strconv.Itoa(code) != args[1] {
-		ts.Fatalf("%s: exit code %d, want %s, %v\n%s", args[0], code, args[1], err, p.Stderr())
+		ts.Fatalf("%s: exit code = %d, want %s (error: %v)\n%s", args[0], code, args[1], err, p.Stderr())
 	}
 }
 
@@ -239,8 +239,8 @@ func cmdCapture(ts *testscript.TestScript, neg bool, args []string) {
 
 func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 0, "start-server")
-	p := launch(ts, "server", "beckon", "server", "--data", "srv", "--agent-listen",
-		ts.Getenv("AGENTS"), "--operator-listen", ts.Getenv("OPERATORS"))
+	p := launch(ts, "server", "beckon", "server", "--data", "srv",
+		"--agent-listen", ts.Getenv("AGENTS"), "--operator-listen", ts.Getenv("OPERATORS"))
 	cmdWaitMatch(ts, false, []string{"msg=serving", "server.err"})
 	if strings.Contains(p.Stdout(), "operator token") {
 		cmdCapture(ts, false, []string{"BECKON_TOKEN", `^operator token: (\S+)$`, "server.out"})
@@ -250,8 +250,8 @@ func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
 func cmdStartNode(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 1, "start-node NAME [FLAG...]")
 	// All nodes of a script run on the same machine.
-	ts.Check(ts.Exec("beckon",
-		append([]string{"token", "create", "--name", args[0], "--allow-machine-reuse", "--auto-approve"}, args[1:]...)...))
+	tokenArgs := []string{"token", "create", "--name", args[0], "--allow-machine-reuse", "--auto-approve"}
+	ts.Check(ts.Exec("beckon", append(tokenArgs, args[1:]...)...))
 	argv := strings.Fields(ts.ReadFile("stdout"))
 	launch(ts, args[0], argv[0], append(argv[1:], "--state", args[0]+".state")...)
 	cmdEventually(ts, false, []string{`presence: +online`, "beckon", "node", "show", args[0]})

@@ -65,12 +65,12 @@ func runConformance(t *testing.T, agent string, args ...string) {
 	requireCurlAgentTools(t)
 	dir, log := suite.BinDir(t), filepath.Join(t.TempDir(), "agent.log")
 	args = append([]string{"-o", "json", "--timeout", "5m", "--agent", "exec 2>>'" + log + "'; " + agent}, args...)
-	c := exec.CommandContext(t.Context(), filepath.Join(dir, "beckon-conformance"), args...)
-	c.Env = proc.Environ("PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"),
+	cmd := exec.CommandContext(t.Context(), filepath.Join(dir, "beckon-conformance"), args...)
+	cmd.Env = proc.Environ("PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"),
 		"CURL_AGENT_HOOK="+curlAgentHook, "HOOK_LOG="+log)
 	var stderr bytes.Buffer
-	c.Stderr = &stderr
-	out, err := c.Output()
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
 	var report struct {
 		Conforms bool
 		Rules    []struct{ Section, Rule, Outcome, Detail string }

@@ -27,10 +27,10 @@ type stubServer struct {
 
 func newStubServer(t *testing.T, reject string) *stubServer {
 	t.Helper()
-	r := &stubServer{reject: reject}
-	r.Server = httptest.NewTLSServer(r)
-	t.Cleanup(r.Close)
-	return r
+	s := &stubServer{reject: reject}
+	s.Server = httptest.NewTLSServer(s)
+	t.Cleanup(s.Close)
+	return s
 }
 
 func (s *stubServer) ServeHTTP(w http.ResponseWriter, req *http.Request) {
@@ -84,13 +84,16 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 		},
 		"missing expiry": {document: `"kind": "stop"`, requests: "result result", status: "rejected invalid"},
 		"unsupported start_by": {
-			document: stop + `, "start_by": "2126-11-30T00:00:00.5Z"`, requests: "result result", status: "rejected invalid",
+			document: stop + `, "start_by": "2126-11-30T00:00:00.5Z"`,
+			requests: "result result", status: "rejected invalid",
 		},
 		"crashed during ack": {
-			document: stop, priorResult: "unknown ack_pending", requests: "ack result result", status: "succeeded", hook: 1,
+			document: stop, priorResult: "unknown ack_pending",
+			requests: "ack result result", status: "succeeded", hook: 1,
 		},
 		"crashed while running": {
-			document: stop, priorResult: "unknown interrupted", requests: "result result", status: "unknown interrupted",
+			document: stop, priorResult: "unknown interrupted",
+			requests: "result result", status: "unknown interrupted",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -129,7 +132,8 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 				t.Errorf("stored result is not valid JSON: %q", data)
 			}
 			status := strings.TrimSpace(string(got.Status) + " " + got.Reason)
-			if n := strings.Count(string(log), "\n"); server.requestLog() != c.requests || status != c.status || n != c.hook {
+			n := strings.Count(string(log), "\n")
+			if server.requestLog() != c.requests || status != c.status || n != c.hook {
 				t.Errorf("got requests %q, status %q, %d hook runs; want %q, %q, %d",
 					server.requestLog(), status, n, c.requests, c.status, c.hook)
 			}

@@ -28,23 +28,24 @@ const (
 
 // curlNode is a node whose agent is curl-agent.sh.
 type curlNode struct {
-	t       *testing.T
-	cluster *cluster.Cluster
-	node    string // node ID
-	token   api.CreatedJoinToken
-	state   string
-	hookLog string // file to which the hook logs its invocations
-	process *proc.Process
-	starts  int
+	t        *testing.T
+	cluster  *cluster.Cluster
+	node     string // node ID
+	token    api.CreatedJoinToken
+	stateDir string
+	hookLog  string // file to which the hook logs its invocations
+	process  *proc.Process
+	starts   int
 }
 
 func newCurlNode(t *testing.T) *curlNode {
 	t.Helper()
 	requireCurlAgentTools(t)
-	cn := &curlNode{t: t, cluster: suite.NewCluster(t), state: filepath.Join(t.TempDir(), "state")}
-	cn.hookLog = filepath.Join(filepath.Dir(cn.state), "hook.log")
+	cn := &curlNode{t: t, cluster: suite.NewCluster(t), stateDir: filepath.Join(t.TempDir(), "state")}
+	cn.hookLog = filepath.Join(filepath.Dir(cn.stateDir), "hook.log")
 	cn.cluster.Start("")
-	cn.token = cluster.Must(cn.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "bash-1", AutoApprove: true})
+	cn.token = cluster.Must(cn.cluster, api.CreateJoinToken,
+		api.CreateJoinTokenRequest{Name: "bash-1", AutoApprove: true})
 	cn.node = cn.token.NodeID
 	return cn
 }
@@ -64,7 +65,7 @@ func (cn *curlNode) run(snippet string, args ...string) *proc.Process {
 		path, args = "bash", append([]string{"-c", `source "$1" && shift && ` + snippet, "sourced", curlAgent}, args...)
 	}
 	p, err := proc.Start(proc.Spec{
-		Name: fmt.Sprintf("script-%d", cn.starts), LogDir: filepath.Dir(cn.state), Path: path, Args: args,
+		Name: fmt.Sprintf("script-%d", cn.starts), LogDir: filepath.Dir(cn.stateDir), Path: path, Args: args,
 		Env: proc.Environ("CURL_AGENT_HOOK="+curlAgentHook, "HOOK_LOG="+cn.hookLog),
 	})
 	if err != nil {
@@ -106,7 +107,7 @@ func (cn *curlNode) findProcesses() (pids []int) {
 	for _, path := range all {
 		data, _ := os.ReadFile(path) // the process may have exited
 		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path)))
-		if err == nil && bytes.Contains(data, []byte(cn.state)) {
+		if err == nil && bytes.Contains(data, []byte(cn.stateDir)) {
 			pids = append(pids, pid)
 		}
 	}
@@ -155,7 +156,8 @@ func (cn *curlNode) hookCalls() (kinds []string, pid int) {
 	}
 	for line := range strings.Lines(string(data)) {
 		var kind, payload string
-		if _, err := fmt.Sscan(line, &kind, &pid, &payload); err != nil || payload != `{"app_id":"app_1","app":"shop"}` {
+		_, err := fmt.Sscan(line, &kind, &pid, &payload)
+		if err != nil || payload != `{"app_id":"app_1","app":"shop"}` {
 			cn.t.Errorf("unexpected hook log line %q (error: %v)", line, err)
 		}
 		kinds = append(kinds, kind)
@@ -170,7 +172,7 @@ func TestCurlAgentLifecycle(t *testing.T) {
 	cn := newCurlNode(t)
 	address := cn.token.URL
 	wrongPin := strings.Repeat("0", 64)
-	code, err := cn.run("", address, cn.state, cn.token.Token, wrongPin).Wait(wait.Timeout)
+	code, err := cn.run("", address, cn.stateDir, cn.token.Token, wrongPin).Wait(wait.Timeout)
 	if code != 1 || !strings.Contains(cn.process.Stderr(), "token was not sent") {
 		t.Fatalf("exit code with a wrong pin = %d (error: %v), want 1\n%s", code, err, cn.process.Stderr())
 	}
@@ -179,7 +181,7 @@ func TestCurlAgentLifecycle(t *testing.T) {
 		t.Fatalf("token state after a wrong pin = %s, want unused", token.State)
 	}
 
-	cn.start("", address, cn.state, cn.token.Token, "SHA256 Fingerprint="+strings.ToUpper(cn.token.CASHA256))
+	cn.start("", address, cn.stateDir, cn.token.Token, "SHA256 Fingerprint="+strings.ToUpper(cn.token.CASHA256))
 	n := cn.getNode()
 	if n.Wake == nil || n.Wake.Transport != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
 		t.Errorf("node = %+v, want long polling and host resources", n)
@@ -188,8 +190,8 @@ func TestCurlAgentLifecycle(t *testing.T) {
 	if c.State != api.Succeeded || string(c.Result.Output) != `{"deployment_ids":[]}` {
 		t.Errorf("stop is %s: %+v, want succeeded with the hook's output", c.State, c.Result)
 	}
-	if c := cn.send("remove", 60); c.State != api.Failed ||
-		!strings.Contains(c.Result.Error, "unsupported command: remove") {
+	c = cn.send("remove", 60)
+	if c.State != api.Failed || !strings.Contains(c.Result.Error, "unsupported command: remove") {
 		t.Errorf("remove is %s: %+v, want failed with the hook's error", c.State, c.Result)
 	}
 	cn.crashDuringCommand(address)
@@ -204,7 +206,7 @@ func TestCurlAgentLifecycle(t *testing.T) {
 	if n := cn.getNode(); n.Status != api.StatusLeft {
 		t.Errorf("node status = %s, want left", n.Status)
 	}
-	if _, err := os.Stat(filepath.Join(cn.state, "node.pem")); err == nil {
+	if _, err := os.Stat(filepath.Join(cn.stateDir, "node.pem")); err == nil {
 		t.Error("node.pem still exists after leaving")
 	}
 }
@@ -227,7 +229,7 @@ func (cn *curlNode) crashDuringCommand(address string) {
 		t.Errorf("kill hook: %v", err)
 	}
 	cn.waitForProcessesToExit() // the heartbeat loop must exit with its parent
-	cn.start("", "--leave", address, cn.state)
+	cn.start("", "--leave", address, cn.stateDir)
 	if stderr := cn.process.Stderr(); !strings.Contains(stderr, "running as "+cn.node+"\n") {
 		t.Errorf("restarted agent did not log the same node ID:\n%s", stderr)
 	}
@@ -246,7 +248,7 @@ func (cn *curlNode) crashDuringCommand(address string) {
 // expectPrivateState verifies that only the owner can access the state files.
 func (cn *curlNode) expectPrivateState() {
 	cn.t.Helper()
-	err := filepath.WalkDir(cn.state, func(path string, e fs.DirEntry, err error) error {
+	err := filepath.WalkDir(cn.stateDir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return nil // temporary files may disappear
 		}
@@ -268,7 +270,7 @@ func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
 	cn := newCurlNode(t)
 	// Stub openssl so that the certificate is always due for renewal.
 	alwaysRenew := `openssl() { if [[ $* == *-checkend* ]]; then return 1; fi; command openssl "$@"; }; main "$@"`
-	cn.start(alwaysRenew, cn.token.URL, cn.state, cn.token.Token, cn.token.CASHA256)
+	cn.start(alwaysRenew, cn.token.URL, cn.stateDir, cn.token.Token, cn.token.CASHA256)
 	first := cn.identity()
 	wait.For(t, "a renewal", func() error {
 		if cn.identity() == first {
@@ -284,17 +286,18 @@ func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
 	if code, err := cn.process.Wait(wait.Timeout); code != 77 {
 		t.Fatalf("exit code after revocation = %d (error: %v), want 77\n%s", code, err, cn.process.Stderr())
 	}
-	if code, err := cn.run("", cn.token.URL, cn.state).Wait(wait.Timeout); code != 77 {
+	if code, err := cn.run("", cn.token.URL, cn.stateDir).Wait(wait.Timeout); code != 77 {
 		t.Errorf("exit code after restart = %d (error: %v), want 77\n%s", code, err, cn.process.Stderr())
 	}
-	cn.token = cluster.Must(cn.cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "bash-2", AutoApprove: true})
+	cn.token = cluster.Must(cn.cluster, api.CreateJoinToken,
+		api.CreateJoinTokenRequest{Name: "bash-2", AutoApprove: true})
 	cn.node = cn.token.NodeID
-	cn.start("", cn.token.URL, cn.state, cn.token.Token, cn.token.CASHA256)
+	cn.start("", cn.token.URL, cn.stateDir, cn.token.Token, cn.token.CASHA256)
 }
 
 func (cn *curlNode) identity() string {
 	cn.t.Helper()
-	data, err := os.ReadFile(filepath.Join(cn.state, "node.pem"))
+	data, err := os.ReadFile(filepath.Join(cn.stateDir, "node.pem"))
 	if err != nil {
 		cn.t.Fatal(err)
 	}
@@ -306,9 +309,9 @@ func (cn *curlNode) identity() string {
 func runSourced(t *testing.T, lines string, args ...string) (out []string) {
 	t.Helper()
 	requireCurlAgentTools(t)
-	c := exec.CommandContext(t.Context(), "bash",
+	cmd := exec.CommandContext(t.Context(), "bash",
 		append([]string{"-c", `source "$1" && shift && ` + lines, "sourced", curlAgent}, args...)...)
-	text, err := c.CombinedOutput()
+	text, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}

@@ -84,11 +84,13 @@ func TestCurlAgentRejectsTamperedEnvelopes(t *testing.T) {
 		"seq":           func(e *api.Envelope) { e.Seq++ },
 		"key":           func(e *api.Envelope) { e.Key = "0123456789abcdef" },
 		"path":          func(e *api.Envelope) { e.Key = "../trust/" + e.Key },
-		"signature":     func(e *api.Envelope) { e.Signature = slices.Concat([]byte{e.Signature[0] ^ 1}, e.Signature[1:]) },
-		"no signature":  func(e *api.Envelope) { e.Signature = nil },
-		"node":          func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_2", e.Seq, []byte(e.Data)) },
-		"tag":           func(e *api.Envelope) { *e = signer.Sign(seal.TagTrust, "node_1", e.Seq, []byte(e.Data)) },
-		"seq 0":         func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_1", 0, []byte(e.Data)) },
+		"signature": func(e *api.Envelope) {
+			e.Signature = slices.Concat([]byte{e.Signature[0] ^ 1}, e.Signature[1:])
+		},
+		"no signature": func(e *api.Envelope) { e.Signature = nil },
+		"node":         func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_2", e.Seq, []byte(e.Data)) },
+		"tag":          func(e *api.Envelope) { *e = signer.Sign(seal.TagTrust, "node_1", e.Seq, []byte(e.Data)) },
+		"seq 0":        func(e *api.Envelope) { *e = signer.Sign(seal.TagCommand, "node_1", 0, []byte(e.Data)) },
 	} {
 		e := valid
 		tamper(&e)
@@ -121,7 +123,7 @@ func newTestCA(t *testing.T) testCA {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := testCA{&x509.Certificate{
+	ca := testCA{&x509.Certificate{
 		SerialNumber:          big.NewInt(1),
 		Subject:               pkix.Name{CommonName: "CA"},
 		NotBefore:             time.Unix(1, 0),
@@ -130,11 +132,11 @@ func newTestCA(t *testing.T) testCA {
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageCertSign,
 	}, key}
-	a.cert, err = seal.ParseCertificate(a.issue(t, a.cert, key.Public()))
+	ca.cert, err = seal.ParseCertificate(ca.issue(t, ca.cert, key.Public()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return a
+	return ca
 }
 
 func (a testCA) issue(t *testing.T, template *x509.Certificate, public any) string {
@@ -146,8 +148,8 @@ func (a testCA) issue(t *testing.T, template *x509.Certificate, public any) stri
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
-// startServer starts a server with a certificate issued by a. It lists cas in
-// its trust document, and counts and rejects join requests.
+// startServer starts a server with a certificate issued by this CA. The server
+// lists cas in its trust document, and counts and rejects join requests.
 func (a testCA) startServer(t *testing.T, cas []string) (address string, joins *atomic.Int32) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -279,7 +281,8 @@ func TestCurlAgentHandlesErrorCodes(t *testing.T) {
 		done`, t.TempDir(), server.Listener.Addr().String(), strconv.Itoa(len(responses)))
 	for n, resp := range responses {
 		if n >= len(out) || !regexp.MustCompile("^"+resp.want+"$").MatchString(out[n]) {
-			t.Errorf("%d %s %s: want %s, got %q", resp.status, resp.contentType, resp.body, resp.want, out[min(n, len(out)-1)])
+			t.Errorf("%d %s %s: want %s, got %q",
+				resp.status, resp.contentType, resp.body, resp.want, out[min(n, len(out)-1)])
 		}
 	}
 }

@@ -42,9 +42,9 @@ func testBatchCrashes(t *testing.T, table *resultTable) {
 	f.deploy()
 
 	paused := f.testPauseOnFailure()
-	for _, d := range slices.Concat(commandCrashPoints, batchCrashPoints[:2]) {
-		if d.name != "stored" { // batches reach "batch stored" instead
-			f.testRestart(d)
+	for _, point := range slices.Concat(commandCrashPoints, batchCrashPoints[:2]) {
+		if point.name != "stored" { // batches reach "batch stored" instead
+			f.testRestart(point)
 		}
 	}
 	f.waitForBatch("the paused batch", paused, api.BatchPaused, 1, map[api.State]int{api.Failed: 1})
@@ -65,9 +65,8 @@ func (f *batchFixture) deploy() {
 			if d.State != api.DeploymentRunning {
 				return fmt.Errorf("%s: %s", d.State, d.Message)
 			}
-			f.wantEvents[d.CommandID], f.wantEvents[d.ID] = successEvents, []string{
-				"deployment_waiting", "deployment_starting", "deployment_running",
-			}
+			f.wantEvents[d.CommandID] = successEvents
+			f.wantEvents[d.ID] = []string{"deployment_waiting", "deployment_starting", "deployment_running"}
 		}
 		return nil
 	})
@@ -85,7 +84,8 @@ func restartBatch(app string) api.CreateBatchRequest {
 // does not create a second one.
 func (f *batchFixture) create(point crashPoint, req api.CreateBatchRequest) (id string) {
 	f.t.Helper()
-	f.crash, f.batches = point, f.batches+1
+	f.crash = point
+	f.batches++
 	f.crashAndRetry(func() error {
 		_, err := cluster.Call(f.cluster, api.CreateBatch, req)
 		return err
@@ -130,12 +130,12 @@ func (f *batchFixture) waitForBatch(
 func (f *batchFixture) testRestart(point crashPoint) {
 	start, before := time.Now(), f.runtime.eventCounts()
 	id := f.create(point, restartBatch(f.app.ID))
-	f.waitForBatch("the batch to finish",
-		id, api.BatchDone, 0, map[api.State]int{api.Succeeded: 2}, "batch_created", "batch_done")
+	f.waitForBatch("the batch to finish", id, api.BatchDone, 0, map[api.State]int{api.Succeeded: 2},
+		"batch_created", "batch_done")
 	commands := cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{Batch: id}).Items
 	second, first := commands[0], commands[1]
 	if second.NodeID == first.NodeID || second.CreatedAt.Before(*first.EndedAt) {
-		f.t.Errorf("%s: command for %s created at %v, want it on another node than %s and after %v",
+		f.t.Errorf("%s: second command is for %s, created at %v; want a node other than %s and a time after %v",
 			f.label(), second.Node, second.CreatedAt, first.Node, first.EndedAt)
 	}
 	for _, c := range commands {
@@ -158,7 +158,8 @@ func (f *batchFixture) testPauseOnFailure() (id string) {
 	start, req := time.Now(), restartBatch("app_none")
 	req.MaxFailures, req.LateJoiners = 1, true
 	id = f.create(crashPoint{"server", "result stored"}, req)
-	f.waitForBatch("the pause", id, api.BatchPaused, 1, map[api.State]int{api.Failed: 1}, "batch_created", "batch_paused")
+	f.waitForBatch("the pause", id, api.BatchPaused, 1, map[api.State]int{api.Failed: 1},
+		"batch_created", "batch_paused")
 	f.addRow(start, "pause on failure", api.BatchPaused, "")
 	return id
 }
@@ -176,13 +177,16 @@ func (f *batchFixture) testResume(id string) {
 	for _, n := range f.nodes {
 		n.Process.Kill()
 	}
-	f.nodes, f.crash = append(f.nodes, late), crashPoint{"server", "batch joined"}
+	f.nodes = append(f.nodes, late)
+	f.crash = crashPoint{"server", "batch joined"}
 	f.crashAndRetry(sendResume)
 	f.waitForBatch("the second pause", id, api.BatchPaused, 1, map[api.State]int{api.Failed: 2},
 		"batch_created", "batch_paused", "batch_running", "batch_paused")
 	f.addRow(start, "late joiner", api.BatchPaused, "")
 
-	start, resume.IdempotencyKey, f.crash = time.Now(), rand.Text(), crashPoint{"server", "batch changed"}
+	start = time.Now()
+	resume.IdempotencyKey = rand.Text()
+	f.crash = crashPoint{"server", "batch changed"}
 	f.crashAndRetry(sendResume)
 	f.waitForBatch("the batch to finish", id, api.BatchDone, 0, map[api.State]int{api.Failed: 3},
 		"batch_created", "batch_paused", "batch_running", "batch_paused", "batch_running", "batch_done")

@@ -90,8 +90,8 @@ func TestCommandsSurviveCrashes(t *testing.T) {
 		})
 		for _, f := range variants {
 			pending := make(chan crashPoint, len(commandCrashPoints))
-			for _, d := range commandCrashPoints {
-				pending <- d
+			for _, point := range commandCrashPoints {
+				pending <- point
 			}
 			close(pending)
 			for range 2 { // only two workers, because each runs its own cluster
@@ -99,8 +99,8 @@ func TestCommandsSurviveCrashes(t *testing.T) {
 					t.Parallel()
 					f := f
 					f.start(t)
-					for d := range pending {
-						f.runOperations(d, &table)
+					for point := range pending {
+						f.runOperations(point, &table)
 					}
 				})
 			}
@@ -262,8 +262,8 @@ func (f *fixture) waitForCommand(op operation) (c api.CommandStatus) {
 	return c
 }
 
-// expectEffects verifies that exactly op.wantEffects have occurred since
-// before, and returns a summary.
+// expectEffects verifies that the event counts exceed those in before by
+// exactly op.wantEffects. It returns a summary.
 func (f *fixture) expectEffects(op operation, before map[string]int) (effects string) {
 	f.t.Helper()
 	var all []string
@@ -292,7 +292,8 @@ func (f *fixture) expectDeploymentState(op operation) {
 	deployments := cluster.Must(f.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: f.app.ID}).Items
 	latest := deployments[0]
 	if latest.State != op.wantState || (latest.Instance == nil) != (op.wantState == api.DeploymentRemoved) {
-		f.t.Fatalf("%s: %s: want the newest deployment to be %s, got %+v", f.label(), op.name, op.wantState, deployments)
+		f.t.Fatalf("%s: %s: want the newest deployment to be %s, got %+v",
+			f.label(), op.name, op.wantState, deployments)
 	}
 	if f.wantEvents[latest.ID] == nil {
 		f.wantEvents[latest.ID] = []string{"deployment_waiting", "deployment_starting"}

@@ -40,7 +40,8 @@ func TestBackupAndRestoreAreAtomic(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	r := crashRunner{t, filepath.Join(suite.BinDir(t), "beckon"), filepath.Join(dir, "fault"), ""}
-	old, backup := server.Config{DataDir: filepath.Join(dir, "old")}, filepath.Join(dir, "backup")
+	old := server.Config{DataDir: filepath.Join(dir, "old")}
+	backup := filepath.Join(dir, "backup") // initializes the data directory with one token
 	r.countTokens(old)
 	for _, point := range []string{"backup copied", "backup finished"} {
 		r.run(point, "backup", backup, "--data", old.DataDir)
@@ -66,28 +67,28 @@ func TestBackupAndRestoreAreAtomic(t *testing.T) {
 
 // testRestore restores backup (one token) over the data of latest (two tokens),
 // crashing at each point. The token count shows which data survived.
-func (r crashRunner) testRestore(t *testing.T, database, data, backup, latest string) {
+func (r crashRunner) testRestore(t *testing.T, database, dataDir, backup, latest string) {
 	r.t = t
 	backend := "sqlite"
 	if database != "" {
 		backend = "postgres"
 	}
-	for _, d := range restoreCrashPoints {
-		if !slices.Contains(d.backends, backend) {
+	for _, tc := range restoreCrashPoints {
+		if !slices.Contains(tc.backends, backend) {
 			continue
 		}
-		cfg := server.Config{DataDir: durabletest.Copy(t, data), Database: database}
+		cfg := server.Config{DataDir: durabletest.Copy(t, dataDir), Database: database}
 		r.database = database
 		flags := []string{"--data", cfg.DataDir, "--replace"}
 		if database != "" {
 			r.run("", append([]string{"restore", latest}, flags...)...)
 		}
-		r.run(d.point, append([]string{"restore", backup}, flags...)...)
-		if n, want := r.countTokens(cfg), map[bool]int64{true: 1, false: 2}[d.restored]; n != want {
-			t.Errorf("crash at %q: got %d tokens, want %d", d.point, n, want)
+		r.run(tc.point, append([]string{"restore", backup}, flags...)...)
+		if n, want := r.countTokens(cfg), map[bool]int64{true: 1, false: 2}[tc.restored]; n != want {
+			t.Errorf("crash at %q: got %d tokens, want %d", tc.point, n, want)
 		}
 		if leftovers, err := filepath.Glob(filepath.Join(cfg.DataDir, ".restore-*")); len(leftovers) > 0 || err != nil {
-			t.Errorf("crash at %q: leftover files: %v (error: %v)", d.point, leftovers, err)
+			t.Errorf("crash at %q: leftover files: %v (error: %v)", tc.point, leftovers, err)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func TestCurlExamples(t *testing.T) {
 	if len(parseExamples(repofile.Read(t, "README.md"))) == 0 {
 		t.Error("README.md has no runnable example")
 	}
-	name := suite.Image(t)
+	image := suite.Image(t)
 	for _, document := range repofile.Docs(t) {
 		blocks := parseExamples(repofile.Read(t, document))
 		if len(blocks) == 0 {
@@ -54,23 +54,27 @@ func TestCurlExamples(t *testing.T) {
 			for _, b := range blocks {
 				// Use the test image, so that a demo on this machine is not
 				// affected.
-				b.script = strings.ReplaceAll(b.script, `"beckon-demo"`, `"`+name+`"`)
+				b.script = strings.ReplaceAll(b.script, `"beckon-demo"`, `"`+image+`"`)
 				b.run(t, c)
 			}
 		})
 	}
 }
 
-// This runs the blocks marked "test: backup" and "test: restore" with temporary
-// paths.
+// TestBackupExample runs the blocks marked "test: backup" and "test: restore"
+// with temporary paths.
 func TestBackupExample(t *testing.T) {
 	t.Parallel()
 	testenv.Tools(t, "bash", "openssl")
 	text := repofile.Read(t, repofile.Docs(t)...)
 	c := suite.NewCluster(t)
 	c.Start("")
-	localPaths := strings.NewReplacer("/var/lib/beckon", c.DataDir,
-		"/etc", t.TempDir(), "/var/backups", t.TempDir(), "$(date +%F)", "today")
+	localPaths := strings.NewReplacer(
+		"/var/lib/beckon", c.DataDir,
+		"/etc", t.TempDir(),
+		"/var/backups", t.TempDir(),
+		"$(date +%F)", "today",
+	)
 	for _, name := range []string{"backup", "restore"} {
 		script := markdown.Document(text).Block("test: " + name)
 		if script == "" {
@@ -93,7 +97,8 @@ type example struct {
 	shape  string // sample JSON of the last response, if any
 }
 
-var examplePattern = regexp.MustCompile("(?m)^<!-- test: curl -->\n```sh\n((?s:.*?))^```\n(?:\n*```json\n((?s:.*?))^```\n)?")
+var examplePattern = regexp.MustCompile(
+	"(?m)^<!-- test: curl -->\n```sh\n((?s:.*?))^```\n(?:\n*```json\n((?s:.*?))^```\n)?")
 
 func parseExamples(text string) (all []example) {
 	for _, m := range examplePattern.FindAllStringSubmatch(text, -1) {
@@ -245,7 +250,8 @@ func TestExampleParsingAndMatching(t *testing.T) {
 			t.Error("hasField() must find b.c and must not find a.c")
 		}
 	}
-	blocks := parseExamples("<!-- test: curl -->\n```sh\ncurl x\n```\n\n```json\n{}\n```\n<!-- test: curl -->\n```sh\ncurl y\n```\ntext\n")
+	blocks := parseExamples("<!-- test: curl -->\n```sh\ncurl x\n```\n\n```json\n{}\n```\n" +
+		"<!-- test: curl -->\n```sh\ncurl y\n```\ntext\n")
 	if want := []example{{"curl x\n", "{}\n"}, {"curl y\n", ""}}; !slices.Equal(blocks, want) {
 		t.Errorf("parseExamples() = %+v, want %+v", blocks, want)
 	}

@@ -98,7 +98,8 @@ func TestEnvelopeOpenSSLExample(t *testing.T) {
 	script := markdown.Document(text).Block("test: openssl")
 	vector, _ := extractEnvelopeVector(markdown.Document(text), apiSource{})
 	out, err := runScript(t, script)
-	for _, want := range []string{vector["key id"] + "\n", vector["sha256 of input"], "Signature Verified Successfully"} {
+	wantOutput := []string{vector["key id"] + "\n", vector["sha256 of input"], "Signature Verified Successfully"}
+	for _, want := range wantOutput {
 		if err != nil || !strings.Contains(out, want) {
 			t.Fatalf("example output lacks %q (error: %v):\n%s", want, err, out)
 		}
@@ -111,10 +112,10 @@ func TestEnvelopeOpenSSLExample(t *testing.T) {
 
 // runScript runs a bash script in an empty directory and returns its output.
 func runScript(t *testing.T, script string, env ...string) (string, error) {
-	c := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", script)
-	c.Dir = t.TempDir()
-	c.Env = proc.Environ(append(env, "no_proxy=*")...)
-	out, err := c.CombinedOutput()
+	cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", script)
+	cmd.Dir = t.TempDir()
+	cmd.Env = proc.Environ(append(env, "no_proxy=*")...)
+	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
@@ -259,8 +260,8 @@ func extractScopes(d markdown.Document, _ apiSource) (document, code map[string]
 	for _, r := range d.Table("endpoints: operator") {
 		document[r.Name()] = r.Cells["scope"]
 	}
-	for _, c := range api.OperatorEndpoints {
-		endpoint := c.Describe()
+	for _, e := range api.OperatorEndpoints {
+		endpoint := e.Describe()
 		code[endpoint.Method+" "+endpoint.Path] = cmp.Or(string(endpoint.Scope), "none")
 	}
 	return document, code

@@ -36,8 +36,8 @@ func TestProxyMisconfigurationMessages(t *testing.T) {
 			Path:   filepath.Join(suite.BinDir(t), "beckon-agent"),
 			Env:    proc.Environ(append(env, markdown.CodeSpans(row.First)...)...),
 			Args: []string{
-				"join", "--url", "https://beckon.corp:8443", "--token", "bkn_join_x", "--ca-sha256",
-				strings.Repeat("0", 64), "--state", filepath.Join(t.TempDir(), "state"),
+				"join", "--url", "https://beckon.corp:8443", "--token", "bkn_join_x",
+				"--ca-sha256", strings.Repeat("0", 64), "--state", filepath.Join(t.TempDir(), "state"),
 			},
 		})
 		if err != nil {

@@ -21,8 +21,8 @@ const vectorDir = "../../schema/vectors"
 func TestVectorsWithPython(t *testing.T) {
 	testenv.Full(t)
 	testenv.Tools(t, "/usr/bin/python3")
-	if out, err := exec.CommandContext(t.Context(),
-		"/usr/bin/python3", "-c", "import argon2, cryptography").CombinedOutput(); err != nil {
+	probe := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", "import argon2, cryptography")
+	if out, err := probe.CombinedOutput(); err != nil {
 		testenv.Missing(t, "install python3-argon2 and python3-cryptography: "+string(out))
 	}
 	check := filepath.Join(vectorDir, "check.py")
@@ -39,7 +39,8 @@ func TestVectorsWithPython(t *testing.T) {
 	for _, file := range files {
 		data, err := os.ReadFile(file)
 		if err == nil {
-			err = os.WriteFile(filepath.Join(corruptDir, filepath.Base(file)), []byte(corrupt.Replace(string(data))), 0o600)
+			corrupted := []byte(corrupt.Replace(string(data)))
+			err = os.WriteFile(filepath.Join(corruptDir, filepath.Base(file)), corrupted, 0o600)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -91,7 +91,8 @@ func (f *fleet) check() (violations error) {
 		i := slices.IndexFunc(list, func(s api.CommandStatus) bool { return s.ID == c.id })
 		if i < 0 {
 			if !f.restored {
-				violations = errors.Join(violations, fmt.Errorf("%w: %s command %s not found", errResultLost, c.kind, c.id))
+				violations = errors.Join(violations,
+					fmt.Errorf("%w: %s command %s not found", errResultLost, c.kind, c.id))
 			}
 			continue
 		}
@@ -156,10 +157,9 @@ func missingResult(s api.CommandStatus, accepted map[string]api.Outcome) bool {
 // reachable reports whether a sequence of valid transitions connects two
 // states.
 func reachable(from, to api.State) bool {
-	return from == to ||
-		slices.ContainsFunc(api.States, func(next api.State) bool {
-			return from.CanTransitionTo(next) && reachable(next, to)
-		})
+	return from == to || slices.ContainsFunc(api.States, func(next api.State) bool {
+		return from.CanTransitionTo(next) && reachable(next, to)
+	})
 }
 
 // settle starts any stopped agents, waits up to ten minutes for all commands to

@@ -48,25 +48,29 @@ var breakpoints = []string{
 
 // weightedActions repeats each action in proportion to its probability.
 var weightedActions = []string{
-	"send", "send", "send", "send", "send", "send", "kill agent", "kill agent",
-	"kill agent", "kill server", "kill server", "snapshot", "snapshot",
-	"backup", "cancel", "cancel", "abandon", "wait", "wait", "agent clock", "server clock", "revoke",
+	"send", "send", "send", "send", "send", "send",
+	"kill agent", "kill agent", "kill agent",
+	"kill server", "kill server",
+	"snapshot", "snapshot", "backup",
+	"cancel", "cancel", "abandon",
+	"wait", "wait",
+	"agent clock", "server clock", "revoke",
 }
 
 func drawScenario(rt *rapid.T) scenario {
-	p := scenario{machines: rapid.SampledFrom([]int{1, 1, 1, 1, 2, 2, 3}).Draw(rt, "machines")}
+	s := scenario{machines: rapid.SampledFrom([]int{1, 1, 1, 1, 2, 2, 3}).Draw(rt, "machines")}
 	stepGen := rapid.Custom(func(t *rapid.T) step {
 		return step{
 			action:  rapid.SampledFrom(weightedActions).Draw(t, "action"),
-			machine: rapid.IntRange(0, p.machines-1).Draw(t, "machine"),
+			machine: rapid.IntRange(0, s.machines-1).Draw(t, "machine"),
 			variant: rapid.IntRange(0, 3).Draw(t, "variant"),
 			breakAt: rapid.SampledFrom(breakpoints).Draw(t, "breakAt"),
 			drop:    rapid.Bool().Draw(t, "drop"),
 			pause:   time.Duration(rapid.SampledFrom([]int{0, 0, 1, 15, 60}).Draw(t, "pause")) * time.Second,
 		}
 	})
-	p.steps = rapid.SliceOfN(stepGen, 1, 8).Draw(rt, "steps")
-	return p
+	s.steps = rapid.SliceOfN(stepGen, 1, 8).Draw(rt, "steps")
+	return s
 }
 
 // baseline is the on-disk state of a server and three joined nodes. Each
@@ -78,27 +82,27 @@ type baseline struct {
 }
 
 func newBaseline(t *testing.T) baseline {
-	s := baseline{dir: t.TempDir()}
+	b := baseline{dir: t.TempDir()}
 	synctest.Test(t, func(t *testing.T) {
 		sc := simcluster.New(t)
-		sc.DataDir = filepath.Join(s.dir, "server")
+		sc.DataDir = filepath.Join(b.dir, "server")
 		sc.StartServer()
 		for i := range 3 {
 			name := fmt.Sprint("m", i)
-			cfg, joined := sc.Join(name, agent.Config{StateDir: filepath.Join(s.dir, name)})
-			s.nodes = append(s.nodes, joined.NodeID)
-			p := sc.StartAgent(cfg)
+			cfg, joined := sc.Join(name, agent.Config{StateDir: filepath.Join(b.dir, name)})
+			b.nodes = append(b.nodes, joined.NodeID)
+			running := sc.StartAgent(cfg)
 			time.Sleep(15 * time.Second)
-			p.Stop()
+			running.Stop()
 		}
 		sc.StopServer()
-		s.token, s.createdAt = sc.Token, time.Now()
+		b.token, b.createdAt = sc.Token, time.Now()
 	})
-	return s
+	return b
 }
 
-// runScenario runs p on a new fleet and returns any invariant violations.
-func (b baseline) runScenario(t *testing.T, p scenario, mutations ...func(*fleet)) (err error) {
+// runScenario runs s on a new fleet and returns any invariant violations.
+func (b baseline) runScenario(t *testing.T, s scenario, mutations ...func(*fleet)) (err error) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(b.createdAt))
@@ -111,8 +115,8 @@ func (b baseline) runScenario(t *testing.T, p scenario, mutations ...func(*fleet
 		for _, mutate := range mutations {
 			mutate(f)
 		}
-		if err = f.setUp(b, p.machines); err == nil {
-			err = f.run(p.steps)
+		if err = f.setUp(b, s.machines); err == nil {
+			err = f.run(s.steps)
 		}
 		for _, m := range f.machines {
 			err = errors.Join(err, m.kill())
@@ -123,18 +127,18 @@ func (b baseline) runScenario(t *testing.T, p scenario, mutations ...func(*fleet
 }
 
 // setUp starts the server and the machines from a copy of the baseline.
-func (f *fleet) setUp(s baseline, machines int) error {
-	if err := os.CopyFS(f.DataDir, os.DirFS(filepath.Join(s.dir, "server"))); err != nil {
+func (f *fleet) setUp(b baseline, machines int) error {
+	if err := os.CopyFS(f.DataDir, os.DirFS(filepath.Join(b.dir, "server"))); err != nil {
 		return err
 	}
 	f.StartServer()
-	for i, node := range s.nodes[:machines] {
+	for i, node := range b.nodes[:machines] {
 		m := &machine{fleet: f, name: fmt.Sprint("m", i), node: node}
 		m.engine = fakedocker.New(m.now)
 		m.engine.AfterChange = f.afterDockerChange
 		f.machines = append(f.machines, m)
 		var err error
-		if m.stateDir, err = f.copyDir(filepath.Join(s.dir, m.name)); err == nil {
+		if m.stateDir, err = f.copyDir(filepath.Join(b.dir, m.name)); err == nil {
 			err = m.start()
 		}
 		if err != nil {
@@ -173,9 +177,9 @@ func (f *fleet) run(steps []step) error {
 func TestGeneratedFaultScenarios(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	s := newBaseline(t)
+	b := newBaseline(t)
 	if testenv.SoakDuration(t) > 0 {
-		s.runRandomScenarios(t)
+		b.runRandomScenarios(t)
 		return
 	}
 	seeds := 25
@@ -185,9 +189,9 @@ func TestGeneratedFaultScenarios(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			p := rapid.Custom(drawScenario).Example(seed)
-			if err := s.runScenario(t, p); err != nil {
-				t.Errorf("%v\nscenario: %+v", err, p)
+			generated := rapid.Custom(drawScenario).Example(seed)
+			if err := b.runScenario(t, generated); err != nil {
+				t.Errorf("%v\nscenario: %+v", err, generated)
 			}
 		})
 	}
@@ -212,7 +216,7 @@ func (b baseline) runRandomScenarios(t *testing.T) {
 func TestRegressionFaultScenarios(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	s := newBaseline(t)
+	b := newBaseline(t)
 	for name, steps := range map[string][]step{
 		"disk reverted after the server saw an agent restart": {
 			{action: "snapshot", breakAt: "after heartbeat"},
@@ -229,7 +233,7 @@ func TestRegressionFaultScenarios(t *testing.T) {
 			{action: "send", breakAt: "before ack"}, {action: "backup", pause: time.Minute}, {action: "backup"},
 		},
 	} {
-		if err := s.runScenario(t, scenario{1, steps}); err != nil {
+		if err := b.runScenario(t, scenario{1, steps}); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

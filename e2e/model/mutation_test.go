@@ -92,7 +92,9 @@ var mutationTests = map[violation]struct {
 	},
 	errResultLost: {
 		[]step{{action: "send", pause: time.Minute}},
-		[]func(*fleet){forgeResponse(api.PostResult, faultnet.Respond(200, "application/json", `{"state": "succeeded"}`))},
+		[]func(*fleet){
+			forgeResponse(api.PostResult, faultnet.Respond(200, "application/json", `{"state": "succeeded"}`)),
+		},
 	},
 	errOutOfOrder: {
 		[]step{
@@ -131,9 +133,9 @@ var mutationTests = map[violation]struct {
 func TestInvariantsDetectInjectedBugs(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	s := newBaseline(t)
-	for want, p := range mutationTests {
-		if err := s.runScenario(t, scenario{1, p.steps}, p.mutations...); !errors.Is(err, want) {
+	b := newBaseline(t)
+	for want, tc := range mutationTests {
+		if err := b.runScenario(t, scenario{1, tc.steps}, tc.mutations...); !errors.Is(err, want) {
 			t.Errorf("runScenario() = %v, want violation %q", err, want)
 		}
 	}

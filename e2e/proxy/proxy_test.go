@@ -36,7 +36,8 @@ func forwardRoutes(a addresses) map[string]proxyenv.Route {
 		"Squid limited to port 443": {
 			ServerURL: a.server, ProxyURL: anonymous(":3129"),
 			Want: proxyenv.Expectation{
-				Message: "403 Forbidden; configure the proxy to allow CONNECT to that address and port, or run the server on port 443",
+				Message: "403 Forbidden; configure the proxy to allow CONNECT to that address and port, " +
+					"or run the server on port 443",
 			},
 		},
 		"Squid limited to port 443, with HAProxy": {

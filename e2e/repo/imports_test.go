@@ -59,8 +59,7 @@ var packageImporters = map[string][]string{
 	"api/seal": {"..."},
 	"api/client": append([]string{
 		"agent/internal/doctor", "agent/internal/enroll", "agent/internal/retry", "agent/internal/wake",
-		"agent/internal/link", "agent/internal/localapi", "agent/internal/retry",
-		"agent/internal/enroll", "agent/internal/wake", "agent/internal/doctor", "server/internal/conformance",
+		"agent/internal/link", "agent/internal/localapi", "server/internal/conformance",
 	}, cliPackages...),
 	"internal/cmdline":     cliPackages,
 	"internal/durable":     {"..."},

@@ -55,7 +55,9 @@ func allPackages(t *testing.T) []pkg {
 }
 
 func readPackages() (all []pkg, err error) {
-	out, err := goList("-json=ImportPath,Name,Dir,GoFiles,TestGoFiles,XTestGoFiles,IgnoredGoFiles,Imports,TestImports,XTestImports", "./...")
+	const fields = "ImportPath,Name,Dir,GoFiles,TestGoFiles,XTestGoFiles,IgnoredGoFiles," +
+		"Imports,TestImports,XTestImports"
+	out, err := goList("-json="+fields, "./...")
 	if err != nil {
 		return nil, err
 	}
@@ -68,9 +70,12 @@ func readPackages() (all []pkg, err error) {
 		}
 		for _, name := range slices.Concat(p.GoFiles, p.IgnoredGoFiles, p.TestGoFiles, p.XTestGoFiles) {
 			s := sourceFile{
-				path: filepath.Join(p.path(), name), test: strings.HasSuffix(name, "_test.go"), fset: token.NewFileSet(),
+				path: filepath.Join(p.path(), name),
+				test: strings.HasSuffix(name, "_test.go"),
+				fset: token.NewFileSet(),
 			}
-			if s.file, err = parser.ParseFile(s.fset, filepath.Join(p.Dir, name), nil, parser.ParseComments); err != nil {
+			s.file, err = parser.ParseFile(s.fset, filepath.Join(p.Dir, name), nil, parser.ParseComments)
+			if err != nil {
 				return nil, err
 			}
 			p.files = append(p.files, s)

@@ -246,14 +246,14 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	fx.canaries["operator token"] = fx.cluster.Token
 	fx.addKeyCanaries()
 	readerState := fx.joinStreamReader()
-	name := suite.Image(t)
+	image := suite.Image(t)
 	fx.setSecret("db", api.SetSecretRequest{
 		Values:       map[string]string{"A": fx.newCanary("node secret")},
 		NodeSelector: &api.NodeSelector{Nodes: []string{"web-1", "reader"}},
 	})
 	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("app secret")}})
 	for app, spec := range map[string]api.AppSpec{
-		"docker-app":  {Image: name, Command: []string{"wait", "1h"}},
+		"docker-app":  {Image: image, Command: []string{"wait", "1h"}},
 		"process-app": {Archive: suite.UploadArchive(t, fx.cluster), Command: []string{"./program", "wait", "1h"}},
 	} {
 		spec.Secrets, spec.MinReadyS = []string{"shop"}, 1

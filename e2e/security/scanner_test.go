@@ -113,7 +113,8 @@ func (s *scanner) scanAPI(c *cluster.Cluster, names *strings.Replacer) {
 		if d.Method != http.MethodGet || strings.Contains(path, "{") { // lists cover objects addressed by ID
 			continue
 		}
-		for _, accept := range append([]string{d.ContentType, "application/x-ndjson"}, d.AltContentTypes...) { // NDJSON is not paginated
+		// Also request NDJSON, which is not paginated.
+		for _, accept := range append([]string{d.ContentType, "application/x-ndjson"}, d.AltContentTypes...) {
 			status, body := cluster.RawCall(s.t, c, c.Token, http.MethodGet, path, accept, "")
 			if status != http.StatusOK {
 				s.t.Errorf("GET %s: status = %d, want 200: %s", path, status, body)

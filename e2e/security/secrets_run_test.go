@@ -31,7 +31,8 @@ func newSecretsFixture(t *testing.T) *secretsFixture {
 	fx := &secretsFixture{t: t, cluster: suite.NewCluster(t)}
 	fx.cluster.Start("")
 	fx.node = fx.cluster.Join("web-1")
-	if err := os.Chmod(filepath.Dir(filepath.Dir(fx.node.State)), 0o711); err != nil { // lets other users reach the agent's socket
+	// Let other users reach the agent's socket.
+	if err := os.Chmod(filepath.Dir(filepath.Dir(fx.node.State)), 0o711); err != nil {
 		t.Fatal(err)
 	}
 	fx.node.Start("")

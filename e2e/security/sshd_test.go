@@ -61,12 +61,12 @@ func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	s := cluster.New(t, cluster.Config{
+	c := cluster.New(t, cluster.Config{
 		BinDir: suite.BinDir(t), AgentAddr: proc.FreeAddr(t), OperatorAddr: proc.FreeAddr(t), StateRoot: dir,
 	})
-	s.Start("")
-	h := &sshHost{Node: s.Join("web-1"), t: t, dir: dir, address: proc.FreeAddr(t)}
-	binary, err := os.ReadFile(filepath.Join(s.BinDir, "beckon-agent"))
+	c.Start("")
+	h := &sshHost{Node: c.Join("web-1"), t: t, dir: dir, address: proc.FreeAddr(t)}
+	binary, err := os.ReadFile(filepath.Join(c.BinDir, "beckon-agent"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,10 +75,14 @@ func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 		t.Fatal(err)
 	}
 	key, err := ssh.MarshalPrivateKey(private, "")
-	err = errors.Join(err, os.MkdirAll("/run/sshd", 0o755), os.Chmod(dir, 0o755),
-		os.WriteFile(h.path("beckon-agent"), binary,
-			0o755), os.WriteFile(h.path("host_key"), pem.EncodeToMemory(key), 0o600),
-		os.WriteFile(h.path("sshd_config"), fmt.Appendf(nil, sshdConfig, h.address, dir, h.State), 0o600))
+	err = errors.Join(
+		err,
+		os.MkdirAll("/run/sshd", 0o755),
+		os.Chmod(dir, 0o755),
+		os.WriteFile(h.path("beckon-agent"), binary, 0o755),
+		os.WriteFile(h.path("host_key"), pem.EncodeToMemory(key), 0o600),
+		os.WriteFile(h.path("sshd_config"), fmt.Appendf(nil, sshdConfig, h.address, dir, h.State), 0o600),
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +96,7 @@ func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 		t.Fatal(err)
 	}
 	t.Cleanup(h.sshd.Kill)
-	return s, h
+	return c, h
 }
 
 func (h *sshHost) path(name string) string { return filepath.Join(h.dir, name) }
@@ -190,30 +194,32 @@ func newSSHKey(t *testing.T) (ssh.Signer, string) {
 func TestSSHDEnforcesGrants(t *testing.T) {
 	testenv.Full(t)
 	t.Parallel()
-	s, h := newSSHHost(t)
+	c, h := newSSHHost(t)
 	h.Start("")
-	short, shortKey := newSSHKey(t)
-	long, longKey := newSSHKey(t)
+	shortLived, shortKey := newSSHKey(t)
+	longLived, longKey := newSSHKey(t)
 	restricted, restrictedKey := newSSHKey(t)
 	unknown, _ := newSSHKey(t)
 	grant := func(req api.CreateGrantRequest) api.Grant {
 		t.Helper()
 		req.Labels = cluster.Labels
-		return cluster.Must(s, api.CreateGrant, req)
+		return cluster.Must(c, api.CreateGrant, req)
 	}
-	h.expectLogin("no grant", "root", short, false)
+	h.expectLogin("no grant", "root", shortLived, false)
 	grant(api.CreateGrantRequest{User: "root", Key: shortKey})
 	grant(api.CreateGrantRequest{User: "root", Key: longKey, ExpiresInS: 30 * 24 * 3600})
 	revoked := grant(api.CreateGrantRequest{
-		User: "root", Key: restrictedKey, Options: []string{`command=printf '%s' "hello" # \"`, "no-pty", "from=127.0.0.1"},
+		User:    "root",
+		Key:     restrictedKey,
+		Options: []string{`command=printf '%s' "hello" # \"`, "no-pty", "from=127.0.0.1"},
 	})
-	for _, key := range []ssh.Signer{short, long, restricted} {
+	for _, key := range []ssh.Signer{shortLived, longLived, restricted} {
 		h.expectLogin("with a grant", "root", key, true)
 	}
-	h.expectLogin("as another user", "nobody", short, false)
+	h.expectLogin("as another user", "nobody", shortLived, false)
 	h.expectLogin("with another key", "root", unknown, false)
 	wait.For(t, "the access log", func() error {
-		log, err := cluster.Call(s, api.ListAccessLog, api.ListAccessLogRequest{Node: "web-1"})
+		log, err := cluster.Call(c, api.ListAccessLog, api.ListAccessLogRequest{Node: "web-1"})
 		used := map[string]bool{}
 		for _, u := range log.Items {
 			used[u.GrantID] = true
@@ -223,33 +229,33 @@ func TestSSHDEnforcesGrants(t *testing.T) {
 		}
 		return err
 	})
-	cluster.Must(s, api.RevokeGrant, api.RevokeGrantRequest{Grant: revoked.ID})
+	cluster.Must(c, api.RevokeGrant, api.RevokeGrantRequest{Grant: revoked.ID})
 	h.expectLogin("grant revoked", "root", restricted, false)
 
-	s.Stop()
-	h.expectLogin("server down", "root", short, true)
+	c.Stop()
+	h.expectLogin("server down", "root", shortLived, true)
 	h.Process.Kill()
-	h.expectLogin("agent down", "root", short, true)
+	h.expectLogin("agent down", "root", shortLived, true)
 	h.expectLogin("agent down, grant revoked", "root", restricted, false)
 	h.ageAccessCache(48 * time.Hour)
-	h.expectLogin("two days later, grant expired", "root", short, false)
-	h.expectLogin("two days later", "root", long, true)
+	h.expectLogin("two days later, grant expired", "root", shortLived, false)
+	h.expectLogin("two days later", "root", longLived, true)
 	h.StartNoWait()
-	h.expectLogin("two days later, agent restarted", "root", long, true)
-	h.expectLogin("two days later, agent restarted, grant expired", "root", short, false)
+	h.expectLogin("two days later, agent restarted", "root", longLived, true)
+	h.expectLogin("two days later, agent restarted, grant expired", "root", shortLived, false)
 	h.Process.Kill()
 	h.ageAccessCache(api.AccessDocumentTTL)
-	h.expectLogin("access document expired", "root", long, false)
+	h.expectLogin("access document expired", "root", longLived, false)
 	output, err := exec.Command(h.path("beckon-agent"), "authorized-keys", "--state", h.State, "root").CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(output), "all SSH access denied: the access list expired") {
 		t.Errorf("authorized-keys output = %q (error: %v), want an expiry message", output, err)
 	}
 
-	s.Start("")
+	c.Start("")
 	h.Start("")
-	h.expectLogin("server restarted", "root", long, true)
-	cluster.Must(s, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
-	h.expectLogin("node revoked", "root", long, false)
+	h.expectLogin("server restarted", "root", longLived, true)
+	cluster.Must(c, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
+	h.expectLogin("node revoked", "root", longLived, false)
 	if _, err := h.Process.Wait(wait.Timeout); err != nil {
 		t.Error(err)
 	}

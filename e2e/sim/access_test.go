@@ -39,7 +39,7 @@ func TestGrantsExpireWhileOffline(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{Clock: sc.Now})
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		grantAccess(sc, "hour", time.Hour)
 		grantAccess(sc, "month", 30*24*time.Hour)
 		time.Sleep(time.Minute)
@@ -55,12 +55,12 @@ func TestGrantsExpireWhileOffline(t *testing.T) {
 		expectUsers("after 50 minutes", "hour", "month")
 		time.Sleep(10 * time.Minute)
 		expectUsers("after an hour", "month")
-		p.Stop()
+		running.Stop()
 		time.Sleep(api.AccessDocumentTTL - time.Hour - 2*time.Minute)
 		expectUsers("after nearly a week without an agent", "month")
 		time.Sleep(2 * time.Minute)
 		expectUsers("after a week")
-		p = sc.StartAgent(cfg)
+		running = sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		expectUsers("after a week, with an agent")
 
@@ -69,7 +69,7 @@ func TestGrantsExpireWhileOffline(t *testing.T) {
 		expectUsers("once the server is back", "month")
 		sc.ClockOffset.Add(-int64(10 * 24 * time.Hour))
 		expectUsers("after setting the clock back", "month")
-		p.Stop()
+		running.Stop()
 	})
 }
 
@@ -79,8 +79,10 @@ func TestForgedAccessDocumentIsRejected(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		tamperer := &envelopeTamperer{path: api.GetAccess.Path}
-		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return tamperer.wrap(sc.Contract.Wrap(next)) }
-		p := sc.StartAgent(cfg)
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
+			return tamperer.wrap(sc.Contract.Wrap(next))
+		}
+		running := sc.StartAgent(cfg)
 		grantAccess(sc, "old", time.Hour)
 		time.Sleep(time.Minute)
 		stale := tamperer.last()
@@ -102,8 +104,8 @@ func TestForgedAccessDocumentIsRejected(t *testing.T) {
 		} {
 			before := sc.CountEvents("agent_access_refused")
 			tamperer.setForge(forge)
-			p.Stop()
-			p = sc.StartAgent(cfg) // fetches the document at startup
+			running.Stop()
+			running = sc.StartAgent(cfg) // fetches the document at startup
 			time.Sleep(time.Minute)
 			if got := authorizedUsers(t, cfg, "old", "new"); !slices.Equal(got, []string{"new"}) {
 				t.Errorf("%s: authorized users = %v, want [new]", name, got)

@@ -31,9 +31,9 @@ func TestNodeCanBeApprovedDaysAfterJoining(t *testing.T) {
 			t.Fatalf("Join() = %+v, want an approval code and a temporary name", joined)
 		}
 		for range 6 {
-			p := sc.StartAgent(cfg)
+			running := sc.StartAgent(cfg)
 			time.Sleep(time.Minute)
-			p.Stop()
+			running.Stop()
 			sc.StopServer() // simulating 12 hours of server timers would be slow
 			time.Sleep(12 * time.Hour)
 			sc.StartServer()

@@ -32,7 +32,7 @@ type faultFixture struct {
 }
 
 // maxBackoff returns the longest time an agent may wait before retrying after
-// bad.
+// the given response.
 func maxBackoff(bad faultnet.BadResponse) time.Duration {
 	return max(30*time.Second, bad.RetryAfter+2*time.Second)
 }
@@ -44,17 +44,17 @@ func testBadResponses(t *testing.T, endpoint api.AnyEndpoint, cfg agent.Config, 
 	testenv.Integration(t)
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		s := &faultFixture{Cluster: sc, log: &logbuf.Buffer{}}
-		s.cfg, _ = sc.Join("web-1", cfg)
-		s.cfg.Log = slog.New(slog.NewTextHandler(s.log, nil))
-		s.cfg, s.faults = sc.InjectFaults(s.cfg)
-		h := hooks(s)
+		fx := &faultFixture{Cluster: sc, log: &logbuf.Buffer{}}
+		fx.cfg, _ = sc.Join("web-1", cfg)
+		fx.cfg.Log = slog.New(slog.NewTextHandler(fx.log, nil))
+		fx.cfg, fx.faults = sc.InjectFaults(fx.cfg)
+		h := hooks(fx)
 		if !h.noAgent {
-			s.agent = sc.StartAgent(s.cfg)
+			fx.agent = sc.StartAgent(fx.cfg)
 			time.Sleep(time.Minute)
 		}
 		for _, bad := range badResponses() {
-			s.runCase(endpoint, bad, h)
+			fx.runCase(endpoint, bad, h)
 		}
 	})
 }
@@ -117,7 +117,7 @@ func (fx *faultFixture) runCase(endpoint api.AnyEndpoint, bad faultnet.BadRespon
 }
 
 // expectLogged verifies that the agent logged at most four warnings and that
-// one of them describes bad.
+// one of them describes the bad response.
 func (fx *faultFixture) expectLogged(bad faultnet.BadResponse) {
 	fx.T.Helper()
 	// TestBadReportResponses provokes the ignored warning on purpose.
@@ -153,7 +153,7 @@ func TestBadJoinResponses(t *testing.T) {
 				Log:           slog.New(slog.NewTextHandler(log, nil)),
 			}
 			opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
-			s := &faultFixture{Cluster: sc, log: log}
+			fx := &faultFixture{Cluster: sc, log: log}
 			faults.Inject(api.Join, bad.Handler)
 			before := faults.Requests(api.Join, time.Time{})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -168,7 +168,7 @@ func TestBadJoinResponses(t *testing.T) {
 			if n := faults.Requests(api.Join, time.Time{}) - before; n < 1 || bad.RetryAfter > 0 && n > 1 || n > 15 {
 				t.Errorf("%s: agent sent %d requests, want 1 to 15 (exactly 1 with Retry-After)", bad.Name, n)
 			}
-			s.expectFirstWarning(bad)
+			fx.expectFirstWarning(bad)
 			faults.Reset()
 			if joined, err = agent.Join(t.Context(), cfg, opts); err != nil || joined.NodeID != token.NodeID {
 				t.Errorf("%s: Join() without the fault = %+v, %v, want success", bad.Name, joined, err)
@@ -177,9 +177,9 @@ func TestBadJoinResponses(t *testing.T) {
 	})
 }
 
-// expectFirstWarning verifies that the first warning describes bad. It allows
-// any number of warnings, because an interactive join logs every failed
-// attempt.
+// expectFirstWarning verifies that the first warning describes the bad
+// response. It allows any number of warnings, because an interactive join logs
+// every failed attempt.
 func (fx *faultFixture) expectFirstWarning(bad faultnet.BadResponse) {
 	fx.T.Helper()
 	lines := fx.log.TakeWarnings()
@@ -192,15 +192,15 @@ func (fx *faultFixture) expectFirstWarning(bad faultnet.BadResponse) {
 
 // The node is offline while its heartbeats are intercepted.
 func TestBadHeartbeatResponses(t *testing.T) {
-	testBadResponses(t, api.Heartbeat, agent.Config{}, func(s *faultFixture) faultHooks {
+	testBadResponses(t, api.Heartbeat, agent.Config{}, func(fx *faultFixture) faultHooks {
 		return faultHooks{
 			during: func(t *testing.T, bad faultnet.BadResponse) {
-				if n := s.Node("web-1"); n.Presence != api.Offline {
+				if n := fx.Node("web-1"); n.Presence != api.Offline {
 					t.Errorf("%s: presence = %s, want offline", bad.Name, n.Presence)
 				}
 			},
 			recovered: func() error {
-				if n := s.Node("web-1"); n.Presence != api.Online {
+				if n := fx.Node("web-1"); n.Presence != api.Online {
 					return fmt.Errorf("presence = %s, want online", n.Presence)
 				}
 				return nil
@@ -211,16 +211,17 @@ func TestBadHeartbeatResponses(t *testing.T) {
 
 // When long polls fail, the agent learns of commands from heartbeats.
 func TestBadLongPollResponses(t *testing.T) {
-	testBadResponses(t, api.GetCursors, agent.Config{Transport: "long_poll"}, func(s *faultFixture) faultHooks {
+	testBadResponses(t, api.GetCursors, agent.Config{Transport: "long_poll"}, func(fx *faultFixture) faultHooks {
 		return faultHooks{
 			extraDelay: time.Minute, // one full long poll plus a heartbeat
 			trigger:    func() { time.Sleep(40 * time.Second) },
 			during: func(t *testing.T, bad faultnet.BadResponse) {
-				s.ExpectTransport("web-1", bad.Name, "interval", "long poll failed: response is not from the server")
-				s.ExpectAck("web-1", bad.Name, 11*time.Second)
+				fx.ExpectTransport("web-1", bad.Name, "interval", "long poll failed: response is not from the server")
+				fx.ExpectAck("web-1", bad.Name, 11*time.Second)
 			},
 			recovered: func() error {
-				if wake := s.Node("web-1").Wake; wake.Transport != "long_poll" || !strings.Contains(wake.Reason, "disabled") {
+				wake := fx.Node("web-1").Wake
+				if wake.Transport != "long_poll" || !strings.Contains(wake.Reason, "disabled") {
 					return fmt.Errorf("transport = %s (reason %q), want long_poll", wake.Transport, wake.Reason)
 				}
 				return nil
@@ -231,20 +232,20 @@ func TestBadLongPollResponses(t *testing.T) {
 
 // When the event stream fails, the agent falls back to long polling.
 func TestBadStreamResponses(t *testing.T) {
-	testBadResponses(t, api.Stream, agent.Config{}, func(s *faultFixture) faultHooks {
+	testBadResponses(t, api.Stream, agent.Config{}, func(fx *faultFixture) faultHooks {
 		return faultHooks{
 			trigger: func() {
 				// Restart the agent to close any open stream, and delete the cached
 				// transport so that it tries the stream again.
-				s.agent.Stop()
-				if err := os.Remove(filepath.Join(s.cfg.StateDir, "cache.json")); err != nil {
-					s.T.Error(err)
+				fx.agent.Stop()
+				if err := os.Remove(filepath.Join(fx.cfg.StateDir, "cache.json")); err != nil {
+					fx.T.Error(err)
 				}
-				s.agent = s.StartAgent(s.cfg)
+				fx.agent = fx.StartAgent(fx.cfg)
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) {
-				s.ExpectTransport("web-1", bad.Name, "long_poll", "stream failed: response is not from the server")
-				s.ExpectAck("web-1", bad.Name, 100*time.Millisecond)
+				fx.ExpectTransport("web-1", bad.Name, "long_poll", "stream failed: response is not from the server")
+				fx.ExpectAck("web-1", bad.Name, 100*time.Millisecond)
 			},
 		}
 	})
@@ -253,20 +254,21 @@ func TestBadStreamResponses(t *testing.T) {
 // testCommandStalls verifies that a command stays in state while endpoint
 // fails, and then finishes without repeating a transition.
 func testCommandStalls(t *testing.T, endpoint api.AnyEndpoint, state api.State) {
-	testBadResponses(t, endpoint, agent.Config{}, func(s *faultFixture) faultHooks {
+	testBadResponses(t, endpoint, agent.Config{}, func(fx *faultFixture) faultHooks {
 		var c api.SendCommandResponse
 		return faultHooks{
-			trigger: func() { c = s.SendCommand("web-1") },
+			trigger: func() { c = fx.SendCommand("web-1") },
 			during: func(t *testing.T, bad faultnet.BadResponse) {
-				if got := s.Command(c.ID); got.State != state || got.Result != nil {
-					t.Errorf("%s: command is %s with result %v, want %s with none", bad.Name, got.State, got.Result, state)
+				if got := fx.Command(c.ID); got.State != state || got.Result != nil {
+					t.Errorf("%s: command is %s with result %v, want %s with none",
+						bad.Name, got.State, got.Result, state)
 				}
 			},
 			recovered: func() error {
-				if state := s.Command(c.ID).State; !state.Terminal() {
+				if state := fx.Command(c.ID).State; !state.Terminal() {
 					return fmt.Errorf("command is still %s", state)
 				}
-				s.ExpectLifecycleEvents(c.ID)
+				fx.ExpectLifecycleEvents(c.ID)
 				return nil
 			},
 		}
@@ -284,18 +286,20 @@ func TestBadResultResponses(t *testing.T) { testCommandStalls(t, api.PostResult,
 
 // Agent events are retained until the server accepts the report.
 func TestBadReportResponses(t *testing.T) {
-	testBadResponses(t, api.PostReport, agent.Config{}, func(s *faultFixture) faultHooks {
-		reported := func() int { return s.CountEvents("agent_command_not_verified") }
+	testBadResponses(t, api.PostReport, agent.Config{}, func(fx *faultFixture) faultHooks {
+		reported := func() int { return fx.CountEvents("agent_command_not_verified") }
 		before := 0
 		return faultHooks{
 			trigger: func() {
 				before = reported()
 				// A command with a bad signature gives the agent an event to report.
-				forged := `{"commands": [{"data": "{}", "seq": 1, "signature": "AAAA", "key": "unknown", "state": "queued"}], "more": false, "cursor": 0}`
-				s.faults.Inject(api.FetchCommands, faultnet.Respond(200, "application/json", forged))
-				s.SendCommand("web-1")
+				forged := `{"commands": [` +
+					`{"data": "{}", "seq": 1, "signature": "AAAA", "key": "unknown", "state": "queued"}` +
+					`], "more": false, "cursor": 0}`
+				fx.faults.Inject(api.FetchCommands, faultnet.Respond(200, "application/json", forged))
+				fx.SendCommand("web-1")
 				time.Sleep(time.Second)
-				s.faults.Inject(api.FetchCommands, nil)
+				fx.faults.Inject(api.FetchCommands, nil)
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) {
 				if n := reported(); n != before {
@@ -314,18 +318,18 @@ func TestBadReportResponses(t *testing.T) {
 
 // The agent keeps its identity unless the server confirms the leave.
 func TestBadLeaveResponses(t *testing.T) {
-	testBadResponses(t, api.Leave, agent.Config{}, func(s *faultFixture) faultHooks {
+	testBadResponses(t, api.Leave, agent.Config{}, func(fx *faultFixture) faultHooks {
 		return faultHooks{
 			noAgent: true,
 			during: func(t *testing.T, bad faultnet.BadResponse) {
-				_, err := agent.Leave(t.Context(), s.cfg, false)
+				_, err := agent.Leave(t.Context(), fx.cfg, false)
 				if _, ok := errors.AsType[*client.IntermediaryError](err); !ok {
 					t.Errorf("%s: Leave() = %v, want an IntermediaryError", bad.Name, err)
 				}
-				if n := s.Node("web-1"); n.Status != api.StatusActive {
+				if n := fx.Node("web-1"); n.Status != api.StatusActive {
 					t.Errorf("%s: node status = %s, want active", bad.Name, n.Status)
 				}
-				s.cfg.Log.Warn("leave failed", "err", err) // stands in for the CLI printing the error
+				fx.cfg.Log.Warn("leave failed", "err", err) // stands in for the CLI printing the error
 			},
 		}
 	})
@@ -333,19 +337,19 @@ func TestBadLeaveResponses(t *testing.T) {
 
 // The agent uses its old certificate until renewal succeeds.
 func TestBadRenewResponses(t *testing.T) {
-	testBadResponses(t, api.Renew, agent.Config{}, func(s *faultFixture) faultHooks {
+	testBadResponses(t, api.Renew, agent.Config{}, func(fx *faultFixture) faultHooks {
 		var expiry time.Time
 		return faultHooks{
 			trigger: func() {
-				s.agent.Stop()
-				s.StopServer()
+				fx.agent.Stop()
+				fx.StopServer()
 				time.Sleep(14 * time.Hour) // renewal is due after half the certificate's lifetime
-				s.StartServer()
-				s.agent = s.StartAgent(s.cfg)
-				expiry = *s.Node("web-1").CertificateExpiresAt
+				fx.StartServer()
+				fx.agent = fx.StartAgent(fx.cfg)
+				expiry = *fx.Node("web-1").CertificateExpiresAt
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) {
-				n := s.Node("web-1")
+				n := fx.Node("web-1")
 				if n.Presence != api.Online || !n.CertificateExpiresAt.Equal(expiry) {
 					t.Errorf("%s: node is %s, certificate expires %v; want online and %v",
 						bad.Name, n.Presence, n.CertificateExpiresAt, expiry)
@@ -353,7 +357,7 @@ func TestBadRenewResponses(t *testing.T) {
 			},
 			extraDelay: 10 * time.Second, // renewal is attempted once per heartbeat
 			recovered: func() error {
-				if n := s.Node("web-1"); !n.CertificateExpiresAt.After(expiry) {
+				if n := fx.Node("web-1"); !n.CertificateExpiresAt.After(expiry) {
 					return fmt.Errorf("certificate still expires at %v", expiry)
 				}
 				return nil

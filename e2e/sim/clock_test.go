@@ -22,14 +22,17 @@ func TestAgentToleratesClockSkew(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	for name, skew := range map[string]time.Duration{
-		"30 years behind": -30 * 365 * day, "10 minutes behind": -10 * time.Minute, "3 seconds behind": -3 * time.Second,
-		"10 hours ahead": 10 * time.Hour, "2 years ahead": 2 * 365 * day,
+		"30 years behind":   -30 * 365 * day,
+		"10 minutes behind": -10 * time.Minute,
+		"3 seconds behind":  -3 * time.Second,
+		"10 hours ahead":    10 * time.Hour,
+		"2 years ahead":     2 * 365 * day,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 				cfg, _ := sc.Join("web-1", agent.Config{Clock: func() time.Time { return time.Now().Add(skew) }})
-				p := sc.StartAgent(cfg)
+				running := sc.StartAgent(cfg)
 				time.Sleep(time.Minute)
 				n := sc.Node("web-1")
 				cond := conditionOf(t, n, api.ConditionClock)
@@ -48,14 +51,16 @@ func TestAgentToleratesClockSkew(t *testing.T) {
 				if c.Reason == "start_deadline_exceeded" || !c.State.Terminal() {
 					t.Errorf("command is %s (%s), want it started in time and finished", c.State, c.Reason)
 				}
-				p.Stop()
+				running.Stop()
 				sc.StopServer()
 				time.Sleep(14 * time.Hour) // renewal is due after half the certificate's lifetime
 				sc.StartServer()
 				sc.StartAgent(cfg)
 				time.Sleep(time.Minute)
-				if n := sc.Node("web-1"); n.Presence != api.Online || time.Until(*n.CertificateExpiresAt) < 23*time.Hour {
-					t.Errorf("node is %s, certificate expires %v; want online and renewed", n.Presence, n.CertificateExpiresAt)
+				n = sc.Node("web-1")
+				if n.Presence != api.Online || time.Until(*n.CertificateExpiresAt) < 23*time.Hour {
+					t.Errorf("node is %s, certificate expires %v; want online and renewed",
+						n.Presence, n.CertificateExpiresAt)
 				}
 			})
 		})
@@ -84,8 +89,11 @@ func TestReplayedTrustDocumentCannotSetClock(t *testing.T) {
 		})
 		token := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
 		cfg := agent.Config{
-			StateDir: filepath.Join(t.TempDir(), "state"), Dial: sc.DialFromAgent, WrapTransport: faults.Wrap, Log: sc.Log,
-			Clock: func() time.Time { return time.Now().AddDate(2, 0, 0) },
+			StateDir:      filepath.Join(t.TempDir(), "state"),
+			Dial:          sc.DialFromAgent,
+			WrapTransport: faults.Wrap,
+			Log:           sc.Log,
+			Clock:         func() time.Time { return time.Now().AddDate(2, 0, 0) },
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -104,13 +112,16 @@ func TestCertificateRenewedAfterSuspend(t *testing.T) {
 		cfg, _ := sc.Join("web-1", agent.Config{Clock: sc.Now})
 		sc.StartAgent(cfg)
 		suspendDuration := 13*time.Hour + 15*time.Minute // later than any jittered renewal time
-		for _, suspended := range []time.Duration{0, suspendDuration, suspendDuration, -2 * time.Hour, 30 * time.Hour, 6 * 24 * time.Hour} {
-			sc.ClockOffset.Add(int64(suspended))
+		jumps := []time.Duration{
+			0, suspendDuration, suspendDuration, -2 * time.Hour, 30 * time.Hour, 6 * 24 * time.Hour,
+		}
+		for _, jump := range jumps {
+			sc.ClockOffset.Add(int64(jump))
 			time.Sleep(time.Minute)
 			n := sc.Node("web-1")
 			if remaining := n.CertificateExpiresAt.Sub(sc.Now()); n.Presence != api.Online || remaining < 12*time.Hour {
 				t.Errorf("after a clock jump of %v: node is %s, certificate valid for %v; want online and 12h",
-					suspended, n.Presence, remaining)
+					jump, n.Presence, remaining)
 			}
 		}
 	})
@@ -157,7 +168,7 @@ func TestAgentKeepsIdentityAfterServerErrors(t *testing.T) {
 			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 				cfg, joined := sc.Join("web-1", agent.Config{})
 				cfg, faults := sc.InjectFaults(cfg)
-				p := sc.StartAgent(cfg)
+				running := sc.StartAgent(cfg)
 				time.Sleep(time.Minute)
 				status := code.Status()
 				if code.Description() == "" {
@@ -170,8 +181,8 @@ func TestAgentKeepsIdentityAfterServerErrors(t *testing.T) {
 				faults.Reset()
 				time.Sleep(api.SlowRetryInterval + 30*time.Second)
 				select {
-				case <-p.Done:
-					t.Errorf("agent exited: %v", p.Stop())
+				case <-running.Done:
+					t.Errorf("agent exited: %v", running.Stop())
 				default:
 				}
 				if n := sc.Node("web-1"); n.Presence != api.Online || n.ID != joined.NodeID {

@@ -70,19 +70,20 @@ func TestSettingsApplyLiveAndPersist(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		cfg.Level = new(slog.LevelVar)
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		sc.SetSettings("web-1", api.Settings{LogLevel: api.LogDebug, MetricsIntervalS: 600})
 		time.Sleep(15 * time.Second)
 		sampledAt := sc.Node("web-1").Metrics.TakenAt
 		time.Sleep(8 * time.Minute)
 		if n := sc.Node("web-1"); !n.Metrics.TakenAt.Equal(sampledAt) || !n.Metrics.Current {
-			t.Errorf("metrics sampled at %v and %v, want one current sample per 10 minutes", sampledAt, n.Metrics.TakenAt)
+			t.Errorf("metrics sampled at %v and %v, want one current sample per 10 minutes",
+				sampledAt, n.Metrics.TakenAt)
 		}
 		if got := cfg.Level.Level(); got != slog.LevelDebug {
 			t.Errorf("log level = %v, want DEBUG", got)
 		}
-		p.Stop()
+		running.Stop()
 		sc.StopServer()
 		cfg.Level = new(slog.LevelVar)
 		sc.StartAgent(cfg)
@@ -92,7 +93,8 @@ func TestSettingsApplyLiveAndPersist(t *testing.T) {
 		sc.StartServer()
 		sc.SetSettings("web-1", api.Settings{})
 		time.Sleep(time.Minute)
-		if n := sc.Node("web-1"); time.Since(n.Metrics.TakenAt) > 41*time.Second || cfg.Level.Level() != slog.LevelInfo {
+		n := sc.Node("web-1")
+		if time.Since(n.Metrics.TakenAt) > 41*time.Second || cfg.Level.Level() != slog.LevelInfo {
 			t.Errorf("metrics age = %v, log level = %v; want the defaults restored",
 				time.Since(n.Metrics.TakenAt), cfg.Level.Level())
 		}
@@ -101,25 +103,25 @@ func TestSettingsApplyLiveAndPersist(t *testing.T) {
 
 // Commands wait until a pending config is fetched, because it may forbid them.
 func TestBadConfigResponses(t *testing.T) {
-	testBadResponses(t, api.GetConfig, agent.Config{}, func(s *faultFixture) faultHooks {
+	testBadResponses(t, api.GetConfig, agent.Config{}, func(fx *faultFixture) faultHooks {
 		var c api.SendCommandResponse
 		interval := 60
 		return faultHooks{
 			trigger: func() {
 				interval++ // forces a config fetch
-				s.SetSettings("web-1", api.Settings{MetricsIntervalS: interval})
-				c = s.SendCommand("web-1")
+				fx.SetSettings("web-1", api.Settings{MetricsIntervalS: interval})
+				c = fx.SendCommand("web-1")
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) {
-				if state := s.Command(c.ID).State; state != api.Queued {
+				if state := fx.Command(c.ID).State; state != api.Queued {
 					t.Errorf("%s: command state = %s, want queued", bad.Name, state)
 				}
 			},
 			recovered: func() error {
-				if state := s.Command(c.ID).State; !state.Terminal() {
+				if state := fx.Command(c.ID).State; !state.Terminal() {
 					return fmt.Errorf("command is still %s", state)
 				}
-				s.ExpectConfigApplied("web-1")
+				fx.ExpectConfigApplied("web-1")
 				return nil
 			},
 		}
@@ -187,14 +189,16 @@ func TestForgedConfigIsRejected(t *testing.T) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		otherCfg, _ := sc.Join("web-2", agent.Config{})
 		tamperer, otherTamperer := &envelopeTamperer{}, &envelopeTamperer{}
-		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return tamperer.wrap(sc.Contract.Wrap(next)) }
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
+			return tamperer.wrap(sc.Contract.Wrap(next))
+		}
 		otherCfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
 			return otherTamperer.wrap(sc.Contract.Wrap(next))
 		}
 		sc.SetSettings("web-2", api.Settings{Tier: new(0)})
 		sc.SetSettings("web-1", api.Settings{Tier: new(0)})
 		sc.StartAgent(otherCfg)
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		stale, otherNode := tamperer.last(), otherTamperer.last()
 		sc.SetSettings("web-1", api.Settings{})
@@ -216,9 +220,9 @@ func TestForgedConfigIsRejected(t *testing.T) {
 		} {
 			before := sc.CountEvents("agent_config_refused")
 			tamperer.setForge(forge)
-			p.Stop()
+			running.Stop()
 			time.Sleep(time.Minute)
-			p = sc.StartAgent(cfg) // fetches the config at startup
+			running = sc.StartAgent(cfg) // fetches the config at startup
 			time.Sleep(time.Minute)
 			if c := simcluster.Must(sc, api.SendCommand, deployRequest("web-1")); c.State != api.Failed {
 				t.Errorf("%s: agent applied the forged config: deploy is %s, %+v", label, c.State, c.Result)
@@ -301,7 +305,7 @@ func TestAgentFailsOverToNewServerAddress(t *testing.T) {
 		sc.StartServer()
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		cfg.Dial = sc.dial
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		expectConnected := func(label, wantURL string) {
 			t.Helper()
 			time.Sleep(2 * time.Minute)
@@ -321,9 +325,9 @@ func TestAgentFailsOverToNewServerAddress(t *testing.T) {
 		sc.moveTo("new:8443")
 		expectConnected("moved", "https://new:8443")
 
-		p.Stop()
+		running.Stop()
 		time.Sleep(time.Minute)
-		p = sc.StartAgent(cfg)
+		running = sc.StartAgent(cfg)
 		time.Sleep(time.Second)
 		if n := sc.Node("web-1"); time.Since(*n.LastSeenAt) > 2*time.Second {
 			t.Errorf("restarted agent did not try the last working address first: last seen %v ago",
@@ -340,7 +344,7 @@ func TestAgentFailsOverToNewServerAddress(t *testing.T) {
 		sc.moveTo("server:443")
 		expectConnected("moved back to the join address", "https://server")
 
-		p.Stop()
+		running.Stop()
 		sc.moveTo("new:8443")
 		if _, err := agent.Leave(t.Context(), cfg, false); err == nil {
 			t.Error("Leave() succeeded although the server is unreachable")

@@ -81,15 +81,16 @@ func startConnectProxy(sc *simcluster.Cluster, cfg agent.Config, proxy *connectp
 		case network == "unix":
 			return sc.DialFromAgent(ctx, network, address)
 		case address != "px:3128":
-			return nil, &net.OpError{Op: "dial", Net: network, Err: net.UnknownNetworkError("firewall blocks " + address)}
+			err := net.UnknownNetworkError("firewall blocks " + address)
+			return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 		}
 		return listener.Dial(ctx, network, address)
 	}
 	return cfg
 }
 
-// minReady is enough time for a deployment to be reported as running.
-const minReady = 15 * time.Second
+// deployTime is enough time for a deployment to be reported as running.
+const deployTime = 15 * time.Second
 
 // expectAppLifecycle deploys an app, reads its log and stops it. Each step must
 // take effect exactly once and within timeout.
@@ -97,7 +98,7 @@ func (c *proxiedCluster) expectAppLifecycle(when, app string, timeout time.Durat
 	c.T.Helper()
 	deployed := time.Now()
 	c.Deploy(app, app+":1")
-	time.Sleep(minReady)
+	time.Sleep(deployTime)
 	c.expectLogs(when, app, timeout)
 	stopped := time.Now()
 	simcluster.Must(c.Cluster, api.StopApp, api.ChangeAppRequest{App: app})
@@ -114,15 +115,15 @@ func (c *proxiedCluster) expectLogs(when, app string, timeout time.Duration) {
 	reader.expect(when+": logs", 1, 1)
 }
 
-// expectRanOnce verifies that the image's container was started once by start
-// and stopped once by stop.
-func (c *proxiedCluster) expectRanOnce(when, image string, start, stop time.Time) {
+// expectRanOnce verifies that the image's container was started and stopped
+// exactly once, no later than the respective deadline.
+func (c *proxiedCluster) expectRanOnce(when, image string, startBy, stopBy time.Time) {
 	c.T.Helper()
 	container := c.Docker.SoleContainer(c.T, image)
-	if len(container.Starts) != 1 || container.Starts[0].After(start) ||
-		len(container.Stops) != 1 || container.Stops[0].After(stop) {
+	if len(container.Starts) != 1 || container.Starts[0].After(startBy) ||
+		len(container.Stops) != 1 || container.Stops[0].After(stopBy) {
 		c.T.Errorf("%s: %s started at %v and stopped at %v, want once each, by %v and %v",
-			when, image, container.Starts, container.Stops, start, stop)
+			when, image, container.Starts, container.Stops, startBy, stopBy)
 	}
 }
 
@@ -137,15 +138,15 @@ func (c *proxiedCluster) offlineCount() int {
 func TestAgentToleratesProxyQuirks(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	for name, c := range proxyenv.Quirks {
+	for name, quirk := range proxyenv.Quirks {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				sc := newProxiedCluster(t, c)
+				sc := newProxiedCluster(t, quirk)
 				time.Sleep(time.Minute)
 				for _, app := range []string{"one", "two"} {
-					sc.ExpectTransport("web-1", name, c.Want.Transport, c.Want.Message)
-					sc.expectAppLifecycle(name, app, cmp.Or(c.MaxLatency, time.Second))
+					sc.ExpectTransport("web-1", name, quirk.Want.Transport, quirk.Want.Message)
+					sc.expectAppLifecycle(name, app, cmp.Or(quirk.MaxLatency, time.Second))
 					time.Sleep(47 * time.Second)
 				}
 				if n := sc.offlineCount(); n > 0 {
@@ -185,9 +186,11 @@ func TestAgentRecoversFromProxyOutages(t *testing.T) {
 				}
 				status, err := agent.ReadStatus(sc.cfg)
 				if err != nil || !strings.Contains(status.LastFailure, outage.Want.Message) {
-					t.Errorf("last failure = %q (error: %v), want it to contain %q", status.LastFailure, err, outage.Want.Message)
+					t.Errorf("last failure = %q (error: %v), want it to contain %q",
+						status.LastFailure, err, outage.Want.Message)
 				}
-				if n := sc.proxy.Requests(start, time.Minute); n > 10 && !outage.Want.Intermittent { // a response resets the backoff
+				// In an intermittent outage, each response resets the backoff.
+				if n := sc.proxy.Requests(start, time.Minute); n > 10 && !outage.Want.Intermittent {
 					t.Errorf("proxy received %d requests in a minute, want at most 10", n)
 				}
 				sc.proxy.SetRules(connectproxy.Rules{})

@@ -47,10 +47,12 @@ func TestAgentHandlesCorruptStateFiles(t *testing.T) {
 				corrupted.StateDir = durabletest.Copy(t, cfg.StateDir)
 				path := filepath.Join(corrupted.StateDir, name)
 				corrupt(t, path)
-				if wantErr != "" && corruption != "world-writable" && (corruption != "wrong owner" || os.Geteuid() == 0) {
+				unusable := corruption != "world-writable" && (corruption != "wrong owner" || os.Geteuid() == 0)
+				if wantErr != "" && unusable {
 					for range 2 { // on the second start the file is already quarantined
 						_, err := agent.New(corrupted)
-						if err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), wantErr) {
+						if err == nil || !strings.Contains(err.Error(), path) ||
+							!strings.Contains(err.Error(), wantErr) {
 							t.Errorf("%s: New() = %v, want an error with the path and %q", label, err, wantErr)
 						}
 					}
@@ -76,8 +78,8 @@ func TestInterruptedRenewalUsesNewerIdentity(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
-		older, newer := filepath.Join(cfg.StateDir,
-			"identity-000001.json"), filepath.Join(cfg.StateDir, "identity-000002.json")
+		older := filepath.Join(cfg.StateDir, "identity-000001.json")
+		newer := filepath.Join(cfg.StateDir, "identity-000002.json")
 		data, err := os.ReadFile(older)
 		if err == nil {
 			err = os.WriteFile(newer, data, 0o600)
@@ -99,7 +101,9 @@ func TestServerRestoreDoesNotRerunCommands(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
-		stop := api.SendCommandRequest{Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`)}
+		stop := api.SendCommandRequest{
+			Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
+		}
 		c := simcluster.Must(sc, api.SendCommand, stop)
 		sc.StopServer()
 		backup := durabletest.Copy(t, sc.DataDir)
@@ -119,7 +123,8 @@ func TestServerRestoreDoesNotRerunCommands(t *testing.T) {
 		}
 		stop.Wait = 10
 		if next := simcluster.Must(sc, api.SendCommand, stop); next.State != api.Succeeded || next.Seq <= first.Seq {
-			t.Errorf("next command is %s with seq %d, want succeeded with seq above %d", next.State, next.Seq, first.Seq)
+			t.Errorf("next command is %s with seq %d, want succeeded with seq above %d",
+				next.State, next.Seq, first.Seq)
 		}
 	})
 }
@@ -130,7 +135,7 @@ func expectAgentComesOnline(sc *simcluster.Cluster, label string, cfg agent.Conf
 	sc.T.Helper()
 	time.Sleep(time.Minute) // let the previous session's lease expire
 	before := time.Now()
-	p := sc.StartAgent(cfg)
+	running := sc.StartAgent(cfg)
 	time.Sleep(15 * time.Second)
 	if n := sc.Node("web-1"); n.Presence != api.Online || !n.LastSeenAt.After(before) {
 		sc.T.Errorf("%s: node is %s, last seen %v; want a new heartbeat", label, n.Presence, n.LastSeenAt)
@@ -138,7 +143,7 @@ func expectAgentComesOnline(sc *simcluster.Cluster, label string, cfg agent.Conf
 	if status, err := agent.ReadStatus(cfg); err != nil || status.Agent != "running" || status.LastFailure != "" {
 		sc.T.Errorf("%s: ReadStatus() = %+v, %v, want running without failures", label, status, err)
 	}
-	if err := p.Stop(); err != nil {
+	if err := running.Stop(); err != nil {
 		sc.T.Errorf("%s: Run() = %v", label, err)
 	}
 }

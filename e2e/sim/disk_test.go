@@ -26,7 +26,7 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 	disk := durabletest.SmallDisk(t, 1<<20)
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{StateDir: filepath.Join(disk, "state")})
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		filler := durabletest.Fill(t, disk)
 		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
@@ -40,10 +40,9 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 		if n := sc.Node("web-1"); c.State != api.Delivered || n.Presence != api.Online {
 			t.Errorf("disk full: command is %s and node is %s, want delivered and online", c.State, n.Presence)
 		}
-		p.Stop()
+		running.Stop()
 		_, err := agent.New(cfg)
-		if err == nil ||
-			!strings.Contains(err.Error(), cfg.StateDir+" is not writable") || !errors.Is(err, syscall.ENOSPC) {
+		if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), cfg.StateDir+" is not writable") {
 			t.Errorf("New() = %v, want ENOSPC naming the state directory", err)
 		}
 

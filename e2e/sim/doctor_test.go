@@ -66,8 +66,8 @@ func TestRemoteDiagnosticsDetectNetworkFaults(t *testing.T) {
 				map[string]string{"large requests": "failure: even a 10 kB"},
 			},
 			"rejected certificate": {
-				api.ProbeStream, faultnet.Respond(403,
-					"application/problem+json",
+				api.ProbeStream,
+				faultnet.Respond(403, "application/problem+json",
 					`{"code": "certificate_invalid", "status": 403, "detail": "unknown issuer"}`),
 				map[string]string{"authentication": "failure: unknown issuer"},
 			},

@@ -148,10 +148,10 @@ func TestRestoredStateDirectoryIsReported(t *testing.T) {
 		for range 3 {
 			sc.StartAgent(cfg).Stop()
 		}
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		sc.ExpectAck("web-1", "before", 10*time.Millisecond)
-		p.Stop()
+		running.Stop()
 		sc.StartAgent(backup)
 		time.Sleep(40 * time.Second)
 		sc.ExpectAck("web-1", "restored", 10*time.Millisecond)

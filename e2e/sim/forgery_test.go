@@ -68,7 +68,7 @@ func TestSignedModeRejectsForgedResponses(t *testing.T) {
 		cfg, faults := sc.agentConfig(), sc.proxy.Faults
 		cfg.WrapTransport = nil // forged responses need not match the OpenAPI document
 		sc.joinSigned(cfg)
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		for i, f := range forgeries() {
 			faults.Inject(f.endpoint, f.handler)
@@ -95,8 +95,8 @@ func TestSignedModeRejectsForgedResponses(t *testing.T) {
 				t.Errorf("%s: node is %s and %s after recovery, want active and online", f.name, n.Status, n.Presence)
 			}
 			select {
-			case <-p.Done:
-				t.Fatalf("%s: agent exited: %v", f.name, p.Stop())
+			case <-running.Done:
+				t.Fatalf("%s: agent exited: %v", f.name, running.Stop())
 			default:
 			}
 		}
@@ -118,18 +118,19 @@ func TestSignedJoinRejectsForgedResponses(t *testing.T) {
 			key := regexp.MustCompile(`(sealing_keys\\":\[\\")[^\\]*`)
 			return key.ReplaceAll(document, []byte("${1}"+"CQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="))
 		})
+		modifiedStatus := faultnet.RewriteBody(func(body []byte) []byte {
+			return bytes.Replace(body, []byte(`"status":"active"`), []byte(`"status":"awaiting_approval"`), 1)
+		})
 		replayed := faultnet.ReplayFirst()
 		if err := sc.joinWithFault(api.Join, replayed); err != nil {
 			t.Fatal(err)
 		}
 		for _, f := range []forgery{
 			{name: "replaced sealing key", endpoint: api.GetTrust, handler: swapped},
-			{name: "forged trust document error", endpoint: api.GetTrust, handler: faultnet.ForgeError(api.NodeRevoked)},
+			{name: "forged trust error", endpoint: api.GetTrust, handler: faultnet.ForgeError(api.NodeRevoked)},
 			{name: "forged token_used", endpoint: api.Join, handler: faultnet.ForgeError(api.TokenUsed)},
 			{name: "forged upgrade_required", endpoint: api.Join, handler: faultnet.ForgeError(api.UpgradeRequired)},
-			{name: "modified node status", endpoint: api.Join, handler: faultnet.RewriteBody(func(joined []byte) []byte {
-				return bytes.Replace(joined, []byte(`"status":"active"`), []byte(`"status":"awaiting_approval"`), 1)
-			})},
+			{name: "modified node status", endpoint: api.Join, handler: modifiedStatus},
 			{name: "replayed join response", endpoint: api.Join, handler: replayed},
 		} {
 			if err := sc.joinWithFault(f.endpoint, f.handler); !errors.Is(err, context.DeadlineExceeded) {

@@ -31,7 +31,8 @@ func expectRunning(sc *simcluster.Cluster, want ...string) {
 	sc.T.Helper()
 	expectHeartbeats(sc, time.Minute)
 	got := sc.Docker.RunningImages()
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		sc.T.Errorf("running images = %v, want %v", got, want)
 	}
 }
@@ -126,7 +127,9 @@ func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
 		commandIDs := map[string]string{"deploy": sc.Deploy("web", "web:2").CommandID}
 		for _, kind := range []string{"stop", "restart", "remove"} {
 			commandIDs[kind] = simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
-				Node: "web-1", Kind: kind, Payload: json.RawMessage(fmt.Sprintf(`{"app_id": "app_%s", "app": "other"}`, kind)),
+				Node:    "web-1",
+				Kind:    kind,
+				Payload: json.RawMessage(fmt.Sprintf(`{"app_id": "app_%s", "app": "other"}`, kind)),
 			}).ID
 		}
 		expectHeartbeats(sc, 5*time.Minute)
@@ -154,7 +157,9 @@ func TestSimultaneousCommandsRunInOrder(t *testing.T) {
 		for i := range 20 {
 			kind := []string{"stop", "restart"}[i%2]
 			ids = append(ids, simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
-				Node: "web-1", Kind: kind, Payload: json.RawMessage(fmt.Sprintf(`{"app_id": %q, "app": "web"}`, app.ID)),
+				Node:    "web-1",
+				Kind:    kind,
+				Payload: json.RawMessage(fmt.Sprintf(`{"app_id": %q, "app": "web"}`, app.ID)),
 			}).ID)
 		}
 		if elapsed := time.Since(start); elapsed > time.Millisecond {

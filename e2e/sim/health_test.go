@@ -17,7 +17,10 @@ import (
 // without containers requests no stats.
 func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 	t.Parallel()
-	for name, containers := range map[string][]string{"none": nil, "some": {"bad1", "web", "bad2"}} {
+	for name, containers := range map[string][]string{
+		"no containers":            nil,
+		"some stats requests hang": {"bad1", "web", "bad2"},
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				sc := simcluster.New(t)
@@ -38,7 +41,8 @@ func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 				time.Sleep(3 * time.Minute)
 				m := sc.Node("web-1").Metrics
 				if containers == nil {
-					if n := sc.Docker.StatsRequests.Load(); n != 0 || m == nil || m.Instances == nil || len(m.Instances) != 0 {
+					n := sc.Docker.StatsRequests.Load()
+					if n != 0 || m == nil || m.Instances == nil || len(m.Instances) != 0 {
 						t.Errorf("got %d stats requests and metrics %+v, want 0 and an empty instance list", n, m)
 					}
 					return
@@ -88,7 +92,8 @@ func TestDockerConditionTracksDaemonState(t *testing.T) {
 			}
 			n := sc.Node("web-1")
 			c := conditionOf(t, n, api.ConditionDocker)
-			if c.Reason != step.reason || !strings.Contains(c.Message, step.message) || time.Since(*c.Since) > time.Minute {
+			if c.Reason != step.reason || !strings.Contains(c.Message, step.message) ||
+				time.Since(*c.Since) > time.Minute {
 				t.Errorf("%s: condition = %+v, want a recent %s with %q", step.mode, c, step.reason, step.message)
 			}
 			if n.Metrics == nil || !n.Metrics.Current || n.Metrics.Node.DiskUsed == nil {

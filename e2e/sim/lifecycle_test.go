@@ -43,7 +43,8 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 			n := sc.Node("web-1")
 			if n.Presence != api.Online || time.Since(*n.LastSeenAt) > 61*time.Second {
 				missed++
-				t.Errorf("hour %d: node is %s, last seen %v ago; want online", hour+1, n.Presence, time.Since(*n.LastSeenAt))
+				t.Errorf("hour %d: node is %s, last seen %v ago; want online",
+					hour+1, n.Presence, time.Since(*n.LastSeenAt))
 			}
 		}
 		// Renewal happens at 45-55% of the lifetime, so once or twice by now.
@@ -88,12 +89,12 @@ func TestRenewalGracePeriod(t *testing.T) {
 				sc.StopServer()
 				time.Sleep(c.downtime)
 				sc.StartServer()
-				p := sc.StartAgent(cfg)
+				running := sc.StartAgent(cfg)
 				time.Sleep(10 * time.Second)
 				if online := sc.Node("web-1").Presence == api.Online; online != c.wantOnline {
 					t.Errorf("online = %v, want %v", online, c.wantOnline)
 				}
-				p.Stop()
+				running.Stop()
 				status, err := agent.ReadStatus(cfg)
 				if err != nil || c.wantOnline == strings.Contains(status.LastFailure, "join again") {
 					t.Errorf("last failure = %q (error: %v), want advice to rejoin only after the grace period",
@@ -154,8 +155,8 @@ func TestServerRestartDoesNotMarkNodesOffline(t *testing.T) {
 		sc.StopServer()
 		time.Sleep(10 * time.Minute)
 		sc.StartServer()
-		if p := sc.Node("web-1").Presence; p != api.PresenceUnknown {
-			t.Errorf("presence right after the restart = %s, want unknown", p)
+		if got := sc.Node("web-1").Presence; got != api.PresenceUnknown {
+			t.Errorf("presence right after the restart = %s, want unknown", got)
 		}
 		time.Sleep(31 * time.Second) // exceeds the agent's maximum backoff
 		n := sc.Node("web-1")
@@ -174,9 +175,9 @@ func TestNodeGoesOfflineAfterMissedHeartbeats(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		p.Stop()
+		running.Stop()
 		time.Sleep(15 * time.Second)
 		if n := sc.Node("web-1"); n.Presence != api.Online {
 			t.Errorf("presence after 15s = %s, want online", n.Presence)
@@ -202,12 +203,12 @@ func TestRevokedAgentExits(t *testing.T) {
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, joined := sc.Join("web-1", agent.Config{})
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		start := time.Now()
 		simcluster.Must(sc, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
-		<-p.Done
-		if err := p.Stop(); !errors.Is(err, api.NodeRevoked) || time.Since(start) > time.Second {
+		<-running.Done
+		if err := running.Stop(); !errors.Is(err, api.NodeRevoked) || time.Since(start) > time.Second {
 			t.Errorf("agent exited after %v with %v, want node_revoked within 1s", time.Since(start), err)
 		}
 		if _, err := agent.New(cfg); !errors.Is(err, api.NodeRevoked) {

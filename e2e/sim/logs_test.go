@@ -39,9 +39,10 @@ func newInstanceLog(sc *simcluster.Cluster, cfg agent.Config, d api.Deployment) 
 		apps = cfg.StateDir + "-apps"
 	}
 	dir := filepath.Join(apps, d.AppID, d.ID)
-	spec, err := json.Marshal(map[string]any{"name": "beckon-shop", "command": []string{"x"}, "labels": map[string]string{
+	labels := map[string]string{
 		"beckon.node": d.NodeID, "beckon.app": d.AppID, "beckon.deployment": d.ID, "beckon.revision": "1",
-	}})
+	}
+	spec, err := json.Marshal(map[string]any{"name": "beckon-shop", "command": []string{"x"}, "labels": labels})
 	if err != nil {
 		sc.T.Fatal(err)
 	}
@@ -132,7 +133,7 @@ func (f *logFollower) handleLine(text string) {
 	}
 }
 
-// expect verifies that exactly the lines numbered from through to have arrived
+// expect verifies that exactly the lines in the range [from, to] have arrived
 // since the last call. If to < from, it expects none.
 func (f *logFollower) expect(label string, from, to int) {
 	f.sc.T.Helper()
@@ -199,7 +200,7 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 			recorder.next = sc.Contract.Wrap(next)
 			return recorder
 		}
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
 			App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"},
 		})
@@ -210,7 +211,8 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 		appLog.write(20)
 		time.Sleep(time.Second)
 
-		one, two := followLogs(sc, "shop/logs?follow=true&tail=5"), followLogs(sc, "shop/logs?follow=true&tail=0")
+		one := followLogs(sc, "shop/logs?follow=true&tail=5")
+		two := followLogs(sc, "shop/logs?follow=true&tail=0")
 		time.Sleep(time.Second)
 		one.expect("tail=5", 16, 20)
 		two.expect("tail=0", 1, 0)
@@ -224,7 +226,7 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 			t.Errorf("leases = %v, want one for both followers", before)
 		}
 
-		p.Stop()
+		running.Stop()
 		appLog.write(3)
 		time.Sleep(time.Minute)
 		sc.StartAgent(cfg)
@@ -259,18 +261,17 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 
 // Log lines are resent after a bad response and arrive exactly once.
 func TestBadLogUploadResponses(t *testing.T) {
-	testBadResponses(t, api.PostLog, agent.Config{}, func(s *faultFixture) faultHooks {
+	testBadResponses(t, api.PostLog, agent.Config{}, func(fx *faultFixture) faultHooks {
 		var appLog *instanceLog
 		var reader *logFollower
 		setUp := func() {
-			simcluster.Must(s.Cluster, api.PutApp, api.PutAppRequest{
+			simcluster.Must(fx.Cluster, api.PutApp, api.PutAppRequest{
 				App: "shop", AppSpec: api.AppSpec{Image: "shop:1"}, Placement: api.Placement{Node: "web-1"},
 			})
-			appLog = newInstanceLog(s.Cluster, s.cfg,
-				simcluster.Must(s.Cluster, api.DeployApp, api.ChangeAppRequest{
-					WriteOptions: api.WriteOptions{Wait: 60}, App: "shop",
-				}).Items[0])
-			reader = followLogs(s.Cluster, "shop/logs?follow=true&tail=0")
+			req := api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 60}, App: "shop"}
+			d := simcluster.Must(fx.Cluster, api.DeployApp, req).Items[0]
+			appLog = newInstanceLog(fx.Cluster, fx.cfg, d)
+			reader = followLogs(fx.Cluster, "shop/logs?follow=true&tail=0")
 			time.Sleep(time.Second)
 		}
 		return faultHooks{

@@ -55,14 +55,15 @@ func TestProxyCredentialsAreReloadedAndNeverLogged(t *testing.T) {
 		proxy.SetRules(connectproxy.Rules{Credentials: "node:new-secret"})
 		proxy.CloseTunnels()
 		time.Sleep(time.Minute)
+		const wantFailure = "407 Proxy Authentication Required; incorrect user name or password"
 		status, err := agent.ReadStatus(cfg)
 		if err != nil || status.ProxyRoute != "http://px:3128 (--proxy)" ||
-			!strings.Contains(status.LastFailure, "407 Proxy Authentication Required; incorrect user name or password") {
+			!strings.Contains(status.LastFailure, wantFailure) {
 			t.Errorf("ReadStatus() = %+v, %v, want the proxy route and a credentials error", status, err)
 		}
+		const wantFinding = "failure: proxy refused the connection to server:443: 407"
 		diagnosis, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{})
-		if err != nil || !strings.Contains(finding(diagnosis, "connect"),
-			"failure: proxy refused the connection to server:443: 407") {
+		if err != nil || !strings.Contains(finding(diagnosis, "connect"), wantFinding) {
 			t.Errorf("Diagnose() = %+v, %v, want a connect failure with status 407", diagnosis, err)
 		}
 		c := sc.SendCommand("web-1")

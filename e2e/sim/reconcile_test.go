@@ -51,7 +51,7 @@ func TestManualContainerChangesAreReconciled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc, cfg := newClusterWithDocker(t)
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		d := sc.Deploy("web", "web:1")
 		time.Sleep(time.Minute)
 		simcluster.Must(sc, api.StopApp, api.ChangeAppRequest{WriteOptions: api.WriteOptions{Wait: 30}, App: "web"})
@@ -65,7 +65,7 @@ func TestManualContainerChangesAreReconciled(t *testing.T) {
 		sc.StartServer()
 		expectReconciled(sc, "started manually", map[string]api.DeploymentState{d.ID: api.DeploymentRunning})
 
-		p.Stop()
+		running.Stop()
 		sc.Docker.SetContainers(nil)
 		time.Sleep(time.Minute)
 		sc.StartAgent(cfg)
@@ -84,15 +84,15 @@ func TestNodeSnapshotRestoreIsReconciled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc, cfg := newClusterWithDocker(t)
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		first := sc.Deploy("web", "web:1")
 		time.Sleep(time.Minute)
-		p.Stop()
+		running.Stop()
 		snapshot, containers := cloneState(t, cfg), sc.Docker.Containers()
-		p = sc.StartAgent(cfg)
+		running = sc.StartAgent(cfg)
 		second := sc.Deploy("web", "web:2")
 		time.Sleep(time.Minute)
-		p.Stop()
+		running.Stop()
 		if err := os.RemoveAll(cfg.StateDir); err != nil {
 			t.Fatal(err)
 		}
@@ -140,10 +140,8 @@ func TestRestoredServerFindsOrphans(t *testing.T) {
 		if third := sc.Deploy("web", "web:3"); third.Revision != 3 {
 			t.Errorf("next revision = %d, want 3", third.Revision)
 		}
-		got, want := sc.Events(other.ID), []string{
-			"orphan_found", "orphan_adopted", "deployment_stopped",
-		}
-		if !slices.Equal(got, want) {
+		want := []string{"orphan_found", "orphan_adopted", "deployment_stopped"}
+		if got := sc.Events(other.ID); !slices.Equal(got, want) {
 			t.Errorf("events = %v, want %v", got, want)
 		}
 	})
@@ -172,17 +170,15 @@ func TestRejectedEventDoesNotDropRestOfReport(t *testing.T) {
 			forged = append(forged,
 				fmt.Sprintf(`{"data": "{}", "seq": %d, "signature": "AAAA", "key": "key_%[1]d", "state": "queued"}`, i))
 		}
-		faults.Inject(api.FetchCommands,
-			faultnet.Respond(200, "application/json",
-				`{"commands": [`+strings.Join(forged, ",")+`], "more": false, "cursor": 0}`))
+		commands := `{"commands": [` + strings.Join(forged, ",") + `], "more": false, "cursor": 0}`
+		faults.Inject(api.FetchCommands, faultnet.Respond(200, "application/json", commands))
 		sc.SendCommand("web-1")
 		time.Sleep(time.Second)
 		faults.Inject(api.FetchCommands, nil)
 		time.Sleep(5 * time.Minute)
 		reported := ""
-		for _, e := range simcluster.Must(sc, api.ListEvents, api.ListEventsRequest{
-			PageRequest: api.PageRequest{Limit: 200},
-		}).Items {
+		req := api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}}
+		for _, e := range simcluster.Must(sc, api.ListEvents, req).Items {
 			reported += e.Message + "\n"
 		}
 		for i := range 7 {

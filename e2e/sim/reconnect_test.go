@@ -27,7 +27,9 @@ type requestStats struct {
 func (stats *requestStats) reset() {
 	stats.mu.Lock()
 	defer stats.mu.Unlock()
-	stats.start, stats.perSecond, stats.firstHeartbeat = time.Now(), map[string][]int{}, map[int]time.Duration{}
+	stats.start = time.Now()
+	stats.perSecond = map[string][]int{}
+	stats.firstHeartbeat = map[int]time.Duration{}
 }
 
 // countingTransport records one agent's requests. It ignores failed ones, which
@@ -172,8 +174,8 @@ func countByTransport(sc *simcluster.Cluster) map[string]int {
 	}
 }
 
-// maxPeakRatio is the limit on peak over mean request rate. The smaller fleet
-// used with the race detector has a higher variance.
+// maxPeakRatio returns the highest allowed ratio of peak to mean request rate.
+// The smaller fleet used with the race detector has a higher variance.
 func maxPeakRatio() float64 {
 	if build.Race {
 		return 4

@@ -24,7 +24,7 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		cfg.Level = new(slog.LevelVar)
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		sc.SetSecret("db", "backup-value", "web-1")
 		grantAccess(sc, "alice", 30*24*time.Hour)
 		simcluster.Must(sc, api.PutApp, api.PutAppRequest{
@@ -38,7 +38,7 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 		sc.SetSecret("db", "lost-value", "web-1")
 		grantAccess(sc, "bob", 30*24*time.Hour)
 		simcluster.Must(sc, api.DeployApp, deploy)
-		p.Stop()
+		running.Stop()
 		sc.StopServer()
 		time.Sleep(13 * time.Hour)
 		sc.StartServer()
@@ -65,7 +65,8 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 		d := simcluster.Must(sc, api.DeployApp, deploy).Items[0]
 		c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID})
 		if c.State != api.Failed || !strings.Contains(c.Result.Error, "Docker") {
-			t.Errorf("deploy is %s (%s): %+v, want it to fail only because Docker is missing", c.State, c.Reason, c.Result)
+			t.Errorf("deploy is %s (%s): %+v, want it to fail only because Docker is missing",
+				c.State, c.Reason, c.Result)
 		}
 		if level := cfg.Level.Level(); level != slog.LevelWarn {
 			t.Errorf("log level = %v, want WARN", level)
@@ -74,7 +75,8 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 		expectSecretsOnDisk(t, "updated after the restore", cfg, []string{"new-value"}, []string{"backup-value"})
 		expectUsers("alice", "carol")
 		for _, kind := range sc.Events("") {
-			if strings.Contains(kind, "refused") || strings.Contains(kind, "verified") || strings.Contains(kind, "conflict") {
+			if strings.Contains(kind, "refused") || strings.Contains(kind, "verified") ||
+				strings.Contains(kind, "conflict") {
 				t.Errorf("unexpected event %s", kind)
 			}
 		}
@@ -100,7 +102,8 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 		durabletest.Corruptions["truncated"](t, filepath.Join(corruptDir, "keys.json"))
 		for dir, want := range map[string]string{sc.DataDir: "retained", corruptDir: "lost"} {
 			target := server.Config{DataDir: dir, Clock: sc.Now, Log: sc.Log}
-			res, err := server.Restore(t.Context(), target, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
+			opts := server.RestoreOptions{Replace: true}
+			res, err := server.Restore(t.Context(), target, bytes.NewReader(backup), opts)
 			if string(res.Keys) != want || err != nil {
 				t.Errorf("Restore().Keys = %s, want %s (error: %v)", res.Keys, want, err)
 			}

@@ -63,8 +63,8 @@ func TestCARotation(t *testing.T) {
 		expectCommandsSucceed(sc, "online") // still uses the old CA
 		oldPin := online
 		oldPin.StateDir = filepath.Join(t.TempDir(), "old-pin")
-		if _, err := agent.Join(t.Context(), oldPin,
-			agent.JoinOptions{URL: oldToken.URL, Token: oldToken.Token, Pin: oldToken.CASHA256}); err != nil {
+		opts := agent.JoinOptions{URL: oldToken.URL, Token: oldToken.Token, Pin: oldToken.CASHA256}
+		if _, err := agent.Join(t.Context(), oldPin, opts); err != nil {
 			t.Fatalf("Join() with the old pin = %v", err)
 		}
 		newPin, _ := sc.Join("new-pin", agent.Config{})
@@ -98,11 +98,11 @@ func TestCARotation(t *testing.T) {
 		time.Sleep(time.Minute) // let the agents reconnect without the old CA
 		expectCommandsSucceed(sc, "online", "late", "old-pin", "new-pin")
 
-		p := sc.StartAgent(missed)
+		running := sc.StartAgent(missed)
 		time.Sleep(time.Minute)
-		p.Stop()
-		if status, err := agent.ReadStatus(missed); err != nil ||
-			!strings.Contains(status.LastFailure, "join with a new token and --rejoin") {
+		running.Stop()
+		status, err := agent.ReadStatus(missed)
+		if err != nil || !strings.Contains(status.LastFailure, "join with a new token and --rejoin") {
 			t.Errorf("last failure = %q (error: %v), want advice to rejoin", status.LastFailure, err)
 		}
 		rejoinToken := simcluster.Must(sc, api.CreateJoinToken,

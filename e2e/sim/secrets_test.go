@@ -52,24 +52,24 @@ func TestSecretChangesReachNodes(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		other, _ := sc.Join("web-2", agent.Config{})
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		sc.StartAgent(other)
 		time.Sleep(time.Minute)
+		set := func(name, value string, nodes ...string) func() {
+			return func() { sc.SetSecret(name, value, nodes...) }
+		}
+		deleteMail := func() { simcluster.Must(sc, api.DeleteSecret, api.DeleteSecretRequest{Secret: "mail"}) }
 		for _, step := range []struct {
 			label           string
 			do              func()
 			present, absent []string
 		}{
-			{"set", func() { sc.SetSecret("db", "first", "web-1") }, []string{"first"}, nil},
-			{"second set", func() { sc.SetSecret("mail", "second", "web-1", "web-2") }, []string{"first", "second"}, nil},
-			{"rotated", func() { sc.SetSecret("db", "third", "web-1") }, []string{"second", "third"}, []string{"first"}},
-			{"unassigned", func() { sc.SetSecret("db", "fourth", "web-2") }, []string{"second"}, []string{"third", "fourth"}},
-			{
-				"deleted", func() { simcluster.Must(sc, api.DeleteSecret, api.DeleteSecretRequest{Secret: "mail"}) },
-				nil,
-				[]string{"second"},
-			},
-			{"reassigned", func() { sc.SetSecret("db", "fifth", "web-1", "web-2") }, []string{"fifth"}, []string{"fourth"}},
+			{"first set created", set("db", "first", "web-1"), []string{"first"}, nil},
+			{"second set created", set("mail", "second", "web-1", "web-2"), []string{"first", "second"}, nil},
+			{"rotated", set("db", "third", "web-1"), []string{"second", "third"}, []string{"first"}},
+			{"unassigned", set("db", "fourth", "web-2"), []string{"second"}, []string{"third", "fourth"}},
+			{"deleted", deleteMail, nil, []string{"second"}},
+			{"reassigned", set("db", "fifth", "web-1", "web-2"), []string{"fifth"}, []string{"fourth"}},
 		} {
 			time.Sleep(2 * time.Second) // minimum interval between document fetches
 			step.do()
@@ -79,7 +79,7 @@ func TestSecretChangesReachNodes(t *testing.T) {
 
 		sc.StopServer()
 		time.Sleep(time.Hour)
-		p.Stop()
+		running.Stop()
 		sc.StartAgent(cfg)
 		expectSecretsOnDisk(t, "without a server", cfg, []string{"fifth"}, nil)
 		sc.StartServer()
@@ -103,9 +103,11 @@ func TestReplayedSecretsAreRejected(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})
 		tamperer := &envelopeTamperer{path: api.GetSecrets.Path}
-		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return tamperer.wrap(sc.Contract.Wrap(next)) }
+		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
+			return tamperer.wrap(sc.Contract.Wrap(next))
+		}
 		sc.SetSecret("db", "withdrawn", "web-1")
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		old := tamperer.last()
 		expectSecretsOnDisk(t, "initially", cfg, []string{"withdrawn"}, nil)
@@ -120,9 +122,9 @@ func TestReplayedSecretsAreRejected(t *testing.T) {
 			},
 		} {
 			tamperer.setForge(forge)
-			p.Stop()
+			running.Stop()
 			time.Sleep(time.Minute)
-			p = sc.StartAgent(cfg) // fetches the secrets at startup
+			running = sc.StartAgent(cfg) // fetches the secrets at startup
 			time.Sleep(time.Minute)
 			expectSecretsOnDisk(t, label, cfg, []string{"newer"}, []string{"withdrawn"})
 		}
@@ -159,16 +161,16 @@ func TestDeletedSecretIsErasedOnFullDisk(t *testing.T) {
 
 // A bad response neither adds nor removes secrets.
 func TestBadSecretsResponses(t *testing.T) {
-	testBadResponses(t, api.GetSecrets, agent.Config{}, func(s *faultFixture) faultHooks {
+	testBadResponses(t, api.GetSecrets, agent.Config{}, func(fx *faultFixture) faultHooks {
 		n := 0
 		has := func(n int) bool {
-			data, err := os.ReadFile(filepath.Join(s.cfg.StateDir, "secrets.json"))
+			data, err := os.ReadFile(filepath.Join(fx.cfg.StateDir, "secrets.json"))
 			return err == nil && strings.Contains(string(data), fmt.Sprintf("value-%d.", n))
 		}
 		return faultHooks{
 			trigger: func() {
 				n++
-				s.SetSecret("db", fmt.Sprintf("value-%d.", n), "web-1")
+				fx.SetSecret("db", fmt.Sprintf("value-%d.", n), "web-1")
 			},
 			during: func(t *testing.T, bad faultnet.BadResponse) {
 				if has(n) || n > 1 && !has(n-1) {

@@ -86,7 +86,8 @@ func (sc *interceptedCluster) joinSigned(cfg agent.Config) {
 	token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: "web-1", AutoApprove: true, AllowSigned: true,
 	})
-	_, err := agent.Join(sc.T.Context(), cfg, agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256})
+	opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
+	_, err := agent.Join(sc.T.Context(), cfg, opts)
 	if err != nil {
 		sc.T.Fatal(err)
 	}
@@ -105,7 +106,7 @@ func TestSignedModeThroughInterceptingProxy(t *testing.T) {
 		cfg := sc.agentConfig()
 		cfg.Clock = func() time.Time { return time.Now().AddDate(-3, 0, 0) } // before any certificate is valid
 		sc.joinSigned(cfg)
-		p := sc.StartAgent(cfg)
+		running := sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		sc.expectHealthy("proxied")
 		n := sc.Node("web-1")
@@ -124,7 +125,7 @@ func TestSignedModeThroughInterceptingProxy(t *testing.T) {
 				t.Errorf("bypass=%v: Node.Proxy = %+v, want it set only behind the proxy", bypass, n.Proxy)
 			}
 		}
-		p.Stop()
+		running.Stop()
 		sc.StopServer()
 		time.Sleep(30 * time.Hour) // the node's certificate expires
 		sc.StartServer()

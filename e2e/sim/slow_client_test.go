@@ -21,7 +21,8 @@ func TestServerTimesOutMissingRequestBody(t *testing.T) {
 				t.Fatal(err)
 			}
 			start := time.Now()
-			if _, err := io.WriteString(conn, line+" HTTP/1.1\r\nHost: server\r\nContent-Length: 10\r\n\r\n"); err != nil {
+			header := line + " HTTP/1.1\r\nHost: server\r\nContent-Length: 10\r\n\r\n"
+			if _, err := io.WriteString(conn, header); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := io.ReadAll(conn); err != nil || time.Since(start) > time.Minute {

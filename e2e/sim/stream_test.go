@@ -50,7 +50,11 @@ func TestStreamIsBoundToClientCertificate(t *testing.T) {
 				for _, step := range []struct {
 					node, want string
 					wait       time.Duration
-				}{{"", `"commands":0`, time.Second}, {"web-2", "", 7 * time.Minute}, {"web-1", `"commands":1`, time.Second}} {
+				}{
+					{"", `"commands":0`, time.Second},
+					{"web-2", "", 7 * time.Minute},
+					{"web-1", `"commands":1`, time.Second},
+				} {
 					if step.node != "" {
 						sc.SendCommand(step.node)
 					}

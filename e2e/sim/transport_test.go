@@ -88,15 +88,15 @@ func TestBrokenStreamFallsBackToLongPoll(t *testing.T) {
 		"aborted after first chunk": {faultnet.AbortAfterFirstWrite, "unexpected EOF"},
 		"aborted after 5s":          {faultnet.AbortAfter(5 * time.Second), "cut within 15s, 3 times in a row"},
 		"cached stream": {
-			faultnet.Respond(200,
-				"text/event-stream",
+			faultnet.Respond(200, "text/event-stream",
 				"event: opening\ndata: {}\n\nevent: open\ndata: {}\n\nevent: reconnect\ndata: {}\n\n"),
 			"cut within 15s, 3 times in a row",
 		},
 		"HTML page": {faultnet.Respond(200, "text/html", "<h1>Welcome</h1>"), "Welcome"},
 		"not found": {
 			faultnet.Respond(404, "application/problem+json",
-				`{"code": "not_found", "status": 404, "detail": "nothing here"}`), "nothing here",
+				`{"code": "not_found", "status": 404, "detail": "nothing here"}`),
+			"nothing here",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -124,7 +124,8 @@ func TestBrokenStreamFallsBackToLongPoll(t *testing.T) {
 	}
 }
 
-// The fallback also applies after the agent restarts.
+// The agent falls back to HTTP/1.1 if HTTP/2 requests hang, both at first start
+// and after a restart.
 func TestBlockedHTTP2FallsBackToHTTP1(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
@@ -295,7 +296,7 @@ func TestStreamOpensPromptlyAfterRenewal(t *testing.T) {
 // after a suspend or a network change.
 func TestBlackholedConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
-	for name, wake := range map[string]string{"stream": "auto", "polls": "long_poll"} {
+	for name, wake := range map[string]string{"stream": "auto", "long poll": "long_poll"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {

@@ -128,8 +128,8 @@ func (l *loadTest) runCommand(ctx context.Context, p *cluster.Peer) error {
 	if _, err := cluster.PeerCall(ctx, p, api.Ack, api.AckRequest{ID: c.ID}); err != nil {
 		return fmt.Errorf("ack: %w", err)
 	}
-	if _, err := cluster.PeerCall(ctx, p, api.PostResult,
-		api.ResultRequest{ID: c.ID, Result: api.Result{Status: api.OutcomeSucceeded}}); err != nil {
+	result := api.ResultRequest{ID: c.ID, Result: api.Result{Status: api.OutcomeSucceeded}}
+	if _, err := cluster.PeerCall(ctx, p, api.PostResult, result); err != nil {
 		return fmt.Errorf("result: %w", err)
 	}
 	return nil
@@ -209,7 +209,8 @@ func TestCanceledRequestsDoNotLoseOtherWrites(t *testing.T) {
 					timeout = time.Duration(n%8) * time.Millisecond
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
-				token, err := client.Call(ctx, l.operator, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
+				req := api.CreateJoinTokenRequest{AutoApprove: true}
+				token, err := client.Call(ctx, l.operator, api.CreateJoinToken, req)
 				cancel()
 				mu.Lock()
 				if err == nil {

@@ -19,8 +19,8 @@ import (
 )
 
 // With a full disk the server rejects writes and keeps serving reads. It
-// recovers without a restart, with every acknowledged write and no rejected
-// one.
+// recovers without a restart and has stored exactly the writes that it
+// acknowledged.
 func TestServerRecoversFromFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 24<<20)
@@ -105,8 +105,8 @@ func TestServerRecoversFromWriteErrors(t *testing.T) {
 // setFileSizeLimit sets the soft RLIMIT_FSIZE of a running process.
 func setFileSizeLimit(t *testing.T, pid int, size string) {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(),
-		"prlimit", fmt.Sprint("--pid=", pid), "--fsize="+size+":").CombinedOutput()
+	cmd := exec.CommandContext(t.Context(), "prlimit", fmt.Sprint("--pid=", pid), "--fsize="+size+":")
+	out, err := cmd.CombinedOutput()
 	if errors.Is(err, exec.ErrNotFound) {
 		testenv.Missing(t, "this test needs prlimit: install util-linux")
 	}

@@ -29,7 +29,7 @@ type resourceUsage struct {
 	heap              uint64
 }
 
-func measure(t testing.TB) (f resourceUsage) {
+func measure(t testing.TB) resourceUsage {
 	t.Helper()
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -76,21 +76,21 @@ func newTestServer(t *testing.T) *testServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &testServer{server: s, url: "http://" + operators.Addr().String(), operators: &http.Transport{}}
-	if p.token, err = s.FirstToken(t.Context()); err != nil {
+	ts := &testServer{server: s, url: "http://" + operators.Addr().String(), operators: &http.Transport{}}
+	if ts.token, err = s.FirstToken(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- s.Run(ctx, server.Listeners{Agents: agents, Operators: operators}) }()
 	t.Cleanup(func() {
-		p.operators.CloseIdleConnections()
+		ts.operators.CloseIdleConnections()
 		cancel()
 		if err := <-done; err != nil && !errors.Is(err, http.ErrServerClosed) {
 			t.Errorf("Server.Run() = %v", err)
 		}
 	})
-	return p
+	return ts
 }
 
 func loopback(t testing.TB) net.Listener {
@@ -120,8 +120,8 @@ func (s *testServer) revoke(t *testing.T, cfg agent.Config) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for last := range events {
-		t.Errorf("unexpected stream data after revocation: %s", last)
+	for data := range events {
+		t.Errorf("unexpected stream data after revocation: %s", data)
 	}
 }
 
@@ -138,8 +138,8 @@ func (s *testServer) join(t *testing.T, wrap func(http.RoundTripper) http.RoundT
 		StateDir: filepath.Join(t.TempDir(), "state"), Docker: "unix://" + filepath.Join(t.TempDir(), "no-engine.sock"),
 		Log: slog.New(slog.DiscardHandler), WrapTransport: wrap,
 	}
-	if _, err := agent.Join(t.Context(), cfg,
-		agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}); err != nil {
+	opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
+	if _, err := agent.Join(t.Context(), cfg, opts); err != nil {
 		t.Fatal(err)
 	}
 	return cfg
@@ -147,11 +147,13 @@ func (s *testServer) join(t *testing.T, wrap func(http.RoundTripper) http.RoundT
 
 // Opening and closing 200 streams over HTTP/1.1 and HTTP/2 leaks nothing.
 func TestStreamsDoNotLeak(t *testing.T) {
-	p := newTestServer(t)
-	cfg := p.join(t, nil)
+	ts := newTestServer(t)
+	cfg := ts.join(t, nil)
 	cycle := func(http2 bool) {
 		transport := &http.Transport{
-			TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), ForceAttemptHTTP2: http2, IdleConnTimeout: time.Second,
+			TLSClientConfig:   agentconn.TLSConfig(t, cfg.StateDir),
+			ForceAttemptHTTP2: http2,
+			IdleConnTimeout:   time.Second,
 		}
 		events, closeStream := agentconn.ReadStream(t, transport, agentconn.ReadIdentity(t, cfg.StateDir).Server)
 		if first := <-events; !strings.Contains(first, "commands") {
@@ -175,15 +177,15 @@ func TestStreamsDoNotLeak(t *testing.T) {
 // leave or are revoked.
 func TestJoinAndLeaveDoNotLeak(t *testing.T) {
 	testenv.Full(t)
-	p := newTestServer(t)
+	ts := newTestServer(t)
 	cycle := func(i int) {
 		heartbeats := make(chan struct{}, 100)
-		cfg := p.join(t, func(next http.RoundTripper) http.RoundTripper { return heartbeatNotifier{next, heartbeats} })
+		cfg := ts.join(t, func(next http.RoundTripper) http.RoundTripper { return heartbeatNotifier{next, heartbeats} })
 		switch i % 4 {
 		case 0:
 			runUntilHeartbeat(t, cfg, heartbeats)
 		case 1:
-			p.revoke(t, cfg)
+			ts.revoke(t, cfg)
 			return
 		}
 		if _, err := agent.Leave(t.Context(), cfg, false); err != nil {

@@ -41,14 +41,16 @@ type multiNodeFixture struct {
 	t       *testing.T
 	cluster *cluster.Cluster
 	archive *api.Archive
-	ports   map[string]string // published app address by node name
+	addrs   map[string]string // published app address by node name
 }
 
 // deploy deploys a revision that serves text.
 func (fx *multiNodeFixture) deploy(text string) {
 	fx.t.Helper()
 	cluster.Must(fx.cluster, api.PutApp, api.PutAppRequest{
-		App: "web", Placement: api.Placement{Labels: api.Labels{"site": "lab"}}, AppSpec: api.AppSpec{
+		App:       "web",
+		Placement: api.Placement{Labels: api.Labels{"site": "lab"}},
+		AppSpec: api.AppSpec{
 			Archive: fx.archive, Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": text},
 			Port: 8080, Publish: "0.0.0.0:8080", MinReadyS: 1,
 		},
@@ -96,22 +98,22 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 		BinDir: suite.BinDir(t), AgentAddr: network.Gateway + ":8443", OperatorAddr: proc.FreeAddr(t),
 	})
 	c.Start("")
-	s := &multiNodeFixture{t: t, cluster: c, archive: suite.UploadArchive(t, c), ports: map[string]string{}}
+	fx := &multiNodeFixture{t: t, cluster: c, archive: suite.UploadArchive(t, c), addrs: map[string]string{}}
 	machines := map[string]*dockerenv.Machine{}
 	for _, name := range []string{"partitioned", "killed", "restored"} {
 		token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{
 			Name: name, Labels: api.Labels{"site": "lab"}, AutoApprove: true,
 		})
-		s.ports[name] = proc.FreeAddr(t)
-		machines[name] = network.StartMachine(name, s.ports[name],
+		fx.addrs[name] = proc.FreeAddr(t)
+		machines[name] = network.StartMachine(name, fx.addrs[name],
 			"--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256)
 	}
 	for name := range machines {
-		s.waitForPresence(name, api.Online)
+		fx.waitForPresence(name, api.Online)
 	}
-	s.deploy("first")
-	for name, address := range s.ports {
-		s.waitForDeployment(name, 1, api.DeploymentRunning, "")
+	fx.deploy("first")
+	for name, address := range fx.addrs {
+		fx.waitForDeployment(name, 1, api.DeploymentRunning, "")
 		expectAppResponse(t, address, "first")
 	}
 
@@ -119,25 +121,25 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 	snapshot := filepath.Join(t.TempDir(), "disk")
 	machines["restored"].Snapshot(snapshot)
 	machines["partitioned"].Disconnect()
-	s.deploy("second")
-	s.waitForDeployment("restored", 2, api.DeploymentRunning, "")
-	expectAppResponse(t, s.ports["restored"], "second")
-	s.waitForDeployment("partitioned", 2, api.DeploymentWaiting, "")
+	fx.deploy("second")
+	fx.waitForDeployment("restored", 2, api.DeploymentRunning, "")
+	expectAppResponse(t, fx.addrs["restored"], "second")
+	fx.waitForDeployment("partitioned", 2, api.DeploymentWaiting, "")
 	machines["partitioned"].Reconnect()
-	s.waitForDeployment("partitioned", 2, api.DeploymentRunning, "")
-	expectAppResponse(t, s.ports["partitioned"], "second")
+	fx.waitForDeployment("partitioned", 2, api.DeploymentRunning, "")
+	expectAppResponse(t, fx.addrs["partitioned"], "second")
 	machines["restored"].Restore(snapshot)
-	s.waitForDeployment("restored", 2, api.DeploymentRemoved, "")
-	s.waitForDeployment("restored", 1, api.DeploymentRunning, "")
-	expectAppResponse(t, s.ports["restored"], "first")
+	fx.waitForDeployment("restored", 2, api.DeploymentRemoved, "")
+	fx.waitForDeployment("restored", 1, api.DeploymentRunning, "")
+	expectAppResponse(t, fx.addrs["restored"], "first")
 
-	s.waitForPresence("killed", api.Offline)
-	s.waitForDeployment("killed", 2, api.DeploymentWaiting, "offline")
+	fx.waitForPresence("killed", api.Offline)
+	fx.waitForDeployment("killed", 2, api.DeploymentWaiting, "offline")
 	machines["killed"].Start()
-	s.waitForDeployment("killed", 2, api.DeploymentRunning, "")
-	s.deploy("third")
-	for name, address := range s.ports {
-		s.waitForDeployment(name, 3, api.DeploymentRunning, "")
+	fx.waitForDeployment("killed", 2, api.DeploymentRunning, "")
+	fx.deploy("third")
+	for name, address := range fx.addrs {
+		fx.waitForDeployment(name, 3, api.DeploymentRunning, "")
 		expectAppResponse(t, address, "third")
 	}
 }
@@ -160,10 +162,10 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 			}
 		})
 	}
-	name := suite.Image(t)
+	image := suite.Image(t)
 	apps := map[string]api.App{}
 	for app, spec := range map[string]api.AppSpec{
-		"web": {Image: name, Port: 8080, MinReadyS: 1},
+		"web": {Image: image, Port: 8080, MinReadyS: 1},
 		"tool": {
 			Archive:   suite.UploadArchive(t, c),
 			Command:   []string{"./program", "serve"},

@@ -43,15 +43,15 @@ type streamReader interface {
 	read() (events string, ended bool)
 }
 
-// expectStreamEvents verifies that p receives the initial cursors, an update
+// expectStreamEvents verifies that r receives the initial cursors, an update
 // and the final revoked event.
-func expectStreamEvents(t *testing.T, c *cluster.Cluster, node string, p streamReader) {
+func expectStreamEvents(t *testing.T, c *cluster.Cluster, node string, r streamReader) {
 	t.Helper()
 	expect := func(what, last string, end bool) {
 		t.Helper()
 		pattern := regexp.MustCompile(`(^|\n)` + last + `\n(open {}\n)?$`)
 		wait.For(t, what, func() error {
-			events, ended := p.read()
+			events, ended := r.read()
 			if !pattern.MatchString(events) || ended != end {
 				return fmt.Errorf("events = %q (ended: %v), want the last to match %s", events, ended, last)
 			}
@@ -166,11 +166,11 @@ func TestStreamWorksWithIndependentSSEClient(t *testing.T) {
 		}
 		sseClient := sse.Client{HTTPClient: &http.Client{Transport: transport}, Backoff: sse.Backoff{MaxRetries: -1}}
 		connection := sseClient.NewConnection(r)
-		l := sseReader{events: make(chan string, 100), ended: make(chan error, 1), seen: &strings.Builder{}}
-		connection.SubscribeToAll(func(e sse.Event) { l.events <- e.Type + " " + e.Data + "\n" })
-		go func() { l.ended <- connection.Connect() }()
-		expectStreamEvents(t, c, node.Name, l)
-		if err := <-l.ended; errors.Is(err, context.DeadlineExceeded) {
+		reader := sseReader{events: make(chan string, 100), ended: make(chan error, 1), seen: &strings.Builder{}}
+		connection.SubscribeToAll(func(e sse.Event) { reader.events <- e.Type + " " + e.Data + "\n" })
+		go func() { reader.ended <- connection.Connect() }()
+		expectStreamEvents(t, c, node.Name, reader)
+		if err := <-reader.ended; errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
 	}
@@ -189,12 +189,15 @@ func TestGracefulShutdownWithOpenStreams(t *testing.T) {
 					AllowMachineReuse: true, AutoApprove: true,
 				})
 				cfg := agent.Config{StateDir: filepath.Join(t.TempDir(), "state"), Log: slog.New(slog.DiscardHandler)}
-				o := agent.JoinOptions{URL: "https://" + c.AgentAddr, Token: token.Token, Pin: token.CASHA256}
-				if _, err := agent.Join(t.Context(), cfg, o); err != nil {
+				opts := agent.JoinOptions{URL: "https://" + c.AgentAddr, Token: token.Token, Pin: token.CASHA256}
+				if _, err := agent.Join(t.Context(), cfg, opts); err != nil {
 					t.Error(err)
 					return
 				}
-				transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, cfg.StateDir), ForceAttemptHTTP2: i%2 == 0}
+				transport := &http.Transport{
+					TLSClientConfig:   agentconn.TLSConfig(t, cfg.StateDir),
+					ForceAttemptHTTP2: i%2 == 0,
+				}
 				t.Cleanup(transport.CloseIdleConnections)
 				streams[i], _ = agentconn.ReadStream(t, transport, "https://"+c.AgentAddr)
 				<-streams[i]
@@ -206,7 +209,8 @@ func TestGracefulShutdownWithOpenStreams(t *testing.T) {
 		return
 	}
 	if code, err := c.Process.Stop(); code != 0 || err != nil {
-		t.Errorf("exit code with %d open streams = %d (error: %v), want 0: %s", len(streams), code, err, c.Process.Stderr())
+		t.Errorf("exit code with %d open streams = %d (error: %v), want 0: %s",
+			len(streams), code, err, c.Process.Stderr())
 	}
 	if walFiles, err := filepath.Glob(filepath.Join(c.DataDir, "*-wal")); err != nil || len(walFiles) > 0 {
 		t.Errorf("database was not closed cleanly: found %v (error: %v)", walFiles, err)

@@ -75,7 +75,7 @@ func Transport(t *testing.T, cfg agent.Config) *http.Transport {
 
 // ReadStream opens the event stream and sends the data of each event on the
 // returned channel, which is closed when the stream ends. If the stream fails
-// other than by cancel, the last value is the error text.
+// before it is canceled, the last value is the error text.
 func ReadStream(t *testing.T, transport http.RoundTripper, serverURL string) (events chan string, cancel func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -97,7 +97,8 @@ func ReadStream(t *testing.T, transport http.RoundTripper, serverURL string) (ev
 		defer resp.Body.Close()
 		lines := bufio.NewScanner(resp.Body)
 		for lines.Scan() {
-			if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok && data != "{}" { // skip events without a payload
+			// Skip events without a payload.
+			if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok && data != "{}" {
 				events <- data
 			}
 		}

@@ -50,7 +50,13 @@ func New(t testing.TB, cfg Config) *Cluster {
 	if cfg.DataDir == "" {
 		cfg.DataDir = filepath.Join(t.TempDir(), "data")
 	}
-	c := &Cluster{Config: cfg, URL: "http://" + cfg.OperatorAddr, t: t, logDir: t.TempDir(), transport: &http.Transport{}}
+	c := &Cluster{
+		Config:    cfg,
+		URL:       "http://" + cfg.OperatorAddr,
+		t:         t,
+		logDir:    t.TempDir(),
+		transport: &http.Transport{},
+	}
 	c.faultFile = filepath.Join(c.logDir, "server.fault")
 	t.Cleanup(func() {
 		c.Stop()
@@ -170,8 +176,9 @@ func Must[Req, Res any](c *Cluster, e api.Endpoint[Req, Res], req Req) Res {
 
 // Node is a joined node whose agent process can be killed and restarted.
 type Node struct {
-	ID, Name, State string
-	Process         *proc.Process
+	ID, Name string
+	State    string // the agent's state directory
+	Process  *proc.Process
 
 	cluster   *Cluster
 	faultFile string
@@ -255,7 +262,11 @@ func RawCall(t *testing.T, c *Cluster, token, method, path, accept, body string)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Header = http.Header{"Authorization": {"Bearer " + token}, "Accept": {accept}, "Content-Type": {"application/json"}}
+	r.Header = http.Header{
+		"Authorization": {"Bearer " + token},
+		"Accept":        {accept},
+		"Content-Type":  {"application/json"},
+	}
 	res, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)

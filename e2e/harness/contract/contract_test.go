@@ -28,16 +28,19 @@ func (rec *errorRecorder) Errorf(format string, args ...any) {
 const (
 	jsonType    = "application/json"
 	problemType = "application/problem+json"
-	created     = `{"id": "jtk_1", "node_id": "node_1", "node": "web-1", "state": "unused", "created_at": "2026-11-30T09:00:00Z",
-		"expires_at": "2026-11-30T10:00:00Z", "token": "bkn_join_x", "ca_sha256": "00", "url": "https://s", "command": "c",
-		"auto_approve": false}`
-	notFound = `{"type": "/problems/not_found", "title": "Not Found", "status": 404, "detail": "no", "code": "not_found"}`
-	revoked  = `{"type": "/problems/node_revoked", "title": "Forbidden", "status": 403, "detail": "no", "code": "node_revoked"}`
+	created     = `{"id": "jtk_1", "node_id": "node_1", "node": "web-1", "state": "unused",
+		"created_at": "2026-11-30T09:00:00Z", "expires_at": "2026-11-30T10:00:00Z",
+		"token": "bkn_join_x", "ca_sha256": "00", "url": "https://s", "command": "c", "auto_approve": false}`
+	notFound = `{"type": "/problems/not_found", "title": "Not Found", "status": 404,
+		"detail": "no", "code": "not_found"}`
+	revoked = `{"type": "/problems/node_revoked", "title": "Forbidden", "status": 403,
+		"detail": "no", "code": "node_revoked"}`
 )
 
 // exchange is a request and the response that the test server sends for it.
 type exchange struct {
-	route, body string // "POST /path"
+	route       string // "POST /path"
+	body        string
 	status      int
 	contentType string
 	respBody    string
@@ -52,7 +55,9 @@ func TestViolationsAreReported(t *testing.T) {
 		"documented error":         {"GET /api/v1/nodes/x", "", 404, problemType, notFound, "", ""},
 		"invalid request rejected": {"POST /api/v1/join-tokens", `{"name": 7}`, 404, problemType, notFound, "", ""},
 		"invalid request accepted": {"POST /api/v1/join-tokens", `{"name": 7}`, 201, jsonType, created, "", "request"},
-		"unknown request field":    {"POST /api/v1/join-tokens", `{"nam": "web-1"}`, 201, jsonType, created, "", "request"},
+		"unknown request field": {
+			"POST /api/v1/join-tokens", `{"nam": "web-1"}`, 201, jsonType, created, "", "request",
+		},
 		"value out of range": {
 			"POST /api/v1/join-tokens", `{"expires_in_s": -1}`, 201, jsonType, created, "", "request",
 		},
@@ -86,7 +91,8 @@ func TestViolationsAreReported(t *testing.T) {
 		},
 		"null list": {"GET /api/v1/events", "", 200, jsonType, `{"items": null}`, "", "items"},
 		"invalid enum value": {
-			"POST /api/v1/join-tokens", `{}`, 201, jsonType, strings.Replace(created, `"unused"`, `"fresh"`, 1), "", "state",
+			"POST /api/v1/join-tokens", `{}`, 201, jsonType,
+			strings.Replace(created, `"unused"`, `"fresh"`, 1), "", "state",
 		},
 		"invalid timestamp": {
 			"POST /api/v1/join-tokens", `{}`, 201, jsonType,
@@ -184,7 +190,8 @@ func TestCompressedRequestBodyIsNotValidated(t *testing.T) {
 	r := x.request(t)
 	r.Header.Set("Content-Encoding", "gzip")
 	rec := &errorRecorder{TB: t}
-	if x.roundTrip(t, New(rec), r); len(rec.errs) != 0 {
+	x.roundTrip(t, New(rec), r)
+	if len(rec.errs) != 0 {
 		t.Error(rec.errs)
 	}
 }
@@ -224,6 +231,7 @@ func TestTruncatedResponseIsNotAViolation(t *testing.T) {
 	}
 	defer res.Body.Close()
 	if got, err := io.ReadAll(res.Body); err == nil || string(got) != `{"items":` || len(rec.errs) != 0 {
-		t.Errorf("body = %q, error = %v, violations = %q; want a partial body and only a read error", got, err, rec.errs)
+		t.Errorf("body = %q, error = %v, violations = %q; want a partial body and only a read error",
+			got, err, rec.errs)
 	}
 }

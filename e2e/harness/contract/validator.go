@@ -41,7 +41,8 @@ func (v *validator) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 	}
 	if err := v.validate(r, reqBody, res, contentType, respBody); err != nil {
-		v.t.Errorf("%s %s (status %d) violates the OpenAPI document: %v", r.Method, r.URL.RequestURI(), res.StatusCode, err)
+		v.t.Errorf("%s %s (status %d) violates the OpenAPI document: %v",
+			r.Method, r.URL.RequestURI(), res.StatusCode, err)
 	}
 	return res, nil
 }

@@ -77,9 +77,8 @@ func (n *Network) StartMachine(name, publish string, joinArgs ...string) *Machin
 	n.t.Helper()
 	m := &Machine{network: n, name: n.name + "-" + name}
 	m.createArgs = append([]string{
-		"create", "--name", m.name, "--hostname", name, "--network",
-		n.name, "--publish", publish + ":8080", n.image, "join",
-		"--state", dataDir + "/state", "--docker", "unix:///none.sock",
+		"create", "--name", m.name, "--hostname", name, "--network", n.name, "--publish", publish + ":8080",
+		n.image, "join", "--state", dataDir + "/state", "--docker", "unix:///none.sock",
 	}, joinArgs...)
 	n.t.Cleanup(func() {
 		if n.t.Failed() {

@@ -97,7 +97,9 @@ func Start(t *testing.T) *Engine {
 func RunningContainer(id string, labels map[string]string, since time.Time) (c Container) {
 	c.ID, c.Name = id, "/beckon-"+id
 	c.State.Running, c.State.StartedAt = true, since
-	c.Config.Labels, c.HostConfig.Memory, c.HostConfig.RestartPolicy.Name = labels, 256<<20, "unless-stopped"
+	c.Config.Labels = labels
+	c.HostConfig.Memory = 256 << 20
+	c.HostConfig.RestartPolicy.Name = "unless-stopped"
 	return c
 }
 
@@ -128,7 +130,8 @@ func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case mode == TooOld:
 		w.Header().Set("Api-Version", "1.24")
 		if path != "_ping" {
-			writeError(w, http.StatusBadRequest, "client version 1.41 is too new. Maximum supported API version is 1.24")
+			writeError(w, http.StatusBadRequest,
+				"client version 1.41 is too new. Maximum supported API version is 1.24")
 		}
 	case mode != Healthy: // also breaks connections opened earlier
 		panic(http.ErrAbortHandler)
@@ -194,7 +197,8 @@ func (e *Engine) serveCreate(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	e.containers, e.actions = append(e.containers, c), append(e.actions, "create "+c.Config.Image)
+	e.containers = append(e.containers, c)
+	e.actions = append(e.actions, "create "+c.Config.Image)
 	w.WriteHeader(http.StatusCreated)
 	fmt.Fprintf(w, `{"Id":%q}`, c.ID)
 }
@@ -207,15 +211,19 @@ func (e *Engine) serveStats(w http.ResponseWriter, r *http.Request, id string) {
 		<-r.Context().Done()
 	}
 	now := time.Now()
-	fmt.Fprintf(w, `{"read": %q, "cpu_stats": {"cpu_usage": {"total_usage": %d}}, "memory_stats": {"usage": 4096, "stats": {"inactive_file": 96}}}`,
-		now.Format(time.RFC3339Nano), now.Sub(time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC))/2)
+	const format = `{"read": %q, "cpu_stats": {"cpu_usage": {"total_usage": %d}}, ` +
+		`"memory_stats": {"usage": 4096, "stats": {"inactive_file": 96}}}`
+	cpuTime := now.Sub(time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC)) / 2
+	fmt.Fprintf(w, format, now.Format(time.RFC3339Nano), cpuTime)
 }
 
 // serveContainer inspects or modifies one container.
 func (e *Engine) serveContainer(w http.ResponseWriter, r *http.Request, id, action string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	i := slices.IndexFunc(e.containers, func(c Container) bool { return !c.Removed && (c.ID == id || c.Name == "/"+id) })
+	i := slices.IndexFunc(e.containers, func(c Container) bool {
+		return !c.Removed && (c.ID == id || c.Name == "/"+id)
+	})
 	switch {
 	case i < 0:
 		writeError(w, http.StatusNotFound, "No such container")

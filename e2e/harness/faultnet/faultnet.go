@@ -39,8 +39,8 @@ func New() *Injector {
 		routes: http.NewServeMux(), transport: &http.Transport{DialContext: n.Dial},
 		handlers: map[string]Handler{}, requests: map[string][]time.Time{},
 	}
-	for _, c := range api.AgentEndpoints {
-		in.routes.Handle(pattern(c), http.NotFoundHandler())
+	for _, endpoint := range api.AgentEndpoints {
+		in.routes.Handle(pattern(endpoint), http.NotFoundHandler())
 	}
 	in.server = &http.Server{Handler: http.HandlerFunc(in.serveFault)}
 	go in.server.Serve(n)
@@ -57,22 +57,22 @@ func (in *Injector) Close() {
 	in.transport.CloseIdleConnections()
 }
 
-func pattern(c api.AnyEndpoint) string {
-	d := c.Describe()
+func pattern(endpoint api.AnyEndpoint) string {
+	d := endpoint.Describe()
 	return d.Method + " " + d.Path
 }
 
 // Inject diverts an endpoint's requests to h. A nil h removes the fault.
-func (in *Injector) Inject(c api.AnyEndpoint, h Handler) {
+func (in *Injector) Inject(endpoint api.AnyEndpoint, h Handler) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.handlers[pattern(c)] = h
+	in.handlers[pattern(endpoint)] = h
 }
 
 // InjectAll diverts the requests of every agent endpoint to h.
 func (in *Injector) InjectAll(h Handler) {
-	for _, c := range api.AgentEndpoints {
-		in.Inject(c, h)
+	for _, endpoint := range api.AgentEndpoints {
+		in.Inject(endpoint, h)
 	}
 }
 
@@ -85,10 +85,10 @@ func (in *Injector) Reset() {
 
 // Requests returns the number of requests to an endpoint at or after since,
 // whether diverted or not.
-func (in *Injector) Requests(c api.AnyEndpoint, since time.Time) (n int) {
+func (in *Injector) Requests(endpoint api.AnyEndpoint, since time.Time) (n int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	for _, at := range in.requests[pattern(c)] {
+	for _, at := range in.requests[pattern(endpoint)] {
 		if !at.Before(since) {
 			n++
 		}
@@ -97,7 +97,7 @@ func (in *Injector) Requests(c api.AnyEndpoint, since time.Time) (n int) {
 }
 
 // Wrap returns a transport that applies the faults and otherwise uses next. It
-// is suitable for agent.Config.Wrap.
+// is suitable for agent.Config.WrapTransport.
 func (in *Injector) Wrap(next http.RoundTripper) http.RoundTripper {
 	in.mu.Lock()
 	defer in.mu.Unlock()

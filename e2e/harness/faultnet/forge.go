@@ -12,7 +12,9 @@ import (
 
 // ForgeError responds with a well-formed but unsigned API error.
 func ForgeError(c api.Code) Handler {
-	body := fmt.Sprintf(`{"type": "/problems/%s", "title": "forged", "status": %d, "detail": "forged", "code": %q, "action": %q}`, c, c.Status(), c, c.Action())
+	body := fmt.Sprintf(
+		`{"type": "/problems/%s", "title": "forged", "status": %d, "detail": "forged", "code": %q, "action": %q}`,
+		c, c.Status(), c, c.Action())
 	return Respond(c.Status(), "application/problem+json", body,
 		api.HeaderProtocolMin, "1", api.HeaderProtocolMax, "1", "Retry-After", "300")
 }

@@ -64,7 +64,9 @@ var Quirks = map[string]Quirk{
 	},
 	"delays the last chunk of a response": {
 		Handler: faultnet.DelayLastChunk,
-		Want:    Expectation{Transport: "long_poll", Message: "a proxy may be buffering the stream", Intermittent: true},
+		Want: Expectation{
+			Transport: "long_poll", Message: "a proxy may be buffering the stream", Intermittent: true,
+		},
 	},
 	"buffers whole responses":            {Handler: faultnet.BufferResponse, Want: Buffered},
 	"compresses every response":          {Handler: faultnet.ForceGzip, Want: Streaming},

@@ -175,9 +175,9 @@ func (env *Env) StartMitmproxy() (ca string) {
 		"8080": nil,
 		"8081": {"--mode", "upstream:http://" + env.Net.GatewayIP + ":3128", "--upstream-auth", "node:p@ss word"},
 	} {
-		env.startProxy(port,
-			"mitmdump", append(mode, "--listen-host", env.Net.GatewayIP, "--listen-port", port,
-				"--ssl-insecure", "--quiet", "--set", "confdir="+env.dir)...)
+		args := append(mode, "--listen-host", env.Net.GatewayIP, "--listen-port", port,
+			"--ssl-insecure", "--quiet", "--set", "confdir="+env.dir)
+		env.startProxy(port, "mitmdump", args...)
 	}
 	return filepath.Join(env.dir, "mitmproxy-ca-cert.pem")
 }
@@ -191,9 +191,10 @@ func (env *Env) documentedConfig(name, port string) string {
 		env.t.Fatalf("docs/proxies.md has no block marked <!-- config: %s -->", name)
 	}
 	return strings.NewReplacer(
-		"/etc/ssl/beckon.example.com", filepath.Join(env.dir,
-			"site"), "/etc/ssl/beckon-ca.crt", filepath.Join(env.dir, "ca.crt"),
-		"beckon.example.com:443", net.JoinHostPort(env.Net.GatewayIP, port), "control.internal:8443", env.Cluster.AgentAddr,
+		"/etc/ssl/beckon.example.com", filepath.Join(env.dir, "site"),
+		"/etc/ssl/beckon-ca.crt", filepath.Join(env.dir, "ca.crt"),
+		"beckon.example.com:443", net.JoinHostPort(env.Net.GatewayIP, port),
+		"control.internal:8443", env.Cluster.AgentAddr,
 	).Replace(config) + "\n"
 }
 
@@ -224,10 +225,9 @@ http {
 	%[4]s
 }`, env.dir, nginxStreamModule, env.documentedConfig("nginx-passthrough", "8004"),
 		env.documentedConfig("nginx", "8001"))))
-	env.startProxy("8002", "caddy", "run", "--adapter", "caddyfile", "--config",
-		env.writeFile("Caddyfile",
-			"{\n\tadmin off\n\tauto_https disable_redirects\n\tdefault_bind "+
-				env.Net.GatewayIP+"\n}\n"+env.documentedConfig("caddy", "8002")))
+	caddyOptions := "{\n\tadmin off\n\tauto_https disable_redirects\n\tdefault_bind " + env.Net.GatewayIP + "\n}\n"
+	caddyfile := env.writeFile("Caddyfile", caddyOptions+env.documentedConfig("caddy", "8002"))
+	env.startProxy("8002", "caddy", "run", "--adapter", "caddyfile", "--config", caddyfile)
 	env.startProxy("8003", "apache2", "-D", "FOREGROUND", "-f", env.writeFile("apache.conf", fmt.Sprintf(`
 ServerRoot /usr/lib/apache2
 LoadModule mpm_event_module modules/mod_mpm_event.so

@@ -65,8 +65,8 @@ func (env *Env) CheckRoute(t *testing.T, route Route) (node string) {
 		Name: app, AllowMachineReuse: true, AutoApprove: true, AllowSigned: route.Signed,
 	})
 	args := []string{
-		"join", "--url", route.ServerURL, "--token", token.Token, "--ca-sha256",
-		token.CASHA256, "--state", filepath.Join(t.TempDir(), "state"),
+		"join", "--url", route.ServerURL, "--token", token.Token,
+		"--ca-sha256", token.CASHA256, "--state", filepath.Join(t.TempDir(), "state"),
 	}
 	if route.ProxyCA != "" {
 		args = append(args, "--proxy-ca", route.ProxyCA)

@@ -61,9 +61,8 @@ func (sc *Cluster) Deploy(app, image string) api.Deployment {
 func (sc *Cluster) Backup() []byte {
 	sc.T.Helper()
 	var out bytes.Buffer
-	_, err := server.Backup(sc.T.Context(),
-		server.Config{DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log}, &out, "")
-	if err != nil {
+	cfg := server.Config{DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log}
+	if _, err := server.Backup(sc.T.Context(), cfg, &out, ""); err != nil {
 		sc.T.Fatal(err)
 	}
 	return out.Bytes()
@@ -73,10 +72,8 @@ func (sc *Cluster) Backup() []byte {
 func (sc *Cluster) Restore(backup []byte) {
 	sc.T.Helper()
 	sc.StopServer()
-	_, err := server.Restore(sc.T.Context(),
-		server.Config{
-			DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log,
-		}, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
+	cfg := server.Config{DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log}
+	_, err := server.Restore(sc.T.Context(), cfg, bytes.NewReader(backup), server.RestoreOptions{Replace: true})
 	if err != nil {
 		sc.T.Fatal(err)
 	}

@@ -53,7 +53,10 @@ type Cluster struct {
 // synctest bubble.
 func New(t *testing.T) *Cluster {
 	sc := &Cluster{
-		T: t, DataDir: filepath.Join(t.TempDir(), "server"), Log: slog.New(slog.DiscardHandler), Contract: contract.New(t),
+		T:        t,
+		DataDir:  filepath.Join(t.TempDir(), "server"),
+		Log:      slog.New(slog.DiscardHandler),
+		Contract: contract.New(t),
 	}
 	t.Cleanup(func() { sc.StopServer() })
 	return sc
@@ -155,9 +158,8 @@ func (sc *Cluster) Node(name string) api.Node {
 // subject if it is empty.
 func (sc *Cluster) Events(subject string) (kinds []string) {
 	sc.T.Helper()
-	for _, e := range Must(sc, api.ListEvents, api.ListEventsRequest{
-		PageRequest: api.PageRequest{Limit: 200}, Subject: subject,
-	}).Items {
+	req := api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}, Subject: subject}
+	for _, e := range Must(sc, api.ListEvents, req).Items {
 		kinds = append(kinds, e.Kind)
 	}
 	return kinds
@@ -169,8 +171,8 @@ type Agent struct {
 	Done chan struct{} // closed when Run returns
 }
 
-// Join joins and approves a node. It returns cfg completed for
-// [Cluster.StartAgent].
+// Join joins and approves a node. It returns a copy of cfg that is ready to
+// pass to [Cluster.StartAgent].
 func (sc *Cluster) Join(name string, cfg agent.Config) (agent.Config, agent.JoinResult) {
 	sc.T.Helper()
 	return sc.JoinWithToken(api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true, AutoApprove: true}, cfg)
@@ -213,19 +215,19 @@ func (sc *Cluster) StartAgent(cfg agent.Config) *Agent {
 		sc.T.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &Agent{Done: make(chan struct{})}
+	running := &Agent{Done: make(chan struct{})}
 	var result error
 	go func() {
-		defer close(p.Done)
+		defer close(running.Done)
 		result = a.Run(ctx)
 	}()
-	p.Stop = func() error {
+	running.Stop = func() error {
 		cancel()
-		<-p.Done
+		<-running.Done
 		return result
 	}
-	sc.T.Cleanup(func() { p.Stop() })
-	return p
+	sc.T.Cleanup(func() { running.Stop() })
+	return running
 }
 
 // DialOperatorAPI connects to the server's operator listener.

@@ -23,8 +23,8 @@ func TestUntil(t *testing.T) {
 			t.Errorf("Until() = %v after %v and %d polls, want nil within 11s and 40 polls", err, elapsed, polls)
 		}
 		start = time.Now()
-		if err := wait.Until(time.Minute, func() error { return errNotReady }); !errors.Is(err, errNotReady) ||
-			time.Since(start) != time.Minute {
+		err = wait.Until(time.Minute, func() error { return errNotReady })
+		if !errors.Is(err, errNotReady) || time.Since(start) != time.Minute {
 			t.Errorf("Until() = %v after %v, want errNotReady after 1m", err, time.Since(start))
 		}
 	})
