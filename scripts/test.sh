@@ -61,7 +61,10 @@ test)
 	export RAPID_SEED=1
 	build_binaries
 	run_tests "unit and integration tests" -p 3 ./e2e/... ./...
-	run_tests "race detector tests" "${race[@]}" -short ./agent/... ./server/... ./e2e/sim
+	# The most concurrent packages. make test-full checks all of them for races.
+	run_tests "race detector tests" "${race[@]}" -short ./e2e/sim ./server \
+		./server/internal/{command,event,heartbeat,logs,nudge,store} \
+		./agent/internal/{dispatch,journal,link,logs,loop}
 	;;
 test-full)
 	export RAPID_SEED=1 BECKON_TEST_FULL=1
