@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"sync"
 
 	"github.com/beckon-fleet/beckon/agent/internal/access"
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
@@ -22,12 +21,6 @@ import (
 
 // ErrNotJoined is returned when the state directory contains no identity.
 var ErrNotJoined = state.ErrNotJoined
-
-// A task is a background loop. Run returns nil when ctx is done; an error stops the
-// whole agent.
-type task interface {
-	Run(ctx context.Context) error
-}
 
 // Agent runs one node.
 type Agent struct {
@@ -104,34 +97,26 @@ func (a *Agent) NodeID() string { return a.node.ID() }
 
 // Run runs the agent until ctx is done, and then returns nil. If the server revokes
 // the node, Run deletes its credentials and returns [api.NodeRevoked].
+// If a task fails for any other reason, Run returns its error.
 func (a *Agent) Run(ctx context.Context) error {
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
+	tasks := newTaskGroup(ctx)
+	ctx = tasks.ctx
+	defer tasks.cancel(nil)
 	defer a.journal.Close()
 	defer a.link.Close()
 	if err := a.dispatcher.Resume(ctx); err != nil {
 		return err
 	}
 
-	var wg sync.WaitGroup
-	start := func(tasks []task) {
-		for _, t := range tasks {
-			wg.Go(func() {
-				if err := t.Run(ctx); err != nil {
-					stop(err)
-				}
-			})
-		}
-	}
-	start(a.tasks)
+	tasks.start(a.tasks...)
 	if a.node.WaitApproved(ctx) == nil {
-		start(a.approvedTasks)
+		tasks.start(a.approvedTasks...)
 	}
-	wg.Wait()
+	err := tasks.wait()
 	a.dispatcher.Wait()
 
-	if err := context.Cause(ctx); errors.Is(err, api.NodeRevoked) {
+	if errors.Is(err, api.NodeRevoked) {
 		return errors.Join(err, a.dir.Revoke(a.node.ID()), access.RemoveSnapshot(a.public))
 	}
-	return nil
+	return err
 }
