@@ -25,20 +25,22 @@ func main() {
 	}
 }
 
-// run serves the page on $PORT (default: 8080) until ctx is canceled.
+// listenAddress returns $HOST:$PORT. The defaults are all interfaces, as a
+// container requires, and port 8080.
+func listenAddress(getenv func(string) string) string {
+	return net.JoinHostPort(getenv("HOST"), cmp.Or(getenv("PORT"), "8080"))
+}
+
+// run serves the page until ctx is canceled.
 func run(ctx context.Context, getenv func(string) string) error {
-	port := getenv("PORT")
-	if port == "" {
-		port = "8080"
-	}
-	listener, err := net.Listen("tcp", ":"+port)
+	listener, err := net.Listen("tcp", listenAddress(getenv))
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
 	server := &http.Server{Handler: handler(getenv), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
-	fmt.Printf("%s listening on port %s\n", appName(getenv), port)
+	fmt.Printf("%s listening on %s\n", appName(getenv), listener.Addr())
 	select {
 	case err := <-served:
 		return fmt.Errorf("serve: %w", err)

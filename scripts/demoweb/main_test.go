@@ -50,3 +50,15 @@ func get(t *testing.T, h http.Handler, path string, status int) string {
 	}
 	return string(body)
 }
+
+func TestListenAddress(t *testing.T) {
+	for want, env := range map[string]map[string]string{
+		":8080":          nil,
+		"127.0.0.1:9000": {"HOST": "127.0.0.1", "PORT": "9000"},
+		"[::1]:8080":     {"HOST": "::1"},
+	} {
+		if got := listenAddress(func(key string) string { return env[key] }); got != want {
+			t.Errorf("listenAddress(%v) = %q, want %q", env, got, want)
+		}
+	}
+}
