@@ -141,14 +141,18 @@ func (l *lookback) isDuplicate(e api.Event) bool {
 	return false
 }
 
-// rewind makes req start at the beginning of the window.
+// rewind makes req start at the beginning of the window, but never earlier than
+// the client requested.
 func (l *lookback) rewind(req *api.ListEventsRequest) {
 	if l.window == 0 || len(l.sent) == 0 {
 		return
 	}
 	begin := l.newest.Add(-l.window)
 	maps.DeleteFunc(l.sent, func(_ string, at time.Time) bool { return at.Before(begin) })
-	req.After, req.Since = "", begin
+	req.After = ""
+	if begin.After(req.Since) {
+		req.Since = begin
+	}
 }
 
 // waitForPoll sleeps for one poll interval. It returns false if the stream
