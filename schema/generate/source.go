@@ -5,6 +5,8 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -28,7 +30,7 @@ type enumValue struct{ text, comment string }
 
 func readSource(dir string) (*source, error) {
 	s := &source{map[string]endpointDoc{}, map[string]string{}, map[string]string{}, map[string][]enumValue{}}
-	paths, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	paths, err := fs.Glob(os.DirFS(dir), "*.go")
 	if err != nil || len(paths) == 0 {
 		return nil, fmt.Errorf("no Go files in %s; run from the root of the repository", dir)
 	}
@@ -36,7 +38,7 @@ func readSource(dir string) (*source, error) {
 		if strings.HasSuffix(path, "_test.go") {
 			continue
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments)
+		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(dir, path), nil, parser.ParseComments)
 		if err != nil {
 			return nil, fmt.Errorf("read source: %w", err)
 		}

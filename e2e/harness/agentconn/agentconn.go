@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"io"
+	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -33,11 +34,11 @@ type Identity struct {
 // ReadIdentity reads the only identity file in an agent's state directory.
 func ReadIdentity(t testing.TB, stateDir string) (id Identity) {
 	t.Helper()
-	names, err := filepath.Glob(filepath.Join(stateDir, "identity-*.json"))
+	names, err := fs.Glob(os.DirFS(stateDir), "identity-*.json")
 	if err != nil || len(names) != 1 {
 		t.Fatalf("found %d identity files in %s (error: %v), want 1", len(names), stateDir, err)
 	}
-	data, err := os.ReadFile(names[0])
+	data, err := os.ReadFile(filepath.Join(stateDir, names[0]))
 	if err == nil {
 		err = json.Unmarshal(data, &id)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -144,16 +145,16 @@ func (c *Cluster) Stop() {
 // Logs returns the standard error of every server and agent process so far.
 func (c *Cluster) Logs() string {
 	var all strings.Builder
-	files, err := filepath.Glob(filepath.Join(c.logDir, "*.err"))
+	files, err := fs.Glob(os.DirFS(c.logDir), "*.err")
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	for _, file := range files {
-		data, err := os.ReadFile(file)
+		data, err := os.ReadFile(filepath.Join(c.logDir, file))
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		fmt.Fprintf(&all, "== %s\n%s", filepath.Base(file), data)
+		fmt.Fprintf(&all, "== %s\n%s", file, data)
 	}
 	return all.String()
 }

@@ -2,6 +2,7 @@ package cmdlinetest
 
 import (
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -18,12 +19,12 @@ func CheckExamples(t *testing.T, app *cli.App, root string) {
 	t.Helper()
 	checked := 0
 	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md"} {
-		paths, err := filepath.Glob(filepath.Join(root, pattern))
+		paths, err := fs.Glob(os.DirFS(root), pattern)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, path := range paths {
-			data, err := os.ReadFile(path)
+			data, err := os.ReadFile(filepath.Join(root, path))
 			if err != nil {
 				t.Fatal(err)
 			}

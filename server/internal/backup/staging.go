@@ -3,6 +3,7 @@ package backup
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -50,7 +51,7 @@ func existingFiles(dir string) (names []string, err error) {
 // Interrupted reports whether dir holds an unfinished restore that got past the
 // unpacking phase.
 func Interrupted(dir string) (bool, error) {
-	matches, err := filepath.Glob(filepath.Join(dir, ".restore-[!u]*"))
+	matches, err := glob(dir, ".restore-[^u]*")
 	return len(matches) > 0, err
 }
 
@@ -61,7 +62,7 @@ func Recover(dir string, hasTimeline func(timeline string) (bool, error)) error 
 	if err := os.RemoveAll(filepath.Join(dir, unpackingDir)); err != nil {
 		return fmt.Errorf("discard incomplete restore: %w", err)
 	}
-	matches, err := filepath.Glob(filepath.Join(dir, pendingDirPrefix+"*"))
+	matches, err := glob(dir, pendingDirPrefix+"*")
 	if err != nil {
 		return err
 	}
@@ -72,7 +73,7 @@ func Recover(dir string, hasTimeline func(timeline string) (bool, error)) error 
 		}
 		if !committed {
 			err = os.RemoveAll(path)
-		} else if err = removeGlob(filepath.Join(path, DatabaseFile+"*")); err == nil { // already imported
+		} else if err = removeGlob(path, DatabaseFile+"*"); err == nil { // already imported
 			err = durableRename(path, filepath.Join(dir, committedDir))
 		}
 		if err != nil {
@@ -123,7 +124,7 @@ func archiveExisting(dir, stagingDir string) error {
 	if err != nil || len(existing) == 0 {
 		return err
 	}
-	previousDir, err := filepath.Glob(filepath.Join(stagingDir, PreviousDirPrefix+"*"))
+	previousDir, err := glob(stagingDir, PreviousDirPrefix+"*")
 	if err != nil {
 		return err
 	}
@@ -157,8 +158,18 @@ func exists(path string) bool {
 	return err == nil
 }
 
-func removeGlob(pattern string) error {
-	matches, err := filepath.Glob(pattern)
+// glob returns the paths of the entries in dir whose names match pattern.
+// Pattern characters in dir itself have no special meaning.
+func glob(dir, pattern string) ([]string, error) {
+	matches, err := fs.Glob(os.DirFS(filepath.Clean(dir)), pattern)
+	for i, name := range matches {
+		matches[i] = filepath.Join(dir, name)
+	}
+	return matches, err
+}
+
+func removeGlob(dir, pattern string) error {
+	matches, err := glob(dir, pattern)
 	for _, path := range matches {
 		err = errors.Join(err, os.Remove(path))
 	}

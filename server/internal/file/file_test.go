@@ -221,7 +221,7 @@ func TestUploadRepairsCorruptFile(t *testing.T) {
 		for desc, corrupt := range map[string]func() error{
 			"truncated": func() error { return os.Truncate(path, 1) },
 			"missing":   func() error { return os.Remove(path) },
-			"directory": func() error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700), os.Remove(path)) },
+			"directory": func() error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) },
 		} {
 			if err := corrupt(); err != nil {
 				t.Fatal(err)

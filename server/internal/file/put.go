@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -105,6 +106,12 @@ func storageError(err error) error {
 
 // moveIntoPlace durably renames an upload to its final path.
 func (s *Service) moveIntoPlace(temp string, f api.File) error {
+	// A rename cannot replace a directory.
+	if info, err := os.Lstat(s.path(f)); err == nil && info.IsDir() {
+		if err := os.Remove(s.path(f)); err != nil {
+			return fmt.Errorf("remove directory at the upload's path: %w", err)
+		}
+	}
 	if err := durable.Rename(temp, s.path(f)); err != nil {
 		return fmt.Errorf("rename upload: %w", err)
 	}
@@ -151,12 +158,12 @@ func (s *Service) record(ctx context.Context, f api.File) (res api.PutFileRespon
 
 // Start removes uploads that a previous server process left unfinished.
 func (s *Service) Start() error {
-	leftovers, err := filepath.Glob(filepath.Join(s.dir, "*"+tempSuffix))
+	leftovers, err := fs.Glob(os.DirFS(s.dir), "*"+tempSuffix)
 	if err != nil {
 		return fmt.Errorf("list unfinished uploads: %w", err)
 	}
-	for _, path := range leftovers {
-		if err := os.Remove(path); err != nil {
+	for _, name := range leftovers {
+		if err := os.Remove(filepath.Join(s.dir, name)); err != nil {
 			return fmt.Errorf("remove unfinished upload: %w", err)
 		}
 	}
