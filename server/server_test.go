@@ -148,7 +148,11 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 				if r, err := http.NewRequest(method, s.operatorURL+target, nil); err != nil || r.URL.Path == "" {
 					continue // not a valid URL
 				}
-				wantNo5xx(method+" "+target, s.asAdmin(method, target, ""))
+				var body string
+				if method == http.MethodPut { // an empty body is rejected before the path is checked
+					body = `{"image": "x", "node": "web"}`
+				}
+				wantNo5xx(method+" "+target, s.asAdmin(method, target, body))
 			}
 			for _, q := range []string{
 				"POST /commands/?/ack", "POST /commands/?/result",

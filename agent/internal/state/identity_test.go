@@ -222,7 +222,7 @@ func TestInvalidJoinKeyIsReplaced(t *testing.T) {
 		"ECDSA":         string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})),
 	} {
 		f.must(editFile(f.Path("pending-join.json"), func(data []byte) []byte {
-			i := strings.Index(string(data), `"token_sha256"`)
+			i := strings.Index(string(data), `"approval_code"`) // the field after the key
 			return []byte(`{"key": ` + quote(text) + `, ` + string(data[i:]))
 		}))
 		key, err := f.JoinKey("bkn_join_a")

@@ -27,7 +27,7 @@ func TestExitCodeAndEnvironment(t *testing.T) {
 				Name:   "script",
 				LogDir: t.TempDir(),
 				Path:   "bash",
-				Args:   []string{"-c", c.script + "; echo $BECKON_TOKEN"},
+				Args:   []string{"-c", "echo token=${BECKON_TOKEN-unset}; " + c.script},
 				Env:    proc.Environ(),
 			})
 			if err != nil {
@@ -43,7 +43,7 @@ func TestExitCodeAndEnvironment(t *testing.T) {
 				})
 			}
 			code, err := p.Wait(wait.Timeout)
-			if err != nil || code != c.code || p.Running() || strings.Contains(p.Stdout(), "secret") {
+			if err != nil || code != c.code || p.Running() || !strings.HasPrefix(p.Stdout(), "token=unset\n") {
 				t.Errorf("Wait() = %d, %v (running: %v, stdout: %q), want %d and no BECKON_TOKEN",
 					code, err, p.Running(), p.Stdout(), c.code)
 			}
