@@ -181,7 +181,7 @@ func (r SendCommandRequest) Validate() error {
 	if r.Node == "" || r.Kind == "" {
 		return Errorf(Invalid, "node and kind are required")
 	}
-	if r.ExpiresInS < 0 || time.Duration(r.ExpiresInS)*time.Second > MaxCommandTTL {
+	if r.ExpiresInS < 0 || r.ExpiresInS > int(MaxCommandTTL.Seconds()) {
 		return Errorf(Invalid,
 			"expires_in_s must be 1 to %d, or 0 for the default (900)",
 			int(MaxCommandTTL.Seconds()))

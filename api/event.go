@@ -36,6 +36,7 @@ type Event struct {
 // using since.
 var ListEvents = Endpoint[ListEventsRequest, Page[Event]]{
 	Method: http.MethodGet, Path: "/api/v1/events", Scope: ScopeRead,
+	AltContentTypes: []string{"application/x-ndjson", "text/event-stream"},
 }
 
 // ListEventsRequest holds the parameters of [ListEvents].

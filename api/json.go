@@ -16,12 +16,6 @@ func Unmarshal(data []byte, v any) error {
 	return json.Unmarshal(data, v, jsontext.AllowInvalidUTF8(true))
 }
 
-// unmarshalStrict is like [Unmarshal] but also rejects unknown fields and
-// invalid UTF-8.
-func unmarshalStrict(data []byte, v any) error {
-	return json.Unmarshal(data, v, json.RejectUnknownMembers(true))
-}
-
 // unmarshalLenient is like [Unmarshal] but skips fields that cannot be decoded
 // and returns their names in sorted order. It fails if data is not a JSON
 // object, contains duplicate names at any depth, or has an undecodable value in

@@ -67,3 +67,28 @@ func TestAmbiguousPayload(t *testing.T) {
 		t.Errorf("Parse(%s) = %+v, %v; want app web", wrongCase, got, err)
 	}
 }
+
+func TestPayloadErrorsNameTheField(t *testing.T) {
+	for payload, want := range map[string]string{
+		`{"typo": 1}`:          `unknown field "typo"`,
+		`{"app": 1}`:           `field "app" has the wrong type or format`,
+		`{"env": {"A": null}}`: `field "env.A" must not be null`,
+		`[]`:                   "JSON value does not match the expected schema",
+	} {
+		want = "invalid deploy payload: " + want
+		if err := api.Deploy.Check([]byte(payload)); err == nil || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("Check(%s) = %v, want %q", payload, err, want)
+		}
+	}
+}
+
+func TestUnmarshalStrictAllowsNullFields(t *testing.T) {
+	for text, v := range map[string]any{
+		`{"env": null, "command": null}`: new(api.PutAppRequest),
+		`{"payload": {"env": null}}`:     new(api.SendCommandRequest),
+	} {
+		if err := api.UnmarshalStrict([]byte(text), v); err != nil {
+			t.Errorf("UnmarshalStrict(%s) = %v, want nil", text, err)
+		}
+	}
+}

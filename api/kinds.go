@@ -107,21 +107,23 @@ func (k Kind[P, R]) sealed() {}
 // Check validates an operator-supplied payload. Unlike [Kind.Parse], it rejects
 // unknown fields in order to catch typos.
 func (k Kind[P, R]) Check(payload json.RawMessage) error {
-	p, err := k.Parse(payload)
-	if err != nil {
-		return err
+	var p P
+	if err := UnmarshalStrict(payload, &p); err != nil {
+		return k.payloadError(err)
 	}
-	if err := unmarshalStrict(payload, &p); err != nil {
-		return Errorf(Invalid, "invalid %s payload: %v", k.name, err)
-	}
-	return nil
+	return p.Validate()
+}
+
+// payloadError describes a decoding error in terms of the payload's JSON fields.
+func (k Kind[P, R]) payloadError(err error) error {
+	return Errorf(Invalid, "invalid %s payload: %s", k.name, jsonError(err).Detail)
 }
 
 // Parse decodes a payload with [Unmarshal] and validates it. It ignores unknown
 // fields, which a newer server may send. Errors have the code [Invalid].
 func (k Kind[P, R]) Parse(payload json.RawMessage) (p P, err error) {
 	if err := Unmarshal(payload, &p); err != nil {
-		return p, Errorf(Invalid, "invalid %s payload: %v", k.name, err)
+		return p, k.payloadError(err)
 	}
 	err = p.Validate()
 	return p, err

@@ -47,7 +47,7 @@ type CreateOperatorTokenRequest struct {
 	// One of read, operate, deploy or admin.
 	Scope Scope `json:"scope"`
 	// Lifetime in seconds. Default: no expiry. Maximum: 10 years.
-	ExpiresInS int `json:"expires_in_s,omitempty" limit:"0..315360000"`
+	ExpiresInS *int `json:"expires_in_s,omitempty" limit:"1..315360000"`
 }
 
 // Validate returns an [Invalid] error for the first invalid field.
@@ -58,9 +58,9 @@ func (r CreateOperatorTokenRequest) Validate() error {
 	if r.Scope == "" {
 		return Errorf(Invalid, "scope is required: read, operate, deploy or admin")
 	}
-	if r.ExpiresInS < 0 || r.ExpiresInS > int(MaxOperatorTokenTTL.Seconds()) {
+	if s := r.ExpiresInS; s != nil && (*s < 1 || *s > int(MaxOperatorTokenTTL.Seconds())) {
 		return Errorf(Invalid,
-			"expires_in_s must be 1 to %d, or 0 for no expiry",
+			"expires_in_s must be 1 to %d, or omitted for no expiry",
 			int(MaxOperatorTokenTTL.Seconds()))
 	}
 	return oneOf("scope", r.Scope, scopes...)

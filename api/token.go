@@ -39,7 +39,7 @@ func (r CreateJoinTokenRequest) Validate() error {
 	if r.Name != "" && !ValidName(r.Name) {
 		return Errorf(Invalid, "name must be 1 to 40 lowercase letters, digits or hyphens (example: web-1)")
 	}
-	if r.ExpiresInS < 0 || time.Duration(r.ExpiresInS)*time.Second > MaxJoinTokenTTL {
+	if r.ExpiresInS < 0 || r.ExpiresInS > int(MaxJoinTokenTTL.Seconds()) {
 		return Errorf(Invalid,
 			"expires_in_s must be 1 to %d, or 0 for the default (3600)",
 			int(MaxJoinTokenTTL.Seconds()))

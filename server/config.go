@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"math"
 	"net/http"
 	"net/netip"
 	"path/filepath"
@@ -70,6 +71,9 @@ var defaultIntervals = Intervals{
 	StreamMaxAge: 5 * time.Minute,
 }
 
+// maxRetentionDays is the most days that fit in a time.Duration, about 292 years.
+const maxRetentionDays = int(math.MaxInt64 / (24 * time.Hour))
+
 func (c Config) withDefaults() (Config, error) {
 	if c.DataDir == "" {
 		return c, fmt.Errorf("a data directory is required")
@@ -79,6 +83,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.AgentURL = cmp.Or(c.AgentURL, "https://localhost:8443")
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
 	c.RetentionDays, c.RetentionRows = cmp.Or(c.RetentionDays, 90), cmp.Or(c.RetentionRows, 1_000_000)
+	c.RetentionDays = min(c.RetentionDays, maxRetentionDays)
 	c.Protocol = cmp.Or(c.Protocol, api.Supported)
 	c.Intervals.Heartbeat = cmp.Or(c.Intervals.Heartbeat, defaultIntervals.Heartbeat)
 	c.Intervals.Flush = cmp.Or(c.Intervals.Flush, defaultIntervals.Flush)

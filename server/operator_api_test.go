@@ -225,6 +225,9 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 			body = samples[0]
 		}
 		for _, accept := range append([]string{"application/json"}, endpoint.AltContentTypes...) {
+			if endpoint.Path == api.ListEvents.Path && accept == "text/event-stream" {
+				continue // this stream never ends
+			}
 			got := s.send(http.DefaultClient, endpoint.Method, s.operatorURL+target, body,
 				http.Header{"Authorization": {"Bearer " + reader.Token}, "Accept": {accept}})
 			if got.StatusCode == 200 {

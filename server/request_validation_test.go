@@ -144,6 +144,13 @@ func TestInvalidRequestsNameTheProblem(t *testing.T) {
 		{"PUT", "/api/v1/nodes/web/settings", "", "body is required"},
 		{"PUT", "/api/v1/settings", " \n", "body is required"},
 		{"PUT", "/api/v1/apps/web", "", "body is required"},
+		{"POST", "/api/v1/secrets/db", `{"values": {"P": null}}`, `"values.P" must not be null`},
+		{"PUT", "/api/v1/apps/web", `{"env": {"A": null}}`, `"env.A" must not be null`},
+		{"PUT", "/api/v1/apps/web", `{"command": ["a", null]}`, `"command.1" must not be null`},
+		{"POST", "/api/v1/operator-tokens", `{"name": "x", "scope": "read", "expires_in_s": 0}`, "expires_in_s"},
+		// This many seconds overflows a time.Duration.
+		{"POST", "/api/v1/join-tokens", `{"expires_in_s": 18446744074}`, "expires_in_s"},
+		{"POST", "/api/v1/commands", `{"node": "web", "kind": "stop", "expires_in_s": 18446744074}`, "expires_in_s"},
 		{"POST", "/api/v1/nodes/web/allow-signed", "", "body is required"},
 		{"POST", "/agent/v1/diagnosis", "", "body is required"},
 		{"GET", "/api/v1/apps/web/logs?tail=1&tail=2", "", `"tail"`},

@@ -115,6 +115,9 @@ func (s *scanner) scanAPI(c *cluster.Cluster, names *strings.Replacer) {
 		}
 		// Also request NDJSON, which is not paginated.
 		for _, accept := range append([]string{d.ContentType, "application/x-ndjson"}, d.AltContentTypes...) {
+			if d.Path == api.ListEvents.Path && accept == "text/event-stream" {
+				continue // this stream never ends
+			}
 			status, body := cluster.RawCall(s.t, c, c.Token, http.MethodGet, path, accept, "")
 			if status != http.StatusOK {
 				s.t.Errorf("GET %s: status = %d, want 200: %s", path, status, body)

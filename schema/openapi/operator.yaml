@@ -3231,6 +3231,12 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/EventPage'
+            application/x-ndjson:
+              schema:
+                type: string
+            text/event-stream:
+              schema:
+                type: string
         "400":
           $ref: '#/components/responses/Problem400.invalid'
         "401":
@@ -5331,7 +5337,7 @@ components:
           description: One of read, operate, deploy or admin.
         expires_in_s:
           type: integer
-          minimum: 0
+          minimum: 1
           maximum: 315360000
           description: 'Lifetime in seconds. Default: no expiry. Maximum: 10 years.'
       additionalProperties: false

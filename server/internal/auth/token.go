@@ -23,8 +23,8 @@ func (o *Operators) Create(
 	token, hash := NewToken(OperatorPrefix)
 	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
 		t := api.OperatorToken{Name: req.Name, Scope: req.Scope}
-		if req.ExpiresInS > 0 {
-			expiresAt := tx.Now.Add(time.Duration(req.ExpiresInS) * time.Second)
+		if req.ExpiresInS != nil {
+			expiresAt := tx.Now.Add(time.Duration(*req.ExpiresInS) * time.Second)
 			t.ExpiresAt = &expiresAt
 		}
 		_, err := tx.Exec(`
@@ -176,16 +176,15 @@ func (o *Operators) recordUse(id string, at time.Time) {
 }
 
 // Flush writes the buffered last-used times to the database. Buffering them
-// saves each request a write.
+// saves each request a write. If the write fails, they stay buffered.
 func (o *Operators) Flush(ctx context.Context) error {
 	o.mu.Lock()
-	used := o.lastUsed
-	o.lastUsed = nil
+	used := maps.Clone(o.lastUsed)
 	o.mu.Unlock()
 	if len(used) == 0 {
 		return nil
 	}
-	return o.store.Update(ctx, func(tx *store.Tx) error {
+	err := o.store.Update(ctx, func(tx *store.Tx) error {
 		for _, id := range slices.Sorted(maps.Keys(used)) { // a fixed order avoids deadlocks
 			_, err := tx.Exec(`UPDATE operator_tokens SET used_at = $2 WHERE id = $1 AND used_at < $2`,
 				id, used[id].UnixMilli())
@@ -195,4 +194,12 @@ func (o *Operators) Flush(ctx context.Context) error {
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	// Retain uses that were recorded during the write.
+	maps.DeleteFunc(o.lastUsed, func(id string, at time.Time) bool { return at.Equal(used[id]) })
+	return nil
 }

@@ -20,7 +20,7 @@ func bearer(token string) *http.Request {
 func TestOperatorTokenLifecycle(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		o := auth.NewOperators(f.Store)
-		create := func(name string, scope api.Scope, seconds int) api.CreatedOperatorToken {
+		create := func(name string, scope api.Scope, seconds *int) api.CreatedOperatorToken {
 			t.Helper()
 			token, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: name, Scope: scope, ExpiresInS: seconds})
 			if err != nil {
@@ -46,7 +46,7 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 			}
 			return all
 		}
-		ci := create("ci", api.ScopeDeploy, 60)
+		ci := create("ci", api.ScopeDeploy, new(60))
 		operator, err := o.Authenticate(bearer(ci.Token))
 		if err != nil || operator != (auth.Operator{ID: ci.ID, Name: "ci", Scope: api.ScopeDeploy}) {
 			t.Errorf("Authenticate() = %+v, %v; want token ci with scope deploy", operator, err)
@@ -62,7 +62,7 @@ func TestOperatorTokenLifecycle(t *testing.T) {
 		if got := states(); got != "ci expired used, " {
 			t.Errorf("tokens after expiry = %q, want one expired token", got)
 		}
-		replacement := create("ci", api.ScopeRead, 0)
+		replacement := create("ci", api.ScopeRead, nil)
 		if got := states(); got != "ci active, ci revoked used, " {
 			t.Errorf("tokens after reusing the name = %q, want one active and one revoked", got)
 		}
@@ -98,7 +98,7 @@ func TestLastAdminTokenCannotBeRevoked(t *testing.T) {
 		}
 		first := api.RevokeOperatorTokenRequest{Token: page.Items[0].ID}
 		for _, other := range []api.CreateOperatorTokenRequest{
-			{Name: "temporary", Scope: api.ScopeAdmin, ExpiresInS: 3600},
+			{Name: "temporary", Scope: api.ScopeAdmin, ExpiresInS: new(3600)},
 			{Name: "reader", Scope: api.ScopeRead},
 			{Name: "permanent", Scope: api.ScopeAdmin},
 		} {
@@ -146,4 +146,29 @@ func TestReissueReplacesUnusedToken(t *testing.T) {
 	if _, err := o.Reissue(t.Context(), stored); !errors.Is(err, api.Conflict) {
 		t.Errorf("Reissue() after use = %v, want Conflict", err)
 	}
+}
+
+func TestFailedFlushRetainsLastUsedTimes(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		o := auth.NewOperators(f.Store)
+		token, err := o.Create(t.Context(), api.CreateOperatorTokenRequest{Name: "ci", Scope: api.ScopeRead})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := o.Authenticate(bearer(token.Token)); err != nil {
+			t.Fatal(err)
+		}
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := o.Flush(canceled); err == nil {
+			t.Fatal("Flush(canceled context) = nil, want an error")
+		}
+		if err := o.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		page, err := auth.NewOperators(f.Store).List(t.Context(), api.ListOperatorTokensRequest{})
+		if err != nil || len(page.Items) != 1 || page.Items[0].LastUsedAt == nil {
+			t.Errorf("List() = %+v, %v; want one token with a last-used time", page.Items, err)
+		}
+	})
 }

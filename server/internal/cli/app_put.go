@@ -2,7 +2,7 @@ package cli
 
 import (
 	"context"
-	"encoding/json/v2"
+	"errors"
 	"math"
 	"slices"
 	"strconv"
@@ -124,8 +124,8 @@ func (inv *invocation) putRequestFromFile(path string) (req api.PutAppRequest, e
 	if err != nil {
 		return req, err
 	}
-	if err := json.Unmarshal(data, &req, json.RejectUnknownMembers(true)); err != nil {
-		return req, cmdline.Usagef("--file: invalid app spec in %s: %v", path, err)
+	if invalid, ok := errors.AsType[*api.Error](api.UnmarshalStrict(data, &req)); ok {
+		return req, cmdline.Usagef("--file: invalid app spec in %s: %s", path, invalid.Detail)
 	}
 	return req, nil
 }

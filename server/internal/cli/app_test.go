@@ -83,7 +83,9 @@ func TestPutAppUsageErrors(t *testing.T) {
 		"app put web --file " + spec(`{"image":"x","nod":"n"}`):          `"nod"`,
 		"app put web --file " + spec(`{"image":"x","image":"y"}`):        "duplicate",
 		"app put web --file " + spec(`{"image":"x","IMAGE":"y"}`):        `"IMAGE"`,
-		"app put web --file " + spec(`{"image":"x"} {}`):                 "after top-level value",
+		"app put web --file " + spec(`{"image":"x"} {}`):                 "JSON syntax at byte 14",
+		"app put web --file " + spec(`{"typo": 1}`):                      `: unknown field "typo"`,
+		"app put web --file " + spec(`{"env": {"A": null}}`):             `"env.A" must not be null`,
 		"app put web --file " + spec(`{"image":`):                        "invalid app spec",
 		"app put web --file " + spec(strings.Repeat(" ", api.MaxBody+1)): "request size limit of 1 MiB",
 

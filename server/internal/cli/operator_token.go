@@ -74,12 +74,15 @@ func createOperator(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	res, err := call(ctx, inv, api.CreateOperatorToken, api.CreateOperatorTokenRequest{
+	req := api.CreateOperatorTokenRequest{
 		WriteOptions: writeOptions(0),
 		Name:         name,
 		Scope:        api.Scope(inv.String("scope")),
-		ExpiresInS:   expires,
-	})
+	}
+	if expires > 0 {
+		req.ExpiresInS = &expires
+	}
+	res, err := call(ctx, inv, api.CreateOperatorToken, req)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -24,7 +25,7 @@ func (b *binding[Req, Res]) decodeRequest(w http.ResponseWriter, r *http.Request
 		if b.endpoint.RequiresBody() && len(bytes.TrimSpace(body)) == 0 {
 			return req, nil, api.Errorf(api.Invalid, "request body is required; send a JSON object")
 		}
-		if err := b.decoder.decode(body, &req); err != nil {
+		if err := b.decoder.Decode(body, &req); err != nil {
 			return req, nil, err
 		}
 	}
@@ -119,4 +120,10 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	// Clear the deadline, or it would cancel a handler that waits for a result.
 	setReadDeadline(w, time.Time{})
 	return data, nil
+}
+
+// DecodeAgentJSON decodes body into the struct that req points to, as a
+// non-strict [Router] would. It is for middleware that must inspect a body.
+func DecodeAgentJSON(body []byte, req any) error {
+	return api.NewRequestDecoder(reflect.TypeOf(req), false).Decode(body, req)
 }

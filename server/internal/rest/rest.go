@@ -96,7 +96,7 @@ func Bind[Req, Res any](
 	e.CheckParams()
 	b := binding[Req, Res]{
 		router: r, endpoint: e, handler: handler,
-		decoder: newJSONDecoder(reflect.TypeFor[Req](), r.strict), queryParams: e.QueryParams(),
+		decoder: api.NewRequestDecoder(reflect.TypeFor[Req](), r.strict), queryParams: e.QueryParams(),
 	}
 	for _, o := range options {
 		o(&b)
@@ -129,7 +129,7 @@ type binding[Req, Res any] struct {
 	router       *Router
 	endpoint     api.Endpoint[Req, Res]
 	handler      func(context.Context, Req) (Res, error)
-	decoder      jsonDecoder
+	decoder      api.RequestDecoder
 	queryParams  []string
 	paginated    bool
 	isResumeKey  func(string) bool // see WithResumeKey; may be nil

@@ -1,4 +1,4 @@
-package rest
+package api
 
 import (
 	"bytes"
@@ -9,43 +9,47 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-
-	"github.com/beckon-fleet/beckon/api"
 )
 
-// DecodeAgentJSON decodes body into the struct that req points to, as a
-// non-strict [Router] would. It is for middleware that must inspect a body.
-func DecodeAgentJSON(body []byte, req any) error {
-	return newJSONDecoder(reflect.TypeOf(req), false).decode(body, req)
+// UnmarshalStrict decodes operator input into v with the field checks of a strict
+// [RequestDecoder]. Errors have the code [Invalid] and name the offending field.
+func UnmarshalStrict(data []byte, v any) error {
+	return NewRequestDecoder(reflect.TypeOf(v), true).unmarshal(data, v)
 }
 
-// jsonDecoder decodes request bodies of one type.
+// RequestDecoder decodes request bodies of one type.
 //
 // It rejects input that two parsers could interpret differently: duplicate
 // fields, field names in the wrong case, invalid UTF-8, trailing data, and a
 // top-level value that is not an object. See PROTOCOL.md, "Request bodies".
 //
-// A strict decoder also rejects unknown fields and NUL characters, which
-// PostgreSQL cannot store. Otherwise unknown fields are ignored and NUL becomes
-// U+FFFD, so that a stray byte in a log does not make an agent lose a result.
-type jsonDecoder struct {
+// A strict decoder also rejects unknown fields, null as a map value or array
+// element, and NUL characters, which PostgreSQL cannot store. Otherwise unknown
+// fields are ignored and NUL becomes U+FFFD, so that a stray byte in a log does
+// not make an agent lose a result.
+type RequestDecoder struct {
 	strict bool
 	fields *fieldTree
 }
 
-func newJSONDecoder(t reflect.Type, strict bool) jsonDecoder {
-	return jsonDecoder{strict: strict, fields: newFieldTree(t, map[reflect.Type]*fieldTree{})}
+// NewRequestDecoder returns a decoder for the request type t.
+func NewRequestDecoder(t reflect.Type, strict bool) RequestDecoder {
+	return RequestDecoder{strict: strict, fields: newFieldTree(t, map[reflect.Type]*fieldTree{})}
 }
 
-// decode treats an empty body as an empty object. It returns [api.Invalid],
-// naming the offending field if there is one.
-func (d jsonDecoder) decode(body []byte, req any) error {
+// Decode decodes body into req, treating an empty body as an empty object. It
+// returns [Invalid], naming the offending field if there is one.
+func (d RequestDecoder) Decode(body []byte, req any) error {
 	if len(bytes.TrimSpace(body)) == 0 {
 		return nil
 	}
 	if jsontext.Value(body).Kind() != '{' {
-		return api.Errorf(api.Invalid, "request body must be a JSON object")
+		return Errorf(Invalid, "request body must be a JSON object")
 	}
+	return d.unmarshal(body, req)
+}
+
+func (d RequestDecoder) unmarshal(body []byte, req any) error {
 	if !d.strict {
 		body = replaceNUL(body)
 	}
@@ -58,10 +62,10 @@ func (d jsonDecoder) decode(body []byte, req any) error {
 	return nil
 }
 
-// checkValue consumes the next value. It rejects two things that json.Unmarshal
-// would accept: NUL characters, and names that differ from a known field only
-// in case.
-func (d jsonDecoder) checkValue(in *jsontext.Decoder, fields *fieldTree) error {
+// checkValue consumes the next value. It rejects input that json.Unmarshal would
+// accept: names that differ from a known field only in case and, in strict mode,
+// NUL characters and null elements, which would silently become zero values.
+func (d RequestDecoder) checkValue(in *jsontext.Decoder, fields *fieldTree) error {
 	token, err := d.readToken(in)
 	kind := token.Kind()
 	if err != nil || kind != '{' && kind != '[' {
@@ -77,11 +81,15 @@ func (d jsonDecoder) checkValue(in *jsontext.Decoder, fields *fieldTree) error {
 		}
 		child, declaredName := fields.lookup(name)
 		if name != declaredName {
-			return api.Errorf(api.Invalid, "field %q must be spelled %q: names are case-sensitive",
+			return Errorf(Invalid, "field %q must be spelled %q: names are case-sensitive",
 				fieldPath(in.StackPointer()), declaredName)
 		}
+		isNull := in.PeekKind() == 'n'
 		if err := d.checkValue(in, child); err != nil {
 			return err
+		}
+		if isNull && d.strict && fields != nil && fields.elem != nil {
+			return Errorf(Invalid, "field %q must not be null", fieldPath(in.StackPointer()))
 		}
 	}
 	_, err = in.ReadToken() // closing bracket
@@ -89,10 +97,10 @@ func (d jsonDecoder) checkValue(in *jsontext.Decoder, fields *fieldTree) error {
 }
 
 // readToken returns the next token. In strict mode it rejects NUL in a string.
-func (d jsonDecoder) readToken(in *jsontext.Decoder) (jsontext.Token, error) {
+func (d RequestDecoder) readToken(in *jsontext.Decoder) (jsontext.Token, error) {
 	token, err := in.ReadToken()
-	if err == nil && d.strict && token.Kind() == '"' && !isStorable(token.String()) {
-		err = api.Errorf(api.Invalid, "field %q contains a NUL character", fieldPath(in.StackPointer()))
+	if err == nil && d.strict && token.Kind() == '"' && strings.ContainsRune(token.String(), 0) {
+		err = Errorf(Invalid, "field %q contains a NUL character", fieldPath(in.StackPointer()))
 	}
 	return token, err
 }
@@ -115,7 +123,9 @@ func newFieldTree(t reflect.Type, seen map[reflect.Type]*fieldTree) *fieldTree {
 	seen[t] = tree
 	switch t.Kind() {
 	case reflect.Slice, reflect.Array, reflect.Map:
-		tree.elem = newFieldTree(t.Elem(), seen)
+		if t != reflect.TypeFor[jsontext.Value]() { // raw JSON is checked when it is decoded
+			tree.elem = newFieldTree(t.Elem(), seen)
+		}
 	case reflect.Struct:
 		for _, f := range reflect.VisibleFields(t) {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
@@ -146,33 +156,33 @@ func (t *fieldTree) lookup(name string) (child *fieldTree, declaredName string) 
 
 // jsonError converts a decoding error to an API error that names the field.
 // It omits the original message, which could quote part of a secret.
-func jsonError(err error) error {
-	if e, ok := errors.AsType[*api.Error](err); ok {
+func jsonError(err error) *Error {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
 	if e, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
 		switch field := fieldPath(e.JSONPointer); {
 		case errors.Is(e, jsontext.ErrDuplicateName):
-			return api.Errorf(api.Invalid, "duplicate field %q", field)
+			return Errorf(Invalid, "duplicate field %q", field)
 		case field != "":
-			return api.Errorf(api.Invalid, "field %q: invalid UTF-8 or JSON syntax", field)
+			return Errorf(Invalid, "field %q: invalid UTF-8 or JSON syntax", field)
 		}
-		return api.Errorf(api.Invalid, "invalid UTF-8 or JSON syntax at byte %d", e.ByteOffset)
+		return Errorf(Invalid, "invalid UTF-8 or JSON syntax at byte %d", e.ByteOffset)
 	}
 	if e, ok := errors.AsType[*json.SemanticError](err); ok {
 		switch field := fieldPath(e.JSONPointer); {
 		case errors.Is(e, json.ErrUnknownName):
-			return api.Errorf(api.Invalid, "unknown field %q", field)
+			return Errorf(Invalid, "unknown field %q", field)
 		case field != "":
-			return api.Errorf(api.Invalid, "field %q has the wrong type or format", field).WithCause(err)
+			return Errorf(Invalid, "field %q has the wrong type or format", field).WithCause(err)
 		}
 	}
-	return api.Errorf(api.Invalid, "request body does not match the endpoint's schema").WithCause(err)
+	return Errorf(Invalid, "JSON value does not match the expected schema").WithCause(err)
 }
 
 // fieldPath formats p for an error message, for example "items.0.name".
 func fieldPath(p jsontext.Pointer) string {
-	return api.Truncate(strings.Join(slices.Collect(p.Tokens()), "."), 200)
+	return Truncate(strings.Join(slices.Collect(p.Tokens()), "."), 200)
 }
 
 // replaceNUL returns the JSON text with each NUL escape replaced by U+FFFD.
