@@ -84,6 +84,9 @@ func (s AppSpec) RuntimeName() Runtime {
 	return RuntimeDocker
 }
 
+// MinMemBytes is the lowest memory limit that an app may have.
+const MinMemBytes = 6 << 20
+
 // Resources holds the resource limits of an instance.
 type Resources struct {
 	// CPU limit in cores, such as 0.5. Zero means unlimited.
@@ -139,8 +142,8 @@ func (s AppSpec) Validate() error {
 		return Errorf(Invalid, "publish requires port (the port the instance listens on)")
 	case s.Resources.CPUCores < 0 || s.Resources.CPUCores > 1024:
 		return Errorf(Invalid, "resources.cpu_cores must be 0 (no limit) to 1024")
-	case s.Resources.MemBytes != 0 && s.Resources.MemBytes < 6<<20:
-		return Errorf(Invalid, "resources.mem_bytes must be 0 (no limit) or at least %d", 6<<20)
+	case s.Resources.MemBytes != 0 && s.Resources.MemBytes < MinMemBytes:
+		return Errorf(Invalid, "resources.mem_bytes must be 0 (no limit) or at least %d", MinMemBytes)
 	case s.MinReadyS < 0 || s.MinReadyS > 240:
 		return Errorf(Invalid, "min_ready_s must be 1 to 240, or 0 for the default (10)")
 	}

@@ -122,9 +122,9 @@ func checkFiles(ctx context.Context, cfg Config, st *store.Store) CheckResult {
 	case len(corrupt) > 0:
 		return CheckResult{
 			"files", CheckWarning,
-			fmt.Sprintf("%d of %d uploads are corrupt; upload the same archives again to repair them: %v",
+			fmt.Sprintf("corrupt uploads: %d of %d; upload the same archives again to repair them: %v",
 				len(corrupt), intact+len(corrupt), corrupt),
 		}
 	}
-	return CheckResult{"files", CheckOK, fmt.Sprintf("%d uploads verified", intact)}
+	return CheckResult{"files", CheckOK, fmt.Sprintf("uploads verified: %d", intact)}
 }

@@ -156,7 +156,7 @@ func TestMissingDatabaseOrKeysAreNotRecreated(t *testing.T) {
 	if err := os.Remove(database); err != nil {
 		t.Fatal(err)
 	}
-	wantStartError(t, "no database", dir, database, "is missing: restore it from a backup")
+	wantStartError(t, "no database", dir, database, "BECKON_DATABASE; otherwise restore the file from a backup")
 	_, err := MintToken(t.Context(), Config{DataDir: dir})
 	if err == nil || !strings.Contains(err.Error(), "is missing") {
 		t.Errorf("MintToken() = %v, want a missing database error", err)

@@ -137,7 +137,7 @@ func (v *auditVerifier) checkEntry(e api.AuditEntry) {
 	signed := api.Envelope{Data: e.Hash, Seq: e.Seq, Signature: e.Signature, Key: e.Key}
 	switch {
 	case e.Seq > last.Seq+1:
-		v.addProblem("entries %d to %d are missing", last.Seq+1, e.Seq-1)
+		v.addProblem("%s", describeMissing(last.Seq+1, e.Seq-1))
 	case e.Previous != last.Hash:
 		v.addProblem("entry %d does not follow entry %d: one of them was changed, moved or replaced", e.Seq, last.Seq)
 	}
@@ -172,6 +172,13 @@ func (v *auditVerifier) finish() {
 		newest = max(newest, checkpoint.Seq)
 	}
 	if newest > v.Head.Seq {
-		v.addProblem("entries %d to %d are missing at the end", v.Head.Seq+1, newest)
+		v.addProblem("%s at the end", describeMissing(v.Head.Seq+1, newest))
 	}
+}
+
+func describeMissing(first, last int64) string {
+	if first == last {
+		return fmt.Sprintf("entry %d is missing", first)
+	}
+	return fmt.Sprintf("entries %d to %d are missing", first, last)
 }

@@ -25,7 +25,7 @@ import (
 // TestCurlExamples runs each command of every code block marked "test: curl".
 // Each document gets its own server, with Docker and an active node named web-1.
 //
-// A shell comment may name a field in parentheses, such as (instance.publish),
+// A shell comment may name a field in parentheses or backquotes, such as (token),
 // that the next command's response must contain. A JSON block right after the
 // example shows the shape of the last response.
 func TestCurlExamples(t *testing.T) {
@@ -107,7 +107,7 @@ func parseExamples(text string) (all []example) {
 	return all
 }
 
-var fieldPattern = regexp.MustCompile(`\(([a-z_]+(?:\.[a-z_]+)*)\)`)
+var fieldPattern = regexp.MustCompile("[(`]([a-z_]+(?:\\.[a-z_]+)*)[)`]")
 
 // run executes each line separately and checks its response. A trailing
 // backslash continues a line.

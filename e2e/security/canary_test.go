@@ -263,8 +263,8 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	}
 	t.Cleanup(func() { fx.removeApps() }) // app processes outlive the agent
 	pidNames := fx.deploy(1)
-	fx.expectEnv(map[string]string{"A": fx.canaries["node secret"]}, "--set", "db")
-	job := fx.agentRun("--set", "db", "--", "sleep", "3600")
+	fx.expectEnv(map[string]string{"A": fx.canaries["node secret"]}, "--secret", "db")
+	job := fx.agentRun("--secret", "db", "--", "sleep", "3600")
 	if err := job.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -91,8 +91,8 @@ func (fx *secretsFixture) expectExit(code int, wantOutput string, args ...string
 func TestRunWithSecrets(t *testing.T) {
 	t.Parallel()
 	fx := newSecretsFixture(t)
-	fx.expectExit(2, "missing argument CMD", "--set", "db")
-	fx.expectExit(2, "--set is required", "--", "env")
+	fx.expectExit(2, "missing argument CMD", "--secret", "db")
+	fx.expectExit(2, "--secret is required", "--", "env")
 	selector, nobody := &api.NodeSelector{Nodes: []string{"web-1"}}, "nobody"
 	binary := make([]byte, 1000)
 	rand.Read(binary)
@@ -107,24 +107,24 @@ func TestRunWithSecrets(t *testing.T) {
 	fx.setSecret("mail", api.SetSecretRequest{
 		Values: map[string]string{"PASSWORD": "for mail"}, NodeSelector: selector, AsUser: &nobody,
 	})
-	fx.expectEnv(values, "--set", "mail", "--set", "db")
-	fx.expectEnv(map[string]string{"PASSWORD": "for mail", "INHERITED": "parent"}, "--set", "db", "--set", "mail")
-	fx.expectExit(4, "no secret set missing", "--set", "missing", "--", "env")
-	fx.expectExit(7, "", "--set", "db", "--", "sh", "-c", "exit 7")
-	signaled := fx.agentRun("--set", "db", "--", "sh", "-c", "kill -TERM $$")
+	fx.expectEnv(values, "--secret", "mail", "--secret", "db")
+	fx.expectEnv(map[string]string{"PASSWORD": "for mail", "INHERITED": "parent"}, "--secret", "db", "--secret", "mail")
+	fx.expectExit(4, "no secret set missing", "--secret", "missing", "--", "env")
+	fx.expectExit(7, "", "--secret", "db", "--", "sh", "-c", "exit 7")
+	signaled := fx.agentRun("--secret", "db", "--", "sh", "-c", "kill -TERM $$")
 	_ = signaled.Run() // the wait status is checked below
 	if status, ok := signaled.ProcessState.Sys().(syscall.WaitStatus); !ok || status.Signal() != syscall.SIGTERM {
 		t.Errorf("process state = %v, want terminated by SIGTERM", signaled.ProcessState)
 	}
-	fx.expectExit(1, "no-such-command", "--set", "db", "--", "no-such-command")
+	fx.expectExit(1, "no-such-command", "--secret", "db", "--", "no-such-command")
 	if os.Geteuid() == 0 {
-		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "nobody")
-		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--set", "mail", "--as", "65534")
-		fx.expectExit(3, "restricted to root; access denied for nobody", "--set", "db", "--as", "nobody", "--", "env")
+		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--secret", "mail", "--as", "nobody")
+		fx.expectEnv(map[string]string{"PASSWORD": "for mail", "USER": "nobody"}, "--secret", "mail", "--as", "65534")
+		fx.expectExit(3, "restricted to root; access denied for nobody", "--secret", "db", "--as", "nobody", "--", "env")
 		fx.expectExit(3, "restricted to root and nobody; access denied for daemon",
-			"--set", "mail", "--as", "daemon", "--", "env")
+			"--secret", "mail", "--as", "daemon", "--", "env")
 	}
-	fx.expectExit(1, "unknown user no-such-user", "--set", "db", "--as", "no-such-user", "--", "env")
+	fx.expectExit(1, "unknown user no-such-user", "--secret", "db", "--as", "no-such-user", "--", "env")
 	wait.For(t, "the secret reads to be reported", func() error {
 		secret := cluster.Must(fx.cluster, api.GetSecret, api.SecretRequest{Secret: "db"})
 		has := func(command string, denied bool) bool {
@@ -140,5 +140,5 @@ func TestRunWithSecrets(t *testing.T) {
 
 	fx.cluster.Stop()
 	fx.node.Process.Kill()
-	fx.expectExit(1, "cannot reach the local agent", "--set", "db", "--", "env")
+	fx.expectExit(1, "cannot reach the local agent", "--secret", "db", "--", "env")
 }

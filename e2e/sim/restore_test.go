@@ -107,6 +107,9 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 			if string(res.Keys) != want || err != nil {
 				t.Errorf("Restore().Keys = %s, want %s (error: %v)", res.Keys, want, err)
 			}
+			if wantLen := map[string]int{"retained": 0, "lost": 2}[want]; len(res.AccessChanges) != wantLen {
+				t.Errorf("keys %s: changes to reapply = %+v, want %d", want, res.AccessChanges, wantLen)
+			}
 		}
 		sc.StartServer()
 		if got := sc.Server.Pin(); got != after || got == before {

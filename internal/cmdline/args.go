@@ -34,6 +34,8 @@ func splitArgs(root command, args []string) (l commandLine, err error) {
 			l.version = true
 		case isFlag(arg):
 			args, err = l.addFlag(arg, args)
+		case l.cmd.takesCommandLine():
+			l.args, args = append([]string{arg}, args...), nil
 		case len(l.cmd.Subcommands) == 0:
 			l.args = append(l.args, arg)
 		default:
@@ -65,15 +67,26 @@ func (l *commandLine) addFlag(arg string, rest []string) ([]string, error) {
 	_, isBool := flag.(*cli.BoolFlag)
 	switch {
 	case hasValue:
-		l.flags = append(l.flags, name+"="+value)
 	case isBool:
 		l.flags = append(l.flags, name)
+		return rest, nil
 	case len(rest) == 0:
 		return nil, fmt.Errorf("%s requires a value", name)
 	default:
-		l.flags, rest = append(l.flags, name+"="+rest[0]), rest[1:]
+		value, rest = rest[0], rest[1:]
 	}
+	if value == "" && !allowsEmpty(flag) {
+		return nil, fmt.Errorf("%s must not be empty", name)
+	}
+	l.flags = append(l.flags, name+"="+value)
 	return rest, nil
+}
+
+// allowsEmpty reports whether the flag's help text gives "" a meaning. For any
+// other flag, an empty value is most likely an unset shell variable.
+func allowsEmpty(flag cli.Flag) bool {
+	f, ok := flag.(cli.DocGenerationFlag)
+	return ok && strings.Contains(f.GetUsage(), `""`)
 }
 
 // checkArgs checks that the command is runnable and that the number of

@@ -50,6 +50,10 @@ func (c command) Synopsis() string {
 	return strings.TrimSpace(c.Path + " [OPTIONS] " + args)
 }
 
+// takesCommandLine reports whether the arguments are another program's command
+// line, whose flags must not be parsed.
+func (c command) takesCommandLine() bool { return c.ArgsUsage == "[CMD...]" }
+
 func (c command) subcommandNames() string {
 	var names []string
 	for _, sub := range c.VisibleCommands() {

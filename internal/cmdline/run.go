@@ -23,7 +23,8 @@ import (
 // exactly one, "[NODE]" at most one and "ARG..." one or more. A command inherits
 // the flags of its ancestors. Flags may appear anywhere between the command that
 // defines them and "--". Only slice flags may be repeated. Values are never
-// trimmed or split at commas.
+// trimmed or split at commas, and may be empty only if the flag's Usage
+// mentions "". If ArgsUsage is "[CMD...]", flags end at the first argument.
 //
 // The first SIGINT or SIGTERM cancels the action's context, and the second
 // terminates the process. A closed stdout pipe neither stops the action nor
@@ -47,7 +48,7 @@ func Run(app *cli.App, args []string, stdout, stderr io.Writer) int {
 		return exitOK
 	}
 	exitErr := asError(ctx, err)
-	exitErr.print(app.ErrWriter, app.Name, wantsJSON(args))
+	exitErr.print(app.ErrWriter, app.Name, wantsJSON(app, args[1:]))
 	return exitErr.Exit
 }
 
@@ -154,7 +155,10 @@ func JSON(c *cli.Context) bool { return c.String(outputFlag) == formatJSON }
 
 // wantsJSON is like [JSON] but scans the raw arguments, because parsing may fail
 // before it reaches --output.
-func wantsJSON(args []string) bool {
+func wantsJSON(app *cli.App, args []string) bool {
+	if line, err := splitArgs(rootCommand(app), args); err == nil {
+		args = line.flags
+	}
 	for i, arg := range args {
 		if arg == "--" {
 			break

@@ -176,7 +176,9 @@ func TestInvalidOutputFormat(t *testing.T) {
 }
 
 func TestFlagValuesKeepWhitespaceAndCommas(t *testing.T) {
-	_, out, errOut := runApp(sampleApp(nil), "node", "show", " n ", "--url", " u,v ",
+	app := sampleApp(nil)
+	findFlag(app.Command("node").Command("show").Flags, "label").(*cli.StringSliceFlag).Usage = `May be ""`
+	_, out, errOut := runApp(app, "node", "show", " n ", "--url", " u,v ",
 		"--label", " a=1, b \n", "--label=\t", "--label", "")
 	want := `show args=[" n "] url= u,v  label=[" a=1, b \n" "\t" ""] `
 	if !strings.HasPrefix(out, want) {
@@ -490,5 +492,28 @@ func TestIsTerminalInspectsUnderlyingFile(t *testing.T) {
 		if got := IsTerminal(&output{w: w}); got != want {
 			t.Errorf("IsTerminal(%T) = %v, want %v", w, got, want)
 		}
+	}
+}
+
+func TestEmptyFlagValue(t *testing.T) {
+	for _, flag := range [][]string{{"--url", ""}, {"--url="}, {"--label", ""}, {"--wait="}} {
+		code, _, errOut := runApp(sampleApp(nil), append([]string{"node", "list"}, flag...)...)
+		if code != 2 || !strings.Contains(errOut, "must not be empty") {
+			t.Errorf("%q: exit %d, stderr %q; want a usage error", flag, code, errOut)
+		}
+	}
+	app := sampleApp(nil)
+	app.Flags = append(app.Flags, &cli.StringFlag{Name: "user", Usage: `Set the user; "" clears it`})
+	if code, _, errOut := runApp(app, "node", "list", "--user", ""); code != 0 {
+		t.Errorf("documented empty value: exit %d, stderr %q; want success", code, errOut)
+	}
+}
+
+func TestChildFlagsAreNotParsed(t *testing.T) {
+	app := sampleApp(func(c *cli.Context) error { return Failedf("%v", c.Args().Slice()) })
+	app.Command("run").ArgsUsage = "[CMD...]"
+	_, _, got := runApp(app, strings.Fields("run --set s echo -o json --help -- x")...)
+	if want := "sample: [echo -o json --help -- x]\n"; got != want {
+		t.Errorf("stderr = %q, want %q", got, want)
 	}
 }

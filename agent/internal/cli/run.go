@@ -11,17 +11,18 @@ func runCommand() *urfave.Command {
 		Name:      "run",
 		Usage:     "Run the agent, or run a command with secrets",
 		ArgsUsage: "[CMD...]",
-		Description: `Without --set, run the agent on a machine that has joined. Exit code 77 means that
+		Description: `Without --secret, run the agent on a machine that has joined. Exit code 77 means that
 the node was revoked and must join again with a new token.
 
-With --set, fetch secret sets from the running agent and execute CMD with their
-values as environment variables. The values are not written anywhere else:
+With --secret, fetch secret sets from the running agent and execute CMD with their
+values as environment variables. The values are not written anywhere else.
+Everything after CMD is passed to it unchanged:
 
-  beckon-agent run --set db -- psql -c 'SELECT 1'`,
+  beckon-agent run --secret db psql -c 'SELECT 1'`,
 		Flags: append(proxyFlags(),
 			stateFlag(), dockerFlag(), transportFlag(),
 			&urfave.StringSliceFlag{
-				Name:  "set",
+				Name:  "secret",
 				Usage: "Pass the secret set `NAME` to CMD; later sets take precedence",
 			},
 			&urfave.StringFlag{
@@ -34,14 +35,14 @@ values as environment variables. The values are not written anywhere else:
 }
 
 func run(c *urfave.Context) error {
-	cfg, sets, command := agentConfig(c), c.StringSlice("set"), c.Args().Slice()
+	cfg, sets, command := agentConfig(c), c.StringSlice("secret"), c.Args().Slice()
 	switch {
 	case len(sets) > 0 && len(command) > 0:
 		return agent.ExecWithSecrets(c.Context, cfg, sets, c.String("as"), command)
 	case len(sets) > 0 || c.String("as") != "":
-		return cmdline.Usagef("run: missing argument CMD (usage: beckon-agent run --set NAME -- CMD)")
+		return cmdline.Usagef("run: missing argument CMD (usage: beckon-agent run --secret NAME CMD)")
 	case len(command) > 0:
-		return cmdline.Usagef("run: --set is required to run %s; omit the command to run the agent", command[0])
+		return cmdline.Usagef("run: --secret is required to run %s; omit the command to run the agent", command[0])
 	}
 	a, err := agent.New(cfg)
 	if err != nil {

@@ -47,6 +47,9 @@ func printStatus(c *urfave.Context, s agent.Status) error {
 		row("certificate expires", s.CertificateExpiresAt.Format(time.RFC3339))
 	}
 	row("agent", s.Agent)
+	if s.DiskFull {
+		row("warning", "the state directory's disk is full, so this status may be out of date; free disk space")
+	}
 	if s.ApprovalCode != "" {
 		row("approve with", agent.ApproveCommand(s.Name, s.ApprovalCode))
 	}

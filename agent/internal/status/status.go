@@ -38,6 +38,9 @@ type Status struct {
 	LastHeartbeatAt *time.Time `json:"last_heartbeat_at,omitempty"`
 	// LastFailure is the most recent error since that heartbeat.
 	LastFailure string `json:"last_failure,omitempty"`
+	// DiskFull reports that the state directory's file system has no free space,
+	// so the other fields may be out of date.
+	DiskFull bool `json:"disk_full,omitempty"`
 
 	// The remaining fields are set only while the agent is running.
 
@@ -90,11 +93,18 @@ func Read(stateDir string, log *slog.Logger) (s Status, err error) {
 	default:
 		s.Agent = "running"
 	}
+	s.DiskFull = diskFull(stateDir)
 	s.NodeID, s.Name = id.NodeID, id.Name
 	s.CertificateExpiresAt, s.ApprovalCode = id.ValidUntil(), string(id.ApprovalCode)
 	cached, err := dir.LoadCachedState(id.NodeID)
 	s.Server = cmp.Or(cached.Server, id.Server)
 	return s, err
+}
+
+// diskFull reports whether dir's file system is known to have no free space.
+func diskFull(dir string) bool {
+	var stat syscall.Statfs_t
+	return syscall.Statfs(dir, &stat) == nil && stat.Blocks > 0 && stat.Bavail == 0
 }
 
 // processExists reports whether pid is running as any user.

@@ -111,7 +111,7 @@ func TestVerifyDetectsTampering(t *testing.T) {
 				f.Exec(t, `UPDATE audit SET actor = 'eve', key_id = 'older' WHERE seq = 5`)
 				rehash(t, f, s, 5)
 			}},
-			{"removed", "entries 5 to 5 are missing", func(*audit.Service) { f.Exec(t, `DELETE FROM audit WHERE seq = 5`) }},
+			{"removed", "entry 5 is missing", func(*audit.Service) { f.Exec(t, `DELETE FROM audit WHERE seq = 5`) }},
 			{"removed and renumbered", "entry 5 does not follow entry 4", func(*audit.Service) {
 				f.Exec(t, `DELETE FROM audit WHERE seq = 5`)
 				renumber(t, f, 6, -1)
@@ -184,7 +184,7 @@ func TestSavedCheckpointDetectsTruncation(t *testing.T) {
 		t.Fatal(err)
 	}
 	problems := verify(t, f, s, parsed).Problems
-	if len(problems) != 1 || !strings.Contains(problems[0], "entries 5 to 5 are missing at the end") {
+	if len(problems) != 1 || !strings.Contains(problems[0], "entry 5 is missing at the end") {
 		t.Errorf("problems with the saved checkpoint = %q, want entry 5 reported missing", problems)
 	}
 }

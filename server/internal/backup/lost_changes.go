@@ -32,12 +32,10 @@ type LostChanges struct {
 	sameCluster bool // the existing audit log continues the backup's
 }
 
-// includesCARotation reports whether the CA was rotated after the backup.
-func (l LostChanges) includesCARotation() bool {
-	return slices.ContainsFunc(l.AccessChanges, func(e api.AuditEntry) bool {
-		return e.Operation == api.StageCA.Method+" "+api.StageCA.Path ||
-			e.Operation == api.FinishCA.Method+" "+api.FinishCA.Path
-	})
+// isCARotation reports whether e records a step of a CA rotation.
+func isCARotation(e api.AuditEntry) bool {
+	return e.Operation == api.StageCA.Method+" "+api.StageCA.Path ||
+		e.Operation == api.FinishCA.Method+" "+api.FinishCA.Path
 }
 
 // affectsAccess reports whether an audited operation changes access control.

@@ -82,6 +82,9 @@ func (t Target) Restore(
 	if res.Keys, err = t.retainNewerKeys(stagingDir, res.LostChanges); err != nil {
 		return res, err
 	}
+	if res.Keys == KeysRetained { // the rotation is still in effect
+		res.AccessChanges = slices.DeleteFunc(res.AccessChanges, isCARotation)
+	}
 	if res.Timeline, err = t.prepare(ctx, stagingDir, res.Manifest); err != nil {
 		return res, err
 	}
@@ -111,7 +114,7 @@ func (t Target) existingData(ctx context.Context) (existing, tables []string, er
 // retainNewerKeys replaces the backup's keys with the existing ones if the CA
 // has been rotated since, because nodes no longer trust the old keys.
 func (t Target) retainNewerKeys(stagingDir string, l LostChanges) (KeyStatus, error) {
-	if !l.includesCARotation() {
+	if !slices.ContainsFunc(l.AccessChanges, isCARotation) {
 		return "", nil
 	}
 	data, _, err := pki.Read(t.Dir, t.Clock)

@@ -88,7 +88,7 @@ func specFields(s api.AppSpec) []field {
 		fields = []field{{"archive", nameWithID(s.Archive.FileID, formatSize(s.Archive.SizeBytes))}}
 	}
 	fields = append(fields, []field{
-		{"command", strings.Join(s.Command, " ")},
+		{"command", formatArgs(s.Command)},
 		{"port", formatNonzero(s.Port)},
 		{"publish", s.Publish},
 		{"cpu limit", formatCPULimit(s.Resources.CPUCores)},

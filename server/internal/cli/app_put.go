@@ -48,7 +48,7 @@ func specFlags() []urfave.Flag {
 		},
 		&urfave.StringSliceFlag{
 			Name:  "arg",
-			Usage: "Build the command one `ARG` at a time, preserving spaces",
+			Usage: "Build the command one `ARG` at a time, preserving spaces and \"\"",
 		},
 		&urfave.StringSliceFlag{
 			Name:  "env",
@@ -61,8 +61,9 @@ func specFlags() []urfave.Flag {
 		},
 		&urfave.IntFlag{Name: "port", Usage: "`PORT` that the app listens on"},
 		&urfave.StringFlag{
-			Name:  "publish",
-			Usage: "Publish the port at `ADDR:PORT` on the node (default: a free port on 127.0.0.1)",
+			Name: "publish",
+			Usage: "Publish the port at `ADDR:PORT` on the node; " +
+				"\"\" (the default) picks a free port on 127.0.0.1",
 		},
 		&urfave.Float64Flag{Name: "cpu", Usage: "CPU limit in `CORES`, such as 0.5"},
 		&urfave.StringFlag{Name: "memory", Usage: "Memory limit `SIZE`, such as 256m or 2g"},
@@ -211,6 +212,10 @@ func (inv *invocation) applyResourceFlags(r *api.Resources) (err error) {
 	if text := inv.String("memory"); text != "" {
 		if r.MemBytes, err = parseSize(text); err != nil {
 			return cmdline.Usagef("--memory: invalid size %q (examples: 256m, 2g)", text)
+		}
+		if r.MemBytes < api.MinMemBytes {
+			return cmdline.Usagef("--memory: %s is below the minimum of %dm (a size without a unit is in bytes)",
+				text, api.MinMemBytes>>20)
 		}
 	}
 	return nil

@@ -70,6 +70,7 @@ func TestPutAppUsageErrors(t *testing.T) {
 		"app put web --image x --node n --env A":              `--env: invalid value "A" (expected KEY=VALUE)`,
 		"app put web --image x --node n --env A=1 --env A=2":  "--env: duplicate key A",
 		"app put web --image x --node a --node b":             "--node cannot be specified more than once",
+		"app put web --image x --node n --memory 256":         `--memory: 256 is below the minimum of 6m`,
 		"app put web --image x --node n --memory lots":        `--memory: invalid size "lots"`,
 		"app put web --image x --node n --memory -1m":         `--memory: invalid size "-1m"`,
 		"app put web --image x --node n --cpu NaN":            "--cpu: invalid value NaN",
@@ -293,5 +294,12 @@ func TestFormatDurationAndSize(t *testing.T) {
 		if got := formatSize(n); got != want {
 			t.Errorf("formatSize(%d) = %s, want %s", n, got, want)
 		}
+	}
+}
+
+func TestFormatArgs(t *testing.T) {
+	got := cell(formatArgs([]string{"sh", "-c", "echo hi", "", "a  b"}))
+	if want := `sh -c "echo hi" "" "a \x20b"`; got != want {
+		t.Errorf("formatArgs() = %s, want %s", got, want)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"strconv"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
@@ -47,17 +48,22 @@ func listAuditCommand() *urfave.Command {
 		if err != nil {
 			return err
 		}
+		var cutoff time.Time
+		if since > 0 {
+			// Entries have server timestamps, so read the server's clock first.
+			if _, err := call(ctx, inv, api.GetStatus, api.StatusRequest{}); err != nil {
+				return err
+			}
+			cutoff = inv.clock.now().Add(-since)
+		}
 		entries.request = func(inv *invocation, pageReq api.PageRequest) api.ListAuditRequest {
-			req := api.ListAuditRequest{
+			return api.ListAuditRequest{
 				PageRequest: pageReq,
 				Actor:       inv.String("actor"),
 				Denied:      inv.Bool("denied"),
+				Since:       cutoff,
 				NewestFirst: !inv.IsSet("after"),
 			}
-			if since > 0 {
-				req.Since = inv.clock.now().Add(-since)
-			}
-			return req
 		}
 		if inv.IsSet("after") {
 			return entries.run(ctx, inv)
@@ -176,7 +182,7 @@ func (inv *invocation) verifyExport(export io.Reader) error {
 		if pin == "" {
 			inv.infof("The log is authenticated by CA %s. Confirm that this is your cluster CA.", report.CA)
 		}
-		inv.infof("Verified %d entries. Save this checkpoint to detect truncation later:", report.Entries)
+		inv.infof("Entries verified: %d. Save this checkpoint to detect truncation later:", report.Entries)
 		return inv.printf("%s", report.Head)
 	})
 	if err == nil && len(report.Problems) > 0 {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 	"github.com/beckon-fleet/beckon/internal/durable"
 	"github.com/beckon-fleet/beckon/server"
@@ -222,16 +223,21 @@ func (inv *invocation) printLostChanges(lost backup.LostChanges) error {
 			"Review nodes, tokens, access grants and secrets, or supply an audit export with --audit.",
 			lost.IncompleteReason)
 	}
+	err := inv.printAccessChanges(lost.AccessChanges)
 	if lost.OtherChanges > 0 {
-		inv.infof("Other lost changes, such as to apps and deployments: %d. "+
-			"To find untracked instances, run: beckon orphan list", lost.OtherChanges)
+		inv.infof("The restore undid %s unrelated to access control (apps, deployments, commands). "+
+			"To find untracked instances, run: beckon orphan list", pluralize(lost.OtherChanges, "change"))
 	}
-	if len(lost.AccessChanges) == 0 {
+	return err
+}
+
+func (inv *invocation) printAccessChanges(changes []api.AuditEntry) error {
+	if len(changes) == 0 {
 		return nil
 	}
 	fmt.Fprint(inv.out, "\nThese changes were made after the backup and must be reapplied:\n\n")
 	var rows [][]string
-	for _, e := range lost.AccessChanges {
+	for _, e := range changes {
 		operation := e.Operation
 		for _, target := range strings.Fields(e.Target) {
 			if loc := pathParamPattern.FindStringIndex(operation); loc != nil {

@@ -59,7 +59,7 @@ func batchCommand() *urfave.Command {
 // batchFlags returns the "command send" flags that apply to batches.
 func batchFlags() []urfave.Flag {
 	return []urfave.Flag{
-		labelFlag("Send a batch to active nodes that match every `KEY=VALUE` label", "selector"),
+		labelFlag("Send a batch to active nodes that match every `KEY=VALUE` label"),
 		&urfave.IntFlag{
 			Name:        "max-parallel",
 			Usage:       "Run on at most `N` nodes at a time",
@@ -121,10 +121,10 @@ func sendBatch(ctx context.Context, inv *invocation, payload json.RawMessage, li
 	}
 	switch b := b.Value; {
 	case b.State == api.BatchPaused:
-		return cmdline.WithHint(cmdline.Failedf("batch paused: %d of %d nodes failed", b.Failures(), b.Nodes),
+		return cmdline.WithHint(cmdline.Failedf("batch paused: %d of %s failed", b.Failures(), pluralize(b.Nodes, "node")),
 			"resume it with: beckon batch resume "+b.ID)
 	case b.Failures() > 0:
-		return cmdline.Failedf("%s failed on %d of %d nodes", b.Kind, b.Failures(), b.Nodes)
+		return cmdline.Failedf("%s failed on %d of %s", b.Kind, b.Failures(), pluralize(b.Nodes, "node"))
 	case limit.timeout > 0 && !b.State.Terminal():
 		return cmdline.WithHint(cmdline.TimedOutf("timed out after %s waiting for the batch: %s",
 			cmdline.TrimDuration(limit.timeout.String()), batchSummary(b)), backgroundHint(statusCmd))

@@ -60,8 +60,8 @@ func rotateCA(ctx context.Context, inv *invocation) error {
 		if err != nil {
 			return err
 		}
-		inv.infof("Back up keys.json in the data directory now. " +
-			"Restoring an older copy would lock out updated nodes.")
+		inv.infof("Take a new backup now with `beckon backup`. " +
+			"Restoring an older one could lock out updated nodes.")
 		return inv.print(res, func() error { return inv.printCA(res.Value) })
 	}
 	before, err := call(ctx, inv, api.GetCA, api.CARequest{})
@@ -76,7 +76,7 @@ func rotateCA(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	inv.infof("Back up keys.json in the data directory now. Nodes no longer trust the old keys.")
+	inv.infof("Take a new backup now with `beckon backup`. Nodes no longer trust the old keys.")
 	return inv.print(res, func() error { return inv.printCA(res.Value) })
 }
 

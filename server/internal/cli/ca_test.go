@@ -58,7 +58,7 @@ func TestCA(t *testing.T) {
 				"",
 				"NODE   PRESENCE  LAST SEEN  CERTIFICATE EXPIRES",
 				"web-1  offline   1m ago     in 1h"),
-			"Back up keys.json in the data directory now. Restoring an older copy would lock out updated nodes.\n", 0,
+			"Take a new backup now with `beckon backup`. Restoring an older one could lock out updated nodes.\n", 0,
 		},
 		{"ca rotate --finish", "", "beckon: web-1 does not have the new keys\n", 5},
 		{
@@ -70,7 +70,7 @@ func TestCA(t *testing.T) {
 				"",
 				"NODE   PRESENCE  LAST SEEN  CERTIFICATE EXPIRES",
 				"web-1  offline   1m ago     in 1h"),
-			"Back up keys.json in the data directory now. Nodes no longer trust the old keys.\n", 0,
+			"Take a new backup now with `beckon backup`. Nodes no longer trust the old keys.\n", 0,
 		},
 	} {
 		code, out, errOut := f.run(c.line)

@@ -151,6 +151,11 @@ func sendCommand(ctx context.Context, inv *invocation) error {
 	if inv.IsSet("node") == inv.IsSet("label") {
 		return cmdline.Usagef("specify exactly one of --node and --label")
 	}
+	for _, f := range batchFlags() {
+		if name := f.Names()[0]; inv.IsSet("node") && inv.IsSet(name) {
+			return cmdline.Usagef("--%s applies only to batches; use --label instead of --node", name)
+		}
+	}
 	limit, err := inv.optionalWaitLimit("wait")
 	if err != nil {
 		return err

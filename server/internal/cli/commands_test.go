@@ -119,7 +119,8 @@ func TestNodes(t *testing.T) {
 	wantDuplicate := "duplicate identity:   2026-11-30 11:00:00 UTC (1h ago), " +
 		"another machine is using this identity from 10.0.0.7\n"
 	if code != 0 || errOut != "" || strings.Count(out, ":  ") != 23 || !strings.Contains(out, wantDuplicate) ||
-		!strings.Contains(out, "memory:               -\n") || !strings.Contains(out, "tier:                 -\n") {
+		!strings.Contains(out, "memory:               -\n") ||
+		!strings.Contains(out, "tier:                 not restricted at install time\n") {
 		t.Errorf("node with unknown values: exit %d, unexpected output:\n%s%s", code, out, errOut)
 	}
 	code, out, errOut = f.run("node show web-9")
@@ -159,7 +160,7 @@ func TestApproval(t *testing.T) {
 	if want := `POST /api/v1/nodes/web-1/approve {"code":"k7qf2m9x"}`; f.requests[3] != want {
 		t.Errorf("sent %s, want %s", f.requests[3], want)
 	}
-	want := "awaiting approval:  2, see: beckon node list --status awaiting_approval\n"
+	want := "awaiting approval:    2, see: beckon node list --status awaiting_approval\n"
 	if code, out, errOut := f.run("status"); !strings.Contains(out, want) {
 		t.Errorf("status: exit %d\n%s%s", code, out, errOut)
 	}
@@ -175,20 +176,21 @@ func TestStatus(t *testing.T) {
 		AgentURL:    "https://10.0.0.1:8443",
 		CASHA256:    "ab12",
 		Nodes:       map[api.Presence]int{api.Online: 3, api.Offline: 1, api.PresenceUnknown: 0},
+		ByTransport: map[string]int{"interval": 2},
 		Deployments: map[api.DeploymentState]int{api.DeploymentRunning: 4},
 	})
 	code, out, errOut := f.run("status")
 	checkOutput(t, "status", code, out, errOut, 0, lines(
-		"server:         "+f.URL,
-		"version:        0.1.0",
-		"protocol:       1 to 2",
-		"started:        2026-11-29 10:00:00 UTC (26h ago)",
-		"agent URL:      https://10.0.0.1:8443",
-		"CA pin:         ab12",
-		"active nodes:   1 offline, 3 online",
-		"transports:     none",
-		"deployments:    4 running",
-		"open commands:  none"), "")
+		"server:               "+f.URL,
+		"version:              0.1.0",
+		"protocol:             1 to 2",
+		"started:              2026-11-29 10:00:00 UTC (26h ago)",
+		"agent URL:            https://10.0.0.1:8443",
+		"CA fingerprint:       ab12",
+		"active nodes:         1 offline, 3 online",
+		"transports:           2 using periodic polling",
+		"deployments:          4 running",
+		"unfinished commands:  none"), "")
 }
 
 func TestDeployments(t *testing.T) {
@@ -394,5 +396,25 @@ func TestInvalidResourceNames(t *testing.T) {
 	}
 	if code, _, _ := f.runArgs("", "node", "show", "a/b"); code != 6 || f.requests[0] != "GET /api/v1/nodes/a%2Fb" {
 		t.Errorf("unexpected result: exit %d, sent %q", code, f.requests)
+	}
+}
+
+func TestSendToNodeRejectsBatchFlags(t *testing.T) {
+	f := newFakeServer(t)
+	for _, flag := range []string{"--max-parallel", "--max-failures", "--late-joiners"} {
+		code, out, errOut := f.run("command send --node web-1 --kind diagnostics " + flag + "=1")
+		checkOutput(t, flag, code, out, errOut, 2, "",
+			"beckon: "+flag+" applies only to batches; use --label instead of --node\n")
+	}
+}
+
+func TestAuditSinceUsesServerClock(t *testing.T) {
+	f := newFakeServer(t)
+	stub(f, api.GetStatus, api.Status{})
+	stub(f, api.ListAudit, api.Page[api.AuditEntry]{Next: "1"}, api.Page[api.AuditEntry]{})
+	f.run("audit list --since 1h")
+	const want = "since=2026-11-30T11%3A00%3A00Z"
+	if strings.Count(lines(f.requests...), want) != 2 {
+		t.Errorf("requests = %q, want two pages with %s", f.requests, want)
 	}
 }

@@ -114,7 +114,7 @@ func (r *rollout) refresh(ctx context.Context, inv *invocation, app string) (boo
 // maxPresenceLookups limits the node requests made per progress update.
 const maxPresenceLookups = 10
 
-// printProgress reports state changes and points out nodes that are not online.
+// printProgress reports state changes and points out nodes that cannot proceed.
 func (r *rollout) printProgress(ctx context.Context, inv *invocation) {
 	lookups := 0
 	for _, d := range r.Items {
@@ -126,7 +126,7 @@ func (r *rollout) printProgress(ctx context.Context, inv *invocation) {
 			reportDeployment(inv, d.Value)
 		case lookups < maxPresenceLookups && !inv.json:
 			lookups++
-			if key, suffix := inv.presenceNote(ctx, d.Value.NodeID); ctx.Err() == nil { // skip a canceled lookup
+			if key, suffix := inv.nodeNote(ctx, d.Value.NodeID); ctx.Err() == nil { // skip a canceled lookup
 				inv.progress(deploymentNode(d.Value), string(s)+key, string(s)+suffix)
 			}
 		}
@@ -138,12 +138,20 @@ func reportDeployment(inv *invocation, d api.Deployment) {
 	inv.progress(deploymentNode(d), string(d.State), string(d.State)+reasonSuffix(d.Message))
 }
 
-// presenceNote returns a progress key and message suffix for a node that is not
-// online. Errors are ignored because the note is only informational.
-func (inv *invocation) presenceNote(ctx context.Context, id string) (key, text string) {
+// nodeNote returns a progress key and message suffix for a node that is not
+// online or cannot write its state. Errors are ignored because the note is only
+// informational.
+func (inv *invocation) nodeNote(ctx context.Context, id string) (key, text string) {
 	n, err := call(ctx, inv, api.GetNode, api.NodeRequest{Node: id})
 	switch presence := n.Value.Presence; {
-	case err != nil || presence == api.Online:
+	case err != nil:
+		return "", ""
+	case presence == api.Online:
+		for _, c := range n.Value.Conditions {
+			if c.Type == api.ConditionStateWritable && c.Status == api.ConditionFalse {
+				return c.Reason, "; " + c.Message
+			}
+		}
 		return "", ""
 	case presence == api.PresenceUnknown:
 		return string(presence), "; node presence is unknown"

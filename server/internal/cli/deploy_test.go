@@ -155,3 +155,17 @@ func TestDeployInterrupted(t *testing.T) {
 		"beckon: interrupted",
 		"hint: the operation may have started; check with: beckon deployment list --app web"))
 }
+
+func TestDeployReportsUnwritableState(t *testing.T) {
+	f := newFakeServer(t)
+	node := web1()
+	node.Conditions = []api.Condition{
+		{Type: api.ConditionStateWritable, Status: api.ConditionFalse, Message: "disk full"},
+	}
+	stub(f, api.GetNode, node)
+	stub(f, api.DeployApp, deployResponse(deployment(idDep1, "web-1", api.DeploymentWaiting, "")))
+	_, _, errOut := f.run("deploy web --timeout 1ms")
+	if want := "web-1: waiting; disk full\n"; !strings.Contains(errOut, want) {
+		t.Errorf("stderr = %q, want it to contain %q", errOut, want)
+	}
+}

@@ -181,12 +181,8 @@ func (inv *invocation) nameArg() (string, error) {
 }
 
 // labelFlag returns the --label flag for selecting nodes.
-func labelFlag(usage string, aliases ...string) urfave.Flag {
-	return &urfave.StringSliceFlag{
-		Name:    "label",
-		Aliases: append([]string{"on"}, aliases...),
-		Usage:   usage,
-	}
+func labelFlag(usage string) urfave.Flag {
+	return &urfave.StringSliceFlag{Name: "label", Usage: usage}
 }
 
 // keyValues parses a repeatable KEY=VALUE flag.

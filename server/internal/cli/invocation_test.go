@@ -58,7 +58,7 @@ func TestCredentials(t *testing.T) {
 	}
 	t.Setenv("BECKON_URL", f.URL)
 	t.Setenv("BECKON_TOKEN", "bkn_op_x\n")
-	if code, out, errOut = runCLI("status"); code != 0 || !strings.Contains(out, "version:        9\n") {
+	if code, out, errOut = runCLI("status"); code != 0 || !strings.Contains(out, "version:              9\n") {
 		t.Errorf("credentials from the environment: exit %d, want 0\n%s%s", code, out, errOut)
 	}
 	if code, _, _ = runCLI("status", "--token", "wrong"); code != 3 {

@@ -28,7 +28,7 @@ func (l list[Req, T]) command() *urfave.Command {
 			&urfave.IntFlag{Name: "limit", Value: 100, Usage: "Show at most `N` results"},
 			&urfave.StringFlag{
 				Name:  "after",
-				Usage: "Continue from the `CURSOR` returned with the previous page",
+				Usage: "Continue from the `CURSOR` returned with the previous page; \"\" starts at the beginning",
 			},
 		),
 		Action: apiAction(l.run),

@@ -238,7 +238,7 @@ func platform(n api.Node) string {
 
 func formatTier(t *int) string {
 	if t == nil {
-		return placeholder
+		return "not restricted at install time"
 	}
 	switch api.Tier(*t) {
 	case api.TierObserve:

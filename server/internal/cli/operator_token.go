@@ -36,7 +36,7 @@ func operatorCommand() *urfave.Command {
 				Description: `The token is printed to stdout and cannot be retrieved later. Each scope includes
 the ones above it:
 
-  read     View everything except secrets
+  read     View nodes, apps, logs and secret metadata, but not the audit log
   operate  Restart and stop apps, cancel commands and approve nodes
   deploy   Create, update and deploy apps
   admin    Full access`,

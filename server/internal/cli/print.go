@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -172,4 +174,19 @@ func formatNonzero[N int | int64](n N) string {
 		return placeholder
 	}
 	return fmt.Sprint(n)
+}
+
+var plainArgPattern = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// formatArgs joins command arguments, quoting those that are empty or contain
+// spaces or special characters.
+func formatArgs(args []string) string {
+	quoted := slices.Clone(args)
+	for i, arg := range args {
+		if !plainArgPattern.MatchString(arg) {
+			// Escape repeated spaces, which cell would collapse.
+			quoted[i] = strings.ReplaceAll(strconv.Quote(arg), "  ", ` \x20`)
+		}
+	}
+	return strings.Join(quoted, " ")
 }

@@ -76,7 +76,7 @@ Avoid KEY=VALUE for sensitive values, because it is visible to other users and i
 saved in your shell history.
 
 Any of --node, --label and --all replaces the previous node assignment. Nodes get
-the set immediately, for use with "beckon-agent run --set NAME". Apps that use the
+the set immediately, for use with "beckon-agent run --secret NAME". Apps that use the
 set get the new values on their next deploy.`,
 		ArgsUsage: "NAME [KEY=VALUE...]",
 		Flags: []urfave.Flag{

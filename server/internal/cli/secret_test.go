@@ -44,7 +44,7 @@ func TestSecretSet(t *testing.T) {
 	for _, c := range []struct{ line, out, body string }{
 		{
 			"secret set db PASSWORD=@" + password + " CERT=@" + pem +
-				" USER=shop=1 --node web-1 --on zone=a --as-user postgres",
+				" USER=shop=1 --node web-1 --label zone=a --as-user postgres",
 			"secret set db saved as version 3 for node web-1 and nodes with zone=a\n",
 			`{"values":{"CERT":"-----A\n-----B\n","PASSWORD":"hunter2","USER":"shop=1"},` +
 				`"node_selector":{"nodes":["web-1"],"labels":{"zone":"a"}},"as_user":"postgres"}`,

@@ -28,7 +28,7 @@ they reconnect; check with "beckon node show NODE".`,
 				Usage: "Highest command `TIER` to accept: 0 (observe), 1 (operate), " +
 					"2 (deploy) or 3 (manage); capped by the tier set at join",
 			},
-			&urfave.StringFlag{Name: "log-level", Usage: "Log `LEVEL`: debug, info, warn or error"},
+			&urfave.StringFlag{Name: "log-level", Usage: "Log `LEVEL`: debug, info, warn or error; \"\" clears this"},
 			&urfave.StringFlag{
 				Name:  "metrics-interval",
 				Usage: "Collect metrics every `DURATION`, from 10s to 1h",

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -29,11 +30,11 @@ func showStatus(ctx context.Context, inv *invocation) error {
 			{"protocol", protocolRange(s)},
 			{"started", inv.timestamp(&s.StartedAt)},
 			{"agent URL", s.AgentURL},
-			{"CA pin", s.CASHA256},
+			{"CA fingerprint", s.CASHA256},
 			{"active nodes", formatCounts(s.Nodes)},
-			{"transports", formatCounts(s.ByTransport)},
+			{"transports", formatTransportCounts(s.ByTransport)},
 			{"deployments", formatCounts(s.Deployments)},
-			{"open commands", formatCounts(s.Commands)},
+			{"unfinished commands", formatCounts(s.Commands)},
 		}
 		if s.Awaiting > 0 {
 			fields = append(fields, field{
@@ -52,4 +53,18 @@ func protocolRange(s api.Status) string {
 		return formatNonzero(s.ProtocolMax)
 	}
 	return fmt.Sprintf("%d to %d", s.ProtocolMin, s.ProtocolMax)
+}
+
+// formatTransportCounts returns text such as "2 using long polling".
+func formatTransportCounts(counts map[string]int) string {
+	names := map[string]string{
+		"stream":    "using an event stream",
+		"long_poll": "using long polling",
+		"interval":  "using periodic polling",
+	}
+	named := map[string]int{}
+	for transport, n := range counts {
+		named[cmp.Or(names[transport], transport)] = n
+	}
+	return formatCounts(named)
 }

@@ -30,7 +30,8 @@ func CheckExists(url string) error {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("database %s is missing: restore it from a backup; it is never recreated automatically", path)
+		return fmt.Errorf("database %s is missing: if this server uses PostgreSQL, set --database or "+
+			"BECKON_DATABASE; otherwise restore the file from a backup, as it is never recreated automatically", path)
 	case err == nil && info.Mode().IsRegular() && info.Size() == 0:
 		return fmt.Errorf("database %s is empty: restore it from a backup; it is never recreated automatically", path)
 	}
