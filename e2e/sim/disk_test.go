@@ -40,6 +40,9 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 		if n := sc.Node("web-1"); c.State != api.Delivered || n.Presence != api.Online {
 			t.Errorf("disk full: command is %s and node is %s, want delivered and online", c.State, n.Presence)
 		}
+		if status, err := agent.ReadStatus(cfg); err != nil || !status.DiskFull {
+			t.Errorf("disk full: ReadStatus() = %+v, %v, want DiskFull = true", status, err)
+		}
 		running.Stop()
 		_, err := agent.New(cfg)
 		if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), cfg.StateDir+" is not writable") {
@@ -51,6 +54,9 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 		}
 		sc.StartAgent(cfg)
 		time.Sleep(time.Minute)
+		if status, err := agent.ReadStatus(cfg); err != nil || status.DiskFull {
+			t.Errorf("space freed: ReadStatus() = %+v, %v, want DiskFull = false", status, err)
+		}
 		// Without Docker, a deploy that runs ends in the state "failed".
 		c = simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID})
 		if c.State != api.Failed || c.Result.Attempt != 1 {
