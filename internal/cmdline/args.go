@@ -82,11 +82,24 @@ func (l *commandLine) addFlag(arg string, rest []string) ([]string, error) {
 	return rest, nil
 }
 
-// allowsEmpty reports whether the flag's help text gives "" a meaning. For any
-// other flag, an empty value is most likely an unset shell variable.
+// AllowEmpty declares that f accepts "" as its value. Other flags reject an
+// empty value, because it most likely comes from an unset shell variable.
+func AllowEmpty(f *cli.StringFlag) cli.Flag { return allowEmptyFlag{f} }
+
+// AllowEmptyItems is like [AllowEmpty] for a repeatable flag.
+func AllowEmptyItems(f *cli.StringSliceFlag) cli.Flag { return allowEmptySliceFlag{f} }
+
+type (
+	allowEmptyFlag      struct{ *cli.StringFlag }
+	allowEmptySliceFlag struct{ *cli.StringSliceFlag }
+)
+
 func allowsEmpty(flag cli.Flag) bool {
-	f, ok := flag.(cli.DocGenerationFlag)
-	return ok && strings.Contains(f.GetUsage(), `""`)
+	switch flag.(type) {
+	case allowEmptyFlag, allowEmptySliceFlag:
+		return true
+	}
+	return false
 }
 
 // checkArgs checks that the command is runnable and that the number of

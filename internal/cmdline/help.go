@@ -8,6 +8,15 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
+// TierHelp explains the --tier flag of both the server CLI and the agent.
+const TierHelp = `A node's tier limits what the server may do on it. Each tier also allows
+everything that lower-numbered tiers allow:
+
+  0 (observe)  Read status, logs and diagnostics
+  1 (operate)  Restart and stop apps
+  2 (deploy)   Deploy and remove apps
+  3 (manage)   Manage the node itself (no commands use this yet)`
+
 // helpTemplate is the urfave/cli help template for every command. Unlike the
 // default templates, it lists global options for subcommands too.
 const helpTemplate = `Usage: {{.Synopsis}}
@@ -45,11 +54,15 @@ func (c command) printHelp(w io.Writer) {
 	cli.HelpPrinterCustom(w, helpTemplate, c, map[string]any{"flagHelp": flagHelp})
 }
 
-// flagHelp returns the library's help line for f, with zero defaults removed
-// and repeatable and required flags marked.
+// flagHelp returns the library's help line for f, with zero defaults removed,
+// durations shortened, and repeatable and required flags marked.
 func flagHelp(f cli.Flag) string {
 	names, usage, _ := strings.Cut(f.String(), "\t")
 	usage = strings.NewReplacer(" (default: 0)", "", " (default: 0s)", "", " (default: false)", "").Replace(usage)
+	if d, ok := f.(*cli.DurationFlag); ok {
+		text := d.GetDefaultText()
+		usage = strings.Replace(usage, "default: "+text, "default: "+TrimDuration(text), 1)
+	}
 	names, _, repeatable := strings.Cut(names, " [ ")
 	if repeatable {
 		usage += " (repeatable)"

@@ -23,8 +23,9 @@ import (
 // exactly one, "[NODE]" at most one and "ARG..." one or more. A command inherits
 // the flags of its ancestors. Flags may appear anywhere between the command that
 // defines them and "--". Only slice flags may be repeated. Values are never
-// trimmed or split at commas, and may be empty only if the flag's Usage
-// mentions "". If ArgsUsage is "[CMD...]", flags end at the first argument.
+// trimmed or split at commas, and may be empty only if the flag is declared
+// with [AllowEmpty] or [AllowEmptyItems]. If ArgsUsage is "[CMD...]", flags end
+// at the first argument.
 //
 // The first SIGINT or SIGTERM cancels the action's context, and the second
 // terminates the process. A closed stdout pipe neither stops the action nor
@@ -81,7 +82,10 @@ func run(ctx context.Context, app *cli.App, args []string) error {
 func execute(ctx context.Context, app cli.App, line commandLine) error {
 	cmd := line.cmd.flatten()
 	for _, f := range cmd.Flags {
-		if slice, ok := f.(*cli.StringSliceFlag); ok {
+		switch slice := f.(type) {
+		case *cli.StringSliceFlag:
+			slice.KeepSpace = true
+		case allowEmptySliceFlag:
 			slice.KeepSpace = true
 		}
 	}

@@ -177,7 +177,7 @@ func TestInvalidOutputFormat(t *testing.T) {
 
 func TestFlagValuesKeepWhitespaceAndCommas(t *testing.T) {
 	app := sampleApp(nil)
-	findFlag(app.Command("node").Command("show").Flags, "label").(*cli.StringSliceFlag).Usage = `May be ""`
+	app.Command("node").Command("show").Flags = []cli.Flag{AllowEmptyItems(&cli.StringSliceFlag{Name: "label"})}
 	_, out, errOut := runApp(app, "node", "show", " n ", "--url", " u,v ",
 		"--label", " a=1, b \n", "--label=\t", "--label", "")
 	want := `show args=[" n "] url= u,v  label=[" a=1, b \n" "\t" ""] `
@@ -352,14 +352,14 @@ func TestJSONErrors(t *testing.T) {
 }
 
 func TestInterrupt(t *testing.T) {
-	wait := func(c *cli.Context) error {
+	interrupted := func(c *cli.Context) error {
 		if err := syscall.Kill(os.Getpid(), syscall.SIGINT); err != nil {
 			return err
 		}
 		<-c.Context.Done()
 		return WithHint(fmt.Errorf("wait: %w", c.Context.Err()), "still running")
 	}
-	code, out, errOut := runApp(sampleApp(wait), "node", "list")
+	code, out, errOut := runApp(sampleApp(interrupted), "node", "list")
 	if code != 130 || out != "" || errOut != "sample: interrupted\nhint: still running\n" {
 		t.Errorf("exit %d, stdout %q, stderr %q", code, out, errOut)
 	}
@@ -503,9 +503,13 @@ func TestEmptyFlagValue(t *testing.T) {
 		}
 	}
 	app := sampleApp(nil)
-	app.Flags = append(app.Flags, &cli.StringFlag{Name: "user", Usage: `Set the user; "" clears it`})
+	app.Flags = append(app.Flags, AllowEmpty(&cli.StringFlag{Name: "user"}),
+		&cli.StringFlag{Name: "group", Usage: `Must not be ""`})
+	if code, _, _ := runApp(app, "node", "list", "--group", ""); code != 2 {
+		t.Errorf("flag without AllowEmpty: exit %d, want 2", code)
+	}
 	if code, _, errOut := runApp(app, "node", "list", "--user", ""); code != 0 {
-		t.Errorf("documented empty value: exit %d, stderr %q; want success", code, errOut)
+		t.Errorf("flag with AllowEmpty: exit %d, stderr %q; want success", code, errOut)
 	}
 }
 

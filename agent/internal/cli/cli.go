@@ -40,7 +40,7 @@ func stateFlag() urfave.Flag {
 		Name:    "state",
 		Value:   defaultStateDir,
 		EnvVars: []string{"BECKON_AGENT_STATE"},
-		Usage:   "Store agent state in `DIR`",
+		Usage:   "Use `DIR` as the agent's state directory",
 	}
 }
 
@@ -55,8 +55,9 @@ func dockerFlag() urfave.Flag {
 func transportFlag() urfave.Flag {
 	return &urfave.StringFlag{
 		Name: "transport", DefaultText: "auto", EnvVars: []string{"BECKON_TRANSPORT"},
-		Usage: "`TRANSPORT` for server notifications: auto, stream, " +
-			"long_poll or interval (heartbeats only)",
+		Usage: "`TRANSPORT` for learning of new commands: stream (server-sent events), " +
+			"long_poll, interval (periodic polling) or auto (the first of these that " +
+			"works)",
 	}
 }
 

@@ -22,12 +22,12 @@ the latest report; view it with "beckon node doctor NODE --last".`,
 			&urfave.StringFlag{
 				Name:        "url",
 				Usage:       "Server `URL`, as https://HOST:PORT",
-				DefaultText: "saved at join",
+				DefaultText: "the value used to join",
 			},
 			&urfave.StringFlag{
 				Name:        "ca-sha256",
 				Usage:       "SHA-256 `FINGERPRINT` of the cluster CA",
-				DefaultText: "saved at join",
+				DefaultText: "the value used to join",
 			},
 			&urfave.DurationFlag{
 				Name:        "stream-duration",

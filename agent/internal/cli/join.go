@@ -21,7 +21,9 @@ func joinCommand() *urfave.Command {
 already joined, the token is ignored and this command is equivalent to "run".
 
 If a node was offline for so long that it must join again, create a token with
-"beckon token create --replaces NODE" and run this command once with --rejoin.`,
+"beckon token create --replaces NODE" and run this command once with --rejoin.
+
+` + cmdline.TierHelp,
 		Flags: append([]urfave.Flag{
 			&urfave.StringFlag{
 				Name:     "url",
@@ -44,9 +46,8 @@ If a node was offline for so long that it must join again, create a token with
 				Usage: "Request the node label `KEY=VALUE`; applied only if an admin approves the node",
 			},
 			&urfave.IntFlag{
-				Name:        "tier",
-				Usage:       "Highest command `TIER` to accept: 0 (observe), 1 (operate), 2 (deploy) or 3 (manage)",
-				DefaultText: "all",
+				Name:  "tier",
+				Usage: "Reject commands above `TIER` (0 to 3); if omitted, all commands are allowed",
 			},
 			&urfave.BoolFlag{Name: "no-run", Usage: "Exit after joining instead of running the agent"},
 			&urfave.BoolFlag{

@@ -14,9 +14,9 @@ func runCommand() *urfave.Command {
 		Description: `Without --secret, run the agent on a machine that has joined. Exit code 77 means that
 the node was revoked and must join again with a new token.
 
-With --secret, fetch secret sets from the running agent and execute CMD with their
-values as environment variables. The values are not written anywhere else.
-Everything after CMD is passed to it unchanged:
+With --secret, fetch secret sets (named groups of KEY=VALUE secrets) from the running
+agent and execute CMD with them as environment variables. The values are not written
+anywhere else. Everything after CMD is passed to it unchanged:
 
   beckon-agent run --secret db psql -c 'SELECT 1'`,
 		Flags: append(proxyFlags(),

@@ -15,6 +15,8 @@ func accessCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "access",
 		Usage: "Manage SSH access to nodes",
+		Description: `A grant allows one SSH public key to log in to selected nodes as a local user until
+it expires.`,
 		Subcommands: []*urfave.Command{
 			grantCommand(),
 			listGrantsCommand(),
@@ -51,7 +53,7 @@ exist and sshd must be set up as shown by "beckon-agent authorized-keys --help".
 			&urfave.StringFlag{
 				Name:        "expires",
 				Usage:       "`DURATION` until the grant expires, up to 365d",
-				DefaultText: api.DefaultGrantTTL.String(),
+				DefaultText: cmdline.TrimDuration(api.DefaultGrantTTL.String()),
 			},
 			&urfave.StringSliceFlag{
 				Name:  "option",
@@ -160,7 +162,7 @@ func listGrantsCommand() *urfave.Command {
 
 func accessLogCommand() *urfave.Command {
 	uses := list[api.ListAccessLogRequest, api.GrantUse]{
-		usage: "List sshd lookups of granted keys, newest first",
+		usage: "List SSH login attempts with granted keys, newest first",
 		flags: []urfave.Flag{
 			&urfave.StringFlag{Name: "user", Usage: "Filter by local `USER`"},
 			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
@@ -181,6 +183,8 @@ func accessLogCommand() *urfave.Command {
 	}
 	c := uses.command()
 	c.Name = "log"
+	c.Description = `An entry means that sshd asked the agent whether a granted key was authorized. It
+does not prove that the login succeeded.`
 	return c
 }
 

@@ -30,6 +30,9 @@ func appCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "app",
 		Usage: "Manage apps",
+		Description: `An app has a spec (what to run and its settings) and a placement (the nodes to run
+it on). Each deploy saves the spec as a numbered revision. An instance is the app's
+container or process on one node.`,
 		Subcommands: []*urfave.Command{
 			putAppCommand(),
 			pushCommand(),
@@ -142,7 +145,7 @@ func (inv *invocation) printAppDeployments(ctx context.Context, app string) erro
 // appCommands is [api.AppCommands] with the original JSON of each item
 // preserved.
 type appCommands struct {
-	Items []document[api.CommandStatus] `json:"items"`
+	Items []withRawJSON[api.CommandStatus] `json:"items"`
 }
 
 func appOperationCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, api.AppCommands]) *urfave.Command {
@@ -158,7 +161,7 @@ func appOperationCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest
 				return err
 			}
 			return runOperation(ctx, inv, name+" of "+app, "beckon command list --app "+app,
-				func(w api.WriteOptions) (document[appCommands], error) {
+				func(w api.WriteOptions) (withRawJSON[appCommands], error) {
 					return call(ctx, inv, endpoint, api.ChangeAppRequest{WriteOptions: w, App: app})
 				})
 		}),
@@ -170,7 +173,7 @@ func appOperationCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest
 // statusCmd for checking progress.
 func runOperation(
 	ctx context.Context, inv *invocation, name, statusCmd string,
-	send func(api.WriteOptions) (document[appCommands], error),
+	send func(api.WriteOptions) (withRawJSON[appCommands], error),
 ) error {
 	limit, err := inv.waitLimit()
 	if err != nil {

@@ -27,7 +27,7 @@ To exclude files, list patterns in DIR/.beckonignore using .dockerignore syntax:
 "*.log" matches at the top level, "**/*.log" matches at any depth, and
 "!keep.log" makes an exception.`,
 		ArgsUsage: "APP DIR",
-		Flags:     specFlags(),
+		Flags:     specFlags("`COMMAND` that starts the app, such as ./server; split on spaces"),
 		Action:    apiAction(push),
 	}
 }

@@ -18,9 +18,10 @@ func putAppCommand() *urfave.Command {
 		Name:  "put",
 		Usage: "Create an app or replace its spec",
 		Description: `Omitted options are reset to their defaults. Run "beckon deploy APP" to deploy the
-app. Instead of options, --file accepts the body of PUT /api/v1/apps/APP.`,
+app. To define the app in JSON instead of with options, use --file. The format is
+the request body of PUT /api/v1/apps/APP.`,
 		ArgsUsage: "APP",
-		Flags: append(append(sourceFlags(), specFlags()...), &urfave.StringFlag{
+		Flags: append(putSpecFlags(), &urfave.StringFlag{
 			Name:  "file",
 			Usage: "Read the spec from a JSON `FILE` (\"-\" for stdin)",
 		}),
@@ -28,43 +29,45 @@ app. Instead of options, --file accepts the body of PUT /api/v1/apps/APP.`,
 	}
 }
 
-// sourceFlags returns the flags that select an app's image or archive.
-func sourceFlags() []urfave.Flag {
-	return []urfave.Flag{
+// putSpecFlags returns the "app put" flags that --file replaces.
+func putSpecFlags() []urfave.Flag {
+	return append([]urfave.Flag{
 		&urfave.StringFlag{Name: "image", Usage: "Container `IMAGE` to run"},
 		&urfave.StringFlag{
-			Name:  "archive",
-			Usage: "Run --command in the archive `FILE_ID` uploaded by \"beckon app push\"",
+			Name: "archive",
+			Usage: "Deploy the uploaded archive `FILE_ID` instead of an image (see \"beckon " +
+				"file list\"); requires --command or --arg",
 		},
-	}
+	}, specFlags("`COMMAND` that starts the app, split on spaces; overrides the image's command")...)
 }
 
 // specFlags returns the flags shared by "app put" and "app push".
-func specFlags() []urfave.Flag {
+func specFlags(commandUsage string) []urfave.Flag {
 	return []urfave.Flag{
 		&urfave.StringFlag{
 			Name:  "command",
-			Usage: "`COMMAND` to run, split on spaces; overrides the image's command",
+			Usage: commandUsage,
 		},
-		&urfave.StringSliceFlag{
-			Name:  "arg",
-			Usage: "Build the command one `ARG` at a time, preserving spaces and \"\"",
-		},
+		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
+			Name: "arg",
+			Usage: "Alternative to --command for arguments that contain spaces or are empty:" +
+				" pass the executable and then each `ARG` with its own --arg",
+		}),
 		&urfave.StringSliceFlag{
 			Name:  "env",
 			Usage: "Set the environment variable `KEY=VALUE`; use --secret for sensitive values",
 		},
-		&urfave.StringSliceFlag{
+		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "secret",
-			Usage: "Add the secret set `NAME` to the environment; " +
-				"later sets take precedence, \"\" clears the list",
-		},
+			Usage: "Set environment variables from the secret set `NAME` " +
+				"(see \"beckon secret --help\"); later sets take precedence, \"\" removes all",
+		}),
 		&urfave.IntFlag{Name: "port", Usage: "`PORT` that the app listens on"},
-		&urfave.StringFlag{
+		cmdline.AllowEmpty(&urfave.StringFlag{
 			Name: "publish",
 			Usage: "Publish the port at `ADDR:PORT` on the node; " +
 				"\"\" (the default) picks a free port on 127.0.0.1",
-		},
+		}),
 		&urfave.Float64Flag{Name: "cpu", Usage: "CPU limit in `CORES`, such as 0.5"},
 		&urfave.StringFlag{Name: "memory", Usage: "Memory limit `SIZE`, such as 256m or 2g"},
 		&urfave.StringFlag{
@@ -112,7 +115,7 @@ func (inv *invocation) putRequest() (api.PutAppRequest, error) {
 	if path == "" {
 		return inv.putRequestFromFlags()
 	}
-	for _, f := range append(sourceFlags(), specFlags()...) {
+	for _, f := range putSpecFlags() {
 		if name := f.Names()[0]; inv.IsSet(name) {
 			return api.PutAppRequest{}, cmdline.Usagef("--file cannot be combined with --%s", name)
 		}

@@ -16,7 +16,7 @@ func rollbackCommand() *urfave.Command {
 		Usage: "Roll an app back to an earlier revision",
 		Description: `Deploy an earlier spec as a new revision and wait as "beckon deploy" does. The
 default is the most recent earlier revision that ran, so a second rollback undoes
-the first. The app's placement does not change.`,
+the first. The app stays on its currently selected nodes.`,
 		ArgsUsage: "APP",
 		Flags: append(waitFlags(2*time.Minute), &urfave.Int64Flag{
 			Name:  "revision",
@@ -31,7 +31,7 @@ func rollback(ctx context.Context, inv *invocation) error {
 	if inv.IsSet("revision") && revision < 1 {
 		return cmdline.Usagef("--revision must be positive, got %d", revision)
 	}
-	return runRollout(ctx, inv, func(w api.WriteOptions, app string) (document[rollout], error) {
+	return runRollout(ctx, inv, func(w api.WriteOptions, app string) (withRawJSON[rollout], error) {
 		e := api.Endpoint[api.RollbackAppRequest, rollout](api.RollbackApp)
 		return call(ctx, inv, e, api.RollbackAppRequest{WriteOptions: w, App: app, Revision: revision})
 	})
@@ -45,7 +45,7 @@ func historyCommand() *urfave.Command {
 		Flags: []urfave.Flag{&urfave.IntFlag{
 			Name:  "limit",
 			Value: 100,
-			Usage: "Include only the latest `N` deployments",
+			Usage: "Build the history from the latest `N` deployments (each revision has one per node)",
 		}},
 		Action: apiAction(history),
 	}
@@ -92,7 +92,7 @@ func history(ctx context.Context, inv *invocation) error {
 }
 
 // groupByRevision groups deployments by revision, preserving their order.
-func groupByRevision(deployments []document[api.Deployment]) (groups []revision) {
+func groupByRevision(deployments []withRawJSON[api.Deployment]) (groups []revision) {
 	for _, d := range deployments {
 		i := slices.IndexFunc(groups, func(r revision) bool {
 			return r.Revision == d.Value.Revision && r.AppID == d.Value.AppID

@@ -82,8 +82,8 @@ func auditCommand() *urfave.Command {
 			{
 				Name:  "export",
 				Usage: "Export the audit log as newline-delimited JSON",
-				Description: "The first line authenticates the rest. Verify an export offline with\n" +
-					"\"beckon audit verify FILE\".",
+				Description: `The first line is a header with the public keys needed to verify the entries that
+follow. To check an export for tampering offline, run "beckon audit verify FILE".`,
 				Action: apiAction(func(ctx context.Context, inv *invocation) error {
 					export, err := inv.exportAudit(ctx)
 					if err != nil {
@@ -101,8 +101,9 @@ func auditCommand() *urfave.Command {
 				Usage:     "Check the audit log for tampering",
 				ArgsUsage: "[FILE]",
 				Description: `Detect modified, deleted, inserted or reordered entries in the server's audit log,
-or offline in an exported FILE. On success, print a checkpoint. Pass it to a later
-run with --checkpoint to also detect truncation.`,
+or offline in an exported FILE. On success, print a checkpoint: the sequence number
+and hash of the last entry. Pass it to a later run with --checkpoint to also detect
+entries removed from the end of the log.`,
 				Flags: []urfave.Flag{
 					&urfave.StringFlag{
 						Name:    "ca-sha256",

@@ -32,7 +32,7 @@ func backupCommand() *urfave.Command {
 		Description: `Run this on the server host. The server can keep running. Use "-" as FILE to write
 to stdout. Anyone with an unencrypted backup can impersonate the server.`,
 		Flags: append(dataFlags(), passphraseFlag(),
-			&urfave.BoolFlag{Name: "replace", Usage: "Overwrite FILE if it exists"},
+			&urfave.BoolFlag{Name: "replace", Usage: "Overwrite the backup file if it already exists"},
 		),
 		Action: localAction(writeBackup),
 	}
@@ -53,8 +53,9 @@ be restored to PostgreSQL and vice versa. Use "-" as FILE to read from stdin.`,
 			},
 			&urfave.StringFlag{
 				Name: "audit",
-				Usage: "List changes made since the backup using the audit export `FILE` " +
-					"(default: the existing audit log)",
+				Usage: "After restoring, use `FILE` from \"beckon audit export\" to report the " +
+					"changes that the restore undid (default: the audit log of the replaced " +
+					"data)",
 			},
 		),
 		Action: localAction(restoreBackup),

@@ -48,7 +48,7 @@ func batchCommand() *urfave.Command {
 			},
 			{
 				Name:      "cancel",
-				Usage:     "Cancel a batch; acknowledged commands keep running",
+				Usage:     "Cancel a batch; commands that nodes have already accepted keep running",
 				ArgsUsage: "ID",
 				Action:    apiAction(changeBatch(api.CancelBatch)),
 			},
@@ -63,16 +63,16 @@ func batchFlags() []urfave.Flag {
 		&urfave.IntFlag{
 			Name:        "max-parallel",
 			Usage:       "Run on at most `N` nodes at a time",
-			DefaultText: "all",
+			DefaultText: "no limit",
 		},
 		&urfave.IntFlag{
 			Name:        "max-failures",
 			Usage:       "Pause the batch after `N` failures",
-			DefaultText: "never",
+			DefaultText: "no limit",
 		},
 		&urfave.BoolFlag{
 			Name:  "late-joiners",
-			Usage: "Include nodes that join while the batch is running",
+			Usage: "Also send the command to matching nodes that join while the batch is running",
 		},
 	}
 }

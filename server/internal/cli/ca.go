@@ -24,14 +24,15 @@ func caCommand() *urfave.Command {
 				Name:  "rotate",
 				Usage: "Rotate the CA, signing key and encryption key",
 				Description: `Rotation has two steps and does not require nodes to rejoin. First run with --stage.
-Online nodes trust the new keys within a minute. When "beckon ca status" lists no
-pending nodes, run with --finish to retire the old keys.`,
+Online nodes trust the new keys within a minute. "beckon ca status" lists the nodes
+that do not have them yet. When none remain, run with --finish to retire the old
+keys.`,
 				Flags: []urfave.Flag{
 					&urfave.BoolFlag{Name: "stage", Usage: "Generate and distribute new keys"},
 					&urfave.BoolFlag{Name: "finish", Usage: "Retire the old keys"},
 					&urfave.BoolFlag{
 						Name:  "force",
-						Usage: "With --finish, lock out nodes that do not have the new keys",
+						Usage: "With --finish, proceed even if some nodes lack the new keys; they must join again",
 					},
 				},
 				Action: apiAction(rotateCA),

@@ -17,7 +17,7 @@ func NewApp() *urfave.App {
 		Usage:   "Deploy and manage software on machines behind NAT and proxies",
 		Version: version.String(),
 		Description: `The server, backup, restore and check commands run on the server host. The other
-commands use the API at BECKON_URL with the operator token in BECKON_TOKEN. For an
+commands use the API at BECKON_URL with the API token in BECKON_TOKEN. For an
 HTTPS URL, set BECKON_CA_SHA256 to trust the cluster CA by its fingerprint.`,
 		Flags: append([]urfave.Flag{cmdline.OutputFlag()}, apiclient.Flags()...),
 		Commands: []*urfave.Command{

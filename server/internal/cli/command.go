@@ -15,7 +15,45 @@ import (
 )
 
 func commandCommand() *urfave.Command {
-	commands := list[api.ListCommandsRequest, api.CommandStatus]{
+	return &urfave.Command{
+		Name:  "command",
+		Usage: "Manage commands queued for nodes",
+		Description: `A command is one operation for one node, such as deploying or restarting an app. The
+node acknowledges a command before running it. Until then, the command can expire or
+be canceled.`,
+		Subcommands: []*urfave.Command{
+			listSubcommand(),
+			{
+				Name:      "show",
+				Usage:     "Show details of a command",
+				ArgsUsage: "ID",
+				Action:    apiAction(showCommand),
+			},
+			{
+				Name:      "cancel",
+				Usage:     "Cancel a command that has not been acknowledged",
+				ArgsUsage: "ID",
+				Action:    apiAction(cancelCommand),
+			},
+			{
+				Name:      "abandon",
+				Usage:     "Stop waiting for the result of an acknowledged command; it may still run",
+				ArgsUsage: "ID",
+				Flags: []urfave.Flag{&urfave.StringFlag{
+					Name:     "reason",
+					Required: true,
+					Usage:    "`REASON` to record with the command",
+				}},
+				Action: apiAction(abandonCommand),
+			},
+			sendSubcommand(),
+		},
+	}
+}
+
+// listSubcommand returns "beckon command list".
+func listSubcommand() *urfave.Command {
+	return list[api.ListCommandsRequest, api.CommandStatus]{
 		usage: "List commands, newest first",
 		flags: []urfave.Flag{
 			&urfave.StringFlag{Name: "node", Usage: "Filter by `NODE`"},
@@ -37,63 +75,37 @@ func commandCommand() *urfave.Command {
 		header:       commandHeader,
 		row:          commandRow,
 		emptyMessage: "no commands",
-	}
+	}.command()
+}
+
+// sendSubcommand returns "beckon command send".
+func sendSubcommand() *urfave.Command {
 	return &urfave.Command{
-		Name:  "command",
-		Usage: "Manage commands queued for nodes",
-		Subcommands: []*urfave.Command{
-			commands.command(),
-			{
-				Name:      "show",
-				Usage:     "Show details of a command",
-				ArgsUsage: "ID",
-				Action:    apiAction(showCommand),
+		Name:  "send",
+		Usage: "Send a command to one or more nodes",
+		Flags: append(batchFlags(),
+			&urfave.StringFlag{Name: "node", Usage: "Send the command to `NODE`"},
+			&urfave.StringFlag{
+				Name:     "kind",
+				Required: true,
+				Usage:    "Command `KIND`: " + kindNames(),
 			},
-			{
-				Name:      "cancel",
-				Usage:     "Cancel a command that has not been acknowledged",
-				ArgsUsage: "ID",
-				Action:    apiAction(cancelCommand),
+			&urfave.StringFlag{
+				Name:  "app",
+				Usage: "Target `APP` of a restart, stop or remove command",
 			},
-			{
-				Name:      "abandon",
-				Usage:     "Stop waiting for an acknowledged command, leaving its outcome unknown",
-				ArgsUsage: "ID",
-				Flags: []urfave.Flag{&urfave.StringFlag{
-					Name:     "reason",
-					Required: true,
-					Usage:    "`REASON` to record with the command",
-				}},
-				Action: apiAction(abandonCommand),
+			&urfave.StringFlag{
+				Name:  "payload",
+				Usage: "Command payload as `JSON`, @FILE, or @- for stdin",
 			},
-			{
-				Name:  "send",
-				Usage: "Send a command to one or more nodes",
-				Flags: append(batchFlags(),
-					&urfave.StringFlag{Name: "node", Usage: "Send the command to `NODE`"},
-					&urfave.StringFlag{
-						Name:     "kind",
-						Required: true,
-						Usage:    "Command `KIND`: " + kindNames(),
-					},
-					&urfave.StringFlag{
-						Name:  "app",
-						Usage: "Target `APP` of a restart, stop or remove command",
-					},
-					&urfave.StringFlag{
-						Name:  "payload",
-						Usage: "Command payload as `JSON`, @FILE, or @- for stdin",
-					},
-					&urfave.StringFlag{
-						Name:        "expires",
-						Usage:       "Expire the command if it is not acknowledged within `DURATION`",
-						DefaultText: "15m",
-					},
-					&urfave.DurationFlag{Name: "wait", Usage: "Wait up to `DURATION` for the result"},
-				),
-				Action: apiAction(sendCommand),
+			&urfave.StringFlag{
+				Name:        "expires",
+				Usage:       "Expire the command if it is not acknowledged within `DURATION`",
+				DefaultText: "15m",
 			},
-		},
+			&urfave.DurationFlag{Name: "wait", Usage: "Wait up to `DURATION` for the result"},
+		),
+		Action: apiAction(sendCommand),
 	}
 }
 
@@ -182,7 +194,7 @@ func sendCommand(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return withInterruptHint(ctx, err, "beckon command list --node "+inv.String("node"))
 	}
-	commands := []document[api.CommandStatus]{sent}
+	commands := []withRawJSON[api.CommandStatus]{sent}
 	hint := backgroundHint("beckon command show " + sent.Value.ID)
 	if err := inv.awaitCommands(ctx, limit, commands); err != nil {
 		return cmdline.WithHint(err, hint)

@@ -28,12 +28,12 @@ app's nodes. A node where it fails keeps the previous revision. After a timeout
 // rollout is [api.DeployAppResponse] with the original JSON of each item
 // preserved.
 type rollout struct {
-	Revision int64                      `json:"revision"`
-	Items    []document[api.Deployment] `json:"items"`
+	Revision int64                         `json:"revision"`
+	Items    []withRawJSON[api.Deployment] `json:"items"`
 }
 
 func deploy(ctx context.Context, inv *invocation) error {
-	return runRollout(ctx, inv, func(w api.WriteOptions, app string) (document[rollout], error) {
+	return runRollout(ctx, inv, func(w api.WriteOptions, app string) (withRawJSON[rollout], error) {
 		e := api.Endpoint[api.ChangeAppRequest, rollout](api.DeployApp)
 		return call(ctx, inv, e, api.ChangeAppRequest{WriteOptions: w, App: app})
 	})
@@ -42,7 +42,7 @@ func deploy(ctx context.Context, inv *invocation) error {
 // runRollout calls start to create a revision, waits for its deployments and
 // prints the result.
 func runRollout(
-	ctx context.Context, inv *invocation, start func(w api.WriteOptions, app string) (document[rollout], error),
+	ctx context.Context, inv *invocation, start func(w api.WriteOptions, app string) (withRawJSON[rollout], error),
 ) error {
 	app, err := inv.nameArg()
 	if err != nil {
@@ -91,7 +91,7 @@ func (r *rollout) refresh(ctx context.Context, inv *invocation, app string) (boo
 	if err != nil {
 		return false, err
 	}
-	latest := map[string]document[api.Deployment]{}
+	latest := map[string]withRawJSON[api.Deployment]{}
 	for _, d := range page.Items {
 		latest[d.Value.ID] = d
 	}

@@ -34,8 +34,9 @@ func deploymentCommand() *urfave.Command {
 		emptyMessage: "no deployments; create one with: beckon deploy APP",
 	}
 	return &urfave.Command{
-		Name:  "deployment",
-		Usage: "Inspect deployments of app revisions to nodes",
+		Name:        "deployment",
+		Usage:       "Inspect deployments of app revisions to nodes",
+		Description: `A deployment records the state of one revision (version) of an app on one node.`,
 		Subcommands: []*urfave.Command{
 			deployments.command(),
 			{

@@ -85,7 +85,7 @@ func runDiagnostics(ctx context.Context, inv *invocation, node string) error {
 	if err != nil {
 		return err
 	}
-	commands := []document[api.CommandStatus]{sent}
+	commands := []withRawJSON[api.CommandStatus]{sent}
 	hint := fmt.Sprintf("see the previous report with: beckon node doctor %s --last", node)
 	if err := inv.awaitCommands(ctx, limit, commands); err != nil {
 		return cmdline.WithHint(err, hint)

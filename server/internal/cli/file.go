@@ -21,8 +21,9 @@ func fileCommand() *urfave.Command {
 		emptyMessage: "no files; upload a directory with: beckon app push APP DIR",
 	}
 	return &urfave.Command{
-		Name:  "file",
-		Usage: "Manage uploaded archives",
+		Name:        "file",
+		Usage:       "Manage uploaded files",
+		Description: `"beckon app push" uploads a directory to the server as a single .tar.gz file.`,
 		Subcommands: []*urfave.Command{
 			files.command(),
 			{

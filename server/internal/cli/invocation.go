@@ -112,28 +112,28 @@ func (s *serverClock) now() time.Time {
 	return s.date
 }
 
-// document holds a decoded response and its original JSON, so that JSON output
+// withRawJSON holds a decoded response and its original JSON, so that JSON output
 // includes fields added by newer servers.
-type document[T any] struct {
+type withRawJSON[T any] struct {
 	Value T
 	raw   json.RawMessage
 }
 
 // UnmarshalJSON decodes Value and retains a copy of the input.
-func (d *document[T]) UnmarshalJSON(data []byte) error {
+func (d *withRawJSON[T]) UnmarshalJSON(data []byte) error {
 	d.raw = append(json.RawMessage(nil), data...)
 	return json.Unmarshal(data, &d.Value)
 }
 
 // MarshalJSON returns the original JSON.
-func (d document[T]) MarshalJSON() ([]byte, error) { return d.raw, nil }
+func (d withRawJSON[T]) MarshalJSON() ([]byte, error) { return d.raw, nil }
 
 // call sends an API request. Errors other than API errors and cancellation are
 // reported as an unreachable server.
 func call[Req, Res any](
 	ctx context.Context, inv *invocation, e api.Endpoint[Req, Res], req Req,
-) (document[Res], error) {
-	endpoint := api.Endpoint[Req, document[Res]](e)
+) (withRawJSON[Res], error) {
+	endpoint := api.Endpoint[Req, withRawJSON[Res]](e)
 	res, err := client.Call(ctx, inv.client, endpoint, req)
 	if _, isAPIError := errors.AsType[*api.Error](err); err == nil || isAPIError || ctx.Err() != nil {
 		return res, err

@@ -26,10 +26,10 @@ func (l list[Req, T]) command() *urfave.Command {
 		Usage: l.usage,
 		Flags: append(l.flags,
 			&urfave.IntFlag{Name: "limit", Value: 100, Usage: "Show at most `N` results"},
-			&urfave.StringFlag{
+			cmdline.AllowEmpty(&urfave.StringFlag{
 				Name:  "after",
 				Usage: "Continue from the `CURSOR` returned with the previous page; \"\" starts at the beginning",
-			},
+			}),
 		),
 		Action: apiAction(l.run),
 	}
@@ -65,12 +65,12 @@ func (l list[Req, T]) runLatest(ctx context.Context, inv *invocation) error {
 
 func (l list[Req, T]) collect(
 	ctx context.Context, inv *invocation, after string, limit int,
-) (api.Page[document[T]], error) {
+) (api.Page[withRawJSON[T]], error) {
 	request := func(pageReq api.PageRequest) Req { return l.request(inv, pageReq) }
 	return collect(ctx, inv, l.endpoint, request, after, limit)
 }
 
-func (l list[Req, T]) print(inv *invocation, page api.Page[document[T]]) error {
+func (l list[Req, T]) print(inv *invocation, page api.Page[withRawJSON[T]]) error {
 	return inv.print(page, func() error { return l.printTable(inv, page) })
 }
 
@@ -98,9 +98,9 @@ func (inv *invocation) limit() (int, error) {
 func collect[Req, T any](
 	ctx context.Context, inv *invocation, e api.Endpoint[Req, api.Page[T]], request func(api.PageRequest) Req,
 	after string, limit int,
-) (api.Page[document[T]], error) {
-	endpoint := api.Endpoint[Req, api.Page[document[T]]](e)
-	result := api.Page[document[T]]{Items: []document[T]{}, Next: after}
+) (api.Page[withRawJSON[T]], error) {
+	endpoint := api.Endpoint[Req, api.Page[withRawJSON[T]]](e)
+	result := api.Page[withRawJSON[T]]{Items: []withRawJSON[T]{}, Next: after}
 	for len(result.Items) < limit {
 		pageReq := api.PageRequest{Limit: min(api.MaxPage, limit-len(result.Items)), After: result.Next}
 		page, err := call(ctx, inv, endpoint, request(pageReq))
@@ -116,7 +116,7 @@ func collect[Req, T any](
 	return result, nil
 }
 
-func (l list[Req, T]) printTable(inv *invocation, page api.Page[document[T]]) error {
+func (l list[Req, T]) printTable(inv *invocation, page api.Page[withRawJSON[T]]) error {
 	if len(page.Items) == 0 {
 		inv.infof("%s", l.emptyResultMessage(inv))
 		return nil

@@ -15,8 +15,9 @@ func nodeCommand() *urfave.Command {
 	nodes := list[api.ListNodesRequest, api.Node]{
 		usage: "List nodes",
 		flags: []urfave.Flag{&urfave.StringFlag{
-			Name:  "status",
-			Usage: "Filter by `STATUS`: pending, awaiting_approval, active, left or revoked",
+			Name: "status",
+			Usage: "Filter by `STATUS`: pending (not joined yet), awaiting_approval, active," +
+				" left or revoked",
 		}},
 		endpoint: api.ListNodes,
 		request: func(inv *invocation, pageReq api.PageRequest) api.ListNodesRequest {
@@ -37,7 +38,7 @@ func nodeCommand() *urfave.Command {
 	}
 	return &urfave.Command{
 		Name:  "node",
-		Usage: "Manage nodes",
+		Usage: "Manage nodes (machines that run the agent)",
 		Subcommands: []*urfave.Command{
 			nodes.command(),
 			{
@@ -64,9 +65,10 @@ obtained the join token, is the one that joined.`,
 			setNodeCommand(),
 			{
 				Name:  "allow-signed",
-				Usage: "Allow a node to connect through a TLS-intercepting proxy",
-				Description: `Client certificates cannot pass through such a proxy, so the node signs its requests
-instead. The agent must also trust the proxy: "beckon-agent run --proxy-ca FILE".`,
+				Usage: "Allow request signatures instead of mutual TLS for a node",
+				Description: `Use this for a node behind a TLS-intercepting proxy. Client certificates cannot pass
+through such a proxy, so the node authenticates by signing its requests. The agent
+must also trust the proxy: "beckon-agent run --proxy-ca FILE".`,
 				ArgsUsage: "NODE",
 				Flags: []urfave.Flag{&urfave.BoolFlag{
 					Name:  "disable",

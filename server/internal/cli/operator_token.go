@@ -27,14 +27,14 @@ func operatorCommand() *urfave.Command {
 	}
 	return &urfave.Command{
 		Name:  "operator",
-		Usage: "Manage operator tokens",
+		Usage: "Manage operator tokens (API tokens for people and automation)",
 		Subcommands: []*urfave.Command{
 			{
 				Name:      "create",
 				Usage:     "Create an operator token",
 				ArgsUsage: "NAME",
-				Description: `The token is printed to stdout and cannot be retrieved later. Each scope includes
-the ones above it:
+				Description: `The token is printed to stdout and cannot be retrieved later. Scopes are listed from
+least to most privileged, and each includes the permissions of the previous one:
 
   read     View nodes, apps, logs and secret metadata, but not the audit log
   operate  Restart and stop apps, cancel commands and approve nodes

@@ -42,7 +42,7 @@ func orphanCommand() *urfave.Command {
 	}
 	return &urfave.Command{
 		Name:  "orphan",
-		Usage: "Manage instances that have no deployment record",
+		Usage: "Manage app containers and processes that the server has no record of",
 		Description: `Orphans appear when the server is restored from a backup, because instances deployed
 after the backup keep running. They are left alone until you adopt or remove them.`,
 		Subcommands: []*urfave.Command{
@@ -90,7 +90,7 @@ func removeOrphan(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	return runOperation(ctx, inv, "removal of "+id, "beckon orphan list",
-		func(w api.WriteOptions) (document[appCommands], error) {
+		func(w api.WriteOptions) (withRawJSON[appCommands], error) {
 			e := api.Endpoint[api.RemoveOrphanRequest, appCommands](api.RemoveOrphan)
 			return call(ctx, inv, e, api.RemoveOrphanRequest{WriteOptions: w, ID: id})
 		})

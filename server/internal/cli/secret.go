@@ -34,6 +34,8 @@ func secretCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "secret",
 		Usage: "Manage secrets for apps and nodes",
+		Description: `A secret set is a named group of KEY=VALUE secrets, such as the credentials for one
+database. Apps receive them as environment variables.`,
 		Subcommands: []*urfave.Command{
 			setSecretCommand(),
 			secrets.command(),
@@ -69,7 +71,7 @@ older copies of the database, so also change any secrets that they contain.`,
 func setSecretCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "set",
-		Usage: "Create or update a secret set",
+		Usage: "Create or update a secret set (a named group of KEY=VALUE secrets)",
 		Description: `Keys and options that you omit are unchanged. KEY=@FILE reads a value from a file and
 KEY=- reads it from stdin. The trailing newline of a single-line value is removed.
 Avoid KEY=VALUE for sensitive values, because it is visible to other users and is
@@ -92,10 +94,10 @@ set get the new values on their next deploy.`,
 				Name:  "apps-only",
 				Usage: "Remove all node assignments, so that only apps can use the set",
 			},
-			&urfave.StringFlag{
+			cmdline.AllowEmpty(&urfave.StringFlag{
 				Name:  "as-user",
-				Usage: "Allow the local `USER` to read the set in addition to root; \"\" clears this",
-			},
+				Usage: "Allow the local `USER` to read the set in addition to root; \"\" allows only root",
+			}),
 		},
 		Action: apiAction(setSecret),
 	}

@@ -21,9 +21,9 @@ func serverCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "server",
 		Usage: "Run the server",
-		Description: `The first start creates the data directory, keys and database, and prints an operator
-token once. Agents always connect over TLS. The operator API uses plain HTTP on a
-loopback address and TLS on any other address.
+		Description: `The first start creates the data directory, keys and database, and prints an admin
+API token once. Agents always connect over TLS. The operator API, which the CLI uses,
+is served over plain HTTP on a loopback address and TLS on any other address.
 
 If --agent-listen and --operator-listen are the same, connections to the host name in
 --agent-url reach the agent API, and all others reach the operator API.`,
@@ -52,13 +52,14 @@ If --agent-listen and --operator-listen are the same, connections to the host na
 					"trusted to report client addresses",
 			},
 			&urfave.BoolFlag{
-				Name:  "allow-signed",
-				Usage: "Allow all nodes to use signed requests through TLS-intercepting proxies",
+				Name: "allow-signed",
+				Usage: "Allow all nodes to use request signatures instead of mutual TLS, for " +
+					"TLS-intercepting proxies",
 			},
 			&urfave.DurationFlag{
 				Name:  "stream-max-age",
 				Value: 5 * time.Minute,
-				Usage: "Reconnect event streams after `DURATION`; " +
+				Usage: "Have agents reopen their event streams after `DURATION`; " +
 					"set this below any proxy's connection time limit",
 			},
 			&urfave.StringFlag{
@@ -90,17 +91,17 @@ If --agent-listen and --operator-listen are the same, connections to the host na
 
 func dataFlags() []urfave.Flag {
 	return []urfave.Flag{
-		&urfave.StringFlag{Name: "data", Required: true, Usage: "Store server data in `DIR`"},
+		&urfave.StringFlag{Name: "data", Required: true, Usage: "Use `DIR` as the server's data directory"},
 		&urfave.StringFlag{
 			Name:    "database",
 			EnvVars: []string{"BECKON_DATABASE"},
-			Usage: "PostgreSQL `URL`; use the variable if it contains a password " +
+			Usage: "PostgreSQL `URL`; use the environment variable if it contains a password " +
 				"(default: SQLite in the data directory)",
 			Action: cmdline.RejectPassword("database", "BECKON_DATABASE", "set BECKON_DATABASE instead"),
 		},
 		&urfave.StringFlag{
 			Name:        "secret-key-file",
-			Usage:       "`FILE` with the key that encrypts secrets, created on first start",
+			Usage:       "`FILE` containing the key that encrypts secrets",
 			DefaultText: "secret.key in the data directory",
 		},
 	}

@@ -18,17 +18,21 @@ func setNodeCommand() *urfave.Command {
 		Usage: "Show or update agent settings for one node or all nodes",
 		Description: `Omitted settings are unchanged. With no settings, print the current ones. Per-node
 settings override those set with --all. Agents apply changes immediately or when
-they reconnect; check with "beckon node show NODE".`,
+they reconnect; check with "beckon node show NODE".
+
+` + cmdline.TierHelp,
 		ArgsUsage: "[NODE]",
 		Flags: []urfave.Flag{
 			&urfave.BoolFlag{Name: "all", Usage: "Apply to all current and future nodes"},
 			&urfave.BoolFlag{Name: "reset", Usage: "Clear the existing settings first"},
 			&urfave.IntFlag{
-				Name: "tier",
-				Usage: "Highest command `TIER` to accept: 0 (observe), 1 (operate), " +
-					"2 (deploy) or 3 (manage); capped by the tier set at join",
+				Name:  "tier",
+				Usage: "Reject commands above `TIER` (0 to 3); cannot raise the tier that the node joined with",
 			},
-			&urfave.StringFlag{Name: "log-level", Usage: "Log `LEVEL`: debug, info, warn or error; \"\" clears this"},
+			cmdline.AllowEmpty(&urfave.StringFlag{
+				Name:  "log-level",
+				Usage: "Log `LEVEL`: debug, info, warn or error; \"\" removes the setting",
+			}),
 			&urfave.StringFlag{
 				Name:  "metrics-interval",
 				Usage: "Collect metrics every `DURATION`, from 10s to 1h",

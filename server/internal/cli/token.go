@@ -30,7 +30,7 @@ func tokenCommand() *urfave.Command {
 	}
 	return &urfave.Command{
 		Name:  "token",
-		Usage: "Manage join tokens",
+		Usage: "Manage join tokens, which add machines to the cluster",
 		Subcommands: []*urfave.Command{
 			{
 				Name:  "create",
@@ -57,8 +57,9 @@ be retrieved later.`,
 						Usage: "Allow the join even if the machine is already an active node",
 					},
 					&urfave.BoolFlag{
-						Name:  "allow-signed",
-						Usage: "Allow the node to connect through a TLS-intercepting proxy",
+						Name: "allow-signed",
+						Usage: "Allow the node to use request signatures instead of mutual TLS, for " +
+							"TLS-intercepting proxies",
 					},
 					&urfave.BoolFlag{
 						Name:  "auto-approve",
@@ -69,8 +70,10 @@ be retrieved later.`,
 			},
 			tokens.command(),
 			{
-				Name:      "revoke",
-				Usage:     "Revoke an unused join token and remove its pending node",
+				Name:  "revoke",
+				Usage: "Revoke an unused join token",
+				Description: `This also removes the placeholder node that was created with the token, which
+"beckon node list" shows as pending.`,
 				ArgsUsage: "TOKEN-ID",
 				Action:    apiAction(revokeToken),
 			},

@@ -129,7 +129,7 @@ func (inv *invocation) progress(subject, key, line string) {
 // awaitCommands polls until all commands finish or the wait times out. It
 // updates commands in place.
 func (inv *invocation) awaitCommands(
-	ctx context.Context, limit waitLimit, commands []document[api.CommandStatus],
+	ctx context.Context, limit waitLimit, commands []withRawJSON[api.CommandStatus],
 ) error {
 	if limit.timeout == 0 || allTerminal(commands) {
 		return nil
@@ -161,7 +161,7 @@ func (inv *invocation) reportCommand(c api.CommandStatus) {
 	inv.progress(commandNode(c), string(c.State), c.Kind+" "+commandState(c)+reasonSuffix(commandDetail(c)))
 }
 
-func allTerminal(commands []document[api.CommandStatus]) bool {
+func allTerminal(commands []withRawJSON[api.CommandStatus]) bool {
 	for _, c := range commands {
 		if !c.Value.State.Terminal() {
 			return false
@@ -173,7 +173,7 @@ func allTerminal(commands []document[api.CommandStatus]) bool {
 // commandsError returns an error if a command failed or the wait timed out. A
 // failure takes precedence.
 func (inv *invocation) commandsError(
-	limit waitLimit, operation, hint string, commands []document[api.CommandStatus],
+	limit waitLimit, operation, hint string, commands []withRawJSON[api.CommandStatus],
 ) error {
 	var failed, pending []string
 	for _, c := range commands {

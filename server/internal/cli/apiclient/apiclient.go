@@ -40,7 +40,8 @@ func Flags() []urfave.Flag {
 		&urfave.StringFlag{
 			Name:    "token",
 			EnvVars: []string{"BECKON_TOKEN"},
-			Usage:   "Operator `TOKEN`; prefer the variable, because other users can see command lines",
+			Usage: "Operator API `TOKEN`; prefer the environment variable, because other " +
+				"users can see command lines",
 		},
 	}
 }

@@ -33,7 +33,7 @@ and BECKON_AGENT_STATE set. See PROTOCOL.md, "Conformance".`,
 		Flags: append([]urfave.Flag{
 			&urfave.StringFlag{
 				Name:  "target",
-				Usage: "Test the server whose agent listener is at `URL`",
+				Usage: "Test the server whose agent API is at `URL`",
 			},
 			&urfave.StringFlag{
 				Name:  "agent",
