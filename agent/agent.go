@@ -25,7 +25,7 @@ var ErrNotJoined = state.ErrNotJoined
 // Agent runs one node.
 type Agent struct {
 	dir        *state.Dir
-	public     localapi.PublicDir
+	publicDir  localapi.PublicDir
 	node       *state.Node
 	journal    *journal.Journal
 	link       *link.Link
@@ -73,7 +73,7 @@ func New(cfg Config) (*Agent, error) {
 
 // loadIdentity returns the node's identity. If the node was revoked, it completes
 // any cleanup that a crash interrupted and returns api.NodeRevoked.
-func loadIdentity(dir *state.Dir, public localapi.PublicDir) (*state.Identity, error) {
+func loadIdentity(dir *state.Dir, publicDir localapi.PublicDir) (*state.Identity, error) {
 	revoked, err := dir.Revocation()
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func loadIdentity(dir *state.Dir, public localapi.PublicDir) (*state.Identity, e
 		if id != nil && id.NodeID == revoked.NodeID {
 			err = errors.Join(err, dir.Revoke(id.NodeID))
 		}
-		return nil, errors.Join(err, access.RemoveSnapshot(public))
+		return nil, errors.Join(err, access.RemoveCachedGrants(publicDir))
 	}
 	if err == nil && id == nil {
 		return nil, ErrNotJoined
@@ -116,7 +116,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.dispatcher.Wait()
 
 	if errors.Is(err, api.NodeRevoked) {
-		return errors.Join(err, a.dir.Revoke(a.node.ID()), access.RemoveSnapshot(a.public))
+		return errors.Join(err, a.dir.Revoke(a.node.ID()), access.RemoveCachedGrants(a.publicDir))
 	}
 	return err
 }

@@ -26,7 +26,8 @@ type Config struct {
 	StateDir string
 	// Version is the agent version reported to the server.
 	Version string
-	// Tier is the highest command tier allowed, 0 to 3. It is fixed at join time.
+	// Tier is the highest privilege level granted to the server, 0 (read-only) to
+	// 3 (full control). It is fixed at join time.
 	// Nil means no limit.
 	Tier *int
 	// Docker is the Docker socket URL, such as unix:///var/run/docker.sock.

@@ -34,7 +34,7 @@ import (
 // services holds the state and services that the agent's loops share.
 type services struct {
 	dir         *state.Dir
-	public      localapi.PublicDir
+	publicDir   localapi.PublicDir
 	node        *state.Node
 	journal     *journal.Journal
 	link        *link.Link
@@ -55,7 +55,7 @@ type services struct {
 // those constructed before it.
 func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identity, j *journal.Journal) (*Agent, error) {
 	log := cfg.Log
-	public := localapi.PublicDirFor(cfg.StateDir)
+	publicDir := localapi.PublicDirFor(cfg.StateDir)
 
 	// Shared state and the connection to the server.
 	node, err := state.LoadNode(dir, id)
@@ -69,7 +69,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	runner := loop.NewRunner(jitter.Fork("runner"), tracker, log)
 	resultReady := loop.NewSignal()
 	events := report.NewEvents(cfg.Clock)
-	if err := j.Corruption(); err != nil { // the server detects the loss from the new epoch
+	if err := j.Corruption(); err != nil { // the server detects the loss from the new journal ID
 		log.Error("quarantined a corrupt journal; its command history is lost", "err", err)
 		events.Record("journal_corrupt", err.Error())
 	}
@@ -97,7 +97,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	// Services.
 	secrets := secret.New(secret.Config{NodeID: id.NodeID, Dir: dir, Journal: j, Clock: l.Now, Log: log})
 	ssh := access.New(access.Config{
-		NodeID: id.NodeID, Dir: public, Journal: j, Keys: node, Clock: cfg.Clock, Log: log,
+		NodeID: id.NodeID, Dir: publicDir, Journal: j, Keys: node, Clock: cfg.Clock, Log: log,
 	})
 	appLogs := logs.New(logs.Config{
 		Sources: map[api.Runtime]logs.Source{api.RuntimeDocker: engine, api.RuntimeProcess: processes},
@@ -105,7 +105,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	})
 
 	return wireLoops(cfg, network, services{
-		dir: dir, public: public, node: node, journal: j, link: l,
+		dir: dir, publicDir: publicDir, node: node, journal: j, link: l,
 		jitter: jitter, tracker: tracker, trigger: trigger, runner: runner,
 		resultReady: resultReady, events: events, dispatcher: dispatcher,
 		apps: apps, secrets: secrets, ssh: ssh, appLogs: appLogs,
@@ -160,7 +160,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	})
 
 	a := &Agent{
-		dir: s.dir, public: s.public, node: s.node, journal: s.journal, link: s.link, dispatcher: s.dispatcher,
+		dir: s.dir, publicDir: s.publicDir, node: s.node, journal: s.journal, link: s.link, dispatcher: s.dispatcher,
 		tasks: []task{
 			heartbeats, watcher, fetcher, sampler, processWatchdog{s.apps}, enroll.NewApprovalReminder(s.node, log),
 		},
@@ -171,7 +171,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		},
 	}
 	if !cfg.DisableLocalAPI {
-		a.tasks = append(a.tasks, newLocalAPI(s.public, s.secrets, s.ssh, log))
+		a.tasks = append(a.tasks, newLocalAPI(s.publicDir, s.secrets, s.ssh, log))
 	}
 	return a, nil
 }

@@ -19,7 +19,8 @@ var GetAccess = Endpoint[DocumentRequest, Envelope]{Method: http.MethodGet, Path
 // AccessDocument is the complete list of SSH keys authorized on a node. It
 // replaces the previous document, so any key it omits is revoked.
 type AccessDocument struct {
-	// Value of the access cursor that this document reflects.
+	// Version of the node's SSH grants, comparable to `cursors.access` in a
+	// heartbeat response.
 	Cursor int64 `json:"cursor"`
 	// Time the document was signed.
 	ServerTime time.Time `json:"server_time"`

@@ -322,7 +322,7 @@ var DeployApp = Endpoint[ChangeAppRequest, DeployAppResponse]{
 	Method: http.MethodPost, Path: "/api/v1/apps/{app}/deployments", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
 	Errors: []Code{
-		NotFound, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal,
+		NotFound, FileMissing, NoNodeMatches, NodeInactive, TierTooLow, SecretMissing, SecretsTooLarge, NoEncryptionKey,
 	},
 }
 
@@ -335,7 +335,7 @@ var RollbackApp = Endpoint[RollbackAppRequest, DeployAppResponse]{
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},
 	Errors: []Code{
 		NotFound, NoEarlierRevision, FileMissing, NoNodeMatches, NodeInactive,
-		TierTooLow, SecretMissing, SecretsTooLarge, CannotSeal,
+		TierTooLow, SecretMissing, SecretsTooLarge, NoEncryptionKey,
 	},
 }
 

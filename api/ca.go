@@ -13,14 +13,15 @@ var GetCA = Endpoint[CARequest, CA]{Method: http.MethodGet, Path: "/api/v1/ca", 
 type CARequest struct{}
 
 // CA is the status of the cluster's certificate authority. The signing and
-// sealing keys are rotated together with it.
+// encryption keys are rotated together with it.
 type CA struct {
 	// Hex SHA-256 fingerprint of the CA certificate, which new nodes pin.
 	SHA256 string `json:"ca_sha256"`
 	// Fingerprint of the previous CA, which is still trusted. Set only during a
 	// rotation.
 	OldSHA256 string `json:"old_ca_sha256,omitempty"`
-	// Increases whenever the trusted keys change. Equal to the trust cursor.
+	// Increases whenever the trusted keys change. Agents receive it as
+	// `cursors.trust`.
 	Generation int64 `json:"generation"`
 	// Start time of the current generation.
 	ChangedAt time.Time `json:"changed_at"`
@@ -46,7 +47,7 @@ type PendingNode struct {
 	CertificateExpiresAt *time.Time `json:"certificate_expires_at,omitempty"`
 }
 
-// StageCA starts a CA rotation. It generates a new CA, signing key and sealing
+// StageCA starts a CA rotation. It generates a new CA, signing key and encryption
 // key and publishes the public keys to nodes. The old keys remain valid. It has
 // no effect if a rotation is in progress.
 var StageCA = Endpoint[StageCARequest, CA]{Method: http.MethodPost, Path: "/api/v1/ca/stage", Scope: ScopeAdmin}

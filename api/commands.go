@@ -37,11 +37,12 @@ type CommandsResponse struct {
 	// Whether the page was truncated by limit or at 1 MiB. If so, fetch again
 	// with after set to the last seq.
 	More bool `json:"more"`
-	// Value of the commands cursor that this response reflects.
+	// Version of the command queue, comparable to `cursors.commands` in a
+	// heartbeat response.
 	Cursor int64 `json:"cursor"`
 }
 
-// CommandItem is an envelope containing a [Command], plus unsigned metadata.
+// CommandItem is a signed [Command], plus unsigned metadata.
 type CommandItem struct {
 	Envelope
 	// Either queued or delivered. Informational only.
@@ -91,10 +92,10 @@ type AckRequest struct {
 type AckResponse struct {
 	State State `json:"state"`
 
-	// For a deploy that uses secrets, a [SecretSets] in the app's order, sealed
-	// to the node and bound to this command. Each ack carries the current
-	// values. The agent must use those from the latest ack and must not journal
-	// them.
+	// For a deploy that uses secrets, a [SecretSets] in the app's order,
+	// encrypted with the node's public key and bound to this command. Each ack
+	// carries the current values. The agent must use those from the latest ack
+	// and must not journal them.
 	Sealed []byte `json:"sealed,omitempty"`
 }
 
@@ -195,7 +196,7 @@ type CommandStatus struct {
 	NodeID string `json:"node_id"`
 	// Node name.
 	Node string `json:"node"`
-	// Sequence number of the command's envelope. Increases per node.
+	// Sequence number of the command. Increases per node.
 	Seq int64 `json:"seq"`
 	// ID of the batch that created the command, if any.
 	BatchID string          `json:"batch_id,omitempty"`

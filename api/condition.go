@@ -33,11 +33,11 @@ type ConditionType string
 
 // Condition types.
 const (
-	// The server can nudge the agent immediately. Reasons: Open, Polling,
-	// NoStream.
+	// The server can notify the agent of new work immediately. Reasons: Open,
+	// Polling, NoStream.
 	ConditionConnected ConditionType = "Connected"
-	// The agent has applied the latest configuration. Reasons: Echoed,
-	// NotEchoed, AgentDoesNotEcho, NotConnected.
+	// The agent has applied the latest configuration. Reasons: Applied,
+	// NotApplied, NotReported, NotConnected.
 	ConditionConfig ConditionType = "ConfigInForce"
 	// The server supports the agent's protocol version. Reasons: Current,
 	// LegacyAgent, ProtocolTooNew, ProtocolTooOld.

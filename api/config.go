@@ -35,8 +35,8 @@ func (r DocumentRequest) Validate() error {
 // Config is the effective configuration of a node's agent. The agent uses its
 // own defaults for omitted fields.
 type Config struct {
-	// Digest of the settings. It is the config cursor, which the agent echoes
-	// in heartbeats.
+	// Digest of the settings. The server announces it as `cursors.config`, and
+	// the agent reports it as `config_digest` once it has applied them.
 	Digest string `json:"digest"`
 	Settings
 
@@ -47,8 +47,9 @@ type Config struct {
 // Settings are the agent options that operators control. Per-node settings
 // override the cluster-wide ones field by field.
 type Settings struct {
-	// Maximum tier. It can lower, but never raise, the tier set at install
-	// time.
+	// Highest privilege level that the server has on the node: 0 (read-only) to
+	// 3 (full control). It can lower, but never raise, the level chosen when
+	// the node joined.
 	Tier *int `json:"tier,omitempty" limit:"0..3"`
 	// Agent log level. Default: info.
 	LogLevel LogLevel `json:"log_level,omitempty"`
@@ -116,13 +117,13 @@ func (s Settings) WithDefaults(defaults Settings) Settings {
 	return s
 }
 
-// EffectiveTier returns the lower of s.Tier and the tier set at install time,
+// EffectiveTier returns the lower of s.Tier and the tier set at join time,
 // or nil if neither is set.
-func (s Settings) EffectiveTier(install *int) *int {
-	if install == nil || s.Tier != nil && *s.Tier < *install {
+func (s Settings) EffectiveTier(joinTier *int) *int {
+	if joinTier == nil || s.Tier != nil && *s.Tier < *joinTier {
 		return s.Tier
 	}
-	return install
+	return joinTier
 }
 
 // MetricsInterval returns the configured sampling interval, or fallback if it
@@ -186,7 +187,7 @@ type PutSettingsRequest struct {
 
 // PutNodeSettings replaces a node's settings and notifies the node immediately.
 // The ConfigInForce condition shows when they have been applied. It fails with
-// tier_too_low if the tier exceeds the one set at install time.
+// tier_too_low if the tier exceeds the one set at join time.
 var PutNodeSettings = Endpoint[PutNodeSettingsRequest, Node]{
 	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/settings", Scope: ScopeAdmin,
 	Errors: []Code{NotFound, NodeInactive, TierTooLow},

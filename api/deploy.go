@@ -47,7 +47,7 @@ func (p DeployPayload) Validate() error {
 	return p.AppSpec.Validate()
 }
 
-// appLane returns the lane that serializes all commands for an app.
+// appLane returns the name of the queue that serializes all commands for an app.
 func appLane(app string) string { return "app:" + app }
 
 func validateApp(id, name string) error {

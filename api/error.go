@@ -76,7 +76,7 @@ const (
 	CommandCanceled      Code = "command_canceled"
 	CommandFinished      Code = "command_finished"
 	CommandLost          Code = "command_lost"
-	CannotSeal           Code = "cannot_seal"
+	NoEncryptionKey      Code = "no_encryption_key"
 	SecretInUse          Code = "secret_in_use"
 	SecretMissing        Code = "secret_missing"
 	SecretsTooLarge      Code = "secrets_too_large"
@@ -317,7 +317,7 @@ var codes = map[Code]codeInfo{
 	},
 	TierTooLow: {
 		http.StatusConflict, ActionGiveUp, 5,
-		"The operation exceeds the node's tier, which was set at install time or lowered by an operator.",
+		"The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.",
 	},
 	CARotationIncomplete: {
 		http.StatusConflict, ActionGiveUp, 5,
@@ -360,7 +360,7 @@ var codes = map[Code]codeInfo{
 		http.StatusGone, ActionGiveUp, 5,
 		"The command was marked as lost or abandoned and must not run.",
 	},
-	CannotSeal: {
+	NoEncryptionKey: {
 		http.StatusUnprocessableEntity, ActionGiveUp, 5,
 		"The node cannot receive secrets because it has no encryption key. Its agent must " +
 			"supply one when joining or renewing.",

@@ -24,20 +24,22 @@ type HeartbeatRequest struct {
 	// Size in bytes of the file system that holds the state directory.
 	DiskBytes int64 `json:"disk_bytes" limit:"1.."`
 
-	// Counter that starts at 1 in each agent session. An out-of-order heartbeat
-	// counts toward presence, but its contents are ignored.
+	// Counter that starts at 1 in each agent session (one run of the agent
+	// process). An out-of-order heartbeat keeps the node online, but its
+	// contents are ignored.
 	Seq int64 `json:"seq,omitempty"`
-	// Sent in a session's first heartbeat, when it changes, when the server
-	// requests it, and after results are confirmed.
+	// The agent's description of itself and its machine. Sent in a session's
+	// first heartbeat, when it changes, when the server requests it, and after
+	// command results are confirmed.
 	Hello *Hello `json:"hello,omitempty"`
 	// Resource usage of the agent process.
 	Process *ProcessStats `json:"process,omitempty"`
-	// How the agent currently receives nudges.
+	// How the agent is currently notified of new work.
 	Wake *WakeStatus `json:"wake,omitempty"`
 	// TLS-intercepting proxy in use. Ignored unless the request is signed.
 	Proxy *Proxy `json:"proxy,omitempty"`
-	// Journal progress, which lets the server detect a rollback of the node's
-	// state.
+	// Progress of the agent's journal (its on-disk record of commands), which
+	// lets the server detect a rollback of the node's state.
 	Applied *Applied `json:"applied,omitempty"`
 	// IDs of commands whose results the server has not confirmed. Informational
 	// only.
@@ -55,8 +57,8 @@ type HeartbeatRequest struct {
 	Dropped []string `json:"-"`
 }
 
-// Hello holds node information that rarely changes. Strings are truncated to
-// 255 bytes.
+// Hello is an agent's description of itself and its machine. It rarely changes,
+// so most heartbeats omit it. Strings are truncated to 255 bytes.
 type Hello struct {
 	BootID   string `json:"boot_id,omitempty"`
 	Hostname string `json:"hostname,omitempty"`
@@ -67,7 +69,8 @@ type Hello struct {
 	// server retains the first 32 distinct names of 1 to 40 letters, digits,
 	// "-" or "_".
 	Capabilities []string `json:"capabilities,omitempty"`
-	// Tier set at install time, 0 to 3.
+	// Highest privilege level that the node grants the server, chosen when it
+	// joined: 0 (read-only) to 3 (full control).
 	Tier    *int     `json:"tier,omitempty"`
 	Release *Release `json:"release,omitempty"`
 	// Versions of up to 8 available runtimes, by runtime name.
@@ -76,8 +79,8 @@ type Hello struct {
 	dropped []string
 }
 
-// CapabilityConfigDigest is advertised by agents that apply a [Config] and echo
-// its digest.
+// CapabilityConfigDigest is advertised by agents that apply a [Config] and
+// report its digest in heartbeats.
 const CapabilityConfigDigest = "config-digest"
 
 // Release describes how the agent was installed.
@@ -94,13 +97,14 @@ type ProcessStats struct {
 	Goroutines int `json:"goroutines,omitempty"`
 }
 
-// Transports lists the nudge transports in order of preference. See
-// PROTOCOL.md, "Transport fallback".
+// Transports lists the ways in which an agent can be notified of new work, in
+// order of preference. See PROTOCOL.md, "Transport fallback".
 var Transports = []string{"stream", "long_poll", "interval"}
 
-// WakeStatus describes how an agent receives nudges.
+// WakeStatus describes how an agent is notified of new work.
 type WakeStatus struct {
-	// One of stream, long_poll or interval.
+	// One of stream (server-sent events), long_poll, or interval (heartbeat
+	// responses only).
 	Transport string `json:"transport"`
 	// Human-readable reason for falling back from a preferred transport.
 	Reason string `json:"reason,omitempty"`
@@ -108,9 +112,10 @@ type WakeStatus struct {
 	Since *time.Time `json:"since,omitempty"`
 }
 
-// Applied describes the progress of the agent's journal.
+// Applied describes the progress of the agent's journal, its on-disk record of
+// commands and results.
 type Applied struct {
-	// Highest command seq recorded in the current journal epoch.
+	// Highest command sequence number recorded since the journal was created.
 	Commands int64 `json:"commands"`
 }
 
@@ -121,21 +126,24 @@ type HeartbeatResponse struct {
 	ServerTime time.Time `json:"server_time"`
 	// Seconds until the next heartbeat. Values below 1 are treated as 1.
 	NextHeartbeatS int `json:"next_heartbeat_s"`
-	// The server has no hello for this session. The agent should send one
-	// immediately.
-	HelloRequested bool    `json:"hello_requested"`
-	Cursors        Cursors `json:"cursors"`
+	// The server has no description of this agent process. The agent should
+	// immediately send a heartbeat that includes `hello`.
+	HelloRequested bool `json:"hello_requested"`
+	// Current versions of the node's resources. The agent fetches those that
+	// changed.
+	Cursors Cursors `json:"cursors"`
 	// Two processes are using this session ID. The agent should regenerate its
 	// random part.
 	NewSessionRequested bool `json:"new_session_requested,omitempty"`
 	// IDs of up to 50 acked commands with no recorded result, oldest first.
-	// After a server restore, the response to a hello adds up to 50 commands of
-	// unknown outcome.
+	// After a server restore, up to 50 commands of unknown outcome are added if
+	// the request included `hello`.
 	ResultsRequested []string `json:"results_requested,omitempty"`
-	// IDs of the deployments and orphans that the server expects on the node.
-	// Set only in response to a hello.
+	// IDs of the deployments that the server expects on the node, including
+	// orphans (instances with no deployment record). Set only if the request
+	// included `hello`.
 	ActiveDeployments []string `json:"active_deployments,omitempty"`
-	// Current node name. Set only in response to a hello.
+	// Current node name. Set only if the request included `hello`.
 	Name string `json:"name,omitempty"`
 	// Descriptions of request fields that were ignored.
 	Warnings []string `json:"warnings,omitempty"`
@@ -145,13 +153,14 @@ type HeartbeatResponse struct {
 // Agents compare them for equality only; an omitted cursor is unknown. A node
 // awaiting approval receives only trust and config. See PROTOCOL.md, "Cursors".
 type Cursors struct {
-	// Generation of the trust document.
+	// Version of the trust document, which lists the cluster's CAs and keys.
 	Trust *int64 `json:"trust,omitempty"`
 	// Digest of the node's configuration.
 	Config string `json:"config,omitempty"`
 	// Changes when a command is queued, is canceled or expires.
 	Commands *int64 `json:"commands,omitempty"`
-	// Changes with the node's log leases. Zero if there are none.
+	// Changes with the node's log leases (time-limited requests to send an
+	// app's logs). Zero if there are none.
 	Logs *int64 `json:"logs,omitempty"`
 	// Changes with the secret sets assigned to the node.
 	Secrets *int64 `json:"secrets,omitempty"`

@@ -36,7 +36,9 @@ type JoinRequest struct {
 	OS           string `json:"os,omitempty" limit:"..255"`
 	Arch         string `json:"arch,omitempty" limit:"..255"`
 	AgentVersion string `json:"agent_version,omitempty" limit:"..255"`
-	// Highest tier that this installation allows. Default: unrestricted.
+	// Highest privilege level that the node grants the server: 0 (read-only), 1
+	// (restart and stop apps), 2 (deploy and remove apps) or 3 (manage the
+	// node). Default: unrestricted.
 	Tier   *int   `json:"tier,omitempty" limit:"0..3"`
 	Labels Labels `json:"labels,omitempty"`
 
@@ -48,10 +50,11 @@ type JoinRequest struct {
 	// it the node cannot receive secrets.
 	EncryptionKey []byte `json:"encryption_key,omitempty"`
 
-	// A complete JSON join request, sealed to the server to protect it from a
-	// TLS-intercepting proxy. If set, the only other field is sealing_key_id.
+	// A complete JSON join request, encrypted with the server's public key to
+	// protect it from a TLS-intercepting proxy. If set, the only other field is
+	// sealing_key_id.
 	Sealed []byte `json:"sealed,omitempty"`
-	// ID of the server key that the request was sealed to.
+	// ID of the server key with which `sealed` was encrypted.
 	SealingKeyID string `json:"sealing_key_id,omitempty"`
 }
 
@@ -111,7 +114,8 @@ type JoinResponse struct {
 	Status NodeStatus `json:"status"`
 	// PEM-encoded client certificate, valid for 24 hours.
 	Certificate string `json:"certificate"`
-	// Trust document, signed for this node.
+	// The CAs and server keys to trust: a [TrustDocument], signed for this
+	// node.
 	Trust      Envelope  `json:"trust"`
 	ServerTime time.Time `json:"server_time"`
 	// Seconds until the next heartbeat.

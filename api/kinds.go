@@ -21,8 +21,8 @@ type Kind[P Payload, R any] struct {
 // it, because neither trusts the other.
 type Payload interface{ Validate() error }
 
-// A Tier limits what the server may do on a node. Each tier includes the lower
-// ones.
+// A Tier is a privilege level that limits what the server may do on a node.
+// Each tier includes the lower ones.
 type Tier int
 
 // Tiers, in increasing order of privilege. See PROTOCOL.md, "Tiers".
@@ -90,7 +90,7 @@ func (k Kind[P, R]) Timeout() time.Duration { return k.timeout }
 func (k Kind[P, R]) RecoveryPolicy() RecoveryPolicy { return k.recovery }
 
 // Supersedes reports whether a new command replaces older ones of the same kind
-// that are waiting in its lane.
+// that are waiting in the same queue. See [Kind.Lane].
 func (k Kind[P, R]) Supersedes() bool { return k.supersedes }
 
 // Types returns the payload type P and the result type R.
@@ -98,8 +98,8 @@ func (k Kind[P, R]) Types() (payload, result reflect.Type) {
 	return reflect.TypeFor[P](), reflect.TypeFor[R]()
 }
 
-// Lane returns the lane for a command with payload p. Commands in a lane run
-// sequentially; different lanes run concurrently.
+// Lane returns the name of the agent's queue for a command with payload p.
+// Commands in one queue run sequentially; different queues run concurrently.
 func (k Kind[P, R]) Lane(p P) string { return k.lane(p) }
 
 func (k Kind[P, R]) sealed() {}

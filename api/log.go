@@ -22,7 +22,8 @@ type LogLeasesRequest struct{}
 // LogLeasesResponse is the complete list of a node's log leases.
 type LogLeasesResponse struct {
 	Leases []LogLease `json:"leases"`
-	// Value of the logs cursor that this response reflects.
+	// Version of the lease list, comparable to `cursors.logs` in a heartbeat
+	// response.
 	Cursor int64 `json:"cursor"`
 }
 

@@ -42,9 +42,9 @@ const (
 	PresenceUnknown Presence = "unknown"
 )
 
-// Node is a machine that runs an agent. Live status such as protocol, hello,
-// process and wake is held in memory, and is omitted after a server restart
-// until the agent reports it again.
+// Node is a machine that runs an agent. The server holds the agent's live
+// status only in memory, so fields such as `protocol`, `hello`, `process` and
+// `wake` are omitted after a server restart until the agent reports them again.
 type Node struct {
 	ID string `json:"id"`
 	// Unique name. It can be reused after the node leaves or is revoked.
@@ -69,7 +69,9 @@ type Node struct {
 	OS           string `json:"os,omitempty"`
 	Arch         string `json:"arch,omitempty"`
 	AgentVersion string `json:"agent_version,omitempty"`
-	// Tier set at install time, 0 to 3. Omitted if unrestricted.
+	// Highest privilege level that the node grants the server, chosen when it
+	// joined: 0 (read-only), 1 (restart and stop apps), 2 (deploy and remove
+	// apps) or 3 (manage the node). Omitted if unrestricted.
 	Tier      *int  `json:"tier,omitempty"`
 	CPUCores  int   `json:"cpu_cores,omitempty"`
 	MemBytes  int64 `json:"mem_bytes,omitempty"`
@@ -82,12 +84,18 @@ type Node struct {
 	Config *Config `json:"config,omitempty"`
 
 	// Protocol version of the running agent.
-	Protocol int           `json:"protocol,omitempty"`
-	Hello    *Hello        `json:"hello,omitempty"`
-	Process  *ProcessStats `json:"process,omitempty"`
-	Wake     *WakeStatus   `json:"wake,omitempty"`
+	Protocol int `json:"protocol,omitempty"`
+	// The agent's description of itself and its machine, such as its kernel
+	// version and available runtimes.
+	Hello *Hello `json:"hello,omitempty"`
+	// Resource usage of the agent process.
+	Process *ProcessStats `json:"process,omitempty"`
+	// How the agent is notified of new work: by event stream, long polling or
+	// heartbeat responses.
+	Wake *WakeStatus `json:"wake,omitempty"`
 
-	// Whether the node may use signed mode.
+	// Whether the node may authenticate with HTTP message signatures instead of
+	// mutual TLS ("signed mode"), as it must behind a TLS-intercepting proxy.
 	AllowSigned bool `json:"allow_signed"`
 	// TLS-intercepting proxy in use. Omitted if the node uses mutual TLS.
 	Proxy *Proxy `json:"proxy,omitempty"`
@@ -95,9 +103,11 @@ type Node struct {
 	// Node clock minus server clock, in seconds.
 	ClockSkewS *int64 `json:"clock_skew_s,omitempty"`
 	// Latest health report. Omitted once it has expired.
-	Health  *Health `json:"health,omitempty"`
+	Health *Health `json:"health,omitempty"`
+	// Latest sample of the machine's resource usage.
 	Metrics *Sample `json:"metrics,omitempty"`
-	// Set for active nodes only.
+	// Status checks, such as whether Docker is available. Set for active nodes
+	// only.
 	Conditions []Condition `json:"conditions,omitempty"`
 	// Set while a second agent is using the node's identity.
 	DuplicateAgent *DuplicateAgent `json:"duplicate_agent,omitempty"`

@@ -131,13 +131,12 @@ func OfflineAfter(interval time.Duration) time.Duration { return max(30*time.Sec
 // intervals, but at least 60 seconds.
 func HealthTTL(interval time.Duration) time.Duration { return max(time.Minute, 6*interval) }
 
-// AgentSession identifies one agent process by its journal's epoch, the number
-// of times an agent has started on that journal, and a random string. Its wire
-// format is "<epoch>.<starts>.<random>". See PROTOCOL.md, "Agent sessions".
+// AgentSession identifies one run of an agent process. Its wire format is
+// "<epoch>.<starts>.<random>". See PROTOCOL.md, "Agent sessions".
 type AgentSession struct {
-	Epoch  string
-	Starts int64
-	Random string
+	Epoch  string // random ID of the journal, the agent's on-disk record of commands
+	Starts int64  // number of times an agent has started with that journal
+	Random string // distinguishes processes that run on copies of one journal
 }
 
 // String returns the session in wire format.

@@ -17,9 +17,9 @@ var PostReport = Endpoint[Report, ReportResponse]{
 
 // Report is the state that an agent observed on its node.
 type Report struct {
-	// The server_time of the last hello response received before the agent
-	// inspected its instances. The server ignores apps that have a newer
-	// command result.
+	// The server_time from the response to the last heartbeat that included
+	// `hello`, received before the agent inspected its instances. The server
+	// ignores apps that have a newer command result.
 	AsOf *time.Time `json:"as_of,omitempty"`
 	// Instances listed in that response's active_deployments.
 	Deployments []DeploymentReport `json:"deployments,omitempty" limit:"..500"`

@@ -9,24 +9,25 @@ import (
 )
 
 // GetSecrets returns the secret sets assigned to the calling node. The response
-// is an envelope containing a [SecretsDocument]. Each response is sealed and
+// is an envelope containing a [SecretsDocument]. Each response is encrypted and
 // signed with a higher seq, so the agent can detect replays. See PROTOCOL.md,
 // "Secrets".
 var GetSecrets = Endpoint[DocumentRequest, Envelope]{
-	Method: http.MethodGet, Path: "/agent/v1/secrets", Errors: []Code{CannotSeal, SecretsTooLarge},
+	Method: http.MethodGet, Path: "/agent/v1/secrets", Errors: []Code{NoEncryptionKey, SecretsTooLarge},
 }
 
 // SecretsDocument holds all secret sets assigned to a node. It replaces the
 // previous document, so the agent must delete any set it omits.
 type SecretsDocument struct {
-	// Value of the secrets cursor that this document reflects.
+	// Version of the node's secrets, comparable to `cursors.secrets` in a
+	// heartbeat response.
 	Cursor int64 `json:"cursor"`
-	// JSON-encoded [SecretSets], sealed to the node and bound to the enclosing
-	// envelope.
+	// JSON-encoded [SecretSets], encrypted with the node's public key and bound
+	// to the enclosing [Envelope].
 	Sealed []byte `json:"sealed"`
 }
 
-// SecretSets is the plaintext of sealed secrets.
+// SecretSets is the plaintext of encrypted secrets.
 type SecretSets struct {
 	Sets []SecretSet `json:"sets"`
 }
@@ -128,7 +129,7 @@ type SecretValue struct {
 var SetSecret = Endpoint[SetSecretRequest, SetSecretResponse]{
 	Method: http.MethodPost, Path: "/api/v1/secrets/{secret}", Scope: ScopeAdmin,
 	AltStatuses: []int{http.StatusCreated},
-	Errors:      []Code{NotFound, NodeInactive, CannotSeal, SecretsTooLarge},
+	Errors:      []Code{NotFound, NodeInactive, NoEncryptionKey, SecretsTooLarge},
 }
 
 // SetSecretRequest describes changes to a secret set. Omitted fields and values

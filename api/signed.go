@@ -16,7 +16,8 @@ type AllowSignedRequest struct {
 	WriteOptions
 	// Node ID or name.
 	Node string `path:"node" json:"-"`
-	// True to allow signed mode, false to disallow it.
+	// Whether the node may authenticate with HTTP message signatures instead of
+	// mutual TLS.
 	Allow bool `json:"allow"`
 }
 

@@ -23,17 +23,18 @@ type Status struct {
 	ServerTime  time.Time `json:"server_time"`
 	// Advertised URL of the agent listener.
 	AgentURL string `json:"agent_url"`
-	// CA pin, in hex.
+	// SHA-256 fingerprint of the cluster CA, in hex.
 	CASHA256 string `json:"ca_sha256"`
 	// Number of active nodes by presence.
 	Nodes map[Presence]int `json:"nodes"`
-	// Number of online nodes by nudge transport.
+	// Number of online nodes by how they are notified of new work: stream,
+	// long_poll or interval.
 	ByTransport map[string]int `json:"by_transport"`
 	// Number of nodes awaiting approval.
 	Awaiting int `json:"awaiting_approval"`
 	// Number of current deployments by state.
 	Deployments map[DeploymentState]int `json:"deployments"`
-	// Number of orphaned instances.
+	// Number of instances that have no deployment record.
 	Orphans int `json:"orphans"`
 	// Number of unfinished commands by state.
 	Commands map[State]int `json:"commands"`

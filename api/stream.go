@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Stream opens the server-sent event stream that nudges a node. Events never
-// carry commands or secrets, so a lost event only adds latency. See
-// PROTOCOL.md, "Event stream".
+// Stream opens the server-sent event stream that notifies a node of new work.
+// Events never carry commands or secrets, so a lost event only adds latency.
+// See PROTOCOL.md, "Event stream".
 var Stream = RawEndpoint{
 	Method: http.MethodGet, Path: "/agent/v1/stream", ContentType: "text/event-stream", AllowUnapproved: true,
 }

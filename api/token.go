@@ -30,7 +30,8 @@ type CreateJoinTokenRequest struct {
 	AllowMachineReuse bool `json:"allow_machine_reuse,omitempty"`
 	// Activate the node without operator approval.
 	AutoApprove bool `json:"auto_approve,omitempty"`
-	// Allow signed mode, for a node behind a TLS-intercepting proxy.
+	// Allow the node to authenticate with HTTP message signatures instead of
+	// mutual TLS ("signed mode"), as it must behind a TLS-intercepting proxy.
 	AllowSigned bool `json:"allow_signed,omitempty"`
 }
 

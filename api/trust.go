@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// GetTrust returns the cluster's CAs, signing keys and sealing keys. The
+// GetTrust returns the cluster's CAs, signing keys and encryption keys. The
 // response is an envelope containing a [TrustDocument]. It requires no
 // credentials and can be verified with only the CA pin. See PROTOCOL.md,
 // "Trust document".
@@ -33,14 +33,15 @@ func (r TrustRequest) Validate() error {
 // TrustDocument lists the cluster's public keys. Its envelope tag is
 // beckon-trust:v1.
 type TrustDocument struct {
-	// Increases whenever the trusted keys change. Equal to the trust cursor.
+	// Increases whenever the trusted keys change. Agents receive it as
+	// `cursors.trust`.
 	Generation int64 `json:"generation"`
 	// PEM-encoded CA certificates, newest first.
 	CAs []string `json:"cas"`
 	// PEM-encoded certificates of the signing keys, each issued by one of the
 	// CAs.
 	SigningCertificates []string `json:"signing_certificates"`
-	// X25519 public keys (32 bytes each) for sealing data to the server,
+	// X25519 public keys (32 bytes each) for encrypting data to the server,
 	// current key first.
 	SealingKeys [][]byte `json:"sealing_keys"`
 	// PEM-encoded certificates in which the previous CA certifies the new CA's

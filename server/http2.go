@@ -5,9 +5,10 @@ import (
 	"strings"
 )
 
-// http2Safe reports whether a Go release has the fix for GO-2026-6617, which
-// lets any client crash an HTTP/2 server. It was fixed in 1.26.9 and 1.27.2.
-func http2Safe(version string) bool {
+// hasHTTP2CrashFix reports whether a Go release has the fix for GO-2026-6617,
+// which lets any client crash an HTTP/2 server. It was fixed in 1.26.9 and
+// 1.27.2.
+func hasHTTP2CrashFix(version string) bool {
 	minor, patch, ok := parseGoVersion(version)
 	switch {
 	case !ok:

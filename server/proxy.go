@@ -77,7 +77,7 @@ func (s *Server) isAgentHost(name string) bool {
 
 // routeBySNI serves both APIs on one listener, choosing by the TLS server name.
 // A request for the other API gets 421 Misdirected Request. Otherwise a browser
-// that reuses a connection could send an operator's cookies to the agent API.
+// that reuses a connection could send an operator's credentials to the agent API.
 func (s *Server) routeBySNI(agents, operators http.Handler) http.Handler {
 	misdirected := func(audience string) http.Handler {
 		return s.api.CommonHeaders(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -108,7 +108,7 @@ func (s *Server) routeBySNI(agents, operators http.Handler) http.Handler {
 func (s *Server) sharedTLSConfig() *tls.Config {
 	agents, operators := s.tlsConfig(tls.RequestClientCert), s.tlsConfig(tls.NoClientCert)
 	operators.NextProtos = []string{"h2", "http/1.1"}
-	if !http2Safe(runtime.Version()) {
+	if !hasHTTP2CrashFix(runtime.Version()) {
 		operators.NextProtos = operators.NextProtos[1:]
 	}
 	agents.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {

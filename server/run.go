@@ -188,7 +188,7 @@ func (s *Server) newHTTPServer(h http.Handler, config *tls.Config) *http.Server 
 		HTTP2:             &http.HTTP2Config{SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second},
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 	}
-	if !http2Safe(runtime.Version()) {
+	if !hasHTTP2CrashFix(runtime.Version()) {
 		srv.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){}
 		srv.Protocols = new(http.Protocols)
 		srv.Protocols.SetHTTP1(true)

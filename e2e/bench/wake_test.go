@@ -76,7 +76,7 @@ func startAgent(b *testing.B, s *server) agentProcess {
 	wait.For(b, "the agent", func() error {
 		n, err := client.Call(b.Context(), s.operator, api.GetNode, api.NodeRequest{Node: a.id})
 		if err == nil && (n.Wake == nil || n.Wake.Transport != "stream") {
-			err = fmt.Errorf("wake status = %+v, want the stream transport", n.Wake)
+			err = fmt.Errorf("notification transport = %+v, want the stream transport", n.Wake)
 		}
 		return err
 	})

@@ -152,7 +152,7 @@ func startAgents(sc *simcluster.Cluster, configs []agent.Config) (stop func()) {
 	}
 }
 
-// countByTransport counts the online nodes by wake transport.
+// countByTransport counts the online nodes by how they are notified of new work.
 func countByTransport(sc *simcluster.Cluster) map[string]int {
 	sc.T.Helper()
 	counts := map[string]int{}

@@ -27,10 +27,11 @@ paths:
       operationId: GetTrust
       tags:
         - trust
-      summary: Returns the cluster's CAs, signing keys and sealing keys
-      description: GetTrust returns the cluster's CAs, signing keys and sealing keys.
-        The response is an envelope containing a TrustDocument. It requires no credentials
-        and can be verified with only the CA pin. See PROTOCOL.md, "Trust document".
+      summary: Returns the cluster's CAs, signing keys and encryption keys
+      description: GetTrust returns the cluster's CAs, signing keys and encryption
+        keys. The response is an envelope containing a TrustDocument. It requires
+        no credentials and can be verified with only the CA pin. See PROTOCOL.md,
+        "Trust document".
       security: []
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
@@ -352,10 +353,10 @@ paths:
       operationId: Stream
       tags:
         - stream
-      summary: Opens the server-sent event stream that nudges a node
-      description: Stream opens the server-sent event stream that nudges a node. Events
-        never carry commands or secrets, so a lost event only adds latency. See PROTOCOL.md,
-        "Event stream".
+      summary: Opens the server-sent event stream that notifies a node of new work
+      description: Stream opens the server-sent event stream that notifies a node
+        of new work. Events never carry commands or secrets, so a lost event only
+        adds latency. See PROTOCOL.md, "Event stream".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -786,7 +787,7 @@ paths:
       summary: Returns the secret sets assigned to the calling node
       description: GetSecrets returns the secret sets assigned to the calling node.
         The response is an envelope containing a SecretsDocument. Each response is
-        sealed and signed with a higher seq, so the agent can detect replays. See
+        encrypted and signed with a higher seq, so the agent can detect replays. See
         PROTOCOL.md, "Secrets".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
@@ -824,7 +825,7 @@ paths:
         "409":
           $ref: '#/components/responses/Problem409.duplicate_identity'
         "422":
-          $ref: '#/components/responses/Problem422.cannot_seal.secrets_too_large'
+          $ref: '#/components/responses/Problem422.no_encryption_key.secrets_too_large'
         "426":
           $ref: '#/components/responses/Problem426.upgrade_required'
         "500":
@@ -1835,11 +1836,11 @@ components:
                   code:
                     enum:
                       - range_unsatisfiable
-    Problem422.cannot_seal.secrets_too_large:
+    Problem422.no_encryption_key.secrets_too_large:
       description: |-
         Unprocessable Entity
 
-        * `cannot_seal`: The node cannot receive secrets because it has no encryption key. Its agent must supply one when joining or renewing.
+        * `no_encryption_key`: The node cannot receive secrets because it has no encryption key. Its agent must supply one when joining or renewing.
         * `secrets_too_large`: The combined secret sets of a node or app would exceed the limit given in the detail. Nothing was changed.
       headers:
         X-Protocol-Min:
@@ -1856,7 +1857,7 @@ components:
               - properties:
                   code:
                     enum:
-                      - cannot_seal
+                      - no_encryption_key
                       - secrets_too_large
     Problem426.upgrade_required:
       description: |-
@@ -1962,7 +1963,8 @@ components:
         cursor:
           type: integer
           format: int64
-          description: Value of the access cursor that this document reflects.
+          description: Version of the node's SSH grants, comparable to `cursors.access`
+            in a heartbeat response.
         server_time:
           type: string
           format: date-time
@@ -2059,9 +2061,9 @@ components:
           type: string
           contentEncoding: base64
           description: For a deploy that uses secrets, a SecretSets in the app's order,
-            sealed to the node and bound to this command. Each ack carries the current
-            values. The agent must use those from the latest ack and must not journal
-            them.
+            encrypted with the node's public key and bound to this command. Each ack
+            carries the current values. The agent must use those from the latest ack
+            and must not journal them.
     Action:
       description: |-
         Action is how an agent should react to an error. Every error response includes one, so agents can handle codes they do not recognize.
@@ -2136,7 +2138,8 @@ components:
           description: Names of up to 20 secret sets to inject as environment variables.
             Later sets override earlier ones, and all of them override env.
     Applied:
-      description: Applied describes the progress of the agent's journal.
+      description: Applied describes the progress of the agent's journal, its on-disk
+        record of commands and results.
       type: object
       required:
         - commands
@@ -2144,7 +2147,8 @@ components:
         commands:
           type: integer
           format: int64
-          description: Highest command seq recorded in the current journal epoch.
+          description: Highest command sequence number recorded since the journal
+            was created.
     Archive:
       description: Archive refers to an uploaded tar or tar.gz file that is extracted
         into the working directory of a process. The operator supplies the file ID.
@@ -2226,7 +2230,7 @@ components:
         - command_canceled
         - command_finished
         - command_lost
-        - cannot_seal
+        - no_encryption_key
         - secret_in_use
         - secret_missing
         - secrets_too_large
@@ -2261,8 +2265,7 @@ components:
         payload:
           description: Kind-specific payload. See PROTOCOL.md, "Command kinds".
     CommandItem:
-      description: CommandItem is an envelope containing a Command, plus unsigned
-        metadata.
+      description: CommandItem is a signed Command, plus unsigned metadata.
       type: object
       required:
         - data
@@ -2315,7 +2318,8 @@ components:
         cursor:
           type: integer
           format: int64
-          description: Value of the commands cursor that this response reflects.
+          description: Version of the command queue, comparable to `cursors.commands`
+            in a heartbeat response.
     Config:
       description: Config is the effective configuration of a node's agent. The agent
         uses its own defaults for omitted fields.
@@ -2325,14 +2329,15 @@ components:
       properties:
         digest:
           type: string
-          description: Digest of the settings. It is the config cursor, which the
-            agent echoes in heartbeats.
+          description: Digest of the settings. The server announces it as `cursors.config`,
+            and the agent reports it as `config_digest` once it has applied them.
         tier:
           type: integer
           minimum: 0
           maximum: 3
-          description: Maximum tier. It can lower, but never raise, the tier set at
-            install time.
+          description: 'Highest privilege level that the server has on the node: 0
+            (read-only) to 3 (full control). It can lower, but never raise, the level
+            chosen when the node joined.'
         log_level:
           $ref: '#/components/schemas/LogLevel'
           description: 'Agent log level. Default: info.'
@@ -2359,7 +2364,8 @@ components:
         trust:
           type: integer
           format: int64
-          description: Generation of the trust document.
+          description: Version of the trust document, which lists the cluster's CAs
+            and keys.
         config:
           type: string
           description: Digest of the node's configuration.
@@ -2370,7 +2376,8 @@ components:
         logs:
           type: integer
           format: int64
-          description: Changes with the node's log leases. Zero if there are none.
+          description: Changes with the node's log leases (time-limited requests to
+            send an app's logs). Zero if there are none.
         secrets:
           type: integer
           format: int64
@@ -2388,7 +2395,8 @@ components:
         trust:
           type: integer
           format: int64
-          description: Generation of the trust document.
+          description: Version of the trust document, which lists the cluster's CAs
+            and keys.
         config:
           type: string
           description: Digest of the node's configuration.
@@ -2399,7 +2407,8 @@ components:
         logs:
           type: integer
           format: int64
-          description: Changes with the node's log leases. Zero if there are none.
+          description: Changes with the node's log leases (time-limited requests to
+            send an app's logs). Zero if there are none.
         secrets:
           type: integer
           format: int64
@@ -2772,26 +2781,28 @@ components:
         seq:
           type: integer
           format: int64
-          description: Counter that starts at 1 in each agent session. An out-of-order
-            heartbeat counts toward presence, but its contents are ignored.
+          description: Counter that starts at 1 in each agent session (one run of
+            the agent process). An out-of-order heartbeat keeps the node online, but
+            its contents are ignored.
         hello:
           $ref: '#/components/schemas/Hello'
-          description: Sent in a session's first heartbeat, when it changes, when
-            the server requests it, and after results are confirmed.
+          description: The agent's description of itself and its machine. Sent in
+            a session's first heartbeat, when it changes, when the server requests
+            it, and after command results are confirmed.
         process:
           $ref: '#/components/schemas/ProcessStats'
           description: Resource usage of the agent process.
         wake:
           $ref: '#/components/schemas/WakeStatus'
-          description: How the agent currently receives nudges.
+          description: How the agent is currently notified of new work.
         proxy:
           $ref: '#/components/schemas/Proxy'
           description: TLS-intercepting proxy in use. Ignored unless the request is
             signed.
         applied:
           $ref: '#/components/schemas/Applied'
-          description: Journal progress, which lets the server detect a rollback of
-            the node's state.
+          description: Progress of the agent's journal (its on-disk record of commands),
+            which lets the server detect a rollback of the node's state.
         unacked_results:
           type: array
           items:
@@ -2832,10 +2843,12 @@ components:
             as 1.
         hello_requested:
           type: boolean
-          description: The server has no hello for this session. The agent should
-            send one immediately.
+          description: The server has no description of this agent process. The agent
+            should immediately send a heartbeat that includes `hello`.
         cursors:
           $ref: '#/components/schemas/Cursors'
+          description: Current versions of the node's resources. The agent fetches
+            those that changed.
         new_session_requested:
           type: boolean
           description: Two processes are using this session ID. The agent should regenerate
@@ -2845,25 +2858,26 @@ components:
           items:
             type: string
           description: IDs of up to 50 acked commands with no recorded result, oldest
-            first. After a server restore, the response to a hello adds up to 50 commands
-            of unknown outcome.
+            first. After a server restore, up to 50 commands of unknown outcome are
+            added if the request included `hello`.
         active_deployments:
           type: array
           items:
             type: string
-          description: IDs of the deployments and orphans that the server expects
-            on the node. Set only in response to a hello.
+          description: IDs of the deployments that the server expects on the node,
+            including orphans (instances with no deployment record). Set only if the
+            request included `hello`.
         name:
           type: string
-          description: Current node name. Set only in response to a hello.
+          description: Current node name. Set only if the request included `hello`.
         warnings:
           type: array
           items:
             type: string
           description: Descriptions of request fields that were ignored.
     Hello:
-      description: Hello holds node information that rarely changes. Strings are truncated
-        to 255 bytes.
+      description: Hello is an agent's description of itself and its machine. It rarely
+        changes, so most heartbeats omit it. Strings are truncated to 255 bytes.
       type: object
       properties:
         boot_id:
@@ -2885,7 +2899,8 @@ components:
             "-" or "_".
         tier:
           type: integer
-          description: Tier set at install time, 0 to 3.
+          description: 'Highest privilege level that the node grants the server, chosen
+            when it joined: 0 (read-only) to 3 (full control).'
         release:
           $ref: '#/components/schemas/Release'
         runtimes:
@@ -2966,7 +2981,9 @@ components:
           type: integer
           minimum: 0
           maximum: 3
-          description: 'Highest tier that this installation allows. Default: unrestricted.'
+          description: 'Highest privilege level that the node grants the server: 0
+            (read-only), 1 (restart and stop apps), 2 (deploy and remove apps) or
+            3 (manage the node). Default: unrestricted.'
         labels:
           $ref: '#/components/schemas/Labels'
         approval:
@@ -2982,11 +2999,12 @@ components:
         sealed:
           type: string
           contentEncoding: base64
-          description: A complete JSON join request, sealed to the server to protect
-            it from a TLS-intercepting proxy. If set, the only other field is sealing_key_id.
+          description: A complete JSON join request, encrypted with the server's public
+            key to protect it from a TLS-intercepting proxy. If set, the only other
+            field is sealing_key_id.
         sealing_key_id:
           type: string
-          description: ID of the server key that the request was sealed to.
+          description: ID of the server key with which `sealed` was encrypted.
     JoinResponse:
       description: JoinResponse is the identity of the new node. The agent must verify
         that the certificate matches its key and was issued by the pinned CA.
@@ -3012,7 +3030,8 @@ components:
           description: PEM-encoded client certificate, valid for 24 hours.
         trust:
           $ref: '#/components/schemas/Envelope'
-          description: Trust document, signed for this node.
+          description: 'The CAs and server keys to trust: a TrustDocument, signed
+            for this node.'
         server_time:
           type: string
           format: date-time
@@ -3092,7 +3111,8 @@ components:
         cursor:
           type: integer
           format: int64
-          description: Value of the logs cursor that this response reflects.
+          description: Version of the lease list, comparable to `cursors.logs` in
+            a heartbeat response.
     LogLevel:
       description: LogLevel is the minimum severity that the agent logs.
       type: string
@@ -3319,9 +3339,9 @@ components:
         as_of:
           type: string
           format: date-time
-          description: The server_time of the last hello response received before
-            the agent inspected its instances. The server ignores apps that have a
-            newer command result.
+          description: The server_time from the response to the last heartbeat that
+            included `hello`, received before the agent inspected its instances. The
+            server ignores apps that have a newer command result.
         deployments:
           type: array
           items:
@@ -3571,7 +3591,7 @@ components:
           description: Values by environment variable name. Each is at most 64 KiB
             and contains no NUL.
     SecretSets:
-      description: SecretSets is the plaintext of sealed secrets.
+      description: SecretSets is the plaintext of encrypted secrets.
       type: object
       required:
         - sets
@@ -3591,12 +3611,13 @@ components:
         cursor:
           type: integer
           format: int64
-          description: Value of the secrets cursor that this document reflects.
+          description: Version of the node's secrets, comparable to `cursors.secrets`
+            in a heartbeat response.
         sealed:
           type: string
           contentEncoding: base64
-          description: JSON-encoded SecretSets, sealed to the node and bound to the
-            enclosing envelope.
+          description: JSON-encoded SecretSets, encrypted with the node's public key
+            and bound to the enclosing Envelope.
     State:
       description: |-
         State is the lifecycle state of a command. New states may be added, so clients and the database schema must tolerate unknown values.
@@ -3683,8 +3704,8 @@ components:
         generation:
           type: integer
           format: int64
-          description: Increases whenever the trusted keys change. Equal to the trust
-            cursor.
+          description: Increases whenever the trusted keys change. Agents receive
+            it as `cursors.trust`.
         cas:
           type: array
           items:
@@ -3701,7 +3722,7 @@ components:
           items:
             type: string
             contentEncoding: base64
-          description: X25519 public keys (32 bytes each) for sealing data to the
+          description: X25519 public keys (32 bytes each) for encrypting data to the
             server, current key first.
         cross_certificates:
           type: array
@@ -3755,14 +3776,15 @@ components:
           description: Deployed spec, without secret values, at most 256 KiB. Omitted
             if unknown.
     WakeStatus:
-      description: WakeStatus describes how an agent receives nudges.
+      description: WakeStatus describes how an agent is notified of new work.
       type: object
       required:
         - transport
       properties:
         transport:
           type: string
-          description: One of stream, long_poll or interval.
+          description: One of stream (server-sent events), long_poll, or interval
+            (heartbeat responses only).
         reason:
           type: string
           description: Human-readable reason for falling back from a preferred transport.

@@ -189,7 +189,7 @@ paths:
         - ca
       summary: Starts a CA rotation
       description: StageCA starts a CA rotation. It generates a new CA, signing key
-        and sealing key and publishes the public keys to nodes. The old keys remain
+        and encryption key and publishes the public keys to nodes. The old keys remain
         valid. It has no effect if a rotation is in progress.
       security:
         - operatorToken:
@@ -772,7 +772,7 @@ paths:
       summary: Replaces a node's settings and notifies the node immediately
       description: PutNodeSettings replaces a node's settings and notifies the node
         immediately. The ConfigInForce condition shows when they have been applied.
-        It fails with tier_too_low if the tier exceeds the one set at install time.
+        It fails with tier_too_low if the tier exceeds the one set at join time.
       security:
         - operatorToken:
             - admin
@@ -1418,7 +1418,7 @@ paths:
         "415":
           $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: '#/components/responses/Problem422.cannot_seal.idempotency_key_reused.secrets_too_large'
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key.secrets_too_large'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -1520,7 +1520,7 @@ paths:
         "415":
           $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: '#/components/responses/Problem422.cannot_seal.idempotency_key_reused.secrets_too_large'
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key.secrets_too_large'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -1847,7 +1847,7 @@ paths:
         "415":
           $ref: '#/components/responses/Problem415.encoding_unsupported'
         "422":
-          $ref: '#/components/responses/Problem422.cannot_seal.idempotency_key_reused.secrets_too_large'
+          $ref: '#/components/responses/Problem422.idempotency_key_reused.no_encryption_key.secrets_too_large'
         "500":
           $ref: '#/components/responses/Problem500.internal'
         "503":
@@ -3852,7 +3852,7 @@ components:
         * `no_node_matches`: No active node has all of the labels.
         * `node_inactive`: The node is not active and cannot receive commands.
         * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
-        * `tier_too_low`: The operation exceeds the node's tier, which was set at install time or lowered by an operator.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -3886,7 +3886,7 @@ components:
         * `no_node_matches`: No active node has all of the labels.
         * `node_inactive`: The node is not active and cannot receive commands.
         * `secret_missing`: The app refers to a secret set that does not exist. Create the set or remove it from the app.
-        * `tier_too_low`: The operation exceeds the node's tier, which was set at install time or lowered by an operator.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -4095,7 +4095,7 @@ components:
         * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
         * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
         * `node_inactive`: The node is not active and cannot receive commands.
-        * `tier_too_low`: The operation exceeds the node's tier, which was set at install time or lowered by an operator.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -4171,7 +4171,7 @@ components:
 
         * `conflict`: The request conflicts with a concurrent change. Check the current state before retrying.
         * `idempotency_key_in_use`: A request with this Idempotency-Key is still in progress. Retry later.
-        * `tier_too_low`: The operation exceeds the node's tier, which was set at install time or lowered by an operator.
+        * `tier_too_low`: The operation exceeds the node's tier, a privilege limit set at join time or lowered by an operator.
       headers:
         X-Protocol-Min:
           $ref: '#/components/headers/X-Protocol-Min'
@@ -4301,31 +4301,6 @@ components:
                   code:
                     enum:
                       - encoding_unsupported
-    Problem422.cannot_seal.idempotency_key_reused.secrets_too_large:
-      description: |-
-        Unprocessable Entity
-
-        * `cannot_seal`: The node cannot receive secrets because it has no encryption key. Its agent must supply one when joining or renewing.
-        * `idempotency_key_reused`: The Idempotency-Key was already used for a different request. Use a new key.
-        * `secrets_too_large`: The combined secret sets of a node or app would exceed the limit given in the detail. Nothing was changed.
-      headers:
-        X-Protocol-Min:
-          $ref: '#/components/headers/X-Protocol-Min'
-        X-Protocol-Max:
-          $ref: '#/components/headers/X-Protocol-Max'
-        X-Request-Id:
-          $ref: '#/components/headers/X-Request-Id'
-      content:
-        application/problem+json:
-          schema:
-            allOf:
-              - $ref: '#/components/schemas/Error'
-              - properties:
-                  code:
-                    enum:
-                      - cannot_seal
-                      - idempotency_key_reused
-                      - secrets_too_large
     Problem422.idempotency_key_reused:
       description: |-
         Unprocessable Entity
@@ -4347,6 +4322,31 @@ components:
                   code:
                     enum:
                       - idempotency_key_reused
+    Problem422.idempotency_key_reused.no_encryption_key.secrets_too_large:
+      description: |-
+        Unprocessable Entity
+
+        * `idempotency_key_reused`: The Idempotency-Key was already used for a different request. Use a new key.
+        * `no_encryption_key`: The node cannot receive secrets because it has no encryption key. Its agent must supply one when joining or renewing.
+        * `secrets_too_large`: The combined secret sets of a node or app would exceed the limit given in the detail. Nothing was changed.
+      headers:
+        X-Protocol-Min:
+          $ref: '#/components/headers/X-Protocol-Min'
+        X-Protocol-Max:
+          $ref: '#/components/headers/X-Protocol-Max'
+        X-Request-Id:
+          $ref: '#/components/headers/X-Request-Id'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Error'
+              - properties:
+                  code:
+                    enum:
+                      - idempotency_key_reused
+                      - no_encryption_key
+                      - secrets_too_large
     Problem422.idempotency_key_reused.secrets_too_large:
       description: |-
         Unprocessable Entity
@@ -4482,7 +4482,8 @@ components:
       properties:
         allow:
           type: boolean
-          description: True to allow signed mode, false to disallow it.
+          description: Whether the node may authenticate with HTTP message signatures
+            instead of mutual TLS.
       additionalProperties: false
     App:
       description: 'App is the desired state of an application: what to run and on
@@ -4854,7 +4855,7 @@ components:
         - canceled
     CA:
       description: CA is the status of the cluster's certificate authority. The signing
-        and sealing keys are rotated together with it.
+        and encryption keys are rotated together with it.
       type: object
       required:
         - ca_sha256
@@ -4875,8 +4876,8 @@ components:
         generation:
           type: integer
           format: int64
-          description: Increases whenever the trusted keys change. Equal to the trust
-            cursor.
+          description: Increases whenever the trusted keys change. Agents receive
+            it as `cursors.trust`.
         changed_at:
           type: string
           format: date-time
@@ -4970,7 +4971,7 @@ components:
         - command_canceled
         - command_finished
         - command_lost
-        - cannot_seal
+        - no_encryption_key
         - secret_in_use
         - secret_missing
         - secrets_too_large
@@ -4999,7 +5000,7 @@ components:
         seq:
           type: integer
           format: int64
-          description: Sequence number of the command's envelope. Increases per node.
+          description: Sequence number of the command. Increases per node.
         batch_id:
           type: string
           description: ID of the batch that created the command, if any.
@@ -5101,8 +5102,8 @@ components:
       description: |-
         ConditionType identifies a node condition.
 
-        * `Connected`: The server can nudge the agent immediately. Reasons: Open, Polling, NoStream.
-        * `ConfigInForce`: The agent has applied the latest configuration. Reasons: Echoed, NotEchoed, AgentDoesNotEcho, NotConnected.
+        * `Connected`: The server can notify the agent of new work immediately. Reasons: Open, Polling, NoStream.
+        * `ConfigInForce`: The agent has applied the latest configuration. Reasons: Applied, NotApplied, NotReported, NotConnected.
         * `Compatible`: The server supports the agent's protocol version. Reasons: Current, LegacyAgent, ProtocolTooNew, ProtocolTooOld.
         * `DockerAvailable`: The node can run containers. Reasons: Available, Absent, PermissionDenied, Unresponsive, TooOld, Unusable.
         * `ClockSynchronized`: The node's clock is within 5 seconds of the server's. Reasons: Synchronized, Ahead, Behind.
@@ -5126,14 +5127,15 @@ components:
       properties:
         digest:
           type: string
-          description: Digest of the settings. It is the config cursor, which the
-            agent echoes in heartbeats.
+          description: Digest of the settings. The server announces it as `cursors.config`,
+            and the agent reports it as `config_digest` once it has applied them.
         tier:
           type: integer
           minimum: 0
           maximum: 3
-          description: Maximum tier. It can lower, but never raise, the tier set at
-            install time.
+          description: 'Highest privilege level that the server has on the node: 0
+            (read-only) to 3 (full control). It can lower, but never raise, the level
+            chosen when the node joined.'
         log_level:
           $ref: '#/components/schemas/LogLevel'
           description: 'Agent log level. Default: info.'
@@ -5317,7 +5319,9 @@ components:
           description: Activate the node without operator approval.
         allow_signed:
           type: boolean
-          description: Allow signed mode, for a node behind a TLS-intercepting proxy.
+          description: Allow the node to authenticate with HTTP message signatures
+            instead of mutual TLS ("signed mode"), as it must behind a TLS-intercepting
+            proxy.
       additionalProperties: false
     CreateOperatorTokenRequest:
       description: CreateOperatorTokenRequest describes a new operator token.
@@ -6108,8 +6112,8 @@ components:
           type: string
           description: Always "ok".
     Hello:
-      description: Hello holds node information that rarely changes. Strings are truncated
-        to 255 bytes.
+      description: Hello is an agent's description of itself and its machine. It rarely
+        changes, so most heartbeats omit it. Strings are truncated to 255 bytes.
       type: object
       properties:
         boot_id:
@@ -6131,7 +6135,8 @@ components:
             "-" or "_".
         tier:
           type: integer
-          description: Tier set at install time, 0 to 3.
+          description: 'Highest privilege level that the node grants the server, chosen
+            when it joined: 0 (read-only) to 3 (full control).'
         release:
           $ref: '#/components/schemas/Release'
         runtimes:
@@ -6243,9 +6248,10 @@ components:
         - warn
         - error
     Node:
-      description: Node is a machine that runs an agent. Live status such as protocol,
-        hello, process and wake is held in memory, and is omitted after a server restart
-        until the agent reports it again.
+      description: Node is a machine that runs an agent. The server holds the agent's
+        live status only in memory, so fields such as `protocol`, `hello`, `process`
+        and `wake` are omitted after a server restart until the agent reports them
+        again.
       type: object
       required:
         - id
@@ -6299,7 +6305,9 @@ components:
           type: string
         tier:
           type: integer
-          description: Tier set at install time, 0 to 3. Omitted if unrestricted.
+          description: 'Highest privilege level that the node grants the server, chosen
+            when it joined: 0 (read-only), 1 (restart and stop apps), 2 (deploy and
+            remove apps) or 3 (manage the node). Omitted if unrestricted.'
         cpu_cores:
           type: integer
         mem_bytes:
@@ -6320,13 +6328,20 @@ components:
           description: Protocol version of the running agent.
         hello:
           $ref: '#/components/schemas/Hello'
+          description: The agent's description of itself and its machine, such as
+            its kernel version and available runtimes.
         process:
           $ref: '#/components/schemas/ProcessStats'
+          description: Resource usage of the agent process.
         wake:
           $ref: '#/components/schemas/WakeStatus'
+          description: 'How the agent is notified of new work: by event stream, long
+            polling or heartbeat responses.'
         allow_signed:
           type: boolean
-          description: Whether the node may use signed mode.
+          description: Whether the node may authenticate with HTTP message signatures
+            instead of mutual TLS ("signed mode"), as it must behind a TLS-intercepting
+            proxy.
         proxy:
           $ref: '#/components/schemas/Proxy'
           description: TLS-intercepting proxy in use. Omitted if the node uses mutual
@@ -6340,11 +6355,13 @@ components:
           description: Latest health report. Omitted once it has expired.
         metrics:
           $ref: '#/components/schemas/Sample'
+          description: Latest sample of the machine's resource usage.
         conditions:
           type: array
           items:
             $ref: '#/components/schemas/Condition'
-          description: Set for active nodes only.
+          description: Status checks, such as whether Docker is available. Set for
+            active nodes only.
         duplicate_agent:
           $ref: '#/components/schemas/DuplicateAgent'
           description: Set while a second agent is using the node's identity.
@@ -6785,8 +6802,9 @@ components:
           type: integer
           minimum: 0
           maximum: 3
-          description: Maximum tier. It can lower, but never raise, the tier set at
-            install time.
+          description: 'Highest privilege level that the server has on the node: 0
+            (read-only) to 3 (full control). It can lower, but never raise, the level
+            chosen when the node joined.'
         log_level:
           $ref: '#/components/schemas/LogLevel'
           description: 'Agent log level. Default: info.'
@@ -6813,8 +6831,9 @@ components:
           type: integer
           minimum: 0
           maximum: 3
-          description: Maximum tier. It can lower, but never raise, the tier set at
-            install time.
+          description: 'Highest privilege level that the server has on the node: 0
+            (read-only) to 3 (full control). It can lower, but never raise, the level
+            chosen when the node joined.'
         log_level:
           $ref: '#/components/schemas/LogLevel'
           description: 'Agent log level. Default: info.'
@@ -7289,7 +7308,7 @@ components:
         seq:
           type: integer
           format: int64
-          description: Sequence number of the command's envelope. Increases per node.
+          description: Sequence number of the command. Increases per node.
         batch_id:
           type: string
           description: ID of the batch that created the command, if any.
@@ -7423,8 +7442,9 @@ components:
           type: integer
           minimum: 0
           maximum: 3
-          description: Maximum tier. It can lower, but never raise, the tier set at
-            install time.
+          description: 'Highest privilege level that the server has on the node: 0
+            (read-only) to 3 (full control). It can lower, but never raise, the level
+            chosen when the node joined.'
         log_level:
           $ref: '#/components/schemas/LogLevel'
           description: 'Agent log level. Default: info.'
@@ -7521,7 +7541,7 @@ components:
           description: Advertised URL of the agent listener.
         ca_sha256:
           type: string
-          description: CA pin, in hex.
+          description: SHA-256 fingerprint of the cluster CA, in hex.
         nodes:
           type: object
           propertyNames:
@@ -7533,7 +7553,8 @@ components:
           type: object
           additionalProperties:
             type: integer
-          description: Number of online nodes by nudge transport.
+          description: 'Number of online nodes by how they are notified of new work:
+            stream, long_poll or interval.'
         awaiting_approval:
           type: integer
           description: Number of nodes awaiting approval.
@@ -7546,7 +7567,7 @@ components:
           description: Number of current deployments by state.
         orphans:
           type: integer
-          description: Number of orphaned instances.
+          description: Number of instances that have no deployment record.
         commands:
           type: object
           propertyNames:
@@ -7589,8 +7610,8 @@ components:
         generation:
           type: integer
           format: int64
-          description: Increases whenever the trusted keys change. Equal to the trust
-            cursor.
+          description: Increases whenever the trusted keys change. Agents receive
+            it as `cursors.trust`.
         cas:
           type: array
           items:
@@ -7607,7 +7628,7 @@ components:
           items:
             type: string
             contentEncoding: base64
-          description: X25519 public keys (32 bytes each) for sealing data to the
+          description: X25519 public keys (32 bytes each) for encrypting data to the
             server, current key first.
         cross_certificates:
           type: array
@@ -7622,14 +7643,15 @@ components:
           type: string
           format: date-time
     WakeStatus:
-      description: WakeStatus describes how an agent receives nudges.
+      description: WakeStatus describes how an agent is notified of new work.
       type: object
       required:
         - transport
       properties:
         transport:
           type: string
-          description: One of stream, long_poll or interval.
+          description: One of stream (server-sent events), long_poll, or interval
+            (heartbeat responses only).
         reason:
           type: string
           description: Human-readable reason for falling back from a preferred transport.

@@ -120,9 +120,10 @@ func LookupOffline(dir localapi.PublicDir, req Request, localTime time.Time) Res
 	return res
 }
 
-// RemoveSnapshot deletes the snapshot so that offline lookups deny all logins.
+// RemoveCachedGrants deletes the on-disk copy of the SSH grants, so that lookups
+// made while the agent is not running deny all logins.
 // Call it when the machine leaves, is revoked, or joins as a new node.
-func RemoveSnapshot(dir localapi.PublicDir) error {
+func RemoveCachedGrants(dir localapi.PublicDir) error {
 	if err := dir.Remove(snapshotFile); err != nil {
 		return fmt.Errorf("remove access list: %w", err)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// checkTransports tests the wake transports and the request size limit concurrently.
+// checkTransports tests the notification transports and the request size limit concurrently.
 func (c *checker) checkTransports(ctx context.Context, l *link.Link) {
 	var wg sync.WaitGroup
 	wg.Go(func() { c.checkStream(ctx, l, "stream", false) })

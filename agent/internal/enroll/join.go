@@ -156,7 +156,7 @@ func (j *joiner) join(ctx context.Context) (*state.Identity, error) {
 		id.ApprovalCode = key.Code
 	}
 	// Any existing SSH access list belongs to a previous identity.
-	return id, errors.Join(j.dir.CompleteJoin(id), access.RemoveSnapshot(localapi.PublicDirFor(j.cfg.StateDir)))
+	return id, errors.Join(j.dir.CompleteJoin(id), access.RemoveCachedGrants(localapi.PublicDirFor(j.cfg.StateDir)))
 }
 
 // send retries the request until it succeeds, fails permanently, or ctx is done.

@@ -41,7 +41,7 @@ func Leave(ctx context.Context, cfg Config, force bool) (name string, err error)
 	if err != nil && !errors.Is(err, api.NodeRevoked) {
 		return "", err
 	}
-	return id.Name, errors.Join(dir.Reset(), access.RemoveSnapshot(localapi.PublicDirFor(cfg.StateDir)))
+	return id.Name, errors.Join(dir.Reset(), access.RemoveCachedGrants(localapi.PublicDirFor(cfg.StateDir)))
 }
 
 // resetRevoked clears the state of a node that the server has already revoked.

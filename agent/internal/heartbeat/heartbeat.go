@@ -139,7 +139,7 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 	req.Process = hostinfo.ProcessStats()
 	req.Wake = new(s.cfg.Status.Transport())
 	req.Proxy = s.cfg.Link.InterceptingProxy()
-	req.ClockSkewS = s.cfg.Link.Skew()
+	req.ClockSkewS = s.cfg.Link.SkewSeconds()
 	req.Applied = &api.Applied{Commands: highest}
 	req.ConfigDigest = s.cfg.Node.Cached().Config.Digest
 	for _, e := range unsent[:min(len(unsent), maxUnackedResults)] {

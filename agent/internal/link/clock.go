@@ -44,9 +44,9 @@ func (l *Link) SyncClock(server, sent time.Time) time.Duration {
 	return l.offset
 }
 
-// Skew returns the number of seconds that the local clock is ahead of the
+// SkewSeconds returns the number of seconds that the local clock is ahead of the
 // server's, or nil if that is not yet known.
-func (l *Link) Skew() *int64 {
+func (l *Link) SkewSeconds() *int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.offsetKnown {

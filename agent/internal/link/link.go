@@ -114,7 +114,7 @@ func (l *Link) Reconnect() {
 }
 
 // signedMode wraps rt for use through a TLS-intercepting proxy. Without a
-// certificate it seals the join request; with one it signs every request.
+// certificate it encrypts the join request; with one it signs every request.
 func (l *Link) signedMode(rt http.RoundTripper, certificate *tls.Certificate, pins []seal.Pin) http.RoundTripper {
 	if certificate == nil {
 		return sealingTransport{rt, l, pins[0]}

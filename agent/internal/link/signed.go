@@ -151,7 +151,7 @@ type sealingTransport struct {
 	pin  seal.Pin
 }
 
-// RoundTrip fetches the sealing key on every attempt, because it may have been
+// RoundTrip fetches the server's key on every attempt, because it may have been
 // rotated.
 func (s sealingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	trusted, doc, err := s.fetchTrust(r.Context())

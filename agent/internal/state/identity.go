@@ -49,7 +49,7 @@ type NetworkSettings struct {
 	NoProxy         string `json:"no_proxy,omitempty"`
 	CredentialsFile string `json:"credentials_file,omitempty"`
 	ProxyCA         string `json:"proxy_ca,omitempty"`  // path, or "system"
-	Transport       string `json:"transport,omitempty"` // forced wake transport
+	Transport       string `json:"transport,omitempty"` // forces how the agent is notified of new work
 }
 
 // validate parses the identity and verifies that its key, certificate and CAs

@@ -44,14 +44,14 @@ func NewTracker(dir *state.Dir, l *link.Link, log *slog.Logger) *Tracker {
 	return &Tracker{dir: dir, link: l, log: log}
 }
 
-// Transport returns the current wake transport.
+// Transport returns how the agent is currently notified of new work.
 func (t *Tracker) Transport() api.WakeStatus {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.transport
 }
 
-// SetTransport records the wake transport and why a better one is not in use.
+// SetTransport records the notification transport and why a better one is not in use.
 func (t *Tracker) SetTransport(transport, reason string) {
 	now := t.link.Now().UTC()
 	t.mu.Lock()
@@ -101,7 +101,7 @@ func (t *Tracker) writeStatus(failure error) {
 		Transport:       transport.Transport,
 		TransportReason: transport.Reason,
 		TransportSince:  transport.Since,
-		ClockSkewS:      t.link.Skew(),
+		ClockSkewS:      t.link.SkewSeconds(),
 		ProxyRoute:      t.link.ProxyRoute(),
 		Proxy:           t.link.InterceptingProxy(),
 		Runtimes:        t.Runtimes().Health,

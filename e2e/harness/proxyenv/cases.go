@@ -15,7 +15,7 @@ import (
 
 // Expectation describes how an agent should behave behind a proxy.
 type Expectation struct {
-	// Transport is the wake transport that the node should use. It is empty if
+	// Transport is how the agent should be notified of new work. It is empty if
 	// the agent cannot reach the server.
 	Transport string
 	// Message is a substring of the transport fallback reason or of the error.

@@ -99,7 +99,7 @@ func (env *Env) CheckRoute(t *testing.T, route Route) (node string) {
 	wait.For(t, "the node", func() error {
 		n, err := cluster.Call(env.Cluster, api.GetNode, api.NodeRequest{Node: token.NodeID})
 		if err == nil && (n.Presence != api.Online || !route.Want.matches(n.Wake)) {
-			err = fmt.Errorf("node is %s with wake status %+v", n.Presence, n.Wake)
+			err = fmt.Errorf("node is %s with notification transport %+v", n.Presence, n.Wake)
 		}
 		return err
 	})
@@ -149,7 +149,7 @@ func (env *Env) checkStaysOnline(t *testing.T, node string, expect Expectation, 
 		env.WaitForCommand(t, env.SendCommand(node))
 		n := cluster.Must(env.Cluster, api.GetNode, api.NodeRequest{Node: node})
 		if !expect.matches(n.Wake) {
-			t.Errorf("wake status = %+v, want %+v", n.Wake, expect)
+			t.Errorf("notification transport = %+v, want %+v", n.Wake, expect)
 		}
 	}
 	if n := env.OfflineCount(node); n > 0 {

@@ -35,13 +35,14 @@ func (sc *Cluster) ExpectLifecycleEvents(id string) {
 	}
 }
 
-// ExpectTransport verifies the node's wake transport and that its fallback
-// reason contains reason. If reason is empty, the node must report none.
+// ExpectTransport verifies how the agent is notified of new work, and that its
+// reason for falling back to that transport contains reason. If reason is
+// empty, the node must report none.
 func (sc *Cluster) ExpectTransport(node, when, transport, reason string) api.WakeStatus {
 	sc.T.Helper()
 	n := sc.Node(node)
 	if n.Wake == nil {
-		sc.T.Fatalf("%s: node has no wake status", when)
+		sc.T.Fatalf("%s: agent has not reported how it is notified of new work", when)
 	}
 	if n.Wake.Transport != transport || !strings.Contains(n.Wake.Reason, reason) ||
 		reason == "" && n.Wake.Reason != "" || n.Wake.Since == nil {
@@ -55,9 +56,11 @@ func (sc *Cluster) ExpectTransport(node, when, transport, reason string) api.Wak
 // configuration.
 func (sc *Cluster) ExpectConfigApplied(node string) {
 	sc.T.Helper()
-	for _, c := range sc.Node(node).Conditions {
-		if c.Type == api.ConditionConfig && c.Reason != "Echoed" {
-			sc.T.Errorf("config condition = %+v, want the config confirmed by the agent", c)
+	conditions := sc.Node(node).Conditions
+	for _, c := range conditions {
+		if c.Type == api.ConditionConfig && c.Reason == "Applied" {
+			return
 		}
 	}
+	sc.T.Errorf("conditions = %+v, want %s with reason Applied", conditions, api.ConditionConfig)
 }

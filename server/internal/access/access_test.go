@@ -34,7 +34,7 @@ func newKey(t testing.TB, owner string) string {
 func grant(t testing.TB, f *servertest.Fleet, req api.CreateGrantRequest) api.Grant {
 	t.Helper()
 	if req.Key == "" {
-		req.Key = newKey(t, "somebody")
+		req.Key = newKey(t, "test-key")
 	}
 	if err := req.Validate(); err != nil {
 		t.Fatal(err)
@@ -312,7 +312,7 @@ func TestRecordUses(t *testing.T) {
 		}
 		want := api.GrantUse{
 			ID: log.Items[0].ID, At: at, GrantID: g.ID, User: "deploy",
-			Fingerprint: g.Fingerprint, Comment: "somebody", NodeID: web.ID, Node: "web",
+			Fingerprint: g.Fingerprint, Comment: "test-key", NodeID: web.ID, Node: "web",
 		}
 		if !reflect.DeepEqual(log.Items[0], want) {
 			t.Errorf("got %+v, want %+v", log.Items[0], want)

@@ -36,7 +36,7 @@ type Target struct {
 // RestoreResult describes a completed restore.
 type RestoreResult struct {
 	Manifest       Manifest  `json:"backup"`
-	Timeline       string    `json:"timeline"`
+	Timeline       string    `json:"timeline"`                  // ID of the database history that starts at this restore
 	PreviousDir    string    `json:"previous_dir,omitempty"`    // holds the replaced files
 	PreviousSchema string    `json:"previous_schema,omitempty"` // holds the replaced PostgreSQL tables
 	Keys           KeyStatus `json:"keys,omitempty"`            // set if the CA was rotated after the backup

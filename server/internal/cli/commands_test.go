@@ -120,7 +120,7 @@ func TestNodes(t *testing.T) {
 		"another machine is using this identity from 10.0.0.7\n"
 	if code != 0 || errOut != "" || strings.Count(out, ":  ") != 23 || !strings.Contains(out, wantDuplicate) ||
 		!strings.Contains(out, "memory:               -\n") ||
-		!strings.Contains(out, "tier:                 not restricted at install time\n") {
+		!strings.Contains(out, "tier:                 not restricted at join time\n") {
 		t.Errorf("node with unknown values: exit %d, unexpected output:\n%s%s", code, out, errOut)
 	}
 	code, out, errOut = f.run("node show web-9")

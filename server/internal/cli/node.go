@@ -240,7 +240,7 @@ func platform(n api.Node) string {
 
 func formatTier(t *int) string {
 	if t == nil {
-		return "not restricted at install time"
+		return "not restricted at join time"
 	}
 	switch api.Tier(*t) {
 	case api.TierObserve:

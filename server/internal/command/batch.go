@@ -188,8 +188,8 @@ func (s *Service) stepBatch(tx *store.Tx, id string) (more bool, err error) {
 	})
 }
 
-// setBatchState stores the state, records an event and wakes the batch's
-// waiters.
+// setBatchState stores the state, records an event and notifies the batch's
+// subscribers.
 func (s *Service) setBatchState(tx *store.Tx, b api.Batch, to api.BatchState) error {
 	endedAt := int64(0)
 	if to.Terminal() {

@@ -136,8 +136,8 @@ func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (
 func (s *Service) waitWhile(
 	ctx context.Context, wait time.Duration, topics []string, check func(*store.Tx) (open bool, err error),
 ) error {
-	waiter := s.hub.Wait(topics...)
-	defer waiter.Done()
+	sub := s.hub.Subscribe(topics...)
+	defer sub.Unsubscribe()
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
 	readCtx := context.WithoutCancel(ctx) // the final check runs even if the client has disconnected
@@ -155,7 +155,7 @@ func (s *Service) waitWhile(
 			waiting = false
 		case <-ctx.Done():
 			waiting = false
-		case _, waiting = <-waiter.C(): // closed at shutdown
+		case _, waiting = <-sub.C(): // closed at shutdown
 		}
 	}
 }
@@ -187,6 +187,8 @@ const agentResultRetention = 7 * 24 * time.Hour
 // MissingResults returns the IDs of the commands whose results the agent should
 // send: up to 50 acked commands, oldest first.
 //
+// The hello argument reports whether the heartbeat included an [api.Hello], as
+// the first one from an agent process does.
 // If hello is true, it adds up to 50 commands that predate a recent server
 // restore and have no result, since the restore may have discarded it.
 func MissingResults(tx *store.Tx, nodeID string, hello bool) ([]string, error) {

@@ -20,7 +20,7 @@ type transitionData struct {
 
 // transition performs every command state change. It checks the change against
 // [api.State.CanTransitionTo], applies it with a compare-and-swap, records an
-// event, and updates the observer and the batch, all in tx. Waiters are woken
+// event, and updates the observer and the batch, all in tx. Subscribers are notified
 // after the commit.
 func (s *Service) transition(tx *store.Tx, c Command, to api.State, data transitionData) error {
 	if !c.State.CanTransitionTo(to) {
@@ -158,7 +158,7 @@ func (s *Service) SessionReplaced(tx *store.Tx, nodeID string, next api.AgentSes
 // before the ack may still arrive.
 const heartbeatReorderWindow = 15 * time.Second
 
-// JournalReverted reports whether the journal with the given epoch, which now
+// JournalReverted reports whether the journal with the given ID (epoch), which now
 // ends at journalSeq, previously acked a later command.
 //
 // Acks from before the last detected rollback are ignored unless the command is

@@ -79,7 +79,7 @@ func (s *serverFixture) checkNodeSecrets(ctx context.Context, n *node) error {
 		return err
 	}
 	_, err = client.Call(ctx, keyless.Client, api.GetSecrets, api.DocumentRequest{})
-	return expectCode("fetching secrets without an encryption key", err, api.CannotSeal)
+	return expectCode("fetching secrets without an encryption key", err, api.NoEncryptionKey)
 }
 
 // createApp creates an app placed on n, without deploying it.

@@ -64,13 +64,13 @@ func TestNodeAwaitsApproval(t *testing.T) {
 		}
 
 		f.Clock.Advance(3 * 24 * time.Hour)
-		waiter := f.Hub.Wait(a.ID)
-		defer waiter.Done()
+		sub := f.Hub.Subscribe(a.ID)
+		defer sub.Unsubscribe()
 		if n, err = a.Approve(t); err != nil || n.Status != api.StatusActive || n.ApprovalAttemptsLeft != nil {
 			t.Errorf("Approve() = %+v, %v; want an active node", n, err)
 		}
 		select {
-		case <-waiter.C():
+		case <-sub.C():
 		default:
 			t.Error("approval did not nudge the node")
 		}

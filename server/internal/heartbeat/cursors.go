@@ -18,8 +18,8 @@ import (
 // See PROTOCOL.md, "Long polling".
 func (s *Service) Cursors(ctx context.Context, req api.CursorsRequest) (res api.CursorsResponse, err error) {
 	nodeID := auth.CallerFrom(ctx).Node
-	waiter := s.hub.Wait(nodeID)
-	defer waiter.Done()
+	sub := s.hub.Subscribe(nodeID)
+	defer sub.Unsubscribe()
 	timeout := time.NewTimer(time.Duration(req.WaitS) * time.Second)
 	defer timeout.Stop()
 	for {
@@ -32,7 +32,7 @@ func (s *Service) Cursors(ctx context.Context, req api.CursorsRequest) (res api.
 			return res, nil
 		case <-ctx.Done():
 			return res, ctx.Err()
-		case _, ok := <-waiter.C():
+		case _, ok := <-sub.C():
 			if !ok {
 				return res, nil // the server is shutting down
 			}

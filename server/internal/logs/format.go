@@ -29,8 +29,9 @@ func negotiateFormat(accept string) format {
 	return format{"text/plain; charset=utf-8", "", writeText}
 }
 
-// writeText writes a line as plain text without terminal control sequences,
-// prefixed with its node if multiNode is set.
+// writeText writes a line as plain text without terminal control sequences. App
+// output is prefixed with its node's name if multiNode is set. Notices from
+// Beckon itself are always prefixed with "beckon: ".
 func writeText(w io.Writer, l api.AppLogLine, multiNode bool) error {
 	text := "beckon: " + l.Note
 	switch {

@@ -64,7 +64,7 @@ func PruneKeys(tx *store.Tx, caller auth.Caller) error {
 // hash of the identity key that the agent is using, which may not be its newest;
 // an empty keyHash selects the newest.
 //
-// It returns [api.CannotSeal] if the node has no encryption key, and
+// It returns [api.NoEncryptionKey] if the node has no encryption key, and
 // [api.Unavailable] if keyHash is unknown, as can happen between a server
 // restore and the node's next certificate renewal.
 func EncryptionKey(tx *store.Tx, id, keyHash string) (*ecdh.PublicKey, error) {
@@ -77,7 +77,7 @@ func EncryptionKey(tx *store.Tx, id, keyHash string) (*ecdh.PublicKey, error) {
 		return nil, api.Errorf(api.Unavailable,
 			"the current key of node %s is unknown to the server until the node renews its certificate", id)
 	case errors.Is(err, sql.ErrNoRows) || err == nil && encoded == "":
-		return nil, api.Errorf(api.CannotSeal, "node %s has no encryption key and cannot receive secrets", id)
+		return nil, api.Errorf(api.NoEncryptionKey, "node %s has no encryption key and cannot receive secrets", id)
 	case err != nil:
 		return nil, fmt.Errorf("read node encryption key: %w", err)
 	}

@@ -3,6 +3,7 @@ package nodeconfig_test
 import (
 	"encoding/json"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -179,12 +180,15 @@ func TestConfigInForce(t *testing.T) {
 	a.Heartbeat(t, api.HeartbeatRequest{})
 	check("before hello", "Unknown", "NotReported")
 	a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{OS: "linux"}})
-	check("agent without the capability", "Unknown", "AgentDoesNotEcho")
+	check("agent without the capability", "Unknown", "NotReported")
+	if c := servertest.Condition(t, f.Node(t, a.ID), api.ConditionConfig); !strings.Contains(c.Message, "upgrade") {
+		t.Errorf("agent without the capability: message = %q, want advice to upgrade", c.Message)
+	}
 	a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{Capabilities: []string{api.CapabilityConfigDigest}}})
-	check("before fetching the config", "False", "NotEchoed")
+	check("before fetching the config", "False", "NotApplied")
 	c, _ := fetchConfig(t, a, 0)
 	a.Heartbeat(t, api.HeartbeatRequest{ConfigDigest: c.Digest})
-	check("config applied", "True", "Echoed")
+	check("config applied", "True", "Applied")
 	since := f.Clock.Now()
 	f.Clock.Advance(api.HeartbeatInterval)
 	a.Heartbeat(t, api.HeartbeatRequest{ConfigDigest: c.Digest})
@@ -194,7 +198,7 @@ func TestConfigInForce(t *testing.T) {
 	if err := putNodeSettings(t, a, api.Settings{Tier: new(1)}); err != nil {
 		t.Fatal(err)
 	}
-	check("settings changed", "False", "NotEchoed")
+	check("settings changed", "False", "NotApplied")
 	f.Clock.Advance(servertest.OfflineAfter)
 	check("offline", "Unknown", "NotConnected")
 }

@@ -16,7 +16,7 @@ type Hub struct {
 	Streams *Streams
 
 	mu     sync.Mutex
-	topics map[string]map[*Waiter]struct{}
+	topics map[string]map[*Subscription]struct{}
 	closed bool
 }
 
@@ -24,8 +24,8 @@ type Hub struct {
 // indefinitely if it is 0. The caller must run [Streams.Run].
 func NewHub(streamMaxAge time.Duration) *Hub { return &Hub{Streams: newStreams(streamMaxAge)} }
 
-// A Waiter is a subscription to one or more topics.
-type Waiter struct {
+// A Subscription receives the nudges for one or more topics.
+type Subscription struct {
 	hub    *Hub
 	topics []string
 	c      chan struct{}
@@ -33,53 +33,54 @@ type Waiter struct {
 
 // C returns the channel on which nudges arrive. Pending nudges are coalesced.
 // The channel is closed when the hub closes.
-func (w *Waiter) C() <-chan struct{} { return w.c }
+func (sub *Subscription) C() <-chan struct{} { return sub.c }
 
-// Wait subscribes to topics. To avoid missing a change, read the state after
-// calling Wait. Call [Waiter.Done] when finished.
-func (h *Hub) Wait(topics ...string) *Waiter {
-	w := &Waiter{hub: h, topics: topics, c: make(chan struct{}, 1)}
+// Subscribe returns a subscription to topics. To avoid missing a change, read
+// the state after subscribing. Call [Subscription.Unsubscribe] when finished.
+func (h *Hub) Subscribe(topics ...string) *Subscription {
+	sub := &Subscription{hub: h, topics: topics, c: make(chan struct{}, 1)}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed {
-		close(w.c)
-		return w
+		close(sub.c)
+		return sub
 	}
 	if h.topics == nil {
-		h.topics = map[string]map[*Waiter]struct{}{}
+		h.topics = map[string]map[*Subscription]struct{}{}
 	}
 	for _, topic := range topics {
 		if h.topics[topic] == nil {
-			h.topics[topic] = map[*Waiter]struct{}{}
+			h.topics[topic] = map[*Subscription]struct{}{}
 		}
-		h.topics[topic][w] = struct{}{}
+		h.topics[topic][sub] = struct{}{}
 	}
-	return w
+	return sub
 }
 
-// Done cancels the subscription.
-func (w *Waiter) Done() {
-	w.hub.mu.Lock()
-	defer w.hub.mu.Unlock()
-	w.hub.removeLocked(w)
+// Unsubscribe cancels the subscription.
+func (sub *Subscription) Unsubscribe() {
+	sub.hub.mu.Lock()
+	defer sub.hub.mu.Unlock()
+	sub.hub.removeLocked(sub)
 }
 
-func (h *Hub) removeLocked(w *Waiter) {
-	for _, topic := range w.topics {
-		delete(h.topics[topic], w)
+func (h *Hub) removeLocked(sub *Subscription) {
+	for _, topic := range sub.topics {
+		delete(h.topics[topic], sub)
 		if len(h.topics[topic]) == 0 {
 			delete(h.topics, topic)
 		}
 	}
 }
 
-// Nudge wakes the topic's waiters. If topic is a node ID, it also sends the
-// latest cursors on the node's stream. It never blocks on a receiver.
+// Nudge notifies the topic's subscribers. If topic is a node ID, it also sends
+// the latest resource versions (cursors) on the node's event stream. It never
+// blocks on a receiver.
 func (h *Hub) Nudge(topic string) {
 	h.mu.Lock()
-	for w := range h.topics[topic] {
+	for sub := range h.topics[topic] {
 		select {
-		case w.c <- struct{}{}:
+		case sub.c <- struct{}{}:
 		default: // a nudge is already pending
 		}
 	}
@@ -87,23 +88,24 @@ func (h *Hub) Nudge(topic string) {
 	h.Streams.Nudge(topic)
 }
 
-// Revoke wakes the node's waiters and closes its stream.
+// Revoke notifies the node's subscribers and closes its event stream.
 func (h *Hub) Revoke(node string) {
 	h.Nudge(node)
 	h.Streams.Revoke(node)
 }
 
-// Close closes the channels of all current and future waiters, for shutdown.
+// Close closes the channels of all current and future subscriptions, for
+// shutdown.
 func (h *Hub) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = true
-	seen := map[*Waiter]bool{}
-	for _, waiters := range h.topics {
-		for w := range waiters {
-			if !seen[w] {
-				seen[w] = true
-				close(w.c)
+	seen := map[*Subscription]bool{}
+	for _, subs := range h.topics {
+		for sub := range subs {
+			if !seen[sub] {
+				seen[sub] = true
+				close(sub.c)
 			}
 		}
 	}

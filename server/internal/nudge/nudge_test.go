@@ -8,9 +8,9 @@ import (
 )
 
 // tryReceive does a non-blocking receive on w's channel.
-func tryReceive(w *nudge.Waiter) (woken, open bool) {
+func tryReceive(sub *nudge.Subscription) (notified, open bool) {
 	select {
-	case _, open := <-w.C():
+	case _, open := <-sub.C():
 		return true, open
 	default:
 		return false, true
@@ -19,53 +19,53 @@ func tryReceive(w *nudge.Waiter) (woken, open bool) {
 
 func TestNudge(t *testing.T) {
 	h := nudge.NewHub(0)
-	a, both, b := h.Wait("a"), h.Wait("a", "b"), h.Wait("b")
+	a, both, b := h.Subscribe("a"), h.Subscribe("a", "b"), h.Subscribe("b")
 	for range 3 {
 		h.Nudge("a")
 	}
 	h.Nudge("unwatched")
 	for name, c := range map[string]struct {
-		w    *nudge.Waiter
+		sub  *nudge.Subscription
 		want bool
 	}{"a": {a, true}, "both": {both, true}, "b": {b, false}} {
-		if woken, open := tryReceive(c.w); woken != c.want || !open {
-			t.Errorf("%s: woken = %v, open = %v; want %v, true", name, woken, open, c.want)
+		if notified, open := tryReceive(c.sub); notified != c.want || !open {
+			t.Errorf("%s: notified = %v, open = %v; want %v, true", name, notified, open, c.want)
 		}
-		if woken, _ := tryReceive(c.w); woken {
+		if notified, _ := tryReceive(c.sub); notified {
 			t.Errorf("%s: nudges were not coalesced", name)
 		}
 	}
-	both.Done()
+	both.Unsubscribe()
 	h.Nudge("b")
-	if woken, _ := tryReceive(both); woken {
-		t.Error("waiter was woken after Done")
+	if notified, _ := tryReceive(both); notified {
+		t.Error("subscriber was notified after Unsubscribe")
 	}
-	if woken, _ := tryReceive(b); !woken {
-		t.Error("Done unsubscribed a different waiter")
+	if notified, _ := tryReceive(b); !notified {
+		t.Error("Unsubscribe removed a different subscriber")
 	}
 }
 
-func TestNudgeBeforeWaitIsDropped(t *testing.T) {
+func TestNudgeBeforeSubscribeIsDropped(t *testing.T) {
 	h := nudge.NewHub(0)
 	h.Nudge("a")
-	if woken, _ := tryReceive(h.Wait("a")); woken {
-		t.Error("waiter received a nudge sent before Wait")
+	if notified, _ := tryReceive(h.Subscribe("a")); notified {
+		t.Error("subscriber received a nudge sent before Subscribe")
 	}
 }
 
-func TestCloseClosesAllWaiters(t *testing.T) {
+func TestCloseClosesAllSubscriptions(t *testing.T) {
 	h := nudge.NewHub(0)
-	a, both := h.Wait("a"), h.Wait("a", "b")
+	a, both := h.Subscribe("a"), h.Subscribe("a", "b")
 	h.Close()
 	h.Nudge("a") // must not send on a closed channel
-	late := h.Wait("a")
-	for name, w := range map[string]*nudge.Waiter{"a": a, "both": both, "late": late} {
+	late := h.Subscribe("a")
+	for name, sub := range map[string]*nudge.Subscription{"a": a, "both": both, "late": late} {
 		for range 2 {
-			if woken, open := tryReceive(w); !woken || open {
-				t.Errorf("%s: woken = %v, open = %v; want true, false", name, woken, open)
+			if notified, open := tryReceive(sub); !notified || open {
+				t.Errorf("%s: notified = %v, open = %v; want true, false", name, notified, open)
 			}
 		}
-		w.Done()
+		sub.Unsubscribe()
 	}
 }
 
@@ -75,20 +75,20 @@ func TestHubConcurrentUse(t *testing.T) {
 	for range 8 {
 		wg.Go(func() {
 			for range 200 {
-				w := h.Wait("a", "b")
+				sub := h.Subscribe("a", "b")
 				h.Nudge("b")
-				<-w.C()
-				w.Done()
+				<-sub.C()
+				sub.Unsubscribe()
 			}
 		})
 	}
 	wg.Wait()
 	for range 8 {
-		w := h.Wait("a")
+		sub := h.Subscribe("a")
 		wg.Go(func() {
-			for range w.C() {
+			for range sub.C() {
 			}
-			w.Done()
+			sub.Unsubscribe()
 		})
 	}
 	h.Nudge("a")

@@ -119,15 +119,15 @@ func configInForce(in conditionInput) api.Condition {
 		c.Since = in.LastSeenAt
 		return c
 	case in.desiredDigest == "":
-		return condition(api.ConditionFalse, "NotEchoed", "the config has not been sent to the agent yet")
+		return condition(api.ConditionFalse, "NotApplied", "the config has not been sent to the agent yet")
 	case in.reportedDigest == in.desiredDigest:
-		return condition(api.ConditionTrue, "Echoed", "")
+		return condition(api.ConditionTrue, "Applied", "")
 	case in.reportedDigest != "",
 		in.Hello != nil && slices.Contains(in.Hello.Capabilities, api.CapabilityConfigDigest):
-		return condition(api.ConditionFalse, "NotEchoed",
+		return condition(api.ConditionFalse, "NotApplied",
 			"the agent has not applied the latest config; if this persists, check the node's events")
 	case in.Hello != nil:
-		return condition(api.ConditionUnknown, "AgentDoesNotEcho",
+		return condition(api.ConditionUnknown, "NotReported",
 			"the agent does not report which config it has applied; upgrade the agent")
 	}
 	return notReported(in)

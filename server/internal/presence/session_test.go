@@ -33,7 +33,7 @@ func TestOutOfOrderHeartbeatOnlyUpdatesLastSeen(t *testing.T) {
 	}
 }
 
-// Wake status is held for every node and used in metrics, so it must be
+// The notification transport is held for every node and used in metrics, so it must be
 // bounded.
 func TestWakeStatusIsSanitized(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))

@@ -49,7 +49,7 @@ func ack(t *testing.T, a *servertest.Agent, commandID string) (values []map[stri
 	if len(res.Sealed) == 0 {
 		return nil
 	}
-	for _, item := range open(t, a, seal.CommandInfo(a.ID, commandID), res.Sealed).Sets {
+	for _, item := range decryptSecrets(t, a, seal.CommandInfo(a.ID, commandID), res.Sealed).Sets {
 		values = append(values, item.Values)
 	}
 	return values
@@ -148,7 +148,7 @@ func TestDeployWithSecretsRequiresEncryptionKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := f.Apps.Deploy(t.Context(), api.ChangeAppRequest{App: "shop"})
-	servertest.WantCode(t, "a deploy", err, api.CannotSeal)
+	servertest.WantCode(t, "a deploy", err, api.NoEncryptionKey)
 	if err := putShop(t, f, "keyless"); err != nil {
 		t.Fatal(err)
 	}

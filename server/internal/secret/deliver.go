@@ -15,7 +15,7 @@ import (
 )
 
 // Fetch handles [api.GetSecrets]. It returns a signed [api.SecretsDocument]
-// with the calling node's sets sealed to its key. An inactive node gets no
+// with the calling node's sets encrypted to its key. An inactive node gets no
 // sets.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
 	caller := auth.CallerFrom(ctx)
@@ -50,9 +50,9 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	return s.authority.Signer().Sign(seal.TagSecrets, caller.Node, seq, data), nil
 }
 
-// SealForCommand seals the named sets to the calling node for one command and
+// SealForCommand encrypts the named sets to the calling node for one command and
 // returns their versions by name. It returns the errors of [Service.CheckSets],
-// or [api.CannotSeal] if the node has no encryption key.
+// or [api.NoEncryptionKey] if the node has no encryption key.
 func (s *Service) SealForCommand(
 	tx *store.Tx, caller auth.Caller, commandID string, names []string,
 ) (sealed []byte, versions map[string]int64, err error) {

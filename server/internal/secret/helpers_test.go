@@ -28,13 +28,13 @@ func fetch(t *testing.T, a *servertest.Agent, after int64) (sets map[string]api.
 	var d api.SecretsDocument
 	a.OpenEnvelope(t, seal.TagSecrets, e, &d)
 	sets = map[string]api.SecretSet{}
-	for _, item := range open(t, a, seal.DocumentInfo(seal.TagSecrets, a.ID, e.Seq), d.Sealed).Sets {
+	for _, item := range decryptSecrets(t, a, seal.DocumentInfo(seal.TagSecrets, a.ID, e.Seq), d.Sealed).Sets {
 		sets[item.Name] = item
 	}
 	return sets, d.Cursor, e.Seq
 }
 
-func open(t *testing.T, a *servertest.Agent, info seal.Info, sealed []byte) (all api.SecretSets) {
+func decryptSecrets(t *testing.T, a *servertest.Agent, info seal.Info, sealed []byte) (all api.SecretSets) {
 	t.Helper()
 	data, err := seal.Open(seal.SealingKey(a.Key), info, sealed)
 	if err != nil {

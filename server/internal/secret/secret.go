@@ -1,5 +1,5 @@
 // Package secret manages secret sets. Values are encrypted in the database and
-// sealed to each node that receives them. See PROTOCOL.md, "Secrets".
+// encrypted to each node that receives them. See PROTOCOL.md, "Secrets".
 package secret
 
 import (

@@ -31,9 +31,9 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 			nudges := map[*servertest.Agent]<-chan struct{}{}
 			for _, a := range all {
 				before[a] = cursor(t, a)
-				w := f.Hub.Wait(a.ID)
-				defer w.Done()
-				nudges[a] = w.C()
+				sub := f.Hub.Subscribe(a.ID)
+				defer sub.Unsubscribe()
+				nudges[a] = sub.C()
 			}
 			fn()
 			for _, a := range all {
@@ -149,9 +149,9 @@ func TestRevokedAndKeylessNodesGetNoSecrets(t *testing.T) {
 			t.Errorf("sets for a new node with the same name = %v, want none", sets)
 		}
 		_, err := f.Secrets.Fetch(keyless.Context(t.Context()), api.DocumentRequest{})
-		servertest.WantCode(t, "node without an encryption key", err, api.CannotSeal)
+		servertest.WantCode(t, "node without an encryption key", err, api.NoEncryptionKey)
 		for name, code := range map[string]api.Code{
-			"keyless": api.CannotSeal, revoked.ID: api.NodeInactive, "nobody": api.NotFound,
+			"keyless": api.NoEncryptionKey, revoked.ID: api.NodeInactive, "nobody": api.NotFound,
 		} {
 			_, err := f.Secrets.Set(t.Context(), api.SetSecretRequest{
 				Secret: "x", NodeSelector: &api.NodeSelector{Nodes: []string{name}},

@@ -18,7 +18,7 @@ const maxValues = 200
 
 // Set handles [api.SetSecret]. It creates or updates a set and notifies the
 // affected nodes. It returns [api.SecretsTooLarge] if a node or app would
-// exceed the size limit, and [api.CannotSeal] if a named node has no encryption
+// exceed the size limit, and [api.NoEncryptionKey] if a named node has no encryption
 // key.
 func (s *Service) Set(ctx context.Context, req api.SetSecretRequest) (res api.SetSecretResponse, err error) {
 	s.writeMu.RLock()

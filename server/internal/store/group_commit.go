@@ -69,9 +69,9 @@ func (g *groupCommitter) collectBatch(u *update) []*update {
 	return batch
 }
 
-// processBatch commits a batch and wakes its callers. If the whole transaction
-// fails, as it does on a full disk, each update is retried separately so that
-// only the one that caused the failure gets an error.
+// processBatch commits a batch and notifies its callers. One update's failure
+// does not fail the others: each runs in its own savepoint, and if the whole
+// transaction fails, as it does on a full disk, each is retried separately.
 func (g *groupCommitter) processBatch(batch []*update) {
 	if err := g.commit(batch); err != nil {
 		for _, u := range batch {

@@ -8,6 +8,10 @@ import (
 	"testing"
 )
 
+// Update and Mutate both run a write transaction, but only Mutate also runs the
+// hooks in the context, which record an API request's idempotency key and audit
+// entry. Update must fail until those hooks have committed, or a handler could
+// make an unaudited change.
 func TestUpdateFailsWhileHooksArePending(t *testing.T) {
 	t.Parallel()
 	s := openTest(t, filepath.Join(t.TempDir(), "db"))
