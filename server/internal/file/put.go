@@ -106,12 +106,6 @@ func storageError(err error) error {
 
 // moveIntoPlace durably renames an upload to its final path.
 func (s *Service) moveIntoPlace(temp string, f api.File) error {
-	// A rename cannot replace a directory.
-	if info, err := os.Lstat(s.path(f)); err == nil && info.IsDir() {
-		if err := os.Remove(s.path(f)); err != nil {
-			return fmt.Errorf("remove directory at the upload's path: %w", err)
-		}
-	}
 	if err := durable.Rename(temp, s.path(f)); err != nil {
 		return fmt.Errorf("rename upload: %w", err)
 	}
