@@ -102,7 +102,7 @@ func TestParseAgentSession(t *testing.T) {
 
 // A different process with the same or a lower start count indicates a cloned
 // machine, and must not inherit acks.
-func TestAgentSessionInherits(t *testing.T) {
+func TestAgentSessionCanTakeOverFrom(t *testing.T) {
 	holder := api.AgentSession{Epoch: "e1", Starts: 5, Random: "a"}
 	for name, c := range map[string]struct {
 		session api.AgentSession
@@ -116,8 +116,8 @@ func TestAgentSessionInherits(t *testing.T) {
 		"another journal":                 {api.AgentSession{Epoch: "e2", Starts: 6, Random: "a"}, false},
 		"zero session":                    {api.AgentSession{}, false},
 	} {
-		if got := c.session.Inherits(holder); got != c.want {
-			t.Errorf("%s: Inherits() = %v, want %v", name, got, c.want)
+		if got := c.session.CanTakeOverFrom(holder); got != c.want {
+			t.Errorf("%s: CanTakeOverFrom() = %v, want %v", name, got, c.want)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func FuzzDecodeAgentSession(f *testing.F) {
 			return
 		}
 		reparsed, err := api.ParseAgentSession(session.String())
-		if err != nil || reparsed != session || !session.Inherits(reparsed) ||
+		if err != nil || reparsed != session || !session.CanTakeOverFrom(reparsed) ||
 			session.Starts < 1 || len(session.String()) > 160 {
 			t.Errorf("ParseAgentSession(%q) = %s, which reparses as %s, %v", text, session, reparsed, err)
 		}

@@ -158,10 +158,10 @@ func ParseAgentSession(s string) (session AgentSession, err error) {
 	return AgentSession{parts[0], starts, parts[2]}, nil
 }
 
-// Inherits reports whether the session may take over commands acked by holder.
+// CanTakeOverFrom reports whether the session may take over commands acked by holder.
 // It must be the same session or a later one on the same journal. See
 // PROTOCOL.md, "Acknowledgement".
-func (s AgentSession) Inherits(holder AgentSession) bool {
+func (s AgentSession) CanTakeOverFrom(holder AgentSession) bool {
 	return s == holder || s.Epoch == holder.Epoch && s.Starts > holder.Starts
 }
 

@@ -41,7 +41,7 @@ func createBackup(t *testing.T, cfg Config, passphrase string) []byte {
 // A backup taken during concurrent writes must be consistent and contain every
 // write that was acknowledged before it started.
 func TestBackupUnderLoad(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	s := startServer(t, Config{})
 	ctx, stop := context.WithCancel(t.Context())
@@ -189,7 +189,7 @@ func dropSchema(t *testing.T, url, schema string) {
 
 // An invalid backup fails with a one-line error and leaves only the lock file.
 func TestRestoreRejectsInvalidBackups(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	source := Config{DataDir: populatedDataDir(t), SecretKeyFile: filepath.Join(t.TempDir(), "elsewhere")}
 	if err := os.Rename(filepath.Join(source.DataDir, "secret.key"), source.SecretKeyFile); err != nil {
@@ -241,7 +241,7 @@ func TestRestoreRejectsInvalidBackups(t *testing.T) {
 }
 
 func TestRestoreFailsOnNewerSchemaOrFullDisk(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	dir := populatedDataDir(t)
 	old := createBackup(t, Config{DataDir: dir}, "")
@@ -351,7 +351,7 @@ func TestRestoreReplacesExistingData(t *testing.T) {
 // On a new machine, Restore uses an audit export to list the changes to
 // reapply, and reports if that list may be incomplete.
 func TestRestoreListsLostChanges(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	s := startServer(t, Config{})
 	id, _ := s.join("web-1")

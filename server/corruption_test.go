@@ -67,7 +67,7 @@ func populatedDataDir(t *testing.T) string {
 // or fails with a one-line error, changes nothing, and starts once the file is
 // restored.
 func TestStartWithCorruptFiles(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	intact := populatedDataDir(t)
 	identity := wantStarts(t, "undamaged", durabletest.Copy(t, intact))
@@ -211,7 +211,7 @@ func TestUnreadableFileErrorSuggestsChown(t *testing.T) {
 		fmt.Println("New:", err)
 		return
 	}
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	if os.Geteuid() != 0 {
 		testenv.Missing(t, "changing file ownership requires root: run the tests with sudo")

@@ -63,7 +63,7 @@ func TestDatabaseContainsNoCredentials(t *testing.T) {
 // An unencrypted backup is enough to impersonate the server. An encrypted one
 // reveals nothing.
 func TestEncryptedBackupRevealsNothing(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	s := startServer(t, Config{})
 	id, _ := s.join("web-1")

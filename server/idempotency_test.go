@@ -94,7 +94,7 @@ func TestConcurrentRetriesTakeEffectOnce(t *testing.T) {
 // A wrong approval code uses up an attempt, but does not consume the
 // idempotency key.
 func TestFailedApprovalReleasesIdempotencyKey(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	s := startServer(t, Config{})
 	var token api.CreatedJoinToken

@@ -21,7 +21,7 @@ const heartbeatJSON = `{"cpu_cores": 8, "mem_bytes": 1, "disk_bytes": 1}`
 // The common headers, which testServer.send checks, are present for every
 // status and HTTP version.
 func TestAgentAPICommonHeaders(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	s := startServer(t, Config{})
 	_, certificate := s.join("web")

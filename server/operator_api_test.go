@@ -108,7 +108,7 @@ var sampleBodies = map[string][]string{
 // For a random sequence of operator requests, the audit log records each change
 // and each rejection exactly once, and nothing else.
 func TestEachRequestIsAuditedOnce(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	s := startServer(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
 	s.join("joined")

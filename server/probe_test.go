@@ -12,7 +12,7 @@ import (
 )
 
 func TestDiagnosticsEndpoints(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	s := startServer(t, Config{})
 	id, certificate := s.join("web-1")

@@ -33,7 +33,7 @@ func (s *testServer) tokenWithScope(scope api.Scope) string {
 // Every operator endpoint enforces its declared scope before it validates the
 // request.
 func TestScopes(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	s := startServer(t, Config{})
 	for _, scope := range []api.Scope{api.ScopeRead, api.ScopeOperate, api.ScopeDeploy, api.ScopeAdmin, "root"} {

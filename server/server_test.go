@@ -114,7 +114,7 @@ var malformedParams = []string{
 }
 
 func TestMalformedInputNeverCauses5xx(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		s := startServer(t, Config{Database: url})

@@ -136,7 +136,7 @@ func TestOpenTrustRejectsWrongPinOrMalformedDocument(t *testing.T) {
 }
 
 func TestPinMatchesOpenSSL(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	ca := newCA(t)
 	cmd := exec.CommandContext(t.Context(), "openssl", "x509", "-noout", "-fingerprint", "-sha256")
 	cmd.Stdin = strings.NewReader(seal.EncodeCertificate(ca))

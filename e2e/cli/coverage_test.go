@@ -41,7 +41,7 @@ func listCommands(t *testing.T, argv ...string) (all []string) {
 		t.Fatalf("%v --help: %v", argv, err)
 	}
 	line := strings.Join(argv, " ")
-	if !strings.Contains(string(text), "Usage: "+line+" COMMAND ") {
+	if !strings.Contains(string(text), "Usage: "+line+" [OPTIONS] COMMAND") {
 		all = append(all, line)
 	}
 	_, rest, _ := strings.Cut(string(text), "\nCommands:\n")

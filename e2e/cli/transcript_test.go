@@ -264,7 +264,7 @@ func cmdDockerImage(ts *testscript.TestScript, neg bool, args []string) {
 
 func cmdStartProxy(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 0, "start-proxy")
-	testenv.Full(stateOf(ts).t)
+	testenv.SkipUnlessFull(stateOf(ts).t)
 	testenv.Tools(stateOf(ts).t, "mitmdump")
 	host, port, err := net.SplitHostPort(ts.Getenv("PROXY"))
 	ts.Check(err)

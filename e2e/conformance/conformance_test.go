@@ -18,7 +18,7 @@ import (
 // Both beckon-agent and the curl agent must pass beckon-conformance. The checks
 // mostly wait in real time, so they are split into parallel shards.
 func TestConformance(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	const (
 		// beckon-agent reads its token and state directory from the

@@ -167,7 +167,7 @@ func (cn *curlNode) hookCalls() (kinds []string, pid int) {
 
 // The agent joins, runs commands, keeps its identity across a crash and leaves.
 func TestCurlAgentLifecycle(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	cn := newCurlNode(t)
 	address := cn.token.URL
@@ -265,7 +265,7 @@ func (cn *curlNode) expectPrivateState() {
 // The agent renews its key without going offline. Once revoked, it exits with
 // code 77, and does so at every start until it joins again.
 func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	cn := newCurlNode(t)
 	// Stub openssl so that the certificate is always due for renewal.

@@ -80,7 +80,7 @@ var variants = []fixture{
 // takes effect exactly once. Each event is recorded once, and the server's view
 // matches the node.
 func TestCommandsSurviveCrashes(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	var table resultTable
 	t.Run("matrix", func(t *testing.T) {

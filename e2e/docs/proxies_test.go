@@ -18,7 +18,7 @@ import (
 // those environment variables must print the quoted message.
 func TestProxyMisconfigurationMessages(t *testing.T) {
 	t.Parallel()
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	rows := markdown.Document(repofile.Read(t, "docs/proxies.md")).Table("proxies: settings")
 	if len(rows) == 0 {
 		t.Fatal("docs/proxies.md has no settings table")

@@ -19,7 +19,7 @@ const vectorDir = "../../schema/vectors"
 // An independent Python implementation of the protocol must accept the test
 // vectors and reject corrupted copies.
 func TestVectorsWithPython(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	testenv.Tools(t, "/usr/bin/python3")
 	probe := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", "import argon2, cryptography")
 	if out, err := probe.CombinedOutput(); err != nil {

@@ -175,7 +175,7 @@ func (f *fleet) run(steps []step) error {
 // prints its seed. A seed determines the scenario but not goroutine scheduling,
 // so a rare failure may take several runs to reproduce.
 func TestGeneratedFaultScenarios(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	b := newBaseline(t)
 	if testenv.SoakDuration(t) > 0 {
@@ -214,7 +214,7 @@ func (b baseline) runRandomScenarios(t *testing.T) {
 // These scenarios exposed bugs and are rarely generated. Add failures found by
 // make soak here.
 func TestRegressionFaultScenarios(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	b := newBaseline(t)
 	for name, steps := range map[string][]step{

@@ -131,7 +131,7 @@ var mutationTests = map[violation]struct {
 
 // This verifies the checker itself: every invariant must be able to fail.
 func TestInvariantsDetectInjectedBugs(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	b := newBaseline(t)
 	for want, tc := range mutationTests {

@@ -92,7 +92,7 @@ func reverseRoutes(a addresses) map[string]proxyenv.Route {
 // Behind each proxy, the agent either joins and runs an app or reports an
 // actionable error.
 func TestAgentBehindRealProxies(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	env := proxyenv.New(t)
 	a := addresses{
 		gateway: env.Net.GatewayIP,

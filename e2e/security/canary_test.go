@@ -230,7 +230,7 @@ func (fx *canaryFixture) deploy(version int64) map[int]string {
 // Each secret appears only where it is needed, and disappears once it is
 // rotated or deleted.
 func TestSecretsDoNotLeak(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	dockerenv.Require(t)
 	if os.Geteuid() != 0 {
 		testenv.Missing(t, "inspecting other users' processes requires root")

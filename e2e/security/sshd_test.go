@@ -192,7 +192,7 @@ func newSSHKey(t *testing.T) (ssh.Signer, string) {
 // A real sshd accepts only the granted user and key, and only until the grant
 // expires, even while the agent or server is down.
 func TestSSHDEnforcesGrants(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	c, h := newSSHHost(t)
 	h.Start("")

@@ -21,7 +21,7 @@ var ignoredFindings = map[string]string{
 // testssl must report nothing of medium or higher severity for the agent
 // listener.
 func TestTLSScanFindsNoVulnerabilities(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	testenv.Tools(t, "testssl")
 	t.Parallel()
 	c := suite.NewCluster(t)

@@ -41,7 +41,7 @@ func maxBackoff(bad faultnet.BadResponse) time.Duration {
 // verifies that the agent logs the problem, backs off, keeps running and
 // recovers. The hooks add endpoint-specific checks.
 func testBadResponses(t *testing.T, endpoint api.AnyEndpoint, cfg agent.Config, hooks func(*faultFixture) faultHooks) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		fx := &faultFixture{Cluster: sc, log: &logbuf.Buffer{}}

@@ -18,7 +18,7 @@ import (
 
 // An agent with a wrong clock can still join, run commands and renew.
 func TestAgentToleratesClockSkew(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	const day = 24 * time.Hour
 	for name, skew := range map[string]time.Duration{
@@ -148,7 +148,7 @@ func TestCertificateExpiresDuringOutage(t *testing.T) {
 // Only node_revoked is permanent. Any other error may come from a restored or
 // unhealthy server, so the agent must keep its identity and retry.
 func TestAgentKeepsIdentityAfterServerErrors(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	bodies := map[api.Code]string{
 		"future_code": `{"code": "future_code", "status": 403, "action": "stop", "detail": "injected"}`,

@@ -136,7 +136,7 @@ func (c *proxiedCluster) offlineCount() int {
 // Behind each proxy, the node stays online, reports the expected transport and
 // receives commands promptly.
 func TestAgentToleratesProxyQuirks(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	for name, quirk := range proxyenv.Quirks {
 		t.Run(name, func(t *testing.T) {
@@ -160,7 +160,7 @@ func TestAgentToleratesProxyQuirks(t *testing.T) {
 // During a proxy outage the agent backs off and reports the cause. Commands
 // queued in the meantime run exactly once afterward.
 func TestAgentRecoversFromProxyOutages(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	for name, outage := range proxyenv.Outages {
 		t.Run(name, func(t *testing.T) {

@@ -21,7 +21,7 @@ import (
 // An agent with a full disk does not ack a command that it cannot journal. It
 // runs the command once space is available.
 func TestAgentRecoversFromFullDisk(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 1<<20)
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
@@ -68,7 +68,7 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 // The server and the agent refuse to start on a read-only disk, and start
 // normally once it is writable.
 func TestReadOnlyDiskPreventsStartup(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 24<<20)
 	synctest.Test(t, func(t *testing.T) {

@@ -56,7 +56,7 @@ func expectSessionHolder(sc *simcluster.Cluster, holder, other agent.Config) {
 // commands. The other keeps running, retries slowly and reports a remedy that
 // turns it into a separate node.
 func TestCopiedStateDirectoryIsDetected(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})

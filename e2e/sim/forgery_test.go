@@ -61,7 +61,7 @@ type forgery struct {
 // A TLS-intercepting proxy can deny service but cannot forge responses. The
 // node recovers as soon as the forgery stops.
 func TestSignedModeRejectsForgedResponses(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newInterceptedCluster(t)
@@ -108,8 +108,8 @@ func TestSignedModeRejectsForgedResponses(t *testing.T) {
 	})
 }
 
-// A TLS-intercepting proxy can neither steal a join nor redirect it to another
-// cluster.
+// A TLS-intercepting proxy can neither steal the join token nor make the agent
+// join another cluster.
 func TestSignedJoinRejectsForgedResponses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -84,7 +84,7 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 // A failed deploy restarts only instances that it stopped itself, not one that
 // exited while the image was being pulled.
 func TestAppThatExitsDuringPullIsNotRestarted(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)
@@ -119,7 +119,7 @@ func TestHungCommandDoesNotBlockReports(t *testing.T) {
 // While Docker is unresponsive, commands that need it fail with a clear error
 // and heartbeats continue. Commands succeed again once it recovers.
 func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)
@@ -147,7 +147,7 @@ func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
 
 // Commands run in creation order even if their timestamps are equal.
 func TestSimultaneousCommandsRunInOrder(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := newClusterWithApp(t)

@@ -18,7 +18,7 @@ import (
 // renews and still receives commands within a second. The intervals are longer
 // than in production to keep the test fast.
 func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sc := simcluster.New(t)
@@ -108,7 +108,7 @@ func TestRenewalGracePeriod(t *testing.T) {
 // After upgrade_required the agent retries every five minutes. It returns to
 // its normal interval as soon as a request succeeds.
 func TestAgentBacksOffWhenUpgradeRequired(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
 		cfg, _ := sc.Join("web-1", agent.Config{})

@@ -193,7 +193,7 @@ func fleetSize() int {
 // The server closes 500 streams in under 5s at shutdown. After a restart, all
 // agents reconnect within 30s without a thundering herd.
 func TestReconnectsAreStaggered(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	size := fleetSize()
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {

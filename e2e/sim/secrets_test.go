@@ -137,7 +137,7 @@ func TestReplayedSecretsAreRejected(t *testing.T) {
 // The agent erases a deleted secret even if it cannot write a new secrets file.
 // It restores the remaining secrets once space is available.
 func TestDeletedSecretIsErasedOnFullDisk(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 2<<20)
 	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {

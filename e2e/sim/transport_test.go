@@ -75,7 +75,7 @@ func TestForgedCursorsAreRateLimited(t *testing.T) {
 // If the stream does not work, the agent long polls and retries the stream
 // every ten minutes.
 func TestBrokenStreamFallsBackToLongPoll(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		handler faultnet.Handler
@@ -127,7 +127,7 @@ func TestBrokenStreamFallsBackToLongPoll(t *testing.T) {
 // The agent falls back to HTTP/1.1 if HTTP/2 requests hang, both at first start
 // and after a restart.
 func TestBlockedHTTP2FallsBackToHTTP1(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	for name, shouldHang := range map[string]func(r *http.Request) bool{
 		"streams":      func(r *http.Request) bool { return r.URL.Path == api.Stream.Path },
@@ -210,7 +210,7 @@ func TestOccasionalDisconnectsKeepStreamTransport(t *testing.T) {
 }
 
 func TestBrokenLongPollFallsBackToHeartbeat(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		handler faultnet.Handler
@@ -319,7 +319,7 @@ func TestBlackholedConnectionIsReplaced(t *testing.T) {
 // A burst of commands produces few stream events, and the last event carries
 // the final cursor.
 func TestNudgesAreCoalesced(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	operators, perOperator := 20, 50
 	if !testenv.IsFull() {

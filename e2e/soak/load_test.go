@@ -27,7 +27,7 @@ const (
 // Under concurrent load every request succeeds and every command finishes. The
 // test is not parallel, so that it does not compete for CPU.
 func TestConcurrentAgents(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	c := suite.NewCluster(t)
 	c.Start("")
 	l := &loadTest{t: t, cluster: c, responses: map[string]int{}}
@@ -80,10 +80,10 @@ func (l *loadTest) runAgent(ctx context.Context) error {
 		heartbeat := api.HeartbeatRequest{
 			CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1 << 30, Seq: n + 1, Hello: &api.Hello{Hostname: "load-test"},
 		}
-		if _, err := cluster.PeerCall(ctx, p, api.Heartbeat, heartbeat); err != nil {
+		if _, err := cluster.CallAsAgent(ctx, p, api.Heartbeat, heartbeat); err != nil {
 			return fmt.Errorf("heartbeat: %w", err)
 		}
-		if _, err := cluster.PeerCall(ctx, p, api.GetCursors, api.CursorsRequest{}); err != nil {
+		if _, err := cluster.CallAsAgent(ctx, p, api.GetCursors, api.CursorsRequest{}); err != nil {
 			return fmt.Errorf("cursors: %w", err)
 		}
 		if err := l.runCommand(ctx, p); err != nil {
@@ -100,23 +100,23 @@ func (l *loadTest) runAgent(ctx context.Context) error {
 	return nil
 }
 
-func (l *loadTest) join(ctx context.Context) (*cluster.Peer, error) {
+func (l *loadTest) join(ctx context.Context) (*cluster.FakeAgent, error) {
 	token, err := client.Call(ctx, l.operator, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
 	if err != nil {
 		return nil, fmt.Errorf("create join token: %w", err)
 	}
-	return cluster.JoinPeer(ctx, token, l.countResponses)
+	return cluster.JoinFakeAgent(ctx, token, l.countResponses)
 }
 
 // runCommand queues a command, then fetches, acks and completes it as p.
-func (l *loadTest) runCommand(ctx context.Context, p *cluster.Peer) error {
+func (l *loadTest) runCommand(ctx context.Context, p *cluster.FakeAgent) error {
 	_, err := client.Call(ctx, l.operator, api.SendCommand, api.SendCommandRequest{
 		Node: p.ID, Kind: api.Stop.Name(), Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
 	})
 	if err != nil {
 		return fmt.Errorf("send command: %w", err)
 	}
-	page, err := cluster.PeerCall(ctx, p, api.FetchCommands, api.CommandsRequest{})
+	page, err := cluster.CallAsAgent(ctx, p, api.FetchCommands, api.CommandsRequest{})
 	if err != nil || len(page.Commands) != 1 {
 		return fmt.Errorf("fetched %d commands, want 1: %w", len(page.Commands), errors.Join(err, ctx.Err()))
 	}
@@ -125,11 +125,11 @@ func (l *loadTest) runCommand(ctx context.Context, p *cluster.Peer) error {
 	if err := errors.Join(json.Unmarshal(page.Commands[0], &item), json.Unmarshal([]byte(item.Data), &c)); err != nil {
 		return fmt.Errorf("read command: %w", err)
 	}
-	if _, err := cluster.PeerCall(ctx, p, api.Ack, api.AckRequest{ID: c.ID}); err != nil {
+	if _, err := cluster.CallAsAgent(ctx, p, api.Ack, api.AckRequest{ID: c.ID}); err != nil {
 		return fmt.Errorf("ack: %w", err)
 	}
 	result := api.ResultRequest{ID: c.ID, Result: api.Result{Status: api.OutcomeSucceeded}}
-	if _, err := cluster.PeerCall(ctx, p, api.PostResult, result); err != nil {
+	if _, err := cluster.CallAsAgent(ctx, p, api.PostResult, result); err != nil {
 		return fmt.Errorf("result: %w", err)
 	}
 	return nil
@@ -191,7 +191,7 @@ func (l *loadTest) report() {
 // The server commits concurrent writes in one transaction. A canceled request
 // must not roll back the acknowledged writes that share it.
 func TestCanceledRequestsDoNotLoseOtherWrites(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	c := suite.NewCluster(t)
 	c.Start("")

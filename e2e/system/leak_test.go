@@ -66,7 +66,7 @@ type testServer struct {
 
 func newTestServer(t *testing.T) *testServer {
 	t.Helper()
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	agents, operators := loopback(t), loopback(t)
 	s, err := server.New(t.Context(), server.Config{
 		DataDir:  filepath.Join(t.TempDir(), "server"),
@@ -176,7 +176,7 @@ func TestStreamsDoNotLeak(t *testing.T) {
 // Neither side leaks when 100 nodes join, sometimes run an agent, and then
 // leave or are revoked.
 func TestJoinAndLeaveDoNotLeak(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	ts := newTestServer(t)
 	cycle := func(i int) {
 		heartbeats := make(chan struct{}, 100)

@@ -90,7 +90,7 @@ func (fx *multiNodeFixture) waitForPresence(node string, want api.Presence) {
 // The server reports each accurately, and all three end up on the latest
 // revision.
 func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	dockerenv.Require(t)
 	t.Parallel()
 	network := dockerenv.NewNetwork(t)
@@ -147,7 +147,7 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 // Two agents on one machine run the same container app and process app. Killing
 // one agent and removing its apps must not affect the other.
 func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	dockerenv.Require(t)
 	t.Parallel()
 	c := suite.NewCluster(t)

@@ -94,7 +94,7 @@ func testDeployRolloutBehavior(t *testing.T, b bench) {
 // Whatever goes wrong with a new revision, the one before keeps its place and
 // the error says why.
 func TestFailedDeployKeepsPreviousRevision(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	onBoth(t, testFailedDeployKeepsPreviousRevision)
 }
 
@@ -130,7 +130,7 @@ const tooLittle = 24 * time.Second
 
 // What only an image can do wrong.
 func TestDeployReportsImageErrors(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := newBench(t)
 	b.failsAndKeeps(t, "out of memory", time.Minute, func(n *node, p *api.DeployPayload) {
 		p.Command, p.Resources.MemBytes = []string{"oom"}, 16<<20
@@ -176,7 +176,7 @@ func (b bench) failsAndKeeps(
 
 // With a fixed publish two revisions cannot run side by side.
 func TestDeployWithFixedHostPort(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	onBoth(t, testDeployWithFixedHostPort)
 }
 
@@ -229,7 +229,7 @@ func testDeployWithFixedHostPort(t *testing.T, b bench) {
 
 // A deploy that comes again goes on with what is there.
 func TestRepeatedDeployReusesInstance(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	onBoth(t, testRepeatedDeployReusesInstance)
 }
 
@@ -281,7 +281,7 @@ func testRepeatedDeployReusesInstance(t *testing.T, b bench) {
 
 // What a crash leaves between two calls of an engine.
 func TestDeployRecoversContainersAfterCrash(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := newBench(t)
 
 	t.Run("after a crash between create and start", func(t *testing.T) {
@@ -336,7 +336,7 @@ func TestDeployRecoversContainersAfterCrash(t *testing.T) {
 
 // What Beckon did not make on this node is never touched.
 func TestUnmanagedContainersAreNotModified(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := newBench(t)
 
 	t.Run("one with our name", func(t *testing.T) {

@@ -41,7 +41,7 @@ type reset struct{}
 func (reset) Read([]byte) (int, error) { return 0, errors.New("connection reset") }
 
 func TestDownload(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := bare(t)
 	for name, c := range map[string]struct {
 		source func(file archiveFile) *parts

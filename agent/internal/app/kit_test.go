@@ -59,14 +59,14 @@ type bench struct {
 
 // newBench has Docker.
 func newBench(t *testing.T) bench {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	return bench{runtime: api.RuntimeDocker, engine: dockertest.Engine(t), image: program.Image(t)}
 }
 
 // bare has no Docker.
 func bare(t *testing.T) bench {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	engine, err := docker.New("unix:///nowhere/docker.sock", nil)
 	if err != nil {

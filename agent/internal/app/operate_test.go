@@ -28,7 +28,7 @@ func (n *node) restart() (api.RestartResult, error) {
 }
 
 func TestRestart(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	onBoth(t, testRestart)
 }
 
@@ -111,7 +111,7 @@ func testRestart(t *testing.T, b bench) {
 }
 
 func TestRemove(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	onBoth(t, testRemove)
 }
 
@@ -147,7 +147,7 @@ func testRemove(t *testing.T, b bench) {
 }
 
 func TestObserve(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	onBoth(t, testObserve)
 }
 
@@ -229,7 +229,7 @@ func testObserve(t *testing.T, b bench) {
 }
 
 func TestDockerUnavailable(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	service := func(t *testing.T, socket string) *app.Service {
 		engine, err := docker.New("unix://"+socket, nil)
 		if err != nil {

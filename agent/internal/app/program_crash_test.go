@@ -21,7 +21,7 @@ import (
 // An agent that is killed just when it starts an instance leaves a supervisor
 // that has not begun yet. The next agent waits for that one and starts no other.
 func TestAgentCrashDuringStartDoesNotDuplicateProcess(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := bare(t)
 
 	t.Run("deploy", func(t *testing.T) {
@@ -127,7 +127,7 @@ func (n *node) begun(p api.DeployPayload, want int) {
 // Whatever becomes of a file of an instance: it hides neither the instance nor
 // others, and does not keep it from being removed.
 func TestCorruptInstanceIsListedAndRemovable(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := bare(t)
 	n := b.alone(t)
 	p, neighbor := n.next("wait", "1h"), n.next("wait", "1h")
@@ -162,7 +162,7 @@ func TestCorruptInstanceIsListedAndRemovable(t *testing.T) {
 // A supervisor whose lock was emptied cannot be told to end, and ends all the
 // same.
 func TestSupervisorWithEmptyLockFileExits(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := bare(t)
 	n := b.alone(t)
 	p := n.next("wait", "1h")

@@ -14,7 +14,7 @@ import (
 // filled it can be stopped, started again and removed, and all is well once there is
 // room again.
 func TestProcessRuntimeOnFullDisk(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	n := bare(t).alone(t)
 	disk := durabletest.SmallDisk(t, 96<<20)
 	if err := os.Chmod(disk, 0o711); err != nil { // its user must pass

@@ -156,7 +156,7 @@ func belonging(t *testing.T, p api.DeployPayload) (n int) {
 
 // A log is bounded, whatever the program writes, and always text.
 func TestProcessLogIsBoundedText(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := bare(t)
 
 	t.Run("flood", func(t *testing.T) {
@@ -251,7 +251,7 @@ func TestProcessSurvivesAgentExit(t *testing.T) {
 }
 
 func TestProcessAfterSupervisorCrash(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := bare(t)
 	n := b.alone(t)
 	p := n.server("one")
@@ -286,7 +286,7 @@ func TestProcessAfterSupervisorCrash(t *testing.T) {
 
 // After a restart of the machine nothing runs, and nothing has been told.
 func TestProcessAfterReboot(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := bare(t)
 	n := b.alone(t)
 	all := map[string]api.DeployPayload{}
@@ -343,7 +343,7 @@ func TestProcessAfterReboot(t *testing.T) {
 
 // A damaged file never starts anything by itself, and a deploy mends it.
 func TestDeployRepairsCorruptInstanceFiles(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := bare(t)
 	for _, name := range []string{"spec.json", "desired.json", "state.json"} {
 		for damage, content := range map[string]string{"empty": "", "half": `{"run": "x`, "zeros": "\x00\x00\x00"} {
@@ -370,7 +370,7 @@ func TestDeployRepairsCorruptInstanceFiles(t *testing.T) {
 }
 
 func TestProcessResourceLimits(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := bare(t)
 	n := b.alone(t)
 	p := n.next("echo", "alive", "wait", "300ms", "oom")
@@ -393,7 +393,7 @@ func TestProcessResourceLimits(t *testing.T) {
 
 // An app may change from a container to a process and back.
 func TestDeploySwitchesRuntime(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	b := newBench(t)
 	n := b.alone(t)
 	n.dir = processes(t)
@@ -426,7 +426,7 @@ func TestDeploySwitchesRuntime(t *testing.T) {
 // A program listens a while after its port was chosen. Where somebody else was
 // faster, it is made anew with another port.
 func TestProcessRetriesAfterPortConflict(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	n := bare(t).alone(t)
 	p := n.next("wait", "1h")
 	p.Port, p.MinReadyS = 8080, 240

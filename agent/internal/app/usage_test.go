@@ -11,7 +11,7 @@ import (
 // What an instance uses is known on both runtimes: its memory at the first
 // look, and how busy it was at the second.
 func TestInstanceResourceUsage(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	onBoth(t, func(t *testing.T, b bench) {
 		n := b.alone(t)
 		if all, omitted := n.Usage(n.ctx); all != nil || omitted != 0 {

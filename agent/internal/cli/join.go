@@ -20,8 +20,9 @@ func joinCommand() *urfave.Command {
 		Description: `"beckon token create" prints the complete join command. If this machine has
 already joined, the token is ignored and this command is equivalent to "run".
 
-If a node was offline for so long that it must join again, create a token with
-"beckon token create --replaces NODE" and run this command once with --rejoin.
+If a node's certificate expired more than seven days ago or it missed a CA
+rotation, create a token with "beckon token create --replaces NODE" and run this
+command once with --rejoin.
 
 ` + cmdline.TierHelp,
 		Flags: append([]urfave.Flag{

@@ -265,7 +265,7 @@ func (m *model) check() error {
 // run, probed commands take effect at most once, no command starts more than
 // three times, lanes preserve order, and every command finishes.
 func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	path := filepath.Join(t.TempDir(), "journal.db")
 	rapid.Check(t, func(rt *rapid.T) {
 		p := drawPlan(rt)

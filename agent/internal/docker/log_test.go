@@ -24,7 +24,7 @@ func TestLog(t *testing.T) {
 		return dockertest.CLI(t, slices.Concat([]string{"create", label}, args)...)
 	}
 	t.Run("rotation", func(t *testing.T) {
-		testenv.Full(t)
+		testenv.SkipUnlessFull(t)
 		testLogRotation(t, d, create("--log-opt=max-size=8k", "--log-opt=max-file=3", image, "tick", "30ms", "150"))
 	})
 	t.Run("no log driver", func(t *testing.T) {

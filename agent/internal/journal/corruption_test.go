@@ -76,7 +76,7 @@ func (s snapshot) corruptions() map[string][]byte {
 // After any corruption, the journal either opens with all its entries or is
 // quarantined and replaced by one with a new epoch.
 func TestCorruptJournalIsQuarantined(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	for _, s := range []snapshot{newSnapshot(t, 0), newSnapshot(t, 12)} {
 		survived, cases := 0, s.corruptions()
@@ -181,7 +181,7 @@ func TestEmptyJournalIsANewEpoch(t *testing.T) {
 // When several agents open the same corrupt journal, it is quarantined once,
 // one agent gets the replacement, and one reports the corruption.
 func TestConcurrentOpenQuarantinesOnce(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "journal.db")
 	if err := os.WriteFile(path, make([]byte, 32<<10), 0o600); err != nil {

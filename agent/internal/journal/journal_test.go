@@ -142,7 +142,7 @@ func TestReopenKeepsEpochAndCountsStarts(t *testing.T) {
 	for starts := int64(2); starts < 5; starts++ {
 		f.reopen()
 		next := f.Session()
-		if next.Epoch != first.Epoch || next.Starts != starts || next.Random == first.Random || !next.Inherits(first) {
+		if next.Epoch != first.Epoch || next.Starts != starts || next.Random == first.Random || !next.CanTakeOverFrom(first) {
 			t.Errorf("session after %s = %s, want its successor", first, next)
 		}
 	}

@@ -75,7 +75,7 @@ func applyStep(j *journal.Journal, id string, seq int64, step journal.Step) (err
 
 // Every write that returned must survive SIGKILL.
 func TestKilledProcessLosesNothing(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	seed := uint64(1)
 	if os.Getenv("BECKON_SOAK") != "" {
 		seed = rand.Uint64()

@@ -223,7 +223,7 @@ func (f *fixture) wantMode(name string, want os.FileMode) {
 // Another user's file is rejected, except in read-only mode, which may run as a
 // different user than the agent.
 func TestOtherUsersFileIsRejected(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	f, a := open(t), newAuthority(t)
 	first := a.identity("node_1")
 	f.must(f.SaveIdentity(first))
@@ -292,7 +292,7 @@ func TestRemoveTempFiles(t *testing.T) {
 // Open must fail early so that no join token is spent on an identity that
 // cannot be saved.
 func TestUnwritableDirectory(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	dir := durabletest.SmallDisk(t, 64<<10)
 	f := &fixture{t: t, dir: dir}
 	f.reopen()
@@ -330,7 +330,7 @@ func TestUnwritableDirectory(t *testing.T) {
 }
 
 func TestOpenSSLReadsKeyAndCSR(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	key, csr := newAuthority(t).newKey()
 	for args, text := range map[string]string{"pkey -noout -check": key.PEM, "req -noout -verify": csr} {
 		cmd := exec.CommandContext(t.Context(), "openssl", strings.Fields(args)...)

@@ -27,7 +27,7 @@ const testAppPackage = "./agent/internal/app/testdata/instance"
 // [testenv.Missing] if the daemon is unreachable.
 func Require(t testing.TB) {
 	t.Helper()
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	if _, err := Docker("version", "--format", "{{.Server.Version}}"); err != nil {
 		testenv.Missing(t, "Docker is required: install docker.io, start it and grant this user access: "+err.Error())
 	}

@@ -39,7 +39,7 @@ func Main(m *testing.M) {
 // test under go test -short. See [build.Binaries.Dir].
 func BinDir(t testing.TB) string {
 	t.Helper()
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	return binaries.Dir(t)
 }
 

@@ -1,6 +1,6 @@
 // Package testenv assigns tests to tiers and handles missing prerequisites.
 //
-// A test that calls neither [Integration] nor [Full] runs in every tier,
+// A test that calls neither [SkipIfShort] nor [SkipUnlessFull] runs in every tier,
 // including go test -short. It must be fast and must not need root, Docker or
 // any installed package. See docs/testing.md.
 package testenv
@@ -12,18 +12,18 @@ import (
 	"time"
 )
 
-// Integration skips the test under go test -short. Call it from tests that
+// SkipIfShort skips the test under go test -short. Call it from tests that
 // build binaries, need Docker, PostgreSQL or another installed package, or take
 // more than about a second.
-func Integration(t testing.TB) {
+func SkipIfShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("integration test: run make test")
 	}
 }
 
-// Full skips the test unless it runs under make test-full.
-func Full(t testing.TB) {
+// SkipUnlessFull skips the test unless it runs under make test-full.
+func SkipUnlessFull(t testing.TB) {
 	t.Helper()
 	if !IsFull() {
 		t.Skip("slow test: run make test-full")
@@ -50,7 +50,7 @@ func Missing(t testing.TB, remedy string) {
 // [Missing] if one is not in PATH.
 func Tools(t testing.TB, names ...string) {
 	t.Helper()
-	Integration(t)
+	SkipIfShort(t)
 	for _, name := range names {
 		if _, err := exec.LookPath(name); err != nil {
 			Missing(t, name+" is not installed: see scripts/setup.sh")

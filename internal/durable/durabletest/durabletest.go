@@ -20,7 +20,7 @@ import (
 // [testenv.Missing].
 func SmallDisk(t *testing.T, bytes int) (dir string) {
 	t.Helper()
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	dir = t.TempDir()
 	out, err := exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%d,mode=0700", bytes),
 		"beckon-test", dir).CombinedOutput()

@@ -104,7 +104,7 @@ func TestUnknownInstancesBecomeOrphans(t *testing.T) {
 
 // Whoever is root on a node can say much, of that node alone.
 func TestOrphanReportsAffectOnlyReportingNode(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := world(t, f)
 		d := deploy(t, f)

@@ -176,7 +176,7 @@ func TestShowApp(t *testing.T) {
 }
 
 func TestAppRestartStopRemove(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	f := newFakeServer(t)
 	queued := api.AppCommands{
 		Items: []api.CommandStatus{
@@ -226,7 +226,7 @@ func TestAppRestartStopRemove(t *testing.T) {
 }
 
 func TestSendCommand(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	f := newFakeServer(t)
 	payload := filepath.Join(t.TempDir(), "payload.json")
 	if err := os.WriteFile(payload, []byte("{\"app\": \"web\"}\n"), 0o600); err != nil {

@@ -48,7 +48,7 @@ func batchCommand() *urfave.Command {
 			},
 			{
 				Name:      "cancel",
-				Usage:     "Cancel a batch; commands that nodes have already accepted keep running",
+				Usage:     "Cancel a batch; commands that nodes have already acknowledged keep running",
 				ArgsUsage: "ID",
 				Action:    apiAction(changeBatch(api.CancelBatch)),
 			},

@@ -22,11 +22,13 @@ func caCommand() *urfave.Command {
 			},
 			{
 				Name:  "rotate",
-				Usage: "Rotate the CA, signing key and encryption key",
+				Usage: "Rotate the CA and the keys that sign commands and decrypt join requests",
 				Description: `Rotation has two steps and does not require nodes to rejoin. First run with --stage.
 Online nodes trust the new keys within a minute. "beckon ca status" lists the nodes
 that do not have them yet. When none remain, run with --finish to retire the old
-keys.`,
+keys.
+
+To rotate the key that encrypts secrets, use "beckon secret rekey".`,
 				Flags: []urfave.Flag{
 					&urfave.BoolFlag{Name: "stage", Usage: "Generate and distribute new keys"},
 					&urfave.BoolFlag{Name: "finish", Usage: "Retire the old keys"},

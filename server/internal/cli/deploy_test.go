@@ -23,7 +23,7 @@ func deployResponse(items ...api.Deployment) api.DeployAppResponse {
 }
 
 func TestDeploySucceeds(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	f := newFakeServer(t)
 	waiting := deployment(idDep2, "web-2", api.DeploymentWaiting, "")
 	starting := deployment(idDep2, "web-2", api.DeploymentStarting, "")
@@ -82,7 +82,7 @@ func TestDeployFails(t *testing.T) {
 }
 
 func TestDeployTimesOut(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	f := newFakeServer(t)
 	waiting := deployment(idDep2, "web-2", api.DeploymentWaiting, "")
 	stub(f, api.DeployApp, deployResponse(waiting))
@@ -107,7 +107,7 @@ func TestDeployTimesOut(t *testing.T) {
 }
 
 func TestDeployRetriesTransientErrors(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	badGateway := func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "Bad Gateway", http.StatusBadGateway) }
 	waiting := deployment(idDep1, "web-1", api.DeploymentWaiting, "")
 	running := deployment(idDep1, "web-1", api.DeploymentRunning, "")

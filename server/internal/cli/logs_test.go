@@ -72,7 +72,7 @@ func logsRequestLine(req api.AppLogsRequest) string {
 }
 
 func TestLogsFollowReconnectsUntilInterrupted(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	f := newFakeServer(t)
 	stub(f, api.GetApp, webApp())
 	attempts := 0

@@ -210,7 +210,7 @@ func (s *Service) ackAgain(tx *store.Tx, c Command, session api.AgentSession) (r
 	if err != nil {
 		return nil, fmt.Errorf("parse acking session: %w", err)
 	}
-	if !session.Inherits(ackedBy) {
+	if !session.CanTakeOverFrom(ackedBy) {
 		return api.Errorf(api.AckedElsewhere,
 			"command %s was acked by another agent process; it must not run here", c.ID), nil
 	}

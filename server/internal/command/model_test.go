@@ -56,7 +56,7 @@ func agentProcesses(a, other *servertest.Agent) []*servertest.Agent {
 }
 
 func TestQueueMatchesModel(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		other := f.Join(t, "other")
 		rapid.Check(t, func(rt *rapid.T) {
@@ -273,7 +273,7 @@ func (m *model) heartbeat(t *rapid.T) {
 		t.Skip("package heartbeat tests takeover of an idle session")
 	}
 	_, err := a.TryHeartbeat(m.t, api.HeartbeatRequest{})
-	if a.Session != (api.AgentSession{}) && m.holder != (api.AgentSession{}) && !a.Session.Inherits(m.holder) {
+	if a.Session != (api.AgentSession{}) && m.holder != (api.AgentSession{}) && !a.Session.CanTakeOverFrom(m.holder) {
 		wantCode(t, "heartbeat from another session", err, api.Unavailable)
 		return
 	}
@@ -283,7 +283,7 @@ func (m *model) heartbeat(t *rapid.T) {
 	}
 	m.holder = a.Session
 	for _, c := range m.commands {
-		if c.state == api.Acked && !m.holder.Inherits(c.ackedBy) {
+		if c.state == api.Acked && !m.holder.CanTakeOverFrom(c.ackedBy) {
 			c.transition(api.Lost)
 		}
 	}

@@ -145,7 +145,7 @@ func (s *Service) SessionReplaced(tx *store.Tx, nodeID string, next api.AgentSes
 	return s.forEach(tx, func(tx *store.Tx, c Command) error {
 		ackedBy, err := api.ParseAgentSession(c.AckedBy)
 		switch {
-		case err == nil && next.Inherits(ackedBy):
+		case err == nil && next.CanTakeOverFrom(ackedBy):
 			return nil
 		case err == nil && next.Epoch == ackedBy.Epoch:
 			return s.transition(tx, c, api.Lost, transitionData{reason: "node_state_reverted"})

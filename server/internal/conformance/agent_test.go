@@ -155,7 +155,7 @@ func curlAgent(t *testing.T, script string) string {
 
 // Each fault must fail exactly one rule.
 func TestRulesDetectAgentFaults(t *testing.T) {
-	testenv.Full(t)
+	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	lines := map[string]string{
 		"Envelopes: forged": curlAgent(t, `verify_envelope() { jq -j .data "$1" >"$tmp_dir/command"; }; main "$@"`),

@@ -104,7 +104,7 @@ func allowTokenReuse(next http.Handler) http.Handler {
 // Each fault must fail exactly one rule, with a one-line "expected ..., got
 // ..." message.
 func TestRulesDetectServerFaults(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	for _, fault := range serverFaults {
 		t.Run(fault.name, func(t *testing.T) {

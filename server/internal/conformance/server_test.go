@@ -59,7 +59,7 @@ func listen(t *testing.T) net.Listener {
 
 // The server passes every rule, and the rules clean up after themselves.
 func TestServerConforms(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	target, rules := startServer(t, nil), 0
 	// One "Event stream" rule waits for a keepalive in real time.

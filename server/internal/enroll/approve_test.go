@@ -89,7 +89,7 @@ func TestNodeAwaitsApproval(t *testing.T) {
 
 // The attempt limit also holds for concurrent requests to two servers.
 func TestApprovalLocksAfterWrongCodes(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "web-1"}, api.JoinRequest{})
 		servers := []*servertest.Fleet{f, f.Restarted()}

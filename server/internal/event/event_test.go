@@ -176,7 +176,7 @@ func TestNDJSONWritesOneEventPerLine(t *testing.T) {
 }
 
 func TestSSEResumesFromLastEventID(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		record(t, f, api.Event{}, "old", "known", "missed")
 		all, err := f.Events.List(t.Context(), api.ListEventsRequest{})

@@ -97,7 +97,7 @@ func (l sessionLease) save(tx *store.Tx) error {
 // duplicate, which may be the process that restarted. Any other session comes
 // from restored or copied state and must wait.
 func (l sessionLease) takeoverDelay(next api.AgentSession, offlineAfter time.Duration) time.Duration {
-	restart := next.Inherits(l.holder)
+	restart := next.CanTakeOverFrom(l.holder)
 	switch {
 	case l.holder == (api.AgentSession{}), restart && !l.duplicate.Confirmed():
 		return 0
@@ -112,7 +112,7 @@ func (l sessionLease) takeoverDelay(next api.AgentSession, offlineAfter time.Dur
 func (s *Service) takeOver(tx *store.Tx, l sessionLease, next api.AgentSession) error {
 	prev := l
 	l.holder, l.acquiredAt = next, tx.Now
-	if !next.Inherits(prev.holder) {
+	if !next.CanTakeOverFrom(prev.holder) {
 		l.duplicate = node.Duplicate{}
 	}
 	if err := l.save(tx); err != nil {
@@ -124,7 +124,7 @@ func (s *Service) takeOver(tx *store.Tx, l sessionLease, next api.AgentSession) 
 	switch {
 	case prev.duplicate.Confirmed() && !l.duplicate.Confirmed():
 		return l.recordDuplicateResolved(tx, "the first agent stopped connecting and the second took over")
-	case prev.holder.Epoch == next.Epoch && !next.Inherits(prev.holder):
+	case prev.holder.Epoch == next.Epoch && !next.CanTakeOverFrom(prev.holder):
 		return recordReverted(tx, l.nodeID)
 	}
 	return nil

@@ -18,7 +18,7 @@ import (
 // A restarted agent is never rejected or reported as a duplicate, even with
 // delayed requests from its earlier processes, two servers and server restarts.
 func TestRestartIsNotADuplicate(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		rapid.Check(t, func(rt *rapid.T) {
 			servers := []*servertest.Fleet{f.Restarted(), f.Restarted()}
@@ -172,7 +172,7 @@ func TestDuplicateIdentity(t *testing.T) {
 // A confirmed duplicate cannot take the lease by restarting. The holder regains
 // it after a restart, with a short delay.
 func TestDuplicateCannotTakeOverByRestarting(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		node := f.Join(t, "web")
 		holder := &agentProcess{Agent: node.WithSession("e1", 5, "a")}

@@ -40,11 +40,11 @@ func (s *Service) Start(ctx context.Context) error {
 	})
 }
 
-// Sweep ends idle follow leases and writes lease changes to the database.
+// Sweep expires idle follow leases and writes lease changes to the database.
 // Leases take effect before they are stored, so logs remain readable on a full
 // disk.
 func (s *Service) Sweep(ctx context.Context) error {
-	for _, node := range s.endIdle() {
+	for _, node := range s.expireIdleLeases() {
 		s.hub.Nudge(node)
 	}
 	added, ended := s.pendingChanges()
@@ -82,8 +82,8 @@ func (s *Service) Sweep(ctx context.Context) error {
 	return nil
 }
 
-// endIdle ends idle follow leases and returns the affected node IDs.
-func (s *Service) endIdle() (nodes []string) {
+// expireIdleLeases expires idle follow leases and returns the affected node IDs.
+func (s *Service) expireIdleLeases() (nodes []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.leases {

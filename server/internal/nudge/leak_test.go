@@ -61,7 +61,7 @@ func TestStreamsDoNotLeakGoroutines(t *testing.T) {
 }
 
 func TestSentEventsAreNotRetained(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	eachProtocol(t, func(t *testing.T, f *fixture) {
 		events, disconnect := f.stream(t, largeNode)
 		defer disconnect()

@@ -67,7 +67,7 @@ func commitLoop(dir string) error {
 }
 
 func TestCommittedRowsSurviveKill(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	dir := t.TempDir()
 	url := "sqlite:" + filepath.Join(dir, "state.db")
 	fsys := migrationFS(t, url, schemaV1).(fstest.MapFS)

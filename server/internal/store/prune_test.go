@@ -12,7 +12,7 @@ import (
 )
 
 func TestPruneShrinksSQLiteFile(t *testing.T) {
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	t.Parallel()
 	original, snapshot := filepath.Join(t.TempDir(), "state.db"), filepath.Join(t.TempDir(), "snapshot.db")
 	s := openWithMigrations(t, "sqlite:"+original, schemaV1)

@@ -21,7 +21,7 @@ import (
 // integration test. If Docker is unavailable, it calls [testenv.Missing].
 func Engine(t testing.TB) *docker.Driver {
 	t.Helper()
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	driver, err := docker.New("", nil)
 	if err == nil {
 		_, err = driver.Version(t.Context())

@@ -42,7 +42,7 @@ and BECKON_AGENT_STATE set. See PROTOCOL.md, "Conformance".`,
 			&urfave.StringFlag{
 				Name:  "profile",
 				Value: string(conformance.Core),
-				Usage: "`PROFILE` to test: core or full",
+				Usage: "`PROFILE` to test: core (identity, heartbeats and commands) or full (all checks)",
 			},
 			&urfave.StringSliceFlag{
 				Name:  "section",

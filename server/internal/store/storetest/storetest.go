@@ -88,7 +88,7 @@ func EachURL(t *testing.T, fn func(t *testing.T, url string)) {
 // the variable is unset.
 func Postgres(t *testing.T) string {
 	t.Helper()
-	testenv.Integration(t)
+	testenv.SkipIfShort(t)
 	serverURL := os.Getenv("BECKON_TEST_POSTGRES")
 	if serverURL == "" {
 		testenv.Missing(t, "set BECKON_TEST_POSTGRES to a PostgreSQL URL "+

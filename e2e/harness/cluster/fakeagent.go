@@ -17,19 +17,19 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Peer is a node for which the test acts as the agent. It has a real client
+// FakeAgent is a node for which the test acts as the agent. It has a real client
 // certificate and its own connection.
-type Peer struct {
+type FakeAgent struct {
 	ID string
 
 	client    *client.Client
 	transport *http.Transport
 }
 
-// JoinPeer joins a new node. If wrap is not nil, it wraps the HTTP transport.
-func JoinPeer(
+// JoinFakeAgent joins a new node. If wrap is not nil, it wraps the HTTP transport.
+func JoinFakeAgent(
 	ctx context.Context, token api.CreatedJoinToken, wrap func(http.RoundTripper) http.RoundTripper,
-) (*Peer, error) {
+) (*FakeAgent, error) {
 	pin, err := seal.ParsePin(token.CASHA256)
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func JoinPeer(
 	if err != nil {
 		return nil, fmt.Errorf("create CSR: %w", err)
 	}
-	anonymous := newPeer(token.URL, client.PinnedTLS(time.Now, pin), wrap)
+	anonymous := newFakeAgent(token.URL, client.PinnedTLS(time.Now, pin), wrap)
 	defer anonymous.Close()
 	res, err := client.Call(ctx, anonymous.client, api.Join, api.JoinRequest{
 		Token: token.Token, CSR: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})),
@@ -56,12 +56,12 @@ func JoinPeer(
 	}
 	config := client.PinnedTLS(time.Now, pin)
 	config.Certificates = []tls.Certificate{{Certificate: [][]byte{block.Bytes}, PrivateKey: key}}
-	p := newPeer(token.URL, config, wrap)
-	p.ID = res.NodeID
-	return p, nil
+	a := newFakeAgent(token.URL, config, wrap)
+	a.ID = res.NodeID
+	return a, nil
 }
 
-func newPeer(url string, config *tls.Config, wrap func(http.RoundTripper) http.RoundTripper) *Peer {
+func newFakeAgent(url string, config *tls.Config, wrap func(http.RoundTripper) http.RoundTripper) *FakeAgent {
 	transport := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true}
 	var rt http.RoundTripper = transport
 	if wrap != nil {
@@ -71,13 +71,13 @@ func newPeer(url string, config *tls.Config, wrap func(http.RoundTripper) http.R
 	header.Set(api.HeaderProtocol, strconv.Itoa(api.Protocol))
 	header.Set(api.HeaderAgentVersion, "0.0.0-test")
 	header.Set(api.HeaderAgentSession, api.AgentSession{Epoch: rand.Text(), Starts: 1, Random: rand.Text()}.String())
-	return &Peer{client: client.New(url, rt, header), transport: transport}
+	return &FakeAgent{client: client.New(url, rt, header), transport: transport}
 }
 
-// PeerCall sends an agent API request as p.
-func PeerCall[Req, Res any](ctx context.Context, p *Peer, e api.Endpoint[Req, Res], req Req) (Res, error) {
-	return client.Call(ctx, p.client, e, req)
+// CallAsAgent sends an agent API request with a's identity.
+func CallAsAgent[Req, Res any](ctx context.Context, a *FakeAgent, e api.Endpoint[Req, Res], req Req) (Res, error) {
+	return client.Call(ctx, a.client, e, req)
 }
 
-// Close closes the peer's idle connections.
-func (p *Peer) Close() { p.transport.CloseIdleConnections() }
+// Close closes the agent's idle connections.
+func (a *FakeAgent) Close() { a.transport.CloseIdleConnections() }
