@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -98,6 +99,19 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 		time.Sleep(time.Minute)
 		after := sc.Server.Pin()
 		sc.StopServer()
+
+		// The newer keys are retained even if an audit export omits the rotation.
+		export := filepath.Join(t.TempDir(), "audit.ndjson")
+		if err := os.WriteFile(export, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		copied := server.Config{DataDir: durabletest.Copy(t, sc.DataDir), Clock: sc.Now, Log: sc.Log}
+		withExport := server.RestoreOptions{Replace: true, AuditFile: export}
+		res, err := server.Restore(t.Context(), copied, bytes.NewReader(backup), withExport)
+		if res.Keys != "retained" || err != nil {
+			t.Errorf("Restore() with an audit export: Keys = %q, want retained (error: %v)", res.Keys, err)
+		}
+
 		corruptDir := durabletest.Copy(t, sc.DataDir)
 		durabletest.Corruptions["truncated"](t, filepath.Join(corruptDir, "keys.json"))
 		for dir, want := range map[string]string{sc.DataDir: "retained", corruptDir: "lost"} {

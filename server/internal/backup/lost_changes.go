@@ -29,7 +29,8 @@ type LostChanges struct {
 	// IncompleteReason, if set, explains why there may be more changes.
 	IncompleteReason string `json:"incomplete_reason,omitempty"`
 
-	sameCluster bool // the existing audit log continues the backup's
+	sameCluster bool // the existing database contains the backup's last audit entry
+	caRotated   bool // the existing database or the export records a CA rotation
 }
 
 // isCARotation reports whether e records a step of a CA rotation.
@@ -52,23 +53,27 @@ func (l *LostChanges) add(e api.AuditEntry, since time.Time) {
 	case e.At.Before(since) || e.Outcome != api.AuditOK:
 	case affectsAccess(e.Operation):
 		l.AccessChanges = append(l.AccessChanges, e)
+		l.caRotated = l.caRotated || isCARotation(e)
 	default:
 		l.OtherChanges++
 	}
 }
 
-// findLostChanges reads the audit log export, if there is one, or else the
-// audit log of the database that is about to be replaced.
+// findLostChanges lists changes from the audit log export, if there is one, or
+// else from the database that is about to be replaced. It reads that database
+// in either case, to find out whether the existing keys must be retained.
 func (t Target) findLostChanges(ctx context.Context, m Manifest, existing, tables []string) (l LostChanges) {
 	l.AccessChanges = []api.AuditEntry{}
 	err := errors.New("the server's most recent audit log is not available")
 	switch {
-	case t.AuditFile != "":
-		err = l.readExport(t.AuditFile, m)
 	case len(tables) > 0:
 		err = l.readDatabase(ctx, t.Postgres, m)
 	case slices.Contains(existing, DatabaseFile):
 		err = l.readDatabase(ctx, "sqlite:"+filepath.Join(t.Dir, DatabaseFile), m)
+	}
+	if t.AuditFile != "" {
+		l.AccessChanges, l.OtherChanges = []api.AuditEntry{}, 0
+		err = l.readExport(t.AuditFile, m)
 	}
 	if err != nil {
 		l.IncompleteReason = err.Error()

@@ -29,14 +29,14 @@ import (
 type Target struct {
 	Dir       string // data directory
 	Postgres  string // PostgreSQL URL, or "" for SQLite in Dir
-	AuditFile string // audit log export that lists lost changes, or "" to use the existing database
+	AuditFile string // optional audit log export, read to find changes made since the backup
 	Clock     func() time.Time
 }
 
 // RestoreResult describes a completed restore.
 type RestoreResult struct {
 	Manifest       Manifest  `json:"backup"`
-	Timeline       string    `json:"timeline"`                  // ID of the database history that starts at this restore
+	Timeline       string    `json:"timeline"`                  // unique ID of this restore, recorded in the database
 	PreviousDir    string    `json:"previous_dir,omitempty"`    // holds the replaced files
 	PreviousSchema string    `json:"previous_schema,omitempty"` // holds the replaced PostgreSQL tables
 	Keys           KeyStatus `json:"keys,omitempty"`            // set if the CA was rotated after the backup
@@ -49,12 +49,12 @@ type KeyStatus string
 // After a rotation, nodes reject a server that has only the backup's keys.
 const (
 	KeysRetained KeyStatus = "retained" // the newer keys remain in use
-	KeysLost     KeyStatus = "lost"     // the newer keys were missing or corrupt
+	KeysLost     KeyStatus = "lost"     // the newer keys were missing, corrupt or not verifiably from this cluster
 )
 
 // Restore restores the backup read from r. It validates the whole backup before
-// changing the target. If the target is not empty, Restore archives its
-// contents when replace is set and returns [api.Conflict] otherwise.
+// changing the target. If the target is not empty, Restore moves its contents
+// aside when replace is set and returns [api.Conflict] otherwise.
 func (t Target) Restore(
 	ctx context.Context, r io.Reader, passphrase string, replace bool,
 ) (res RestoreResult, err error) {
@@ -114,7 +114,7 @@ func (t Target) existingData(ctx context.Context) (existing, tables []string, er
 // retainNewerKeys replaces the backup's keys with the existing ones if the CA
 // has been rotated since, because nodes no longer trust the old keys.
 func (t Target) retainNewerKeys(stagingDir string, l LostChanges) (KeyStatus, error) {
-	if !slices.ContainsFunc(l.AccessChanges, isCARotation) {
+	if !l.caRotated {
 		return "", nil
 	}
 	data, _, err := pki.Read(t.Dir, t.Clock)
@@ -188,8 +188,9 @@ func (t Target) commit(ctx context.Context, stagingDir string, res RestoreResult
 	return errors.Join(err, Recover(t.Dir, TimelineChecker(context.WithoutCancel(ctx), t.Postgres)))
 }
 
-// TimelineChecker returns a function for [Recover] that looks up a timeline in
-// the PostgreSQL database at url. For a SQLite URL it always reports false.
+// TimelineChecker returns a function for [Recover] that reports whether the
+// restore with the given timeline ID committed to the PostgreSQL database at
+// url. For a SQLite URL it always reports false.
 func TimelineChecker(ctx context.Context, url string) func(timeline string) (bool, error) {
 	return func(timeline string) (found bool, err error) {
 		if strings.HasPrefix(url, "sqlite:") {
