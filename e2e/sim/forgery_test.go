@@ -58,8 +58,8 @@ type forgery struct {
 	state    api.State // where a command stalls during the forgery; empty if it does not
 }
 
-// A TLS-intercepting proxy can deny service but cannot forge responses. The
-// node recovers as soon as the forgery stops.
+// A TLS-intercepting proxy can deny service, but the agent rejects any response
+// that it forges. The node recovers as soon as the forgery stops.
 func TestSignedModeRejectsForgedResponses(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()

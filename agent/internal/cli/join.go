@@ -44,7 +44,7 @@ command once with --rejoin.
 			},
 			&urfave.StringSliceFlag{
 				Name:  "label",
-				Usage: "Request the node label `KEY=VALUE`; applied only if an admin approves the node",
+				Usage: "Request the node label `KEY=VALUE`; only an admin can then approve the node",
 			},
 			&urfave.IntFlag{
 				Name:  "tier",

@@ -88,8 +88,8 @@ func drip(w http.ResponseWriter, r *http.Request, interval time.Duration, text s
 	}
 }
 
-// endlessPage returns a handler that repeats text forever.
-func endlessPage(interval time.Duration, mediaType, text string) http.HandlerFunc {
+// endlessResponse returns a handler that repeats text forever.
+func endlessResponse(interval time.Duration, mediaType, text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", mediaType)
 		drip(w, r, interval, text)
@@ -136,13 +136,13 @@ func TestStreamTermination(t *testing.T) {
 			"", 10 * time.Second, "no data received within 10s",
 		},
 		"garbage": {
-			endlessPage(5*time.Second, "text/event-stream", "\x1f\x8b\x08\n\n"), "", 40 * time.Second, "silent for 40s",
+			endlessResponse(5*time.Second, "text/event-stream", "\x1f\x8b\x08\n\n"), "", 40 * time.Second, "silent for 40s",
 		},
 		"only comments": {
-			endlessPage(15*time.Second, "text/event-stream", ": keepalive\n\n"), "", 40 * time.Second, "silent for 40s",
+			endlessResponse(15*time.Second, "text/event-stream", ": keepalive\n\n"), "", 40 * time.Second, "silent for 40s",
 		},
-		"endless line":  {endlessPage(0, "text/event-stream", "data: x"), "", 0, "token too long"},
-		"endless event": {endlessPage(0, "text/event-stream", "data: x\n"), "", 0, "token too long"},
+		"endless line":  {endlessResponse(0, "text/event-stream", "data: x"), "", 0, "token too long"},
+		"endless event": {endlessResponse(0, "text/event-stream", "data: x\n"), "", 0, "token too long"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -155,8 +155,8 @@ func TestStreamTermination(t *testing.T) {
 	}
 }
 
-// page returns a handler that sends a fixed response.
-func page(status int, mediaType, body string, header ...string) http.HandlerFunc {
+// fixedResponse returns a handler that sends a fixed response.
+func fixedResponse(status int, mediaType, body string, header ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		for i := 0; i < len(header); i += 2 {
 			w.Header().Set(header[i], header[i+1])
@@ -175,33 +175,33 @@ func TestIntermediaryResponses(t *testing.T) {
 		retryAfter time.Duration
 	}{
 		"page": {
-			page(200, "text/html", "<html>\nsign in"), `status 200, text/html, body starts with "<html> sign in"`, 0,
+			fixedResponse(200, "text/html", "<html>\nsign in"), `status 200, text/html, body starts with "<html> sign in"`, 0,
 		},
-		"page with event": {page(200, "text/html", cursorsEvent), "status 200, text/html", 0},
+		"page with event": {fixedResponse(200, "text/html", cursorsEvent), "status 200, text/html", 0},
 		"redirect": {
-			page(302, "text/html", "", "Location", "https://login.example/"), "redirect to https://login.example/", 0,
+			fixedResponse(302, "text/html", "", "Location", "https://login.example/"), "redirect to https://login.example/", 0,
 		},
-		"gateway":     {page(502, "text/html", "<h1>Bad Gateway</h1>"), "status 502", 0},
-		"no content":  {page(204, "text/event-stream", ""), "status 204", 0},
-		"proxy's 407": {page(407, "text/html", "", "Proxy-Authenticate", "Basic"), "status 407", 0},
-		"overloaded":  {page(503, "text/html", "later", "Retry-After", "7"), "status 503", 7 * time.Second},
-		"other type":  {page(200, "application/json", `{"commands": 1}`), "status 200, application/json", 0},
+		"gateway":     {fixedResponse(502, "text/html", "<h1>Bad Gateway</h1>"), "status 502", 0},
+		"no content":  {fixedResponse(204, "text/event-stream", ""), "status 204", 0},
+		"proxy's 407": {fixedResponse(407, "text/html", "", "Proxy-Authenticate", "Basic"), "status 407", 0},
+		"overloaded":  {fixedResponse(503, "text/html", "later", "Retry-After", "7"), "status 503", 7 * time.Second},
+		"other type":  {fixedResponse(200, "application/json", `{"commands": 1}`), "status 200, application/json", 0},
 		"malformed type": {
-			page(200, "text/event-stream; charset", cursorsEvent), "status 200, text/event-stream; charset", 0,
+			fixedResponse(200, "text/event-stream; charset", cursorsEvent), "status 200, text/event-stream; charset", 0,
 		},
 		"third-party problem document": {
-			page(403, "application/problem+json", `{"title": "Forbidden", "status": 403}`), "status 403", 0,
+			fixedResponse(403, "application/problem+json", `{"title": "Forbidden", "status": 403}`), "status 403", 0,
 		},
 		"problem document with mismatched status": {
-			page(403, "application/problem+json", `{"code": "node_revoked", "status": 200}`), "status 403", 0,
+			fixedResponse(403, "application/problem+json", `{"code": "node_revoked", "status": 200}`), "status 403", 0,
 		},
-		"truncated problem document": {page(403, "application/problem+json", `{"code": "node_rev`), "status 403", 0},
+		"truncated problem document": {fixedResponse(403, "application/problem+json", `{"code": "node_rev`), "status 403", 0},
 		"brotli": {
-			page(200, "text/event-stream", "\x0b\x02\x80", "Content-Encoding", "br"),
+			fixedResponse(200, "text/event-stream", "\x0b\x02\x80", "Content-Encoding", "br"),
 			"status 200, text/event-stream", 0,
 		},
-		"slow page":    {endlessPage(time.Second, "text/html", "<p>"), "status 200, text/html", 0},
-		"endless page": {endlessPage(0, "text/html", "<p>"), "status 200, text/html", 0},
+		"slow page":    {endlessResponse(time.Second, "text/html", "<p>"), "status 200, text/html", 0},
+		"endless page": {endlessResponse(0, "text/html", "<p>"), "status 200, text/html", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -219,7 +219,7 @@ func TestServerErrors(t *testing.T) {
 	t.Parallel()
 	for _, code := range []api.Code{api.UpgradeRequired, api.NodeRevoked, api.CertificateExpired, api.Unavailable} {
 		body := fmt.Sprintf(`{"code": %q, "status": %d, "detail": "no"}`, code, code.Status())
-		a := listen(t, page(code.Status(), "application/problem+json", body, "Retry-After", "9"))
+		a := listen(t, fixedResponse(code.Status(), "application/problem+json", body, "Retry-After", "9"))
 		problem, ok := errors.AsType[*api.Error](a.err)
 		if a.opened || !ok || !errors.Is(a.err, code) || problem.RetryAfter != 9*time.Second {
 			t.Errorf("%s: got %+v, want that error with a 9s Retry-After and no open stream", code, a)
@@ -291,7 +291,7 @@ func TestCancel(t *testing.T) {
 				<-r.Context().Done()
 			},
 		},
-		"error page": {handler: endlessPage(time.Minute, "text/html", "<p>")},
+		"error page": {handler: endlessResponse(time.Minute, "text/html", "<p>")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -324,7 +324,7 @@ func TestListenDoesNotLeakGoroutines(t *testing.T) {
 	handlers := []http.HandlerFunc{
 		func(w http.ResponseWriter, _ *http.Request) { stream(w, cursorsEvent) },
 		func(w http.ResponseWriter, r *http.Request) { stream(w, cursorsEvent); <-r.Context().Done() },
-		page(403, "text/html", "<p>"),
+		fixedResponse(403, "text/html", "<p>"),
 		func(w http.ResponseWriter, _ *http.Request) { stream(w, cursorsEvent); panic(http.ErrAbortHandler) },
 	}
 	next := 0

@@ -52,8 +52,8 @@ func usageError(app *cli.App, args []string) string {
 var (
 	// codePattern matches a fenced block (language, body) or an inline code span.
 	codePattern = regexp.MustCompile("(?s)```(\\w*)\n(.*?)```|`([^`]+)`")
-	// opaquePattern matches a shell comment or quoted string.
-	opaquePattern = regexp.MustCompile(`#.*|'[^']*'|"[^"]*"`)
+	// commentOrStringPattern matches a shell comment or quoted string.
+	commentOrStringPattern = regexp.MustCompile(`#.*|'[^']*'|"[^"]*"`)
 	// substitutionPattern matches a command substitution.
 	substitutionPattern = regexp.MustCompile(`\$\([^()]*\)`)
 )
@@ -69,7 +69,7 @@ func findInvocations(document, binary string) (invocations [][]string) {
 			continue
 		}
 		code := strings.ReplaceAll(block, "\\\n", " ") + strings.ReplaceAll(span, "\n", " ")
-		code = opaquePattern.ReplaceAllStringFunc(code, func(s string) string {
+		code = commentOrStringPattern.ReplaceAllStringFunc(code, func(s string) string {
 			if s[0] == '#' {
 				return ""
 			}

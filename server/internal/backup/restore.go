@@ -151,7 +151,7 @@ func (t Target) prepare(ctx context.Context, stagingDir string, m Manifest) (tim
 		if _, _, err := secret.VerifyKeys(tx, filepath.Join(stagingDir, SecretKeyFile)); err != nil {
 			return unpackError(err)
 		}
-		for _, id := range m.Removed {
+		for _, id := range m.DeletedUploads {
 			if err := file.DeleteRecord(tx, id); err != nil {
 				return err
 			}

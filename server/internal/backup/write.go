@@ -149,9 +149,9 @@ func (s Source) collect(ctx context.Context) (m Manifest, entries []entry, openF
 			openFiles = append(openFiles, content)
 			entries = append(entries, entry{UploadsDir + "/" + f.SHA256, f.SizeBytes, content})
 		case s.isDeleted(ctx, f):
-			m.Removed = append(m.Removed, f.ID)
+			m.DeletedUploads = append(m.DeletedUploads, f.ID)
 		case errors.Is(err, errHashMismatch), errors.Is(err, os.ErrNotExist):
-			m.Damaged = append(m.Damaged, f.ID)
+			m.DamagedUploads = append(m.DamagedUploads, f.ID)
 		default:
 			return m, nil, openFiles, fmt.Errorf("read uploaded file %s: %w", f.ID, err)
 		}

@@ -151,7 +151,7 @@ func writeBackup(ctx context.Context, inv *invocation) error {
 func (inv *invocation) printBackupSummary(result backupResult) {
 	inv.infof("Backed up to %s as of %s (%s).",
 		result.File, result.At.Format(timestampLayout), backupContents(result.Manifest))
-	for _, id := range result.Damaged {
+	for _, id := range result.DamagedUploads {
 		inv.infof("Skipped corrupt file %s. Upload the same archive again to repair it.", id)
 	}
 	if !result.Encrypted {
